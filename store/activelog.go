@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 )
 
-// activeLog follows the log file that Badger appends to, and writes zeros ahead of its end. It
-// belongs to the committer.
+// activeLog follows the log file that Badger appends to, allocates disk space ahead of its end
+// (reserve.go), and writes zeros there. It belongs to the committer.
 //
 // Badger's logs are sparse files that it writes through a memory map. Without the zeros, the sync
 // of each new page changes the file's extents, and the kernel chooses the size of the page cache's
@@ -24,11 +24,12 @@ type activeLog struct {
 	id     uint64 // number of the file
 	next   string // path of the file that will follow it
 
-	file  *os.File // nil until it is needed
-	end   int64    // an entry ends here
-	guess int64    // estimated end of the last entry
-	ready int64    // zeros were written up to here
-	buf   [4 << 10]byte
+	file     *os.File // nil until it is needed
+	end      int64    // an entry ends here
+	guess    int64    // the last entry ends here or earlier
+	reserved int64    // disk space is allocated up to here
+	ready    int64    // zeros were written up to here
+	buf      [4 << 10]byte
 }
 
 const (
@@ -52,7 +53,15 @@ func openActiveLog(dir, format string) (*activeLog, error) {
 	for _, name := range names {
 		l.begin(max(l.id, fileID(name)))
 	}
-	return l, err
+	if err != nil {
+		return nil, err
+	}
+	return l, l.open()
+}
+
+func (l *activeLog) open() (err error) {
+	l.file, err = os.OpenFile(l.path(l.id), os.O_RDWR, 0)
+	return err
 }
 
 func (l *activeLog) path(id uint64) string { return filepath.Join(l.dir, fmt.Sprintf(l.format, id)) }
@@ -60,7 +69,7 @@ func (l *activeLog) path(id uint64) string { return filepath.Join(l.dir, fmt.Spr
 func (l *activeLog) begin(id uint64) {
 	l.close()
 	l.id, l.next = id, l.path(id+1)
-	l.end, l.guess, l.ready = logHeaderLen, logHeaderLen, 0
+	l.end, l.guess, l.ready, l.reserved = logHeaderLen, logHeaderLen, 0, 0
 }
 
 func (l *activeLog) close() {
@@ -70,11 +79,12 @@ func (l *activeLog) close() {
 	}
 }
 
-// follow advances to the newest file. It is called after each transaction.
+// follow advances to the newest file. It is called after each transaction. An empty file is one
+// that the committer has made ahead.
 func (l *activeLog) follow() error {
 	for {
-		_, err := os.Lstat(l.next)
-		if errors.Is(err, fs.ErrNotExist) {
+		info, err := os.Lstat(l.next)
+		if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
 			return nil
 		}
 		if err != nil {
@@ -84,19 +94,29 @@ func (l *activeLog) follow() error {
 	}
 }
 
-// prepare makes room for a transaction of about n bytes. Nothing may write to Badger meanwhile.
+// reserve allocates the disk space for a transaction of at most n bytes, and for the header that
+// Badger clears behind it. The file is open.
+func (l *activeLog) reserve(n int64) error {
+	to := roundUp(l.guess+n+maxEntryHeader, maxFolio)
+	if to <= l.reserved {
+		return nil
+	}
+	if err := allocate(l.file, max(l.reserved, l.end/maxFolio*maxFolio), to); err != nil {
+		return err
+	}
+	l.reserved = to
+	return nil
+}
+
+// prepare writes the zeros for a transaction of at most n bytes. Nothing may write to Badger
+// meanwhile.
 func (l *activeLog) prepare(n int64) {
 	if l.guess += n; prefills && l.guess > l.ready {
 		_ = l.fill(n) // Badger does not depend on it
 	}
 }
 
-func (l *activeLog) fill(n int64) (err error) {
-	if l.file == nil {
-		if l.file, err = os.OpenFile(l.path(l.id), os.O_RDWR, 0); err != nil {
-			return err
-		}
-	}
+func (l *activeLog) fill(n int64) error {
 	info, err := l.file.Stat()
 	if err != nil {
 		return err

@@ -128,7 +128,7 @@ func (c *committer) room(n int, size int64) {
 	}
 	if c.txn == nil {
 		c.txn = c.s.db.NewTransactionAt(math.MaxUint64, true)
-		c.count, c.size, c.txnErr = 0, 0, nil
+		c.count, c.size = 0, 0
 	}
 }
 
@@ -152,7 +152,8 @@ func (c *committer) flush() error {
 	c.txn.Discard()
 	c.txn, c.values = nil, 0
 	if err != nil {
-		err = fmt.Errorf("store: writing: %w", err)
+		c.txnErr = err
+		err = fmt.Errorf("store: writing: %w", spaceError(err))
 		for i := c.first; i < len(c.group); i++ {
 			if c.group[i].err == nil {
 				c.group[i].err = err

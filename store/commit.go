@@ -43,8 +43,10 @@ type committer struct {
 	first    int   // index in group of the first op with entries in txn
 	values   int64 // bytes of txn in the value log
 	userMeta byte  // for the entries of the current op
-	txnErr   error // an entry was refused
-	failed   error // a sync failed: final
+	// txnErr fails the rest of the group, after an entry was refused or a transaction has failed.
+	// The next transaction may hold the deletions of an op whose block was in that one.
+	txnErr error
+	failed error // a sync failed: final
 }
 
 type blockID struct{ queue, base uint64 }
@@ -135,7 +137,7 @@ func (c *committer) collect() {
 // commit writes one group of pending ops, at most Options.MaxCommit bytes unless the first op is
 // larger, and completes them.
 func (c *committer) commit() {
-	c.arena, c.group, c.first = c.arena[:0], c.group[:0], 0
+	c.arena, c.group, c.first, c.txnErr = c.arena[:0], c.group[:0], 0, nil
 	bytes, needSync := 0, false
 	puts, full := c.space()
 	for op := c.pending.first; op != nil; op = c.pending.first {
@@ -223,11 +225,7 @@ func (c *committer) complete(bytes int) {
 }
 
 // space returns the number of bytes that puts may take, and an error when not even deletions can be
-// written.
-//
-// This is the guard against SIGBUS: Badger writes to holes of memory-mapped files, and a page that
-// the file system cannot provide kills the process. Other processes may take the space at the same
-// moment; the floor is there for them, too.
+// written. Puts leave the room that deleting, moving and compacting need.
 func (c *committer) space() (puts int64, full error) {
 	free, err := durable.FreeBytes(c.s.opt.Dir)
 	if err != nil {
@@ -237,7 +235,7 @@ func (c *committer) space() (puts int64, full error) {
 	if free < c.s.opt.MinFree/4 {
 		return 0, fmt.Errorf("%w: %d bytes free, %d needed to delete anything", ErrNoSpace, free, c.s.opt.MinFree/4)
 	}
-	return free - c.s.opt.MinFree, nil
+	return free - max(c.s.opt.MinFree, c.s.opt.MinFree/2+c.s.compactor.tables.Load()), nil
 }
 
 // syncGroup makes the current group durable, with one sync if a replay can restore its keys.

@@ -1,6 +1,9 @@
 package store
 
 import (
+	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/brokerd/brokerd/internal/clock"
@@ -12,6 +15,8 @@ type compactor struct {
 	wake    chan struct{} // capacity 1
 	stop    chan struct{}
 	stopped chan struct{}
+	running sync.Mutex   // held during a compaction
+	tables  atomic.Int64 // bytes of all tables; a compaction may need as much again
 }
 
 // flushPause is the time allowed for Badger to flush a memtable. A slower flush is found at the
@@ -41,15 +46,33 @@ func (c *compactor) expect() {
 	}
 }
 
-// hasRoomToCompact reports false if another program has filled the disk so far that a copy of the
-// tables may not fit. Badger writes that copy through a memory map, which would kill the process.
-// The store refuses all writes at that point, so no tables pile up.
-func (s *Store) hasRoomToCompact() bool {
-	var tables int64
-	for _, level := range s.db.Levels() {
+// compact merges the tables, if there are new ones. It does not begin on a disk that another
+// program has filled, where it would take the last space and then wait for more. The store refuses
+// all writes at that point, so no tables pile up.
+func (c *compactor) compact(s *Store) error {
+	c.running.Lock()
+	defer c.running.Unlock()
+	levels, tables := s.db.Levels(), int64(0)
+	for _, level := range levels {
 		tables += level.Size
 	}
-	return s.FreeBytes() >= min(2*tables, s.opt.MinFree/4)
+	c.tables.Store(tables)
+	if levels[0].NumTables == 0 || s.FreeBytes() < min(2*tables, s.opt.MinFree/4) {
+		return nil
+	}
+	if err := s.gate.reset(); err != nil {
+		return err
+	}
+	if err := s.allocateDiscards(); err != nil {
+		return err
+	}
+	if err := s.db.Flatten(1); err != nil {
+		if s.gate.shut() {
+			return fmt.Errorf("%w, or no file descriptor: a compaction could not create its tables", ErrNoSpace)
+		}
+		return fmt.Errorf("compacting: %w", err)
+	}
+	return nil
 }
 
 func (c *compactor) run(s *Store) {
@@ -67,8 +90,6 @@ func (c *compactor) run(s *Store) {
 			case <-time.After(flushPause):
 			}
 		}
-		if s.db.Levels()[0].NumTables > 0 && s.hasRoomToCompact() {
-			_ = s.db.Flatten(1) // Badger logs the error; the next tick retries
-		}
+		s.reportTrouble(c.compact(s)) // the next tick retries
 	}
 }

@@ -1,8 +1,12 @@
 package store
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
+	"time"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -19,9 +23,38 @@ func TestTablesAreMerged(t *testing.T) {
 			must(t, s.pad())
 			base++
 		}
-		testwait.Until(t, "the last level to have all", func() bool {
-			levels := s.db.Levels()
-			return levels[0].NumTables == 0 && levels[len(levels)-1].NumTables > 0
-		})
+		testwait.Until(t, "the last level to have all", func() bool { return compacted(s) })
+	}
+}
+
+// compacted reports whether all full memtables are in the last level.
+func compacted(s *Store) bool {
+	mems, _ := numbered(s.opt.Dir, ".mem")
+	levels := s.db.Levels()
+	return len(mems) == 1 && levels[0].NumTables == 0 && levels[len(levels)-1].NumTables > 0
+}
+
+// TestInputOfCompactionReturns has a power cut keep one of the tables that a compaction has
+// removed. The blocks that were deleted from it must not come back.
+func TestInputOfCompactionReturns(t *testing.T) {
+	t.Parallel()
+	s := openAt(t, Options{Dir: t.TempDir(), MemTable: 512 << 10, tick: 10 * time.Millisecond})
+	defer closeStore(t, s)
+	compact := func(op *block.Op) string {
+		must(t, do(t, s, op))
+		must(t, s.pad())
+		testwait.Until(t, "the compaction", func() bool { return compacted(s) })
+		s.compactor.running.Lock()
+		defer s.compactor.running.Unlock()
+		return copyDir(t, s.opt.Dir)
+	}
+	op := put(1, 0, 1, 1, 16)
+	input := files(t, compact(op), "*.sst")[0]
+	dir := compact(&block.Op{Kind: block.OpDelete, Queue: 1, Remove: []block.Desc{op.Desc}})
+	must(t, os.Rename(input, filepath.Join(dir, filepath.Base(input))))
+	after := openAfterCut(t, dir)
+	defer closeStore(t, after)
+	if r := after.Recovered()[1]; r != nil {
+		t.Errorf("blocks %v are back", r.Blocks)
 	}
 }

@@ -35,6 +35,16 @@ func (s *Store) discards() (map[uint64]int64, error) {
 	return counted, err
 }
 
+// allocateDiscards allocates the space for a compaction's counts. Badger doubles the file when it
+// is full.
+func (s *Store) allocateDiscards() error {
+	info, err := os.Stat(s.discardName())
+	if err != nil {
+		return err
+	}
+	return allocateFile(s.discardName(), 2*info.Size())
+}
+
 // trimDiscards drops files that are gone from DISCARD before Badger opens it. Badger keeps them for
 // good, and sorts them all whenever there is a new one.
 func (s *Store) trimDiscards(*damage) error {

@@ -13,9 +13,9 @@
 // Badger key summarizes it, so recovery reads a block only to tell its persistent messages from its
 // transient ones.
 //
-// Badger writes through memory maps, where a full file system kills the process. The store
-// therefore refuses new blocks below a minimum of free space. reclaim.go explains how space is
-// freed, and repair.go how damaged files are handled.
+// The store refuses new blocks below a minimum of free space. reserve.go explains how it survives a
+// disk that fills anyway, reclaim.go how space is freed, and repair.go how damaged files are
+// handled.
 //
 // # Concurrency
 //

@@ -67,6 +67,9 @@ func (c *committer) rotate() error {
 	if err := c.syncWithRetry(c.sync.room); err != nil {
 		return err
 	}
+	if err := allocateFile(c.keyLog.next, min(2*c.s.opt.MemTable, maxFolio)); err != nil {
+		return err
+	}
 	m := c.s.memtable
 	for range m.size/padKeyLen + 2 {
 		// A short entry makes Badger check whether the memtable is full; a long one fills it. Both
@@ -75,8 +78,8 @@ func (c *committer) rotate() error {
 			if err := c.pad(length); err != nil {
 				return err
 			}
-			if m.rotated(c.keyLog.id) {
-				m.add(1, int64(length))
+			rotated := m.rotated(c.keyLog.id)
+			if m.add(1, int64(length)); rotated {
 				c.s.compactor.expect()
 				c.needKeys = true // for the mark of the last sync
 				return nil
@@ -106,6 +109,9 @@ func (c *committer) pad(length int) error {
 // commitTxn hands a transaction to Badger, which adds about keys bytes to the memtable's log and
 // values bytes to the value log.
 func (c *committer) commitTxn(txn *badger.Txn, keys, values int64) error {
+	if err := errors.Join(c.reserve(c.keyLog, keys), c.reserve(c.valueLog, values)); err != nil {
+		return err
+	}
 	ts := c.s.version.Add(1)
 	c.s.writing.Lock()
 	defer c.s.writing.Unlock()
@@ -114,8 +120,24 @@ func (c *committer) commitTxn(txn *badger.Txn, keys, values int64) error {
 		c.valueLog.prepare(values + maxEntryHeader) // findEnd reads the header that follows
 	}
 	err := txn.CommitAt(ts, nil)
+	if err != nil { // Badger may have truncated the file, and then failed to create the next
+		c.valueLog.reserved = 0
+	}
 	if err := errors.Join(c.keyLog.follow(), c.valueLog.follow()); err != nil {
 		return c.fail(err) // it is not known which files to sync
 	}
 	return err
+}
+
+// reserve allocates the disk space for n more bytes of a log. It waits for a file descriptor.
+func (c *committer) reserve(l *activeLog, n int64) error {
+	if n == 0 {
+		return nil
+	}
+	if l.file == nil {
+		if err := c.syncWithRetry(func() (int, error) { return 0, l.open() }); err != nil {
+			return err
+		}
+	}
+	return l.reserve(n)
 }

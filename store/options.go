@@ -39,10 +39,9 @@ type Options struct {
 	// Interval is the time between syncs with SyncInterval: 1 ms to 1 min, default 1 s.
 	Interval time.Duration
 	// MinFree is the number of bytes that must be free in Dir's file system; a commit that would
-	// leave less fails its puts with ErrNoSpace. Badger writes through memory maps, where a full
-	// file system kills the process, so this is a hard floor, not a warning level: at least 32 MiB
-	// and ValueFile, default 64 MiB. Half of it is for moving live blocks out of files that are
-	// mostly garbage, the rest for Badger to flush a memtable and compact. Deletions go on below
+	// leave less fails its puts with ErrNoSpace: at least 32 MiB and ValueFile, default 64 MiB.
+	// Half of it is for moving live blocks out of files that are mostly garbage, the rest for
+	// Badger to flush a memtable and compact; larger tables raise the floor. Deletions go on below
 	// the floor, down to a quarter of it.
 	MinFree int64
 	// LazyInterval is how long lazy ops wait for another commit: default 100 ms, at most 10 s.
@@ -80,8 +79,8 @@ type Options struct {
 	keysLag time.Duration
 	// datasync syncs a file; tests replace it to record what is durable.
 	datasync func(*os.File) error
-	// reportTrouble receives Badger's errors.
-	reportTrouble func(error)
+	// onMap is called with the path of each file that Badger is about to map; only tests set it.
+	onMap func(name string)
 }
 
 // partLen is the length of the parts that a longer value is split into. Badger refuses a value
@@ -139,11 +138,12 @@ func (o Options) Validate() error {
 	return errors.Join(errs...)
 }
 
-// badger returns the options of the database.
-func (o *Options) badger(lsm, values string) badger.Options {
-	b := badger.DefaultOptions(lsm)
-	b.ValueDir = values
-	b.Logger = badgerLog{o.Logger, o.reportTrouble}
+// badgerOptions returns the options of the database.
+func (s *Store) badgerOptions() badger.Options {
+	o := &s.opt
+	b := badger.DefaultOptions(s.gate.dir())
+	b.ValueDir = s.values
+	b.Logger = badgerLog{s}
 	b.SyncWrites = false // see syncer
 	b.DetectConflicts = false
 	b.MetricsEnabled = false
@@ -177,25 +177,25 @@ const formatVersion = 1
 
 // badgerLog forwards Badger's warnings and errors, and drops its informational lines. Unreadable
 // values are logged at debug level only, because Load reports them with queue and offset.
-type badgerLog struct {
-	l             *slog.Logger
-	reportTrouble func(error) // may be nil
-}
+type badgerLog struct{ s *Store }
 
 func (b badgerLog) Errorf(f string, a ...any) {
 	if strings.HasPrefix(f, "Unable to read: Key") || strings.HasPrefix(f, "Key: ") {
-		b.l.Debug("badger: " + trimLine(f, a))
+		b.s.opt.Logger.Debug("badger: " + trimLine(f, a))
 		return
 	}
-	b.l.Error("badger: " + trimLine(f, a))
-	if b.reportTrouble != nil {
-		b.reportTrouble(errors.New(trimLine(f, a)))
+	b.s.opt.Logger.Error("badger: " + trimLine(f, a))
+	b.s.reportTrouble(errors.New(trimLine(f, a)))
+}
+
+func (b badgerLog) Warningf(f string, a ...any) {
+	if !strings.Contains(f, "LOG Compact FAILED") && !strings.HasPrefix(f, "While running doCompact") { // the compactor reports it
+		b.s.opt.Logger.Warn("badger: " + trimLine(f, a))
 	}
 }
 
-func (b badgerLog) Warningf(f string, a ...any) { b.l.Warn("badger: " + trimLine(f, a)) }
-func (b badgerLog) Infof(string, ...any)        {}
-func (b badgerLog) Debugf(string, ...any)       {}
+func (b badgerLog) Infof(string, ...any)      {}
+func (b badgerLog) Debugf(f string, a ...any) { b.s.gate.logged(f, a) }
 
 // trimLine formats a line of Badger's without its line break.
 func trimLine(format string, args []any) string {

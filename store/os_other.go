@@ -20,6 +20,9 @@ func mapFile(name string) (b []byte, unmap func(), err error) {
 // punch is only known on Linux. Elsewhere the space comes back when Badger removes the file.
 func punch(string, int64, int64) error { return nil }
 
+// allocate is only known on Linux.
+func allocate(*os.File, int64, int64) error { return nil }
+
 const prefills = false
 
 func dropReadAhead(*os.File, int64) {}

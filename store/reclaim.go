@@ -2,9 +2,12 @@ package store
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
@@ -110,35 +113,22 @@ func (r *reclaim) collect() (n int, err error) {
 	if s.faults.any.Load() {
 		return 0, errHeld
 	}
-	files, err := numbered(s.values, ".vlog")
+	dead, err := s.countedDead()
 	if err != nil {
 		return 0, err
 	}
-	counted, err := s.discards()
-	if err != nil {
-		return 0, err
-	}
-	dead := 0
-	for _, name := range files[:max(0, len(files)-1)] {
+	for _, name := range dead {
 		select {
 		case <-s.janitor.stop:
-			return n, errEnding
+			return 0, errEnding
 		default:
 		}
-		fi, err := os.Stat(name)
-		if err != nil {
-			return n, ignoreMissing(err)
-		}
-		if float64(counted[fileID(name)]) < s.deadRatio()*float64(fi.Size()) {
-			continue
-		}
 		if err := s.vacate(name); err != nil {
-			return n, err
+			return 0, err
 		}
-		dead++
 	}
 	for range dead { // Badger chooses their order
-		ok, err := r.collectOne()
+		ok, err := r.collectOne(dead)
 		if err != nil || !ok {
 			return n, err
 		}
@@ -147,8 +137,31 @@ func (r *reclaim) collect() (n int, err error) {
 	return n, nil
 }
 
+// countedDead returns the value-log files that Badger would collect.
+func (s *Store) countedDead() (dead []string, err error) {
+	files, err := numbered(s.values, ".vlog")
+	if err != nil {
+		return nil, err
+	}
+	counted, err := s.discards()
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range files[:max(0, len(files)-1)] {
+		fi, err := os.Stat(name)
+		if ignoreMissing(err) != nil {
+			return nil, err
+		}
+		if err == nil && float64(counted[fileID(name)]) >= s.deadRatio()*float64(fi.Size()) {
+			dead = append(dead, name)
+		}
+	}
+	return dead, nil
+}
+
 // vacate makes a hole of a file that Badger counts as dead. It still has live entries if it was
-// truncated, or if the count is damaged; those are moved first.
+// truncated, or if the count is too high: a compaction that did not finish counts twice. Those
+// are moved first.
 func (s *Store) vacate(name string) error {
 	in, err := s.inspect(name)
 	if err != nil {
@@ -163,14 +176,29 @@ func (s *Store) vacate(name string) error {
 	return punch(name, logHeaderLen, in.end)
 }
 
-// collectOne has Badger remove the file with the most garbage, if it is dead.
-func (r *reclaim) collectOne() (bool, error) {
+// collectOne has Badger remove the file with the most garbage, if it can only choose one of those
+// that were vacated. From any other it would copy live entries, and remove it without a sync.
+func (r *reclaim) collectOne(vacated []string) (ok bool, err error) {
 	s := r.s
+	if !s.compactor.running.TryLock() { // it changes the counts, and may be waiting for space
+		return false, nil
+	}
+	defer s.compactor.running.Unlock()
 	s.files.RLock()
 	defer s.files.RUnlock()
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	err := s.db.RunValueLogGC(s.deadRatio())
+	dead, err := s.countedDead()
+	if err != nil || slices.ContainsFunc(dead, func(name string) bool { return !slices.Contains(vacated, name) }) {
+		return false, err
+	}
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if p := recover(); p != nil { // tmpfs needs space even to read a hole
+			err = fmt.Errorf("collecting the value log: %v", p)
+		}
+	}()
+	err = s.db.RunValueLogGC(s.deadRatio())
 	if errors.Is(err, badger.ErrNoRewrite) || errors.Is(err, badger.ErrRejected) {
 		return false, nil
 	}

@@ -62,6 +62,9 @@ func (s *Store) openBadger(d *damage) (db *badger.DB, err error) {
 			return nil, err
 		}
 	}
+	if err := s.gate.reset(); err != nil {
+		return nil, err
+	}
 	if !d.clean {
 		// Badger makes tables of the memtables that it finds, and syncs them.
 		if err := s.syncValueFiles(); err != nil {
@@ -73,7 +76,7 @@ func (s *Store) openBadger(d *damage) (db *badger.DB, err error) {
 			err = fmt.Errorf("%w: %v; %s", ErrBeyondRepair, p, damageRemedy)
 		}
 	}()
-	db, err = openManaged(s.opt.badger(s.opt.Dir, s.values))
+	db, err = openManaged(s.badgerOptions())
 	if err != nil {
 		return nil, errors.New(strings.Join(strings.Fields(err.Error()), " "))
 	}
@@ -201,9 +204,11 @@ func (s *Store) guardValues(d *damage, name string) error {
 }
 
 // repairTables sets damaged tables aside and makes the MANIFEST agree with the tables that are
-// there. A table that is not in the MANIFEST is normally what a crash left of an unfinished flush
-// or compaction, and its content is elsewhere, too. But when the MANIFEST has lost its end it is
-// all there is, so it is taken in either way: at level 0 any tables may overlap.
+// there. A table that is not in the MANIFEST is normally what a crash left of a flush or compaction.
+// Its content is elsewhere, or obsolete: an input of a finished compaction may have blocks whose
+// tombstones are gone. But when the MANIFEST has lost its end, such a table is all there is. So it
+// is taken in if it is newer than the listed tables, or one of those is missing. At level 0 any
+// tables may overlap.
 func (s *Store) repairTables(d *damage) error {
 	levels, torn, err := s.readManifest()
 	rewrite := err != nil
@@ -215,25 +220,34 @@ func (s *Store) repairTables(d *damage) error {
 	if err != nil {
 		return err
 	}
+	versions, newest, whole := map[uint64]uint64{}, uint64(0), !rewrite
 	for id, name := range files {
 		_, listed := levels[id]
-		if _, err := checkTable(name); err != nil {
-			if !isDamage(err) {
-				return err
-			}
-			if listed || rewrite || torn {
-				s.lostKeys(d, "table is damaged and set aside; blocks are restored from the value log", name, "error", err)
-				if err := s.beginSalvage(d, 0); err != nil {
-					return err
-				}
-			}
-			if err := os.Rename(name, name+".damaged"); err != nil {
-				return err
-			}
-			delete(files, id)
+		version, err := checkTable(name)
+		switch {
+		case err == nil:
+			versions[id] = version
 			continue
+		case !isDamage(err):
+			return err
+		case listed || rewrite || torn:
+			s.lostKeys(d, "table is damaged and set aside; blocks are restored from the value log", name, "error", err)
+			if err = s.beginSalvage(d, 0); err == nil {
+				err = os.Rename(name, name+".damaged")
+			}
+		default: // it was not finished
+			err = os.Remove(name)
 		}
-		if !listed {
+		if err != nil {
+			return err
+		}
+		delete(files, id)
+	}
+	for id := range levels {
+		newest, whole = max(newest, versions[id]), whole && files[id] != ""
+	}
+	for id, version := range versions {
+		if _, listed := levels[id]; !listed && (!whole || version > newest) { // Badger removes the others
 			if levels == nil {
 				levels = map[uint64]uint8{}
 			}

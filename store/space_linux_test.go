@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,21 +21,11 @@ import (
 func smallDisk(t *testing.T, size int64) string {
 	t.Helper()
 	dir := t.TempDir()
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d", size)); err != nil {
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d,nr_inodes=64", size)); err != nil {
 		t.Skipf("a file system to fill cannot be mounted: %v", err)
 	}
 	t.Cleanup(func() { must(t, unix.Unmount(dir, 0)) })
 	return dir
-}
-
-// openIdle opens a store that does no more work in the background.
-func openIdle(t *testing.T, opt Options) *Store {
-	t.Helper()
-	opt.tick = time.Hour
-	s, idle := openAt(t, opt), make(chan struct{})
-	s.janitor.add(func() error { close(idle); return nil })
-	<-idle
-	return s
 }
 
 // TestDiskFull fills a small file system until puts are refused, frees space by deleting, and fills
@@ -97,18 +90,18 @@ func TestDiskFull(t *testing.T) {
 		testwait.Until(t, "deleting blocks has not freed the disk", func() bool { return s.FreeBytes() > 80<<20 })
 	}
 
-	// Another program takes the rest: not even deletions can be written. The store must be idle,
-	// because nothing can protect a flush or compaction that has already begun.
-	closeStore(t, s)
-	s = openIdle(t, opt)
-	hog, err := os.Create(filepath.Join(disk, "hog"))
-	must(t, err)
-	must(t, unix.Fallocate(int(hog.Fd()), 0, 0, s.FreeBytes()-opt.MinFree/4+1<<20))
+	// Another program takes the rest, whatever the store is doing: not even deletions can be written.
+	h := newHog(t, disk)
 	del := &block.Op{Kind: block.OpDelete, Queue: 1, Remove: []block.Desc{stored[0].Desc}}
 	testwait.Until(t, "deletions are not refused on a disk that is full to the brim", func() bool {
-		return errors.Is(do(t, s, del), ErrNoSpace)
+		h.fill() // the janitor may free some again
+		before, owner := s.trouble.Load(), newAwait()
+		del.Owner = owner
+		s.Submit(del)
+		testwait.Until(t, "the store neither answers nor waits for room", func() bool { return len(owner.done) > 0 || s.trouble.Load() != before })
+		h.release()
+		return errors.Is(<-owner.done, ErrNoSpace)
 	})
-	must(t, errors.Join(hog.Close(), os.Remove(hog.Name())))
 	must(t, do(t, s, del))
 	delete(stored, 0)
 	closeStore(t, s)
@@ -151,23 +144,169 @@ func TestDropOnFullDisk(t *testing.T) {
 	testwait.Until(t, "the trouble is not over", func() bool { return s.Trouble() == nil })
 }
 
-func TestNoCompactionOnFullDisk(t *testing.T) {
-	t.Parallel()
-	disk := smallDisk(t, 160<<20)
-	opt := Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20, tick: time.Hour}
-	s := openAt(t, opt)
-	must(t, do(t, s, put(1, 0, 1, 1, 100)))
-	closeStore(t, s) // writes a table
-	s = openIdle(t, opt)
-	defer closeStore(t, s)
-	if !s.hasRoomToCompact() {
-		t.Error("no room to compact on an empty disk")
-	}
-	hog, err := os.Create(filepath.Join(disk, "hog"))
+// hog is another program that fills a file system of smallDisk.
+type hog struct {
+	t    *testing.T
+	mu   sync.Mutex
+	file *os.File
+	size int64
+}
+
+func newHog(t *testing.T, disk string) *hog {
+	f, err := os.Create(filepath.Join(disk, "hog"))
 	must(t, err)
-	must(t, unix.Fallocate(int(hog.Fd()), 0, 0, s.FreeBytes()))
-	if s.hasRoomToCompact() {
-		t.Error("room to compact on a full disk")
+	t.Cleanup(func() { must(t, f.Close()) })
+	return &hog{t: t, file: f}
+}
+
+// fill takes the last page.
+func (h *hog) fill() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for n := int64(16 << 20); n >= pageSize; n /= 2 {
+		for unix.Fallocate(int(h.file.Fd()), 0, h.size, n) == nil {
+			h.size += n
+		}
 	}
-	must(t, errors.Join(hog.Close(), os.Remove(hog.Name())))
+}
+
+func (h *hog) release() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.size = 0
+	must(h.t, h.file.Truncate(0))
+}
+
+// claimer is an owner that calls a function in Claim, after the committer has checked the space.
+type claimer struct {
+	*await
+	claim func()
+}
+
+func (c claimer) Claim(*block.Op) bool { c.claim(); return true }
+
+// TestDiskFillsAtAnyMoment fills the disk right before each kind of write, after all checks of the
+// free space. The store must say so, serve reads, go on when there is room, and lose nothing.
+func TestDiskFillsAtAnyMoment(t *testing.T) {
+	t.Parallel()
+	mapping := func(ext, caller string) func(string) bool {
+		return func(name string) bool { return filepath.Ext(name) == ext && calledBy(caller) }
+	}
+	for name, c := range map[string]struct {
+		size   int               // of a block
+		moment func(string) bool // is given the file that Badger maps, or "" before a put
+	}{
+		"flush":           {16, mapping(".sst", "flushMemtable")},
+		"compaction":      {16, mapping(".sst", "subcompact")},
+		"next memtable":   {16, mapping(".mem", "ensureRoomForWrite")},
+		"next value file": {6 << 20, mapping(".vlog", "writeRequests")},
+		"value log grows": {3 << 20, func(name string) bool { return name == "" }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			disk := smallDisk(t, 64<<20)
+			h := newHog(t, disk)
+			var armed, filled atomic.Bool
+			reach := func(name string) {
+				if c.moment(name) && armed.CompareAndSwap(true, false) {
+					h.fill()
+					filled.Store(true)
+				}
+			}
+			opt := Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20, MemTable: 512 << 10,
+				tick: 10 * time.Millisecond, onMap: reach}
+			s := openAt(t, opt)
+			stored := []*block.Op{put(1, 0, 1, 1, 1024)}
+			must(t, do(t, s, stored[0]))
+			armed.Store(true)
+			written := make(chan []*block.Op)
+			go func() {
+				var confirmed []*block.Op
+				for base := uint64(1); base <= 3; base++ {
+					op, owner := put(1, base, 1, 1, c.size), claimer{newAwait(), func() { reach("") }}
+					op.Owner = owner
+					if s.Submit(op); <-owner.done == nil {
+						confirmed = append(confirmed, op)
+					}
+					_ = s.pad() // it fails on the full disk
+				}
+				written <- confirmed
+			}()
+			testwait.Until(t, "the store does not notice", func() bool { return filled.Load() && errors.Is(s.Trouble(), ErrNoSpace) })
+			_, err := s.Load(1, stored[0].Desc)
+			must(t, err)
+			h.release()
+			stored = append(stored, <-written...)
+			checkGoesOn(t, s, stored)
+		})
+	}
+}
+
+// checkGoesOn checks that s stores and compacts again and is well, and that it has the stored
+// blocks after a restart. It closes s.
+func checkGoesOn(t *testing.T, s *Store, stored []*block.Op) {
+	t.Helper()
+	stored = append(stored, put(2, 0, 1, 1, 1024))
+	must(t, do(t, s, stored[len(stored)-1]))
+	must(t, s.pad())
+	testwait.Until(t, "the store does not go on", func() bool { return s.Trouble() == nil && compacted(s) })
+	closeStore(t, s)
+	if lost := lostOf(t, s.opt.Dir, stored); lost > 0 {
+		t.Errorf("%d of %d blocks are lost", lost, len(stored))
+	}
+}
+
+// TestNoFileCanBeCreated takes all inodes. A full XFS refuses new files in the same way.
+func TestNoFileCanBeCreated(t *testing.T) {
+	t.Parallel()
+	disk := smallDisk(t, 96<<20)
+	s := openAt(t, Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20, tick: 10 * time.Millisecond})
+	others := filepath.Join(disk, "others")
+	for name := others; os.Mkdir(name, 0o700) == nil; name = filepath.Join(name, "more") {
+	}
+	stored := []*block.Op{put(1, 0, 1, 1, 15<<20)}
+	must(t, do(t, s, stored[0]))
+	if err := s.pad(); !errors.Is(err, ErrNoSpace) {
+		t.Errorf("without a next memtable: %v", err)
+	}
+	for base := range uint64(2) {
+		if err := do(t, s, put(1, 1+base, 1, 1, 2<<20)); err == nil {
+			t.Error("a block is stored without a next value file")
+		}
+	}
+	must(t, os.RemoveAll(others))
+	checkGoesOn(t, s, stored)
+}
+
+// TestCompactionWithoutItsTable keeps a compaction from creating its table, which Badger ignores.
+func TestCompactionWithoutItsTable(t *testing.T) {
+	t.Parallel()
+	s := openAt(t, Options{Dir: t.TempDir(), tick: 10 * time.Millisecond})
+	taken := filepath.Join(s.opt.Dir, "000002.sst")
+	must(t, os.WriteFile(taken, nil, filePerm))
+	stored := []*block.Op{put(1, 0, 1, 1, 16)}
+	must(t, do(t, s, stored[0]))
+	must(t, s.pad())
+	testwait.Until(t, "the compaction", func() bool { return compacted(s) })
+	checkGoesOn(t, s, stored)
+}
+
+// TestFailedPutDeletesNothing fills the disk before a block whose deletions need more than one
+// transaction. The later ones would fit.
+func TestFailedPutDeletesNothing(t *testing.T) {
+	t.Parallel()
+	disk := smallDisk(t, 64<<20)
+	h := newHog(t, disk)
+	s := openAt(t, Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20, tick: 10 * time.Millisecond})
+	old := put(1, 0, 1, 1, 1024)
+	must(t, do(t, s, old))
+	merged, owner := put(1, 0, 2, 2, 2<<20), claimer{newAwait(), h.fill}
+	merged.Kind, merged.Owner = block.OpReplace, owner
+	merged.Remove = append(slices.Repeat([]block.Desc{{Base: 1}}, s.maxEntries), old.Desc)
+	s.Submit(merged)
+	if err := <-owner.done; !errors.Is(err, ErrNoSpace) {
+		t.Errorf("got %v, want ErrNoSpace", err)
+	}
+	h.release()
+	checkGoesOn(t, s, []*block.Op{old})
 }

@@ -68,6 +68,8 @@ type Store struct {
 	pager   pager
 
 	compactor compactor
+	gate      gate
+	unwatch   func() // ends watchMaps
 
 	// writing is held by the committer while it hands a transaction to Badger, and by a collection.
 	writing sync.Mutex
@@ -105,14 +107,14 @@ func Open(opt Options) (*Store, error) {
 		stopped: make(chan struct{}),
 		done:    make(chan struct{}),
 	}
-	s.opt.reportTrouble = s.reportTrouble
+	s.gate.path, s.gate.retry = filepath.Join(opt.Dir, gateName), s.retry
 	if err := s.open(); err != nil {
 		return nil, fmt.Errorf("store: opening %s: %w", opt.Dir, err)
 	}
 	return s, nil
 }
 
-func (s *Store) open() error {
+func (s *Store) open() (err error) {
 	if err := os.MkdirAll(s.values, 0o750); err != nil {
 		return err
 	}
@@ -121,10 +123,17 @@ func (s *Store) open() error {
 	} else if free < s.opt.MinFree/4 {
 		return fmt.Errorf("%w: %d bytes free, %d needed", ErrNoSpace, free, s.opt.MinFree/4)
 	}
-	var err error
 	if s.lock, err = lockDir(s.opt.Dir); err != nil {
 		return err
 	}
+	if s.unwatch, err = s.watchMaps(); err != nil {
+		return errors.Join(err, s.lock.Close())
+	}
+	defer func() {
+		if err != nil {
+			s.unwatch()
+		}
+	}()
 	clean, err := takeCleanMark(s.opt.Dir)
 	damage := damage{clean: clean}
 	if err == nil {
@@ -168,10 +177,13 @@ func (s *Store) start(clean bool, d damage) (_ *committer, void [][]byte, err er
 		return nil, nil, err
 	}
 	if c.valueLog, err = openActiveLog(s.values, valueLogName); err != nil {
+		c.keyLog.close()
 		return nil, nil, err
 	}
 	s.memtable = &memtable{id: c.keyLog.id, size: s.opt.MemTable, tree: treeBase}
 	if c.sync, err = newSyncer(s.opt.Dir, s.values, s.opt.datasync); err != nil {
+		c.keyLog.close()
+		c.valueLog.close()
 		return nil, nil, err
 	}
 	c.sync.mem.active, c.sync.values.active = c.keyLog, c.valueLog
@@ -391,8 +403,8 @@ func (s *Store) liveBytes(key []byte) int64 {
 // Loads fail with ErrClosed. It marks the directory as cleanly closed, unless the previous run
 // crashed and Recovered was never called.
 //
-// If ctx ends first, Close returns its error and closing continues in the background. It may be
-// called repeatedly.
+// Close waits for the disk space of one table. If ctx ends first, it returns that error and closing
+// continues in the background. It may be called repeatedly.
 func (s *Store) Close(ctx context.Context) error {
 	s.closing.Do(func() { go s.close() })
 	select {
@@ -415,7 +427,8 @@ func (s *Store) close() {
 	s.refuse()
 	s.loading.Lock()
 	defer s.loading.Unlock()
-	err := errors.Join(s.mark.close(), s.db.Close())
+	err := errors.Join(s.mark.close(), s.gate.reset(), s.db.Close())
+	s.unwatch()
 	if err == nil && s.broken.Load() == nil && !s.crashed.Load() {
 		err = putCleanMark(s.opt.Dir)
 	}

@@ -72,7 +72,8 @@ func (l *logs) track() error {
 	}
 	newest := l.newest
 	for _, name := range names {
-		if !strings.HasSuffix(name, l.ext) || !newer(name, l.newest) || fileID(name) == 0 {
+		if !strings.HasSuffix(name, l.ext) || !newer(name, l.newest) || fileID(name) == 0 ||
+			l.active != nil && fileID(name) > l.active.id {
 			continue
 		}
 		if l.open[name] == nil {

@@ -100,7 +100,7 @@ func (s *Store) readManifest() (levels map[uint64]uint8, torn bool, err error) {
 	if err != nil {
 		return nil, false, err
 	}
-	m, end, err := badger.ReplayManifestFile(f, formatVersion, s.opt.badger(s.opt.Dir, s.values))
+	m, end, err := badger.ReplayManifestFile(f, formatVersion, s.badgerOptions())
 	if err != nil {
 		return nil, false, err
 	}
