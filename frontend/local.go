@@ -171,6 +171,15 @@ func (l *Local) Consume(queue string, prefetch uint16, s Subscription) error {
 	})
 }
 
+// Get takes one message, which must be settled. ok is false if the queue is empty.
+func (l *Local) Get(queue string) (d Delivery, ok bool, err error) {
+	err = l.Do(func(*Conn) error {
+		_, err := l.ch.Deliveries.Get(queue, false, func(m Delivery, _ int) { d, ok = m, true })
+		return err
+	})
+	return d, ok, err
+}
+
 // Cancel ends a consumer. Receive still returns what was delivered before.
 func (l *Local) Cancel(tag string) error {
 	return l.Do(func(*Conn) error {

@@ -24,11 +24,21 @@ type sink10 struct {
 	head    []byte // reused by Publish
 }
 
-func (c *conn10) Sink(ctx context.Context) (Sink, error) {
+func (c *conn10) Sink(ctx context.Context) (Sink, error) { return c.sinkAt(ctx, c.address) }
+
+// SinkAt is Conn.Sink for an address other than DialOptions.Address10. Only AMQP 1.0 has addresses.
+func SinkAt(ctx context.Context, conn Conn, address string) (Sink, error) {
+	if c, ok := conn.(*conn10); ok {
+		return c.sinkAt(ctx, address)
+	}
+	return conn.Sink(ctx)
+}
+
+func (c *conn10) sinkAt(ctx context.Context, address string) (Sink, error) {
 	s := new(sink10)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	err := s.attach(ctx, c, s, wire10.Attach{Source: new(wire10.Terminus), Target: &wire10.Terminus{Address: c.address, Durable: durable10}})
+	err := s.attach(ctx, c, s, wire10.Attach{Source: new(wire10.Terminus), Target: &wire10.Terminus{Address: address, Durable: durable10}})
 	if err != nil {
 		return nil, err
 	}

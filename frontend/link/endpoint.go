@@ -29,6 +29,8 @@ type Message struct {
 	Tag        uint64 // counts up from 1 in each Source
 	// Redelivered means that the sink may have got the message before.
 	Redelivered bool
+	// Failures are the deliveries that have counted against the delivery limit of the source's queue.
+	Failures uint32
 }
 
 // Edit replaces the properties with what f makes of them.
@@ -118,6 +120,8 @@ var (
 	// ErrNacked is the outcome of a message that a queue did not accept.
 	ErrNacked = errors.New("the destination refuses the message: a queue is full or unavailable")
 
+	// ErrNoChannel means that a connection of AMQP 0-9-1 has all the channels that it may have.
+	ErrNoChannel = errors.New("the broker allows no further channel on the connection")
 	// ErrNoSession means that a connection of AMQP 1.0 has all the sources and sinks that it may have.
 	ErrNoSession = errors.New("the broker allows no further session on the connection")
 

@@ -127,7 +127,7 @@ func (c *remoteConn) open(ctx context.Context, ch *channel, setup ...wire.Method
 	case c.closing:
 		return errClosed
 	case len(c.channels) >= int(c.channelMax):
-		return fmt.Errorf("the broker allows only %d channels on a connection", c.channelMax)
+		return fmt.Errorf("%w: its channel_max is %d", ErrNoChannel, c.channelMax)
 	}
 	for ch.id == 0 || c.channels[ch.id] != nil {
 		c.lastID = c.lastID%c.channelMax + 1

@@ -140,6 +140,11 @@ func (ch *channel) handleMethod(payload []byte) error {
 		ch.confirm(m.DeliveryTag, m.Multiple, ErrNacked)
 	case *wire.BasicReturn:
 		ch.arriving, ch.expected = Message{Exchange: m.Exchange, RoutingKey: m.RoutingKey}, wire.FrameHeader
+	case *wire.BasicGetOk:
+		if ch.lastTag++; m.DeliveryTag != ch.lastTag {
+			return fmt.Errorf("the broker sent delivery tag %d instead of %d", m.DeliveryTag, ch.lastTag)
+		}
+		ch.arriving, ch.expected = Message{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Tag: m.DeliveryTag, Redelivered: m.Redelivered}, wire.FrameHeader
 	case *wire.BasicCancel:
 		ch.close(errCancelled)
 	case *wire.ChannelClose:
