@@ -4,8 +4,10 @@ package chaos
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
+	"log"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -16,7 +18,10 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/test/kit/testdisk"
 )
 
 var (
@@ -29,11 +34,24 @@ var (
 	streamed = flag.Bool("streams", false, "TestChaos uses streams: alone, or with -quorum beside quorum queues")
 	devices  = flag.Bool("mqtt", false, "TestChaos uses MQTT clients: alone, or with -quorum beside quorum queues")
 	grouped  = flag.Bool("groups", false, "TestChaos uses queues with message groups instead of the others")
+	disks    = flag.Bool("disks", false, "TestChaos gives the nodes real file systems, and uses queues, streams and MQTT together; needs root")
+	alone    = flag.Bool("alone", false, "TestChaos runs one node, with -disks, and only cuts its power")
 	planting = flag.Duration("planted", 15*time.Second, "length of the rounds that must find a planted bug")
 	program  = flag.String("brokerd", "", "the program for TestChaos; default: it is built")
 	race     = flag.Bool("race-brokerd", false, "build brokerd with the race detector")
 	keep     = flag.String("keep", "", "directory for what is left of each round; default: a temporary one, kept on failure")
 )
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if *disks = *disks || *alone; *disks {
+		*streamed, *devices = true, true
+		if err := errors.Join(testdisk.Usable(), testdisk.Isolate()); err != nil {
+			log.Fatal(err)
+		}
+	}
+	goleak.VerifyTestMain(m)
+}
 
 // roundSlack is what a round takes besides its faults, at most: start, recovery, drain and check.
 const roundSlack = 5 * time.Minute
@@ -67,8 +85,14 @@ func firstSeed() uint64 {
 func chosenFaults(t *testing.T) (kinds []FaultKind) {
 	t.Helper()
 	all := AllFaults()
-	if *quorum || *streamed || *devices {
+	if *disks {
 		all = append(all, DiskFaults()...)
+	}
+	if *quorum || !*disks && (*streamed || *devices) {
+		all = append(all, DataFaults()...)
+	}
+	if *alone {
+		all = []FaultKind{Blackout}
 	}
 	if *only == "" {
 		return all
@@ -117,7 +141,7 @@ func TestChaos(t *testing.T) {
 			break
 		}
 		tag := ""
-		if (s%2 == 1 || *streamed || *devices) && *program == "" {
+		if (s%2 == 1 || !*disks && (*streamed || *devices)) && *program == "" {
 			tag = "compact_often,short_log"
 		}
 		if tag == "" && *program != "" {
@@ -132,7 +156,7 @@ func TestChaos(t *testing.T) {
 		}
 		o := Options{
 			Program: programs[tag], Dir: filepath.Join(dir, fmt.Sprintf("seed-%d", s)), Seed: s, Length: min(left, *length), Faults: kinds,
-			QuorumOnly: *quorum, Streams: *streamed, MQTT: *devices, Groups: *grouped, Links: true,
+			QuorumOnly: *quorum, Streams: *streamed, MQTT: *devices, Groups: *grouped, Links: true, Disks: *disks, Alone: *alone,
 		}
 		left -= o.Length
 		rounds++
@@ -161,7 +185,7 @@ func checkRound(t *testing.T, o Options) bool {
 	if *clusters <= 1 || n > 0 {
 		fmt.Printf("\n%s\n", report)
 	} else {
-		fmt.Printf("seed %d: clean, %d messages confirmed\n", o.Seed, report.Verdict.Confirmed)
+		fmt.Printf("seed %d: clean, %d faults, %d messages confirmed\n", o.Seed, len(report.Plan.Faults), report.Verdict.Confirmed)
 	}
 	if n > 0 {
 		t.Errorf("%d violations with seed %d: replay with -seed %d -duration %s -faults %q; history, report and logs are in %s",

@@ -44,7 +44,7 @@ type checker struct {
 	windows  [][]window          // when a node may not know the latest
 	losses   []window            // when links were lost: by a fault of theirs, or with a process
 	lates    []window            // when something may have come over a link that was lost
-	drains   []*Op               // faults
+	drains   []*Op               // faults by which nodes sent their clients away
 	ends     []*Op               // faults by which nodes ended, or left
 	deaths   []int64             // when processes ended, at the latest
 	wiped    bool                // a node has lost files, and with them messages of classic queues
@@ -88,14 +88,13 @@ func newChecker(ops []Op, nodes int) *checker {
 		if op.Kind == FaultDone && op.Fault != nil {
 			c.wiped = c.wiped || op.Fault.Kind.destroys()
 			c.replaced = c.replaced || op.Fault.Kind == Wipe
-			if op.Fault.Kind == Drain {
+			if op.Fault.Kind.dismisses() {
 				c.drains = append(c.drains, op)
 			}
-			switch op.Fault.Kind {
-			case Kill, KillAll, Wipe, Damage, DamageBehind, Restart, Drain:
+			if op.Fault.Kind.track() == processes && op.Fault.Kind != Pause || op.Fault.Kind == Drain {
 				c.ends = append(c.ends, op)
 			}
-			if op.Fault.Kind.track() == processes && op.Fault.Kind != Pause {
+			if op.Fault.Kind.track() == processes && op.Fault.Kind != Pause && op.Fault.Kind != Freeze {
 				c.deaths = append(c.deaths, op.End)
 			}
 			if op.Fault.Kind.track() != upkeep {

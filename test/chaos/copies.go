@@ -34,7 +34,7 @@ func awaitHealth(ctx context.Context, nodes []*node, queues []string, level bool
 	for _, name := range queues {
 		err := until(ctx, func() (o Outcome, err error) {
 			err = nodes[0].ask(func(conn *grpc.ClientConn) error {
-				o, err = copied(ctx, conn, name, level)
+				o, err = copied(ctx, conn, name, len(nodes), level)
 				return err
 			})
 			return o, err
@@ -57,7 +57,7 @@ func diagnose(ctx context.Context, conn *grpc.ClientConn, level bool) error {
 }
 
 // copied says whether each node has a copy of a queue and a vote, or need not have.
-func copied(ctx context.Context, conn *grpc.ClientConn, name string, level bool) (Outcome, error) {
+func copied(ctx context.Context, conn *grpc.ClientConn, name string, nodes int, level bool) (Outcome, error) {
 	q, err := adminv1.NewQueueServiceClient(conn).GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: "/", Name: name})
 	if status.Code(err) == codes.NotFound { // a classic queue of a wiped node; the checker finds any other
 		return OK, nil
@@ -78,8 +78,8 @@ func copied(ctx context.Context, conn *grpc.ClientConn, name string, level bool)
 			votes++
 		}
 	}
-	if votes < Nodes {
-		return Fail, fmt.Errorf("%d of %d nodes have a copy and a vote", votes, Nodes)
+	if votes < nodes {
+		return Fail, fmt.Errorf("%d of %d nodes have a copy and a vote", votes, nodes)
 	}
 	return OK, nil
 }

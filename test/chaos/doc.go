@@ -13,10 +13,14 @@
 //	-duration 200m -clusters 4   200 rounds, four at a time
 //	-seed 7 -duration 50s        repeat the faults of an earlier round
 //	-faults move,kill            only these kinds of faults
-//	-quorum                      only quorum queues; nodes also lose or damage their files
+//	-quorum                      only quorum queues; nodes also lose, damage or roll back their files
 //	-streams                     likewise with streams; with -quorum, both
 //	-mqtt                        likewise with MQTT clients
 //	-groups                      only queues with message groups; with -quorum, only such quorum queues
+//	-disks                       real file systems that lose power, hang and fail, under all kinds of clients
+//	-alone                       likewise with one node, and only power cuts
+//
+// The last two need root, strace and mkfs.ext4. See package testdisk.
 //
 // [NewPlan] derives the schedule of faults from a seed. [Run] runs a round and writes its history,
 // one [Op] per line of JSON, next to the nodes' logs. [Check] needs only a history, so it also

@@ -46,7 +46,7 @@ func (r *round) prepareFleet(ctx context.Context) (*fleet, error) {
 			f.queues = append(f.queues, cluster.SessionPrefix+d.id+"qos1")
 		}
 	}
-	return f, awaitHealth(ctx, r.nodes, f.queues, true)
+	return f, awaitHealth(ctx, r.hosts, f.queues, true)
 }
 
 // start starts the clients. New messages and takeovers end with working.

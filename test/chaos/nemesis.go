@@ -36,12 +36,17 @@ func (n *nemesis) run(ctx context.Context, p Plan) error {
 	var running sync.WaitGroup
 	tracks := map[track]chan struct{}{} // closed when the last fault so far is over
 	for _, f := range p.Faults {
-		before, over := tracks[f.Kind.track()], make(chan struct{})
+		before, over := []chan struct{}{tracks[f.Kind.track()]}, make(chan struct{})
 		tracks[f.Kind.track()] = over
+		if f.Kind == Rollback {
+			before, tracks[links] = append(before, tracks[links]), over
+		}
 		running.Go(func() {
 			defer close(over)
-			if before != nil {
-				<-before
+			for _, ended := range before {
+				if ended != nil {
+					<-ended
+				}
 			}
 			if !pause(ctx, f.At-time.Since(begin)) {
 				return
@@ -110,6 +115,16 @@ func (n *nemesis) begin(f Fault) error {
 			now := n.history.Now()
 			n.history.Add(Op{Client: "nemesis", Node: f.Node, Kind: Exit, Start: now, End: now, Outcome: Fail, Error: err.Error()})
 		}
+	case PowerCut:
+		return cutPower(f, n.nodes[f.Node])
+	case Blackout:
+		return cutPower(f, n.nodes...)
+	case Freeze:
+		return n.nodes[f.Node].disk.Freeze()
+	case DiskErrors:
+		return n.nodes[f.Node].disk.Fail()
+	case Rollback:
+		return n.nodes[f.Node].snapshot()
 	case Pause:
 		n.nodes[f.Node].Signal(syscall.SIGSTOP)
 	case Isolate:
@@ -139,9 +154,15 @@ func (n *nemesis) end(f Fault) error {
 		return errors.Join(n.damage(f), n.nodes[f.Node].Start())
 	case DamageBehind:
 		return n.damageBehind(f)
-	case Kill, Restart:
+	case Rollback:
+		return errors.Join(n.nodes[f.Node].rollBack(), n.nodes[f.Node].Start())
+	case Freeze:
+		return n.nodes[f.Node].disk.Thaw()
+	case DiskErrors:
+		return n.nodes[f.Node].disk.Mend()
+	case Kill, PowerCut, Restart:
 		return n.nodes[f.Node].Start()
-	case KillAll:
+	case KillAll, Blackout:
 		var err error
 		for _, node := range n.nodes {
 			err = errors.Join(err, node.Start())

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/test/kit/testdisk"
+	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testproc"
 )
 
@@ -26,7 +28,9 @@ const stopTime = 30 * time.Second
 type node struct {
 	testproc.Process
 	index   int
-	dir     string // data, and the log beside it
+	host    int            // the index of the node whose process serves this one's clients; see Options.Alone
+	dir     string         // data, and the log beside it
+	disk    *testdisk.Disk // nil without Options.Disks
 	amqp    string
 	streams string // stream.listen; empty in a round without streams
 	mqtt    string // mqtt.listen; likewise
@@ -38,7 +42,7 @@ type node struct {
 
 // newNode prepares a node. Its addresses are free ones.
 func newNode(index int, o Options, h *History, amqp, listen string) *node {
-	n := &node{index: index, dir: o.Dir, amqp: amqp, listen: listen, history: h}
+	n := &node{index: index, host: index, dir: o.Dir, amqp: amqp, listen: listen, history: h}
 	n.Process = testproc.Process{
 		Program: o.Program,
 		LogFile: n.logFile(),
@@ -54,12 +58,16 @@ func newNode(index int, o Options, h *History, amqp, listen string) *node {
 	return n
 }
 
-// join has the node form a cluster with others, once all addresses are known.
+// join has the node form a cluster with others, once all addresses are known. Without addresses it
+// runs alone.
 func (n *node) join(initial string) {
 	n.Args = []string{
 		"--data-dir", n.dataDir(), "--node-name", n.name(),
-		"--amqp-listen", n.amqp, "--cluster-listen", n.listen, "--cluster-advertise", n.address, "--cluster-initial", initial,
+		"--amqp-listen", n.amqp,
 		"--admin-listen", "", "--http-listen", "", // their ports may be those of another broker on this machine
+	}
+	if initial != "" {
+		n.Args = append(n.Args, "--cluster-listen", n.listen, "--cluster-advertise", n.address, "--cluster-initial", initial)
 	}
 	if n.mqtt != "" {
 		n.Args = append(n.Args, "--mqtt-listen", n.mqtt)
@@ -67,11 +75,14 @@ func (n *node) join(initial string) {
 	if n.streams != "" {
 		n.Args = append(n.Args, "--stream-listen", n.streams)
 	}
+	if n.disk != nil {
+		n.Program, n.Args = testdisk.Booted(n.bootFile(), n.Program, n.Args...)
+	}
 }
 
-func (n *node) name() string    { return fmt.Sprintf("node%d", n.index) }
-func (n *node) dataDir() string { return filepath.Join(n.dir, n.name()) }
-func (n *node) logFile() string { return n.dataDir() + ".log" }
+func (n *node) name() string    { return fmt.Sprintf("node%d", n.host) }
+func (n *node) dataDir() string { return filepath.Join(n.dir, n.name(), "data") }
+func (n *node) logFile() string { return filepath.Join(n.dir, n.name()+".log") }
 
 // stop ends the process in order. The error says why it did not end well.
 func (n *node) stop() error {
@@ -94,9 +105,6 @@ func (n *node) stop() error {
 	return nil
 }
 
-// troubles are what no log of a node may have.
-var troubles = []string{"panic:", "fatal error:", "DATA RACE", "internal error"}
-
 // readLog returns lines of the log that tell of a bug, and counts those of level error.
 func (n *node) readLog() (bad []string, errorLines int, err error) {
 	f, err := os.Open(n.logFile())
@@ -115,10 +123,8 @@ func (n *node) readLog() (bad []string, errorLines int, err error) {
 			bad = append(bad, line)
 		}
 		n.noteReroute(line)
-		for _, t := range troubles {
-			if strings.Contains(line, t) && len(bad) < maxViolations {
-				bad = append(bad, line)
-			}
+		if testlog.Bug(line) != "" && len(bad) < maxViolations {
+			bad = append(bad, line)
 		}
 	}
 	return bad, errorLines, lines.Err()

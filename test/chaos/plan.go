@@ -36,6 +36,16 @@ const (
 	// then, and the only one that has everything comes back last.
 	DamageBehind FaultKind = "damage-behind"
 
+	// Rollback is a snapshot of the node's data. After a while the node is killed and starts from that.
+	// No other fault holds meanwhile: the cluster cannot know what only that node and an absent one had.
+	Rollback FaultKind = "rollback"
+
+	// These need real file systems.
+	PowerCut   FaultKind = "power-cut"   // the disk keeps what was synced, and a random part of the rest
+	Blackout   FaultKind = "blackout"    // a power cut of all nodes at once
+	Freeze     FaultKind = "freeze"      // writes to the node's disk hang
+	DiskErrors FaultKind = "disk-errors" // writes to the node's disk fail
+
 	// What an operator does while all that goes on.
 	Move      FaultKind = "move"      // queues move to other nodes, quorum queues to other groups, one after the other
 	Drain     FaultKind = "drain"     // a node is drained, and resumed after a while
@@ -43,15 +53,21 @@ const (
 	Convert   FaultKind = "convert"   // classic queues become quorum queues, and classic ones again
 )
 
-// DiskFaults returns the kinds that destroy data. They are for rounds with quorum queues alone,
+// DataFaults returns the kinds that destroy data. They are for rounds with quorum queues alone,
 // because classic queues have one copy.
-func DiskFaults() []FaultKind { return []FaultKind{Wipe, Damage, DamageBehind} }
+func DataFaults() []FaultKind { return []FaultKind{Wipe, Damage, DamageBehind, Rollback} }
 
-func (k FaultKind) destroys() bool { return slices.Contains(DiskFaults(), k) }
+// DiskFaults returns the kinds for rounds with [Options.Disks].
+func DiskFaults() []FaultKind { return []FaultKind{PowerCut, Blackout, Freeze, DiskErrors} }
 
-func (k FaultKind) killsAll() bool { return k == KillAll || k == DamageBehind }
+func (k FaultKind) destroys() bool { return slices.Contains(DataFaults(), k) }
 
-// AllFaults returns all kinds but DiskFaults.
+func (k FaultKind) killsAll() bool { return k == KillAll || k == DamageBehind || k == Blackout }
+
+// dismisses reports whether a node that keeps running may send its clients away.
+func (k FaultKind) dismisses() bool { return k == Drain || k == Freeze || k == DiskErrors }
+
+// AllFaults returns all kinds but DataFaults and DiskFaults.
 func AllFaults() []FaultKind {
 	return []FaultKind{Kill, KillAll, Restart, Pause, Isolate, Strand, Cut, Hang, Slow, Narrow, Move, Drain, Rebalance, Convert}
 }
@@ -79,7 +95,7 @@ func (k FaultKind) track() track {
 // sudden says whether links are lost when the fault begins, and not any more while it holds.
 func (k FaultKind) sudden() bool {
 	switch k {
-	case Kill, KillAll, Wipe, Damage, Isolate, Cut, Reroute:
+	case Kill, KillAll, PowerCut, Blackout, Wipe, Damage, Isolate, Cut, Reroute:
 		return true
 	}
 	return false
@@ -100,7 +116,7 @@ type Fault struct {
 func (f Fault) String() string {
 	what := fmt.Sprintf("%-8s node %d", f.Kind, f.Node)
 	switch f.Kind {
-	case KillAll, Move, Rebalance, Convert:
+	case KillAll, Blackout, Move, Rebalance, Convert:
 		what = fmt.Sprintf("%-8s", f.Kind)
 	case Cut, Hang:
 		what += fmt.Sprintf(" - node %d", f.Other)
@@ -127,7 +143,7 @@ func (f Fault) disturbed(nodes int) []int {
 		return all
 	case Cut, Hang, Slow, Narrow, Reroute:
 		return []int{f.Node, f.Other}
-	case Pause:
+	case Pause, Freeze, DiskErrors:
 		return []int{f.Node}
 	}
 	return nil
@@ -221,6 +237,10 @@ func planFaults(seed uint64, nodes int, length time.Duration, kinds []FaultKind)
 			f.For = between(200*time.Millisecond, 5*time.Second)
 		case Damage, DamageBehind:
 			f.For, f.Files = between(time.Second, 5*time.Second), []string{"replicas", "replicas", "messages", "metadata"}[rng.IntN(4)]
+		case PowerCut, Blackout:
+			f.For = between(500*time.Millisecond, 2*time.Second)
+		case Freeze, DiskErrors:
+			f.For = between(time.Second, 20*time.Second)
 		case Pause:
 			f.For = between(500*time.Millisecond, 8*time.Second)
 		case Slow:
@@ -230,7 +250,7 @@ func planFaults(seed uint64, nodes int, length time.Duration, kinds []FaultKind)
 		default:
 			f.For = between(500*time.Millisecond, 9*time.Second)
 		}
-		overlap := rng.IntN(3) == 0
+		overlap := rng.IntN(3) == 0 && f.Kind != Rollback && last.Kind != Rollback
 		if overlap && alone && last.Kind.track() != f.Kind.track() {
 			f.At = last.At + between(100*time.Millisecond, last.For)
 			alone = false

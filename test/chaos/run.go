@@ -32,13 +32,23 @@ type Options struct {
 	Links      bool // also run shovels and a federation link
 	// Streams has clients use streams: beside quorum queues with QuorumOnly, and otherwise alone.
 	Streams bool
-	MQTT    bool         // likewise for MQTT clients
-	Groups  bool         // queues with message groups take the place of the usual ones
-	Log     func(string) // progress, for people; nil for none
+	MQTT    bool // likewise for MQTT clients
+	Groups  bool // queues with message groups take the place of the usual ones
+	// Disks gives each node a real file system, which needs root and [testdisk.Isolate]. Streams and
+	// MQTT clients then run beside the usual queues.
+	Disks bool
+	// Alone has one node serve the clients and queues of all three. Its faults must be those of all nodes.
+	Alone bool
+	Log   func(string) // progress, for people; nil for none
 }
 
 // usesQueues reports whether clients use the usual queues: no streams, and without groups.
-func (o *Options) usesQueues() bool { return !o.Groups && (!o.Streams && !o.MQTT || o.QuorumOnly) }
+func (o *Options) usesQueues() bool {
+	return !o.Groups && (!o.Streams && !o.MQTT || o.QuorumOnly || o.Disks)
+}
+
+// usesBacklogs reports whether clients also fill the queues of startBacklogs.
+func (o *Options) usesBacklogs() bool { return o.Disks && !o.QuorumOnly }
 
 // Files of a round in its directory, beside the logs and data of the nodes.
 const (
@@ -58,7 +68,8 @@ type round struct {
 	opts    Options
 	plan    Plan
 	history *History
-	nodes   []*node
+	nodes   []*node // as the clients see them
+	hosts   []*node // those of them that have a process
 	wires   *testproc.Wires
 	stable  []string
 	links   *linkClient // nil without Options.Links
@@ -93,10 +104,11 @@ func Run(ctx context.Context, o Options) (report *Report, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.history.Close()) }()
+	r.wires = testproc.NewWires()
+	defer func() { err = errors.Join(err, r.end()) }()
 	if err := r.prepare(); err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.end()) }()
 	if err := r.work(ctx); err != nil {
 		return nil, err
 	}
@@ -114,9 +126,14 @@ func (r *round) prepare() error {
 	if err != nil {
 		return err
 	}
-	r.wires = testproc.NewWires()
 	var initial []string
 	for i := range Nodes {
+		if i > 0 && r.opts.Alone {
+			h := r.hosts[0]
+			r.nodes = append(r.nodes, &node{index: i, dir: h.dir, amqp: h.amqp, streams: h.streams, mqtt: h.mqtt, history: h.history})
+			initial = nil
+			continue
+		}
 		n := newNode(i, r.opts, r.history, addresses[2*i], addresses[2*i+1])
 		if r.opts.Streams {
 			n.streams = addresses[2*Nodes+i]
@@ -125,11 +142,16 @@ func (r *round) prepare() error {
 			n.mqtt = addresses[3*Nodes+i]
 		}
 		if n.address, err = r.wires.Add(&n.Process, n.listen); err != nil {
-			return errors.Join(err, r.wires.Close())
+			return err
 		}
-		r.nodes, initial = append(r.nodes, n), append(initial, n.address)
+		if r.opts.Disks {
+			if err := n.mount(); err != nil {
+				return err
+			}
+		}
+		r.nodes, r.hosts, initial = append(r.nodes, n), append(r.hosts, n), append(initial, n.address)
 	}
-	for _, n := range r.nodes {
+	for _, n := range r.hosts {
 		n.join(strings.Join(initial, ","))
 	}
 	return nil
@@ -137,7 +159,7 @@ func (r *round) prepare() error {
 
 // work is the round from the start of the nodes until everything was looked at.
 func (r *round) work(ctx context.Context) error {
-	for _, n := range r.nodes {
+	for _, n := range r.hosts {
 		if err := n.Start(); err != nil {
 			return err
 		}
@@ -145,7 +167,7 @@ func (r *round) work(ctx context.Context) error {
 	if err := r.declareStableQueues(ctx); err != nil {
 		return err
 	}
-	if err := awaitHealth(ctx, r.nodes, r.stable, true); err != nil { // the first queues were declared while the cluster was growing
+	if err := awaitHealth(ctx, r.hosts, r.stable, true); err != nil { // the first queues were declared while the cluster was growing
 		return err
 	}
 	if r.opts.Links {
@@ -180,7 +202,7 @@ func (r *round) work(ctx context.Context) error {
 		{"completing the exchanges of MQTT", r.fleet.finish},
 		{"looking for all names", e.askForNames},
 		{"reading what the links have carried", r.checkLinks},
-		{"waiting until all members are healthy", func(ctx context.Context) error { return awaitHealth(ctx, r.nodes, r.stable, true) }},
+		{"waiting until all members are healthy", func(ctx context.Context) error { return awaitHealth(ctx, r.hosts, r.stable, true) }},
 	} {
 		r.opts.Log(step.what)
 		if err := step.do(ctx); err != nil {
@@ -207,6 +229,9 @@ func (r *round) declareStableQueues(ctx context.Context) error {
 		}
 		if r.opts.Groups {
 			queues = groupedQueues(n.index, r.opts.QuorumOnly)
+		}
+		for i := n.index; i < backlogs && r.opts.usesBacklogs(); i += Nodes {
+			queues[backlogQueue(i)] = Traits{}
 		}
 		for i, name := range sorted(streams) {
 			if r.opts.Streams && i%Nodes == n.index {
@@ -254,6 +279,9 @@ func (r *round) disturb(ctx context.Context, used *usedNames) error {
 	if r.opts.usesQueues() {
 		w.start()
 	}
+	if r.opts.usesBacklogs() {
+		w.startBacklogs()
+	}
 	if r.opts.Streams {
 		w.startStreams()
 	}
@@ -263,7 +291,7 @@ func (r *round) disturb(ctx context.Context, used *usedNames) error {
 	if r.links != nil {
 		w.done.Go(func() { r.links.publish(working) })
 	}
-	n := &nemesis{nodes: r.nodes, wires: r.wires, history: r.history, say: r.opts.Log, stable: r.stable, used: used}
+	n := &nemesis{nodes: r.hosts, wires: r.wires, history: r.history, say: r.opts.Log, stable: r.stable, used: used}
 	if r.fleet != nil {
 		r.fleet.start(ctx, working)
 		n.stable = append(r.fleet.queues, n.stable...)
@@ -276,18 +304,18 @@ func (r *round) disturb(ctx context.Context, used *usedNames) error {
 
 // stop ends the nodes in order and reads their logs.
 func (r *round) stop() {
-	results := make([]error, len(r.nodes))
+	results := make([]error, len(r.hosts))
 	done := make(chan struct{})
-	for i, n := range r.nodes {
+	for i, n := range r.hosts {
 		go func() {
 			results[i] = n.stop()
 			done <- struct{}{}
 		}()
 	}
-	for range r.nodes {
+	for range r.hosts {
 		<-done
 	}
-	for i, n := range r.nodes {
+	for i, n := range r.hosts {
 		if results[i] != nil {
 			r.broken = append(r.broken, Violation{"process", fmt.Sprintf("node %d: %v", i, results[i])})
 		}
@@ -304,8 +332,11 @@ func (r *round) stop() {
 
 // end ends what still runs.
 func (r *round) end() error {
-	for _, n := range r.nodes {
-		n.Kill()
+	err := r.wires.Close()
+	for _, n := range r.hosts {
+		if n.Kill(); n.disk != nil {
+			err = errors.Join(err, n.disk.Close())
+		}
 	}
-	return r.wires.Close()
+	return err
 }

@@ -1,0 +1,138 @@
+//go:build linux
+
+package chaos
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/brokerd/brokerd/test/kit/testdisk"
+	"github.com/brokerd/brokerd/test/kit/testwait"
+)
+
+// Before most power cuts, every sync takes slowSync for up to slowFor. That widens the moments in
+// which one write is on the disk and another is not.
+const (
+	slowSync = 150 * time.Millisecond
+	slowFor  = 600 * time.Millisecond
+)
+
+// mount gives the node a file system and a boot id of its own.
+func (n *node) mount() (err error) {
+	if n.disk, err = testdisk.Make(filepath.Join(n.dir, n.name())); err != nil {
+		return err
+	}
+	return testdisk.Reboot(n.bootFile())
+}
+
+func (n *node) bootFile() string { return filepath.Join(n.dir, n.name()+".boot") }
+
+// cutPower ends the nodes at the same moment. Their disks keep what was synced and a random part of
+// the rest.
+func cutPower(f Fault, nodes ...*node) error {
+	rng := newSource(uint64(f.At), 'c')
+	errs, releases := make([]error, len(nodes)), make([]func(), len(nodes))
+	if rng.IntN(4) > 0 {
+		var attaching sync.WaitGroup
+		for i, n := range nodes {
+			attaching.Go(func() { releases[i], errs[i] = n.slowSyncs() })
+		}
+		attaching.Wait()
+		time.Sleep(rng.between(0, slowFor))
+	}
+	for _, n := range nodes {
+		n.Signal(syscall.SIGKILL)
+	}
+	for i, n := range nodes {
+		if releases[i] != nil {
+			releases[i]()
+		}
+		n.Kill()
+		errs = append(errs, n.disk.WriteBack(rng.Rand), n.disk.Cut(), n.disk.Remount(), testdisk.Reboot(n.bootFile()))
+	}
+	return errors.Join(errs...)
+}
+
+// slowSyncs delays each of the node's syncs until release is called.
+func (n *node) slowSyncs() (release func(), err error) {
+	const calls = "fsync,fdatasync,msync"
+	strace := exec.Command("strace", "-f", "-o", os.DevNull, "-e", "trace="+calls,
+		"-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, slowSync.Microseconds()), "-p", fmt.Sprint(n.PID()))
+	stderr, err := strace.StderrPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := strace.Start(); err != nil {
+		return nil, err
+	}
+	release = func() {
+		_ = strace.Process.Kill() // it may have ended with the node
+		_ = strace.Wait()         // reports the signal
+	}
+	said := bufio.NewReader(stderr)
+	if line, _ := said.ReadString('\n'); !strings.Contains(line, "attached") {
+		release()
+		return nil, fmt.Errorf("strace: %q", line)
+	}
+	go func() { _, _ = io.Copy(io.Discard, said) }()
+	return release, nil
+}
+
+// snapshot copies the data directory as it is at one moment.
+func (n *node) snapshot() error {
+	n.Signal(syscall.SIGSTOP)
+	defer n.Signal(syscall.SIGCONT)
+	for begin := time.Now(); !n.stopped(); time.Sleep(time.Millisecond) {
+		if time.Since(begin) > testwait.Patience {
+			return errors.New("the process does not stop")
+		}
+	}
+	if out, err := exec.Command("cp", "-a", n.dataDir(), n.dataDir()+".snapshot").CombinedOutput(); err != nil {
+		return fmt.Errorf("cp: %w: %s", err, out)
+	}
+	return nil
+}
+
+// stopped reports whether no thread of the process runs.
+func (n *node) stopped() bool {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", n.PID())) // the pattern is valid
+	for _, name := range threads {
+		if stat, err := os.ReadFile(name); err == nil && !strings.Contains(string(stat), ") T ") {
+			return false
+		}
+	}
+	return true
+}
+
+// rollBack ends the node and replaces its data with the snapshot.
+func (n *node) rollBack() error {
+	n.Kill()
+	n.damaged.Store(true)
+	return errors.Join(os.RemoveAll(n.dataDir()), os.Rename(n.dataDir()+".snapshot", n.dataDir()))
+}
+
+// backlogs is the number of classic queues that get single messages and have no consumer. One of
+// them is nearly always rewriting its small blocks.
+const backlogs = 24
+
+func backlogQueue(i int) string { return fmt.Sprint("backlog-", i) }
+
+// startBacklogs starts the publishers of those queues.
+func (w *workers) startBacklogs() {
+	for _, n := range w.nodes {
+		p := &publisher{w: w, s: w.session("backlog", n), rng: w.rng(uint64(3000 + n.index)), next: func(rng *rand.Rand) Op {
+			return Op{Name: backlogQueue(rng.IntN(backlogs))}
+		}}
+		w.done.Go(p.run)
+	}
+}
