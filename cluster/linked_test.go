@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/store"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
 // startLinked starts a node that may have links to others. It joins those of some, or makes a
@@ -36,7 +37,8 @@ func startLinked(t *testing.T, name string, others ...*Broker) *Broker {
 	messages, err := store.Open(store.Options{Dir: filepath.Join(dir, "store"), Logger: log})
 	must(t, err)
 	b, err := Open(t.Context(), Options{
-		NodeID: name, Node: meta.Node{DisplayName: name}, Meta: meta.Options{Dir: filepath.Join(dir, "meta")}, Store: messages,
+		Machine: testdir.Machine,
+		NodeID:  name, Node: meta.Node{DisplayName: name}, Meta: meta.Options{Dir: filepath.Join(dir, "meta")}, Store: messages,
 		Network: links, Formation: membership.Formation{Join: join}, Logger: log, Opened: func(b *Broker) { self.Store(b) },
 	})
 	must(t, err)

@@ -19,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -127,6 +128,7 @@ func makeNode(t *testing.T, name string, join ...string) *testNode {
 		CommitTimeout: 500 * time.Millisecond, NodeTimeout: 5 * time.Second, Logger: log,
 	})
 	n.Leaders = New(Options{
+		Machine: testdir.Machine,
 		Cluster: cluster, Tasks: tasks, Store: n.disk, CommitTimeout: 500 * time.Millisecond, Logger: log,
 		Effect: &n.mu, ReplicaDir: t.TempDir(), ReplicaMark: filepath.Join(t.TempDir(), "mark"), PublishTimeout: testwait.Patience,
 		NewEngine: func(q *meta.Queue, o queue.Options) Engine {

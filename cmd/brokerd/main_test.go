@@ -17,6 +17,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testproc"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -152,7 +153,7 @@ func start(t *testing.T, args ...string) *broker {
 	if err := b.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(b.Kill)
+	t.Cleanup(func() { b.Kill(); testlog.Check(t, b.Log(0)) })
 	b.await(t, "msg=started")
 	return b
 }

@@ -277,8 +277,8 @@ func TestOutboxMemory(t *testing.T) {
 	defer c.Out.Close(flushTimeout)
 	c.Out.Lock()
 	c.appendContent(1, []byte{0, 0}, body, nil)
-	c.Out.UnlockForFlush()
-	if n := testfront.InspectOutbox(c.Out).ChunkBytes; n < len(body) || n > len(body)+len(body)/8 {
+	defer c.Out.UnlockForFlush()
+	if n := testfront.InspectLockedOutbox(c.Out).ChunkBytes; n < len(body) || n > len(body)+len(body)/8 {
 		t.Errorf("%d bytes of memory for a body of %d", n, len(body))
 	}
 }

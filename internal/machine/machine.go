@@ -24,6 +24,9 @@ type Simulator interface {
 // Machine is what a node runs on. The zero value is the operating system.
 type Machine struct {
 	Simulator Simulator // nil for none
+	// JournalFileSize is the length of new journal files, or zero for the default. They are filled with
+	// zeros, which is costly where one process starts hundreds of nodes.
+	JournalFileSize int64
 }
 
 // Listen opens a TCP listener. A Simulator ignores the socket options.

@@ -1,3 +1,4 @@
 // Package build tests the repository rather than the broker: that imports follow the order of the
-// layers, and that .ci/run selects, retries and reports its sections correctly.
+// layers, that the right packages are linked, and that .ci/run selects and reports its sections
+// correctly and retries nothing but time-outs.
 package build

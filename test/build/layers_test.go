@@ -38,7 +38,8 @@ func mayImport(from, to string) bool {
 	return layer(from) >= 0 && layer(from) <= layer(to)
 }
 
-// wrongImports checks every Go file but the tests, whatever its build tags.
+// wrongImports checks every Go file but the tests, whatever its build tags. Product code must not
+// import package testing either, which could tell it that it runs in a test.
 func wrongImports(t *testing.T, tree fs.FS) (wrong []string) {
 	t.Helper()
 	err := fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
@@ -60,7 +61,7 @@ func wrongImports(t *testing.T, tree fs.FS) (wrong []string) {
 		}
 		for _, spec := range file.Imports {
 			to, ours := strings.CutPrefix(strings.Trim(spec.Path.Value, `"`), modulePath)
-			if ours && !mayImport(path.Dir(name), to) {
+			if ours && !mayImport(path.Dir(name), to) || to == "testing" && !strings.HasPrefix(name, "test/") {
 				wrong = append(wrong, name+" imports "+to)
 			}
 		}
@@ -89,5 +90,8 @@ func TestWrongImportsAreFound(t *testing.T) {
 		if got := wrongImports(t, tree); len(got) != 1 {
 			t.Errorf("%s imports %s: got %q, want one finding", from, to, got)
 		}
+	}
+	if got := wrongImports(t, fstest.MapFS{"store/a.go": {Data: []byte(`package a; import "testing"`)}}); len(got) != 1 {
+		t.Errorf("store imports testing: got %q, want one finding", got)
 	}
 }

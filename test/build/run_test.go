@@ -29,9 +29,9 @@ func once(t *testing.T, name string) bool {
 func exit(status int) { os.Exit(status) }
 `
 
-// run runs a section of .ci/run on a module with the given packages, each a file of tests, and
-// returns what it printed and whether it passed.
-func run(t *testing.T, packages map[string]string) (string, bool) {
+// run runs a section of .ci/run, reduced to its tests, on a module with the given packages. Each is a
+// file of tests. It returns what the script printed and whether it passed.
+func run(t *testing.T, section string, packages map[string]string) (string, bool) {
 	t.Helper()
 	script, err := os.ReadFile("../../.ci/run")
 	if err != nil {
@@ -47,13 +47,13 @@ func run(t *testing.T, packages map[string]string) (string, bool) {
 			t.Fatal(err)
 		}
 	}
-	write(".ci/run", string(script), 0o755)
+	write(".ci/run", strings.Replace(string(script), `"section_$2"`, `[[ $2 == install ]] || tests "$2" ./...`, 1), 0o755)
 	write("go.mod", "module planted\n\ngo 1.26\n", 0o644)
 	for name, tests := range packages {
 		write(name+"/once_test.go", once, 0o644)
 		write(name+"/planted_test.go", "package planted\n\nimport \"testing\"\n\n"+tests, 0o644)
 	}
-	command := exec.Command(filepath.Join(module, ".ci/run"), "test")
+	command := exec.Command(filepath.Join(module, ".ci/run"), section)
 	command.Env = append(os.Environ(), "PLANTED="+t.TempDir(), "CI_RUN_LIMITED=", "CI_LIMIT=5m")
 	output, err := command.CombinedOutput()
 	if _, exited := err.(*exec.ExitError); err != nil && !exited {
@@ -67,46 +67,48 @@ func summary(output string) string {
 	return strings.Join(regexp.MustCompile(`(?m)^unsteady .*`).FindAllString(output, -1), "\n")
 }
 
-func TestPassesWhatFailsOnce(t *testing.T) {
+// late is a test that times out the first time.
+const late = `func TestLate(t *testing.T) { t.Run("part", func(t *testing.T) { if once(t, "late") { t.Fatal("waited 30s in vain: a node") } }) }
+`
+
+func TestTimeOutsGetASecondTry(t *testing.T) {
 	t.Parallel()
-	output, passed := run(t, map[string]string{
-		"good": `func TestGood(t *testing.T) {}`,
-		"named": `
-			func TestOnce(t *testing.T) { t.Run("part", func(t *testing.T) { if once(t, "named") { t.Error("the first time") } }) }
-			func TestOther(t *testing.T) { if !once(t, "other") { t.Error("ran again, though it had passed") } }`,
-		"panics": `
-			func TestPanic(t *testing.T) { if once(t, "panic") { panic("the first time") } }
-			func TestLater(t *testing.T) { once(t, "later") }`,
-		"silent": `func TestExit(t *testing.T) { if once(t, "exit") { exit(3) } }`,
-	})
-	want := "unsteady     test planted/named TestOnce\nunsteady     test planted/panics .\nunsteady     test planted/silent ."
-	if got := summary(output); !passed || got != want {
-		t.Fatalf("passed is %v, the summary names\n%s\nwant true and\n%s\nof\n%s", passed, got, want, output)
-	}
-	_, log, found := strings.Cut(output, "\n== unsteady, passed alone: test planted/named TestOnce\n")
-	if !found || !strings.Contains(log, "planted_test.go:6: the first time") {
-		t.Errorf("the log of the unsteady test is missing at the end of\n%s", output)
+	for _, section := range []string{"e2e", "page"} {
+		output, passed := run(t, section, map[string]string{
+			"p": late + `func TestOther(t *testing.T) { if !once(t, "other") { t.Error("ran again, though it had passed") } }`,
+		})
+		if got, want := summary(output), "unsteady     "+section+" planted/p TestLate"; !passed || got != want {
+			t.Fatalf("passed is %v, the summary names\n%s\nwant true and\n%s\nof\n%s", passed, got, want, output)
+		}
+		if _, log, _ := strings.Cut(output, "\n== unsteady, passed alone: "); !strings.Contains(log, "--- FAIL: TestLate") {
+			t.Errorf("the log of the unsteady test is missing at the end of\n%s", output)
+		}
 	}
 }
 
-func TestFailsWhatFailsAgain(t *testing.T) {
+func TestOtherFailuresAreFinal(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]string{
-		"named": `func TestAlways(t *testing.T) { t.Error("always") }`,
-		"panic": `func TestAlways(t *testing.T) { panic("always") }`,
-		"build": `func TestAlways(t *testing.T) { undefined() }`,
+	first := func(does string) string {
+		return late + `func TestFirst(t *testing.T) { if once(t, "first") { ` + does + ` } }`
+	}
+	for name, c := range map[string]struct{ section, tests string }{
+		"time-out of a unit test": {"test", late},
+		"second time-out":         {"e2e", `func TestAlways(t *testing.T) { t.Fatal("waited 30s in vain: a node") }`},
+		"wrong value":             {"e2e", first(`t.Error("got 1, want 2\ncontext deadline exceeded")`)},
+		"wrong value in a part":   {"page", first(`t.Run("a", func(t *testing.T) { t.Error("got 1") }); t.Run("b", func(t *testing.T) { t.Error("i/o timeout") })`)},
+		"bug in a broker":         {"e2e", first(`t.Error("the broker has reported an internal error"); t.Fatal("waited 30s in vain: a node")`)},
+		"panic":                   {"e2e", first(`t.Error("waited 30s in vain: a node"); panic("oops")`)},
+		"exit":                    {"e2e", first(`exit(3)`)},
+		"build":                   {"e2e", first(`undefined()`)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			output, passed := run(t, map[string]string{
-				"always": test,
-				"once":   `func TestOnce(t *testing.T) { if once(t, "once") { t.Error("the first time") } }`,
-			})
-			if passed || !strings.Contains(output, "\ntest         FAILED ") {
+			output, passed := run(t, c.section, map[string]string{"p": c.tests})
+			if passed || !regexp.MustCompile(`\n`+c.section+` +FAILED `).MatchString(output) {
 				t.Errorf("passed is %v, want a run that fails:\n%s", passed, output)
 			}
-			if again, want := strings.Contains(output, "== second try: test planted/always"), name != "build"; again != want {
-				t.Errorf("whether the package was tried again is %v, want %v:\n%s", again, want, output)
+			if again, want := strings.Contains(output, "== second try"), name == "second time-out"; again != want {
+				t.Errorf("whether a test was tried again is %v, want %v:\n%s", again, want, output)
 			}
 		})
 	}

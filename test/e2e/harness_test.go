@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/test/kit/testdir"
+	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testproc"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -43,9 +44,7 @@ func newBroker(t *testing.T, args ...string) *broker {
 	}
 	t.Cleanup(func() {
 		b.kill()
-		if _, report, found := strings.Cut(b.log(0), "WARNING: DATA RACE"); found { // with -race-brokerd
-			t.Errorf("data race in the broker:\n%.4000s", report)
-		}
+		testlog.Check(t, b.log(0))
 		if t.Failed() {
 			t.Logf("end of the broker's log:\n%s", b.logTail())
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/test10"
+	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testproc"
@@ -52,7 +53,7 @@ func TestPage(t *testing.T) {
 		"--cluster-listen", testnet.FreeAddress(t), "--join", seed}}
 	must(t, testproc.Build(ctx, "brokerd", west.Program, "-tags", testproc.Checked))
 	must(t, west.Start())
-	defer west.Kill()
+	defer func() { west.Kill(); testlog.Check(t, west.Log(0)) }()
 	must(t, west.Listening(westAddr))
 	testwait.Until(t, "three voters", func() bool {
 		nodes := north.Broker().Cluster().Nodes()

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testproc"
 )
@@ -53,7 +54,8 @@ func TestSignOn(t *testing.T) {
 		p.LogFile = filepath.Join(dir, address+".log")
 		must(t, p.Start())
 		t.Cleanup(func() {
-			if p.Kill(); t.Failed() || strings.Contains(p.Log(0), "eyJ") {
+			p.Kill()
+			if testlog.Check(t, p.Log(0)); t.Failed() || strings.Contains(p.Log(0), "eyJ") {
 				t.Errorf("the log of %s, which must have no token:\n%s", p.Program, p.Log(0))
 			}
 		})
@@ -61,7 +63,7 @@ func TestSignOn(t *testing.T) {
 	}
 	start(provider, &testproc.Process{Program: "node", Args: []string{"provider.js"}, Env: env})
 	for _, program := range []string{"brokerd", "brokerctl"} {
-		must(t, testproc.Build(ctx, program, filepath.Join(dir, program)))
+		must(t, testproc.Build(ctx, program, filepath.Join(dir, program), "-tags", testproc.Checked))
 	}
 	for i := range webs {
 		name, clients := fmt.Sprint("node", i), testnet.FreeAddress(t)

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"testing"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
@@ -43,11 +42,7 @@ func (g *Groups) openJournal() error {
 	if g.disk, err = journal.Dir(filepath.Join(g.opts.Dir, "snapshots"), 0); err != nil {
 		return fmt.Errorf("groups: %w", err)
 	}
-	o := journal.Options{Disk: disk, LastRun: lastRun, Machine: g.opts.Machine, Logger: g.opts.Logger}
-	if testing.Testing() {
-		// New files are filled with zeros, and a test process starts hundreds of nodes.
-		o.FileSize = 4 << 20
-	}
+	o := journal.Options{Disk: disk, LastRun: lastRun, FileSize: g.opts.Machine.JournalFileSize, Machine: g.opts.Machine, Logger: g.opts.Logger}
 	if hasOnlyCopy(s, g.node) {
 		o.BeforeCut = g.keepDamaged
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testproc"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -23,7 +24,7 @@ func startBroker(t *testing.T, flags ...string) string {
 		Program: filepath.Join(dir, "brokerd"), Args: []string{"--amqp-listen", address, "--data-dir", filepath.Join(dir, "data")}, LogFile: filepath.Join(dir, "log"),
 	}
 	p.Args = append(p.Args, flags...)
-	if err := testproc.Build(t.Context(), "brokerd", p.Program); err != nil {
+	if err := testproc.Build(t.Context(), "brokerd", p.Program, "-tags", testproc.Checked); err != nil {
 		t.Fatal(err)
 	}
 	if err := p.Start(); err != nil {
@@ -35,6 +36,7 @@ func startBroker(t *testing.T, flags ...string) string {
 			t.Errorf("brokerd: %v, %v\n%s", state, err, p.Log(0))
 			p.Kill()
 		}
+		testlog.Check(t, p.Log(0))
 	})
 	if err := p.Listening(address); err != nil {
 		t.Fatal(err)

@@ -19,6 +19,12 @@ type OutboxState struct {
 func InspectOutbox(o *transport.Outbox) OutboxState {
 	o.Lock()
 	defer o.UnlockForFlush()
+	return InspectLockedOutbox(o)
+}
+
+// InspectLockedOutbox is InspectOutbox for a caller that holds the lock, so that nothing is sent
+// before it has looked.
+func InspectLockedOutbox(o *transport.Outbox) OutboxState {
 	field := reflect.ValueOf(o).Elem().FieldByName
 	s := OutboxState{
 		Pending:    int(field("pending").Int()),

@@ -1,4 +1,5 @@
-// Package testlog collects the log of a test's nodes and prints it if the test fails.
+// Package testlog collects the log of a test's nodes and prints it if the test fails. A log that
+// reports a bug fails the test.
 package testlog
 
 import (
@@ -20,7 +21,7 @@ func New(t testing.TB) *slog.Logger {
 	}
 	j := new(journal)
 	t.Cleanup(func() {
-		if t.Failed() {
+		if Check(t, j.firstBug()); t.Failed() {
 			t.Logf("log of the nodes:\n%s", j.latest())
 		}
 	})
@@ -31,6 +32,7 @@ func New(t testing.TB) *slog.Logger {
 type journal struct {
 	mu          sync.Mutex
 	before, now []byte
+	bug         string // the first line that reports one
 }
 
 func (j *journal) Write(line []byte) (int, error) {
@@ -40,7 +42,16 @@ func (j *journal) Write(line []byte) (int, error) {
 		j.before, j.now = j.now, nil
 	}
 	j.now = append(j.now, line...)
+	if j.bug == "" && bytes.Contains(line, []byte("internal error")) {
+		j.bug = Bug(string(line))
+	}
 	return len(line), nil
+}
+
+func (j *journal) firstBug() string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.bug
 }
 
 // latest returns the last lines.

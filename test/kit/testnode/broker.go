@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/store"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
 // OpenBroker starts a broker of one node with its data in dir, and neither listeners nor a network.
@@ -19,7 +20,7 @@ func OpenBroker(dir string, log *slog.Logger, adjust ...func(*cluster.Options)) 
 		return nil, nil, err
 	}
 	o := cluster.Options{
-		NodeID: "n1", ClusterName: "test", Store: st, LoopbackUsers: []string{"guest"}, Logger: log,
+		NodeID: "n1", ClusterName: "test", Store: st, LoopbackUsers: []string{"guest"}, Logger: log, Machine: testdir.Machine,
 		Meta: meta.Options{Dir: filepath.Join(dir, "meta"), Bootstrap: true},
 	}
 	for _, f := range adjust {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -28,6 +29,7 @@ func Config(dir string, edit ...func(*config.Config)) *config.Config {
 	cfg.AMQP.Listen, cfg.Cluster.Listen = []string{"127.0.0.1:0"}, "127.0.0.1:0"
 	cfg.Admin.Listen, cfg.HTTP.Listen = "", ""
 	cfg.Store.Sync = config.SyncOS // a node in this process never sees a power cut
+	cfg.Machine = testdir.Machine
 	for _, e := range edit {
 		e(cfg)
 	}
