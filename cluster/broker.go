@@ -151,6 +151,7 @@ type Broker struct {
 	sender   *republish.Sender
 	hub      *pubsub.Hub
 	mqtt     *mqttstore.Client
+	wills    wills
 	admin    nameLocks
 	stats    stats
 	owners   sync.Map // IDs of the open connections that may own exclusive queues

@@ -1,7 +1,10 @@
 package cluster
 
 import (
+	"context"
+
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/cluster/routing"
@@ -39,6 +42,7 @@ func (b *Broker) MQTTStats() (sum MQTTStats) {
 			s := e.mqtt.Stats()
 			sum.Retained, sum.RetainedBytes, sum.Waiting = sum.Retained+s.Retained, sum.RetainedBytes+s.RetainedBytes, sum.Waiting+s.Waiting
 			sum.Refused, sum.Resent = sum.Refused+s.Refused, sum.Resent+s.Resent
+			sum.Wills, sum.WillsPublished, sum.WillsRefused = sum.Wills+s.Wills, sum.WillsPublished+s.WillsPublished, sum.WillsRefused+s.WillsRefused
 		} else if MQTTSessionOf(state, e.def.VHost, e.def.Name) != nil {
 			sum.Sessions++
 		}
@@ -58,15 +62,29 @@ func (s mqttStores) Find(vhost string) queue.Handle {
 	return nil
 }
 
-func (s mqttStores) Create(vhost string) (queue.Handle, error) {
+func (s mqttStores) Retains(vhost string) bool {
+	q := s.broker.State().AnyQueue(vhost, meta.MQTTStore)
+	return q != nil && !q.RetainsNothing()
+}
+
+func (s mqttStores) Prepare(vhost string, use mqttstore.Use) (queue.Handle, error) {
 	b := s.broker
 	a, err := b.Act(b.tasks.Staying(), nil, vhost)
 	if err != nil {
 		return nil, err
 	}
-	q := meta.Queue{VHost: vhost, Name: meta.MQTTStore, Type: meta.TypeStore, Durable: true}
-	r, err := a.proposeReplicated(&q.Group, placement{leader: b.leaders.Place(false).Node, size: min(b.opts.GroupSize, MaxGroupSize)},
-		func() (meta.Result, error) { return a.propose(meta.DeclareQueue{Queue: q}) })
+	r := meta.Result{Queue: b.State().AnyQueue(vhost, meta.MQTTStore)}
+	if r.Queue == nil {
+		q := meta.Queue{VHost: vhost, Name: meta.MQTTStore, Type: meta.TypeStore, Durable: true}
+		if use == mqttstore.ForWills {
+			q.Arguments = wire.Table{{Name: "x-retains", Value: wire.Bool(false)}}.Encode()
+		}
+		r, err = a.proposeReplicated(&q.Group, placement{leader: b.leaders.Place(false).Node, size: min(b.opts.GroupSize, MaxGroupSize)},
+			func() (meta.Result, error) { return a.propose(meta.DeclareQueue{Queue: q}) })
+	}
+	if err == nil && use == mqttstore.ForRetained && r.Queue.RetainsNothing() {
+		r, err = a.propose(meta.SetQueueArguments{ID: r.Queue.ID})
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -77,6 +95,15 @@ func (b *Broker) newMQTTEngine(q *meta.Queue, o *queue.Options) *mqttstore.Engin
 	routes := func() *routing.VHost { return b.routing.Load().VHost(q.VHost) }
 	return mqttstore.New(mqttstore.Options{ID: q.ID, Log: o.Log, States: o.Recovered.States, Limit: b.opts.MaxRetainedBytes,
 		Routes: routes, Spawn: b.tasks.Spawn, Logger: b.log.With("vhost", q.VHost),
+		Nodes: willNodes{b},
+		PublishWill: func(ctx context.Context, by mqttstore.Author, data []byte) bool {
+			publish := b.wills.publisher.Load()
+			if publish == nil || b.tasks.Staying().Err() != nil {
+				return false
+			}
+			(*publish)(ctx, q.VHost, by, data)
+			return b.tasks.Staying().Err() == nil // a node that stops refuses messages
+		},
 		Deleted: func(id uint64) bool { return b.State().Deleted(id) },
 		Target: func(id uint64) *routing.Queue {
 			def, v := b.State().QueueByID(id), routes()

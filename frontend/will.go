@@ -3,6 +3,8 @@ package frontend
 import (
 	"context"
 	"errors"
+
+	"github.com/brokerd/brokerd/cluster/auth"
 )
 
 // Outlast runs f on a goroutine that may outlast the connection. Server.Shutdown closes stopping
@@ -14,7 +16,12 @@ func (c *Conn) Outlast(f func(stopping <-chan struct{})) {
 // PublishWill is Server.Publish in the name of a client whose connection has ended. It ignores
 // alarms, because the message is in memory already and cannot be sent again.
 func (c *Conn) PublishWill(ctx context.Context, m Message) error {
-	_, confirmed, err := c.srv.publish(ctx, c.Access, c.user, c.VHost, m, true)
+	return c.srv.PublishWill(ctx, c.Access, c.user, c.VHost, m)
+}
+
+// PublishWill is Conn.PublishWill for a client of a node that is lost.
+func (s *Server) PublishWill(ctx context.Context, access Access, user *auth.Identity, vhost string, m Message) error {
+	_, confirmed, err := s.publish(ctx, access, user, vhost, m, true)
 	if err == nil && !confirmed {
 		return errors.New("a queue has not accepted the message")
 	}

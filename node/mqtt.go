@@ -24,3 +24,8 @@ func (n *Node) newMQTTProtocol() (frontend.Protocol, error) {
 	}
 	return mqtt.New(o), nil
 }
+
+// publishWills lets the node publish the wills that lost nodes have left in the stores that it leads.
+func (n *Node) publishWills() {
+	n.broker.PublishWillsBy(mqtt.WillPublisher(n.server, n.broker, n.log))
+}

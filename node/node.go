@@ -219,6 +219,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		return nil, err
 	}
 	n.serving.Store(n.server)
+	n.publishWills()
 	n.watch.Go(n.watchResources)
 	if err := n.listen(ctx); err != nil {
 		return nil, err

@@ -12,6 +12,16 @@ const MQTTStore = "amq.mqtt.store"
 // IsMQTTStore reports whether q is the MQTTStore of its vhost.
 func (q *Queue) IsMQTTStore() bool { return q.Type == TypeStore && q.Name == MQTTStore }
 
+// versionOfWills is the version since which an MQTTStore keeps wills, and may have arguments.
+const versionOfWills = 14
+
+// KnowsWills reports whether all nodes can keep and publish stored wills.
+func (s *State) KnowsWills() bool { return s.checkVersion(versionOfWills) == nil }
+
+// RetainsNothing reports whether q is an MQTTStore that was made for wills and has never had a
+// retained message. Subscribers need not ask it. Only such a store has arguments.
+func (q *Queue) RetainsNothing() bool { return q.IsMQTTStore() && len(q.Arguments) > 0 }
+
 // SetQueueArguments replaces the arguments of a queue. Only those that a policy could set as well
 // may differ. Errors: ErrNoQueue.
 type SetQueueArguments struct {

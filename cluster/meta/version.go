@@ -32,7 +32,8 @@ import (
 //	   DeclareExchange with a Group, ConvertQueue with Store, RemoveNode with KeepExchanges
 //	12 shovels, federation, migrations and streams
 //	13 MQTT sessions, external logins, message groups, leases and quotas
-const CommandVersion = 13
+//	14 stored MQTT wills
+const CommandVersion = 14
 
 // versionOfChoice is the version since which vhosts choose how policies apply.
 const versionOfChoice = 4
@@ -107,6 +108,9 @@ func versionOf(c Command) uint32 {
 	case SetQueueArguments:
 		return versionOfMQTT
 	case DeclareQueue:
+		if c.Queue.RetainsNothing() {
+			return versionOfWills
+		}
 		if c.Queue.IsMQTTStore() {
 			return versionOfMQTT
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
 )
@@ -21,8 +22,10 @@ const (
 type Stores interface {
 	// Find returns the queue of a store, or nil if there is none. It does not block.
 	Find(vhost string) queue.Handle
-	// Create is Find, but declares a missing store.
-	Create(vhost string) (queue.Handle, error)
+	// Retains reports whether a vhost has a store that may hold retained messages. It does not block.
+	Retains(vhost string) bool
+	// Prepare is Find, but first declares a missing store, or opens it for a further use.
+	Prepare(vhost string, use Use) (queue.Handle, error)
 	// Spawn runs a task in a goroutine, unless the node is stopping.
 	Spawn(task func()) bool
 }
@@ -54,14 +57,55 @@ func NewClient(s Stores) *Client {
 
 // Retain makes an encoded record, which it keeps, the retained message of a topic. An empty record
 // deletes the message. Retain blocks only while too much is unsent. done must not block. It gets
-// ErrClaimed if the topic has a message from a later connection of the same client.
+// ErrClaimed if a later connection of the same client has set or deleted the topic's message. A
+// call that is held up has no effect if someone else has done so meanwhile.
 func (c *Client) Retain(vhost, topic string, record []byte, by Author, done func(error)) {
-	c.submit(vhost, op{Kind: opRetain, Topic: topic, Record: record, By: by}, func(_ result, err error) { done(err) })
+	c.RetainWill(vhost, topic, record, by, false, done)
+}
+
+// RetainWill is Retain. With ifOwned it is also refused whenever CheckWill would be.
+func (c *Client) RetainWill(vhost, topic string, record []byte, by Author, ifOwned bool, done func(error)) {
+	c.submit(vhost, op{Kind: opRetain, Topic: topic, Record: record, By: by, IfOwned: ifOwned, received: time.Now()},
+		func(_ result, err error) { done(err) })
+}
+
+// KeepWill stores a will and keeps its data. It includes Succeed.
+func (c *Client) KeepWill(vhost string, by Author, w Will) (pending bool, _ error) {
+	r, err := c.call(vhost, op{Kind: opKeepWill, By: by, Will: w})
+	return r.Pending, err
+}
+
+// Succeed reports a new connection of a client, which drops its delayed wills if it resumes the
+// session and makes all others due. pending means that the store is still publishing one.
+func (c *Client) Succeed(vhost string, by Author, resumes bool) (pending bool, _ error) {
+	r, err := c.call(vhost, op{Kind: opSucceed, By: by, Will: Will{Resumes: resumes}})
+	return r.Pending, err
+}
+
+// DelayWill reports that the connection of a will has ended, and that its delay begins.
+func (c *Client) DelayWill(vhost string, by Author, delay time.Duration) error {
+	_, err := c.call(vhost, op{Kind: opDelayWill, By: by, Will: Will{Delay: delay}})
+	return err
+}
+
+// CheckWill returns ErrClaimed unless a stored will is still for its own node to publish.
+func (c *Client) CheckWill(vhost string, by Author) error {
+	_, err := c.call(vhost, op{Kind: opCheckWill, By: by})
+	return err
+}
+
+// RevokeWill deletes a will.
+func (c *Client) RevokeWill(vhost string, by Author) error {
+	_, err := c.call(vhost, op{Kind: opRevokeWill, By: by})
+	return err
 }
 
 // Page returns retained messages that match a valid filter, starting at the topic from. The empty
 // filter matches all topics, even those that begin with $.
 func (c *Client) Page(vhost, filter, from string) (Page, error) {
+	if !c.stores.Retains(vhost) {
+		return Page{}, nil
+	}
 	r, err := c.call(vhost, op{Kind: opMatch, Topic: filter, From: from})
 	return r.Page, err
 }
@@ -125,7 +169,7 @@ func (c *Client) enqueue(vhost string, o op, done func(result, error)) (queued b
 		c.room.Wait()
 	}
 	if l == nil {
-		if !o.creates() && c.stores.Find(vhost) == nil {
+		if o.use() == unused && c.stores.Find(vhost) == nil {
 			return false, nil
 		}
 		if !c.stores.Spawn(func() { c.run(vhost) }) {
@@ -141,7 +185,12 @@ func (c *Client) enqueue(vhost string, o op, done func(result, error)) (queued b
 // run sends one request at a time until the lane of a vhost is empty.
 func (c *Client) run(vhost string) {
 	for next := c.take(vhost); len(next.ops) > 0; next = c.take(vhost) {
-		results, err := c.ask(vhost, next.ops)
+		results, err := c.ask(vhost, timed(next.ops, true))
+		if i := slices.IndexFunc(results, func(r result) bool { return r.Refusal == errAgain }); i >= 0 {
+			var rest []result
+			rest, err = c.ask(vhost, timed(next.ops[i:], false))
+			results = append(results[:i], rest...)
+		}
 		for i, done := range next.done {
 			switch {
 			case i >= len(results):
@@ -173,9 +222,12 @@ func (c *Client) take(vhost string) lane {
 }
 
 func (c *Client) ask(vhost string, ops []op) (_ []result, err error) {
-	h := c.stores.Find(vhost)
-	if h == nil && slices.ContainsFunc(ops, func(o op) bool { return o.creates() }) {
-		h, err = c.stores.Create(vhost)
+	h, use := c.stores.Find(vhost), unused
+	for i := range ops {
+		use = max(use, ops[i].use())
+	}
+	if use != unused {
+		h, err = c.stores.Prepare(vhost, use)
 	}
 	if h == nil {
 		return nil, err

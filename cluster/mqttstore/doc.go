@@ -1,6 +1,6 @@
 // Package mqttstore holds what MQTT keeps for one virtual host apart from queues: retained
-// messages, the QoS 2 state of persistent sessions, and accepted QoS 2 messages that have not
-// reached all their queues yet.
+// messages, wills, the QoS 2 state of persistent sessions, and accepted QoS 2 messages that have
+// not reached all their queues yet.
 //
 // The data are state values (block.State) in the Raft log of an internal quorum queue that never
 // holds a message. The store therefore has that queue's failover, membership changes and repair. An
@@ -22,5 +22,6 @@
 // # Concurrency
 //
 // Client and Engine are safe for concurrent use, and have goroutines only while they have work: one
-// for each virtual host and one for each target queue.
+// for each virtual host and each target queue, one that watches the nodes of wills, and those that
+// publish wills.
 package mqttstore

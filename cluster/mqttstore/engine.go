@@ -2,6 +2,7 @@ package mqttstore
 
 import (
 	"cmp"
+	"container/list"
 	"context"
 	"log/slog"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
@@ -24,13 +26,16 @@ type Options struct {
 	ID     uint64 // of the store's queue
 	Log    block.Log
 	States []block.State // what Log holds of the queue
-	Limit  int64         // bytes of retained messages
+	Limit  int64         // bytes of retained messages, and of wills
 	// Deleted reports whether a queue is known to be deleted. It must not block.
 	Deleted func(queue uint64) bool
 	// Target returns a queue, or nil if this node does not know it.
 	Target func(queue uint64) *routing.Queue
 	// Routes returns those of the vhost, or nil if that is deleted.
 	Routes func() *routing.VHost
+	Nodes  Nodes
+	// PublishWill publishes Will.Data, or gives up on it. It returns false if it cannot try yet.
+	PublishWill func(ctx context.Context, by Author, data []byte) bool
 	// Spawn runs a task in a goroutine, unless the node is stopping.
 	Spawn  func(task func()) bool
 	Logger *slog.Logger
@@ -43,14 +48,16 @@ type Engine struct {
 	ctx  context.Context // ends with Stop
 	stop context.CancelFunc
 
-	mu       sync.Mutex // guards the rest, and orders submissions to the log
-	values   values
-	retained *iradix.Txn[*retained] // by keyOf
-	sessions map[uint64]*session
-	relay    relay
-	stats    Stats
-	sweeper  *time.Timer
-	swept    time.Time
+	mu         sync.Mutex // guards the rest, and orders submissions to the log
+	values     values
+	retained   *iradix.Txn[*retained] // by keyOf
+	sessions   map[uint64]*session
+	relay      relay
+	tombstones tombstones
+	wills      wills
+	stats      Stats
+	sweeper    *time.Timer
+	swept      time.Time
 }
 
 type session struct {
@@ -64,6 +71,8 @@ func New(o Options) *Engine {
 	e := &Engine{opts: o, values: values{log: o.Log, queue: o.ID}, retained: iradix.New[*retained]().Txn(),
 		sessions: map[uint64]*session{}, stats: Stats{Limit: cmp.Or(o.Limit, DefaultLimit)}}
 	e.opts.States, e.relay.lines = nil, map[uint64]*line{}
+	e.tombstones.index, e.tombstones.latest = map[grave]*list.Element{}, map[string]*tombstone{}
+	e.wills = wills{byClient: map[uint64][]*will{}, byRun: map[meta.Owner]map[*will]struct{}{}, succeeded: map[*will]struct{}{}}
 	e.ctx, e.stop = context.WithCancel(context.Background())
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -73,6 +82,7 @@ func New(o Options) *Engine {
 		defer e.mu.Unlock()
 		if e.ctx.Err() == nil {
 			e.sweep()
+			e.ageTombstones()
 			e.sweeper.Reset(sweepPause)
 		}
 	})
@@ -88,6 +98,10 @@ func (e *Engine) load(p place, value []byte) {
 		e.sessions[id] = &session{p, f.number(), f.number(), f.bytes()}
 	case tagBatch:
 		close(e.enqueue(p, f).committed)
+	case tagTombstone:
+		e.tombstones.add(p, f)
+	case tagWill:
+		e.loadWill(p, f)
 	case tagCounter:
 		e.relay.counter, e.relay.last = p, f.number()
 	}
@@ -114,11 +128,27 @@ func (e *Engine) Serve(request any) any {
 		case opMatch:
 			r.Page = e.match(o.Topic, o.From, &budget)
 		case opRetain:
-			r.Refusal = e.retain(o.Topic, o.Record, o.By)
+			if r.Refusal = e.retainUnlessLate(o); r.Refusal == errAgain {
+				return results // the later ops must not overtake it
+			}
 		case opClaim:
 			r.State = e.claim(o.Write.Session, o.Write.Owner)
 		case opWrite:
 			r.Refusal = e.write(&o.Write)
+		case opKeepWill:
+			if r.Refusal = e.keepWill(o.By, &o.Will); r.Refusal == "" {
+				r.Pending = e.succeed(o.By, o.Will.Resumes)
+			}
+		case opSucceed:
+			r.Pending = e.succeed(o.By, o.Will.Resumes)
+		case opDelayWill:
+			e.delayWill(e.owned(o.By), o.Will.Delay)
+		case opCheckWill:
+			if e.owned(o.By) == nil {
+				r.Refusal = ErrClaimed
+			}
+		case opRevokeWill:
+			e.dropWill(e.findWill(o.By))
 		default:
 			r.Refusal = errUnknown
 		}

@@ -61,7 +61,11 @@ func (l *recorder) states() (list []block.State) {
 const deletedQueue = 99
 
 func lead(t *testing.T, l *recorder, targets map[uint64]*queue.Queue) *Engine {
-	e := New(Options{ID: 7, Log: l, States: l.states(), Logger: slog.New(slog.DiscardHandler),
+	return new(world).lead(t, l, targets)
+}
+
+func (w *world) lead(t *testing.T, l *recorder, targets map[uint64]*queue.Queue) *Engine {
+	e := New(Options{Nodes: w, PublishWill: w.publish, ID: 7, Log: l, States: l.states(), Logger: slog.New(slog.DiscardHandler),
 		Spawn:   func(task func()) bool { go task(); return true },
 		Deleted: func(id uint64) bool { return id == deletedQueue },
 		Target: func(id uint64) *routing.Queue {
@@ -162,16 +166,19 @@ func TestLimitExpiryAndSweep(t *testing.T) {
 		l := new(recorder)
 		e, brief := lead(t, l, nil), record("x")
 		block.SetDeadline(brief, time.Now().Add(5*time.Second).UnixMilli())
-		e.stats.Limit = 2 * entryOverhead
-		retain := func(topic string) Refusal { return e.do(op{Kind: opRetain, Topic: topic, Record: brief}).Refusal }
+		e.stats.Limit = 2 * entryOverhead // too little for a tombstone
+		retain := func(topic string) Refusal {
+			return e.do(op{Kind: opRetain, Topic: topic, Record: brief, By: Author{1, 1}}).Refusal
+		}
 		want(t, "first, second, replaced", []Refusal{retain("a"), retain("b"), retain("a")}, []Refusal{"", ErrFull, ""})
 		time.Sleep(5 * time.Second) // in the bubble's time
 		want(t, "after the expiry", len(e.topics("#")), 0)
 		want(t, "in the room of an expired one", retain("b"), "")
 		e.do(op{Kind: opClaim, Write: Write{Session: deletedQueue, Owner: 1}})
 		time.Sleep(sweepPause) // likewise
-		e.Stop()
+		synctest.Wait()
 		want(t, "states", len(l.states()), 0)
+		want(t, "a restore", e.do(op{Kind: opRetain, Topic: "r", Record: record(strings.Repeat("x", 1000))}).Refusal, "")
 	})
 }
 

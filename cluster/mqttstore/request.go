@@ -1,6 +1,11 @@
 package mqttstore
 
-import "encoding/gob"
+import (
+	"encoding/gob"
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+)
 
 // kind selects what an op does. The comments name its fields and, after the arrow, those of its
 // result. Nodes exchange these numbers and the names of the fields. Every op may be repeated after
@@ -8,11 +13,16 @@ import "encoding/gob"
 type kind uint8
 
 const (
-	opStats  kind = iota // -> Stats
-	opMatch              // Topic (a filter), From -> Page
-	opRetain             // Topic, Record, By; an empty record deletes
-	opClaim              // Write.Session, Write.Owner -> State
-	opWrite              // Write
+	opStats      kind = iota // -> Stats
+	opMatch                  // Topic (a filter), From -> Page
+	opRetain                 // Topic, Record, By, IfOwned, Waited, Received; an empty record deletes
+	opClaim                  // Write.Session, Write.Owner -> State
+	opWrite                  // Write
+	opKeepWill               // By, Will -> Pending
+	opSucceed                // By, Will.Resumes -> Pending
+	opDelayWill              // By, Will.Delay
+	opCheckWill              // By
+	opRevokeWill             // By
 )
 
 type op struct {
@@ -21,14 +31,39 @@ type op struct {
 	Record      []byte
 	By          Author
 	Write       Write
+	Will        Will
+	IfOwned     bool
+	Waited      time.Duration // between received and the sending
+	Received    int64         // received in Unix nanoseconds; 0 if the leader must not doubt Waited
+	received    time.Time
 }
 
-// creates reports whether o needs a store. Without one, other ops have the zero result.
-func (o *op) creates() bool { return o.Kind >= opClaim || len(o.Record) > 0 }
+// Use says what a store is needed for. Each includes the ones before.
+type Use uint8
+
+// The uses. Without a store, an op that has none has the zero result.
+const (
+	unused Use = iota
+	ForWills
+	ForSessions
+	ForRetained // only such a store is asked for retained messages
+)
+
+func (o *op) use() Use {
+	switch {
+	case o.Kind == opRetain && (len(o.Record) > 0 || o.By != Author{}):
+		return ForRetained
+	case o.Kind == opClaim || o.Kind == opWrite:
+		return ForSessions
+	case o.Kind == opKeepWill:
+		return ForWills
+	}
+	return unused
+}
 
 // size estimates the memory that o holds, in bytes.
 func (o *op) size() int {
-	return entryOverhead + len(o.Topic) + len(o.From) + len(o.Record) + len(o.Write.State) + SizeOf(o.Write.Messages)
+	return entryOverhead + len(o.Topic) + len(o.From) + len(o.Record) + len(o.Will.Data) + len(o.Write.State) + SizeOf(o.Write.Messages)
 }
 
 type result struct {
@@ -36,6 +71,7 @@ type result struct {
 	Page    Page
 	State   []byte
 	Stats   Stats
+	Pending bool
 }
 
 func init() {
@@ -50,11 +86,14 @@ func (r Refusal) Error() string { return string(r) }
 
 // The refusals.
 const (
-	ErrFull     Refusal = "the retained messages of the vhost have reached mqtt.max_retained_bytes"
-	ErrTooLarge Refusal = "a retained message, or one with QoS 2 in a persistent session, has at most 32 MiB"
-	ErrClaimed  Refusal = "another connection has taken over the session"
-	ErrBusy     Refusal = "too many QoS 2 messages wait for their queues"
-	errUnknown  Refusal = "the leader of the MQTT store does not know the request"
+	ErrFull      Refusal = "the retained messages of the vhost have reached mqtt.max_retained_bytes"
+	ErrTooLarge  Refusal = "a retained message, or one with QoS 2 in a persistent session, has at most 32 MiB"
+	ErrClaimed   Refusal = "another connection has taken over the session"
+	ErrBusy      Refusal = "too many QoS 2 messages wait for their queues"
+	ErrWillsFull Refusal = "the wills of the vhost have reached mqtt.max_retained_bytes"
+	ErrRunEnded  Refusal = "the run of the client's node is not the current one"
+	errAgain     Refusal = "the leader of the MQTT store wants the request again"
+	errUnknown   Refusal = "the leader of the MQTT store does not know the request"
 )
 
 // Write replaces the state of a session and accepts messages, atomically.
@@ -87,6 +126,14 @@ type Author struct {
 	Connection uint64 // see pubsub.Claim.Stamp
 }
 
+// Will is the will of a connection.
+type Will struct {
+	Run     meta.Owner // of the connection's node
+	Delay   time.Duration
+	Resumes bool   // the connection has resumed a session
+	Data    []byte // for Options.PublishWill
+}
+
 // Retained is a retained message. Record is encoded, and must not be modified.
 type Retained struct {
 	Topic  string
@@ -113,4 +160,8 @@ type Stats struct {
 	// Refused counts the messages not retained because of Limit, and Resent the QoS 2 messages
 	// that a target got again because it could not store them. Both restart with each leader.
 	Refused, Resent uint64
+	Wills           int
+	// WillsPublished counts the wills that the store has taken over from lost nodes, and
+	// WillsRefused those that it had no room for. Both restart with each leader.
+	WillsPublished, WillsRefused uint64
 }

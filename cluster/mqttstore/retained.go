@@ -22,7 +22,7 @@ const (
 type retained struct {
 	place
 	Retained
-	by Author
+	change
 }
 
 // maxAhead is how far in the future a connection's stamp still counts. Beyond that a clock was
@@ -48,7 +48,7 @@ func keyOf(topic string) []byte { return []byte(strings.ReplaceAll(topic, "/", "
 
 // index adds a stored message, or replaces that of its topic.
 func (e *Engine) index(p place, f fields) {
-	r := &retained{p, Retained{string(f.bytes()), f.bytes()}, Author{f.number(), f.number()}}
+	r := &retained{p, Retained{string(f.bytes()), f.bytes()}, f.change()}
 	if old, replaced := e.retained.Insert(keyOf(r.Topic), r); replaced {
 		e.stats.RetainedBytes -= old.cost()
 	} else {
@@ -57,15 +57,20 @@ func (e *Engine) index(p place, f fields) {
 	e.stats.RetainedBytes += r.cost()
 }
 
-func (e *Engine) retain(topic string, record []byte, by Author) Refusal {
-	if old, ok := e.retained.Get(keyOf(topic)); ok && old.by.supersedes(by) {
-		return ErrClaimed
-	}
+// superseded reports whether a later connection of by's client has set or deleted a message.
+func (e *Engine) superseded(topic string, by Author) bool {
+	old, ok := e.retained.Get(keyOf(topic))
+	t := e.tombstones.find(topic, by.Client)
+	return ok && old.by.supersedes(by) || t != nil && t.by.supersedes(by)
+}
+
+func (e *Engine) retain(topic string, record []byte, c change) Refusal {
 	if len(record) == 0 {
+		e.bury(topic, c)
 		e.forget(topic)
 		return ""
 	}
-	value := appendNumbers(appendBytes(appendBytes([]byte{tagRetained}, []byte(topic)), record), by.Client, by.Connection)
+	value := c.appendTo(appendBytes(appendBytes([]byte{tagRetained}, []byte(topic)), record))
 	growth := int64(len(value) + entryOverhead)
 	if e.stats.RetainedBytes+growth > e.stats.Limit && time.Since(e.swept) > time.Second {
 		e.sweep()
@@ -74,7 +79,7 @@ func (e *Engine) retain(topic string, record []byte, by Author) Refusal {
 	if old, ok := e.retained.Get(keyOf(topic)); ok {
 		p, growth = old.place, growth-old.cost()
 	}
-	if growth > 0 && e.stats.RetainedBytes+growth > e.stats.Limit {
+	if c.by != (Author{}) && growth > 0 && e.stats.RetainedBytes+growth > e.stats.Limit { // a restore has no limit
 		if e.stats.Refused++; e.stats.Refused == 1 {
 			e.opts.Logger.Warn("MQTT messages are not retained", "reason", ErrFull)
 		}
@@ -87,6 +92,7 @@ func (e *Engine) retain(topic string, record []byte, by Author) Refusal {
 
 func (e *Engine) forget(topic string) {
 	if r, ok := e.retained.Delete(keyOf(topic)); ok {
+		e.bury(topic, r.change)
 		e.values.remove(r.parts())
 		e.stats.Retained--
 		e.stats.RetainedBytes -= r.cost()

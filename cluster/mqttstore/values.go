@@ -16,10 +16,12 @@ const (
 
 // Tags, with the fields that follow them.
 const (
-	tagRetained = iota + 1 // topic, record, client, connection
-	tagSession             // queue ID, owner, number of the last write, state
-	tagBatch               // first number, and for each message: record, number of targets, targets
-	tagCounter             // the last number given to a message
+	tagRetained  = iota + 1 // topic, record, client, connection, time
+	tagSession              // queue ID, owner, number of the last write, state
+	tagBatch                // first number, and for each message: record, number of targets, targets
+	tagCounter              // the last number given to a message
+	tagTombstone            // topic, client, connection, time
+	tagWill                 // client, connection, node, run, delay, due, succeeded, data
 )
 
 // place locates a stored value. The zero place is none.

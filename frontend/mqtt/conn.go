@@ -36,7 +36,7 @@ type conn struct {
 	filterBytes  int        // of subscriptions
 	acknowledged uint64     // deliveries of deliver, since the last Flush
 	publisher    *publisher // nil before the first PUBLISH
-	will         *will      // nil if there is none to publish
+	will         *will      // nil if the client has none
 
 	// The outbox's lock guards the rest. The reader alone changes subscriptions and retainedDue.
 	subscriptions subscriptions
@@ -147,8 +147,8 @@ func (c *conn) disconnect(a *wiremqtt.Ack) error {
 	if c.expiry == 0 && expiry != 0 {
 		return wiremqtt.Errorf(wiremqtt.ProtocolError, "DISCONNECT cannot prolong a session that has the expiry interval 0")
 	}
-	if c.setExpiry(expiry); a.Reason == wiremqtt.Success {
-		c.will = nil
+	if c.setExpiry(expiry); a.Reason == wiremqtt.Success && c.will != nil {
+		c.will.revoked = true
 	}
 	return frontend.ErrClosedByClient
 }

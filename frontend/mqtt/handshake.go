@@ -41,12 +41,13 @@ func (c *conn) Handshake() error {
 	if err := c.vhost().CheckMQTTSession(c.clientID, c.cleanStart, c.expiry > 0); err != nil {
 		return err
 	}
-	if old, _ := c.vhost().MQTTSession(c.clientID, false); !c.cleanStart {
+	old, _ := c.vhost().MQTTSession(c.clientID, false)
+	if !c.cleanStart {
 		if err := c.mayResume(old); err != nil { // openSession checks the latest state
 			return err
 		}
 	}
-	will := newWill(&m.Will)
+	will := c.newWill(&m.Will)
 	claimed, err := c.claim(func(cleanStart bool) {
 		will.succeed(cleanStart)
 		c.End(errTakenOver)
@@ -60,6 +61,9 @@ func (c *conn) Handshake() error {
 		return err
 	}
 	c.session, c.will = s, will
+	if err := c.storeWill(old != nil || present, present); err != nil {
+		return err
+	}
 	for _, sub := range c.subscriptions {
 		c.filterBytes += sub.weight()
 	}

@@ -15,22 +15,24 @@ import (
 func (c *conn) vhost() *cluster.Access { return c.Access.(*cluster.Access) }
 
 // retain stores a copy of r as the retained message of its topic, or removes that if the body is
-// empty. It may block. The channel yields the result. A delayed will calls retain after the
-// connection has ended.
+// empty. It may block. The channel yields the result.
 func (c *conn) retain(r *block.Record) <-chan error {
 	done := make(chan error, 1)
-	var record []byte
-	if len(r.Body) > 0 {
-		record = block.AppendRecord(make([]byte, 0, r.Len()), r)
-	}
-	by := mqttstore.Author{Client: c.origin, Connection: c.claimed.Stamp()}
-	c.vhost().MQTTStore().Retain(c.VHost, string(convert.MQTTTopic(nil, r.RoutingKey, r.Envelope)), record, by, func(err error) {
+	c.vhost().MQTTStore().Retain(c.VHost, string(convert.MQTTTopic(nil, r.RoutingKey, r.Envelope)), retainedRecord(r), c.author(), func(err error) {
 		if err = storeError(err); err != nil {
 			c.warn("message is not retained", err)
 		}
 		done <- err
 	})
 	return done
+}
+
+// retainedRecord encodes r for the store. An empty body gives the nil that deletes a message.
+func retainedRecord(r *block.Record) []byte {
+	if len(r.Body) == 0 {
+		return nil
+	}
+	return block.AppendRecord(make([]byte, 0, r.Len()), r)
 }
 
 const (

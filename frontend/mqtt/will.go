@@ -3,32 +3,53 @@ package mqtt
 import (
 	"bytes"
 	"context"
+	"encoding/json"
+	"log/slog"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// willTimeout bounds how long the confirm of a will delays the client's next connection.
-const willTimeout = 3 * time.Second
+const (
+	// willTimeout bounds how long the confirm of a will delays the client's next connection.
+	willTimeout = 3 * time.Second
+	// orphanTimeout bounds the wait for the confirm of a lost node's will. Its queues may have lost
+	// their leader with that node.
+	orphanTimeout = time.Minute
+)
+
+var errGivenUp = wiremqtt.Errorf(wiremqtt.ImplementationError, "the cluster has taken this node for dead, and publishes the will")
+
+// testament is all that a node needs to publish a will. The store has it as JSON.
+type testament struct {
+	Client, Exchange           string
+	User                       cluster.Testator
+	Topic, Properties, Payload []byte
+	QoS                        uint8
+	Retain                     bool
+}
 
 // will is the message that is published when a connection ends without a normal DISCONNECT.
 type will struct {
-	wiremqtt.Message
-	successor chan bool // receives the clean start flag of the client's next connection
+	testament
+	successor chan bool           // receives the clean start flag of the client's next connection
+	stored    *cluster.StoredWill // nil if the client may not publish it
+	revoked   bool
 }
 
 // newWill returns nil if the CONNECT has no will. It copies m, which lies beside the password.
-func newWill(m *wiremqtt.Message) *will {
+func (c *conn) newWill(m *wiremqtt.Message) *will {
 	if m.Topic == nil {
 		return nil
 	}
-	w := &will{*m, make(chan bool, 1)}
-	w.Topic, w.Properties, w.Payload = bytes.Clone(m.Topic), bytes.Clone(m.Properties), bytes.Clone(m.Payload)
-	return w
+	return &will{successor: make(chan bool, 1), testament: testament{c.clientID, c.protocol.opts.Exchange, c.vhost().Testator(),
+		bytes.Clone(m.Topic), bytes.Clone(m.Properties), bytes.Clone(m.Payload), m.QoS, m.Retain}}
 }
 
 // succeed reports a new connection of the client. w may be nil.
@@ -41,55 +62,127 @@ func (w *will) succeed(cleanStart bool) {
 	}
 }
 
+func (c *conn) author() mqttstore.Author {
+	return mqttstore.Author{Client: c.origin, Connection: c.claimed.Stamp()}
+}
+
+func (c *conn) willDelay() time.Duration {
+	return time.Duration(min(wiremqtt.Properties(c.will.Properties).Number(wiremqtt.WillDelay, 0), c.expiry)) * time.Second
+}
+
+// storeWill gives the store the will, if there is one, and settles those that the client has left
+// on lost nodes.
+func (c *conn) storeWill(hadSession, resumes bool) error {
+	if c.will == nil || c.mayPublish(c.will.Topic) != nil {
+		c.vhost().SucceedWills(c.author(), hadSession, resumes)
+		return nil
+	}
+	data, err := json.Marshal(&c.will.testament)
+	if err == nil {
+		c.will.stored = c.vhost().KeepWill(c.author(), mqttstore.Will{Delay: c.willDelay(), Resumes: resumes, Data: data}, func() { c.End(errGivenUp) })
+	}
+	return err
+}
+
 // bequeath publishes the will after its delay, or when the session ends or the node stops, unless
-// the client resumes the session before. It holds the client id until then. It so learns of a
-// reconnect on any node, and the will precedes all messages of the next connection.
+// the client has revoked it or resumes the session before. It holds the client id until then. It so
+// learns of a reconnect on any node, and the will precedes all messages of the next connection.
 func (c *conn) bequeath() {
-	delay := min(c.will.Properties.Number(wiremqtt.WillDelay, 0), c.expiry)
+	w := c.will
 	c.Outlast(func(stopping <-chan struct{}) {
 		defer c.claimed.Release()
-		if delay > 0 {
-			select {
-			case <-time.After(time.Duration(delay) * time.Second):
-			case <-stopping:
-			case cleanStart := <-c.will.successor:
-				if !cleanStart {
-					return
-				}
+		switch {
+		case w.revoked:
+		case c.Cause() == errGivenUp:
+			w.stored.End(false)
+			return
+		case !c.awaitWill(stopping):
+		case w.stored.TakenOver():
+			w.stored.End(false)
+			return
+		default:
+			ctx, cancel := context.WithTimeout(context.Background(), willTimeout)
+			defer cancel()
+			if err := w.publish(ctx, c.vhost(), c.VHost, c.author(), w.stored.Stored(), c.PublishWill); err != nil {
+				w.warn(c.Log, c.VHost, err)
 			}
 		}
-		if err := c.publishWill(); err != nil {
-			c.Log.Warn("will is refused or not confirmed", "user", c.UserName(), "vhost", c.VHost, "name", c.clientID, "cause", err)
-		}
+		w.stored.End(true)
 	})
 }
 
-func (c *conn) publishWill() error {
-	if err := c.mayPublish(c.will.Topic); err != nil {
+// awaitWill waits for the delay of the will. It returns false if the client resumes its session.
+func (c *conn) awaitWill(stopping <-chan struct{}) bool {
+	delay := c.willDelay()
+	if delay == 0 {
+		return true
+	}
+	c.will.stored.Delay(delay)
+	select {
+	case <-time.After(delay):
+	case <-stopping:
+	case cleanStart := <-c.will.successor:
+		return cleanStart
+	}
+	return true
+}
+
+// WillPublisher returns the function by which a node publishes the wills of lost nodes. It needs
+// no listener for MQTT.
+func WillPublisher(s *frontend.Server, b *cluster.Broker, log *slog.Logger) cluster.WillPublisher {
+	return func(ctx context.Context, vhost string, by mqttstore.Author, data []byte) {
+		ctx, cancel := context.WithTimeout(ctx, orphanTimeout)
+		defer cancel()
+		var t testament
+		if err := json.Unmarshal(data, &t); err != nil {
+			t.warn(log, vhost, err)
+			return
+		}
+		a, user, err := b.ActFor(ctx, t.User, vhost, t.Client)
+		if err == nil {
+			err = t.publish(ctx, a, vhost, by, false, func(ctx context.Context, m frontend.Message) error {
+				return s.PublishWill(ctx, a, user, vhost, m)
+			})
+		}
+		if err != nil {
+			t.warn(log, vhost, err)
+		}
+	}
+}
+
+func (t *testament) warn(log *slog.Logger, vhost string, cause error) {
+	log.Warn("will is refused or not confirmed", "user", t.User.Name, "vhost", vhost, "name", t.Client, "cause", cause)
+}
+
+// publish retains and routes a will. For ifOwned, see mqttstore.Client.RetainWill.
+func (t *testament) publish(ctx context.Context, a *cluster.Access, vhost string, by mqttstore.Author, ifOwned bool,
+	route func(context.Context, frontend.Message) error) error {
+	if err := a.CheckMQTTPublish(t.Exchange, t.Topic); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), willTimeout)
-	defer cancel()
-	r := block.Record{Arrived: clock.Now(), Exchange: c.protocol.exchange}
-	var stored <-chan error
-	if convert.FromMQTT(nil, &c.will.Message, c.origin, &r); c.will.Retain {
-		stored = c.retain(&r)
+	r := block.Record{Arrived: clock.Now(), Exchange: []byte(t.Exchange)}
+	convert.FromMQTT(nil, &wiremqtt.Message{Topic: t.Topic, Properties: t.Properties, Payload: t.Payload, QoS: t.QoS, Retain: t.Retain}, by.Client, &r)
+	stored := make(chan error, 1)
+	if !t.Retain {
+		stored <- nil
+	} else {
+		a.MQTTStore().RetainWill(vhost, string(t.Topic), retainedRecord(&r), by, ifOwned, func(err error) { stored <- err })
 		select { // see held
 		case err := <-stored:
-			if stored = nil; err != nil && reasonOf(err) == wiremqtt.SessionTakenOver {
-				return nil // the client is back, and has said so on this topic
+			if err == mqttstore.ErrClaimed {
+				return nil // the client is back and has said so on this topic, or the store has taken over
 			}
+			stored <- err
 		case <-time.After(storePatience):
 		}
 	}
-	err := c.PublishWill(ctx, frontend.Message{Exchange: c.protocol.opts.Exchange, RoutingKey: string(r.RoutingKey),
-		Properties: r.Properties, Envelope: r.Envelope, Body: r.Body})
-	if err != nil || stored == nil {
+	if err := route(ctx, frontend.Message{Exchange: t.Exchange, RoutingKey: string(r.RoutingKey),
+		Properties: r.Properties, Envelope: r.Envelope, Body: r.Body}); err != nil {
 		return err
 	}
 	select {
 	case err := <-stored:
-		return err
+		return storeError(err)
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -24,13 +24,15 @@ import (
 )
 
 // releases are the commits whose data, backups and running clusters this code must take over.
-const releases = "0789a171,6875411e"
+const releases = "0789a171,6875411e,1c9494aa"
 
 // release is the programs of an older commit.
 type release struct {
 	brokerd string
 	// brokerctl is empty for a commit from before quorum queues and backups.
 	brokerctl string
+	// mqtt is set for a commit with all protocols, streams and links.
+	mqtt bool
 }
 
 // TestClusterUpgrade builds each release and has this code take over from it in each supported way.
@@ -49,6 +51,8 @@ func TestClusterUpgrade(t *testing.T) {
 			t.Run("data after a kill", func(t *testing.T) { startOld(t, old, 3).reopen((*member).kill) })
 			if old.brokerctl != "" {
 				t.Run("backup", func(t *testing.T) { startOld(t, old, 1).restore(brokerctl) })
+			}
+			if old.brokerctl != "" && !old.mqtt {
 				t.Run("links", func(t *testing.T) { keepLinksOff(t, old, brokerctl) })
 			}
 		})
@@ -102,6 +106,7 @@ func (u *upgrade) roll(brokerctl string) {
 		r.awaitProgress("the upgrade of " + m.name)
 		control(t, brokerctl, m, "nodes", "drain", "--yes")
 		m.stop()
+		m.set("http.listen", testnet.FreeAddress(t))
 		if m.proc.Program = executable; m == g.nodes[0] {
 			m.set("mqtt.listen", mqtt)
 		}
@@ -109,9 +114,14 @@ func (u *upgrade) roll(brokerctl string) {
 		control(t, brokerctl, m, "nodes", "resume")
 		g.awaitLinks()
 		u.check("the upgrade of " + m.name)
-		if m == g.nodes[0] {
+		if m == g.nodes[0] && u.old.mqtt {
+			keepsWillsToItself(estate{g, map[*member]string{m: mqtt}}, m)
+		} else if m == g.nodes[0] {
 			refusesNewFormats(t, m, mqtt)
 		}
+	}
+	if u.old.mqtt {
+		estate{group: g}.awaitWills(1, g.nodes...)
 	}
 	control(t, brokerctl, g.nodes[0], "cluster", "rebalance")
 	r.awaitProgress("the downgrade")
@@ -138,6 +148,23 @@ func (u *upgrade) roll(brokerctl string) {
 	u.check("the second upgrade")
 	r.finish()
 	u.checkBodies()
+}
+
+// keepsWillsToItself checks that an upgraded node serves MQTT beside older ones, which cannot store
+// wills. It leaves a client with a will connected.
+func keepsWillsToItself(e estate, m *member) {
+	e.t.Helper()
+	staying, watcher := e.dial(m, "staying", leavingWill), e.watch(m, "watcher")
+	e.publish(staying, "deleted", "here", true)
+	e.expect(watcher, "deleted here")
+	e.publish(staying, "deleted", "", true)
+	e.expect(watcher, "deleted ")
+	_ = e.dial(m, "leaving", retainingWill).Close() // nothing is left to send
+	e.expect(watcher, "leaving gone")
+	e.expect(e.watch(m, "late"), "leaving gone")
+	if n := m.metrics()["brokerd_mqtt_wills"]; n != 0 {
+		e.t.Errorf("%v wills are stored beside older nodes, want none", n)
+	}
 }
 
 // refusesNewFormats checks that an upgraded node accepts nothing that its older peers would misread.
@@ -212,7 +239,11 @@ func buildRevision(t *testing.T, revision string) release {
 	}
 	t.Logf("upgrading from %s (another one with -args -from)", revision)
 	old := release{brokerd: goBuild(t, source, "brokerd")}
-	if _, err := os.Stat(filepath.Join(source, "cluster", "groups")); err == nil {
+	has := func(pkg string) bool {
+		_, err := os.Stat(filepath.Join(source, "cluster", pkg))
+		return err == nil
+	}
+	if old.mqtt = has("mqttstore"); has("replica") {
 		old.brokerctl = goBuild(t, source, "brokerctl")
 	}
 	return old

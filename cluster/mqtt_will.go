@@ -1,0 +1,254 @@
+package cluster
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/mqttstore"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+const (
+	// willPatience bounds how long a connection waits for the store on account of a will.
+	willPatience = 3 * time.Second
+	// runPoll is how often a node with stored wills looks whether the cluster has ended its run.
+	runPoll = 200 * time.Millisecond
+)
+
+// WillPublisher publishes the data of a mqttstore.Will in the place of a lost node.
+type WillPublisher func(ctx context.Context, vhost string, by mqttstore.Author, data []byte)
+
+// wills is a node's state for the wills of MQTT clients.
+type wills struct {
+	publisher atomic.Pointer[WillPublisher]
+
+	mu   sync.Mutex
+	runs map[meta.Owner]context.Context // see runContext
+}
+
+// PublishWillsBy sets the function for the stores that this node leads. Their wills wait until then.
+func (b *Broker) PublishWillsBy(p WillPublisher) { b.wills.publisher.Store(&p) }
+
+// willNodes implements mqttstore.Nodes.
+type willNodes struct{ broker *Broker }
+
+func (s willNodes) Ended(run meta.Owner) (ended, known bool) {
+	n := s.broker.State().Node(run.Node)
+	if n == nil { // it was removed
+		return true, true
+	}
+	return n.Incarnation > run.Incarnation || n.Incarnation == run.Incarnation && n.Ended, n.Incarnation >= run.Incarnation
+}
+
+func (s willNodes) Reachable(node string) bool {
+	return s.broker.cluster.Reachable(node) && !s.broker.cluster.Silent(node)
+}
+
+func (s willNodes) AllReachable() bool {
+	for n := range s.broker.State().Nodes() {
+		if !s.Reachable(n.Name) {
+			return false
+		}
+	}
+	return true
+}
+
+// runContext returns a context that is cancelled when the cluster ends a run of this node.
+func (b *Broker) runContext(run meta.Owner) context.Context {
+	s := &b.wills
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.runs[run] == nil {
+		ctx, cancel := context.WithCancel(context.Background())
+		s.runs = map[meta.Owner]context.Context{run: ctx}
+		b.tasks.Spawn(func() {
+			for tasks.Sleep(b.tasks.Staying(), runPoll) {
+				if ended, _ := (willNodes{b}).Ended(run); ended {
+					cancel()
+					return
+				}
+			}
+		})
+	}
+	return s.runs[run]
+}
+
+// awaitStore waits for done, but not if the vhost's store lacks a majority, and for willPatience at
+// most. It reports whether done is closed.
+func (b *Broker) awaitStore(vhost string, done <-chan struct{}) bool {
+	patience := willPatience
+	if q := b.State().AnyQueue(vhost, meta.MQTTStore); q == nil && b.Meta().Leader() == "" || q != nil && !b.reachesMajority(q) {
+		patience = 0
+	}
+	select {
+	case <-done:
+		return true
+	case <-time.After(patience):
+		return false
+	}
+}
+
+// withStore runs task in the background, and is otherwise awaitStore.
+func (b *Broker) withStore(vhost string, task func()) bool {
+	done := make(chan struct{})
+	return b.tasks.Spawn(func() {
+		defer close(done)
+		task()
+	}) && b.awaitStore(vhost, done)
+}
+
+// awaitEarlierWills returns when the store is not publishing a will of by's client.
+func (b *Broker) awaitEarlierWills(vhost string, by mqttstore.Author, resumes bool) {
+	for began := time.Now(); time.Since(began) < willPatience; {
+		if pending, _ := b.mqtt.Succeed(vhost, by, resumes); !pending || !tasks.Sleep(b.tasks.Staying(), tasks.FirstPause) {
+			return
+		}
+	}
+}
+
+// SucceedWills tells the store of a new connection without a will, if a lost node may have left one
+// of that client. A delayed will is dropped if the client resumes its session. Others are published
+// before the call returns, within willPatience. hadSession means that there was a persistent one.
+func (a *Access) SucceedWills(by mqttstore.Author, hadSession, resumes bool) {
+	b := a.broker
+	if s := b.State(); s.AnyQueue(a.vhost, meta.MQTTStore) != nil && s.KnowsWills() && (hadSession || !(willNodes{b}).AllReachable()) {
+		b.withStore(a.vhost, func() { b.awaitEarlierWills(a.vhost, by, resumes) })
+	}
+}
+
+// StoredWill is the copy of a will in the MQTT store. Its methods may be called on nil, and after
+// the Access is closed. They wait for willPatience at most, and not without a majority.
+type StoredWill struct {
+	broker *Broker
+	vhost  string
+	by     mqttstore.Author
+	cancel context.CancelFunc // stops the attempts to store it
+	done   chan struct{}      // they have stopped
+	tried  bool               // valid after done
+
+	// The rest is valid once store is set.
+	store   atomic.Uint64 // ID of the store that has got the will
+	run     meta.Owner
+	unwatch func() bool
+}
+
+// KeepWill is SucceedWills for a connection with a will, which it stores. Without a majority, or
+// before all nodes are upgraded, it goes on trying in the background. lost is called if the cluster
+// takes this node for dead, and therefore publishes the will.
+func (a *Access) KeepWill(by mqttstore.Author, will mqttstore.Will, lost func()) *StoredWill {
+	b := a.broker
+	ctx, cancel := context.WithCancel(b.tasks.Staying())
+	w := &StoredWill{broker: b, vhost: a.vhost, by: by, cancel: cancel, done: make(chan struct{})}
+	if !b.tasks.Spawn(func() { w.keep(ctx, will, lost) }) {
+		close(w.done)
+	}
+	if b.State().KnowsWills() {
+		b.awaitStore(a.vhost, w.done)
+	}
+	return w
+}
+
+func (w *StoredWill) keep(ctx context.Context, will mqttstore.Will, lost func()) {
+	defer close(w.done)
+	b := w.broker
+	for pause := tasks.FirstPause; ctx.Err() == nil; pause = tasks.NextPause(pause) {
+		if b.State().KnowsWills() {
+			w.tried, will.Run = true, b.cluster.Run()
+			pending, err := b.mqtt.KeepWill(w.vhost, w.by, will)
+			if err == nil {
+				w.run, w.unwatch = will.Run, context.AfterFunc(b.runContext(will.Run), lost)
+				w.store.Store(w.currentStore())
+			}
+			if pending || err == mqttstore.ErrWillsFull {
+				b.awaitEarlierWills(w.vhost, w.by, will.Resumes)
+			}
+			if err == nil || err == mqttstore.ErrWillsFull {
+				return
+			}
+		}
+		tasks.Sleep(ctx, pause)
+	}
+}
+
+func (w *StoredWill) currentStore() uint64 {
+	if q := w.broker.State().AnyQueue(w.vhost, meta.MQTTStore); q != nil {
+		return q.ID
+	}
+	return 0
+}
+
+// Stored reports whether the store is known to have got the will, and has not been lost since.
+func (w *StoredWill) Stored() bool {
+	return w != nil && w.store.Load() != 0 && w.store.Load() == w.currentStore()
+}
+
+// Delay tells the store that the connection has ended, and how long the will is delayed.
+func (w *StoredWill) Delay(d time.Duration) {
+	if w.Stored() {
+		// After an error the delay only begins later, and only if this node is lost.
+		w.broker.tasks.Spawn(func() { _ = w.broker.mqtt.DelayWill(w.vhost, w.by, d) })
+	}
+}
+
+// TakenOver reports whether the store is known to publish the will, or to have done so.
+func (w *StoredWill) TakenOver() bool {
+	if !w.Stored() {
+		return false
+	}
+	if ended, _ := (willNodes{w.broker}).Ended(w.run); ended {
+		return true
+	}
+	var err error
+	return w.broker.withStore(w.vhost, func() { err = w.broker.mqtt.CheckWill(w.vhost, w.by) }) && err == mqttstore.ErrClaimed
+}
+
+// End stops the attempts to store the will. With revoke it deletes the will, if need be in the
+// background. Otherwise the store publishes it.
+func (w *StoredWill) End(revoke bool) {
+	if w == nil {
+		return
+	}
+	b := w.broker
+	w.cancel()
+	b.withStore(w.vhost, func() {
+		if <-w.done; w.unwatch != nil {
+			w.unwatch()
+		}
+		for pause, again := tasks.FirstPause, revoke && w.tried; again && b.mqtt.RevokeWill(w.vhost, w.by) != nil; {
+			pause, again = b.tasks.PauseStaying(pause)
+		}
+	})
+}
+
+// Testator names the user of a will, as far as that is possible without its secret.
+type Testator struct {
+	Backend, Realm, Name string
+	Expires              time.Time `json:",omitzero"` // of its rights
+}
+
+// Testator returns the connection's user.
+func (a *Access) Testator() Testator {
+	return Testator{a.user.Backend, a.user.Realm, a.user.Name, a.user.Latest().Expires}
+}
+
+// ActFor returns an Access for publishing a will whose client was allowed to when it connected. An
+// internal user has its current rights. Other backends would need the secret, so their users keep
+// that right until it expires.
+func (b *Broker) ActFor(ctx context.Context, t Testator, vhost, clientID string) (a *Access, user *auth.Identity, err error) {
+	user = &auth.Identity{Name: t.Name, Realm: t.Realm, Grants: allGrants{}}
+	if !t.Expires.IsZero() && time.Now().After(t.Expires) {
+		return nil, nil, errAccessRefused("the credentials have expired")
+	}
+	if t.Backend == auth.Internal {
+		if user, err = b.users.Login(ctx, auth.Credentials{Name: t.Name, Verified: true, VHost: vhost, ClientID: clientID}); err != nil {
+			return nil, nil, err
+		}
+	}
+	user.Backend = t.Backend
+	a, err = b.Act(ctx, user, vhost)
+	return a, user, err
+}

@@ -1,0 +1,81 @@
+package mqttstore
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+)
+
+// distant is a node's way to a store.
+type distant struct {
+	queue.Handle
+	leader func() *Engine
+	clock  time.Duration // how far the node's clock is ahead
+	open   chan struct{} // requests are in the network until it is closed
+}
+
+func (d *distant) Find(string) queue.Handle                  { return d }
+func (d *distant) Retains(string) bool                       { return true }
+func (d *distant) Prepare(string, Use) (queue.Handle, error) { return d, nil }
+func (d *distant) Spawn(task func()) bool                    { go task(); return true }
+
+func (d *distant) Query(_ *queue.Consumer, q queue.Query) (queue.Answer, error) {
+	ops := q.Request.([]op)
+	for i := range ops {
+		if ops[i].Received != 0 {
+			ops[i].Received += int64(d.clock)
+		}
+	}
+	<-d.open
+	return queue.Answer{Response: d.leader().Serve(ops)}, nil
+}
+
+func TestLateMessageYieldsToOthers(t *testing.T) {
+	t.Parallel()
+	for _, clock := range []time.Duration{0, -time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			l, x := new(recorder), record("x")
+			e := lead(t, l, nil)
+			way := &distant{leader: func() *Engine { return e }, clock: clock, open: make(chan struct{})}
+			node := NewClient(way)
+			send := func(topic string, record []byte) {
+				node.Retain("/", topic, record, Author{1, 1}, func(err error) {
+					if err != nil {
+						t.Errorf("%s: %v", topic, err)
+					}
+				})
+				synctest.Wait()
+			}
+			change := func(topic string, by Author, record []byte) {
+				e.do(op{Kind: opRetain, Topic: topic, Record: record, By: by})
+			}
+			other, operator := Author{2, 1}, Author{}
+			change("deleted by an operator", other, x)
+			change("deleted before", operator, nil)
+			time.Sleep(time.Second) // in the bubble's time
+
+			send("deleted by another", x) // is in the network, and the others wait on the node
+			send("deleted by an operator", x)
+			send("deleted before", x)
+			send("set by another", nil)
+			send("sent again", x)
+			time.Sleep(time.Second)
+			change("deleted by another", other, nil)
+			change("deleted by an operator", operator, nil)
+			change("set by another", other, x)
+			change("sent again", other, nil)
+			time.Sleep(time.Second)
+			send("sent again", x)
+			e.Stop()
+			e = lead(t, l, nil)
+			close(way.open)
+			synctest.Wait()
+			want(t, "after the partition", e.topics("#"), []string{"deleted before", "sent again", "set by another"})
+
+			send("deleted by another", x)
+			want(t, "a message that is not late", len(e.topics("deleted by another")), 1)
+		})
+	}
+}
