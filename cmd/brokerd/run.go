@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/brokerd/brokerd/internal/spool"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 )
@@ -51,7 +53,9 @@ func run(flags *pflag.FlagSet) error {
 	}
 	p := &process{cfg: cfg, flags: flags, started: make(chan startResult, 1), stopped: make(chan error, 1)}
 	node.LogLevel.Set(cfg.Log.Level)
-	p.log = newLogger(cfg.Log.Format, node.LogLevel)
+	out := logOutput()
+	defer out.Flush(logPatience)
+	p.log = newLogger(out, cfg.Log.Format, node.LogLevel)
 	slog.SetDefault(p.log) // for packages that have no logger of their own
 	node.Release, _ = release()
 	p.log.Info("starting", "version", versionText(), "node", cfg.Node.Name, "pid", os.Getpid())
@@ -225,12 +229,22 @@ func (p *process) limitMemory() {
 // spaces out collections, which dominate at high rates on the small heap of a node without backlog.
 func ballast() []byte { return make([]byte, min(maxBallast, debug.SetMemoryLimit(-1)/16)) }
 
-func newLogger(format config.LogFormat, level slog.Leveler) *slog.Logger {
-	options := &slog.HandlerOptions{Level: level}
+// logPatience is how long a process that ends waits for its last lines to be written.
+const logPatience = 2 * time.Second
+
+// logOutput returns where the log goes. That may be a file on a disk that hangs, or a full pipe.
+func logOutput() *spool.Writer {
 	out := os.Stderr
 	if rabbitMode {
 		out = os.Stdout
 	}
+	return spool.New(out, func(lines int) {
+		announce(slog.Default(), slog.LevelWarn, fmt.Sprintf("%d lines of the log were dropped, because its output was blocked", lines))
+	})
+}
+
+func newLogger(out io.Writer, format config.LogFormat, level slog.Leveler) *slog.Logger {
+	options := &slog.HandlerOptions{Level: level}
 	if format == config.LogJSON {
 		return slog.New(slog.NewJSONHandler(out, options))
 	}
