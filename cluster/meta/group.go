@@ -107,6 +107,7 @@ func Open(o Options) (*Group, error) {
 		g.cancel()
 		return nil, errors.Join(err, db.Close(), g.commits.Close())
 	}
+	db.retrier.quit.Store(&g.quit)
 	g.commits.start(g.raft)
 	go g.collect()
 	go g.compact()

@@ -27,6 +27,7 @@ type logStore struct {
 	db      atomic.Pointer[raftboltdb.BoltStore]
 	damage  atomic.Pointer[error] // found while the store is open, and not yet repaired
 	suspect chan struct{}         // capacity 1: a read has met damage
+	retrier retrier
 
 	// mu is held while the file is written or verified. The fields below describe the file's
 	// expected contents, so that it can be rewritten.
@@ -127,15 +128,21 @@ func (s *logStore) Close() error {
 }
 
 // update runs commit, which is one call of the library. If that succeeds, note brings the expected
-// contents up to date.
-func (s *logStore) update(commit func(*raftboltdb.BoltStore) error, note func()) error {
+// contents up to date. term says that it stores Raft's current term.
+func (s *logStore) update(term bool, commit func(*raftboltdb.BoltStore) error, note func()) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := lastCommit(s.file)
 	if before < s.txid {
 		return s.found(errors.New("the last commit is lost"))
 	}
-	if err := commit(s.db.Load()); err != nil {
+	err := s.retrier.run(term, func() error {
+		before = lastCommit(s.file) // a failed attempt may have counted
+		return commit(s.db.Load())
+	})
+	if errors.Is(err, errTermDropped) {
+		return nil
+	} else if err != nil {
 		return err
 	}
 	s.entriesMu.Lock()
@@ -226,7 +233,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 		own := *l // Raft shares l with its senders
 		own.Extensions, sealed[i] = bigEndian(entrySum(l)), &own
 	}
-	return s.update(func(db *raftboltdb.BoltStore) error { return db.StoreLogs(sealed) }, func() {
+	return s.update(false, func(db *raftboltdb.BoltStore) error { return db.StoreLogs(sealed) }, func() {
 		for _, l := range sealed {
 			sum := binary.BigEndian.Uint64(l.Extensions)
 			s.sum += sum - s.entries[l.Index]
@@ -237,7 +244,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 
 // DeleteRange implements raft.LogStore.
 func (s *logStore) DeleteRange(from, to uint64) error {
-	return s.update(func(db *raftboltdb.BoltStore) error { return db.DeleteRange(from, to) }, func() {
+	return s.update(false, func(db *raftboltdb.BoltStore) error { return db.DeleteRange(from, to) }, func() {
 		for index, sum := range s.entries {
 			if from <= index && index <= to {
 				s.sum -= sum
@@ -252,7 +259,7 @@ func (s *logStore) DeleteRange(from, to uint64) error {
 
 // Set implements raft.StableStore.
 func (s *logStore) Set(key, value []byte) error {
-	return s.update(func(db *raftboltdb.BoltStore) error { return db.Set(key, value) }, func() {
+	return s.update(string(key) == "CurrentTerm", func(db *raftboltdb.BoltStore) error { return db.Set(key, value) }, func() {
 		if old, ok := s.stable[string(key)]; ok {
 			s.sum -= recordSum(key, old)
 		}

@@ -1,0 +1,64 @@
+package meta
+
+import (
+	"errors"
+	"io/fs"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/brokerd/brokerd/internal/clock"
+)
+
+// retrier makes a disk that fails look to Raft like one that hangs: it repeats a commit of the log
+// until that succeeds. Raft panics if it cannot store its term, and a commit whose last sync has
+// failed is visible although it may not be durable. Every commit is idempotent.
+type retrier struct {
+	// quit ends the retries when it is closed. There are none before it is set.
+	quit  atomic.Pointer[chan struct{}]
+	since atomic.Int64 // clock.Steady at the start of the current commit, or 0
+	// gaveUp is the error at which quit has ended the retries. It fails all later commits.
+	// logStore.mu guards it.
+	gaveUp error
+}
+
+const retryPause = 200 * time.Millisecond
+
+// run calls commit until it succeeds. A full disk fails all but the term at once, so that a leader
+// steps down.
+func (r *retrier) run(term bool, commit func() error) error {
+	defer r.since.Store(0)
+	r.since.Store(clock.Steady(time.Now()))
+	for r.gaveUp == nil {
+		err, quit := commit(), r.quit.Load()
+		full := errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+		ofDisk := errors.As(err, new(syscall.Errno)) || errors.As(err, new(*fs.PathError))
+		if err == nil || quit == nil || !term && (full || !ofDisk) {
+			return err
+		}
+		if full {
+			r.since.Store(0)
+		}
+		select {
+		case <-time.After(retryPause):
+		case <-*quit:
+			r.gaveUp = err
+		}
+	}
+	if term { // no vote and no entry can follow it, so it is as if the term had never been heard of
+		return errTermDropped
+	}
+	return r.gaveUp
+}
+
+// errTermDropped is kept from Raft.
+var errTermDropped = errors.New("the term is not stored")
+
+// Stalled returns how long the current write of the log has been waiting for a disk that hangs or
+// fails, 0 if there is none. It does not block.
+func (g *Group) Stalled() time.Duration {
+	if since := g.db.retrier.since.Load(); since != 0 {
+		return time.Duration(clock.Steady(time.Now()) - since)
+	}
+	return 0
+}
