@@ -242,6 +242,8 @@ store:
 #  min_free: 256MiB
 ## Pause between slow background passes that verify the stored messages and metadata, so that damage is found before the data is needed.
 #  scrub_interval: 6h
+## Time after which a disk that does not finish a write counts as hung. A node whose disk hangs or fails is not ready, and leaves its clients and all that it leads to the other nodes until the disk works again.
+#  stall_timeout: 8s
 
 memory:
 ## Memory of the process, in percent of the machine (or of the container's limit, if that is less) or as a size. 0% blocks all publishers. Also the soft limit of the Go runtime, unless GOMEMLIMIT is set.

@@ -12,7 +12,6 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/store"
-	"github.com/brokerd/brokerd/store/journal"
 )
 
 // lostMessages is what to do when the disk has lost messages of classic queues.
@@ -24,7 +23,7 @@ func remedyOf(trouble error) string {
 	switch {
 	case groups.Remedy(trouble) != "":
 		return groups.Remedy(trouble)
-	case errors.Is(trouble, store.ErrBroken), errors.Is(trouble, journal.ErrBroken):
+	case broken(trouble) != nil:
 		return "a write has failed: look at the disk, then restart the node"
 	}
 	return "remove the cause; the log says when the store is well again"

@@ -17,7 +17,6 @@ import (
 	"github.com/brokerd/brokerd/admin/metrics"
 	"github.com/brokerd/brokerd/internal/socket"
 	"github.com/brokerd/brokerd/store"
-	"github.com/brokerd/brokerd/store/journal"
 )
 
 // Values of Node.phase. HTTP handlers may use the node's components only in phaseServing.
@@ -91,7 +90,7 @@ func (n *Node) storeTrouble() error {
 // wantsRoom reports whether trouble of the store ends when the disk has room again.
 func wantsRoom(err error) bool {
 	full := errors.Is(err, store.ErrNoSpace) || errors.Is(err, syscall.ENOSPC)
-	return full && !errors.Is(err, store.ErrBroken) && !errors.Is(err, journal.ErrBroken)
+	return full && broken(err) == nil
 }
 
 // notReady says why the node does not serve clients as it should, "" if it does. A shortage of

@@ -85,6 +85,7 @@ type Node struct {
 	adjusting sync.Mutex    // held by Adjust
 	stopWatch chan struct{} // closed when the node is taken down
 	watch     sync.WaitGroup
+	stopGuard func(context.Context) error // see guardDisks; may be nil
 }
 
 // Release names this program and its version to clients; the command sets it before Start.
@@ -142,6 +143,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 	if err != nil {
 		return nil, err
 	}
+	n.stopGuard = n.guardDisks()
 	pprof.SetGoroutineLabels(linkLabels)
 	if n.links, err = n.openNetwork(); err != nil {
 		return nil, err
@@ -383,6 +385,9 @@ func (n *Node) takeDown(ctx context.Context, reason string) error {
 	}
 	if n.store != nil {
 		note("closing the store", n.store.Close(ctx))
+	}
+	if n.stopGuard != nil {
+		note("waiting for the disk", n.stopGuard(ctx))
 	}
 	note("closing HTTP", n.closeHTTP(ctx))
 	if n.dir != nil {

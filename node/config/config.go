@@ -157,6 +157,7 @@ type Store struct {
 	Interval      time.Duration // for SyncInterval
 	MinFree       int64         // free bytes below which the disk alarm is raised, 0 for never
 	ScrubInterval time.Duration // between passes that verify stored data, 0 for none
+	StallTimeout  time.Duration // after which a disk counts as hung, 0 for no watch
 }
 
 // Memory bounds the process.

@@ -62,7 +62,7 @@ func TestDefaults(t *testing.T) {
 			MaxPacketSize: 16 * mib, MaxConnectSize: 128 * kib, Prefetch: 1024, ReceiveMaximum: 65535, TopicAliases: 16, MaxSubscriptions: 10000, MaxRetainedBytes: 64 * mib},
 		Stream: Stream{FrameMax: 1 << 20, Heartbeat: time.Minute},
 		HTTP:   HTTP{Listen: "127.0.0.1:15672", MaxBody: 20 * mib},
-		Store:  Store{Sync: SyncAlways, Interval: 100 * time.Millisecond, MinFree: 256 * mib, ScrubInterval: 6 * time.Hour},
+		Store:  Store{Sync: SyncAlways, Interval: 100 * time.Millisecond, MinFree: 256 * mib, ScrubInterval: 6 * time.Hour, StallTimeout: 8 * time.Second},
 		Queue:  Queue{ResidentBytes: 32 * mib, DefaultType: Classic, QuorumRequeue: RequeueFront, QuorumPriorities: NoPriorities}, Quorum: QuorumQueues{GroupSize: 3, PublishTimeout: 30 * time.Second, ReplaceAfter: 10 * time.Minute, RecoveryWait: 30 * time.Second},
 		Cluster: Cluster{
 			Listen: "127.0.0.1:7672", LeaderLocator: ClientLocal, FailureTimeout: 1500 * time.Millisecond, FoundingWait: 2 * time.Second, NodeTimeout: 5 * time.Second, CommitTimeout: 5 * time.Second,
@@ -168,7 +168,7 @@ func TestValues(t *testing.T) {
 		{"amqp.tcp.nodelay: false", func(c *Config) any { return c.AMQP.TCP.NoDelay }, false},
 		{"memory: {limit: 1GiB}", func(c *Config) any { return c.Memory.Limit }, int64(1 << 30)},
 		{"store: {sync: interval, interval: 5ms}", func(c *Config) any { return c.Store },
-			Store{Sync: SyncInterval, Interval: 5 * time.Millisecond, MinFree: 256 * mib, ScrubInterval: 6 * time.Hour}},
+			Store{Sync: SyncInterval, Interval: 5 * time.Millisecond, MinFree: 256 * mib, ScrubInterval: 6 * time.Hour, StallTimeout: 8 * time.Second}},
 		{"amqp: {tls: {min_version: 1.3}}", func(c *Config) any { return c.AMQP.TLS.MinVersion }, "1.3"},
 		{"amqp: {tls: {listen: ':5671', cert: a, key: b, ca: c, client_certs: require, user_from: dns}}", func(c *Config) any { return c.AMQP.TLS },
 			TLS{Listen: []string{":5671"}, Cert: "a", Key: "b", CA: "c", ClientCerts: ClientCertsRequire, UserFrom: "dns", MinVersion: "1.2"}},

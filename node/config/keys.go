@@ -330,6 +330,9 @@ var generalKeys = []Key{
 	{Name: "store.scrub_interval", Default: "6h",
 		kind: duration(func(c *Config) *time.Duration { return &c.Store.ScrubInterval }, 0, 100*time.Millisecond, 30*24*time.Hour, "off"),
 		Help: "Pause between slow background passes that verify the stored messages and metadata, so that damage is found before the data is needed."},
+	{Name: "store.stall_timeout", Default: "8s",
+		kind: duration(func(c *Config) *time.Duration { return &c.Store.StallTimeout }, 0, 2*time.Second, time.Hour, "off"),
+		Help: "Time after which a disk that does not finish a write counts as hung. A node whose disk hangs or fails is not ready, and leaves its clients and all that it leads to the other nodes until the disk works again."},
 
 	{Name: "memory.limit", Default: "60%", Flag: "memory-limit", Live: true,
 		kind: memory(),

@@ -1,0 +1,66 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+
+	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/node/diskwatch"
+	"github.com/brokerd/brokerd/store"
+	"github.com/brokerd/brokerd/store/journal"
+)
+
+// guardDisks makes the node unfit while one of its disks hangs or fails. That includes the start and
+// the shutdown, during which it may lead as well. The store is open.
+func (n *Node) guardDisks() (stop func(context.Context) error) {
+	if n.cfg.Store.StallTimeout == 0 {
+		return nil
+	}
+	dir := host{n}.DataDir()
+	o := diskwatch.Options{
+		Dirs:    []string{dir, metadataDir(dir), messagesDir(dir), replicasDir(dir), filepath.Join(replicasDir(dir), "streams")},
+		Timeout: n.cfg.Store.StallTimeout,
+		Writers: func() []diskwatch.Writer { return n.writers(dir) },
+		Report: func(fault error) {
+			if b := n.clustered.Load(); b != nil {
+				b.Cluster().SetUnfit(membership.CauseDisk, fault)
+			}
+		},
+		Machine: n.cfg.Machine,
+	}
+	stopping, stopped := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(stopped)
+		diskwatch.Run(o, stopping)
+	}()
+	return func(ctx context.Context) error {
+		close(stopping)
+		select {
+		case <-stopped:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// writers implements diskwatch.Options.Writers.
+func (n *Node) writers(dir string) []diskwatch.Writer {
+	if n.phase.Load() != phaseServing {
+		return nil
+	}
+	return []diskwatch.Writer{
+		{Dir: metadataDir(dir), Stalled: n.broker.Meta().Stalled()},
+		{Dir: messagesDir(dir), Broken: broken(n.store.Trouble())},
+		{Dir: replicasDir(dir), Broken: broken(n.broker.Leaders().Replicas().Trouble())},
+	}
+}
+
+// broken returns trouble if only a restart ends it, and nil otherwise.
+func broken(trouble error) error {
+	if errors.Is(trouble, store.ErrBroken) || errors.Is(trouble, journal.ErrBroken) {
+		return trouble
+	}
+	return nil
+}
