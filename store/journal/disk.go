@@ -59,7 +59,8 @@ func Dir(path string, floor int64) (Disk, error) {
 			}
 		}
 	}
-	return d, durable.SyncDir(filepath.Dir(path))
+	// A killed process may have left a new file's name unsynced, and callers delete what it replaces.
+	return d, errors.Join(durable.SyncDir(path), durable.SyncDir(filepath.Dir(path)))
 }
 
 // Exists reports whether a directory holds journal files. It changes nothing.

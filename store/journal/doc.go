@@ -29,8 +29,9 @@
 // damage: Open keeps the records before it, and [Journal.Loss] reports the loss. [Journal.Scrub]
 // finds damage while the journal is open.
 //
-// A failed write or sync is final, because the kernel may have dropped the pages. All writes fail
-// until the journal is reopened. Open repeats the last write, in case it is only in the page cache.
+// After a failed write or sync the writer repeats both until they succeed, because the kernel may
+// have dropped the pages. Callers wait. Open repeats the last write, in case it is only in the page
+// cache.
 //
 // # Costs
 //

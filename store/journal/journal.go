@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -19,8 +20,8 @@ import (
 var (
 	// ErrDamaged reports that durable data were lost.
 	ErrDamaged = errors.New("journal is damaged")
-	// ErrBroken is returned for all writes after a failed write or sync, until the journal is
-	// reopened.
+	// ErrBroken is returned for all writes once the journal has given up one of them, as it does
+	// when the node stops while the disk fails.
 	ErrBroken = errors.New("journal is no longer writable, and the node must be restarted")
 	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("journal is closed")
@@ -101,13 +102,23 @@ func (j *Journal) Trouble() error {
 	if err := j.trouble.Load(); err != nil {
 		return *err
 	}
-	if since := j.writing.Load(); since != 0 && clock.Steady(time.Now())-since > int64(stuckTime) {
+	if j.Stalled() > stuckTime {
 		return errStuck
 	}
 	return nil
 }
 
-// StopWaiting makes writes fail instead of waiting for space on a full disk. Call it when shutdown
+// Stalled returns for how long the current write has been waiting for a disk that hangs or fails,
+// or 0. Waiting for room on a full disk does not count.
+func (j *Journal) Stalled() time.Duration {
+	since := j.writing.Load()
+	if err := j.trouble.Load(); since == 0 || err != nil && errors.Is(*err, syscall.ENOSPC) {
+		return 0
+	}
+	return time.Duration(clock.Steady(time.Now()) - since)
+}
+
+// StopWaiting makes writes fail instead of waiting for a full or failing disk. Call it when shutdown
 // begins.
 func (j *Journal) StopWaiting() { j.left.Do(func() { close(j.leaving) }) }
 

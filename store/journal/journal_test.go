@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,6 +23,7 @@ import (
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/journal/disktest"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -293,18 +295,52 @@ func fill(t testing.TB, l *journal.Log, from, n uint64) {
 	}
 }
 
-// TestFailedSync has a sync fail: nothing more is taken, until the journal is opened again.
+// TestFailingDisk has syncs fail, and the kernel forget their pages. The write must wait, and be
+// durable when it returns.
+func TestFailingDisk(t *testing.T) {
+	d := disktest.New()
+	var failing atomic.Bool
+	d.FailSync = func() error {
+		if failing.Load() {
+			return syscall.EIO
+		}
+		return nil
+	}
+	j := open(t, d)
+	defer j.Close()
+	fill(t, j.Log(1), 1, 3)
+	failing.Store(true)
+	stored := make(chan error, 1)
+	go func() { stored <- j.Log(1).StoreLog(&raft.Log{Index: 4}) }()
+	testwait.Until(t, "the failure is not reported", func() bool { return errors.Is(j.Trouble(), syscall.EIO) && j.Stalled() > 0 })
+	if len(stored) > 0 {
+		t.Fatalf("the write has returned %v", <-stored)
+	}
+	failing.Store(false)
+	must(t, <-stored)
+	must(t, j.Trouble())
+	after := open(t, d.Cut(rand.New(rand.NewPCG(0, 0))))
+	defer after.Close()
+	if last, _ := after.Log(1).LastIndex(); last != 4 {
+		t.Errorf("the last entry after a power cut is %d, want 4", last)
+	}
+	fill(t, j.Log(1), 5, 1)
+}
+
+// TestFailedSync has a sync fail while the node stops: nothing more is taken, until the journal is
+// opened again.
 func TestFailedSync(t *testing.T) {
 	d := disktest.New()
 	var failing atomic.Bool
 	d.FailSync = func() error {
 		if failing.Load() {
-			return errors.New("I/O error")
+			return syscall.EIO
 		}
 		return nil
 	}
 	j := open(t, d)
 	fill(t, j.Log(1), 1, 3)
+	j.StopWaiting()
 	failing.Store(true)
 	if err := j.Log(1).StoreLog(&raft.Log{Index: 4}); !errors.Is(err, journal.ErrBroken) {
 		t.Fatalf("the failed sync gives %v", err)

@@ -3,7 +3,6 @@ package journal
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"hash/crc32"
 	"io"
 	"io/fs"
@@ -121,13 +120,7 @@ func (w *writer) saveWitness(sync bool) {
 		return
 	}
 	w.witnessBuf = w.witness.encode(w.witnessBuf)
-	_, err := w.witnessFile.WriteAt(w.witnessBuf, 0)
-	if err == nil && sync {
-		err = w.witnessFile.Sync()
-	}
-	if err != nil {
-		w.fail(fmt.Errorf("writing %s: %w", witnessName, err))
-	}
+	w.store(w.witnessFile, witnessName, w.witnessBuf, 0, sync)
 	if !sync {
 		w.tendSoon()
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/brokerd/brokerd/internal/clock"
@@ -41,8 +42,9 @@ type writer struct {
 	states map[uint64]map[string][]byte
 	// since is the file that was current when this batch of jobs began. Their entries are in it or
 	// in later files.
-	since  *file
-	failed error // a write or sync failed: final
+	since   *file
+	running bool  // Open has returned
+	failed  error // final, see store
 }
 
 type made struct {
@@ -57,6 +59,7 @@ var endLen = recordLen(16)
 
 func (w *writer) run() {
 	j := w.j
+	w.running = true
 	defer close(j.ended)
 	defer w.idle.Stop()
 	for ended := false; !ended; {
@@ -190,13 +193,7 @@ func (w *writer) flush() {
 	if f := w.files[len(w.files)-1]; w.failed == nil {
 		w.j.writing.Store(clock.Steady(time.Now()))
 		w.j.opt.Machine.AwaitDisk()
-		_, err := f.f.WriteAt(w.buf, w.pos)
-		if err == nil {
-			err = f.f.Sync()
-		}
-		if err != nil {
-			w.fail(fmt.Errorf("writing %s: %w", f.name, err))
-		}
+		w.store(f.f, f.name, w.buf, w.pos, true)
 		w.witness.Write, w.witness.End = w.write, w.pos+int64(len(w.buf))
 		w.saveWitness(false)
 		w.j.writing.Store(0)
@@ -207,6 +204,51 @@ func (w *writer) flush() {
 	w.buf = w.buf[:0]
 	w.prepare()
 }
+
+// store writes b to a file, and optionally syncs it. While the disk returns errors it repeats both,
+// because the kernel may drop the pages of a failed sync. All earlier writes are synced, so nothing
+// else is at risk.
+func (w *writer) store(f File, name string, b []byte, at int64, sync bool) {
+	for failing := false; ; failing = true {
+		_, err := f.WriteAt(b, at)
+		if err == nil && sync {
+			err = f.Sync()
+		}
+		if err == nil {
+			if failing {
+				w.j.trouble.Store(nil)
+				w.j.opt.Logger.Info("the journal is writable again")
+			}
+			return
+		}
+		trouble := fmt.Errorf("writing %s: %w", name, err)
+		if _, ofDisk := errors.AsType[syscall.Errno](err); !ofDisk || !w.running {
+			w.fail(trouble)
+			return
+		}
+		if w.j.trouble.Store(&trouble); !failing {
+			w.j.opt.Logger.Error("the journal cannot be written, trying again", "error", trouble)
+		}
+		if !w.pause() {
+			w.fail(trouble)
+			return
+		}
+	}
+}
+
+// pause waits before another attempt to use the disk. It reports false if the node is stopping.
+func (w *writer) pause() bool {
+	select {
+	case <-time.After(retryPause):
+		return true
+	case <-w.j.stop:
+	case <-w.j.leaving:
+	}
+	return false
+}
+
+// retryPause is the time between two attempts to create or write a file.
+const retryPause = 50 * time.Millisecond
 
 func (w *writer) fail(err error) {
 	if w.failed == nil {
@@ -315,18 +357,11 @@ func (w *writer) next() (*file, error) {
 			waits := fmt.Errorf("quorum queues wait for room: %w", m.err)
 			w.j.trouble.Store(&waits)
 		}
-		select {
-		case <-time.After(createPause):
-		case <-w.j.stop:
-			return nil, m.err
-		case <-w.j.leaving:
+		if !w.pause() {
 			return nil, m.err
 		}
 	}
 }
-
-// createPause is the time between two attempts to create a file.
-const createPause = 50 * time.Millisecond
 
 // prepare creates the next file once the current one is half full, so that no write waits for it.
 // It also replaces the reserve, and removes surplus free files.
