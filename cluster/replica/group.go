@@ -71,6 +71,10 @@ type Options struct {
 	// again. Neither may block; both may be nil.
 	OnDamage      func()
 	OnReplaceable func(*Group)
+	// OnUnsynced is called once, when a sync of segments has failed and the member has halted. The
+	// owner closes it and opens it again, which rewrites those blocks from the log. It must not
+	// block, and may be nil.
+	OnUnsynced func(*Group)
 	// commitTimeout is how often a leader resends the commit index to followers that are caught up;
 	// the default is 1 s.
 	commitTimeout time.Duration
@@ -96,6 +100,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.OnReplaceable == nil {
 		o.OnReplaceable = func(*Group) {}
+	}
+	if o.OnUnsynced == nil {
+		o.OnUnsynced = func(*Group) {}
 	}
 	if o.Now == nil {
 		o.Now = func() int64 { return time.Now().UnixMilli() }

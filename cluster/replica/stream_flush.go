@@ -237,8 +237,9 @@ func (s *streamStore) sync() error {
 		return nil
 	}
 	err := s.segments.Sync()
-	if errors.Is(err, segment.ErrSync) {
+	if errors.Is(err, segment.ErrSync) && s.m.halted.get() == nil { // member.copying is held
 		s.m.halted.set(err)
+		s.g.opts.OnUnsynced(s.g)
 	}
 	return err
 }

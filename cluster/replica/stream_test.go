@@ -6,6 +6,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftfence"
@@ -71,6 +73,36 @@ func TestSegmentsSurvivePowerCut(t *testing.T) {
 	leader, _ := w.leader(nil)
 	err := w.holds(leader.group, 0)
 	found(t, planted.UnsyncedSegments, err != nil, "after the power cut: %v", err)
+}
+
+// TestSegmentsAreWrittenAgain fails the first sync of a member's segments. Opened again, it must
+// have all blocks.
+func TestSegmentsAreWrittenAgain(t *testing.T) {
+	t.Parallel()
+	w := &streamWorld{world: &world{keep: longLog, streams: true}}
+	w.line = func(t *raft.InmemTransport) raft.Transport { return unpipelined{t} }
+	w.open(t, 1)
+	n, _ := w.followers()
+	n.segments.failing.Store(true)
+	w.grow(20)
+	testwait.Within(t, patience, "a failed sync", func() bool {
+		_ = n.group.raft.Snapshot().Error()
+		return n.unsynced.Load()
+	})
+	w.stop(n)
+	n.segments.failing.Store(false)
+	w.start(n)
+	w.cutLogs()
+	w.whole(n)
+	must(t, w.holds(n.group, 0))
+}
+
+// unpipelined avoids the pipeline of Raft's test transport, which panics if a member refuses a
+// request.
+type unpipelined struct{ *raft.InmemTransport }
+
+func (unpipelined) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
 func TestNextOffsetOutlivesMessages(t *testing.T) {

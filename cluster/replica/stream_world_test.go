@@ -29,6 +29,7 @@ type segmentDisk struct {
 	whole    *disktest.Disk
 	unsynced []string // names that a power cut may lose; changed inside whole.Do
 	full     atomic.Bool
+	failing  atomic.Bool  // syncs of files fail
 	used     atomic.Int64 // of unlimited bytes
 }
 
@@ -48,7 +49,7 @@ func (d *segmentDisk) Open(name string, create bool) (segment.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return segmentFile{f}, nil
+	return segmentFile{f, d}, nil
 }
 
 func (d *segmentDisk) Sync() error             { return d.whole.Do(func() { d.unsynced = nil }) }
@@ -65,7 +66,19 @@ func (d *segmentDisk) files() []string {
 	return names
 }
 
-type segmentFile struct{ journal.File }
+type segmentFile struct {
+	journal.File
+	disk *segmentDisk
+}
+
+// Sync loses the file's content if it fails.
+func (f segmentFile) Sync() error {
+	if f.disk.failing.Load() {
+		f.Discard(0, segment.IndexLen+testSegment)
+		return errors.Join(syscall.EIO, f.File.Sync())
+	}
+	return f.File.Sync()
+}
 
 func (segmentFile) Evict(_, _ int64)      {}
 func (segmentFile) WriteBack(_, _ int64)  {}

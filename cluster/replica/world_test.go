@@ -170,6 +170,7 @@ type node struct {
 	takesOver   bool        // Options.Alone
 	sources     []string    // Options.Sources
 	replaceable atomic.Bool // Options.OnReplaceable was called
+	unsynced    atomic.Bool // OnUnsynced was called
 }
 
 // world is a group of three nodes.
@@ -230,7 +231,7 @@ func (w *world) start(n *node) {
 		line = w.line(n.trans)
 	}
 	group, err := Open(Options{ID: 1, Node: n.id, Members: members, Transport: line, commitTimeout: w.commitTimeout, Journal: n.journal, Snapshots: n.disk.Dir("snapshots"),
-		Streams: w.streams, Segments: n.segments, segmentSize: testSegment,
+		Streams: w.streams, Segments: n.segments, segmentSize: testSegment, OnUnsynced: func(*Group) { n.unsynced.Store(true) },
 		Alone: n.takesOver, Sources: n.sources, RecoveryWait: time.Second, OnReplaceable: func(*Group) { n.replaceable.Store(true) },
 		Store: n.store, Stored: stored, KeepLog: w.keep, Timeout: time.Second, Logger: logger, OnLead: func(r *LeaderLog) {
 			if w.onLead != nil {

@@ -38,7 +38,8 @@ type File interface {
 	Sync() error
 	// WriteBack starts writing n bytes to the disk. It may do nothing.
 	WriteBack(at, n int64)
-	// Evict drops from the page cache what the disk already has of n bytes. It may do nothing.
+	// Evict drops from the page cache what the disk already has of n bytes, or of the rest of the
+	// file if n is 0. It may do nothing.
 	Evict(at, n int64)
 	// Discard frees the disk space of n bytes. It may do nothing.
 	Discard(at, n int64)

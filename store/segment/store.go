@@ -21,9 +21,9 @@ const (
 	pageLen       = 4 << 10
 )
 
-// ErrSync wraps the error of a failed sync. It is final, because the kernel may have dropped the
-// pages.
-var ErrSync = errors.New("segments could not be synced, and the node must be restarted")
+// ErrSync wraps the error of a failed sync. It is final for the Store, because the kernel may have
+// dropped the pages: the owner opens a new one, and repeats its writes since the last Sync.
+var ErrSync = errors.New("segments could not be synced")
 
 // Store holds the streams of one group. Calls of Write and Reclaim must not overlap, nor may two of
 // Sync. Everything else may run concurrently.
@@ -180,10 +180,23 @@ func (s *Store) syncFiles(names map[string]struct{}) error {
 		}
 		if err := errors.Join(f.Sync(), f.Close()); err != nil {
 			s.failed = fmt.Errorf("%w: %w", ErrSync, err)
+			s.distrust(names)
 			return s.failed
 		}
 	}
 	return s.disk.Sync()
+}
+
+// distrust drops files from the page cache. ext4 would write a page whose write-back has failed to
+// its block again without marking the block as written.
+func (s *Store) distrust(names map[string]struct{}) {
+	for name := range names {
+		if f, err := s.disk.Open(name, false); err == nil {
+			_ = f.Sync() // only clean pages are dropped
+			f.Evict(0, 0)
+			_ = f.Close()
+		}
+	}
 }
 
 // reclaimStep bounds the files that one Reclaim deletes, so that writes do not wait long.

@@ -222,6 +222,7 @@ func (f memoryFile) ReadAt(b []byte, at int64) (int, error) {
 }
 func (f memoryFile) WriteAt(b []byte, at int64) (int, error) { return copy(f.data[at:], b), nil }
 func (f memoryFile) Sync() error                             { return f.failSync }
+func (f memoryFile) Evict(int64, int64)                      {}
 func (f memoryFile) Close() error                            { return nil }
 
 func TestTransientAndFinalErrors(t *testing.T) {

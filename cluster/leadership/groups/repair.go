@@ -25,7 +25,7 @@ func Remedy(err error) string {
 		}
 		return fmt.Sprintf("%s; if no copy has them, read from offset %d on, or trim the stream there (brokerctl streams trim); check the disk", first, damage.Next)
 	case errors.Is(err, segment.ErrSync):
-		return "look at the disk, then restart the node"
+		return "check the disk: the node writes the segments again when it works"
 	case errors.Is(err, replica.ErrHalted):
 		return "upgrade this node to the release of the others"
 	case errors.Is(err, raftfence.ErrMajorityLost):
@@ -84,19 +84,44 @@ func (g *Groups) replace(p *group, member *replica.Group) {
 func (g *Groups) discard(p *group, member *replica.Group) bool {
 	g.opening.Lock()
 	defer g.opening.Unlock()
-	g.mu.Lock()
-	ours := p.member == member && !g.closed
-	if ours {
-		p.member = nil // p.opened stays set, so Follow does not reopen it
-	}
-	g.mu.Unlock()
-	if !ours {
+	if !g.detach(p, member) {
 		return false
 	}
 	g.opts.Logger.Warn("this node drops its damaged copy of a group of quorum queues, and fetches the leader's", "group", p.id)
 	if err := errors.Join(member.Close(), member.Discard()); err != nil {
 		g.opts.Logger.Warn("a damaged copy could not be deleted", "group", p.id, "error", err)
 	}
+	return true
+}
+
+// reopenPause is how long a member stays halted after a failed sync of its segments.
+const reopenPause = time.Second
+
+// reopen restarts a member whose segments could not be synced, which writes them again.
+func (g *Groups) reopen(p *group, member *replica.Group) {
+	if _, ok := g.opts.Tasks.PauseStaying(reopenPause); !ok {
+		return
+	}
+	def := g.opts.Cluster.State().ReplicaGroup(p.id)
+	g.opening.Lock()
+	ours := def != nil && g.detach(p, member)
+	if ours {
+		g.opts.Logger.Error("the segments of streams are written again", "group", p.id, "error", errors.Join(member.Fault(), member.Close()))
+	}
+	g.opening.Unlock()
+	if ours {
+		g.open(p, def)
+	}
+}
+
+// detach takes a member out of its group, and reports false if it is already closed.
+func (g *Groups) detach(p *group, member *replica.Group) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if p.member != member || g.closed {
+		return false
+	}
+	p.member = nil // p.opened stays set, so Follow does not reopen it
 	return true
 }
 
