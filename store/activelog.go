@@ -30,6 +30,12 @@ type activeLog struct {
 	reserved int64    // disk space is allocated up to here
 	ready    int64    // zeros were written up to here
 	buf      [4 << 10]byte
+
+	// For a failing disk, see mend.go.
+	mapping  *mapping // of the file; nil if it is not known
+	coming   int64    // most bytes that the transaction in flight adds
+	synced   int64    // an entry ends here, and all before it are durable
+	unsynced []byte   // during a repair, the file from the page of synced on
 }
 
 const (
@@ -60,8 +66,18 @@ func openActiveLog(dir, format string) (*activeLog, error) {
 }
 
 func (l *activeLog) open() (err error) {
-	l.file, err = os.OpenFile(l.path(l.id), os.O_RDWR, 0)
+	if l.file, err = os.OpenFile(l.path(l.id), os.O_RDWR, 0); err == nil {
+		l.advance()
+	}
 	return err
+}
+
+// advance moves end behind what Badger has written.
+func (l *activeLog) advance() {
+	if prefills && l.file != nil {
+		_ = l.findEnd() // it fails at the end of a full file; otherwise the next call catches up
+		l.guess = max(l.guess, l.end)
+	}
 }
 
 func (l *activeLog) path(id uint64) string { return filepath.Join(l.dir, fmt.Sprintf(l.format, id)) }
@@ -70,6 +86,7 @@ func (l *activeLog) begin(id uint64) {
 	l.close()
 	l.id, l.next = id, l.path(id+1)
 	l.end, l.guess, l.ready, l.reserved = logHeaderLen, logHeaderLen, 0, 0
+	l.mapping, l.synced = nil, logHeaderLen
 }
 
 func (l *activeLog) close() {
@@ -79,12 +96,16 @@ func (l *activeLog) close() {
 	}
 }
 
-// follow advances to the newest file. It is called after each transaction. An empty file is one
-// that the committer has made ahead.
+// follow advances to the end of the newest file. It is called after each transaction. An empty file
+// is one that the committer has made ahead.
 func (l *activeLog) follow() error {
 	for {
 		info, err := os.Lstat(l.next)
 		if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
+			if l.coming > 0 {
+				l.advance()
+			}
+			l.coming = 0
 			return nil
 		}
 		if err != nil {
@@ -111,6 +132,7 @@ func (l *activeLog) reserve(n int64) error {
 // prepare writes the zeros for a transaction of at most n bytes. Nothing may write to Badger
 // meanwhile.
 func (l *activeLog) prepare(n int64) {
+	l.coming = n
 	if l.guess += n; prefills && l.guess > l.ready {
 		_ = l.fill(n) // Badger does not depend on it
 	}

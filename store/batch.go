@@ -33,7 +33,7 @@ func (c *committer) writeBlock(op *block.Op) error {
 		entries += partsOf(op.Remove[i]) + 1
 	}
 	c.room(min(entries, c.s.maxEntries), int64(c.s.opt.Inline))
-	fits := entries <= c.s.maxEntries
+	fits := entries <= c.s.maxEntries && int64(c.s.opt.Inline+entries*(entryOverhead+maxKeyLen)) <= c.s.maxBytes
 	if fits {
 		for i := range op.Remove {
 			c.remove(op.Queue, op.Remove[i])

@@ -23,6 +23,7 @@ type committer struct {
 
 	keyLog, valueLog *activeLog
 	replayed         bool // Open has replayed the value log
+	running          bool // Open has returned
 
 	// dirtyKeys and dirtyValues record unsynced writes to the two logs.
 	dirtyKeys, dirtyValues bool
@@ -46,7 +47,7 @@ type committer struct {
 	// txnErr fails the rest of the group, after an entry was refused or a transaction has failed.
 	// The next transaction may hold the deletions of an op whose block was in that one.
 	txnErr error
-	failed error // a sync failed: final
+	failed error // final, see persist
 }
 
 type blockID struct{ queue, base uint64 }
@@ -79,6 +80,7 @@ func syncs(op *block.Op) bool {
 // run is the committer's goroutine. It ends when stop is closed, after everything submitted was
 // written and synced.
 func (c *committer) run(stop <-chan struct{}) {
+	c.running = true
 	lazy := time.NewTimer(time.Hour)
 	lazy.Stop()
 	defer lazy.Stop()
@@ -137,6 +139,7 @@ func (c *committer) collect() {
 // commit writes one group of pending ops, at most Options.MaxCommit bytes unless the first op is
 // larger, and completes them.
 func (c *committer) commit() {
+	defer c.s.busy.end(c.s.busy.begin())
 	c.arena, c.group, c.first, c.txnErr = c.arena[:0], c.group[:0], 0, nil
 	bytes, needSync := 0, false
 	puts, full := c.space()
@@ -257,7 +260,7 @@ func (c *committer) syncNow() error {
 	if c.dirtyValues {
 		sync = c.sync.syncBoth
 	}
-	if err := c.syncWithRetry(sync); err != nil {
+	if err := c.persist(sync); err != nil {
 		return err
 	}
 	c.dirtyKeys, c.dirtyValues = false, false
@@ -269,12 +272,13 @@ func (c *committer) syncNow() error {
 // markSynced notes that all transactions so far are durable.
 func (c *committer) markSynced() {
 	c.s.mark.keys, c.s.mark.nextMemtable = c.s.version.Load(), c.keyLog.id+1
+	c.keyLog.synced = c.keyLog.end
 	c.markValuesSynced()
 }
 
 // markValuesSynced notes that the values of all transactions so far are durable.
 func (c *committer) markValuesSynced() {
-	c.s.mark.values = c.s.version.Load()
+	c.s.mark.values, c.valueLog.synced = c.s.version.Load(), c.valueLog.end
 	if err := c.s.mark.write(); err != nil {
 		c.s.note(err) // an older mark is still true
 	}
@@ -285,7 +289,7 @@ func (c *committer) syncValues() error {
 	if !c.dirtyValues || c.failed != nil {
 		return c.failed
 	}
-	if err := c.syncWithRetry(c.sync.syncValues); err != nil {
+	if err := c.persist(c.sync.syncValues); err != nil {
 		return err
 	}
 	c.dirtyValues = false
@@ -293,20 +297,38 @@ func (c *committer) syncValues() error {
 	return nil
 }
 
-// syncWithRetry calls sync until it succeeds. A failed fdatasync, or Close, ends the attempts and
-// breaks the store. Any other error means that a file could not be opened, which is temporary. The
-// ops must wait then: they are already written and cannot be reported as failed.
-func (c *committer) syncWithRetry(sync func() (files int, err error)) error {
-	for {
-		n, err := sync()
-		c.s.stats.syncs.Add(int64(n))
+// persist calls step, a sync or a preparation for one, until it succeeds. The ops must wait: they
+// are already written and cannot be reported as failed. Close ends the attempts and breaks the
+// store, and so does the loss of unsynced writes.
+func (c *committer) persist(step func() (synced int, err error)) error {
+	defer c.s.busy.end(c.s.busy.begin())
+	for mending := false; ; {
+		var err error
+		if mending {
+			err = c.mend()
+		}
 		if err == nil {
+			var n int
+			n, err = step()
+			c.s.stats.syncs.Add(int64(n))
+		}
+		if err == nil {
+			if mending {
+				c.keyLog.unsynced, c.valueLog.unsynced = nil, nil
+				c.s.mends.Add(1)
+			}
 			return nil
 		}
-		if final := (*syncError)(nil); errors.As(err, &final) {
+		_, failedSync := errors.AsType[*syncError](err)
+		if errors.Is(err, errDropped) || failedSync && !c.running {
 			return c.fail(err)
 		}
-		c.s.reportTrouble(err)
+		c.s.reportTrouble(spaceError(err))
+		if failedSync && !mending {
+			mending = true
+			c.s.mends.Add(1)
+			continue // at once, while the pages are still cached
+		}
 		select {
 		case <-time.After(syncRetryPause):
 		case <-c.s.janitor.stop:

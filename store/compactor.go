@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -67,8 +68,10 @@ func (c *compactor) compact(s *Store) error {
 		return err
 	}
 	if err := s.db.Flatten(1); err != nil {
-		if s.gate.shut() {
-			return fmt.Errorf("%w, or no file descriptor: a compaction could not create its tables", ErrNoSpace)
+		if s.gate.shut() && s.FreeBytes() < s.opt.MinFree {
+			err = ErrNoSpace
+		} else if s.gate.shut() {
+			err = errors.New("a table could not be created or synced")
 		}
 		return fmt.Errorf("compacting: %w", err)
 	}

@@ -31,9 +31,8 @@
 // # Durability
 //
 // The store syncs Badger's logs itself. Badger's own syncs would cost one per transaction and file,
-// do not report failures of the value log, and skip the log of a full memtable not yet flushed. A
-// failed sync is final, because the kernel may have dropped the pages: all later operations fail
-// until the node is restarted.
+// do not report failures of the value log, and skip the log of a full memtable not yet flushed. After
+// a failed sync the operations wait, while the store repeats their writes (mend.go).
 //
 // Merging small blocks, dead-lettering and moving messages write a new copy and delete the old one.
 // A power cut must not lose both, although the kernel may write back any dirty page at any time:

@@ -6,25 +6,31 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
-// gate keeps a compaction from losing keys. If Badger cannot create one of the new tables, as on a
-// full XFS or without a free descriptor, it ignores the error and deletes the old tables anyway.
+// gate keeps a compaction from losing keys. If Badger cannot create or sync one of the new tables,
+// it ignores the error and deletes the old tables anyway.
 //
 // It does give up a compaction if it cannot open its directory afterwards, to sync it. So Badger
 // knows that directory as "gate/..", and the empty subdirectory exists only while every table that
-// the compaction has begun also has a file. Badger cleans all other paths, which removes the
+// the compaction has begun is whole and durable. Badger cleans all other paths, which removes the
 // detour.
 type gate struct {
-	path  string
-	retry func(func() error)
-	armed atomic.Bool // the store sees Badger's memory maps; without that the gate stays open
+	path     string
+	retry    func(func() error)
+	datasync func(*os.File) error
+	armed    atomic.Bool // the store sees Badger's memory maps; without that the gate stays open
 
 	mu      sync.Mutex
-	missing int // tables of the running compaction without a file
+	missing int // tables of the running compaction that are not known to be durable
+	// files has those of them that Badger has mapped. They were opened before its writes, so that
+	// their syncs report every failed write-back.
+	files []*os.File
 }
 
 const gateName = "gate"
@@ -36,7 +42,10 @@ func (g *gate) dir() string { return g.path + string(filepath.Separator) + ".." 
 func (g *gate) reset() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.missing = 0
+	for _, f := range g.files {
+		f.Close()
+	}
+	g.missing, g.files = 0, nil
 	if err := os.Mkdir(g.path, 0o750); !errors.Is(err, fs.ErrExist) {
 		return spaceError(err)
 	}
@@ -49,9 +58,9 @@ func (g *gate) shut() bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// logged is given Badger's debug lines. One of them precedes each table of a compaction.
-func (g *gate) logged(format string, args []any) {
-	if !strings.HasPrefix(format, "[%d] LOG Compact. Added %d keys.") || args[1] == uint64(0) || !g.armed.Load() {
+// begun is called before Badger creates a table of a compaction.
+func (g *gate) begun() {
+	if !g.armed.Load() {
 		return
 	}
 	g.mu.Lock()
@@ -60,16 +69,47 @@ func (g *gate) logged(format string, args []any) {
 	g.retry(func() error { return os.RemoveAll(g.path) })
 }
 
-// mapped is called on the goroutine on which Badger has mapped a file.
-func (g *gate) mapped() {
+// mapped is called on the goroutine on which Badger has mapped a new table.
+func (g *gate) mapped(name string) {
 	if !calledBy(".(*levelsController).subcompact") {
 		return
 	}
+	if f, err := os.Open(name); err == nil { // otherwise the compaction fails, and is repeated
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.files = append(g.files, f)
+	}
+}
+
+// verify is called when a part of a compaction has begun its last table. It opens the gate if all
+// tables so far become durable in time. Badger gives no sign when it has failed to create one.
+func (g *gate) verify(wait time.Duration) {
+	for deadline := time.Now().Add(wait); !g.verifyWritten() && time.Now().Before(deadline); {
+		time.Sleep(2 * time.Millisecond)
+	}
+}
+
+// verifyWritten syncs the tables that Badger has filled, and reports whether none is left to wait
+// for.
+func (g *gate) verifyWritten() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.missing--; g.missing == 0 {
+	failed := false
+	g.files = slices.DeleteFunc(g.files, func(f *os.File) bool {
+		if _, err := checkTable(f.Name()); err != nil {
+			return false
+		}
+		if errors.Join(g.datasync(f), f.Close()) != nil {
+			failed = true
+		} else {
+			g.missing--
+		}
+		return true
+	})
+	if g.missing == 0 {
 		_ = os.Mkdir(g.path, 0o750) // otherwise the compaction fails, and is repeated
 	}
+	return g.missing == 0 || failed
 }
 
 // calledBy reports whether the name of a function on this goroutine's stack contains part.

@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"sync/atomic"
 
 	"github.com/dgraph-io/badger/v4"
 )
@@ -56,7 +57,7 @@ func (c *committer) rotate() error {
 		return err
 	}
 	// The next memtable's anchor must not become durable before these keys.
-	if err := c.syncWithRetry(c.sync.syncKeys); err != nil {
+	if err := c.persist(c.sync.syncKeys); err != nil {
 		return err
 	}
 	// With the mark, a start can tell torn padding from damage.
@@ -64,7 +65,7 @@ func (c *committer) rotate() error {
 	if err := c.s.mark.sync(); err != nil {
 		c.s.note(err)
 	}
-	if err := c.syncWithRetry(c.sync.room); err != nil {
+	if err := c.persist(c.sync.room); err != nil {
 		return err
 	}
 	if err := allocateFile(c.keyLog.next, min(2*c.s.opt.MemTable, maxFolio)); err != nil {
@@ -109,7 +110,7 @@ func (c *committer) pad(length int) error {
 // commitTxn hands a transaction to Badger, which adds about keys bytes to the memtable's log and
 // values bytes to the value log.
 func (c *committer) commitTxn(txn *badger.Txn, keys, values int64) error {
-	if err := errors.Join(c.reserve(c.keyLog, keys), c.reserve(c.valueLog, values)); err != nil {
+	if err := errors.Join(c.reserve(c.keyLog, &c.s.maps.keys, keys), c.reserve(c.valueLog, &c.s.maps.values, values)); err != nil {
 		return err
 	}
 	ts := c.s.version.Add(1)
@@ -120,24 +121,29 @@ func (c *committer) commitTxn(txn *badger.Txn, keys, values int64) error {
 		c.valueLog.prepare(values + maxEntryHeader) // findEnd reads the header that follows
 	}
 	err := txn.CommitAt(ts, nil)
-	if err != nil { // Badger may have truncated the file, and then failed to create the next
-		c.valueLog.reserved = 0
+	if err := c.persist(func() (int, error) { return 0, errors.Join(c.keyLog.follow(), c.valueLog.follow()) }); err != nil {
+		return err
 	}
-	if err := errors.Join(c.keyLog.follow(), c.valueLog.follow()); err != nil {
-		return c.fail(err) // it is not known which files to sync
+	if err != nil {
+		// Badger may have truncated and remapped the file, and then failed to create the next. Or its
+		// own sync has failed, and it would leave the file after a second one.
+		c.s.maps.values.Store(nil)
+		c.valueLog.reserved, c.needKeys = 0, true
+		err = errors.Join(err, c.persist(c.sync.syncValues))
 	}
 	return err
 }
 
 // reserve allocates the disk space for n more bytes of a log. It waits for a file descriptor.
-func (c *committer) reserve(l *activeLog, n int64) error {
+func (c *committer) reserve(l *activeLog, newest *atomic.Pointer[mapping], n int64) error {
 	if n == 0 {
 		return nil
 	}
 	if l.file == nil {
-		if err := c.syncWithRetry(func() (int, error) { return 0, l.open() }); err != nil {
+		if err := c.persist(func() (int, error) { return 0, l.open() }); err != nil {
 			return err
 		}
 	}
+	l.mapping = newest.Load()
 	return l.reserve(n)
 }

@@ -77,6 +77,8 @@ type Options struct {
 	tick time.Duration
 	// keysLag is how long commits may sync the value log alone, 100 ms; tests make it longer.
 	keysLag time.Duration
+	// tableWait is how long a compaction waits for a table that may never be created.
+	tableWait time.Duration
 	// datasync syncs a file; tests replace it to record what is durable.
 	datasync func(*os.File) error
 	// onMap is called with the path of each file that Badger is about to map; only tests set it.
@@ -96,6 +98,7 @@ func (o *Options) setDefaults() {
 	o.MemTable = cmp.Or(o.MemTable, 2<<20)
 	o.ValueFile = cmp.Or(o.ValueFile, 32<<20)
 	o.Inline = cmp.Or(o.Inline, 256)
+	o.tableWait = cmp.Or(o.tableWait, 20*time.Second)
 	o.Slack = cmp.Or(o.Slack, 192<<20)
 	if o.Replicated == nil {
 		o.Replicated = func(uint64) bool { return false }
@@ -194,8 +197,26 @@ func (b badgerLog) Warningf(f string, a ...any) {
 	}
 }
 
-func (b badgerLog) Infof(string, ...any)      {}
-func (b badgerLog) Debugf(f string, a ...any) { b.s.gate.logged(f, a) }
+func (b badgerLog) Infof(string, ...any) {}
+
+// Debugf is called on Badger's goroutines, right before the writes that the store must guard.
+func (b badgerLog) Debugf(f string, a ...any) {
+	switch {
+	case f == "writeRequests called. Writing to value log":
+		b.s.touchLog(b.s.valueLog)
+	case f == "Writing to memtable":
+		b.s.touchLog(b.s.keyLog)
+	case strings.HasPrefix(f, "Flushing memtable, mt.size="):
+		b.s.awaitNextMemtable()
+	case strings.HasPrefix(f, "[%d] LOG Compact. Added %d keys."):
+		if a[1] != uint64(0) {
+			b.s.gate.begun()
+		}
+		b.s.touchDiscards()
+	case f == "Discard stats: %v":
+		b.s.gate.verify(b.s.opt.tableWait)
+	}
+}
 
 // trimLine formats a line of Badger's without its line break.
 func trimLine(format string, args []any) string {

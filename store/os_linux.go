@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -71,3 +72,16 @@ func dropReadAhead(f *os.File, from int64) {
 	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM) // both are hints
 	_ = unix.Fadvise(int(f.Fd()), from, 0, unix.FADV_DONTNEED)
 }
+
+// writeDirect writes whole pages past the page cache, from aligned memory.
+func writeDirect(name string, b []byte, at int64) error {
+	f, err := os.OpenFile(name, os.O_WRONLY|unix.O_DIRECT, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(b, at)
+	return errors.Join(err, f.Close())
+}
+
+// takeError syncs a memory map for the error, which the kernel reports once to each open file.
+func takeError(mapped []byte) { _ = unix.Msync(mapped, unix.MS_SYNC) }

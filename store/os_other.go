@@ -2,7 +2,10 @@
 
 package store
 
-import "os"
+import (
+	"errors"
+	"os"
+)
 
 func allocated(fi os.FileInfo) int64 { return fi.Size() }
 
@@ -26,3 +29,7 @@ func allocate(*os.File, int64, int64) error { return nil }
 const prefills = false
 
 func dropReadAhead(*os.File, int64) {}
+
+func writeDirect(string, []byte, int64) error { return errors.ErrUnsupported }
+
+func takeError([]byte) {}

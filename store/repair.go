@@ -57,7 +57,8 @@ func (s *Store) openBadger(d *damage) (db *badger.DB, err error) {
 	if err := s.manifestVersion(); err != nil && !d.marked { // else it is damage
 		return nil, err
 	}
-	for _, repair := range []func(*damage) error{s.resumeSalvage, s.renameStrays, s.repairKeys, s.repairLogs, s.repairTables, s.trimDiscards} {
+	for _, repair := range []func(*damage) error{s.resumeSalvage, s.renameStrays, s.dropCached, s.repairKeys, s.repairLogs,
+		s.repairTables, s.trimDiscards} {
 		if err := repair(d); err != nil {
 			return nil, err
 		}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
+
+	"github.com/brokerd/brokerd/internal/durable"
 )
 
 // Full disks
@@ -77,7 +79,32 @@ func (s *Store) beforeMap(name string, length int64) {
 	s.retry(func() error { return allocateFile(name, length) })
 	if strings.HasSuffix(name, ".sst") {
 		s.retry(func() error { return allocateAhead(filepath.Join(s.opt.Dir, badger.ManifestFilename), manifestAhead) })
+		// Badger deletes a flushed memtable's log without making the table's name durable.
+		s.retry(func() error { return durable.SyncDir(s.opt.Dir) })
 	}
+}
+
+// afterMap notes a new map, and returns when Badger's first writes to it cannot fault (mend.go).
+func (s *Store) afterMap(m *mapping) {
+	first := int64(0)
+	switch ext := filepath.Ext(m.name); {
+	case ext == ".sst":
+		first = int64(len(m.data))
+		if !calledBy("table.CreateTable") {
+			return
+		}
+		defer s.gate.mapped(m.name)
+	case ext == ".mem":
+		if s.maps.keys.Store(m); calledBy(".ensureRoomForWrite") {
+			first = logHeaderLen + logBytes(1, padKeyLen) + maxEntryHeader // see rotate
+		}
+	case ext == ".vlog" && calledBy(".createVlogFile"):
+		s.maps.values.Store(m)
+		first = logHeaderLen + maxEntryHeader
+	case filepath.Base(m.name) == filepath.Base(s.discardName()):
+		s.maps.discards.Store(m)
+	}
+	s.retry(func() error { return m.touch(0, first) })
 }
 
 // retry calls f until it succeeds, also while the store closes.

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
-	_ "unsafe" // for go:linkname
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -32,7 +32,7 @@ func init() {
 		s.beforeMap(name, int64(length))
 		addr, err := mmap(addr, length, prot, flags, fd, offset)
 		if err == nil {
-			s.gate.mapped()
+			s.afterMap(&mapping{name, unsafe.Slice(*(**byte)(unsafe.Pointer(&addr)), length)})
 		}
 		return addr, err
 	}

@@ -64,12 +64,13 @@ func (s *Store) scrubBlock(spend func(bytes int) error, key []byte) error {
 	if !ok || s.opt.Replicated(queue) {
 		return spend(len(key))
 	}
+	mends := s.mends.Load()
 	value, damage := s.read(queue, d)
 	s.pager.touch(len(value))
 	if damage == nil {
 		_, damage = check(queue, d, value)
 	}
-	if damage != nil {
+	if damage != nil && !s.mendedSince(mends) {
 		if version, err := s.versionOf(key); err != nil || version == 0 { // deleted meanwhile
 			return err
 		}

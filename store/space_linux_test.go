@@ -185,23 +185,46 @@ type claimer struct {
 
 func (c claimer) Claim(*block.Op) bool { c.claim(); return true }
 
+// moments are the writes before which a test breaks the disk.
+var moments = map[string]struct {
+	size   int               // of a block
+	moment func(string) bool // is given the file that Badger maps, or "" before a put
+}{
+	"flush":           {16, mapsFile(".sst", "flushMemtable")},
+	"compaction":      {16, mapsFile(".sst", "subcompact")},
+	"next memtable":   {16, mapsFile(".mem", "ensureRoomForWrite")},
+	"next value file": {6 << 20, mapsFile(".vlog", "writeRequests")},
+	"value log grows": {3 << 20, func(name string) bool { return name == "" }},
+}
+
+func mapsFile(ext, caller string) func(string) bool {
+	return func(name string) bool { return filepath.Ext(name) == ext && calledBy(caller) }
+}
+
+// writeAndFlush writes a few blocks in the background, and calls reach("") before each. It delivers
+// those that were confirmed.
+func writeAndFlush(s *Store, size int, reach func(string)) <-chan []*block.Op {
+	written := make(chan []*block.Op)
+	go func() {
+		var confirmed []*block.Op
+		for base := uint64(1); base <= 3; base++ {
+			op, owner := put(1, base, 1, 1, size), claimer{newAwait(), func() { reach("") }}
+			op.Owner = owner
+			if s.Submit(op); <-owner.done == nil {
+				confirmed = append(confirmed, op)
+			}
+			_ = s.pad() // it fails on the broken disk
+		}
+		written <- confirmed
+	}()
+	return written
+}
+
 // TestDiskFillsAtAnyMoment fills the disk right before each kind of write, after all checks of the
 // free space. The store must say so, serve reads, go on when there is room, and lose nothing.
 func TestDiskFillsAtAnyMoment(t *testing.T) {
 	t.Parallel()
-	mapping := func(ext, caller string) func(string) bool {
-		return func(name string) bool { return filepath.Ext(name) == ext && calledBy(caller) }
-	}
-	for name, c := range map[string]struct {
-		size   int               // of a block
-		moment func(string) bool // is given the file that Badger maps, or "" before a put
-	}{
-		"flush":           {16, mapping(".sst", "flushMemtable")},
-		"compaction":      {16, mapping(".sst", "subcompact")},
-		"next memtable":   {16, mapping(".mem", "ensureRoomForWrite")},
-		"next value file": {6 << 20, mapping(".vlog", "writeRequests")},
-		"value log grows": {3 << 20, func(name string) bool { return name == "" }},
-	} {
+	for name, c := range moments {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			disk := smallDisk(t, 64<<20)
@@ -219,19 +242,7 @@ func TestDiskFillsAtAnyMoment(t *testing.T) {
 			stored := []*block.Op{put(1, 0, 1, 1, 1024)}
 			must(t, do(t, s, stored[0]))
 			armed.Store(true)
-			written := make(chan []*block.Op)
-			go func() {
-				var confirmed []*block.Op
-				for base := uint64(1); base <= 3; base++ {
-					op, owner := put(1, base, 1, 1, c.size), claimer{newAwait(), func() { reach("") }}
-					op.Owner = owner
-					if s.Submit(op); <-owner.done == nil {
-						confirmed = append(confirmed, op)
-					}
-					_ = s.pad() // it fails on the full disk
-				}
-				written <- confirmed
-			}()
+			written := writeAndFlush(s, c.size, reach)
 			testwait.Until(t, "the store does not notice", func() bool { return filled.Load() && errors.Is(s.Trouble(), ErrNoSpace) })
 			_, err := s.Load(1, stored[0].Desc)
 			must(t, err)
@@ -281,7 +292,7 @@ func TestNoFileCanBeCreated(t *testing.T) {
 // TestCompactionWithoutItsTable keeps a compaction from creating its table, which Badger ignores.
 func TestCompactionWithoutItsTable(t *testing.T) {
 	t.Parallel()
-	s := openAt(t, Options{Dir: t.TempDir(), tick: 10 * time.Millisecond})
+	s := openAt(t, Options{Dir: t.TempDir(), tick: 10 * time.Millisecond, tableWait: 200 * time.Millisecond})
 	taken := filepath.Join(s.opt.Dir, "000002.sst")
 	must(t, os.WriteFile(taken, nil, filePerm))
 	stored := []*block.Op{put(1, 0, 1, 1, 16)}

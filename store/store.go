@@ -26,7 +26,7 @@ var (
 	ErrNoSpace = errors.New("not enough free disk space")
 	// ErrClosed fails ops submitted after Close.
 	ErrClosed = errors.New("store is closed")
-	// ErrBroken fails all ops after a failed sync, until the store is opened again.
+	// ErrBroken fails all ops if the store cannot repeat the writes of a failed sync.
 	ErrBroken = errors.New("store is no longer writable, and the node must be restarted")
 )
 
@@ -70,6 +70,12 @@ type Store struct {
 	compactor compactor
 	gate      gate
 	unwatch   func() // ends watchMaps
+	maps      mappings
+	// keyLog and valueLog are the committer's, for touchLog.
+	keyLog, valueLog *activeLog
+	busy             stopwatch // runs while the committer works
+	// mends is odd while the committer repairs a failed sync. Unsynced blocks may be unreadable then.
+	mends atomic.Uint64
 
 	// writing is held by the committer while it hands a transaction to Badger, and by a collection.
 	writing sync.Mutex
@@ -83,7 +89,7 @@ type Store struct {
 	stop     chan struct{}         // ends the committer
 	stopped  chan struct{}         // closed by the committer
 	drained  atomic.Bool           // the committer has ended
-	broken   atomic.Pointer[error] // a sync failed
+	broken   atomic.Pointer[error] // see ErrBroken
 	trouble  atomic.Pointer[trouble]
 	closing  sync.Once
 	done     chan struct{} // closed when Close has finished and closeErr is set
@@ -107,7 +113,7 @@ func Open(opt Options) (*Store, error) {
 		stopped: make(chan struct{}),
 		done:    make(chan struct{}),
 	}
-	s.gate.path, s.gate.retry = filepath.Join(opt.Dir, gateName), s.retry
+	s.gate.path, s.gate.retry, s.gate.datasync = filepath.Join(opt.Dir, gateName), s.retry, opt.datasync
 	if err := s.open(); err != nil {
 		return nil, fmt.Errorf("store: opening %s: %w", opt.Dir, err)
 	}
@@ -186,6 +192,7 @@ func (s *Store) start(clean bool, d damage) (_ *committer, void [][]byte, err er
 		c.valueLog.close()
 		return nil, nil, err
 	}
+	s.keyLog, s.valueLog = c.keyLog, c.valueLog
 	c.sync.mem.active, c.sync.values.active = c.keyLog, c.valueLog
 	defer func() {
 		if err != nil {
@@ -250,14 +257,18 @@ func (s *Store) Load(queue uint64, d block.Desc) ([]byte, error) {
 	if s.drained.Load() {
 		return nil, ErrClosed
 	}
+	mends := s.mends.Load()
 	value, err := s.read(queue, d)
-	if errors.Is(err, errFault) && s.faults.shouldRetry(blockID{queue, d.Base}) {
-		s.reportTrouble(err)
-		return nil, fmt.Errorf("store: queue %d, offset %d: %w", queue, d.Base, err)
-	}
 	var records []byte
 	if err == nil {
 		records, err = check(queue, d, value)
+	}
+	if err != nil && s.mendedSince(mends) {
+		return nil, fmt.Errorf("store: queue %d, offset %d: %w", queue, d.Base, errMending)
+	}
+	if errors.Is(err, errFault) && s.faults.shouldRetry(blockID{queue, d.Base}) {
+		s.reportTrouble(err)
+		return nil, fmt.Errorf("store: queue %d, offset %d: %w", queue, d.Base, err)
 	}
 	if err == nil {
 		s.faults.forget(blockID{queue, d.Base})
@@ -427,9 +438,15 @@ func (s *Store) close() {
 	s.refuse()
 	s.loading.Lock()
 	defer s.loading.Unlock()
+	if err := s.broken.Load(); err != nil {
+		// Closing Badger would make a table of the memtable, and with it deletions durable whose
+		// replacements are not. The directory stays locked until the process ends.
+		s.closeErr = fmt.Errorf("store: closing %s: %w", s.opt.Dir, *err)
+		return
+	}
 	err := errors.Join(s.mark.close(), s.gate.reset(), s.db.Close())
 	s.unwatch()
-	if err == nil && s.broken.Load() == nil && !s.crashed.Load() {
+	if err == nil && !s.crashed.Load() {
 		err = putCleanMark(s.opt.Dir)
 	}
 	if err = errors.Join(err, s.lock.Close()); err != nil {

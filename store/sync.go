@@ -34,8 +34,8 @@ type logs struct {
 	active *activeLog // spares listing the directory; may be nil
 }
 
-// syncError is a failed sync. The kernel may have dropped what it could not write, so no later
-// success makes up for it.
+// syncError is a failed sync. The kernel may have dropped what it could not write, so a later
+// success alone does not make up for it (mend.go).
 type syncError struct {
 	file string
 	err  error

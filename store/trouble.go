@@ -2,9 +2,11 @@ package store
 
 import (
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // trouble is a current, possibly temporary failure and the time when it last occurred.
@@ -52,4 +54,33 @@ func (s *Store) Trouble() error {
 		return t.err
 	}
 	return nil
+}
+
+// Stalled returns for how long the current commit has been waiting for a disk that hangs or fails,
+// or 0. Waiting for room on a full disk does not count.
+func (s *Store) Stalled() time.Duration {
+	since := s.busy.since.Load()
+	if since == 0 || errors.Is(s.Trouble(), ErrNoSpace) {
+		return 0
+	}
+	return time.Duration(clock.Steady(time.Now()) - since)
+}
+
+// stopwatch measures a piece of work of one goroutine, for others to read.
+type stopwatch struct {
+	since atomic.Int64 // clock.Steady at the start, or 0
+}
+
+// begin starts the watch unless it runs. The result is for end.
+func (w *stopwatch) begin() (started bool) {
+	if started = w.since.Load() == 0; started {
+		w.since.Store(clock.Steady(time.Now()))
+	}
+	return started
+}
+
+func (w *stopwatch) end(started bool) {
+	if started {
+		w.since.Store(0)
+	}
 }

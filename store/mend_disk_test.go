@@ -1,0 +1,51 @@
+//go:build linux && chaos
+
+package store
+
+import (
+	"maps"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/test/kit/testdisk"
+	"github.com/brokerd/brokerd/test/kit/testwait"
+)
+
+// TestDiskFailsAtAnyMoment has a real file system refuse writes, right before each kind of write
+// through a memory map. The store must say so, go on when the disk works again, and lose nothing.
+func TestDiskFailsAtAnyMoment(t *testing.T) {
+	t.Parallel()
+	all := maps.Clone(moments)
+	for name, size := range map[string]int{"key of a small block": 16, "value of a small block": 1024} {
+		c := all["value log grows"]
+		c.size = size
+		all[name] = c
+	}
+	for name, c := range all {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			disk := testdisk.New(t)
+			var armed, failed atomic.Bool
+			reach := func(name string) {
+				if c.moment(name) && armed.CompareAndSwap(true, false) {
+					if err := disk.Fail(); err != nil {
+						t.Error(err)
+					}
+					failed.Store(true)
+				}
+			}
+			s := openAt(t, Options{Dir: filepath.Join(disk.Path, "store"), MinFree: 32 << 20, ValueFile: 16 << 20, MemTable: 512 << 10,
+				tick: 10 * time.Millisecond, onMap: reach})
+			stored := []*block.Op{put(1, 0, 1, 1, 1024)}
+			must(t, do(t, s, stored[0]))
+			armed.Store(true)
+			written := writeAndFlush(s, c.size, reach)
+			testwait.Until(t, "the store does not notice", func() bool { return failed.Load() && s.Trouble() != nil })
+			must(t, disk.Mend())
+			checkGoesOn(t, s, append(stored, <-written...))
+		})
+	}
+}
