@@ -289,7 +289,7 @@ func TestClusterID(t *testing.T) {
 	if r := m.ok(EnsureClusterID{"c2"}); r.Created || m.state().ClusterID() != "c1" {
 		t.Errorf("cluster id %q", m.state().ClusterID())
 	}
-	fresh := &machine{t: t, fsm: newFSM(slog.New(slog.DiscardHandler), nil)}
+	fresh := &driver{t: t, fsm: newFSM(slog.New(slog.DiscardHandler), nil)}
 	fresh.ok(Initialize{ClusterID: "c3", VHost: VHost{Name: "/"}, User: User{Name: "u"}})
 	restored, err := readSnapshot(bytes.NewReader(fresh.snapshot()), CommandVersion)
 	if err != nil || restored.ClusterID() != "c3" {

@@ -9,7 +9,7 @@ import (
 )
 
 // newReplicas returns a machine with the nodes n1 to n5.
-func newReplicas(t *testing.T) *machine {
+func newReplicas(t *testing.T) *driver {
 	m := newMachine(t)
 	for _, n := range []string{"n2", "n3", "n4", "n5"} {
 		m.ok(StartNode{Node: n})

@@ -27,21 +27,21 @@ func logEntry(t interface{ Fatal(...any) }, index uint64, commands ...Command) *
 	return &raft.Log{Index: index, Type: raft.LogCommand, Data: appendBatch(nil, batch)}
 }
 
-// machine drives a state machine directly, one command per entry.
-type machine struct {
+// driver drives a state machine directly, one command per entry.
+type driver struct {
 	t     *testing.T
 	fsm   *fsm
 	index uint64
 }
 
-func newMachine(t *testing.T) *machine {
-	m := &machine{t: t, fsm: newFSM(slog.New(slog.DiscardHandler), nil)}
+func newMachine(t *testing.T) *driver {
+	m := &driver{t: t, fsm: newFSM(slog.New(slog.DiscardHandler), nil)}
 	m.ok(Initialize{VHost: VHost{Name: "/"}, User: User{Name: "guest"}, Permission: Permission{User: "guest", VHost: "/"}})
 	m.ok(StartNode{Node: "n1"})
 	return m
 }
 
-func (m *machine) do(c Command) (Result, error) {
+func (m *driver) do(c Command) (Result, error) {
 	m.t.Helper()
 	m.index++
 	o, ok := m.fsm.Apply(logEntry(m.t, m.index, c)).([]outcome)
@@ -51,7 +51,7 @@ func (m *machine) do(c Command) (Result, error) {
 	return o[0].result, o[0].err
 }
 
-func (m *machine) ok(commands ...Command) (last Result) {
+func (m *driver) ok(commands ...Command) (last Result) {
 	m.t.Helper()
 	for _, c := range commands {
 		r, err := m.do(c)
@@ -63,7 +63,7 @@ func (m *machine) ok(commands ...Command) (last Result) {
 	return last
 }
 
-func (m *machine) state() *State { return m.fsm.state.Load() }
+func (m *driver) state() *State { return m.fsm.state.Load() }
 
 func exchange(name string, autoDelete bool) DeclareExchange {
 	return DeclareExchange{Exchange: Exchange{VHost: "/", Name: name, Type: "topic", Durable: true, AutoDelete: autoDelete}}
@@ -156,7 +156,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-func (m *machine) snapshot() []byte {
+func (m *driver) snapshot() []byte {
 	m.t.Helper()
 	return snapshotBytes(m.t, m.state())
 }
@@ -230,14 +230,14 @@ func TestAutoDeleteCascade(t *testing.T) {
 	t.Parallel()
 	// a -> b -> c -> q, all auto-delete; d is auto-delete with a binding of which it is the
 	// destination only.
-	build := func(t *testing.T) *machine {
+	build := func(t *testing.T) *driver {
 		m := newMachine(t)
 		m.ok(exchange("a", true), exchange("b", true), exchange("c", true), exchange("d", true), queue("q"),
 			Bind{toExchange("a", "b")}, Bind{toExchange("b", "c")}, Bind{toQueue("c", "q", "1")}, Bind{toQueue("c", "q", "2")},
 			Bind{toExchange("amq.topic", "d")})
 		return m
 	}
-	left := func(m *machine) (names string) {
+	left := func(m *driver) (names string) {
 		for _, n := range []string{"a", "b", "c", "d"} {
 			if m.state().Exchange("/", n) != nil {
 				names += n
