@@ -311,6 +311,7 @@ func (d *diagnosis) dataDirectory() {
 			Evidence: fmt.Sprintf("the node has run %d times since the copy was made", missed),
 			Remedy:   "publish again what is missing; if the newer directory still exists, stop the node and start it with that"})
 	}
+	d.history()
 }
 
 func (d *diagnosis) descriptors() {

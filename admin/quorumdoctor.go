@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
+	"github.com/brokerd/brokerd/internal/raftfork"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -99,6 +100,12 @@ func (d *diagnosis) streamRepair(group uint64, fault error) {
 func (d *diagnosis) quorumRepair() {
 	faults := d.api.replicas().Faults()
 	for _, id := range slices.Sorted(maps.Keys(faults)) {
+		if errors.Is(faults[id], raftfork.ErrForked) {
+			d.found("quorum_repair", critical, &adminv1.Finding{Object: fmt.Sprintf("group %d", id),
+				Finding:  fmt.Sprintf("this node's copy of %s has confirmed messages that the other members lack", contentsOf(d.api.Broker.State(), id)),
+				Evidence: faults[id].Error(), Remedy: groups.Remedy(faults[id])})
+			continue
+		}
 		if def := d.api.Broker.State().ReplicaGroup(id); def != nil && def.Streams {
 			d.streamRepair(id, faults[id])
 			continue

@@ -104,6 +104,9 @@ type Options struct {
 	// RosterFile, if set, records the other nodes, so that lost metadata can be fetched from them.
 	// It must be outside Meta.Dir.
 	RosterFile string
+	// StampFile is as in membership.Options. StoreWrites counts the writes of Store, and may be nil.
+	StampFile   string
+	StoreWrites func() uint64
 	// Needed returns the reason why a node that is down cannot be removed now, or "". May be nil.
 	Needed func(ctx context.Context, node string) string
 	// Machine may delay the writes of the metadata and of replicated queues.
@@ -207,7 +210,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	o.Meta.Logger = cmp.Or(o.Meta.Logger, o.Logger)
 	b.cluster = membership.New(membership.Options{
 		NodeID: o.NodeID, Meta: o.Meta, Tasks: b.tasks, Network: o.Network, Formation: o.Formation, Node: o.Node,
-		RosterFile: o.RosterFile, ReplicaMark: mark, Needed: o.Needed,
+		RosterFile: o.RosterFile, ReplicaMark: mark, Needed: o.Needed, StampFile: o.StampFile, Writes: b.writes,
 		LastRun: o.LastRun, NoteRun: o.NoteRun, CommitTimeout: o.CommitTimeout, NodeTimeout: o.NodeTimeout,
 		Withdrawn: o.Withdrawn, Removed: o.Removed, Alarmed: o.Alarmed, NamesActors: func() bool { return b.events.Listening() }, Logger: o.Logger,
 		Linked: func(node string, up bool) {
@@ -284,20 +287,32 @@ func (b *Broker) start() {
 	b.running = true
 	b.log.Info("recovered", "node", b.opts.NodeID, "run", b.cluster.Run().Incarnation, "queues", led,
 		"exchanges", s.NumExchanges(), "bindings", s.NumBindings())
-	if missed := b.cluster.Missed(); missed > 0 {
-		queues := durableLed(s, b.opts.NodeID)
-		b.log.Error("the data directory is an older copy: messages that its queues have got since are missing, and consumed ones may come again",
-			"node", b.opts.NodeID, "missed_runs", missed, "queues", len(queues), "names", queues[:min(len(queues), maxNamed)])
+	if missed, r := b.cluster.Missed(), b.cluster.RolledBack(); missed > 0 || r != nil {
+		if queues := b.OnlyHere(); missed > 0 || len(queues) > 0 {
+			b.log.Error("the data directory is an older copy: messages that its queues have got since are missing, and consumed ones may come again",
+				"node", b.opts.NodeID, "missed_runs", missed, "queues", len(queues), "names", queues[:min(len(queues), maxNamed)])
+		}
 	}
+}
+
+// writes implements membership.Options.Writes.
+func (b *Broker) writes() uint64 {
+	n := b.leaders.Replicas().Writes()
+	if b.opts.StoreWrites != nil {
+		n += b.opts.StoreWrites()
+	}
+	return n
 }
 
 // maxNamed bounds the queues that are named in a line of the log.
 const maxNamed = 20
 
-// durableLed returns the names of the durable queues that a node leads, with their vhosts.
-func durableLed(s *meta.State, node string) (names []string) {
+// OnlyHere returns the names of the durable queues of which this node has the only copy, with their
+// vhosts.
+func (b *Broker) OnlyHere() (names []string) {
+	s := b.State()
 	for q := range s.AllQueues() {
-		if q.Leader == node && q.Durable && q.Type != meta.TypeStore {
+		if q.Durable && q.Type != meta.TypeStore && s.OnlyOn(q, b.opts.NodeID) {
 			names = append(names, q.VHost+" "+q.Name)
 		}
 	}

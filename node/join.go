@@ -85,6 +85,7 @@ func bookFile(dir string) string    { return filepath.Join(dir, "nodes.json") }
 func metadataDir(dir string) string { return filepath.Join(dir, "metadata") }
 func messagesDir(dir string) string { return filepath.Join(dir, "messages") }
 func rosterFile(dir string) string  { return filepath.Join(dir, "members.json") }
+func stampFile(dir string) string   { return filepath.Join(dir, "stamps.json") }
 
 // replicasDir holds the logs of replicated queues.
 func replicasDir(dir string) string { return filepath.Join(dir, "replicas") }

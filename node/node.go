@@ -180,6 +180,8 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 		ReplicaDir:       replicasDir(n.dir.Path()),
 		Needed:           n.needed,
 		RosterFile:       rosterFile(n.dir.Path()),
+		StampFile:        stampFile(n.dir.Path()),
+		StoreWrites:      func() uint64 { return uint64(n.store.Stats().Commits) },
 		LastRun:          n.dir.LastRun(),
 		NoteRun:          n.dir.NoteRun,
 		Memory:           n.memory,

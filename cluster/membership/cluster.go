@@ -41,6 +41,11 @@ type Options struct {
 	// or ""; it may be nil.
 	RosterFile, ReplicaMark string
 	Needed                  func(ctx context.Context, node string) string
+	// StampFile lets the other nodes tell whether the data directory is an older copy; "" turns that
+	// off, and the comparison of the metadata too. Writes counts the writes of messages to the data
+	// directory. It must not block, and may be nil.
+	StampFile string
+	Writes    func() uint64
 	// CommitTimeout bounds a change of the metadata.
 	CommitTimeout time.Duration
 	// NodeTimeout is how long a node may be without a link before it is declared down.
@@ -91,6 +96,7 @@ type Cluster struct {
 	owner   atomic.Pointer[meta.Owner] // this run of this node
 	missed  uint64                     // see Missed; set by Open
 
+	history   *history          // may be nil
 	onSilent  func(node string) // see OnSilent; may be nil
 	recalled  roster            // as read by Open
 	refetched bool              // Open has set the metadata aside
@@ -126,6 +132,9 @@ func New(o Options) *Cluster {
 	c.opts.Meta.OnApplied = func(index, term uint64) {
 		c.currency.noteApplied(index)
 		c.nodes.announce(index, term)
+	}
+	if c.history = newHistory(c); c.history != nil {
+		c.opts.Meta.Witnesses = c.history
 	}
 	if c.network != nil {
 		peerv1.RegisterMembershipServiceServer(c.network.Server(), &membershipService{cluster: c})

@@ -45,6 +45,13 @@
 //  3. A node that was only partitioned learns of this when it reconnects. It closes the connections
 //     that owned exclusive queues, and starts a new run.
 //
+// # Rollbacks and forks
+//
+// A node whose data directory is an older copy has forgotten what it acknowledged. It asks the other
+// nodes before it votes, and is fenced if one knows better ([Cluster.RolledBack]). If none does, the
+// metadata may fork. Nodes therefore compare hashes of it ([Cluster.Forks]), and one that differs
+// from the majority is unfit.
+//
 // # Concurrency
 //
 // A Cluster is safe for concurrent use. [Cluster.Follow], [Cluster.Ended], [Cluster.Linked] and

@@ -61,6 +61,9 @@ func (c *Cluster) openMeta(ctx context.Context) error {
 		return fmt.Errorf("cluster: metadata: %w", err)
 	}
 	close(c.opened)
+	if c.history != nil {
+		c.tasks.Spawn(c.history.run)
+	}
 	c.watchMembers()
 	switch {
 	case join != nil:
@@ -92,9 +95,10 @@ func (c *Cluster) awaitLeader(ctx context.Context, form *formation) error {
 		attempt, cancel := context.WithTimeout(ctx, leaderAttempt)
 		err := c.meta.ReadIndex(attempt)
 		cancel()
-		if err == nil {
+		if err == nil && c.history.settle() {
 			return nil
 		}
+		err = cmp.Or(err, errUnsettled)
 		if ctx.Err() != nil || errors.Is(err, meta.ErrShutdown) || errors.Is(err, meta.ErrIncompatible) {
 			return fmt.Errorf("cluster: waiting for the leader of the metadata: %w", err)
 		}
@@ -102,7 +106,10 @@ func (c *Cluster) awaitLeader(ctx context.Context, form *formation) error {
 		if err := c.checkStanding(ctx); err != nil {
 			return fmt.Errorf("cluster: %w", err)
 		}
-		if time.Since(logged) >= logInterval {
+		if forked := c.history.err(); forked != nil && time.Since(logged) >= logInterval {
+			logged = time.Now()
+			c.log.Error("this node cannot start", "error", forked)
+		} else if time.Since(logged) >= logInterval {
 			logged = time.Now()
 			c.log.Warn("waiting for a majority of the cluster", "missing", strings.Join(c.missing(ctx), ", "), "error", cmp.Or(c.meta.Fenced(), err), "advice",
 				"if they have moved, name the address of one in cluster.join; if a majority is gone for good, stop this node and see brokerd recover")
@@ -110,6 +117,8 @@ func (c *Cluster) awaitLeader(ctx context.Context, form *formation) error {
 		tasks.Sleep(ctx, tasks.FirstPause)
 	}
 }
+
+var errUnsettled = errors.New("the leader has not said yet whether this node runs on an older copy of its data")
 
 // missing lists the members that do not answer, with the addresses that were tried.
 func (c *Cluster) missing(ctx context.Context) []string {

@@ -53,13 +53,22 @@ func newCommitNotifier(t raft.Transport, state func() *State, g gate) *commitNot
 func (n *commitNotifier) AppendEntries(id raft.ServerID, target raft.ServerAddress, r *raft.AppendEntriesRequest,
 	response *raft.AppendEntriesResponse) error {
 	now := n.nextRequest()
-	err := n.Transport.AppendEntries(id, target, r, response)
+	err := n.Transport.AppendEntries(id, target, n.gate.fork.Tag(r), response)
 	if err == nil && response.Success {
 		n.mu.Lock()
 		n.followed[id] = max(n.followed[id], now)
 		n.mu.Unlock()
 	}
 	return err
+}
+
+// RequestVote implements raft.Transport. Every election needs it, whatever the pre-vote said.
+func (n *commitNotifier) RequestVote(id raft.ServerID, target raft.ServerAddress, r *raft.RequestVoteRequest,
+	response *raft.RequestVoteResponse) error {
+	if !n.gate.mayVote(string(id)) { // first: it may raise the fence
+		return errUnvouched
+	}
+	return n.Transport.RequestVote(id, target, r, response)
 }
 
 // nextRequest returns the number of a request that begins now.

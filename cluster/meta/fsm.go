@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/brokerd/brokerd/internal/raftfork"
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
@@ -35,6 +36,7 @@ type fsm struct {
 	onApply   func(old, new *State, changes []Change)
 	state     atomic.Pointer[State]
 	waiters   indexWaiters
+	ledger    *ledger // may be nil
 
 	// broken is set once an entry or snapshot cannot be understood. From then on nothing is applied
 	// and no snapshot is taken, so that the log keeps what an upgraded version needs.
@@ -98,7 +100,11 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			continue
 		}
 		t.version, t.term = max(t.version, version), l.Term
+		f.ledger.noteHash(index+1, l.Index-1, t.fullHash()) // entries without commands
+		before := len(t.changes)
 		responses[i] = applyAll(t, l, commands)
+		t.hashChanges(t.changes[before:])
+		f.ledger.noteHash(l.Index, l.Index, t.fullHash())
 		index = l.Index
 		f.commands += len(commands)
 		f.bytes += len(l.Data)
@@ -130,6 +136,7 @@ func (f *fsm) publish(old, new *State, changes []Change) {
 		f.onApply(old, new, changes)
 	}
 	f.state.Store(new)
+	f.ledger.noteApplied(raftfork.Position{Index: new.index, Term: new.term})
 	if f.onApplied != nil {
 		f.onApplied(new.index, new.term)
 	}
@@ -200,6 +207,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		return err
 	}
 	f.commands, f.bytes = 0, 0
+	f.ledger.noteHash(s.index, s.index, s.fullHash())
 	f.publish(nil, s, nil)
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/internal/raftfence"
+	"github.com/brokerd/brokerd/internal/raftfork"
 	"github.com/brokerd/brokerd/internal/raftpulse"
 )
 
@@ -31,6 +32,7 @@ type Group struct {
 
 	snapshots *snapshotStore
 	fence     *raftfence.Fence
+	fork      *raftfork.Guard
 	damage    atomic.Pointer[error] // see Damage
 	damages   atomic.Int64
 	latency   atomic.Int64 // see CommitLatency
@@ -39,12 +41,13 @@ type Group struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	proposals chan *proposal // to the collector
-	batches   sync.WaitGroup // batches in flight; the collector waits for them
-	leaders   leaders
-	leads     chan bool // from Raft to watch: leadership gained and lost
-	reads     reads
-	review    chan struct{} // capacity 1: the members changed
+	proposals  chan *proposal // to the collector
+	batches    sync.WaitGroup // batches in flight; the collector waits for them
+	leaders    leaders
+	leads      chan bool // from Raft to watch: leadership gained and lost
+	reads      reads
+	distrusted chan struct{} // capacity 1: the fence was raised again
+	review     chan struct{} // capacity 1: the members changed
 
 	termMu sync.Mutex // serializes writes to term, so that no ended term is stored
 	term   atomic.Pointer[leaderTerm]
@@ -84,35 +87,43 @@ func Open(o Options) (*Group, error) {
 	if err != nil {
 		return nil, errors.Join(err, db.Close(), raftpulse.CloseTransport(o.Transport))
 	}
-	g := &Group{
-		opts:      o,
-		fsm:       newFSM(o.Logger, o.OnApply),
-		db:        db,
-		snapshots: snapshots,
-		fence:     guard,
-		proposals: make(chan *proposal, maxBatchCommands),
-		leads:     make(chan bool, 16),
-		review:    make(chan struct{}, 1),
-		stop:      make(chan struct{}),
-		collected: make(chan struct{}),
-		compacted: make(chan struct{}),
-		quit:      make(chan struct{}),
-		gone:      make(chan struct{}),
+	ledger, err := openLedger(o.Dir, db)
+	if err != nil {
+		return nil, errors.Join(err, db.Close(), raftpulse.CloseTransport(o.Transport))
 	}
-	g.fsm.version, g.fsm.onApplied = o.Version, o.OnApplied
+	g := &Group{
+		opts:       o,
+		fsm:        newFSM(o.Logger, o.OnApply),
+		db:         db,
+		snapshots:  snapshots,
+		fence:      guard,
+		proposals:  make(chan *proposal, maxBatchCommands),
+		leads:      make(chan bool, 16),
+		distrusted: make(chan struct{}, 1),
+		review:     make(chan struct{}, 1),
+		stop:       make(chan struct{}),
+		collected:  make(chan struct{}),
+		compacted:  make(chan struct{}),
+		quit:       make(chan struct{}),
+		gone:       make(chan struct{}),
+	}
+	g.fsm.version, g.fsm.onApplied, g.fsm.ledger = o.Version, o.OnApplied, ledger
+	g.fork = g.newGuard()
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.leaders.init()
-	g.commits = newCommitNotifier(o.Transport, g.State, gate{guard, g.fsm})
-	if err := g.startRaft(); err != nil {
+	g.commits = newCommitNotifier(o.Transport, g.State, gate{guard, g.fork, g.fsm, o.Witnesses})
+	err = g.startRaft()
+	g.fork.Start(g.raft)
+	if err != nil {
 		g.cancel()
-		return nil, errors.Join(err, db.Close(), g.commits.Close())
+		return nil, errors.Join(err, g.commits.Close(), db.Close(), ledger.file.Close())
 	}
 	db.retrier.quit.Store(&g.quit)
 	g.commits.start(g.raft)
 	go g.collect()
 	go g.compact()
 	g.background.Go(g.watch)
-	g.background.Go(func() { g.fence.Run(g.raft, g.quit) })
+	g.background.Go(g.runFence)
 	g.background.Go(func() { g.pulse.Run(g.quit) })
 
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
@@ -344,7 +355,7 @@ func (g *Group) Shutdown(ctx context.Context) error {
 		<-g.collected
 		<-g.compacted
 		g.background.Wait()
-		g.closed = errors.Join(late, err, g.db.Close())
+		g.closed = errors.Join(late, err, g.db.Close(), g.fsm.ledger.file.Close())
 	})
 	return g.closed
 }

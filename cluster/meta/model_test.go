@@ -643,6 +643,9 @@ func TestAgainstModel(t *testing.T) {
 				}
 			}
 			checkIndexes(t, two.state.Load())
+			if got, want := two.state.Load().fullHash(), s.fullHash(); got != want {
+				t.Fatalf("the hashes of two machines are %x and %x", got, want)
+			}
 		}
 		if !bytes.Equal(snapshotBytes(t, one.state.Load()), snapshotBytes(t, two.state.Load())) {
 			t.Fatalf("two machines differ:\n%s\nand:\n%s", listState(one.state.Load()), listState(two.state.Load()))

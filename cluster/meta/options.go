@@ -51,6 +51,8 @@ type Options struct {
 	Joining bool
 	// Peers returns the ids of the other nodes, which a member asks after SetAside. It may be nil.
 	Peers func() []string
+	// Witnesses guard against a rollback of this member and against a fork. It may be nil.
+	Witnesses Witnesses
 	// Machine may delay writes.
 	Machine machine.Machine
 	// ScrubInterval is the pause between two verifications of the files; 0 turns them off.

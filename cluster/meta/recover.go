@@ -35,7 +35,7 @@ func Recover(o Options) (_ *State, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if guard.Raised() { // the node would delete the messages of queues that it does not know yet
+	if guard.Raised() && !guard.Stale() { // the node would delete the messages of queues that it does not know yet
 		return nil, damaged(o.Dir, "was lost and is not fetched in full: recover another node")
 	}
 	config := o.raftConfig()

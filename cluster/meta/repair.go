@@ -32,6 +32,9 @@ func SetAside(dir string) error {
 			return err
 		}
 	}
+	if err := os.RemoveAll(ledgerPath(dir)); err != nil {
+		return err
+	}
 	log, err := createLog(logPath(dir))
 	if err != nil {
 		return err

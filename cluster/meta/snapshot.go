@@ -145,6 +145,7 @@ func readSnapshot(from io.Reader, version uint32) (*State, error) {
 		if err := t.restore(m); err != nil {
 			return nil, err
 		}
+		t.hashChanges(t.changes)
 		t.changes = t.changes[:0]
 	}
 }

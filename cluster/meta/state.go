@@ -39,6 +39,7 @@ type scalars struct {
 	lastQueue   uint64 // greatest queue id ever assigned
 	lastGroup   uint64 // greatest id of a replica group ever assigned
 	term        uint64 // of the last entry; 0 if the state comes from a snapshot
+	hash        uint64 // sum of the entityHash of all entities
 	version     uint32 // highest version of any command applied so far
 	initialized bool   // Initialize was applied
 	clusterID   string // "" if the cluster was not given one

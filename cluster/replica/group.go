@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftfence"
+	"github.com/brokerd/brokerd/internal/raftfork"
 	"github.com/brokerd/brokerd/internal/raftpulse"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/segment"
@@ -138,6 +139,7 @@ type Group struct {
 	raft      *raft.Raft
 	pulse     *raftpulse.Pulse
 	fence     *raftfence.Fence
+	fork      *raftfork.Guard
 	log       *journal.Log
 	snapshots *snapshots
 	transport transport
@@ -173,6 +175,7 @@ func Open(o Options) (*Group, error) {
 	g.background.Go(g.lead)
 	g.background.Go(g.push)
 	g.background.Go(g.compact)
+	g.background.Go(g.recordApplied)
 	if o.Streams {
 		g.background.Go(g.member.streams.run)
 		g.background.Go(g.member.streams.repair)
@@ -253,10 +256,14 @@ func (g *Group) open() error {
 	if err != nil {
 		return err
 	}
+	g.fork = g.newGuard()
 	g.log.SkipCommands(state.index + 1)
 	g.transport = newTransport(o.Transport, g.unfit, g.admit, g.member.ahead.durable, g.full)
+	g.transport.fork = g.fork
 	config.PreVoteDisabled = !g.transport.CanPreVote()
-	if g.raft, err = raft.NewRaft(config, g.member, &raftLog{g.log, snapshots, g.transport.Leads}, g.fence.Stable(), snapshots, g.transport); err != nil {
+	g.raft, err = raft.NewRaft(config, g.member, &raftLog{g.log, snapshots, g.transport.Leads}, g.fence.Stable(), snapshots, g.transport)
+	g.fork.Start(g.raft)
+	if err != nil {
 		return errors.Join(err, g.transport.Close())
 	}
 	g.transport.Start(g.raft)

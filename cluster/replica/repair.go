@@ -121,10 +121,10 @@ func (g *Group) Discard() error {
 	return g.deleteBlocks()
 }
 
-// Fault returns why this member's copy is unusable, or nil. Errors: ErrHalted, those of
-// raftfence.Fence.Err, *block.DamageError, and read and write errors.
+// Fault returns why this member's copy is unusable, or nil. Errors: ErrHalted,
+// raftfork.ErrForked, those of raftfence.Fence.Err, *block.DamageError, and read and write errors.
 func (g *Group) Fault() error {
-	err := cmp.Or(g.member.halted.get(), g.fence.Err(), g.scrubber.damage.get())
+	err := cmp.Or(g.member.halted.get(), g.fork.Err(), g.fence.Err(), g.scrubber.damage.get())
 	if err == nil && g.opts.Streams {
 		return g.member.streams.fault()
 	}
@@ -145,7 +145,7 @@ func (g *Group) admit(m *raft.RPC) bool {
 		m.Respond(nil, err)
 		return false
 	}
-	if !g.fence.Admit(m) {
+	if !g.fence.Admit(m) || !g.fork.Admit(m) {
 		return false
 	}
 	err := g.member.halted.get()
@@ -170,5 +170,5 @@ func asksForVote(command any) bool {
 
 // unfit returns what keeps this member from leading, and nil if nothing does.
 func (g *Group) unfit() error {
-	return cmp.Or(g.opts.Journal.Trouble(), g.member.halted.get(), g.fence.Err())
+	return cmp.Or(g.opts.Journal.Trouble(), g.member.halted.get(), g.fork.Err(), g.fence.Err())
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/raftfork"
 	"github.com/brokerd/brokerd/internal/raftpulse"
 )
 
@@ -11,21 +12,26 @@ import (
 //   - It caps their commit index; see bounded.
 //   - It sends none while the member is unfit to lead, because heartbeats would keep the others
 //     from electing a working leader.
+//   - It tags those outside a pipeline; see package raftfork.
 //   - It signals when a follower is sent a full batch; see Group.push.
 type transport struct {
 	*raftpulse.Transport
 	unfit   func() error
-	durable func() uint64 // see sendAhead
-	full    chan struct{} // capacity 1
+	durable func() uint64   // see sendAhead
+	full    chan struct{}   // capacity 1
+	fork    *raftfork.Guard // may be nil
 }
 
 func newTransport(inner raft.Transport, unfit func() error, admit func(*raft.RPC) bool, durable func() uint64, full chan struct{}) transport {
-	return transport{raftpulse.NewTransport(inner, admit, unfit), unfit, durable, full}
+	return transport{raftpulse.NewTransport(inner, admit, unfit), unfit, durable, full, nil}
 }
 
 func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, m *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
 	if err := t.unfit(); err != nil {
 		return err
+	}
+	if t.fork != nil {
+		m = t.fork.Tag(m)
 	}
 	return t.Transport.AppendEntries(id, to, bounded(m, t.durable()), answer)
 }

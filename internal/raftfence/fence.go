@@ -88,6 +88,15 @@ func (f *Fence) Pledge() error {
 	return f.change(func(r *record) { r.Pledged = later(r.Pledged, end) })
 }
 
+// Distrust durably raises the fence of a running member that turns out to be Stale. The owner must
+// call Run again if that has returned.
+func (f *Fence) Distrust() error {
+	return f.change(func(r *record) { r.Cause, r.Surveyed = max(r.Cause, Stale), false })
+}
+
+// Stale reports whether the fence is raised for a member that is whole, but an older copy.
+func (f *Fence) Stale() bool { return f.state.Load().Cause == Stale }
+
 var header = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 
 // Admit reports whether Raft may see an incoming message. If not, Admit has answered it. It may
@@ -221,7 +230,11 @@ func (f *Fence) step(r *raft.Raft, began time.Time, stop <-chan struct{}) error 
 		return nil
 	}
 	f.opts.Logger.Info("this member has all that it has acknowledged, and may lead again")
-	return f.change(func(s *record) { *s = record{Term: s.Term} })
+	return f.change(func(s *record) {
+		if !s.surveying() { // else Distrust has intervened
+			*s = record{Term: s.Term}
+		}
+	})
 }
 
 // settle runs a survey, and stores the result if it is conclusive or Options.Patience has expired.

@@ -108,6 +108,9 @@ func (j *Journal) Trouble() error {
 	return nil
 }
 
+// Writes returns the number of synced writes so far.
+func (j *Journal) Writes() int64 { return j.writes.Load() }
+
 // Stalled returns for how long the current write has been waiting for a disk that hangs or fails,
 // or 0. Waiting for room on a full disk does not count.
 func (j *Journal) Stalled() time.Duration {

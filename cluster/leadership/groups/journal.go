@@ -56,6 +56,7 @@ func (g *Groups) openJournal() error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("groups: %w", err), j.Close())
 	}
+	g.opts.Cluster.ReplicasFenced()
 	g.journal = j
 	g.atStart.Store(nil)
 	g.written.Store(j)
@@ -107,7 +108,7 @@ func (g *Groups) distrust(s *meta.State, j *journal.Journal) error {
 			own = append(own, def.ID)
 		}
 	}
-	return replica.Distrust(j, g.opts.Cluster.Missed() > 0, own...)
+	return replica.Distrust(j, g.opts.Cluster.ReplicasStale(), own...)
 }
 
 // keepDamaged preserves, under another name, a file that the journal is about to cut.
@@ -142,6 +143,14 @@ func (g *Groups) stopWaiting() {
 	if j := g.written.Load(); j != nil {
 		j.StopWaiting()
 	}
+}
+
+// Writes returns how often the journal was written since the start.
+func (g *Groups) Writes() uint64 {
+	if j := g.written.Load(); j != nil {
+		return uint64(j.Writes())
+	}
+	return 0
 }
 
 // Trouble returns the error that keeps this node from storing messages of quorum queues, or nil.

@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/internal/raftfence"
+	"github.com/brokerd/brokerd/internal/raftfork"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/segment"
 )
@@ -26,6 +28,8 @@ func Remedy(err error) string {
 		return fmt.Sprintf("%s; if no copy has them, read from offset %d on, or trim the stream there (brokerctl streams trim); check the disk", first, damage.Next)
 	case errors.Is(err, segment.ErrSync):
 		return "check the disk: the node writes the segments again when it works"
+	case errors.Is(err, raftfork.ErrForked):
+		return membership.RejoinRemedy
 	case errors.Is(err, replica.ErrHalted):
 		return "upgrade this node to the release of the others"
 	case errors.Is(err, raftfence.ErrMajorityLost):
@@ -54,7 +58,7 @@ func (g *Groups) Faults() map[uint64]error {
 // stuck returns a fault that only an operator can repair, or nil.
 func (g *Groups) stuck() error {
 	for id, err := range g.Faults() {
-		if (errors.Is(err, replica.ErrHalted) || errors.Is(err, raftfence.ErrMajorityLost)) && g.opts.Cluster.State().QueuesInGroup(id) > 0 {
+		if (errors.Is(err, replica.ErrHalted) || errors.Is(err, raftfork.ErrForked) || errors.Is(err, raftfence.ErrMajorityLost)) && g.opts.Cluster.State().QueuesInGroup(id) > 0 {
 			return fmt.Errorf("group %d of quorum queues: %w", id, err)
 		}
 	}

@@ -1,0 +1,41 @@
+package replica
+
+import (
+	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/raftfork"
+)
+
+// keyApplied holds a recent applied entry: Raft forgets at a restart what was committed.
+var keyApplied = []byte("Applied")
+
+func (g *Group) newGuard() *raftfork.Guard {
+	o := &g.opts
+	recorded, _ := g.log.Get(keyApplied) // there may be none
+	return raftfork.New(raftfork.Options{Log: g.log, Recalled: raftfork.Recall(recorded, g.log), Timeout: o.Timeout,
+		Logger: o.Logger.With("group", o.ID),
+		Applied: func() raftfork.Position {
+			g.member.mu.RLock()
+			defer g.member.mu.RUnlock()
+			return raftfork.Position{Index: g.member.state.index, Term: g.member.state.term}
+		}})
+}
+
+// recordApplied keeps keyApplied up to date, with at most one write per tick. A member that is alone
+// can meet no other history, and writes nothing.
+func (g *Group) recordApplied() {
+	tick := clock.NewTicker(min(compactEvery, g.opts.Timeout/4))
+	defer tick.Stop()
+	recorded := g.fork.Applied()
+	for stopped := false; !stopped; {
+		select {
+		case <-tick.C():
+		case <-g.stop:
+			stopped = true
+		}
+		p := g.fork.Applied()
+		// A write that fails is reported by the journal, and tried again.
+		if p != recorded && g.opts.Journal.Trouble() == nil && len(g.opts.Peers()) > 1 && g.log.Set(keyApplied, p.Encode()) == nil {
+			recorded = p
+		}
+	}
+}
