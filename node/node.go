@@ -93,14 +93,25 @@ var Release = "brokerd"
 
 // Start starts a node, which runs until Shutdown. ctx bounds only the start.
 func Start(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Node, error) {
-	if err := checkPermissions(cfg); err != nil {
+	if err := cmp.Or(checkPermissions(cfg), checkRejoined(cfg.DataDir)); err != nil {
 		return nil, err
 	}
 	return start(ctx, cfg, log, settleMetadata)
 }
 
-// start calls prepare after it opens the data directory and before it uses anything in it.
-func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare func(*datadir.Dir) error) (_ *Node, err error) {
+// start opens a node and starts its links.
+func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare func(*datadir.Dir) error) (*Node, error) {
+	n, err := open(ctx, cfg, log, prepare)
+	if err != nil {
+		return nil, err
+	}
+	n.jobs.Start(n.server)
+	n.phase.Store(phaseServing)
+	return n, nil
+}
+
+// open calls prepare after it opens the data directory and before it uses anything in it.
+func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare func(*datadir.Dir) error) (_ *Node, err error) {
 	logs := admin.NewLogs()
 	n := &Node{cfg: cfg, began: time.Now(), given: log, logs: logs, fatal: make(chan error, 2), stopWatch: make(chan struct{})}
 	n.configured, n.inbox = cfg, inbox{make(chan *Order), n.stopWatch}
@@ -235,8 +246,6 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 	if err := n.describe(ctx); err != nil {
 		return nil, err
 	}
-	n.jobs.Start(n.server)
-	n.phase.Store(phaseServing)
 	return n, nil
 }
 

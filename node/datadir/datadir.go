@@ -170,6 +170,16 @@ func newMarker() *marker {
 // Renew gives the directory the identity of a node that has never run.
 func (d *Dir) Renew() error { return errors.Join(d.adopt(newMarker()), d.NoteRun(0)) }
 
+// Twin makes path a data directory with the same node id.
+func (d *Dir) Twin(path string) error {
+	if err := makeDir(path); err != nil {
+		return err
+	}
+	m := newMarker()
+	m.NodeID = d.nodeID
+	return (&Dir{path: path}).adopt(m)
+}
+
 func (d *Dir) adopt(m *marker) error {
 	if err := d.writeMarker(*m); err != nil {
 		return unusable(d.path, "is not writable", err)

@@ -1,0 +1,246 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/brokerd/brokerd/admin/backup"
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/internal/tasks"
+	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/node/datadir"
+	"github.com/brokerd/brokerd/store/journal"
+)
+
+// The two sides of a fork use the same ids for different queues, so a node cannot keep its files
+// under the metadata of the other side. Rejoin carries the messages over by name:
+//
+//  1. It moves the node's data into rejoinDir, as a data directory of its own.
+//  2. It runs that as a cluster of one, and backs it up.
+//  3. It runs the node, which fetches the metadata and its replicas as after a loss of its files.
+//  4. It restores the queues that the cluster lacks, and those that the node alone holds.
+//
+// Each step can be repeated, and none deletes a file of the node.
+
+// rejoinDir exists while a rejoin is unfinished.
+func rejoinDir(dir string) string { return filepath.Join(dir, "rejoin") }
+
+// checkRejoined refuses a start that would serve queues without their messages.
+func checkRejoined(dir string) error {
+	if _, err := os.Stat(rejoinDir(dir)); err != nil {
+		return nil
+	}
+	return fmt.Errorf("a rejoin is unfinished: run 'brokerd rejoin --yes' again, or move %s away to start without the messages in it", rejoinDir(dir))
+}
+
+// Rejoined is the result of Rejoin.
+type Rejoined struct {
+	// Kept is the directory with the node's former data, and Backup the backup of it.
+	Kept, Backup string
+	// Restored counts what is in the cluster now.
+	Restored backup.Progress
+	// Left are the queues whose saved messages are only in Backup. The cluster has its own copy of
+	// each, and nobody can tell which of the messages that one has delivered.
+	Left []*backup.Queue
+}
+
+// Rejoin makes a stopped node whose history has forked a member of its cluster again, and keeps its
+// messages. It waits for a majority of the other nodes until ctx ends. tell receives the progress.
+func Rejoin(ctx context.Context, cfg *config.Config, log *slog.Logger, tell func(string)) (*Rejoined, error) {
+	if !membership.HasPeers(rosterFile(cfg.DataDir)) {
+		return nil, fmt.Errorf("data directory %s has no cluster to rejoin: it names no other node", cfg.DataDir)
+	}
+	work := rejoinDir(cfg.DataDir)
+	former, saved := filepath.Join(work, "data"), filepath.Join(work, "backup")
+	if err := saveFormer(ctx, cfg, former, saved, log, tell); err != nil {
+		return nil, err
+	}
+	b, err := backup.Open(saved)
+	if err == nil {
+		err = b.Verify(ctx, func(int, int) {})
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the backup in %s: %w; delete it and try again", saved, err)
+	}
+	tell("Fetching the metadata, which needs a majority of the cluster without this node.")
+	out := &Rejoined{Kept: filepath.Join(cfg.DataDir, "before-rejoin-"+time.Now().UTC().Format("20060102T150405Z"))}
+	out.Backup = filepath.Join(out.Kept, filepath.Base(saved))
+	err = withoutClients(ctx, *cfg, log, func(n *Node, conn *grpc.ClientConn) error {
+		if err := n.restoreFormer(ctx, conn, b, out, tell); err != nil {
+			return fmt.Errorf("restoring %s: %w", saved, err)
+		}
+		return errors.Join(os.Rename(work, out.Kept), durable.SyncDir(cfg.DataDir))
+	})
+	return out, err
+}
+
+// saveFormer moves the node's data to former and backs it up in saved, unless that is done.
+func saveFormer(ctx context.Context, cfg *config.Config, former, saved string, log *slog.Logger, tell func(string)) (err error) {
+	d, err := datadir.Open(cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	if _, err := backup.Open(saved); err == nil {
+		return nil
+	}
+	if err := moveFormer(d, former, log); err != nil {
+		return fmt.Errorf("setting the data aside: %w", err)
+	}
+	tell("Saving the queues of this node.")
+	alone := *cfg
+	alone.DataDir, alone.Cluster.Listen, alone.Cluster.Join, alone.Cluster.Initial = former, "", nil, nil
+	if _, err := Recover(&alone, log); err != nil {
+		return err
+	}
+	return withoutClients(ctx, alone, log, func(n *Node, conn *grpc.ClientConn) error {
+		err := errors.Join(n.dropOthers(ctx), os.RemoveAll(saved))
+		if err == nil {
+			err = n.leadOwnGroups(ctx)
+		}
+		if err == nil {
+			_, err = backup.Create(ctx, conn, saved, backup.CreateOptions{Warn: tell})
+		}
+		if err != nil {
+			return fmt.Errorf("saving the queues in %s: %w", former, err)
+		}
+		return nil
+	})
+}
+
+// moveFormer moves the data of d to a new data directory with the same node id.
+func moveFormer(d *datadir.Dir, former string, log *slog.Logger) error {
+	dir := d.Path()
+	if _, err := os.Stat(metadataDir(former)); errors.Is(err, fs.ErrNotExist) { // it moves last
+		if err := errors.Join(d.Twin(former), durable.SyncDir(dir)); err != nil {
+			return err
+		}
+		for _, path := range []func(string) string{messagesDir, replicasDir, metadataDir} {
+			if err := os.Rename(path(dir), path(former)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return err
+			}
+			if err := errors.Join(durable.SyncDir(former), durable.SyncDir(dir)); err != nil {
+				return err
+			}
+		}
+	}
+	// An empty journal that knows of its loss fences the replicas. Without any, a node that is the
+	// only member of a group would wait for its files to be put back.
+	disk, err := journal.Dir(replicasDir(dir), 0)
+	if err != nil {
+		return err
+	}
+	j, err := journal.Open(journal.Options{Disk: disk, LastRun: 1, Logger: log})
+	if err != nil {
+		return err
+	}
+	return j.Close()
+}
+
+// withoutClients runs a node while it calls use. The node has no listener for clients, and runs no
+// shovel or federation link.
+func withoutClients(ctx context.Context, cfg config.Config, log *slog.Logger, use func(*Node, *grpc.ClientConn) error) (err error) {
+	for _, p := range cfg.Protocols() {
+		*p.Listen, *p.TLSListen = nil, nil
+	}
+	cfg.HTTP.Listen, cfg.HTTP.TLSListen, cfg.Metrics.Listen, cfg.Admin.Listen, cfg.Definitions.Load = "", "", "", "", ""
+	n, err := open(ctx, &cfg, log, settleMetadata)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+		defer cancel()
+		err = errors.Join(err, n.Shutdown(ctx))
+	}()
+	conn, err := client.Target{DataDir: cfg.DataDir}.Dial()
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return use(n, conn)
+}
+
+// dropOthers removes the other nodes from a recovered cluster, and the queues that only they held.
+func (n *Node) dropOthers(ctx context.Context) error {
+	s, self := n.broker.State(), n.dir.NodeID()
+	for q := range s.Queues() {
+		if g := s.ReplicaGroup(q.Group); g != nil && !slices.Contains(g.Members, self) {
+			if _, err := n.broker.Meta().Propose(ctx, meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID}); err != nil {
+				return err
+			}
+		}
+	}
+	for other := range s.Nodes() {
+		if other.Name != self {
+			if err := n.broker.Cluster().Forget(ctx, other, true); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// leadPatience is how long leadOwnGroups tries for one group.
+const leadPatience = time.Minute
+
+// leadOwnGroups makes the node lead the groups of which it is the only member, with whatever it has.
+func (n *Node) leadOwnGroups(ctx context.Context) error {
+	s, self, replicas := n.broker.State(), n.dir.NodeID(), n.broker.Leaders().Replicas()
+	for g := range s.ReplicaGroups() {
+		if !slices.Equal(g.Members, []string{self}) || s.QueuesInGroup(g.ID) == 0 {
+			continue
+		}
+		// Recover fails while the member opens, and if it needs no help.
+		for began := time.Now(); replicas.Leader(g.ID) != self; {
+			err := replicas.Recover(ctx, g.ID)
+			if err != nil && (time.Since(began) > leadPatience || !tasks.Sleep(ctx, tasks.FirstPause)) {
+				return fmt.Errorf("group %d of replicated queues: %w", g.ID, errors.Join(err, replicas.Trouble()))
+			}
+		}
+	}
+	return nil
+}
+
+// restoreFormer merges the backup of the node's former data into the cluster.
+func (n *Node) restoreFormer(ctx context.Context, conn *grpc.ClientConn, b *backup.Backup, out *Rejoined, tell func(string)) error {
+	s := n.broker.State()
+	var vhosts []string
+	var missing, emptied []*backup.Queue
+	err := b.Queues(func(saved *backup.Queue) error {
+		q := &backup.Queue{ID: saved.ID, VHost: saved.VHost, Name: saved.Name, Messages: saved.Messages}
+		switch now := s.AnyQueue(q.VHost, q.Name); {
+		case q.Messages == 0 && (saved.Stream == nil || now == nil || !s.OnlyOn(now, n.dir.NodeID())): // a stream has its offsets
+		case now == nil && !strings.HasPrefix(q.Name, "amq."):
+			if missing = append(missing, q); s.VHost(q.VHost) == nil && !slices.Contains(vhosts, q.VHost) {
+				vhosts = append(vhosts, q.VHost)
+			}
+		case now != nil && s.OnlyOn(now, n.dir.NodeID()) && now.IsStream() == (saved.Stream != nil):
+			emptied = append(emptied, q)
+		default:
+			out.Left = append(out.Left, q)
+		}
+		return nil
+	})
+	if err == nil {
+		err = n.leadOwnGroups(ctx)
+	}
+	if err == nil {
+		tell("Restoring the messages.")
+		out.Restored, err = b.Merge(ctx, conn, vhosts, missing, emptied, backup.RestoreOptions{Warn: tell})
+	}
+	return err
+}
