@@ -82,6 +82,7 @@ func (u *upgrade) reopen(end func(*member)) {
 	u.g.start()
 	u.check("the upgrade")
 	u.checkBodies()
+	u.checkHistory()
 }
 
 // restore has the release make a backup, and this code restore it into a new node.
@@ -148,6 +149,18 @@ func (u *upgrade) roll(brokerctl string) {
 	u.check("the second upgrade")
 	r.finish()
 	u.checkBodies()
+	u.checkHistory()
+}
+
+// checkHistory fails if a node has taken the upgrade for a rollback or a fork.
+func (u *upgrade) checkHistory() {
+	for _, m := range u.g.nodes {
+		for line := range strings.Lines(m.log(0)) {
+			if strings.Contains(line, "older copy") || strings.Contains(line, "another history") || strings.Contains(line, "another node differs") {
+				u.t.Errorf("false alarm on %s: %s", m.name, line)
+			}
+		}
+	}
 }
 
 // keepsWillsToItself checks that an upgraded node serves MQTT beside older ones, which cannot store
