@@ -1,6 +1,7 @@
 package testrabbit
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -11,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testproc"
@@ -33,6 +36,8 @@ type Options struct {
 	Version Version
 	Plugins []string // in addition to rabbitmq_management
 	Config  []string // further lines of rabbitmq.conf
+
+	cookie string // admits the nodes to each other
 }
 
 // Server is one RabbitMQ node with the administrator guest, whose password is guest. Its processes
@@ -41,47 +46,50 @@ type Server struct {
 	// The listeners, as host:port. Stream listens only with the plugin rabbitmq_stream.
 	AMQP, HTTP, Stream string
 
-	dir        string
-	epmd, node testproc.Process
+	dir  string
+	epmd *testproc.Process // the nodes of a cluster share it
+	node testproc.Process
 }
 
 // New starts a server that ends with the test.
 func New(t testing.TB, o Options) *Server {
 	t.Helper()
-	s, err := launch(o.prefix(t), o)
+	return NewCluster(t, 1, o)[0]
+}
+
+// NewCluster starts the n nodes of a cluster, which end with the test.
+func NewCluster(t testing.TB, n int, o Options) []*Server {
+	t.Helper()
+	nodes, err := launch(o.prefix(t), n, o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(s.close)
-	return s
+	t.Cleanup(func() { closeAll(nodes) })
+	return nodes
 }
 
 // Shared is a server for all tests of a package. TestMain calls Close after the tests.
 type Shared struct {
 	Options
 
-	once   sync.Once
-	server *Server
-	err    error
+	once  sync.Once
+	nodes []*Server
+	err   error
 }
 
 // Get returns the server, and starts it at the first call.
 func (s *Shared) Get(t testing.TB) *Server {
 	t.Helper()
 	prefix := s.prefix(t)
-	s.once.Do(func() { s.server, s.err = launch(prefix, s.Options) })
+	s.once.Do(func() { s.nodes, s.err = launch(prefix, 1, s.Options) })
 	if s.err != nil {
 		t.Fatal(s.err)
 	}
-	return s.server
+	return s.nodes[0]
 }
 
 // Close ends the server, if a test has started it.
-func (s *Shared) Close() {
-	if s.server != nil {
-		s.server.close()
-	}
-}
+func (s *Shared) Close() { closeAll(s.nodes) }
 
 // prefix returns the directory of the installation.
 func (o Options) prefix(t testing.TB) string {
@@ -95,49 +103,86 @@ func (o Options) prefix(t testing.TB) string {
 	return prefix
 }
 
-func launch(prefix string, o Options) (_ *Server, err error) {
+func launch(prefix string, n int, o Options) (_ []*Server, err error) {
 	programs, _ := filepath.Glob(filepath.Join(prefix, "lib/rabbitmq/*bin/rabbitmq-server"))
 	if len(programs) == 0 {
 		return nil, fmt.Errorf("no RabbitMQ in %s", prefix)
 	}
-	free, err := testnet.FreeAddresses(5)
+	const portsPerNode = 4
+	free, err := testnet.FreeAddresses(1 + n*portsPerNode)
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{AMQP: free[0], HTTP: free[1], Stream: free[2]}
-	if s.dir, err = os.MkdirTemp("", "rabbitmq-test-"); err != nil {
-		return nil, err
-	}
+	// Erlang would start its port mapper as a daemon that outlives the test.
+	epmd := &testproc.Process{Program: filepath.Join(prefix, "bin/epmd"), Args: []string{"-address", "127.0.0.1", "-port", port(free[0])}}
+	var nodes []*Server
 	defer func() {
 		if err != nil {
-			s.close()
+			closeAll(nodes)
 		}
 	}()
-	if err := s.configure(o); err != nil {
+	o.cookie = rand.Text()
+	o.Config = slices.Concat([]string{"cluster_name = rabbit-" + port(free[1])}, discovery(n), o.Config)
+	for i := range n {
+		own := free[1+i*portsPerNode:]
+		s := &Server{AMQP: own[0], HTTP: own[1], Stream: own[2], epmd: epmd}
+		if s.dir, err = os.MkdirTemp("", "rabbitmq-test-"); err != nil {
+			return nil, err
+		}
+		nodes = append(nodes, s)
+		s.node.Program, s.node.LogFile = programs[0], s.path("node.log")
+		s.node.Env = s.environment(prefix, nodeName(i), port(free[0]), port(own[3]))
+		if err := s.configure(o); err != nil {
+			return nil, err
+		}
+	}
+	epmd.LogFile = nodes[0].path("epmd.log")
+	if err := epmd.Start(); err != nil {
 		return nil, err
 	}
-	// Erlang would start its port mapper as a daemon that outlives the test.
-	s.epmd.Program, s.epmd.LogFile = filepath.Join(prefix, "bin/epmd"), s.path("epmd.log")
-	s.epmd.Args = []string{"-address", "127.0.0.1", "-port", port(free[3])}
-	s.node.Program, s.node.LogFile = programs[0], s.path("node.log")
-	s.node.Env = []string{
+	if err := epmd.Listening(free[0]); err != nil {
+		return nil, err
+	}
+	var starts errgroup.Group
+	for _, s := range nodes {
+		starts.Go(s.start)
+	}
+	if err := starts.Wait(); err != nil {
+		return nil, err
+	}
+	return nodes, nil
+}
+
+func nodeName(i int) string {
+	if i == 0 {
+		return "rabbit@localhost"
+	}
+	return fmt.Sprintf("rabbit%d@localhost", i+1)
+}
+
+// discovery returns the settings with which n nodes form a cluster as they start.
+func discovery(n int) (config []string) {
+	if n == 1 {
+		return nil
+	}
+	for i := range n {
+		config = append(config, fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s", i+1, nodeName(i)))
+	}
+	return append(config, "cluster_formation.peer_discovery_backend = classic_config")
+}
+
+func (s *Server) environment(prefix, name, epmdPort, distPort string) []string {
+	return []string{
 		"PATH=" + filepath.Join(prefix, "bin") + ":" + os.Getenv("PATH"), "HOME=" + s.dir, "LANG=C.UTF-8",
-		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + port(free[3]), "ERL_CRASH_DUMP_SECONDS=0",
+		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + epmdPort, "ERL_CRASH_DUMP_SECONDS=0",
 		"ERL_FLAGS=-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
 		"RUNNING_UNDER_SYSTEMD=true", // the script then execs the VM, so signals reach it
 		"RABBITMQ_SERVER_ERL_ARGS=+P 262144 +Q 16384 +sbwt none +sbwtdcpu none +sbwtdio none",
-		"RABBITMQ_NODENAME=rabbit@localhost", "RABBITMQ_DIST_PORT=" + port(free[4]),
+		"RABBITMQ_NODENAME=" + name, "RABBITMQ_DIST_PORT=" + distPort,
 		"RABBITMQ_MNESIA_BASE=" + s.path("data"), "RABBITMQ_LOG_BASE=" + s.path("log"), "RABBITMQ_LOGS=-",
 		"RABBITMQ_CONFIG_FILE=" + s.path("rabbitmq.conf"), "RABBITMQ_CONF_ENV_FILE=" + s.path("env"),
 		"RABBITMQ_ENABLED_PLUGINS_FILE=" + s.path("plugins"), "RABBITMQ_PID_FILE=" + s.path("pid"),
 	}
-	if err := s.epmd.Start(); err != nil {
-		return nil, err
-	}
-	if err := s.epmd.Listening(free[3]); err != nil {
-		return nil, err
-	}
-	return s, s.start()
 }
 
 func (s *Server) configure(o Options) error {
@@ -145,7 +190,6 @@ func (s *Server) configure(o Options) error {
 		"listeners.tcp.default = " + s.AMQP,
 		"management.tcp.ip = 127.0.0.1",
 		"management.tcp.port = " + port(s.HTTP),
-		"cluster_name = rabbit-" + port(s.AMQP),
 	}, o.Config...)
 	if slices.ContainsFunc(o.Plugins, func(p string) bool { return strings.HasPrefix(p, "rabbitmq_stream") }) {
 		config = append(config, "stream.listeners.tcp.1 = "+s.Stream, "stream.advertised_host = 127.0.0.1")
@@ -154,6 +198,7 @@ func (s *Server) configure(o Options) error {
 	return errors.Join(
 		os.WriteFile(s.path("rabbitmq.conf"), []byte(strings.Join(config, "\n")+"\n"), 0o600),
 		os.WriteFile(s.path("plugins"), []byte("["+plugins+"].\n"), 0o600),
+		os.WriteFile(s.path(".erlang.cookie"), []byte(o.cookie), 0o400),
 		os.WriteFile(s.path("env"), nil, 0o600))
 }
 
@@ -184,10 +229,12 @@ func (s *Server) Start(t testing.TB) {
 // Log returns all that the server has logged.
 func (s *Server) Log() string { return s.node.Log(0) }
 
-func (s *Server) close() {
-	s.node.Kill()
-	s.epmd.Kill()
-	_ = os.RemoveAll(s.dir) // a temporary directory
+func closeAll(nodes []*Server) {
+	for _, s := range nodes {
+		s.node.Kill()
+		s.epmd.Kill()
+		_ = os.RemoveAll(s.dir) // a temporary directory
+	}
 }
 
 func (s *Server) path(name string) string { return filepath.Join(s.dir, name) }
