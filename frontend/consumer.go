@@ -358,6 +358,7 @@ type Delivery struct {
 	Tag         uint64
 	Redelivered bool
 	Failures    uint32 // x-delivery-count; 0 if the queue does not count
+	Offset      uint64 // in a stream; set only by Local.Receive
 	// Buffer backs a large body, or is nil. Calling its Done lets the memory be reused early.
 	Buffer *block.Buffer
 }

@@ -225,10 +225,11 @@ func (l *Local) Receive(ctx context.Context) (Delivery, error) {
 			return Delivery{}, ctx.Err()
 		}
 	}
-	d := Delivery{Tag: p.tag, Redelivered: p.Redelivered, Failures: p.Failures, Buffer: p.Buffer}
+	d := Delivery{Tag: p.tag, Redelivered: p.Redelivered, Failures: p.Failures, Offset: p.First, Buffer: p.Buffer}
 	n, err := block.Parse(p.Records, p.Tail, &d.Record)
 	p.Records = p.Records[min(n, len(p.Records)):]
 	p.tag++
+	p.First++
 	if p.Count--; p.Count == 0 {
 		l.c.Out.Release(p.Bytes)
 		*p = taggedPiece{}

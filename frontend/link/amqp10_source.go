@@ -64,7 +64,9 @@ func (c *conn10) Source(ctx context.Context, sub Subscription) (Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.grant(int(cmp.Or(sub.Prefetch, defaultCredit10)))
+	if !sub.Idle {
+		s.grant(int(cmp.Or(sub.Prefetch, defaultCredit10)))
+	}
 	return s, nil
 }
 

@@ -31,6 +31,8 @@ type Message struct {
 	Redelivered bool
 	// Failures are the deliveries that have counted against the delivery limit of the source's queue.
 	Failures uint32
+	// Offset is the position in a stream of this cluster. Other brokers send the header x-stream-offset.
+	Offset uint64
 }
 
 // Edit replaces the properties with what f makes of them.
@@ -77,6 +79,7 @@ type Subscription struct {
 	Prefetch  uint16 // 0 for no limit
 	NoAck     bool
 	Exclusive bool
+	Idle      bool // over AMQP 1.0, the consumer takes no message
 	Arguments wire.Table
 }
 

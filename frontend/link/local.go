@@ -196,7 +196,7 @@ func (e *localEnd) Receive(ctx context.Context) (batch []Message, err error) {
 			batch = make([]Message, 0, 1+min(e.local.Arrived(), batchBytes/(&Message{Body: d.Body}).size()))
 		}
 		m = Message{Exchange: intern(m.Exchange, d.Exchange), RoutingKey: intern(m.RoutingKey, d.RoutingKey),
-			Properties: d.Properties, Envelope: d.Envelope, Body: d.Body, Tag: d.Tag, Redelivered: d.Redelivered, Failures: d.Failures}
+			Properties: d.Properties, Envelope: d.Envelope, Body: d.Body, Tag: d.Tag, Redelivered: d.Redelivered, Failures: d.Failures, Offset: d.Offset}
 		batch = append(batch, m)
 	}
 	return batch, nil
