@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -15,6 +16,7 @@ type deleter struct {
 	finder *finder
 	tasks  *tasks.Tasks
 	log    *slog.Logger
+	keeper atomic.Pointer[Keeper]
 }
 
 // delete deletes q if its engine h finds the conditions met. actor is empty for the broker itself.
@@ -79,7 +81,7 @@ func (d *deleter) awaitDeleted(q *meta.Queue) error {
 // unused deletes an auto-delete queue that lost its last consumer. It is called by the engine and
 // does not block.
 func (d *deleter) unused(e *engine) {
-	if e.leave() && !d.tasks.Spawn(func() { d.deleteUnused(e) }) {
+	if e.leave() && !d.tasks.Spawn(func() { d.deleteUnlessKept(e) }) {
 		e.endDeletion() // closing: the node's next start drops the queue, or its next consumer does
 	}
 }
@@ -123,7 +125,7 @@ func (d *deleter) settled(ctx context.Context, id uint64) {
 // block.
 func (d *deleter) expired(q *meta.Queue, h *queue.Queue) {
 	d.tasks.Spawn(func() {
-		if sharedBySession(d.finder.cluster.State(), q.VHost, q.Name) {
+		if sharedBySession(d.finder.cluster.State(), q.VHost, q.Name) || d.judge(q, true)(d.tasks.Staying()) != VerdictDelete {
 			h.Touch()
 			return
 		}

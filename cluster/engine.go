@@ -33,6 +33,8 @@ type engine struct {
 	// deleting is held from PrepareDelete until the commit succeeds or fails, so that a second
 	// delete does not assume the first one's outcome.
 	deleting sync.Mutex
+	// desertions counts how often an auto-delete queue has lost its last consumer.
+	desertions atomic.Uint32
 
 	mu sync.Mutex // guards the rest
 	// leaving is not nil while an auto-delete queue without consumers is being deleted; it is
