@@ -25,6 +25,7 @@ func (s *Server) openMigrations() {
 	}
 	s.api.migrations = migrate.New(&o.Links.Dialer, host, o.Plugins, o.Logger)
 	o.Links.Register(s.api.migrations.Kind())
+	o.Broker.SetKeeper(s.api.migrations.Keeper)
 }
 
 // Migration returns the status of the migration that this node runs, or nil. It must not be changed.
@@ -107,8 +108,8 @@ func (d *diagnosis) migration() {
 		return
 	}
 	if list := m.GetWarnings(); len(list) > 0 {
-		d.found("migration", warning, &adminv1.Finding{Finding: "the brokers of the migration have different definitions",
-			Evidence: strings.Join(list, "; "), Remedy: "declare them by hand, or move their publishers and consumers together"})
+		d.found("migration", warning, &adminv1.Finding{Finding: "the migration could not carry everything",
+			Evidence: strings.Join(list, "; "), Remedy: "declare missing definitions by hand, or move these publishers and consumers together"})
 	}
 	for _, q := range m.GetQueues() {
 		if q.GetProblem() != "" {

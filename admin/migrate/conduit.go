@@ -1,11 +1,12 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
-	"sync"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -26,10 +27,10 @@ type conduit struct {
 	from        side
 	worker      side // index of its goroutine in pairState
 	destination *queueInfo
-	source      link.Source
-	sink        link.Sink
-	close       func()
-	gone        string // the last reply queue that was found to be deleted
+	source      link.Source // nil between two consumers
+	sink        link.Sink   // nil after it has failed
+	sinkAddress string      // empty unless sink speaks AMQP 1.0
+	gone        string      // the last reply queue that was found to be deleted
 	// obsolete, if not nil, reports whether the messages should no longer go to the destination.
 	obsolete func(context.Context) bool
 }
@@ -38,49 +39,84 @@ type conduit struct {
 // message can keep its routing key.
 func (p *pair) returnExchange() string { return fmt.Sprintf("%s%x", ownPrefix, queueID(p.name)) }
 
-// open starts the consumer last, so that a failure requeues nothing.
-func (p *pair) open(ctx context.Context, from side, queues [2]*queueInfo, window int64, args wire.Table) (*conduit, error) {
+// open prepares the destination. The caller starts the consumer after that, so that a failure
+// requeues nothing.
+func (p *pair) open(ctx context.Context, from side, queues [2]*queueInfo) (*conduit, error) {
 	c := &conduit{pair: p, from: from, destination: queues[from.other()]}
 	if queues[from].stream() {
 		c.worker = from
 	}
-	out := p.lane(from.other())
 	if from == here && !c.destination.Exclusive {
-		if _, err := p.r.pool.call(ctx, out,
+		if _, err := p.r.pool.call(ctx, p.lane(there),
 			&wire.ExchangeDeclare{Exchange: p.returnExchange(), Type: "fanout", Durable: true, AutoDelete: true},
 			&wire.QueueBind{Queue: c.destination.Queue, Exchange: p.returnExchange()}); err != nil {
 			return nil, err
 		}
 	}
-	out.use = publishing
-	publisher, err := p.r.pool.get(ctx, out)
-	if err != nil {
-		return nil, err
-	}
-	if c.sink, err = publisher.Sink(ctx); err != nil {
-		return nil, err
-	}
-	if c.source, err = p.consume(ctx, from, queues[from], window, args); err != nil {
-		c.sink.Close()
-		return nil, err
-	}
-	p.change(func(s *pairState) { s.attached[from], s.sinks[c.worker], s.problems[c.worker] = true, c.sink, nil })
-	c.close = sync.OnceFunc(func() {
-		c.source.Close()
-		c.sink.Close()
-		p.change(func(s *pairState) { s.attached[from], s.sinks[c.worker] = false, nil })
-	})
-	return c, nil
+	return c, c.openSink(ctx, "")
 }
 
-func (p *pair) consume(ctx context.Context, at side, q *queueInfo, window int64, args wire.Table) (link.Source, error) {
-	in := p.lane(at)
-	in.use = consuming
-	conn, err := p.r.pool.get(ctx, in)
-	if err != nil {
-		return nil, err
+// openSink makes sure of a sink for an address of AMQP 1.0, or for "" of one that routes as 0-9-1 does.
+func (c *conduit) openSink(ctx context.Context, address string) (err error) {
+	if c.sink != nil && c.sinkAddress == address {
+		return nil
 	}
-	return conn.Source(ctx, link.Subscription{Queue: q.Queue, Tag: p.r.spec.ID, Prefetch: uint16(window), Arguments: args})
+	c.closeSink()
+	out := c.lane(c.from.other())
+	out.use, out.amqp10, c.sinkAddress = publishing, address != "", address
+	c.sink, err = with(ctx, c.r.pool, out, func(conn link.Conn) (link.Sink, error) { return link.SinkAt(ctx, conn, address) })
+	c.change(func(s *pairState) { s.sinks[c.worker] = c.sink })
+	return err
+}
+
+func (c *conduit) closeSink() {
+	if c.sink != nil {
+		c.sink.Close()
+		c.sink = nil
+		c.change(func(s *pairState) { s.sinks[c.worker] = nil })
+	}
+}
+
+// attach replaces the consumer, and so requeues what the former one has not acknowledged.
+func (c *conduit) attach(ctx context.Context, amqp10 bool, q *queueInfo, window int64, args wire.Table) (err error) {
+	c.detach()
+	in := c.lane(c.from)
+	in.amqp10 = amqp10
+	if c.source, err = c.consume(ctx, in, q, window, args); err == nil {
+		c.change(func(s *pairState) { s.attached[c.from], s.problems[c.worker] = true, nil })
+	}
+	return err
+}
+
+func (c *conduit) detach() {
+	if c.source != nil {
+		c.source.Close()
+		c.source = nil
+		c.change(func(s *pairState) { s.attached[c.from], s.fetching[c.from] = false, false })
+	}
+}
+
+func (c *conduit) close() {
+	c.detach()
+	c.closeSink()
+}
+
+// consume starts a consumer. RabbitMQ serves a stream only on a node that has a replica of it.
+func (p *pair) consume(ctx context.Context, in lane, q *queueInfo, window int64, args wire.Table) (source link.Source, err error) {
+	var nodes []string
+	if q.stream() {
+		nodes = p.r.spec.reachable(q.replicas)
+	}
+	in.use = consuming
+	for _, in.node = range append(nodes, "") {
+		source, err = with(ctx, p.r.pool, in, func(conn link.Conn) (link.Source, error) {
+			return conn.Source(ctx, link.Subscription{Queue: q.Queue, Tag: p.r.spec.ID, Prefetch: uint16(window), Arguments: args})
+		})
+		if err == nil {
+			break
+		}
+	}
+	return source, err
 }
 
 // receive returns no messages and no error after idlePause, or when ctx ends.
@@ -102,13 +138,14 @@ func (c *conduit) ack(tags []uint64) error {
 }
 
 // send publishes messages until all are confirmed. It returns the tags of the confirmed ones, also
-// with an error. It waits out a refusal, because giving the messages back again and again would
-// exhaust their delivery limit.
+// with an error. It waits out trouble at the destination, because giving the messages back counts
+// against their delivery limit, and may delete an auto-delete queue.
 func (c *conduit) send(ctx context.Context, batch []link.Message) (tags []uint64, err error) {
 	defer func() {
 		c.moved[c.from].Add(uint64(len(tags)))
 		c.r.moved[c.from].Add(uint64(len(tags)))
 	}()
+	batch = slices.Clone(batch)
 	declared := make(map[string]bool)
 	for i := range batch {
 		for {
@@ -124,38 +161,54 @@ func (c *conduit) send(ctx context.Context, batch []link.Message) (tags []uint64
 	}
 	// After a refusal, messages go one by one. RabbitMQ refuses a message by closing the channel,
 	// which also drops the confirms of earlier ones, so each attempt would store those again.
-	for n := len(batch); len(batch) > 0; n = 1 {
-		if err := c.sink.Publish(ctx, batch[:n]); err != nil {
-			return tags, err
-		}
-		var again []link.Message
-		var refusal error
-		for unsent := len(batch) - n; len(batch) > unsent; {
-			confirms, err := c.sink.Confirms(ctx)
-			if err != nil {
-				return tags, err
-			}
-			for _, confirm := range confirms {
-				for _, m := range batch[:confirm.Count] {
-					if confirm.Err == nil {
-						tags = append(tags, m.Tag)
-					} else {
-						again, refusal = append(again, m), confirm.Err
-					}
-				}
-				batch = batch[confirm.Count:]
-			}
-		}
-		switch {
+	for most := len(batch); len(batch) > 0; {
+		confirmed, rest, refusal := c.publish(ctx, batch, most)
+		switch tags, batch = append(tags, confirmed...), rest; {
 		case refusal == nil:
 			c.report(nil)
 		case errors.Is(refusal, link.ErrUnroutable), link.HasCode(refusal, wire.NotFound), !c.stall(ctx, refusal):
 			return tags, refusal
 		default:
-			batch = append(again, batch...)
+			most = 1
 		}
 	}
 	return tags, nil
+}
+
+// publish makes one attempt with the first messages that can share a sink. It returns the tags of
+// the confirmed ones, and all other messages.
+func (c *conduit) publish(ctx context.Context, batch []link.Message, most int) (tags []uint64, rest []link.Message, refusal error) {
+	address, n := c.address10(&batch[0]), 1
+	for n < min(most, len(batch)) && c.address10(&batch[n]) == address {
+		n++
+	}
+	err := c.openSink(ctx, address)
+	if err == nil {
+		err = c.sink.Publish(ctx, batch[:n])
+	}
+	for unsent := len(batch) - n; err == nil && len(batch) > unsent; {
+		var confirms []link.Confirm
+		if confirms, err = c.sink.Confirms(ctx); err != nil {
+			break
+		}
+		for _, confirm := range confirms {
+			for _, m := range batch[:confirm.Count] {
+				if confirm.Err == nil {
+					tags = append(tags, m.Tag)
+				} else {
+					rest, refusal = append(rest, m), confirm.Err
+				}
+			}
+			batch = batch[confirm.Count:]
+		}
+	}
+	if err != nil {
+		c.closeSink()
+	}
+	if rest != nil {
+		batch = append(rest, batch...)
+	}
+	return tags, batch, cmp.Or(err, refusal)
 }
 
 func (c *conduit) report(problem error) {
@@ -188,6 +241,7 @@ func (c *conduit) redirectReplies(ctx context.Context, m *link.Message, declared
 		}
 		declared[target], target = true, standIn.Queue
 	}
+	redirect10(m, target)
 	return m.Edit(func(p *wire.Properties) { p.ReplyTo = target })
 }
 
@@ -214,18 +268,27 @@ func (c *conduit) address(m *link.Message) error {
 	if m.Exchange == "" { // a reply has the name of the stand-in as its key
 		m.RoutingKey = strings.TrimPrefix(m.RoutingKey, ownPrefix)
 	}
-	if c.from == here {
-		return m.Edit(func(p *wire.Properties) { c.addressThere(m, p) })
+	if isOwn(m.Exchange) { // the migration has published it before
+		if err := m.Edit(func(p *wire.Properties) {
+			if v, ok := p.Headers.Get(headerExchange); ok && len(v.Str) <= block.MaxNameLen {
+				m.Exchange = v.Str
+				removeHeader(p, headerExchange)
+			}
+		}); err != nil {
+			return err
+		}
+		dropAnnotations(m, headerExchange)
 	}
-	if m.Queue = c.destination.Queue; !isOwn(m.Exchange) {
+	if c.from == there {
+		m.Queue = c.destination.Queue
 		return nil
 	}
-	return m.Edit(func(p *wire.Properties) { // it has been here before
-		if v, ok := p.Headers.Get(headerExchange); ok && len(v.Str) <= block.MaxNameLen {
-			m.Exchange = v.Str
-			removeHeader(p, headerExchange)
-		}
-	})
+	exchange := m.Exchange
+	err := m.Edit(func(p *wire.Properties) { c.addressThere(m, p) })
+	if isOwn(m.Exchange) {
+		annotate(m, wire.Table{{Name: headerExchange, Value: wire.String(exchange)}})
+	}
+	return err
 }
 
 func (c *conduit) addressThere(m *link.Message, p *wire.Properties) {
@@ -233,6 +296,7 @@ func (c *conduit) addressThere(m *link.Message, p *wire.Properties) {
 	if p.Has(wire.FlagUserID) && !isOwn(user) && p.UserID != user { // RabbitMQ would refuse it
 		p.Headers = p.Headers.Set(headerUser, wire.String(p.UserID))
 		p.Clear(wire.FlagUserID)
+		m.Envelope = nil
 	}
 	if _, copied := p.Headers.Get("CC"); m.Exchange == "" && m.RoutingKey == queue && !copied {
 		return

@@ -1,10 +1,14 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -13,8 +17,16 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// pairsPerLane keeps the channels of one connection below a modest channel_max.
-const pairsPerLane = 100
+const (
+	// pairsPerLane bounds the pairs that share a connection, and so hold each other up.
+	pairsPerLane = 100
+	// maxSpills bounds the further connections of a lane. A pair may hold two of a lane's channels.
+	maxSpills = 2 * pairsPerLane
+	// A call that has waited for callPatience behind another one, which may concern a queue whose node
+	// has just failed, tries the next of callSpills further connections.
+	callPatience = time.Second
+	callSpills   = 7
+)
 
 // lane identifies a connection.
 type lane struct {
@@ -22,6 +34,9 @@ type lane struct {
 	vhost  string
 	number int // 0 for declarations, whose errors can end a connection
 	use    use
+	amqp10 bool
+	node   string // of RabbitMQ; empty for any
+	spill  int    // counts the connections of the lane that were full or busy
 }
 
 // use separates traffic that could block other traffic. RabbitMQ stops reading a publishing
@@ -40,16 +55,42 @@ type pool struct {
 	spec      *spec
 	slots     sync.Map // lane to *slot
 	addresses sync.Map // this end's addresses of the connections
+	// preferred is the index of the address of RabbitMQ that was last reached; see dial.
+	preferred atomic.Int32
 }
 
 type slot struct {
+	calling chan struct{} // a lock, held during a call
+
 	mu   sync.Mutex // held while dialling
 	conn link.Conn
 }
 
+func newSlot(c link.Conn) *slot { return &slot{conn: c, calling: make(chan struct{}, 1)} }
+
+func (p *pool) slot(l lane) *slot {
+	found, ok := p.slots.Load(l)
+	if !ok {
+		found, _ = p.slots.LoadOrStore(l, newSlot(nil))
+	}
+	return found.(*slot)
+}
+
+// with calls f with the first connection of the lane that has a channel left for it.
+func with[T any](ctx context.Context, p *pool, l lane, f func(link.Conn) (T, error)) (result T, _ error) {
+	for ; ; l.spill++ {
+		c, err := p.get(ctx, l)
+		if err == nil {
+			result, err = f(c)
+		}
+		if l.spill >= maxSpills || !errors.Is(err, link.ErrNoChannel) && !errors.Is(err, link.ErrNoSession) {
+			return result, err
+		}
+	}
+}
+
 func (p *pool) get(ctx context.Context, l lane) (_ link.Conn, err error) {
-	found, _ := p.slots.LoadOrStore(l, new(slot))
-	s := found.(*slot)
+	s := p.slot(l)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.conn != nil {
@@ -61,7 +102,7 @@ func (p *pool) get(ctx context.Context, l lane) (_ link.Conn, err error) {
 			return s.conn, nil
 		}
 	}
-	if s.conn, err = p.service.dial(ctx, p.spec, l.side, l.vhost); err == nil {
+	if s.conn, err = p.dial(ctx, l); err == nil {
 		p.addresses.Store(link.LocalAddress(s.conn), true)
 	}
 	return s.conn, err
@@ -79,14 +120,27 @@ func (p *pool) owns(c *adminv1.MigrationClient) bool {
 func (p *pool) call(ctx context.Context, l lane, methods ...wire.Method) (answer wire.Method, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	c, err := p.get(ctx, l)
-	for _, m := range methods {
-		if err == nil {
-			answer, err = c.Call(ctx, m)
+	for {
+		var impatient <-chan time.Time
+		if l.spill < callSpills {
+			impatient = time.After(callPatience)
+		}
+		select {
+		case p.slot(l).calling <- struct{}{}:
+			defer func() { <-p.slot(l).calling }()
+			for i := 0; i < len(methods) && err == nil; i++ {
+				answer, err = with(ctx, p, l, func(c link.Conn) (wire.Method, error) { return c.Call(ctx, methods[i]) })
+			}
+			return answer, err
+		case <-impatient:
+			l.spill++
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
 		}
 	}
-	return answer, err
 }
+
+var errDown = errors.New("the queue is unavailable: its node, or the majority of its members, is down")
 
 // counts are what a queue itself has just reported.
 type counts struct{ ready, consumers int64 }
@@ -95,6 +149,9 @@ type counts struct{ ready, consumers int64 }
 func (p *pool) count(ctx context.Context, l lane, q *queueInfo) (counts, error) {
 	if q.Exclusive { // it answers only its own connection
 		return counts{q.ready, 1}, nil
+	}
+	if q.down {
+		return counts{}, errDown
 	}
 	if l.side == here { // a declare would report an unavailable quorum queue as empty
 		h, err := p.service.handle(ctx, name{l.vhost, q.Queue})
@@ -132,14 +189,36 @@ func (s *Service) handle(ctx context.Context, n name) (queue.Handle, error) {
 	return a.QueueForRead(n.Name)
 }
 
-func (s *Service) dial(ctx context.Context, sp *spec, at side, vhost string) (link.Conn, error) {
-	uris := []link.URI{link.LocalURI(vhost)}
-	if at == there {
-		uris = sp.uris(vhost)
+// dial tries the operator's addresses and then those of RabbitMQ's nodes, beginning where it last
+// succeeded.
+func (p *pool) dial(ctx context.Context, l lane) (link.Conn, error) {
+	sp := p.spec
+	if l.side == here {
+		return p.service.dial(ctx, sp, l, []link.URI{link.LocalURI(l.vhost)})
 	}
-	c, err := s.dialer.Dial(ctx, uris, link.DialOptions{Name: sp.ID, VHost: vhost, Author: meta.Author{Name: sp.ID, Administrator: true},
+	choices := [][]link.URI{sp.uris(l.vhost, sp.AMQP...)}
+	for _, n := range sp.Nodes {
+		if choices = append(choices, sp.uris(l.vhost, n.AMQP)); n.Name == l.node {
+			return p.service.dial(ctx, sp, l, sp.uris(l.vhost, n.AMQP))
+		}
+	}
+	var failure error
+	for i, first := 0, int(p.preferred.Load()); i < len(choices); i++ {
+		choice := (first + i) % len(choices)
+		c, err := p.service.dial(ctx, sp, l, choices[choice])
+		if err == nil {
+			p.preferred.Store(int32(choice))
+			return c, nil
+		}
+		failure = cmp.Or(failure, err)
+	}
+	return nil, failure
+}
+
+func (s *Service) dial(ctx context.Context, sp *spec, l lane, uris []link.URI) (link.Conn, error) {
+	c, err := s.dialer.Dial(ctx, uris, link.DialOptions{Name: sp.ID, VHost: l.vhost, AMQP10: l.amqp10, Author: meta.Author{Name: sp.ID, Administrator: true},
 		Authorities: sp.authorities()})
-	if err != nil || at == here {
+	if err != nil || l.side == here {
 		return c, err
 	}
 	if id, ok := c.ServerProperties().Get("cluster_id"); ok && id.Str == s.broker.Cluster().ID() {
@@ -149,8 +228,8 @@ func (s *Service) dial(ctx context.Context, sp *spec, at side, vhost string) (li
 	return c, nil
 }
 
-func (s *spec) uris(vhost string) (list []link.URI) {
-	for _, text := range s.AMQP {
+func (s *spec) uris(vhost string, texts ...string) (list []link.URI) {
+	for _, text := range texts {
 		if u, err := link.ParseURI(text); err == nil { // parseOptions has checked it
 			u.VHost = vhost
 			list = append(list, u.WithLogin(s.Login.User, s.Login.Password))
@@ -162,7 +241,7 @@ func (s *spec) uris(vhost string) (list []link.URI) {
 // addresses shows the AMQP listeners without their parameters, which may hold secrets.
 func (s *spec) addresses() string {
 	var list []string
-	for _, u := range s.uris("") {
+	for _, u := range s.uris("", s.AMQP...) {
 		list = append(list, u.String())
 	}
 	return strings.Join(list, ", ")

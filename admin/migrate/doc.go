@@ -21,6 +21,11 @@
 // Messages therefore cannot circle. Streams are copied in both directions, and a header keeps a
 // copy from being copied back (stream.go).
 //
+// A message from RabbitMQ 4 is read over both protocols, because each hides fields of the other
+// (reread.go, envelope.go). Requeuing may use only half of a delivery limit (giveback.go). The two
+// queues of an auto-delete pair go only together (autodelete.go, keeper.go). What cannot be carried
+// nevertheless is recorded, and makes a finish fail (losses.go).
+//
 // # The end
 //
 // Finishing and aborting are the same procedure with the brokers swapped: drain the broker that is

@@ -8,6 +8,8 @@ import (
 	"io"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/link"
@@ -115,12 +117,20 @@ func (r *runner) conclude(ctx context.Context, api *management) error {
 		return errors.New(list[0])
 	}
 	at := r.spec.leaving()
+	var checks errgroup.Group
+	checks.SetLimit(pairsPerLane) // that of a stream takes idlePause
 	for n, q := range r.surveys[at].queues {
-		if r.spec.chosen(n.VHost) && !r.foreign(n) {
-			if err := r.pairs[n].checkEmpty(ctx, at, q); err != nil {
-				return fmt.Errorf("queue %s at %s: %w", n, at, err)
-			}
+		if p := r.pairs[n]; r.spec.chosen(n.VHost) && !r.foreign(n) {
+			checks.Go(func() error {
+				if err := p.checkEmpty(ctx, at, q); err != nil {
+					return fmt.Errorf("queue %s at %s: %w", n, at, err)
+				}
+				return nil
+			})
 		}
+	}
+	if err := checks.Wait(); err != nil {
+		return err
 	}
 	if r.moved[at].Load() != r.quietMoved {
 		return fmt.Errorf("messages still arrive at %s", at)
@@ -130,7 +140,7 @@ func (r *runner) conclude(ctx context.Context, api *management) error {
 		last.Phase = aborted
 	}
 	update := last.update()
-	update.Progress, update.Seen = encodeProgress(r.describe()), seen{}.encode()
+	update.Progress, update.Seen = r.progress(), seen{}.encode()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace) // the commit ends the job's context
 	defer cancel()
 	if err := r.commit(ctx, update); err != nil {
@@ -144,21 +154,18 @@ func (r *runner) conclude(ctx context.Context, api *management) error {
 }
 
 func (p *pair) checkEmpty(ctx context.Context, at side, q *queueInfo) error {
-	if at == there && q.kind == meta.TypeQuorum {
-		if err := p.checkLed(ctx, q); err != nil {
-			return err
-		}
-	}
 	now, err := p.r.pool.count(ctx, p.lane(at), q)
 	switch {
 	case q.AutoDelete && link.HasCode(err, wire.NotFound):
 		return nil
 	case err != nil:
 		return err
-	case q.stream() && max(now.ready, q.messages) > 0: // a declare may count 0 for a stream
-		return p.checkCopied(ctx, at, q)
-	case now.ready > 0 || now.consumers > 0 && !q.stream() && !p.r.spec.IgnoreIdleClients:
+	case q.stream():
+		return p.checkCopied(ctx, at, q, max(now.ready, q.messages) > 0)
+	case now.ready > 0 || now.consumers > 0 && (q.hearsay || !p.r.spec.IgnoreIdleClients):
 		return fmt.Errorf("it has %d messages and %d consumers", now.ready, now.consumers)
+	case at == there && q.kind == meta.TypeQuorum: // last, because a delivery would count as failed
+		return p.checkLed(ctx, q)
 	}
 	return nil
 }
@@ -168,7 +175,7 @@ func (p *pair) checkEmpty(ctx context.Context, at side, q *queueInfo) error {
 func (p *pair) checkLed(ctx context.Context, q *queueInfo) error {
 	ctx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
-	source, err := p.consume(ctx, there, q, 1, nil)
+	source, err := p.consume(ctx, p.lane(there), q, 1, nil)
 	if err != nil {
 		return err
 	}
@@ -207,7 +214,9 @@ func (p *pool) deleteOwn(ctx context.Context, at side, v *survey) (err error) {
 		}
 	}
 	for n, q := range v.queues {
-		remove(name{n.VHost, q.Queue}, &wire.QueueDelete{Queue: q.Queue})
+		if !q.down {
+			remove(name{n.VHost, q.Queue}, &wire.QueueDelete{Queue: q.Queue})
+		}
 	}
 	for n := range v.exchanges {
 		remove(n, &wire.ExchangeDelete{Exchange: n.Name})

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"time"
@@ -19,6 +20,7 @@ import (
 
 // Bounds of one request to RabbitMQ's management API.
 const (
+	connectTimeout = 5 * time.Second
 	requestTimeout = time.Minute
 	maxResponse    = 256 << 20 // bytes
 )
@@ -26,16 +28,24 @@ const (
 // management is a client of RabbitMQ's management API. Its errors contain no password.
 type management struct {
 	base   string
+	others []string // the listeners of the other nodes, in the order in which they take over
 	login  login
 	client *http.Client
 }
 
 // management returns a client that uses the spec's login. The caller must close it.
 func (s *spec) management() *management {
-	return &management{base: s.From, login: s.Login, client: &http.Client{
-		Timeout:   requestTimeout,
-		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: cmp.Or(s.authorities(), certs.Authorities())}},
-		// The login must go only to the address that the operator named.
+	var others []string
+	for _, n := range s.Nodes {
+		if n.From != "" {
+			others = append(others, n.From)
+		}
+	}
+	return &management{base: s.From, others: others, login: s.Login, client: &http.Client{
+		Timeout: requestTimeout,
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: cmp.Or(s.authorities(), certs.Authorities())},
+			DialContext: (&net.Dialer{Timeout: connectTimeout}).DialContext},
+		// The login must go only to the addresses that the plan has shown.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 }
@@ -49,6 +59,20 @@ func (s *spec) authorities() *x509.CertPool {
 }
 
 func (m *management) close() { m.client.CloseIdleConnections() }
+
+// atAnyNode calls f again with the next node as long as it fails, and keeps the node that has
+// answered. If none does, it returns the first error.
+func (m *management) atAnyNode(f func() error) (first error) {
+	for range 1 + len(m.others) {
+		err := f()
+		if err == nil || refused(err, http.StatusNotFound) {
+			return err
+		}
+		all := append(m.others, m.base)
+		m.base, m.others, first = all[0], all[1:], cmp.Or(first, err)
+	}
+	return first
+}
 
 // refusal is an error response of the management API.
 type refusal struct {

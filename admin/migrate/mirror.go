@@ -278,6 +278,7 @@ func (m *mirroring) copyBindings(ctx context.Context, from side) {
 				bind = &wire.ExchangeBind{Destination: b.destination, Source: b.source, RoutingKey: b.key, Arguments: b.arguments}
 			}
 		case q == nil || !m.has(to, queueID(n)):
+		case other != nil && other.down && !old: // the binding stays new until the queue is back
 		case q.standIn(): // the original has lost this binding; the next pass repeats a failed unbind
 			_, _ = m.pool.call(ctx, lane{side: from, vhost: b.vhost},
 				&wire.QueueUnbind{Queue: q.Queue, Exchange: b.source, RoutingKey: b.key, Arguments: b.arguments})

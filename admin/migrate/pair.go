@@ -24,8 +24,11 @@ type pair struct {
 	moved  [2]atomic.Uint64 // messages that have left each side
 
 	// The pair's goroutine owns these.
-	largest   int64 // bytes of the largest body so far
-	heldAbove int64 // with expiring: the ready count at which the held messages have expired
+	largest   int64     // bytes of the largest body so far
+	heldAbove int64     // with expiring: the ready count at which the held messages have expired
+	misses    int       // second readings in a row that have moved nothing
+	native    bool      // a message from AMQP 1.0 has been seen
+	pulled    time.Time // when the last transfer from RabbitMQ ended
 
 	mu    sync.Mutex
 	state pairState
@@ -36,6 +39,8 @@ type pairState struct {
 	queues   [2]*queueInfo // nil where the queue is missing
 	polled   [2]time.Time  // when an application last found the queue empty with basic.get
 	attached [2]bool       // the migration consumes the queue
+	pinned   bool          // it has a further consumer at RabbitMQ; see transfer.pin
+	fetching [2]bool       // the migration takes its messages without a consumer
 	caughtUp [2]bool       // all messages of the stream are copied
 	expiring bool          // the first messages wait to expire and be dead-lettered
 
@@ -74,6 +79,17 @@ func (p *pair) update(queues [2]*queueInfo) {
 }
 
 func (s *pairState) complete() bool { return s.queues[there] != nil && s.queues[here] != nil }
+
+// own returns the number of the migration's consumers at one side.
+func (s *pairState) own(at side) (n int64) {
+	if s.attached[at] {
+		n++
+	}
+	if s.pinned && at == there {
+		n++
+	}
+	return n
+}
 
 // retries asks both queues, because RabbitMQ reports the policies of a new queue late.
 func (s *pairState) retries() bool {
@@ -129,7 +145,10 @@ func (p *pair) wake(ctx context.Context) {
 		return
 	default:
 		c, ok := s.choose(sp, [2]int64{s.queues[there].consumers, s.queues[here].consumers})
-		if ok && (s.waits(c) || s.queues[c.from].ready > 0) || sp.ending() && s.queues[sp.leaving()].ready > 0 {
+		left, remote := s.queues[sp.leaving()], s.queues[there]
+		// The statistics may not show a consumer at RabbitMQ yet. Asking would renew a lease, though.
+		stranded := s.queues[here].ready > 0 && s.queues[here].consumers == 0 && !remote.expires
+		if ok && (s.waits(c) || s.queues[c.from].ready > 0) || stranded || sp.ending() && (left.ready > 0 || left.hearsay) {
 			p.spawn(ctx, 0, func() (bool, error) { return p.step(ctx) })
 			return
 		}

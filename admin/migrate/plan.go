@@ -39,6 +39,7 @@ type plan struct {
 type entry struct {
 	name
 	User, Component, Source, Destination string
+	Key                                  string `json:"routing_key"`
 	Definition, Value                    maybe[map[string]any]
 	raw                                  json.RawMessage
 }
@@ -102,7 +103,7 @@ func (p *plan) choose(export map[string]json.RawMessage, state *meta.State, acto
 	all, permitted := len(p.spec.VHosts) == 0, make(map[string]bool)
 	keep := func(section string, e entry) bool {
 		switch {
-		case isOwn(e.Name) || isOwn(e.User) || isOwn(e.Source) || isOwn(e.Destination):
+		case isOwn(e.Name) || isOwn(e.User) || isOwn(e.Source) || isOwn(e.Destination) || isOwn(e.Key):
 			return false
 		case section == "vhosts":
 			return all || p.spec.chosen(e.Name)
@@ -169,10 +170,7 @@ func (p *plan) readServer(ctx context.Context, api *management, builtIn []string
 		Version   string `json:"rabbitmq_version"`
 		Cluster   string `json:"cluster_name"`
 		Node      string
-		Listeners []struct {
-			Node, Protocol string
-			Port           int
-		}
+		Listeners []listener
 	}
 	var nodes []struct {
 		Plugins []string `json:"enabled_plugins"`
@@ -212,6 +210,7 @@ func (p *plan) readServer(ctx context.Context, api *management, builtIn []string
 		}
 		p.spec.AMQP = []string{scheme + "://" + net.JoinHostPort(from.Hostname(), strconv.Itoa(port))}
 	}
+	p.findNodes(ctx, overview.Node, overview.Listeners)
 	return nil
 }
 
@@ -288,6 +287,9 @@ func (p *plan) reviewQueues() {
 		case q.ttl:
 			note("the TTL of a moved message starts over")
 		}
+		if native10(p.spec.Version) && !q.private() && (q.AutoDelete && (q.consumers <= 0 || q.singleActive()) || !q.spares(0)) {
+			note("messages from AMQP 1.0 keep only what RabbitMQ shows over 0-9-1 in an auto-delete queue that has no consumer there or a single active one, and with a delivery limit below 2")
+		}
 		p.Bytes += uint64(q.bytes)
 		mirrored := q.kind == meta.TypeClassic && p.mirroring[name{n.VHost, q.policy}]
 		if q.convertible() && (p.spec.Quorum == quorumAll || p.spec.Quorum == quorumMirrored && mirrored) {
@@ -296,7 +298,7 @@ func (p *plan) reviewQueues() {
 		} else if mirrored && q.convertible() {
 			note("classic queues are not mirrored here; --quorum mirrored makes them quorum queues")
 		}
-		if v, _ := q.Arguments.Get("x-single-active-consumer"); v.Int != 0 || q.exclusiveConsumer {
+		if q.singleActive() || q.exclusiveConsumer {
 			note("a single active or exclusive consumer is the only one at its broker, so stop it at RabbitMQ before it starts here")
 		}
 		for _, f := range q.Arguments {

@@ -36,6 +36,7 @@ type runner struct {
 	remote  atomic.Pointer[survey] // surveys[there]
 	moved   [2]atomic.Uint64       // messages that have left each side
 	drains  atomic.Int32           // transfers that no consumer waits for
+	losses  losses
 	workers sync.WaitGroup
 
 	surveys  [2]*survey // nil before the first one
@@ -108,7 +109,7 @@ func (r *runner) work(ctx context.Context, api *management) bool {
 			p.wake(ctx)
 		}
 		r.publish()
-		if begin.After(nextSave) {
+		if r.losses.unsaved() || begin.After(nextSave) {
 			r.save(ctx)
 			nextSave = time.Now().Add(savePause)
 		}

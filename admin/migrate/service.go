@@ -107,6 +107,11 @@ func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *ad
 		if before.Cluster != sp.Cluster {
 			return nil, fmt.Errorf("the migration from another RabbitMQ cluster at %s has not ended: finish or abort it first", before.From)
 		}
+		for _, n := range before.Nodes { // one that is down lists no listeners
+			if slices.Contains(p.there.down, n.Name) {
+				sp.Nodes = append(sp.Nodes, n)
+			}
+		}
 		// A new login needs access to the earlier vhosts too, unless RabbitMQ has deleted them.
 		for _, vhost := range before.VHosts {
 			if p.there.exchanges[name{vhost, "amq.direct"}] != nil && !slices.Contains(sp.VHosts, vhost) {
@@ -129,7 +134,7 @@ func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *ad
 	}
 	update, known := sp.update(), decodeSeen(s.broker.State().Migration().Seen)
 	if !before.active() {
-		known, before.VHosts, update.Progress = seen{}, nil, encodeProgress(sp.describe())
+		known, before.VHosts, update.Progress = seen{}, nil, encodeProgress(sp.describe(), nil)
 	}
 	known.begin([2]*survey{there: p.there, here: local}, func(vhost string) bool { return sp.chosen(vhost) && !before.chosen(vhost) })
 	update.Seen = known.encode()
@@ -159,7 +164,7 @@ func (s *Service) prepare(ctx context.Context, p *plan, api *management, inUse l
 		p.note("the migration stores and uses the login of '%s', because RabbitMQ accepts no new user: %v", api.login.User, failure)
 	}
 	for _, vhost := range sp.VHosts {
-		c, err := s.dial(ctx, sp, there, vhost)
+		c, err := s.dial(ctx, sp, lane{side: there, vhost: vhost}, sp.uris(vhost, sp.AMQP...))
 		if err != nil {
 			return fmt.Errorf("%v (as user '%s'; --amqp names another address)", err, sp.Login.User) // not this cluster's refusal
 		}

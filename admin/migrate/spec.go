@@ -50,6 +50,7 @@ type spec struct {
 	Phase    adminv1.MigrationPhase
 	From     string   // URL of the management listener, without a login
 	AMQP     []string // URIs without a login
+	Nodes    []node   // of a RabbitMQ that has several
 	CA       string
 	Login    login  // empty once the migration has ended
 	Cluster  string // RabbitMQ's cluster ID, or its cluster name if it reports no ID

@@ -44,6 +44,9 @@ func (s *Service) Stored() (status *adminv1.Migration, active bool) {
 	status = sp.describe()
 	status.Moved, status.Returned = progress.GetMoved(), progress.GetReturned()
 	status.Queues, status.QueueCount = progress.GetQueues(), uint64(len(progress.GetQueues()))
+	if !sp.active() { // those of a running job may yet be averted
+		status.Warnings = progress.GetWarnings()
+	}
 	return status, sp.active()
 }
 
@@ -91,7 +94,7 @@ func (r *runner) describe() *adminv1.Migration {
 	for _, f := range r.failures {
 		m.Warnings = append(m.Warnings, f.text)
 	}
-	if m.Warnings = sentences(m.Warnings); r.spec.ending() {
+	if m.Warnings = sentences(append(m.Warnings, r.losses.list(true)...)); r.spec.ending() {
 		if m.Obstacles = sentences(r.obstacles()); len(m.Obstacles) == 0 && r.refuted != nil {
 			m.Obstacles = []string{text(r.refuted.Error())}
 		}
@@ -124,9 +127,9 @@ func (r *runner) describePair(p *pair) *adminv1.MigrationQueue {
 		out.State = "not chosen"
 	case out.Problem != "":
 		out.State = "stuck"
-	case s.attached[there]:
+	case s.attached[there], s.fetching[there]:
 		out.State = "pulling"
-	case s.attached[here]:
+	case s.attached[here], s.fetching[here]:
 		out.State = "returning"
 	case remote.private() || local.private():
 		out.State = "exclusive"
@@ -157,9 +160,11 @@ func (r *runner) expiring(s *pairState) bool {
 	return s.complete() && (s.expiring || s.retries()) && !r.spec.RestartDelays && !s.attached[at] && s.queues[at].ready > 0
 }
 
-// encodeProgress keeps the counts of moved messages. The result is never empty.
-func encodeProgress(m *adminv1.Migration) []byte {
-	kept, size := &adminv1.Migration{From: m.GetFrom(), Moved: m.GetMoved(), Returned: m.GetReturned()}, 0
+func (r *runner) progress() []byte { return encodeProgress(r.describe(), r.losses.list(false)) }
+
+// encodeProgress keeps the counts of moved messages, and the losses. The result is never empty.
+func encodeProgress(m *adminv1.Migration, losses []string) []byte {
+	kept, size := &adminv1.Migration{From: m.GetFrom(), Moved: m.GetMoved(), Returned: m.GetReturned(), Warnings: losses}, 0
 	for _, q := range slices.SortedFunc(slices.Values(m.GetQueues()), byName) {
 		if q.Moved+q.Returned > 0 && size < maxProgress {
 			q = &adminv1.MigrationQueue{Vhost: q.Vhost, Name: q.Name, Type: q.Type, Moved: q.Moved, Returned: q.Returned}
@@ -183,6 +188,9 @@ func (r *runner) load() {
 	r.seen = decodeSeen(state.Migration().Seen)
 	r.moved[there].Store(progress.GetMoved())
 	r.moved[here].Store(progress.GetReturned())
+	for _, loss := range progress.GetWarnings() {
+		r.losses.add(loss, true)
+	}
 	for _, q := range progress.GetQueues() {
 		p := r.pair(name{q.GetVhost(), q.GetName()})
 		p.moved[there].Store(q.GetMoved())
@@ -195,7 +203,7 @@ func (r *runner) save(ctx context.Context) {
 	state := r.broker.State()
 	old, now := state.Migration(), specIn(state)
 	update := meta.UpdateMigration{Revision: old.Revision}
-	if b := encodeProgress(r.describe()); !bytes.Equal(b, old.Progress) {
+	if b := r.progress(); !bytes.Equal(b, old.Progress) {
 		update.Progress = b
 	}
 	// A start that adds vhosts has written more than this runner knows.

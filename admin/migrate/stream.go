@@ -1,9 +1,12 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"net/url"
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/stream"
@@ -28,6 +31,10 @@ func (v *survey) hasClients(vhost string) bool {
 // both as stored offsets, so they are as durable as the copies, and a later migration continues
 // from them.
 func (p *pair) bookmark(ctx context.Context, from side, op stream.Op, offset int64) (stream.Response, error) {
+	return p.storedOffset(ctx, from.String(), op, offset)
+}
+
+func (p *pair) storedOffset(ctx context.Context, purpose string, op stream.Op, offset int64) (stream.Response, error) {
 	h, err := p.r.handle(ctx, p.name)
 	if err != nil {
 		return stream.Response{}, err
@@ -36,32 +43,121 @@ func (p *pair) bookmark(ctx context.Context, from side, op stream.Op, offset int
 	if q := p.r.broker.State().QueueByID(h.ID()); !ok || q == nil || !q.IsStream() {
 		return stream.Response{}, errors.New("the queue of this name at brokerd is not a stream: delete it")
 	}
-	return caller.Call(stream.Request{Op: op, Offset: uint64(offset), Name: fmt.Sprintf("%s%s.%x", ownPrefix, from, idOf(p.r.spec.Cluster))})
+	return caller.Call(stream.Request{Op: op, Offset: uint64(offset), Name: fmt.Sprintf("%s%s.%x", ownPrefix, purpose, idOf(p.r.spec.Cluster))})
+}
+
+// A seal is a binding of a stream at RabbitMQ that routes nothing. It goes when the stream is deleted,
+// which nothing else reveals if the stream is declared again. A stored offset here has its number.
+const (
+	sealExchange = "amq.direct"
+	sealPurpose  = "seal"
+)
+
+var errReplaced = errors.New("the stream at RabbitMQ was deleted and declared again, and is copied from its start")
+
+func sealKey(number uint64) string { return fmt.Sprintf("%s%x", ownPrefix, number) }
+
+// sealed reports whether the stream at RabbitMQ has ever been sealed, and whether it still is.
+func (p *pair) sealed(ctx context.Context) (ever, still bool, err error) {
+	seal, err := p.storedOffset(ctx, sealPurpose, stream.OpQueryOffset, 0)
+	if err != nil || !seal.Found {
+		return false, false, err
+	}
+	var bindings []struct {
+		Key string `json:"routing_key"`
+	}
+	api := p.r.spec.management()
+	defer api.close()
+	err = api.atAnyNode(func() error {
+		return api.get(ctx, "bindings/"+url.PathEscape(p.VHost)+"/e/"+sealExchange+"/q/"+url.PathEscape(p.Name), &bindings)
+	})
+	for _, b := range bindings {
+		still = still || b.Key == sealKey(seal.Offset)
+	}
+	return true, still, err
+}
+
+// seal makes the bookmark refer to the stream that RabbitMQ has now. Any step may be the last
+// before a failure. A bookmark without a seal is from a release that made none, and is trusted.
+func (p *pair) seal(ctx context.Context) error {
+	ever, still, err := p.sealed(ctx)
+	if err != nil || still {
+		return err
+	}
+	if ever {
+		p.r.log.Warn(errReplaced.Error(), "vhost", p.VHost, "queue", p.Name)
+		if _, err := p.bookmark(ctx, there, stream.OpDeleteOffset, 0); err != nil {
+			return err
+		}
+	}
+	number := rand.Int64()
+	if _, err := p.r.pool.call(ctx, p.lane(there), &wire.QueueBind{Queue: p.Name, Exchange: sealExchange, RoutingKey: sealKey(uint64(number))}); err != nil {
+		return err
+	}
+	_, err = p.storedOffset(ctx, sealPurpose, stream.OpStoreOffset, number)
+	return err
+}
+
+// checkSeal returns an error unless the bookmark of a side refers to its present stream.
+func (p *pair) checkSeal(ctx context.Context, from side) error {
+	if from == here { // the bookmark goes with the stream
+		return nil
+	}
+	if _, still, err := p.sealed(ctx); err != nil || still {
+		return err
+	}
+	return errReplaced
+}
+
+func startAt(offset wire.Value) wire.Table { return wire.Table{{Name: streamOffset, Value: offset}} }
+
+// offsetOf returns the position of a message in the stream of one side.
+func offsetOf(m *link.Message, at side) int64 {
+	if at == here {
+		return int64(m.Offset)
+	}
+	return header(m, streamOffset).Int
 }
 
 // copyStream appends the messages that were published at one side to the other, in order.
 func (p *pair) copyStream(stop context.Context, from side) error {
-	ctx, cancel := withGrace(stop)
+	ctx, cancel := withGrace(stop, &p.moved[from])
 	defer cancel()
 	p.change(func(s *pairState) { s.caughtUp[from] = false })
 	s, start := p.look(), wire.String("first")
+	if from == there {
+		if err := p.seal(ctx); err != nil {
+			return err
+		}
+	}
 	mark, err := p.bookmark(ctx, from, stream.OpQueryOffset, 0)
 	if err != nil || !s.complete() {
 		return err
 	} else if mark.Found {
 		start = wire.Int64(int64(mark.Offset) + 1)
 	}
-	c, err := p.open(ctx, from, s.queues, int64(p.r.spec.Prefetch), wire.Table{{Name: streamOffset, Value: start}})
+	c, err := p.open(ctx, from, s.queues)
 	if err != nil {
 		return err
 	}
 	defer c.close()
+	// The copy starts over after trouble, which a stream's messages do not mind.
+	c.obsolete = func(context.Context) bool { return c.sink == nil }
+	if err := c.attach(ctx, false, s.queues[from], int64(p.r.spec.Prefetch), startAt(start)); err != nil {
+		return err
+	}
+	if err := p.checkSeal(ctx, from); err != nil { // a later deletion cancels the consumer
+		return err
+	}
 	for {
 		batch, err := c.receive(stop)
 		if stop.Err() != nil {
 			return nil
 		}
 		p.change(func(s *pairState) { s.caughtUp[from] = err == nil && len(batch) == 0 })
+		if err == nil && len(batch) > 0 && from == there && native10(p.r.spec.Version) {
+			err = p.rereadStream(ctx, s.queues[there], batch)
+		}
 		if err == nil && len(batch) > 0 {
 			err = c.appendCopies(ctx, batch)
 		}
@@ -79,13 +175,14 @@ func (c *conduit) appendCopies(ctx context.Context, batch []link.Message) error 
 	var offset wire.Value
 	for _, m := range batch {
 		var origin wire.Value
+		offset = wire.Int64(offsetOf(&m, c.from))
 		if err := m.Edit(func(p *wire.Properties) {
-			offset, _ = p.Headers.Get(streamOffset)
 			origin, _ = p.Headers.Get(headerOrigin)
 			p.Headers = without(p.Headers, streamOffset).Set(headerOrigin, wire.String(origins[c.from])).Set(headerOffset, offset)
 		}); err != nil {
 			return err
 		}
+		annotate(&m, wire.Table{{Name: headerOrigin, Value: wire.String(origins[c.from])}, {Name: headerOffset, Value: offset}})
 		if tags = append(tags, m.Tag); origin.Str != origins[c.from.other()] {
 			copies = append(copies, m)
 		}
@@ -99,28 +196,39 @@ func (c *conduit) appendCopies(ctx context.Context, batch []link.Message) error 
 	return c.ack(tags)
 }
 
-// checkCopied returns an error unless the copy has reached the stream's last chunk. That tells a
-// consumer that has caught up from one that has stalled.
-func (p *pair) checkCopied(ctx context.Context, from side, q *queueInfo) error {
-	ctx, cancel := context.WithTimeout(ctx, grace)
+// checkCopied returns an error unless the copy has reached the stream's last message. That tells a
+// consumer that has caught up from one that has stalled. RabbitMQ may count 0 for a stream that has
+// messages, so only silence shows that one is empty.
+func (p *pair) checkCopied(ctx context.Context, from side, q *queueInfo, hasMessages bool) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	source, err := p.consume(ctx, from, q, 1, wire.Table{{Name: streamOffset, Value: wire.String("last")}})
-	if err != nil {
-		return err
-	}
-	defer source.Close()
-	batch, err := source.Receive(ctx)
-	if err != nil {
-		return fmt.Errorf("reading its last message: %w", err)
-	}
-	properties, err := wire.ParseProperties(batch[0].Properties)
-	if err != nil {
-		return err
-	}
-	last, _ := properties.Headers.Get(streamOffset)
 	mark, err := p.bookmark(ctx, from, stream.OpQueryOffset, 0)
-	if err == nil && (!mark.Found || int64(mark.Offset) < last.Int) {
-		return fmt.Errorf("offset %d is not copied", last.Int)
+	if err != nil {
+		return err
 	}
-	return err
+	c := &conduit{pair: p}
+	if c.source, err = p.consume(ctx, p.lane(from), q, int64(p.r.spec.Prefetch), startAt(wire.String("last"))); err != nil {
+		return err
+	}
+	defer c.source.Close()
+	for { // over the messages of the last chunk
+		batch, err := c.receive(ctx)
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return fmt.Errorf("reading its last message: %w", err)
+		}
+		if len(batch) == 0 && hasMessages {
+			return errors.New("it does not deliver its last message")
+		} else if len(batch) == 0 {
+			return p.checkSeal(ctx, from)
+		}
+		hasMessages = false
+		for _, m := range batch {
+			if offset := offsetOf(&m, from); !mark.Found || int64(mark.Offset) < offset {
+				return fmt.Errorf("offset %d is not copied", offset)
+			}
+			if err := c.source.Ack(m.Tag); err != nil {
+				return err
+			}
+		}
+	}
 }

@@ -41,13 +41,14 @@ const (
 type survey struct {
 	// queues lists a stand-in under the name of the queue that it stands for, unless this broker
 	// has a queue of that name too.
-	queues    map[name]*queueInfo
-	exchanges map[name]*wire.ExchangeDeclare
-	bindings  []binding
-	clients   []*adminv1.MigrationClient // without the migration's own connections
-	delayed   map[name]int64             // messages that wait in exchanges
-	down      []string                   // nodes whose clients are unknown
-	cluster   string                     // RabbitMQ's cluster ID, if it reports one
+	queues        map[name]*queueInfo
+	exchanges     map[name]*wire.ExchangeDeclare
+	bindings      []binding
+	clients       []*adminv1.MigrationClient // without the migration's own connections
+	delayed       map[name]int64             // messages that wait in exchanges
+	down          []string                   // nodes whose clients are unknown
+	cluster       string                     // RabbitMQ's cluster ID, if it reports one
+	node, version string                     // of the node of RabbitMQ that has answered
 }
 
 type binding struct {
@@ -63,6 +64,9 @@ type queueInfo struct {
 
 	counted                  bool // false if the queue did not answer; its counts are then 0
 	messages, ready, unacked int64
+	hearsay                  bool     // these counts are statistics, so 0 proves nothing
+	down                     bool     // RabbitMQ would let a request for the queue wait
+	replicas                 []string // the running nodes of RabbitMQ that have one
 	// At RabbitMQ the remaining counts are statistics, which may lag or be missing.
 	bytes, weighed    int64 // the size of the ready messages, and their number at that time
 	consumers         int64 // the migration's own included; -1 if unknown
@@ -70,12 +74,12 @@ type queueInfo struct {
 	clients           []string // the connections of the applications' consumers
 	exclusiveConsumer bool
 
-	maxLength, maxBytes       int64 // negative for none
-	ttl, deadLetters, expires bool
+	maxLength, maxBytes, deliveryLimit int64 // negative for none
+	ttl, deadLetters, expires          bool
 }
 
 func (q *queueInfo) configure(s policy.Settings) {
-	q.maxLength, q.maxBytes = s.MaxLength, s.MaxLengthBytes
+	q.maxLength, q.maxBytes, q.deliveryLimit = s.MaxLength, s.MaxLengthBytes, s.DeliveryLimit
 	q.ttl, q.deadLetters, q.expires = s.MessageTTL >= 0, s.DeadLetterExchange != nil, s.Expires >= 0
 }
 
@@ -86,6 +90,11 @@ func (q *queueInfo) private() bool { return q.Exclusive || strings.HasPrefix(q.Q
 func (q *queueInfo) standIn() bool { return isOwn(q.Queue) }
 
 func (q *queueInfo) limited() bool { return q.maxLength >= 0 || q.maxBytes >= 0 }
+
+func (q *queueInfo) singleActive() bool {
+	v, _ := q.Arguments.Get("x-single-active-consumer")
+	return v.Int != 0
+}
 
 func (q *queueInfo) stream() bool { return q.kind == meta.TypeStream }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -42,7 +43,15 @@ type declaration struct {
 
 // survey reads all vhosts of RabbitMQ. It reads the clients before the queues, so that the counts
 // include what a client published before it left.
-func (m *management) survey(ctx context.Context) (*survey, error) {
+func (m *management) survey(ctx context.Context) (v *survey, err error) {
+	err = m.atAnyNode(func() (err error) {
+		v, err = m.surveyNode(ctx)
+		return err
+	})
+	return v, err
+}
+
+func (m *management) surveyNode(ctx context.Context) (*survey, error) {
 	v := &survey{queues: make(map[name]*queueInfo), exchanges: make(map[name]*wire.ExchangeDeclare), delayed: make(map[name]int64)}
 	for _, read := range []func(context.Context, *survey) error{m.readClients, m.readBindings, m.readExchanges, m.readQueues, m.readConsumers, m.readCluster} {
 		if err := read(ctx, v); err != nil {
@@ -87,7 +96,8 @@ func (m *management) readQueues(ctx context.Context, v *survey) error {
 		declaration
 		Exclusive           maybe[bool]
 		Members, Online     maybe[[]string]
-		Policy, State       maybe[string]
+		Policy, State, Node maybe[string]
+		Limit               maybe[int64] `json:"delivery_limit"`
 		Messages, Consumers maybe[int64]
 		Ready               maybe[int64]            `json:"messages_ready"`
 		Unacked             maybe[int64]            `json:"messages_unacknowledged"`
@@ -102,6 +112,7 @@ func (m *management) readQueues(ctx context.Context, v *survey) error {
 	if err := m.get(ctx, liveQueues, &live); err != nil {
 		return err
 	}
+	sampledCounts := make(map[name][2]int64)
 	// A queue that is down may be only in the first list, and a new one only in the second.
 	for _, row := range append(sampled, live...) {
 		if v.queues[row.name] != nil {
@@ -115,16 +126,29 @@ func (m *management) readQueues(ctx context.Context, v *survey) error {
 			q.consumers = row.Consumers.value
 		}
 		if q.stream() {
-			q.messages, q.counted = row.Messages.value, row.Messages.known
+			q.messages, q.counted, q.hearsay = row.Messages.value, row.Messages.known, true
 		}
-		q.configure(settingsOf(q.Arguments, row.Settings))
+		if q.configure(settingsOf(q.Arguments, row.Settings)); q.kind != meta.TypeQuorum {
+			q.deliveryLimit = policy.None
+		}
+		sampledCounts[row.name] = [2]int64{row.Messages.value, row.Ready.value}
 		v.queues[row.name] = q
 	}
 	for _, row := range live {
-		if q := v.queues[row.name]; !q.stream() {
-			minority := row.Members.known && row.Online.known && 2*len(row.Online.value) <= len(row.Members.value)
-			q.counted = row.Messages.known && !minority && !unavailable[row.State.value]
-			q.policy, q.messages, q.ready, q.unacked = row.Policy.value, row.Messages.value, row.Ready.value, row.Unacked.value
+		q := v.queues[row.name]
+		if q.replicas = row.Online.value; q.stream() {
+			q.messages = max(q.messages, row.Messages.value)
+			continue
+		}
+		minority := row.Members.known && row.Online.known && 2*len(row.Online.value) <= len(row.Members.value)
+		q.down = minority || unavailable[row.State.value]
+		q.counted = row.Messages.known && !q.down
+		q.policy, q.messages, q.ready, q.unacked = row.Policy.value, row.Messages.value, row.Ready.value, row.Unacked.value
+		if row.Limit.known {
+			q.deliveryLimit = row.Limit.value
+		}
+		if q.kind == meta.TypeQuorum && !native10(v.version) && row.Node.value != v.node { // 3.x knows only its own leaders' counts
+			q.hearsay, q.messages, q.ready = true, max(q.messages, sampledCounts[row.name][0]), max(q.ready, sampledCounts[row.name][1])
 		}
 	}
 	return nil
@@ -171,7 +195,9 @@ func (m *management) readBindings(ctx context.Context, v *survey) error {
 	}
 	err := m.get(ctx, "bindings", &rows)
 	for _, b := range rows {
-		v.bindings = append(v.bindings, binding{b.VHost, b.Source, b.Destination, b.Key, b.Type == "exchange", wire.Table(b.Arguments)})
+		if b.Source != sealExchange || !isOwn(b.Key) {
+			v.bindings = append(v.bindings, binding{b.VHost, b.Source, b.Destination, b.Key, b.Type == "exchange", wire.Table(b.Arguments)})
+		}
 	}
 	return err
 }
@@ -195,16 +221,19 @@ func (m *management) readClients(ctx context.Context, v *survey) error {
 		Stats      maybe[map[string]int64] `json:"message_stats"`
 	}
 	var overview struct {
-		Rates string `json:"rates_mode"`
+		Rates   string `json:"rates_mode"`
+		Version string `json:"rabbitmq_version"`
+		Node    string
 	}
 	if err := m.get(ctx, liveConnections, &live); err != nil {
 		return err
 	}
-	if err := cmp.Or(m.get(ctx, "overview?columns=node,rates_mode", &overview),
+	if err := cmp.Or(m.get(ctx, "overview?columns=node,rates_mode,rabbitmq_version", &overview),
 		m.statistics(ctx, "connections?columns=name,vhost,user,protocol,channels,client_properties", &sampled),
 		m.statistics(ctx, "channels?columns=name,connection_details.name,consumer_count,message_stats.publish", &channels)); err != nil {
 		return err
 	}
+	v.node, v.version = overview.Node, overview.Version
 	counted, published, consumers := make(map[string]int), make(map[string]int64), make(map[string]int64)
 	for _, ch := range channels {
 		if of := ch.Connection.value.Name; ch.Consumers.known {

@@ -1,12 +1,14 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -32,9 +34,10 @@ const (
 type situation struct {
 	pairState
 	course
-	move   bool
-	counts [2]counts
-	at     time.Time
+	move      bool
+	counts    [2]counts
+	consumers [2]int64 // those of the applications
+	at        time.Time
 }
 
 // assess asks the queues and chooses a course.
@@ -43,20 +46,14 @@ func (p *pair) assess(ctx context.Context) (s situation, err error) {
 	if !s.complete() {
 		return s, nil
 	}
-	var consumers [2]int64
 	old := p.r.spec.leaving()
 	for _, at := range []side{old.other(), old} {
-		if at == old && s.attached[old] && consumers[old.other()] > 0 && s.waits(course{from: old}) {
-			break // its counts change nothing, so the common case costs RabbitMQ no request
-		}
 		if s.counts[at], err = p.r.pool.count(ctx, p.lane(at), s.queues[at]); err != nil {
 			return s, fmt.Errorf("at %s: %w", at, err)
 		}
-		if consumers[at] = s.counts[at].consumers; s.attached[at] {
-			consumers[at] = max(0, consumers[at]-1)
-		}
+		s.consumers[at] = max(0, s.counts[at].consumers-s.own(at))
 	}
-	s.course, s.move = s.choose(p.r.spec, consumers)
+	s.course, s.move = s.choose(p.r.spec, s.consumers)
 	return s, nil
 }
 
@@ -97,7 +94,7 @@ func (p *pair) room(s *situation) int64 {
 }
 
 // window returns the prefetch for a transfer. Half of the room lets it go on without a pause.
-func (p *pair) window(room int64) int64 { return min(int64(p.r.spec.Prefetch), room-room/2) }
+func (p *pair) window(room int64) int64 { return max(1, min(int64(p.r.spec.Prefetch), room-room/2)) }
 
 // step makes one transfer if there is reason to, and reports whether to look again at once.
 func (p *pair) step(ctx context.Context) (again bool, err error) {
@@ -107,8 +104,13 @@ func (p *pair) step(ctx context.Context) (again bool, err error) {
 		return false, err
 	}
 	switch capacity := p.capacity(s.queues[to], s.counts[to]); {
-	case s.unasked && (capacity <= 0 || s.queues[s.from].AutoDelete && s.queues[to].maxLength >= 0 && capacity < ready):
+	case s.unasked && capacity <= 0:
 		return false, errFull(to)
+	case s.from == here && time.Since(p.pulled) < tick: // RabbitMQ may still have counted the migration's consumer
+		return tasks.Sleep(ctx, tick), nil
+	case s.anchors(): // RabbitMQ's last consumer may leave at any time
+	case p.leavesToRabbit(&s):
+		return false, nil
 	case capacity <= 0, !s.drain && s.counts[to].ready > int64(windowsAhead/2*p.r.spec.Prefetch):
 		return tasks.Sleep(ctx, roomPause), nil
 	case s.unasked:
@@ -127,88 +129,131 @@ func (p *pair) step(ctx context.Context) (again bool, err error) {
 // so a transfer cancels its consumer first unless the destination has room for a whole window.
 type transfer struct {
 	*conduit
+	origin         *queueInfo
 	began, last    situation
 	prefetch, free int64
 	confirmed      []uint64 // tags that are not yet acknowledged
 	held           int      // messages that are left to expire at the source
+	cancelled      bool     // the source gets no further deliveries
+
+	reading // see reread.go
+	// pin is a consumer that takes nothing. It keeps an auto-delete queue between the readings.
+	pin link.Source
+	// unplaced are the messages in hand that cannot spare a failed delivery, and since is when they came.
+	unplaced []link.Message
+	since    time.Time
 }
 
 func (p *pair) transfer(stop context.Context, s situation) (err error) {
-	ctx, cancel := withGrace(stop)
+	ctx, cancel := withGrace(stop, &p.moved[s.from])
 	defer cancel()
-	t := &transfer{began: s, last: s, free: p.room(&s)}
-	t.prefetch = p.window(t.free)
-	if t.conduit, err = p.open(ctx, s.from, s.queues, t.prefetch, nil); err != nil {
+	t := &transfer{origin: s.queues[s.from], began: s, last: s, free: p.room(&s)}
+	if t.prefetch = p.window(t.free); s.anchors() {
+		t.prefetch = p.window(p.capacity(s.queues[here], s.counts[here])) // it keeps this window for good
+	}
+	if t.conduit, err = p.open(ctx, s.from, s.queues); err != nil {
 		return err
 	}
 	t.obsolete = func(ctx context.Context) bool {
 		now, err := p.assess(ctx)
-		return err == nil && (!now.move || now.from != s.from)
+		return err == nil && (!now.move || now.from != s.from) || len(t.unplaced) > 0 && time.Since(t.since) > holdLimit
 	}
-	err = errors.Join(t.flow(stop, ctx), t.ack(t.confirmed))
+	err = t.prepareRereading(ctx)
+	for again := err == nil; again; again = err == nil && t.continues(stop, ctx, 1) {
+		if err = t.flow(stop, ctx); err == nil && len(t.views) > 0 {
+			err = t.reread(ctx)
+		} else if t.pin == nil {
+			break
+		}
+	}
+	if t.source != nil {
+		err = errors.Join(err, t.giveBack(ctx))
+	}
 	if t.held > 0 && err == nil {
 		// The held messages are requeued with their deadlines. They are gone when the queue is
 		// again as short as it is without them.
 		var rest counts
-		rest, err = p.r.pool.count(ctx, p.lane(s.from), s.queues[s.from])
+		rest, err = p.r.pool.count(ctx, p.lane(s.from), t.origin)
 		p.heldAbove = rest.ready
 	}
 	p.change(func(s *pairState) { s.expiring = t.held > 0 })
-	if t.close(); t.destination.exclusiveConsumer || t.held > 0 {
+	t.close()
+	if t.release(ctx); s.from == there {
+		p.pulled = time.Now()
+	}
+	if t.destination.exclusiveConsumer || t.held > 0 {
 		tasks.Sleep(stop, tick)
 	}
 	return err
 }
 
-// flow forwards messages until there is a reason to stop, and then those that are on their way.
-func (t *transfer) flow(stop, ctx context.Context) error {
-	for {
-		n, err := t.forward(stop, ctx)
-		if err != nil {
-			return err
-		}
-		if stop.Err() != nil && !t.wouldDelete(ctx) || !t.continues(ctx, n) {
+// flow starts a source. It forwards messages until there is a reason to stop, and then those that
+// are on their way.
+func (t *transfer) flow(stop, ctx context.Context) (err error) {
+	if t.cancelled = t.began.fetches(); t.cancelled {
+		err = t.attachFetcher(ctx, t.origin, t.prefetch)
+	} else {
+		err = t.attach(ctx, false, t.origin, t.firstWindow(), nil)
+	}
+	for err == nil {
+		var n int
+		if n, err = t.forward(stop, ctx); err != nil {
 			break
 		}
-		if err, t.confirmed = t.ack(t.confirmed), nil; err != nil {
-			return err
+		if len(t.views) > 0 || t.misses > 1 && n > 0 || !t.continues(stop, ctx, n) {
+			return t.finish(ctx)
 		}
+		err = t.ackConfirmed()
 	}
-	// The answer to Cancel may wait behind deliveries. If Cancel fails, so does Receive.
-	t.r.workers.Go(func() { _ = t.source.Cancel(ctx) })
-	for ctx.Err() == nil {
+	return err
+}
+
+func (t *transfer) ackConfirmed() error {
+	tags := t.confirmed
+	t.confirmed = nil
+	return t.ack(tags)
+}
+
+// cancel stops the deliveries. It does not wait, because the answer may come behind deliveries. If
+// it fails, so does Receive.
+func (t *transfer) cancel(ctx context.Context) {
+	if source := t.source; !t.cancelled {
+		t.cancelled = true
+		t.r.workers.Go(func() { _ = source.Cancel(ctx) })
+	}
+}
+
+// finish forwards the messages that are on their way.
+func (t *transfer) finish(ctx context.Context) error {
+	for t.cancel(ctx); !t.began.fetches() && ctx.Err() == nil; {
 		if _, err := t.forward(ctx, ctx); err == io.EOF {
-			return nil
+			break
 		} else if err != nil {
 			return err
 		}
 	}
-	return ctx.Err()
-}
-
-// wouldDelete reports whether a cancellation would delete an auto-delete queue that has messages.
-func (t *transfer) wouldDelete(ctx context.Context) bool {
-	q := t.began.queues[t.from]
-	if !q.AutoDelete || ctx.Err() != nil {
-		return false
-	}
-	now, err := t.r.pool.count(ctx, t.lane(t.from), q)
-	return err == nil && now.ready > 0 && now.consumers == 1
+	return cmp.Or(t.ackConfirmed(), ctx.Err())
 }
 
 // forward waits for one batch until wait ends, and sends it.
 func (t *transfer) forward(wait, ctx context.Context) (received int, err error) {
+	if t.began.anchors() && wait.Err() != nil { // it goes on until the queue is empty
+		wait = ctx
+	}
 	batch, err := t.receive(wait)
-	if err != nil {
+	if err != nil || len(batch) == 0 {
 		return 0, err
 	}
 	received = len(batch)
-	if q := t.began.queues[t.from]; t.began.unasked && !t.r.spec.RestartDelays && (q.deadLetters || t.destination.deadLetters) && !q.AutoDelete {
-		batch = slices.DeleteFunc(batch, expires)
+	if t.began.unasked && !t.r.spec.RestartDelays && (t.origin.deadLetters || t.destination.deadLetters) && !t.origin.AutoDelete {
+		batch = slices.DeleteFunc(batch, func(m link.Message) bool { return expires(m) && t.origin.spares(m.Failures) })
 		t.held += received - len(batch)
 	}
-	for i := range batch {
-		t.largest = max(t.largest, int64(len(batch[i].Body)), 1)
+	batch = t.sift(ctx, batch)
+	for _, m := range batch {
+		if t.largest = max(t.largest, int64(len(m.Body)), 1); !t.origin.spares(m.Failures) {
+			t.unplaced, t.since = append(t.unplaced, m), time.Now()
+		}
 	}
 	for len(batch) > 0 {
 		n, err := t.admit(ctx, len(batch))
@@ -221,6 +266,7 @@ func (t *transfer) forward(wait, ctx context.Context) (received int, err error) 
 			return received, err
 		}
 	}
+	t.unplaced = nil
 	return received, nil
 }
 
@@ -230,35 +276,51 @@ func (t *transfer) admit(ctx context.Context, n int) (int, error) {
 	to := t.from.other()
 	for q := t.look().queues[to]; q != nil && q.limited(); q = t.look().queues[to] {
 		now, err := t.r.pool.count(ctx, t.lane(to), q)
-		if fit := t.capacity(q, now); err != nil || fit > 0 {
-			return int(min(fit, int64(n))), err
+		if fit := t.capacity(q, now); err == nil && fit > 0 {
+			return int(min(fit, int64(n))), nil
 		}
-		if t.report(errFull(to)); !tasks.Sleep(ctx, tick) || t.obsolete(ctx) {
-			return 0, errFull(to)
+		err = cmp.Or(err, errFull(to))
+		if t.report(err); !tasks.Sleep(ctx, tick) || t.obsolete(ctx) {
+			return 0, err
 		}
 	}
 	return n, nil
 }
 
 // continues reports, after a batch, whether the source may send another window.
-func (t *transfer) continues(ctx context.Context, received int) bool {
-	s, autoDelete := &t.last, t.began.queues[t.from].AutoDelete
+func (t *transfer) continues(stop, ctx context.Context, received int) bool {
+	if stop.Err() != nil {
+		return t.wouldDelete(ctx)
+	} else if t.began.anchors() {
+		return t.staysAnchored(stop, ctx)
+	}
+	s := &t.last
 	if t.destination.limited() || s.unasked || t.free < t.prefetch || time.Since(s.at) > reviewPause {
-		var err error
-		if *s, err = t.assess(ctx); err != nil || !s.move || s.from != t.from {
+		if err := t.review(ctx); err != nil {
 			return false // the next step meets the error again, and reports it
 		}
-		t.free = t.room(s)
 	}
 	switch {
+	case !s.move, s.fetches() != t.began.fetches(), t.leavesToRabbit(s):
+		return false
 	case t.held > 0, s.unasked && s.counts[t.from].ready == 0, received == 0 && !s.waits(s.course):
 		return false
-	case autoDelete: // the queue would go with this consumer
-		return true
 	case t.destination.exclusiveConsumer: // once it has moved, it is refused while this one is attached
 		return false
 	}
 	return s.course == t.began.course && t.free >= t.prefetch && t.window(t.free) <= windowsAhead*t.prefetch
+}
+
+// review brings t.last up to date. After an error it is unchanged.
+func (t *transfer) review(ctx context.Context) error {
+	s, err := t.assess(ctx)
+	if err == nil {
+		if t.last = s; s.move {
+			t.free = t.room(&s)
+		}
+		t.noteDanger(s.move && s.from == there && s.consumers[there] == 0)
+	}
+	return err
 }
 
 func expires(m link.Message) bool {
@@ -267,14 +329,18 @@ func expires(m link.Message) bool {
 }
 
 // withGrace returns a context that ends a while after stop, so that messages in flight are
-// confirmed and acknowledged instead of repeated. It ends at once if another node may have the job.
-func withGrace(stop context.Context) (context.Context, context.CancelFunc) {
+// confirmed and acknowledged instead of repeated. That while is renewed as long as progress
+// grows. The context ends at once if another node may have the job.
+func withGrace(stop context.Context, progress *atomic.Uint64) (context.Context, context.CancelFunc) {
+	const maxRenewals = 60
 	ctx, cancel := context.WithCancel(context.WithoutCancel(stop))
 	unwatch := context.AfterFunc(stop, func() {
-		if !errors.Is(context.Cause(stop), link.ErrFenced) {
-			tasks.Sleep(ctx, grace)
+		defer cancel()
+		for i := 0; i <= maxRenewals && !errors.Is(context.Cause(stop), link.ErrFenced); i++ {
+			if before := progress.Load(); !tasks.Sleep(ctx, grace) || progress.Load() == before {
+				return
+			}
 		}
-		cancel()
 	})
 	return ctx, func() { unwatch(); cancel() }
 }

@@ -155,7 +155,8 @@ func endFlags(fs *pflag.FlagSet) {
 var migrateFinish = verb{
 	use: "finish", short: "Move the remaining messages here, and end the migration",
 	long: "finish succeeds only when every queue in every virtual host of RabbitMQ is empty and no client is connected to it. Otherwise it\n" +
-		"says what is left and exits with 75. The cluster then keeps draining, and ends the migration as soon as it can.",
+		"says what is left and exits with 75. The cluster then keeps draining, and ends the migration as soon as it can.\n" +
+		"If the migration has ended but could not carry everything, finish says what, and exits with 1.",
 	example: "brokerctl migrate finish\nbrokerctl migrate finish --wait 10m --only-chosen",
 	flags: func(fs *pflag.FlagSet) {
 		endFlags(fs)
@@ -193,7 +194,10 @@ func (c *call) endMigration(abort bool) error {
 	if err != nil {
 		return err
 	}
-	return c.showMigration(c.out, m)
+	if err := c.showMigration(c.out, m); err != nil || abort || len(m.GetWarnings()) == 0 {
+		return err
+	}
+	return client.Problemf(client.ExitFailure, "the migration has ended, but could not carry everything: %s", strings.Join(m.GetWarnings(), "; "))
 }
 
 // awaitEnd waits while the number of remaining messages keeps reaching new lows.

@@ -340,7 +340,9 @@ func TestMigrationStream(t *testing.T) {
 		reader := moved.subscribe("log", first)
 		m.expect(reader, 0, 600)
 		moved.send("log", 600, 610, amqp.Publishing{UserId: "guest"})
-		m.expect(old.subscribe("log", first), 0, 610)
+		if d := m.expect(old.subscribe("log", first), 0, 610); d.Headers["x-migration-offset"] != int64(609) {
+			m.t.Errorf("the copy at RabbitMQ has the headers %v, want the offset 609", d.Headers)
+		}
 		m.nodes[0].stop()
 		old.send("log", 610, 700, plain)
 		old.close()

@@ -32,10 +32,18 @@ type migration struct {
 	from string
 }
 
-func newMigration(t *testing.T, nodes int, o testrabbit.Options) *migration {
-	m := &migration{old: testrabbit.New(t, o), group: newGroup(t, nodes, withPatience)}
+// newMigration starts both brokers. settings are keys and values for brokerd.
+func newMigration(t *testing.T, nodes int, o testrabbit.Options, settings ...string) *migration {
+	return migrationFrom(t, nodes, testrabbit.New(t, o), settings...)
+}
+
+func migrationFrom(t *testing.T, nodes int, old *testrabbit.Server, settings ...string) *migration {
+	m := &migration{old: old, group: newGroup(t, nodes, withPatience)}
 	for _, n := range m.nodes {
 		n.set("cluster.node_timeout", "6s") // a node that merely stalls would count as a further kill
+		for s := range slices.Chunk(settings, 2) {
+			n.set(s[0], s[1])
+		}
 	}
 	m.start()
 	m.old.API(t, "PUT", "users/operator", map[string]string{"password": operatorPassword, "tags": "administrator"}, nil)
@@ -84,9 +92,19 @@ func (m *migration) run(args ...string) string {
 }
 
 type migrationStatus struct {
-	Phase, Node     string
-	Moved, Returned int
-	Obstacles       []string
+	Phase, Node         string
+	Moved, Returned     int
+	Obstacles, Warnings []string
+	Queues              []struct{ Name, State string }
+}
+
+func (s migrationStatus) state(queue string) string {
+	for _, q := range s.Queues {
+		if q.Name == queue {
+			return q.State
+		}
+	}
+	return ""
 }
 
 func (m *migration) status() (s migrationStatus) {
