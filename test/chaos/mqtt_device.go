@@ -113,7 +113,8 @@ func (d *device) roam(ctx context.Context, nodes []*node, rng *rand.Rand, serve 
 	}
 }
 
-// publish completes the open exchanges, and begins more until working ends.
+// publish completes the open exchanges, and begins more until working ends. It begins at least one
+// burst, so that there is a retained message even if faults kept the device out until then.
 func (d *device) publish(working context.Context, c *testmqtt.Client) error {
 	for {
 		var b []byte
@@ -129,7 +130,7 @@ func (d *device) publish(working context.Context, c *testmqtt.Client) error {
 		for err == nil && len(d.open) > 0 {
 			err = d.readAnswer(c)
 		}
-		if err != nil || !pause(working, mqttPause) {
+		if err != nil || !pause(working, mqttPause) && d.serial > 0 {
 			return err
 		}
 		for id := range uint16(mqttBurst) {
