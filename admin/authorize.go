@@ -56,8 +56,8 @@ func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, er
 	if open[info.FullMethodName] {
 		return ctx, nil
 	}
-	c, err := s.identify(ctx)
-	if err != nil {
+	var c *caller
+	if err := guard(func() (err error) { c, err = s.identify(ctx); return err }); err != nil {
 		return nil, err
 	}
 	if err := s.authorize(c, info.FullMethodName, nil); err != nil {

@@ -59,9 +59,14 @@ func (a *api) needOf(ctx context.Context, node string, way majority.Way) (n need
 	var asked sync.WaitGroup
 	for i, q := range samples {
 		asked.Go(func() {
-			if r, err := a.ListMembers(ctx, &adminv1.ListMembersRequest{Vhost: text(q.VHost), Name: text(q.Name), Group: q.Group}); err == nil {
-				found[i] = d.Group(r.GetMembers())
-			} // else the group was deleted meanwhile
+			if err := guard(func() error {
+				if r, err := a.ListMembers(ctx, &adminv1.ListMembersRequest{Vhost: text(q.VHost), Name: text(q.Name), Group: q.Group}); err == nil {
+					found[i] = d.Group(r.GetMembers())
+				} // else the group was deleted meanwhile
+				return nil
+			}); err != nil {
+				found[i] = &majority.Shortfall{Reason: err.Error(), Lasting: true}
+			}
 		})
 	}
 	asked.Wait()

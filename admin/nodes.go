@@ -138,7 +138,7 @@ func (a *api) drain(ctx context.Context, keepQueues bool, send func(*adminv1.Dra
 		return err
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- drain(a.actor(ctx)) }()
+	go func() { ended <- guard(func() error { return drain(a.actor(ctx)) }) }()
 	moved := func() uint64 { return total - min(total, led()) }
 	tick := time.NewTicker(drainTell)
 	defer tick.Stop()

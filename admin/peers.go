@@ -39,7 +39,8 @@ func gatherIDs[T any](ctx context.Context, a *api, ask func(context.Context, grp
 			continue
 		}
 		all.Go(func() {
-			answer, err := ask(ctx, conn)
+			var answer T
+			err := guard(func() (err error) { answer, err = ask(ctx, conn); return err })
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {

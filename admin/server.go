@@ -100,6 +100,7 @@ type api struct {
 }
 
 func (a *api) register(r grpc.ServiceRegistrar) {
+	r = guarded{r}
 	adminv1.RegisterBackupServiceServer(r, a)
 	adminv1.RegisterBindingServiceServer(r, a)
 	adminv1.RegisterChannelServiceServer(r, a)

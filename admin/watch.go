@@ -23,10 +23,26 @@ type feed[T any] struct {
 	items  chan T
 	lagged chan struct{}
 	once   sync.Once
+	failed chan error // has the first failure
 }
 
 func newFeed[T any]() *feed[T] {
-	return &feed[T]{items: make(chan T, watchBuffer), lagged: make(chan struct{})}
+	return &feed[T]{items: make(chan T, watchBuffer), lagged: make(chan struct{}), failed: make(chan error, 1)}
+}
+
+// fail makes serve return err, unless that is nil.
+func (f *feed[T]) fail(err error) {
+	if err != nil {
+		select {
+		case f.failed <- err:
+		default:
+		}
+	}
+}
+
+// guarded returns work, changed so that a panic in it ends the feed.
+func (f *feed[T]) guarded(work func()) func() {
+	return func() { f.fail(guard(func() error { work(); return nil })) }
 }
 
 // put never blocks.
@@ -40,15 +56,14 @@ func (f *feed[T]) put(item T) {
 
 // serve sends items until ctx ends or the reader lags. Ending the stream releases a blocked send.
 func (f *feed[T]) serve(ctx context.Context, send func(T) error) error {
-	failed := make(chan error, 1)
 	done := make(chan struct{})
 	defer close(done)
 	go func() {
 		for {
 			select {
 			case item := <-f.items:
-				if err := send(item); err != nil {
-					failed <- err
+				if err := guard(func() error { return send(item) }); err != nil {
+					f.fail(err)
 					return
 				}
 			case <-done:
@@ -57,7 +72,7 @@ func (f *feed[T]) serve(ctx context.Context, send func(T) error) error {
 		}
 	}()
 	select {
-	case err := <-failed:
+	case err := <-f.failed:
 		return err
 	case <-f.lagged:
 		return status.Errorf(codes.ResourceExhausted, "the reader is too slow: %d items were waiting for it", cap(f.items))
@@ -98,7 +113,7 @@ func (a *api) WatchEvents(r *adminv1.WatchEventsRequest, stream grpc.ServerStrea
 	sub := a.Broker.Subscribe(watchBuffer)
 	defer sub.Close()
 	node := a.nodeName(a.Broker.NodeID())
-	others.Go(func() {
+	others.Go(f.guarded(func() {
 		for {
 			select {
 			case e := <-sub.Events():
@@ -112,7 +127,7 @@ func (a *api) WatchEvents(r *adminv1.WatchEventsRequest, stream grpc.ServerStrea
 				return
 			}
 		}
-	})
+	}))
 	if !r.GetLocalOnly() {
 		follow(ctx, a, &others, func(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[adminv1.WatchEventsResponse], error) {
 			return adminv1.NewWatchServiceClient(conn).WatchEvents(ctx, &adminv1.WatchEventsRequest{Patterns: r.GetPatterns(), Vhost: r.GetVhost(), LocalOnly: true})
@@ -177,7 +192,7 @@ func (a *api) WatchRates(r *adminv1.WatchRatesRequest, stream grpc.ServerStreami
 	defer sampling.Wait()
 	defer cancel()
 	f := newFeed[*adminv1.WatchRatesResponse]()
-	sampling.Go(func() {
+	sampling.Go(f.guarded(func() {
 		tick := time.NewTicker(interval)
 		defer tick.Stop()
 		before := map[string]*adminv1.GetNodeStatusResponse{}
@@ -193,7 +208,7 @@ func (a *api) WatchRates(r *adminv1.WatchRatesRequest, stream grpc.ServerStreami
 				return
 			}
 		}
-	})
+	}))
 	return f.serve(ctx, stream.Send)
 }
 
@@ -285,7 +300,7 @@ func (a *api) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreaming
 		}
 	}
 	f := newFeed[*adminv1.WatchLogsResponse]()
-	others.Go(func() {
+	others.Go(f.guarded(func() {
 		for {
 			select {
 			case l := <-w.items:
@@ -299,7 +314,7 @@ func (a *api) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreaming
 				return
 			}
 		}
-	})
+	}))
 	if !r.GetLocalOnly() {
 		follow(ctx, a, &others, func(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[adminv1.WatchLogsResponse], error) {
 			return adminv1.NewWatchServiceClient(conn).WatchLogs(ctx, &adminv1.WatchLogsRequest{Level: r.GetLevel(), Tail: r.GetTail(), LocalOnly: true})

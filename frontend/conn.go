@@ -129,7 +129,7 @@ func (c *Conn) Options() *Options { return c.opts }
 // serve is the reader goroutine.
 func (c *Conn) serve(handshake, read func() error) {
 	pprof.SetGoroutineLabels(readerLabels)
-	if err := handshake(); err != nil {
+	if err := c.guard(handshake); err != nil {
 		c.stats.handshakesFailed.Add(1)
 		c.finish(err)
 		c.srv.handshakeDone() // a refused client counts against MaxHandshakes while it is delayed
@@ -143,14 +143,14 @@ func (c *Conn) serve(handshake, read func() error) {
 
 // run serves an open connection to its end, or until it idles; see ExpectIdle.
 func (c *Conn) run(read func() error) {
-	err := read()
+	err := c.guard(read)
 	if err == errIdle {
 		return
 	}
 	c.In.Turns.Rest()
 	// Bound the wait of channels that are blocked on a client that does not read.
 	hurry := time.AfterFunc(c.opts.CloseTimeout, func() { c.End(errAborted) })
-	c.client.Flush()
+	c.Guard(c.client.Flush)
 	c.finish(err)
 	c.stats.connectionsClosed.Add(1)
 	hurry.Stop()
@@ -175,7 +175,7 @@ func (c *Conn) finish(cause error) {
 		c.Access.Close()
 	}
 	c.srv.closed(c)
-	c.client.Goodbye(cause)
+	c.Guard(func() { c.client.Goodbye(cause) })
 	c.Close()
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/internal/contain"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
@@ -24,6 +25,7 @@ type Server struct {
 	broker  Broker
 	log     *slog.Logger
 	alarm   atomic.Pointer[alarm] // nil: none
+	unwatch func()                // ends the probes of contain
 	replies *replies
 	claims  claims
 	bodies  bodyAdmission
@@ -80,6 +82,7 @@ func New(o Options, broker Broker, log *slog.Logger) (*Server, error) {
 		ending: make(map[*Conn]chan struct{}), replies: newReplies(opts), bodies: bodyAdmission{limit: opts.ArrivingBytes},
 		listeners: transport.Listeners{TCP: opts.TCP, Machine: opts.Machine, SpareDescriptors: opts.SpareDescriptors, Log: log}}
 	s.shaken.L = &s.mu
+	s.unwatch = contain.Watch(s.probeLocks)
 	s.statsOf(&localNames)
 	return s, nil
 }
@@ -161,6 +164,7 @@ func (s *Server) awaitHandshakes() {
 // connections that are left, and returns ctx's error. Channels are closed properly in either case.
 // Calling it again is harmless.
 func (s *Server) Shutdown(ctx context.Context, reason string) error {
+	defer s.unwatch()
 	s.mu.Lock()
 	if !s.stopping {
 		close(s.stopped)

@@ -111,13 +111,17 @@ func (t *traffic) rate(now, born time.Time, received, sent uint64) [2]float64 {
 
 // openConns returns the connections that are open.
 func (s *Server) openConns() []*Conn {
+	return slices.DeleteFunc(s.allConns(), func(c *Conn) bool { return !c.ready() })
+}
+
+func (s *Server) allConns() []*Conn {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	all := make([]*Conn, 0, len(s.conns))
 	for c := range s.conns {
 		all = append(all, c)
 	}
-	s.mu.Unlock()
-	return slices.DeleteFunc(all, func(c *Conn) bool { return !c.ready() })
+	return all
 }
 
 // OpenConnection refers to a connection that was open when it was listed.

@@ -10,7 +10,7 @@ import (
 // Outlast runs f on a goroutine that may outlast the connection. Server.Shutdown closes stopping
 // and waits for f. Only the reader may call it.
 func (c *Conn) Outlast(f func(stopping <-chan struct{})) {
-	c.srv.running.Go(func() { f(c.srv.stopped) })
+	c.srv.running.Go(func() { c.Guard(func() { f(c.srv.stopped) }) })
 }
 
 // PublishWill is Server.Publish in the name of a client whose connection has ended. It ignores

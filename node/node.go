@@ -33,6 +33,7 @@ import (
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/certs"
+	"github.com/brokerd/brokerd/internal/contain"
 	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/socket"
 	"github.com/brokerd/brokerd/node/config"
@@ -122,6 +123,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	}
 	n.log = log
 	invariant.LogTo(log)
+	contain.LogTo(log)
 	n.live.Store(cfg)
 	defer func() {
 		if err != nil {

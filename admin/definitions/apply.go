@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/contain"
 )
 
 // ApplyOptions configure Apply.
@@ -143,7 +144,9 @@ func (a *application) phase(ctx context.Context, plan Plan, kinds []Kind, deleti
 		if running.Err() != nil {
 			break
 		}
-		group.Go(func() error { return a.step(running, step) })
+		group.Go(func() error {
+			return contain.Call(contain.Admin, func() error { return a.step(running, step) })
+		})
 	}
 	if err := group.Wait(); err != nil {
 		c := a.report.Counts

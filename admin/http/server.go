@@ -18,6 +18,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/http/page"
 	"github.com/brokerd/brokerd/cluster/auth/oauth"
+	"github.com/brokerd/brokerd/internal/contain"
 	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/socket"
 )
@@ -85,7 +86,7 @@ func Listen(ctx context.Context, o Options) (*Server, error) {
 	l = socket.KeepSpare(l, socket.Spare()/2, func(net.Conn) {})
 	s := &Server{opts: o, log: o.Logger, listener: l, limit: connLimit{idle: map[net.Conn]time.Time{}}}
 	s.http = &nethttp.Server{
-		Handler: o.Scope.apply(s.handler()),
+		Handler: guarded(o.Scope.apply(s.handler())),
 		// A body deadline would cut off long profiles. The API sets its own.
 		ReadHeaderTimeout: readTimeout,
 		ConnState:         s.limit.track,
@@ -118,6 +119,22 @@ func (s *Server) Close(ctx context.Context) error {
 	}
 	s.served.Wait()
 	return err
+}
+
+// guarded answers a request whose handler panics with 500, and ends its connection.
+func guarded(h nethttp.Handler) nethttp.Handler {
+	return nethttp.HandlerFunc(func(w nethttp.ResponseWriter, r *nethttp.Request) {
+		if err := contain.Run(contain.Admin, func() { h.ServeHTTP(w, r) }); err != nil {
+			body := `{"error":"Internal Server Error","reason":"` + err.Error() + `"}`
+			w.Header().Set("Content-Type", "application/json")
+			w.Header().Set("Content-Length", fmt.Sprint(len(body)))
+			w.Header().Set("Connection", "close")
+			w.WriteHeader(nethttp.StatusInternalServerError)
+			_, _ = io.WriteString(w, body)
+			_ = nethttp.NewResponseController(w).Flush()
+			panic(nethttp.ErrAbortHandler) // an answer that had begun must not look complete
+		}
+	})
 }
 
 // isAPI selects the paths that bypass the mux, whose path cleaning would corrupt queue names.

@@ -73,7 +73,7 @@ func (ch *channel) Fail(err error) {
 func (ch *channel) start(m wire.Method, e *wire.Error) {
 	ch.busy.Store(true)
 	ch.done = make(chan struct{})
-	go ch.run(m, e)
+	go ch.conn.Guard(func() { ch.run(m, e) })
 }
 
 // wait returns when the channel is not busy. The reader calls it.
@@ -88,7 +88,7 @@ func (ch *channel) wait() {
 func (ch *channel) keep(frame []byte) bool {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
-	for ch.busy.Load() && len(ch.backlog) > 0 && len(ch.backlog)+len(frame) > maxBacklog {
+	for ch.busy.Load() && len(ch.backlog) > 0 && len(ch.backlog)+len(frame) > maxBacklog && !ch.conn.Interrupted() {
 		ch.mu.Unlock()
 		ch.conn.pushAll()
 		ch.conn.Suspend() // the peer's heartbeats are in the socket and cannot be seen

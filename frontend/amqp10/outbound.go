@@ -179,7 +179,8 @@ func (o *outbound) wake() {
 	defer o.s.conn.Out.UnlockAndWrite()
 	if o.nudge == nil && o.pumps() {
 		o.nudge = make(chan struct{}, 1)
-		go o.pump(o.nudge)
+		nudge := o.nudge
+		go o.s.conn.Guard(func() { o.pump(nudge) })
 		return
 	}
 	select {

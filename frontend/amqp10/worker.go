@@ -51,7 +51,7 @@ func (s *session) start(frame []byte, task func()) {
 		s.conn.pause(s.work)
 		return
 	}
-	go s.work()
+	go s.conn.Guard(s.work)
 }
 
 // keep passes a frame or a task to the goroutine. It returns false if the reader, which calls it,
@@ -59,9 +59,14 @@ func (s *session) start(frame []byte, task func()) {
 func (s *session) keep(frame []byte, task func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for len(s.inbox) > maxInbox && frame != nil {
+	for len(s.inbox) > maxInbox && frame != nil && !s.conn.Interrupted() {
 		s.mu.Unlock()
-		s.conn.pause(func() { <-s.taken })
+		s.conn.pause(func() {
+			select {
+			case <-s.taken:
+			case <-s.conn.Ending():
+			}
+		})
 		s.mu.Lock()
 	}
 	if !s.busy.Load() {

@@ -180,7 +180,7 @@ func (f *feed) pump() {
 	}
 	if !f.tending && (len(f.finished) > 0 || len(f.stalled) > 0 && f.bytes < maxLine) {
 		f.tending = true
-		go f.tend() // a queue is calling, and must not be called back
+		go f.conn.Guard(f.tend) // a queue is calling, and must not be called back
 	}
 }
 

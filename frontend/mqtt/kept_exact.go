@@ -272,7 +272,7 @@ func (k *kept) received(m *flight) {
 func (k *kept) due(t task) {
 	if k.tasks |= t; !k.working && k.running {
 		k.working = true
-		k.worker.Go(k.work)
+		k.worker.Go(func() { k.conn.Guard(k.work) })
 	}
 }
 

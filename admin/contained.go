@@ -1,0 +1,44 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/brokerd/brokerd/internal/contain"
+)
+
+// guard turns a panic in f into the status INTERNAL.
+func guard(f func() error) error {
+	err := contain.Call(contain.Admin, f)
+	if err == contain.ErrInternal {
+		return status.Error(codes.Internal, err.Error())
+	}
+	return err
+}
+
+// guarded registers services whose methods are guarded, with the decoding of their requests.
+type guarded struct{ grpc.ServiceRegistrar }
+
+func (g guarded) RegisterService(d *grpc.ServiceDesc, impl any) {
+	desc := *d
+	desc.Methods, desc.Streams = slices.Clone(d.Methods), slices.Clone(d.Streams)
+	for i, m := range d.Methods {
+		desc.Methods[i].Handler = func(srv any, ctx context.Context, decode func(any) error, next grpc.UnaryServerInterceptor) (answer any, _ error) {
+			err := guard(func() (err error) {
+				answer, err = m.Handler(srv, ctx, decode, next)
+				return err
+			})
+			return answer, err
+		}
+	}
+	for i, m := range d.Streams {
+		desc.Streams[i].Handler = func(srv any, stream grpc.ServerStream) error {
+			return guard(func() error { return m.Handler(srv, stream) })
+		}
+	}
+	g.ServiceRegistrar.RegisterService(&desc, impl)
+}

@@ -1,0 +1,38 @@
+package admin
+
+import (
+	"context"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/brokerd/brokerd/internal/contain"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// drillStream panics when a handler reads its request.
+type drillStream struct{ grpc.ServerStream }
+
+func (drillStream) RecvMsg(any) error        { panic(contain.Drill("stream")) }
+func (drillStream) Context() context.Context { panic(contain.Drill("stream")) }
+
+func TestPanicsEndOneCall(t *testing.T) {
+	t.Parallel()
+	a, methods := new(api), &methodTable{make(map[string]grpc.MethodDesc), make(map[string]grpc.StreamDesc)}
+	a.register(methods)
+	for name, m := range methods.unary {
+		if _, err := m.Handler(a, t.Context(), func(any) error { panic(contain.Drill("unary")) }, nil); status.Code(err) != codes.Internal {
+			t.Errorf("%s: got %v, want INTERNAL", name, err)
+		}
+	}
+	if err := methods.streams[adminv1.WatchService_WatchLogs_FullMethodName].Handler(a, drillStream{}); status.Code(err) != codes.Internal {
+		t.Errorf("a stream: got %v, want INTERNAL", err)
+	}
+	f := newFeed[int]()
+	go f.guarded(func() { panic(contain.Drill("background")) })()
+	if err := f.serve(t.Context(), nil); status.Code(err) != codes.Internal {
+		t.Errorf("a feed: got %v, want INTERNAL", err)
+	}
+}
