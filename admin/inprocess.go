@@ -89,7 +89,9 @@ func (p *inProcess) NewStream(ctx context.Context, _ *grpc.StreamDesc, method st
 		ended: make(chan struct{})}
 	go func() {
 		defer close(s.ended)
-		s.err = p.server.stream(p.server.api, &handlerEnd{inStream: s}, &grpc.StreamServerInfo{FullMethod: method, IsServerStream: true}, m.Handler)
+		s.err = guard(func() error {
+			return p.server.stream(p.server.api, &handlerEnd{inStream: s}, &grpc.StreamServerInfo{FullMethod: method, IsServerStream: true}, m.Handler)
+		})
 	}()
 	return &callerEnd{s}, nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/internal/contain"
 )
 
 // maxScrapes bounds the scrapes at a time; more are answered with 503.
@@ -72,6 +73,10 @@ func (c nodeCollector) Collect(to chan<- prometheus.Metric) {
 	}
 	for _, f := range backendFamilies(&s.Logins) {
 		send(f.own, f.help, f.labels, f.kind, f.value)
+	}
+	for _, w := range []contain.Work{contain.Connection, contain.Link, contain.Admin} {
+		send("brokerd_panics_total", "Internal errors that have ended a connection, a link or an admin call.",
+			prometheus.Labels{"work": w.String()}, counter, float64(w.Count()))
 	}
 	collectLinks(s, to)
 	collectQuotas(s, to)

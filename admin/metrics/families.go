@@ -5,8 +5,6 @@ import (
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/brokerd/brokerd/internal/contain"
 )
 
 // family is one metric of a node under its own name and, if it has one, RabbitMQ's.
@@ -79,7 +77,6 @@ func families(s *Snapshot) []family {
 		{"brokerd_leases_extended_total", "", nil, counter, "Extensions of leases.", float64(s.Server.LeasesExtended)},
 		{"brokerd_consumer_timeouts_total", "", nil, counter, "Channels that the consumer timeout has closed.",
 			float64(s.Server.ConsumerTimeouts)},
-		panics(contain.Connection), panics(contain.Link), panics(contain.Admin),
 
 		{"brokerd_queues", "rabbitmq_queues", nil, gauge, "Queues that this node leads.", float64(s.Queues.Queues)},
 		{"brokerd_queues_declared_total", "rabbitmq_queues_declared_total", nil, counter, "Declarations of queues, new or not.",
@@ -194,9 +191,4 @@ func truth(b bool) float64 {
 		return 1
 	}
 	return 0
-}
-
-func panics(w contain.Work) family {
-	return family{"brokerd_panics_total", "", prometheus.Labels{"work": w.String()}, counter,
-		"Internal errors that have ended a connection, a link or an admin call.", float64(w.Count())}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/link"
+	"github.com/brokerd/brokerd/internal/contain"
 )
 
 // exchangeLink copies messages from an upstream exchange to x.
@@ -85,7 +86,7 @@ func (l exchangeLink) forwardDuring(ctx context.Context, s *session, queue strin
 	ctx, stop := context.WithCancel(ctx)
 	both.Go(func() error {
 		defer stop()
-		return work(ctx)
+		return contain.Call(contain.Link, func() error { return work(ctx) })
 	})
 	both.Go(func() error {
 		// A message is unroutable if its binding was removed while it travelled.

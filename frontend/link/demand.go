@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/contain"
 )
 
 // onDemand is a Source made of one consumer for each period of demand.
@@ -86,7 +87,7 @@ func (o *onDemand) resume(ctx context.Context) error {
 	o.replace(source)
 	o.watching.Go(func() {
 		_ = o.demand.Await(o.life, false) // the next resume meets the same error
-		if err := source.Cancel(context.Background()); err != nil {
+		if err := contain.Call(contain.Link, func() error { return source.Cancel(context.Background()) }); err != nil {
 			o.end(err)
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/internal/contain"
 )
 
 // Bounds of a remote connection.
@@ -72,7 +73,7 @@ func LocalAddress(c Conn) string {
 func (c *line) start(read func() error, heartbeat []byte, every time.Duration, fail func(error)) {
 	c.life, c.kill = context.WithCancelCause(context.Background())
 	c.queued = make(chan struct{}, 1)
-	c.running.Go(func() { fail(read()) })
+	c.running.Go(func() { fail(contain.Call(contain.Link, read)) })
 	c.running.Go(func() { fail(c.write(heartbeat, every)) })
 }
 

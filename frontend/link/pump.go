@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/contain"
 )
 
 // AckMode says when a message leaves its source.
@@ -96,7 +98,7 @@ func (p Pump) Run(ctx context.Context) error {
 	s := &pumping{Pump: p, figures: figures{backlog: -1}}
 	work, abort := context.WithCancelCause(context.Background())
 	var helpers sync.WaitGroup
-	err := s.run(ctx, work, abort, &helpers)
+	err := contain.Call(contain.Link, func() error { return s.run(ctx, work, abort, &helpers) })
 	abort(errClosed)
 	p.Sink.Close()
 	p.Source.Close()
@@ -126,22 +128,24 @@ func relay[T any](ctx context.Context, to chan<- T, next func(context.Context) (
 }
 
 func (s *pumping) run(ctx, work context.Context, abort context.CancelCauseFunc, helpers *sync.WaitGroup) error {
-	fail := func(end string, err error) {
-		if err != nil {
-			abort(fmt.Errorf("%s: %w", end, err))
-		}
+	help := func(end string, f func() error) {
+		helpers.Go(func() {
+			if err := contain.Call(contain.Link, f); err != nil {
+				abort(fmt.Errorf("%s: %w", end, err))
+			}
+		})
 	}
 	arrivals, confirms := make(chan []Message), make(chan []Confirm)
 	published, backlogs := make(chan struct{}, 1), make(chan int, 1)
-	helpers.Go(func() {
+	help("source", func() error {
 		if err := relay(work, arrivals, s.Source.Receive); err != io.EOF {
-			fail("source", err)
-			return
+			return err
 		}
 		close(arrivals)
+		return nil
 	})
-	helpers.Go(func() { fail("destination", relay(work, confirms, s.Sink.Confirms)) })
-	cancel := sync.OnceFunc(func() { helpers.Go(func() { fail("source", s.Source.Cancel(work)) }) })
+	help("destination", func() error { return relay(work, confirms, s.Sink.Confirms) })
+	cancel := sync.OnceFunc(func() { help("source", func() error { return s.Source.Cancel(work) }) })
 	var (
 		stop                             = ctx.Done()
 		retry                            <-chan time.Time
@@ -155,10 +159,13 @@ func (s *pumping) run(ctx, work context.Context, abort context.CancelCauseFunc, 
 				return err
 			}
 			if busy = len(s.batch) > 0; busy {
-				helpers.Go(func() {
-					fail("destination", s.Sink.Publish(work, s.batch))
+				help("destination", func() error {
+					if err := s.Sink.Publish(work, s.batch); err != nil {
+						return err
+					}
 					clear(s.batch)
 					published <- struct{}{}
+					return nil
 				})
 			}
 		}
@@ -201,7 +208,7 @@ func (s *pumping) run(ctx, work context.Context, abort context.CancelCauseFunc, 
 			}
 			if !asked && !stopping {
 				asked = true
-				helpers.Go(func() { backlogs <- s.backlog(work) })
+				help("source", func() error { backlogs <- s.backlog(work); return nil })
 			}
 		case s.figures.backlog = <-backlogs:
 			asked = false

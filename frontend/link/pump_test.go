@@ -13,6 +13,8 @@ import (
 	"time"
 
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
+
+	"github.com/brokerd/brokerd/internal/contain"
 )
 
 // bench is both ends of a pump. The test answers the published messages through its ledger.
@@ -161,6 +163,44 @@ func TestPumpCountsWhatOnPublishLoses(t *testing.T) {
 			t.Errorf("got %v and %+v", err, b.reporter.Status())
 		}
 	})
+}
+
+// buggy is a pair of ends that panics in one method.
+type buggy struct {
+	*bench
+	in     string
+	closed int
+}
+
+func (b *buggy) enter(method string) {
+	if method == b.in {
+		panic(contain.Drill(method))
+	}
+}
+
+func (b *buggy) Receive(ctx context.Context) ([]Message, error) {
+	b.enter("Receive")
+	return b.bench.Receive(ctx)
+}
+
+func (b *buggy) Publish(context.Context, []Message) error { b.enter("Publish"); return nil }
+func (b *buggy) Close()                                   { b.closed++ }
+
+func TestPanicEndsOneAttempt(t *testing.T) {
+	for _, in := range []string{"Run", "Receive", "Transform", "Publish"} {
+		synctest.Test(t, func(t *testing.T) {
+			b, before := &buggy{bench: &bench{deliveries: make(chan []Message, 1)}, in: in}, contain.Link.Count()
+			b.deliveries <- []Message{{Tag: 1}}
+			w := &worker{job: &Job{RetryDelay: -1, Run: func(ctx context.Context, r *Reporter) error {
+				b.enter("Run")
+				return Pump{Source: b, Sink: b, Reporter: r, Transform: func(*Message) (bool, error) { b.enter("Transform"); return true, nil }}.Run(ctx)
+			}}}
+			w.run(t.Context())
+			if s := w.reporter.Status(); !strings.Contains(s.Reason, "internal error") || contain.Link.Count() != before+1 || in != "Run" && b.closed != 2 {
+				t.Errorf("%s: %d panics counted, %d ends closed, status %+v", in, contain.Link.Count()-before, b.closed, s)
+			}
+		})
+	}
 }
 
 func TestReturnsAreMatched(t *testing.T) {

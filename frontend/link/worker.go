@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/contain"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -60,7 +61,7 @@ func (w *worker) run(ctx context.Context) {
 	first := cmp.Or(w.job.RetryDelay, time.Second)
 	for delay := first; ; delay = min(2*delay, max(first, maxRetryDelay)) {
 		begin := time.Now()
-		err := w.job.Run(ctx, &w.reporter)
+		err := contain.Call(contain.Link, func() error { return w.job.Run(ctx, &w.reporter) })
 		switch s := w.reporter.Status(); {
 		case ctx.Err() != nil:
 			return

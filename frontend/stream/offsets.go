@@ -12,6 +12,7 @@ import (
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/frontend"
 )
 
 // maxUnstored bounds the names whose offsets a connection has not passed on. The reader waits at
@@ -34,12 +35,12 @@ type offsetKey struct {
 }
 
 // put returns false if the caller must wait before the next call.
-func (w *offsetWriter) put(s cluster.Stream, name string, offset uint64, log *slog.Logger) bool {
+func (w *offsetWriter) put(s cluster.Stream, name string, offset uint64, c *frontend.Conn) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.latest == nil {
 		w.latest = make(map[offsetKey]uint64)
-		w.running.Go(func() { w.run(log) })
+		w.running.Go(func() { c.Guard(func() { w.run(c.Log) }) })
 	}
 	w.latest[offsetKey{s.Queue, name}] = offset
 	return len(w.latest) < maxUnstored
@@ -84,7 +85,7 @@ func (c *conn) storeOffset(f *ws.Frame) {
 	s, err := c.access.OpenStream(stream, auth.Read)
 	if err = cmp.Or(err, checkName("name", name)); err != nil {
 		c.warn("offset not stored", err)
-	} else if !c.offsets.put(s, name, offset, c.Log) {
+	} else if !c.offsets.put(s, name, offset, c.Conn) {
 		c.pushPacks()
 		c.offsets.wait()
 	}

@@ -5,9 +5,8 @@ import "strings"
 const module = "github.com/brokerd/brokerd/"
 
 // shared says which code changes state that outlives one connection, link or call. A key is a
-// package with all below it, only those below it (with a /), a type or a function, and
-// the longest that matches decides. A new type with a
-// lock that several clients take belongs here.
+// package with all below it, only those below it (with a /), a type or a function. The longest that
+// matches decides. A new type with a lock that several clients take belongs here.
 var shared = map[string]bool{
 	"amqp/queue": true, "amqp/stream": true, "amqp/block": true, "amqp/deadletter": true, "amqp/dedup": true, "store": true,
 	"internal/invariant": true, "internal/mpsc": true, "internal/socket.Idle": true, "internal/tasks.Tasks": true,
@@ -17,14 +16,14 @@ var shared = map[string]bool{
 	"cluster.typeReview": true, "cluster.nameLocks": true,
 	"cluster/auth": false, "cluster/policy": false, "cluster/routing": false, "amqp/block.Parse": false,
 	"cluster.Access.Close": true, "cluster.Broker.VHostUsage": true, "cluster.Broker.reviewed": true,
-	"cluster.Broker.setTap": true, "cluster.Broker.start": true, "cluster.Broker.takeEffect": true,
+	"cluster.Broker.balanced": true, "cluster.Broker.setTap": true, "cluster.Broker.start": true, "cluster.Broker.takeEffect": true,
 	"cluster/auth.throttle": true, "cluster/auth.credentials": true, "cluster/auth.cache": true, "cluster/auth.askedGrants": true,
 	"cluster/policy.Live": true, "cluster/routing.Inflow": true, "cluster/routing.Queue.Count": true,
 
 	// A queue relies on what Deliveries says of the messages that it holds.
 	"frontend.Deliveries": true, "frontend.Deliveries.Consume": false, "frontend.Deliveries.consumeArguments": false,
 	"frontend.Consumer": true, "frontend.holder": true, "frontend.piles": true, "frontend.replies": true,
-	"frontend.bodyAdmission": true, "frontend.roomGates": true, "frontend.timeoutLog": true,
+	"frontend.bodyAdmission": true, "frontend.roomGates": true, "frontend.timeoutLog": true, "frontend.Tracer": true,
 	"frontend.Server": true, "frontend.Server.Local": false, "frontend.Server.Publish": false, "frontend.Server.publish": false,
 	"frontend/transport.Listeners": true, "frontend/link.Supervisor": true, "frontend/link.Reporter": true,
 

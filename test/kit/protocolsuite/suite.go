@@ -39,6 +39,7 @@ func Run(t *testing.T, d Driver) {
 		{name: "fairness", run: fairness},
 		{"limits", frontend.Options{MaxConnections: 2, MaxMessageSize: 100}, limits},
 		{"acknowledgement timeout", frontend.Options{ConsumerTimeout: time.Millisecond}, ackTimeout},
+		{name: "panic", run: panics},
 		{name: "lease", run: lease},
 		{"client that does not read", frontend.Options{OutboxBytes: 64 << 10}, notReading},
 	} {
