@@ -22,6 +22,7 @@ type Consumer struct {
 	queue     string // the queue's name
 	del       *Deliveries
 	quorum    bool          // the queue was a quorum queue when the consumer started
+	relay     bool          // see Subscription.Relay
 	lease     int32         // x-ack-lease in milliseconds, 0 for none, or queue.None for that of the queue
 	timeout   int64         // x-consumer-timeout in milliseconds, or queue.None
 	every     time.Duration // interval of timeout checks; guarded by del.mu
@@ -197,6 +198,10 @@ func (d *Deliveries) SetPrefetch(count uint16, global bool, answer func()) {
 	wakeAll(wake)
 }
 
+// RelayArgument is the consumer argument with which another broker's shovel or federation link sets
+// Subscription.Relay. A link ends for its own reasons, and never because of a message.
+const RelayArgument = "x-relay"
+
 // Subscription describes a consumer to start.
 type Subscription struct {
 	Tag       string     // unique in the channel; empty for a generated one
@@ -206,6 +211,7 @@ type Subscription struct {
 	Silent    bool       // Sender.Started is not called
 	Patient   bool       // the client cannot be told of a cancellation, so wait for an unreachable queue
 	Unleased  bool       // the queue's lease does not apply, because the protocol must not repeat a delivery
+	Relay     bool       // what the consumer holds when it ends is no failed delivery; see RelayArgument
 
 	// Reading, if set, requires a stream. Arguments are then only shown, not interpreted.
 	Reading *queue.Reading
@@ -239,6 +245,8 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	if !m.Unleased && !m.NoAck && args.Reading == nil {
 		c.lease = args.Lease
 	}
+	relay, _ := m.Arguments.Get(RelayArgument)
+	c.relay = (m.Relay || relay.Equal(wire.Bool(true))) && args.Reading == nil
 	c.every = d.limitOf(ackTimeoutKey{h, c}).interval()
 	c.Consumer = queue.Consumer{Tag: tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: args.Priority, Prefetch: d.prefetch, Receiver: c,
 		Shared: &d.shared, Patient: m.Patient, Stream: args.Reading}
@@ -443,7 +451,7 @@ func (d *Deliveries) close() {
 	d.acks = d.acks[:0]
 	d.mu.Lock()
 	rejected := d.tally.Rejected
-	d.mu.Unlock()
+	d.unlockAndFree(d.abandon(func(c *Consumer) bool { return c.relay }))
 	d.Recover(queue.Abandon)
 	d.mu.Lock()
 	d.tally.Rejected = rejected // these requeues are not the client's

@@ -41,18 +41,28 @@ func (d *Deliveries) Pending(tag string) (bool, error) {
 func (d *Deliveries) Withdraw(tag string, g Gate) {
 	d.Cancel(tag)
 	d.mu.Lock()
-	freed, rejected := 0, d.tally.Rejected
-	d.unacked.oldest(func(e *delivery, first uint64) bool {
-		if e.consumer != nil && e.consumer.Gate == g {
-			freed += d.settleRange(first, e.last(), queue.Abandon, false)
-		}
-		return true
-	})
+	rejected := d.tally.Rejected
+	freed := d.abandon(func(c *Consumer) bool { return c.Gate == g })
 	d.tally.Rejected = rejected // these requeues are not the client's
 	wake := d.release(freed)
 	d.mu.Unlock()
 	d.push(false)
 	wakeAll(wake)
+}
+
+// abandon requeues the deliveries of the consumers that match, and returns their number. mu is held.
+func (d *Deliveries) abandon(match func(*Consumer) bool) (freed int) {
+	d.unacked.oldest(func(e *delivery, first uint64) bool {
+		if c := e.consumer; c != nil && match(c) {
+			how := queue.Abandon
+			if c.relay {
+				how = queue.Cut
+			}
+			freed += d.settleRange(first, e.last(), how, false)
+		}
+		return true
+	})
+	return freed
 }
 
 // Emit lets the protocol deliver a message of its own, which is not tracked. send is called like
