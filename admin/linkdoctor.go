@@ -64,6 +64,13 @@ func (d *diagnosis) stuckLinks() {
 		d.found("stuck_links", warning, &adminv1.Finding{Vhost: l.Vhost, Object: l.Name,
 			Finding: what + " moves no messages", Evidence: evidence, Remedy: l.Remedy})
 	}
+	for q := range d.api.Broker.State().QueuesIn(link.ParkingVHost) {
+		if s, here := d.api.Broker.QueueStats(q.ID); here && s.Ready > 0 && s.Consumers == 0 {
+			d.found("stuck_links", warning, &adminv1.Finding{Vhost: q.VHost, Object: text(q.Name),
+				Finding: "a link has parked messages and does not forward them", Evidence: fmt.Sprintf("%d messages wait in queue '%s'", s.Ready, text(q.Name)),
+				Remedy: "repair the link, or set it again if it was deleted; or move the messages with a shovel, and delete the queue"})
+		}
+	}
 }
 
 // disabledLinks finds shovels and upstreams that wait for an operator.

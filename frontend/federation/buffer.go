@@ -136,7 +136,7 @@ func (d detour) drain(ctx context.Context, queue, other string) error {
 			}
 			// A second consumer, such as that of a dead node, may still give messages back.
 			q, err := d.look(ctx, queue)
-			if s := d.s.reporter.Status(); err != nil || q.MessageCount == 0 && q.ConsumerCount <= 1 && s.Pending == 0 {
+			if s := d.s.reporter.Status(); err != nil || q.MessageCount == 0 && q.ConsumerCount <= 1 && s.Pending == 0 && !d.s.parking.Occupied() {
 				return err
 			}
 		}

@@ -68,12 +68,13 @@ func (s *session) hasExchange(ctx context.Context, name string) (bool, error) {
 
 // forwardDuring moves messages from an upstream queue to the exchange until work returns.
 func (l exchangeLink) forwardDuring(ctx context.Context, s *session, queue string, work func(context.Context) error) error {
-	source, err := s.up.Source(ctx, s.subscription(queue))
+	pump, err := s.newPump(ctx, s.subscription(queue), s.up.Source)
 	if err != nil {
 		return err
 	}
 	entry := slices.Concat(l.origin(s), s.there.Fields())
-	transform := func(m *link.Message) (bool, error) {
+	pump.DropUnroutable = true // its binding was removed while it travelled
+	pump.Transform = func(m *link.Message) (bool, error) {
 		// The gate has checked this already, unless it is a fanout.
 		var view wire.PropertyView
 		if err := wire.ScanProperties(m.Properties, &view); err != nil || !s.here.Admits(view.Headers, s.maxHops) {
@@ -88,10 +89,7 @@ func (l exchangeLink) forwardDuring(ctx context.Context, s *session, queue strin
 		defer stop()
 		return contain.Call(contain.Link, func() error { return work(ctx) })
 	})
-	both.Go(func() error {
-		// A message is unroutable if its binding was removed while it travelled.
-		return s.pump(ctx, link.Pump{Source: source, Transform: transform, DropUnroutable: true})
-	})
+	both.Go(func() error { return pump.Run(ctx) })
 	return both.Wait()
 }
 

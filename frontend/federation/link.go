@@ -72,6 +72,7 @@ type session struct {
 	up, down    link.Conn
 	there, here exchange.Site
 	reporter    *link.Reporter
+	parking     *link.Parking
 }
 
 func (l *baseLink) dialOptions() link.DialOptions {
@@ -93,7 +94,7 @@ func (l *baseLink) connect(ctx context.Context, r *link.Reporter, run func(conte
 		return err
 	}
 	defer down.Close()
-	s := &session{u.options, up, down, siteOf(up), siteOf(down), r}
+	s := &session{u.options, up, down, siteOf(up), siteOf(down), r, l.jobs.Parking(l.key, up.URI().VHost)}
 	if s.there == s.here && l.Source == l.Name {
 		return fmt.Errorf("%s '%s' is its own upstream", l.Type, l.Name)
 	}
@@ -120,15 +121,26 @@ func (s *session) subscription(queue string) link.Subscription {
 	return link.Subscription{Queue: queue, Tag: s.consumerTag, Prefetch: s.prefetch, NoAck: s.ackMode == link.NoAck}
 }
 
-// pump completes p with the downstream end, and runs it.
-func (s *session) pump(ctx context.Context, p link.Pump) (err error) {
+// newPump opens the downstream end, and then a source: the parking if it has messages, and otherwise
+// what consume returns. The caller must run the pump.
+func (s *session) newPump(ctx context.Context, sub link.Subscription, consume func(context.Context, link.Subscription) (link.Source, error)) (p link.Pump, err error) {
+	p = link.Pump{Mode: s.ackMode, Reporter: s.reporter, Parking: s.parking.For(s.up, s.ackMode)}
 	if p.Sink, err = s.down.Sink(ctx); err != nil {
-		p.Source.Close()
-		return err
+		return p, err
 	}
-	p.Mode, p.Reporter = s.ackMode, s.reporter
+	switch err = link.AwaitRoom(ctx, p.Sink, s.up, sub.Queue, s.reporter); {
+	case err != nil:
+	case s.parking.Occupied():
+		p.Source, err = s.parking.Source(ctx, s.up, sub)
+	default:
+		p.Source, err = consume(ctx, sub)
+	}
+	if err != nil {
+		p.Sink.Close()
+		return p, err
+	}
 	s.reporter.Running(s.up.URI(), s.down.URI())
-	return p.Run(ctx)
+	return p, nil
 }
 
 // origin returns the first fields of this link's entry in x-received-from.

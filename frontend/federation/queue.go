@@ -40,8 +40,14 @@ func (l queueLink) run(ctx context.Context, s *session) error {
 		if engine = l.nextEngine(ctx, engine); engine == nil {
 			return queue.ErrUnavailable
 		}
-		source := link.OnDemand(s.up, subscription, engine.WatchDemand())
-		if err := s.pump(ctx, link.Pump{Source: queueSource{source, l}, Transform: transform}); !errors.Is(err, queue.ErrGone) {
+		pump, err := s.newPump(ctx, subscription, func(_ context.Context, sub link.Subscription) (link.Source, error) {
+			return queueSource{link.OnDemand(s.up, sub, engine.WatchDemand()), l}, nil
+		})
+		if err != nil {
+			return err
+		}
+		pump.Transform = transform
+		if err := pump.Run(ctx); !errors.Is(err, queue.ErrGone) {
 			return err
 		}
 	}

@@ -29,6 +29,9 @@ type source10 struct {
 	noAck bool
 	// marksFirst means that the broker sets first-acquirer. Others leave it false in all messages.
 	marksFirst bool
+	// While the source is wary, it withholds all credit but 1. See Subscription.Wary.
+	wary, fresh bool // fresh: the last message had not been returned before
+	withheld    int
 
 	// The delivery that is arriving. Its id is not set between deliveries.
 	delivery wire10.Optional
@@ -53,8 +56,8 @@ func (c *conn10) Source(ctx context.Context, sub Subscription) (Source, error) {
 	if v, ok := sub.Arguments.Get("x-stream-offset"); ok {
 		from.Filter = offsetFilter(v)
 	}
-	if platform, _ := c.properties.Get("platform"); hasLeases(platform.Str) {
-		properties = withoutLease(properties)
+	if c.isBrokerd() {
+		properties = asRelay(properties)
 	}
 	product, _ := c.properties.Get("product")
 	s := &source10{noAck: sub.NoAck, marksFirst: product.Str == "RabbitMQ" || product.Str == "brokerd", unsettled: make(map[uint64]uint32)}
@@ -64,8 +67,12 @@ func (c *conn10) Source(ctx context.Context, sub Subscription) (Source, error) {
 	if err != nil {
 		return nil, err
 	}
+	credit := int(cmp.Or(sub.Prefetch, defaultCredit10))
+	if s.wary = sub.Wary && !c.isBrokerd(); s.wary {
+		credit, s.withheld = 1, credit-1
+	}
 	if !sub.Idle {
-		s.grant(int(cmp.Or(sub.Prefetch, defaultCredit10)))
+		s.grant(credit)
 	}
 	return s, nil
 }
@@ -127,6 +134,7 @@ func (s *source10) frame(f *wire10.Frame) error {
 			s.unsettled[m.Tag] = s.delivery.N
 		}
 		s.put(&s.conn.line, &m)
+		s.fresh = m.Failures == 0
 	}
 	s.delivery, s.encoded = wire10.Optional{}, nil
 	return nil
@@ -157,7 +165,7 @@ func (s *source10) message(encoded []byte) Message {
 	_, _, _ = header.Next(), header.Next(), header.Next()
 	first, failures := header.Next().Bool(), header.Next().Uint()
 	return Message{Exchange: name("x-exchange"), RoutingKey: name("x-routing-key"), Properties: r.Properties, Envelope: r.Envelope,
-		Body: r.Body, Redelivered: failures > 0 || s.marksFirst && parsed.Header.Kind() == wire10.List && !first}
+		Body: r.Body, Failures: uint32(failures), Redelivered: failures > 0 || s.marksFirst && parsed.Header.Kind() == wire10.List && !first}
 }
 
 func (s *source10) ended(error) { s.take(&s.conn.line) }
@@ -167,6 +175,9 @@ func (s *source10) Receive(ctx context.Context) ([]Message, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	err := s.changed.wait(ctx, &c.mu, func() bool { return len(s.arrived) > 0 || s.cancelled || s.err != nil })
+	if e, ok := errors.AsType[*wire10.Error](s.err); ok && e.Condition == "amqp:internal-error" && s.wary && s.lastTag == 0 {
+		return nil, fmt.Errorf("%w: %w", ErrUnreadable, e)
+	}
 	if len(s.arrived) == 0 {
 		return nil, cmp.Or(err, s.err, io.EOF)
 	}
@@ -213,6 +224,9 @@ func (s *source10) accept(tags []uint64) {
 	}
 	if run != nil {
 		s.conn.send(s.id, run)
+	}
+	if s.wary && s.fresh && s.withheld > 0 {
+		s.wary, s.limit = false, s.limit+uint32(s.withheld)
 	}
 	s.grant(len(tags))
 }

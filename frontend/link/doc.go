@@ -15,5 +15,8 @@
 // none. A node gives up its jobs before the others take it for dead, and resumes none before its
 // metadata are current. What it had already passed to a sink can still arrive when it returns.
 //
+// A link's own trouble does not use up a delivery limit. brokerd does not count what a link gives
+// back. For a broker that does, see [Parking].
+//
 // The errors and statuses of this package contain no passwords.
 package link

@@ -81,6 +81,10 @@ type Subscription struct {
 	Exclusive bool
 	Idle      bool // over AMQP 1.0, the consumer takes no message
 	Arguments wire.Table
+	// Wary makes a source of AMQP 1.0 take one message at a time, until it has acknowledged one that
+	// no consumer has returned. A message that ends the connection then fails alone, and not with
+	// all others of the window.
+	Wary bool
 }
 
 // Source is a consumer. Different methods may be called concurrently.
@@ -122,6 +126,9 @@ var (
 	ErrUnroutable = errors.New("the destination routes the message to no queue")
 	// ErrNacked is the outcome of a message that a queue did not accept.
 	ErrNacked = errors.New("the destination refuses the message: a queue is full or unavailable")
+
+	// ErrUnreadable means that a broker has failed to deliver the first message to a Wary source.
+	ErrUnreadable = errors.New("the broker cannot deliver the next message over AMQP 1.0")
 
 	// ErrNoChannel means that a connection of AMQP 0-9-1 has all the channels that it may have.
 	ErrNoChannel = errors.New("the broker allows no further channel on the connection")

@@ -42,7 +42,12 @@ type Job struct {
 	// Run does the work until ctx ends, with one of the causes below. It is called again after an
 	// error. After nil the job is Terminated.
 	Run func(ctx context.Context, r *Reporter) error
+	// Leave, if set, is called once the job has stopped on this node, for whatever cause.
+	Leave func()
 }
+
+// ErrAgain makes Job.Run start over at once. It does not count as a failure.
+var ErrAgain = errors.New("the link starts over")
 
 // The causes with which the context of Job.Run ends.
 var (

@@ -142,7 +142,7 @@ func (b *inbox) put(c *line, m *Message) {
 	if b.arrived == nil {
 		b.arrived = make([]Message, 0, b.lastBatch)
 	}
-	m.Failures = failuresIn(m)
+	m.Failures = max(m.Failures, failuresIn(m))
 	b.arrived = append(b.arrived, *m)
 	b.unread += m.size()
 	c.unread += m.size()

@@ -28,6 +28,8 @@ var ackModes = []string{"on-confirm", "on-publish", "no-ack"}
 // String returns RabbitMQ's name of the mode.
 func (m AckMode) String() string { return ackModes[m] }
 
+const blocksPublishers = "the destination blocks publishers: "
+
 // Bounds of a Pump.
 const (
 	batchBytes  = 1 << 20  // of one Publish
@@ -58,6 +60,9 @@ type Pump struct {
 	Transform func(*Message) (keep bool, err error)
 	// DropUnroutable acknowledges messages that reach no queue.
 	DropUnroutable bool
+	// Parking, if set, takes the window when the pump is in trouble with a message that has Failures.
+	// Run then returns ErrAgain, or the failure of the destination.
+	Parking *Parking
 	// Limit, if positive, ends the pump after so many messages.
 	Limit int64
 	// Reporter, if set, gets the pump's figures. Several pumps may share one.
@@ -85,7 +90,17 @@ type pumping struct {
 	delay    time.Duration // before the next retry
 	refusal  string        // why the last message was refused, until a retry succeeds
 	progress time.Time     // of the last outcome, or since when one is awaited
+	silent   bool          // the destination answers nothing
 	figures  figures
+
+	helpers sync.WaitGroup
+	out     outlet
+	cancel  func() // cancels the consumer, once
+
+	returned  int       // messages in the pump that have Failures
+	lost      error     // why the pump has given up on its destination
+	parks     bool      // Sink is that of the Parking
+	parkAfter time.Time // of the next attempt
 }
 
 // Run moves messages until Limit is reached or ctx ends, and then closes the source and the sink.
@@ -97,12 +112,11 @@ func (p Pump) Run(ctx context.Context) error {
 	}
 	s := &pumping{Pump: p, figures: figures{backlog: -1}}
 	work, abort := context.WithCancelCause(context.Background())
-	var helpers sync.WaitGroup
-	err := contain.Call(contain.Link, func() error { return s.run(ctx, work, abort, &helpers) })
+	err := contain.Call(contain.Link, func() error { return s.run(ctx, work, abort) })
 	abort(errClosed)
-	p.Sink.Close()
+	s.Sink.Close()
 	p.Source.Close()
-	helpers.Wait()
+	s.helpers.Wait()
 	for _, m := range slices.Concat(s.refused.all(), s.waiting.all()) {
 		if p.Mode == NoAck || m.Tag <= s.ackedTo {
 			s.figures.dropped++ // the source no longer has it
@@ -127,107 +141,113 @@ func relay[T any](ctx context.Context, to chan<- T, next func(context.Context) (
 	}
 }
 
-func (s *pumping) run(ctx, work context.Context, abort context.CancelCauseFunc, helpers *sync.WaitGroup) error {
-	help := func(end string, f func() error) {
-		helpers.Go(func() {
-			if err := contain.Call(contain.Link, f); err != nil {
-				abort(fmt.Errorf("%s: %w", end, err))
-			}
-		})
-	}
-	arrivals, confirms := make(chan []Message), make(chan []Confirm)
-	published, backlogs := make(chan struct{}, 1), make(chan int, 1)
-	help("source", func() error {
-		if err := relay(work, arrivals, s.Source.Receive); err != io.EOF {
+func (s *pumping) run(ctx, work context.Context, abort context.CancelCauseFunc) error {
+	source, arrivals, backlogs := s.Source, make(chan []Message), make(chan int, 1)
+	s.help("source", abort, func() error {
+		if err := relay(work, arrivals, source.Receive); err != io.EOF {
 			return err
 		}
 		close(arrivals)
 		return nil
 	})
-	help("destination", func() error { return relay(work, confirms, s.Sink.Confirms) })
-	cancel := sync.OnceFunc(func() { help("source", func() error { return s.Source.Cancel(work) }) })
+	s.openOutlet(work)
+	s.cancel = sync.OnceFunc(func() { s.help("source", abort, func() error { return source.Cancel(work) }) })
 	var (
-		stop                             = ctx.Done()
-		retry                            <-chan time.Time
-		survey                           = time.After(0) // nil while the pump is idle
-		idleSurvey                       = time.Tick(idleSurveyEvery)
-		stopping, exhausted, busy, asked bool
+		stop                       = ctx.Done()
+		retry                      <-chan time.Time
+		survey                     = time.After(0) // nil while the pump is idle
+		idleSurvey                 = time.Tick(idleSurveyEvery)
+		stopping, exhausted, asked bool
 	)
 	for {
-		if !busy && s.refused.len() == 0 {
+		if s.mustPark() && !s.park(work) && s.lost != nil {
+			return s.lost
+		}
+		adrift := s.lost != nil && !s.parks // there is no sink
+		if !adrift && !s.out.busy && s.refused.len() == 0 {
 			if err := s.nextBatch(); err != nil {
-				return err
+				if err := s.lose(err); err != nil {
+					return err
+				}
+				continue
 			}
-			if busy = len(s.batch) > 0; busy {
-				help("destination", func() error {
-					if err := s.Sink.Publish(work, s.batch); err != nil {
-						return err
-					}
-					clear(s.batch)
-					published <- struct{}{}
-					return nil
-				})
+			if len(s.batch) > 0 {
+				s.publish()
 			}
 		}
 		if err := s.settle(); err != nil {
 			return fmt.Errorf("source: %w", err)
 		}
-		stuck := s.refused.len() > 0 && s.inFlight.len() == 0
-		if exhausted && s.figures.pending == 0 || stuck && stopping {
-			return nil
+		stuck, full := s.refused.len() > 0 && s.inFlight.len() == 0, s.bytes > windowBytes
+		switch {
+		case exhausted && s.figures.pending == 0 && s.parks:
+			return cmp.Or(s.lost, ErrAgain)
+		case exhausted && s.figures.pending == 0, stuck && stopping, adrift && (exhausted || full):
+			return s.lost
 		}
 		if stuck && retry == nil {
 			s.delay = min(max(2*s.delay, firstRetry), lastRetry)
 			retry = time.After(s.delay)
 		}
-		if survey == nil && (s.figures.pending > 0 || s.figures.backlog > 0 || stopping) {
+		if survey == nil && (s.figures.pending > 0 || s.figures.backlog > 0 || stopping || adrift) {
 			survey = time.After(surveyEvery)
 		}
 		intake := arrivals
-		if exhausted || s.bytes > windowBytes {
+		if exhausted || full {
 			intake = nil
 		}
+		var trouble error
 		select {
 		case batch, ok := <-intake:
 			if exhausted = !ok; s.accept(batch) {
-				cancel()
+				s.cancel()
 			}
-		case list := <-confirms:
+		case list := <-s.out.confirms:
 			s.confirm(list)
-		case <-published:
-			busy = false
+		case <-s.out.published:
+			s.out.busy = false
+		case <-s.out.ended:
+			trouble = context.Cause(s.out.life)
 		case <-retry:
-			s.refused.push(s.waiting.all()...)
-			retry, s.waiting, s.refused, s.allowed = nil, s.refused, fifo{}, 1
+			if retry = nil; stuck {
+				s.refused.push(s.waiting.all()...)
+				s.waiting, s.refused, s.allowed = s.refused, fifo{}, 1
+			}
 		case <-idleSurvey:
 			survey = time.After(0)
 		case <-survey:
 			survey = nil
-			if s.survey(); stopping && time.Since(s.progress) > stopTimeout {
-				return fmt.Errorf("stopped with %d messages unconfirmed", s.inFlight.len())
+			if s.survey(); (stopping || adrift) && time.Since(s.progress) > stopTimeout {
+				trouble = fmt.Errorf("stopped with %d messages unconfirmed", s.inFlight.len())
 			}
 			if !asked && !stopping {
 				asked = true
-				help("source", func() error { backlogs <- s.backlog(work); return nil })
+				s.help("source", abort, func() error { backlogs <- backlogOf(work, source); return nil })
 			}
 		case s.figures.backlog = <-backlogs:
 			asked = false
 		case <-stop:
 			stop, stopping, s.progress = nil, true, time.Now()
-			cancel()
+			s.cancel()
 		case <-s.Reporter.halt:
 			return ErrFenced
 		case <-work.Done():
-			return context.Cause(work)
 		}
-		if s.Reporter.fence.expired() || errors.Is(context.Cause(ctx), ErrFenced) {
+		switch {
+		case s.Reporter.fence.expired() || errors.Is(context.Cause(ctx), ErrFenced):
 			return ErrFenced
+		case work.Err() != nil:
+			return cmp.Or(s.lost, context.Cause(work))
+		case trouble != nil:
+			if err := s.lose(trouble); err != nil {
+				return err
+			}
 		}
 	}
 }
 
-func (p *Pump) backlog(ctx context.Context) int {
-	n, err := p.Source.Backlog(ctx)
+func backlogOf(ctx context.Context, source Source) int {
+	n, err := source.Backlog(ctx)
 	if err != nil {
 		return -1 // Receive reports a failure that matters
 	}
@@ -240,7 +260,9 @@ func (s *pumping) accept(batch []Message) bool {
 		batch = batch[:min(int64(len(batch)), s.Limit-s.received)]
 	}
 	for i := range batch {
-		s.bytes += batch[i].size()
+		if s.bytes += batch[i].size(); batch[i].Failures > 0 {
+			s.returned++
+		}
 	}
 	s.waiting.push(batch...)
 	s.received += int64(len(batch))
@@ -261,6 +283,7 @@ func (s *pumping) nextBatch() error {
 		s.batch = append(s.batch, m)
 		if last := len(s.batch) - 1; s.Transform != nil {
 			if keep, err := s.Transform(&s.batch[last]); err != nil {
+				s.inFlight.push(m)
 				return err
 			} else if !keep {
 				s.batch = slices.Delete(s.batch, last, last+1)
@@ -277,10 +300,12 @@ func (s *pumping) nextBatch() error {
 
 // confirm applies the outcomes of the oldest messages in flight.
 func (s *pumping) confirm(list []Confirm) {
-	s.progress = time.Now()
+	s.progress, s.silent = time.Now(), false
 	for _, c := range list {
 		for range c.Count {
 			switch m := s.inFlight.pop(); {
+			case c.Err == nil && s.parks:
+				s.finish(&m)
 			case c.Err == nil:
 				if s.figures.forwarded++; m.Redelivered {
 					s.figures.repeated++
@@ -297,7 +322,7 @@ func (s *pumping) confirm(list []Confirm) {
 				s.refused.push(m)
 			}
 		}
-		if c.Err == nil && s.Confirmed != nil {
+		if c.Err == nil && !s.parks && s.Confirmed != nil {
 			s.Confirmed(c.Count)
 		}
 		if s.allowed > 0 {
@@ -312,6 +337,9 @@ func (s *pumping) confirm(list []Confirm) {
 
 // finish lets go of a message.
 func (s *pumping) finish(m *Message) {
+	if m.Failures > 0 {
+		s.returned--
+	}
 	if s.bytes -= m.size(); s.Mode == OnConfirm {
 		s.tags = append(s.tags, m.Tag)
 	}
@@ -334,11 +362,11 @@ func (s *pumping) survey() {
 	switch why := s.Sink.Blocked(); {
 	case s.inFlight.len() == 0:
 	case why != "":
-		silence = "the destination blocks publishers: " + why
+		silence = blocksPublishers + why
 	case time.Since(s.progress) > stallAfter:
 		silence = fmt.Sprintf("the destination has confirmed nothing for more than %v", stallAfter)
 	}
-	s.figures.blocked = cmp.Or(silence, s.refusal)
+	s.silent, s.figures.blocked = silence != "", cmp.Or(silence, s.refusal)
 }
 
 // fifo is a queue of messages that reuses its memory.

@@ -87,7 +87,9 @@ func (c *remoteConn) parse() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for {
-		f, n, err := wire.ParseFrame(c.in, c.frameMax)
+		// RabbitMQ sends properties in one frame, even beyond frame_max. Failing for that would
+		// return the window again and again.
+		f, n, err := wire.ParseFrame(c.in, maxUnread)
 		c.in = c.in[n:]
 		switch {
 		case err != nil:

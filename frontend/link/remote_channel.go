@@ -173,8 +173,8 @@ func (ch *channel) confirm(tag uint64, multiple bool, err error) {
 
 func (c *remoteConn) Source(ctx context.Context, s Subscription) (Source, error) {
 	s.Tag = cmp.Or(s.Tag, "link-"+rand.Text()[:8])
-	if platform, _ := c.properties.Get("platform"); hasLeases(platform.Str) {
-		s.Arguments = withoutLease(s.Arguments)
+	if c.isBrokerd() {
+		s.Arguments = asRelay(s.Arguments)
 	}
 	ch := &channel{subscription: s}
 	c.mu.Lock()

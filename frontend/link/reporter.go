@@ -64,6 +64,13 @@ func (r *Reporter) SetBacklog(n int64) {
 	r.status.Backlog = n
 }
 
+// block reports that the job waits for its destination before it starts a pump.
+func (r *Reporter) block(why string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.enter(Blocked, why)
+}
+
 // ended records the end of an attempt.
 func (r *Reporter) ended(state State, err error) {
 	r.mu.Lock()
@@ -137,6 +144,12 @@ type jobLog struct {
 }
 
 func (l *jobLog) print(level slog.Level, s *Status) {
+	l.log(level, "a link has changed its state", "kind", s.Kind, "vhost", s.VHost, "name", s.Name, "state", s.State, "reason", s.Reason)
+}
+
+func (l *jobLog) note(text string, args ...any) { l.log(slog.LevelWarn, text, args...) }
+
+func (l *jobLog) log(level slog.Level, text string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if time.Since(l.since) >= time.Minute {
@@ -144,8 +157,7 @@ func (l *jobLog) print(level slog.Level, s *Status) {
 	}
 	switch l.lines++; {
 	case l.lines < logLines:
-		l.to.Log(context.Background(), level, "a link has changed its state",
-			"kind", s.Kind, "vhost", s.VHost, "name", s.Name, "state", s.State, "reason", s.Reason)
+		l.to.Log(context.Background(), level, text, args...)
 	case l.lines == logLines:
 		l.to.Warn("further changes of links are not logged for up to a minute; brokerctl doctor lists those in trouble")
 	}

@@ -3,6 +3,7 @@ package link
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -39,6 +40,9 @@ func (s *Supervisor) startWorker(j *Job, a *meta.Assignment) {
 		defer close(w.done)
 		w.run(ctx)
 		<-ctx.Done() // a job that has terminated keeps its status
+		if j.Leave != nil {
+			_ = contain.Run(contain.Link, j.Leave) // it logs a panic
+		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.workers, j.Key)
@@ -65,6 +69,9 @@ func (w *worker) run(ctx context.Context) {
 		switch s := w.reporter.Status(); {
 		case ctx.Err() != nil:
 			return
+		case errors.Is(err, ErrAgain):
+			delay = first / 2 // the loop doubles it
+			continue
 		case err == nil || first < 0:
 			w.reporter.ended(Terminated, err)
 			return

@@ -6,9 +6,10 @@
 //
 // The keys are RabbitMQ's, and two more:
 //
-//	src-exchange-queue  a durable queue that collects the messages of src-exchange, also while the
-//	                    shovel is down; it stays when the shovel is deleted
-//	dest-unroutable     "keep" (the default) or "drop" a message that reaches no queue
+//	src-exchange-queue  a durable queue that collects the messages of src-exchange in place of the
+//	                    shovel's own; it stays when the shovel is deleted
+//	dest-unroutable     "keep" or "drop" a message that reaches no queue; the default is "drop"
+//	                    with src-exchange
 //
 // A message that the destination may have got before, or that later ones may have overtaken after a
 // failure, gets the header x-shovel-redelivered.

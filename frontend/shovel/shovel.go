@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -53,7 +54,7 @@ func (pl *planner) newJob(p *meta.Parameter) link.Job {
 	s, err := newShovel(pl.links, p)
 	// Setting the same value again restarts the shovel, as in RabbitMQ.
 	j := link.Job{Key: link.Key{VHost: p.VHost, Name: p.Name}, Revision: fmt.Sprint(p.Revision),
-		Disabled: link.WhyDisabled("shovels enable", p), RetryDelay: s.retryDelay, Details: s.details(), Run: s.run}
+		Disabled: link.WhyDisabled("shovels enable", p), RetryDelay: s.retryDelay, Details: s.details(), Run: s.run, Leave: s.leave}
 	if err != nil {
 		j.Disabled = "it starts once a valid definition is set with brokerctl parameters set: " + err.Error()
 	} else if q := cmp.Or(s.localQueue(&s.source), s.localQueue(&s.destination)); q != nil {
@@ -71,6 +72,9 @@ type shovel struct {
 	buffered bool  // src-exchange-queue was declared and bound
 	moved    int64 // counts towards deleteAfter
 	complete bool  // only the deletion of the parameter is left
+	// These choose how the attempt reads its source. The attempt before it may ask for either.
+	exclusive bool // through an exclusive queue, instead of the backlog queue
+	by091     bool // one message over AMQP 0-9-1, instead of 1.0
 }
 
 func newShovel(links *link.Supervisor, p *meta.Parameter) (*shovel, error) {
@@ -80,7 +84,8 @@ func newShovel(links *link.Supervisor, p *meta.Parameter) (*shovel, error) {
 
 func (s *shovel) dialOptions(e *end) link.DialOptions {
 	p := s.parameter
-	return link.DialOptions{Name: "Shovel " + p.Name, Author: p.Author, VHost: p.VHost, Dedicated: true, AMQP10: e.Address != "", Address10: e.Address}
+	return link.DialOptions{Name: "Shovel " + p.Name, Author: p.Author, VHost: p.VHost, Dedicated: true,
+		AMQP10: e.Address != "" && !(e == &s.source && s.by091), Address10: e.Address}
 }
 
 // localQueue returns the queue of an end if it is in this cluster, or nil.
@@ -100,7 +105,7 @@ func (s *shovel) run(ctx context.Context, r *link.Reporter) error {
 	if !s.complete {
 		if err := s.attempt(ctx, r); !s.complete {
 			s.showBacklog(r)
-			return err
+			return s.adapt(err)
 		}
 	}
 	if s.stored() == nil {
@@ -114,10 +119,32 @@ func (s *shovel) run(ctx context.Context, r *link.Reporter) error {
 	return err
 }
 
+// errNoBacklog is the result of an attempt whose source has refused the backlog queue.
+var errNoBacklog = errors.New("the source refuses the shovel's queue")
+
+// adapt chooses how the next attempt reads the source, after one that has ended with err.
+//
+// RabbitMQ cannot convert some messages of AMQP 0-9-1, such as one with a decimal header. It ends
+// each connection of AMQP 1.0 that reads one, until the delivery limit drops the message. A returned
+// message goes behind the other returned ones, so it comes first again once they are through.
+func (s *shovel) adapt(err error) error {
+	s.exclusive = err == errNoBacklog
+	if errors.Is(err, link.ErrUnreadable) && strings.HasPrefix(s.source.Address, "/queues/") && s.source.uris[0].Hostname10() == "" {
+		s.by091 = true
+	} else if !s.exclusive {
+		return err
+	}
+	return link.ErrAgain
+}
+
 // showBacklog reports what piles up in a local source while the shovel is down.
 func (s *shovel) showBacklog(r *link.Reporter) {
 	backlog := int64(-1)
-	if q := s.localQueue(&s.source); q != nil {
+	from := s.source
+	if s.private() {
+		from.Queue = s.backlogQueue()
+	}
+	if q := s.localQueue(&from); q != nil {
 		if stats, ok := s.links.Broker.QueueStats(q.ID); ok {
 			backlog = int64(stats.Ready)
 		}
@@ -129,7 +156,8 @@ func (s *shovel) showBacklog(r *link.Reporter) {
 // because each delivery that is given back counts against a quorum queue's delivery limit.
 func (s *shovel) attempt(ctx context.Context, r *link.Reporter) error {
 	order := []*end{&s.source, &s.destination}
-	needsBuffer := s.source.hasExchange && s.source.Queue != "" && !s.buffered
+	s.exclusive = s.exclusive || s.private() && !s.allNodesKeepBacklogs()
+	needsBuffer := s.source.hasExchange && !s.exclusive && (s.private() || !s.buffered)
 	if s.source.uris[0].Local() && !needsBuffer {
 		order[0], order[1] = order[1], order[0] // a broker that is down costs no local connection
 	}
@@ -138,11 +166,14 @@ func (s *shovel) attempt(ctx context.Context, r *link.Reporter) error {
 	for _, e := range order {
 		c, err := s.links.Dial(ctx, e.uris, s.dialOptions(e))
 		if err != nil {
+			s.by091 = s.by091 && e != &s.source // the broker may speak only AMQP 1.0
 			return s.blame(e, err)
 		}
 		defer c.Close()
 		if conns[e] = c; e == &s.source {
-			source, err = s.declareSource(ctx, c)
+			if source, err = s.declareSource(ctx, c); s.refusesBacklog(err) {
+				return errNoBacklog
+			}
 		} else if e.Queue != "" {
 			_, err = e.ensureQueue(ctx, c)
 		}
@@ -167,15 +198,15 @@ func (e *end) ensureQueue(ctx context.Context, c link.Conn) (*wire.QueueDeclareO
 // declareSource returns the queue to consume from.
 func (s *shovel) declareSource(ctx context.Context, c link.Conn) (q *wire.QueueDeclareOk, err error) {
 	e := &s.source
-	if e.Address != "" {
+	switch {
+	case s.by091:
+		return &wire.QueueDeclareOk{Queue: e.queueName()}, nil
+	case e.Address != "":
 		return new(wire.QueueDeclareOk), nil
-	}
-	if e.Queue != "" {
+	case e.Queue != "":
 		q, err = e.ensureQueue(ctx, c)
-	} else {
-		var answer wire.Method
-		answer, err = c.Call(ctx, &wire.QueueDeclare{Exclusive: true})
-		q, _ = answer.(*wire.QueueDeclareOk)
+	default:
+		q, err = s.declarePrivate(ctx, c)
 	}
 	if err == nil && e.hasExchange {
 		_, err = c.Call(ctx, &wire.QueueBind{Queue: q.Queue, Exchange: e.Exchange, RoutingKey: e.Key})
@@ -188,22 +219,36 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 	hop := s.hop(from.URI(), to.URI())
 	pump := link.Pump{Mode: s.mode, DropUnroutable: s.dropUnroutable, Reporter: r,
 		Transform: func(m *link.Message) (bool, error) { return true, s.transform(m, &hop) }}
-	prefetch := s.prefetch
-	if s.deleteAfter != never {
+	p, prefetch := s.parameter, s.prefetch
+	parking := s.links.Parking(link.Key{Kind: Component, VHost: p.VHost, Name: p.Name},
+		fmt.Sprintf("%q", []string{from.URI().VHost, s.source.queueName(), s.source.Exchange}))
+	parked := parking.Occupied()
+	if s.deleteAfter != never && !parked {
 		if pump.Limit = s.deleteAfter - s.moved; s.deleteAfter == queueLength {
 			pump.Limit = int64(q.MessageCount)
 		}
-		if s.complete = pump.Limit == 0; s.complete {
+		if s.complete = pump.Limit <= 0; s.complete {
 			return nil
 		}
 		prefetch = uint16(min(int64(cmp.Or(prefetch, 1000)), pump.Limit))
 		pump.Mode = min(pump.Mode, link.OnPublish) // deliveries beyond the limit must go back
 	}
-	if pump.Sink, err = to.Sink(ctx); err != nil {
+	goal, single := pump.Limit, s.by091 && !parked
+	if single {
+		s.by091, prefetch, pump.Limit, pump.Mode = false, 1, 1, min(pump.Mode, link.OnPublish)
+	}
+	if pump.Sink, err = to.Sink(ctx); err == nil {
+		err = link.AwaitRoom(ctx, pump.Sink, from, q.Queue, r)
+	}
+	if err != nil {
 		return s.blame(&s.destination, err)
 	}
-	pump.Source, err = from.Source(ctx, link.Subscription{Queue: q.Queue, Prefetch: prefetch,
-		NoAck: pump.Mode == link.NoAck, Arguments: s.consumerArguments})
+	subscription := link.Subscription{Queue: q.Queue, Prefetch: prefetch, NoAck: pump.Mode == link.NoAck, Arguments: s.consumerArguments, Wary: true}
+	if pump.Parking = parking.For(from, pump.Mode); parked {
+		pump.Source, err = parking.Source(ctx, from, subscription)
+	} else if pump.Source, err = from.Source(ctx, subscription); s.refusesBacklog(err) {
+		return errNoBacklog
+	}
 	if err != nil {
 		return s.blame(&s.source, err)
 	}
@@ -215,6 +260,8 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 	err = pump.Run(ctx)
 	moved := stopCounting()
 	s.moved += moved
-	s.complete = pump.Limit > 0 && moved == pump.Limit
+	if s.complete = goal > 0 && moved == goal; single && err == nil {
+		return link.ErrAgain
+	}
 	return err
 }

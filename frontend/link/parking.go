@@ -1,0 +1,194 @@
+package link
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+// ParkingVHost holds the queues of all parkings. No user has permissions there and no policy
+// applies, so nobody can read, add or expire the messages of another's link.
+const ParkingVHost = "brokerd-parked"
+
+// parkingPoll is the interval at which a link looks whether it has emptied its parking.
+const parkingPoll = 100 * time.Millisecond
+
+// Parking is a quorum queue of this cluster for messages that a link can neither forward nor give
+// back. RabbitMQ counts every return against a quorum queue's delivery limit, whatever its cause,
+// and tells a consumer the count but not the limit. So a link risks one return. If it is in trouble
+// again with such a message, its Pump moves the whole window here.
+//
+// A link empties its parking before it consumes from its source again. That keeps the order, and
+// bounds the queue by one window. The queue exists only in between.
+type Parking struct {
+	jobs  *Supervisor
+	queue string
+}
+
+// Parking returns the parking of a job. source names the origin of its messages, so that a job that
+// is defined anew for another source does not inherit them.
+func (s *Supervisor) Parking(job Key, source string) *Parking {
+	return &Parking{s, UniqueName(job.Kind+" "+job.Name, job.VHost, source)}
+}
+
+// UniqueName returns a name for a queue that begins like title, and differs if any argument does.
+func UniqueName(title string, rest ...string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q%q", title, rest))
+	return fmt.Sprintf("%s (%.6x)", strings.ToValidUTF8(title[:min(len(title), 200)], ""), sum)
+}
+
+// Occupied reports whether the link must read from the parking's Source instead of its own.
+func (k *Parking) Occupied() bool { return k.jobs.Broker.State().Queue(ParkingVHost, k.queue) != nil }
+
+// For returns the Pump.Parking for a consumer at from. It is nil where a return costs nothing.
+func (k *Parking) For(from Conn, mode AckMode) *Parking {
+	if from.URI().Local() || mode == NoAck || k.Occupied() {
+		return nil
+	}
+	return k
+}
+
+func (k *Parking) dial(ctx context.Context) (Conn, error) {
+	return k.jobs.Dial(ctx, []URI{LocalURI(ParkingVHost)}, DialOptions{Name: "Parking of " + k.queue,
+		Author: meta.Author{Administrator: true}, Dedicated: true})
+}
+
+// sink declares the queue and returns a sink for it.
+func (k *Parking) sink(ctx context.Context) (Sink, error) {
+	if b := k.jobs.Broker; b.State().VHost(ParkingVHost) == nil {
+		if _, err := b.PutVHost(ctx, meta.VHost{Name: ParkingVHost, Description: "Messages that shovels and federation links have yet to forward"}); err != nil {
+			return nil, err
+		}
+	}
+	c, err := k.dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	sink, err := c.Sink(ctx)
+	if err == nil && sink.Blocked() != "" {
+		err = errors.New(sink.Blocked())
+	}
+	if err == nil {
+		_, err = EnsureQueue(ctx, c, wire.QueueDeclare{Queue: k.queue, Durable: true,
+			Arguments: wire.Table{}.Set("x-queue-type", wire.String("quorum")).Set("x-delivery-limit", wire.Int64(-1))})
+	}
+	if err != nil {
+		c.Close()
+		return nil, err
+	}
+	return sink, nil
+}
+
+// Source consumes the parked messages in place of the consumer s at from. After the last it deletes
+// the queue, and fails with ErrAgain.
+func (k *Parking) Source(ctx context.Context, from Conn, s Subscription) (Source, error) {
+	c, err := k.dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	source, err := c.Source(ctx, Subscription{Queue: k.queue, Prefetch: s.Prefetch, NoAck: s.NoAck})
+	if err != nil {
+		c.Close()
+		return nil, err
+	}
+	return &parked{Source: source, conn: c, queue: k.queue, origin: from, replaces: s}, nil
+}
+
+// parked is the Source of a Parking.
+type parked struct {
+	Source
+	conn, origin Conn
+	queue        string
+	replaces     Subscription
+
+	unacked   atomic.Int64
+	cancelled atomic.Bool // by the caller
+}
+
+func (p *parked) Receive(ctx context.Context) ([]Message, error) {
+	for {
+		limited, cancel := context.WithTimeoutCause(ctx, parkingPoll, errNoAnswer)
+		batch, err := p.Source.Receive(limited)
+		cancel()
+		if err == io.EOF && !p.cancelled.Load() {
+			return nil, p.remove(ctx)
+		}
+		if err != errNoAnswer {
+			for i := range batch {
+				batch[i].Redelivered = true
+			}
+			if !p.replaces.NoAck {
+				p.unacked.Add(int64(len(batch)))
+			}
+			return batch, err
+		}
+		if p.unacked.Load() > 0 {
+			continue
+		}
+		ready, err := p.Source.Backlog(ctx)
+		if err == nil && ready == 0 {
+			err = p.Source.Cancel(ctx)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// remove deletes the queue. It waits for the acknowledgements, because if-empty ignores deliveries.
+func (p *parked) remove(ctx context.Context) error {
+	for p.unacked.Load() > 0 {
+		if !tasks.Sleep(ctx, parkingPoll) {
+			return context.Cause(ctx)
+		}
+	}
+	if _, err := p.conn.Call(ctx, &wire.QueueDelete{Queue: p.queue, IfUnused: true, IfEmpty: true}); err != nil {
+		return err
+	}
+	return ErrAgain
+}
+
+func (p *parked) Ack(tags ...uint64) error {
+	defer p.unacked.Add(-int64(len(tags)))
+	return p.Source.Ack(tags...)
+}
+
+func (p *parked) Cancel(ctx context.Context) error {
+	p.cancelled.Store(true)
+	return p.Source.Cancel(ctx)
+}
+
+// Backlog includes the link's own source. Asking also keeps that queue from expiring.
+func (p *parked) Backlog(ctx context.Context) (int, error) {
+	there, _ := backlog(ctx, p.origin, p.replaces.Queue) // 0 if the broker does not tell
+	here, err := p.Source.Backlog(ctx)
+	return here + there, err
+}
+
+// AwaitRoom waits while sink is blocked, before a link consumes queue at another broker. An alarm of
+// this node blocks the parking too, and the consumer timeout would take back window after window.
+func AwaitRoom(ctx context.Context, sink Sink, from Conn, queue string, r *Reporter) error {
+	for !from.URI().Local() {
+		why := sink.Blocked()
+		if why == "" {
+			break
+		}
+		r.block(blocksPublishers + why)
+		if n, err := backlog(ctx, from, queue); err == nil {
+			r.SetBacklog(int64(n))
+		}
+		if !tasks.Sleep(ctx, time.Second) {
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,83 @@
+package shovel
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend/link"
+)
+
+const (
+	// backlogExpiry ends the queue of a shovel that was deleted while it could not reach its source.
+	backlogExpiry = time.Hour
+	leaveTimeout  = 5 * time.Second
+	// versionOfBacklogs is the command version of the first release that reads a backlog queue. While
+	// an older node ran the shovel, the queue would fill with repeats.
+	versionOfBacklogs = 14
+)
+
+// private reports whether the shovel needs a queue of its own for the messages of an exchange.
+func (d *definition) private() bool { return d.source.hasExchange && d.source.Queue == "" }
+
+// backlogQueue returns the name of that queue. It outlives connections, so no restart, move or
+// failure of the shovel deletes its backlog.
+func (s *shovel) backlogQueue() string {
+	p := s.parameter
+	return link.UniqueName("shovel: "+p.Name, s.links.Broker.Cluster().ID(), p.VHost, s.source.Exchange, s.source.Key)
+}
+
+func (s *shovel) allNodesKeepBacklogs() bool {
+	for n := range s.links.Broker.State().Nodes() {
+		if n.CommandVersion != 0 && n.CommandVersion < versionOfBacklogs {
+			return false
+		}
+	}
+	return true
+}
+
+// declarePrivate declares the backlog queue, or else one that ends with the connection. The former
+// is a quorum queue, so that the shovel goes on when a node of its source is lost.
+func (s *shovel) declarePrivate(ctx context.Context, c link.Conn) (*wire.QueueDeclareOk, error) {
+	if s.exclusive {
+		answer, err := c.Call(ctx, &wire.QueueDeclare{Exclusive: true})
+		q, _ := answer.(*wire.QueueDeclareOk)
+		return q, err
+	}
+	expiry := backlogExpiry + 2*max(s.retryDelay, 0) // each attempt counts as a use
+	return link.EnsureQueue(ctx, c, wire.QueueDeclare{Queue: s.backlogQueue(), Durable: true,
+		Arguments: wire.Table{}.Set("x-queue-type", wire.String("quorum")).Set("x-expires", wire.Int64(expiry.Milliseconds()))})
+}
+
+// refusesBacklog reports whether the source has refused the backlog queue. The shovel's user may
+// have rights only on queues that the broker names.
+func (s *shovel) refusesBacklog(err error) bool {
+	return s.private() && !s.exclusive && (link.HasCode(err, wire.AccessRefused) || link.HasCode(err, wire.PreconditionFailed))
+}
+
+// leave implements link.Job.Leave. It deletes the backlog queue unless a shovel still wants it.
+func (s *shovel) leave() {
+	if !s.private() {
+		return
+	}
+	if p := s.links.Broker.State().Parameter(s.parameter.VHost, Component, s.parameter.Name); p != nil {
+		// A definition that is invalid now may be corrected later.
+		if next, err := newShovel(s.links, p); err != nil || next.private() && next.backlogQueue() == s.backlogQueue() && s.sharesSource(next) {
+			return
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
+	defer cancel()
+	// After a failure the queue expires.
+	if c, err := s.links.Dial(ctx, s.source.uris, s.dialOptions(&s.source)); err == nil {
+		defer c.Close()
+		_, _ = c.Call(ctx, &wire.QueueDelete{Queue: s.backlogQueue()})
+	}
+}
+
+// sharesSource reports whether two definitions may reach the same vhost. Another address does not
+// rule that out, and is what an operator sets to repair a shovel.
+func (s *shovel) sharesSource(other *shovel) bool {
+	return slices.ContainsFunc(other.source.uris, func(u link.URI) bool { return s.links.VHostOf(u) == s.links.VHostOf(s.source.uris[0]) })
+}
