@@ -35,6 +35,7 @@ function place(f: Finding): [string, string] | undefined {
     case 'stuck_links':
     case 'disabled_links':
     case 'federation':
+      if (f.vhost === 'brokerd-parked' && f.object) return [to(['queues', f.vhost, f.object]), 'Open the queue']
       return f.finding.startsWith('shovel') ? ['#/shovels', 'Open the shovels'] : ['#/federation', 'Open federation']
     case 'default_user':
       return ['#/users', 'Open the users']

@@ -13,6 +13,7 @@ interface Link {
   vhost: string
   node: string
   forwarded: number
+  dropped: number
   backlog: number
   last_message_at?: number
   remedy?: string
@@ -25,6 +26,7 @@ type Federated = Link & Record<'id' | 'type' | 'upstream' | 'uri' | 'status', st
 const counts: Column<Link>[] = [
   { title: 'Forwarded', field: 'forwarded', more: ['last_message_at'], number: true,
     show: l => <>{count(l.forwarded)}{l.last_message_at && <div><small>{ago(l.last_message_at)}</small></div>}</> },
+  { title: 'Dropped', field: 'dropped', number: true, show: l => count(l.dropped) },
   { title: 'Backlog', field: 'backlog', number: true, show: l => count(l.backlog) },
   { title: 'Node', field: 'node', extra: true, show: l => <Name none="none">{l.node}</Name> },
 ]
