@@ -164,6 +164,9 @@ func (s *source10) message(encoded []byte) Message {
 	header := parsed.Header.Items()
 	_, _, _ = header.Next(), header.Next(), header.Next()
 	first, failures := header.Next().Bool(), header.Next().Uint()
+	if first {
+		failures = 0 // they are from a queue that the message has left
+	}
 	return Message{Exchange: name("x-exchange"), RoutingKey: name("x-routing-key"), Properties: r.Properties, Envelope: r.Envelope,
 		Body: r.Body, Failures: uint32(failures), Redelivered: failures > 0 || s.marksFirst && parsed.Header.Kind() == wire10.List && !first}
 }

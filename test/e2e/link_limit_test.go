@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -104,5 +105,21 @@ func TestShovelPassesWhatRabbitMQCannotConvert(t *testing.T) {
 		if seen[string(d.Body)] = true; string(d.Body) == "odd" && d.Headers["price"] != price {
 			t.Errorf("got the headers %v", d.Headers)
 		}
+	}
+}
+
+// TestShovelReadsHeadersBeyondFrameMax has RabbitMQ send a larger frame than it has agreed to.
+func TestShovelReadsHeadersBeyondFrameMax(t *testing.T) {
+	t.Parallel()
+	r := rabbit.Get(t)
+	up, down := sitesAt(r.AMQP, r.HTTP)(t, "frame"), startSites(t)(t, "frame")
+	up.Queue("from", "quorum")
+	down.Queue("to", "classic")
+	long := strings.Repeat("x", 20_000)
+	testmust.Succeed(t, up.Publish("", "from", false, false, amqp.Publishing{Headers: amqp.Table{"long": long}}))
+	up.URI += "?frame_max=8192"
+	shovelFrom(up, down, "amqp091")
+	if down.Inbox("to", 1).Next().Headers["long"] != long {
+		t.Error("the header has changed")
 	}
 }
