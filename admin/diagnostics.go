@@ -71,6 +71,7 @@ var checks = []struct {
 	{"quotas", true, (*diagnosis).quotas},
 	{"held_publishers", false, (*diagnosis).heldPublishers},
 	{"memory", false, (*diagnosis).memory},
+	{"fitness", false, (*diagnosis).fitness},
 	{"disk", false, (*diagnosis).disk},
 	{"store", false, (*diagnosis).store},
 	{"data_directory", false, (*diagnosis).dataDirectory},
@@ -355,6 +356,9 @@ func (d *diagnosis) maintenance() {
 }
 
 func (d *diagnosis) reachable() {
+	if d.api.Broker.Cluster().Withdrawn() {
+		return // it has closed its links itself
+	}
 	if reason := d.api.Broker.Cluster().Leaderless(); reason != "" {
 		d.found("nodes", critical, &adminv1.Finding{Finding: "the metadata group has no leader, so nothing can be declared",
 			Evidence: reason, Remedy: "start the nodes that are down, restore their network, or give them room on their disks"})
@@ -363,8 +367,12 @@ func (d *diagnosis) reachable() {
 		if n.GetState() == adminv1.NodeState_NODE_STATE_UNREACHABLE || n.GetState() == adminv1.NodeState_NODE_STATE_STOPPED {
 			s, evidence := d.missing(n)
 			evidence += d.copiesOn(n.GetId())
-			d.found("nodes", s, &adminv1.Finding{Object: n.GetName(), Finding: fmt.Sprintf("node '%s' cannot be reached", n.GetName()),
-				Evidence: evidence, Remedy: "start it, or remove it if it is lost for good (brokerctl cluster remove)"})
+			what, remedy := "cannot be reached", "start it"
+			if n.GetUnfit() != "" {
+				what, remedy = "has withdrawn from the cluster", "mend what the check fitness names"
+			}
+			d.found("nodes", s, &adminv1.Finding{Object: n.GetName(), Finding: fmt.Sprintf("node '%s' %s", n.GetName(), what),
+				Evidence: evidence, Remedy: remedy + ", or remove it if it is lost for good (brokerctl cluster remove)"})
 		}
 	}
 }
@@ -458,6 +466,7 @@ func (a *api) CheckHealth(ctx context.Context, r *adminv1.CheckHealthRequest) (*
 	}
 	add("listeners", reason)
 	add("store", usage.StoreTrouble)
+	add("fitness", unfitText(a.Broker.Cluster().Unfit()))
 	if !r.GetLocalOnly() {
 		add("quorum_queues", a.minority())
 		var answers []*adminv1.CheckHealthResponse

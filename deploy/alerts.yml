@@ -13,6 +13,13 @@ groups:
         annotations:
           summary: "{{ with $labels.instance }}{{ . }} cannot be scraped{{ else }}A node is gone, or cut off from others{{ end }}"
           description: "The durable classic queues that it leads wait for it. See its log (journalctl -u brokerd) and brokerctl cluster status on another node; docs/runbook.md lists what keeps a node from starting."
+      - alert: BrokerdNodeUnfit
+        # No wait for a disk: the node has waited for store.stall_timeout already. Each node that returns is behind for a moment.
+        expr: brokerd_unfit{cause!="behind"} == 1 or (brokerd_unfit == 1 and brokerd_unfit offset 1m == 1)
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} is unfit to serve: {{ $labels.reason }}"
+          description: "The other nodes have taken over, but its classic queues wait for it. brokerctl doctor says what to do."
       - alert: BrokerdNoMajority
         expr: brokerd_metadata_has_leader == 0
         for: 1m

@@ -37,6 +37,26 @@ tests:
       - expr: count(ALERTS{alertname="BrokerdNodeDown", alertstate="firing"})
         eval_time: 25m
         exp_samples: [{value: 1}]
+  - name: a disk hangs, a node is behind for a moment, and another one for long
+    interval: 1m
+    input_series:
+      - {series: 'brokerd_unfit{instance="a", cause="disk", reason="the disk of /data hangs"}', values: "_x5 1x5"}
+      - {series: 'brokerd_unfit{instance="b", cause="behind", reason="behind"}', values: "_x5 1 stale"}
+      - {series: 'brokerd_unfit{instance="c", cause="behind", reason="behind"}', values: "_x5 1x5"}
+      - {series: 'brokerd_unfit{instance="d"}', values: "0x10"}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: BrokerdNodeUnfit, exp_alerts: []}
+      - eval_time: 5m
+        alertname: BrokerdNodeUnfit
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a, cause: disk, reason: the disk of /data hangs}
+            exp_annotations:
+              summary: "a is unfit to serve: the disk of /data hangs"
+              description: "The other nodes have taken over, but its classic queues wait for it. brokerctl doctor says what to do."
+    promql_expr_test:
+      - expr: sum by (instance) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{instance="a"}', value: 1}, {labels: '{instance="c"}', value: 1}]
   - name: one alarm of three
     interval: 1m
     input_series:

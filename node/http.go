@@ -153,6 +153,9 @@ func (n *Node) snapshot() *metrics.Snapshot {
 		MessageMemory: n.memory.Resident(), MessageBudget: n.memory.Budget(), Migration: n.admin.Migration(),
 		DiskMinFree: n.diskLimit(), FewFiles: socket.Scarce(socket.Spare()),
 	}
+	if u := n.broker.Cluster().Unfit(); u != nil {
+		m.UnfitCause, m.UnfitReason = string(u.Cause), u.Error()
+	}
 	m.Quotas = n.broker.Quotas().All()
 	m.Held, m.HeldBytes = n.server.Held()
 	m.Objects = objects{n.broker, n.server, n.admin}

@@ -78,6 +78,8 @@ func (c nodeCollector) Collect(to chan<- prometheus.Metric) {
 		send("brokerd_panics_total", "Internal errors that have ended a connection, a link or an admin call.",
 			prometheus.Labels{"work": w.String()}, counter, float64(w.Count()))
 	}
+	send("brokerd_unfit", "Whether the node serves no clients because of its disk or its metadata; the labels are empty while it is 0.",
+		prometheus.Labels{"cause": s.UnfitCause, "reason": valid(s.UnfitReason)}, gauge, truth(s.UnfitCause != ""))
 	collectLinks(s, to)
 	collectQuotas(s, to)
 	if !s.CertificateExpires.IsZero() {

@@ -55,6 +55,7 @@ type Snapshot struct {
 	Node, Cluster, ClusterID string // names, and the cluster's permanent id
 	Release, Compatible      string // own version, and RabbitMQ's that clients are told
 	Ready                    bool   // the node serves
+	UnfitCause, UnfitReason  string // both empty while the node is fit
 
 	Server    frontend.Stats
 	Latencies frontend.Latencies

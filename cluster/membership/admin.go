@@ -17,10 +17,11 @@ type NodeStatus struct {
 	Voter     bool // it is a voter of that group; see meta.MaxVoters
 	Leader    bool // it leads the metadata group
 	Reachable bool
-	Since     time.Time // when Reachable last changed; zero for this node
-	Applied   uint64    // index of the metadata that it is known to have applied
-	Queues    int       // number of classic queues that it leads
-	Alarms    []string  // its resource alarms
+	Since     time.Time  // when Reachable last changed; zero for this node
+	Applied   uint64     // index of the metadata that it is known to have applied
+	Queues    int        // number of classic queues that it leads
+	Alarms    []string   // its resource alarms
+	Unfit     *Unfitness // nil unless it is this node or has withdrawn; see Cluster.Unfit
 }
 
 // Nodes returns all nodes of the cluster, by id. It does not block.
@@ -43,8 +44,10 @@ func (c *Cluster) Nodes() []NodeStatus {
 		st := NodeStatus{Node: *m, Member: in, Voter: member.Voter, Leader: member.Leader, Queues: s.QueuesLedBy(m.Name)}
 		if m.Name == c.opts.NodeID {
 			st.Self, st.Reachable, st.Applied, st.Alarms = true, true, s.Index(), append([]string(nil), n.own...)
+			st.Unfit = c.Unfit()
 		} else if o := n.others[m.Name]; o != nil {
 			st.Reachable, st.Since, st.Applied, st.Alarms = o.up, o.since, o.applied, append([]string(nil), o.alarms...)
+			st.Unfit = o.unfit
 		}
 		list = append(list, st)
 	}

@@ -165,6 +165,7 @@ func (c *Cluster) Watch() {
 		c.currency.start()
 		c.tasks.Spawn((&watcher{c}).watch)
 		c.tasks.Spawn(c.nodes.followDetector)
+		c.tasks.Spawn(c.nodes.followWithdrawals)
 	}
 }
 

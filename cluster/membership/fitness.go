@@ -79,6 +79,9 @@ func (c *Cluster) Unfit() *Unfitness {
 	return nil
 }
 
+// Withdrawn reports whether this node has closed its links because it is unfit.
+func (c *Cluster) Withdrawn() bool { return c.withdrawn.Load() }
+
 // withdrawal returns why this node has withdrawn from its cluster, or nil.
 func (c *Cluster) withdrawal() error {
 	if u := c.unfit.Load(); u != nil && c.withdrawn.Load() {

@@ -40,13 +40,17 @@ func TestUnfitLeaderGivesUpAndReturns(t *testing.T) {
 	}
 	testwait.Until(t, "another leader to declare it down", func() bool { return b.State().Node("a").Ended })
 	addVHost(t, b, "meanwhile")
+	testwait.Until(t, "the others to know why", func() bool {
+		u := b.Nodes()[0].Unfit
+		return u != nil && u.Cause == CauseDisk && u.Error() == why.Error()
+	})
 
 	a.SetUnfit(CauseDisk, nil)
 	must(t, a.AwaitRoutes(t.Context().Done()))
 	if a.State().VHost("meanwhile") == nil {
 		t.Error("the node routes before it has caught up")
 	}
-	testwait.Until(t, "its next run", func() bool { return a.Unfit() == nil && a.Run() != run })
+	testwait.Until(t, "its next run", func() bool { return a.Unfit() == nil && a.Run() != run && b.Nodes()[0].Unfit == nil })
 }
 
 func TestUnfitAloneGoesOn(t *testing.T) {

@@ -54,7 +54,8 @@ type other struct {
 	// unsettled is the index of the node's oldest unfinished BeginAttach, or 0.
 	unsettled uint64
 	alarms    []string
-	reaches   []string // the bidirectional peers that it last reported
+	reaches   []string   // the bidirectional peers that it last reported
+	unfit     *Unfitness // why it has closed its link, if it has said so
 	// silent is the verdict of the failure detector. While it holds, linkEnds is when the link
 	// times out.
 	silent   bool
@@ -135,7 +136,7 @@ func (c *Cluster) Linked(node string, up bool) {
 			return false
 		}
 		o.up, o.since = up, time.Now()
-		o.advance, o.stuck = o.since, false
+		o.advance, o.stuck, o.unfit = o.since, false, nil
 		if !up {
 			o.alarms, o.applied, o.unsettled, o.reaches, o.answer = nil, 0, 0, nil, 0
 			o.since = o.since.Add(o.grace())

@@ -123,6 +123,9 @@ func statusObject(s *adminv1.GetNodeStatusResponse) output.Object {
 		{Name: "messages", Value: messagesOf(s)},
 		{Name: "since the start", Value: fmt.Sprintf("%d published, %d delivered, %d acknowledged, %d unroutable", m.GetPublished(), m.GetDelivered()+m.GetGot(), m.GetAcknowledged(), m.GetReturned()+m.GetDropped())},
 	}
+	if n.GetUnfit() != "" {
+		o = append(o, output.Member{Name: "unfit", Value: n.GetUnfit()})
+	}
 	listeners := endpointColumns.Objects(s.GetListeners())
 	return append(o, output.Member{Name: "listeners", Value: listeners}, output.Member{Name: "alarms", Value: alarmColumns.Objects(s.GetAlarms())},
 		output.Member{Name: "certificates", Value: certificateColumns.Objects(s.GetCertificates())})

@@ -31,6 +31,7 @@ var nodeColumns = output.Columns[*adminv1.Node]{
 	{Name: "admin_address", Get: func(n *adminv1.Node) any { return n.GetAdminAddress() }, Extra: true},
 	{Name: "http_address", Get: func(n *adminv1.Node) any { return n.GetHttpAddress() }, Extra: true},
 	{Name: "id", Get: func(n *adminv1.Node) any { return n.GetId() }, Extra: true},
+	{Name: "unfit", Get: func(n *adminv1.Node) any { return n.GetUnfit() }, Extra: true},
 }
 
 func (c *call) nodes() adminv1.NodeServiceClient { return adminv1.NewNodeServiceClient(c.conn) }

@@ -21,7 +21,7 @@ func getCluster(c *call) (any, error) {
 	for i, n := range r.GetNodes() {
 		nodes[i] = obj("name", n.GetName(), "state", strings.ToLower(strings.TrimPrefix(n.GetState().String(), "NODE_STATE_")), "asked", n.GetAsked(),
 			"voter", n.GetVoter(), "leader", n.GetLeader(), "release", n.GetRelease(), "queues", n.GetQueues(), "address", n.GetAddress(),
-			"amqp_addresses", n.GetAmqpAddresses())
+			"amqp_addresses", n.GetAmqpAddresses(), "unfit", n.GetUnfit())
 	}
 	alarms := make([]*object, len(r.GetAlarms()))
 	for i, a := range r.GetAlarms() {

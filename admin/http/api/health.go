@@ -51,6 +51,9 @@ func checkServing(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if u := c.api.Broker.Cluster().Unfit(); u != nil { // other checks may fail because of it
+		return failed(u.Error())
+	}
 	for _, check := range r.GetChecks() {
 		if !check.GetOk() {
 			return failed(check.GetReason())
@@ -65,6 +68,9 @@ func checkNode(c *call) (any, error) {
 		m, err := c.findNode()
 		if err != nil {
 			return nil, err
+		}
+		if m.Unfit != nil {
+			return failed(m.Unfit.Error())
 		}
 		if m.status == nil {
 			return failed("the node does not answer")

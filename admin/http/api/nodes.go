@@ -73,6 +73,9 @@ func (c *call) showNode(m *member, only *columns) *object {
 	o.add("type", "disc")
 	o.add("partitions", []any{})
 	o.add("running", m.status != nil)
+	if m.Unfit != nil {
+		o.add("unfit", m.Unfit.Error())
+	}
 	if m.status == nil {
 		return o
 	}

@@ -16,6 +16,8 @@ export interface Member {
   queues: number
   address: string
   amqp_addresses: string[] | null
+  /** Why it serves no clients although its process runs; empty if it is fit. */
+  unfit: string
 }
 
 export interface Cluster {
@@ -29,6 +31,10 @@ const kinds: Record<string, 'good' | 'warn' | 'bad'> = { running: 'good', draini
 
 export const NoLeader = () => <Notice kind="bad">The cluster has no leader: nothing can be declared or changed until a majority of nodes is online.</Notice>
 
+export const Unfit = ({ nodes }: { nodes: Member[] }) => (
+  <>{nodes.filter(n => n.unfit).map(n => <Notice kind="bad" key={n.name}>Node <NodeLink name={n.name} /> is unfit to serve: {n.unfit}.</Notice>)}</>
+)
+
 export function ClusterView() {
   const { administrator } = useSession()
   const cluster = usePoll<Cluster>('brokerd/cluster', 2000)
@@ -39,6 +45,7 @@ export function ClusterView() {
       <Wait of={cluster}>
         {c => (
           <>
+            <Unfit nodes={c.nodes} />
             {!c.has_leader && <NoLeader />}
             <Card title={<Name>{c.name}</Name>} actions={administrator && c.nodes.length > 1 && (
               <button type="button" onClick={() => call('POST', 'rebalance/queues').then(() => tell('Rebalancing queues.'), e => tell(e.message))}>Rebalance queues</button>)}>
@@ -48,7 +55,7 @@ export function ClusterView() {
                   {c.nodes.map(n => (
                     <tr key={n.name}>
                       <td data-label="Node"><NodeLink name={n.name} /> {n.asked && <span class="quiet">this node</span>}</td>
-                      <td data-label="State"><Badge kind={kinds[n.state]}>{n.state}</Badge></td>
+                      <td data-label="State">{n.unfit ? <Badge kind="bad">unfit</Badge> : <Badge kind={kinds[n.state]}>{n.state}</Badge>}</td>
                       <td data-label="Queues" class="number">{count(n.queues)}</td>
                       <td data-label="Metadata role">{role(n)}</td>
                       <td data-label="AMQP listeners">{n.amqp_addresses?.join(', ')}</td>

@@ -49,6 +49,7 @@ function place(f: Finding): [string, string] | undefined {
     case 'connection_churn':
       return ['#/connections', 'Open the connections']
     case 'alarms':
+    case 'fitness':
     case 'maintenance':
     case 'nodes':
       return ['#/cluster', 'Open the cluster']

@@ -11,6 +11,7 @@ import type { Cluster, Member } from './cluster'
 interface Node {
   name: string
   running: boolean
+  unfit?: string
   being_drained?: boolean
   mem_used: number
   mem_limit: number
@@ -45,7 +46,7 @@ export function NodeLink({ name }: { name: string }) {
 /** role returns the part that a node has in replicating the metadata. */
 export const role = (m: Member) => (m.leader ? 'leader' : m.voter ? 'follower' : 'non-voter')
 
-const state = (n: Node) => (!n.running ? <Badge kind="bad">not running</Badge> : n.being_drained ? <Badge kind="warn">maintenance</Badge> : <Badge kind="good">running</Badge>)
+const state = (n: Node) => (n.unfit ? <Badge kind="bad">unfit</Badge> : !n.running ? <Badge kind="bad">not running</Badge> : n.being_drained ? <Badge kind="warn">maintenance</Badge> : <Badge kind="good">running</Badge>)
 
 /** Nodes lists all nodes with the resources that they use. */
 export function Nodes() {
@@ -78,7 +79,8 @@ export function NodeView({ name }: { name: string }) {
       <Wait of={node}>
         {n => (
           <>
-            {!n.running && <Notice kind="bad">This node is not running, or unreachable. The <a href="#/overview">overview</a> lists the queues that are down.</Notice>}
+            {n.unfit && <Notice kind="bad">This node is unfit to serve: {n.unfit}.</Notice>}
+            {!n.running && !n.unfit && <Notice kind="bad">This node is not running, or unreachable. The <a href="#/overview">overview</a> lists the queues that are down.</Notice>}
             {n.mem_alarm && <Notice kind="bad">Memory alarm: publishers are blocked on all nodes.</Notice>}
             {n.disk_free_alarm && <Notice kind="bad">Disk alarm: publishers are blocked on all nodes.</Notice>}
             {n.running && (

@@ -5,7 +5,7 @@ import { to } from '../route'
 import { useSession } from '../session'
 import { Card, explain, Name, Notice, Table, Tile, Wait } from '../ui'
 import { type Served, Growth, whyText } from '../why'
-import { type Cluster, NoLeader } from './cluster'
+import { type Cluster, NoLeader, Unfit } from './cluster'
 import { NodeLink, Nodes } from './node'
 
 interface Overview {
@@ -72,10 +72,11 @@ function Alarms() {
   const { data, error } = usePoll<Cluster>('brokerd/cluster')
   if (!data) return error ? <Notice kind="bad">{explain(error)}</Notice> : null
   // The cluster takes a killed node for unreachable at first, and for stopped later.
-  const lost = data.nodes.filter(n => n.state === 'unreachable' || n.state === 'stopped')
+  const lost = data.nodes.filter(n => !n.unfit && (n.state === 'unreachable' || n.state === 'stopped'))
   return (
     <>
       {data.alarms.map(a => <Notice kind="bad" key={a.node + a.resource}>Node <NodeLink name={a.node} /> has a {a.resource} alarm, {a.text}</Notice>)}
+      <Unfit nodes={data.nodes} />
       {!data.has_leader && <NoLeader />}
       {lost.map(n => <Notice kind="bad" key={n.name}>Node <NodeLink name={n.name} /> is not running, or unreachable.</Notice>)}
     </>
