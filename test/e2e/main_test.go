@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/brokerd/brokerd/test/kit/testdisk"
 	"github.com/brokerd/brokerd/test/kit/testproc"
 	"github.com/brokerd/brokerd/test/kit/testrabbit"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -37,6 +38,10 @@ var rabbit = testrabbit.Shared{Options: testrabbit.Options{
 }}
 
 func TestMain(m *testing.M) {
+	if err := testdisk.Isolate(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
 	testwait.OverlapBy(4)
 	flag.Parse()
 	if *seed == 0 {
