@@ -161,7 +161,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 
 // forwardRefused passes refused records of p to the dead-letter exchange.
 func (q *Queue) forwardRefused(p *Publication, letters []DeadLetter) {
-	if len(letters) == 0 {
+	if len(letters) == 0 || q.deadLetters.holdRefused(p, letters) {
 		return
 	}
 	l := &DeadLetterBatch{Reason: deadletter.MaxLen, Records: letters, Done: func() {}, Failed: func(bool) {}, queue: q, refused: true}

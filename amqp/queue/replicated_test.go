@@ -825,6 +825,32 @@ func BenchmarkReplicated(b *testing.B) {
 	}
 }
 
+// TestRefusedLettersWaitForRoutes fills a queue under reject-publish-dlx while its node is behind.
+func TestRefusedLettersWaitForRoutes(t *testing.T) {
+	t.Parallel()
+	var ready atomic.Pointer[func()]
+	var routed atomic.Int32
+	l := newEpochLog()
+	q := leading(l, func(o *Options) {
+		o.Settings = NoSettings
+		o.Settings.MaxLength, o.Settings.Overflow, o.Settings.DeadLetters = 1, RejectPublishDLX, true
+		o.Outdated = func(f func()) bool { return ready.CompareAndSwap(nil, &f) }
+		o.DeadLetter = func(b *DeadLetterBatch) {
+			routed.Add(int32(len(b.Records)))
+			b.Done()
+		}
+	})
+	publish(q, 1, 4, 16, true)
+	q.Begin()
+	testwait.Until(t, "the queue to refuse", func() bool { l.flush(q); return ready.Load() != nil || routed.Load() > 0 })
+	if l.flush(q); routed.Load() != 0 {
+		t.Fatal("a letter went before the routes were current")
+	}
+	(*ready.Load())()
+	testwait.Until(t, "the letters to go", func() bool { l.flush(q); return routed.Load() == 2 })
+	q.StepDown()
+}
+
 // TestDeadLettersWaitForRoutes has two leaders start with old metadata. The first has a letter to
 // route, and the second finds it in line for its target.
 func TestDeadLettersWaitForRoutes(t *testing.T) {

@@ -164,6 +164,24 @@ func (dl *deadLetters) keepRefused(letter DeadLetter, batch *Batch) run {
 	return r
 }
 
+// holdRefused makes refused messages of p wait with the other dead letters, if the routes are not
+// current or earlier ones wait.
+func (dl *deadLetters) holdRefused(p *Publication, letters []DeadLetter) bool {
+	if len(dl.drops) == 0 && !dl.stale && !dl.routesOutdated() {
+		return false
+	}
+	var batch *Batch
+	if p.DeadLetters { // their source keeps them until stored
+		batch = p.Batch
+	}
+	for _, letter := range letters {
+		r := dl.keepRefused(letter, batch)
+		dl.drops = addDrop(dl.drops, deadletter.MaxLen, r)
+		dl.q.pager.pageOut(r.blk)
+	}
+	return true
+}
+
 // waitRefused records how many deferred targets each refused message has. The queue does not wait
 // for their other targets.
 func (dl *deadLetters) waitRefused(l *DeadLetterBatch) {
