@@ -50,10 +50,11 @@ func (n *Node) writers(dir string) []diskwatch.Writer {
 	if n.phase.Load() != phaseServing {
 		return nil
 	}
+	replicas := n.broker.Leaders().Replicas()
 	return []diskwatch.Writer{
 		{Dir: metadataDir(dir), Stalled: n.broker.Meta().Stalled()},
-		{Dir: messagesDir(dir), Broken: broken(n.store.Trouble())},
-		{Dir: replicasDir(dir), Broken: broken(n.broker.Leaders().Replicas().Trouble())},
+		{Dir: messagesDir(dir), Stalled: n.store.Stalled(), Broken: broken(n.store.Trouble())},
+		{Dir: replicasDir(dir), Stalled: replicas.Stalled(), Broken: broken(replicas.Trouble())},
 	}
 }
 

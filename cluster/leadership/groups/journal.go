@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
@@ -162,4 +163,12 @@ func (g *Groups) Trouble() error {
 		return cmp.Or(j.Trouble(), g.stuck())
 	}
 	return nil
+}
+
+// Stalled is [journal.Journal.Stalled] for this node's journal.
+func (g *Groups) Stalled() time.Duration {
+	if j := g.written.Load(); j != nil {
+		return j.Stalled()
+	}
+	return 0
 }
