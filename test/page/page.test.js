@@ -589,6 +589,19 @@ test('a migration shows its progress, and is finished', async t => {
   await send(PAGE, 'DELETE', 'vhosts/legacy')
 })
 
+test('an unfit node is shown with its reason', async t => {
+  const page = await open(t, 'guest')
+  const cluster = await api('brokerd/cluster')
+  Object.assign(cluster.nodes.at(-1), { state: 'stopped', unfit: 'the disk of /data hangs' })
+  await page.route('**/brokerd/cluster', route => route.fulfill({ json: cluster }))
+  for (const name of ['Cluster', 'Overview']) {
+    await view(page, name)
+    await page.getByRole('heading', { name, exact: true }).waitFor()
+    await page.getByRole('alert').getByText('is unfit to serve: the disk of /data hangs').waitFor()
+  }
+  assert.equal(await page.getByText('is not running').count(), 0)
+})
+
 test('a killed node and its queues are shown as down', async t => {
   const page = await open(t, 'guest')
   await card(page, 'Nodes').getByRole('link', { name: 'west' }).click()
