@@ -369,7 +369,8 @@ func (d *diagnosis) reachable() {
 			evidence += d.copiesOn(n.GetId())
 			what, remedy := "cannot be reached", "start it"
 			if n.GetUnfit() != "" {
-				what, remedy = "has withdrawn from the cluster", "mend what the check fitness names"
+				what, remedy = "has withdrawn from the cluster", "mend the cause"
+				evidence = n.GetUnfit() + "; " + evidence
 			}
 			d.found("nodes", s, &adminv1.Finding{Object: n.GetName(), Finding: fmt.Sprintf("node '%s' %s", n.GetName(), what),
 				Evidence: evidence, Remedy: remedy + ", or remove it if it is lost for good (brokerctl cluster remove)"})
@@ -474,6 +475,11 @@ func (a *api) CheckHealth(ctx context.Context, r *adminv1.CheckHealthRequest) (*
 			&adminv1.CheckHealthRequest{LocalOnly: true})
 		for _, one := range answers {
 			out.Checks = append(out.Checks, one.GetChecks()...)
+		}
+		for _, n := range a.nodes() { // the other checks of such a node may wait for its disk
+			if n.GetUnfit() != "" && slices.Contains(out.UnreachableNodes, n.GetName()) {
+				out.Checks = append(out.Checks, &adminv1.HealthCheck{Name: "fitness", Reason: n.GetUnfit(), Node: n.GetName()})
+			}
 		}
 	}
 	out.Ok = len(out.UnreachableNodes) == 0 && !slices.ContainsFunc(out.Checks, func(c *adminv1.HealthCheck) bool { return !c.GetOk() })

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -44,8 +45,7 @@ type diskGroup struct {
 	sent      int
 }
 
-// startDiskGroup puts the victim's data directory on the disk, or only that part of it. The
-// victim's log goes there too if it is to hang.
+// startDiskGroup puts the victim's data directory on the disk, or only that part of it.
 func startDiskGroup(t *testing.T, nodes int, part string, edit func(*diskGroup)) *diskGroup {
 	g := &diskGroup{disk: testdisk.New(t), confirmed: map[string][]string{}}
 	g.group = newGroup(t, nodes, withPatience)
@@ -183,6 +183,14 @@ func (g *diskGroup) awaitNamed(via *member, part string, f diskFault) {
 	}
 }
 
+func (g *diskGroup) leadMetadata(m *member) {
+	g.t.Helper()
+	g.awaitText("^<nil>", func() string {
+		out, err := m.ctl("cluster", "transfer-leader", m.name)
+		return fmt.Sprint(err, out)
+	})
+}
+
 func (g *diskGroup) awaitReady() {
 	g.t.Helper()
 	g.awaitText("^200 ", func() string { return g.get(g.victim, "/health/ready") })
@@ -215,10 +223,7 @@ func TestBadDiskInCluster(t *testing.T) {
 			t.Parallel()
 			g := startDiskGroup(t, 3, c.part, c.edit)
 			other := g.nodes[2]
-			g.awaitText("^<nil>", func() string {
-				out, err := other.ctl("cluster", "transfer-leader", g.nodes[c.leader].name)
-				return fmt.Sprint(err, out)
-			})
+			g.leadMetadata(g.nodes[c.leader])
 			dismissed := make(chan struct{})
 			closed := g.victim.dial().NotifyClose(make(chan *amqp.Error, 1))
 			go func() { <-closed; close(dismissed) }()
@@ -272,7 +277,10 @@ func TestBadDiskAlone(t *testing.T) {
 
 			g.check(fault.end(g.disk))
 			g.awaitReady()
-			t.Logf("the message of the meantime: %v; the declare: %v", g.await(body, confirm), <-declared)
+			if err := g.await(body, confirm); err != nil && fault.says == hanging.says { // after an error it may be nacked
+				t.Error(err)
+			}
+			g.check(<-declared)
 			g.subscribe(g.victim, "new")
 			g.publish(g.victim)
 			g.victim.kill()
@@ -282,31 +290,42 @@ func TestBadDiskAlone(t *testing.T) {
 	}
 }
 
-// TestSlowDisk stalls the disk of the leader again and again, for longer than Raft's timeouts, but
-// not for store.stall_timeout.
+// TestSlowDisk stalls the disk of the leader again and again, for longer than Raft's timeouts but not
+// for store.stall_timeout. A busy machine may cause an election, but not each stall.
 func TestSlowDisk(t *testing.T) {
 	t.Parallel()
-	g := startDiskGroup(t, 3, "", func(g *diskGroup) { g.victim.set("store.stall_timeout", "1m") })
+	g := startDiskGroup(t, 3, "", func(*diskGroup) {})
 	other := g.nodes[2]
-	terms := func() (list []string) {
-		for line := range strings.Lines(g.get(other, "/metrics") + g.get(other, "/metrics/per-object")) {
-			if strings.HasPrefix(line, "rabbitmq_raft_term") {
-				list = append(list, line)
-			}
+	g.leadMetadata(g.victim)
+	term := func(label string) int {
+		found := regexp.MustCompile(`\nrabbitmq_raft_term\{` + label + `.*\} (\d+)`).FindStringSubmatch(g.get(other, "/metrics/per-object"))
+		if found == nil {
+			t.Fatalf("no term with %s", label)
 		}
-		return list
+		n, err := strconv.Atoi(found[1])
+		g.check(err)
+		return n
 	}
-	out, err := other.ctl("cluster", "transfer-leader", g.victim.name)
-	t.Log(out, err)
-	t.Log(terms())
-	for i := range 4 {
+	const stalls, ofMetadata, ofQueue = 3, `module="rabbit_khepri"`, `queue="old"`
+	before := map[string]int{ofMetadata: term(ofMetadata), ofQueue: term(ofQueue)}
+	for i := range stalls {
 		g.check(g.disk.Freeze())
 		thawed := make(chan error, 1)
 		time.AfterFunc(3*time.Second, func() { thawed <- g.disk.Thaw() })
+		if i%2 == 0 {
+			g.publish(other)
+		}
 		g.subscribe(other, fmt.Sprint("queue", i))
-		g.publish(other)
 		g.check(<-thawed)
-		t.Log(terms())
 	}
+	for label, was := range before {
+		if elections := term(label) - was; elections > 1 {
+			t.Errorf("%s: %d elections in %d stalls", label, elections, stalls)
+		}
+	}
+	if strings.Contains(g.victim.log(0), "this node is unfit") {
+		t.Error("the node has taken its slow disk for a hung one")
+	}
+	g.publish(g.victim)
 	g.verify(g.victim)
 }
