@@ -15,8 +15,12 @@ import (
 	"github.com/brokerd/brokerd/frontend/link"
 )
 
-// quorumLag is the interval at which RabbitMQ updates the listed counts of a quorum queue.
-const quorumLag = 5 * time.Second
+const (
+	// quorumLag is the interval at which RabbitMQ updates the listed counts of a quorum queue.
+	quorumLag = 5 * time.Second
+	// statisticsLag covers the default intervals of a queue, of the collector, and of the API's cache.
+	statisticsLag = 3 * quorumLag
+)
 
 // obstacles says why the last survey does not allow the migration to end.
 func (r *runner) obstacles() (list []string) {
@@ -102,6 +106,11 @@ func (r *runner) quiet() bool {
 	need := surveyPause
 	if at == there {
 		need += quorumLag
+	}
+	for n, q := range r.surveys[at].queues {
+		if q.hearsay && !r.spec.chosen(n.VHost) && !r.spec.OnlyChosen { // conclude cannot ask it
+			need = surveyPause + statisticsLag
+		}
 	}
 	return r.surveyed.Sub(r.quietSince) > need
 }

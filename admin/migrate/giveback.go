@@ -26,6 +26,17 @@ func (q *queueInfo) spares(failures uint32) bool {
 	return q.deliveryLimit < 0 || int64(failures) < q.deliveryLimit/2
 }
 
+// hold notes a message that cannot spare a failed delivery. One beyond half of its limit does not
+// wait: the source has failed during an earlier wait, and may do so again.
+func (t *transfer) hold(m link.Message) {
+	if int64(m.Failures) > t.origin.deliveryLimit/2 {
+		t.due = time.Time{}
+	} else if len(t.unplaced) == 0 {
+		t.due = time.Now().Add(holdLimit)
+	}
+	t.unplaced = append(t.unplaced, m)
+}
+
 // giveBack settles all messages that the source has delivered. It replaces those that cannot be
 // requeued with copies at the end of their queue, whose count starts over.
 func (t *transfer) giveBack(ctx context.Context) error {

@@ -3,6 +3,7 @@ package migrate
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/frontend/link"
@@ -45,6 +46,35 @@ func TestMessagesThatAreReadOnce(t *testing.T) {
 		m := link.Message{Properties: (&wire.Properties{Headers: wire.Table{c.header}}).Append(nil)}
 		if only091, convertible := examine(&m); only091 != c.only091 || convertible != c.convertible {
 			t.Errorf("case %d: only 0-9-1 %t, convertible %t", i, only091, convertible)
+		}
+	}
+}
+
+func TestMessageBeyondHalfOfItsLimitDoesNotWait(t *testing.T) {
+	t.Parallel()
+	tr := &transfer{origin: &queueInfo{deliveryLimit: 20}}
+	for _, c := range []struct {
+		failures uint32
+		waits    bool
+	}{{10, true}, {11, false}, {10, false}} {
+		if tr.hold(link.Message{Failures: c.failures}); tr.due.IsZero() == c.waits {
+			t.Errorf("after a message with %d failures, the batch is due at %v", c.failures, tr.due)
+		}
+	}
+}
+
+func TestFinishOutwaitsTheStatisticsOfAStreamThatWasNotChosen(t *testing.T) {
+	t.Parallel()
+	remote, err := scripted(t, map[string]string{"queues": `[{"vhost":"other","name":"s","type":"stream","messages":0}]`}).survey(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := new(Service).newRunner(&spec{Phase: finishing, VHosts: []string{"/"}})
+	r.surveys, r.quietSince = [2]*survey{there: remote, here: {}}, time.Now()
+	r.match()
+	for quiet, want := range map[time.Duration]bool{10 * time.Second: false, 20 * time.Second: true} {
+		if r.surveyed = r.quietSince.Add(quiet); r.quiet() != want {
+			t.Errorf("after %v: quiet is %t, obstacles %q", quiet, !want, r.obstacles())
 		}
 	}
 }

@@ -137,7 +137,6 @@ func (m *management) readQueues(ctx context.Context, v *survey) error {
 	for _, row := range live {
 		q := v.queues[row.name]
 		if q.replicas = row.Online.value; q.stream() {
-			q.messages = max(q.messages, row.Messages.value)
 			continue
 		}
 		minority := row.Members.known && row.Online.known && 2*len(row.Online.value) <= len(row.Members.value)

@@ -139,9 +139,10 @@ type transfer struct {
 	reading // see reread.go
 	// pin is a consumer that takes nothing. It keeps an auto-delete queue between the readings.
 	pin link.Source
-	// unplaced are the messages in hand that cannot spare a failed delivery, and since is when they came.
+	// unplaced are the messages in hand that cannot spare a failed delivery, and due is when
+	// they stop waiting for the destination.
 	unplaced []link.Message
-	since    time.Time
+	due      time.Time
 }
 
 func (p *pair) transfer(stop context.Context, s situation) (err error) {
@@ -156,7 +157,7 @@ func (p *pair) transfer(stop context.Context, s situation) (err error) {
 	}
 	t.obsolete = func(ctx context.Context) bool {
 		now, err := p.assess(ctx)
-		return err == nil && (!now.move || now.from != s.from) || len(t.unplaced) > 0 && time.Since(t.since) > holdLimit
+		return err == nil && (!now.move || now.from != s.from) || len(t.unplaced) > 0 && time.Now().After(t.due)
 	}
 	err = t.prepareRereading(ctx)
 	for again := err == nil; again; again = err == nil && t.continues(stop, ctx, 1) {
@@ -252,7 +253,7 @@ func (t *transfer) forward(wait, ctx context.Context) (received int, err error) 
 	batch = t.sift(ctx, batch)
 	for _, m := range batch {
 		if t.largest = max(t.largest, int64(len(m.Body)), 1); !t.origin.spares(m.Failures) {
-			t.unplaced, t.since = append(t.unplaced, m), time.Now()
+			t.hold(m)
 		}
 	}
 	for len(batch) > 0 {

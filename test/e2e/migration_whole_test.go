@@ -39,7 +39,6 @@ func TestMigrationLosesNothing(t *testing.T) {
 	}
 
 	old.close()
-	m.connect(m.old.AddVHost(t, "not chosen")).withClose(func(c *migrationClient) { c.declare("empty", streamType) })
 	out, err := m.try("migrate", "finish", "--wait", "2m")
 	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 1 || len(m.status().Warnings) != 1 {
 		t.Errorf("the finish has ended with %v, want 1 for one loss:\n%s", err, out)
@@ -107,12 +106,10 @@ func (m *migration) autoDeleteBacklog(old *migrationClient) func() {
 		m.until("the queue goes with its last consumer", func() bool { return !strings.Contains(m.run("queues", "list"), "visited") })
 
 		clear(got)
-		m.here().withClose(func(moved *migrationClient) {
-			deliveries := moved.subscribe("left", nil)
-			m.collect(deliveries, got, 1)
-			moves.close()
-			m.collect(deliveries, got, backlog)
-		})
+		deliveries := m.here().subscribe("left", nil) // it stays through the finish, which must find no loss
+		m.collect(deliveries, got, 1)
+		moves.close()
+		m.collect(deliveries, got, backlog)
 	}
 }
 
