@@ -46,7 +46,7 @@ func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreami
 		}
 		first.Warnings = append(first.Warnings, text(w.Error()))
 	}
-	queues := a.backupQueues(s, r.GetVhost())
+	queues := a.backupQueues(s, r.GetVhost(), r.GetExchangeKeys())
 	first.Warnings = append(first.Warnings, a.awaitRelays(stream.Context(), queues)...)
 	if err := stream.Send(first); err != nil {
 		return err
@@ -70,8 +70,8 @@ func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreami
 
 // backupQueues returns the queues that the definitions restore, with sources of messages first.
 // Each is saved at its own instant, so a message that moves between two may be saved twice. In the
-// opposite order it would be lost.
-func (a *api) backupQueues(s *meta.State, vhost string) (list []*meta.Queue) {
+// opposite order it would be lost. The keys of exchanges precede all, so that none lacks its message.
+func (a *api) backupQueues(s *meta.State, vhost string, exchangeKeys bool) (list []*meta.Queue) {
 	rank := make(map[*meta.Queue]int)
 	for q := range s.AllQueues() {
 		name := q.Name
@@ -79,11 +79,14 @@ func (a *api) backupQueues(s *meta.State, vhost string) (list []*meta.Queue) {
 		if store {
 			name = exchange
 		}
-		if vhost != "" && q.VHost != vhost || q.Exclusive || q.Sequences() || strings.HasPrefix(name, "amq.") && !q.IsMQTTStore() ||
+		if vhost != "" && q.VHost != vhost || q.Exclusive || q.Sequences() && !exchangeKeys ||
+			strings.HasPrefix(name, "amq.") && !q.IsMQTTStore() ||
 			!utf8.ValidString(q.Name) || !utf8.ValidString(q.VHost) {
 			continue
 		}
 		switch {
+		case q.Sequences():
+			rank[q] = -1
 		case store:
 		case a.hasDeadLetterExchange(q):
 			rank[q] = 1
@@ -190,8 +193,13 @@ func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreaming
 			return err
 		}
 	}
+	for _, part := range saved.Keys {
+		if err := stream.Send(&adminv1.SaveQueueResponse{Keys: part}); err != nil {
+			return err
+		}
+	}
 	return stream.Send(&adminv1.SaveQueueResponse{End: &adminv1.SavedQueue{Moment: timestamppb.New(time.UnixMilli(saved.Moment)),
-		Messages: present.Messages, Lost: saved.Lost, Next: saved.Next, Epoch: epoch(saved.Log), Partial: partial}})
+		Messages: present.Messages, Lost: saved.Lost, Next: saved.Next, Epoch: epoch(saved.Log), Partial: partial, HasKeys: saved.HasKeys}})
 }
 
 // pass copies messages from receive to send until io.EOF.
@@ -281,14 +289,20 @@ func (a *api) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.RestoreQueu
 		}
 		return stream.SendAndClose(answer)
 	}
-	n, err := a.restoreQueue(ctx, engine, first, stream.Recv)
+	answer := &adminv1.RestoreQueueResponse{}
+	if len(first.GetKeys()) > 0 {
+		answer.Keys, err = restoreKeys(engine, first, stream.Recv)
+	} else {
+		answer.Messages, err = a.restoreQueue(ctx, engine, first, stream.Recv)
+		answer.OverLimit = engine.OverLimit()
+	}
 	if engine.Deleted() || a.Broker.State().QueueByID(q.ID) == nil {
 		return status.Errorf(codes.NotFound, "queue '%s' in vhost '%s' was deleted meanwhile", first.GetName(), first.GetVhost())
 	}
 	if err != nil {
 		return toStatus(err)
 	}
-	return stream.SendAndClose(&adminv1.RestoreQueueResponse{Messages: n})
+	return stream.SendAndClose(answer)
 }
 
 // restoring is one call of RestoreQueue at the node that leads the queue.
@@ -299,6 +313,8 @@ type restoring struct {
 	batch  queue.Batch
 	flow   restoreFlow
 	count  uint64
+
+	keysFollow bool
 }
 
 // requestReader reads the blocks of successive requests as one byte stream.
@@ -335,10 +351,8 @@ func (r *requestReader) Read(b []byte) (int, error) {
 func (a *api) restoreQueue(ctx context.Context, engine *queue.Queue, first *adminv1.RestoreQueueRequest, receive func() (*adminv1.RestoreQueueRequest, error)) (uint64, error) {
 	defer keepUsed(engine)()
 	done := make(chan struct{})
-	r := &restoring{engine: engine, parts: requestReader{next: first, receive: receive}, flow: restoreFlow{freed: make(chan struct{}, 1)}}
-	if m := first.GetMoment(); m != nil {
-		r.shift = time.Since(m.AsTime()).Milliseconds()
-	}
+	r := &restoring{engine: engine, shift: ageOf(first), keysFollow: first.GetKeysFollow(),
+		parts: requestReader{next: first, receive: receive}, flow: restoreFlow{freed: make(chan struct{}, 1)}}
 	// Like a transaction, the restore counts as one message in the batch, and fails as a whole.
 	r.batch = queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}
 	r.batch.Add()
@@ -441,7 +455,7 @@ func (r *restoring) publish(ctx context.Context, p *queue.Publication) error {
 	r.count += uint64(p.Block.Count)
 	p.Batch, p.Flow = &r.batch, &r.flow
 	r.batch.Add()
-	r.engine.Restore(p, r.parts.past)
+	r.engine.Restore(p, r.parts.past, r.keysFollow)
 	return nil
 }
 

@@ -136,8 +136,13 @@ func (a *api) apply(ctx context.Context, data []byte, file, vhost string, skip b
 
 func (a *api) ImportDefinitions(ctx context.Context, r *adminv1.ImportDefinitionsRequest) (*adminv1.ImportDefinitionsResponse, error) {
 	// brokerctl 0.2.0 restores a backup by a request that equals its import of a file of this name.
-	// Holding back is the safe guess: the answer warns of it, and that release started no links.
-	if r.GetHoldBackLinks() || r.HoldBackLinks == nil && r.GetFile() == "definitions.json" {
+	// A restore is the safe guess: the answer warns of links that are held back, and that release
+	// neither started links nor had the limits that a restore is exempt from.
+	restores := r.GetFile() == "definitions.json" && (r.HoldBackLinks == nil || r.GetHoldBackLinks())
+	if restores {
+		ctx = cluster.Restore(ctx)
+	}
+	if restores || r.GetHoldBackLinks() {
 		ctx = cluster.HoldBack(ctx)
 	}
 	p, err := a.apply(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), r.GetSkipInvalid(), definitions.ApplyOptions{Spread: r.GetSpreadLeaders()})

@@ -68,10 +68,7 @@ func (a *api) saveRetained(ctx context.Context, q *meta.Queue, send func(*adminv
 
 // restoreRetained is RestoreQueue for an MQTT store.
 func (a *api) restoreRetained(ctx context.Context, parts *requestReader, answer func(*adminv1.RestoreQueueResponse) error) error {
-	vhost, shift, count := parts.next.GetVhost(), int64(0), uint64(0)
-	if m := parts.next.GetMoment(); m != nil {
-		shift = time.Since(m.AsTime()).Milliseconds()
-	}
+	vhost, shift, count := parts.next.GetVhost(), ageOf(parts.next), uint64(0)
 	for blocks := backup.NewBlocks(parts); ; {
 		_, records, err := a.nextBlock(ctx, blocks)
 		if errors.Is(err, io.EOF) {

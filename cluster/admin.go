@@ -165,7 +165,7 @@ func (b *Broker) ClearTopicPermissions(ctx context.Context, user, vhost string) 
 
 // PutPolicy creates or replaces a policy or operator policy. See CheckPolicy for errors.
 func (b *Broker) PutPolicy(ctx context.Context, p meta.Policy) (created bool, err error) {
-	if err := CheckPolicy(&p); err != nil {
+	if err := CheckPolicy(ctx, &p); err != nil {
 		return false, err
 	}
 	r, err := b.cluster.Propose(ctx, meta.PutPolicy{Policy: p})

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -51,11 +52,15 @@ func CheckTopicPermission(p *meta.TopicPermission) error {
 
 // CheckPolicy validates a policy or operator policy. For an invalid value in the definition,
 // ArgumentError.Field is its key.
-func CheckPolicy(p *meta.Policy) error {
+func CheckPolicy(ctx context.Context, p *meta.Policy) error {
 	if err := checkName("policy", "name", p.Name); err != nil {
 		return err
 	}
-	err := policy.Validate(p)
+	validate := policy.Validate
+	if Restores(ctx) {
+		validate = policy.ValidateStored
+	}
+	err := validate(p)
 	var wrong *policy.Error
 	if !errors.As(err, &wrong) {
 		return err
@@ -68,8 +73,8 @@ func CheckPolicy(p *meta.Policy) error {
 }
 
 // CheckParameter checks a runtime parameter as PutParameter does.
-func CheckParameter(p *meta.Parameter) error {
-	if err := checkParameter(p); err != nil {
+func CheckParameter(ctx context.Context, p *meta.Parameter) error {
+	if err := checkParameter(ctx, p); err != nil {
 		return err
 	}
 	if !json.Valid(p.Value) {

@@ -46,7 +46,7 @@ func (b *Broker) setLimits(ctx context.Context, p meta.Parameter, value []byte) 
 // PutParameter creates or replaces a runtime parameter. The component vhost-limits sets the limits
 // of its vhost. Policies and user limits have their own methods.
 func (b *Broker) PutParameter(ctx context.Context, p meta.Parameter) (created bool, err error) {
-	if err := CheckParameter(&p); err != nil {
+	if err := CheckParameter(ctx, &p); err != nil {
 		return false, err
 	}
 	if err := b.Authorize(ctx, &p); err != nil {

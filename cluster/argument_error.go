@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -97,11 +98,11 @@ func checkQueueTypeName(entity, field, name string) error {
 }
 
 // checkParameter checks a runtime parameter that is stored as it comes.
-func checkParameter(p *meta.Parameter) error {
+func checkParameter(ctx context.Context, p *meta.Parameter) error {
 	if err := checkName("parameter", "name", p.Name); err != nil {
 		return err
 	}
-	if len(p.Value) > wire.MaxTableLen || jsonsize.Values(p.Value) > wire.MaxValues {
+	if !Restores(ctx) && (len(p.Value) > wire.MaxTableLen || jsonsize.Values(p.Value) > wire.MaxValues) {
 		return &ArgumentError{Entity: "parameter", Field: "value",
 			Want: fmt.Sprintf("at most %d bytes and %d values", wire.MaxTableLen, wire.MaxValues)}
 	}

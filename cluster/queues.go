@@ -134,7 +134,7 @@ func nameQueue(s *QueueSpec, vhost string) error {
 
 // checkNewQueue makes the checks that a redeclare skips.
 func (a *Access) checkNewQueue(r resource, s *QueueSpec) error {
-	return cmp.Or(a.checkTarget(r, s.Arguments, argDeadLetter), checkQueueArguments(r, s.Arguments), checkQueueType(r, s))
+	return cmp.Or(a.checkTarget(r, s.Arguments, argDeadLetter), checkQueueArguments(r, s.checkedArguments()), checkQueueType(r, s))
 }
 
 // makeQueue proposes a new queue. made is false if another client declared it first.

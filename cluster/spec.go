@@ -20,6 +20,8 @@ type QueueSpec struct {
 	Here bool
 	// Turn, if not 0, overrides them too: consecutive values choose the leader round-robin.
 	Turn int
+	// Restored accepts any value for the arguments that an earlier release did not check.
+	Restored bool
 }
 
 // BindingSpec holds the parameters of a bind or unbind. Destination is a queue for queue.bind and

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/dedup"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -72,6 +73,7 @@ type Queue struct {
 	Lost     uint64    `json:"lost,omitempty"`
 	Present  []byte    `json:"present,omitempty"` // see the package comment
 	Held     []byte    `json:"held,omitempty"`    // see the package comment
+	Keys     []byte    `json:"keys,omitzero"`     // see the package comment; empty differs from nil
 	Parts    []Part    `json:"parts,omitempty"`   // where its blocks are, in order
 	Next     []uint64  `json:"next,omitempty"`    // for the next incremental backup
 	Epoch    string    `json:"epoch,omitempty"`
@@ -201,6 +203,9 @@ func (b *Backup) Verify(ctx context.Context, progress func(done, total int)) err
 		}
 		queues++
 		messages += q.Messages
+		if len(q.Keys)%dedup.EntryLen != 0 {
+			return fmt.Errorf("%w: queue '%s' in vhost '%s' has a part of a deduplication key", ErrDamaged, q.Name, q.VHost)
+		}
 		if q.Stream != nil {
 			return b.streamBlocks(q, func([]byte, uint64) error { return nil })
 		}

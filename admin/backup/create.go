@@ -139,6 +139,13 @@ func (c *creation) run(ctx context.Context) error {
 		if status.Code(err) == codes.NotFound {
 			continue // it was deleted meanwhile
 		}
+		if exchange, ok := keysOf(q.GetName()); ok && status.Code(err) == codes.Unavailable {
+			if c.opts.Warn != nil { // the messages matter more
+				c.opts.Warn(fmt.Sprintf("the deduplication keys of exchange '%s' in vhost '%s' are not saved: %s",
+					exchange, q.GetVhost(), status.Convert(err).Message()))
+			}
+			continue
+		}
 		if err != nil {
 			return fmt.Errorf("queue '%s' in vhost '%s': %w", q.GetName(), q.GetVhost(), err)
 		}
@@ -182,7 +189,7 @@ func (c *creation) readSince() error {
 	c.info.Since = b.Info.ID
 	c.before = make(map[uint64]*Queue)
 	return b.Queues(func(q *Queue) error {
-		q.Present, q.Held, q.Stream = nil, nil, nil
+		q.Present, q.Held, q.Keys, q.Stream = nil, nil, nil, nil
 		c.before[q.ID] = q
 		return nil
 	})
@@ -190,7 +197,7 @@ func (c *creation) readSince() error {
 
 // list writes the definitions and returns the queues.
 func (c *creation) list(ctx context.Context) (queues []*adminv1.BackupQueue, err error) {
-	list, err := c.client.ListBackup(ctx, &adminv1.ListBackupRequest{Vhost: c.opts.VHost})
+	list, err := c.client.ListBackup(ctx, &adminv1.ListBackupRequest{Vhost: c.opts.VHost, ExchangeKeys: true})
 	if err != nil {
 		return nil, err
 	}
@@ -284,6 +291,9 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue) (*Queue, er
 	}
 	out.Moment, out.Messages, out.Lost = end.GetMoment().AsTime(), end.GetMessages(), end.GetLost()
 	out.Present, out.Held, out.Next, out.Epoch = answers.present, answers.held, end.GetNext(), end.GetEpoch()
+	if end.GetHasKeys() {
+		out.Keys = append([]byte{}, answers.keys...)
+	}
 	if out.Stream = end.GetStream(); out.Stream != nil {
 		c.info.Format = formatStreams
 		if out.Lost > 0 && c.opts.Warn != nil {
@@ -361,6 +371,7 @@ type answerReader struct {
 	size    int64
 	present []byte
 	held    []byte
+	keys    []byte
 	end     *adminv1.SavedQueue
 }
 
@@ -373,6 +384,7 @@ func (r *answerReader) Read(b []byte) (int, error) {
 		r.data = m.GetBlocks()
 		r.present = append(r.present, m.GetPresent()...)
 		r.held = append(r.held, m.GetHeld()...)
+		r.keys = append(r.keys, m.GetKeys()...)
 		if m.GetSize() > 0 {
 			r.size = int64(m.GetSize())
 		}

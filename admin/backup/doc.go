@@ -36,6 +36,10 @@
 // reason, and the position in the order of dead-lettering. A reader that ignores the field restores
 // these messages as ready.
 //
+// The field "keys" has the deduplication keys of a queue with x-cache-size or x-cache-ttl, or of an
+// exchange, oldest first: 16 bytes of hash, and the time of arrival in Unix milliseconds as 8 bytes,
+// little-endian. Without the field, a queue gets the keys of its messages.
+//
 // An incremental backup hard-links those message files of the previous backup that it still needs.
 // Every backup is therefore complete, and any one can be deleted.
 //
@@ -52,6 +56,6 @@
 //
 // # Memory
 //
-// Create holds one block, the runs of one queue, and the queue lines of the previous backup.
-// CreateTar also buffers each file until it is complete.
+// Create holds one block, the runs and keys of one queue, and the queue lines of the previous
+// backup. CreateTar also buffers each file until it is complete.
 package backup

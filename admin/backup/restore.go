@@ -68,9 +68,12 @@ func (r *restoration) fill(ctx context.Context, wanted func(*Queue) bool) error 
 		if o.VHost != "" && q.VHost != o.VHost || !wanted(q) {
 			return nil
 		}
-		if q.Messages > 0 || q.Stream != nil {
+		if q.Messages > 0 || q.Stream != nil || len(q.Keys) > 0 {
 			before := r.progress
 			err := r.queue(ctx, q)
+			if err == nil && len(q.Keys) > 0 {
+				err = r.keys(ctx, q)
+			}
 			if status.Code(err) == codes.NotFound { // expired or deleted
 				r.progress = before
 				r.progress.Total -= countQueue(q.Name)
@@ -199,6 +202,10 @@ func (r *restoration) queue(ctx context.Context, q *Queue) error {
 	if answer.GetMessages() != q.Messages {
 		return fmt.Errorf("it has taken %d messages of %d", answer.GetMessages(), q.Messages)
 	}
+	if answer.GetOverLimit() {
+		r.warn(fmt.Sprintf("queue '%s' in vhost '%s' holds more than its limit, because unacknowledged messages are ready again; "+
+			"it drops the oldest if it restarts or moves before they are consumed", q.Name, q.VHost))
+	}
 	return nil
 }
 
@@ -236,13 +243,18 @@ func (r *restoration) added(ctx context.Context, s *sending, messages uint64, by
 	return s.flush()
 }
 
-// open opens a stream to a queue. It first probes with empty ones until the queue has a leader.
-func (r *restoration) open(ctx context.Context, q *Queue) (grpc.ClientStreamingClient[adminv1.RestoreQueueRequest, adminv1.RestoreQueueResponse], error) {
+// request returns the first part of a restore of q.
+func (r *restoration) request(q *Queue) *adminv1.RestoreQueueRequest {
 	vhost := q.VHost
 	if r.opts.VHost != "" {
 		vhost = r.opts.As
 	}
-	first := &adminv1.RestoreQueueRequest{Vhost: vhost, Name: q.Name, Moment: timestamppb.New(q.Moment)}
+	return &adminv1.RestoreQueueRequest{Vhost: vhost, Name: q.Name, Moment: timestamppb.New(q.Moment)}
+}
+
+// open opens a stream to a queue. It first probes with empty ones until the queue has a leader.
+func (r *restoration) open(ctx context.Context, q *Queue) (grpc.ClientStreamingClient[adminv1.RestoreQueueRequest, adminv1.RestoreQueueResponse], error) {
+	first := r.request(q)
 	client := adminv1.NewBackupServiceClient(r.conn)
 	err := retry(ctx, r.opts.Warn, func() (int64, error) {
 		empty, err := client.RestoreQueue(ctx)
@@ -262,7 +274,7 @@ func (r *restoration) open(ctx context.Context, q *Queue) (grpc.ClientStreamingC
 	if err != nil {
 		return nil, err
 	}
-	first.Stream = q.Stream
+	first.Stream, first.KeysFollow = q.Stream, q.Keys != nil
 	return stream, stream.Send(first)
 }
 

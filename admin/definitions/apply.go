@@ -213,6 +213,7 @@ func (a *application) put(ctx context.Context, step *Step) (err error) {
 		_, err = a.b.DeclareExchange(ctx, i.VHost, *i.spec())
 	case *queue:
 		spec := *i.spec()
+		spec.Restored = cluster.Restores(ctx)
 		if a.o.Spread {
 			spec.Turn = 1 + int(i.index)
 		}

@@ -112,6 +112,27 @@ func numberOf(v *value) (wire.Value, *argumentError) {
 	return wire.Double(f), nil
 }
 
+// narrow gives the integers in v the fewest bits, and changes its tables and arrays in place. With
+// 64 bits each, the arguments of a backup may not fit into the command that once stored them.
+func narrow(v wire.Value) wire.Value {
+	for i := range v.Table {
+		v.Table[i].Value = narrow(v.Table[i].Value)
+	}
+	for i := range v.Array {
+		v.Array[i] = narrow(v.Array[i])
+	}
+	switch {
+	case v.Kind != wire.KindInt64:
+	case v.Int == int64(int8(v.Int)):
+		v.Kind = wire.KindInt8
+	case v.Int == int64(int16(v.Int)):
+		v.Kind = wire.KindInt16
+	case v.Int == int64(int32(v.Int)):
+		v.Kind = wire.KindInt32
+	}
+	return v
+}
+
 // appendTable appends a table as a JSON object. The first of several equal names wins.
 func appendTable(b []byte, t wire.Table, sorted bool) []byte {
 	if sorted {

@@ -2,6 +2,7 @@ package definitions
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -78,8 +79,12 @@ func (v *value) find(right func(name string) bool) *value {
 	return nil
 }
 
-// maxNesting bounds the depth of arrays and objects. It is a little below wire.MaxDepth.
-const maxNesting = 100
+const (
+	// maxNesting bounds the depth of arrays and objects. It is a little below wire.MaxDepth.
+	maxNesting = 100
+	// maxStoredNesting replaces it for stored JSON. It is the limit of encoding/json.
+	maxStoredNesting = 10_000
+)
 
 // scanner reads JSON, and stops at the first error, which is a *Problem.
 type scanner struct {
@@ -87,6 +92,8 @@ type scanner struct {
 	data  []byte
 	pos   int
 	depth int
+	// deepest replaces maxNesting unless it is 0.
+	deepest int
 
 	// Once values exceeds most, unless that is 0, the scanner keeps nothing of what it reads.
 	values, most int
@@ -202,8 +209,8 @@ func (s *scanner) sequence(open, end byte, element func() error) error {
 	s.pos++
 	s.depth++
 	defer func() { s.depth-- }()
-	if s.depth > maxNesting {
-		return s.wrong(s.pos-1, "nested deeper than %d levels", maxNesting)
+	if most := cmp.Or(s.deepest, maxNesting); s.depth > most {
+		return s.wrong(s.pos-1, "nested deeper than %d levels", most)
 	}
 	for !s.next(end) {
 		if err := element(); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/textfile"
 )
 
@@ -24,7 +25,7 @@ const maxMistakes = 100_000
 // must not change while the definitions or their plans are in use.
 //
 // Unknown fields and reserved names, which RabbitMQ ignores too, cause warnings. So do definitions
-// that have no effect here.
+// that have no effect here. With a context from [cluster.Restore], the limits on new input are off.
 func Parse(ctx context.Context, data []byte, file string) (*Definitions, error) {
 	return parse(ctx, data, file, false)
 }
@@ -39,11 +40,14 @@ func parse(ctx context.Context, data []byte, file string, skip bool) (*Definitio
 		return nil, Errors{{Position: Position{File: file}, Text: fmt.Sprintf("%d bytes, want at most %d", len(data), maxFile)}}
 	}
 	data = textfile.UTF8(data)
-	p := &parser{ctx: ctx, d: newDefinitions(), src: &source{name: file, data: data}}
+	p := &parser{ctx: ctx, d: newDefinitions(), src: &source{name: file, data: data}, restores: cluster.Restores(ctx)}
 	if skip {
 		p.wrong.most = maxSkipped
 	}
 	p.s = &scanner{src: p.src, data: data, most: wire.MaxRequestValues}
+	if p.restores { // a stored value takes at least a byte
+		p.s.most, p.s.deepest = meta.MaxCommandLen, maxStoredNesting
+	}
 	if err := p.file(); err != nil {
 		var problem *Problem
 		if !errors.As(err, &problem) {
@@ -72,6 +76,7 @@ func parse(ctx context.Context, data []byte, file string, skip bool) (*Definitio
 
 type parser struct {
 	ctx      context.Context
+	restores bool // see cluster.Restore
 	d        *Definitions
 	src      *source
 	s        *scanner
@@ -382,6 +387,10 @@ func (f *fields) arguments() []byte {
 		return nil
 	}
 	content := t.Encode()
+	if len(content) > maxArguments && f.p.restores {
+		narrow(wire.TableValue(t))
+		return t.Encode()
+	}
 	if len(content) > maxArguments {
 		f.refuse(v, "arguments", fmt.Sprintf("%d bytes when encoded, want at most %d", len(content), maxArguments))
 		return nil
@@ -396,7 +405,7 @@ func (f *fields) raw(v *value, name string) []byte {
 		return nil
 	}
 	content := appendValue(nil, v, false)
-	if len(content) > maxRaw {
+	if len(content) > maxRaw && !f.p.restores {
 		f.refuse(v, name, fmt.Sprintf("%d bytes, want at most %d", len(content), maxRaw))
 		return nil
 	}

@@ -58,7 +58,7 @@ func (p *parser) vhost(f *fields) {
 	}
 	l := &parameter{origin: v.origin, Parameter: meta.Parameter{VHost: v.Name, Component: cluster.VHostLimitsComponent,
 		Name: cluster.VHostLimitsName, Value: appendLimits(nil, limits)}}
-	p.checked(f, l, cluster.CheckParameter(&l.Parameter))
+	p.checked(f, l, cluster.CheckParameter(p.ctx, &l.Parameter))
 }
 
 func vhostProperties(v *vhost, f *fields) {
@@ -212,7 +212,7 @@ func (p *parser) parameter(f *fields) {
 	if checked.VHost == "" {
 		checked.VHost = "/" // global ones have no component
 	}
-	if err := cluster.CheckParameter(&checked); err != nil {
+	if err := cluster.CheckParameter(p.ctx, &checked); err != nil {
 		p.checked(f, r, err)
 		return
 	}
@@ -246,7 +246,7 @@ func (p *parser) addPolicy(f *fields, r *policy, hasVHost bool) {
 	if !hasVHost { // as for parameters
 		p.without = append(p.without, r)
 	}
-	err := cluster.CheckPolicy(&r.Policy)
+	err := cluster.CheckPolicy(p.ctx, &r.Policy)
 	p.checked(f, r, err)
 	if why := cluster.IdlePolicy(&r.Policy); err == nil && why != "" {
 		p.warn(r.at, r.path()+".definition", why)
@@ -262,7 +262,7 @@ func (p *parser) globalParameter(f *fields) {
 	if why := cluster.IdleParameter(&r.Parameter); why != "" {
 		p.warn(r.at, r.path(), why)
 	}
-	p.checked(f, r, cluster.CheckParameter(&r.Parameter))
+	p.checked(f, r, cluster.CheckParameter(p.ctx, &r.Parameter))
 }
 
 func (p *parser) policy(f *fields) {
@@ -381,7 +381,13 @@ func (p *parser) queue(f *fields) {
 		return
 	}
 	p.homeless(q, given)
-	p.checked(f, q, cluster.CheckQueue(q.VHost, q.spec()))
+	spec := q.spec()
+	err := cluster.CheckQueue(q.VHost, spec)
+	if spec.Restored = true; err != nil && p.restores && cluster.CheckQueue(q.VHost, spec) == nil {
+		p.warn(q.at, q.path()+".arguments", "restored as they were, and without effect where they are wrong: "+err.Error())
+		err = nil
+	}
+	p.checked(f, q, err)
 }
 
 // typeQueue takes the type from RabbitMQ 4's field or the argument. Classic needs no argument.

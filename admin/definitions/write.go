@@ -1,6 +1,7 @@
 package definitions
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -131,13 +132,28 @@ func compact(raw []byte) []byte {
 	return appendValue(nil, &v, false)
 }
 
-// readValue parses JSON that does not come from a file.
+// readValue parses stored JSON. That may have what a file may not: the last of repeated members
+// then wins, and broken characters become U+FFFD, as they do when the broker reads the value.
 func readValue(raw []byte) (v value, ok bool) {
 	if !json.Valid(raw) {
 		return v, false
 	}
-	s := &scanner{src: &source{data: raw}, data: raw}
-	v, err := s.value()
+	scan := func() (value, error) {
+		return (&scanner{src: &source{data: raw}, data: raw, deepest: maxStoredNesting}).value()
+	}
+	v, err := scan()
+	if err == nil {
+		return v, true
+	}
+	var decoded any
+	d := json.NewDecoder(bytes.NewReader(raw))
+	d.UseNumber()
+	if err = d.Decode(&decoded); err == nil {
+		raw, err = json.Marshal(decoded)
+	}
+	if err == nil {
+		v, err = scan()
+	}
 	return v, err == nil
 }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// entryLen is the encoded length of an Entry: the key, and the time as a little-endian number.
-const entryLen = len(Key{}) + 8
+// EntryLen is the encoded length of an Entry: the key, and the time as a little-endian number.
+const EntryLen = len(Key{}) + 8
 
 // Small records are merged in two stages, so that a window has about one record for every
 // manyEntries entries and each entry is written at most three times.
@@ -30,19 +30,24 @@ func AppendEntry(b []byte, e Entry) []byte {
 
 // EachEntry calls visit for the encoded entries in b.
 func EachEntry(b []byte, visit func(Entry)) {
-	for ; len(b) >= entryLen; b = b[entryLen:] {
+	for ; len(b) >= EntryLen; b = b[EntryLen:] {
 		visit(Entry{Key(b), int64(binary.LittleEndian.Uint64(b[len(Key{}):]))})
 	}
 }
 
-// keysPerPiece bounds the keys in one piece of Window.Keys.
-const keysPerPiece = 4096
+// KeysPerPiece bounds the keys in one piece of Window.Keys.
+const KeysPerPiece = 4096
 
 // Keys returns the window, encoded as by AppendEntry, oldest first, in pieces.
-func (w *Window) Keys() (pieces [][]byte) {
+func (w *Window) Keys() [][]byte { return w.keysBut(nil) }
+
+func (w *Window) keysBut(omitted map[Key]*Claim) (pieces [][]byte) {
 	n := 0
 	w.Each(func(e Entry) {
-		if n%keysPerPiece == 0 {
+		if omitted[e.Key] != nil {
+			return
+		}
+		if n%KeysPerPiece == 0 {
 			pieces = append(pieces, nil)
 		}
 		n++
@@ -68,7 +73,7 @@ type record struct {
 	value []byte // nil once it has become too large to be merged
 }
 
-func (r *record) entries() int { return int(r.desc.Size) / entryLen }
+func (r *record) entries() int { return int(r.desc.Size) / EntryLen }
 
 // NewJournal returns the journal of the queue id and loads the recovered states into w. states is
 // nil for a new queue.

@@ -47,6 +47,13 @@ func (g *Sequencer) Keys() [][]byte {
 	return g.window.Keys()
 }
 
+// SettledKeys is Keys without those of open claims, whose messages may not have reached a queue.
+func (g *Sequencer) SettledKeys() [][]byte {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.window.keysBut(g.holders)
+}
+
 // End stops logging, because the exchange was deleted or its sequencer has moved to another node.
 // Open claims may still be settled.
 func (g *Sequencer) End() {

@@ -50,7 +50,7 @@ func TestSequencer(t *testing.T) {
 	}
 	var failed []uint64
 	first.Settle(func(seq uint64) bool { return seq == 2 }, func(f []uint64) { failed = append(f, 100) })
-	if len(l.ops) != 1 || len(l.ops[0].Records) != entryLen || len(kept) > 0 || failed != nil {
+	if len(l.ops) != 1 || len(l.ops[0].Records) != EntryLen || len(kept) > 0 || failed != nil {
 		t.Fatalf("%d ops, %d outcomes, %v failed before key 1 is logged", len(l.ops), len(kept), failed)
 	}
 	l.finish(nil)
@@ -93,7 +93,7 @@ func TestSequencer(t *testing.T) {
 	if len(l.ops) != 0 || !settled {
 		t.Errorf("%d ops after the end of the exchange, settled: %v", len(l.ops), settled)
 	}
-	if pieces := g.Keys(); len(pieces) != 1 || len(pieces[0]) != 5*entryLen {
+	if pieces := g.Keys(); len(pieces) != 1 || len(pieces[0]) != 5*EntryLen {
 		t.Errorf("%d pieces of keys, want one with 5 keys", len(pieces))
 	}
 }

@@ -124,7 +124,7 @@ func TestJournalIsCompact(t *testing.T) {
 			if op == nil {
 				continue
 			}
-			if written += len(op.Records) / entryLen; len(op.Records) > 0 {
+			if written += len(op.Records) / EntryLen; len(op.Records) > 0 {
 				stored[op.Desc.Base] = len(op.Records)
 			}
 			for _, d := range op.Remove {
@@ -142,7 +142,7 @@ func TestJournalIsCompact(t *testing.T) {
 		states = append(states, block.State{Desc: block.Desc{Base: base, Size: uint32(n)}, Value: make([]byte, n)})
 		size += n
 	}
-	if entries := size / entryLen; entries < 20_000 || entries > 40_000 {
+	if entries := size / EntryLen; entries < 20_000 || entries > 40_000 {
 		t.Errorf("%d entries stored for a window of 20000 in %d records", entries, len(states))
 	}
 }

@@ -206,7 +206,7 @@ func TestHeldLettersAreRestored(t *testing.T) {
 				p := &Publication{Batch: &Batch{First: 1, Last: 1}}
 				p.Block.Append(rec(idOf(record), 16, true))
 				p.Batch.Add()
-				restored.q.Restore(p, run)
+				restored.q.Restore(p, run, false)
 			})
 			restored.q.EndRestore(func(error) {})
 			restored.log.flush(restored.q)
@@ -233,7 +233,7 @@ func TestRetryDelayIsRestored(t *testing.T) {
 		p := &Publication{Batch: &Batch{First: 1, Last: 1}}
 		p.Block.Append(rec(1, 16, true))
 		p.Batch.Add()
-		q.Restore(p, SavedRun{Redelivered: true, Failures: 1, RetryDelay: 20_000})
+		q.Restore(p, SavedRun{Redelivered: true, Failures: 1, RetryDelay: 20_000}, false)
 		publish(q, 2, 3, 16, true)
 		q.EndRestore(func(error) {})
 		log.flush(q)

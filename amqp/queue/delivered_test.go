@@ -46,7 +46,7 @@ func (j *journey) restore(redelivered bool) {
 	p := &Publication{Batch: &Batch{First: 1, Last: 1}}
 	p.Batch.Add()
 	p.Block.Append(rec(j.last, 16, true))
-	j.q.Restore(p, SavedRun{Redelivered: redelivered})
+	j.q.Restore(p, SavedRun{Redelivered: redelivered}, false)
 	j.had[j.last] = redelivered
 	j.log.flush(j.q)
 }

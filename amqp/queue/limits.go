@@ -15,11 +15,35 @@ func (bl *backlog) full(extra int, bytes int64) bool {
 	bytes += bl.readyBytes
 	if s.Overflow != DropHead {
 		n, bytes = n+int64(bl.q.retries.count), bytes+bl.q.retries.bytes
+	} else {
+		n, bytes = n-bl.surplus.n, bytes-bl.surplus.bytes
 	}
 	if s.AtLeastOnce {
 		n, bytes = n+int64(bl.q.deadLetters.count), bytes+bl.q.deadLetters.bytes
 	}
 	return s.MaxLength >= 0 && n > s.MaxLength || s.MaxBytes >= 0 && bytes > s.MaxBytes
+}
+
+// surplus is what a restore has put into a DropHead queue beyond its limits: messages that were
+// unacknowledged come back as ready ones. It raises the limits, and only ever shrinks afterwards.
+type surplus struct{ n, bytes int64 }
+
+// beyondLimits returns the surplus that the queue needs now.
+func (bl *backlog) beyondLimits() (over surplus) {
+	s, n, bytes := &bl.q.set, int64(bl.readyN), bl.readyBytes
+	if s.Overflow != DropHead {
+		return over
+	}
+	if s.AtLeastOnce {
+		n, bytes = n+int64(bl.q.deadLetters.count), bytes+bl.q.deadLetters.bytes
+	}
+	if s.MaxLength >= 0 {
+		over.n = max(n-s.MaxLength, 0)
+	}
+	if s.MaxBytes >= 0 {
+		over.bytes = max(bytes-s.MaxBytes, 0)
+	}
+	return over
 }
 
 // hasRoom reports whether n more messages with the given body bytes fit within the limits. Messages
@@ -201,6 +225,10 @@ func (q *Queue) enforceSoon() {
 
 // enforce discards messages from the head until the queue is within its limits.
 func (q *Queue) enforce() {
+	if s := &q.backlog.surplus; *s != (surplus{}) {
+		over := q.backlog.beyondLimits()
+		*s = surplus{min(s.n, over.n), min(s.bytes, over.bytes)}
+	}
 	if !q.set.limited() || q.set.Overflow != DropHead || !q.backlog.full(0, 0) || len(q.deadLetters.drops) > 0 { // those go first
 		return
 	}
@@ -211,7 +239,7 @@ func (q *Queue) enforce() {
 		for q.backlog.readyN > 0 && q.backlog.full(0, 0) {
 			n := 1
 			if q.set.MaxBytes < 0 { // else bodies differ
-				n = q.backlog.readyN - int(q.set.MaxLength)
+				n = q.backlog.readyN - int(q.set.MaxLength+q.backlog.surplus.n)
 			}
 			if q.take(&c, n) == 0 {
 				break

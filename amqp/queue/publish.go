@@ -61,6 +61,11 @@ func (q *Queue) accept(p *Publication) {
 	if q.deduplicator != nil && !q.deduplicator.filter(q, p, q.deduplicator.now(), true) {
 		return
 	}
+	q.acceptUnique(p)
+}
+
+// acceptUnique is accept without deduplication.
+func (q *Queue) acceptUnique(p *Publication) {
 	q.expiry.applyQueueTTL(&p.Block)
 	if q.opts.Delays {
 		ensureDeadline(&p.Block)

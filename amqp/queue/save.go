@@ -71,6 +71,10 @@ type Saved struct {
 	Next []uint64
 	Log  uint64
 	Lost uint64 // number of messages that were damaged and could not be read
+	// Keys are the deduplication keys in pieces, see dedup.Window.Keys. HasKeys is false if the
+	// queue has none, or only those of the messages that it holds.
+	Keys    [][]byte
+	HasKeys bool
 }
 
 // saveBatch bounds the bytes collected in one call to the runner. The last block may exceed it.
@@ -235,6 +239,7 @@ func (s *saver) complete() bool {
 // finish reports the messages that are in the queue now. It runs on the runner.
 func (s *saver) finish(each func(SavedRun)) *Saved {
 	saved := &Saved{Moment: s.q.opts.Now(), Log: s.q.opts.LogID}
+	saved.Keys, saved.HasKeys = s.q.savedKeys()
 	var run SavedRun
 	open := false
 	add := func(r SavedRun) {
@@ -313,9 +318,10 @@ func (s *saver) damaged(r Range) bool {
 }
 
 // Restore publishes messages from a backup, with the redelivered flag, delivery counts and retry
-// delay of run. They are neither refused by a full queue nor dropped as duplicates. p must have a
-// Batch. Dead letters wait for EndRestore.
-func (q *Queue) Restore(p *Publication, run SavedRun) {
+// delay of run. A full queue neither refuses nor drops them, and none counts as a duplicate. With
+// keysFollow their keys are left to RestoreKeys. p must have a Batch. Dead letters wait for
+// EndRestore.
+func (q *Queue) Restore(p *Publication, run SavedRun, keysFollow bool) {
 	q.post(&item{waits: true, fn: func() {
 		if q.ended() || q.forwarder != nil {
 			q.publish(p)
@@ -328,20 +334,30 @@ func (q *Queue) Restore(p *Publication, run SavedRun) {
 		for _, l := range q.backlog.subqueues {
 			before = append(before, l.next)
 		}
-		if d := q.deduplicator; d != nil {
+		switch d := q.deduplicator; {
+		case d == nil:
+			q.accept(p)
+		case keysFollow && !d.opts.Held:
+			q.acceptUnique(p)
+		default:
 			d.restoring = true
-			defer func() { d.restoring = false }()
-		}
-		q.accept(p)
-		if run.past() == (SavedRun{}) {
-			return
+			q.accept(p)
+			d.restoring = false
 		}
 		for i, l := range q.backlog.subqueues {
-			if i < len(before) && l.next > before[i] {
+			if run.past() != (SavedRun{}) && i < len(before) && l.next > before[i] {
 				l.restoreHistory(Range{before[i], l.next - 1}, run)
 			}
 		}
+		q.backlog.surplus = q.backlog.beyondLimits()
 	}})
+}
+
+// OverLimit reports whether a restore has left more in a DropHead queue than its limits allow. The
+// next engine of the queue enforces them, as it does for messages that were unacknowledged.
+func (q *Queue) OverLimit() (over bool) {
+	q.call(func() { over = q.backlog.surplus != surplus{} })
+	return over
 }
 
 // EndRestore starts to route the restored dead letters. It calls done, from any goroutine, when the

@@ -17,6 +17,7 @@ type backlog struct {
 	// set.
 	countBytes bool
 	readyBytes int64
+	surplus    surplus
 	claimed    bool  // a client has claimed messages, see memBlock.reclaimed
 	cycle      uint8 // turns used of the current cycle, with Options.TwoPriorities
 }

@@ -12,6 +12,8 @@ type ArgumentRule struct {
 	Name string
 	// Inert means that the argument is stored and compared on a redeclare, but has no effect.
 	Inert bool
+	// Late means that an earlier release has stored the argument with any value.
+	Late bool
 
 	targets target
 	domain  domain
@@ -29,7 +31,7 @@ var (
 func argumentRules(match func(key) bool) (rules []ArgumentRule) {
 	for _, k := range known {
 		if k.argument != "" && match(k) {
-			rules = append(rules, ArgumentRule{k.argument, k.traits&inert != 0, k.targets, k.domain})
+			rules = append(rules, ArgumentRule{k.argument, k.traits&inert != 0, k.traits&late != 0, k.targets, k.domain})
 		}
 	}
 	return rules

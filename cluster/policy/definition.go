@@ -49,6 +49,11 @@ func Validate(p *meta.Policy) error {
 		checkLen(p, "definition", len(p.Definition), wire.MaxTableLen)); err != nil {
 		return err
 	}
+	return ValidateStored(p)
+}
+
+// ValidateStored is Validate without the limits on size, which a stored policy may predate.
+func ValidateStored(p *meta.Policy) error {
 	if _, problems := compile(p); len(problems) > 0 {
 		return problems[0]
 	}

@@ -73,6 +73,7 @@ type traits uint8
 const (
 	forOperators traits = 1 << iota // operator policies may set it
 	inert                           // accepted and stored for compatibility, but without effect
+	late                            // see ArgumentRule.Late; every new argument has it
 )
 
 // known lists every setting (docs/behaviour.md 5.12, 14.3 to 14.5), in the order in which RabbitMQ
@@ -95,14 +96,14 @@ var known = []key{
 	{"", "x-queue-type", queues, 0, argumentFirst, anyQueueType},
 	{"delivery-limit", "x-delivery-limit", classic | quorum, forOperators, limit, deliveryLimit},
 	{"consumer-timeout", "x-consumer-timeout", classic | quorum, 0, minimum, amount},
-	{"ack-lease", "x-ack-lease", classic | quorum, 0, minimum, queueLease},
+	{"ack-lease", "x-ack-lease", classic | quorum, late, minimum, queueLease},
 	{"consumer-disconnected-timeout", "x-consumer-disconnected-timeout", quorum, inert, minimum, amount},
 	{"delayed-retry-type", "x-delayed-retry-type", classic | quorum, 0, policyFirst, retryType},
 	{"delayed-retry-min", "x-delayed-retry-min", classic | quorum, 0, minimum, positive},
 	{"delayed-retry-max", "x-delayed-retry-max", classic | quorum, 0, minimum, positive},
-	{"group-by", "x-group-by", classic | quorum, 0, argumentFirst, groupBy},
-	{"group-max-in-flight", "x-group-max-in-flight", classic | quorum, 0, minimum, groupInFlight},
-	{"dispatch", "x-dispatch", classic | quorum, 0, argumentFirst, dispatch},
+	{"group-by", "x-group-by", classic | quorum, late, argumentFirst, groupBy},
+	{"group-max-in-flight", "x-group-max-in-flight", classic | quorum, late, minimum, groupInFlight},
+	{"dispatch", "x-dispatch", classic | quorum, late, argumentFirst, dispatch},
 	{"", "x-quorum-initial-group-size", quorum, 0, argumentFirst, positive},
 	{"target-group-size", "x-quorum-target-group-size", quorum | exchange, forOperators, minimum, positive},
 	{"", "x-member-placement-tag", quorum, inert, argumentFirst, notEmpty},

@@ -18,6 +18,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
+	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testproc"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -311,8 +312,19 @@ type upgrade struct {
 	steps int
 }
 
+// wideParameter has more values than new input may have.
+var wideParameter = "[" + strings.Repeat("7,", 399_999) + "7]"
+
+// unlimited reports whether the release can import definitions, and accepts wideParameter.
+func (r release) unlimited() bool { return r.brokerctl != "" && !r.mqtt }
+
 func (u *upgrade) furnish() {
 	u.t.Helper()
+	if u.old.unlimited() {
+		file := filepath.Join(u.t.TempDir(), "wide.json")
+		testmust.Succeed(u.t, os.WriteFile(file, []byte(`{"global_parameters":[{"name":"wide","value":`+wideParameter+`}]}`), 0o600))
+		control(u.t, u.old.brokerctl, u.g.nodes[0], "definitions", "import", file)
+	}
 	ops := &again{b: u.g.nodes[0].broker}
 	defer ops.close()
 	ops.must(u.t, func(ch *amqp.Channel) error {
@@ -344,9 +356,16 @@ func (u *upgrade) furnish() {
 	}
 }
 
-// checkBodies takes the messages that the release has stored.
+// checkBodies takes the messages that the release has stored, and reads its parameter.
 func (u *upgrade) checkBodies() {
 	u.t.Helper()
+	if u.old.unlimited() {
+		for _, command := range []string{"definitions export", "parameters list --global -o json"} {
+			if out, err := u.g.nodes[0].ctl(strings.Fields(command)...); err != nil || !strings.Contains(strings.Join(strings.Fields(out), ""), wideParameter) {
+				u.t.Errorf("%s lacks the parameter: %v, %.200s", command, err, out)
+			}
+		}
+	}
 	var want []string
 	for i := range 100 {
 		want = append(want, fmt.Sprint(i))

@@ -26,7 +26,9 @@ const (
 type ListBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only this virtual host; empty means all.
-	Vhost         string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Also list the queues in which exchanges keep their deduplication keys.
+	ExchangeKeys  bool `protobuf:"varint,2,opt,name=exchange_keys,json=exchangeKeys,proto3" json:"exchange_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -66,6 +68,13 @@ func (x *ListBackupRequest) GetVhost() string {
 		return x.Vhost
 	}
 	return ""
+}
+
+func (x *ListBackupRequest) GetExchangeKeys() bool {
+	if x != nil {
+		return x.ExchangeKeys
+	}
+	return false
 }
 
 // ListBackupResponse is a part of the answer.
@@ -282,7 +291,9 @@ type SaveQueueResponse struct {
 	Size uint64 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
 	// The next part of what says which of them were dead letters or waited for a retry, see the
 	// package admin/backup.
-	Held          []byte `protobuf:"bytes,5,opt,name=held,proto3" json:"held,omitempty"`
+	Held []byte `protobuf:"bytes,5,opt,name=held,proto3" json:"held,omitempty"`
+	// The next deduplication keys, see the package admin/backup.
+	Keys          []byte `protobuf:"bytes,6,opt,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -352,6 +363,13 @@ func (x *SaveQueueResponse) GetHeld() []byte {
 	return nil
 }
 
+func (x *SaveQueueResponse) GetKeys() []byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
 // SavedQueue is what there is to know of a queue beside its messages.
 type SavedQueue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -368,7 +386,9 @@ type SavedQueue struct {
 	// Whether the messages from the offsets of the request on came, and not all.
 	Partial bool `protobuf:"varint,6,opt,name=partial,proto3" json:"partial,omitempty"`
 	// Set for a stream.
-	Stream        *SavedStream `protobuf:"bytes,7,opt,name=stream,proto3" json:"stream,omitempty"`
+	Stream *SavedStream `protobuf:"bytes,7,opt,name=stream,proto3" json:"stream,omitempty"`
+	// The queue remembers keys apart from its messages, and all of them were sent, even if none.
+	HasKeys       bool `protobuf:"varint,8,opt,name=has_keys,json=hasKeys,proto3" json:"has_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -450,6 +470,13 @@ func (x *SavedQueue) GetStream() *SavedStream {
 		return x.Stream
 	}
 	return nil
+}
+
+func (x *SavedQueue) GetHasKeys() bool {
+	if x != nil {
+		return x.HasKeys
+	}
+	return false
 }
 
 // SavedStream is the state of a stream beside its messages. Backups store it under these field names.
@@ -594,7 +621,11 @@ type RestoreQueueRequest struct {
 	// The moment as of which the messages were saved, in the first part only. Their times to live go on from there.
 	Moment *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=moment,proto3" json:"moment,omitempty"`
 	// For a stream, in the first part only. It must be new; its messages keep their offsets and times.
-	Stream        *SavedStream `protobuf:"bytes,6,opt,name=stream,proto3" json:"stream,omitempty"`
+	Stream *SavedStream `protobuf:"bytes,6,opt,name=stream,proto3" json:"stream,omitempty"`
+	// Do not remember the deduplication keys of these messages, because a further call restores the keys. In the first part only.
+	KeysFollow bool `protobuf:"varint,7,opt,name=keys_follow,json=keysFollow,proto3" json:"keys_follow,omitempty"`
+	// Whole deduplication keys as SaveQueue gives them. A call whose first part has keys restores nothing else.
+	Keys          []byte `protobuf:"bytes,8,opt,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -667,6 +698,20 @@ func (x *RestoreQueueRequest) GetMoment() *timestamppb.Timestamp {
 func (x *RestoreQueueRequest) GetStream() *SavedStream {
 	if x != nil {
 		return x.Stream
+	}
+	return nil
+}
+
+func (x *RestoreQueueRequest) GetKeysFollow() bool {
+	if x != nil {
+		return x.KeysFollow
+	}
+	return false
+}
+
+func (x *RestoreQueueRequest) GetKeys() []byte {
+	if x != nil {
+		return x.Keys
 	}
 	return nil
 }
@@ -766,7 +811,11 @@ func (x *RestoredPast) GetReturns() uint32 {
 type RestoreQueueResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Messages that the queue has taken.
-	Messages      uint64 `protobuf:"varint,1,opt,name=messages,proto3" json:"messages,omitempty"`
+	Messages uint64 `protobuf:"varint,1,opt,name=messages,proto3" json:"messages,omitempty"`
+	// Deduplication keys that the queue has taken.
+	Keys uint64 `protobuf:"varint,2,opt,name=keys,proto3" json:"keys,omitempty"`
+	// The queue drops its head when it is full, and now holds more than its limit.
+	OverLimit     bool `protobuf:"varint,3,opt,name=over_limit,json=overLimit,proto3" json:"over_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -808,13 +857,28 @@ func (x *RestoreQueueResponse) GetMessages() uint64 {
 	return 0
 }
 
+func (x *RestoreQueueResponse) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *RestoreQueueResponse) GetOverLimit() bool {
+	if x != nil {
+		return x.OverLimit
+	}
+	return false
+}
+
 var File_proto_admin_v1_backup_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/admin/v1/backup.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\")\n" +
+	"\x1bproto/admin/v1/backup.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"N\n" +
 	"\x11ListBackupRequest\x12\x14\n" +
-	"\x05vhost\x18\x01 \x01(\tR\x05vhost\"\x89\x01\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12#\n" +
+	"\rexchange_keys\x18\x02 \x01(\bR\fexchangeKeys\"\x89\x01\n" +
 	"\x12ListBackupResponse\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x125\n" +
 	"\x06queues\x18\x02 \x03(\v2\x1d.brokerd.admin.v1.BackupQueueR\x06queues\x12\x1a\n" +
@@ -827,13 +891,14 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04from\x18\x02 \x03(\x04R\x04from\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\tR\x05epoch\x12\x18\n" +
-	"\astreams\x18\x04 \x01(\bR\astreams\"\x9d\x01\n" +
+	"\astreams\x18\x04 \x01(\bR\astreams\"\xb1\x01\n" +
 	"\x11SaveQueueResponse\x12\x16\n" +
 	"\x06blocks\x18\x01 \x01(\fR\x06blocks\x12\x18\n" +
 	"\apresent\x18\x02 \x01(\fR\apresent\x12.\n" +
 	"\x03end\x18\x03 \x01(\v2\x1c.brokerd.admin.v1.SavedQueueR\x03end\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\x04R\x04size\x12\x12\n" +
-	"\x04held\x18\x05 \x01(\fR\x04held\"\xeb\x01\n" +
+	"\x04held\x18\x05 \x01(\fR\x04held\x12\x12\n" +
+	"\x04keys\x18\x06 \x01(\fR\x04keys\"\x86\x02\n" +
 	"\n" +
 	"SavedQueue\x122\n" +
 	"\x06moment\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06moment\x12\x1a\n" +
@@ -842,7 +907,8 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x04next\x18\x04 \x03(\x04R\x04next\x12\x14\n" +
 	"\x05epoch\x18\x05 \x01(\tR\x05epoch\x12\x18\n" +
 	"\apartial\x18\x06 \x01(\bR\apartial\x125\n" +
-	"\x06stream\x18\a \x01(\v2\x1d.brokerd.admin.v1.SavedStreamR\x06stream\"\xc3\x01\n" +
+	"\x06stream\x18\a \x01(\v2\x1d.brokerd.admin.v1.SavedStreamR\x06stream\x12\x19\n" +
+	"\bhas_keys\x18\b \x01(\bR\ahasKeys\"\xc3\x01\n" +
 	"\vSavedStream\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
@@ -851,14 +917,17 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\tsequences\x18\x04 \x03(\v2\x1b.brokerd.admin.v1.SavedNameR\tsequences\"5\n" +
 	"\tSavedName\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value\"\xf6\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value\"\xab\x02\n" +
 	"\x13RestoreQueueRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06blocks\x18\x03 \x01(\fR\x06blocks\x122\n" +
 	"\x04past\x18\x04 \x01(\v2\x1e.brokerd.admin.v1.RestoredPastR\x04past\x122\n" +
 	"\x06moment\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x06moment\x125\n" +
-	"\x06stream\x18\x06 \x01(\v2\x1d.brokerd.admin.v1.SavedStreamR\x06stream\"\xd0\x01\n" +
+	"\x06stream\x18\x06 \x01(\v2\x1d.brokerd.admin.v1.SavedStreamR\x06stream\x12\x1f\n" +
+	"\vkeys_follow\x18\a \x01(\bR\n" +
+	"keysFollow\x12\x12\n" +
+	"\x04keys\x18\b \x01(\fR\x04keys\"\xd0\x01\n" +
 	"\fRestoredPast\x12 \n" +
 	"\vredelivered\x18\x01 \x01(\bR\vredelivered\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\rR\bfailures\x12$\n" +
@@ -866,9 +935,12 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\fdeath_reason\x18\x04 \x01(\rR\vdeathReason\x12\x1f\n" +
 	"\vdeath_order\x18\x05 \x01(\x04R\n" +
 	"deathOrder\x12\x18\n" +
-	"\areturns\x18\x06 \x01(\rR\areturns\"2\n" +
+	"\areturns\x18\x06 \x01(\rR\areturns\"e\n" +
 	"\x14RestoreQueueResponse\x12\x1a\n" +
-	"\bmessages\x18\x01 \x01(\x04R\bmessages2\xa3\x02\n" +
+	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x12\n" +
+	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x1d\n" +
+	"\n" +
+	"over_limit\x18\x03 \x01(\bR\toverLimit2\xa3\x02\n" +
 	"\rBackupService\x12Y\n" +
 	"\n" +
 	"ListBackup\x12#.brokerd.admin.v1.ListBackupRequest\x1a$.brokerd.admin.v1.ListBackupResponse0\x01\x12V\n" +

@@ -379,7 +379,8 @@ type ImportDefinitionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// RabbitMQ's JSON.
 	Definitions []byte `protobuf:"bytes,1,opt,name=definitions,proto3" json:"definitions,omitempty"`
-	// Name of the file, for errors.
+	// Name of the file, for errors. "definitions.json" is taken for the file of a backup unless
+	// hold_back_links is false. It may then hold what a release has stored beyond today's limits.
 	File string `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"`
 	// Virtual host into which the definitions of a single one go; empty for a file of a whole cluster.
 	Vhost string `protobuf:"bytes,3,opt,name=vhost,proto3" json:"vhost,omitempty"`
