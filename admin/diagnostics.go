@@ -124,7 +124,7 @@ func (a *api) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*adminv
 	want := func(name string) bool { return len(d.wanted) == 0 || d.wanted[name] }
 	out := &adminv1.DiagnoseResponse{}
 	for _, c := range checks {
-		if want(c.name) && (!c.global || !r.GetLocalOnly()) {
+		if want(c.name) && (!c.global || !r.GetLocalOnly()) && !a.cannotJudge(c.name) {
 			d.global = c.global
 			c.run(d)
 		}
@@ -356,9 +356,6 @@ func (d *diagnosis) maintenance() {
 }
 
 func (d *diagnosis) reachable() {
-	if d.api.Broker.Cluster().Withdrawn() {
-		return // it has closed its links itself
-	}
 	if reason := d.api.Broker.Cluster().Leaderless(); reason != "" {
 		d.found("nodes", critical, &adminv1.Finding{Finding: "the metadata group has no leader, so nothing can be declared",
 			Evidence: reason, Remedy: "start the nodes that are down, restore their network, or give them room on their disks"})
@@ -469,7 +466,9 @@ func (a *api) CheckHealth(ctx context.Context, r *adminv1.CheckHealthRequest) (*
 	add("store", usage.StoreTrouble)
 	add("fitness", unfitText(a.Broker.Cluster().Unfit()))
 	if !r.GetLocalOnly() {
-		add("quorum_queues", a.minority())
+		if !a.cannotJudge("quorum_queues") {
+			add("quorum_queues", a.minority())
+		}
 		var answers []*adminv1.CheckHealthResponse
 		answers, out.UnreachableNodes = askPeers(ctx, a, adminv1.NewDiagnosticServiceClient, adminv1.DiagnosticServiceClient.CheckHealth,
 			&adminv1.CheckHealthRequest{LocalOnly: true})

@@ -27,6 +27,12 @@ func (d *diagnosis) fitness() {
 		Evidence: unfitText(u), Remedy: remedy})
 }
 
+// cannotJudge reports whether a check goes by links that this node has closed itself. It would take
+// all other nodes for lost.
+func (a *api) cannotJudge(check string) bool {
+	return a.Broker.Cluster().Withdrawn() && (check == "nodes" || check == "quorum_majority" || check == "quorum_queues")
+}
+
 // unfitText returns the reason of u, "" for nil.
 func unfitText(u *membership.Unfitness) string {
 	if u == nil {

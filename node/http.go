@@ -156,6 +156,9 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	if u := n.broker.Cluster().Unfit(); u != nil {
 		m.UnfitCause, m.UnfitReason = string(u.Cause), u.Error()
 	}
+	if n.broker.Cluster().Withdrawn() { // it has closed its links, and cannot know
+		m.WithoutMajority = 0
+	}
 	m.Quotas = n.broker.Quotas().All()
 	m.Held, m.HeldBytes = n.server.Held()
 	m.Objects = objects{n.broker, n.server, n.admin}

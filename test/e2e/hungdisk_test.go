@@ -235,6 +235,9 @@ func TestBadDiskInCluster(t *testing.T) {
 			g.publish(other)
 			t.Logf("quorum queues and declares work after %v", time.Since(began))
 			g.awaitNamed(other, c.part, c.fault)
+			if out, _ := g.victim.ctl("doctor"); strings.Contains(out, "start the nodes") { // it exits with 1
+				t.Errorf("the unfit node blames the others:\n%s", out)
+			}
 			testwait.Closed(t, "the node to dismiss its client", dismissed)
 			if conn, err := g.victim.tryDial(); err == nil {
 				closeQuietly(conn)
