@@ -182,6 +182,12 @@ func (p *Publisher) PendingBlocks() int { return len(p.pending) }
 // Channel.Flush. ErrEnding means that this message was accepted and must be the last.
 func (p *Publisher) Finish() error {
 	defer p.release()
+	// Before the message has a sequence number: a wait pushes, which confirms all that have one.
+	if p.vhost == nil && !p.route.extension {
+		if err := p.awaitRoutes(); err != nil {
+			return err
+		}
+	}
 	if p.mode != ModeConfirm {
 		return p.accept()
 	}
@@ -205,9 +211,6 @@ func (p *Publisher) accept() error {
 		return p.acceptExtension()
 	}
 	if p.vhost == nil {
-		if err := p.awaitRoutes(); err != nil {
-			return err
-		}
 		if p.vhost = p.c.Access.Routes(); p.vhost == nil {
 			return wire.Errorf(wire.ConnectionForced, "vhost '%s' is deleted", p.c.VHost)
 		}
