@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/membership"
@@ -19,12 +20,16 @@ func (d *diagnosis) history() {
 		f := &adminv1.Finding{Finding: "the data directory is an older copy; the metadata and the replicas catch up from the other nodes", Evidence: evidence,
 			Remedy: "none; a restart clears this finding"}
 		severity := info
-		if queues := d.api.Broker.OnlyHere(); len(queues) > 0 || r.Late {
-			severity, f.Remedy = warning, "publish again what is missing; a restart clears this finding"
-			f.Finding = fmt.Sprintf("the data directory is an older copy: %d queues without another replica lack the messages that they have got since", len(queues))
+		var losses []string
+		if queues := d.api.Broker.OnlyHere(); len(queues) > 0 {
+			losses = append(losses, fmt.Sprintf("queues without another replica (%d) lack the messages that they have got since", len(queues)))
 		}
 		if r.Late {
-			f.Finding += ", and the node has voted before it knew, so replicated queues may lack some too"
+			losses = append(losses, "the node has voted before it knew, so replicated queues may lack messages")
+		}
+		if len(losses) > 0 {
+			severity, f.Remedy = warning, "publish again what is missing; a restart clears this finding"
+			f.Finding = "the data directory is an older copy: " + strings.Join(losses, "; ")
 		}
 		d.found("data_directory", severity, f)
 	}
