@@ -6,12 +6,14 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/admin/backup"
 	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/internal/raftfork"
 	"github.com/brokerd/brokerd/node/datadir"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -94,4 +96,41 @@ func TestForkAndRejoin(t *testing.T) {
 	if p, err := saved.Restore(ctx, conn, backup.RestoreOptions{VHost: "/", As: "forked"}); err != nil || p.Messages != 14 {
 		t.Errorf("the backup gives %+v, %v", p, err)
 	}
+}
+
+// TestForkOfReplica rolls back only the replicas of a node, so that the metadata has one history and
+// a quorum queue has two. The member that was away keeps its copy, and Rejoin saves it.
+func TestForkOfReplica(t *testing.T) {
+	t.Parallel() // it waits
+	q := newQuorum(t)
+	q.stop(2)
+	data, older := q.cfgs[2].DataDir, t.TempDir()
+	noError(t, os.CopyFS(older, os.DirFS(data)))
+	q.stop(1)
+	q.start(2)
+	q.channel(t, 0).send("", "q", nil, "a hat")
+	q.stop(2)
+	q.stop(0)
+	for _, name := range []string{"replicas", "metadata/has-replicas"} {
+		noError(t, errors.Join(os.RemoveAll(filepath.Join(data, name)), os.Rename(filepath.Join(older, name), filepath.Join(data, name))))
+	}
+	q.startBoth(1, 2)
+	q.channel(t, 1).send("", "q", nil, "a shoe")
+	q.start(0)
+	testwait.Until(t, "the verdict", func() bool { return errors.Is(q.nodes[0].storeTrouble(), raftfork.ErrForked) })
+	if forks := q.nodes[0].Broker().Cluster().Forks(); len(forks) > 0 {
+		t.Errorf("the metadata has the forks %v", forks)
+	}
+	q.stop(0)
+
+	ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
+	defer cancel()
+	r, err := Rejoin(ctx, q.cfgs[0], q.log(0), func(string) {})
+	noError(t, err)
+	if len(r.Left) != 1 || r.Left[0].Messages != 1 {
+		t.Errorf("left %+v, want the message of q", r.Left)
+	}
+	q.start(0)
+	q.agree()
+	q.expect(0, "q", "a shoe")
 }
