@@ -31,7 +31,7 @@ func (c *Cluster) Forks() (list []Fork) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, w := range h.peers {
-		if w.differsAt != 0 || w.forked {
+		if (w.differsAt != 0 || w.forked) && (!h.settled.Load() || c.meta.State().Node(w.node) != nil) {
 			list = append(list, Fork{w.node, w.differsAt, w.forked})
 		}
 	}

@@ -3,7 +3,6 @@ package membership
 import (
 	"context"
 	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,7 +40,7 @@ type history struct {
 	forked   atomic.Pointer[error] // see judgeFork
 
 	mu    sync.Mutex
-	peers map[string]*witness
+	peers map[string]*witness // also removed nodes: one that returns may remember a stamp
 }
 
 // witness is another node, as history sees it.
@@ -87,7 +86,7 @@ func (h *history) witness(node string) *witness {
 	return h.peers[node]
 }
 
-// witnesses returns the other nodes, and forgets those that have been removed.
+// witnesses returns the other nodes, and forgets the stamps of those that have been removed.
 func (h *history) witnesses() (list []*witness) {
 	c := h.cluster
 	nodes := c.peers()
@@ -98,14 +97,7 @@ func (h *history) witnesses() (list []*witness) {
 				nodes = append(nodes, n.Name)
 			}
 		}
-		h.mu.Lock()
-		for node := range h.peers {
-			if !slices.Contains(nodes, node) {
-				delete(h.peers, node)
-				h.stamps.edit(func(r *stampRecord) { delete(r.Peers, node) })
-			}
-		}
-		h.mu.Unlock()
+		h.stamps.keepOnly(nodes)
 	}
 	for _, node := range nodes {
 		list = append(list, h.witness(node))

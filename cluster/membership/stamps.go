@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -71,6 +72,18 @@ func (s *stamps) read() (own uint64, unfenced bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.synced, s.now.Unfenced
+}
+
+// keepOnly forgets the stamps of all other nodes.
+func (s *stamps) keepOnly(nodes []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for node := range s.now.Peers {
+		if !slices.Contains(nodes, node) {
+			delete(s.now.Peers, node)
+			s.dirty = true
+		}
+	}
 }
 
 // pass makes the next stamp greater than a given one.
