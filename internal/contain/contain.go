@@ -4,7 +4,7 @@
 // Two things still end the process. One is a panic inside code that changes shared state, which the
 // stack shows; see shared. The other is a lock that the panic has left held; see [Watch].
 //
-// In a test binary only a [Drill] is contained, so that bugs and broken invariants fail the test.
+// While invariants are checked, only a [Drill] is contained, so that bugs fail the test.
 // All functions may be called concurrently.
 package contain
 
@@ -18,8 +18,9 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"testing"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/invariant"
 )
 
 // Work is what a panic ends.
@@ -86,8 +87,8 @@ func Run(w Work, f func()) error { return Call(w, func() error { f(); return nil
 // judge runs on top of the stack that has panicked. It returns only if the process may go on.
 func judge(w Work, p any) {
 	stack, harm := string(debug.Stack()), ""
-	if _, drill := p.(Drill); testing.Testing() && !drill {
-		harm = "this is a test"
+	if _, drill := p.(Drill); invariant.Checking && !drill {
+		harm = "invariants are checked"
 	} else if function := sharedCaller(); function != "" {
 		harm = function + " may have left shared state inconsistent"
 	} else if !locksAreFree() {

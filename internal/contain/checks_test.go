@@ -1,0 +1,3 @@
+package contain
+
+import _ "github.com/brokerd/brokerd/test/kit/testchecks"
