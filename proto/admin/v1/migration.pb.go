@@ -209,7 +209,7 @@ type Migration struct {
 	Clients []*MigrationClient `protobuf:"bytes,13,rep,name=clients,proto3" json:"clients,omitempty"`
 	// What keeps a finish or an abort from completing, at most 100 sentences.
 	Obstacles []string `protobuf:"bytes,14,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
-	// Definitions that could not be copied since the start, at most 100.
+	// Definitions and messages that could not be carried since the start, at most 100.
 	Warnings []string `protobuf:"bytes,15,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Number of queues, including those beyond the limit of the request.
 	QueueCount uint64 `protobuf:"varint,16,opt,name=queue_count,json=queueCount,proto3" json:"queue_count,omitempty"`
