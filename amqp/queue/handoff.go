@@ -152,6 +152,8 @@ type MovedSubqueue struct {
 	Fresh    uint64 // offset of the first message that was never delivered
 	Seen     uint64 // no client has seen a message at or above it; at most Fresh
 	Requeued []Range
+	// A restart skipped the offsets [Found, Begin). Both are 0 from older releases.
+	Found, Begin uint64
 }
 
 // MovedQueue is the state of a queue apart from its blocks.
@@ -397,7 +399,8 @@ func (tr *transfer) describe() *MovedQueue {
 			if q.opts.Replicated {
 				m.Subqueues, m.Unacked = append(m.Subqueues, l.describeAllReady(i)), 0
 			} else {
-				m.Subqueues = append(m.Subqueues, MovedSubqueue{Number: i, Next: l.next, Fresh: l.curOff, Seen: l.seen, Requeued: l.returned()})
+				m.Subqueues = append(m.Subqueues, MovedSubqueue{Number: i, Next: l.next, Fresh: l.curOff, Seen: l.seen, Requeued: l.returned(),
+					Found: l.found, Begin: l.begin})
 			}
 		}
 	}

@@ -438,3 +438,39 @@ func TestCopyIsNotOvertaken(t *testing.T) {
 	}
 	q.Drop()
 }
+
+// TestReturnAfterRestartAndMove returns unseen deliveries from both sides of the offsets that a
+// restart skipped. None may be flagged as redelivered.
+func TestReturnAfterRestartAndMove(t *testing.T) {
+	log := newScriptLog()
+	q := New(Options{ID: 1, Durable: true, Log: log})
+	publish(q, 1, 2, 16, true)
+	log.flush(q)
+	q.Stop()
+	log.claim(1 << 30)
+	log.finish()
+	q = New(Options{ID: 1, Durable: true, Log: log, Recovered: log.recovered(true)})
+	publish(q, 2, 3, 16, true)
+	log.flush(q)
+
+	d := q.StartHandoff()
+	a, next, err := carry(d, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer keepCommitting(next)()
+	q = New(Options{ID: 1, Durable: true, Log: next, LogID: a.LogID(), Incoming: a})
+	defer q.Stop()
+	relocate(t, d, q)
+	for range 2 {
+		back := &Settlement{Outcome: Return}
+		for range 2 {
+			p, _, ok, err := q.Get(false)
+			if !ok || err != nil || p.Redelivered {
+				t.Fatalf("get: found %v, redelivered %v, error %v", ok, p.Redelivered, err)
+			}
+			back.Ranges = append(back.Ranges, Range{p.First, p.First})
+		}
+		q.Settle(back)
+	}
+}

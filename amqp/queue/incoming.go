@@ -265,7 +265,7 @@ func (q *Queue) takeIncoming(a *IncomingQueue) {
 			q.backlog.subqueues = append(q.backlog.subqueues, newSubqueue(q, len(q.backlog.subqueues)))
 		}
 		to := q.backlog.subqueues[l.Number]
-		to.next, to.curOff, to.seen = l.Next, l.Fresh, l.Seen
+		to.next, to.curOff, to.seen, to.found, to.begin = l.Next, l.Fresh, l.Seen, l.Found, l.Begin
 		for _, r := range l.Requeued {
 			to.requeued.push(r)
 		}

@@ -341,7 +341,7 @@ func receivePart(stream grpc.ClientStreamingServer[peerv1.ReceiveRequest, peerv1
 				i = len(moved.Subqueues)
 				lanes[l.GetNumber()] = i
 				moved.Subqueues = append(moved.Subqueues, queue.MovedSubqueue{Number: int(l.GetNumber()), Next: l.GetNext(), Fresh: l.GetFresh(),
-					Seen: l.GetFresh() - min(l.GetUnseen(), l.GetFresh())})
+					Seen: l.GetFresh() - min(l.GetUnseen(), l.GetFresh()), Found: l.GetFound(), Begin: l.GetBegin()})
 			}
 			for at := 0; at+1 < len(l.GetRequeued()); at += 2 {
 				moved.Subqueues[i].Requeued = append(moved.Subqueues[i].Requeued, queue.Range{First: l.GetRequeued()[at], Last: l.GetRequeued()[at+1]})

@@ -153,7 +153,7 @@ func (t *transfer) sendRest(put func(*peerv1.ReceiveRequest) error, m *queue.Mov
 		l := &m.Subqueues[i]
 		for rest, first := l.Requeued, true; first || len(rest) > 0; first = false {
 			n := min(len(rest), transferRanges)
-			lane := &peerv1.Lane{Number: uint32(l.Number), Next: l.Next, Fresh: l.Fresh, Unseen: l.Fresh - l.Seen}
+			lane := &peerv1.Lane{Number: uint32(l.Number), Next: l.Next, Fresh: l.Fresh, Unseen: l.Fresh - l.Seen, Found: l.Found, Begin: l.Begin}
 			for _, r := range rest[:n] {
 				lane.Requeued = append(lane.Requeued, r.First, r.Last)
 			}

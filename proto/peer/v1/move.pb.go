@@ -416,6 +416,8 @@ type Lane struct {
 	Fresh         uint64                 `protobuf:"varint,3,opt,name=fresh,proto3" json:"fresh,omitempty"`              // offset of the first message that was never delivered
 	Requeued      []uint64               `protobuf:"varint,4,rep,packed,name=requeued,proto3" json:"requeued,omitempty"` // pairs of first and last offset
 	Unseen        uint64                 `protobuf:"varint,5,opt,name=unseen,proto3" json:"unseen,omitempty"`            // no consumer has kept a message from offset fresh - unseen on
+	Found         uint64                 `protobuf:"varint,6,opt,name=found,proto3" json:"found,omitempty"`              // a restart skipped the offsets from found to before begin
+	Begin         uint64                 `protobuf:"varint,7,opt,name=begin,proto3" json:"begin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -481,6 +483,20 @@ func (x *Lane) GetRequeued() []uint64 {
 func (x *Lane) GetUnseen() uint64 {
 	if x != nil {
 		return x.Unseen
+	}
+	return 0
+}
+
+func (x *Lane) GetFound() uint64 {
+	if x != nil {
+		return x.Found
+	}
+	return 0
+}
+
+func (x *Lane) GetBegin() uint64 {
+	if x != nil {
+		return x.Begin
 	}
 	return 0
 }
@@ -1051,13 +1067,15 @@ const file_proto_peer_v1_move_proto_rawDesc = "" +
 	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x12\n" +
 	"\x04gone\x18\x04 \x03(\x06R\x04gone\x12 \n" +
 	"\vredelivered\x18\x05 \x03(\x06R\vredelivered\x12\x1a\n" +
-	"\bfailures\x18\x06 \x03(\x06R\bfailures\"|\n" +
+	"\bfailures\x18\x06 \x03(\x06R\bfailures\"\xa8\x01\n" +
 	"\x04Lane\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x14\n" +
 	"\x05fresh\x18\x03 \x01(\x04R\x05fresh\x12\x1a\n" +
 	"\brequeued\x18\x04 \x03(\x04R\brequeued\x12\x16\n" +
-	"\x06unseen\x18\x05 \x01(\x04R\x06unseen\"\xde\x02\n" +
+	"\x06unseen\x18\x05 \x01(\x04R\x06unseen\x12\x14\n" +
+	"\x05found\x18\x06 \x01(\x04R\x05found\x12\x14\n" +
+	"\x05begin\x18\a \x01(\x04R\x05begin\"\xde\x02\n" +
 	"\x03End\x12 \n" +
 	"\vredelivered\x18\x01 \x01(\x04R\vredelivered\x12\x12\n" +
 	"\x04mark\x18\x02 \x01(\x04R\x04mark\x12\x18\n" +
