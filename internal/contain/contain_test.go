@@ -3,6 +3,10 @@ package contain
 import (
 	"context"
 	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -73,6 +77,27 @@ func TestIsShared(t *testing.T) {
 	} {
 		if got := isShared(function); got != want {
 			t.Errorf("%s: got %v, want %v", function, got, want)
+		}
+	}
+}
+
+// TestSharedNamesExist keeps a renaming from turning shared code into code that is contained.
+func TestSharedNamesExist(t *testing.T) {
+	for key := range shared {
+		dir, name, _ := strings.Cut(key, ".")
+		files, _ := filepath.Glob(filepath.Join("../..", dir, "*.go"))
+		declaration := `(?m)^package `
+		if receiver, method, ok := strings.Cut(name, "."); ok {
+			declaration = `(?m)^func \(\w+ \*?` + receiver + `\) ` + method + `\(`
+		} else if name != "" {
+			declaration = `(?m)^(type|func) ` + name + `\b`
+		}
+		pattern := regexp.MustCompile(declaration)
+		if !slices.ContainsFunc(files, func(file string) bool {
+			source, err := os.ReadFile(file)
+			return err == nil && pattern.Match(source)
+		}) {
+			t.Errorf("%s does not exist", key)
 		}
 	}
 }

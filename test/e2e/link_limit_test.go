@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -76,6 +77,14 @@ func TestLinksSpareTheDeliveryLimit(t *testing.T) {
 					})
 				}
 				down = sitesAt(m.addr, http)(t, vhost)
+				if broker == "rabbitmq" && kind == "amqp091" {
+					down.API("DELETE", "parameters/shovel/VHOST/s", "", nil)
+					testwait.Until(t, "the doctor finds the parked messages", func() bool {
+						out, _ := m.ctl("doctor") // it fails if it finds something
+						return strings.Contains(out, "has parked messages")
+					})
+					shovelFrom(up, down, kind)
+				}
 				down.API("DELETE", "policies/VHOST/full", "", nil)
 				// Messages on their way may overtake a refused one, and a kill may repeat some.
 				in, seen := down.Inbox("to", 100), make(map[string]bool)
@@ -85,6 +94,43 @@ func TestLinksSpareTheDeliveryLimit(t *testing.T) {
 			})
 		}
 	}
+}
+
+// TestLostNodeIsNoFailedDelivery drains and kills the node of a shovel that holds messages of its own
+// cluster. Their queue would drop them at the first failed delivery.
+func TestLostNodeIsNoFailedDelivery(t *testing.T) {
+	t.Parallel()
+	g := startGroup(t, 3, withPatience)
+	asked := g.nodes[0]
+	for name, limit := range map[string]int{"from": 0, "to": -1} {
+		_, err := asked.channel().QueueDeclare(name, true, false, false, false, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": limit})
+		testmust.Succeed(t, err)
+	}
+	asked.publishAll("from", 30)
+	asked.storeParameter("shovel", "s", shovelValue("amqp://", "from", "amqp://", `"dest-exchange": "amq.fanout"`))
+	var owner *member
+	moved := func() {
+		testwait.Until(t, "another node holds the messages", func() bool {
+			node := asked.awaitLinkState(adminv1.LinkState_LINK_STATE_BLOCKED, "to no queue").GetNode()
+			i := slices.IndexFunc(g.nodes, func(m *member) bool { return m.name == node && m != owner })
+			if i >= 0 {
+				owner, asked = g.nodes[i], g.nodes[(i+1)%3]
+			}
+			return i >= 0
+		})
+	}
+	moved()
+	drained := owner
+	_, err := drained.ctl("nodes", "drain", "--yes")
+	testmust.Succeed(t, err)
+	moved()
+	_, err = drained.ctl("nodes", "resume")
+	testmust.Succeed(t, err)
+	owner.kill()
+	moved()
+	ch := drained.channel()
+	testmust.Succeed(t, ch.QueueBind("to", "", "amq.fanout", false, nil))
+	collect(t, ch, "to", "", true, nil).awaitShovelled(t, 30)
 }
 
 // TestShovelPassesWhatRabbitMQCannotConvert reads by AMQP 1.0 a queue with a decimal header in it.
