@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"log/slog"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -18,8 +19,9 @@ type drillStream struct{ grpc.ServerStream }
 func (drillStream) RecvMsg(any) error        { panic(contain.Drill("stream")) }
 func (drillStream) Context() context.Context { panic(contain.Drill("stream")) }
 
+// TestPanicsEndOneCall is not parallel: its reports would fail the test whose node started last.
 func TestPanicsEndOneCall(t *testing.T) {
-	t.Parallel()
+	contain.LogTo(slog.New(slog.DiscardHandler))
 	a, methods := new(api), &methodTable{make(map[string]grpc.MethodDesc), make(map[string]grpc.StreamDesc)}
 	a.register(methods)
 	for name, m := range methods.unary {

@@ -28,7 +28,6 @@ const linkDefinitions = `{
   {"vhost": "down", "name": "linked", "type": "fanout", "durable": true}],
 "bindings": [{"vhost": "down", "source": "linked", "destination": "federation", "destination_type": "queue", "routing_key": ""}],
 "policies": [
-  {"vhost": "up", "name": "patient", "pattern": "", "apply-to": "queues", "definition": {"delivery-limit": 100000}},
   {"vhost": "down", "name": "linked", "pattern": "^linked$", "apply-to": "exchanges", "definition": {"federation-upstream": "up"}}],
 "parameters": [
   {"vhost": "down", "component": "federation-upstream", "name": "up", "value": {"uri": NODES, "queue-type": "quorum", "reconnect-delay": 1}},
