@@ -3,6 +3,7 @@ package store
 import (
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -56,5 +57,32 @@ func TestInputOfCompactionReturns(t *testing.T) {
 	defer closeStore(t, after)
 	if r := after.Recovered()[1]; r != nil {
 		t.Errorf("blocks %v are back", r.Blocks)
+	}
+}
+
+// TestCollectionLetsCompactionRun holds up a commit, as Badger does when tables pile up. Only a
+// compaction ends that, so a collection that waits for the commit must not keep it out.
+func TestCollectionLetsCompactionRun(t *testing.T) {
+	t.Parallel()
+	s := openAt(t, Options{Dir: t.TempDir(), tick: time.Hour})
+	defer closeStore(t, s)
+	var collection sync.WaitGroup
+	defer collection.Wait()
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	collection.Go(func() { _, _ = (&reclaim{s: s}).collectOne(nil) })
+	free := func(m interface {
+		TryLock() bool
+		Unlock()
+	}) bool {
+		ok := m.TryLock()
+		if ok {
+			m.Unlock()
+		}
+		return ok
+	}
+	testwait.Until(t, "the collection to begin", func() bool { return !free(&s.files) })
+	if !free(&s.compactor.running) {
+		t.Error("the collection keeps compactions out while it waits")
 	}
 }

@@ -180,14 +180,14 @@ func (s *Store) vacate(name string) error {
 // that were vacated. From any other it would copy live entries, and remove it without a sync.
 func (r *reclaim) collectOne(vacated []string) (ok bool, err error) {
 	s := r.s
+	s.files.RLock()
+	defer s.files.RUnlock()
+	s.writing.Lock() // before the compactor's lock: the commit may be waiting for a compaction
+	defer s.writing.Unlock()
 	if !s.compactor.running.TryLock() { // it changes the counts, and may be waiting for space
 		return false, nil
 	}
 	defer s.compactor.running.Unlock()
-	s.files.RLock()
-	defer s.files.RUnlock()
-	s.writing.Lock()
-	defer s.writing.Unlock()
 	dead, err := s.countedDead()
 	if err != nil || slices.ContainsFunc(dead, func(name string) bool { return !slices.Contains(vacated, name) }) {
 		return false, err
