@@ -8,6 +8,8 @@ import (
 	"math/bits"
 	"os"
 	"path/filepath"
+
+	"github.com/brokerd/brokerd/internal/durable"
 )
 
 // activeLog follows the log file that Badger appends to, allocates disk space ahead of its end
@@ -66,7 +68,8 @@ func openActiveLog(dir, format string) (*activeLog, error) {
 }
 
 func (l *activeLog) open() (err error) {
-	if l.file, err = os.OpenFile(l.path(l.id), os.O_RDWR, 0); err == nil {
+	// On Windows, a file from os.OpenFile would keep Badger from deleting a flushed log.
+	if l.file, err = durable.OpenFile(l.path(l.id), os.O_RDWR, 0); err == nil {
 		l.advance()
 	}
 	return err
