@@ -23,10 +23,10 @@ const (
 // that messages in flight still fit.
 func hardFloor(minFree int64) int64 { return min(64<<20, max(32<<20, minFree/2)) }
 
-// diskLimit is store.min_free, raised so that the alarm comes before hardFloor; 0 for no alarm.
+// diskLimit is store.min_free, raised so that the alarm comes before the store's floor; 0 for no alarm.
 func (n *Node) diskLimit() int64 {
 	if want := n.live.Load().Store.MinFree; want != 0 {
-		return max(want, 2*hardFloor(n.cfg.Store.MinFree))
+		return max(want, n.store.Floor()+hardFloor(n.cfg.Store.MinFree))
 	}
 	return 0
 }

@@ -158,7 +158,7 @@ func (c *committer) commit() {
 			err = full
 		}
 		if err == nil && n > 0 && int64(bytes+n) > puts {
-			err = fmt.Errorf("%w: %d bytes, %d above the floor of %d", ErrNoSpace, n, max(puts, 0), c.s.opt.MinFree)
+			err = fmt.Errorf("%w: %d bytes, %d above the floor of %d", ErrNoSpace, n, max(puts, 0), c.s.Floor())
 		}
 		c.group = append(c.group, result{op: op})
 		if err == nil {
@@ -238,8 +238,12 @@ func (c *committer) space() (puts int64, full error) {
 	if free < c.s.opt.MinFree/4 {
 		return 0, fmt.Errorf("%w: %d bytes free, %d needed to delete anything", ErrNoSpace, free, c.s.opt.MinFree/4)
 	}
-	return free - max(c.s.opt.MinFree, c.s.opt.MinFree/2+c.s.compactor.tables.Load()), nil
+	return free - c.s.Floor(), nil
 }
+
+// Floor returns the free bytes below which puts are refused: Options.MinFree, or more if a
+// compaction needs more.
+func (s *Store) Floor() int64 { return max(s.opt.MinFree, s.opt.MinFree/2+s.compactor.tables.Load()) }
 
 // syncGroup makes the current group durable, with one sync if a replay can restore its keys.
 // Acknowledgements then stay behind the confirms by at most keysLag.

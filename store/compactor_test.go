@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"sync"
@@ -84,5 +85,20 @@ func TestCollectionLetsCompactionRun(t *testing.T) {
 	testwait.Until(t, "the collection to begin", func() bool { return !free(&s.files) })
 	if !free(&s.compactor.running) {
 		t.Error("the collection keeps compactions out while it waits")
+	}
+}
+
+// TestFloorFollowsTables requires that the store tells at which free space it refuses puts. The
+// node's disk alarm must come before that.
+func TestFloorFollowsTables(t *testing.T) {
+	t.Parallel()
+	s := openAt(t, Options{Dir: t.TempDir(), tick: time.Hour})
+	defer closeStore(t, s)
+	if s.Floor() != s.opt.MinFree {
+		t.Errorf("the floor of an empty store is %d, want %d", s.Floor(), s.opt.MinFree)
+	}
+	s.compactor.tables.Store(1 << 60)
+	if err := do(t, s, put(1, 0, 1, 1, 16)); !errors.Is(err, ErrNoSpace) || s.Floor() <= 1<<60 {
+		t.Errorf("with huge tables a put gives %v, and the floor is %d", err, s.Floor())
 	}
 }
