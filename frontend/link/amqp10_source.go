@@ -56,7 +56,7 @@ func (c *conn10) Source(ctx context.Context, sub Subscription) (Source, error) {
 	if v, ok := sub.Arguments.Get("x-stream-offset"); ok {
 		from.Filter = offsetFilter(v)
 	}
-	if c.isBrokerd() {
+	if IsBrokerd(c) {
 		properties = asRelay(properties)
 	}
 	product, _ := c.properties.Get("product")
@@ -68,7 +68,7 @@ func (c *conn10) Source(ctx context.Context, sub Subscription) (Source, error) {
 		return nil, err
 	}
 	credit := int(cmp.Or(sub.Prefetch, defaultCredit10))
-	if s.wary = sub.Wary && !c.isBrokerd(); s.wary {
+	if s.wary = sub.Wary && !IsBrokerd(c); s.wary {
 		credit, s.withheld = 1, credit-1
 	}
 	if !sub.Idle {

@@ -8,11 +8,11 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 )
 
-// isBrokerd reports whether the other end is brokerd. Its product does not tell, because operators
+// IsBrokerd reports whether the other end is brokerd. Its product does not tell, because operators
 // can change that.
-func (c *line) isBrokerd() bool {
-	platform, _ := c.properties.Get("platform")
-	return strings.HasPrefix(platform.Str, "brokerd")
+func IsBrokerd(c Conn) bool {
+	platform, _ := c.ServerProperties().Get("platform")
+	return c.URI().Local() || strings.HasPrefix(platform.Str, "brokerd")
 }
 
 // asRelay returns the arguments of a link's consumer at another brokerd. What it gives back is no

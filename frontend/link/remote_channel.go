@@ -173,7 +173,7 @@ func (ch *channel) confirm(tag uint64, multiple bool, err error) {
 
 func (c *remoteConn) Source(ctx context.Context, s Subscription) (Source, error) {
 	s.Tag = cmp.Or(s.Tag, "link-"+rand.Text()[:8])
-	if c.isBrokerd() {
+	if IsBrokerd(c) {
 		s.Arguments = asRelay(s.Arguments)
 	}
 	ch := &channel{subscription: s}

@@ -45,9 +45,25 @@ func (s *shovel) declarePrivate(ctx context.Context, c link.Conn) (*wire.QueueDe
 		q, _ := answer.(*wire.QueueDeclareOk)
 		return q, err
 	}
-	expiry := backlogExpiry + 2*max(s.retryDelay, 0) // each attempt counts as a use
-	return link.EnsureQueue(ctx, c, wire.QueueDeclare{Queue: s.backlogQueue(), Durable: true,
-		Arguments: wire.Table{}.Set("x-queue-type", wire.String("quorum")).Set("x-expires", wire.Int64(expiry.Milliseconds()))})
+	return link.EnsureQueue(ctx, c, wire.QueueDeclare{Queue: s.backlogQueue(), Durable: true, Arguments: s.backlogArguments(c)})
+}
+
+// backlogArguments lets the queue expire only where the declare of each attempt counts as a use. At
+// RabbitMQ it does not, so a quorum queue would go while the shovel waits for its destination.
+func (d *definition) backlogArguments(c link.Conn) wire.Table {
+	arguments := wire.Table{}.Set("x-queue-type", wire.String("quorum"))
+	if !link.IsBrokerd(c) {
+		return arguments
+	}
+	return arguments.Set("x-expires", wire.Int64((backlogExpiry + 2*max(d.retryDelay, 0)).Milliseconds()))
+}
+
+// unbindBacklog keeps a backlog queue that the shovel may declare but not read from filling.
+func (s *shovel) unbindBacklog(ctx context.Context, c link.Conn) {
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout) // the answer may wait behind deliveries
+	defer cancel()
+	// A user who may not unbind the queue has not bound it.
+	_, _ = c.Call(ctx, &wire.QueueUnbind{Queue: s.backlogQueue(), Exchange: s.source.Exchange, RoutingKey: s.source.Key})
 }
 
 // refusesBacklog reports whether the source has refused the backlog queue. The shovel's user may
@@ -63,13 +79,14 @@ func (s *shovel) leave() {
 	}
 	if p := s.links.Broker.State().Parameter(s.parameter.VHost, Component, s.parameter.Name); p != nil {
 		// A definition that is invalid now may be corrected later.
-		if next, err := newShovel(s.links, p); err != nil || next.private() && next.backlogQueue() == s.backlogQueue() && s.sharesSource(next) {
+		next, err := newShovel(s.links, p)
+		if own := s.backlogQueue(); err != nil || next.source.queueName() == own || next.private() && next.backlogQueue() == own && s.sharesSource(next) {
 			return
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
-	// After a failure the queue expires.
+	// After a failure the queue expires, or stays at a broker other than brokerd.
 	if c, err := s.links.Dial(ctx, s.source.uris, s.dialOptions(&s.source)); err == nil {
 		defer c.Close()
 		_, _ = c.Call(ctx, &wire.QueueDelete{Queue: s.backlogQueue()})

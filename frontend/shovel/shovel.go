@@ -252,6 +252,9 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 	if err != nil {
 		return s.blame(&s.source, err)
 	}
+	if s.exclusive && !parked && s.allNodesKeepBacklogs() {
+		s.unbindBacklog(ctx, from)
+	}
 	if s.source.Address == "" {
 		r.SetBacklog(int64(q.MessageCount))
 	}

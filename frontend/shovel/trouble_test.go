@@ -152,6 +152,7 @@ func TestExchangeDropsUnroutable(t *testing.T) {
 		s.publish("amq.topic", "other", numbered(1)...)
 		s.publish("amq.topic", "wanted", numbered(20)...)
 		s.expect(s.consume("to"), 20)
+		testwait.Until(t, "all outcomes", func() bool { return s.status().Forwarded == 20 })
 		if got := s.await(link.Running, ""); got.Dropped != 1 {
 			t.Errorf("got %+v, want 1 dropped", got)
 		}
@@ -195,5 +196,20 @@ func TestExchangeWithFewRights(t *testing.T) {
 		s.await(link.Running, "")
 		s.publish("amq.topic", "key", numbered(3)...)
 		s.expect(s.consume("to"), 3)
+		if bound := slices.Collect(s.Broker().State().BindingsFrom("/", "amq.topic")); len(bound) != 1 {
+			t.Errorf("%d queues are bound, want only the one that the shovel reads", len(bound))
+		}
 	}
+}
+
+func TestExchangeBacklogAsSourceQueue(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	s.set(fromTopic(keys{"dest-queue": nil, "dest-exchange": "amq.direct", "dest-unroutable": "keep"}))
+	s.await(link.Running, "")
+	s.publish("amq.topic", "other", numbered(3)...)
+	s.awaitHolding(link.Status{})
+	own := slices.Collect(s.Broker().State().BindingsFrom("/", "amq.topic"))[0].Destination
+	s.set(fromTopic(keys{"src-exchange-queue": own}))
+	s.arrive("to", 3)
 }
