@@ -3,6 +3,7 @@ package protocolsuite
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/test/kit/testnode"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // Driver connects the suite to one protocol.
@@ -131,10 +133,14 @@ func (n *Node) must(err error) {
 // refused checks that err contains text.
 func (n *Node) refused(err error, text string) {
 	n.t.Helper()
-	logged, _ := os.ReadFile(n.log) // empty without a file
-	if err == nil || !strings.Contains(err.Error()+string(logged), text) {
-		n.t.Fatalf("got the error %v, want one with %q", err, text)
+	if err == nil {
+		n.t.Fatalf("got no error, want one with %q", text)
 	}
+	// The node may answer before it logs.
+	testwait.Until(n.t, fmt.Sprintf("%q in the log, or in the error %q", text, err), func() bool {
+		logged, _ := os.ReadFile(n.log) // empty without a file
+		return strings.Contains(err.Error()+string(logged), text)
+	})
 }
 
 func (n *Node) dial(d Driver, user string) Client {
