@@ -19,9 +19,11 @@ type forwarder struct {
 	sequencer *dedup.Sequencer
 
 	// mu is read-locked while a publication is forwarded or pushed to the inbox. The runner changes
-	// open under the write lock. It sets open only if the inbox is empty, which keeps the order.
+	// open under the write lock. It sets open only if the inbox is empty, which keeps the order. A
+	// publisher that finds the routes outdated clears it.
 	mu   sync.RWMutex
-	open bool
+	open atomic.Bool
+	held []*Publication // wait for current routes; the runner owns it
 
 	// inFlight counts forwarded publications without an answer. The runner sets awaited and then
 	// reads inFlight. An answer decrements inFlight and then reads awaited. So at least one sees
@@ -78,10 +80,38 @@ func (g *forwarder) publish(p *Publication) {
 	}
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	if g.open {
+	if outdated := g.q.opts.Outdated; outdated != nil && g.open.Load() && outdated(func() {}) {
+		g.open.Store(false)
+	}
+	if g.open.Load() {
 		g.forward(p)
 	} else {
 		g.q.post(&item{pub: p})
+	}
+}
+
+// take forwards a publication from the inbox, or holds it while the routes are outdated.
+func (g *forwarder) take(p *Publication) {
+	if len(g.held) > 0 || g.q.deadLetters.routesOutdated() {
+		g.held = append(g.held, p)
+	} else {
+		g.forward(p)
+	}
+}
+
+// release forwards what is held if the routes are current, and answers it if the queue has ended.
+func (g *forwarder) release() {
+	q, held := g.q, g.held
+	if len(held) == 0 || !q.ended() && q.deadLetters.routesOutdated() {
+		return
+	}
+	g.held = nil
+	for _, p := range held {
+		if q.ended() {
+			q.publish(p)
+		} else {
+			g.forward(p)
+		}
 	}
 }
 
@@ -98,20 +128,22 @@ func (g *forwarder) done() {
 	}
 }
 
-// busy reports whether publications are in flight. If so, the last answer wakes the runner.
+// busy reports whether publications are held or in flight. If so, the last answer wakes the runner.
 func (g *forwarder) busy() bool {
 	g.awaited.Store(true)
-	return g.inFlight.Load() > 0
+	return g.inFlight.Load() > 0 || len(g.held) > 0
 }
 
 // openOrClose updates open from the state of the queue.
 func (g *forwarder) openOrClose() {
 	q := g.q
-	if g.open == (q.state == stateOpen) {
+	g.release()
+	wanted := q.state == stateOpen && len(g.held) == 0
+	if g.open.Load() == wanted {
 		return
 	}
 	g.mu.Lock()
-	if g.open = q.state == stateOpen && q.in.empty(); g.open {
+	if g.open.Store(wanted && q.in.empty()); g.open.Load() && q.deadLetters.drained == nil {
 		g.awaited.Store(false)
 	}
 	g.mu.Unlock()

@@ -115,3 +115,44 @@ func TestForwarder(t *testing.T) {
 	refused := publishNumber(next, 7)
 	testwait.Until(t, "refusal", func() bool { return len(refused.Refused()) == 1 })
 }
+
+// TestForwarderWaitsForRoutes requires that nothing is passed on while the routes are outdated, that
+// the order is kept, and that the end of the queue refuses what waits.
+func TestForwarderWaitsForRoutes(t *testing.T) {
+	var mu sync.Mutex
+	var waiting []func()
+	outdated := true
+	set := func(to bool) []func() {
+		mu.Lock()
+		defer mu.Unlock()
+		outdated = to
+		return waiting
+	}
+	s := &passer{}
+	q := New(Options{ID: 1, Log: newScriptLog(), Deduplication: &dedup.Options{}, Forward: s.pass, Outdated: func(ready func()) bool {
+		mu.Lock()
+		defer mu.Unlock()
+		if outdated {
+			waiting = append(waiting, ready)
+		}
+		return outdated
+	}})
+	publishNumber(q, 1)
+	q.call(func() {})
+	if got := s.numbers(); len(got) > 0 {
+		t.Fatalf("%v went by outdated routes", got)
+	}
+	due := set(false)
+	publishNumber(q, 2)
+	for _, ready := range due {
+		ready()
+	}
+	testwait.Until(t, "both messages", func() bool { return len(s.numbers()) == 2 })
+	s.answer()
+
+	set(true)
+	refused := publishNumber(q, 3)
+	q.call(func() { q.stop(false) }) // Stop would first wait for drainTime
+	testwait.Until(t, "refusal", func() bool { return len(refused.Refused()) == 1 })
+	equal(t, "passed on", s.numbers(), []uint64{1, 2})
+}

@@ -24,7 +24,7 @@ func (q *Queue) publish(p *Publication) {
 		return
 	}
 	if q.forwarder != nil {
-		q.forwarder.forward(p)
+		q.forwarder.take(p)
 		return
 	}
 	if q.room != nil {
