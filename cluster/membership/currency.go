@@ -142,8 +142,8 @@ func (k *currency) noteApplied(index uint64) {
 
 // noteWithdrawal records that Cluster.withdrawn has changed.
 func (k *currency) noteWithdrawal() {
+	k.lagging.Store(true) // first: the inquiry that the doubt starts must clear it
 	k.update(func() { k.doubt, k.returning = true, true })
-	k.lagging.Store(true)
 	k.rouse()
 }
 
