@@ -94,7 +94,7 @@ func (l *baseLink) connect(ctx context.Context, r *link.Reporter, run func(conte
 		return err
 	}
 	defer down.Close()
-	s := &session{u.options, up, down, siteOf(up), siteOf(down), r, l.jobs.Parking(l.key, up.URI().VHost)}
+	s := &session{u.options, up, down, siteOf(up), siteOf(down), r, l.jobs.Parking(l.key, u.uris, up.URI())}
 	if s.there == s.here && l.Source == l.Name {
 		return fmt.Errorf("%s '%s' is its own upstream", l.Type, l.Name)
 	}

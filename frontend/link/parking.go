@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -34,10 +35,17 @@ type Parking struct {
 	queue string
 }
 
-// Parking returns the parking of a job. source names the origin of its messages, so that a job that
-// is defined anew for another source does not inherit them.
-func (s *Supervisor) Parking(job Key, source string) *Parking {
-	return &Parking{s, UniqueName(job.Kind+" "+job.Name, job.VHost, source)}
+// Parking returns the parking of a job that has logged in at reached, one of its uris, to read source.
+// Whoever defines the job anew inherits the messages only with the same login at the same hosts.
+// What a broker says of itself does not count, because any host can say the same.
+func (s *Supervisor) Parking(job Key, uris []URI, reached URI, source ...string) *Parking {
+	var hosts []string
+	for _, u := range uris {
+		hosts = append(hosts, u.Address)
+	}
+	slices.Sort(hosts)
+	origin := fmt.Sprintf("%q%q%q", slices.Compact(hosts), reached.reader(), source)
+	return &Parking{s, UniqueName(job.Kind+" "+job.Name, job.VHost, origin)}
 }
 
 // UniqueName returns a name for a queue that begins like title, and differs if any argument does.

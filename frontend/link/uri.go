@@ -46,6 +46,22 @@ func (u URI) WithLogin(user, password string) URI {
 	return u
 }
 
+// reader returns what decides as whom, and in which vhost, another broker lets u in. It has no secret.
+func (u URI) reader() []string {
+	if u.Local() {
+		return nil
+	}
+	user, certificate := "guest", ""
+	if u.login != nil {
+		user = u.login.Username()
+	}
+	mechanisms := strings.ToLower(fmt.Sprint(u.query["auth_mechanism"], u.query["sasl"]))
+	if strings.Contains(mechanisms, "external") {
+		certificate = u.query.Get("certfile")
+	}
+	return []string{u.VHost, u.Hostname10(), user, mechanisms, certificate}
+}
+
 // ParseURI parses and checks a URI. Its errors quote nothing that could be a part of a password.
 func ParseURI(s string) (URI, error) {
 	if !strings.HasPrefix(s, "amqp://") && !strings.HasPrefix(s, "amqps://") {

@@ -221,7 +221,7 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 		Transform: func(m *link.Message) (bool, error) { return true, s.transform(m, &hop) }}
 	p, prefetch := s.parameter, s.prefetch
 	parking := s.links.Parking(link.Key{Kind: Component, VHost: p.VHost, Name: p.Name},
-		fmt.Sprintf("%q", []string{from.URI().VHost, s.source.queueName(), s.source.Exchange}))
+		s.source.uris, from.URI(), s.source.queueName(), s.source.Exchange)
 	parked := parking.Occupied()
 	if s.deleteAfter != never && !parked {
 		if pump.Limit = s.deleteAfter - s.moved; s.deleteAfter == queueLength {
