@@ -46,6 +46,7 @@ func (p *pair) open(ctx context.Context, from side, queues [2]*queueInfo) (*cond
 	if queues[from].stream() {
 		c.worker = from
 	}
+	p.conduits[c.worker] = c
 	if from == here && !c.destination.Exclusive {
 		if _, err := p.r.pool.call(ctx, p.lane(there),
 			&wire.ExchangeDeclare{Exchange: p.returnExchange(), Type: "fanout", Durable: true, AutoDelete: true},

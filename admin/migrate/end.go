@@ -66,6 +66,8 @@ func (r *runner) remainder(n name, q *queueInfo) string {
 	s, at := r.pairs[n].look(), r.spec.leaving()
 	has := fmt.Sprintf("has %d messages at %s", q.messages, at)
 	switch {
+	case s.stopped:
+		return "is no longer moved: " + r.problem(n, &s)
 	case q.stream() && s.complete():
 		if s.caughtUp[at] {
 			return ""
@@ -131,7 +133,7 @@ func (r *runner) conclude(ctx context.Context, api *management) error {
 	for n, q := range r.surveys[at].queues {
 		if p := r.pairs[n]; r.spec.chosen(n.VHost) && !r.foreign(n) {
 			checks.Go(func() error {
-				if err := p.checkEmpty(ctx, at, q); err != nil {
+				if err := p.guard(at, func() error { return p.checkEmpty(ctx, at, q) }); err != nil {
 					return fmt.Errorf("queue %s at %s: %w", n, at, err)
 				}
 				return nil

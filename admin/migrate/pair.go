@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/frontend/link"
+	"github.com/brokerd/brokerd/internal/contain"
 )
 
 const (
@@ -30,6 +31,8 @@ type pair struct {
 	native    bool      // a message from AMQP 1.0 has been seen
 	pulled    time.Time // when the last transfer from RabbitMQ ended
 
+	conduits [2]*conduit // the last that each goroutine has opened under guard
+
 	mu    sync.Mutex
 	state pairState
 }
@@ -43,6 +46,7 @@ type pairState struct {
 	fetching [2]bool       // the migration takes its messages without a consumer
 	caughtUp [2]bool       // all messages of the stream are copied
 	expiring bool          // the first messages wait to expire and be dead-lettered
+	stopped  bool          // by a panic, for the rest of the run
 
 	// A stream has a goroutine for each side. Other pairs have one, at index 0.
 	working  [2]bool
@@ -160,16 +164,19 @@ func (p *pair) wake(ctx context.Context) {
 
 // spawn repeats step in a goroutine while it returns true, unless that goroutine runs or rests.
 func (p *pair) spawn(ctx context.Context, i side, step func() (again bool, err error)) {
-	if s := p.look(); s.working[i] || time.Now().Before(s.restsTo[i]) {
+	if s := p.look(); s.stopped || s.working[i] || time.Now().Before(s.restsTo[i]) {
 		return
 	}
 	p.change(func(s *pairState) { s.working[i] = true })
 	p.r.workers.Go(func() {
-		again, err := step()
-		worked := again
-		for again && err == nil && ctx.Err() == nil {
-			again, err = step()
-		}
+		var worked bool
+		err := p.guard(i, func() error {
+			again, err := step()
+			for worked = again; again && err == nil && ctx.Err() == nil; {
+				again, err = step()
+			}
+			return err
+		})
 		p.change(func(s *pairState) {
 			if s.working[i] = false; ctx.Err() != nil {
 				return
@@ -179,4 +186,24 @@ func (p *pair) spawn(ctx context.Context, i side, step func() (again bool, err e
 			}
 		})
 	})
+}
+
+// guard runs the work of goroutine i. A panic stops the pair, because each further attempt would count
+// against the delivery limit of the same messages.
+func (p *pair) guard(i side, work func() error) (err error) {
+	defer func() { p.conduits[i] = nil }()
+	if contain.Run(contain.Link, func() { err = work() }) == nil {
+		return err
+	}
+	p.change(func(s *pairState) { s.stopped = true })
+	if c := p.conduits[i]; c != nil {
+		_ = contain.Run(contain.Link, func() { // it logs a panic
+			c.closeSink()
+			// An auto-delete queue would go with its consumer.
+			if q := p.look().queues[c.from]; q == nil || !q.AutoDelete {
+				c.detach()
+			}
+		})
+	}
+	return contain.ErrInternal
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/contain"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -141,6 +142,9 @@ func (r *runner) describePair(p *pair) *adminv1.MigrationQueue {
 
 // problem says why a pair cannot move messages, or returns "".
 func (r *runner) problem(n name, s *pairState) string {
+	if s.stopped {
+		return contain.ErrInternal.Error()
+	}
 	for i, sink := range s.sinks {
 		if s.problems[i] != nil {
 			return s.problems[i].Error()
