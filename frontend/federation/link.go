@@ -124,7 +124,7 @@ func (s *session) subscription(queue string) link.Subscription {
 // newPump opens the downstream end, and then a source: the parking if it has messages, and otherwise
 // what consume returns. The caller must run the pump.
 func (s *session) newPump(ctx context.Context, sub link.Subscription, consume func(context.Context, link.Subscription) (link.Source, error)) (p link.Pump, err error) {
-	p = link.Pump{Mode: s.ackMode, Reporter: s.reporter, Parking: s.parking.For(s.up, s.ackMode)}
+	p = link.Pump{Mode: s.ackMode, Reporter: s.reporter, Parking: s.parking.For(s.up, s.ackMode), Reopen: s.down.Sink}
 	if p.Sink, err = s.down.Sink(ctx); err != nil {
 		return p, err
 	}

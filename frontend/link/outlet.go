@@ -95,9 +95,25 @@ func (s *pumping) park(work context.Context) bool {
 	k.jobs.log.note("a link parks messages to spare their delivery limit", "vhost", ParkingVHost, "queue", k.queue)
 	s.closeOutlet()
 	s.Sink.Close()
-	s.Sink, s.parks, s.DropUnroutable = sink, true, false
+	onward := s.Pump
+	s.onward, s.Sink, s.parks, s.DropUnroutable = &onward, sink, true, false
 	s.Transform = func(m *Message) (bool, error) { m.Queue = k.queue; return true, nil }
 	s.openOutlet(work)
 	s.cancel()
+	return true
+}
+
+// unpark turns to the destination again after the Parking has refused a message, which may be too
+// large for this node. It reports whether the destination could be reached.
+func (s *pumping) unpark(ctx, work context.Context) bool {
+	sink, err := s.Reopen(ctx)
+	if err != nil {
+		return false
+	}
+	s.closeOutlet()
+	s.Sink.Close()
+	s.Sink, s.Transform, s.DropUnroutable = sink, s.onward.Transform, s.onward.DropUnroutable
+	s.parks, s.lost, s.silent, s.allowed, s.parkAfter = false, nil, false, 1, time.Now().Add(parkRetry)
+	s.openOutlet(work)
 	return true
 }

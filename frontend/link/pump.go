@@ -63,6 +63,8 @@ type Pump struct {
 	// Parking, if set, takes the window when the pump is in trouble with a message that has Failures.
 	// Run then returns ErrAgain, or the failure of the destination.
 	Parking *Parking
+	// Reopen returns a further sink like Sink, for messages that the Parking refuses. It goes with Parking.
+	Reopen func(context.Context) (Sink, error)
 	// Limit, if positive, ends the pump after so many messages.
 	Limit int64
 	// Reporter, if set, gets the pump's figures. Several pumps may share one.
@@ -101,6 +103,7 @@ type pumping struct {
 	lost      error     // why the pump has given up on its destination
 	parks     bool      // Sink is that of the Parking
 	parkAfter time.Time // of the next attempt
+	onward    *Pump     // as it was before it last parked, or nil
 }
 
 // Run moves messages until Limit is reached or ctx ends, and then closes the source and the sink.
@@ -180,7 +183,7 @@ func (s *pumping) run(ctx, work context.Context, abort context.CancelCauseFunc) 
 		}
 		stuck, full := s.refused.len() > 0 && s.inFlight.len() == 0, s.bytes > windowBytes
 		switch {
-		case exhausted && s.figures.pending == 0 && s.parks:
+		case exhausted && s.figures.pending == 0 && s.onward != nil:
 			return cmp.Or(s.lost, ErrAgain)
 		case exhausted && s.figures.pending == 0, stuck && stopping, adrift && (exhausted || full):
 			return s.lost
@@ -209,7 +212,7 @@ func (s *pumping) run(ctx, work context.Context, abort context.CancelCauseFunc) 
 		case <-s.out.ended:
 			trouble = context.Cause(s.out.life)
 		case <-retry:
-			if retry = nil; stuck {
+			if retry = nil; stuck && !(s.parks && s.unpark(ctx, work)) {
 				s.refused.push(s.waiting.all()...)
 				s.waiting, s.refused, s.allowed = s.refused, fifo{}, 1
 			}

@@ -219,6 +219,16 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 	hop := s.hop(from.URI(), to.URI())
 	pump := link.Pump{Mode: s.mode, DropUnroutable: s.dropUnroutable, Reporter: r,
 		Transform: func(m *link.Message) (bool, error) { return true, s.transform(m, &hop) }}
+	defer func() { to.Close() }()
+	pump.Reopen = func(ctx context.Context) (link.Sink, error) {
+		c, err := s.links.Dial(ctx, s.destination.uris, s.dialOptions(&s.destination))
+		if err != nil {
+			return nil, err
+		}
+		to.Close()
+		to = c
+		return c.Sink(ctx)
+	}
 	p, prefetch := s.parameter, s.prefetch
 	parking := s.links.Parking(link.Key{Kind: Component, VHost: p.VHost, Name: p.Name},
 		s.source.uris, from.URI(), s.source.queueName(), s.source.Exchange)

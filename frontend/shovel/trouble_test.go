@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/link"
+	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -123,6 +124,26 @@ func TestParking(t *testing.T) {
 				t.Errorf("left %v, with %+v", left, s.status())
 			}
 		})
+	}
+}
+
+func TestMessageTooLargeToPark(t *testing.T) {
+	t.Parallel()
+	s, far := start(t, func(c *config.Config) { c.AMQP.MaxMessageSize = 4096 }), start(t)
+	far.declare("counts", limited(2))
+	far.publish("", "counts", amqp.Publishing{Body: make([]byte, 5000)})
+	d, _, err := far.ch.Get("counts", false)
+	s.must(err)
+	s.must(d.Nack(false, true))
+	s.uri += far.Addrs()[0]
+	s.set(keys{"src-queue": "counts", "dest-queue": nil, "dest-exchange": "amq.direct", "dest-exchange-key": "key"})
+	testwait.Until(t, "the parking", func() bool { return len(s.queuesIn(link.ParkingVHost)) == 1 })
+	s.must(far.ch.QueueBind("to", "key", "amq.direct", false, nil))
+	far.holds("to", 1)
+	far.publish("", "counts", numbered(1)...)
+	far.holds("to", 2)
+	if got := s.status(); got.Failures > 0 {
+		t.Errorf("got %+v, want no failure", got)
 	}
 }
 
