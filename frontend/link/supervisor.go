@@ -103,6 +103,9 @@ func (s *Supervisor) Yield(ctx context.Context) {
 	}
 }
 
+// Warn logs what an operator must learn of a job. Unlike changes of state, it is never left out.
+func (s *Supervisor) Warn(text string, args ...any) { s.log.to.Warn(text, args...) }
+
 // Changed returns a channel that is closed at the next change of the metadata.
 func (s *Supervisor) Changed() <-chan struct{} {
 	s.mu.Lock()

@@ -2,6 +2,7 @@ package shovel
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -58,7 +59,7 @@ func (d *definition) backlogArguments(c link.Conn) wire.Table {
 	return arguments.Set("x-expires", wire.Int64((backlogExpiry + 2*max(d.retryDelay, 0)).Milliseconds()))
 }
 
-// unbindBacklog keeps a backlog queue that the shovel may declare but not read from filling.
+// unbindBacklog keeps a backlog queue that the shovel does not read from filling.
 func (s *shovel) unbindBacklog(ctx context.Context, c link.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout) // the answer may wait behind deliveries
 	defer cancel()
@@ -72,12 +73,14 @@ func (s *shovel) refusesBacklog(err error) bool {
 	return s.private() && !s.exclusive && (link.HasCode(err, wire.AccessRefused) || link.HasCode(err, wire.PreconditionFailed))
 }
 
-// leave implements link.Job.Leave. It deletes the backlog queue unless a shovel still wants it.
+// leave implements link.Job.Leave. It deletes the backlog queue with the shovel. A new definition that
+// has no use for the queue deletes it only if it is empty.
 func (s *shovel) leave() {
 	if !s.private() {
 		return
 	}
-	if p := s.links.Broker.State().Parameter(s.parameter.VHost, Component, s.parameter.Name); p != nil {
+	p := s.links.Broker.State().Parameter(s.parameter.VHost, Component, s.parameter.Name)
+	if p != nil {
 		// A definition that is invalid now may be corrected later.
 		next, err := newShovel(s.links, p)
 		if own := s.backlogQueue(); err != nil || next.source.queueName() == own || next.private() && next.backlogQueue() == own && s.sharesSource(next) {
@@ -89,8 +92,28 @@ func (s *shovel) leave() {
 	// After a failure the queue expires, or stays at a broker other than brokerd.
 	if c, err := s.links.Dial(ctx, s.source.uris, s.dialOptions(&s.source)); err == nil {
 		defer c.Close()
-		_, _ = c.Call(ctx, &wire.QueueDelete{Queue: s.backlogQueue()})
+		if p == nil {
+			_, _ = c.Call(ctx, &wire.QueueDelete{Queue: s.backlogQueue()})
+		} else if err := s.retireBacklog(ctx, c); err != nil && !link.HasCode(err, wire.NotFound) {
+			s.links.Warn("a changed shovel leaves its former queue at the source", "vhost", p.VHost, "name", p.Name,
+				"source", c.URI().String(), "queue", s.backlogQueue(), "reason", err)
+		}
 	}
+}
+
+// retireBacklog unbinds the backlog queue, and deletes it or says why it stays.
+func (s *shovel) retireBacklog(ctx context.Context, c link.Conn) error {
+	s.unbindBacklog(ctx, c)
+	q, err := link.EnsureQueue(ctx, c, wire.QueueDeclare{Queue: s.backlogQueue(), Passive: true})
+	if err != nil {
+		return err
+	}
+	if q.MessageCount > 0 || q.ConsumerCount > 0 {
+		return fmt.Errorf("it has %d messages and %d consumers", q.MessageCount, q.ConsumerCount)
+	}
+	// RabbitMQ refuses if-empty for a quorum queue.
+	_, err = c.Call(ctx, &wire.QueueDelete{Queue: q.Queue, IfEmpty: link.IsBrokerd(c)})
+	return err
 }
 
 // sharesSource reports whether two definitions may reach the same vhost. Another address does not

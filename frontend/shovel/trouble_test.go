@@ -234,3 +234,19 @@ func TestExchangeBacklogAsSourceQueue(t *testing.T) {
 	s.set(fromTopic(keys{"src-exchange-queue": own}))
 	s.arrive("to", 3)
 }
+
+func TestExchangeBacklogOutlivesAnotherQueue(t *testing.T) {
+	bothWays(t, func(t *testing.T, s *site) {
+		s.set(fromTopic(keys{"dest-queue": nil, "dest-exchange": "amq.direct", "dest-unroutable": "keep"}))
+		s.await(link.Running, "")
+		s.publish("amq.topic", "other", numbered(3)...)
+		s.awaitHolding(link.Status{})
+		own := slices.Collect(s.Broker().State().BindingsFrom("/", "amq.topic"))[0].Destination
+		s.set(fromTopic(keys{"src-exchange-queue": "from"}))
+		s.await(link.Running, "")
+		if bound := slices.Collect(s.Broker().State().BindingsFrom("/", "amq.topic")); len(bound) != 1 || bound[0].Destination != "from" {
+			t.Errorf("bindings %v, want only that of the new queue", bound)
+		}
+		s.arrive(own, 3)
+	})
+}
