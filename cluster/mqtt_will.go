@@ -28,6 +28,8 @@ type wills struct {
 
 	mu   sync.Mutex
 	runs map[meta.Owner]context.Context // see runContext
+	// unrevoked holds the wills to revoke again, by vhost. Each key has one goroutine.
+	unrevoked map[string][]mqttstore.Author
 }
 
 // PublishWillsBy sets the function for the stores that this node leads. Their wills wait until then.
@@ -77,11 +79,19 @@ func (b *Broker) runContext(run meta.Owner) context.Context {
 	return s.runs[run]
 }
 
+// reachesStore reports whether the vhost's store has a majority or, if there is none, can be declared.
+func (b *Broker) reachesStore(vhost string) bool {
+	if q := b.State().AnyQueue(vhost, meta.MQTTStore); q != nil {
+		return b.reachesMajority(q)
+	}
+	return b.Meta().Leader() != ""
+}
+
 // awaitStore waits for done, but not if the vhost's store lacks a majority, and for willPatience at
 // most. It reports whether done is closed.
 func (b *Broker) awaitStore(vhost string, done <-chan struct{}) bool {
 	patience := willPatience
-	if q := b.State().AnyQueue(vhost, meta.MQTTStore); q == nil && b.Meta().Leader() == "" || q != nil && !b.reachesMajority(q) {
+	if !b.reachesStore(vhost) {
 		patience = 0
 	}
 	select {
@@ -115,7 +125,8 @@ func (b *Broker) awaitEarlierWills(vhost string, by mqttstore.Author, resumes bo
 // before the call returns, within willPatience. hadSession means that there was a persistent one.
 func (a *Access) SucceedWills(by mqttstore.Author, hadSession, resumes bool) {
 	b := a.broker
-	if s := b.State(); s.AnyQueue(a.vhost, meta.MQTTStore) != nil && s.KnowsWills() && (hadSession || !(willNodes{b}).AllReachable()) {
+	if s := b.State(); s.AnyQueue(a.vhost, meta.MQTTStore) != nil && s.KnowsWills() &&
+		(hadSession || !(willNodes{b}).AllReachable() && b.reachesStore(a.vhost)) {
 		b.withStore(a.vhost, func() { b.awaitEarlierWills(a.vhost, by, resumes) })
 	}
 }
@@ -156,7 +167,7 @@ func (w *StoredWill) keep(ctx context.Context, will mqttstore.Will, lost func())
 	defer close(w.done)
 	b := w.broker
 	for pause := tasks.FirstPause; ctx.Err() == nil; pause = tasks.NextPause(pause) {
-		if b.State().KnowsWills() {
+		if b.State().KnowsWills() && b.reachesStore(w.vhost) { // what is not sent needs no revoking
 			w.tried, will.Run = true, b.cluster.Run()
 			pending, err := b.mqtt.KeepWill(w.vhost, w.by, will)
 			if err == nil {
@@ -218,10 +229,43 @@ func (w *StoredWill) End(revoke bool) {
 		if <-w.done; w.unwatch != nil {
 			w.unwatch()
 		}
-		for pause, again := tasks.FirstPause, revoke && w.tried; again && b.mqtt.RevokeWill(w.vhost, w.by) != nil; {
-			pause, again = b.tasks.PauseStaying(pause)
+		if revoke && w.tried && b.mqtt.RevokeWills(w.vhost, w.by) != nil {
+			b.wills.revokeLater(b.tasks, b.mqtt.RevokeWills, w.vhost, w.by)
 		}
 	})
+}
+
+// revokeLater repeats revoke until it succeeds or the node stops. The wills of a vhost share the calls.
+func (s *wills) revokeLater(t *tasks.Tasks, revoke func(string, ...mqttstore.Author) error, vhost string, by mqttstore.Author) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unrevoked == nil {
+		s.unrevoked = map[string][]mqttstore.Author{}
+	}
+	if s.unrevoked[vhost] = append(s.unrevoked[vhost], by); len(s.unrevoked[vhost]) > 1 {
+		return
+	}
+	t.Spawn(func() {
+		for pause := tasks.FirstPause; tasks.Sleep(t.Staying(), pause); pause = tasks.NextPause(pause) {
+			s.mu.Lock()
+			list := s.unrevoked[vhost]
+			s.mu.Unlock()
+			if revoke(vhost, list...) == nil && s.revoked(vhost, len(list)) {
+				return
+			}
+		}
+	})
+}
+
+// revoked forgets the first n unrevoked wills of a vhost, and reports whether none is left.
+func (s *wills) revoked(vhost string, n int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unrevoked[vhost] = s.unrevoked[vhost][n:]; len(s.unrevoked[vhost]) > 0 {
+		return false
+	}
+	delete(s.unrevoked, vhost)
+	return true
 }
 
 // Testator names the user of a will, as far as that is possible without its secret.

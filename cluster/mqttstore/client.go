@@ -94,9 +94,15 @@ func (c *Client) CheckWill(vhost string, by Author) error {
 	return err
 }
 
-// RevokeWill deletes a will.
-func (c *Client) RevokeWill(vhost string, by Author) error {
-	_, err := c.call(vhost, op{Kind: opRevokeWill, By: by})
+// RevokeWills deletes wills. It returns the first error.
+func (c *Client) RevokeWills(vhost string, list ...Author) (err error) {
+	done := make(chan error, len(list))
+	for _, by := range list {
+		c.submit(vhost, op{Kind: opRevokeWill, By: by}, func(_ result, err error) { done <- err })
+	}
+	for range list {
+		err = cmp.Or(err, <-done)
+	}
 	return err
 }
 

@@ -1,0 +1,41 @@
+package cluster
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/mqttstore"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+// The bubble fails if a second goroutine calls the store, or the first outlives its work.
+func TestFailedRevocationsShareOneGoroutine(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, running, calls, answers := new(wills), tasks.New(), make(chan int), make(chan error)
+		add := func(n int) {
+			for i := range n {
+				s.revokeLater(running, func(_ string, list ...mqttstore.Author) error {
+					calls <- len(list)
+					return <-answers
+				}, "/", mqttstore.Author{Client: 1, Connection: uint64(i)})
+			}
+		}
+		expect := func(n, meanwhile int, answer error) {
+			t.Helper()
+			if got := <-calls; got != n {
+				t.Errorf("a call revokes %d wills, want %d", got, n)
+			}
+			add(meanwhile)
+			answers <- answer
+			synctest.Wait()
+		}
+		add(1000)
+		expect(1000, 5, queue.ErrUnavailable)
+		expect(1005, 2, nil)
+		expect(2, 0, nil)
+		add(1)
+		expect(1, 0, nil)
+	})
+}
