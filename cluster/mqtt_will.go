@@ -38,10 +38,12 @@ func (b *Broker) PublishWillsBy(p WillPublisher) { b.wills.publisher.Store(&p) }
 // willNodes implements mqttstore.Nodes.
 type willNodes struct{ broker *Broker }
 
-func (s willNodes) Ended(run meta.Owner) (ended, known bool) {
-	n := s.broker.State().Node(run.Node)
-	if n == nil { // it was removed
-		return true, true
+func (s willNodes) Ended(run meta.Owner, listed uint64) (ended, known bool) {
+	state := s.broker.State()
+	n := state.Node(run.Node)
+	if n == nil {
+		removed := state.Index() >= listed // or else its join is yet to be applied here
+		return removed, removed
 	}
 	return n.Incarnation > run.Incarnation || n.Incarnation == run.Incarnation && n.Ended, n.Incarnation >= run.Incarnation
 }
@@ -69,7 +71,7 @@ func (b *Broker) runContext(run meta.Owner) context.Context {
 		s.runs = map[meta.Owner]context.Context{run: ctx}
 		b.tasks.Spawn(func() {
 			for tasks.Sleep(b.tasks.Staying(), runPoll) {
-				if ended, _ := (willNodes{b}).Ended(run); ended {
+				if ended, _ := (willNodes{b}).Ended(run, 0); ended {
 					cancel()
 					return
 				}
@@ -168,7 +170,7 @@ func (w *StoredWill) keep(ctx context.Context, will mqttstore.Will, lost func())
 	b := w.broker
 	for pause := tasks.FirstPause; ctx.Err() == nil; pause = tasks.NextPause(pause) {
 		if b.State().KnowsWills() && b.reachesStore(w.vhost) { // what is not sent needs no revoking
-			w.tried, will.Run = true, b.cluster.Run()
+			w.tried, will.Run, will.Listed = true, b.cluster.Run(), b.State().Index()
 			pending, err := b.mqtt.KeepWill(w.vhost, w.by, will)
 			if err == nil {
 				w.run, w.unwatch = will.Run, context.AfterFunc(b.runContext(will.Run), lost)
@@ -210,7 +212,7 @@ func (w *StoredWill) TakenOver() bool {
 	if !w.Stored() {
 		return false
 	}
-	if ended, _ := (willNodes{w.broker}).Ended(w.run); ended {
+	if ended, _ := (willNodes{w.broker}).Ended(w.run, 0); ended {
 		return true
 	}
 	var err error

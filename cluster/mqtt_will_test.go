@@ -5,9 +5,22 @@ import (
 	"testing/synctest"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
+
+func TestNodeWhoseJoinIsNotAppliedKeepsItsWills(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	nodes, run, applied := willNodes{n.Broker}, meta.Owner{Node: "other", Incarnation: 1}, n.State().Index()
+	if ended, known := nodes.Ended(run, applied+1000); ended || known {
+		t.Errorf("before the join: ended %v, known %v", ended, known)
+	}
+	if ended, known := nodes.Ended(run, applied); !ended || !known {
+		t.Errorf("after the removal: ended %v, known %v", ended, known)
+	}
+}
 
 // The bubble fails if a second goroutine calls the store, or the first outlives its work.
 func TestFailedRevocationsShareOneGoroutine(t *testing.T) {

@@ -129,6 +129,7 @@ type Author struct {
 // Will is the will of a connection.
 type Will struct {
 	Run     meta.Owner // of the connection's node
+	Listed  uint64     // an index of the metadata at which that node had joined
 	Delay   time.Duration
 	Resumes bool   // the connection has resumed a session
 	Data    []byte // for Options.PublishWill

@@ -22,8 +22,8 @@ const (
 // Nodes is what the store's leader knows of the cluster. Its methods do not block.
 type Nodes interface {
 	// Ended reports whether a run is over. known is false if it has not begun, as far as this node
-	// knows.
-	Ended(run meta.Owner) (ended, known bool)
+	// knows. For listed, see Will.Listed.
+	Ended(run meta.Owner, listed uint64) (ended, known bool)
 	// Reachable reports whether a node answers.
 	Reachable(node string) bool
 	// AllReachable reports whether all nodes answer.
@@ -32,9 +32,10 @@ type Nodes interface {
 
 type will struct {
 	place
-	by    Author
-	run   meta.Owner
-	delay time.Duration
+	by     Author
+	run    meta.Owner
+	listed uint64 // see Will.Listed
+	delay  time.Duration
 	// due is when the delay ends, in Unix milliseconds. It is 0 until the delay begins.
 	due       int64
 	succeeded bool // the client has a later connection
@@ -66,7 +67,7 @@ func (e *Engine) findWill(by Author) *will {
 
 func (e *Engine) loadWill(p place, f fields) {
 	e.addWill(&will{place: p, by: Author{f.number(), f.number()}, run: meta.Owner{Node: string(f.bytes()), Incarnation: f.number()},
-		delay: time.Duration(f.number()), due: int64(f.number()), succeeded: f.number() != 0, data: f.bytes()})
+		listed: f.number(), delay: time.Duration(f.number()), due: int64(f.number()), succeeded: f.number() != 0, data: f.bytes()})
 }
 
 // saveWill writes w, which is new or has changed.
@@ -76,7 +77,7 @@ func (e *Engine) saveWill(w *will) {
 		succeeded = 1
 	}
 	value := appendBytes(appendNumbers([]byte{tagWill}, w.by.Client, w.by.Connection), []byte(w.run.Node))
-	value = appendBytes(appendNumbers(value, w.run.Incarnation, uint64(w.delay), uint64(w.due), succeeded), w.data)
+	value = appendBytes(appendNumbers(value, w.run.Incarnation, w.listed, uint64(w.delay), uint64(w.due), succeeded), w.data)
 	e.unlistWill(w)
 	e.opts.Log.Submit(e.values.put(&w.place, value))
 	w.data = value[len(value)-len(w.data):] // shares the log's copy
@@ -135,7 +136,7 @@ func (e *Engine) dropWill(w *will) {
 
 // keepWill stores the will of a connection.
 func (e *Engine) keepWill(by Author, given *Will) Refusal {
-	ended, known := e.opts.Nodes.Ended(given.Run)
+	ended, known := e.opts.Nodes.Ended(given.Run, given.Listed)
 	w := e.findWill(by)
 	switch {
 	case ended || !known:
@@ -149,7 +150,7 @@ func (e *Engine) keepWill(by Author, given *Will) Refusal {
 		return ErrWillsFull
 	}
 	e.dropWill(w) // the node has not learned that it was stored, and has begun another run
-	e.saveWill(&will{by: by, run: given.Run, delay: given.Delay, data: given.Data})
+	e.saveWill(&will{by: by, run: given.Run, listed: given.Listed, delay: given.Delay, data: given.Data})
 	return ""
 }
 
@@ -158,7 +159,7 @@ func (e *Engine) keepWill(by Author, given *Will) Refusal {
 func (e *Engine) succeed(by Author, resumes bool) (pending bool) {
 	now := time.Now().UnixMilli()
 	for _, w := range slices.Clone(e.wills.byClient[by.Client]) {
-		ended, _ := e.opts.Nodes.Ended(w.run)
+		ended, _ := e.opts.Nodes.Ended(w.run, w.listed)
 		switch {
 		case w.by == by || !ended && w.by.supersedes(by):
 			continue
@@ -185,7 +186,7 @@ func (e *Engine) owned(by Author) *will {
 	if w == nil || w.taken {
 		return nil
 	}
-	if ended, _ := e.opts.Nodes.Ended(w.run); ended {
+	if ended, _ := e.opts.Nodes.Ended(w.run, w.listed); ended {
 		return nil
 	}
 	return w
@@ -209,10 +210,11 @@ func (e *Engine) watchWills() bool {
 	}
 	var orphans []*will
 	for run, wills := range s.byRun {
-		if ended, _ := e.opts.Nodes.Ended(run); ended {
-			for w := range wills {
-				orphans = append(orphans, w)
+		for w := range wills {
+			if ended, _ := e.opts.Nodes.Ended(run, w.listed); !ended {
+				break
 			}
+			orphans = append(orphans, w)
 		}
 	}
 	now := time.Now().UnixMilli()

@@ -20,6 +20,8 @@ type world struct {
 	published   []string
 }
 
+const clientsJoin = 17
+
 var clientsRun = meta.Owner{Node: "a", Incarnation: 1}
 
 func (w *world) change(f func()) {
@@ -28,8 +30,9 @@ func (w *world) change(f func()) {
 	f()
 }
 
-func (w *world) Ended(run meta.Owner) (ended, known bool) {
-	w.change(func() { ended = w.ended && run == clientsRun })
+func (w *world) Ended(run meta.Owner, listed uint64) (ended, known bool) {
+	// A leader that is not told when the node joined takes it for removed.
+	w.change(func() { ended = run == clientsRun && (w.ended || listed != clientsJoin) })
 	return ended, true
 }
 
@@ -58,7 +61,7 @@ func (w *world) after(d time.Duration) (list []string) {
 }
 
 func (e *Engine) keep(client uint64, name string, delay time.Duration) Refusal {
-	return e.do(op{Kind: opKeepWill, By: Author{client, 1}, Will: Will{Run: clientsRun, Delay: delay, Data: []byte(name)}}).Refusal
+	return e.do(op{Kind: opKeepWill, By: Author{client, 1}, Will: Will{Run: clientsRun, Listed: clientsJoin, Delay: delay, Data: []byte(name)}}).Refusal
 }
 
 // Each step has another leader.
