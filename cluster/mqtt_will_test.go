@@ -4,6 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
@@ -51,4 +52,21 @@ func TestFailedRevocationsShareOneGoroutine(t *testing.T) {
 		add(1)
 		expect(1, 0, nil)
 	})
+}
+
+func TestDeletionAloneSparesSubscribersTheStore(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	retain := func(connection uint64, record []byte) error {
+		done := make(chan error, 1)
+		n.mqtt.Retain("/", "topic", record, mqttstore.Author{Client: 1, Connection: connection}, func(err error) { done <- err })
+		return <-done
+	}
+	want(t, retain(2, nil), "")
+	if (mqttStores{n.Broker}).Retains("/") {
+		t.Error("subscribers ask a store that has only had a deletion")
+	}
+	if err := retain(1, block.AppendRecord(nil, &block.Record{Body: []byte("late")})); err != mqttstore.ErrClaimed {
+		t.Errorf("a message of an earlier connection: %v, want %v", err, mqttstore.ErrClaimed)
+	}
 }

@@ -18,8 +18,8 @@ const versionOfWills = 14
 // KnowsWills reports whether all nodes can keep and publish stored wills.
 func (s *State) KnowsWills() bool { return s.checkVersion(versionOfWills) == nil }
 
-// RetainsNothing reports whether q is an MQTTStore that was made for wills and has never had a
-// retained message. Subscribers need not ask it. Only such a store has arguments.
+// RetainsNothing reports whether q is an MQTTStore that was made for wills or deletions, and has
+// never had a retained message. Subscribers need not ask it. Only such a store has arguments.
 func (q *Queue) RetainsNothing() bool { return q.IsMQTTStore() && len(q.Arguments) > 0 }
 
 // SetQueueArguments replaces the arguments of a queue. Only those that a policy could set as well

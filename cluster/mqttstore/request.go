@@ -43,19 +43,19 @@ type Use uint8
 
 // The uses. Without a store, an op that has none has the zero result.
 const (
-	unused Use = iota
-	ForWills
+	unused   Use = iota
+	ForWills     // and for the tombstones of deletions
 	ForSessions
 	ForRetained // only such a store is asked for retained messages
 )
 
 func (o *op) use() Use {
 	switch {
-	case o.Kind == opRetain && (len(o.Record) > 0 || o.By != Author{}):
+	case o.Kind == opRetain && len(o.Record) > 0:
 		return ForRetained
 	case o.Kind == opClaim || o.Kind == opWrite:
 		return ForSessions
-	case o.Kind == opKeepWill:
+	case o.Kind == opKeepWill || o.Kind == opRetain && o.By != Author{}:
 		return ForWills
 	}
 	return unused
