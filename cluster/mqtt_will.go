@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -82,11 +83,20 @@ func (b *Broker) runContext(run meta.Owner) context.Context {
 }
 
 // reachesStore reports whether the vhost's store has a majority or, if there is none, can be declared.
+// Silent nodes do not count, although their links last for some seconds more.
 func (b *Broker) reachesStore(vhost string) bool {
-	if q := b.State().AnyQueue(vhost, meta.MQTTStore); q != nil {
-		return b.reachesMajority(q)
+	s := b.State()
+	q := s.AnyQueue(vhost, meta.MQTTStore)
+	if q == nil {
+		return b.Meta().Leader() != ""
 	}
-	return b.Meta().Leader() != ""
+	def := s.ReplicaGroup(q.Group)
+	if def == nil {
+		return false
+	}
+	quorum := b.leaders.Replicas().Quorum(def)
+	quorum.Missing = slices.DeleteFunc(slices.Clone(quorum.Voters), willNodes{b}.Reachable)
+	return quorum.Majority()
 }
 
 // awaitStore waits for done, but not if the vhost's store lacks a majority, and for willPatience at
