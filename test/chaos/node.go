@@ -55,6 +55,9 @@ func newNode(index int, o Options, h *History, amqp, listen string) *node {
 			h.Add(Op{Client: "nemesis", Node: index, Kind: Exit, Start: now, End: now, Outcome: Fail, Error: fmt.Sprintf("ended by itself: %v", err)})
 		},
 	}
+	if o.Disks && !o.QuorumOnly { // no file is damaged, so a member may trust its log
+		n.Env = append(n.Env, "BROKERD_QUORUM_RECOVERY_WAIT=2s")
+	}
 	return n
 }
 
