@@ -88,6 +88,40 @@ func (n *node) slowSyncs() (release func(), err error) {
 	return release, nil
 }
 
+func (n *node) failDisk() error {
+	n.failing.Store(true)
+	return n.disk.Fail()
+}
+
+// mendDisk ends failDisk. It starts the node if the errors have ended it, as a service manager would.
+func (n *node) mendDisk() error {
+	defer n.failing.Store(false)
+	if err := n.disk.Mend(); err != nil || n.Listening(n.amqp) == nil || n.Running() {
+		return err
+	}
+	return n.Start()
+}
+
+// busError is what the Go runtime says of SIGBUS.
+const busError = "fatal error: fault"
+
+// endedByDisk reports whether a failing disk explains the end of a process. A node refuses to start
+// on such a disk, and gets SIGBUS if the errors begin while the store copies to a memory map.
+func (n *node) endedByDisk(err error) bool {
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	if !ok || !n.failing.Load() {
+		return false
+	}
+	log := n.Log(0)
+	log = log[max(strings.LastIndex(log, "msg=starting "), 0):]
+	if strings.Contains(log, busError+"\n[signal SIGBUS") {
+		n.busErrors.Add(1)
+		return true
+	}
+	const cannotCreate, ioError = 73, 74
+	return (exit.ExitCode() == cannotCreate || exit.ExitCode() == ioError) && !strings.Contains(log, "msg=started ")
+}
+
 // snapshot copies the data directory as it is at one moment.
 func (n *node) snapshot() error {
 	n.Signal(syscall.SIGSTOP)

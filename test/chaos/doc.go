@@ -83,7 +83,8 @@
 //
 // At the end, every node is a voter with an intact replica of each quorum queue. The only operator
 // action allowed for this is removing a wiped node that held classic queues. Nodes report damage or
-// exit only when the nemesis causes it, and finally all shut down gracefully.
+// exit only when the nemesis causes it, and finally all shut down gracefully. Disk errors may end a
+// process in the two ways that docs/durability.md describes.
 //
 // # Planted bugs
 //

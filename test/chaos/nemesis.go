@@ -122,7 +122,7 @@ func (n *nemesis) begin(f Fault) error {
 	case Freeze:
 		return n.nodes[f.Node].disk.Freeze()
 	case DiskErrors:
-		return n.nodes[f.Node].disk.Fail()
+		return n.nodes[f.Node].failDisk()
 	case Rollback:
 		return n.nodes[f.Node].snapshot()
 	case Pause:
@@ -159,7 +159,7 @@ func (n *nemesis) end(f Fault) error {
 	case Freeze:
 		return n.nodes[f.Node].disk.Thaw()
 	case DiskErrors:
-		return n.nodes[f.Node].disk.Mend()
+		return n.nodes[f.Node].mendDisk()
 	case Kill, PowerCut, Restart:
 		return n.nodes[f.Node].Start()
 	case KillAll, Blackout:

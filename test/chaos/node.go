@@ -27,17 +27,19 @@ const stopTime = 30 * time.Second
 // for concurrent use.
 type node struct {
 	testproc.Process
-	index   int
-	host    int            // the index of the node whose process serves this one's clients; see Options.Alone
-	dir     string         // data, and the log beside it
-	disk    *testdisk.Disk // nil without Options.Disks
-	amqp    string
-	streams string // stream.listen; empty in a round without streams
-	mqtt    string // mqtt.listen; likewise
-	listen  string // cluster.listen
-	address string // where the others reach that
-	history *History
-	damaged atomic.Bool // by the nemesis
+	index     int
+	host      int            // the index of the node whose process serves this one's clients; see Options.Alone
+	dir       string         // data, and the log beside it
+	disk      *testdisk.Disk // nil without Options.Disks
+	amqp      string
+	streams   string // stream.listen; empty in a round without streams
+	mqtt      string // mqtt.listen; likewise
+	listen    string // cluster.listen
+	address   string // where the others reach that
+	history   *History
+	damaged   atomic.Bool  // by the nemesis
+	failing   atomic.Bool  // its disk returns errors
+	busErrors atomic.Int32 // processes that SIGBUS has ended meanwhile
 }
 
 // newNode prepares a node. Its addresses are free ones.
@@ -51,6 +53,9 @@ func newNode(index int, o Options, h *History, amqp, listen string) *node {
 			"BROKERD_QUEUE_RESIDENT_BYTES=256KiB", // so that the kept queues are on disk, for the most part
 			planted.Variable + "=" + string(o.Planted)},
 		Lost: func(err error) {
+			if n.endedByDisk(err) {
+				return
+			}
 			now := h.Now()
 			h.Add(Op{Client: "nemesis", Node: index, Kind: Exit, Start: now, End: now, Outcome: Fail, Error: fmt.Sprintf("ended by itself: %v", err)})
 		},
@@ -126,6 +131,9 @@ func (n *node) readLog() (bad []string, errorLines int, err error) {
 			bad = append(bad, line)
 		}
 		n.noteReroute(line)
+		if line == busError && n.busErrors.Add(-1) >= 0 {
+			continue
+		}
 		if testlog.Bug(line) != "" && len(bad) < maxViolations {
 			bad = append(bad, line)
 		}
