@@ -2,6 +2,7 @@ package membership
 
 import (
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -51,6 +52,30 @@ func TestUnfitLeaderGivesUpAndReturns(t *testing.T) {
 		t.Error("the node routes before it has caught up")
 	}
 	testwait.Until(t, "its next run", func() bool { return a.Unfit() == nil && a.Run() != run && b.Nodes()[0].Unfit == nil })
+}
+
+// TestUnfitLeaderDeclaresNobodyDown has a leader that cannot step down, because its disk hangs. It has
+// closed its links itself, so the others are not to blame.
+func TestUnfitLeaderDeclaresNobodyDown(t *testing.T) {
+	t.Parallel()
+	a, b, c := startTrio(t, time.Second)
+	runs := [2]meta.Owner{b.Run(), c.Run()}
+	a.disk.Lock()
+	thaw := sync.OnceFunc(a.disk.Unlock)
+	defer thaw()
+	a.tasks.Spawn(func() { _, _ = a.meta.Propose(t.Context(), meta.PutVHost{VHost: meta.VHost{Name: "stuck"}}) })
+	testwait.Until(t, "the write to hang", a.disk.waiting.Load)
+	a.SetUnfit(CauseDisk, errors.New("the disk hangs"))
+	testwait.Until(t, "another leader to declare it down", func() bool { return b.State().Node("a").Ended })
+	thaw()
+	a.SetUnfit(CauseDisk, nil)
+	testwait.Until(t, "its next run", func() bool { return a.Unfit() == nil && !b.State().Node("a").Ended })
+	addVHost(t, a, "afterwards")
+	for _, run := range runs {
+		if n := a.State().Node(run.Node); n.Ended || n.Incarnation != run.Incarnation {
+			t.Errorf("node %s was declared down", run.Node)
+		}
+	}
 }
 
 func TestUnfitAloneGoesOn(t *testing.T) {

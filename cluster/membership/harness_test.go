@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/peer"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -33,6 +34,21 @@ type testNode struct {
 	running atomic.Bool // states take effect on links
 	// holding is locked while nothing takes effect any more, but for one last change.
 	holding sync.Mutex
+	disk    testDisk
+}
+
+// testDisk delays the writes of the metadata log while it is locked.
+type testDisk struct {
+	machine.Simulator // the metadata opens no socket
+	sync.Mutex
+	waiting atomic.Bool
+}
+
+func (d *testDisk) AwaitDisk() {
+	d.waiting.Store(true)
+	d.Lock()
+	defer d.Unlock()
+	d.waiting.Store(false)
 }
 
 // startNode starts a node that joins those at the given addresses, or makes a cluster if there are
@@ -58,7 +74,7 @@ func startWithTimeout(t *testing.T, timeout time.Duration, name string, join ...
 	n.address = listener.Advertised()
 	n.Cluster = New(Options{
 		NodeID: name, Node: meta.Node{DisplayName: name}, Network: listener, Formation: Formation{Join: join}, Tasks: tasks.New(),
-		Meta:          meta.Options{NodeID: name, Dir: t.TempDir(), OnApply: n.apply, Logger: log},
+		Meta:          meta.Options{NodeID: name, Dir: t.TempDir(), OnApply: n.apply, Machine: machine.Machine{Simulator: &n.disk}, Logger: log},
 		CommitTimeout: 500 * time.Millisecond, NodeTimeout: timeout, Logger: log,
 	})
 	n.service = peer.NewService(peer.ServiceOptions{Queue: func(uint64) queue.Handle { return nil }, OnNotice: n.Noticed, Logger: log})

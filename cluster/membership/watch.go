@@ -57,7 +57,9 @@ func (w *watcher) watch() {
 			lost = false
 			c.log.Info("names can be declared and deleted again")
 		}
-		if !c.meta.IsLeader() {
+		// A leader that waits for its disk cannot step down. Once it has closed its links, it would
+		// take all other nodes for lost.
+		if !c.meta.IsLeader() || c.Withdrawn() {
 			leading = time.Time{}
 			surpassed.lasts(false, 0)
 			abandoned.lasts(false, 0)
