@@ -5,6 +5,8 @@ package chaos
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -23,9 +25,10 @@ const healTime = 2 * time.Minute
 func awaitHealth(ctx context.Context, nodes []*node, queues []string, level bool) error {
 	ctx, cancel := context.WithTimeout(ctx, healTime)
 	defer cancel()
+	rolledBack := slices.ContainsFunc(nodes, func(n *node) bool { return n.rolledBack.Load() })
 	for _, n := range nodes {
 		err := retry(ctx, func() error {
-			return n.ask(func(conn *grpc.ClientConn) error { return diagnose(ctx, conn, level) })
+			return n.ask(func(conn *grpc.ClientConn) error { return diagnose(ctx, conn, level, rolledBack) })
 		})
 		if err != nil {
 			return fmt.Errorf("node %d is not healthy: %w", n.index, err)
@@ -46,9 +49,12 @@ func awaitHealth(ctx context.Context, nodes []*node, queues []string, level bool
 	return nil
 }
 
-func diagnose(ctx context.Context, conn *grpc.ClientConn, level bool) error {
+func diagnose(ctx context.Context, conn *grpc.ClientConn, level, rolledBack bool) error {
 	r, err := adminv1.NewDiagnosticServiceClient(conn).Diagnose(ctx, &adminv1.DiagnoseRequest{})
 	for _, f := range r.GetFindings() {
+		if rolledBack && strings.HasPrefix(f.GetFinding(), "the data directory is an older copy") {
+			continue // true, and reported until the node restarts
+		}
 		if level && f.GetSeverity() == adminv1.Severity_SEVERITY_CRITICAL || f.GetCheck() == "quorum_repair" && f.GetSeverity() == adminv1.Severity_SEVERITY_WARNING {
 			return fmt.Errorf("%s: %s", f.GetFinding(), f.GetEvidence())
 		}

@@ -152,6 +152,7 @@ func (n *node) stopped() bool {
 func (n *node) rollBack() error {
 	n.Kill()
 	n.damaged.Store(true)
+	n.rolledBack.Store(true)
 	return errors.Join(os.RemoveAll(n.dataDir()), os.Rename(n.dataDir()+".snapshot", n.dataDir()))
 }
 

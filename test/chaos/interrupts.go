@@ -64,13 +64,14 @@ func (c *checker) divided(op *Op) bool {
 	return len(away) > 1
 }
 
-// recoveryWait is how long after a power cut a member may wait for an absent one before it votes.
+// recoveryWait is how long after a power cut or a rollback a member may wait for an absent one before
+// it votes.
 const recoveryWait = 30 * time.Second
 
 // backAt returns when a fault was over. A node that has lost its disk has no copy of anything
 // before it serves clients again, for which it needs a majority of the others.
 func (c *checker) backAt(f *Op) int64 {
-	if f.Fault.Kind == PowerCut || f.Fault.Kind == Blackout {
+	if f.Fault.Kind == PowerCut || f.Fault.Kind == Blackout || f.Fault.Kind == Rollback {
 		return f.End + int64(recoveryWait)
 	}
 	if !f.Fault.Kind.destroys() {

@@ -27,19 +27,20 @@ const stopTime = 30 * time.Second
 // for concurrent use.
 type node struct {
 	testproc.Process
-	index     int
-	host      int            // the index of the node whose process serves this one's clients; see Options.Alone
-	dir       string         // data, and the log beside it
-	disk      *testdisk.Disk // nil without Options.Disks
-	amqp      string
-	streams   string // stream.listen; empty in a round without streams
-	mqtt      string // mqtt.listen; likewise
-	listen    string // cluster.listen
-	address   string // where the others reach that
-	history   *History
-	damaged   atomic.Bool  // by the nemesis
-	failing   atomic.Bool  // its disk returns errors
-	busErrors atomic.Int32 // processes that SIGBUS has ended meanwhile
+	index      int
+	host       int            // the index of the node whose process serves this one's clients; see Options.Alone
+	dir        string         // data, and the log beside it
+	disk       *testdisk.Disk // nil without Options.Disks
+	amqp       string
+	streams    string // stream.listen; empty in a round without streams
+	mqtt       string // mqtt.listen; likewise
+	listen     string // cluster.listen
+	address    string // where the others reach that
+	history    *History
+	damaged    atomic.Bool // by the nemesis
+	rolledBack atomic.Bool
+	failing    atomic.Bool  // its disk returns errors
+	busErrors  atomic.Int32 // processes that SIGBUS has ended meanwhile
 }
 
 // newNode prepares a node. Its addresses are free ones.
