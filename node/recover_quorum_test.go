@@ -17,7 +17,12 @@ func TestRecoverQuorumQueues(t *testing.T) {
 	q := newQuorum(t)
 	ch := q.channel(t, 0)
 	ch.send("", "q", nil, "a hat", "a coat")
-	testwait.Until(t, "node 2 has the messages", func() bool { return q.shown(0) == "0 1 2" })
+	last := func(i int) uint64 {
+		s, _ := q.nodes[i].Broker().Leaders().Replicas().Standing(q.group)
+		return s.Last
+	}
+	confirmed := max(last(0), last(1)) // a majority includes one of them
+	testwait.Until(t, "node 2 has the messages", func() bool { return last(2) >= confirmed })
 	q.stopAll()
 	q.nodes = [3]*Node{}
 	if _, err := Recover(q.cfgs[2], q.log(2)); err != nil {
