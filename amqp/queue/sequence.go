@@ -37,6 +37,8 @@ type senderSequence struct {
 	run uint64 // Origin.Run; 0 until this engine hears from the sender
 	// past is the previous run. Its publications may still arrive, but no sender waits for them.
 	past uint64
+	// insists is set when past has sent its first open number, and run has not been heard since.
+	insists bool
 	// received is the highest number that this engine has received. All lower ones were also
 	// received or answered.
 	received uint64
@@ -122,11 +124,17 @@ func (st *Senders) of(from *Origin, queue uint64) (_ *senderSequence, evict *blo
 	switch from.Run {
 	case s.run:
 	case s.past:
-		return nil, evict
+		// A late batch from a former leader of a sending queue can have displaced the live run. Only
+		// that one starts over when it is refused.
+		if over := !from.Publisher && from.First-from.Missing <= from.Open; !over || !s.insists {
+			s.insists = s.insists || over
+			return nil, evict
+		}
+		fallthrough
 	default:
 		s.begin(from.Run)
 	}
-	s.used = st.used
+	s.used, s.insists = st.used, false
 	open := max(from.Open, 1)
 	s.received = max(s.received, open-1)
 	for _, g := range s.subs {
