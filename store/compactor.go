@@ -3,6 +3,8 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +20,9 @@ type compactor struct {
 	stopped chan struct{}
 	running sync.Mutex   // held during a compaction
 	tables  atomic.Int64 // bytes of all tables; a compaction may need as much again
+	// leftovers has the paths of flushed memtable logs that Badger could not delete. A start would
+	// replay them, so they must go before a compaction drops the deletions of their keys.
+	leftovers sync.Map
 }
 
 // flushPause is the time allowed for Badger to flush a memtable. A slower flush is found at the
@@ -53,6 +58,12 @@ func (c *compactor) expect() {
 func (c *compactor) compact(s *Store) error {
 	c.running.Lock()
 	defer c.running.Unlock()
+	for name := range c.leftovers.Range {
+		if err := os.Remove(name.(string)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		c.leftovers.Delete(name)
+	}
 	levels, tables := s.db.Levels(), int64(0)
 	for _, level := range levels {
 		tables += level.Size

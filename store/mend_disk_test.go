@@ -6,6 +6,7 @@ import (
 	"maps"
 	"path/filepath"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -48,4 +49,18 @@ func TestDiskFailsAtAnyMoment(t *testing.T) {
 			checkGoesOn(t, s, append(stored, <-written...))
 		})
 	}
+}
+
+// TestFlushedLogCannotBeDeleted has the disk refuse to delete the log of a memtable that is flushed.
+func TestFlushedLogCannotBeDeleted(t *testing.T) {
+	t.Parallel()
+	s := openAt(t, Options{Dir: filepath.Join(testdisk.New(t).Path, "store"), MemTable: 512 << 10, tick: 10 * time.Millisecond})
+	stored := []*block.Op{put(1, 0, 1, 1, 1024)}
+	must(t, do(t, s, stored[0]))
+	first := filepath.Join(s.opt.Dir, "00001.mem")
+	must(t, syscall.Mount(first, first, "", syscall.MS_BIND, "")) // a mount point cannot be deleted
+	must(t, s.pad())
+	testwait.Until(t, "the store does not notice", func() bool { return s.Trouble() != nil })
+	must(t, syscall.Unmount(first, syscall.MNT_DETACH))
+	checkGoesOn(t, s, stored)
 }

@@ -187,6 +187,9 @@ func (b badgerLog) Errorf(f string, a ...any) {
 		b.s.opt.Logger.Debug("badger: " + trimLine(f, a))
 		return
 	}
+	if f == "while deleting file: %s, err: %v" {
+		b.s.compactor.leftovers.Store(fmt.Sprint(a[0]), nil)
+	}
 	b.s.opt.Logger.Error("badger: " + trimLine(f, a))
 	b.s.reportTrouble(errors.New(trimLine(f, a)))
 }
