@@ -358,6 +358,7 @@ func Check(path string) error {
 
 // strays are what file systems, file managers and editors leave in any directory.
 var strays = []string{
+	".disk-check", // of package diskwatch; "rm -r DIR/*" leaves it
 	"lost+found", ".snapshot", ".zfs", ".nfs*", ".Trash*", ".fseventsd", ".Spotlight-V100", "System Volume Information", "$RECYCLE.BIN",
 	".DS_Store", "._*", "Thumbs.db", "desktop.ini", ".directory", ".keep", ".gitkeep",
 	"*~", ".*.sw?", "#*#", ".#*",

@@ -91,6 +91,9 @@ func TestAlmostEmptyIsNew(t *testing.T) {
 	path := t.TempDir()
 	write(t, filepath.Join(path, lockName), "4711\n")
 	write(t, filepath.Join(path, markerTemp), "{")
+	if err := os.WriteFile(filepath.Join(path, ".disk-check"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	if err := os.Mkdir(filepath.Join(path, "lost+found"), 0o700); err != nil {
 		t.Fatal(err)
 	}
