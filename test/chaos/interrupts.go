@@ -48,7 +48,8 @@ func (c *checker) left(op *Op) bool {
 const callTime = 15 * time.Second
 
 // divided says whether the node of a client may have been without a majority, or without a link to
-// the leader, shortly before op: while links were disturbed, or more than one node was away.
+// the leader, shortly before op: while links were disturbed, or more than one node was away. A leader
+// whose disk hangs is replaced only after store.stall_timeout, which is nearly all of a call's time.
 func (c *checker) divided(op *Op) bool {
 	away := map[int]bool{}
 	for i := range c.ops {
@@ -56,7 +57,7 @@ func (c *checker) divided(op *Op) bool {
 		if f.Kind != FaultDone || f.Fault.Kind.track() == upkeep || f.Start > op.End || c.backAt(f)+int64(callTime) < op.End {
 			continue
 		}
-		if f.Fault.Kind.track() == links || f.Fault.Kind.killsAll() {
+		if f.Fault.Kind.track() == links || f.Fault.Kind.killsAll() || f.Fault.Kind == Freeze {
 			return true
 		}
 		away[f.Fault.Node] = true
