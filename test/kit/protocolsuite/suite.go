@@ -260,7 +260,8 @@ func idleMemory(n *Node, d Driver, _ string) {
 	for range connections {
 		n.must(n.dial(d, "guest").Publish("nowhere", small, 1))
 	}
-	if each := (heap() - before) / connections; each > limit && socket.Usable {
-		n.t.Errorf("%d bytes for an idle connection, want at most %d", each, limit)
-	}
+	// A connection may still be at work when its client has the confirm.
+	testwait.Until(n.t, "idle connections to give up their buffers", func() bool {
+		return !socket.Usable || (heap()-before)/connections <= limit
+	})
 }
