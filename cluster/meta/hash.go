@@ -12,8 +12,8 @@ import (
 //
 // It covers only fields that every release that can apply them also stores. A release drops from
 // its snapshots the fields that it does not know, which must raise no alarm after its upgrade. Nor
-// does it cover the cluster id, which Recover changes. Whoever changes what it covers must change
-// HashVersion.
+// does it cover the cluster id, which Recover changes. A change to the covered fields requires a
+// new HashVersion.
 
 // HashVersion identifies the definition of the hash. Hashes of different versions do not compare.
 const HashVersion = 1

@@ -3,7 +3,8 @@ package mqttstore
 import "container/list"
 
 // A retained message keeps out older ones, which a node that was cut off may pass on late. When the
-// message is deleted, tombstones take over: one for its author and one for whoever deleted it.
+// message is deleted, tombstones take over: one for its publisher and one for the deleting client
+// or operator.
 
 const (
 	// quietSweeps is how many sweeps in a row must find all nodes reachable before a tombstone goes.

@@ -36,7 +36,7 @@ type Parking struct {
 }
 
 // Parking returns the parking of a job that has logged in at reached, one of its uris, to read source.
-// Whoever defines the job anew inherits the messages only with the same login at the same hosts.
+// A redefined job inherits the messages only with the same login at the same hosts.
 // What a broker says of itself does not count, because any host can say the same.
 func (s *Supervisor) Parking(job Key, uris []URI, reached URI, source ...string) *Parking {
 	var hosts []string

@@ -356,9 +356,10 @@ func Check(path string) error {
 	return nil
 }
 
-// strays are what file systems, file managers and editors leave in any directory.
+// strays are what file systems, file managers and editors leave in any directory, and the probe file
+// of package diskwatch, which "rm -r DIR/*" leaves.
 var strays = []string{
-	".disk-check", // of package diskwatch; "rm -r DIR/*" leaves it
+	".disk-check",
 	"lost+found", ".snapshot", ".zfs", ".nfs*", ".Trash*", ".fseventsd", ".Spotlight-V100", "System Volume Information", "$RECYCLE.BIN",
 	".DS_Store", "._*", "Thumbs.db", "desktop.ini", ".directory", ".keep", ".gitkeep",
 	"*~", ".*.sw?", "#*#", ".#*",
