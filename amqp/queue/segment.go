@@ -25,7 +25,7 @@ type segment struct {
 	keys    *segmentKeys   // deduplication keys stored with the records, or nil
 	notes   []sequenceNote // sender numbers stored with the records
 	op      block.Op
-	buffer  *block.Buffer // backs op.Tail, or nil
+	buffer  *block.Buffer // backs op.Tail until Done, or nil
 
 	// The runner owns the remaining fields. Done sets err before it notifies the runner.
 	q      *Queue
@@ -129,6 +129,7 @@ type companion interface {
 // Done implements block.OpOwner. Publishers are answered from here, without waiting for the runner.
 func (s *segment) Done(op *block.Op, err error) {
 	s.buffer.Done()
+	s.buffer = nil // the segment stays in memory when its block is paged out
 	settleNumbers(op.With, err)
 	if err != nil {
 		for _, w := range op.With {
