@@ -86,7 +86,7 @@ type host struct{ *Node }
 func (h host) Usage() admin.Usage {
 	cfg := h.live.Load()
 	u := admin.Usage{
-		Memory: memoryInUse(), MemoryLimit: cfg.Memory.Watermark(), MessageMemory: h.memory.Resident(),
+		Memory: h.memoryUsed(), MemoryLimit: cfg.Memory.Watermark(), MessageMemory: h.memory.Resident(),
 		DiskFree: h.store.FreeBytes(), DiskMin: h.diskLimit(), Store: h.store.Stats().Disk + h.broker.Leaders().Replicas().SegmentBytes(),
 		Release: Release, MaxClientConnections: h.cfg.AMQP.MaxConnections,
 	}

@@ -46,7 +46,7 @@ func (n *Node) watchResources() {
 		}
 		n.memory.Trim()
 		n.shortages.Store(&shortages{memory, disk})
-		cfg, used := n.live.Load(), memoryInUse()
+		cfg, used := n.live.Load(), n.memoryUsed()
 		tidy.look(time.Now(), used, n.memory.Resident())
 		memory = short(memory, cfg.Memory.Watermark()-used, cfg.Memory.Watermark())
 		free, enough := n.store.FreeBytes(), n.diskLimit()
@@ -82,6 +82,14 @@ func short(was bool, left, limit int64) bool {
 		return left < limit*hysteresis/100
 	}
 	return left < 0
+}
+
+// memoryUsed returns the bytes that count towards the alarm. A simulated node shares its process.
+func (n *Node) memoryUsed() int64 {
+	if s := n.cfg.Machine.Simulator; s != nil {
+		return s.Memory() + n.memory.Resident()
+	}
+	return memoryInUse()
 }
 
 // memoryInUse returns the resident bytes that are not backed by files, which the system can

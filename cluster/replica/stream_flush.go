@@ -13,6 +13,7 @@ import (
 
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store/segment"
 )
 
@@ -30,7 +31,7 @@ type streamStore struct {
 
 	// writing is held while segments are written or reclaimed. It is locked after member.applying
 	// and before member.mu.
-	writing   sync.Mutex
+	writing   tasks.Mutex
 	unflushed int           // bytes of entries since the last signal on due; guarded by member.mu
 	held      atomic.Int64  // bytes of entries that no flush has covered
 	due       chan struct{} // capacity 1: starts a flush

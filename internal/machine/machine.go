@@ -19,6 +19,8 @@ type Simulator interface {
 	Dial(ctx context.Context, address string) (net.Conn, error)
 	// AwaitDisk blocks for as long as the disk takes for one write.
 	AwaitDisk()
+	// Memory returns the bytes that the node uses besides its messages.
+	Memory() int64
 }
 
 // Machine is what a node runs on. The zero value is the operating system.
@@ -45,8 +47,8 @@ func (m Machine) Dial(ctx context.Context, options net.Dialer, address string) (
 	return options.DialContext(ctx, "tcp", address)
 }
 
-// AwaitDisk precedes a write, so that a Simulator can delay it. The caller must hold no mutex that
-// others may want: fake time stands still while a goroutine waits for a mutex.
+// AwaitDisk precedes a write, so that a Simulator can delay it. The caller must hold no sync.Mutex
+// that others may want; see tasks.Mutex.
 func (m Machine) AwaitDisk() {
 	if m.Simulator != nil {
 		m.Simulator.AwaitDisk()

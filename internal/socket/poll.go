@@ -13,9 +13,11 @@ import (
 type gate struct {
 	open func() (loop, error)
 
-	mu      sync.Mutex
-	waiting chan struct{} // closed when the network was polled; nil: nobody waits for that
-	loop    loop          // nil until it is needed. Used by the goroutine that waits
+	mu sync.Mutex
+	// waiting is locked until the network was polled, and nil if nobody waits for that. A channel
+	// could not be shared by the goroutines of different synctest bubbles.
+	waiting *sync.RWMutex
+	loop    loop // nil until it is needed. Used by the goroutine that waits
 }
 
 // loop is something that Go polls and where what is written can be read.
@@ -32,10 +34,12 @@ func (g *gate) poll() {
 	g.mu.Lock()
 	if w := g.waiting; w != nil {
 		g.mu.Unlock()
-		<-w
+		w.RLock()
+		defer w.RUnlock()
 		return
 	}
-	w := make(chan struct{})
+	w := new(sync.RWMutex)
+	w.Lock()
 	g.waiting = w
 	g.mu.Unlock()
 	if !g.wait() {
@@ -44,7 +48,7 @@ func (g *gate) poll() {
 	g.mu.Lock()
 	g.waiting = nil
 	g.mu.Unlock()
-	close(w)
+	w.Unlock()
 }
 
 // wait is poll for one goroutine at a time. It returns false when it cannot.

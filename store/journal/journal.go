@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/internal/clock"
-	"github.com/brokerd/brokerd/internal/machine"
 )
 
 // Errors of a Journal.
@@ -43,8 +42,6 @@ type Options struct {
 	// BeforeCut is called with the name of each file that Open replaces or removes because of
 	// damage.
 	BeforeCut func(name string)
-	// Machine may delay writes.
-	Machine machine.Machine
 	// Logger is slog.Default() by default.
 	Logger *slog.Logger
 }

@@ -192,7 +192,6 @@ func (w *writer) flush() {
 	}
 	if f := w.files[len(w.files)-1]; w.failed == nil {
 		w.j.writing.Store(clock.Steady(time.Now()))
-		w.j.opt.Machine.AwaitDisk()
 		w.store(f.f, f.name, w.buf, w.pos, true)
 		w.witness.Write, w.witness.End = w.write, w.pos+int64(len(w.buf))
 		w.saveWitness(false)

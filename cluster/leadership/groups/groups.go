@@ -26,7 +26,7 @@ type Options struct {
 	Links *peer.Links
 	// Dir holds the journal and snapshots. It is created when this node first joins a group.
 	Dir string
-	// Machine may delay writes.
+	// Machine may simulate the disks; see Disks.
 	Machine machine.Machine
 	// Mark is the path of a file that records that Dir has held a journal. It lies outside Dir, and
 	// is kept and deleted with the metadata.
@@ -70,7 +70,7 @@ type Groups struct {
 	damages atomic.Uint64 // how often damage was found since startup
 	suspect chan struct{} // capacity 1; requests a scrub of the journal
 
-	opening sync.Mutex // held while a group is opened or closed
+	opening tasks.Mutex // held while a group is opened or closed
 	journal *journal.Journal
 	lost    error                           // set if the journal is missing
 	written atomic.Pointer[journal.Journal] // journal, for use without holding opening

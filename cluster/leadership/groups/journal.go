@@ -36,14 +36,14 @@ func (g *Groups) openJournal() error {
 	if err != nil {
 		return err
 	}
-	disk, err := journal.Dir(g.opts.Dir, journalFloor)
+	disk, err := g.journalDisk()
 	if err != nil {
 		return fmt.Errorf("groups: %w", err)
 	}
 	if g.disk, err = journal.Dir(filepath.Join(g.opts.Dir, "snapshots"), 0); err != nil {
 		return fmt.Errorf("groups: %w", err)
 	}
-	o := journal.Options{Disk: disk, LastRun: lastRun, FileSize: g.opts.Machine.JournalFileSize, Machine: g.opts.Machine, Logger: g.opts.Logger}
+	o := journal.Options{Disk: disk, LastRun: lastRun, FileSize: g.opts.Machine.JournalFileSize, Logger: g.opts.Logger}
 	if hasOnlyCopy(s, g.node) {
 		o.BeforeCut = g.keepDamaged
 	}

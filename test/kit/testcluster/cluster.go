@@ -1,0 +1,221 @@
+// Package testcluster runs whole nodes inside the test process.
+//
+// Inside [Run], a cluster lives on fake time and a network in memory, and a test can kill nodes, cut
+// their power, partition them and slow their disks. Clients connect with [Cluster.Dial].
+//
+//	testcluster.Run(t, func(t *testing.T) {
+//		c := testcluster.Start(t, 3)
+//		c.Isolate(c.Nodes[0])
+//		time.Sleep(time.Minute)
+//	})
+//
+// Outside Run, a cluster uses real time and loopback sockets, for clients that need them. Its nodes
+// can only be stopped and started.
+//
+// All methods are safe for concurrent use, but the field Nodes must not be read during Add or New.
+package testcluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/memnet"
+	"github.com/brokerd/brokerd/test/kit/testdir"
+	"github.com/brokerd/brokerd/test/kit/testwait"
+)
+
+func init() {
+	meta.UseCheapHashes()
+	testdir.PreferMemory()
+}
+
+// Cluster is a set of nodes that ends with the test. A bug that a node logs fails the test.
+type Cluster struct {
+	Nodes []*Node // n1, n2 and so on, whether they run or not
+
+	t         testing.TB
+	world     *world // nil on real time
+	edit      []func(*config.Config)
+	dir       string
+	log       log
+	processes sync.WaitGroup // including killed ones that are still unwinding
+	mu        sync.Mutex     // guards Nodes
+}
+
+// world is the simulated network of one or more clusters.
+type world struct {
+	*memnet.Network
+	clients *memnet.Process
+	hosts   atomic.Uint32
+	jumped  atomic.Bool
+}
+
+// Start starts a cluster and waits until its nodes reach each other. They serve all protocols to
+// the user guest. The edits apply to each node, including later ones.
+func Start(t testing.TB, nodes int, edit ...func(*config.Config)) *Cluster {
+	t.Helper()
+	var w *world
+	if bubble() != "" {
+		w = &world{Network: memnet.New()}
+		w.clients = w.Process(netip.MustParseAddr("127.0.0.1"))
+		w.KeepAlive(clusterPort, 5*time.Second) // as cluster/network sets up its sockets
+		t.Cleanup(func() {
+			if w.clients.Kill(); w.jumped.Load() {
+				clock.Reset()
+			}
+		})
+	}
+	return start(t, w, nodes, edit)
+}
+
+// Neighbour starts another cluster on the same network, for shovels and federation.
+func (c *Cluster) Neighbour(nodes int, edit ...func(*config.Config)) *Cluster {
+	c.t.Helper()
+	return start(c.t, c.world, nodes, edit)
+}
+
+func start(t testing.TB, w *world, nodes int, edit []func(*config.Config)) *Cluster {
+	t.Helper()
+	c := &Cluster{t: t, world: w, edit: edit, dir: testdir.New(t)}
+	t.Cleanup(c.close)
+	for range nodes {
+		if n, err := c.Add(); err != nil {
+			t.Fatalf("starting %s: %v", n.Name, err)
+		}
+	}
+	c.AwaitLinks()
+	return c
+}
+
+func (c *Cluster) close() {
+	nodes := c.nodes()
+	if c.world != nil {
+		c.Heal()
+	}
+	report := c.log.tail()
+	for _, n := range nodes {
+		n.MendDisk()
+		c.processes.Go(func() {
+			// Nodes that stop together lose their majority, and may not finish in time.
+			if err := n.Stop(); err != nil && len(nodes) == 1 {
+				c.t.Errorf("stopping %s: %v", n.Name, err)
+			}
+		})
+	}
+	c.processes.Wait()
+	if c.log.check(c.t); c.t.Failed() {
+		c.t.Logf("log of the nodes:\n%s", report)
+	}
+}
+
+func (c *Cluster) nodes() []*Node {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.Nodes)
+}
+
+// Add starts a new node that joins the cluster. The node is returned and listed even after an error.
+func (c *Cluster) Add(edit ...func(*config.Config)) (*Node, error) {
+	n := c.New(edit...)
+	return n, n.Start()
+}
+
+// StartAll starts the given nodes, or else all that are down. They start together, since each
+// waits for a majority.
+func (c *Cluster) StartAll(nodes ...*Node) error {
+	if len(nodes) == 0 {
+		nodes = slices.DeleteFunc(c.nodes(), func(n *Node) bool { return n.process.Load() != nil })
+	}
+	errs := make([]error, len(nodes))
+	var wg sync.WaitGroup
+	for i, n := range nodes {
+		wg.Go(func() {
+			if err := n.Start(); err != nil {
+				errs[i] = fmt.Errorf("starting %s: %w", n.Name, err)
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// AwaitLinks waits until all running nodes reach each other.
+func (c *Cluster) AwaitLinks() {
+	c.t.Helper()
+	for _, from := range c.nodes() {
+		for _, to := range c.nodes() {
+			testwait.Until(c.t, "a link from "+from.Name+" to "+to.Name, func() bool {
+				a, b := from.Node(), to.Node()
+				return a == nil || b == nil || a == b || a.Broker().Cluster().Reachable(b.Broker().NodeID())
+			})
+		}
+	}
+}
+
+// Dial connects as a client. Partitions do not affect clients.
+func (c *Cluster) Dial(ctx context.Context, address string) (net.Conn, error) {
+	if c.world == nil {
+		return new(net.Dialer).DialContext(ctx, "tcp", address)
+	}
+	return c.world.clients.Dial(ctx, address)
+}
+
+// HTTPClient returns a client that connects with Dial.
+func (c *Cluster) HTTPClient() *http.Client {
+	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return c.Dial(ctx, address) }}}
+}
+
+func (c *Cluster) simulated() *world {
+	if c.world == nil {
+		panic("testcluster: faults need a cluster inside Run")
+	}
+	return c.world
+}
+
+// Cut silently stops all traffic between two nodes, until Heal.
+func (c *Cluster) Cut(a, b *Node) {
+	if a != b {
+		c.simulated().Cut(a.host, b.host)
+	}
+}
+
+// Isolate cuts a node off from the other nodes that the cluster has now.
+func (c *Cluster) Isolate(n *Node) {
+	for _, other := range c.nodes() {
+		c.Cut(n, other)
+	}
+}
+
+// Slow delays each direction between two nodes, until Heal.
+func (c *Cluster) Slow(a, b *Node, delay time.Duration) { c.simulated().Slow(a.host, b.host, delay) }
+
+// Reset breaks the connections between two nodes. They can connect again at once.
+func (c *Cluster) Reset(a, b *Node) { c.simulated().Reset(a.host, b.host) }
+
+// Heal ends all cuts and delays of the network.
+func (c *Cluster) Heal() { c.simulated().Heal() }
+
+// JumpClock shifts the system clock by which messages are stamped and expire, until the test ends.
+// The process has one such clock, so JumpClock panics in a parallel test.
+func (c *Cluster) JumpClock(d time.Duration) {
+	if !c.simulated().jumped.Swap(true) {
+		c.t.Setenv("TESTCLUSTER_CLOCK", "turned") // for its check that no other test runs
+	}
+	clock.Turn(d)
+}
+
+// Log returns what all nodes have logged.
+func (c *Cluster) Log() string { return c.log.String() }

@@ -1,0 +1,186 @@
+package testcluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/node"
+	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/memnet"
+	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testnode"
+)
+
+// The ports of a simulated node are not the usual ones, so that a client that misses Cluster.Dial
+// does not reach a real broker.
+const (
+	clusterPort = 901 + iota
+	amqpPort
+	mqttPort
+	stompPort
+	streamPort
+	httpPort
+)
+
+// Node is a machine with a data directory, on which a broker may run.
+type Node struct {
+	Name string
+	// Config is used by the next Start. Kill and PowerCut change its DataDir.
+	Config *config.Config
+
+	c       *Cluster
+	host    netip.Addr
+	disk    disk
+	ballast atomic.Int64
+	process atomic.Pointer[process] // nil while the node is down
+	failure atomic.Pointer[error]
+}
+
+// New is Add without the start.
+func (c *Cluster) New(edit ...func(*config.Config)) *Node {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n := &Node{c: c}
+	address := func(uint16) string { return testnet.FreeAddress(c.t) }
+	name := fmt.Sprint("n", len(c.Nodes)+1)
+	cfg := testnode.Config(filepath.Join(c.dir, name))
+	if c.world != nil {
+		n.host = netip.AddrFrom4([4]byte{127, 0, 9, byte(c.world.hosts.Add(1))})
+		address = func(port uint16) string { return netip.AddrPortFrom(n.host, port).String() }
+	}
+	cfg.Node.Name, cfg.Cluster.Secret = name, "the secret of the test cluster"
+	cfg.Cluster.Listen, cfg.HTTP.Listen = address(clusterPort), address(httpPort)
+	cfg.AMQP.Listen, cfg.MQTT.Listen = []string{address(amqpPort)}, []string{address(mqttPort)}
+	cfg.STOMP.Listen, cfg.Stream.Listen = []string{address(stompPort)}, []string{address(streamPort)}
+	for _, other := range c.Nodes {
+		cfg.Cluster.Join = append(cfg.Cluster.Join, other.Config.Cluster.Listen)
+	}
+	for _, e := range slices.Concat(c.edit, edit) {
+		e(cfg)
+	}
+	n.Name, n.Config = cfg.Node.Name, cfg
+	c.Nodes = append(c.Nodes, n)
+	return n
+}
+
+// AMQP returns the address for both versions of AMQP. All addresses outlast restarts.
+func (n *Node) AMQP() string { return n.Config.AMQP.Listen[0] }
+
+// MQTT returns the address for MQTT.
+func (n *Node) MQTT() string { return n.Config.MQTT.Listen[0] }
+
+// STOMP returns the address for STOMP.
+func (n *Node) STOMP() string { return n.Config.STOMP.Listen[0] }
+
+// Stream returns the address for the stream protocol.
+func (n *Node) Stream() string { return n.Config.Stream.Listen[0] }
+
+// HTTP returns the address of the HTTP API, the health checks and the metrics.
+func (n *Node) HTTP() string { return n.Config.HTTP.Listen }
+
+// DialAMQP is amqp.Dial over Dial.
+//
+// That client holds a sync.Mutex while it writes, so on fake time its writes never block. It holds
+// others during some round trips, such as Close.
+func (c *Cluster) DialAMQP(url string) (*amqp.Connection, error) {
+	return amqp.DialConfig(url, amqp.Config{Locale: "en_US",
+		Dial: func(_, address string) (net.Conn, error) {
+			nc, err := c.Dial(context.Background(), address)
+			return memnet.Unbound(nc), err
+		}})
+}
+
+// URL returns the AMQP URL of the user guest at this node.
+func (n *Node) URL() string { return "amqp://guest:guest@" + n.AMQP() + "/" }
+
+// Node returns the running node, or nil.
+func (n *Node) Node() *node.Node {
+	if p := n.process.Load(); p != nil {
+		return p.serving.Load()
+	}
+	return nil
+}
+
+// Broker returns the broker of a running node.
+func (n *Node) Broker() *cluster.Broker { return n.Node().Broker() }
+
+// Running reports whether the node has started and not begun to stop. Like brokerd, a node obeys
+// an administrator, and stops when it leaves its cluster.
+func (n *Node) Running() bool { return n.Node() != nil }
+
+// Failure returns the error with which the node has ended by itself since its last Start, or nil.
+func (n *Node) Failure() error {
+	if err := n.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// Start starts a node that is down, and returns when it serves. It waits for a majority for up to
+// a minute. Stop and Kill end that wait.
+func (n *Node) Start() error {
+	if n.process.Load() != nil {
+		return errors.New("the node is not down")
+	}
+	n.failure.Store(nil)
+	return n.spawn()
+}
+
+// Stop shuts the node down like SIGTERM. It does nothing if the node is down.
+func (n *Node) Stop() error {
+	p := n.process.Load()
+	if p == nil {
+		return nil
+	}
+	p.terminate()
+	<-p.exited
+	return p.stopErr
+}
+
+// Kill ends the node like SIGKILL: its connections are reset, and its files stay as they are. It
+// does nothing if the node is down.
+func (n *Node) Kill() {
+	n.c.simulated()
+	if p := n.process.Load(); p != nil {
+		p.exit(true, nil)
+	}
+}
+
+// PowerCut is Kill with a reboot, which loses some or all unsynced writes to the journal and to
+// segments. The store and the metadata log map their files, and lose nothing.
+func (n *Node) PowerCut() {
+	n.Kill()
+	if err := n.disk.reboot(n.Config.DataDir); err != nil {
+		n.c.t.Errorf("cutting the power of %s: %v", n.Name, err)
+	}
+}
+
+// SlowDisk adds d to each commit of the store and of the metadata log, each sync of the journal
+// and of a segment, and each probe of the disk. It lasts until MendDisk, even over restarts.
+func (n *Node) SlowDisk(d time.Duration) {
+	n.c.simulated()
+	n.disk.setDelay(d)
+}
+
+// HangDisk blocks what SlowDisk delays.
+func (n *Node) HangDisk() { n.SlowDisk(365 * 24 * time.Hour) }
+
+// MendDisk ends SlowDisk and HangDisk, also for the writes that are waiting.
+func (n *Node) MendDisk() { n.disk.setDelay(0) }
+
+// UseMemory sets how many bytes the node seems to use besides its messages, which is 0 at first.
+// Enough of them raise the memory alarm.
+func (n *Node) UseMemory(bytes int64) {
+	n.c.simulated()
+	n.ballast.Store(bytes)
+}
