@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -20,6 +21,20 @@ import (
 
 var errExpired = status.Error(codes.Unauthenticated, "the access token has expired")
 
+func (c *caller) require(t tag, method string) error {
+	if !c.has(t) {
+		return status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s for %s", c.user.Name, t, method)
+	}
+	return nil
+}
+
+func (c *caller) requireVHost(r rule, vhost string) error {
+	if r.free != "" && !c.has(r.free) && !c.user.AllowsVHost(vhost) {
+		return status.Errorf(codes.PermissionDenied, "access to vhost '%s' refused for user '%s'", vhost, c.user.Name)
+	}
+	return nil
+}
+
 // check returns an error unless c may call the method. request is nil if it has not arrived yet.
 func (s *Server) check(c *caller, method string, request any) error {
 	r, ok := rules[method]
@@ -29,8 +44,8 @@ func (s *Server) check(c *caller, method string, request any) error {
 	if !c.user.Expires.IsZero() && !time.Now().Before(c.user.Expires) {
 		return errExpired
 	}
-	if !c.has(r.tag) {
-		return status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s for %s", c.user.Name, r.tag, method)
+	if err := c.require(r.tag, method); err != nil {
+		return err
 	}
 	if err := checkDecoded(request); err != nil {
 		return err
@@ -40,8 +55,8 @@ func (s *Server) check(c *caller, method string, request any) error {
 		return nil
 	}
 	state := s.opts.Broker.State()
-	if r.free != "" && !c.has(r.free) && !c.user.AllowsVHost(vhost) {
-		return status.Errorf(codes.PermissionDenied, "access to vhost '%s' refused for user '%s'", vhost, c.user.Name)
+	if err := c.requireVHost(r, vhost); err != nil {
+		return err
 	}
 	// an empty list would suggest that the vhost exists
 	if strings.HasPrefix(path.Base(method), "List") && state.VHost(vhost) == nil {
@@ -84,15 +99,20 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 	if err != nil {
 		return nil, err
 	}
-	if err := s.authorize(c, info.FullMethod, request); err != nil {
+	call := s.watch(ctx, c, info.FullMethod)
+	defer call.stop()
+	call.note(request)
+	if err := cmp.Or(s.authorize(c, info.FullMethod, request), call.lost()); err != nil {
 		return nil, err
 	}
 	if err := ctx.Err(); err != nil { // the client has left
 		return nil, status.FromContextError(err).Err()
 	}
 	begin := time.Now()
-	response, err := handler(ctx, request)
-	err = toStatus(err)
+	response, err := handler(call.ctx, request)
+	if err != nil {
+		err = cmp.Or(call.lost(), toStatus(err))
+	}
 	if rules[info.FullMethod].change {
 		s.changed(c, info.FullMethod, request, begin, err)
 	}
@@ -114,39 +134,43 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancelCause(ss.Context())
-	defer cancel(nil)
-	defer context.AfterFunc(s.life, func() { cancel(nil) })()
-	if end := c.user.Expires; !end.IsZero() {
-		defer time.AfterFunc(time.Until(end), func() { cancel(errExpired) }).Stop()
-	}
-	checked := &checkedStream{ServerStream: ss, ctx: ctx, server: s, method: info.FullMethod, caller: c}
-	begin := time.Now()
-	err = toStatus(handler(srv, checked))
-	if context.Cause(ctx) == errExpired {
-		err = errExpired
-	}
-	if rules[info.FullMethod].change {
-		s.changed(c, info.FullMethod, checked.request, begin, err)
-	}
-	return err
+	ctx, cancel := context.WithCancel(ss.Context())
+	defer cancel()
+	defer context.AfterFunc(s.life, cancel)()
+	checked := &checkedStream{ServerStream: ss, runningCall: s.watch(ctx, c, info.FullMethod), server: s}
+	defer checked.stop()
+	result := make(chan error, 1)
+	go func() {
+		begin := time.Now()
+		err := guard(func() error { return handler(srv, checked) })
+		if err = cmp.Or(checked.lost(), toStatus(err)); rules[info.FullMethod].change {
+			s.changed(c, info.FullMethod, checked.request, begin, err)
+		}
+		result <- err
+	}()
+	return checked.await(result)
 }
 
-// checkedStream authorizes each request that it receives.
+// checkedStream authorizes each request that it receives, and passes nothing after a lost right.
+// Its context also ends when the server is released.
 type checkedStream struct {
 	grpc.ServerStream
-	ctx     context.Context // ends with the stream or its token, and when the server is released
+	*runningCall
 	server  *Server
-	method  string
-	caller  *caller
 	request any
 }
 
 func (c *checkedStream) Context() context.Context { return c.ctx }
 
 func (c *checkedStream) SendMsg(m any) error {
-	if !c.caller.user.Expires.IsZero() && context.Cause(c.ctx) == errExpired {
-		return errExpired // also for a handler that does not watch its context
+	// A node that is cut off would not learn of a lost right. Changes only report their progress.
+	if !c.caller.local && !rules[c.method].change {
+		if err := c.server.opts.Broker.AwaitRights(c.ctx); err != nil {
+			return status.Errorf(codes.Unavailable, "the rights of user '%s' cannot be checked now", c.caller.user.Name)
+		}
+	}
+	if err := c.lost(); err != nil {
+		return err
 	}
 	return c.ServerStream.SendMsg(m)
 }
@@ -157,8 +181,9 @@ func (c *checkedStream) RecvMsg(m any) error {
 	}
 	if c.request == nil { // only the first request names the object
 		c.request = m
+		c.note(m)
 	}
-	return c.server.authorize(c.caller, c.method, m)
+	return cmp.Or(c.server.authorize(c.caller, c.method, m), c.lost())
 }
 
 // authorize is check, and logs a refusal.

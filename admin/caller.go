@@ -67,6 +67,15 @@ func (c *caller) as() *auth.Identity {
 	return &c.user
 }
 
+// from returns the address that the caller's wrong passwords count against. That of the socket and
+// of a forwarded call is loopback.
+func (c *caller) from() netip.Addr {
+	if from, err := netip.ParseAddrPort(c.address); err == nil {
+		return from.Addr()
+	}
+	return netip.AddrFrom4([4]byte{127, 0, 0, 1})
+}
+
 // title names the caller in the log.
 func (c *caller) title() string {
 	switch {
@@ -135,8 +144,7 @@ func (s *Server) identify(ctx context.Context) (*caller, error) {
 		s.log.Warn("admin login refused", "address", c.address, "error", err)
 		return nil, err
 	}
-	from, _ := netip.ParseAddrPort(c.address) // a TCP listener has written it
-	given.Address, given.Loopback = from.Addr(), socket.IsLoopback(p.Addr)
+	given.Address, given.Loopback, given.Repeatable = c.from(), socket.IsLoopback(p.Addr), true
 	u, err := s.opts.Broker.Login(ctx, given)
 	if err != nil {
 		s.log.Warn("admin login refused", "address", c.address, "error", err)

@@ -395,7 +395,7 @@ func (d *diagnosis) defaultUser() {
 	if u == nil || !meta.VerifyPassword(u, "guest") {
 		return
 	}
-	if _, err := d.api.Broker.Login(context.Background(), auth.Credentials{Name: "guest", Password: "guest", Origin: auth.Internal}); err == nil {
+	if _, err := d.api.Broker.Login(context.Background(), auth.Credentials{Name: "guest", Verified: true, Origin: auth.Internal}); err == nil {
 		d.found("default_user", critical, &adminv1.Finding{Object: "guest", Finding: "user 'guest' has its default password and may log in from everywhere",
 			Evidence: "guest is not among loopback_users", Remedy: "change the password, delete the user, or put it back into loopback_users"})
 	}

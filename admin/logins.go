@@ -28,7 +28,8 @@ func (a *api) ExplainLogin(ctx context.Context, r *adminv1.ExplainLoginRequest) 
 	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.ExplainLogin, r); done {
 		return out, err
 	}
-	c := auth.Credentials{Name: r.GetName(), Password: r.GetSecret(), Verified: r.GetSecret() == "", Bearer: r.GetName() == "", Trace: new(auth.Trace)}
+	c := auth.Credentials{Name: r.GetName(), Password: r.GetSecret(), Verified: r.GetSecret() == "", Bearer: r.GetName() == "",
+		Address: a.callerOf(ctx).from(), Trace: new(auth.Trace)}
 	if c.ClientID = r.GetClientId(); c.ClientID != "" {
 		c.VHost = r.GetVhost()
 	}

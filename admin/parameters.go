@@ -43,6 +43,14 @@ func (a *api) globalParameter(ctx context.Context, vhost string, need tag) error
 	return nil
 }
 
+// mayChangeParameter keeps global parameters, and the limits that bind a tenant, from policymakers.
+func (a *api) mayChangeParameter(ctx context.Context, vhost, component string) error {
+	if component == cluster.VHostLimitsComponent {
+		return a.callerOf(ctx).require(administrator, "the limits of a vhost")
+	}
+	return a.globalParameter(ctx, vhost, administrator)
+}
+
 func (a *api) GetParameter(ctx context.Context, r *adminv1.GetParameterRequest) (*adminv1.GetParameterResponse, error) {
 	if err := a.globalParameter(ctx, r.GetVhost(), monitoring); err != nil {
 		return nil, err
@@ -59,7 +67,7 @@ func (a *api) PutParameter(ctx context.Context, r *adminv1.PutParameterRequest) 
 	if p == nil {
 		return nil, violation("parameter", "want a parameter")
 	}
-	if err := a.globalParameter(ctx, p.GetVhost(), administrator); err != nil {
+	if err := a.mayChangeParameter(ctx, p.GetVhost(), p.GetComponent()); err != nil {
 		return nil, err
 	}
 	parameter := meta.Parameter{VHost: p.GetVhost(), Component: p.GetComponent(), Name: p.GetName(), Value: []byte(p.GetValue())}
@@ -72,7 +80,7 @@ func (a *api) PutParameter(ctx context.Context, r *adminv1.PutParameterRequest) 
 }
 
 func (a *api) DeleteParameter(ctx context.Context, r *adminv1.DeleteParameterRequest) (*adminv1.DeleteParameterResponse, error) {
-	if err := a.globalParameter(ctx, r.GetVhost(), administrator); err != nil {
+	if err := a.mayChangeParameter(ctx, r.GetVhost(), r.GetComponent()); err != nil {
 		return nil, err
 	}
 	err := a.Broker.DeleteParameter(a.actor(ctx), r.GetVhost(), r.GetComponent(), r.GetName())

@@ -293,7 +293,7 @@ func (d *redrive) keep(offset uint64, reason string) {
 
 // next handles one message. more is false after an error, or if the queue is empty.
 func (d *redrive) next(ctx context.Context) (more bool, err error) {
-	if err := ctx.Err(); err != nil {
+	if err := cmp.Or(ctx.Err(), d.access.CheckRead(d.request.GetName())); err != nil {
 		return false, err
 	}
 	p, _, ok, err := d.handle.Get(false)

@@ -14,6 +14,9 @@ type rule struct {
 	free tag
 	// change says that the method changes something, so that it is logged.
 	change bool
+	// whole lets a call finish although its caller loses the right meanwhile. It is for methods that
+	// can change the caller's own user, and would otherwise cut themselves short.
+	whole bool
 }
 
 const prefix = "/brokerd.admin.v1."
@@ -23,8 +26,8 @@ const prefix = "/brokerd.admin.v1."
 var rules = map[string]rule{
 	prefix + "ClusterService/GetClusterStatus": {tag: monitoring},
 	prefix + "ClusterService/ListNodes":        {tag: monitoring},
-	prefix + "ClusterService/JoinCluster":      {tag: administrator, change: true},
-	prefix + "ClusterService/LeaveCluster":     {tag: administrator, change: true},
+	prefix + "ClusterService/JoinCluster":      {tag: administrator, change: true, whole: true},
+	prefix + "ClusterService/LeaveCluster":     {tag: administrator, change: true, whole: true},
 	prefix + "ClusterService/RemoveNode":       {tag: administrator, change: true},
 	prefix + "ClusterService/TransferLeader":   {tag: administrator, change: true},
 	prefix + "ClusterService/RebalanceQueues":  {tag: administrator, change: true},
@@ -33,15 +36,15 @@ var rules = map[string]rule{
 	prefix + "NodeService/DrainNode":      {tag: administrator, change: true},
 	prefix + "NodeService/ResumeNode":     {tag: administrator, change: true},
 	prefix + "NodeService/AdjustNode":     {tag: administrator, change: true},
-	prefix + "NodeService/ControlNode":    {tag: administrator, change: true},
-	prefix + "NodeService/ResetLogins":    {tag: administrator, change: true},
+	prefix + "NodeService/ControlNode":    {tag: administrator, change: true, whole: true},
+	prefix + "NodeService/ResetLogins":    {tag: administrator, change: true, whole: true},
 	prefix + "NodeService/GetEnvironment": {tag: administrator},
 
 	prefix + "NodeService/ExplainLogin":    {tag: administrator},
 	prefix + "NodeService/ClearLoginCache": {tag: administrator, change: true},
 
 	prefix + "MigrationService/PlanMigration":  {tag: administrator},
-	prefix + "MigrationService/StartMigration": {tag: administrator, change: true},
+	prefix + "MigrationService/StartMigration": {tag: administrator, change: true, whole: true},
 	prefix + "MigrationService/GetMigration":   {tag: monitoring},
 	prefix + "MigrationService/EndMigration":   {tag: administrator, change: true},
 
@@ -53,10 +56,10 @@ var rules = map[string]rule{
 	prefix + "UserService/ListUsers":      {tag: administrator},
 	prefix + "UserService/GetUser":        {tag: administrator},
 	prefix + "UserService/GetCurrentUser": {tag: anyTag},
-	prefix + "UserService/PutUser":        {tag: administrator, change: true},
-	prefix + "UserService/DeleteUser":     {tag: administrator, change: true},
+	prefix + "UserService/PutUser":        {tag: administrator, change: true, whole: true},
+	prefix + "UserService/DeleteUser":     {tag: administrator, change: true, whole: true},
 	prefix + "UserService/SetPassword":    {tag: administrator, change: true},
-	prefix + "UserService/SetUserTags":    {tag: administrator, change: true},
+	prefix + "UserService/SetUserTags":    {tag: administrator, change: true, whole: true},
 	prefix + "UserService/CheckPassword":  {tag: administrator},
 
 	prefix + "PermissionService/ListPermissions":      {tag: administrator},
@@ -137,9 +140,9 @@ var rules = map[string]rule{
 	prefix + "MessageService/TraceMessages":  {tag: administrator},
 
 	prefix + "DefinitionService/ExportDefinitions": {tag: administrator},
-	prefix + "DefinitionService/ImportDefinitions": {tag: administrator, change: true},
+	prefix + "DefinitionService/ImportDefinitions": {tag: administrator, change: true, whole: true},
 	prefix + "DefinitionService/DiffDefinitions":   {tag: administrator},
-	prefix + "DefinitionService/ApplyDefinitions":  {tag: administrator, change: true},
+	prefix + "DefinitionService/ApplyDefinitions":  {tag: administrator, change: true, whole: true},
 
 	prefix + "MQTTService/ListMQTTSessions":  {tag: management, free: monitoring},
 	prefix + "MQTTService/DeleteMQTTSession": {tag: management, free: administrator, change: true},

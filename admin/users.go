@@ -99,8 +99,8 @@ func (a *api) SetUserTags(ctx context.Context, r *adminv1.SetUserTagsRequest) (*
 	return &adminv1.SetUserTagsResponse{}, toStatus(a.Broker.SetUserTags(a.actor(ctx), r.GetName(), r.GetTags()))
 }
 
-func (a *api) CheckPassword(_ context.Context, r *adminv1.CheckPasswordRequest) (*adminv1.CheckPasswordResponse, error) {
-	_, err := a.Broker.Authenticate(r.GetName(), r.GetPassword(), true)
+func (a *api) CheckPassword(ctx context.Context, r *adminv1.CheckPasswordRequest) (*adminv1.CheckPasswordResponse, error) {
+	_, err := a.Broker.Login(ctx, auth.Credentials{Name: r.GetName(), Password: r.GetPassword(), Address: a.callerOf(ctx).from(), Loopback: true})
 	if errors.Is(err, auth.ErrLoginDelayed) {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}

@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -28,7 +27,7 @@ func (b *Broker) Act(ctx context.Context, user *auth.Identity, vhost string) (*A
 		user = auth.Identity{Name: membership.ActorOf(ctx)}.Elevate()
 	}
 	if !user.AllowsVHost(vhost) {
-		return nil, errAccessRefused(fmt.Sprintf("access to vhost '%s' refused for user '%s'", vhost, user.Name))
+		return nil, errVHostRefused(user, vhost)
 	}
 	return &Access{broker: b, user: user, vhost: vhost, conn: connection{broker: b}, ctx: ctx}, nil
 }

@@ -19,6 +19,12 @@ func (b *Broker) apply(old, new *meta.State, changes []meta.Change) {
 			b.opts.CloseConnections(func(id uint64, _, _ string) bool { return v.ids[id] }, v.reason)
 		}
 	}
+	if old == nil {
+		b.watches.Reset()
+	}
+	for _, c := range changes {
+		b.watches.Follow(c)
+	}
 	if f := b.opts.PoliciesChanged; f != nil && (old == nil || slices.ContainsFunc(changes, changesPolicy)) {
 		f()
 	}

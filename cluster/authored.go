@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -85,6 +86,30 @@ func (b *Broker) IdentityOf(ctx context.Context, a meta.Author) (*auth.Identity,
 		id.Backend = auth.Internal
 	}
 	return id, err
+}
+
+// WhileAuthor is auth.Watches.While for the right to set a link in vhost. It watches only stored
+// users. The links of administrators belong to the cluster, and other backends may tell a user's
+// tags only during a login.
+func (b *Broker) WhileAuthor(ctx context.Context, a meta.Author, vhost string) (_ context.Context, stop func(), _ error) {
+	if a.Administrator || a.Name == "" || !auth.IsStoredKey(a.Name) {
+		return ctx, func() {}, nil
+	}
+	id, err := b.IdentityOf(ctx, a)
+	if err != nil {
+		return nil, nil, fmt.Errorf("its author: %s", auth.Cause(err))
+	}
+	ctx, stop = b.watches.While(ctx, id, func(now *auth.Identity) error {
+		switch {
+		case slices.Contains(now.Tags, "administrator"):
+		case !now.AllowsVHost(vhost):
+			return fmt.Errorf("its author '%s' has no access to vhost '%s'", a.Name, vhost)
+		case !slices.Contains(now.Tags, "policymaker") && !b.backends.LendsTags():
+			return fmt.Errorf("its author '%s' lacks the tag policymaker", a.Name)
+		}
+		return nil
+	})
+	return ctx, stop, nil
 }
 
 // linkBackend is the backend of the links that administrators have set.

@@ -62,13 +62,18 @@ func (a *Access) checkEnds(b *meta.Binding) error {
 	if b.Source == "" || to.kind == kindExchange && to.name == "" {
 		return errDefaultExchange
 	}
-	if err := a.check(auth.Read, resource{kindExchange, b.Source, a.vhost}); err != nil {
+	return a.CheckSubscribe(b.Source, b.RoutingKey)
+}
+
+// CheckSubscribe returns 403 unless the user may read an exchange by a binding with this key.
+func (a *Access) CheckSubscribe(exchange, key string) error {
+	if err := a.check(auth.Read, resource{kindExchange, cleanName(exchange), a.vhost}); err != nil {
 		return err
 	}
 	if a.user.Elevated() || !a.user.RestrictsTopics() {
 		return nil
 	}
-	return a.checkTopic(auth.Read, b.Source, []byte(b.RoutingKey))
+	return a.checkTopic(auth.Read, cleanName(exchange), []byte(key))
 }
 
 func (a *Access) bind(b *meta.Binding, args wire.Table) error {

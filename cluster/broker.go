@@ -148,6 +148,7 @@ type Broker struct {
 	deleter  deleter
 	users    *auth.Users
 	backends auth.Chain
+	watches  auth.Watches
 	usage    *usage
 	quotas   quotas
 	events   *events.Publisher

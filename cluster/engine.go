@@ -93,18 +93,18 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.WhenChanged = func(to uint64, since any, pause time.Duration, again func(any)) {
 		b.sender.WhenChanged(e.deadLetterSource, to, since, pause, again)
 	}
-	switch name, store := q.StoreOf(); {
-	case q.IsMQTTStore():
+	switch name, _ := q.StoreOf(); q.Role() {
+	case meta.RoleMQTTStore:
 		e.mqtt = b.newMQTTEngine(q, &o)
 		o.Service = e.mqtt
-	case q.Sequences():
+	case meta.RoleDeduplication:
 		o.Deduplication = exchangeDeduplication(q.Arguments)
 		o.Forward = func(g *dedup.Sequencer, p *queue.Publication, done func()) {
 			b.sender.Forward(q.VHost, name, g, p, done)
 		}
-	case q.KeepsHistory():
+	case meta.RoleHistory:
 		o.Settings.MaxLength, o.Settings.MaxBytes = int64(exchange.HistoryLength(q.Arguments)), republish.MaxHistoryBytes
-	case store:
+	case meta.RoleDelay:
 		o.Delays, o.Settings.DeadLetters = true, true
 		o.DeadLetter = func(l *queue.DeadLetterBatch) { b.sender.RouteDue(q.VHost, name, l) }
 	default:

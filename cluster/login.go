@@ -13,6 +13,9 @@ import (
 // one for the users in the metadata.
 func (b *Broker) Backends() *auth.Chain { return &b.backends }
 
+// Watches returns the registry of the work that must end when its identity loses a right.
+func (b *Broker) Watches() *auth.Watches { return &b.watches }
+
 // Authenticate logs a client in by password. loopback reports whether the client is on this
 // machine, which Options.LoopbackUsers must be. Errors wrap auth.ErrLoginRefused or
 // auth.ErrLoginDelayed. A call can take tens of milliseconds, or many seconds when many clients log
@@ -29,7 +32,7 @@ func (b *Broker) AuthenticateExternal(user string, loopback bool) (*auth.Identit
 
 // Login is Authenticate for any credentials.
 func (b *Broker) Login(ctx context.Context, c auth.Credentials) (*auth.Identity, error) {
-	if err := b.awaitRights(ctx); err != nil {
+	if err := b.AwaitRights(ctx); err != nil {
 		return nil, fmt.Errorf("%w: %w", auth.ErrLoginDelayed, err)
 	}
 	id, err := b.backends.Login(ctx, c)
@@ -44,8 +47,8 @@ func (b *Broker) Login(ctx context.Context, c auth.Credentials) (*auth.Identity,
 	return id, err
 }
 
-// awaitRights waits, for at most CommitTimeout, until the users that this node knows are current.
-func (b *Broker) awaitRights(ctx context.Context) error {
+// AwaitRights waits, for at most CommitTimeout, until the users that this node knows are current.
+func (b *Broker) AwaitRights(ctx context.Context) error {
 	if b.cluster.Current() {
 		return nil
 	}

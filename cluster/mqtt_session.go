@@ -15,15 +15,14 @@ import (
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/policy"
 )
 
 // A persistent MQTT session is a queue whose bindings are its subscriptions, with RabbitMQ's names
 // and arguments. RabbitMQ gives a session a second queue for QoS 0; here only imported sessions
 // have that one.
 const (
-	SessionPrefix = policy.MQTTSessionPrefix
-	sharedPrefix  = "mqtt-shared-"
+	SessionPrefix = meta.SessionPrefix
+	sharedPrefix  = meta.SharedPrefix
 
 	argExpires             = "x-expires"
 	argSubscriptionOptions = "x-mqtt-subscription-opts"
@@ -51,13 +50,9 @@ type MQTTSubscription struct {
 	ID      uint32
 }
 
-func sessionQueue(clientID string, qos int) string {
-	return SessionPrefix + clientID + [...]string{"qos0", "qos1"}[qos]
-}
-
 // FindMQTTSession returns the persistent session of a client, or nil.
 func FindMQTTSession(s *meta.State, vhost, clientID string) *MQTTSession {
-	queues := [...]*meta.Queue{s.Queue(vhost, sessionQueue(clientID, 0)), s.Queue(vhost, sessionQueue(clientID, 1))}
+	queues := [...]*meta.Queue{s.Queue(vhost, meta.SessionQueue(clientID, 0)), s.Queue(vhost, meta.SessionQueue(clientID, 1))}
 	if queues[0] == nil && queues[1] == nil {
 		return nil
 	}
@@ -66,8 +61,8 @@ func FindMQTTSession(s *meta.State, vhost, clientID string) *MQTTSession {
 
 // MQTTSessionOf returns the session whose Queue has this name, or nil.
 func MQTTSessionOf(s *meta.State, vhost, queue string) *MQTTSession {
-	if rest, ok := strings.CutPrefix(queue, SessionPrefix); ok && len(rest) > len("qos1") {
-		if m := FindMQTTSession(s, vhost, rest[:len(rest)-len("qos1")]); m != nil && m.Queue().Name == queue {
+	if q := s.Queue(vhost, queue); q != nil && q.Role() == meta.RoleSession {
+		if m := FindMQTTSession(s, vhost, q.SessionOf()); m != nil && m.Queue().Name == queue {
 			return m
 		}
 	}
@@ -149,7 +144,7 @@ func (s MQTTSubscription) Binding(exchange, queue string) BindingSpec {
 // it does not block. The error is 541.
 func (a *Access) MQTTSession(clientID string, current bool) (*MQTTSession, error) {
 	if current {
-		if err := a.broker.finder.catchUp(resource{kindQueue, sessionQueue(clientID, 1), a.vhost}); err != nil {
+		if err := a.broker.finder.catchUp(resource{kindQueue, meta.SessionQueue(clientID, 1), a.vhost}); err != nil {
 			return nil, err
 		}
 	}
@@ -183,7 +178,7 @@ func (a *Access) declareForMQTT(name string, expiry time.Duration) (*meta.Queue,
 // DeclareMQTTSession returns the queue of a session. expiry, which is positive, applies to a new
 // one. Errors are those of DeclareQueue.
 func (a *Access) DeclareMQTTSession(clientID string, expiry time.Duration) (*meta.Queue, error) {
-	return a.declareForMQTT(sessionQueue(clientID, 1), expiry)
+	return a.declareForMQTT(meta.SessionQueue(clientID, 1), expiry)
 }
 
 // SetMQTTExpiry changes the expiry of a queue from DeclareMQTTSession, unless that is deleted.
@@ -262,7 +257,7 @@ func (a *Access) DeclareSharedQueue(name string) error {
 // LeaveSharedQueue deletes a SharedQueue if no member is left. It ignores other names.
 func (a *Access) LeaveSharedQueue(name string) {
 	q := a.broker.State().Queue(a.vhost, name)
-	if q == nil || !strings.HasPrefix(name, sharedPrefix) {
+	if q == nil || q.Role() != meta.RoleShared {
 		return
 	}
 	if s, err := a.broker.engines.handle(q).Status(); err == nil && s.Consumers == 0 && !sharedBySession(a.broker.State(), a.vhost, name) {

@@ -24,6 +24,10 @@ func (a *Access) check(op auth.Operation, r resource) error {
 		resource{r.kind, name, r.vhost}, a.user.Name))
 }
 
+func errVHostRefused(user *auth.Identity, vhost string) error {
+	return errAccessRefused(fmt.Sprintf("access to vhost '%s' refused for user '%s'", vhost, user.Name))
+}
+
 // checkAny returns 403 unless a's user has some permission on r, which is enough to ask whether it
 // exists.
 func (a *Access) checkAny(r resource) error {

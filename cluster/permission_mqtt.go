@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // Global parameters that choose the vhost of an MQTT client. Each is a JSON object of vhost names.
@@ -22,6 +23,17 @@ func (a *Access) CheckMQTTPublish(exchange string, topic []byte) error {
 		return err
 	}
 	return a.checkMQTTTopic(auth.Write, exchange, convert.AppendRoutingKey(nil, topic))
+}
+
+// CheckMQTTWill is CheckMQTTPublish after the connection has ended, perhaps because its login has.
+func (a *Access) CheckMQTTWill(exchange string, topic []byte) error {
+	if _, err := a.user.Current(); err != nil {
+		return errAccessRefused(auth.Cause(err))
+	}
+	if !a.user.AllowsVHost(a.vhost) {
+		return errVHostRefused(a.user, a.vhost)
+	}
+	return a.CheckMQTTPublish(exchange, topic)
 }
 
 // CheckMQTTSubscribe returns 403 unless the user may bind to the exchange with the key of a filter.
@@ -49,7 +61,7 @@ func (a *Access) checkMQTTTopic(op auth.Operation, exchange string, key []byte) 
 // CheckMQTTSession returns 403 if a client would discard, resume or create a persistent session
 // without permission. It goes by this node's metadata; those operations check again.
 func (a *Access) CheckMQTTSession(clientID string, cleanStart, persistent bool) error {
-	r := resource{kindQueue, sessionQueue(clientID, 1), a.vhost}
+	r := resource{kindQueue, meta.SessionQueue(clientID, 1), a.vhost}
 	if !persistent && a.broker.State().Queue(a.vhost, r.name) == nil {
 		return nil
 	}

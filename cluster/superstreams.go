@@ -154,6 +154,20 @@ func (a *Access) Partitions(name string) ([]Partition, error) {
 	return list, nil
 }
 
+// CheckRoutes returns 403 unless the user may ask for the partitions and routes of a super stream.
+// That takes any permission on the exchange or on a partition: clients need none on the former.
+func (a *Access) CheckRoutes(name string) error {
+	refusal := a.checkAny(resource{kindExchange, cmp.Or(name, defaultExchangeName), a.vhost})
+	if refusal == nil {
+		return nil
+	}
+	partitions, _ := a.Partitions(name) // the user must not learn whether it exists
+	if slices.ContainsFunc(partitions, func(p Partition) bool { return a.checkAny(resource{kindQueue, p.Stream, a.vhost}) == nil }) {
+		return nil
+	}
+	return refusal
+}
+
 // partitionOrder returns the position that a binding asks for, as a number or in digits. Without
 // one it returns the highest.
 func partitionOrder(b *meta.Binding) uint64 {

@@ -22,6 +22,8 @@ type Broker interface {
 	// Open grants a connection access to a vhost. connection is unique until the node restarts.
 	// Errors are 530.
 	Open(user *auth.Identity, vhost string, connection uint64) (Access, error)
+	// Watches tells connections when their rights may have changed.
+	Watches() *auth.Watches
 	// ClusterName and ClusterID are announced in the server properties.
 	ClusterName() string
 	ClusterID() string
@@ -69,6 +71,8 @@ type Access interface {
 	FindExchange(name string) error
 	// CheckRead checks the read permission on a queue.
 	CheckRead(queue string) error
+	// CheckSubscribe checks the read permission on an exchange, and on a binding key there.
+	CheckSubscribe(exchange, key string) error
 	// KnowsWrite reports, for a user whose checks may wait, whether one would pass at once.
 	KnowsWrite(kind, exchange string, key []byte) bool
 	// CheckPublish checks the write permission on an exchange.

@@ -69,6 +69,7 @@ type Conn struct {
 
 	// These are safe for concurrent use.
 	flow         flow
+	rights       rights
 	holder       atomic.Pointer[holder] // nil until a quota or a queue may hold messages back
 	titled       atomic.Pointer[string] // caches title
 	gave         atomic.Bool            // messages without confirms were pushed since takeTurn last ran
@@ -164,6 +165,9 @@ func (c *Conn) finish(cause error) {
 	c.logEnd(cause)
 	c.reportRead()
 	c.srv.closing(c)
+	if w := c.rights.watch; w != nil {
+		w.Stop()
+	}
 	c.client.Release()
 	c.mu.Lock()
 	c.stopExpiry()

@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster"
 )
 
 // Consumer is one subscription of a channel to a queue. Protocols only read its Tag, NoAck, Gate
@@ -32,7 +33,8 @@ type Consumer struct {
 
 	// Forbidden is set before Sender.Cancelled if the user has lost the right to read the queue.
 	Forbidden error
-	started   bool // the queue has attached it; guarded by del.mu
+	binding   *cluster.BindingSpec // see Subscription
+	started   bool                 // the queue has attached it; guarded by del.mu
 
 	// Message counts for status reports, guarded by del.mu.
 	delivered, unacked uint64
@@ -218,6 +220,9 @@ type Subscription struct {
 	// Chunks, if set, is the credit of a Packed Reading: each piece takes 1. After adding to it the
 	// protocol calls Deliveries.Wake.
 	Chunks *atomic.Int64
+	// Binding, if set, is how the protocol feeds the queue for a client that has subscribed to an
+	// exchange. The consumer ends when the user may no longer read that way.
+	Binding *cluster.BindingSpec
 	// Gate, if set, paces the consumer. Its channel must have no prefetch limit.
 	Gate Gate
 }
@@ -231,7 +236,7 @@ func (s *Subscription) tag() string {
 
 // Consume checks access to the named queue and starts a consumer. It waits for the queue.
 func (d *Deliveries) Consume(name string, m Subscription) error {
-	login := d.c.latestLogin()
+	defer d.c.ReviewSince(d.c.Reviews())
 	h, err := d.c.Access.QueueForRead(name)
 	if err != nil {
 		return err
@@ -245,6 +250,7 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	if !m.Unleased && !m.NoAck && args.Reading == nil {
 		c.lease = args.Lease
 	}
+	c.binding = m.Binding
 	relay, _ := m.Arguments.Get(RelayArgument)
 	c.relay = (m.Relay || relay.Equal(wire.Bool(true))) && args.Reading == nil
 	c.every = d.limitOf(ackTimeoutKey{h, c}).interval()
@@ -272,9 +278,6 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	d.announce(c)
 	c.started = true
 	d.mu.Unlock()
-	if d.c.latestLogin() != login {
-		d.cancelForbidden()
-	}
 	return nil
 }
 

@@ -313,7 +313,7 @@ func (l localClient) Send(_ *Consumer, firstTag uint64, p *queue.Piece) {
 }
 
 func (l localClient) Cancelled(c *Consumer) {
-	l.Fail(wire.Errorf(wire.NotFound, "queue '%s' in vhost '%s' has cancelled its consumer", c.queue, l.vhost))
+	l.Fail(cmp.Or[error](c.Forbidden, wire.Errorf(wire.NotFound, "queue '%s' in vhost '%s' has cancelled its consumer", c.queue, l.vhost)))
 }
 
 func (l localClient) Fail(err error)    { l.c.End(err) }

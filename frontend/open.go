@@ -36,6 +36,7 @@ func (c *Conn) handshake() error {
 	if err := c.Access.Revoked(); err != nil {
 		return err
 	}
+	c.ReviewSince(0)
 	c.Access.Announce(c.announcement)
 	return nil
 }
@@ -94,6 +95,7 @@ func (c *Conn) Open(vhost string) error {
 	if c.asks {
 		defer c.srv.stepAside()()
 	}
+	c.rights.watch = c.srv.broker.Watches().Add(c.user, func() { c.Guard(c.reviewRights) })
 	access, err := c.srv.broker.Open(c.user, vhost, c.id)
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package frontend
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -33,12 +32,7 @@ func (c *Conn) Renew(secret []byte) error {
 	if err := c.login(c.mechanism, auth.Credentials{Name: c.loginName, Password: string(secret)}); err != nil {
 		return err
 	}
-	c.mu.Lock()
-	channels := slices.Clone(c.listed)
-	c.mu.Unlock()
-	for _, ch := range channels {
-		ch.Deliveries.cancelForbidden()
-	}
+	c.reviewRights()
 	return nil
 }
 
@@ -98,38 +92,6 @@ func (c *Conn) expire(login *auth.Identity) {
 
 // ExpiredLogins returns how often the credentials of an open connection have expired.
 func (s *Server) ExpiredLogins() uint64 { return s.expired.Load() }
-
-// latestLogin changes with each renewal.
-func (c *Conn) latestLogin() *auth.Identity {
-	if c.user == nil {
-		return nil
-	}
-	return c.user.Latest()
-}
-
-// cancelForbidden cancels the consumers whose queues the user may no longer read. Any goroutine may
-// call it. It skips a consumer that is still starting, for which Consume calls it again.
-func (d *Deliveries) cancelForbidden() {
-	d.cancelling.Lock()
-	defer d.cancelling.Unlock()
-	d.mu.Lock()
-	started := slices.DeleteFunc(slices.Collect(maps.Values(d.consumers)), func(c *Consumer) bool { return !c.started })
-	d.mu.Unlock()
-	for _, c := range started {
-		err := d.c.Access.CheckRead(c.queue)
-		if err == nil {
-			continue
-		}
-		d.c.Log.Warn("consumer cancelled after a renewal of the credentials", "tag", c.Tag, "cause", err)
-		c.handle.Cancel(&c.Consumer)
-		d.mu.Lock()
-		c.Forbidden = err
-		d.mu.Unlock()
-		if d.cancelled(c); c.Patient {
-			d.ch.owner.Fail(err)
-		}
-	}
-}
 
 // acceptAfterAsking is accept for a message whose permission only the user's provider knows. It
 // first pushes the earlier messages, which need not wait for the answer.

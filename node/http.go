@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/admin/http"
 	"github.com/brokerd/brokerd/admin/http/api"
 	"github.com/brokerd/brokerd/admin/metrics"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/internal/socket"
 	"github.com/brokerd/brokerd/store"
 )
@@ -122,18 +123,25 @@ func (n *Node) notReady() string {
 	return ""
 }
 
-func (n *Node) administrator(name, password string, loopback bool) error {
+func (n *Node) administrator(ctx context.Context, given auth.Credentials) (_ context.Context, stop func(), _ error) {
 	if n.phase.Load() != phaseServing {
-		return errors.New("the node does not serve, so that logins cannot be checked")
+		return nil, nil, errors.New("the node does not serve, so that logins cannot be checked")
 	}
-	u, err := n.broker.Authenticate(name, password, loopback)
+	u, err := n.broker.Login(ctx, given)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
-	if !slices.Contains(u.Tags, "administrator") {
-		return fmt.Errorf("user '%s' is no administrator", name)
+	ctx, stop = n.broker.Watches().While(ctx, u, func(now *auth.Identity) error {
+		if !slices.Contains(now.Tags, "administrator") || now.PasswordChanged() {
+			return fmt.Errorf("user '%s' is no administrator with that password", now.Name)
+		}
+		return nil
+	})
+	if err := context.Cause(ctx); err != nil {
+		stop()
+		return nil, nil, err
 	}
-	return nil
+	return ctx, stop, nil
 }
 
 // snapshot implements metrics.Source.Snapshot.

@@ -3,22 +3,18 @@ package http
 import (
 	nethttp "net/http"
 	"net/http/pprof"
+	"net/netip"
 	"strconv"
-	"time"
 
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
-const (
-	// maxProfile bounds the time that a profile takes, in seconds.
-	maxProfile = 300
-	// loginDelay delays a refusal. Logins are serialized, so it bounds password guessing.
-	loginDelay = time.Second
-)
+// maxProfile bounds the time that a profile takes, in seconds.
+const maxProfile = 300
 
 // profiles adds /debug/pprof for administrators. CPU profiles carry the label subsystem.
 func (s *Server) profiles(mux *nethttp.ServeMux) {
-	login := make(chan struct{}, 1)
 	for path, handler := range map[string]nethttp.HandlerFunc{
 		"GET /debug/pprof/":        pprof.Index,
 		"GET /debug/pprof/cmdline": pprof.Cmdline,
@@ -26,46 +22,39 @@ func (s *Server) profiles(mux *nethttp.ServeMux) {
 		"GET /debug/pprof/symbol":  pprof.Symbol,
 		"GET /debug/pprof/trace":   pprof.Trace,
 	} {
-		mux.HandleFunc(path, func(w nethttp.ResponseWriter, r *nethttp.Request) {
-			if s.admit(w, r, login) && bounded(w, r) {
-				handler(w, r)
-			}
-		})
+		mux.HandleFunc(path, func(w nethttp.ResponseWriter, r *nethttp.Request) { s.profile(w, r, handler) })
 	}
 }
 
-// admit reports whether the client is an administrator. If not, it writes the refusal.
-func (s *Server) admit(w nethttp.ResponseWriter, r *nethttp.Request, login chan struct{}) bool {
+// profile runs handler for as long as the client is an administrator.
+func (s *Server) profile(w nethttp.ResponseWriter, r *nethttp.Request, handler nethttp.HandlerFunc) {
 	if !socket.IsLoopbackAddress(r.RemoteAddr) {
 		nethttp.Error(w, "profiles are only for clients on this machine, as passwords would be sent unencrypted: use a tunnel",
 			nethttp.StatusForbidden)
-		return false
+		return
 	}
-	refuse := func() bool {
+	refuse := func() {
 		w.Header().Set("WWW-Authenticate", `Basic realm="brokerd"`)
 		nethttp.Error(w, "name and password of an administrator are needed", nethttp.StatusUnauthorized)
-		return false
 	}
 	name, password, ok := r.BasicAuth()
 	if !ok {
-		return refuse()
+		refuse()
+		return
 	}
-	select {
-	case login <- struct{}{}:
-		defer func() { <-login }()
-	case <-r.Context().Done():
-		return false
+	from, _ := netip.ParseAddrPort(r.RemoteAddr) // a TCP listener has written it
+	given := auth.Credentials{Name: name, Password: password, Address: from.Addr(), Loopback: true, Repeatable: true}
+	ctx, stop, err := s.opts.Administrator(r.Context(), given)
+	if err != nil {
+		s.log.Warn("profiles refused", "user", given.ShownName(), "peer", r.RemoteAddr, "cause", err)
+		refuse()
+		return
 	}
-	if err := s.opts.Administrator(name, password, true); err != nil {
-		s.log.Warn("profiles refused", "user", name, "peer", r.RemoteAddr, "cause", err)
-		select {
-		case <-time.After(loginDelay):
-		case <-r.Context().Done():
-		}
-		return refuse()
+	defer stop()
+	s.log.Info("profile read", "user", given.ShownName(), "peer", r.RemoteAddr, "path", r.URL.Path)
+	if bounded(w, r) {
+		handler(w, r.WithContext(ctx))
 	}
-	s.log.Info("profile read", "user", name, "peer", r.RemoteAddr, "path", r.URL.Path)
-	return true
 }
 
 // bounded refuses profiles that would take too long.

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/admin/http/page"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/auth/oauth"
 	"github.com/brokerd/brokerd/internal/contain"
 	"github.com/brokerd/brokerd/internal/machine"
@@ -54,8 +55,9 @@ type Options struct {
 	Insecure bool
 	// TLS is nil for plain HTTP.
 	TLS *tls.Config
-	// Administrator checks a login for profiles. Calls are serialized; the error is only logged.
-	Administrator func(name, password string, loopback bool) error
+	// Administrator checks a login for profiles. The context that it returns ends with the user's
+	// right, and stop releases it. The error is only logged.
+	Administrator func(context.Context, auth.Credentials) (_ context.Context, stop func(), _ error)
 	// Logger is slog.Default() if nil.
 	Logger *slog.Logger
 }

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/brokerd/brokerd/cluster/auth"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -44,11 +46,11 @@ func start(t *testing.T) *running {
 			}
 			return ""
 		},
-		Administrator: func(name, password string, loopback bool) error {
-			if name == "admin" && password == "right" && loopback {
-				return nil
+		Administrator: func(ctx context.Context, c auth.Credentials) (context.Context, func(), error) {
+			if c.Name == "admin" && c.Password == "right" && c.Address.IsLoopback() {
+				return ctx, func() {}, nil
 			}
-			return errors.New("refused")
+			return nil, nil, errors.New("refused")
 		},
 		Logger: slog.New(slog.DiscardHandler),
 	})

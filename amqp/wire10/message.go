@@ -147,16 +147,7 @@ func parseSection(b []byte, opaque bool) (section uint64, v Value, rest []byte, 
 		return 0, v, nil, errTruncated
 	}
 	descriptor, v := Value{descriptors: b[:len(b)-len(content)-1], data: data, code: code}.Described()
-	switch descriptor.Kind() {
-	case Ulong:
-		section = descriptor.Uint()
-	case Symbol:
-		for i := range sections {
-			if sections[i].name == string(descriptor.data) {
-				section = SectionHeader + uint64(i)
-			}
-		}
-	}
+	section = sectionOf(descriptor)
 	if code >= codeList && (!opaque || section < SectionData || section > SectionValue) {
 		if _, err := checkData(code, content, 0); err != nil {
 			return 0, v, nil, err
@@ -169,6 +160,21 @@ func parseSection(b []byte, opaque bool) (section uint64, v Value, rest []byte, 
 		return 0, v, nil, errSectionType
 	}
 	return section, v, rest, nil
+}
+
+// sectionOf returns the number that a descriptor stands for, or 0.
+func sectionOf(descriptor Value) uint64 {
+	switch descriptor.Kind() {
+	case Ulong:
+		return descriptor.Uint()
+	case Symbol:
+		for i := range sections {
+			if sections[i].name == string(descriptor.data) {
+				return SectionHeader + uint64(i)
+			}
+		}
+	}
+	return 0
 }
 
 // OnlyData returns the content of a message that is one data section in the usual encoding. It is

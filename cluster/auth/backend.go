@@ -37,10 +37,13 @@ type Credentials struct {
 	// VHost and ClientID are set by protocols that name them before the login, such as MQTT. A
 	// backend binds ClientID to the Grants that it returns, as the variable {client_id}.
 	VHost, ClientID string
-	// Address is the client's. It is invalid for a login from within the node.
+	// Address is the client's. It is invalid for the logins of links, which the throttle takes for
+	// one client.
 	Address netip.Addr
 	// Loopback reports whether the client is on this machine.
 	Loopback bool
+	// Repeatable lets the identity keep the password, so that Identity.Current can ask a provider.
+	Repeatable bool
 	// Origin, if set, limits the login to the link with this Identity.Origin.
 	Origin string
 	// First is the identity from the first backend of a pair. The Chain sets it for the second.

@@ -111,7 +111,7 @@ func (c *Chain) Login(ctx context.Context, given Credentials) (id *Identity, err
 	if !token && len(given.Name) > maxName {
 		return nil, Refused("the user name is longer than %d bytes", maxName) // it may be a misplaced token
 	}
-	if !token && !given.Verified && given.Address.IsValid() && given.Trace == nil && o.MaxDelay > 0 {
+	if !token && !given.Verified && o.MaxDelay > 0 {
 		done, ended := c.throttle.admit(ctx, &o, given)
 		if ended != nil {
 			return nil, ended
@@ -190,9 +190,14 @@ func (c *Chain) try(ctx context.Context, l Link, given Credentials) (*Identity, 
 	if err != nil {
 		return nil, err
 	}
-	id.Name, id.Via, id.Expires, id.viaTags = first.Name, first.Backend, first.Expires, first.Tags
+	id.Name, id.Via, id.Expires, id.first = first.Name, first.Backend, first.Expires, first
 	id.Tags = slices.Compact(slices.Sorted(slices.Values(slices.Concat(first.Tags, id.Tags))))
 	return id, nil
+}
+
+// LendsTags reports whether a stored user can have tags from another backend, by way of a pair.
+func (c *Chain) LendsTags() bool {
+	return slices.ContainsFunc(c.options().Links, func(l Link) bool { return l.Rights != nil && l.Rights.Name() == Internal })
 }
 
 // Recall returns the identity with the given Identity.Key, with its current rights.

@@ -13,7 +13,8 @@
 //
 // A login may block. A permission check blocks only if [Identity.Asks], and then only until the
 // provider has first allowed that operation. Checks for stored users read the current metadata, so
-// a changed permission applies to open connections at once.
+// a changed permission applies to open connections at once. Work that runs on after its check, such
+// as a consumer, an admin call or a link, must register with the node's [Watches].
 //
 // The package never changes the metadata and never closes a connection. Its types are safe for
 // concurrent use, unless noted.

@@ -66,9 +66,12 @@ type Identity struct {
 	// Grants are the permissions in virtual hosts. Nil allows nothing.
 	Grants Grants
 
-	users    *Users   // set only for a user that is stored in the metadata
-	viaTags  []string // the part of Tags that Via gave
-	elevated bool     // see Elevate
+	users    *Users         // set only for a user that is stored in the metadata
+	atLogin  *meta.User     // set with users
+	first    *Identity      // what Via gave
+	repeat   *repeatedLogin // see Credentials.Repeatable
+	remote   bool           // a provider gives the rights
+	elevated bool           // see Elevate
 }
 
 // Namespace names the set of users among which Name is unique.
@@ -136,8 +139,10 @@ func (id *Identity) Stored() *meta.User {
 // CurrentTags returns a stored user's tags as they are now, and otherwise those of the login.
 func (id *Identity) CurrentTags() []string {
 	id = id.Latest()
-	if u := id.Stored(); u != nil {
-		return append(slices.Clip(u.Tags), id.viaTags...)
+	if u := id.Stored(); u != nil && id.first != nil {
+		return append(slices.Clip(u.Tags), id.first.Tags...)
+	} else if u != nil {
+		return u.Tags
 	}
 	return id.Tags
 }

@@ -108,8 +108,11 @@ func (r *Remote) Login(_ context.Context, c Credentials) (*Identity, error) {
 	if a.err != nil {
 		return nil, a.err
 	}
+	id := &Identity{Name: a.account.Name, Tags: a.account.Tags, remote: true}
+	if c.Repeatable {
+		id.repeat = &repeatedLogin{remote: r, given: c, last: a.account, due: a.due()}
+	}
 	c.Password = ""
-	id := &Identity{Name: a.account.Name, Tags: a.account.Tags}
 	if a.account.Ask != nil {
 		id.Grants = &askedGrants{remote: r, account: a.account, client: c, granted: map[subject]dueByKey{}}
 	} else {

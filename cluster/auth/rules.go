@@ -104,6 +104,12 @@ func newRuleGrants(r *Remote, a *answer, c Credentials) *ruleGrants {
 	return g
 }
 
+func (g *ruleGrants) reloadIfDue() {
+	if due := g.due.Load(); due != never && steady() >= due && g.due.CompareAndSwap(due, never) {
+		g.remote.tasks.Spawn(g.reload)
+	}
+}
+
 func (g *ruleGrants) reload() {
 	a := g.remote.login(g.client)
 	if a.err == nil {
@@ -138,14 +144,13 @@ func (g *ruleGrants) in(vhost string) *vhostRules {
 
 // AllowsVHost implements Grants.
 func (g *ruleGrants) AllowsVHost(vhost string) bool {
+	g.reloadIfDue()
 	return slices.ContainsFunc(g.account.Load().Rules, func(r Rule) bool { return r.covers(vhost) })
 }
 
 // Allows implements Grants.
 func (g *ruleGrants) Allows(op Operation, r Resource) bool {
-	if due := g.due.Load(); due != never && steady() >= due && g.due.CompareAndSwap(due, never) {
-		g.remote.tasks.Spawn(g.reload)
-	}
+	g.reloadIfDue()
 	return slices.ContainsFunc(g.in(r.VHost).rules, func(c compiledRule) bool { return c.names[op].match(r.Name) })
 }
 

@@ -86,8 +86,12 @@ func (c *Chain) Throttled() (list []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for source, forgiven := range t.forgiven {
-		if o.delay(forgiven) > 0 {
+		switch {
+		case o.delay(forgiven) <= 0:
+		case source.IsValid():
 			list = append(list, source.String())
+		default:
+			list = append(list, "local URIs of links")
 		}
 	}
 	slices.Sort(list)

@@ -51,7 +51,7 @@ func (b *Users) Login(ctx context.Context, c Credentials) (*Identity, error) {
 		return nil, fmt.Errorf("%w: wrong password for user '%s'", ErrLoginRefused, c.Name)
 	}
 	grants := &storedGrants{state: b.state, user: u.Name, clientID: c.ClientID}
-	return &Identity{Name: u.Name, Tags: slices.Clone(u.Tags), Grants: grants, users: b}, nil
+	return &Identity{Name: u.Name, Tags: slices.Clone(u.Tags), Grants: grants, users: b, atLogin: u}, nil
 }
 
 // has reports whether there is a user who can log in with credentials of this kind.

@@ -5,9 +5,6 @@ import (
 	"strings"
 )
 
-// MQTTSessionPrefix begins the names of the queues of persistent MQTT sessions.
-const MQTTSessionPrefix = "mqtt-subscription-"
-
 // spareSession skips the keys that would drop or reorder the messages of an MQTT session merely
 // because its client reconnects.
 func (e *Effective) spareSession() {

@@ -104,7 +104,7 @@ func compile(p *meta.Policy) (c *compiled, problems []error) {
 // ForQueue applies the policies to a queue. An unknown queueType counts as "classic".
 func (s *Set) ForQueue(name, queueType string) Effective {
 	e := s.effective(targetOf(queueType), name, queueType)
-	if strings.HasPrefix(name, MQTTSessionPrefix) {
+	if q := (meta.Queue{Name: name, Type: queueType}); q.Role() == meta.RoleSession {
 		e.spareSession()
 	}
 	return e

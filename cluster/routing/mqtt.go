@@ -3,10 +3,10 @@ package routing
 import (
 	"bytes"
 	"slices"
-	"strings"
 
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // irregularTopic returns the MQTT topic of m if its routing key is not its level key (see
@@ -22,7 +22,7 @@ func irregularTopic(m *exchange.Message) []byte {
 // servesMQTT reports whether d is the queue of a session or of a shared subscription.
 func servesMQTT(d exchange.Destination) bool {
 	q, ok := d.(*Queue)
-	return ok && (strings.HasPrefix(q.Def.Name, "mqtt-subscription-") || strings.HasPrefix(q.Def.Name, "mqtt-shared-"))
+	return ok && (q.Def.Role() == meta.RoleSession || q.Def.Role() == meta.RoleShared)
 }
 
 // matchTopic is Table.Match for a message with an irregular topic. The queues of MQTT go by its

@@ -37,6 +37,7 @@ func (l *link) openOutbound(a, reply *wire10.Attach) error {
 	case replies:
 		name, stop := s.ch.Deliveries.OpenReplies(o)
 		source.Address, l.cleanup = convert.QueueAddress(name), append(l.cleanup, stop)
+		o.require(s.conn.CheckVHost)
 	case source.Address == managementAddress:
 		l.cleanup = append(l.cleanup, func() { o.dropResponses(len(o.responses)) })
 	default:
@@ -54,8 +55,9 @@ func (l *link) openOutbound(a, reply *wire10.Attach) error {
 func (o *outbound) openQueue(a *wire10.Attach, f *filters) error {
 	c, source := o.s.conn, a.Source
 	from, err := o.resolve(source)
+	var binding *cluster.BindingSpec
 	if err == nil && !from.queue {
-		err = o.subscribe(source, &from)
+		binding, err = o.subscribe(source, &from)
 	}
 	if err != nil {
 		return err
@@ -65,7 +67,7 @@ func (o *outbound) openQueue(a *wire10.Attach, f *filters) error {
 	if err != nil {
 		return err
 	}
-	sub := frontend.Subscription{Tag: a.Name, NoAck: a.SendMode == wire10.SendSettled, Silent: true, Gate: o}
+	sub := frontend.Subscription{Tag: a.Name, NoAck: a.SendMode == wire10.SendSettled, Silent: true, Gate: o, Binding: binding}
 	if sub.Arguments, err = consumerArguments(a.Properties); err != nil {
 		return err
 	}
@@ -82,6 +84,7 @@ func (o *outbound) openQueue(a *wire10.Attach, f *filters) error {
 		return failure(notImplemented, "queue '%s' is not a stream, so it has no offsets or filter values", name)
 	case source.DistributionMode == modeCopy && from.queue:
 		o.browser = &browser{handle: h, selects: f.selects}
+		o.require(func() error { return c.Access.CheckRead(name) })
 		return nil
 	case f.selects != nil:
 		return failure(notImplemented, "consumers of '%s' cannot filter: only a stream or a browser (distribution-mode copy) can", source.Address)
@@ -94,19 +97,27 @@ func (o *outbound) openQueue(a *wire10.Attach, f *filters) error {
 	return o.s.ch.Deliveries.Consume(name, sub)
 }
 
+// require detaches a link without a consumer when check begins to fail.
+func (o *outbound) require(check func() error) {
+	o.cleanup = append(o.cleanup, o.s.conn.Require(check, func(err error) {
+		o.s.later(func() { o.close(err, true) })
+	}))
+}
+
 // subscribe gives the link a queue of its own that is bound to an exchange.
-func (o *outbound) subscribe(source *wire10.Terminus, from *address) (err error) {
+func (o *outbound) subscribe(source *wire10.Terminus, from *address) (b *cluster.BindingSpec, err error) {
 	switch {
 	case from.escaped || from.bySubject:
-		return failure(invalidField, "'%s' is no source: expected /queues/NAME, /exchange/NAME/KEY or /topic/KEY", source.Address)
+		return nil, failure(invalidField, "'%s' is no source: expected /queues/NAME, /exchange/NAME/KEY or /topic/KEY", source.Address)
 	case source.Capabilities.Has("shared"), source.Durable > 0 && source.ExpiryPolicy == "never":
-		return failure(notImplemented, "a subscription to an exchange ends with its link: bind a queue to keep or share it")
+		return nil, failure(notImplemented, "a subscription to an exchange ends with its link: bind a queue to keep or share it")
 	}
 	if o.status.Queue, err = o.temporaryQueue(); err != nil {
-		return err
+		return nil, err
 	}
 	source.Durable = 0
-	return o.s.conn.Access.BindQueue(cluster.BindingSpec{Source: string(from.exchange), Destination: o.status.Queue, RoutingKey: string(from.key)})
+	b = &cluster.BindingSpec{Source: string(from.exchange), Destination: o.status.Queue, RoutingKey: string(from.key)}
+	return b, o.s.conn.Access.BindQueue(*b)
 }
 
 // consumerArguments returns the properties of a link that are arguments of basic.consume.

@@ -60,7 +60,7 @@ func shorten(name string) string {
 func (l *baseLink) job(revision any, run func(context.Context, *session) error) link.Job {
 	u := l.upstream
 	return link.Job{
-		Key: l.key, Details: l.Details, Disabled: u.whyDisabled(), RetryDelay: u.reconnectDelay,
+		Key: l.key, Author: u.Author, Details: l.Details, Disabled: u.whyDisabled(), RetryDelay: u.reconnectDelay,
 		Revision: fmt.Sprintf("%s %v %q %v", u.Value, u.Author, l.Policy, revision),
 		Run:      func(ctx context.Context, r *link.Reporter) error { return l.connect(ctx, r, run) },
 	}

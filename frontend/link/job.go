@@ -27,6 +27,8 @@ type Job struct {
 	Key
 	// Revision stands for the job's definition. The job restarts when it changes. It is never shown.
 	Revision string
+	// Author, if set, is the user for whom the job runs. See cluster.Broker.WhileAuthor.
+	Author meta.Author
 	// Disabled, if not empty, says why the job does not run and how to start it.
 	Disabled string
 	// Near is the id of the node that should get the job if it is up, or empty.
@@ -39,8 +41,8 @@ type Job struct {
 	RetryDelay time.Duration
 	// Details is passed on in Status. It must be immutable and free of secrets.
 	Details any
-	// Run does the work until ctx ends, with one of the causes below. It is called again after an
-	// error. After nil the job is Terminated.
+	// Run does the work until ctx ends, with one of the causes below or because Author has lost a
+	// right. It is called again after an error. After nil the job is Terminated.
 	Run func(ctx context.Context, r *Reporter) error
 	// Leave, if set, is called once the job has stopped on this node, for whatever cause.
 	Leave func()

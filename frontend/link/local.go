@@ -23,6 +23,7 @@ type localConn struct {
 	opts   DialOptions
 	user   *auth.Identity
 	main   *localEnd
+	bound  bindings
 
 	mu   sync.Mutex
 	ends map[*localEnd]bool // nil once main has ended
@@ -54,6 +55,11 @@ func (d *Dialer) dialLocal(ctx context.Context, u URI, o DialOptions) (Conn, err
 	if c.main, err = c.open(); err != nil {
 		return nil, err
 	}
+	// If the connection has ended already, its first use reports that.
+	_ = c.main.local.Do(func(fc *frontend.Conn) error {
+		fc.Require(func() error { return c.bound.check(fc) }, fc.End)
+		return nil
+	})
 	return c, nil
 }
 
@@ -105,7 +111,10 @@ func (c *localConn) Call(ctx context.Context, m wire.Method) (answer wire.Method
 		return nil, context.Cause(ctx)
 	}
 	err = c.main.local.Do(func(fc *frontend.Conn) error {
-		answer, err = execute(fc, m)
+		defer fc.ReviewSince(fc.Reviews())
+		if answer, err = execute(fc, m); err == nil {
+			c.bound.note(m)
+		}
 		return err
 	})
 	return answer, err

@@ -38,7 +38,7 @@ func (s *Supervisor) startWorker(j *Job, a *meta.Assignment) {
 	s.workers[j.Key] = w
 	s.running.Go(func() {
 		defer close(w.done)
-		w.run(ctx)
+		w.run(ctx, s)
 		<-ctx.Done() // a job that has terminated keeps its status
 		if j.Leave != nil {
 			_ = contain.Run(contain.Link, j.Leave) // it logs a panic
@@ -61,11 +61,11 @@ func (w *worker) stop(cause error) {
 	}
 }
 
-func (w *worker) run(ctx context.Context) {
+func (w *worker) run(ctx context.Context, jobs *Supervisor) {
 	first := cmp.Or(w.job.RetryDelay, time.Second)
 	for delay := first; ; delay = min(2*delay, max(first, maxRetryDelay)) {
 		begin := time.Now()
-		err := contain.Call(contain.Link, func() error { return w.job.Run(ctx, &w.reporter) })
+		err := contain.Call(contain.Link, func() error { return jobs.attempt(ctx, w.job, &w.reporter) })
 		switch s := w.reporter.Status(); {
 		case ctx.Err() != nil:
 			return

@@ -121,6 +121,10 @@ func (*feed) Started(*frontend.Consumer) {}
 
 // Cancelled implements frontend.Sender.
 func (f *feed) Cancelled(c *frontend.Consumer) {
+	if c.Forbidden != nil {
+		f.conn.End(c.Forbidden)
+		return
+	}
 	f.conn.End(wiremqtt.Errorf(wiremqtt.AdministrativeAction, "queue '%s' is deleted or cannot be reached", c.Tag))
 }
 

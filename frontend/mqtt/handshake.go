@@ -70,6 +70,7 @@ func (c *conn) Handshake() error {
 	c.answer(nil, func(b []byte, _ wiremqtt.Properties) []byte {
 		return wiremqtt.Connack{SessionPresent: present, Properties: granted}.Append(b, c.version)
 	})
+	c.Require(c.checkSubscriptions, c.End)
 	err = s.start()
 	c.MaxSilence = keepAlive * 3 / 2
 	c.StartMonitor(keepAlive)

@@ -92,6 +92,7 @@ func (c *conn) permitted(list []*subscription) (passed subscriptions) {
 }
 
 func (c *conn) subscribe(id uint16, list []*subscription) error {
+	defer c.ReviewSince(c.Reviews())
 	passed := c.permitted(list)
 	c.setSubscribing(true)
 	defer c.setSubscribing(false)

@@ -157,7 +157,7 @@ func (t *testament) warn(log *slog.Logger, vhost string, cause error) {
 // publish retains and routes a will. For ifOwned, see mqttstore.Client.RetainWill.
 func (t *testament) publish(ctx context.Context, a *cluster.Access, vhost string, by mqttstore.Author, ifOwned bool,
 	route func(context.Context, frontend.Message) error) error {
-	if err := a.CheckMQTTPublish(t.Exchange, t.Topic); err != nil {
+	if err := a.CheckMQTTWill(t.Exchange, t.Topic); err != nil {
 		return err
 	}
 	r := block.Record{Arrived: clock.Now(), Exchange: []byte(t.Exchange)}

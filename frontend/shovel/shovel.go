@@ -53,7 +53,7 @@ func (pl *planner) plan(state *meta.State) (jobs []link.Job) {
 func (pl *planner) newJob(p *meta.Parameter) link.Job {
 	s, err := newShovel(pl.links, p)
 	// Setting the same value again restarts the shovel, as in RabbitMQ.
-	j := link.Job{Key: link.Key{VHost: p.VHost, Name: p.Name}, Revision: fmt.Sprint(p.Revision),
+	j := link.Job{Key: link.Key{VHost: p.VHost, Name: p.Name}, Revision: fmt.Sprint(p.Revision), Author: p.Author,
 		Disabled: link.WhyDisabled("shovels enable", p), RetryDelay: s.retryDelay, Details: s.details(), Run: s.run, Leave: s.leave}
 	if err != nil {
 		j.Disabled = "it starts once a valid definition is set with brokerctl parameters set: " + err.Error()

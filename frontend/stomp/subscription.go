@@ -119,8 +119,8 @@ func (c *conn) subscribeToExchange(d destination, s *subscription, m frontend.Su
 	if err := c.declare(spec); err != nil {
 		return err
 	}
-	err = c.Access.BindQueue(cluster.BindingSpec{Source: string(d.exchange), Destination: spec.Name, RoutingKey: string(d.key)})
-	if err == nil {
+	m.Binding = &cluster.BindingSpec{Source: string(d.exchange), Destination: spec.Name, RoutingKey: string(d.key)}
+	if err = c.Access.BindQueue(*m.Binding); err == nil {
 		err = c.consume(s, m)
 	}
 	if err != nil && !existed {
@@ -172,6 +172,10 @@ func (c *conn) unsubscribe() error {
 
 // Cancelled implements frontend.Sender. The reader sends the ERROR, so that the id is free by then.
 func (c *conn) Cancelled(consumer *frontend.Consumer) {
+	if consumer.Forbidden != nil {
+		c.End(consumer.Forbidden) // as for a forbidden SUBSCRIBE
+		return
+	}
 	c.RunOnReader(func() {
 		if s := c.subscriptions[consumer.Tag]; s != nil && s.consumer == consumer {
 			delete(c.subscriptions, consumer.Tag)

@@ -19,6 +19,7 @@ import (
 type member struct {
 	sub      *subscription
 	consumer queue.Consumer // receives no messages
+	release  func()         // ends the checks of the read permission
 	asked    uint32         // correlation id of the last update
 	timeout  *time.Timer    // nil unless that update is unanswered
 }
@@ -40,10 +41,15 @@ func (s *subscription) join() error {
 	s.member = &member{sub: s}
 	s.member.consumer = queue.Consumer{Tag: s.tag, NoAck: true, Patient: true, Receiver: s.member,
 		Stream: &queue.Reading{Group: name, Member: s.reading.Member, Join: true, Partition: max(0, s.Partition)}}
-	return s.stream.Consume(&s.member.consumer)
+	if err := s.stream.Consume(&s.member.consumer); err != nil {
+		return err
+	}
+	s.member.release = s.conn.Require(func() error { return s.conn.access.CheckRead(s.Stream) }, func(error) { s.later(s.drop) })
+	return nil
 }
 
 func (m *member) leave() {
+	m.release()
 	m.stopTimeout()
 	m.sub.stream.Cancel(&m.consumer)
 }

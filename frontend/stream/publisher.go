@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/queue"
 	engine "github.com/brokerd/brokerd/amqp/stream"
+	"github.com/brokerd/brokerd/amqp/wire10"
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -230,9 +231,11 @@ func (p *publisher) add(e *engine.Entry) (err error) {
 	if e.SubBatch() {
 		b := ws.Entry(e.Wire).SubBatch()
 		messages, size = b.Count, b.Size
-		if largest, err = checkSubBatch(b); err != nil {
+		if largest, err = p.checkSubBatch(b); err != nil {
 			return invalid("sub-batch for stream '%s': %v", p.Stream, err)
 		}
+	} else if err := wire10.CheckUserID(e.Wire[sizeLen:], p.conn.access.CheckUserID); err != nil {
+		return err
 	}
 	if limit := p.conn.Options().MaxMessageSize; int64(largest) > limit {
 		return invalid("message size %d is larger than configured max size %d", largest, limit)
@@ -256,13 +259,18 @@ func (p *publisher) add(e *engine.Entry) (err error) {
 }
 
 // checkSubBatch verifies that b holds what it claims, and returns the size of its largest message.
-// A stored sub-batch that does not would stop every reader of the stream.
-func checkSubBatch(b ws.SubBatch) (largest int, err error) {
+// A stored sub-batch that does not would stop every reader of the stream. It checks the user-ids too.
+func (p *publisher) checkSubBatch(b ws.SubBatch) (largest int, err error) {
 	if b.Count == 0 {
 		return 0, errors.New("it has no message")
 	}
-	err = convert.WalkSubBatch(convert.Compression(b.Compression), b.Data, b.Count, b.Size, func(m []byte) { largest = max(largest, len(m)) })
-	return largest, err
+	var forged error
+	err = convert.WalkSubBatch(convert.Compression(b.Compression), b.Data, b.Count, b.Size, func(m []byte) {
+		if largest = max(largest, len(m)); forged == nil {
+			forged = wire10.CheckUserID(m, p.conn.access.CheckUserID)
+		}
+	})
+	return largest, cmp.Or(err, forged)
 }
 
 // push passes the entries of the pack to the stream, as one record.

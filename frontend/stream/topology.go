@@ -39,15 +39,25 @@ func (r request) parseTopology(f *ws.Frame) func() {
 		}
 	case ws.Partitions:
 		name := f.Text()
-		return func() { r.list(r.partitions(name)) }
+		return func() { r.list(name, r.partitions) }
 	case ws.Route:
 		key, name := f.Text(), f.Text()
-		return func() { r.list(r.access.RouteToStreams(name, key)) }
+		return func() {
+			r.list(name, func(name string) ([]string, error) { return r.access.RouteToStreams(name, key) })
+		}
 	}
 	return nil
 }
 
-func (r request) list(streams []string, err error) { r.respond(err, streams) }
+// list responds with the streams that find returns for a super stream.
+func (r request) list(name string, find func(name string) ([]string, error)) {
+	var streams []string
+	err := r.access.CheckRoutes(name)
+	if err == nil {
+		streams, err = find(name)
+	}
+	r.respond(err, streams)
+}
 
 // deleted responds to a deletion, and drops the streams before a later request can reuse a name.
 func (r request) deleted(err error, streams ...string) {

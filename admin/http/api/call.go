@@ -225,7 +225,7 @@ func (c *call) identify(given auth.Credentials) error {
 		return c.refuseLogin(given.ShownName(), auth.Refused("auth.oauth2.http_passwords allows only bearer tokens"))
 	}
 	from, _ := netip.ParseAddrPort(c.r.RemoteAddr) // a TCP listener has written it
-	given.Address, given.Loopback = from.Addr(), onLoopback(c.r)
+	given.Address, given.Loopback, given.Repeatable = from.Addr(), onLoopback(c.r), true
 	u, err := c.api.Broker.Login(c.ctx(), given)
 	if err != nil {
 		return c.refuseLogin(given.ShownName(), err)

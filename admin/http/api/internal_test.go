@@ -25,13 +25,6 @@ func Routes() (list []string) {
 	return list
 }
 
-// SetTraceBeat changes how often traces look at their users until the test ends.
-func SetTraceBeat(t *testing.T, d time.Duration) {
-	old := traceBeat
-	traceBeat = d
-	t.Cleanup(func() { traceBeat = old })
-}
-
 func TestSegments(t *testing.T) {
 	for path, want := range map[string][]string{
 		"/api/queues/%2F/a%2Fb": {"api", "queues", "/", "a/b"}, "/api/queues/": {"api", "queues"}, "/api//x": {"api", "", "x"},

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/brokerd/brokerd/admin/http/api"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -176,36 +175,4 @@ func TestTrace(t *testing.T) {
 	}
 	cancel()
 	_, _ = io.Copy(io.Discard, resp.Body)
-}
-
-// TestTraceEnds takes from a user what he needs to follow messages while he does.
-func TestTraceEnds(t *testing.T) {
-	api.SetTraceBeat(t, 20*time.Millisecond)
-	r := start(t)
-	for name, change := range map[string]step{
-		"deleted":  {"DELETE", "/api/users/deleted", "", 204, ""},
-		"demoted":  {"PUT", "/api/users/demoted", `{"password": "demoted", "tags": "monitoring"}`, 204, ""},
-		"password": {"PUT", "/api/users/password", `{"password": "new", "tags": "administrator"}`, 204, ""},
-	} {
-		r.user(name, "administrator", "%2F")
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		q, err := nethttp.NewRequestWithContext(ctx, "POST", "http://"+r.node.HTTPAddr()+"/api/brokerd/trace", strings.NewReader(`{"vhost": "/"}`))
-		if err != nil {
-			t.Fatal(err)
-		}
-		q.SetBasicAuth(name, name)
-		resp, err := r.http.Do(q)
-		if err != nil || resp.StatusCode != 200 {
-			t.Fatalf("%s: %v, %v", name, resp, err)
-		}
-		if _, err := io.ReadFull(resp.Body, make([]byte, 5)); err != nil {
-			t.Errorf("%s: the trace ends before the change: %v", name, err)
-		}
-		r.expect(change)
-		if _, err := io.Copy(io.Discard, resp.Body); err != nil {
-			t.Errorf("%s: the trace goes on: %v", name, err)
-		}
-		_ = resp.Body.Close()
-		cancel()
-	}
 }

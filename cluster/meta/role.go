@@ -1,0 +1,61 @@
+package meta
+
+import "strings"
+
+// Role is what a queue is for. It follows from the queue's name and type, and is not stored.
+type Role uint8
+
+// The roles.
+const (
+	RoleOrdinary      Role = iota
+	RoleSession            // of a persistent MQTT session
+	RoleShared             // of a shared MQTT subscription
+	RoleMQTTStore          // see MQTTStore
+	RoleDelay              // the store of a delayed exchange
+	RoleHistory            // the store of a recent-history exchange
+	RoleDeduplication      // the store of a deduplicating exchange
+)
+
+// The names of the queues of MQTT begin with these.
+const (
+	SessionPrefix = "mqtt-subscription-"
+	SharedPrefix  = "mqtt-shared-"
+)
+
+var sessionSuffixes = [...]string{"qos0", "qos1"}
+
+// SessionQueue returns RabbitMQ's name for the queue of an MQTT client's session. qos is 0 or 1.
+func SessionQueue(clientID string, qos int) string {
+	return SessionPrefix + clientID + sessionSuffixes[qos]
+}
+
+// SessionOf returns the id of the MQTT client that would resume q as its session, or "".
+func (q *Queue) SessionOf() (clientID string) {
+	if rest, ok := strings.CutPrefix(q.Name, SessionPrefix); ok && !q.IsStream() {
+		for _, suffix := range sessionSuffixes {
+			if id, ok := strings.CutSuffix(rest, suffix); ok {
+				return id
+			}
+		}
+	}
+	return ""
+}
+
+// Role returns what q is for. It reads only Name and Type.
+func (q *Queue) Role() Role {
+	switch {
+	case q.IsMQTTStore():
+		return RoleMQTTStore
+	case q.Sequences():
+		return RoleDeduplication
+	case q.KeepsHistory():
+		return RoleHistory
+	case q.Type == TypeStore:
+		return RoleDelay
+	case q.SessionOf() != "":
+		return RoleSession
+	case strings.HasPrefix(q.Name, SharedPrefix) && !q.IsStream():
+		return RoleShared
+	}
+	return RoleOrdinary
+}

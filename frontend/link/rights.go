@@ -1,0 +1,65 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"sync"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend"
+)
+
+// attempt calls j.Run for as long as the job's author could set it again.
+func (s *Supervisor) attempt(ctx context.Context, j *Job, r *Reporter) (err error) {
+	ctx, stop, err := s.Broker.WhileAuthor(ctx, j.Author, j.VHost)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	if ctx.Err() == nil {
+		err = j.Run(ctx, r)
+	}
+	return cmp.Or(context.Cause(ctx), err)
+}
+
+// bindings are those that a local connection has made. The link reads their exchanges through
+// them, so it needs the right to do so for as long as it runs.
+type bindings struct {
+	mu   sync.Mutex
+	made map[binding]struct{}
+}
+
+type binding struct{ source, key, destination, arguments string }
+
+// note records a method that has succeeded.
+func (b *bindings) note(m wire.Method) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.made == nil {
+		b.made = make(map[binding]struct{})
+	}
+	switch m := m.(type) {
+	case *wire.QueueBind:
+		b.made[binding{m.Exchange, m.RoutingKey, m.Queue, string(m.Arguments.Encode())}] = struct{}{}
+	case *wire.QueueUnbind:
+		delete(b.made, binding{m.Exchange, m.RoutingKey, m.Queue, string(m.Arguments.Encode())})
+	case *wire.ExchangeBind:
+		b.made[binding{m.Source, m.RoutingKey, m.Destination, string(m.Arguments.Encode())}] = struct{}{}
+	case *wire.ExchangeUnbind:
+		delete(b.made, binding{m.Source, m.RoutingKey, m.Destination, string(m.Arguments.Encode())})
+	}
+}
+
+// check returns an error if c could not open its vhost or make one of the bindings again.
+func (b *bindings) check(c *frontend.Conn) error {
+	b.mu.Lock()
+	made := maps.Clone(b.made)
+	b.mu.Unlock()
+	for one := range made {
+		if err := c.Access.CheckSubscribe(one.source, one.key); err != nil {
+			return err
+		}
+	}
+	return c.CheckVHost()
+}
