@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -12,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // connection names a client connection within the cluster.
@@ -41,7 +41,7 @@ type Access struct {
 
 	// exclusive is read-locked while an exclusive queue is being declared, so that Close misses
 	// none.
-	exclusive sync.RWMutex
+	exclusive tasks.RWMutex
 	closed    bool        // guarded by exclusive
 	owning    atomic.Bool // an exclusive queue may have been declared
 }

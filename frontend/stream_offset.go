@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -26,8 +27,8 @@ type offsetTracker struct {
 	to   stream.Caller
 	name string
 
-	storing  sync.Mutex // orders the stores, and guards stored and failures; taken before mu
-	stored   uint64     // the offset at which a new consumer would start
+	storing  tasks.Mutex // orders the stores, and guards stored and failures; taken before mu
+	stored   uint64      // the offset at which a new consumer would start
 	failures int
 
 	mu       sync.Mutex

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // compactor merges new tables into the last level of the tree. It replaces Badger's compactors,
@@ -18,7 +19,7 @@ type compactor struct {
 	wake    chan struct{} // capacity 1
 	stop    chan struct{}
 	stopped chan struct{}
-	running sync.Mutex   // held during a compaction
+	running tasks.Mutex  // held during a compaction
 	tables  atomic.Int64 // bytes of all tables; a compaction may need as much again
 	// leftovers has the paths of flushed memtable logs that Badger could not delete. A start would
 	// replay them, so they must go before a compaction drops the deletions of their keys.

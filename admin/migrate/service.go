@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -22,6 +21,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/link"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -41,7 +41,7 @@ type Service struct {
 
 	live atomic.Pointer[report] // nil unless this node runs the job
 	// starting keeps an interrupted Start from deleting the user that its repetition has created.
-	starting sync.Mutex
+	starting tasks.Mutex
 }
 
 // New returns a service, whose Kind the caller must register. plugins names those of RabbitMQ whose

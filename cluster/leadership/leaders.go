@@ -100,7 +100,7 @@ type Leaders struct {
 	// stopping is set before the first engine stops.
 	stopping atomic.Bool
 	// draining serializes Drain and Resume.
-	draining sync.Mutex
+	draining tasks.Mutex
 	// rebalancing is held by the rebalance that runs on this node.
 	rebalancing sync.Mutex
 	// stuckTime is the constant of that name, except in tests.

@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -50,8 +51,8 @@ type witness struct {
 	busy  atomic.Bool          // run has started a call that has not ended
 	last  atomic.Pointer[news] // what the last call has told it; nil if that failed
 
-	calling sync.Mutex // held during a call, and guards since
-	since   uint64     // the greatest stamp of this node that it may rightly remember
+	calling tasks.Mutex // held during a call, and guards since
+	since   uint64      // the greatest stamp of this node that it may rightly remember
 
 	// differsAt is an index at which its metadata differs from this node's, or 0. forked is its own
 	// verdict. history.mu guards both.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/invariant"
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store/journal"
 )
 
@@ -33,8 +34,8 @@ type member struct {
 	// copying is write-locked while records move to the store, by compaction or an incoming
 	// transfer, and read-locked during an outgoing transfer. applying is held while entries are
 	// applied and during an incoming transfer. The lock order is copying, applying, mu.
-	copying  sync.RWMutex
-	applying sync.Mutex
+	copying  tasks.RWMutex
+	applying tasks.Mutex
 
 	pressure pressure
 	ahead    sendAhead

@@ -9,13 +9,13 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/internal/invariant"
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store/journal"
 )
 
@@ -33,7 +33,7 @@ type snapshots struct {
 	// kept is how many bytes of the log the next snapshot retains.
 	kept atomic.Int64
 
-	mu   sync.Mutex
+	mu   tasks.Mutex
 	name string // of the current file; empty if there is none
 	last raft.SnapshotMeta
 	// Entries after index retainAfter are kept until retainUntil, because the receiver of a

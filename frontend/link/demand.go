@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/internal/contain"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // onDemand is a Source made of one consumer for each period of demand.
@@ -25,8 +26,8 @@ type onDemand struct {
 	unacked atomic.Int64
 	acked   chan struct{} // signalled after unacked has decreased
 
-	receiving sync.Mutex // held by Receive, so that it starts no consumer behind Close
-	last      uint64     // the latest tag
+	receiving tasks.Mutex // held by Receive, so that it starts no consumer behind Close
+	last      uint64      // the latest tag
 
 	mu      sync.Mutex // Receive holds it to write the fields below, and other methods to read them
 	current Source     // nil between periods

@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -23,8 +24,8 @@ type ledGroup struct {
 	awaited map[string]bool
 	all     chan struct{}
 
-	releasing sync.Mutex // see release
-	noting    sync.Mutex // see noteDeparture
+	releasing tasks.Mutex // see release
+	noting    tasks.Mutex // see noteDeparture
 
 	mu       sync.Mutex // guards the fields below; held while an engine starts
 	engines  map[uint64]*engine
