@@ -10,8 +10,8 @@ import (
 // The delivered mark is one number for all priorities, so it can cover messages that were never
 // delivered. A graceful stop or a conversion then stores a note that lists the messages that
 // clients may have seen. The note is valid only while the stored mark equals the one in the note.
-// An engine that starts from a note raises the mark before its first delivery, so a valid note is
-// complete.
+// An engine that starts from a note raises the mark or replaces the note (horizon.go) before its
+// first delivery, so a valid note is complete.
 
 // deliveredNote is the name of the state with that note.
 const deliveredNote = ReservedState - 1

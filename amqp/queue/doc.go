@@ -33,7 +33,8 @@
 // The log does not record each delivery. It stores the delivered mark, an upper bound on the serial
 // numbers delivered so far. After a crash every message below the mark has the redelivered flag,
 // including a few that no consumer saw. New messages are numbered above the mark, because a client
-// on another node may outlive the crash and still acknowledge an old offset.
+// on another node may outlive the crash and still acknowledge an old offset. A replicated queue
+// keeps a closer bound for each priority (horizon.go).
 //
 // # Message groups
 //

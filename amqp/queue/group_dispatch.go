@@ -78,7 +78,7 @@ const (
 func (gs *groups) keepsRoom(c *Consumer, m *candidate) bool {
 	cs, offset := &gs.q.consumers, m.blk.base+uint64(m.index)
 	older := gs.cursors[offset>>subqueueShift].soon.below(0, offset, min(len(cs.list)/keptShare, maxKept))
-	return older > 0 && cs.active == nil && c.credit() <= older-cs.ready.credit(older)
+	return older > 0 && cs.active == nil && c.credit() <= older-cs.ready.credit(older, maxRun)
 }
 
 // available estimates how many messages could be delivered now. A long backlog may have only a few
@@ -158,7 +158,7 @@ func (gs *groups) find(c *Consumer, m *candidate) bool {
 			m.end = offset + 1 // the next turn may be the other priority's
 		}
 		if q.opts.Durable {
-			m.end = min(m.end, offset&^serialMask+q.mark.deliverable(offset&serialMask, m.blk.persistent > 0))
+			m.end = min(m.end, offset&^serialMask+q.mark.deliverable(offset, 1, m.blk.persistent > 0))
 		}
 		if offset < m.end {
 			return true

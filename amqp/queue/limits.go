@@ -66,7 +66,7 @@ func (q *Queue) leaving() (n int, bytes int64) {
 		return 0, 0
 	}
 	ready := q.backlog.readyN
-	if n = q.consumers.ready.credit(ready); n < ready {
+	if n = q.consumers.ready.credit(ready, maxRun); n < ready {
 		return n, q.backlog.readyBytes / int64(ready) * int64(n)
 	}
 	return ready, q.backlog.readyBytes
@@ -218,7 +218,7 @@ func (q *Queue) dropsSoon() bool {
 
 // enforceSoon is enforce, unless consumers are about to make room.
 func (q *Queue) enforceSoon() {
-	if !q.awaitsMark || !q.hasRoom(0, 0) {
+	if raising := q.mark.horizons != nil && q.mark.pending; !q.awaitsMark || !raising && !q.hasRoom(0, 0) {
 		q.enforce()
 	}
 }

@@ -34,6 +34,8 @@ type deliveredMark struct {
 	found    uint64 // the recovered mark; no later one is lower
 	// note describes the stored deliveredNote. It is zero if there is none.
 	note block.Desc
+	// horizons replaces window in a replicated queue that can have consumers. It is nil otherwise.
+	horizons *horizons
 }
 
 const (
@@ -62,6 +64,7 @@ func (m *deliveredMark) recover(r *block.Recovered, found uint64) (next uint64) 
 	}
 	m.found = r.Mark
 	m.recoverNote(r)
+	m.horizons = newHorizons(m.q)
 	return max(found, max(r.Mark, implicitMark)+transientReach)
 }
 
@@ -86,9 +89,12 @@ func (m *deliveredMark) reserveOffsets(end uint64) {
 }
 
 // deliverable returns the serial number below which messages may be delivered now. It raises the
-// mark if serial, the next one to deliver, is close to that limit.
-func (m *deliveredMark) deliverable(serial uint64, persistent bool) uint64 {
-	limit, ahead := m.stored, m.window/2
+// mark if offset, the first of the wanted messages, is close to that limit.
+func (m *deliveredMark) deliverable(offset uint64, wanted int, persistent bool) uint64 {
+	if m.horizons != nil {
+		return m.horizons.deliverable(offset, wanted)
+	}
+	serial, limit, ahead := offset&serialMask, m.stored, m.window/2
 	if !persistent {
 		limit, ahead = m.stored+transientReach, transientReach/2
 	}
@@ -113,15 +119,22 @@ func (m *deliveredMark) raise(serial uint64) {
 // order submits a mark to the log.
 func (m *deliveredMark) order(mark uint64) {
 	m.ordered, m.pending = mark, true
+	if m.horizons != nil {
+		m.horizons.write(false)
+		return
+	}
 	o := &markOp{q: m.q}
 	o.op = block.Op{Kind: block.OpMark, Queue: m.q.opts.LogID, Mark: m.ordered, Owner: o}
 	m.q.opts.Log.Submit(&o.op)
 }
 
 // cover raises the mark above a message that was restored as redelivered.
-func (m *deliveredMark) cover(serial uint64) {
-	m.restored = max(m.restored, serial)
-	if !m.pending && m.restored > 0 && m.restored >= m.stored && !m.q.ended() {
+func (m *deliveredMark) cover(offset uint64) {
+	m.restored = max(m.restored, offset&serialMask)
+	if m.horizons != nil {
+		m.horizons.see(offset)
+		m.horizons.deliverable(offset, 1)
+	} else if !m.pending && m.restored > 0 && m.restored >= m.stored && !m.q.ended() {
 		m.raise(m.restored)
 	}
 }

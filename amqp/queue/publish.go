@@ -166,6 +166,9 @@ func (q *Queue) append(l *subqueue, p *Publication) {
 		q.deduplicator.placed(p.fresh, blk.base+uint64(first))
 	}
 	if q.opts.Durable && persistent > 0 {
+		if q.mark.horizons != nil {
+			q.mark.horizons.anticipate(l)
+		}
 		q.log.submit(blk, first, pos, b, w, p)
 	} else {
 		q.pager.answer(w)

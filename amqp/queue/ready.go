@@ -116,13 +116,17 @@ func (r *ready) next() (c *Consumer, waiting int) {
 	return nil, 0
 }
 
-// credit returns how many messages the waiting consumers can accept in one turn each, at most
-// limit.
-func (r *ready) credit(limit int) (n int) {
+// credit returns how many messages the waiting consumers can accept, up to each for one and limit
+// for all.
+func (r *ready) credit(limit, each int) (n int) {
 	for _, l := range r.levels {
 		for _, c := range l.ring[l.head:] {
-			if c != nil {
+			switch {
+			case c == nil:
+			case c.Metered || c.Shared.Limit() > 0: // only its receiver knows
 				n += min(c.credit(), maxRun)
+			default:
+				n += min(c.credit(), each)
 			}
 			if n >= limit {
 				return limit

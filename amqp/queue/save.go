@@ -399,7 +399,7 @@ func (l *subqueue) restoreHistory(r Range, past SavedRun) {
 		}
 	})
 	if past.Redelivered {
-		q.mark.cover(r.Last & serialMask) // after a restart all below the mark count as delivered before
+		q.mark.cover(r.Last) // after a restart all below the mark count as delivered before
 	}
 }
 
