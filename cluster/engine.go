@@ -16,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/republish"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // engine is a queue that this node leads.
@@ -32,7 +33,7 @@ type engine struct {
 
 	// deleting is held from PrepareDelete until the commit succeeds or fails, so that a second
 	// delete does not assume the first one's outcome.
-	deleting sync.Mutex
+	deleting tasks.Mutex
 	// desertions counts how often an auto-delete queue has lost its last consumer.
 	desertions atomic.Uint32
 

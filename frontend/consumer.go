@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Consumer is one subscription of a channel to a queue. Protocols only read its Tag, NoAck, Gate
@@ -156,7 +157,7 @@ type Deliveries struct {
 	// shared passes limiter.limit to queues on other nodes.
 	shared queue.SharedPrefetch
 	// cancelling orders cancelForbidden with the channel's own cancellations. It is taken before mu.
-	cancelling sync.Mutex
+	cancelling tasks.Mutex
 
 	mu        sync.Mutex // guards this group, which queues use too; taken before the outbox's lock
 	nextTag   uint64

@@ -6,13 +6,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // localNames are RabbitMQ's names for clients inside the node. Their messages have 0-9-1 properties
@@ -50,8 +50,8 @@ type Local struct {
 	c      *Conn
 	closed chan struct{} // closed when the connection has released all that it held
 
-	mu  sync.Mutex // held while using ch and pub
-	ch  *Channel   // nil until the channel is open
+	mu  tasks.Mutex // held while using ch and pub
+	ch  *Channel    // nil until the channel is open
 	pub *Publisher
 
 	// inbox holds the deliveries that Receive has not returned. The outbox's lock guards it, and

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"sync"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -13,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // localConn is a Conn to this cluster. Unless it is dedicated, each source and sink has a
@@ -25,7 +25,7 @@ type localConn struct {
 	main   *localEnd
 	bound  bindings
 
-	mu   sync.Mutex
+	mu   tasks.Mutex
 	ends map[*localEnd]bool // nil once main has ended
 }
 

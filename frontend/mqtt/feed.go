@@ -3,13 +3,13 @@ package mqtt
 import (
 	"math"
 	"slices"
-	"sync"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -30,7 +30,7 @@ type feed struct {
 	kept    *kept              // nil in a clean session
 	sources map[string]*source // by queue name; the reader owns it
 
-	settling sync.Mutex // serializes the channel's settlements; taken before the outbox's lock
+	settling tasks.Mutex // serializes the channel's settlements; taken before the outbox's lock
 
 	// The outbox's lock guards the rest.
 	running  bool      // from the CONNACK until close
