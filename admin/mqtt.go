@@ -157,8 +157,13 @@ func (a *api) DeleteRetained(ctx context.Context, r *adminv1.DeleteRetainedReque
 	return &adminv1.DeleteRetainedResponse{Messages: uint64(len(list))}, storeStatus(a.Broker.MQTTStore().RetainAll(r.GetVhost(), list))
 }
 
-// mqttStores checks the stores that this node leads.
+// mqttStores checks the stores of this node.
 func (d *diagnosis) mqttStores() {
+	if used, limit := d.api.Broker.MQTTMemory(); limit > 0 && used >= limit/10*9 {
+		d.found("mqtt_store", warning, &adminv1.Finding{Finding: "the MQTT stores are at or near their share of the node's memory",
+			Evidence: fmt.Sprintf("retained messages, wills and waiting messages of all vhosts take %d of %d bytes", used, limit),
+			Remedy:   "delete retained messages (brokerctl mqtt retained delete), or raise memory.limit or mqtt.max_store_memory"})
+	}
 	for vhost, s := range d.api.Broker.MQTTStores {
 		found := func(finding, evidence, remedy string) {
 			d.found("mqtt_store", warning, &adminv1.Finding{Vhost: text(vhost), Object: text(vhost),

@@ -101,6 +101,8 @@ type Options struct {
 	ReplaceAfter time.Duration
 	// MaxRetainedBytes bounds the retained MQTT messages of a vhost; mqttstore.DefaultLimit if 0.
 	MaxRetainedBytes int64
+	// MQTTMemory returns the bytes that all MQTT stores may take on this node; no limit if nil.
+	MQTTMemory func() int64
 	// RosterFile, if set, records the other nodes, so that lost metadata can be fetched from them.
 	// It must be outside Meta.Dir.
 	RosterFile string
@@ -164,6 +166,7 @@ type Broker struct {
 	onChange atomic.Pointer[func(*meta.State, []meta.Change)]
 
 	streamCache *stream.Cache // shared by the streams that this node leads
+	mqttBudget  mqttstore.Budget
 
 	// mu is held while a new state is applied. Readers hold it to see a state and engines that
 	// match.
@@ -194,6 +197,9 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	o.CommitTimeout = cmp.Or(o.CommitTimeout, 10*time.Second)
 	o.NodeTimeout = cmp.Or(o.NodeTimeout, 5*time.Second)
 	o.GroupSize = cmp.Or(o.GroupSize, DefaultGroupSize)
+	if o.MQTTMemory == nil {
+		o.MQTTMemory = func() int64 { return 0 }
+	}
 	if o.Memory == nil {
 		o.Memory = queue.NewMemory(0, 0)
 	}
@@ -203,6 +209,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.policies.log, b.policies.requeueToBack = b.log, b.opts.RequeueToBack
 	b.routes = routes{broker: b, taps: map[pubsub.Exchange]routing.Tap{}}
 	b.mqtt = mqttstore.NewClient(mqttStores{b})
+	b.mqttBudget.Limit, b.mqttBudget.Stored = o.MQTTMemory, b.mqttStored
 	o.Meta.NodeID = o.NodeID
 	o.Meta.OnApply = b.apply
 	o.Meta.ScrubInterval = o.ScrubInterval

@@ -28,15 +28,32 @@ func (b *Broker) MQTTStores(yield func(string, mqttstore.Stats) bool) {
 	}
 }
 
+// MQTTMemory returns the bytes of the stores of which this node has a copy, and their limit.
+func (b *Broker) MQTTMemory() (used, limit int64) { return b.mqttBudget.Used(), b.mqttBudget.Limit() }
+
+// mqttStored implements mqttstore.Budget.Stored.
+func (b *Broker) mqttStored() (count int, bytes int64) {
+	s := b.State()
+	for v := range s.VHosts() {
+		if q := s.AnyQueue(v.Name, meta.MQTTStore); q != nil {
+			n, size := b.leaders.Replicas().StateSize(q.Group, q.ID)
+			count, bytes = count+n, bytes+size
+		}
+	}
+	return count, bytes
+}
+
 // MQTTStats sums the counts of the sessions and stores that a node leads.
 type MQTTStats struct {
 	mqttstore.Stats
 	Sessions int
+	Memory   int64 // see MQTTMemory
 }
 
 // MQTTStats visits all engines of this node.
 func (b *Broker) MQTTStats() (sum MQTTStats) {
 	state := b.State()
+	sum.Memory, _ = b.MQTTMemory()
 	for _, e := range b.engines.all() {
 		if e.mqtt != nil {
 			s := e.mqtt.Stats()
@@ -93,9 +110,9 @@ func (s mqttStores) Prepare(vhost string, use mqttstore.Use) (queue.Handle, erro
 
 func (b *Broker) newMQTTEngine(q *meta.Queue, o *queue.Options) *mqttstore.Engine {
 	routes := func() *routing.VHost { return b.routing.Load().VHost(q.VHost) }
-	return mqttstore.New(mqttstore.Options{ID: q.ID, Log: o.Log, States: o.Recovered.States, Limit: b.opts.MaxRetainedBytes,
+	return mqttstore.New(mqttstore.Options{ID: q.ID, Log: o.Log.(mqttstore.Log), States: o.Recovered.States, Limit: b.opts.MaxRetainedBytes,
 		Routes: routes, Spawn: b.tasks.Spawn, Logger: b.log.With("vhost", q.VHost),
-		Nodes: willNodes{b},
+		Nodes: willNodes{b}, Budget: &b.mqttBudget,
 		PublishWill: func(ctx context.Context, by mqttstore.Author, data []byte) bool {
 			publish := b.wills.publisher.Load()
 			if publish == nil || b.tasks.Staying().Err() != nil {

@@ -122,6 +122,8 @@ mqtt:
 #  max_subscriptions: 10000
 ## Size of the retained messages of one virtual host, which are held in memory. Give all nodes the same.
 #  max_retained_bytes: 64MiB
+## Memory for the retained messages, wills and waiting QoS 2 messages of all virtual hosts together.
+#  max_store_memory: "0"
   tls:
 ## As mqtt.listen, with the certificate and the other settings of amqp.tls; usually port 8883.
 #    listen: []

@@ -25,6 +25,11 @@ func (n *Node) newMQTTProtocol() (frontend.Protocol, error) {
 	return mqtt.New(o), nil
 }
 
+// mqttMemory bounds the MQTT stores. The default leaves room for a snapshot, which copies them.
+func (n *Node) mqttMemory() int64 {
+	return cmp.Or(n.cfg.MQTT.MaxStoreMemory, n.live.Load().Memory.Limit/4)
+}
+
 // publishWills lets the node publish the wills that lost nodes have left in the stores that it leads.
 func (n *Node) publishWills() {
 	n.broker.PublishWillsBy(mqtt.WillPublisher(n.server, n.broker, n.log))

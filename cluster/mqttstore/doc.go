@@ -4,9 +4,9 @@
 //
 // The data are state values (block.State) in the Raft log of an internal quorum queue that never
 // holds a message. The store therefore has that queue's failover, membership changes and repair. An
-// [Engine] runs on the queue's leader for one epoch and has all data in memory. Each node reaches
-// it through its [Client], which sends the operations of all connections in batches. Reads cost no
-// Raft entry.
+// [Engine] runs on the queue's leader for one epoch. Each node reaches it through its [Client],
+// which sends the operations of all connections in batches. Reads cost no Raft entry. Every copy of
+// the log has the states in memory, so the stores of a node share a [Budget].
 //
 // # Exactly once
 //

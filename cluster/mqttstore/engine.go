@@ -21,10 +21,18 @@ const DefaultLimit = 64 << 20
 // sweepPause is how often expired messages and the state of deleted sessions are removed.
 const sweepPause = time.Minute
 
+// Log is the log of a store's queue.
+type Log interface {
+	block.Log
+	// State returns a committed state, or "". It does not block.
+	State(queue, name uint64) string
+}
+
 // Options configure an Engine. All fields but Limit and States must be set.
 type Options struct {
 	ID     uint64 // of the store's queue
-	Log    block.Log
+	Log    Log
+	Budget *Budget
 	States []block.State // what Log holds of the queue
 	Limit  int64         // bytes of retained messages, and of wills
 	// Deleted reports whether a queue is known to be deleted. It must not block.
@@ -50,6 +58,7 @@ type Engine struct {
 
 	mu         sync.Mutex // guards the rest, and orders submissions to the log
 	values     values
+	intake     intake
 	retained   *iradix.Txn[*retained] // by keyOf
 	sessions   map[uint64]*session
 	relay      relay
@@ -69,7 +78,7 @@ type session struct {
 // New starts an engine from the committed log. It does not block.
 func New(o Options) *Engine {
 	e := &Engine{opts: o, values: values{log: o.Log, queue: o.ID}, retained: iradix.New[*retained]().Txn(),
-		sessions: map[uint64]*session{}, stats: Stats{Limit: cmp.Or(o.Limit, DefaultLimit)}}
+		intake: intake{budget: o.Budget}, sessions: map[uint64]*session{}, stats: Stats{Limit: cmp.Or(o.Limit, DefaultLimit)}}
 	e.opts.States, e.relay.lines = nil, map[uint64]*line{}
 	e.tombstones.index, e.tombstones.latest = map[grave]*list.Element{}, map[string]*tombstone{}
 	e.wills = wills{byClient: map[uint64][]*will{}, byRun: map[meta.Owner]map[*will]struct{}{}, succeeded: map[*will]struct{}{}}
@@ -83,6 +92,7 @@ func New(o Options) *Engine {
 		if e.ctx.Err() == nil {
 			e.sweep()
 			e.ageTombstones()
+			e.closeIntake()
 			e.sweeper.Reset(sweepPause)
 		}
 	})
@@ -119,6 +129,7 @@ func (e *Engine) Stop() {
 func (e *Engine) Serve(request any) any {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	defer e.closeIntake()
 	ops, _ := request.([]op)
 	results, budget := make([]result, len(ops)), answerLen
 	for i := range ops {
@@ -126,7 +137,7 @@ func (e *Engine) Serve(request any) any {
 		case opStats:
 			r.Stats = e.describe()
 		case opMatch:
-			r.Page = e.match(o.Topic, o.From, &budget)
+			r.Page, r.Refusal = e.match(o.Topic, o.From, &budget)
 		case opRetain:
 			if r.Refusal = e.retainUnlessLate(o); r.Refusal == errAgain {
 				return results // the later ops must not overtake it
@@ -195,7 +206,7 @@ func (e *Engine) write(w *Write) Refusal {
 		return ErrClaimed
 	case w.Number <= s.number: // repeated
 		return ""
-	case e.relay.full(w.Messages):
+	case !e.hasRoom(w.Messages):
 		return ErrBusy
 	}
 	s.number, s.state = w.Number, w.State

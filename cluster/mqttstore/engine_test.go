@@ -32,7 +32,9 @@ type recorder struct {
 
 func (l *recorder) Submit(op *block.Op) {
 	l.mu.Lock()
-	l.ops = append(l.ops, op)
+	if op.Kind != block.OpBarrier {
+		l.ops = append(l.ops, op)
+	}
 	l.mu.Unlock()
 	if op.Owner != nil && op.Owner.Claim(op) {
 		op.Owner.Done(op, nil)
@@ -57,6 +59,17 @@ func (l *recorder) states() (list []block.State) {
 	return list
 }
 
+func (l *recorder) State(_, name uint64) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, op := range slices.Backward(l.ops) {
+		if op.Desc.Base == name {
+			return string(op.Records)
+		}
+	}
+	return ""
+}
+
 // deletedQueue is the ID of a queue that no longer exists.
 const deletedQueue = 99
 
@@ -66,6 +79,7 @@ func lead(t *testing.T, l *recorder, targets map[uint64]*queue.Queue) *Engine {
 
 func (w *world) lead(t *testing.T, l *recorder, targets map[uint64]*queue.Queue) *Engine {
 	e := New(Options{Nodes: w, PublishWill: w.publish, ID: 7, Log: l, States: l.states(), Logger: slog.New(slog.DiscardHandler),
+		Budget:  &Budget{Limit: func() int64 { return 0 }},
 		Spawn:   func(task func()) bool { go task(); return true },
 		Deleted: func(id uint64) bool { return id == deletedQueue },
 		Target: func(id uint64) *routing.Queue {
@@ -85,7 +99,7 @@ func record(body string) []byte { return block.AppendRecord(nil, &block.Record{B
 func (e *Engine) topics(filter string) (list []string) {
 	for p := (Page{}); ; {
 		budget := 3 * stepCost
-		p = e.match(filter, p.Next, &budget)
+		p, _ = e.match(filter, p.Next, &budget)
 		for _, m := range p.Messages {
 			list = append(list, m.Topic)
 		}
@@ -141,7 +155,7 @@ func TestMatchSkipsOtherTopics(t *testing.T) {
 		e.do(op{Kind: opRetain, Topic: fmt.Sprintf("site%d/device%d/state", i%3, i/3), Record: record("x")})
 	}
 	budget := 20 * stepCost
-	p := e.match("+/device500/#", "", &budget)
+	p, _ := e.match("+/device500/#", "", &budget)
 	want(t, "messages and rest after 20 steps", []any{len(p.Messages), p.Next}, []any{3, ""})
 }
 

@@ -76,15 +76,23 @@ type line struct {
 	stuck   bool // the target is full or unreachable
 }
 
-func (r *relay) full(messages []Message) bool {
+// hasRoom reports whether messages may be accepted. A few always may when none waits, so that other
+// data cannot stop QoS 2.
+func (e *Engine) hasRoom(messages []Message) bool {
+	r, longest := &e.relay, 0
 	for _, m := range messages {
 		for _, id := range m.Targets {
-			if l := r.lines[id]; r.bytes > maxWaiting || l != nil && (l.bytes > maxLine || l.stuck && r.bytes > maxWaiting/2) {
-				return true
+			l := r.lines[id]
+			if r.bytes > maxWaiting || l != nil && (l.bytes > maxLine || l.stuck && r.bytes > maxWaiting/2) {
+				return false
+			}
+			if l != nil {
+				longest = max(longest, l.bytes)
 			}
 		}
 	}
-	return false
+	size := SizeOf(messages)
+	return size == 0 || e.intake.admit(int64(longest), size) || r.bytes == 0 && size <= 2*requestLen
 }
 
 // accept numbers messages, each of which has a target, and returns the op that stores them.

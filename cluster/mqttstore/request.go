@@ -87,12 +87,14 @@ func (r Refusal) Error() string { return string(r) }
 // The refusals.
 const (
 	ErrFull      Refusal = "the retained messages of the vhost have reached mqtt.max_retained_bytes"
+	ErrNoMemory  Refusal = "the MQTT stores of all vhosts have reached mqtt.max_store_memory"
 	ErrTooLarge  Refusal = "a retained message, or one with QoS 2 in a persistent session, has at most 32 MiB"
 	ErrClaimed   Refusal = "another connection has taken over the session"
 	ErrBusy      Refusal = "too many QoS 2 messages wait for their queues"
 	ErrWillsFull Refusal = "the wills of the vhost have reached mqtt.max_retained_bytes"
 	ErrRunEnded  Refusal = "the run of the client's node is not the current one"
 	errAgain     Refusal = "the leader of the MQTT store wants the request again"
+	errDeposed   Refusal = "the MQTT store has another leader"
 	errUnknown   Refusal = "the leader of the MQTT store does not know the request"
 )
 
@@ -158,7 +160,7 @@ type Stats struct {
 	WaitingFor    uint64 // ID of its target
 	// Accepted is the number of the latest QoS 2 message. None up to Relayed waits.
 	Accepted, Relayed uint64
-	// Refused counts the messages not retained because of Limit, and Resent the QoS 2 messages
+	// Refused counts the messages not retained for lack of room, and Resent the QoS 2 messages
 	// that a target got again because it could not store them. Both restart with each leader.
 	Refused, Resent uint64
 	Wills           int

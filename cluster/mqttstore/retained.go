@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
+	"unsafe"
+	"weak"
 
 	"github.com/brokerd/brokerd/amqp/block"
 )
@@ -17,12 +20,36 @@ const (
 	pageLen   = 256 << 10
 	answerLen = 8 << 20
 	stepCost  = 64
+	// lentLen is the size from which subscribers share a value.
+	lentLen = 4 << 10
 )
 
+// retained describes a message. Only the log keeps its record, once that is committed.
 type retained struct {
 	place
-	Retained
 	change
+	topic       string
+	deadline    int64
+	uncommitted atomic.Pointer[[]byte] // the value
+	// lent is the start of a copy of a large value, which subscribers share while one holds it.
+	lent weak.Pointer[byte]
+}
+
+// record returns that of r. It is empty if a later leader has replaced the message.
+func (e *Engine) record(r *retained) []byte {
+	var value []byte
+	if p := r.uncommitted.Load(); p != nil {
+		value = *p
+	} else if first := r.lent.Value(); first != nil {
+		value = unsafe.Slice(first, r.size)
+	} else if value = e.values.read(r.place); value == nil {
+		return nil
+	} else if r.size >= lentLen {
+		r.lent = weak.Make(&value[0])
+	}
+	f := fields(value[1:])
+	f.bytes() // the topic
+	return f.bytes()
 }
 
 // maxAhead is how far in the future a connection's stamp still counts. Beyond that a clock was
@@ -38,8 +65,7 @@ func (a Author) supersedes(b Author) bool {
 func (r *retained) cost() int64 { return int64(r.size + entryOverhead) }
 
 func (r *retained) expired(now int64) bool {
-	deadline := block.DeadlineOf(r.Record)
-	return deadline != 0 && deadline <= now
+	return r.deadline != 0 && r.deadline <= now
 }
 
 // keyOf ends each level of a topic with a zero byte, which no topic contains. The topics below a
@@ -47,14 +73,15 @@ func (r *retained) expired(now int64) bool {
 func keyOf(topic string) []byte { return []byte(strings.ReplaceAll(topic, "/", "\x00") + "\x00") }
 
 // index adds a stored message, or replaces that of its topic.
-func (e *Engine) index(p place, f fields) {
-	r := &retained{p, Retained{string(f.bytes()), f.bytes()}, f.change()}
-	if old, replaced := e.retained.Insert(keyOf(r.Topic), r); replaced {
+func (e *Engine) index(p place, f fields) *retained {
+	r := &retained{place: p, topic: string(f.bytes()), deadline: block.DeadlineOf(f.bytes()), change: f.change()}
+	if old, replaced := e.retained.Insert(keyOf(r.topic), r); replaced {
 		e.stats.RetainedBytes -= old.cost()
 	} else {
 		e.stats.Retained++
 	}
 	e.stats.RetainedBytes += r.cost()
+	return r
 }
 
 // superseded reports whether a later connection of by's client has set or deleted a message.
@@ -79,14 +106,24 @@ func (e *Engine) retain(topic string, record []byte, c change) Refusal {
 	if old, ok := e.retained.Get(keyOf(topic)); ok {
 		p, growth = old.place, growth-old.cost()
 	}
-	if c.by != (Author{}) && growth > 0 && e.stats.RetainedBytes+growth > e.stats.Limit { // a restore has no limit
+	var refusal Refusal
+	switch {
+	case c.by == Author{} || growth <= 0: // a restore has no limit
+	case e.stats.RetainedBytes+growth > e.stats.Limit:
+		refusal = ErrFull
+	case !e.intake.admit(e.stats.RetainedBytes, len(value)-p.size):
+		refusal = ErrNoMemory
+	}
+	if refusal != "" {
 		if e.stats.Refused++; e.stats.Refused == 1 {
-			e.opts.Logger.Warn("MQTT messages are not retained", "reason", ErrFull)
+			e.opts.Logger.Warn("MQTT messages are not retained", "reason", refusal)
 		}
-		return ErrFull
+		return refusal
 	}
 	e.opts.Log.Submit(e.values.put(&p, value))
-	e.index(p, value[1:])
+	r := e.index(p, value[1:])
+	r.uncommitted.Store(&value)
+	e.intake.retained = append(e.intake.retained, r)
 	return ""
 }
 
@@ -103,7 +140,7 @@ func (e *Engine) expire(now int64) {
 	var topics []string
 	e.retained.Root().Walk(func(_ []byte, r *retained) bool {
 		if r.expired(now) {
-			topics = append(topics, r.Topic)
+			topics = append(topics, r.topic)
 		}
 		return false
 	})
@@ -114,7 +151,7 @@ func (e *Engine) expire(now int64) {
 
 // match returns the page of a filter that starts at the topic from, and charges budget. It seeks
 // past topics that cannot match, so its cost follows the levels that the wildcards stand for.
-func (e *Engine) match(filter, from string, budget *int) (p Page) {
+func (e *Engine) match(filter, from string, budget *int) (p Page, _ Refusal) {
 	var levels [][]byte
 	if filter != "" {
 		levels = bytes.Split([]byte(filter), []byte("/"))
@@ -124,7 +161,7 @@ func (e *Engine) match(filter, from string, budget *int) (p Page) {
 	it.SeekLowerBound(keyOf(from))
 	for key, r, ok := it.Next(); ok; key, r, ok = it.Next() {
 		if *budget <= floor {
-			p.Next = r.Topic
+			p.Next = r.topic
 			break
 		}
 		*budget -= stepCost
@@ -132,11 +169,15 @@ func (e *Engine) match(filter, from string, budget *int) (p Page) {
 			it = e.retained.Root().Iterator()
 			it.SeekLowerBound(next)
 		} else if !r.expired(now) {
-			p.Messages = append(p.Messages, r.Retained)
+			record := e.record(r)
+			if len(record) == 0 {
+				return Page{}, errDeposed
+			}
+			p.Messages = append(p.Messages, Retained{r.topic, record})
 			*budget -= r.size
 		}
 	}
-	return p
+	return p, ""
 }
 
 // skip returns nil if key matches the levels of a filter, or there are none. Otherwise it returns a

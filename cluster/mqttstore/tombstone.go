@@ -74,8 +74,12 @@ func (e *Engine) bury(topic string, c change) {
 		p = old.place
 	}
 	value := c.appendTo(appendBytes([]byte{tagTombstone}, []byte(topic)))
+	limit := e.stats.Limit / tombstoneShare
+	if !e.intake.admit(t.bytes, len(value)) {
+		limit = min(limit, t.bytes)
+	}
 	e.opts.Log.Submit(e.values.put(&p, value))
-	for t.add(p, value[1:]); t.bytes > e.stats.Limit/tombstoneShare; {
+	for t.add(p, value[1:]); t.bytes > limit; {
 		e.dropTombstone(t.all.Front().Value.(*tombstone))
 	}
 }

@@ -39,7 +39,7 @@ func (p place) parts() (list []block.Desc) {
 
 // values writes values to the log of a queue.
 type values struct {
-	log   block.Log
+	log   Log
 	queue uint64
 	last  uint64 // highest serial number in the log
 }
@@ -60,6 +60,18 @@ func (v *values) put(p *place, value []byte) *block.Op {
 		}
 	}
 	return head
+}
+
+// read returns a copy of a committed value, or nil if the log no longer has it.
+func (v *values) read(p place) []byte {
+	value := make([]byte, 0, p.size)
+	for _, d := range p.parts() {
+		value = append(value, v.log.State(v.queue, d.Base)...)
+	}
+	if len(value) != p.size {
+		return nil
+	}
+	return value
 }
 
 // remove deletes parts with the next commit.

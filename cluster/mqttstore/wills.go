@@ -144,14 +144,21 @@ func (e *Engine) keepWill(by Author, given *Will) Refusal {
 	case w != nil && w.run == given.Run: // repeated
 		return ""
 	case e.wills.bytes+int64(len(given.Data)) > e.stats.Limit:
-		if e.stats.WillsRefused++; e.stats.WillsRefused == 1 {
-			e.opts.Logger.Warn("MQTT wills are not stored, and are lost if their node dies", "reason", ErrWillsFull)
-		}
-		return ErrWillsFull
+		return e.refuseWill(ErrWillsFull)
+	case !e.intake.admit(e.wills.bytes, len(given.Data)):
+		return e.refuseWill(ErrNoMemory)
 	}
 	e.dropWill(w) // the node has not learned that it was stored, and has begun another run
 	e.saveWill(&will{by: by, run: given.Run, listed: given.Listed, delay: given.Delay, data: given.Data})
 	return ""
+}
+
+// refuseWill returns the one refusal after which nodes of any release keep a will to themselves.
+func (e *Engine) refuseWill(reason Refusal) Refusal {
+	if e.stats.WillsRefused++; e.stats.WillsRefused == 1 {
+		e.opts.Logger.Warn("MQTT wills are not stored, and are lost if their node dies", "reason", reason)
+	}
+	return ErrWillsFull
 }
 
 // succeed applies a new connection to the wills of its client's earlier ones. It reports whether

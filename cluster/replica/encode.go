@@ -17,7 +17,11 @@ const (
 
 // encodeState writes a state with a checksum at its end.
 func encodeState(s *state) []byte {
-	e := encoder{buf: []byte{stateVersion}}
+	size := 1 << 10 // an estimate; growing by steps would take several times the memory of large states
+	for _, q := range s.queues {
+		size += int(q.stateBytes) + 16*q.states.Len() + 64*(1+q.blocks.Len())
+	}
+	e := encoder{buf: append(make([]byte, 0, size), stateVersion)}
 	members := raft.EncodeConfiguration(s.members)
 	e.number(uint64(len(members)))
 	e.buf = append(e.buf, members...)
@@ -93,7 +97,7 @@ func decodeState(b []byte) (*state, error) {
 		}
 		for n := d.count(); n > 0 && d.err == nil; n-- {
 			base := d.number()
-			q.states.Set(base, string(d.take(d.count())))
+			q.setState(base, d.take(d.count()))
 		}
 	}
 	if b[0] == streamsVersion {

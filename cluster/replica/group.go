@@ -322,6 +322,16 @@ func (g *Group) State(queue, name uint64) string {
 	return ""
 }
 
+// StateSize returns the number and bytes of a queue's state values, which this member has in memory.
+func (g *Group) StateSize(queue uint64) (count int, bytes int64) {
+	g.member.mu.RLock()
+	defer g.member.mu.RUnlock()
+	if q := g.member.state.queues[queue]; q != nil {
+		return q.states.Len(), q.stateBytes
+	}
+	return 0, 0
+}
+
 // Close shuts the member down and leaves the journal open. On a leader without a majority it blocks
 // until the leader's lease expires.
 func (g *Group) Close() error {

@@ -32,11 +32,12 @@ type state struct {
 
 // queueState is the replicated state of one queue.
 type queueState struct {
-	blocks few.Map[uint64, *storedBlock] // by Base; they do not overlap
-	mark   uint64
-	states few.Map[uint64, string] // values by Base
-	parts  []piece                 // leading pieces of a block whose opPut has not arrived yet
-	stream *streamState            // nil for a quorum queue
+	blocks     few.Map[uint64, *storedBlock] // by Base; they do not overlap
+	mark       uint64
+	states     few.Map[uint64, string] // values by Base
+	stateBytes int64                   // of states
+	parts      []piece                 // leading pieces of a block whose opPut has not arrived yet
+	stream     *streamState            // nil for a quorum queue
 }
 
 // storedBlock is a committed block. Its slices are replaced but never modified, so a reader may use
@@ -184,13 +185,22 @@ func (s *state) applyOp(index uint64, o *op, unused []garbage) []garbage {
 		q.mark = max(o.mark, firstMark)
 	case opState:
 		for _, d := range o.remove {
-			q.states.Delete(d.Base)
+			q.setState(d.Base, nil)
 		}
 		if o.data.size > 0 {
-			q.states.Set(o.desc.Base, string(o.data.bytes))
+			q.setState(o.desc.Base, o.data.bytes)
 		}
 	}
 	return unused
+}
+
+// setState stores a copy of value, or deletes the state if that is empty.
+func (q *queueState) setState(name uint64, value []byte) {
+	if q.stateBytes += int64(len(value) - len(q.states.Get(name))); len(value) == 0 {
+		q.states.Delete(name)
+	} else {
+		q.states.Set(name, string(value))
+	}
 }
 
 // has reports whether all blocks that a join refers to exist.
@@ -267,7 +277,7 @@ func (s *state) clone() *state {
 	c.terms = slices.Clone(s.terms)
 	c.queues = make(map[uint64]*queueState, len(s.queues))
 	for id, q := range s.queues {
-		n := &queueState{mark: q.mark, parts: slices.Clone(q.parts), states: q.states.Clone()}
+		n := &queueState{mark: q.mark, parts: slices.Clone(q.parts), states: q.states.Clone(), stateBytes: q.stateBytes}
 		for base, b := range q.blocks.All() {
 			copied := *b
 			n.blocks.Set(base, &copied)

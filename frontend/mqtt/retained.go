@@ -130,7 +130,7 @@ func storeError(err error) error {
 	switch err {
 	case nil:
 		return nil
-	case mqttstore.ErrFull, mqttstore.ErrBusy:
+	case mqttstore.ErrFull, mqttstore.ErrNoMemory, mqttstore.ErrBusy:
 		return wiremqtt.Errorf(wiremqtt.QuotaExceeded, "%v", err)
 	case mqttstore.ErrTooLarge:
 		return wiremqtt.Errorf(wiremqtt.PacketTooLarge, "%v", err)

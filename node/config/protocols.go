@@ -75,6 +75,7 @@ type MQTT struct {
 	Prefetch, ReceiveMaximum             int
 	TopicAliases, MaxSubscriptions       int
 	MaxRetainedBytes                     int64
+	MaxStoreMemory                       int64 // 0: a quarter of Memory.Limit
 }
 
 // Web configures the WebSocket listeners of one protocol.

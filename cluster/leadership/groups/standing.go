@@ -53,6 +53,14 @@ func (g *Groups) Standing(id uint64) (s replica.Standing, ok bool) {
 	return s, false
 }
 
+// StateSize is replica.Group.StateSize, or zero if this node has no copy of the group.
+func (g *Groups) StateSize(id, queue uint64) (count int, bytes int64) {
+	if member := g.member(id); member != nil {
+		return member.StateSize(queue)
+	}
+	return 0, 0
+}
+
 // LastTerm returns the term of the last entry in this node's log of a group, or 0.
 func (g *Groups) LastTerm(id uint64) uint64 {
 	if member := g.member(id); member != nil {
