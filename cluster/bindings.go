@@ -105,6 +105,11 @@ func (a *Access) bind(b *meta.Binding, args wire.Table) error {
 			return err
 		}
 	}
+	if second := a.broker.SecondKey(b); second != "" && !a.user.Elevated() && a.user.RestrictsTopics() {
+		if err := a.checkTopic(auth.Read, b.Source, []byte(second)); err != nil {
+			return err
+		}
+	}
 	if a.broker.State().Binding(b) != nil {
 		a.broker.finder.waitAllApplied()
 		return nil

@@ -103,6 +103,8 @@ type Options struct {
 	MaxRetainedBytes int64
 	// MQTTMemory returns the bytes that all MQTT stores may take on this node; no limit if nil.
 	MQTTMemory func() int64
+	// TopicsByKey makes MQTT filters match the routing keys of messages from MQTT, too.
+	TopicsByKey bool
 	// RosterFile, if set, records the other nodes, so that lost metadata can be fetched from them.
 	// It must be outside Meta.Dir.
 	RosterFile string

@@ -90,7 +90,12 @@ func (a *Access) explainStop(s *meta.State, stop routing.Stop, m *exchange.Messa
 			continue
 		}
 		to := destination(binding)
-		out.Bindings = append(out.Bindings, explainBinding(x, binding, m, leads[to.kind+to.name], stop.Delayed))
+		verdict := explainBinding(x, binding, m, leads[to.kind+to.name], stop.Delayed)
+		if second := a.broker.SecondKey(binding); second != "" && !verdict.Matched {
+			verdict = explainBinding(x, &meta.Binding{RoutingKey: second}, m, false, stop.Delayed)
+			verdict.Binding = binding
+		}
+		out.Bindings = append(out.Bindings, verdict)
 	}
 	return out
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/routing"
@@ -11,9 +12,16 @@ import (
 // Hub returns the registry of MQTT client ids and of the subscriptions of clean sessions.
 func (b *Broker) Hub() *pubsub.Hub { return b.hub }
 
+// SecondKey is routing.VHost.SecondKey, for a binding of the current state.
+func (b *Broker) SecondKey(of *meta.Binding) string {
+	b.mu.RLock() // the routes may be following that state
+	defer b.mu.RUnlock()
+	return b.routing.Load().VHost(of.VHost).SecondKey(of)
+}
+
 func (b *Broker) newHub() *pubsub.Hub {
 	n := b.opts.Network
-	o := pubsub.Options{Node: b.opts.NodeID, NodeName: b.cluster.NodeName, SetTap: b.setTap, Logger: b.log}
+	o := pubsub.Options{Node: b.opts.NodeID, NodeName: b.cluster.NodeName, SetTap: b.setTap, ByKey: b.opts.TopicsByKey, Logger: b.log}
 	if n == nil {
 		return pubsub.New(o)
 	}

@@ -118,6 +118,8 @@ mqtt:
 #  receive_maximum: 65535
 ## Topic aliases of a connection in each direction.
 #  topic_alias_maximum: 16
+## Between MQTT clients, . also matches /, and a level * is a wildcard, as in RabbitMQ. Give all nodes the same.
+#  match_routing_keys: false
 ## Subscriptions of one MQTT session. Their filters may have 256 bytes on average.
 #  max_subscriptions: 10000
 ## Size of the retained messages of one virtual host, which are held in memory. Give all nodes the same.

@@ -177,7 +177,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		NodeTimeout:      cfg.Cluster.NodeTimeout,
 		Balanced:         cfg.Cluster.LeaderLocator == config.Balanced,
 		DefaultQueueType: string(cfg.Queue.DefaultType), GroupSize: cfg.Quorum.GroupSize, MaxRetainedBytes: cfg.MQTT.MaxRetainedBytes,
-		MQTTMemory:     n.mqttMemory,
+		MQTTMemory: n.mqttMemory, TopicsByKey: cfg.MQTT.MatchKeys,
 		RequeueToBack:  cfg.Queue.QuorumRequeue == config.RequeueBack,
 		TwoPriorities:  cfg.Queue.QuorumPriorities == config.TwoPriorities,
 		PublishTimeout: cfg.Quorum.PublishTimeout, ReplaceAfter: cfg.Quorum.ReplaceAfter,

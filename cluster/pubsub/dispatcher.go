@@ -28,6 +28,7 @@ func (h *Hub) Stats() Stats {
 // The busier they are, the more gathers in each backlog, and the fewer writes a message costs.
 type dispatcher struct {
 	maxWorkers int
+	byKey      bool
 	ceiling    int // backlogCeiling, except in tests
 
 	mu       sync.Mutex
@@ -73,7 +74,8 @@ func (d *dispatcher) publish(sp *space, p *queue.Publication) {
 			from += n
 			continue
 		}
-		found := d.match(sp, convert.MQTTTopic(room[:0], first.RoutingKey, first.Envelope))
+		topics := convert.RecordTopics(room[:0], &first, d.byKey)
+		found := d.match(sp, &topics)
 		d.spread(found, run{whole, from, from + n, h, convert.MQTTQoS(&first) > 0}, count)
 		clear(found)
 		from += n
@@ -97,9 +99,11 @@ func (d *dispatcher) publish(sp *space, p *queue.Publication) {
 func alike(records, tail []byte, first *block.Record) (size, count int, err error) {
 	size, err = block.Parse(records, tail, first)
 	var r block.Record
-	for count = 1; err == nil && size < len(records); count++ {
+	alone := convert.MayHaveCopies(first)
+	for count = 1; err == nil && !alone && size < len(records); count++ {
 		n, err := block.Parse(records[size:], nil, &r)
-		if err != nil || r.Flags != first.Flags || len(r.HiddenKeys) > 0 || !bytes.Equal(r.RoutingKey, first.RoutingKey) || !bytes.Equal(r.Envelope, first.Envelope) {
+		if err != nil || r.Flags != first.Flags || len(r.HiddenKeys) > 0 || convert.MayHaveCopies(&r) ||
+			!bytes.Equal(r.RoutingKey, first.RoutingKey) || !bytes.Equal(r.Envelope, first.Envelope) {
 			break
 		}
 		size += n
@@ -107,11 +111,11 @@ func alike(records, tail []byte, first *block.Record) (size, count int, err erro
 	return min(size, len(records)), count, err
 }
 
-// match returns the subscribers of a topic, each once.
-func (d *dispatcher) match(sp *space, topic []byte) []*Subscriber {
+// match returns the subscribers of a message, each once.
+func (d *dispatcher) match(sp *space, topics *convert.Topics) []*Subscriber {
 	d.matches++
 	d.found = d.found[:0]
-	sp.filters.match(topic, func(a *audience) bool {
+	sp.filters.match(topics, func(a *audience) bool {
 		for _, m := range a.members {
 			if s := m.subscriber; s.matched == d.matches {
 				s.reliable = s.reliable || m.reliable

@@ -25,6 +25,7 @@ type Options struct {
 	Node     string // id
 	NodeName func(id string) string
 	Logger   *slog.Logger
+	ByKey    bool // see convert.TopicsOf
 	// SetTap installs the tap of an exchange, or removes it if t is nil, before it returns.
 	SetTap func(x Exchange, t routing.Tap)
 
@@ -64,11 +65,14 @@ type Hub struct {
 func New(o Options) *Hub {
 	h := &Hub{opts: o, spaces: map[Exchange]*space{}, claims: map[clientID][]*Claim{},
 		feeds: map[string]*feed{}, outlets: map[string]*outlet{}}
-	h.dispatcher.maxWorkers = runtime.GOMAXPROCS(0)
+	h.dispatcher.maxWorkers, h.dispatcher.byKey = runtime.GOMAXPROCS(0), o.ByKey
 	h.dispatcher.ceiling, h.dispatcher.laggards = backlogCeiling, map[*Subscriber]struct{}{}
 	h.life, h.stop = context.WithCancel(context.Background())
 	return h
 }
+
+// ByKey returns Options.ByKey.
+func (h *Hub) ByKey() bool { return h.opts.ByKey }
 
 // peerWait bounds how long a node that starts or stops waits for the others.
 const peerWait = 2 * time.Second
@@ -175,13 +179,16 @@ func (h *Hub) newBranch(x Exchange, node string, publish func(*queue.Publication
 }
 
 // tap implements routing.Tap.
-type tap []branch
+type tap struct {
+	branches []branch
+	byKey    bool
+}
 
-func (t tap) Match(buf []exchange.Destination, m *exchange.Message) []exchange.Destination {
+func (t *tap) Match(buf []exchange.Destination, m *exchange.Message) []exchange.Destination {
 	var room [block.MaxNameLen]byte
-	topic := convert.MQTTTopic(room[:0], m.Key, m.Envelope)
-	for _, b := range t {
-		if !b.filters.match(topic, func(*audience) bool { return false }) {
+	topics := convert.TopicsOf(room[:0], m.Key, m.Envelope, m.Extra, t.byKey)
+	for _, b := range t.branches {
+		if !b.filters.match(&topics, func(*audience) bool { return false }) {
 			buf = append(buf, b.to)
 		}
 	}
@@ -190,7 +197,7 @@ func (t tap) Match(buf []exchange.Destination, m *exchange.Message) []exchange.D
 
 // install makes the current filters on x take effect in routing. mu is held.
 func (h *Hub) install(x Exchange) {
-	var t tap
+	var t []branch
 	for _, o := range h.outlets {
 		if b, ok := o.branches[x]; ok {
 			t = append(t, b)
@@ -202,7 +209,7 @@ func (h *Hub) install(x Exchange) {
 	if t == nil {
 		h.opts.SetTap(x, nil)
 	} else {
-		h.opts.SetTap(x, t)
+		h.opts.SetTap(x, &tap{t, h.opts.ByKey})
 	}
 }
 

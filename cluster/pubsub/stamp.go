@@ -6,7 +6,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// A stamp takes the place of a record's hidden keys, which subscribers have no use for. It is
+// A stamp takes the place of a record's hidden keys, which no message from MQTT has. It is
 // stampMark, a sender and a number. No list of keys that begins with that length is so short.
 const (
 	stampMark = 0xff

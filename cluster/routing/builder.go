@@ -27,6 +27,8 @@ var (
 type Builder struct {
 	// Node is this node's ID; the queues that it leads are local. Set it before the first PutQueue.
 	Node string
+	// TopicsByKey is byKey of convert.TopicsOf. Set it before the first PutVHost.
+	TopicsByKey bool
 
 	vhosts pmap.Strings[*VHost]
 	last   *Snapshot
@@ -90,6 +92,8 @@ func (b *Builder) PutVHost(def *meta.VHost) {
 		Def:      def,
 		standard: &Exchange{Def: x, typ: typ, table: typ.New(nil), node: &exchangeNode{id: b.newID()}},
 		fresh:    true,
+
+		topicsByKey: b.TopicsByKey,
 	}
 	b.freshVHosts = append(b.freshVHosts, v)
 	b.vhosts, b.dirty = b.vhosts.With(def.Name, v), true
@@ -167,7 +171,7 @@ func (b *Builder) PutExchange(def *meta.Exchange) error {
 	if typ.ReadsArguments && x.Def != nil && !bytes.Equal(x.Def.Arguments, def.Arguments) {
 		x.table = typ.New(def.Arguments)
 		for _, bind := range x.node.out {
-			x.table = x.table.With(bind.compiled)
+			x.bind(bind.compiled)
 		}
 	}
 	x.Def = def
@@ -265,13 +269,13 @@ func (b *Builder) PutQueue(def *meta.Queue, h queue.Handle) error {
 		q.id, q.in, q.Inflow = old.id, old.in, old.Inflow
 		for bind := q.in; bind != nil; bind = bind.next {
 			x := b.exchange(v, bind.from.name)
-			x.table = x.table.Without(bind.compiled)
+			x.unbind(bind.compiled)
 		}
 		// Add them back only after removing all: a table keeps the first destination value it sees.
 		for bind := q.in; bind != nil; bind = bind.next {
 			bind.compiled.To = q
 			x := b.exchange(v, bind.from.name)
-			x.table = x.table.With(bind.compiled)
+			x.bind(bind.compiled)
 		}
 	}
 	v.queues = v.queues.With(def.Name, q)
@@ -358,7 +362,7 @@ func (b *Builder) PutBinding(def meta.Binding) error {
 		bind.next.prev = bind
 	}
 	*head = bind
-	x.table = x.table.With(bind.compiled)
+	x.bind(bind.compiled)
 	return nil
 }
 
@@ -395,7 +399,7 @@ func (v *VHost) destination(def meta.Binding) exchange.Destination {
 // unbind takes bind out of its source and its destination.
 func (b *Builder) unbind(v *VHost, bind *binding) {
 	x := b.exchange(v, bind.from.name)
-	x.table = x.table.Without(bind.compiled)
+	x.unbind(bind.compiled)
 	delete(bind.from.out, bind.id)
 	unlink(bind)
 }

@@ -28,7 +28,8 @@ type VHost struct {
 	exchanges pmap.Strings[*Exchange] // without the default exchange
 	queues    pmap.Strings[*Queue]
 	// standard is the default exchange.
-	standard *Exchange
+	standard    *Exchange
+	topicsByKey bool // see Builder
 	// fresh means that no snapshot holds this value yet, so that the builder may still change it.
 	fresh bool
 }
@@ -125,9 +126,10 @@ func (q *Queue) DropsRepetitions() bool {
 type Exchange struct {
 	Def *meta.Exchange
 
-	typ   *exchange.Type
-	table exchange.Table
-	node  *exchangeNode
+	typ    *exchange.Type
+	table  exchange.Table
+	dotted exchange.Table // the bindings by their secondKey; nil if none has one
+	node   *exchangeNode
 	// alternate names the alternate exchange if hasAlternate. It comes from the arguments, or else
 	// from policy.
 	alternate    string

@@ -10,7 +10,7 @@ import (
 // Tap is immutable.
 type Tap interface {
 	// Match appends the destinations of m, each once. They come from NewTapped, and depend only on
-	// the routing key and the envelope.
+	// the routing keys and the envelope.
 	Match(buf []exchange.Destination, m *exchange.Message) []exchange.Destination
 }
 

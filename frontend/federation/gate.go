@@ -138,6 +138,9 @@ func (g *gate) mirror(ctx context.Context) (cost time.Duration, _ error) {
 	wanted := make(map[binding]bool, len(g.bound))
 	for _, b := range local {
 		wanted[binding{b.RoutingKey, string(wire.Canonical(b.Arguments))}] = true
+		if second := g.link.jobs.Broker.SecondKey(b); second != "" {
+			wanted[binding{key: second}] = true
+		}
 	}
 	cost = time.Since(begin)
 	for _, set := range []map[binding]bool{wanted, g.bound} {

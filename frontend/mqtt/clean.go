@@ -109,7 +109,7 @@ func (s *cleanSession) Deliver(records, tail []byte) (rest []byte) {
 			var r block.Record
 			_, _ = block.Parse(records, tail, &r) // the hub has checked it
 			c.message(&r, &m)
-			d, wanted = c.match(&m)
+			d, wanted = c.match(&r, &m)
 			if head = nil; tail == nil && m.Origin != 0 { // other protocols' bodies may need unwrapping
 				head = records[lengthLen : n-len(r.Body)]
 			}

@@ -40,6 +40,8 @@ type conn struct {
 
 	// The outbox's lock guards the rest. The reader alone changes subscriptions and retainedDue.
 	subscriptions subscriptions
+	keyFilters    subscriptions // those of subscriptions, as texts
+	matches       uint64        // counts the calls of match
 	window        window
 	subscribing   bool
 	retainedDue   []*subscription // whose retained messages are not all sent

@@ -145,8 +145,7 @@ func (k *kept) resume(old *cluster.MQTTSession) error {
 	c := k.conn
 	var all subscriptions
 	for stored, b := range old.Subscriptions {
-		s := &subscription{text: stored.Filter, id: stored.ID, options: stored.Options}
-		s.group, s.filter, _ = wiremqtt.SplitFilter(s.text)
+		s := newSubscription(stored.Filter, stored.Options, stored.ID)
 		k.bindings[s.text] = append(k.bindings[s.text], b)
 		all.put(s)
 	}
@@ -159,6 +158,9 @@ func (k *kept) resume(old *cluster.MQTTSession) error {
 	}
 	c.Out.Lock()
 	c.subscriptions = all
+	for _, s := range all {
+		c.index(s, true)
+	}
 	c.Out.UnlockForFlush()
 	if q := old.Queues[0]; q != nil {
 		if _, err := c.vhost().DeleteQueue(q.Name, false, true); hasCode(err, wire.PreconditionFailed) {
@@ -293,7 +295,7 @@ func (k *kept) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wante
 	case len(k.newer) < maxNewer && len(m.Topic) <= maxAliased:
 		k.newer[string(m.Topic)] = m.Arrived
 	}
-	return k.conn.match(m)
+	return k.conn.match(r, m)
 }
 
 func (k *kept) close() {

@@ -19,7 +19,7 @@ const filterAllowance = 256
 const levelWeight = 16
 
 func (s *subscription) weight() int {
-	return max(len(s.text), levelWeight*(1+strings.Count(s.text, "/")))
+	return max(len(s.text), levelWeight*(1+strings.Count(cmp.Or(s.keyFilter, s.text), "/")))
 }
 
 // changeSubscriptions handles a SUBSCRIBE or UNSUBSCRIBE.
@@ -48,9 +48,9 @@ func (c *conn) changeSubscriptions(p wiremqtt.Packet) error {
 func (c *conn) filtersOf(m *wiremqtt.Subscribe) (list []*subscription, _ error) {
 	id := m.Properties.Number(wiremqtt.SubscriptionID, 0)
 	for text, options := range m.All {
-		s, valid := &subscription{text: string(text), options: options, id: id}, false
-		if s.group, s.filter, valid = wiremqtt.SplitFilter(s.text); !valid {
-			s.err = wiremqtt.Errorf(wiremqtt.FilterInvalid, "%.100q is not a valid topic filter", s.text)
+		s := newSubscription(string(text), options, id)
+		if s.err != nil && s.group == "" && c.Hub().ByKey() && wiremqtt.ValidFilter(s.keyFilter) { // such as "a.#"
+			s = newSubscription(s.keyFilter, options, id)
 		}
 		switch most := c.protocol.opts.MaxSubscriptions; {
 		case len(list) == most:
@@ -132,6 +132,7 @@ func (c *conn) setSubscribing(on bool) {
 
 // enter adds a subscription that the session has accepted. The outbox is locked.
 func (c *conn) enter(s *subscription) {
+	c.index(s, true)
 	if c.subscriptions.put(s); !s.existed {
 		c.filterBytes += s.weight()
 	}
@@ -163,6 +164,7 @@ func (c *conn) unsubscribe(id uint16, list []*subscription) error {
 	for _, s := range gone {
 		at, _ := c.subscriptions.find(s.text)
 		c.subscriptions = slices.Delete(c.subscriptions, at, at+1)
+		c.index(s, false)
 		c.filterBytes -= s.weight()
 		c.cancelRetained(s.text)
 	}

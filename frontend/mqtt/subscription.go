@@ -6,18 +6,33 @@ import (
 	"sort"
 	"strings"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 )
 
-// subscription is a topic filter of a session. It does not change after session.subscribe.
+// subscription is a topic filter of a session. Only matched changes after session.subscribe.
 type subscription struct {
 	text          string // as the client wrote it; unique in the session
 	group, filter string // see wiremqtt.SplitFilter
-	id            uint32 // subscription identifier, 0 for none
-	options       wiremqtt.Options
-	existed       bool  // it replaces a subscription with the same text
-	err           error // why it is refused
+	keyFilter     string // see convert.KeyFilter
+	matched       uint64 // the latest conn.match that found it; guarded by the outbox's lock
+	// stands holds the subscriptions that an entry of conn.keyFilters stands for.
+	stands  []*subscription
+	id      uint32 // subscription identifier, 0 for none
+	options wiremqtt.Options
+	existed bool  // it replaces a subscription with the same text
+	err     error // why it is refused
+}
+
+// newSubscription returns a subscription, with an err if the text is invalid.
+func newSubscription(text string, options wiremqtt.Options, id uint32) *subscription {
+	s, valid := &subscription{text: text, options: options, id: id}, false
+	if s.group, s.filter, valid = wiremqtt.SplitFilter(text); !valid {
+		s.err = wiremqtt.Errorf(wiremqtt.FilterInvalid, "%.100q is not a valid topic filter", text)
+	}
+	s.keyFilter = convert.KeyFilter(s.filter)
+	return s
 }
 
 // subscriptions is sorted by text. Filters with a common prefix are adjacent, so the slice serves
@@ -91,16 +106,64 @@ func (d *delivery) add(s *subscription, m *convert.MQTTMessage) {
 	}
 }
 
-// match returns the one delivery for all subscriptions that want m, apart from shared ones. It is
-// valid until the next call. The outbox must be locked.
-func (c *conn) match(m *convert.MQTTMessage) (d delivery, wanted bool) {
+// index enters s in keyFilters, in place of one with the same text, or removes it. The outbox must be
+// locked.
+func (c *conn) index(s *subscription, present bool) {
+	if s.keyFilter == "" || s.group != "" {
+		return
+	}
+	at, found := c.keyFilters.find(s.keyFilter)
+	if !found {
+		c.keyFilters = slices.Insert(c.keyFilters, at, &subscription{text: s.keyFilter})
+	}
+	entry := c.keyFilters[at]
+	if entry.stands = slices.DeleteFunc(entry.stands, func(o *subscription) bool { return o.text == s.text }); present {
+		entry.stands = append(entry.stands, s)
+	} else if len(entry.stands) == 0 {
+		c.keyFilters = slices.Delete(c.keyFilters, at, at+1)
+	}
+}
+
+// match returns the one delivery for all subscriptions that want m, the message of r, apart from
+// shared ones. It is valid until the next call. The outbox must be locked.
+func (c *conn) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wanted bool) {
+	c.matches++
 	d.identifiers = c.identifiers[:0]
-	c.subscriptions.match(m.Topic, 0, 0, func(s *subscription) {
-		if m.Origin != c.origin || !s.options.Has(wiremqtt.NoLocal) {
+	visit := func(s *subscription) {
+		if s.matched != c.matches && (m.Origin != c.origin || !s.options.Has(wiremqtt.NoLocal)) {
 			d.add(s, m)
-			wanted = true
+			s.matched, wanted = c.matches, true
 		}
-	})
+	}
+	byKey := func(topic []byte) {
+		c.subscriptions.match(topic, 0, 0, visit)
+		c.keyFilters.match(topic, 0, 0, func(entry *subscription) {
+			for _, s := range entry.stands {
+				visit(s)
+			}
+		})
+	}
+	topics := convert.Topics{Published: m.Topic}
+	if len(c.keyFilters) > 0 || convert.MayHaveCopies(r) || bytes.IndexByte(m.Topic, '.') >= 0 {
+		var room [block.MaxNameLen]byte
+		topics = convert.RecordTopics(room[:0], r, c.Hub().ByKey())
+	}
+	if topics.Published != nil {
+		c.subscriptions.match(topics.Published, 0, 0, visit)
+	}
+	if topics.Key != nil {
+		byKey(topics.Key)
+	}
+	for _, topic := range topics.Copies {
+		byKey(topic)
+	}
 	c.identifiers = d.identifiers
 	return d, wanted
+}
+
+// covers reports whether the filter of s matches a record.
+func (c *conn) covers(s *subscription, r *block.Record) bool {
+	var room [block.MaxNameLen]byte
+	topics := convert.RecordTopics(room[:0], r, c.Hub().ByKey())
+	return topics.Match(s.filter, s.keyFilter)
 }

@@ -5,6 +5,7 @@ import "fmt"
 // mqttBehaviour translates the settings of the MQTT plugin other than its listeners.
 func (t *translator) mqttBehaviour() {
 	t.set("mqtt.vhost", "/", nil) // whatever default_vhost is
+	t.set("mqtt.match_routing_keys", "true", nil)
 	for _, key := range []string{"vhost", "exchange", "allow_anonymous", "ignore_colons_in_username", "disconnect_on_unauthorized", "topic_alias_maximum"} {
 		t.copy("mqtt."+key, same, "mqtt."+key)
 	}

@@ -1,0 +1,71 @@
+package mqtt_test
+
+import (
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/node/config"
+)
+
+// subscribers returns a clean session, a persistent one and a member of a group.
+func (s site) subscribers(filter string) []client {
+	s.dial(filter, resuming).subscribe(0, filter).disconnect()
+	return []client{s.dial("").subscribe(0, filter), s.dial(filter, resuming), s.dial("").subscribe(0, "$share/g/"+filter)}
+}
+
+func TestFiltersMatchRoutingKeys(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	ch := dialForClean(s)
+	for _, c := range []struct {
+		filter, key, topic string
+		headers            amqp.Table
+	}{
+		{"spBv1.0/#", "spBv1.0.plant", "spBv1/0/plant", nil},
+		{"+/ann@example.org", "to.ann@example.org", "to/ann@example/org", nil},
+		{"orders.*", "orders.new", "orders/new", nil},
+		{"copy/v1.2", "a.b", "a/b", amqp.Table{"CC": []any{"copy.v1.2"}}},
+		{"blind/+", "a.b", "a/b", amqp.Table{"BCC": []any{"blind.1", "blind.2"}}},
+	} {
+		all := s.subscribers(c.filter)
+		for _, body := range []string{"once", "next"} {
+			s.ok(ch.Publish("amq.topic", c.key, false, false, amqp.Publishing{Headers: c.headers, Body: []byte(body)}))
+			for _, each := range all {
+				each.expect(c.topic, body, 0)
+			}
+		}
+		s.equal("from MQTT to "+c.filter, s.dial("p").publish(message(c.topic, "", 1)), mq.NoMatchingSubscribers)
+	}
+	c := s.dial("").subscribe(0, "x.y/z", "x/y.z")
+	must(c.Request(mq.Subscribe{Type: mq.TypeUnsubscribe}, 0, "x.y/z"))
+	s.ok(ch.Publish("amq.topic", "x.y.z", false, false, amqp.Publishing{}))
+	c.expect("x/y/z", "", 0)
+}
+
+func TestTopicsMatchAsInRabbitMQ(t *testing.T) {
+	t.Parallel()
+	s := start(t, func(c *config.Config) { c.MQTT.MatchKeys = true })
+	p := s.dial("p")
+	for filter, topic := range map[string]string{"a/b": "a.b", "b.c": "b/c", "c.d/*": "c/d.e", "d/+": "d/v1.2", "e.f": "e.f"} {
+		all := s.subscribers(filter)
+		for _, body := range []string{"once", "next"} {
+			p.publish(message(topic, body, 1))
+			for _, each := range all {
+				each.expect(topic, body, 0)
+			}
+		}
+	}
+	c := s.dial("").subscribe(0, "f.#")
+	p.publish(message("f.g", "", 1))
+	c.expect("f.g", "", 0)
+}
+
+func TestSecondKeyNeedsTheTopicPermission(t *testing.T) {
+	t.Parallel()
+	s := start(t, func(c *config.Config) { c.HTTP.Listen = "127.0.0.1:0" })
+	s.request("guest", "PUT /api/topic-permissions/%2F/guest", `{"exchange":"amq.topic","write":"","read":"^[a-z/]+$"}`, "^201")
+	s.dial("c", resuming)
+	s.request("guest", "POST /api/bindings/%2F/e/amq.topic/q/mqtt-subscription-cqos1", `{"routing_key":"a/b"}`, `^40.*'a\.b'`)
+}
