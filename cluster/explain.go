@@ -97,7 +97,19 @@ func (a *Access) explainStop(s *meta.State, stop routing.Stop, m *exchange.Messa
 		}
 		out.Bindings = append(out.Bindings, verdict)
 	}
+	for _, binding := range x.TapBindings() {
+		if out.NBindings++; len(out.Bindings) < MaxRouteBindings {
+			out.Bindings = append(out.Bindings, explainFilter(binding, m, leads[kindQueue+binding.Destination]))
+		}
+	}
 	return out
+}
+
+// explainFilter is explainBinding for clean MQTT sessions, whatever the type of their exchange.
+func explainFilter(b *meta.Binding, m *exchange.Message, leads bool) RouteBinding {
+	only := exchange.Lookup(exchange.Topic).New(nil).With(exchange.Binding{Key: b.RoutingKey, To: probeDestination{}})
+	matched := leads && len(only.Match(nil, m)) > 0
+	return RouteBinding{b, matched, reason(exchange.Topic, b, m, matched) + " of clean MQTT sessions"}
 }
 
 // probeDestination is the only destination of a table that tells whether one binding matches.

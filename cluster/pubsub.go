@@ -66,3 +66,19 @@ func (b *Broker) setTap(x pubsub.Exchange, t routing.Tap) {
 		r.publish()
 	}
 }
+
+// Tap returns the subscriptions of clean MQTT sessions to an exchange, on all nodes, or nil.
+func (b *Broker) Tap(vhost, exchange string) routing.Tap {
+	return b.routing.Load().VHost(vhost).Tap(exchange)
+}
+
+// TapBindings returns the subscriptions of the clean MQTT sessions of a vhost as bindings.
+func (b *Broker) TapBindings(vhost string) (list []*meta.Binding) {
+	if v := b.routing.Load().VHost(vhost); v != nil {
+		v.EachExchange(func(x *routing.Exchange) bool {
+			list = append(list, x.TapBindings()...)
+			return true
+		})
+	}
+	return list
+}

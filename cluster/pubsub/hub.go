@@ -59,6 +59,8 @@ type Hub struct {
 	feeds   map[string]*feed
 	outlets map[string]*outlet
 	moved   chan struct{} // closed when a condition of await may hold; nil if none waits
+
+	retapped chan struct{} // see Retapped; nil if none waits
 }
 
 // New returns a Hub. It runs no goroutine until a node of the cluster has a client.
@@ -164,6 +166,9 @@ type branch struct {
 	to      *routing.Queue
 }
 
+// TargetPrefix and the name of a node make the name of the queue that stands for its subscribers.
+const TargetPrefix = "amq.mqtt@"
+
 // target is the handle of a branch.
 type target struct {
 	queue.Handle // nil: publishers only call Publish
@@ -175,7 +180,7 @@ func (t *target) Publish(p *queue.Publication) { t.publish(p) }
 // newBranch returns a branch without filters. mu is held.
 func (h *Hub) newBranch(x Exchange, node string, publish func(*queue.Publication)) branch {
 	h.targets++
-	return branch{to: routing.NewTapped(h.targets, x.VHost, "amq.mqtt@"+h.opts.NodeName(node), &target{publish: publish})}
+	return branch{to: routing.NewTapped(h.targets, x.VHost, TargetPrefix+h.opts.NodeName(node), &target{publish: publish})}
 }
 
 // tap implements routing.Tap.
@@ -195,6 +200,22 @@ func (t *tap) Match(buf []exchange.Destination, m *exchange.Message) []exchange.
 	return buf
 }
 
+func (t *tap) Keys(visit func(key string, to *routing.Queue)) {
+	for _, b := range t.branches {
+		b.filters.each(nil, func(filter string) { visit(string(convert.AppendRoutingKey(nil, convert.BindingKey(filter))), b.to) })
+	}
+}
+
+// Retapped returns a channel that is closed after the next call of Options.SetTap.
+func (h *Hub) Retapped() <-chan struct{} {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.retapped == nil {
+		h.retapped = make(chan struct{})
+	}
+	return h.retapped
+}
+
 // install makes the current filters on x take effect in routing. mu is held.
 func (h *Hub) install(x Exchange) {
 	var t []branch
@@ -210,6 +231,10 @@ func (h *Hub) install(x Exchange) {
 		h.opts.SetTap(x, nil)
 	} else {
 		h.opts.SetTap(x, &tap{t, h.opts.ByKey})
+	}
+	if h.retapped != nil {
+		close(h.retapped)
+		h.retapped = nil
 	}
 }
 

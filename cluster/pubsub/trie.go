@@ -113,3 +113,19 @@ func (t *trie) walk(rest []byte, more, wild, keyed bool, visit func(*audience) b
 	}
 	return true
 }
+
+// each visits the filters of t, to which the levels in path lead.
+func (t *trie) each(path []string, visit func(filter string)) {
+	if t == nil {
+		return
+	}
+	if t.here != nil {
+		visit(strings.Join(path, "/"))
+	}
+	t.plus.each(append(path, "+"), visit)
+	t.hash.each(append(path, "#"), visit)
+	t.levels.Each(func(level string, next *trie) bool {
+		next.each(append(path, level), visit)
+		return true
+	})
+}

@@ -148,8 +148,13 @@ type alternative struct {
 	ok   bool
 }
 
-// Bindings returns the number of bindings of which x is the source.
-func (x *Exchange) Bindings() int { return x.table.Len() }
+// Bindings returns the number of bindings of which x is the source. A tap counts as one.
+func (x *Exchange) Bindings() int {
+	if x.tap != nil {
+		return x.table.Len() + 1
+	}
+	return x.table.Len()
+}
 
 // Traffic counts an exchange's messages since this node learned of it. Publishers add to it in
 // batches.

@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -31,6 +32,7 @@ type gate struct {
 	name, suffix string
 
 	local []*meta.Binding // the bindings that were last mirrored
+	tap   routing.Tap     // likewise, the subscriptions of clean MQTT sessions
 	bound map[binding]bool
 }
 
@@ -98,7 +100,7 @@ func (g *gate) replace(ctx context.Context, other *gate) error {
 func (g *gate) follow(ctx context.Context) error {
 	repeat := time.Tick(repeatInterval)
 	for {
-		changed := g.link.jobs.Changed()
+		changed, retapped := g.link.jobs.Changed(), g.link.jobs.Broker.Hub().Retapped()
 		cost, err := g.mirror(ctx)
 		if err != nil {
 			return err
@@ -106,6 +108,7 @@ func (g *gate) follow(ctx context.Context) error {
 		tasks.Sleep(ctx, min(10*cost, time.Second)) // bounds the share of CPU time when there are many bindings
 		select {
 		case <-changed:
+		case <-retapped:
 		case <-repeat:
 			if err := g.repeat(ctx); err != nil {
 				return err
@@ -132,7 +135,8 @@ func (g *gate) repeat(ctx context.Context) error {
 func (g *gate) mirror(ctx context.Context) (cost time.Duration, _ error) {
 	begin := time.Now()
 	local := slices.Collect(g.link.jobs.Broker.State().BindingsFrom(g.s.here.VHost, g.link.Name))
-	if slices.Equal(local, g.local) {
+	tap := g.link.jobs.Broker.Tap(g.s.here.VHost, g.link.Name)
+	if slices.Equal(local, g.local) && tap == g.tap {
 		return time.Since(begin), nil
 	}
 	wanted := make(map[binding]bool, len(g.bound))
@@ -141,6 +145,9 @@ func (g *gate) mirror(ctx context.Context) (cost time.Duration, _ error) {
 		if second := g.link.jobs.Broker.SecondKey(b); second != "" {
 			wanted[binding{key: second}] = true
 		}
+	}
+	if tap != nil {
+		tap.Keys(func(key string, _ *routing.Queue) { wanted[binding{key: key}] = true })
 	}
 	cost = time.Since(begin)
 	for _, set := range []map[binding]bool{wanted, g.bound} {
@@ -153,7 +160,7 @@ func (g *gate) mirror(ctx context.Context) (cost time.Duration, _ error) {
 			}
 		}
 	}
-	g.local, g.bound = local, wanted
+	g.local, g.tap, g.bound = local, tap, wanted
 	return cost, nil
 }
 

@@ -2,11 +2,14 @@ package api
 
 import (
 	"iter"
+	"slices"
+	"strings"
 
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/pubsub"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"golang.org/x/sync/errgroup"
 )
@@ -36,7 +39,7 @@ func getTopology(c *call) (any, error) {
 			order = append(order, e)
 		}
 	}
-	for b := range c.around() {
+	for b := range concat(c.around(), c.tappedAround()) {
 		if total++; len(bindings) < mostShown {
 			bindings = append(bindings, showBinding(b, nil))
 			add(end{meta.ToExchange, b.Source})
@@ -115,6 +118,14 @@ func (c *call) around() iter.Seq[*meta.Binding] {
 	return s.BindingsIn(vhost)
 }
 
+// tappedAround is around for the subscriptions of clean MQTT sessions.
+func (c *call) tappedAround() iter.Seq[*meta.Binding] {
+	center, narrowed := c.center()
+	return slices.Values(slices.DeleteFunc(c.api.Broker.TapBindings(c.params["vhost"]), func(b *meta.Binding) bool {
+		return narrowed && center != end{meta.ToExchange, b.Source} && center != end{meta.ToQueue, b.Destination}
+	}))
+}
+
 // maxAsked bounds concurrent GetQueue calls.
 const maxAsked = 8
 
@@ -135,6 +146,10 @@ func (c *call) showEnds(vhost string, ends []end) ([]*object, error) {
 		if e.kind == meta.ToExchange {
 			in, out := flowThrough(known[e.name])
 			list[i] = obj("kind", "exchange", "name", e.name, "type", known[e.name].GetType(), "in", in, "out", out)
+			continue
+		}
+		if strings.HasPrefix(e.name, pubsub.TargetPrefix) {
+			list[i] = obj("kind", "queue", "name", e.name, "type", "mqtt", "in", nil, "out", nil)
 			continue
 		}
 		asked.Go(func() error {
