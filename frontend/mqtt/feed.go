@@ -209,7 +209,7 @@ func (f *feed) match(m *flight) bool {
 	var wanted bool
 	if s := m.from.shared; s != nil {
 		d.add(s, &message)
-		wanted = f.conn.covers(s, &r)
+		wanted = f.conn.covers(s, &r) || !f.conn.overreaches(s, &r)
 	} else if d, wanted = f.kept.match(&r, &message); !m.from.own {
 		d.qos = 0
 	}

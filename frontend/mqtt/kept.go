@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/clock"
 )
@@ -43,6 +44,7 @@ type kept struct {
 	// Such a message can enter the queue ahead of the retained one that it replaces.
 	newer      map[string]int64
 	newerUntil int64
+	ended      []ended // the latest
 }
 
 // openSession resumes, replaces or creates the client's session, and fills c.subscriptions.
@@ -85,7 +87,10 @@ func (c *conn) mayResume(old *cluster.MQTTSession) error {
 	if old == nil {
 		return nil
 	}
-	for s := range old.Subscriptions {
+	for s, b := range old.Subscriptions {
+		if !c.subscribesBy(b) {
+			continue
+		}
 		_, filter, _ := wiremqtt.SplitFilter(s.Filter)
 		if err := c.vhost().CheckMQTTSubscribe(c.protocol.opts.Exchange, filter, c.clientID); err != nil {
 			return err
@@ -93,6 +98,9 @@ func (c *conn) mayResume(old *cluster.MQTTSession) error {
 	}
 	return nil
 }
+
+// subscribesBy reports whether a binding is a subscription, and not an application's own.
+func (c *conn) subscribesBy(b cluster.BindingSpec) bool { return b.Source == c.protocol.opts.Exchange }
 
 // expiry returns that of the queue, for which 0 would mean never.
 func (k *kept) expiry() time.Duration { return time.Duration(max(k.conn.expiry, 1)) * time.Second }
@@ -145,6 +153,9 @@ func (k *kept) resume(old *cluster.MQTTSession) error {
 	c := k.conn
 	var all subscriptions
 	for stored, b := range old.Subscriptions {
+		if !c.subscribesBy(b) {
+			continue
+		}
 		s := newSubscription(stored.Filter, stored.Options, stored.ID)
 		k.bindings[s.text] = append(k.bindings[s.text], b)
 		all.put(s)
@@ -163,6 +174,9 @@ func (k *kept) resume(old *cluster.MQTTSession) error {
 	}
 	c.Out.UnlockForFlush()
 	if q := old.Queues[0]; q != nil {
+		for range c.Metadata().BindingsTo(c.VHost, meta.ToQueue, q.Name) { // an application still uses it
+			return k.consume(&source{queue: q.Name}, math.MaxUint16)
+		}
 		if _, err := c.vhost().DeleteQueue(q.Name, false, true); hasCode(err, wire.PreconditionFailed) {
 			return k.consume(&source{queue: q.Name}, math.MaxUint16) // a later connection deletes it
 		}
@@ -222,7 +236,7 @@ func (k *kept) unsubscribe(list []*subscription) error {
 		if err := k.unbind(s); err != nil {
 			return err
 		}
-		if s.group != "" {
+		if k.noteEnd(s); s.group != "" {
 			k.leave(s)
 		}
 	}
@@ -295,7 +309,10 @@ func (k *kept) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wante
 	case len(k.newer) < maxNewer && len(m.Topic) <= maxAliased:
 		k.newer[string(m.Topic)] = m.Arrived
 	}
-	return k.conn.match(r, m)
+	if d, wanted = k.conn.match(r, m); !wanted && !d.echo && k.wantsStray(r) {
+		d.qos, wanted = min(m.QoS, 1), true
+	}
+	return d, wanted
 }
 
 func (k *kept) close() {

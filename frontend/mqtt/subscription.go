@@ -94,6 +94,7 @@ type delivery struct {
 	id          uint16 // 0 at QoS 0
 	qos         uint8
 	dup, retain bool
+	echo        bool                // a subscription has declined it as the client's own
 	identifiers wiremqtt.Properties // of the subscriptions
 }
 
@@ -130,7 +131,9 @@ func (c *conn) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wante
 	c.matches++
 	d.identifiers = c.identifiers[:0]
 	visit := func(s *subscription) {
-		if s.matched != c.matches && (m.Origin != c.origin || !s.options.Has(wiremqtt.NoLocal)) {
+		if m.Origin == c.origin && s.options.Has(wiremqtt.NoLocal) {
+			d.echo = true
+		} else if s.matched != c.matches {
 			d.add(s, m)
 			s.matched, wanted = c.matches, true
 		}

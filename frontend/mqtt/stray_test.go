@@ -1,0 +1,52 @@
+package mqtt_test
+
+import (
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster"
+)
+
+func TestSessionGetsWhatAnApplicationBinds(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	c, ch := s.dial("c", resuming).subscribe(1, "own", "$share/g/jobs"), dialForClean(s)
+	const queue = "mqtt-subscription-cqos1"
+	ways := []struct{ queue, exchange, binding, key string }{{queue, "amq.topic", "group.*", "group.7"}, {queue, "amq.topic", "#.last", "a.b.last"},
+		{queue, "amq.fanout", "", "all"}, {queue, "amq.direct", "own", "own"}, {cluster.SharedQueue("g", "jobs"), "amq.direct", "more", "more"}}
+	for _, w := range ways {
+		s.ok(ch.QueueBind(w.queue, w.binding, w.exchange, false, nil))
+	}
+	for _, when := range []string{"connected", "resumed"} {
+		for _, w := range ways {
+			s.ok(ch.Publish(w.exchange, w.key, false, false, amqp.Publishing{DeliveryMode: 2, Body: []byte(when)}))
+			c.take(strings.ReplaceAll(w.key, ".", "/"), when, 1)
+		}
+		c.disconnect()
+		c = s.dial("c", resuming).subscribe(1, "own")
+	}
+}
+
+func TestSessionDropsWhatItsFiltersExclude(t *testing.T) {
+	t.Parallel()
+	s, long := start(t), "long/"+strings.Repeat("x", 300)
+	for _, prefix := range []string{"", "$share/g/"} {
+		c, p := s.dial("c"+prefix, resuming).subscribe(0, prefix+"+/a", prefix+long), s.dial("p")
+		for excluded, wanted := range map[string]string{"$hidden/a": "open/a", "long/other": long} {
+			p.publish(message(excluded, "", 1))
+			p.publish(message(wanted, "", 1))
+			c.expect(wanted, "", 0)
+		}
+	}
+	c := s.dial("slow", resuming, property(mq.ReceiveMaximum, 1)).subscribe(1, "gone", "stays")
+	for _, topic := range []string{"stays", "gone", "stays"} {
+		s.dial("p").publish(message(topic, "", 1))
+	}
+	id := c.expect("stays", "", 1).ID
+	must(c.Request(mq.Subscribe{Type: mq.TypeUnsubscribe}, 0, "gone"))
+	c.ack(mq.TypePuback, id)
+	c.expect("stays", "", 1)
+}
