@@ -2,7 +2,6 @@ package frontend
 
 import (
 	"context"
-	"errors"
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -114,15 +113,4 @@ func (c *Conn) DeclareQueue(s cluster.QueueSpec) (cluster.QueueInfo, error) {
 		c.stats.queuesDeclared.Add(1)
 	}
 	return info, err
-}
-
-// RetryLocked calls f, and once more if f met an exclusive queue while connections were ending.
-// A client that reconnects at once then does not trip over its own old queues.
-func (c *Conn) RetryLocked(f func() error) error {
-	ended := c.srv.ended.Load()
-	err := f()
-	if e, ok := errors.AsType[*wire.Error](err); ok && e.Code == wire.ResourceLocked && c.srv.waitForEnding(ended, c.interrupt) {
-		return f()
-	}
-	return err
 }

@@ -35,6 +35,8 @@ type Options struct {
 	LoginDelay time.Duration
 	// KeepExpired leaves an AMQP 0-9-1 connection open, without rights, when its token expires.
 	KeepExpired bool
+	// QueueWait is how long a request waits for a classic queue whose node has failed; see Conn.Retry.
+	QueueWait time.Duration
 	// CloseTimeout bounds the wait for the client's part of closing the connection; the heartbeat
 	// interval does, too, when it is shorter. Default: 30 s.
 	CloseTimeout time.Duration

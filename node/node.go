@@ -325,6 +325,7 @@ func amqpOptions(cfg *config.Config) amqp091.Options {
 func serverOptions(cfg *config.Config) frontend.Options {
 	a := &cfg.AMQP
 	o := frontend.Options{
+		QueueWait:        cfg.Cluster.QueueWait,
 		HandshakeTimeout: a.HandshakeTimeout,
 		KeepExpired:      !cfg.Auth.CloseExpired,
 		ConsumerTimeout:  cmp.Or(a.ConsumerTimeout, -1),

@@ -45,6 +45,8 @@ type other struct {
 	since   time.Time // when up changed last; for a lost link, plus its grace
 	applied uint64    // the metadata index that it last reported
 	advance time.Time // when applied changed last
+	// stopped means that its run had ended when its link was lost, as in a graceful shutdown.
+	stopped bool
 	// stuck means that waitApplied timed out on the node, and that it has applied nothing since.
 	stuck bool
 	// answer is the latest inquiry that it has answered. absent means that one was given up on it,
@@ -129,13 +131,14 @@ func (c *Cluster) Follow(s *meta.State) {
 
 // Linked records that the link to a node came up or was lost. It does not block.
 func (c *Cluster) Linked(node string, up bool) {
-	n := c.nodes
+	n, s := c.nodes, c.State()
+	stopped := !up && s != nil && s.Node(node) != nil && s.Node(node).Ended
 	n.change(func() bool {
 		o := n.others[node]
 		if o == nil || o.up == up {
 			return false
 		}
-		o.up, o.since = up, time.Now()
+		o.up, o.since, o.stopped = up, time.Now(), stopped
 		o.advance, o.stuck, o.unfit = o.since, false, nil
 		if !up {
 			o.alarms, o.applied, o.unsettled, o.reaches, o.answer = nil, 0, 0, nil, 0
@@ -287,6 +290,14 @@ func (c *Cluster) WaitBack(ctx context.Context, node string, limit time.Duration
 		case <-ctx.Done():
 		}
 	}
+}
+
+// Stopped reports whether a node is unreachable because this one has seen it shut down gracefully.
+func (c *Cluster) Stopped(node string) bool {
+	c.nodes.mu.Lock()
+	defer c.nodes.mu.Unlock()
+	o := c.nodes.others[node]
+	return o != nil && o.stopped
 }
 
 // Reachable reports whether node is this node, or the link to it is up.

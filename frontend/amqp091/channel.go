@@ -177,7 +177,7 @@ func (ch *channel) attempt(m wire.Method) {
 		ch.note(m)
 		return // run closes the channel; or the connection is ending
 	}
-	if err := ch.conn.RetryLocked(func() error { return ch.execute(m) }); err != nil {
+	if err := ch.conn.Retry(func() error { return ch.execute(m) }); err != nil {
 		ch.raise(named(err, m.Key()))
 	}
 }

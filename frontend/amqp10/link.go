@@ -46,7 +46,7 @@ func (s *session) attach(f *wire10.Frame) error {
 	if a.Receiver {
 		open = l.openOutbound
 	}
-	err := s.conn.RetryLocked(func() error { return open(&a, &reply) })
+	err := s.conn.Retry(func() error { return open(&a, &reply) })
 	if err != nil { // a refusal is an attach without termini, and a detach (section 2.6.3)
 		reply.Source, reply.Target = nil, nil
 		defer l.close(err, true)

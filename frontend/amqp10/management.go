@@ -72,7 +72,7 @@ func (in *inbound) manage(m *wire10.Message) (state wire10.State, err error) {
 	}
 	r := request{c, string(field(m.Properties, wire10.Subject).Bytes()), bodyValue(m)}
 	var result response
-	if e := translate(c.RetryLocked(func() (err error) {
+	if e := translate(c.Retry(func() (err error) {
 		result, err = r.serve(string(field(m.Properties, wire10.To).Bytes()))
 		return err
 	})); e != nil {

@@ -20,7 +20,7 @@ func (c *conn) exists(name []byte) bool {
 }
 
 func (c *conn) declare(spec cluster.QueueSpec) error {
-	return c.RetryLocked(func() error {
+	return c.Retry(func() error {
 		_, err := c.DeclareQueue(spec)
 		return err
 	})

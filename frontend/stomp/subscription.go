@@ -134,7 +134,7 @@ func (c *conn) subscribeToExchange(d destination, s *subscription, m frontend.Su
 
 func (c *conn) consume(s *subscription, m frontend.Subscription) error {
 	c.starting = s
-	if err := c.ch.Deliveries.Consume(string(s.queue), m); err != nil {
+	if err := c.Retry(func() error { return c.ch.Deliveries.Consume(string(s.queue), m) }); err != nil {
 		return err
 	}
 	if c.subscriptions == nil {

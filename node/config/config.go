@@ -227,6 +227,7 @@ type Cluster struct {
 	TargetSize     int           // running nodes that a health check expects
 	InitialWait    time.Duration // until a part of Initial founds the cluster; 0: a majority does
 	FoundingWait   time.Duration // for a cluster that looks for a member at this address
+	QueueWait      time.Duration // of a request, for the failed node of its classic queue
 	NodeTimeout    time.Duration // after which an unreachable node counts as down
 	CommitTimeout  time.Duration // after which a topology change fails
 }

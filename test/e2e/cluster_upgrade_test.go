@@ -66,8 +66,8 @@ func startOld(t *testing.T, old release, nodes int) *upgrade {
 	u := &upgrade{t: t, g: newGroup(t, nodes, withPatience), old: old}
 	for _, m := range u.g.nodes {
 		m.proc.Program = old.brokerd
-		m.proc.Env = slices.DeleteFunc(m.proc.Env, func(v string) bool { return strings.Contains(v, "FOUNDING_WAIT") }) // unknown to them
-		m.keepIn(t.TempDir())                                                                                           // old releases lose messages in a path with brackets
+		m.proc.Env = slices.DeleteFunc(m.proc.Env, func(v string) bool { return strings.Contains(v, "_WAIT=") }) // unknown to them
+		m.keepIn(t.TempDir())                                                                                    // old releases lose messages in a path with brackets
 	}
 	u.g.start()
 	u.furnish()

@@ -1,0 +1,43 @@
+package frontend
+
+import (
+	"errors"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster"
+)
+
+// homePause separates the attempts to reach a queue whose node has failed.
+const homePause = 250 * time.Millisecond
+
+// Retry runs a client's request, and repeats it after errors that soon pass. Many clients give up
+// at the first refusal.
+//
+// It repeats f once if that met an exclusive queue while connections were ending, so that a client
+// that reconnects at once does not trip over its own old queues. It repeats f for Options.QueueWait
+// while the node of its queue has failed, unless the connection ends.
+func (c *Conn) Retry(f func() error) error {
+	ended, began := c.srv.ended.Load(), time.Now()
+	err := f()
+	if e, ok := errors.AsType[*wire.Error](err); ok && e.Code == wire.ResourceLocked && c.srv.waitForEnding(ended, c.interrupt) {
+		err = f()
+	}
+	for ; ; err = f() {
+		if _, failed := errors.AsType[cluster.HomeFailed](err); !failed || time.Since(began) >= c.opts.QueueWait || c.releasing() {
+			return err
+		}
+		select {
+		case <-time.After(homePause):
+		case <-c.interrupt:
+			return err
+		}
+	}
+}
+
+// releasing reports whether the client has left, and the connection only waits for its channels.
+func (c *Conn) releasing() bool {
+	c.srv.mu.Lock()
+	defer c.srv.mu.Unlock()
+	return c.srv.ending[c] != nil
+}
