@@ -123,11 +123,11 @@ type group struct {
 	// round counts how often the handles were given a leader. attaching counts those still
 	// attaching in this round.
 	round, attaching int
-	// applied is this leader's applied index at the last reconcile. appliedBy holds the applied
-	// index that each member last reported.
-	applied   uint64
-	appliedBy map[string]uint64
-	lags      lags // valid while this node leads
+	// applied and appliedNext are this leader's applied index at the last two reconciles. appliedBy
+	// holds the applied index that each member has reported.
+	applied, appliedNext uint64
+	appliedBy            map[string]uint64
+	lags                 lags // valid while this node leads
 	// alone, if set, makes the member the only voter when it is next opened, and holds
 	// replica.Options.Sources; see Recover.
 	alone atomic.Pointer[[]string]

@@ -58,7 +58,7 @@ func (g *Groups) lead(p *group, r *replica.LeaderLog) {
 		g.mu.Unlock()
 		return
 	}
-	p.ledGroup, p.applied, p.appliedBy = t, 0, nil
+	p.ledGroup, p.applied, p.appliedNext, p.appliedBy = t, 0, 0, nil
 	g.mu.Unlock()
 	g.noteLeader(g.node, p.id, r.ID())
 	t.awaitAll()

@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -188,7 +189,8 @@ func (g *Groups) reconcile(p *group, def *meta.ReplicaGroup, member *replica.Gro
 	}
 	caughtUp := g.caughtUp(p, def.Preferred) && votes(member.Members(), def.Preferred)
 	g.mu.Lock()
-	p.applied = member.Applied()
+	now := member.Applied()
+	p.applied, p.appliedNext = cmp.Or(p.appliedNext, now), now
 	g.mu.Unlock()
 	// A transfer to a lagging member would stall the group until it has caught up.
 	if done && def.Preferred != g.node && g.stable(def.Preferred) && caughtUp {
@@ -198,7 +200,8 @@ func (g *Groups) reconcile(p *group, def *meta.ReplicaGroup, member *replica.Gro
 	}
 }
 
-// caughtUp reports whether node has reached the leader's applied index of the last reconcile.
+// caughtUp reports whether node has reached the leader's applied index of the last reconcile but
+// one. Its report may be as old as the last one, and a follower always applies after its leader.
 func (g *Groups) caughtUp(p *group, node string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
