@@ -88,6 +88,7 @@ func amqpCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, erro
 		Field: "amqp.tls",
 		Cert:  t.Cert, Key: t.Key, CA: t.CA,
 		ClientAuth: clientAuth[t.ClientCerts],
+		MaxChain:   t.MaxIntermediates + 1,
 		MinVersion: tlsVersions[t.MinVersion],
 		Logger:     log,
 	})

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -36,6 +37,8 @@ type Options struct {
 	CA string
 	// ClientAuth says whether clients have to show a certificate.
 	ClientAuth tls.ClientAuthType
+	// MaxChain bounds the certificates below an authority of CA, the client's included; 0 for no limit.
+	MaxChain int
 	// MinVersion is the oldest version of TLS that is spoken; 0 for TLS 1.2, which is also the
 	// least.
 	MinVersion uint16
@@ -198,9 +201,10 @@ func (s *Source) parse(c contents) (*loaded, error) {
 		return nil, fmt.Errorf("%s.cert %q and %s.key %q: %s", o.Field, o.Cert, o.Field, o.Key, strings.TrimPrefix(err.Error(), "tls: "))
 	}
 	config := &tls.Config{
-		Certificates: []tls.Certificate{pair},
-		MinVersion:   o.MinVersion,
-		ClientAuth:   o.ClientAuth,
+		Certificates:     []tls.Certificate{pair},
+		MinVersion:       o.MinVersion,
+		ClientAuth:       o.ClientAuth,
+		VerifyConnection: o.checkChain,
 		// A resumed session would live on the certificate it began with, whatever the authorities
 		// are by then.
 		SessionTicketsDisabled: true,
@@ -215,4 +219,13 @@ func (s *Source) parse(c contents) (*loaded, error) {
 		}
 	}
 	return &loaded{contents: c, config: config, leaf: pair.Leaf}, nil
+}
+
+// checkChain enforces MaxChain. One short chain is enough.
+func (o *Options) checkChain(s tls.ConnectionState) error {
+	short := func(chain []*x509.Certificate) bool { return len(chain)-1 <= o.MaxChain }
+	if o.MaxChain == 0 || len(s.VerifiedChains) == 0 || slices.ContainsFunc(s.VerifiedChains, short) {
+		return nil
+	}
+	return fmt.Errorf("the client's certificate has more than %d intermediate authorities (%s.max_intermediates)", o.MaxChain-1, o.Field)
 }

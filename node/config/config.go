@@ -97,11 +97,12 @@ type AMQP struct {
 
 // TLS configures AMQP over TLS. A listener requires Cert and Key, and CA to verify clients.
 type TLS struct {
-	Listen        []string // host:port, may be none
-	Cert, Key, CA string   // paths of PEM files
-	ClientCerts   ClientCerts
-	UserFrom      string // cn, dn, dns, email or uri
-	MinVersion    string // 1.2 or 1.3
+	Listen           []string // host:port, may be none
+	Cert, Key, CA    string   // paths of PEM files
+	ClientCerts      ClientCerts
+	MaxIntermediates int    // in a client's chain; -1 for no limit
+	UserFrom         string // cn, dn, dns, email or uri
+	MinVersion       string // 1.2 or 1.3
 }
 
 // ClientCerts says whether clients show certificates.

@@ -174,3 +174,32 @@ func TestLDAPDirectory(t *testing.T) {
 		}
 	}
 }
+
+// TestLDAPLimits has a user in more groups than OpenLDAP returns by default, with or without pages,
+// and a group on another server.
+func TestLDAPLimits(t *testing.T) {
+	t.Parallel()
+	const groups, far = 600, "ou=far," + testldap.Suffix
+	ldif := testldap.Units + testldap.Person("ann", "pw")
+	o := ldap.Options{PoolSize: 1, UserDN: testldap.PersonDN("{username}"), GroupBase: testldap.Suffix, GroupFilter: "(member={user_dn})", Nested: true}
+	for i := range groups {
+		ldif += testldap.Group(fmt.Sprint(i), testldap.PersonDN("ann"))
+		o.Rules = append(o.Rules, auth.Rule{Group: testldap.GroupDN(fmt.Sprint(i)), VHost: "/"})
+	}
+	ldif += testldap.Group("outer", testldap.GroupDN(fmt.Sprint(groups-1))) +
+		"dn: " + far + "\nobjectClass: referral\nobjectClass: extensibleObject\nref: ldap://" + testnet.FreeAddress(t) + "/" + far + "\n"
+	o.Servers = []string{testldap.Start(t, ldif).URL()}
+	login := func() *auth.Account {
+		d := prepared(ldap.New(o))
+		defer d.Close()
+		return prepared(d.Login(t.Context(), auth.Credentials{Name: "ann", Password: "pw"}))
+	}
+	if got := len(login().Rules); got != groups {
+		t.Errorf("%d rules apply, want %d", got, groups)
+	}
+	referred, nested := []any{"in_group", "cn=ops," + far}, []any{"in_group_nested", testldap.GroupDN("outer")}
+	o.Rules, o.Queries.Tags = nil, []any{[]any{"or", []any{"or", []any{referred, nested}}}, []any{"not", []any{"not", referred}}}
+	if got := fmt.Sprint(login().Tags); got != "[or]" {
+		t.Errorf("got the tags %s, want [or]", got)
+	}
+}

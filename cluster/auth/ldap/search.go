@@ -71,31 +71,24 @@ const (
 	membersPerSearch = 50
 )
 
-// errMissing means that an entry does not exist, or is hidden from the reader.
+// errMissing means that an entry does not exist, is on another server, or is hidden from the reader.
 var errMissing = errors.New("no such entry")
 
 func (c *conn) search(base string, scope int, filter, attribute string) ([]*goldap.Entry, error) {
-	r, err := c.Search(&goldap.SearchRequest{BaseDN: base, Scope: scope, Filter: filter, Attributes: []string{attribute},
-		SizeLimit: maxGroups, EnforceSizeLimit: true})
-	if goldap.IsErrorAnyOf(err, goldap.LDAPResultNoSuchObject, goldap.LDAPResultInvalidDNSyntax) {
-		err = errMissing
-	}
+	found, err := (&reading{search: c.Search}).entries(goldap.SearchRequest{BaseDN: base, Scope: scope, Filter: filter, Attributes: []string{attribute}})
 	if err != nil {
 		return nil, fmt.Errorf("search in '%s': %w", base, err)
 	}
-	return r.Entries, nil
+	return found, nil
 }
 
 // values returns an attribute of an entry.
 func (c *conn) values(dn, attribute string) ([]string, error) {
-	found, err := c.search(dn, goldap.ScopeBaseObject, anyEntry, attribute)
+	values, err := (&reading{search: c.Search}).values(dn, attribute)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("search in '%s': %w", dn, err)
 	}
-	if len(found) == 0 {
-		return nil, fmt.Errorf("'%s': %w", dn, errMissing)
-	}
-	return found[0].GetEqualFoldAttributeValues(attribute), nil
+	return values, nil
 }
 
 // groups returns the normal DNs of the groups that filter finds for the user. With nested it goes

@@ -28,14 +28,14 @@ type server struct {
 	ResourceServer
 	realm    string // see auth.Identity; empty for the first provider
 	provider *provider
-	files    *keyFiles
-	fetched  *document[keySet] // nil if all keys are in files
+	own      *ownKeys
+	fetched  *document[keySet] // nil if no provider publishes keys
 }
 
 // New reads the files that o names, and asks no provider yet. timeout bounds each later question.
 func New(o Options, timeout time.Duration, log *slog.Logger) (*Backend, error) {
 	b, all := &Backend{opts: o}, o.Others
-	if len(all) == 0 || o.Audience != "" || o.fetchesKeys() || len(o.KeyFiles) > 0 {
+	if len(all) == 0 || o.Audience != "" || o.hasKeys() {
 		all = append([]ResourceServer{o.ResourceServer}, all...)
 	}
 	for _, r := range all {
@@ -47,7 +47,7 @@ func New(o Options, timeout time.Duration, log *slog.Logger) (*Backend, error) {
 		if name := r.providerName(); name != all[0].providerName() {
 			s.realm = digest(name)[:8]
 		}
-		if s.files, err = openKeyFiles(r.KeyFiles, log); err != nil {
+		if s.own, err = openOwnKeys(&r, log); err != nil {
 			return nil, fmt.Errorf("key_files: %w", err)
 		}
 		if s.provider, err = newProvider(&r, timeout, o.KeyRefresh, log); err != nil {
@@ -96,7 +96,7 @@ func (b *Backend) Login(ctx context.Context, c auth.Credentials) (*auth.Identity
 		return nil, err
 	}
 	c.Trace.Addf("signature verified with key %q of %s", k.KeyID, k.source)
-	if err := s.checkIssuer(t.text("iss"), k.issuer); err != nil {
+	if err := s.checkIssuer(t.text("iss"), k.issuers...); err != nil {
 		return nil, err
 	}
 	c.Trace.Addf("issuer %q accepted", t.text("iss"))
@@ -134,7 +134,7 @@ func (b *Backend) serverOf(t *token) (*server, error) {
 		return nil, auth.Refused("the token is for the audience %.200q, not for %q", strings.Join(audiences, " "), wanted)
 	}
 	if len(found) > 1 {
-		found = only(found, func(s *server) bool { return s.checkIssuer(t.text("iss"), "") == nil })
+		found = only(found, func(s *server) bool { return s.checkIssuer(t.text("iss")) == nil })
 	}
 	if len(found) != 1 {
 		return nil, auth.Refused("the token's audience %.200q and issuer %.200q fit %d resource servers, not one",
@@ -143,12 +143,14 @@ func (b *Backend) serverOf(t *token) (*server, error) {
 	return found[0], nil
 }
 
-// checkIssuer also accepts the name that the provider's discovery gives, if any: a node often
+// checkIssuer also accepts the names that the provider's discovery gives, if any: a node often
 // reaches the provider at another address than clients do.
-func (s *server) checkIssuer(issuer, discovered string) error {
+func (s *server) checkIssuer(issuer string, discovered ...string) error {
 	wanted := s.TokenIssuers
-	if discovered != "" && !slices.Contains(wanted, discovered) {
-		wanted = append(slices.Clip(wanted), discovered)
+	for _, name := range discovered {
+		if name != "" && !slices.Contains(wanted, name) {
+			wanted = append(slices.Clip(wanted), name)
+		}
 	}
 	fits := func(w string) bool { return w == "*" || strings.TrimSuffix(w, "/") == strings.TrimSuffix(issuer, "/") }
 	if len(wanted) > 0 && !slices.ContainsFunc(wanted, fits) {
@@ -161,7 +163,7 @@ func (s *server) checkIssuer(issuer, discovered string) error {
 func (b *Backend) Check(ctx context.Context) error {
 	var problems []error
 	for _, s := range b.servers {
-		_, err := readKeyFiles(s.KeyFiles)
+		_, err := s.own.load()
 		if err == nil && s.fetched != nil {
 			var keys keySet
 			if keys, err = s.fetched.load(ctx); err == nil && len(keys) == 0 {

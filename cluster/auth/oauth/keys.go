@@ -3,11 +3,7 @@ package oauth
 import (
 	"cmp"
 	"context"
-	"crypto/rsa"
-	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -21,17 +17,11 @@ import (
 	"github.com/brokerd/brokerd/internal/textfile"
 )
 
-// The smallest keys that RFC 7518 allows.
-const (
-	minRSABits     = 2048
-	minSecretBytes = 32
-)
-
 // key verifies signatures. One without a KeyID is tried for every token.
 type key struct {
 	jose.JSONWebKey
-	source string // file or URL
-	issuer string // as named by the discovery that led to the key
+	source  string   // file or URL
+	issuers []string // as named by the discovery that led to the key
 }
 
 // keySet is immutable.
@@ -63,7 +53,7 @@ func (s *server) verify(ctx context.Context, t *token) (*key, error) {
 		return nil, auth.Refused("the token's header or signature is malformed")
 	}
 	id := cmp.Or(t.Kid, s.DefaultKey)
-	k, named := s.files.current().verify(signed, id, t.Alg)
+	k, named := s.own.current().verify(signed, id, t.Alg)
 	if k == nil && !named && s.fetched != nil {
 		keys, loaded := s.fetched.known(ctx)
 		k, named = keys.verify(signed, id, t.Alg)
@@ -106,42 +96,20 @@ func (s *server) fetchKeys(ctx context.Context) (set keySet, _ error) {
 	if published.Keys == nil {
 		return nil, fmt.Errorf("the provider at %s does not answer with a key set", m.Keys)
 	}
-	for _, k := range usableKeys(published.Keys) {
-		if k.IsPublic() { // a published secret would let every reader sign
-			set = append(set, key{k, m.Keys, m.Issuer})
-		}
+	keys, skipped := usableKeys(published.Keys, false)
+	s.own.log.report(s.fetched.address, skipped)
+	for _, k := range keys {
+		set = append(set, key{k, m.Keys, []string{m.Issuer, m.TokenIssuer}})
 	}
 	return set, nil
 }
 
-// usableKeys skips keys that are weak, for encryption or not understood (RFC 7517, section 5).
-func usableKeys(list []json.RawMessage) (keys []jose.JSONWebKey) {
-	for _, text := range list {
-		var k jose.JSONWebKey
-		if k.UnmarshalJSON(text) == nil && usable(&k) {
-			keys = append(keys, k)
-		}
-	}
-	return keys
-}
-
-func usable(k *jose.JSONWebKey) bool {
-	if cmp.Or(k.Use, "sig") != "sig" {
-		return false
-	}
-	switch material := k.Key.(type) {
-	case []byte:
-		return len(material) >= minSecretBytes
-	case *rsa.PublicKey:
-		return material.N.BitLen() >= minRSABits
-	}
-	return k.IsPublic()
-}
-
-// keyFiles are the keys in files. A login reads them again, at most once in fetchGap.
-type keyFiles struct {
-	names []string
-	log   *slog.Logger
+// ownKeys are the keys in the settings and in files. A login reads them again, at most once in
+// fetchGap.
+type ownKeys struct {
+	inline []Key
+	files  []string
+	log    skipLog
 
 	mu     sync.Mutex
 	keys   keySet
@@ -149,75 +117,49 @@ type keyFiles struct {
 	failed bool // at the last reading
 }
 
-func openKeyFiles(names []string, log *slog.Logger) (*keyFiles, error) {
-	keys, err := readKeyFiles(names)
-	return &keyFiles{names: names, log: log, keys: keys, read: time.Now()}, err
+func openOwnKeys(r *ResourceServer, log *slog.Logger) (o *ownKeys, err error) {
+	o = &ownKeys{inline: r.Keys, files: r.KeyFiles, log: skipLog{Logger: log, last: map[string][]string{}}, read: time.Now()}
+	o.keys, err = o.load()
+	return o, err
 }
 
-func (f *keyFiles) current() keySet {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if time.Since(f.read) >= fetchGap {
-		keys, err := readKeyFiles(f.names)
+func (o *ownKeys) current() keySet {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if time.Since(o.read) >= fetchGap {
+		keys, err := o.load()
 		if err == nil {
-			f.keys = keys
-		} else if !f.failed {
-			f.log.Warn("an OAuth 2 key file cannot be read; known keys stay in use", "error", err)
+			o.keys = keys
+		} else if !o.failed {
+			o.log.Warn("an OAuth 2 key file cannot be read; known keys stay in use", "error", err)
 		}
-		f.read, f.failed = time.Now(), err != nil
+		o.read, o.failed = time.Now(), err != nil
 	}
-	return f.keys
+	return o.keys
 }
 
-func readKeyFiles(names []string) (set keySet, _ error) {
-	for _, name := range names {
+func (o *ownKeys) load() (set keySet, _ error) {
+	add := func(text []byte, id, source string) error {
+		keys, skipped, err := parseKeys(text, id, source)
+		o.log.report(source, skipped)
+		set = append(set, keys...)
+		return err
+	}
+	for _, name := range o.files {
 		split := strings.LastIndex(name, "=") // an ID in base64 may contain the sign
 		id, path := name[:max(split, 0)], name[split+1:]
 		text, err := textfile.Read(path)
+		if err == nil {
+			err = add(text, id, path)
+		}
 		if err != nil {
 			return nil, err
 		}
-		keys := parseKeys(text)
-		if len(keys) == 0 {
-			return nil, fmt.Errorf("%s holds no public key or certificate in PEM, and no JWK or JWK set; RSA keys need %d bits and secrets %d bytes",
-				path, minRSABits, minSecretBytes)
-		}
-		for _, k := range keys {
-			k.KeyID = cmp.Or(id, k.KeyID)
-			set = append(set, key{JSONWebKey: k, source: path})
+	}
+	for i, k := range o.inline {
+		if err := add([]byte(k.Text), k.ID, fmt.Sprintf("entry %d of keys", i+1)); err != nil {
+			return nil, err
 		}
 	}
 	return set, nil
-}
-
-// parseKeys takes only the first block of PEM: the rest of a certificate chain must not sign.
-func parseKeys(text []byte) []jose.JSONWebKey {
-	if block, _ := pem.Decode(text); block != nil {
-		public, err := publicKey(block)
-		if k := (jose.JSONWebKey{Key: public}); err == nil && usable(&k) {
-			return []jose.JSONWebKey{k}
-		}
-		return nil
-	}
-	var set struct{ Keys []json.RawMessage }
-	if json.Unmarshal(text, &set) != nil || set.Keys == nil {
-		set.Keys = []json.RawMessage{text}
-	}
-	return usableKeys(set.Keys)
-}
-
-func publicKey(block *pem.Block) (any, error) {
-	switch block.Type {
-	case "PUBLIC KEY":
-		return x509.ParsePKIXPublicKey(block.Bytes)
-	case "RSA PUBLIC KEY":
-		return x509.ParsePKCS1PublicKey(block.Bytes)
-	case "CERTIFICATE":
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, err
-		}
-		return c.PublicKey, nil
-	}
-	return nil, errors.ErrUnsupported
 }

@@ -35,6 +35,7 @@ type ResourceServer struct {
 	DiscoveryURL string   `yaml:"discovery_url,omitempty"`
 	JWKSURL      string   `yaml:"jwks_url,omitempty"`
 	KeyFiles     []string `yaml:"key_files,omitempty"` // each FILE or KID=FILE
+	Keys         []Key    `yaml:"keys,omitempty"`
 	DefaultKey   string   `yaml:"default_key,omitempty"`
 	Algorithms   []string `yaml:"algorithms,omitempty"` // all if empty
 	CA           string   `yaml:"ca,omitempty"`
@@ -47,6 +48,18 @@ type ResourceServer struct {
 	DetailsType string   `yaml:"details_type,omitempty"`
 
 	Page Page `yaml:"page,omitempty"`
+}
+
+// Key is a signing key that stands in the settings.
+type Key struct {
+	ID   string `yaml:"id,omitempty"`
+	Text string `yaml:"text"` // as in a key file
+}
+
+// Validate reports a key that cannot be used.
+func (k *Key) Validate() error {
+	_, _, err := parseKeys([]byte(k.Text), k.ID, fmt.Sprintf("the text of key %q", k.ID))
+	return err
 }
 
 // NoPrefix as ScopePrefix says that scopes have none.
@@ -97,8 +110,8 @@ func (r *ResourceServer) Validate() error {
 	switch {
 	case r.Audience == "":
 		return errors.New("audience is not set: name the value that tokens for this broker have in aud")
-	case !r.fetchesKeys() && len(r.KeyFiles) == 0:
-		return errors.New("there are no keys: set issuer, jwks_url or key_files")
+	case !r.hasKeys():
+		return errors.New("there are no keys: set issuer, jwks_url, keys or key_files")
 	case r.Preset != "" && !slices.Contains(Presets, r.Preset):
 		return fmt.Errorf("preset %q is none of %s", r.Preset, strings.Join(Presets, ", "))
 	case p.ClientID != "" && cmp.Or(p.DiscoveryURL, r.discoveryURL()) == "" && (p.AuthorizationURL == "" || p.TokenURL == ""):
@@ -107,6 +120,11 @@ func (r *ResourceServer) Validate() error {
 	for _, a := range r.Algorithms {
 		if !slices.Contains(Algorithms, a) {
 			return fmt.Errorf("algorithm %q is none of %s", a, strings.Join(Algorithms, ", "))
+		}
+	}
+	for _, k := range r.Keys {
+		if err := k.Validate(); err != nil {
+			return err
 		}
 	}
 	for _, a := range r.Aliases {
@@ -136,8 +154,14 @@ func (r *ResourceServer) checkURL(name, address string) error {
 
 // providerName is equal for resource servers whose users come from the same provider.
 func (r *ResourceServer) providerName() string {
-	return cmp.Or(strings.TrimSuffix(r.Issuer, "/"), fmt.Sprint(r.DiscoveryURL, r.TokenIssuers, r.JWKSURL, r.KeyFiles))
+	sources := fmt.Sprint(r.DiscoveryURL, r.TokenIssuers, r.JWKSURL, r.KeyFiles)
+	for _, k := range r.Keys {
+		sources += k.Text
+	}
+	return cmp.Or(strings.TrimSuffix(r.Issuer, "/"), sources)
 }
+
+func (r *ResourceServer) hasKeys() bool { return r.fetchesKeys() || len(r.KeyFiles)+len(r.Keys) > 0 }
 
 func (r *ResourceServer) fetchesKeys() bool { return r.JWKSURL != "" || r.discoveryURL() != "" }
 

@@ -94,6 +94,7 @@ func (p *provider) get(ctx context.Context, address string, answer any) error {
 // metadata is the part of a discovery document that is used.
 type metadata struct {
 	Issuer        string `json:"issuer"`
+	TokenIssuer   string `json:"access_token_issuer"` // AD FS has another for access tokens
 	Keys          string `json:"jwks_uri"`
 	Authorization string `json:"authorization_endpoint"`
 	Token         string `json:"token_endpoint"`

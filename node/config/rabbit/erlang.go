@@ -47,9 +47,10 @@ var scalarNames = map[string]string{
 // flatten adds the entries that say in rabbitmq.conf what x says at a path of keys.
 func (t *translator) flatten(from *entry, path string, x term) {
 	key := strings.TrimPrefix(strings.TrimPrefix(path, "rabbit."), "rabbitmq_")
+	key = strings.Replace(key, "auth_backend_oauth2", oauthRoot, 1)
 	key = cmp.Or(confNames[key], listenerNames.Replace(key))
 	switch name, value, isPair := x.pair(); {
-	case t.flattenLDAP(from, key, x):
+	case t.flattenLDAP(from, key, x), t.flattenOAuth(from, key, x):
 	case x.kind == scalar:
 		t.add(from.with(cmp.Or(scalarNames[key], key), x.text))
 	case isPair && strings.Contains("."+key, ".listeners."):

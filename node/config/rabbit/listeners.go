@@ -48,6 +48,7 @@ func (t *translator) amqp() {
 	if mode, e := t.clientCerts("ssl_options"); e != nil {
 		t.set("amqp.tls.client_certs", mode, e)
 	}
+	t.copy("amqp.tls.max_intermediates", same, "ssl_options.depth")
 	if version, e := t.minVersion("ssl_options"); e != nil {
 		t.set("amqp.tls.min_version", version, e)
 	}
@@ -168,6 +169,9 @@ func (t *translator) serverTLS(to, section string) {
 		t.fail(e, unguarded)
 	case "request":
 		t.note(e, noCerts)
+		if depth := t.take(section + ".depth"); depth != nil {
+			t.note(depth, noCerts)
+		}
 	}
 	if version, e := t.minVersion(section); version == "1.3" {
 		t.fail(e, unguarded)

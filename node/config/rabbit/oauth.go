@@ -43,8 +43,6 @@ func (t *translator) oauth() {
 			continue
 		case !signOn && strings.HasPrefix(e.key, "management.oauth_"):
 			t.note(e, "has no meaning without management.oauth_enabled")
-		case used && strings.HasPrefix(e.key, "auth_backend_oauth2."):
-			t.fail(e, "this Erlang term is not understood: write it as a key of auth_oauth2 in rabbitmq.conf")
 		case used && strings.HasPrefix(e.key, oauthRoot+"."):
 			t.fail(e, unguarded)
 		default:
@@ -99,6 +97,9 @@ func (t *translator) oauthProvider(section string) (r oauth.ResourceServer) {
 	r.Issuer, r.JWKSURL, r.DefaultKey = get("issuer"), cmp.Or(get("jwks_uri"), get("jwks_url")), get("default_key")
 	r.Page = oauth.Page{AuthorizationURL: get("authorization_endpoint"), TokenURL: get("token_endpoint"), LogoutURL: get("end_session_endpoint")}
 	r.Algorithms, r.KeyFiles = t.listed(section+".algorithms"), t.assignments(section+".signing_keys")
+	for _, e := range t.takeBelow(section + "." + inlineKeys) {
+		r.Keys = append(r.Keys, oauth.Key{ID: strings.TrimPrefix(e.key, section+"."+inlineKeys+"."), Text: e.value})
+	}
 	r.CA, _ = file(get("https.cacertfile")) // it cannot fail
 
 	query := url.Values{}

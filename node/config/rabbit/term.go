@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// term is an Erlang term. Atoms, numbers, strings and binaries are all scalars.
+// term is an Erlang term. Atoms, numbers, strings and binaries are all scalars. A map is a list of
+// pairs.
 type term struct {
 	kind  termKind
 	text  string // of a scalar
@@ -78,9 +79,11 @@ func (p *termParser) term(depth int) (term, bool) {
 	case depth > maxDepth:
 		return term{}, false
 	case p.eat("["):
-		return p.sequence(list, "]", depth)
+		return p.sequence(list, "]", p.term, depth)
+	case p.eat("#{"):
+		return p.sequence(list, "}", p.association, depth)
 	case p.eat("{"):
-		return p.sequence(tuple, "}", depth)
+		return p.sequence(tuple, "}", p.term, depth)
 	case p.eat("<<"):
 		p.token(termSpace)
 		x, ok := p.quoted()
@@ -102,17 +105,32 @@ func (p *termParser) quoted() (term, bool) {
 	if strings.HasPrefix(s, "'") {
 		return term{text: s[1 : len(s)-1]}, true
 	}
-	s, err := strconv.Unquote(s)
-	return term{text: s}, err == nil
+	var x term
+	for ; ; s = p.token(termQuoted) { // adjacent strings are one
+		part, err := strconv.Unquote(strings.ReplaceAll(s, "\n", `\n`))
+		if x.text += part; err != nil || p.done() || p.rest[0] != '"' {
+			return x, err == nil
+		}
+	}
 }
 
-func (p *termParser) sequence(kind termKind, end string, depth int) (term, bool) {
+// association reads Key => Value.
+func (p *termParser) association(depth int) (term, bool) {
+	key, ok := p.term(depth)
+	if !ok || !p.eat("=>") {
+		return term{}, false
+	}
+	value, ok := p.term(depth)
+	return term{kind: tuple, items: []term{key, value}}, ok
+}
+
+func (p *termParser) sequence(kind termKind, end string, next func(depth int) (term, bool), depth int) (term, bool) {
 	x := term{kind: kind}
 	for !p.eat(end) {
 		if len(x.items) > 0 && !p.eat(",") {
 			return x, false
 		}
-		item, ok := p.term(depth + 1)
+		item, ok := next(depth + 1)
 		if !ok {
 			return x, false
 		}
