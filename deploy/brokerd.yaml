@@ -62,6 +62,8 @@ amqp:
 #    ca: ""
 ## Whether clients are asked for a certificate. request: they may show one, and it must be good then. require: they must. Those who have shown one can log in without a password, with SASL EXTERNAL.
 #    client_certs: none
+## How many authorities may stand between a client's certificate and one in ca. -1 means any number.
+#    max_intermediates: -1
 ## The name in a client's certificate that is its user for SASL EXTERNAL: the common name, the distinguished name of the whole subject as RabbitMQ writes it (CN=orders,O=Example), or the first alternative name of a kind.
 #    user_from: cn
 ## Oldest version of TLS that is accepted.
@@ -498,9 +500,11 @@ auth:
 #    jwks_url: ""
 ## Keys as FILE or KID=FILE: a public key or certificate in PEM, a JWK or a JWK set. A changed file needs no restart.
 #    key_files: []
+## Keys without a file. text is what a key file would hold, and id is optional.
+#    keys: ""
 ## ID of the key for tokens that name none. Without it, every key is tried.
 #    default_key: ""
-## Accepted signatures. The HS algorithms work only with a secret in key_files.
+## Accepted signatures. The HS algorithms work only with a secret in key_files or keys.
 #    algorithms: [RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, ES512, EdDSA, HS256, HS384, HS512]
 ## File with the authorities in PEM for the provider's certificate, in place of the system's.
 #    ca: ""

@@ -22,7 +22,7 @@ func init() {
 // drivers lists every protocol that reaches queues. A new one adds itself here.
 func drivers() []protocolsuite.Driver {
 	return []protocolsuite.Driver{protocolsuite.AMQP091(frontend.AMQP), protocolsuite.Local(),
-		protocolsuite.STOMP(stomp.New(stomp.Options{})), protocolsuite.MQTT(mqtt.New(mqtt.Options{})),
+		protocolsuite.STOMP(stomp.New(stomp.Options{CertLogin: true})), protocolsuite.MQTT(mqtt.New(mqtt.Options{CertificateLogin: true})),
 		protocolsuite.AMQP10(amqp10.New(amqp10.Options{}, nil))}
 }
 

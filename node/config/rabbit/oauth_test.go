@@ -1,11 +1,16 @@
 package rabbit
 
 import (
+	"log/slog"
 	"reflect"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/auth/oauth"
+	"github.com/brokerd/brokerd/test/kit/testtoken"
 )
 
 const withOAuth = `auth_backends.1 = rabbit_auth_backend_oauth2
@@ -64,6 +69,33 @@ func TestOAuthSettingsRefusedByName(t *testing.T) {
 	} {
 		if _, err := conf(withOAuth + key + " = " + value).settings(t); err == nil || !strings.Contains(err.Error(), key) {
 			t.Errorf("%s: %v", key, err)
+		}
+	}
+}
+
+func TestOAuthInAdvancedConfig(t *testing.T) {
+	t.Parallel()
+	key := testtoken.First
+	quoted := strconv.Quote(string(key.PEM()))
+	for _, form := range []string{
+		`{pem, <<"` + strings.ReplaceAll(string(key.PEM()), "\n", "\n    ") + `">>}`,
+		`{pem, <<` + strings.ReplaceAll(quoted, `\n`, `\n" "`) + `>>}`,
+		`{pem_file, "` + key.File(t) + `"}`,
+		`{map, #{<<"kty">> => <<"RSA">>, <<"alg">> => <<"RS256">>, <<"value">> => <<` + quoted + `>>}}`,
+		`{json, ` + strconv.Quote(`{"kty": "RSA", "value": `+quoted+`}`) + `}`,
+	} {
+		tr, err := Read(advanced(`[{rabbit, [{auth_backends, [rabbit_auth_backend_oauth2]}]}, {rabbitmq_auth_backend_oauth2, [
+			{resource_server_id, <<"rabbitmq">>}, {extra_scopes_source, <<"roles">>}, {preferred_username_claims, [<<"mail">>]},
+			{scope_aliases, #{<<"api://Ops.All">> => [<<"rabbitmq.tag:monitoring">>, <<"rabbitmq.read:*/*">>]}},
+			{key_config, [{default_key, <<"first">>}, {peer_verification, verify_peer}, {signing_keys, #{<<"first">> => ` + form + `}}]}]}].`).host(t))
+		must(t, err)
+		c, err := tr.Presets.Config()
+		must(t, err)
+		b, err := oauth.New(c.OAuth2.Options, time.Second, slog.Default())
+		must(t, err)
+		id, err := b.Login(t.Context(), auth.Credentials{Password: key.Token(testtoken.Claims{"mail": "a@b", "roles": "api://Ops.All"})})
+		if must(t, b.Close()); err != nil || id.Name != "a@b" || len(id.Tags) != 1 || !id.AllowsVHost("/") {
+			t.Errorf("%s: got %+v, %v", form, id, err)
 		}
 	}
 }

@@ -107,6 +107,7 @@ var meanings = []struct {
 		"default_pass=a#b=c default_user=007 default_user_tags=management default_permissions.read=^a"},
 	{conf(withTLS + "listeners.tcp = none;ssl_options.verify = verify_peer;ssl_options.versions.1 = tlsv1.3"),
 		"amqp.listen= amqp.tls.listen=:5671 amqp.tls.client_certs=require amqp.tls.min_version=1.3 amqp.tls.user_from=dn amqp.mechanisms=AMQPLAIN,PLAIN,ANONYMOUS"},
+	{conf(withTLS + "ssl_options.verify = verify_peer;ssl_options.depth = 2"), "amqp.tls.max_intermediates=2"},
 	{nil, "default_user_tags=administrator"},
 	{conf("node_tags.zone = a;node_tags.rack = 7"), "node.tags=rack=7,zone=a"},
 	{conf("default_user_tags.monitoring = true"), "default_user_tags=monitoring"},

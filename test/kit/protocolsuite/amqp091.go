@@ -15,12 +15,13 @@ import (
 // AMQP091 drives p, which must speak AMQP 0-9-1, with raw frames.
 func AMQP091(p frontend.Protocol) Driver {
 	return Driver{Title: "AMQP 0-9-1", Protocol: p, Dial: func(n *Node, user string) (Client, error) {
-		nc, err := net.Dial("tcp", n.Server.Addrs(p.Names().Service, false)[0].String())
+		nc, err := n.connect(p)
 		if err != nil {
 			return nil, err
 		}
 		c := &amqpClient{nc: nc, r: bufio.NewReaderSize(nc, frameMax)}
-		b := wire.AppendMethod([]byte(wire.ProtocolHeader), 0, &wire.ConnectionStartOk{Mechanism: "PLAIN", Response: []byte("\x00" + user + "\x00" + user)})
+		mechanism, response := sasl(user)
+		b := wire.AppendMethod([]byte(wire.ProtocolHeader), 0, &wire.ConnectionStartOk{Mechanism: mechanism, Response: response})
 		b = wire.AppendMethod(b, 0, &wire.ConnectionTuneOk{ChannelMax: 1, FrameMax: frameMax})
 		b = wire.AppendMethod(b, 0, &wire.ConnectionOpen{VirtualHost: "/"})
 		b = wire.AppendMethod(b, 1, &wire.ChannelOpen{})

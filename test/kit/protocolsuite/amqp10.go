@@ -19,7 +19,12 @@ const (
 // AMQP10 drives p, which must speak AMQP 1.0, with raw frames. Its envelope is a footer.
 func AMQP10(p frontend.Protocol) Driver {
 	return Driver{Title: p.Names().Title, Protocol: p, Envelope: []byte(footer), Dial: func(n *Node, user string) (Client, error) {
-		c, err := test10.Dial(n.Server.Addrs(p.Names().Service, false)[0].String(), user)
+		nc, err := n.connect(p)
+		if err != nil {
+			return nil, err
+		}
+		mechanism, response := sasl(user)
+		c, err := test10.Login(nc, mechanism, response)
 		return &client10{raw: c}, err
 	}}
 }

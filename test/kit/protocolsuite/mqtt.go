@@ -2,6 +2,7 @@ package protocolsuite
 
 import (
 	"cmp"
+	"net"
 	"strings"
 
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
@@ -19,7 +20,10 @@ func topicOf(queue string) string { return strings.TrimPrefix(queue, sharedPrefi
 // MQTT drives p with version 5. Its envelope is a property that no other protocol has.
 func MQTT(p frontend.Protocol) Driver {
 	return Driver{Title: "MQTT 5-0", Protocol: p, Envelope: textFormat, Topics: true, Dial: func(n *Node, user string) (Client, error) {
-		c := &mqttClient{address: n.Server.Addrs(p.Names().Service, false)[0].String(), user: []byte(user)}
+		c := &mqttClient{dial: func() (net.Conn, error) { return n.connect(p) }}
+		if user != byCertificate {
+			c.user = []byte(user)
+		}
 		return c, c.connect(nil)
 	}}
 }
@@ -28,12 +32,16 @@ var textFormat = wiremqtt.Properties(nil).AddNumber(wiremqtt.PayloadFormat, 1)
 
 type mqttClient struct {
 	raw        *testmqtt.Client
-	address    string
+	dial       func() (net.Conn, error)
 	user, acks []byte
 }
 
-func (c *mqttClient) connect(p wiremqtt.Properties) (err error) {
-	c.raw, err = testmqtt.Dial(c.address, wiremqtt.Connect{Version: wiremqtt.V5, CleanStart: true, User: c.user, Password: c.user, Properties: p})
+func (c *mqttClient) connect(p wiremqtt.Properties) error {
+	nc, err := c.dial()
+	if err != nil {
+		return err
+	}
+	c.raw, err = testmqtt.Connect(nc, wiremqtt.Connect{Version: wiremqtt.V5, CleanStart: true, User: c.user, Password: c.user, Properties: p})
 	return err
 }
 

@@ -3,6 +3,7 @@ package protocolsuite
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"os"
@@ -34,7 +35,8 @@ type Driver struct {
 	// Topics means that the protocol publishes to amq.topic, and consumes only from queues with
 	// sharedPrefix. It cannot reject, and is not told that another consumer has had a message.
 	Topics bool
-	// Dial logs in to the vhost "/". The user's password is its name.
+	// Dial logs in to the vhost "/". The user's password is its name. Without a name it logs in by
+	// certificate, which Protocol must allow.
 	Dial func(n *Node, user string) (Client, error)
 }
 
@@ -69,10 +71,11 @@ type Node struct {
 	Broker *cluster.Broker
 	Server *frontend.Server
 
-	t     *testing.T
-	admin *cluster.Access
-	log   string // the file with the server's log, for Driver.Streams
-	stop  func() // closes the broker, once
+	t      *testing.T
+	admin  *cluster.Access
+	secure *tls.Config // of the next clients; nil for no TLS
+	log    string      // the file with the server's log, for Driver.Streams
+	stop   func()      // closes the broker, once
 }
 
 // openNode opens the broker in dir. It has no server yet.

@@ -2,7 +2,6 @@ package protocolsuite
 
 import (
 	"fmt"
-	"net"
 	"strings"
 
 	"github.com/brokerd/brokerd/frontend"
@@ -12,7 +11,7 @@ import (
 // STOMP drives p, which must speak STOMP 1.2, with raw frames.
 func STOMP(p frontend.Protocol) Driver {
 	return Driver{Title: p.Names().Title, Protocol: p, Dial: func(n *Node, user string) (Client, error) {
-		nc, err := net.Dial("tcp", n.Server.Addrs(p.Names().Service, false)[0].String())
+		nc, err := n.connect(p)
 		if err != nil {
 			return nil, err
 		}

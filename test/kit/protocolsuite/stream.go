@@ -14,13 +14,14 @@ import (
 // Stream drives p, which must speak the stream protocol, with raw frames.
 func Stream(p frontend.Protocol) Driver {
 	return Driver{Title: p.Names().Title, Protocol: p, Streams: true, Dial: func(n *Node, user string) (Client, error) {
-		nc, err := net.Dial("tcp", n.Server.Addrs(p.Names().Service, false)[0].String())
+		nc, err := n.connect(p)
 		if err != nil {
 			return nil, err
 		}
 		c := &streamClient{nc: nc}
+		mechanism, response := sasl(user)
 		c.out = ws.AppendFrame(nil, ws.PeerProperties, uint32(0))
-		c.out = ws.AppendFrame(c.out, ws.SASLAuthenticate, uint32(0), "PLAIN", []byte("\x00"+user+"\x00"+user))
+		c.out = ws.AppendFrame(c.out, ws.SASLAuthenticate, uint32(0), mechanism, response)
 		c.out = ws.AppendFrame(c.out, ws.Tune, uint32(0), uint32(0))
 		if err := c.call(ws.Open, "/"); err != nil {
 			c.Close()

@@ -36,6 +36,7 @@ func Run(t *testing.T, d Driver) {
 		{name: "shutdown", run: shutdown},
 		{name: "user", run: user},
 		{name: "external user", run: externalUser},
+		{"TLS and certificates", frontend.Options{LoginDelay: time.Millisecond}, encrypted},
 		{name: "fairness", run: fairness},
 		{"limits", frontend.Options{MaxConnections: 2, MaxMessageSize: 100}, limits},
 		{"acknowledgement timeout", frontend.Options{ConsumerTimeout: time.Millisecond}, ackTimeout},

@@ -32,7 +32,14 @@ func Dial(address, user string) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{Conn: nc, Out: Handshake(user), Window: math.MaxInt32}
+	return Login(nc, "PLAIN", plain(user))
+}
+
+func plain(user string) []byte { return []byte("\x00" + user + "\x00" + user) }
+
+// Login is Dial with any SASL mechanism on an open socket, which it closes after an error.
+func Login(nc net.Conn, mechanism string, response []byte) (*Client, error) {
+	c := &Client{Conn: nc, Out: handshake(mechanism, response), Window: math.MaxInt32}
 	if _, err := c.Await(wire10.CodeBegin); err != nil {
 		return nil, errors.Join(err, nc.Close())
 	}
@@ -40,8 +47,10 @@ func Dial(address, user string) (*Client, error) {
 }
 
 // Handshake returns all that Dial sends.
-func Handshake(user string) []byte {
-	b := (&wire10.SASLInit{Mechanism: "PLAIN", Response: []byte("\x00" + user + "\x00" + user)}).Append([]byte(wire10.HeaderSASL), 0)
+func Handshake(user string) []byte { return handshake("PLAIN", plain(user)) }
+
+func handshake(mechanism string, response []byte) []byte {
+	b := (&wire10.SASLInit{Mechanism: mechanism, Response: response}).Append([]byte(wire10.HeaderSASL), 0)
 	b = (&wire10.Open{ContainerID: "test", FrameMax: frameMax, ChannelMax: 7}).Append(append(b, wire10.HeaderAMQP...), 0)
 	return (&wire10.BeginSession{HandleMax: math.MaxUint32}).Append(b, 0)
 }

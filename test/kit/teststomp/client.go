@@ -37,9 +37,14 @@ func (c *Client) Send(frames string) error {
 	return err
 }
 
-// Login connects with STOMP 1.2 as a user whose password is its name.
+// Login connects with STOMP 1.2 as a user whose password is its name. For an empty name it sends
+// no credentials.
 func (c *Client) Login(user string) error {
-	err := c.Send(Frame("CONNECT|accept-version:1.2|login:"+user+"|passcode:"+user, ""))
+	head := "CONNECT|accept-version:1.2"
+	if user != "" {
+		head += "|login:" + user + "|passcode:" + user
+	}
+	err := c.Send(Frame(head, ""))
 	if err == nil {
 		_, err = c.Expect("CONNECTED")
 	}
