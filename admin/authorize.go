@@ -163,7 +163,7 @@ type checkedStream struct {
 func (c *checkedStream) Context() context.Context { return c.ctx }
 
 func (c *checkedStream) SendMsg(m any) error {
-	// A node that is cut off would not learn of a lost right. Changes only report their progress.
+	// A node that lags may have missed a lost right. Changes only report their progress.
 	if !c.caller.local && !rules[c.method].change {
 		if err := c.server.opts.Broker.AwaitRights(c.ctx); err != nil {
 			return status.Errorf(codes.Unavailable, "the rights of user '%s' cannot be checked now", c.caller.user.Name)

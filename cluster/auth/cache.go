@@ -65,6 +65,7 @@ type answer struct {
 	account *Account // of a login
 	err     error
 	until   time.Time
+	again   int64 // see due; 0 unless the answer has been in the cache
 }
 
 // find returns a valid or pending answer. If mine is true, the caller must fill it.
@@ -94,6 +95,7 @@ func (c *cache) fill(a *answer, account *Account, err error) {
 	} else if errors.Is(err, ErrLoginRefused) {
 		a.until = time.Now().Add(c.RefusalTTL)
 	}
+	a.again = steady() + int64(max(time.Until(a.until), minRefresh))
 	close(a.done)
 }
 

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -205,4 +206,4 @@ func (r *Remote) warn(c Credentials, err error) {
 func steady() int64 { return clock.Steady(time.Now()) }
 
 // due returns when a connection repeats the request, by steady.
-func (a *answer) due() int64 { return steady() + int64(max(time.Until(a.until), minRefresh)) }
+func (a *answer) due() int64 { return cmp.Or(a.again, steady()+int64(minRefresh)) }

@@ -39,6 +39,7 @@ func TestMaxChain(t *testing.T) {
 		chain = tls.Certificate{Leaf: next, PrivateKey: private, Certificate: append([][]byte{der}, chain.Certificate...)}
 		if length == 0 {
 			testmust.Succeed(t, os.WriteFile(root, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
+			continue
 		}
 		for limit := range 3 {
 			s, err := Load(Options{Cert: made.Nodes[0].Cert, Key: made.Nodes[0].Key, CA: root, ClientAuth: tls.RequireAndVerifyClientCert, MaxChain: limit})

@@ -19,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/test10"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/teststomp"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func run(t *testing.T, nodes int, test func(*testing.T, *site)) {
@@ -69,7 +70,7 @@ func TestDemotedAdministratorNeedsPermissions(t *testing.T) {
 	})
 }
 
-func TestCutOffNodeShowsNothingToADeletedUser(t *testing.T) {
+func TestLaggingNodeShowsNothingToADeletedUser(t *testing.T) {
 	run(t, 3, func(t *testing.T, s *site) {
 		rates := must(adminv1.NewWatchServiceClient(s.admin).WatchRates(s.as(operator), &adminv1.WatchRatesRequest{LocalOnly: true}))
 		must(rates.Recv())
@@ -80,13 +81,28 @@ func TestCutOffNodeShowsNothingToADeletedUser(t *testing.T) {
 			}
 		})
 		time.Sleep(3 * time.Second) // until all nodes vote
-		s.Isolate(s.node)
+		s.node.HangDisk()
 		check(s.broker.DeleteUser(s.ctx, operator))
 		deleted := time.Now()
 		if time.Sleep(20 * time.Second); watches() {
 			t.Error("the call goes on")
 		} else if late := last.Sub(deleted); late > time.Second {
 			t.Errorf("the user got an answer %v after the deletion", late)
+		}
+	})
+}
+
+func TestWorkEndsWhenItsNodeLearnsOfTheLoss(t *testing.T) {
+	run(t, 3, func(t *testing.T, s *site) {
+		receives := table["MQTT clean session"].start(s, "t")
+		time.Sleep(3 * time.Second) // until all nodes vote
+		before := receives()
+		s.Isolate(s.node)
+		permitTopics("", "")(s, tenant)
+		s.Heal()
+		testwait.Until(t, "the change arrives", func() bool { return s.node.Broker().State().TopicPermission(tenant, "/", topics) != nil })
+		if time.Sleep(time.Second); !before || receives() {
+			t.Errorf("the subscription works before: %v, and afterwards: %v", before, receives())
 		}
 	})
 }

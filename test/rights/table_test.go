@@ -82,7 +82,11 @@ func TestWorkEndsWithItsRight(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			testcluster.Run(t, func(t *testing.T) {
-				s, probes := start(t, 2, w.backend), map[string]probe{}
+				nodes := 1 // each node asks providers by itself
+				if w.backend == stored {
+					nodes = 2
+				}
+				s, probes := start(t, nodes, w.backend), map[string]probe{}
 				for i, name := range slices.Sorted(maps.Keys(table)) {
 					probes[name] = table[name].start(s, fmt.Sprint("w", i))
 				}
