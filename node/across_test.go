@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -15,25 +15,25 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestAcross uses what one node has from the others.
 func TestAcross(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
-	t.Run("recent history", c.recentHistory)
-	t.Run("delayed messages", c.delayed)
-	t.Run("direct replies", c.directReplies)
-	t.Run("alarms", c.alarms)
-	t.Run("expiry", c.expiry)
-	t.Run("auto-delete", c.autoDelete)
-	t.Run("policies", c.policies)
-	t.Run("exclusive queues", c.exclusive)
-	t.Run("firehose", c.firehose)
-	t.Run("limits", c.limits)
-	t.Run("events", c.events)
-	t.Run("dead letters for a node that is down", c.deadLetters)
+	onThree(t, "recent history", (*three).recentHistory)
+	onThree(t, "delayed messages", (*three).delayed)
+	onThree(t, "direct replies", (*three).directReplies)
+	onThree(t, "alarms", (*three).alarms)
+	onThree(t, "expiry", (*three).expiry)
+	onThree(t, "auto-delete", (*three).autoDelete)
+	onThree(t, "policies", (*three).policies)
+	onThree(t, "exclusive queues", (*three).exclusive)
+	onThree(t, "firehose", (*three).firehose)
+	onThree(t, "limits", (*three).limits)
+	onThree(t, "events", (*three).events)
+	onThree(t, "dead letters for a node that is down", (*three).deadLetters)
 }
 
 func (c *three) recentHistory(t *testing.T) {
@@ -128,8 +128,8 @@ func (c *three) alarms(t *testing.T) {
 	ch := newChannel(t, conn)
 	ch.declare("blocked", nil)
 	ch.send("", "blocked", nil, "before")
-	defer c.nodes[1].Broker().Cluster().SetAlarms(nil) // also after a failure: connections that are blocked cannot be closed
-	c.nodes[1].Broker().Cluster().SetAlarms([]string{"memory"})
+	defer c.node(1).Broker().Cluster().SetAlarms(nil) // also after a failure: connections that are blocked cannot be closed
+	c.node(1).Broker().Cluster().SetAlarms([]string{"memory"})
 	next := func(active bool, reason string) {
 		t.Helper()
 		select {
@@ -153,7 +153,7 @@ func (c *three) alarms(t *testing.T) {
 		t.Error("a message was taken while a node was short of memory")
 	default:
 	}
-	c.nodes[1].Broker().Cluster().SetAlarms(nil)
+	c.node(1).Broker().Cluster().SetAlarms(nil)
 	next(false, "")
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -170,7 +170,7 @@ func (c *three) expiry(t *testing.T) {
 	a.declare("unused", arguments)
 	on := c.dial(t, 2)
 	gone := func(queue string) func() bool { // asking over AMQP would be a use
-		return func() bool { return c.nodes[2].Broker().State().Queue("/", queue) == nil }
+		return func() bool { return c.node(2).Broker().State().Queue("/", queue) == nil }
 	}
 	testwait.Until(t, "end of the queue that nobody uses", gone("unused"))
 	if ready(on, "used") < 0 {
@@ -224,7 +224,7 @@ func (c *three) policies(t *testing.T) {
 	a.declare("ruled.dead", nil)
 	set := func(definition string) {
 		t.Helper()
-		_, err := c.nodes[2].Broker().PutPolicy(t.Context(), meta.Policy{
+		_, err := c.node(2).Broker().PutPolicy(t.Context(), meta.Policy{
 			VHost: "/", Name: "rule", Pattern: "^ruled$", ApplyTo: "queues", Definition: []byte(definition)})
 		b.must(err)
 	}
@@ -250,7 +250,7 @@ func (c *three) policies(t *testing.T) {
 	set(`{"message-ttl": 1}`)
 	b.send("", "ruled", nil, "short-lived")
 	has(3) // those that were there before do not get a deadline
-	b.must(c.nodes[1].Broker().DeletePolicy(t.Context(), "/", "rule", false))
+	b.must(c.node(1).Broker().DeletePolicy(t.Context(), "/", "rule", false))
 	b.send("", "ruled", nil, "7", "8")
 	has(5)
 }
@@ -289,7 +289,7 @@ func (c *three) exclusive(t *testing.T) {
 func (c *three) firehose(t *testing.T) {
 	set := func(on bool) {
 		t.Helper()
-		if _, err := c.nodes[0].Broker().PutVHost(t.Context(), meta.VHost{Name: "/", Tracing: on}); err != nil {
+		if _, err := c.node(0).Broker().PutVHost(t.Context(), meta.VHost{Name: "/", Tracing: on}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -320,7 +320,7 @@ func (c *three) firehose(t *testing.T) {
 
 // limits sets limits that count what clients have on all nodes.
 func (c *three) limits(t *testing.T) {
-	boss := c.nodes[0].Broker()
+	boss := c.node(0).Broker()
 	must := func(_ bool, err error) {
 		t.Helper()
 		if err != nil {
@@ -331,7 +331,7 @@ func (c *three) limits(t *testing.T) {
 	must(boss.PutUser(t.Context(), "few", cluster.Secret{Password: "pw"}, nil))
 	must(boss.SetPermission(t.Context(), meta.Permission{User: "few", VHost: "small", Configure: ".*", Write: ".*", Read: ".*"}))
 	dial := func(i int) (*amqp.Connection, error) {
-		conn, err := amqp.Dial("amqp://few:pw@" + c.nodes[i].Addrs()[0] + "/small")
+		conn, err := c.DialAMQP("amqp://few:pw@" + c.node(i).Addrs()[0] + "/small")
 		if err == nil {
 			t.Cleanup(func() { _ = conn.Close() })
 		}
@@ -379,7 +379,7 @@ func (c *three) limits(t *testing.T) {
 		return err == nil
 	})
 	c.start(1)
-	c.linked()
+	c.AwaitLinks()
 }
 
 // events has each node make changes: every one is told once, with the user who made it.
@@ -396,7 +396,7 @@ func (c *three) events(t *testing.T) {
 		ch.declare(name, nil)
 		_, err := ch.QueueDelete(name, false, false, false)
 		ch.must(err)
-		_, err = c.nodes[i].Broker().PutVHost(membership.WithActor(t.Context(), fmt.Sprint("boss", i)), meta.VHost{Name: name})
+		_, err = c.node(i).Broker().PutVHost(membership.WithActor(t.Context(), fmt.Sprint("boss", i)), meta.VHost{Name: name})
 		ch.must(err)
 		want = append(want, "queue.created "+name+" guest", "queue.deleted "+name+" guest", fmt.Sprint("vhost.created ", name, " boss", i))
 	}
@@ -448,7 +448,7 @@ func (c *three) deadLetters(t *testing.T) {
 	}
 	c.stop(0) // what waits for node 2 is safe in the log, as part of the queue that it comes from
 	c.start(0)
-	testwait.Until(t, "link", func() bool { return c.nodes[1].Broker().Cluster().Reachable(c.id(0)) })
+	testwait.Until(t, "link", func() bool { return c.node(1).Broker().Cluster().Reachable(c.id(0)) })
 	var rejecting sync.WaitGroup
 	reject := func(d <-chan amqp.Delivery) {
 		rejecting.Go(func() {
@@ -469,7 +469,7 @@ func (c *three) deadLetters(t *testing.T) {
 		if ready(conn, "rejecting") != 0 {
 			return false
 		}
-		for def, s := range c.nodes[0].Broker().LedQueues() {
+		for def, s := range c.node(0).Broker().LedQueues() {
 			if def.Name == "rejecting" {
 				return s.Unacked == 0
 			}
@@ -497,40 +497,42 @@ func (c *three) deadLetters(t *testing.T) {
 // node takes messages for it then.
 func TestGoneEverywhere(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
-	owner, conn, publisher := c.channel(t, 0), c.dial(t, 1), c.channel(t, 2)
-	returns := publisher.NotifyReturn(make(chan amqp.Return, 1))
-	for n := range rounds(80) {
-		name := fmt.Sprint("brief", n)
-		owner.declare(name, nil)
-		getter, err := conn.Channel()
-		if err != nil {
-			t.Fatal(err)
+	testcluster.Run(t, func(t *testing.T) {
+		c := newThree(t)
+		owner, conn, publisher := c.channel(t, 0), c.dial(t, 1), c.channel(t, 2)
+		returns := publisher.NotifyReturn(make(chan amqp.Return, 1))
+		for n := range rounds(80) {
+			name := fmt.Sprint("brief", n)
+			owner.declare(name, nil)
+			getter, err := conn.Channel()
+			if err != nil {
+				t.Fatal(err)
+			}
+			deleted := make(chan error, 1)
+			go func() {
+				_, err := owner.QueueDelete(name, false, false, false)
+				deleted <- err
+			}()
+			for err == nil {
+				_, _, err = getter.Get(name, true)
+			}
+			var e *amqp.Error
+			if !errors.As(err, &e) || e.Code != amqp.NotFound {
+				t.Fatalf("get: %v", err)
+			}
+			confirm, err := publisher.PublishWithDeferredConfirm("", name, true, false, amqp.Publishing{Body: []byte("late")})
+			if err != nil {
+				t.Fatal(err)
+			}
+			confirm.Wait()
+			select {
+			case <-returns:
+			default:
+				t.Fatalf("round %d: node 2 took a message for a queue of which node 1 said that it does not exist", n)
+			}
+			if err := <-deleted; err != nil {
+				t.Fatal(err)
+			}
 		}
-		deleted := make(chan error, 1)
-		go func() {
-			_, err := owner.QueueDelete(name, false, false, false)
-			deleted <- err
-		}()
-		for err == nil {
-			_, _, err = getter.Get(name, true)
-		}
-		var e *amqp.Error
-		if !errors.As(err, &e) || e.Code != amqp.NotFound {
-			t.Fatalf("get: %v", err)
-		}
-		confirm, err := publisher.PublishWithDeferredConfirm("", name, true, false, amqp.Publishing{Body: []byte("late")})
-		if err != nil {
-			t.Fatal(err)
-		}
-		confirm.Wait()
-		select {
-		case <-returns:
-		default:
-			t.Fatalf("round %d: node 2 took a message for a queue of which node 1 said that it does not exist", n)
-		}
-		if err := <-deleted; err != nil {
-			t.Fatal(err)
-		}
-	}
+	})
 }

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"bytes"
@@ -13,6 +13,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	. "github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -58,7 +59,7 @@ func TestDamageHasRemedy(t *testing.T) {
 	if err := testnode.Close(n); err != nil {
 		t.Fatal(err)
 	}
-	damageFiles(t, filepath.Join(messagesDir(cfg.DataDir), "values", "*.vlog"), 100)
+	damageFiles(t, filepath.Join(MessagesDir(cfg.DataDir), "values", "*.vlog"), 100)
 
 	var log bytes.Buffer
 	n = open(&log)

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"bytes"
@@ -84,13 +84,12 @@ func (c *three) expectIDs(t *testing.T, queue string, n int) {
 // TestDeduplicationAcross publishes repetitions by way of all nodes to exchanges that drop them.
 func TestDeduplicationAcross(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
-	t.Run("at once", c.repeatAtOnce)
-	t.Run("kinds", c.repeatKinds)
-	t.Run("order", c.orderPastSequencer)
-	t.Run("restart", c.repeatAfterRestart)
-	t.Run("drain", c.repeatWhileDraining)
-	t.Run("removal", c.repeatAfterRemoval)
+	onThree(t, "at once", (*three).repeatAtOnce)
+	onThree(t, "kinds", (*three).repeatKinds)
+	onThree(t, "order", (*three).orderPastSequencer)
+	onThree(t, "restart", (*three).repeatAfterRestart)
+	onThree(t, "drain", (*three).repeatWhileDraining)
+	onThree(t, "removal", (*three).repeatAfterRemoval)
 }
 
 // repeatAtOnce has six publishers publish the same messages at the same time.
@@ -274,7 +273,7 @@ func (c *three) repeatAfterRestart(t *testing.T) {
 	c.stop(2)
 	send(1, 1, false)
 	c.start(2)
-	c.linked()
+	c.AwaitLinks()
 	send(1, 20, true)
 	send(2, 20, true)
 	for _, q := range queues {
@@ -308,7 +307,7 @@ func (c *three) repeatWhileDraining(t *testing.T) {
 			}
 		})
 	}
-	err := c.nodes[1].Broker().Leaders().Drain(ctx)
+	err := c.node(1).Broker().Leaders().Drain(ctx)
 	close(stop)
 	work.Wait()
 	if err != nil {
@@ -317,7 +316,7 @@ func (c *three) repeatWhileDraining(t *testing.T) {
 	if g := c.guardOf("moving"); g == home || g == "" {
 		t.Errorf("the sequencer is on node %q after the drain", g)
 	}
-	if err := c.nodes[1].Broker().Leaders().Resume(ctx); err != nil {
+	if err := c.node(1).Broker().Leaders().Resume(ctx); err != nil {
 		t.Fatal(err)
 	}
 	n := max(sent[0], sent[1])
@@ -344,7 +343,7 @@ func (c *three) repeatAfterRemoval(t *testing.T) {
 	ch.bind("orphans", "", "orphan")
 	gone := c.id(2)
 	c.stop(2)
-	if _, err := c.nodes[0].Broker().Meta().Propose(t.Context(), meta.RemoveNode{Node: gone, Force: true}); err != nil {
+	if _, err := c.node(0).Broker().Meta().Propose(t.Context(), meta.RemoveNode{Node: gone, Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	testwait.Until(t, "sequencer on another node", func() bool { g := c.guardOf("orphan"); return g != gone && g != "" })
@@ -363,7 +362,7 @@ func (c *three) repeatAfterRemoval(t *testing.T) {
 	c.stop(heir)
 	c.start(heir)
 	testwait.Until(t, "link", func() bool {
-		return c.nodes[0].Broker().Cluster().Reachable(c.id(1)) && c.nodes[1].Broker().Cluster().Reachable(c.id(0))
+		return c.node(0).Broker().Cluster().Reachable(c.id(1)) && c.node(1).Broker().Cluster().Reachable(c.id(0))
 	})
 	send()
 	c.expectIDs(t, "orphans", 1)

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"errors"
@@ -59,7 +59,7 @@ func TestIdleConnectionsLeaveDescriptors(t *testing.T) {
 			t.Fatal("more connections than descriptors")
 		}
 	}
-	if got := n.notReady(); !strings.Contains(got, "file descriptors") {
+	if got := n.NotReady(); !strings.Contains(got, "file descriptors") {
 		t.Errorf("health says %q", got)
 	}
 	for range 200 {
@@ -75,6 +75,6 @@ func TestIdleConnectionsLeaveDescriptors(t *testing.T) {
 	for _, c := range idle {
 		_ = c.Close()
 	}
-	testwait.Until(t, "ready again", func() bool { return n.notReady() == "" })
+	testwait.Until(t, "ready again", func() bool { return n.NotReady() == "" })
 	dial(t, "amqp://guest:guest@"+n.Addrs()[0], amqp.Config{})
 }

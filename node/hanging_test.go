@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -14,26 +15,27 @@ import (
 // what it has confirmed before is there afterwards.
 func TestStopBesideHangingNodes(t *testing.T) {
 	t.Parallel()
-	q := newQuorum(t)
-	ch := q.channel(t, 0)
-	ch.send("", "q", nil, "a", "b")
-	for _, p := range q.proxies {
-		p.Stall()
-		defer p.Resume()
-	}
-	unsure, err := ch.PublishWithDeferredConfirm("", "q", false, false, amqp.Publishing{Body: []byte("unsure")})
-	ch.must(err)
-	testwait.Returned(t, "the node to stop", func() { q.stop(0) })
-	testwait.Closed(t, "the publisher to learn of it", unsure.Done())
-	if unsure.Acked() {
-		t.Error("a message was confirmed that no other node has")
-	}
-	for _, p := range q.proxies {
-		p.Drop()
-	}
-	q.start(0)
-	q.wait("all are level again", 0, "0 1 2")
-	if got := fmt.Sprint(bodies(take(t, q.channel(t, 0).consume("q", "c"), 2))); got != "[a b]" {
-		t.Errorf("messages %s, want [a b]", got)
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		q := newQuorum(t)
+		ch := q.channel(t, 0)
+		ch.send("", "q", nil, "a", "b")
+		for _, n := range q.Nodes {
+			q.Isolate(n)
+		}
+		unsure, err := ch.PublishWithDeferredConfirm("", "q", false, false, amqp.Publishing{Body: []byte("unsure")})
+		ch.must(err)
+		testwait.Returned(t, "the node to stop", func() { q.stop(0) })
+		testwait.Closed(t, "the publisher to learn of it", unsure.Done())
+		if unsure.Acked() {
+			t.Error("a message was confirmed that no other node has")
+		}
+		q.resetLinks(0)
+		q.resetLinks(1)
+		q.Heal()
+		q.start(0)
+		q.wait("all are level again", 0, "0 1 2")
+		if got := fmt.Sprint(bodies(take(t, q.channel(t, 0).consume("q", "c"), 2))); got != "[a b]" {
+			t.Errorf("messages %s, want [a b]", got)
+		}
+	})
 }

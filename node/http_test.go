@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"crypto/tls"
@@ -19,20 +19,22 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/internal/certs"
+	. "github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/memnet"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// startNode starts a node on free ports; edit changes its configuration before.
+// startNode starts a node that serves HTTP; edit may be nil.
 func startNode(t testing.TB, edit func(*config.Config)) *Node {
 	t.Helper()
-	cfg := testnode.Config(t.TempDir())
-	cfg.HTTP.Listen = "127.0.0.1:0"
-	if edit != nil {
-		edit(cfg)
-	}
-	return testnode.Run(t, Start, cfg)
+	return testcluster.StartOne(t, func(cfg *config.Config) {
+		if cfg.HTTP.Listen = "127.0.0.1:0"; edit != nil {
+			edit(cfg)
+		}
+	}).Node()
 }
 
 // get returns the code and body of an answer.
@@ -45,7 +47,7 @@ func get(t testing.TB, n *Node, path, user, password string) (int, string) {
 	if user != "" {
 		r.SetBasicAuth(user, password)
 	}
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: memnet.DialContext}}
 	resp, err := client.Do(r)
 	if err != nil {
 		t.Fatal(err)
@@ -60,7 +62,7 @@ func get(t testing.TB, n *Node, path, user, password string) (int, string) {
 
 func dial(t testing.TB, url string, config amqp.Config) *amqp.Connection {
 	t.Helper()
-	c, err := amqp.DialConfig(url, config)
+	c, err := memnet.DialAMQP(url, config)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,12 +110,12 @@ func TestHTTP(t *testing.T) {
 			t.Errorf("profiles as %q: %d %s, want %d", c.user, code, body, c.code)
 		}
 	}
-	n.shortages.Store(&shortages{disk: true, memory: true})
-	if got := n.notReady(); got != "" {
+	n.SeemShort(true)
+	if got := n.NotReady(); got != "" {
 		t.Errorf("alarms keep consumers away: %q", got)
 	}
-	n.shortages.Store(&shortages{})
-	n.phase.Store(phaseStopping)
+	n.SeemShort(false)
+	n.SeemStopping()
 	if code, body := get(t, n, "/health/ready", "", ""); code != 503 || !strings.Contains(body, "the node is stopping") {
 		t.Errorf("stopping: %d %s", code, body)
 	}
@@ -147,7 +149,7 @@ func TestClusterCertificateIsShown(t *testing.T) {
 	n := startNode(t, func(cfg *config.Config) {
 		cfg.Cluster.TLS = config.ClusterTLS{CA: c.CA, Cert: c.Nodes[0].Cert, Key: c.Nodes[0].Key}
 	})
-	shown := host{n}.Certificates()
+	shown := n.Host().Certificates()
 	if len(shown) != 1 || shown[0].Listener != "cluster.tls" || shown[0].Subject != "CN=one" || time.Until(shown[0].Expires) > time.Hour {
 		t.Errorf("certificates: %+v", shown)
 	}
@@ -159,7 +161,7 @@ func TestDiskAlarmComesFirst(t *testing.T) {
 	t.Parallel()
 	for set, want := range map[int64]int64{0: 0, 1 << 20: 64 << 20, 100 << 20: 100 << 20} {
 		n := startNode(t, func(cfg *config.Config) { cfg.Store.MinFree = set })
-		if got := (host{n}).Usage().DiskMin; got != want {
+		if got := n.Host().Usage().DiskMin; got != want {
 			t.Errorf("store.min_free %d: publishers are blocked below %d, want %d", set, got, want)
 		}
 	}
@@ -266,7 +268,7 @@ func BenchmarkSnapshot(b *testing.B) {
 		}
 	}
 	for b.Loop() {
-		if s := n.snapshot(); s.Queues.Queues != queues {
+		if s := n.Snapshot(); s.Queues.Queues != queues {
 			b.Fatalf("%d queues", s.Queues.Queues)
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -20,6 +20,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	. "github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -28,7 +29,7 @@ import (
 )
 
 // guestOf logs the default user in.
-func guestOf(n *Node) *auth.Identity { return orPanic(n.broker.AuthenticateExternal("guest", true)) }
+func guestOf(n *Node) *auth.Identity { return orPanic(n.Broker().AuthenticateExternal("guest", true)) }
 
 // tagBackend accepts any name with the password "tag-X" and gives it the tag X. Its identities may
 // use names and topics that begin with "own" in the vhost "/".
@@ -74,13 +75,13 @@ func startNamesakes(t *testing.T) (c namesakes) {
 			cfg.Node.Name, cfg.Cluster.Join, cfg.Auth.SharedNames = name, join, true
 			cfg.Admin.Listen, cfg.HTTP.Listen = "127.0.0.1:0", "127.0.0.1:0"
 		}))
-		b := c[i].broker
+		b := c[i].Broker()
 		b.Backends().Append(tagBackend{})
 		join = []string{b.State().Node(b.NodeID()).Address}
 	}
-	b, ctx := c[0].broker, t.Context()
+	b, ctx := c[0].Broker(), t.Context()
 	testwait.Until(t, "the nodes are linked", func() bool {
-		return b.Cluster().Reachable(c[1].broker.NodeID()) && c[1].broker.Cluster().Reachable(b.NodeID())
+		return b.Cluster().Reachable(c[1].Broker().NodeID()) && c[1].Broker().Cluster().Reachable(b.NodeID())
 	})
 	secret := cluster.Secret{Password: storedPassword, Algorithm: meta.HashSHA256}
 	orPanic(b.PutUser(ctx, "admin", secret, []string{"administrator", "impersonator"}))
@@ -181,7 +182,7 @@ func (c namesakes) testGRPC(t *testing.T) {
 	}
 	conn, ctx := c.admin(t, "tag-administrator")
 	orPanic(adminv1.NewVHostServiceClient(conn).PutVHost(ctx, &adminv1.PutVHostRequest{Vhost: &adminv1.VHost{Name: "new"}}))
-	if c[0].broker.State().Permission("admin", "new") != nil {
+	if c[0].Broker().State().Permission("admin", "new") != nil {
 		t.Error("the stored user got permissions in a vhost that another identity created")
 	}
 }
@@ -237,7 +238,7 @@ func (c namesakes) testHTTP(t *testing.T) {
 				t.Errorf("%s %s with password %s: %s", step.method, step.path, password, got)
 			}
 		}
-		if err := c[0].administrator("admin", password, true); (err == nil) != (password == storedPassword) {
+		if err := c[0].Administrator(t.Context(), auth.Credentials{Name: "admin", Password: password, Loopback: true}); (err == nil) != (password == storedPassword) {
 			t.Errorf("profiling with password %s: %v", password, err)
 		}
 	}
@@ -273,10 +274,10 @@ func (c namesakes) testConsumers(t *testing.T) {
 
 func (c namesakes) testDeletion(t *testing.T) {
 	stored := orPanic(c.connect(t, 0, storedPassword, ""))
-	testmust.Succeed(t, c[0].broker.SetUserLimits(t.Context(), "admin", cluster.Limits{cluster.MaxConnections: 0}))
+	testmust.Succeed(t, c[0].Broker().SetUserLimits(t.Context(), "admin", cluster.Limits{cluster.MaxConnections: 0}))
 	foreign, err := c.connect(t, 0, foreignPassword, "")
 	testmust.Succeed(t, err)
-	testmust.Succeed(t, c[0].broker.DeleteUser(t.Context(), "admin"))
+	testmust.Succeed(t, c[0].Broker().DeleteUser(t.Context(), "admin"))
 	testwait.Until(t, "the deleted user's connection is closed", stored.IsClosed)
 	if _, err := foreign.Channel(); err != nil {
 		t.Errorf("the other backend's connection: %v", err)

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"bytes"
@@ -8,6 +8,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	. "github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testnode"
@@ -34,16 +35,16 @@ func TestLogExchange(t *testing.T) {
 	}))
 	b := testnode.Run(t, Start, testnode.Config(t.TempDir(), func(c *config.Config) {
 		c.Node.Name, c.Log.Exchange = "b", "warn"
-		c.Cluster.Join = []string{a.broker.State().Node(a.broker.NodeID()).Address}
+		c.Cluster.Join = []string{a.Broker().State().Node(a.Broker().NodeID()).Address}
 	}))
-	testwait.Until(t, "the nodes are linked", func() bool { return b.broker.Cluster().Reachable(a.broker.NodeID()) })
+	testwait.Until(t, "the nodes are linked", func() bool { return b.Broker().Cluster().Reachable(a.Broker().NodeID()) })
 	conn := orPanic(amqp.Dial("amqp://" + a.Addrs()[0]))
 	defer conn.Close()
 	ch := orPanic(conn.Channel())
 	testmust.Succeed(t, ch.ExchangeDeclare("amq.rabbitmq.log", "topic", true, false, true, false, nil))
 	for _, n := range []*Node{a, b, a, b, a} {
-		n.log.Info("marker below the level")
-		n.log.Warn("marker")
+		n.Log().Info("marker below the level")
+		n.Log().Warn("marker")
 		var m amqp.Delivery
 		testwait.Until(t, "the line arrives", func() bool {
 			var err error
@@ -54,9 +55,9 @@ func TestLogExchange(t *testing.T) {
 			}
 			return bytes.Contains(m.Body, []byte("marker"))
 		})
-		if m.RoutingKey != "warning" || m.Headers["node"] != n.cfg.Node.Name || m.ContentType != "text/plain" ||
+		if m.RoutingKey != "warning" || m.Headers["node"] != n.Name() || m.ContentType != "text/plain" ||
 			m.Timestamp.IsZero() || m.DeliveryMode != 0 {
-			t.Errorf("from node %s: %+v", n.cfg.Node.Name, m)
+			t.Errorf("from node %s: %+v", n.Name(), m)
 		}
 	}
 }

@@ -1,22 +1,14 @@
-package node
+package node_test
 
 import (
-	"runtime"
 	"runtime/debug"
 	"testing"
 
-	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestMain(m *testing.M) {
-	testwait.OverlapBy(12)
-	meta.UseCheapHashes()
-	testdir.PreferMemory()
-	// Dozens of nodes share this process. With few threads, a busy machine would give it so little
-	// CPU time that their leaders lose their leases.
-	runtime.GOMAXPROCS(max(8, runtime.GOMAXPROCS(0)))
+	testwait.OverlapBy(4)
 	debug.SetGCPercent(200)
 	m.Run()
 }

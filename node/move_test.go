@@ -2,7 +2,7 @@
 
 // These tests keep all processors busy for half a minute, so a plain go test leaves them out.
 
-package node
+package node_test
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -98,7 +99,7 @@ func (x *traffic) life(i, prefetch int) bool {
 		return false
 	default:
 	}
-	conn, err := amqp.Dial("amqp://guest:guest@" + x.c.addr(i) + "/")
+	conn, err := x.c.DialAMQP("amqp://guest:guest@" + x.c.addr(i) + "/")
 	if err != nil {
 		return true
 	}
@@ -338,7 +339,11 @@ func TestMoveUnderLoad(t *testing.T) {
 // TestMoveWithFaults has a queue move while links are cut and nodes restart: nothing that was
 // confirmed is lost, and the queues always go on.
 func TestMoveWithFaults(t *testing.T) {
-	c := newThree(t)
+	var proxies []*testnet.Proxy
+	c := newThree(t, func(cfg *config.Config) {
+		p := testnet.NewProxy(t, cfg.Cluster.Listen)
+		proxies, cfg.Cluster.Advertise = append(proxies, p), p.Address()
+	})
 	list := []*traffic{startTraffic(c, "alone", true, true, 0), startTraffic(c, "shared", true, false, 0)}
 	for n := range rounds(12) {
 		x := list[n%2]
@@ -362,13 +367,13 @@ func TestMoveWithFaults(t *testing.T) {
 			moving.Wait()
 			c.start(to)
 		default:
-			cut := c.proxies[[]int{from, to}[rand.IntN(2)]]
+			cut := proxies[[]int{from, to}[rand.IntN(2)]]
 			cut.Cut()
 			time.Sleep(rand.N(500 * time.Millisecond))
 			cut.Mend()
 		}
 		moving.Wait()
-		c.linked()
+		c.AwaitLinks()
 		for _, x := range list {
 			x.progress(300)
 		}
@@ -391,7 +396,7 @@ func TestFormerLeaderStops(t *testing.T) {
 		list[1].client(i%2, 10+100*i)
 	}
 	for range rounds(4) {
-		for _, n := range c.nodes { // a queue that moves just after a node has come cannot know what that one's clients had
+		for _, n := range c.nodes() { // a queue that moves just after a node has come cannot know what that one's clients had
 			testwait.Until(t, "all nodes to be there for a while", func() bool { return n.Broker().Cluster().Steady(time.Second) })
 		}
 		for _, x := range list {
@@ -404,7 +409,7 @@ func TestFormerLeaderStops(t *testing.T) {
 			x.progress(300)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 4*patience) // until all consumers have another way, which takes a busy machine a while
-		if err := c.nodes[2].Broker().Leaders().Drain(ctx); err != nil {
+		if err := c.node(2).Broker().Leaders().Drain(ctx); err != nil {
 			t.Fatal(err)
 		}
 		cancel()
@@ -413,7 +418,7 @@ func TestFormerLeaderStops(t *testing.T) {
 			x.progress(300)
 		}
 		c.start(2)
-		c.linked()
+		c.AwaitLinks()
 	}
 	for _, x := range list {
 		close(x.stop)
@@ -430,7 +435,7 @@ func TestFormerLeaderStops(t *testing.T) {
 func (c *three) declare(queue string) {
 	c.t.Helper()
 	testwait.Until(c.t, "queue "+queue, func() bool {
-		conn, err := amqp.Dial("amqp://guest:guest@" + c.addr(0) + "/")
+		conn, err := c.DialAMQP("amqp://guest:guest@" + c.addr(0) + "/")
 		if err != nil {
 			return false
 		}

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"errors"
@@ -19,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -66,7 +67,7 @@ func (c *three) awaitFull(t *testing.T, i int, queue string, length int) {
 	t.Helper()
 	conn := c.dial(t, i)
 	testwait.Until(t, fmt.Sprint(queue, " is full at ", length), func() bool {
-		held, _ := c.nodes[i].server.Held()
+		held, _ := c.node(i).Server().Held()
 		return slices.ContainsFunc(held, func(h frontend.HeldConnection) bool { return h.Queue == queue }) && ready(conn, queue) == length
 	})
 }
@@ -78,33 +79,30 @@ func awaitBlocking(t *testing.T, notices <-chan amqp.Blocking, reason string) {
 }
 
 func (c *three) publishAsOperator(t *testing.T, queue string) error {
-	n := c.nodes[1]
-	_, _, err := n.server.Publish(t.Context(), c.access(1), guestOf(n), "/", frontend.Message{RoutingKey: queue, Properties: []byte{0, 0}})
+	n := c.node(1)
+	_, _, err := n.Server().Publish(t.Context(), c.access(1), guestOf(n), "/", frontend.Message{RoutingKey: queue, Properties: []byte{0, 0}})
 	return err
 }
 
 func (c *three) awaitPage(t *testing.T, path, want string) {
 	t.Helper()
 	testwait.Until(t, path+" shows "+want, func() bool {
-		_, body := get(t, c.nodes[1], path, "guest", "guest")
+		_, body := get(t, c.node(1), path, "guest", "guest")
 		return strings.Contains(body, want)
 	})
 }
 
-func servingHTTP(cfg *config.Config) { cfg.HTTP.Listen = "127.0.0.1:0" }
-
 func TestBlockPublish(t *testing.T) {
 	t.Parallel()
-	c := newThree(t, servingHTTP)
-	for name, run := range map[string]func(t *testing.T, ch *channel, q string){
-		"any node": c.blockAnyNode, "republish": c.blockRepublish, "transaction": c.blockTransaction, "dead letters": c.blockDeadLetters,
-		"policy": c.blockByPolicy, "close": c.blockAndClose, "deduplication": c.blockBehindSequencer,
+	for name, run := range map[string]func(c *three, t *testing.T, ch *channel, q string){
+		"any node": (*three).blockAnyNode, "republish": (*three).blockRepublish,
+		"transaction": (*three).blockTransaction, "dead letters": (*three).blockDeadLetters,
+		"policy": (*three).blockByPolicy, "close": (*three).blockAndClose, "deduplication": (*three).blockBehindSequencer,
 	} {
 		for _, kind := range []string{"classic", "quorum"} {
-			t.Run(name+" "+kind, func(t *testing.T) {
-				t.Parallel()
+			onThree(t, name+" "+kind, func(c *three, t *testing.T) {
 				c.channel(t, 0).declare(t.Name(), blocking(kind, 5))
-				run(t, c.channel(t, 1), t.Name())
+				run(c, t, c.channel(t, 1), t.Name())
 			})
 		}
 	}
@@ -186,7 +184,7 @@ func (c *three) blockByPolicy(t *testing.T, ch *channel, q string) {
 	q += " plain"
 	c.channel(t, 0).declare(q, nil)
 	set := func(definition string) {
-		orPanic(c.nodes[1].broker.Cluster().Propose(t.Context(), meta.PutPolicy{Policy: meta.Policy{VHost: "/", Name: q, Pattern: q, ApplyTo: "queues", Definition: []byte(definition)}}))
+		orPanic(c.node(1).Broker().Cluster().Propose(t.Context(), meta.PutPolicy{Policy: meta.Policy{VHost: "/", Name: q, Pattern: q, ApplyTo: "queues", Definition: []byte(definition)}}))
 	}
 	set(`{"overflow": "block-publish", "max-length-bytes": 2}`)
 	confirmed := ch.offer("", q, "a", 10)
@@ -222,23 +220,25 @@ func (c *three) blockBehindSequencer(t *testing.T, ch *channel, q string) {
 
 func TestBlockPublishOutlivesLeaders(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
-	waits := map[string]func(){}
-	for _, kind := range []string{"classic", "quorum"} {
-		c.channel(t, 0).declare(kind, blocking(kind, 5))
-		waits[kind] = c.channel(t, 1).offer("", kind, "a", 30)
-		c.awaitFull(t, 1, kind, 5)
-	}
-	leaving := c.channel(t, 0)
-	leaving.must(c.move(0, "classic", 2, patience))
-	leaving.offer("", "classic", "b", 3)
-	orPanic(leaving.QueueDeclarePassive("classic", true, false, false, false, nil)) // the node has read them
-	c.stop(0)
-	for kind, extra := range map[string]int{"classic": 3, "quorum": 0} {
-		c.awaitFull(t, 1, kind, 5+extra)
-		c.channel(t, 2).workOff(kind, 30+extra, nil)
-		waits[kind]()
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		c := newThree(t)
+		waits := map[string]func(){}
+		for _, kind := range []string{"classic", "quorum"} {
+			c.channel(t, 0).declare(kind, blocking(kind, 5))
+			waits[kind] = c.channel(t, 1).offer("", kind, "a", 30)
+			c.awaitFull(t, 1, kind, 5)
+		}
+		leaving := c.channel(t, 0)
+		leaving.must(c.move(0, "classic", 2, patience))
+		leaving.offer("", "classic", "b", 3)
+		orPanic(leaving.QueueDeclarePassive("classic", true, false, false, false, nil)) // the node has read them
+		c.stop(0)
+		for kind, extra := range map[string]int{"classic": 3, "quorum": 0} {
+			c.awaitFull(t, 1, kind, 5+extra)
+			c.channel(t, 2).workOff(kind, 30+extra, nil)
+			waits[kind]()
+		}
+	})
 }
 
 // withoutReadDeadline keeps the client from closing its own connection: it does not renew its read
@@ -262,7 +262,7 @@ func TestBlockedFloodKeepsItsConnection(t *testing.T) {
 	go func() { offered <- ch.offer("", "q", strings.Repeat("x", 100_000), 100) }()
 	awaitBlocking(t, notices, "block-publish: queue 'q' in vhost '/' is full")
 	time.Sleep(1700 * time.Millisecond) // with the second before the notice, past the heartbeat timeout
-	if _, bytes := n.server.Held(); bytes > 2<<20 {
+	if _, bytes := n.Server().Held(); bytes > 2<<20 {
 		t.Errorf("the node holds %d bytes", bytes)
 	}
 	newChannel(t, dial(t, url, amqp.Config{})).workOff("q", 100, nil)
@@ -272,114 +272,122 @@ func TestBlockedFloodKeepsItsConnection(t *testing.T) {
 
 func TestStoredBytesQuota(t *testing.T) {
 	t.Parallel()
-	c := newThree(t, servingHTTP)
-	b, body := c.nodes[1].broker, strings.Repeat("x", 10_000)
-	for i, kind := range []string{"classic", "quorum", "stream"} {
-		ch := c.channel(t, i)
-		ch.declare(kind, amqp.Table{"x-queue-type": kind})
-		ch.offer("", kind, body, 4)()
-	}
-	conn := c.dial(t, 1)
-	notices, ch := conn.NotifyBlocked(make(chan amqp.Blocking, 100)), newChannel(t, conn)
-	ch.declare("results", nil)
-	ch.must(b.SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxStoredBytes: 60_000}))
-	testwait.Until(t, "all types are counted, and each once", func() bool { return b.Quotas().Of(quota.Owner{Name: "/"})[0].Used/10_000 == 12 })
-	confirmed := ch.offer("", "results", "a", 3)
-	const reason = "max-stored-bytes (60000) of vhost '/' is reached"
-	if awaitBlocking(t, notices, reason); ready(conn, "results") != 0 {
-		t.Error("messages have entered a full vhost")
-	}
-	if err := c.publishAsOperator(t, "results"); err == nil || !strings.Contains(err.Error(), reason) {
-		t.Errorf("an operator's publish: %v", err)
-	}
-	c.awaitPage(t, "/api/connections", reason)
-	c.awaitPage(t, "/api/vhost-limits", `"reached":true`)
-	c.awaitPage(t, "/api/definitions", `"max-stored-bytes":60000`)
-	c.awaitPage(t, "/api/brokerd/doctor", "blocked by max-stored-bytes")
-	c.awaitPage(t, "/metrics", `brokerd_quota_reached{kind="vhost",name="/",quota="max-stored-bytes"} 1`)
-	c.awaitPage(t, "/metrics", "brokerd_held_connections_blocked 1")
-	list := orPanic(adminv1.NewLimitServiceClient(operator(c.nodes[1])).ListVHostLimits(t.Context(), &adminv1.ListVHostLimitsRequest{}))
-	if !list.GetLimits()[0].GetUsage()["max-stored-bytes"].GetReached() {
-		t.Errorf("limits: %v", list)
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		c := newThree(t)
+		b, body := c.node(1).Broker(), strings.Repeat("x", 10_000)
+		for i, kind := range []string{"classic", "quorum", "stream"} {
+			ch := c.channel(t, i)
+			ch.declare(kind, amqp.Table{"x-queue-type": kind})
+			ch.offer("", kind, body, 4)()
+		}
+		conn := c.dial(t, 1)
+		notices, ch := conn.NotifyBlocked(make(chan amqp.Blocking, 100)), newChannel(t, conn)
+		ch.declare("results", nil)
+		ch.must(b.SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxStoredBytes: 60_000}))
+		testwait.Until(t, "all types are counted, and each once", func() bool { return b.Quotas().Of(quota.Owner{Name: "/"})[0].Used/10_000 == 12 })
+		confirmed := ch.offer("", "results", "a", 3)
+		const reason = "max-stored-bytes (60000) of vhost '/' is reached"
+		if awaitBlocking(t, notices, reason); ready(conn, "results") != 0 {
+			t.Error("messages have entered a full vhost")
+		}
+		if err := c.publishAsOperator(t, "results"); err == nil || !strings.Contains(err.Error(), reason) {
+			t.Errorf("an operator's publish: %v", err)
+		}
+		c.awaitPage(t, "/api/connections", reason)
+		c.awaitPage(t, "/api/vhost-limits", `"reached":true`)
+		c.awaitPage(t, "/api/definitions", `"max-stored-bytes":60000`)
+		c.awaitPage(t, "/api/brokerd/doctor", "blocked by max-stored-bytes")
+		c.awaitPage(t, "/metrics", `brokerd_quota_reached{kind="vhost",name="/",quota="max-stored-bytes"} 1`)
+		c.awaitPage(t, "/metrics", "brokerd_held_connections_blocked 1")
+		list := orPanic(adminv1.NewLimitServiceClient(operator(c.node(1))).ListVHostLimits(t.Context(), &adminv1.ListVHostLimitsRequest{}))
+		if !list.GetLimits()[0].GetUsage()["max-stored-bytes"].GetReached() {
+			t.Errorf("limits: %v", list)
+		}
 
-	orPanic(b.Cluster().Propose(t.Context(), meta.PutVHost{VHost: meta.VHost{Name: "other"}}))
-	orPanic(b.SetPermission(t.Context(), meta.Permission{User: "guest", VHost: "other", Configure: ".*", Write: ".*", Read: ".*"}))
-	other := newChannel(t, dial(t, "amqp://guest:guest@"+c.addr(1)+"/other", amqp.Config{}))
-	other.declare("q", nil)
-	other.send("", "q", nil, "another tenant goes on")
+		orPanic(b.Cluster().Propose(t.Context(), meta.PutVHost{VHost: meta.VHost{Name: "other"}}))
+		orPanic(b.SetPermission(t.Context(), meta.Permission{User: "guest", VHost: "other", Configure: ".*", Write: ".*", Read: ".*"}))
+		other := newChannel(t, dial(t, "amqp://guest:guest@"+c.addr(1)+"/other", amqp.Config{}))
+		other.declare("q", nil)
+		other.send("", "q", nil, "another tenant goes on")
 
-	worker := c.channel(t, 1)
-	worker.workOff("classic", 4, func(amqp.Delivery) { worker.send("", "results", nil, "confirmed before the ack") })
-	ch.workOff("quorum", 4, nil)
-	confirmed()
-	awaitBlocking(t, notices, "")
+		worker := c.channel(t, 1)
+		worker.workOff("classic", 4, func(amqp.Delivery) { worker.send("", "results", nil, "confirmed before the ack") })
+		ch.workOff("quorum", 4, nil)
+		confirmed()
+		awaitBlocking(t, notices, "")
+	})
 }
 
 // The rates themselves are checked in package quota, on a simulated clock.
 func TestUserRateReachesAllNodes(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
-	ch, b := c.channel(t, 0), c.nodes[2].broker
-	ch.declare("q", nil)
-	ch.must(b.SetUserLimits(t.Context(), "guest", cluster.Limits{cluster.MaxPublishRate: 2}))
-	c.stop(1)
-	c.start(1)
-	c.linked()
-	confirmed := c.channel(t, 1).offer("", "q", "a", 200)
-	testwait.Until(t, "another node sees the demand", func() bool { return b.Quotas().All()[0].Reached })
-	ch.must(b.SetUserLimits(t.Context(), "guest", cluster.Limits{cluster.MaxPublishRate: 5000}))
-	confirmed()
-	ch.workOff("q", 200, nil)
-	ch.must(c.publishAsOperator(t, "q"))
-	if ch.must(b.DeleteUser(t.Context(), "guest")); b.Quotas().Active() {
-		t.Error("the quota has outlived its user")
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		c := newThree(t)
+		ch, b := c.channel(t, 0), c.node(2).Broker()
+		ch.declare("q", nil)
+		ch.must(b.SetUserLimits(t.Context(), "guest", cluster.Limits{cluster.MaxPublishRate: 2}))
+		c.stop(1)
+		c.start(1)
+		c.AwaitLinks()
+		confirmed := c.channel(t, 1).offer("", "q", "a", 200)
+		testwait.Until(t, "another node sees the demand", func() bool { return b.Quotas().All()[0].Reached })
+		ch.must(b.SetUserLimits(t.Context(), "guest", cluster.Limits{cluster.MaxPublishRate: 5000}))
+		confirmed()
+		ch.workOff("q", 200, nil)
+		ch.must(c.publishAsOperator(t, "q"))
+		if ch.must(b.DeleteUser(t.Context(), "guest")); b.Quotas().Active() {
+			t.Error("the quota has outlived its user")
+		}
+	})
 }
 
 func TestDoctorNamesStuckAcknowledgements(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, func(cfg *config.Config) { cfg.AMQP.InflightBytes = 64 << 10 })
-	url := "amqp://guest:guest@" + n.Addrs()[0]
-	ch := newChannel(t, dial(t, url, amqp.Config{}))
-	ch.declare("in", nil)
-	ch.declare("out", blocking("classic", 1))
-	ch.send("", "in", nil, "job")
-	ch.send("", "out", nil, "fills it")
-	take(t, orPanic(ch.Consume("in", "", false, false, false, false, nil)), 1)
-	confirmed := ch.offer("", "out", strings.Repeat("x", 100_000), 1)
-	testwait.Until(t, "the finding", func() bool {
-		_, body := get(t, n, "/api/brokerd/doctor", "guest", "guest")
-		return strings.Contains(body, "wait behind its blocked messages")
+	testcluster.Run(t, func(t *testing.T) {
+		n := startNode(t, func(cfg *config.Config) { cfg.AMQP.InflightBytes = 64 << 10 })
+		url := "amqp://guest:guest@" + n.Addrs()[0]
+		ch := newChannel(t, dial(t, url, amqp.Config{}))
+		ch.declare("in", nil)
+		ch.declare("out", blocking("classic", 1))
+		ch.send("", "in", nil, "job")
+		ch.send("", "out", nil, "fills it")
+		take(t, orPanic(ch.Consume("in", "", false, false, false, false, nil)), 1)
+		confirmed := ch.offer("", "out", strings.Repeat("x", 100_000), 1)
+		testwait.Until(t, "the finding", func() bool {
+			_, body := get(t, n, "/api/brokerd/doctor", "guest", "guest")
+			return strings.Contains(body, "wait behind its blocked messages")
+		})
+		orPanic(newChannel(t, dial(t, url, amqp.Config{})).QueuePurge("out", false))
+		confirmed()
 	})
-	orPanic(newChannel(t, dial(t, url, amqp.Config{})).QueuePurge("out", false))
-	confirmed()
 }
 
 func TestShovelWaitsForFullQueue(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, nil)
-	conn := dial(t, "amqp://guest:guest@"+n.Addrs()[0], amqp.Config{})
-	ch := newChannel(t, conn)
-	ch.declare("in", nil)
-	ch.declare("out", blocking("quorum", 5))
-	ch.offer("", "in", "a", 30)()
-	orPanic(n.broker.PutParameter(cluster.WithAuthor(t.Context(), meta.Author{Name: "guest"}), meta.Parameter{VHost: "/", Component: "shovel", Name: "s",
-		Value: []byte(`{"src-uri": "amqp://", "src-queue": "in", "dest-uri": "amqp://", "dest-queue": "out"}`)}))
-	testwait.Until(t, "the shovel is blocked", func() bool {
-		_, body := get(t, n, "/api/shovels", "guest", "guest")
-		return strings.Contains(body, `:"blocked"`) && ready(conn, "out") == 5
+	testcluster.Run(t, func(t *testing.T) {
+		n := startNode(t, nil)
+		conn := dial(t, "amqp://guest:guest@"+n.Addrs()[0], amqp.Config{})
+		ch := newChannel(t, conn)
+		ch.declare("in", nil)
+		ch.declare("out", blocking("quorum", 5))
+		ch.offer("", "in", "a", 30)()
+		orPanic(n.Broker().PutParameter(cluster.WithAuthor(t.Context(), meta.Author{Name: "guest"}), meta.Parameter{VHost: "/", Component: "shovel", Name: "s",
+			Value: []byte(`{"src-uri": "amqp://", "src-queue": "in", "dest-uri": "amqp://", "dest-queue": "out"}`)}))
+		testwait.Until(t, "the shovel is blocked", func() bool {
+			_, body := get(t, n, "/api/shovels", "guest", "guest")
+			return strings.Contains(body, `:"blocked"`) && ready(conn, "out") == 5
+		})
+		ch.workOff("out", 30, nil)
 	})
-	ch.workOff("out", 30, nil)
 }
 
 func TestExternalUsersHaveRates(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, func(cfg *config.Config) { cfg.Auth.MaxPublishRate = 0 })
 	publish := func(user *auth.Identity) error {
-		access := orPanic(n.broker.Open(user, "/", 1<<40))
+		access := orPanic(n.Broker().Open(user, "/", 1<<40))
 		defer access.Close()
-		_, _, err := n.server.Publish(t.Context(), access, user, "/", frontend.Message{Properties: []byte{0, 0}})
+		_, _, err := n.Server().Publish(t.Context(), access, user, "/", frontend.Message{Properties: []byte{0, 0}})
 		return err
 	}
 	err := publish(&auth.Identity{Name: "guest", Backend: "ldap", Grants: guestOf(n).Grants})

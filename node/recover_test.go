@@ -1,57 +1,60 @@
-package node
+package node_test
 
 import (
 	"context"
 	"slices"
 	"testing"
 
+	. "github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
 // TestRecover loses two nodes of three for ever. The third one goes on with its queue, makes
 // changes again, and has nothing to do with one of the lost that comes back after all.
 func TestRecover(t *testing.T) {
-	t.Parallel() // it waits
-	c := newThree(t)
-	ch := c.channel(t, 2)
-	ch.declare("orders", nil)
-	ch.send("", "orders", nil, "a hat")
-	c.channel(t, 0).declare("mail", nil)
-	c.stopAll()
-	c.nodes = [3]*Node{}
-	log := c.log(2)
-	lost, err := Recover(c.cfgs[2], log)
-	if want := []Lost{{"n0", 1}, {"n1", 0}}; err != nil || len(lost) != 2 || !slices.Contains(lost, want[0]) || !slices.Contains(lost, want[1]) {
-		t.Fatalf("lost %v, want %v; %v", lost, want, err)
-	}
-	c.start(2)
-	if _, err := Recover(c.cfgs[2], log); err == nil {
-		t.Error("a node that runs can be recovered")
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	c.startBoth(1, 0) // a majority of the old cluster
-	b := c.nodes[2].Broker()
-	if old := c.nodes[0].Broker().Cluster().ID(); old == b.Cluster().ID() {
-		t.Errorf("both clusters are %s", old)
-	}
-	for _, name := range []string{"n0", "n1"} {
-		if err := b.Cluster().RemoveNode(ctx, name, true); err != nil {
-			t.Errorf("remove %s: %v", name, err)
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		c := newThree(t)
+		ch := c.channel(t, 2)
+		ch.declare("orders", nil)
+		ch.send("", "orders", nil, "a hat")
+		c.channel(t, 0).declare("mail", nil)
+		c.stopAll()
+		cfg, log := c.Nodes[2].Offline()
+		lost, err := Recover(cfg, log)
+		if want := []Lost{{"n0", 1}, {"n1", 0}}; err != nil || len(lost) != 2 || !slices.Contains(lost, want[0]) || !slices.Contains(lost, want[1]) {
+			t.Fatalf("lost %v, want %v; %v", lost, want, err)
 		}
-	}
-	ch = c.channel(t, 2)
-	ch.declare("mail", nil)
-	if d, ok, err := ch.Get("orders", true); !ok || err != nil || string(d.Body) != "a hat" {
-		t.Errorf("the message: %q %v %v", d.Body, ok, err)
-	}
-	if n := c.nodes[0].Broker().State().Node(b.NodeID()); n == nil {
-		t.Error("the old cluster has lost a node by the removals in the new one")
-	}
+		c.start(2)
+		if _, err := Recover(cfg, log); err == nil {
+			t.Error("a node that runs can be recovered")
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		c.startBoth(1, 0) // a majority of the old cluster
+		b := c.node(2).Broker()
+		if old := c.node(0).Broker().Cluster().ID(); old == b.Cluster().ID() {
+			t.Errorf("both clusters are %s", old)
+		}
+		for _, name := range []string{"n0", "n1"} {
+			if err := b.Cluster().RemoveNode(ctx, name, true); err != nil {
+				t.Errorf("remove %s: %v", name, err)
+			}
+		}
+		ch = c.channel(t, 2)
+		ch.declare("mail", nil)
+		if d, ok, err := ch.Get("orders", true); !ok || err != nil || string(d.Body) != "a hat" {
+			t.Errorf("the message: %q %v %v", d.Body, ok, err)
+		}
+		if n := c.node(0).Broker().State().Node(b.NodeID()); n == nil {
+			t.Error("the old cluster has lost a node by the removals in the new one")
+		}
 
-	empty := config.Default()
-	empty.DataDir = t.TempDir()
-	if _, err := Recover(empty, log); err == nil {
-		t.Error("an empty directory can be recovered")
-	}
+		empty := config.Default()
+		empty.DataDir = t.TempDir()
+		if _, err := Recover(empty, log); err == nil {
+			t.Error("an empty directory can be recovered")
+		}
+	})
 }

@@ -166,7 +166,7 @@ func withoutClients(ctx context.Context, cfg config.Config, log *slog.Logger, us
 		defer cancel()
 		err = errors.Join(err, n.Shutdown(ctx))
 	}()
-	conn, err := client.Target{DataDir: cfg.DataDir}.Dial()
+	conn, err := client.Target{DataDir: cfg.DataDir, Machine: cfg.Machine}.Dial()
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/internal/certs"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
@@ -18,63 +19,65 @@ import (
 // the steps in docs/security.md: node by node, while clients publish by way of those that are up.
 // All nodes must find each other after each restart, and what was confirmed is there in the end.
 func TestSecretAndCertificatesChange(t *testing.T) {
-	t.Parallel() // it waits
-	c := newThree(t)
-	made, err := certs.Create(certs.Request{Dir: testdir.New(t), Nodes: []string{"n0", "n1", "n2"}, Valid: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.channel(t, 0).declare("load", nil)
-	ctx, stop := context.WithCancel(t.Context())
-	var clients sync.WaitGroup
-	confirmed := make([]map[int]bool, 2)
-	for p := range confirmed {
-		confirmed[p] = make(map[int]bool)
-		clients.Go(func() { c.publishOn(ctx, p, confirmed[p]) })
-	}
-	defer clients.Wait()
-	defer stop()
-
-	for _, step := range []struct {
-		name string
-		edit func(i int, c *config.Cluster)
-	}{
-		{"new secret", func(_ int, c *config.Cluster) {
-			c.FormerSecret, c.Secret = c.Secret, "what comes after the secret of three"
-		}},
-		{"TLS for those who have it", func(i int, c *config.Cluster) {
-			c.FormerSecret = ""
-			c.TLS = config.ClusterTLS{CA: made.CA, Cert: made.Nodes[i].Cert, Key: made.Nodes[i].Key, Optional: true}
-		}},
-		{"TLS for all", func(_ int, c *config.Cluster) { c.TLS.Optional = false }},
-		{"TLS for those who want it", func(_ int, c *config.Cluster) { c.TLS.Optional = true }},
-		{"no TLS", func(_ int, c *config.Cluster) { c.TLS = config.ClusterTLS{} }},
-	} {
-		for i := range c.cfgs {
-			t.Logf("%s: node %d", step.name, i)
-			c.stop(i)
-			step.edit(i, &c.cfgs[i].Cluster)
-			c.start(i)
-			c.linked()
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		c := newThree(t)
+		made, err := certs.Create(certs.Request{Dir: testdir.New(t), Nodes: []string{"n0", "n1", "n2"}, Valid: time.Hour})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	stop()
-	clients.Wait()
-
-	got := make(map[string]bool)
-	for _, body := range c.channel(t, 1).drain("load") {
-		got[body] = true
-	}
-	for p, list := range confirmed {
-		if len(list) == 0 {
-			t.Errorf("publisher %d had nothing confirmed", p)
+		c.channel(t, 0).declare("load", nil)
+		ctx, stop := context.WithCancel(t.Context())
+		var clients sync.WaitGroup
+		confirmed := make([]map[int]bool, 2)
+		for p := range confirmed {
+			confirmed[p] = make(map[int]bool)
+			clients.Go(func() { c.publishOn(ctx, p, confirmed[p]) })
 		}
-		for n := range list {
-			if !got[strconv.Itoa(p)+"/"+strconv.Itoa(n)] {
-				t.Errorf("message %d of publisher %d was confirmed and is gone", n, p)
+		defer clients.Wait()
+		defer stop()
+
+		for _, step := range []struct {
+			name string
+			edit func(i int, c *config.Cluster)
+		}{
+			{"new secret", func(_ int, c *config.Cluster) {
+				c.FormerSecret, c.Secret = c.Secret, "what comes after the secret of three"
+			}},
+			{"TLS for those who have it", func(i int, c *config.Cluster) {
+				c.FormerSecret = ""
+				c.TLS = config.ClusterTLS{CA: made.CA, Cert: made.Nodes[i].Cert, Key: made.Nodes[i].Key, Optional: true}
+			}},
+			{"TLS for all", func(_ int, c *config.Cluster) { c.TLS.Optional = false }},
+			{"TLS for those who want it", func(_ int, c *config.Cluster) { c.TLS.Optional = true }},
+			{"no TLS", func(_ int, c *config.Cluster) { c.TLS = config.ClusterTLS{} }},
+		} {
+			for i := range c.Nodes {
+				t.Logf("%s: node %d", step.name, i)
+				c.stop(i)
+				step.edit(i, &c.Nodes[i].Config.Cluster)
+				c.start(i)
+				c.AwaitLinks()
 			}
 		}
-	}
+		stop()
+		clients.Wait()
+
+		got := make(map[string]bool)
+		for _, body := range c.channel(t, 1).drain("load") {
+			got[body] = true
+		}
+		for p, list := range confirmed {
+			if len(list) == 0 {
+				t.Errorf("publisher %d had nothing confirmed", p)
+			}
+			for n := range list {
+				if !got[strconv.Itoa(p)+"/"+strconv.Itoa(n)] {
+					t.Errorf("message %d of publisher %d was confirmed and is gone", n, p)
+				}
+			}
+		}
+	})
 }
 
 // publishOn publishes to the queue load until ctx ends, at another node whenever its own fails, and
@@ -82,7 +85,7 @@ func TestSecretAndCertificatesChange(t *testing.T) {
 func (c *three) publishOn(ctx context.Context, publisher int, confirmed map[int]bool) {
 	n := 0
 	for at := publisher; ctx.Err() == nil; at++ {
-		conn, err := amqp.Dial("amqp://guest:guest@" + c.addr(at%3) + "/")
+		conn, err := c.DialAMQP("amqp://guest:guest@" + c.addr(at%3) + "/")
 		if err != nil {
 			continue
 		}
@@ -92,6 +95,7 @@ func (c *three) publishOn(ctx context.Context, publisher int, confirmed map[int]
 		}
 		for err == nil && ctx.Err() == nil {
 			n++
+			time.Sleep(5 * time.Millisecond)
 			var d *amqp.DeferredConfirmation
 			if d, err = ch.PublishWithDeferredConfirm("", "load", false, false, amqp.Publishing{
 				DeliveryMode: amqp.Persistent, Body: []byte(strconv.Itoa(publisher) + "/" + strconv.Itoa(n)),

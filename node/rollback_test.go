@@ -1,21 +1,16 @@
-//go:build e2e || race
-
-// These tests stop and start nodes many times, so a plain go test leaves them out.
-
-package node
+package node_test
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
+	. "github.com/brokerd/brokerd/node"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -26,12 +21,12 @@ func (c *three) snapshot(i int) (rollBack func()) {
 	c.t.Helper()
 	c.stop(i)
 	older := testdir.New(c.t)
-	noError(c.t, os.CopyFS(older, os.DirFS(c.cfgs[i].DataDir)))
+	noError(c.t, os.CopyFS(older, os.DirFS(c.Nodes[i].Config.DataDir)))
 	c.start(i)
 	return func() {
-		lock, err := os.ReadFile(filepath.Join(c.cfgs[i].DataDir, "LOCK"))
+		lock, err := os.ReadFile(filepath.Join(c.Nodes[i].Config.DataDir, "LOCK"))
 		noError(c.t, errors.Join(err, os.WriteFile(filepath.Join(older, "LOCK"), lock, 0o600)))
-		c.cfgs[i].DataDir = older
+		c.Nodes[i].Config.DataDir = older
 	}
 }
 
@@ -49,7 +44,7 @@ func (c *three) awaitStamp(by, of int) {
 		Own   uint64
 		Peers map[string]uint64
 	}) {
-		text, _ := os.ReadFile(stampFile(c.cfgs[i].DataDir))
+		text, _ := os.ReadFile(StampFile(c.Nodes[i].Config.DataDir))
 		_ = json.Unmarshal(text, &r) // it may be in the middle of a write
 		return r
 	}
@@ -60,47 +55,22 @@ func (c *three) awaitStamp(by, of int) {
 
 // starting is a node whose start may not end.
 type starting struct {
-	cancel func()
+	*testcluster.Node
 	done   chan struct{}
-	node   *Node
-	log    lines
-}
-
-// lines collects a log.
-type lines struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (l *lines) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(b)
-}
-
-func (l *lines) has(part string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return strings.Contains(l.text.String(), part)
+	before int // length of its log
 }
 
 // begin starts node i in the background.
 func (c *three) begin(i int) *starting {
-	ctx, cancel := context.WithCancel(c.t.Context())
-	s := &starting{cancel: cancel, done: make(chan struct{})}
-	cfg := *c.cfgs[i]
+	s := &starting{c.Nodes[i], make(chan struct{}), len(c.Nodes[i].Log())}
 	go func() {
 		defer close(s.done)
-		s.node, _ = Start(ctx, &cfg, slog.New(slog.NewMultiHandler(c.log(i).Handler(), slog.NewTextHandler(&s.log, nil))))
+		_ = s.Start() // Running tells
 	}()
-	c.t.Cleanup(func() {
-		cancel()
-		if <-s.done; s.node != nil && c.nodes[i] == nil {
-			c.nodes[i] = s.node // for stopAll
-		}
-	})
 	return s
 }
+
+func (s *starting) logged(text string) bool { return strings.Contains(s.Log()[s.before:], text) }
 
 func (s *starting) ended() bool {
 	select {
@@ -125,8 +95,8 @@ func (c *three) expect(i int, queue string, bodies ...string) {
 // agree waits until all nodes have a stamp of each other, and checks that none finds a fault.
 func (c *three) agree() {
 	c.t.Helper()
-	c.linked()
-	for i, n := range c.nodes {
+	c.AwaitLinks()
+	for i, n := range c.nodes() {
 		c.awaitStamp((i+1)%3, i)
 		testwait.Until(c.t, "one history", func() bool {
 			return len(n.Broker().Cluster().Forks()) == 0 && n.Broker().Cluster().Unfit() == nil && len(n.Broker().Leaders().Replicas().Faults()) == 0
@@ -136,59 +106,62 @@ func (c *three) agree() {
 
 // TestRollbackInRunningCluster needs no operator, and the restarts around it raise no alarm.
 func TestRollbackInRunningCluster(t *testing.T) {
-	t.Parallel() // it waits
-	q := newQuorum(t)
-	rollBack := q.snapshot(2)
-	if r := q.nodes[2].Broker().Cluster().RolledBack(); r != nil {
-		t.Errorf("a restart counts as %+v", r)
-	}
-	q.channel(t, 0).send("", "q", nil, "a hat")
-	q.awaitStamp(0, 2)
-	q.awaitStamp(1, 2)
-	q.stop(2)
-	rollBack()
-	q.start(2)
-	if r := q.nodes[2].Broker().Cluster().RolledBack(); r == nil || r.Late {
-		t.Errorf("the rollback is %+v", r)
-	}
-	q.agree()
-	q.wait("all are level", 2, "0 1 2")
-	q.expect(2, "q", "a hat")
-	q.stop(2)
-	q.start(2)
-	if c := q.nodes[2].Broker().Cluster(); c.RolledBack() != nil || c.ReplicasStale() {
-		t.Errorf("the next start finds %+v, stale replicas: %v", c.RolledBack(), c.ReplicasStale())
-	}
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		q := newQuorum(t)
+		rollBack := q.snapshot(2)
+		if r := q.node(2).Broker().Cluster().RolledBack(); r != nil {
+			t.Errorf("a restart counts as %+v", r)
+		}
+		q.channel(t, 0).send("", "q", nil, "a hat")
+		q.awaitStamp(0, 2)
+		q.awaitStamp(1, 2)
+		q.stop(2)
+		rollBack()
+		q.start(2)
+		if r := q.node(2).Broker().Cluster().RolledBack(); r == nil || r.Late {
+			t.Errorf("the rollback is %+v", r)
+		}
+		q.agree()
+		q.wait("all are level", 2, "0 1 2")
+		q.expect(2, "q", "a hat")
+		q.stop(2)
+		q.start(2)
+		if c := q.node(2).Broker().Cluster(); c.RolledBack() != nil || c.ReplicasStale() {
+			t.Errorf("the next start finds %+v, stale replicas: %v", c.RolledBack(), c.ReplicasStale())
+		}
+	})
 }
 
 // TestRollbackIsKnown starts a rolled-back node with one that is behind, but knows of the rollback.
 // They must wait for the third, which has the only copy of a confirmed change.
 func TestRollbackIsKnown(t *testing.T) {
-	t.Parallel() // it waits
-	q := newQuorum(t)
-	rollBack := q.snapshot(2)
-	q.awaitStamp(1, 2)
-	q.stop(1)
-	ch := q.channel(t, 0)
-	ch.declare("late", nil)
-	ch.send("", "late", nil, "a coat")
-	ch.send("", "q", nil, "a hat")
-	q.stop(2)
-	q.stop(0)
-	rollBack()
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		q := newQuorum(t)
+		rollBack := q.snapshot(2)
+		q.awaitStamp(1, 2)
+		q.stop(1)
+		ch := q.channel(t, 0)
+		ch.declare("late", nil)
+		ch.send("", "late", nil, "a coat")
+		ch.send("", "q", nil, "a hat")
+		q.stop(2)
+		q.stop(0)
+		rollBack()
 
-	behind, older := q.begin(1), q.begin(2)
-	testwait.Until(t, "a fence, or a leader", func() bool { return older.ended() || older.log.has("neither votes nor leads") })
-	if older.ended() || behind.ended() {
-		t.Fatal("the two nodes have elected a leader")
-	}
-	q.start(0)
-	for i, s := range []*starting{behind, older} {
-		testwait.Until(t, "start", s.ended)
-		q.serves(i+1, s.node)
-	}
-	q.agree()
-	testwait.Until(t, "end of the replica's fence", func() bool { return older.log.has(fmt.Sprintf(`may lead again" group=%d`, q.group)) })
-	q.expect(2, "late", "a coat")
-	q.expect(2, "q", "a hat")
+		behind, older := q.begin(1), q.begin(2)
+		testwait.Until(t, "a fence, or a leader", func() bool { return older.ended() || older.logged("neither votes nor leads") })
+		if older.ended() || behind.ended() {
+			t.Fatal("the two nodes have elected a leader")
+		}
+		q.start(0)
+		for _, s := range []*starting{behind, older} {
+			testwait.Until(t, "start", s.Running)
+		}
+		q.agree()
+		testwait.Until(t, "end of the replica's fence", func() bool { return older.logged(fmt.Sprintf(`may lead again" group=%d`, q.group)) })
+		q.expect(2, "late", "a coat")
+		q.expect(2, "q", "a hat")
+	})
 }

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -27,7 +28,7 @@ var statefulExchanges = []string{"later", "once", "past"}
 
 func newStateful(t *testing.T, edit ...func(*config.Config)) *stateful {
 	c := &stateful{three: newThree(t, edit...)}
-	c.api = c.nodes[1].admin.As(guestOf(c.nodes[1]), "test")
+	c.api = c.node(1).Admin().As(guestOf(c.node(1)), "test")
 	home, ch := c.channel(t, 0), c.channel(t, 1)
 	home.exchange("later", "x-delayed-message", amqp.Table{"x-delayed-type": "fanout"})
 	home.exchange("once", "fanout", amqp.Table{"x-message-deduplication": true})
@@ -76,7 +77,7 @@ func (c *stateful) check(t *testing.T, n int) {
 	}
 	ch.send("later", "", amqp.Table{"x-delay": 1}, "soon")
 	testwait.Until(t, "a message that is due", func() bool { return slices.Equal(ch.drain("later"), []string{"soon"}) })
-	s, err := c.nodes[2].Broker().Leaders().Handle(c.state().AnyQueue("/", "amq.delayed.later")).Status()
+	s, err := c.node(2).Broker().Leaders().Handle(c.state().AnyQueue("/", "amq.delayed.later")).Status()
 	if err != nil || s.Ready != 3 {
 		t.Errorf("%d messages are delayed, want 3: %v", s.Ready, err)
 	}
@@ -86,80 +87,84 @@ func (c *stateful) check(t *testing.T, n int) {
 // copies lose nothing. Those without are named before and after, and the durable ones stay.
 func TestExchangeStateSurvivesRemoval(t *testing.T) {
 	t.Parallel()
-	c := newStateful(t, func(cfg *config.Config) { cfg.Queue.DefaultType = "quorum" })
-	c.check(t, 3)
-	home, ch := c.channel(t, 0), c.channel(t, 1)
-	home.exchange("alone", "x-delayed-message", amqp.Table{"x-delayed-type": "fanout", "x-queue-type": "classic"})
-	home.exchange("small", "x-recent-history", amqp.Table{"x-message-deduplication": true, "x-quorum-initial-group-size": 1})
-	home.declare("single", amqp.Table{"x-queue-type": "classic"})
-	ch.declare("kept", nil)
-	ch.bind("kept", "", "alone")
-	ch.bind("kept", "", "small")
-	names := func(who, text string) {
-		t.Helper()
-		for _, want := range []string{"delayed messages of exchange 'alone'", "recent history of exchange 'small'",
-			"deduplication keys of exchange 'small'", "queue 'single'"} {
-			if !strings.Contains(text, want) || strings.Contains(text, "'later'") {
-				t.Errorf("%s says %q, want %q and nothing of 'later'", who, text, want)
+	testcluster.Run(t, func(t *testing.T) {
+		c := newStateful(t, func(cfg *config.Config) { cfg.Queue.DefaultType = "quorum" })
+		c.check(t, 3)
+		home, ch := c.channel(t, 0), c.channel(t, 1)
+		home.exchange("alone", "x-delayed-message", amqp.Table{"x-delayed-type": "fanout", "x-queue-type": "classic"})
+		home.exchange("small", "x-recent-history", amqp.Table{"x-message-deduplication": true, "x-quorum-initial-group-size": 1})
+		home.declare("single", amqp.Table{"x-queue-type": "classic"})
+		ch.declare("kept", nil)
+		ch.bind("kept", "", "alone")
+		ch.bind("kept", "", "small")
+		names := func(who, text string) {
+			t.Helper()
+			for _, want := range []string{"delayed messages of exchange 'alone'", "recent history of exchange 'small'",
+				"deduplication keys of exchange 'small'", "queue 'single'"} {
+				if !strings.Contains(text, want) || strings.Contains(text, "'later'") {
+					t.Errorf("%s says %q, want %q and nothing of 'later'", who, text, want)
+				}
 			}
 		}
-	}
-	found, err := adminv1.NewDiagnosticServiceClient(c.api).Diagnose(t.Context(), &adminv1.DiagnoseRequest{Checks: []string{"single_copy"}})
-	ch.must(err)
-	said := ""
-	for _, f := range found.GetFindings() {
-		said += f.GetFinding() + ": " + f.GetEvidence() + "\n"
-	}
-	names("doctor", said)
+		found, err := adminv1.NewDiagnosticServiceClient(c.api).Diagnose(t.Context(), &adminv1.DiagnoseRequest{Checks: []string{"single_copy"}})
+		ch.must(err)
+		said := ""
+		for _, f := range found.GetFindings() {
+			said += f.GetFinding() + ": " + f.GetEvidence() + "\n"
+		}
+		names("doctor", said)
 
-	gone, nodes := c.id(0), adminv1.NewClusterServiceClient(c.api)
-	c.stop(0)
-	c.check(t, 3)
-	testwait.Until(t, "a refusal for what would be lost", func() bool {
-		_, err = nodes.RemoveNode(t.Context(), &adminv1.RemoveNodeRequest{Node: gone})
-		return err == nil || strings.Contains(err.Error(), "node is needed")
+		gone, nodes := c.id(0), adminv1.NewClusterServiceClient(c.api)
+		c.stop(0)
+		c.check(t, 3)
+		testwait.Until(t, "a refusal for what would be lost", func() bool {
+			_, err = nodes.RemoveNode(t.Context(), &adminv1.RemoveNodeRequest{Node: gone})
+			return err == nil || strings.Contains(err.Error(), "node is needed")
+		})
+		names("the refusal", fmt.Sprint(err))
+		r, err := nodes.RemoveNode(t.Context(), &adminv1.RemoveNodeRequest{Node: gone, Force: true})
+		ch.must(err)
+		var lost []string
+		for _, l := range r.GetLost() {
+			lost = append(lost, l.GetName()+": "+l.GetWhat())
+		}
+		if want := []string{"alone: delayed messages", "small: deduplication keys", "small: recent history", "single: queue"}; !slices.Equal(lost, want) {
+			t.Errorf("lost: %q, want %q", lost, want)
+		}
+		c.check(t, 2)
+		ch.send("small", "", id(1), "first", "repeat")
+		ch.send("alone", "", amqp.Table{"x-delay": 1}, "due")
+		if got := bodies(take(t, ch.consume("kept", ""), 2)); !slices.Equal(got, []string{"first", "due"}) {
+			t.Errorf("exchanges that have lost their state route %q, want first and due", got)
+		}
 	})
-	names("the refusal", fmt.Sprint(err))
-	r, err := nodes.RemoveNode(t.Context(), &adminv1.RemoveNodeRequest{Node: gone, Force: true})
-	ch.must(err)
-	var lost []string
-	for _, l := range r.GetLost() {
-		lost = append(lost, l.GetName()+": "+l.GetWhat())
-	}
-	if want := []string{"alone: delayed messages", "small: deduplication keys", "small: recent history", "single: queue"}; !slices.Equal(lost, want) {
-		t.Errorf("lost: %q, want %q", lost, want)
-	}
-	c.check(t, 2)
-	ch.send("small", "", id(1), "first", "repeat")
-	ch.send("alone", "", amqp.Table{"x-delay": 1}, "due")
-	if got := bodies(take(t, ch.consume("kept", ""), 2)); !slices.Equal(got, []string{"first", "due"}) {
-		t.Errorf("exchanges that have lost their state route %q, want first and due", got)
-	}
 }
 
 // TestConvertExchange gives exchanges copies by a policy, moves their stores to another group, and
 // takes the copies away by a call.
 func TestConvertExchange(t *testing.T) {
 	t.Parallel()
-	c := newStateful(t)
-	c.check(t, 1)
-	ch := c.channel(t, 1)
-	setPolicy := func(pattern string) {
-		_, err := c.nodes[1].Broker().Cluster().Propose(t.Context(), meta.PutPolicy{Policy: meta.Policy{VHost: "/", Name: "copies",
-			Pattern: pattern, ApplyTo: "exchanges", Definition: []byte(`{"queue-type":"quorum"}`)}})
-		ch.must(err)
-	}
-	setPolicy("^(later|once|past)$")
-	c.check(t, 3)
-	setPolicy("^none$")
-	for _, store := range []string{"amq.delayed.later", "amq.guard.once", "amq.history.past"} {
-		(&quorum{three: c.three}).transfer(1, store, 2)
-	}
-	c.check(t, 3)
-	for _, name := range statefulExchanges {
-		_, err := adminv1.NewExchangeServiceClient(c.api).ConvertExchange(t.Context(),
-			&adminv1.ConvertExchangeRequest{Vhost: "/", Name: name, Type: "classic"})
-		ch.must(err)
-	}
-	c.check(t, 1)
+	testcluster.Run(t, func(t *testing.T) {
+		c := newStateful(t)
+		c.check(t, 1)
+		ch := c.channel(t, 1)
+		setPolicy := func(pattern string) {
+			_, err := c.node(1).Broker().Cluster().Propose(t.Context(), meta.PutPolicy{Policy: meta.Policy{VHost: "/", Name: "copies",
+				Pattern: pattern, ApplyTo: "exchanges", Definition: []byte(`{"queue-type":"quorum"}`)}})
+			ch.must(err)
+		}
+		setPolicy("^(later|once|past)$")
+		c.check(t, 3)
+		setPolicy("^none$")
+		for _, store := range []string{"amq.delayed.later", "amq.guard.once", "amq.history.past"} {
+			(&quorum{three: c.three}).transfer(1, store, 2)
+		}
+		c.check(t, 3)
+		for _, name := range statefulExchanges {
+			_, err := adminv1.NewExchangeServiceClient(c.api).ConvertExchange(t.Context(),
+				&adminv1.ConvertExchangeRequest{Vhost: "/", Name: name, Type: "classic"})
+			ch.must(err)
+		}
+		c.check(t, 1)
+	})
 }

@@ -1,9 +1,8 @@
-package node
+package node_test
 
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"sync"
 	"testing"
 	"time"
@@ -11,139 +10,88 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	. "github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
-	"github.com/brokerd/brokerd/test/kit/testdir"
-	"github.com/brokerd/brokerd/test/kit/testlog"
-	"github.com/brokerd/brokerd/test/kit/testnet"
-	"github.com/brokerd/brokerd/test/kit/testnode"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// three is a cluster of three nodes in this process. What the others say to a node goes through its
-// proxy.
+// three is a cluster whose nodes n0 to n2 are known by their numbers. Its methods fail the test.
 type three struct {
-	t       testing.TB
-	logger  *slog.Logger
-	cfgs    [3]*config.Config
-	nodes   [3]*Node // nil while a node is down
-	proxies [3]*testnet.Proxy
-
-	mu    sync.Mutex
-	addrs [3]string // where they serve clients
+	*testcluster.Cluster
+	t testing.TB
 }
 
 const patience = testwait.Patience
 
-// newThree starts the nodes, with a configuration that edit may change.
 func newThree(t testing.TB, edit ...func(*config.Config)) *three {
 	t.Helper()
-	c := &three{t: t, logger: testlog.New(t)}
-	for i := range c.cfgs {
-		c.proxies[i] = testnet.NewProxy(t, testnet.FreeAddress(t))
-		cfg := testnode.Config(testdir.New(t))
-		cfg.Node.Name, cfg.Cluster.Secret = fmt.Sprintf("n%d", i), "the secret of three"
-		cfg.Cluster.Listen, cfg.Cluster.Advertise = c.proxies[i].Target, c.proxies[i].Address()
-		cfg.Cluster.CommitTimeout = 5 * time.Second
+	next := 0
+	return &three{testcluster.Start(t, 3, func(cfg *config.Config) {
+		cfg.Node.Name, cfg.Cluster.CommitTimeout = fmt.Sprint("n", next), 5*time.Second
+		next++
 		for _, e := range edit {
 			e(cfg)
 		}
-		c.cfgs[i] = cfg
-	}
-	t.Cleanup(c.stopAll)
-	for i := range c.cfgs {
-		if i > 0 {
-			c.cfgs[i].Cluster.Join = []string{c.proxies[0].Address()}
-		}
-		c.start(i)
-	}
-	c.linked()
-	return c
+	}), t}
 }
 
-// start starts node i, with the data that it has.
+// onThree runs a parallel subtest on fake time, with a cluster of its own.
+func onThree(t *testing.T, name string, test func(*three, *testing.T)) {
+	t.Run(name, func(t *testing.T) {
+		t.Parallel()
+		testcluster.Run(t, func(t *testing.T) { test(newThree(t), t) })
+	})
+}
+
+// node returns node i, or nil while it is down.
+func (c *three) node(i int) *Node { return c.Nodes[i].Node() }
+
+func (c *three) nodes() []*Node { return []*Node{c.node(0), c.node(1), c.node(2)} }
+
+func (c *three) addr(i int) string { return c.Nodes[i].AMQP() }
+
 func (c *three) start(i int) {
 	c.t.Helper()
-	n, err := testnode.Open(Start, c.cfgs[i], c.log(i))
-	if err != nil {
-		c.t.Fatalf("node %d: %v", i, err)
-	}
-	c.serves(i, n)
+	testmust.Succeed(c.t, c.StartAll(c.Nodes[i]))
 }
 
-// startBoth starts two nodes at once, which need each other for a majority.
+// startBoth starts two nodes that need each other for a majority.
 func (c *three) startBoth(i, k int) {
 	c.t.Helper()
-	back := make(chan error, 1)
-	var other *Node
-	go func() {
-		var err error
-		other, err = testnode.Open(Start, c.cfgs[k], c.log(k))
-		back <- err
-	}()
-	c.start(i)
-	if err := <-back; err != nil {
-		c.t.Fatalf("node %d: %v", k, err)
-	}
-	c.serves(k, other)
+	testmust.Succeed(c.t, c.StartAll(c.Nodes[i], c.Nodes[k]))
 }
 
-// serves notes that node i is up.
-func (c *three) serves(i int, n *Node) {
-	c.nodes[i] = n
-	c.mu.Lock()
-	c.addrs[i] = n.Addrs()[0]
-	c.mu.Unlock()
-}
-
-// addr returns where node i serves clients, or did before it went down.
-func (c *three) addr(i int) string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.addrs[i]
-}
-
-// linked waits until all nodes that are up have links to each other.
-func (c *three) linked() {
-	c.t.Helper()
-	for _, from := range c.nodes {
-		for _, to := range c.nodes {
-			if from != nil && to != nil {
-				testwait.Until(c.t, "link", func() bool { return from.Broker().Cluster().Reachable(to.Broker().NodeID()) })
-			}
-		}
-	}
-}
-
-// stop stops node i in order.
 func (c *three) stop(i int) {
 	c.t.Helper()
-	if err := testnode.Close(c.nodes[i]); err != nil {
+	if err := c.Nodes[i].Stop(); err != nil {
 		c.t.Errorf("node %d: %v", i, err)
 	}
-	c.nodes[i] = nil
 }
 
-// stopAll stops all nodes at once. Those that are last have nobody to agree with, so what they say
-// does not count.
+// stopAll stops the nodes together. The last ones have no majority to take leave of.
 func (c *three) stopAll() {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
-	defer cancel()
 	var wg sync.WaitGroup
-	for _, n := range c.nodes {
-		if n != nil {
-			wg.Go(func() { _ = n.Shutdown(ctx) })
-		}
+	for _, n := range c.Nodes {
+		wg.Go(func() { _ = n.Stop() })
 	}
 	wg.Wait()
 }
 
+// resetLinks breaks the connections between node i and the others.
+func (c *three) resetLinks(i int) {
+	c.Reset(c.Nodes[i], c.Nodes[(i+1)%3])
+	c.Reset(c.Nodes[i], c.Nodes[(i+2)%3])
+}
+
 // id returns the id of node i.
-func (c *three) id(i int) string { return c.nodes[i].Broker().NodeID() }
+func (c *three) id(i int) string { return c.node(i).Broker().NodeID() }
 
 // dial opens a connection to node i.
 func (c *three) dial(t testing.TB, i int) *amqp.Connection {
 	t.Helper()
-	conn, err := amqp.Dial("amqp://guest:guest@" + c.addr(i) + "/")
+	conn, err := c.DialAMQP("amqp://guest:guest@" + c.addr(i) + "/")
 	if err != nil {
 		t.Fatalf("node %d: %v", i, err)
 	}
@@ -154,7 +102,7 @@ func (c *three) dial(t testing.TB, i int) *amqp.Connection {
 // state returns the metadata of the node that has the latest, which no answered change is missing
 // from. Others may lag behind.
 func (c *three) state() (latest *meta.State) {
-	for _, n := range c.nodes {
+	for _, n := range c.nodes() {
 		if n == nil {
 			continue
 		}
@@ -168,8 +116,8 @@ func (c *three) state() (latest *meta.State) {
 // leader returns the node that leads a queue, -1 if that is down.
 func (c *three) leader(queue string) int {
 	id := c.state().Queue("/", queue).Leader
-	for i, n := range c.nodes {
-		if n != nil && n.dir.NodeID() == id {
+	for i, n := range c.nodes() {
+		if n != nil && n.Broker().NodeID() == id {
 			return i
 		}
 	}
@@ -180,7 +128,7 @@ func (c *three) leader(queue string) int {
 func (c *three) move(by int, queue string, to int, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	return c.nodes[by].Broker().Leaders().MoveQueue(ctx, "/", queue, fmt.Sprintf("n%d", to))
+	return c.node(by).Broker().Leaders().MoveQueue(ctx, "/", queue, fmt.Sprintf("n%d", to))
 }
 
 // channel opens a channel of a new connection to node i, which confirms what is published.
@@ -297,6 +245,3 @@ func bodies(list []amqp.Delivery) (all []string) {
 	}
 	return all
 }
-
-// log returns the logger of node i.
-func (c *three) log(i int) *slog.Logger { return c.logger.With("test_node", i) }

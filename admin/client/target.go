@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 
 	"github.com/brokerd/brokerd/admin/socket"
+	"github.com/brokerd/brokerd/internal/machine"
 	netsocket "github.com/brokerd/brokerd/internal/socket"
 	"github.com/brokerd/brokerd/internal/textfile"
 )
@@ -78,6 +79,8 @@ type Target struct {
 	SkipVerify bool
 	// Plaintext allows sending the password to other machines without TLS.
 	Plaintext bool
+	// Machine has the socket.
+	Machine machine.Machine
 }
 
 // Local reports whether the target is the socket of the node on this machine.
@@ -175,7 +178,10 @@ func (t Target) Dial() (*grpc.ClientConn, error) {
 
 func (t Target) dialSocket(options []grpc.DialOption) (*grpc.ClientConn, error) {
 	path := socket.Path(t.DataDir)
+	dial := socket.Dial
 	switch _, err := os.Stat(path); {
+	case t.Machine.Simulator != nil:
+		dial = t.Machine.Simulator.Dial
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, Problemf(ExitUnavailable, "there is no node with the socket %s: start brokerd, or say where it is with --data-dir or --address", path)
 	case errors.Is(err, fs.ErrPermission):
@@ -185,7 +191,7 @@ func (t Target) dialSocket(options []grpc.DialOption) (*grpc.ClientConn, error) 
 	}
 	return grpc.NewClient("passthrough:///localhost", append(options,
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return socket.Dial(ctx, path) }))...)
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx, path) }))...)
 }
 
 func (t Target) tlsConfig() (*tls.Config, error) {

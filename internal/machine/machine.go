@@ -15,7 +15,7 @@ import (
 type Simulator interface {
 	// Listen opens a listener on the network "tcp" or "unix".
 	Listen(network, address string) (net.Listener, error)
-	// Dial opens a TCP connection.
+	// Dial connects to a TCP address, or to the path of a Unix socket.
 	Dial(ctx context.Context, address string) (net.Conn, error)
 	// AwaitDisk blocks for as long as the disk takes for one write.
 	AwaitDisk()

@@ -12,12 +12,16 @@ import (
 
 // Network connects hosts, which are known by their IP addresses.
 type Network struct {
-	mu        sync.Mutex // guards the network and all its processes, listeners and connections
-	listeners map[string]*listener
-	conns     map[*conn]struct{} // the ends that are open
-	routes    map[[2]netip.Addr]*route
-	timeouts  map[uint16]time.Duration // by port
-	ports     int                      // how many were assigned
+	// Clients is a process on a host of its own.
+	Clients *Process
+
+	mu           sync.Mutex // guards the network and all its processes, listeners and connections
+	listeners    map[string]*listener
+	conns        map[*conn]struct{} // the ends that are open
+	routes       map[[2]netip.Addr]*route
+	timeouts     map[uint16]time.Duration // by port
+	walled       map[string]bool          // by address
+	hosts, ports int                      // how many were assigned
 }
 
 // route is the way between two hosts, in both directions.
@@ -28,8 +32,18 @@ type route struct {
 
 // New returns a network without faults.
 func New() *Network {
-	return &Network{listeners: map[string]*listener{}, conns: map[*conn]struct{}{},
+	n := &Network{walled: map[string]bool{}, listeners: map[string]*listener{}, conns: map[*conn]struct{}{},
 		routes: map[[2]netip.Addr]*route{}, timeouts: map[uint16]time.Duration{}}
+	n.Clients = n.Process(netip.AddrFrom4([4]byte{127, 0, 0, 1}))
+	return n
+}
+
+// NewHost returns an unused address. It is one of loopback, which admits the user guest.
+func (n *Network) NewHost() netip.Addr {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.hosts++
+	return netip.AddrFrom4([4]byte{127, byte(n.hosts >> 8), 9, byte(n.hosts)})
 }
 
 func (n *Network) route(a, b netip.Addr) *route {
@@ -98,10 +112,23 @@ func (n *Network) Reset(a, b netip.Addr) {
 	}
 }
 
-// Heal ends every Cut and Slow.
+// Firewall resets the connections to a listener's address, and refuses new ones until Heal.
+func (n *Network) Firewall(address string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.walled[address] = true
+	for c := range n.conns {
+		if c.local.String() == address {
+			c.end(syscall.ECONNRESET, syscall.ECONNRESET)
+		}
+	}
+}
+
+// Heal ends every Cut, Slow and Firewall.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	clear(n.walled)
 	for _, r := range n.routes {
 		if r.healed != nil {
 			close(r.healed)

@@ -116,7 +116,7 @@ func (p *Process) Dial(ctx context.Context, address string) (net.Conn, error) {
 	switch {
 	case ctx.Err() != nil:
 		return nil, opError("dial", addr, ctx.Err())
-	case l == nil || p.killed:
+	case l == nil || p.killed || n.walled[addr.String()]:
 		return nil, opError("dial", addr, syscall.ECONNREFUSED)
 	}
 	local := addr

@@ -86,8 +86,8 @@ const adminRetry = 50 * time.Millisecond
 // dialAdmin returns a connection to the socket in a data directory. It connects when it is used.
 func (c *Cluster) dialAdmin(dir string) (*grpc.ClientConn, error) {
 	dial := socket.Dial
-	if c.world != nil {
-		dial = c.world.clients.Dial
+	if c.network != nil {
+		dial = c.network.Clients.Dial
 	}
 	return grpc.NewClient("passthrough:///localhost", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),

@@ -21,7 +21,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -46,49 +45,20 @@ type Cluster struct {
 	Nodes []*Node // n1, n2 and so on, whether they run or not
 
 	t         testing.TB
-	world     *world // nil on real time
+	network   *memnet.Network // nil on real time
 	edit      []func(*config.Config)
 	dir       string
 	log       log
+	jumped    atomic.Bool
 	processes sync.WaitGroup // including killed ones that are still unwinding
 	mu        sync.Mutex     // guards Nodes
-}
-
-// world is the simulated network of one or more clusters.
-type world struct {
-	*memnet.Network
-	clients *memnet.Process
-	hosts   atomic.Uint32
-	jumped  atomic.Bool
 }
 
 // Start starts a cluster and waits until its nodes reach each other. They serve all protocols to
 // the user guest. The edits apply to each node, including later ones.
 func Start(t testing.TB, nodes int, edit ...func(*config.Config)) *Cluster {
 	t.Helper()
-	var w *world
-	if bubble() != "" {
-		w = &world{Network: memnet.New()}
-		w.clients = w.Process(netip.MustParseAddr("127.0.0.1"))
-		w.KeepAlive(clusterPort, 5*time.Second) // as cluster/network sets up its sockets
-		t.Cleanup(func() {
-			if w.clients.Kill(); w.jumped.Load() {
-				clock.Reset()
-			}
-		})
-	}
-	return start(t, w, nodes, edit)
-}
-
-// Neighbour starts another cluster on the same network, for shovels and federation.
-func (c *Cluster) Neighbour(nodes int, edit ...func(*config.Config)) *Cluster {
-	c.t.Helper()
-	return start(c.t, c.world, nodes, edit)
-}
-
-func start(t testing.TB, w *world, nodes int, edit []func(*config.Config)) *Cluster {
-	t.Helper()
-	c := &Cluster{t: t, world: w, edit: edit, dir: testdir.New(t)}
+	c := &Cluster{t: t, network: memnet.Current(), edit: edit, dir: testdir.New(t)}
 	t.Cleanup(c.close)
 	for range nodes {
 		if n, err := c.Add(); err != nil {
@@ -99,9 +69,20 @@ func start(t testing.TB, w *world, nodes int, edit []func(*config.Config)) *Clus
 	return c
 }
 
+// StartOne starts a cluster of one node that has the default name, no secret, and listeners only
+// for AMQP and other nodes. The edits may add more, or let it join another such node.
+func StartOne(t testing.TB, edit ...func(*config.Config)) *Node {
+	t.Helper()
+	plain := func(c *config.Config) {
+		c.Node.Name, c.Cluster.Secret = config.Default().Node.Name, ""
+		c.HTTP.Listen, c.MQTT.Listen, c.STOMP.Listen, c.Stream.Listen = "", nil, nil, nil
+	}
+	return Start(t, 1, append([]func(*config.Config){plain}, edit...)...).Nodes[0]
+}
+
 func (c *Cluster) close() {
 	nodes := c.nodes()
-	if c.world != nil {
+	if c.network != nil {
 		c.Heal()
 	}
 	report := c.log.tail()
@@ -114,7 +95,9 @@ func (c *Cluster) close() {
 			}
 		})
 	}
-	c.processes.Wait()
+	if c.processes.Wait(); c.jumped.Load() {
+		clock.Reset()
+	}
 	if c.log.check(c.t); c.t.Failed() {
 		c.t.Logf("log of the nodes:\n%s", report)
 	}
@@ -166,23 +149,19 @@ func (c *Cluster) AwaitLinks() {
 
 // Dial connects as a client. Partitions do not affect clients.
 func (c *Cluster) Dial(ctx context.Context, address string) (net.Conn, error) {
-	if c.world == nil {
-		return new(net.Dialer).DialContext(ctx, "tcp", address)
-	}
-	return c.world.clients.Dial(ctx, address)
+	return memnet.DialContext(ctx, "tcp", address)
 }
 
 // HTTPClient returns a client that connects with Dial.
 func (c *Cluster) HTTPClient() *http.Client {
-	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return c.Dial(ctx, address) }}}
+	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: memnet.DialContext}}
 }
 
-func (c *Cluster) simulated() *world {
-	if c.world == nil {
+func (c *Cluster) simulated() *memnet.Network {
+	if c.network == nil {
 		panic("testcluster: faults need a cluster inside Run")
 	}
-	return c.world
+	return c.network
 }
 
 // Cut silently stops all traffic between two nodes, until Heal.
@@ -205,13 +184,16 @@ func (c *Cluster) Slow(a, b *Node, delay time.Duration) { c.simulated().Slow(a.h
 // Reset breaks the connections between two nodes. They can connect again at once.
 func (c *Cluster) Reset(a, b *Node) { c.simulated().Reset(a.host, b.host) }
 
-// Heal ends all cuts and delays of the network.
+// Firewall keeps other nodes from connecting to n until Heal. n can still connect to them.
+func (c *Cluster) Firewall(n *Node) { c.simulated().Firewall(n.Config.Cluster.Listen) }
+
+// Heal ends all faults of the network, which the clusters of one Run share.
 func (c *Cluster) Heal() { c.simulated().Heal() }
 
 // JumpClock shifts the system clock by which messages are stamped and expire, until the test ends.
 // The process has one such clock, so JumpClock panics in a parallel test.
 func (c *Cluster) JumpClock(d time.Duration) {
-	if !c.simulated().jumped.Swap(true) {
+	if !c.jumped.Swap(true) {
 		c.t.Setenv("TESTCLUSTER_CLOCK", "turned") // for its check that no other test runs
 	}
 	clock.Turn(d)

@@ -104,7 +104,7 @@ func TestMemoryIsPerNode(t *testing.T) {
 	t.Parallel()
 	Run(t, func(t *testing.T) {
 		c := Start(t, 1)
-		other := c.Neighbour(1)
+		other := Start(t, 1)
 		c.Nodes[0].UseMemory(1 << 50)
 		time.Sleep(time.Second)
 		if a, b := strings.Contains(c.Log(), "resource alarm"), strings.Contains(other.Log(), "resource alarm"); !a || b {

@@ -34,6 +34,16 @@ func (l *log) String() string {
 	return l.text.String()
 }
 
+func (l *log) of(node string) string {
+	var own strings.Builder
+	for line := range strings.Lines(l.String()) {
+		if rest, ok := strings.CutPrefix(line, node+" "); ok {
+			own.WriteString(rest)
+		}
+	}
+	return own.String()
+}
+
 func (l *log) tail() string {
 	text := l.String()
 	if len(text) > shown {

@@ -1,10 +1,9 @@
 package testcluster
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"net"
+	"log/slog"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -54,8 +53,8 @@ func (c *Cluster) New(edit ...func(*config.Config)) *Node {
 	address := func(uint16) string { return testnet.FreeAddress(c.t) }
 	name := fmt.Sprint("n", len(c.Nodes)+1)
 	cfg := testnode.Config(filepath.Join(c.dir, name))
-	if c.world != nil {
-		n.host = netip.AddrFrom4([4]byte{127, 0, 9, byte(c.world.hosts.Add(1))})
+	if c.network != nil {
+		n.host = c.network.NewHost()
 		address = func(port uint16) string { return netip.AddrPortFrom(n.host, port).String() }
 	}
 	cfg.Node.Name, cfg.Cluster.Secret = name, "the secret of the test cluster"
@@ -88,16 +87,9 @@ func (n *Node) Stream() string { return n.Config.Stream.Listen[0] }
 // HTTP returns the address of the HTTP API, the health checks and the metrics.
 func (n *Node) HTTP() string { return n.Config.HTTP.Listen }
 
-// DialAMQP is amqp.Dial over Dial.
-//
-// That client holds a sync.Mutex while it writes, so on fake time its writes never block. It holds
-// others during some round trips, such as Close.
+// DialAMQP is amqp.Dial over Dial; see memnet.DialAMQP.
 func (c *Cluster) DialAMQP(url string) (*amqp.Connection, error) {
-	return amqp.DialConfig(url, amqp.Config{Locale: "en_US",
-		Dial: func(_, address string) (net.Conn, error) {
-			nc, err := c.Dial(context.Background(), address)
-			return memnet.Unbound(nc), err
-		}})
+	return memnet.DialAMQP(url, amqp.Config{Locale: "en_US"})
 }
 
 // URL returns the AMQP URL of the user guest at this node.
@@ -135,6 +127,16 @@ func (n *Node) Start() error {
 	n.failure.Store(nil)
 	return n.spawn()
 }
+
+// Offline returns the settings and the log for a program that the test itself runs on the node's
+// machine, such as node.Recover. Stop and Kill do not reach that program.
+func (n *Node) Offline() (*config.Config, *slog.Logger) {
+	p := n.newProcess()
+	return &p.cfg, p.logger()
+}
+
+// Log returns what the node has logged in all its runs.
+func (n *Node) Log() string { return n.c.log.of(n.Name) }
 
 // Stop shuts the node down like SIGTERM. It does nothing if the node is down.
 func (n *Node) Stop() error {

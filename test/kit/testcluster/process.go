@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/memnet"
+	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -34,20 +35,29 @@ type process struct {
 	serving   atomic.Pointer[node.Node]
 	terminate context.CancelFunc
 
-	exiting atomic.Bool
-	exited  chan struct{} // closed when the fields below are set
-	killed  bool
-	stopErr error
+	exiting, detached atomic.Bool
+	exited            chan struct{} // closed when the fields below are set
+	killed            bool
+	stopErr           error
+}
+
+func (n *Node) newProcess() *process {
+	p := &process{n: n, cfg: *n.Config, exited: make(chan struct{})}
+	if w := n.c.network; w != nil {
+		p.sockets, p.cfg.Machine.Simulator = w.Process(n.host), p
+	}
+	return p
+}
+
+func (p *process) logger() *slog.Logger {
+	return slog.New(slog.NewTextHandler(p, &slog.HandlerOptions{Level: p.cfg.Log.Level}))
 }
 
 // spawn starts a process and waits until it serves or has exited.
 func (n *Node) spawn() (err error) {
-	p := &process{n: n, cfg: *n.Config, exited: make(chan struct{})}
+	p := n.newProcess()
 	if p.admin, err = n.c.dialAdmin(p.cfg.DataDir); err != nil {
 		return err
-	}
-	if w := n.c.world; w != nil {
-		p.sockets, p.cfg.Machine.Simulator = w.Process(n.host), p
 	}
 	var ctx context.Context
 	ctx, p.terminate = context.WithCancel(context.Background())
@@ -82,7 +92,7 @@ func (n *Node) spawn() (err error) {
 func (p *process) run(ctx context.Context, started chan<- struct{}) error {
 	starting, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	n, err := node.Start(starting, &p.cfg, slog.New(slog.NewTextHandler(p, &slog.HandlerOptions{Level: p.cfg.Log.Level})))
+	n, err := node.Start(starting, &p.cfg, p.logger())
 	if err == nil {
 		p.serving.Store(n)
 		close(started)
@@ -108,6 +118,9 @@ func (p *process) run(ctx context.Context, started chan<- struct{}) error {
 
 func (p *process) shutdown(n *node.Node) error {
 	p.serving.Store(nil)
+	if p.sockets == nil {
+		return testnode.Close(n) // which allows for a busy machine
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), p.cfg.Shutdown.Timeout)
 	defer cancel()
 	return n.Shutdown(ctx)
@@ -119,7 +132,7 @@ func (p *process) fail(err error) {
 	}
 }
 
-func (p *process) alive() bool { return p.n.process.Load() == p }
+func (p *process) alive() bool { return !p.detached.Load() }
 
 // exit detaches the process from its node. Later calls only wait for the first.
 func (p *process) exit(kill bool, stopErr error) {
@@ -141,9 +154,10 @@ func (p *process) exit(kill bool, stopErr error) {
 			n.c.t.Errorf("killing %s: %v", n.Name, err)
 		}
 		n.Config.DataDir = dir
-		slog.New(slog.NewTextHandler(p, nil)).Info("killed")
+		p.logger().Info("killed")
 	}
 	p.killed, p.stopErr = kill, stopErr
+	p.detached.Store(true)
 	n.process.Store(nil)
 	if p.sockets != nil {
 		p.sockets.Kill()

@@ -4,13 +4,14 @@ import (
 	"fmt"
 	"regexp"
 	"runtime"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/brokerd/brokerd/test/kit/memnet"
 )
 
 const (
@@ -36,13 +37,18 @@ func Run(t *testing.T, f func(*testing.T)) {
 	begin := time.Now().Truncate(time.Minute).Add(time.Minute)
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(begin))
-		w.bubble.Store(bubble())
+		w.bubble.Store(memnet.Bubble())
 		go func() {
 			for ; t.Context().Err() == nil; time.Sleep(100 * time.Millisecond) {
 				w.advanced.Store(true)
 			}
 		}()
-		t.Cleanup(func() { time.Sleep(linger) })
+		t.Cleanup(memnet.Install())
+		memnet.Current().KeepAlive(clusterPort, 5*time.Second) // as cluster/network sets up its sockets
+		t.Cleanup(func() {
+			memnet.Current().Clients.Kill()
+			time.Sleep(linger)
+		})
 		f(t)
 	})
 }
@@ -78,14 +84,6 @@ var (
 	// caller finds the first package outside the standard library.
 	caller = regexp.MustCompile(`(?m)^\w+\.[\w.]+/[\w/-]+\.`)
 )
-
-// bubble returns the number of the caller's bubble, or "" if it runs on real time.
-func bubble() string {
-	if m := header.FindSubmatch(debug.Stack()); m != nil {
-		return string(m[2])
-	}
-	return ""
-}
 
 func allStacks() string {
 	for size := 4 << 20; ; size *= 4 {
