@@ -112,24 +112,29 @@ func (p *Publisher) releaseAcks(commit bool) {
 	wakeAll(wake)
 }
 
-// Annotate attaches an encoded map of annotations to the outstanding deliveries from lo to hi,
-// except those of streams. It waits for their queues, and fails with 506 at their limits.
-func (d *Deliveries) Annotate(lo, hi uint64, annotations []byte) error {
-	var list []heldAck
-	d.mu.Lock()
+// outstandingIn lists the outstanding deliveries from lo to hi. mu is held.
+func (d *Deliveries) outstandingIn(lo, hi uint64) (list []heldAck) {
 	d.unacked.settle(lo, hi, func(e *delivery, lo, hi uint64) {
 		list = append(list, heldAck{handle: e.handle, consumer: e.consumer, lo: lo, hi: hi, offset: e.offset + lo - e.first})
 	})
 	for _, h := range list {
 		d.unacked.unsettle(h.lo, h.hi)
 	}
+	return list
+}
+
+// Annotate attaches an encoded map of annotations to the outstanding deliveries from lo to hi,
+// except those of streams. It waits for their queues, and fails with 506 at their limits.
+func (d *Deliveries) Annotate(lo, hi uint64, annotations []byte) error {
+	d.mu.Lock()
+	list := d.outstandingIn(lo, hi)
 	d.mu.Unlock()
 	for _, h := range list {
 		if h.consumer.Stream != nil {
 			continue
 		}
 		a, err := queue.Ask(h.handle, nil, queue.Query{Kind: queue.QueryAnnotate, Range: h.offsets(), Annotations: annotations})
-		if err != nil { // a queue without a leader has lost its annotations anyway
+		if err != nil { // the queue is gone, or has had no leader for too long
 			d.c.Log.Warn("annotations of returned messages are dropped", "queue", h.consumer.queue, "cause", err)
 			break
 		}

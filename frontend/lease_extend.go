@@ -36,6 +36,18 @@ func (p *Publisher) acceptExtension() error {
 	return nil
 }
 
+// Extend starts the leases of the outstanding deliveries from lo to hi anew.
+func (d *Deliveries) Extend(lo, hi uint64) {
+	d.mu.Lock()
+	list, now := d.outstandingIn(lo, hi), time.Now()
+	d.mu.Unlock()
+	for _, h := range list {
+		for tag := h.lo; tag <= h.hi; tag++ {
+			d.extend(tag, now)
+		}
+	}
+}
+
 // extend starts the lease of a delivery anew. It returns false if the channel does not hold it.
 func (d *Deliveries) extend(tag uint64, now time.Time) bool {
 	d.mu.Lock()

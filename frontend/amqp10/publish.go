@@ -77,6 +77,7 @@ func (in *inbound) convert(b []byte) (body []byte, err error) {
 // address completes in.to with what the message says.
 func (in *inbound) address(m *wire10.Message) error {
 	if in.anonymous {
+		in.pub.AcceptExtensions() // for libraries that cannot send the state received
 		to := field(m.Properties, wire10.To).Bytes()
 		jms := m.Annotations.Lookup("x-opt-jms-dest") // 0 for a queue, 1 for a topic
 		if !bytes.HasPrefix(to, []byte("/")) && jms.Kind() == wire10.Null {

@@ -32,7 +32,10 @@ func (s *session) disposition(f *wire10.Frame) error {
 		return malformed(err)
 	case int32(d.Last-d.First) < 0:
 		return failure(invalidField, "disposition from %d to %d", d.First, d.Last)
-	case !d.Receiver, !d.Settled && d.State.Code <= wire10.CodeReceived:
+	case !d.Receiver, !d.Settled && d.State.Code < wire10.CodeReceived:
+		return nil
+	case !d.Settled && d.State.Code == wire10.CodeReceived:
+		s.ch.Deliveries.Extend(s.tags(settlement{first: d.First, count: d.Last - d.First + 1}))
 		return nil
 	}
 	next := settlement{first: d.First, count: d.Last - d.First + 1, outcome: outcomeOf(&d.State)}

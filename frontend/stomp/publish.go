@@ -35,6 +35,9 @@ func (c *conn) publish() error {
 	if err != nil {
 		return err
 	}
+	if string(m.exchange) == cluster.LeaseExchange {
+		return c.extendLease()
+	}
 	if tx != nil {
 		return c.holdMessage(tx, m)
 	}
