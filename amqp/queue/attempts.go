@@ -4,6 +4,9 @@ package queue
 type attempts struct {
 	failed uint32 // those that count for Settings.DeliveryLimit and Settings.Retry
 	free   uint32 // the others; only a replicated queue counts them
+	// correction turns total into the delivery count of AMQP 1.0, which leaves out releases and
+	// exists in every type of queue.
+	correction int32
 }
 
 // total is what consumers see as x-delivery-count.
@@ -11,6 +14,38 @@ func (a attempts) total() uint32 { return uint32(min(uint64(a.failed)+uint64(a.f
 
 // countsAttempts reports whether deliveries carry their number of attempts.
 func (q *Queue) countsAttempts() bool { return q.opts.Replicated || q.set.countsFailures() }
+
+// deliveryCount returns Piece.Failures.
+func (q *Queue) deliveryCount(a attempts, metered bool) (n uint32) {
+	if q.countsAttempts() {
+		n = a.total()
+	}
+	if metered {
+		n = uint32(max(0, int64(n)+int64(a.correction)))
+	}
+	return n
+}
+
+// correctCount updates attempts.correction for the messages that a metered consumer requeues.
+func (q *Queue) correctCount(r Range, how Outcome) {
+	var by int32
+	switch counted := q.opts.Replicated || q.set.fails(how); {
+	case counted && how == Release:
+		by = -1
+	case !counted && how != Release && how.byClient():
+		by = 1
+	default:
+		return
+	}
+	q.backlog.of(r.First).eachLive(r, func(b *memBlock, lo, hi uint32) {
+		for i := lo; i <= hi; i++ {
+			a := b.failures[i]
+			a.correction += by
+			b.setAttempts(i, a)
+		}
+		q.log.markDirty(b)
+	})
+}
 
 // attemptsOf returns the attempts of record i. The nil check saves a map call for each delivery.
 func (b *memBlock) attemptsOf(i uint32) attempts {
@@ -38,7 +73,7 @@ func (q *Queue) countFree(b *memBlock, lo, hi uint32, how Outcome) {
 	q.log.markDirty(b)
 }
 
-// The log and a handoff describe the attempts of a record in up to four words. The word for failed
+// The log and a handoff describe the attempts of a record in up to five words. The word for failed
 // attempts has the record's index in the upper half and the count in the lower. The others have a
 // kind, the index and a value. Older releases read those as the failure count of a record beyond
 // the block and skip them.
@@ -47,9 +82,10 @@ const (
 	attemptValue = 1<<attemptBits - 1
 	attemptKind  = 31 << (attemptBits + retryIndexBits)
 
-	freeWord   = 4 << (attemptBits + retryIndexBits) // attempts.free
-	turnWord   = 5 << (attemptBits + retryIndexBits) // rearPlace.turn
-	behindWord = 6 << (attemptBits + retryIndexBits) // rearPlace.behind, from the record's offset
+	freeWord       = 4 << (attemptBits + retryIndexBits) // attempts.free
+	turnWord       = 5 << (attemptBits + retryIndexBits) // rearPlace.turn
+	behindWord     = 6 << (attemptBits + retryIndexBits) // rearPlace.behind, from the record's offset
+	correctionWord = 7 << (attemptBits + retryIndexBits) // attempts.correction
 )
 
 // appendAttempts appends the words for the records [first, first+n), with indexes from first.
@@ -64,6 +100,9 @@ func (b *memBlock) appendAttempts(words []uint64, first, n uint32) []uint64 {
 		index := uint64(i-first) << attemptBits
 		if a.free > 0 {
 			words = append(words, freeWord|index|uint64(a.free))
+		}
+		if a.correction != 0 {
+			words = append(words, correctionWord|index|uint64(uint32(a.correction)))
 		}
 		if p, ok := b.places[i]; ok {
 			distance := min(p.behind-b.base-uint64(i), attemptValue)
@@ -84,9 +123,11 @@ func (b *memBlock) restoreAttempt(w uint64) {
 	}
 	switch a, p := b.failures[i], b.places[i]; kind {
 	case 0:
-		b.setAttempts(i, attempts{uint32(w), a.free})
+		b.setAttempts(i, attempts{uint32(w), a.free, a.correction})
 	case freeWord:
-		b.setAttempts(i, attempts{a.failed, uint32(w)})
+		b.setAttempts(i, attempts{a.failed, uint32(w), a.correction})
+	case correctionWord:
+		b.setAttempts(i, attempts{a.failed, a.free, int32(w)})
 	case turnWord:
 		b.setPlace(i, rearPlace{value, p.behind})
 	case behindWord:

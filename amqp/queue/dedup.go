@@ -83,10 +83,9 @@ func (o *Options) states() []block.State {
 	case o.Incoming != nil:
 		return o.Incoming.states
 	case o.Durable && o.Recovered != nil:
-		if o.Replicated {
-			return slices.DeleteFunc(slices.Clone(o.Recovered.States), func(s block.State) bool { return isSequence(s) || isInFlightState(s) || s.Desc.Base == deliveredNote })
-		}
-		return slices.DeleteFunc(slices.Clone(o.Recovered.States), func(s block.State) bool { return isOrigin(s) || s.Desc.Base == deliveredNote })
+		return slices.DeleteFunc(slices.Clone(o.Recovered.States), func(s block.State) bool {
+			return isOrigin(s) || isNote(s.Desc.Base) || s.Desc.Base == deliveredNote || o.Replicated && (isSequence(s) || isInFlightState(s))
+		})
 	}
 	return nil
 }

@@ -172,7 +172,7 @@ type MovedQueue struct {
 	Keys [][]byte
 	// Senders lists the nodes and queues that send numbered messages to the queue.
 	Senders []MovedSender
-	// Sequences holds the encoded sender sequences by state name, see convert.go.
+	// Sequences holds the encoded sender sequences (convert.go) and notes (note.go) by state name.
 	Sequences map[uint64][]byte
 }
 
@@ -414,6 +414,7 @@ func (tr *transfer) describe() *MovedQueue {
 	if m.Sequences = q.sequences.states(); q.opts.Replicated {
 		m.Senders = q.sequences.senders()
 	}
+	q.describeNotes(m.Sequences)
 	switch {
 	case q.deduplicator != nil:
 		m.Keys = q.deduplicator.window.Keys()

@@ -219,6 +219,11 @@ func (a *IncomingQueue) Finish(m *MovedQueue) error {
 			a.submit(&block.Op{Kind: block.OpState, Desc: block.Desc{Base: name, Size: uint32(len(value))}, Records: value})
 		}
 	} else if a.durable {
+		for name, value := range m.Sequences {
+			if isNote(name) {
+				a.submit(&block.Op{Kind: block.OpState, Desc: block.Desc{Base: name, Size: uint32(len(value))}, Records: value})
+			}
+		}
 		for _, s := range m.Senders {
 			a.submit(&block.Op{Kind: block.OpState, Desc: originDesc(s.Queue), Records: (&origin{run: s.Run, taken: s.Taken}).encode()})
 		}
@@ -293,7 +298,9 @@ func (q *Queue) takeIncoming(a *IncomingQueue) {
 		q.origins.add(s.Queue, &origin{run: s.Run, taken: max(s.Taken, s.Highest), refused: s.Refused})
 	}
 	for name, value := range m.Sequences {
-		q.sequences.recover([]block.State{{Desc: block.Desc{Base: name}, Value: value}})
+		state := []block.State{{Desc: block.Desc{Base: name, Size: uint32(len(value))}, Value: value}}
+		q.sequences.recover(state)
+		q.recoverNotes(state)
 	}
 	q.mark.redelivered, q.mark.stored, q.consumers.used = m.Redelivered, m.Mark, m.Used
 	if m.EngineID != 0 {

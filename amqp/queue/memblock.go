@@ -42,7 +42,7 @@ type memBlock struct {
 	// places holds the records that were requeued to the back, until their turn comes. Each is also
 	// in failures.
 	places map[uint32]rearPlace
-	// notes is nil unless consumers of AMQP 1.0 have returned records.
+	// notes is nil unless consumers of AMQP 1.0 have annotated records.
 	notes map[uint32]note
 
 	// retries holds the delayed records, or nil.

@@ -5,13 +5,11 @@ import (
 	"github.com/brokerd/brokerd/amqp/convert"
 )
 
-// note is what consumers of AMQP 1.0 have said about a message when they returned it. Notes are not
-// in the log, so they end with the engine.
+// note holds the annotations that consumers of AMQP 1.0 have added to a message when they returned
+// it. The log keeps each note as a state until the message's block is deleted.
 type note struct {
-	annotations []byte // an encoded map for later deliveries and the dead letter, or nil
-	// correction turns attempts.total into the delivery count of AMQP 1.0, which leaves out
-	// releases and exists in every type of queue.
-	correction int32
+	annotations []byte // an encoded map for later deliveries and the dead letter
+	stored      uint32 // size of the state, 0 if there is none
 }
 
 // Bounds of the annotations in notes, in bytes: for a message, and for a queue.
@@ -20,53 +18,131 @@ const (
 	MaxQueueAnnotations = 16 << 20
 )
 
-// editNotes calls edit for the note of each live message of r.
-func (q *Queue) editNotes(r Range, edit func(*note)) {
-	q.backlog.of(r.First).eachLive(r, func(b *memBlock, lo, hi uint32) {
-		if b.notes == nil {
-			b.notes = make(map[uint32]note)
-		}
-		var n note
-		for i := lo; i <= hi; i++ {
-			n = b.notes[i]
-			edit(&n)
-			b.notes[i] = n
+// The name of a note's state is noteState, the subqueue from noteShift on, and the serial number.
+const (
+	noteState = 1 << 61
+	noteShift = 53
+)
+
+func isNote(name uint64) bool { return name/noteState == 1 }
+
+func (b *memBlock) noteName(i uint32) uint64 {
+	return noteState | b.subqueue.number()<<noteShift | (b.base+uint64(i))&serialMask
+}
+
+func (q *Queue) storesNotes() bool { return q.opts.StoresNotes == nil || q.opts.StoresNotes() }
+
+func (q *Queue) setNote(b *memBlock, i uint32, n note) {
+	if b.notes == nil {
+		b.notes = make(map[uint32]note)
+	}
+	q.annotated += int32(len(n.annotations) - len(b.notes[i].annotations))
+	b.notes[i] = n
+}
+
+// queryAnnotate answers QueryAnnotate. A replicated queue answers after the commit, so that the
+// caller repeats at the next leader what this one could not store.
+func (q *Queue) queryAnnotate(r Query) (a Answer, err error) {
+	stored := make(chan error, 1)
+	q.ask(true, func() {
+		if q.ended() {
+			stored <- q.closed()
+		} else if a.Full = !q.annotate(r.Range, r.Annotations); q.opts.Replicated {
+			q.log.after(func(err error) { stored <- err })
+		} else {
+			stored <- nil
 		}
 	})
+	return a, <-stored
 }
 
 // annotate returns false if a bound has kept the annotations from some message.
 func (q *Queue) annotate(r Range, annotations []byte) (ok bool) {
 	// The work for each message must be in proportion to what it keeps, which is bounded.
 	annotations, ok = convert.MergeAnnotations(nil, annotations), true
-	q.editNotes(r, func(n *note) {
-		if !ok {
-			return
-		}
-		merged := convert.MergeAnnotations(n.annotations, annotations)
-		total := int(q.annotated) + len(merged) - len(n.annotations)
-		if ok = len(merged) <= MaxAnnotations && total <= MaxQueueAnnotations; ok {
-			n.annotations, q.annotated = merged, int32(total)
+	stores := q.opts.Durable && q.storesNotes()
+	q.backlog.of(r.First).eachLive(r, func(b *memBlock, lo, hi uint32) {
+		for i := lo; i <= hi && ok; i++ {
+			n := b.notes[i]
+			merged := convert.MergeAnnotations(n.annotations, annotations)
+			if ok = len(merged) <= MaxAnnotations && int(q.annotated)+len(merged)-len(n.annotations) <= MaxQueueAnnotations; !ok {
+				return
+			}
+			if n.annotations = merged; stores && b.persistent > 0 {
+				q.storeNote(b.noteName(i), &n)
+			}
+			q.setNote(b, i, n)
 		}
 	})
 	return ok
 }
 
-// noteReturn corrects the delivery count of the messages that a metered consumer requeues.
-func (q *Queue) noteReturn(r Range, how Outcome) {
-	switch counted := q.opts.Replicated || q.set.fails(how); {
-	case counted && how == Release:
-		q.editNotes(r, func(n *note) { n.correction-- })
-	case !counted && how != Release && how.byClient():
-		q.editNotes(r, func(n *note) { n.correction++ })
+// storeNote writes n as promptly as an acknowledgement. If that fails, n lasts as long as the engine.
+func (q *Queue) storeNote(name uint64, n *note) {
+	size := uint32(len(n.annotations))
+	op := &block.Op{Kind: block.OpState, Queue: q.opts.LogID, Desc: block.Desc{Base: name, Size: size}, Records: n.annotations, Lazy: true}
+	if n.stored > 0 && n.stored != size { // else it is the same key of the log
+		op.Remove = []block.Desc{{Base: name, Size: n.stored}}
 	}
+	n.stored = size
+	q.opts.Log.Submit(op)
 }
 
 func (q *Queue) dropNotes(b *memBlock) {
-	for _, n := range b.notes {
-		q.annotated -= int32(len(n.annotations))
+	var remove []block.Desc
+	for i, n := range b.notes {
+		if q.annotated -= int32(len(n.annotations)); n.stored > 0 {
+			remove = append(remove, block.Desc{Base: b.noteName(i), Size: n.stored})
+		}
 	}
 	b.notes = nil
+	q.deleteNotes(remove)
+}
+
+func (q *Queue) deleteNotes(list []block.Desc) {
+	if len(list) > 0 {
+		q.log.flushDeletes() // a crash must not leave the messages without their notes
+		q.opts.Log.Submit(&block.Op{Kind: block.OpState, Queue: q.opts.LogID, Remove: list, Lazy: true})
+	}
+}
+
+// recoverNotes applies the notes among states to the recovered blocks. It deletes those that a crash
+// or a failed write has left behind.
+func (q *Queue) recoverNotes(states []block.State) {
+	var stale []block.Desc
+	for _, s := range states {
+		if !isNote(s.Desc.Base) {
+			continue
+		}
+		unused, sub := s.Desc, s.Desc.Base&^noteState>>noteShift
+		if offset := sub<<subqueueShift | s.Desc.Base&(1<<noteShift-1); sub < uint64(len(q.backlog.subqueues)) {
+			q.backlog.of(offset).eachLive(Range{offset, offset}, func(b *memBlock, i, _ uint32) {
+				unused.Size = b.notes[i].stored
+				q.setNote(b, i, note{s.Value, s.Desc.Size})
+			})
+		}
+		if unused.Size > 0 {
+			stale = append(stale, unused)
+		}
+	}
+	q.deleteNotes(stale)
+}
+
+// describeNotes adds the notes of live messages to the states of a handoff.
+func (q *Queue) describeNotes(states map[uint64][]byte) {
+	if q.annotated == 0 || !q.storesNotes() {
+		return
+	}
+	for _, l := range q.backlog.subqueues {
+		for at := range l.idx.len() {
+			b := l.idx.at(at)
+			for i, n := range b.notes {
+				if !b.acked.has(i) {
+					states[b.noteName(i)] = n.annotations
+				}
+			}
+		}
+	}
 }
 
 // addNoted adds the records of p, a piece of b, to c.batch one by one with their notes applied.
@@ -76,9 +152,6 @@ func (c *Consumer) addNoted(b *memBlock, p Piece) {
 		end := min(block.RecordLen(p.Records), len(p.Records))
 		one.Records, p.Records = n.apply(p.Records[:end:end], p.Tail), p.Records[end:]
 		one.Count, one.Bytes = 1, len(one.Records)+len(p.Tail)
-		if c.Metered {
-			one.Failures = uint32(max(0, int64(p.Failures)+int64(n.correction)))
-		}
 		c.batch = append(c.batch, one)
 	}
 }

@@ -65,6 +65,9 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 	if r.Kind == QueryRoom {
 		return q.askRoom(r.Room)
 	}
+	if r.Kind == QueryAnnotate {
+		return q.queryAnnotate(r)
+	}
 	if r.Kind == QueryService || r.Kind == QueryHeld {
 		return q.queryCommitted(r)
 	}
@@ -83,8 +86,6 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 					q.log.after(func(error) { close(durable) })
 				}
 			}
-		case r.Kind == QueryAnnotate:
-			a.Full = !q.annotate(r.Range, r.Annotations)
 		}
 	}
 	if q.ask(true, answer); durable != nil {

@@ -388,7 +388,7 @@ func (l *subqueue) restoreHistory(r Range, past SavedRun) {
 			b.touch()
 			b.redelivered.setRange(lo, hi, b.count)
 		}
-		if a := (attempts{past.Failures, past.Returns}); a.total() > 0 && q.countsAttempts() {
+		if a := (attempts{failed: past.Failures, free: past.Returns}); a.total() > 0 && q.countsAttempts() {
 			for i := lo; i <= hi; i++ {
 				b.setAttempts(i, a)
 				if past.RetryDelay > 0 && q.retries.restore(b, uint64(newRetryTime(q.opts.Now()+past.RetryDelay, i))) {

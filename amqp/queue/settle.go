@@ -31,7 +31,7 @@ func (q *Queue) settle(s *Settlement) {
 		case Requeue, Release, Cut, Abandon:
 			q.expiry.expireReturned(r)
 			if s.Consumer != nil && s.Consumer.Metered {
-				q.noteReturn(r, s.Outcome)
+				q.correctCount(r, s.Outcome)
 			}
 			q.requeue(r, true, s.Outcome)
 		}

@@ -33,7 +33,8 @@ import (
 //	12 shovels, federation, migrations and streams
 //	13 MQTT sessions, external logins, message groups, leases and quotas
 //	14 stored MQTT wills
-const CommandVersion = 14
+//	15 stored annotations of returned messages
+const CommandVersion = 15
 
 // versionOfChoice is the version since which vhosts choose how policies apply.
 const versionOfChoice = 4
