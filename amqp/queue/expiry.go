@@ -29,9 +29,11 @@ type idleTimer struct {
 // deadlines is a min-heap of blocks by minDeadline.
 type deadlines []*memBlock
 
-// less breaks ties by offset.
-func (h deadlines) less(i, j int) bool {
-	return h[i].minDeadline < h[j].minDeadline || h[i].minDeadline == h[j].minDeadline && h[i].base < h[j].base
+func (h deadlines) less(i, j int) bool { return h[i].dueBefore(h[j]) }
+
+// dueBefore breaks ties by offset.
+func (b *memBlock) dueBefore(other *memBlock) bool {
+	return b.minDeadline < other.minDeadline || b.minDeadline == other.minDeadline && b.base < other.base
 }
 
 func (h deadlines) swap(i, j int) {

@@ -50,7 +50,7 @@ func (lw *logWriter) segmentDone(s *segment) {
 	case s.err == nil:
 		s.stored = true
 		s.merged = nil
-		s.waiters, s.records = nil, nil
+		s.waiters, s.records, s.with, s.notes = nil, nil, nil, nil
 		s.op = block.Op{}
 	case s.desc.Spill:
 		b.spill = nil

@@ -30,8 +30,9 @@ type memBlock struct {
 	sealed bool
 	// A dead block has no live record or dead letter. It stays in the index until it reaches the
 	// front or the index is compacted.
-	dead bool
-	warm bool // see warmBlocks
+	dead    bool
+	warm    bool  // see warmBlocks
+	rereads uint8 // see maxRereads
 
 	acked       bitset // gone records: acknowledged, discarded or lost; ackedN counts them
 	ackedN      uint32

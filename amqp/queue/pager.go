@@ -89,7 +89,7 @@ func (pg *pager) pack(b *memBlock) {
 // near reports whether b is the block of the next fresh message or among those read ahead.
 func (l *subqueue) near(b *memBlock) bool {
 	if l.q.opts.Delays {
-		return b.minDeadline != 0 && b.minDeadline <= l.q.wheel.lookedAt+readLead
+		return l.q.wheel.near(b)
 	}
 	if b == l.cur && l.curOff < b.end() || l.q.groups != nil && l.q.groups.near(b) {
 		return true

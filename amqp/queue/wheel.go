@@ -118,11 +118,14 @@ func ensureDeadline(b *block.Block) {
 }
 
 // upTo visits, in no order, the blocks in the subtree at i whose minDeadline is at most until.
+// It leaves out those below a paged-out block, which must wait for it.
 func (h deadlines) upTo(i int, until int64, visit func(*memBlock)) {
 	if i >= len(h) || h[i].minDeadline > until {
 		return
 	}
-	visit(h[i])
+	if visit(h[i]); !h[i].resident() {
+		return
+	}
 	h.upTo(2*i+1, until, visit)
 	h.upTo(2*i+2, until, visit)
 }
@@ -151,6 +154,43 @@ func (tw *timingWheel) expireDue(now int64) {
 	q.pager.unpaged = q.pager.unpaged[:0]
 }
 
+// Exact order needs all blocks with overlapping deadlines in memory. Where they do not fit, the wheel
+// reads blocks again, and in the end releases them one by one.
+const (
+	minWheelRoom = 8 << 20
+	// maxRereads is how often a due block is read while the wheel is crowded, before all its due
+	// records go at once.
+	maxRereads = 8
+)
+
+// room returns how many bytes may wait for other blocks with the same deadline.
+func (tw *timingWheel) room() int64 { return max(tw.q.pager.mem.Budget()/4, minWheelRoom) }
+
+func (tw *timingWheel) crowded() bool { return tw.q.pager.resident > 2*tw.room() }
+
+// near implements subqueue.near. A crowded wheel keeps only the blocks that are due first.
+func (tw *timingWheel) near(b *memBlock) bool {
+	return b.minDeadline != 0 && b.minDeadline <= tw.lookedAt+readLead &&
+		(!tw.crowded() || b.minDeadline == tw.q.expiry.deadlines[0].minDeadline)
+}
+
+// fetch starts to load b, the earliest paged-out block, unless the targets are behind. Due blocks
+// leave memory again at once, so only reading ahead needs room.
+func (tw *timingWheel) fetch(b *memBlock) {
+	q := tw.q
+	stored, _ := q.pager.mem.share()
+	if b.subqueue.loading || q.deadLetters.routing >= maxRouting || !tw.heldUp && q.pager.resident > stored {
+		return
+	}
+	ahead := aheadBlocks
+	if tw.crowded() {
+		ahead, b.rereads = 1, min(b.rereads+1, maxRereads)
+	} else if b.subqueue.level() > 0 { // the following blocks are dissolved at other times
+		ahead = 1
+	}
+	b.subqueue.startLoad(b, ahead)
+}
+
 // discardDue is the part of expireDue during which no block is paged out.
 func (tw *timingWheel) discardDue(now int64) {
 	q := tw.q
@@ -159,7 +199,7 @@ func (tw *timingWheel) discardDue(now int64) {
 	q.expiry.deadlines.upTo(0, now+readLead, func(b *memBlock) {
 		switch {
 		case !b.resident():
-			if missing == nil || b.minDeadline < missing.minDeadline {
+			if missing == nil || b.dueBefore(missing) {
 				missing = b
 			}
 		case b.minDeadline <= now:
@@ -167,26 +207,21 @@ func (tw *timingWheel) discardDue(now int64) {
 		}
 	})
 	limit := now
-	tw.heldUp = false
+	if tw.heldUp = missing != nil && missing.minDeadline <= now; tw.heldUp {
+		here = slices.DeleteFunc(here, missing.dueBefore)
+		limit = tw.limitBefore(missing, here)
+	}
 	if missing != nil {
-		if tw.heldUp = missing.minDeadline <= now; tw.heldUp {
-			limit = missing.minDeadline - 1
-		}
-		// Due blocks leave memory again at once, so only reading ahead needs room.
-		stored, _ := q.pager.mem.share()
-		if !missing.subqueue.loading && (tw.heldUp || q.pager.resident <= stored) {
-			ahead := aheadBlocks
-			if missing.subqueue.level() > 0 { // the following blocks are dissolved at other times
-				ahead = 1
-			}
-			missing.subqueue.startLoad(missing, ahead)
-		}
+		tw.fetch(missing)
 	}
 	var due []dueRecord
 	for _, b := range here {
-		if b.minDeadline <= limit {
+		if b.rereads == maxRereads {
+			due, b.rereads = tw.collectDue(due, b, now, now), 0
+		} else if b.minDeadline <= limit {
 			due = tw.collectDue(due, b, now, limit)
 		}
+		q.pager.pageOut(b)
 	}
 	slices.SortFunc(due, func(a, b dueRecord) int {
 		return cmp.Or(cmp.Compare(a.deadline, b.deadline), cmp.Compare(a.arrived, b.arrived),
@@ -199,6 +234,20 @@ func (tw *timingWheel) discardDue(now int64) {
 		}
 		q.deadLetters.discard(deadletter.Expired, runs)
 	}
+}
+
+// limitBefore returns the last deadline that the blocks here may release while missing is not loaded.
+func (tw *timingWheel) limitBefore(missing *memBlock, here []*memBlock) int64 {
+	var tied int64
+	for _, b := range here {
+		if b.minDeadline == missing.minDeadline {
+			tied += int64(b.size)
+		}
+	}
+	if tied > tw.room() {
+		return missing.minDeadline
+	}
+	return missing.minDeadline - 1
 }
 
 // collectDue appends the records of b that are due by limit to due, and stops counting them as
