@@ -109,6 +109,8 @@ func (bl *backlog) had(mark uint64) (list []Range, simple bool) {
 			default:
 				for i := range b.count {
 					switch offset := b.base + uint64(i); {
+					case b.deadLettering.has(i) && (offset < l.seen || bl.q.wasDelivered(b, i)):
+						add(offset, offset) // an engine that knows no dead-letter exchange delivers it again
 					case b.acked.has(i):
 					case !l.waits(b, i) || bl.q.wasDelivered(b, i):
 						add(offset, offset)

@@ -168,3 +168,19 @@ func TestLengthLimitWaitsForHorizon(t *testing.T) {
 		equal(d.t, "delivered", s.got, span(1, 1001))
 	})
 }
+
+// The next leader may not know the policy with the dead-letter exchange yet.
+func TestWaitingDeadLetterStaysFlagged(t *testing.T) {
+	withLed(t, func(d *led) {
+		d.q.call(func() { d.q.set.DeadLetters, d.q.opts.DeadLetter = true, func(*DeadLetterBatch) {} })
+		d.add(1, 0)
+		offset := d.take(1, 1).offsets[0]
+		d.q.Settle(&Settlement{Outcome: Drop, Ranges: []Range{{offset, offset}}})
+		d.q.Stop()
+		d.log.flush(d.q)
+		d.fail()
+		if s := d.take(2, 2); s.got[0] != 1 || !s.again[0] || s.again[1] {
+			d.t.Errorf("got %v, redelivered %v", s.got, s.again)
+		}
+	})
+}
