@@ -55,14 +55,15 @@ export function Bindings({ vhost, queue, exchange, may, actions }: { vhost: stri
               <tbody>
                 {bindings.map(b => {
                   const far = ends.find(e => queue === undefined ? e.kind === b.destination_type && e.name === b.destination : e.kind === 'exchange' && e.name === b.source)
+                  const stored = far?.type !== 'mqtt' // otherwise it stands for subscriptions of clean sessions
                   return (
                     <tr key={b.source + '\0' + b.destination + b.destination_type + '\0' + b.properties_key}>
-                      {queue === undefined && <td data-label="To">{link(b.destination_type, b.destination)}</td>}
+                      {queue === undefined && <td data-label="To">{stored ? link(b.destination_type, b.destination) : <Name>{b.destination}</Name>}</td>}
                       <td data-label="From">{link('exchange', b.source)}</td>
                       <td data-label="Routing key"><Name none="–">{b.routing_key}</Name></td>
                       <td data-label="Arguments"><Arguments of={b.arguments} /></td>
                       <td data-label="Rate" class="number">{rate(far?.in)}</td>
-                      <td class="number">{(may?.write || may?.read) && b.source !== '' && <button type="button" class="small" onClick={() => doom(b)}>Unbind</button>}</td>
+                      <td class="number">{(may?.write || may?.read) && b.source !== '' && stored && <button type="button" class="small" onClick={() => doom(b)}>Unbind</button>}</td>
                     </tr>
                   )
                 })}

@@ -47,6 +47,7 @@ function flowOf(e: Edge, edges: Edge[]): number {
 function caption(e: End): string {
   if (!e.type && e.name) return 'not found'
   if (e.kind === 'exchange') return (e.type || 'direct') + (e.in === null ? '' : ' · ' + rate(e.in))
+  if (e.type === 'mqtt') return 'clean MQTT sessions'
   return e.in === null ? 'down' : `${plural(e.messages ?? 0, 'message')} · ${rate(e.in)}`
 }
 
