@@ -51,6 +51,7 @@ func (a *api) nodeStatus() *adminv1.GetNodeStatusResponse {
 	out.Objects.Queues, out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx = all.queues, all.ready, all.unacked, all.deadLetters
 	out.MessagesDelayed = all.delayed
 	out.Usage.QuorumMessageMemoryBytes = all.quorumMemory
+	out.Usage.InputMemoryBytes = a.AMQP.Budget().Stats().Bytes
 	out.Usage.StackBytes, out.Usage.UnusedHeapBytes = memoryuse.Runtime()
 	out.Logins, out.AuthMechanisms = a.loginCounts(false, &u), u.Mechanisms
 	for _, n := range a.nodes() {

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
@@ -215,16 +216,18 @@ func (s *Server) Addr() net.Addr {
 // serve starts a gRPC server, which takes ownership of l.
 func (s *Server) serve(l net.Listener, secure *tls.Config) error {
 	o := []grpc.ServerOption{
-		grpc.InTapHandle(s.admit), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.stream),
+		grpc.InTapHandle(s.admitMetered), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.stream),
 		grpc.MaxRecvMsgSize(maxRequest), grpc.MaxSendMsgSize(maxAnswer), grpc.ForceServerCodecV2(newBoundedCodec()),
+		grpc.ChainStreamInterceptor(meterStream), grpc.MaxHeaderListSize(maxMetadata),
 		grpc.MaxConcurrentStreams(128), grpc.ConnectionTimeout(dialTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: 10 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 	}
+	transport := insecure.NewCredentials()
 	if secure != nil {
-		o = append(o, grpc.Creds(credentials.NewTLS(secure)))
+		transport = credentials.NewTLS(secure)
 	}
-	g := grpc.NewServer(o...)
+	g := grpc.NewServer(append(o, grpc.Creds(intakeCredentials{transport, s.opts.AMQP.Budget()}))...)
 	s.api.register(g)
 	healthv1.RegisterHealthServer(g, s.health)
 	reflection.Register(g)

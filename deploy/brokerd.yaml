@@ -77,7 +77,7 @@ amqp:
 stream:
 ## Addresses to accept stream protocol clients on, usually port 5552. The settings of amqp for logins, limits, sockets and proxies apply to them too.
 #  listen: []
-## Largest frame that a stream client may send. A message must fit in one frame.
+## Largest frame that is offered to stream clients. Only a publish may exceed it.
 #  frame_max: 1MiB
 ## Heartbeat interval that is offered to stream clients.
 #  heartbeat: 60s
@@ -153,7 +153,7 @@ stomp:
 #  topic_exchange: amq.topic
 ## A NACK without a requeue header returns the message to its queue. Otherwise the message is dropped or dead-lettered.
 #  nack_requeue: true
-## Largest frame that a STOMP client may send. Each connection may hold one in memory.
+## Largest frame that a STOMP client may send.
 #  frame_max: 4MiB
 ## Leave the server header out of CONNECTED.
 #  hide_server: false

@@ -1,40 +1,24 @@
 package frontend
 
 import (
-	"sync/atomic"
-
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/budget"
 )
 
 // A body that arrives in one part is used in place in the read buffer. Other bodies are assembled
 // in Publisher.own. If they are large, that memory is a [block.Buffer] and passes to the queues
 // without a copy.
 
-// claimLimit bounds the bytes that a node allocates for announced bodies ahead of their arrival.
-const claimLimit = 64 << 20
-
-// claims counts the bytes that are allocated for bodies but have not arrived.
-type claims struct{ bytes atomic.Int64 }
-
-// take claims n more bytes unless that would be too much.
-func (c *claims) take(n int64) bool {
-	if c.bytes.Add(n) > claimLimit {
-		c.bytes.Add(-n)
-		return false
-	}
-	return true
-}
-
-func (c *claims) giveBack(n int64) { c.bytes.Add(-n) }
-
 // Body adds a part of the body. The parts must add up to the size passed to Properties. A part that
-// is the whole body is not copied and must stay valid until Finish.
+// is the whole body is not copied and must stay valid until Finish. Other parts may wait for the
+// memory budget.
 func (p *Publisher) Body(b []byte) {
 	if p.bodyGot == nil && uint64(len(b)) == p.bodySize {
 		p.bodyGot = b
 		return
 	}
 	p.room(len(b))
+	p.c.Account.Arrived(len(b))
 	p.own = append(p.own, b...)
 	p.bodyGot = p.own
 }
@@ -63,18 +47,7 @@ func (p *Publisher) room(n int) {
 	if have < cap(p.own) {
 		return
 	}
-	if p.admitted != nil {
-		p.admitted.begun.Store(true)
-	}
-	// The announced size may be a lie, so allocate all of it only within claimLimit. Never allocate
-	// more: queues keep a large body's memory.
-	p.giveBackClaim()
-	size := p.bodySize
-	if rest := int64(size) - int64(have); p.c.srv.claims.take(rest) {
-		p.claimed = rest
-	} else {
-		size = min(size, 2*uint64(have))
-	}
+	size := p.reserveBody(int64(have))
 	if size < block.LargeBody {
 		p.own = append(make([]byte, 0, size+1), p.own...)
 		return
@@ -85,19 +58,28 @@ func (p *Publisher) room(n int) {
 	p.buffer = b
 }
 
-func (p *Publisher) giveBackClaim() {
-	if p.claimed > 0 {
-		p.c.srv.claims.giveBack(p.claimed)
-		p.claimed = 0
+// reserveBody waits for the memory for at least have bytes of the body, and returns its size. That is
+// never more than the body, because queues keep it.
+func (p *Publisher) reserveBody(have int64) int64 {
+	size := int64(p.bodySize)
+	if size < block.LargeBody {
+		return size
 	}
+	if !p.c.Trusts(size) {
+		size = min(size, 2*have)
+	}
+	if p.c.reserve(budget.Arriving, size-p.reserved, p.waiting, p.bodyPile) != nil {
+		return min(size, 2*have) // the connection ends after this read chunk
+	}
+	p.reserved = size
+	return size
 }
 
 // release forgets the body.
 func (p *Publisher) release() {
-	p.giveBackClaim()
-	if p.admitted != nil {
-		p.c.srv.bodies.leave(p.admitted)
-		p.admitted = nil
+	if p.reserved != 0 {
+		p.c.Account.Release(budget.Arriving, p.reserved)
+		p.reserved = 0
 	}
 	p.bodyGot, p.envelope = nil, nil
 	p.buffer.Done()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -74,7 +75,7 @@ func TestLargeBodies(t *testing.T) {
 				}
 			}
 			c.Sync(1)
-			if n := s.claims.bytes.Load(); n != 0 {
+			if n := s.Budget().Used(budget.Arriving); n != 0 {
 				t.Errorf("%d bytes claimed in the end", n)
 			}
 		})
@@ -93,7 +94,7 @@ func (s *testServer) halfMessage(c *testfront.Client) (rest []byte) {
 	testwait.Until(c.T, "reading a body", func() bool {
 		c.Raw(rest[:1]) // a channel that was busy begins with the next read
 		rest = rest[1:]
-		return s.claims.bytes.Load() > 0
+		return s.Budget().Used(budget.Arriving) > 0
 	})
 	return rest
 }
@@ -158,7 +159,9 @@ func TestChannelEndsWithinBody(t *testing.T) {
 // come costs little.
 func TestClaimsAreBounded(t *testing.T) {
 	r := newRig(t, &testfront.Sink{})
+	r.c.srv.Budget().SetMemory(512 << 20)
 	const channels, size, part = 100, 16 << 20, 20_000
+	claimLimit := int(r.c.srv.Budget().Share(budget.Arriving) / 2)
 	memory := func() (n int) {
 		for _, ch := range r.c.listed {
 			n += cap(ch.publishers[0].own)
@@ -174,7 +177,7 @@ func TestClaimsAreBounded(t *testing.T) {
 	if n := memory(); n > claimLimit+channels*3*part {
 		t.Errorf("%d bytes for %d that came", n, channels*part)
 	}
-	if n := r.c.srv.claims.bytes.Load(); n > claimLimit || n < claimLimit-size {
+	if n := r.c.srv.Budget().Used(budget.Arriving); n < int64(memory()-size) {
 		t.Errorf("%d bytes claimed", n)
 	}
 	for range 5 { // the bodies go on
@@ -186,7 +189,7 @@ func TestClaimsAreBounded(t *testing.T) {
 		t.Errorf("%d bytes for %d that came", n, channels*6*part)
 	}
 	r.c.client.Release()
-	if n := r.c.srv.claims.bytes.Load(); n != 0 {
+	if n := r.c.srv.Budget().Used(budget.Arriving); n != 0 {
 		t.Errorf("%d bytes claimed in the end", n)
 	}
 }

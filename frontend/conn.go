@@ -13,6 +13,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
@@ -21,6 +22,8 @@ import (
 type Conn struct {
 	transport.Conn
 	Log *slog.Logger
+	// Account holds what Reserve has reserved. Any goroutine may use it.
+	Account *budget.Account
 
 	// The handshake sets these. Afterwards they are read-only, and any goroutine may read them.
 	Access     Access         // set by Open
@@ -62,7 +65,7 @@ type Conn struct {
 	born     time.Time
 	counted  bool              // against Options.MaxConnections
 	idles    bool              // see ExpectIdle
-	arriving *admittedBody     // see AdmitFrame
+	frame    int               // bytes that are reserved for the read buffer
 	sample   transport.Sampler // of Parse and Flush
 	reported uint64            // the part of In.Total that the stats include
 	due      time.Duration     // since born: when the pause of takeTurn ends
@@ -73,6 +76,8 @@ type Conn struct {
 	holder       atomic.Pointer[holder] // nil until a quota or a queue may hold messages back
 	titled       atomic.Pointer[string] // caches title
 	gave         atomic.Bool            // messages without confirms were pushed since takeTurn last ran
+	backlog      atomic.Int64           // see CountBacklog
+	committing   atomic.Int32           // transactions whose queues have not answered
 	openChannels atomic.Int32
 	lastRead     atomic.Int64  // by clock.Steady
 	received     atomic.Uint64 // bytes
@@ -109,7 +114,7 @@ var (
 )
 
 func (s *Server) newConn(t transport.Conn, id uint64, names *Names) *Conn {
-	return &Conn{
+	c := &Conn{
 		Conn:      t,
 		Log:       s.log.With("connection", id, "peer", t.Peer.String()),
 		srv:       s,
@@ -119,25 +124,27 @@ func (s *Server) newConn(t transport.Conn, id uint64, names *Names) *Conn {
 		id:        id,
 		born:      time.Now(),
 		sample:    transport.NewSampler(&s.dispatchLatency, id),
-		flow:      flow{limit: s.opts.InflightBytes},
+		flow:      flow{limit: s.opts.InflightBytes, budget: s.opts.Budget},
 		interrupt: make(chan struct{}),
 	}
+	c.Account = s.opts.Budget.Open(debtor{c})
+	return c
 }
 
 // Options returns the server's options with defaults applied. The caller must not change them.
 func (c *Conn) Options() *Options { return c.opts }
 
 // serve is the reader goroutine.
-func (c *Conn) serve(handshake, read func() error) {
+func (c *Conn) serve(st *stranger, handshake, read func() error) {
 	pprof.SetGoroutineLabels(readerLabels)
 	if err := c.guard(handshake); err != nil {
 		c.stats.handshakesFailed.Add(1)
 		c.finish(err)
-		c.srv.handshakeDone() // a refused client counts against MaxHandshakes while it is delayed
+		c.srv.handshakeDone(st) // a refused client counts against MaxHandshakes while it is delayed
 		c.srv.forget(c)
 		return
 	}
-	c.srv.handshakeDone()
+	c.srv.handshakeDone(st)
 	c.stats.connectionsOpened.Add(1)
 	c.run(read)
 }
@@ -169,6 +176,7 @@ func (c *Conn) finish(cause error) {
 		w.Stop()
 	}
 	c.client.Release()
+	c.closeAccount()
 	c.mu.Lock()
 	c.stopExpiry()
 	c.mu.Unlock()
@@ -190,13 +198,16 @@ func (c *Conn) read() error {
 			return err
 		}
 		// Parse first: the client may have sent frames right behind its handshake.
-		begin := c.sample.Begin()
+		begin, unread := c.sample.Begin(), len(c.In.Unread())
 		need, err := c.client.Parse()
 		if err != nil {
 			return err
 		}
 		c.client.Flush()
 		c.sample.End(begin)
+		if c.frame > 0 && len(c.In.Unread()) < unread {
+			c.releaseFrame()
+		}
 		c.stats.reads.Add(1)
 		c.reportRead()
 		if c.blockDue.Load() {
@@ -206,6 +217,9 @@ func (c *Conn) read() error {
 		c.awaitHeld()
 		if c.idles && c.rest() {
 			return errIdle
+		}
+		if need, err = c.reserveFrame(need); err != nil {
+			return err
 		}
 		if err := c.receive(need); err != nil {
 			return err
@@ -231,6 +245,11 @@ func (c *Conn) receive(need int) error {
 			var n int
 			n, err = c.In.ReadTo(c.Direct)
 			c.Direct = c.Direct[n:]
+			c.Account.Arrived(n)
+		} else if c.frame > 0 {
+			had := len(c.In.Unread())
+			err = c.In.Fill(need)
+			c.Account.Arrived(len(c.In.Unread()) - had)
 		} else {
 			err = c.In.Fill(need)
 		}

@@ -46,6 +46,10 @@
 // waits too, acknowledgements included. A consumer whose outbox is full gets no deliveries, so a
 // slow client never blocks a queue.
 //
+// Memory for input comes from the node's budget (reserve.go; stranger.go before the login). The
+// reader reserves the buffer that Client.Parse asks for, and a Publisher its bodies and transactions.
+// A protocol calls [Conn.Reserve] for whatever else it assembles or unpacks.
+//
 // Messages that are over a quota, or for a full queue with the overflow mode block-publish, wait
 // between steps 2 and 3 in the connection's holder (hold.go). The reader goes on up to a bound, so
 // acknowledgements and other requests overtake them.

@@ -3,29 +3,57 @@ package frontend
 import (
 	"sync"
 	"sync/atomic"
+
+	"github.com/brokerd/brokerd/internal/budget"
 )
+
+// crowdedFlow bounds a connection's bytes in flight while those of the node have taken their share.
+const crowdedFlow = 256 << 10
 
 // flow bounds a connection's bytes in flight: published, but not yet accepted by their queues.
 type flow struct {
 	limit  int
+	budget *budget.Budget
 	behind atomic.Bool // the latest queue reported that its consumers lag; see queue.Flow
 
 	mu       sync.Mutex
 	inFlight int
+	actual   int           // inFlight without what queues charge only to slow the publisher down
+	counted  int           // the part of actual that the budget knows
+	resumeAt int           // inFlight at which room is closed
 	room     chan struct{} // closed when there is room again; nil while the publisher does not wait
 }
 
 func (f *flow) add(n int) {
 	f.mu.Lock()
 	f.inFlight += n
+	f.count(f.actual + n)
 	f.mu.Unlock()
+}
+
+// count sets actual. It tells the budget in steps, so that light publishers share no counter.
+func (f *flow) count(actual int) {
+	f.actual = max(min(actual, f.inFlight), 0)
+	if n := f.actual &^ (budget.Allowance - 1); n != f.counted {
+		f.budget.Count(budget.InFlight, int64(n-f.counted))
+		f.counted = n
+	}
+}
+
+// bound returns the current limit. mu is held.
+func (f *flow) bound() int {
+	if f.actual > crowdedFlow && f.budget.Full(budget.InFlight) {
+		return min(f.limit, crowdedFlow)
+	}
+	return f.limit
 }
 
 // Done implements queue.Flow.
 func (f *flow) Done(n int) {
 	f.mu.Lock()
 	f.inFlight -= n
-	if f.room != nil && f.inFlight <= f.limit/2 {
+	f.count(f.actual)
+	if f.room != nil && f.inFlight <= f.resumeAt {
 		close(f.room)
 		f.room = nil
 	}
@@ -42,18 +70,19 @@ func (f *flow) Behind(behind bool) {
 func (f *flow) full() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.inFlight > f.limit
+	return f.inFlight > f.bound()
 }
 
 // wait blocks, if more than the limit is in flight, until half of it is or interrupt is closed.
 func (f *flow) wait(interrupt <-chan struct{}) {
 	f.mu.Lock()
-	if f.inFlight <= f.limit {
+	limit := f.bound()
+	if f.inFlight <= limit {
 		f.mu.Unlock()
 		return
 	}
 	if f.room == nil {
-		f.room = make(chan struct{})
+		f.room, f.resumeAt = make(chan struct{}), limit/2
 	}
 	room := f.room
 	f.mu.Unlock()

@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/budget"
 )
 
 const (
@@ -33,7 +34,7 @@ type holder struct {
 
 	detached chan struct{}        // closed when the connection's end no longer waits for the messages
 	detach   func()               // closes detached
-	behind   atomic.Pointer[Hold] // set during Publisher.awaitPiles
+	behind   atomic.Pointer[Hold] // set during Conn.awaitPile
 
 	// order is held while parcels leave the line, and guards these. It is the first lock taken.
 	order   sync.Mutex
@@ -277,7 +278,7 @@ func (h *holder) send(b heldBlock) {
 
 // account changes the weight that is held for p.
 func (h *holder) account(p *Publisher, weight int) {
-	h.c.srv.held.Add(int64(weight))
+	h.c.opts.Budget.Count(budget.Held, int64(weight))
 	h.mu.Lock()
 	h.weight.Add(int64(weight))
 	o := h.owners[p]

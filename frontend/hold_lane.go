@@ -53,7 +53,7 @@ func (h *holder) enterLane(b heldBlock) bool {
 		h.work.Go(func() { h.serveLane(l) })
 	}
 	l.blocks = append(l.blocks, b)
-	h.pileUp(obstacle{queue: b.to.Def.ID}, b.weight)
+	h.pileAtQueue(b.to, b.weight)
 	return true
 }
 
@@ -93,7 +93,7 @@ func (h *holder) serveLane(l *lane) {
 			}
 			n -= max(b.Block.Count, 1)
 			h.send(b)
-			h.pileUp(obstacle{queue: l.to.Def.ID}, -b.weight)
+			h.pileAtQueue(l.to, -b.weight)
 			h.account(b.from, -b.weight)
 		}
 		h.mu.Lock()

@@ -7,6 +7,8 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/budget"
 )
 
 // A bound for each connection does not bound a node: clients can be many, and can close and connect
@@ -24,6 +26,8 @@ const (
 type obstacle struct {
 	user  string // auth.Identity.Key
 	queue uint64
+	// rest marks the sum of what else the user has waiting: at full queues, and set aside.
+	rest bool
 }
 
 // pile describes the messages of all connections at one obstacle.
@@ -80,8 +84,60 @@ func (c *Conn) atQuotas() obstacle { return obstacle{user: c.user.Key()} }
 
 func (h *holder) pileUp(at obstacle, weight int) { h.c.srv.piles.add(h.c.VHost, at, weight, Hold{}) }
 
-// crowded reports whether the node has used up the budget of connections that do not consume.
-func (s *Server) crowded() bool { return s.held.Load() >= nodeAhead*int64(s.opts.InflightBytes)/2 }
+func (c *Conn) atRest() obstacle { return obstacle{user: c.user.Key(), rest: true} }
+
+func (h *holder) pileAtQueue(q *routing.Queue, weight int) {
+	h.pileUp(obstacle{queue: q.Def.ID}, weight)
+	h.pileUp(h.c.atRest(), weight)
+}
+
+// setAside counts the connection's reservations as held until back is called. They would otherwise
+// keep the messages of other tenants from arriving.
+func (h *holder) setAside() (back func()) {
+	if h.c.Account.Total() <= budget.Allowance {
+		return func() {}
+	}
+	// The pile comes first: the next message in line looks at it as soon as there is room.
+	n := int(h.c.Account.Total())
+	h.pileUp(h.c.atRest(), n)
+	restore := h.c.Account.SetAside()
+	return func() {
+		restore()
+		h.pileUp(h.c.atRest(), -n)
+	}
+}
+
+// held returns the bytes that wait for quotas and full queues.
+func (s *Server) held() int64 { return s.opts.Budget.Used(budget.Held) + s.opts.Budget.Aside() }
+
+// crowded reports whether the node has used up the share of connections that do not consume.
+func (s *Server) crowded() bool { return s.held() >= s.opts.Budget.Share(budget.Held)/2 }
+
+// ownPile is pileAhead for a reservation whose queues are not known: it goes by the user. A client
+// that holds deliveries is stopped last, because its acknowledgements make room.
+func (c *Conn) ownPile() pile {
+	if !c.srv.crowded() {
+		return pile{}
+	}
+	shares := c.srv.held() / c.opts.Budget.Share(budget.Held)
+	if shares < 1 && c.consumes() || shares < 3 && c.holds(0, 1) {
+		return pile{}
+	}
+	at, _ := c.srv.piles.get(c.VHost, c.atQuotas())
+	if at.low == nil && shares >= 1 {
+		at, _ = c.srv.piles.get(c.VHost, c.atRest())
+		at.hold = Hold{Reason: "other messages of the user wait for a quota or a full queue", Blocked: true}
+	}
+	return at
+}
+
+// bodyPile returns the pile that keeps the current message's body in the socket.
+func (p *Publisher) bodyPile() pile {
+	if at := p.pileAhead(p.props.raw); p.crowded {
+		return at
+	}
+	return p.c.ownPile()
+}
 
 func (c *Conn) consumes() bool {
 	return c.anyDeliveries(func(d *Deliveries) bool { return len(d.consumers) > 0 || d.tally.unacked > 0 })
@@ -127,22 +183,33 @@ func (p *Publisher) pileAhead(properties []byte) pile {
 // awaitPiles stops the reader while pileAhead finds a pile. It returns ErrEnding if the connection
 // ends first.
 func (p *Publisher) awaitPiles(properties []byte) error {
-	at := p.pileAhead(properties)
+	if p.pileAhead(properties).low == nil {
+		return nil
+	}
+	p.waiting()
+	p.c.Suspend()
+	defer p.c.Resume()
+	defer p.c.holding().setAside()()
+	return p.c.awaitPile(func() pile { return p.pileAhead(properties) })
+}
+
+// awaitPile waits while ahead finds a pile. What the connection has reserved joins no pile meanwhile,
+// or it could wait for itself.
+func (c *Conn) awaitPile(ahead func() pile) error {
+	at := ahead()
 	if at.low == nil {
 		return nil
 	}
-	h := p.c.holding()
-	p.Push(false)
-	p.suspend()
-	defer p.c.Resume()
+	h := c.holding()
+	defer c.Account.SetAside()()
 	defer h.tell(byQueue, "")
 	defer h.behind.Store(nil)
-	for ; at.low != nil; at = p.pileAhead(properties) {
+	for ; at.low != nil; at = ahead() {
 		hold := at.hold
 		h.behind.Store(&hold)
 		select {
 		case <-at.low:
-		case <-p.c.interrupt:
+		case <-c.interrupt:
 			return ErrEnding
 		case <-time.After(recheck):
 			if hold.Blocked {
@@ -181,11 +248,11 @@ func (h *holder) drain() {
 }
 
 // linger lasts while a connection that has ended has messages. They pass all limits if the node
-// stops or is drained, or if messages that awaitPiles did not stop have used up its whole budget.
+// stops or is drained, or if they are too small for awaitPile and the whole share is used up.
 func (h *holder) linger(stopping <-chan struct{}) {
 	srv := h.c.srv
-	srv.held.Add(closedWeight)
-	defer srv.held.Add(-closedWeight)
+	srv.opts.Budget.Count(budget.Held, closedWeight)
+	defer srv.opts.Budget.Count(budget.Held, -closedWeight)
 	detached := h.detached
 	for s := h.state(); h.weight.Load() > 0 && !h.isForced() && !srv.Refusing(); s = h.state() {
 		at := h.c.atQuotas()
@@ -202,7 +269,7 @@ func (h *holder) linger(stopping <-chan struct{}) {
 			detached = nil
 			// Enough must stay behind for awaitPiles to go on stopping other clients.
 			own := h.weight.Load() + closedWeight
-			if p, _ := srv.piles.get(h.c.VHost, at); p.weight-own > highPile && srv.held.Load()-own > nodeAhead*int64(srv.opts.InflightBytes) {
+			if p, _ := srv.piles.get(h.c.VHost, at); p.weight-own > highPile && own <= highPile && srv.held()-own > srv.opts.Budget.Share(budget.Held) {
 				h.force()
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -23,7 +24,8 @@ type heldVHost struct {
 func forEachObstacle(t *testing.T, run func(t *testing.T, v *heldVHost, cause string)) {
 	for _, cause := range []string{"max-publish-rate", "max-stored-bytes", "block-publish"} {
 		t.Run(cause, func(t *testing.T) {
-			v := &heldVHost{testServer: startServer(t, Options{CloseTimeout: time.Millisecond, InflightBytes: 1 << 20}), name: "held"}
+			v := &heldVHost{testServer: startServer(t, Options{CloseTimeout: time.Millisecond, InflightBytes: 1 << 20,
+				Budget: budget.New(32<<20, time.Hour)}), name: "held"}
 			_, err := node.Cluster().Propose(t.Context(), meta.PutVHost{VHost: meta.VHost{Name: v.name}})
 			check(err)
 			defer func() { check(node.DeleteVHost(t.Context(), v.name)) }()
@@ -89,7 +91,7 @@ func TestClosingEscapesNoLimit(t *testing.T) {
 		}
 		v.release()
 		v.awaitLength(t, "q", 6)
-		testwait.Until(t, "nothing is held", func() bool { return v.held.Load() == 0 })
+		testwait.Until(t, "nothing is held", func() bool { return v.held() == 0 })
 	})
 }
 
@@ -103,7 +105,7 @@ func TestHeldBytesDoNotGrowWithConnections(t *testing.T) {
 				return len(list) == i+1 && strings.HasPrefix(list[i].Reason, cause)
 			})
 		}
-		if n := v.held.Load(); n > 3<<20 {
+		if n := v.held(); n > 3<<20 {
 			t.Errorf("the node holds %d bytes", n)
 		}
 		if cause == "block-publish" {
@@ -129,7 +131,7 @@ func TestClosedConsumersLeaveBoundedBytes(t *testing.T) {
 			check(ch.Publish("", "q", false, false, amqp.Publishing{Body: make([]byte, 30_000)}))
 			hangUp(conn, ch)
 		}
-		testwait.Until(t, "the bound", func() bool { return v.held.Load() < 5<<20 })
+		testwait.Until(t, "the bound", func() bool { return v.held() < 5<<20 })
 		v.release()
 		v.awaitLength(t, "q", 91)
 	})

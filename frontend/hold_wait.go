@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/internal/budget"
 )
 
 // The reader goes on while messages are held, because the acknowledgements that end the wait may lie
@@ -20,7 +21,6 @@ import (
 const (
 	slowedAhead  = transport.SmallInput // of any connection
 	blockedAhead = 1 << 20              // of one whose wait has no known end
-	nodeAhead    = 4                    // of all connections, in units of Options.InflightBytes
 )
 
 // holdState is a snapshot of a holder.
@@ -50,13 +50,12 @@ func (h *holder) state() holdState {
 	return s
 }
 
-// readAhead returns the weight above which the reader stops. Half of the node's budget is kept for
+// readAhead returns the weight above which the reader stops. Half of the node's share is kept for
 // connections that consume.
 func (h *holder) readAhead(s holdState) int64 {
-	most, all := int64(h.c.opts.InflightBytes), h.c.srv.held.Load()
 	switch {
-	case all < nodeAhead*most && h.c.consumes():
-		return max(most, slowedAhead)
+	case h.c.srv.held() < h.c.opts.Budget.Share(budget.Held) && h.c.consumes():
+		return int64(max(h.c.opts.InflightBytes, slowedAhead))
 	case !h.c.srv.crowded() && (s.wait.Blocked || s.full != nil):
 		return blockedAhead
 	}
@@ -79,7 +78,12 @@ func (h *holder) awaitWeight(limit func(holdState) int64) {
 	h.c.Suspend()
 	defer h.c.Resume()
 	defer h.tell(byQueue, "")
-	for s := h.state(); h.weight.Load() > limit(s); s = h.state() {
+	s := h.state()
+	if h.weight.Load() <= limit(s) {
+		return
+	}
+	defer h.setAside()()
+	for ; h.weight.Load() > limit(s); s = h.state() {
 		select {
 		case <-s.progress:
 		case <-h.c.interrupt:
@@ -186,7 +190,7 @@ type HeldConnection struct {
 
 // Held returns the open connections whose messages are held back, and the bytes of all such messages.
 func (s *Server) Held() (list []HeldConnection, bytes int64) {
-	if bytes = s.held.Load(); bytes == 0 {
+	if bytes = s.held(); bytes == 0 {
 		return nil, 0
 	}
 	var holding []*Conn
@@ -239,6 +243,7 @@ func (p *Publisher) admitCommit() error {
 	k.submit(batch)
 	p.suspend()
 	defer p.c.Resume()
+	defer p.c.holding().setAside()()
 	select {
 	case <-admitted:
 	case <-p.c.interrupt:

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/machine"
 )
 
@@ -51,15 +52,14 @@ type Options struct {
 	// SpareDescriptors is the number of file descriptors reserved for the rest of the process. A
 	// connection that would use one is closed at once.
 	SpareDescriptors int
-	// MaxHandshakes bounds the connections that are not open yet. Another one waits for a tenth of
-	// HandshakeTimeout, and is then closed. Twice as many more may wait for the check of their login.
-	// Default: 4096.
+	// MaxHandshakes bounds the connections that are not open yet. Another one takes the place of one
+	// that has been silent for a tenth of HandshakeTimeout, or is closed after twice that time. Twice
+	// as many more may wait for the check of their login. Default: as Budget allows, at most 4096.
 	MaxHandshakes int
 	// MaxMessageSize bounds the body of a message in bytes, at most 512 MiB. Default: 128 MiB.
 	MaxMessageSize int64
-	// ArrivingBytes bounds the total size of the large bodies that are read at a time. Others wait
-	// in their sockets. Default: 512 MiB.
-	ArrivingBytes int64
+	// Budget is the node's memory for input. Default: that of a node with 4 GiB.
+	Budget *budget.Budget
 	// OutboxBytes is how much may wait to be written to one connection before its consumers are
 	// held back. Default: 1 MiB.
 	OutboxBytes int
@@ -95,9 +95,9 @@ func (o Options) withDefaults() (*Options, error) {
 	setDefault(&o.LoginDelay, 3*time.Second)
 	setDefault(&o.CloseTimeout, 30*time.Second)
 	setDefault(&o.ConsumerTimeout, 30*time.Minute)
-	setDefault(&o.MaxHandshakes, 4096)
+	setDefault(&o.Budget, budget.New(4<<30, budget.Patience))
+	setDefault(&o.MaxHandshakes, int(min(max(o.Budget.Memory()/memoryPerHandshake, 256), 4096)))
 	setDefault(&o.MaxMessageSize, 128<<20)
-	setDefault(&o.ArrivingBytes, 512<<20)
 	setDefault(&o.OutboxBytes, 1<<20)
 	setDefault(&o.InflightBytes, 16<<20)
 	setDefault(&o.PublisherShare, 5)
@@ -111,7 +111,7 @@ func (o Options) withDefaults() (*Options, error) {
 		return nil, fmt.Errorf("max message size %d is not within 1 and %d", o.MaxMessageSize, maxMessageSizeCap)
 	case o.PublisherShare < 1 || o.PublisherShare > 100:
 		return nil, fmt.Errorf("publisher share %d is not within 1 and 100", o.PublisherShare)
-	case o.HandshakeTimeout < 0, o.StallTimeout < 0, o.LoginDelay < 0, o.CloseTimeout < 0, o.MaxConnections < 0, o.MaxHandshakes < 0, o.ArrivingBytes < 0,
+	case o.HandshakeTimeout < 0, o.StallTimeout < 0, o.LoginDelay < 0, o.CloseTimeout < 0, o.MaxConnections < 0, o.MaxHandshakes < 0,
 		o.OutboxBytes < 0, o.InflightBytes < 0:
 		return nil, fmt.Errorf("negative limit in %+v", o)
 	}

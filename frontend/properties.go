@@ -7,6 +7,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/internal/budget"
 )
 
 // propsMemo caches the analysis of the last message's properties.
@@ -25,14 +26,14 @@ type propsMemo struct {
 }
 
 // Properties sets the body size and the properties, in 0-9-1 encoding, which it copies. It may
-// block until there is memory for the body. A body above Options.MaxMessageSize is refused with
+// block while too many messages are held. A body above Options.MaxMessageSize is refused with
 // 406. After an error the message is abandoned.
 func (p *Publisher) Properties(bodySize uint64, properties []byte) error {
 	if limit := p.c.opts.MaxMessageSize; bodySize > uint64(limit) {
 		return wire.Errorf(wire.PreconditionFailed, "message size %d is larger than configured max size %d", bodySize, limit)
 	}
-	if p.vhost == nil || p.crowded || bodySize >= largeArrival {
-		if err := p.admit(int64(bodySize), properties); err != nil {
+	if p.vhost == nil || p.crowded || bodySize > budget.Allowance {
+		if err := p.awaitPiles(properties); err != nil {
 			return err
 		}
 	}

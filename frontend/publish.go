@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/budget"
 )
 
 // Publisher checks, routes and batches published messages. For each message, a protocol calls
@@ -33,8 +34,7 @@ type Publisher struct {
 	bodyGot  []byte        // the body so far: points into the read buffer if it came in one frame, else into own
 	own      []byte        // assembles a body that arrives in parts; has one spare byte
 	buffer   *block.Buffer // backs a large body
-	claimed  int64         // bytes of own that are counted in Server.claims
-	admitted *admittedBody // nil unless the body needed admission
+	reserved int64         // bytes of the budget, for own
 	route    routeMemo
 	props    propsMemo
 	origin   *wire.PublishArgs // what consumers see in place of route; see Message.Queue
@@ -68,13 +68,14 @@ type Publisher struct {
 
 	divert func(block.Record, []*routing.Queue) // see Divert
 
-	mode     Mode
-	seq      uint64 // publish sequence number of the last message in confirm mode
-	confirms *confirms
-	complete func(*queue.Batch) // called when a batch completes
-	singly   bool               // each message since the last flush is confirmed on its own
-	held     []heldPublish      // the open transaction
-	acks     []heldAck          // its settlements, see Deliveries.SettleRange
+	mode                Mode
+	seq                 uint64 // publish sequence number of the last message in confirm mode
+	confirms            *confirms
+	complete            func(*queue.Batch) // called when a batch completes
+	singly              bool               // each message since the last flush is confirmed on its own
+	held                []heldPublish      // the open transaction
+	acks                []heldAck          // its settlements, see Deliveries.SettleRange
+	txReserved, txSpare int64              // its bytes of the budget, and those of them that are unused
 
 	gathered  uint64 // messages since the last push
 	stats     *publishStats
@@ -182,6 +183,11 @@ func (p *Publisher) PendingBlocks() int { return len(p.pending) }
 // Channel.Flush. ErrEnding means that this message was accepted and must be the last.
 func (p *Publisher) Finish() error {
 	defer p.release()
+	if p.mode == ModeTx {
+		if err := p.reserveHeld(); err != nil {
+			return err
+		}
+	}
 	// Before the message has a sequence number: a wait pushes, which confirms all that have one.
 	if p.vhost == nil && !p.route.extension {
 		if err := p.awaitRoutes(); err != nil {
@@ -309,7 +315,7 @@ func (p *Publisher) accept() error {
 	switch {
 	case p.mode == ModeTx && p.bytes > maxTxBytes:
 		return wire.Errorf(wire.ResourceError, "transaction of more than %d bytes", maxTxBytes)
-	case p.mode != ModeTx && (p.bytes >= maxPendingBytes || r.undecided || p.SliceFull()), p.mode == ModeConfirm && returned:
+	case p.mode != ModeTx && (p.bytes >= maxPendingBytes || r.undecided || p.SliceFull() || p.mustDrain()), p.mode == ModeConfirm && returned:
 		p.singly = returned
 		p.flush(false)
 		if p.c.Interrupted() {
@@ -318,6 +324,11 @@ func (p *Publisher) accept() error {
 		}
 	}
 	return nil
+}
+
+// mustDrain reports whether the message must keep its reservation until its queues have taken it.
+func (p *Publisher) mustDrain() bool {
+	return p.bodySize > crowdedFlow && p.c.opts.Budget.Full(budget.InFlight)
 }
 
 // lead derives the rest of the route from targets and the exchange's sequencer, which may be nil.
@@ -393,6 +404,8 @@ func (p *Publisher) SelectConfirm() {
 // drop forgets what is pending.
 func (p *Publisher) drop() {
 	p.held = nil
+	p.c.Account.Release(budget.Transactions, p.txReserved)
+	p.txReserved, p.txSpare = 0, 0
 	p.following = nil
 	for i := range p.pending {
 		block.PutArena(p.pending[i].block.Records)

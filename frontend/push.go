@@ -30,6 +30,12 @@ func (p *Publisher) suspend() {
 	p.c.Suspend()
 }
 
+// waiting precedes a wait in the middle of a message.
+func (p *Publisher) waiting() {
+	p.Push(false)
+	p.ch.owner.Waiting()
+}
+
 // Push passes the pending blocks to their queues, except in a transaction. Unlike Channel.Flush, it
 // does not wait for the connection's limits. With inline the caller may run an idle queue itself.
 func (p *Publisher) Push(inline bool) {

@@ -27,8 +27,6 @@ type Server struct {
 	alarm   atomic.Pointer[alarm] // nil: none
 	unwatch func()                // ends the probes of contain
 	replies *replies
-	claims  claims
-	bodies  bodyAdmission
 	tracers atomic.Pointer[[]*Tracer] // nil if none; replaced, never changed in place
 
 	listeners       transport.Listeners
@@ -39,7 +37,6 @@ type Server struct {
 
 	pausing atomic.Int32 // readers that pause in takeTurn
 
-	held      atomic.Int64 // sum of holder.weight and closedWeight
 	piles     piles
 	roomGates roomGates
 
@@ -53,6 +50,8 @@ type Server struct {
 
 	mu         sync.Mutex
 	conns      map[*Conn]struct{}
+	strangers  map[*stranger]struct{}
+	swept      time.Time // see dropDawdlers
 	handshakes int       // connections that are in their handshake, without those aside
 	aside      int       // see stepAside
 	shaken     sync.Cond // signals a decrease of handshakes
@@ -79,7 +78,7 @@ func New(o Options, broker Broker, log *slog.Logger) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{opts: opts, broker: broker, log: log, conns: make(map[*Conn]struct{}), stopped: make(chan struct{}),
-		ending: make(map[*Conn]chan struct{}), replies: newReplies(opts), bodies: bodyAdmission{limit: opts.ArrivingBytes},
+		ending: make(map[*Conn]chan struct{}), replies: newReplies(opts), strangers: make(map[*stranger]struct{}),
 		listeners: transport.Listeners{TCP: opts.TCP, Machine: opts.Machine, SpareDescriptors: opts.SpareDescriptors, Log: log}}
 	s.shaken.L = &s.mu
 	s.unwatch = contain.Watch(s.probeLocks)
@@ -124,7 +123,9 @@ func (s *Server) start(c *Conn, handshake, read func() error) bool {
 	s.handshakes++
 	s.conns[c] = struct{}{}
 	s.running.Add(1)
-	go c.serve(handshake, read)
+	st := c.newStranger()
+	s.strangers[st] = struct{}{}
+	go c.serve(st, handshake, read)
 	return true
 }
 
@@ -138,24 +139,6 @@ func (s *Server) forget(c *Conn) {
 	delete(s.conns, c)
 	if c.Access != nil {
 		s.keepTraffic(c.VHost, last)
-	}
-}
-
-// awaitHandshakes waits for a while if there are too many handshakes. In a reconnect storm, further
-// clients then wait in the listen backlog instead of being refused. mu is held, except in the wait.
-func (s *Server) awaitHandshakes() {
-	if s.handshakes < s.opts.MaxHandshakes {
-		return
-	}
-	late := false
-	defer time.AfterFunc(s.opts.HandshakeTimeout/10, func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		late = true
-		s.shaken.Broadcast()
-	}).Stop()
-	for !late && s.handshakes >= s.opts.MaxHandshakes {
-		s.shaken.Wait()
 	}
 }
 
@@ -341,14 +324,6 @@ func (s *Server) admit() bool {
 		return false
 	}
 	return true
-}
-
-// handshakeDone notes that a handshake has ended, well or not.
-func (s *Server) handshakeDone() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.handshakes--
-	s.shaken.Broadcast()
 }
 
 // stepAside frees the place of a handshake that may wait for a provider or the throttle, so that

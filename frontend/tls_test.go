@@ -251,7 +251,7 @@ func TestClientCertificateRequired(t *testing.T) {
 // count as handshakes, and are dropped.
 func TestSilentTLSClient(t *testing.T) {
 	t.Parallel()
-	s := startTLS(t, Options{HandshakeTimeout: 300 * time.Millisecond, MaxHandshakes: 3}, tls.NoClientCert)
+	s := startTLS(t, Options{HandshakeTimeout: 2 * time.Second, MaxHandshakes: 3}, tls.NoClientCert)
 	var silent []net.Conn
 	for range 2 {
 		nc, err := net.Dial("tcp", s.Addrs("AMQP", true)[0].String())

@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/budget"
 )
 
 // As in RabbitMQ, a transactional message is checked and routed when it is published. Its TTL
@@ -31,6 +32,26 @@ const heldOverhead = 128
 func (p *Publisher) SelectTx() {
 	p.flush(false)
 	p.mode = ModeTx
+}
+
+// reserveHeld waits for the memory that hold needs for the current message.
+func (p *Publisher) reserveHeld() error {
+	const step = 8 << 10 // small messages share a reservation
+	size := int64(heldOverhead + len(p.route.args) + len(p.envelope) + len(p.props.raw) + len(p.bodyGot))
+	if n := p.reserved; n > 0 { // the transaction takes over the body
+		p.c.Account.Move(budget.Arriving, budget.Transactions, n)
+		p.reserved, p.txReserved, p.txSpare = 0, p.txReserved+n, p.txSpare+n
+	}
+	if size > p.txSpare {
+		n := max(size-p.txSpare, step)
+		if err := p.c.Reserve(budget.Transactions, n, p.waiting); err != nil {
+			return err
+		}
+		p.c.Account.Arrived(int(n))
+		p.txReserved, p.txSpare = p.txReserved+n, p.txSpare+n
+	}
+	p.txSpare -= size
+	return nil
 }
 
 // hold keeps the message that was just routed for commit.
@@ -74,7 +95,12 @@ func (p *Publisher) Commit(done func(error)) {
 		done(err)
 		return
 	}
+	reserved := p.txReserved
+	p.txReserved, p.txSpare = 0, 0
+	p.c.committing.Add(1)
 	b := &queue.Batch{First: 1, Last: 1, Complete: func(b *queue.Batch) {
+		p.c.Account.Release(budget.Transactions, reserved)
+		p.c.committing.Add(-1)
 		if len(b.Refused()) > 0 {
 			done(wire.Errorf(wire.PreconditionFailed, "partial tx completion"))
 			return
@@ -115,7 +141,7 @@ func (p *Publisher) putHeld(b *queue.Batch) {
 func (p *Publisher) putAgain(h *heldPublish) {
 	// Both were checked when the client sent them.
 	_ = p.RouteEncoded(h.args)
-	_ = p.Properties(0, h.properties) // the body needs no second admission
+	_ = p.Properties(0, h.properties)
 	p.bodyGot, p.envelope = h.body, h.envelope
 	if len(h.body) >= block.LargeBody {
 		p.own = h.body // passes to the queues without a copy

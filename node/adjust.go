@@ -33,6 +33,7 @@ func (n *Node) Adjust(values map[string]string) error {
 	LogLevel.Set(cfg.Log.Level)
 	if limit := cfg.Memory.Limit; limit != old.Memory.Limit {
 		n.memory.SetBudget(messageMemory(cfg))
+		n.server.Budget().SetMemory(limit)
 		if debug.SetMemoryLimit(-1) == old.Memory.Limit { // otherwise GOMEMLIMIT has set it
 			debug.SetMemoryLimit(limit)
 		}
@@ -41,8 +42,8 @@ func (n *Node) Adjust(values map[string]string) error {
 	return nil
 }
 
-// largeMessages bounds the bytes of large messages in flight. Each needs several times its size.
-func largeMessages(cfg *config.Config) int64 { return max(16<<20, cfg.Memory.Limit/8) }
+// largestMessage bounds the default of amqp.max_message_size. A message needs several times its size.
+func largestMessage(cfg *config.Config) int64 { return max(16<<20, cfg.Memory.Limit/8) }
 
 // messageMemory leaves half of the limit to connections, the store and the garbage collector.
 func messageMemory(cfg *config.Config) int64 { return cfg.Memory.Limit / 2 }

@@ -77,7 +77,7 @@ func (n *Node) openAPI() {
 // serveAPI answers requests to the management API while the node serves.
 func (n *Node) serveAPI(w nethttp.ResponseWriter, r *nethttp.Request) {
 	if a := n.api.Load(); a != nil && n.phase.Load() == phaseServing {
-		a.ServeHTTP(w, r)
+		http.Metered(n.server.Budget(), n.cfg.HTTP.MaxBody, a).ServeHTTP(w, r)
 		return
 	}
 	nethttp.Error(w, n.notReady(), nethttp.StatusServiceUnavailable)
@@ -169,6 +169,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	}
 	m.Quotas = n.broker.Quotas().All()
 	m.Held, m.HeldBytes = n.server.Held()
+	m.Input = n.server.Budget().Stats()
 	m.Objects = objects{n.broker, n.server, n.admin}
 	m.Logins.Backends, m.Logins.Throttled = n.broker.Backends().Stats()
 	m.Logins.Expired = n.server.ExpiredLogins()

@@ -32,6 +32,7 @@ import (
 	"github.com/brokerd/brokerd/frontend/amqp091"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/certs"
 	"github.com/brokerd/brokerd/internal/contain"
 	"github.com/brokerd/brokerd/internal/invariant"
@@ -333,7 +334,7 @@ func serverOptions(cfg *config.Config) frontend.Options {
 		Machine:          cfg.Machine,
 		SpareDescriptors: socket.Spare(),
 		MaxMessageSize:   a.MaxMessageSize,
-		ArrivingBytes:    largeMessages(cfg),
+		Budget:           budget.New(cfg.Memory.Limit, budget.Patience),
 		OutboxBytes:      int(a.OutboxBytes),
 		InflightBytes:    int(a.InflightBytes),
 		PublisherShare:   a.PublisherShare,
@@ -350,7 +351,7 @@ func serverOptions(cfg *config.Config) frontend.Options {
 		},
 	}
 	if cfg.IsDefault("amqp.max_message_size") {
-		o.MaxMessageSize = min(o.MaxMessageSize, o.ArrivingBytes)
+		o.MaxMessageSize = min(o.MaxMessageSize, largestMessage(cfg))
 	}
 	return o
 }

@@ -10,7 +10,7 @@ import (
 func (n *Node) newSTOMPProtocol() (frontend.Protocol, error) {
 	c, s := n.cfg, &n.cfg.STOMP
 	o := stomp.Options{VHost: cmp.Or(s.VHost, c.DefaultVHost), User: s.User, Password: s.Password,
-		CertLogin: s.CertLogin, HTTPLogin: s.HTTPLogin, ImplicitConnect: s.ImplicitConnect, MaxHeld: c.Memory.Limit / 4,
+		CertLogin: s.CertLogin, HTTPLogin: s.HTTPLogin, ImplicitConnect: s.ImplicitConnect,
 		TopicExchange: s.TopicExchange, NackDrops: !s.NackRequeue, FrameMax: s.FrameMax, Binary: s.WebFrames == "binary"}
 	if !s.HideServer {
 		o.Server = c.AMQP.Product + "/" + c.AMQP.Version

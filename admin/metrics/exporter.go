@@ -82,6 +82,7 @@ func (c nodeCollector) Collect(to chan<- prometheus.Metric) {
 		prometheus.Labels{"cause": s.UnfitCause, "reason": valid(s.UnfitReason)}, gauge, truth(s.UnfitCause != ""))
 	collectLinks(s, to)
 	collectQuotas(s, to)
+	collectInput(s, to)
 	if !s.CertificateExpires.IsZero() {
 		send("brokerd_tls_certificate_expiry_timestamp_seconds", "When the certificate of the AMQP listener expires.",
 			nil, gauge, float64(s.CertificateExpires.Unix()))

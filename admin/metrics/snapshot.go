@@ -16,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/link"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/memoryuse"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/store"
@@ -74,6 +75,7 @@ type Snapshot struct {
 	Quotas    []quota.Status
 	Held      []frontend.HeldConnection
 	HeldBytes int64
+	Input     budget.Stats
 
 	Migration *adminv1.Migration // nil unless this node runs one
 
@@ -140,6 +142,7 @@ func (s *Snapshot) process() {
 
 func (s *Snapshot) memoryUse() memoryuse.Use {
 	u := memoryuse.Use{Total: uint64(s.MemoryUsed), Messages: uint64(max(s.MessageMemory, 0)), Quorum: uint64(max(s.Queues.QuorumResident, 0))}
+	u.Input = s.Input.Bytes
 	u.Stacks, u.Unused = memoryuse.Runtime()
 	return u
 }

@@ -47,7 +47,12 @@ func (a *app) rabbitDiagnostics() []*cobra.Command {
 		a.ofNode("memory_breakdown", "status", "Reporting memory breakdown of the node ...", func(c *call, s *adminv1.GetNodeStatusResponse) error {
 			u := s.GetUsage()
 			used, messages := u.GetMemoryUsedBytes(), min(u.GetMessageMemoryBytes(), u.GetMemoryUsedBytes())
-			return rabbitList(c, shareColumns, shareColumns.Names(), onePage([]share{{"messages", messages, used}, {"other", used - messages, used}}), "")
+			shares, rest := []share{{"messages", messages, used}}, used-messages
+			for _, use := range slices.Sorted(maps.Keys(u.GetInputMemoryBytes())) {
+				n := min(u.GetInputMemoryBytes()[use], rest)
+				shares, rest = append(shares, share{use, n, used}), rest-n
+			}
+			return rabbitList(c, shareColumns, shareColumns.Names(), onePage(append(shares, share{"other", rest, used})), "")
 		}, ignoredOptions("unit")),
 		a.ofNode("server_version", "status", "Asking the node for its version ...", func(c *call, s *adminv1.GetNodeStatusResponse) error {
 			release := s.GetNode().GetRelease()

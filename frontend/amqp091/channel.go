@@ -8,10 +8,6 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 )
 
-// maxBacklog bounds the bytes of frames that a busy channel buffers. At the bound the reader
-// blocks.
-const maxBacklog = 1 << 20
-
 type channelState uint8
 
 const (
@@ -88,7 +84,7 @@ func (ch *channel) wait() {
 func (ch *channel) keep(frame []byte) bool {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
-	for ch.busy.Load() && len(ch.backlog) > 0 && len(ch.backlog)+len(frame) > maxBacklog && !ch.conn.Interrupted() {
+	for ch.busy.Load() && !ch.conn.MayBacklog(len(ch.backlog), len(frame)) && !ch.conn.Interrupted() {
 		ch.mu.Unlock()
 		ch.conn.pushAll()
 		ch.conn.Suspend() // the peer's heartbeats are in the socket and cannot be seen
@@ -103,6 +99,7 @@ func (ch *channel) keep(frame []byte) bool {
 		return false
 	}
 	ch.backlog = append(ch.backlog, frame...)
+	ch.conn.CountBacklog(len(frame))
 	return true
 }
 
@@ -143,6 +140,7 @@ func (ch *channel) run(m wire.Method, e *wire.Error) {
 			ch.closeWith(failure)
 		}
 		ch.replay(frames)
+		ch.conn.CountBacklog(-len(frames))
 		spare = frames
 	}
 }

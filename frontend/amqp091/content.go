@@ -123,9 +123,10 @@ const directRead = 16 << 10
 
 // directFrame is a body frame that is being read straight into the message body.
 type directFrame struct {
-	ch    *channel // nil if there is no such frame
-	pub   *frontend.Publisher
-	frame []byte // its payload and end octet, inside the body; Conn.Direct is the unread part
+	ch      *channel // nil if there is no such frame
+	pub     *frontend.Publisher
+	frame   []byte // its payload and end octet, inside the body; Conn.Direct is the unread part
+	missing int    // the length of that part when the connection has ended
 }
 
 // startDirect makes the incomplete frame at the start of b a directFrame and copies the part that

@@ -56,6 +56,7 @@ func (c *conn) Release() {
 		ch.release()
 	}
 	c.channels, c.last, c.dirty = nil, nil, nil
+	c.direct, c.Direct = directFrame{missing: len(c.Direct)}, nil // frees the body
 }
 
 // linger reads and drops what the client still sends until it closes the socket, or until
@@ -64,7 +65,7 @@ func (c *conn) Release() {
 func (c *conn) linger(timeout time.Duration, closeOk bool) {
 	// This replaces the expired deadline that End may have set.
 	c.SetReadDeadline(time.Now().Add(timeout))
-	skip := len(c.Direct) // bytes of a frame that are still to come
+	skip := c.direct.missing // bytes of a frame that are still to come
 	need := wire.FrameOverhead
 	for {
 		data := c.In.Unread()

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"net"
 	"syscall"
 	"testing"
 	"time"
@@ -12,7 +11,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/test/kit/testfront"
-	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestServerProperties(t *testing.T) {
@@ -215,22 +213,18 @@ func TestConnectionLimit(t *testing.T) {
 	testfront.Expect[*wire.ConnectionOpenOk](third(), 0)
 }
 
+// At the limit, a new client takes the place of a silent one.
 func TestHandshakeLimit(t *testing.T) {
+	t.Parallel()
 	s := startServer(t, frontend.Options{MaxHandshakes: 1})
 	held := s.Dial()
 	held.Raw([]byte(wire.ProtocolHeader))
 	testfront.Expect[*wire.ConnectionStart](held, 0)
-	s.Dial().ExpectEnd()
-	_ = held.Conn.Close()
-	testwait.Until(t, "free again", func() bool {
-		nc, err := net.Dial("tcp", s.Addr)
-		check(err)
-		defer nc.Close()
-		_, _ = nc.Write([]byte(wire.ProtocolHeader))
-		b := make([]byte, 1)
-		n, _ := nc.Read(b)
-		return n == 1
-	})
+	s.Open()
+	if n := s.Stats().HandshakesFailed; n != 1 {
+		t.Errorf("%d handshakes have made room, want 1", n)
+	}
+	held.ExpectEnd()
 }
 
 func TestOptionsOutOfRange(t *testing.T) {

@@ -24,10 +24,9 @@ type conn struct {
 	dirty    []*session          // those that handled frames since the last Flush
 	serial   bool                // see span.go; it changes only while no worker runs
 
-	declared   atomic.Uint64 // counts transactions
-	assembling atomic.Int64  // bytes of incomplete messages
-	overrun    atomic.Int64  // bytes of transfers since the current alarm began
-	unsent     atomic.Int64  // bytes of management responses that wait for credit
+	declared atomic.Uint64 // counts transactions
+	overrun  atomic.Int64  // bytes of transfers since the current alarm began
+	unsent   atomic.Int64  // bytes of management responses that wait for credit
 
 	// The outbox guards the rest.
 	head       []byte // scratch space for deliveries
@@ -35,7 +34,7 @@ type conn struct {
 	closing    bool   // no link takes more messages
 }
 
-// maxBuffered bounds both assembling and backlogged.
+// maxBuffered bounds backlogged.
 func (c *conn) maxBuffered() int64 { return 2 * (c.Options().MaxMessageSize + maxSections) }
 
 // performative is a frame without a payload.

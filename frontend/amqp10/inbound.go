@@ -227,23 +227,6 @@ func (in *inbound) transfer(t *wire10.Transfer, payload []byte) error {
 	return in.message(in.parts)
 }
 
-func (in *inbound) addPart(b []byte) error {
-	c := in.s.conn
-	if size := len(in.parts) + len(b); size > cap(in.parts) {
-		in.parts = append(make([]byte, 0, min(2*size, in.limit)), in.parts...)
-	}
-	in.parts = append(in.parts, b...)
-	if limit := c.maxBuffered(); c.assembling.Add(int64(len(b))) > limit {
-		return failure(limitExceeded, "the incomplete messages of the connection take more than %d bytes", limit)
-	}
-	return nil
-}
-
-func (in *inbound) dropParts() {
-	in.s.conn.assembling.Add(-int64(len(in.parts)))
-	in.parts = nil
-}
-
 // message handles the complete delivery in.current.
 func (in *inbound) message(b []byte) error {
 	if in.serve != nil {

@@ -206,8 +206,7 @@ func badMessages(s site) {
 	}
 	begin(30)
 	detached("message-size-exceeded")
-	h, _, _ := begin(20), begin(20), begin(20)
-	detached("incomplete messages")
+	h := begin(20)
 	c.Out = (&wire10.Transfer{Handle: h, Aborted: true}).Append(c.Out, 0, 0)
 	c.Send(wire10.Transfer{Handle: h}, data("good"))
 	must(c.Outcome())

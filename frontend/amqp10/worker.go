@@ -10,9 +10,6 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 )
 
-// maxInbox bounds the bytes of frames that a busy session buffers. At the bound the reader waits.
-const maxInbox = 1 << 20
-
 // errMustWait asks the reader to leave a frame to a worker. The frame has had no effect.
 var errMustWait = errors.New("frame may block")
 
@@ -29,9 +26,10 @@ type worker struct {
 	tasks []func() // they precede the frames
 }
 
-func (w *worker) add(frame []byte, task func()) {
-	if w.inbox = append(w.inbox, frame...); task != nil {
-		w.tasks = append(w.tasks, task)
+func (s *session) add(frame []byte, task func()) {
+	s.conn.CountBacklog(len(frame))
+	if s.inbox = append(s.inbox, frame...); task != nil {
+		s.tasks = append(s.tasks, task)
 	}
 }
 
@@ -59,11 +57,12 @@ func (s *session) start(frame []byte, task func()) {
 func (s *session) keep(frame []byte, task func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for len(s.inbox) > maxInbox && frame != nil && !s.conn.Interrupted() {
+	for frame != nil && s.busy.Load() && !s.conn.MayBacklog(len(s.inbox), len(frame)) && !s.conn.Interrupted() {
 		s.mu.Unlock()
 		s.conn.pause(func() {
 			select {
 			case <-s.taken:
+			case <-s.done:
 			case <-s.conn.Ending():
 			}
 		})
@@ -107,6 +106,7 @@ func (s *session) work() {
 				task()
 			}
 		}
+		size := len(frames)
 		for f := new(wire10.Frame); len(frames) > 0 && !s.conn.Interrupted(); {
 			n, _ := wire10.ParseFrame(frames, math.MaxUint32, f) // the reader has checked it
 			frames = frames[n:]
@@ -114,6 +114,7 @@ func (s *session) work() {
 				s.end(err)
 			}
 		}
+		s.conn.CountBacklog(-size)
 	}
 }
 

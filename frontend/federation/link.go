@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/link"
+	"github.com/brokerd/brokerd/internal/budget"
 )
 
 // Details is the link.Status.Details of a federation link.
@@ -73,6 +74,7 @@ type session struct {
 	there, here exchange.Site
 	reporter    *link.Reporter
 	parking     *link.Parking
+	budget      *budget.Budget
 }
 
 func (l *baseLink) dialOptions() link.DialOptions {
@@ -94,7 +96,7 @@ func (l *baseLink) connect(ctx context.Context, r *link.Reporter, run func(conte
 		return err
 	}
 	defer down.Close()
-	s := &session{u.options, up, down, siteOf(up), siteOf(down), r, l.jobs.Parking(l.key, u.uris, up.URI())}
+	s := &session{u.options, up, down, siteOf(up), siteOf(down), r, l.jobs.Parking(l.key, u.uris, up.URI()), l.jobs.Budget()}
 	if s.there == s.here && l.Source == l.Name {
 		return fmt.Errorf("%s '%s' is its own upstream", l.Type, l.Name)
 	}
@@ -124,7 +126,7 @@ func (s *session) subscription(queue string) link.Subscription {
 // newPump opens the downstream end, and then a source: the parking if it has messages, and otherwise
 // what consume returns. The caller must run the pump.
 func (s *session) newPump(ctx context.Context, sub link.Subscription, consume func(context.Context, link.Subscription) (link.Source, error)) (p link.Pump, err error) {
-	p = link.Pump{Mode: s.ackMode, Reporter: s.reporter, Parking: s.parking.For(s.up, s.ackMode), Reopen: s.down.Sink}
+	p = link.Pump{Mode: s.ackMode, Reporter: s.reporter, Parking: s.parking.For(s.up, s.ackMode), Reopen: s.down.Sink, Budget: s.budget}
 	if p.Sink, err = s.down.Sink(ctx); err != nil {
 		return p, err
 	}

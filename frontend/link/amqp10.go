@@ -180,7 +180,7 @@ func (c *conn10) parse() error {
 	for f := new(wire10.Frame); ; {
 		n, err := wire10.ParseFrame(c.in, c.frameIn, f)
 		if n > len(c.in) {
-			return c.room.wait(c.life, &c.mu, func() bool { return c.unread <= maxUnread })
+			return c.room.wait(c.life, &c.mu, c.mayRead)
 		}
 		if c.in = c.in[n:]; err == nil {
 			err = c.handle(f)

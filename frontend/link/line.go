@@ -50,6 +50,7 @@ type line struct {
 	room       condition  // out or unread has shrunk
 	out        []byte
 	unread     int
+	tab        tab       // of unread
 	paused     time.Time // when the reader last had to wait for the sources
 	unsentAcks int       // messages whose acknowledgements are in out
 	closing    bool
@@ -150,10 +151,11 @@ func (b *inbox) put(c *line, m *Message) {
 
 // take empties the inbox.
 func (b *inbox) take(c *line) (batch []Message) {
-	if c.unread > maxUnread {
+	if !c.mayRead() {
 		c.paused = time.Now()
 	}
 	c.unread -= b.unread
+	c.tab.set(c.unread)
 	c.room.wake()
 	batch, b.arrived, b.unread, b.lastBatch = b.arrived, nil, 0, len(b.arrived)
 	return batch
@@ -167,7 +169,7 @@ func (c *line) awaitAnswer(ctx context.Context, changed *condition, answered fun
 		limited, cancel := context.WithTimeoutCause(ctx, callTimeout, errNoAnswer)
 		err := changed.wait(limited, &c.mu, answered)
 		cancel()
-		if err == nil || ctx.Err() != nil || c.unread <= maxUnread && time.Since(c.paused) >= callTimeout {
+		if err == nil || ctx.Err() != nil || c.mayRead() && time.Since(c.paused) >= callTimeout {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/contain"
 )
 
@@ -67,6 +68,8 @@ type Pump struct {
 	Reopen func(context.Context) (Sink, error)
 	// Limit, if positive, ends the pump after so many messages.
 	Limit int64
+	// Budget, if set, counts the messages that the pump holds.
+	Budget *budget.Budget
 	// Reporter, if set, gets the pump's figures. Several pumps may share one.
 	Reporter *Reporter
 	// Confirmed, if set, is called on Run's goroutine with each count of messages that the sink has
@@ -153,6 +156,8 @@ func (s *pumping) run(ctx, work context.Context, abort context.CancelCauseFunc) 
 		close(arrivals)
 		return nil
 	})
+	held := tab{budget: s.Budget}
+	defer held.set(0)
 	s.openOutlet(work)
 	s.cancel = sync.OnceFunc(func() { s.help("source", abort, func() error { return source.Cancel(work) }) })
 	var (
@@ -196,7 +201,7 @@ func (s *pumping) run(ctx, work context.Context, abort context.CancelCauseFunc) 
 			survey = time.After(surveyEvery)
 		}
 		intake := arrivals
-		if exhausted || full {
+		if held.set(s.bytes); exhausted || full || held.squeezed() && !adrift {
 			intake = nil
 		}
 		var trouble error

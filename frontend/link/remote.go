@@ -94,7 +94,7 @@ func (c *remoteConn) parse() error {
 		switch {
 		case err != nil:
 		case n == 0:
-			return c.room.wait(c.life, &c.mu, func() bool { return c.unread <= maxUnread })
+			return c.room.wait(c.life, &c.mu, c.mayRead)
 		case f.Channel == 0 && f.Type == wire.FrameMethod:
 			err = c.handle(f.Payload)
 		case c.channels[f.Channel] != nil:

@@ -53,10 +53,10 @@ func (d *Dialer) dialRemote(ctx context.Context, u URI, o DialOptions) (Conn, er
 		serve()
 	}
 	if o.AMQP10 {
-		c = &conn10{line: line{uri: u, socket: socket, stream: stream}, address: o.Address10,
+		c = &conn10{line: line{uri: u, socket: socket, stream: stream, tab: tab{budget: d.Budget()}}, address: o.Address10,
 			sessions: make(map[uint16]*session10), begun: make(map[uint16]*session10)}
 	} else {
-		c = &remoteConn{line: line{uri: u, socket: socket, stream: stream}, frameMax: maxFrame,
+		c = &remoteConn{line: line{uri: u, socket: socket, stream: stream, tab: tab{budget: d.Budget()}}, frameMax: maxFrame,
 			channels: make(map[uint16]*channel), calling: make(chan struct{}, 1)}
 	}
 	stop := context.AfterFunc(ctx, func() { socket.Close() })

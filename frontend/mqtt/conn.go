@@ -2,7 +2,6 @@ package mqtt
 
 import (
 	"errors"
-	"math/bits"
 	"sync/atomic"
 	"time"
 
@@ -54,19 +53,37 @@ type conn struct {
 	identifiers   []byte // backs the result of match
 }
 
-// next consumes the next packet, of at most limit bytes. If that is incomplete, need is the room
-// for the next read. The room grows with what has arrived, so a claimed size reserves no memory.
+// next consumes the next packet, of at most limit bytes. If that is incomplete, need is its size.
 func (c *conn) next(limit int) (p wiremqtt.Packet, need int, err error) {
 	have := c.In.Unread()
 	p, size, err := wiremqtt.Split(have)
+	if size > transport.SmallInput {
+		limit = min(limit, c.largest(p.Type))
+	}
 	switch {
 	case size > limit:
 		return p, 0, wiremqtt.Errorf(wiremqtt.PacketTooLarge, "%v of %d bytes is larger than the limit of %d", p.Type, size, limit)
 	case size > len(have):
-		return p, min(size, max(transport.SmallInput, 2<<bits.Len(uint(len(have))))), nil
+		return p, size, nil
 	}
 	c.In.Consume(size)
 	return p, 0, err
+}
+
+// largest returns how many bytes a packet of a type can need. One that fits the read buffer anyway is
+// left to its parser, which knows better what is wrong with it.
+func (c *conn) largest(t wiremqtt.Type) int {
+	switch t {
+	case wiremqtt.TypePublish, wiremqtt.TypeSubscribe, wiremqtt.TypeUnsubscribe:
+		return wiremqtt.MaxPacket
+	case wiremqtt.TypeConnect:
+		return c.protocol.opts.MaxConnectSize
+	case wiremqtt.TypePuback, wiremqtt.TypePubrec, wiremqtt.TypePubrel, wiremqtt.TypePubcomp, wiremqtt.TypeDisconnect:
+		if c.version == wiremqtt.V5 {
+			return maxProperties
+		}
+	}
+	return transport.SmallInput
 }
 
 // Parse implements frontend.Client.
@@ -85,15 +102,10 @@ func (c *conn) Parse() (int, error) {
 func (c *conn) handleAll() (int, error) {
 	for {
 		p, need, err := c.next(c.protocol.opts.MaxPacketSize)
-		if need > transport.LargeInput && p.Type == wiremqtt.TypePublish {
-			_, size, _ := wiremqtt.Split(c.In.Unread())
-			c.AdmitFrame(int64(size))
-		}
 		if need > 0 || err != nil {
 			return need, err
 		}
-		err = c.handle(p)
-		if c.ReleaseFrame(); err != nil {
+		if err = c.handle(p); err != nil {
 			c.In.Park() // thousands may leave at once
 			return 0, err
 		}
@@ -215,7 +227,6 @@ func (c *conn) warn(what string, cause error) {
 
 // Release implements frontend.Client.
 func (c *conn) Release() {
-	c.ReleaseFrame()
 	if c.session != nil {
 		c.session.close()
 	}

@@ -217,7 +217,7 @@ func (s *shovel) declareSource(ctx context.Context, c link.Conn) (q *wire.QueueD
 
 func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn, q *wire.QueueDeclareOk) (err error) {
 	hop := s.hop(from.URI(), to.URI())
-	pump := link.Pump{Mode: s.mode, DropUnroutable: s.dropUnroutable, Reporter: r,
+	pump := link.Pump{Mode: s.mode, DropUnroutable: s.dropUnroutable, Reporter: r, Budget: s.links.Budget(),
 		Transform: func(m *link.Message) (bool, error) { return true, s.transform(m, &hop) }}
 	defer func() { to.Close() }()
 	pump.Reopen = func(ctx context.Context) (link.Sink, error) {

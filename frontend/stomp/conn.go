@@ -2,7 +2,6 @@ package stomp
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"math/bits"
 	"time"
@@ -50,13 +49,12 @@ func (c *conn) Parse() (need int, _ error) {
 			if cap(c.properties) > keptProperties {
 				c.properties = nil
 			}
-			if need = c.need(); need > transport.LargeInput {
-				c.AdmitFrame(int64(cmp.Or(c.frame.Announced(), c.frame.MaxFrame)))
+			if need = c.need(); need > transport.LargeInput && !bytes.HasPrefix(c.In.Unread(), []byte("SEND")) {
+				return 0, fatal("Bad frame", "only a SEND frame may be larger than %d bytes", transport.LargeInput)
 			}
 			return need, nil
 		}
-		err = c.handle()
-		if c.ReleaseFrame(); err == nil {
+		if err = c.handle(); err == nil {
 			continue
 		}
 		receipt := c.frame.Get("receipt")
@@ -74,9 +72,14 @@ func (c *conn) Parse() (need int, _ error) {
 	}
 }
 
-// need returns the size of the buffer for the incomplete frame. It doubles as bytes arrive, so a
-// false content-length allocates nothing.
-func (c *conn) need() int { return min(1<<bits.Len(uint(len(c.In.Unread()))), c.frame.MaxFrame) }
+// need returns the size of the buffer for the incomplete frame. Without a content-length it doubles
+// as bytes arrive.
+func (c *conn) need() int {
+	if end := c.frame.Announced(); end > 0 {
+		return end + 1
+	}
+	return min(1<<bits.Len(uint(len(c.In.Unread()))), c.frame.MaxFrame)
+}
 
 // handle carries out the current frame.
 func (c *conn) handle() (err error) {
@@ -152,8 +155,6 @@ func (c *conn) Blocked(string) {}
 // Release implements frontend.Client.
 func (c *conn) Release() {
 	c.stopPulse()
-	c.ReleaseFrame()
-	c.opts.held.Add(-int64(c.held))
 	if c.ch != nil {
 		c.ch.Stop()
 		c.ch.Close()

@@ -11,8 +11,7 @@ import (
 
 func TestTransactionLimits(t *testing.T) {
 	const mib = 1 << 20
-	s := start(t, func(c *config.Config) { c.Memory.Limit = 4 * 130 * mib })
-	s.ok(s.Adjust(map[string]string{"memory.limit": "64GiB"})) // no alarm, whatever the process uses
+	s := start(t, func(c *config.Config) { c.Memory.Limit = 64 << 30 }) // no alarm, whatever the process uses
 	send := "SEND|destination:/topic/a|transaction:t||" + strings.Repeat("x", mib)
 	hold := func(c client, n int) client {
 		c.send("BEGIN|transaction:t")
@@ -23,9 +22,8 @@ func TestTransactionLimits(t *testing.T) {
 	}
 	large := hold(s.connect(), 127)
 	large.send("BEGIN|transaction:u|receipt:r").expect("RECEIPT")
-	hold(s.connect(), 3).ends("The open transactions of all clients")
 	c := s.connect()
-	for _, end := range []string{"COMMIT", "ABORT", "COMMIT"} { // each frees the room for the next
+	for _, end := range []string{"COMMIT", "ABORT", "COMMIT"} {
 		hold(c, 2).send(end + "|transaction:t|receipt:r").expect("RECEIPT")
 	}
 	large.send(send).ends("The open transactions hold more than 134217728")
@@ -50,4 +48,8 @@ func TestBesideTakenPort(t *testing.T) {
 	start(t, func(c *config.Config) {
 		c.MQTT.Listen, c.Dispensable = []string{taken.Addr().String()}, []string{"mqtt.listen"}
 	}).connect().disconnect()
+}
+
+func TestOnlySendIsLarge(t *testing.T) {
+	start(t).connect().send("BEGIN|transaction:t||" + strings.Repeat("x", 300<<10)).ends("only a SEND frame")
 }

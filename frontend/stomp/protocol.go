@@ -3,7 +3,6 @@ package stomp
 import (
 	"cmp"
 	"fmt"
-	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/wirestomp"
 	"github.com/brokerd/brokerd/frontend"
@@ -28,8 +27,6 @@ type Options struct {
 	NackDrops bool
 	// FrameMax is the largest frame that a client may send, in bytes. Default: 4 MiB.
 	FrameMax uint32
-	// MaxHeld bounds the open transactions of all connections, in bytes. Default: 512 MiB.
-	MaxHeld int64
 	// Binary makes all WebSocket messages binary, not only those that are not valid UTF-8.
 	Binary bool
 }
@@ -37,14 +34,12 @@ type Options struct {
 // New returns the protocol.
 func New(o Options) frontend.Protocol {
 	o.VHost, o.FrameMax = cmp.Or(o.VHost, "/"), cmp.Or(o.FrameMax, 4<<20)
-	o.MaxHeld = cmp.Or(o.MaxHeld, 512<<20)
 	return &protocol{Options: o, topics: []byte(cmp.Or(o.TopicExchange, "amq.topic"))}
 }
 
 type protocol struct {
 	Options
-	topics []byte       // the exchange
-	held   atomic.Int64 // the sum of conn.held
+	topics []byte // the exchange
 }
 
 func (*protocol) Names() *frontend.Names { return namesOf(wirestomp.V12, false) }

@@ -4,13 +4,12 @@ import (
 	"bytes"
 
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/budget"
 )
 
 const (
 	// maxHeld bounds the open transactions of a connection together, in bytes.
 	maxHeld = 128 << 20
-	// minHeld is what a connection may hold even if others have used up Options.MaxHeld.
-	minHeld = 256 << 10
 	// heldOverhead is what each held frame counts beside its content.
 	heldOverhead = 128
 )
@@ -53,31 +52,42 @@ func (c *conn) begin() error {
 	return c.hold(tx, len(id))
 }
 
-// hold accounts for one more frame of tx.
+// hold waits for the memory for one more frame of tx.
 func (c *conn) hold(tx *transaction, size int) error {
-	tx.size += size + heldOverhead
-	all := c.opts.held.Add(int64(size + heldOverhead))
-	if c.held += size + heldOverhead; c.held > maxHeld {
+	if size += heldOverhead; c.held+size > maxHeld {
 		return fatal("Bad transaction", "The open transactions hold more than %d bytes", maxHeld)
 	}
-	// Left to the memory alarm, the node would stop reading the COMMIT frames that end it.
-	if all > c.opts.MaxHeld && c.held > minHeld {
-		return fatal("Bad transaction", "The open transactions of all clients of this node hold more than %d bytes", c.opts.MaxHeld)
+	if err := c.Reserve(budget.Transactions, int64(size), c.Waiting); err != nil {
+		return err
 	}
+	c.Account.Arrived(size)
+	tx.size, c.held = tx.size+size, c.held+size
 	return nil
+}
+
+// free undoes hold for size bytes.
+func (c *conn) free(tx *transaction, size int) {
+	tx.size, c.held = tx.size-size, c.held-size
+	c.Account.Release(budget.Transactions, int64(size))
+}
+
+// content returns the bytes of m without its receipt.
+func (m *message) content() int {
+	return len(m.exchange) + len(m.key) + len(m.properties) + len(m.body)
 }
 
 func (c *conn) holdMessage(tx *transaction, m message) error {
 	if c.Alarmed() {
 		c.StopForAlarm()
 	}
-	size := 0
+	if err := c.hold(tx, m.content()+len(m.receipt)); err != nil {
+		return err
+	}
 	for _, part := range []*[]byte{&m.exchange, &m.key, &m.properties, &m.body, &m.receipt} {
 		*part = bytes.Clone(*part)
-		size += len(*part)
 	}
 	tx.messages = append(tx.messages, m)
-	return c.hold(tx, size)
+	return nil
 }
 
 // endTransaction handles COMMIT and ABORT.
@@ -89,8 +99,8 @@ func (c *conn) endTransaction() error {
 		return c.missingTransaction()
 	}
 	delete(c.transactions, string(c.frame.Get("transaction")))
-	defer c.opts.held.Add(-int64(tx.size))
-	if c.held -= tx.size; string(c.frame.Command) == "ABORT" {
+	defer func() { c.free(tx, tx.size) }()
+	if string(c.frame.Command) == "ABORT" {
 		return nil
 	}
 	if err := c.wait(func() error { return c.commit(tx) }); err != nil {
@@ -115,6 +125,7 @@ func (c *conn) commit(tx *transaction) error {
 			return err
 		}
 		tx.messages[i] = message{receipt: m.receipt} // p has a copy
+		c.free(tx, m.content())
 	}
 	for _, a := range tx.acks {
 		a.settle(c.ch.Deliveries, p)

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -41,9 +42,7 @@ type conn struct {
 // Parse implements frontend.Client.
 func (c *conn) Parse() (need int, err error) {
 	for {
-		// The server's limit applies even if the client has asked for less, as clients rely on
-		// RabbitMQ not enforcing theirs.
-		f, n, err := ws.ParseFrame(c.In.Unread(), c.protocol.opts.FrameMax)
+		f, n, err := ws.ParseFrame(c.In.Unread(), c.frameLimit(c.In.Unread()))
 		switch {
 		case err != nil:
 			return 0, err
@@ -59,6 +58,18 @@ func (c *conn) Parse() (need int, err error) {
 			return 0, cmp.Or(malformed(&f), err)
 		}
 	}
+}
+
+// frameLimit returns the largest size of the frame that begins with b. The server's limit applies
+// even if the client has asked for less, as clients rely on RabbitMQ not enforcing theirs. Some also
+// put a whole burst into one Publish frame.
+func (c *conn) frameLimit(b []byte) uint32 {
+	const keyLen, publishFields = 2, 1 << 10
+	limit := c.protocol.opts.FrameMax
+	if len(b) < ws.SizeLen+keyLen || ws.Key(binary.BigEndian.Uint16(b[ws.SizeLen:])) == ws.Publish {
+		return max(limit, uint32(c.Options().MaxMessageSize)+publishFields)
+	}
+	return limit
 }
 
 // handle carries out one frame. An error, or a failure of the frame's reader, ends the connection.

@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
@@ -182,6 +183,9 @@ func (c *conn) publish(f *ws.Frame) error {
 			err = p.add(&e)
 		}
 		if err != nil {
+			if errors.Is(err, frontend.ErrEnding) {
+				return err
+			}
 			if c.refuse(id, &e, err); p != nil && p.chain != nil {
 				p.stop()
 				break
@@ -231,7 +235,9 @@ func (p *publisher) add(e *engine.Entry) (err error) {
 	if e.SubBatch() {
 		b := ws.Entry(e.Wire).SubBatch()
 		messages, size = b.Count, b.Size
-		if largest, err = p.checkSubBatch(b); err != nil {
+		if largest, err = p.checkSubBatch(b); errors.Is(err, frontend.ErrEnding) {
+			return err
+		} else if err != nil {
 			return invalid("sub-batch for stream '%s': %v", p.Stream, err)
 		}
 	} else if err := wire10.CheckUserID(e.Wire[sizeLen:], p.conn.access.CheckUserID); err != nil {
@@ -263,6 +269,14 @@ func (p *publisher) add(e *engine.Entry) (err error) {
 func (p *publisher) checkSubBatch(b ws.SubBatch) (largest int, err error) {
 	if b.Count == 0 {
 		return 0, errors.New("it has no message")
+	}
+	if c := p.conn; convert.Compression(b.Compression) != convert.Uncompressed && b.Size > budget.Allowance {
+		n := 2 * int64(min(b.Size, convert.MaxSubBatchLen)) // the output and the decoder's window
+		if err := c.Reserve(budget.Unpacking, n, c.Waiting); err != nil {
+			return 0, err
+		}
+		defer c.Account.Release(budget.Unpacking, n)
+		c.Account.Arrived(int(n))
 	}
 	var forged error
 	err = convert.WalkSubBatch(convert.Compression(b.Compression), b.Data, b.Count, b.Size, func(m []byte) {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
@@ -15,15 +16,17 @@ import (
 const (
 	SmallInput = 64 << 10
 	LargeInput = 256 << 10
-	// maxParked is the longest partial frame that an idle connection keeps outside a read buffer. A
+	tinyInput  = 4 << 10 // before the login
+	// MaxParked is the longest partial frame that an idle connection keeps outside a read buffer. A
 	// longer one keeps the buffer, as copying it back and forth would cost more than it saves.
-	maxParked = 4 << 10
+	MaxParked = 4 << 10
 	// sparseRead bounds the read that follows a ReadTo. Large frames rarely come alone, so it
 	// fetches the next header and little of the next body, which would have to be copied.
 	sparseRead = 4 << 10
 )
 
 var (
+	tinyInputs  = sync.Pool{New: func() any { return new([tinyInput]byte) }}
 	smallInputs = sync.Pool{New: func() any { return new([SmallInput]byte) }}
 	largeInputs = sync.Pool{New: func() any { return new([LargeInput]byte) }}
 )
@@ -36,11 +39,13 @@ type Input struct {
 	plain io.Reader       // reads nc when raw is nil
 	tls   *tlsBuffer      // below nc with TLS, and then waited on in its place
 	web   *WebSocket      // nil without one
+	meter Meter           // nil after the login
 	ready func(fd uintptr) bool
 
-	buf    []byte // nil, or from a pool
-	r, w   int    // buf[r:w] is unread
-	parked []byte // the unread bytes while buf is nil
+	buf    []byte        // nil, or from a pool
+	huge   *block.Buffer // backs a buf above LargeInput
+	r, w   int           // buf[r:w] is unread
+	parked []byte        // the unread bytes while buf is nil
 
 	sample Sampler // of reads
 	// Turns measures the reader's work and makes it yield to other connections.
@@ -78,7 +83,7 @@ func (in *Input) Raw() syscall.RawConn { return in.raw }
 func (in *Input) Size() int { return len(in.buf) }
 
 // Unread returns the bytes that are read but not consumed. They are valid until the next Fill,
-// ReadTo or Park.
+// ReadTo, Park or Shrink.
 func (in *Input) Unread() []byte {
 	if in.buf == nil {
 		return in.parked
@@ -101,6 +106,13 @@ func (in *Input) Consume(n int) {
 // Fill waits for bytes and reads as many as are available and fit. It makes room for need unread
 // bytes, which the caller must bound, but may return with fewer.
 func (in *Input) Fill(need int) error {
+	if in.meter != nil {
+		return in.fillMetered(need)
+	}
+	return in.fillAny(need)
+}
+
+func (in *Input) fillAny(need int) error {
 	if in.web != nil {
 		return in.fillWeb(need)
 	}
@@ -203,7 +215,7 @@ func (in *Input) ReadTo(b []byte) (int, error) {
 
 // free returns the part of the buffer that Fill may read into.
 func (in *Input) free() []byte {
-	b := in.buf[in.w:]
+	b := in.buf[in.w:min(len(in.buf), in.w+LargeInput)] // bounds what is read beyond a huge frame
 	if in.Sparse {
 		b = b[:min(len(b), max(sparseRead, in.need))]
 	}
@@ -260,41 +272,72 @@ func (in *Input) acquire() {
 		in.r = 0
 		return
 	}
+	if in.meter == nil {
+		need = BufferFor(need)
+	}
 	var next []byte
-	switch {
-	case need <= SmallInput:
-		next = smallInputs.Get().(*[SmallInput]byte)[:]
-	case need <= LargeInput:
-		next = largeInputs.Get().(*[LargeInput]byte)[:]
-	default:
-		next = make([]byte, need)
+	var huge *block.Buffer
+	if need > LargeInput {
+		huge = block.NewBuffer(need)
+		next = huge.Bytes()[:need]
+	} else {
+		next = getInput(need)
 	}
 	n := copy(next, have)
 	in.release()
-	in.buf, in.r, in.w = next, 0, n
+	in.buf, in.huge, in.r, in.w = next, huge, 0, n
+}
+
+// BufferFor returns the size of the buffer that Fill takes for need bytes.
+func BufferFor(need int) int {
+	if need <= SmallInput {
+		return SmallInput
+	}
+	return max(need, LargeInput)
 }
 
 // Park releases the buffer, unless it holds a long partial frame. Unread bytes are kept.
 func (in *Input) Park() {
-	have := in.Unread()
-	if in.buf == nil || len(have) > maxParked {
-		return
+	if len(in.Unread()) <= MaxParked {
+		in.Shrink(0)
 	}
-	var parked []byte
-	if len(have) > 0 {
-		parked = append(parked, have...)
+}
+
+// Shrink releases a buffer of more than size bytes. Unread bytes are kept.
+func (in *Input) Shrink(size int) {
+	if len(in.buf) > size {
+		parked := append([]byte(nil), in.Unread()...)
+		in.release()
+		in.parked = parked
 	}
-	in.release()
-	in.parked = parked
 }
 
 // release returns the buffer to its pool and drops the unread bytes.
 func (in *Input) release() {
-	switch len(in.buf) {
+	putInput(in.buf)
+	in.huge.Done()
+	in.buf, in.huge, in.parked, in.r, in.w = nil, nil, nil, 0, 0
+}
+
+func getInput(size int) []byte {
+	switch size {
+	case tinyInput:
+		return tinyInputs.Get().(*[tinyInput]byte)[:]
 	case SmallInput:
-		smallInputs.Put((*[SmallInput]byte)(in.buf))
+		return smallInputs.Get().(*[SmallInput]byte)[:]
 	case LargeInput:
-		largeInputs.Put((*[LargeInput]byte)(in.buf))
+		return largeInputs.Get().(*[LargeInput]byte)[:]
 	}
-	in.buf, in.parked, in.r, in.w = nil, nil, 0, 0
+	return make([]byte, size)
+}
+
+func putInput(b []byte) {
+	switch len(b) {
+	case tinyInput:
+		tinyInputs.Put((*[tinyInput]byte)(b))
+	case SmallInput:
+		smallInputs.Put((*[SmallInput]byte)(b))
+	case LargeInput:
+		largeInputs.Put((*[LargeInput]byte)(b))
+	}
 }

@@ -37,6 +37,12 @@ func IsProxy(addr net.Addr, trusted []netip.Prefix) bool {
 // ReadProxyHeader reads a PROXY header of version 1 or 2 and updates Peer, Local and Loopback. The
 // caller sets the read deadline.
 func (c *Conn) ReadProxyHeader() error {
+	if m := c.In.meter; m != nil {
+		if err := m.BeforeRead(proxyBuffer); err != nil {
+			return err
+		}
+		defer m.AfterRead(0)
+	}
 	r := bufio.NewReaderSize(c.Socket, proxyBuffer)
 	h, err := proxyproto.Read(r)
 	if errors.Is(err, proxyproto.ErrNoProxyProtocol) {

@@ -113,6 +113,9 @@ type tlsBuffer struct {
 	ready func(fd uintptr) bool
 	turns *socket.Turns // of the reader
 
+	meter  Meter // nil after the login
+	memory int   // bytes that the handshake has read
+
 	// polled makes Read serve only from buf, which wait fills. It is false during the handshake.
 	polled bool
 	ahead  []byte // read before the handshake, to be taken first
@@ -152,7 +155,7 @@ func (r *tlsBuffer) Read(b []byte) (int, error) {
 		return n, nil
 	}
 	if !r.polled {
-		return r.Conn.Read(b)
+		return r.readHandshake(b)
 	}
 	if r.r == r.w {
 		return 0, errNoRecord
@@ -202,17 +205,20 @@ func (r *tlsBuffer) tryRead(fd uintptr) bool {
 }
 
 func (r *tlsBuffer) acquire() {
-	if r.buf == nil {
-		r.buf = smallInputs.Get().(*[SmallInput]byte)[:]
+	size := SmallInput
+	if r.meter != nil {
+		size = tinyInput
+	}
+	if len(r.buf) != size {
+		putInput(r.buf)
+		r.buf = getInput(size)
 	}
 	r.r, r.w = 0, 0
 }
 
 // release gives the buffer back.
 func (r *tlsBuffer) release() {
-	if r.buf != nil {
-		smallInputs.Put((*[SmallInput]byte)(r.buf))
-	}
+	putInput(r.buf)
 	r.buf, r.r, r.w = nil, 0, 0
 }
 

@@ -9,7 +9,7 @@ const module = "github.com/brokerd/brokerd/"
 // matches decides. A new type with a lock that several clients take belongs here.
 var shared = map[string]bool{
 	"amqp/queue": true, "amqp/stream": true, "amqp/block": true, "amqp/deadletter": true, "amqp/dedup": true, "store": true,
-	"internal/invariant": true, "internal/mpsc": true, "internal/socket.Idle": true, "internal/tasks.Tasks": true,
+	"internal/budget": true, "internal/invariant": true, "internal/mpsc": true, "internal/socket.Idle": true, "internal/tasks.Tasks": true,
 
 	// The packages below cluster are shared, but for those that check requests or read immutable state.
 	"cluster/": true, "cluster/meta.State": false, "cluster.engine": true, "cluster.engines": true, "cluster.usage": true,
@@ -23,7 +23,7 @@ var shared = map[string]bool{
 	// A queue relies on what Deliveries says of the messages that it holds.
 	"frontend.Deliveries": true, "frontend.Deliveries.Consume": false, "frontend.Deliveries.consumeArguments": false,
 	"frontend.Consumer": true, "frontend.holder": true, "frontend.piles": true, "frontend.replies": true,
-	"frontend.bodyAdmission": true, "frontend.roomGates": true, "frontend.timeoutLog": true, "frontend.Tracer": true,
+	"frontend.roomGates": true, "frontend.timeoutLog": true, "frontend.Tracer": true,
 	"frontend.Server": true, "frontend.Server.Local": false, "frontend.Server.Publish": false, "frontend.Server.publish": false,
 	"frontend/transport.Listeners": true, "frontend/link.Supervisor": true, "frontend/link.Reporter": true,
 

@@ -165,7 +165,7 @@ func memoryOf(u *adminv1.NodeUsage) *object {
 }
 
 func memoryParts(u *adminv1.NodeUsage) []memoryuse.Part {
-	return memoryuse.Use{Total: u.GetMemoryUsedBytes(), Messages: u.GetMessageMemoryBytes(),
+	return memoryuse.Use{Total: u.GetMemoryUsedBytes(), Messages: u.GetMessageMemoryBytes(), Input: u.GetInputMemoryBytes(),
 		Quorum: u.GetQuorumMessageMemoryBytes(), Stacks: u.GetStackBytes(), Unused: u.GetUnusedHeapBytes()}.Parts()
 }
 

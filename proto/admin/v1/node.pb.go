@@ -507,8 +507,11 @@ type NodeUsage struct {
 	StackBytes uint64 `protobuf:"varint,12,opt,name=stack_bytes,json=stackBytes,proto3" json:"stack_bytes,omitempty"`
 	// Heap that holds no object and has not been returned to the system.
 	UnusedHeapBytes uint64 `protobuf:"varint,13,opt,name=unused_heap_bytes,json=unusedHeapBytes,proto3" json:"unused_heap_bytes,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Bytes of the memory budget for input, by use: handshakes, arriving, transactions, unpacking,
+	// requests, in_flight, held and links.
+	InputMemoryBytes map[string]uint64 `protobuf:"bytes,14,rep,name=input_memory_bytes,json=inputMemoryBytes,proto3" json:"input_memory_bytes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *NodeUsage) Reset() {
@@ -630,6 +633,13 @@ func (x *NodeUsage) GetUnusedHeapBytes() uint64 {
 		return x.UnusedHeapBytes
 	}
 	return 0
+}
+
+func (x *NodeUsage) GetInputMemoryBytes() map[string]uint64 {
+	if x != nil {
+		return x.InputMemoryBytes
+	}
+	return nil
 }
 
 // LoginCounts are the logins by one protocol since a node started.
@@ -1476,7 +1486,7 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\vCertificate\x12\x1a\n" +
 	"\blistener\x18\x01 \x01(\tR\blistener\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x124\n" +
-	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\x93\x04\n" +
+	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xb9\x05\n" +
 	"\tNodeUsage\x12*\n" +
 	"\x11memory_used_bytes\x18\x01 \x01(\x04R\x0fmemoryUsedBytes\x12,\n" +
 	"\x12memory_limit_bytes\x18\x02 \x01(\x04R\x10memoryLimitBytes\x120\n" +
@@ -1497,7 +1507,11 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\x1bquorum_message_memory_bytes\x18\v \x01(\x04R\x18quorumMessageMemoryBytes\x12\x1f\n" +
 	"\vstack_bytes\x18\f \x01(\x04R\n" +
 	"stackBytes\x12*\n" +
-	"\x11unused_heap_bytes\x18\r \x01(\x04R\x0funusedHeapBytes\"_\n" +
+	"\x11unused_heap_bytes\x18\r \x01(\x04R\x0funusedHeapBytes\x12_\n" +
+	"\x12input_memory_bytes\x18\x0e \x03(\v21.brokerd.admin.v1.NodeUsage.InputMemoryBytesEntryR\x10inputMemoryBytes\x1aC\n" +
+	"\x15InputMemoryBytesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"_\n" +
 	"\vLoginCounts\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\tR\bprotocol\x12\x1a\n" +
 	"\baccepted\x18\x02 \x01(\x04R\baccepted\x12\x18\n" +
@@ -1579,7 +1593,7 @@ func file_proto_admin_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_admin_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_proto_admin_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_proto_admin_v1_node_proto_goTypes = []any{
 	(NodeAction)(0),                 // 0: brokerd.admin.v1.NodeAction
 	(*GetNodeStatusRequest)(nil),    // 1: brokerd.admin.v1.GetNodeStatusRequest
@@ -1602,68 +1616,70 @@ var file_proto_admin_v1_node_proto_goTypes = []any{
 	(*ControlNodeRequest)(nil),      // 18: brokerd.admin.v1.ControlNodeRequest
 	(*ControlNodeResponse)(nil),     // 19: brokerd.admin.v1.ControlNodeResponse
 	nil,                             // 20: brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntry
-	nil,                             // 21: brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
-	(*Node)(nil),                    // 22: brokerd.admin.v1.Node
-	(*durationpb.Duration)(nil),     // 23: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),   // 24: google.protobuf.Timestamp
-	(*ObjectCounts)(nil),            // 25: brokerd.admin.v1.ObjectCounts
-	(*MessageCounts)(nil),           // 26: brokerd.admin.v1.MessageCounts
-	(*Alarm)(nil),                   // 27: brokerd.admin.v1.Alarm
-	(*Churn)(nil),                   // 28: brokerd.admin.v1.Churn
-	(*MessageRates)(nil),            // 29: brokerd.admin.v1.MessageRates
-	(*Sample)(nil),                  // 30: brokerd.admin.v1.Sample
-	(*QuorumCounts)(nil),            // 31: brokerd.admin.v1.QuorumCounts
-	(*ExplainLoginRequest)(nil),     // 32: brokerd.admin.v1.ExplainLoginRequest
-	(*ClearLoginCacheRequest)(nil),  // 33: brokerd.admin.v1.ClearLoginCacheRequest
-	(*ExplainLoginResponse)(nil),    // 34: brokerd.admin.v1.ExplainLoginResponse
-	(*ClearLoginCacheResponse)(nil), // 35: brokerd.admin.v1.ClearLoginCacheResponse
+	nil,                             // 21: brokerd.admin.v1.NodeUsage.InputMemoryBytesEntry
+	nil,                             // 22: brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
+	(*Node)(nil),                    // 23: brokerd.admin.v1.Node
+	(*durationpb.Duration)(nil),     // 24: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),   // 25: google.protobuf.Timestamp
+	(*ObjectCounts)(nil),            // 26: brokerd.admin.v1.ObjectCounts
+	(*MessageCounts)(nil),           // 27: brokerd.admin.v1.MessageCounts
+	(*Alarm)(nil),                   // 28: brokerd.admin.v1.Alarm
+	(*Churn)(nil),                   // 29: brokerd.admin.v1.Churn
+	(*MessageRates)(nil),            // 30: brokerd.admin.v1.MessageRates
+	(*Sample)(nil),                  // 31: brokerd.admin.v1.Sample
+	(*QuorumCounts)(nil),            // 32: brokerd.admin.v1.QuorumCounts
+	(*ExplainLoginRequest)(nil),     // 33: brokerd.admin.v1.ExplainLoginRequest
+	(*ClearLoginCacheRequest)(nil),  // 34: brokerd.admin.v1.ClearLoginCacheRequest
+	(*ExplainLoginResponse)(nil),    // 35: brokerd.admin.v1.ExplainLoginResponse
+	(*ClearLoginCacheResponse)(nil), // 36: brokerd.admin.v1.ClearLoginCacheResponse
 }
 var file_proto_admin_v1_node_proto_depIdxs = []int32{
-	22, // 0: brokerd.admin.v1.GetNodeStatusResponse.node:type_name -> brokerd.admin.v1.Node
-	23, // 1: brokerd.admin.v1.GetNodeStatusResponse.uptime:type_name -> google.protobuf.Duration
-	24, // 2: brokerd.admin.v1.GetNodeStatusResponse.started:type_name -> google.protobuf.Timestamp
+	23, // 0: brokerd.admin.v1.GetNodeStatusResponse.node:type_name -> brokerd.admin.v1.Node
+	24, // 1: brokerd.admin.v1.GetNodeStatusResponse.uptime:type_name -> google.protobuf.Duration
+	25, // 2: brokerd.admin.v1.GetNodeStatusResponse.started:type_name -> google.protobuf.Timestamp
 	4,  // 3: brokerd.admin.v1.GetNodeStatusResponse.usage:type_name -> brokerd.admin.v1.NodeUsage
-	25, // 4: brokerd.admin.v1.GetNodeStatusResponse.objects:type_name -> brokerd.admin.v1.ObjectCounts
-	26, // 5: brokerd.admin.v1.GetNodeStatusResponse.messages:type_name -> brokerd.admin.v1.MessageCounts
-	27, // 6: brokerd.admin.v1.GetNodeStatusResponse.alarms:type_name -> brokerd.admin.v1.Alarm
+	26, // 4: brokerd.admin.v1.GetNodeStatusResponse.objects:type_name -> brokerd.admin.v1.ObjectCounts
+	27, // 5: brokerd.admin.v1.GetNodeStatusResponse.messages:type_name -> brokerd.admin.v1.MessageCounts
+	28, // 6: brokerd.admin.v1.GetNodeStatusResponse.alarms:type_name -> brokerd.admin.v1.Alarm
 	6,  // 7: brokerd.admin.v1.GetNodeStatusResponse.listeners:type_name -> brokerd.admin.v1.Listener
-	24, // 8: brokerd.admin.v1.GetNodeStatusResponse.time:type_name -> google.protobuf.Timestamp
+	25, // 8: brokerd.admin.v1.GetNodeStatusResponse.time:type_name -> google.protobuf.Timestamp
 	3,  // 9: brokerd.admin.v1.GetNodeStatusResponse.certificates:type_name -> brokerd.admin.v1.Certificate
-	28, // 10: brokerd.admin.v1.GetNodeStatusResponse.churn:type_name -> brokerd.admin.v1.Churn
-	29, // 11: brokerd.admin.v1.GetNodeStatusResponse.rates:type_name -> brokerd.admin.v1.MessageRates
-	30, // 12: brokerd.admin.v1.GetNodeStatusResponse.history:type_name -> brokerd.admin.v1.Sample
-	31, // 13: brokerd.admin.v1.GetNodeStatusResponse.quorum:type_name -> brokerd.admin.v1.QuorumCounts
+	29, // 10: brokerd.admin.v1.GetNodeStatusResponse.churn:type_name -> brokerd.admin.v1.Churn
+	30, // 11: brokerd.admin.v1.GetNodeStatusResponse.rates:type_name -> brokerd.admin.v1.MessageRates
+	31, // 12: brokerd.admin.v1.GetNodeStatusResponse.history:type_name -> brokerd.admin.v1.Sample
+	32, // 13: brokerd.admin.v1.GetNodeStatusResponse.quorum:type_name -> brokerd.admin.v1.QuorumCounts
 	5,  // 14: brokerd.admin.v1.GetNodeStatusResponse.logins:type_name -> brokerd.admin.v1.LoginCounts
 	20, // 15: brokerd.admin.v1.GetNodeStatusResponse.message_sizes:type_name -> brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntry
-	24, // 16: brokerd.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	23, // 17: brokerd.admin.v1.DrainNodeRequest.wait:type_name -> google.protobuf.Duration
-	15, // 18: brokerd.admin.v1.GetEnvironmentResponse.settings:type_name -> brokerd.admin.v1.Setting
-	21, // 19: brokerd.admin.v1.AdjustNodeRequest.settings:type_name -> brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
-	15, // 20: brokerd.admin.v1.AdjustNodeResponse.settings:type_name -> brokerd.admin.v1.Setting
-	0,  // 21: brokerd.admin.v1.ControlNodeRequest.action:type_name -> brokerd.admin.v1.NodeAction
-	1,  // 22: brokerd.admin.v1.NodeService.GetNodeStatus:input_type -> brokerd.admin.v1.GetNodeStatusRequest
-	7,  // 23: brokerd.admin.v1.NodeService.DrainNode:input_type -> brokerd.admin.v1.DrainNodeRequest
-	9,  // 24: brokerd.admin.v1.NodeService.ResumeNode:input_type -> brokerd.admin.v1.ResumeNodeRequest
-	11, // 25: brokerd.admin.v1.NodeService.ResetLogins:input_type -> brokerd.admin.v1.ResetLoginsRequest
-	32, // 26: brokerd.admin.v1.NodeService.ExplainLogin:input_type -> brokerd.admin.v1.ExplainLoginRequest
-	33, // 27: brokerd.admin.v1.NodeService.ClearLoginCache:input_type -> brokerd.admin.v1.ClearLoginCacheRequest
-	13, // 28: brokerd.admin.v1.NodeService.GetEnvironment:input_type -> brokerd.admin.v1.GetEnvironmentRequest
-	16, // 29: brokerd.admin.v1.NodeService.AdjustNode:input_type -> brokerd.admin.v1.AdjustNodeRequest
-	18, // 30: brokerd.admin.v1.NodeService.ControlNode:input_type -> brokerd.admin.v1.ControlNodeRequest
-	2,  // 31: brokerd.admin.v1.NodeService.GetNodeStatus:output_type -> brokerd.admin.v1.GetNodeStatusResponse
-	8,  // 32: brokerd.admin.v1.NodeService.DrainNode:output_type -> brokerd.admin.v1.DrainNodeResponse
-	10, // 33: brokerd.admin.v1.NodeService.ResumeNode:output_type -> brokerd.admin.v1.ResumeNodeResponse
-	12, // 34: brokerd.admin.v1.NodeService.ResetLogins:output_type -> brokerd.admin.v1.ResetLoginsResponse
-	34, // 35: brokerd.admin.v1.NodeService.ExplainLogin:output_type -> brokerd.admin.v1.ExplainLoginResponse
-	35, // 36: brokerd.admin.v1.NodeService.ClearLoginCache:output_type -> brokerd.admin.v1.ClearLoginCacheResponse
-	14, // 37: brokerd.admin.v1.NodeService.GetEnvironment:output_type -> brokerd.admin.v1.GetEnvironmentResponse
-	17, // 38: brokerd.admin.v1.NodeService.AdjustNode:output_type -> brokerd.admin.v1.AdjustNodeResponse
-	19, // 39: brokerd.admin.v1.NodeService.ControlNode:output_type -> brokerd.admin.v1.ControlNodeResponse
-	31, // [31:40] is the sub-list for method output_type
-	22, // [22:31] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	25, // 16: brokerd.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	21, // 17: brokerd.admin.v1.NodeUsage.input_memory_bytes:type_name -> brokerd.admin.v1.NodeUsage.InputMemoryBytesEntry
+	24, // 18: brokerd.admin.v1.DrainNodeRequest.wait:type_name -> google.protobuf.Duration
+	15, // 19: brokerd.admin.v1.GetEnvironmentResponse.settings:type_name -> brokerd.admin.v1.Setting
+	22, // 20: brokerd.admin.v1.AdjustNodeRequest.settings:type_name -> brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
+	15, // 21: brokerd.admin.v1.AdjustNodeResponse.settings:type_name -> brokerd.admin.v1.Setting
+	0,  // 22: brokerd.admin.v1.ControlNodeRequest.action:type_name -> brokerd.admin.v1.NodeAction
+	1,  // 23: brokerd.admin.v1.NodeService.GetNodeStatus:input_type -> brokerd.admin.v1.GetNodeStatusRequest
+	7,  // 24: brokerd.admin.v1.NodeService.DrainNode:input_type -> brokerd.admin.v1.DrainNodeRequest
+	9,  // 25: brokerd.admin.v1.NodeService.ResumeNode:input_type -> brokerd.admin.v1.ResumeNodeRequest
+	11, // 26: brokerd.admin.v1.NodeService.ResetLogins:input_type -> brokerd.admin.v1.ResetLoginsRequest
+	33, // 27: brokerd.admin.v1.NodeService.ExplainLogin:input_type -> brokerd.admin.v1.ExplainLoginRequest
+	34, // 28: brokerd.admin.v1.NodeService.ClearLoginCache:input_type -> brokerd.admin.v1.ClearLoginCacheRequest
+	13, // 29: brokerd.admin.v1.NodeService.GetEnvironment:input_type -> brokerd.admin.v1.GetEnvironmentRequest
+	16, // 30: brokerd.admin.v1.NodeService.AdjustNode:input_type -> brokerd.admin.v1.AdjustNodeRequest
+	18, // 31: brokerd.admin.v1.NodeService.ControlNode:input_type -> brokerd.admin.v1.ControlNodeRequest
+	2,  // 32: brokerd.admin.v1.NodeService.GetNodeStatus:output_type -> brokerd.admin.v1.GetNodeStatusResponse
+	8,  // 33: brokerd.admin.v1.NodeService.DrainNode:output_type -> brokerd.admin.v1.DrainNodeResponse
+	10, // 34: brokerd.admin.v1.NodeService.ResumeNode:output_type -> brokerd.admin.v1.ResumeNodeResponse
+	12, // 35: brokerd.admin.v1.NodeService.ResetLogins:output_type -> brokerd.admin.v1.ResetLoginsResponse
+	35, // 36: brokerd.admin.v1.NodeService.ExplainLogin:output_type -> brokerd.admin.v1.ExplainLoginResponse
+	36, // 37: brokerd.admin.v1.NodeService.ClearLoginCache:output_type -> brokerd.admin.v1.ClearLoginCacheResponse
+	14, // 38: brokerd.admin.v1.NodeService.GetEnvironment:output_type -> brokerd.admin.v1.GetEnvironmentResponse
+	17, // 39: brokerd.admin.v1.NodeService.AdjustNode:output_type -> brokerd.admin.v1.AdjustNodeResponse
+	19, // 40: brokerd.admin.v1.NodeService.ControlNode:output_type -> brokerd.admin.v1.ControlNodeResponse
+	32, // [32:41] is the sub-list for method output_type
+	23, // [23:32] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_node_proto_init() }
@@ -1682,7 +1698,7 @@ func file_proto_admin_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_node_proto_rawDesc), len(file_proto_admin_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -20,17 +20,22 @@ func AMQP091(p frontend.Protocol) Driver {
 			return nil, err
 		}
 		c := &amqpClient{nc: nc, r: bufio.NewReaderSize(nc, frameMax)}
-		mechanism, response := sasl(user)
-		b := wire.AppendMethod([]byte(wire.ProtocolHeader), 0, &wire.ConnectionStartOk{Mechanism: mechanism, Response: response})
-		b = wire.AppendMethod(b, 0, &wire.ConnectionTuneOk{ChannelMax: 1, FrameMax: frameMax})
-		b = wire.AppendMethod(b, 0, &wire.ConnectionOpen{VirtualHost: "/"})
-		b = wire.AppendMethod(b, 1, &wire.ChannelOpen{})
-		if err := c.call(wire.AppendMethod(b, 1, &wire.ConfirmSelect{}), wire.KeyConfirmSelectOk); err != nil {
+		if err := c.call(handshake091(user, frameMax), wire.KeyConfirmSelectOk); err != nil {
 			c.Close()
 			return nil, err
 		}
 		return c, nil
 	}}
+}
+
+// handshake091 logs in and opens a channel in confirm mode.
+func handshake091(user string, frameMax uint32) []byte {
+	mechanism, response := sasl(user)
+	b := wire.AppendMethod([]byte(wire.ProtocolHeader), 0, &wire.ConnectionStartOk{Mechanism: mechanism, Response: response})
+	b = wire.AppendMethod(b, 0, &wire.ConnectionTuneOk{ChannelMax: 1, FrameMax: frameMax})
+	b = wire.AppendMethod(b, 0, &wire.ConnectionOpen{VirtualHost: "/"})
+	b = wire.AppendMethod(b, 1, &wire.ChannelOpen{})
+	return wire.AppendMethod(b, 1, &wire.ConfirmSelect{})
 }
 
 const frameMax = 4096

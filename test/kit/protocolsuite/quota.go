@@ -45,11 +45,16 @@ func blockPublish(n *Node, d Driver, queue string) {
 		n.t.Skip("streams have no overflow mode")
 	}
 	const length, count = 20, 600
-	_, err := n.Broker.Cluster().Propose(n.t.Context(), meta.PutPolicy{Policy: meta.Policy{VHost: "/", Name: "blocking", ApplyTo: "queues",
-		Pattern: regexp.QuoteMeta(queue), Definition: fmt.Appendf(nil, `{"overflow": "block-publish", "max-length": %d}`, length)}})
-	n.must(err)
+	n.blockAt(queue, length)
 	done := n.publishHeld(n.dial(d, "guest"), queue, count, "is full")
 	testwait.Until(n.t, "exactly full", func() bool { return n.ready(queue) == length })
 	n.expect(n.consumer(d, queue, 0), small, count)
 	n.must(<-done)
+}
+
+// blockAt makes a queue hold its publishers back at a length.
+func (n *Node) blockAt(queue string, length int) {
+	_, err := n.Broker.Cluster().Propose(n.t.Context(), meta.PutPolicy{Policy: meta.Policy{VHost: "/", Name: "blocking", ApplyTo: "queues",
+		Pattern: regexp.QuoteMeta(queue), Definition: fmt.Appendf(nil, `{"overflow": "block-publish", "max-length": %d}`, length)}})
+	n.must(err)
 }

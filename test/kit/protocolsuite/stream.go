@@ -19,16 +19,21 @@ func Stream(p frontend.Protocol) Driver {
 			return nil, err
 		}
 		c := &streamClient{nc: nc}
-		mechanism, response := sasl(user)
-		c.out = ws.AppendFrame(nil, ws.PeerProperties, uint32(0))
-		c.out = ws.AppendFrame(c.out, ws.SASLAuthenticate, uint32(0), mechanism, response)
-		c.out = ws.AppendFrame(c.out, ws.Tune, uint32(0), uint32(0))
+		c.out = streamLogin(user)
 		if err := c.call(ws.Open, "/"); err != nil {
 			c.Close()
 			return nil, err
 		}
 		return c, nil
 	}}
+}
+
+func streamLogin(user string) (b []byte) {
+	mechanism, response := sasl(user)
+	b = ws.AppendFrame(nil, ws.PeerProperties, uint32(0))
+	b = ws.AppendFrame(b, ws.SASLAuthenticate, uint32(0), mechanism, response)
+	b = ws.AppendFrame(b, ws.Tune, uint32(0), uint32(0))
+	return b
 }
 
 type streamClient struct {

@@ -43,6 +43,11 @@ func Run(t *testing.T, d Driver) {
 		{name: "panic", run: panics},
 		{name: "lease", run: lease},
 		{"client that does not read", frontend.Options{OutboxBytes: 64 << 10}, notReading},
+		{"large messages", tight(time.Hour), largeMessages},
+		{"stopped halfway", tight(10 * time.Millisecond), stoppedHalfway},
+		{"memory at a quota", tight(time.Hour), memoryAtQuota},
+		{"memory at a full queue", tight(time.Hour), memoryAtQueue},
+		{"unfinished handshakes", tight(time.Hour), unfinishedHandshakes},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			n, queue := shared.serve(t, c.options, d), c.name

@@ -1,0 +1,117 @@
+package budget
+
+import (
+	"slices"
+	"sort"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// pool is a share of the budget, with the line of those who wait for it.
+type pool struct {
+	budget    *Budget
+	use       Use   // names the share
+	allowance int64 // an account with no more bytes never waits
+	small     int64 // an account with no more bytes passes the line while there is room
+	patience  time.Duration
+	waiting   atomic.Int32 // len(line)
+
+	mu      sync.Mutex
+	used    int64
+	holders map[*Account]struct{} // those above the allowance
+	line    []*waiter             // by ticket
+	tickets uint64
+	// finisher may exceed the share, and is never nil while the line is not empty. It keeps that
+	// right until it is back at finisherHad bytes, so the excess of several accounts cannot add up.
+	finisher    *Account
+	finisherHad int64
+	watched     bool // a call of check is due
+	still       int  // checks since the head of the line was last served
+}
+
+// waiter is a reservation that waits.
+type waiter struct {
+	account *Account
+	use     Use
+	bytes   int64
+	owner   string
+	granted chan struct{}
+}
+
+// request is grant for a reservation that is not in the line. mu is held, as for all methods here.
+func (p *pool) request(a *Account, u Use, n int64) bool {
+	if a.counted <= p.allowance && a.waits == 0 {
+		p.tickets++
+		a.ticket = p.tickets
+	}
+	return p.grant(a, u, n, len(p.line) == 0 || a.ticket <= p.line[0].account.ticket)
+}
+
+// grant reserves n bytes if the rules allow it. first means that no older account waits.
+func (p *pool) grant(a *Account, u Use, n int64, first bool) bool {
+	share, own, all := p.budget.Share(p.use), a.counted+n, p.used+n
+	if p.finisher != nil {
+		all -= p.finisher.counted
+	}
+	switch {
+	case a.closed, a == p.finisher, own <= p.allowance:
+	case own <= p.small && all <= share:
+	case first && all <= share/2:
+	case first && p.finisher == nil:
+		p.finisher, p.finisherHad = a, max(a.counted, p.allowance)
+	default:
+		return false
+	}
+	a.add(u, n)
+	p.recount(a)
+	return true
+}
+
+// recount follows each change of an account.
+func (p *pool) recount(a *Account) {
+	before := a.counted
+	a.counted = max(a.Total()-a.aside, 0)
+	p.used += a.counted - before
+	switch was, is := before > p.allowance, a.counted > p.allowance; {
+	case is && !was:
+		if p.holders == nil {
+			p.holders = make(map[*Account]struct{})
+		}
+		p.holders[a], a.idle = struct{}{}, 0
+	case was && !is:
+		delete(p.holders, a)
+	}
+	if f := p.finisher; f != nil && (f.counted <= p.finisherHad || p.used <= p.budget.Share(p.use)/2) {
+		p.finisher = nil
+	}
+}
+
+func (p *pool) enqueue(w *waiter) {
+	at := sort.Search(len(p.line), func(i int) bool { return p.line[i].account.ticket > w.account.ticket })
+	if p.line = slices.Insert(p.line, at, w); len(p.line) == 1 {
+		p.still = 0
+	}
+	w.account.waits++
+	p.waiting.Store(int32(len(p.line)))
+	p.watch()
+}
+
+// serve grants the waiting reservations that have become possible.
+func (p *pool) serve() {
+	rest := p.line[:0]
+	for _, w := range p.line {
+		a, first := w.account, len(rest) == 0
+		if !p.grant(a, w.use, w.bytes, first) {
+			rest = append(rest, w)
+			continue
+		}
+		if a.waits, a.idle = a.waits-1, 0; first {
+			p.still = 0
+		}
+		close(w.granted)
+	}
+	clear(p.line[len(rest):])
+	p.line = rest
+	p.waiting.Store(int32(len(rest)))
+}
