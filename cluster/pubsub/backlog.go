@@ -17,11 +17,10 @@ const (
 	// maxBacklog is the size from which a subscriber accepts only reliable messages whose
 	// publishers wait. Their budgets bound those.
 	maxBacklog = 16 << 20
-	// maxBacklogs is the memory of all backlogs from which softBacklog replaces maxBacklog for
-	// messages whose publishers are not held up.
-	maxBacklogs = 256 << 20
-	// backlogCeiling is the memory of all backlogs from which the largest are discarded.
-	backlogCeiling = 2 * maxBacklogs
+	// backlogCeiling is the memory of all backlogs from which the largest are discarded, unless
+	// Options.Memory is less. From half of it, softBacklog replaces maxBacklog for messages whose
+	// publishers are not held up.
+	backlogCeiling = 512 << 20
 	// runCost is the memory of a run without its records.
 	runCost = 64
 
@@ -91,7 +90,7 @@ func (d *dispatcher) offer(s *Subscriber, r run, count int) {
 	if s.bytes < softBacklog || s.stalled || s.blocked && !r.reliable {
 		r.hold = nil
 	}
-	full, crowded := s.bytes >= maxBacklog, s.bytes >= softBacklog && d.stats.Bytes >= maxBacklogs
+	full, crowded := s.bytes >= maxBacklog, s.bytes >= softBacklog && d.stats.Bytes >= d.ceiling/2
 	if full && !r.reliable || (full || crowded) && r.hold == nil {
 		if r.reliable {
 			d.end(s, ErrTooSlow)

@@ -29,7 +29,7 @@ func (h *Hub) Stats() Stats {
 type dispatcher struct {
 	maxWorkers int
 	byKey      bool
-	ceiling    int // backlogCeiling, except in tests
+	ceiling    int // see backlogCeiling
 
 	mu       sync.Mutex
 	ready    []*Subscriber            // have a backlog, and room in their receiver

@@ -1,6 +1,7 @@
 package pubsub
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -25,7 +26,8 @@ type Options struct {
 	Node     string // id
 	NodeName func(id string) string
 	Logger   *slog.Logger
-	ByKey    bool // see convert.TopicsOf
+	ByKey    bool  // see convert.TopicsOf
+	Memory   int64 // bytes for all backlogs; 0 for the most that they ever get
 	// SetTap installs the tap of an exchange, or removes it if t is nil, before it returns.
 	SetTap func(x Exchange, t routing.Tap)
 
@@ -68,7 +70,7 @@ func New(o Options) *Hub {
 	h := &Hub{opts: o, spaces: map[Exchange]*space{}, claims: map[clientID][]*Claim{},
 		feeds: map[string]*feed{}, outlets: map[string]*outlet{}}
 	h.dispatcher.maxWorkers, h.dispatcher.byKey = runtime.GOMAXPROCS(0), o.ByKey
-	h.dispatcher.ceiling, h.dispatcher.laggards = backlogCeiling, map[*Subscriber]struct{}{}
+	h.dispatcher.ceiling, h.dispatcher.laggards = int(min(cmp.Or(o.Memory, backlogCeiling), backlogCeiling)), map[*Subscriber]struct{}{}
 	h.life, h.stop = context.WithCancel(context.Background())
 	return h
 }
