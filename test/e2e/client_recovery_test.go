@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -179,6 +180,7 @@ type worker struct {
 	library      string
 	command, env []string
 	cmd          *exec.Cmd
+	input        io.Writer
 
 	mu    sync.Mutex
 	lines map[string]int // that it has written, and how often
@@ -196,15 +198,24 @@ func (w *worker) start(t *testing.T, g *group) {
 		addresses = append(addresses, m.addr)
 		queues = append(queues, w.queue(m))
 	}
+	w.launch(t, append([]string{strings.Join(addresses, ",")}, queues...)...)
+}
+
+// launch runs the worker and its child processes until the end of the test.
+func (w *worker) launch(t *testing.T, args ...string) {
+	t.Helper()
 	w.lines = map[string]int{}
-	w.cmd = exec.Command(w.command[0], append(append(w.command[1:], strings.Join(addresses, ",")), queues...)...)
+	w.cmd = exec.Command(w.command[0], append(w.command[1:], args...)...)
 	w.cmd.Env = append(testproc.Environment(), w.env...)
-	w.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	w.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.cmd.Stderr = log
+	if w.input, err = w.cmd.StdinPipe(); err != nil {
+		t.Fatal(err)
+	}
 	out, err := w.cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -221,7 +232,7 @@ func (w *worker) start(t *testing.T, g *group) {
 		}
 	})
 	t.Cleanup(func() {
-		_ = w.cmd.Process.Kill()
+		_ = syscall.Kill(-w.cmd.Process.Pid, syscall.SIGKILL)
 		reading.Wait()
 		_ = w.cmd.Wait()
 		_ = log.Close()
