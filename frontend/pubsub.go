@@ -1,6 +1,9 @@
 package frontend
 
-import "github.com/brokerd/brokerd/cluster/pubsub"
+import (
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/pubsub"
+)
 
 // Hub returns the node's registry of client ids and of subscribers without a queue.
 func (c *Conn) Hub() *pubsub.Hub { return c.srv.broker.Hub() }
@@ -18,3 +21,6 @@ func (c *Conn) CountDirect(n Counts) {
 
 // Reroute drops the cached route. A protocol calls it when the topic in the envelope changes.
 func (p *Publisher) Reroute() { p.route.vhost = nil }
+
+// Handle returns the queue that c consumes from.
+func (c *Consumer) Handle() queue.Handle { return c.handle }

@@ -18,6 +18,12 @@ const versionOfWills = 14
 // KnowsWills reports whether all nodes can keep and publish stored wills.
 func (s *State) KnowsWills() bool { return s.checkVersion(versionOfWills) == nil }
 
+// versionOfSharedQoS2 is the version since which shared subscriptions can have QoS 2.
+const versionOfSharedQoS2 = 15
+
+// KnowsSharedQoS2 reports whether all nodes can serve shared subscriptions with QoS 2.
+func (s *State) KnowsSharedQoS2() bool { return s.checkVersion(versionOfSharedQoS2) == nil }
+
 // RetainsNothing reports whether q is an MQTTStore that was made for wills or deletions, and has
 // never had a retained message. Subscribers need not ask it. Only such a store has arguments.
 func (q *Queue) RetainsNothing() bool { return q.IsMQTTStore() && len(q.Arguments) > 0 }

@@ -33,7 +33,7 @@ import (
 //	12 shovels, federation, migrations and streams
 //	13 MQTT sessions, external logins, message groups, leases and quotas
 //	14 stored MQTT wills
-//	15 stored annotations of returned messages
+//	15 stored annotations of returned messages, shared MQTT subscriptions with QoS 2
 const CommandVersion = 15
 
 // versionOfChoice is the version since which vhosts choose how policies apply.

@@ -141,6 +141,12 @@ func (c *Client) Write(vhost string, w Write) error {
 	return err
 }
 
+// Take commits t and keeps its slices. It may be repeated after any error.
+func (c *Client) Take(vhost string, t Take) (Taken, error) {
+	r, err := c.call(vhost, op{Kind: opTake, Take: t})
+	return r.Taken, err
+}
+
 // Stats describes a store. The result is zero if the vhost has none.
 func (c *Client) Stats(vhost string) (Stats, error) {
 	r, err := c.call(vhost, op{Kind: opStats})

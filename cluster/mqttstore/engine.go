@@ -146,6 +146,8 @@ func (e *Engine) Serve(request any) any {
 			r.State = e.claim(o.Write.Session, o.Write.Owner)
 		case opWrite:
 			r.Refusal = e.write(&o.Write)
+		case opTake:
+			r.Taken, r.Refusal = e.take(&o.Take)
 		case opKeepWill:
 			if r.Refusal = e.keepWill(o.By, &o.Will); r.Refusal == "" {
 				r.Pending = e.succeed(o.By, o.Will.Resumes)
@@ -194,7 +196,7 @@ func (e *Engine) claim(id, owner uint64) (state []byte) {
 	}
 	if s.owner != owner {
 		s.owner, s.number = owner, 0
-		e.opts.Log.Submit(e.save(id, s))
+		e.save(id, s, nil)
 	}
 	return s.state
 }
@@ -210,16 +212,17 @@ func (e *Engine) write(w *Write) Refusal {
 		return ErrBusy
 	}
 	s.number, s.state = w.Number, w.State
-	op := e.save(w.Session, s)
-	if len(w.Messages) > 0 {
-		op = e.accept(w.Messages, op)
-	}
-	e.opts.Log.Submit(op)
+	e.save(w.Session, s, w.Messages)
 	return ""
 }
 
-func (e *Engine) save(id uint64, s *session) *block.Op {
-	return e.values.put(&s.place, appendBytes(appendNumbers([]byte{tagSession}, id, s.owner, s.number), s.state))
+// save writes a session and accepts messages, atomically.
+func (e *Engine) save(id uint64, s *session, messages []Message) {
+	op := e.values.put(&s.place, appendBytes(appendNumbers([]byte{tagSession}, id, s.owner, s.number), s.state))
+	if len(messages) > 0 {
+		op = e.accept(messages, op)
+	}
+	e.opts.Log.Submit(op)
 }
 
 // sweep removes expired messages and the state of deleted sessions.

@@ -23,6 +23,7 @@ const (
 	opDelayWill              // By, Will.Delay
 	opCheckWill              // By
 	opRevokeWill             // By
+	opTake                   // Take -> Taken
 )
 
 type op struct {
@@ -32,6 +33,7 @@ type op struct {
 	By          Author
 	Write       Write
 	Will        Will
+	Take        Take
 	IfOwned     bool
 	Waited      time.Duration // between received and the sending
 	Received    int64         // received in Unix nanoseconds; 0 if the leader must not doubt Waited
@@ -53,7 +55,7 @@ func (o *op) use() Use {
 	switch {
 	case o.Kind == opRetain && len(o.Record) > 0:
 		return ForRetained
-	case o.Kind == opClaim || o.Kind == opWrite:
+	case o.Kind == opClaim || o.Kind == opWrite || o.Kind == opTake:
 		return ForSessions
 	case o.Kind == opKeepWill || o.Kind == opRetain && o.By != Author{}:
 		return ForWills
@@ -62,8 +64,11 @@ func (o *op) use() Use {
 }
 
 // size estimates the memory that o holds, in bytes.
-func (o *op) size() int {
-	return entryOverhead + len(o.Topic) + len(o.From) + len(o.Record) + len(o.Will.Data) + len(o.Write.State) + SizeOf(o.Write.Messages)
+func (o *op) size() (n int) {
+	for _, offer := range o.Take.Offers {
+		n += len(offer.Record)
+	}
+	return n + entryOverhead + len(o.Topic) + len(o.From) + len(o.Record) + len(o.Will.Data) + len(o.Write.State) + SizeOf(o.Write.Messages)
 }
 
 type result struct {
@@ -72,6 +77,7 @@ type result struct {
 	State   []byte
 	Stats   Stats
 	Pending bool
+	Taken   Taken
 }
 
 func init() {

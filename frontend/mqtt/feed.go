@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"bytes"
 	"math"
 	"slices"
 
@@ -42,6 +43,7 @@ type feed struct {
 	lastID   uint16   // see freeID
 	finished []uint64 // delivery tags to acknowledge
 	tending  bool     // a call of tend is due
+	takings
 }
 
 // source is the consumer of one queue. It implements frontend.Gate.
@@ -49,6 +51,7 @@ type source struct {
 	feed   *feed
 	queue  string
 	own    bool          // the session's main queue
+	handle queue.Handle  // set by the first delivery; guarded like shared
 	shared *subscription // guarded by the outbox's lock
 }
 
@@ -71,6 +74,7 @@ const (
 	stageReady    stage = iota // in the line
 	stageUnwanted              // in the line, but no subscription wants it
 	stageUnsaved               // in the line until the store has its packet id
+	stageUntaken               // in the line until the store has assigned it to a member
 	stageSent                  // waits for PUBACK or PUBREC
 	stageAbsent                // its packet id is from an earlier connection; waits for the queue
 	stageReceived              // waits until its removal from the queue is durable
@@ -139,6 +143,9 @@ func (f *feed) Waiting() {
 
 // Send implements frontend.Sender.
 func (f *feed) Send(c *frontend.Consumer, firstTag uint64, p *queue.Piece) {
+	if s := c.Gate.(*source); s.handle == nil {
+		s.handle = c.Handle()
+	}
 	rest, flights, tags := p.Records, make([]flight, p.Count), make([]uint64, p.Count)
 	for i := range uint64(p.Count) {
 		n := min(block.RecordLen(rest), len(rest))
@@ -220,8 +227,13 @@ func (f *feed) match(m *flight) bool {
 		m.stage = stageUnwanted
 		return true
 	case d.qos == 0:
+	case !m.from.own && d.qos == 2 && f.kept != nil && len(m.record)+len(m.tail) <= maxTaken: // its copy is sent
+		m.stage, m.redelivered = stageUntaken, m.dup
+		return true
 	case !m.from.own:
-		d.id = f.freeID(firstSharedID)
+		if d.id = f.freeID(firstSharedID); f.kept != nil {
+			d.qos = 1
+		}
 	case d.qos == 2:
 		d.id = f.freeID(firstExactID)
 	default:
@@ -235,7 +247,9 @@ func (f *feed) match(m *flight) bool {
 		}
 		f.flights[d.id] = m
 	}
-	if d.qos == 2 && m.id == 0 {
+	if d.qos == 2 && !m.from.own {
+		m.stage, m.redelivered = stageUntaken, m.dup
+	} else if d.qos == 2 && m.id == 0 {
 		m.stage = stageUnsaved
 		f.kept.due(taskSave)
 	}
@@ -257,12 +271,19 @@ func (f *feed) freeID(first uint16) uint16 {
 
 // send sends or drops the head of the line. It returns false if that must wait.
 func (f *feed) send(m *flight) bool {
+	if m.stage == stageUntaken {
+		f.take()
+		return false
+	}
 	var r block.Record
 	var message convert.MQTTMessage
 	if m.stage == stageUnsaved || !f.read(m, &r, &message) || m.qos > 0 && f.conn.window.reserve(f, 1) == 0 {
 		return false
 	}
 	m.counted = m.qos > 0
+	if len(f.originals) > 0 && bytes.HasPrefix(r.Exchange, []byte(takenPrefix)) {
+		m.original, f.originals = f.originals[:1], f.originals[1:]
+	}
 	switch sent := m.stage == stageReady && f.conn.send(&message, m.delivery, m.buffer); {
 	case sent && m.qos > 0:
 		m.stage = stageSent
@@ -277,7 +298,10 @@ func (f *feed) send(m *flight) bool {
 }
 
 // settle removes the message of m from its queue, with the next tend.
-func (f *feed) settle(m *flight) { f.finished, m.tags = append(f.finished, m.tags...), nil }
+func (f *feed) settle(m *flight) {
+	f.finished = append(append(f.finished, m.tags...), m.original...)
+	m.tags, m.original = nil, nil
+}
 
 // finish ends a flight.
 func (f *feed) finish(m *flight) {
@@ -303,9 +327,11 @@ func (f *feed) acknowledged(a wiremqtt.Ack) error {
 		if receipt {
 			f.conn.ack(wiremqtt.TypePubrel, a.ID, wiremqtt.PacketIDNotFound)
 		}
-	case receipt && m.qos == 2 && m.stage == stageSent:
+	case receipt && m.qos == 2 && m.stage == stageSent && m.from.own:
 		f.kept.received(m)
-	case receipt && m.stage == stageReleased:
+	case receipt && (m.stage == stageReleased || m.qos == 2 && m.stage == stageSent):
+		m.stage = stageReleased
+		f.settle(m)
 		f.conn.ack(wiremqtt.TypePubrel, a.ID, wiremqtt.Success)
 	case m.stage == stageSent && a.Type == wiremqtt.TypePublish+wiremqtt.Type(m.qos), m.stage == stageReleased && a.Type == wiremqtt.TypePubcomp:
 		f.finish(m)
@@ -345,6 +371,7 @@ func (f *feed) tend() {
 func (f *feed) stop() {
 	f.conn.Out.Lock()
 	f.running = false
+	f.settleTaken()
 	f.conn.Out.UnlockForFlush()
 	f.tend()
 }

@@ -139,11 +139,11 @@ func (k *kept) open(old *cluster.MQTTSession) (present bool, _ error) {
 }
 
 // sleep returns false if the connection ends first.
-func (k *kept) sleep(d time.Duration) bool {
+func (f *feed) sleep(d time.Duration) bool {
 	select {
 	case <-time.After(d):
 		return true
-	case <-k.conn.Ending():
+	case <-f.conn.Ending():
 		return false
 	}
 }
@@ -298,6 +298,11 @@ func (k *kept) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wante
 		d.retain = true
 		d.add(&s, m)
 		return d, err == nil && k.newer[string(m.Topic)] <= published
+	case bytes.HasPrefix(r.Exchange, []byte(takenPrefix)):
+		var s subscription
+		_, err := fmt.Sscanf(string(r.Exchange), takenFormat, &s.options, &s.id)
+		d.add(&s, m)
+		return d, err == nil
 	case len(r.Exchange) == 0 && string(r.RoutingKey) == k.name: // addressed to the session itself
 		d.add(&subscription{options: 1}, m)
 		return d, true

@@ -214,7 +214,7 @@ func TestSharedSubscription(t *testing.T) {
 	exists := func() bool { return s.Broker().State().Queue("/", "mqtt-shared-workers/jobs/+") != nil }
 	one, p := property(mq.ReceiveMaximum, 1), s.dial("p")
 	p.publish(retained("jobs/old", "not for groups", 1))
-	a, other := s.dial("a", one).subscribe(2, filter), s.dial("other").subscribe(0, "$share/audit/jobs/#")
+	a, other := s.dial("a", one).subscribe(1, filter), s.dial("other").subscribe(0, "$share/audit/jobs/#")
 	p.publish(message("jobs/1", "", 2))
 	a.expect("jobs/1", "", 1)
 	other.take("jobs/1", "", 0)

@@ -17,11 +17,10 @@ const (
 	joinTries = 5
 )
 
-// join makes the client a consumer of a shared subscription's queue. It grants at most QoS 1,
-// because another member gets the messages that this one leaves unacknowledged.
+// join makes the client a consumer of a shared subscription's queue.
 func (f *feed) join(s *subscription) (err error) {
 	c, name := f.conn, cluster.SharedQueue(s.group, s.filter)
-	if s.options.QoS() == 2 {
+	if s.options.QoS() == 2 && !c.Metadata().KnowsSharedQoS2() {
 		s.options--
 	}
 	if old := f.sources[name]; old != nil {
