@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -42,7 +43,8 @@ type feed struct {
 	flights  map[uint16]*flight
 	lastID   uint16   // see freeID
 	finished []uint64 // delivery tags to acknowledge
-	tending  bool     // a call of tend is due
+	unsent   []unsent
+	tending  bool // a call of tend is due
 	takings
 }
 
@@ -66,6 +68,16 @@ type flight struct {
 	buffer  *block.Buffer
 	stage   stage
 	counted bool // in the window
+
+	redelivered bool     // by a shared queue
+	original    []uint64 // of a copy; see takings
+}
+
+// unsent is a message that has expired in the line or is too large for the client. Its queue
+// dead-letters it.
+type unsent struct {
+	tags    []uint64
+	outcome queue.Outcome
 }
 
 type stage uint8
@@ -189,7 +201,7 @@ func (f *feed) pump() {
 			f.line, f.matched = f.line[1:], f.matched-1
 		}
 	}
-	if !f.tending && (len(f.finished) > 0 || len(f.stalled) > 0 && f.bytes < maxLine) {
+	if !f.tending && (len(f.finished)+len(f.unsent) > 0 || len(f.stalled) > 0 && f.bytes < maxLine) {
 		f.tending = true
 		go f.conn.Guard(f.tend) // a queue is calling, and must not be called back
 	}
@@ -289,6 +301,13 @@ func (f *feed) send(m *flight) bool {
 		m.stage = stageSent
 	case m.qos == 2 && m.dup: // the client may still hold the packet id
 		f.kept.received(m)
+	case !sent && m.stage == stageReady:
+		u := unsent{m.tags, queue.Drop}
+		if r.Deadline != 0 && r.Deadline < clock.Now() {
+			u.outcome = queue.Release
+		}
+		f.unsent, m.tags = append(f.unsent, u), nil
+		f.finish(m)
 	default:
 		f.finish(m)
 	}
@@ -354,12 +373,17 @@ func (f *feed) tend() {
 	if f.bytes < maxLine {
 		woken, f.stalled = f.stalled, nil
 	}
-	tags := f.finished
-	f.finished, f.tending = nil, false
+	tags, unsent := f.finished, f.unsent
+	f.finished, f.unsent, f.tending = nil, nil, false
 	f.conn.Out.UnlockForFlush()
 	d := f.channel.Deliveries
 	for _, tag := range tags {
 		d.SettleRange(tag, tag, queue.Ack, nil)
+	}
+	for _, u := range unsent {
+		for _, tag := range u.tags {
+			d.SettleRange(tag, tag, u.outcome, nil)
+		}
 	}
 	d.Push()
 	for _, s := range woken {

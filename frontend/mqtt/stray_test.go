@@ -3,11 +3,14 @@ package mqtt_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestSessionGetsWhatAnApplicationBinds(t *testing.T) {
@@ -49,4 +52,28 @@ func TestSessionDropsWhatItsFiltersExclude(t *testing.T) {
 	must(c.Request(mq.Subscribe{Type: mq.TypeUnsubscribe}, 0, "gone"))
 	c.ack(mq.TypePuback, id)
 	c.expect("stays", "", 1)
+}
+
+func TestUnsentMessagesAreDeadLettered(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	s.bind("dead", "dead")
+	s.policy("^mqtt-", `{"dead-letter-exchange":"amq.topic","dead-letter-routing-key":"dead"}`)
+	c := s.dial("c", resuming, property(mq.ReceiveMaximum, 1), property(mq.MaximumPacketSize, 500)).subscribe(1, "t", "$share/g/other")
+	p, ch := s.dial("p"), dialForClean(s)
+	letter := func(reason string) {
+		testwait.Until(t, "a dead letter: "+reason, func() bool {
+			m, _, _ := ch.Get("dead", true)
+			return m.Headers["x-first-death-reason"] == reason
+		})
+	}
+	p.publish(message("t", strings.Repeat("x", 600), 1))
+	letter("rejected")
+	p.publish(message("other", "fills the window", 1))
+	id := c.expect("other", "fills the window", 1).ID
+	p.publish(withNumber(message("t", "", 1), mq.MessageExpiry, 1))
+	deadline := clock.Now() + time.Second.Milliseconds()
+	testwait.Until(t, "the expiry", func() bool { return clock.Now() > deadline })
+	c.ack(mq.TypePuback, id)
+	letter("expired")
 }
