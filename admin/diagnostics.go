@@ -92,6 +92,7 @@ var checks = []struct {
 	{"mqtt_store", false, (*diagnosis).mqttStores},
 	{"single_copy", true, (*diagnosis).singleCopies},
 	{"stuck_links", false, (*diagnosis).stuckLinks},
+	{"orphaned_links", true, (*diagnosis).orphanedLinks},
 	{"disabled_links", true, (*diagnosis).disabledLinks},
 	{"federation", true, (*diagnosis).federation},
 	{"default_user", true, (*diagnosis).defaultUser},

@@ -2,10 +2,12 @@ package admin
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend/federation"
 	"github.com/brokerd/brokerd/frontend/link"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -15,6 +17,7 @@ import (
 var linkRemedies = []struct{ symptom, remedy string }{
 	{link.ErrUnroutable.Error(), "declare or bind a queue at the destination; the messages wait at the source"},
 	{link.ErrNacked.Error(), "consume from the destination queue, raise its length limit, or start its node"},
+	{"its author", "give that user the right back, or set the link again as another user"},
 	{"user_id", "give the user at the destination the tag impersonator, or set user_id in dest-publish-properties"},
 	{"its own upstream", "correct the upstream's URI, or narrow the policy's pattern"},
 	{"inequivalent", "make the definition match the existing queue or exchange, or delete that"},
@@ -88,6 +91,23 @@ func (d *diagnosis) disabledLinks() {
 	for p := range d.api.Broker.State().Parameters() {
 		if why := federation.WhyDisabled(p); why != "" {
 			found("upstream", p.VHost, p.Name, why)
+		}
+	}
+}
+
+// orphanedLinks finds the links of former administrators, which go on with all rights.
+func (d *diagnosis) orphanedLinks() {
+	b := d.api.Broker
+	for p := range b.State().Parameters() {
+		name := p.Author.Name
+		if !p.Author.Administrator || name == "" || !auth.IsStoredKey(name) {
+			continue
+		}
+		if u := b.State().User(name); u == nil || !slices.Contains(u.Tags, string(administrator)) && !b.Backends().LendsTags() {
+			d.found("orphaned_links", info, &adminv1.Finding{Vhost: text(p.VHost), Object: text(p.Name),
+				Finding:  fmt.Sprintf("%s '%s' has all rights, but its author is no administrator any more", p.Component, text(p.Name)),
+				Evidence: fmt.Sprintf("user '%s' has set it", text(name)),
+				Remedy:   "read its definition (brokerctl parameters list), then set it again or delete it"})
 		}
 	}
 }

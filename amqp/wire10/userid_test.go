@@ -30,3 +30,15 @@ func TestCheckUserIDFindsEveryEncoding(t *testing.T) {
 		}
 	}
 }
+
+func BenchmarkCheckUserID(b *testing.B) {
+	for name, head := range map[string]string{"data": "", "properties": "\x00\x53\x73\xc0\x07\x02\x40\xa0\x03ann"} {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			m := AppendData([]byte(head), make([]byte, 100))
+			for b.Loop() {
+				_ = CheckUserID(m, func([]byte) error { return nil })
+			}
+		})
+	}
+}

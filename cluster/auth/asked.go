@@ -130,7 +130,7 @@ func (g *askedGrants) keep(q Question, a *answer) {
 		g.granted[s][q.Key] = a.due()
 	case a.err == nil:
 		if g.count == maxGranted {
-			other := anyKey(g.granted)
+			other := g.dispensable()
 			g.forget(other, anyKey(g.granted[other]))
 		}
 		if g.granted[s] == nil {
@@ -141,6 +141,17 @@ func (g *askedGrants) keep(q Question, a *answer) {
 	default:
 		g.failed = time.Now()
 	}
+}
+
+// dispensable returns an entry of granted to evict from. It spares the rights that consumers depend
+// on if it can, because a review during an outage would take an unknown one for lost. mu is held.
+func (g *askedGrants) dispensable() (s subject) {
+	for s = range g.granted {
+		if s.op != Read && s.Kind != KindVHost {
+			break
+		}
+	}
+	return s
 }
 
 // forget removes a right that is in granted. mu is held.

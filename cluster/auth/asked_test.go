@@ -47,6 +47,21 @@ func TestKnownRightsAreBounded(t *testing.T) {
 	})
 }
 
+func TestManyTopicsEvictNoConsumersRight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		id, _ := new(server).remote(t).Login(t.Context(), ann)
+		g, vhost, queue := id.Grants.(*askedGrants), Resource{Kind: KindVHost, VHost: "/"}, Resource{"queue", "q", "/"}
+		g.keep(Question{Resource: vhost}, new(answer))
+		g.keep(Question{queue, Read, ""}, new(answer))
+		for i := range maxGranted + 100 {
+			g.keep(Question{Resource{KindTopic, "x", "/"}, Write, fmt.Sprint(i)}, new(answer))
+		}
+		if !id.Knows(0, vhost, nil) || !id.Knows(Read, queue, nil) {
+			t.Error("the right to the vhost or to the queue is forgotten")
+		}
+	})
+}
+
 func BenchmarkKnownTopics(b *testing.B) {
 	id, _ := new(server).remote(b).Login(b.Context(), ann)
 	topic := Resource{KindTopic, "orders", "/"}

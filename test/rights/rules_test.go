@@ -3,6 +3,7 @@ package rights
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 
@@ -118,6 +119,22 @@ func TestShovelResumesWithItsRight(t *testing.T) {
 		}
 		if n := must(s.access.PurgeQueue("qout")); n != 3 {
 			t.Errorf("%d messages have arrived, want 3", n)
+		}
+	})
+}
+
+func TestDoctorNamesTheLinksOfFormerAdministrators(t *testing.T) {
+	run(t, 1, func(t *testing.T, s *site) {
+		check(s.broker.SetUserTags(s.ctx, tenant, []string{operator}))
+		moves := table["shovel from a queue"].start(s, "q")
+		named := func() bool {
+			return slices.ContainsFunc(must(s.node.Admin().Diagnose(s.ctx, new(adminv1.DiagnoseRequest))).GetFindings(),
+				func(f *adminv1.Finding) bool { return f.GetCheck() == "orphaned_links" })
+		}
+		before := named()
+		check(s.broker.DeleteUser(s.ctx, tenant))
+		if time.Sleep(time.Second); before || !named() || !moves() {
+			t.Errorf("named before: %v, and afterwards: %v; moves: %v", before, named(), moves())
 		}
 	})
 }
