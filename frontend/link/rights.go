@@ -7,12 +7,13 @@ import (
 	"sync"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 )
 
 // attempt calls j.Run for as long as the job's author could set it again.
-func (s *Supervisor) attempt(ctx context.Context, j *Job, r *Reporter) (err error) {
-	ctx, stop, err := s.Broker.WhileAuthor(ctx, j.Author, j.VHost)
+func (j *Job) attempt(ctx context.Context, b *cluster.Broker, r *Reporter) (err error) {
+	ctx, stop, err := b.WhileAuthor(ctx, j.Author, j.VHost)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/contain"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -38,7 +39,7 @@ func (s *Supervisor) startWorker(j *Job, a *meta.Assignment) {
 	s.workers[j.Key] = w
 	s.running.Go(func() {
 		defer close(w.done)
-		w.run(ctx, s)
+		w.run(ctx, s.Broker)
 		<-ctx.Done() // a job that has terminated keeps its status
 		if j.Leave != nil {
 			_ = contain.Run(contain.Link, j.Leave) // it logs a panic
@@ -61,11 +62,11 @@ func (w *worker) stop(cause error) {
 	}
 }
 
-func (w *worker) run(ctx context.Context, jobs *Supervisor) {
+func (w *worker) run(ctx context.Context, b *cluster.Broker) {
 	first := cmp.Or(w.job.RetryDelay, time.Second)
 	for delay := first; ; delay = min(2*delay, max(first, maxRetryDelay)) {
 		begin := time.Now()
-		err := contain.Call(contain.Link, func() error { return jobs.attempt(ctx, w.job, &w.reporter) })
+		err := contain.Call(contain.Link, func() error { return w.job.attempt(ctx, b, &w.reporter) })
 		switch s := w.reporter.Status(); {
 		case ctx.Err() != nil:
 			return

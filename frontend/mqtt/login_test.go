@@ -74,9 +74,12 @@ func TestTopicPermissions(t *testing.T) {
 		})
 		_, err := s.try("", credentials("", ""))
 		s.fails(err, mq.BadCredentials, "required")
-		watcher := s.dial("").subscribe(0, "#")
+		must(s.Broker().PutUser(t.Context(), "watcher", cluster.Secret{Password: "watcher"}, nil))
+		must(s.Broker().SetPermission(t.Context(), meta.Permission{User: "watcher", VHost: "/", Read: ".*"}))
+		watcher, former := s.dial("", credentials("watcher", "watcher")).subscribe(0, "#"), s.dial("").subscribe(0, "#")
 		must(s.Broker().SetTopicPermission(t.Context(), meta.TopicPermission{User: "guest", VHost: "/", Exchange: "amq.topic",
 			Write: `^{client_id}\.x*$`, Read: `^{client_id}\.`}))
+		s.fails(former.end(), mq.NotAuthorized, "read access to topic")
 		for _, m := range []mq.Message{message("b/x", "no", 1), withRetain(message("b/x", "no", 2)), message("a/"+strings.Repeat("x", 300)+"y", "no", 1)} {
 			c := s.dial("a", withWill("b/x", 0), func(m *mq.Connect) { m.Will.Retain = true }).subscribe(0, "a/+")
 			s.fails(c.Subscribe(0, "$share/a/b/+"), mq.NotAuthorized, "topic 'b.*'")

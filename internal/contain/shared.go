@@ -18,6 +18,7 @@ var shared = map[string]bool{
 	"cluster.Access.Close": true, "cluster.Broker.VHostUsage": true, "cluster.Broker.reviewed": true,
 	"cluster.Broker.balanced": true, "cluster.Broker.setTap": true, "cluster.Broker.start": true, "cluster.Broker.takeEffect": true,
 	"cluster/auth.throttle": true, "cluster/auth.credentials": true, "cluster/auth.cache": true, "cluster/auth.askedGrants": true,
+	"cluster/auth.Watches": true, "cluster/auth.Watches.While": false,
 	"cluster/policy.Live": true, "cluster/routing.Inflow": true, "cluster/routing.Queue.Count": true,
 
 	// A queue relies on what Deliveries says of the messages that it holds.
