@@ -17,6 +17,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/journal/disktest"
@@ -229,7 +230,7 @@ func TestNewLeaderHasAll(t *testing.T) {
 	w := newWorld(t, 3, 1<<20, func(_ *node, r *LeaderLog) { began <- start{r.Term(), r.Recovered(queueID)} })
 	var old *node
 	term := uint64(0)
-	hold := func(f func(*sync.Mutex)) {
+	hold := func(f func(*tasks.Mutex)) {
 		for _, n := range w.nodes {
 			if n != old {
 				f(&n.group.member.applying)
@@ -240,12 +241,12 @@ func TestNewLeaderHasAll(t *testing.T) {
 	for stored := false; !stored; {
 		leader, r := w.leader(nil)
 		old, term = leader, r.Term()
-		hold((*sync.Mutex).Lock)
+		hold((*tasks.Mutex).Lock)
 		if stored = try(r, op); !stored { // another one leads by now
-			hold((*sync.Mutex).Unlock)
+			hold((*tasks.Mutex).Unlock)
 		}
 	}
-	release := sync.OnceFunc(func() { hold((*sync.Mutex).Unlock) })
+	release := sync.OnceFunc(func() { hold((*tasks.Mutex).Unlock) })
 	defer release()
 	w.isolate(old)
 	next := 0
