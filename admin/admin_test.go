@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net"
-	"sync"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -22,17 +21,13 @@ import (
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-	"github.com/brokerd/brokerd/test/kit/testdir"
-	"github.com/brokerd/brokerd/test/kit/testlog"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
-	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestMain(m *testing.M) {
 	testwait.Overlap()
-	meta.UseCheapHashes()
-	testdir.PreferMemory()
 	// Badger's table cache has a goroutine for the life of the process.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/golang/glog.(*fileSink).flushDaemon"))
 }
@@ -43,34 +38,23 @@ type rig struct {
 	node  *node.Node
 	dir   string
 	local *grpc.ClientConn // over the socket
-	once  sync.Once
+	host  *testcluster.Node
 }
 
 // stop shuts the node down.
-func (r *rig) stop() {
-	r.once.Do(func() {
-		if err := testnode.Close(r.node); err != nil {
-			r.t.Errorf("shutdown: %v", err)
-		}
-	})
-}
+func (r *rig) stop() { must(r.t, r.host.Stop()) }
 
 // start starts a node on free ports.
 func start(t testing.TB, edit ...func(*config.Config)) *rig {
 	t.Helper()
-	cfg := testnode.Config(testdir.New(t))
-	cfg.Admin.Listen, cfg.Cluster.Listen = "127.0.0.1:0", ""
-	cfg.Store.Sync = config.SyncOS
-	cfg.Memory.Limit = 4 << 30 // the race detector takes a lot of it
-	for _, e := range edit {
-		e(cfg)
-	}
-	n, err := testnode.Open(node.Start, cfg, testlog.New(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := &rig{t: t, node: n, dir: cfg.DataDir}
-	t.Cleanup(r.stop)
+	n := testcluster.StartOne(t, func(cfg *config.Config) {
+		cfg.Admin.Listen, cfg.Cluster.Listen = "127.0.0.1:0", ""
+		cfg.Memory.Limit = 4 << 30 // the race detector takes a lot of it
+		for _, e := range edit {
+			e(cfg)
+		}
+	})
+	r := &rig{t: t, node: n.Node(), dir: n.Config.DataDir, host: n}
 	r.local = r.dial("unix", grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 		return socket.Dial(ctx, socket.Path(r.dir))
 	}))

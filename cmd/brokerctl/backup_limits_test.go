@@ -216,10 +216,8 @@ func TestRestoreKeepsDeduplicationKeys(t *testing.T) {
 		}
 		if round == 0 {
 			s.stop()
-			again, err := newNode(s.node.name, s.node.dir)
-			testmust.Succeed(t, err)
-			t.Cleanup(func() { testmust.Succeed(t, again.stop()) })
-			s.node = again
+			testmust.Succeed(t, s.node.host.Start())
+			s.node.node = s.node.host.Node()
 			s.connect()
 		}
 	}

@@ -28,33 +28,25 @@ import (
 )
 
 // startNodes starts a cluster of its own for a test. stop ends it.
-func startNodes(t *testing.T, names ...string) (nodes []*testNode, stop func()) {
+func startNodes(t testing.TB, names ...string) (nodes []*testNode, stop func()) {
 	t.Helper()
 	var seeds []string
-	var once sync.Once
-	data := testdir.New(t) // deleted after the nodes have ended
-	stop = func() {
-		once.Do(func() {
-			var stopping sync.WaitGroup
-			for _, n := range nodes {
-				stopping.Go(func() {
-					if err := n.stop(); err != nil {
-						t.Errorf("%s: %v", n.name, err)
-					}
-				})
-			}
-			stopping.Wait()
-		})
-	}
-	t.Cleanup(func() { stop() })
 	for _, name := range names {
-		n, err := newNode(name, filepath.Join(data, name), seeds...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		nodes = append(nodes, n)
-		seeds = []string{n.clusterAddress()}
+		n := newNode(t, name, seeds...)
+		nodes, seeds = append(nodes, n), []string{n.clusterAddress()}
 	}
+	stop = func() {
+		var stopping sync.WaitGroup
+		for _, n := range nodes {
+			stopping.Go(func() {
+				if err := n.stop(); err != nil {
+					t.Errorf("%s: %v", n.name, err)
+				}
+			})
+		}
+		stopping.Wait()
+	}
+	t.Cleanup(stop)
 	return nodes, stop
 }
 

@@ -14,14 +14,12 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/admin/client"
-	"github.com/brokerd/brokerd/node"
+	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/node/datadir"
-	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// ownNode is a node of one test that obeys orders as brokerd does. testNode describes its first
-// run.
+// ownNode is a node of one test.
 type ownNode struct {
 	*testNode
 	t *testing.T
@@ -29,26 +27,9 @@ type ownNode struct {
 
 func startOwn(t *testing.T, name string, join ...string) ownNode {
 	t.Helper()
-	first, err := newNode(name, testdir.New(t), join...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan error)
-	go func() {
-		n := *first
-		for err == nil {
-			select {
-			case o := <-n.node.Orders():
-				n.node, err = n.node.Obey(t.Context(), o)
-			case <-t.Context().Done():
-				ended <- n.stop()
-				return
-			}
-		}
-		ended <- err
-	}()
+	first := newNode(t, name, join...)
 	t.Cleanup(func() {
-		if err := <-ended; err != nil && !errors.Is(err, node.ErrExit) && !errors.Is(err, context.Canceled) {
+		if err := first.host.Failure(); err != nil && !errors.Is(err, membership.ErrRemoved) {
 			t.Errorf("%s: %v", name, err)
 		}
 	})

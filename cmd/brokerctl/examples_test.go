@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"os"
@@ -156,32 +155,13 @@ func (e *examples) run(t *testing.T, path, line string, turn int) string {
 // guest is a fourth node for the examples that take one in, or out.
 type guest struct {
 	*testNode
-	asked   bool // the example is about the node that is asked, and this is it
-	stopped bool
-	// A join restarts the node, which is the job of the caller of Start. end is closed when the
-	// example is over, and joins when no further restart can follow.
-	end, joins chan struct{}
-}
-
-// follow has the node join a cluster if it is told to.
-func (g *guest) follow(t *testing.T) {
-	defer close(g.joins)
-	select {
-	case o := <-g.node.Orders():
-		n, err := g.node.Obey(context.Background(), o)
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		g.node = n
-	case <-g.end:
-	}
+	asked bool // the example is about the node that is asked, and this is it
 }
 
 // guest starts the fourth node if the examples of a command need one.
 func (e *examples) guest(t *testing.T, path string) *guest {
 	t.Helper()
-	g := &guest{asked: true, end: make(chan struct{}), joins: make(chan struct{})}
+	g := &guest{asked: true}
 	var members []string
 	switch path {
 	case "cluster join", "join_cluster":
@@ -193,11 +173,7 @@ func (e *examples) guest(t *testing.T, path string) *guest {
 	default:
 		return nil
 	}
-	var err error
-	if g.testNode, err = newNode("node4", t.TempDir(), members...); err != nil {
-		t.Fatal(err)
-	}
-	go g.follow(t)
+	g.testNode = newNode(t, "node4", members...)
 	if path == "cluster leave" {
 		e.nodes[0].must(t, "queues", "declare", "visitors", "--durable", "--leader", "node4")
 	}
@@ -210,12 +186,6 @@ func (e *examples) guest(t *testing.T, path string) *guest {
 
 // leave stops the fourth node.
 func (g *guest) leave(t *testing.T) {
-	if g.stopped {
-		return
-	}
-	g.stopped = true
-	close(g.end)
-	<-g.joins
 	if err := g.stop(); err != nil {
 		t.Error(err)
 	}

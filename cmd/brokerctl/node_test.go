@@ -3,50 +3,70 @@ package main
 import (
 	"bytes"
 	"context"
-	"log/slog"
+	"log"
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/admin/client"
-	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
-	"github.com/brokerd/brokerd/test/kit/testdir"
-	"github.com/brokerd/brokerd/test/kit/testnode"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // testNode is a real node in this process, with its data and its socket in dir.
 type testNode struct {
 	name, dir, amqp string
-	node            *node.Node
+	node            *node.Node // of the first run
+	host            *testcluster.Node
 }
 
 // shared is the cluster of three nodes that the tests share. It is started when the first test
 // needs it.
 var shared struct {
-	dir   string
+	life  lifetime
 	nodes []*testNode
-	err   error
 	once  sync.Once
+}
+
+// lifetime stands in for the test that owns the shared cluster. It lasts as long as the process.
+type lifetime struct {
+	testing.TB // the test that starts the cluster
+	dir        string
+	cleanups   []func()
+	failed     atomic.Bool
+}
+
+func (l *lifetime) Helper()                        {}
+func (l *lifetime) Cleanup(f func())               { l.cleanups = append(l.cleanups, f) }
+func (l *lifetime) Failed() bool                   { return l.failed.Load() }
+func (l *lifetime) Logf(format string, a ...any)   { log.Printf(format, a...) }
+func (l *lifetime) Errorf(format string, a ...any) { l.failed.Store(true); l.Logf(format, a...) }
+
+func (l *lifetime) TempDir() string {
+	dir, err := os.MkdirTemp(l.dir, "")
+	if err != nil {
+		l.Fatal(err)
+	}
+	return dir
 }
 
 func TestMain(m *testing.M) {
 	testwait.Overlap()
-	meta.UseCheapHashes()
-	testdir.PreferMemory()
 	dir, err := os.MkdirTemp("", "brokerctl-*")
 	if err != nil {
 		panic(err)
 	}
-	shared.dir = dir
+	shared.life.dir = dir
 	// Nothing of whoever runs the tests may matter.
 	for _, name := range os.Environ() {
 		if strings.HasPrefix(name, "BROKERCTL_") {
@@ -57,18 +77,11 @@ func TestMain(m *testing.M) {
 	_ = os.Setenv("BROKERCTL_CONFIG", filepath.Join(dir, "brokerctl.yaml"))
 	debug.SetGCPercent(400) // each of thousands of command lines builds all commands
 	code := m.Run()
-	var stopping sync.WaitGroup
-	failed := make(chan error, len(shared.nodes))
-	for _, n := range shared.nodes {
-		stopping.Go(func() { failed <- n.stop() })
+	for _, cleanup := range slices.Backward(shared.life.cleanups) {
+		cleanup()
 	}
-	stopping.Wait()
-	close(failed)
-	for err := range failed {
-		if err != nil && code == 0 {
-			println("shutdown:", err.Error())
-			code = 1
-		}
+	if shared.life.Failed() {
+		code = 1
 	}
 	_ = os.RemoveAll(dir)
 	if code == 0 {
@@ -84,19 +97,11 @@ func TestMain(m *testing.M) {
 func startCluster(t *testing.T) []*testNode {
 	t.Helper()
 	shared.once.Do(func() {
-		var seeds []string
-		for _, name := range []string{"node1", "node2", "node3"} {
-			n, err := newNode(name, filepath.Join(shared.dir, name), seeds...)
-			if err != nil {
-				shared.err = err
-				return
-			}
-			shared.nodes = append(shared.nodes, n)
-			seeds = []string{n.clusterAddress()}
-		}
+		shared.life.TB = t
+		shared.nodes, _ = startNodes(&shared.life, "node1", "node2", "node3")
 	})
-	if shared.err != nil {
-		t.Fatal(shared.err)
+	if shared.nodes == nil {
+		t.Fatal("the shared cluster has not started")
 	}
 	return shared.nodes
 }
@@ -108,24 +113,18 @@ func startNode(t *testing.T) *testNode {
 }
 
 // newNode starts a node, alone or as a member of the cluster of others.
-func newNode(name, dir string, join ...string) (*testNode, error) {
-	cfg := testnode.Config(dir)
-	cfg.Node.Name, cfg.Admin.Listen, cfg.Cluster.Join = name, "127.0.0.1:0", join
-	cfg.Store.MinFree, cfg.Store.Sync = 0, config.SyncOS
-	n, err := testnode.Open(node.Start, cfg, slog.New(slog.DiscardHandler))
-	if err != nil {
-		return nil, err
-	}
-	return &testNode{name: name, dir: dir, amqp: n.Addrs()[0], node: n}, nil
+func newNode(t testing.TB, name string, join ...string) *testNode {
+	t.Helper()
+	n := testcluster.StartOne(t, func(cfg *config.Config) {
+		cfg.Node.Name, cfg.Admin.Listen, cfg.Cluster.Join, cfg.Store.MinFree = name, "127.0.0.1:0", join, 0
+	})
+	return &testNode{name: name, dir: n.Config.DataDir, amqp: n.AMQP(), node: n.Node(), host: n}
 }
 
-func (n *testNode) stop() error { return testnode.Close(n.node) }
+func (n *testNode) stop() error { return n.host.Stop() }
 
 // clusterAddress is where other nodes reach it.
-func (n *testNode) clusterAddress() string {
-	b := n.node.Broker()
-	return b.State().Node(b.NodeID()).Address
-}
+func (n *testNode) clusterAddress() string { return n.host.Config.Cluster.Listen }
 
 // result is what a command line did.
 type result struct {

@@ -25,15 +25,7 @@ func TestRabbitMQ(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := newNode("localhost", t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := n.stop(); err != nil {
-			t.Error(err)
-		}
-	}()
+	n := newNode(t, "localhost")
 	t.Setenv("BROKERCTL_DATA_DIR", n.dir)
 	commands := strings.Split(string(data), "\n$ ")[1:]
 	if len(commands) < 100 {

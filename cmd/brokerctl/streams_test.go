@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -100,12 +99,7 @@ func TestStreamsManual(t *testing.T) {
 func TestStreamsThroughAFollower(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startNodes(t, "node1", "node2")
-	leader, err := newNode("node3", t.TempDir(), nodes[0].clusterAddress())
-	if err != nil {
-		t.Fatal(err)
-	}
-	stop := sync.OnceValue(leader.stop)
-	defer stop()
+	leader := newNode(t, "node3", nodes[0].clusterAddress())
 	leader.csv(t, "streams declare log --max-age 100h")
 	leader.csv(t, "streams declare endless")
 	leader.csv(t, "queues declare plain")
@@ -178,7 +172,7 @@ func TestStreamsThroughAFollower(t *testing.T) {
 
 	followed := make(chan result, 1)
 	go func() { followed <- runWith("", n.here(strings.Fields(tail+"5 --follow --count 2 --no-headers"))...) }()
-	if err := stop(); err != nil {
+	if err := leader.stop(); err != nil {
 		t.Fatal(err)
 	}
 	n.says(t, "streams list --output csv --columns name,messages,lag", "endless,1,0\nlog,4,2\n")

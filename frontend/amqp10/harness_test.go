@@ -3,11 +3,9 @@ package amqp10_test
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/Azure/go-amqp"
@@ -20,9 +18,8 @@ import (
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/test10"
-	"github.com/brokerd/brokerd/test/kit/testdir"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
-	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -31,8 +28,7 @@ type site struct {
 	*testing.T
 	*node.Node
 	ctx  context.Context
-	cfg  *config.Config
-	stop func()
+	host *testcluster.Node
 }
 
 func must[T any](v T, err error) T {
@@ -43,29 +39,31 @@ func must[T any](v T, err error) T {
 }
 
 func start(t *testing.T, edit ...func(*config.Config)) site {
-	return open(t, testnode.Config(testdir.New(t), edit...))
+	return siteAt(t, testcluster.StartOne(t, edit...))
 }
 
-func open(t *testing.T, cfg *config.Config) site {
-	n := must(testnode.Open(node.Start, cfg, slog.New(slog.DiscardHandler)))
+func siteAt(t *testing.T, n *testcluster.Node) site {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*testwait.Patience)
-	s := site{t, n, ctx, cfg, sync.OnceFunc(func() { testmust.Succeed(t, testnode.Close(n)) })}
-	t.Cleanup(func() { s.stop(); cancel() })
+	t.Cleanup(cancel)
+	return site{t, n.Node(), ctx, n}
+}
+
+func (s site) stop() { s.ok(s.host.Stop()) }
+
+// restarted starts a stopped node.
+func (s site) restarted() site {
+	s.ok(s.host.Start())
+	s.Node = s.host.Node()
 	return s
 }
 
-// startCluster returns three nodes.
+// startCluster returns the nodes a, b and c.
 func startCluster(t *testing.T) (all []site) {
-	var join []string
+	c := testcluster.Start(t, 0)
 	for _, name := range []string{"a", "b", "c"} {
-		s := start(t, func(c *config.Config) { c.Node.Name, c.Cluster.Join = name, join })
-		all, join = append(all, s), []string{s.Broker().State().Node(s.Broker().NodeID()).Address}
+		all = append(all, siteAt(t, must(c.Add(func(c *config.Config) { c.Node.Name = name }))))
 	}
-	for _, a := range all {
-		for _, b := range all {
-			testwait.Until(t, "linked nodes", func() bool { return a.Node == b.Node || a.Broker().Cluster().Reachable(b.Broker().NodeID()) })
-		}
-	}
+	c.AwaitLinks()
 	return all
 }
 

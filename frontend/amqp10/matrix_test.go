@@ -71,7 +71,7 @@ func TestMatrix(t *testing.T) {
 	sc.Close()
 	s.stop()
 
-	s = open(t, s.cfg)
+	s = s.restarted()
 	entries := make(chan []byte, 100)
 	c, ch, sc = s.raw(), s.channel(), streams(client.Options{Delivered: func(_ uint8, _ ws.Chunk, b []byte) {
 		for r := (ws.Reader{Rest: b}); len(r.Rest) > 0; {

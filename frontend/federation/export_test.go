@@ -1,4 +1,3 @@
 package federation
 
-// RepeatInterval may be changed only by a test that is not parallel.
-var RepeatInterval = &repeatInterval
+const RepeatInterval = repeatInterval

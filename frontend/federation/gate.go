@@ -20,7 +20,7 @@ const boundFrom = "x-bound-from"
 
 // A link repeats some of its bindings at intervals. That notices an upstream exchange that was
 // deleted, and restores the bindings of one that was declared again.
-var repeatInterval = 30 * time.Second
+const repeatInterval = 30 * time.Second
 
 // maxRepeated bounds the bindings of one repetition.
 const maxRepeated = 200

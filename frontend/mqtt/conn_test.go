@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 )
@@ -35,7 +36,7 @@ func (s site) run(cases map[string]func(site)) {
 	for name, f := range cases {
 		s.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f(site{t, s.Node, s.cfg, s.stop})
+			f(site{t, s.Node, s.host})
 		})
 	}
 }
@@ -220,38 +221,40 @@ func TestServerLimits(t *testing.T) {
 
 func TestWills(t *testing.T) {
 	t.Parallel()
-	nodes := startCluster(t)
-	a, b := nodes[2], nodes[1]
-	drop := func(c client) { a.ok(c.Close()) }
-	for name, c := range map[string]struct {
-		delay        uint32
-		end          func(client)
-		clean, fires bool // clean is for the next connection
-	}{
-		"disconnect":           {0, client.disconnect, true, false},
-		"disconnect with will": {0, func(c client) { a.ok(c.Send([]byte{0xe0, 1, 4})); _ = c.end() }, false, true},
-		"lost":                 {0, drop, false, true},
-		"taken over":           {0, func(client) {}, false, true},
-		"back in time":         {1000, drop, false, false},
-		"taken over in time":   {1000, func(client) {}, false, false},
-		"session replaced":     {1000, drop, true, true},
-	} {
-		watcher := nodes[0].dial("").subscribe(1, name)
-		c.end(a.dial(name, resuming, withWill(name, c.delay)))
-		b.dial(name, func(m *mq.Connect) { m.CleanStart = c.clean }).publish(message(name, "back", 1))
-		if c.fires {
-			watcher.expect(name, "gone", 1)
+	testcluster.Run(t, func(t *testing.T) {
+		nodes := startCluster(t)
+		a, b := nodes[2], nodes[1]
+		drop := func(c client) { a.ok(c.Close()) }
+		for name, c := range map[string]struct {
+			delay        uint32
+			end          func(client)
+			clean, fires bool // clean is for the next connection
+		}{
+			"disconnect":           {0, client.disconnect, true, false},
+			"disconnect with will": {0, func(c client) { a.ok(c.Send([]byte{0xe0, 1, 4})); _ = c.end() }, false, true},
+			"lost":                 {0, drop, false, true},
+			"taken over":           {0, func(client) {}, false, true},
+			"back in time":         {1000, drop, false, false},
+			"taken over in time":   {1000, func(client) {}, false, false},
+			"session replaced":     {1000, drop, true, true},
+		} {
+			watcher := nodes[0].dial("").subscribe(1, name)
+			c.end(a.dial(name, resuming, withWill(name, c.delay)))
+			b.dial(name, func(m *mq.Connect) { m.CleanStart = c.clean }).publish(message(name, "back", 1))
+			if c.fires {
+				watcher.expect(name, "gone", 1)
+			}
+			watcher.expect(name, "back", 1)
 		}
-		watcher.expect(name, "back", 1)
-	}
-	watcher := b.dial("").subscribe(1, "will/+")
-	drop(a.dial("", property(mq.SessionExpiry, 1), withWill("will/expired", 1000)))
-	a.equal("properties", watcher.expect("will/expired", "gone", 1).Properties, "[]")
-	last := a.dial("", resuming, withWill("will/stopped", 1000), func(m *mq.Connect) { m.Will.Retain = true })
-	a.stop()
-	a.fails(last.end(), mq.ServerShuttingDown, "")
-	watcher.expect("will/stopped", "gone", 1)
-	b.dial("").subscribe(1, "will/+").expect("will/stopped", "gone", 1)
+		watcher := b.dial("").subscribe(1, "will/+")
+		drop(a.dial("", property(mq.SessionExpiry, 1), withWill("will/expired", 1000)))
+		a.equal("properties", watcher.expect("will/expired", "gone", 1).Properties, "[]")
+		last := a.dial("", resuming, withWill("will/stopped", 1000), func(m *mq.Connect) { m.Will.Retain = true })
+		a.stop()
+		a.fails(last.end(), mq.ServerShuttingDown, "")
+		watcher.expect("will/stopped", "gone", 1)
+		b.dial("").subscribe(1, "will/+").expect("will/stopped", "gone", 1)
+	})
 }
 
 // FuzzConnection checks that no packets crash the node or keep a connection from ending.

@@ -3,28 +3,23 @@ package mqtt_test
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
-	"sync"
 	"testing"
 
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
-	"github.com/brokerd/brokerd/test/kit/testdir"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
 	"github.com/brokerd/brokerd/test/kit/testmust"
-	"github.com/brokerd/brokerd/test/kit/testnode"
-	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // site is a node as one test uses it.
 type site struct {
 	*testing.T
 	*node.Node
-	cfg  *config.Config
-	stop func()
+	host *testcluster.Node
 }
 
 func must[T any](v T, err error) T {
@@ -35,34 +30,28 @@ func must[T any](v T, err error) T {
 }
 
 func start(t *testing.T, edit ...func(*config.Config)) site {
-	cfg := testnode.Config(testdir.New(t), edit...)
-	cfg.MQTT.Listen = []string{"127.0.0.1:0"}
-	return open(t, cfg)
+	return siteAt(t, testcluster.StartOne(t, append(edit, func(c *config.Config) { c.MQTT.Listen = []string{"127.0.0.1:0"} })...))
 }
 
-func open(t *testing.T, cfg *config.Config) site {
-	n := must(testnode.Open(node.Start, cfg, slog.New(slog.DiscardHandler)))
-	s := site{t, n, cfg, sync.OnceFunc(func() { testmust.Succeed(t, testnode.Close(n)) })}
-	t.Cleanup(s.stop)
+func siteAt(t *testing.T, n *testcluster.Node) site { return site{t, n.Node(), n} }
+
+func (s site) stop() { s.ok(s.host.Stop()) }
+
+// restarted starts a stopped node.
+func (s site) restarted() site {
+	s.ok(s.host.Start())
+	s.Node = s.host.Node()
 	return s
 }
 
-// startCluster returns three nodes.
+// startCluster returns the nodes a, b and c.
 func startCluster(t *testing.T, edit ...func(*config.Config)) (all []site) {
-	var join []string
+	c := testcluster.Start(t, 0, edit...)
 	for _, name := range []string{"a", "b", "c"} {
-		s := start(t, append(edit, func(c *config.Config) { c.Node.Name, c.Cluster.Join = name, join })...)
-		join = []string{s.Broker().State().Node(s.Broker().NodeID()).Address}
-		for _, other := range all {
-			testwait.Until(t, "linked nodes", func() bool { return s.reaches(other) && other.reaches(s) })
-		}
-		all = append(all, s)
+		all = append(all, siteAt(t, must(c.Add(func(c *config.Config) { c.Node.Name = name }))))
 	}
+	c.AwaitLinks()
 	return all
-}
-
-func (s site) reaches(other site) bool {
-	return s.Broker().Cluster().Reachable(other.Broker().NodeID())
 }
 
 func (s site) admin() *cluster.Access { return must(s.Broker().Act(s.Context(), nil, "/")) }

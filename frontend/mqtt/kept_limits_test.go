@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -24,50 +25,52 @@ func (s site) policy(pattern, definition string) {
 
 func TestQoS2WaitsForRoomInAFullQueue(t *testing.T) {
 	t.Parallel()
-	all := startCluster(t)
-	all[0].policy("full", `{"max-length":2,"overflow":"reject-publish"}`)
-	p, free := all[0].dial("p", resuming), all[0].dial("free", resuming).subscribe(1, "t")
-	var ids []string
-	for i, s := range all[:2] { // with the store's leader, and apart from it
-		for _, kind := range []string{"classic", "quorum"} {
-			id := fmt.Sprint("full", kind, i)
-			must(s.admin().DeclareQueue(cluster.QueueSpec{Name: cluster.SessionPrefix + id + "qos1", Durable: true,
-				Arguments: wire.Table{{Name: "x-queue-type", Value: wire.String(kind)}}}))
-			all[0].dial(id, resuming).subscribe(1, "t").disconnect()
-			ids = append(ids, id)
-		}
-	}
-	testwait.Until(t, "three voters", func() bool { return len(all[0].Broker().Meta().Voters()) == 3 })
-	const n = 9
-	var burst []byte
-	for i := range uint16(n) {
-		burst = (&mq.Publish{Message: message("t", fmt.Sprint(i), 2), ID: i + 1}).Append(burst, mq.V5)
-		if i%3 == 2 {
-			p.s.ok(p.Send(burst))
-			burst = nil
-			for j := i - 2; j <= i; j++ {
-				p.s.equal("reason", p.await(mq.TypePubrec, j+1), mq.Success)
-				free.take("t", fmt.Sprint(j), 1)
+	testcluster.Run(t, func(t *testing.T) {
+		all := startCluster(t)
+		all[0].policy("full", `{"max-length":2,"overflow":"reject-publish"}`)
+		p, free := all[0].dial("p", resuming), all[0].dial("free", resuming).subscribe(1, "t")
+		var ids []string
+		for i, s := range all[:2] { // with the store's leader, and apart from it
+			for _, kind := range []string{"classic", "quorum"} {
+				id := fmt.Sprint("full", kind, i)
+				must(s.admin().DeclareQueue(cluster.QueueSpec{Name: cluster.SessionPrefix + id + "qos1", Durable: true,
+					Arguments: wire.Table{{Name: "x-queue-type", Value: wire.String(kind)}}}))
+				all[0].dial(id, resuming).subscribe(1, "t").disconnect()
+				ids = append(ids, id)
 			}
 		}
-	}
-	if stats := must(all[1].Broker().MQTTStore().Stats("/")); stats.Accepted != n || stats.Relayed > 2 {
-		t.Fatalf("the store has let go of messages: %+v", stats)
-	}
-	var clients []client
-	local := all[0].dial(ids[0], resuming)
-	for i := range n {
-		local.take("t", fmt.Sprint(i), 1)
-	}
-	all[0].stop() // the store and a full queue get new leaders
-	for _, id := range ids[1:] {
-		clients = append(clients, all[2].dial(id, resuming, property(mq.ReceiveMaximum, 1)))
-	}
-	for i := range n {
-		for _, c := range clients {
-			c.take("t", fmt.Sprint(i), 1)
+		testwait.Until(t, "three voters", func() bool { return len(all[0].Broker().Meta().Voters()) == 3 })
+		const n = 9
+		var burst []byte
+		for i := range uint16(n) {
+			burst = (&mq.Publish{Message: message("t", fmt.Sprint(i), 2), ID: i + 1}).Append(burst, mq.V5)
+			if i%3 == 2 {
+				p.s.ok(p.Send(burst))
+				burst = nil
+				for j := i - 2; j <= i; j++ {
+					p.s.equal("reason", p.await(mq.TypePubrec, j+1), mq.Success)
+					free.take("t", fmt.Sprint(j), 1)
+				}
+			}
 		}
-	}
+		if stats := must(all[1].Broker().MQTTStore().Stats("/")); stats.Accepted != n || stats.Relayed > 2 {
+			t.Fatalf("the store has let go of messages: %+v", stats)
+		}
+		var clients []client
+		local := all[0].dial(ids[0], resuming)
+		for i := range n {
+			local.take("t", fmt.Sprint(i), 1)
+		}
+		all[0].stop() // the store and a full queue get new leaders
+		for _, id := range ids[1:] {
+			clients = append(clients, all[2].dial(id, resuming, property(mq.ReceiveMaximum, 1)))
+		}
+		for i := range n {
+			for _, c := range clients {
+				c.take("t", fmt.Sprint(i), 1)
+			}
+		}
+	})
 }
 
 func TestSessionIgnoresPoliciesForWorkQueues(t *testing.T) {
@@ -87,14 +90,16 @@ func TestSessionIgnoresPoliciesForWorkQueues(t *testing.T) {
 
 func TestQueueTTLCountsFromTheSubscription(t *testing.T) {
 	t.Parallel()
-	s, m := start(t), retained("t", "of yesterday", 1)
-	s.policy(".*", `{"message-ttl":3600000}`)
-	r := block.Record{Exchange: []byte("amq.topic"), Arrived: time.Now().Add(-24 * time.Hour).UnixMilli()}
-	convert.FromMQTT(nil, &m, 1, &r)
-	s.ok(s.Broker().MQTTStore().RetainAll("/", []mqttstore.Retained{{Topic: "t", Record: block.AppendRecord(nil, &r)}}))
-	c := s.dial("c", resuming).subscribe(1, "t")
-	c.send(0, message("t", "live", 0))
-	c.take("t", "of yesterday", 1)
+	testcluster.Run(t, func(t *testing.T) {
+		s, m := start(t), retained("t", "of yesterday", 1)
+		s.policy(".*", `{"message-ttl":3600000}`)
+		r := block.Record{Exchange: []byte("amq.topic"), Arrived: time.Now().Add(-24 * time.Hour).UnixMilli()}
+		convert.FromMQTT(nil, &m, 1, &r)
+		s.ok(s.Broker().MQTTStore().RetainAll("/", []mqttstore.Retained{{Topic: "t", Record: block.AppendRecord(nil, &r)}}))
+		c := s.dial("c", resuming).subscribe(1, "t")
+		c.send(0, message("t", "live", 0))
+		c.take("t", "of yesterday", 1)
+	})
 }
 
 func TestSessionGetsWhatIsSentToItsQueue(t *testing.T) {
@@ -148,19 +153,21 @@ func TestQoS2BehindADeduplicatingExchange(t *testing.T) {
 // A node can hang after it has cancelled a session's consumer, and before it requeues the messages.
 func TestSessionWaitsForMessagesThatAreHeld(t *testing.T) {
 	t.Parallel()
-	s := start(t)
-	s.dial("c", resuming).subscribe(1, "t").disconnect()
-	for _, payload := range []string{"first", "second"} {
-		s.dial("p").publish(message("t", payload, 1))
-	}
-	q := must(s.admin().QueueForRead(cluster.SessionPrefix + "cqos1"))
-	held, _, _, err := q.Get(false)
-	s.ok(err)
-	// The delay only gives a wrong delivery the time to happen.
-	time.AfterFunc(300*time.Millisecond, func() {
-		q.Settle(&queue.Settlement{Handle: q, Outcome: queue.Requeue, Ranges: []queue.Range{{First: held.First, Last: held.First}}})
+	testcluster.Run(t, func(t *testing.T) {
+		s := start(t)
+		s.dial("c", resuming).subscribe(1, "t").disconnect()
+		for _, payload := range []string{"first", "second"} {
+			s.dial("p").publish(message("t", payload, 1))
+		}
+		q := must(s.admin().QueueForRead(cluster.SessionPrefix + "cqos1"))
+		held, _, _, err := q.Get(false)
+		s.ok(err)
+		// The delay only gives a wrong delivery the time to happen.
+		time.AfterFunc(300*time.Millisecond, func() {
+			q.Settle(&queue.Settlement{Handle: q, Outcome: queue.Requeue, Ranges: []queue.Range{{First: held.First, Last: held.First}}})
+		})
+		c := s.dial("c", resuming)
+		c.take("t", "first", 1)
+		c.take("t", "second", 1)
 	})
-	c := s.dial("c", resuming)
-	c.take("t", "first", 1)
-	c.take("t", "second", 1)
 }

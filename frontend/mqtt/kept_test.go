@@ -13,6 +13,7 @@ import (
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/pubsub"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -51,7 +52,7 @@ func TestSessionSurvivesRestart(t *testing.T) {
 	p.publish(message("v1.2/c", "offline", 2))
 	s.stop()
 
-	s = open(t, s.cfg)
+	s = s.restarted()
 	c = s.dial("device", resuming)
 	s.equal("present", c.Connack.SessionPresent, true)
 	m := c.expect("v1.2/a.b", "sent", 1)
@@ -69,19 +70,21 @@ func TestSessionSurvivesRestart(t *testing.T) {
 
 func TestSessionExpiryChanges(t *testing.T) {
 	t.Parallel()
-	s := start(t)
-	resume := func(m *mq.Connect) { m.CleanStart = false }
-	s.dial("a", resuming).disconnect()
-	c := s.dial("a", resume, property(mq.SessionExpiry, 7200))
-	s.equal("expiry", s.session("a").Expiry(), 2*time.Hour)
-	s.ok(c.Send(mq.Ack{Type: mq.TypeDisconnect, Properties: mq.Properties{}.AddNumber(mq.SessionExpiry, 1)}.Append(nil, mq.V5)))
+	testcluster.Run(t, func(t *testing.T) {
+		s := start(t)
+		resume := func(m *mq.Connect) { m.CleanStart = false }
+		s.dial("a", resuming).disconnect()
+		c := s.dial("a", resume, property(mq.SessionExpiry, 7200))
+		s.equal("expiry", s.session("a").Expiry(), 2*time.Hour)
+		s.ok(c.Send(mq.Ack{Type: mq.TypeDisconnect, Properties: mq.Properties{}.AddNumber(mq.SessionExpiry, 1)}.Append(nil, mq.V5)))
 
-	s.dial("b", resuming).disconnect()
-	c = s.dial("b", resume)
-	s.equal("present", c.Connack.SessionPresent, true)
-	c.disconnect()
-	s.equal("ended with its connection", s.session("b") == nil, true)
-	testwait.Until(t, "the expiry", func() bool { return s.session("a") == nil })
+		s.dial("b", resuming).disconnect()
+		c = s.dial("b", resume)
+		s.equal("present", c.Connack.SessionPresent, true)
+		c.disconnect()
+		s.equal("ended with its connection", s.session("b") == nil, true)
+		testwait.Until(t, "the expiry", func() bool { return s.session("a") == nil })
+	})
 }
 
 func TestSessionOfRabbitMQIsAdopted(t *testing.T) {
@@ -112,39 +115,41 @@ func TestSessionOfRabbitMQIsAdopted(t *testing.T) {
 // The node that leads the session and the store stops while exchanges are at each of their steps.
 func TestQoS2ContinuesOnAnotherNode(t *testing.T) {
 	t.Parallel()
-	all := startCluster(t)
-	s := all[0]
-	c, p := s.dial("c", resuming).subscribe(2, "t"), s.dial("p", resuming)
-	testwait.Until(t, "three voters", func() bool { return len(s.Broker().Meta().Voters()) == 3 })
-	clean := all[2].dial("clean").subscribe(1, "t")
-	p.publish(retained("state", "on", 2))
-	p.publish(message("t", "released", 2))
-	released := c.expect("t", "released", 2).ID
-	c.ack(mq.TypePubrec, released)
-	c.await(mq.TypePubrel, released)
-	p.send(9, message("t", "sent", 2))
-	p.await(mq.TypePubrec, 9)
-	sent := c.expect("t", "sent", 2).ID
-	s.stop()
+	testcluster.Run(t, func(t *testing.T) {
+		all := startCluster(t)
+		s := all[0]
+		c, p := s.dial("c", resuming).subscribe(2, "t"), s.dial("p", resuming)
+		testwait.Until(t, "three voters", func() bool { return len(s.Broker().Meta().Voters()) == 3 })
+		clean := all[2].dial("clean").subscribe(1, "t")
+		p.publish(retained("state", "on", 2))
+		p.publish(message("t", "released", 2))
+		released := c.expect("t", "released", 2).ID
+		c.ack(mq.TypePubrec, released)
+		c.await(mq.TypePubrel, released)
+		p.send(9, message("t", "sent", 2))
+		p.await(mq.TypePubrec, 9)
+		sent := c.expect("t", "sent", 2).ID
+		s.stop()
 
-	p = all[1].dial("p", resuming)
-	p.send(9, message("t", "sent", 2))
-	p.await(mq.TypePubrec, 9)
-	p.ack(mq.TypePubrel, 9)
-	s.equal("reason", p.await(mq.TypePubcomp, 9), mq.Success)
-	c = all[2].dial("c", resuming)
-	c.await(mq.TypePubrel, released)
-	m := c.expect("t", "sent", 2)
-	s.equal("id and dup", []any{m.ID, m.Dup}, []any{sent, true})
-	p = all[2].dial("p", resuming)
-	p.send(9, message("t", "same id", 2))
-	c.take("t", "same id", 2)
-	for _, payload := range []string{"released", "sent", "same id"} {
-		clean.take("t", payload, 1)
-	}
-	for _, s := range all[1:] {
-		s.dial("late").subscribe(2, "+").take("state", "on", 2)
-	}
+		p = all[1].dial("p", resuming)
+		p.send(9, message("t", "sent", 2))
+		p.await(mq.TypePubrec, 9)
+		p.ack(mq.TypePubrel, 9)
+		s.equal("reason", p.await(mq.TypePubcomp, 9), mq.Success)
+		c = all[2].dial("c", resuming)
+		c.await(mq.TypePubrel, released)
+		m := c.expect("t", "sent", 2)
+		s.equal("id and dup", []any{m.ID, m.Dup}, []any{sent, true})
+		p = all[2].dial("p", resuming)
+		p.send(9, message("t", "same id", 2))
+		c.take("t", "same id", 2)
+		for _, payload := range []string{"released", "sent", "same id"} {
+			clean.take("t", payload, 1)
+		}
+		for _, s := range all[1:] {
+			s.dial("late").subscribe(2, "+").take("state", "on", 2)
+		}
+	})
 }
 
 func TestQoS2ReachesEveryQueueType(t *testing.T) {

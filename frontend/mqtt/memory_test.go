@@ -25,9 +25,8 @@ func TestStoresShareTheNodesMemory(t *testing.T) {
 	s.request("guest", "GET /metrics", "", `\nbrokerd_mqtt_store_memory_bytes 1\.?2`)
 
 	s.stop()
-	smaller := *s.cfg
-	smaller.MQTT.MaxStoreMemory /= 2
-	s = open(t, &smaller)
+	s.host.Config.MQTT.MaxStoreMemory /= 2
+	s = s.restarted()
 	c := in("a")
 	for _, topic := range []string{"0", "1"} {
 		c.subscribe(1, topic).take(topic, large, 1)

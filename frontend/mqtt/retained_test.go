@@ -9,6 +9,7 @@ import (
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -28,7 +29,7 @@ func TestRetainedSurviveRestart(t *testing.T) {
 		p.publish(m)
 	}
 	s.stop()
-	s = open(t, s.cfg)
+	s = s.restarted()
 	for _, c := range []client{s.dial("clean"), s.dial("kept", resuming)} {
 		s.equal("retain flag", c.subscribe(1, "+/+").expect("a/1", large, 0).Retain, true)
 		c.take("a/3.1", "dot", 1)
@@ -90,15 +91,17 @@ func TestRetainedIsStoredBeforeItIsRouted(t *testing.T) {
 
 func TestRetainingWithoutAStoreEndsTheConnection(t *testing.T) {
 	t.Parallel()
-	all := startCluster(t)
-	testwait.Until(t, "three voters", func() bool { return len(all[0].Broker().Meta().Voters()) == 3 })
-	clients := []client{all[0].dial("clean"), all[0].dial("kept", resuming)}
-	all[1].stop()
-	all[2].stop()
-	for _, c := range clients {
-		c.send(1, retained("t", "x", 2))
-	}
-	for _, c := range clients {
-		all[0].fails(c.end(), mq.ServerBusy, "does not answer")
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		all := startCluster(t)
+		testwait.Until(t, "three voters", func() bool { return len(all[0].Broker().Meta().Voters()) == 3 })
+		clients := []client{all[0].dial("clean"), all[0].dial("kept", resuming)}
+		all[1].stop()
+		all[2].stop()
+		for _, c := range clients {
+			c.send(1, retained("t", "x", 2))
+		}
+		for _, c := range clients {
+			all[0].fails(c.end(), mq.ServerBusy, "does not answer")
+		}
+	})
 }

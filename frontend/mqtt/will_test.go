@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -21,38 +22,40 @@ func (s site) awaitWills(n int) {
 
 func TestWillsAreStoredOnceAllNodesCan(t *testing.T) {
 	t.Parallel()
-	s := start(t)
-	setVersion := func(version uint32) {
-		n := *s.Broker().State().Node(s.Broker().NodeID())
-		n.CommandVersion = version
-		must(s.Broker().Meta().Propose(t.Context(), meta.PutNode{Node: n}))
-	}
-	watcher := s.dial("").subscribe(1, "will")
-	s.equal("no store without a will", s.store() == nil, true)
-	setVersion(13)
-	s.dial("staying", withWill("other", 0))
-	s.ok(s.dial("", withWill("will", 0)).Close())
-	watcher.expect("will", "gone", 1)
-	s.equal("no store during an upgrade", s.store() == nil, true)
-	setVersion(meta.CommandVersion)
-	s.awaitWills(1)
+	testcluster.Run(t, func(t *testing.T) {
+		s := start(t)
+		setVersion := func(version uint32) {
+			n := *s.Broker().State().Node(s.Broker().NodeID())
+			n.CommandVersion = version
+			must(s.Broker().Meta().Propose(t.Context(), meta.PutNode{Node: n}))
+		}
+		watcher := s.dial("").subscribe(1, "will")
+		s.equal("no store without a will", s.store() == nil, true)
+		setVersion(13)
+		s.dial("staying", withWill("other", 0))
+		s.ok(s.dial("", withWill("will", 0)).Close())
+		watcher.expect("will", "gone", 1)
+		s.equal("no store during an upgrade", s.store() == nil, true)
+		setVersion(meta.CommandVersion)
+		s.awaitWills(1)
 
-	clients := make([]client, 50)
-	var connecting sync.WaitGroup
-	for i := range clients {
-		connecting.Go(func() { clients[i] = must(s.try("", withWill("will", 0))) })
-	}
-	connecting.Wait()
-	s.awaitWills(len(clients) + 1)
-	for _, c := range clients[1:] {
-		c.disconnect()
-	}
-	s.ok(clients[0].Close())
-	watcher.expect("will", "gone", 1)
-	s.awaitWills(1)
+		clients := make([]client, 50)
+		var connecting sync.WaitGroup
+		for i := range clients {
+			connecting.Go(func() { clients[i] = must(s.try("", withWill("will", 0))) })
+		}
+		connecting.Wait()
+		s.awaitWills(len(clients) + 1)
+		for _, c := range clients[1:] {
+			c.disconnect()
+		}
+		s.ok(clients[0].Close())
+		watcher.expect("will", "gone", 1)
+		s.awaitWills(1)
 
-	s.stop()
-	s = open(t, s.cfg)
-	s.equal("wills after a graceful stop", must(s.Broker().MQTTStore().Stats("/")).WillsPublished, 0)
-	s.awaitWills(0)
+		s.stop()
+		s = s.restarted()
+		s.equal("wills after a graceful stop", must(s.Broker().MQTTStore().Stats("/")).WillsPublished, 0)
+		s.awaitWills(0)
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/test10"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
 // over10 adds to k the keys of an end that speaks AMQP 1.0 to this node.
@@ -41,18 +42,20 @@ func TestAMQP10AckModes(t *testing.T) {
 
 func TestAMQP10KeepsWhatIsNotAccepted(t *testing.T) {
 	t.Parallel()
-	s := start(t)
-	s.publish("", "from", numbered(2)...)
-	s.set(s.over10(keys{}, "dest", "/queues/small"))
-	s.await(link.Failed, "amqp:not-found")
-	s.set(s.over10(keys{}, "dest", "/exchanges/amq.fanout"))
-	s.await(link.Blocked, "to no queue")
-	s.declare("small", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
-	s.must(s.ch.QueueBind("small", "", "amq.fanout", false, nil))
-	s.await(link.Blocked, "refuses the message")
-	s.holds("from", 1)
-	s.consume("small")
-	s.holds("from", 0)
+	testcluster.Run(t, func(t *testing.T) {
+		s := start(t)
+		s.publish("", "from", numbered(2)...)
+		s.set(s.over10(keys{}, "dest", "/queues/small"))
+		s.await(link.Failed, "amqp:not-found")
+		s.set(s.over10(keys{}, "dest", "/exchanges/amq.fanout"))
+		s.await(link.Blocked, "to no queue")
+		s.declare("small", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+		s.must(s.ch.QueueBind("small", "", "amq.fanout", false, nil))
+		s.await(link.Blocked, "refuses the message")
+		s.holds("from", 1)
+		s.consume("small")
+		s.holds("from", 0)
+	})
 }
 
 func TestAMQP10LoopbackUsers(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/internal/certs"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 )
 
@@ -44,15 +45,17 @@ func TestTLS(t *testing.T) {
 
 func TestAlarm(t *testing.T) {
 	t.Parallel()
-	s, far := start(t), start(t)
-	s.set(keys{"dest-uri": "amqp://" + far.Addrs()[0], "src-prefetch-count": 1})
-	s.await(link.Running, "")
-	far.Links().Server.Blocked("low on patience")
-	s.publish("", "from", numbered(3)...)
-	s.await(link.Blocked, "low on patience")
-	far.Links().Server.Unblocked()
-	far.expect(far.consume("to"), 3)
-	s.await(link.Running, "")
+	testcluster.Run(t, func(t *testing.T) {
+		s, far := start(t), start(t)
+		s.set(keys{"dest-uri": "amqp://" + far.Addrs()[0], "src-prefetch-count": 1})
+		s.await(link.Running, "")
+		far.Links().Server.Blocked("low on patience")
+		s.publish("", "from", numbered(3)...)
+		s.await(link.Blocked, "low on patience")
+		far.Links().Server.Unblocked()
+		far.expect(far.consume("to"), 3)
+		s.await(link.Running, "")
+	})
 }
 
 // TestPumpsShareAConnection uses the ends as a migration does.

@@ -17,15 +17,13 @@ import (
 	"github.com/brokerd/brokerd/frontend/shovel"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
-	"github.com/brokerd/brokerd/test/kit/testdir"
+	"github.com/brokerd/brokerd/test/kit/memnet"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
-	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestMain(m *testing.M) {
-	meta.UseCheapHashes()
-	testdir.PreferMemory()
 	testwait.Overlap()
 	goleak.VerifyTestMain(m)
 }
@@ -43,12 +41,12 @@ type site struct {
 }
 
 func start(t *testing.T, edit ...func(*config.Config)) *site {
-	return siteAt(t, testnode.Run(t, node.Start, testnode.Config(t.TempDir(), edit...)))
+	return siteAt(t, testcluster.StartOne(t, edit...).Node())
 }
 
 func siteAt(t *testing.T, n *node.Node) *site {
 	s := &site{Node: n, t: t, uri: "amqp://"}
-	conn, err := amqp.Dial("amqp://" + s.Addrs()[0])
+	conn, err := memnet.DialAMQP("amqp://"+s.Addrs()[0], amqp.Config{})
 	s.must(err)
 	t.Cleanup(func() { conn.Close() })
 	s.ch, err = conn.Channel()
@@ -59,17 +57,19 @@ func siteAt(t *testing.T, n *node.Node) *site {
 	return s
 }
 
-// bothWays runs a test with local ends, and with ends that are reached by TCP.
+// bothWays runs a test on fake time, with local ends, and with ends that are reached by TCP.
 func bothWays(t *testing.T, test func(*testing.T, *site)) {
 	t.Parallel()
 	for _, way := range []string{"local", "remote"} {
 		t.Run(way, func(t *testing.T) {
 			t.Parallel()
-			s := start(t)
-			if way == "remote" {
-				s.uri += "guest:guest@" + s.Addrs()[0]
-			}
-			test(t, s)
+			testcluster.Run(t, func(t *testing.T) {
+				s := start(t)
+				if way == "remote" {
+					s.uri += "guest:guest@" + s.Addrs()[0]
+				}
+				test(t, s)
+			})
 		})
 	}
 }

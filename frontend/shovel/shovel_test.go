@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/shovel"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -148,19 +149,21 @@ func TestRestartsRepeatNothing(t *testing.T) {
 
 func TestSilentDestination(t *testing.T) {
 	t.Parallel()
-	s := start(t)
-	dead, far := testnet.NewProxy(t, s.Addrs()[0]), testnet.NewProxy(t, s.Addrs()[0])
-	dead.Cut()
-	s.set(keys{"dest-uri": []string{"amqp://" + dead.Address(), "amqp://" + far.Address() + "?heartbeat=1"}, "reconnect-delay": 0})
-	s.await(link.Running, "")
-	far.Stall()
-	s.publish("", "from", numbered(1)...)
-	got := s.await(link.Terminated, "destination: ")
-	far.Drop()
-	s.must(s.Links().Restart(t.Context(), got.Key))
-	for next := s.consume("to"); next().Headers["x-shovel-redelivered"] != true; {
-		t.Log("the first copy has arrived too")
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		s := start(t)
+		dead, far := testnet.NewProxy(t, s.Addrs()[0]), testnet.NewProxy(t, s.Addrs()[0])
+		dead.Cut()
+		s.set(keys{"dest-uri": []string{"amqp://" + dead.Address(), "amqp://" + far.Address() + "?heartbeat=1"}, "reconnect-delay": 0})
+		s.await(link.Running, "")
+		far.Stall()
+		s.publish("", "from", numbered(1)...)
+		got := s.await(link.Terminated, "destination: ")
+		far.Drop()
+		s.must(s.Links().Restart(t.Context(), got.Key))
+		for next := s.consume("to"); next().Headers["x-shovel-redelivered"] != true; {
+			t.Log("the first copy has arrived too")
+		}
+	})
 }
 
 func TestDeletedSource(t *testing.T) {

@@ -1,8 +1,6 @@
 package shovel_test
 
 import (
-	"log/slog"
-	"sync"
 	"testing"
 
 	"github.com/brokerd/brokerd/admin/definitions"
@@ -10,9 +8,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/shovel"
-	"github.com/brokerd/brokerd/node"
-	"github.com/brokerd/brokerd/test/kit/testmust"
-	"github.com/brokerd/brokerd/test/kit/testnode"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -22,23 +18,22 @@ func (s *site) parameter() *meta.Parameter {
 
 func TestCountSurvivesTheNode(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	n, err := testnode.Open(node.Start, testnode.Config(dir), slog.New(slog.DiscardHandler))
-	testmust.Succeed(t, err)
-	stop := sync.OnceFunc(func() { testmust.Succeed(t, testnode.Close(n)) })
-	defer stop()
-	s := siteAt(t, n)
-	s.set(keys{"src-delete-after": 10})
-	s.publish("", "from", numbered(3)...)
-	testwait.Until(t, "the running shovel has saved its count", func() bool { return s.parameter().Moved == 3 })
-	s.publish("", "from", numbered(4)...)
-	testwait.Until(t, "it goes on without a restart", func() bool { return s.status().Forwarded == 7 })
-	stop()
+	testcluster.Run(t, func(t *testing.T) {
+		n := testcluster.StartOne(t)
+		s := siteAt(t, n.Node())
+		s.set(keys{"src-delete-after": 10})
+		s.publish("", "from", numbered(3)...)
+		testwait.Until(t, "the running shovel has saved its count", func() bool { return s.parameter().Moved == 3 })
+		s.publish("", "from", numbered(4)...)
+		testwait.Until(t, "it goes on without a restart", func() bool { return s.status().Forwarded == 7 })
+		s.must(n.Stop())
 
-	s = siteAt(t, testnode.Run(t, node.Start, testnode.Config(dir)))
-	s.publish("", "from", numbered(20)...)
-	testwait.Until(t, "the deletion", func() bool { return s.parameter() == nil })
-	s.holds("from", 17)
+		s.must(n.Start())
+		s = siteAt(t, n.Node())
+		s.publish("", "from", numbered(20)...)
+		testwait.Until(t, "the deletion", func() bool { return s.parameter() == nil })
+		s.holds("from", 17)
+	})
 }
 
 func TestExportAndImportGrantNoRights(t *testing.T) {

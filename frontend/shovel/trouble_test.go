@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -50,36 +51,38 @@ func TestTroubleIsNoFailedDelivery(t *testing.T) {
 	for _, way := range []string{"local", "amqp091", "amqp10"} {
 		t.Run(way, func(t *testing.T) {
 			t.Parallel()
-			s := start(t)
-			s.declare("strict", limited(0))
-			s.declare("full", refusesAll)
-			s.publish("", "strict", numbered(20)...)
-			far := testnet.NewProxy(t, s.Addrs()[0])
-			k := keys{"src-queue": "strict", "dest-uri": "amqp://" + far.Address(), "dest-queue": "full"}
-			switch way {
-			case "amqp091":
-				k["src-uri"] = "amqp://" + s.Addrs()[0]
-			case "amqp10":
-				s.over10(k, "src", "/queues/strict")
-			}
-			s.set(k)
-			last := s.awaitHolding(link.Status{})
-			for _, trouble := range []func(){
-				func() { s.must(s.Links().Restart(t.Context(), last.Key)) },
-				far.Drop,
-				func() {
-					s.Links().Server.CloseConnections("test", func(c frontend.Connection) bool { return c.Name == "Shovel s" })
-				},
-			} {
-				trouble()
-				last = s.awaitHolding(last)
-			}
-			k["dest-queue"] = "to"
-			s.set(k)
-			s.arrive("to", 20)
-			if s.Broker().State().VHost(link.ParkingVHost) != nil {
-				t.Error("the shovel has parked messages without need")
-			}
+			testcluster.Run(t, func(t *testing.T) {
+				s := start(t)
+				s.declare("strict", limited(0))
+				s.declare("full", refusesAll)
+				s.publish("", "strict", numbered(20)...)
+				far := testnet.NewProxy(t, s.Addrs()[0])
+				k := keys{"src-queue": "strict", "dest-uri": "amqp://" + far.Address(), "dest-queue": "full"}
+				switch way {
+				case "amqp091":
+					k["src-uri"] = "amqp://" + s.Addrs()[0]
+				case "amqp10":
+					s.over10(k, "src", "/queues/strict")
+				}
+				s.set(k)
+				last := s.awaitHolding(link.Status{})
+				for _, trouble := range []func(){
+					func() { s.must(s.Links().Restart(t.Context(), last.Key)) },
+					far.Drop,
+					func() {
+						s.Links().Server.CloseConnections("test", func(c frontend.Connection) bool { return c.Name == "Shovel s" })
+					},
+				} {
+					trouble()
+					last = s.awaitHolding(last)
+				}
+				k["dest-queue"] = "to"
+				s.set(k)
+				s.arrive("to", 20)
+				if s.Broker().State().VHost(link.ParkingVHost) != nil {
+					t.Error("the shovel has parked messages without need")
+				}
+			})
 		})
 	}
 }
@@ -90,74 +93,80 @@ func TestParking(t *testing.T) {
 	for _, trouble := range []string{"refuses", "fails"} {
 		t.Run(trouble, func(t *testing.T) {
 			t.Parallel()
-			s := start(t)
-			s.declare("counts", limited(5))
-			s.declare("full", refusesAll)
-			far := testnet.NewProxy(t, s.Addrs()[0])
-			k := keys{"src-uri": "amqp://" + s.Addrs()[0], "src-queue": "counts", "src-prefetch-count": 10,
-				"src-consumer-args": keys{"x-priority": -1}, "dest-uri": "amqp://" + far.Address(), "dest-queue": "full"}
-			other, err := s.ch.Consume("counts", "other", false, false, false, false, nil)
-			s.must(err)
-			s.publish("", "counts", numbered(25)...)
-			var held amqp.Delivery
-			for range 25 {
-				held = <-other
-			}
-			s.must(s.ch.Cancel("other", false))
-			s.set(k)
-			if s.await(link.Running, ""); trouble == "fails" {
-				far.Stall()
-			}
-			s.must(held.Nack(true, true))
-			if trouble == "fails" {
-				testwait.Until(t, "the window", func() bool { return s.status().Pending == 10 })
-				far.Cut()
-			}
-			s.holds("counts", 15)
-			if got := s.status(); len(s.queuesIn(link.ParkingVHost)) != 1 || got.Forwarded != 0 {
-				t.Fatalf("parked in %v, with %+v", s.queuesIn(link.ParkingVHost), got)
-			}
-			k["dest-uri"], k["dest-queue"] = "amqp://", "to"
-			s.set(k)
-			s.arrive("to", 25)
-			if left := s.queuesIn(link.ParkingVHost); len(left) > 0 || s.status().Failures > 0 {
-				t.Errorf("left %v, with %+v", left, s.status())
-			}
+			testcluster.Run(t, func(t *testing.T) {
+				s := start(t)
+				s.declare("counts", limited(5))
+				s.declare("full", refusesAll)
+				far := testnet.NewProxy(t, s.Addrs()[0])
+				k := keys{"src-uri": "amqp://" + s.Addrs()[0], "src-queue": "counts", "src-prefetch-count": 10,
+					"src-consumer-args": keys{"x-priority": -1}, "dest-uri": "amqp://" + far.Address(), "dest-queue": "full"}
+				other, err := s.ch.Consume("counts", "other", false, false, false, false, nil)
+				s.must(err)
+				s.publish("", "counts", numbered(25)...)
+				var held amqp.Delivery
+				for range 25 {
+					held = <-other
+				}
+				s.must(s.ch.Cancel("other", false))
+				s.set(k)
+				if s.await(link.Running, ""); trouble == "fails" {
+					far.Stall()
+				}
+				s.must(held.Nack(true, true))
+				if trouble == "fails" {
+					testwait.Until(t, "the window", func() bool { return s.status().Pending == 10 })
+					far.Cut()
+				}
+				s.holds("counts", 15)
+				if got := s.status(); len(s.queuesIn(link.ParkingVHost)) != 1 || got.Forwarded != 0 {
+					t.Fatalf("parked in %v, with %+v", s.queuesIn(link.ParkingVHost), got)
+				}
+				k["dest-uri"], k["dest-queue"] = "amqp://", "to"
+				s.set(k)
+				s.arrive("to", 25)
+				if left := s.queuesIn(link.ParkingVHost); len(left) > 0 || s.status().Failures > 0 {
+					t.Errorf("left %v, with %+v", left, s.status())
+				}
+			})
 		})
 	}
 }
 
 func TestMessageTooLargeToPark(t *testing.T) {
 	t.Parallel()
-	s, far := start(t, func(c *config.Config) { c.AMQP.MaxMessageSize = 4096 }), start(t)
-	far.declare("counts", limited(2))
-	far.publish("", "counts", amqp.Publishing{Body: make([]byte, 5000)})
-	d, _, err := far.ch.Get("counts", false)
-	s.must(err)
-	s.must(d.Nack(false, true))
-	s.uri += far.Addrs()[0]
-	s.set(keys{"src-queue": "counts", "dest-queue": nil, "dest-exchange": "amq.direct", "dest-exchange-key": "key"})
-	testwait.Until(t, "the parking", func() bool { return len(s.queuesIn(link.ParkingVHost)) == 1 })
-	s.must(far.ch.QueueBind("to", "key", "amq.direct", false, nil))
-	far.holds("to", 1)
-	far.publish("", "counts", numbered(1)...)
-	far.holds("to", 2)
-	if got := s.status(); got.Failures > 0 {
-		t.Errorf("got %+v, want no failure", got)
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		s, far := start(t, func(c *config.Config) { c.AMQP.MaxMessageSize = 4096 }), start(t)
+		far.declare("counts", limited(2))
+		far.publish("", "counts", amqp.Publishing{Body: make([]byte, 5000)})
+		d, _, err := far.ch.Get("counts", false)
+		s.must(err)
+		s.must(d.Nack(false, true))
+		s.uri += far.Addrs()[0]
+		s.set(keys{"src-queue": "counts", "dest-queue": nil, "dest-exchange": "amq.direct", "dest-exchange-key": "key"})
+		testwait.Until(t, "the parking", func() bool { return len(s.queuesIn(link.ParkingVHost)) == 1 })
+		s.must(far.ch.QueueBind("to", "key", "amq.direct", false, nil))
+		far.holds("to", 1)
+		far.publish("", "counts", numbered(1)...)
+		far.holds("to", 2)
+		if got := s.status(); got.Failures > 0 {
+			t.Errorf("got %+v, want no failure", got)
+		}
+	})
 }
 
 func TestAlarmDefersConsuming(t *testing.T) {
 	t.Parallel()
-	s, far := start(t), start(t)
-	far.publish("", "from", numbered(3)...)
-	s.Links().Server.Blocked("low on patience")
-	s.set(keys{"src-uri": "amqp://" + far.Addrs()[0]})
-	if got := s.await(link.Blocked, "low on patience"); got.Pending != 0 {
-		t.Errorf("the shovel holds messages: %+v", got)
-	}
-	s.Links().Server.Unblocked()
-	s.expect(s.consume("to"), 3)
+	testcluster.Run(t, func(t *testing.T) {
+		s, far := start(t), start(t)
+		far.publish("", "from", numbered(3)...)
+		s.Links().Server.Blocked("low on patience")
+		s.set(keys{"src-uri": "amqp://" + far.Addrs()[0]})
+		if got := s.await(link.Blocked, "low on patience"); got.Pending != 0 {
+			t.Errorf("the shovel holds messages: %+v", got)
+		}
+		s.Links().Server.Unblocked()
+		s.expect(s.consume("to"), 3)
+	})
 }
 
 func fromTopic(changes keys) keys {
@@ -207,32 +216,36 @@ func TestExchangeBacklogOutlivesRestarts(t *testing.T) {
 // TestExchangeWithFewRights has users who may not declare, or not read, a queue with a name.
 func TestExchangeWithFewRights(t *testing.T) {
 	t.Parallel()
-	const generated = `^amq\.`
-	for _, configure := range []string{generated, ".*"} {
-		s := start(t)
-		author := s.addUser("pat", generated)
-		_, err := s.Broker().SetPermission(t.Context(), meta.Permission{User: "pat", VHost: "/", Configure: configure, Write: ".*", Read: generated})
-		s.must(err)
-		s.must(s.setAs(author, fromTopic(keys{"reconnect-delay": 0})))
-		s.await(link.Running, "")
-		s.publish("amq.topic", "key", numbered(3)...)
-		s.expect(s.consume("to"), 3)
-		if bound := slices.Collect(s.Broker().State().BindingsFrom("/", "amq.topic")); len(bound) != 1 {
-			t.Errorf("%d queues are bound, want only the one that the shovel reads", len(bound))
+	testcluster.Run(t, func(t *testing.T) {
+		const generated = `^amq\.`
+		for _, configure := range []string{generated, ".*"} {
+			s := start(t)
+			author := s.addUser("pat", generated)
+			_, err := s.Broker().SetPermission(t.Context(), meta.Permission{User: "pat", VHost: "/", Configure: configure, Write: ".*", Read: generated})
+			s.must(err)
+			s.must(s.setAs(author, fromTopic(keys{"reconnect-delay": 0})))
+			s.await(link.Running, "")
+			s.publish("amq.topic", "key", numbered(3)...)
+			s.expect(s.consume("to"), 3)
+			if bound := slices.Collect(s.Broker().State().BindingsFrom("/", "amq.topic")); len(bound) != 1 {
+				t.Errorf("%d queues are bound, want only the one that the shovel reads", len(bound))
+			}
 		}
-	}
+	})
 }
 
 func TestExchangeBacklogAsSourceQueue(t *testing.T) {
 	t.Parallel()
-	s := start(t)
-	s.set(fromTopic(keys{"dest-queue": nil, "dest-exchange": "amq.direct", "dest-unroutable": "keep"}))
-	s.await(link.Running, "")
-	s.publish("amq.topic", "other", numbered(3)...)
-	s.awaitHolding(link.Status{})
-	own := slices.Collect(s.Broker().State().BindingsFrom("/", "amq.topic"))[0].Destination
-	s.set(fromTopic(keys{"src-exchange-queue": own}))
-	s.arrive("to", 3)
+	testcluster.Run(t, func(t *testing.T) {
+		s := start(t)
+		s.set(fromTopic(keys{"dest-queue": nil, "dest-exchange": "amq.direct", "dest-unroutable": "keep"}))
+		s.await(link.Running, "")
+		s.publish("amq.topic", "other", numbered(3)...)
+		s.awaitHolding(link.Status{})
+		own := slices.Collect(s.Broker().State().BindingsFrom("/", "amq.topic"))[0].Destination
+		s.set(fromTopic(keys{"src-exchange-queue": own}))
+		s.arrive("to", 3)
+	})
 }
 
 func TestExchangeBacklogOutlivesAnotherQueue(t *testing.T) {

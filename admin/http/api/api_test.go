@@ -12,18 +12,15 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"go.uber.org/goleak"
 
-	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
-	"github.com/brokerd/brokerd/test/kit/testdir"
-	"github.com/brokerd/brokerd/test/kit/testnode"
+	"github.com/brokerd/brokerd/test/kit/memnet"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestMain(m *testing.M) {
 	testwait.Overlap()
-	meta.UseCheapHashes()
-	testdir.PreferMemory()
 	// Badger's table cache has a goroutine for the life of the process, and regexp2 a clock that
 	// goes on for a second after a match.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/golang/glog.(*fileSink).flushDaemon"),
@@ -39,13 +36,15 @@ type rig struct {
 
 func start(t testing.TB, edit ...func(*config.Config)) *rig {
 	t.Helper()
-	cfg := testnode.Config(t.TempDir())
-	cfg.Node.Name, cfg.HTTP.Listen, cfg.Cluster.Listen = "one", "127.0.0.1:0", ""
-	cfg.Memory.Limit = 4 << 30 // the race detector takes a lot of it
-	for _, e := range edit {
-		e(cfg)
-	}
-	return &rig{t: t, node: testnode.Run(t, node.Start, cfg), http: &nethttp.Client{Transport: &nethttp.Transport{DisableKeepAlives: true}, Timeout: 30 * time.Second,
+	n := testcluster.StartOne(t, func(cfg *config.Config) {
+		cfg.Node.Name, cfg.HTTP.Listen, cfg.Cluster.Listen = "one", "127.0.0.1:0", ""
+		cfg.Memory.Limit = 4 << 30 // the race detector takes a lot of it
+		for _, e := range edit {
+			e(cfg)
+		}
+	})
+	return &rig{t: t, node: n.Node(), http: &nethttp.Client{Transport: &nethttp.Transport{DisableKeepAlives: true, DialContext: memnet.DialContext},
+		Timeout:       30 * time.Second,
 		CheckRedirect: func(*nethttp.Request, []*nethttp.Request) error { return nethttp.ErrUseLastResponse }}}
 }
 

@@ -55,3 +55,11 @@ func DialContext(ctx context.Context, network, address string) (net.Conn, error)
 func Dial(network, address string) (net.Conn, error) {
 	return DialContext(context.Background(), network, address)
 }
+
+// Listen opens a listener that Dial and all nodes can reach, at a free address of loopback.
+func Listen() (net.Listener, error) {
+	if n := Current(); n != nil {
+		return n.Process(n.NewHost()).Listen(":0")
+	}
+	return net.Listen("tcp", "127.0.0.1:0")
+}

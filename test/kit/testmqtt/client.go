@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/test/kit/memnet"
 )
 
 // Client is one connection. Packets that it returns are valid until it reads the next.
@@ -29,7 +30,7 @@ const patience = time.Minute
 
 // Dial connects. A refusal is a *wiremqtt.Error.
 func Dial(address string, m wiremqtt.Connect) (*Client, error) {
-	nc, err := net.Dial("tcp", address)
+	nc, err := memnet.Dial("tcp", address)
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,8 @@ import (
 	"net"
 	"sync"
 	"testing"
+
+	"github.com/brokerd/brokerd/test/kit/memnet"
 )
 
 // Proxy passes TCP connections on to a target, and can disturb them. It ends with the test. Its
@@ -23,7 +25,7 @@ type Proxy struct {
 // NewProxy starts a proxy. Nobody needs to listen at the target yet.
 func NewProxy(t testing.TB, target string) *Proxy {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := memnet.Listen()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +48,7 @@ func (p *Proxy) accept() {
 		if err != nil {
 			return
 		}
-		out, err := net.Dial("tcp", p.Target)
+		out, err := memnet.Dial("tcp", p.Target)
 		if err != nil || !p.add(in, out) {
 			_ = in.Close()
 			if err == nil {

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"testing"
 
+	"github.com/brokerd/brokerd/test/kit/memnet"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -58,7 +59,8 @@ func (s *Server) Call(method, path string, body, answer any) (err error) {
 	}
 	request.Header.Set("Content-Type", "application/json")
 	request.Close = true // an idle connection would count as a leaked goroutine
-	response, err := (&http.Client{Timeout: 4 * testwait.Patience}).Do(request)
+	client := http.Client{Timeout: 4 * testwait.Patience, Transport: &http.Transport{DialContext: memnet.DialContext}}
+	response, err := client.Do(request)
 	if err != nil {
 		return err
 	}

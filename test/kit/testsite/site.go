@@ -11,6 +11,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/test/kit/memnet"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testrabbit"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -31,7 +32,7 @@ func New(t *testing.T, amqpAddress, httpAddress, vhost string) *Site {
 	s := &Site{VHost: vhost, t: t, api: &testrabbit.Server{AMQP: amqpAddress, HTTP: httpAddress}}
 	s.await("the API answers", nil, func() bool { return s.api.Call("GET", "whoami", nil, nil) == nil })
 	s.URI = s.api.AddVHost(t, vhost)
-	conn, err := amqp.Dial(s.URI)
+	conn, err := memnet.DialAMQP(s.URI, amqp.Config{Locale: "en_US"})
 	testmust.Succeed(t, err)
 	t.Cleanup(func() { // errors mean that the broker is gone, or that there was no policy
 		_ = s.api.Call("DELETE", "policies/"+vhost+"/federate", nil, nil)
