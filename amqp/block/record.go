@@ -53,6 +53,29 @@ const (
 	enveloped
 )
 
+// The top bits of Flags count how often the message was dead-lettered since it was published. Older
+// releases pass them on unread.
+const (
+	deathsShift = 5
+	manyDeaths  = 7
+)
+
+// Died returns f with one more death.
+func (f Flags) Died() Flags {
+	if f>>deathsShift == manyDeaths {
+		return f
+	}
+	return f + 1<<deathsShift
+}
+
+// Deaths returns the count, or math.MaxInt if it has saturated.
+func (f Flags) Deaths() int {
+	if n := int(f >> deathsShift); n < manyDeaths {
+		return n
+	}
+	return math.MaxInt
+}
+
 // ErrCorrupt reports bytes that are not a valid record or block.
 var ErrCorrupt = errors.New("corrupt block")
 

@@ -2,6 +2,7 @@ package deadletter
 
 import (
 	"encoding/binary"
+	"math"
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -18,7 +19,7 @@ func TestAllocations(t *testing.T) {
 		if got > want {
 			t.Errorf("%s: %v allocations, want %v", name, got, want)
 		}
-		if got := testing.AllocsPerRun(100, func() { Cycle(c.raw, "queue", Expired) }); got != 0 {
+		if got := testing.AllocsPerRun(100, func() { Cycle(c.raw, "queue", Expired, math.MaxInt) }); got != 0 {
 			t.Errorf("%s: %v allocations in Cycle, want none", name, got)
 		}
 	}
@@ -58,6 +59,6 @@ func BenchmarkCycle(b *testing.B) {
 	raw := benchmarks()["again"].raw
 	b.ReportAllocs()
 	for b.Loop() {
-		Cycle(raw, "work", Expired)
+		Cycle(raw, "work", Expired, math.MaxInt)
 	}
 }

@@ -7,8 +7,9 @@ import "github.com/brokerd/brokerd/amqp/wire"
 // they include the latest death, whose cause is reason.
 //
 // Cycle walks x-death from the latest death back to the latest one in queue. It returns false if it
-// meets a rejection or a malformed entry, or if the message never died in queue.
-func Cycle(properties []byte, queue string, reason Reason) bool {
+// meets a rejection or a malformed entry, or if the message never died in queue. It reads at most
+// deaths entries: older ones came with the publish, and a loop through a client is that client's.
+func Cycle(properties []byte, queue string, reason Reason, deaths int) bool {
 	if reason == Rejected {
 		return false
 	}
@@ -22,7 +23,7 @@ func Cycle(properties []byte, queue string, reason Reason) bool {
 	}
 	rejected := Rejected.String()
 	r := deathReader{rest: past.Data}
-	for d := (rawDeath{}); r.next(&d); {
+	for d := (rawDeath{}); deaths > 0 && r.next(&d); deaths-- {
 		if string(d.reason) == rejected {
 			return false
 		}

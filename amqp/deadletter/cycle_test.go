@@ -1,6 +1,7 @@
 package deadletter
 
 import (
+	"math"
 	"reflect"
 	"testing"
 
@@ -14,11 +15,11 @@ func TestCycleWithRejection(t *testing.T) {
 	m := message{key: "zR"}
 	for i := int64(1); i <= 3; i++ {
 		m = die(t, m, r, Rejected, 100)
-		if Cycle(m.properties.Append(nil), "zW", Rejected) {
+		if Cycle(m.properties.Append(nil), "zW", Rejected, math.MaxInt) {
 			t.Fatalf("round %d: a rejected message may go anywhere", i)
 		}
 		m = die(t, m, w, Expired, 101)
-		if Cycle(m.properties.Append(nil), "zR", Expired) {
+		if Cycle(m.properties.Append(nil), "zR", Expired, math.MaxInt) {
 			t.Fatalf("round %d: the cycle has a rejection in it", i)
 		}
 		want := table(deaths(entry(fresh, i, "expired", "zW", 101, "", "zW"), entry(fresh, i, "rejected", "zR", 100, "", "zR")),
@@ -53,12 +54,12 @@ func TestCycle(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := wire.Properties{Headers: c.header}
-			if got := Cycle(p.Append(nil), c.queue, c.reason); got != c.want {
+			if got := Cycle(p.Append(nil), c.queue, c.reason, math.MaxInt); got != c.want {
 				t.Errorf("got %v, want %v", got, c.want)
 			}
 		})
 	}
-	if Cycle([]byte{0xff}, "q", Expired) {
+	if Cycle([]byte{0xff}, "q", Expired, math.MaxInt) {
 		t.Error("malformed properties are in no cycle")
 	}
 }

@@ -385,7 +385,7 @@ func TestModel(t *testing.T) {
 				t.Fatalf("other properties changed: %+v", p)
 			}
 			for _, q := range []string{"a", "b", "c"} {
-				if got, want := Cycle(out, q, reason), inCycle(want, q); got != want {
+				if got, want := Cycle(out, q, reason, math.MaxInt), inCycle(want, q); got != want {
 					t.Fatalf("cycle to %s is %v, want %v: %+v", q, got, want, next)
 				}
 			}
@@ -417,7 +417,7 @@ func FuzzLetter(f *testing.F) {
 		if (err == nil) != wellFormed {
 			t.Fatalf("error %v for properties that are well-formed: %v", err, wellFormed)
 		}
-		_ = Cycle(raw, queue, Expired)
+		_ = Cycle(raw, queue, Expired, math.MaxInt)
 		if err != nil {
 			return
 		}
@@ -435,7 +435,7 @@ func FuzzLetter(f *testing.F) {
 		if err != nil || len(past) == 0 || past[0].Queue != queue || past[0].Reason != "expired" || past[0].Count < 1 {
 			t.Fatalf("deaths %+v, error %v", past, err)
 		}
-		if !Cycle(out, queue, Expired) {
+		if !Cycle(out, queue, Expired, math.MaxInt) {
 			t.Fatal("no cycle to the queue that the message leaves")
 		}
 		w.Headers, w.Flags = nil, 0

@@ -95,7 +95,7 @@ func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
 		}
 		s.notifyFollowers(from, l.Reason, &d.was, targets)
 		for _, t := range targets {
-			if deadletter.Cycle(d.record.Properties, t.Def.Name, l.Reason) {
+			if deadletter.Cycle(d.record.Properties, t.Def.Name, l.Reason, d.record.Flags.Deaths()) {
 				s.opts.Logger.Warn("message dropped: dead-lettering goes in a circle without a rejection",
 					"vhost", from.VHost, "queue", from.Queue, "target", t.Def.Name)
 				continue
@@ -206,7 +206,7 @@ func newDeadMessage(from Source, reason deadletter.Reason, letter queue.DeadLett
 		// name that no exchange can have.
 		r.Exchange = []byte(*from.Exchange)[:min(len(*from.Exchange), block.MaxNameLen)]
 	}
-	r.RoutingKey, r.DeliveryCount = keys[0], 0
+	r.RoutingKey, r.DeliveryCount, r.Flags = keys[0], 0, r.Flags.Died()
 	d.record, d.keys, d.headers = r, keys, m.view.Headers
 	return d, nil
 }
