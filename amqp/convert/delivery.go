@@ -40,7 +40,7 @@ func AppendDelivery(dst []byte, r *block.Record, d *Delivery) ([]byte, Rest) {
 	if encoded {
 		p.Flags &^= wire.FlagType
 	}
-	dst = appendProperties(appendAnnotations(dst, r, &p, nil, d), &p, r.Exchange)
+	dst = appendProperties(appendAnnotations(dst, r, &p, nil, d), &p, r)
 	if before := len(dst); len(p.Headers) > 0 {
 		dst = appendMap(wire10.AppendDescriptor(dst, wire10.SectionApplicationProperties), before, &p, inApplicationProperties)
 	}
@@ -52,6 +52,7 @@ func AppendDelivery(dst []byte, r *block.Record, d *Delivery) ([]byte, Rest) {
 
 const (
 	annotationOffset = "x-stream-offset"
+	annotationCount  = "x-delivery-count"
 	annotationDeaths = "x-opt-deaths"
 	headerDeath      = "x-death"
 )

@@ -100,6 +100,15 @@ func MergeAnnotations(earlier, later []byte) []byte {
 	return wire10.EndMap(b, start)
 }
 
+// CountAnnotation returns an encoded map with x-delivery-count, or nil for 0.
+func CountAnnotation(n uint32) []byte {
+	if n == 0 {
+		return nil
+	}
+	b, start := wire10.Begin(nil)
+	return wire10.EndMap(wire10.AppendLong(wire10.AppendSymbol(b, annotationCount), int64(n)), start)
+}
+
 // Annotate sets the annotations of an encoded map in r, for readers of every protocol. It replaces
 // the slices of r and does not write to them.
 func Annotate(r *block.Record, annotations []byte) {
@@ -132,7 +141,7 @@ func ToTable(v wire10.Value) (wire.Table, bool) {
 
 // AppendTable appends the content of a well-formed table as a map with string keys.
 func AppendTable(b, table []byte) []byte {
-	return appendTableValue(b, wire.RawValue{Kind: wire.KindTable, Data: table})
+	return appendTable(b, table, false)
 }
 
 // QueueAddress returns the address of a queue.

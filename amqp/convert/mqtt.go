@@ -209,6 +209,7 @@ func (m *MQTTMessage) appendProperties(b wiremqtt.Properties, r *block.Record) [
 		table = rest
 		switch text, ok := textOf(scratch[:0], v); {
 		case !ok || len(text) > wiremqtt.MaxString:
+		case string(name) == annotationCount: // a repeated PUBLISH is the same as the first
 		case v.Kind == wire.KindString && string(name) == headerReplyTopic:
 			response = v.Data
 		case correlation == nil && string(name) == fields[wire10.CorrelationID].header:

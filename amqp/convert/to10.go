@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wire10"
+	"github.com/brokerd/brokerd/amqp/wiremqtt"
 )
 
 // AppendAMQP10 appends r, which has 0-9-1 properties, as an encoded AMQP 1.0 message. The body
@@ -44,7 +45,8 @@ func appendHeader(b []byte, p *wire.PropertyView, d *Delivery) []byte {
 		}
 	}
 	if d != nil {
-		b = wire10.AppendUint(wire10.AppendBool(b, !d.Redelivered), d.Failures)
+		first := !d.Redelivered && (len(p.Headers) == 0 || !hasField(p.Headers, []byte(headerDeath)))
+		b = wire10.AppendUint(wire10.AppendBool(b, first), d.Failures)
 	}
 	return wire10.EndFields(b, start)
 }
@@ -65,7 +67,7 @@ func placeOf(name []byte, v wire.RawValue, p *wire.PropertyView) int {
 	case annotationExchange, annotationRoutingKey, annotationType, annotationCC, annotationClusterID, annotationHeaders:
 		return inHeadersAnnotation // a header must not pass for an annotation of the broker
 	}
-	if bytes.HasPrefix(name, []byte("x-")) && utf8.Valid(name) && utf8.RuneCount(name) == len(name) {
+	if bytes.HasPrefix(name, []byte("x-")) && isASCII(name) {
 		for i := range fields {
 			if string(name) == fields[i].header && !p.Has(fields[i].flag) && restores(i, v) {
 				return i
@@ -122,8 +124,9 @@ func appendHeadersOf(b []byte, p *wire.PropertyView, place int, skip func(name [
 	return b
 }
 
-// appendProperties appends the section. The response topic of MQTT becomes an address in exchange.
-func appendProperties(b []byte, p *wire.PropertyView, exchange []byte) []byte {
+// appendProperties appends the section. The response topic of MQTT becomes an address in the
+// exchange that the message was published to.
+func appendProperties(b []byte, p *wire.PropertyView, r *block.Record) []byte {
 	if p.Flags&^wire.FlagDeliveryMode == 0 {
 		return b
 	}
@@ -133,12 +136,17 @@ func appendProperties(b []byte, p *wire.PropertyView, exchange []byte) []byte {
 		wire10.UserID: {Data: p.UserID}, wire10.GroupID: {Data: p.AppID},
 	}
 	var response []byte
+	exchange := r.Exchange
+	_, mqtt := splitMQTT(r.Envelope)
+	correlation, correlated := mqtt.Get(wiremqtt.CorrelationData)
 	for table := p.Headers; len(table) > 0; {
 		name, v, rest := wire.CutField(table)
 		if place := placeOf(name, v, p); place < len(values) {
 			values[place] = v
 		} else if v.Kind == wire.KindString && string(name) == headerReplyTopic {
 			response = v.Data
+		} else if v.Kind == wire.KindString && string(name) == "x-first-death-exchange" {
+			exchange = v.Data
 		}
 		table = rest
 	}
@@ -146,6 +154,12 @@ func appendProperties(b []byte, p *wire.PropertyView, exchange []byte) []byte {
 	b, start := wire10.Begin(wire10.AppendDescriptor(b, wire10.SectionProperties))
 	for i := range values {
 		switch has := p.Has(fields[i].flag); {
+		case correlated && i == wire10.CorrelationID:
+			if uuid, ok := parseURN(correlation.Data); ok {
+				b = wire10.AppendUUID(b, uuid)
+			} else {
+				b = wire10.AppendBinary(b, correlation.Data)
+			}
 		case has && i == wire10.CreationTime:
 			b = appendSeconds(b, p.Timestamp)
 		case has && i == wire10.ReplyTo:
@@ -239,12 +253,7 @@ func appendTableValue(b []byte, v wire.RawValue) []byte {
 		d := v.Value()
 		return wire10.AppendString(b, fmt.Sprintf("%de-%d", int32(d.Int), d.Scale))
 	case wire.KindTable:
-		b, start := wire10.Begin(b)
-		for table := v.Data; len(table) > 0; {
-			name, inner, rest := wire.CutField(table)
-			b, table = appendTableValue(wire10.AppendString(b, validUTF8(name)), inner), rest
-		}
-		return wire10.EndMap(b, start)
+		return appendTable(b, v.Data, true)
 	case wire.KindArray:
 		b, start := wire10.Begin(b)
 		for array := v.Data; len(array) > 0; {
@@ -254,4 +263,21 @@ func appendTableValue(b []byte, v wire.RawValue) []byte {
 		return wire10.EndList(b, start)
 	}
 	return wire10.AppendNull(b)
+}
+
+func isASCII(text []byte) bool { return utf8.Valid(text) && utf8.RuneCount(text) == len(text) }
+
+// appendTable appends a table as a map. With symbols, those names that can be symbols are.
+func appendTable(b, table []byte, symbols bool) []byte {
+	b, start := wire10.Begin(b)
+	for len(table) > 0 {
+		name, v, rest := wire.CutField(table)
+		if symbols && isASCII(name) {
+			b = wire10.AppendSymbol(b, name)
+		} else {
+			b = wire10.AppendString(b, validUTF8(name))
+		}
+		b, table = appendTableValue(b, v), rest
+	}
+	return wire10.EndMap(b, start)
 }

@@ -145,10 +145,14 @@ func (q *Queue) describeNotes(states map[uint64][]byte) {
 	}
 }
 
-// addNoted adds the records of p, a piece of b, to c.batch one by one with their notes applied.
-func (c *Consumer) addNoted(b *memBlock, p Piece) {
+// addNoted adds the records of p, a piece of b, to c.batch one by one with their notes applied,
+// and the annotations in more.
+func (c *Consumer) addNoted(b *memBlock, p Piece, more []byte) {
 	for ; p.Count > 0; p.First, p.Count = p.First+1, p.Count-1 {
 		n, one := b.notes[uint32(p.First-b.base)], p
+		if more != nil {
+			n.annotations = convert.MergeAnnotations(n.annotations, more)
+		}
 		end := min(block.RecordLen(p.Records), len(p.Records))
 		one.Records, p.Records = n.apply(p.Records[:end:end], p.Tail), p.Records[end:]
 		one.Count, one.Bytes = 1, len(one.Records)+len(p.Tail)

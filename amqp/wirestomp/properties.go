@@ -8,6 +8,7 @@ import (
 	"math/bits"
 	"slices"
 	"strconv"
+	"unicode/utf8"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 )
@@ -119,7 +120,7 @@ func AppendHeaders(b []byte, v Version, encoded []byte, except string) []byte {
 }
 
 func isDestination(s []byte) bool {
-	return slices.ContainsFunc([]string{"/exchange/", "/topic/", "/queue/", "/amq/queue/", "/reply-queue/"},
+	return slices.ContainsFunc([]string{"/exchange/", "/exchanges/", "/topic/", "/queue/", "/amq/queue/", "/reply-queue/"},
 		func(prefix string) bool { return bytes.HasPrefix(s, []byte(prefix)) })
 }
 
@@ -138,7 +139,7 @@ func appendFields(b []byte, v Version, table []byte, taken wire.PropertyFlag, ex
 		}
 		line := append(AppendEscaped(b, max(v, V11), name), ':') // a colon would end the name
 		switch k := value.Kind; {
-		case k == wire.KindString:
+		case k == wire.KindString, k == wire.KindBinary && utf8.Valid(value.Data):
 			line = AppendEscaped(line, v, value.Data)
 		case k == wire.KindBool:
 			line = strconv.AppendBool(line, value.Value().Int != 0)

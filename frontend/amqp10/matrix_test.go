@@ -92,7 +92,8 @@ func TestMatrix(t *testing.T) {
 		for _, b := range [][]byte{entry, transfer} {
 			var m amqp.Message
 			s.ok(m.UnmarshalBinary(b))
-			s.equal(fmt.Sprint("message ", i), fmt.Sprintln(cmp.Or[any](m.Properties.MessageID, m.Properties.CorrelationID), m.ApplicationProperties, string(m.GetData()),
+			correlation, _ := m.Properties.CorrelationID.([]byte) // from MQTT
+			s.equal(fmt.Sprint("message ", i), fmt.Sprintln(cmp.Or[any](m.Properties.MessageID, string(correlation)), m.ApplicationProperties, string(m.GetData()),
 				m.Annotations["x-first-death-reason"] == "expired", bytes.HasSuffix(b, []byte(bare))), fmt.Sprintln("7 map[k:v] body", i > 3, asBare))
 		}
 	}

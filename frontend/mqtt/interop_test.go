@@ -60,7 +60,7 @@ func TestPropertiesAcrossProtocols(t *testing.T) {
 	session := must(conn10.NewSession(t.Context(), nil))
 	got := must(must(session.NewReceiver(t.Context(), "/queues/new", nil)).Receive(t.Context(), nil))
 	s.equal("in 1.0", []any{got.Header.Durable, got.Header.TTL, *got.Properties.ContentType, got.Properties.CorrelationID, got.ApplicationProperties},
-		"[true 16m40s text/plain 7 map[k:v]]")
+		"[true 16m40s text/plain [55] map[k:v]]")
 	s.ok(must(session.NewSender(t.Context(), *got.Properties.ReplyTo, nil)).Send(t.Context(), &amqp10.Message{Value: "!", ApplicationProperties: map[string]any{"b": true},
 		Properties: &amqp10.MessageProperties{CorrelationID: []byte("7"), ReplyTo: got.Properties.ReplyTo}}, nil))
 	s.equal("from 1.0", reply(0), "[01:= 26:b=true 09:=7 08:=reply/a b]")
