@@ -101,7 +101,7 @@ func (m *meter) sample(now time.Time) {
 	m.sampleExchanges(now, most)
 	m.node.add(sample{at: now, n: countedOfStats(&stats), ready: all.ready, unacked: all.unacked, received: stats.BytesRead, sent: stats.BytesWritten,
 		node: &nodeSample{n(usage.Memory), n(usage.DiskFree), n(usage.FDs), uint64(stats.Connections), uint64(runtime.NumGoroutine()),
-			churnOf(&stats, a.Broker.Stats())}}, m.last)
+			churnOf(&stats, a.Broker.Stats(), &usage)}}, m.last)
 	if len(m.node)%slack == 0 {
 		m.node.thin(now, long, mostSamples)
 	}

@@ -33,6 +33,7 @@ type Usage struct {
 	Release              string // name and version of the program
 	MaxClientConnections int
 
+	DiskReads, DiskWrites                 int64  // of the store, since the start
 	HTTPLoginsAccepted, HTTPLoginsRefused uint64 // since the start
 
 	Mechanisms []string // the enabled SASL mechanisms

@@ -20,6 +20,9 @@ func (a *api) PublishMessage(ctx context.Context, r *adminv1.PublishMessageReque
 	if err != nil {
 		return nil, err
 	}
+	if r.GetLongIntegers() {
+		widen(&wire.Value{Table: properties.Headers})
+	}
 	access, err := a.act(ctx, r.GetVhost())
 	if err != nil {
 		return nil, err
@@ -34,6 +37,19 @@ func (a *api) PublishMessage(ctx context.Context, r *adminv1.PublishMessageReque
 		out.Reason = a.whyRefused(access, r.GetExchange(), r.GetRoutingKey(), properties.Headers)
 	}
 	return out, nil
+}
+
+// widen gives all integers in v 64 bits.
+func widen(v *wire.Value) {
+	if v.Kind == wire.KindInt32 {
+		v.Kind = wire.KindInt64
+	}
+	for i := range v.Table {
+		widen(&v.Table[i].Value)
+	}
+	for i := range v.Array {
+		widen(&v.Array[i])
+	}
 }
 
 // whyRefused names an unreachable queue or exchange on a message's route, or returns "".

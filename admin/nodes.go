@@ -46,7 +46,7 @@ func (a *api) nodeStatus() *adminv1.GetNodeStatusResponse {
 		Uptime: durationpb.New(time.Since(a.started)), Started: timestamppb.New(a.started),
 		Platform: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH, Pid: int64(os.Getpid()), DataDir: a.Host.DataDir(),
 		Usage: usageOf(&u), Objects: a.objects(), Messages: countedOfStats(&st).message(), ReceivedBytes: st.BytesRead, SentBytes: st.BytesWritten,
-		Time: timestamppb.Now(), Churn: churnOf(&st, a.Broker.Stats()), Quorum: a.quorumCounts(),
+		Time: timestamppb.Now(), Churn: churnOf(&st, a.Broker.Stats(), &u), Quorum: a.quorumCounts(),
 	}
 	out.Objects.Queues, out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx = all.queues, all.ready, all.unacked, all.deadLetters
 	out.MessagesDelayed = all.delayed
@@ -78,9 +78,10 @@ func usageOf(u *Usage) *adminv1.NodeUsage {
 	}
 }
 
-func churnOf(st *frontend.Stats, f cluster.Stats) *adminv1.Churn {
+func churnOf(st *frontend.Stats, f cluster.Stats, u *Usage) *adminv1.Churn {
 	return &adminv1.Churn{ConnectionsOpened: st.ConnectionsOpened, ConnectionsClosed: st.ConnectionsClosed, ChannelsOpened: st.ChannelsOpened,
-		ChannelsClosed: st.ChannelsClosed, QueuesDeclared: st.QueuesDeclared, QueuesCreated: f.QueuesCreated, QueuesDeleted: f.QueuesDeleted}
+		ChannelsClosed: st.ChannelsClosed, QueuesDeclared: st.QueuesDeclared, QueuesCreated: f.QueuesCreated, QueuesDeleted: f.QueuesDeleted,
+		DiskReads: uint64(u.DiskReads), DiskWrites: uint64(u.DiskWrites)}
 }
 
 func (a *api) GetEnvironment(ctx context.Context, r *adminv1.GetEnvironmentRequest) (*adminv1.GetEnvironmentResponse, error) {

@@ -55,7 +55,7 @@ func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, er
 		user:   user,
 		vhost:  vhost,
 		conn:   connection{broker: b, id: id},
-		events: events.Connection{ID: id, Node: b.opts.NodeID, VHost: vhost, User: user.Name},
+		events: events.Connection{ID: id, Node: b.nodeName(b.opts.NodeID), VHost: vhost, User: user.Name},
 	}
 	stored := user.Backend == auth.Internal
 	if b.State().VHost(vhost) == nil || stored && !user.AllowsVHost(vhost) {
@@ -87,18 +87,17 @@ func (a *Access) Revoked() error {
 // OpenChannel counts a channel, or returns 530 if the user's limit is reached (docs/behaviour.md
 // 2.1). It does not block.
 func (a *Access) OpenChannel() error {
-	if err := a.broker.usage.openChannel(a); err != nil {
-		return err
-	}
-	a.broker.events.ChannelCreated(&a.events)
-	return nil
+	return a.broker.usage.openChannel(a)
 }
 
 // CloseChannel is the counterpart of a successful OpenChannel. It does not block.
 func (a *Access) CloseChannel() {
-	if a.broker.usage.closeChannel(a) {
-		a.broker.events.ChannelClosed(&a.events)
-	}
+	a.broker.usage.closeChannel(a)
+}
+
+// Report is like Announce for an event of a channel or a consumer.
+func (a *Access) Report(key string, details func() wire.Table) {
+	a.broker.events.Report(&a.events, key, details)
 }
 
 // Announce publishes the event connection.created. details returns further headers under RabbitMQ's

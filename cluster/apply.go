@@ -103,7 +103,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 		b.reviewPolicies(new)
 	}
 	b.routes.publish()
-	b.events.StateChanged(changes)
+	b.events.StateChanged(old, new, changes)
 	b.leaders.Review(new)
 	return ending
 }

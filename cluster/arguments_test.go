@@ -96,7 +96,6 @@ func TestQueueArguments(t *testing.T) {
 			"{max_value_exceeded,3000000001}"},
 		{table("x-queue-type", "stream", "x-initial-cluster-size", 0), "x-initial-cluster-size", "{value_zero,0}"},
 		{table("x-queue-type", "quorum", "x-delivery-limit", -1), "", ""},
-		{table("x-queue-type", "quorum", "x-delivery-limit", -2), "x-delivery-limit", "{value_negative,-2}"},
 		{table("x-queue-type", "quorum", "x-dead-letter-strategy", "at-least-once"), "", ""},
 		{table("x-queue-type", "quorum", "x-dead-letter-strategy", "maybe"), "x-dead-letter-strategy", "invalid_dlx_strategy"},
 		{table("x-queue-type", "quorum", "x-quorum-initial-group-size", 0), "x-quorum-initial-group-size", "{value_zero,0}"},

@@ -28,7 +28,7 @@ func TestDocumentedArguments(t *testing.T) {
 		"x-overflow":                {"`drop-head`, `reject-publish`, `reject-publish-dlx`, `block-publish`", wire.String("block")},
 		"x-single-active-consumer":  {"true, false", wire.Int32(1)},
 		"x-queue-type":              {"`classic`, `quorum`", wire.String("fast")},
-		"x-delivery-limit":          {"failed deliveries, 0 or more; -1 for no limit", wire.Int32(-2)},
+		"x-delivery-limit":          {"failed deliveries, 0 or more; negative for no limit", wire.String("5")},
 		"x-delayed-retry-type":      {"`all`, `failed`, `returned`, `disabled` (11.19)", wire.String("some")},
 		"x-delayed-retry-min":       {"delay per failed delivery in milliseconds, 1 or more; no delay if unset", wire.Int32(0)},
 		"x-delayed-retry-max":       {"longest delay in milliseconds; defaults to `x-delayed-retry-min`", wire.Int32(0)},

@@ -16,8 +16,9 @@ func (a *Access) FindQueue(name string) (queue.Handle, error) {
 // QueuePlace is a queue's definition with the names of its nodes, as operators see them.
 type QueuePlace struct {
 	*meta.Queue
-	LeaderName  string // empty while there is none
-	MemberNames []string
+	LeaderName    string // empty while there is none
+	PreferredName string // of a replicated queue: the member that leads when all are healthy
+	MemberNames   []string
 }
 
 // LocateQueue returns where a queue is, without checking any permission. Errors: 404.
@@ -27,20 +28,26 @@ func (a *Access) LocateQueue(name string) (QueuePlace, error) {
 	if q == nil {
 		return QueuePlace{}, errNotFound(resource{kindQueue, cleanName(name), a.vhost})
 	}
-	display := func(id string) string {
-		if n := state.Node(id); n != nil {
-			return cmp.Or(n.DisplayName, id)
-		}
-		return id
+	return a.broker.locate(q), nil
+}
+
+// nodeName returns the name under which users know the node with this id.
+func (b *Broker) nodeName(id string) string {
+	if n := b.State().Node(id); n != nil {
+		return cmp.Or(n.DisplayName, id)
 	}
-	p, members := QueuePlace{Queue: q, LeaderName: display(a.broker.leaders.LeaderOf(q))}, []string{q.Leader}
-	if g := state.ReplicaGroup(q.Group); g != nil {
-		members = g.Members
+	return id
+}
+
+func (b *Broker) locate(q *meta.Queue) QueuePlace {
+	p, members := QueuePlace{Queue: q, LeaderName: b.nodeName(b.leaders.LeaderOf(q))}, []string{q.Leader}
+	if g := b.State().ReplicaGroup(q.Group); g != nil {
+		members, p.PreferredName = g.Members, b.nodeName(g.Preferred)
 	}
 	for _, id := range members {
-		p.MemberNames = append(p.MemberNames, display(id))
+		p.MemberNames = append(p.MemberNames, b.nodeName(id))
 	}
-	return p, nil
+	return p
 }
 
 // BindingArguments returns the encoded arguments of each binding with the ends and the key of s. It

@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 
 	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
@@ -17,9 +19,13 @@ func (b *Broker) newEvents() *events.Publisher {
 		LeadsMetadata: func() bool { return b.cluster.Meta().IsLeader() },
 		Spawn:         b.tasks.Spawn,
 		QueueType:     rabbitTypeName,
-		LeaderOf:      b.leaders.LeaderOf,
-		Limits:        limitsIn,
-		Logger:        b.log,
+		Locate: func(q *meta.Queue) (string, []string) {
+			p := b.locate(q)
+			return cmp.Or(p.LeaderName, p.PreferredName), p.MemberNames
+		},
+		DefaultQueueType: b.QueueTypeIn,
+		Limits:           limitsIn,
+		Logger:           b.log,
 	})
 }
 
@@ -64,3 +70,15 @@ func limitsIn(p *meta.Parameter) (of string, limits map[string]int64, ok bool) {
 
 // Subscribe subscribes to this node's events, see [events.Publisher.Subscribe].
 func (b *Broker) Subscribe(buffer int) *events.Subscription { return b.events.Subscribe(buffer) }
+
+// Notify publishes an event of this node, whose headers are pairs of a name and a text. It leaves out
+// empty texts, and does not block.
+func (b *Broker) Notify(key string, pairs ...string) {
+	headers := wire.Table{{Name: "node", Value: wire.String(b.nodeName(b.opts.NodeID))}}
+	for i := 0; i < len(pairs); i += 2 {
+		if pairs[i+1] != "" {
+			headers = headers.Set(pairs[i], wire.String(pairs[i+1]))
+		}
+	}
+	b.events.Notify(key, headers)
+}

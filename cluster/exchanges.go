@@ -120,6 +120,7 @@ func (a *Access) newExchange(s *ExchangeSpec) meta.Exchange {
 		AutoDelete: s.AutoDelete,
 		Internal:   s.Internal,
 		Arguments:  s.Arguments.Encode(),
+		Creator:    a.user.Name,
 	}
 	if !x.Durable {
 		x.Owner = a.broker.cluster.Run()

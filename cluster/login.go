@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/events"
 )
 
 // Backends returns the authentication backends that all listeners share. At first it has only the
@@ -40,9 +41,9 @@ func (b *Broker) Login(ctx context.Context, c auth.Credentials) (*auth.Identity,
 		id, err = nil, fmt.Errorf("%w: user '%s' can only connect via localhost", auth.ErrLoginRefused, id.Name)
 	}
 	if err == nil {
-		b.events.Authenticated(id.Name, nil)
+		b.events.Authenticated(id.Name, nil, events.DetailsIn(ctx))
 	} else if !errors.Is(err, auth.ErrLoginDelayed) {
-		b.events.Authenticated(c.ShownName(), err)
+		b.events.Authenticated(c.ShownName(), err, events.DetailsIn(ctx))
 	}
 	return id, err
 }

@@ -174,7 +174,8 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 		Exclusive:  s.Exclusive,
 		Arguments:  s.Arguments.Encode(),
 	}
-	if _, own := s.Arguments.Get("x-max-priority"); !own && kind == typeQuorum {
+	// MQTT has no priorities, and promises the order of a topic.
+	if _, own := s.Arguments.Get("x-max-priority"); !own && kind == typeQuorum && declared.Role() == meta.RoleOrdinary {
 		declared.TwoPriorities = a.broker.opts.TwoPriorities && a.broker.State().KnowsTwoPriorities()
 	}
 	propose := func() (meta.Result, error) { return a.propose(meta.DeclareQueue{Queue: declared}) }

@@ -188,16 +188,14 @@ func (u *usage) openChannel(a *Access) error {
 	return nil
 }
 
-// closeChannel is the counterpart of openChannel; it returns false if the connection has no
+// closeChannel is the counterpart of openChannel; it does nothing if the connection has no
 // channel.
-func (u *usage) closeChannel(a *Access) bool {
+func (u *usage) closeChannel(a *Access) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if a.channels == 0 {
-		return false
+	if a.channels > 0 {
+		u.countChannels(a, -1)
 	}
-	u.countChannels(a, -1)
-	return true
 }
 
 func (u *usage) countChannels(a *Access, n int) {

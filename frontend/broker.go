@@ -94,6 +94,8 @@ type Access interface {
 	// Announce publishes the connection.created event. It calls details only if the event has
 	// listeners. It never waits.
 	Announce(details func() wire.Table)
+	// Report is like Announce for an event of a channel or a consumer.
+	Report(key string, details func() wire.Table)
 	// Close deletes the connection's exclusive queues; it returns when they are gone. It is called
 	// once.
 	Close()

@@ -27,6 +27,7 @@ func (c *Conn) OpenChannel(number uint16, owner Owner) (*Channel, error) {
 		return nil, err
 	}
 	ch := c.newChannel(number, owner)
+	ch.report("channel.created")
 	c.openChannels.Add(1)
 	c.stats.channelsOpened.Add(1)
 	c.mu.Lock()
@@ -95,6 +96,7 @@ func (ch *Channel) Close() {
 	ch.c.openChannels.Add(-1)
 	ch.c.stats.channelsClosed.Add(1)
 	ch.c.Access.CloseChannel()
+	ch.report("channel.closed")
 }
 
 // publishing returns the publishers and the counts of the closed ones. Any goroutine may call it.

@@ -269,6 +269,7 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 		return errTagInUse(tag)
 	}
 	c.announced = m.Silent
+	d.unlist(tag)
 	d.consumers[tag] = c
 	d.mu.Unlock()
 	if err := c.handle.Consume(&c.Consumer); err != nil {
@@ -277,7 +278,9 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	}
 	d.mu.Lock()
 	d.announce(c)
-	c.started = true
+	if c.started = true; d.consumers[tag] == c {
+		c.report("consumer.created")
+	}
 	d.mu.Unlock()
 	return nil
 }
@@ -310,7 +313,7 @@ func (d *Deliveries) Cancel(tag string) {
 	}
 	d.mu.Lock()
 	c := d.consumers[tag]
-	delete(d.consumers, tag)
+	d.unlist(tag)
 	d.mu.Unlock()
 	if c != nil {
 		// As in RabbitMQ, earlier acknowledgements release further deliveries before the
@@ -328,7 +331,7 @@ func (d *Deliveries) cancelled(c *Consumer) {
 		return
 	}
 	d.announce(c) // the queue may be gone before Consume returns
-	delete(d.consumers, c.Tag)
+	d.unlist(c.Tag)
 	if d.holding {
 		d.cancels = append(d.cancels, c)
 		return
@@ -340,7 +343,7 @@ func (d *Deliveries) cancelled(c *Consumer) {
 func (d *Deliveries) forget(c *Consumer) {
 	d.mu.Lock()
 	if d.consumers[c.Tag] == c {
-		delete(d.consumers, c.Tag)
+		d.unlist(c.Tag)
 	}
 	d.mu.Unlock()
 }
@@ -446,8 +449,8 @@ func (d *Deliveries) close() {
 	list := make([]*Consumer, 0, len(d.consumers))
 	for _, c := range d.consumers {
 		list = append(list, c)
+		d.unlist(c.Tag)
 	}
-	clear(d.consumers)
 	d.mu.Unlock()
 	for _, c := range list {
 		c.handle.Cancel(&c.Consumer)

@@ -1,8 +1,6 @@
 package frontend
 
 import (
-	"net"
-	"strconv"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -130,33 +128,3 @@ func (c *Conn) title() string {
 
 // titleArrow stands between the addresses of a title.
 const titleArrow = " -> "
-
-// announcement returns the fields of the connection.created event, under RabbitMQ's names.
-func (c *Conn) announcement() wire.Table {
-	peer, local := c.Peer.String(), c.Local.String()
-	t := wire.Table{
-		{Name: "name", Value: wire.String(c.title())},
-		{Name: "protocol", Value: wire.String(c.names.Term)},
-		{Name: "channel_max", Value: wire.Int64(int64(c.ChannelMax))},
-		{Name: "frame_max", Value: wire.Int64(int64(c.FrameMax))},
-		{Name: "timeout", Value: wire.Int64(int64(c.Heartbeat / time.Second))},
-	}
-	t = append(t, wire.Field{Name: "ssl", Value: wire.Bool(c.TLS != nil)},
-		wire.Field{Name: "auth_mechanism", Value: wire.String(c.mechanism)})
-	if c.TLS != nil {
-		t = append(t, wire.Field{Name: "ssl_protocol", Value: wire.String(c.TLS.Version)},
-			wire.Field{Name: "ssl_cipher", Value: wire.String(c.TLS.Cipher)},
-			wire.Field{Name: "peer_cert_subject", Value: wire.String(c.TLS.Subject())})
-	}
-	if c.Name != "" {
-		t = append(t, wire.Field{Name: "user_provided_name", Value: wire.String(c.Name)})
-	}
-	for _, end := range []struct{ prefix, address string }{{"peer_", peer}, {"", local}} {
-		if host, port, err := net.SplitHostPort(end.address); err == nil {
-			n, _ := strconv.ParseInt(port, 10, 64)
-			t = append(t, wire.Field{Name: end.prefix + "host", Value: wire.String(host)},
-				wire.Field{Name: end.prefix + "port", Value: wire.Int64(n)})
-		}
-	}
-	return t
-}

@@ -2,7 +2,6 @@ package frontend
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -72,7 +71,7 @@ func (c *Conn) login(mechanism string, given auth.Credentials) error {
 	} else {
 		defer c.srv.stepAside()()
 	}
-	user, err := c.srv.broker.Login(context.Background(), given)
+	user, err := c.srv.broker.Login(c.loginContext(mechanism), given)
 	if err == nil && c.user == nil {
 		c.mechanism, c.loginName = mechanism, given.Name
 		c.setUser(user)

@@ -59,6 +59,16 @@ type stats struct {
 	confirmed, refused                   atomic.Uint64
 	classic, quorum, stream              deliveryStats
 	sizes                                Sizes
+	codes                                [countedCodes]atomic.Uint64
+}
+
+const countedCodes = 32
+
+// CountCode counts n responses with a code of the stream protocol.
+func (c *Conn) CountCode(code uint16, n uint64) {
+	if code < countedCodes {
+		c.stats.codes[code].Add(n)
+	}
 }
 
 // readerLabels marks the readers' time in CPU profiles, including the handling of what they read.
@@ -86,7 +96,8 @@ func (s *Server) Stats() Stats {
 type ProtocolStats struct {
 	Stats
 	Sizes     *Sizes
-	Consumers int // see Server.Consumers
+	Consumers int                  // see Server.Consumers
+	Codes     [countedCodes]uint64 // see Conn.CountCode
 }
 
 // ProtocolStats returns the stats of each protocol by Names.Label.
@@ -96,6 +107,9 @@ func (s *Server) ProtocolStats() map[string]ProtocolStats {
 	for label, c := range s.protocols.Range {
 		st := ProtocolStats{Sizes: &c.(*stats).sizes, Consumers: consumers[label.(string)]}
 		c.(*stats).addTo(&st.Stats)
+		for i := range st.Codes {
+			st.Codes[i] = c.(*stats).codes[i].Load()
+		}
 		all[label.(string)] = st
 	}
 	return all

@@ -85,10 +85,11 @@ type host struct{ *Node }
 // Usage implements admin.Host.
 func (h host) Usage() admin.Usage {
 	cfg := h.live.Load()
+	stored := h.store.Stats()
 	u := admin.Usage{
 		Memory: h.memoryUsed(), MemoryLimit: cfg.Memory.Watermark(), MessageMemory: h.memory.Resident(),
-		DiskFree: h.store.FreeBytes(), DiskMin: h.diskLimit(), Store: h.store.Stats().Disk + h.broker.Leaders().Replicas().SegmentBytes(),
-		Release: Release, MaxClientConnections: h.cfg.AMQP.MaxConnections,
+		DiskFree: h.store.FreeBytes(), DiskMin: h.diskLimit(), Store: stored.Disk + h.broker.Leaders().Replicas().SegmentBytes(),
+		Release: Release, MaxClientConnections: h.cfg.AMQP.MaxConnections, DiskReads: stored.Loads, DiskWrites: stored.Commits,
 	}
 	u.HTTPLoginsAccepted, u.HTTPLoginsRefused = h.httpLogins()
 	for _, m := range h.cfg.AMQP.Mechanisms {

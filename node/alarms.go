@@ -62,6 +62,13 @@ func (n *Node) watchResources() {
 		if reason == raised {
 			continue
 		}
+		for _, source := range []string{"memory", "disk"} {
+			if was, is := strings.Contains(raised, source), strings.Contains(reason, source); is && !was {
+				n.broker.Notify("alarm.set", "source", source)
+			} else if was && !is {
+				n.broker.Notify("alarm.cleared", "source", source)
+			}
+		}
 		raised = reason
 		if reason == "" {
 			n.log.Info("resource alarm over", "memory_used", used, "disk_free", free)

@@ -1,6 +1,12 @@
 package metrics
 
-import "github.com/brokerd/brokerd/amqp/stream"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/brokerd/brokerd/amqp/stream"
+	ws "github.com/brokerd/brokerd/amqp/wirestream"
+	"github.com/brokerd/brokerd/frontend"
+)
 
 // streamFamily is the family of /metrics/detailed that holds all series of streams.
 const streamFamily = "stream_consumer_metrics"
@@ -56,10 +62,37 @@ func streamFamilies(s *Snapshot) []family {
 		led, bytes = led+1, bytes+uint64(d.Stats.Bytes)
 		stored, connected = max(stored, d.StoredLag()), max(connected, d.ReaderLag())
 	}
-	return []family{
+	list := []family{
 		{"brokerd_streams", "", nil, gauge, "Streams that this node leads.", float64(led)},
 		{"brokerd_streams_bytes", "", nil, gauge, "Size of the streams that this node leads.", float64(bytes)},
 		{"brokerd_streams_max_offset_lag", "", nil, gauge, "Messages after the stored offset that is furthest behind.", float64(stored)},
 		{"", "rabbitmq_stream_consumer_max_offset_lag", nil, gauge, readerLagHelp, float64(connected)},
 	}
+	codes, labels := s.Protocols[frontend.StreamLabel].Codes, prometheus.Labels{"protocol": frontend.StreamLabel}
+	for code, name := range streamErrors {
+		list = append(list, family{"", "rabbitmq_global_stream_error_" + name + "_total", labels, counter,
+			"Responses of the stream protocol with this error.", float64(codes[code])})
+	}
+	return list
+}
+
+// streamErrors has RabbitMQ's names for the counters of response codes.
+var streamErrors = map[ws.Code]string{
+	ws.NoStream:              "stream_does_not_exist",
+	ws.SubscriptionExists:    "subscription_id_already_exists",
+	ws.NoSubscription:        "subscription_id_does_not_exist",
+	ws.StreamExists:          "stream_already_exists",
+	ws.StreamUnavailable:     "stream_not_available",
+	ws.MechanismUnsupported:  "sasl_mechanism_not_supported",
+	ws.AuthenticationFailure: "authentication_failure",
+	ws.SASLError:             "sasl_error",
+	ws.SASLChallenge:         "sasl_challenge",
+	ws.LoopbackOnly:          "sasl_authentication_failure_loopback",
+	ws.VHostRefused:          "vhost_access_failure",
+	ws.UnknownFrame:          "unknown_frame",
+	ws.FrameTooLarge:         "frame_too_large",
+	ws.InternalError:         "internal_error",
+	ws.AccessRefused:         "access_refused",
+	ws.PreconditionFailed:    "precondition_failed",
+	ws.NoPublisher:           "publisher_does_not_exist",
 }

@@ -1,6 +1,8 @@
 package events
 
 import (
+	"context"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -13,13 +15,14 @@ type Connection struct {
 	ID                uint64 // unique on the node
 	Node, VHost, User string
 
-	announced atomic.Pointer[string] // its name, nil until connection.created has been published
+	announced atomic.Pointer[wire.Table] // the headers of connection.created, once that is published
 }
 
 // name returns the connection's name in events.
 func (c *Connection) name() string {
-	if name := c.announced.Load(); name != nil {
-		return *name
+	if headers := c.announced.Load(); headers != nil {
+		name, _ := headers.Get("name")
+		return name.Str
 	}
 	return strconv.FormatUint(c.ID, 10)
 }
@@ -35,12 +38,13 @@ func (c *Connection) headers(nameField string) wire.Table {
 	}
 }
 
-// Authenticated publishes the outcome of a login; refused is nil on success.
-func (p *Publisher) Authenticated(user string, refused error) {
+// Authenticated publishes the outcome of a login; refused is nil on success. details, if not nil,
+// describes the connection.
+func (p *Publisher) Authenticated(user string, refused error, details func() wire.Table) {
 	if !p.Listening() {
 		return
 	}
-	headers := wire.Table{textField("name", user), actorField(user)}
+	headers := merged(wire.Table{textField("name", user), actorField(user)}, details)
 	if refused != nil {
 		p.publish("user.authentication.failure", append(headers, textField("error", refused.Error())))
 		return
@@ -54,38 +58,45 @@ func (p *Publisher) ConnectionCreated(c *Connection, details func() wire.Table) 
 	if !p.Listening() {
 		return
 	}
-	var more wire.Table
-	if details != nil {
-		more = details()
-	}
-	name := c.name()
-	if v, ok := more.Get("name"); ok && v.Kind == wire.KindString {
-		name = v.Str
-	}
-	c.announced.Store(&name)
-	headers := c.headers("name")
-	for _, f := range more {
-		headers = headers.Set(f.Name, f.Value)
-	}
-	headers = headers.Set("connected_at", wire.Int64(time.Now().UnixMilli()))
+	headers := merged(c.headers("name"), details).Set("connected_at", wire.Int64(time.Now().UnixMilli()))
+	c.announced.Store(new(slices.Clip(headers)))
 	p.publish("connection.created", headers)
 }
 
 // ConnectionClosed publishes connection.closed if connection.created was published.
 func (p *Publisher) ConnectionClosed(c *Connection) {
-	if c.announced.Load() != nil && p.Listening() {
-		p.publish("connection.closed", c.headers("name"))
+	if headers := c.announced.Load(); headers != nil && p.Listening() {
+		p.publish("connection.closed", *headers)
 	}
 }
 
-// ChannelCreated publishes channel.created.
-func (p *Publisher) ChannelCreated(c *Connection) { p.channel("channel.created", c) }
-
-// ChannelClosed publishes channel.closed.
-func (p *Publisher) ChannelClosed(c *Connection) { p.channel("channel.closed", c) }
-
-func (p *Publisher) channel(key string, c *Connection) {
+// Report publishes an event of a channel or a consumer of c. It calls details only if there are
+// listeners.
+func (p *Publisher) Report(c *Connection, key string, details func() wire.Table) {
 	if p.Listening() {
-		p.publish(key, c.headers("connection"))
+		p.publish(key, merged(c.headers("connection"), details))
 	}
+}
+
+// merged returns headers with those of details, which may be nil.
+func merged(headers wire.Table, details func() wire.Table) wire.Table {
+	if details != nil {
+		for _, f := range details() {
+			headers = headers.Set(f.Name, f.Value)
+		}
+	}
+	return headers
+}
+
+type detailsKey struct{}
+
+// WithDetails returns the context for a login, whose event gets the headers of details.
+func WithDetails(ctx context.Context, details func() wire.Table) context.Context {
+	return context.WithValue(ctx, detailsKey{}, details)
+}
+
+// DetailsIn returns the argument of WithDetails, or nil.
+func DetailsIn(ctx context.Context) func() wire.Table {
+	details, _ := ctx.Value(detailsKey{}).(func() wire.Table)
+	return details
 }

@@ -2,6 +2,7 @@ package events
 
 import (
 	"bytes"
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -56,6 +57,8 @@ func (p *Publisher) describe(c meta.Change) []description {
 	case *meta.VHost:
 		return lifeEvent("vhost", c, wire.Table{
 			textField("name", e.Name), textField("description", e.Description), listField("tags", e.Tags),
+			textField("default_queue_type", cmp.Or(e.DefaultQueueType, p.opts.DefaultQueueType(e.Name), meta.TypeClassic)),
+			flagField("tracing", e.Tracing), flagField("protected_from_deletion", e.Protected),
 		})
 	case *meta.User:
 		return userEvents(c, e)
@@ -69,8 +72,7 @@ func (p *Publisher) describe(c meta.Change) []description {
 	case *meta.Policy:
 		return setEvent("policy.set", "policy.cleared", c,
 			wire.Table{textField("name", e.Name), textField("vhost", e.VHost), flagField("operator", e.Operator)},
-			textField("pattern", e.Pattern), textField("apply-to", e.ApplyTo), field("priority", wire.Int32(e.Priority)),
-			textField("definition", string(e.Definition)))
+			policyFields(e)...)
 	case *meta.Parameter:
 		if e.Moved > 0 && !c.Deleted() {
 			return nil // meta.CountMoved leaves the definition as it is
@@ -100,10 +102,11 @@ func setEvent(set, cleared string, c meta.Change, headers wire.Table, values ...
 }
 
 func (p *Publisher) queueHeaders(q *meta.Queue) wire.Table {
+	leader, members := p.opts.Locate(q)
 	return wire.Table{
 		textField("name", q.Name), textField("vhost", q.VHost), textField("type", p.opts.QueueType(q.Type)),
 		flagField("durable", q.Durable), flagField("auto_delete", q.AutoDelete), flagField("exclusive", q.Exclusive),
-		argumentsField(q.Arguments), textField("node", p.opts.LeaderOf(q)),
+		argumentsField(q.Arguments), textField("node", leader), textField("leader", leader), listField("members", members),
 	}
 }
 
@@ -128,10 +131,13 @@ func bindingHeaders(b *meta.Binding) wire.Table {
 
 func userEvents(c meta.Change, u *meta.User) (all []description) {
 	name := wire.Table{textField("name", u.Name)}
-	if c.Created() || c.Deleted() {
-		return lifeEvent("user", c, name)
+	if all = lifeEvent("user", c, name); c.Deleted() {
+		return all
 	}
-	old := c.Before.(*meta.User)
+	old, ok := c.Before.(*meta.User)
+	if !ok {
+		old = &meta.User{PasswordHash: u.PasswordHash}
+	}
 	switch {
 	case len(u.PasswordHash) == 0 && len(old.PasswordHash) != 0:
 		all = append(all, description{"user.password.cleared", name})
@@ -152,9 +158,13 @@ func (p *Publisher) parameterEvents(c meta.Change, param *meta.Parameter) []desc
 		}
 		// The component is vhost-limits or user-limits.
 		what := strings.Replace(param.Component, "-", ".", 1)
-		return setEvent(what+".set", what+".cleared", c, wire.Table{textField("name", of)}, values...)
+		owner := "username"
+		if what == "vhost.limits" {
+			owner = "vhost"
+		}
+		return setEvent(what+".set", what+".cleared", c, wire.Table{textField("name", of), textField(owner, of)}, values...)
 	}
 	return setEvent("parameter.set", "parameter.cleared", c,
-		wire.Table{textField("component", param.Component), textField("name", param.Name), textField("vhost", param.VHost)},
-		textField("value", redact.Passwords(string(param.Value))))
+		wire.Table{textField("component", cmp.Or(param.Component, "global")), textField("name", param.Name), textField("vhost", param.VHost)},
+		jsonField("value", redact.Passwords(string(param.Value))))
 }

@@ -3,6 +3,7 @@ package events
 import (
 	"cmp"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/clock"
 )
@@ -18,8 +20,8 @@ import (
 // Exchange is the topic exchange for events. An event is a message with headers and no body.
 const Exchange = "amq.rabbitmq.event"
 
-// internalUser is the user in events that no user caused.
-const internalUser = "rmq-internal"
+// InternalUser is the user in events that no user caused.
+const InternalUser = "rmq-internal"
 
 // maxPending bounds the events waiting to be published. In practice only deleting a vhost with more
 // queues and bindings than this reaches it.
@@ -37,8 +39,10 @@ type Options struct {
 	Spawn func(task func()) bool
 	// QueueType returns RabbitMQ's name for the type of a queue.
 	QueueType func(kind string) string
-	// LeaderOf returns the id of the node that leads a queue, "" if that is not known.
-	LeaderOf func(*meta.Queue) string
+	// Locate returns the names of a queue's leader, "" if that is not known, and of its members.
+	Locate func(*meta.Queue) (leader string, members []string)
+	// DefaultQueueType returns the type of a vhost's queues that ask for none.
+	DefaultQueueType func(vhost string) string
 	// Limits returns the limits that a parameter sets, and the name of the vhost or user that they
 	// are for; ok is false for other parameters.
 	Limits func(p *meta.Parameter) (of string, limits map[string]int64, ok bool)
@@ -70,7 +74,9 @@ type pendingEvent struct {
 	key     string // of a single event
 	headers wire.Table
 
-	changes []meta.Change
+	changes       []meta.Change
+	before, after *meta.State             // set if a policy is among the changes
+	policies      map[vhostAt]*policy.Set // compiled from these
 }
 
 func (e *pendingEvent) count() int { return max(1, len(e.changes)) }
@@ -108,10 +114,21 @@ func (p *Publisher) RoutesChanged() {
 
 // StateChanged publishes the events for changes of the metadata. The broker calls it after updating
 // the routes. It does not block.
-func (p *Publisher) StateChanged(changes []meta.Change) {
+func (p *Publisher) StateChanged(before, after *meta.State, changes []meta.Change) {
 	p.RoutesChanged()
 	if p.Listening() {
-		p.enqueue(pendingEvent{at: time.Now(), changes: changes})
+		e := pendingEvent{at: time.Now(), changes: changes}
+		if slices.ContainsFunc(changes, func(c meta.Change) bool { _, ok := c.Entity().(*meta.Policy); return ok }) {
+			e.before, e.after, e.policies = before, after, map[vhostAt]*policy.Set{}
+		}
+		p.enqueue(e)
+	}
+}
+
+// Notify publishes an event that no user has caused, if there are listeners. It does not block.
+func (p *Publisher) Notify(key string, headers wire.Table) {
+	if p.Listening() {
+		p.publish(key, headers)
 	}
 }
 
@@ -168,8 +185,8 @@ func (p *Publisher) publishPending(e *pendingEvent) {
 		return
 	}
 	for _, c := range e.changes {
-		actor := cmp.Or(c.Actor, internalUser)
-		for _, d := range p.describe(c) {
+		actor := cmp.Or(c.Actor, InternalUser)
+		for _, d := range append(p.describe(c), p.queuePolicyEvents(e, c)...) {
 			p.send(e.at, d.key, append(d.headers, actorField(actor)))
 		}
 	}

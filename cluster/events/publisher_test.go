@@ -45,9 +45,10 @@ func newRig(t *testing.T) *rig {
 	r := &rig{t: t, routes: routing.NewBuilder(), leads: true}
 	r.bound.t = t
 	r.Publisher = New(Options{
-		LeaderOf:      func(q *meta.Queue) string { return q.Leader },
-		Routes:        func() *routing.Snapshot { return r.routes.Commit() },
-		LeadsMetadata: func() bool { return r.leads },
+		Locate:           func(q *meta.Queue) (string, []string) { return q.Leader, nil },
+		DefaultQueueType: func(string) string { return "" },
+		Routes:           func() *routing.Snapshot { return r.routes.Commit() },
+		LeadsMetadata:    func() bool { return r.leads },
 		Spawn: func(task func()) bool {
 			if !r.closing {
 				r.tasks = append(r.tasks, task)
@@ -99,10 +100,10 @@ func created(e meta.Entity) []meta.Change { return []meta.Change{{After: e, Acto
 func TestNothingWithoutListeners(t *testing.T) {
 	r := newRig(t)
 	c := &Connection{ID: 7, User: "u"}
-	r.StateChanged(created(&meta.VHost{Name: "v"}))
+	r.StateChanged(nil, nil, created(&meta.VHost{Name: "v"}))
 	r.ConnectionCreated(c, func() wire.Table { t.Error("details without a listener"); return nil })
-	r.ChannelCreated(c)
-	r.Authenticated("u", nil)
+	r.Report(c, "channel.created", nil)
+	r.Authenticated("u", nil, nil)
 	if r.Listening() || len(r.tasks) > 0 {
 		t.Errorf("listening: %t, %d tasks", r.Listening(), len(r.tasks))
 	}
@@ -116,8 +117,8 @@ func TestNothingWithoutListeners(t *testing.T) {
 func TestPublish(t *testing.T) {
 	r := newRig(t)
 	r.bind("queue.*")
-	r.StateChanged(created(&meta.Queue{VHost: "/", Name: "new", Type: "classic"}))
-	r.StateChanged(created(&meta.VHost{Name: "not bound"}))
+	r.StateChanged(nil, nil, created(&meta.Queue{VHost: "/", Name: "new", Type: "classic"}))
+	r.StateChanged(nil, nil, created(&meta.VHost{Name: "not bound"}))
 	r.run()
 	if len(r.bound.records) != 1 {
 		t.Fatalf("%d messages, want 1", len(r.bound.records))
@@ -141,8 +142,8 @@ func TestFollower(t *testing.T) {
 	r := newRig(t)
 	r.bind("#")
 	r.leads = false
-	r.StateChanged(created(&meta.VHost{Name: "v"}))
-	r.Authenticated("u", errors.New("wrong"))
+	r.StateChanged(nil, nil, created(&meta.VHost{Name: "v"}))
+	r.Authenticated("u", errors.New("wrong"), nil)
 	if got, want := r.keys(), "user.authentication.failure"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -153,9 +154,9 @@ func TestConnections(t *testing.T) {
 	sub := r.Subscribe(10)
 	defer sub.Close()
 	c := &Connection{ID: 7, Node: "n", VHost: "/", User: "u"}
-	r.ChannelCreated(c)
+	r.Report(c, "channel.created", nil)
 	r.ConnectionCreated(c, func() wire.Table { return wire.Table{textField("name", "a -> b")} })
-	r.ChannelClosed(c)
+	r.Report(c, "channel.closed", nil)
 	r.ConnectionClosed(c)
 	r.run()
 	for _, want := range []struct{ event, field, name string }{
@@ -172,8 +173,8 @@ func TestConnections(t *testing.T) {
 func TestLaggingSubscription(t *testing.T) {
 	r := newRig(t)
 	sub := r.Subscribe(0)
-	r.Authenticated("first", nil)
-	r.Authenticated("second", nil)
+	r.Authenticated("first", nil, nil)
+	r.Authenticated("second", nil, nil)
 	r.run()
 	select {
 	case <-sub.Lagged():
@@ -194,17 +195,17 @@ func TestLaggingSubscription(t *testing.T) {
 func TestTooManyEvents(t *testing.T) {
 	r := newRig(t)
 	r.bind("vhost.#")
-	r.StateChanged(make([]meta.Change, maxPending)) // of no kind, so nothing is published for them
-	r.StateChanged(created(&meta.VHost{Name: "lost"}))
+	r.StateChanged(nil, nil, make([]meta.Change, maxPending)) // of no kind, so nothing is published for them
+	r.StateChanged(nil, nil, created(&meta.VHost{Name: "lost"}))
 	if got := r.keys(); got != "" || !strings.Contains(r.log.String(), "events=1") {
 		t.Errorf("published %q, log: %s", got, r.log.String())
 	}
-	r.StateChanged(created(&meta.VHost{Name: "next"}))
+	r.StateChanged(nil, nil, created(&meta.VHost{Name: "next"}))
 	if got := r.keys(); got != "vhost.created" {
 		t.Errorf("published %q", got)
 	}
 	r.closing = true
-	r.StateChanged(created(&meta.VHost{Name: "closing"}))
+	r.StateChanged(nil, nil, created(&meta.VHost{Name: "closing"}))
 	if len(r.pending) > 0 || r.waiting > 0 {
 		t.Error("a closing broker keeps events")
 	}
@@ -222,14 +223,14 @@ func TestDescribe(t *testing.T) {
 	}{
 		{meta.Change{After: &meta.Queue{Type: meta.TypeStore}}, ""},
 		{meta.Change{Before: &meta.VHost{}, After: &meta.VHost{}}, ""},
-		{meta.Change{Before: &meta.VHost{}}, "vhost.deleted name description tags"},
+		{meta.Change{Before: &meta.VHost{}}, "vhost.deleted name description tags default_queue_type tracing protected_from_deletion"},
 		{meta.Change{After: &meta.Binding{DestinationKind: meta.ToExchange}},
 			"binding.created source_name source_kind destination_name destination_kind routing_key arguments vhost"},
 		{meta.Change{Before: user("a", "t"), After: user("b", "s")}, "user.password.changed name user.tags.set name tags"},
 		{meta.Change{Before: user("a", "t"), After: user("", "t")}, "user.password.cleared name"},
-		{meta.Change{After: limits}, "vhost.limits.set name max-connections max-queues"},
-		{meta.Change{Before: limits}, "vhost.limits.cleared name"},
-		{meta.Change{After: &meta.Parameter{Component: "user-limits"}}, "user.limits.set name max-connections max-queues"},
+		{meta.Change{After: limits}, "vhost.limits.set name vhost max-connections max-queues"},
+		{meta.Change{Before: limits}, "vhost.limits.cleared name vhost"},
+		{meta.Change{After: &meta.Parameter{Component: "user-limits"}}, "user.limits.set name username max-connections max-queues"},
 		{meta.Change{After: &meta.Parameter{Component: "c"}}, "parameter.set component name vhost value"},
 		{meta.Change{After: &meta.Node{}}, ""},
 	} {

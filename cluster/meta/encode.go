@@ -71,6 +71,7 @@ func (x *Exchange) encode() *metav1.Exchange {
 	return &metav1.Exchange{
 		Vhost: []byte(x.VHost), Name: []byte(x.Name), Type: []byte(x.Type), Durable: x.Durable, AutoDelete: x.AutoDelete,
 		Internal: x.Internal, Arguments: x.Arguments, Owner: x.Owner.encode(), Leader: x.Leader, Guard: x.Sequencer,
+		Creator: []byte(x.Creator),
 	}
 }
 
@@ -78,7 +79,7 @@ func decodeExchange(m *metav1.Exchange) *Exchange {
 	return &Exchange{
 		VHost: string(m.GetVhost()), Name: string(m.GetName()), Type: string(m.GetType()), Durable: m.GetDurable(),
 		AutoDelete: m.GetAutoDelete(), Internal: m.GetInternal(), Arguments: m.GetArguments(), Owner: decodeOwner(m.GetOwner()),
-		Leader: m.GetLeader(), Sequencer: m.GetGuard(),
+		Leader: m.GetLeader(), Sequencer: m.GetGuard(), Creator: string(m.GetCreator()),
 	}
 }
 

@@ -74,6 +74,8 @@ type Exchange struct {
 	// Sequencer is the id of the node that leads the sequencer of the exchange (see SequencerName),
 	// "" for an exchange without one.
 	Sequencer string
+	// Creator is the user who declared it, if that is known. It is only shown.
+	Creator string
 }
 
 // Types of queues.

@@ -37,7 +37,7 @@ const (
 var (
 	amount        = integer(0, noBound, "", "")
 	positive      = integer(1, noBound, "", "")
-	deliveryLimit = integer(None, noBound, "where -1 is no limit", "")
+	deliveryLimit = domain{check: func(value) bool { return true }, want: "an integer, where a negative one is no limit"}
 	milliseconds  = integer(0, maxExpiry, "milliseconds", "value_too_large")
 	lifetime      = integer(1, maxExpiry, "milliseconds", "value_too_large")
 	queueLease    = explained(integer(1, maxLease, "milliseconds", ""))

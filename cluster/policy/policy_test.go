@@ -79,7 +79,7 @@ func TestValues(t *testing.T) {
 		{"max-length", []string{`0`, `9223372036854775807`}, append(numbers, `-1`)},
 		{"max-length-bytes", []string{`0`, `9223372036854775807`}, append(numbers, `-1`)},
 		{"overflow", []string{`"drop-head"`, `"reject-publish"`, `"reject-publish-dlx"`}, append(texts, `"drop-tail"`, `""`)},
-		{"delivery-limit", []string{`-1`, `0`, `20`}, append(numbers, `-2`)},
+		{"delivery-limit", []string{`-2`, `-1`, `0`, `20`}, numbers},
 		{"consumer-timeout", []string{`0`, `1800000`}, append(numbers, `-1`)},
 		{"ack-lease", []string{`1`, `2147483647`}, append(numbers, `0`, `2147483648`)},
 		{"consumer-disconnected-timeout", []string{`0`, `60000`}, append(numbers, `-1`)},

@@ -132,7 +132,7 @@ func QueueSettings(args wire.Table, e Effective) (Settings, Origins) {
 		Expires:         r.number("expires"),
 		MaxLength:       r.number("max-length"),
 		MaxLengthBytes:  r.number("max-length-bytes"),
-		DeliveryLimit:   r.number("delivery-limit"),
+		DeliveryLimit:   max(None, r.number("delivery-limit")),
 		ConsumerTimeout: r.number("consumer-timeout"),
 		AckLease:        int32(max(r.number("ack-lease"), 0)),
 		DelayedRetryMin: r.number("delayed-retry-min"),

@@ -192,7 +192,11 @@ func (r request) serve(target string) (response, error) {
 	case "DELETE /exchanges/*":
 		return noContent, r.Access.DeleteExchange(name, false)
 	case "POST /bindings":
-		return noContent, r.bind()
+		err := r.bind()
+		if e := translate(err); e != nil && e.Condition == notFound { // the path exists, so the body is at fault
+			err = failure(invalidField, "%s", e.Description)
+		}
+		return noContent, err
 	case "GET /bindings":
 		return r.bindings(query)
 	case "DELETE /bindings/*":
@@ -209,11 +213,14 @@ func counted(messages int, err error) (response, error) {
 
 func (r request) declareQueue(s cluster.QueueSpec) (response, error) {
 	status := http.StatusOK
-	if _, missing := r.access.LocateQueue(s.Name); missing != nil && !s.Passive {
+	_, missing := r.access.LocateQueue(s.Name)
+	if missing != nil && !s.Passive {
 		status = http.StatusCreated
 	}
 	info, err := r.DeclareQueue(s)
-	if err != nil {
+	if e := translate(err); e != nil && e.Condition == notFound && missing != nil {
+		return response{}, failure(notFound, "queue '%s' in vhost '%s' not found", s.Name, r.VHost)
+	} else if err != nil {
 		return response{}, err
 	}
 	q, err := r.access.LocateQueue(s.Name)
@@ -222,10 +229,16 @@ func (r request) declareQueue(s cluster.QueueSpec) (response, error) {
 	} else if err != nil {
 		return response{}, err
 	}
-	// An exclusive queue does not record the flag durable, and clients expect their default back.
-	pairs := []any{"name", s.Name, "vhost", r.VHost, "type", q.Type, "durable", q.Durable || q.Exclusive,
-		"auto_delete", q.AutoDelete, "exclusive", q.Exclusive, "arguments", q.Arguments, "replicas", q.MemberNames,
+	arguments, _ := wire.ParseTable(q.Arguments) // validated before they were stored
+	arguments = arguments.Set("x-queue-type", wire.String(q.Type))
+	// An exclusive queue does not record the flag durable. Clients expect back what they have asked
+	// for, which by default is true.
+	pairs := []any{"name", s.Name, "vhost", r.VHost, "type", q.Type, "durable", q.Durable || q.Exclusive && (s.Durable || s.Passive),
+		"auto_delete", q.AutoDelete, "exclusive", q.Exclusive, "arguments", arguments.Encode(), "replicas", q.MemberNames,
 		"message_count", info.Messages, "consumer_count", uint32(info.Consumers)}
+	if status == http.StatusCreated { // a new group may still be electing
+		q.LeaderName = cmp.Or(q.LeaderName, q.PreferredName)
+	}
 	if q.LeaderName != "" {
 		pairs = append(pairs, "leader", q.LeaderName)
 	}
@@ -286,8 +299,12 @@ func digest(arguments []byte) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:12])
 }
 
-// renewToken logs in again with a new secret. A refusal ends the connection.
+// renewToken logs in again with a new secret. A refusal ends the connection. As in 0-9-1, the
+// secret is not looked at unless it can change the rights.
 func (r request) renewToken() error {
+	if !r.Renewable() {
+		return nil
+	}
 	err := r.Renew(r.body.Bytes())
 	if err != nil && !errors.Is(err, auth.ErrLoginDelayed) {
 		err = failure(unauthorized, "the new token is refused: %v", err)

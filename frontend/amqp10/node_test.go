@@ -247,10 +247,8 @@ func management(s site) {
 	s.equal("purged", call("200", "DELETE", "/queues/m%20q/messages", null), object{"message_count": uint64(2)})
 	call("200", "DELETE", "/queues/m%20q", null)
 	call("204", "DELETE", "/exchanges/x", null)
-	call("204", "PUT", "/auth/tokens", []byte("guest"))
-	_, _ = ask("PUT", "/auth/tokens", []byte("wrong")) // the response may precede the close
-	_, err := in.Receive(s.ctx, nil)
-	s.fails(err, "token is refused")
+	call("400", "POST", "/bindings", object{"source": "x", "destination_queue": "m q"})
+	call("204", "PUT", "/auth/tokens", []byte("ignored for a stored user"))
 }
 
 func monitoring(s site) {

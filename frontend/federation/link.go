@@ -63,7 +63,8 @@ func (l *baseLink) job(revision any, run func(context.Context, *session) error) 
 	return link.Job{
 		Key: l.key, Author: u.Author, Details: l.Details, Disabled: u.whyDisabled(), RetryDelay: u.reconnectDelay,
 		Revision: fmt.Sprintf("%s %v %q %v", u.Value, u.Author, l.Policy, revision),
-		Run:      func(ctx context.Context, r *link.Reporter) error { return l.connect(ctx, r, run) },
+		Event:    "federation.link", About: []string{"id", l.ID, "type", l.Type, l.Type, l.Name, "upstream_" + l.Type, l.Source, "upstream", l.Upstream},
+		Run: func(ctx context.Context, r *link.Reporter) error { return l.connect(ctx, r, run) },
 	}
 }
 

@@ -41,6 +41,10 @@ type Job struct {
 	RetryDelay time.Duration
 	// Details is passed on in Status. It must be immutable and free of secrets.
 	Details any
+	// Event, if set, begins the keys of the job's events, which end in ".status" or ".removed".
+	// About has their further headers, as pairs of a name and a text.
+	Event string
+	About []string
 	// Run does the work until ctx ends, with one of the causes below or because Author has lost a
 	// right. It is called again after an error. After nil the job is Terminated.
 	Run func(ctx context.Context, r *Reporter) error

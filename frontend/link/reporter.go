@@ -9,9 +9,10 @@ import (
 
 // Reporter keeps the Status of a job. It is safe for concurrent use, and its zero value is ready.
 type Reporter struct {
-	log   *jobLog       // nil: nothing is logged
-	halt  chan struct{} // closed to make the job's pumps stop at once
-	fence *fence        // nil outside a Supervisor
+	log     *jobLog       // nil: nothing is logged
+	halt    chan struct{} // closed to make the job's pumps stop at once
+	fence   *fence        // nil outside a Supervisor
+	changed func(*Status) // called under mu with each new state, unless it is nil
 
 	mu     sync.Mutex
 	status Status
@@ -87,7 +88,9 @@ func (r *Reporter) ended(state State, err error) {
 func (r *Reporter) enter(state State, trouble string) {
 	s, now := &r.status, time.Now()
 	if s.State != state {
-		s.State, s.Since = state, now
+		if s.State, s.Since = state, now; r.changed != nil {
+			defer r.changed(s)
+		}
 	}
 	level := slog.LevelInfo
 	if s.Reason = trouble; trouble != "" {

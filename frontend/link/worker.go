@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -36,11 +38,17 @@ func (s *Supervisor) startWorker(j *Job, a *meta.Assignment) {
 		log: &s.log, fence: &s.fence, halt: make(chan struct{}),
 		status: Status{Key: j.Key, Details: j.Details, Node: a.Owner.Node, Here: true, State: Starting, Since: time.Now(), Backlog: -1},
 	}}
+	w.reporter.changed = func(now *Status) {
+		state := strings.Replace(string(now.State), string(Failed), "error", 1) // RabbitMQ's word
+		s.notify(j, ".status", "status", state, "reason", now.Reason, "uri", now.Source, "src_uri", now.Source, "dest_uri", now.Destination)
+	}
 	s.workers[j.Key] = w
 	s.running.Go(func() {
 		defer close(w.done)
+		s.notify(j, ".status", "status", string(Starting))
 		w.run(ctx, s.Broker)
 		<-ctx.Done() // a job that has terminated keeps its status
+		s.notify(j, ".removed")
 		if j.Leave != nil {
 			_ = contain.Run(contain.Link, j.Leave) // it logs a panic
 		}
@@ -49,6 +57,13 @@ func (s *Supervisor) startWorker(j *Job, a *meta.Assignment) {
 		delete(s.workers, j.Key)
 		s.review()
 	})
+}
+
+// notify publishes an event of a job.
+func (s *Supervisor) notify(j *Job, suffix string, pairs ...string) {
+	if j.Event != "" {
+		s.Broker.Notify(j.Event+suffix, slices.Concat([]string{"vhost", j.VHost}, j.About, pairs)...)
+	}
 }
 
 func (w *worker) runs(j *Job, a *meta.Assignment) bool {

@@ -152,3 +152,9 @@ func (d *definition) parseDeleteAfter(f *link.Fields, key string) {
 func (d *definition) details() Details {
 	return Details{Source: d.source.End, Destination: d.destination.End, AckMode: d.mode.String()}
 }
+
+// about returns the headers that describe e in events.
+func (e End) about(prefix string) []string {
+	return []string{prefix + "protocol", e.Protocol, prefix + "queue", e.Queue, prefix + "exchange", e.Exchange,
+		prefix + "exchange_key", e.Key, prefix + "address", e.Address}
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -54,7 +55,8 @@ func (pl *planner) newJob(p *meta.Parameter) link.Job {
 	s, err := newShovel(pl.links, p)
 	// Setting the same value again restarts the shovel, as in RabbitMQ.
 	j := link.Job{Key: link.Key{VHost: p.VHost, Name: p.Name}, Revision: fmt.Sprint(p.Revision), Author: p.Author,
-		Disabled: link.WhyDisabled("shovels enable", p), RetryDelay: s.retryDelay, Details: s.details(), Run: s.run, Leave: s.leave}
+		Disabled: link.WhyDisabled("shovels enable", p), RetryDelay: s.retryDelay, Details: s.details(), Run: s.run, Leave: s.leave,
+		Event: "shovel.worker", About: slices.Concat([]string{"name", p.Name}, s.source.about("src_"), s.destination.about("dest_"))}
 	if err != nil {
 		j.Disabled = "it starts once a valid definition is set with brokerctl parameters set: " + err.Error()
 	} else if q := cmp.Or(s.localQueue(&s.source), s.localQueue(&s.destination)); q != nil {

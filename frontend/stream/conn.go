@@ -153,6 +153,11 @@ func (c *conn) awaitClient() {
 
 // send queues a frame; see ws.AppendFrame. Any goroutine may call it.
 func (c *conn) send(key ws.Key, fields ...any) {
+	for _, f := range fields {
+		if code, ok := f.(ws.Code); ok && key != ws.Metadata|ws.Response { // a look-up is no error
+			c.CountCode(uint16(code), 1)
+		}
+	}
 	c.Out.Lock()
 	c.Out.AppendOwed(func(b []byte) []byte { return ws.AppendFrame(b, key, fields...) })
 	c.Out.UnlockAndWrite()

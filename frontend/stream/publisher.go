@@ -335,6 +335,9 @@ func (p *publisher) Confirm(first, last uint64, refused []uint64, _ bool) {
 		return
 	}
 
+	if !stored {
+		c.CountCode(uint16(ws.StreamUnavailable), last-first+1)
+	}
 	const headLen, idLen = 13, 10 // at most
 	limit := min(maxAnswers, max(1, (int(c.FrameMax)-headLen)/idLen))
 	for len(ids) > 0 && !c.Out.Stopped() {

@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -119,6 +120,7 @@ func (c *call) showExchange(x *meta.Exchange, n *adminv1.Exchange, h histories, 
 		}
 	}
 	o.add("type", x.Type)
+	o.add("user_who_performed_action", cmp.Or(x.Creator, events.InternalUser))
 	o.add("vhost", x.VHost)
 	return o
 }

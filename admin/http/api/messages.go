@@ -1,11 +1,13 @@
 package api
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"io"
 	"math"
+	"strings"
 	"unicode/utf8"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -23,7 +25,7 @@ const (
 
 func publish(c *call) (any, error) {
 	f := c.fields("routing_key", "properties", "payload", "payload_encoding")
-	m := &adminv1.PublishMessageRequest{Vhost: c.params["vhost"], Exchange: c.exchangeName("name")}
+	m := &adminv1.PublishMessageRequest{Vhost: c.params["vhost"], Exchange: c.exchangeName("name"), LongIntegers: true}
 	m.RoutingKey = f.text("routing_key")
 	payload, ok := f.values["payload"].(string)
 	if !ok {
@@ -47,8 +49,13 @@ func publish(c *call) (any, error) {
 		return nil, err
 	}
 	r, err := adminv1.NewMessageServiceClient(c.admin).PublishMessage(c.ctx(), m)
-	if err != nil {
+	switch text := status.Convert(err).Message(); {
+	case strings.HasPrefix(text, "ACCESS_REFUSED - "): // 401 would make a client ask for another login
+		return nil, bad("403 %s", text)
+	case err != nil:
 		return nil, asReply(missing(err))
+	case r.GetRouted() && !r.GetConfirmed():
+		return nil, bad("rejected Unable to publish message. %s", cmp.Or(r.GetReason(), "Check queue limits."))
 	}
 	return obj("routed", r.GetRouted()), nil
 }

@@ -131,10 +131,7 @@ const mostGoroutines = 1 << 20
 
 // churn adds the counts of opened and closed connections, channels and queues.
 func (c *call) churn(o *object, n *adminv1.Churn, h histories) {
-	add := func(name string, count func(*adminv1.Churn) uint64) {
-		of := func(s *adminv1.Sample) uint64 { return count(s.GetChurn()) }
-		c.rated(o, name, count(n), h.rate(of), ofMessages, h, of)
-	}
+	add := c.churnAdder(o, n, h)
 	add("channel_closed", (*adminv1.Churn).GetChannelsClosed)
 	add("channel_created", (*adminv1.Churn).GetChannelsOpened)
 	add("connection_closed", (*adminv1.Churn).GetConnectionsClosed)
@@ -144,7 +141,17 @@ func (c *call) churn(o *object, n *adminv1.Churn, h histories) {
 	add("queue_deleted", (*adminv1.Churn).GetQueuesDeleted)
 }
 
+// churnAdder returns a function that adds one counter of n to o, with its rate.
+func (c *call) churnAdder(o *object, n *adminv1.Churn, h histories) func(string, func(*adminv1.Churn) uint64) {
+	return func(name string, count func(*adminv1.Churn) uint64) {
+		of := func(s *adminv1.Sample) uint64 { return count(s.GetChurn()) }
+		c.rated(o, name, count(n), h.rate(of), ofMessages, h, of)
+	}
+}
+
 func addChurn(sum, n *adminv1.Churn) {
+	sum.DiskReads += n.GetDiskReads()
+	sum.DiskWrites += n.GetDiskWrites()
 	sum.ConnectionsOpened += n.GetConnectionsOpened()
 	sum.ConnectionsClosed += n.GetConnectionsClosed()
 	sum.ChannelsOpened += n.GetChannelsOpened()

@@ -66,8 +66,8 @@ func getOverview(c *call) (any, error) {
 func (c *call) addTotals(o *object, members []*member, brief bool) error {
 	var n adminv1.ObjectCounts
 	var ready, unacked, delayed uint64
-	var sums traffic
 	churn := &adminv1.Churn{}
+	sums := traffic{disk: churn}
 	for _, m := range members {
 		n.Connections += m.status.GetObjects().GetConnections()
 		n.Channels += m.status.GetObjects().GetChannels()

@@ -113,6 +113,7 @@ type traffic struct {
 	n       *adminv1.MessageCounts
 	rates   *adminv1.MessageRates
 	history histories
+	disk    *adminv1.Churn // only for whole nodes
 }
 
 // addStats adds message_stats, if there are any. Queues do not count confirms.
@@ -129,6 +130,11 @@ func (c *call) addStats(o *object, t traffic, isQueue bool) {
 	}
 	if t.n.GetDelivered()+t.n.GetGot()+t.n.GetGetEmpty() > 0 {
 		c.addAll(stats, t, admin.DeliverStatistics)
+	}
+	if t.disk != nil {
+		add := c.churnAdder(stats, t.disk, t.history)
+		add("disk_reads", (*adminv1.Churn).GetDiskReads)
+		add("disk_writes", (*adminv1.Churn).GetDiskWrites)
 	}
 	if len(stats.fields) > 0 {
 		o.add("message_stats", stats)

@@ -1,12 +1,14 @@
 package api
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"maps"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -182,7 +184,10 @@ func shownValue(v *adminv1.Value) any {
 	case *adminv1.Value_StringValue:
 		return k.StringValue
 	case *adminv1.Value_BytesValue:
-		return strings.ToValidUTF8(string(k.BytesValue), "\uFFFD")
+		if utf8.Valid(k.BytesValue) {
+			return string(k.BytesValue)
+		}
+		return "Not UTF-8, base64 is: " + base64.StdEncoding.EncodeToString(k.BytesValue)
 	case *adminv1.Value_TimestampValue:
 		return k.TimestampValue
 	case *adminv1.Value_DecimalValue:

@@ -30,7 +30,7 @@ func (c *call) listedVHosts() ([]*adminv1.VHost, error) {
 func (c *call) showVHost(v *adminv1.VHost, h histories, only *columns) *object {
 	o := newObject(only, 16)
 	tags := v.GetTags()
-	kind := cmp.Or(v.GetDefaultQueueType(), undefined) // as RabbitMQ has it; clients send it back
+	kind := cmp.Or(c.api.Broker.QueueTypeIn(v.GetName()), meta.TypeClassic)
 	running := newObject(only.of("cluster_state"), 3)
 	for _, n := range c.api.Broker.Cluster().Nodes() {
 		if n.Reachable {
@@ -42,8 +42,7 @@ func (c *call) showVHost(v *adminv1.VHost, h histories, only *columns) *object {
 	o.add("cluster_state", running)
 	o.add("default_queue_type", kind)
 	o.add("description", v.GetDescription())
-	metadata := obj("description", v.GetDescription(), "tags", tags,
-		"default_queue_type", cmp.Or(c.api.Broker.QueueTypeIn(v.GetName()), meta.TypeClassic))
+	metadata := obj("description", v.GetDescription(), "tags", tags, "default_queue_type", kind)
 	if v.GetProtected() {
 		metadata.add("protected_from_deletion", true)
 	}
@@ -80,7 +79,7 @@ func putVHost(c *call) (any, error) {
 	if f.values["tags"] != nil {
 		v.Tags = f.tags("tags")
 	}
-	v.DefaultQueueType = f.text("default_queue_type")
+	v.DefaultQueueType = cmp.Or(f.text("defaultqueuetype"), f.text("default_queue_type"))
 	if v.DefaultQueueType == undefined {
 		v.DefaultQueueType = ""
 	}

@@ -488,7 +488,9 @@ type PublishMessageRequest struct {
 	// Properties. Without delivery_mode the message is transient.
 	Properties *Properties `protobuf:"bytes,4,opt,name=properties,proto3" json:"properties,omitempty"`
 	// Body, up to amqp.max_message_size bytes.
-	Body          []byte `protobuf:"bytes,5,opt,name=body,proto3" json:"body,omitempty"`
+	Body []byte `protobuf:"bytes,5,opt,name=body,proto3" json:"body,omitempty"`
+	// Gives all integers in headers 64 bits. Otherwise those that fit have 32.
+	LongIntegers  bool `protobuf:"varint,6,opt,name=long_integers,json=longIntegers,proto3" json:"long_integers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -556,6 +558,13 @@ func (x *PublishMessageRequest) GetBody() []byte {
 		return x.Body
 	}
 	return nil
+}
+
+func (x *PublishMessageRequest) GetLongIntegers() bool {
+	if x != nil {
+		return x.LongIntegers
+	}
+	return false
 }
 
 // PublishMessageResponse says what became of it.
@@ -1299,7 +1308,7 @@ const file_proto_admin_v1_message_proto_rawDesc = "" +
 	"\x0ecorrelation_id\x18\x05 \x01(\tR\rcorrelationId\x1aS\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\xbc\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\xe1\x01\n" +
 	"\x15PublishMessageRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x1a\n" +
 	"\bexchange\x18\x02 \x01(\tR\bexchange\x12\x1f\n" +
@@ -1308,7 +1317,8 @@ const file_proto_admin_v1_message_proto_rawDesc = "" +
 	"\n" +
 	"properties\x18\x04 \x01(\v2\x1c.brokerd.admin.v1.PropertiesR\n" +
 	"properties\x12\x12\n" +
-	"\x04body\x18\x05 \x01(\fR\x04body\"f\n" +
+	"\x04body\x18\x05 \x01(\fR\x04body\x12#\n" +
+	"\rlong_integers\x18\x06 \x01(\bR\flongIntegers\"f\n" +
 	"\x16PublishMessageResponse\x12\x16\n" +
 	"\x06routed\x18\x01 \x01(\bR\x06routed\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x01(\bR\tconfirmed\x12\x16\n" +

@@ -660,6 +660,10 @@ type Churn struct {
 	QueuesCreated uint64 `protobuf:"varint,6,opt,name=queues_created,json=queuesCreated,proto3" json:"queues_created,omitempty"`
 	// Queues that were deleted.
 	QueuesDeleted uint64 `protobuf:"varint,7,opt,name=queues_deleted,json=queuesDeleted,proto3" json:"queues_deleted,omitempty"`
+	// Blocks of messages that the store has loaded back into memory.
+	DiskReads uint64 `protobuf:"varint,8,opt,name=disk_reads,json=diskReads,proto3" json:"disk_reads,omitempty"`
+	// Group commits of the store.
+	DiskWrites    uint64 `protobuf:"varint,9,opt,name=disk_writes,json=diskWrites,proto3" json:"disk_writes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -739,6 +743,20 @@ func (x *Churn) GetQueuesCreated() uint64 {
 func (x *Churn) GetQueuesDeleted() uint64 {
 	if x != nil {
 		return x.QueuesDeleted
+	}
+	return 0
+}
+
+func (x *Churn) GetDiskReads() uint64 {
+	if x != nil {
+		return x.DiskReads
+	}
+	return 0
+}
+
+func (x *Churn) GetDiskWrites() uint64 {
+	if x != nil {
+		return x.DiskWrites
 	}
 	return 0
 }
@@ -1157,7 +1175,7 @@ const file_proto_admin_v1_value_proto_rawDesc = "" +
 	"gotAutoAck\x12\x1b\n" +
 	"\tget_empty\x18\v \x01(\x04R\bgetEmpty\x12 \n" +
 	"\vredelivered\x18\f \x01(\x04R\vredelivered\x12\x16\n" +
-	"\x06routed\x18\r \x01(\x04R\x06routed\"\xae\x02\n" +
+	"\x06routed\x18\r \x01(\x04R\x06routed\"\xee\x02\n" +
 	"\x05Churn\x12-\n" +
 	"\x12connections_opened\x18\x01 \x01(\x04R\x11connectionsOpened\x12-\n" +
 	"\x12connections_closed\x18\x02 \x01(\x04R\x11connectionsClosed\x12'\n" +
@@ -1165,7 +1183,11 @@ const file_proto_admin_v1_value_proto_rawDesc = "" +
 	"\x0fchannels_closed\x18\x04 \x01(\x04R\x0echannelsClosed\x12'\n" +
 	"\x0fqueues_declared\x18\x05 \x01(\x04R\x0equeuesDeclared\x12%\n" +
 	"\x0equeues_created\x18\x06 \x01(\x04R\rqueuesCreated\x12%\n" +
-	"\x0equeues_deleted\x18\a \x01(\x04R\rqueuesDeleted\"\xfb\x03\n" +
+	"\x0equeues_deleted\x18\a \x01(\x04R\rqueuesDeleted\x12\x1d\n" +
+	"\n" +
+	"disk_reads\x18\b \x01(\x04R\tdiskReads\x12\x1f\n" +
+	"\vdisk_writes\x18\t \x01(\x04R\n" +
+	"diskWrites\"\xfb\x03\n" +
 	"\x06Sample\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12;\n" +
 	"\bmessages\x18\x02 \x01(\v2\x1f.brokerd.admin.v1.MessageCountsR\bmessages\x12%\n" +

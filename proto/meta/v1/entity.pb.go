@@ -449,6 +449,7 @@ type Exchange struct {
 	Leader        string                 `protobuf:"bytes,9,opt,name=leader,proto3" json:"leader,omitempty"`       // leader of the internal queue that stores its messages, if it has one
 	Guard         string                 `protobuf:"bytes,10,opt,name=guard,proto3" json:"guard,omitempty"`        // leader of its sequencer, if it has one. Since version 3
 	Group         uint64                 `protobuf:"varint,11,opt,name=group,proto3" json:"group,omitempty"`       // declare only: replica group of its store and sequencer. Since version 11
+	Creator       []byte                 `protobuf:"bytes,12,opt,name=creator,proto3" json:"creator,omitempty"`    // the user who declared it. Only shown, so older releases may drop it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -558,6 +559,13 @@ func (x *Exchange) GetGroup() uint64 {
 		return x.Group
 	}
 	return 0
+}
+
+func (x *Exchange) GetCreator() []byte {
+	if x != nil {
+		return x.Creator
+	}
+	return nil
 }
 
 type Queue struct {
@@ -1392,7 +1400,7 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x04read\x18\x05 \x01(\fR\x04read\"=\n" +
 	"\x05Owner\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xaf\x02\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xc9\x02\n" +
 	"\bExchange\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x12\n" +
@@ -1406,7 +1414,8 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x06leader\x18\t \x01(\tR\x06leader\x12\x14\n" +
 	"\x05guard\x18\n" +
 	" \x01(\tR\x05guard\x12\x14\n" +
-	"\x05group\x18\v \x01(\x04R\x05group\"\xa9\x03\n" +
+	"\x05group\x18\v \x01(\x04R\x05group\x12\x18\n" +
+	"\acreator\x18\f \x01(\fR\acreator\"\xa9\x03\n" +
 	"\x05Queue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x12\n" +

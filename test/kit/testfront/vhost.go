@@ -58,6 +58,7 @@ func (r *VHost) CheckTopicWrite(string, []byte) error { return nil }
 func (r *VHost) Quotas() quota.Tenant                 { return quota.Tenant{} }
 func (r *VHost) HidesKeys() bool                      { return !r.OldNode }
 func (r *VHost) OpenChannel() error                   { return nil }
+func (r *VHost) Report(string, func() wire.Table)     {}
 func (r *VHost) CloseChannel()                        {}
 func (r *VHost) AckLimits(uint64) (int64, int32)      { return queue.None, 0 }
 
