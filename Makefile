@@ -41,6 +41,11 @@ compare:
 e2e:
 	.ci/run e2e
 
+# Random programs on brokerd and on RabbitMQ: make differential SEEDS=500, or SEEDS=1 SEED=17
+.PHONY: differential
+differential:
+	DIFFER="-seeds $(or $(SEEDS),100) -seed $(or $(SEED),$(shell date +%s)000)" .ci/run differential
+
 page:
 	.ci/run page
 

@@ -1,0 +1,863 @@
+# The deliberate differences from RabbitMQ. Each section becomes a table in its page of docs/:
+#
+#   go test ./test/differential -update
+#
+# matches   regular expressions for the lines of the differential test that the row explains
+# loses     the messages that RabbitMQ delivers and brokerd in RabbitMQ mode does not
+# protects  the right or the limit that justifies this
+
+- name: general
+  page: compatibility.md
+  rows:
+    - subject: per-message `expiration`
+      rabbitmq: applied at the head of the queue
+      brokerd: applied anywhere in the queue
+      why: expired messages should not linger behind a live one or inflate the queue depth
+    - subject: '`x-delivery-limit` on a classic queue'
+      rabbitmq: '406; a policy with `delivery-limit` is skipped'
+      brokerd: enforced
+      why: poison messages harm classic queues too
+      loses: a message beyond the `delivery-limit` of a policy that matches a classic queue
+      protects: 'a limit: that of the policy'
+    - subject: invalid `x-overflow`
+      rabbitmq: '406 `invalid_overflow`'
+      brokerd: the text goes on to list the modes
+      why: 'there is a fourth, [`block-publish`](quotas.md#blocking-queues)'
+    - subject: invalid `x-queue-master-locator` or `x-consumer-timeout`, or an `x-delivery-limit` that is not an integer
+      rabbitmq: accepted
+      brokerd: '406'
+      why: mistakes should be reported
+    - subject: '`mandatory` direct reply to a requester that has cancelled'
+      rabbitmq: dropped
+      brokerd: returned with 312
+      why: the reply was not delivered
+    - subject: direct reply-to across vhosts
+      rabbitmq: allowed
+      brokerd: a reply must be published in the requester's vhost
+      why: vhosts are isolated
+      loses: a direct reply from another vhost
+      protects: 'a right: access to the vhost'
+    - subject: exchange types `x-consistent-hash`, `x-modulus-hash`, `x-random`, `x-delayed-message`, `x-recent-history`
+      rabbitmq: '406 without a plugin'
+      brokerd: built in
+      why: they are widely used
+    - subject: history of an `x-recent-history` exchange
+      rabbitmq: kept in the metadata store
+      brokerd: as durable as the exchange, limited to 100,000 messages and 64 MiB, and replayed before `bind-ok`
+      why: confirmed messages must survive, and be visible once the bind returns
+      loses: the history of an exchange beyond 100,000 messages or 64 MiB
+      protects: 'a limit: memory and disk'
+    - subject: exchange argument `x-message-deduplication`
+      rabbitmq: ignored; a plugin adds an exchange type of that name
+      brokerd: any exchange can drop duplicates, across the whole cluster (see below)
+      why: a publisher behind a load balancer may retry on another node
+      loses: a duplicate, where `x-message-deduplication` is declared
+      protects: 'a limit: the one copy that the declaration asks for'
+    - subject: '`x-consumer-timeout`'
+      rabbitmq: a queue argument, checked once a minute
+      brokerd: 'also an argument of `basic.consume` ([11.18](behaviour.md#11-consuming)); the check interval is a tenth of the timeout, between 20 ms and a minute'
+      why: short timeouts should work
+    - subject: '`queue.purge` on a durable queue'
+      rabbitmq: returns immediately
+      brokerd: returns once the purge is on disk
+      why: a crash should not undo a completed operation
+    - subject: '`x-death` of a message that a client republishes'
+      rabbitmq: reset
+      brokerd: 'keeps counting, but the earlier deaths do not make a [cycle](behaviour.md#7-dead-letters)'
+      why: retry loops written for RabbitMQ 3 use the count to stop
+      matches:
+        - '^\w+ classic from retry\[\d+\]\S*(x-death\[[12]\]|x-opt-deaths\.array\[[12]\]|x-first-death-queue)'
+        - '^amqp10 classic from retry\S*\.:x-death\[0\]\S*: .* => -$'
+    - subject: '`CC` header after dead-lettering with `x-dead-letter-routing-key`'
+      rabbitmq: kept
+      brokerd: removed; its keys are in `x-death`
+      why: it no longer describes how the message was routed
+      matches:
+        - '^\w+ classic from amqp091\S*([hH]eaders\.CC|x-cc)\[0\]: .* => -$'
+    - subject: order of headers
+      rabbitmq: sorted by name
+      brokerd: as published
+      why: properties are delivered byte for byte
+    - subject: '`headers` exchange: 5 and 5.0'
+      rabbitmq: differ
+      brokerd: match
+      why: some languages have only one number type
+    - subject: '`tx.commit` after a target queue was deleted'
+      rabbitmq: '506 or 406'
+      brokerd: 'succeeds ([12.2](behaviour.md#12-transactions))'
+      why: consistent with publishing outside a transaction
+    - subject: default message size limit
+      rabbitmq: '16 MiB'
+      brokerd: up to 128 MiB (`amqp.max_message_size`)
+      why: RabbitMQ 3 accepts messages of that size
+    - subject: AMQP 0-8 clients (before 2009)
+      rabbitmq: refused
+      brokerd: accepted; methods that 0-9-1 left unchanged work, but `connection.close` does not
+      why: RabbitMQ 3 accepts them
+    - subject: reply to an unknown protocol header
+      rabbitmq: the AMQP 1.0 header
+      brokerd: the AMQP 0-9-1 header
+      why: RabbitMQ 3 replies so
+    - subject: smallest `frame_max`
+      rabbitmq: '8192 bytes'
+      brokerd: '4096 bytes'
+      why: the specification allows it, and older clients ask for it
+    - subject: SASL ANONYMOUS
+      rabbitmq: logs in as `guest`
+      brokerd: the same in RabbitMQ mode; otherwise offered only with `amqp.anonymous_user`
+      why: operators should opt in to logins without credentials
+    - subject: SASL PLAIN with an authorization identity
+      rabbitmq: refused
+      brokerd: accepted if it is the user's own
+      why: RFC 4616
+    - subject: passive declare
+      rabbitmq: needs no permission
+      brokerd: needs configure, write or read permission on the name
+      why: unauthorized users should not be able to probe for names
+    - subject: nesting of tables and arrays
+      rabbitmq: no limit
+      brokerd: '502 beyond 128 levels'
+      why: the decoder is recursive
+      loses: a message whose headers exceed 128 levels or 131,072 values; its publisher gets an error
+      protects: 'a limit: memory'
+    - subject: size of arguments
+      rabbitmq: limited by the frame or request size
+      brokerd: at most 1 MiB and 131,072 values (see below)
+      why: each decoded value uses about 100 bytes of memory
+    - subject: '`BCC` header in `basic.return`'
+      rabbitmq: removed
+      brokerd: kept
+      why: the publisher can send the returned message again as it is
+      matches:
+        - '^amqp091 return\S*\.BCC\[0\]: - =>'
+    - subject: a client that stops within a message for 5 s while others wait for memory
+      rabbitmq: stays connected
+      brokerd: is closed with 506
+      why: it would hold up the other publishers
+      loses: the unconfirmed message of a stalled publisher, while memory is short
+      protects: 'a limit: memory'
+    - subject: '`drop-head` with priorities'
+      rabbitmq: drops after each message
+      brokerd: drops after each batch, so the order of the dropped messages can differ
+      why: limits are checked once for a block
+
+- name: rights
+  page: compatibility.md
+  rows:
+    - subject: a consumer or subscription whose user loses the read permission
+      rabbitmq: goes on
+      brokerd: is cancelled; MQTT gets 0x87, and STOMP an ERROR that ends the connection
+      loses: messages to a consumer that has lost its permission
+      protects: 'a right: to read'
+    - subject: a link whose policymaker loses that tag or the vhost, or is deleted
+      rabbitmq: goes on
+      brokerd: stops
+      loses: messages over a link whose author has lost the right to it
+      protects: 'a right: to define links'
+    - subject: the parameter `vhost-limits`
+      rabbitmq: a policymaker may set it
+      brokerd: needs an administrator
+    - subject: a false `user-id` in the stream protocol
+      rabbitmq: accepted
+      brokerd: publish error 17
+      loses: a message of the stream protocol with a false `user-id`
+      protects: "a right: to publish in a user's name"
+    - subject: '`Route` and `Partitions` of the stream protocol'
+      rabbitmq: need no permission
+      brokerd: error 16 without any permission on the exchange or on one partition
+    - subject: the will of an MQTT client whose token has expired
+      rabbitmq: may be published
+      brokerd: is not published
+      loses: a will after the expiry of its token
+      protects: 'a right: to write'
+
+- name: conversion
+  page: compatibility.md
+  rows:
+    - subject: '`subject`, `to`, `group-sequence` and the footer of 1.0; long ids for MQTT'
+      rabbitmq: dropped for other protocols
+      brokerd: headers such as `x-amqp-subject`
+      why: nothing is lost
+      matches:
+        - '^(amqp091|http|stomp|mqtt) \w+ from (amqp10|stream)\S*\.x-amqp-(subject|to|group-sequence|footer\S*): - =>'
+        - '^mqtt \w+ from amqp10\S*\.user\.x-message-id: - =>'
+        - '^amqp10 classic from amqp10\S*\.(subject|to|group-sequence|annotations\.:x-amqp-footer\S*): - =>'
+    - subject: tables and arrays in headers that do not begin with `x-`
+      rabbitmq: dropped for 1.0, and in a stream
+      brokerd: kept; 1.0 has them in `x-basic-headers`
+      why: nothing is lost
+      matches:
+        - '^(amqp10|stream) \w+ from \S*\.:x-basic-headers\.\S*: - =>'
+        - '^amqp091 stream from \S*\.Headers\.(table\.k|array\[\d\]): - =>'
+    - subject: a binary value of 1.0, or one in a stream
+      rabbitmq: becomes a string in 0-9-1
+      brokerd: stays a byte array
+      why: the type is kept
+      matches:
+        - '^(amqp091|amqp10) \w+ from \S*bytes: "raw" => bytes"raw"$'
+    - subject: a body of several data sections
+      rabbitmq: joined for other protocols
+      brokerd: the encoded sections, with the type `amqp-1.0`
+      why: the body is stored once, and 1.0 readers get it byte for byte
+      matches:
+        - '^(amqp091|http|stomp|mqtt) \w+ from (amqp10|stream)\S*\.([bB]ody|payload): .* => (bytes)?"\\x00Su'
+        - '^(amqp091|http|stomp|mqtt) \w+ from (amqp10|stream)\S*\.(payload_bytes|content-length): "?\d+"? => "?\d+"?$'
+        - '^(amqp091|http|stomp|mqtt) \w+ from (amqp10|stream)\S*\.([tT]ype|content-type): (-|"text/plain") => "(amqp-1.0|message/vnd.rabbitmq.amqp)"$'
+        - '^amqp10 classic from amqp10\S*\.data(0: .*more" =>|0: .*CRC.* => .*CRC|1: - => bytes"more"$)'
+    - subject: a string or binary value of 1.0, for MQTT
+      rabbitmq: the encoded section
+      brokerd: the plain value
+      why: devices have no decoder for AMQP
+      matches:
+        - '^mqtt \w+ from amqp10\S*\.(payload: "\\x00Sw.* =>|format: - => 1$|content-type: "message/vnd.rabbitmq.amqp" =>)'
+    - subject: delivery mode of a transient message
+      rabbitmq: '1 or absent, depending on the queue type; STOMP gets `persistent:1`'
+      brokerd: as published; STOMP gets no `persistent`
+      why: both mean transient
+      matches:
+        - '^(amqp091|http) \w+ from \S*\.(DeliveryMode|delivery_mode): (-|1|uint8\(1\)) => (-|1|uint8\(1\))$'
+        - '^stomp .*\.persistent: "1" => -$'
+    - subject: booleans, floats, timestamps, small integers and bytes in headers
+      rabbitmq: partly dropped for STOMP and MQTT; floats have 20 decimals
+      brokerd: the shortest text
+      why: nothing is lost
+      matches:
+        - '^(stomp|mqtt) \w+ from \S*\.(x-)?(u?byte|bytes|short|float|double|flag|time): - =>'
+        - '^mqtt .*(float|double): "\d\.\d+e\+00" => "(1.5|2.25)"$'
+    - subject: a NUL in a header, for STOMP
+      rabbitmq: sent
+      brokerd: replaced by U+FFFD
+      why: it would end the frame
+      matches:
+        - '^stomp .*\.x-correlation-id: \S+ => "�'
+    - subject: expiry
+      rabbitmq: dropped between MQTT and 1.0, and on the way to MQTT; an MQTT message with an expiry gains a `timestamp`
+      brokerd: kept in every direction; no timestamp is added
+      why: a reader can tell how long a message is valid
+      matches:
+        - '^\w+ \w+ from mqtt\S*\.(ttl|[eE]xpiration): - =>'
+        - '^mqtt .*\.hours: - => 10$'
+        - '^\w+ \w+ from mqtt\S*\.([tT]imestamp|creation-time): .*now in.* => -$'
+    - subject: '`ttl` of a dead letter, for 1.0'
+      rabbitmq: still shown if it was published over 0-9-1
+      brokerd: removed
+      why: it no longer applies
+      matches:
+        - '^amqp10 classic from (amqp091|stomp)\S*\]\.ttl: uint\(36000000\) => -$'
+    - subject: response topic and correlation data of MQTT
+      rabbitmq: '0-9-1 and STOMP get other fields from a stream than from a queue'
+      brokerd: the same fields from both; 1.0 has the annotations `x-reply-to-topic` and `x-correlation-id` as well as the properties
+      why: a reader need not know the type of the queue
+      matches:
+        - '^(amqp10|stream) \w+ from mqtt\S*\.:x-(reply-to-topic|correlation-id): - =>'
+        - '^(amqp091|stomp) stream from mqtt\S*\.(CorrelationId|(x-)?correlation-id|ReplyTo|reply-to|x-reply-to-topic):'
+    - subject: '`first-acquirer` in the stream protocol'
+      rabbitmq: true if another protocol has published the message
+      brokerd: not set
+      why: a stream has many readers
+      matches:
+        - '^stream stream .*\.first-acquirer: true => -$'
+    - subject: a value or sequence of 1.0 in 0-9-1
+      rabbitmq: the body ends with the encoded footer; after a shovel, 1.0 gets `x-basic-type`
+      brokerd: the footer is a header; no `x-basic-type`
+      why: the body holds only the body
+      matches:
+        - '^(amqp091|http|stomp|mqtt) \w+ from (amqp10|stream)\S*\.([bB]ody|payload): (bytes)?"\\x00S[vw].*(\\x00Sx|CRC).* => (bytes)?"\\x00S[vw]'
+        - '^amqp10 classic from amqp10\S*\.(annotations\.:x-basic-type: "amqp-1.0"|footer\.:x-sum: int\(1\)) => -$'
+
+- name: events
+  page: compatibility.md
+  rows:
+    - subject: '`arguments`, `client_properties`, addresses, nested values of parameters'
+      rabbitmq: Erlang terms as text
+      brokerd: tables, plain addresses and JSON
+      matches:
+        - '^event .*\.Headers\.(arguments|client_properties)(\[\d+\]: "\{<<.* => -|: \[\] => (\{\}|-))$'
+        - '^event .*\.Headers\.(peer_)?host: "\{'
+    - subject: '`pid`, `connection`, `channel`'
+      rabbitmq: ids of Erlang processes
+      brokerd: the name of the connection or channel
+      matches:
+        - '^event .*\.Headers\.(pid|connection|channel): "<rabbit@.* => "'
+    - subject: further headers
+      brokerd: such as `node`, `operator` and `policy_name`; the event of a deletion has all headers of the creation
+      matches:
+        - '^event .*\.Headers\.\S+: - =>'
+    - subject: empty headers, `owner_pid`, `cluster_state`, `metadata`, `consumer_count`
+      rabbitmq: present
+      brokerd: omitted
+      matches:
+        - '^event .*\.Headers\.\w+: "" => -$'
+        - '^event .*\.Headers\.(cluster_state\S*|metadata|consumer_count): .* => -$'
+    - subject: limits
+      rabbitmq: '`name` is `limits`; those of a vhost also cause `parameter.*`'
+      brokerd: '`name` is the vhost or user; removing the last limit gives `*.limits.cleared`'
+      matches:
+        - '^event \w+\.limits\..*\.name: "limits" =>'
+        - '^event parameter\.\w+ limits status: sent => -$'
+        - '^event vhost\.limits\.set status: sent => -$'
+    - subject: the default exchange of a vhost
+      rabbitmq: has events
+      brokerd: has none
+      matches:
+        - '^event exchange\.\w+  status: sent => -$'
+    - subject: '`vhost.down`, and `parameter.*` for a mark that is set while an exchange is deleted'
+      rabbitmq: sent
+      brokerd: not sent
+      matches:
+        - '^event (vhost\.down|parameter\.\w+) events-all\d+ status: sent => -$'
+    - subject: deleting an operator policy
+      rabbitmq: '`operator.policy.cleared`'
+      brokerd: '`policy.cleared` with `operator`'
+      matches:
+        - '^event policy\.cleared \S+ status: - => sent$'
+    - subject: '`error` of a failed login'
+      rabbitmq: a list of character codes
+      brokerd: text
+      matches:
+        - '^event user\.authentication\.failure .*\.error\[\d+\]'
+    - subject: federation links
+      rabbitmq: have `timestamp` as an Erlang term, and `error`
+      brokerd: have another `id`, and `reason`
+      matches:
+        - '^event federation\.link.*\.(id: "\w+" => "\w+"|timestamp: .* => -)$'
+
+- name: policies
+  page: compatibility.md
+  rows:
+    - subject: a key that the queue type does not support
+      rabbitmq: the whole policy is skipped
+      brokerd: the same if another policy matches; otherwise the remaining keys apply
+      loses: a message beyond the TTL or length in a policy that also has a key for another type of queue
+      protects: 'a limit: that of the policy'
+    - subject: patterns
+      rabbitmq: PCRE
+      brokerd: 'the same, with [a few exceptions](#patterns)'
+    - subject: several policies match
+      rabbitmq: the highest priority applies
+      brokerd: the same, unless the virtual host merges policies
+
+- name: quorum
+  page: compatibility.md
+  rows:
+    - subject: '`x-max-priority`'
+      rabbitmq: '406'
+      brokerd: works as on classic queues
+    - subject: '`priority` without `x-max-priority`'
+      rabbitmq: 'two levels: two high messages (`priority` above 4) are delivered for each normal one'
+      brokerd: 'ignored, unless the queue was declared with the setting `queue.quorum_priorities: two`, as in RabbitMQ mode ([8.4](behaviour.md#8-priorities)). Two differences then remain: message ages are compared in milliseconds, and a high message that is requeued to the back stays high'
+    - subject: requeue without a delivery limit
+      rabbitmq: to the back
+      brokerd: 'to the original position; to the back with `queue.quorum_requeue: back`, which RabbitMQ mode sets ([11.12](behaviour.md#11-consuming))'
+    - subject: '`x-overflow: reject-publish-dlx`'
+      rabbitmq: treated as `drop-head`
+      brokerd: supported
+      loses: the newest message of a full quorum queue with `reject-publish-dlx`, where RabbitMQ drops the oldest
+      protects: 'a limit: the length of the queue'
+    - subject: the default delivery limit of 20
+      rabbitmq: counts `basic.nack` and `basic.recover`
+      brokerd: 'does not count them, although `x-delivery-count` and an explicit limit do. With `queue.quorum_requeue: back`, a message that RabbitMQ would drop for them moves to the back'
+    - subject: a server-named queue when the default type is `quorum`
+      rabbitmq: '406'
+      brokerd: created as a classic queue
+    - subject: redeclaring a queue of a non-default type without `x-queue-type`
+      rabbitmq: '406'
+      brokerd: accepted
+    - subject: '`x-queue-mode`, `x-queue-version`, `x-queue-master-locator`'
+      rabbitmq: not supported
+      brokerd: accepted and ignored, as on classic queues
+    - subject: '`queue.delete` with `if-unused` or `if-empty`, exclusive consumers, `basic.qos` with `global`, `basic.get` on a queue with a single active consumer'
+      rabbitmq: refused or ignored
+      brokerd: work as on classic queues
+    - subject: '`x-dead-letter-strategy: at-least-once`'
+      rabbitmq: retries undelivered dead letters every three minutes
+      brokerd: retries as soon as the target has room or a route exists
+    - subject: '`x-dead-letter-strategy: at-most-once`, the default'
+      rabbitmq: a dead letter is lost if its target's node is down
+      brokerd: it waits for that node; only refused or unroutable dead letters are dropped
+    - subject: '`x-quorum-initial-group-size`, `x-quorum-target-group-size`, policy key `target-group-size`'
+      rabbitmq: set the initial and the eventual number of replicas
+      brokerd: the largest applies from the start, up to 7; missing replicas are added as nodes join
+    - subject: '`x-group-by`, `x-group-max-in-flight`, `x-dispatch`'
+      rabbitmq: ignored
+      brokerd: '[message groups](message-groups.md), [least-busy dispatch](least-busy.md)'
+    - subject: '`x-ack-lease`, the exchange `amq.lease`'
+      rabbitmq: ignored, 404
+      brokerd: '[leases](leases.md)'
+    - subject: '`x-delayed-retry-type`, `-min`, `-max`'
+      rabbitmq: ignored
+      brokerd: supported, also on classic queues
+
+- name: http
+  page: compatibility.md
+  rows:
+    - subject: remote requests without TLS
+      rabbitmq: served
+      brokerd: '403 unless `http.insecure` is set'
+    - subject: stats of a new object
+      rabbitmq: missing for up to 5 s
+      brokerd: available immediately
+    - subject: rates
+      rabbitmq: computed from 5 s samples
+      brokerd: the same; for channels and connections, computed since the previous request
+    - subject: sample retention
+      rabbitmq: up to a day
+      brokerd: a day for virtual hosts, nodes and the overview; an hour for queues and exchanges, or less if thousands of queues are busy; no samples for connections and channels
+    - subject: 'traffic between objects: `incoming`, `outgoing`, `publishes`, `deliveries`'
+      rabbitmq: counted
+      brokerd: always empty
+    - subject: a node's totals
+      rabbitmq: up to 5 s old
+      brokerd: current; up to 5 s old if the node has more than 5,000 queues and connections
+    - subject: more than 1,000 requests per second, or 100 concurrent requests, from one user
+      rabbitmq: served
+      brokerd: delayed, or refused with 429
+    - subject: an invalid escape in a path, such as `%zz`
+      rabbitmq: '400 without a body'
+      brokerd: '400 with the text `400 Bad Request`'
+    - subject: changing global parameters
+      rabbitmq: allowed for policymakers
+      brokerd: administrators only, as in the gRPC API, because they affect the whole cluster
+    - subject: invalid definitions, such as a binding to a missing exchange
+      rabbitmq: imported up to the error; some errors are ignored
+      brokerd: '400 with the position of the error; nothing is imported'
+    - subject: exported definitions
+      rabbitmq: include `explanation`, `original_cluster_name`, and `metadata` for every vhost
+      brokerd: omit the first two, and omit empty `metadata`
+    - subject: a password hash that does not fit its algorithm, or an unknown algorithm
+      rabbitmq: stored; the user cannot log in
+      brokerd: '400'
+    - subject: virtual host names
+      rabbitmq: any length
+      brokerd: at most 255 bytes
+    - subject: negative limits
+      rabbitmq: stored and shown
+      brokerd: mean unlimited, and are not shown
+    - subject: '`user_who_performed_action` of an exchange'
+      rabbitmq: the declaring user
+      brokerd: the same; `rmq-internal` if an older release has declared it
+    - subject: '`exchange_types`'
+      rabbitmq: five, plus those of plugins
+      brokerd: all built-in types
+    - subject: error text for an invalid policy
+      rabbitmq: RabbitMQ's wording
+      brokerd: states the given value and the allowed values
+    - subject: a request without permission
+      rabbitmq: '`Access refused.`'
+      brokerd: the same, followed by the cause
+      matches:
+        - '^http .*\.reason: "Access refused\." => "Access refused\. Cause: '
+    - subject: '`reason` for a wrong password'
+      rabbitmq: '`Not_Authorized`'
+      brokerd: '`Login failed`'
+    - subject: '`arguments` of a queue that was declared without a type'
+      rabbitmq: 'gain `"x-queue-type": "classic"`'
+      brokerd: stay as declared, so Terraform sees no change; `type` has the type
+    - subject: a refused change to a quorum queue's members
+      rabbitmq: '503; `grow` and `shrink` report success'
+      brokerd: '400 with the cause, or 404 for a missing queue'
+    - subject: '`"membership": "non_voter"`'
+      rabbitmq: adds a member that never votes
+      brokerd: '400, because every member votes once it has caught up'
+    - subject: '`/api/queues/quorum/.../status`'
+      rabbitmq: open to any API user
+      brokerd: requires permissions in the vhost
+    - subject: '`/api/queues/detailed`'
+      rabbitmq: more fields than `/api/queues`
+      brokerd: both return all fields; if a vhost is named `detailed`, the route lists its queues
+    - subject: '`/api/nodes/.../memory`'
+      rabbitmq: '26 categories'
+      brokerd: 'the same categories, of which [five](metrics.md#memory) are non-zero'
+    - subject: '`/api/config/effective`'
+      rabbitmq: Erlang terms
+      brokerd: "[brokerd's settings](configuration.md) as JSON, without secrets"
+    - subject: '`/api/deprecated-features`'
+      rabbitmq: eight features
+      brokerd: 'empty: nothing is deprecated'
+    - subject: '`/api/auth/attempts`'
+      rabbitmq: '`DELETE` resets the counts; sources can be tracked'
+      brokerd: '`DELETE` requires an administrator and does not reset the Prometheus metrics; sources of failed logins are in the log'
+    - subject: '`missing` in the check `protocol-listener`'
+      rabbitmq: a list
+      brokerd: a list if several protocols were requested; otherwise a string, as before RabbitMQ 4.1
+    - subject: '`is-in-service`, `ready-to-serve-clients`, `below-node-connection-limit`'
+      rabbitmq: ignore alarms
+      brokerd: 'ignore alarms [unless the request has credentials](http.md#health-checks)'
+    - subject: '`/api/aliveness-test`'
+      rabbitmq: does nothing
+      brokerd: publishes and consumes a message, as RabbitMQ 3 did
+    - subject: '`cluster_tags`'
+      rabbitmq: from the configuration
+      brokerd: from the global parameter of that name
+    - subject: '`publishers` of a quorum queue'
+      rabbitmq: open channels that have published to it
+      brokerd: the same, without the channels of nodes that do not answer or run an older release
+    - subject: "Erlang and storage internals: `/api/nodes/.../memory/ets`, `reductions`, `garbage_collection`, `storage_version`, `cached_segments`, `Machine Version`, `cowboy_opts`, `pending_raft_commands`, options of listeners, and a node's `applications`, `config_files`, `io_*` and counters of its runtime"
+      rabbitmq: present
+      brokerd: omitted
+      matches:
+        - '^http GET \S+ fields(\[0\])?\.(reductions|garbage_collection|storage_version|cached_segments|pending_raft_commands|contexts\[0\]\.(cowboy_opts|ssl_opts|ip)|listeners\[0\]\.socket_opts)\S*: \S+ => -$'
+        - '^http GET nodes fields\[0\]\.(applications|config_files|context_switches|exchange_types\[0\]\.internal|gc_|io_|mem_calculation|metrics_gc|mnesia_|msg_store_|net_ticktime|queue_index_|ra_open)\S*: \S+ => -$'
+    - subject: '`messages_ready_high` of a quorum queue'
+      rabbitmq: messages with a priority above 4
+      brokerd: 'the same if the queue has [two priorities](behaviour.md#8-priorities) or an `x-max-priority` above 4; otherwise 0'
+    - subject: '`messages_ram` of a quorum queue'
+      rabbitmq: always 0
+      brokerd: the number of messages in memory
+    - subject: '`/`'
+      rabbitmq: RabbitMQ's management page, as `text/html`
+      brokerd: brokerd's management page, as `text/html` with a charset
+    - subject: '`/cli/rabbitmqadmin`'
+      rabbitmq: serves the program
+      brokerd: '404 that explains where to get it'
+    - subject: '`/api/login`'
+      rabbitmq: sets a cookie for the management page
+      brokerd: "404; [brokerd's page](http.md#the-management-page) has its own login route"
+    - subject: request size limit
+      rabbitmq: '`management.http.max_body_size`'
+      brokerd: '`http.max_body`, 20 MiB by default'
+    - subject: '`head_message_timestamp`, `*_paged_out`, `open_files` and `segments` of a queue'
+      rabbitmq: present
+      brokerd: omitted
+      matches:
+        - '^http GET queues\S* fields\.(head_message_timestamp|\w+_paged_out|open_files\S*|segments): \S+ => -$'
+    - subject: '`single_active_consumer_tag` of a quorum queue without such a consumer'
+      rabbitmq: a string
+      brokerd: '`null`'
+      matches:
+        - '^http GET queues\S* fields\.single_active_consumer_c?tag: string => <nil>$'
+    - subject: further fields
+      brokerd: such as `messages_delayed`; `disable_stats` omits fewer
+      matches:
+        - '^http GET (overview|nodes|vhosts|queues|exchanges|connections|channels|consumers|federation-links)\S* (fields|as \w+ response)(\[0\])?\.\S+: - =>'
+    - subject: empty values
+      rabbitmq: '`[]` for no policy, `""` for TLS fields without TLS, `{}` for an empty table of headers'
+      brokerd: '`{}`, `null`, omitted'
+      matches:
+        - '^http .*\.effective_policy_definition: \[\] => \{\}$'
+        - '^http GET \S+ fields(\[0\])?\.(ssl|peer_cert)_\w+: string => <nil>$'
+        - '^http .*\.properties\.headers: \{\} => -$'
+    - subject: '`disk_reads`, `disk_writes` of the overview'
+      rabbitmq: messages
+      brokerd: blocks that were loaded, and group commits
+    - subject: '`properties_key` of a binding with arguments; `password_hash`'
+      rabbitmq: end in a hash; salted at random
+      brokerd: another hash; another salt
+      matches:
+        - '^http .*\.properties_key: "\S*~\S+" => "\S*~\S+"$'
+        - '^http .*\.password_hash: "\S+" => "\S+"$'
+    - subject: integers in the arguments of a declaration
+      rabbitmq: '64 bits'
+      brokerd: '32 bits if they fit; they are compared by value'
+      matches:
+        - '^amqp10 .*\.arguments\.\S+: long\(\d+\) => int\(\d+\)$'
+    - subject: publishing to a missing exchange
+      rabbitmq: '404 `exchange_not_found`'
+      brokerd: '404 that names the exchange, or 400 without the permission to write to it'
+      matches:
+        - '^http POST exchanges/~/absent/publish as (guest response\.reason: |reader status: 404 => 400$)'
+    - subject: '`delivery_limit` of a queue with a negative limit'
+      rabbitmq: that number
+      brokerd: '`unlimited`'
+      matches:
+        - '^http .*\.delivery_limit: -\d+ => "unlimited"$'
+
+- name: definitions
+  page: compatibility.md
+  rows:
+    - subject: file size limit
+      rabbitmq: '20 MB over HTTP'
+      brokerd: almost 256 MiB with `brokerctl`, 512 MiB with `definitions.load`
+    - subject: an error in the file
+      rabbitmq: everything before it is imported
+      brokerd: nothing is imported, and each error is reported with line, column, field and value. `brokerctl definitions import --skip-invalid` imports the rest and lists what it skipped
+    - subject: a queue or exchange that exists with different properties
+      rabbitmq: left unchanged, silently
+      brokerd: left unchanged, with a warning
+    - subject: mirroring keys (`ha-*`) in policies
+      rabbitmq: refused
+      brokerd: dropped with a warning; a policy with no other keys is dropped too
+    - subject: '`default_queue_type: classic`, which RabbitMQ exports even if it was never set'
+      rabbitmq: applied
+      brokerd: applied, with a warning if it overrides a `quorum` default of the node or vhost. The warning appears in `brokerctl`, the log and the HTTP `Warning` header
+    - subject: a binding whose source or destination is missing
+      rabbitmq: skipped or an error, depending on the version
+      brokerd: an error
+    - subject: policy keys `queue-master-locator`, `shards-per-node`, `routing-key`
+      rabbitmq: applied, depending on version and plugins
+      brokerd: dropped with a warning
+    - subject: policy key `queue-type`
+      rabbitmq: refused as unknown, so remove such policies before importing there
+      brokerd: applied
+    - subject: MD5 password hashes
+      rabbitmq: accepted
+      brokerd: accepted with a warning, unless a 0.1.0 node is in the cluster
+    - subject: vhost metadata other than description, tags, default queue type, tracing and deletion protection
+      rabbitmq: kept
+      brokerd: dropped with a warning
+    - subject: '`metadata`, `description` and `limits` in the definitions of a single vhost'
+      rabbitmq: exported, but ignored on import
+      brokerd: applied on import; exported unless empty
+    - subject: global parameters whose names start with `internal`
+      rabbitmq: exported by older versions
+      brokerd: neither imported nor exported, because they belong to the source cluster
+    - subject: passwords set on the broker
+      rabbitmq: hashed with SHA-256
+      brokerd: hashed with argon2id (`brokerd_argon2id`); see below
+    - subject: '`x-*` arguments of queues and exchanges declared as doubles'
+      rabbitmq: mostly refused
+      brokerd: whole numbers are exported as integers, so that both brokers can import them
+    - subject: byte arrays, timestamps, decimals and invalid UTF-8 in arguments
+      rabbitmq: fail or are altered
+      brokerd: exported as strings and numbers, with a warning
+
+- name: amqp10
+  page: amqp10.md
+  rows:
+    - subject: a filter that cannot be obeyed
+      rabbitmq: delivers every message
+      brokerd: refuses the attach
+    - subject: '`distribution-mode` `copy`'
+      rabbitmq: consumes
+      brokerd: browses
+    - subject: transactions; a receiver with `rcv-settle-mode` `second`
+      rabbitmq: refused
+      brokerd: work
+    - subject: '`rejected` by a full queue'
+      rabbitmq: no error
+      brokerd: names the queue and the cause
+      matches:
+        - '^amqp10 outcome\S*: 0x25, error false => 0x25, error true$'
+    - subject: annotations and count of `modified`
+      rabbitmq: quorum queues only
+      brokerd: classic queues too
+      matches:
+        - '^\w+ classic from \S*x-opt-note: - =>'
+        - '^amqp10 classic from \S*\]\.delivery-count: - =>'
+    - subject: '`x-opt-deaths`'
+      rabbitmq: first and last time
+      brokerd: both are the first time, in whole seconds
+    - subject: a missing permission
+      rabbitmq: ends the session
+      brokerd: detaches the link, or gives status 403
+      matches:
+        - '^amqp10 .* status: amqp:unauthorized-access => 403$'
+    - subject: '`GET` of a queue or of bindings'
+      rabbitmq: needs no permission
+      brokerd: needs those of a passive declare or a bind
+      matches:
+        - '^amqp10 GET /bindings\S* as reader status: 200 => 403$'
+    - subject: a wrong token in `PUT /auth/tokens`
+      rabbitmq: '204, then the connection ends'
+      brokerd: '403, then the connection ends'
+      matches:
+        - '^amqp10 PUT /auth/tokens as bearer status: (204|amqp:\S+) => (403|amqp:\S+)$'
+    - subject: the text for a reserved name
+      rabbitmq: its own
+      brokerd: that of 0-9-1
+      matches:
+        - '^amqp10 PUT /exchanges/amq\.mine .*value0: '
+    - subject: '`delivery-count` of a quorum queue'
+      rabbitmq: leaves out the requeues of other protocols; a dead letter keeps the count, plus one if it was rejected
+      brokerd: counts those requeues; a dead letter starts at 0
+      matches:
+        - '^amqp10 quorum from \S*\]\.delivery-count: \S+ => uint'
+        - '^amqp10 classic from \S*\]\.delivery-count: uint'
+
+- name: stomp
+  page: stomp.md
+  rows:
+    - rabbitmq: 'with `ack:client`, an ACK covers all subscriptions of the connection'
+      brokerd: only its own
+    - rabbitmq: a second ACK of a message ends the connection; one after UNSUBSCRIBE is refused
+      brokerd: a second ACK has no effect; one after UNSUBSCRIBE settles the message
+    - rabbitmq: '`/queue/NAME` fails for an existing queue with other arguments'
+      brokerd: only for a SUBSCRIBE that has queue options
+    - rabbitmq: '`persistent:false` also makes a new `/queue/NAME` exclusive'
+      brokerd: 'only `durable:false` does'
+    - rabbitmq: backslash escapes also apply in CONNECT and in version 1.0
+      brokerd: they do not, as the specification says
+    - rabbitmq: '`content-length` reaches AMQP consumers as a header'
+      brokerd: it does not
+      matches:
+        - '^\w+ \w+ from stomp\S*\w\.content-length: "\d+" => -$'
+    - rabbitmq: a connection stays open after a failed CONNECT
+      brokerd: it is closed
+
+- name: streams
+  page: streams.md
+  rows:
+    - subject: a confirm
+      rabbitmq: written on a majority, not synced
+      brokerd: synced on a majority
+    - subject: consumers
+      rabbitmq: need a replica on their node, and read from it
+      brokerd: use any node; the leader serves all
+    - subject: offsets
+      rabbitmq: have gaps
+      brokerd: have none
+    - subject: retention
+      rabbitmq: by whole segments, when a new one begins
+      brokerd: continuous; `x-stream-max-segment-size-bytes` has no effect
+      loses: a message of a stream beyond `max-age` or `max-length-bytes`, which RabbitMQ keeps until its segment is removed
+      protects: 'a limit: the retention'
+    - subject: filters over 0-9-1
+      rabbitmq: let some other messages through
+      brokerd: exact
+      loses: a message of a stream that does not match the consumer's filter
+      protects: 'a limit: the filter'
+    - subject: '`if-empty` on deletion'
+      rabbitmq: ignored
+      brokerd: ignored over AMQP; obeyed by `brokerctl` and the HTTP API
+    - subject: '`rabbitmq-streams restart_stream`'
+      rabbitmq: restarts the members
+      brokerd: only moves the leader to `--preferred-leader-node`
+    - subject: '`segments` in `stream_status` and the HTTP API'
+      rabbitmq: the number of files
+      brokerd: missing
+    - subject: size of a publish frame
+      rabbitmq: any
+      brokerd: up to `amqp.max_message_size`
+      loses: a publish frame of the stream protocol above `amqp.max_message_size`
+      protects: 'a limit: memory'
+
+- name: shovels-federation
+  page: shovels-federation.md
+  rows:
+    - subject: a message from `src-queue` that reaches no queue
+      rabbitmq: is lost
+      brokerd: waits, and the shovel is `blocked`
+    - subject: restarting a shovel from an exchange
+      rabbitmq: deletes its backlog
+      brokerd: keeps it
+    - subject: restarting or redefining an exchange link
+      rabbitmq: deletes its buffer
+      brokerd: keeps it
+    - subject: an exchange or queue that is its own upstream
+      rabbitmq: is linked
+      brokerd: the link fails, and says why
+    - subject: a user with only the tag `monitoring`
+      rabbitmq: can delete shovels and read their passwords
+      brokerd: cannot
+    - subject: static shovels in `advanced.config`
+      rabbitmq: run
+      brokerd: prevent startup; set them as parameters
+    - subject: '`federation_status`'
+      rabbitmq: Erlang terms, for one node
+      brokerd: a table, for the cluster
+    - subject: the fields `local_connection`, `local_channel`, `remaining` and `remaining_unacked`
+      rabbitmq: present
+      brokerd: missing
+      matches:
+        - '^(http GET federation-links|event federation\.link).*\.local_(connection|channel)\S*: .* => -$'
+    - subject: the entries of `x-received-from`
+      rabbitmq: name the cluster
+      brokerd: also have its `cluster-id`
+      matches:
+        - 'x-received-from\[0\]\.:?cluster-id: - =>'
+
+- name: metrics
+  page: metrics.md
+  rows:
+    - subject: Erlang (except the uptime), reductions, Mnesia, message store, queue index, `stream_segments`, internals of Ra, plugin versions
+      brokerd: missing; see `go_*`, `brokerd_store_*` and `brokerd_quorum_*`
+      why: brokerd has no such parts
+      matches:
+        - '^metric rabbitmq_(erlang_(gc|net|processes|scheduler)_\w+|\w+_reductions_total|(schema_db|msg_store|queue_index)_\w+|stream_segments) status: present => -$'
+        - '^metric rabbitmq_(raft_(aer_|aux_|batches|bytes_|checkpoint|command|consistent_|dropped_|effective_|elections|entries|fetch_|forced_|invalid_|last_index|local_|max_num_|mem_|msgs_|num_)\w*) status: present => -$'
+        - '^metric rabbitmq_(raft_(open_|pre_vote_|read_|release_|reserved_|rpcs_|segments|send_|snapshot_bytes|snapshot_installed|snapshots_|term_and_|wal_|write)\w*) status: present => -$'
+        - '^metric rabbitmq_build_info label prometheus_'
+    - subject: '`io_*_time_seconds_total`, `io_read_bytes_total`, seeks and reopens'
+      brokerd: missing
+      why: RabbitMQ 4.2 always reports 0
+      matches:
+        - '^metric rabbitmq_(io_(\w+_time_seconds|read_bytes|reopen_ops|seek_ops)_total) status: present => -$'
+    - subject: '`queue_disk_reads_total`, `queue_disk_writes_total`'
+      brokerd: missing; see `brokerd_store_*`
+      why: the store reads and writes blocks, not single messages
+      matches:
+        - '^metric rabbitmq_(queue_disk_(reads|writes)_total) status: present => -$'
+    - subject: '`queue_head_message_timestamp`'
+      brokerd: missing
+      why: a scrape would have to load messages from disk
+      matches:
+        - '^metric rabbitmq_(queue_head_message_timestamp) status: present => -$'
+    - subject: '`channel_acks_uncommitted`, `connection_pending_packets`, `auth_attempts_detailed_*`'
+      brokerd: missing
+      why: not counted
+      matches:
+        - '^metric rabbitmq_(channel_acks_uncommitted|connection_pending_packets) status: present => -$'
+    - subject: totals of message bytes, and of persistent, in-memory and paged-out messages
+      brokerd: as of the previous scrape, and 0 in the first
+      why: '`/metrics` never waits for a queue'
+    - subject: '`queue_consumer_capacity`, `queue_consumer_utilisation`'
+      brokerd: only for single queues
+      why: a sum of fractions means nothing
+      matches:
+        - '^metric rabbitmq_(queue_consumer_(capacity|utilisation)) status: present => -$'
+    - subject: '`raft_commit_latency_seconds`'
+      brokerd: '0 on followers'
+      why: the leader times an entry from its proposal until it is applied
+    - subject: '`queue_exchange_metrics`'
+      brokerd: without messages that an exchange delays or checks for duplicates
+      why: they reach their queues through an internal queue
+    - subject: '`channel_exchange_metrics`, `channel_queue_metrics`'
+      brokerd: no `exchange` or `queue` label; see `exchange_metrics` and `queue_delivery_metrics`
+      why: a channel keeps one set of counters, however many queues and exchanges it uses
+    - subject: '`channel_queue_exchange_metrics`'
+      brokerd: only the labels `queue` and `vhost`
+      why: the same
+    - subject: the label `channel`
+      brokerd: '`<0.CONNECTION.CHANNEL>`, with channel 0 for the connection itself'
+      why: there are no Erlang process IDs
+    - subject: the label `queue_type` of deliveries
+      brokerd: the type that the queue had when the consumer started
+      why: a queue can be converted while it has consumers
+    - subject: the label `erlang_version`
+      brokerd: the version of Go
+      why: dashboards expect the label
+    - subject: names and labels of RabbitMQ 3.10, and metrics that have counted nothing yet
+      brokerd: present
+      why: older dashboards read them
+      matches:
+        - '^metric .*: - => present$'
+    - subject: global counters of AMQP 1.0, MQTT and the stream protocol
+      brokerd: 'count as for 0-9-1: `released` is a confirm, and so is the acceptance of QoS 0 among messages of QoS 1. Kinds of deliveries, routed messages and sizes are counted too'
+      why: all protocols share the counters
+      matches:
+        - '^counter \w+(_confirmed_total\[protocol="(amqp10|mqtt\d+)"\]|received_confirm_total\[protocol="mqtt\d+"\]): \d+ => \d+$'
+        - '^counter \w+(consume_manual_ack_total\[protocol="amqp10".*|(routed_total|bytes_count)\[protocol="stream"\]): - =>'
+
+- name: mqtt
+  page: mqtt.md
+  rows:
+    - subject: a dot in a published topic
+      rabbitmq: is delivered as `/`
+      brokerd: is kept between MQTT clients; `mqtt.sparkplug` is not needed, and has no effect on routing keys
+      matches:
+        - '^mqtt session from mqtt\S*\.topic: '
+    - subject: a transient message of another protocol, for a persistent session
+      rabbitmq: has QoS 0
+      brokerd: has the QoS of the subscription, up to 1
+      matches:
+        - '^mqtt session from (amqp091|amqp10|stomp|http)\S*\.qos: 0 => 1$'
+    - subject: QoS 2, shared subscriptions, retained messages under wildcards and on every node
+      rabbitmq: missing
+      brokerd: supported
+    - subject: a clean session
+      rabbitmq: has a queue
+      brokerd: has none
+    - subject: '`mqtt.message_interceptors`'
+      rabbitmq: can add the publisher's client id to messages
+      brokerd: missing
+    - subject: a delayed will
+      rabbitmq: waits in a durable queue
+      brokerd: needs no queue
+    - subject: '`mqtt.prefetch`'
+      rabbitmq: '10'
+      brokerd: '1,024'
+    - subject: a clean session that falls far behind
+      rabbitmq: its queue grows, or drops messages of QoS 0
+      brokerd: 'see [slow subscribers](#slow-subscribers)'
+      loses: messages to a clean MQTT session that is too far behind
+      protects: 'a limit: memory'

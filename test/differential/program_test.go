@@ -1,0 +1,176 @@
+//go:build e2e
+
+package differential
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/test/kit/testmqtt"
+	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
+)
+
+// program is a list of steps in one vhost. The names of all its objects begin with its own.
+type program struct {
+	name, vhost string
+	steps       []step
+}
+
+type step struct {
+	text string
+	run  func(*side)
+	// repeat marks a step without effects. It runs until the brokers agree.
+	repeat bool
+}
+
+func (p *program) add(text string, run func(*side)) {
+	p.steps = append(p.steps, step{text: text, run: run})
+}
+
+func (p *program) await(text string, run func(*side)) {
+	p.steps = append(p.steps, step{text, run, true})
+}
+
+// side is the state of one program on one broker.
+type side struct {
+	*broker
+	vhost    string
+	facts    facts // of the current step
+	conn     *amqp.Connection
+	ch       *amqp.Channel
+	returns  chan amqp.Return
+	sessions map[string]*testmqtt.Client
+	events   <-chan amqp.Delivery
+	counters map[string]float64
+	cleanups []func(*side)
+}
+
+// failure is the panic that ends a step which cannot go on.
+type failure struct{ error }
+
+func check(err error) {
+	if err != nil {
+		panic(failure{err})
+	}
+}
+
+func must[T any](v T, err error) T {
+	check(err)
+	return v
+}
+
+var patience = 2 * testwait.Patience
+
+// poll reports whether ok returns true in time.
+func poll(ok func() bool) bool {
+	begin := time.Now()
+	for pause := time.Millisecond; !ok(); pause = min(2*pause, time.Second/2) {
+		if time.Since(begin) > patience {
+			return false
+		}
+		time.Sleep(pause)
+	}
+	return true
+}
+
+func until(what string, ok func() bool) {
+	if !poll(ok) {
+		check(fmt.Errorf("no %s after %v", what, patience))
+	}
+}
+
+func next[T any](c <-chan T) (v T) {
+	ok := false
+	select {
+	case v, ok = <-c:
+	case <-time.After(patience):
+	}
+	if !ok {
+		check(fmt.Errorf("no %T has come", v))
+	}
+	return v
+}
+
+func (s *side) try(run func(*side)) (err error) {
+	defer func() {
+		switch r := recover().(type) {
+		case nil:
+		case failure:
+			err = r.error
+		default:
+			panic(r)
+		}
+	}()
+	s.facts = facts{}
+	run(s)
+	return nil
+}
+
+func (s *side) later(cleanup func(*side)) { s.cleanups = append(s.cleanups, cleanup) }
+
+func (s *side) close() (err error) {
+	for _, cleanup := range slices.Backward(s.cleanups) {
+		err = errors.Join(err, s.try(cleanup))
+	}
+	if s.conn != nil {
+		_ = s.conn.Close() // a step may have broken it
+	}
+	return err
+}
+
+// play runs p, and fails with its listing if the brokers differ in a way that known does not list.
+func (p *program) play(t *testing.T, brokers pair, known table) {
+	var sides [2]*side
+	for i, b := range brokers {
+		sides[i] = &side{broker: b, vhost: p.vhost, sessions: map[string]*testmqtt.Client{}}
+		t.Cleanup(func() { testmust.Succeed(t, sides[i].close()) })
+	}
+	listing, differs := "", false
+	for i, step := range p.steps {
+		lines, goOn := step.compare(sides, known)
+		if !step.repeat || len(lines) > 0 {
+			listing += fmt.Sprintf("%3d %s\n", i+1, strings.ReplaceAll(step.text, "\n", "\n      "))
+		}
+		for _, line := range lines {
+			listing, differs = listing+"    ! "+line+"\n", true
+		}
+		if !goOn {
+			break
+		}
+	}
+	if differs {
+		t.Errorf("the brokers differ (! PATH: RABBITMQ => BROKERD) in vhost %s:\n%s", p.vhost, listing)
+	}
+}
+
+// compare runs the step and returns the unlisted differences. goOn is false if the states of the
+// brokers have parted, so that further steps would say nothing.
+func (s step) compare(sides [2]*side, known table) (lines []string, goOn bool) {
+	var errs [2]error
+	agreed := poll(func() bool {
+		var both sync.WaitGroup
+		for i, side := range sides {
+			both.Go(func() { errs[i] = side.try(s.run) })
+		}
+		both.Wait()
+		// On a busy machine RabbitMQ may fail to start a quorum queue, and then removes it.
+		for tries := 0; tries < 5 && strings.Contains(fmt.Sprint(sides[0].facts), "cluster_not_formed"); tries++ {
+			errs[0] = sides[0].try(s.run)
+		}
+		lines = known.unlisted(sides[0].facts, sides[1].facts)
+		return !s.repeat || len(lines) == 0 || cmp.Or(errs[:]...) != nil
+	})
+	if cmp.Or(errs[:]...) != nil {
+		return []string{fmt.Sprintf("the step failed: %v => %v", errs[0], errs[1])}, false
+	}
+	return lines, agreed && !slices.ContainsFunc(lines, aboutMessages.MatchString)
+}

@@ -1,0 +1,81 @@
+//go:build e2e
+
+package differential
+
+import (
+	"fmt"
+	"strings"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// reading says how many messages a client takes, and what it does with them.
+type reading struct {
+	queue    string
+	count    int
+	marker   string   // if set, the body of the last message
+	outcomes []string // used in turn
+}
+
+// all is more than any program publishes.
+const all = 1000
+
+func (r reading) wantsMore(got []received) bool {
+	n := len(got)
+	return n < r.count && (r.marker == "" || n == 0 || !strings.Contains(got[n-1].body, r.marker))
+}
+
+func (r reading) outcome(i int) string { return r.outcomes[i%len(r.outcomes)] }
+
+type reader struct {
+	protocol, how string
+	read          func(*side, reading) []received
+	outcomes      []string
+}
+
+var (
+	outcomes091 = []string{"accept", "reject", "release", "fail", "abandon"}
+	consumers   = []reader{
+		{"amqp091", "consume", read091, outcomes091},
+		{"amqp10", "consume", read10, []string{"accept", "reject", "release", "fail", "abandon", "annotate", "give up"}},
+		{"stomp", "consume", readSTOMP, []string{"accept", "reject", "abandon"}},
+	}
+	readers       = append([]reader{{"amqp091", "get", get091, outcomes091}, {"http", "get", readHTTP, outcomes091[:4]}}, consumers...)
+	streamReaders = append([]reader{{"stream", "consume", readStream, nil}}, consumers...)
+)
+
+func (g *generator) read() {
+	if q := pick(g, g.inputs...); q.kind == "stream" {
+		g.readStream(q)
+		return
+	}
+	q, r, count := pick(g, g.queues...), pick(g, readers...), 1+g.IntN(4)
+	if r.protocol == "stomp" {
+		count = all
+	} else if r.how == "get" && q.kind == "quorum" {
+		count = 1 // RabbitMQ requeues several in the order of random consumer tags
+	}
+	g.take(q, r, count, pick(g, r.outcomes...), pick(g, r.outcomes...))
+}
+
+func (g *generator) take(q queue, r reader, count int, outcomes ...string) {
+	g.add(fmt.Sprintf("%s up to %d of %s over %s, and %s", r.how, count, q.name, r.protocol, strings.Join(outcomes, ", ")), func(s *side) {
+		if n := min(count, s.depth(q.name)); n > 0 {
+			s.facts.noteMessages(r.protocol+" "+q.kind, r.read(s, reading{queue: q.name, count: n, outcomes: outcomes}))
+		}
+	})
+}
+
+// mark publishes a marker, and returns a reading that ends with it.
+func (g *generator) mark(to target) reading {
+	body := g.body("amqp091")
+	g.add(fmt.Sprintf("publish the marker %s to %v", show(body), to), func(s *side) {
+		s.facts.note("marker routed", s.routed(to, amqp.Publishing{Body: body, DeliveryMode: amqp.Persistent}))
+	})
+	return reading{to.key, all, string(body), []string{"abandon"}}
+}
+
+func (g *generator) readStream(q queue) {
+	r, whole := pick(g, streamReaders...), g.mark(target{key: q.name})
+	g.add("read "+q.name+" over "+r.protocol, func(s *side) { s.facts.noteMessages(r.protocol+" stream", r.read(s, whole)) })
+}
