@@ -98,6 +98,8 @@ func (b *broker) prepare(t *testing.T) {
 			s.put("users/"+user, object{"password": user, "tags": "management"})
 			s.put("permissions/%2F/"+user, may)
 		}
+		// RabbitMQ can stop its events for good if the last binding goes while another comes.
+		s.call("guest", "POST", "bindings/%2F/e/amq.rabbitmq.event/e/amq.fanout", object{"routing_key": "none"})
 		s.put("parameters/federation-upstream/down/up", object{"value": object{"uri": s.uri(upstream)}})
 		s.put("policies/down/federate", object{"pattern": `^amq\.topic$`, "apply-to": "exchanges", "definition": object{"federation-upstream": "up"}})
 	}))

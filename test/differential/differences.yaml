@@ -195,6 +195,14 @@
       why: the type is kept
       matches:
         - '^(amqp091|amqp10) \w+ from \S*bytes: "raw" => bytes"raw"$'
+    - subject: a binary or long id of 1.0 after a shovel over 0-9-1
+      rabbitmq: stays in `x-message-id` or `x-correlation-id`
+      brokerd: is the property again
+      why: readers look for it there
+      matches:
+        - '^amqp10 classic from amqp10\S*\.annotations\.:x-(message|correlation)-id: \S+ => -$'
+        - '^amqp10 classic from amqp10\S*\]\.(message|correlation)-id: - => ("i+"|bytes"\\x00\\xff")$'
+        - '^amqp10 classic from mqtt\S*\]\.correlation-id: - => bytes"\\x00\\xff"$'
     - subject: a body of several data sections
       rabbitmq: joined for other protocols
       brokerd: the encoded sections, with the type `amqp-1.0`
@@ -346,6 +354,9 @@
     - subject: '`priority` without `x-max-priority`'
       rabbitmq: 'two levels: two high messages (`priority` above 4) are delivered for each normal one'
       brokerd: 'ignored, unless the queue was declared with the setting `queue.quorum_priorities: two`, as in RabbitMQ mode ([8.4](behaviour.md#8-priorities)). Two differences then remain: message ages are compared in milliseconds, and a high message that is requeued to the back stays high'
+    - subject: order of several requeued messages, with a delivery limit
+      rabbitmq: that of the requeues
+      brokerd: the original one
     - subject: requeue without a delivery limit
       rabbitmq: to the back
       brokerd: 'to the original position; to the back with `queue.quorum_requeue: back`, which RabbitMQ mode sets ([11.12](behaviour.md#11-consuming))'
@@ -531,10 +542,10 @@
       matches:
         - '^http GET (overview|nodes|vhosts|queues|exchanges|connections|channels|consumers|federation-links)\S* (fields|as \w+ response)(\[0\])?\.\S+: - =>'
     - subject: empty values
-      rabbitmq: '`[]` for no policy, `""` for TLS fields without TLS, `{}` for an empty table of headers'
+      rabbitmq: '`[]` for no policy or no properties, `""` for TLS fields without TLS, `{}` for an empty table of headers'
       brokerd: '`{}`, `null`, omitted'
       matches:
-        - '^http .*\.effective_policy_definition: \[\] => \{\}$'
+        - '^http .*\.(effective_policy_definition|properties): \[\] => \{\}$'
         - '^http GET \S+ fields(\[0\])?\.(ssl|peer_cert)_\w+: string => <nil>$'
         - '^http .*\.properties\.headers: \{\} => -$'
     - subject: '`disk_reads`, `disk_writes` of the overview'
@@ -550,7 +561,7 @@
       rabbitmq: '64 bits'
       brokerd: '32 bits if they fit; they are compared by value'
       matches:
-        - '^amqp10 .*\.arguments\.\S+: long\(\d+\) => int\(\d+\)$'
+        - '^amqp10 .*\.arguments\.\S+: long\(-?\d+\) => int\(-?\d+\)$'
     - subject: publishing to a missing exchange
       rabbitmq: '404 `exchange_not_found`'
       brokerd: '404 that names the exchange, or 400 without the permission to write to it'
@@ -844,6 +855,9 @@
     - subject: QoS 2, shared subscriptions, retained messages under wildcards and on every node
       rabbitmq: missing
       brokerd: supported
+    - subject: '`+` in a filter, for a level with a dot from an MQTT client'
+      rabbitmq: does not match
+      brokerd: matches, as the specification says
     - subject: a clean session
       rabbitmq: has a queue
       brokerd: has none

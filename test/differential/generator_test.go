@@ -24,6 +24,9 @@ type generator struct {
 	sessions   []session
 	quorum     bool // it may use quorum queues
 	priorities bool // it has a queue with x-max-priority
+	// dots lets MQTT clients publish topics with dots. Otherwise they may subscribe with "+", which
+	// only on brokerd matches a level with a dot.
+	dots bool
 }
 
 type queue struct{ name, kind string }
@@ -41,7 +44,7 @@ func newGenerator(name string, seed uint64) *generator {
 // generate returns the program of a seed.
 func generate(seed uint64) *program {
 	g := newGenerator(fmt.Sprint("p", seed), seed)
-	g.quorum = g.oneIn(2)
+	g.quorum, g.dots = g.oneIn(2), seed%2 == 0
 	if g.oneIn(8) {
 		g.vhost = downstream
 		g.federate()
@@ -146,7 +149,11 @@ func (g *generator) publish() {
 	case q.kind == "stream" && g.oneIn(2):
 		g.publishStream(q.name)
 	case g.oneIn(4):
-		g.publishMQTT(g.topic(), n)
+		topic := g.topic()
+		if !g.dots {
+			topic = strings.ReplaceAll(topic, ".", "/")
+		}
+		g.publishMQTT(topic, n)
 	default:
 		var targets []target
 		for range n {

@@ -4,6 +4,7 @@ package differential
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -52,10 +53,24 @@ func (g *generator) read() {
 	q, r, count := pick(g, g.queues...), pick(g, readers...), 1+g.IntN(4)
 	if r.protocol == "stomp" {
 		count = all
-	} else if r.how == "get" && q.kind == "quorum" {
-		count = 1 // RabbitMQ requeues several in the order of random consumer tags
 	}
-	g.take(q, r, count, pick(g, r.outcomes...), pick(g, r.outcomes...))
+	first, second := pick(g, r.outcomes...), pick(g, r.outcomes...)
+	// RabbitMQ's quorum queues redeliver in the order of the requeues. That is the original order
+	// only if one consumer holds all messages, and requeues in one way.
+	if q.kind == "quorum" && r.how == "get" {
+		if count = 1; requeues(first) {
+			first = "reject"
+		}
+	} else if q.kind == "quorum" && (requeues(first) || requeues(second)) {
+		if count = all; requeues(first) && requeues(second) {
+			second = first
+		}
+	}
+	g.take(q, r, count, first, second)
+}
+
+func requeues(outcome string) bool {
+	return !slices.Contains([]string{"accept", "reject", "give up"}, outcome)
 }
 
 func (g *generator) take(q queue, r reader, count int, outcomes ...string) {

@@ -4,6 +4,7 @@ package differential
 
 import (
 	"fmt"
+	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -148,9 +149,15 @@ func (g *generator) bind() {
 
 // addSession adds an MQTT subscriber. An application may bind the queue of a persistent one.
 func (g *generator) addSession() {
-	m := g.subscribe(g.filter())
+	filter := func() string {
+		if f := g.filter(); !g.dots || !strings.Contains(f, "+") {
+			return f
+		}
+		return g.name + "/#"
+	}
+	m := g.subscribe(filter())
 	if g.sessions = append(g.sessions, m); !m.clean && m.qos == 1 {
-		g.bindQueue(m.queue(), pick(g, g.exchanges...), keyOf(g.filter()))
+		g.bindQueue(m.queue(), pick(g, g.exchanges...), keyOf(filter()))
 	}
 	g.publish()
 }
