@@ -547,7 +547,7 @@
       matches:
         - '^http .*\.(effective_policy_definition|properties): \[\] => \{\}$'
         - '^http GET \S+ fields(\[0\])?\.(ssl|peer_cert)_\w+: string => <nil>$'
-        - '^http .*\.properties\.headers: \{\} => -$'
+        - '^http .*\.properties(\.headers: \{\} => -|: - => \{\})$'
     - subject: '`disk_reads`, `disk_writes` of the overview'
       rabbitmq: messages
       brokerd: blocks that were loaded, and group commits
