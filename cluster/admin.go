@@ -5,9 +5,9 @@ import (
 	"context"
 	"hash/maphash"
 	"slices"
-	"sync"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // The operations in this file do not authorize their caller; the admin API does. They return
@@ -17,7 +17,7 @@ import (
 
 // nameLocks serializes this node's read-modify-write operations, such as setting a user's tags, so
 // that none undoes another. The locks are striped by name so that an import can run in parallel.
-type nameLocks [64]sync.Mutex
+type nameLocks [64]tasks.Mutex
 
 var nameSeed = maphash.MakeSeed()
 
