@@ -1,0 +1,76 @@
+package simulation
+
+import amqp10 "github.com/Azure/go-amqp"
+
+func openSession(s *socket, vhost string) (*amqp10.Session, error) {
+	c, err := amqp10.NewConn(s.ctx, s, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(user, user), HostName: "vhost:" + vhost})
+	if err != nil {
+		return nil, err
+	}
+	return c.NewSession(s.ctx, nil)
+}
+
+func (p *publisher) dial10(s *socket) (sender, error) {
+	session, err := openSession(s, p.lane.source())
+	if err != nil {
+		return nil, err
+	}
+	link, err := session.NewSender(s.ctx, "", nil)
+	return func(batch []*publish, answer func(int, outcome)) (err error) {
+		receipts := make([]amqp10.SendReceipt, len(batch))
+		for i, m := range batch {
+			if receipts[i], err = link.SendWithReceipt(s.ctx, &amqp10.Message{
+				Header:                &amqp10.MessageHeader{Durable: true, Priority: m.priority, TTL: m.ttl},
+				Properties:            &amqp10.MessageProperties{To: new("/exchanges/" + p.lane.entry() + "/" + m.key)},
+				Annotations:           amqp10.Annotations{"x-delay": m.delay.Milliseconds()},
+				ApplicationProperties: map[string]any{dedupHeader: m.id},
+				Data:                  [][]byte{m.body()},
+			}, nil); err != nil {
+				return err
+			}
+		}
+		for i, r := range receipts {
+			state, err := r.Wait(s.ctx)
+			if err != nil {
+				return err
+			}
+			_, failed := state.(*amqp10.StateRejected) // as in 0-9-1, an unroutable message is confirmed
+			answer(i, confirmedIf(!failed))
+		}
+		return nil
+	}, err
+}
+
+func (s *subscription) receive10() error {
+	ctx := s.socket.ctx
+	session, err := openSession(s.socket, s.vhost)
+	if err != nil {
+		return err
+	}
+	options := &amqp10.ReceiverOptions{Credit: int32(s.record.prefetch)}
+	if s.lane.has(stream) {
+		options.Filters = []amqp10.LinkFilter{amqp10.NewLinkFilter("rabbitmq:stream-offset-spec", 0, uint64(s.next))}
+	}
+	link, err := session.NewReceiver(ctx, "/queues/"+s.queue, options)
+	if err != nil {
+		return err
+	}
+	for {
+		m, err := link.Receive(ctx, nil)
+		if err != nil {
+			return err
+		}
+		d := &delivery{marked: m.Header != nil && !m.Header.FirstAcquirer && !s.lane.has(stream)}
+		d.offset, _ = m.Annotations["x-stream-offset"].(int64)
+		s.note(m.GetData(), d)
+		s.hold(d, func(o outcome) error {
+			switch o {
+			case requeued:
+				return link.ModifyMessage(ctx, m, &amqp10.ModifyMessageOptions{DeliveryFailed: true, Annotations: amqp10.Annotations{"x-opt-by": s.name}})
+			case rejected:
+				return link.RejectMessage(ctx, m, nil)
+			}
+			return link.AcceptMessage(ctx, m)
+		})
+	}
+}

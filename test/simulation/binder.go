@@ -1,0 +1,119 @@
+package simulation
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+)
+
+const (
+	binderVHost    = "bindings"
+	binderExchange = "amq.direct"
+)
+
+// changeBindings binds new keys through random nodes, and unbinds half of them again. After each
+// answer, all founders that are not cut off must route by the change.
+func (w *world) changeBindings() {
+	var probes []chan probe
+	var all sync.WaitGroup
+	defer all.Wait()
+	for _, n := range w.members() {
+		c := make(chan probe)
+		probes = append(probes, c)
+		all.Go(func() { w.probeRoutes(n, c) })
+	}
+	w.bindings = map[string]bool{}
+	for rng := w.random(binderVHost); pause(w.publishing, upTo(rng, 2*time.Second)); {
+		p, n := probe{fmt.Sprint(w.now()), rng.IntN(2) == 0}, pick(rng, w.members()...)
+		all.Go(func() { // a node without a majority takes long to refuse
+			if w.changeBinding(n, p) != nil {
+				return
+			}
+			w.locked(func() { w.bindings[p.key] = p.bound })
+			for _, c := range probes {
+				select {
+				case c <- p:
+				default:
+				}
+			}
+		})
+	}
+}
+
+type probe struct {
+	key   string
+	bound bool
+}
+
+func (w *world) changeBinding(n *testcluster.Node, p probe) error {
+	return w.withChannel(n, func(ch channel) error {
+		if err := ch.QueueBind(mainQueue, p.key, binderExchange, false, nil); err != nil || p.bound {
+			return err
+		}
+		return ch.QueueUnbind(mainQueue, p.key, binderExchange, nil)
+	})
+}
+
+func (w *world) withChannel(n *testcluster.Node, f func(channel) error) error {
+	s, err := w.dial(n.AMQP())
+	if err != nil {
+		return err
+	}
+	defer s.cancel()
+	ch, err := openChannel(s, binderVHost)
+	if err != nil {
+		return err
+	}
+	return f(ch)
+}
+
+// probeRoutes keeps a channel open, so that a probe follows its change at once.
+func (w *world) probeRoutes(n *testcluster.Node, probes <-chan probe) {
+	for pause(w.publishing, reconnectPause) {
+		_ = w.withChannel(n, func(ch channel) (err error) {
+			returns := ch.NotifyReturn(make(chan amqp.Return, 1))
+			for err = ch.Confirm(false); err == nil; {
+				select {
+				case p := <-probes:
+					err = w.probeRoute(n, ch, returns, p)
+				case <-w.publishing.Done():
+					return nil
+				}
+			}
+			return err
+		})
+	}
+}
+
+func (w *world) probeRoute(n *testcluster.Node, ch channel, returns chan amqp.Return, p probe) error {
+	from := w.now()
+	confirm, err := ch.PublishWithDeferredConfirm(binderExchange, p.key, true, false, amqp.Publishing{})
+	if err != nil || !confirm.Wait() {
+		return amqp.ErrClosed
+	}
+	routed, cutOff := len(returns) == 0, false
+	if !routed {
+		<-returns
+	}
+	if w.locked(func() { cutOff = w.during(span{from, from}, isolate, cutLink) }); routed != p.bound && !cutOff {
+		w.violate("stale", "%s at %v: key %s is bound: %t, but routed: %t", n.Name, from, p.key, p.bound, routed)
+	}
+	return nil
+}
+
+// checkBindings requires that every answered change has lasted.
+func (w *world) checkBindings() {
+	r, err := w.admin().ListBindings(w.call(), &adminv1.ListBindingsRequest{Vhost: binderVHost, PageSize: 1000})
+	w.require("metadata", err)
+	for key, want := range w.bindings {
+		if want != slices.ContainsFunc(r.GetBindings(), func(b *adminv1.Binding) bool { return b.GetRoutingKey() == key }) {
+			w.violate("metadata", "the last change of the binding %s is lost", key)
+		}
+	}
+}

@@ -1,0 +1,69 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+)
+
+// user is the name and the password of all clients.
+const user = "app"
+
+// client is what publishers and consumers have in common.
+type client struct {
+	*world
+	lane *lane
+	kind part
+	name string
+	rng  *rand.Rand
+}
+
+func (w *world) newClient(l *lane, kind part, role string) client {
+	name := l.vhost + "/" + role
+	return client{w, l, kind, name, w.random(name)}
+}
+
+const reconnectPause = 700 * time.Millisecond // at most
+
+// reconnect calls serve with connections to random nodes until ctx ends.
+func (c *client) reconnect(ctx context.Context, serve func(*socket, *connection) error) {
+	for count := 1; ctx.Err() == nil; count++ {
+		n := pick(c.rng, c.members()...)
+		if s, err := c.dial(c.address(n)); err == nil {
+			record := &connection{span: c.begin(), name: fmt.Sprint(c.name, ".", count), client: c.kind, node: n.Name}
+			c.locked(func() { c.lane.connections = append(c.lane.connections, record) })
+			if err = serve(s, record); c.serving.Err() != nil || errors.Is(err, errLeft) {
+				err = nil
+			}
+			s.cancel()
+			c.locked(func() { record.to, record.err = c.now(), err })
+		}
+		pause(ctx, upTo(c.rng, reconnectPause))
+	}
+}
+
+var errLeft = errors.New("the client has left")
+
+func (c *client) address(n *testcluster.Node) string {
+	switch c.kind {
+	case publishSTOMP, consumeSTOMP:
+		return n.STOMP()
+	case publishStream, consumeStream:
+		return n.Stream()
+	case publishQoS1, publishQoS2, mqttSession, mqttShared, mqttClean:
+		return n.MQTT()
+	}
+	return n.AMQP()
+}
+
+func (w *world) dial(address string) (*socket, error) {
+	nc, err := w.cluster.Dial(w.serving, address)
+	if err != nil {
+		return nil, err
+	}
+	return newSocket(w.serving, nc), nil
+}

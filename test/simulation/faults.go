@@ -1,0 +1,163 @@
+package simulation
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+)
+
+// playEvents returns when all events are over and their faults are mended.
+func (w *world) playEvents() {
+	start := time.Now()
+	var all sync.WaitGroup
+	for _, track := range tracks {
+		all.Go(func() {
+			for _, e := range w.Events {
+				if track.has(e.Part) {
+					time.Sleep(time.Until(start.Add(e.At)))
+					w.play(e)
+				}
+			}
+		})
+	}
+	time.Sleep(eventsEnd)
+	all.Wait()
+}
+
+// record adds what f does to the history.
+func (w *world) record(p part, detail string, f func() error) error {
+	i := &incident{span: w.begin(), part: p, detail: detail}
+	w.locked(func() { w.incidents = append(w.incidents, i) })
+	err := f()
+	w.locked(func() { i.to, i.err = w.now(), err })
+	return err
+}
+
+// claim returns up to count members that no other event starts or stops until release is called.
+func (w *world) claim(first, count int) (nodes []*testcluster.Node, release func()) {
+	w.Lock()
+	defer w.Unlock()
+	for i := range w.nodes {
+		if n := w.nodes[(first+i)%len(w.nodes)]; !w.claimed[n] && len(nodes) < count {
+			nodes, w.claimed[n] = append(nodes, n), true
+		}
+	}
+	return nodes, func() {
+		for _, n := range nodes {
+			w.locked(func() { delete(w.claimed, n) })
+		}
+	}
+}
+
+func (w *world) play(e event) {
+	if operations.has(e.Part) {
+		w.operate(e)
+		return
+	}
+	nodes := w.members()
+	if !nodeFaults.has(e.Part) {
+		a, b := nodes[e.Node%len(nodes)], nodes[(e.Node+1)%len(nodes)]
+		_ = w.record(e.Part, a.Name+" "+b.Name, func() error { w.disturbLinks(e, a, b); return nil })
+		return
+	}
+	count := 1
+	if e.Part == killAll || e.Part == blackout || e.Part == damage {
+		count = len(nodes)
+	}
+	victims, release := w.claim(e.Node, count)
+	defer release()
+	var all sync.WaitGroup
+	for i, n := range victims {
+		all.Go(func() {
+			if err := w.record(e.Part, n.Name, func() error { return w.disturbNode(e, n, i) }); err != nil {
+				w.violate("process", "%s of %s: %v", e.Part, n.Name, err)
+			}
+		})
+	}
+	all.Wait()
+}
+
+func (w *world) disturbLinks(e event, a, b *testcluster.Node) {
+	defer w.healLinks()
+	switch rng := w.random(e); e.Part {
+	case isolate:
+		w.cluster.Isolate(a)
+		w.outage(e, a, 0)
+		return
+	case cutLink:
+		w.cluster.Cut(a, b)
+	case resetLink:
+		w.cluster.Reset(a, b)
+		return
+	case slowLink:
+		w.cluster.Slow(a, b, upTo(rng, 150*time.Millisecond))
+	case clockJump:
+		w.cluster.JumpClock(pick(rng, -time.Hour, -3*time.Second, 3*time.Second, 20*time.Minute))
+	}
+	time.Sleep(e.For)
+}
+
+func (w *world) healLinks() {
+	w.cluster.Heal()
+	nodes := w.members()
+	for i, a := range nodes {
+		for _, b := range nodes[:i] {
+			w.cluster.Slow(a, b, w.Latency)
+		}
+	}
+}
+
+func (w *world) mendDisk(n *testcluster.Node) {
+	n.MendDisk()
+	n.SlowDisk(w.Latency)
+}
+
+// stallTime is how long a disk hangs until its node must have noticed.
+const stallTime = 10 * time.Second
+
+func (w *world) disturbNode(e event, n *testcluster.Node, rank int) error {
+	switch e.Part {
+	case damage:
+		return w.damage(e, n, rank)
+	case slowDisk:
+		n.SlowDisk(upTo(w.random(e), 150*time.Millisecond))
+		time.Sleep(e.For)
+		w.mendDisk(n)
+		return nil
+	case hungDisk:
+		n.HangDisk()
+		w.outage(e, n, stallTime)
+		w.mendDisk(n)
+		return nil
+	case kill, killAll:
+		n.Kill()
+	case powerCut, blackout:
+		n.PowerCut()
+	case restart:
+		if err := n.Stop(); err != nil {
+			return fmt.Errorf("stop: %w", err)
+		}
+	}
+	w.outage(e, n, 0)
+	return n.Start()
+}
+
+// outage waits for the length of e. After the given time, no member may report a healthy cluster.
+func (w *world) outage(e event, victim *testcluster.Node, unnoticed time.Duration) {
+	ctx, cancel := context.WithTimeout(w.serving, e.For)
+	defer cancel()
+	if rng := w.random(e); pause(ctx, unnoticed+upTo(rng, max(e.For-unnoticed, time.Second))) {
+		asked := pick(rng, without(w.members(), victim)...)
+		r, _ := asked.Admin().CheckHealth(ctx, &adminv1.CheckHealthRequest{})
+		var bridged bool // an isolated node may have left, or a new one may relay its traffic
+		w.locked(func() { bridged = e.Part == isolate && w.during(span{w.now() - e.For, w.now()}, join, leave) })
+		if r.GetOk() && !bridged {
+			w.violate("health", "%s reports health at %v, during %s of %s", asked.Name, w.now(), e.Part, victim.Name)
+		}
+	}
+	<-ctx.Done()
+}

@@ -1,0 +1,204 @@
+package simulation
+
+import (
+	"math/rand/v2"
+	"net/url"
+	"time"
+)
+
+// A lane is a virtual host with its clients. Messages take this way, without the steps in brackets
+// that the lane lacks:
+//
+//	[entry exchange] -> [amq.topic of the upstream vhost -> link] -> amq.topic -> queue -> [dead letters]
+type lane struct {
+	parts
+	vhost string
+
+	// The history's lock guards the rest. Each list is in the order of the records' starts.
+	connections []*connection
+	publishes   []*publish
+	deliveries  []*delivery
+	letters     []*delivery
+	restored    []*delivery // from the restored copy of the queue
+	reread      []*delivery // from a stream, in the end
+}
+
+// Names within a lane.
+const (
+	mainQueue     = "main"
+	letterQueue   = "letters"
+	entryExchange = "entry"
+	topicExchange = "amq.topic"
+	subscriberID  = "subscriber"
+)
+
+// The values of a lane's features. A policy change doubles some of them.
+const (
+	lengthLimit   = 10
+	lifetime      = 2 * time.Second
+	delayTime     = 1500 * time.Millisecond
+	leaseTime     = time.Second
+	retryTime     = 300 * time.Millisecond
+	retentionTime = 4 * time.Second
+	failureLimit  = 2
+)
+
+// source returns the virtual host of the publishers.
+func (l *lane) source() string {
+	if l.has(links...) {
+		return l.vhost + "-upstream"
+	}
+	return l.vhost
+}
+
+// entry returns the exchange of the publishers whose protocol lets them choose one.
+func (l *lane) entry() string {
+	if l.has(delays, dedupExchange) {
+		return entryExchange
+	}
+	return topicExchange
+}
+
+// queue returns the name of the lane's queue. A clean MQTT session has none.
+func (l *lane) queue() string {
+	switch {
+	case l.has(mqttSession):
+		return "mqtt-subscription-" + subscriberID + "0qos1"
+	case l.has(mqttShared):
+		return "mqtt-shared-group/" + l.topic(keyPrefix) + "+"
+	}
+	return mainQueue
+}
+
+// object is an entry of a definitions file.
+type object = map[string]any
+
+// settings returns the keys of the queue's policy, with its limits multiplied by scale.
+func (l *lane) settings(scale int64) object {
+	s := object{}
+	set := func(p part, key string, value any) {
+		if l.has(p) {
+			s[key] = value
+		}
+	}
+	for _, p := range limits {
+		set(p, "overflow", p)
+		set(p, "max-length", scale*lengthLimit)
+	}
+	set(queueTTL, "message-ttl", scale*lifetime.Milliseconds())
+	set(deadLetters, "dead-letter-exchange", "amq.fanout")
+	set(atLeastOnce, "dead-letter-strategy", atLeastOnce)
+	set(deliveryLimit, "delivery-limit", scale*failureLimit)
+	set(delayedRetry, "delayed-retry-type", "all")
+	set(delayedRetry, "delayed-retry-min", scale*retryTime.Milliseconds())
+	set(groups, "group-by", "routing-key")
+	set(leases, "ack-lease", scale*leaseTime.Milliseconds())
+	set(retention, "max-age", (time.Duration(scale) * retentionTime).String())
+	set(federatedQueue, "federation-upstream", "upstream")
+	for _, p := range queues {
+		set(p, "dispatch", []string{"round-robin", "least-busy"}[scale-1])
+	}
+	s["max-length-bytes"] = scale << 30 // no policy may be empty
+	return s
+}
+
+const queuePattern = "^(" + mainQueue + "$|mqtt-)"
+
+// definitions is a definitions file.
+type definitions map[string][]object
+
+func (d definitions) add(section, vhost, name string, o object) {
+	o["vhost"], o["name"] = vhost, name
+	d[section] = append(d[section], o)
+}
+
+func (d definitions) vhost(name string) {
+	d["vhosts"] = append(d["vhosts"], object{"name": name})
+	d["permissions"] = append(d["permissions"], object{"vhost": name, "user": user, "configure": ".*", "write": ".*", "read": ".*"})
+}
+
+func (d definitions) bind(vhost, source, key, kind, destination string) {
+	d["bindings"] = append(d["bindings"], object{"vhost": vhost, "source": source, "routing_key": key, "destination_type": kind, "destination": destination})
+}
+
+func (d definitions) queue(vhost, name, exchange string, arguments object) {
+	d.add("queues", vhost, name, object{"durable": true, "arguments": arguments})
+	d.bind(vhost, exchange, keyPrefix+"*", "queue", name)
+}
+
+// define adds all that the lane needs, apart from MQTT sessions. Remote links use the addresses.
+func (l *lane) define(d definitions, rng *rand.Rand, addresses []string) {
+	letterType, entryType, linkType := pick(rng, queues...), pick(rng, queues...), pick(rng, queues...)
+	d.vhost(l.vhost)
+	d.add("policies", l.vhost, mainQueue, object{"pattern": queuePattern, "apply-to": "queues", "definition": l.settings(1)})
+	if !l.has(mqttSinks...) {
+		arguments := deduplication(l.has(dedupQueue), object{"x-queue-type": l.among(sinks)[0]})
+		if l.has(priorities) {
+			arguments["x-max-priority"] = 2
+		}
+		if l.has(singleActive) {
+			arguments["x-single-active-consumer"] = true
+		}
+		d.queue(l.vhost, mainQueue, topicExchange, arguments)
+	}
+	if l.has(deadLetters) {
+		d.queue(l.vhost, letterQueue, "amq.fanout", object{"x-queue-type": letterType})
+	}
+	if l.has(links...) {
+		l.defineLink(d, linkType, addresses)
+	}
+	if l.entry() == entryExchange {
+		kind, arguments := "fanout", deduplication(l.has(dedupExchange), object{"x-queue-type": entryType})
+		if l.has(delays) {
+			kind, arguments["x-delayed-type"] = "x-delayed-message", kind
+		}
+		d.add("exchanges", l.source(), entryExchange, object{"type": kind, "durable": true, "arguments": arguments})
+		d.bind(l.source(), entryExchange, "", "exchange", topicExchange)
+	}
+	quotas := object{}
+	if l.has(rateQuota) {
+		quotas["max-publish-rate"] = 20
+	}
+	if l.has(bytesQuota) {
+		quotas["max-stored-bytes"] = 8 << 10
+	}
+	if len(quotas) > 0 {
+		d.add("parameters", l.vhost, "limits", object{"component": "vhost-limits", "value": quotas})
+	}
+}
+
+func deduplication(on bool, arguments object) object {
+	if on {
+		arguments["x-message-deduplication"], arguments["x-deduplication-header"], arguments["x-cache-size"] = true, dedupHeader, 10_000
+	}
+	return arguments
+}
+
+func (l *lane) defineLink(d definitions, queueType part, addresses []string) {
+	uris := func(vhost string) (list []string) {
+		if !l.has(remoteLink) {
+			return []string{"amqp:///" + vhost}
+		}
+		for _, a := range addresses {
+			list = append(list, (&url.URL{Scheme: "amqp", User: url.UserPassword(user, user), Host: a, Path: vhost}).String())
+		}
+		return list
+	}
+	d.vhost(l.source())
+	if l.has(queueShovel, federatedQueue) {
+		d.queue(l.source(), mainQueue, topicExchange, object{"x-queue-type": queueType})
+	}
+	if l.has(federation) {
+		d.add("policies", l.vhost, "federate", object{"pattern": topicExchange, "apply-to": "exchanges", "definition": object{"federation-upstream": "upstream"}})
+	}
+	component, link := "shovel", object{"src-uri": uris(l.source()), "dest-uri": uris(l.vhost), "dest-exchange": topicExchange}
+	switch {
+	case l.has(queueShovel):
+		link["src-queue"] = mainQueue
+	case l.has(exchangeShovel):
+		link["src-exchange"], link["src-exchange-key"] = topicExchange, "#"
+	default:
+		component, link = "federation-upstream", object{"uri": uris(l.source()), "queue-type": queueType}
+	}
+	d.add("parameters", l.vhost, "upstream", object{"component": component, "value": link})
+}

@@ -1,0 +1,146 @@
+package simulation
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/test/kit/testmqtt"
+)
+
+// topic returns the MQTT topic that has this routing key.
+func (l *lane) topic(key string) string {
+	topic := strings.ReplaceAll(key, ".", "/")
+	if l.has(dottedTopics) {
+		return strings.Replace(topic, "/", ".", 1)
+	}
+	return topic
+}
+
+// openMQTT connects. A client that resumes must find its session.
+func (c *client) openMQTT(s *socket, vhost, id string, resumes bool, properties mq.Properties) (*testmqtt.Client, error) {
+	persistent := c.kind != publishQoS1 && c.kind != mqttClean
+	if persistent {
+		properties = properties.AddNumber(mq.SessionExpiry, 86400)
+	}
+	conn, err := testmqtt.Connect(s, mq.Connect{Version: mq.V5, ClientID: []byte(id), User: []byte(vhost + ":" + user), Password: []byte(user), Properties: properties})
+	if err == nil && persistent && resumes && !conn.Connack.SessionPresent {
+		c.violate("lost", "the session of %s at %v", c.name, c.now())
+	}
+	return conn, err
+}
+
+// packetID repeats soon, but not within a batch.
+func packetID(m *publish) uint16 {
+	if m.serial <= backlogBatch {
+		return uint16(m.serial)
+	}
+	return uint16(1 + m.serial%8)
+}
+
+func (p *publisher) dialMQTT(s *socket) (sender, error) {
+	c, err := p.openMQTT(s, p.lane.source(), string(p.kind), p.connected, nil)
+	if err != nil {
+		return nil, err
+	}
+	p.connected = true
+	for _, id := range sorted(p.unreleased) {
+		err = cmp.Or(err, c.Send(mq.Ack{Type: mq.TypePubrel, ID: id}.Append(nil, c.Version)))
+	}
+	qos := map[part]uint8{publishQoS1: 1, publishQoS2: 2}[p.kind]
+	return func(batch []*publish, answer func(int, outcome)) error {
+		var b []byte
+		for _, m := range batch {
+			properties := mq.Properties{}.Add(mq.Property{ID: mq.UserProperty, Name: []byte(dedupHeader), Data: []byte(m.id)})
+			if m.ttl > 0 {
+				properties = properties.AddNumber(mq.MessageExpiry, uint32(m.ttl.Seconds()))
+			}
+			b = (&mq.Publish{ID: packetID(m), Dup: qos == 2 && len(p.pending) > 0,
+				Message: mq.Message{Topic: []byte(p.lane.topic(m.key)), Payload: m.body(), QoS: qos, Properties: properties}}).Append(b, c.Version)
+		}
+		return cmp.Or(c.Send(b), p.awaitMQTT(c, batch, answer))
+	}, cmp.Or(err, p.awaitMQTT(c, nil, nil))
+}
+
+// awaitMQTT reads until the batch is answered and all packet ids are free.
+func (p *publisher) awaitMQTT(c *testmqtt.Client, batch []*publish, answer func(int, outcome)) error {
+	for left := len(batch); left > 0 || len(p.unreleased) > 0; {
+		var a mq.Ack
+		packet, err := c.Next()
+		if err := cmp.Or(err, a.Parse(packet, c.Version)); err != nil {
+			return err
+		}
+		if a.Type == mq.TypePubcomp {
+			delete(p.unreleased, a.ID)
+			continue
+		}
+		i := slices.IndexFunc(batch, func(m *publish) bool { return packetID(m) == a.ID })
+		if left--; i < 0 {
+			return fmt.Errorf("got %+v", a)
+		}
+		if answer(i, confirmedIf(!a.Reason.Failed())); a.Type == mq.TypePubrec && !a.Reason.Failed() {
+			p.unreleased[a.ID] = true
+			_ = c.Send(mq.Ack{Type: mq.TypePubrel, ID: a.ID}.Append(nil, c.Version)) // the next read fails too
+		}
+	}
+	return nil
+}
+
+func (s *subscription) filter() string {
+	switch filter := s.lane.topic(keyPrefix) + "+"; {
+	case s.kind == mqttShared:
+		return "$share/group/" + filter
+	case s.lane.has(addedBinding):
+		return "other"
+	default:
+		return filter
+	}
+}
+
+func (s *subscription) receiveMQTT() error {
+	c, err := s.openMQTT(s.socket, s.vhost, s.id, s.subscribed.Load(), mq.Properties{}.AddNumber(mq.ReceiveMaximum, uint32(s.record.prefetch)))
+	if err != nil {
+		return err
+	}
+	if !c.Connack.SessionPresent {
+		s.unreleased = map[uint16]bool{}
+		request := mq.Subscribe{Type: mq.TypeSubscribe, ID: 1}
+		request.Add(s.filter(), 2)
+		err = c.Send(request.Append(nil, c.Version))
+	}
+	for err == nil {
+		var p mq.Packet
+		if p, err = c.Next(); err == nil {
+			err = s.handleMQTT(c, p)
+		}
+	}
+	return err
+}
+
+func (s *subscription) handleMQTT(c *testmqtt.Client, p mq.Packet) error {
+	var m mq.Publish
+	var a mq.Ack
+	var granted mq.Suback
+	switch {
+	case p.Type == mq.TypeSuback && granted.Parse(p, c.Version) == nil:
+		s.subscribed.Store(true)
+		return testmqtt.Failure(mq.Reason(granted.Reasons[0]), granted.Properties)
+	case p.Type == mq.TypePubrel && a.Parse(p, c.Version) == nil:
+		delete(s.unreleased, a.ID)
+		return c.Send(mq.Ack{Type: mq.TypePubcomp, ID: a.ID}.Append(nil, c.Version))
+	case p.Type == mq.TypePublish && m.Parse(p, c.Version) == nil && m.QoS > 0:
+		// An application sees no mark with QoS 2, and has a message as soon as it arrives.
+		d := &delivery{marked: m.Dup && m.QoS == 1}
+		if !s.unreleased[m.ID] || m.QoS == 1 {
+			s.note(m.Payload, d)
+		}
+		s.unreleased[m.ID] = m.QoS == 2
+		s.hold(d, func(outcome) error {
+			return c.Send(mq.Ack{Type: mq.TypePublish + mq.Type(m.QoS), ID: m.ID}.Append(nil, c.Version))
+		})
+		return nil
+	}
+	return fmt.Errorf("got %v %.60q", p.Type, p.Body)
+}

@@ -1,0 +1,168 @@
+package simulation
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/brokerd/brokerd/admin/backup"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+)
+
+// operate does what an operator does. A request may fail only because of another event.
+func (w *world) operate(e event) {
+	rng, nodes := w.random(e), w.members()
+	n := nodes[e.Node%len(nodes)]
+	attempt := func(detail string, f func() error) {
+		from := w.now()
+		var excused bool
+		w.locked(func() { excused = w.disturbed(span{from, from}) })
+		err := w.record(e.Part, detail+" through "+n.Name, f)
+		w.locked(func() { excused = excused || w.during(span{from, w.now()}, slices.Concat(nodeFaults, linkFaults)...) })
+		if err != nil && !excused {
+			w.violate("operation", "%s %s at %v: %v", e.Part, detail, from, err)
+		}
+	}
+	switch e.Part {
+	case move, convert:
+		r, _ := n.Admin().ListQueues(w.call(), &adminv1.ListQueuesRequest{}) // the node may be down
+		var all sync.WaitGroup
+		for _, q := range r.GetQueues() {
+			if change := w.changeOf(e.Part, n.Admin(), q, rng); change != nil {
+				all.Go(func() { attempt(q.GetVhost()+"/"+q.GetName(), change) })
+				time.Sleep(upTo(rng, 300*time.Millisecond))
+			}
+		}
+		all.Wait()
+	case policyChange:
+		for _, l := range w.lanes {
+			attempt(l.vhost, func() error {
+				return failure(n.Admin().PutPolicy(w.call(), &adminv1.PutPolicyRequest{Policy: &adminv1.Policy{
+					Vhost: l.vhost, Name: mainQueue, Pattern: queuePattern, ApplyTo: "queues", Definition: string(toJSON(l.settings(pick[int64](rng, 1, 2, 2))))}}))
+			})
+		}
+	case lull:
+		attempt("", func() error {
+			w.locked(func() { w.lullEnd = w.now() + lullTime })
+			time.Sleep(lullTime)
+			return nil
+		})
+	case backUp:
+		attempt("", func() error { return w.backUp(n) })
+	case drain:
+		attempt("", func() error { return w.drain(n, e.For) })
+	case join:
+		w.join()
+	case leave:
+		if len(nodes) == startNodes {
+			w.join()
+		}
+		w.leave(e)
+	}
+}
+
+const lullTime = 14 * time.Second
+
+func (w *world) lullLeft() (d time.Duration) {
+	w.locked(func() { d = max(0, w.lullEnd-w.now()) })
+	return d
+}
+
+func failure[T any](_ T, err error) error { return err }
+
+// changeOf returns the request that moves or converts q, or nil if there is none.
+func (w *world) changeOf(p part, admin *testcluster.Admin, q *adminv1.Queue, rng *rand.Rand) func() error {
+	vhost, name, kind := q.GetVhost(), q.GetName(), part(q.GetType())
+	switch {
+	case p == convert && (kind == stream || vhost == binderVHost || w.Lanes[vhost].has(atLeastOnce) && name == mainQueue):
+		return nil
+	case p == convert:
+		return func() error {
+			return failure(admin.ConvertQueue(w.call(), &adminv1.ConvertQueueRequest{Vhost: vhost, Name: name, Type: string(without(queues, kind)[0])}))
+		}
+	case kind == classic:
+		to := pick(rng, w.members()...).Name
+		return func() error {
+			return failure(admin.MoveQueue(w.call(), &adminv1.MoveQueueRequest{Vhost: vhost, Name: name, Node: to}))
+		}
+	}
+	to := pick(rng, q.GetMembers()...)
+	return func() error {
+		return failure(admin.TransferLeadership(w.call(), &adminv1.TransferLeadershipRequest{Vhost: vhost, Name: name, Node: to}))
+	}
+}
+
+// backUp makes a backup, which is incremental after the first.
+func (w *world) backUp(n *testcluster.Node) error {
+	dir, from := w.t.TempDir(), w.now()
+	if _, err := backup.Create(w.call(), n.Admin(), dir, backup.CreateOptions{Since: w.backup}); err != nil {
+		return err
+	}
+	b, err := backup.Open(dir)
+	if err == nil {
+		err = b.Verify(w.call(), func(int, int) {})
+	}
+	if err != nil {
+		w.violate("backup", "%v", err)
+	}
+	w.locked(func() { w.backup, w.saved = b, span{from, w.now()} })
+	return err
+}
+
+func (w *world) drain(n *testcluster.Node, length time.Duration) error {
+	service := n.Admin()
+	steps, err := service.DrainNode(w.call(), &adminv1.DrainNodeRequest{})
+	for err == nil {
+		_, err = steps.Recv()
+	}
+	if errors.Is(err, io.EOF) {
+		err = nil
+		time.Sleep(length)
+	}
+	return cmp.Or(err, eventually(func() error { return failure(service.ResumeNode(w.call(), &adminv1.ResumeNodeRequest{})) }))
+}
+
+const maxNodes = 5
+
+func (w *world) join() {
+	if len(w.members()) == maxNodes {
+		return
+	}
+	if err := w.record(join, "", func() error {
+		n, err := w.cluster.Add()
+		if err != nil {
+			err = eventually(n.Start) // as a service manager does
+		}
+		w.locked(func() { w.nodes = append(slices.Clip(w.nodes), n) })
+		return err
+	}); err != nil {
+		w.violate("operation", "join: %v", err)
+	}
+}
+
+// leave repeats the request until the node is gone. The first node stays, because remote links know
+// only the addresses of the founders.
+func (w *world) leave(e event) {
+	claimed, release := w.claim(e.Node, 1)
+	defer release()
+	if len(claimed) == 0 || claimed[0] == w.members()[0] {
+		return
+	}
+	n := claimed[0]
+	if err := w.record(leave, n.Name, func() error {
+		err := eventually(func() error {
+			err := failure(n.Admin().LeaveCluster(w.call(), &adminv1.LeaveClusterRequest{}))
+			r, _ := w.admin().ListNodes(w.call(), &adminv1.ListNodesRequest{})
+			return unless(err == nil || len(r.GetNodes()) == len(w.members())-1, "%w", err)
+		})
+		w.locked(func() { w.nodes = without(w.nodes, n) })
+		return cmp.Or(err, n.Stop())
+	}); err != nil {
+		w.violate("operation", "leave of %s: %v", n.Name, err)
+	}
+}

@@ -1,0 +1,46 @@
+//go:build planted
+
+package simulation
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/brokerd/brokerd/internal/planted"
+)
+
+// plantedSeeds is so far above what a fault needs that chance cannot fail the test.
+const plantedSeeds = 80
+
+// TestFindsPlanted requires that random scenarios around each fault break the rule that it should.
+func TestFindsPlanted(t *testing.T) {
+	for fault, c := range map[planted.Fault]struct {
+		focus parts
+		rules []string
+	}{
+		planted.ConfirmEarly:     {parts{classic, killAll}, []string{"lost"}},
+		planted.ApplyEarly:       {parts{isolate}, []string{"stale", "metadata"}},
+		planted.CommitEarly:      {parts{quorum, isolate}, []string{"lost"}},
+		planted.ForgetHolders:    {parts{groups, move}, []string{"shared", "order"}},
+		planted.ResumeAtEnd:      {parts{stream, kill}, []string{"gap", "lost"}},
+		planted.ForgetIDs:        {parts{mqttSession, publishQoS2}, []string{"repeat", "lost"}},
+		planted.ServeEarly:       {parts{quorum, kill}, []string{"lost", "repeat", "stuck", "health"}},
+		planted.TrustTail:        {parts{stream, damage}, []string{"lost", "changed"}},
+		planted.UnsyncedSegments: {parts{stream, lull, blackout}, []string{"lost", "health"}},
+		planted.ForgetEmpty:      {parts{retention, lull, killAll}, []string{"lost", "stuck", "changed"}},
+	} {
+		t.Run(string(fault), func(t *testing.T) {
+			t.Parallel()
+			for seed := range uint64(plantedSeeds) {
+				r := simulate(t, newScenario(seed+1, c.focus), "", planted.Variable+"="+string(fault))
+				if len(r.Violations) > 0 {
+					t.Logf("seed %d: %.300s", seed+1, r.Violations[0])
+				}
+				if slices.ContainsFunc(c.rules, r.breaks) {
+					return
+				}
+			}
+			t.Errorf("%d seeds broke none of the rules %v", plantedSeeds, c.rules)
+		})
+	}
+}

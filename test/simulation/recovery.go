@@ -1,0 +1,123 @@
+package simulation
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/brokerd/brokerd/admin/backup"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+func (w *world) healthy() error {
+	for _, n := range w.members() {
+		r, err := n.Admin().CheckHealth(w.call(), &adminv1.CheckHealthRequest{})
+		if !r.GetOk() {
+			return fmt.Errorf("%s: %v, unreachable %v: %v", n.Name, slices.DeleteFunc(r.GetChecks(), (*adminv1.HealthCheck).GetOk), r.GetUnreachableNodes(), err)
+		}
+	}
+	return nil
+}
+
+// awaitProgress waits until a new message of each publisher is confirmed and delivered.
+func (w *world) awaitProgress(since time.Duration) {
+	for _, l := range w.lanes {
+		err := eventually(func() error {
+			w.Lock()
+			defer w.Unlock()
+			waiting, arrived := l.clients(publishers), byID(l.deliveries)
+			for _, p := range l.publishes {
+				if p.from > since && p.outcome == confirmed && arrived[p.id] != nil {
+					waiting = without(waiting, p.by.client)
+				}
+			}
+			return unless(len(waiting) == 0, "lane %s carries no message of %v", l.vhost, waiting)
+		})
+		if err != nil {
+			w.require("stuck", fmt.Errorf("%w; %v; %v", err, w.backlog(), w.linksRun()))
+		}
+	}
+}
+
+func (w *world) awaitAnswers() {
+	done := make(chan struct{})
+	go func() { w.senders.Wait(); close(done) }()
+	select {
+	case <-done:
+	case <-time.After(patience):
+		w.require("stuck", fmt.Errorf("a request has no answer; %v", w.backlog()))
+	}
+}
+
+// backlog returns an error that names the queues that hold messages, or nil if there are none.
+func (w *world) backlog() error {
+	r, err := w.admin().ListQueues(w.call(), &adminv1.ListQueuesRequest{})
+	var list []string
+	for _, q := range r.GetQueues() {
+		counts := [...]uint64{q.GetMessagesReady(), q.GetMessagesUnacknowledged(), q.GetMessagesDelayed(), q.GetMessagesDlx()}
+		if slices.Max(counts[:]) > 0 && part(q.GetType()) != stream && q.GetVhost() != binderVHost {
+			list = append(list, fmt.Sprintf("%s/%s (%s on %s, %d consumers) has %v", q.GetVhost(), q.GetName(), q.GetType(), q.GetLeader(), q.GetConsumers(), counts))
+		}
+	}
+	return cmp.Or(err, unless(len(list) == 0, "ready, unacknowledged, delayed and dead: %s", strings.Join(list, "; ")))
+}
+
+// awaitEmpty waits until the consumers have emptied all queues.
+func (w *world) awaitEmpty() {
+	w.awaitArrival(func(c *checker) { c.checkLosses() })
+	w.await("stuck", w.backlog)
+}
+
+// awaitArrival waits while a rule misses messages. The final check reports those that never come.
+func (w *world) awaitArrival(rule func(*checker)) {
+	for _, l := range w.lanes {
+		_ = eventually(func() error {
+			w.Lock()
+			defer w.Unlock()
+			c := newChecker(&w.history, l)
+			rule(c)
+			return unless(len(c.found) == 0, "messages are missing")
+		})
+	}
+}
+
+// readBack reads each stream once more, and each queue of the last backup.
+func (w *world) readBack() {
+	for _, l := range w.lanes {
+		if l.has(stream) {
+			w.consume(l, consumeStream, "last-reader", l.vhost, mainQueue, &l.reread)
+		}
+		if w.backup == nil {
+			continue
+		}
+		name := l.vhost + "-restored"
+		w.require("backup", failure(w.backup.Restore(w.call(), w.admin(), backup.RestoreOptions{VHost: l.vhost, As: name})))
+		access := definitions{}
+		access.vhost(name)
+		w.load(access)
+		if !l.has(mqttClean) {
+			w.consume(l, consume091, "restored", name, l.queue(), &l.restored)
+		}
+		if l.has(deadLetters) {
+			w.consume(l, consume091, "restored-letters", name, letterQueue, &l.restored)
+		}
+	}
+	w.awaitArrival(func(c *checker) { c.checkBackup(); c.checkReread() })
+}
+
+func (w *world) equalMetadata() error {
+	var first []byte
+	for i, n := range w.members() {
+		r, err := n.Admin().ExportDefinitions(w.call(), &adminv1.ExportDefinitionsRequest{})
+		if i == 0 {
+			first = r.GetDefinitions()
+		}
+		if err != nil || !bytes.Equal(first, r.GetDefinitions()) {
+			return fmt.Errorf("%s exports other definitions: %v\n%s\n%s", n.Name, err, first, r.GetDefinitions())
+		}
+	}
+	return nil
+}

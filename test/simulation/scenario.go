@@ -1,0 +1,151 @@
+package simulation
+
+import (
+	"cmp"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	startNodes = 3
+	laneCount  = 3
+	calmStart  = 2 * time.Second  // before the first event
+	eventsEnd  = 18 * time.Second // no event is planned to begin later
+)
+
+// A scenario is what a seed chooses. It fixes the load and the faults, but not the order in which
+// goroutines run.
+type scenario struct {
+	Seed   uint64
+	Lanes  map[string]parts // by virtual host
+	Events []event
+	// Latency slows all disks and links between nodes, so that faults meet work in progress.
+	Latency time.Duration
+	Paging  bool // queues keep few messages in memory
+}
+
+// An event is a fault or an operation.
+type event struct {
+	Part    part
+	At, For time.Duration
+	Node    int // modulo the number of members at that time
+}
+
+// random returns the source for one purpose, so that a reduced scenario keeps its other choices.
+func (s scenario) random(purpose ...any) *rand.Rand {
+	h := fnv.New64a()
+	fmt.Fprint(h, purpose...)
+	return rand.New(rand.NewPCG(s.Seed, h.Sum64()))
+}
+
+func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
+
+func upTo(rng *rand.Rand, d time.Duration) time.Duration {
+	return time.Duration(1+rng.Int64N(d.Milliseconds())) * time.Millisecond
+}
+
+// newScenario returns the scenario of a seed. Each lane has the features in focus, and a track with
+// events in focus has only those.
+func newScenario(seed uint64, focus parts) scenario {
+	s := scenario{Seed: seed, Lanes: map[string]parts{}}
+	rng := s.random()
+	s.Latency, s.Paging = pick[time.Duration](rng, 0, 2, 10)*time.Millisecond, rng.IntN(2) == 0
+	for i := range laneCount {
+		s.Lanes[string(rune('a'+i))] = randomLane(rng, focus.among(laneParts))
+	}
+	for _, track := range tracks {
+		if focus.has(track...) {
+			track = focus.among(track)
+		} else if rng.IntN(5) == 0 { // fewer faults excuse less
+			continue
+		}
+		for at := calmStart + upTo(rng, 6*time.Second); at < eventsEnd; {
+			if i := slices.IndexFunc(s.Events, func(e event) bool { return e.At > at }); i >= 0 && rng.IntN(3) == 0 {
+				at = s.Events[i].At + upTo(rng, 300*time.Millisecond) // in the middle of an operation or a failover
+			}
+			// The lengths lie on both sides of the timeouts for a leader, a node and a disk.
+			length := pick(rng, 0, 0, 2*time.Second, 5*time.Second, 11*time.Second) + upTo(rng, pick(rng, 100*time.Millisecond, 3*time.Second))
+			s.Events = append(s.Events, event{pick(rng, track...), at, length, rng.IntN(60)})
+			at += length + upTo(rng, 6*time.Second)
+		}
+	}
+	return s
+}
+
+func randomLane(rng *rand.Rand, l parts) parts {
+	shuffled := func(ps parts) parts {
+		ps = slices.Clone(ps)
+		rng.Shuffle(len(ps), func(i, j int) { ps[i], ps[j] = ps[j], ps[i] })
+		return ps
+	}
+	if len(l) == 0 {
+		l = parts{pick(rng, slices.Concat(sinks, queues, queues, parts{stream, mqttSession})...)}
+	}
+	add := func(count int, from parts) {
+		for _, p := range shuffled(from) {
+			if count == 0 || l.has(p) {
+				continue
+			}
+			if whole := append(slices.Clone(l), p).completed(shuffled); whole != nil {
+				l, count = whole, count-1
+			}
+		}
+	}
+	add(2, publishers)
+	add(2, consumers)
+	add(1+rng.IntN(6), features)
+	return l
+}
+
+func (s scenario) String() string {
+	var b strings.Builder
+	for _, name := range sorted(s.Lanes) {
+		fmt.Fprintf(&b, "lane %s: %v\n", name, s.Lanes[name])
+	}
+	for _, e := range s.Events {
+		fmt.Fprintf(&b, "%s at %v for %v; ", e.Part, e.At, e.For)
+	}
+	fmt.Fprintf(&b, "latency %v, paging %t", s.Latency, s.Paging)
+	return b.String()
+}
+
+// removals returns, for each lane, event and feature of s, a function that takes it out of a copy of
+// a scenario. The function reports false if it is gone already or if the rest needs it.
+func (s scenario) removals() []func(*scenario) bool {
+	var all []func(*scenario) bool
+	for _, name := range sorted(s.Lanes) {
+		all = append(all, func(s *scenario) bool { delete(s.Lanes, name); return true })
+	}
+	for _, e := range slices.Backward(s.Events) {
+		all = append(all, func(s *scenario) bool { s.Events = without(s.Events, e); return true })
+	}
+	for _, name := range sorted(s.Lanes) {
+		for _, p := range s.Lanes[name] {
+			all = append(all, func(s *scenario) bool { s.Lanes[name] = without(s.Lanes[name], p); return s.Lanes[name].valid() })
+		}
+	}
+	return append(all, func(s *scenario) bool { s.Latency = 0; return true }, func(s *scenario) bool { s.Paging = false; return true })
+}
+
+// reduced returns s without all that it does not need in order to fail.
+func (s scenario) reduced(fails func(scenario) bool) scenario {
+	for _, remove := range s.removals() {
+		smaller := s
+		smaller.Lanes = maps.Clone(s.Lanes)
+		if remove(&smaller) && fails(smaller) {
+			s = smaller
+		}
+	}
+	return s
+}
+
+func without[S ~[]T, T comparable](list S, v T) S {
+	return slices.DeleteFunc(slices.Clone(list), func(w T) bool { return w == v })
+}
+
+func sorted[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }

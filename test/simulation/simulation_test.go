@@ -1,0 +1,208 @@
+package simulation
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+)
+
+var (
+	seeds     = flag.Uint64("seeds", 0, "run this many seeds instead of the fixed ones")
+	firstSeed = flag.Uint64("seed", 0, "the first of them; 0 chooses one at random")
+	failures  = flag.String("failures", filepath.Join(os.TempDir(), "brokerd-simulation"), "where failed runs are kept")
+	tries     = flag.Int("tries", 2, "how often a smaller scenario runs while a failure is reduced; 0 reduces none")
+	replay    = flag.String("replay", "", "run the scenario in this directory, and leave the history there")
+	saved     = flag.Bool("saved", false, "run the scenarios in testdata")
+)
+
+var focus parts
+
+func init() {
+	flag.Func("with", "a feature or event that all scenarios must have; may be repeated", func(name string) error {
+		focus = append(focus, part(name))
+		return unless(allParts.has(part(name)) && focus.possible(), "want parts that can meet, out of %v", allParts)
+	})
+}
+
+var fixedSeeds = []uint64{1, 2, 3, 4}
+
+// The files of a run.
+const (
+	scenarioFile = "scenario.json"
+	resultFile   = "result.json"
+	historyFile  = "history.txt"
+	logFile      = "nodes.log"
+	outputFile   = "output.txt"
+)
+
+type result struct {
+	Violations []violation
+	Done       parts // the events that were carried out
+	Confirmed  int
+}
+
+func (r result) breaks(rule string) bool {
+	return slices.ContainsFunc(r.Violations, func(v violation) bool { return v.Rule == rule })
+}
+
+func fromJSON(path string, v any) error {
+	b, err := os.ReadFile(path)
+	return cmp.Or(err, json.Unmarshal(b, v))
+}
+
+// TestReplay is the process of one run.
+func TestReplay(t *testing.T) {
+	if *replay == "" {
+		t.Skip("needs -replay")
+	}
+	w := new(world)
+	if err := fromJSON(filepath.Join(*replay, scenarioFile), &w.scenario); err != nil {
+		t.Fatal(err)
+	}
+	save := func(name string, b []byte) {
+		if err := os.WriteFile(filepath.Join(*replay, name), b, 0o600); err != nil {
+			t.Error(err)
+		}
+	}
+	defer func() {
+		r := result{Violations: w.violations}
+		for _, i := range w.incidents {
+			if i.err == nil {
+				r.Done = append(r.Done, i.part)
+			}
+		}
+		for _, l := range w.lanes {
+			r.Confirmed += len(slices.DeleteFunc(slices.Clone(l.publishes), func(p *publish) bool { return p.outcome != confirmed }))
+		}
+		for _, v := range r.Violations {
+			t.Errorf("%s: %s", v.Rule, v.Detail)
+		}
+		save(resultFile, toJSON(r))
+		save(historyFile, []byte(w.history.String()))
+		if w.cluster != nil {
+			save(logFile, []byte(w.cluster.Log()))
+		}
+	}()
+	testcluster.Run(t, w.run)
+}
+
+// simulate runs a scenario in a process of its own, so that a panic is a result like any other, and
+// all memory is that of the run. It moves the files of a failure to keep, unless that is empty.
+func simulate(t *testing.T, s scenario, keep string, environment ...string) (r result) {
+	dir := t.TempDir()
+	defer os.RemoveAll(dir)
+	if err := os.WriteFile(filepath.Join(dir, scenarioFile), toJSON(s), 0o600); err != nil {
+		t.Error(err)
+	}
+	// One thread is the fastest. Two also interleave goroutines between their waits.
+	threads := 1
+	if s.Seed%8 == 0 {
+		threads = 2
+	}
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestReplay$", "-test.timeout=10m", "-replay", dir)
+	child.Env = slices.Concat(os.Environ(), environment, []string{fmt.Sprint("GOMAXPROCS=", threads), "GOGC=300"})
+	output, err := child.CombinedOutput()
+	if err = cmp.Or(err, fromJSON(filepath.Join(dir, resultFile), &r)); err != nil && len(r.Violations) == 0 {
+		r.Violations = []violation{{"crash", fmt.Sprintf("%v\n%.800s", err, output)}}
+	}
+	if err != nil && keep != "" {
+		if err := errors.Join(os.WriteFile(filepath.Join(dir, outputFile), output, 0o600), os.RemoveAll(keep), os.CopyFS(keep, os.DirFS(dir))); err != nil {
+			t.Error(err)
+		}
+	}
+	return r
+}
+
+func TestSeeds(t *testing.T) {
+	list := fixedSeeds
+	if testing.Short() {
+		list = list[:1]
+	}
+	if *seeds > 0 {
+		list = []uint64{cmp.Or(*firstSeed, rand.Uint64N(1e9))}
+		for i := range *seeds - 1 {
+			list = append(list, list[i]+1)
+		}
+	}
+	var mu sync.Mutex
+	met, passed, messages := coverage{}, 0, 0
+	var all errgroup.Group
+	all.SetLimit(runtime.GOMAXPROCS(0))
+	for _, seed := range list {
+		all.Go(func() error {
+			s, dir := newScenario(seed, focus), filepath.Join(*failures, fmt.Sprint(seed))
+			r := simulate(t, s, dir)
+			if len(r.Violations) > 0 {
+				explain(t, s, r.Violations[0], dir)
+				return nil
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			met.add(s, r.Done)
+			passed, messages = passed+1, messages+r.Confirmed
+			return nil
+		})
+	}
+	_ = all.Wait() // the runs report to t
+	if *seeds > 0 {
+		table, pairs, possible := met.table()
+		t.Logf("%s%d of %d seeds from %d passed, with %d confirmed messages; %d of %d possible pairs have met",
+			table, passed, len(list), list[0], messages, pairs, possible)
+	}
+}
+
+// explain reports a failure, and reduces its scenario if the run has the time for that.
+func explain(t *testing.T, s scenario, v violation, dir string) {
+	t.Errorf("seed %d: %s: %s\n%v\nsaved in %s", s.Seed, v.Rule, strings.TrimSpace(v.Detail), s, dir)
+	if _, limited := t.Deadline(); limited || *tries == 0 {
+		return
+	}
+	s = s.reduced(func(smaller scenario) bool {
+		for range *tries {
+			if simulate(t, smaller, dir+"-trial").breaks(v.Rule) {
+				return errors.Join(os.RemoveAll(dir+"-reduced"), os.Rename(dir+"-trial", dir+"-reduced")) == nil
+			}
+		}
+		return false
+	})
+	t.Logf("seed %d needs only:\n%v\nsaved in %s-reduced", s.Seed, s, dir)
+}
+
+// TestSaved runs the scenarios that have found faults.
+func TestSaved(t *testing.T) {
+	if !*saved {
+		t.Skip("needs -saved")
+	}
+	files, err := os.ReadDir("testdata")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range files {
+		t.Run(f.Name(), func(t *testing.T) {
+			t.Parallel()
+			var s scenario
+			if err := fromJSON(filepath.Join("testdata", f.Name()), &s); err != nil {
+				t.Fatal(err)
+			}
+			dir := filepath.Join(*failures, f.Name())
+			if r := simulate(t, s, dir); len(r.Violations) > 0 {
+				explain(t, s, r.Violations[0], dir)
+			}
+		})
+	}
+}

@@ -1,0 +1,77 @@
+package simulation
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/brokerd/brokerd/test/kit/teststomp"
+)
+
+func openSTOMP(s *socket, vhost string) (*teststomp.Client, error) {
+	c := teststomp.New(s)
+	err := c.Send(teststomp.Frame("CONNECT|accept-version:1.2|host:"+vhost+"|login:"+user+"|passcode:"+user, ""))
+	if err == nil {
+		_, err = c.Expect("CONNECTED")
+	}
+	return c, err
+}
+
+func (p *publisher) dialSTOMP(s *socket) (sender, error) {
+	c, err := openSTOMP(s, p.lane.source())
+	return func(batch []*publish, answer func(int, outcome)) error {
+		var frames strings.Builder
+		for i, m := range batch {
+			head := fmt.Sprintf("SEND|destination:/exchange/%s/%s|persistent:true|priority:%d|receipt:%d", p.lane.entry(), m.key, m.priority, i)
+			for name, value := range m.headers() {
+				head += fmt.Sprintf("|%s:%v", name, value)
+			}
+			if m.ttl > 0 {
+				head += "|expiration:" + m.expiration()
+			}
+			frames.WriteString(teststomp.Frame(head, string(m.body())))
+		}
+		if err := c.Send(frames.String()); err != nil {
+			return err
+		}
+		for range batch {
+			f, err := c.Expect("RECEIPT")
+			if err != nil {
+				return err
+			}
+			i, err := strconv.Atoi(string(f.Get("receipt-id")))
+			if err != nil {
+				return err
+			}
+			answer(i, confirmed)
+		}
+		return nil
+	}, err
+}
+
+func (s *subscription) receiveSTOMP() error {
+	c, err := openSTOMP(s.socket, s.vhost)
+	if err != nil {
+		return err
+	}
+	head := fmt.Sprintf("SUBSCRIBE|id:0|ack:client-individual|destination:/amq/queue/%s|prefetch-count:%d", s.queue, s.record.prefetch)
+	if s.lane.has(stream) {
+		head += fmt.Sprint("|x-stream-offset:offset=", s.next)
+	}
+	if err := c.Send(teststomp.Frame(head, "")); err != nil {
+		return err
+	}
+	for {
+		f, err := c.Expect("MESSAGE")
+		if err != nil {
+			return err
+		}
+		d, id := &delivery{marked: f.Bool("redelivered", false)}, string(f.Get("ack"))
+		d.offset, _ = strconv.ParseInt(string(f.Get("x-stream-offset")), 10, 64) // only streams have it
+		s.note(f.Body, d)
+		s.hold(d, func(o outcome) error {
+			command := map[outcome]string{acked: "ACK", requeued: "NACK", rejected: "NACK|requeue:false"}[o]
+			return c.Send(teststomp.Frame(command+"|id:"+id, ""))
+		})
+	}
+}
