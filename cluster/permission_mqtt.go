@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -45,6 +46,11 @@ func (a *Access) CheckMQTTSubscribe(exchange, filter, clientID string) error {
 	// With the id "#", a permission for "own.{client_id}" would cover the topics of all clients.
 	if slices.ContainsFunc(strings.Split(clientID, "."), func(word string) bool { return word == "*" || word == "#" }) && bytes.Contains(key, []byte(clientID)) {
 		return errAccessRefused("the client id '" + clientID + "' would act as a wildcard in topic permissions")
+	}
+	if len(key) > block.MaxNameLen { // its binding is cut short, and so collects more
+		if err := a.checkMQTTTopic(auth.Read, exchange, convert.AppendRoutingKey(nil, convert.BindingKey(filter))); err != nil {
+			return err
+		}
 	}
 	return a.checkMQTTTopic(auth.Read, exchange, key)
 }

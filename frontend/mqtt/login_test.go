@@ -100,6 +100,14 @@ func TestTopicPermissions(t *testing.T) {
 	}
 }
 
+func TestLongFilterNeedsThePermissionOfItsBinding(t *testing.T) {
+	t.Parallel()
+	s, long := start(t), strings.Repeat("x", 300)
+	must(s.Broker().SetTopicPermission(t.Context(), meta.TopicPermission{User: "guest", VHost: "/", Exchange: "amq.topic", Read: "^own"}))
+	c := s.dial("c", resuming).subscribe(1, "own/"+long)
+	s.fails(c.Subscribe(1, "own"+long), mq.NotAuthorized, "topic '#'")
+}
+
 // A subscription outlasts its exchange, and may precede it.
 func TestTopicPermissionsWithoutTheExchange(t *testing.T) {
 	t.Parallel()
