@@ -14,8 +14,8 @@ import (
 )
 
 // QoS 2 in a shared subscription (MQTT 5, 4.8.2). A member takes each message in the store first, so
-// that no other sends it. A clean session then sends it itself. For a persistent one, the store puts
-// a copy into the session's queue in the same step, where it is like any message with QoS 2.
+// that no other sends it. In the same step the store puts a copy into the session's queue, where it
+// is like any message with QoS 2. A clean session gets QoS 1: what it took would end with it.
 
 const (
 	// A copy has this in place of its exchange, followed by the options and the identifier of the
@@ -44,19 +44,17 @@ func (f *feed) take() {
 		return
 	}
 	from, size := f.line[0].from, 0
-	t := mqttstore.Take{Queue: from.handle.ID(), Token: rand.Uint32()}
+	t := mqttstore.Take{Queue: from.handle.ID(), Token: rand.Uint32(), To: f.kept.handle.ID()}
 	var list []*flight
 	for _, m := range f.line[:f.matched] {
 		if m.stage != stageUntaken || m.from != from || size > maxUnsaved {
 			continue
 		}
-		o := mqttstore.Offer{Offset: m.offset, Redelivered: m.redelivered}
-		if f.kept != nil {
-			var r block.Record
-			_, _ = block.Parse(m.record, m.tail, &r) // match has checked it
-			r.Exchange = fmt.Appendf(nil, takenFormat, from.shared.options, from.shared.id)
-			t.To, o.Record = f.kept.handle.ID(), block.AppendRecord(make([]byte, 0, r.Len()), &r)
-		}
+
+		var r block.Record
+		_, _ = block.Parse(m.record, m.tail, &r) // match has checked it
+		r.Exchange = fmt.Appendf(nil, takenFormat, from.shared.options, from.shared.id)
+		o := mqttstore.Offer{Offset: m.offset, Redelivered: m.redelivered, Record: block.AppendRecord(make([]byte, 0, r.Len()), &r)}
 		list, t.Offers, size = append(list, m), append(t.Offers, o), size+len(o.Record)
 	}
 	f.taking = true
@@ -89,11 +87,7 @@ func (f *feed) took(list []*flight, won []bool) {
 	f.conn.Out.Lock()
 	defer f.conn.Out.UnlockAndWrite()
 	for i, m := range list {
-		switch m.stage = stageUnwanted; {
-		case !won[i]:
-		case f.kept == nil:
-			m.stage = stageReady
-		default:
+		if m.stage = stageUnwanted; won[i] {
 			f.originals, m.tags = append(f.originals, m.tags...), nil
 		}
 	}
@@ -120,9 +114,6 @@ func (f *feed) giveUpCopies() {
 func (f *feed) settleTaken() {
 	f.finished, f.originals = append(f.finished, f.originals...), nil
 	for _, m := range f.flights {
-		if m.from.shared != nil && m.qos == 2 && m.stage == stageSent {
-			f.settle(m)
-		}
 		f.finished, m.original = append(f.finished, m.original...), nil
 	}
 }

@@ -29,8 +29,8 @@ func TestSharedQoS2ReachesNoSecondMember(t *testing.T) {
 		id := kept.expect("t", "for kept", 2).ID
 		p.publish(message("t", "for clean", 2))
 		time.Sleep(time.Minute) // a member that has no room takes no more
-		dial(0, "clean").subscribe(2, filter).expect("t", "for clean", 2)
-		other := dial(2, "other").subscribe(2, filter)
+		dial(0, "clean").subscribe(2, filter).expect("t", "for clean", 1)
+		other := dial(2, "other", resuming).subscribe(2, filter)
 		c.Nodes[0].Kill()
 		time.Sleep(20 * time.Second)
 		serve := func(to client) {
@@ -39,6 +39,7 @@ func TestSharedQoS2ReachesNoSecondMember(t *testing.T) {
 				to.take("t", fmt.Sprint(i), 2)
 			}
 		}
+		other.take("t", "for clean", 2) // it outlives the clean session
 		serve(other)
 		other.disconnect()
 
@@ -58,7 +59,7 @@ func TestSharedQoS2WaitsForTheUpgrade(t *testing.T) {
 	n := *s.Broker().State().Node(s.Broker().NodeID())
 	n.CommandVersion = 14
 	must(s.Broker().Meta().Propose(t.Context(), meta.PutNode{Node: n}))
-	c := s.dial("c").subscribe(2, "$share/g/t")
+	c := s.dial("c", resuming).subscribe(2, "$share/g/t")
 	s.dial("p").publish(message("t", "", 2))
 	c.take("t", "", 1)
 }
