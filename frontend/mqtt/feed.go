@@ -305,6 +305,8 @@ func (f *feed) send(m *flight) bool {
 		u := unsent{m.tags, queue.Drop}
 		if r.Deadline != 0 && r.Deadline < clock.Now() {
 			u.outcome = queue.Release
+		} else if r.Flags.Deaths() == math.MaxInt { // its dead letters lead back here
+			u.outcome = queue.Ack
 		}
 		f.unsent, m.tags = append(f.unsent, u), nil
 		f.finish(m)

@@ -10,6 +10,7 @@ import (
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -52,6 +53,22 @@ func TestSessionDropsWhatItsFiltersExclude(t *testing.T) {
 	must(c.Request(mq.Subscribe{Type: mq.TypeUnsubscribe}, 0, "gone"))
 	c.ack(mq.TypePuback, id)
 	c.expect("stays", "", 1)
+}
+
+func TestOversizedMessageDoesNotCircle(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		s := start(t)
+		s.bind("t", "t")
+		s.policy("^mqtt-", `{"dead-letter-exchange":"amq.topic"}`)
+		s.dial("c", resuming, property(mq.MaximumPacketSize, 500)).subscribe(1, "t")
+		s.dial("p").publish(message("t", strings.Repeat("x", 600), 1))
+		time.Sleep(5 * time.Second)
+		b := s.Broker()
+		if copies := must(b.Leaders().Handle(b.State().AnyQueue("/", "t")).Status()).Ready; copies < 2 || copies > 10 {
+			t.Errorf("a bystander got %d copies, want the message and a few dead letters", copies)
+		}
+	})
 }
 
 func TestUnsentMessagesAreDeadLettered(t *testing.T) {
