@@ -227,11 +227,12 @@ func (m *MQTTMessage) appendProperties(b wiremqtt.Properties, r *block.Record) [
 	return b
 }
 
-// appendReplyKey appends the routing key of a 1.0 address, if that belongs to the exchange.
+// appendReplyKey appends the routing key of a 1.0 address, if that belongs to the message's exchange
+// or to the usual one of MQTT.
 func appendReplyKey(b, address, exchange []byte) []byte {
 	rest, ok := bytes.CutPrefix(address, []byte(exchangePrefix))
 	name, key, _ := bytes.Cut(rest, []byte("/"))
-	if !ok || !bytes.Equal(appendUnescaped(b, name)[len(b):], exchange) {
+	if name = appendUnescaped(b, name)[len(b):]; !ok || !bytes.Equal(name, exchange) && string(name) != "amq.topic" {
 		return b
 	}
 	return appendUnescaped(b, key)
