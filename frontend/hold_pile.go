@@ -124,7 +124,7 @@ func (c *Conn) ownPile() pile {
 		return pile{}
 	}
 	at, _ := c.srv.piles.get(c.VHost, c.atQuotas())
-	if at.low == nil && shares >= 1 {
+	if at.low == nil && shares >= 1 && !c.consumes() { // the full queue may be the one that it drains
 		at, _ = c.srv.piles.get(c.VHost, c.atRest())
 		at.hold = Hold{Reason: "other messages of the user wait for a quota or a full queue", Blocked: true}
 	}

@@ -17,6 +17,7 @@ type stranger struct {
 	c        *Conn
 	account  *budget.Account
 	reserved int
+	waited   atomic.Int64 // nanoseconds in completed reads
 	reading  atomic.Int64 // the connection's age when its current read began; 0 between reads
 }
 
@@ -45,7 +46,9 @@ func (s *stranger) BeforeRead(memory int) error {
 }
 
 func (s *stranger) AfterRead(n int) {
-	s.reading.Store(0)
+	if began := s.reading.Swap(0); began != 0 {
+		s.waited.Add(int64(time.Since(s.c.born)) - began)
+	}
 	s.account.Arrived(n)
 }
 
@@ -53,11 +56,11 @@ func (s *stranger) Owner() string { return "" }
 func (s *stranger) Excused() bool { return s.reading.Load() == 0 }
 func (s *stranger) Evict()        { s.c.abort() }
 
-// dawdles reports whether the client has been silent for grace, or is still sending after three
-// times as long.
+// dawdles reports whether the client has been silent for grace, or three times as long in all. The
+// time that the node takes for the login does not count.
 func (s *stranger) dawdles(now time.Time, grace time.Duration) bool {
 	began, age := time.Duration(s.reading.Load()), now.Sub(s.c.born)
-	return began != 0 && (age-began >= grace || age >= 3*grace)
+	return began != 0 && (age-began >= grace || time.Duration(s.waited.Load())+age-began >= 3*grace)
 }
 
 // awaitHandshakes waits for a while if there are too many handshakes, and ends those that dawdle. In

@@ -62,7 +62,7 @@ func TestEviction(t *testing.T) {
 		rate                        int // bytes a second
 		excused, alone, aside, want bool
 	}{
-		"stopped": {want: true}, "trickling": {rate: 100, want: true}, "slow": {rate: mib},
+		"stopped": {want: true}, "trickling": {rate: 100, want: true}, "slow": {rate: 8 << 10},
 		"excused": {excused: true}, "in nobody's way": {alone: true}, "set aside": {aside: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -13,6 +13,8 @@ const (
 	// A client has stopped if it fills less than 1/slowest of its reservations within pool.patience.
 	// A trickle of bytes therefore keeps no memory for good.
 	slowest = 128
+	// steady is the number of bytes that always suffices, so that slow lines finish large messages.
+	steady = 16 << 10
 )
 
 // watch arranges for a check while reservations wait. mu is held.
@@ -53,7 +55,7 @@ func (p *pool) stopped(excused map[*Account]bool) (list []*Account) {
 	stuck := len(p.line) > 0 && p.still >= checks
 	smallWaits := slices.ContainsFunc(p.line, func(w *waiter) bool { return w.account.counted+w.bytes <= p.small })
 	for a, isExcused := range excused {
-		if isExcused || a.waits > 0 || a.counted <= p.allowance || a.arrived.Load() >= a.counted/slowest {
+		if isExcused || a.waits > 0 || a.counted <= p.allowance || a.arrived.Load() >= min(a.counted/slowest, steady) {
 			a.arrived.Store(0)
 			a.idle = 0
 			continue
