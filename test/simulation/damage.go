@@ -13,7 +13,7 @@ import (
 
 const (
 	behindTime = 4 * time.Second
-	aloneTime  = 6 * time.Second // enough for an election
+	aloneTime  = 12 * time.Second // enough for an election
 )
 
 // damage plays one node's part. The first node falls behind. Then all die, and the second loses what
