@@ -60,6 +60,7 @@ func (c *checker) checkHolders() {
 				c.report("shared", "two consumers held a message", d.id)
 			case o.outcome != requeued:
 				c.report("again", "a message came again after it was "+string(o.outcome), d.id)
+			case c.during(span{o.to, d.from}, move, convert): // a quorum queue's next leader may miss the requeue
 			case c.has(delayedRetry) && !c.lasted(span{o.to, d.from}, retryTime):
 				c.report("early", "a retry came before its time", d.id)
 			}
