@@ -44,8 +44,8 @@ func measure() usage {
 const (
 	// groupLinger is how long a Raft group outlives its last queue.
 	groupLinger = 13 * time.Second
-	// heapSlack is what a node may keep in caches and in the buffers of its logs.
-	heapSlack = 12 << 20
+	// heapSlack is what a node may keep for each other node, in the buffers of its links and logs.
+	heapSlack = 6 << 20
 )
 
 // onDemand matches the goroutines of the journal and of lasting connections. They start with
@@ -65,7 +65,7 @@ func (u usage) exceeds(idle usage, nodes int) error {
 			return fmt.Errorf("%d goroutines run %s, and %d did at the start", u.goroutines[name], name, idle.goroutines[name])
 		}
 	}
-	return unless(u.heap/nodes <= idle.heap/startNodes+heapSlack, "%d nodes keep a heap of %d MiB, and %d began with %d MiB", nodes, u.heap>>20, startNodes, idle.heap>>20)
+	return unless(u.heap/nodes <= idle.heap/startNodes+(nodes-1)*heapSlack, "%d nodes keep a heap of %d MiB, and %d began with %d MiB", nodes, u.heap>>20, startNodes, idle.heap>>20)
 }
 
 // awaitRelease requires that nothing is left of the clients, and then of the deleted virtual hosts.
@@ -87,6 +87,9 @@ func (w *world) awaitRelease(idle usage) {
 			_, err := vhosts.DeleteVHost(w.call(), &adminv1.DeleteVHostRequest{Name: v.GetName()})
 			return unless(err == nil || status.Code(err) == codes.NotFound, "%w", err)
 		})
+	}
+	for _, n := range w.cluster.Nodes {
+		n.SyncDisk()
 	}
 	for _, n := range w.members() {
 		w.await("leak", func() error {

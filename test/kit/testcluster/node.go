@@ -167,6 +167,13 @@ func (n *Node) PowerCut() {
 	}
 }
 
+// SyncDisk makes all writes durable, and so frees the memory that PowerCut would need to undo them.
+func (n *Node) SyncDisk() {
+	n.disk.mu.Lock()
+	defer n.disk.mu.Unlock()
+	clear(n.disk.durable)
+}
+
 // SlowDisk adds d to each commit of the store and of the metadata log, each sync of the journal
 // and of a segment, and each probe of the disk. It lasts until MendDisk, even over restarts.
 func (n *Node) SlowDisk(d time.Duration) {
