@@ -12,6 +12,7 @@ import (
 )
 
 const (
+	spareSize  = 64 // a file for later use has only its header
 	behindTime = 4 * time.Second
 	aloneTime  = 12 * time.Second // enough for an election
 )
@@ -45,7 +46,7 @@ func journalEnd(n *testcluster.Node) (name string, size int64) {
 	names, _ := fs.Glob(dir, "replicas/*.journal") // the pattern is valid
 	for _, name = range slices.Backward(names) {
 		b, _ := fs.ReadFile(dir, name) // a running node may have removed it
-		if size = int64(len(bytes.TrimRight(b, "\x00"))); size > 0 {
+		if size = int64(len(bytes.TrimRight(b, "\x00"))); size > spareSize {
 			break
 		}
 	}
