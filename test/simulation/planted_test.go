@@ -10,9 +10,10 @@ import (
 )
 
 // plantedSeeds is so far above what a fault needs that chance cannot fail the test.
-const plantedSeeds = 80
+const plantedSeeds = 250
 
 // TestFindsPlanted requires that random scenarios around each fault break the rule that it should.
+// ForgetVote, DropAcknowledged and TermBack need moments that only their unit tests reach.
 func TestFindsPlanted(t *testing.T) {
 	for fault, c := range map[planted.Fault]struct {
 		focus parts
