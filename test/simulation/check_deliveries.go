@@ -35,6 +35,7 @@ func (c *checker) checkRepeats() {
 			case first == nil:
 				first = d
 			case c.has(stream) && d.offset == first.offset:
+			case c.has(mqttClean) && d.by != first.by && c.disturbed(span{first.from, d.from}): // another session
 			case c.has(mqttShared) && (first.by.to <= d.from || c.disturbed(span{first.from, d.from})): // for another member it is new
 			default:
 				c.report("repeat", "a message came twice without a mark", id)
