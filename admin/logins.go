@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -95,15 +96,12 @@ func (a *api) ClearLoginCache(ctx context.Context, r *adminv1.ClearLoginCacheReq
 	return out, nil
 }
 
-// versionOfOwners is the version of the metadata commands since which nodes honour ownerHeader.
-const versionOfOwners = 12
-
 // mistakesOwner reports whether a node would take the external user to whose connections a call is
 // limited for the stored user of that name. Such a node has no connections of external users.
 func (a *api) mistakesOwner(ctx context.Context, node string) bool {
 	md, _ := metadata.FromOutgoingContext(ctx)
 	owner, n := first(md.Get(ownerHeader)), a.Broker.State().Node(node)
-	return owner != "" && owner != auth.Internal && (n == nil || n.CommandVersion < versionOfOwners)
+	return owner != "" && owner != auth.Internal && (n == nil || n.CommandVersion < meta.FeatureOwners)
 }
 
 // loginBackends finds providers that do not answer, or do not fit the settings.

@@ -57,7 +57,7 @@ func (b *Broker) Authorize(ctx context.Context, p *meta.Parameter) error {
 		return nil
 	}
 	err := check.(func(*meta.Parameter) error)(p)
-	if err != nil || b.State().CheckJobs() != nil {
+	if err != nil || b.State().Require(meta.FeatureJobs) != nil {
 		p.Author = meta.Author{}
 	}
 	if p.Enabled() {
@@ -134,7 +134,7 @@ func (b *Broker) DisabledWarning(p *meta.Parameter) string {
 		return ""
 	}
 	warning := fmt.Sprintf("%s '%s' in vhost '%s' is stored disabled; its status says how to start it", p.Component, p.Name, p.VHost)
-	if err := s.CheckJobs(); err != nil {
+	if err := s.Require(meta.FeatureJobs); err != nil {
 		warning += " once all nodes are upgraded"
 	}
 	return warning

@@ -89,7 +89,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.OnUnused = func() { b.deleter.unused(e) }
 	o.OnExpired = func(h *queue.Queue) { b.deleter.expired(q, h) }
 	o.DeadLetter = func(l *queue.DeadLetterBatch) { b.deadLetter(e, l) }
-	o.StoresNotes = func() bool { return b.State().StoresAnnotations() }
+	o.StoresNotes = func() bool { return b.State().Knows(meta.FeatureAnnotations) }
 	o.Outdated = b.cluster.Outdated
 	o.WhenReachable = b.sender.WhenReachable
 	o.WhenChanged = func(to uint64, since any, pause time.Duration, again func(any)) {

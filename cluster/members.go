@@ -110,7 +110,7 @@ func (b *Broker) changedMembers(def *meta.ReplicaGroup, c *MembersChange) ([]str
 // queue of a group follows those that left before it, so that the number of groups does not grow.
 func leavesGroup(s *meta.State, def, next *meta.ReplicaGroup, n int) bool {
 	switch {
-	case !s.KnowsRegrouping():
+	case !s.Knows(meta.FeatureRegrouping):
 		return false
 	case n < s.QueuesInGroup(def.ID):
 		return true

@@ -93,7 +93,7 @@ func (s mqttStores) Prepare(vhost string, use mqttstore.Use) (queue.Handle, erro
 	r := meta.Result{Queue: b.State().AnyQueue(vhost, meta.MQTTStore)}
 	if r.Queue == nil {
 		q := meta.Queue{VHost: vhost, Name: meta.MQTTStore, Type: meta.TypeStore, Durable: true}
-		if use == mqttstore.ForWills && b.State().KnowsWills() {
+		if use == mqttstore.ForWills && b.State().Knows(meta.FeatureWills) {
 			q.Arguments = wire.Table{{Name: "x-retains", Value: wire.Bool(false)}}.Encode()
 		}
 		r, err = a.proposeReplicated(&q.Group, placement{leader: b.leaders.Place(false).Node, size: min(b.opts.GroupSize, MaxGroupSize)},

@@ -137,7 +137,7 @@ func (b *Broker) awaitEarlierWills(vhost string, by mqttstore.Author, resumes bo
 // before the call returns, within willPatience. hadSession means that there was a persistent one.
 func (a *Access) SucceedWills(by mqttstore.Author, hadSession, resumes bool) {
 	b := a.broker
-	if s := b.State(); s.AnyQueue(a.vhost, meta.MQTTStore) != nil && s.KnowsWills() &&
+	if s := b.State(); s.AnyQueue(a.vhost, meta.MQTTStore) != nil && s.Knows(meta.FeatureWills) &&
 		(hadSession || !(willNodes{b}).AllReachable() && b.reachesStore(a.vhost)) {
 		b.withStore(a.vhost, func() { b.awaitEarlierWills(a.vhost, by, resumes) })
 	}
@@ -169,7 +169,7 @@ func (a *Access) KeepWill(by mqttstore.Author, will mqttstore.Will, lost func())
 	if !b.tasks.Spawn(func() { w.keep(ctx, will, lost) }) {
 		close(w.done)
 	}
-	if b.State().KnowsWills() {
+	if b.State().Knows(meta.FeatureWills) {
 		b.awaitStore(a.vhost, w.done)
 	}
 	return w
@@ -179,7 +179,7 @@ func (w *StoredWill) keep(ctx context.Context, will mqttstore.Will, lost func())
 	defer close(w.done)
 	b := w.broker
 	for pause := tasks.FirstPause; ctx.Err() == nil; pause = tasks.NextPause(pause) {
-		if b.State().KnowsWills() && b.reachesStore(w.vhost) { // what is not sent needs no revoking
+		if b.State().Knows(meta.FeatureWills) && b.reachesStore(w.vhost) { // what is not sent needs no revoking
 			w.tried, will.Run, will.Listed = true, b.cluster.Run(), b.State().Index()
 			pending, err := b.mqtt.KeepWill(w.vhost, w.by, will)
 			if err == nil {

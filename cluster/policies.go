@@ -131,7 +131,7 @@ func (b *Broker) settlePolicies(ctx context.Context) {
 	b.mu.RLock() // the state for which this is called may still be taking effect
 	s := b.State()
 	b.mu.RUnlock()
-	if !s.CanChoosePolicies() {
+	if !s.Knows(meta.FeatureChoice) {
 		return
 	}
 	for v := range s.VHosts() {
@@ -152,7 +152,7 @@ func (b *Broker) settlePolicies(ctx context.Context) {
 // reviewPolicies runs settlePolicies in the background once all nodes support the choice.
 func (b *Broker) reviewPolicies(s *meta.State) {
 	for v := range s.VHosts() {
-		if v.Policies == meta.PoliciesUnsettled && s.CanChoosePolicies() {
+		if v.Policies == meta.PoliciesUnsettled && s.Knows(meta.FeatureChoice) {
 			b.tasks.Spawn(func() { b.settlePolicies(b.tasks.Context()) })
 			return
 		}

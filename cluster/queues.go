@@ -142,16 +142,16 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 	kind := declaredType(s.Arguments)
 	switch kind {
 	case typeQuorum:
-		err = a.broker.State().CheckReplicas()
+		err = a.broker.State().Require(meta.FeatureReplicas)
 	case typeStream:
-		err = a.broker.State().CheckStreams()
+		err = a.broker.State().Require(meta.FeatureStreams)
 	}
 	if err != nil {
 		return nil, false, errPrecondition("queue type '%s' of %s is not available yet: %v", kind, r, err)
 	}
-	if _, grouped := s.Arguments.Get("x-group-by"); grouped {
-		if err := a.broker.State().CheckMessageGroups(); err != nil {
-			return nil, false, errPrecondition("arg 'x-group-by' of %s is not available yet: %v", r, err)
+	for _, f := range s.Arguments {
+		if err := a.broker.State().Require(meta.FeatureOfArgument(f.Name, "")); err != nil {
+			return nil, false, errPrecondition("arg '%s' of %s is not available yet: %v", f.Name, r, err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(a.broker.tasks.Context(), a.broker.opts.CommitTimeout)
@@ -176,7 +176,7 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 	}
 	// MQTT has no priorities, and promises the order of a topic.
 	if _, own := s.Arguments.Get("x-max-priority"); !own && kind == typeQuorum && declared.Role() == meta.RoleOrdinary {
-		declared.TwoPriorities = a.broker.opts.TwoPriorities && a.broker.State().KnowsTwoPriorities()
+		declared.TwoPriorities = a.broker.opts.TwoPriorities && a.broker.State().Knows(meta.FeatureTwoPriorities)
 	}
 	propose := func() (meta.Result, error) { return a.propose(meta.DeclareQueue{Queue: declared}) }
 	if declared.Exclusive {

@@ -23,7 +23,7 @@ func (a *Access) proposeExchange(x meta.Exchange, args wire.Table) (meta.Result,
 	if a.storeType(effective, args) != typeQuorum {
 		return a.propose(c)
 	}
-	if err := b.State().CheckStores(); err != nil {
+	if err := b.State().Require(meta.FeatureStores); err != nil {
 		b.log.Warn("the state of an exchange has one copy; convert the exchange after the upgrade",
 			"vhost", x.VHost, "exchange", x.Name, "reason", err)
 		return a.propose(c)
@@ -87,7 +87,7 @@ func (a *Access) convertStore(ctx context.Context, q *meta.Queue, kind string) e
 	if x == nil {
 		return errNotFound(r)
 	}
-	if err := b.State().CheckStores(); err != nil {
+	if err := b.State().Require(meta.FeatureStores); err != nil {
 		return errPrecondition("the state of %s cannot have copies yet: %v", r, err)
 	}
 	args, err := storedArguments(x.Arguments, r)

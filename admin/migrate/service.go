@@ -90,7 +90,7 @@ func (s *Service) Plan(ctx context.Context, o *adminv1.MigrationOptions) (*admin
 // Start imports the definitions and starts the job. It can be repeated after any failure.
 func (s *Service) Start(ctx context.Context, o *adminv1.MigrationOptions) (_ *adminv1.MigrationPlan, err error) {
 	sp, err := parseOptions(o)
-	if err := cmp.Or(err, s.broker.State().CheckMigrations()); err != nil {
+	if err := cmp.Or(err, s.broker.State().Require(meta.FeatureMigrations)); err != nil {
 		return nil, err
 	}
 	s.starting.Lock()

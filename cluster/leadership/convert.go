@@ -97,7 +97,7 @@ func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue,
 	}
 	r.DropQueue(q.ID) // garbage from an earlier attempt
 	to := queue.NewIncomingQueue(r, q.ID, true, nil)
-	noted := l.cluster.State().KnowsNotes()
+	noted := l.cluster.State().Knows(meta.FeatureNotes)
 	to.KeepAll(noted)
 	d := e.queue.StartHandoff()
 	index, err := e.copyInto(ctx, d, to, func() { e.handoff.Store(d) }, func() (uint64, error) {

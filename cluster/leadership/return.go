@@ -22,7 +22,7 @@ func (l *Leaders) Return(ctx context.Context, vhost, name string) error {
 		return groups.Refuse(ErrCannotConvert, err)
 	}
 	// A leader that runs an older release would misread the request.
-	if err := l.cluster.State().CheckReturns(); err != nil {
+	if err := l.cluster.State().Require(meta.FeatureReturns); err != nil {
 		return err
 	}
 	return l.retryUntilLed(ctx, ErrCannotConvert, vhost, name, func(q *meta.Queue) error {

@@ -54,7 +54,7 @@ func (c *Cluster) renewsStores(node string) bool {
 	s := c.State()
 	for q := range s.AllQueues() {
 		if q.Type == meta.TypeStore && q.Durable && s.OnlyOn(q, node) {
-			return s.CheckStores() == nil
+			return s.Require(meta.FeatureStores) == nil
 		}
 	}
 	return false

@@ -72,7 +72,7 @@ type KeepExchanges struct{ Node string }
 // NeedsKeepExchanges reports whether KeepExchanges must be proposed before a run of node ends:
 // reassignment is not automatic yet, all nodes support it, and it would move an exchange.
 func (s *State) NeedsKeepExchanges(node string) bool {
-	if s.version >= versionOfKeeping || s.checkVersion(versionOfKeeping) != nil {
+	if s.version >= FeatureKeeping || s.Require(FeatureKeeping) != nil {
 		return false
 	}
 	others := false
@@ -115,7 +115,7 @@ func (t *txn) reassignExchanges(node string, prefix []byte) {
 
 // dropOwned deletes the entities of an ended run, whose owner keys start with prefix.
 func (t *txn) dropOwned(node string, prefix []byte) {
-	if t.version >= versionOfKeeping {
+	if t.version >= FeatureKeeping {
 		t.reassignExchanges(node, prefix)
 	}
 	t.drop(under(t.owned, prefix)...)

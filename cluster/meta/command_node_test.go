@@ -243,11 +243,11 @@ func TestSequencer(t *testing.T) {
 	if s := m.state(); s.Exchange("/", "x") != nil || sequencer() != nil {
 		t.Errorf("after the removal of the store's node: %s", listState(s))
 	}
-	if err := m.state().checkVersion(versionOf(DeclareExchange{Exchange: x})); err != nil {
+	if err := m.state().Require(versionOf(DeclareExchange{Exchange: x})); err != nil {
 		t.Error(err)
 	}
 	m.ok(PutNode{Node{Name: "n4", CommandVersion: 2}})
-	if err := m.state().checkVersion(versionOf(DeclareExchange{Exchange: x})); !errors.Is(err, ErrTooNew) {
+	if err := m.state().Require(versionOf(DeclareExchange{Exchange: x})); !errors.Is(err, ErrTooNew) {
 		t.Errorf("with a node that does not know sequencers: %v", err)
 	}
 }
@@ -259,7 +259,7 @@ func TestHidesKeys(t *testing.T) {
 	m := newMachine(t)
 	m.ok(PutVHost{VHost: VHost{Name: "/"}})
 	m.ok(PutNode{Node{Name: "n1", CommandVersion: CommandVersion}})
-	m.ok(PutNode{Node{Name: "n2", CommandVersion: versionOfHiddenKeys - 1}})
+	m.ok(PutNode{Node{Name: "n2", CommandVersion: FeatureHiddenKeys - 1}})
 	for _, step := range []struct {
 		command Command
 		want    bool

@@ -10,10 +10,10 @@ import (
 // closes it.
 func TestEnableEnvelopes(t *testing.T) {
 	t.Parallel()
-	const old = versionOfEnvelopes - 1
+	const old = FeatureEnvelopes - 1
 	m := newMachine(t)
 	m.ok(PutNode{Node{Name: "n1", CommandVersion: old}})
-	if err := m.state().checkVersion(versionOf(EnableEnvelopes())); !errors.Is(err, ErrTooNew) {
+	if err := m.state().Require(versionOf(EnableEnvelopes())); !errors.Is(err, ErrTooNew) {
 		t.Errorf("with an old node: %v, want %v", err, ErrTooNew)
 	}
 	for _, step := range []struct {

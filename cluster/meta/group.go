@@ -266,7 +266,7 @@ func (g *Group) initialize() error {
 	}
 	if s.Initialized() {
 		// If a node is too old for a cluster id, the first leader after its upgrade sets one.
-		if cluster == "" || s.checkVersion(versionOf(EnsureClusterID{})) != nil {
+		if cluster == "" || s.Require(versionOf(EnsureClusterID{})) != nil {
 			return nil
 		}
 		return g.proposeAlone(EnsureClusterID{cluster})

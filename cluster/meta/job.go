@@ -6,12 +6,6 @@ import (
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
-// versionOfJobs is the version that introduced AssignJobs, CountMoved and Parameter.Author.
-const versionOfJobs = 12
-
-// CheckJobs returns ErrTooNew, naming an outdated node, unless all nodes can run jobs.
-func (s *State) CheckJobs() error { return s.checkVersion(versionOfJobs) }
-
 // Author is the user who set a parameter that the cluster acts on in that user's name.
 type Author struct {
 	Name string // see auth.Identity.Key; empty for the administrator at the node's socket
@@ -20,7 +14,7 @@ type Author struct {
 }
 
 // Enabled reports whether p was checked and has an author. A shovel or an upstream without one must
-// not run: releases before versionOfJobs stored them for any policymaker.
+// not run: releases before FeatureJobs stored them for any policymaker.
 func (p *Parameter) Enabled() bool { return p.Author != Author{} }
 
 // CountMoved records how many messages a shovel has moved, for the node that runs it next. Only the

@@ -20,7 +20,7 @@ func TestAssignmentsAndAuthorsSurviveASnapshot(t *testing.T) {
 		CountMoved{Parameter{Name: "p", Revision: 6, Moved: 9}},
 		CountMoved{Parameter{Name: "deleted", Moved: 9}},
 	} {
-		if _, err := c.apply(tx); err != nil || versionOf(c) != versionOfJobs {
+		if _, err := c.apply(tx); err != nil || versionOf(c) != FeatureJobs {
 			t.Fatalf("%v: version %d, %v", c, versionOf(c), err)
 		}
 	}

@@ -2,9 +2,6 @@ package meta
 
 import metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 
-// versionOfMigrations is the version that introduced UpdateMigration.
-const versionOfMigrations = 12
-
 // Migration is the cluster's current or last migration from RabbitMQ. Package admin/migrate encodes
 // its parts, which change at different rates. Spec holds a password, so a Migration is never listed
 // or exported.
@@ -24,9 +21,6 @@ func (s *State) Migration() Migration {
 	}
 	return *s.migration
 }
-
-// CheckMigrations returns ErrTooNew, naming an outdated node, unless all nodes know UpdateMigration.
-func (s *State) CheckMigrations() error { return s.checkVersion(versionOfMigrations) }
 
 // UpdateMigration replaces the parts of the migration that it does not leave empty, provided that
 // its Revision is the current one. Result.Created reports whether it was.

@@ -20,7 +20,7 @@ func TestUpdateMigration(t *testing.T) {
 	if got, want := restored.Migration(), (Migration{1, []byte("a"), []byte("b"), []byte("c")}); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	if _, err := readSnapshot(bytes.NewReader(m.snapshot()), versionOfMigrations-1); err == nil {
+	if _, err := readSnapshot(bytes.NewReader(m.snapshot()), FeatureMigrations-1); err == nil {
 		t.Error("an older release reads the snapshot")
 	}
 }

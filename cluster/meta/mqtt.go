@@ -2,27 +2,12 @@ package meta
 
 import metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 
-// versionOfMQTT is the version that introduced MQTTStore and SetQueueArguments.
-const versionOfMQTT = 13
-
 // MQTTStore is the name of the internal queue whose log holds a vhost's retained messages and QoS 2
 // state. It has TypeStore but belongs to no exchange, and is always replicated.
 const MQTTStore = "amq.mqtt.store"
 
 // IsMQTTStore reports whether q is the MQTTStore of its vhost.
 func (q *Queue) IsMQTTStore() bool { return q.Type == TypeStore && q.Name == MQTTStore }
-
-// versionOfWills is the version since which an MQTTStore keeps wills, and may have arguments.
-const versionOfWills = 14
-
-// KnowsWills reports whether all nodes can keep and publish stored wills.
-func (s *State) KnowsWills() bool { return s.checkVersion(versionOfWills) == nil }
-
-// versionOfSharedQoS2 is the version since which shared subscriptions can have QoS 2.
-const versionOfSharedQoS2 = 15
-
-// KnowsSharedQoS2 reports whether all nodes can serve shared subscriptions with QoS 2.
-func (s *State) KnowsSharedQoS2() bool { return s.checkVersion(versionOfSharedQoS2) == nil }
 
 // RetainsNothing reports whether q is an MQTTStore that was made for wills or deletions, and has
 // never had a retained message. Subscribers need not ask it. Only such a store has arguments.

@@ -329,7 +329,7 @@ func (g *Group) dispatch(b batch, release func()) {
 			if !p.claim() {
 				return outcome{err: ErrTimeout}
 			}
-			return outcome{err: s.checkVersion(p.version)}
+			return outcome{err: s.Require(p.version)}
 		})
 		if len(b.proposals) == 0 {
 			release()

@@ -1,12 +1,5 @@
 package meta
 
-// versionOfStores is the version since which the stores of exchanges can belong to replica groups.
-const versionOfStores = 11
-
-// CheckStores returns ErrTooNew, naming an outdated node, unless all nodes can replicate the stores
-// of exchanges.
-func (s *State) CheckStores() error { return s.checkVersion(versionOfStores) }
-
 // Stores returns the queues that hold the state of x: its store, its sequencer, both or none.
 func (s *State) Stores(x *Exchange) (list []*Queue) {
 	if x.Leader == "" && x.Sequencer == "" {

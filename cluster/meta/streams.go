@@ -2,13 +2,6 @@ package meta
 
 import "fmt"
 
-// versionOfStreams is the version that introduced TypeStream and ReplicaGroup.Streams. It also
-// covers what streams add to the logs of groups and to the links between nodes.
-const versionOfStreams = 12
-
-// CheckStreams returns ErrTooNew, naming an outdated node, unless all nodes support streams.
-func (s *State) CheckStreams() error { return s.checkVersion(versionOfStreams) }
-
 // IsStream reports whether q is a stream. A stream always has a Group, and never changes its type.
 func (q *Queue) IsStream() bool { return q.Type == TypeStream }
 

@@ -346,7 +346,7 @@ func (t *txn) putVHost(v *VHost) (created bool) {
 		// an operator has chosen
 	} else if ok {
 		v.Policies = old.Policies
-	} else if t.version >= versionOfChoice {
+	} else if t.version >= FeatureChoice {
 		v.Policies = PoliciesFirst
 	}
 	if !put(t, t.vhosts, v) {

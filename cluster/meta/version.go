@@ -2,229 +2,213 @@ package meta
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/internal/pcre"
 )
 
 // CommandVersion is the greatest version of commands that this code knows. A command has the
-// version that introduced it, or a field that it uses; a log entry and a snapshot have the greatest
+// greatest version of the features that it uses; a log entry and a snapshot have the greatest
 // version of the commands that produced them. A member that meets a greater version than its own
 // stops applying; so that this does not happen to a running one, the leader refuses a command that
 // a registered node could not apply.
-//
-//	1  everything up to EndOwner
-//	2  PutNode, SetDraining, RemoveNode, MoveQueue, EnsureClusterID; Initialize with a ClusterID
-//	3  StartNode with a Run, DeclareExchange with a Sequencer
-//	4  PutUser with HashMD5, SettlePolicies, PutVHost with Policies. From then on new vhosts have PoliciesFirst.
-//	   PutPolicy, SetPermission, SetTopicPermission with a pattern that needs package lookaround
-//	5  DeclareReplicaGroup, ChangeReplicaGroup, ConvertQueue, DeclareQueue with a Group
-//	6  ChangeReplicaGroup with a Size or a Preferred
-//	7  ReturnQueue, ConvertQueue with an Attempt
-//	8  KeepExchanges
-//	9  ConvertQueue with Noted
-//	10 RegroupQueue, DeclareReplicaGroup with Exact
-//	11 PutPolicy, SetPermission, SetTopicPermission with a pattern that needs translation
-//	   DropReplicaGroup
-//	   DeclareQueue with TwoPriorities
-//	   DeclareExchange with a Group, ConvertQueue with Store, RemoveNode with KeepExchanges
-//	12 shovels, federation, migrations and streams
-//	13 MQTT sessions, external logins, message groups, leases and quotas
-//	14 stored MQTT wills
-//	15 stored annotations of returned messages, shared MQTT subscriptions with QoS 2
 const CommandVersion = 15
 
-// versionOfChoice is the version since which vhosts choose how policies apply.
-const versionOfChoice = 4
+// Feature is something that older nodes must not meet. Its value is the version that introduced it.
+type Feature = uint32
 
-// versionOfReplicas is the version since which queues can have several copies.
-const versionOfReplicas = 5
+// The version gates. A released value never changes.
+const (
+	FeatureNodes         Feature = 2  // registered nodes, moves of queues, the cluster's ID
+	FeatureRuns          Feature = 3  // StartNode.Run
+	FeatureSequencers    Feature = 3  // Exchange.Sequencer
+	FeatureMD5           Feature = 4  // HashMD5
+	FeatureChoice        Feature = 4  // vhosts choose how policies apply; new ones have PoliciesFirst
+	FeatureLookaround    Feature = 4  // patterns that need package pcre
+	FeatureHiddenKeys    Feature = 4  // see State.HidesKeys
+	FeatureReplicas      Feature = 5  // quorum queues
+	FeatureResizing      Feature = 6  // a group changes its size or its preferred leader
+	FeatureReturns       Feature = 7  // quorum queues become classic ones
+	FeatureKeeping       Feature = 8  // transient exchanges outlive the node that declared them
+	FeatureNotes         Feature = 9  // ConvertQueue.Noted
+	FeatureRegrouping    Feature = 10 // a quorum queue goes to another group
+	FeatureTranslation   Feature = 11 // patterns that need translation
+	FeatureDropping      Feature = 11 // groups without queues are deleted
+	FeatureTwoPriorities Feature = 11 // Queue.TwoPriorities
+	FeatureStores        Feature = 11 // the stores of exchanges belong to replica groups
+	FeatureEnvelopes     Feature = 11 // see State.AllowsEnvelopes
+	FeatureJobs          Feature = 12 // shovels and federation, with Parameter.Author
+	FeatureMigrations    Feature = 12 // UpdateMigration
+	FeatureStreams       Feature = 12 // also what they add to the logs of groups and to links
+	FeatureOwners        Feature = 12 // relayed admin calls name the login backend of their user
+	FeatureMQTT          Feature = 13 // MQTTStore and SetQueueArguments
+	FeatureMessageGroups Feature = 13 // an older leader would deliver them out of order
+	FeatureLeases        Feature = 13 // the policy key ack-lease
+	FeatureQuotas        Feature = 13 // an older node ignores them, and drops under block-publish
+	FeatureWills         Feature = 14 // an MQTTStore keeps wills, and may have arguments
+	FeatureBacklogs      Feature = 14 // an older shovel would let its backlog queue fill with repeats
+	FeatureAnnotations   Feature = 15 // stored; an older node takes them for deduplication keys
+	FeatureSharedQoS2    Feature = 15 // shared MQTT subscriptions with QoS 2
+)
 
-// versionOfReturns is the version since which quorum queues can become classic ones.
-const versionOfReturns = 7
-
-// versionOfDropping is the version since which groups without queues are deleted.
-const versionOfDropping = 11
-
-// versionOfKeeping is the version since which transient exchanges outlive the node on which they
-// were declared.
-const versionOfKeeping = 8
-
-// versionOfNotes is the version that introduced ConvertQueue.Noted.
-const versionOfNotes = 9
-
-// versionOfRegrouping is the version since which a quorum queue can go to another group.
-const versionOfRegrouping = 10
-
-// versionOfTwoPriorities is the version that introduced Queue.TwoPriorities.
-const versionOfTwoPriorities = 11
-
-// versionOf returns the least version that can apply c.
-func versionOf(c Command) uint32 {
-	if usesLeases(c) {
-		return versionOfLeases
-	}
-	if usesMessageGroups(c) {
-		return versionOfMessageGroups
-	}
-	if usesQuotas(c) {
-		return versionOfQuotas
-	}
-	switch c := c.(type) {
-	case DeclareReplicaGroup:
-		if c.Streams {
-			return versionOfStreams
-		}
-		if c.Exact {
-			return versionOfRegrouping
-		}
-		return versionOfReplicas
-	case RegroupQueue:
-		return versionOfRegrouping
-	case ConvertQueue:
-		switch {
-		case c.Store:
-			return versionOfStores
-		case c.Noted:
-			return versionOfNotes
-		case c.Attempt != 0:
-			return versionOfReturns
-		}
-		return versionOfReplicas
-	case ReturnQueue:
-		return versionOfReturns
-	case DropReplicaGroup:
-		return versionOfDropping
-	case UpdateMigration:
-		return versionOfMigrations
-	case KeepExchanges:
-		return versionOfKeeping
-	case ChangeReplicaGroup:
-		if c.Size != 0 || c.Preferred != "" {
-			return 6
-		}
-		return versionOfReplicas
-	case SetQueueArguments:
-		return versionOfMQTT
-	case DeclareQueue:
-		if c.Queue.RetainsNothing() {
-			return versionOfWills
-		}
-		if c.Queue.IsMQTTStore() {
-			return versionOfMQTT
-		}
-		if c.Queue.IsStream() {
-			return versionOfStreams
-		}
-		if c.Queue.TwoPriorities {
-			return versionOfTwoPriorities
-		}
-		if c.Queue.Group != 0 {
-			return versionOfReplicas
-		}
-	case SettlePolicies:
-		return versionOfChoice
-	case PutVHost:
-		if c.VHost.DefaultQueueType == TypeStream {
-			return versionOfStreams
-		}
-		if c.VHost.Policies != PoliciesUnsettled {
-			return versionOfChoice
-		}
-	case RemoveNode:
-		if c.KeepExchanges {
-			return versionOfStores
-		}
-		return 2
-	case PutNode, SetDraining, MoveQueue, EnsureClusterID:
-		return 2
-	case StartNode:
-		if c.Run != 0 {
-			return 3
-		}
-	case DeclareExchange:
-		if c.Exchange.Type == "x-federation-upstream" {
-			return 12
-		}
-		if c.Group != 0 {
-			return versionOfStores
-		}
-		if c.Exchange.Sequencer != "" {
-			return 3
-		}
-	case AssignJobs, CountMoved:
-		return versionOfJobs
-	case PutParameter:
-		if c.Parameter.Enabled() {
-			return versionOfJobs
-		}
-	case PutPolicy:
-		return versionOfPatterns(c.Policy.Pattern)
-	case SetPermission:
-		return versionOfPatterns(c.Permission.Configure, c.Permission.Write, c.Permission.Read)
-	case SetTopicPermission:
-		names := strings.NewReplacer("{username}", "x", "{vhost}", "x")
-		return versionOfPatterns(names.Replace(c.TopicPermission.Write), names.Replace(c.TopicPermission.Read))
-	case PutUser:
-		if c.User.HashAlgorithm == HashMD5 {
-			return 4
-		}
-	case Initialize:
-		if c.ClusterID != "" {
-			return 2
-		}
-	}
-	return 1
+// gatedKeys are the queue arguments, policy keys and limits that need a feature: with the given
+// value, or with any if that is empty.
+var gatedKeys = []struct {
+	feature                 Feature
+	argument, policy, limit string
+	value                   string
+}{
+	{feature: FeatureMessageGroups, argument: "x-group-by", policy: "group-by"},
+	// x-ack-lease needs no gate: the clients of an older node keep the consumer timeout.
+	{feature: FeatureLeases, policy: "ack-lease"},
+	{feature: FeatureQuotas, argument: "x-overflow", policy: "overflow", value: blockPublish},
+	{feature: FeatureQuotas, limit: "max-publish-rate"},
+	{feature: FeatureQuotas, limit: "max-publish-bytes-rate"},
+	{feature: FeatureQuotas, limit: "max-stored-bytes"},
 }
 
-func versionOfPatterns(patterns ...string) uint32 {
-	if slices.ContainsFunc(patterns, pcre.NeedsTranslation) {
-		return 11
-	}
-	if slices.ContainsFunc(patterns, pcre.Needed) {
-		return 4
-	}
-	return 1
-}
-
-// CanChoosePolicies reports whether all nodes support VHost.Policies.
-func (s *State) CanChoosePolicies() bool { return s.checkVersion(versionOfChoice) == nil }
-
-// CheckReplicas returns ErrTooNew, naming an outdated node, unless all nodes support quorum queues.
-func (s *State) CheckReplicas() error { return s.checkVersion(versionOfReplicas) }
-
-// CheckReturns returns ErrTooNew, naming an outdated node, unless all nodes support ReturnQueue.
-func (s *State) CheckReturns() error { return s.checkVersion(versionOfReturns) }
-
-// CheckMQTT returns ErrTooNew, naming an outdated node, unless all nodes serve MQTT subscribers.
-func (s *State) CheckMQTT() error { return s.checkVersion(versionOfMQTT) }
-
-// KnowsDropping reports whether all nodes know DropReplicaGroup.
-func (s *State) KnowsDropping() bool { return s.checkVersion(versionOfDropping) == nil }
-
-// KnowsNotes reports whether all nodes know ConvertQueue.Noted.
-func (s *State) KnowsNotes() bool { return s.checkVersion(versionOfNotes) == nil }
-
-// KnowsRegrouping reports whether all nodes know RegroupQueue.
-func (s *State) KnowsRegrouping() bool { return s.checkVersion(versionOfRegrouping) == nil }
-
-// KnowsTwoPriorities reports whether all nodes know Queue.TwoPriorities.
-func (s *State) KnowsTwoPriorities() bool { return s.checkVersion(versionOfTwoPriorities) == nil }
-
-// checkVersion returns ErrTooNew, naming an outdated node, unless all registered nodes can apply
-// commands of this version.
-func (s *State) checkVersion(version uint32) error {
-	if version <= 1 {
+// Require returns ErrTooNew, naming an outdated node, unless all registered nodes have f.
+func (s *State) Require(f Feature) error {
+	if f <= 1 {
 		return nil
 	}
 	for n := range s.Nodes() {
-		if n.CommandVersion != 0 && n.CommandVersion < version {
-			return tooNew(version, cmp.Or(n.DisplayName, n.Name), n.CommandVersion)
+		if n.CommandVersion != 0 && n.CommandVersion < f {
+			return tooNew(f, cmp.Or(n.DisplayName, n.Name), n.CommandVersion)
 		}
 	}
 	return nil
+}
+
+// Knows reports whether all registered nodes have f.
+func (s *State) Knows(f Feature) bool { return s.Require(f) == nil }
+
+// FeatureOfArgument returns the feature that a queue argument needs, or 0. With an empty value it
+// returns what the argument needs whatever its value is.
+func FeatureOfArgument(name, value string) (f Feature) {
+	for _, k := range gatedKeys {
+		if name != "" && k.argument == name && (k.value == "" || k.value == value) {
+			f = max(f, k.feature)
+		}
+	}
+	return f
+}
+
+// needs collects the greatest version among the features that a command uses.
+type needs struct{ version uint32 }
+
+func (n *needs) always(f Feature) { n.version = max(n.version, f) }
+
+func (n *needs) when(used bool, f Feature) {
+	if used {
+		n.always(f)
+	}
+}
+
+func (n *needs) patterns(patterns ...string) {
+	n.when(slices.ContainsFunc(patterns, pcre.Needed), FeatureLookaround)
+	n.when(slices.ContainsFunc(patterns, pcre.NeedsTranslation), FeatureTranslation)
+}
+
+// keys adds the gated keys of a policy's definition, or of a set of limits.
+func (n *needs) keys(object []byte, limits bool) {
+	var keys map[string]any
+	if json.Unmarshal(object, &keys) != nil {
+		return
+	}
+	for _, k := range gatedKeys {
+		name := k.policy
+		if limits {
+			name = k.limit
+		}
+		n.when(name != "" && keys[name] != nil && (k.value == "" || keys[name] == k.value), k.feature)
+	}
+}
+
+func (n *needs) arguments(encoded []byte) {
+	args, _ := wire.ParseTable(encoded) // unreadable arguments have no effect
+	for _, f := range args {
+		n.always(FeatureOfArgument(f.Name, f.Value.Str))
+	}
+}
+
+// versionOf returns the least version that can apply c.
+func versionOf(c Command) uint32 {
+	n := needs{version: 1}
+	switch c := c.(type) {
+	case Initialize:
+		n.when(c.ClusterID != "", FeatureNodes)
+	case PutNode, SetDraining, MoveQueue, EnsureClusterID:
+		n.always(FeatureNodes)
+	case RemoveNode:
+		n.always(FeatureNodes)
+		n.when(c.KeepExchanges, FeatureStores)
+	case StartNode:
+		n.when(c.Run != 0, FeatureRuns)
+	case DeclareReplicaGroup:
+		n.always(FeatureReplicas)
+		n.when(c.Exact, FeatureRegrouping)
+		n.when(c.Streams, FeatureStreams)
+	case ChangeReplicaGroup:
+		n.always(FeatureReplicas)
+		n.when(c.Size != 0 || c.Preferred != "", FeatureResizing)
+	case DropReplicaGroup:
+		n.always(FeatureDropping)
+	case DeclareQueue:
+		n.arguments(c.Queue.Arguments)
+		n.when(c.Queue.Group != 0, FeatureReplicas)
+		n.when(c.Queue.TwoPriorities, FeatureTwoPriorities)
+		n.when(c.Queue.IsStream(), FeatureStreams)
+		n.when(c.Queue.IsMQTTStore(), FeatureMQTT)
+		n.when(c.Queue.RetainsNothing(), FeatureWills)
+	case SetQueueArguments:
+		n.always(FeatureMQTT)
+		n.arguments(c.Arguments)
+	case ConvertQueue:
+		n.always(FeatureReplicas)
+		n.when(c.Attempt != 0, FeatureReturns)
+		n.when(c.Noted, FeatureNotes)
+		n.when(c.Store, FeatureStores)
+	case ReturnQueue:
+		n.always(FeatureReturns)
+	case RegroupQueue:
+		n.always(FeatureRegrouping)
+	case DeclareExchange:
+		n.when(c.Exchange.Sequencer != "", FeatureSequencers)
+		n.when(c.Group != 0, FeatureStores)
+		n.when(c.Exchange.Type == "x-federation-upstream", FeatureJobs)
+	case KeepExchanges:
+		n.always(FeatureKeeping)
+	case PutVHost:
+		n.when(c.VHost.Policies != PoliciesUnsettled, FeatureChoice)
+		n.when(c.VHost.DefaultQueueType == TypeStream, FeatureStreams)
+	case SettlePolicies:
+		n.always(FeatureChoice)
+	case PutPolicy:
+		n.patterns(c.Policy.Pattern)
+		n.keys(c.Policy.Definition, false)
+	case PutParameter:
+		n.when(c.Parameter.Enabled(), FeatureJobs)
+		if p := &c.Parameter; p.Component == "vhost-limits" || p.Component == "user-limits" {
+			n.keys(p.Value, true)
+		}
+	case AssignJobs, CountMoved:
+		n.always(FeatureJobs)
+	case UpdateMigration:
+		n.always(FeatureMigrations)
+	case PutUser:
+		n.when(c.User.HashAlgorithm == HashMD5, FeatureMD5)
+	case SetPermission:
+		n.patterns(c.Permission.Configure, c.Permission.Write, c.Permission.Read)
+	case SetTopicPermission:
+		names := strings.NewReplacer("{username}", "x", "{vhost}", "x")
+		n.patterns(names.Replace(c.TopicPermission.Write), names.Replace(c.TopicPermission.Read))
+	}
+	return n.version
 }
 
 func tooNew(version uint32, node string, its uint32) error {
@@ -232,14 +216,11 @@ func tooNew(version uint32, node string, its uint32) error {
 		ErrTooNew, version, node, its)
 }
 
-// versionOfHiddenKeys is the version since which records of messages may have hidden keys.
-const versionOfHiddenKeys = 4
-
 // HidesKeys reports whether message records may contain hidden keys, and headers the field types L
 // and U. All nodes must support them, and the metadata must already be too new for older releases,
 // which would mistake the keys for part of the message.
 func (s *State) HidesKeys() bool {
-	if s.checkVersion(versionOfHiddenKeys) != nil {
+	if s.Require(FeatureHiddenKeys) != nil {
 		return false
 	}
 	for v := range s.VHosts() {
@@ -249,3 +230,12 @@ func (s *State) HidesKeys() bool {
 	}
 	return false
 }
+
+// EnableEnvelopes returns a command whose only effect is that [State.AllowsEnvelopes] becomes true.
+// Any command of that version has this effect; this one drops group 0, which never exists.
+func EnableEnvelopes() Command { return DropReplicaGroup{} }
+
+// AllowsEnvelopes reports whether records may have an envelope (see block.Record). It is true once
+// a command of FeatureEnvelopes has been committed. The leader accepts such a command only if all
+// nodes know that version, and older releases cannot load the metadata afterwards.
+func (s *State) AllowsEnvelopes() bool { return s.version >= FeatureEnvelopes }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 )
 
@@ -30,7 +31,7 @@ func (c *conn) Handshake() error {
 	if err := c.login(&m); err != nil {
 		return err
 	}
-	if err := c.Metadata().CheckMQTT(); err != nil {
+	if err := c.Metadata().Require(meta.FeatureMQTT); err != nil {
 		return err
 	}
 	if err := c.EnableEnvelopes(); err != nil {

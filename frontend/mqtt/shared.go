@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 // join makes the client a consumer of a shared subscription's queue.
 func (f *feed) join(s *subscription) (err error) {
 	c, name := f.conn, cluster.SharedQueue(s.group, s.filter)
-	if s.options.QoS() == 2 && (f.kept == nil || !c.Metadata().KnowsSharedQoS2()) {
+	if s.options.QoS() == 2 && (f.kept == nil || !c.Metadata().Knows(meta.FeatureSharedQoS2)) {
 		s.options--
 	}
 	if old := f.sources[name]; old != nil {

@@ -14,9 +14,6 @@ const (
 	// backlogExpiry ends the queue of a shovel that was deleted while it could not reach its source.
 	backlogExpiry = time.Hour
 	leaveTimeout  = 5 * time.Second
-	// versionOfBacklogs is the command version of the first release that reads a backlog queue. While
-	// an older node ran the shovel, the queue would fill with repeats.
-	versionOfBacklogs = 14
 )
 
 // private reports whether the shovel needs a queue of its own for the messages of an exchange.
@@ -27,15 +24,6 @@ func (d *definition) private() bool { return d.source.hasExchange && d.source.Qu
 func (s *shovel) backlogQueue() string {
 	p := s.parameter
 	return link.UniqueName("shovel: "+p.Name, s.links.Broker.Cluster().ID(), p.VHost, s.source.Exchange, s.source.Key)
-}
-
-func (s *shovel) allNodesKeepBacklogs() bool {
-	for n := range s.links.Broker.State().Nodes() {
-		if n.CommandVersion != 0 && n.CommandVersion < versionOfBacklogs {
-			return false
-		}
-	}
-	return true
 }
 
 // declarePrivate declares the backlog queue, or else one that ends with the connection. The former

@@ -158,7 +158,7 @@ func (s *shovel) showBacklog(r *link.Reporter) {
 // because each delivery that is given back counts against a quorum queue's delivery limit.
 func (s *shovel) attempt(ctx context.Context, r *link.Reporter) error {
 	order := []*end{&s.source, &s.destination}
-	s.exclusive = s.exclusive || s.private() && !s.allNodesKeepBacklogs()
+	s.exclusive = s.exclusive || s.private() && !s.links.Broker.State().Knows(meta.FeatureBacklogs)
 	needsBuffer := s.source.hasExchange && !s.exclusive && (s.private() || !s.buffered)
 	if s.source.uris[0].Local() && !needsBuffer {
 		order[0], order[1] = order[1], order[0] // a broker that is down costs no local connection
@@ -264,7 +264,7 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 	if err != nil {
 		return s.blame(&s.source, err)
 	}
-	if s.exclusive && !parked && s.allNodesKeepBacklogs() {
+	if s.exclusive && !parked && s.links.Broker.State().Knows(meta.FeatureBacklogs) {
 		s.unbindBacklog(ctx, from)
 	}
 	if s.source.Address == "" {

@@ -43,7 +43,7 @@ func (g *Groups) dropEmpty(s *meta.State, used lastUse) {
 // leader, which alone knows whether a queue is being copied into it. For a group without a leader
 // it is the leader of the metadata.
 func (g *Groups) mayDrop(s *meta.State, def *meta.ReplicaGroup) bool {
-	if s.QueuesInGroup(def.ID) > 0 || !s.KnowsDropping() {
+	if s.QueuesInGroup(def.ID) > 0 || !s.Knows(meta.FeatureDropping) {
 		return false
 	}
 	t := g.ledGroupOf(def.ID)
