@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 	"github.com/brokerd/brokerd/test/kit/testdir"
 )
 
@@ -67,7 +68,7 @@ admin: # brokerctl --address HOST --tls-ca "DIR/ca.pem"
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	out, err = execute("certs", "create", "--out", dir, "--node", "n1")
-	if err == nil || client.ExitCode(err) != exitFailure || !strings.Contains(err.Error(), "n1.pem exists and is not overwritten") {
+	if err == nil || client.ExitCode(err) != ctl.ExitFailure || !strings.Contains(err.Error(), "n1.pem exists and is not overwritten") {
 		t.Errorf("second call: %v, %s", err, out)
 	}
 	out, err = execute("certs", "create", "--out", dir, "--client", "other")
@@ -82,10 +83,10 @@ admin: # brokerctl --address HOST --tls-ca "DIR/ca.pem"
 
 func TestCertsCreateRefuses(t *testing.T) {
 	t.Parallel()
-	if _, err := execute("certs", "create", "--days", "0"); err == nil || client.ExitCode(err) != exitUsage {
+	if _, err := execute("certs", "create", "--days", "0"); err == nil || client.ExitCode(err) != ctl.ExitUsage {
 		t.Errorf("--days 0: %v", err)
 	}
-	if _, err := execute("certs", "make"); err == nil || client.ExitCode(err) != exitUsage {
+	if _, err := execute("certs", "make"); err == nil || client.ExitCode(err) != ctl.ExitUsage {
 		t.Errorf("certs make: %v", err)
 	}
 }

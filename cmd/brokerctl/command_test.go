@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 )
 
-// try runs a command line that needs no node.
 func try(args ...string) result {
 	var out, errs bytes.Buffer
 	code := run(context.Background(), append([]string{"brokerctl"}, args...), strings.NewReader(""), &out, &errs)
@@ -31,28 +31,28 @@ func TestMistakes(t *testing.T) {
 		code int
 		want string
 	}{
-		{"queus list", exitUsage, `no command "queus"; did you mean queues?`},
-		{"queues lst", exitUsage, `no command "lst"; did you mean list?`},
-		{"queues move orders node1 more", exitUsage, "takes a name and a node, but got \"more\" as well"},
-		{"queues list more", exitUsage, `takes no arguments, but got "more"`},
-		{"queues list --output xml", exitUsage, `output "xml" is none of table, json, yaml and csv`},
-		{"queues list --timeout soon", exitUsage, "neither a number of seconds nor a duration"},
-		{"queues list --address a --data-dir b", exitUsage, "--address and --data-dir are both given"},
-		{"queues list --address :1", exitUsage, `address ":1" is not host:port`},
-		{"queues list --address broker --user u", exitUsage, "would go to broker:8672 unencrypted"},
-		{"queues list --address 127.0.0.1 --user u", exitUsage, "set BROKERCTL_PASSWORD or name a file with --password-file"},
+		{"queus list", ctl.ExitUsage, `no command "queus"; did you mean queues?`},
+		{"queues lst", ctl.ExitUsage, `no command "lst"; did you mean list?`},
+		{"queues move orders node1 more", ctl.ExitUsage, "takes a name and a node, but got \"more\" as well"},
+		{"queues list more", ctl.ExitUsage, `takes no arguments, but got "more"`},
+		{"queues list --output xml", ctl.ExitUsage, `output "xml" is none of table, json, yaml and csv`},
+		{"queues list --timeout soon", ctl.ExitUsage, "neither a number of seconds nor a duration"},
+		{"queues list --address a --data-dir b", ctl.ExitUsage, "--address and --data-dir are both given"},
+		{"queues list --address :1", ctl.ExitUsage, `address ":1" is not host:port`},
+		{"queues list --address broker --user u", ctl.ExitUsage, "would go to broker:8672 unencrypted"},
+		{"queues list --address 127.0.0.1 --user u", ctl.ExitUsage, "set BROKERCTL_PASSWORD or name a file with --password-file"},
 		{"queues list --address 127.0.0.1 --user u --password-file DIR/none", client.ExitNoInput, "no such file"},
 		{"queues list --tls-cert x", client.ExitUnavailable, "there is no node with the socket DIR/admin.sock"},
 		{"queues list --context nowhere", client.ExitConfig, `there is no context "nowhere"`},
 		{"queues list", client.ExitUnavailable, "there is no node with the socket DIR/admin.sock: start brokerd"},
 		{"queues list --address 127.0.0.1:1", client.ExitUnavailable, "cannot reach 127.0.0.1:1: dial tcp 127.0.0.1:1: connect: connection refused"},
 		{"-q list_queues -n rabbit@host", client.ExitUnavailable, "there is no node"},
-		{"completion tcsh", exitUsage, "bash, zsh, fish or powershell"},
-		{"completion", exitUsage, "name one shell"},
+		{"completion tcsh", ctl.ExitUsage, "bash, zsh, fish or powershell"},
+		{"completion", ctl.ExitUsage, "name one shell"},
 		{"config use nowhere", client.ExitConfig, `there is no context "nowhere"`},
 		{"config show", client.ExitNotThere, "there is no current context"},
-		{"config set Prod --address a", exitUsage, `cannot be called "Prod"`},
-		{"config set prod --address a --data-dir b", exitUsage, "both given"},
+		{"config set Prod --address a", ctl.ExitUsage, `cannot be called "Prod"`},
+		{"config set prod --address a --data-dir b", ctl.ExitUsage, "both given"},
 		{"config delete prod --yes", client.ExitNotThere, `there is no context "prod"`},
 	} {
 		args := strings.Fields(strings.ReplaceAll(c.args, "DIR", dir))
@@ -119,76 +119,20 @@ func TestContexts(t *testing.T) {
 			for name, value := range c.environment {
 				t.Setenv(name, value)
 			}
-			a := &app{}
+			a := &ctl.App{}
 			cmd := &cobra.Command{RunE: func(cmd *cobra.Command, _ []string) error {
-				got, err := a.target(cmd)
-				if err != nil || got.String() != c.want.String() || got.User != c.want.User || got.Password != c.want.Password || a.vhost != c.vhost {
-					t.Errorf("%+v in %s, %v, want %+v in %s", got, a.vhost, err, c.want, c.vhost)
+				got, err := a.Target(cmd)
+				if err != nil || got.String() != c.want.String() || got.User != c.want.User || got.Password != c.want.Password || a.VHost != c.vhost {
+					t.Errorf("%+v in %s, %v, want %+v in %s", got, a.VHost, err, c.want, c.vhost)
 				}
 				return nil
 			}}
-			a.globalFlags(cmd.Flags())
+			a.GlobalFlags(cmd.Flags())
 			cmd.SetArgs(append([]string{}, c.args...))
 			if err := cmd.Execute(); err != nil {
 				t.Error(err)
 			}
 		})
-	}
-}
-
-func TestJoinWatch(t *testing.T) {
-	t.Parallel()
-	for in, want := range map[string]string{
-		"queues list --watch":             "queues list --watch",
-		"queues list --watch 5s":          "queues list --watch=5s",
-		"queues list --watch 2 -o json":   "queues list --watch=2 -o json",
-		"queues show --watch orders":      "queues show --watch orders",
-		"queues get -- --watch 5":         "queues get -- --watch 5",
-		"--watch=1s queues list --watch ": "--watch=1s queues list --watch",
-	} {
-		if got := strings.Join(joinWatch(strings.Fields(in)), " "); got != want {
-			t.Errorf("%s became %s, want %s", in, got, want)
-		}
-	}
-}
-
-func TestProperties(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct{ args, want string }{
-		{"--property priority=256", "from 0 to 255"},
-		{"--property timestamp=now", "timestamp is a time such as"},
-		{"--property color=red", `no property "color"`},
-		{"--property x", "is not k=v"},
-		{"--header x", "neither name=value nor name:=JSON"},
-		{"--body a --body-file b", "more than once"},
-		{"--exchange e", "both given"},
-	} {
-		a := &app{}
-		cmd := a.verb(queuesPublish)
-		a.globalFlags(cmd.Flags())
-		cmd.RunE = func(cmd *cobra.Command, args []string) error {
-			return runPublish(&call{app: a, cmd: cmd, ctx: context.Background(), args: args})
-		}
-		cmd.SetArgs(append([]string{"orders"}, strings.Fields(c.args)...))
-		cmd.SilenceErrors, cmd.SilenceUsage = true, true
-		if err := cmd.Execute(); err == nil || client.ExitCode(err) != exitUsage || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v, want %q", c.args, err, c.want)
-		}
-	}
-}
-
-// TestConfirmation shows that nothing is destroyed without a terminal to ask on or --yes.
-func TestConfirmation(t *testing.T) {
-	t.Parallel()
-	cmd := &cobra.Command{}
-	cmd.SetIn(strings.NewReader("y\n"))
-	c := &call{app: &app{}, cmd: cmd}
-	if err := c.confirm("Delete queue %q", "a\x1b[2Jb"); client.ExitCode(err) != exitUsage || !strings.Contains(err.Error(), `delete queue "a\x1b[2Jb": give --yes`) {
-		t.Errorf("no terminal: %v", err)
-	}
-	c.yes = true
-	if err := c.confirm("Delete"); err != nil {
-		t.Errorf("--yes: %v", err)
 	}
 }
 
@@ -204,7 +148,7 @@ func TestImportReplaces(t *testing.T) {
 	if r := runWith("", n.here([]string{"definitions", "import", file})...); r.code != 0 || !strings.Contains(r.out, "cap") || !strings.Contains(r.out, "1 changed") {
 		t.Errorf("import: exit code %d, %s%s", r.code, r.out, r.errs)
 	}
-	if r := runWith("", n.here([]string{"definitions", "apply", file, "--prune"})...); r.code != exitUsage || !strings.Contains(r.errs, "deletes 1 objects") {
+	if r := runWith("", n.here([]string{"definitions", "apply", file, "--prune"})...); r.code != ctl.ExitUsage || !strings.Contains(r.errs, "deletes 1 objects") {
 		t.Errorf("apply --prune: exit code %d, %s%s", r.code, r.out, r.errs)
 	}
 	n.must(t, "queues", "delete", "extra", "--yes") // others use the cluster, too

@@ -15,11 +15,11 @@ import (
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 	"github.com/brokerd/brokerd/node/datadir"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// ownNode is a node of one test.
 type ownNode struct {
 	*testNode
 	t *testing.T
@@ -124,23 +124,14 @@ func TestClusterScript(t *testing.T) {
 	b.script("queues declare empty --durable", "stop_app", join, "start_app")
 	b.expect("queues peek empty", client.ExitNotThere, "")
 	b.expect("join_cluster rabbit@a", 0, "already a member")
-	a.expect("-n rabbit@b stop_app", exitUsage, "on the machine of rabbit@b")
-	a.expect("-n hare@localhost stop_app", exitUsage, "on the machine of hare@localhost")
+	a.expect("-n rabbit@b stop_app", ctl.ExitUsage, "on the machine of rabbit@b")
+	a.expect("-n hare@localhost stop_app", ctl.ExitUsage, "on the machine of hare@localhost")
 	b.must(t, "queues", "declare", "q", "--durable")
 	b.script("queues publish q hat --persistent", "stop_app", "reset", "start_app")
 	b.expect("nodes list --columns name --no-headers", 0, "^b\n$")
 	a.expect("nodes list --columns name --no-headers", 0, "^a\n$")
 	b.script("stop_app", "reset", join, "start_app")
 	b.expect("queues peek q", 0, "hat")
-}
-
-func TestClusterAddress(t *testing.T) {
-	t.Parallel()
-	for name, want := range map[string]string{"rabbit@one": "one:25672", "one": "one:25672", "one:1": "one:1", "hare@one:1": "one:1", "rabbit@::1": "[::1]:25672"} {
-		if got := clusterAddress(name, "two:25672"); got != want {
-			t.Errorf("%s: got %s, want %s", name, got, want)
-		}
-	}
 }
 
 // TestRestoredClusterLosesNode shows that a restore spreads leaders, and that the tools name a lost

@@ -13,17 +13,16 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/spf13/cobra"
 
+	"github.com/brokerd/brokerd/cmd/brokerctl/rabbit"
 	"github.com/brokerd/brokerd/test/kit/testdoc"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// refused are the commands that say what takes their place, and whether their exit code is another
-// than 0.
 var refused = func() map[string]bool {
 	names := make(map[string]bool)
-	for _, r := range replaced {
-		for name := range strings.FieldsSeq(r.names) {
-			names[name] = !r.done
+	for _, r := range rabbit.Replaced {
+		for name := range strings.FieldsSeq(r.Names) {
+			names[name] = !r.Done
 		}
 	}
 	return names

@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 )
 
-// foldRabbitHelp moves the names of rabbitmqctl from the help of root to a help topic. They are not
-// hidden for good, because completion and suggestions leave out hidden commands.
 func foldRabbitHelp(root *cobra.Command) {
 	var names []*cobra.Command
 	for _, cmd := range root.Commands() {
@@ -17,7 +17,7 @@ func foldRabbitHelp(root *cobra.Command) {
 			names = append(names, cmd)
 		}
 	}
-	topic := &cobra.Command{Use: "rabbitmqctl", GroupID: groupRabbit, Example: indent("brokerctl rabbitmqctl"), Args: noArguments,
+	topic := &cobra.Command{Use: "rabbitmqctl", GroupID: groupRabbit, Example: ctl.Indent("brokerctl rabbitmqctl"), Args: ctl.NoArguments,
 		Short: "List these names, such as list_queues and add_user",
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	root.AddCommand(topic)

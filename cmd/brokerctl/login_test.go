@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 )
 
-// TestLogin shows how one gets in over TCP, and what those hear who do not.
 func TestLogin(t *testing.T) {
 	n := startNode(t)
 	n.must(t, "users", "create", "watcher", "--password", "w", "--tags", "monitoring")
@@ -56,8 +56,8 @@ func TestManyQueues(t *testing.T) {
 	n := startNode(t)
 	n.must(t, "vhosts", "create", "many")
 	defer n.must(t, "vhosts", "delete", "many", "--yes")
-	defer func(size uint32) { pageSize = size }(pageSize)
-	pageSize = 500
+	defer func(size uint32) { ctl.PageSize = size }(ctl.PageSize)
+	ctl.PageSize = 500
 	const count = 1001
 	var b, want strings.Builder
 	b.WriteString(`{"queues":[`)

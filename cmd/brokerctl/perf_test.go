@@ -6,10 +6,9 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/brokerd/brokerd/admin/client"
-	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 )
 
 func execute(args ...string) (string, error) {
@@ -43,7 +42,7 @@ func TestWrongCommandLines(t *testing.T) {
 		{[]string{"perf", "--queue-arg", "x"}, "not name=value"},
 	} {
 		_, err := execute(c.args...)
-		if err == nil || !strings.Contains(err.Error(), c.want) || client.ExitCode(err) != exitUsage {
+		if err == nil || !strings.Contains(err.Error(), c.want) || client.ExitCode(err) != ctl.ExitUsage {
 			t.Errorf("%q: %v with exit code %d, want %q with 64", c.args, err, client.ExitCode(err), c.want)
 		}
 	}
@@ -59,7 +58,7 @@ func TestNoBroker(t *testing.T) {
 	l.Close()
 	_, err = execute("perf", "--uri", "amqp://"+address)
 	var refused *net.OpError
-	if !errors.As(err, &refused) || client.ExitCode(err) != exitFailure || !strings.Contains(err.Error(), address) {
+	if !errors.As(err, &refused) || client.ExitCode(err) != ctl.ExitFailure || !strings.Contains(err.Error(), address) {
 		t.Errorf("%v with exit code %d, want a network error that names %s with 1", err, client.ExitCode(err), address)
 	}
 }
@@ -69,25 +68,6 @@ func TestHelp(t *testing.T) {
 	for _, args := range [][]string{{}, {"--help"}, {"perf", "--help"}, {"--version"}, {"completion", "bash"}} {
 		if out, err := execute(args...); err != nil || !strings.Contains(out, "brokerctl") {
 			t.Errorf("%q: %v, %s", args, err, out)
-		}
-	}
-}
-
-func TestDuration(t *testing.T) {
-	t.Parallel()
-	for in, want := range map[string]time.Duration{"30": 30 * time.Second, "0.5": 500 * time.Millisecond, "1m30s": 90 * time.Second} {
-		var d duration
-		if err := d.Set(in); err != nil || time.Duration(d) != want {
-			t.Errorf("%s: %v, %v, want %v", in, time.Duration(d), err, want)
-		}
-	}
-}
-
-func TestArgument(t *testing.T) {
-	t.Parallel()
-	for in, want := range map[string]wire.Value{"7": wire.Int64(7), "true": wire.Bool(true), "false": wire.Bool(false), "lazy": wire.String("lazy")} {
-		if got := argument(in); !got.Equal(want) {
-			t.Errorf("%s: %+v, want %+v", in, got, want)
 		}
 	}
 }

@@ -16,10 +16,10 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
+	"github.com/brokerd/brokerd/cmd/brokerctl/rabbit"
 )
 
-// TestRabbitMQ runs the command lines that testdata/rabbitmq.txt has from RabbitMQ's tools, under
-// their names, and compares what they print.
 func TestRabbitMQ(t *testing.T) {
 	data, err := os.ReadFile(filepath.Join("testdata", "rabbitmq.txt"))
 	if err != nil {
@@ -121,7 +121,7 @@ func TestToolNames(t *testing.T) {
 		{"rabbitmq-plugins --data-dir no-node enable --offline rabbitmq_management_agent rabbitmq_web_dispatch", 0, "always enabled"},
 		{"rabbitmq-plugins is_enabled rabbitmq_xmpp", client.ExitData, "has no plugins"},
 		{"rabbitmq-plugins disable rabbitmq_prometheus", 0, "cannot be disabled"},
-		{"brokerctl list", exitUsage, `brokerctl has no command "list"`},
+		{"brokerctl list", ctl.ExitUsage, `brokerctl has no command "list"`},
 		{"rabbitmqctl list_queues name messages_persistent slave_pids", 0, ""},
 		{`rabbitmqctl set_policy --apply-to queues tool ^tool- {"overflow":"reject-publish","max-length":1e1}`, 0, ""},
 		{"brokerctl queues declare tool-a", 0, ""},
@@ -149,8 +149,8 @@ func TestVersion(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if got := conn.Properties["version"]; got != rabbitVersion {
-		t.Errorf("clients are told %v, scripts %s", got, rabbitVersion)
+	if got := conn.Properties["version"]; got != rabbit.Version {
+		t.Errorf("clients are told %v, scripts %s", got, rabbit.Version)
 	}
 }
 

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 )
 
-// pty is a terminal: the command has tty, the test is at the other end.
 type pty struct {
 	tty, end *os.File
 	mu       sync.Mutex
@@ -169,8 +169,8 @@ func TestConfirmationOnTerminal(t *testing.T) {
 		code   int
 		want   string
 	}{
-		{"\n", exitFailure, "not confirmed, nothing was done"},
-		{"no\n", exitFailure, "not confirmed, nothing was done"},
+		{"\n", ctl.ExitFailure, "not confirmed, nothing was done"},
+		{"no\n", ctl.ExitFailure, "not confirmed, nothing was done"},
 		{"y\n", 0, `deleted queue "asked-for"`},
 		{"yes\n", client.ExitNotThere, "NOT_FOUND"},
 	} {

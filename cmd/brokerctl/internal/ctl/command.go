@@ -1,0 +1,167 @@
+package ctl
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/brokerd/brokerd/admin/client"
+)
+
+type Verb struct {
+	Use, Short, Long, Example string
+	Aliases                   []string
+	Args                      cobra.PositionalArgs // nil for none
+	Flags                     func(*pflag.FlagSet)
+	Run                       func(*Call) error
+	Complete                  completer
+	Columns                   []string // of a list, for the help
+	Offline                   bool     // the command connects to no node
+	Verbs                     []Verb   // the subcommands of a noun
+
+	// Subject is the kind of object that the command acts on, such as "queue". If it is set, the
+	// command accepts the object's name as --name or as the first argument, and run finds it in
+	// call.name. The name is required unless optional is set.
+	Subject  string
+	Optional bool
+}
+
+// verb builds the cobra command for v and its subcommands.
+func (a *App) verb(v Verb) *cobra.Command {
+	cmd := &cobra.Command{Use: v.Use, Short: v.Short, Long: v.describe(), Example: Indent(v.Example), Aliases: v.Aliases, Args: v.Args}
+	if cmd.Args == nil {
+		cmd.Args = NoArguments
+	}
+	if len(v.Verbs) > 0 {
+		cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+		for _, sub := range v.Verbs {
+			cmd.AddCommand(a.verb(sub))
+		}
+		return cmd
+	}
+	runner := a.connected
+	if v.Offline {
+		runner = a.offline
+	}
+	cmd.RunE = runner(v.execute)
+	cmd.Flags().SortFlags = false
+	if v.Subject != "" {
+		nameFlag(cmd.Flags(), v.Subject)
+	}
+	if v.Flags != nil {
+		v.Flags(cmd.Flags())
+	}
+	cmd.ValidArgsFunction = cobra.NoFileCompletions
+	if v.Complete != nil {
+		cmd.ValidArgsFunction = firstArgument(a.completion(runner, v.Complete))
+	}
+	return cmd
+}
+
+// execute reads the name of v's subject, and runs v.
+func (v Verb) execute(c *Call) (err error) {
+	if v.Subject != "" {
+		if c.name, err = c.flagOrArgument("name"); err != nil {
+			return err
+		}
+		if c.name == "" && !v.Optional {
+			return Usagef("name the %s: %s NAME", v.Subject, c.Cmd.CommandPath())
+		}
+	}
+	return v.Run(c)
+}
+
+// describe is the long help: what the command does, and the columns of its list.
+func (v Verb) describe() string {
+	if len(v.Columns) == 0 {
+		return v.Long
+	}
+	text, line := cmp.Or(v.Long, v.Short+".")+"\n\n", "Columns:"
+	for word := range strings.FieldsSeq(strings.Join(v.Columns, ", ")) {
+		if len(line)+1+len(word) > 120 {
+			text, line = text+line+"\n", word
+		} else {
+			line += " " + word
+		}
+	}
+	return text + line
+}
+
+// noun describes a command that only groups others. singular, unless empty, is its alias.
+func noun(name, singular, short string, verbs ...Verb) Verb {
+	return Verb{Use: name, Aliases: strings.Fields(singular), Short: short, Verbs: verbs}
+}
+
+// single builds a top-level command.
+func (a *App) Single(v Verb) *cobra.Command {
+	cmd := a.verb(v)
+	a.persistentFlags(cmd)
+	return cmd
+}
+
+func Indent(s string) string {
+	if s == "" {
+		return ""
+	}
+	return "  " + strings.ReplaceAll(strings.TrimSpace(s), "\n", "\n  ")
+}
+
+// joinWatch turns --watch 5s into --watch=5s, because pflag requires = for an optional value.
+func JoinWatch(args []string) []string {
+	var joined []string
+	for i := 0; i < len(args); i++ {
+		if args[i] == "--" {
+			return append(joined, args[i:]...)
+		}
+		if args[i] == "--watch" && i+1 < len(args) && new(Duration).Set(args[i+1]) == nil {
+			joined = append(joined, "--watch="+args[i+1])
+			i++
+			continue
+		}
+		joined = append(joined, args[i])
+	}
+	return joined
+}
+
+const (
+	ExitFailure = client.ExitFailure
+	ExitUsage   = client.ExitUsage
+)
+
+// usageError marks err as a mistake in the command line.
+func UsageError(err error) error { return &client.Problem{Code: ExitUsage, Err: err} }
+
+func Usagef(format string, args ...any) error { return UsageError(fmt.Errorf(format, args...)) }
+
+// noArguments refuses all arguments, and suggests a subcommand if one was misspelt.
+func NoArguments(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	if cmd.HasAvailableSubCommands() {
+		return Usagef("%s has no command %q%s (see %s --help)", cmd.CommandPath(), args[0], suggestion(cmd, args[0]), cmd.CommandPath())
+	}
+	return Usagef("%s takes no arguments, but got %q", cmd.CommandPath(), args[0])
+}
+
+// suggestion names the command that was probably meant.
+func suggestion(cmd *cobra.Command, arg string) string {
+	cmd.SuggestionsMinimumDistance = 2
+	if s := cmd.SuggestionsFor(arg); len(s) > 0 {
+		return fmt.Sprintf("; did you mean %s?", s[0])
+	}
+	return ""
+}
+
+// atMost returns a check for up to n arguments; names say what they are.
+func AtMost(n int, names string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) > n {
+			return Usagef("%s takes %s, but got %q as well", cmd.CommandPath(), names, args[n])
+		}
+		return nil
+	}
+}

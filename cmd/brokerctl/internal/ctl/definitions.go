@@ -1,0 +1,259 @@
+package ctl
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+var DefinitionsCommand = noun("definitions", "definition", "Export and import what is defined, in RabbitMQ's JSON",
+	definitionsExport, definitionsImport, definitionsDiff, definitionsApply)
+
+// maxDefinitions is the largest definitions file, in bytes, that fits a request.
+const MaxDefinitions = client.MaxRequest - 64<<10
+
+func (c *Call) definitions() adminv1.DefinitionServiceClient {
+	return adminv1.NewDefinitionServiceClient(c.conn)
+}
+
+var stepColumns = output.Columns[*adminv1.DefinitionStep]{
+	{Name: "action", Get: func(s *adminv1.DefinitionStep) any { return Enum(s.GetAction().String(), "DEFINITION_ACTION_") }},
+	{Name: "kind", Get: func(s *adminv1.DefinitionStep) any { return s.GetKind() }},
+	{Name: "vhost", Get: func(s *adminv1.DefinitionStep) any { return s.GetVhost() }},
+	{Name: "name", Get: func(s *adminv1.DefinitionStep) any { return s.GetName() }},
+	{Name: "text", Get: func(s *adminv1.DefinitionStep) any { return s.GetText() }},
+}
+
+var definitionsExport = Verb{
+	Use: "export [FILE]", Short: "Write what is defined as RabbitMQ's JSON",
+	Long: "export writes users, virtual hosts, permissions, policies, queues, exchanges, bindings and so on to a file (mode 0600, as it\n" +
+		"holds hashes of passwords) or to standard output, and of one virtual host only if --vhost is given.",
+	Example: "brokerctl definitions export --file definitions.json\nbrokerctl definitions export --vhost /",
+	Args:    AtMost(1, "one file"),
+	Flags:   fileFlag,
+	Run: func(c *Call) error {
+		file, err := c.flagOrArgument("file")
+		if err != nil {
+			return err
+		}
+		data, err := c.ExportDefinitions(c.ChosenVHost())
+		if err != nil {
+			return err
+		}
+		if file == "" || file == "-" {
+			_, err := c.Out.Write(data)
+			return WriteProblem(err)
+		}
+		if err := client.WriteFile(file, data); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "file", Value: file}, {Name: "bytes", Value: len(data)}}, "wrote %d bytes to %s", len(data), file)
+	},
+}
+
+// exportDefinitions returns the JSON with a line end.
+func (c *Call) ExportDefinitions(vhost string) ([]byte, error) {
+	r, err := c.definitions().ExportDefinitions(c.Long(), &adminv1.ExportDefinitionsRequest{Vhost: vhost})
+	if err != nil {
+		return nil, err
+	}
+	c.WarnAll(r.GetWarnings())
+	data := r.GetDefinitions()
+	if len(data) == 0 || data[len(data)-1] != '\n' {
+		data = append(data, '\n')
+	}
+	return data, nil
+}
+
+func fileFlag(fs *pflag.FlagSet) {
+	fs.String("file", "", "the file (or as an argument), - for standard input or output")
+}
+
+// withDefinitions adapts a command that reads a definitions file. It passes run the file's name, as
+// messages show it, and its content.
+func withDefinitions(run func(c *Call, name string, data []byte) error) func(*Call) error {
+	return func(c *Call) error {
+		file, err := c.flagOrArgument("file")
+		if err != nil {
+			return err
+		}
+		if file == "" {
+			return Usagef("name the file: %s FILE (- for standard input)", c.Cmd.CommandPath())
+		}
+		data, err := c.ReadFile(file, MaxDefinitions)
+		if err != nil {
+			return err
+		}
+		return run(c, ShownPath(file), data)
+	}
+}
+
+// showPlan prints the steps of a plan and, except in CSV, its totals and warnings.
+func (c *Call) showPlan(plan *adminv1.DefinitionPlan, done bool) error {
+	skipping := done && c.Bool("skip-invalid")
+	if c.Format == output.JSON || c.Format == output.YAML {
+		steps := stepColumns.Objects(plan.GetSteps())
+		o := output.Object{
+			{Name: "creates", Value: plan.GetCreates()},
+			{Name: "updates", Value: plan.GetUpdates()},
+			{Name: "deletes", Value: plan.GetDeletes()},
+			{Name: "conflicts", Value: plan.GetConflicts()},
+			{Name: "unchanged", Value: plan.GetUnchanged()},
+			{Name: "warnings", Value: plan.GetWarnings()},
+			{Name: "steps", Value: steps},
+		}
+		if skipping {
+			o = append(o, output.Member{Name: "skipped", Value: plan.GetSkipped()})
+		}
+		return c.Show(o)
+	}
+	c.WarnAll(plan.GetWarnings())
+	for _, s := range plan.GetSkipped() {
+		c.Warn("left out: %s", s)
+	}
+	if _, err := stepColumns.Select(c.Columns, c.Format); err != nil {
+		return UsageError(err)
+	}
+	if len(plan.GetSteps()) > 0 || c.Format == output.CSV {
+		if err := printRows(c, c.Out, stepColumns, plan.GetSteps(), 0); err != nil || c.Format == output.CSV {
+			return err
+		}
+	}
+	return c.Println(planText(plan, done))
+}
+
+func (c *Call) WarnAll(warnings []string) {
+	for _, w := range warnings {
+		c.Warn("%s", w)
+	}
+}
+
+func planText(plan *adminv1.DefinitionPlan, done bool) string {
+	verbs := []string{"to create", "to change", "to delete"}
+	if done {
+		verbs = []string{"created", "changed", "deleted"}
+	}
+	var parts []string
+	for i, n := range []uint64{plan.GetCreates(), plan.GetUpdates(), plan.GetDeletes()} {
+		if n > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", n, verbs[i]))
+		}
+	}
+	if n := plan.GetConflicts(); n > 0 {
+		parts = append(parts, fmt.Sprintf("%d in conflict", n))
+	}
+	parts = append(parts, fmt.Sprintf("%d unchanged", plan.GetUnchanged()))
+	if n := len(plan.GetSkipped()); n > 0 {
+		parts = append(parts, fmt.Sprintf("%d left out", n))
+	}
+	return strings.Join(parts, ", ")
+}
+
+var definitionsImport = Verb{
+	Use: "import FILE", Short: "Add what a file defines",
+	Long: "import adds what a file defines. Queues and exchanges that are there stay as they are; users, permissions, policies and\n" +
+		"parameters are replaced; it prints which. A file with a mistake changes nothing, unless --skip-invalid is given: then everything\n" +
+		"else is imported, and what is left out is listed. With --vhost the file is that of a single virtual host, and what it defines\n" +
+		"goes there, with the description, tags, default queue type and limits that it has for the virtual host; this is so for diff and\n" +
+		"apply, too. A file may have almost 256 MiB, and 512 MiB at definitions.load.",
+	Example: "brokerctl definitions import definitions.json\nbrokerctl definitions import --file definitions.json --output json\n" +
+		"brokerctl definitions import definitions.json --skip-invalid",
+	Args: AtMost(1, "one file"),
+	Flags: func(fs *pflag.FlagSet) {
+		fileFlag(fs)
+		fs.Bool("skip-invalid", false, "import what is right if something in the file is wrong")
+	},
+	Run: withDefinitions(func(c *Call, name string, data []byte) error {
+		plan, err := c.ImportDefinitions(name, data)
+		if err != nil {
+			return err
+		}
+		return c.showPlan(plan, true)
+	}),
+}
+
+func (c *Call) ImportDefinitions(name string, data []byte) (*adminv1.DefinitionPlan, error) {
+	wait := c.working("importing " + name)
+	defer wait()
+	r, err := c.definitions().ImportDefinitions(c.Long(), &adminv1.ImportDefinitionsRequest{Definitions: data, File: name, Vhost: c.ChosenVHost(),
+		HoldBackLinks: new(false), SkipInvalid: c.Bool("skip-invalid")})
+	return r.GetPlan(), err
+}
+
+func (c *Call) diffDefinitions(name string, data []byte, prune bool) (*adminv1.DefinitionPlan, error) {
+	r, err := c.definitions().DiffDefinitions(c.Long(), &adminv1.DiffDefinitionsRequest{Definitions: data, File: name, Prune: prune,
+		Vhost: c.ChosenVHost()})
+	return r.GetPlan(), err
+}
+
+var definitionsDiff = Verb{
+	Use: "diff FILE", Short: "Tell what would have to change to match a file",
+	Columns: stepColumns.Names(),
+	Long:    "diff compares the cluster with a file. The exit code is 1 if there is a difference.",
+	Example: "brokerctl definitions diff definitions.json\nbrokerctl definitions diff --file definitions.json --prune --output json",
+	Args:    AtMost(1, "one file"),
+	Flags: func(fs *pflag.FlagSet) {
+		fileFlag(fs)
+		fs.Bool("prune", false, "what is not in the file counts as a difference")
+	},
+	Run: withDefinitions(func(c *Call, name string, data []byte) error {
+		plan, err := c.diffDefinitions(name, data, c.Bool("prune"))
+		if err != nil {
+			return err
+		}
+		if err := c.showPlan(plan, false); err != nil {
+			return err
+		}
+		if n := plan.GetCreates() + plan.GetUpdates() + plan.GetDeletes() + plan.GetConflicts(); n > 0 {
+			return client.Problemf(ExitFailure, "the cluster and %s differ in %d objects", name, n)
+		}
+		return nil
+	}),
+}
+
+var definitionsApply = Verb{
+	Use: "apply FILE", Short: "Make the cluster match a file",
+	Long: "apply creates and changes what is different and with --prune deletes what is not in the file, queues with their messages\n" +
+		"included. It prints the plan; --dry-run does nothing else. Deleting needs a confirmation. The exit code is 65 if something is\n" +
+		"in conflict: it has other properties and cannot be changed.",
+	Example: "brokerctl definitions apply definitions.json --prune --dry-run\nbrokerctl definitions apply --file definitions.json",
+	Args:    AtMost(1, "one file"),
+	Flags: func(fs *pflag.FlagSet) {
+		fileFlag(fs)
+		fs.Bool("prune", false, "delete what is not in the file")
+		fs.Bool("dry-run", false, "only print the plan")
+	},
+	Run: withDefinitions(func(c *Call, name string, data []byte) error {
+		prune, dry := c.Bool("prune"), c.Bool("dry-run")
+		if prune && !c.Yes && !dry {
+			plan, err := c.diffDefinitions(name, data, true)
+			if err != nil {
+				return err
+			}
+			if n := plan.GetDeletes(); n > 0 {
+				if err := c.confirm("Applying %s deletes %d objects (--dry-run shows them). Apply it", name, n); err != nil {
+					return err
+				}
+			}
+		}
+		stop := c.working("applying " + name)
+		r, err := c.definitions().ApplyDefinitions(c.Long(), &adminv1.ApplyDefinitionsRequest{Definitions: data, File: name,
+			Prune: prune, DryRun: dry, Vhost: c.ChosenVHost()})
+		stop()
+		if err != nil {
+			return err
+		}
+		if err := c.showPlan(r.GetPlan(), !dry); err != nil {
+			return err
+		}
+		if n := r.GetPlan().GetConflicts(); n > 0 {
+			return client.Problemf(client.ExitData, "%d objects are in conflict with %s: delete them first if they shall be as it says", n, name)
+		}
+		return nil
+	}),
+}

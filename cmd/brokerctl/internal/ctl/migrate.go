@@ -1,0 +1,243 @@
+package ctl
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"math"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/internal/tasks"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+var MigrateCommand = noun("migrate", "migration", "Move from a running RabbitMQ, one application at a time",
+	migratePlan, migrateStart, migrateStatus, migrateFinish, migrateAbort)
+
+const (
+	// maxAuthorities bounds the file of --from-ca in bytes.
+	maxAuthorities = 512 << 10
+	// endPause is how often finish and abort ask for the status.
+	endPause = 500 * time.Millisecond
+)
+
+func (c *Call) migrations() adminv1.MigrationServiceClient {
+	return adminv1.NewMigrationServiceClient(c.conn)
+}
+
+func sourceFlags(fs *pflag.FlagSet) {
+	fs.String("from", "", "RabbitMQ's management listener and an administrator, http://USER@HOST:15672")
+	fs.String("from-password-file", "", "file with that user's password (or in the URL, BROKERCTL_FROM_PASSWORD or a prompt)")
+	fs.String("from-ca", "", "file with the authorities to trust for https and amqps, PEM (those of the nodes' systems)")
+	fs.StringArray("amqp", nil, "RabbitMQ's AMQP listener, amqp[s]://HOST:PORT; repeat it for several nodes (the host of --from)")
+	fs.StringSlice("vhosts", nil, "virtual hosts to migrate, a,b,c (all, or that of --vhost)")
+	fs.String("quorum", "", "make quorum queues of durable classic queues: all or mirrored")
+	fs.Uint64("prefetch", 0, "most messages of a queue in flight, and so repeated after a crash (256)")
+}
+
+func (c *Call) migrationOptions() (_ *adminv1.MigrationOptions, err error) {
+	o := &adminv1.MigrationOptions{Amqp: c.list("amqp"), Quorum: c.Text("quorum"), Prefetch: uint32(min(c.Number("prefetch"), math.MaxUint32))}
+	if o.Vhosts, _ = c.Cmd.Flags().GetStringSlice("vhosts"); c.Changed("vhost") {
+		o.Vhosts = append(o.Vhosts, c.VHost)
+	}
+	if file := c.Text("from-ca"); file != "" {
+		pem, err := c.ReadFile(file, maxAuthorities)
+		if err != nil {
+			return nil, err
+		}
+		o.Ca = strings.ToValidUTF8(string(pem), "")
+	}
+	from, err := url.Parse(c.Text("from"))
+	if err != nil || from.User == nil { // the error would quote the password
+		return nil, Usagef("name RabbitMQ's management listener and an administrator, percent-encoded: --from http://USER@HOST:15672")
+	}
+	password, given := from.User.Password()
+	switch file, variable := c.Text("from-password-file"), os.Getenv("BROKERCTL_FROM_PASSWORD"); {
+	case file != "":
+		password, err = readSecretFile(c.Cmd, file)
+	case given:
+	case variable != "":
+		password = variable
+	case Terminal(c.Cmd.InOrStdin()):
+		password, err = PromptSecret(c.Cmd, fmt.Sprintf("Password of %s at RabbitMQ: ", from.User.Username()))
+	default:
+		err = Usagef("there is no password for %q: set BROKERCTL_FROM_PASSWORD or name a file with --from-password-file", from.User.Username())
+	}
+	from.User = url.UserPassword(from.User.Username(), password)
+	o.From = from.String()
+	return o, err
+}
+
+var migratePlan = Verb{
+	Use: "plan", Short: "Report what a migration would do, and change nothing",
+	Long:    "plan reports what carries over from RabbitMQ, what does not, which clients are connected, and how much there is to move.",
+	Example: "brokerctl migrate plan --from http://admin@rabbit:15672",
+	Flags:   sourceFlags,
+	Run: func(c *Call) error {
+		o, err := c.migrationOptions()
+		if err != nil {
+			return err
+		}
+		r, err := c.migrations().PlanMigration(c.Long(), &adminv1.PlanMigrationRequest{Migration: o})
+		if err != nil {
+			return err
+		}
+		return c.showMigrationPlan(r.GetPlan(), "Nothing was changed. brokerctl migrate start begins the migration.")
+	},
+}
+
+var migrateStart = Verb{
+	Use: "start", Short: "Import RabbitMQ's definitions, and let messages follow their consumers",
+	Long: "start imports the definitions, with shovels and upstreams disabled. From then on the cluster moves the messages of each queue\n" +
+		"to the broker at which its consumers are. Run it again to import again, to add virtual hosts, or to withdraw a finish or abort.",
+	Example: "brokerctl migrate start --from http://admin@rabbit:15672\n" +
+		"brokerctl migrate start --from https://admin@rabbit:15671 --from-ca ca.pem --vhosts shop,billing --quorum mirrored",
+	Flags: sourceFlags,
+	Run: func(c *Call) error {
+		o, err := c.migrationOptions()
+		if err != nil {
+			return err
+		}
+		stop := c.working("importing the definitions")
+		r, err := c.migrations().StartMigration(c.Long(), &adminv1.StartMigrationRequest{Migration: o})
+		if stop(); err != nil {
+			return err
+		}
+		return c.showMigrationPlan(r.GetPlan(), "The migration runs. Move the applications, then run brokerctl migrate finish.")
+	},
+}
+
+func sameSourceFlag(fs *pflag.FlagSet) {
+	fs.String("from", "", "fail unless the migration is from this URL")
+}
+
+// migration returns the status with at most maxQueues queues, or with all for 0.
+func (c *Call) migration(maxQueues uint32) (*adminv1.Migration, error) {
+	r, err := c.migrations().GetMigration(c.Ctx, &adminv1.GetMigrationRequest{MaxQueues: maxQueues})
+	m := r.GetMigration()
+	if m.GetPhase() != 0 && c.Changed("from") {
+		if u, err := url.Parse(c.Text("from")); err != nil || !strings.HasPrefix(m.GetFrom()+"/", u.Scheme+"://"+u.Host+"/") {
+			return nil, client.Problemf(client.ExitData, "the migration is from %s, which --from does not name", m.GetFrom())
+		}
+	}
+	return m, err
+}
+
+var migrateStatus = Verb{
+	Use: "status", Short: "Show what is left at RabbitMQ, what has moved, and who is still connected",
+	Columns: migrationQueueColumns.Names(),
+	Example: "brokerctl migrate status\nbrokerctl migrate status --output json",
+	Flags:   sameSourceFlag,
+	Run: func(c *Call) error {
+		return c.Repeat(func(w io.Writer) error {
+			m, err := c.migration(0)
+			if err != nil {
+				return err
+			}
+			return c.showMigration(w, m)
+		})
+	},
+}
+
+func endFlags(fs *pflag.FlagSet) {
+	fs.Var(new(Duration(30*time.Second)), "wait", "give up waiting after this time without progress")
+	fs.Bool("restart-delays", false, "also move the messages that wait in retry queues; their delays start over")
+	fs.Bool("ignore-idle-clients", false, "do not wait for clients that have not published, and drain the queues that they consume")
+	sameSourceFlag(fs)
+}
+
+var migrateFinish = Verb{
+	Use: "finish", Short: "Move the remaining messages here, and end the migration",
+	Long: "finish succeeds only when every queue in every virtual host of RabbitMQ is empty and no client is connected to it. Otherwise it\n" +
+		"says what is left and exits with 75. The cluster then keeps draining, and ends the migration as soon as it can.\n" +
+		"If the migration has ended but could not carry everything, finish says what, and exits with 1.",
+	Example: "brokerctl migrate finish\nbrokerctl migrate finish --wait 10m --only-chosen",
+	Flags: func(fs *pflag.FlagSet) {
+		endFlags(fs)
+		fs.Bool("only-chosen", false, "do not wait for the virtual hosts that start did not choose")
+	},
+	Run: func(c *Call) error { return c.endMigration(false) },
+}
+
+var migrateAbort = Verb{
+	Use: "abort", Short: "Move the messages back to RabbitMQ, and end the migration",
+	Long: "abort is finish in the other direction: it succeeds when the migrated queues here are empty and their virtual hosts have no\n" +
+		"client. The imported definitions stay.",
+	Example: "brokerctl migrate abort\nbrokerctl migrate abort --force",
+	Flags: func(fs *pflag.FlagSet) {
+		endFlags(fs)
+		fs.Bool("force", false, "end at once and leave all messages where they are, as when RabbitMQ is gone")
+	},
+	Run: func(c *Call) error { return c.endMigration(true) },
+}
+
+func (c *Call) endMigration(abort bool) error {
+	if _, err := c.migration(1); err != nil {
+		return err
+	}
+	r, err := c.migrations().EndMigration(c.Long(), &adminv1.EndMigrationRequest{Abort: abort, Force: c.Bool("force"),
+		RestartDelays: c.Bool("restart-delays"), IgnoreIdleClients: c.Bool("ignore-idle-clients"), OnlyChosen: c.Bool("only-chosen")})
+	if err != nil {
+		return err
+	}
+	c.WarnAll(r.GetWarnings())
+	if err := c.awaitEnd(abort); err != nil {
+		return err
+	}
+	m, err := c.migration(0)
+	if err != nil {
+		return err
+	}
+	if err := c.showMigration(c.Out, m); err != nil || abort || len(m.GetWarnings()) == 0 {
+		return err
+	}
+	return client.Problemf(client.ExitFailure, "the migration has ended, but could not carry everything: %s", strings.Join(m.GetWarnings(), "; "))
+}
+
+// awaitEnd waits while the number of remaining messages keeps reaching new lows.
+func (c *Call) awaitEnd(abort bool) error {
+	ending, ended := adminv1.MigrationPhase_MIGRATION_PHASE_FINISHING, adminv1.MigrationPhase_MIGRATION_PHASE_FINISHED
+	remaining := (*adminv1.Migration).GetLeft
+	if abort {
+		ending, ended = adminv1.MigrationPhase_MIGRATION_PHASE_ABORTING, adminv1.MigrationPhase_MIGRATION_PHASE_ABORTED
+		remaining = (*adminv1.Migration).GetHere
+	}
+	wait := time.Duration(*c.Cmd.Flags().Lookup("wait").Value.(*Duration))
+	ctx, cancel := c.bounds()
+	defer cancel()
+	bar := c.progress("moving messages")
+	defer bar.clear()
+	least, most, progressed := uint64(math.MaxUint64), uint64(0), time.Now()
+	for {
+		m, err := c.migration(1)
+		if err != nil || m.GetPhase() == ended {
+			return err
+		} else if m.GetPhase() != ending {
+			return client.Problemf(client.ExitData, "another command has changed the migration: it is %s", migrationPhase(m))
+		}
+		if n := remaining(m); m.GetSurveyed() != nil {
+			if most = max(most, n); n < least {
+				least, progressed = n, time.Now()
+			}
+			bar.at(most-n, most)
+		}
+		reasons, limit := m.GetObstacles(), wait
+		if m.GetError() != "" {
+			reasons = []string{m.GetError()}
+		} else if len(reasons) == 0 { // the job is starting, or checks that the queues stay empty
+			reasons, limit = []string{"messages still arrive, or no node runs the migration"}, wait+defaultTimeout
+		}
+		if time.Since(progressed) > limit || !tasks.Sleep(ctx, endPause) {
+			bar.clear()
+			c.WarnAll(reasons)
+			return cmp.Or(c.Ctx.Err(), error(client.Problemf(client.ExitTemporary,
+				"the migration has NOT ended; the cluster keeps trying, and %s waits again", c.Cmd.CommandPath())))
+		}
+	}
+}
