@@ -1,9 +1,12 @@
 package admin
 
 import (
+	"cmp"
+	"runtime"
 	"sync/atomic"
 	"time"
 
+	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 )
@@ -84,14 +87,14 @@ func (a *api) count() *census {
 	c.traffic = a.AMQP.VHostTraffic(func(vhost string) bool { return a.Broker.State().VHost(vhost) != nil })
 	for vhost, t := range c.traffic {
 		f := of(vhost)
-		f.traffic, f.received, f.sent = countedOf(&t.Counts), t.Received, t.Sent
+		f.traffic, f.received, f.sent = rates.CountedOf(&t.Counts), t.Received, t.Sent
 	}
 	for v := range a.Broker.State().VHosts() {
 		if n := a.Broker.VHostUsage(v.Name).Connections; n > 0 {
 			of(v.Name).connections = uint64(n)
 		}
 		if f := c.vhosts[text(v.Name)]; f != nil {
-			f.rates, f.receiveRate, f.sendRate = a.meter.ofVHost(v.Name)
+			f.rates, f.receiveRate, f.sendRate = a.meter.OfVHost(v.Name)
 		}
 	}
 	a.latest.census.Store(c)
@@ -106,4 +109,38 @@ func (c *census) cloneStats() map[string]*vhostStats {
 		sums[vhost] = &sum
 	}
 	return sums
+}
+
+// measure feeds the meter and refreshes the census until end is closed.
+func (a *api) measure(end <-chan struct{}) {
+	tick := time.NewTicker(rates.Interval)
+	defer tick.Stop()
+	for {
+		select {
+		case now := <-tick.C:
+			a.sample(now)
+			a.index.forget(now.Add(-rates.ForgetLooks))
+		case <-a.latest.wanted:
+			a.count()
+		case <-end:
+			return
+		}
+	}
+}
+
+func (a *api) sample(now time.Time) {
+	all, stats, usage := a.count(), a.AMQP.Stats(), a.Host.Usage()
+	n := func(v int64) uint64 { return uint64(max(v, 0)) }
+	node := rates.Sample{Counts: rates.CountedOfStats(&stats), Ready: all.ready, Unacked: all.unacked, Received: stats.BytesRead, Sent: stats.BytesWritten,
+		Node: &rates.NodeSample{Memory: n(usage.Memory), Disk: n(usage.DiskFree), FDs: n(usage.FDs), Connections: uint64(stats.Connections),
+			Goroutines: uint64(runtime.NumGoroutine()), Churn: churnOf(&stats, a.Broker.Stats(), &usage)}}
+	a.meter.Record(now, node, func(vhost string) rates.Sample {
+		t, f := all.traffic[vhost], cmp.Or(all.vhosts[text(vhost)], &vhostStats{})
+		return rates.Sample{Counts: rates.CountedOf(&t.Counts), Received: t.Received, Sent: t.Sent, Ready: f.ready, Unacked: f.unacked}
+	})
+}
+
+// ConsumerCapacity returns QueueTrend.consumer_capacity of a queue that this node leads.
+func (s *Server) ConsumerCapacity(id uint64, consumers int) float64 {
+	return s.api.meter.TrendOf(id, consumers).GetConsumerCapacity()
 }

@@ -7,11 +7,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// number formats a channel number so that it sorts numerically.
 func number(n uint32) string { return fmt.Sprintf("%05d", n) }
 
 func (a *api) ListChannels(ctx context.Context, r *adminv1.ListChannelsRequest) (*adminv1.ListChannelsResponse, error) {
@@ -56,11 +56,11 @@ func (a *api) ListChannels(ctx context.Context, r *adminv1.ListChannelsRequest) 
 }
 
 func (a *api) channelOf(c *frontend.ChannelStatus) *adminv1.Channel {
-	rates, active := a.meter.look(lookKey{c.Connection, c.Number}, c.Since, &c.Counts)
+	perSecond, active := a.meter.Look(c.Connection, c.Number, c.Since, &c.Counts)
 	return &adminv1.Channel{
 		Connection: text(c.Title), Number: uint32(c.Number), Node: a.nodeName(a.Broker.NodeID()), Vhost: text(c.VHost), User: text(c.User),
 		Consumers: uint32(c.Consumers), Prefetch: uint32(c.Prefetch), GlobalPrefetch: uint32(c.Global), MessagesUnacknowledged: c.Unacked,
 		MessagesUnconfirmed: c.Unconfirmed, MessagesUncommitted: c.Uncommitted, Confirms: c.Confirms, Transactional: c.Transactional,
-		Messages: countedOf(&c.Counts).message(), Rates: rates, IdleSince: timestamppb.New(active),
+		Messages: rates.CountedOf(&c.Counts).Message(), Rates: perSecond, IdleSince: timestamppb.New(active),
 	}
 }

@@ -6,16 +6,17 @@ import (
 	"slices"
 	"time"
 
-	"github.com/brokerd/brokerd/frontend"
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/brokerd/brokerd/admin/rates"
+	"github.com/brokerd/brokerd/frontend"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// ownUser returns "" if the caller has the tag need, or else the user that it is limited to.
 func (a *api) ownUser(ctx context.Context, need tag) string {
 	if c := a.callerOf(ctx); !c.has(need) {
 		return c.user.Name
@@ -114,14 +115,14 @@ var connectionStates = map[frontend.ConnectionState]adminv1.ConnectionState{
 }
 
 func (a *api) connectionOf(c *frontend.ConnectionStatus) *adminv1.Connection {
-	rates, _ := a.meter.look(lookKey{connection: c.ID}, c.Since, &c.Counts)
+	perSecond, _ := a.meter.Look(c.ID, 0, c.Since, &c.Counts)
 	return &adminv1.Connection{
 		Name: text(c.Title()), Node: a.nodeName(a.Broker.NodeID()), Id: c.ID, Vhost: text(c.VHost), User: text(c.User), PeerAddress: c.Peer,
 		LocalAddress: c.Local, State: connectionStates[c.State], Channels: uint32(max(c.Channels, 0)), Connected: timestamppb.New(c.Since),
 		ClientProperties: fieldsOf(c.ClientProperties()), ClientName: text(c.Name), Mechanism: text(c.Mechanism), Tls: c.TLSVersion != "",
 		HeartbeatSeconds: uint32(c.Heartbeat / time.Second), FrameMax: c.FrameMax, ChannelMax: uint32(c.ChannelMax),
-		ReceivedBytes: c.Received, SentBytes: c.Sent, ReceiveRate: c.ReceiveRate, SendRate: c.SendRate, Messages: countedOf(&c.Counts).message(),
-		Reads: c.Reads, Writes: c.Writes, Rates: rates, Protocol: c.Protocol.Title, ProtocolTerm: c.Protocol.Term,
+		ReceivedBytes: c.Received, SentBytes: c.Sent, ReceiveRate: c.ReceiveRate, SendRate: c.SendRate, Messages: rates.CountedOf(&c.Counts).Message(),
+		Reads: c.Reads, Writes: c.Writes, Rates: perSecond, Protocol: c.Protocol.Title, ProtocolTerm: c.Protocol.Term,
 		ContainerId: c.ContainerID, HeldBy: text(c.HeldBy), AuthBackend: c.Backend, AuthExpires: expiryOf(c.Expires),
 	}
 }

@@ -6,19 +6,21 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// exchangeCounts holds message counts, summed over nodes, of the exchanges with any traffic.
-type exchangeCounts map[exchangeKey]*exchangeCount
+type exchangeCounts map[exchangeName]*exchangeCount
+
+type exchangeName struct{ vhost, name string }
 
 type exchangeCount struct {
-	n     counted
+	n     rates.Counted
 	rates *adminv1.MessageRates
 }
 
-func (c exchangeCounts) add(key exchangeKey, n counted, rates *adminv1.MessageRates) {
+func (c exchangeCounts) add(key exchangeName, n rates.Counted, perSecond *adminv1.MessageRates) {
 	sum := c[key]
 	if sum == nil {
 		sum = new(exchangeCount)
@@ -27,12 +29,12 @@ func (c exchangeCounts) add(key exchangeKey, n counted, rates *adminv1.MessageRa
 	for i, v := range n {
 		sum.n[i] += v
 	}
-	sum.rates = SumRates(sum.rates, rates)
+	sum.rates = rates.Sum(sum.rates, perSecond)
 }
 
 func (c exchangeCounts) show(out *adminv1.Exchange, x *meta.Exchange) {
-	if sum := c[exchangeKey{x.VHost, x.Name}]; sum != nil {
-		out.Messages, out.Rates = sum.n.show(), sum.rates
+	if sum := c[exchangeName{x.VHost, x.Name}]; sum != nil {
+		out.Messages, out.Rates = sum.n.Show(), sum.rates
 	}
 }
 
@@ -41,7 +43,7 @@ func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) exch
 	c := make(exchangeCounts)
 	for t := range a.Broker.ExchangeTraffic() {
 		if vhost == "" || t.VHost == vhost {
-			c.add(exchangeKey{t.VHost, t.Name}, countedOfExchange(t), a.meter.ofExchange(t.VHost, t.Name))
+			c.add(exchangeName{t.VHost, t.Name}, rates.CountedOfExchange(t), a.meter.OfExchange(t.VHost, t.Name))
 		}
 	}
 	if local {
@@ -54,9 +56,9 @@ func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) exch
 	})
 	for _, list := range answers {
 		for _, x := range list {
-			var n counted
-			n.add(x.GetMessages())
-			c.add(exchangeKey{x.GetVhost(), x.GetName()}, n, x.GetRates())
+			var n rates.Counted
+			n.Add(x.GetMessages())
+			c.add(exchangeName{x.GetVhost(), x.GetName()}, n, x.GetRates())
 		}
 	}
 	return c
@@ -64,21 +66,21 @@ func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) exch
 
 // countExchange adds the exchange's traffic, and its history if requested, to out.
 func (a *api) countExchange(ctx context.Context, out *adminv1.GetExchangeResponse, r *adminv1.GetExchangeRequest) {
-	n := countedOfExchange(a.Broker.TrafficOf(r.GetVhost(), r.GetName()))
-	rates := a.meter.ofExchange(r.GetVhost(), r.GetName())
+	n := rates.CountedOfExchange(a.Broker.TrafficOf(r.GetVhost(), r.GetName()))
+	perSecond := a.meter.OfExchange(r.GetVhost(), r.GetName())
 	if r.GetWithHistory() {
-		out.Histories = histories(a.meter.exchangeHistory(r.GetVhost(), r.GetName()))
+		out.Histories = histories(a.meter.ExchangeHistory(r.GetVhost(), r.GetName()))
 	}
 	if !r.GetLocalOnly() {
 		in := &adminv1.GetExchangeRequest{Vhost: r.GetVhost(), Name: r.GetName(), WithHistory: r.GetWithHistory(), LocalOnly: true}
 		answers, _ := askPeers(ctx, a, adminv1.NewExchangeServiceClient, adminv1.ExchangeServiceClient.GetExchange, in)
 		for _, one := range answers {
-			n.add(one.GetExchange().GetMessages())
-			rates = SumRates(rates, one.GetExchange().GetRates())
+			n.Add(one.GetExchange().GetMessages())
+			perSecond = rates.Sum(perSecond, one.GetExchange().GetRates())
 			out.Histories = append(out.Histories, one.GetHistories()...)
 		}
 	}
-	out.Exchange.Messages, out.Exchange.Rates = n.show(), rates
+	out.Exchange.Messages, out.Exchange.Rates = n.Show(), perSecond
 }
 
 func histories(samples []*adminv1.Sample) []*adminv1.History {

@@ -38,7 +38,7 @@ func (a *api) ListExchanges(ctx context.Context, r *adminv1.ListExchangesRequest
 	counts := a.exchangeCounts(ctx, r.GetVhost(), r.GetLocalOnly())
 	match := func(x *meta.Exchange) bool {
 		return f.match(x.Name) && (r.GetType() == "" || x.Type == r.GetType()) && sees(x.VHost) &&
-			(!r.GetWithMessages() || counts[exchangeKey{x.VHost, x.Name}] != nil)
+			(!r.GetWithMessages() || counts[exchangeName{x.VHost, x.Name}] != nil)
 	}
 	list, next, total := take(p, func(yield func(string, *meta.Exchange) bool) {
 		for v := range s.VHosts() {

@@ -1,11 +1,10 @@
 package admin
 
-import "time"
+import "github.com/brokerd/brokerd/admin/doctor"
 
-// Host is the node's process. Its methods are safe for concurrent use and do not block.
 type Host interface {
 	// Usage returns what the process uses.
-	Usage() Usage
+	Usage() doctor.Usage
 	// Listeners returns what the node listens on.
 	Listeners() []Listener
 	// Settings returns the configuration in force.
@@ -15,28 +14,7 @@ type Host interface {
 	// DataDir returns the absolute path of the data directory.
 	DataDir() string
 	// Certificates returns the certificates of the listeners.
-	Certificates() []Certificate
-}
-
-// Usage is the resource usage of a process, in bytes unless noted. 0 means unknown.
-type Usage struct {
-	Memory, MemoryLimit  int64
-	MessageMemory        int64
-	DiskFree, DiskMin    int64
-	Store                int64
-	FDs, MaxFDs          int64  // file descriptors
-	FewFDs               bool   // so few are left that clients are refused
-	StoreTrouble         string // why the store cannot write or reclaim space, if so
-	StoreRemedy          string // what to do about that
-	Damage               string // messages lost on disk since the start, if any
-	DamageRemedy         string // what to do about that
-	Release              string // name and version of the program
-	MaxClientConnections int
-
-	DiskReads, DiskWrites                 int64  // of the store, since the start
-	HTTPLoginsAccepted, HTTPLoginsRefused uint64 // since the start
-
-	Mechanisms []string // the enabled SASL mechanisms
+	Certificates() []doctor.Certificate
 }
 
 // Listener is an open port.
@@ -48,9 +26,8 @@ type Setting struct {
 	Live                      bool // Host.Adjust can change it
 }
 
-// Certificate is a certificate of a listener.
-type Certificate struct {
-	Listener string // configuration section
-	Subject  string
-	Expires  time.Time
-}
+// What a Host reports, and the doctor judges.
+type (
+	Usage       = doctor.Usage
+	Certificate = doctor.Certificate
+)

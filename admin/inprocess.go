@@ -5,19 +5,18 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/brokerd/brokerd/cluster/auth"
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/brokerd/brokerd/admin/rates"
+	"github.com/brokerd/brokerd/cluster/auth"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// As returns an in-process connection for a user at address, whom another listener has
-// authenticated. Calls are authorized and logged as usual, except that administrators need their
-// own permissions for exchanges, queues, bindings and messages, as in RabbitMQ's HTTP API.
 func (s *Server) As(u *auth.Identity, address string) grpc.ClientConnInterface {
 	return &inProcess{server: s, caller: &caller{user: *u, address: address, ownPermissions: true}}
 }
@@ -73,10 +72,10 @@ func share(to, from any) error {
 
 // Sum adds the counts of two nodes, each of which may be nil.
 func Sum(a, b *adminv1.MessageCounts) *adminv1.MessageCounts {
-	var n counted
-	n.add(a)
-	n.add(b)
-	return n.show()
+	var n rates.Counted
+	n.Add(a)
+	n.Add(b)
+	return n.Show()
 }
 
 // NewStream supports only server streaming. The caller must read to the end or cancel ctx.

@@ -97,3 +97,11 @@ func (a *api) ClearUserLimits(ctx context.Context, r *adminv1.ClearUserLimitsReq
 	}
 	return &adminv1.ClearUserLimitsResponse{}, toStatus(a.Broker.SetUserLimits(a.actor(ctx), r.GetUser(), nil))
 }
+
+func (a *api) quotaUsage(o quota.Owner) map[string]*adminv1.QuotaUsage {
+	usage := make(map[string]*adminv1.QuotaUsage)
+	for _, s := range a.Broker.Quotas().Of(o) {
+		usage[s.Kind.String()] = &adminv1.QuotaUsage{Used: s.Used, Reached: s.Reached}
+	}
+	return usage
+}

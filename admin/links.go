@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/brokerd/brokerd/admin/doctor"
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/frontend/federation"
 	"github.com/brokerd/brokerd/frontend/link"
@@ -94,7 +95,7 @@ func (a *api) linkOf(s *link.Status) *adminv1.Link {
 		l.LastMessage = timestamppb.New(s.LastMessage)
 	}
 	if s.State != link.Starting && s.State != link.Running {
-		l.Error, l.Remedy = text(cmp.Or(s.Reason, string(s.State))), linkRemedy(s)
+		l.Error, l.Remedy = text(cmp.Or(s.Reason, string(s.State))), doctor.LinkRemedy(s)
 	}
 	switch d := s.Details.(type) {
 	case shovel.Details:

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/metadata"
@@ -14,7 +13,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// maxExplainedVHosts bounds the requests that one explanation causes.
 const maxExplainedVHosts = 100
 
 func (a *api) ExplainLogin(ctx context.Context, r *adminv1.ExplainLoginRequest) (*adminv1.ExplainLoginResponse, error) {
@@ -102,26 +100,4 @@ func (a *api) mistakesOwner(ctx context.Context, node string) bool {
 	md, _ := metadata.FromOutgoingContext(ctx)
 	owner, n := first(md.Get(ownerHeader)), a.Broker.State().Node(node)
 	return owner != "" && owner != auth.Internal && (n == nil || n.CommandVersion < meta.FeatureOwners)
-}
-
-// loginBackends finds providers that do not answer, or do not fit the settings.
-func (d *diagnosis) loginBackends() {
-	const patience = PeerTimeout * 3 / 4 // another node may be waiting for the findings
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	for _, err := range d.api.Broker.Backends().Check(ctx) {
-		backend, cause, _ := strings.Cut(err.Error(), ": ")
-		d.found("login_backends", warning, &adminv1.Finding{Object: backend, Evidence: text(cause),
-			Finding: fmt.Sprintf("a server of %s fails its check or takes more than %v, so new logins may fail", backend, patience),
-			Remedy:  "check the server and the settings; brokerctl auth explain shows each step of a login"})
-	}
-}
-
-// wrongPasswords finds the addresses whose logins are slowed down.
-func (d *diagnosis) wrongPasswords() {
-	if list := d.api.Broker.Backends().Throttled(); len(list) > 0 {
-		d.found("wrong_passwords", warning, &adminv1.Finding{Finding: "logins from some addresses are slowed down after many wrong passwords",
-			Evidence: fmt.Sprintf("%s (%d in all)", strings.Join(list[:min(len(list), 5)], ", "), len(list)),
-			Remedy:   "the log has the user names; correct the clients' passwords or block the addresses"})
-	}
 }

@@ -2,8 +2,6 @@ package admin
 
 import (
 	"context"
-	"fmt"
-	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -16,7 +14,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// openMigrations lets the supervisor, if there is one, run migrations.
 func (s *Server) openMigrations() {
 	o, host := s.opts, migrationHost{&inProcess{server: s, caller: &caller{local: true}}}
 	if o.Links == nil {
@@ -89,33 +86,4 @@ func (a *api) GetMigration(ctx context.Context, r *adminv1.GetMigrationRequest) 
 		m.Queues = m.Queues[:n]
 	}
 	return &adminv1.GetMigrationResponse{Migration: m}, nil
-}
-
-// migration reports on the migration that this node runs.
-func (d *diagnosis) migration() {
-	m := d.api.migrations.Live()
-	if m == nil {
-		return
-	}
-	d.found("migration", info, &adminv1.Finding{
-		Finding:  "a migration from " + m.GetFrom() + " has not ended",
-		Evidence: fmt.Sprintf("%d messages and %d clients are left there", m.GetLeft(), m.GetClientCount()),
-		Remedy:   "move the remaining applications (brokerctl migrate status), then run brokerctl migrate finish",
-	})
-	if m.GetError() != "" {
-		d.found("migration", warning, &adminv1.Finding{Finding: "the migration cannot read " + m.GetFrom(), Evidence: m.GetError(),
-			Remedy: "start RabbitMQ; if its address or users have changed, run brokerctl migrate start again; if it is gone, brokerctl migrate abort --force"})
-		return
-	}
-	if list := m.GetWarnings(); len(list) > 0 {
-		d.found("migration", warning, &adminv1.Finding{Finding: "the migration could not carry everything",
-			Evidence: strings.Join(list, "; "), Remedy: "declare missing definitions by hand, or move these publishers and consumers together"})
-	}
-	for _, q := range m.GetQueues() {
-		if q.GetProblem() != "" {
-			d.found("migration", warning, &adminv1.Finding{Vhost: q.GetVhost(), Object: q.GetName(),
-				Finding:  fmt.Sprintf("the migration cannot move the messages of queue '%s'", q.GetName()),
-				Evidence: q.GetProblem(), Remedy: "remove the cause; the messages are kept, and the migration tries again"})
-		}
-	}
 }

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -23,8 +22,6 @@ const (
 	shownSubscriptions = 100
 	shownPayload       = 256     // bytes
 	retainedPage       = 1 << 20 // bytes of topics at which a page ends
-	// relayStuck is how long a QoS 2 message may wait for its queue before the doctor reports it.
-	relayStuck = 30 * time.Second
 )
 
 func (a *api) ListMQTTSessions(ctx context.Context, r *adminv1.ListMQTTSessionsRequest) (*adminv1.ListMQTTSessionsResponse, error) {
@@ -155,34 +152,4 @@ func (a *api) DeleteRetained(ctx context.Context, r *adminv1.DeleteRetainedReque
 		return nil, err
 	}
 	return &adminv1.DeleteRetainedResponse{Messages: uint64(len(list))}, storeStatus(a.Broker.MQTTStore().RetainAll(r.GetVhost(), list))
-}
-
-// mqttStores checks the stores of this node.
-func (d *diagnosis) mqttStores() {
-	if used, limit := d.api.Broker.MQTTMemory(); limit > 0 && used >= limit/10*9 {
-		d.found("mqtt_store", warning, &adminv1.Finding{Finding: "the MQTT stores are at or near their share of the node's memory",
-			Evidence: fmt.Sprintf("retained messages, wills and waiting messages of all vhosts take %d of %d bytes", used, limit),
-			Remedy:   "delete retained messages (brokerctl mqtt retained delete), or raise memory.limit or mqtt.max_store_memory"})
-	}
-	for vhost, s := range d.api.Broker.MQTTStores {
-		found := func(finding, evidence, remedy string) {
-			d.found("mqtt_store", warning, &adminv1.Finding{Vhost: text(vhost), Object: text(vhost),
-				Finding: fmt.Sprintf("in vhost '%s', %s", text(vhost), finding), Evidence: evidence, Remedy: remedy})
-		}
-		if s.RetainedBytes >= s.Limit/10*9 {
-			found("the retained MQTT messages are at or near their limit",
-				fmt.Sprintf("%d messages take %d of %d bytes; %d were not retained", s.Retained, s.RetainedBytes, s.Limit, s.Refused),
-				"delete some (brokerctl mqtt retained delete), publish them with an expiry, or raise mqtt.max_retained_bytes")
-		}
-		if q, age := d.api.Broker.State().QueueByID(s.WaitingFor), time.Since(time.UnixMilli(s.WaitingSince)); q != nil && age > relayStuck {
-			found(fmt.Sprintf("MQTT messages with QoS 2 wait for queue '%s'", text(q.Name)),
-				fmt.Sprintf("%d are stored, the oldest for %s", s.Waiting, age.Round(time.Second)),
-				"make room in the queue, bring its nodes back or delete it, before its publishers are stopped")
-		}
-		if s.Resent > 0 {
-			found("queues could not store MQTT messages with QoS 2, and may deliver them twice",
-				fmt.Sprintf("%d since this node leads the store; its log names the first queue", s.Resent),
-				"check that queue's disk")
-		}
-	}
 }

@@ -10,13 +10,16 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/brokerd/brokerd/admin/doctor"
+	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/memoryuse"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-	"google.golang.org/grpc"
-	"google.golang.org/protobuf/types/known/durationpb"
-	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 func (a *api) GetNodeStatus(ctx context.Context, r *adminv1.GetNodeStatusRequest) (*adminv1.GetNodeStatusResponse, error) {
@@ -24,7 +27,7 @@ func (a *api) GetNodeStatus(ctx context.Context, r *adminv1.GetNodeStatusRequest
 		return out, err
 	}
 	out := a.nodeStatus()
-	out.Rates, out.History = a.meter.ofNode(r.GetWithHistory())
+	out.Rates, out.History = a.meter.OfNode(r.GetWithHistory())
 	out.MessageSizes = sizesOf(a.AMQP.Sizes())
 	return out, nil
 }
@@ -45,7 +48,7 @@ func (a *api) nodeStatus() *adminv1.GetNodeStatusResponse {
 	out := &adminv1.GetNodeStatusResponse{
 		Uptime: durationpb.New(time.Since(a.started)), Started: timestamppb.New(a.started),
 		Platform: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH, Pid: int64(os.Getpid()), DataDir: a.Host.DataDir(),
-		Usage: usageOf(&u), Objects: a.objects(), Messages: countedOfStats(&st).message(), ReceivedBytes: st.BytesRead, SentBytes: st.BytesWritten,
+		Usage: usageOf(&u), Objects: a.objects(), Messages: rates.CountedOfStats(&st).Message(), ReceivedBytes: st.BytesRead, SentBytes: st.BytesWritten,
 		Time: timestamppb.Now(), Churn: churnOf(&st, a.Broker.Stats(), &u), Quorum: a.quorumCounts(),
 	}
 	out.Objects.Queues, out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx = all.queues, all.ready, all.unacked, all.deadLetters
@@ -69,7 +72,7 @@ func (a *api) nodeStatus() *adminv1.GetNodeStatusResponse {
 	return out
 }
 
-func usageOf(u *Usage) *adminv1.NodeUsage {
+func usageOf(u *doctor.Usage) *adminv1.NodeUsage {
 	n := func(v int64) uint64 { return uint64(max(v, 0)) }
 	return &adminv1.NodeUsage{
 		MemoryUsedBytes: n(u.Memory), MemoryLimitBytes: n(u.MemoryLimit), MessageMemoryBytes: n(u.MessageMemory),
@@ -78,7 +81,7 @@ func usageOf(u *Usage) *adminv1.NodeUsage {
 	}
 }
 
-func churnOf(st *frontend.Stats, f cluster.Stats, u *Usage) *adminv1.Churn {
+func churnOf(st *frontend.Stats, f cluster.Stats, u *doctor.Usage) *adminv1.Churn {
 	return &adminv1.Churn{ConnectionsOpened: st.ConnectionsOpened, ConnectionsClosed: st.ConnectionsClosed, ChannelsOpened: st.ChannelsOpened,
 		ChannelsClosed: st.ChannelsClosed, QueuesDeclared: st.QueuesDeclared, QueuesCreated: f.QueuesCreated, QueuesDeleted: f.QueuesDeleted,
 		DiskReads: uint64(u.DiskReads), DiskWrites: uint64(u.DiskWrites)}

@@ -86,3 +86,10 @@ func (a *api) DeleteParameter(ctx context.Context, r *adminv1.DeleteParameterReq
 	err := a.Broker.DeleteParameter(a.actor(ctx), r.GetVhost(), r.GetComponent(), r.GetName())
 	return &adminv1.DeleteParameterResponse{}, toStatus(err)
 }
+
+func warningsOf(why string) []string {
+	if why == "" {
+		return nil
+	}
+	return []string{text(why)}
+}

@@ -25,7 +25,7 @@ func (p *PeerServices) Register(r grpc.ServiceRegistrar) { p.api.register(&gate{
 // Open lets the services answer for s. It is called once.
 func (p *PeerServices) Open(s *Server) {
 	p.api.Options, p.api.log, p.api.started, p.api.meter = s.opts, s.log, s.api.started, s.api.meter
-	p.api.index, p.api.latest, p.api.migrations = s.api.index, s.api.latest, s.api.migrations
+	p.api.index, p.api.latest, p.api.migrations, p.api.logins = s.api.index, s.api.latest, s.api.migrations, s.api.logins
 	p.ready.Store(true)
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
@@ -53,7 +54,7 @@ func (a *api) passes(f *queueFilter, q *indexed) bool {
 			return f.orFailing
 		}
 		n := g.Counters()
-		return n.Ready+n.Unacked+n.Delayed+n.DeadLetters > 0 || f.orFailing && a.meter.givesUp(q.ID)
+		return n.Ready+n.Unacked+n.Delayed+n.DeadLetters > 0 || f.orFailing && a.meter.GivesUp(q.ID)
 	}
 	return true
 }
@@ -163,11 +164,11 @@ func (a *api) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind, sets *
 	case counts:
 		out.Messages, out.Rates = nil, nil
 		totals := g.Totals()
-		if n := countedOfQueue(&totals); n != (counted{}) {
-			out.Messages, out.Rates = n.show(), a.meter.ofQueue(q.ID)
+		if n := rates.CountedOfQueue(&totals); n != (rates.Counted{}) {
+			out.Messages, out.Rates = n.Show(), a.meter.OfQueue(q.ID)
 		}
 	case trends:
-		out.Trend = a.meter.trendOf(q.ID, n.Consumers)
+		out.Trend = a.meter.TrendOf(q.ID, n.Consumers)
 	case times:
 		out.LastActive = timeOf(max(g.UnusedSince(), g.LastActive()))
 	case contents:
@@ -255,11 +256,11 @@ func (a *api) describeQueue(out *adminv1.Queue, q *meta.Queue, home *homeNames) 
 		out.Consumers, out.MemoryBytes = uint64(f.Consumers), uint64(max(f.Resident, 0))
 		out.ExclusiveConsumerTag, out.SingleActiveConsumerTag = text(f.ExclusiveConsumer), text(f.SingleActiveConsumer)
 		out.Policy, out.OperatorPolicy, out.IdleSince = text(f.Policy), text(f.OperatorPolicy), timeOf(f.UnusedSince)
-		if n := countedOfQueue(&f.Totals); n != (counted{}) {
-			out.Messages, out.Rates = n.show(), a.meter.ofQueue(q.ID)
+		if n := rates.CountedOfQueue(&f.Totals); n != (rates.Counted{}) {
+			out.Messages, out.Rates = n.Show(), a.meter.OfQueue(q.ID)
 		}
 		if f.LastActive != 0 || f.Consumers > 0 {
-			out.Trend = a.meter.trendOf(q.ID, f.Consumers)
+			out.Trend = a.meter.TrendOf(q.ID, f.Consumers)
 		}
 		out.LastActive = timeOf(f.LastActive)
 		if out.MessagesCopied = uint64(f.Copied); f.MovingTo != "" {
@@ -434,7 +435,7 @@ func (a *api) GetQueue(ctx context.Context, r *adminv1.GetQueueRequest) (*adminv
 	a.addBytes(out.Queue)
 	out.Queue.Stream = a.streamStats(q, true)
 	if r.GetWithHistory() {
-		out.History = a.meter.queueHistory(q.ID)
+		out.History = a.meter.QueueHistory(q.ID)
 	}
 	out.Queue.Policy, out.Queue.OperatorPolicy = text(effective.Policy), text(effective.OperatorPolicy)
 	for range a.Broker.State().BindingsTo(q.VHost, meta.ToQueue, q.Name) {

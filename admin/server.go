@@ -11,14 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/brokerd/brokerd/admin/migrate"
-	"github.com/brokerd/brokerd/admin/socket"
-	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/frontend"
-	"github.com/brokerd/brokerd/frontend/link"
-	"github.com/brokerd/brokerd/internal/machine"
-	netsocket "github.com/brokerd/brokerd/internal/socket"
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"golang.org/x/net/netutil"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -29,9 +21,18 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
 	"google.golang.org/grpc/status"
+
+	"github.com/brokerd/brokerd/admin/migrate"
+	"github.com/brokerd/brokerd/admin/rates"
+	"github.com/brokerd/brokerd/admin/socket"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/frontend/link"
+	"github.com/brokerd/brokerd/internal/machine"
+	netsocket "github.com/brokerd/brokerd/internal/socket"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// Options configure a Server.
 type Options struct {
 	Broker *cluster.Broker  // must not be nil
 	AMQP   *frontend.Server // must not be nil
@@ -68,9 +69,10 @@ type api struct {
 	log     *slog.Logger
 	trusted bool
 	started time.Time
-	meter   *meter
+	meter   *rates.Meter
 	index   *queueIndex
 	latest  *latest
+	logins  *loginBase
 
 	migrations *migrate.Service
 
@@ -159,10 +161,10 @@ func New(o Options) (*Server, error) {
 		health: health.NewServer(), done: make(chan struct{})}
 	s.life, s.release = context.WithCancel(context.Background())
 	s.api = &api{Options: o, log: o.Logger, started: time.Now(), index: &queueIndex{broker: o.Broker},
-		latest: &latest{wanted: make(chan struct{}, 1)}}
+		latest: &latest{wanted: make(chan struct{}, 1)}, logins: new(loginBase)}
 	s.openMigrations()
-	s.api.meter = newMeter(s.api)
-	s.serving.Go(func() { s.api.meter.run(s.done) })
+	s.api.meter = rates.NewMeter(o.Broker)
+	s.serving.Go(func() { s.api.measure(s.done) })
 	s.methods = &methodTable{make(map[string]grpc.MethodDesc), make(map[string]grpc.StreamDesc)}
 	s.api.register(s.methods)
 	return s, nil

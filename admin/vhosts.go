@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -15,7 +16,6 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// sees reports whether the caller has permissions in a vhost, or the tag free.
 func (a *api) sees(c *caller, vhost string, free tag) bool {
 	return c.has(free) || c.user.AllowsVHost(vhost)
 }
@@ -54,7 +54,7 @@ func (a *api) actor(ctx context.Context) context.Context {
 
 type vhostStats struct {
 	ready, unacked, delayed, deadLetters, connections uint64
-	traffic                                           counted
+	traffic                                           rates.Counted
 	rates                                             *adminv1.MessageRates
 	received, sent                                    uint64  // bytes
 	receiveRate, sendRate                             float64 // bytes per second
@@ -77,8 +77,8 @@ func (a *api) clusterStats(ctx context.Context) (sums map[string]*vhostStats, un
 			f.deadLetters += v.GetMessagesDlx()
 			f.delayed += v.GetMessagesDelayed()
 			f.connections += v.GetConnections()
-			f.traffic.add(v.GetMessages())
-			f.rates = SumRates(f.rates, v.GetRates())
+			f.traffic.Add(v.GetMessages())
+			f.rates = rates.Sum(f.rates, v.GetRates())
 			f.received += v.GetReceivedBytes()
 			f.sent += v.GetSentBytes()
 			f.receiveRate += v.GetReceiveRate()
@@ -117,7 +117,7 @@ func (a *api) vhost(v *meta.VHost, sums map[string]*vhostStats) *adminv1.VHost {
 	if f := sums[out.Name]; f != nil {
 		out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx, out.Connections = f.ready, f.unacked, f.deadLetters, f.connections
 		out.MessagesDelayed = f.delayed
-		out.Messages, out.Rates, out.ReceivedBytes, out.SentBytes = f.traffic.show(), f.rates, f.received, f.sent
+		out.Messages, out.Rates, out.ReceivedBytes, out.SentBytes = f.traffic.Show(), f.rates, f.received, f.sent
 		out.ReceiveRate, out.SendRate = f.receiveRate, f.sendRate
 	}
 	return out
@@ -132,12 +132,12 @@ func (a *api) GetVHost(ctx context.Context, r *adminv1.GetVHostRequest) (*adminv
 		return nil, status.Errorf(codes.PermissionDenied, "access to vhost '%s' refused for user '%s'", v.Name, c.user.Name)
 	}
 	if r.GetLocalOnly() {
-		return &adminv1.GetVHostResponse{Vhost: a.vhost(v, a.census().cloneStats()), Histories: histories(a.meter.vhostHistory(v.Name))}, nil
+		return &adminv1.GetVHostResponse{Vhost: a.vhost(v, a.census().cloneStats()), Histories: histories(a.meter.VHostHistory(v.Name))}, nil
 	}
 	sums, unreachable := a.clusterStats(ctx)
 	out := &adminv1.GetVHostResponse{Vhost: a.vhost(v, sums), UnreachableNodes: unreachable}
 	if r.GetWithHistory() {
-		out.Histories = histories(a.meter.vhostHistory(v.Name))
+		out.Histories = histories(a.meter.VHostHistory(v.Name))
 		in := &adminv1.GetVHostRequest{Name: v.Name, WithHistory: true, LocalOnly: true}
 		answers, _ := askPeers(ctx, a, adminv1.NewVHostServiceClient, adminv1.VHostServiceClient.GetVHost, in)
 		for _, one := range answers {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/admin/rates"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -160,6 +161,6 @@ func (c *call) lengths(o *object, ready, unacked, delayed uint64, r *adminv1.Mes
 }
 
 func (t *traffic) add(s *adminv1.GetNodeStatusResponse) {
-	t.n, t.rates = admin.Sum(t.n, s.GetMessages()), admin.SumRates(t.rates, s.GetRates())
+	t.n, t.rates = admin.Sum(t.n, s.GetMessages()), rates.Sum(t.rates, s.GetRates())
 	t.history = append(t.history, historyOf(s.GetHistory())...)
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
@@ -160,7 +160,7 @@ func (c *call) showEnds(vhost string, ends []end) ([]*object, error) {
 				list[i] = obj("kind", "queue", "name", e.name, "type", q.GetType(), "in", nil, "out", nil)
 				return nil
 			}
-			in, out := q.GetRates().GetPublished(), admin.Consumed(q.GetRates())
+			in, out := q.GetRates().GetPublished(), rates.Consumed(q.GetRates())
 			list[i] = obj("kind", "queue", "name", e.name, "type", q.GetType(), "in", in, "out", out, "consumers", q.GetConsumers(),
 				"messages", q.GetMessagesReady()+q.GetMessagesUnacknowledged(), "given_up", givenUp(q.GetTrend()))
 			return nil

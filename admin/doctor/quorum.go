@@ -1,4 +1,4 @@
-package admin
+package doctor
 
 import (
 	"cmp"
@@ -15,22 +15,13 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// lagLong is the lag at which a member of a quorum queue is reported.
 const lagLong = 10 * time.Second
-
-// minority describes the quorum queues without a majority, "" if there are none.
-func (a *api) minority() string {
-	if n := a.Broker.WithoutMajority(); n > 0 {
-		return fmt.Sprintf("%d quorum queues have no majority of their members, or no leader", n)
-	}
-	return ""
-}
 
 // quorumMajority finds stalled groups.
 func (d *diagnosis) quorumMajority() {
-	s := d.api.Broker.State()
+	s := d.Broker.State()
 	for def := range s.ReplicaGroups() {
-		n, q := s.QueuesInGroup(def.ID), d.api.replicas().Quorum(def)
+		n, q := s.QueuesInGroup(def.ID), d.Broker.Leaders().Replicas().Quorum(def)
 		if n == 0 || !q.Stalled() {
 			continue
 		}
@@ -39,7 +30,7 @@ func (d *diagnosis) quorumMajority() {
 			Evidence: fmt.Sprintf("%d of %d members can be reached", len(q.Voters)-len(q.Missing), len(q.Voters)),
 			Remedy:   "start the nodes that are down, or restore their network"}
 		if len(q.Missing) > 0 {
-			f.Evidence += ", not " + strings.Join(d.api.names(q.Missing), ", ")
+			f.Evidence += ", not " + strings.Join(d.names(q.Missing), ", ")
 		}
 		if lost, forever := groups.Lost(s, q.Voters); forever {
 			f.Evidence = fmt.Sprintf("%d of %d members with a vote were removed from the cluster", lost, len(q.Voters))
@@ -48,21 +39,21 @@ func (d *diagnosis) quorumMajority() {
 			f.Finding = fmt.Sprintf("%s have no leader, so they stand still", contentsOf(s, def.ID))
 			f.Remedy = "start the nodes that are down; brokerctl queues members and the logs show which members do not vote"
 		}
-		d.found("quorum_majority", critical, f)
+		d.found(critical, f)
 	}
 }
 
 // quorumLag finds lagging followers. The check "nodes" reports those that are down.
 func (d *diagnosis) quorumLag() {
-	s := d.api.Broker.State()
+	s := d.Broker.State()
 	for def := range s.ReplicaGroups() {
 		n := s.QueuesInGroup(def.ID)
-		for _, m := range d.api.replicas().Members(def.ID) {
-			if m.Lag.Time < lagLong || n == 0 || !d.api.Broker.Cluster().Reachable(m.Node) {
+		for _, m := range d.Broker.Leaders().Replicas().Members(def.ID) {
+			if m.Lag.Time < lagLong || n == 0 || !d.Broker.Cluster().Reachable(m.Node) {
 				continue
 			}
-			node := d.api.nodeName(m.Node)
-			d.found("quorum_lag", warning, &adminv1.Finding{Object: node,
+			node := d.Broker.Cluster().NodeName(m.Node)
+			d.found(warning, &adminv1.Finding{Object: node,
 				Finding:  fmt.Sprintf("node '%s' is behind with its copies of %s", node, contentsOf(s, def.ID)),
 				Evidence: fmt.Sprintf("%d entries of group %d are missing, the first for %v", m.Lag.Entries, def.ID, m.Lag.Time.Round(time.Second)),
 				Remedy:   "look at its disk and its network; brokerctl queues members shows how it gets on"})
@@ -72,15 +63,15 @@ func (d *diagnosis) quorumLag() {
 
 // quorumCopies finds groups with an even number of members that could have one more.
 func (d *diagnosis) quorumCopies() {
-	s := d.api.Broker.State()
+	s := d.Broker.State()
 	for def := range s.ReplicaGroups() {
 		n, copies := s.QueuesInGroup(def.ID), len(def.Members)
 		if n == 0 || copies%2 != 0 || len(s.ReplicaMembers(def.Preferred, copies+1, def.Members...)) == copies {
 			continue
 		}
-		d.found("quorum_copies", info, &adminv1.Finding{Object: fmt.Sprintf("group %d", def.ID),
+		d.found(info, &adminv1.Finding{Object: fmt.Sprintf("group %d", def.ID),
 			Finding:  fmt.Sprintf("%s have an even number of copies, which survive no more failures than one copy less", contentsOf(s, def.ID)),
-			Evidence: fmt.Sprintf("members are %s", strings.Join(d.api.names(def.Members), ", ")),
+			Evidence: fmt.Sprintf("members are %s", strings.Join(d.names(def.Members), ", ")),
 			Remedy:   "give them a copy on another node (brokerctl queues grow NODE --even)"})
 	}
 }
@@ -88,35 +79,35 @@ func (d *diagnosis) quorumCopies() {
 // streamRepair reports the fault of this node's member of a group of streams.
 func (d *diagnosis) streamRepair(group uint64, fault error) {
 	severity, f := warning, &adminv1.Finding{Object: fmt.Sprintf("group %d", group), Evidence: fault.Error(),
-		Finding: fmt.Sprintf("this node's copy of %d streams is incomplete", d.api.Broker.State().QueuesInGroup(group)),
+		Finding: fmt.Sprintf("this node's copy of %d streams is incomplete", d.Broker.State().QueuesInGroup(group)),
 		Remedy:  cmp.Or(groups.Remedy(fault), "keep the other members up and space free on this node: it copies what it lacks")}
 	if damage, ok := errors.AsType[*block.DamageError](fault); ok && !damage.Repairable {
 		severity, f.Finding = critical, "the only copy of a stream is damaged"
 	}
-	d.found("quorum_repair", severity, f)
+	d.found(severity, f)
 }
 
 // quorumRepair finds copies of quorum queues that this node is repairing, or has repaired.
 func (d *diagnosis) quorumRepair() {
-	faults := d.api.replicas().Faults()
+	faults := d.Broker.Leaders().Replicas().Faults()
 	for _, id := range slices.Sorted(maps.Keys(faults)) {
 		if errors.Is(faults[id], raftfork.ErrForked) {
-			d.found("quorum_repair", critical, &adminv1.Finding{Object: fmt.Sprintf("group %d", id),
-				Finding:  fmt.Sprintf("this node's copy of %s has confirmed messages that the other members lack", contentsOf(d.api.Broker.State(), id)),
+			d.found(critical, &adminv1.Finding{Object: fmt.Sprintf("group %d", id),
+				Finding:  fmt.Sprintf("this node's copy of %s has confirmed messages that the other members lack", contentsOf(d.Broker.State(), id)),
 				Evidence: faults[id].Error(), Remedy: groups.Remedy(faults[id])})
 			continue
 		}
-		if def := d.api.Broker.State().ReplicaGroup(id); def != nil && def.Streams {
+		if def := d.Broker.State().ReplicaGroup(id); def != nil && def.Streams {
 			d.streamRepair(id, faults[id])
 			continue
 		}
-		d.found("quorum_repair", warning, &adminv1.Finding{Object: fmt.Sprintf("group %d", id),
-			Finding:  fmt.Sprintf("this node's copy of %s does not count until it is repaired", contentsOf(d.api.Broker.State(), id)),
+		d.found(warning, &adminv1.Finding{Object: fmt.Sprintf("group %d", id),
+			Finding:  fmt.Sprintf("this node's copy of %s does not count until it is repaired", contentsOf(d.Broker.State(), id)),
 			Evidence: faults[id].Error(),
 			Remedy:   "start the other members if they are down, and keep them up: the node repairs its copy from theirs"})
 	}
-	if n := d.api.replicas().Stats().Damages; n > 0 && len(faults) == 0 {
-		d.found("quorum_repair", info, &adminv1.Finding{Finding: "files of quorum queues or streams were damaged on this node, and are sound again",
+	if n := d.Broker.Leaders().Replicas().Stats().Damages; n > 0 && len(faults) == 0 {
+		d.found(info, &adminv1.Finding{Finding: "files of quorum queues or streams were damaged on this node, and are sound again",
 			Evidence: fmt.Sprintf("damage was found %d times since the start; the log names it", n), Remedy: "check the disk, which may be failing"})
 	}
 }

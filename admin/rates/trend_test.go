@@ -1,4 +1,4 @@
-package admin
+package rates
 
 import (
 	"testing"
@@ -9,16 +9,15 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// TestTrend follows a queue that grows, rests, grows again and is purged.
 func TestTrend(t *testing.T) {
 	t.Parallel()
 	var s series
-	now := sample{at: time.Unix(1000, 0)}
+	now := Sample{at: time.Unix(1000, 0)}
 	after := func(what string, samples int, change func(), want *adminv1.QueueTrend, ready float64) {
 		t.Helper()
 		for range samples {
 			before := now.at
-			now.at = now.at.Add(sampleEvery)
+			now.at = now.at.Add(Interval)
 			change()
 			s.add(now, before)
 		}
@@ -30,10 +29,10 @@ func TestTrend(t *testing.T) {
 		}
 	}
 	load := func() {
-		now.n.add(&adminv1.MessageCounts{Published: 100, Acknowledged: 40})
+		now.Counts.Add(&adminv1.MessageCounts{Published: 100, Acknowledged: 40})
 		now.rejected += 10
 		now.discarded += 20
-		now.ready += 30
+		now.Ready += 30
 		now.saturated += 2500
 	}
 	loaded := func(share float64, backlog uint64) *adminv1.QueueTrend {
@@ -49,5 +48,5 @@ func TestTrend(t *testing.T) {
 	after("17 minutes later", 200, rest, loaded(0, 300), 0)
 	after("under load again", 3, load, loaded(0.5, 300), 6)
 	after("at rest again", 6, rest, loaded(0, 390), 0)
-	after("purged", 1, func() { now.ready = 0 }, &adminv1.QueueTrend{Growth: -13, ConsumerCapacity: 1}, -78)
+	after("purged", 1, func() { now.Ready = 0 }, &adminv1.QueueTrend{Growth: -13, ConsumerCapacity: 1}, -78)
 }

@@ -1,4 +1,4 @@
-package admin
+package rates
 
 import (
 	"maps"
@@ -15,18 +15,17 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// TestRates tells rates from the last sample, if something has changed by then.
 func TestRates(t *testing.T) {
 	var s series
 	begin := time.Unix(1000, 0)
 	now, before := begin, time.Time{}
-	add := func(one sample) {
+	add := func(one Sample) {
 		one.at = now
 		s.add(one, before)
-		before, now = now, now.Add(sampleEvery)
+		before, now = now, now.Add(Interval)
 	}
-	add(sample{n: counted{10}, received: 5})
-	add(sample{n: counted{20}, received: 10})
+	add(Sample{Counts: Counted{10}, Received: 5})
+	add(Sample{Counts: Counted{20}, Received: 10})
 	if r := s.rates(before); r.GetPublished() != 2 || r.GetAcknowledged() != 0 {
 		t.Errorf("rates: %v", r)
 	}
@@ -34,16 +33,16 @@ func TestRates(t *testing.T) {
 		t.Errorf("bytes: %v %v", received, sent)
 	}
 	for range 100 {
-		add(sample{n: counted{20}, received: 10})
+		add(Sample{Counts: Counted{20}, Received: 10})
 	}
 	if received, _ := s.bytes(before); len(s) != 2 || s.rates(before) != nil || received != 0 {
 		t.Errorf("after minutes without messages: %d samples, rates %v", len(s), s.rates(before))
 	}
-	add(sample{n: counted{70}, received: 10})
+	add(Sample{Counts: Counted{70}, Received: 10})
 	if r := s.rates(before); len(s) != 4 || r.GetPublished() != 10 {
 		t.Errorf("after a pause: %d samples, rates %v", len(s), r)
 	}
-	if r := growth(&counted{10, 5}, &counted{20, 3}, time.Second); r.GetPublished() != 0 || r.GetConfirmed() != 2 {
+	if r := growth(&Counted{10, 5}, &Counted{20, 3}, time.Second); r.GetPublished() != 0 || r.GetConfirmed() != 2 {
 		t.Errorf("rates when a number has fallen: %v", r)
 	}
 }
@@ -58,9 +57,9 @@ func TestHistoryIsBounded(t *testing.T) {
 		for _, t := range tiers {
 			want += int(t.age/t.step) + 1
 		}
-		for ; now.Sub(begin) < 48*time.Hour; before, now = now, now.Add(sampleEvery) {
+		for ; now.Sub(begin) < 48*time.Hour; before, now = now, now.Add(Interval) {
 			s := all["q"]
-			s.add(sample{at: now, n: counted{uint64(now.Sub(begin) / time.Second)}}, before)
+			s.add(Sample{at: now, Counts: Counted{uint64(now.Sub(begin) / time.Second)}}, before)
 			keep(all, "q", s, now, tiers, mostSamples)
 			longest = max(longest, len(all["q"]))
 		}
@@ -72,7 +71,7 @@ func TestHistoryIsBounded(t *testing.T) {
 			t.Errorf("%s: the history goes back %v, want %v", name, back, age)
 		}
 		for i := range s {
-			if s[i].n[0] != uint64(s[i].at.Sub(begin)/time.Second) || i > 0 && !s[i].at.After(s[i-1].at) {
+			if s[i].Counts[0] != uint64(s[i].at.Sub(begin)/time.Second) || i > 0 && !s[i].at.After(s[i-1].at) {
 				t.Fatalf("%s: sample %d is %v", name, i, s[i])
 			}
 		}
@@ -82,7 +81,7 @@ func TestHistoryIsBounded(t *testing.T) {
 		if s = all["q"]; len(s) != 10 || !s[9].at.Equal(before) {
 			t.Errorf("%s: %d samples left of 10", name, len(s))
 		}
-		keep(all, "q", s, now.Add(11*sampleEvery), tiers, 10)
+		keep(all, "q", s, now.Add(11*Interval), tiers, 10)
 		if len(all) != 0 {
 			t.Errorf("%s: an idle queue has %d samples", name, len(all["q"]))
 		}
@@ -91,15 +90,15 @@ func TestHistoryIsBounded(t *testing.T) {
 
 // TestLook tells rates between looks, the first since the channel was opened.
 func TestLook(t *testing.T) {
-	m := newMeter(nil)
+	m := NewMeter(nil)
 	key := lookKey{1, 2}
 	opened := time.Now().Add(-10 * time.Second)
-	rates, active := m.look(key, opened, &frontend.Counts{Published: 100})
+	rates, active := m.Look(1, 2, opened, &frontend.Counts{Published: 100})
 	if r := rates.GetPublished(); r < 5 || r > 10 || time.Since(active) > 5*time.Second {
 		t.Errorf("100 messages in 10 s: %v per second, active %v", r, active)
 	}
 	m.looks[key].at = m.looks[key].at.Add(-time.Minute)
-	if rates, again := m.look(key, opened, &frontend.Counts{Published: 100}); rates != nil || !again.Equal(active) {
+	if rates, again := m.Look(1, 2, opened, &frontend.Counts{Published: 100}); rates != nil || !again.Equal(active) {
 		t.Errorf("nothing since: %v, active %v", rates, again)
 	}
 }
@@ -132,7 +131,7 @@ func TestSampleQueues(t *testing.T) {
 		testwait.Until(t, "the get to be counted", func() bool { return q.Totals()[queue.GotNothing] == 1 })
 		return q.ID()
 	}
-	m := newMeter(&api{Options: Options{Broker: b}})
+	m := NewMeter(b)
 	sampled := func(want ...uint64) {
 		t.Helper()
 		m.sampleQueues(time.Now(), mostSamples)

@@ -1,4 +1,4 @@
-package admin
+package rates
 
 import (
 	"slices"
@@ -9,39 +9,38 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// sample holds the counters at one instant.
-type sample struct {
+type Sample struct {
 	at             time.Time
-	n              counted
-	ready, unacked uint64 // messages, of queues, virtual hosts and nodes
-	received, sent uint64 // bytes, of virtual hosts and nodes
+	Counts         Counted
+	Ready, Unacked uint64 // messages, of queues, virtual hosts and nodes
+	Received, Sent uint64 // bytes, of virtual hosts and nodes
 	// Only queues have these: see queue.Rejected, queue.Discarded and queue.Queue.Saturated.
 	rejected, discarded, saturated uint64
 
-	node *nodeSample
+	Node *NodeSample
 }
 
-type nodeSample struct {
-	memory, disk, fds, connections, goroutines uint64
-	churn                                      *adminv1.Churn
+type NodeSample struct {
+	Memory, Disk, FDs, Connections, Goroutines uint64
+	Churn                                      *adminv1.Churn
 }
 
 // same reports whether two samples differ only in their time.
-func (s *sample) same(as *sample) bool {
+func (s *Sample) same(as *Sample) bool {
 	other := *as
 	other.at = s.at
 	return *s == other
 }
 
 // series holds samples, oldest first. Unchanged samples are left out.
-type series []sample
+type series []Sample
 
 // tier is the spacing of samples up to an age.
 type tier struct{ step, age time.Duration }
 
 // Tiers as RabbitMQ has them: short for queues and exchanges, long for virtual hosts and nodes.
 var (
-	short = []tier{{sampleEvery, 10 * time.Minute}, {time.Minute, time.Hour}}
+	short = []tier{{Interval, 10 * time.Minute}, {time.Minute, time.Hour}}
 	long  = append(slices.Clone(short), tier{10 * time.Minute, 8 * time.Hour}, tier{30 * time.Minute, 24 * time.Hour})
 )
 
@@ -50,7 +49,7 @@ const slack = 32
 
 // add appends a sample if it differs from the last. After an idle period it first repeats the last
 // one at before, the previous sampling time.
-func (s *series) add(one sample, before time.Time) {
+func (s *series) add(one Sample, before time.Time) {
 	if n := len(*s); n > 0 {
 		last := (*s)[n-1]
 		if last.same(&one) {
@@ -95,14 +94,14 @@ func (s series) rates(last time.Time) *adminv1.MessageRates {
 	}
 	one, before := &s[len(s)-1], &s[len(s)-2]
 	passed := one.at.Sub(before.at)
-	r := growth(&one.n, &before.n, passed)
-	if one.ready == before.ready && one.unacked == before.unacked {
+	r := growth(&one.Counts, &before.Counts, passed)
+	if one.Ready == before.Ready && one.Unacked == before.Unacked {
 		return r
 	}
 	if r == nil {
 		r = &adminv1.MessageRates{}
 	}
-	r.Ready, r.Unacknowledged = slope(one.ready, before.ready, passed), slope(one.unacked, before.unacked, passed)
+	r.Ready, r.Unacknowledged = slope(one.Ready, before.Ready, passed), slope(one.Unacked, before.Unacked, passed)
 	return r
 }
 
@@ -118,17 +117,17 @@ func (s series) bytes(last time.Time) (received, sent float64) {
 	}
 	one, before := &s[len(s)-1], &s[len(s)-2]
 	passed := one.at.Sub(before.at).Seconds()
-	return max(float64(int64(one.received-before.received))/passed, 0), max(float64(int64(one.sent-before.sent))/passed, 0)
+	return max(float64(int64(one.Received-before.Received))/passed, 0), max(float64(int64(one.Sent-before.Sent))/passed, 0)
 }
 
 func (s series) history() (list []*adminv1.Sample) {
 	for i := range s {
 		one := &s[i]
-		out := &adminv1.Sample{Time: timestamppb.New(one.at), Messages: one.n.show(), MessagesReady: one.ready, MessagesUnacknowledged: one.unacked,
-			ReceivedBytes: one.received, SentBytes: one.sent}
-		if n := one.node; n != nil {
-			out.MemoryUsedBytes, out.DiskFreeBytes, out.FdsUsed, out.Connections, out.Goroutines = n.memory, n.disk, n.fds, n.connections, n.goroutines
-			out.Churn = n.churn
+		out := &adminv1.Sample{Time: timestamppb.New(one.at), Messages: one.Counts.Show(), MessagesReady: one.Ready, MessagesUnacknowledged: one.Unacked,
+			ReceivedBytes: one.Received, SentBytes: one.Sent}
+		if n := one.Node; n != nil {
+			out.MemoryUsedBytes, out.DiskFreeBytes, out.FdsUsed, out.Connections, out.Goroutines = n.Memory, n.Disk, n.FDs, n.Connections, n.Goroutines
+			out.Churn = n.Churn
 		}
 		list = append(list, out)
 	}

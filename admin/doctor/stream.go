@@ -1,10 +1,9 @@
-package admin
+package doctor
 
 import (
 	"fmt"
 	"time"
 
-	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -17,19 +16,10 @@ const (
 	retentionNear = 0.9
 )
 
-// backlogs yields the led queues except streams, whose messages are meant to stay.
-func (d *diagnosis) backlogs(yield func(*meta.Queue, queue.Status) bool) {
-	for q, st := range d.api.Broker.LedQueues() {
-		if !q.IsStream() && !yield(q, st) {
-			return
-		}
-	}
-}
-
 // streams yields the streams that this node leads.
 func (d *diagnosis) streams(yield func(*meta.Queue, *adminv1.StreamStats) bool) {
-	for q := range d.api.Broker.LedQueues() {
-		if s := d.api.streamStats(q, true); s != nil && !yield(q, s) {
+	for q := range d.Broker.LedQueues() {
+		if s := d.StreamStats(q, true); s != nil && !yield(q, s) {
 			return
 		}
 	}
@@ -45,8 +35,8 @@ func (d *diagnosis) streamRetention() {
 		if s.Bytes >= largeStream {
 			severity = warning
 		}
-		d.found("stream_retention", severity, &adminv1.Finding{Vhost: text(q.VHost), Object: text(q.Name),
-			Finding:  fmt.Sprintf("stream '%s' has no retention, so it grows until the disk is full", text(q.Name)),
+		d.found(severity, &adminv1.Finding{Vhost: q.VHost, Object: q.Name,
+			Finding:  fmt.Sprintf("stream '%s' has no retention, so it grows until the disk is full", q.Name),
 			Evidence: fmt.Sprintf("%d messages take %d bytes on each member", s.NextOffset-s.FirstOffset, s.Bytes),
 			Remedy:   "set max-age or max-length-bytes by a policy (brokerctl policies set --apply-to streams)"})
 	}
@@ -64,7 +54,7 @@ func (d *diagnosis) streamLag() {
 				worst = o
 			}
 		}
-		f := &adminv1.Finding{Vhost: text(q.VHost), Object: text(q.Name),
+		f := &adminv1.Finding{Vhost: q.VHost, Object: q.Name,
 			Remedy: "start the consumer or speed it up, or raise the retention; if it is retired, brokerctl streams delete-offset"}
 		switch messages := s.NextOffset - s.FirstOffset; {
 		case worst.GetMissed() > 0:
@@ -76,7 +66,7 @@ func (d *diagnosis) streamLag() {
 		default:
 			continue
 		}
-		d.found("stream_lag", warning, f)
+		d.found(warning, f)
 	}
 }
 

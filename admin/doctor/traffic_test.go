@@ -1,4 +1,4 @@
-package admin
+package doctor
 
 import (
 	"strings"
@@ -22,7 +22,7 @@ func TestSlowness(t *testing.T) {
 		"constant": {&trend{Backlog: 500, Consumed: 1}, "lasts more than 10 minutes"},
 		"drains":   {&trend{Backlog: 500, Consumed: 10, Growth: -10}, ""},
 		"burst":    {&trend{Consumed: 1, Growth: 16}, ""},
-		"fast":     {&trend{Backlog: 200, Consumed: 10_000, Growth: 10}, ""},
+		"fast":     {&trend{Backlog: 200, Incoming: 10_010, Consumed: 10_000, Growth: 10}, ""},
 	} {
 		if got := slowness(c.trend, 500); !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)

@@ -1,4 +1,4 @@
-package admin
+package rates
 
 import (
 	"time"
@@ -6,11 +6,10 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// trendWindow is the span of a trend. A single sample's rates vary too much for a diagnosis.
 const trendWindow = 30 * time.Second
 
 // trendOf returns the trend of a queue led here, nil if it has neither samples nor consumers.
-func (m *meter) trendOf(id uint64, consumers int) *adminv1.QueueTrend {
+func (m *Meter) TrendOf(id uint64, consumers int) *adminv1.QueueTrend {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.queues[id]
@@ -30,8 +29,8 @@ func (s series) trend(last time.Time) *adminv1.QueueTrend {
 	if len(s) == 0 || !s[0].at.Before(last) {
 		return &adminv1.QueueTrend{ConsumerCapacity: 1}
 	}
-	const jitter = sampleEvery / 2
-	length := func(one *sample) uint64 { return one.ready + one.unacked }
+	const jitter = Interval / 2
+	length := func(one *Sample) uint64 { return one.Ready + one.Unacked }
 	i := len(s) - 1
 	end, backlog := &s[i], length(&s[i])
 	for i > 0 && last.Sub(s[i].at) < trendWindow-jitter {
@@ -42,12 +41,12 @@ func (s series) trend(last time.Time) *adminv1.QueueTrend {
 	if i == len(s)-1 || begin.same(&s[i+1]) { // the window begins in a pause
 		passed = min(passed, trendWindow)
 	}
-	if passed < 2*sampleEvery-jitter {
+	if passed < 2*Interval-jitter {
 		backlog = 0
 	}
 	// Counters start again if the queue leaves this node and returns.
 	rate := func(n, before uint64) float64 { return max(slope(n, before, passed), 0) }
-	r := growth(&end.n, &begin.n, passed)
+	r := growth(&end.Counts, &begin.Counts, passed)
 	return &adminv1.QueueTrend{
 		Incoming:         r.GetPublished(),
 		Consumed:         Consumed(r),
@@ -66,12 +65,7 @@ func Consumed(r *adminv1.MessageRates) float64 {
 }
 
 // givesUp reports whether a queue has rejected or discarded messages within its trend's window.
-func (m *meter) givesUp(id uint64) bool {
-	t := m.trendOf(id, 0)
+func (m *Meter) GivesUp(id uint64) bool {
+	t := m.TrendOf(id, 0)
 	return t.GetRejected()+t.GetDiscarded() > 0
-}
-
-// ConsumerCapacity returns QueueTrend.consumer_capacity of a queue that this node leads.
-func (s *Server) ConsumerCapacity(id uint64, consumers int) float64 {
-	return s.api.meter.trendOf(id, consumers).GetConsumerCapacity()
 }

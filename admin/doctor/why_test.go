@@ -1,12 +1,14 @@
-package api
+package doctor
 
 import (
 	"testing"
 
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
+
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func TestWhyFilled(t *testing.T) {
+func TestWhy(t *testing.T) {
 	t.Parallel()
 	type trend = adminv1.QueueTrend
 	for name, c := range map[string]struct {
@@ -21,10 +23,11 @@ func TestWhyFilled(t *testing.T) {
 		"a burst":              {1, 900, 5, &trend{Incoming: 40, Consumed: 10, Growth: 30}, ""},
 		"new consumer":         {1, 900, 5, &trend{Incoming: 9, Growth: 9, Backlog: 600, ConsumerCapacity: 1}, ""},
 		"draining":             {1, 900, 5, &trend{Consumed: 9, Growth: -9, Backlog: 900}, ""},
-		"constant backlog":     {1, 900, 5, &trend{Incoming: 20.1, Consumed: 20, Growth: 0.1, Backlog: 900}, ""},
+		"constant backlog":     {1, 900, 5, &trend{Incoming: 20.1, Consumed: 20, Growth: 0.1, Backlog: 900}, whySlow},
+		"short backlog":        {1, 90, 5, &trend{Incoming: 20.1, Consumed: 20, Growth: 0.1, Backlog: 90}, ""},
 		"few rejections":       {1, 0, 1, &trend{Incoming: 50, Consumed: 49, Rejected: 1, ConsumerCapacity: 1}, ""},
-		"consumer just left":   {0, 9, 0, &trend{Incoming: 5, Consumed: 4, Growth: 1}, whyUnused},
-		"forgotten":            {0, 5, 0, nil, whyUnused},
+		"consumer just left":   {0, 9, 0, &trend{Incoming: 5, Consumed: 4, Growth: 1}, WhyUnused},
+		"forgotten":            {0, 5, 0, nil, WhyUnused},
 		"rejecting":            {1, 0, 0, &trend{Incoming: 5, Rejected: 5, ConsumerCapacity: 1}, whyRejected},
 		"poison message":       {1, 0, 1, &trend{Redelivered: 90, Backlog: 1, ConsumerCapacity: 1}, whyRequeued},
 		"hanging":              {1, 5, 3, &trend{Backlog: 8}, whyUnsettled},
@@ -38,12 +41,12 @@ func TestWhyFilled(t *testing.T) {
 		"old leader, hanging":  {1, 5, 3, nil, whyUnsettled},
 	} {
 		q := &adminv1.Queue{Consumers: c.consumers, MessagesReady: c.ready, MessagesUnacknowledged: c.unacked, Trend: c.trend}
-		if got := whyFilled(q); got != c.want {
+		if got := Why(q); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 	polled := &adminv1.Queue{MessagesReady: 1, Trend: &trend{Incoming: 5, Consumed: 5}, Rates: &adminv1.MessageRates{Got: 5}}
-	if got := whyFilled(polled); got != "" {
+	if got := Why(polled); got != "" {
 		t.Errorf("emptied by basic.get: got %q, want none", got)
 	}
 }

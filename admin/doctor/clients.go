@@ -1,0 +1,173 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/quota"
+	"github.com/brokerd/brokerd/frontend"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+func anyConnection(frontend.Connection) bool { return true }
+
+// prefetch finds consumers without a prefetch limit.
+func (d *diagnosis) prefetch() {
+	type channel struct {
+		connection string
+		number     uint16
+	}
+	global := make(map[channel]bool)
+	for _, open := range d.AMQP.OpenChannels(anyConnection) {
+		c := open.Status()
+		if c.Global > 0 {
+			global[channel{c.Title, c.Number}] = true
+		}
+	}
+	for _, c := range d.AMQP.ConsumerStatuses(anyConnection) {
+		if c.NoAck || c.Metered || c.Prefetch > 0 || global[channel{c.Title, c.Channel}] {
+			continue
+		}
+		d.found(info, &adminv1.Finding{
+			Vhost: c.VHost, Object: c.Title,
+			Finding:  fmt.Sprintf("a consumer of queue '%s' has no prefetch limit and acknowledges by hand", c.Queue),
+			Evidence: fmt.Sprintf("consumer %s on channel %d of user %s, %d unacknowledged", c.Tag, c.Channel, c.User, c.Unacked),
+			Remedy:   "set a prefetch (basic.qos) of some hundred messages, so that a slow consumer leaves messages to others",
+		})
+	}
+}
+
+func (d *diagnosis) churn() {
+	st := d.AMQP.Stats()
+	hours := time.Since(d.Started).Hours()
+	if hours < 1.0/60 {
+		return
+	}
+	if rate := float64(st.ConnectionsClosed) / hours; rate > churnPerHour {
+		d.found(warning, &adminv1.Finding{
+			Finding:  "clients open and close connections all the time",
+			Evidence: fmt.Sprintf("%.0f connections closed per hour, %d in all", rate, st.ConnectionsClosed),
+			Remedy:   "keep connections and channels open and share them; one connection per process is the rule",
+		})
+	}
+}
+
+// defaultUser finds a guest who can log in remotely with the default password.
+func (d *diagnosis) defaultUser() {
+	u := d.Broker.State().User("guest")
+	if u == nil || !meta.VerifyPassword(u, "guest") {
+		return
+	}
+	if _, err := d.Broker.Login(context.Background(), auth.Credentials{Name: "guest", Verified: true, Origin: auth.Internal}); err == nil {
+		d.found(critical, &adminv1.Finding{Object: "guest", Finding: "user 'guest' has its default password and may log in from everywhere",
+			Evidence: "guest is not among loopback_users", Remedy: "change the password, delete the user, or put it back into loopback_users"})
+	}
+}
+
+const timeoutsShown = 24 * time.Hour
+
+// consumerTimeouts finds the queues whose consumers on this node have lost their channels.
+func (d *diagnosis) consumerTimeouts() {
+	for _, t := range d.AMQP.TimedOut() {
+		q, ago := d.Broker.State().QueueByID(t.QueueID), time.Since(t.Last)
+		if q == nil || ago > timeoutsShown {
+			continue
+		}
+		d.found(warning, &adminv1.Finding{Vhost: q.VHost, Object: q.Name,
+			Finding:  fmt.Sprintf("the consumer timeout has closed channels that held messages of queue '%s'", q.Name),
+			Evidence: fmt.Sprintf("channels closed: %d, the last %v ago; the timeout was %v", t.Channels, ago.Round(time.Second), t.Timeout),
+			Remedy:   "with the policy key ack-lease only the slow message goes back, and workers can ask for more time (docs/leases.md)"})
+	}
+}
+
+// expiredLeases finds the consumers on this node whose prefetch is used up by expired leases.
+func (d *diagnosis) expiredLeases() {
+	for _, c := range d.AMQP.ConsumerStatuses(anyConnection) {
+		if c.Prefetch > 0 && c.Expired >= c.Prefetch {
+			d.found(warning, &adminv1.Finding{Vhost: c.VHost, Object: c.Queue,
+				Finding:  fmt.Sprintf("consumer '%s' of queue '%s' gets no messages until it settles those whose leases have expired", c.Tag, c.Queue),
+				Evidence: fmt.Sprintf("expired: %d, prefetch: %d, connection '%s'", c.Expired, c.Prefetch, c.Title),
+				Remedy:   "restart the worker if it hangs; otherwise let it extend its leases, or raise ack-lease (docs/leases.md)"})
+		}
+	}
+}
+
+// loginBackends finds providers that do not answer, or do not fit the settings.
+func (d *diagnosis) loginBackends() {
+	patience := d.Timeout * 3 / 4 // another node may be waiting for the findings
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	for _, err := range d.Broker.Backends().Check(ctx) {
+		backend, cause, _ := strings.Cut(err.Error(), ": ")
+		d.found(warning, &adminv1.Finding{Object: backend, Evidence: cause,
+			Finding: fmt.Sprintf("a server of %s fails its check or takes more than %v, so new logins may fail", backend, patience),
+			Remedy:  "check the server and the settings; brokerctl auth explain shows each step of a login"})
+	}
+}
+
+// wrongPasswords finds the addresses whose logins are slowed down.
+func (d *diagnosis) wrongPasswords() {
+	if list := d.Broker.Backends().Throttled(); len(list) > 0 {
+		d.found(warning, &adminv1.Finding{Finding: "logins from some addresses are slowed down after many wrong passwords",
+			Evidence: fmt.Sprintf("%s (%d in all)", strings.Join(list[:min(len(list), 5)], ", "), len(list)),
+			Remedy:   "the log has the user names; correct the clients' passwords or block the addresses"})
+	}
+}
+
+const storedShare = 0.8
+
+// quotas finds the quotas that hold publishers back, or soon will.
+func (d *diagnosis) quotas() {
+	for _, s := range d.Broker.Quotas().All() {
+		f := &adminv1.Finding{Vhost: s.Name, Evidence: fmt.Sprintf("%d of %d", s.Used, s.Limit),
+			Remedy: "raise the limit if that is not intended (brokerctl limits set, docs/quotas.md)"}
+		if s.User {
+			f.Vhost, f.Object = "", f.Vhost
+		}
+		if s.Kind == quota.Stored {
+			f.Remedy = "consume or purge its queues, shorten the retention of its streams, or raise the limit (docs/quotas.md)"
+		}
+		severity, state := warning, "blocked by"
+		switch {
+		case s.Reached && s.Kind != quota.Stored && s.Limit > 0:
+			severity, state = info, "slowed down by"
+		case s.Reached:
+		case s.Kind == quota.Stored && float64(s.Used) >= storedShare*float64(s.Limit):
+			state = "close to"
+		default:
+			continue
+		}
+		f.Finding = fmt.Sprintf("the publishers of %s '%s' are %s %s", s.Type(), s.Name, state, s.Kind)
+		d.found(severity, f)
+	}
+}
+
+// heldPublishers finds the full queues that clients of this node wait for, and the clients whose
+// acknowledgements wait behind their messages.
+func (d *diagnosis) heldPublishers() {
+	type name struct{ vhost, queue string }
+	waiting := make(map[name]int)
+	held, _ := d.AMQP.Held()
+	for _, c := range held {
+		if c.Queue != "" {
+			waiting[name{c.VHost, c.Queue}]++
+		}
+		if c.Stuck {
+			d.found(warning, &adminv1.Finding{Vhost: c.VHost, Object: c.Title(),
+				Finding:  fmt.Sprintf("the acknowledgements of connection '%s' wait behind its blocked messages", c.Title()),
+				Evidence: c.Reason,
+				Remedy:   "let it wait for confirms, or consume on another connection (docs/quotas.md)"})
+		}
+	}
+	for q, n := range waiting {
+		d.found(info, &adminv1.Finding{Vhost: q.vhost, Object: q.queue,
+			Finding:  fmt.Sprintf("queue '%s' is full, or has no leader, and holds back its publishers", q.queue),
+			Evidence: fmt.Sprintf("overflow is %s; waiting connections: %d", policy.BlockPublish, n),
+			Remedy:   "add consumers, or raise max-length or max-length-bytes (docs/quotas.md)"})
+	}
+}

@@ -1,0 +1,170 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/cluster/meta"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// singleCopies finds what is durable and would be lost with one node of a cluster. Queues share a
+// finding for each node, because there may be very many.
+func (d *diagnosis) singleCopies() {
+	s := d.Broker.State()
+	nodes := slices.Collect(s.Nodes())
+	if len(nodes) < 2 {
+		return
+	}
+	for _, n := range nodes {
+		if !d.Broker.Cluster().Reachable(n.Name) && d.wants("nodes") {
+			continue // the finding about the node names them
+		}
+		node := d.Broker.Cluster().NodeName(n.Name)
+		var queues []*meta.Queue
+		for _, q := range s.OnlyCopies(n.Name) {
+			switch {
+			case !q.Durable:
+			case q.Type == meta.TypeStore:
+				d.singleStore(q, node)
+			default:
+				queues = append(queues, q)
+			}
+		}
+		if len(queues) > 0 {
+			d.found(info, &adminv1.Finding{Object: node,
+				Finding:  fmt.Sprintf("node '%s' has the only copy of %s", node, (&membership.Holdings{Queues: len(queues)}).Text("durable queue")),
+				Evidence: membership.OnlyCopies(queues),
+				Remedy:   "give copies to those that must survive the node (brokerctl queues convert, or add-member for a quorum queue or stream)"})
+		}
+	}
+}
+
+// singleStore reports a store that only one node has. That is a warning where the default queue
+// type lets an operator expect copies.
+func (d *diagnosis) singleStore(q *meta.Queue, node string) {
+	exchange, _ := q.StoreOf()
+	f := &adminv1.Finding{Vhost: q.VHost, Object: exchange,
+		Finding:  fmt.Sprintf("node '%s' has the only copy of %s", node, membership.OnlyCopy(q)),
+		Evidence: "the store is of type classic",
+		Remedy:   "give it copies (brokerctl exchanges convert, or a policy for exchanges with queue-type)"}
+	severity := info
+	switch {
+	case q.Group != 0:
+		f.Evidence = "the store is of type quorum and has one member"
+		f.Remedy = fmt.Sprintf("give it copies (brokerctl queues add-member %s NODE)", q.Name)
+	case d.Broker.QueueTypeIn(q.VHost) == meta.TypeQuorum:
+		severity = warning
+		f.Evidence += ", although the default queue type is quorum"
+	}
+	d.found(severity, f)
+}
+
+// copiesOn says which copies a node has, as clauses for the evidence that it is down.
+func (d *diagnosis) copiesOn(node string) (clauses string) {
+	s, replicated, streams := d.Broker.State(), 0, 0
+	if only := s.OnlyCopies(node); len(only) > 0 {
+		clauses = "; it has the only copy of " + membership.OnlyCopies(only)
+	}
+	for def := range s.ReplicaGroups() {
+		switch {
+		case !slices.Contains(def.Members, node):
+		case def.Streams:
+			streams += s.QueuesInGroup(def.ID)
+		default:
+			replicated += s.QueuesInGroup(def.ID)
+		}
+	}
+	if replicated > 0 {
+		clauses += "; it is a member of " + (&membership.Holdings{Queues: replicated}).Text("quorum queue")
+	}
+	if streams > 0 {
+		clauses += "; it is a member of " + (&membership.Holdings{Queues: streams}).Text("stream")
+	}
+	return clauses
+}
+
+// names returns the sorted names of the nodes with these IDs.
+func (d *diagnosis) names(ids []string) (names []string) {
+	for _, id := range ids {
+		names = append(names, d.Broker.Cluster().NodeName(id))
+	}
+	slices.Sort(names)
+	return names
+}
+
+func (d *diagnosis) reachable() {
+	if reason := d.Broker.Cluster().Leaderless(); reason != "" {
+		d.found(critical, &adminv1.Finding{Finding: "the metadata group has no leader, so nothing can be declared",
+			Evidence: reason, Remedy: "start the nodes that are down, restore their network, or give them room on their disks"})
+	}
+	for _, n := range d.Nodes() {
+		if n.GetState() == adminv1.NodeState_NODE_STATE_UNREACHABLE || n.GetState() == adminv1.NodeState_NODE_STATE_STOPPED {
+			s, evidence := d.missing(n)
+			evidence += d.copiesOn(n.GetId())
+			what, remedy := "cannot be reached", "start it"
+			if n.GetUnfit() != "" {
+				what, remedy = "has withdrawn from the cluster", "mend the cause"
+				evidence = n.GetUnfit() + "; " + evidence
+			}
+			d.found(s, &adminv1.Finding{Object: n.GetName(), Finding: fmt.Sprintf("node '%s' %s", n.GetName(), what),
+				Evidence: evidence, Remedy: remedy + ", or remove it if it is lost for good (brokerctl cluster remove)"})
+		}
+	}
+}
+
+// missing describes what is unavailable while a node is unreachable.
+func (d *diagnosis) missing(n *adminv1.Node) (severity adminv1.Severity, evidence string) {
+	led := membership.Holdings{Queues: int(n.GetQueues())}
+	for q := range d.Broker.State().AllQueues() {
+		if q.Type == meta.TypeStore && q.Leader == n.GetId() {
+			led.Add(q)
+		}
+	}
+	if led.Empty() {
+		return warning, "it leads no queues, but with it away fewer other nodes may fail"
+	}
+	return critical, "it leads " + led.Text("queue") + ", not available until it is back"
+}
+
+// reading is one measurement of another node's clock.
+type ClockReading struct {
+	Node  string
+	Sent  time.Time // by the local clock
+	Took  time.Duration
+	There time.Time // by the remote clock
+}
+
+// skew returns the least offset of the remote clock, which was read during the round trip.
+func (r *ClockReading) skew() time.Duration {
+	received := r.Sent.Add(r.Took)
+	switch {
+	case r.There.After(received):
+		return r.There.Sub(received)
+	case r.There.Before(r.Sent):
+		return r.There.Sub(r.Sent)
+	}
+	return 0
+}
+
+// clocks compares the clocks of the nodes with this one.
+func (d *diagnosis) clocks() {
+	for _, r := range d.Clocks() {
+		if skew := r.skew(); skew.Abs() > skewLimit {
+			d.found(warning, &adminv1.Finding{Object: r.Node, Finding: fmt.Sprintf("the clock of node '%s' is not that of node '%s'", r.Node, d.Name),
+				Evidence: fmt.Sprintf("at least %v apart", skew.Round(time.Millisecond)), Remedy: "keep the clocks of all nodes in time (NTP): expiry and times in logs depend on them"})
+		}
+	}
+}
+
+// links reports the nodes that this one reaches only through a relay.
+func (d *diagnosis) links() {
+	for node, via := range d.Broker.Cluster().Relays() {
+		name := d.Broker.Cluster().NodeName(node)
+		d.found(warning, &adminv1.Finding{Object: name, Finding: fmt.Sprintf("the link to node '%s' is cut", name),
+			Evidence: fmt.Sprintf("node '%s' relays the traffic, and the two lose each other if it fails", d.Broker.Cluster().NodeName(via)),
+			Remedy:   "restore the network between the two nodes: check routes and firewalls for the port of cluster.listen"})
+	}
+}

@@ -1,0 +1,4 @@
+// Package doctor holds every diagnosis: the checks of "brokerctl doctor" (Examine), and the verdict
+// on a queue that the page and the HTTP API show (Why). It only reads, and calls no other node.
+// A new check is a method of diagnosis and a row of checks.
+package doctor

@@ -1,0 +1,90 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+const (
+	unroutableWindow = 10 * time.Minute
+	namedExchanges   = 5 // in one finding
+)
+
+// slowConsumers finds queues whose consumers do not work off their backlog.
+func (d *diagnosis) slowConsumers() {
+	for q, st := range d.backlogs {
+		if st.Consumers == 0 || st.Ready < slowBacklog {
+			continue
+		}
+		if why := slowness(d.Meter.TrendOf(q.ID, st.Consumers), uint64(st.Ready)); why != "" {
+			d.found(warning, &adminv1.Finding{Vhost: q.VHost, Object: q.Name,
+				Finding:  fmt.Sprintf("the consumers of queue '%s' do not keep up", q.Name),
+				Evidence: fmt.Sprintf("%s; %d ready, %d unacknowledged, %d consumers", why, st.Ready, st.Unacked, st.Consumers),
+				Remedy:   "add consumers, raise their prefetch, or find out what holds them up (brokerctl consumers list)"})
+		}
+	}
+}
+
+// slowness says how consumers fall short, "" if they do not.
+func slowness(t *adminv1.QueueTrend, ready uint64) string {
+	switch why := shortfall(t, ready, 0); {
+	case why == "":
+		return ""
+	case why != whySlow:
+		return "they acknowledge nothing"
+	case t.GetGrowth() >= 0.05:
+		return fmt.Sprintf("they take %.1f messages/s, and the backlog grows by %.1f/s", taken(t), t.GetGrowth())
+	}
+	return fmt.Sprintf("they take %.1f messages/s, so the backlog lasts more than %.0f minutes", taken(t), slowDrain.Minutes())
+}
+
+// unroutable finds vhosts in which clients of this node have lately published messages to no queue.
+func (d *diagnosis) unroutable() {
+	for vhost, t := range d.Traffic() {
+		then := countsAt(d.Meter.VHostHistory(vhost), time.Now().Add(-unroutableWindow))
+		dropped := t.Counts.Dropped - min(t.Counts.Dropped, then.GetDropped())
+		returned := t.Counts.Returned - min(t.Counts.Returned, then.GetReturned())
+		if dropped+returned == 0 {
+			continue
+		}
+		severity := warning
+		if dropped == 0 { // the publishers were told
+			severity = info
+		}
+		d.found(severity, &adminv1.Finding{Vhost: vhost,
+			Finding: "messages are published that reach no queue",
+			Evidence: fmt.Sprintf("%d dropped and %d returned to their publishers in the last %.0f minutes%s",
+				dropped, returned, unroutableWindow.Minutes(), d.leakingExchanges(vhost)),
+			Remedy: "correct the routing key or the bindings (brokerctl route explain), or give the exchange an alternate exchange"})
+	}
+}
+
+// countsAt returns what was counted until a time, nil if the history begins later.
+func countsAt(history []*adminv1.Sample, at time.Time) (counts *adminv1.MessageCounts) {
+	for _, s := range history {
+		if s.GetTime().AsTime().Before(at) {
+			counts = s.GetMessages()
+		}
+	}
+	return counts
+}
+
+// leakingExchanges names the exchanges of a vhost that have routed fewer messages than they got.
+func (d *diagnosis) leakingExchanges(vhost string) string {
+	var names []string
+	for t := range d.Broker.ExchangeTraffic() {
+		if t.VHost == vhost && t.Out < t.In {
+			names = append(names, fmt.Sprintf("'%s' %d of %d", cmp.Or(t.Name, "amq.default"), t.Out, t.In))
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	slices.Sort(names)
+	return "; routed since the start: " + strings.Join(names[:min(len(names), namedExchanges)], ", ")
+}
