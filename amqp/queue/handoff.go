@@ -59,6 +59,20 @@ func (q *Queue) StartHandoff() *Handoff { return &Handoff{q: q} }
 // Hold pauses the queue and waits until the targets of its dead letters have stored them. After an
 // error the caller must Abort. Errors include ErrGone, ErrMoving and the cause of ctx.
 func (d *Handoff) Hold(ctx context.Context) error {
+	return awaitTargets(func() error { return d.hold(ctx) })
+}
+
+// awaitTargets repeats f for a moment while it fails with errLetters: a target that is itself moving
+// is soon back.
+func awaitTargets(f func() error) error {
+	for began := time.Now(); ; time.Sleep(retryDelay / 20) {
+		if err := f(); err != errLetters || time.Since(began) >= 2*retryDelay {
+			return err
+		}
+	}
+}
+
+func (d *Handoff) hold(ctx context.Context) error {
 	q := d.q
 	var quiet chan struct{}
 	var err error
@@ -188,6 +202,10 @@ type MovedSender struct {
 // omits blocks that can still grow. It reads paged-out blocks from the log one at a time. emit owns
 // its argument. Errors: ErrGone, and those of ctx, emit and the log.
 func (d *Handoff) Send(ctx context.Context, emit func(*MovedBlock) error) error {
+	return awaitTargets(func() error { return d.send(ctx, emit) })
+}
+
+func (d *Handoff) send(ctx context.Context, emit func(*MovedBlock) error) error {
 	q := d.q
 	var changes []*MovedBlock
 	var blocks []*memBlock
