@@ -73,15 +73,16 @@ func (f *finder) queueError(err error, r resource) error {
 	}
 	down := wire.Errorf(wire.NotFound, "home node '%s' of %s%s is down or inaccessible", f.cluster.NodeName(q.Leader), durable, r)
 	if q.Durable && q.Leader != f.cluster.NodeID() && !f.cluster.Stopped(q.Leader) {
-		return HomeFailed{down}
+		return LeaderAway{down}
 	}
 	return down
 }
 
-// HomeFailed wraps the 404 for a durable classic queue whose node has failed, and may be restarting.
-type HomeFailed struct{ error }
+// LeaderAway wraps the error for a queue that may soon be back: a durable classic queue whose node
+// has failed, or a replicated one whose members all run, and may still be reading their logs.
+type LeaderAway struct{ error }
 
-func (e HomeFailed) Unwrap() error { return e.error }
+func (e LeaderAway) Unwrap() error { return e.error }
 
 // QueueError turns an error of a queue.Handle into the *wire.Error for the client, without a
 // method: 404, 403 (exclusive use), 406 (in use, not empty), or 541. A *wire.Error and nil are

@@ -311,7 +311,7 @@ cluster:
 #  founding_wait: 2s
 ## Time after which a node that cannot be reached counts as down: its exclusive and transient queues are deleted. Until then clients that declare or consume its queues wait for it. It runs from when the node's process has ended, or from when nothing was heard of the node for five seconds, if it hangs or is cut off.
 #  node_timeout: 5s
-## How long a client's request for a durable classic queue waits if the queue's node has crashed or is cut off. It then gets 404.
+## How long a client's request for a durable classic queue waits if the queue's node has crashed or is cut off. It then gets 404. A request waits as long for a quorum queue or stream whose members all run but have no leader yet.
 #  queue_wait: 1m
 ## Time a topology change (a declare, a bind) may take before the client gets an error.
 #  commit_timeout: 5s

@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -16,7 +17,7 @@ const homePause = 250 * time.Millisecond
 //
 // It repeats f once if that met an exclusive queue while connections were ending, so that a client
 // that reconnects at once does not trip over its own old queues. It repeats f for Options.QueueWait
-// while the node of its queue has failed, unless the connection ends.
+// while it fails with cluster.LeaderAway, unless the connection ends.
 func (c *Conn) Retry(f func() error) error {
 	ended, began := c.srv.ended.Load(), time.Now()
 	err := f()
@@ -24,13 +25,13 @@ func (c *Conn) Retry(f func() error) error {
 		err = f()
 	}
 	for ; ; err = f() {
-		if _, failed := errors.AsType[cluster.HomeFailed](err); !failed || time.Since(began) >= c.opts.QueueWait || c.releasing() {
+		if _, failed := errors.AsType[cluster.LeaderAway](err); !failed || time.Since(began) >= c.opts.QueueWait || c.releasing() {
 			return err
 		}
 		select {
 		case <-time.After(homePause):
-		case <-c.interrupt:
-			return err
+		case <-c.interrupt: // clients reconnect after this cause, but not after the queue's error
+			return fmt.Errorf("%w: %w", ErrEnding, c.Cause())
 		}
 	}
 }

@@ -423,7 +423,7 @@ var generalKeys = []Key{
 		Help: "Time after which a node that cannot be reached counts as down: its exclusive and transient queues are deleted. Until then clients that declare or consume its queues wait for it. It runs from when the node's process has ended, or from when nothing was heard of the node for five seconds, if it hangs or is cut off."},
 	{Name: "cluster.queue_wait", Default: "1m",
 		kind: duration(func(c *Config) *time.Duration { return &c.Cluster.QueueWait }, 0, 100*time.Millisecond, time.Hour, "no longer than `cluster.node_timeout`"),
-		Help: "How long a client's request for a durable classic queue waits if the queue's node has crashed or is cut off. It then gets 404."},
+		Help: "How long a client's request for a durable classic queue waits if the queue's node has crashed or is cut off. It then gets 404. A request waits as long for a quorum queue or stream whose members all run but have no leader yet."},
 	{Name: "cluster.commit_timeout", Default: "5s",
 		kind: duration(func(c *Config) *time.Duration { return &c.Cluster.CommitTimeout }, 0, 100*time.Millisecond, 5*time.Minute, ""),
 		Help: "Time a topology change (a declare, a bind) may take before the client gets an error."},

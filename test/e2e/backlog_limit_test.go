@@ -53,9 +53,6 @@ func runWithin(b *broker, limit int64, piles []pile, work func(pile, *broker)) {
 	t, from, peak := b.t, b.logSize(), int64(0)
 	b.start()
 	stop := sample(t, 10*time.Millisecond, func() { peak = max(peak, b.memory().anon) })
-	if kind := piles[0].kind; from > 0 && (kind == "quorum" || kind == "stream") {
-		testwait.Until(t, "the journal is replayed", func() bool { return strings.Contains(b.log(from), "this node leads a group") })
-	}
 	for _, p := range piles {
 		work(p, b)
 		t.Logf("bodies of %d bytes: %s; processor time %s", p.length, b.memory(), b.cpu())

@@ -10,8 +10,9 @@
 //	received CLIENT                               waits 5 s, and prints what has arrived
 //	ack CLIENT, reject CLIENT                     settles all that received has printed
 //	health NODE                                   prints "ok" or "failing"
-//	kill, cut-power, start, isolate, hang-disk, mend-disk, drain NODE...
+//	kill, cut-power, stop, start, isolate, slow-disk, hang-disk, mend-disk, drain NODE...
 //	cut NODE NODE, heal
 //	wait DURATION
+//	after DURATION COMMAND                        runs COMMAND later, beside the script, without output
 //	within DURATION COMMAND                       prints how long COMMAND took if that was longer
 package failover

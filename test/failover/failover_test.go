@@ -88,6 +88,8 @@ func (s *script) do(command string, args []string) error {
 		return s.consumers[args[0]].Nack(s.consumers[args[0]].last, true, false)
 	case "wait":
 		time.Sleep(must(time.ParseDuration(args[0])))
+	case "after":
+		time.AfterFunc(must(time.ParseDuration(args[0])), func() { _ = s.do(args[1], args[2:]) })
 	case "within":
 		start := time.Now()
 		err := s.do(args[1], args[2:])
@@ -109,6 +111,12 @@ func (s *script) doToNodes(command string, nodes []*testcluster.Node) error {
 	switch command {
 	case "start":
 		return s.cluster.StartAll(nodes...)
+	case "stop":
+		return nodes[0].Stop()
+	case "slow-disk":
+		for _, n := range nodes {
+			n.SlowDisk(3 * time.Second)
+		}
 	case "cut":
 		s.cluster.Cut(nodes[0], nodes[1])
 	case "heal":
