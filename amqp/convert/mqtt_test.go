@@ -42,6 +42,16 @@ func TestMQTTRoundTrip(t *testing.T) {
 	}
 }
 
+func TestReplyAddressAsResponseTopic(t *testing.T) {
+	for address, want := range map[string]string{
+		"/exchanges/amq.topic/a.b": "a.b", "/exchanges/my%20own/a%20b": "a b", "/exchanges/other/a": "", "/queues/a": "", "a": "",
+	} {
+		if got := appendReplyKey(make([]byte, 0, 64), []byte(address), []byte("my own")); string(got) != want {
+			t.Errorf("%s: got the key %q, want %q", address, got, want)
+		}
+	}
+}
+
 // FuzzMQTT checks that each side gets only what its parser accepts.
 func FuzzMQTT(f *testing.F) {
 	f.Add(mqttSample().Append(nil, mq.V5), []byte(nil))
