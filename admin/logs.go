@@ -89,6 +89,9 @@ func (h *logHandler) Enabled(ctx context.Context, level slog.Level) bool {
 }
 
 func (h *logHandler) Handle(ctx context.Context, r slog.Record) error {
+	if r.Level < slog.LevelDebug { // not for operators; see invariant.LevelPromise
+		return h.next.Handle(ctx, r)
+	}
 	line := &adminv1.WatchLogsResponse{Time: timestamppb.New(r.Time), Level: r.Level.String(), Message: text(r.Message)}
 	line.Attributes = append(line.Attributes, h.attrs...)
 	r.Attrs(func(a slog.Attr) bool {

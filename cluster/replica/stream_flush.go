@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store/segment"
@@ -67,6 +68,7 @@ func openStreamStore(g *Group) (*streamStore, error) {
 // memory for the flush: once it has to read them from the disk, it falls further behind.
 func (s *streamStore) applied(l *raft.Log) {
 	s.m.state.noteTerm(l)
+	s.report(invariant.Promised, l.Index)
 	s.m.state.hold = s.held.Add(int64(len(l.Data))) <= s.g.opts.segmentSize
 	if s.unflushed += len(l.Data); s.unflushed >= flushBytes {
 		s.unflushed = 0

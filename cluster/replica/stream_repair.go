@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/store/segment"
@@ -18,6 +19,7 @@ import (
 // of each stream becomes a gap. member.copying and member.applying are held.
 func (s *streamStore) adopt(next *state) error {
 	s.applyCommitted(next)
+	s.report(invariant.Remembered, s.g.Applied())
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	// On a full disk the flush needs the space of what the leader has deleted.
@@ -51,6 +53,13 @@ func (s *streamStore) adopt(next *state) error {
 	}
 	s.m.install(next)
 	return nil
+}
+
+// report logs a step of the promise that this member has the blocks of the entries up to index.
+func (s *streamStore) report(step invariant.Step, index uint64) {
+	if invariant.Checking {
+		step.Log(s.m.logger.With("group", s.g.opts.ID), "the last entry of streams", index)
+	}
 }
 
 func (s *streamStore) reclaimAll() (err error) {

@@ -20,7 +20,7 @@ const (
 )
 
 // Faults that matter only in moments that random faults seldom hit. The tests of cluster/replica
-// and internal/raftpulse find them.
+// and internal/raftpulse find them. The simulation finds all faults of both lists.
 const (
 	ForgetVote       Fault = "forget_vote"       // a vote is kept only in memory
 	ServeEarly       Fault = "serve_early"       // a new leader serves before it has applied its log

@@ -171,30 +171,6 @@ func (r *record) refuse(command any) (any, error) {
 	return nil, nil
 }
 
-// Stable returns the stable store that Raft must use. It keeps a fenced member from voting for
-// itself. A truncated log may name the member as the only voter, and it would then win without
-// sending a message.
-func (f *Fence) Stable() raft.StableStore { return stable{f.opts.Store, f} }
-
-type stable struct {
-	raft.StableStore
-	fence *Fence
-}
-
-var errNoVote = errors.New("this member has no vote in this term")
-
-// SetUint64 implements raft.StableStore. Raft stores the term of a vote first, and gives up the
-// vote if that fails. Only a vote for itself is stored in the candidate state.
-func (s stable) SetUint64(key []byte, n uint64) error {
-	if string(key) == "LastVoteTerm" {
-		state, r := s.fence.state.Load(), s.fence.raft.Load()
-		if n <= state.Term || state.raised() && (r == nil || r.State() == raft.Candidate) {
-			return errNoVote
-		}
-	}
-	return s.StableStore.SetUint64(key, n)
-}
-
 // pollEvery is the interval between surveys, and between checks of the last log entry.
 const pollEvery = 100 * time.Millisecond
 

@@ -29,6 +29,7 @@
 //	operation    So does a failed request of the operator.
 //	stale        Every node that is not cut off routes by an answered bind or unbind.
 //	metadata     These last, and all nodes export the same definitions.
+//	forgotten    A member keeps its term, its vote and its part of a stream, or knows of the loss.
 //	health       It fails while a node is down, cut off or hung, and passes afterwards.
 //	stuck        After the faults each publisher gets through, and all queues drain.
 //	leak         Consumers, goroutines and memory go with their clients and virtual hosts.

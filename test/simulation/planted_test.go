@@ -13,7 +13,6 @@ import (
 const plantedSeeds = 250
 
 // TestFindsPlanted requires that random scenarios around each fault break the rule that it should.
-// ForgetVote, DropAcknowledged and TermBack need moments that only their unit tests reach.
 func TestFindsPlanted(t *testing.T) {
 	for fault, c := range map[planted.Fault]struct {
 		focus parts
@@ -29,6 +28,9 @@ func TestFindsPlanted(t *testing.T) {
 		planted.TrustTail:        {parts{stream, damage}, []string{"lost", "changed"}},
 		planted.UnsyncedSegments: {parts{stream, lull, blackout}, []string{"lost", "health"}},
 		planted.ForgetEmpty:      {parts{retention, lull, killAll}, []string{"lost", "stuck", "changed"}},
+		planted.ForgetVote:       {parts{quorum, kill}, []string{"forgotten"}},
+		planted.DropAcknowledged: {parts{stream, largeBodies, lull, kill}, []string{"forgotten"}},
+		planted.TermBack:         {parts{quorum, kill, move}, []string{"crash"}},
 	} {
 		t.Run(string(fault), func(t *testing.T) {
 			t.Parallel()

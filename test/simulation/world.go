@@ -85,6 +85,11 @@ func (w *world) run(t *testing.T) {
 	for _, l := range w.lanes {
 		w.violations = append(w.violations, check(&w.history, l)...)
 	}
+	for _, n := range w.cluster.Nodes {
+		for _, what := range n.Forgotten() {
+			w.violate("forgotten", "%s: %s", n.Name, what)
+		}
+	}
 	w.await("metadata", w.equalMetadata)
 	w.checkBindings()
 	w.awaitRelease(idle)

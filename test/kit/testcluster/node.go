@@ -37,12 +37,13 @@ type Node struct {
 	// Config is used by the next Start. Kill and PowerCut change its DataDir.
 	Config *config.Config
 
-	c       *Cluster
-	host    netip.Addr
-	disk    disk
-	ballast atomic.Int64
-	process atomic.Pointer[process] // nil while the node is down
-	failure atomic.Pointer[error]
+	c        *Cluster
+	host     netip.Addr
+	disk     disk
+	promises promises
+	ballast  atomic.Int64
+	process  atomic.Pointer[process] // nil while the node is down
+	failure  atomic.Pointer[error]
 }
 
 // New is Add without the start.

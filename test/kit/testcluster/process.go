@@ -50,7 +50,7 @@ func (n *Node) newProcess() *process {
 }
 
 func (p *process) logger() *slog.Logger {
-	return slog.New(slog.NewTextHandler(p, &slog.HandlerOptions{Level: p.cfg.Log.Level}))
+	return slog.New(witness{Handler: slog.NewTextHandler(p, &slog.HandlerOptions{Level: p.cfg.Log.Level}), p: p})
 }
 
 // spawn starts a process and waits until it serves or has exited.
