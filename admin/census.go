@@ -87,7 +87,7 @@ func (a *api) count() *census {
 	c.traffic = a.AMQP.VHostTraffic(func(vhost string) bool { return a.Broker.State().VHost(vhost) != nil })
 	for vhost, t := range c.traffic {
 		f := of(vhost)
-		f.traffic, f.received, f.sent = rates.CountedOf(&t.Counts), t.Received, t.Sent
+		f.traffic, f.received, f.sent = t.Counts, t.Received, t.Sent
 	}
 	for v := range a.Broker.State().VHosts() {
 		if n := a.Broker.VHostUsage(v.Name).Connections; n > 0 {
@@ -131,12 +131,12 @@ func (a *api) measure(end <-chan struct{}) {
 func (a *api) sample(now time.Time) {
 	all, stats, usage := a.count(), a.AMQP.Stats(), a.Host.Usage()
 	n := func(v int64) uint64 { return uint64(max(v, 0)) }
-	node := rates.Sample{Counts: rates.CountedOfStats(&stats), Ready: all.ready, Unacked: all.unacked, Received: stats.BytesRead, Sent: stats.BytesWritten,
+	node := rates.Sample{Counts: stats.Messages, Ready: all.ready, Unacked: all.unacked, Received: stats.BytesRead, Sent: stats.BytesWritten,
 		Node: &rates.NodeSample{Memory: n(usage.Memory), Disk: n(usage.DiskFree), FDs: n(usage.FDs), Connections: uint64(stats.Connections),
 			Goroutines: uint64(runtime.NumGoroutine()), Churn: churnOf(&stats, a.Broker.Stats(), &usage)}}
 	a.meter.Record(now, node, func(vhost string) rates.Sample {
 		t, f := all.traffic[vhost], cmp.Or(all.vhosts[text(vhost)], &vhostStats{})
-		return rates.Sample{Counts: rates.CountedOf(&t.Counts), Received: t.Received, Sent: t.Sent, Ready: f.ready, Unacked: f.unacked}
+		return rates.Sample{Counts: t.Counts, Received: t.Received, Sent: t.Sent, Ready: f.ready, Unacked: f.unacked}
 	})
 }
 

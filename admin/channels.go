@@ -61,6 +61,6 @@ func (a *api) channelOf(c *frontend.ChannelStatus) *adminv1.Channel {
 		Connection: text(c.Title), Number: uint32(c.Number), Node: a.nodeName(a.Broker.NodeID()), Vhost: text(c.VHost), User: text(c.User),
 		Consumers: uint32(c.Consumers), Prefetch: uint32(c.Prefetch), GlobalPrefetch: uint32(c.Global), MessagesUnacknowledged: c.Unacked,
 		MessagesUnconfirmed: c.Unconfirmed, MessagesUncommitted: c.Uncommitted, Confirms: c.Confirms, Transactional: c.Transactional,
-		Messages: rates.CountedOf(&c.Counts).Message(), Rates: perSecond, IdleSince: timestamppb.New(active),
+		Messages: rates.Message(c.Counts), Rates: perSecond, IdleSince: timestamppb.New(active),
 	}
 }

@@ -2,40 +2,11 @@ package admin
 
 import (
 	"net"
+	"slices"
 
+	"github.com/brokerd/brokerd/admin/rates"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
-)
-
-// Statistic is one counter of message_stats in RabbitMQ's management API.
-type Statistic struct {
-	Name  string // RabbitMQ's
-	Count func(*adminv1.MessageCounts) uint64
-	Rate  func(*adminv1.MessageRates) float64
-}
-
-// Statistics, grouped by subject.
-var (
-	PublishStatistics = []Statistic{
-		{"publish", (*adminv1.MessageCounts).GetPublished, (*adminv1.MessageRates).GetPublished},
-	}
-	ConfirmStatistics = []Statistic{
-		{"confirm", (*adminv1.MessageCounts).GetConfirmed, (*adminv1.MessageRates).GetConfirmed},
-		{"return_unroutable", (*adminv1.MessageCounts).GetReturned, (*adminv1.MessageRates).GetReturned},
-		{"drop_unroutable", (*adminv1.MessageCounts).GetDropped, (*adminv1.MessageRates).GetDropped},
-	}
-	DeliverStatistics = []Statistic{
-		{"deliver_get", func(n *adminv1.MessageCounts) uint64 { return n.GetDelivered() + n.GetGot() },
-			func(r *adminv1.MessageRates) float64 { return r.GetDelivered() + r.GetGot() }},
-		{"deliver", func(n *adminv1.MessageCounts) uint64 { return n.GetDelivered() - n.GetDeliveredAutoAck() },
-			func(r *adminv1.MessageRates) float64 { return r.GetDelivered() - r.GetDeliveredAutoAck() }},
-		{"deliver_no_ack", (*adminv1.MessageCounts).GetDeliveredAutoAck, (*adminv1.MessageRates).GetDeliveredAutoAck},
-		{"get", func(n *adminv1.MessageCounts) uint64 { return n.GetGot() - n.GetGotAutoAck() },
-			func(r *adminv1.MessageRates) float64 { return r.GetGot() - r.GetGotAutoAck() }},
-		{"get_no_ack", (*adminv1.MessageCounts).GetGotAutoAck, (*adminv1.MessageRates).GetGotAutoAck},
-		{"get_empty", (*adminv1.MessageCounts).GetGetEmpty, (*adminv1.MessageRates).GetGetEmpty},
-		{"ack", (*adminv1.MessageCounts).GetAcknowledged, (*adminv1.MessageRates).GetAcknowledged},
-		{"redeliver", (*adminv1.MessageCounts).GetRedelivered, (*adminv1.MessageRates).GetRedelivered},
-	}
 )
 
 // measured is an object with message_stats.
@@ -46,10 +17,10 @@ type measured interface {
 
 // withStatistics adds the columns of message_stats to those of a list.
 func withStatistics[T measured](columns map[string]column[T]) map[string]column[T] {
-	for _, list := range [][]Statistic{PublishStatistics, ConfirmStatistics, DeliverStatistics} {
-		for _, s := range list {
-			columns["message_stats."+s.Name] = column[T]{number: func(t T) float64 { return float64(s.Count(t.GetMessages())) }, needs: counts}
-			columns["message_stats."+s.Name+"_details.rate"] = column[T]{number: func(t T) float64 { return s.Rate(t.GetRates()) }, needs: counts}
+	for _, s := range slices.Concat(msgstat.Publishes, msgstat.Deliveries) {
+		if s.Stat != "" {
+			columns["message_stats."+s.Stat] = column[T]{number: func(t T) float64 { return float64(rates.Counts(t.GetMessages()).Of(s)) }, needs: counts}
+			columns["message_stats."+s.Stat+"_details.rate"] = column[T]{number: func(t T) float64 { return rates.Values(t.GetRates()).Of(s) }, needs: counts}
 		}
 	}
 	return columns

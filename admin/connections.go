@@ -121,7 +121,7 @@ func (a *api) connectionOf(c *frontend.ConnectionStatus) *adminv1.Connection {
 		LocalAddress: c.Local, State: connectionStates[c.State], Channels: uint32(max(c.Channels, 0)), Connected: timestamppb.New(c.Since),
 		ClientProperties: fieldsOf(c.ClientProperties()), ClientName: text(c.Name), Mechanism: text(c.Mechanism), Tls: c.TLSVersion != "",
 		HeartbeatSeconds: uint32(c.Heartbeat / time.Second), FrameMax: c.FrameMax, ChannelMax: uint32(c.ChannelMax),
-		ReceivedBytes: c.Received, SentBytes: c.Sent, ReceiveRate: c.ReceiveRate, SendRate: c.SendRate, Messages: rates.CountedOf(&c.Counts).Message(),
+		ReceivedBytes: c.Received, SentBytes: c.Sent, ReceiveRate: c.ReceiveRate, SendRate: c.SendRate, Messages: rates.Message(c.Counts),
 		Reads: c.Reads, Writes: c.Writes, Rates: perSecond, Protocol: c.Protocol.Title, ProtocolTerm: c.Protocol.Term,
 		ContainerId: c.ContainerID, HeldBy: text(c.HeldBy), AuthBackend: c.Backend, AuthExpires: expiryOf(c.Expires),
 	}

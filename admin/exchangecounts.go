@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/admin/rates"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -16,25 +17,23 @@ type exchangeCounts map[exchangeName]*exchangeCount
 type exchangeName struct{ vhost, name string }
 
 type exchangeCount struct {
-	n     rates.Counted
+	n     msgstat.Counts
 	rates *adminv1.MessageRates
 }
 
-func (c exchangeCounts) add(key exchangeName, n rates.Counted, perSecond *adminv1.MessageRates) {
+func (c exchangeCounts) add(key exchangeName, n msgstat.Counts, perSecond *adminv1.MessageRates) {
 	sum := c[key]
 	if sum == nil {
 		sum = new(exchangeCount)
 		c[key] = sum
 	}
-	for i, v := range n {
-		sum.n[i] += v
-	}
+	sum.n.Add(n)
 	sum.rates = rates.Sum(sum.rates, perSecond)
 }
 
 func (c exchangeCounts) show(out *adminv1.Exchange, x *meta.Exchange) {
 	if sum := c[exchangeName{x.VHost, x.Name}]; sum != nil {
-		out.Messages, out.Rates = sum.n.Show(), sum.rates
+		out.Messages, out.Rates = rates.Show(sum.n), sum.rates
 	}
 }
 
@@ -43,7 +42,7 @@ func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) exch
 	c := make(exchangeCounts)
 	for t := range a.Broker.ExchangeTraffic() {
 		if vhost == "" || t.VHost == vhost {
-			c.add(exchangeName{t.VHost, t.Name}, rates.CountedOfExchange(t), a.meter.OfExchange(t.VHost, t.Name))
+			c.add(exchangeName{t.VHost, t.Name}, rates.ExchangeCounts(t), a.meter.OfExchange(t.VHost, t.Name))
 		}
 	}
 	if local {
@@ -56,9 +55,7 @@ func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) exch
 	})
 	for _, list := range answers {
 		for _, x := range list {
-			var n rates.Counted
-			n.Add(x.GetMessages())
-			c.add(exchangeName{x.GetVhost(), x.GetName()}, n, x.GetRates())
+			c.add(exchangeName{x.GetVhost(), x.GetName()}, rates.Counts(x.GetMessages()), x.GetRates())
 		}
 	}
 	return c
@@ -66,7 +63,7 @@ func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) exch
 
 // countExchange adds the exchange's traffic, and its history if requested, to out.
 func (a *api) countExchange(ctx context.Context, out *adminv1.GetExchangeResponse, r *adminv1.GetExchangeRequest) {
-	n := rates.CountedOfExchange(a.Broker.TrafficOf(r.GetVhost(), r.GetName()))
+	n := rates.ExchangeCounts(a.Broker.TrafficOf(r.GetVhost(), r.GetName()))
 	perSecond := a.meter.OfExchange(r.GetVhost(), r.GetName())
 	if r.GetWithHistory() {
 		out.Histories = histories(a.meter.ExchangeHistory(r.GetVhost(), r.GetName()))
@@ -75,12 +72,12 @@ func (a *api) countExchange(ctx context.Context, out *adminv1.GetExchangeRespons
 		in := &adminv1.GetExchangeRequest{Vhost: r.GetVhost(), Name: r.GetName(), WithHistory: r.GetWithHistory(), LocalOnly: true}
 		answers, _ := askPeers(ctx, a, adminv1.NewExchangeServiceClient, adminv1.ExchangeServiceClient.GetExchange, in)
 		for _, one := range answers {
-			n.Add(one.GetExchange().GetMessages())
+			n.Add(rates.Counts(one.GetExchange().GetMessages()))
 			perSecond = rates.Sum(perSecond, one.GetExchange().GetRates())
 			out.Histories = append(out.Histories, one.GetHistories()...)
 		}
 	}
-	out.Exchange.Messages, out.Exchange.Rates = n.Show(), perSecond
+	out.Exchange.Messages, out.Exchange.Rates = rates.Show(n), perSecond
 }
 
 func histories(samples []*adminv1.Sample) []*adminv1.History {

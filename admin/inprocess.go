@@ -12,9 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/cluster/auth"
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 func (s *Server) As(u *auth.Identity, address string) grpc.ClientConnInterface {
@@ -68,14 +66,6 @@ func share(to, from any) error {
 		return true
 	})
 	return nil
-}
-
-// Sum adds the counts of two nodes, each of which may be nil.
-func Sum(a, b *adminv1.MessageCounts) *adminv1.MessageCounts {
-	var n rates.Counted
-	n.Add(a)
-	n.Add(b)
-	return n.Show()
 }
 
 // NewStream supports only server streaming. The caller must read to the end or cancel ctx.

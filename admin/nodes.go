@@ -48,7 +48,7 @@ func (a *api) nodeStatus() *adminv1.GetNodeStatusResponse {
 	out := &adminv1.GetNodeStatusResponse{
 		Uptime: durationpb.New(time.Since(a.started)), Started: timestamppb.New(a.started),
 		Platform: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH, Pid: int64(os.Getpid()), DataDir: a.Host.DataDir(),
-		Usage: usageOf(&u), Objects: a.objects(), Messages: rates.CountedOfStats(&st).Message(), ReceivedBytes: st.BytesRead, SentBytes: st.BytesWritten,
+		Usage: usageOf(&u), Objects: a.objects(), Messages: rates.Message(st.Messages), ReceivedBytes: st.BytesRead, SentBytes: st.BytesWritten,
 		Time: timestamppb.Now(), Churn: churnOf(&st, a.Broker.Stats(), &u), Quorum: a.quorumCounts(),
 	}
 	out.Objects.Queues, out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx = all.queues, all.ready, all.unacked, all.deadLetters

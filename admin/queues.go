@@ -163,9 +163,8 @@ func (a *api) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind, sets *
 		out.ExclusiveConsumerTag, out.SingleActiveConsumerTag = text(exclusive), text(single)
 	case counts:
 		out.Messages, out.Rates = nil, nil
-		totals := g.Totals()
-		if n := rates.CountedOfQueue(&totals); n != (rates.Counted{}) {
-			out.Messages, out.Rates = n.Show(), a.meter.OfQueue(q.ID)
+		if out.Messages = rates.Show(g.Totals()); out.Messages != nil {
+			out.Rates = a.meter.OfQueue(q.ID)
 		}
 	case trends:
 		out.Trend = a.meter.TrendOf(q.ID, n.Consumers)
@@ -256,8 +255,8 @@ func (a *api) describeQueue(out *adminv1.Queue, q *meta.Queue, home *homeNames) 
 		out.Consumers, out.MemoryBytes = uint64(f.Consumers), uint64(max(f.Resident, 0))
 		out.ExclusiveConsumerTag, out.SingleActiveConsumerTag = text(f.ExclusiveConsumer), text(f.SingleActiveConsumer)
 		out.Policy, out.OperatorPolicy, out.IdleSince = text(f.Policy), text(f.OperatorPolicy), timeOf(f.UnusedSince)
-		if n := rates.CountedOfQueue(&f.Totals); n != (rates.Counted{}) {
-			out.Messages, out.Rates = n.Show(), a.meter.OfQueue(q.ID)
+		if out.Messages = rates.Show(f.Totals); out.Messages != nil {
+			out.Rates = a.meter.OfQueue(q.ID)
 		}
 		if f.LastActive != 0 || f.Consumers > 0 {
 			out.Trend = a.meter.TrendOf(q.ID, f.Consumers)

@@ -9,10 +9,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/brokerd/brokerd/admin/rates"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -54,7 +54,7 @@ func (a *api) actor(ctx context.Context) context.Context {
 
 type vhostStats struct {
 	ready, unacked, delayed, deadLetters, connections uint64
-	traffic                                           rates.Counted
+	traffic                                           msgstat.Counts
 	rates                                             *adminv1.MessageRates
 	received, sent                                    uint64  // bytes
 	receiveRate, sendRate                             float64 // bytes per second
@@ -77,7 +77,7 @@ func (a *api) clusterStats(ctx context.Context) (sums map[string]*vhostStats, un
 			f.deadLetters += v.GetMessagesDlx()
 			f.delayed += v.GetMessagesDelayed()
 			f.connections += v.GetConnections()
-			f.traffic.Add(v.GetMessages())
+			f.traffic.Add(rates.Counts(v.GetMessages()))
 			f.rates = rates.Sum(f.rates, v.GetRates())
 			f.received += v.GetReceivedBytes()
 			f.sent += v.GetSentBytes()
@@ -117,7 +117,7 @@ func (a *api) vhost(v *meta.VHost, sums map[string]*vhostStats) *adminv1.VHost {
 	if f := sums[out.Name]; f != nil {
 		out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx, out.Connections = f.ready, f.unacked, f.deadLetters, f.connections
 		out.MessagesDelayed = f.delayed
-		out.Messages, out.Rates, out.ReceivedBytes, out.SentBytes = f.traffic.Show(), f.rates, f.received, f.sent
+		out.Messages, out.Rates, out.ReceivedBytes, out.SentBytes = rates.Show(f.traffic), f.rates, f.received, f.sent
 		out.ReceiveRate, out.SendRate = f.receiveRate, f.sendRate
 	}
 	return out
@@ -182,8 +182,6 @@ func (a *api) PutVHost(ctx context.Context, r *adminv1.PutVHostRequest) (*adminv
 func (a *api) DeleteVHost(ctx context.Context, r *adminv1.DeleteVHostRequest) (*adminv1.DeleteVHostResponse, error) {
 	return &adminv1.DeleteVHostResponse{}, toStatus(a.Broker.DeleteVHost(a.actor(ctx), r.GetName()))
 }
-
-func allConnections(frontend.Connection) bool { return true }
 
 // inVHost yields what is in one vhost, or in all.
 func inVHost[T any](vhost string, one func(string) iter.Seq[T], all func() iter.Seq[T]) iter.Seq[T] {

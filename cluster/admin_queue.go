@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -53,7 +54,7 @@ type QueueStats struct {
 	queue.Status
 	UnusedSince int64 // Unix milliseconds, see queue.UnusedSince
 	LastActive  int64 // Unix milliseconds, see queue.Sample; 0 for never
-	Totals      queue.Totals
+	Totals      msgstat.Counts
 	// Policy and OperatorPolicy name the policies that apply, if any.
 	Policy, OperatorPolicy string
 	// ExclusiveConsumer and SingleActiveConsumer are consumer tags, see queue.Queue.Holders.
@@ -85,7 +86,7 @@ func (b *Broker) QueueStats(id uint64) (f QueueStats, ok bool) {
 // keep it, because the lookups would otherwise dominate the scan.
 type Gauge interface {
 	Counters() queue.Status
-	Totals() queue.Totals
+	Totals() msgstat.Counts
 	UnusedSince() int64
 	LastActive() int64
 	Saturated() int64

@@ -3,6 +3,7 @@ package frontend
 import (
 	"slices"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 )
@@ -215,7 +216,7 @@ func (d *Deliveries) push(inline bool) {
 		case s.Outcome != queue.Ack:
 			rejected += n
 		case s.Consumer != nil && s.Consumer.Stream != nil:
-			d.c.stats.stream.acknowledged.Add(n)
+			d.c.stats.stream.settled.add(msgstat.Acknowledged, n)
 		case d.settlesQuorum(s):
 			quorum += n
 		default:
@@ -226,7 +227,9 @@ func (d *Deliveries) push(inline bool) {
 		d.settled[i] = nil
 	}
 	d.settled = d.settled[:0]
-	d.c.stats.settled(classic, quorum, rejected)
+	d.c.stats.classic.settled.add(msgstat.Acknowledged, classic)
+	d.c.stats.quorum.settled.add(msgstat.Acknowledged, quorum)
+	d.c.stats.read.add(msgstat.Rejected, rejected)
 }
 
 // Recover requeues all unsettled deliveries with the outcome Abandon or Release. It acts at once,

@@ -3,6 +3,7 @@ package frontend
 import (
 	"slices"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
@@ -17,7 +18,7 @@ type Channel struct {
 	owner Owner
 	// Status reports read these under c.mu. The slice is replaced, never changed in place.
 	publishers []*Publisher
-	past       Counts // of closed publishers
+	past       msgstat.Counts // of closed publishers
 }
 
 // OpenChannel opens a channel that operators see under number. It fails with 530 at a channel
@@ -60,7 +61,7 @@ func (ch *Channel) remove(p *Publisher) {
 	final := p.stats.counts()
 	ch.c.mu.Lock()
 	defer ch.c.mu.Unlock()
-	ch.past.add(final)
+	ch.past.Add(final)
 	ch.publishers = slices.DeleteFunc(slices.Clone(ch.publishers), func(o *Publisher) bool { return o == p })
 }
 
@@ -87,7 +88,7 @@ func (ch *Channel) Stop() {
 	c, final := ch.c, ch.counts()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.past.add(final)
+	c.past.Add(final)
 	c.listed = slices.DeleteFunc(c.listed, func(o *Channel) bool { return o == ch })
 }
 
@@ -100,20 +101,20 @@ func (ch *Channel) Close() {
 }
 
 // publishing returns the publishers and the counts of the closed ones. Any goroutine may call it.
-func (ch *Channel) publishing() ([]*Publisher, Counts) {
+func (ch *Channel) publishing() ([]*Publisher, msgstat.Counts) {
 	ch.c.mu.Lock()
 	defer ch.c.mu.Unlock()
 	return ch.publishers, ch.past
 }
 
 // counts returns the channel's message counts. Any goroutine may call it.
-func (ch *Channel) counts() Counts {
+func (ch *Channel) counts() msgstat.Counts {
 	publishers, c := ch.publishing()
 	for _, p := range publishers {
-		c.add(p.stats.counts())
+		c.Add(p.stats.counts())
 	}
 	ch.Deliveries.mu.Lock()
 	defer ch.Deliveries.mu.Unlock()
-	c.add(ch.Deliveries.tally.Counts)
+	c.Add(ch.Deliveries.tally.counts)
 	return c
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/frontend/transport"
@@ -113,9 +114,9 @@ func (f *confirms) answer() {
 	if len(refused) > 0 {
 		slices.Sort(refused)
 		refused = slices.Compact(refused)
-		f.stats.refused.Add(uint64(len(refused)))
+		f.stats.confirms.add(msgstat.Refused, uint64(len(refused)))
 	}
-	f.stats.confirmed.Add(last - first + 1 - uint64(len(refused)))
+	f.stats.confirms.add(msgstat.Confirmed, last-first+1-uint64(len(refused)))
 	f.attribute(first, last, refused)
 	f.to.Confirm(first, last, refused, singly)
 }

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/budget"
@@ -87,15 +88,15 @@ type Conn struct {
 	blockDue     atomic.Bool   // the client has published during an alarm
 	interrupt    chan struct{} // closed when cause is set
 
-	mu        sync.Mutex  // guards the rest; never held while taking Deliveries.mu
-	isOpen    bool        // the handshake is complete
-	rested    bool        // the server may be watching the socket; see rest
-	cause     error       // passed to End
-	attention []func()    // passed to RunOnReader
-	listed    []*Channel  // open channels
-	past      Counts      // of closed channels
-	monitor   *time.Timer // nil when stopped
-	expiry    *time.Timer // nil unless the login expires
+	mu        sync.Mutex     // guards the rest; never held while taking Deliveries.mu
+	isOpen    bool           // the handshake is complete
+	rested    bool           // the server may be watching the socket; see rest
+	cause     error          // passed to End
+	attention []func()       // passed to RunOnReader
+	listed    []*Channel     // open channels
+	past      msgstat.Counts // of closed channels
+	monitor   *time.Timer    // nil when stopped
+	expiry    *time.Timer    // nil unless the login expires
 	stall     stall
 	traffic   traffic
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -116,7 +117,6 @@ func (c *Consumer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 		first := d.nextTag
 		d.nextTag += uint64(p.Count)
 		c.delivered += messages
-		d.tally.Delivered += messages
 		if !c.NoAck {
 			d.track(delivery{first: first, n: uint32(p.Count), left: uint32(p.Count), offset: p.First,
 				handle: c.handle, consumer: c}, c.every)
@@ -126,12 +126,10 @@ func (c *Consumer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 		}
 	}
 	out.UnlockForFlush()
-	d.tally.Redelivered += uint64(again)
-	if c.NoAck {
-		d.tally.DeliveredNoAck += uint64(n)
-	}
+	stats := c.stats()
+	d.count(stats, msgstat.Delivered.NoAckIf(c.NoAck), uint64(n))
+	d.count(stats, msgstat.Redelivered, uint64(again))
 	d.mu.Unlock()
-	c.stats().delivered(n, again, c.NoAck)
 }
 
 // Flush implements queue.Receiver.
@@ -392,10 +390,10 @@ func (d *Deliveries) Get(name string, noAck bool, send func(m Delivery, remainin
 	if err != nil {
 		return false, d.c.Access.QueueError(err, name)
 	}
+	stats := d.statsOfGet(h)
 	if !ok {
-		d.statsOfGet(h).getEmpty.Add(1)
 		d.mu.Lock()
-		d.tally.GotNothing++
+		d.count(stats, msgstat.GotNothing, 1)
 		d.mu.Unlock()
 		return false, nil
 	}
@@ -403,7 +401,6 @@ func (d *Deliveries) Get(name string, noAck bool, send func(m Delivery, remainin
 	if _, err := block.Parse(p.Records, p.Tail, &r); err != nil {
 		return false, err
 	}
-	d.statsOfGet(h).got(noAck, p.Redelivered)
 	if v := d.c.firehose(); v != nil {
 		d.trace(v, name, []queue.Piece{p})
 		d.publishTraced()
@@ -417,13 +414,11 @@ func (d *Deliveries) Get(name string, noAck bool, send func(m Delivery, remainin
 	defer d.mu.Unlock()
 	tag := d.nextTag
 	d.nextTag++
-	d.tally.Got++
+	d.count(stats, msgstat.Got.NoAckIf(noAck), 1)
 	if p.Redelivered {
-		d.tally.Redelivered++
+		d.count(stats, msgstat.Redelivered, 1)
 	}
-	if noAck {
-		d.tally.GotNoAck++
-	} else {
+	if !noAck {
 		d.track(delivery{first: tag, n: 1, left: 1, offset: p.First, handle: h}, every)
 	}
 	out := d.c.Out
@@ -457,10 +452,10 @@ func (d *Deliveries) close() {
 	}
 	d.acks = d.acks[:0]
 	d.mu.Lock()
-	rejected := d.tally.Rejected
+	rejected := d.tally.counts[msgstat.Rejected]
 	d.unlockAndFree(d.abandon(func(c *Consumer) bool { return c.relay }))
 	d.Recover(queue.Abandon)
 	d.mu.Lock()
-	d.tally.Rejected = rejected // these requeues are not the client's
+	d.tally.counts[msgstat.Rejected] = rejected // these requeues are not the client's
 	d.mu.Unlock()
 }

@@ -4,41 +4,10 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
-
-// Counts are the message counts of a channel or connection since it was opened.
-type Counts struct {
-	Published    uint64 // by the client
-	Confirmed    uint64 // publishes answered with ack or nack
-	Returned     uint64 // unroutable and mandatory
-	Dropped      uint64 // unroutable
-	Delivered    uint64 // to consumers
-	Got          uint64 // with basic.get
-	Acknowledged uint64
-	Rejected     uint64 // or requeued by the client
-
-	DeliveredNoAck uint64 // of Delivered, those that need no acknowledgement
-	GotNoAck       uint64 // of Got, the same
-	GotNothing     uint64 // answers to basic.get without a message
-	Redelivered    uint64 // of Delivered and Got, those that had been delivered before
-}
-
-func (c *Counts) add(o Counts) {
-	c.Published += o.Published
-	c.Confirmed += o.Confirmed
-	c.Returned += o.Returned
-	c.Dropped += o.Dropped
-	c.Delivered += o.Delivered
-	c.Got += o.Got
-	c.Acknowledged += o.Acknowledged
-	c.Rejected += o.Rejected
-	c.DeliveredNoAck += o.DeliveredNoAck
-	c.GotNoAck += o.GotNoAck
-	c.GotNothing += o.GotNothing
-	c.Redelivered += o.Redelivered
-}
 
 // publishStats are a publisher's counts for status reports. It updates them once per read chunk.
 type publishStats struct {
@@ -86,7 +55,7 @@ func (f *publishStats) answered() uint64 {
 
 // deliverTally holds the counts of a Deliveries, guarded by its mu.
 type deliverTally struct {
-	Counts
+	counts  msgstat.Counts
 	unacked uint64
 }
 
@@ -108,25 +77,26 @@ func (t *deliverTally) settled(c *Consumer, n uint64) {
 
 func (t *deliverTally) outcome(o queue.Outcome, n uint64) {
 	if o == queue.Ack {
-		t.Acknowledged += n
+		t.counts[msgstat.Acknowledged] += n
 		return
 	}
-	t.Rejected += n
+	t.counts[msgstat.Rejected] += n
 }
 
 // counts returns what the connection has counted.
-func (c *Conn) counts() Counts {
+func (c *Conn) counts() msgstat.Counts {
 	c.mu.Lock()
 	n, open := c.past, slices.Clone(c.listed)
 	c.mu.Unlock()
 	for _, o := range open {
-		n.add(o.counts())
+		n.Add(o.counts())
 	}
 	return n
 }
 
-func (f *publishStats) counts() Counts {
-	return Counts{Published: f.published.Load(), Returned: f.returned.Load(), Dropped: f.dropped.Load(), Confirmed: f.answered()}
+func (f *publishStats) counts() msgstat.Counts {
+	return msgstat.Counts{msgstat.Published: f.published.Load(), msgstat.Returned: f.returned.Load(),
+		msgstat.Dropped: f.dropped.Load(), msgstat.Confirmed: f.answered()}
 }
 
 // publishCounts accumulates counts between reports, so that a message costs no atomic operation.
@@ -173,20 +143,14 @@ func (p *Publisher) report() {
 		p.active = true
 		s.publishers.Add(1)
 	}
-	s.received.Add(t.received)
+	s.read.add(msgstat.Published, t.received)
 	p.sizes.report(&s.sizes)
 	if p.mode == ModeConfirm {
-		s.receivedConfirm.Add(t.received)
+		s.read.add(msgstat.PublishedConfirm, t.received)
 	}
-	if t.routed > 0 {
-		s.routed.Add(t.routed)
-	}
-	if t.dropped > 0 {
-		s.dropped.Add(t.dropped)
-	}
-	if t.returned > 0 {
-		s.returned.Add(t.returned)
-	}
+	s.read.add(msgstat.Routed, t.routed)
+	s.read.add(msgstat.Dropped, t.dropped)
+	s.read.add(msgstat.Returned, t.returned)
 	p.stats.add(t)
 	*t = publishCounts{}
 }

@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 )
@@ -41,9 +42,9 @@ func (d *Deliveries) Pending(tag string) (bool, error) {
 func (d *Deliveries) Withdraw(tag string, g Gate) {
 	d.Cancel(tag)
 	d.mu.Lock()
-	rejected := d.tally.Rejected
+	rejected := d.tally.counts[msgstat.Rejected]
 	freed := d.abandon(func(c *Consumer) bool { return c.Gate == g })
-	d.tally.Rejected = rejected // these requeues are not the client's
+	d.tally.counts[msgstat.Rejected] = rejected // these requeues are not the client's
 	wake := d.release(freed)
 	d.mu.Unlock()
 	d.push(false)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -355,12 +356,12 @@ func (s *Server) publish(ctx context.Context, access Access, user *auth.Identity
 	}
 	routed = p.stats.returned.Load() == 0
 	defer func() {
-		t := Traffic{Counts: Counts{Published: 1}}
+		t := Traffic{Counts: msgstat.Counts{msgstat.Published: 1}}
 		if confirmed {
-			t.Confirmed = 1
+			t.Counts[msgstat.Confirmed] = 1
 		}
 		if !routed {
-			t.Dropped = 1
+			t.Counts[msgstat.Dropped] = 1
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -10,6 +10,7 @@ import (
 	"weak"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
@@ -114,7 +115,7 @@ func TestSeveralPublishers(t *testing.T) {
 	ch.Flush(false)
 	a.expect(t, "confirm 1 true", "confirm 1 true")
 	ch.publishers[1].Close()
-	if got := r.c.counts(); got != (Counts{Published: 2, Confirmed: 2}) || len(ch.publishers) != 2 {
+	if got := r.c.counts(); got != (msgstat.Counts{msgstat.Published: 2, msgstat.Confirmed: 2}) || len(ch.publishers) != 2 {
 		t.Errorf("%+v with %d publishers", got, len(ch.publishers))
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
@@ -273,10 +274,10 @@ func (o *outgoingReplies) decide(m *mandatoryReply, w waitingReply, sent bool) {
 	}
 	stats := o.c.stats
 	if m.sent == 0 {
-		stats.returned.Add(1)
+		stats.read.add(msgstat.Returned, 1)
 		o.pub.stats.returned.Add(1)
 	} else {
-		stats.routed.Add(uint64(m.sent))
+		stats.read.add(msgstat.Routed, uint64(m.sent))
 		if m.into != nil {
 			m.into.Out.Add(uint64(m.sent))
 		}

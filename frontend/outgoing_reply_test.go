@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -249,7 +250,7 @@ func TestConfirmsBetweenReturns(t *testing.T) {
 		}
 		expectAck(c, uint64(i+1))
 	}
-	if returned, routed := s.Stats().Returned, s.Stats().Routed; returned != 4 || routed != 1 {
+	if returned, routed := s.Stats().Messages[msgstat.Returned], s.Stats().Messages[msgstat.Routed]; returned != 4 || routed != 1 {
 		t.Errorf("%d messages counted as returned and %d as routed, want 4 and 1", returned, routed)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -254,7 +255,7 @@ func TestPublishRefusedFanOut(t *testing.T) {
 	}
 	b.open[0].Batch.Refuse(4)
 	b.answer(0)
-	if r.c.srv.Stats().Confirmed != 0 || testfront.InspectOutbox(r.c.Out).Owed != 0 {
+	if r.c.srv.Stats().Messages[msgstat.Confirmed] != 0 || testfront.InspectOutbox(r.c.Out).Owed != 0 {
 		t.Error("confirmed before both queues have the messages")
 	}
 	a.answer(0)

@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 )
@@ -10,13 +11,13 @@ func (c *Conn) Hub() *pubsub.Hub { return c.srv.broker.Hub() }
 
 // CountDirect counts deliveries that come from no queue, and their acknowledgements. They appear
 // among those of classic queues. Any goroutine may call it.
-func (c *Conn) CountDirect(n Counts) {
+func (c *Conn) CountDirect(n msgstat.Counts) {
 	c.mu.Lock()
-	c.past.add(n)
+	c.past.Add(n)
 	c.mu.Unlock()
-	c.stats.classic.delivered(int(n.DeliveredNoAck), 0, true)
-	c.stats.classic.delivered(int(n.Delivered-n.DeliveredNoAck), 0, false)
-	c.stats.settled(n.Acknowledged, 0, 0)
+	c.stats.classic.sent.add(msgstat.Delivered, n[msgstat.Delivered])
+	c.stats.classic.sent.add(msgstat.DeliveredNoAck, n[msgstat.DeliveredNoAck])
+	c.stats.classic.settled.add(msgstat.Acknowledged, n[msgstat.Acknowledged])
 }
 
 // Reroute drops the cached route. A protocol calls it when the topic in the envelope changes.

@@ -5,6 +5,7 @@ import (
 	"runtime/pprof"
 	"sync/atomic"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/frontend/transport"
 )
 
@@ -21,18 +22,10 @@ type Stats struct {
 	BytesRead, BytesWritten uint64 // of frames, above TLS
 	Reads, Writes           uint64 // read chunks handled, and writes
 
-	Received        uint64 // messages published by clients
-	ReceivedConfirm uint64 // of them, those on channels in confirm mode
-	Routed          uint64 // copies pushed to queues
-	Dropped         uint64 // unroutable and dropped
-	Returned        uint64 // unroutable and returned
-	Confirmed       uint64 // positive confirms
-	Refused         uint64 // negative confirms
-
-	DeliveryStats               // of all queues
-	Quorum        DeliveryStats // the share of quorum queues
-	Stream        DeliveryStats // the share of streams
-	Rejected      uint64        // or requeued, by clients or because their channels were closed
+	Messages msgstat.Counts // Rejected includes what closed channels have requeued
+	// The shares of two queue types in the deliveries. A consumer counts for the type that its queue
+	// had when it began.
+	Quorum, Stream msgstat.Counts
 
 	QueuesDeclared uint64 // declarations answered, whether the queue was there or not
 
@@ -52,11 +45,7 @@ type stats struct {
 	publishers                           atomic.Int64
 	_                                    [64]byte
 	bytesRead, reads                     atomic.Uint64
-	received, receivedConfirm            atomic.Uint64
-	routed, dropped, returned            atomic.Uint64
-	rejected                             atomic.Uint64
-	_                                    [64]byte
-	confirmed, refused                   atomic.Uint64
+	read, confirms                       counters // what readers count, and what confirms do
 	classic, quorum, stream              deliveryStats
 	sizes                                Sizes
 	codes                                [countedCodes]atomic.Uint64
@@ -125,21 +114,16 @@ func (c *stats) addTo(st *Stats) {
 	st.HandshakesFailed += c.handshakesFailed.Load()
 	st.BytesRead += c.bytesRead.Load()
 	st.Reads += c.reads.Load()
-	st.Received += c.received.Load()
-	st.ReceivedConfirm += c.receivedConfirm.Load()
-	st.Routed += c.routed.Load()
-	st.Dropped += c.dropped.Load()
-	st.Returned += c.returned.Load()
-	st.Confirmed += c.confirmed.Load()
-	st.Refused += c.refused.Load()
-	st.Rejected += c.rejected.Load()
 	st.LeasesExpired += c.leasesExpired.Load()
 	st.LeasesExtended += c.leasesExtended.Load()
 	st.ConsumerTimeouts += c.consumerTimeouts.Load()
 	st.QueuesDeclared += c.queuesDeclared.Load()
 	quorum, stream := c.quorum.load(), c.stream.load()
-	st.Quorum, st.Stream = st.Quorum.plus(quorum), st.Stream.plus(stream)
-	st.DeliveryStats = st.DeliveryStats.plus(quorum).plus(stream).plus(c.classic.load())
+	st.Quorum.Add(quorum)
+	st.Stream.Add(stream)
+	for _, n := range [...]msgstat.Counts{c.read.load(), c.confirms.load(), c.classic.load(), quorum, stream} {
+		st.Messages.Add(n)
+	}
 	st.Publishers += int(c.publishers.Load())
 	// A difference is negative if something opened and closed between the two loads.
 	st.Connections = max(0, int(st.ConnectionsOpened)-int(st.ConnectionsClosed))

@@ -3,44 +3,43 @@ package frontend
 import (
 	"sync/atomic"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 )
 
-// DeliveryStats count what clients have taken from queues of one type. A consumer counts for the
-// type that its queue had when it began.
-type DeliveryStats struct {
-	DeliveredManualAck, DeliveredAutoAck uint64 // to consumers
-	GotManualAck, GotAutoAck, GetEmpty   uint64 // answers to basic.get
-	Redelivered                          uint64 // of both, messages with redelivered set
-	Acknowledged                         uint64
+// counters are message counts that many goroutines add to. Two of them share no cache line.
+type counters struct {
+	n [msgstat.Kinds]atomic.Uint64
+	_ [64]byte
 }
 
-// plus returns the sum of d and o.
-func (d DeliveryStats) plus(o DeliveryStats) DeliveryStats {
-	return DeliveryStats{
-		d.DeliveredManualAck + o.DeliveredManualAck, d.DeliveredAutoAck + o.DeliveredAutoAck,
-		d.GotManualAck + o.GotManualAck, d.GotAutoAck + o.GotAutoAck, d.GetEmpty + o.GetEmpty,
-		d.Redelivered + o.Redelivered, d.Acknowledged + o.Acknowledged,
+func (c *counters) add(k msgstat.Kind, n uint64) {
+	if n > 0 {
+		c.n[k].Add(n)
 	}
 }
 
-// deliveryStats are the counters behind DeliveryStats. Queue runners count deliveries and readers
-// count acknowledgements, so the two do not share a cache line.
-type deliveryStats struct {
-	deliveredManual, deliveredAuto atomic.Uint64
-	gotManual, gotAuto, getEmpty   atomic.Uint64
-	redelivered                    atomic.Uint64
-	_                              [64]byte
-	acknowledged                   atomic.Uint64
-	_                              [64]byte
+func (c *counters) load() (n msgstat.Counts) {
+	for k := range n {
+		n[k] = c.n[k].Load()
+	}
+	return n
 }
 
-func (s *deliveryStats) load() DeliveryStats {
-	return DeliveryStats{
-		DeliveredManualAck: s.deliveredManual.Load(), DeliveredAutoAck: s.deliveredAuto.Load(),
-		GotManualAck: s.gotManual.Load(), GotAutoAck: s.gotAuto.Load(), GetEmpty: s.getEmpty.Load(),
-		Redelivered: s.redelivered.Load(), Acknowledged: s.acknowledged.Load(),
-	}
+// deliveryStats count what clients have taken from queues of one type. Queue runners count
+// deliveries, and readers count acknowledgements.
+type deliveryStats struct{ sent, settled counters }
+
+func (s *deliveryStats) load() msgstat.Counts {
+	n := s.sent.load()
+	n.Add(s.settled.load())
+	return n
+}
+
+// count counts n events for the channel and in s. The caller holds d.mu.
+func (d *Deliveries) count(s *deliveryStats, k msgstat.Kind, n uint64) {
+	d.tally.counts[k] += n
+	s.sent.add(k, n)
 }
 
 // queueType is the type that a queue had at a basic.get.
@@ -69,19 +68,6 @@ func (d *Deliveries) settlesQuorum(s *queue.Settlement) bool {
 	return d.lastGet.quorum
 }
 
-// settled counts acknowledged messages by the type of their queue, and rejected ones.
-func (s *stats) settled(classic, quorum, rejected uint64) {
-	if classic > 0 {
-		s.classic.acknowledged.Add(classic)
-	}
-	if quorum > 0 {
-		s.quorum.acknowledged.Add(quorum)
-	}
-	if rejected > 0 {
-		s.rejected.Add(rejected)
-	}
-}
-
 // stats returns the counters for the type of c's queue.
 func (c *Consumer) stats() *deliveryStats {
 	if c.Stream != nil {
@@ -95,28 +81,4 @@ func (s *stats) of(quorum bool) *deliveryStats {
 		return &s.quorum
 	}
 	return &s.classic
-}
-
-// delivered counts n messages that were delivered to a consumer, again of them redelivered.
-func (s *deliveryStats) delivered(n, again int, noAck bool) {
-	if noAck {
-		s.deliveredAuto.Add(uint64(n))
-	} else {
-		s.deliveredManual.Add(uint64(n))
-	}
-	if again > 0 {
-		s.redelivered.Add(uint64(again))
-	}
-}
-
-// got counts a message that answers basic.get.
-func (s *deliveryStats) got(noAck, again bool) {
-	if noAck {
-		s.gotAuto.Add(1)
-	} else {
-		s.gotManual.Add(1)
-	}
-	if again {
-		s.redelivered.Add(1)
-	}
 }

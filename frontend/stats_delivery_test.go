@@ -3,6 +3,7 @@ package frontend
 import (
 	"testing"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 )
 
@@ -31,7 +32,7 @@ func TestAcknowledgedByQueueType(t *testing.T) {
 		d.settled = append(d.settled, &queue.Settlement{Handle: numberedQueue{id: id}, Ranges: []queue.Range{{First: 1, Last: id}}})
 	}
 	d.push(false)
-	if s := srv.Stats(); s.Acknowledged != 6 || s.Quorum.Acknowledged != 4 || access.lookups != 3 {
-		t.Errorf("%d acknowledged, %d of quorum queues, %d lookups, want 6, 4 and 3", s.Acknowledged, s.Quorum.Acknowledged, access.lookups)
+	if s := srv.Stats(); s.Messages[msgstat.Acknowledged] != 6 || s.Quorum[msgstat.Acknowledged] != 4 || access.lookups != 3 {
+		t.Errorf("%d acknowledged, %d of quorum queues, %d lookups, want 6, 4 and 3", s.Messages[msgstat.Acknowledged], s.Quorum[msgstat.Acknowledged], access.lookups)
 	}
 }

@@ -3,6 +3,7 @@ package frontend
 import (
 	"testing"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -59,9 +60,9 @@ func TestStats(t *testing.T) {
 	want := Stats{
 		Connections: 1, Channels: 1, Publishers: 1, ConnectionsOpened: 1, ChannelsOpened: 2, ChannelsClosed: 1,
 		LoginsAccepted: 1, LoginsRefused: 1, HandshakesFailed: 1,
-		Received: 6, ReceivedConfirm: 3, Routed: 4, Dropped: 1, Returned: 1, Confirmed: 3,
-		DeliveryStats: DeliveryStats{DeliveredManualAck: 3, GotManualAck: 1, GotAutoAck: 1, GetEmpty: 1, Redelivered: 1, Acknowledged: 3},
-		Rejected:      1, QueuesDeclared: 1,
+		Messages: msgstat.Counts{msgstat.Published: 6, msgstat.PublishedConfirm: 3, msgstat.Routed: 4, msgstat.Dropped: 1, msgstat.Returned: 1, msgstat.Confirmed: 3,
+			msgstat.Delivered: 3, msgstat.Got: 1, msgstat.GotNoAck: 1, msgstat.GotNothing: 1, msgstat.Redelivered: 1, msgstat.Acknowledged: 3, msgstat.Rejected: 1},
+		QueuesDeclared: 1,
 	}
 	got := s.Stats()
 	if got.BytesRead == 0 || got.BytesWritten == 0 || got.Reads == 0 || got.Writes == 0 {
@@ -96,7 +97,7 @@ func TestStatsByProtocol(t *testing.T) {
 	all["sum"] = ProtocolStats{Stats: s.Stats(), Sizes: s.Sizes()}
 	for label, want := range map[string]uint64{"amqp091": 1, "other": 2, "sum": 3} {
 		st := all[label]
-		if sized, _, _ := st.Sizes.Buckets(); st.Received != want || st.LoginsAccepted != want || sized != want {
+		if sized, _, _ := st.Sizes.Buckets(); st.Messages[msgstat.Published] != want || st.LoginsAccepted != want || sized != want {
 			t.Errorf("%s: %+v and %d sizes, want %d", label, st.Stats, sized, want)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 )
@@ -39,7 +40,7 @@ type ConnectionStatus struct {
 	Reads, Writes  uint64 // number of reads and writes
 	// ReceiveRate and SendRate are bytes per second between status reports at least a second apart.
 	ReceiveRate, SendRate float64
-	Counts                Counts
+	Counts                msgstat.Counts
 
 	properties []byte
 }
@@ -65,7 +66,7 @@ type ChannelStatus struct {
 	Uncommitted   uint64
 	Confirms      bool // confirm mode
 	Transactional bool
-	Counts        Counts
+	Counts        msgstat.Counts
 }
 
 // ConsumerStatus is a snapshot of a consumer and its stats.
@@ -171,7 +172,7 @@ func (o *OpenConnection) Status() ConnectionStatus {
 
 // Traffic sums the counts of a virtual host's connections since the server started.
 type Traffic struct {
-	Counts
+	Counts         msgstat.Counts
 	Received, Sent uint64 // bytes
 }
 
@@ -181,7 +182,7 @@ func (t *Traffic) add(c *Conn) {
 }
 
 func (t *Traffic) sum(o Traffic) {
-	t.Counts.add(o.Counts)
+	t.Counts.Add(o.Counts)
 	t.Received += o.Received
 	t.Sent += o.Sent
 }

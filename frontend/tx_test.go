@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/test/kit/testfront"
@@ -98,7 +99,7 @@ func TestTxTargets(t *testing.T) {
 	if out := string(s.Taken()); strings.Count(out, "NO_ROUTE") != 1 || !strings.Contains(out, "back") {
 		t.Errorf("the client got %q", out)
 	}
-	if c := ch.counts(); c.Published != 4 || c.Returned != 1 || c.Dropped != 1 {
+	if c := ch.counts(); c[msgstat.Published] != 4 || c[msgstat.Returned] != 1 || c[msgstat.Dropped] != 1 {
 		t.Errorf("counted %+v", c)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/admin"
-	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -28,11 +28,11 @@ func (o objects) ConsumerCapacity(id uint64, consumers int) float64 {
 }
 
 // QueueTotals implements metrics.Objects.
-func (o objects) QueueTotals(id uint64) queue.Totals {
+func (o objects) QueueTotals(id uint64) msgstat.Counts {
 	if g := o.Gauge(id); g != nil {
 		return g.Totals()
 	}
-	return queue.Totals{}
+	return msgstat.Counts{}
 }
 
 // LedStreams implements metrics.Objects.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -47,8 +48,8 @@ func slowness(t *adminv1.QueueTrend, ready uint64) string {
 func (d *diagnosis) unroutable() {
 	for vhost, t := range d.Traffic() {
 		then := countsAt(d.Meter.VHostHistory(vhost), time.Now().Add(-unroutableWindow))
-		dropped := t.Counts.Dropped - min(t.Counts.Dropped, then.GetDropped())
-		returned := t.Counts.Returned - min(t.Counts.Returned, then.GetReturned())
+		dropped := t.Counts[msgstat.Dropped] - min(t.Counts[msgstat.Dropped], then.GetDropped())
+		returned := t.Counts[msgstat.Returned] - min(t.Counts[msgstat.Returned], then.GetReturned())
 		if dropped+returned == 0 {
 			continue
 		}

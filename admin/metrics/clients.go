@@ -5,20 +5,14 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 )
 
-var perExchange = []series[cluster.ExchangeTraffic]{
-	{"exchange_metrics", "exchange_messages_published_total", "Messages published by clients of this node.",
-		func(x *cluster.ExchangeTraffic) float64 { return float64(x.In) }},
-	{"exchange_metrics", "exchange_messages_confirmed_total", "Messages confirmed to their publishers.",
-		func(x *cluster.ExchangeTraffic) float64 { return float64(x.Confirmed) }},
-	{"exchange_metrics", "exchange_messages_unroutable_returned_total", "Messages that no queue took and that were returned.",
-		func(x *cluster.ExchangeTraffic) float64 { return float64(x.Returned) }},
-	{"exchange_metrics", "exchange_messages_unroutable_dropped_total", "Messages that no queue took and that were dropped.",
-		func(x *cluster.ExchangeTraffic) float64 { return float64(x.Dropped) }},
-}
+var perExchange = counterSeries("exchange_metrics", "exchange", msgstat.Publishes, func(x *cluster.ExchangeTraffic) msgstat.Counts {
+	return msgstat.Counts{msgstat.Published: x.In, msgstat.Confirmed: x.Confirmed, msgstat.Returned: x.Returned, msgstat.Dropped: x.Dropped}
+})
 
 var perConnection = []series[frontend.ConnectionStatus]{
 	{"connection_coarse_metrics", "connection_incoming_bytes_total", "Bytes read from the client.",
@@ -50,31 +44,11 @@ var channelGauges = []series[frontend.ChannelStatus]{
 		func(c *frontend.ChannelStatus) float64 { return float64(c.Global) }},
 }
 
-var channelCounters = []series[frontend.ChannelStatus]{
-	{"channel_exchange_metrics", "channel_messages_published_total", "Messages published.",
-		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Published) }},
-	{"channel_exchange_metrics", "channel_messages_confirmed_total", "Messages confirmed to the publisher.",
-		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Confirmed) }},
-	{"channel_exchange_metrics", "channel_messages_unroutable_returned_total", "Messages that no queue took and that were returned.",
-		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Returned) }},
-	{"channel_exchange_metrics", "channel_messages_unroutable_dropped_total", "Messages that no queue took and that were dropped.",
-		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Dropped) }},
+var channelCounters = slices.Concat(
+	counterSeries("channel_exchange_metrics", "channel", msgstat.Publishes, channelCounts),
+	counterSeries("channel_queue_metrics", "channel", msgstat.Deliveries, channelCounts))
 
-	{"channel_queue_metrics", "channel_get_ack_total", "Messages delivered by basic.get, to be acknowledged.",
-		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Got - c.Counts.GotNoAck) }},
-	{"channel_queue_metrics", "channel_get_total", "Messages delivered by basic.get without acknowledgement.",
-		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.GotNoAck) }},
-	{"channel_queue_metrics", "channel_get_empty_total", "Times that basic.get found nothing.",
-		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.GotNothing) }},
-	{"channel_queue_metrics", "channel_messages_delivered_ack_total", "Messages delivered to consumers that acknowledge.",
-		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Delivered - c.Counts.DeliveredNoAck) }},
-	{"channel_queue_metrics", "channel_messages_delivered_total", "Messages delivered to consumers that do not acknowledge.",
-		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.DeliveredNoAck) }},
-	{"channel_queue_metrics", "channel_messages_redelivered_total", "Messages delivered again.",
-		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Redelivered) }},
-	{"channel_queue_metrics", "channel_messages_acked_total", "Messages acknowledged by consumers.",
-		func(c *frontend.ChannelStatus) float64 { return float64(c.Counts.Acknowledged) }},
-}
+func channelCounts(c *frontend.ChannelStatus) msgstat.Counts { return c.Counts }
 
 // clientLabel has the form of the Erlang process id by which RabbitMQ labels both connections and
 // channels. Metrics need no login, so it does not show the client's address.

@@ -1,87 +1,51 @@
 package metrics
 
 import (
+	"slices"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/frontend"
 )
 
-// messageCounter is a counter that RabbitMQ has several times: as a global counter, and as the sum
-// over its channels and over its exchanges or queues.
-type messageCounter[T any] struct {
-	global, summed string // parts of the names; summed may be empty
-	help           string
-	value          func(*T) uint64
-}
-
-// sums returns the counter of stats under its own name, and as the sum over each kind of object.
-func (c messageCounter[T]) sums(stats *T, kinds ...string) []family {
-	value := float64(c.value(stats))
-	list := []family{{"brokerd_messages_" + c.global + "_total", "", nil, counter, c.help, value}}
-	if c.summed != "" {
+// sums returns each counter under its own name, and as RabbitMQ's sum over each kind of object.
+func sums(counters []msgstat.Counter, n msgstat.Counts, kinds ...string) (list []family) {
+	for _, c := range counters {
+		list = append(list, family{"brokerd_messages_" + c.Global + "_total", "", nil, counter, c.Help, float64(n.Of(c))})
 		for _, kind := range kinds {
-			list = append(list, family{"", "rabbitmq_" + kind + "_" + c.summed + "_total", nil, counter, c.help, value})
+			if c.Object != "" {
+				list = append(list, family{"", "rabbitmq_" + kind + "_" + c.Object + "_total", nil, counter, c.Help, float64(n.Of(c))})
+			}
 		}
 	}
 	return list
 }
 
 // labelled returns one series of RabbitMQ's global counter.
-func (c messageCounter[T]) labelled(labels prometheus.Labels, n uint64) family {
-	return family{"", "rabbitmq_global_messages_" + c.global + "_total", labels, counter, c.help, float64(n)}
+func labelled(c msgstat.Counter, labels prometheus.Labels, n uint64) family {
+	return family{"", "rabbitmq_global_messages_" + c.Global + "_total", labels, counter, c.Help, float64(n)}
 }
 
-var publishCounters = []messageCounter[frontend.Stats]{
-	{"received", "messages_published", "Messages published by clients.",
-		func(s *frontend.Stats) uint64 { return s.Received }},
-	{"received_confirm", "", "Messages published by clients on channels in confirm mode.",
-		func(s *frontend.Stats) uint64 { return s.ReceivedConfirm }},
-	{"routed", "", "Copies of messages that were given to queues.",
-		func(s *frontend.Stats) uint64 { return s.Routed }},
-	{"unroutable_dropped", "messages_unroutable_dropped", "Messages that no queue took and that were dropped.",
-		func(s *frontend.Stats) uint64 { return s.Dropped }},
-	{"unroutable_returned", "messages_unroutable_returned", "Messages that no queue took and that were returned.",
-		func(s *frontend.Stats) uint64 { return s.Returned }},
-	{"confirmed", "messages_confirmed", "Messages confirmed to publishers.",
-		func(s *frontend.Stats) uint64 { return s.Confirmed }},
-}
-
-var deliveryCounters = []messageCounter[frontend.DeliveryStats]{
-	{"delivered", "", "Messages delivered to consumers or by basic.get.",
-		func(s *frontend.DeliveryStats) uint64 {
-			return s.DeliveredManualAck + s.DeliveredAutoAck + s.GotManualAck + s.GotAutoAck
-		}},
-	{"delivered_consume_manual_ack", "messages_delivered_ack", "Messages delivered to consumers that acknowledge.",
-		func(s *frontend.DeliveryStats) uint64 { return s.DeliveredManualAck }},
-	{"delivered_consume_auto_ack", "messages_delivered", "Messages delivered to consumers that do not acknowledge.",
-		func(s *frontend.DeliveryStats) uint64 { return s.DeliveredAutoAck }},
-	{"delivered_get_manual_ack", "get_ack", "Messages delivered by basic.get, to be acknowledged.",
-		func(s *frontend.DeliveryStats) uint64 { return s.GotManualAck }},
-	{"delivered_get_auto_ack", "get", "Messages delivered by basic.get without acknowledgement.",
-		func(s *frontend.DeliveryStats) uint64 { return s.GotAutoAck }},
-	{"get_empty", "get_empty", "Times that basic.get found nothing.",
-		func(s *frontend.DeliveryStats) uint64 { return s.GetEmpty }},
-	{"redelivered", "messages_redelivered", "Messages delivered again.",
-		func(s *frontend.DeliveryStats) uint64 { return s.Redelivered }},
-	{"acknowledged", "messages_acked", "Messages acknowledged by consumers.",
-		func(s *frontend.DeliveryStats) uint64 { return s.Acknowledged }},
+// counterSeries returns the counters that each object of a kind has.
+func counterSeries[T any](family, kind string, counters []msgstat.Counter, counts func(*T) msgstat.Counts) (list []series[T]) {
+	for _, c := range counters {
+		if c.Object != "" {
+			list = append(list, series[T]{family, kind + "_" + c.Object + "_total", c.Help, func(t *T) float64 { return float64(counts(t).Of(c)) }})
+		}
+	}
+	return list
 }
 
 // messageFamilies count the publishes and deliveries of all protocols.
 func messageFamilies(s *frontend.Stats) []family {
 	list := []family{
-		{"brokerd_messages_refused_total", "", nil, counter, "Messages answered with basic.nack.", float64(s.Refused)},
-		{"", "rabbitmq_queue_messages_published_total", nil, counter, "Messages that queues were given.", float64(s.Routed)},
-		{"", "rabbitmq_queue_exchange_messages_published_total", nil, counter, "Messages that queues were given.", float64(s.Routed)},
+		{"brokerd_messages_refused_total", "", nil, counter, "Messages answered with basic.nack.", float64(s.Messages[msgstat.Refused])},
+		{"", "rabbitmq_queue_messages_published_total", nil, counter, "Messages that queues were given.", float64(s.Messages[msgstat.Routed])},
+		{"", "rabbitmq_queue_exchange_messages_published_total", nil, counter, "Messages that queues were given.", float64(s.Messages[msgstat.Routed])},
 	}
-	for _, c := range publishCounters {
-		list = append(list, c.sums(s, "channel", "exchange")...)
-	}
-	for _, c := range deliveryCounters {
-		list = append(list, c.sums(&s.DeliveryStats, "channel", "queue")...)
-	}
-	return list
+	return slices.Concat(list, sums(msgstat.Publishes, s.Messages, "channel", "exchange"), sums(msgstat.Deliveries, s.Messages, "channel", "queue"))
 }
 
 // protocolFamilies are RabbitMQ's global counters for one client protocol.
@@ -89,15 +53,15 @@ func protocolFamilies(protocol string, s *frontend.Stats) []family {
 	labels := prometheus.Labels{"protocol": protocol}
 	list := append(loginFamilies(protocol, s.LoginsAccepted, s.LoginsRefused),
 		family{"", "rabbitmq_global_publishers", labels, gauge, "Open channels that have published.", float64(s.Publishers)})
-	for _, c := range publishCounters {
-		list = append(list, c.labelled(labels, c.value(s)))
+	for _, c := range msgstat.Publishes {
+		list = append(list, labelled(c, labels, s.Messages.Of(c)))
 	}
-	for _, c := range deliveryCounters {
-		all, quorum, stream := c.value(&s.DeliveryStats), c.value(&s.Quorum), c.value(&s.Stream)
+	for _, c := range msgstat.Deliveries {
+		all, quorum, stream := s.Messages.Of(c), s.Quorum.Of(c), s.Stream.Of(c)
 		list = append(list,
-			c.labelled(prometheus.Labels{"protocol": protocol, "queue_type": classicQueue}, all-quorum-stream),
-			c.labelled(prometheus.Labels{"protocol": protocol, "queue_type": streamQueue}, stream),
-			c.labelled(prometheus.Labels{"protocol": protocol, "queue_type": quorumQueue}, quorum))
+			labelled(c, prometheus.Labels{"protocol": protocol, "queue_type": classicQueue}, all-quorum-stream),
+			labelled(c, prometheus.Labels{"protocol": protocol, "queue_type": streamQueue}, stream),
+			labelled(c, prometheus.Labels{"protocol": protocol, "queue_type": quorumQueue}, quorum))
 	}
 	return list
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster"
@@ -51,10 +52,10 @@ func world(n int) Source {
 	return Source{Snapshot: func() *Snapshot {
 		return &Snapshot{
 			Node: "n1", Cluster: "c\xff", ClusterID: "id", Release: "brokerd 1", Compatible: "4.1.0", Ready: true,
-			Server: frontend.Stats{Connections: 7, Received: 100}, Latencies: latencies, Uptime: time.Minute,
+			Server: frontend.Stats{Connections: 7, Messages: msgstat.Counts{msgstat.Published: 100}}, Latencies: latencies, Uptime: time.Minute,
 			Protocols: map[string]frontend.ProtocolStats{
-				"amqp091": {Stats: frontend.Stats{Received: 70}, Sizes: new(frontend.Sizes)},
-				"other":   {Stats: frontend.Stats{Received: 30}, Sizes: new(frontend.Sizes)},
+				"amqp091": {Stats: frontend.Stats{Messages: msgstat.Counts{msgstat.Published: 70}}, Sizes: new(frontend.Sizes)},
+				"other":   {Stats: frontend.Stats{Messages: msgstat.Counts{msgstat.Published: 30}}, Sizes: new(frontend.Sizes)},
 			},
 			Broker: cluster.Stats{DeadLettered: map[deadletter.Reason]uint64{deadletter.Expired: 5},
 				ClassicDiscards: new(queue.DiscardCounts), QuorumDiscards: new(queue.DiscardCounts)},
@@ -74,7 +75,7 @@ type onlyQueues struct {
 
 func (o onlyQueues) LedQueues() iter.Seq2[*meta.Queue, queue.Status] { return o.led }
 func (onlyQueues) ConsumerCapacity(uint64, int) float64              { return 0.25 }
-func (onlyQueues) QueueTotals(uint64) queue.Totals                   { return queue.Totals{} }
+func (onlyQueues) QueueTotals(uint64) msgstat.Counts                 { return msgstat.Counts{} }
 func (onlyQueues) QueueContents(uint64) queue.Contents               { return queue.Contents{} }
 
 func (onlyQueues) Inflows(func(*meta.Queue, *routing.Inflow) bool)      {}

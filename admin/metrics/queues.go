@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
@@ -26,15 +27,11 @@ func (q *ledQueue) contents() *queue.Contents {
 	return q.asked
 }
 
-// total returns a function that reads one of a queue's Totals.
-func total(index int) func(*ledQueue) float64 {
-	return func(q *ledQueue) float64 { return float64(q.source.QueueTotals(q.def.ID)[index]) }
-}
+func (q *ledQueue) totals() msgstat.Counts { return q.source.QueueTotals(q.def.ID) }
+func (q *ledQueue) capacity() float64      { return q.source.ConsumerCapacity(q.def.ID, q.Consumers) }
+func (q *ledQueue) bytes() int64           { return q.contents().ReadyBytes + q.contents().UnackedBytes }
 
-func (q *ledQueue) capacity() float64 { return q.source.ConsumerCapacity(q.def.ID, q.Consumers) }
-func (q *ledQueue) bytes() int64      { return q.contents().ReadyBytes + q.contents().UnackedBytes }
-
-var perQueue = []series[ledQueue]{
+var perQueue = slices.Concat([]series[ledQueue]{
 	{"queue_coarse_metrics", "queue_messages", "Messages in the queue.",
 		func(q *ledQueue) float64 { return float64(q.Ready + q.Unacked + q.Delayed + q.DeadLetters) }},
 	{"queue_coarse_metrics", "queue_messages_ready", "Messages ready to be delivered.",
@@ -52,15 +49,8 @@ var perQueue = []series[ledQueue]{
 	{"queue_metrics", "queue_process_memory_bytes", "Memory that the messages of the queue take.",
 		func(q *ledQueue) float64 { return float64(q.Resident) }},
 
-	{"queue_delivery_metrics", "queue_get_ack_total", "Messages delivered by basic.get, to be acknowledged.", total(queue.Got)},
-	{"queue_delivery_metrics", "queue_get_total", "Messages delivered by basic.get without acknowledgement.", total(queue.GotNoAck)},
-	{"queue_delivery_metrics", "queue_get_empty_total", "Times that basic.get found nothing.", total(queue.GotNothing)},
-	{"queue_delivery_metrics", "queue_messages_delivered_ack_total", "Messages delivered to consumers that acknowledge.", total(queue.Delivered)},
-	{"queue_delivery_metrics", "queue_messages_delivered_total", "Messages delivered to consumers that do not acknowledge.", total(queue.DeliveredNoAck)},
-	{"queue_delivery_metrics", "queue_messages_redelivered_total", "Messages delivered again.", total(queue.Redelivered)},
-	{"queue_delivery_metrics", "queue_messages_acked_total", "Messages acknowledged by consumers.", total(queue.Acknowledged)},
-
-	{"channel_queue_exchange_metrics", "queue_messages_published_total", "Messages that the queue was given.", total(queue.Published)},
+	{"channel_queue_exchange_metrics", "queue_messages_published_total", "Messages that the queue was given.",
+		func(q *ledQueue) float64 { return float64(q.totals()[msgstat.Published]) }},
 
 	{"", "brokerd_queue_messages_delayed", "Messages that wait for their next delivery after consumers gave them back.",
 		func(q *ledQueue) float64 { return float64(q.Delayed) }},
@@ -68,7 +58,7 @@ var perQueue = []series[ledQueue]{
 		func(q *ledQueue) float64 { return float64(q.DeadLetters) }},
 	{"", "brokerd_queue_resident_bytes", "Messages of the queue in memory.",
 		func(q *ledQueue) float64 { return float64(q.Resident) }},
-}
+}, counterSeries("queue_delivery_metrics", "queue", msgstat.Deliveries, (*ledQueue).totals))
 
 // contentGauges need the contents of a queue. They are also added up for /metrics.
 var contentGauges = []series[ledQueue]{

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster"
@@ -36,7 +37,7 @@ type Objects interface {
 	LedQueues() iter.Seq2[*meta.Queue, queue.Status]
 	// LedStreams yields the streams among them, by name.
 	LedStreams(yield func(*meta.Queue, stream.Response) bool)
-	QueueTotals(id uint64) queue.Totals
+	QueueTotals(id uint64) msgstat.Counts
 	ConsumerCapacity(id uint64, consumers int) float64
 	// QueueContents is the only method that waits for a queue.
 	QueueContents(id uint64) queue.Contents

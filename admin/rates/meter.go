@@ -1,30 +1,25 @@
 package rates
 
 import (
-	"cmp"
 	"maps"
 	"sync"
 	"time"
 
-	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 const (
 	// Interval is the sampling interval, over which rates are computed.
 	Interval = 5 * time.Second
-	// mostSamples bounds all series together, at 192 bytes a sample. More series get shorter.
+	// mostSamples bounds all series together, at 208 bytes a sample. More series get shorter.
 	mostSamples = 130_000
 	// leastSamples is the minimum for each series; rates need that many.
 	leastSamples = 3
 	// ForgetLooks is how long a look is kept without being renewed.
 	ForgetLooks = 2 * time.Minute
 )
-
-// counted holds the fields of adminv1.MessageCounts, in order.
-type Counted [13]uint64
 
 // meter samples this node's counters. Idle objects cost nothing: a queue has samples only for an
 // hour after its last activity. It is safe for concurrent use.
@@ -51,7 +46,7 @@ type lookKey struct {
 // look is the last reading of a connection or channel. Its rates span at least a second.
 type look struct {
 	at     time.Time
-	n      Counted
+	n      msgstat.Counts
 	rates  *adminv1.MessageRates
 	active time.Time // when n last grew
 }
@@ -98,9 +93,8 @@ func (m *Meter) sampleQueues(now time.Time, most int) {
 		} else if !q.Active && (status.Consumers == 0 || status.Ready == 0) {
 			continue
 		}
-		totals := q.Totals()
-		s.add(Sample{at: now, Counts: CountedOfQueue(&totals), Ready: uint64(status.Ready), Unacked: uint64(status.Unacked),
-			rejected: totals[queue.Rejected], discarded: totals[queue.Discarded], saturated: uint64(q.Saturated())}, m.last)
+		s.add(Sample{at: now, Counts: q.Totals(), Ready: uint64(status.Ready), Unacked: uint64(status.Unacked),
+			saturated: uint64(q.Saturated())}, m.last)
 		keep(m.queues, id, s, now, short, most)
 	}
 	if missing != 0 {
@@ -113,7 +107,7 @@ func (m *Meter) sampleExchanges(now time.Time, most int) {
 	for t := range m.broker.ExchangeTraffic() {
 		key := exchangeKey{t.VHost, t.Name}
 		s := m.exchanges[key]
-		s.add(Sample{at: now, Counts: CountedOfExchange(t)}, m.last)
+		s.add(Sample{at: now, Counts: ExchangeCounts(t)}, m.last)
 		keep(m.exchanges, key, s, now, short, most)
 		seen[key] = true
 	}
@@ -181,8 +175,8 @@ func (m *Meter) OfNode(history bool) (*adminv1.MessageRates, []*adminv1.Sample) 
 }
 
 // look returns a connection's or channel's rates since the previous look, and its last activity.
-func (m *Meter) Look(connection uint64, channel uint16, since time.Time, counts *frontend.Counts) (*adminv1.MessageRates, time.Time) {
-	key, now, n := lookKey{connection, channel}, time.Now(), CountedOf(counts)
+func (m *Meter) Look(connection uint64, channel uint16, since time.Time, counts *msgstat.Counts) (*adminv1.MessageRates, time.Time) {
+	key, now, n := lookKey{connection, channel}, time.Now(), *counts
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l := m.looks[key]
@@ -198,66 +192,4 @@ func (m *Meter) Look(connection uint64, channel uint16, since time.Time, counts 
 		l.at, l.n = now, n
 	}
 	return l.rates, l.active
-}
-
-func CountedOf(c *frontend.Counts) Counted {
-	return Counted{c.Published, c.Confirmed, c.Returned, c.Dropped, c.Delivered, c.Got, c.Acknowledged, c.Rejected, c.DeliveredNoAck, c.GotNoAck,
-		c.GotNothing, c.Redelivered}
-}
-
-func CountedOfStats(s *frontend.Stats) Counted {
-	return Counted{s.Received, s.Confirmed + s.Refused, s.Returned, s.Dropped, s.DeliveredManualAck + s.DeliveredAutoAck, s.GotManualAck + s.GotAutoAck,
-		s.Acknowledged, s.Rejected, s.DeliveredAutoAck, s.GotAutoAck, s.GetEmpty, s.Redelivered, s.Routed}
-}
-
-func CountedOfExchange(t cluster.ExchangeTraffic) Counted { return Counted{0: t.In, 12: t.Out} }
-
-func CountedOfQueue(t *queue.Totals) Counted {
-	return Counted{t[queue.Published], 0, 0, 0, t[queue.Delivered] + t[queue.DeliveredNoAck], t[queue.Got] + t[queue.GotNoAck], t[queue.Acknowledged], 0,
-		t[queue.DeliveredNoAck], t[queue.GotNoAck], t[queue.GotNothing], t[queue.Redelivered]}
-}
-
-// show converts n, to nil if all counts are 0.
-func (n *Counted) Show() *adminv1.MessageCounts {
-	if *n == (Counted{}) {
-		return nil
-	}
-	return n.Message()
-}
-
-func (n Counted) Message() *adminv1.MessageCounts {
-	return &adminv1.MessageCounts{Published: n[0], Confirmed: n[1], Returned: n[2], Dropped: n[3], Delivered: n[4], Got: n[5], Acknowledged: n[6],
-		Rejected: n[7], DeliveredAutoAck: n[8], GotAutoAck: n[9], GetEmpty: n[10], Redelivered: n[11], Routed: n[12]}
-}
-
-// growth returns rates, nil if nothing changed. Counts may dip while their source is closing.
-func growth(n, before *Counted, passed time.Duration) *adminv1.MessageRates {
-	if *n == *before || passed <= 0 {
-		return nil
-	}
-	var r [len(Counted{})]float64
-	for i := range n {
-		r[i] = max(float64(int64(n[i]-before[i])), 0) / passed.Seconds()
-	}
-	return &adminv1.MessageRates{Published: r[0], Confirmed: r[1], Returned: r[2], Dropped: r[3], Delivered: r[4], Got: r[5], Acknowledged: r[6],
-		Rejected: r[7], DeliveredAutoAck: r[8], GotAutoAck: r[9], GetEmpty: r[10], Redelivered: r[11], Routed: r[12]}
-}
-
-func (n *Counted) Add(m *adminv1.MessageCounts) {
-	for i, v := range [len(Counted{})]uint64{m.GetPublished(), m.GetConfirmed(), m.GetReturned(), m.GetDropped(), m.GetDelivered(), m.GetGot(),
-		m.GetAcknowledged(), m.GetRejected(), m.GetDeliveredAutoAck(), m.GetGotAutoAck(), m.GetGetEmpty(), m.GetRedelivered(), m.GetRouted()} {
-		n[i] += v
-	}
-}
-
-// SumRates adds rates of two nodes, each of which may be nil.
-func Sum(a, b *adminv1.MessageRates) *adminv1.MessageRates {
-	if a == nil || b == nil {
-		return cmp.Or(a, b)
-	}
-	return &adminv1.MessageRates{Published: a.Published + b.Published, Confirmed: a.Confirmed + b.Confirmed, Returned: a.Returned + b.Returned,
-		Dropped: a.Dropped + b.Dropped, Delivered: a.Delivered + b.Delivered, Got: a.Got + b.Got, Acknowledged: a.Acknowledged + b.Acknowledged,
-		Rejected: a.Rejected + b.Rejected, DeliveredAutoAck: a.DeliveredAutoAck + b.DeliveredAutoAck, GotAutoAck: a.GotAutoAck + b.GotAutoAck,
-		GetEmpty: a.GetEmpty + b.GetEmpty, Redelivered: a.Redelivered + b.Redelivered, Routed: a.Routed + b.Routed,
-		Ready: a.Ready + b.Ready, Unacknowledged: a.Unacknowledged + b.Unacknowledged}
 }

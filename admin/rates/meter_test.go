@@ -6,10 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -24,8 +23,8 @@ func TestRates(t *testing.T) {
 		s.add(one, before)
 		before, now = now, now.Add(Interval)
 	}
-	add(Sample{Counts: Counted{10}, Received: 5})
-	add(Sample{Counts: Counted{20}, Received: 10})
+	add(Sample{Counts: msgstat.Counts{10}, Received: 5})
+	add(Sample{Counts: msgstat.Counts{20}, Received: 10})
 	if r := s.rates(before); r.GetPublished() != 2 || r.GetAcknowledged() != 0 {
 		t.Errorf("rates: %v", r)
 	}
@@ -33,16 +32,16 @@ func TestRates(t *testing.T) {
 		t.Errorf("bytes: %v %v", received, sent)
 	}
 	for range 100 {
-		add(Sample{Counts: Counted{20}, Received: 10})
+		add(Sample{Counts: msgstat.Counts{20}, Received: 10})
 	}
 	if received, _ := s.bytes(before); len(s) != 2 || s.rates(before) != nil || received != 0 {
 		t.Errorf("after minutes without messages: %d samples, rates %v", len(s), s.rates(before))
 	}
-	add(Sample{Counts: Counted{70}, Received: 10})
+	add(Sample{Counts: msgstat.Counts{70}, Received: 10})
 	if r := s.rates(before); len(s) != 4 || r.GetPublished() != 10 {
 		t.Errorf("after a pause: %d samples, rates %v", len(s), r)
 	}
-	if r := growth(&Counted{10, 5}, &Counted{20, 3}, time.Second); r.GetPublished() != 0 || r.GetConfirmed() != 2 {
+	if r := growth(&msgstat.Counts{10, msgstat.Confirmed: 5}, &msgstat.Counts{20, msgstat.Confirmed: 3}, time.Second); r.GetPublished() != 0 || r.GetConfirmed() != 2 {
 		t.Errorf("rates when a number has fallen: %v", r)
 	}
 }
@@ -59,7 +58,7 @@ func TestHistoryIsBounded(t *testing.T) {
 		}
 		for ; now.Sub(begin) < 48*time.Hour; before, now = now, now.Add(Interval) {
 			s := all["q"]
-			s.add(Sample{at: now, Counts: Counted{uint64(now.Sub(begin) / time.Second)}}, before)
+			s.add(Sample{at: now, Counts: msgstat.Counts{uint64(now.Sub(begin) / time.Second)}}, before)
 			keep(all, "q", s, now, tiers, mostSamples)
 			longest = max(longest, len(all["q"]))
 		}
@@ -93,12 +92,12 @@ func TestLook(t *testing.T) {
 	m := NewMeter(nil)
 	key := lookKey{1, 2}
 	opened := time.Now().Add(-10 * time.Second)
-	rates, active := m.Look(1, 2, opened, &frontend.Counts{Published: 100})
+	rates, active := m.Look(1, 2, opened, &msgstat.Counts{msgstat.Published: 100})
 	if r := rates.GetPublished(); r < 5 || r > 10 || time.Since(active) > 5*time.Second {
 		t.Errorf("100 messages in 10 s: %v per second, active %v", r, active)
 	}
 	m.looks[key].at = m.looks[key].at.Add(-time.Minute)
-	if rates, again := m.Look(1, 2, opened, &frontend.Counts{Published: 100}); rates != nil || !again.Equal(active) {
+	if rates, again := m.Look(1, 2, opened, &msgstat.Counts{msgstat.Published: 100}); rates != nil || !again.Equal(active) {
 		t.Errorf("nothing since: %v, active %v", rates, again)
 	}
 }
@@ -128,7 +127,7 @@ func TestSampleQueues(t *testing.T) {
 		q := b.QueueEngine(declare(name))
 		_, _, _, err := q.Get(true)
 		must(err)
-		testwait.Until(t, "the get to be counted", func() bool { return q.Totals()[queue.GotNothing] == 1 })
+		testwait.Until(t, "the get to be counted", func() bool { return q.Totals()[msgstat.GotNothing] == 1 })
 		return q.ID()
 	}
 	m := NewMeter(b)

@@ -6,16 +6,16 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 type Sample struct {
 	at             time.Time
-	Counts         Counted
+	Counts         msgstat.Counts
 	Ready, Unacked uint64 // messages, of queues, virtual hosts and nodes
 	Received, Sent uint64 // bytes, of virtual hosts and nodes
-	// Only queues have these: see queue.Rejected, queue.Discarded and queue.Queue.Saturated.
-	rejected, discarded, saturated uint64
+	saturated      uint64 // of queues, see queue.Queue.Saturated
 
 	Node *NodeSample
 }
@@ -123,7 +123,7 @@ func (s series) bytes(last time.Time) (received, sent float64) {
 func (s series) history() (list []*adminv1.Sample) {
 	for i := range s {
 		one := &s[i]
-		out := &adminv1.Sample{Time: timestamppb.New(one.at), Messages: one.Counts.Show(), MessagesReady: one.Ready, MessagesUnacknowledged: one.Unacked,
+		out := &adminv1.Sample{Time: timestamppb.New(one.at), Messages: Show(one.Counts), MessagesReady: one.Ready, MessagesUnacknowledged: one.Unacked,
 			ReceivedBytes: one.Received, SentBytes: one.Sent}
 		if n := one.Node; n != nil {
 			out.MemoryUsedBytes, out.DiskFreeBytes, out.FdsUsed, out.Connections, out.Goroutines = n.Memory, n.Disk, n.FDs, n.Connections, n.Goroutines

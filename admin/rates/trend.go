@@ -3,6 +3,7 @@ package rates
 import (
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -50,8 +51,8 @@ func (s series) trend(last time.Time) *adminv1.QueueTrend {
 	return &adminv1.QueueTrend{
 		Incoming:         r.GetPublished(),
 		Consumed:         Consumed(r),
-		Rejected:         rate(end.rejected, begin.rejected),
-		Discarded:        rate(end.discarded, begin.discarded),
+		Rejected:         rate(end.Counts[msgstat.GivenUp], begin.Counts[msgstat.GivenUp]),
+		Discarded:        rate(end.Counts[msgstat.Discarded], begin.Counts[msgstat.Discarded]),
 		Redelivered:      r.GetRedelivered(),
 		Growth:           slope(length(end), length(begin), passed),
 		Backlog:          backlog,

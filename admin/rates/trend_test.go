@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -29,9 +30,9 @@ func TestTrend(t *testing.T) {
 		}
 	}
 	load := func() {
-		now.Counts.Add(&adminv1.MessageCounts{Published: 100, Acknowledged: 40})
-		now.rejected += 10
-		now.discarded += 20
+		now.Counts.Add(msgstat.Counts{msgstat.Published: 100, msgstat.Acknowledged: 40})
+		now.Counts[msgstat.GivenUp] += 10
+		now.Counts[msgstat.Discarded] += 20
 		now.Ready += 30
 		now.saturated += 2500
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 )
 
 // long returns a queue for a backlog of which little may be in memory.
@@ -56,8 +57,8 @@ func TestDeadLettersGoInSteps(t *testing.T) {
 	if limit := maxRouting + 2*routedTogether; most > limit {
 		t.Errorf("%d bytes were in flight at once, want %d at most", most, limit)
 	}
-	if n := q.Totals(); n[Got] > 0 || n[Delivered] > 0 {
-		t.Errorf("%d messages count as got and %d as delivered that nobody had", n[Got], n[Delivered])
+	if n := q.Totals(); n[msgstat.Got] > 0 || n[msgstat.Delivered] > 0 {
+		t.Errorf("%d messages count as got and %d as delivered that nobody had", n[msgstat.Got], n[msgstat.Delivered])
 	}
 }
 

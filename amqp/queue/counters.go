@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 )
 
 // counters is a copy of the queue's stats that monitoring reads without waking the runner. The
@@ -12,8 +13,8 @@ import (
 type counters struct {
 	ready, unacked, delayed, deadLetters, consumers, resident, unused atomic.Int64
 
-	totals [len(Totals{})]atomic.Uint64
-	shown  Totals // the runner's copy of totals
+	totals [msgstat.QueueKinds]atomic.Uint64
+	shown  totals // the runner's copy of totals
 	// sampled is the sum of totals at the last Sample. active is when Sample last saw it grow.
 	sampled, active atomic.Int64
 	// saturated is a stopwatch in one word, see Saturated. Bit 0 is set while it runs. The other
@@ -24,22 +25,8 @@ type counters struct {
 	summarizing atomic.Bool             // a request for a new summary is in the inbox
 }
 
-// Totals counts message events since this node began to lead the queue.
-type Totals [10]uint64
-
-// Indexes into Totals.
-const (
-	Published      = iota // accepted by the queue
-	Delivered             // to consumers that acknowledge
-	DeliveredNoAck        // to other consumers
-	Got                   // by Get, to be acknowledged
-	GotNoAck              // by Get
-	GotNothing            // calls of Get that found no message
-	Acknowledged          // messages
-	Redelivered           // deliveries and gets with the redelivered flag
-	Rejected              // by consumers without requeueing, or at the delivery limit
-	Discarded             // expired, or dropped from the head of a full queue
-)
+// totals counts message events since this node began to lead the queue.
+type totals [msgstat.QueueKinds]uint64
 
 // DiscardCounts counts the fate of discarded messages. Many queues may share it.
 type DiscardCounts struct {
@@ -51,9 +38,9 @@ type DiscardCounts struct {
 
 // countDiscarded counts messages that leave the queue without an acknowledgement.
 func (q *Queue) countDiscarded(reason deadletter.Reason, runs []run) {
-	kind, n := Discarded, 0
+	kind, n := msgstat.Discarded, 0
 	if reason == deadletter.Rejected || reason == deadletter.DeliveryLimit {
-		kind = Rejected
+		kind = msgstat.GivenUp
 	}
 	for _, r := range runs {
 		n += int(r.hi - r.lo + 1)
@@ -131,8 +118,8 @@ func (q *Queue) Counters() Status {
 }
 
 // Totals returns the event counts as of the runner's last round.
-func (q *Queue) Totals() (t Totals) {
-	for i := range t {
+func (q *Queue) Totals() (t msgstat.Counts) {
+	for i := range msgstat.QueueKinds {
 		t[i] = q.counters.totals[i].Load()
 	}
 	return t

@@ -3,6 +3,8 @@ package queue
 import (
 	"sync/atomic"
 	"testing"
+
+	"github.com/brokerd/brokerd/amqp/msgstat"
 )
 
 // TestBytes shows that the bytes of messages go with them, to consumers and away.
@@ -79,7 +81,7 @@ func TestTotalsOfMessagesGivenUp(t *testing.T) {
 	}
 	q.Settle(&Settlement{Outcome: Drop, Ranges: []Range{{p.First, p.First}}})
 	settled(q)
-	if got, want := q.Totals(), (Totals{Published: 10, Got: 1, Rejected: 1, Discarded: 7}); got != want {
+	if got, want := q.Totals(), (msgstat.Counts{msgstat.Published: 10, msgstat.Got: 1, msgstat.GivenUp: 1, msgstat.Discarded: 7}); got != want {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

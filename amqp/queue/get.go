@@ -3,6 +3,8 @@ package queue
 import (
 	"fmt"
 	"time"
+
+	"github.com/brokerd/brokerd/amqp/msgstat"
 )
 
 // getCall is a basic.get that waits for its turn.
@@ -66,7 +68,7 @@ func (q *Queue) serveGets() {
 			if q.recall(g) {
 				return
 			}
-			q.totals[GotNothing]++
+			q.totals[msgstat.GotNothing]++
 		}
 		g.remaining = q.backlog.readyN
 		close(g.done)

@@ -3,6 +3,7 @@ package queue
 import (
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/internal/planted"
 )
 
@@ -102,7 +103,7 @@ func (q *Queue) regroup() {
 	gs := &groups{Grouping: *to, q: q, keys: newKeyReader(to.By), cursors: make([]cursor, len(q.backlog.subqueues)),
 		owed: map[audience]*laneHeap{}}
 	q.groups, q.backlog.claimed = gs, true
-	gs.acks.unknown = q.totals[Delivered]+q.totals[Got] > 0
+	gs.acks.unknown = q.totals[msgstat.Delivered]+q.totals[msgstat.Got] > 0
 	for number, l := range q.backlog.subqueues {
 		gs.cursors[number].offset = uint64(number) << subqueueShift
 		if q.backlog.unackedN+q.retries.count == 0 {

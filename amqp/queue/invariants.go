@@ -3,6 +3,7 @@ package queue
 import (
 	"errors"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/internal/invariant"
 )
 
@@ -59,7 +60,7 @@ func (l *subqueue) check(sums *blockSums) {
 	q := l.q
 	q.assert(l.seen <= l.curOff && l.curOff <= l.next, "seen <= curOff <= next")
 	q.assert(l.seen <= l.committed, "only committed messages are delivered")
-	if q.opts.Replicated && q.totals[Discarded] == 0 { // dropping the head also advances seen
+	if q.opts.Replicated && q.totals[msgstat.Discarded] == 0 { // dropping the head also advances seen
 		q.assert(l.seen&serialMask <= q.mark.least(), "the delivered mark is above all deliveries")
 	}
 	for r := range l.eachRequeued {

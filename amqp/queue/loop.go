@@ -1,5 +1,7 @@
 package queue
 
+import "github.com/brokerd/brokerd/amqp/msgstat"
+
 // suspect is the one message that a queue watches for a redelivery loop. Watching one costs no
 // memory per message, so it also works for a classic queue that counts no attempts.
 type suspect struct {
@@ -33,7 +35,7 @@ func (s *suspect) gone() bool { return s.blk == nil || s.blk.dead || s.blk.acked
 // number in Failures, or nil if it knows of none. The record is empty if it cannot be read. It does
 // not wake a queue that has redelivered nothing.
 func (q *Queue) Looping(limit uint32) (m *Peeked) {
-	if q.Totals()[Redelivered] == 0 {
+	if q.Totals()[msgstat.Redelivered] == 0 {
 		return nil
 	}
 	var v *peekView

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 )
 
 // publish handles a publication on the runner.
@@ -156,7 +157,7 @@ func (q *Queue) append(l *subqueue, p *Publication) {
 		blk.buffer = p.Buffer
 	}
 	l.count(n)
-	q.totals[Published] += uint64(n)
+	q.totals[msgstat.Published] += uint64(n)
 	if q.backlog.countBytes {
 		q.backlog.readyBytes += bodies
 	}

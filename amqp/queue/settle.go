@@ -6,6 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 )
 
 // settle applies a channel's settlement.
@@ -38,7 +39,7 @@ func (q *Queue) settle(s *Settlement) {
 	}
 	switch s.Outcome {
 	case Ack:
-		q.totals[Acknowledged] += uint64(n)
+		q.totals[msgstat.Acknowledged] += uint64(n)
 	case Return:
 		q.takeBack(s.Ranges)
 	case Cut:

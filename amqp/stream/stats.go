@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 )
 
@@ -81,8 +82,8 @@ func (s *Stream) Contents() queue.Contents {
 }
 
 // Totals counts the messages that this engine has stored and delivered.
-func (s *Stream) Totals() queue.Totals {
-	return queue.Totals{queue.Published: s.meter.published.Load(), queue.Delivered: s.meter.delivered.Load()}
+func (s *Stream) Totals() msgstat.Counts {
+	return msgstat.Counts{msgstat.Published: s.meter.published.Load(), msgstat.Delivered: s.meter.delivered.Load()}
 }
 
 // Sample reports whether Totals has grown since the previous call, and if so records now.

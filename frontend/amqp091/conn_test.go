@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/test/kit/testfront"
@@ -106,7 +107,7 @@ func TestAnswersAreHeldBack(t *testing.T) {
 	c.Send(1, &wire.BasicQos{})
 	sc := s.latest.Load()
 	testwait.Until(t, "full", func() bool { return !sc.Out.HasRoom() })
-	answered := int64(s.Stats().GotAutoAck) * size
+	answered := int64(s.Stats().Messages[msgstat.GotNoAck]) * size
 	if sent, _ := sc.Out.Sent(); answered-int64(sent) > 4<<20 {
 		t.Errorf("%d bytes answered, but only %d written", answered, sent)
 	}

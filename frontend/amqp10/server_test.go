@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/wire10"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -58,15 +59,15 @@ func TestAlarmStopsOnlyTransfers(t *testing.T) {
 	}
 	written := make(chan error, 1)
 	go func() { written <- c.Flush() }()
-	testwait.Until(t, "the overrun", func() bool { return server.Stats().Received > 35 })
+	testwait.Until(t, "the overrun", func() bool { return server.Stats().Messages[msgstat.Published] > 35 })
 	s.ok(must(test10.Dial(address, "guest")).Close())
-	s.equal("stopped after 2 MiB", server.Stats().Received < 45, true)
+	s.equal("stopped after 2 MiB", server.Stats().Messages[msgstat.Published] < 45, true)
 	server.Unblocked()
 	s.ok(<-written)
 	for c.Held {
 		must(c.Next())
 	}
-	testwait.Until(t, "all messages", func() bool { return server.Stats().Received == 101 })
+	testwait.Until(t, "all messages", func() bool { return server.Stats().Messages[msgstat.Published] == 101 })
 }
 
 // TestHeartbeats has a client ask for heartbeats, and send none.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -84,7 +85,7 @@ func TestAlarmLeavesALargePacketInItsSocket(t *testing.T) {
 	packet, sent := (&mq.Publish{ID: 1, Message: message("t", strings.Repeat("x", 4<<20), 1)}).Append(nil, mq.V5), make(chan error, 1)
 	go func() { sent <- c.Send(packet) }()
 	testwait.Until(t, "a blocked connection", func() bool { return server.Connections()[0].BlockedByNode })
-	s.equal("messages read during the alarm", server.Stats().Received, 0)
+	s.equal("messages read during the alarm", server.Stats().Messages[msgstat.Published], 0)
 	server.Unblocked()
 	s.ok(<-sent)
 	c.await(mq.TypePuback, 1)

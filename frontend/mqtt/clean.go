@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/frontend"
@@ -130,7 +131,7 @@ func (s *cleanSession) Deliver(records, tail []byte) (rest []byte) {
 
 // Flush implements pubsub.Receiver.
 func (s *cleanSession) Flush() {
-	s.conn.CountDirect(frontend.Counts{Delivered: s.sent, DeliveredNoAck: s.qos0})
+	s.conn.CountDirect(msgstat.Counts{msgstat.Delivered: s.sent - s.qos0, msgstat.DeliveredNoAck: s.qos0})
 	s.sent, s.qos0 = 0, 0
 	s.conn.Out.Flush(true)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/frontend"
@@ -177,7 +178,7 @@ func (c *conn) Flush() {
 		c.publisher.channel.Flush(!c.In.Full())
 	}
 	if c.acknowledged > 0 {
-		c.CountDirect(frontend.Counts{Acknowledged: c.acknowledged})
+		c.CountDirect(msgstat.Counts{msgstat.Acknowledged: c.acknowledged})
 		c.acknowledged = 0
 	}
 	c.session.flush()

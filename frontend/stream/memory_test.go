@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
 	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/test/kit/protocolsuite"
@@ -49,5 +50,5 @@ func TestUnpackingWaitsForMemory(t *testing.T) {
 	p.raw(publishFrame(1, 1, append(head, packed.Bytes()...)))
 	testwait.Until(t, "the sub-batch waits", b.Contended)
 	other.Close()
-	testwait.Until(t, "it is confirmed", func() bool { return r.server.Stats().Confirmed == 1 && b.Stats().Total == 0 })
+	testwait.Until(t, "it is confirmed", func() bool { return r.server.Stats().Messages[msgstat.Confirmed] == 1 && b.Stats().Total == 0 })
 }

@@ -10,6 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/wire10"
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
 	"github.com/brokerd/brokerd/frontend/amqp091"
@@ -75,7 +76,7 @@ func TestSubBatches(t *testing.T) {
 	p.expect("confirm:20")
 	p.put(21, "c")
 	r.reader("s", first, nil).expect("0=a 1=b 2=c")
-	equal(t, r.server.Stats().Confirmed, "3")
+	equal(t, r.server.Stats().Messages[msgstat.Confirmed], "3")
 }
 
 // One frame can hold more than a record or a confirm does.
@@ -116,7 +117,7 @@ func TestRefusalNamesEveryID(t *testing.T) {
 	must(t, r.stop())
 	p.raw(ws.AppendPublish(ws.AppendPublish(nil, 0, 9, nil), 0, 4, nil, nil))
 	p.expect("error:9:6 error:4:6 error:5:6")
-	equal(t, r.server.Stats().Refused, "3")
+	equal(t, r.server.Stats().Messages[msgstat.Refused], "3")
 }
 
 // If id 3 or 4 were stored at first, the second id 2 would be confirmed as a duplicate.

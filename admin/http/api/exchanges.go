@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -58,9 +59,9 @@ func (c *call) scopes() iter.Seq[string] {
 }
 
 // exchangeStats are the message_stats of an exchange.
-var exchangeStats = []admin.Statistic{
-	{Name: "publish_in", Count: (*adminv1.MessageCounts).GetPublished, Rate: (*adminv1.MessageRates).GetPublished},
-	{Name: "publish_out", Count: (*adminv1.MessageCounts).GetRouted, Rate: (*adminv1.MessageRates).GetRouted},
+var exchangeStats = []msgstat.Counter{
+	{Stat: "publish_in", Sum: []msgstat.Kind{msgstat.Published}},
+	{Stat: "publish_out", Sum: []msgstat.Kind{msgstat.Routed}},
 }
 
 // exchangeTraffic returns the exchanges with traffic, by vhost and name.

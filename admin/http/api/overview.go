@@ -6,9 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/admin/features"
-	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/membership"
@@ -133,7 +131,7 @@ func (c *call) ownTotals(n *adminv1.ObjectCounts) (t totals, err error) {
 		t.ready += v.GetMessagesReady()
 		t.unacked += v.GetMessagesUnacknowledged()
 		t.delayed += v.GetMessagesDelayed()
-		t.n, t.rates = admin.Sum(t.n, v.GetMessages()), rates.Sum(t.rates, v.GetRates())
+		t.sum(v.GetMessages(), v.GetRates())
 	}
 	if len(vhosts) <= chartedVHosts {
 		for _, v := range vhosts {

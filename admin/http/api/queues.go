@@ -6,6 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -135,7 +136,7 @@ func (c *call) showQueue(q *adminv1.Queue, history histories, only *columns) *ob
 	o.add("consumer_capacity", q.GetTrend().GetConsumerCapacity())
 	o.add("consumer_utilisation", q.GetTrend().GetConsumerCapacity())
 	o.add("memory", q.GetMemoryBytes())
-	if q.GetRates() == nil && time.Since(q.GetLastActive().AsTime()) > sampleTime {
+	if q.GetRates() == nil && time.Since(q.GetLastActive().AsTime()) > rates.Interval {
 		idle := max(q.GetIdleSince().AsTime().UnixMilli(), q.GetLastActive().AsTime().UnixMilli(), c.api.began.UnixMilli())
 		o.add("idle_since", time.UnixMilli(idle).UTC().Format(utcMillis))
 	}

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/admin/rates"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -124,13 +124,13 @@ func (c *call) addStats(o *object, t traffic, isQueue bool) {
 	}
 	stats := newObject(o.only.of("message_stats"), 24)
 	if t.n.GetPublished() > 0 {
-		c.addAll(stats, t, admin.PublishStatistics)
+		c.addAll(stats, t, msgstat.Publishes[:1])
 		if !isQueue {
-			c.addAll(stats, t, admin.ConfirmStatistics)
+			c.addAll(stats, t, msgstat.Publishes[1:])
 		}
 	}
 	if t.n.GetDelivered()+t.n.GetGot()+t.n.GetGetEmpty() > 0 {
-		c.addAll(stats, t, admin.DeliverStatistics)
+		c.addAll(stats, t, msgstat.Deliveries)
 	}
 	if t.disk != nil {
 		add := c.churnAdder(stats, t.disk, t.history)
@@ -142,14 +142,14 @@ func (c *call) addStats(o *object, t traffic, isQueue bool) {
 	}
 }
 
-func (c *call) addAll(o *object, t traffic, list []admin.Statistic) {
+func (c *call) addAll(o *object, t traffic, list []msgstat.Counter) {
 	for _, s := range list {
-		c.rated(o, s.Name, s.Count(t.n), s.Rate(t.rates), ofMessages, t.history, func(one *adminv1.Sample) uint64 { return s.Count(one.GetMessages()) })
+		if s.Stat != "" {
+			c.rated(o, s.Stat, rates.Counts(t.n).Of(s), rates.Values(t.rates).Of(s), ofMessages, t.history,
+				func(one *adminv1.Sample) uint64 { return rates.Counts(one.GetMessages()).Of(s) })
+		}
 	}
 }
-
-// sampleTime is the admin API's sampling interval.
-const sampleTime = 5 * time.Second
 
 // lengths adds message counts. Delayed messages are neither ready nor unacknowledged.
 func (c *call) lengths(o *object, ready, unacked, delayed uint64, r *adminv1.MessageRates, h histories) {
@@ -161,6 +161,12 @@ func (c *call) lengths(o *object, ready, unacked, delayed uint64, r *adminv1.Mes
 }
 
 func (t *traffic) add(s *adminv1.GetNodeStatusResponse) {
-	t.n, t.rates = admin.Sum(t.n, s.GetMessages()), rates.Sum(t.rates, s.GetRates())
+	t.sum(s.GetMessages(), s.GetRates())
 	t.history = append(t.history, historyOf(s.GetHistory())...)
+}
+
+func (t *traffic) sum(m *adminv1.MessageCounts, r *adminv1.MessageRates) {
+	n := rates.Counts(t.n)
+	n.Add(rates.Counts(m))
+	t.n, t.rates = rates.Show(n), rates.Sum(t.rates, r)
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/transport"
@@ -76,8 +77,8 @@ func stats(n *Node, d Driver, queue string) {
 	}
 	testwait.Until(n.t, "all counted", func() bool {
 		s := n.Server.ProtocolStats()[list[0].Protocol.Label]
-		return s.Connections == 2 && s.Consumers == 1 && s.Received == 3 && s.Confirmed == 3 &&
-			(s.DeliveredManualAck == 3 && s.Acknowledged == 3 || d.Streams && s.DeliveredAutoAck == 3)
+		return s.Connections == 2 && s.Consumers == 1 && s.Messages[msgstat.Published] == 3 && s.Messages[msgstat.Confirmed] == 3 &&
+			(s.Messages[msgstat.Delivered] == 3 && s.Messages[msgstat.Acknowledged] == 3 || d.Streams && s.Messages[msgstat.DeliveredNoAck] == 3)
 	})
 }
 
@@ -95,7 +96,7 @@ func alarm(n *Node, d Driver, queue string) {
 		n.expect(c, small, 1)
 		n.must(c.Settle(true))
 	}
-	if got := n.Server.Stats().Received; got > 3 {
+	if got := n.Server.Stats().Messages[msgstat.Published]; got > 3 {
 		n.t.Errorf("%d messages accepted, want at most 3", got)
 	}
 	n.Server.Unblocked()
@@ -206,7 +207,7 @@ func notReading(n *Node, d Driver, queue string) {
 	if got := n.ready(queue); got < count/2 {
 		n.t.Fatalf("only %d of %d messages are left in the queue", got, count)
 	}
-	if got := n.Server.Stats().DeliveredAutoAck; got > count/2 {
+	if got := n.Server.Stats().Messages[msgstat.DeliveredNoAck]; got > count/2 {
 		n.t.Fatalf("%d of %d messages were taken from the stream", got, count)
 	}
 	n.expect(n.consumer(d, queue, 10), body, 10)
@@ -229,7 +230,7 @@ func fairness(n *Node, d Driver, queue string) {
 			}
 		}
 	})
-	testwait.Until(n.t, "flooded", func() bool { return n.Server.Stats().Received > 0 })
+	testwait.Until(n.t, "flooded", func() bool { return n.Server.Stats().Messages[msgstat.Published] > 0 })
 	for range 20 {
 		n.must(p.Publish(queue, small, 1))
 	}

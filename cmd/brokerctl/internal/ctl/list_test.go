@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 func paged(items []int, n int, unreachable ...string) Fetcher[int] {
