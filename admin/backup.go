@@ -25,6 +25,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -413,7 +414,7 @@ func keepUsed(engine *queue.Queue) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var touching sync.WaitGroup
 	touching.Go(func() {
-		for wait(ctx, touchPause) == nil {
+		for tasks.Sleep(ctx, touchPause) {
 			engine.Touch()
 		}
 	})

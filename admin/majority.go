@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/admin/majority"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -100,9 +101,7 @@ func (a *api) awaitSpared(ctx context.Context, node string, wait time.Duration, 
 			return &groups.Refusal{What: errNeeded, Later: n.passing,
 				Reason: fmt.Sprintf("without %s %s; --force accepts that", a.nodeName(node), n.reason)}
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, pause) {
 			return context.Cause(ctx)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -19,6 +18,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -238,7 +238,7 @@ func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, stream grpc.Ser
 	if err != nil {
 		return toStatus(access.QueueError(err, r.GetName()))
 	}
-	d := &redrive{api: a, access: access, request: r, filter: f, handle: h, user: a.callerOf(ctx).as()}
+	d := &redrive{pace: tasks.Pace(ctx.Done(), int64(r.GetRate()), 0), api: a, access: access, request: r, filter: f, handle: h, user: a.callerOf(ctx).as()}
 	d.progress.Total = uint64(st.Ready)
 	if c := r.GetCount(); c > 0 {
 		d.progress.Total = min(d.progress.Total, c)
@@ -253,6 +253,7 @@ func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, stream grpc.Ser
 
 // redrive is one call of RedriveMessages.
 type redrive struct {
+	pace     func(messages int) bool
 	api      *api
 	access   *cluster.Access
 	user     *auth.Identity
@@ -323,11 +324,9 @@ func (d *redrive) next(ctx context.Context) (more bool, err error) {
 		d.progress.Sent++
 		return true, nil
 	}
-	if rate := d.request.GetRate(); rate > 0 {
-		if err := wait(ctx, time.Second/time.Duration(rate)); err != nil {
-			d.keep(p.First, "")
-			return false, err
-		}
+	if !d.pace(1) {
+		d.keep(p.First, "")
+		return false, ctx.Err()
 	}
 	routed, confirmed, err := d.api.AMQP.Publish(ctx, d.access, d.user, d.request.GetVhost(), m)
 	switch {
@@ -380,14 +379,4 @@ func (d *redrive) origin(rec *block.Record) (m frontend.Message, reason string) 
 	p.Clear(wire.FlagUserID) // do not impersonate the original publisher
 	m.Properties = p.Append(nil)
 	return m, ""
-}
-
-// wait waits for d or the end of ctx.
-func wait(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

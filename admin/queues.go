@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -393,8 +394,8 @@ const electionTime = 5 * time.Second
 // awaitLeader is leaderOf for a request that can wait.
 func (a *api) awaitLeader(ctx context.Context, q *meta.Queue) (grpc.ClientConnInterface, error) {
 	for end := time.Now().Add(electionTime); a.leaderID(q) == "" && time.Now().Before(end); {
-		if err := wait(ctx, electionTime/100); err != nil {
-			return nil, status.FromContextError(err).Err()
+		if !tasks.Sleep(ctx, electionTime/100) {
+			return nil, status.FromContextError(ctx.Err()).Err()
 		}
 	}
 	return a.leaderOf(q)

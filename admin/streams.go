@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -164,7 +165,8 @@ func (s *openedStream) read(ctx context.Context, from uint64, visit func(offset 
 		return from, err
 	}
 	if r.Offset <= from {
-		return from, wait(ctx, tailPause)
+		tasks.Sleep(ctx, tailPause)
+		return from, ctx.Err()
 	}
 	for _, run := range r.Runs {
 		for offset, rest := run.First, run.Records; len(rest) > 0; offset++ {

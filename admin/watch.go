@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/cluster/events"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -92,7 +93,7 @@ func follow[T any](ctx context.Context, a *api, done *sync.WaitGroup,
 				if stream, err := open(ctx, conn); err == nil {
 					_ = pass(stream.Recv, func(m *T) error { put(m); return nil })
 				}
-				_ = wait(ctx, followPause)
+				tasks.Sleep(ctx, followPause)
 			}
 		})
 	}

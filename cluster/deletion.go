@@ -88,7 +88,7 @@ func (d *deleter) unused(e *engine) {
 
 // deleteUnused deletes the queue of e unless a consumer comes in between.
 func (d *deleter) deleteUnused(e *engine) {
-	for wait := tasks.FirstPause; ; {
+	for backoff := new(tasks.Backoff); ; {
 		_, err := d.delete(d.tasks.Context(), "", e.def, e.queue, true, false)
 		switch {
 		case err == nil:
@@ -104,8 +104,7 @@ func (d *deleter) deleteUnused(e *engine) {
 			e.endDeletion()
 			return
 		}
-		var ok bool
-		if wait, ok = d.tasks.Pause(wait); !ok {
+		if !backoff.Wait(d.tasks.Context()) {
 			e.endDeletion()
 			return
 		}

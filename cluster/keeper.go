@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Verdict is a Keeper's decision about a queue that is about to delete itself.
@@ -57,7 +58,7 @@ func (d *deleter) deleteUnlessKept(e *engine) {
 		return err == nil && status.Consumers == 0 && e.desertions.Load() == turn
 	}
 	for verdict == VerdictWait {
-		if _, ok := d.tasks.PauseStaying(keeperPause); !ok || !deserted() {
+		if !tasks.Sleep(d.tasks.Staying(), keeperPause) || !deserted() {
 			return
 		}
 		verdict = judge(d.tasks.Staying())

@@ -178,7 +178,7 @@ func (a *Access) KeepWill(by mqttstore.Author, will mqttstore.Will, lost func())
 func (w *StoredWill) keep(ctx context.Context, will mqttstore.Will, lost func()) {
 	defer close(w.done)
 	b := w.broker
-	for pause := tasks.FirstPause; ctx.Err() == nil; pause = tasks.NextPause(pause) {
+	for backoff := new(tasks.Backoff); ctx.Err() == nil; {
 		if b.State().Knows(meta.FeatureWills) && b.reachesStore(w.vhost) { // what is not sent needs no revoking
 			w.tried, will.Run, will.Listed = true, b.cluster.Run(), b.State().Index()
 			pending, err := b.mqtt.KeepWill(w.vhost, w.by, will)
@@ -193,7 +193,7 @@ func (w *StoredWill) keep(ctx context.Context, will mqttstore.Will, lost func())
 				return
 			}
 		}
-		tasks.Sleep(ctx, pause)
+		backoff.Wait(ctx)
 	}
 }
 
@@ -258,7 +258,7 @@ func (s *wills) revokeLater(t *tasks.Tasks, revoke func(string, ...mqttstore.Aut
 		return
 	}
 	t.Spawn(func() {
-		for pause := tasks.FirstPause; tasks.Sleep(t.Staying(), pause); pause = tasks.NextPause(pause) {
+		for backoff := new(tasks.Backoff); backoff.Wait(t.Staying()); {
 			s.mu.Lock()
 			list := s.unrevoked[vhost]
 			s.mu.Unlock()

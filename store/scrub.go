@@ -23,7 +23,7 @@ const (
 // verifies them. It reports damage to the log and in Stats; an error means that the pass is
 // incomplete. It must have returned before Close is called.
 func (s *Store) Scrub(ctx context.Context) error {
-	pace := tasks.Pace(ctx.Done(), scrubRate, 0)
+	pace := tasks.Pace(ctx.Done(), scrubRate, tasks.PaceAhead)
 	spend := func(bytes int) error {
 		pace(bytes)
 		return ctx.Err()

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -57,7 +58,7 @@ type creation struct {
 	number   int   // of files of messages
 	before   map[uint64]*Queue
 	linked   map[string]bool // files shared with the base backup
-	pace     pace
+	pace     func(bytes int) bool
 	progress Progress
 }
 
@@ -86,7 +87,7 @@ func create(ctx context.Context, conn grpc.ClientConnInterface, f *files, o Crea
 	now := time.Now().UTC()
 	random := make([]byte, 4)
 	_, _ = rand.Read(random) // it never fails
-	c := &creation{client: adminv1.NewBackupServiceClient(conn), opts: o, files: f, linked: make(map[string]bool), pace: pace{rate: o.Rate},
+	c := &creation{client: adminv1.NewBackupServiceClient(conn), opts: o, files: f, linked: make(map[string]bool), pace: tasks.Pace(ctx.Done(), o.Rate, tasks.PaceAhead),
 		info: Info{Format: formatPlain, ID: now.Format("20060102T150405Z") + "-" + hex.EncodeToString(random), Created: now, VHost: o.VHost}}
 	err := c.settings(ctx, conn)
 	if err == nil {
@@ -239,9 +240,7 @@ func retry(ctx context.Context, warn func(string), do func() (int64, error)) err
 		if time.Since(since) > moveTime {
 			return err
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, time.Second) {
 			return context.Cause(ctx)
 		}
 	}
@@ -280,8 +279,8 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue) (*Queue, er
 		copied += int64(len(stored))
 		c.progress.Messages += messages
 		c.progress.Bytes += int64(len(stored))
-		if err := c.pace.wait(ctx, len(stored), copied/max(answers.size, 1<<20)); err != nil {
-			return nil, err
+		if !c.pace(len(stored) / int(max(copied/max(answers.size, 1<<20), 1))) {
+			return nil, context.Cause(ctx)
 		}
 		c.tell()
 	}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -34,7 +35,7 @@ type restoration struct {
 	backup   *Backup
 	conn     grpc.ClientConnInterface
 	opts     RestoreOptions
-	pace     pace
+	pace     func(bytes int) bool
 	progress Progress
 	people   []byte // definitions of the users, nil if they stay as they are
 }
@@ -44,7 +45,7 @@ type restoration struct {
 func (b *Backup) Restore(ctx context.Context, conn grpc.ClientConnInterface, o RestoreOptions) (Progress, error) {
 	o.VHost = cmp.Or(o.VHost, b.Info.VHost)
 	o.As = cmp.Or(o.As, o.VHost)
-	r := &restoration{backup: b, conn: conn, opts: o, pace: pace{rate: o.Rate}}
+	r := &restoration{backup: b, conn: conn, opts: o, pace: tasks.Pace(ctx.Done(), o.Rate, tasks.PaceAhead)}
 	if err := r.define(ctx); err != nil {
 		return r.progress, err
 	}
@@ -236,8 +237,8 @@ func (r *restoration) added(ctx context.Context, s *sending, messages uint64, by
 	if len(s.blocks) < restorePart {
 		return nil
 	}
-	if err := r.pace.wait(ctx, len(s.blocks), 1); err != nil {
-		return err
+	if !r.pace(len(s.blocks)) {
+		return context.Cause(ctx)
 	}
 	r.tell()
 	return s.flush()

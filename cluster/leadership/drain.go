@@ -118,19 +118,19 @@ func (l *Leaders) evacuate(ctx context.Context) error {
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-time.Until(deadline)/5))
 		defer cancel()
 	}
-	progress, wait := time.Now(), tasks.FirstPause
+	progress, backoff := time.Now(), tasks.Backoff{Last: time.Second}
 	for round := 0; ; round++ {
 		moved, left := l.evacuateOnce(ctx, round)
 		if moved > 0 {
-			progress, wait = time.Now(), tasks.FirstPause
+			progress = time.Now()
+			backoff.Reset()
 		}
 		if len(left) == 0 {
 			return nil
 		}
 		if l.hasSuccessor() && time.Since(progress) < drainPatience {
 			select {
-			case <-time.After(wait):
-				wait = min(2*wait, time.Second)
+			case <-time.After(backoff.Next()):
 				continue
 			case <-ctx.Done():
 			case <-l.tasks.Leaving():

@@ -347,7 +347,7 @@ var errClosing = errors.New("node is going down")
 // returns a metadata index that includes the change.
 func (l *Leaders) commitMove(was *meta.Queue, c meta.Command) (index uint64, err error) {
 	unknown := false
-	for wait := tasks.FirstPause; ; {
+	for backoff := new(tasks.Backoff); ; {
 		ctx, cancel := context.WithTimeout(l.tasks.Context(), l.opts.CommitTimeout)
 		r, err := l.cluster.Meta().Propose(ctx, c)
 		cancel()
@@ -373,8 +373,7 @@ func (l *Leaders) commitMove(was *meta.Queue, c meta.Command) (index uint64, err
 		}
 		unknown = true
 		l.log.Warn("whether a queue has moved is not known yet, asking again", "queue_id", was.ID, "error", err)
-		var ok bool
-		if wait, ok = l.tasks.PauseStaying(wait); !ok {
+		if !backoff.Wait(l.tasks.Staying()) {
 			return 0, errClosing
 		}
 	}

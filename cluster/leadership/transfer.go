@@ -195,7 +195,7 @@ func (t *transfer) giveUp() {
 func (t *transfer) forget() {
 	l := t.leaders
 	run := membership.RunOf(l.cluster.State(), t.to)
-	for wait, ok := tasks.FirstPause, true; ok && membership.RunOf(l.cluster.State(), t.to) == run; {
+	for backoff, ok := new(tasks.Backoff), true; ok && membership.RunOf(l.cluster.State(), t.to) == run; {
 		if conn, err := l.network.Conn(t.to); err == nil {
 			ctx, cancel := context.WithTimeout(l.tasks.Staying(), l.opts.CommitTimeout)
 			_, err = peerv1.NewMoveServiceClient(conn).Forget(ctx, &peerv1.ForgetRequest{Queue: t.queue.ID, Arrival: t.name})
@@ -204,6 +204,6 @@ func (t *transfer) forget() {
 				return
 			}
 		}
-		wait, ok = l.tasks.PauseStaying(wait)
+		ok = backoff.Wait(l.tasks.Staying())
 	}
 }

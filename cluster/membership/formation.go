@@ -61,7 +61,7 @@ func (f *formation) begin(ctx context.Context) (join []string, err error) {
 // it reaches all others, because one of them may just have decided to create it.
 func (f *formation) makeInitial(ctx context.Context, list []string) (join []string, err error) {
 	began, logged := time.Now(), time.Now()
-	for wait := tasks.FirstPause; ; wait = min(2*wait, maxJoinPause) {
+	for backoff := (tasks.Backoff{Last: maxJoinPause}); ; {
 		seen, self, first, missing := 0, false, false, []string(nil)
 		waited := time.Since(began) >= f.InitialWait
 		for i, address := range list {
@@ -90,7 +90,7 @@ func (f *formation) makeInitial(ctx context.Context, list []string) (join []stri
 			f.log.Warn("waiting for the first members of the cluster", "initial", list, "missing", missing,
 				"this_node", f.network.Advertised(), "is_listed", self)
 		}
-		if !tasks.Sleep(ctx, wait) {
+		if !backoff.Wait(ctx) {
 			return nil, fmt.Errorf("%w: %w; missing of cluster.initial: %v", ErrFormation, context.Cause(ctx), missing)
 		}
 	}

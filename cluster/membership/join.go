@@ -27,7 +27,8 @@ func (f *formation) join(ctx context.Context, addresses []string, self meta.Node
 	var last error
 	var reason string // the last one logged
 	logged := time.Now()
-	for wait := tasks.FirstPause; ; wait = min(2*wait, maxJoinPause) {
+	for backoff := (tasks.Backoff{Last: maxJoinPause}); ; {
+		wait := backoff.Next()
 		others := false
 		for _, address := range addresses {
 			id, err := f.joinVia(ctx, address, request)

@@ -54,7 +54,7 @@ func (c *Cluster) ProposeUntilDone(what string, change meta.Command) {
 	}
 	c.log.Warn("change of metadata failed, trying on", "change", what, "error", err)
 	c.tasks.Spawn(func() {
-		for wait, ok := c.tasks.Pause(tasks.FirstPause); ok; wait, ok = c.tasks.Pause(wait) {
+		for backoff := new(tasks.Backoff); backoff.Wait(c.tasks.Context()); {
 			if _, err := c.ProposeAs(c.tasks.Context(), "", change); err == nil {
 				return
 			}
@@ -83,7 +83,7 @@ func (c *Cluster) WaitApplied(ctx context.Context, index uint64) { c.nodes.waitA
 
 // proposeWithRetry calls propose until the outcome is known or ctx ends.
 func proposeWithRetry(ctx context.Context, log *slog.Logger, propose func() (meta.Result, error)) (meta.Result, error) {
-	for wait := tasks.FirstPause; ; wait = tasks.NextPause(wait) {
+	for backoff := new(tasks.Backoff); ; {
 		r, err := propose()
 		if !errors.Is(err, meta.ErrLeadershipLost) && !errors.Is(err, meta.ErrTimeout) {
 			return r, err
@@ -91,7 +91,7 @@ func proposeWithRetry(ctx context.Context, log *slog.Logger, propose func() (met
 		if ctx.Err() == nil {
 			log.Warn("whether the metadata was changed is not known, trying again", "error", err)
 		}
-		if !tasks.Sleep(ctx, wait) {
+		if !backoff.Wait(ctx) {
 			return r, err
 		}
 	}

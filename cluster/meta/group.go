@@ -19,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/internal/raftfork"
 	"github.com/brokerd/brokerd/internal/raftpulse"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Group is this node's member of the metadata group. All methods are safe for concurrent use.
@@ -365,7 +366,7 @@ func (g *Group) Shutdown(ctx context.Context) error {
 // directory as used once something is in it.
 func (g *Group) compact() {
 	defer close(g.compacted)
-	pause := snapshotPause
+	backoff := tasks.Backoff{First: snapshotPause, Last: maxSnapshotPause}
 	var again <-chan time.Time
 	scrub := g.scrubDue()
 	for {
@@ -392,12 +393,12 @@ func (g *Group) compact() {
 		again = nil
 		err := g.raft.Snapshot().Error()
 		if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
-			pause = snapshotPause
+			backoff.Reset()
 			continue
 		}
+		pause := backoff.Next()
 		g.opts.Logger.Warn("metadata snapshot failed, will be tried again", "err", err, "pause", pause)
 		again = time.After(pause)
-		pause = min(2*pause, maxSnapshotPause)
 	}
 }
 

@@ -170,7 +170,7 @@ func (g *Group) lead(t *leaderTerm) {
 // takeOver waits until this node has applied all entries of earlier leaders. It returns false if t
 // ends first.
 func (g *Group) takeOver(t *leaderTerm) bool {
-	for pause := minPause; ; pause = min(2*pause, maxPause) {
+	for backoff := (tasks.Backoff{First: minPause, Last: maxPause}); ; {
 		// A barrier succeeds only on a leader, so this node leads the term if that did not change
 		// meanwhile.
 		t.term = g.raft.CurrentTerm()
@@ -180,12 +180,12 @@ func (g *Group) takeOver(t *leaderTerm) bool {
 		}
 		if g.fsm.failure() != nil {
 			// This node stopped applying, so it must not lead if another one can.
-			pause = maxPause
+			backoff = tasks.Backoff{First: maxPause, Last: maxPause}
 			if err := g.handOver(t.ctx, ""); err != nil && t.ctx.Err() == nil {
 				g.opts.Logger.Warn("a node that cannot apply metadata leads the group", "err", err)
 			}
 		}
-		if !tasks.Sleep(t.ctx, pause) {
+		if !backoff.Wait(t.ctx) {
 			return false
 		}
 	}
@@ -194,12 +194,12 @@ func (g *Group) takeOver(t *leaderTerm) bool {
 // setUp initializes a new group before clients can propose anything. It returns false if t ends
 // first.
 func (g *Group) setUp(t *leaderTerm) bool {
-	for pause := minPause; ; pause = min(2*pause, time.Second) {
+	for backoff := (tasks.Backoff{First: minPause, Last: time.Second}); ; {
 		err := g.initialize()
 		if err == nil {
 			return true
 		}
-		if !tasks.Sleep(t.ctx, pause) {
+		if !backoff.Wait(t.ctx) {
 			return false
 		}
 		g.opts.Logger.Warn("metadata group is not set up yet", "err", err)

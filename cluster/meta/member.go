@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
@@ -80,13 +81,13 @@ func (g *Group) Leave(ctx context.Context, id string) error { return g.member(ct
 
 func (g *Group) member(ctx context.Context, id string, remove bool) error {
 	m := &metav1.ForwardRequest{Kind: &metav1.ForwardRequest_Member{Member: &metav1.ForwardMember{Id: id, Remove: remove}}}
-	for pause := minPause; ; pause = min(2*pause, maxPause) {
+	for backoff := (tasks.Backoff{First: minPause, Last: maxPause}); ; {
 		changed := g.leaders.current().changed
 		_, retry, err := g.askLeader(ctx, m)
 		if err == nil || remove && id == g.opts.NodeID && g.askAll(ctx, m) {
 			return nil
 		}
-		if err := g.retryAfter(ctx, changed, pause, retry, err); err != nil {
+		if err := g.retryAfter(ctx, changed, backoff.Next(), retry, err); err != nil {
 			return err
 		}
 	}

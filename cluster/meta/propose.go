@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/internal/tasks"
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
@@ -91,7 +92,7 @@ func (g *Group) ProposeAs(ctx context.Context, actor string, c Command) (Result,
 	if len(data) > MaxCommandLen {
 		return Result{}, fmt.Errorf("%w: %d bytes", ErrTooLarge, len(data))
 	}
-	for pause := minPause; ; pause = min(2*pause, maxPause) {
+	for backoff := (tasks.Backoff{First: minPause, Last: maxPause}); ; {
 		changed := g.leaders.current().changed
 		p := &proposal{ctx: ctx, data: data, version: version, done: make(chan outcome, 1)}
 		if err := g.enqueue(p); err != nil {
@@ -99,7 +100,7 @@ func (g *Group) ProposeAs(ctx context.Context, actor string, c Command) (Result,
 		}
 		o := g.wait(p)
 		if o.retry {
-			if err := g.pause(ctx, changed, pause, o.err); err != nil {
+			if err := g.pause(ctx, changed, backoff.Next(), o.err); err != nil {
 				return Result{}, err
 			}
 			continue

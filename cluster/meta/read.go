@@ -88,7 +88,7 @@ func (rs *reads) run(g *Group) {
 // Errors: ErrTimeout (with ErrNoLeader if there was no leader), ErrNotLeader without
 // Options.Forward, ErrIncompatible, ErrShutdown.
 func (g *Group) ReadIndex(ctx context.Context) error {
-	for pause := minPause; ; pause = min(2*pause, maxPause) {
+	for backoff := (tasks.Backoff{First: minPause, Last: maxPause}); ; {
 		changed := g.leaders.current().changed
 		select {
 		case <-g.stop:
@@ -108,7 +108,7 @@ func (g *Group) ReadIndex(ctx context.Context) error {
 		if r.err == nil {
 			return g.await(ctx, r.index, r.term)
 		}
-		if err := g.retryAfter(ctx, changed, pause, r.retry, r.err); err != nil {
+		if err := g.retryAfter(ctx, changed, backoff.Next(), r.retry, r.err); err != nil {
 			return err
 		}
 	}

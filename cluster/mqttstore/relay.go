@@ -183,7 +183,7 @@ func (e *Engine) deliver(target uint64, round []parcel, patience *int) (done int
 		return len(round)
 	}
 	reached := round[0].first
-	for pause, tries := tasks.FirstPause, 0; !e.opts.Deleted(target); pause = min(2*pause, time.Second) {
+	for backoff, tries := (tasks.Backoff{Last: time.Second}), 0; !e.opts.Deleted(target); {
 		if to := e.opts.Target(target); to != nil {
 			o := e.send(to, round)
 			if o.unstored && !o.lost {
@@ -203,13 +203,14 @@ func (e *Engine) deliver(target uint64, round []parcel, patience *int) (done int
 				round = round[:1]
 			}
 			if o.open > reached {
-				reached, pause = o.open, tasks.FirstPause
+				reached = o.open
+				backoff.Reset()
 			}
 		}
 		e.mu.Lock()
 		e.relay.lines[target].stuck = true
 		e.mu.Unlock()
-		if !tasks.Sleep(e.ctx, pause) {
+		if !backoff.Wait(e.ctx) {
 			return 0
 		}
 	}

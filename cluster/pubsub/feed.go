@@ -96,13 +96,13 @@ func (h *Hub) greet(node string, cancel <-chan struct{}) {
 // run keeps the feed connected until the hub closes or the node leaves the cluster.
 func (f *feed) run() {
 	h := f.hub
-	for pause := tasks.FirstPause; ; pause = min(2*pause, time.Second) {
+	for backoff := (tasks.Backoff{Last: time.Second}); ; {
 		err := f.serve()
 		h.opts.Logger.Debug("no feed for MQTT clients", "node", f.node, "error", err)
 		h.mu.Lock()
 		// After a broken connection, changes wait for one attempt to replace it.
 		if f.down = f.link == nil || h.opts.Silent(f.node); f.link != nil {
-			pause = tasks.FirstPause
+			backoff.Reset()
 		}
 		f.link, f.next = nil, nil
 		clear(f.evicting)
@@ -116,7 +116,7 @@ func (f *feed) run() {
 			return
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(backoff.Next()):
 		case <-f.retry:
 		case <-h.life.Done():
 		}

@@ -59,17 +59,9 @@ func (e *sharedError) get() error {
 // Pace returns a function that slows a background reader down to scrubRate. The reader calls it
 // with the number of bytes that it has read, and stops if it returns false.
 func Pace(stop <-chan struct{}) func(bytes int) bool {
-	const minRead = 512
-	return tasks.Pace(stop, scrubRate, minRead)
-}
-
-func sleep(d time.Duration, stop <-chan struct{}) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-stop:
-		return false
-	}
+	const minRead = 512 // for the fixed cost of a read
+	pace := tasks.Pace(stop, scrubRate, tasks.PaceAhead)
+	return func(bytes int) bool { return pace(max(bytes, minRead)) }
 }
 
 // scrub reads all live blocks after the start if due, every ScrubInterval, and on request.
@@ -77,7 +69,7 @@ func (g *Group) scrub(due bool) {
 	s, urgent := &g.scrubber, false
 	// Until the log is replayed, the state refers to blocks that the store has already deleted.
 	for last := g.raft.LastIndex(); g.Applied() < min(last, g.raft.LastIndex()); {
-		if !sleep(repairEvery, g.stop) {
+		if !tasks.SleepUnless(g.stop, repairEvery) {
 			return
 		}
 	}
@@ -154,10 +146,10 @@ func (g *Group) noteDamage(why error) {
 // verified its own copy: otherwise this member may hold the only intact copy of another block.
 func (g *Group) repair() {
 	if g.opts.Streams { // only the snapshot file is damaged, and compact replaces it
-		sleep(compactEvery, g.stop)
+		tasks.SleepUnless(g.stop, compactEvery)
 		return
 	}
-	for began := time.Now(); time.Since(began) < verifiedFor && sleep(repairEvery, g.stop); {
+	for began := time.Now(); time.Since(began) < verifiedFor && tasks.SleepUnless(g.stop, repairEvery); {
 		leader := g.Leader()
 		for _, m := range g.Members() {
 			switch {

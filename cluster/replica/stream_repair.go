@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftfence"
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store/segment"
 )
 
@@ -161,7 +162,7 @@ func (s *streamStore) repair() {
 			if (filled || left != saved || left == 0) && s.saveGaps() == nil {
 				saved = left
 			}
-			if !filled && s.lack.Load() != nil && !sleep(s.g.opts.Timeout/4, s.g.stop) {
+			if !filled && s.lack.Load() != nil && !tasks.SleepUnless(s.g.stop, s.g.opts.Timeout/4) {
 				return
 			}
 		}
@@ -221,7 +222,7 @@ func (s *streamStore) fillSome() (bool, error) {
 				}
 				rest.From, filled = f.To, filled+f.Bytes()
 				// The pause leaves a third of the time to other users of the line and the disks.
-				sleep(min(time.Since(began)/2, repairEvery), s.g.stop)
+				tasks.SleepUnless(s.g.stop, min(time.Since(began)/2, repairEvery))
 			}
 		}
 	}

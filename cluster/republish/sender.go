@@ -90,12 +90,7 @@ func (s *Sender) WhenReachable(id uint64, again func()) {
 // comes after pause; the interval then doubles up to a second.
 func (s *Sender) poll(pause time.Duration, done func() bool) {
 	s.opts.Spawn(func() {
-		for ; ; pause = min(2*pause, time.Second) {
-			select {
-			case <-time.After(pause):
-			case <-s.opts.Leaving:
-				return
-			}
+		for backoff := (tasks.Backoff{First: pause, Last: time.Second}); tasks.SleepUnless(s.opts.Leaving, backoff.Next()); {
 			if done() {
 				return
 			}
@@ -183,10 +178,10 @@ func (s *Sender) Send(o *Outgoing, l *queue.DeadLetterBatch) {
 // calls whole.Done. If the broker closes first, the messages stay with their source for the next
 // start.
 func (s *Sender) SendAway(to queue.Handle, b block.Block, whole *queue.Batch) {
-	s.sendAway(to, b, whole, tasks.FirstPause)
+	s.sendAway(to, b, whole, tasks.Backoff{})
 }
 
-func (s *Sender) sendAway(to queue.Handle, b block.Block, whole *queue.Batch, wait time.Duration) {
+func (s *Sender) sendAway(to queue.Handle, b block.Block, whole *queue.Batch, backoff tasks.Backoff) {
 	batch := &queue.Batch{First: 1, Last: uint64(b.Count)}
 	batch.Complete = func(batch *queue.Batch) {
 		if !batch.Lost() {
@@ -197,10 +192,8 @@ func (s *Sender) sendAway(to queue.Handle, b block.Block, whole *queue.Batch, wa
 			return
 		}
 		s.opts.Spawn(func() {
-			select {
-			case <-time.After(wait):
-				s.sendAway(to, b, whole, tasks.NextPause(wait))
-			case <-s.opts.Leaving:
+			if later := backoff; tasks.SleepUnless(s.opts.Leaving, later.Next()) {
+				s.sendAway(to, b, whole, later)
 			}
 		})
 	}

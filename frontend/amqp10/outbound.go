@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire10"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/invariant"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // outbound is a link on which the server sends. It implements frontend.Gate.
@@ -201,7 +202,7 @@ const minPause, maxPause = time.Millisecond, 250 * time.Millisecond
 // left. It ends with the credit or the link.
 func (o *outbound) pump(nudge <-chan struct{}) {
 	c := o.s.conn
-	for pause := minPause; !c.Interrupted(); pause = min(2*pause, maxPause) {
+	for backoff := (tasks.Backoff{First: minPause, Last: maxPause}); !c.Interrupted(); {
 		c.Out.Lock()
 		flows, active := o.flows, o.pumps()
 		if !active {
@@ -221,8 +222,8 @@ func (o *outbound) pump(nudge <-chan struct{}) {
 		c.Out.UnlockAndWrite()
 		select {
 		case <-nudge:
-			pause = minPause
-		case <-time.After(pause):
+			backoff.Reset()
+		case <-time.After(backoff.Next()):
 		case <-c.Ending():
 		}
 	}

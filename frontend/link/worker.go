@@ -79,22 +79,23 @@ func (w *worker) stop(cause error) {
 
 func (w *worker) run(ctx context.Context, b *cluster.Broker) {
 	first := cmp.Or(w.job.RetryDelay, time.Second)
-	for delay := first; ; delay = min(2*delay, max(first, maxRetryDelay)) {
+	for backoff := (tasks.Backoff{First: first, Last: max(first, maxRetryDelay)}); ; {
 		begin := time.Now()
 		err := contain.Call(contain.Link, func() error { return w.job.attempt(ctx, b, &w.reporter) })
 		switch s := w.reporter.Status(); {
 		case ctx.Err() != nil:
 			return
 		case errors.Is(err, ErrAgain):
-			delay = first / 2 // the loop doubles it
+			backoff.Reset()
 			continue
 		case err == nil || first < 0:
 			w.reporter.ended(Terminated, err)
 			return
 		case s.LastMessage.After(begin) || time.Since(begin) > maxRetryDelay:
-			delay = first
+			backoff.Reset()
 		}
 		w.reporter.ended(Failed, err)
+		delay := backoff.Next()
 		// The jitter spreads out the jobs that have lost the same broker. The rounding lets them share
 		// a wake-up, which costs more than a failed attempt.
 		next := time.Now().Add(delay + rand.N(delay/4+1) + retryGrain).Truncate(retryGrain)

@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -122,7 +123,7 @@ func (k *kept) open(old *cluster.MQTTSession) (present bool, _ error) {
 			break
 		} else if !hasCode(err, wire.AccessRefused) {
 			return false, err
-		} else if time.Since(began) > attachTime || !k.sleep(retryPause) {
+		} else if time.Since(began) > attachTime || !tasks.SleepUnless(k.conn.Ending(), retryPause) {
 			return false, wiremqtt.Errorf(wiremqtt.ServerBusy, "another consumer holds queue '%s' or messages of it", k.name)
 		}
 	}
@@ -136,16 +137,6 @@ func (k *kept) open(old *cluster.MQTTSession) (present bool, _ error) {
 		return false, nil
 	}
 	return true, k.resume(old)
-}
-
-// sleep returns false if the connection ends first.
-func (f *feed) sleep(d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-f.conn.Ending():
-		return false
-	}
 }
 
 // resume restores the subscriptions. Those of an imported queue for QoS 0 move to the main queue.

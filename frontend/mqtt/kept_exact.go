@@ -16,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // QoS 2 in a persistent session. Each packet to the client follows a commit, so that a connection
@@ -321,7 +322,7 @@ func (k *kept) save() error {
 		if err == nil {
 			break
 		}
-		if !errors.Is(err, mqttstore.ErrBusy) || time.Since(began) > attachTime || !k.sleep(retryPause) {
+		if !errors.Is(err, mqttstore.ErrBusy) || time.Since(began) > attachTime || !tasks.SleepUnless(k.conn.Ending(), retryPause) {
 			return storeError(err)
 		}
 	}

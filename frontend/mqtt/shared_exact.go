@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // QoS 2 in a shared subscription (MQTT 5, 4.8.2). A member takes each message in the store first, so
@@ -76,7 +77,7 @@ func (f *feed) ask(t mqttstore.Take) (mqttstore.Taken, error) {
 		if !errors.Is(err, mqttstore.ErrBusy) || time.Since(began) > attachTime {
 			return taken, storeError(err)
 		}
-		if !f.sleep(retryPause) {
+		if !tasks.SleepUnless(f.conn.Ending(), retryPause) {
 			return taken, frontend.ErrEnding
 		}
 	}

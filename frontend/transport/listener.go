@@ -12,6 +12,7 @@ import (
 
 	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/socket"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Listeners is the set of a node's listening sockets. Set the exported fields before first use.
@@ -203,21 +204,21 @@ func (s *Listeners) Addrs(name string, secure bool) []net.Addr {
 const maxAcceptPause = time.Second
 
 func (s *Listeners) accept(l listener) {
-	pause := time.Duration(0)
+	backoff := tasks.Backoff{First: 5 * time.Millisecond, Last: maxAcceptPause}
 	for {
 		nc, err := l.Accept()
 		switch {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil:
-			pause = min(max(2*pause, 5*time.Millisecond), maxAcceptPause)
+			pause := backoff.Next()
 			s.Log.Error("cannot accept a connection", "address", l.Addr().String(), "cause", err, "pause", pause)
 			if !s.sleep(pause) {
 				return
 			}
 			continue
 		}
-		pause = 0
+		backoff.Reset()
 		if err := s.TCP.tune(nc, l.Addr().String()); err != nil {
 			s.Log.Debug("socket gone before it was served", "peer", nc.RemoteAddr().String(), "cause", err)
 			_ = nc.Close()

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/hashicorp/raft"
 )
 
@@ -183,9 +184,7 @@ func (f *Fence) Run(r *raft.Raft, stop <-chan struct{}) {
 			f.opts.Logger.Error("the repair of a member cannot go on, restart the node", "error", err)
 			return
 		}
-		select {
-		case <-time.After(pollEvery):
-		case <-stop:
+		if !tasks.SleepUnless(stop, pollEvery) {
 			return
 		}
 	}

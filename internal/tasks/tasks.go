@@ -6,12 +6,6 @@ import (
 	"time"
 )
 
-// Bounds of the exponential backoff between retries.
-const (
-	FirstPause = 50 * time.Millisecond
-	LastPause  = 5 * time.Second
-)
-
 // Tasks are the goroutines of a node.
 type Tasks struct {
 	// ctx ends when the node has closed; it bounds everything that runs in the background.
@@ -56,34 +50,18 @@ func (t *Tasks) Spawn(task func()) bool {
 	return true
 }
 
-// Pause waits before the next attempt and returns the pause after that; ok is false when the node
-// has closed.
-func (t *Tasks) Pause(d time.Duration) (next time.Duration, ok bool) { return pause(t.ctx, d) }
-
-// PauseStaying is like Pause, but ok is false as soon as shutdown begins.
-func (t *Tasks) PauseStaying(d time.Duration) (next time.Duration, ok bool) {
-	return pause(t.staying, d)
-}
-
-func pause(ctx context.Context, d time.Duration) (next time.Duration, ok bool) {
-	if !Sleep(ctx, d) {
-		return 0, false
-	}
-	return NextPause(d), true
-}
-
 // Sleep waits for d. It returns false if ctx ends first.
-func Sleep(ctx context.Context, d time.Duration) bool {
+func Sleep(ctx context.Context, d time.Duration) bool { return SleepUnless(ctx.Done(), d) }
+
+// SleepUnless waits for d. It returns false if stop is closed first.
+func SleepUnless(stop <-chan struct{}, d time.Duration) bool {
 	select {
 	case <-time.After(d):
 		return true
-	case <-ctx.Done():
+	case <-stop:
 		return false
 	}
 }
-
-// NextPause returns the pause that follows d.
-func NextPause(d time.Duration) time.Duration { return min(2*d, LastPause) }
 
 // Cancel ends both contexts. It does not wait.
 func (t *Tasks) Cancel() {

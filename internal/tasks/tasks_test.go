@@ -30,7 +30,7 @@ func TestClose(t *testing.T) {
 			if tasks.Spawn(func() { t.Error("a task began after Refuse") }) {
 				t.Error("a task was taken after Refuse")
 			}
-			if _, ok := tasks.PauseStaying(LastPause); ok {
+			if Sleep(tasks.Staying(), LastPause) {
 				t.Error("a pause of a node that begins to close")
 			}
 			ctx, cancel := context.WithCancel(t.Context())
@@ -43,7 +43,7 @@ func TestClose(t *testing.T) {
 			if calm := tasks.Close(ctx, tasks.Cancel); calm != patient || !ended {
 				t.Errorf("calm is %v, want %v; the task has ended: %v", calm, patient, ended)
 			}
-			if _, ok := tasks.Pause(LastPause); ok {
+			if Sleep(tasks.Context(), LastPause) {
 				t.Error("a pause after the end")
 			}
 		})

@@ -5,6 +5,8 @@ import (
 	nethttp "net/http"
 	"sync"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Limits on the requests of one user, which leave room for other users.
@@ -59,9 +61,7 @@ func (s *shares) enter(ctx context.Context, user string) (done, leave func(), er
 	s.mu.Unlock()
 	leave = func() { s.leave(u) }
 	if wait > 0 {
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, wait) {
 			leave()
 			return nil, nil, ctx.Err()
 		}

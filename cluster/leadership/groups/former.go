@@ -17,9 +17,8 @@ func (g *Groups) openFormer() {
 	if _, err := os.Stat(g.opts.Dir); err != nil {
 		return // this node has never been a member of a group
 	}
-	for wait := tasks.FirstPause; g.opts.Cluster.Meta().ReadIndex(g.opts.Tasks.Staying()) != nil || !g.findFormer(); {
-		var ok bool
-		if wait, ok = g.opts.Tasks.PauseStaying(wait); !ok {
+	for backoff := new(tasks.Backoff); g.opts.Cluster.Meta().ReadIndex(g.opts.Tasks.Staying()) != nil || !g.findFormer(); {
+		if !backoff.Wait(g.opts.Tasks.Staying()) {
 			return
 		}
 	}

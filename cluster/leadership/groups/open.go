@@ -44,7 +44,7 @@ func (g *Groups) Follow(s *meta.State) {
 
 // open starts this node's member of a group, retrying with backoff.
 func (g *Groups) open(p *group, def *meta.ReplicaGroup) {
-	for wait := tasks.FirstPause; ; {
+	for backoff := new(tasks.Backoff); ; {
 		member, err := g.start(p, def)
 		if err == nil {
 			g.trouble.Store(nil)
@@ -66,8 +66,7 @@ func (g *Groups) open(p *group, def *meta.ReplicaGroup) {
 		}
 		why := fmt.Errorf("the log of quorum queues cannot be opened: %w", err)
 		g.trouble.Store(&why)
-		var ok bool
-		if wait, ok = g.opts.Tasks.PauseStaying(wait); !ok {
+		if !backoff.Wait(g.opts.Tasks.Staying()) {
 			return
 		}
 	}

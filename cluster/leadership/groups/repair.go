@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/internal/raftfork"
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/segment"
 )
@@ -103,7 +104,7 @@ const reopenPause = time.Second
 
 // reopen restarts a member whose segments could not be synced, which writes them again.
 func (g *Groups) reopen(p *group, member *replica.Group) {
-	if _, ok := g.opts.Tasks.PauseStaying(reopenPause); !ok {
+	if !tasks.Sleep(g.opts.Tasks.Staying(), reopenPause) {
 		return
 	}
 	def := g.opts.Cluster.State().ReplicaGroup(p.id)

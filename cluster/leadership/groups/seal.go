@@ -88,7 +88,7 @@ func (t *ledGroup) has(id uint64) bool {
 // which. It returns false if the epoch ends first.
 func (t *ledGroup) decide(c meta.Command) bool {
 	g := t.groups
-	for wait := tasks.FirstPause; ; wait = tasks.NextPause(wait) {
+	for backoff := new(tasks.Backoff); ; {
 		ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), g.opts.CallTimeout)
 		_, err := g.opts.Cluster.Meta().Propose(ctx, c)
 		if name := new(meta.NameError); errors.As(err, &name) {
@@ -98,7 +98,7 @@ func (t *ledGroup) decide(c meta.Command) bool {
 		if err == nil {
 			return true
 		}
-		if !t.pause(wait) {
+		if !t.pause(backoff.Next()) {
 			return false
 		}
 	}

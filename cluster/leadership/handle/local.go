@@ -6,6 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // This file is the fast path for a classic queue that this node leads. Publications go to the
@@ -49,8 +50,8 @@ func (q *Queue) Yield() {
 
 // AwaitIdle waits, after Yield, until the requests in flight have reached the local engine.
 func (q *Queue) AwaitIdle() {
-	for pause := 10 * time.Microsecond; q.localCalls.Load() > 0; pause = min(2*pause, time.Millisecond) {
-		time.Sleep(pause)
+	for backoff := (tasks.Backoff{First: 10 * time.Microsecond, Last: time.Millisecond}); q.localCalls.Load() > 0; {
+		time.Sleep(backoff.Next())
 	}
 }
 

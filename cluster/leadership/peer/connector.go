@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -38,7 +39,7 @@ func (k *connector) start() {
 // run connects, and reconnects with backoff, until ctx ends.
 func (k *connector) run(ctx context.Context) {
 	defer close(k.done)
-	delay := firstDelay
+	backoff := tasks.Backoff{First: firstDelay, Last: lastDelay}
 	down := false
 	for ctx.Err() == nil {
 		s, err := open(ctx, k)
@@ -47,14 +48,11 @@ func (k *connector) run(ctx context.Context) {
 				k.links.opts.Logger.Debug("no link to node", "node", k.node, "error", err)
 				down = true
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(jitter(delay)):
-			}
-			delay = min(2*delay, lastDelay)
+			tasks.Sleep(ctx, jitter(backoff.Next()))
 			continue
 		}
-		delay, down = firstDelay, false
+		backoff.Reset()
+		down = false
 		k.links.opts.Logger.Debug("link is up", "node", k.node)
 		k.current.Store(s)
 		k.reportState(true)

@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire10"
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // consumeAhead is how many basic.consume are sent before the first is answered.
@@ -354,10 +355,7 @@ func (b *consuming) work() error {
 	if err := b.flush(); err != nil {
 		return err
 	}
-	select {
-	case <-time.After(b.run.o.ConsumerDelay):
-	case <-b.stop:
-	}
+	tasks.SleepUnless(b.stop, b.run.o.ConsumerDelay)
 	return nil
 }
 
