@@ -5,7 +5,12 @@ import { exact, rate } from '../format'
 import { usePoll } from '../poll'
 import { to } from '../route'
 import { Arguments, Card, Dialog, Field, Name, readJSON, Select, TextArea, tell, useFields, Wait } from '../ui'
-import type { Access } from './queue'
+
+export interface Access {
+  configure: boolean
+  write: boolean
+  read: boolean
+}
 
 export interface Binding {
   source: string

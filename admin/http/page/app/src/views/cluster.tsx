@@ -4,28 +4,7 @@ import { count } from '../format'
 import { usePoll } from '../poll'
 import { useSession } from '../session'
 import { Badge, Card, Dialog, Name, Notice, tell, Wait } from '../ui'
-import { NodeLink, role } from './node'
-
-export interface Member {
-  name: string
-  state: string
-  asked: boolean
-  voter: boolean
-  leader: boolean
-  release: string
-  queues: number
-  address: string
-  amqp_addresses: string[] | null
-  /** Why it serves no clients although its process runs; empty if it is fit. */
-  unfit: string
-}
-
-export interface Cluster {
-  name: string
-  has_leader: boolean
-  nodes: Member[]
-  alarms: { node: string; resource: string; text: string }[]
-}
+import { type Cluster, type Member, NodeLink, role } from './node'
 
 const kinds: Record<string, 'good' | 'warn' | 'bad'> = { running: 'good', draining: 'warn', unreachable: 'bad', stopped: 'bad', joining: 'warn' }
 

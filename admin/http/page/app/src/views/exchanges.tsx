@@ -7,9 +7,9 @@ import { usePoll } from '../poll'
 import { go, to } from '../route'
 import { useSession } from '../session'
 import { Arguments, Badge, Card, Check, Dialog, explain, Features, Field, Name, Notice, readJSON, Select, TextArea, Tile, tell, useFields, Wait } from '../ui'
-import { Bind, Bindings } from './bindings'
+import { type Access, Bind, Bindings } from './bindings'
 import { Publish } from './messages'
-import { type Access, type Setting, Settings } from './queue'
+import { type Setting, Settings } from './queue'
 
 interface Exchange {
   name: string

@@ -4,7 +4,18 @@ import { count, duration, plural } from '../format'
 import { usePoll } from '../poll'
 import { to } from '../route'
 import { Card, Name, Notice, Table, Wait } from '../ui'
-import type { Consumer } from './queue'
+
+export interface Consumer {
+  consumer_tag: string
+  prefetch_count: number
+  ack_lease?: number
+  expired_leases?: number
+  ack_required: boolean
+  activity_status: string
+  /** of the connection */
+  user_provided_name?: string
+  channel_details: { connection_name: string; name: string; user: string }
+}
 
 interface Group {
   key: string

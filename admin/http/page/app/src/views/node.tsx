@@ -5,7 +5,27 @@ import { usePoll } from '../poll'
 import { to } from '../route'
 import { useSession } from '../session'
 import { Badge, Bar, Card, Name, Notice, Table, Tile, Wait } from '../ui'
-import type { Cluster, Member } from './cluster'
+
+export interface Member {
+  name: string
+  state: string
+  asked: boolean
+  voter: boolean
+  leader: boolean
+  release: string
+  queues: number
+  address: string
+  amqp_addresses: string[] | null
+  /** Why it serves no clients although its process runs; empty if it is fit. */
+  unfit: string
+}
+
+export interface Cluster {
+  name: string
+  has_leader: boolean
+  nodes: Member[]
+  alarms: { node: string; resource: string; text: string }[]
+}
 
 /** Node has figures only while it is running. */
 interface Node {

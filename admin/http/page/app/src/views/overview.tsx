@@ -5,8 +5,8 @@ import { to } from '../route'
 import { useSession } from '../session'
 import { Card, explain, Name, Notice, Table, Tile, Wait } from '../ui'
 import { type Served, Growth, whyText } from '../why'
-import { type Cluster, NoLeader, Unfit } from './cluster'
-import { NodeLink, Nodes } from './node'
+import { NoLeader, Unfit } from './cluster'
+import { type Cluster, NodeLink, Nodes } from './node'
 
 interface Overview {
   object_totals: Record<string, number>

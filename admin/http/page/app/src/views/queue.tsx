@@ -7,27 +7,14 @@ import { go, to } from '../route'
 import { useSession } from '../session'
 import { Arguments, Badge, Card, Dialog, Features, Field, Name, Notice, Select, Table, Tile, tell, useFields, Wait } from '../ui'
 import { type Flow, Growth, remedyText, severity, whyText } from '../why'
-import { Bind, Bindings } from './bindings'
-import type { Cluster } from './cluster'
-import { Groups } from './groups'
+import { type Access, Bind, Bindings } from './bindings'
+import { type Consumer, Groups } from './groups'
 import { MoveMessages } from './links'
 import { Messages, Publish } from './messages'
-import { NodeLink } from './node'
+import { type Cluster, NodeLink } from './node'
 import { capacity, flow, type Queue } from './queues'
 import { Redrive } from './redrive'
 import { Positions, type StreamDetails, StreamTiles, Trim } from './streams'
-
-export interface Consumer {
-  consumer_tag: string
-  prefetch_count: number
-  ack_lease?: number
-  expired_leases?: number
-  ack_required: boolean
-  activity_status: string
-  /** of the connection */
-  user_provided_name?: string
-  channel_details: { connection_name: string; name: string; user: string }
-}
 
 export interface Setting {
   key: string
@@ -35,12 +22,6 @@ export interface Setting {
   origin: string
   policy: string
   ignored: string
-}
-
-export interface Access {
-  configure: boolean
-  write: boolean
-  read: boolean
 }
 
 type Summary = Flow & {
