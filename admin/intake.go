@@ -167,6 +167,8 @@ func (c *intakeCall) release(n int64) {
 	}
 }
 
+func (in *intake) Describe() string { return "gRPC requests from " + in.raw.RemoteAddr().String() }
+
 func (in *intake) Owner() string { return "" }
 func (in *intake) Evict()        { _ = in.raw.Close() } // gRPC then calls Close
 

@@ -15,6 +15,10 @@ func (s *Server) Budget() *budget.Budget { return s.opts.Budget }
 // debtor is the budget.Client of an open connection.
 type debtor struct{ *Conn }
 
+func (d debtor) Describe() string {
+	return "connection '" + d.title() + "' of user '" + d.user.Name + "'"
+}
+
 func (d debtor) Owner() string { return d.user.Key() }
 
 func (d debtor) Excused() bool {

@@ -52,6 +52,8 @@ func (s *stranger) AfterRead(n int) {
 	s.account.Arrived(n)
 }
 
+func (s *stranger) Describe() string { return "a connection before its login" }
+
 func (s *stranger) Owner() string { return "" }
 func (s *stranger) Excused() bool { return s.reading.Load() == 0 }
 func (s *stranger) Evict()        { s.c.abort() }

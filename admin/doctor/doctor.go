@@ -119,6 +119,7 @@ var checks = []struct {
 	{"quotas", true, (*diagnosis).quotas},
 	{"held_publishers", false, (*diagnosis).heldPublishers},
 	{"memory", false, (*diagnosis).memory},
+	{"memory_budget", false, (*diagnosis).memoryBudget},
 	{"fitness", false, (*diagnosis).fitness},
 	{"disk", false, (*diagnosis).disk},
 	{"store", false, (*diagnosis).store},

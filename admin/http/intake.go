@@ -26,7 +26,7 @@ const (
 func Metered(b *budget.Budget, maxBody int64, h nethttp.Handler) nethttp.Handler {
 	return nethttp.HandlerFunc(func(w nethttp.ResponseWriter, r *nethttp.Request) {
 		if r.ContentLength < 0 || r.ContentLength > bodyStep {
-			body := &meteredBody{ReadCloser: r.Body, ctx: r.Context(), w: w, length: min(r.ContentLength, maxBody)}
+			body := &meteredBody{ReadCloser: r.Body, ctx: r.Context(), w: w, from: r.RemoteAddr, length: min(r.ContentLength, maxBody)}
 			body.account = b.Open(body)
 			defer body.account.Close()
 			r = r.WithContext(r.Context()) // the server still needs the original body
@@ -41,6 +41,7 @@ type meteredBody struct {
 	io.ReadCloser
 	ctx     context.Context
 	w       nethttp.ResponseWriter
+	from    string
 	account *budget.Account
 
 	length, reserved, read int64 // bytes of the body
@@ -79,6 +80,8 @@ func (b *meteredBody) setReading(reading bool) (evicted bool) {
 	b.reading = reading
 	return b.evicted
 }
+
+func (b *meteredBody) Describe() string { return "an HTTP request from " + b.from }
 
 func (b *meteredBody) Owner() string { return "" }
 

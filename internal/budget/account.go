@@ -9,6 +9,8 @@ import (
 type Client interface {
 	// Owner names the user. After an eviction, that user's accounts go to the end of the line.
 	Owner() string
+	// Describe names the client for an operator.
+	Describe() string
 	// Excused reports whether the node, and not the client, is the reason that nothing arrives.
 	Excused() bool
 	// Evict ends the connection or request, which then closes the account.

@@ -18,6 +18,8 @@ type client struct {
 	gone    atomic.Bool
 }
 
+func (c *client) Describe() string { return c.owner }
+
 func (c *client) Owner() string { return c.owner }
 func (c *client) Excused() bool { return c.excused }
 func (c *client) Evict()        { c.gone.Store(true); c.Close() }

@@ -607,6 +607,7 @@ test('a killed node and its queues are shown as down', async t => {
   await card(page, 'Nodes').getByRole('link', { name: 'west' }).click()
   await card(page, 'Details').getByText(WEST, { exact: true }).waitFor()
   await card(page, 'Listening ports').getByText('clustering').waitFor()
+  await card(page, 'Memory budget for input').locator('dd', { hasText: /^\d.*B$/ }).nth(3).waitFor()
   await look(page, 'node')
   process.kill(Number(WEST), 'SIGKILL')
   await page.getByRole('alert').getByText('This node is not running').waitFor()

@@ -1,8 +1,10 @@
 package protocolsuite
 
 import (
+	"regexp"
 	"time"
 
+	"github.com/brokerd/brokerd/admin/doctor"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/budget"
@@ -48,6 +50,18 @@ func (n *Node) withinBudget(most uint64, uses ...budget.Use) {
 
 func (n *Node) awaitEmptyBudget() {
 	testwait.Until(n.t, "all memory is given back", func() bool { return n.Server.Budget().Stats().Total == 0 })
+	n.diagnosesBudget(`^$`)
+}
+
+// diagnosesBudget waits until the doctor's evidence about the budget matches an expression.
+func (n *Node) diagnosesBudget(want string) {
+	testwait.Until(n.t, "the doctor says "+want, func() bool {
+		evidence := ""
+		for _, f := range doctor.Examine(&doctor.Node{Broker: n.Broker, AMQP: n.Server}, []string{"memory_budget"}, true) {
+			evidence += f.GetEvidence()
+		}
+		return regexp.MustCompile(want).MatchString(evidence)
+	})
 }
 
 // largeMessages checks that clients wait for memory without delaying small messages, and that all
@@ -58,6 +72,7 @@ func largeMessages(n *Node, d Driver, queue string) {
 	halves := start(crowdSize, b[:len(b)/2])
 	testwait.Until(n.t, "most clients wait", func() bool { return n.Server.Budget().Stats().Waiting >= crowdSize-4 })
 	n.withinBudget(tightMemory*3/4, budget.Arriving)
+	n.diagnosesBudget(`^waiting: connection '.+ -> .+' of user 'guest' \(\d+ bytes\), .* is held by: connection '.+' of user 'guest' \(\d{6,} bytes\)`)
 	wholes := start(crowdSize, b)
 	n.must(n.dial(d, "guest").Publish(queue, small, 1))
 	halves.Leave()

@@ -45,6 +45,7 @@ function place(f: Finding): [string, string] | undefined {
       return ['#/migration', 'Open the migration']
     case 'quotas':
       return f.vhost ? ['#/vhosts', 'Open the virtual hosts'] : [to(['users', f.object]), 'Open the user']
+    case 'memory_budget':
     case 'held_publishers':
     case 'connection_churn':
       return ['#/connections', 'Open the connections']

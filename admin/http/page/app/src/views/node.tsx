@@ -46,7 +46,7 @@ interface Node {
   os_pid: string
   processors: number
   db_dir: string
-  memory?: { queue_procs: number }
+  memory?: Record<string, number>
   [history: `${string}_details`]: Details | undefined
 }
 
@@ -115,6 +115,7 @@ export function NodeView({ name }: { name: string }) {
               </>
             )}
             <Facts n={n} member={member} />
+            {n.running && <Budget n={n} />}
             {n.running && listeners.length > 0 && (
               <Card title="Listening ports">
                 <Table rows={listeners} columns={[['Protocol', l => l.protocol], ['Bound to', l => l.ip_address], ['Port', l => l.port, true]]} />
@@ -141,6 +142,18 @@ const Usage = ({ n }: { n: Node }) => (
       { label: 'Queues created', color: 'c', growth: true, details: n.queue_created_details },
     ]} />
   </>
+)
+
+const Budget = ({ n }: { n: Node }) => (
+  <Card title="Memory budget for input">
+    <dl class="facts">
+      <div><dt>Arriving and unpacking</dt><dd>{bytes(n.memory?.connection_readers)}</dd></div>
+      <div><dt>Transactions, in flight and held</dt><dd>{bytes(n.memory?.connection_channels)}</dd></div>
+      <div><dt>Handshakes</dt><dd>{bytes(n.memory?.connection_other)}</dd></div>
+      <div><dt>Requests and links</dt><dd>{bytes(n.memory?.plugins)}</dd></div>
+    </dl>
+    <p class="quiet">If clients wait for it, the <a href="#/doctor">findings</a> name them and those that hold it.</p>
+  </Card>
 )
 
 const Facts = ({ n, member }: { n: Node; member?: Member }) => (
