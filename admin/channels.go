@@ -12,6 +12,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// number formats a channel number so that it sorts numerically.
 func number(n uint32) string { return fmt.Sprintf("%05d", n) }
 
 func (a *api) ListChannels(ctx context.Context, r *adminv1.ListChannelsRequest) (*adminv1.ListChannelsResponse, error) {

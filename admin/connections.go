@@ -17,6 +17,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// ownUser returns "" if the caller has the tag need, or else the user that it is limited to.
 func (a *api) ownUser(ctx context.Context, need tag) string {
 	if c := a.callerOf(ctx); !c.has(need) {
 		return c.user.Name

@@ -7,6 +7,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// describeStores fills in where an exchange keeps its state.
 func (a *api) describeStores(out *adminv1.Exchange, stores []*meta.Queue) {
 	for _, q := range stores {
 		home := a.homeOf(q)

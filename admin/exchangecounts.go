@@ -12,6 +12,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// exchangeCounts holds message counts, summed over nodes, of the exchanges with any traffic.
 type exchangeCounts map[exchangeName]*exchangeCount
 
 type exchangeName struct{ vhost, name string }

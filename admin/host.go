@@ -2,6 +2,7 @@ package admin
 
 import "github.com/brokerd/brokerd/admin/doctor"
 
+// Host is the node's process. Its methods are safe for concurrent use and do not block.
 type Host interface {
 	// Usage returns what the process uses.
 	Usage() doctor.Usage

@@ -15,6 +15,9 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 )
 
+// As returns an in-process connection for a user at address, whom another listener has
+// authenticated. Calls are authorized and logged as usual, except that administrators need their
+// own permissions for exchanges, queues, bindings and messages, as in RabbitMQ's HTTP API.
 func (s *Server) As(u *auth.Identity, address string) grpc.ClientConnInterface {
 	return &inProcess{server: s, caller: &caller{user: *u, address: address, ownPermissions: true}}
 }

@@ -6,17 +6,18 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/brokerd/brokerd/admin/doctor"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// loginBase has the counts of logins at the last reset. The counters themselves never fall, because
+// the metrics read them too.
 type loginBase struct {
 	mu                sync.Mutex
 	accepted, refused map[string]uint64 // by protocol
 }
 
 // loginCounts returns the logins since the last reset, which is now if reset is set.
-func (a *api) loginCounts(reset bool, u *doctor.Usage) []*adminv1.LoginCounts {
+func (a *api) loginCounts(reset bool, u *Usage) []*adminv1.LoginCounts {
 	base := a.logins
 	base.mu.Lock()
 	defer base.mu.Unlock()

@@ -13,6 +13,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// maxExplainedVHosts bounds the requests that one explanation causes.
 const maxExplainedVHosts = 100
 
 func (a *api) ExplainLogin(ctx context.Context, r *adminv1.ExplainLoginRequest) (*adminv1.ExplainLoginResponse, error) {

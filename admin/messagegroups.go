@@ -8,6 +8,8 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// GetMessageGroups runs on the queue's leader. Keys are parts of messages, so the caller needs the
+// same permission as for PeekMessages.
 func (a *api) GetMessageGroups(ctx context.Context, r *adminv1.GetMessageGroupsRequest) (*adminv1.GetMessageGroupsResponse, error) {
 	count, _, err := bounds(r.GetCount(), defaultCount, queue.MaxGroupsShown, 0, 0)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// openMigrations lets the supervisor, if there is one, run migrations.
 func (s *Server) openMigrations() {
 	o, host := s.opts, migrationHost{&inProcess{server: s, caller: &caller{local: true}}}
 	if o.Links == nil {

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/brokerd/brokerd/admin/doctor"
 	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
@@ -72,7 +71,7 @@ func (a *api) nodeStatus() *adminv1.GetNodeStatusResponse {
 	return out
 }
 
-func usageOf(u *doctor.Usage) *adminv1.NodeUsage {
+func usageOf(u *Usage) *adminv1.NodeUsage {
 	n := func(v int64) uint64 { return uint64(max(v, 0)) }
 	return &adminv1.NodeUsage{
 		MemoryUsedBytes: n(u.Memory), MemoryLimitBytes: n(u.MemoryLimit), MessageMemoryBytes: n(u.MessageMemory),
@@ -81,7 +80,7 @@ func usageOf(u *doctor.Usage) *adminv1.NodeUsage {
 	}
 }
 
-func churnOf(st *frontend.Stats, f cluster.Stats, u *doctor.Usage) *adminv1.Churn {
+func churnOf(st *frontend.Stats, f cluster.Stats, u *Usage) *adminv1.Churn {
 	return &adminv1.Churn{ConnectionsOpened: st.ConnectionsOpened, ConnectionsClosed: st.ConnectionsClosed, ChannelsOpened: st.ChannelsOpened,
 		ChannelsClosed: st.ChannelsClosed, QueuesDeclared: st.QueuesDeclared, QueuesCreated: f.QueuesCreated, QueuesDeleted: f.QueuesDeleted,
 		DiskReads: uint64(u.DiskReads), DiskWrites: uint64(u.DiskWrites)}

@@ -33,6 +33,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// Options configure a Server.
 type Options struct {
 	Broker *cluster.Broker  // must not be nil
 	AMQP   *frontend.Server // must not be nil

@@ -16,6 +16,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// sees reports whether the caller has permissions in a vhost, or the tag free.
 func (a *api) sees(c *caller, vhost string, free tag) bool {
 	return c.has(free) || c.user.AllowsVHost(vhost)
 }

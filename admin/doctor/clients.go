@@ -69,6 +69,7 @@ func (d *diagnosis) defaultUser() {
 	}
 }
 
+// timeoutsShown is how long doctor reports a consumer timeout.
 const timeoutsShown = 24 * time.Hour
 
 // consumerTimeouts finds the queues whose consumers on this node have lost their channels.
@@ -119,6 +120,7 @@ func (d *diagnosis) wrongPasswords() {
 	}
 }
 
+// storedShare is the part of max-stored-bytes from which doctor warns.
 const storedShare = 0.8
 
 // quotas finds the quotas that hold publishers back, or soon will.

@@ -27,7 +27,7 @@ func (d *diagnosis) singleCopies() {
 		for _, q := range s.OnlyCopies(n.Name) {
 			switch {
 			case !q.Durable:
-			case q.Type == meta.TypeStore:
+			case q.Role().IsStore():
 				d.singleStore(q, node)
 			default:
 				queues = append(queues, q)
@@ -119,7 +119,7 @@ func (d *diagnosis) reachable() {
 func (d *diagnosis) missing(n *adminv1.Node) (severity adminv1.Severity, evidence string) {
 	led := membership.Holdings{Queues: int(n.GetQueues())}
 	for q := range d.Broker.State().AllQueues() {
-		if q.Type == meta.TypeStore && q.Leader == n.GetId() {
+		if q.Role().IsStore() && q.Leader == n.GetId() {
 			led.Add(q)
 		}
 	}
@@ -129,7 +129,7 @@ func (d *diagnosis) missing(n *adminv1.Node) (severity adminv1.Severity, evidenc
 	return critical, "it leads " + led.Text("queue") + ", not available until it is back"
 }
 
-// reading is one measurement of another node's clock.
+// ClockReading is one measurement of another node's clock.
 type ClockReading struct {
 	Node  string
 	Sent  time.Time // by the local clock

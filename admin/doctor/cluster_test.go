@@ -5,6 +5,7 @@ import (
 	"time"
 )
 
+// TestSkew shows that only what the way there and back cannot explain counts as a wrong clock.
 func TestSkew(t *testing.T) {
 	t.Parallel()
 	sent := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)

@@ -55,6 +55,7 @@ func (d *diagnosis) mergedPolicies() {
 	}
 }
 
+// linkRemedies go by the text of an error, which may be another broker's. The first match wins.
 var linkRemedies = []struct{ symptom, remedy string }{
 	{link.ErrUnroutable.Error(), "declare or bind a queue at the destination; the messages wait at the source"},
 	{link.ErrNacked.Error(), "consume from the destination queue, raise its length limit, or start its node"},
@@ -69,7 +70,7 @@ var linkRemedies = []struct{ symptom, remedy string }{
 	{"connecting to", "start the other broker, or correct the host and port in the URI"},
 }
 
-// linkRemedy says what to do about a link that moves no messages.
+// LinkRemedy says what to do about a link that moves no messages.
 func LinkRemedy(s *link.Status) string {
 	if s.State == link.Disabled {
 		return "" // the reason names the command

@@ -98,6 +98,7 @@ func (d *diagnosis) maintenance() {
 	}
 }
 
+// unfitRemedies say what to do about an unfit node. For other causes its reason does.
 var unfitRemedies = map[membership.Cause]string{
 	membership.CauseDisk:   "look at the disk and at the kernel's log; the node returns by itself when the disk works, unless the evidence asks for a restart",
 	membership.CauseBehind: "look at the node's disk, load and network; it returns by itself when it has caught up",
@@ -117,6 +118,7 @@ func (d *diagnosis) fitness() {
 		Evidence: u.Error(), Remedy: remedy})
 }
 
+// history finds what a rollback of this node has cost, and nodes with other metadata.
 func (d *diagnosis) history() {
 	c := d.Broker.Cluster()
 	if r := c.RolledBack(); r != nil && c.Missed() == 0 { // else dataDirectory has reported it

@@ -15,6 +15,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// lagLong is the lag at which a member of a quorum queue is reported.
 const lagLong = 10 * time.Second
 
 // quorumMajority finds stalled groups.

@@ -21,7 +21,7 @@ const (
 	ForgetLooks = 2 * time.Minute
 )
 
-// meter samples this node's counters. Idle objects cost nothing: a queue has samples only for an
+// Meter samples this node's counters. Idle objects cost nothing: a queue has samples only for an
 // hour after its last activity. It is safe for concurrent use.
 type Meter struct {
 	broker *cluster.Broker
@@ -51,13 +51,13 @@ type look struct {
 	active time.Time // when n last grew
 }
 
-// newMeter returns a meter without samples.
+// NewMeter returns a meter without samples.
 func NewMeter(b *cluster.Broker) *Meter {
 	return &Meter{broker: b, queues: make(map[uint64]series), vhosts: make(map[string]series), exchanges: make(map[exchangeKey]series),
 		looks: make(map[lookKey]*look)}
 }
 
-// record adds the samples of the node and its vhosts, and takes those of queues and exchanges.
+// Record adds the samples of the node and its vhosts, and takes those of queues and exchanges.
 func (m *Meter) Record(now time.Time, node Sample, ofVHost func(name string) Sample) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -126,7 +126,7 @@ func keep[K comparable](all map[K]series, key K, s series, now time.Time, tiers 
 	all[key] = s
 }
 
-// ofQueue returns the rates of a queue, nil for none.
+// OfQueue returns the rates of a queue, nil for none.
 func (m *Meter) OfQueue(id uint64) *adminv1.MessageRates {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -151,7 +151,7 @@ func (m *Meter) ExchangeHistory(vhost, name string) []*adminv1.Sample {
 	return m.exchanges[exchangeKey{vhost, name}].history()
 }
 
-// ofVHost returns the message rates of a vhost, nil if idle, and its byte rates.
+// OfVHost returns the message rates of a vhost, nil if idle, and its byte rates.
 func (m *Meter) OfVHost(name string) (rates *adminv1.MessageRates, received, sent float64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -174,7 +174,7 @@ func (m *Meter) OfNode(history bool) (*adminv1.MessageRates, []*adminv1.Sample) 
 	return m.node.rates(m.last), m.node.history()
 }
 
-// look returns a connection's or channel's rates since the previous look, and its last activity.
+// Look returns a connection's or channel's rates since the previous look, and its last activity.
 func (m *Meter) Look(connection uint64, channel uint16, since time.Time, counts *msgstat.Counts) (*adminv1.MessageRates, time.Time) {
 	key, now, n := lookKey{connection, channel}, time.Now(), *counts
 	m.mu.Lock()

@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
+// TestRates tells rates from the last sample, if something has changed by then.
 func TestRates(t *testing.T) {
 	var s series
 	begin := time.Unix(1000, 0)

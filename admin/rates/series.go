@@ -10,6 +10,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// Sample holds the counters at one instant.
 type Sample struct {
 	at             time.Time
 	Counts         msgstat.Counts

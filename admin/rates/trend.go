@@ -7,9 +7,10 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// trendWindow is the span of a trend. A single sample's rates vary too much for a diagnosis.
 const trendWindow = 30 * time.Second
 
-// trendOf returns the trend of a queue led here, nil if it has neither samples nor consumers.
+// TrendOf returns the trend of a queue led here, nil if it has neither samples nor consumers.
 func (m *Meter) TrendOf(id uint64, consumers int) *adminv1.QueueTrend {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -65,7 +66,7 @@ func Consumed(r *adminv1.MessageRates) float64 {
 	return r.GetAcknowledged() + r.GetDeliveredAutoAck() + r.GetGotAutoAck()
 }
 
-// givesUp reports whether a queue has rejected or discarded messages within its trend's window.
+// GivesUp reports whether a queue has rejected or discarded messages within its trend's window.
 func (m *Meter) GivesUp(id uint64) bool {
 	t := m.TrendOf(id, 0)
 	return t.GetRejected()+t.GetDiscarded() > 0

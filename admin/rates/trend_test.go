@@ -10,6 +10,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// TestTrend follows a queue that grows, rests, grows again and is purged.
 func TestTrend(t *testing.T) {
 	t.Parallel()
 	var s series

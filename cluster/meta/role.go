@@ -5,7 +5,7 @@ import "strings"
 // Role is what a queue is for. It follows from the queue's name and type, and is not stored.
 type Role uint8
 
-// The roles.
+// The roles. Those of stores come last.
 const (
 	RoleOrdinary      Role = iota
 	RoleSession            // of a persistent MQTT session
@@ -15,6 +15,9 @@ const (
 	RoleHistory            // the store of a recent-history exchange
 	RoleDeduplication      // the store of a deduplicating exchange
 )
+
+// IsStore reports whether the queue holds state of the broker, which clients do not see.
+func (r Role) IsStore() bool { return r >= RoleMQTTStore }
 
 // The names of the queues of MQTT begin with these.
 const (

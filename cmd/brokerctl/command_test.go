@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 )
 
+// try runs a command line that needs no node.
 func try(args ...string) result {
 	var out, errs bytes.Buffer
 	code := run(context.Background(), append([]string{"brokerctl"}, args...), strings.NewReader(""), &out, &errs)

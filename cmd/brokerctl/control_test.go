@@ -20,6 +20,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
+// ownNode is a node of one test.
 type ownNode struct {
 	*testNode
 	t *testing.T

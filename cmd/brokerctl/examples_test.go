@@ -18,6 +18,8 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
+// refused are the commands that say what takes their place, and whether their exit code is another
+// than 0.
 var refused = func() map[string]bool {
 	names := make(map[string]bool)
 	for _, r := range rabbit.Replaced {

@@ -10,6 +10,8 @@ import (
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 )
 
+// foldRabbitHelp moves the names of rabbitmqctl from the help of root to a help topic. They are not
+// hidden for good, because completion and suggestions leave out hidden commands.
 func foldRabbitHelp(root *cobra.Command) {
 	var names []*cobra.Command
 	for _, cmd := range root.Commands() {

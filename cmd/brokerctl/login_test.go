@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 )
 
+// TestLogin shows how one gets in over TCP, and what those hear who do not.
 func TestLogin(t *testing.T) {
 	n := startNode(t)
 	n.must(t, "users", "create", "watcher", "--password", "w", "--tags", "monitoring")

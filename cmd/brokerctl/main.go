@@ -73,7 +73,7 @@ const (
 	groupRabbit  = rabbit.Group
 )
 
-// rootCommand builds the command tree. See app for tool and completing.
+// rootCommand builds the command tree. See ctl.App for tool and completing.
 func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 	a := &ctl.App{Tool: tool, Completing: completing}
 	root := &cobra.Command{

@@ -20,6 +20,8 @@ import (
 	"github.com/brokerd/brokerd/cmd/brokerctl/rabbit"
 )
 
+// TestRabbitMQ runs the command lines that testdata/rabbitmq.txt has from RabbitMQ's tools, under
+// their names, and compares what they print.
 func TestRabbitMQ(t *testing.T) {
 	data, err := os.ReadFile(filepath.Join("testdata", "rabbitmq.txt"))
 	if err != nil {

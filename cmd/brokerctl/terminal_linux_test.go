@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 )
 
+// pty is a terminal: the command has tty, the test is at the other end.
 type pty struct {
 	tty, end *os.File
 	mu       sync.Mutex

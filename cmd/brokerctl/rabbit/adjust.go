@@ -17,6 +17,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// rabbitAdjusting are the commands that change a running node, and hash_password, which needs none.
 func rabbitAdjusting(a *ctl.App) []*cobra.Command {
 	refuse := func(refuse bool) func(*ctl.Call) error {
 		return func(c *ctl.Call) error {

@@ -17,6 +17,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// Commands are the names of rabbitmqctl that people script.
 func Commands(a *ctl.App) []*cobra.Command {
 	return slices.Concat(rabbitLists(a), rabbitStreamClients(a), rabbitUsers(a), rabbitVHosts(a), rabbitLimits(a),
 		rabbitPoliciesCommands(a), rabbitQueues(a), rabbitQuorum(a), rabbitStreams(a), rabbitConnections(a),

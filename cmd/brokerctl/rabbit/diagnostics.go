@@ -22,6 +22,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// rabbitDiagnostics are the commands that RabbitMQ has in rabbitmq-diagnostics and rabbitmq-queues.
 func rabbitDiagnostics(a *ctl.App) []*cobra.Command {
 	return []*cobra.Command{
 		ofNode(a, "listeners", "nodes show", "Asking the node for its listeners ...", func(c *ctl.Call, s *adminv1.GetNodeStatusResponse) error {

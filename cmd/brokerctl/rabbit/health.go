@@ -17,6 +17,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// rabbitHealth are the yes-or-no checks and the alarms of rabbitmq-diagnostics.
 func rabbitHealth(a *ctl.App) []*cobra.Command {
 	question := func(name, short string, ifRunning bool) *cobra.Command {
 		return change(a, name, short, "brokerctl "+name, "Asking the node for its status ...", nil, func(c *ctl.Call) error {

@@ -10,6 +10,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// rabbitLimits replace a virtual host's limits as a whole, and a user's one by one.
 func rabbitLimits(a *ctl.App) []*cobra.Command {
 	return []*cobra.Command{
 		command(a, ctl.Verb{Use: "list_vhost_limits", Short: "limits list vhost", Example: "brokerctl list_vhost_limits -p /\nbrokerctl list_vhost_limits --global",

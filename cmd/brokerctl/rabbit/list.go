@@ -18,6 +18,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// renamed returns a copy of columns with some new names and more columns appended.
 func renamed[T any](columns output.Columns[T], names map[string]string, more ...output.Column[T]) output.Columns[T] {
 	list := make(output.Columns[T], 0, len(columns)+len(more))
 	for _, c := range columns {

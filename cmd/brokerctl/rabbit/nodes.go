@@ -20,6 +20,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// healthText is the output of each check when it passes.
 var healthText = map[string]string{
 	"node_health_check":   "Health check passed",
 	"check_running":       "RabbitMQ on the node is fully booted and running",

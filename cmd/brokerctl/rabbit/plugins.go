@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
+// pluginsReplaced say what takes the place of plugins that are asked for most.
 var pluginsReplaced = map[string]string{
 	"rabbitmq_top":     "use brokerctl top",
 	"rabbitmq_tracing": "use brokerctl trace",

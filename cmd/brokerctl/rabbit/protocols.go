@@ -11,6 +11,8 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// listProtocolConnections is the command of one of RabbitMQ's plugins. protocol is a title without
+// its version, and id the client property that identifies a connection.
 func listProtocolConnections(protocol, id string, args cobra.PositionalArgs) ctl.Verb {
 	type column = output.Column[*adminv1.Connection]
 	name := "list_" + strings.ToLower(strings.ReplaceAll(protocol, " ", "_")) + "_connections"

@@ -9,6 +9,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// quorumStatusColumns are named as rabbitmq-queues names them.
 var quorumStatusColumns = output.Columns[*adminv1.Member]{
 	{Name: "Node Name", Get: func(m *adminv1.Member) any { return ctl.RabbitNodeName(m.GetNode()) }},
 	{Name: "Raft State", Get: func(m *adminv1.Member) any {

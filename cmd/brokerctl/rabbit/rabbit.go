@@ -16,6 +16,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// Flags adds the flags of rabbitmqctl that the others do not have.
 func Flags(a *ctl.App, fs *pflag.FlagSet) {
 	fs.StringP("node", "n", "", "node of the cluster that the command is about, such as node1 or rabbit@node1 (the one that is asked)")
 	fs.BoolP("longnames", "l", false, "accepted and ignored: names are what they are")
@@ -30,7 +31,7 @@ func Flags(a *ctl.App, fs *pflag.FlagSet) {
 	}
 }
 
-// rabbit builds a command with a name of rabbitmqctl. It never asks for confirmation, as scripts
+// command builds a command with a name of rabbitmqctl. It never asks for confirmation, as scripts
 // expect.
 func command(a *ctl.App, v ctl.Verb) *cobra.Command {
 	return a.Single(ctl.Verb{Use: v.Use, Short: v.Short, Example: v.Example, Args: v.Args, Flags: func(fs *pflag.FlagSet) {

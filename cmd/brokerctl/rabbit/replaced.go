@@ -9,6 +9,8 @@ import (
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 )
 
+// Replaced are RabbitMQ's commands that have no meaning here, with advice. Those marked done
+// succeed, because scripts use them to ask for something that is already true.
 var Replaced = []struct {
 	Names   string
 	answer  string

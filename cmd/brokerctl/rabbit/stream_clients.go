@@ -13,6 +13,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// streamClientRow is a publisher, a subscription or a group of the stream protocol, by column.
 type streamClientRow map[string]any
 
 var rabbitStreamConnectionColumns = renamed(rabbitConnectionColumns, map[string]string{"name": "conn_name", "state": "connection_state", "timeout": "heartbeat"},

@@ -15,6 +15,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// rabbitStreams are the commands of rabbitmq-streams about streams and super streams.
 func rabbitStreams(a *ctl.App) []*cobra.Command {
 	one := []string{"STREAM"}
 	return []*cobra.Command{

@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 )
 
+// Version is the release that a node reports to AMQP clients. Scripts detect features by it.
 const Version = "4.2.0"
 
 // Group is the ID of the group of these commands in the help.
@@ -19,7 +20,7 @@ const Group = "rabbit"
 // rabbitTools are the program names under which brokerctl imitates a RabbitMQ tool.
 var rabbitTools = []string{"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-plugins", "rabbitmq-queues", "rabbitmq-streams", "rabbitmq-upgrade"}
 
-// toolName returns the RabbitMQ tool that program is named after, or "".
+// ToolName returns the RabbitMQ tool that program is named after, or "".
 func ToolName(program string) string {
 	name := strings.TrimSuffix(filepath.Base(program), ".exe")
 	if slices.Contains(rabbitTools, name) {
@@ -54,7 +55,7 @@ func ignoredSwitches(names ...string) func(*pflag.FlagSet) {
 	}
 }
 
-// impersonate makes the command line that of a tool of RabbitMQ.
+// Impersonate makes the command line that of a tool of RabbitMQ.
 func Impersonate(a *ctl.App, root *cobra.Command, tool string) {
 	root.Use = tool
 	root.Short = "The commands of " + tool + " for brokerd"

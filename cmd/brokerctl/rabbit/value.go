@@ -11,6 +11,8 @@ import (
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 )
 
+// rabbitValues formats values as RabbitMQ's tools do. JSON becomes text with sorted keys. Arguments
+// become Erlang terms or, in JSON output, lists of name, type and value.
 func rabbitValues[T any](columns output.Columns[T], format output.Format) output.Columns[T] {
 	list := slices.Clone(columns)
 	for i := range list {

@@ -24,6 +24,7 @@ import (
 	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
+// App is one run of brokerctl: the flags that most commands have. It belongs to one goroutine.
 type App struct {
 	config, context           string
 	address, dataDir          string
@@ -226,7 +227,7 @@ func (a *App) accessToken(cmd *cobra.Command, v *viper.Viper) (_ func() string, 
 	}, err
 }
 
-// maxSecret bounds a password or token in bytes.
+// MaxSecret bounds a password or token in bytes.
 const MaxSecret = 64 << 10
 
 // readSecretFile reads a password from a file, or - for standard input, and drops one line end.
@@ -269,7 +270,7 @@ func Terminal(rw any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// call is one command with its connection.
+// Call is one command with its connection.
 type Call struct {
 	*App
 	Cmd    *cobra.Command
@@ -360,7 +361,7 @@ func (c *Call) Text(flag string) string {
 	return s
 }
 
-// arg returns argument i, or otherwise if it is not given.
+// Arg returns argument i, or otherwise if it is not given.
 func (c *Call) Arg(i int, otherwise string) string {
 	if i < len(c.Args) {
 		return c.Args[i]
@@ -402,7 +403,7 @@ func inVHosts(run func(c *Call, vhost string) error) func(*Call) error {
 	}
 }
 
-// chosenVHost returns --vhost if it is given, or else "" for all virtual hosts.
+// ChosenVHost returns --vhost if it is given, or else "" for all virtual hosts.
 func (c *Call) ChosenVHost() string {
 	if c.Changed("vhost") {
 		return c.VHost
@@ -418,7 +419,7 @@ func (c *Call) done(o output.Object, format string, args ...any) error {
 	return WriteProblem(output.Item(c.Out, c.Format, o))
 }
 
-// warn prints a message on standard error.
+// Warn prints a message on standard error.
 func (c *Call) Warn(format string, args ...any) {
 	fmt.Fprintf(c.Cmd.ErrOrStderr(), "brokerctl: %s\n", output.Clean(fmt.Sprintf(format, args...)))
 }
@@ -458,14 +459,14 @@ func optional[T any](c *Call, flag string, get func(string) T) *T {
 	return new(get(flag))
 }
 
-// override sets *field to the value of a flag, as get reads it, if the flag is given.
+// Override sets *field to the value of a flag, as get reads it, if the flag is given.
 func Override[T any](c *Call, field *T, flag string, get func(string) T) {
 	if c.Changed(flag) {
 		*field = get(flag)
 	}
 }
 
-// need checks that there is one argument for each name.
+// Need checks that there is one argument for each name.
 func (c *Call) Need(names ...string) error {
 	if len(c.Args) != len(names) {
 		return Usagef("%s needs %s, but got %d arguments", c.Cmd.CommandPath(), strings.Join(names, " "), len(c.Args))

@@ -50,7 +50,7 @@ var clusterStatus = Verb{
 	},
 }
 
-// clusterObject describes the cluster. A table omits the extra columns of the nodes.
+// ClusterObject describes the cluster. A table omits the extra columns of the nodes.
 func ClusterObject(s *adminv1.GetClusterStatusResponse, format output.Format) output.Object {
 	columns := nodeColumns
 	if format == output.Table {
@@ -185,7 +185,7 @@ var clusterRebalance = Verb{
 	},
 }
 
-// rebalance prints each queue that moves.
+// Rebalance prints each queue that moves.
 func (c *Call) Rebalance(r *adminv1.RebalanceQueuesRequest) error {
 	selected, err := moveColumns.Select(c.Columns, c.Format)
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 	"github.com/brokerd/brokerd/admin/client"
 )
 
+// Verb describes a command. Verbs are constant: App.verb builds a cobra command from one for each
+// command line.
 type Verb struct {
 	Use, Short, Long, Example string
 	Aliases                   []string
@@ -24,7 +26,7 @@ type Verb struct {
 
 	// Subject is the kind of object that the command acts on, such as "queue". If it is set, the
 	// command accepts the object's name as --name or as the first argument, and run finds it in
-	// call.name. The name is required unless optional is set.
+	// Call.name. The name is required unless optional is set.
 	Subject  string
 	Optional bool
 }
@@ -95,7 +97,7 @@ func noun(name, singular, short string, verbs ...Verb) Verb {
 	return Verb{Use: name, Aliases: strings.Fields(singular), Short: short, Verbs: verbs}
 }
 
-// single builds a top-level command.
+// Single builds a top-level command.
 func (a *App) Single(v Verb) *cobra.Command {
 	cmd := a.verb(v)
 	a.persistentFlags(cmd)
@@ -109,7 +111,7 @@ func Indent(s string) string {
 	return "  " + strings.ReplaceAll(strings.TrimSpace(s), "\n", "\n  ")
 }
 
-// joinWatch turns --watch 5s into --watch=5s, because pflag requires = for an optional value.
+// JoinWatch turns --watch 5s into --watch=5s, because pflag requires = for an optional value.
 func JoinWatch(args []string) []string {
 	var joined []string
 	for i := 0; i < len(args); i++ {
@@ -126,17 +128,18 @@ func JoinWatch(args []string) []string {
 	return joined
 }
 
+// Exit codes that commands without a connection use.
 const (
 	ExitFailure = client.ExitFailure
 	ExitUsage   = client.ExitUsage
 )
 
-// usageError marks err as a mistake in the command line.
+// UsageError marks err as a mistake in the command line.
 func UsageError(err error) error { return &client.Problem{Code: ExitUsage, Err: err} }
 
 func Usagef(format string, args ...any) error { return UsageError(fmt.Errorf(format, args...)) }
 
-// noArguments refuses all arguments, and suggests a subcommand if one was misspelt.
+// NoArguments refuses all arguments, and suggests a subcommand if one was misspelt.
 func NoArguments(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -156,7 +159,7 @@ func suggestion(cmd *cobra.Command, arg string) string {
 	return ""
 }
 
-// atMost returns a check for up to n arguments; names say what they are.
+// AtMost returns a check for up to n arguments; names say what they are.
 func AtMost(n int, names string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) > n {

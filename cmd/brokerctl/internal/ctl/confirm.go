@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
+// confirm asks before a destructive action, unless --yes is given. Without a terminal it fails.
 func (c *Call) confirm(format string, args ...any) error {
 	if c.Yes {
 		return nil

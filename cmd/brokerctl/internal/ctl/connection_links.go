@@ -5,6 +5,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// sessionLink is a link of AMQP 1.0 with its session.
 type sessionLink struct {
 	*adminv1.SessionLink
 	session *adminv1.ConnectionSession

@@ -41,7 +41,7 @@ var ConnectionColumns = append(output.Columns[*adminv1.Connection]{
 	{Name: "messages", Get: func(x *adminv1.Connection) any { return countsObject(x.GetMessages()) }, Extra: true},
 }, messageRates[*adminv1.Connection]()...)
 
-// rounded rounds a rate to one decimal place.
+// Rounded rounds a rate to one decimal place.
 func Rounded(f float64) float64 { return float64(int64(f*10+0.5)) / 10 }
 
 func countsObject(m *adminv1.MessageCounts) output.Object {
@@ -142,7 +142,7 @@ func (c *Call) CloseConnection(name, reason string) error {
 	return err
 }
 
-// closeConnections closes what the request says and warns of nodes that did not answer.
+// CloseConnections closes what the request says and warns of nodes that did not answer.
 func (c *Call) CloseConnections(r *adminv1.CloseConnectionsRequest) (closed uint64, _ error) {
 	done, err := c.connections().CloseConnections(c.Ctx, r)
 	if err != nil {

@@ -66,7 +66,7 @@ func (c *Call) Control(action adminv1.NodeAction) error {
 	return err
 }
 
-// self returns the connected node and the other members. It fails if --node names another node.
+// Self returns the connected node and the other members. It fails if --node names another node.
 func (c *Call) Self() (self *adminv1.Node, others []*adminv1.Node, _ error) {
 	nodes, err := c.Members()
 	if i := slices.IndexFunc(nodes, (*adminv1.Node).GetAsked); i >= 0 {
@@ -83,7 +83,7 @@ func (c *Call) Self() (self *adminv1.Node, others []*adminv1.Node, _ error) {
 	return self, slices.DeleteFunc(nodes, (*adminv1.Node).GetAsked), err
 }
 
-// clusterAddress turns rabbit@HOST into an address. The port defaults to that of own.
+// ClusterAddress turns rabbit@HOST into an address. The port defaults to that of own.
 func ClusterAddress(name, own string) string {
 	host := name[strings.IndexByte(name, '@')+1:]
 	if _, _, err := net.SplitHostPort(host); err == nil {

@@ -14,7 +14,7 @@ import (
 var DefinitionsCommand = noun("definitions", "definition", "Export and import what is defined, in RabbitMQ's JSON",
 	definitionsExport, definitionsImport, definitionsDiff, definitionsApply)
 
-// maxDefinitions is the largest definitions file, in bytes, that fits a request.
+// MaxDefinitions is the largest definitions file, in bytes, that fits a request.
 const MaxDefinitions = client.MaxRequest - 64<<10
 
 func (c *Call) definitions() adminv1.DefinitionServiceClient {
@@ -56,7 +56,7 @@ var definitionsExport = Verb{
 	},
 }
 
-// exportDefinitions returns the JSON with a line end.
+// ExportDefinitions returns the JSON with a line end.
 func (c *Call) ExportDefinitions(vhost string) ([]byte, error) {
 	r, err := c.definitions().ExportDefinitions(c.Long(), &adminv1.ExportDefinitionsRequest{Vhost: vhost})
 	if err != nil {

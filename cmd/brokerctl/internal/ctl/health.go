@@ -49,7 +49,7 @@ var HealthCommand = Verb{
 	},
 }
 
-// unhealthy says what is wrong, nil for nothing.
+// Unhealthy says what is wrong, nil for nothing.
 func Unhealthy(r *adminv1.CheckHealthResponse) error {
 	var wrong []string
 	for _, h := range r.GetChecks() {
@@ -69,7 +69,7 @@ func Unhealthy(r *adminv1.CheckHealthResponse) error {
 	return client.Problemf(client.ExitUnavailable, "not healthy: %s", output.Clean(strings.Join(wrong, "; ")))
 }
 
-// statusObject is the short status for people.
+// StatusObject is the short status for people.
 func StatusObject(s *adminv1.GetNodeStatusResponse) output.Object {
 	n, u, m := s.GetNode(), s.GetUsage(), s.GetMessages()
 	objects := s.GetObjects()

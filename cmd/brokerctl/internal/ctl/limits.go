@@ -14,7 +14,7 @@ import (
 
 var LimitsCommand = noun("limits", "limit", "Limits of virtual hosts and users", limitsList, limitsSet, limitsClear)
 
-// limit is one limit of a virtual host or user.
+// Limit is one limit of a virtual host or user.
 type Limit struct {
 	kind, Name, Limit string
 	Value             int64
@@ -51,7 +51,7 @@ func limitsOf(kind, name string, limits map[string]int64, usage map[string]*admi
 	return list
 }
 
-// vhostLimitPages lists the limits of a virtual host, or of all.
+// VHostLimitPages lists the limits of a virtual host, or of all.
 func (c *Call) VHostLimitPages(vhost string) Fetcher[Limit] {
 	owners := pages(c, c.limits().ListVHostLimits, &adminv1.ListVHostLimitsRequest{Vhost: vhost}, (*adminv1.ListVHostLimitsResponse).GetLimits)
 	return FlatMap(owners, func(l *adminv1.VHostLimits) []Limit {
@@ -59,7 +59,7 @@ func (c *Call) VHostLimitPages(vhost string) Fetcher[Limit] {
 	})
 }
 
-// userLimitPages lists the limits of a user, or of all.
+// UserLimitPages lists the limits of a user, or of all.
 func (c *Call) UserLimitPages(user string) Fetcher[Limit] {
 	owners := pages(c, c.limits().ListUserLimits, &adminv1.ListUserLimitsRequest{User: user}, (*adminv1.ListUserLimitsResponse).GetLimits)
 	return FlatMap(owners, func(l *adminv1.UserLimits) []Limit {
@@ -67,7 +67,7 @@ func (c *Call) UserLimitPages(user string) Fetcher[Limit] {
 	})
 }
 
-// chained concatenates two lists. It marks the page tokens of the second with a prefix.
+// Chained concatenates two lists. It marks the page tokens of the second with a prefix.
 func Chained[T any](first, second Fetcher[T]) Fetcher[T] {
 	const mark = "\x00"
 	return func(token string) (Page[T], error) {

@@ -82,7 +82,7 @@ var shovelColumns = slices.Concat(output.Columns[*adminv1.Link]{
 	{Name: "destination_uri", Get: func(l *adminv1.Link) any { return l.GetDestination().GetUri() }, Extra: true},
 })
 
-// federationIdentity are the columns that name a federation link.
+// FederationIdentity are the columns that name a federation link.
 var FederationIdentity = output.Columns[*adminv1.Link]{
 	{Name: "id", Get: func(l *adminv1.Link) any { return l.GetName() }},
 	{Name: "upstream", Get: func(l *adminv1.Link) any { return l.GetUpstream() }},
@@ -130,7 +130,7 @@ func (c *Call) RestartLink(kind adminv1.LinkKind, vhost, name string) error {
 	return err
 }
 
-// restartFederation restarts the link with an ID, in any vhost, or the links to an upstream.
+// RestartFederation restarts the link with an ID, in any vhost, or the links to an upstream.
 func (c *Call) RestartFederation(name string) error {
 	found := false
 	_, err := c.LinkPages(FederationLink, "", false).Each(func(l *adminv1.Link) error {

@@ -20,9 +20,10 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// PageSize is the maximum, because a node scans the whole list for each page. Tests lower it.
 var PageSize uint32 = paging.MaxSize
 
-// page is a part of a list as the node returns it.
+// Page is a part of a list as the node returns it.
 type Page[T any] struct {
 	Items       []T
 	Next        string   // token of the next page, empty on the last one
@@ -31,7 +32,7 @@ type Page[T any] struct {
 
 type Fetcher[T any] func(token string) (Page[T], error)
 
-// each calls fn for every item, page by page, and returns the nodes that did not answer.
+// Each calls fn for every item, page by page, and returns the nodes that did not answer.
 func (f Fetcher[T]) Each(fn func(T) error) (unreachable []string, _ error) {
 	token := ""
 	for {
@@ -71,7 +72,7 @@ func pages[Q paging.Request, R paging.Response, T any](c *Call, list paging.Meth
 	}
 }
 
-// where returns a fetcher for the items of f that keep accepts.
+// Where returns a fetcher for the items of f that keep accepts.
 func (f Fetcher[T]) Where(keep func(T) bool) Fetcher[T] {
 	return func(token string) (Page[T], error) {
 		p, err := f(token)
@@ -80,7 +81,7 @@ func (f Fetcher[T]) Where(keep func(T) bool) Fetcher[T] {
 	}
 }
 
-// flatMap returns a fetcher for the rows that each item of f expands to.
+// FlatMap returns a fetcher for the rows that each item of f expands to.
 func FlatMap[T, R any](f Fetcher[T], expand func(T) []R) Fetcher[R] {
 	return func(token string) (Page[R], error) {
 		p, err := f(token)
@@ -108,7 +109,7 @@ func printRows[T any](c *Call, w io.Writer, columns output.Columns[T], items []T
 	return WriteProblem(l.Close())
 }
 
-// list prints all items, page by page, as often as --watch wants it.
+// List prints all items, page by page, as often as --watch wants it.
 func List[T any](c *Call, columns output.Columns[T], fetch Fetcher[T]) error {
 	selected, err := columns.Select(c.Columns, c.Format)
 	if err != nil {
@@ -157,7 +158,7 @@ func (c *Call) WarnUnreachable(nodes []string) {
 	}
 }
 
-// show prints one object. --columns selects its members.
+// Show prints one object. --columns selects its members.
 func (c *Call) Show(o output.Object) error { return c.ShowIn(c.Out, o) }
 
 func (c *Call) ShowIn(w io.Writer, o output.Object) error {
@@ -172,7 +173,7 @@ func (c *Call) ShowIn(w io.Writer, o output.Object) error {
 	return WriteProblem(output.Item(w, c.Format, selected.Object(o)))
 }
 
-// repeat shows something once, or again and again with --watch.
+// Repeat shows something once, or again and again with --watch.
 func (c *Call) Repeat(show func(io.Writer) error) error {
 	interval := time.Duration(c.watch)
 	if interval == 0 {
@@ -218,7 +219,7 @@ func moment(t *timestamppb.Timestamp) time.Time {
 	return t.AsTime()
 }
 
-// enum turns a protobuf constant into a word, such as QUEUE_STATE_RUNNING into running.
+// Enum turns a protobuf constant into a word, such as QUEUE_STATE_RUNNING into running.
 func Enum(name, prefix string) string {
 	name = strings.TrimPrefix(name, prefix)
 	if name == "UNSPECIFIED" {
@@ -255,7 +256,7 @@ func messageRates[T interface{ GetRates() *adminv1.MessageRates }]() output.Colu
 
 func deliverRate(r *adminv1.MessageRates) float64 { return r.GetDelivered() + r.GetGot() }
 
-// onePage returns a fetcher for items that are already known.
+// OnePage returns a fetcher for items that are already known.
 func OnePage[T any](items []T) Fetcher[T] {
 	return func(string) (Page[T], error) { return Page[T]{Items: items}, nil }
 }

@@ -13,6 +13,7 @@ import (
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
+// paged serves a list in pages of n.
 func paged(items []int, n int, unreachable ...string) Fetcher[int] {
 	return func(token string) (Page[int], error) {
 		at := 0

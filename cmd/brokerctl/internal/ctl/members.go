@@ -254,7 +254,7 @@ func (c *Call) changeMany(r *adminv1.ChangeMembersRequest) error {
 	return ChangeMany(c, r, changedColumns)
 }
 
-// changeMany prints the queues whose members have changed.
+// ChangeMany prints the queues whose members have changed.
 func ChangeMany(c *Call, r *adminv1.ChangeMembersRequest, columns output.Columns[*adminv1.ChangedMembers]) error {
 	failed, last := 0, ""
 	err := List(c, columns, func(string) (Page[*adminv1.ChangedMembers], error) {

@@ -160,7 +160,7 @@ func runPeek(c *Call) error {
 	})
 }
 
-// bounded returns a number that the API takes in 32 bits.
+// Bounded returns a number that the API takes in 32 bits.
 func (c *Call) Bounded(flag string, most uint64) (uint32, error) {
 	n := c.Number(flag)
 	if n > most {
@@ -306,7 +306,7 @@ func (c *Call) body() ([]byte, error) {
 	return c.ReadFile(file, maxBody)
 }
 
-// readFile reads a file of at most most bytes, - for standard input.
+// ReadFile reads a file of at most most bytes, - for standard input.
 func (c *Call) ReadFile(file string, most int64) ([]byte, error) {
 	in := c.Cmd.InOrStdin()
 	if file != "-" {

@@ -130,7 +130,7 @@ var nodesDrain = Verb{
 	},
 }
 
-// drain prints the steps.
+// Drain prints the steps.
 func (c *Call) Drain(r *adminv1.DrainNodeRequest) error {
 	ctx, cancel := c.bounds()
 	defer cancel()
@@ -236,7 +236,7 @@ var endpointColumns = output.Columns[*adminv1.Listener]{
 	{Name: "address", Get: func(l *adminv1.Listener) any { return l.GetAddress() }},
 }
 
-// nodeStatus returns the status of a node; "" stands for the one that brokerctl is connected to.
+// NodeStatus returns the status of a node; "" stands for the one that brokerctl is connected to.
 func (c *Call) NodeStatus(node string) (*adminv1.GetNodeStatusResponse, error) {
 	return c.Nodes().GetNodeStatus(c.Ctx, &adminv1.GetNodeStatusRequest{Node: node})
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/brokerd/brokerd/cmd/brokerctl/perf"
 )
 
+// errVerification reports a failed verification. The report has the details.
 var errVerification = errors.New("verification failed")
 
 // perfFlags are the flags that do not map directly to perf.Options.
@@ -229,7 +230,7 @@ func argument(s string) wire.Value {
 	return wire.String(s)
 }
 
-// duration is a flag value that takes a plain number as seconds.
+// Duration is a flag value that takes a plain number as seconds.
 type Duration time.Duration
 
 func (d *Duration) Set(s string) error {

@@ -63,7 +63,7 @@ func knownStat(q *adminv1.Queue, n uint64) any {
 
 func (c *Call) Queues() adminv1.QueueServiceClient { return adminv1.NewQueueServiceClient(c.conn) }
 
-// queuePages asks for byte counts only if they are shown, because counting disturbs the queues.
+// QueuePages asks for byte counts only if they are shown, because counting disturbs the queues.
 func (c *Call) QueuePages(request *adminv1.ListQueuesRequest) Fetcher[*adminv1.Queue] {
 	return func(token string) (Page[*adminv1.Queue], error) {
 		request.CountBytes = len(c.Columns) == 0 && (c.Format == output.JSON || c.Format == output.YAML) ||
@@ -287,5 +287,5 @@ func (c *Call) followMove(name string) (stop func()) {
 	})
 }
 
-// policyDefinitionColumn holds a queue's policy settings, which a node sends only on request.
+// PolicyDefinitionColumn holds a queue's policy settings, which a node sends only on request.
 const PolicyDefinitionColumn = "effective_policy_definition"

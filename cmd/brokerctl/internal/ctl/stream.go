@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
+// watchFlags adds the flags that end a stream.
 func watchFlags(fs *pflag.FlagSet) {
 	fs.Uint64("count", 0, "end after so many (never)")
 	fs.Var(new(Duration), "for", "end after this time (never)")
@@ -35,7 +36,7 @@ func (c *Call) watching() (context.Context, context.CancelFunc) {
 // streamMethod is a method of a generated client that answers with a stream.
 type streamMethod[Q, T any] = func(context.Context, Q, ...grpc.CallOption) (grpc.ServerStreamingClient[T], error)
 
-// follow prints each item of a stream as it arrives, until the stream ends, --count is reached or
+// Follow prints each item of a stream as it arrives, until the stream ends, --count is reached or
 // --for has passed. keep, unless nil, selects the items. A JSON or YAML list is always closed.
 func Follow[Q, T any](c *Call, columns output.Columns[*T], open streamMethod[Q, T], request Q, keep func(*T) bool) error {
 	selected, err := columns.Select(c.Columns, c.Format)

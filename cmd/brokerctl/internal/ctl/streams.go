@@ -33,7 +33,7 @@ func (c *Call) streamPages(r *adminv1.ListQueuesRequest) Fetcher[*adminv1.Queue]
 	return c.QueuePages(r).Where(func(q *adminv1.Queue) bool { return q.GetType() == "stream" })
 }
 
-// getStream returns a stream. It has no stats while it has no leader.
+// GetStream returns a stream. It has no stats while it has no leader.
 func (c *Call) GetStream(name string) (*adminv1.Queue, error) {
 	r, err := c.Queues().GetQueue(c.Ctx, &adminv1.GetQueueRequest{Vhost: c.VHost, Name: name})
 	if kind := r.GetQueue().GetType(); err == nil && kind != "stream" {
@@ -42,7 +42,7 @@ func (c *Call) GetStream(name string) (*adminv1.Queue, error) {
 	return r.GetQueue(), err
 }
 
-// ofStream returns the fetcher for rows about one stream, which must have a leader.
+// OfStream returns the fetcher for rows about one stream, which must have a leader.
 func OfStream[T any](c *Call, name string, rows func(*adminv1.Queue) []T) Fetcher[T] {
 	return func(string) (Page[T], error) {
 		q, err := c.GetStream(name)
@@ -202,7 +202,7 @@ var streamsDelete = Verb{
 	},
 }
 
-// tailColumns are those of messageColumns that have a meaning in a stream.
+// tailColumns are those of MessageColumns that have a meaning in a stream.
 var tailColumns = func() (columns output.Columns[*adminv1.ReadStreamResponse]) {
 	shown := map[string]bool{"offset": true, "routing_key": true, "enqueued": true, "body": true,
 		"exchange": false, "properties": false, "body_size": false, "body_encoding": false}

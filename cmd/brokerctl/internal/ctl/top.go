@@ -20,6 +20,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// sum adds up a stat of all nodes.
 func sum[N float64 | uint64](r *adminv1.WatchRatesResponse, stat func(*adminv1.NodeRates) N) N {
 	var total N
 	for _, n := range r.GetNodes() {

@@ -9,6 +9,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// topScreen is what top draws. It knows no terminal, only its size.
 type topScreen struct {
 	moment topMoment
 	sort   int // index in topSorts

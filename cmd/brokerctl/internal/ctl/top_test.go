@@ -12,6 +12,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// TestTopFits shows that a screen of any size is never overfull, whatever there is to show.
 func TestTopFits(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {

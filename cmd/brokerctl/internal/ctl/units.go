@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/admin/client"
 )
 
+// size writes bytes as people read them.
 func size(n uint64) string {
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"}
 	f, i := float64(n), 0
@@ -49,7 +50,7 @@ func upTime(d time.Duration) string {
 	return fmt.Sprintf("%ds", s)
 }
 
-// rabbitSize converts one of RabbitMQ's sizes, such as 2GB, 2G or 2GiB, to a number of bytes.
+// RabbitSize converts one of RabbitMQ's sizes, such as 2GB, 2G or 2GiB, to a number of bytes.
 func RabbitSize(s string) (int64, error) {
 	digits := strings.TrimRight(s, "kKMGTPiB")
 	units := map[string]float64{"": 1, "B": 1, "k": 1 << 10, "K": 1 << 10, "kiB": 1 << 10, "KiB": 1 << 10, "M": 1 << 20, "MiB": 1 << 20, "G": 1 << 30, "GiB": 1 << 30,

@@ -67,7 +67,7 @@ func vhostFlags(fs *pflag.FlagSet) {
 	fs.Bool("merge-policies", false, "apply all policies that match, merged key by key, and not only the one with the highest priority")
 }
 
-// changeVHost puts the flags that are given into v.
+// ChangeVHost puts the flags that are given into v.
 func (c *Call) ChangeVHost(v *adminv1.VHost) {
 	Override(c, &v.Description, "description", c.Text)
 	if c.Changed("tags") {
@@ -113,7 +113,7 @@ var vhostsSet = Verb{
 	},
 }
 
-// updateVHost changes a virtual host that is there.
+// UpdateVHost changes a virtual host that is there.
 func (c *Call) UpdateVHost(name string, change func(*adminv1.VHost)) error {
 	r, err := c.vhosts().GetVHost(c.Ctx, &adminv1.GetVHostRequest{Name: name})
 	if err != nil {
