@@ -474,10 +474,7 @@ func (f *restoreFlow) Done(n int) {
 	f.mu.Lock()
 	f.taken -= n
 	f.mu.Unlock()
-	select {
-	case f.freed <- struct{}{}:
-	default:
-	}
+	tasks.Signal(f.freed)
 }
 
 // Behind is a no-op: a restore does not wait for consumers.

@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -44,10 +45,7 @@ func (a *api) census() *census {
 		return a.count()
 	}
 	if time.Since(last.at) > freshCensus {
-		select {
-		case a.latest.wanted <- struct{}{}:
-		default:
-		}
+		tasks.Signal(a.latest.wanted)
 	}
 	return last
 }

@@ -30,6 +30,7 @@ import (
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/internal/machine"
 	netsocket "github.com/brokerd/brokerd/internal/socket"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -307,10 +308,7 @@ func retire(servers []*grpc.Server, listeners []net.Listener) (flush func()) {
 	}
 	return func() {
 		for range servers {
-			select {
-			case <-stopped:
-			case <-time.After(closeGrace):
-			}
+			tasks.SleepUnless(stopped, closeGrace)
 		}
 	}
 }

@@ -34,10 +34,7 @@ func newFeed[T any]() *feed[T] {
 // fail makes serve return err, unless that is nil.
 func (f *feed[T]) fail(err error) {
 	if err != nil {
-		select {
-		case f.failed <- err:
-		default:
-		}
+		tasks.Offer(f.failed, err)
 	}
 }
 
@@ -194,20 +191,13 @@ func (a *api) WatchRates(r *adminv1.WatchRatesRequest, stream grpc.ServerStreami
 	defer cancel()
 	f := newFeed[*adminv1.WatchRatesResponse]()
 	sampling.Go(f.guarded(func() {
-		tick := time.NewTicker(interval)
-		defer tick.Stop()
 		before := map[string]*adminv1.GetNodeStatusResponse{}
-		for {
+		for range tasks.Ticks(ctx.Done(), interval) {
 			rates := a.rates(ctx, r.GetLocalOnly(), before)
 			if end, ok := ctx.Deadline(); ctx.Err() != nil || ok && len(rates.GetUnreachableNodes()) > 0 && time.Until(end) < minInterval {
 				return // the other nodes had no time to answer
 			}
 			f.put(rates)
-			select {
-			case <-tick.C:
-			case <-ctx.Done():
-				return
-			}
 		}
 	}))
 	return f.serve(ctx, stream.Send)

@@ -137,7 +137,7 @@ func (a *Access) QueueForRead(name string) (queue.Handle, error) {
 
 // readable checks the read permission for a queue and finds it.
 func (a *Access) readable(name string) (*meta.Queue, queue.Handle, error) {
-	r := resource{kindQueue, cleanName(name), a.vhost}
+	r := resource{kindQueue, CleanName(name), a.vhost}
 	if err := a.check(auth.Read, r); err != nil {
 		return nil, nil, err
 	}

@@ -19,7 +19,7 @@ func (b *Broker) DeclareExchange(ctx context.Context, vhost string, s ExchangeSp
 		return false, err
 	}
 	s.Passive = false
-	existed := b.State().Exchange(vhost, cleanName(s.Name)) != nil
+	existed := b.State().Exchange(vhost, CleanName(s.Name)) != nil
 	if err := a.DeclareExchange(s); err != nil {
 		return false, err
 	}
@@ -32,7 +32,7 @@ func (b *Broker) DeleteExchange(ctx context.Context, vhost, name string, ifUnuse
 	if err != nil {
 		return err
 	}
-	if b.State().Exchange(vhost, cleanName(name)) == nil {
+	if b.State().Exchange(vhost, CleanName(name)) == nil {
 		return &meta.NameError{Err: meta.ErrNoExchange, VHost: vhost, Name: name}
 	}
 	return a.DeleteExchange(name, ifUnused)
@@ -51,7 +51,7 @@ func (b *Broker) DeclareQueue(ctx context.Context, vhost string, s QueueSpec) (i
 			resource{kindQueue, s.Name, vhost})
 	}
 	s.Passive = false
-	existed := b.State().Queue(vhost, cleanName(s.Name)) != nil
+	existed := b.State().Queue(vhost, CleanName(s.Name)) != nil
 	info, err = a.DeclareQueue(s)
 	return info, err == nil && !existed, err
 }
@@ -62,7 +62,7 @@ func (b *Broker) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, 
 	if err != nil {
 		return 0, err
 	}
-	if b.State().Queue(vhost, cleanName(name)) == nil {
+	if b.State().Queue(vhost, CleanName(name)) == nil {
 		return 0, &meta.NameError{Err: meta.ErrNoQueue, VHost: vhost, Name: name}
 	}
 	return a.DeleteQueue(name, ifUnused, ifEmpty)

@@ -111,7 +111,7 @@ type ConsumeArguments struct {
 // CheckConsumeArguments validates and parses the arguments of basic.consume. Errors are 406.
 func CheckConsumeArguments(queueName, vhost string, args wire.Table) (c ConsumeArguments, err error) {
 	c.Timeout, c.Lease = queue.None, queue.None
-	r := resource{kindQueue, cleanName(queueName), vhost}
+	r := resource{kindQueue, CleanName(queueName), vhost}
 	if err := checkArguments(r, args, policy.ConsumeArguments...); err != nil {
 		return c, err
 	}

@@ -29,8 +29,8 @@ func (a *Access) UnbindQueue(s BindingSpec) error { return a.unbind(a.binding(me
 func (a *Access) binding(kind meta.DestinationKind, s BindingSpec) *meta.Binding {
 	return &meta.Binding{
 		VHost:           a.vhost,
-		Source:          cleanName(s.Source),
-		Destination:     cleanName(s.Destination),
+		Source:          CleanName(s.Source),
+		Destination:     CleanName(s.Destination),
 		DestinationKind: kind,
 		RoutingKey:      s.RoutingKey,
 		Arguments:       s.Arguments.Encode(),
@@ -67,13 +67,13 @@ func (a *Access) checkEnds(b *meta.Binding) error {
 
 // CheckSubscribe returns 403 unless the user may read an exchange by a binding with this key.
 func (a *Access) CheckSubscribe(exchange, key string) error {
-	if err := a.check(auth.Read, resource{kindExchange, cleanName(exchange), a.vhost}); err != nil {
+	if err := a.check(auth.Read, resource{kindExchange, CleanName(exchange), a.vhost}); err != nil {
 		return err
 	}
 	if a.user.Elevated() || !a.user.RestrictsTopics() {
 		return nil
 	}
-	return a.checkTopic(auth.Read, cleanName(exchange), []byte(key))
+	return a.checkTopic(auth.Read, CleanName(exchange), []byte(key))
 }
 
 func (a *Access) bind(b *meta.Binding, args wire.Table) error {

@@ -16,7 +16,7 @@ import (
 // it. Redeclares with the former type still succeed. Errors: 403, 404, 406 if the queue cannot have
 // that type, 541, and those of leadership.Leaders.Convert.
 func (a *Access) ConvertQueue(ctx context.Context, name, kind string) error {
-	r := resource{kindQueue, cleanName(name), a.vhost}
+	r := resource{kindQueue, CleanName(name), a.vhost}
 	if err := a.check(auth.Configure, r); err != nil {
 		return err
 	}

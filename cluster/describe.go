@@ -24,9 +24,9 @@ type QueuePlace struct {
 // LocateQueue returns where a queue is, without checking any permission. Errors: 404.
 func (a *Access) LocateQueue(name string) (QueuePlace, error) {
 	state := a.broker.State()
-	q := state.Queue(a.vhost, cleanName(name))
+	q := state.Queue(a.vhost, CleanName(name))
 	if q == nil {
-		return QueuePlace{}, errNotFound(resource{kindQueue, cleanName(name), a.vhost})
+		return QueuePlace{}, errNotFound(resource{kindQueue, CleanName(name), a.vhost})
 	}
 	return a.broker.locate(q), nil
 }

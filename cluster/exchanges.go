@@ -35,7 +35,7 @@ func checkNotDefault(name string) error {
 // DeclareExchange implements exchange.declare (docs/behaviour.md 3.2 to 3.4). A redeclare changes
 // nothing and does not block.
 func (a *Access) DeclareExchange(s ExchangeSpec) error {
-	s.Name = cleanName(s.Name)
+	s.Name = CleanName(s.Name)
 	r := resource{kindExchange, s.Name, a.vhost}
 	if s.Passive {
 		return a.passiveExchange(r)
@@ -155,7 +155,7 @@ func (b *Broker) addSequencers(ctx context.Context) {
 
 // DeleteExchange implements exchange.delete (docs/behaviour.md 3.5). It is idempotent.
 func (a *Access) DeleteExchange(name string, ifUnused bool) error {
-	r := resource{kindExchange, cleanName(name), a.vhost}
+	r := resource{kindExchange, CleanName(name), a.vhost}
 	if err := checkNotDefault(r.name); err != nil {
 		return err
 	}

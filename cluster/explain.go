@@ -34,7 +34,7 @@ type RouteBinding struct {
 // receive it. It returns 404 if the exchange does not exist.
 func (a *Access) ExplainRoute(name, key string, headers wire.Table) (stops []RouteStop, queues []string, err error) {
 	v := a.Routes()
-	r := resource{kindExchange, cleanName(name), a.vhost}
+	r := resource{kindExchange, CleanName(name), a.vhost}
 	if v == nil {
 		return nil, nil, &meta.NameError{Err: meta.ErrNoVHost, Name: a.vhost}
 	}

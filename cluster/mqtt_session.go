@@ -242,7 +242,7 @@ func (a *Access) DeleteMQTTSession(m *MQTTSession) error {
 // SharedQueue returns the name of the queue of a shared subscription.
 func SharedQueue(group, filter string) string {
 	name := sharedPrefix + group + "/" + filter
-	if len(name) > block.MaxNameLen || cleanName(name) != name {
+	if len(name) > block.MaxNameLen || CleanName(name) != name {
 		return fmt.Sprintf("%s%x", sharedPrefix, sha256.Sum256([]byte(name)))
 	}
 	return name

@@ -106,12 +106,7 @@ func (b *Broker) awaitStore(vhost string, done <-chan struct{}) bool {
 	if !b.reachesStore(vhost) {
 		patience = 0
 	}
-	select {
-	case <-done:
-		return true
-	case <-time.After(patience):
-		return false
-	}
+	return !tasks.SleepUnless(done, patience)
 }
 
 // withStore runs task in the background, and is otherwise awaitStore.

@@ -73,7 +73,7 @@ func (a *Access) errTopic(op auth.Operation, name string, key []byte) error {
 
 // CheckRead returns 403 unless the user may consume from the queue.
 func (a *Access) CheckRead(queue string) error {
-	return a.check(auth.Read, resource{kindQueue, cleanName(queue), a.vhost})
+	return a.check(auth.Read, resource{kindQueue, CleanName(queue), a.vhost})
 }
 
 // KnowsWrite is auth.Identity.Knows for publishing to an exchange, or to one of its topics.

@@ -15,7 +15,7 @@ import (
 // DeclareQueue implements queue.declare (docs/behaviour.md 5.1 to 5.13). A redeclare changes
 // nothing and only asks the queue for its counts.
 func (a *Access) DeclareQueue(s QueueSpec) (QueueInfo, error) {
-	s.Name = cleanName(s.Name)
+	s.Name = CleanName(s.Name)
 	if s.Passive {
 		return a.passiveQueue(resource{kindQueue, s.Name, a.vhost})
 	}
@@ -122,7 +122,7 @@ func nameQueue(s *QueueSpec, vhost string) error {
 		if len(v.Str) > maxNamePrefix {
 			return errPrecondition("Queue name prefix '%s' exceeds the %d-byte limit", v.Str, maxNamePrefix)
 		}
-		prefix = cleanName(v.Str)
+		prefix = CleanName(v.Str)
 		if reserved(prefix) && prefix != generatedPrefix {
 			return errReserved(resource{kindQueue, prefix, vhost})
 		}
@@ -215,7 +215,7 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 // DeleteQueue implements queue.delete (docs/behaviour.md 5.14) and returns the number of ready
 // messages deleted. Deleting a missing queue succeeds.
 func (a *Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int, err error) {
-	r := resource{kindQueue, cleanName(name), a.vhost}
+	r := resource{kindQueue, CleanName(name), a.vhost}
 	if err := a.check(auth.Configure, r); err != nil {
 		return 0, err
 	}
@@ -238,8 +238,8 @@ func (a *Access) PurgeQueue(name string) (messages int, err error) {
 		return 0, err
 	}
 	if a.IsStream(h.ID()) {
-		return 0, wire.Errorf(wire.NotImplemented, "queue.purge not supported by stream queues %s", resource{kindQueue, cleanName(name), a.vhost})
+		return 0, wire.Errorf(wire.NotImplemented, "queue.purge not supported by stream queues %s", resource{kindQueue, CleanName(name), a.vhost})
 	}
 	messages, err = h.Purge()
-	return messages, a.QueueError(err, cleanName(name))
+	return messages, a.QueueError(err, CleanName(name))
 }

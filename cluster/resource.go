@@ -38,7 +38,8 @@ const maxNamePrefix = 64
 // lineBreaks removes what RabbitMQ strips from the names of exchanges and queues.
 var lineBreaks = strings.NewReplacer("\r", "", "\n", "")
 
-func cleanName(name string) string {
+// CleanName removes what RabbitMQ removes from the names of queues and exchanges.
+func CleanName(name string) string {
 	if strings.ContainsAny(name, "\r\n") {
 		return lineBreaks.Replace(name)
 	}

@@ -48,7 +48,7 @@ func (a *Access) storeType(effective policy.Effective, args wire.Table) string {
 // while clients use the exchange. Errors are those of ConvertQueue. After an error one of two
 // stores may be converted; another call does the rest.
 func (a *Access) ConvertExchange(ctx context.Context, name, kind string) error {
-	r := resource{kindExchange, cleanName(name), a.vhost}
+	r := resource{kindExchange, CleanName(name), a.vhost}
 	if err := a.check(auth.Configure, r); err != nil {
 		return err
 	}

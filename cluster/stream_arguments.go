@@ -32,7 +32,7 @@ func CheckStreamArguments(name, vhost, tag string, args wire.Table) (ConsumeArgu
 	c.Reading = new(queue.Reading)
 	for _, f := range args {
 		if want := setReading(c.Reading, f, tag); want != "" {
-			return c, errPrecondition("invalid arg '%s' for %s: expected %s", f.Name, resource{kindQueue, cleanName(name), vhost}, want)
+			return c, errPrecondition("invalid arg '%s' for %s: expected %s", f.Name, resource{kindQueue, CleanName(name), vhost}, want)
 		}
 	}
 	return c, nil

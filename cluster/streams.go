@@ -47,7 +47,7 @@ func (a *Access) IsStream(queueID uint64) bool {
 
 // FindStream finds a stream without checking any permission. Errors: 404, 541.
 func (a *Access) FindStream(name string) (Stream, error) {
-	r := resource{kindQueue, cleanName(name), a.vhost}
+	r := resource{kindQueue, CleanName(name), a.vhost}
 	q, _, err := a.broker.finder.needQueue(r)
 	if err != nil {
 		return Stream{}, err
@@ -72,13 +72,13 @@ func (a *Access) OpenStream(name string, op auth.Operation) (Stream, error) {
 
 // CheckStream returns 403 unless the user has the permission op on a stream.
 func (a *Access) CheckStream(name string, op auth.Operation) error {
-	return a.check(op, resource{kindQueue, cleanName(name), a.vhost})
+	return a.check(op, resource{kindQueue, CleanName(name), a.vhost})
 }
 
 // streamSpec returns the declaration of a stream with these arguments.
 func streamSpec(name string, args wire.Table) QueueSpec {
 	args = slices.DeleteFunc(slices.Clone(args), func(f wire.Field) bool { return f.Name == argQueueType })
-	return QueueSpec{Name: cleanName(name), Durable: true,
+	return QueueSpec{Name: CleanName(name), Durable: true,
 		Arguments: append(args, wire.Field{Name: argQueueType, Value: wire.String(typeStream)})}
 }
 

@@ -32,12 +32,12 @@ type Partition struct{ Stream, Key string }
 // returns false and changes nothing. After an error it deletes what it has created. Errors are
 // those of CreateStream.
 func (a *Access) CreateSuperStream(name string, partitions []Partition, args wire.Table) (created bool, err error) {
-	r := resource{kindExchange, cleanName(name), a.vhost}
+	r := resource{kindExchange, CleanName(name), a.vhost}
 	if err := a.checkSuperStream(r, partitions, args); err != nil {
 		return false, err
 	}
 	s := a.broker.State()
-	if slices.ContainsFunc(partitions, func(p Partition) bool { return s.Queue(a.vhost, cleanName(p.Stream)) != nil }) {
+	if slices.ContainsFunc(partitions, func(p Partition) bool { return s.Queue(a.vhost, CleanName(p.Stream)) != nil }) {
 		return false, nil
 	}
 	// Of several concurrent calls, the one that creates the exchange continues.
@@ -105,7 +105,7 @@ func (a *Access) addPartitions(name string, partitions []Partition, args wire.Ta
 // DeleteSuperStream deletes an exchange and the streams that are bound to it. It deletes nothing
 // unless the user may delete all of them. Errors: 403, 404, 541.
 func (a *Access) DeleteSuperStream(name string) error {
-	r := resource{kindExchange, cleanName(name), a.vhost}
+	r := resource{kindExchange, CleanName(name), a.vhost}
 	if reserved(r.name) {
 		return errReserved(r)
 	}

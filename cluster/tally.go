@@ -3,6 +3,7 @@ package cluster
 import (
 	"time"
 
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -38,12 +39,7 @@ func (u *usage) others(of int, name string) (sum tally) {
 }
 
 // scheduleReport wakes reportChanges.
-func (u *usage) scheduleReport() {
-	select {
-	case u.changed <- struct{}{}:
-	default:
-	}
-}
+func (u *usage) scheduleReport() { tasks.Signal(u.changed) }
 
 // receiveReport stores a node's report, and replies with this node's if asked.
 func (u *usage) receiveReport(node string, m *peerv1.Usage) {
@@ -106,10 +102,8 @@ func (u *usage) reportChanges(leaving <-chan struct{}) {
 		if !u.sendReport(u.cluster.Reached(), false) {
 			u.scheduleReport() // a send buffer was full
 		}
-		select {
-		case <-leaving:
+		if !tasks.SleepUnless(leaving, reportInterval) {
 			return
-		case <-time.After(reportInterval):
 		}
 	}
 }

@@ -3,6 +3,8 @@ package cluster
 import (
 	"sync"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // typeReview tracks the queues whose type may differ from what their policies ask for, so that the
@@ -52,12 +54,7 @@ func (r *typeReview) led(id uint64) {
 }
 
 // signal wakes the reader of changed. mu is held.
-func (r *typeReview) signal() {
-	select {
-	case r.changed <- struct{}{}:
-	default:
-	}
-}
+func (r *typeReview) signal() { tasks.Signal(r.changed) }
 
 // fail notes that a queue could not be converted.
 func (r *typeReview) fail(id uint64, now time.Time) {

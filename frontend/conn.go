@@ -16,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Conn is one client connection, of any protocol. Its reader goroutine owns all fields unless
@@ -335,14 +336,7 @@ func (c *Conn) End(cause error) {
 }
 
 // Interrupted reports whether End was called.
-func (c *Conn) Interrupted() bool {
-	select {
-	case <-c.interrupt:
-		return true
-	default:
-		return false
-	}
-}
+func (c *Conn) Interrupted() bool { return tasks.Closed(c.interrupt) }
 
 // published makes the reader stop after this chunk if an alarm is raised.
 func (c *Conn) published() {

@@ -307,10 +307,7 @@ func (l localClient) Send(_ *Consumer, firstTag uint64, p *queue.Piece) {
 	// Without a copy the piece would keep its whole block alive, which is not charged.
 	kept.Records = bytes.Clone(p.Records[:p.Bytes-len(p.Tail)])
 	l.inbox = append(l.inbox, kept)
-	select {
-	case l.arrived <- struct{}{}:
-	default:
-	}
+	tasks.Signal(l.arrived)
 }
 
 func (l localClient) Cancelled(c *Consumer) {

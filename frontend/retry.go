@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // homePause separates the attempts to reach a queue whose node has failed.
@@ -28,9 +29,7 @@ func (c *Conn) Retry(f func() error) error {
 		if _, failed := errors.AsType[cluster.LeaderAway](err); !failed || time.Since(began) >= c.opts.QueueWait || c.releasing() {
 			return err
 		}
-		select {
-		case <-time.After(homePause):
-		case <-c.interrupt: // clients reconnect after this cause, but not after the queue's error
+		if !tasks.SleepUnless(c.interrupt, homePause) { // clients reconnect after this cause, but not after the queue's error
 			return fmt.Errorf("%w: %w", ErrEnding, c.Cause())
 		}
 	}

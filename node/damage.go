@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store"
 )
 
@@ -91,12 +92,10 @@ func (n *Node) scrub(ctx context.Context, damaged bool) {
 		n.scrubOnce(ctx)
 	}
 	for pause := min(interval, firstScrub); pause > 0; pause = interval {
-		select {
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, pause) {
 			return
-		case <-time.After(pause):
-			n.scrubOnce(ctx)
 		}
+		n.scrubOnce(ctx)
 	}
 }
 

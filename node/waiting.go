@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -31,10 +32,8 @@ func (n *Node) answerPings() (stop func()) {
 	done := make(chan struct{})
 	var served sync.WaitGroup
 	served.Go(func() {
-		select {
-		case <-done:
+		if !tasks.SleepUnless(done, pingAfter) {
 			return
-		case <-time.After(pingAfter):
 		}
 		if err := standby.Listen(n.dir.Path()); err != nil {
 			n.log.Warn("ping is not answered until the node has started", "error", err)

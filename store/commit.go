@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // committer writes submitted ops, one group at a time. Its goroutine owns all fields.
@@ -333,9 +334,7 @@ func (c *committer) persist(step func() (synced int, err error)) error {
 			c.s.mends.Add(1)
 			continue // at once, while the pages are still cached
 		}
-		select {
-		case <-time.After(syncRetryPause):
-		case <-c.s.janitor.stop:
+		if !tasks.SleepUnless(c.s.janitor.stop, syncRetryPause) {
 			return c.fail(err)
 		}
 	}

@@ -46,12 +46,7 @@ func (c *compactor) end() {
 }
 
 // expect announces that a memtable is being flushed.
-func (c *compactor) expect() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
-}
+func (c *compactor) expect() { tasks.Signal(c.wake) }
 
 // compact merges the tables, if there are new ones. It does not begin on a disk that another
 // program has filled, where it would take the last space and then wait for more. The store refuses

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // janitor works in the background on one goroutine: it deletes dropped queues, and keeps the disk
@@ -49,10 +50,7 @@ func (j *janitor) add(t task) {
 	j.mu.Lock()
 	j.tasks = append(j.tasks, t)
 	j.mu.Unlock()
-	select {
-	case j.wake <- struct{}{}:
-	default:
-	}
+	tasks.Signal(j.wake)
 }
 
 func (j *janitor) run(s *Store) {

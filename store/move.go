@@ -10,6 +10,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // mover empties value-log files that are mostly garbage, oldest first, by rewriting their live
@@ -130,10 +131,8 @@ func (s *Store) moveEntries(live []moved) (bytes int64, err error) {
 		}
 		bytes += int64(batch)
 		live = live[n:]
-		select {
-		case <-s.janitor.stop:
+		if tasks.Closed(s.janitor.stop) {
 			return bytes, errEnding
-		default:
 		}
 	}
 	return bytes, nil

@@ -3,6 +3,8 @@ package store
 import (
 	"strings"
 	"sync/atomic"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // releaseAfter is how many bytes are read and written between two releases of pages.
@@ -23,10 +25,7 @@ func (p *pager) touch(n int) {
 		return
 	}
 	p.touched.Store(0)
-	select {
-	case p.due <- struct{}{}:
-	default:
-	}
+	tasks.Signal(p.due)
 }
 
 // start runs the pager until stop is closed.

@@ -14,6 +14,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Reclaiming space
@@ -118,10 +119,8 @@ func (r *reclaim) collect() (n int, err error) {
 		return 0, err
 	}
 	for _, name := range dead {
-		select {
-		case <-s.janitor.stop:
+		if tasks.Closed(s.janitor.stop) {
 			return 0, errEnding
-		default:
 		}
 		if err := s.vacate(name); err != nil {
 			return 0, err

@@ -7,6 +7,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // sweepBatch is how many keys one background deletion takes, so that it fits into one transaction
@@ -115,10 +116,8 @@ func (s *Store) deleteKeys(keys [][]byte) (left [][]byte, err error) {
 		}
 		keys = keys[n:]
 		s.stats.dropped.Add(int64(n))
-		select {
-		case <-s.janitor.stop:
+		if tasks.Closed(s.janitor.stop) {
 			return keys, errEnding
-		default:
 		}
 	}
 	return nil, nil

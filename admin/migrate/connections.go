@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/link"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -94,13 +95,11 @@ func (p *pool) get(ctx context.Context, l lane) (_ link.Conn, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.conn != nil {
-		select {
-		case <-s.conn.Done():
-			p.addresses.Delete(link.LocalAddress(s.conn))
-			s.conn.Close()
-		default:
+		if !tasks.Closed(s.conn.Done()) {
 			return s.conn, nil
 		}
+		p.addresses.Delete(link.LocalAddress(s.conn))
+		s.conn.Close()
 	}
 	if s.conn, err = p.dial(ctx, l); err == nil {
 		p.addresses.Store(link.LocalAddress(s.conn), true)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"sync/atomic"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Demand tells a link to another broker when to pull messages for a queue. Demand begins when the
@@ -67,9 +69,6 @@ func (cs *consumers) reportDemand() {
 		}
 		d.wanted.Store(wanted)
 		d.gone.Store(cs.q.ended())
-		select {
-		case d.changed <- struct{}{}:
-		default:
-		}
+		tasks.Signal(d.changed)
 	}
 }

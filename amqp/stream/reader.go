@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -124,12 +125,7 @@ func (s *Stream) Query(c *queue.Consumer, _ queue.Query) (a queue.Answer, err er
 	return a, err
 }
 
-func (r *reader) signal() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
-}
+func (r *reader) signal() { tasks.Signal(r.wake) }
 
 func (r *reader) run() {
 	pprof.SetGoroutineLabels(r.ctx)

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // digest is a cache key that does not reveal the passwords in it.
@@ -80,14 +82,7 @@ func (c *cache) find(key digest) (a *answer, mine bool) {
 	return a, true
 }
 
-func (a *answer) pending() bool {
-	select {
-	case <-a.done:
-		return false
-	default:
-		return true
-	}
-}
+func (a *answer) pending() bool { return !tasks.Closed(a.done) }
 
 func (c *cache) fill(a *answer, account *Account, err error) {
 	if a.account, a.err = account, err; err == nil {

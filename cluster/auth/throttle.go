@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -56,9 +58,7 @@ func (t *throttle) admit(ctx context.Context, o *Options, c Credentials) (done f
 	t.mu.Unlock()
 	if delay > 0 && !proven {
 		t.slowed.Add(1)
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, delay) {
 			return nil, errThrottled
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -63,9 +64,7 @@ func (l *Leaders) retryUntilLed(ctx context.Context, what error, vhost, name str
 		if err := do(q); !errors.Is(err, errNotLed) {
 			return groups.Refuse(what, err)
 		}
-		select {
-		case <-time.After(convertPause):
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, convertPause) {
 			return &groups.Refusal{What: what, Reason: "its group has no leader", Later: true}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -192,14 +193,7 @@ func (c *Cluster) Close(ctx, others context.Context) error {
 // Opened returns a channel that is closed once the metadata group is open.
 func (c *Cluster) Opened() <-chan struct{} { return c.opened }
 
-func (c *Cluster) isOpen() bool {
-	select {
-	case <-c.opened:
-		return true
-	default:
-		return false
-	}
-}
+func (c *Cluster) isOpen() bool { return tasks.Closed(c.opened) }
 
 // Meta returns the metadata group, or nil if it is not open yet.
 func (c *Cluster) Meta() *meta.Group { return c.meta }
@@ -232,6 +226,15 @@ func (c *Cluster) NodeName(id string) string {
 		}
 	}
 	return id
+}
+
+// NodeNames returns the sorted names of the nodes with these IDs.
+func (c *Cluster) NodeNames(ids []string) (names []string) {
+	for _, id := range ids {
+		names = append(names, c.NodeName(id))
+	}
+	slices.Sort(names)
+	return names
 }
 
 // describe returns this node's description for the metadata.

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // A change of the metadata is answered without waiting for a node that is slow (waitLimit), silent
@@ -147,12 +149,7 @@ func (k *currency) noteWithdrawal() {
 	k.rouse()
 }
 
-func (k *currency) rouse() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
-	}
-}
+func (k *currency) rouse() { tasks.Signal(k.wake) }
 
 // await returns nil once the metadata has every change that was answered before the call, or once
 // exempt returns true.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // linkTimeout is how long a link to a silent node lasts (see package peer).
@@ -117,9 +118,4 @@ func (n *nodes) followDetector() {
 }
 
 // wakeWatcher makes the watcher check immediately whether the metadata leader is gone.
-func (n *nodes) wakeWatcher() {
-	select {
-	case n.reachChanged <- struct{}{}:
-	default:
-	}
-}
+func (n *nodes) wakeWatcher() { tasks.Signal(n.reachChanged) }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/raftpulse"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // commitNotifier lets a follower apply a committed entry without waiting for the leader's next
@@ -125,7 +126,7 @@ func (n *commitNotifier) notify(index, term uint64) {
 		n.index, n.term, n.until = index, term, time.Now().Add(notifyTimeout)
 	}
 	n.mu.Unlock()
-	signal(n.wake)
+	tasks.Signal(n.wake)
 }
 
 func (n *commitNotifier) due() (index, term uint64, ok bool) {
@@ -182,7 +183,7 @@ func (l notifyingLog) StoreLogs(entries []*raft.Log) error {
 	}
 	l.commits.stored.Store(entries[len(entries)-1].Index)
 	if _, _, ok := l.commits.due(); ok {
-		signal(l.commits.wake)
+		tasks.Signal(l.commits.wake)
 	}
 	return nil
 }

@@ -1,6 +1,9 @@
 package meta
 
-import "github.com/brokerd/brokerd/internal/raftfork"
+import (
+	"github.com/brokerd/brokerd/internal/raftfork"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
 
 // Witnesses ask the other members what they know of this one's past. The methods may block for a
 // call to that member.
@@ -31,7 +34,7 @@ func (g *Group) Forked() error { return g.fork.Err() }
 // votes for a candidate that may lack what it has forgotten, until it has caught up; see Fenced.
 func (g *Group) Distrust() error {
 	err := g.fence.Distrust()
-	signal(g.distrusted)
+	tasks.Signal(g.distrusted)
 	return err
 }
 

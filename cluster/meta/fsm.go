@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/brokerd/brokerd/internal/raftfork"
+	"github.com/brokerd/brokerd/internal/tasks"
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
@@ -141,18 +142,10 @@ func (f *fsm) publish(old, new *State, changes []Change) {
 		f.onApplied(new.index, new.term)
 	}
 	f.waiters.wake(new.index)
-	signal(f.filled)
+	tasks.Signal(f.filled)
 	entities := new.NumQueues() + new.NumExchanges() + new.NumBindings()
 	if f.commands >= max(compactCommands, entities/2) || f.bytes >= compactBytes {
-		signal(f.compact)
-	}
-}
-
-// signal sends on a channel of capacity 1, unless a signal is already pending.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		tasks.Signal(f.compact)
 	}
 }
 

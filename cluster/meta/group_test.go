@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -203,7 +204,7 @@ func TestSnapshotTriedAgain(t *testing.T) {
 	if err := errors.Join(os.Rename(dir, dir+".away"), os.WriteFile(dir, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	signal(g.fsm.compact)
+	tasks.Signal(g.fsm.compact)
 	testwait.Until(t, "the snapshot fails", func() bool { return strings.Contains(<-failed, "metadata snapshot failed") })
 	if err := errors.Join(os.Remove(dir), os.Rename(dir+".away", dir)); err != nil {
 		t.Fatal(err)

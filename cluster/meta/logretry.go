@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // retrier makes a disk that fails look to Raft like one that hangs: it repeats a commit of the log
@@ -39,9 +40,7 @@ func (r *retrier) run(term bool, commit func() error) error {
 		if full {
 			r.since.Store(0)
 		}
-		select {
-		case <-time.After(retryPause):
-		case <-*quit:
+		if !tasks.SleepUnless(*quit, retryPause) {
 			r.gaveUp = err
 		}
 	}

@@ -18,6 +18,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // logStore is Raft's log and stable store. raft-boltdb stores both, and logStore adds checksums
@@ -155,7 +157,7 @@ func (s *logStore) update(term bool, commit func(*raftboltdb.BoltStore) error, n
 
 // found returns the error for damage that Raft has met, and asks for a repair.
 func (s *logStore) found(cause error) error {
-	signal(s.suspect)
+	tasks.Signal(s.suspect)
 	return damaged(s.path, cause.Error())
 }
 

@@ -132,7 +132,7 @@ func (g *Group) changeMember(ctx context.Context, id string, remove bool) error 
 	is := slices.ContainsFunc(servers, func(s raft.Server) bool { return string(s.ID) == id })
 	switch {
 	case is != remove:
-		signal(g.review) // a member that joins again may have caught up
+		tasks.Signal(g.review) // a member that joins again may have caught up
 		return nil
 	case !remove:
 		err = g.awaitFuture(ctx, func() raft.Future {
@@ -146,7 +146,7 @@ func (g *Group) changeMember(ctx context.Context, id string, remove bool) error 
 	default:
 		err = g.awaitFuture(ctx, func() raft.Future { return g.raft.RemoveServer(raft.ServerID(id), 0, memberTimeout) })
 	}
-	signal(g.review)
+	tasks.Signal(g.review)
 	return err
 }
 

@@ -158,10 +158,8 @@ func (g *Group) complete(r Result, c Command) (Result, error) {
 
 // enqueue hands a proposal to the collector. After an error it is certainly not applied.
 func (g *Group) enqueue(p *proposal) error {
-	select {
-	case <-g.stop:
+	if tasks.Closed(g.stop) {
 		return ErrShutdown
-	default:
 	}
 	select {
 	case g.proposals <- p:

@@ -15,6 +15,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Raft keeps a snapshot in a directory named term-index-time. Its meta.json has the members, and a
@@ -139,7 +141,7 @@ func (s recordedSink) Close() error { return s.close() }
 // a damaged configuration.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if _, err := s.verify(); err != nil {
-		signal(s.log.suspect)
+		tasks.Signal(s.log.suspect)
 		return nil, nil, err
 	}
 	return s.SnapshotStore.Open(id)

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -36,12 +38,7 @@ type link struct {
 // signal has capacity 1.
 type signal chan struct{}
 
-func (s signal) raise() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
-}
+func (s signal) raise() { tasks.Signal(s) }
 
 // newLink returns a link that is cut when ctx ends or the node falls silent.
 func (h *Hub) newLink(ctx context.Context, node string, c net.Conn) *link {

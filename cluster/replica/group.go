@@ -19,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/internal/raftfork"
 	"github.com/brokerd/brokerd/internal/raftpulse"
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/segment"
 )
@@ -392,7 +393,7 @@ func (g *Group) swapLeaderLog(old, next *LeaderLog) bool {
 // starts another epoch.
 func (g *Group) stepDown(r *LeaderLog) {
 	g.swapLeaderLog(r, nil)
-	signal(g.ended)
+	tasks.Signal(g.ended)
 }
 
 // leadPause is the delay between two attempts to start an epoch.
@@ -403,10 +404,8 @@ func (g *Group) lead() {
 	leader := false
 	var again <-chan time.Time
 	for {
-		select {
-		case <-g.stop:
+		if tasks.Closed(g.stop) {
 			return
-		default:
 		}
 		select {
 		case leader = <-g.leads:
@@ -460,13 +459,5 @@ func (g *Group) push() {
 		case <-g.stop:
 			return
 		}
-	}
-}
-
-// signal sends on a channel of capacity 1, unless a signal is already pending.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // ErrSteppedDown fails operations whose epoch has ended. An operation that was in flight may still
@@ -94,7 +95,7 @@ func (r *LeaderLog) Submit(op *block.Op) {
 		}
 		return
 	}
-	signal(r.wake)
+	tasks.Signal(r.wake)
 }
 
 // Load implements block.Log.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Mirror incrementally copies a queue from this node's member of one group to another group that
@@ -80,12 +81,10 @@ func (m *Mirror) load(ctx context.Context, d block.Desc) ([]byte, error) {
 }
 
 func (m *Mirror) interrupted(ctx context.Context) error {
-	select {
-	case <-m.to.Over():
+	if tasks.Closed(m.to.Over()) {
 		return ErrSteppedDown
-	default:
-		return context.Cause(ctx)
 	}
+	return context.Cause(ctx)
 }
 
 // deleteOthers deletes the copied blocks that are not among list.

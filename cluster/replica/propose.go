@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -72,11 +73,9 @@ func (p *proposer) run() {
 		p.collect()
 		p.held.Store(p.urgent && len(p.pending) > 0) // before due looks at the slots
 		wait := p.due(time.Now())
-		select {
-		case <-p.r.done:
+		if tasks.Closed(p.r.done) {
 			over = true
 			continue
-		default:
 		}
 		if wait <= 0 {
 			p.build()
@@ -241,7 +240,7 @@ func (p *proposer) answer() {
 				p.r.g.latency.Store(int64(time.Since(s.at)))
 			}
 			if <-p.slots; p.held.Load() {
-				signal(p.r.wake)
+				tasks.Signal(p.r.wake)
 			}
 		}
 		if s.late {

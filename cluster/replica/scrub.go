@@ -28,7 +28,7 @@ type scrubber struct {
 }
 
 func (s *scrubber) hurry() {
-	signal(s.wake)
+	tasks.Signal(s.wake)
 }
 
 // recentlyVerified reports whether a recent pass found no damage. It requests a pass if there is no

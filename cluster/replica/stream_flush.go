@@ -72,7 +72,7 @@ func (s *streamStore) applied(l *raft.Log) {
 	s.m.state.hold = s.held.Add(int64(len(l.Data))) <= s.g.opts.segmentSize
 	if s.unflushed += len(l.Data); s.unflushed >= flushBytes {
 		s.unflushed = 0
-		signal(s.due)
+		tasks.Signal(s.due)
 	}
 }
 
@@ -84,7 +84,7 @@ const maxBehind = 16 << 20
 func (s *streamStore) admit() {
 	for waited := time.Duration(0); s.held.Load() > maxBehind && s.unwritable.get() == nil && waited < longestHold; {
 		began := time.Now()
-		signal(s.due)
+		tasks.Signal(s.due)
 		time.Sleep(time.Millisecond)
 		waited += time.Since(began)
 	}
@@ -135,7 +135,7 @@ func (s *streamStore) run() {
 			s.m.logger.Error("the segments of streams cannot be written, so their messages stay in the journal", "group", s.g.opts.ID, "error", err)
 		}
 		if s.unwritable.set(err); reclaim {
-			signal(s.due)
+			tasks.Signal(s.due)
 		}
 	}
 }

@@ -106,7 +106,7 @@ func (s *streamStore) noteLack(saved bool) {
 	}
 	if l.bytes > 0 {
 		s.lack.Store(&l)
-		signal(s.lacking)
+		tasks.Signal(s.lacking)
 	} else if saved {
 		s.lack.Store(nil)
 	}

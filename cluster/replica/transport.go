@@ -5,6 +5,7 @@ import (
 
 	"github.com/brokerd/brokerd/internal/raftfork"
 	"github.com/brokerd/brokerd/internal/raftpulse"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // transport adjusts the AppendEntries requests of a leader:
@@ -57,7 +58,7 @@ func (p pipeline) AppendEntries(m *raft.AppendEntriesRequest, answer *raft.Appen
 	}
 	f, err := p.AppendPipeline.AppendEntries(bounded(m, p.durable()), answer)
 	if err == nil && len(m.Entries) >= maxSent {
-		signal(p.full)
+		tasks.Signal(p.full)
 	}
 	return f, err
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // readHistory returns the messages of a history queue without removing them. It consumes and
@@ -17,10 +18,8 @@ func readHistory(ctx context.Context, h queue.Handle) (history []queue.Piece, er
 	r := &historyReader{want: unknown, changed: make(chan struct{}, 1)}
 	r.Exclusive, r.Receiver = true, r
 	for err = h.Consume(&r.Consumer); errors.Is(err, queue.ErrExclusiveUse); err = h.Consume(&r.Consumer) {
-		select {
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, readerPause) {
 			return nil, err
-		case <-time.After(readerPause):
 		}
 	}
 	if err != nil {
@@ -112,12 +111,7 @@ func (r *historyReader) Cancelled(*queue.Consumer) {
 	r.signal()
 }
 
-func (r *historyReader) signal() {
-	select {
-	case r.changed <- struct{}{}:
-	default:
-	}
-}
+func (r *historyReader) signal() { tasks.Signal(r.changed) }
 
 // take returns the deliveries once there are want messages, or an error if the consumer was
 // cancelled.

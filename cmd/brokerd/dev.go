@@ -23,6 +23,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // maxDevNodes keeps the port ranges from overlapping.
@@ -206,10 +208,8 @@ func (d *dev) keep(ctx context.Context, program string, i int, up chan<- int) er
 			return nil
 		}
 		d.say(i, fmt.Sprintf("ended (%v), starting again in %s", err, d.restartAfter))
-		select {
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, d.restartAfter) {
 			return nil
-		case <-time.After(d.restartAfter):
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 type channelState uint8
@@ -132,10 +133,7 @@ func (ch *channel) run(m wire.Method, e *wire.Error) {
 		}
 		ch.backlog = spare[:0]
 		ch.mu.Unlock()
-		select {
-		case ch.room <- struct{}{}:
-		default:
-		}
+		tasks.Signal(ch.room)
 		if failure != nil {
 			ch.closeWith(failure)
 		}

@@ -9,21 +9,11 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 )
 
-// lineBreaks removes what RabbitMQ removes from the names of queues and exchanges.
-var lineBreaks = strings.NewReplacer("\r", "", "\n", "")
-
-func cleanName(s string) string {
-	if strings.ContainsAny(s, "\r\n") {
-		return lineBreaks.Replace(s)
-	}
-	return s
-}
-
 // queueName returns the queue that a method means: an empty name stands for the one declared last
 // on the channel.
 func (ch *channel) queueName(name string) (string, error) {
 	if name != "" {
-		return cleanName(name), nil
+		return cluster.CleanName(name), nil
 	}
 	if ch.lastQueue == "" {
 		return "", wire.Errorf(wire.NotFound, "no previously declared queue")
@@ -40,7 +30,7 @@ func (ch *channel) reply(noWait bool, m wire.Method) {
 
 func (ch *channel) exchangeDeclare(m *wire.ExchangeDeclare) error {
 	err := ch.conn.Access.DeclareExchange(cluster.ExchangeSpec{
-		Name: cleanName(m.Exchange), Type: m.Type,
+		Name: cluster.CleanName(m.Exchange), Type: m.Type,
 		Passive: m.Passive, Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal,
 		Arguments: m.Arguments,
 	})
@@ -57,7 +47,7 @@ func (ch *channel) exchangeDeclare(m *wire.ExchangeDeclare) error {
 }
 
 func (ch *channel) exchangeDelete(m *wire.ExchangeDelete) error {
-	if err := ch.conn.Access.DeleteExchange(cleanName(m.Exchange), m.IfUnused); err != nil {
+	if err := ch.conn.Access.DeleteExchange(cluster.CleanName(m.Exchange), m.IfUnused); err != nil {
 		return err
 	}
 	ch.reply(m.NoWait, &wire.ExchangeDeleteOk{})
@@ -66,7 +56,7 @@ func (ch *channel) exchangeDelete(m *wire.ExchangeDelete) error {
 
 func (ch *channel) exchangeBind(m *wire.ExchangeBind) error {
 	if err := ch.conn.Access.BindExchange(cluster.BindingSpec{
-		Source: cleanName(m.Source), Destination: cleanName(m.Destination), RoutingKey: m.RoutingKey, Arguments: m.Arguments,
+		Source: cluster.CleanName(m.Source), Destination: cluster.CleanName(m.Destination), RoutingKey: m.RoutingKey, Arguments: m.Arguments,
 	}); err != nil {
 		return err
 	}
@@ -76,7 +66,7 @@ func (ch *channel) exchangeBind(m *wire.ExchangeBind) error {
 
 func (ch *channel) exchangeUnbind(m *wire.ExchangeUnbind) error {
 	if err := ch.conn.Access.UnbindExchange(cluster.BindingSpec{
-		Source: cleanName(m.Source), Destination: cleanName(m.Destination), RoutingKey: m.RoutingKey, Arguments: m.Arguments,
+		Source: cluster.CleanName(m.Source), Destination: cluster.CleanName(m.Destination), RoutingKey: m.RoutingKey, Arguments: m.Arguments,
 	}); err != nil {
 		return err
 	}
@@ -86,7 +76,7 @@ func (ch *channel) exchangeUnbind(m *wire.ExchangeUnbind) error {
 
 func (ch *channel) queueDeclare(m *wire.QueueDeclare) error {
 	info, err := ch.conn.DeclareQueue(cluster.QueueSpec{
-		Name:    cleanName(m.Queue),
+		Name:    cluster.CleanName(m.Queue),
 		Passive: m.Passive, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete,
 		Arguments: m.Arguments,
 	})
@@ -134,7 +124,7 @@ func (ch *channel) queueBinding(queue, exchange, routingKey string, args wire.Ta
 	if queue == "" && routingKey == "" {
 		routingKey = name
 	}
-	return cluster.BindingSpec{Source: cleanName(exchange), Destination: name, RoutingKey: routingKey, Arguments: args}, nil
+	return cluster.BindingSpec{Source: cluster.CleanName(exchange), Destination: name, RoutingKey: routingKey, Arguments: args}, nil
 }
 
 func (ch *channel) queuePurge(m *wire.QueuePurge) error {

@@ -184,10 +184,7 @@ func (o *outbound) wake() {
 		go o.s.conn.Guard(func() { o.pump(nudge) })
 		return
 	}
-	select {
-	case o.nudge <- struct{}{}:
-	default:
-	}
+	tasks.Signal(o.nudge)
 }
 
 // pumps reports whether pump has work. The outbox is locked.

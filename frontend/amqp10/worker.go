@@ -8,6 +8,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire10"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // errMustWait asks the reader to leave a frame to a worker. The frame has had no effect.
@@ -90,18 +91,15 @@ func (s *session) work() {
 	for {
 		s.flush(false)
 		s.mu.Lock()
-		frames, tasks := s.inbox, s.tasks
-		if s.inbox, s.tasks = nil, nil; frames == nil && tasks == nil {
+		frames, batch := s.inbox, s.tasks
+		if s.inbox, s.tasks = nil, nil; frames == nil && batch == nil {
 			s.busy.Store(false)
 			s.mu.Unlock()
 			return
 		}
 		s.mu.Unlock()
-		select {
-		case s.taken <- struct{}{}:
-		default:
-		}
-		for _, task := range tasks {
+		tasks.Signal(s.taken)
+		for _, task := range batch {
 			if !s.ended {
 				task()
 			}

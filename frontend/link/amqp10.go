@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wire10"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 var errNotAMQP10 = errors.New("the peer does not speak AMQP 1.0, or wants another value of sasl")
@@ -224,7 +225,7 @@ func (c *conn10) handle(f *wire10.Frame) error {
 func (c *conn10) send(channel uint16, p interface{ Append([]byte, uint16) []byte }) {
 	if !c.closing {
 		c.out = p.Append(c.out, channel)
-		signal(c.queued)
+		tasks.Signal(c.queued)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wire10"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // transferOverhead bounds the bytes of a transfer frame that are not its payload.
@@ -91,7 +92,7 @@ func (s *sink10) transfer(ctx context.Context, parts [3][]byte, size int) error 
 			c.out, parts[i], n = append(c.out, parts[i][:k]...), parts[i][k:], n-k
 		}
 		s.nextOut++
-		signal(c.queued)
+		tasks.Signal(c.queued)
 	}
 	return nil
 }

@@ -132,10 +132,7 @@ func (o *onDemand) Ack(tags ...uint64) error {
 		own[i] = tag - o.base
 	}
 	o.unacked.Add(-int64(len(tags)))
-	select {
-	case o.acked <- struct{}{}:
-	default:
-	}
+	tasks.Signal(o.acked)
 	return o.current.Ack(own...)
 }
 

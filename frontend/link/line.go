@@ -78,13 +78,6 @@ func (c *line) start(read func() error, heartbeat []byte, every time.Duration, f
 	c.running.Go(func() { fail(c.write(heartbeat, every)) })
 }
 
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 func (c *line) write(heartbeat []byte, every time.Duration) error {
 	beat := time.Tick(every) // nil without heartbeats
 	var b []byte

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 var (
@@ -62,7 +63,7 @@ func (c *remoteConn) endChannels(why error) {
 func (c *remoteConn) send(channel uint16, m wire.Method) {
 	if !c.closing {
 		c.out = wire.AppendMethod(c.out, channel, m)
-		signal(c.queued)
+		tasks.Signal(c.queued)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // maxBody is the largest body that RabbitMQ or brokerd can be configured to accept.
@@ -206,7 +207,7 @@ func (ch *channel) Ack(tags ...uint64) error {
 	}
 	if ch.err == nil {
 		ch.acks.merge(tags, func(tag uint64, multiple bool) { c.out = wire.AppendAck(c.out, ch.id, tag, multiple) })
-		signal(c.queued)
+		tasks.Signal(c.queued)
 	}
 	return ch.err
 }
@@ -306,7 +307,7 @@ func (s *remoteSink) send(ctx context.Context, messages []Message) error {
 		c.out = wire.AppendBody(c.out, s.ch.id, m.Body, c.frameMax)
 	}
 	s.add(messages)
-	signal(c.queued)
+	tasks.Signal(c.queued)
 	return nil
 }
 

@@ -51,13 +51,6 @@ func (r *Reporter) Running(source, destination URI) {
 	r.enter(Running, "")
 }
 
-// SetDetails replaces Job.Details in the status.
-func (r *Reporter) SetDetails(details any) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.status.Details = details
-}
-
 // SetBacklog sets the backlog that is shown while no pump knows it.
 func (r *Reporter) SetBacklog(n int64) {
 	r.mu.Lock()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Supervisor runs this node's share of the cluster's jobs. It is safe for concurrent use. Without
@@ -134,7 +135,7 @@ func (s *Supervisor) follow(state *meta.State, changes []meta.Change) {
 
 // review makes the loop look at the jobs again. mu is held.
 func (s *Supervisor) review() {
-	signal(s.wake)
+	tasks.Signal(s.wake)
 	if !s.looping && s.Server != nil && s.life.Err() == nil {
 		s.looping = true
 		s.running.Go(s.loop)

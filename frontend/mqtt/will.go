@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -55,10 +56,7 @@ func (c *conn) newWill(m *wiremqtt.Message) *will {
 // succeed reports a new connection of the client. w may be nil.
 func (w *will) succeed(cleanStart bool) {
 	if w != nil {
-		select {
-		case w.successor <- cleanStart:
-		default:
-		}
+		tasks.Offer(w.successor, cleanStart)
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -138,10 +139,7 @@ func (p *publisher) awaitAnswers(deadline time.Time) {
 	p.answered = answered
 	p.conn.mu.Unlock()
 	if inFlight {
-		select {
-		case <-answered: // close waits for the rest of that Confirm
-		case <-time.After(time.Until(deadline)):
-		}
+		tasks.SleepUnless(answered, time.Until(deadline)) // close waits for the rest of that Confirm
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/invariant"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Work is what a panic ends.
@@ -128,10 +129,5 @@ func locksAreFree() bool {
 			(*probe.(*func()))()
 		}
 	}()
-	select {
-	case <-done:
-		return true
-	case <-time.After(lockPatience):
-		return false
-	}
+	return !tasks.SleepUnless(done, lockPatience)
 }

@@ -3,7 +3,9 @@
 package ports
 
 import (
+	"net"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -79,3 +81,13 @@ func (k Kind) Protocol() string { return strings.TrimPrefix(k.Section, "web_") }
 
 // Flag returns the command line flag for SECTION.listen, without leading dashes.
 func (k Kind) Flag() string { return strings.ReplaceAll(k.Section, "_", "-") + "-listen" }
+
+// Split takes an address apart. The path of a socket has port 0.
+func Split(address string) (host string, port int) {
+	host, text, err := net.SplitHostPort(address)
+	if err != nil {
+		return address, 0
+	}
+	port, _ = strconv.Atoi(text)
+	return host, port
+}

@@ -4,6 +4,8 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -44,7 +46,7 @@ func (w *Writer) Write(line []byte) (int, error) {
 	}
 	drained, blocked := w.drained, w.blocked
 	w.mu.Unlock()
-	if !blocked && !closedWithin(drained, patience) {
+	if !blocked && tasks.SleepUnless(drained, patience) {
 		w.mu.Lock()
 		w.blocked = w.blocked || w.drained == drained
 		w.mu.Unlock()
@@ -58,7 +60,7 @@ func (w *Writer) Flush(limit time.Duration) {
 	drained := w.drained
 	w.mu.Unlock()
 	if drained != nil {
-		closedWithin(drained, limit)
+		tasks.SleepUnless(drained, limit)
 	}
 }
 
@@ -83,15 +85,4 @@ func (w *Writer) drain() {
 	close(w.drained)
 	w.drained, w.blocked = nil, false
 	w.mu.Unlock()
-}
-
-func closedWithin(c <-chan struct{}, limit time.Duration) bool {
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
-	select {
-	case <-c:
-		return true
-	case <-timer.C:
-		return false
-	}
 }

@@ -6,5 +6,7 @@
 // tasks which only wait for other nodes give up. [Tasks.Close] then waits for the remaining tasks
 // and cancels [Tasks.Context].
 //
+// The package also has what such goroutines share: [Backoff], [Pace], [Ticks] and [Signal].
+//
 // A Tasks is safe for concurrent use.
 package tasks

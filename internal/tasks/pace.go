@@ -21,11 +21,6 @@ func Pace(stop <-chan struct{}, perSecond int64, ahead time.Duration) func(units
 		for now := time.Now(); perSecond > 0 && units > 0; units -= burst {
 			early = limiter.ReserveN(now, min(units, burst)).DelayFrom(now)
 		}
-		select {
-		case <-stop:
-			return false
-		default:
-			return early <= ahead || SleepUnless(stop, early)
-		}
+		return !Closed(stop) && (early <= ahead || SleepUnless(stop, early))
 	}
 }

@@ -2,6 +2,7 @@ package tasks
 
 import (
 	"context"
+	"iter"
 	"sync"
 	"time"
 )
@@ -88,4 +89,19 @@ func (t *Tasks) Close(ctx context.Context, cut func()) (graceful bool) {
 	graceful = t.ctx.Err() == nil
 	t.cancel()
 	return graceful
+}
+
+// Ticks yields 0 at once, and then the next number at each interval, until stop is closed.
+func Ticks(stop <-chan struct{}, interval time.Duration) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		tick := time.NewTicker(interval)
+		defer tick.Stop()
+		for i := 0; yield(i); i++ {
+			select {
+			case <-tick.C:
+			case <-stop:
+				return
+			}
+		}
+	}
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // ErrNotMoved reports that Log.Move was abandoned and had no effect.
@@ -24,10 +26,8 @@ func (l *Log) Move(stop <-chan struct{}) error {
 		return nil
 	}
 	for index := first; index <= last; {
-		select {
-		case <-stop:
+		if tasks.Closed(stop) {
 			return ErrNotMoved
-		default:
 		}
 		step := &job{kind: kindCopy, log: l, after: changes}
 		for size := int64(0); index <= last && size < min(moveStep, l.j.opt.FileSize/4); index++ {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 var (
@@ -131,9 +132,7 @@ func (g *Groups) awaitLeader(ctx context.Context, id uint64, node string, timeou
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for g.Leader(id) != node {
-		select {
-		case <-time.After(handOverPoll):
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, handOverPoll) {
 			return context.Cause(ctx)
 		}
 	}

@@ -242,10 +242,8 @@ func (t *ledGroup) startAll() {
 	}()
 	t.startKnown(ctx)
 	for pause := attachTime; g.opts.Cluster.Meta().ReadIndex(ctx) != nil; {
-		select {
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, pause) { // the metadata has no leader
 			return
-		case <-time.After(pause): // the metadata has no leader
 		}
 	}
 	t.mu.Lock()

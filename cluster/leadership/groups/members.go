@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -80,9 +81,7 @@ func (g *Groups) GiveAway(ctx context.Context) {
 		if left == 0 {
 			return
 		}
-		select {
-		case <-time.After(failoverPoll):
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, failoverPoll) {
 			return
 		}
 	}
@@ -128,9 +127,7 @@ func (g *Groups) Vacate(ctx context.Context) error {
 		if left == 0 {
 			return nil
 		}
-		select {
-		case <-time.After(watchEvery):
-		case <-ctx.Done():
+		if !tasks.Sleep(ctx, watchEvery) {
 			return tryLater("%d groups of quorum queues count on %s until their new members have caught up",
 				left, g.opts.Cluster.NodeName(g.node))
 		}

@@ -133,10 +133,7 @@ func (g *Groups) detach(p *group, member *replica.Group) bool {
 // noteDamage counts damage that a member has found and requests a scrub of the journal.
 func (g *Groups) noteDamage() {
 	g.damages.Add(1)
-	select {
-	case g.suspect <- struct{}{}:
-	default:
-	}
+	tasks.Signal(g.suspect)
 }
 
 // scrubJournal verifies the journal every ScrubInterval and on request. Opening it was the first

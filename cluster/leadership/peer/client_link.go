@@ -122,14 +122,6 @@ func watch(ctx context.Context, timeout time.Duration, failed <-chan error, hear
 
 func (s *clientLink) requestWrite() { s.writes.request() }
 
-// signal sends on c, which has capacity 1, without blocking.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // push queues e for sending. It returns false if the link has ended.
 func (s *clientLink) push(e queuedOperation) bool {
 	s.mu.Lock()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -208,7 +209,7 @@ func (s *clientLink) stall(c *remoteConsumer) {
 		s.stalled = append(s.stalled, c)
 	}
 	s.mu.Unlock()
-	signal(s.retry)
+	tasks.Signal(s.retry)
 }
 
 // giveBack starts returning the buffered deliveries once they have been refused for stallTime, so

@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -224,7 +225,7 @@ func (h *remoteQueue) Wake(c *queue.Consumer) {
 	}
 	s.mu.Unlock()
 	if k != nil {
-		signal(s.retry)
+		tasks.Signal(s.retry)
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // TestSilence makes the other node hang at various offsets from a tick. The link must be lost after
@@ -64,7 +66,7 @@ func TestHeartbeats(t *testing.T) {
 					heard.Store(true) // the other node is well
 				}
 			}()
-			if err := watch(t.Context(), timeout, failed, &heard, &spoke, func() { signal(pokes) }); !errors.Is(err, over) {
+			if err := watch(t.Context(), timeout, failed, &heard, &spoke, func() { tasks.Signal(pokes) }); !errors.Is(err, over) {
 				t.Error(err)
 			}
 			if longest > timeout/5 {

@@ -1,6 +1,10 @@
 package peer
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/brokerd/brokerd/internal/tasks"
+)
 
 // writeSignal wakes the writer of a link. A goroutine that is about to queue a small amount of work
 // can hold the signal and then write by itself, which is cheaper than a wake-up.
@@ -22,7 +26,7 @@ func (w *writeSignal) request() {
 			return
 		}
 	}
-	signal(w.wake)
+	tasks.Signal(w.wake)
 }
 
 func (w *writeSignal) hold() { w.held.Add(1) }
@@ -32,7 +36,7 @@ func (w *writeSignal) hold() { w.held.Add(1) }
 func (w *writeSignal) release(write func() bool) {
 	w.held.Add(-1)
 	if w.due.Swap(false) && !write() {
-		signal(w.wake)
+		tasks.Signal(w.wake)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Operation is an exchange with the broker that a client completes before it begins the next one.
@@ -110,7 +111,7 @@ func (k *caller) repeat(stop <-chan struct{}) {
 	if r.o.Operation == OpTx || r.o.Operation == OpConnect {
 		count, latency = k.counters.addConfirmed, r.confirms.shard(k.id)
 	}
-	for n := int64(0); (r.o.Count == 0 || n < r.o.Count) && !isClosed(stop); n++ {
+	for n := int64(0); (r.o.Count == 0 || n < r.o.Count) && !tasks.Closed(stop); n++ {
 		began := r.clock.now()
 		if err := k.operate(); err != nil {
 			r.fail(err)

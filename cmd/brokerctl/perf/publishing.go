@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -76,22 +77,13 @@ func (b *publishing) write(stop <-chan struct{}) {
 		err = b.end()
 	}
 	if err != nil {
-		if !isClosed(b.closed) { // otherwise the reader has reported the cause
+		if !tasks.Closed(b.closed) { // otherwise the reader has reported the cause
 			b.run.fail(fmt.Errorf("%s: %w", b.c.name, err))
 		}
 		b.c.socket.Close()
 	}
 	<-b.closed // the reader waits for connection.close-ok, as long as end allows
 	b.c.socket.Close()
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }
 
 func (b *publishing) publish(stop <-chan struct{}) error {
@@ -106,7 +98,7 @@ func (b *publishing) publish(stop <-chan struct{}) error {
 	precise := len(b.run.publishing) <= maxSleepers
 	batch := int64(max(writeBuffer/size/len(b.producers), 1))
 	for {
-		if isClosed(stop) || isClosed(b.closed) {
+		if tasks.Closed(stop) || tasks.Closed(b.closed) {
 			return nil
 		}
 		now, wake, left, full := b.run.clock.now(), int64(math.MaxInt64), false, false
@@ -202,7 +194,7 @@ func (b *publishing) publishNext() bool {
 
 // late ignores a write that fails after the run is over, because the broker blocks publishers.
 func (b *publishing) late(err error, stop <-chan struct{}) error {
-	if !isClosed(stop) {
+	if !tasks.Closed(stop) {
 		return err
 	}
 	b.cut.Store(true)
@@ -339,12 +331,7 @@ func (b *publishing) read() {
 	}
 }
 
-func (b *publishing) signal() {
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
-}
+func (b *publishing) signal() { tasks.Signal(b.wake) }
 
 // of returns the producer of a frame.
 func (b *publishing) of(f wire.Frame) (*producer, error) {

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // dialAhead is the default of Options.ConnectAhead.
@@ -245,12 +247,7 @@ func (r *run) watch(ctx context.Context, m *meter, stop chan struct{}, published
 }
 
 // fail ends the run with the first error.
-func (r *run) fail(err error) {
-	select {
-	case r.failed <- err:
-	default:
-	}
-}
+func (r *run) fail(err error) { tasks.Offer(r.failed, err) }
 
 func (r *run) blocked(connection, reason string) {
 	r.mu.Lock()

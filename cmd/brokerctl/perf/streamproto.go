@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire10"
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Over the stream protocol a connection has one producer or consumer, of one stream. Pacing,
@@ -199,7 +200,7 @@ func (b *consuming) streamFrames() error {
 				b.out = binary.BigEndian.AppendUint16(append(ws.AppendHeader(b.out, ws.Credit, 1, 3), 0), credit)
 			}
 			return err
-		case f.Key == ws.Subscribe|ws.Response && !isClosed(b.ready):
+		case f.Key == ws.Subscribe|ws.Response && !tasks.Closed(b.ready):
 			if err := responseError(&f); err != nil {
 				return fmt.Errorf("subscribing: %w", err)
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/majority"
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -218,22 +219,17 @@ func await(a *ctl.App, name, short, example string, holds func(*ctl.Call) error)
 		a.Timeout = 0
 		ctx, cancel := context.WithTimeout(cmp.Or(cmd.Context(), context.Background()), timeout)
 		defer cancel()
-		ticker := time.NewTicker(awaitInterval)
-		defer ticker.Stop()
-		for {
-			err := attempt(cmd, args)
+		var err error
+		for range tasks.Ticks(ctx.Done(), awaitInterval) {
+			err = attempt(cmd, args)
 			if code := client.ExitCode(err); code != client.ExitUnavailable && code != client.ExitTemporary {
 				return err
 			}
-			select {
-			case <-ctx.Done():
-				if errors.Is(ctx.Err(), context.Canceled) {
-					return ctx.Err()
-				}
-				return client.Problemf(client.ExitTemporary, "still so after %v: %w", timeout, err)
-			case <-ticker.C:
-			}
 		}
+		if errors.Is(ctx.Err(), context.Canceled) {
+			return ctx.Err()
+		}
+		return client.Problemf(client.ExitTemporary, "still so after %v: %w", timeout, err)
 	}
 	return cmd
 }

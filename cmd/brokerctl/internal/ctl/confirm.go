@@ -8,6 +8,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // confirm asks before a destructive action, unless --yes is given. Without a terminal it fails.
@@ -80,17 +81,10 @@ func (p *progress) during(draw func(turn int)) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
-		ticker := time.NewTicker(pause)
-		defer ticker.Stop()
-		for i := 0; ; i++ {
+		defer p.clear()
+		for i := range tasks.Ticks(done, pause) {
 			if p.on || i > 0 {
 				draw(i)
-			}
-			select {
-			case <-ticker.C:
-			case <-done:
-				p.clear()
-				return
 			}
 		}
 	}()

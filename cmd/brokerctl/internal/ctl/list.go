@@ -17,6 +17,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -182,11 +183,9 @@ func (c *Call) Repeat(show func(io.Writer) error) error {
 	if interval < 100*time.Millisecond {
 		return Usagef("--watch %v is too often, at least 100ms", interval)
 	}
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
 	screen := Terminal(c.Out)
 	command := strings.TrimSpace(c.Cmd.CommandPath() + " " + strings.Join(c.Args, " "))
-	for {
+	for range tasks.Ticks(c.Ctx.Done(), interval) {
 		var b bytes.Buffer // so that a screen changes at once
 		if screen {
 			fmt.Fprintf(&b, "\x1b[H\x1b[2JEvery %v: %s    %s\n\n", interval, output.Clean(command), time.Now().Format(time.TimeOnly))
@@ -197,12 +196,8 @@ func (c *Call) Repeat(show func(io.Writer) error) error {
 		if _, err := c.Out.Write(b.Bytes()); err != nil {
 			return WriteProblem(err)
 		}
-		select {
-		case <-c.Ctx.Done():
-			return context.Canceled
-		case <-ticker.C:
-		}
 	}
+	return context.Canceled
 }
 
 // filterFlags adds the filters that all lists have.
