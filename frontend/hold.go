@@ -32,6 +32,8 @@ type holder struct {
 	work   sync.WaitGroup
 	once   *oneMessage // nil except in Server.Publish
 
+	shedWeight atomic.Int64 // sum of heldBlock.shed
+
 	detached chan struct{}        // closed when the connection's end no longer waits for the messages
 	detach   func()               // closes detached
 	behind   atomic.Pointer[Hold] // set during Conn.awaitPile
@@ -79,6 +81,7 @@ type heldBlock struct {
 	to     *routing.Queue
 	from   *Publisher
 	weight int
+	shed   int // the part of weight that takes no memory; see holder.shed
 }
 
 // holding returns the connection's holder, which it creates if needed.
@@ -130,7 +133,7 @@ func (k *parcel) add(to *routing.Queue, pub *queue.Publication) bool {
 	if to.Def == nil || to.Def.ID != 0 { // a tap has no ID, and stores nothing
 		k.Cost[quota.Stored] += uint64(b.Size())
 	}
-	k.blocks = append(k.blocks, heldBlock{pub, to, k.from, parcelOverhead + b.Size()})
+	k.blocks = append(k.blocks, heldBlock{pub, to, k.from, parcelOverhead + b.Size(), 0})
 	return true
 }
 
@@ -139,7 +142,7 @@ func (k *parcel) awaitRoom(in *routing.Queue, batch *queue.Batch, weight int) {
 	if batch != nil {
 		batch.Add()
 	}
-	k.blocks = append(k.blocks, heldBlock{&queue.Publication{Batch: batch}, in, k.from, parcelOverhead + weight})
+	k.blocks = append(k.blocks, heldBlock{&queue.Publication{Batch: batch}, in, k.from, parcelOverhead + weight, 0})
 }
 
 // noteForwarded remembers the targets that block publishers, for a message that reaches them by way

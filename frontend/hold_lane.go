@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/invariant"
 )
 
@@ -27,8 +28,9 @@ const (
 // long as its goroutine, and holder.mu guards it.
 type lane struct {
 	to     *routing.Queue
-	blocks []heldBlock // only the goroutine removes or changes them
-	full   bool        // the queue has not granted all that it was asked for
+	blocks []heldBlock   // only the goroutine removes or changes them
+	full   bool          // the queue has not granted all that it was asked for
+	heavy  chan struct{} // tells the goroutine that it may have to shed
 }
 
 func fullReason(q *routing.Queue) string {
@@ -47,14 +49,54 @@ func (h *holder) enterLane(b heldBlock) bool {
 		if !b.to.BlocksPublishers() {
 			return false
 		}
-		l = &lane{to: b.to}
+		l = &lane{to: b.to, heavy: make(chan struct{}, 1)}
 		h.lanes[b.to.Def.ID] = l
 		h.asking++
 		h.work.Go(func() { h.serveLane(l) })
 	}
 	l.blocks = append(l.blocks, b)
 	h.pileAtQueue(b.to, b.weight)
+	if l.full && h.mustShed() && len(l.heavy) == 0 {
+		l.heavy <- struct{}{}
+	}
 	return true
+}
+
+// mustShed reports whether the connection holds more than any may, while the others hold twice the
+// node's share.
+func (h *holder) mustShed() bool {
+	return h.weight.Load() > slowedAhead && h.c.srv.held()-h.memory() >= 2*h.c.opts.Budget.Share(budget.Held)
+}
+
+// memory returns the part of the weight that is not shed.
+func (h *holder) memory() int64 { return h.weight.Load() - h.shedWeight.Load() }
+
+// countShed takes n bytes of the weight out of the node's budget or, if negative, puts them back.
+func (h *holder) countShed(n int) {
+	h.shedWeight.Add(int64(n))
+	h.c.opts.Budget.Count(budget.Held, -int64(n))
+}
+
+// shed bounds what consumers hold at full queues. Their messages cannot stay in the sockets, where
+// they would hide the acknowledgements that make room. So they enter the queue, which can page them
+// out. Blocks without messages keep their places and weights, and the publisher waits as before.
+func (h *holder) shed(l *lane, n int) {
+	for i := range n {
+		h.mu.Lock()
+		b := l.blocks[i]
+		size := b.Block.Size()
+		if b.Block.Count == 0 {
+			h.mu.Unlock()
+			continue
+		}
+		l.blocks[i].Publication, l.blocks[i].shed = &queue.Publication{Batch: b.Batch}, size
+		h.mu.Unlock()
+		if b.Batch != nil {
+			b.Batch.Add()
+		}
+		h.send(b)
+		h.countShed(size)
+	}
 }
 
 // setFull ends the wait of awaitLanes for l. mu is held.
@@ -79,9 +121,13 @@ func (h *holder) serveLane(l *lane) {
 		}
 		h.mu.Unlock()
 		h.c.flow.wait(h.forced)
+		if full && h.mustShed() && slices.ContainsFunc(blocks, func(b heldBlock) bool { return b.Block.Count > 0 }) {
+			h.shed(l, len(blocks))
+			continue
+		}
 		r := queue.RoomRequest{Sizes: bodySizes(blocks, most), Wait: full}
 		r.Worker = full && len(r.Sizes) < most && h.c.holds(l.to.Def.ID, max(len(r.Sizes), 1))
-		granted := h.askRoom(l.to, r)
+		granted := h.askRoom(l.to, r, l.heavy)
 		most = min(max(2*granted, minRequest), maxRequest)
 
 		sent := 0
@@ -94,6 +140,7 @@ func (h *holder) serveLane(l *lane) {
 			n -= max(b.Block.Count, 1)
 			h.send(b)
 			h.pileAtQueue(l.to, -b.weight)
+			h.countShed(-b.shed)
 			h.account(b.from, -b.weight)
 		}
 		h.mu.Lock()
@@ -106,11 +153,16 @@ func (h *holder) serveLane(l *lane) {
 }
 
 // askRoom returns for how many messages a queue has room. A queue without a leader has none.
-func (h *holder) askRoom(q *routing.Queue, r queue.RoomRequest) int {
+// giveUp, which may be nil, ends the wait for a turn.
+func (h *holder) askRoom(q *routing.Queue, r queue.RoomRequest, giveUp <-chan struct{}) int {
 	all, gates := max(len(r.Sizes), 1), &h.c.srv.roomGates
 	key := gateKey{q.Def.ID, r.Worker}
 	if r.Wait {
-		defer gates.enter(key, h.forced)()
+		leave, ok := gates.enter(key, h.forced, giveUp)
+		defer leave()
+		if !ok {
+			return 0
+		}
 	} else if gates.inUse(key) {
 		return 0
 	}
@@ -196,8 +248,8 @@ func (g *roomGates) inUse(key gateKey) bool {
 	return g.gates[key] != nil
 }
 
-// enter waits for the caller's turn, or until interrupt is closed.
-func (g *roomGates) enter(key gateKey, interrupt <-chan struct{}) (leave func()) {
+// enter waits for the caller's turn, or until interrupt is closed. ok is false after giveUp.
+func (g *roomGates) enter(key gateKey, interrupt, giveUp <-chan struct{}) (leave func(), ok bool) {
 	g.mu.Lock()
 	if g.gates == nil {
 		g.gates, g.calls = make(map[gateKey]*roomGate), make(chan struct{}, maxRoomCalls)
@@ -210,11 +262,17 @@ func (g *roomGates) enter(key gateKey, interrupt <-chan struct{}) (leave func())
 	gate.users++
 	g.mu.Unlock()
 	var taken []chan struct{}
+	ok = true
 	for _, lock := range []chan struct{}{gate.turn, g.calls} {
 		select {
 		case lock <- struct{}{}:
 			taken = append(taken, lock)
 		case <-interrupt:
+		case <-giveUp:
+			ok = false
+		}
+		if !ok {
+			break
 		}
 	}
 	return func() {
@@ -226,5 +284,5 @@ func (g *roomGates) enter(key gateKey, interrupt <-chan struct{}) (leave func())
 		if gate.users--; gate.users == 0 {
 			delete(g.gates, key)
 		}
-	}
+	}, ok
 }

@@ -136,3 +136,52 @@ func TestClosedConsumersLeaveBoundedBytes(t *testing.T) {
 		v.awaitLength(t, "q", 91)
 	})
 }
+
+func TestConsumersHoldBoundedBytes(t *testing.T) {
+	forEachObstacle(t, func(t *testing.T, v *heldVHost, cause string) {
+		const clients, size = 24, 1 << 20
+		_, err := v.watch.QueueDeclare("input", true, false, false, false, nil)
+		check(err)
+		worker := func(queue string) (*amqp.Channel, amqp.Delivery, chan amqp.Confirmation) {
+			_, ch := v.connect()
+			check(ch.Confirm(false))
+			check(ch.Qos(1, 0, false))
+			deliveries, err := ch.Consume(queue, "", false, false, false, false, nil)
+			check(err)
+			var d amqp.Delivery
+			if queue == "q" {
+				d = <-deliveries
+			}
+			return ch, d, ch.NotifyPublish(make(chan amqp.Confirmation, 2))
+		}
+		var confirms []chan amqp.Confirmation
+		for i := range clients {
+			ch, _, confirmed := worker("input")
+			confirms = append(confirms, confirmed)
+			go func() { _ = ch.Publish("", "q", false, false, amqp.Publishing{Body: make([]byte, size)}) }() // counted below
+			testwait.Until(t, "the publisher is held", func() bool {
+				list, _ := v.Held()
+				return len(list) == i+1
+			})
+		}
+		testwait.Until(t, "the bound", func() bool { return v.held() < 2*v.Budget().Share(budget.Held)+2*size })
+		if len(confirms[clients-1]) > 0 {
+			t.Error("the last publisher is confirmed")
+		}
+		if cause == "block-publish" { // a worker requeues by publishing, although the queue is now above its limit
+			for _, length := range []int{1, size} {
+				ch, d, confirmed := worker("q")
+				check(ch.Publish("", "q", false, false, amqp.Publishing{Body: make([]byte, length)}))
+				testwait.Until(t, "the worker's confirm", func() bool { return len(confirmed) > 0 })
+				check(d.Ack(false))
+				check(ch.Close())
+			}
+		}
+		v.release()
+		v.awaitLength(t, "q", clients+1)
+		for _, confirmed := range confirms {
+			testwait.Until(t, "the confirm", func() bool { return len(confirmed) > 0 && (<-confirmed).Ack })
+		}
+		testwait.Until(t, "nothing is held", func() bool { return v.held() == 0 })
+	})
+}

@@ -293,7 +293,7 @@ func (h *holder) admitOnce(k *parcel) error {
 	}
 	defer context.AfterFunc(h.once.ctx, h.force)()
 	for i, b := range k.blocks {
-		if b.to.BlocksPublishers() && h.askRoom(b.to, queue.RoomRequest{Sizes: bodySizes(k.blocks[i:], 1), Wait: true}) == 0 {
+		if b.to.BlocksPublishers() && h.askRoom(b.to, queue.RoomRequest{Sizes: bodySizes(k.blocks[i:], 1), Wait: true}, nil) == 0 {
 			return fmt.Errorf("%w: %s", ErrBlocked, fullReason(b.to))
 		}
 	}

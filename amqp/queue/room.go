@@ -22,6 +22,7 @@ type RoomRequest struct {
 	Wait bool
 	// Worker means that the publisher holds deliveries of this queue, and may be waiting for a confirm
 	// before it settles them. It does not stand in line, and may exceed the limit by one message.
+	// In a queue that is further above its limit, it takes the place of a settled message.
 	Worker bool
 }
 
@@ -94,7 +95,15 @@ func (q *Queue) grant(c *RoomRequest) (n int) {
 	fits := func(size uint32) bool {
 		// An empty queue takes one message of any size, which would otherwise wait for ever.
 		empty := r.granted+q.backlog.readyN+q.retries.count == 0
-		return !q.backlog.full(r.granted+1, r.bytes+int64(size)) || (empty || c.Worker) && !q.backlog.full(r.granted, r.bytes)
+		if !q.backlog.full(r.granted+1, r.bytes+int64(size)) {
+			return true
+		}
+		over := q.backlog.full(r.granted, r.bytes)
+		if c.Worker && (!over || q.settledCount() >= q.workerTurn) {
+			q.workerTurn = q.settledCount() + 1
+			return true
+		}
+		return empty && !over
 	}
 	if len(c.Sizes) == 0 && fits(1) {
 		return 1
@@ -107,6 +116,8 @@ func (q *Queue) grant(c *RoomRequest) (n int) {
 	}
 	return n
 }
+
+func (q *Queue) settledCount() uint64 { return q.totals[Acknowledged] + q.totals[Rejected] }
 
 // arrived uses up the room that was set aside for p.
 func (r *room) arrived(p *Publication) {

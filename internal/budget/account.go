@@ -31,6 +31,8 @@ type Account struct {
 	ticket  uint64 // its place in the line, which it keeps while it exceeds the allowance
 	waits   int32  // its entries in the line
 	idle    int8   // checks without progress
+	turn    int8   // checks for which it has gone on while others waited, since it got its ticket
+	overdue bool   // it has completed work after maxTurn, and still cannot give way
 	evicted bool
 	closed  bool
 }
@@ -86,7 +88,11 @@ func (a *Account) Reserve(u Use, n int64, cancel <-chan struct{}) bool {
 // Release gives back n reserved bytes.
 func (a *Account) Release(u Use, n int64) {
 	if n != 0 {
-		a.change(func() { a.add(u, -n) })
+		a.change(func() {
+			if a.add(u, -n); u == Transactions || n > a.pool.small {
+				a.pool.endTurn(a, n)
+			}
+		})
 	}
 }
 
@@ -128,9 +134,9 @@ func (a *Account) change(f func()) {
 	p := a.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	before := a.counted
+	before, finisher := a.counted, p.finisher
 	f()
-	if p.recount(a); a.counted < before || a.waits > 0 {
+	if p.recount(a); a.counted < before || a.waits > 0 || p.finisher != finisher {
 		p.serve()
 	}
 }

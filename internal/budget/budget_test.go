@@ -121,3 +121,41 @@ func TestCancelAndRaise(t *testing.T) {
 		}
 	})
 }
+
+// Each busy client begins its next transaction before it commits the last, and so never holds nothing.
+func TestOverlappingTransactionsGiveWay(t *testing.T) {
+	for _, c := range []struct {
+		busy    int
+		size    int64
+		within  time.Duration
+		evicted uint64
+	}{{1, 20 * mib, 2 * time.Second, 0}, {3, 9 * mib, 6 * time.Second, 0}, {1, 40 * mib, 7 * Patience, 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			b, end := New(128*mib, Patience), make(chan struct{})
+			var all sync.WaitGroup
+			var stop atomic.Bool
+			for range c.busy {
+				all.Go(func() {
+					a := open(b, "busy")
+					defer a.Close()
+					for a.Reserve(Transactions, c.size, nil); !stop.Load(); a.Release(Transactions, c.size) {
+						a.Reserve(Transactions, c.size, nil)
+						if a.Arrived(int(c.size)); b.Used(Transactions) > b.Share(Transactions)+2*c.size {
+							t.Errorf("%+v: %d bytes are reserved", c, b.Used(Transactions))
+						}
+						time.Sleep(70 * time.Millisecond)
+					}
+				})
+			}
+			time.Sleep(time.Minute)
+			time.AfterFunc(c.within, func() { close(end) })
+			other := open(b, "other")
+			if ok := other.Reserve(Arriving, 17*mib, end); !ok || b.Stats().Evicted != c.evicted {
+				t.Errorf("%+v: reserved %v after %d evictions", c, ok, b.Stats().Evicted)
+			}
+			other.Close()
+			stop.Store(true)
+			all.Wait()
+		})
+	}
+}

@@ -1,11 +1,12 @@
 // Package budget bounds the memory that a node spends on its clients' input.
 //
 // A connection or request has an [Account]. It reserves each buffer before it fills it, and waits
-// while the budget is used up. Three rules keep the waiting accounts moving:
+// while the budget is used up. Four rules keep the waiting accounts moving:
 //
 //   - Small reservations pass large ones, which may use only half of the room.
 //   - One account at a time may exceed the budget. Accounts that all hold a part and need more
 //     therefore finish one after the other.
+//   - An account whose transactions or messages overlap takes turns with those that wait.
 //   - If the line stands still, the accounts whose clients have stopped sending are evicted.
 //
 // A complete message cannot wait for memory, because it has some already. Its later stages are only

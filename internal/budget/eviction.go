@@ -15,6 +15,9 @@ const (
 	slowest = 128
 	// steady is the number of bytes that always suffices, so that slow lines finish large messages.
 	steady = 16 << 10
+	// An account that goes on while others wait gives way after minTurn checks. If it holds too much
+	// for that, it is evicted after maxTurn. See pool.endTurn.
+	minTurn, maxTurn = checks / 5, 6 * checks
 )
 
 // watch arranges for a check while reservations wait. mu is held.
@@ -55,6 +58,14 @@ func (p *pool) stopped(excused map[*Account]bool) (list []*Account) {
 	stuck := len(p.line) > 0 && p.still >= checks
 	smallWaits := slices.ContainsFunc(p.line, func(w *waiter) bool { return w.account.counted+w.bytes <= p.small })
 	for a, isExcused := range excused {
+		if len(p.line) == 0 {
+			a.turn, a.overdue = 0, false
+		} else if a.waits == 0 {
+			a.turn = min(a.turn+1, maxTurn)
+		}
+		if stuck && a.overdue && a == p.finisher && !a.evicted {
+			a.evicted, list = true, append(list, a)
+		}
 		if isExcused || a.waits > 0 || a.counted <= p.allowance || a.arrived.Load() >= min(a.counted/slowest, steady) {
 			a.arrived.Store(0)
 			a.idle = 0
@@ -75,8 +86,7 @@ func (p *pool) demote(owners map[string]bool) {
 	defer p.mu.Unlock()
 	for _, w := range p.line {
 		if owners[w.owner] {
-			p.tickets++
-			w.account.ticket = p.tickets
+			p.newTicket(w.account)
 		}
 	}
 	slices.SortStableFunc(p.line, func(a, b *waiter) int { return cmp.Compare(a.account.ticket, b.account.ticket) })

@@ -23,7 +23,8 @@ type pool struct {
 	line    []*waiter             // by ticket
 	tickets uint64
 	// finisher may exceed the share, and is never nil while the line is not empty. It keeps that
-	// right until it is back at finisherHad bytes, so the excess of several accounts cannot add up.
+	// right until it is back at finisherHad bytes or endTurn finds room, so the excess of several
+	// accounts cannot add up.
 	finisher    *Account
 	finisherHad int64
 	watched     bool // a call of check is due
@@ -42,10 +43,31 @@ type waiter struct {
 // request is grant for a reservation that is not in the line. mu is held, as for all methods here.
 func (p *pool) request(a *Account, u Use, n int64) bool {
 	if a.counted <= p.allowance && a.waits == 0 {
-		p.tickets++
-		a.ticket = p.tickets
+		p.newTicket(a)
 	}
 	return p.grant(a, u, n, len(p.line) == 0 || a.ticket <= p.line[0].account.ticket)
+}
+
+func (p *pool) newTicket(a *Account) {
+	p.tickets++
+	a.ticket, a.turn, a.overdue = p.tickets, 0, false
+}
+
+// endTurn follows the release of n bytes of a transaction or a large message, before the recount.
+// An account whose work overlaps never falls to the allowance, and would stay first for good. So
+// after minTurn it goes to the end of the line. A finisher does so only while all that is reserved
+// fits the share, because the next one adds its excess to that.
+func (p *pool) endTurn(a *Account, n int64) {
+	switch {
+	case a.turn < minTurn || a.waits > 0:
+	case a != p.finisher:
+		p.newTicket(a)
+	case p.used-n <= p.budget.Share(p.use):
+		p.finisher = nil
+		p.newTicket(a)
+	default:
+		a.overdue = a.turn == maxTurn
+	}
 }
 
 // grant reserves n bytes if the rules allow it. first means that no older account waits.
