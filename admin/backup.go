@@ -47,7 +47,7 @@ func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreami
 		}
 		first.Warnings = append(first.Warnings, text(w.Error()))
 	}
-	queues := a.backupQueues(s, r.GetVhost(), r.GetExchangeKeys())
+	queues, rank := a.backupQueues(s, r.GetVhost(), r.GetExchangeKeys())
 	first.Warnings = append(first.Warnings, a.awaitRelays(stream.Context(), queues)...)
 	if err := stream.Send(first); err != nil {
 		return err
@@ -60,7 +60,8 @@ func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreami
 	for part := range slices.Chunk(queues, backupQueues) {
 		out := &adminv1.ListBackupResponse{}
 		for _, q := range part {
-			out.Queues = append(out.Queues, &adminv1.BackupQueue{Id: q.ID, Vhost: q.VHost, Name: q.Name})
+			out.Queues = append(out.Queues, &adminv1.BackupQueue{Id: q.ID, Vhost: q.VHost, Name: q.Name,
+				PassesOn: rank[q] == rankStore || rank[q] == rankSource})
 		}
 		if err := stream.Send(out); err != nil {
 			return err
@@ -69,11 +70,19 @@ func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreami
 	return nil
 }
 
+// The order in which a backup saves queues.
+const (
+	rankKeys   = iota
+	rankStore  // of an exchange
+	rankSource // of dead letters
+	rankOther
+)
+
 // backupQueues returns the queues that the definitions restore, with sources of messages first.
 // Each is saved at its own instant, so a message that moves between two may be saved twice. In the
 // opposite order it would be lost. The keys of exchanges precede all, so that none lacks its message.
-func (a *api) backupQueues(s *meta.State, vhost string, exchangeKeys bool) (list []*meta.Queue) {
-	rank := make(map[*meta.Queue]int)
+func (a *api) backupQueues(s *meta.State, vhost string, exchangeKeys bool) (list []*meta.Queue, rank map[*meta.Queue]int) {
+	rank = make(map[*meta.Queue]int)
 	for q := range s.AllQueues() {
 		name := q.Name
 		exchange, store := q.StoreOf()
@@ -87,17 +96,18 @@ func (a *api) backupQueues(s *meta.State, vhost string, exchangeKeys bool) (list
 		}
 		switch {
 		case q.Sequences():
-			rank[q] = -1
+			rank[q] = rankKeys
 		case store:
-		case a.hasDeadLetterExchange(q):
-			rank[q] = 1
+			rank[q] = rankStore
+		case !q.IsStream() && !q.IsMQTTStore() && a.hasDeadLetterExchange(q):
+			rank[q] = rankSource
 		default:
-			rank[q] = 2
+			rank[q] = rankOther
 		}
 		list = append(list, q)
 	}
 	slices.SortStableFunc(list, func(a, b *meta.Queue) int { return cmp.Compare(rank[a], rank[b]) })
-	return list
+	return list, rank
 }
 
 func (a *api) hasDeadLetterExchange(q *meta.Queue) bool {
@@ -162,7 +172,7 @@ func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreaming
 	epoch := func(log uint64) string { return fmt.Sprintf("%s.%d.%x", run.Node, run.Incarnation, log) }
 	from := r.GetFrom()
 	// The next leader of a replicated queue may reuse offsets for other messages.
-	partial := q.Group == 0 && len(from) > 0 && r.GetEpoch() == epoch(engine.LogID())
+	partial := len(from) > 0 && r.GetEpoch() == epoch(engine.LogID()) && (q.Group == 0 || r.GetEngine() == engine.Transit().Engine)
 	if !partial {
 		from = nil
 	}
@@ -200,7 +210,8 @@ func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreaming
 		}
 	}
 	return stream.Send(&adminv1.SaveQueueResponse{End: &adminv1.SavedQueue{Moment: timestamppb.New(time.UnixMilli(saved.Moment)),
-		Messages: present.Messages, Lost: saved.Lost, Next: saved.Next, Epoch: epoch(saved.Log), Partial: partial, HasKeys: saved.HasKeys}})
+		Messages: present.Messages, Lost: saved.Lost, Next: saved.Next, Epoch: epoch(saved.Log), Partial: partial, HasKeys: saved.HasKeys,
+		Transit: transitOf(saved.Transit)}})
 }
 
 // pass copies messages from receive to send until io.EOF.

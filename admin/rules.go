@@ -150,6 +150,7 @@ var rules = map[string]rule{
 	prefix + "MQTTService/DeleteRetained":    {tag: management, free: administrator, change: true},
 
 	prefix + "BackupService/ListBackup":   {tag: administrator},
+	prefix + "BackupService/CheckTransit": {tag: administrator},
 	prefix + "BackupService/SaveQueue":    {tag: administrator},
 	prefix + "BackupService/RestoreQueue": {tag: administrator, change: true},
 

@@ -79,6 +79,8 @@ type Queue struct {
 	Epoch    string    `json:"epoch,omitempty"`
 
 	Stream *adminv1.SavedStream `json:"stream,omitempty"` // nil for other queues
+
+	transit *adminv1.Transit // only while the backup is made
 }
 
 // Part is a run of blocks in a file of messages.

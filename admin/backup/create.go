@@ -128,35 +128,24 @@ func (c *creation) run(ctx context.Context) error {
 	for _, q := range queues {
 		c.progress.Total += countQueue(q.GetName())
 	}
-	for _, q := range queues {
-		var saved *Queue
-		err := retry(ctx, c.opts.Warn, func() (int64, error) {
-			before := c.progress.Bytes
-			var err error
-			saved, err = c.save(ctx, q)
-			return c.progress.Bytes - before, err
-		})
-		c.progress.Queues += countQueue(q.GetName())
-		if status.Code(err) == codes.NotFound {
-			continue // it was deleted meanwhile
+	for len(queues) > 0 {
+		n := 1
+		for n < len(queues) && queues[0].GetPassesOn() && queues[n].GetPassesOn() {
+			n++
 		}
-		if exchange, ok := keysOf(q.GetName()); ok && status.Code(err) == codes.Unavailable {
-			if c.opts.Warn != nil { // the messages matter more
-				c.opts.Warn(fmt.Sprintf("the deduplication keys of exchange '%s' in vhost '%s' are not saved: %s",
-					exchange, q.GetVhost(), status.Convert(err).Message()))
-			}
-			continue
-		}
+		list, err := c.saveTogether(ctx, queues[:n])
 		if err != nil {
-			return fmt.Errorf("queue '%s' in vhost '%s': %w", q.GetName(), q.GetVhost(), err)
-		}
-		c.info.Queues++
-		c.info.Messages += saved.Messages
-		c.info.Lost += saved.Lost
-		if err := lines.Encode(saved); err != nil {
 			return err
 		}
-		c.tell()
+		for _, saved := range list {
+			c.info.Queues++
+			c.info.Messages += saved.Messages
+			c.info.Lost += saved.Lost
+			if err := lines.Encode(saved); err != nil {
+				return err
+			}
+		}
+		queues = queues[n:]
 	}
 	if err := c.endMessages(); err != nil {
 		return err
@@ -174,6 +163,49 @@ func (c *creation) run(ctx context.Context) error {
 		return err
 	}
 	return c.files.finish()
+}
+
+// saveTogether saves one queue, or all that pass messages on.
+func (c *creation) saveTogether(ctx context.Context, queues []*adminv1.BackupQueue) (list []*Queue, _ error) {
+	for _, q := range queues {
+		saved, err := c.savePatiently(ctx, q, c.before[q.GetId()])
+		if err != nil {
+			return nil, err
+		}
+		if c.progress.Queues += countQueue(q.GetName()); saved != nil {
+			list = append(list, saved)
+		}
+		c.tell()
+	}
+	if len(queues) == 1 {
+		return list, nil
+	}
+	return list, c.catchUp(ctx, list)
+}
+
+// savePatiently is save with retries. It returns nil for a queue that the backup goes without.
+func (c *creation) savePatiently(ctx context.Context, q *adminv1.BackupQueue, before *Queue) (saved *Queue, _ error) {
+	err := retry(ctx, c.opts.Warn, func() (_ int64, err error) {
+		had := c.progress.Bytes
+		saved, err = c.save(ctx, q, before)
+		return c.progress.Bytes - had, err
+	})
+	switch exchange, keys := keysOf(q.GetName()); {
+	case err == nil:
+		return saved, nil
+	case status.Code(err) == codes.NotFound: // it was deleted meanwhile
+	case keys && status.Code(err) == codes.Unavailable: // the messages matter more
+		c.warn("the deduplication keys of exchange '%s' in vhost '%s' are not saved: %s", exchange, q.GetVhost(), status.Convert(err).Message())
+	default:
+		return nil, fmt.Errorf("queue '%s' in vhost '%s': %w", q.GetName(), q.GetVhost(), err)
+	}
+	return nil, nil
+}
+
+func (c *creation) warn(format string, args ...any) {
+	if c.opts.Warn != nil {
+		c.opts.Warn(fmt.Sprintf(format, args...))
+	}
 }
 
 func (c *creation) tell() {
@@ -212,9 +244,7 @@ func (c *creation) list(ctx context.Context) (queues []*adminv1.BackupQueue, err
 			return nil, err
 		}
 		for _, w := range part.GetWarnings() {
-			if c.opts.Warn != nil {
-				c.opts.Warn(w)
-			}
+			c.warn("%s", w)
 		}
 		definitions = append(definitions, part.GetDefinitions()...)
 		queues = append(queues, part.GetQueues()...)
@@ -246,13 +276,13 @@ func retry(ctx context.Context, warn func(string), do func() (int64, error)) err
 	}
 }
 
-func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue) (*Queue, error) {
+// save reads what before, which may be nil, lacks of a queue.
+func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue, before *Queue) (*Queue, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	request := &adminv1.SaveQueueRequest{Id: q.GetId(), Streams: true}
-	before := c.before[q.GetId()]
 	if before != nil && before.Lost == 0 { // the base does not record which messages were lost
-		request.From, request.Epoch = before.Next, before.Epoch
+		request.From, request.Epoch, request.Engine = before.Next, before.Epoch, before.transit.GetEngine()
 	}
 	stream, err := c.client.SaveQueue(ctx, request)
 	if err != nil {
@@ -290,14 +320,15 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue) (*Queue, er
 	}
 	out.Moment, out.Messages, out.Lost = end.GetMoment().AsTime(), end.GetMessages(), end.GetLost()
 	out.Present, out.Held, out.Next, out.Epoch = answers.present, answers.held, end.GetNext(), end.GetEpoch()
+	out.transit = end.GetTransit()
 	if end.GetHasKeys() {
 		out.Keys = append([]byte{}, answers.keys...)
 	}
 	if out.Stream = end.GetStream(); out.Stream != nil {
 		c.info.Format = formatStreams
-		if out.Lost > 0 && c.opts.Warn != nil {
-			c.opts.Warn(fmt.Sprintf("stream '%s' in vhost '%s' is damaged: the backup has none of its messages before offset %d",
-				out.Name, out.VHost, out.Stream.GetFirstOffset()))
+		if out.Lost > 0 {
+			c.warn("stream '%s' in vhost '%s' is damaged: the backup has none of its messages before offset %d",
+				out.Name, out.VHost, out.Stream.GetFirstOffset())
 		}
 	}
 	if end.GetPartial() {
@@ -350,7 +381,9 @@ func (c *creation) reuse(q, before *Queue) error {
 		if !there {
 			continue
 		}
-		old = append(old, p)
+		if old = append(old, p); before != c.before[q.ID] {
+			continue // this backup has the file already
+		}
 		c.info.Format = max(c.info.Format, c.opts.Since.Info.Format)
 		if !c.linked[p.File] {
 			if err := c.files.link(c.opts.Since, p.File); err != nil {

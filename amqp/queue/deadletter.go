@@ -26,6 +26,8 @@ type deadLetters struct {
 	updated   func()        // its argument, which is allocated once
 	draining  bool          // nothing more is sent, see drain
 	drained   chan struct{} // closed when nothing is in flight; nil without a waiter
+	pause     *time.Timer   // set during Queue.PauseTransit
+	transit   Transit
 
 	order    uint64       // of the latest death, see death.order
 	lastDead uint64       // its offset
@@ -141,7 +143,7 @@ func (dl *deadLetters) discard(reason deadletter.Reason, runs []run) {
 
 // mayRoute reports whether more records may be passed to the dead-letter exchange now.
 func (dl *deadLetters) mayRoute() bool {
-	return dl.routing < maxRouting && (!dl.q.set.DeadLetters || !dl.stale && !dl.routesOutdated())
+	return dl.routing < maxRouting && dl.pause == nil && (!dl.q.set.DeadLetters || !dl.stale && !dl.routesOutdated())
 }
 
 // routesOutdated asks Options.Outdated, unless it has yet to call back.
@@ -434,6 +436,7 @@ func (dl *deadLetters) deadLettered(runs []run) {
 // removed from the log.
 func (dl *deadLetters) safe(b *memBlock, lo, hi uint32) {
 	q, before := dl.q, dl.count
+	dl.transit.Left++
 	for i := lo; i <= hi; i++ {
 		if len(b.owed) == 0 {
 			b.deadLettering.clearRange(i, hi)

@@ -78,6 +78,9 @@ func (q *Queue) Drop() {
 		if q.ended() {
 			return
 		}
+		if q.deadLetters.resume() {
+			q.deadLetters.serveDrops()
+		}
 		q.dismissClients(stateGone, func(*Consumer) bool { return true })
 		q.deadLetters.sendRest()
 		q.log.answerAll(nil) // a deleted queue confirms them (docs/behaviour.md 10.4)

@@ -28,6 +28,9 @@ func (q *Queue) publish(p *Publication) {
 		q.forwarder.take(p)
 		return
 	}
+	if p.DeadLetters {
+		q.deadLetters.transit.Arrived++
+	}
 	if q.room != nil {
 		q.room.arrived(p)
 	}

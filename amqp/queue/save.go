@@ -75,6 +75,7 @@ type Saved struct {
 	// queue has none, or only those of the messages that it holds.
 	Keys    [][]byte
 	HasKeys bool
+	Transit Transit
 }
 
 // saveBatch bounds the bytes collected in one call to the runner. The last block may exceed it.
@@ -238,7 +239,7 @@ func (s *saver) complete() bool {
 
 // finish reports the messages that are in the queue now. It runs on the runner.
 func (s *saver) finish(each func(SavedRun)) *Saved {
-	saved := &Saved{Moment: s.q.opts.Now(), Log: s.q.opts.LogID}
+	saved := &Saved{Moment: s.q.opts.Now(), Log: s.q.opts.LogID, Transit: s.q.deadLetters.readTransit()}
 	saved.Keys, saved.HasKeys = s.q.savedKeys()
 	var run SavedRun
 	open := false

@@ -208,7 +208,7 @@ func (b *memBlock) owe(i, n uint32) {
 func (dl *deadLetters) serveSenders() {
 	q := dl.q
 	for _, s := range dl.senders {
-		for !s.held() && !dl.draining && !dl.stale && s.room(0, 0) {
+		for !s.held() && !dl.draining && !dl.stale && dl.pause == nil && s.room(0, 0) {
 			l := dl.pack(s, s.room)
 			if l == nil {
 				break // the end of the load wakes the runner

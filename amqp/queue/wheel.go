@@ -299,7 +299,10 @@ func (tw *timingWheel) moveOn(b *memBlock, moving []dueRecord, now int64) {
 	var all, part []run
 	batch := &Batch{First: 1, Last: 1, Complete: func(b *Batch) {
 		if !b.Unstored() && !b.Lost() { // else the log keeps them where they were, for the next start
-			q.post(&item{fn: func() { q.deadLetters.deadLettered(all) }})
+			q.post(&item{fn: func() {
+				q.deadLetters.deadLettered(all)
+				q.deadLetters.transit.Left -= uint64(len(all)) // they are still in the queue
+			}})
 		}
 	}}
 	batch.Add()

@@ -149,7 +149,9 @@ type BackupQueue struct {
 	// Virtual host.
 	Vhost string `protobuf:"bytes,2,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	// Name. Exchanges keep messages in queues of their own, whose names begin with amq.delayed. or amq.history.
-	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// It may pass messages on to other queues. These come together in the list.
+	PassesOn      bool `protobuf:"varint,4,opt,name=passes_on,json=passesOn,proto3" json:"passes_on,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -205,6 +207,13 @@ func (x *BackupQueue) GetName() string {
 	return ""
 }
 
+func (x *BackupQueue) GetPassesOn() bool {
+	if x != nil {
+		return x.PassesOn
+	}
+	return false
+}
+
 // SaveQueueRequest names a queue and says what is known of it.
 type SaveQueueRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -215,7 +224,9 @@ type SaveQueueRequest struct {
 	// Epoch of that answer. If it is another one by now, all messages come.
 	Epoch string `protobuf:"bytes,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The client understands SavedQueue.stream. Otherwise a stream is refused.
-	Streams       bool `protobuf:"varint,4,opt,name=streams,proto3" json:"streams,omitempty"`
+	Streams bool `protobuf:"varint,4,opt,name=streams,proto3" json:"streams,omitempty"`
+	// Transit.engine of that answer, without which all messages of a replicated queue come.
+	Engine        uint64 `protobuf:"varint,5,opt,name=engine,proto3" json:"engine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -276,6 +287,13 @@ func (x *SaveQueueRequest) GetStreams() bool {
 		return x.Streams
 	}
 	return false
+}
+
+func (x *SaveQueueRequest) GetEngine() uint64 {
+	if x != nil {
+		return x.Engine
+	}
+	return 0
 }
 
 // SaveQueueResponse is a part of the answer.
@@ -388,7 +406,9 @@ type SavedQueue struct {
 	// Set for a stream.
 	Stream *SavedStream `protobuf:"bytes,7,opt,name=stream,proto3" json:"stream,omitempty"`
 	// The queue remembers keys apart from its messages, and all of them were sent, even if none.
-	HasKeys       bool `protobuf:"varint,8,opt,name=has_keys,json=hasKeys,proto3" json:"has_keys,omitempty"`
+	HasKeys bool `protobuf:"varint,8,opt,name=has_keys,json=hasKeys,proto3" json:"has_keys,omitempty"`
+	// The counts at the moment; not set for streams and retained messages.
+	Transit       *Transit `protobuf:"bytes,9,opt,name=transit,proto3" json:"transit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -479,6 +499,178 @@ func (x *SavedQueue) GetHasKeys() bool {
 	return false
 }
 
+func (x *SavedQueue) GetTransit() *Transit {
+	if x != nil {
+		return x.Transit
+	}
+	return nil
+}
+
+// Transit changes when dead letters or due messages enter or leave a queue.
+type Transit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Changes when the queue restarts or gets another leader.
+	Engine uint64 `protobuf:"varint,1,opt,name=engine,proto3" json:"engine,omitempty"`
+	// Changes when some enter.
+	Arrived uint64 `protobuf:"varint,2,opt,name=arrived,proto3" json:"arrived,omitempty"`
+	// Changes when some have left.
+	Left          uint64 `protobuf:"varint,3,opt,name=left,proto3" json:"left,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Transit) Reset() {
+	*x = Transit{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Transit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Transit) ProtoMessage() {}
+
+func (x *Transit) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Transit.ProtoReflect.Descriptor instead.
+func (*Transit) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Transit) GetEngine() uint64 {
+	if x != nil {
+		return x.Engine
+	}
+	return 0
+}
+
+func (x *Transit) GetArrived() uint64 {
+	if x != nil {
+		return x.Arrived
+	}
+	return 0
+}
+
+func (x *Transit) GetLeft() uint64 {
+	if x != nil {
+		return x.Left
+	}
+	return 0
+}
+
+// CheckTransitRequest names queues that pass messages on.
+type CheckTransitRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Numbers of the queues.
+	Ids []uint64 `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
+	// Milliseconds for which no dead letters or due messages leave them, at most a minute. 0 ends an earlier pause.
+	PauseMs       uint32 `protobuf:"varint,2,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckTransitRequest) Reset() {
+	*x = CheckTransitRequest{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckTransitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckTransitRequest) ProtoMessage() {}
+
+func (x *CheckTransitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckTransitRequest.ProtoReflect.Descriptor instead.
+func (*CheckTransitRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *CheckTransitRequest) GetIds() []uint64 {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *CheckTransitRequest) GetPauseMs() uint32 {
+	if x != nil {
+		return x.PauseMs
+	}
+	return 0
+}
+
+// CheckTransitResponse has the current counts.
+type CheckTransitResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// By number, without the queues that are gone.
+	Queues        map[uint64]*Transit `protobuf:"bytes,1,rep,name=queues,proto3" json:"queues,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckTransitResponse) Reset() {
+	*x = CheckTransitResponse{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckTransitResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckTransitResponse) ProtoMessage() {}
+
+func (x *CheckTransitResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckTransitResponse.ProtoReflect.Descriptor instead.
+func (*CheckTransitResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *CheckTransitResponse) GetQueues() map[uint64]*Transit {
+	if x != nil {
+		return x.Queues
+	}
+	return nil
+}
+
 // SavedStream is the state of a stream beside its messages. Backups store it under these field names.
 type SavedStream struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -496,7 +688,7 @@ type SavedStream struct {
 
 func (x *SavedStream) Reset() {
 	*x = SavedStream{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -508,7 +700,7 @@ func (x *SavedStream) String() string {
 func (*SavedStream) ProtoMessage() {}
 
 func (x *SavedStream) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -521,7 +713,7 @@ func (x *SavedStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedStream.ProtoReflect.Descriptor instead.
 func (*SavedStream) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SavedStream) GetFirstOffset() uint64 {
@@ -565,7 +757,7 @@ type SavedName struct {
 
 func (x *SavedName) Reset() {
 	*x = SavedName{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -577,7 +769,7 @@ func (x *SavedName) String() string {
 func (*SavedName) ProtoMessage() {}
 
 func (x *SavedName) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -590,7 +782,7 @@ func (x *SavedName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedName.ProtoReflect.Descriptor instead.
 func (*SavedName) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SavedName) GetName() []byte {
@@ -632,7 +824,7 @@ type RestoreQueueRequest struct {
 
 func (x *RestoreQueueRequest) Reset() {
 	*x = RestoreQueueRequest{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -644,7 +836,7 @@ func (x *RestoreQueueRequest) String() string {
 func (*RestoreQueueRequest) ProtoMessage() {}
 
 func (x *RestoreQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -657,7 +849,7 @@ func (x *RestoreQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreQueueRequest.ProtoReflect.Descriptor instead.
 func (*RestoreQueueRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{8}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RestoreQueueRequest) GetVhost() string {
@@ -737,7 +929,7 @@ type RestoredPast struct {
 
 func (x *RestoredPast) Reset() {
 	*x = RestoredPast{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -749,7 +941,7 @@ func (x *RestoredPast) String() string {
 func (*RestoredPast) ProtoMessage() {}
 
 func (x *RestoredPast) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -762,7 +954,7 @@ func (x *RestoredPast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredPast.ProtoReflect.Descriptor instead.
 func (*RestoredPast) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{9}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RestoredPast) GetRedelivered() bool {
@@ -822,7 +1014,7 @@ type RestoreQueueResponse struct {
 
 func (x *RestoreQueueResponse) Reset() {
 	*x = RestoreQueueResponse{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -834,7 +1026,7 @@ func (x *RestoreQueueResponse) String() string {
 func (*RestoreQueueResponse) ProtoMessage() {}
 
 func (x *RestoreQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -847,7 +1039,7 @@ func (x *RestoreQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreQueueResponse.ProtoReflect.Descriptor instead.
 func (*RestoreQueueResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{10}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RestoreQueueResponse) GetMessages() uint64 {
@@ -882,23 +1074,25 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x12ListBackupResponse\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x125\n" +
 	"\x06queues\x18\x02 \x03(\v2\x1d.brokerd.admin.v1.BackupQueueR\x06queues\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"G\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"d\n" +
 	"\vBackupQueue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\tR\x05vhost\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\tR\x04name\"f\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x1b\n" +
+	"\tpasses_on\x18\x04 \x01(\bR\bpassesOn\"~\n" +
 	"\x10SaveQueueRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04from\x18\x02 \x03(\x04R\x04from\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\tR\x05epoch\x12\x18\n" +
-	"\astreams\x18\x04 \x01(\bR\astreams\"\xb1\x01\n" +
+	"\astreams\x18\x04 \x01(\bR\astreams\x12\x16\n" +
+	"\x06engine\x18\x05 \x01(\x04R\x06engine\"\xb1\x01\n" +
 	"\x11SaveQueueResponse\x12\x16\n" +
 	"\x06blocks\x18\x01 \x01(\fR\x06blocks\x12\x18\n" +
 	"\apresent\x18\x02 \x01(\fR\apresent\x12.\n" +
 	"\x03end\x18\x03 \x01(\v2\x1c.brokerd.admin.v1.SavedQueueR\x03end\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\x04R\x04size\x12\x12\n" +
 	"\x04held\x18\x05 \x01(\fR\x04held\x12\x12\n" +
-	"\x04keys\x18\x06 \x01(\fR\x04keys\"\x86\x02\n" +
+	"\x04keys\x18\x06 \x01(\fR\x04keys\"\xbb\x02\n" +
 	"\n" +
 	"SavedQueue\x122\n" +
 	"\x06moment\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06moment\x12\x1a\n" +
@@ -908,7 +1102,20 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x05epoch\x18\x05 \x01(\tR\x05epoch\x12\x18\n" +
 	"\apartial\x18\x06 \x01(\bR\apartial\x125\n" +
 	"\x06stream\x18\a \x01(\v2\x1d.brokerd.admin.v1.SavedStreamR\x06stream\x12\x19\n" +
-	"\bhas_keys\x18\b \x01(\bR\ahasKeys\"\xc3\x01\n" +
+	"\bhas_keys\x18\b \x01(\bR\ahasKeys\x123\n" +
+	"\atransit\x18\t \x01(\v2\x19.brokerd.admin.v1.TransitR\atransit\"O\n" +
+	"\aTransit\x12\x16\n" +
+	"\x06engine\x18\x01 \x01(\x04R\x06engine\x12\x18\n" +
+	"\aarrived\x18\x02 \x01(\x04R\aarrived\x12\x12\n" +
+	"\x04left\x18\x03 \x01(\x04R\x04left\"B\n" +
+	"\x13CheckTransitRequest\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\x04R\x03ids\x12\x19\n" +
+	"\bpause_ms\x18\x02 \x01(\rR\apauseMs\"\xb8\x01\n" +
+	"\x14CheckTransitResponse\x12J\n" +
+	"\x06queues\x18\x01 \x03(\v22.brokerd.admin.v1.CheckTransitResponse.QueuesEntryR\x06queues\x1aT\n" +
+	"\vQueuesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12/\n" +
+	"\x05value\x18\x02 \x01(\v2\x19.brokerd.admin.v1.TransitR\x05value:\x028\x01\"\xc3\x01\n" +
 	"\vSavedStream\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
@@ -940,11 +1147,12 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x1d\n" +
 	"\n" +
-	"over_limit\x18\x03 \x01(\bR\toverLimit2\xa3\x02\n" +
+	"over_limit\x18\x03 \x01(\bR\toverLimit2\x82\x03\n" +
 	"\rBackupService\x12Y\n" +
 	"\n" +
 	"ListBackup\x12#.brokerd.admin.v1.ListBackupRequest\x1a$.brokerd.admin.v1.ListBackupResponse0\x01\x12V\n" +
-	"\tSaveQueue\x12\".brokerd.admin.v1.SaveQueueRequest\x1a#.brokerd.admin.v1.SaveQueueResponse0\x01\x12_\n" +
+	"\tSaveQueue\x12\".brokerd.admin.v1.SaveQueueRequest\x1a#.brokerd.admin.v1.SaveQueueResponse0\x01\x12]\n" +
+	"\fCheckTransit\x12%.brokerd.admin.v1.CheckTransitRequest\x1a&.brokerd.admin.v1.CheckTransitResponse\x12_\n" +
 	"\fRestoreQueue\x12%.brokerd.admin.v1.RestoreQueueRequest\x1a&.brokerd.admin.v1.RestoreQueueResponse(\x01B3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
 
 var (
@@ -959,7 +1167,7 @@ func file_proto_admin_v1_backup_proto_rawDescGZIP() []byte {
 	return file_proto_admin_v1_backup_proto_rawDescData
 }
 
-var file_proto_admin_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_proto_admin_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_proto_admin_v1_backup_proto_goTypes = []any{
 	(*ListBackupRequest)(nil),     // 0: brokerd.admin.v1.ListBackupRequest
 	(*ListBackupResponse)(nil),    // 1: brokerd.admin.v1.ListBackupResponse
@@ -967,34 +1175,43 @@ var file_proto_admin_v1_backup_proto_goTypes = []any{
 	(*SaveQueueRequest)(nil),      // 3: brokerd.admin.v1.SaveQueueRequest
 	(*SaveQueueResponse)(nil),     // 4: brokerd.admin.v1.SaveQueueResponse
 	(*SavedQueue)(nil),            // 5: brokerd.admin.v1.SavedQueue
-	(*SavedStream)(nil),           // 6: brokerd.admin.v1.SavedStream
-	(*SavedName)(nil),             // 7: brokerd.admin.v1.SavedName
-	(*RestoreQueueRequest)(nil),   // 8: brokerd.admin.v1.RestoreQueueRequest
-	(*RestoredPast)(nil),          // 9: brokerd.admin.v1.RestoredPast
-	(*RestoreQueueResponse)(nil),  // 10: brokerd.admin.v1.RestoreQueueResponse
-	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
+	(*Transit)(nil),               // 6: brokerd.admin.v1.Transit
+	(*CheckTransitRequest)(nil),   // 7: brokerd.admin.v1.CheckTransitRequest
+	(*CheckTransitResponse)(nil),  // 8: brokerd.admin.v1.CheckTransitResponse
+	(*SavedStream)(nil),           // 9: brokerd.admin.v1.SavedStream
+	(*SavedName)(nil),             // 10: brokerd.admin.v1.SavedName
+	(*RestoreQueueRequest)(nil),   // 11: brokerd.admin.v1.RestoreQueueRequest
+	(*RestoredPast)(nil),          // 12: brokerd.admin.v1.RestoredPast
+	(*RestoreQueueResponse)(nil),  // 13: brokerd.admin.v1.RestoreQueueResponse
+	nil,                           // 14: brokerd.admin.v1.CheckTransitResponse.QueuesEntry
+	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
 }
 var file_proto_admin_v1_backup_proto_depIdxs = []int32{
 	2,  // 0: brokerd.admin.v1.ListBackupResponse.queues:type_name -> brokerd.admin.v1.BackupQueue
 	5,  // 1: brokerd.admin.v1.SaveQueueResponse.end:type_name -> brokerd.admin.v1.SavedQueue
-	11, // 2: brokerd.admin.v1.SavedQueue.moment:type_name -> google.protobuf.Timestamp
-	6,  // 3: brokerd.admin.v1.SavedQueue.stream:type_name -> brokerd.admin.v1.SavedStream
-	7,  // 4: brokerd.admin.v1.SavedStream.offsets:type_name -> brokerd.admin.v1.SavedName
-	7,  // 5: brokerd.admin.v1.SavedStream.sequences:type_name -> brokerd.admin.v1.SavedName
-	9,  // 6: brokerd.admin.v1.RestoreQueueRequest.past:type_name -> brokerd.admin.v1.RestoredPast
-	11, // 7: brokerd.admin.v1.RestoreQueueRequest.moment:type_name -> google.protobuf.Timestamp
-	6,  // 8: brokerd.admin.v1.RestoreQueueRequest.stream:type_name -> brokerd.admin.v1.SavedStream
-	0,  // 9: brokerd.admin.v1.BackupService.ListBackup:input_type -> brokerd.admin.v1.ListBackupRequest
-	3,  // 10: brokerd.admin.v1.BackupService.SaveQueue:input_type -> brokerd.admin.v1.SaveQueueRequest
-	8,  // 11: brokerd.admin.v1.BackupService.RestoreQueue:input_type -> brokerd.admin.v1.RestoreQueueRequest
-	1,  // 12: brokerd.admin.v1.BackupService.ListBackup:output_type -> brokerd.admin.v1.ListBackupResponse
-	4,  // 13: brokerd.admin.v1.BackupService.SaveQueue:output_type -> brokerd.admin.v1.SaveQueueResponse
-	10, // 14: brokerd.admin.v1.BackupService.RestoreQueue:output_type -> brokerd.admin.v1.RestoreQueueResponse
-	12, // [12:15] is the sub-list for method output_type
-	9,  // [9:12] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	15, // 2: brokerd.admin.v1.SavedQueue.moment:type_name -> google.protobuf.Timestamp
+	9,  // 3: brokerd.admin.v1.SavedQueue.stream:type_name -> brokerd.admin.v1.SavedStream
+	6,  // 4: brokerd.admin.v1.SavedQueue.transit:type_name -> brokerd.admin.v1.Transit
+	14, // 5: brokerd.admin.v1.CheckTransitResponse.queues:type_name -> brokerd.admin.v1.CheckTransitResponse.QueuesEntry
+	10, // 6: brokerd.admin.v1.SavedStream.offsets:type_name -> brokerd.admin.v1.SavedName
+	10, // 7: brokerd.admin.v1.SavedStream.sequences:type_name -> brokerd.admin.v1.SavedName
+	12, // 8: brokerd.admin.v1.RestoreQueueRequest.past:type_name -> brokerd.admin.v1.RestoredPast
+	15, // 9: brokerd.admin.v1.RestoreQueueRequest.moment:type_name -> google.protobuf.Timestamp
+	9,  // 10: brokerd.admin.v1.RestoreQueueRequest.stream:type_name -> brokerd.admin.v1.SavedStream
+	6,  // 11: brokerd.admin.v1.CheckTransitResponse.QueuesEntry.value:type_name -> brokerd.admin.v1.Transit
+	0,  // 12: brokerd.admin.v1.BackupService.ListBackup:input_type -> brokerd.admin.v1.ListBackupRequest
+	3,  // 13: brokerd.admin.v1.BackupService.SaveQueue:input_type -> brokerd.admin.v1.SaveQueueRequest
+	7,  // 14: brokerd.admin.v1.BackupService.CheckTransit:input_type -> brokerd.admin.v1.CheckTransitRequest
+	11, // 15: brokerd.admin.v1.BackupService.RestoreQueue:input_type -> brokerd.admin.v1.RestoreQueueRequest
+	1,  // 16: brokerd.admin.v1.BackupService.ListBackup:output_type -> brokerd.admin.v1.ListBackupResponse
+	4,  // 17: brokerd.admin.v1.BackupService.SaveQueue:output_type -> brokerd.admin.v1.SaveQueueResponse
+	8,  // 18: brokerd.admin.v1.BackupService.CheckTransit:output_type -> brokerd.admin.v1.CheckTransitResponse
+	13, // 19: brokerd.admin.v1.BackupService.RestoreQueue:output_type -> brokerd.admin.v1.RestoreQueueResponse
+	16, // [16:20] is the sub-list for method output_type
+	12, // [12:16] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_backup_proto_init() }
@@ -1008,7 +1225,7 @@ func file_proto_admin_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_backup_proto_rawDesc), len(file_proto_admin_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,6 +21,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	BackupService_ListBackup_FullMethodName   = "/brokerd.admin.v1.BackupService/ListBackup"
 	BackupService_SaveQueue_FullMethodName    = "/brokerd.admin.v1.BackupService/SaveQueue"
+	BackupService_CheckTransit_FullMethodName = "/brokerd.admin.v1.BackupService/CheckTransit"
 	BackupService_RestoreQueue_FullMethodName = "/brokerd.admin.v1.BackupService/RestoreQueue"
 )
 
@@ -35,6 +36,9 @@ type BackupServiceClient interface {
 	// SaveQueue streams the messages of a queue as of one moment. The queue goes on meanwhile. NOT_FOUND if it is gone, UNAVAILABLE if it is
 	// moving or its node is down.
 	SaveQueue(ctx context.Context, in *SaveQueueRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SaveQueueResponse], error)
+	// CheckTransit tells whether dead letters or due messages have entered or left queues since SaveQueue, and can pause them so that
+	// a backup catches up. UNAVAILABLE as for SaveQueue.
+	CheckTransit(ctx context.Context, in *CheckTransitRequest, opts ...grpc.CallOption) (*CheckTransitResponse, error)
 	// RestoreQueue adds messages to a queue, and answers when the queue has them for good.
 	RestoreQueue(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreQueueRequest, RestoreQueueResponse], error)
 }
@@ -85,6 +89,16 @@ func (c *backupServiceClient) SaveQueue(ctx context.Context, in *SaveQueueReques
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type BackupService_SaveQueueClient = grpc.ServerStreamingClient[SaveQueueResponse]
 
+func (c *backupServiceClient) CheckTransit(ctx context.Context, in *CheckTransitRequest, opts ...grpc.CallOption) (*CheckTransitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckTransitResponse)
+	err := c.cc.Invoke(ctx, BackupService_CheckTransit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *backupServiceClient) RestoreQueue(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreQueueRequest, RestoreQueueResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &BackupService_ServiceDesc.Streams[2], BackupService_RestoreQueue_FullMethodName, cOpts...)
@@ -109,6 +123,9 @@ type BackupServiceServer interface {
 	// SaveQueue streams the messages of a queue as of one moment. The queue goes on meanwhile. NOT_FOUND if it is gone, UNAVAILABLE if it is
 	// moving or its node is down.
 	SaveQueue(*SaveQueueRequest, grpc.ServerStreamingServer[SaveQueueResponse]) error
+	// CheckTransit tells whether dead letters or due messages have entered or left queues since SaveQueue, and can pause them so that
+	// a backup catches up. UNAVAILABLE as for SaveQueue.
+	CheckTransit(context.Context, *CheckTransitRequest) (*CheckTransitResponse, error)
 	// RestoreQueue adds messages to a queue, and answers when the queue has them for good.
 	RestoreQueue(grpc.ClientStreamingServer[RestoreQueueRequest, RestoreQueueResponse]) error
 	mustEmbedUnimplementedBackupServiceServer()
@@ -126,6 +143,9 @@ func (UnimplementedBackupServiceServer) ListBackup(*ListBackupRequest, grpc.Serv
 }
 func (UnimplementedBackupServiceServer) SaveQueue(*SaveQueueRequest, grpc.ServerStreamingServer[SaveQueueResponse]) error {
 	return status.Error(codes.Unimplemented, "method SaveQueue not implemented")
+}
+func (UnimplementedBackupServiceServer) CheckTransit(context.Context, *CheckTransitRequest) (*CheckTransitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckTransit not implemented")
 }
 func (UnimplementedBackupServiceServer) RestoreQueue(grpc.ClientStreamingServer[RestoreQueueRequest, RestoreQueueResponse]) error {
 	return status.Error(codes.Unimplemented, "method RestoreQueue not implemented")
@@ -173,6 +193,24 @@ func _BackupService_SaveQueue_Handler(srv interface{}, stream grpc.ServerStream)
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type BackupService_SaveQueueServer = grpc.ServerStreamingServer[SaveQueueResponse]
 
+func _BackupService_CheckTransit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckTransitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServiceServer).CheckTransit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: BackupService_CheckTransit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServiceServer).CheckTransit(ctx, req.(*CheckTransitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _BackupService_RestoreQueue_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(BackupServiceServer).RestoreQueue(&grpc.GenericServerStream[RestoreQueueRequest, RestoreQueueResponse]{ServerStream: stream})
 }
@@ -186,7 +224,12 @@ type BackupService_RestoreQueueServer = grpc.ClientStreamingServer[RestoreQueueR
 var BackupService_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "brokerd.admin.v1.BackupService",
 	HandlerType: (*BackupServiceServer)(nil),
-	Methods:     []grpc.MethodDesc{},
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "CheckTransit",
+			Handler:    _BackupService_CheckTransit_Handler,
+		},
+	},
 	Streams: []grpc.StreamDesc{
 		{
 			StreamName:    "ListBackup",
