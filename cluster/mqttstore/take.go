@@ -22,7 +22,7 @@ type Take struct {
 	Queue  uint64
 	Token  uint32 // random; the same only if the request is repeated
 	Offers []Offer
-	// To is the queue of a persistent session, or 0. It gets the messages that are won, once.
+	// To is the queue of a persistent session. It gets the messages that are won, once.
 	To   uint64
 	Gone []uint64 // those of an earlier Taken.Old that have left the queue for good, sorted
 }
@@ -61,9 +61,8 @@ func (e *Engine) take(t *Take) (out Taken, _ Refusal) {
 		i, known := at[o.Offset]
 		if !known {
 			i = len(all)
-			if at[o.Offset], all = i, append(all, taking{offset: o.Offset, token: uint64(t.Token)}); t.To != 0 {
-				messages = append(messages, Message{o.Record, []uint64{t.To}})
-			}
+			at[o.Offset], all = i, append(all, taking{offset: o.Offset, token: uint64(t.Token)})
+			messages = append(messages, Message{o.Record, []uint64{t.To}})
 		}
 		if o.Redelivered {
 			all[i].until = uint64(now.Add(contestTime).Unix())

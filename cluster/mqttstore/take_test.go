@@ -7,7 +7,7 @@ func TestMessageIsTakenOnce(t *testing.T) {
 	t.Parallel()
 	l := new(recorder)
 	take := func(token uint32, gone []uint64, offers ...Offer) Taken {
-		return lead(t, l, nil).do(op{Kind: opTake, Take: Take{Queue: 1, Token: token, Offers: offers, Gone: gone}}).Taken
+		return lead(t, l, nil).do(op{Kind: opTake, Take: Take{Queue: 1, To: 2, Token: token, Offers: offers, Gone: gone}}).Taken
 	}
 	for range 2 {
 		want(t, "first and repeated", take(1, nil, Offer{Offset: 1}, Offer{Offset: 1}).Won, "[true false]")

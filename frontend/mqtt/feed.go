@@ -239,13 +239,11 @@ func (f *feed) match(m *flight) bool {
 		m.stage = stageUnwanted
 		return true
 	case d.qos == 0:
-	case !m.from.own && d.qos == 2 && f.kept != nil && len(m.record)+len(m.tail) <= maxTaken: // its copy is sent
+	case !m.from.own && d.qos == 2 && len(m.record)+len(m.tail) <= maxTaken: // its copy is sent
 		m.stage, m.redelivered = stageUntaken, m.dup
 		return true
 	case !m.from.own:
-		if d.id = f.freeID(firstSharedID); f.kept != nil {
-			d.qos = 1
-		}
+		d.id, d.qos = f.freeID(firstSharedID), 1
 	case d.qos == 2:
 		d.id = f.freeID(firstExactID)
 	default:
@@ -259,9 +257,7 @@ func (f *feed) match(m *flight) bool {
 		}
 		f.flights[d.id] = m
 	}
-	if d.qos == 2 && !m.from.own {
-		m.stage, m.redelivered = stageUntaken, m.dup
-	} else if d.qos == 2 && m.id == 0 {
+	if d.qos == 2 && m.id == 0 {
 		m.stage = stageUnsaved
 		f.kept.due(taskSave)
 	}
@@ -348,10 +344,9 @@ func (f *feed) acknowledged(a wiremqtt.Ack) error {
 		if receipt {
 			f.conn.ack(wiremqtt.TypePubrel, a.ID, wiremqtt.PacketIDNotFound)
 		}
-	case receipt && m.qos == 2 && m.stage == stageSent && m.from.own:
+	case receipt && m.qos == 2 && m.stage == stageSent:
 		f.kept.received(m)
-	case receipt && (m.stage == stageReleased || m.qos == 2 && m.stage == stageSent):
-		m.stage = stageReleased
+	case receipt && m.stage == stageReleased:
 		f.settle(m)
 		f.conn.ack(wiremqtt.TypePubrel, a.ID, wiremqtt.Success)
 	case m.stage == stageSent && a.Type == wiremqtt.TypePublish+wiremqtt.Type(m.qos), m.stage == stageReleased && a.Type == wiremqtt.TypePubcomp:
