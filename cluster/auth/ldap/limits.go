@@ -60,7 +60,7 @@ func (r *reading) entries(q goldap.SearchRequest) ([]*goldap.Entry, error) {
 		return nil, err
 	case len(all) > maxGroups:
 		return nil, errTooMany
-	case len(all) < len(first.Entries):
+	case len(all) <= len(first.Entries): // the server has said that there are more
 		return nil, errors.New("the server's size limit hides entries")
 	}
 	return all, nil
@@ -108,6 +108,7 @@ func (r *reading) values(dn, attribute string) (all []string, _ error) {
 		if err != nil || len(found.Entries) == 0 {
 			return nil, cmp.Or(err, errMissing)
 		}
+		complete := wanted == attribute // an entry may lack the attribute, but not a promised range
 		wanted = ""
 		for _, a := range found.Entries[0].Attributes {
 			name, span, _ := strings.Cut(strings.ToLower(a.Name), rangeOption)
@@ -118,7 +119,12 @@ func (r *reading) values(dn, attribute string) (all []string, _ error) {
 			_, end, _ := strings.Cut(span, "-")
 			if last, err := strconv.Atoi(end); err == nil {
 				wanted = fmt.Sprintf("%s%s%d-*", attribute, rangeOption, last+1)
+			} else if span != "" {
+				complete = end == "*"
 			}
+		}
+		if wanted == "" && !complete {
+			return nil, fmt.Errorf("the server has returned only a part of %s", attribute)
 		}
 	}
 	return all, nil

@@ -59,3 +59,24 @@ func TestPagesAndRangesGiveEveryGroup(t *testing.T) {
 		}
 	}
 }
+
+func TestPartNeverPassesForTheWhole(t *testing.T) {
+	for _, names := range [][]string{{"member;range=0-0", "cn"}, {"member;range=0-x"}, {"member;range=0-0"}} { // the last repeats
+		r := new(reading)
+		r.search = func(*goldap.SearchRequest) (*goldap.SearchResult, error) {
+			return &goldap.SearchResult{Entries: []*goldap.Entry{goldap.NewEntry("cn=g", map[string][]string{names[min(r.rounds, len(names))-1]: {"v"}})}}, nil
+		}
+		if got, err := r.values("cn=g", "member"); err == nil {
+			t.Errorf("the answers %q give %q", names, got)
+		}
+	}
+	r := &reading{search: func(q *goldap.SearchRequest) (_ *goldap.SearchResult, err error) {
+		if len(q.Controls) == 0 { // with paging, this server stops at its limit in silence
+			err = goldap.NewError(goldap.LDAPResultSizeLimitExceeded, errors.New("size limit"))
+		}
+		return &goldap.SearchResult{Entries: []*goldap.Entry{goldap.NewEntry("cn=g", nil)}}, err
+	}}
+	if got, err := r.entries(goldap.SearchRequest{}); err == nil {
+		t.Errorf("a search that was cut short gives %d entries", len(got))
+	}
+}
