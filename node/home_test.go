@@ -1,6 +1,8 @@
 package node_test
 
 import (
+	"bufio"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/teststomp"
 )
 
 func TestRequestsWaitForACrashedHome(t *testing.T) {
@@ -70,5 +73,38 @@ func TestRequestsWaitForACrashedHome(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		testmust.Succeed(t, home.Stop())
 		refusedAfter(0, 10*time.Second)
+	})
+}
+
+func TestSTOMPGoesOnWhileARequestWaits(t *testing.T) {
+	withJobs(t, 3, 1, nil, func(j jobQueue) {
+		socket, ch := j.socket(j.via.STOMP()), j.channel(j.via)
+		in := bufio.NewReader(socket)
+		expect := func(within time.Duration, end byte, text string) {
+			j.t.Helper()
+			j.ok(socket.SetReadDeadline(time.Now().Add(within)))
+			if got, err := in.ReadString(end); err != nil || !strings.Contains(got, text) {
+				j.t.Fatalf("got %q, %v; want %q", got, err, text)
+			}
+		}
+		j.Nodes[0].Kill()
+		time.Sleep(10 * time.Second)
+		orPanic(io.WriteString(socket, teststomp.Frame("CONNECT|accept-version:1.2|login:guest|passcode:guest|heart-beat:1000,1000", "")+
+			teststomp.Frame("SUBSCRIBE|id:1|destination:/queue/other|ack:client|receipt:first", "")+
+			teststomp.Frame("BEGIN|transaction:t|receipt:second", "")+
+			teststomp.Frame("SUBSCRIBE|id:2|destination:/queue/jobs|receipt:held", "")))
+		for _, text := range []string{"CONNECTED", "receipt-id:first", "receipt-id:second"} {
+			expect(5*time.Second, 0, text)
+		}
+		for range 4 {
+			j.ok(ch.Publish("", "other", false, false, amqp.Publishing{}))
+			expect(time.Second, 0, "subscription:1")
+			for range 5 {
+				expect(time.Second, '\n', "")
+			}
+		}
+		j.ok(j.StartAll())
+		expect(10*time.Second, 0, "receipt-id:held")
+		expect(time.Second, 0, "subscription:2")
 	})
 }

@@ -100,6 +100,23 @@ func TestFailoverFlagsFewRedeliveries(t *testing.T) {
 	})
 }
 
+// RabbitMQ flags every message of a classic queue after a crash.
+func TestCrashFlagsOnlyTheHeadOfAClassicQueue(t *testing.T) {
+	const messages, flagged = 4200, 4096
+	withJobs(t, 1, messages, nil, func(j jobQueue) {
+		j.receive()
+		j.via.Kill()
+		j.ok(j.StartAll())
+		deliveries, err := j.channel(j.via).ConsumeWithContext(j.ctx, "jobs", "", true, false, false, false, nil)
+		j.ok(err)
+		for i := range messages {
+			if d, ok := <-deliveries; !ok || i == 0 && !d.Redelivered || i >= flagged && d.Redelivered {
+				j.t.Fatalf("message %d: delivered %v, redelivered %v", i, ok, d.Redelivered)
+			}
+		}
+	})
+}
+
 func TestAnnotationsSurviveACrash(t *testing.T) {
 	for kind, nodes := range map[string]int{"classic": 1, "quorum": 3} {
 		t.Run(kind, func(t *testing.T) {

@@ -139,6 +139,24 @@ func TestDoctorNamesTheLinksOfFormerAdministrators(t *testing.T) {
 	})
 }
 
+func TestAdministratorsLinkEndsWithTheUserThatItNames(t *testing.T) {
+	run(t, 1, func(t *testing.T, s *site) {
+		check(s.broker.SetUserTags(s.ctx, tenant, []string{operator}))
+		links := []probe{s.shovel("q", s.tenantURI(), `"src-queue": "`+s.queue("q")+`"`, s.remoteURI()), s.federate("x", "amqp://"+tenant+"@")}
+		expect := func(want bool) {
+			time.Sleep(time.Second)
+			for i, moves := range links {
+				if moves() != want {
+					t.Errorf("link %d moves: %v", i, !want)
+				}
+			}
+		}
+		expect(true)
+		check(s.broker.DeleteUser(s.ctx, tenant))
+		expect(false)
+	})
+}
+
 func TestOnlyAdministratorsChangeLimits(t *testing.T) {
 	run(t, 1, func(t *testing.T, s *site) {
 		for _, r := range [][3]string{
