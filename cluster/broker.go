@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -86,6 +87,8 @@ type Options struct {
 	// RequeueToBack makes quorum queues without a delivery limit requeue behind their ready
 	// messages.
 	RequeueToBack bool
+	// StrictPolicies is policy.Live.Strict.
+	StrictPolicies bool
 	// TwoPriorities sets meta.Queue.TwoPriorities for the quorum queues without x-max-priority that
 	// are declared through this node.
 	TwoPriorities bool
@@ -103,8 +106,8 @@ type Options struct {
 	MaxRetainedBytes int64
 	// MQTTMemory returns the bytes that all MQTT stores may take on this node; no limit if nil.
 	MQTTMemory func() int64
-	// TopicsByKey makes MQTT filters match the routing keys of messages from MQTT, too.
-	TopicsByKey bool
+	// Topics says how MQTT topics and routing keys correspond.
+	Topics convert.TopicRules
 	// RosterFile, if set, records the other nodes, so that lost metadata can be fetched from them.
 	// It must be outside Meta.Dir.
 	RosterFile string
@@ -186,6 +189,8 @@ type Broker struct {
 
 	// tasks owns the background goroutines.
 	tasks *tasks.Tasks
+
+	knowsSparkplug atomic.Bool // spares each message a look at all nodes
 }
 
 // Open starts this node's broker. It opens the metadata, begins a new run, which drops what earlier
@@ -209,6 +214,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b := &Broker{opts: o, log: o.Logger, types: newTypeReview(), routed: make(chan struct{}),
 		tasks: tasks.New(), streamCache: stream.NewCache(o.Memory)}
 	b.policies.log, b.policies.requeueToBack = b.log, b.opts.RequeueToBack
+	b.policies.strict = o.StrictPolicies
 	b.routes = routes{broker: b, taps: map[pubsub.Exchange]routing.Tap{}}
 	b.mqtt = mqttstore.NewClient(mqttStores{b})
 	b.mqttBudget.Limit, b.mqttBudget.Stored = o.MQTTMemory, b.mqttStored

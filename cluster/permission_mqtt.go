@@ -17,13 +17,23 @@ const (
 	MQTTPortVHosts        = "mqtt_port_to_vhost_mapping" // by the port of the listener
 )
 
+// PublishingRules returns the rules for the routing keys of new messages from MQTT.
+func (a *Access) PublishingRules() convert.TopicRules {
+	b, rules := a.broker, a.broker.opts.Topics
+	if rules.Sparkplug && !b.knowsSparkplug.Load() {
+		rules.Sparkplug = b.State().Knows(meta.FeatureSparkplug)
+		b.knowsSparkplug.Store(rules.Sparkplug)
+	}
+	return rules
+}
+
 // CheckMQTTPublish returns 403 unless the user may write to the exchange with the routing key of
 // the whole topic.
 func (a *Access) CheckMQTTPublish(exchange string, topic []byte) error {
 	if err := a.CheckPublish(exchange); err != nil || !a.user.RestrictsTopics() {
 		return err
 	}
-	return a.checkMQTTTopic(auth.Write, exchange, convert.AppendRoutingKey(nil, topic))
+	return a.checkMQTTTopic(auth.Write, exchange, a.broker.opts.Topics.AppendKey(nil, topic))
 }
 
 // CheckMQTTWill is CheckMQTTPublish after the connection has ended, perhaps because its login has.
@@ -42,13 +52,13 @@ func (a *Access) CheckMQTTSubscribe(exchange, filter, clientID string) error {
 	if err := a.check(auth.Read, resource{kindExchange, exchange, a.vhost}); err != nil || !a.user.RestrictsTopics() {
 		return err
 	}
-	key := convert.AppendRoutingKey(nil, filter)
+	key := a.broker.opts.Topics.AppendKey(nil, []byte(filter))
 	// With the id "#", a permission for "own.{client_id}" would cover the topics of all clients.
 	if slices.ContainsFunc(strings.Split(clientID, "."), func(word string) bool { return word == "*" || word == "#" }) && bytes.Contains(key, []byte(clientID)) {
 		return errAccessRefused("the client id '" + clientID + "' would act as a wildcard in topic permissions")
 	}
 	if len(key) > block.MaxNameLen { // its binding is cut short, and so collects more
-		if err := a.checkMQTTTopic(auth.Read, exchange, convert.AppendRoutingKey(nil, convert.BindingKey(filter))); err != nil {
+		if err := a.checkMQTTTopic(auth.Read, exchange, []byte(a.broker.opts.Topics.KeyOfBinding(convert.BindingKey(filter)))); err != nil {
 			return err
 		}
 	}

@@ -17,6 +17,7 @@ type policies struct {
 	last    atomic.Pointer[policy.Settings] // see shared
 
 	requeueToBack bool // see Options.RequeueToBack
+	strict        bool // see Options.StrictPolicies
 }
 
 // in returns the policies of a vhost, nil if it never had any.
@@ -39,6 +40,7 @@ func (p *policies) change(s *meta.State, vhost string, steps []policy.Step) *pol
 	live := p.byVHost[vhost]
 	if live == nil {
 		live = policy.NewLive(s.VHost(vhost).MergesPolicies())
+		live.Strict = p.strict
 		p.byVHost[vhost] = live
 	}
 	changed, problems := live.Change(steps)
@@ -55,6 +57,9 @@ func (b *Broker) Policies(vhost string) *policy.Set {
 	defer b.mu.RUnlock()
 	return b.policies.in(vhost)
 }
+
+// StrictPolicies returns Options.StrictPolicies.
+func (b *Broker) StrictPolicies() bool { return b.opts.StrictPolicies }
 
 // touched reports whether a policy change may affect the named queue or exchange.
 type touched func(name string) bool

@@ -21,7 +21,7 @@ func (b *Broker) SecondKey(of *meta.Binding) string {
 
 func (b *Broker) newHub() *pubsub.Hub {
 	n := b.opts.Network
-	o := pubsub.Options{Node: b.opts.NodeID, NodeName: b.cluster.NodeName, SetTap: b.setTap, ByKey: b.opts.TopicsByKey, Logger: b.log,
+	o := pubsub.Options{Node: b.opts.NodeID, NodeName: b.cluster.NodeName, SetTap: b.setTap, Rules: b.opts.Topics, Logger: b.log,
 		Memory: b.opts.Memory.Budget()}
 	if n == nil {
 		return pubsub.New(o)

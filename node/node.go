@@ -21,6 +21,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/admin/http/api"
+	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -178,7 +179,8 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		NodeTimeout:      cfg.Cluster.NodeTimeout,
 		Balanced:         cfg.Cluster.LeaderLocator == config.Balanced,
 		DefaultQueueType: string(cfg.Queue.DefaultType), GroupSize: cfg.Quorum.GroupSize, MaxRetainedBytes: cfg.MQTT.MaxRetainedBytes,
-		MQTTMemory: n.mqttMemory, TopicsByKey: cfg.MQTT.MatchKeys,
+		MQTTMemory: n.mqttMemory, Topics: convert.TopicRules{ByKey: cfg.MQTT.MatchKeys, Sparkplug: cfg.MQTT.Sparkplug},
+		StrictPolicies: cfg.Queue.StrictPolicies,
 		RequeueToBack:  cfg.Queue.QuorumRequeue == config.RequeueBack,
 		TwoPriorities:  cfg.Queue.QuorumPriorities == config.TwoPriorities,
 		PublishTimeout: cfg.Quorum.PublishTimeout, ReplaceAfter: cfg.Quorum.ReplaceAfter,

@@ -65,16 +65,16 @@ func MQTTQoS(r *block.Record) uint8 {
 // FromMQTT converts a checked message. It sets the RoutingKey, Envelope and Properties of r, which
 // it appends to buf, and the Body, the Flags, and the Deadline from r.Arrived. A topic that is too
 // long for the routing key is cut there.
-func FromMQTT(buf []byte, m *wiremqtt.Message, origin uint64, r *block.Record) []byte {
+func (t TopicRules) FromMQTT(buf []byte, m *wiremqtt.Message, origin uint64, r *block.Record) []byte {
 	key := len(buf)
-	buf = AppendRoutingKey(buf, m.Topic[:keyLen(m.Topic)])
+	buf = t.appendRecordKey(buf, m.Topic)
 	envelope, flags := len(buf), m.QoS<<1
 	if m.Retain {
 		flags |= 1
 	}
 	buf = binary.BigEndian.AppendUint64(append(buf, MQTTKind, flags), origin)
 	buf = append(binary.BigEndian.AppendUint16(buf, uint16(len(m.Topic))), m.Topic...)
-	c := fromMQTT{ttl: -1}
+	c := fromMQTT{ttl: -1, rules: t}
 	for p := range m.Properties.All {
 		switch p.ID {
 		case wiremqtt.TopicAlias, wiremqtt.WillDelay:
@@ -105,6 +105,7 @@ func FromMQTT(buf []byte, m *wiremqtt.Message, origin uint64, r *block.Record) [
 type fromMQTT struct {
 	contentType, correlation, response []byte // nil if absent
 	ttl                                int64  // milliseconds, -1 for none
+	rules                              TopicRules
 }
 
 func isShortText(b []byte) bool { return b != nil && len(b) <= maxShortLen && wiremqtt.ValidString(b) }
@@ -141,8 +142,8 @@ func (c *fromMQTT) appendHeaders(b []byte, properties wiremqtt.Properties) []byt
 		b = append(binary.BigEndian.AppendUint32(b, uint32(len(value))), value...)
 	}
 	if c.response != nil {
-		add([]byte(headerReplyTopic), c.response) // the first header always fits
-		b = AppendRoutingKey(b[:len(b)-len(c.response)], c.response)
+		add([]byte(headerReplyTopic), nil) // the first header always fits
+		b = endLong(c.rules.AppendKey(b, c.response), len(b)-4)
 	}
 	if c.correlation != nil && !isShortText(c.correlation) {
 		add([]byte(fields[wire10.CorrelationID].header), c.correlation)
@@ -166,11 +167,11 @@ func hasField(table, name []byte) (found bool) {
 
 // ToMQTT converts a record of any protocol. m points into r and into what is appended to buf, which
 // is nothing for a record that is as an MQTT client published it.
-func ToMQTT(buf []byte, r *block.Record, m *MQTTMessage) []byte {
+func (t TopicRules) ToMQTT(buf []byte, r *block.Record, m *MQTTMessage) []byte {
 	m.Payload, m.QoS, m.Arrived, m.Deadline = r.Body, MQTTQoS(r), r.Arrived, r.Deadline
 	if m.Topic = PublishedTopic(r.RoutingKey, r.Envelope); m.Topic == nil {
 		start := len(buf)
-		buf = appendTopic(buf, r.RoutingKey)
+		buf = t.appendClientTopic(buf, r.RoutingKey)
 		m.Topic = buf[start:len(buf):len(buf)]
 	}
 	if topic, properties := splitMQTT(r.Envelope); topic != nil {
@@ -178,13 +179,13 @@ func ToMQTT(buf []byte, r *block.Record, m *MQTTMessage) []byte {
 		return buf
 	}
 	start := len(buf)
-	buf = m.appendProperties(buf, r)
+	buf = m.appendProperties(buf, r, t)
 	m.Properties, m.Retain, m.Origin = buf[start:len(buf):len(buf)], false, 0
 	return buf
 }
 
 // appendProperties translates the properties of r, and unwraps a string or binary value of 1.0.
-func (m *MQTTMessage) appendProperties(b wiremqtt.Properties, r *block.Record) []byte {
+func (m *MQTTMessage) appendProperties(b wiremqtt.Properties, r *block.Record, t TopicRules) []byte {
 	var p wire.PropertyView
 	if wire.ScanProperties(r.Properties, &p) != nil { // validated at publish; the body still counts
 		return b
@@ -222,7 +223,7 @@ func (m *MQTTMessage) appendProperties(b wiremqtt.Properties, r *block.Record) [
 		b = b.AddData(wiremqtt.CorrelationData, correlation)
 	}
 	if len(response) > 0 {
-		b = b.AddData(wiremqtt.ResponseTopic, appendTopic(scratch[:0], response))
+		b = b.AddData(wiremqtt.ResponseTopic, t.appendClientTopic(scratch[:0], response))
 	}
 	return b
 }

@@ -19,8 +19,8 @@ type Topics struct {
 }
 
 // TopicsOf returns the topics of a message with the further routing keys extra. The key of a message
-// from MQTT counts only with byKey. It may use the capacity of scratch.
-func TopicsOf(scratch, key, envelope []byte, extra [][]byte, byKey bool) Topics {
+// from MQTT counts only with ByKey. It may use the capacity of scratch.
+func (t TopicRules) TopicsOf(scratch, key, envelope []byte, extra [][]byte) Topics {
 	var copies [][]byte
 	for _, key := range extra {
 		copies = append(copies, appendTopic(nil, key))
@@ -28,17 +28,17 @@ func TopicsOf(scratch, key, envelope []byte, extra [][]byte, byKey bool) Topics 
 	switch topic := PublishedTopic(key, envelope); {
 	case topic == nil:
 		return Topics{nil, appendTopic(scratch[:0], key), copies}
-	case !byKey:
+	case !t.ByKey:
 		return Topics{topic, nil, copies}
 	case bytes.IndexByte(topic, '.') < 0:
 		return Topics{nil, topic, copies}
 	default:
-		return Topics{topic, appendTopic(scratch[:0], topic), copies}
+		return Topics{topic, t.escape(appendTopic(scratch[:0], topic), topic, ".", '/'), copies}
 	}
 }
 
 // RecordTopics is TopicsOf for a record.
-func RecordTopics(scratch []byte, r *block.Record, byKey bool) Topics {
+func (t TopicRules) RecordTopics(scratch []byte, r *block.Record) Topics {
 	var extra [][]byte
 	if MayHaveCopies(r) {
 		var p wire.PropertyView
@@ -46,7 +46,7 @@ func RecordTopics(scratch []byte, r *block.Record, byKey bool) Topics {
 		copies, _ := exchange.CopiesOf(p.Headers)
 		extra = r.AppendHiddenKeys(copies.Keys)
 	}
-	return TopicsOf(scratch, r.RoutingKey, r.Envelope, extra, byKey)
+	return t.TopicsOf(scratch, r.RoutingKey, r.Envelope, extra)
 }
 
 // MayHaveCopies is false for nearly all records without keys in CC or BCC, and only for those.
@@ -57,11 +57,12 @@ func MayHaveCopies(r *block.Record) bool {
 
 // KeyFilter returns a filter as RabbitMQ reads it: dots separate levels, and a level "*" is a
 // wildcard. It returns "" if that makes no difference, or if the filter is longer than any key.
-func KeyFilter(filter string) string {
+func (t TopicRules) KeyFilter(filter string) string {
 	if len(filter) > block.MaxNameLen || !strings.ContainsAny(filter, ".*") {
 		return ""
 	}
-	levels := strings.Split(strings.ReplaceAll(filter, ".", "/"), "/")
+	escaped := t.escape([]byte(filter), []byte(filter), ".", '/')
+	levels := strings.Split(strings.ReplaceAll(string(escaped), ".", "/"), "/")
 	for i, level := range levels {
 		if level == "*" {
 			levels[i] = "+"

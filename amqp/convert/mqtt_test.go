@@ -23,18 +23,18 @@ func TestMQTTRoundTrip(t *testing.T) {
 	sent, buf := mqttSample().Message, make([]byte, 0, 4096)
 	var r block.Record
 	var got MQTTMessage
-	if n := testing.AllocsPerRun(5, func() { ToMQTT(FromMQTT(buf, &sent, 7, &r), &r, &got) }); n > 0 {
+	if n := testing.AllocsPerRun(5, func() { new(TopicRules).ToMQTT(new(TopicRules).FromMQTT(buf, &sent, 7, &r), &r, &got) }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
 	if fmt.Sprint(got.Message) != fmt.Sprint(sent) || got.Origin != 7 || string(r.RoutingKey) != "v1.2.x"+strings.Repeat("ü", 124) {
 		t.Errorf("got %v with the key %q, want %v", got, r.RoutingKey, sent)
 	}
 	r.RoutingKey = []byte("dead.#")
-	if ToMQTT(nil, &r, &got); string(got.Topic) != "dead/_" || !bytes.Equal(got.Properties, sent.Properties) {
+	if new(TopicRules).ToMQTT(nil, &r, &got); string(got.Topic) != "dead/_" || !bytes.Equal(got.Properties, sent.Properties) {
 		t.Errorf("with another routing key: %v", got)
 	}
 	r.Envelope = nil // as after a shovel over 0-9-1
-	if n := testing.AllocsPerRun(5, func() { ToMQTT(buf[2048:2048], &r, &got) }); n > 0 {
+	if n := testing.AllocsPerRun(5, func() { new(TopicRules).ToMQTT(buf[2048:2048], &r, &got) }); n > 0 {
 		t.Errorf("%v allocations without an envelope", n)
 	}
 	if want := "\x03\x00\x03a/b\x26\x00\x01k\x00\x010\x09\x00\x01\xff\x08\x00\x03r/1"; string(got.Properties) != want || got.QoS != 1 || got.Retain {
@@ -60,16 +60,34 @@ func FuzzMQTT(f *testing.F) {
 		r := block.Record{RoutingKey: body[:min(len(body), 255)], Properties: b, Body: body}
 		var p mq.Publish
 		if packet, _, _ := mq.Split(b); p.Parse(packet, mq.V5) == nil && len(p.Topic) > 0 {
-			FromMQTT(nil, &p.Message, 1, &r)
+			new(TopicRules).FromMQTT(nil, &p.Message, 1, &r)
 			if _, err := wire.ParseProperties(r.Properties); err != nil || !bytes.Equal(PublishedTopic(r.RoutingKey, r.Envelope), p.Topic) {
 				t.Fatalf("%v: %v", r, err)
 			}
 		}
 		var m MQTTMessage
-		ToMQTT(nil, &r, &m)
+		new(TopicRules).ToMQTT(nil, &r, &m)
 		packet, _, _ := mq.Split((&mq.Publish{Message: m.Message, ID: 1}).Append(nil, mq.V5))
 		if err := p.Parse(packet, mq.V5); err != nil {
 			t.Fatal(err)
 		}
 	})
+}
+
+// The keys of the short topics are those of RabbitMQ 4.2.
+func TestSparkplugKeys(t *testing.T) {
+	rules, long, buf := TopicRules{Sparkplug: true}, strings.Repeat("x", 245), make([]byte, 0, 2048)
+	for topic, key := range map[string]string{
+		"spBv1.0/a": "spBv1___0.a", "spAv12.34/a.b": "spAv12___34.a.b", "spBv1.0/": "spBv1___0.", "spBv1.0": "spBv1.0", "spCv1.0/a": "spCv1.0.a",
+		"x/spBv1.0/a": "x.spBv1.0.a", "spBv1.0x/a": "spBv1.0x.a", "spBv1.0.a": "spBv1.0.a", "spBv1/0/a": "spBv1.0.a", "spBv1": "spBv1",
+		"spBv1.0/" + long + "y": "spBv1___0." + long, "spBv1.0/" + long + long: "spBv1___0." + long,
+	} {
+		var r block.Record
+		var got MQTTMessage
+		sent := mq.Message{Topic: []byte(topic)}
+		n := testing.AllocsPerRun(1, func() { rules.ToMQTT(rules.FromMQTT(buf, &sent, 7, &r), &r, &got) })
+		if string(r.RoutingKey) != key || string(got.Topic) != topic || n > 0 {
+			t.Errorf("%s has the key %s, and comes back as %s after %v allocations", topic, r.RoutingKey, got.Topic, n)
+		}
+	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 )
 
-// AppendRoutingKey appends RabbitMQ's key for an MQTT topic or filter, at any length.
-func AppendRoutingKey[S wiremqtt.Text](b []byte, topic S) []byte {
+// appendPlainKey is TopicRules.AppendKey without Sparkplug.
+func appendPlainKey[S wiremqtt.Text](b []byte, topic S) []byte {
 	start := len(b)
 	b = append(b, topic...)
 	for i, c := range b[start:] {
@@ -37,7 +37,7 @@ func keyLen(topic []byte) int {
 // in a level becomes '/', which no level contains. A level "*" becomes "+", which no topic has.
 func AppendLevelKey[S wiremqtt.Text](b []byte, topic S) []byte {
 	start := len(b)
-	b = AppendRoutingKey(b, topic)
+	b = appendPlainKey(b, topic)
 	for i := range len(topic) {
 		if topic[i] == '.' {
 			b[start+i] = '/'
@@ -63,12 +63,25 @@ func BindingKey(filter string) string {
 func PublishedTopic(key, envelope []byte) []byte {
 	topic, _ := splitMQTT(envelope)
 	if len(key) != keyLen(topic) {
-		return nil
+		return ifSparkplug(key, topic)
 	}
 	for i, c := range key {
 		if c != topic[i] && (c != '.' || topic[i] != '/') {
-			return nil
+			return ifSparkplug(key, topic)
 		}
+	}
+	return topic
+}
+
+// ifSparkplug returns topic if it has this key under TopicRules.Sparkplug, and otherwise nil. Stored
+// messages thus keep their topics when the rules change.
+func ifSparkplug(key, topic []byte) []byte {
+	if versionDot(topic, ".", '/') == 0 {
+		return nil
+	}
+	var room [block.MaxNameLen + len(sparkplugDot)]byte
+	if !bytes.Equal(key, TopicRules{Sparkplug: true}.appendRecordKey(room[:0], topic)) {
+		return nil
 	}
 	return topic
 }

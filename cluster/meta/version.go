@@ -16,7 +16,7 @@ import (
 // version of the commands that produced them. A member that meets a greater version than its own
 // stops applying; so that this does not happen to a running one, the leader refuses a command that
 // a registered node could not apply.
-const CommandVersion = 15
+const CommandVersion = 16
 
 // Feature is something that older nodes must not meet. Its value is the version that introduced it.
 type Feature = uint32
@@ -53,6 +53,7 @@ const (
 	FeatureBacklogs      Feature = 14 // an older shovel would let its backlog queue fill with repeats
 	FeatureAnnotations   Feature = 15 // stored; an older node takes them for deduplication keys
 	FeatureSharedQoS2    Feature = 15 // shared MQTT subscriptions with QoS 2
+	FeatureSparkplug     Feature = 16 // an older node takes such a routing key for another topic
 )
 
 // gatedKeys are the queue arguments, policy keys and limits that need a feature: with the given

@@ -10,6 +10,9 @@ import (
 // only on demand, so a series of changes takes linear time. It is safe for concurrent use. A nil
 // Live has no policies.
 type Live struct {
+	// Strict keeps a policy from discarding messages where RabbitMQ would skip it. Set it before use.
+	Strict bool
+
 	mu    sync.Mutex // guards what follows
 	merge bool
 	known map[policyID]*compiled
@@ -78,7 +81,7 @@ func (l *Live) Set() *Set {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.set == nil {
-		l.set = &Set{merge: l.merge}
+		l.set = &Set{merge: l.merge, strict: l.Strict}
 		for _, c := range l.known {
 			l.set.add(c)
 		}

@@ -14,6 +14,7 @@ import (
 type Set struct {
 	users, operators table
 	merge            bool // all matching policies apply, not only the first
+	strict           bool // see Live.Strict
 }
 
 // compiled is a parsed policy.
@@ -23,6 +24,7 @@ type compiled struct {
 	priority int32
 	targets  target // empty if it can apply to nothing
 	foreign  target // queue types that lack one of its queue keys
+	unfit    target // queue types for which RabbitMQ skips it
 	pattern  pattern
 	settings []setting
 	keys     uint32 // a bit for each key in settings
@@ -94,6 +96,7 @@ func compile(p *meta.Policy) (c *compiled, problems []error) {
 	c = &compiled{name: p.Name, operator: p.Operator, priority: p.Priority, targets: targets, pattern: re, settings: settings}
 	for _, s := range settings {
 		c.keys |= 1 << s.key
+		c.unfit |= skippedByRabbitMQ[keys[s.key].name]
 		if t := keys[s.key].targets; t&queues != 0 {
 			c.foreign |= queues &^ t
 		}
@@ -122,8 +125,8 @@ func (s *Set) effective(on target, name, kind string) Effective {
 	}
 	var users, operators choice
 	var found [8]*compiled
-	e.Policy = users.make(s.applicable(s.users.match(found[:0], on, name), on), on, &e)
-	e.OperatorPolicy = operators.make(s.applicable(s.operators.match(found[:0], on, name), on), on, &e)
+	e.Policy = users.make(s, s.applicable(s.users.match(found[:0], on, name), on), on, &e)
+	e.OperatorPolicy = operators.make(s, s.applicable(s.operators.match(found[:0], on, name), on), on, &e)
 	if users.count+operators.count == 0 {
 		return e
 	}
@@ -170,12 +173,12 @@ func (s *Set) applicable(matching []*compiled, on target) []*compiled {
 	if s.merge || len(matching) < 2 {
 		return matching
 	}
-	i := max(0, slices.IndexFunc(matching, func(p *compiled) bool { return p.foreign&on == 0 }))
+	i := max(0, slices.IndexFunc(matching, func(p *compiled) bool { return p.foreign&on == 0 || s.strict && p.unfit&on == 0 }))
 	return matching[i : i+1]
 }
 
 // make fills c from list, records skipped keys and ties in e, and returns the first policy's name.
-func (c *choice) make(list []*compiled, on target, e *Effective) (first string) {
+func (c *choice) make(set *Set, list []*compiled, on target, e *Effective) (first string) {
 	for i, p := range list {
 		if i == 0 {
 			first = p.name
@@ -183,6 +186,9 @@ func (c *choice) make(list []*compiled, on target, e *Effective) (first string) 
 		for _, s := range p.settings {
 			k, from := &keys[s.key], &c.from[s.key]
 			why := k.whyNot(on)
+			if why == "" && set.spares(p, k, on) {
+				why = "RabbitMQ skips this policy for this type of queue, and queue.strict_policies is set"
+			}
 			switch {
 			case why != "":
 				e.Skipped = append(e.Skipped, Skipped{Policy: p.name, Operator: p.operator, Key: k.name, Why: why})

@@ -28,7 +28,7 @@ func (h *Hub) Stats() Stats {
 // The busier they are, the more gathers in each backlog, and the fewer writes a message costs.
 type dispatcher struct {
 	maxWorkers int
-	byKey      bool
+	rules      convert.TopicRules
 	ceiling    int // see backlogCeiling
 
 	mu       sync.Mutex
@@ -74,7 +74,7 @@ func (d *dispatcher) publish(sp *space, p *queue.Publication) {
 			from += n
 			continue
 		}
-		topics := convert.RecordTopics(room[:0], &first, d.byKey)
+		topics := d.rules.RecordTopics(room[:0], &first)
 		found := d.match(sp, &topics)
 		d.spread(found, run{whole, from, from + n, h, convert.MQTTQoS(&first) > 0}, count)
 		clear(found)

@@ -26,7 +26,7 @@ type Options struct {
 	Node     string // id
 	NodeName func(id string) string
 	Logger   *slog.Logger
-	ByKey    bool  // see convert.TopicsOf
+	Rules    convert.TopicRules
 	Memory   int64 // bytes for all backlogs; 0 for the most that they ever get
 	// SetTap installs the tap of an exchange, or removes it if t is nil, before it returns.
 	SetTap func(x Exchange, t routing.Tap)
@@ -69,14 +69,14 @@ type Hub struct {
 func New(o Options) *Hub {
 	h := &Hub{opts: o, spaces: map[Exchange]*space{}, claims: map[clientID][]*Claim{},
 		feeds: map[string]*feed{}, outlets: map[string]*outlet{}}
-	h.dispatcher.maxWorkers, h.dispatcher.byKey = runtime.GOMAXPROCS(0), o.ByKey
+	h.dispatcher.maxWorkers, h.dispatcher.rules = runtime.GOMAXPROCS(0), o.Rules
 	h.dispatcher.ceiling, h.dispatcher.laggards = int(min(cmp.Or(o.Memory, backlogCeiling), backlogCeiling)), map[*Subscriber]struct{}{}
 	h.life, h.stop = context.WithCancel(context.Background())
 	return h
 }
 
-// ByKey returns Options.ByKey.
-func (h *Hub) ByKey() bool { return h.opts.ByKey }
+// Rules returns Options.Rules.
+func (h *Hub) Rules() convert.TopicRules { return h.opts.Rules }
 
 // peerWait bounds how long a node that starts or stops waits for the others.
 const peerWait = 2 * time.Second
@@ -188,12 +188,12 @@ func (h *Hub) newBranch(x Exchange, node string, publish func(*queue.Publication
 // tap implements routing.Tap.
 type tap struct {
 	branches []branch
-	byKey    bool
+	rules    convert.TopicRules
 }
 
 func (t *tap) Match(buf []exchange.Destination, m *exchange.Message) []exchange.Destination {
 	var room [block.MaxNameLen]byte
-	topics := convert.TopicsOf(room[:0], m.Key, m.Envelope, m.Extra, t.byKey)
+	topics := t.rules.TopicsOf(room[:0], m.Key, m.Envelope, m.Extra)
 	for _, b := range t.branches {
 		if !b.filters.match(&topics, func(*audience) bool { return false }) {
 			buf = append(buf, b.to)
@@ -204,7 +204,7 @@ func (t *tap) Match(buf []exchange.Destination, m *exchange.Message) []exchange.
 
 func (t *tap) Keys(visit func(key string, to *routing.Queue)) {
 	for _, b := range t.branches {
-		b.filters.each(nil, func(filter string) { visit(string(convert.AppendRoutingKey(nil, convert.BindingKey(filter))), b.to) })
+		b.filters.each(nil, func(filter string) { visit(t.rules.KeyOfBinding(convert.BindingKey(filter)), b.to) })
 	}
 }
 
@@ -232,7 +232,7 @@ func (h *Hub) install(x Exchange) {
 	if t == nil {
 		h.opts.SetTap(x, nil)
 	} else {
-		h.opts.SetTap(x, &tap{t, h.opts.ByKey})
+		h.opts.SetTap(x, &tap{t, h.opts.Rules})
 	}
 	if h.retapped != nil {
 		close(h.retapped)

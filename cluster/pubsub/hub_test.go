@@ -32,25 +32,25 @@ func TestTrieAgreesWithMatch(t *testing.T) {
 	model := map[string]*audience{}
 	for range 2000 {
 		if f := path("a", "a.a", "", "$s", "+", "*", "#"); model[f] != nil {
-			root = root.with(f, nil)
+			root = root.with(convert.TopicRules{}, f, nil)
 			delete(model, f)
 		} else if wiremqtt.ValidFilter(f) {
 			model[f] = new(audience)
-			root = root.with(f, model[f])
+			root = root.with(convert.TopicRules{}, f, model[f])
 		}
 		topic, found := convert.Topics{Published: []byte(path("a", "a.a", "", "$s", "*"))}, map[*audience]int{}
 		if len(topic.Published) == 0 || random.IntN(2) == 0 {
-			topic = convert.TopicsOf(nil, topic.Published, nil, nil, false)
+			topic = convert.TopicRules{ByKey: false}.TopicsOf(nil, topic.Published, nil, nil)
 		}
 		root.match(&topic, func(a *audience) bool { found[a]++; return true })
 		for f, a := range model {
-			if found[a] > 1 && topic.Key == nil || (found[a] > 0) != topic.Match(f, convert.KeyFilter(f)) {
+			if found[a] > 1 && topic.Key == nil || (found[a] > 0) != topic.Match(f, new(convert.TopicRules).KeyFilter(f)) {
 				t.Fatalf("%q matches %q %d times", f, topic, found[a])
 			}
 		}
 	}
 	for f := range model {
-		root = root.with(f, nil)
+		root = root.with(convert.TopicRules{}, f, nil)
 	}
 	if root != nil {
 		t.Error("the trie is not empty without filters")
@@ -58,7 +58,7 @@ func TestTrieAgreesWithMatch(t *testing.T) {
 }
 
 func TestRoutingDoesNotAllocate(t *testing.T) {
-	routes := &tap{branches: []branch{{filters: (*trie)(nil).with("a/+/c", elsewhere)}}}
+	routes := &tap{branches: []branch{{filters: (*trie)(nil).with(convert.TopicRules{}, "a/+/c", elsewhere)}}}
 	buf, m := make([]exchange.Destination, 0, 1), &exchange.Message{Key: []byte("a.b.c")}
 	if n := testing.AllocsPerRun(100, func() { buf = routes.Match(buf[:0], m) }); n != 0 || len(buf) != 1 {
 		t.Errorf("%v allocations and %d targets, want 0 and 1", n, len(buf))

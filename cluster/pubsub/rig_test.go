@@ -133,7 +133,7 @@ func (s *sent) done() bool {
 
 func record(topic string, qos uint8, body string) *block.Record {
 	var r block.Record
-	convert.FromMQTT(nil, &wiremqtt.Message{Topic: []byte(topic), QoS: qos, Payload: []byte(body)}, 1, &r)
+	new(convert.TopicRules).FromMQTT(nil, &wiremqtt.Message{Topic: []byte(topic), QoS: qos, Payload: []byte(body)}, 1, &r)
 	return &r
 }
 

@@ -11,7 +11,7 @@ import (
 // trie is an immutable map from MQTT topic filters to audiences. nil is the empty trie.
 type trie struct {
 	here       *audience
-	keyed      pmap.Strings[*audience] // by filter: those whose convert.KeyFilter ends here
+	keyed      pmap.Strings[*audience] // by filter: those whose KeyFilter ends here
 	levels     pmap.Strings[*trie]
 	plus, hash *trie
 }
@@ -28,8 +28,8 @@ func (t *trie) child(level string) *trie {
 }
 
 // with returns t with filter set to a, or removed if a is nil.
-func (t *trie) with(filter string, a *audience) *trie {
-	if read := convert.KeyFilter(filter); read != "" {
+func (t *trie) with(rules convert.TopicRules, filter string, a *audience) *trie {
+	if read := rules.KeyFilter(filter); read != "" {
 		t = t.set(read, true, func(end *trie) {
 			if end.keyed = end.keyed.Without(filter); a != nil {
 				end.keyed = end.keyed.With(filter, a)

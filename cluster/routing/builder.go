@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/exchange/pmap"
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -27,8 +28,8 @@ var (
 type Builder struct {
 	// Node is this node's ID; the queues that it leads are local. Set it before the first PutQueue.
 	Node string
-	// TopicsByKey is byKey of convert.TopicsOf. Set it before the first PutVHost.
-	TopicsByKey bool
+	// Topics must be set before the first PutVHost.
+	Topics convert.TopicRules
 
 	vhosts pmap.Strings[*VHost]
 	last   *Snapshot
@@ -93,7 +94,7 @@ func (b *Builder) PutVHost(def *meta.VHost) {
 		standard: &Exchange{Def: x, typ: typ, table: typ.New(nil), node: &exchangeNode{id: b.newID()}},
 		fresh:    true,
 
-		topicsByKey: b.TopicsByKey,
+		topics: b.Topics,
 	}
 	b.freshVHosts = append(b.freshVHosts, v)
 	b.vhosts, b.dirty = b.vhosts.With(def.Name, v), true
@@ -164,7 +165,7 @@ func (b *Builder) PutExchange(def *meta.Exchange) error {
 	if x == nil {
 		node := &exchangeNode{id: b.newID(), name: def.Name}
 		node.traffic.name = def.Name
-		x = &Exchange{typ: typ, table: typ.New(def.Arguments), node: node, cache: newCache(typ), fresh: true}
+		x = &Exchange{typ: typ, table: typ.New(def.Arguments), node: node, cache: newCache(typ), fresh: true, topics: b.Topics}
 		b.freshExchanges = append(b.freshExchanges, x)
 		v.exchanges = v.exchanges.With(def.Name, x)
 	}

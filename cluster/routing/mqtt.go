@@ -28,12 +28,12 @@ func servesMQTT(d exchange.Destination) bool {
 
 // matchTopic is Table.Match for a message with an irregular topic. The queues of MQTT go by its
 // levels, so that "a/+" matches "a/v1.2". All others go by RabbitMQ's key, at its full length. With
-// Builder.TopicsByKey, those of MQTT go by both.
+// TopicRules.ByKey, those of MQTT go by both.
 func (r *router) matchTopic(v *VHost, x *Exchange) {
 	key := r.message.Key
-	r.key = convert.AppendRoutingKey(r.key[:0], r.topic)
+	r.key = v.topics.AppendKey(r.key[:0], r.topic)
 	r.message.Key = r.key
-	if r.matches = x.table.Match(r.matches, &r.message); !v.topicsByKey {
+	if r.matches = x.table.Match(r.matches, &r.message); !v.topics.ByKey {
 		r.matches = slices.DeleteFunc(r.matches, servesMQTT)
 	} else if x.dotted != nil {
 		r.matches = x.dotted.Match(r.matches, &r.message)
@@ -54,7 +54,7 @@ func (x *Exchange) secondKey(key string, d exchange.Destination) string {
 		strings.HasPrefix(key, meta.SharedPrefix) { // that only records a membership
 		return ""
 	}
-	return string(convert.AppendRoutingKey(nil, key))
+	return x.topics.KeyOfBinding(key)
 }
 
 // SecondKey returns the further key by which a binding to a queue of MQTT matches, or "".

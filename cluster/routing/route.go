@@ -43,7 +43,7 @@ func (v *VHost) RouteMessage(buf []*Queue, x *Exchange, m *exchange.Message) (qu
 	}
 	var set *cacheSet
 	var tag uint32
-	if x.cache != nil && topic == nil && len(m.Extra) == 0 && (x.tap == nil && (x.dotted == nil || v.topicsByKey) || len(m.Envelope) == 0) {
+	if x.cache != nil && topic == nil && len(m.Extra) == 0 && (x.tap == nil && (x.dotted == nil || v.topics.ByKey) || len(m.Envelope) == 0) {
 		if set, tag = x.cache.find(m.Key, x.table.Len()); set != nil {
 			if known := set.route(m.Key, tag); known != nil {
 				return append(buf, known.queues...), exchange.ByKeys
@@ -140,7 +140,7 @@ func (r *router) match(v *VHost, x *Exchange) {
 			r.matchTopic(v, x)
 		} else {
 			r.matches = x.table.Match(r.matches, &r.message)
-			if x.dotted != nil && (v.topicsByKey || convert.PublishedTopic(r.message.Key, r.message.Envelope) == nil) {
+			if x.dotted != nil && (v.topics.ByKey || convert.PublishedTopic(r.message.Key, r.message.Envelope) == nil) {
 				r.matches = x.dotted.Match(r.matches, &r.message)
 			}
 		}

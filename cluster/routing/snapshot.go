@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"sync/atomic"
 
+	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/exchange/pmap"
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -28,8 +29,8 @@ type VHost struct {
 	exchanges pmap.Strings[*Exchange] // without the default exchange
 	queues    pmap.Strings[*Queue]
 	// standard is the default exchange.
-	standard    *Exchange
-	topicsByKey bool // see Builder
+	standard *Exchange
+	topics   convert.TopicRules
 	// fresh means that no snapshot holds this value yet, so that the builder may still change it.
 	fresh bool
 }
@@ -140,6 +141,8 @@ type Exchange struct {
 	tap          Tap    // may be nil
 	cache        *cache // nil unless direct or topic; replaced on every change
 	fresh        bool   // see VHost.fresh
+
+	topics convert.TopicRules // for the keys in dotted
 }
 
 // alternative is an optional name of an alternate exchange.

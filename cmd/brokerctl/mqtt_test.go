@@ -29,7 +29,7 @@ func (n *testNode) addMeters(t *testing.T, vhost string) {
 	testmust.Succeed(t, err)
 	for _, topic := range []string{"meters/7/status", "meters/8/status"} {
 		r := block.Record{Exchange: []byte("amq.topic")}
-		convert.FromMQTT(nil, &wiremqtt.Message{Topic: []byte(topic), Payload: []byte("online"), QoS: 1, Retain: true}, 1, &r)
+		new(convert.TopicRules).FromMQTT(nil, &wiremqtt.Message{Topic: []byte(topic), Payload: []byte("online"), QoS: 1, Retain: true}, 1, &r)
 		testmust.Succeed(t, b.MQTTStore().RetainAll(vhost, []mqttstore.Retained{{Topic: topic, Record: block.AppendRecord(nil, &r)}}))
 	}
 	store := b.State().AnyQueue(vhost, meta.MQTTStore)

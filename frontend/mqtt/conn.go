@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/pubsub"
@@ -25,6 +26,7 @@ type conn struct {
 	maxPacket  int    // the largest packet that the client accepts
 	aliasMax   uint16 // the highest alias that it may be sent
 	version    wiremqtt.Version
+	rules      convert.TopicRules
 	cleanStart bool
 	bridge     bool // see wiremqtt.Connect
 	terse      bool // the client wants no reason strings in acknowledgements

@@ -147,7 +147,7 @@ func (k *kept) resume(old *cluster.MQTTSession) error {
 		if !c.subscribesBy(b) {
 			continue
 		}
-		s := newSubscription(stored.Filter, stored.Options, stored.ID)
+		s := c.newSubscription(stored.Filter, stored.Options, stored.ID)
 		k.bindings[s.text] = append(k.bindings[s.text], b)
 		all.put(s)
 	}
@@ -256,7 +256,7 @@ func (k *kept) keepRetained(s *subscription, records []block.Record) error {
 				break
 			}
 			var m convert.MQTTMessage
-			if convert.ToMQTT(nil, &r, &m); m.Origin != k.conn.origin || !s.options.Has(wiremqtt.NoLocal) {
+			if k.conn.rules.ToMQTT(nil, &r, &m); m.Origin != k.conn.origin || !s.options.Has(wiremqtt.NoLocal) {
 				b.Append(&r)
 			}
 		}

@@ -94,7 +94,7 @@ func TestQueueTTLCountsFromTheSubscription(t *testing.T) {
 		s, m := start(t), retained("t", "of yesterday", 1)
 		s.policy(".*", `{"message-ttl":3600000}`)
 		r := block.Record{Exchange: []byte("amq.topic"), Arrived: time.Now().Add(-24 * time.Hour).UnixMilli()}
-		convert.FromMQTT(nil, &m, 1, &r)
+		new(convert.TopicRules).FromMQTT(nil, &m, 1, &r)
 		s.ok(s.Broker().MQTTStore().RetainAll("/", []mqttstore.Retained{{Topic: "t", Record: block.AppendRecord(nil, &r)}}))
 		c := s.dial("c", resuming).subscribe(1, "t")
 		c.send(0, message("t", "live", 0))

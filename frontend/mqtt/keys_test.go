@@ -6,6 +6,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node/config"
 )
 
@@ -60,6 +61,40 @@ func TestTopicsMatchAsInRabbitMQ(t *testing.T) {
 	c := s.dial("").subscribe(0, "f.#")
 	p.publish(message("f.g", "", 1))
 	c.expect("f.g", "", 0)
+}
+
+func TestSparkplug(t *testing.T) {
+	t.Parallel()
+	for _, byKey := range []bool{false, true} {
+		s := start(t, func(c *config.Config) { c.MQTT.MatchKeys, c.MQTT.Sparkplug, c.HTTP.Listen = byKey, true, "127.0.0.1:0" })
+		ch, p := dialForClean(s), s.dial("p")
+		must(ch.QueueDeclare("q", true, false, false, false, nil))
+		s.ok(ch.QueueBind("q", "spBv1___0.*", "amq.topic", false, nil))
+		all := append(s.subscribers("spBv1.0/#"), s.subscribers("+/+")...)
+		expect := func(topic, key string) {
+			for _, each := range all {
+				each.expect(topic, "", 0)
+			}
+			d, _, err := ch.Get("q", true)
+			s.ok(err)
+			s.equal("the key of "+topic, d.RoutingKey, key)
+		}
+		n := *s.Broker().State().Node(s.Broker().NodeID())
+		for i, key := range []string{"spBv1.0.a", "spBv1___0.b"} { // during an upgrade, and after it
+			n.CommandVersion = meta.FeatureSparkplug - 1 + uint32(i)
+			must(s.Broker().Meta().Propose(t.Context(), meta.PutNode{Node: n}))
+			topic := "spBv1.0/" + key[len(key)-1:]
+			p.publish(message(topic, "", 1))
+			expect(topic, key)
+		}
+		s.ok(ch.Publish("amq.topic", "spBv1___0.c", false, false, amqp.Publishing{}))
+		expect("spBv1.0/c", "spBv1___0.c")
+
+		s.request("guest", "PUT /api/topic-permissions/%2F/guest", `{"exchange":"amq.topic","write":"^spBv1___0","read":"^spBv1___0"}`, "^201")
+		all = s.subscribers("spBv1.0/d")
+		p.publish(message("spBv1.0/d", "", 1))
+		expect("spBv1.0/d", "spBv1___0.d")
+	}
 }
 
 func TestSecondKeyNeedsTheTopicPermission(t *testing.T) {

@@ -98,4 +98,6 @@ func namesOf(v wiremqtt.Version, web bool) *frontend.Names {
 func (*Protocol) Names() *frontend.Names { return namesOf(wiremqtt.V311, false) }
 
 // NewClient implements frontend.Protocol.
-func (p *Protocol) NewClient(c *frontend.Conn) frontend.Client { return &conn{Conn: c, protocol: p} }
+func (p *Protocol) NewClient(c *frontend.Conn) frontend.Client {
+	return &conn{Conn: c, protocol: p, rules: c.Hub().Rules()}
+}

@@ -61,7 +61,7 @@ func (c *conn) publish(packet wiremqtt.Packet) error {
 	// Publisher.Finish checks permissions too, but not on the end of a long topic, and too late for
 	// a message that is also stored or whose refusal is answered.
 	lenient := c.protocol.opts.KeepUnauthorized
-	if m.Retain || m.QoS == 2 || len(m.Topic) > block.MaxNameLen || lenient {
+	if m.Retain || m.QoS == 2 || len(m.Topic) > convert.MaxWholeTopic || lenient {
 		if err := c.mayPublish(m.Topic); err != nil && lenient {
 			return p.drop(&m, err)
 		} else if err != nil {
@@ -161,7 +161,7 @@ func (p *publisher) convert(m *wiremqtt.Message) {
 	if r.Exchange = p.conn.protocol.exchange; stored {
 		r.Arrived = clock.Now()
 	}
-	p.encoded = convert.FromMQTT(p.encoded[:0], m, p.conn.origin, r)
+	p.encoded = p.conn.vhost().PublishingRules().FromMQTT(p.encoded[:0], m, p.conn.origin, r)
 	last.Topic, last.Properties = append(last.Topic[:0], m.Topic...), append(last.Properties[:0], m.Properties...)
 	last.QoS, last.Retain = m.QoS, m.Retain
 }

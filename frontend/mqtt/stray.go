@@ -42,12 +42,12 @@ func (c *conn) overreaches(s *subscription, r *block.Record) bool {
 	filter, keyFilter := s.filter, s.keyFilter
 	if len(filter) > block.MaxNameLen {
 		filter = filter[:len(convert.BindingKey(filter))-1] + "#"
-		keyFilter = convert.KeyFilter(filter)
+		keyFilter = c.rules.KeyFilter(filter)
 	} else if !strings.ContainsAny(filter[:1], "+#*") {
 		return false
 	}
 	var room [block.MaxNameLen]byte
-	t := convert.RecordTopics(room[:0], r, c.Hub().ByKey())
+	t := c.rules.RecordTopics(room[:0], r)
 	plain := convert.Topics{Published: withoutDollar(t.Published), Key: withoutDollar(t.Key)}
 	return t.Match(filter, keyFilter) || plain.Match(filter, keyFilter)
 }

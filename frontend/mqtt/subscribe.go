@@ -48,9 +48,9 @@ func (c *conn) changeSubscriptions(p wiremqtt.Packet) error {
 func (c *conn) filtersOf(m *wiremqtt.Subscribe) (list []*subscription, _ error) {
 	id := m.Properties.Number(wiremqtt.SubscriptionID, 0)
 	for text, options := range m.All {
-		s := newSubscription(string(text), options, id)
-		if s.err != nil && s.group == "" && c.Hub().ByKey() && wiremqtt.ValidFilter(s.keyFilter) { // such as "a.#"
-			s = newSubscription(s.keyFilter, options, id)
+		s := c.newSubscription(string(text), options, id)
+		if s.err != nil && s.group == "" && c.rules.ByKey && wiremqtt.ValidFilter(s.keyFilter) { // such as "a.#"
+			s = c.newSubscription(s.keyFilter, options, id)
 		}
 		switch most := c.protocol.opts.MaxSubscriptions; {
 		case len(list) == most:

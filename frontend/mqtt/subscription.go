@@ -15,7 +15,7 @@ import (
 type subscription struct {
 	text          string // as the client wrote it; unique in the session
 	group, filter string // see wiremqtt.SplitFilter
-	keyFilter     string // see convert.KeyFilter
+	keyFilter     string // see convert.TopicRules.KeyFilter
 	matched       uint64 // the latest conn.match that found it; guarded by the outbox's lock
 	// stands holds the subscriptions that an entry of conn.keyFilters stands for.
 	stands  []*subscription
@@ -26,12 +26,12 @@ type subscription struct {
 }
 
 // newSubscription returns a subscription, with an err if the text is invalid.
-func newSubscription(text string, options wiremqtt.Options, id uint32) *subscription {
+func (c *conn) newSubscription(text string, options wiremqtt.Options, id uint32) *subscription {
 	s, valid := &subscription{text: text, options: options, id: id}, false
 	if s.group, s.filter, valid = wiremqtt.SplitFilter(text); !valid {
 		s.err = wiremqtt.Errorf(wiremqtt.FilterInvalid, "%.100q is not a valid topic filter", text)
 	}
-	s.keyFilter = convert.KeyFilter(s.filter)
+	s.keyFilter = c.rules.KeyFilter(s.filter)
 	return s
 }
 
@@ -149,7 +149,7 @@ func (c *conn) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wante
 	topics := convert.Topics{Published: m.Topic}
 	if len(c.keyFilters) > 0 || convert.MayHaveCopies(r) || bytes.IndexByte(m.Topic, '.') >= 0 {
 		var room [block.MaxNameLen]byte
-		topics = convert.RecordTopics(room[:0], r, c.Hub().ByKey())
+		topics = c.rules.RecordTopics(room[:0], r)
 	}
 	if topics.Published != nil {
 		c.subscriptions.match(topics.Published, 0, 0, visit)
@@ -167,6 +167,6 @@ func (c *conn) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wante
 // covers reports whether the filter of s matches a record.
 func (c *conn) covers(s *subscription, r *block.Record) bool {
 	var room [block.MaxNameLen]byte
-	topics := convert.RecordTopics(room[:0], r, c.Hub().ByKey())
+	topics := c.rules.RecordTopics(room[:0], r)
 	return topics.Match(s.filter, s.keyFilter)
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
@@ -159,7 +158,7 @@ func (t *testament) publish(ctx context.Context, a *cluster.Access, vhost string
 		return err
 	}
 	r := block.Record{Arrived: clock.Now(), Exchange: []byte(t.Exchange)}
-	convert.FromMQTT(nil, &wiremqtt.Message{Topic: t.Topic, Properties: t.Properties, Payload: t.Payload, QoS: t.QoS, Retain: t.Retain}, by.Client, &r)
+	a.PublishingRules().FromMQTT(nil, &wiremqtt.Message{Topic: t.Topic, Properties: t.Properties, Payload: t.Payload, QoS: t.QoS, Retain: t.Retain}, by.Client, &r)
 	stored := make(chan error, 1)
 	if !t.Retain {
 		stored <- nil

@@ -170,8 +170,9 @@ type Memory struct {
 
 // Queue configures every queue of the node.
 type Queue struct {
-	ResidentBytes    int64      // message memory of one queue before it pages to disk
-	DefaultType      QueueType  // of queues for which nobody says one
+	ResidentBytes    int64     // message memory of one queue before it pages to disk
+	DefaultType      QueueType // of queues for which nobody says one
+	StrictPolicies   bool
 	QuorumRequeue    Requeue    // of quorum queues without a delivery limit
 	QuorumPriorities Priorities // of new quorum queues without x-max-priority
 }

@@ -69,7 +69,7 @@ type MQTT struct {
 	VHost, Exchange                      string // an empty VHost is Config.DefaultVHost
 	AllowAnonymous, CertificateLogin     bool
 	IgnoreColons, DisconnectUnauthorized bool
-	MatchKeys                            bool
+	MatchKeys, Sparkplug                 bool
 	ClientIDFrom                         string        // "none", or as TLS.UserFrom
 	MaxSessionExpiry, MaxKeepAlive       time.Duration // 0: no limit
 	MaxPacketSize, MaxConnectSize        int           // bytes

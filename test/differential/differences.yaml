@@ -15,10 +15,10 @@
       why: expired messages should not linger behind a live one or inflate the queue depth
     - subject: '`x-delivery-limit` on a classic queue'
       rabbitmq: '406; a policy with `delivery-limit` is skipped'
-      brokerd: enforced
+      brokerd: enforced; in RabbitMQ mode only as an argument or from an operator policy
       why: poison messages harm classic queues too
-      loses: a message beyond the `delivery-limit` of a policy that matches a classic queue
-      protects: 'a limit: that of the policy'
+      loses: a message beyond the `delivery-limit` of an operator policy that matches a classic queue
+      protects: 'a limit: that of the operator'
     - subject: invalid `x-overflow`
       rabbitmq: '406 `invalid_overflow`'
       brokerd: the text goes on to list the modes
@@ -335,9 +335,9 @@
   rows:
     - subject: a key that the queue type does not support
       rabbitmq: the whole policy is skipped
-      brokerd: the same if another policy matches; otherwise the remaining keys apply
-      loses: a message beyond the TTL or length in a policy that also has a key for another type of queue
-      protects: 'a limit: that of the policy'
+      brokerd: the same if another policy matches; otherwise the remaining keys apply. In RabbitMQ mode (`queue.strict_policies`), those that discard messages then apply only from an operator policy
+      loses: a message beyond the TTL or length in an operator policy that also has a key for another type of queue
+      protects: 'a limit: that of the operator'
     - subject: patterns
       rabbitmq: PCRE
       brokerd: 'the same, with [a few exceptions](#patterns)'
@@ -844,7 +844,7 @@
   rows:
     - subject: a dot in a published topic
       rabbitmq: is delivered as `/`
-      brokerd: is kept between MQTT clients; `mqtt.sparkplug` is not needed, and has no effect on routing keys
+      brokerd: is kept between MQTT clients
       matches:
         - '^mqtt session from mqtt\S*\.topic: '
     - subject: a transient message of another protocol, for a persistent session

@@ -6,7 +6,7 @@ import "fmt"
 func (t *translator) mqttBehaviour() {
 	t.set("mqtt.vhost", "/", nil) // whatever default_vhost is
 	t.set("mqtt.match_routing_keys", "true", nil)
-	for _, key := range []string{"vhost", "exchange", "allow_anonymous", "ignore_colons_in_username", "disconnect_on_unauthorized", "topic_alias_maximum"} {
+	for _, key := range []string{"vhost", "exchange", "allow_anonymous", "ignore_colons_in_username", "disconnect_on_unauthorized", "topic_alias_maximum", "sparkplug"} {
 		t.copy("mqtt."+key, same, "mqtt."+key)
 	}
 	t.copy("mqtt.prefetch", limit(16383, "0"), "mqtt.prefetch")
@@ -25,9 +25,6 @@ func (t *translator) mqttBehaviour() {
 		if user := t.take("mqtt.default_user").or("guest"); t.take("mqtt.allow_anonymous").or("true") == "true" && user != t.take("anonymous_login_user").or("guest") {
 			t.fail(e, "use anonymous_login_user and anonymous_login_pass, as in RabbitMQ 4")
 		}
-	}
-	if e := t.take("mqtt.sparkplug"); e.or("false") != "false" {
-		t.note(e, "is not needed between MQTT clients, whose topics keep their dots; routing keys have spBv1.0 where RabbitMQ has spBv1___0")
 	}
 }
 

@@ -73,14 +73,14 @@ var meanings = []struct {
 	given given
 	want  string // key=value, separated by spaces; without "notes" there must be none
 }{
-	{nil, "amqp.listen=:5672 http.listen=:15672 http.insecure=true metrics.listen=:15692 loopback_users= node.name=rabbit@b cluster.listen= queue.quorum_requeue=back queue.quorum_priorities=two"},
+	{nil, "amqp.listen=:5672 http.listen=:15672 http.insecure=true metrics.listen=:15692 loopback_users= node.name=rabbit@b cluster.listen= queue.quorum_requeue=back queue.strict_policies=true queue.quorum_priorities=two"},
 	{given{defaultsVariable: "ROOT/hidden.conf"}, "loopback_users=guest"},
 	{given{defaultsVariable: "ROOT/etc/rabbitmq/conf.d/1.conf", "conf.d/1.conf": "loopback_users.guest = false", "rabbitmq.conf": "loopback_users.guest = true"}, "loopback_users=guest"},
 	{conf("loopback_users.ops = true;loopback_users.app = false"), "loopback_users=ops"},
 	{conf("listeners.tcp.1 = 0.0.0.0:1;listeners.tcp.2 = :::1;listeners.tcp.3 = ::1:2"), "amqp.listen=:1,[::1]:2"},
 	{given{"enabled_plugins": "[rabbitmq_management,rabbitmq_prometheus,rabbitmq_mqtt].", "rabbitmq.conf": "mqtt.allow_anonymous = false\nmqtt.vhost = v\n" +
 		"mqtt.prefetch = 7\nmqtt.subscription_ttl = 30000\nmqtt.ssl_cert_login = true\nmqtt.ssl_cert_client_id_from = distinguished_name\nmqtt.sparkplug = true"},
-		"mqtt.allow_anonymous=false mqtt.vhost=v mqtt.prefetch=7 mqtt.max_session_expiry=30s mqtt.tls.cert_login=true mqtt.tls.client_id_from=dn notes=mqtt.sparkplug"},
+		"mqtt.allow_anonymous=false mqtt.vhost=v mqtt.prefetch=7 mqtt.max_session_expiry=30s mqtt.tls.cert_login=true mqtt.tls.client_id_from=dn mqtt.sparkplug=true"},
 	{conf("stomp.proxy_protocol = true"), "stomp.listen= mqtt.listen= web_stomp.listen= amqp.proxy_protocol.trusted= notes=stomp.proxy_protocol"},
 	{given{"enabled_plugins": "[rabbitmq_management,rabbitmq_prometheus,rabbitmq_web_stomp,rabbitmq_mqtt]."},
 		"stomp.listen=:61613 web_stomp.listen=:15674 mqtt.listen=:1883 web_mqtt.listen= stomp.default_user=guest"},

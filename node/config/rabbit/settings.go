@@ -18,6 +18,7 @@ var locators = map[string]string{"client-local": "client-local", "balanced": "ba
 func (t *translator) translate() {
 	t.set("queue.quorum_priorities", "two", nil)
 	t.set("queue.quorum_requeue", "back", nil)
+	t.set("queue.strict_policies", "true", nil)
 	t.set("store.min_free", "50000000", nil)
 
 	t.copy("amqp.heartbeat", withUnit("s"), "heartbeat")

@@ -1,0 +1,28 @@
+package policy
+
+import "slices"
+
+// skippedByRabbitMQ holds, for a key, the queue types to which RabbitMQ 4.2 applies no policy with it.
+var skippedByRabbitMQ = map[string]target{
+	"max-age": classic | quorum, "stream-max-segment-size-bytes": classic | quorum, "initial-cluster-size": classic | quorum,
+	"delivery-limit": classic | stream, "dead-letter-strategy": classic | stream, "target-group-size": classic | stream,
+	"max-in-memory-length": classic | stream, "max-in-memory-bytes": classic | stream, "queue-mode": quorum | stream,
+	"expires": stream, "message-ttl": stream, "max-length": stream, "overflow": stream,
+	"dead-letter-exchange": stream, "dead-letter-routing-key": stream,
+}
+
+// discarding lists the keys by which a queue gives up messages.
+var discarding = []string{"delivery-limit", "expires", "max-age", "max-length", "max-length-bytes", "message-ttl"}
+
+// spares reports whether a key of p must not apply, because it would discard messages that RabbitMQ
+// keeps. The other keys stay: without a dead-letter exchange, for one, more would be lost. Operator
+// policies protect the node, and vhosts that merge policies have left RabbitMQ's rules.
+func (s *Set) spares(p *compiled, k *key, on target) bool {
+	return s.strict && !s.merge && !p.operator && p.unfit&on != 0 && slices.Contains(discarding, k.name)
+}
+
+// WithStrict returns a copy of s under the given Live.Strict.
+func (s Set) WithStrict(strict bool) *Set {
+	s.strict = strict
+	return &s
+}
