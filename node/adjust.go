@@ -34,13 +34,17 @@ func (n *Node) Adjust(values map[string]string) error {
 	if limit := cfg.Memory.Limit; limit != old.Memory.Limit {
 		n.memory.SetBudget(messageMemory(cfg))
 		n.server.Budget().SetMemory(limit)
-		if debug.SetMemoryLimit(-1) == old.Memory.Limit { // otherwise GOMEMLIMIT has set it
-			debug.SetMemoryLimit(limit)
+		if debug.SetMemoryLimit(-1) == RuntimeLimit(old.Memory.Limit) { // otherwise GOMEMLIMIT has set it
+			debug.SetMemoryLimit(RuntimeLimit(limit))
 		}
 	}
 	n.live.Store(cfg)
 	return nil
 }
+
+// RuntimeLimit returns the soft limit of the Go runtime for a memory limit. Garbage may fill all of
+// it, and the buffer of a large message is allocated before that is collected.
+func RuntimeLimit(limit int64) int64 { return limit - min(limit/6, 32<<20) }
 
 // largestMessage bounds the default of amqp.max_message_size. A message needs several times its size.
 func largestMessage(cfg *config.Config) int64 { return max(16<<20, cfg.Memory.Limit/8) }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -43,13 +44,11 @@ func (c *committer) writeBlock(op *block.Op) error {
 		Queue: op.Queue, Base: d.Base, Count: d.Count, Persistent: d.Persistent, MinDeadline: d.MinDeadline,
 	}
 	at := len(c.arena)
-	c.arena = block.AppendStored(c.arena, h, op.Records, op.Tail)
-	value := c.arena[at:]
-	at = len(c.arena)
 	c.arena = appendBlockKey(c.arena, c.s.epoch, op.Queue, d)
 	key := c.arena[at:]
-	for i := 0; i < parts; i++ {
-		part := value[i*partLen : min((i+1)*partLen, len(value))]
+	rest := [...][]byte{block.AppendStoredHeader(c.alloc(block.HeaderLen)[:0], h, op.Records, op.Tail), op.Records, op.Tail}
+	for i := range parts {
+		part := c.cut(rest[:], min(partLen, int(storedLen(d))-i*partLen))
 		if i == 0 {
 			c.set(key, part)
 			continue
@@ -65,6 +64,28 @@ func (c *committer) writeBlock(op *block.Op) error {
 	}
 	return nil
 }
+
+// cut removes the first n bytes from pieces and returns them. It copies only what spans two pieces,
+// so that a large body is not in memory twice.
+func (c *committer) cut(pieces [][]byte, n int) []byte {
+	for len(pieces[0]) == 0 {
+		pieces = pieces[1:]
+	}
+	if first := pieces[0]; len(first) >= n {
+		pieces[0] = first[n:]
+		return first[:n:n]
+	}
+	at := len(c.arena)
+	c.arena = slices.Grow(c.arena, n+keyRoom)
+	for i, p := range pieces {
+		k := min(len(p), at+n-len(c.arena))
+		c.arena, pieces[i] = append(c.arena, p[:k]...), p[k:]
+	}
+	return c.arena[at:]
+}
+
+// keyRoom keeps the keys that follow a large part from moving the arena, in bytes.
+const keyRoom = 4 << 10
 
 // remove deletes the block d with all its parts, and its bitmap if there is one.
 func (c *committer) remove(queue uint64, d block.Desc) {

@@ -96,6 +96,15 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // AppendStored appends the stored form of a block: its header and the given record bytes (parts, in
 // order). h.Len is computed.
 func AppendStored(buf []byte, h Header, parts ...[]byte) []byte {
+	buf = AppendStoredHeader(buf, h, parts...)
+	for _, b := range parts {
+		buf = append(buf, b...)
+	}
+	return buf
+}
+
+// AppendStoredHeader appends what AppendStored puts before the parts.
+func AppendStoredHeader(buf []byte, h Header, parts ...[]byte) []byte {
 	start := len(buf)
 	n := 0
 	for _, p := range parts {
@@ -110,10 +119,11 @@ func AppendStored(buf []byte, h Header, parts ...[]byte) []byte {
 	binary.LittleEndian.PutUint64(p[32:], uint64(h.MinDeadline))
 	binary.LittleEndian.PutUint32(p[40:], uint32(n))
 	buf = append(buf, p[:]...)
+	sum := crc32.Checksum(buf[start+8:], castagnoli)
 	for _, b := range parts {
-		buf = append(buf, b...)
+		sum = crc32.Update(sum, castagnoli, b)
 	}
-	binary.LittleEndian.PutUint32(buf[start+4:], crc32.Checksum(buf[start+8:], castagnoli))
+	binary.LittleEndian.PutUint32(buf[start+4:], sum)
 	return buf
 }
 

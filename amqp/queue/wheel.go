@@ -179,7 +179,7 @@ func (tw *timingWheel) near(b *memBlock) bool {
 func (tw *timingWheel) fetch(b *memBlock) {
 	q := tw.q
 	stored, _ := q.pager.mem.share()
-	if b.subqueue.loading || q.deadLetters.routing >= maxRouting || !tw.heldUp && q.pager.resident > stored {
+	if b.subqueue.loading || q.deadLetters.routing >= maxRouting || !tw.heldUp && q.pager.resident+int64(b.size) > stored {
 		return
 	}
 	ahead := aheadBlocks

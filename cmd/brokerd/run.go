@@ -212,7 +212,7 @@ func (p *process) adjust() {
 	}
 }
 
-// limitMemory makes memory.limit the soft limit of the Go runtime.
+// limitMemory derives the soft limit of the Go runtime from memory.limit.
 func (p *process) limitMemory() {
 	limit := p.cfg.Memory.Limit
 	if total, err := config.TotalMemory(); err == nil && limit > total {
@@ -222,7 +222,7 @@ func (p *process) limitMemory() {
 		p.log.Info("GOMEMLIMIT is set and kept as the runtime's limit", "GOMEMLIMIT", own, "memory.limit", limit)
 		return
 	}
-	debug.SetMemoryLimit(limit)
+	debug.SetMemoryLimit(node.RuntimeLimit(limit))
 }
 
 // ballast returns memory that must stay referenced and untouched, so that it is never resident. It

@@ -348,7 +348,7 @@ var generalKeys = []Key{
 
 	{Name: "memory.limit", Default: "60%", Flag: "memory-limit", Live: true,
 		kind: memory(),
-		Help: "Memory of the process, in percent of the machine (or of the container's limit, if that is less) or as a size. `0%` blocks all publishers. Also the soft limit of the Go runtime, unless GOMEMLIMIT is set."},
+		Help: "Memory of the process, in percent of the machine (or of the container's limit, if that is less) or as a size. `0%` blocks all publishers. The soft limit of the Go runtime is up to 32 MiB lower, unless GOMEMLIMIT is set."},
 	{Name: "queue.resident_bytes", Default: "32MiB",
 		kind: size(func(c *Config) *int64 { return &c.Queue.ResidentBytes }, 256*kib, 64*gib, ""),
 		Help: "Message memory of one queue; what is beyond is paged to disk."},
