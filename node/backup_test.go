@@ -62,7 +62,7 @@ func TestBackupHoldsMessagesThatMove(t *testing.T) {
 					t.Errorf("after the backup, %d of %d messages have moved on", len(got), messages)
 				}
 				b := orPanic(backup.Open(dir))
-				ch.must(b.Verify(t.Context(), nil))
+				ch.must(b.Verify(t.Context(), func(int, int) {}))
 				for _, n := range c.Nodes {
 					n.Kill()
 				}

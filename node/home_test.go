@@ -78,6 +78,8 @@ func TestRequestsWaitForACrashedHome(t *testing.T) {
 
 func TestSTOMPGoesOnWhileARequestWaits(t *testing.T) {
 	withJobs(t, 3, 1, nil, func(j jobQueue) {
+		j.Nodes[0].Kill()
+		time.Sleep(10 * time.Second)
 		socket, ch := j.socket(j.via.STOMP()), j.channel(j.via)
 		in := bufio.NewReader(socket)
 		expect := func(within time.Duration, end byte, text string) {
@@ -87,8 +89,6 @@ func TestSTOMPGoesOnWhileARequestWaits(t *testing.T) {
 				j.t.Fatalf("got %q, %v; want %q", got, err, text)
 			}
 		}
-		j.Nodes[0].Kill()
-		time.Sleep(10 * time.Second)
 		orPanic(io.WriteString(socket, teststomp.Frame("CONNECT|accept-version:1.2|login:guest|passcode:guest|heart-beat:1000,1000", "")+
 			teststomp.Frame("SUBSCRIBE|id:1|destination:/queue/other|ack:client|receipt:first", "")+
 			teststomp.Frame("BEGIN|transaction:t|receipt:second", "")+
