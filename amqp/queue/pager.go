@@ -50,7 +50,9 @@ func (pg *pager) pageOut(b *memBlock) {
 	if q.groups != nil {
 		stored, unstored = q.groups.share(b, stored, unstored)
 	}
-	if !q.deadLetters.idle(b) && (pg.resident <= stored || b.subqueue.near(b)) {
+	// A few very large blocks would use up the budget before the next Memory.Trim.
+	cached := pg.resident <= stored && int64(b.size) <= max(pg.mem.Budget()/8, aheadBytes)
+	if !q.deadLetters.idle(b) && (cached || b.subqueue.near(b)) {
 		return
 	}
 	if q.backlog.countBytes && b.reclaimed != nil {

@@ -37,3 +37,18 @@ func TestPagedOutBodiesAreFreed(t *testing.T) {
 		q.Drop()
 	}
 }
+
+func TestVeryLargeBodiesAreNotCached(t *testing.T) {
+	const size = 2 << 20
+	for budget, want := range map[int64]bool{4 * size: false, 16 * size: true} {
+		log, p := newScriptLog(), new(Publication)
+		q := New(Options{ID: 1, Durable: true, Log: log, Memory: NewMemory(budget, 0)})
+		p.Block.Append(rec(1, size, true))
+		q.Publish(p)
+		log.flush(q)
+		if cached := status(t, q).Resident >= size; cached != want {
+			t.Errorf("with a budget of %d bytes, the body is cached: %v", budget, cached)
+		}
+		q.Drop()
+	}
+}
