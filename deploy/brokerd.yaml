@@ -122,6 +122,8 @@ mqtt:
 #  topic_alias_maximum: 16
 ## Between MQTT clients, . also matches /, and a level * is a wildcard, as in RabbitMQ. Give all nodes the same.
 #  match_routing_keys: false
+## A topic such as spBv1.0/a has the routing key spBv1___0.a, and the reverse, as with RabbitMQ's setting. Give all nodes the same.
+#  sparkplug: false
 ## Subscriptions of one MQTT session. Their filters may have 256 bytes on average.
 #  max_subscriptions: 10000
 ## Size of the retained messages of one virtual host, which are held in memory. Give all nodes the same.
@@ -252,7 +254,7 @@ store:
 #  stall_timeout: 8s
 
 memory:
-## Memory of the process, in percent of the machine (or of the container's limit, if that is less) or as a size. 0% blocks all publishers. Also the soft limit of the Go runtime, unless GOMEMLIMIT is set.
+## Memory of the process, in percent of the machine (or of the container's limit, if that is less) or as a size. 0% blocks all publishers. The soft limit of the Go runtime is up to 32 MiB lower, unless GOMEMLIMIT is set.
 #  limit: 60%
 
 queue:
@@ -264,6 +266,8 @@ queue:
 #  quorum_priorities: none
 ## Where a quorum queue without a delivery limit puts a requeued message. front keeps the order. back is what RabbitMQ 4.2 does: a message that always fails does not hold up the others. It must be the same on all nodes.
 #  quorum_requeue: front
+## A policy that RabbitMQ would skip, because it has a key for another type of queue, sets no TTL, expiry, length or delivery limit. It must be the same on all nodes.
+#  strict_policies: false
 
 quorum:
 ## Number of nodes that have a copy of a new quorum queue or stream that does not say it by x-quorum-initial-group-size or x-initial-cluster-size. If there are fewer nodes, all have one.
