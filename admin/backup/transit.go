@@ -42,9 +42,10 @@ type transits = map[uint64]*adminv1.Transit
 func (c *creation) catchUp(ctx context.Context, list []*Queue) error {
 	var pause time.Duration
 	var last transits
+	pace := c.pace
 	defer func() {
 		if pause > 0 {
-			c.pace = pace{rate: c.opts.Rate}
+			c.pace = pace
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), transitPause)
 			defer cancel()
 			_, _ = c.checkTransit(ctx, list, 0) // otherwise the pause runs out
@@ -52,7 +53,7 @@ func (c *creation) catchUp(ctx context.Context, list []*Queue) error {
 	}()
 	for round, still := 0, 0; round < maxCatchUps; round++ {
 		if round == 1 { // the first round has read the bulk of the changes
-			pause, c.pace = transitPause, pace{}
+			pause, c.pace = transitPause, func(int) bool { return true }
 		}
 		var now transits
 		ask := pause

@@ -3,6 +3,8 @@ package queue
 import (
 	"slices"
 	"time"
+
+	"github.com/brokerd/brokerd/amqp/msgstat"
 )
 
 // Under BlockPublish, messages wait on their publisher's node, which asks for room (QueryRoom) and
@@ -117,7 +119,9 @@ func (q *Queue) grant(c *RoomRequest) (n int) {
 	return n
 }
 
-func (q *Queue) settledCount() uint64 { return q.totals[Acknowledged] + q.totals[Rejected] }
+func (q *Queue) settledCount() uint64 {
+	return q.totals[msgstat.Acknowledged] + q.totals[msgstat.GivenUp]
+}
 
 // arrived uses up the room that was set aside for p.
 func (r *room) arrived(p *Publication) {
