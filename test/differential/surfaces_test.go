@@ -75,7 +75,10 @@ func refusalsHTTP(g *generator) {
 func shape(v any) any {
 	switch v := v.(type) {
 	case object:
-		delete(v, "idle_since") // comes and goes
+		delete(v, "idle_since")                    // comes and goes
+		if list, ok := v["contexts"].([]any); ok { // RabbitMQ's own port for metrics may come first
+			v["contexts"] = slices.DeleteFunc(list, func(c any) bool { return c.(object)["description"] != "RabbitMQ Management" })
+		}
 		for name, inner := range v {
 			v[name] = shape(inner)
 		}
