@@ -93,6 +93,8 @@ func (c *checker) checkOrder() {
 			continue
 		case c.has(links...) && (c.has(rejectPublish) || c.disturbed(span{p.from, d.from})): // others overtake what was refused
 			continue
+		case c.has(links...) && p.ttl > 0 && len(c.sent[d.id]) > 1: // the first copy may have expired upstream
+			continue
 		case repeated && c.copied(d.id, never), c.has(mqttShared):
 			continue
 		case c.has(groups):
@@ -136,7 +138,9 @@ func (c *checker) checkMarks() {
 // checkOffsets requires that all readers of a stream see one log, without gaps.
 func (c *checker) checkOffsets() {
 	at, next := map[int64]string{}, map[part]int64{}
-	for _, d := range slices.Concat(c.deliveries, c.reread, c.restored) {
+	// What the backup found on its way to the stream gets a new offset in the restored copy.
+	saved := slices.DeleteFunc(slices.Clone(c.restored), func(d *delivery) bool { return !c.direct(c.first(d.id)) })
+	for _, d := range slices.Concat(c.deliveries, c.reread, saved) {
 		if id, ok := at[d.offset]; ok && id != d.id {
 			c.report("changed", fmt.Sprint("two messages had the offset ", d.offset), id, d.id)
 		}
