@@ -20,6 +20,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/backup"
 	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -164,7 +165,7 @@ func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreaming
 		if err != nil {
 			return err
 		}
-		return pass(answers.Recv, stream.Send)
+		return paging.Each(answers.Recv, stream.Send)
 	}
 	run := a.Broker.Cluster().Run()
 	out := blockWriter{send: func(b []byte) error { return stream.Send(&adminv1.SaveQueueResponse{Blocks: b}) }}
@@ -212,22 +213,6 @@ func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreaming
 	return stream.Send(&adminv1.SaveQueueResponse{End: &adminv1.SavedQueue{Moment: timestamppb.New(time.UnixMilli(saved.Moment)),
 		Messages: present.Messages, Lost: saved.Lost, Next: saved.Next, Epoch: epoch(saved.Log), Partial: partial, HasKeys: saved.HasKeys,
 		Transit: transitOf(saved.Transit)}})
-}
-
-// pass copies messages from receive to send until io.EOF.
-func pass[T any](receive func() (*T, error), send func(*T) error) error {
-	for {
-		m, err := receive()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err == nil {
-			err = send(m)
-		}
-		if err != nil {
-			return err
-		}
-	}
 }
 
 // blockWriter batches stored blocks into chunks.
@@ -290,7 +275,7 @@ func (a *api) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.RestoreQueu
 		}
 		// after io.EOF, CloseAndRecv returns the cause
 		if err = to.Send(first); err == nil {
-			err = pass(stream.Recv, to.Send)
+			err = paging.Each(stream.Recv, to.Send)
 		}
 		if err != nil && !errors.Is(err, io.EOF) {
 			return err

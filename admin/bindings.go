@@ -22,13 +22,9 @@ func bindingSource(s *meta.State, r *adminv1.ListBindingsRequest) iter.Seq[*meta
 }
 
 func (a *api) ListBindings(ctx context.Context, r *adminv1.ListBindingsRequest) (*adminv1.ListBindingsResponse, error) {
-	p, f, err := readList(r)
-	if err != nil {
-		return nil, err
-	}
 	s := a.Broker.State()
 	sees := a.visible(a.callerOf(ctx), monitoring)
-	match := func(b *meta.Binding) bool {
+	match := func(f *filter, b *meta.Binding) bool {
 		switch {
 		case r.Source != nil && b.Source != r.GetSource(), r.GetDestination() != "" && b.Destination != r.GetDestination():
 			return false
@@ -38,8 +34,8 @@ func (a *api) ListBindings(ctx context.Context, r *adminv1.ListBindingsRequest) 
 		}
 		return f.match(b.Destination) && sees(b.VHost)
 	}
-	list, next, total := takeMatching(p, bindingSource(s, r), match, bindingKey, bindingOf)
-	return &adminv1.ListBindingsResponse{Bindings: list, NextPageToken: next, TotalSize: total}, f.err
+	list, next, total, err := takeMatching(r, bindingSource(s, r), match, bindingKey, bindingOf)
+	return &adminv1.ListBindingsResponse{Bindings: list, NextPageToken: next, TotalSize: total}, err
 }
 
 // bindingKey sorts as the metadata does. It ends with a digest of the arguments, so that a page

@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/tasks"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 const (
@@ -27,7 +28,7 @@ type census struct {
 	ready, unacked, delayed, deadLetters uint64
 	consumers                            uint64
 	quorumMemory                         uint64                      // bytes of messages
-	vhosts                               map[string]*vhostStats      // by name as text
+	vhosts                               map[string]*adminv1.VHost   // by name as text
 	traffic                              map[string]frontend.Traffic // by vhost
 }
 
@@ -52,61 +53,51 @@ func (a *api) census() *census {
 
 // count takes a census.
 func (a *api) count() *census {
-	c := &census{at: time.Now(), vhosts: make(map[string]*vhostStats), consumers: uint64(a.AMQP.Consumers())}
-	of := func(vhost string) *vhostStats {
+	c := &census{at: time.Now(), vhosts: make(map[string]*adminv1.VHost), consumers: uint64(a.AMQP.Consumers())}
+	of := func(vhost string) *adminv1.VHost {
 		vhost = text(vhost)
 		f := c.vhosts[vhost]
 		if f == nil {
-			f = &vhostStats{}
+			f = &adminv1.VHost{}
 			c.vhosts[vhost] = f
 		}
 		return f
 	}
-	last, f := "", (*vhostStats)(nil)
+	last, f := "", (*adminv1.VHost)(nil)
 	for q, st := range a.Broker.LedQueues() {
 		if f == nil || q.VHost != last {
 			last, f = q.VHost, of(q.VHost)
 		}
-		f.ready += uint64(st.Ready)
-		f.unacked += uint64(st.Unacked)
-		f.deadLetters += uint64(st.DeadLetters)
-		f.delayed += uint64(st.Delayed)
+		f.MessagesReady += uint64(st.Ready)
+		f.MessagesUnacknowledged += uint64(st.Unacked)
+		f.MessagesDlx += uint64(st.DeadLetters)
+		f.MessagesDelayed += uint64(st.Delayed)
 		c.queues++
 		if q.Type == meta.TypeQuorum {
 			c.quorumMemory += uint64(max(st.Resident, 0))
 		}
 	}
 	for _, f := range c.vhosts {
-		c.ready += f.ready
-		c.unacked += f.unacked
-		c.deadLetters += f.deadLetters
-		c.delayed += f.delayed
+		c.ready += f.MessagesReady
+		c.unacked += f.MessagesUnacknowledged
+		c.deadLetters += f.MessagesDlx
+		c.delayed += f.MessagesDelayed
 	}
 	c.traffic = a.AMQP.VHostTraffic(func(vhost string) bool { return a.Broker.State().VHost(vhost) != nil })
 	for vhost, t := range c.traffic {
 		f := of(vhost)
-		f.traffic, f.received, f.sent = t.Counts, t.Received, t.Sent
+		f.Messages, f.ReceivedBytes, f.SentBytes = rates.Show(t.Counts), t.Received, t.Sent
 	}
 	for v := range a.Broker.State().VHosts() {
 		if n := a.Broker.VHostUsage(v.Name).Connections; n > 0 {
-			of(v.Name).connections = uint64(n)
+			of(v.Name).Connections = uint64(n)
 		}
 		if f := c.vhosts[text(v.Name)]; f != nil {
-			f.rates, f.receiveRate, f.sendRate = a.meter.OfVHost(v.Name)
+			f.Rates, f.ReceiveRate, f.SendRate = a.meter.OfVHost(v.Name)
 		}
 	}
 	a.latest.census.Store(c)
 	return c
-}
-
-// cloneStats returns a copy of the vhost stats, which the caller may modify.
-func (c *census) cloneStats() map[string]*vhostStats {
-	sums := make(map[string]*vhostStats, len(c.vhosts))
-	for vhost, f := range c.vhosts {
-		sum := *f
-		sums[vhost] = &sum
-	}
-	return sums
 }
 
 // measure feeds the meter and refreshes the census until end is closed.
@@ -133,8 +124,8 @@ func (a *api) sample(now time.Time) {
 		Node: &rates.NodeSample{Memory: n(usage.Memory), Disk: n(usage.DiskFree), FDs: n(usage.FDs), Connections: uint64(stats.Connections),
 			Goroutines: uint64(runtime.NumGoroutine()), Churn: churnOf(&stats, a.Broker.Stats(), &usage)}}
 	a.meter.Record(now, node, func(vhost string) rates.Sample {
-		t, f := all.traffic[vhost], cmp.Or(all.vhosts[text(vhost)], &vhostStats{})
-		return rates.Sample{Counts: t.Counts, Received: t.Received, Sent: t.Sent, Ready: f.ready, Unacked: f.unacked}
+		t, f := all.traffic[vhost], cmp.Or(all.vhosts[text(vhost)], &adminv1.VHost{})
+		return rates.Sample{Counts: t.Counts, Received: t.Received, Sent: t.Sent, Ready: f.MessagesReady, Unacked: f.MessagesUnacknowledged}
 	})
 }
 

@@ -20,15 +20,18 @@ func guard(f func() error) error {
 	return err
 }
 
-// guarded registers services whose methods are guarded, with the decoding of their requests.
-type guarded struct{ grpc.ServiceRegistrar }
+// wrapped registers services whose methods run inside around, with the decoding of their requests.
+type wrapped struct {
+	grpc.ServiceRegistrar
+	around func(method func() error) error
+}
 
-func (g guarded) RegisterService(d *grpc.ServiceDesc, impl any) {
+func (g wrapped) RegisterService(d *grpc.ServiceDesc, impl any) {
 	desc := *d
 	desc.Methods, desc.Streams = slices.Clone(d.Methods), slices.Clone(d.Streams)
 	for i, m := range d.Methods {
 		desc.Methods[i].Handler = func(srv any, ctx context.Context, decode func(any) error, next grpc.UnaryServerInterceptor) (answer any, _ error) {
-			err := guard(func() (err error) {
+			err := g.around(func() (err error) {
 				answer, err = m.Handler(srv, ctx, decode, next)
 				return err
 			})
@@ -37,7 +40,7 @@ func (g guarded) RegisterService(d *grpc.ServiceDesc, impl any) {
 	}
 	for i, m := range d.Streams {
 		desc.Streams[i].Handler = func(srv any, stream grpc.ServerStream) error {
-			return guard(func() error { return m.Handler(srv, stream) })
+			return g.around(func() error { return m.Handler(srv, stream) })
 		}
 	}
 	g.ServiceRegistrar.RegisterService(&desc, impl)

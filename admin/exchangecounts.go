@@ -7,35 +7,18 @@ import (
 
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/admin/rates"
-	"github.com/brokerd/brokerd/amqp/msgstat"
-	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // exchangeCounts holds message counts, summed over nodes, of the exchanges with any traffic.
-type exchangeCounts map[exchangeName]*exchangeCount
+type exchangeCounts map[exchangeName]*adminv1.Exchange
 
 type exchangeName struct{ vhost, name string }
 
-type exchangeCount struct {
-	n     msgstat.Counts
-	rates *adminv1.MessageRates
-}
-
-func (c exchangeCounts) add(key exchangeName, n msgstat.Counts, perSecond *adminv1.MessageRates) {
-	sum := c[key]
-	if sum == nil {
-		sum = new(exchangeCount)
-		c[key] = sum
-	}
-	sum.n.Add(n)
-	sum.rates = rates.Sum(sum.rates, perSecond)
-}
-
-func (c exchangeCounts) show(out *adminv1.Exchange, x *meta.Exchange) {
-	if sum := c[exchangeName{x.VHost, x.Name}]; sum != nil {
-		out.Messages, out.Rates = rates.Show(sum.n), sum.rates
-	}
+// addTraffic adds the counts and rates of from, which may be nil, to those of x.
+func addTraffic(x, from *adminv1.Exchange) *adminv1.Exchange {
+	x.Messages, x.Rates = rates.Sum(x.Messages, from.GetMessages()), rates.Sum(x.Rates, from.GetRates())
+	return x
 }
 
 // exchangeCounts sums the traffic of a vhost ("" for all) over all nodes, or only the local one.
@@ -43,7 +26,7 @@ func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) exch
 	c := make(exchangeCounts)
 	for t := range a.Broker.ExchangeTraffic() {
 		if vhost == "" || t.VHost == vhost {
-			c.add(exchangeName{t.VHost, t.Name}, rates.ExchangeCounts(t), a.meter.OfExchange(t.VHost, t.Name))
+			c[exchangeName{t.VHost, t.Name}] = &adminv1.Exchange{Messages: rates.Show(rates.ExchangeCounts(t)), Rates: a.meter.OfExchange(t.VHost, t.Name)}
 		}
 	}
 	if local {
@@ -56,7 +39,8 @@ func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) exch
 	})
 	for _, list := range answers {
 		for _, x := range list {
-			c.add(exchangeName{x.GetVhost(), x.GetName()}, rates.Counts(x.GetMessages()), x.GetRates())
+			name := exchangeName{x.GetVhost(), x.GetName()}
+			c[name] = addTraffic(x, c[name])
 		}
 	}
 	return c
@@ -64,8 +48,8 @@ func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) exch
 
 // countExchange adds the exchange's traffic, and its history if requested, to out.
 func (a *api) countExchange(ctx context.Context, out *adminv1.GetExchangeResponse, r *adminv1.GetExchangeRequest) {
-	n := rates.ExchangeCounts(a.Broker.TrafficOf(r.GetVhost(), r.GetName()))
-	perSecond := a.meter.OfExchange(r.GetVhost(), r.GetName())
+	out.Exchange.Messages = rates.Show(rates.ExchangeCounts(a.Broker.TrafficOf(r.GetVhost(), r.GetName())))
+	out.Exchange.Rates = a.meter.OfExchange(r.GetVhost(), r.GetName())
 	if r.GetWithHistory() {
 		out.Histories = histories(a.meter.ExchangeHistory(r.GetVhost(), r.GetName()))
 	}
@@ -73,12 +57,10 @@ func (a *api) countExchange(ctx context.Context, out *adminv1.GetExchangeRespons
 		in := &adminv1.GetExchangeRequest{Vhost: r.GetVhost(), Name: r.GetName(), WithHistory: r.GetWithHistory(), LocalOnly: true}
 		answers, _ := askPeers(ctx, a, adminv1.NewExchangeServiceClient, adminv1.ExchangeServiceClient.GetExchange, in)
 		for _, one := range answers {
-			n.Add(rates.Counts(one.GetExchange().GetMessages()))
-			perSecond = rates.Sum(perSecond, one.GetExchange().GetRates())
+			addTraffic(out.Exchange, one.GetExchange())
 			out.Histories = append(out.Histories, one.GetHistories()...)
 		}
 	}
-	out.Exchange.Messages, out.Exchange.Rates = rates.Show(n), perSecond
 }
 
 func histories(samples []*adminv1.Sample) []*adminv1.History {

@@ -6,27 +6,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/policy"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
-
-// policySets caches the compiled policies of vhosts during one request.
-type policySets struct {
-	broker *cluster.Broker
-	sets   map[string]*policy.Set
-}
-
-func (p *policySets) of(vhost string) *policy.Set {
-	set, ok := p.sets[vhost]
-	if !ok {
-		set = p.broker.Policies(vhost)
-		if p.sets == nil {
-			p.sets = make(map[string]*policy.Set)
-		}
-		p.sets[vhost] = set
-	}
-	return set
-}
 
 func (a *api) ListExchanges(ctx context.Context, r *adminv1.ListExchangesRequest) (*adminv1.ListExchangesResponse, error) {
 	p, f, err := readList(r)
@@ -56,11 +37,8 @@ func (a *api) ListExchanges(ctx context.Context, r *adminv1.ListExchangesRequest
 		}
 	})
 	out := &adminv1.ListExchangesResponse{NextPageToken: next, TotalSize: total}
-	sets := policySets{broker: a.Broker}
 	for _, x := range list {
-		shown := a.exchangeOf(s, x, &sets)
-		counts.show(shown, x)
-		out.Exchanges = append(out.Exchanges, shown)
+		out.Exchanges = append(out.Exchanges, addTraffic(a.exchangeOf(s, x), counts[exchangeName{x.VHost, x.Name}]))
 	}
 	return out, f.err
 }
@@ -70,7 +48,7 @@ func defaultExchange(vhost string) *meta.Exchange {
 	return &meta.Exchange{VHost: vhost, Type: exchange.Direct, Durable: true}
 }
 
-func (a *api) exchangeOf(s *meta.State, x *meta.Exchange, sets *policySets) *adminv1.Exchange {
+func (a *api) exchangeOf(s *meta.State, x *meta.Exchange) *adminv1.Exchange {
 	out := &adminv1.Exchange{Vhost: text(x.VHost), Name: text(x.Name), Type: text(x.Type), Durable: x.Durable, AutoDelete: x.AutoDelete,
 		Internal: x.Internal, Arguments: Fields(x.Arguments)}
 	a.describeStores(out, s.Stores(x))
@@ -78,7 +56,7 @@ func (a *api) exchangeOf(s *meta.State, x *meta.Exchange, sets *policySets) *adm
 		for range s.BindingsFrom(x.VHost, x.Name) {
 			out.Bindings++
 		}
-		effective := sets.of(x.VHost).ForExchange(x.Name, x.Type)
+		effective := a.Broker.Policies(x.VHost).ForExchange(x.Name, x.Type)
 		out.Policy = text(effective.Policy)
 	}
 	return out
@@ -96,7 +74,7 @@ func (a *api) GetExchange(ctx context.Context, r *adminv1.GetExchangeRequest) (*
 	if x == nil {
 		return nil, toStatus(&meta.NameError{Err: meta.ErrNoExchange, VHost: r.GetVhost(), Name: r.GetName()})
 	}
-	out := &adminv1.GetExchangeResponse{Exchange: a.exchangeOf(s, x, &policySets{broker: a.Broker})}
+	out := &adminv1.GetExchangeResponse{Exchange: a.exchangeOf(s, x)}
 	if r.GetName() != "" {
 		settings, _ := a.Broker.EffectiveSettings(nil, x)
 		out.Settings = settingsOf(settings)

@@ -29,23 +29,15 @@ func edited(old cluster.Limits, change map[string]int64) cluster.Limits {
 }
 
 func (a *api) ListVHostLimits(ctx context.Context, r *adminv1.ListVHostLimitsRequest) (*adminv1.ListVHostLimitsResponse, error) {
-	p, f, err := readList(r)
-	if err != nil {
-		return nil, err
-	}
 	sees := a.visible(a.callerOf(ctx), monitoring)
-	list, next, total := take(p, func(yield func(string, *adminv1.VHostLimits) bool) {
-		for v := range a.Broker.State().VHosts() {
-			if r.GetVhost() != "" && v.Name != r.GetVhost() || !f.match(v.Name) || !sees(v.Name) {
-				continue
-			}
-			l := a.Broker.VHostLimits(v.Name)
-			if len(l) > 0 && !yield(keyOf(v.Name), &adminv1.VHostLimits{Vhost: text(v.Name), Limits: limitsOf(l), Usage: a.quotaUsage(quota.Owner{Name: v.Name})}) {
-				return
-			}
-		}
-	})
-	return &adminv1.ListVHostLimitsResponse{Limits: list, NextPageToken: next, TotalSize: total}, f.err
+	match := func(f *filter, v *meta.VHost) bool {
+		return (r.GetVhost() == "" || v.Name == r.GetVhost()) && f.match(v.Name) && sees(v.Name) && len(a.Broker.VHostLimits(v.Name)) > 0
+	}
+	show := func(v *meta.VHost) *adminv1.VHostLimits {
+		return &adminv1.VHostLimits{Vhost: text(v.Name), Limits: limitsOf(a.Broker.VHostLimits(v.Name)), Usage: a.quotaUsage(quota.Owner{Name: v.Name})}
+	}
+	list, next, total, err := takeMatching(r, a.Broker.State().VHosts(), match, func(v *meta.VHost) string { return v.Name }, show)
+	return &adminv1.ListVHostLimitsResponse{Limits: list, NextPageToken: next, TotalSize: total}, err
 }
 
 func (a *api) SetVHostLimits(ctx context.Context, r *adminv1.SetVHostLimitsRequest) (*adminv1.SetVHostLimitsResponse, error) {
@@ -63,23 +55,16 @@ func (a *api) ClearVHostLimits(ctx context.Context, r *adminv1.ClearVHostLimitsR
 
 // ListUserLimits shows only the caller's own limits, unless it has the tag monitoring.
 func (a *api) ListUserLimits(ctx context.Context, r *adminv1.ListUserLimitsRequest) (*adminv1.ListUserLimitsResponse, error) {
-	p, f, err := readList(r)
-	if err != nil {
-		return nil, err
-	}
 	c := a.callerOf(ctx)
-	list, next, total := take(p, func(yield func(string, *adminv1.UserLimits) bool) {
-		for u := range a.Broker.State().Users() {
-			if r.GetUser() != "" && u.Name != r.GetUser() || !f.match(u.Name) || u.Name != c.user.Key() && !c.has(monitoring) {
-				continue
-			}
-			l := a.Broker.UserLimits(u.Name)
-			if len(l) > 0 && !yield(keyOf(u.Name), &adminv1.UserLimits{User: text(u.Name), Limits: limitsOf(l), Usage: a.quotaUsage(quota.Owner{User: true, Name: u.Name})}) {
-				return
-			}
-		}
-	})
-	return &adminv1.ListUserLimitsResponse{Limits: list, NextPageToken: next, TotalSize: total}, f.err
+	match := func(f *filter, u *meta.User) bool {
+		sees := u.Name == c.user.Key() || c.has(monitoring)
+		return (r.GetUser() == "" || u.Name == r.GetUser()) && f.match(u.Name) && sees && len(a.Broker.UserLimits(u.Name)) > 0
+	}
+	show := func(u *meta.User) *adminv1.UserLimits {
+		return &adminv1.UserLimits{User: text(u.Name), Limits: limitsOf(a.Broker.UserLimits(u.Name)), Usage: a.quotaUsage(quota.Owner{User: true, Name: u.Name})}
+	}
+	list, next, total, err := takeMatching(r, a.Broker.State().Users(), match, func(u *meta.User) string { return u.Name }, show)
+	return &adminv1.ListUserLimitsResponse{Limits: list, NextPageToken: next, TotalSize: total}, err
 }
 
 func (a *api) SetUserLimits(ctx context.Context, r *adminv1.SetUserLimitsRequest) (*adminv1.SetUserLimitsResponse, error) {

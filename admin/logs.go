@@ -25,7 +25,7 @@ type Logs struct {
 	mu       sync.Mutex
 	lines    []*logLine // a ring once it is full
 	at       int        // where the next one goes
-	watchers map[*feed[*logLine]]struct{}
+	watchers map[*feed[*adminv1.WatchLogsResponse]]slog.Level
 }
 
 type logLine struct {
@@ -34,7 +34,7 @@ type logLine struct {
 }
 
 // NewLogs returns Logs without lines.
-func NewLogs() *Logs { return &Logs{watchers: make(map[*feed[*logLine]]struct{})} }
+func NewLogs() *Logs { return &Logs{watchers: make(map[*feed[*adminv1.WatchLogsResponse]]slog.Level)} }
 
 // Handler wraps next, and keeps the lines that next accepts.
 func (l *Logs) Handler(next slog.Handler) slog.Handler { return &logHandler{logs: l, next: next} }
@@ -49,13 +49,15 @@ func (l *Logs) add(line *logLine) {
 		l.lines[l.at] = line
 		l.at = (l.at + 1) % keptLines
 	}
-	for w := range l.watchers {
-		w.put(line)
+	for w, level := range l.watchers {
+		if line.level >= level {
+			w.put(line.line)
+		}
 	}
 }
 
 // watch returns the last n lines at level or above, and subscribes w, if not nil, to later ones.
-func (l *Logs) watch(n int, level slog.Level, w *feed[*logLine]) (tail []*logLine) {
+func (l *Logs) watch(n int, level slog.Level, w *feed[*adminv1.WatchLogsResponse]) (tail []*logLine) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i := len(l.lines) - 1; i >= 0 && len(tail) < n; i-- {
@@ -65,12 +67,12 @@ func (l *Logs) watch(n int, level slog.Level, w *feed[*logLine]) (tail []*logLin
 	}
 	slices.Reverse(tail)
 	if w != nil {
-		l.watchers[w] = struct{}{}
+		l.watchers[w] = level
 	}
 	return tail
 }
 
-func (l *Logs) unwatch(w *feed[*logLine]) {
+func (l *Logs) unwatch(w *feed[*adminv1.WatchLogsResponse]) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.watchers, w)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
@@ -108,7 +109,7 @@ func (a *api) DrainNode(r *adminv1.DrainNodeRequest, stream grpc.ServerStreaming
 		if err != nil {
 			return err
 		}
-		return pass(steps.Recv, stream.Send)
+		return paging.Each(steps.Recv, stream.Send)
 	}
 	if err := a.awaitDrainable(a.actor(stream.Context()), r, stream.Send); err != nil {
 		return toStatus(err)

@@ -71,16 +71,20 @@ type ranked[I any] struct {
 	item   I
 }
 
-// selection keeps the first items of an order in a max-heap, so one comparison rejects most others.
+// selection keeps the first items of an order. After its first cut, one comparison rejects most others.
 type selection[I any] struct {
-	most       int
+	most       int // at least 1
 	descending bool
-	heap       []ranked[I]
+	kept       []ranked[I]
+	full       bool // the first most of kept are in order
 }
 
-func (f *selection[I]) before(a, b *ranked[I]) bool {
+func (f *selection[I]) compare(a, b ranked[I]) int {
 	c := cmp.Or(cmp.Compare(a.number, b.number), strings.Compare(a.text, b.text), cmp.Compare(a.place, b.place))
-	return c < 0 != f.descending
+	if f.descending {
+		return -c
+	}
+	return c
 }
 
 // places yields 0 to n-1 in tie-break order. Most queues tie, and are then rejected at once.
@@ -99,69 +103,34 @@ func (f *selection[I]) places(n int) iter.Seq[int] {
 
 // offer adds an item if it is among the first so far. Places must be unique.
 func (f *selection[I]) offer(r ranked[I]) {
-	if len(f.heap) < f.most {
-		f.heap = append(f.heap, r)
-		for i := len(f.heap) - 1; i > 0; {
-			up := (i - 1) / 2
-			if !f.before(&f.heap[up], &f.heap[i]) {
-				break
-			}
-			f.heap[up], f.heap[i] = f.heap[i], f.heap[up]
-			i = up
-		}
+	if f.full && f.compare(r, f.kept[f.most-1]) > 0 {
 		return
 	}
-	if f.most == 0 || !f.before(&r, &f.heap[0]) {
-		return
-	}
-	f.heap[0] = r
-	for i := 0; ; {
-		last := i
-		for down := 2*i + 1; down <= 2*i+2 && down < len(f.heap); down++ {
-			if f.before(&f.heap[last], &f.heap[down]) {
-				last = down
-			}
-		}
-		if last == i {
-			return
-		}
-		f.heap[last], f.heap[i] = f.heap[i], f.heap[last]
-		i = last
+	if f.kept = append(f.kept, r); len(f.kept) == 2*f.most {
+		slices.SortFunc(f.kept, f.compare)
+		f.kept, f.full = f.kept[:f.most], true
 	}
 }
 
 // items returns what was kept, in order.
 func (f *selection[I]) items() []I {
-	slices.SortFunc(f.heap, func(a, b ranked[I]) int {
-		if f.before(&a, &b) {
-			return -1
-		}
-		return 1
-	})
-	list := make([]I, len(f.heap))
-	for i := range f.heap {
-		list[i] = f.heap[i].item
+	slices.SortFunc(f.kept, f.compare)
+	list := make([]I, min(len(f.kept), f.most))
+	for i := range list {
+		list[i] = f.kept[i].item
 	}
 	return list
 }
 
 // mergeOrdered merges the first items of several nodes into the requested page.
 func mergeOrdered[T any](o order[T], p page, key func(T) string, parts [][]T) []T {
-	all := slices.Concat(parts...)
-	slices.SortStableFunc(all, func(a, b T) int {
-		x, s := o.by.of(a)
-		y, t := o.by.of(b)
-		c := cmp.Or(cmp.Compare(x, y), strings.Compare(s, t))
-		if c == 0 {
-			c = strings.Compare(key(a), key(b))
-		}
-		if o.descending {
-			return -c
-		}
-		return c
-	})
-	from := min(o.offset, len(all))
-	return all[from:min(from+p.size, len(all))]
+	top, place := selection[T]{most: o.offset + p.size, descending: o.descending}, 0
+	for _, item := range sorted(slices.Concat(parts...), key) {
+		number, text := o.by.of(item)
+		top.offer(ranked[T]{number, text, place, item})
+		place++
+	}
+	return top.items()[min(o.offset, place):]
 }
 
 // orderedRequest is a list request that may ask for an order and an offset.

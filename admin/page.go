@@ -110,12 +110,17 @@ func readList(r listRequest) (page, *filter, error) {
 	return p, f, cmp.Or(badPage, badFilter)
 }
 
-// takeMatching is take for the items that match. all must be in the order of their keys. Only the
-// items on the page are converted by show.
-func takeMatching[I, T any](p page, all iter.Seq[I], match func(I) bool, key func(I) string, show func(I) T) (list []T, next string, total uint64) {
+// takeMatching returns the page that r asks for of the items that match. all must be in the order of
+// their keys. Only the items on the page are converted by show.
+func takeMatching[I, T any](r listRequest, all iter.Seq[I], match func(*filter, I) bool, key func(I) string,
+	show func(I) T) (list []T, next string, total uint64, err error) {
+	p, f, err := readList(r)
+	if err != nil {
+		return nil, "", 0, err
+	}
 	items, next, total := take(p, func(yield func(string, I) bool) {
 		for item := range all {
-			if match(item) && !yield(key(item), item) {
+			if match(f, item) && !yield(key(item), item) {
 				return
 			}
 		}
@@ -123,7 +128,7 @@ func takeMatching[I, T any](p page, all iter.Seq[I], match func(I) bool, key fun
 	for _, item := range items {
 		list = append(list, show(item))
 	}
-	return list, next, total
+	return list, next, total, f.err
 }
 
 type listResponse interface {

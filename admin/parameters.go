@@ -13,13 +13,9 @@ import (
 )
 
 func (a *api) ListParameters(ctx context.Context, r *adminv1.ListParametersRequest) (*adminv1.ListParametersResponse, error) {
-	p, f, err := readList(r)
-	if err != nil {
-		return nil, err
-	}
 	s, c := a.Broker.State(), a.callerOf(ctx)
 	sees := a.visible(c, administrator)
-	match := func(m *meta.Parameter) bool {
+	match := func(f *filter, m *meta.Parameter) bool {
 		switch {
 		case m.VHost == "" && !c.has(monitoring), m.VHost != "" && (r.GetGlobal() || !sees(m.VHost)):
 			return false
@@ -27,8 +23,8 @@ func (a *api) ListParameters(ctx context.Context, r *adminv1.ListParametersReque
 		return f.match(m.Name) && (r.GetComponent() == "" || m.Component == r.GetComponent())
 	}
 	key := func(m *meta.Parameter) string { return keyOf(m.VHost, m.Component, m.Name) }
-	list, next, total := takeMatching(p, inVHost(r.GetVhost(), s.ParametersIn, s.Parameters), match, key, parameterOf)
-	return &adminv1.ListParametersResponse{Parameters: list, NextPageToken: next, TotalSize: total}, f.err
+	list, next, total, err := takeMatching(r, inVHost(r.GetVhost(), s.ParametersIn, s.Parameters), match, key, parameterOf)
+	return &adminv1.ListParametersResponse{Parameters: list, NextPageToken: next, TotalSize: total}, err
 }
 
 func parameterOf(p *meta.Parameter) *adminv1.Parameter {

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -55,15 +54,7 @@ func gatherIDs[T any](ctx context.Context, a *api, ask func(context.Context, grp
 	return answers, down
 }
 
-// names returns the sorted names of nodes.
-func (a *api) names(ids []string) []string {
-	var list []string
-	for _, id := range ids {
-		list = append(list, a.nodeName(id))
-	}
-	slices.Sort(list)
-	return list
-}
+func (a *api) names(ids []string) []string { return a.Broker.Cluster().NodeNames(ids) }
 
 // forPeer adds the caller's identity to outgoing calls.
 func (a *api) forPeer(ctx context.Context) context.Context {
@@ -105,12 +96,7 @@ func (a *api) peer(name string) (grpc.ClientConnInterface, error) {
 	return conn, nil
 }
 
-func (a *api) nodeName(id string) string {
-	if n := a.Broker.State().Node(id); n != nil && n.DisplayName != "" {
-		return n.DisplayName
-	}
-	return id
-}
+func (a *api) nodeName(id string) string { return a.Broker.Cluster().NodeName(id) }
 
 // method is a unary method of the generated client C, such as adminv1.NodeServiceClient.ResumeNode.
 type method[C, Q, R any] = func(C, context.Context, Q, ...grpc.CallOption) (R, error)

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
@@ -20,7 +19,7 @@ type PeerServices struct {
 func NewPeerServices() *PeerServices { return &PeerServices{api: &api{trusted: true}} }
 
 // Register adds the services to r, which must authenticate nodes: callers have all rights.
-func (p *PeerServices) Register(r grpc.ServiceRegistrar) { p.api.register(&gate{r, p}) }
+func (p *PeerServices) Register(r grpc.ServiceRegistrar) { p.api.register(wrapped{r, p.gate}) }
 
 // Open lets the services answer for s. It is called once.
 func (p *PeerServices) Open(s *Server) {
@@ -29,41 +28,10 @@ func (p *PeerServices) Open(s *Server) {
 	p.ready.Store(true)
 }
 
-func (p *PeerServices) check() error {
+// gate lets methods fail at once until Open is called.
+func (p *PeerServices) gate(method func() error) error {
 	if !p.ready.Load() {
 		return status.Error(codes.Unavailable, "the node is starting")
 	}
-	return nil
-}
-
-// gate registers services whose methods fail at once until Open is called.
-type gate struct {
-	grpc.ServiceRegistrar
-	services *PeerServices
-}
-
-func (g *gate) RegisterService(d *grpc.ServiceDesc, impl any) {
-	gated := *d
-	gated.Methods = append([]grpc.MethodDesc(nil), d.Methods...)
-	for i := range gated.Methods {
-		handler := gated.Methods[i].Handler
-		gated.Methods[i].Handler = func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
-			if err := g.services.check(); err != nil {
-				return nil, err
-			}
-			response, err := handler(srv, ctx, decode, interceptor)
-			return response, toStatus(err)
-		}
-	}
-	gated.Streams = append([]grpc.StreamDesc(nil), d.Streams...)
-	for i := range gated.Streams {
-		handler := gated.Streams[i].Handler
-		gated.Streams[i].Handler = func(srv any, stream grpc.ServerStream) error {
-			if err := g.services.check(); err != nil {
-				return err
-			}
-			return toStatus(handler(srv, stream))
-		}
-	}
-	g.ServiceRegistrar.RegisterService(&gated, impl)
+	return toStatus(method())
 }

@@ -8,19 +8,17 @@ import (
 )
 
 func (a *api) ListPermissions(_ context.Context, r *adminv1.ListPermissionsRequest) (*adminv1.ListPermissionsResponse, error) {
-	p, f, err := readList(r)
-	if err != nil {
-		return nil, err
-	}
 	s := a.Broker.State()
-	match := func(m *meta.Permission) bool { return f.match(m.User) && (r.GetUser() == "" || m.User == r.GetUser()) }
+	match := func(f *filter, m *meta.Permission) bool {
+		return f.match(m.User) && (r.GetUser() == "" || m.User == r.GetUser())
+	}
 	key := func(m *meta.Permission) string { return keyOf(m.VHost, m.User) }
 	show := func(m *meta.Permission) *adminv1.Permission {
 		return &adminv1.Permission{User: text(m.User), Vhost: text(m.VHost),
 			Configure: text(m.Configure), Write: text(m.Write), Read: text(m.Read)}
 	}
-	list, next, total := takeMatching(p, inVHost(r.GetVhost(), s.PermissionsIn, s.Permissions), match, key, show)
-	return &adminv1.ListPermissionsResponse{Permissions: list, NextPageToken: next, TotalSize: total}, f.err
+	list, next, total, err := takeMatching(r, inVHost(r.GetVhost(), s.PermissionsIn, s.Permissions), match, key, show)
+	return &adminv1.ListPermissionsResponse{Permissions: list, NextPageToken: next, TotalSize: total}, err
 }
 
 func (a *api) SetPermission(ctx context.Context, r *adminv1.SetPermissionRequest) (*adminv1.SetPermissionResponse, error) {
@@ -38,12 +36,8 @@ func (a *api) ClearPermission(ctx context.Context, r *adminv1.ClearPermissionReq
 }
 
 func (a *api) ListTopicPermissions(_ context.Context, r *adminv1.ListTopicPermissionsRequest) (*adminv1.ListTopicPermissionsResponse, error) {
-	p, f, err := readList(r)
-	if err != nil {
-		return nil, err
-	}
 	s := a.Broker.State()
-	match := func(m *meta.TopicPermission) bool {
+	match := func(f *filter, m *meta.TopicPermission) bool {
 		return f.match(m.User) && (r.GetUser() == "" || m.User == r.GetUser())
 	}
 	key := func(m *meta.TopicPermission) string { return keyOf(m.VHost, m.User, m.Exchange) }
@@ -51,8 +45,8 @@ func (a *api) ListTopicPermissions(_ context.Context, r *adminv1.ListTopicPermis
 		return &adminv1.TopicPermission{User: text(m.User), Vhost: text(m.VHost),
 			Exchange: text(m.Exchange), Write: text(m.Write), Read: text(m.Read)}
 	}
-	list, next, total := takeMatching(p, inVHost(r.GetVhost(), s.TopicPermissionsIn, s.TopicPermissions), match, key, show)
-	return &adminv1.ListTopicPermissionsResponse{Permissions: list, NextPageToken: next, TotalSize: total}, f.err
+	list, next, total, err := takeMatching(r, inVHost(r.GetVhost(), s.TopicPermissionsIn, s.TopicPermissions), match, key, show)
+	return &adminv1.ListTopicPermissionsResponse{Permissions: list, NextPageToken: next, TotalSize: total}, err
 }
 
 func (a *api) SetTopicPermission(ctx context.Context, r *adminv1.SetTopicPermissionRequest) (*adminv1.SetTopicPermissionResponse, error) {

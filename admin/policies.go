@@ -22,17 +22,13 @@ func tableIn(stored []byte) wire.Table {
 }
 
 func (a *api) ListPolicies(ctx context.Context, r *adminv1.ListPoliciesRequest) (*adminv1.ListPoliciesResponse, error) {
-	p, f, err := readList(r)
-	if err != nil {
-		return nil, err
-	}
 	s := a.Broker.State()
 	sees := a.visible(a.callerOf(ctx), monitoring)
-	match := func(m *meta.Policy) bool {
+	match := func(f *filter, m *meta.Policy) bool {
 		return f.match(m.Name) && (r.Operator == nil || *r.Operator == m.Operator) && sees(m.VHost)
 	}
-	list, next, total := takeMatching(p, inVHost(r.GetVhost(), s.PoliciesIn, s.Policies), match, policyKey, policyOf)
-	return &adminv1.ListPoliciesResponse{Policies: list, NextPageToken: next, TotalSize: total}, f.err
+	list, next, total, err := takeMatching(r, inVHost(r.GetVhost(), s.PoliciesIn, s.Policies), match, policyKey, policyOf)
+	return &adminv1.ListPoliciesResponse{Policies: list, NextPageToken: next, TotalSize: total}, err
 }
 
 func policyOf(p *meta.Policy) *adminv1.Policy {

@@ -120,7 +120,7 @@ func (a *api) pageOfQueues(all []indexed, f *queueFilter, p page) (list []indexe
 // firstQueues returns the ordered queues up to the end of a page, and the number of matches.
 func (a *api) firstQueues(all []indexed, f *queueFilter, p queuePage) (list []indexed, total uint64) {
 	top := selection[indexed]{most: p.offset + p.size, descending: p.descending}
-	sketch, plain, sets := new(adminv1.Queue), f.plain(), policySets{broker: a.Broker}
+	sketch, plain := new(adminv1.Queue), f.plain()
 	for i := range top.places(len(all)) {
 		q := &all[i]
 		if !plain && !a.passes(f, q) {
@@ -129,7 +129,7 @@ func (a *api) firstQueues(all []indexed, f *queueFilter, p queuePage) (list []in
 		total++
 		r := ranked[indexed]{place: i, item: *q}
 		if p.by.text != nil || p.by.number != nil {
-			a.sketchQueue(sketch, q, p.by.needs, &sets)
+			a.sketchQueue(sketch, q, p.by.needs)
 			r.number, r.text = p.by.of(sketch)
 		}
 		top.offer(r)
@@ -141,11 +141,11 @@ func (a *api) firstQueues(all []indexed, f *queueFilter, p queuePage) (list []in
 var none cluster.Gauge = new(queue.Queue)
 
 // sketchQueue fills in the fields that an order needs. It does not allocate for idle queues.
-func (a *api) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind, sets *policySets) {
+func (a *api) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind) {
 	out.Vhost, out.Name, out.Type, out.Leader, out.Id = q.VHost, q.Name, q.Type, a.leaderID(q.Queue), q.ID
 	out.Durable, out.AutoDelete, out.Exclusive = q.Durable, q.AutoDelete, q.Exclusive
 	if needs == policies {
-		e := sets.of(q.VHost).ForQueue(q.Name, q.Type)
+		e := a.Broker.Policies(q.VHost).ForQueue(q.Name, q.Type)
 		out.Policy, out.OperatorPolicy = text(e.Policy), text(e.OperatorPolicy)
 		return
 	}
@@ -163,7 +163,7 @@ func (a *api) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind, sets *
 		exclusive, single := g.Holders()
 		out.ExclusiveConsumerTag, out.SingleActiveConsumerTag = text(exclusive), text(single)
 	case counts:
-		out.Messages, out.Rates = nil, nil
+		out.Rates = nil
 		if out.Messages = rates.Show(g.Totals()); out.Messages != nil {
 			out.Rates = a.meter.OfQueue(q.ID)
 		}

@@ -30,7 +30,6 @@ import (
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/internal/machine"
 	netsocket "github.com/brokerd/brokerd/internal/socket"
-	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -105,7 +104,7 @@ type api struct {
 }
 
 func (a *api) register(r grpc.ServiceRegistrar) {
-	r = guarded{r}
+	r = wrapped{r, guard}
 	adminv1.RegisterBackupServiceServer(r, a)
 	adminv1.RegisterBindingServiceServer(r, a)
 	adminv1.RegisterChannelServiceServer(r, a)
@@ -308,7 +307,10 @@ func retire(servers []*grpc.Server, listeners []net.Listener) (flush func()) {
 	}
 	return func() {
 		for range servers {
-			tasks.SleepUnless(stopped, closeGrace)
+			select {
+			case <-stopped:
+			case <-time.After(closeGrace):
+			}
 		}
 	}
 }

@@ -15,14 +15,10 @@ import (
 )
 
 func (a *api) ListUsers(_ context.Context, r *adminv1.ListUsersRequest) (*adminv1.ListUsersResponse, error) {
-	p, f, err := readList(r)
-	if err != nil {
-		return nil, err
-	}
-	match := func(m *meta.User) bool { return f.match(m.Name) }
+	match := func(f *filter, m *meta.User) bool { return f.match(m.Name) }
 	key := func(m *meta.User) string { return keyOf(m.Name) }
-	list, next, total := takeMatching(p, a.Broker.State().Users(), match, key, userOf)
-	return &adminv1.ListUsersResponse{Users: list, NextPageToken: next, TotalSize: total}, f.err
+	list, next, total, err := takeMatching(r, a.Broker.State().Users(), match, key, userOf)
+	return &adminv1.ListUsersResponse{Users: list, NextPageToken: next, TotalSize: total}, err
 }
 
 func userOf(u *meta.User) *adminv1.User {

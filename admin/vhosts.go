@@ -3,13 +3,13 @@ package admin
 import (
 	"context"
 	"iter"
+	"maps"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/brokerd/brokerd/admin/rates"
-	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -53,74 +53,43 @@ func (a *api) actor(ctx context.Context) context.Context {
 	return cluster.WithAuthor(membership.WithActor(ctx, c.user.Name), author)
 }
 
-type vhostStats struct {
-	ready, unacked, delayed, deadLetters, connections uint64
-	traffic                                           msgstat.Counts
-	rates                                             *adminv1.MessageRates
-	received, sent                                    uint64  // bytes
-	receiveRate, sendRate                             float64 // bytes per second
-}
-
 // clusterStats sums the vhost stats of all nodes.
-func (a *api) clusterStats(ctx context.Context) (sums map[string]*vhostStats, unreachable []string) {
-	sums = a.census().cloneStats()
+func (a *api) clusterStats(ctx context.Context) (sums map[string]*adminv1.VHost, unreachable []string) {
+	sums = maps.Clone(a.census().vhosts)
 	answers, unreachable := askPeers(ctx, a, adminv1.NewVHostServiceClient, adminv1.VHostServiceClient.ListVHosts,
 		&adminv1.ListVHostsRequest{PageSize: maxPage})
 	for _, r := range answers {
 		for _, v := range r.GetVhosts() {
-			f := sums[v.GetName()]
-			if f == nil {
-				f = &vhostStats{}
-				sums[v.GetName()] = f
-			}
-			f.ready += v.GetMessagesReady()
-			f.unacked += v.GetMessagesUnacknowledged()
-			f.deadLetters += v.GetMessagesDlx()
-			f.delayed += v.GetMessagesDelayed()
-			f.connections += v.GetConnections()
-			f.traffic.Add(rates.Counts(v.GetMessages()))
-			f.rates = rates.Sum(f.rates, v.GetRates())
-			f.received += v.GetReceivedBytes()
-			f.sent += v.GetSentBytes()
-			f.receiveRate += v.GetReceiveRate()
-			f.sendRate += v.GetSendRate()
+			sums[v.GetName()] = rates.Sum(sums[v.GetName()], v)
 		}
 	}
 	return sums, unreachable
 }
 
 // ListVHosts returns only this node's stats if the caller is another node.
-func (a *api) ListVHosts(ctx context.Context, r *adminv1.ListVHostsRequest) (*adminv1.ListVHostsResponse, error) {
-	p, f, err := readList(r)
-	if err != nil {
-		return nil, err
-	}
+func (a *api) ListVHosts(ctx context.Context, r *adminv1.ListVHostsRequest) (_ *adminv1.ListVHostsResponse, err error) {
 	c, s := a.callerOf(ctx), a.Broker.State()
 	out := &adminv1.ListVHostsResponse{}
-	var sums map[string]*vhostStats
+	var sums map[string]*adminv1.VHost
 	if a.trusted {
-		sums = a.census().cloneStats()
+		sums = a.census().vhosts
 	} else {
 		sums, out.UnreachableNodes = a.clusterStats(ctx)
 	}
-	match := func(v *meta.VHost) bool { return f.match(v.Name) && a.sees(c, v.Name, monitoring) }
+	match := func(f *filter, v *meta.VHost) bool { return f.match(v.Name) && a.sees(c, v.Name, monitoring) }
 	key := func(v *meta.VHost) string { return keyOf(v.Name) }
 	show := func(v *meta.VHost) *adminv1.VHost { return a.vhost(v, sums) }
-	out.Vhosts, out.NextPageToken, out.TotalSize = takeMatching(p, s.VHosts(), match, key, show)
-	return out, f.err
+	out.Vhosts, out.NextPageToken, out.TotalSize, err = takeMatching(r, s.VHosts(), match, key, show)
+	return out, err
 }
 
-func (a *api) vhost(v *meta.VHost, sums map[string]*vhostStats) *adminv1.VHost {
+func (a *api) vhost(v *meta.VHost, sums map[string]*adminv1.VHost) *adminv1.VHost {
 	out := &adminv1.VHost{
 		Name: text(v.Name), Description: text(v.Description), Tags: texts(v.Tags), DefaultQueueType: v.DefaultQueueType,
-		Tracing: v.Tracing, Protected: v.Protected, MergePolicies: proto.Bool(v.MergesPolicies()), Queues: uint64(a.Broker.VHostUsage(v.Name).Queues),
+		Tracing: v.Tracing, Protected: v.Protected, MergePolicies: proto.Bool(v.MergesPolicies()),
 	}
-	if f := sums[out.Name]; f != nil {
-		out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx, out.Connections = f.ready, f.unacked, f.deadLetters, f.connections
-		out.MessagesDelayed = f.delayed
-		out.Messages, out.Rates, out.ReceivedBytes, out.SentBytes = rates.Show(f.traffic), f.rates, f.received, f.sent
-		out.ReceiveRate, out.SendRate = f.receiveRate, f.sendRate
-	}
+	out = rates.Sum(out, sums[out.Name])
+	out.Queues = uint64(a.Broker.VHostUsage(v.Name).Queues) // each node counts all of them
 	return out
 }
 
@@ -133,7 +102,7 @@ func (a *api) GetVHost(ctx context.Context, r *adminv1.GetVHostRequest) (*adminv
 		return nil, status.Errorf(codes.PermissionDenied, "access to vhost '%s' refused for user '%s'", v.Name, c.user.Name)
 	}
 	if r.GetLocalOnly() {
-		return &adminv1.GetVHostResponse{Vhost: a.vhost(v, a.census().cloneStats()), Histories: histories(a.meter.VHostHistory(v.Name))}, nil
+		return &adminv1.GetVHostResponse{Vhost: a.vhost(v, a.census().vhosts), Histories: histories(a.meter.VHostHistory(v.Name))}, nil
 	}
 	sums, unreachable := a.clusterStats(ctx)
 	out := &adminv1.GetVHostResponse{Vhost: a.vhost(v, sums), UnreachableNodes: unreachable}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -88,7 +90,7 @@ func follow[T any](ctx context.Context, a *api, done *sync.WaitGroup,
 		done.Go(func() {
 			for ctx.Err() == nil {
 				if stream, err := open(ctx, conn); err == nil {
-					_ = pass(stream.Recv, func(m *T) error { put(m); return nil })
+					_ = paging.Each(stream.Recv, func(m *T) error { put(m); return nil })
 				}
 				tasks.Sleep(ctx, followPause)
 			}
@@ -267,18 +269,18 @@ func (a *api) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreaming
 	defer others.Wait()
 	defer cancel()
 	node := a.nodeName(a.Broker.NodeID())
-	show := func(l *logLine) *adminv1.WatchLogsResponse {
-		m := proto.CloneOf(l.line)
-		m.Node = node
-		return m
+	send := func(m *adminv1.WatchLogsResponse) error {
+		m = proto.CloneOf(m) // all watchers share this node's lines
+		m.Node = cmp.Or(m.Node, node)
+		return stream.Send(m)
 	}
-	var w *feed[*logLine]
+	var f *feed[*adminv1.WatchLogsResponse]
 	if !r.GetNoFollow() {
-		w = newFeed[*logLine]()
-		defer a.Logs.unwatch(w)
+		f = newFeed[*adminv1.WatchLogsResponse]()
+		defer a.Logs.unwatch(f)
 	}
-	for _, l := range a.Logs.watch(int(r.GetTail()), level, w) {
-		if err := stream.Send(show(l)); err != nil {
+	for _, l := range a.Logs.watch(int(r.GetTail()), level, f) {
+		if err := send(l.line); err != nil {
 			return err
 		}
 	}
@@ -290,28 +292,12 @@ func (a *api) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreaming
 			return err
 		}
 	}
-	f := newFeed[*adminv1.WatchLogsResponse]()
-	others.Go(f.guarded(func() {
-		for {
-			select {
-			case l := <-w.items:
-				if l.level >= level {
-					f.put(show(l))
-				}
-			case <-w.lagged:
-				f.once.Do(func() { close(f.lagged) })
-				return
-			case <-ctx.Done():
-				return
-			}
-		}
-	}))
 	if !r.GetLocalOnly() {
 		follow(ctx, a, &others, func(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[adminv1.WatchLogsResponse], error) {
 			return adminv1.NewWatchServiceClient(conn).WatchLogs(ctx, &adminv1.WatchLogsRequest{Level: r.GetLevel(), Tail: r.GetTail(), LocalOnly: true})
 		}, f.put)
 	}
-	return f.serve(ctx, stream.Send)
+	return f.serve(ctx, send)
 }
 
 // pastLogs sends the other nodes' past lines.
@@ -325,7 +311,7 @@ func (a *api) pastLogs(ctx context.Context, r *adminv1.WatchLogsRequest, stream 
 		if err != nil {
 			return nil, err
 		}
-		return list, pass(lines.Recv, func(m *adminv1.WatchLogsResponse) error { list = append(list, m); return nil })
+		return list, paging.Each(lines.Recv, func(m *adminv1.WatchLogsResponse) error { list = append(list, m); return nil })
 	})
 	for _, l := range slices.Concat(answers...) {
 		if err := stream.Send(l); err != nil {

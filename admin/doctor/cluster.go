@@ -86,15 +86,6 @@ func (d *diagnosis) copiesOn(node string) (clauses string) {
 	return clauses
 }
 
-// names returns the sorted names of the nodes with these IDs.
-func (d *diagnosis) names(ids []string) (names []string) {
-	for _, id := range ids {
-		names = append(names, d.Broker.Cluster().NodeName(id))
-	}
-	slices.Sort(names)
-	return names
-}
-
 func (d *diagnosis) reachable() {
 	if reason := d.Broker.Cluster().Leaderless(); reason != "" {
 		d.found(critical, &adminv1.Finding{Finding: "the metadata group has no leader, so nothing can be declared",

@@ -31,7 +31,7 @@ func (d *diagnosis) quorumMajority() {
 			Evidence: fmt.Sprintf("%d of %d members can be reached", len(q.Voters)-len(q.Missing), len(q.Voters)),
 			Remedy:   "start the nodes that are down, or restore their network"}
 		if len(q.Missing) > 0 {
-			f.Evidence += ", not " + strings.Join(d.names(q.Missing), ", ")
+			f.Evidence += ", not " + strings.Join(d.Broker.Cluster().NodeNames(q.Missing), ", ")
 		}
 		if lost, forever := groups.Lost(s, q.Voters); forever {
 			f.Evidence = fmt.Sprintf("%d of %d members with a vote were removed from the cluster", lost, len(q.Voters))
@@ -72,7 +72,7 @@ func (d *diagnosis) quorumCopies() {
 		}
 		d.found(info, &adminv1.Finding{Object: fmt.Sprintf("group %d", def.ID),
 			Finding:  fmt.Sprintf("%s have an even number of copies, which survive no more failures than one copy less", contentsOf(s, def.ID)),
-			Evidence: fmt.Sprintf("members are %s", strings.Join(d.names(def.Members), ", ")),
+			Evidence: fmt.Sprintf("members are %s", strings.Join(d.Broker.Cluster().NodeNames(def.Members), ", ")),
 			Remedy:   "give them a copy on another node (brokerctl queues grow NODE --even)"})
 	}
 }

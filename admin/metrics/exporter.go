@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"regexp"
 	"runtime"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -71,7 +72,7 @@ func (c nodeCollector) Collect(to chan<- prometheus.Metric) {
 		send(f.own, f.help, nil, f.kind, f.value)
 		send(f.rabbit, f.help, f.labels, f.kind, f.value)
 	}
-	for _, f := range backendFamilies(&s.Logins) {
+	for _, f := range slices.Concat(backendFamilies(&s.Logins), inputFamilies(s), quotaFamilies(s), eachLinkFamilies(s)) {
 		send(f.own, f.help, f.labels, f.kind, f.value)
 	}
 	for _, w := range []contain.Work{contain.Connection, contain.Link, contain.Admin} {
@@ -80,9 +81,6 @@ func (c nodeCollector) Collect(to chan<- prometheus.Metric) {
 	}
 	send("brokerd_unfit", "Whether the node serves no clients because of its disk or its metadata; the labels are empty while it is 0.",
 		prometheus.Labels{"cause": s.UnfitCause, "reason": valid(s.UnfitReason)}, gauge, truth(s.UnfitCause != ""))
-	collectLinks(s, to)
-	collectQuotas(s, to)
-	collectInput(s, to)
 	if !s.CertificateExpires.IsZero() {
 		send("brokerd_tls_certificate_expiry_timestamp_seconds", "When the certificate of the AMQP listener expires.",
 			nil, gauge, float64(s.CertificateExpires.Unix()))

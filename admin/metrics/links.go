@@ -36,41 +36,24 @@ func linkFamilies(s *Snapshot) (list []family) {
 	return list
 }
 
-func linkDesc(name, help string) *prometheus.Desc {
-	return prometheus.NewDesc("brokerd_link_"+name, help, []string{"kind", "vhost", "name"}, nil)
-}
-
-var perLink = []struct {
-	desc  *prometheus.Desc
-	kind  prometheus.ValueType
-	value func(*link.Status) float64
-}{
-	{linkDesc("up", "Whether a shovel or federation link is running."), gauge,
-		func(l *link.Status) float64 { return truth(l.State == link.Running) }},
-	{linkDesc("forwarded_total", "Messages that the destination has accepted."), counter,
-		func(l *link.Status) float64 { return float64(l.Forwarded) }},
-	{linkDesc("dropped_total", "Unroutable messages that the link has dropped."), counter,
-		func(l *link.Status) float64 { return float64(l.Dropped) }},
-	{linkDesc("failures_total", "Attempts that ended with an error."), counter,
-		func(l *link.Status) float64 { return float64(l.Failures) }},
-	{linkDesc("pending_messages", "Messages in flight."), gauge,
-		func(l *link.Status) float64 { return float64(l.Pending) }},
-	{linkDesc("backlog_messages", "Ready messages at the source."), gauge,
-		func(l *link.Status) float64 { return float64(max(l.Backlog, 0)) }},
-	{linkDesc("last_message_timestamp_seconds", "When the link last forwarded a message; 0 for never."), gauge,
-		func(l *link.Status) float64 { return float64(max(l.LastMessage.Unix(), 0)) }},
-}
-
-// collectLinks sends the series of each link that is not disabled.
-func collectLinks(s *Snapshot, to chan<- prometheus.Metric) {
+// eachLinkFamilies returns the series of each link that is not disabled.
+func eachLinkFamilies(s *Snapshot) (list []family) {
 	left := maxLinks
 	for _, l := range s.Links {
 		if left == 0 || !s.reports(&l) || l.State == link.Disabled {
 			continue
 		}
 		left--
-		for _, m := range perLink {
-			to <- prometheus.MustNewConstMetric(m.desc, m.kind, m.value(&l), l.Kind, valid(l.VHost), valid(l.Name))
-		}
+		labels := prometheus.Labels{"kind": l.Kind, "vhost": valid(l.VHost), "name": valid(l.Name)}
+		list = append(list, []family{
+			{"brokerd_link_up", "", labels, gauge, "Whether a shovel or federation link is running.", truth(l.State == link.Running)},
+			{"brokerd_link_forwarded_total", "", labels, counter, "Messages that the destination has accepted.", float64(l.Forwarded)},
+			{"brokerd_link_dropped_total", "", labels, counter, "Unroutable messages that the link has dropped.", float64(l.Dropped)},
+			{"brokerd_link_failures_total", "", labels, counter, "Attempts that ended with an error.", float64(l.Failures)},
+			{"brokerd_link_pending_messages", "", labels, gauge, "Messages in flight.", float64(l.Pending)},
+			{"brokerd_link_backlog_messages", "", labels, gauge, "Ready messages at the source.", float64(max(l.Backlog, 0))},
+			{"brokerd_link_last_message_timestamp_seconds", "", labels, gauge, "When the link last forwarded a message; 0 for never.", float64(max(l.LastMessage.Unix(), 0))},
+		}...)
 	}
+	return list
 }

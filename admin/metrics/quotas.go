@@ -5,13 +5,6 @@ import "github.com/prometheus/client_golang/prometheus"
 // maxQuotas bounds the quotas that get series.
 const maxQuotas = 3000
 
-var (
-	quotaLabels  = []string{"kind", "name", "quota"}
-	quotaLimit   = prometheus.NewDesc("brokerd_quota_limit", "A quota of a vhost or user.", quotaLabels, nil)
-	quotaUsed    = prometheus.NewDesc("brokerd_quota_used", "The use of a quota in the whole cluster.", quotaLabels, nil)
-	quotaReached = prometheus.NewDesc("brokerd_quota_reached", "1 while a quota slows down or blocks publishers.", quotaLabels, nil)
-)
-
 func heldFamilies(s *Snapshot) []family {
 	blocked := 0
 	for _, c := range s.Held {
@@ -26,14 +19,25 @@ func heldFamilies(s *Snapshot) []family {
 	}
 }
 
-func collectQuotas(s *Snapshot, to chan<- prometheus.Metric) {
+func quotaFamilies(s *Snapshot) (list []family) {
 	for _, q := range s.Quotas[:min(len(s.Quotas), maxQuotas)] {
-		labels, reached := []string{q.Type(), valid(q.Name), q.Kind.String()}, 0.0
-		if q.Reached {
-			reached = 1
-		}
-		to <- prometheus.MustNewConstMetric(quotaLimit, gauge, float64(q.Limit), labels...)
-		to <- prometheus.MustNewConstMetric(quotaUsed, gauge, float64(q.Used), labels...)
-		to <- prometheus.MustNewConstMetric(quotaReached, gauge, reached, labels...)
+		labels := prometheus.Labels{"kind": q.Type(), "name": valid(q.Name), "quota": q.Kind.String()}
+		list = append(list,
+			family{"brokerd_quota_limit", "", labels, gauge, "A quota of a vhost or user.", float64(q.Limit)},
+			family{"brokerd_quota_used", "", labels, gauge, "The use of a quota in the whole cluster.", float64(q.Used)},
+			family{"brokerd_quota_reached", "", labels, gauge, "1 while a quota slows down or blocks publishers.", truth(q.Reached)})
 	}
+	return list
+}
+
+func inputFamilies(s *Snapshot) []family {
+	list := []family{
+		{"brokerd_input_waiting", "", nil, gauge, "Connections and requests that wait for memory.", float64(s.Input.Waiting)},
+		{"brokerd_input_evicted_total", "", nil, counter,
+			"Clients that were closed because they had stopped sending while others waited for their memory.", float64(s.Input.Evicted)},
+	}
+	for use, n := range s.Input.Bytes {
+		list = append(list, family{"brokerd_input_memory_bytes", "", prometheus.Labels{"use": use}, gauge, "Memory that input from clients holds, by use.", float64(n)})
+	}
+	return list
 }

@@ -7,6 +7,8 @@ package paging
 
 import (
 	"context"
+	"errors"
+	"io"
 	"iter"
 
 	"google.golang.org/grpc"
@@ -60,4 +62,20 @@ func All[Q Request, R Response, T any](ctx context.Context, list Method[Q, R], r
 		all = append(all, items(r)...)
 	}
 	return all, nil
+}
+
+// Each passes the messages of a stream to send, until the stream ends or either fails.
+func Each[T any](receive func() (*T, error), send func(*T) error) error {
+	for {
+		m, err := receive()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err == nil {
+			err = send(m)
+		}
+		if err != nil {
+			return err
+		}
+	}
 }

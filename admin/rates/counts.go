@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
 	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/cluster"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -88,13 +91,28 @@ func growth(n, before *msgstat.Counts, passed time.Duration) *adminv1.MessageRat
 	return m
 }
 
-// Sum adds rates of two nodes, each of which may be nil.
-func Sum(a, b *adminv1.MessageRates) *adminv1.MessageRates {
-	if a == nil || b == nil {
-		return cmp.Or(a, b)
+// Sum adds the stats of two nodes: their counts and rates, also in nested messages. Other fields are
+// those of a. If one of the two is nil, it returns the other. It changes neither.
+func Sum[M proto.Message](a, b M) M {
+	if !a.ProtoReflect().IsValid() {
+		return b
 	}
-	sum := &adminv1.MessageRates{Ready: a.Ready + b.Ready, Unacknowledged: a.Unacknowledged + b.Unacknowledged}
-	rateFields(sum).add(Values(a))
-	rateFields(sum).add(Values(b))
-	return sum
+	if b.ProtoReflect().IsValid() {
+		a = proto.CloneOf(a)
+		add(a.ProtoReflect(), b.ProtoReflect())
+	}
+	return a
+}
+
+func add(sum, m protoreflect.Message) {
+	for f, v := range m.Range {
+		switch v := v.Interface().(type) {
+		case uint64:
+			sum.Set(f, protoreflect.ValueOf(sum.Get(f).Uint()+v))
+		case float64:
+			sum.Set(f, protoreflect.ValueOf(sum.Get(f).Float()+v))
+		case protoreflect.Message:
+			add(sum.Mutable(f).Message(), v)
+		}
+	}
 }

@@ -26,3 +26,13 @@ func TestEachKindHasItsField(t *testing.T) {
 		t.Errorf("got %v, want %v", Sum(half, half), rates)
 	}
 }
+
+func TestSumAddsNestedNumbers(t *testing.T) {
+	t.Parallel()
+	a := &adminv1.VHost{Name: "a", Connections: 1}
+	b := &adminv1.VHost{Name: "b", Tags: []string{"t"}, Connections: 2, Rates: &adminv1.MessageRates{Ready: -1.5}}
+	want := &adminv1.VHost{Name: "a", Connections: 5, Rates: &adminv1.MessageRates{Ready: -3}}
+	if got := Sum(Sum(a, b), b); !proto.Equal(got, want) || a.Connections != 1 || Sum(nil, b) != b || Sum(a, nil) != a {
+		t.Errorf("got %v from %v and %v, want %v", got, a, b, want)
+	}
+}

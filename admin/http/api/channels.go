@@ -6,6 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/internal/ports"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -54,7 +55,7 @@ func nameChannel(connection string, number uint32) string {
 // peerOf returns the address of the client from the name of its connection.
 func peerOf(connection string) (host string, port int) {
 	peer, _, _ := strings.Cut(connection, " -> ")
-	return endpoint(peer)
+	return ports.Split(peer)
 }
 
 func (c *call) showChannel(ch *adminv1.Channel, only *columns) *object {

@@ -2,11 +2,10 @@ package api
 
 import (
 	"context"
-	"errors"
-	"io"
 	"strings"
 	"time"
 
+	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/cluster/membership"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -63,13 +62,8 @@ func drainNode(c *call) (any, error) {
 	a := c.api
 	a.errand.Go(func() {
 		defer cancel()
-		for {
-			if _, err := steps.Recv(); err != nil {
-				if !errors.Is(err, io.EOF) {
-					a.log.Warn("draining a node failed", "node", nodeName(n), "error", err)
-				}
-				return
-			}
+		if err := paging.Each(steps.Recv, func(*adminv1.DrainNodeResponse) error { return nil }); err != nil {
+			a.log.Warn("draining a node failed", "node", nodeName(n), "error", err)
 		}
 	})
 	return nil, nil

@@ -2,12 +2,11 @@ package api
 
 import (
 	"cmp"
-	"net"
-	"strconv"
 
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/internal/ports"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -49,15 +48,6 @@ func answerConnections(c *call, vhost, user string, paged bool) (any, error) {
 	return answerList(c, l)
 }
 
-func endpoint(address string) (host string, port int) {
-	host, text, err := net.SplitHostPort(address)
-	if err != nil {
-		return address, 0
-	}
-	port, _ = strconv.Atoi(text)
-	return host, port
-}
-
 var connectionStates = map[adminv1.ConnectionState]string{
 	adminv1.ConnectionState_CONNECTION_STATE_STARTING: "starting",
 	adminv1.ConnectionState_CONNECTION_STATE_RUNNING:  "running",
@@ -88,14 +78,14 @@ func (c *call) showConnection(n *adminv1.Connection, only *columns) *object {
 		o.add("container_id", n.GetContainerId())
 	}
 	o.add("frame_max", n.GetFrameMax())
-	host, port := endpoint(n.GetLocalAddress())
+	host, port := ports.Split(n.GetLocalAddress())
 	o.add("host", host)
 	o.add("name", n.GetName())
 	o.add("node", n.GetNode())
 	o.add("peer_cert_issuer", nil)
 	o.add("peer_cert_subject", nil)
 	o.add("peer_cert_validity", nil)
-	peer, peerPort := endpoint(n.GetPeerAddress())
+	peer, peerPort := ports.Split(n.GetPeerAddress())
 	o.add("peer_host", peer)
 	o.add("peer_port", peerPort)
 	o.add("port", port)

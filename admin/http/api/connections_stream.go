@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/internal/ports"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -66,7 +67,7 @@ func answerStreamUsers[T interface{ GetStream() string }](c *call, of func(*admi
 		},
 		show: func(r row, only *columns) *object {
 			o := newObject(only, 10)
-			host, port := endpoint(r.on.GetPeerAddress())
+			host, port := ports.Split(r.on.GetPeerAddress())
 			o.add("connection_details", obj("name", r.on.GetName(), "node", r.on.GetNode(), "peer_host", host, "peer_port", port, "user", r.on.GetUser()))
 			o.add("queue", obj("name", r.item.GetStream(), "vhost", r.on.GetVhost()))
 			show(o, r.item)

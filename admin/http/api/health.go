@@ -220,7 +220,7 @@ func checkPort(c *call) (any, error) {
 	open := []any{}
 	for _, l := range c.api.Host.Listeners() {
 		if protocols[l.Protocol] != "" {
-			_, p := endpoint(l.Address)
+			_, p := ports.Split(l.Address)
 			open = append(open, p)
 		}
 	}

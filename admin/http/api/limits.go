@@ -27,10 +27,7 @@ func showLimits(l cluster.Limits) *object {
 func showUsage(quotas []quota.Status) *object {
 	all := newObject(nil, len(quotas))
 	for _, q := range quotas {
-		o := newObject(nil, 2)
-		o.add("used", q.Used)
-		o.add("reached", q.Reached)
-		all.add(q.Kind.String(), o)
+		all.add(q.Kind.String(), obj("used", q.Used, "reached", q.Reached))
 	}
 	return all
 }

@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
-	"io"
 	"math"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/brokerd/brokerd/admin/paging"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -224,14 +223,8 @@ func redrive(c *call) (any, error) {
 		return nil, err
 	}
 	last := &adminv1.RedriveMessagesResponse{}
-	for {
-		p, err := progress.Recv()
-		if errors.Is(err, io.EOF) {
-			return obj("sent", last.GetSent(), "skipped", last.GetSkipped(), "reason", last.GetReason()), nil
-		}
-		if err != nil {
-			return nil, asReply(err)
-		}
-		last = p
+	if err := paging.Each(progress.Recv, func(p *adminv1.RedriveMessagesResponse) error { last = p; return nil }); err != nil {
+		return nil, asReply(err)
 	}
+	return obj("sent", last.GetSent(), "skipped", last.GetSkipped(), "reason", last.GetReason()), nil
 }

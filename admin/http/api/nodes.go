@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/internal/memoryuse"
+	"github.com/brokerd/brokerd/internal/ports"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -149,18 +150,6 @@ func (c *call) churnAdder(o *object, n *adminv1.Churn, h histories) func(string,
 	}
 }
 
-func addChurn(sum, n *adminv1.Churn) {
-	sum.DiskReads += n.GetDiskReads()
-	sum.DiskWrites += n.GetDiskWrites()
-	sum.ConnectionsOpened += n.GetConnectionsOpened()
-	sum.ConnectionsClosed += n.GetConnectionsClosed()
-	sum.ChannelsOpened += n.GetChannelsOpened()
-	sum.ChannelsClosed += n.GetChannelsClosed()
-	sum.QueuesDeclared += n.GetQueuesDeclared()
-	sum.QueuesCreated += n.GetQueuesCreated()
-	sum.QueuesDeleted += n.GetQueuesDeleted()
-}
-
 func memoryOf(u *adminv1.NodeUsage) *object {
 	o, used := obj(), u.GetMemoryUsedBytes()
 	for _, p := range memoryParts(u) {
@@ -192,7 +181,7 @@ func contextsOf(node string, s *adminv1.GetNodeStatusResponse) []*object {
 	list := []*object{}
 	for _, l := range s.GetListeners() {
 		if l.GetProtocol() == "http" || l.GetProtocol() == "https" {
-			_, port := endpoint(l.GetAddress())
+			_, port := ports.Split(l.GetAddress())
 			list = append(list, obj("node", node, "description", "RabbitMQ Management", "path", "/", "port", strconv.Itoa(port)))
 		}
 	}
@@ -220,7 +209,10 @@ func getNode(c *call) (any, error) {
 	return c.showNode(m, only), nil
 }
 
-func getNodeMemory(c *call) (any, error) {
+func getNodeMemory(c *call) (any, error) { return c.answerMemory(memoryOf) }
+func getNodeShares(c *call) (any, error) { return c.answerMemory(sharesOf) }
+
+func (c *call) answerMemory(show func(*adminv1.NodeUsage) *object) (any, error) {
 	m, err := c.findNode()
 	if err != nil {
 		return nil, err
@@ -228,27 +220,20 @@ func getNodeMemory(c *call) (any, error) {
 	if m.status == nil {
 		return obj("memory", notAvailable), nil
 	}
-	return obj("memory", memoryOf(m.status.GetUsage())), nil
+	return obj("memory", show(m.status.GetUsage())), nil
 }
 
 // notAvailable is what RabbitMQ has in place of the stats of a node that does not answer.
 const notAvailable = "not_available"
 
-// getNodeShares returns the memory breakdown in percent.
-func getNodeShares(c *call) (any, error) {
-	m, err := c.findNode()
-	if err != nil {
-		return nil, err
-	}
-	if m.status == nil {
-		return obj("memory", notAvailable), nil
-	}
-	o, u := obj(), m.status.GetUsage()
+// sharesOf returns the memory breakdown in percent.
+func sharesOf(u *adminv1.NodeUsage) *object {
+	o := obj()
 	for _, p := range memoryParts(u) {
 		o.add(p.Field, 100*p.Bytes/max(u.GetMemoryUsedBytes(), 1))
 	}
 	o.add("total", 100)
-	return obj("memory", o), nil
+	return o
 }
 
 func listLogins(c *call) (any, error) {

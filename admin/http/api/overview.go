@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/brokerd/brokerd/admin/features"
+	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/membership"
@@ -65,8 +66,7 @@ func getOverview(c *call) (any, error) {
 func (c *call) addTotals(o *object, members []*member, brief bool) error {
 	var n adminv1.ObjectCounts
 	var ready, unacked, delayed uint64
-	churn := &adminv1.Churn{}
-	sums := traffic{disk: churn}
+	sums := traffic{disk: &adminv1.Churn{}}
 	for _, m := range members {
 		n.Connections += m.status.GetObjects().GetConnections()
 		n.Channels += m.status.GetObjects().GetChannels()
@@ -74,10 +74,10 @@ func (c *call) addTotals(o *object, members []*member, brief bool) error {
 		ready += m.status.GetMessagesReady()
 		unacked += m.status.GetMessagesUnacknowledged()
 		delayed += m.status.GetMessagesDelayed()
-		addChurn(churn, m.status.GetChurn())
+		sums.disk = rates.Sum(sums.disk, m.status.GetChurn())
 		sums.add(m.status)
 	}
-	ofAllNodes := sums.history
+	churn, ofAllNodes := sums.disk, sums.history
 	if !c.isMonitor() {
 		own, err := c.ownTotals(&n)
 		if err != nil {
@@ -131,7 +131,7 @@ func (c *call) ownTotals(n *adminv1.ObjectCounts) (t totals, err error) {
 		t.ready += v.GetMessagesReady()
 		t.unacked += v.GetMessagesUnacknowledged()
 		t.delayed += v.GetMessagesDelayed()
-		t.sum(v.GetMessages(), v.GetRates())
+		t.n, t.rates = rates.Sum(t.n, v.GetMessages()), rates.Sum(t.rates, v.GetRates())
 	}
 	if len(vhosts) <= chartedVHosts {
 		for _, v := range vhosts {
@@ -178,7 +178,7 @@ var protocols = func() map[string]string {
 func listenersOf(node string, s *adminv1.GetNodeStatusResponse) (list []*object) {
 	for _, l := range s.GetListeners() {
 		if protocol := protocols[l.GetProtocol()]; protocol != "" {
-			host, port := endpoint(l.GetAddress())
+			host, port := ports.Split(l.GetAddress())
 			list = append(list, obj("node", node, "protocol", protocol, "ip_address", host, "port", port, "socket_opts", obj(),
 				"tls", strings.HasSuffix(protocol, "/ssl") || strings.HasPrefix(protocol, "https")))
 		}

@@ -161,12 +161,6 @@ func (c *call) lengths(o *object, ready, unacked, delayed uint64, r *adminv1.Mes
 }
 
 func (t *traffic) add(s *adminv1.GetNodeStatusResponse) {
-	t.sum(s.GetMessages(), s.GetRates())
+	t.n, t.rates = rates.Sum(t.n, s.GetMessages()), rates.Sum(t.rates, s.GetRates())
 	t.history = append(t.history, historyOf(s.GetHistory())...)
-}
-
-func (t *traffic) sum(m *adminv1.MessageCounts, r *adminv1.MessageRates) {
-	n := rates.Counts(t.n)
-	n.Add(rates.Counts(m))
-	t.n, t.rates = rates.Show(n), rates.Sum(t.rates, r)
 }

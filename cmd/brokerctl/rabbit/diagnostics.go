@@ -132,20 +132,10 @@ func purposeOf(listener string) string {
 }
 
 var listenerColumns = output.Columns[*adminv1.Listener]{
-	{Name: "interface", Get: func(l *adminv1.Listener) any { host, _ := hostPort(l); return host }},
-	{Name: "port", Get: func(l *adminv1.Listener) any { _, port := hostPort(l); return port }},
+	{Name: "interface", Get: func(l *adminv1.Listener) any { host, _ := ports.Split(l.GetAddress()); return host }},
+	{Name: "port", Get: func(l *adminv1.Listener) any { _, port := ports.Split(l.GetAddress()); return port }},
 	{Name: "protocol", Get: func(l *adminv1.Listener) any { return l.GetProtocol() }},
 	{Name: "purpose", Get: func(l *adminv1.Listener) any { return purposeOf(l.GetProtocol()) }},
-}
-
-// hostPort takes the address of a listener apart; a socket has a path and port 0.
-func hostPort(l *adminv1.Listener) (host string, port int) {
-	host, text, err := net.SplitHostPort(l.GetAddress())
-	if err != nil {
-		return l.GetAddress(), 0
-	}
-	port, _ = strconv.Atoi(text) // a listener has a number
-	return host, port
 }
 
 func checkPortListener(a *ctl.App) *cobra.Command {
@@ -156,7 +146,7 @@ func checkPortListener(a *ctl.App) *cobra.Command {
 				return err
 			}
 			for _, l := range s.GetListeners() {
-				if _, port := hostPort(l); port != 0 && strconv.Itoa(port) == c.Args[0] {
+				if _, port := ports.Split(l.GetAddress()); port != 0 && strconv.Itoa(port) == c.Args[0] {
 					return say(c, "A listener for %s is on port %s", l.GetProtocol(), c.Args[0])
 				}
 			}
@@ -184,7 +174,7 @@ const connectTimeout = 5 * time.Second
 func connectToAll(c *ctl.Call, listeners []*adminv1.Listener, anyHost string) error {
 	var failed []string
 	for _, l := range listeners {
-		host, port := hostPort(l)
+		host, port := ports.Split(l.GetAddress())
 		if port == 0 {
 			continue
 		}

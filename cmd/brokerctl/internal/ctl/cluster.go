@@ -105,10 +105,8 @@ var clusterLeave = Verb{
 	Flags: func(fs *pflag.FlagSet) {
 		fs.Bool("force", false, "although a majority needs the node; if all others are down or being drained, its queues and their messages are lost")
 	},
+	Question: "Take the node at %[3]s out of its cluster",
 	Run: func(c *Call) error {
-		if err := c.confirm("Take the node at %s out of its cluster", c.Target); err != nil {
-			return err
-		}
 		stop := c.leaving()
 		r, err := c.Cluster().LeaveCluster(c.Long(), &adminv1.LeaveClusterRequest{Force: c.Bool("force")})
 		stop()
@@ -144,10 +142,8 @@ var clusterRemove = Verb{
 	Flags: func(fs *pflag.FlagSet) {
 		fs.Bool("force", false, "although it has the only copy of durable queues, delayed messages or a history, which are lost. Also although quorum queues have no majority without it")
 	},
+	Question: "Remove node %[1]q from the cluster for good",
 	Run: func(c *Call) error {
-		if err := c.confirm("Remove node %q from the cluster for good", c.name); err != nil {
-			return err
-		}
 		r, err := c.RemoveNode(c.name, c.Bool("force"))
 		if err != nil {
 			return err

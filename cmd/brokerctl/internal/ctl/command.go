@@ -29,6 +29,9 @@ type Verb struct {
 	// Call.name. The name is required unless optional is set.
 	Subject  string
 	Optional bool
+
+	// Question, if set, must be confirmed first. It formats the name %[1], vhost %[2] and target %[3].
+	Question string
 }
 
 // verb builds the cobra command for v and its subcommands.
@@ -71,6 +74,11 @@ func (v Verb) execute(c *Call) (err error) {
 		}
 		if c.name == "" && !v.Optional {
 			return Usagef("name the %s: %s NAME", v.Subject, c.Cmd.CommandPath())
+		}
+	}
+	if v.Question != "" {
+		if err := c.confirm(v.Question, c.name, c.VHost, c.Target); err != nil {
+			return err
 		}
 	}
 	return v.Run(c)

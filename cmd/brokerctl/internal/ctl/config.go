@@ -15,7 +15,14 @@ var ConfigCommand = noun("config", "", "Contexts: named places to connect to, in
 	configList, configShow, configUse, configSet, configDelete)
 
 // configVerb adapts v to work on the configuration file: it needs no node, and completes contexts.
-func configVerb(v Verb) Verb {
+func configVerb(v Verb, run func(*Call, *client.Config) error) Verb {
+	v.Run = func(c *Call) error {
+		config, err := client.LoadConfig(c.configFile())
+		if err != nil {
+			return err
+		}
+		return run(c, config)
+	}
 	v.Offline, v.Complete = true, completeContexts
 	return v
 }
@@ -57,17 +64,12 @@ var configList = configVerb(Verb{
 	Use: "list", Aliases: []string{"ls"}, Short: "List the contexts",
 	Columns: contextColumns.Names(),
 	Example: "brokerctl config list\nbrokerctl config list --output json",
-	Run: func(c *Call) error {
-		config, err := client.LoadConfig(c.configFile())
-		if err != nil {
-			return err
-		}
-		var all []namedContext
-		for _, name := range config.Names() {
-			all = append(all, namedContext{name, name == config.Current, config.Contexts[name]})
-		}
-		return List(c, contextColumns, OnePage(all))
-	},
+}, func(c *Call, config *client.Config) error {
+	var all []namedContext
+	for _, name := range config.Names() {
+		all = append(all, namedContext{name, name == config.Current, config.Contexts[name]})
+	}
+	return List(c, contextColumns, OnePage(all))
 })
 
 var configShow = configVerb(Verb{
@@ -75,25 +77,20 @@ var configShow = configVerb(Verb{
 	Example: "brokerctl config show prod",
 	Args:    AtMost(1, "one name"),
 	Flags:   func(fs *pflag.FlagSet) { nameFlag(fs, "context") },
-	Run: func(c *Call) error {
-		config, err := client.LoadConfig(c.configFile())
-		if err != nil {
-			return err
-		}
-		name, err := c.flagOrArgument("name")
-		if err != nil {
-			return err
-		}
-		name = cmp.Or(name, config.Current)
-		if name == "" {
-			return client.Problemf(client.ExitNotThere, "there is no current context; brokerctl config list shows those there are")
-		}
-		x, err := config.Context(name)
-		if err != nil {
-			return err
-		}
-		return c.Show(contextColumns.Object(namedContext{name, name == config.Current, x}))
-	},
+}, func(c *Call, config *client.Config) error {
+	name, err := c.flagOrArgument("name")
+	if err != nil {
+		return err
+	}
+	name = cmp.Or(name, config.Current)
+	if name == "" {
+		return client.Problemf(client.ExitNotThere, "there is no current context; brokerctl config list shows those there are")
+	}
+	x, err := config.Context(name)
+	if err != nil {
+		return err
+	}
+	return c.Show(contextColumns.Object(namedContext{name, name == config.Current, x}))
 })
 
 var configUse = configVerb(Verb{
@@ -101,23 +98,18 @@ var configUse = configVerb(Verb{
 	Long:    "use makes a context the one that commands without --context, --address and --data-dir connect to; '' stands for none.",
 	Example: "brokerctl config use prod",
 	Args:    AtMost(1, "one name"),
-	Run: func(c *Call) error {
-		if len(c.Args) == 0 {
-			return Usagef("name the context: %s NAME ('' for none)", c.Cmd.CommandPath())
-		}
-		config, err := client.LoadConfig(c.configFile())
-		if err != nil {
-			return err
-		}
-		if _, err := config.Context(c.Args[0]); err != nil {
-			return err
-		}
-		config.Current = c.Args[0]
-		if err := config.Save(c.configFile()); err != nil {
-			return err
-		}
-		return c.done(output.Object{{Name: "current", Value: config.Current}}, "the current context is %q now", config.Current)
-	},
+}, func(c *Call, config *client.Config) error {
+	if len(c.Args) == 0 {
+		return Usagef("name the context: %s NAME ('' for none)", c.Cmd.CommandPath())
+	}
+	if _, err := config.Context(c.Args[0]); err != nil {
+		return err
+	}
+	config.Current = c.Args[0]
+	if err := config.Save(c.configFile()); err != nil {
+		return err
+	}
+	return c.done(output.Object{{Name: "current", Value: config.Current}}, "the current context is %q now", config.Current)
 })
 
 var configSet = configVerb(Verb{
@@ -131,27 +123,22 @@ var configSet = configVerb(Verb{
 	Flags: func(fs *pflag.FlagSet) {
 		fs.Bool("store-password", false, "store the password in the file")
 	},
-	Run: func(c *Call) error {
-		if err := client.CheckContextName(c.name); err != nil {
-			return err
-		}
-		config, err := client.LoadConfig(c.configFile())
-		if err != nil {
-			return err
-		}
-		x := config.Contexts[c.name]
-		if err := c.changeContext(&x); err != nil {
-			return err
-		}
-		if len(config.Contexts) == 0 {
-			config.Current = c.name
-		}
-		config.Contexts[c.name] = x
-		if err := config.Save(c.configFile()); err != nil {
-			return err
-		}
-		return c.done(contextColumns.Object(namedContext{c.name, c.name == config.Current, x}), "wrote context %q", c.name)
-	},
+}, func(c *Call, config *client.Config) error {
+	if err := client.CheckContextName(c.name); err != nil {
+		return err
+	}
+	x := config.Contexts[c.name]
+	if err := c.changeContext(&x); err != nil {
+		return err
+	}
+	if len(config.Contexts) == 0 {
+		config.Current = c.name
+	}
+	config.Contexts[c.name] = x
+	if err := config.Save(c.configFile()); err != nil {
+		return err
+	}
+	return c.done(contextColumns.Object(namedContext{c.name, c.name == config.Current, x}), "wrote context %q", c.name)
 })
 
 // changeContext puts the flags that are given into x.
@@ -202,24 +189,19 @@ var configDelete = configVerb(Verb{
 	Use: "delete NAME", Aliases: []string{"rm"}, Short: "Delete a context",
 	Example: "brokerctl config delete local --yes",
 	Subject: "context", Args: AtMost(1, "one name"),
-	Run: func(c *Call) error {
-		config, err := client.LoadConfig(c.configFile())
-		if err != nil {
-			return err
-		}
-		if _, ok := config.Contexts[c.name]; !ok {
-			return client.Problemf(client.ExitNotThere, "there is no context %q", c.name)
-		}
-		if err := c.confirm("Delete context %q", c.name); err != nil {
-			return err
-		}
-		delete(config.Contexts, c.name)
-		if config.Current == c.name {
-			config.Current = ""
-		}
-		if err := config.Save(c.configFile()); err != nil {
-			return err
-		}
-		return c.done(output.Object{{Name: "name", Value: c.name}}, "deleted context %q", c.name)
-	},
+}, func(c *Call, config *client.Config) error {
+	if _, ok := config.Contexts[c.name]; !ok {
+		return client.Problemf(client.ExitNotThere, "there is no context %q", c.name)
+	}
+	if err := c.confirm("Delete context %q", c.name); err != nil {
+		return err
+	}
+	delete(config.Contexts, c.name)
+	if config.Current == c.name {
+		config.Current = ""
+	}
+	if err := config.Save(c.configFile()); err != nil {
+		return err
+	}
+	return c.done(output.Object{{Name: "name", Value: c.name}}, "deleted context %q", c.name)
 })

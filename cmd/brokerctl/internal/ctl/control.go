@@ -16,11 +16,9 @@ var nodesStop = Verb{
 	Use: "stop", Short: "Stop the node on this machine, and keep its process",
 	Long: "stop shuts the node down gracefully. To clients and other nodes it is down. Its process stays, and waits on the socket for\n" +
 		"nodes start, nodes reset or cluster join.",
-	Example: "brokerctl nodes stop --yes",
+	Example:  "brokerctl nodes stop --yes",
+	Question: "Stop the node at %[3]s",
 	Run: func(c *Call) error {
-		if err := c.confirm("Stop the node at %s", c.Target); err != nil {
-			return err
-		}
 		return c.controlled(adminv1.NodeAction_NODE_ACTION_STOP, "stopped")
 	},
 }
@@ -40,10 +38,8 @@ var nodesReset = Verb{
 	Flags: func(fs *pflag.FlagSet) {
 		fs.Bool("force", false, "do not leave the cluster: the node's classic queues are lost, and the others miss it until cluster remove")
 	},
+	Question: "Delete all data of the node at %[3]s",
 	Run: func(c *Call) error {
-		if err := c.confirm("Delete all data of the node at %s", c.Target); err != nil {
-			return err
-		}
 		if c.Bool("force") {
 			return c.controlled(adminv1.NodeAction_NODE_ACTION_FORCE_RESET, "reset")
 		}

@@ -144,10 +144,8 @@ var exchangesDelete = Verb{
 	Flags: func(fs *pflag.FlagSet) {
 		fs.Bool("if-unused", false, "only if nothing is bound to it")
 	},
+	Question: "Delete exchange %[1]q in virtual host %[2]q with its bindings",
 	Run: func(c *Call) error {
-		if err := c.confirm("Delete exchange %q in virtual host %q with its bindings", c.name, c.VHost); err != nil {
-			return err
-		}
 		_, err := c.exchanges().DeleteExchange(c.Ctx, &adminv1.DeleteExchangeRequest{Vhost: c.VHost, Name: c.name, IfUnused: c.Bool("if-unused")})
 		if err != nil {
 			return err

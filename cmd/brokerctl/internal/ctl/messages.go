@@ -16,6 +16,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	"github.com/brokerd/brokerd/admin/paging"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -52,37 +53,34 @@ func bodyText(body []byte) string {
 // propertiesObject shows the properties that are set.
 func propertiesObject(p *adminv1.Properties) output.Object {
 	o := output.Object{}
-	text := func(name string, value *string) {
-		if value != nil {
-			o = append(o, output.Member{Name: name, Value: *value})
-		}
-	}
-	number := func(name string, value *uint32) {
-		if value != nil {
-			o = append(o, output.Member{Name: name, Value: *value})
-		}
-	}
 	if p == nil {
 		return o
 	}
-	text("content_type", p.ContentType)
-	text("content_encoding", p.ContentEncoding)
+	o = withOptional(o, "content_type", p.ContentType)
+	o = withOptional(o, "content_encoding", p.ContentEncoding)
 	if len(p.GetHeaders()) > 0 {
 		o = append(o, output.Member{Name: "headers", Value: client.PlainTable(p.GetHeaders())})
 	}
-	number("delivery_mode", p.DeliveryMode)
-	number("priority", p.Priority)
-	text("correlation_id", p.CorrelationId)
-	text("reply_to", p.ReplyTo)
-	text("expiration", p.Expiration)
-	text("message_id", p.MessageId)
+	o = withOptional(o, "delivery_mode", p.DeliveryMode)
+	o = withOptional(o, "priority", p.Priority)
+	o = withOptional(o, "correlation_id", p.CorrelationId)
+	o = withOptional(o, "reply_to", p.ReplyTo)
+	o = withOptional(o, "expiration", p.Expiration)
+	o = withOptional(o, "message_id", p.MessageId)
 	if p.GetTimestamp() != nil {
 		o = append(o, output.Member{Name: "timestamp", Value: moment(p.GetTimestamp())})
 	}
-	text("type", p.Type)
-	text("user_id", p.UserId)
-	text("app_id", p.AppId)
+	o = withOptional(o, "type", p.Type)
+	o = withOptional(o, "user_id", p.UserId)
+	o = withOptional(o, "app_id", p.AppId)
 	return o
+}
+
+func withOptional[T any](o output.Object, name string, value *T) output.Object {
+	if value == nil {
+		return o
+	}
+	return append(o, output.Member{Name: name, Value: *value})
 }
 
 func messageFilterFlags(fs *pflag.FlagSet, body bool) {
@@ -418,16 +416,13 @@ func runRedrive(c *Call) error {
 	bar := c.progress("redrive")
 	defer bar.clear()
 	var last *adminv1.RedriveMessagesResponse
-	for {
-		step, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return err
-		}
+	err = paging.Each(stream.Recv, func(step *adminv1.RedriveMessagesResponse) error {
 		last = step
 		bar.at(step.GetSent()+step.GetSkipped(), step.GetTotal())
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	bar.clear()
 	verb := "sent"

@@ -184,10 +184,8 @@ var queuesDelete = Verb{
 		fs.Bool("if-unused", false, "only if it has no consumers")
 		fs.Bool("if-empty", false, "only if it holds no ready messages")
 	},
+	Question: "Delete queue %[1]q in virtual host %[2]q with its messages",
 	Run: func(c *Call) error {
-		if err := c.confirm("Delete queue %q in virtual host %q with its messages", c.name, c.VHost); err != nil {
-			return err
-		}
 		messages, err := c.DeleteQueue(c.name, c.Bool("if-unused"), c.Bool("if-empty"))
 		if err != nil {
 			return err
@@ -206,10 +204,8 @@ var queuesPurge = Verb{
 	Use: "purge NAME", Short: "Remove all ready messages of a queue",
 	Example: "brokerctl queues purge orders --yes",
 	Subject: "queue", Args: AtMost(1, "one name"), Complete: completeQueues,
+	Question: "Remove all ready messages of queue %[1]q in virtual host %[2]q",
 	Run: func(c *Call) error {
-		if err := c.confirm("Remove all ready messages of queue %q in virtual host %q", c.name, c.VHost); err != nil {
-			return err
-		}
 		messages, err := c.PurgeQueue(c.name)
 		if err != nil {
 			return err

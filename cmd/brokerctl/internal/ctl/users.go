@@ -227,10 +227,8 @@ var usersDelete = Verb{
 	Use: "delete NAME", Aliases: []string{"rm"}, Short: "Delete a user, and close the user's connections",
 	Example: "brokerctl users delete app --yes",
 	Subject: "user", Args: AtMost(1, "one name"), Complete: completeUsers,
+	Question: "Delete user %[1]q with all permissions",
 	Run: func(c *Call) error {
-		if err := c.confirm("Delete user %q with all permissions", c.name); err != nil {
-			return err
-		}
 		if err := c.DeleteUser(c.name); err != nil {
 			return err
 		}

@@ -131,10 +131,8 @@ var vhostsDelete = Verb{
 	Long:    "delete deletes a virtual host with its queues, messages and permissions, and closes its connections.",
 	Example: "brokerctl vhosts delete old --yes",
 	Subject: "virtual host", Args: AtMost(1, "one name"), Complete: completeVHosts,
+	Question: "Delete virtual host %[1]q with all its queues and messages",
 	Run: func(c *Call) error {
-		if err := c.confirm("Delete virtual host %q with all its queues and messages", c.name); err != nil {
-			return err
-		}
 		if err := c.DeleteVHost(c.name); err != nil {
 			return err
 		}
