@@ -11,7 +11,6 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -93,22 +92,25 @@ type Part struct {
 	Last  uint64 `json:"last"`
 }
 
-// Backup is a backup in a directory. It is safe for concurrent use.
+// Backup is a finished backup. It is safe for concurrent use.
 type Backup struct {
-	Info Info
-	dir  string
-	sums map[string]string // by name of the file
+	Info   Info
+	source Source
+	sums   map[string]string // by name of the file
 }
 
-// Open reads a backup's description. The error wraps ErrDamaged if the files are corrupt.
-func Open(dir string) (*Backup, error) {
-	b := &Backup{dir: dir}
-	data, err := os.ReadFile(filepath.Join(dir, sumsFile))
+// Open is OpenIn for a directory.
+func Open(dir string) (*Backup, error) { return OpenIn(Dir(dir)) }
+
+// OpenIn reads a backup's description. The error wraps ErrDamaged if the files are corrupt.
+func OpenIn(source Source) (*Backup, error) {
+	b := &Backup{source: source}
+	data, err := b.read(sumsFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		if _, err := os.Stat(dir); err != nil {
+		if _, err := source.List(); err != nil {
 			return nil, err
 		}
-		return nil, fmt.Errorf("%w: %s has no %s, so it is no backup or was not finished", ErrDamaged, dir, sumsFile)
+		return nil, fmt.Errorf("%w: %s has no %s, so it is no backup or was not finished", ErrDamaged, source, sumsFile)
 	}
 	if err != nil {
 		return nil, err
@@ -124,14 +126,14 @@ func Open(dir string) (*Backup, error) {
 	if err := b.check(context.Background(), infoFile); err != nil {
 		return nil, err
 	}
-	if data, err = os.ReadFile(filepath.Join(dir, infoFile)); err != nil {
+	if data, err = b.read(infoFile); err != nil {
 		return nil, err
 	}
 	if err := json.Unmarshal(data, &b.Info); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, infoFile, err)
 	}
 	if b.Info.Format < formatPlain || b.Info.Format > formatStreams {
-		return nil, fmt.Errorf("%s has format %d, this program reads 1 to %d: use a newer one", dir, b.Info.Format, formatStreams)
+		return nil, fmt.Errorf("%s has format %d, this program reads 1 to %d: use a newer one", source, b.Info.Format, formatStreams)
 	}
 	return b, nil
 }
@@ -150,7 +152,7 @@ func readSums(data []byte) (map[string]string, error) {
 
 // check compares a file with its checksum.
 func (b *Backup) check(ctx context.Context, name string) error {
-	f, err := os.Open(filepath.Join(b.dir, name))
+	f, err := b.open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %s is missing", ErrDamaged, name)
 	}
@@ -221,12 +223,12 @@ func (b *Backup) Verify(ctx context.Context, progress func(done, total int)) err
 
 // Definitions returns RabbitMQ's definitions.
 func (b *Backup) Definitions() ([]byte, error) {
-	return os.ReadFile(filepath.Join(b.dir, definitionsFile))
+	return b.read(definitionsFile)
 }
 
 // Queues calls visit for each queue, in the order in which they were saved.
 func (b *Backup) Queues(visit func(*Queue) error) error {
-	f, err := os.Open(filepath.Join(b.dir, queuesFile))
+	f, err := b.open(queuesFile)
 	if err != nil {
 		return err
 	}
@@ -237,7 +239,7 @@ func (b *Backup) Queues(visit func(*Queue) error) error {
 		if err := lines.Decode(q); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
-			return fmt.Errorf("%w: %s: %w", ErrDamaged, queuesFile, err)
+			return damage(queuesFile, err)
 		}
 		if err := visit(q); err != nil {
 			return err
@@ -307,12 +309,12 @@ func (b *Backup) blocks(q *Queue, visit blockVisitor) error {
 }
 
 func (b *Backup) part(p Part, visit blockVisitor) error {
-	f, err := os.Open(filepath.Join(b.dir, p.File))
+	f, err := b.source.Read(p.File, p.At, p.Size)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	for blocks := NewBlocks(bufio.NewReaderSize(io.NewSectionReader(f, p.At, p.Size), 1<<16)); ; {
+	for blocks := NewBlocks(bufio.NewReaderSize(f, 1<<16)); ; {
 		stored, h, records, err := blocks.Next()
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -326,8 +328,24 @@ func (b *Backup) part(p Part, visit blockVisitor) error {
 	}
 }
 
-// Finished reports whether dir holds a completely written backup.
-func Finished(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, sumsFile))
-	return err == nil
+// toEnd is a size that reaches the end of any file.
+const toEnd = 1 << 62
+
+func (b *Backup) open(name string) (io.ReadCloser, error) { return b.source.Read(name, 0, toEnd) }
+
+func (b *Backup) read(name string) ([]byte, error) {
+	f, err := b.open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(f)
+}
+
+// damage wraps the error of a parser in ErrDamaged, unless its input could not be read.
+func damage(what string, err error) error {
+	if errors.As(err, new(*fs.PathError)) {
+		return err
+	}
+	return fmt.Errorf("%w: %s: %w", ErrDamaged, what, err)
 }

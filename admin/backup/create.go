@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"archive/tar"
 	"bytes"
 	"context"
 	"crypto/rand"
@@ -10,7 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
+	"io/fs"
 	"path/filepath"
 	"time"
 
@@ -62,25 +61,23 @@ type creation struct {
 	progress Progress
 }
 
-// Create writes a backup to dir, which must be empty or missing. On error it removes dir.
+// Create is CreateIn for a directory.
 func Create(ctx context.Context, conn grpc.ClientConnInterface, dir string, o CreateOptions) (Info, error) {
-	f, err := newDir(dir)
-	if err != nil {
-		return Info{}, err
-	}
-	info, err := create(ctx, conn, f, o)
-	if err != nil {
-		_ = os.RemoveAll(dir) // it was empty before; leftovers without checksums are not a backup
-	}
-	return info, err
+	return CreateIn(ctx, conn, Dir(dir), o)
 }
 
-// CreateTar writes a backup as a tar archive. On error the archive lacks its checksums.
-func CreateTar(ctx context.Context, conn grpc.ClientConnInterface, w io.Writer, o CreateOptions) (Info, error) {
-	if o.Since != nil {
-		return Info{}, errors.New("an incremental backup needs a directory")
+// CreateIn writes a backup to a folder, which must be empty or missing. On error it removes it.
+func CreateIn(ctx context.Context, conn grpc.ClientConnInterface, to Folder, o CreateOptions) (Info, error) {
+	if names, err := to.List(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return Info{}, err
+	} else if len(names) > 0 {
+		return Info{}, fmt.Errorf("%s is not empty: name a directory that is not there", to)
 	}
-	return create(ctx, conn, &files{tar: tar.NewWriter(w)}, o)
+	info, err := create(ctx, conn, &files{to: to}, o)
+	if err != nil {
+		_ = to.Remove(sumsFile) // it was empty before; leftovers without checksums are not a backup
+	}
+	return info, err
 }
 
 func create(ctx context.Context, conn grpc.ClientConnInterface, f *files, o CreateOptions) (Info, error) {
@@ -387,7 +384,7 @@ func (c *creation) reuse(q, before *Queue) error {
 		c.info.Format = max(c.info.Format, c.opts.Since.Info.Format)
 		if !c.linked[p.File] {
 			if err := c.files.link(c.opts.Since, p.File); err != nil {
-				return fmt.Errorf("%s of %s: %w", filepath.Base(p.File), c.opts.Since.dir, err)
+				return fmt.Errorf("%s of %s: %w", filepath.Base(p.File), c.opts.Since.source, err)
 			}
 			c.linked[p.File] = true
 		}

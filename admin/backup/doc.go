@@ -1,4 +1,4 @@
-// Package backup saves the definitions and messages of a running cluster to a directory, and
+// Package backup saves the definitions and messages of a running cluster to a [Folder], and
 // restores them. [Create] and [Backup.Restore] talk to the cluster through the admin API
 // (BackupService), and never touch a node's files. [Open] reads a backup, and [Backup.Verify]
 // checks all of it. brokerctl calls these functions. The broker's side of the service uses only
@@ -40,7 +40,7 @@
 // exchange, oldest first: 16 bytes of hash, and the time of arrival in Unix milliseconds as 8 bytes,
 // little-endian. Without the field, a queue gets the keys of its messages.
 //
-// An incremental backup hard-links those message files of the previous backup that it still needs.
+// An incremental backup links or copies the message files of the previous backup that it still needs.
 // Every backup is therefore complete, and any one can be deleted.
 //
 // # Format 2
@@ -57,5 +57,5 @@
 // # Memory
 //
 // Create holds one block, the runs and keys of one queue, and the queue lines of the previous
-// backup. CreateTar also buffers each file until it is complete.
+// backup. For a tar archive or object storage, it also buffers each file until it is complete.
 package backup

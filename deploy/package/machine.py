@@ -15,9 +15,12 @@ setting() { sed -n "s/^$1=//p" "/usr/lib/systemd/system/$unit.service"; }
 running() { [[ -e /run/$unit.pid && -e /proc/$(cat "/run/$unit.pid")/exe ]]; } # a process that has ended may still have its id, but no program
 start() {
 	running && return
-	[[ $(setting Type) == oneshot ]] && exec $(setting ExecStart)
 	file=$(setting EnvironmentFile)
-	[[ -n $file ]] && . "${file#-}"
+	set -a
+	eval "$(setting Environment)"
+	[[ -e ${file#-} ]] && . "${file#-}"
+	set +a
+	[[ $(setting Type) == oneshot ]] && eval "exec $(setting ExecStart)"
 	user=$(setting User)
 	cd "$(setting WorkingDirectory | grep . || echo /)"
 	ulimit -n "$(setting LimitNOFILE | grep . || echo hard)" 2>/dev/null || ulimit -n hard # where root may not have more

@@ -16,6 +16,9 @@ func TestFoundationsAreLinked(t *testing.T) {
 		t.Fatal(err)
 	}
 	linked := strings.Fields(string(out))
+	if slices.Contains(linked, modulePath+"admin/backup/s3") {
+		t.Error("the client for object storage is linked into brokerd, which does not use it")
+	}
 	for _, pkg := range []string{
 		"google.golang.org/grpc",
 		"github.com/hashicorp/raft",

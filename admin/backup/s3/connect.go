@@ -1,0 +1,58 @@
+package s3
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/brokerd/brokerd/admin/backup"
+	"github.com/brokerd/brokerd/internal/certs"
+)
+
+// Scheme begins the address of a folder.
+const Scheme = "s3://"
+
+// Open returns the folder at s3://BUCKET/PREFIX. It sends no request. ctx bounds all later ones.
+func Open(ctx context.Context, address string) (backup.Folder, error) {
+	bucket, prefix, _ := strings.Cut(strings.TrimPrefix(address, Scheme), "/")
+	if s3utils.CheckValidBucketName(bucket) != nil || strings.ContainsAny(bucket, ":@") || strings.Contains(prefix, "?") {
+		return nil, errors.New("write s3://BUCKET/PREFIX; the server belongs in AWS_ENDPOINT_URL, and the keys in the environment")
+	}
+	client, err := connect()
+	if err != nil {
+		return nil, err
+	}
+	return (&folder{ctx: ctx, client: client, bucket: bucket}).Sub(path.Clean("/" + prefix)), nil
+}
+
+func connect() (*minio.Core, error) {
+	endpoint, err := url.Parse(cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
+	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || strings.Trim(endpoint.Path, "/") != "" {
+		return nil, errors.New("AWS_ENDPOINT_URL must be https://HOST[:PORT] or http://HOST[:PORT]")
+	}
+	keys := credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})
+	if v, err := keys.GetWithContext(nil); err != nil || v.AccessKeyID == "" || v.SecretAccessKey == "" {
+		return nil, errors.New("no keys for object storage: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+	}
+	secure := endpoint.Scheme == "https"
+	transport, err := minio.DefaultTransport(secure)
+	if err != nil {
+		return nil, err
+	}
+	if secure {
+		if transport.TLSClientConfig, err = certs.Client(certs.Options{Field: "s3", CA: os.Getenv("AWS_CA_BUNDLE")}); err != nil {
+			return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
+		}
+	}
+	return minio.NewCore(endpoint.Host, &minio.Options{Creds: keys, Secure: secure, Transport: transport,
+		Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))})
+}

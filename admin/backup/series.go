@@ -1,0 +1,87 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// Series is a folder with backups that are named by their time.
+type Series struct {
+	folder            Folder
+	names, unfinished []string // oldest first
+}
+
+var seriesName = regexp.MustCompile(`^\d{8}T\d{6}Z(-\d+)?$`)
+
+// abandonedAfter is the idle time after which an unfinished backup counts as abandoned.
+const abandonedAfter = 24 * time.Hour
+
+// OpenSeries lists the backups in a folder, which may be missing.
+func OpenSeries(folder Folder) (*Series, error) {
+	s := &Series{folder: folder}
+	names, err := folder.List()
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, name := range names {
+		if !seriesName.MatchString(name) {
+			continue
+		}
+		switch files, err := folder.Sub(name).List(); {
+		case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
+		case err != nil: // it must not pass for unfinished, and be deleted
+			return nil, err
+		case slices.Contains(files, sumsFile):
+			s.names = append(s.names, name)
+		default:
+			s.unfinished = append(s.unfinished, name)
+		}
+	}
+	return s, nil
+}
+
+// Newest returns the last finished backup, or nil.
+func (s *Series) Newest() Folder {
+	if len(s.names) == 0 {
+		return nil
+	}
+	return s.folder.Sub(s.names[len(s.names)-1])
+}
+
+// Next returns the folder for a new backup, and deletes abandoned ones. Another may be in progress.
+func (s *Series) Next(now time.Time) (Folder, error) {
+	for _, name := range s.unfinished {
+		last, err := s.folder.Sub(name).Modified()
+		if errors.Is(err, fs.ErrNotExist) || err == nil && now.Sub(last) >= abandonedAfter {
+			err = s.folder.Sub(name).Remove(sumsFile)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	name := now.UTC().Format("20060102T150405Z")
+	if n := len(s.names); n > 0 && s.names[n-1] >= name { // same second, or the clock went back
+		base, number, _ := strings.Cut(s.names[n-1], "-")
+		k, _ := strconv.Atoi(number) // none is 0
+		name = fmt.Sprintf("%s-%03d", base, k+1)
+	}
+	s.names = append(s.names, name)
+	return s.folder.Sub(name), nil
+}
+
+// Prune deletes all but the last n backups. Call it only once the backup of Next is finished.
+func (s *Series) Prune(n int) error {
+	for _, old := range s.names[:max(len(s.names)-n, 0)] {
+		if err := s.folder.Sub(old).Remove(sumsFile); err != nil {
+			return err
+		}
+	}
+	return nil
+}

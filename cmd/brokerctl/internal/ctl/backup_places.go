@@ -1,0 +1,85 @@
+package ctl
+
+import (
+	"context"
+	"io"
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/brokerd/brokerd/admin/backup"
+	"github.com/brokerd/brokerd/admin/backup/s3"
+)
+
+// urlStart matches what is not meant as a local path. One letter before a colon is a drive.
+var urlStart = regexp.MustCompile(`(?i)^([a-z][a-z0-9+.-]+://|s3:)`)
+
+// backupFolder returns the directory or the prefix in object storage that place names.
+func backupFolder(ctx context.Context, place string) (backup.Folder, error) {
+	if strings.HasPrefix(place, s3.Scheme) {
+		folder, err := s3.Open(ctx, place)
+		if err != nil {
+			return nil, UsageError(err)
+		}
+		return folder, nil
+	}
+	if scheme := urlStart.FindString(place); scheme != "" {
+		return nil, Usagef("%s is not supported: name a directory or s3://BUCKET/PREFIX, or pipe a tar archive (-) to another tool", scheme)
+	}
+	return backup.Dir(place), nil
+}
+
+// withBackup calls use with the backup that place names: a folder, the latest of a series, or a tar
+// archive. chosen says that it is one of a series.
+func (c *Call) withBackup(place string, use func(from backup.Source, chosen bool) error) error {
+	folder, err := backupFolder(c.Ctx, place)
+	if err != nil {
+		return err
+	}
+	if info, err := os.Stat(place); place == "-" || err == nil && !info.IsDir() {
+		return c.withArchive(place, func(from backup.Source) error { return use(from, false) })
+	}
+	series, err := backup.OpenSeries(folder)
+	if err != nil {
+		return err
+	}
+	if newest := series.Newest(); newest != nil {
+		return use(newest, true)
+	}
+	return use(folder, false)
+}
+
+// withArchive calls use with a tar archive. It copies a pipe to a temporary file, because the
+// checksums come last and a restore verifies them first.
+func (c *Call) withArchive(place string, use func(backup.Source) error) (err error) {
+	in := c.Cmd.InOrStdin()
+	if place != "-" {
+		f, err := os.Open(place)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		in = f
+	}
+	if Terminal(in) {
+		return Usagef("standard input is a terminal: name a backup, or send its tar archive here")
+	}
+	f, _ := in.(*os.File)
+	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
+		if f, err = os.CreateTemp("", "brokerctl-*.tar"); err != nil {
+			return err
+		}
+		if os.Remove(f.Name()) != nil { // Windows cannot delete an open file
+			defer os.Remove(f.Name())
+		}
+		defer f.Close()
+		if _, err := io.Copy(f, in); err != nil {
+			return err
+		}
+	}
+	from, err := backup.Tar(ShownPath(place), f)
+	if err != nil {
+		return err
+	}
+	return use(from)
+}
