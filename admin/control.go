@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -14,6 +15,14 @@ import (
 	"github.com/brokerd/brokerd/internal/machine"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
+
+// announceTime is how long NODE_ACTION_ANNOUNCE_STOP lasts.
+const announceTime = 5 * time.Second
+
+func (a *api) stopAnnounced() bool {
+	at := a.announced.Load()
+	return at != nil && time.Since(*at) < announceTime
+}
 
 func checkAction(action adminv1.NodeAction) error {
 	if action == 0 || adminv1.NodeAction_name[int32(action)] == "" {
@@ -28,6 +37,17 @@ func (a *api) ControlNode(ctx context.Context, r *adminv1.ControlNodeRequest) (*
 	}
 	switch r.GetAction() {
 	case adminv1.NodeAction_NODE_ACTION_START:
+		return &adminv1.ControlNodeResponse{}, nil
+	case adminv1.NodeAction_NODE_ACTION_ANNOUNCE_STOP:
+		a.announced.Store(new(time.Now()))
+		return &adminv1.ControlNodeResponse{}, nil
+	case adminv1.NodeAction_NODE_ACTION_APPLY_PLUGINS:
+		if a.ApplyPlugins == nil {
+			return nil, notHere("this node has no list of plugins")
+		}
+		if err := a.ApplyPlugins(ctx); err != nil {
+			return nil, notHere("not all ports are as the list of plugins says: %v", err)
+		}
 		return &adminv1.ControlNodeResponse{}, nil
 	case adminv1.NodeAction_NODE_ACTION_RESET, adminv1.NodeAction_NODE_ACTION_FORCE_RESET:
 		return nil, notHere("the node is running: stop it first (stop_app, or brokerctl nodes stop)")
@@ -123,6 +143,9 @@ func (s *Standby) joinCluster(ctx context.Context, r *adminv1.JoinClusterRequest
 }
 
 func (s *Standby) controlNode(ctx context.Context, r *adminv1.ControlNodeRequest) (*adminv1.ControlNodeResponse, error) {
+	if a := r.GetAction(); a == adminv1.NodeAction_NODE_ACTION_APPLY_PLUGINS || a == adminv1.NodeAction_NODE_ACTION_ANNOUNCE_STOP {
+		return nil, status.Error(codes.Unavailable, "the node is not running")
+	}
 	err := checkAction(r.GetAction())
 	if err == nil && (r.GetAction() != adminv1.NodeAction_NODE_ACTION_STOP || s.Reason != "") {
 		err = staysStopped(s.Control(ctx, r.GetAction()))

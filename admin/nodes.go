@@ -28,6 +28,7 @@ func (a *api) GetNodeStatus(ctx context.Context, r *adminv1.GetNodeStatusRequest
 	}
 	out := a.nodeStatus()
 	out.Rates, out.History = a.meter.OfNode(r.GetWithHistory())
+	out.StopAnnounced = a.stopAnnounced()
 	out.MessageSizes = sizesOf(a.AMQP.Sizes())
 	return out, nil
 }

@@ -25,6 +25,7 @@ func (p *PeerServices) Register(r grpc.ServiceRegistrar) { p.api.register(wrappe
 func (p *PeerServices) Open(s *Server) {
 	p.api.Options, p.api.log, p.api.started, p.api.meter = s.opts, s.log, s.api.started, s.api.meter
 	p.api.index, p.api.latest, p.api.migrations, p.api.logins = s.api.index, s.api.latest, s.api.migrations, s.api.logins
+	p.api.announced = s.api.announced
 	p.ready.Store(true)
 }
 

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/net/netutil"
@@ -48,6 +49,8 @@ type Options struct {
 	Control func(context.Context, adminv1.NodeAction) error
 	// Plugins names the plugins of RabbitMQ whose features are built in.
 	Plugins []string
+	// ApplyPlugins opens and closes ports as the list of enabled plugins says. It may be nil.
+	ApplyPlugins func(context.Context) error
 	// Machine opens the sockets.
 	Machine machine.Machine
 	// Logs feeds WatchLogs. It may be nil.
@@ -74,6 +77,8 @@ type api struct {
 	index   *queueIndex
 	latest  *latest
 	logins  *loginBase
+
+	announced *atomic.Pointer[time.Time] // see stopAnnounced
 
 	migrations *migrate.Service
 
@@ -162,7 +167,7 @@ func New(o Options) (*Server, error) {
 		health: health.NewServer(), done: make(chan struct{})}
 	s.life, s.release = context.WithCancel(context.Background())
 	s.api = &api{Options: o, log: o.Logger, started: time.Now(), index: &queueIndex{broker: o.Broker},
-		latest: &latest{wanted: make(chan struct{}, 1)}, logins: new(loginBase)}
+		latest: &latest{wanted: make(chan struct{}, 1)}, logins: new(loginBase), announced: new(atomic.Pointer[time.Time])}
 	s.openMigrations()
 	s.api.meter = rates.NewMeter(o.Broker)
 	s.serving.Go(func() { s.api.measure(s.done) })

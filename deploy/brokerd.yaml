@@ -6,6 +6,8 @@
 node:
 ## Name of this node for people. It may change: the node's identity is in the data directory.
 #  name: the host name
+## In a pod, the name of its machine. The node then takes the tag zone from that machine's label topology.kubernetes.io/zone. The service account must be allowed to get nodes.
+#  kubernetes_node: ""
 ## Labels of this node, each as KEY=VALUE. /api/overview shows them as node_tags.
 #  tags: []
 
@@ -238,6 +240,13 @@ http:
 metrics:
 ## Address that serves /metrics and the paths below it, without TLS, in place of http.listen.
 #  listen: ""
+  tls:
+## A further address that serves only the metrics, with TLS.
+#    listen: ""
+## File with the certificate chain of metrics.tls.listen in PEM. The files are read again when they change.
+#    cert: ""
+## File with the private key of the certificate in PEM.
+#    key: ""
 ## Answer /metrics as /metrics/per-object.
 #  per_object: false
 
@@ -292,6 +301,8 @@ cluster:
 #  initial: []
 ## If set, the first node of cluster.initial that can be reached founds the cluster after this time, even alone. It is for nodes that are started only when the one before is healthy, so a member that waits for a majority after a restart also answers ping. New nodes that cannot reach each other for this long found separate clusters.
 #  initial_wait: "0"
+## A DNS name that has the addresses of all nodes, ready or not, and their cluster port. A new node joins a cluster that it finds there or in cluster.initial. Otherwise the first node of that list, or else the one whose address sorts first, founds it, but only once all addresses and at least cluster.target_size nodes answer.
+#  discover: ""
 ## Number of running nodes that the health check reached-target-cluster-size expects, if that is more than cluster.initial lists.
 #  target_size: 0
 ## Shared by all nodes of a cluster, who prove to each other that they know it without sending it.

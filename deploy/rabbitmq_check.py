@@ -134,6 +134,9 @@ class Image(unittest.TestCase):
                    "rabbitmqctl -n rabbit@mq1 node_health_check; brokerctl health", user=user)
         c.publish("guest", "guest")
         c.exec("sh", "-ec", "rabbitmqadmin declare queue name=jobs; rabbitmqadmin list queues name | grep jobs")
+        for newer in "queues list", "declare queue --name q", "list user_limits":
+            self.assertIn("version 2", c.exec("sh", "-c", f"! rabbitmqadmin {newer} 2>&1"))
+        self.assertNotIn("RABBITMQ_HOME", c.log())
         self.assertIn("page.js", c.get(15672, "/"))
         self.assertEqual(json.loads(c.get(15672, "/api/overview"))["node"], "rabbit@mq1")
         self.assertRaisesRegex(urllib.error.HTTPError, "404", c.get, 15692, "/api/overview")
@@ -186,11 +189,24 @@ class Image(unittest.TestCase):
 
     def test_derived_image_with_a_script(self):
         build("derived", directory({
-            "Dockerfile": f"FROM {IMAGE}\nRUN rabbitmq-plugins enable --offline rabbitmq_management rabbitmq_consistent_hash_exchange\n"
+            "Dockerfile": f"FROM {IMAGE}\nRUN touch $RABBITMQ_HOME/plugins/a.ez /usr/lib/rabbitmq/plugins/b.ez && test -e /plugins/a.ez\n"
+                          "RUN rabbitmq-plugins enable rabbitmq_delayed_message_exchange\n"
+                          "RUN rabbitmq-plugins enable --offline rabbitmq_management rabbitmq_consistent_hash_exchange\n"
                           'COPY init.sh /\nCMD ["bash", "-e", "/init.sh"]\n',
             "init.sh": "rabbitmq-server -detached\nrabbitmqctl await_startup\nrabbitmqctl add_user app pw\n"
                        "rabbitmqctl set_permissions app '.*' '.*' '.*'\nrabbitmqctl shutdown\nexec docker-entrypoint.sh rabbitmq-server\n"}))
         Container(image="derived").started().publish("app", "pw")
+
+    def test_pod_of_the_operator(self):
+        volumes = [f"--volume={directory({}, 0o770)}:{path}" for path in ("/var/lib/rabbitmq", "/var/lib/rabbitmq/mnesia", "/operator")]
+        init = "echo cookie >~/.erlang.cookie; chmod 600 ~/.erlang.cookie; sed -n p /etc/rabbitmq/enabled_plugins >/operator/enabled_plugins"
+        c = Container("--user=999:0", "--read-only", "--read-only-tmpfs=false", "--cap-drop=all", f"--add-host=mq-0.nodes.shop:{HOSTS['mq1']}",
+                      "--dns=127.0.0.1", *volumes, command=["sh", "-ec", init + "; exec docker-entrypoint.sh rabbitmq-server"],
+                      NODENAME="rabbit@mq-0.nodes.shop", ENABLED_PLUGINS_FILE="/operator/enabled_plugins",
+                      files={CONF: "cluster_formation.peer_discovery_backend = k8s\ncluster_formation.target_cluster_size_hint = 1"}).started()
+        c.publish("guest", "guest")
+        c.exec("sh", "-ec", "rabbitmq-plugins set rabbitmq_stomp; rabbitmq-diagnostics check_port_listener 61613;"
+               "rabbitmq-upgrade await_online_quorum_plus_one; rabbitmq-upgrade drain")
 
     def test_data_of_rabbitmq(self):
         volume = directory({"mnesia/rabbit@old/msg_stores/0.rdq": "messages", ".erlang.cookie": "OLD"})

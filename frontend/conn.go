@@ -61,6 +61,7 @@ type Conn struct {
 	srv      *Server
 	opts     *Options
 	names    *Names
+	via      *Names // of its listener; nil for a Local
 	stats    *stats // of the protocol
 	client   Client
 	id       uint64 // unique until the node restarts

@@ -94,6 +94,22 @@ func (s *Server) Listen(ctx context.Context, p Protocol, secure *tls.Config, add
 	return s.listeners.Listen(ctx, transport.Service{Name: p.Names().Service, Secure: secure != nil, Serve: serve}, addresses)
 }
 
+// Unlisten closes the listeners of a service (see Names), and the connections that they accepted.
+func (s *Server) Unlisten(service, explanation string) {
+	s.listeners.Remove(service)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.conns {
+		switch {
+		case c.via == nil || c.via.Service != service:
+		case c.ready():
+			c.End(wire.Errorf(wire.ConnectionForced, "%s", explanation))
+		default:
+			c.abort()
+		}
+	}
+}
+
 // Addrs returns the plain or the TLS addresses of a service (see Names), also during Refuse.
 func (s *Server) Addrs(service string, secure bool) []net.Addr {
 	return s.listeners.Addrs(service, secure)
@@ -104,6 +120,7 @@ func (s *Server) Addrs(service string, secure bool) []net.Addr {
 func (s *Server) ServeConn(p Protocol, secure *tls.Config, nc net.Conn) {
 	id := s.nextID.Add(1)
 	c := s.newConn(transport.NewConn(nc, secure, s.opts.OutboxBytes, &s.io, id), id, p.Names())
+	c.via = p.Names()
 	c.client = p.NewClient(c)
 	if !s.start(c, c.handshake, c.read) {
 		c.Break()

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"maps"
 	"path/filepath"
 	"syscall"
 
@@ -20,7 +21,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	var err error
 	if n.admin, err = admin.New(admin.Options{
 		Broker: n.broker, AMQP: n.server, Host: host{n}, Peers: n.peers, Join: n.join, Control: n.inbox.control, Logs: n.logs, Logger: n.log,
-		Links: n.jobs, Plugins: rabbit.BuiltIn, Machine: n.cfg.Machine,
+		Links: n.jobs, Plugins: rabbit.BuiltIn, ApplyPlugins: n.applyPlugins, Machine: n.cfg.Machine,
 	}); err != nil {
 		return err
 	}
@@ -120,7 +121,7 @@ func (h host) Listeners() (list []admin.Listener) {
 		add(p.TLSName, h.ProtocolAddrs(p.Section, true)...)
 	}
 	add("admin", filepath.Join(h.DataDir(), "admin.sock"), h.AdminAddr())
-	for _, l := range h.http {
+	for _, l := range h.listeners.Load().http {
 		add(l.protocol, l.Addr().String())
 	}
 	if h.links != nil {
@@ -150,17 +151,12 @@ func (h host) Certificates() (list []admin.Certificate) {
 	add := func(section string, leaf *x509.Certificate) {
 		list = append(list, admin.Certificate{Listener: section, Subject: leaf.Subject.String(), Expires: leaf.NotAfter})
 	}
-	if h.certs != nil {
-		add("amqp.tls", h.certs.Leaf())
-	}
-	if h.webCerts != nil {
-		add("websocket.tls", h.webCerts.Leaf())
-	}
-	if h.adminCerts != nil {
-		add("admin.tls", h.adminCerts.Leaf())
-	}
-	if h.httpCerts != nil {
-		add("http.tls", h.httpCerts.Leaf())
+	sources := maps.Clone(h.listeners.Load().certs)
+	sources["admin.tls"] = h.adminCerts
+	for _, section := range []string{"amqp.tls", "websocket.tls", "admin.tls", "http.tls", "metrics.tls"} {
+		if source := sources[section]; source != nil {
+			add(section, source.Leaf())
+		}
 	}
 	if h.links != nil {
 		if leaf := h.links.Certificate(); leaf != nil {

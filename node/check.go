@@ -37,6 +37,10 @@ func Check(cfg *config.Config) error {
 		_, err := httpCertificates(cfg, quiet)
 		problems = append(problems, err)
 	}
+	if cfg.Metrics.TLSListen != "" {
+		_, err := metricsCertificates(cfg, quiet)
+		problems = append(problems, err)
+	}
 	if cfg.Cluster.Listen == "" {
 		problems = append(problems, checkAlone(&cfg.Cluster))
 	} else if t := clusterTLS(cfg); t != nil {
@@ -64,6 +68,7 @@ func checkHosts(cfg *config.Config) (problems []error) {
 		{"admin.listen", []string{cfg.Admin.Listen}},
 		{"http.listen", []string{cfg.HTTP.Listen}}, {"cluster.listen", []string{cfg.Cluster.Listen}},
 		{"http.tls.listen", []string{cfg.HTTP.TLSListen}}, {"metrics.listen", []string{cfg.Metrics.Listen}},
+		{"metrics.tls.listen", []string{cfg.Metrics.TLSListen}},
 	}...) {
 		for _, address := range l.addresses {
 			host, _, err := net.SplitHostPort(address)
@@ -111,6 +116,10 @@ func httpCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, erro
 	return certs.Load(certs.Options{Field: "http.tls", Cert: cfg.HTTP.Cert, Key: cfg.HTTP.Key, Logger: log})
 }
 
+func metricsCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, error) {
+	return certs.Load(certs.Options{Field: "metrics.tls", Cert: cfg.Metrics.Cert, Key: cfg.Metrics.Key, Logger: log})
+}
+
 // checkPermissions refuses patterns of default_permissions that do not compile.
 func checkPermissions(cfg *config.Config) error {
 	p := cfg.DefaultPermissions
@@ -123,8 +132,8 @@ func checkPermissions(cfg *config.Config) error {
 
 // checkAlone refuses peers for a node that has no cluster listener.
 func checkAlone(c *config.Cluster) error {
-	if len(c.Join) > 0 || len(c.Initial) > 0 {
-		return errors.New("cluster.listen is empty, but cluster.join or cluster.initial names other nodes: give it an address")
+	if c.HasPeers() {
+		return errors.New("cluster.listen is empty, but cluster.join, cluster.initial or cluster.discover names other nodes: give it an address")
 	}
 	return nil
 }

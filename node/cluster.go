@@ -45,12 +45,12 @@ func (n *Node) openNetwork() (*network.Network, error) {
 	}
 	net, err := network.Listen(o)
 	if err == nil {
-		if c.Secret == "" && o.TLS == nil && len(c.Join)+len(c.Initial) > 0 {
+		if c.Secret == "" && o.TLS == nil && c.HasPeers() {
 			n.log.Warn("everybody on this machine can join the cluster: set cluster.secret")
 		}
 		return net, nil
 	}
-	if n.optional("cluster.listen") && len(c.Join) == 0 && len(c.Initial) == 0 && errors.Is(err, syscall.EADDRINUSE) {
+	if n.optional("cluster.listen") && !c.HasPeers() && errors.Is(err, syscall.EADDRINUSE) {
 		n.log.Warn("no listener for other nodes, because the default address is in use; cluster.listen sets another one, or none",
 			"cluster.listen", c.Listen)
 		return nil, nil
@@ -117,7 +117,7 @@ func (n *Node) describe(ctx context.Context) error {
 }
 
 func formation(c *config.Cluster) membership.Formation {
-	f := membership.Formation{Join: c.Join, Initial: c.Initial, InitialWait: c.InitialWait}
+	f := membership.Formation{Join: c.Join, Initial: c.Initial, InitialWait: c.InitialWait, Discover: c.Discover, Size: c.TargetSize}
 	if c.Secret != "" || c.TLS != (config.ClusterTLS{}) { // others are not set up for a cluster
 		f.Wait = c.FoundingWait
 	}

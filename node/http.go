@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	nethttp "net/http"
@@ -37,39 +36,11 @@ var (
 // shortages are the resource alarms of this node.
 type shortages struct{ memory, disk bool }
 
-func (n *Node) openHTTP(ctx context.Context) error {
-	if cmp.Or(n.cfg.HTTP.Listen, n.cfg.HTTP.TLSListen, n.cfg.Metrics.Listen) == "" {
-		return nil
-	}
-	exporter, err := metrics.New(metrics.Source{Snapshot: n.snapshot})
-	if err != nil {
-		return err
-	}
-	var secure *tls.Config
-	if n.cfg.HTTP.Cert != "" {
-		if n.httpCerts, err = httpCertificates(n.cfg, n.log); err != nil {
-			return err
-		}
-		secure = n.httpCerts.Config()
-	}
-	return n.listenHTTP(ctx, http.Options{
-		Metrics:       exporter.Handler(),
-		PerObject:     exporter.PerObject(n.cfg.Metrics.Listen != "" || n.cfg.Metrics.PerObject),
-		API:           nethttp.HandlerFunc(n.serveAPI),
-		Machine:       n.cfg.Machine,
-		Insecure:      n.cfg.HTTP.Insecure,
-		TLS:           secure,
-		NotReady:      n.notReady,
-		Administrator: n.administrator,
-		Logger:        n.log,
-	})
-}
-
 // openAPI creates the management API. All components must be open.
 func (n *Node) openAPI() {
 	c := n.cfg
 	n.api.Store(api.New(api.Options{Broker: n.broker, AMQP: n.server, Admin: n.admin, Host: host{n}, Product: c.AMQP.Product, Version: c.AMQP.Version,
-		NotReady: n.notReady, TargetSize: max(len(c.Cluster.Initial), c.Cluster.TargetSize), PathPrefix: c.HTTP.PathPrefix, NodeTags: c.Node.Tags,
+		NotReady: n.notReady, TargetSize: c.Cluster.ExpectedSize(), PathPrefix: c.HTTP.PathPrefix, NodeTags: c.Node.Tags,
 		HidePasswords: c.OAuth2.HTTPPasswords != "allow", OnlyTokens: c.OAuth2.HTTPPasswords == "refuse",
 		MaxBody: c.HTTP.MaxBody, Origins: c.HTTP.Origins, Insecure: c.HTTP.Insecure, Secret: c.Cluster.Secret, Logger: n.log}))
 }
@@ -191,8 +162,8 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	if a := n.shortages.Load(); a != nil {
 		m.MemoryAlarm, m.DiskAlarm = a.memory, a.disk
 	}
-	if n.certs != nil {
-		m.CertificateExpires = n.certs.Leaf().NotAfter
+	if source := n.listeners.Load().certs["amqp.tls"]; source != nil {
+		m.CertificateExpires = source.Leaf().NotAfter
 	}
 	return m
 }
@@ -203,62 +174,4 @@ func (n *Node) httpLogins() (accepted, refused uint64) {
 		return a.Logins()
 	}
 	return 0, 0
-}
-
-// httpListener is an open listener for HTTP.
-type httpListener struct {
-	*http.Server
-	protocol string // http, https or metrics
-}
-
-// listenHTTP opens the configured listeners. common has what they share.
-func (n *Node) listenHTTP(ctx context.Context, common http.Options) error {
-	h, m := &n.cfg.HTTP, &n.cfg.Metrics
-	common.Scope = http.Scope{Prefix: h.PathPrefix, MetricsAt: m.Listen, PerObject: m.PerObject}
-	first, second, metrics := common, common, common
-	first.Key, first.Listen = "http.listen", h.Listen
-	second.Key, second.Listen = "http.tls.listen", h.TLSListen
-	if second.Listen != "" {
-		first.TLS = nil
-	}
-	metrics.Key, metrics.Listen, metrics.TLS = "metrics.listen", m.Listen, nil
-	metrics.Scope = http.Scope{OnlyMetrics: true, PerObject: m.PerObject}
-	for _, o := range []http.Options{first, second, metrics} {
-		if o.Listen == "" {
-			continue
-		}
-		switch s, err := http.Listen(ctx, o); {
-		case errors.Is(err, syscall.EADDRINUSE) && n.optional(o.Key):
-			n.log.Warn("no HTTP, because the default address is in use; http.listen sets another one, or none", o.Key, o.Listen)
-		case err != nil:
-			return err
-		case o.Scope.OnlyMetrics:
-			n.http = append(n.http, httpListener{s, "metrics"})
-		case o.TLS != nil:
-			n.http = append(n.http, httpListener{s, "https"})
-		default:
-			n.http = append(n.http, httpListener{s, "http"})
-		}
-	}
-	return nil
-}
-
-// maxHTTPGoodbye bounds the wait for HTTP answers under way when the node stops.
-const maxHTTPGoodbye = time.Second
-
-func (n *Node) closeHTTP(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, maxHTTPGoodbye)
-	defer cancel()
-	for _, l := range n.http {
-		err = errors.Join(err, l.Close(ctx))
-	}
-	return err
-}
-
-// HTTPAddr returns the first address on which the management API is served, "" if there is none.
-func (n *Node) HTTPAddr() string {
-	if len(n.http) == 0 || n.http[0].protocol == "metrics" {
-		return ""
-	}
-	return n.http[0].Addr().String()
 }

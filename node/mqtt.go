@@ -9,7 +9,7 @@ import (
 )
 
 func (n *Node) newMQTTProtocol() (frontend.Protocol, error) {
-	c := &n.cfg.MQTT
+	c := &n.live.Load().MQTT
 	o := mqtt.Options{
 		VHost: cmp.Or(c.VHost, n.cfg.DefaultVHost), Exchange: c.Exchange,
 		DenyAnonymous: !c.AllowAnonymous, CertificateLogin: c.CertificateLogin,

@@ -38,6 +38,7 @@ import (
 	"github.com/brokerd/brokerd/internal/contain"
 	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/socket"
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/node/datadir"
 	"github.com/brokerd/brokerd/store"
@@ -63,18 +64,14 @@ type Node struct {
 	// clustered is broker, for goroutines that may run before it is open.
 	clustered atomic.Pointer[cluster.Broker]
 
-	http      []httpListener
+	listeners atomic.Pointer[listeners]
 	phase     atomic.Int32              // phaseStarting and so on
 	shortages atomic.Pointer[shortages] // as of the last look; nil before the first
-	services  map[string]string         // frontend.Names.Service by section; set by listen
-	certs     *certs.Source             // of the clients' TLS listeners, nil without
-	webCerts  *certs.Source             // replaces certs for WebSockets; may be nil
 
 	logs       *admin.Logs
 	admin      *admin.Server       // nil before it is open
 	adminPeers *admin.PeerServices // for other nodes
 	adminCerts *certs.Source       // nil without TLS
-	httpCerts  *certs.Source       // nil without TLS
 	api        atomic.Pointer[api.API]
 
 	// configured is cfg without the address of a join. The next Node starts with it.
@@ -85,7 +82,7 @@ type Node struct {
 	keysLost bool
 
 	excluded  atomic.Bool   // the node is no member of its cluster any more
-	adjusting sync.Mutex    // held by Adjust
+	adjusting tasks.Mutex   // held to change live or listeners
 	stopWatch chan struct{} // closed when the node is taken down
 	watch     sync.WaitGroup
 	stopGuard func(context.Context) error // see guardDisks; may be nil
@@ -104,7 +101,11 @@ func Start(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Node, er
 
 // start opens a node and starts its links.
 func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare func(*datadir.Dir) error) (*Node, error) {
-	n, err := open(ctx, cfg, log, prepare)
+	cfg, err := withMachineZone(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	n, err := open(ctx, withCurrentPlugins(cfg, log), log, prepare)
 	if err != nil {
 		return nil, err
 	}
@@ -127,6 +128,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	invariant.LogTo(log)
 	contain.LogTo(log)
 	n.live.Store(cfg)
+	n.listeners.Store(newListeners())
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.takeDown(context.WithoutCancel(ctx), "shutdown"))
@@ -141,7 +143,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	for _, file := range n.dir.Mended() {
 		log.Warn("a damaged file is restored from its copy", "file", file)
 	}
-	if err := n.openHTTP(ctx); err != nil {
+	if err := n.relisten(ctx, n.listenHTTP); err != nil {
 		return nil, err
 	}
 	n.memory = queue.NewMemory(messageMemory(cfg), cfg.Queue.ResidentBytes)
@@ -242,7 +244,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	n.serving.Store(n.server)
 	n.publishWills()
 	n.watch.Go(n.watchResources)
-	if err := n.listen(ctx); err != nil {
+	if err := n.relisten(ctx, n.listen); err != nil {
 		return nil, err
 	}
 	if err := n.openAdmin(ctx); err != nil {

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/brokerd/brokerd/frontend"
@@ -10,10 +11,11 @@ import (
 	"github.com/brokerd/brokerd/frontend/amqp10"
 	"github.com/brokerd/brokerd/frontend/stream"
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/node/config"
 )
 
-// protocols has the constructor for each ports.Kind.Protocol. A node calls it once, and only if the
-// protocol has a listener.
+// protocols has the constructor for each ports.Kind.Protocol. A node calls it when the
+// protocol gets its first listener.
 var protocols = map[string]func(*Node) (frontend.Protocol, error){
 	"mqtt":   (*Node).newMQTTProtocol,
 	"stomp":  (*Node).newSTOMPProtocol,
@@ -30,61 +32,65 @@ func (n *Node) newAMQPProtocol() (frontend.Protocol, error) {
 }
 
 func (n *Node) newStreamProtocol() (frontend.Protocol, error) {
-	c, s := n.cfg, &n.cfg.Stream
+	c, s := n.cfg, &n.live.Load().Stream
 	return stream.New(stream.Options{Product: c.AMQP.Product, Version: c.AMQP.Version, Release: Release, FrameMax: s.FrameMax,
 		Heartbeat: s.Heartbeat, Advertised: stream.Endpoint(s.Advertised), AdvertisedTLS: stream.Endpoint(s.AdvertisedTLS)}), nil
 }
 
-// listen opens the listeners for clients.
-func (n *Node) listen(ctx context.Context) (err error) {
-	if n.cfg.TLSListener() != "" {
-		if n.certs, err = amqpCertificates(n.cfg, n.log); err != nil {
-			return err
+// listen opens the listeners for clients that are not open yet. It closes those of a section that
+// has no address any more, with their connections.
+func (n *Node) listen(ctx context.Context, cfg *config.Config, open *listeners) (err error) {
+	var wanted []config.Protocol
+	inUse := map[string]frontend.Protocol{}
+	for _, l := range cfg.Protocols() {
+		if len(*l.Listen)+len(*l.TLSListen) > 0 {
+			wanted, inUse[l.Protocol()] = append(wanted, l), open.protocols[l.Protocol()]
+		} else if service := open.services[l.Section]; service != "" {
+			n.server.Unlisten(service, "the plugin rabbitmq_"+l.Section+" is disabled")
+			delete(open.services, l.Section)
 		}
 	}
-	if n.cfg.WebCert != "" {
-		if n.webCerts, err = webCertificates(n.cfg, n.log); err != nil {
+	open.protocols = inUse
+	if err := cmp.Or(n.loadCerts(open, "amqp.tls", cfg.TLSListener() != "", amqpCertificates),
+		n.loadCerts(open, "websocket.tls", cfg.WebCert != "", webCertificates)); err != nil {
+		return err
+	}
+	for _, l := range wanted {
+		err = errors.Join(err, n.listenFor(ctx, cfg, open, l))
+	}
+	return err
+}
+
+func (n *Node) listenFor(ctx context.Context, cfg *config.Config, open *listeners, l config.Protocol) (err error) {
+	p := open.protocols[l.Protocol()]
+	if p == nil {
+		if p, err = protocols[l.Protocol()](n); err != nil {
 			return err
 		}
+		open.protocols[l.Protocol()] = p
 	}
-	made, services := make(map[string]frontend.Protocol), make(map[string]string)
-	for _, l := range n.cfg.Protocols() {
-		if len(*l.Listen)+len(*l.TLSListen) == 0 {
-			continue
-		}
-		p := made[l.Protocol()]
-		if p == nil {
-			if p, err = protocols[l.Protocol()](n); err != nil {
-				return err
-			}
-			made[l.Protocol()] = p
-		}
-		certs := n.certs
-		if l.Web() {
-			certs = cmp.Or(n.webCerts, certs)
-			p = frontend.OverWebSocket(p, l.Purpose, transport.WebOptions{Path: *l.Path, Subprotocols: l.Subprotocols, Origins: n.cfg.WebOrigins})
-		}
-		if !slices.Contains(n.cfg.AMQP.Proxied, l.Section) {
-			p = frontend.WithoutProxy(p)
-		}
-		services[l.Section] = p.Names().Service
-		if len(*l.Listen) > 0 {
-			err = n.excuse(l.Section+".listen", n.server.Listen(ctx, p, nil, *l.Listen...))
-		}
-		if err == nil && len(*l.TLSListen) > 0 {
-			err = n.excuse(l.Section+".tls.listen", n.server.Listen(ctx, p, certs.Config(), *l.TLSListen...))
-		}
-		if err != nil {
-			return err
-		}
+	certs := open.certs["amqp.tls"]
+	if l.Web() {
+		certs = cmp.Or(open.certs["websocket.tls"], certs)
+		p = frontend.OverWebSocket(p, l.Purpose, transport.WebOptions{Path: *l.Path, Subprotocols: l.Subprotocols, Origins: cfg.WebOrigins})
 	}
-	n.services = services
-	return nil
+	if !slices.Contains(cfg.AMQP.Proxied, l.Section) || len(cfg.AMQP.ProxyTrusted) == 0 {
+		p = frontend.WithoutProxy(p)
+	}
+	service := p.Names().Service
+	open.services[l.Section] = service
+	if len(*l.Listen) > 0 && n.server.Addrs(service, false) == nil {
+		err = n.excuse(l.Section+".listen", n.server.Listen(ctx, p, nil, *l.Listen...))
+	}
+	if err == nil && len(*l.TLSListen) > 0 && n.server.Addrs(service, true) == nil {
+		err = n.excuse(l.Section+".tls.listen", n.server.Listen(ctx, p, certs.Config(), *l.TLSListen...))
+	}
+	return err
 }
 
 // excuse logs and drops the error of a listener that the node can do without.
 func (n *Node) excuse(key string, err error) error {
-	if err == nil || !slices.Contains(n.cfg.Dispensable, key) {
+	if err == nil || !slices.Contains(n.live.Load().Dispensable, key) {
 		return err
 	}
 	n.log.Error(key+" stays closed", "cause", err)
@@ -94,5 +100,5 @@ func (n *Node) excuse(key string, err error) error {
 // ProtocolAddrs returns the plain or the TLS addresses of the protocol with this section of the
 // configuration, such as "stream".
 func (n *Node) ProtocolAddrs(section string, secure bool) []string {
-	return texts(n.server.Addrs(n.services[section], secure))
+	return texts(n.server.Addrs(n.listeners.Load().services[section], secure))
 }

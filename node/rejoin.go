@@ -102,7 +102,7 @@ func saveFormer(ctx context.Context, cfg *config.Config, former, saved string, l
 	}
 	tell("Saving the queues of this node.")
 	alone := *cfg
-	alone.DataDir, alone.Cluster.Listen, alone.Cluster.Join, alone.Cluster.Initial = former, "", nil, nil
+	alone.DataDir, alone.Cluster.Listen, alone.Cluster.Join, alone.Cluster.Initial, alone.Cluster.Discover = former, "", nil, nil, ""
 	if _, err := Recover(&alone, log); err != nil {
 		return err
 	}
@@ -153,10 +153,7 @@ func moveFormer(d *datadir.Dir, former string, log *slog.Logger) error {
 // withoutClients runs a node while it calls use. The node has no listener for clients, and runs no
 // shovel or federation link.
 func withoutClients(ctx context.Context, cfg config.Config, log *slog.Logger, use func(*Node, *grpc.ClientConn) error) (err error) {
-	for _, p := range cfg.Protocols() {
-		*p.Listen, *p.TLSListen = nil, nil
-	}
-	cfg.HTTP.Listen, cfg.HTTP.TLSListen, cfg.Metrics.Listen, cfg.Admin.Listen, cfg.Definitions.Load = "", "", "", "", ""
+	cfg.ShutOut()
 	n, err := open(ctx, &cfg, log, settleMetadata)
 	if err != nil {
 		return err

@@ -67,7 +67,7 @@ func (s *standby) run(ctx context.Context, o *Order) (*Node, error) {
 			o.answer <- outcome{}
 			flush()
 			return nil, ErrExit
-		default:
+		case o.action == adminv1.NodeAction_NODE_ACTION_RESET, o.action == adminv1.NodeAction_NODE_ACTION_FORCE_RESET:
 			failure = s.reset(ctx, o.action == adminv1.NodeAction_NODE_ACTION_FORCE_RESET)
 		}
 		if n != nil {
@@ -140,11 +140,7 @@ func (s *standby) reset(ctx context.Context, force bool) error {
 // leave runs the node without clients, so that it can hand over its queues and its votes.
 func (s *standby) leave(ctx context.Context) error {
 	cfg := *s.cfg
-	for _, p := range cfg.Protocols() {
-		*p.Listen, *p.TLSListen = nil, nil
-	}
-	cfg.HTTP.Listen, cfg.Admin.Listen, cfg.Definitions.Load = "", "", ""
-	cfg.HTTP.TLSListen, cfg.Metrics.Listen = "", ""
+	cfg.ShutOut()
 	starting, cancel := context.WithTimeout(ctx, joinPatience)
 	defer cancel()
 	n, err := Start(starting, &cfg, s.log)

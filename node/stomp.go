@@ -8,7 +8,7 @@ import (
 )
 
 func (n *Node) newSTOMPProtocol() (frontend.Protocol, error) {
-	c, s := n.cfg, &n.cfg.STOMP
+	c, s := n.cfg, &n.live.Load().STOMP
 	o := stomp.Options{VHost: cmp.Or(s.VHost, c.DefaultVHost), User: s.User, Password: s.Password,
 		CertLogin: s.CertLogin, HTTPLogin: s.HTTPLogin, ImplicitConnect: s.ImplicitConnect,
 		TopicExchange: s.TopicExchange, NackDrops: !s.NackRequeue, FrameMax: s.FrameMax, Binary: s.WebFrames == "binary"}

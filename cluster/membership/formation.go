@@ -6,14 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// Formation configures how a node without metadata finds its cluster. If both lists are empty, the
+// Formation configures how a node without metadata finds its cluster. Without addresses, the
 // node creates a new cluster.
 type Formation struct {
 	// Join lists addresses of members of a running cluster.
@@ -23,6 +22,11 @@ type Formation struct {
 	Initial []string
 	// InitialWait, unless 0, is the time after which a minority of Initial founds the cluster.
 	InitialWait time.Duration
+	// Discover is host:port, where DNS has the address of every node for host. With it, a node
+	// founds a cluster only if it reaches all other nodes; see survey.obstacle.
+	Discover string
+	// Size is the number of nodes that Discover must find, or 0 if that is unknown.
+	Size int
 	// Wait is how long a node with neither list waits to be contacted by its former cluster.
 	Wait time.Duration
 }
@@ -45,6 +49,8 @@ func (f *formation) begin(ctx context.Context) (join []string, err error) {
 		return nil, nil
 	case len(f.Join) > 0:
 		return f.Join, nil
+	case f.Discover != "":
+		return f.discover(ctx, f.survey)
 	case len(f.Initial) > 0:
 		return f.makeInitial(ctx, f.Initial)
 	}
@@ -107,18 +113,10 @@ const (
 // check fails if an address in Join belongs to a cluster other than own. It ignores addresses that
 // do not answer, because a member no longer needs them.
 func (f *formation) check(ctx context.Context, own string) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	foreign := make([]bool, len(f.Join))
-	var probes sync.WaitGroup
-	for i, address := range f.Join {
-		probes.Go(func() {
-			id, err := f.network.Probe(ctx, address)
-			foreign[i] = errors.Is(err, network.ErrForeignCluster) || err == nil && own != "" && id.Cluster != "" && id.Cluster != own
-		})
+	foreign := func(s contact) bool {
+		return errors.Is(s.err, network.ErrForeignCluster) || own != "" && s.id.Cluster != "" && s.id.Cluster != own
 	}
-	probes.Wait()
-	if i := slices.Index(foreign, true); i >= 0 {
+	if i := slices.IndexFunc(f.probe(ctx, f.Join), foreign); i >= 0 {
 		return fmt.Errorf("%w: %s belongs to another cluster, and this node has data of its own (cluster %s): a node that joins "+
 			"needs an empty data directory", ErrFormation, f.Join[i], own)
 	}
@@ -131,15 +129,10 @@ func (f *formation) probeConfigured(ctx context.Context) {
 	if f.network == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	var probes sync.WaitGroup
-	for _, address := range slices.Concat(f.Join, f.Initial) {
-		probes.Go(func() {
-			if _, err := f.network.Probe(ctx, address); err != nil {
-				f.log.Debug("nobody of use at a configured address", "address", address, "error", err)
-			}
-		})
+	discovered, _ := f.resolve(ctx) // the caller tries again
+	for _, s := range f.probe(ctx, slices.Concat(f.Join, f.Initial, discovered)) {
+		if s.err != nil {
+			f.log.Debug("nobody of use at a configured address", "address", s.address, "error", s.err)
+		}
 	}
-	probes.Wait()
 }

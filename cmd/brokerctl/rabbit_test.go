@@ -163,6 +163,7 @@ func TestPluginsFileInImage(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("RABBITMQ_IMAGE_DEFAULTS", filepath.Join(dir, "defaults.conf"))
+	t.Setenv("RABBITMQ_MNESIA_BASE", dir)
 	t.Setenv("RABBITMQ_CONF_ENV_FILE", filepath.Join(dir, "env.conf"))
 	t.Setenv("RABBITMQ_ENABLED_PLUGINS_FILE", file)
 	for _, c := range []struct {
@@ -173,6 +174,11 @@ func TestPluginsFileInImage(t *testing.T) {
 		{"enable --offline rabbitmq_management", "rabbitmq_management,rabbitmq_shovel", 0, "Updated"},
 		{"disable rabbitmq_shovel", "rabbitmq_management", 0, "Updated"},
 		{"set rabbitmq_prometheus", "rabbitmq_prometheus", 0, "Updated"},
+		{"enable rabbitmq_web_stomp", "rabbitmq_prometheus,rabbitmq_web_stomp", 0, "when the node starts"},
+		{"list mq_(mqtt|stomp|web_stomp)$", "rabbitmq_prometheus,rabbitmq_web_stomp", 0, "[  ] rabbitmq_mqtt 4.2.0\n[e ] rabbitmq_stomp 4.2.0\n[E ] rabbitmq_web_stomp"},
+		{"disable rabbitmq_stomp", "rabbitmq_prometheus", 0, "Updated"},
+		{"is_enabled rabbitmq_stomp", "rabbitmq_prometheus", client.ExitUnavailable, "not enabled"},
+		{"enable --online rabbitmq_prometheus", "rabbitmq_prometheus", client.ExitUnavailable, ""},
 		{"disable --all", "", 0, "Updated"},
 		{"enable rabbitmq_xmpp", "rabbitmq_xmpp", 0, "rabbitmq_xmpp has no effect"},
 		{"is_enabled rabbitmq_xmpp", "rabbitmq_xmpp", client.ExitData, "has no plugins"},

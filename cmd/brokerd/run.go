@@ -51,6 +51,12 @@ func run(flags *pflag.FlagSet) error {
 	if err != nil {
 		return err
 	}
+	if rabbitMode {
+		cfg.Reread = func() (*config.Config, error) {
+			fresh, _, err := loadConfig(flags)
+			return fresh, err
+		}
+	}
 	p := &process{cfg: cfg, flags: flags, started: make(chan startResult, 1), stopped: make(chan error, 1)}
 	node.LogLevel.Set(cfg.Log.Level)
 	out := logOutput()

@@ -50,6 +50,19 @@ func (s *Listeners) Refuse(refuse bool) {
 	}
 }
 
+// Remove closes the sockets of a service for good.
+func (s *Listeners) Remove(name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range s.listeners {
+		if l := &s.listeners[i]; l.Name == name && !l.removed {
+			_ = l.Close()
+			l.removed, l.Serve = true, nil
+			s.Log.Info("no longer listening for "+name, "address", l.Addr().String())
+		}
+	}
+}
+
 // Close closes the sockets for good and waits for the accept loops.
 func (s *Listeners) Close() {
 	s.mu.Lock()
@@ -116,7 +129,8 @@ var ErrStopped = errors.New("server is stopped")
 type listener struct {
 	net.Listener
 	Service
-	closed bool // because of Refuse
+	closed  bool // because of Refuse
+	removed bool // by Remove; it keeps its index, which reopen may hold
 }
 
 func (s *Listeners) serve(l listener) error {
@@ -175,7 +189,7 @@ func (s *Listeners) reopen() {
 // reopenOne opens a listener unless it is open. mu is held.
 func (s *Listeners) reopenOne(i int) error {
 	l := &s.listeners[i]
-	if !l.closed {
+	if !l.closed || l.removed {
 		return nil
 	}
 	again, err := s.socket(context.Background(), l.Addr().String())
@@ -193,7 +207,7 @@ func (s *Listeners) Addrs(name string, secure bool) []net.Addr {
 	defer s.mu.Unlock()
 	var addrs []net.Addr
 	for _, l := range s.listeners {
-		if l.Name == name && l.Secure == secure {
+		if l.Name == name && l.Secure == secure && !l.removed {
 			addrs = append(addrs, l.Addr())
 		}
 	}

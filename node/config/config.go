@@ -36,6 +36,10 @@ type Config struct {
 	WebOrigins []string
 	// Dispensable has the keys of the client listeners that stay closed if they cannot be opened.
 	Dispensable []string
+	// Closed says why the listeners of enabled plugins were left out, if any were.
+	Closed error
+	// Reread reads the configuration again. It is nil unless the node runs in RabbitMQ mode.
+	Reread func() (*Config, error)
 	// WebCert and WebKey are paths of PEM files that replace AMQP.TLS for WebSockets, or both empty.
 	WebCert, WebKey string
 
@@ -62,11 +66,15 @@ type Permissions struct{ Configure, Write, Read string }
 // Metrics configures the endpoints for Prometheus.
 type Metrics struct {
 	Listen    string // host:port, "" to serve them with the rest of HTTP
+	TLSListen string // host:port, "" for none
+	Cert, Key string // PEM files for TLSListen
 	PerObject bool   // /metrics answers as /metrics/per-object
 }
 
 // Node says which node this is.
 type Node struct {
+	KubernetesNode string // the machine whose label has the zone; "" for none
+
 	Name string
 	Tags []string // each KEY=VALUE, or KEY
 }
@@ -221,6 +229,7 @@ type Cluster struct {
 	Advertise      string   // host:port at which other nodes reach Listen, "" to derive it
 	Join           []string // members of the cluster to join, for a node without metadata
 	Initial        []string // all first members of a new cluster, this node among them
+	Discover       string   // host:port, where host resolves to all nodes; "" for none
 	Secret         string   // shared by all nodes, "" for none
 	FormerSecret   string   // still used by some nodes; "" if unchanged, or NoSecret
 	TLS            ClusterTLS
@@ -232,6 +241,17 @@ type Cluster struct {
 	QueueWait      time.Duration // of a request, for the failed node of its classic queue
 	NodeTimeout    time.Duration // after which an unreachable node counts as down
 	CommitTimeout  time.Duration // after which a topology change fails
+}
+
+// HasPeers reports whether the settings name other nodes.
+func (c *Cluster) HasPeers() bool { return len(c.Join)+len(c.Initial) > 0 || c.Discover != "" }
+
+// ExpectedSize returns the number of running nodes that a complete cluster has at least.
+func (c *Cluster) ExpectedSize() int {
+	if c.Discover != "" { // some of Initial may not exist
+		return c.TargetSize
+	}
+	return max(len(c.Initial), c.TargetSize)
 }
 
 // ClusterTLS names the PEM files for links between nodes; all three are set, or none.

@@ -284,6 +284,10 @@ func checkTLS(c *Config) Errors {
 	case a.Cert == "" && a.ClientCA != "":
 		missing("admin.tls.cert", a.Cert, "admin.tls.client_ca needs TLS")
 	}
+	if m := &c.Metrics; m.TLSListen != "" {
+		missing("metrics.tls.cert", m.Cert, "metrics.tls.listen needs one")
+		missing("metrics.tls.key", m.Key, "metrics.tls.listen needs one")
+	}
 	h := &c.HTTP
 	switch {
 	case h.Cert != "" && h.Key == "":
@@ -336,6 +340,7 @@ func checkPorts(c *Config) Errors {
 	add("http.listen", c.HTTP.Listen)
 	add("http.tls.listen", c.HTTP.TLSListen)
 	add("metrics.listen", c.Metrics.Listen)
+	add("metrics.tls.listen", c.Metrics.TLSListen)
 	add("cluster.listen", c.Cluster.Listen)
 	var problems Errors
 	for i, l := range all {

@@ -167,7 +167,7 @@ func exchangeTypes() []*object {
 
 // protocols maps listeners to RabbitMQ's protocol names.
 var protocols = func() map[string]string {
-	m := map[string]string{"http": "http", "https": "https", "metrics": "http/prometheus", "cluster": "clustering"}
+	m := map[string]string{"http": "http", "https": "https", "metrics": "http/prometheus", "metrics/ssl": "https/prometheus", "cluster": "clustering"}
 	for _, k := range ports.All {
 		m[k.Name], m[k.TLSName] = k.Name, k.TLSName
 	}

@@ -121,7 +121,7 @@ func versionOfTool(a *ctl.App) *cobra.Command {
 
 // purposes describe the listeners that are not for clients.
 var purposes = map[string]string{"admin": "admin API", "metrics": "metrics for Prometheus", "http": "metrics and health over HTTP",
-	"cluster": "inter-node communication"}
+	"metrics/ssl": "metrics for Prometheus over TLS", "cluster": "inter-node communication"}
 
 func purposeOf(listener string) string {
 	k, ok := ports.Named(listener)

@@ -94,9 +94,9 @@ func healthy(c *ctl.Call, local bool) error {
 // rabbitMaintenance are the commands for upgrades, which RabbitMQ has in tools of their own.
 func rabbitMaintenance(a *ctl.App) []*cobra.Command {
 	return []*cobra.Command{
-		change(a, "drain", "nodes drain", "brokerctl drain -n node3", "Will put the node into maintenance mode ...", nil, func(c *ctl.Call) error {
+		change(a, "drain", "nodes drain", "brokerctl drain -n node3", "Will put the node into maintenance mode ...", nil, stopHook(func(c *ctl.Call) error {
 			return c.Drain(&adminv1.DrainNodeRequest{Node: c.Node})
-		}),
+		})),
 		change(a, "revive", "nodes resume", "brokerctl revive -n node3", "Will return the node from maintenance mode ...", nil, func(c *ctl.Call) error {
 			_, err := c.Nodes().ResumeNode(c.Ctx, &adminv1.ResumeNodeRequest{Node: c.Node})
 			return err
@@ -134,7 +134,7 @@ func rabbitMaintenance(a *ctl.App) []*cobra.Command {
 			}
 			return err
 		}),
-		await(a, "await_online_quorum_plus_one", "wait until the cluster can do without the node", "--timeout 60", expendable),
+		awaitExpendable(a), eval(a),
 	}
 }
 
@@ -189,16 +189,30 @@ func expendable(c *ctl.Call) error {
 		}
 	}
 	if short := d.Metadata(); short != nil {
-		return client.Problemf(client.ExitUnavailable, "without the node the metadata would have no majority: %s", short.Reason)
+		return needed(short.Lasting, "the metadata would have no majority: "+short.Reason)
 	}
-	n, one, err := quorumGroups(c, func(members []*adminv1.Member) bool { return d.Group(members) == nil })
+	var lasting, passing bool
+	n, one, err := quorumGroups(c, func(members []*adminv1.Member) bool {
+		short := d.Group(members)
+		if short != nil {
+			lasting, passing = lasting || short.Lasting, passing || !short.Lasting
+		}
+		return short == nil
+	})
 	if err != nil {
 		return err
 	}
 	if n > 0 {
-		return client.Problemf(client.ExitUnavailable, "without the node %d quorum queues would have no majority of members that are level, %q for one", n, one)
+		return needed(lasting && !passing, fmt.Sprintf("%d quorum queues would have no majority of members that are level, %q for one", n, one))
 	}
 	return say(c, "The cluster keeps its majority without the node")
+}
+
+func needed(lasting bool, reason string) error {
+	if lasting {
+		return client.Problemf(client.ExitUnavailable, "without the node %s; %w", reason, errTooFew)
+	}
+	return client.Problemf(client.ExitUnavailable, "without the node %s", reason)
 }
 
 // Bounds of the commands that wait: what rabbitmqctl waits, and how often a node is asked.
@@ -217,19 +231,24 @@ func await(a *ctl.App, name, short, example string, holds func(*ctl.Call) error)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		timeout := cmp.Or(time.Duration(a.Timeout), awaitTimeout)
 		a.Timeout = 0
-		ctx, cancel := context.WithTimeout(cmp.Or(cmd.Context(), context.Background()), timeout)
-		defer cancel()
-		var err error
-		for range tasks.Ticks(ctx.Done(), awaitInterval) {
-			err = attempt(cmd, args)
-			if code := client.ExitCode(err); code != client.ExitUnavailable && code != client.ExitTemporary {
-				return err
-			}
-		}
-		if errors.Is(ctx.Err(), context.Canceled) {
-			return ctx.Err()
-		}
-		return client.Problemf(client.ExitTemporary, "still so after %v: %w", timeout, err)
+		return repeat(cmp.Or(cmd.Context(), context.Background()), timeout, func() error { return attempt(cmd, args) }, nil)
 	}
 	return cmd
+}
+
+// repeat retries while attempt fails with ExitUnavailable or ExitTemporary, but not with final.
+func repeat(ctx context.Context, timeout time.Duration, attempt func() error, final error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var err error
+	for range tasks.Ticks(ctx.Done(), awaitInterval) {
+		err = attempt()
+		if code := client.ExitCode(err); code != client.ExitUnavailable && code != client.ExitTemporary || errors.Is(err, final) {
+			return err
+		}
+	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return ctx.Err()
+	}
+	return client.Problemf(client.ExitTemporary, "still so after %v: %w", timeout, err)
 }

@@ -1,7 +1,7 @@
 package rabbit
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
 	"strings"
 
@@ -9,10 +9,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/admin/client"
-	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 	"github.com/brokerd/brokerd/internal/ports"
 	"github.com/brokerd/brokerd/node/config/rabbit"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // pluginsReplaced say what takes the place of plugins that are asked for most.
@@ -21,33 +21,26 @@ var pluginsReplaced = map[string]string{
 	"rabbitmq_tracing": "use brokerctl trace",
 }
 
-var pluginColumns = output.Columns[string]{
-	{Name: "name", Get: func(name string) any { return name }},
-	{Name: "version", Get: func(string) any { return Version }},
-	{Name: "enabled", Get: func(string) any { return "enabled" }},
-	{Name: "running", Get: func(string) any { return true }},
-}
-
-// pluginCommands are those of rabbitmq-plugins. They need no node: all have the same features.
+// pluginCommands are those of rabbitmq-plugins. They also work while no node runs.
 func pluginCommands(a *ctl.App) []*cobra.Command {
 	modes := func(fs *pflag.FlagSet) {
-		fs.Bool("online", false, "accepted and ignored")
-		fs.Bool("offline", false, "accepted and ignored")
+		fs.Bool("online", false, "fail unless the node runs")
+		fs.Bool("offline", false, "leave the running node as it is")
 		fs.Bool("all", false, "all plugins that there are")
 	}
 	return []*cobra.Command{
 		plugins(a, "list [PATTERN]", "list the plugins whose features are part of brokerd", "list -m", func(fs *pflag.FlagSet) {
-			fs.BoolP("enabled", "E", false, "only those that are enabled, which all are")
+			fs.BoolP("enabled", "E", false, "only those that are enabled by name")
 			fs.BoolP("implicitly-enabled", "e", false, "those that others need as well")
 			fs.BoolP("minimal", "m", false, "print the names only")
 			fs.BoolP("verbose", "v", false, "accepted and ignored")
 		}, listPlugins),
-		plugins(a, "enable PLUGIN...", "say whether brokerd has the features of plugins", "enable rabbitmq_prometheus", modes, enablePlugins),
-		plugins(a, "set PLUGIN...", "say whether brokerd has the features of plugins", "set rabbitmq_prometheus", modes, enablePlugins),
-		plugins(a, "is_enabled PLUGIN...", "say whether brokerd has the features of plugins", "is_enabled rabbitmq_prometheus", modes, enablePlugins),
-		plugins(a, "disable PLUGIN...", "take plugins out of enabled_plugins in RabbitMQ mode; their features stay", "disable rabbitmq_prometheus", modes, func(c *ctl.Call) error {
-			if edited, err := editPlugins(c); edited || err != nil {
-				return err
+		plugins(a, "enable PLUGIN...", "enable plugins, and open their ports in RabbitMQ mode", "enable rabbitmq_prometheus", modes, enablePlugins),
+		plugins(a, "set PLUGIN...", "enable these plugins and disable all others", "set rabbitmq_prometheus", modes, enablePlugins),
+		plugins(a, "is_enabled PLUGIN...", "fail unless the plugins are enabled", "is_enabled rabbitmq_prometheus", modes, checkPlugins),
+		plugins(a, "disable PLUGIN...", "disable plugins, and close their ports in RabbitMQ mode", "disable rabbitmq_prometheus", modes, func(c *ctl.Call) error {
+			if rabbit.InImage() {
+				return editPlugins(c)
 			}
 			return say(c, "Features that are part of brokerd cannot be disabled: %s", strings.Join(c.Args, " "))
 		}),
@@ -70,68 +63,57 @@ func plugins(a *ctl.App, use, short, example string, flags func(*pflag.FlagSet),
 	return cmd
 }
 
-func listPlugins(c *ctl.Call) error {
-	var found []string
-	for _, name := range slices.Sorted(slices.Values(rabbit.BuiltIn)) {
-		if strings.Contains(name, c.Arg(0, "")) {
-			found = append(found, name)
+// withNode connects a command of plugins to its node.
+func withNode(c *ctl.Call, run func(*ctl.Call) error) error {
+	return c.Connected(func(c *ctl.Call) error {
+		if err := rabbitNode(c); err != nil {
+			return err
 		}
-	}
-	switch {
-	case c.Bool("minimal"):
-		c.NoHeaders, c.Columns, c.Args = true, []string{"name"}, nil
-	case c.Format == output.TSV:
-		for _, name := range found {
-			if _, err := fmt.Fprintf(c.Out, "[E*] %s %s\n", name, Version); err != nil {
-				return ctl.WriteProblem(err)
-			}
-		}
-		return nil
-	}
-	return ctl.List(c, pluginColumns, ctl.OnePage(found))
+		return run(c)
+	})(c.Cmd, c.Args)
+}
+
+func missingPlugin(name string) error {
+	return client.Problemf(client.ExitData, "%s cannot be enabled: %s", name,
+		cmp.Or(pluginsReplaced[name], "brokerd has no plugins; docs/compatibility.md has what it does not do"))
 }
 
 // enablePlugins fails unless brokerd has the features of all plugins that are named. In the image
 // a missing plugin only causes a warning, as it does in enabled_plugins.
 func enablePlugins(c *ctl.Call) error {
-	var present []string
 	for _, name := range c.Args {
-		if slices.Contains(rabbit.BuiltIn, name) {
-			present = append(present, name)
-			continue
-		}
-		if rabbit.InImage() && c.Cmd.Name() != "is_enabled" && rabbit.Tolerated(name) {
+		switch {
+		case slices.Contains(rabbit.BuiltIn, name):
+		case rabbit.InImage() && rabbit.Tolerated(name):
 			c.Warn("%s has no effect: brokerd does not have this plugin", name)
-			continue
+		default:
+			return missingPlugin(name)
 		}
-		if answer := pluginsReplaced[name]; answer != "" {
-			return client.Problemf(client.ExitData, "%s cannot be enabled: %s", name, answer)
-		}
-		return client.Problemf(client.ExitData, "%s cannot be enabled: brokerd has no plugins; docs/compatibility.md has what it does not do", name)
 	}
-	if edited, err := editPlugins(c); edited || err != nil || len(present) == 0 && len(c.Args) > 0 {
-		return err
+	if rabbit.InImage() {
+		return editPlugins(c)
 	}
 	for _, k := range ports.All {
-		if slices.Contains(present, "rabbitmq_"+k.Section) && !rabbit.InImage() {
+		if slices.Contains(c.Args, "rabbitmq_"+k.Section) {
 			c.Warn("rabbitmq_%s has a port only with the setting %[1]s.listen", k.Section)
 		}
 	}
-	return say(c, "Part of brokerd and always enabled: %s", strings.Join(present, " "))
+	return say(c, "Part of brokerd and always enabled: %s", strings.Join(c.Args, " "))
 }
 
-// editPlugins edits enabled_plugins, which opens the ports of plugins in RabbitMQ mode.
-// It does nothing outside the image, where the file may belong to a real RabbitMQ.
-func editPlugins(c *ctl.Call) (edited bool, _ error) {
-	if !rabbit.InImage() {
-		return false, nil
-	}
+// editPlugins edits enabled_plugins, and has the node follow it. It is only for the image: elsewhere
+// the file may belong to a real RabbitMQ.
+func editPlugins(c *ctl.Call) error {
 	path, err := rabbit.EditPlugins(rabbit.Local(), func(enabled []string) []string {
 		switch c.Cmd.Name() {
 		case "set":
 			return c.Args
 		case "disable":
-			return slices.DeleteFunc(enabled, func(name string) bool { return c.Bool("all") || slices.Contains(c.Args, name) })
+			return slices.DeleteFunc(enabled, func(name string) bool {
+				return c.Bool("all") || slices.ContainsFunc(c.Args, func(off string) bool { // and those that need it
+					return name == off || !rabbit.Enabled(nil, off) && rabbit.Enabled([]string{name}, off)
+				})
+			})
 		case "enable":
 			if c.Bool("all") {
 				return append(enabled, rabbit.BuiltIn...)
@@ -140,8 +122,20 @@ func editPlugins(c *ctl.Call) (edited bool, _ error) {
 		}
 		return enabled
 	})
-	if err != nil || path == "" {
-		return false, client.FileProblem(err)
+	if err == nil && path != "" {
+		err = say(c, "Updated %s", path)
 	}
-	return true, say(c, "Updated %s. Built-in features always work; the ports of management, metrics and streams follow when the container restarts", path)
+	if err != nil {
+		return client.FileProblem(err)
+	}
+	if !c.Bool("offline") {
+		err := withNode(c, func(c *ctl.Call) error { return c.Control(adminv1.NodeAction_NODE_ACTION_APPLY_PLUGINS) })
+		if err == nil {
+			return say(c, "The node's ports follow the list of plugins. Features without a port always work")
+		}
+		if c.Bool("online") || client.ExitCode(err) != client.ExitUnavailable {
+			return err
+		}
+	}
+	return say(c, "The ports follow the list of plugins when the node starts")
 }

@@ -56,8 +56,8 @@ var Replaced = []struct {
 		answer: "queues have no mirrors: brokerctl queues show names the leader, brokerctl queues move changes it"},
 	{Names: "update_cluster_nodes rename_cluster_node change_cluster_node_type", example: "node1",
 		answer: "a node is known by the id in its data directory: its name and address may change from one start to the next (node.name, cluster.advertise)"},
-	{Names: "eval eval_file exec remote_shell erlang_version erlang_cookie_hash erlang_cookie_sources runtime_thread_stats", example: "1",
-		answer: "there is no Erlang: brokerctl help shows what there is, and --output json gives scripts all of it"},
+	{Names: "eval_file exec remote_shell erlang_version erlang_cookie_hash erlang_cookie_sources runtime_thread_stats", example: "1",
+		answer: noErlang},
 	{Names: "log_location", answer: "brokerd logs to standard error: brokerctl logs shows the last lines"},
 	{Names: "observer", answer: "use brokerctl top"},
 	{Names: "force_checkpoint", Done: true, answer: "the logs of quorum queues are compacted continuously: there are no checkpoints to force"},
@@ -65,6 +65,8 @@ var Replaced = []struct {
 	{Names: "add_signing_key add_uaa_key", answer: "signing keys come from the provider, or from the files that the settings auth.oauth2 name"},
 	{Names: "consistent_hash_exchange_ring_state", example: "shards", answer: "brokerctl route explain shows which queue gets a routing key"},
 }
+
+const noErlang = "there is no Erlang: brokerctl help shows what there is, and --output json gives scripts all of it"
 
 // rabbitReplaced builds commands that accept any arguments and print what to do instead.
 func rabbitReplaced() (commands []*cobra.Command) {

@@ -35,11 +35,13 @@ func (t *translator) node() {
 	if !listed {
 		hosts = append(hosts, host)
 	}
-	t.set("data_dir", t.dataDir(len(hosts) > 1), nil)
+	backend, _ := t.discovery()
+	t.set("data_dir", t.dataDir(len(hosts) > 1 || backend == "dns"), nil)
 	cookie, port, ip := t.cookie(), t.distPort(), t.take("distribution.listener.interface")
+	t.discover(host, port)
 	if cookie.or("") == "" {
 		t.set("cluster.listen", "", nil)
-		if len(hosts) > 1 {
+		if len(hosts) > 1 || backend != "" {
 			t.fail(list, "the nodes need a shared cookie: set %s, or mount .erlang.cookie", cookieVariable)
 		}
 		return
@@ -77,9 +79,8 @@ func (t *translator) cookie() *entry {
 
 // peers returns the hosts of the nodes that classic_config lists, and an entry of that list.
 func (t *translator) peers() (hosts []string, from *entry) {
-	backend := t.take("cluster_formation.peer_discovery_backend")
-	if !strings.Contains(backend.or("classic"), "classic") && backend.value != "config" {
-		t.fail(backend, "brokerd has only classic_config; without it each node would be a broker of its own")
+	if backend, e := t.discovery(); backend != "" {
+		return nil, e
 	}
 	nodes := map[string]string{} // by host
 	for _, from = range t.takeBelow(classicNodes) {

@@ -33,6 +33,7 @@ var harmless = []struct {
 	{sections(`log`, `log_levels`, `lager`, `syslog`), "there is one log, on the console"},
 	{sections(`auth_(backend_)?(ldap|http|oauth2|cache)`), "this backend is not used"},
 	{sections(`collect_statistics\w*`, `management_agent`, `management\.(rates_mode|sample_retention_policies)`), "stats are always collected"},
+	{sections(`cluster_formation\.k8s`), "pods find each other by name, without the Kubernetes API"},
 	{sections(`cluster_partition_handling`), "only a majority of nodes goes on"},
 	{sections(`.*ssl\w*\.password`), "the key must not be encrypted"},
 	{sections(`.*ssl\w*\.(honor_\w+|\w+_renegotiat\w+|reuse_sessions|log_\w+|\w+_timeout|bypass_pem_cache|backlog|compress|max_keepalive)`,

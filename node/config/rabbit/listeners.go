@@ -181,6 +181,10 @@ func (t *translator) serverTLS(to, section string) {
 func (t *translator) prometheus() {
 	t.listener("metrics.listen", "15692", "prometheus.tcp")
 	t.copy("metrics.per_object", same, "prometheus.return_per_object_metrics")
+	if t.take("prometheus.ssl.port", "prometheus.ssl.certfile") != nil {
+		t.listener("metrics.tls.listen", "15691", "prometheus.ssl")
+		t.serverTLS("metrics.tls", "prometheus.ssl")
+	}
 	if e := t.take("prometheus.tcp.listener"); e != nil {
 		t.confine("metrics.listen", e)
 	}

@@ -2,6 +2,7 @@ package rabbit
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -64,6 +65,9 @@ func Load(h Host, flags *pflag.FlagSet) (*config.Config, []Note, error) {
 	if still != nil || slices.ContainsFunc(closed, func(p part) bool { return slices.ContainsFunc(opened(cfg), p.covers) }) {
 		return nil, nil, err
 	}
+	for _, n := range why {
+		cfg.Closed = errors.Join(cfg.Closed, errors.New(n.String()))
+	}
 	return cfg, append(notes, why...), nil
 }
 
@@ -75,6 +79,9 @@ func loadWithout(h Host, flags *pflag.FlagSet, closed []part) (*config.Config, [
 	cfg, err := t.Presets.Load(flags)
 	if err != nil {
 		return nil, nil, err
+	}
+	if cfg.IsDefault("mqtt.match_routing_keys") && !slices.ContainsFunc(opened(cfg), part{section: "mqtt"}.covers) {
+		cfg.MQTT.MatchKeys = true // routing cannot change when the plugin is enabled later
 	}
 	for _, p := range opened(cfg) {
 		source := cfg.Source(p.key())

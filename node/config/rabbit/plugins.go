@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/brokerd/brokerd/internal/ports"
 )
 
 // BuiltIn are the plugins of RabbitMQ whose features every brokerd has.
@@ -19,6 +21,7 @@ var BuiltIn = []string{
 	"rabbitmq_management", "rabbitmq_management_agent", "rabbitmq_prometheus", "rabbitmq_random_exchange",
 	"rabbitmq_recent_history_exchange", "rabbitmq_stream", "rabbitmq_stream_management", "rabbitmq_web_dispatch",
 	"rabbitmq_mqtt", "rabbitmq_stomp", "rabbitmq_web_amqp", "rabbitmq_web_mqtt", "rabbitmq_web_stomp",
+	"rabbitmq_peer_discovery_common", "rabbitmq_peer_discovery_k8s",
 }
 
 // trustStore is the only plugin that guards something merely by being enabled.
@@ -28,6 +31,28 @@ var pluginName = regexp.MustCompile(`^[a-z]\w*$`)
 
 // Tolerated reports whether a node starts with this name in enabled_plugins.
 func Tolerated(plugin string) bool { return plugin != trustStore && pluginName.MatchString(plugin) }
+
+const management, prometheus = "rabbitmq_management", "rabbitmq_prometheus"
+
+// Enabled reports whether a built-in plugin works with this list of plugins. Only those with a port
+// can be off. A plugin such as rabbitmq_web_stomp enables the one that it extends.
+func Enabled(listed []string, plugin string) bool {
+	endings := func(suffixes ...string) bool {
+		return slices.ContainsFunc(listed, func(name string) bool {
+			return slices.ContainsFunc(suffixes, func(s string) bool { return strings.HasSuffix(name, s) })
+		})
+	}
+	switch section := strings.TrimPrefix(plugin, "rabbitmq_"); {
+	case plugin == management:
+		return endings("_management", "_top", "_tracing")
+	case plugin == prometheus:
+		return endings("_prometheus")
+	case slices.Contains(ports.Sections(), section):
+		web := "rabbitmq_web_" + section
+		return endings(plugin, plugin+"_management", plugin+"_examples", web, web+"_examples")
+	}
+	return true
+}
 
 // plugins names the enabled plugins that are missing, and confines the listeners of disabled ones.
 func (t *translator) plugins(names []string, from *entry) {
@@ -41,16 +66,13 @@ func (t *translator) plugins(names []string, from *entry) {
 			t.note(from.with(name, ""), noMeaning+": brokerd does not have this plugin")
 		}
 	}
-	// A plugin such as rabbitmq_shovel_management enables the one that it extends.
-	enabled := func(suffix string) bool {
-		return slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, suffix) })
+	if !Enabled(names, management) {
+		t.confine("http.listen", from.with(management, ""))
+		t.confine("http.tls.listen", from.with(management, ""))
 	}
-	if !enabled("_management") && !enabled("_top") && !enabled("_tracing") {
-		t.confine("http.listen", from.with("rabbitmq_management", ""))
-		t.confine("http.tls.listen", from.with("rabbitmq_management", ""))
-	}
-	if !enabled("_prometheus") {
-		t.confine("metrics.listen", from.with("rabbitmq_prometheus", ""))
+	if !Enabled(names, prometheus) {
+		t.confine("metrics.tls.listen", from.with(prometheus, ""))
+		t.confine("metrics.listen", from.with(prometheus, ""))
 	}
 }
 
@@ -75,22 +97,41 @@ func (t *translator) enabledPlugins() (names []string, from *entry) {
 	return names, at(path, 0)
 }
 
-// EditPlugins rewrites the file of enabled plugins, and returns its path if it changed. It does
-// nothing if there is no file, or if a variable overrides it.
+// ListedPlugins returns the sorted list of enabled plugins on h.
+func ListedPlugins(h Host) ([]string, error) { return newTranslator(h).listedPlugins() }
+
+func (t *translator) listedPlugins() ([]string, error) {
+	t.readEnvFile()
+	names, from := t.enabledPlugins()
+	if from == nil {
+		names = []string{management, prometheus}
+	}
+	_, err := t.finish()
+	return slices.Sorted(slices.Values(names)), err
+}
+
+// EditPlugins rewrites the file of enabled plugins, and returns its path if it changed. If there is
+// no file or a variable overrides it, an edit that changes no port does nothing.
 func EditPlugins(h Host, edit func(enabled []string) []string) (changed string, _ error) {
 	t := newTranslator(h)
-	t.readEnvFile()
-	before, from := t.enabledPlugins()
-	if _, err := t.finish(); err != nil || from == nil || t.variable("RABBITMQ_ENABLED_PLUGINS") != nil {
+	before, err := t.listedPlugins()
+	if err != nil {
 		return "", err
 	}
-	slices.Sort(before)
 	after := slices.Compact(slices.Sorted(slices.Values(edit(slices.Clone(before)))))
-	if slices.Equal(before, after) {
+	matters := slices.ContainsFunc(BuiltIn, func(p string) bool { return Enabled(before, p) != Enabled(after, p) })
+	overridden, missing := t.variable("RABBITMQ_ENABLED_PLUGINS") != nil, !exists(t.pluginsFile())
+	mode := os.O_TRUNC
+	switch {
+	case slices.Equal(before, after), !matters && (overridden || missing):
 		return "", nil
+	case overridden:
+		return "", errors.New("RABBITMQ_ENABLED_PLUGINS overrides the list of plugins: change that variable")
+	case missing:
+		mode = os.O_CREATE
 	}
 	// A mounted file cannot be replaced, and a sticky directory may refuse O_CREATE.
-	f, err := os.OpenFile(t.pluginsFile(), os.O_WRONLY|os.O_TRUNC, 0)
+	f, err := os.OpenFile(t.pluginsFile(), os.O_WRONLY|mode, 0o644)
 	if err != nil {
 		return "", err
 	}

@@ -16,10 +16,7 @@ func (t *translator) hasPlugin(section string) bool {
 		return false
 	}
 	plugin := "rabbitmq_" + section
-	enabled := slices.ContainsFunc(t.enabled, func(name string) bool {
-		name = strings.TrimSuffix(strings.TrimSuffix(name, "_management"), "_examples")
-		return name == plugin || name == "rabbitmq_web_"+section
-	})
+	enabled := Enabled(t.enabled, plugin)
 	if t.filesOnly { // the list of plugins is unknown, so go by their settings
 		enabled = slices.ContainsFunc(sorted(t.entries), func(e *entry) bool { return strings.HasPrefix(e.key, section+".") })
 	}
@@ -57,6 +54,9 @@ func (t *translator) stream() {
 
 func (t *translator) mqtt() {
 	if !t.protocol("mqtt") {
+		if e := t.take("mqtt.sparkplug"); e.or("") == "true" { // in case the plugin is enabled later
+			t.set("mqtt.sparkplug", e.value, e)
+		}
 		return
 	}
 	t.mqttBehaviour()

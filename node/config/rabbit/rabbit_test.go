@@ -64,16 +64,31 @@ func (g given) settings(t *testing.T) (map[string]string, error) {
 }
 
 const (
-	withTLS   = "listeners.ssl.default = 5671;ssl_options.certfile = c;ssl_options.keyfile = k;ssl_options.cacertfile = a;"
-	withHTTPS = "management.ssl.port = 443;management.ssl.certfile = c;management.ssl.keyfile = k;"
-	others    = classicNodes + ".1 = rabbit@c\n" + classicNodes + ".2 = rabbit@a\n"
+	withTLS        = "listeners.ssl.default = 5671;ssl_options.certfile = c;ssl_options.keyfile = k;ssl_options.cacertfile = a;"
+	withHTTPS      = "management.ssl.port = 443;management.ssl.certfile = c;management.ssl.keyfile = k;"
+	withMetricsTLS = "prometheus.ssl.certfile = c;prometheus.ssl.keyfile = k;"
+	others         = classicNodes + ".1 = rabbit@c\n" + classicNodes + ".2 = rabbit@a\n"
 )
+
+func pod(host, lines string) given {
+	g := conf(discoveryKey + " = rabbit_peer_discovery_k8s;" + lines)
+	g["RABBITMQ_NODENAME"], g[cookieVariable], g["RABBITMQ_DIST_PORT"] = "rabbit@"+host, "cookie", "1"
+	return g
+}
 
 var meanings = []struct {
 	given given
 	want  string // key=value, separated by spaces; without "notes" there must be none
 }{
 	{nil, "amqp.listen=:5672 http.listen=:15672 http.insecure=true metrics.listen=:15692 loopback_users= node.name=rabbit@b cluster.listen= queue.quorum_requeue=back queue.strict_policies=true queue.quorum_priorities=two"},
+	{pod("q-1-7.s.ns", sizeHintKey+" = 2"), "cluster.initial=q-1-0.s.ns:1,q-1-1.s.ns:1 cluster.discover=s.ns:1 cluster.target_size=2"},
+	{pod("q-5", "cluster_formation.k8s.ordinal_start = 4;cluster_formation.k8s.cert_path = c"),
+		"cluster.initial=q-4:1,q-5:1,q-6:1 cluster.discover=q-5:1 cluster.target_size=0 notes=cluster_formation.k8s.cert_path"},
+	{pod("q-0.s", "cluster_formation.k8s.seed_node = rabbit@q-1.s"), "cluster.initial=q-1.s:1,q-0.s:1,q-2.s:1"},
+	{pod("any", discoveryKey+" = dns;cluster_formation.dns.hostname = all"), "cluster.initial= cluster.discover=all:1"},
+	{conf(withMetricsTLS), "metrics.listen=:15692 metrics.tls.listen=:15691 metrics.tls.cert=c"},
+	{given{"RABBITMQ_ENABLED_PLUGINS": "ALL", "rabbitmq.conf": "web_amqp.tls.port = 7\nweb_amqp.tls.certfile = /c\nweb_amqp.tls.keyfile = /k"},
+		"web_amqp.tls.listen=:7 websocket.tls.cert=/c"},
 	{given{defaultsVariable: "ROOT/hidden.conf"}, "loopback_users=guest"},
 	{given{defaultsVariable: "ROOT/etc/rabbitmq/conf.d/1.conf", "conf.d/1.conf": "loopback_users.guest = false", "rabbitmq.conf": "loopback_users.guest = true"}, "loopback_users=guest"},
 	{conf("loopback_users.ops = true;loopback_users.app = false"), "loopback_users=ops"},
@@ -187,34 +202,37 @@ func TestZeroWatermark(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	t.Parallel()
 	for want, g := range map[string]given{
-		"auth_backends.2":           conf("auth_backends.1 = internal;auth_backends.2 = amqp"),
-		"one of them gives":         advanced("[{rabbit, [{auth_backends, [{rabbit_auth_backend_ldap, [rabbit_auth_backend_internal, rabbit_auth_backend_http]}]}]}]."),
-		"amqp.mechanisms":           conf("auth_mechanisms.1 = RABBIT-CR-DEMO"),
-		"ssl_options.crl_check":     conf(withTLS + "ssl_options.crl_check = true"),
-		"ssl_option.verify":         conf(withTLS + "ssl_option.verify = verify_peer"),
-		"neither verify_peer":       conf(withTLS + "ssl_options.verify = true"),
-		"needs ssl_options.verify":  conf(withTLS + "ssl_options.fail_if_no_peer_cert = true"),
-		"neither tlsv1.2":           conf(withTLS + "ssl_options.versions.1 = tlsv1.1"),
-		"amqp.tls.cert":             conf("listeners.ssl.default = 5671"),
-		"http.tls.cert":             conf("management.listener.ssl = true"),
-		"management.ssl.verify":     conf(withHTTPS + "management.ssl.verify = verify_peer"),
-		"prometheus.authentication": conf("prometheus.authentication.enabled = true"),
-		"encrypted":                 conf("default_pass = encrypted:hush"),
-		"default_pass.encrypted":    advanced(`[{rabbit, [{default_pass, {encrypted, <<"hush">>}}]}].`),
-		"only classic_config":       conf("cluster_formation.peer_discovery_backend = k8s"),
-		"shared cookie":             conf(others),
-		"rabbitmq.conf:2":           conf(";default_pass hush"),
-		"$(UNSET)":                  conf("default_pass = $(UNSET)"),
-		"include itself":            conf("include rabbitmq.conf;include *.conf"),
-		"not a size":                conf("disk_free_limit.absolute = much"),
-		"at line 2":                 advanced("[{rabbit,\n[{a, fun b:c/1}]}]."),
-		"term is not understood":    advanced("[{rabbit, [{novel, 1}]}]."),
-		"not a list of plugins":     {"enabled_plugins": "rabbitmq_management"},
-		"RABBITMQ_SSL_KEYFILE":      {"RABBITMQ_SSL_KEYFILE": "k"},
-		"-proto_dist":               {"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-proto_dist inet_tls"},
-		"-kernel":                   {"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1}"},
-		"-args_file":                {"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-args_file vm.args"},
-		"no shell":                  {"rabbitmq-env.conf": "NODENAME=a@$(hostname)"},
+		"auth_backends.2":             conf("auth_backends.1 = internal;auth_backends.2 = amqp"),
+		"one of them gives":           advanced("[{rabbit, [{auth_backends, [{rabbit_auth_backend_ldap, [rabbit_auth_backend_internal, rabbit_auth_backend_http]}]}]}]."),
+		"amqp.mechanisms":             conf("auth_mechanisms.1 = RABBIT-CR-DEMO"),
+		"ssl_options.crl_check":       conf(withTLS + "ssl_options.crl_check = true"),
+		"ssl_option.verify":           conf(withTLS + "ssl_option.verify = verify_peer"),
+		"neither verify_peer":         conf(withTLS + "ssl_options.verify = true"),
+		"needs ssl_options.verify":    conf(withTLS + "ssl_options.fail_if_no_peer_cert = true"),
+		"neither tlsv1.2":             conf(withTLS + "ssl_options.versions.1 = tlsv1.1"),
+		"amqp.tls.cert":               conf("listeners.ssl.default = 5671"),
+		"http.tls.cert":               conf("management.listener.ssl = true"),
+		"management.ssl.verify":       conf(withHTTPS + "management.ssl.verify = verify_peer"),
+		"prometheus.authentication":   conf("prometheus.authentication.enabled = true"),
+		"encrypted":                   conf("default_pass = encrypted:hush"),
+		"default_pass.encrypted":      advanced(`[{rabbit, [{default_pass, {encrypted, <<"hush">>}}]}].`),
+		"only classic_config":         conf("cluster_formation.peer_discovery_backend = consul"),
+		"not a pod of a StatefulSet":  conf(discoveryKey + " = k8s"),
+		"needs cluster_formation.dns": conf(discoveryKey + " = dns"),
+		"prometheus.ssl.verify":       conf(withMetricsTLS + "prometheus.ssl.verify = verify_peer"),
+		"shared cookie":               conf(others),
+		"rabbitmq.conf:2":             conf(";default_pass hush"),
+		"$(UNSET)":                    conf("default_pass = $(UNSET)"),
+		"include itself":              conf("include rabbitmq.conf;include *.conf"),
+		"not a size":                  conf("disk_free_limit.absolute = much"),
+		"at line 2":                   advanced("[{rabbit,\n[{a, fun b:c/1}]}]."),
+		"term is not understood":      advanced("[{rabbit, [{novel, 1}]}]."),
+		"not a list of plugins":       {"enabled_plugins": "rabbitmq_management"},
+		"RABBITMQ_SSL_KEYFILE":        {"RABBITMQ_SSL_KEYFILE": "k"},
+		"-proto_dist":                 {"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-proto_dist inet_tls"},
+		"-kernel":                     {"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1}"},
+		"-args_file":                  {"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-args_file vm.args"},
+		"no shell":                    {"rabbitmq-env.conf": "NODENAME=a@$(hostname)"},
 	} {
 		if _, err := g.settings(t); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
 			t.Errorf("%q: got %v, want an error with %q and no password", g, err, want)

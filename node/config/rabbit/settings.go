@@ -41,7 +41,7 @@ func (t *translator) translate() {
 
 	t.copy("queue.default_type", same, "default_queue_type")
 	t.copy("quorum.group_size", same, "quorum_queue.initial_cluster_size")
-	t.copy("cluster.target_size", same, "cluster_formation.target_cluster_size_hint")
+	t.copy("cluster.target_size", same, sizeHintKey)
 	t.copy("cluster.name", same, "cluster_name")
 	t.copy("links.predeclared", same, "shovel.topology.predeclared")
 	t.copy("cluster.queue_leader_locator", oneOf(locators), "queue_leader_locator", "queue_master_locator")

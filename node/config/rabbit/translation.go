@@ -86,6 +86,7 @@ func readWithout(h Host, closed []part) (*Translation, error) {
 	t.readVariables()
 	names, from := t.enabledPlugins()
 	t.enabled = names
+	t.respellWebTLS()
 	t.leaveOut(closed)
 	t.translate()
 	t.plugins(names, from)
@@ -101,7 +102,9 @@ func Convert(h Host, files ...string) (*Translation, error) {
 	for _, path := range files {
 		t.readConfig(path)
 	}
+	t.respellWebTLS()
 	t.translate()
+	t.discover("", defaultDistPort)
 	if hosts, e := t.peers(); len(hosts) > 1 {
 		t.formCluster(hosts, defaultDistPort, e)
 		t.note(e, "also set cluster.listen to port "+defaultDistPort+", and cluster.secret in place of the cookie")

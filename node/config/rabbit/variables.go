@@ -107,6 +107,7 @@ func (t *translator) readVariables() {
 var retired = regexp.MustCompile(`^RABBITMQ_(DEFAULT_(USER|PASS)_FILE|(MANAGEMENT_)?SSL_((CA)?CERTFILE|KEYFILE|DEPTH|VERIFY|FAIL_IF_NO_PEER_CERT))$`)
 
 func (t *translator) leftVariables() {
+	t.variable("RABBITMQ_HOME") // the image sets it for Dockerfiles
 	for _, v := range sorted(t.env) {
 		switch {
 		case v.taken || !strings.HasPrefix(v.key, prefix):

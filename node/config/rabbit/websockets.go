@@ -2,6 +2,7 @@ package rabbit
 
 import (
 	"strconv"
+	"strings"
 
 	"github.com/brokerd/brokerd/internal/ports"
 )
@@ -34,5 +35,15 @@ func (t *translator) webListeners(k ports.Kind) {
 	former := t.Presets["websocket.tls.cert"].Value
 	if t.serverTLS("websocket.tls", s+".ssl"); former != nil && former != t.Presets["websocket.tls.cert"].Value {
 		t.note(cert, "serves all WebSocket listeners, which share one certificate here")
+	}
+}
+
+// respellWebTLS accepts web_amqp.tls, which RabbitMQ's operator writes, for web_amqp.ssl.
+func (t *translator) respellWebTLS() {
+	for _, e := range t.takeBelow("web_amqp.tls") {
+		if key := strings.Replace(e.key, ".tls.", ".ssl.", 1); t.entries[key] == nil {
+			t.add(e.with(key, e.value))
+		}
+		delete(t.entries, e.key)
 	}
 }

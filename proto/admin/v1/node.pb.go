@@ -39,6 +39,10 @@ const (
 	NodeAction_NODE_ACTION_FORCE_RESET NodeAction = 4
 	// Shut the node down gracefully, and end its process.
 	NodeAction_NODE_ACTION_EXIT NodeAction = 5
+	// In RabbitMQ mode, open and close ports as the list of enabled plugins now says.
+	NodeAction_NODE_ACTION_APPLY_PLUGINS NodeAction = 6
+	// Set stop_announced in the node's status for five seconds. It has no other effect.
+	NodeAction_NODE_ACTION_ANNOUNCE_STOP NodeAction = 7
 )
 
 // Enum value maps for NodeAction.
@@ -50,14 +54,18 @@ var (
 		3: "NODE_ACTION_RESET",
 		4: "NODE_ACTION_FORCE_RESET",
 		5: "NODE_ACTION_EXIT",
+		6: "NODE_ACTION_APPLY_PLUGINS",
+		7: "NODE_ACTION_ANNOUNCE_STOP",
 	}
 	NodeAction_value = map[string]int32{
-		"NODE_ACTION_UNSPECIFIED": 0,
-		"NODE_ACTION_STOP":        1,
-		"NODE_ACTION_START":       2,
-		"NODE_ACTION_RESET":       3,
-		"NODE_ACTION_FORCE_RESET": 4,
-		"NODE_ACTION_EXIT":        5,
+		"NODE_ACTION_UNSPECIFIED":   0,
+		"NODE_ACTION_STOP":          1,
+		"NODE_ACTION_START":         2,
+		"NODE_ACTION_RESET":         3,
+		"NODE_ACTION_FORCE_RESET":   4,
+		"NODE_ACTION_EXIT":          5,
+		"NODE_ACTION_APPLY_PLUGINS": 6,
+		"NODE_ACTION_ANNOUNCE_STOP": 7,
 	}
 )
 
@@ -198,8 +206,10 @@ type GetNodeStatusResponse struct {
 	MessageSizes map[uint64]uint64 `protobuf:"bytes,25,rep,name=message_sizes,json=messageSizes,proto3" json:"message_sizes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The SASL mechanisms that are enabled. Empty from a node of an older release.
 	AuthMechanisms []string `protobuf:"bytes,26,rep,name=auth_mechanisms,json=authMechanisms,proto3" json:"auth_mechanisms,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// A stop hook is waiting until the cluster can do without the node.
+	StopAnnounced bool `protobuf:"varint,30,opt,name=stop_announced,json=stopAnnounced,proto3" json:"stop_announced,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetNodeStatusResponse) Reset() {
@@ -412,6 +422,13 @@ func (x *GetNodeStatusResponse) GetAuthMechanisms() []string {
 		return x.AuthMechanisms
 	}
 	return nil
+}
+
+func (x *GetNodeStatusResponse) GetStopAnnounced() bool {
+	if x != nil {
+		return x.StopAnnounced
+	}
+	return false
 }
 
 // Certificate is a certificate of a listener.
@@ -1449,7 +1466,7 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\x19proto/admin/v1/node.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1cproto/admin/v1/cluster.proto\x1a\x1aproto/admin/v1/login.proto\x1a\x1bproto/admin/v1/member.proto\"M\n" +
 	"\x14GetNodeStatusRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12!\n" +
-	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"\xc3\n" +
+	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"\xea\n" +
 	"\n" +
 	"\x15GetNodeStatusResponse\x12*\n" +
 	"\x04node\x18\x01 \x01(\v2\x16.brokerd.admin.v1.NodeR\x04node\x121\n" +
@@ -1479,7 +1496,8 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\x10messages_delayed\x18\x17 \x01(\x04R\x0fmessagesDelayed\x125\n" +
 	"\x06logins\x18\x18 \x03(\v2\x1d.brokerd.admin.v1.LoginCountsR\x06logins\x12^\n" +
 	"\rmessage_sizes\x18\x19 \x03(\v29.brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntryR\fmessageSizes\x12'\n" +
-	"\x0fauth_mechanisms\x18\x1a \x03(\tR\x0eauthMechanisms\x1a?\n" +
+	"\x0fauth_mechanisms\x18\x1a \x03(\tR\x0eauthMechanisms\x12%\n" +
+	"\x0estop_announced\x18\x1e \x01(\bR\rstopAnnounced\x1a?\n" +
 	"\x11MessageSizesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"y\n" +
@@ -1558,7 +1576,7 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\x0erefuse_clients\x18\x02 \x01(\bR\rrefuseClients\"J\n" +
 	"\x12ControlNodeRequest\x124\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1c.brokerd.admin.v1.NodeActionR\x06action\"\x15\n" +
-	"\x13ControlNodeResponse*\xa0\x01\n" +
+	"\x13ControlNodeResponse*\xde\x01\n" +
 	"\n" +
 	"NodeAction\x12\x1b\n" +
 	"\x17NODE_ACTION_UNSPECIFIED\x10\x00\x12\x14\n" +
@@ -1566,7 +1584,9 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\x11NODE_ACTION_START\x10\x02\x12\x15\n" +
 	"\x11NODE_ACTION_RESET\x10\x03\x12\x1b\n" +
 	"\x17NODE_ACTION_FORCE_RESET\x10\x04\x12\x14\n" +
-	"\x10NODE_ACTION_EXIT\x10\x052\xdd\x06\n" +
+	"\x10NODE_ACTION_EXIT\x10\x05\x12\x1d\n" +
+	"\x19NODE_ACTION_APPLY_PLUGINS\x10\x06\x12\x1d\n" +
+	"\x19NODE_ACTION_ANNOUNCE_STOP\x10\a2\xdd\x06\n" +
 	"\vNodeService\x12`\n" +
 	"\rGetNodeStatus\x12&.brokerd.admin.v1.GetNodeStatusRequest\x1a'.brokerd.admin.v1.GetNodeStatusResponse\x12V\n" +
 	"\tDrainNode\x12\".brokerd.admin.v1.DrainNodeRequest\x1a#.brokerd.admin.v1.DrainNodeResponse0\x01\x12W\n" +

@@ -88,7 +88,7 @@ func (a *App) persistentFlags(cmd *cobra.Command) {
 	}
 	for flag, complete := range map[string]cobra.CompletionFunc{
 		"output":  cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp),
-		"vhost":   a.completion(a.connected, completeVHosts),
+		"vhost":   a.completion(a.Connected, completeVHosts),
 		"context": a.completion(a.offline, completeContexts),
 	} {
 		if err := cmd.RegisterFlagCompletionFunc(flag, complete); err != nil {
@@ -302,8 +302,8 @@ func (a *App) offline(fn func(*Call) error) runFunc {
 	}
 }
 
-// connected adapts fn for cobra, and connects to a node for the time that fn runs.
-func (a *App) connected(fn func(*Call) error) runFunc {
+// Connected adapts fn for cobra, and connects to a node for the time that fn runs.
+func (a *App) Connected(fn func(*Call) error) runFunc {
 	return a.offline(func(c *Call) (err error) {
 		if c.Target, err = a.Target(c.Cmd); err != nil {
 			return err

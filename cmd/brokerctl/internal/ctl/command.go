@@ -47,7 +47,7 @@ func (a *App) verb(v Verb) *cobra.Command {
 		}
 		return cmd
 	}
-	runner := a.connected
+	runner := a.Connected
 	if v.Offline {
 		runner = a.offline
 	}
