@@ -34,7 +34,7 @@ func (a *api) streamStats(q *meta.Queue, details bool) *adminv1.StreamStats {
 	set, _ := policy.QueueSettings(tableIn(q.Arguments), a.Broker.Policies(q.VHost).ForQueue(q.Name, q.Type))
 	out := &adminv1.StreamStats{FirstOffset: d.Stats.First, NextOffset: d.Stats.Next, Bytes: uint64(d.Stats.Bytes),
 		FirstTime: timeOf(d.Stats.FirstTime), LastTime: timeOf(d.Stats.LastTime),
-		MaxAge: text(set.MaxAge), MaxBytes: uint64(max(set.MaxLengthBytes, 0)), Lag: max(d.StoredLag(), d.ReaderLag())}
+		MaxAge: text(set.MaxAge), MaxBytes: uint64(max(set.MaxBytes, 0)), Lag: max(d.StoredLag(), d.ReaderLag())}
 	if !details {
 		return out
 	}

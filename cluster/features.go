@@ -49,7 +49,7 @@ func (b *Broker) deadLetter(e *engine, l *queue.DeadLetterBatch) {
 // deadLetterSource returns the queue's current dead-letter settings.
 func (e *engine) deadLetterSource() republish.Source {
 	set := e.settings.Load()
-	return republish.Source{VHost: e.def.VHost, Queue: e.def.Name, Quorum: e.def.Group != 0, AtLeastOnce: set.KeepsDeadLetters(),
+	return republish.Source{VHost: e.def.VHost, Queue: e.def.Name, Quorum: e.def.Group != 0, AtLeastOnce: set.AtLeastOnce,
 		Exchange: set.DeadLetterExchange, RoutingKey: set.DeadLetterRoutingKey}
 }
 

@@ -17,7 +17,7 @@ func TestGroupArguments(t *testing.T) {
 			want(t, checkQueueArguments(resource{kindQueue, "q", "/"}, table(key, wrong)),
 				"PRECONDITION_FAILED - invalid arg '"+key+"' for queue 'q' in vhost '/': expected "+allowed)
 			// An earlier release has stored any value.
-			if s, _ := policy.QueueSettings(table(key, wrong), policy.Effective{}); grouping(&s) != nil || s.LeastBusy || s.GroupMaxInFlight != 0 {
+			if s, origins := policy.QueueSettings(table(key, wrong), policy.Effective{}); s.Groups != nil || s.LeastBusy || len(origins) != 0 {
 				t.Errorf("%s = %v has an effect: %+v", key, wrong, s)
 			}
 		}

@@ -124,7 +124,7 @@ func (p *policies) reconfigure(s *meta.State, queues []*engine, vhost string, ma
 		if e.settings.Store(set); e.stream != nil {
 			e.stream.Configure(streamSettings(set))
 		} else {
-			e.queue.Configure(p.engineSettings(set))
+			e.queue.Configure(set.Settings)
 		}
 	}
 }
@@ -168,6 +168,7 @@ func (b *Broker) reviewPolicies(s *meta.State) {
 func (p *policies) settingsOf(q *meta.Queue) (*policy.Settings, *[2]string) {
 	if q.Type == meta.TypeStore { // queue policies do not apply to stores
 		set, _ := policy.QueueSettings(nil, policy.Effective{})
+		set.RequeueToBack = p.requeueToBack
 		return &set, nil
 	}
 	args, err := wire.ParseTable(q.Arguments)
@@ -180,6 +181,7 @@ func (p *policies) settingsOf(q *meta.Queue) (*policy.Settings, *[2]string) {
 			"reason", s.Why)
 	}
 	set, _ := policy.QueueSettings(args, effective)
+	set.RequeueToBack = p.requeueToBack
 	if effective.Policy == "" && effective.OperatorPolicy == "" {
 		return p.shared(set), nil // the common case needs no memory for names
 	}

@@ -3,8 +3,8 @@ package cluster
 import (
 	"errors"
 
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
@@ -74,7 +74,7 @@ func (r *routes) putQueue(q *meta.Queue) {
 // setOverflow tells publishers whether they must ask q for room.
 func (r *routes) setOverflow(q *meta.Queue) {
 	s, _ := r.broker.policies.settingsOf(q)
-	r.builder.SetBlocksPublishers(q, s.Overflow == policy.BlockPublish && (s.MaxLength >= 0 || s.MaxLengthBytes >= 0))
+	r.builder.SetBlocksPublishers(q, s.Overflow == queue.BlockPublish && (s.MaxLength >= 0 || s.MaxBytes >= 0))
 }
 
 // putExchange adds an exchange with the alternate exchange that policies give it.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -169,7 +168,7 @@ func (d *diagnosis) heldPublishers() {
 	for q, n := range waiting {
 		d.found(info, &adminv1.Finding{Vhost: q.vhost, Object: q.queue,
 			Finding:  fmt.Sprintf("queue '%s' is full, or has no leader, and holds back its publishers", q.queue),
-			Evidence: fmt.Sprintf("overflow is %s; waiting connections: %d", policy.BlockPublish, n),
+			Evidence: fmt.Sprintf("overflow is block-publish; waiting connections: %d", n),
 			Remedy:   "add consumers, or raise max-length or max-length-bytes (docs/quotas.md)"})
 	}
 }

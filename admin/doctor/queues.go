@@ -20,7 +20,7 @@ func (d *diagnosis) settings(q *meta.Queue) policy.Settings {
 
 // limits reports whether the settings bound a queue's growth.
 func limits(set *policy.Settings) bool {
-	return set.MaxLength >= 0 || set.MaxLengthBytes >= 0 || set.MessageTTL >= 0 || set.Expires >= 0
+	return set.MaxLength >= 0 || set.MaxBytes >= 0 || set.MessageTTL >= 0 || set.Expires >= 0
 }
 
 // queueLimits finds queues that can grow for ever, and have begun to.

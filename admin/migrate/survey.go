@@ -79,7 +79,7 @@ type queueInfo struct {
 }
 
 func (q *queueInfo) configure(s policy.Settings) {
-	q.maxLength, q.maxBytes, q.deliveryLimit = s.MaxLength, s.MaxLengthBytes, s.DeliveryLimit
+	q.maxLength, q.maxBytes, q.deliveryLimit = s.MaxLength, s.MaxBytes, s.DeliveryLimit
 	q.ttl, q.deadLetters, q.expires = s.MessageTTL >= 0, s.DeadLetterExchange != nil, s.Expires >= 0
 }
 

@@ -14,6 +14,8 @@ type ArgumentRule struct {
 	Inert bool
 	// Late means that an earlier release has stored the argument with any value.
 	Late bool
+	// Header means that STOMP takes the argument from the header of its name.
+	Header bool
 
 	targets target
 	domain  domain
@@ -31,7 +33,7 @@ var (
 func argumentRules(match func(key) bool) (rules []ArgumentRule) {
 	for _, k := range known {
 		if k.argument != "" && match(k) {
-			rules = append(rules, ArgumentRule{k.argument, k.traits&inert != 0, k.traits&late != 0, k.targets, k.domain})
+			rules = append(rules, ArgumentRule{k.argument, k.traits&inert != 0, k.traits&late != 0, k.traits&header != 0, k.targets, k.domain})
 		}
 	}
 	return rules
@@ -44,6 +46,20 @@ func QueueArgument(name string) *ArgumentRule {
 	}
 	return nil
 }
+
+// Kind returns the type of the argument's values. KindInt64 stands for all integers.
+func (a *ArgumentRule) Kind() wire.Kind {
+	switch {
+	case a.domain.text:
+		return wire.KindString
+	case a.domain.boolean:
+		return wire.KindBool
+	}
+	return wire.KindInt64
+}
+
+// Values describes the valid values for the manual.
+func (a *ArgumentRule) Values() string { return a.domain.want }
 
 // AppliesTo reports whether queues of the given type have this setting.
 func (a *ArgumentRule) AppliesTo(queueType string) bool { return a.targets&queueTypes[queueType] != 0 }
@@ -62,13 +78,14 @@ func (a *ArgumentRule) Check(args wire.Table) string {
 		return ""
 	}
 	given = given.ByValue()
-	d, v := &a.domain, value{given.Int, given.Str}
+	d := &a.domain
+	v, typed := d.read(given)
 	switch {
-	case d.explained && (d.text != (given.Kind == wire.KindString) || !d.text && !given.IsInteger() || !d.check(v)):
+	case d.explained && !(typed && d.check(v)):
 		return "expected " + d.want
-	case d.text && given.Kind != wire.KindString, d.boolean && given.Kind != wire.KindBool:
+	case !typed && (d.text || d.boolean):
 		return "{unacceptable_type," + given.Kind.String() + "}"
-	case !d.text && !d.boolean && !given.IsInteger():
+	case !typed:
 		return `"expected integer, got ` + given.Kind.String() + `"`
 	case d.refusal != nil && !d.check(v):
 		return d.refusal(v)

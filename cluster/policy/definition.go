@@ -130,16 +130,13 @@ func parseDefinition(p *meta.Policy) (settings []setting, problems []error) {
 	return settings, problems
 }
 
-// idleKeys are keys of quorum queues and streams that are not implemented.
-var idleKeys = []string{"consumer-disconnected-timeout", "stream-filter-size-bytes", "stream-max-segment-size-bytes"}
-
 // IdleKeys returns the keys of p that are not implemented. It omits keys such as queue-mode, which
 // ask for behaviour that every queue has here.
 func IdleKeys(p *meta.Policy) (names []string) {
 	settings, _ := parseDefinition(p)
 	for _, s := range settings {
 		k := &keys[s.key]
-		if slices.Contains(idleKeys, k.name) {
+		if k.traits&missing != 0 {
 			names = append(names, k.name)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/brokerd/brokerd/amqp/dedup"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire"
 )
 
 // value is the value of a key. The key's domain says which field is used.
@@ -42,26 +44,45 @@ var (
 	lifetime      = integer(1, maxExpiry, "milliseconds", "value_too_large")
 	queueLease    = explained(integer(1, maxLease, "milliseconds", ""))
 	consumerLease = explained(integer(0, maxLease, "milliseconds, where 0 is no lease", ""))
-	priorities    = integer(0, maxPriority, "", "max_value_exceeded")
+	priorities    = integer(0, 255, "", "max_value_exceeded")
 	cacheSize     = integer(1, dedup.MaxSize, "", "max_value_exceeded")
 	segmentSize   = integer(0, 3_000_000_000, "bytes", "max_value_exceeded")
 	filterSize    = integer(16, 255, "bytes", "filter_size_out_of_range")
+	groupInFlight = explained(integer(1, 65535, "", "")) // the greatest prefetch count
 	queueVersion  = unsupported("queue version", integer(1, 2, "", ""))
 
-	strategy     = oneOf("invalid_dlx_strategy", strategyNames[:]...)
-	overflow     = oneOf("invalid_overflow: want drop-head, reject-publish, reject-publish-dlx or block-publish", overflowNames[:]...)
+	strategy     = oneOf("invalid_dlx_strategy", "at-most-once", "at-least-once")
+	overflow     = oneOf("invalid_overflow: want drop-head, reject-publish, reject-publish-dlx or block-publish", overflowNames...)
 	retryType    = oneOf("invalid_delayed_retry_type", "disabled", "all", "failed", "returned")
 	locator      = oneOf("invalid_queue_locator_arg", "client-local", "balanced", "random", "least-leaders", "min-masters")
+	dispatch     = explained(oneOf("", "round-robin", "least-busy"))
 	queueMode    = unsupported("queue mode", oneOf("", "default", "lazy"))
 	anyQueueType = unsupported("queue type", oneOf("", typeClassic, typeQuorum, typeStream))
 
-	boolean    = domain{boolean: true}
+	boolean    = domain{boolean: true, check: func(value) bool { return true }, want: "true or false"}
 	name       = domain{text: true, check: isName, want: fmt.Sprintf("a string of at most %d bytes", maxName)}
 	expression = domain{text: true, check: isPattern, want: "a regular expression of RE2"}
+	groupBy    = explained(textual("routing-key, correlation-id, group-id or header:NAME", "", isGroupBy))
 	notEmpty   = textual("a string that is not empty", "empty_value", func(s string) bool { return s != "" })
 	age        = textual("a number above 0 and a unit of Y, M, D, h, m or s", "invalid_max_age", ageSyntax.MatchString)
 	ageSyntax  = regexp.MustCompile(`^0*[1-9][0-9]*[YMDhms]$`)
 )
+
+// overflowNames are indexed by queue.Overflow.
+var overflowNames = []string{"drop-head", "reject-publish", "reject-publish-dlx", "block-publish"}
+
+var retryTypes = map[string]queue.Retry{"all": {Failed: true, Returned: true}, "failed": {Failed: true}, "returned": {Returned: true}}
+
+// read returns the value of an argument, and whether it has the domain's type.
+func (d *domain) read(a wire.Value) (v value, typed bool) {
+	switch {
+	case d.text:
+		return value{text: a.Str}, a.Kind == wire.KindString
+	case d.boolean:
+		return value{number: a.Int}, a.Kind == wire.KindBool
+	}
+	return value{number: a.Int}, a.IsInteger()
+}
 
 // integer returns the domain of the integers from low to high. outOfRange is RabbitMQ's word for a
 // value outside it; negative numbers and zero have their own words.
@@ -125,4 +146,11 @@ func isName(v value) bool { return len(v.text) <= maxName && utf8.ValidString(v.
 func isPattern(v value) bool {
 	_, err := regexp.Compile(v.text)
 	return err == nil
+}
+
+func isGroupBy(s string) bool {
+	if header, ok := strings.CutPrefix(s, "header:"); ok {
+		return header != "" && isName(value{text: header})
+	}
+	return s == "routing-key" || s == "correlation-id" || s == "group-id"
 }

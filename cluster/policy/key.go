@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/brokerd/brokerd/amqp/queue"
 )
 
 // target is a bit set of the queue types and exchanges to which something applies.
@@ -65,63 +67,94 @@ type key struct {
 	traits   traits
 	rule     rule
 	domain   domain
+	// set stores the winning value, after the rows before it have. It is nil if Settings lacks the key.
+	set func(*Settings, value)
 }
 
 // traits is a set of properties of a key.
 type traits uint8
 
 const (
-	forOperators traits = 1 << iota // operator policies may set it
-	inert                           // accepted and stored for compatibility, but without effect
-	late                            // see ArgumentRule.Late; every new argument has it
+	forOperators   traits = 1 << iota // operator policies may set it
+	inert                             // accepted and stored for compatibility, but without effect
+	late                              // see ArgumentRule.Late; every new argument has it
+	missing                           // inert although it matters in RabbitMQ, so a policy with it gets a warning
+	header                            // see ArgumentRule.Header
+	notForSessions                    // policies do not set it for MQTT sessions
 )
 
 // known lists every setting (docs/behaviour.md 5.12, 14.3 to 14.5), in the order in which RabbitMQ
 // checks and compares arguments. Unlike in RabbitMQ, classic queues accept a delivery limit.
 var known = []key{
-	{"expires", "x-expires", classic | quorum, forOperators, minimum, lifetime},
-	{"message-ttl", "x-message-ttl", classic | quorum, forOperators, minimum, milliseconds},
-	{"dead-letter-exchange", "x-dead-letter-exchange", classic | quorum, 0, argumentFirst, name},
-	{"dead-letter-routing-key", "x-dead-letter-routing-key", classic | quorum, 0, argumentFirst, name},
-	{"dead-letter-strategy", "x-dead-letter-strategy", quorum, 0, argumentFirst, strategy},
-	{"max-length", "x-max-length", classic | quorum, forOperators, minimum, amount},
-	{"max-length-bytes", "x-max-length-bytes", queues, forOperators, minimum, amount},
-	{"max-in-memory-length", "x-max-in-memory-length", quorum, forOperators | inert, minimum, amount},
-	{"max-in-memory-bytes", "x-max-in-memory-bytes", quorum, forOperators | inert, minimum, amount},
-	{"", "x-max-priority", classic | quorum, 0, argumentFirst, priorities},
-	{"overflow", "x-overflow", classic | quorum, forOperators, operatorFirst, overflow},
-	{"queue-mode", "x-queue-mode", classic, inert, argumentFirst, queueMode},
-	{"queue-version", "x-queue-version", classic, forOperators | inert, operatorFirst, queueVersion},
-	{"", "x-single-active-consumer", classic | quorum, 0, argumentFirst, boolean},
-	{"", "x-queue-type", queues, 0, argumentFirst, anyQueueType},
-	{"delivery-limit", "x-delivery-limit", classic | quorum, forOperators, limit, deliveryLimit},
-	{"consumer-timeout", "x-consumer-timeout", classic | quorum, 0, minimum, amount},
-	{"ack-lease", "x-ack-lease", classic | quorum, late, minimum, queueLease},
-	{"consumer-disconnected-timeout", "x-consumer-disconnected-timeout", quorum, inert, minimum, amount},
-	{"delayed-retry-type", "x-delayed-retry-type", classic | quorum, 0, policyFirst, retryType},
-	{"delayed-retry-min", "x-delayed-retry-min", classic | quorum, 0, minimum, positive},
-	{"delayed-retry-max", "x-delayed-retry-max", classic | quorum, 0, minimum, positive},
-	{"group-by", "x-group-by", classic | quorum, late, argumentFirst, groupBy},
-	{"group-max-in-flight", "x-group-max-in-flight", classic | quorum, late, minimum, groupInFlight},
-	{"dispatch", "x-dispatch", classic | quorum, late, argumentFirst, dispatch},
-	{"", "x-quorum-initial-group-size", quorum, 0, argumentFirst, positive},
-	{"target-group-size", "x-quorum-target-group-size", quorum | exchange, forOperators, minimum, positive},
-	{"", "x-member-placement-tag", quorum, inert, argumentFirst, notEmpty},
-	{"max-age", "x-max-age", stream, 0, policyFirst, age},
-	{"stream-max-segment-size-bytes", "x-stream-max-segment-size-bytes", stream, inert, policyFirst, segmentSize},
-	{"stream-filter-size-bytes", "x-stream-filter-size-bytes", stream, inert, policyFirst, filterSize},
-	{"initial-cluster-size", "x-initial-cluster-size", stream, 0, argumentFirst, positive},
-	{"queue-leader-locator", "x-queue-leader-locator", queues, 0, argumentFirst, locator},
-	{"", "x-queue-master-locator", classic, inert, argumentFirst, locator},
-	{"", "x-message-deduplication", classic | quorum | exchange, 0, argumentFirst, boolean},
-	{"", "x-cache-size", classic | quorum | exchange, 0, argumentFirst, cacheSize},
-	{"", "x-cache-ttl", classic | quorum | exchange, 0, argumentFirst, lifetime},
-	{"", "x-deduplication-header", classic | quorum | exchange, 0, argumentFirst, notEmpty},
-	{"alternate-exchange", "alternate-exchange", exchange, 0, argumentFirst, name},
-	{"federation-upstream", "", classic | quorum | exchange, 0, policyFirst, notEmpty},
-	{"federation-upstream-pattern", "", classic | quorum | exchange, 0, policyFirst, expression},
-	{"federation-upstream-set", "", classic | quorum | exchange, 0, policyFirst, notEmpty},
-	{"queue-type", "", classic | quorum | exchange, forOperators, operatorFirst, oneOf("", typeClassic, typeQuorum)},
+	{"expires", "x-expires", classic | quorum, forOperators | header, minimum, lifetime,
+		func(s *Settings, v value) { s.Expires = v.number }},
+	{"message-ttl", "x-message-ttl", classic | quorum, forOperators | header, minimum, milliseconds,
+		func(s *Settings, v value) { s.MessageTTL = v.number }},
+	{"dead-letter-exchange", "x-dead-letter-exchange", classic | quorum, header, argumentFirst, name,
+		func(s *Settings, v value) { s.DeadLetterExchange, s.DeadLetters = &v.text, true }},
+	{"dead-letter-routing-key", "x-dead-letter-routing-key", classic | quorum, header, argumentFirst, name,
+		func(s *Settings, v value) { s.DeadLetterRoutingKey = &v.text }},
+	{"dead-letter-strategy", "x-dead-letter-strategy", quorum, 0, argumentFirst, strategy,
+		func(s *Settings, v value) { s.AtLeastOnce = v.text == "at-least-once" }},
+	{"max-length", "x-max-length", classic | quorum, forOperators | header, minimum, amount,
+		func(s *Settings, v value) { s.MaxLength = v.number }},
+	{"max-length-bytes", "x-max-length-bytes", queues, forOperators | header, minimum, amount,
+		func(s *Settings, v value) { s.MaxBytes = v.number }},
+	{"max-in-memory-length", "x-max-in-memory-length", quorum, forOperators | inert, minimum, amount, nil},
+	{"max-in-memory-bytes", "x-max-in-memory-bytes", quorum, forOperators | inert, minimum, amount, nil},
+	{"", "x-max-priority", classic | quorum, header, argumentFirst, priorities,
+		func(s *Settings, v value) { s.MaxPriority = uint8(v.number) }},
+	{"overflow", "x-overflow", classic | quorum, forOperators, operatorFirst, overflow,
+		func(s *Settings, v value) { s.Overflow = queue.Overflow(slices.Index(overflowNames, v.text)) }},
+	{"queue-mode", "x-queue-mode", classic, inert, argumentFirst, queueMode, nil},
+	{"queue-version", "x-queue-version", classic, forOperators | inert, operatorFirst, queueVersion, nil},
+	{"", "x-single-active-consumer", classic | quorum, 0, argumentFirst, boolean,
+		func(s *Settings, v value) { s.SingleActiveConsumer = v.number != 0 }},
+	{"", "x-queue-type", queues, header, argumentFirst, anyQueueType, nil},
+	{"delivery-limit", "x-delivery-limit", classic | quorum, forOperators | notForSessions, limit, deliveryLimit,
+		func(s *Settings, v value) { s.DeliveryLimit, s.ReturnsAreFree = max(v.number, None), false }},
+	{"consumer-timeout", "x-consumer-timeout", classic | quorum, 0, minimum, amount,
+		func(s *Settings, v value) { s.ConsumerTimeout = v.number }},
+	{"ack-lease", "x-ack-lease", classic | quorum, late, minimum, queueLease,
+		func(s *Settings, v value) { s.AckLease = int32(v.number) }},
+	{"consumer-disconnected-timeout", "x-consumer-disconnected-timeout", quorum, inert | missing, minimum, amount, nil},
+	{"delayed-retry-type", "x-delayed-retry-type", classic | quorum, notForSessions, policyFirst, retryType,
+		func(s *Settings, v value) { s.Retry = retryTypes[v.text] }},
+	{"delayed-retry-min", "x-delayed-retry-min", classic | quorum, notForSessions, minimum, positive,
+		func(s *Settings, v value) { s.Retry.Min, s.Retry.Max = v.number, v.number }},
+	{"delayed-retry-max", "x-delayed-retry-max", classic | quorum, notForSessions, minimum, positive,
+		func(s *Settings, v value) { s.Retry.Max = v.number }},
+	{"group-by", "x-group-by", classic | quorum, late | notForSessions, argumentFirst, groupBy,
+		func(s *Settings, v value) { s.Groups = &queue.Grouping{By: v.text} }},
+	{"group-max-in-flight", "x-group-max-in-flight", classic | quorum, late | notForSessions, minimum, groupInFlight,
+		func(s *Settings, v value) { s.groupMaxInFlight = int32(v.number) }},
+	{"dispatch", "x-dispatch", classic | quorum, late, argumentFirst, dispatch,
+		func(s *Settings, v value) { s.LeastBusy = v.text == "least-busy" }},
+	{"", "x-quorum-initial-group-size", quorum, 0, argumentFirst, positive, nil},
+	{"target-group-size", "x-quorum-target-group-size", quorum | exchange, forOperators, minimum, positive, nil},
+	{"", "x-member-placement-tag", quorum, inert, argumentFirst, notEmpty, nil},
+	{"max-age", "x-max-age", stream, header, policyFirst, age,
+		func(s *Settings, v value) { s.MaxAge = v.text }},
+	{"stream-max-segment-size-bytes", "x-stream-max-segment-size-bytes", stream, inert | header | missing, policyFirst, segmentSize, nil},
+	{"stream-filter-size-bytes", "x-stream-filter-size-bytes", stream, inert | header | missing, policyFirst, filterSize, nil},
+	{"initial-cluster-size", "x-initial-cluster-size", stream, 0, argumentFirst, positive,
+		func(s *Settings, v value) { s.InitialClusterSize = v.number }},
+	{"queue-leader-locator", "x-queue-leader-locator", queues, 0, argumentFirst, locator, nil},
+	{"", "x-queue-master-locator", classic, inert, argumentFirst, locator, nil},
+	{"", "x-message-deduplication", classic | quorum | exchange, 0, argumentFirst, boolean,
+		func(s *Settings, v value) { s.deduplicates = v.number != 0 }},
+	{"", "x-cache-size", classic | quorum | exchange, 0, argumentFirst, cacheSize,
+		func(s *Settings, v value) { s.cache.Size = int(v.number) }},
+	{"", "x-cache-ttl", classic | quorum | exchange, 0, argumentFirst, lifetime,
+		func(s *Settings, v value) { s.cache.TTL = v.number }},
+	{"", "x-deduplication-header", classic | quorum | exchange, 0, argumentFirst, notEmpty,
+		func(s *Settings, v value) { s.cache.Header = v.text }},
+	{"alternate-exchange", "alternate-exchange", exchange, 0, argumentFirst, name,
+		func(s *Settings, v value) { s.AlternateExchange = &v.text }},
+	{"federation-upstream", "", classic | quorum | exchange, 0, policyFirst, notEmpty, nil},
+	{"federation-upstream-pattern", "", classic | quorum | exchange, 0, policyFirst, expression, nil},
+	{"federation-upstream-set", "", classic | quorum | exchange, 0, policyFirst, notEmpty, nil},
+	{"queue-type", "", classic | quorum | exchange, forOperators, operatorFirst, oneOf("", typeClassic, typeQuorum), nil},
 }
 
 // keys are the settings that policies can provide, sorted by name.

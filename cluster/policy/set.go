@@ -27,7 +27,7 @@ type compiled struct {
 	unfit    target // queue types for which RabbitMQ skips it
 	pattern  pattern
 	settings []setting
-	keys     uint32 // a bit for each key in settings
+	keys     uint64 // a bit for each key in settings
 }
 
 // before reports whether p goes before q: by priority, highest first, then by name.

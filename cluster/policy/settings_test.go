@@ -4,14 +4,14 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/brokerd/brokerd/amqp/dedup"
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // unset are the settings of a classic queue of which nobody said anything.
-var unset = Settings{MessageTTL: None, Expires: None, MaxLength: None, MaxLengthBytes: None, DeliveryLimit: None, ConsumerTimeout: None,
-	DelayedRetryMin: None, DelayedRetryMax: None,
-	Deduplication: Deduplication{CacheSize: None, CacheTTL: None, Header: "x-deduplication-header"}}
+var unset = Settings{Settings: queue.NoSettings, ConsumerTimeout: None, cache: dedup.Options{Header: "x-deduplication-header", Held: true}}
 
 func text(s string) *string { return &s }
 
@@ -35,10 +35,9 @@ func TestQueueSettings(t *testing.T) {
 				"x-single-active-consumer", true, "x-message-deduplication", true, "x-cache-size", 6, "x-cache-ttl", 7,
 				"x-deduplication-header", "id", "x-queue-type", "classic"),
 			want: func(s *Settings) {
-				*s = Settings{MessageTTL: 0, Expires: 2, MaxLength: 0, MaxLengthBytes: 4, Overflow: RejectPublishDLX,
+				*s = Settings{Settings: queue.Settings{Expires: 2, MaxBytes: 4, Overflow: queue.RejectPublishDLX, DeliveryLimit: None},
 					DeadLetterExchange: text(""), DeadLetterRoutingKey: text("k"), ConsumerTimeout: 5, MaxPriority: 255,
-					SingleActiveConsumer: true, Deduplication: Deduplication{true, 6, 7, "id"},
-					DeliveryLimit: None, DelayedRetryMin: None, DelayedRetryMax: None}
+					SingleActiveConsumer: true, deduplicates: true, cache: dedup.Options{Size: 6, TTL: 7, Header: "id"}}
 			},
 			origins: Origins{"message-ttl": fromArgument, "expires": fromArgument, "max-length": fromArgument,
 				"max-length-bytes": fromArgument, "overflow": fromArgument, "dead-letter-exchange": fromArgument,
@@ -49,7 +48,7 @@ func TestQueueSettings(t *testing.T) {
 			policy: `{"message-ttl":0,"expires":2,"max-length":3,"max-length-bytes":4,"overflow":"reject-publish",
 				"dead-letter-exchange":"x","dead-letter-routing-key":"k","consumer-timeout":5}`,
 			want: func(s *Settings) {
-				s.MessageTTL, s.Expires, s.MaxLength, s.MaxLengthBytes, s.Overflow = 0, 2, 3, 4, RejectPublish
+				s.MessageTTL, s.Expires, s.MaxLength, s.MaxBytes, s.Overflow = 0, 2, 3, 4, queue.RejectPublish
 				s.DeadLetterExchange, s.DeadLetterRoutingKey, s.ConsumerTimeout = text("x"), text("k"), 5
 			},
 			origins: Origins{"message-ttl": fromPolicy, "expires": fromPolicy, "max-length": fromPolicy, "max-length-bytes": fromPolicy,
@@ -59,14 +58,14 @@ func TestQueueSettings(t *testing.T) {
 			args:   args("x-message-ttl", 9, "x-expires", 9, "x-max-length", 9, "x-max-length-bytes", 9, "x-consumer-timeout", 9),
 			policy: `{"message-ttl":1,"expires":2,"max-length":3,"max-length-bytes":4,"consumer-timeout":5}`,
 			want: func(s *Settings) {
-				s.MessageTTL, s.Expires, s.MaxLength, s.MaxLengthBytes, s.ConsumerTimeout = 1, 2, 3, 4, 5
+				s.MessageTTL, s.Expires, s.MaxLength, s.MaxBytes, s.ConsumerTimeout = 1, 2, 3, 4, 5
 			},
 			origins: Origins{"message-ttl": fromPolicy, "expires": fromPolicy, "max-length": fromPolicy, "max-length-bytes": fromPolicy, "consumer-timeout": fromPolicy}},
 		{name: "numbers: the arguments are smaller, or equal",
 			args:   args("x-message-ttl", 1, "x-expires", 2, "x-max-length", 3, "x-max-length-bytes", 4, "x-consumer-timeout", 5),
 			policy: `{"message-ttl":9,"expires":9,"max-length":9,"max-length-bytes":9,"consumer-timeout":5}`,
 			want: func(s *Settings) {
-				s.MessageTTL, s.Expires, s.MaxLength, s.MaxLengthBytes, s.ConsumerTimeout = 1, 2, 3, 4, 5
+				s.MessageTTL, s.Expires, s.MaxLength, s.MaxBytes, s.ConsumerTimeout = 1, 2, 3, 4, 5
 			},
 			origins: Origins{"message-ttl": fromArgument, "expires": fromArgument, "max-length": fromArgument, "max-length-bytes": fromArgument, "consumer-timeout": fromArgument}},
 		{name: "numbers: the operator's are smaller", args: args("x-max-length", 8, "x-expires", 8),
@@ -82,12 +81,12 @@ func TestQueueSettings(t *testing.T) {
 			want:    func(s *Settings) { s.DeliveryLimit = 1 },
 			origins: Origins{"dead-letter-strategy": fromArgument, "delivery-limit": fromArgument}},
 		{name: "overflow: the argument wins over the policy", args: args("x-overflow", "reject-publish"), policy: `{"overflow":"drop-head"}`,
-			want: func(s *Settings) { s.Overflow = RejectPublish }, origins: Origins{"overflow": fromArgument}},
+			want: func(s *Settings) { s.Overflow = queue.RejectPublish }, origins: Origins{"overflow": fromArgument}},
 		{name: "overflow: the operator wins over the argument", args: args("x-overflow", "reject-publish"),
 			policy: `{"overflow":"reject-publish"}`, op: `{"overflow":"drop-head"}`,
 			want: func(*Settings) {}, origins: Origins{"overflow": fromOperator}},
 		{name: "overflow on quorum: as on classic", kind: "quorum", args: args("x-overflow", "reject-publish"), policy: `{"overflow":"drop-head"}`,
-			want:    func(s *Settings) { s.Overflow, s.DeliveryLimit, s.ReturnsAreFree = RejectPublish, 20, true },
+			want:    func(s *Settings) { s.Overflow, s.DeliveryLimit, s.ReturnsAreFree = queue.RejectPublish, 20, true },
 			origins: Origins{"overflow": fromArgument}},
 		{name: "delivery-limit: the smaller", kind: "quorum", args: args("x-delivery-limit", 30), policy: `{"delivery-limit":40}`, op: `{"delivery-limit":50}`,
 			want: func(s *Settings) { s.DeliveryLimit = 30 }, origins: Origins{"delivery-limit": fromArgument}},
@@ -100,15 +99,15 @@ func TestQueueSettings(t *testing.T) {
 		{name: "delayed retry", kind: "quorum", args: args("x-delayed-retry-type", "all", "x-delayed-retry-min", 1, "x-delayed-retry-max", 9),
 			policy: `{"delayed-retry-type":"failed","delayed-retry-min":2,"delayed-retry-max":8}`,
 			want: func(s *Settings) {
-				s.DelayedRetryType, s.DelayedRetryMin, s.DelayedRetryMax, s.DeliveryLimit, s.ReturnsAreFree = "failed", 1, 8, 20, true
+				s.Retry, s.DeliveryLimit, s.ReturnsAreFree = queue.Retry{Failed: true, Min: 1, Max: 8}, 20, true
 			},
 			origins: Origins{"delayed-retry-type": fromPolicy, "delayed-retry-min": fromArgument, "delayed-retry-max": fromPolicy}},
 		{name: "stream retention: the policy wins", kind: "stream", args: args("x-max-age", "1D", "x-max-length-bytes", 5),
 			policy:  `{"max-age":"7D","max-length-bytes":9}`,
-			want:    func(s *Settings) { s.MaxAge, s.MaxLengthBytes = "7D", 9 },
+			want:    func(s *Settings) { s.MaxAge, s.MaxBytes = "7D", 9 },
 			origins: Origins{"max-age": fromPolicy, "max-length-bytes": fromPolicy}},
 		{name: "stream retention: arguments alone", kind: "stream", args: args("x-max-age", "1D", "x-max-length-bytes", 5, "x-max-length", 5),
-			want:    func(s *Settings) { s.MaxAge, s.MaxLengthBytes = "1D", 5 },
+			want:    func(s *Settings) { s.MaxAge, s.MaxBytes = "1D", 5 },
 			origins: Origins{"max-age": fromArgument, "max-length-bytes": fromArgument}},
 		{name: "arguments that no declaration would let pass",
 			args: args("x-message-ttl", -1, "x-expires", "5", "x-max-length", true, "x-overflow", "drop", "x-dead-letter-exchange", 5,
@@ -136,6 +135,7 @@ func TestQueueSettings(t *testing.T) {
 			}
 			want := unset
 			c.want(&want)
+			want.DeadLetters = want.DeadLetterExchange != nil
 			got, origins := QueueSettings(c.args, e)
 			if !got.Equal(want) {
 				t.Errorf("got  %+v\nwant %+v", got, want)
@@ -182,7 +182,7 @@ func TestExchangeSettings(t *testing.T) {
 		{"an argument of a wrong type", args("alternate-exchange", 1), e, text("p"), Origin{Policy, "p"}},
 	} {
 		got, origins := ExchangeSettings(c.args, c.e)
-		if !equalText(got.AlternateExchange, c.want) || origins["alternate-exchange"] != c.origin {
+		if !reflect.DeepEqual(got.AlternateExchange, c.want) || origins["alternate-exchange"] != c.origin {
 			t.Errorf("%s: got %v from %v, want %v from %v", c.name, got.AlternateExchange, origins, c.want, c.origin)
 		}
 	}
@@ -190,13 +190,17 @@ func TestExchangeSettings(t *testing.T) {
 
 func TestWords(t *testing.T) {
 	for got, want := range map[string]string{
-		DropHead.String(): "drop-head", RejectPublish.String(): "reject-publish", RejectPublishDLX.String(): "reject-publish-dlx",
-		AtMostOnce.String(): "at-most-once", AtLeastOnce.String(): "at-least-once",
 		Origin{}.String(): "default", Origin{Source: Argument}.String(): "argument", Origin{Policy, "p"}.String(): "policy 'p'",
 		Origin{OperatorPolicy, "p"}.String(): "operator policy 'p'",
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestMergingMattersForTheLastKey(t *testing.T) {
+	if !set(policy("a", "", 1, `{"dead-letter-strategy":"at-most-once"}`), policy("b", "", 0, `{"target-group-size":5}`)).MergingMatters() {
+		t.Error("the key of the second policy is overlooked")
 	}
 }

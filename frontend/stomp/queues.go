@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/policy"
 )
 
 // exists reports whether this node knows a queue. It never waits.
@@ -79,11 +80,16 @@ func queueName(key, id []byte) string {
 // argumentTypes maps the headers that are arguments to their parsers.
 type argumentTypes map[string]func(string) (wire.Value, error)
 
-var queueArguments = argumentTypes{
-	"x-dead-letter-exchange": text, "x-dead-letter-routing-key": text, "x-queue-type": text, "x-max-age": text,
-	"x-expires": integer, "x-message-ttl": integer, "x-max-length": integer, "x-max-length-bytes": integer, "x-max-priority": integer,
-	"x-stream-max-segment-size-bytes": integer, "x-stream-filter-size-bytes": integer,
-}
+var queueArguments = func() argumentTypes {
+	types := argumentTypes{}
+	parsers := map[wire.Kind]func(string) (wire.Value, error){wire.KindString: text, wire.KindInt64: integer, wire.KindBool: boolean}
+	for _, a := range policy.QueueArguments {
+		if a.Header {
+			types[a.Name] = parsers[a.Kind()]
+		}
+	}
+	return types
+}()
 
 var consumerArguments = argumentTypes{
 	"x-priority": integer, "x-consumer-timeout": integer, "x-ack-lease": integer, "x-stream-offset": offset, "x-stream-filter": list,
