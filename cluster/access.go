@@ -75,7 +75,7 @@ func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, er
 }
 
 // Revoked returns the 320 with which the connection must be closed because its vhost, user or
-// exclusive queues were deleted, or nil. Options.CloseConnections reaches only connections that the
+// exclusive queues were deleted, or nil. Host.CloseConnections reaches only connections that the
 // server has registered, so the server calls Revoked after registering one. It does not block.
 func (a *Access) Revoked() error {
 	if e := a.revoked.Load(); e != nil {

@@ -15,9 +15,7 @@ import (
 // needs b.mu.
 func (b *Broker) apply(old, new *meta.State, changes []meta.Change) {
 	for _, v := range b.takeEffect(old, new, changes) {
-		if b.opts.CloseConnections != nil {
-			b.opts.CloseConnections(func(id uint64, _, _ string) bool { return v.ids[id] }, v.reason)
-		}
+		b.opts.Host.CloseConnections(func(id uint64, _, _ string) bool { return v.ids[id] }, v.reason)
 	}
 	if old == nil {
 		b.watches.Reset()
@@ -25,8 +23,8 @@ func (b *Broker) apply(old, new *meta.State, changes []meta.Change) {
 	for _, c := range changes {
 		b.watches.Follow(c)
 	}
-	if f := b.opts.PoliciesChanged; f != nil && (old == nil || slices.ContainsFunc(changes, changesPolicy)) {
-		f()
+	if old == nil || slices.ContainsFunc(changes, changesPolicy) {
+		b.opts.Host.PoliciesChanged()
 	}
 	if f := b.onChange.Load(); f != nil {
 		(*f)(new, changes)

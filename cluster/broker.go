@@ -18,6 +18,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/leadership"
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
@@ -56,19 +57,8 @@ type Options struct {
 	ExternalLimits Limits
 	// CommitTimeout bounds how long a client waits for a change of the metadata; 10 s if 0.
 	CommitTimeout time.Duration
-	// CloseConnections closes this node's matching client connections with 320 and the given
-	// reason, for example because their vhost or user was deleted. id is the one passed to
-	// Broker.Open. It is called while a change is applied, so it must not block or call the Broker.
-	// Access.Revoked covers connections that are still opening. May be nil.
-	CloseConnections func(match func(id uint64, vhost, user string) bool, reason string)
-	// Refuse tells the server to refuse new connections while the node is drained, or to accept
-	// them again. It must not block. May be nil.
-	Refuse func(refuse bool)
-	// PoliciesChanged is called after a change of policies has taken effect. It must not block. May be
-	// nil.
-	PoliciesChanged func()
-	// Draining is called when a drain begins, before connections are closed. It may block. May be nil.
-	Draining func(context.Context)
+	// Host is NoHost if nil.
+	Host Host
 	// Network connects this node with others; nil for a node that stays alone. The Broker registers
 	// its services, serves it and closes it.
 	Network *network.Network
@@ -94,14 +84,10 @@ type Options struct {
 	TwoPriorities bool
 	// GroupSize is the default number of replicas of a quorum queue; DefaultGroupSize if 0.
 	GroupSize int
-	// PublishTimeout is how long a publication waits for a leader of its quorum queue before it is
-	// refused; 30 s if 0.
-	PublishTimeout time.Duration
+	// Groups configures the Raft groups of queues. Its ScrubInterval applies to the metadata too.
+	Groups groups.Settings
 	// CallTimeout is how long a call to a queue, such as a purge, waits for a leader; 10 s if 0.
 	CallTimeout time.Duration
-	// ReplaceAfter is how long a node may be unreachable before its replicas of quorum queues are
-	// rebuilt on another node; never if 0.
-	ReplaceAfter time.Duration
 	// MaxRetainedBytes bounds the retained MQTT messages of a vhost; mqttstore.DefaultLimit if 0.
 	MaxRetainedBytes int64
 	// MQTTMemory returns the bytes that all MQTT stores may take on this node; no limit if nil.
@@ -114,30 +100,11 @@ type Options struct {
 	// StampFile is as in membership.Options. StoreWrites counts the writes of Store, and may be nil.
 	StampFile   string
 	StoreWrites func() uint64
-	// Needed returns the reason why a node that is down cannot be removed now, or "". May be nil.
-	Needed func(ctx context.Context, node string) string
 	// Machine may delay the writes of the metadata and of replicated queues.
 	Machine machine.Machine
-	// ScrubInterval and RecoveryWait are as in groups.Options.
-	ScrubInterval, RecoveryWait time.Duration
 	// Opened receives the Broker before it joins the cluster, for callers that need the cluster's
 	// ID during Open. May be nil.
 	Opened func(*Broker)
-	// Removed is called when this node is no longer a member: with nil if it was asked to leave,
-	// and with an error if it was removed while unreachable. The caller must then close the Broker.
-	// Removed may be called more than once and must not block. May be nil.
-	Removed func(error)
-	// Withdrawn is as in membership.Options.
-	Withdrawn func(*membership.Unfitness)
-	// Alarmed receives the sorted names of the cluster's resource alarms whenever they may have
-	// changed. It must not block. May be nil.
-	Alarmed func(names []string)
-	// DeliverReply passes a message from another node to the named direct reply-to consumer on this
-	// node. record and tail are in the format of block.Parse. It must not block. May be nil.
-	DeliverReply func(vhost string, name, record, tail []byte)
-	// HasReply reports whether the named direct reply-to consumer is on this node. It must not
-	// block. May be nil.
-	HasReply func(vhost string, name []byte) bool
 	// LogExchange, if not nil, publishes the log as messages. The Broker starts and stops it.
 	LogExchange *events.Log
 	// Logger is slog.Default() if nil.
@@ -201,6 +168,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		return nil, errors.New("cluster: a broker needs a node id and a store")
 	}
 	o.Logger = cmp.Or(o.Logger, slog.Default())
+	o.Host = cmp.Or[Host](o.Host, NoHost{})
 	o.CommitTimeout = cmp.Or(o.CommitTimeout, 10*time.Second)
 	o.NodeTimeout = cmp.Or(o.NodeTimeout, 5*time.Second)
 	o.GroupSize = cmp.Or(o.GroupSize, DefaultGroupSize)
@@ -220,15 +188,15 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.mqttBudget.Limit, b.mqttBudget.Stored = o.MQTTMemory, b.mqttStored
 	o.Meta.NodeID = o.NodeID
 	o.Meta.OnApply = b.apply
-	o.Meta.ScrubInterval = o.ScrubInterval
+	o.Meta.ScrubInterval = o.Groups.ScrubInterval
 	o.Meta.Machine = o.Machine
 	mark := filepath.Join(o.Meta.Dir, "has-replicas")
 	o.Meta.Logger = cmp.Or(o.Meta.Logger, o.Logger)
 	b.cluster = membership.New(membership.Options{
 		NodeID: o.NodeID, Meta: o.Meta, Tasks: b.tasks, Network: o.Network, Formation: o.Formation, Node: o.Node,
-		RosterFile: o.RosterFile, ReplicaMark: mark, Needed: o.Needed, StampFile: o.StampFile, Writes: b.writes,
+		RosterFile: o.RosterFile, ReplicaMark: mark, Needed: o.Host.Needed, StampFile: o.StampFile, Writes: b.writes,
 		LastRun: o.LastRun, NoteRun: o.NoteRun, CommitTimeout: o.CommitTimeout, NodeTimeout: o.NodeTimeout,
-		Withdrawn: o.Withdrawn, Removed: o.Removed, Alarmed: o.Alarmed, NamesActors: func() bool { return b.events.Listening() }, Logger: o.Logger,
+		Withdrawn: o.Host.Withdrawn, Removed: o.Host.Removed, Alarmed: o.Host.Alarmed, NamesActors: func() bool { return b.events.Listening() }, Logger: o.Logger,
 		Linked: func(node string, up bool) {
 			b.usage.linked(node, up)
 			if up {
@@ -242,9 +210,8 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.usage = newUsage(b.cluster)
 	b.leaders = leadership.New(leadership.Options{
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardDeadLetters,
-		CloseConnections: o.CloseConnections, Refuse: o.Refuse, Left: o.Removed, CommitTimeout: o.CommitTimeout, Logger: o.Logger,
-		Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, PublishTimeout: o.PublishTimeout, ReplaceAfter: o.ReplaceAfter,
-		ScrubInterval: o.ScrubInterval, RecoveryWait: o.RecoveryWait, CallTimeout: o.CallTimeout, Draining: o.Draining, Machine: o.Machine,
+		Host: o.Host, CallTimeout: o.CallTimeout, CommitTimeout: o.CommitTimeout, Logger: o.Logger,
+		Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, Groups: o.Groups, Machine: o.Machine,
 	})
 	b.engines = engines{b.leaders}
 	b.finder = finder{cluster: b.cluster, engines: b.engines, tasks: b.tasks, timeout: o.CommitTimeout, effect: &b.mu}

@@ -89,13 +89,7 @@ func (n *testNode) start() {
 		Logger:        log,
 		Opened:        n.opened,
 		CallTimeout:   n.callTimeout,
-		CloseConnections: func(match func(id uint64, vhost, user string) bool, reason string) {
-			n.closingMu.Lock()
-			defer n.closingMu.Unlock()
-			if match(1, "", "") {
-				n.closing = append(n.closing, reason)
-			}
-		},
+		Host:          closingHost{node: n},
 	})
 	if err != nil {
 		n.t.Fatalf("broker: %v", err)
@@ -233,4 +227,18 @@ func (b *Broker) identity(user string) *auth.Identity {
 		panic(err)
 	}
 	return id
+}
+
+// closingHost notes why connection 1 is closed.
+type closingHost struct {
+	NoHost
+	node *testNode
+}
+
+func (h closingHost) CloseConnections(match func(id uint64, vhost, user string) bool, reason string) {
+	h.node.closingMu.Lock()
+	defer h.node.closingMu.Unlock()
+	if match(1, "", "") {
+		h.node.closing = append(h.node.closing, reason)
+	}
 }

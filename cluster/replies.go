@@ -27,7 +27,7 @@ type replyServer struct {
 // FindConsumer implements peerv1.ReplyServiceServer.
 func (r *replyServer) FindConsumer(_ context.Context, m *peerv1.FindConsumerRequest) (*peerv1.FindConsumerResponse, error) {
 	has := func(name []byte) bool {
-		return r.broker.opts.HasReply != nil && r.broker.opts.HasReply(string(m.GetVhost()), name)
+		return r.broker.opts.Host.HasReply(string(m.GetVhost()), name)
 	}
 	answer := &peerv1.FindConsumerResponse{Found: has(m.GetName())}
 	for _, name := range m.GetMore() {
@@ -81,9 +81,7 @@ func (b *Broker) noticed(node string, notice *peerv1.Notice) {
 	case notice.GetQuotas() != nil:
 		b.quotas.Receive(node, notice.GetQuotas())
 	case notice.GetReply() != nil:
-		if deliver := b.opts.DeliverReply; deliver != nil {
-			r := notice.GetReply()
-			deliver(string(r.GetVhost()), r.GetName(), r.GetRecord(), r.GetTail())
-		}
+		r := notice.GetReply()
+		b.opts.Host.DeliverReply(string(r.GetVhost()), r.GetName(), r.GetRecord(), r.GetTail())
 	}
 }

@@ -23,9 +23,7 @@ func (f replyService) FindConsumer(_ context.Context, m *peerv1.FindConsumerRequ
 // TestFindReplies asks nodes of several releases for consumers of direct replies, of which the
 // second is not there.
 func TestFindReplies(t *testing.T) {
-	node := &replyServer{broker: &Broker{opts: Options{HasReply: func(vhost string, name []byte) bool {
-		return vhost == "v" && string(name) != "2"
-	}}}}
+	node := &replyServer{broker: &Broker{opts: Options{Host: replyHost{}}}}
 	questions := 0
 	ask := func(m *peerv1.FindConsumerRequest) (*peerv1.FindConsumerResponse, error) {
 		questions++
@@ -58,3 +56,7 @@ func TestFindReplies(t *testing.T) {
 		})
 	}
 }
+
+type replyHost struct{ NoHost }
+
+func (replyHost) HasReply(vhost string, name []byte) bool { return vhost == "v" && string(name) != "2" }

@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
-	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/node/config"
 )
 
@@ -67,48 +64,6 @@ func (n *Node) clusterID() string {
 		return b.Cluster().ID()
 	}
 	return ""
-}
-
-// needed implements cluster.Options.Needed.
-func (n *Node) needed(ctx context.Context, node string) string {
-	if n.phase.Load() != phaseServing {
-		return n.cfg.Node.Name + " is starting or stopping"
-	}
-	return n.admin.Irremovable(ctx, node)
-}
-
-// alarmed tells the server what the nodes of the cluster are short of.
-func (n *Node) alarmed(names []string) {
-	s := n.serving.Load()
-	if s == nil {
-		return
-	}
-	if len(names) == 0 {
-		s.Unblocked()
-		return
-	}
-	// Clients see RabbitMQ's text, "low on memory & disk".
-	names = slices.SortedFunc(slices.Values(names), func(a, b string) int { return strings.Compare(b, a) })
-	s.Blocked("low on " + strings.Join(names, " & "))
-}
-
-// withdrawn implements cluster.Options.Withdrawn. The clients are better served by another node, and
-// may have lost their rights.
-func (n *Node) withdrawn(*membership.Unfitness) {
-	n.closeConnections(func(uint64, string, string) bool { return true }, frontend.Unfit)
-}
-
-// deliverReply implements cluster.Options.DeliverReply.
-func (n *Node) deliverReply(vhost string, name, record, tail []byte) {
-	if s := n.serving.Load(); s != nil {
-		s.DeliverReply(vhost, name, record, tail)
-	}
-}
-
-// hasReply implements cluster.Options.HasReply.
-func (n *Node) hasReply(vhost string, name []byte) bool {
-	s := n.serving.Load()
-	return s != nil && s.HasReply(vhost, name)
 }
 
 // describe tells the other nodes where this one serves.

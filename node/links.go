@@ -1,8 +1,6 @@
 package node
 
 import (
-	"context"
-
 	"github.com/brokerd/brokerd/frontend/federation"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/shovel"
@@ -15,13 +13,6 @@ func (n *Node) openLinks() {
 	n.jobs = link.NewSupervisor(d, n.cfg.Cluster.NodeTimeout, n.log)
 	shovel.Register(n.jobs)
 	federation.Register(n.jobs)
-}
-
-// yieldLinks implements cluster.Options.Draining.
-func (n *Node) yieldLinks(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, maxGoodbye)
-	defer cancel()
-	n.jobs.Yield(ctx)
 }
 
 // Links returns the supervisor of this node's shovels and other links.

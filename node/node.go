@@ -58,7 +58,7 @@ type Node struct {
 	jobs    *link.Supervisor
 	server  *frontend.Server
 	memory  *queue.Memory
-	fatal   chan error // capacity 2, for removed and watchDisk
+	fatal   chan error // capacity 2, for host.Removed and watchDisk
 	inbox   inbox
 	serving atomic.Pointer[frontend.Server] // server, for those who may come before it
 	// clustered is broker, for goroutines that may run before it is open.
@@ -171,6 +171,8 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		n.adminPeers.Register(links.Server())
 	}
 	pprof.SetGoroutineLabels(metadataLabels)
+	replicas := cfg.Quorum.Settings
+	replicas.ScrubInterval = cfg.Store.ScrubInterval
 	stopPings := n.answerPings()
 	n.broker, err = cluster.Open(ctx, cluster.Options{
 		NodeID:           n.dir.NodeID(),
@@ -185,9 +187,8 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		StrictPolicies: cfg.Queue.StrictPolicies,
 		RequeueToBack:  cfg.Queue.QuorumRequeue == config.RequeueBack,
 		TwoPriorities:  cfg.Queue.QuorumPriorities == config.TwoPriorities,
-		PublishTimeout: cfg.Quorum.PublishTimeout, ReplaceAfter: cfg.Quorum.ReplaceAfter,
-		ScrubInterval: cfg.Store.ScrubInterval, RecoveryWait: cfg.Quorum.RecoveryWait,
-		Opened: n.clustered.Store, Machine: cfg.Machine,
+		Groups:         replicas,
+		Opened:         n.clustered.Store, Machine: cfg.Machine,
 		Meta: meta.Options{
 			Dir:             metadataDir(n.dir.Path()),
 			DefaultVHost:    cfg.DefaultVHost,
@@ -195,29 +196,20 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 			DefaultPassword: cfg.DefaultPass,
 			DefaultRights:   defaultRights(cfg),
 		},
-		Store:            n.store,
-		ReplicaDir:       replicasDir(n.dir.Path()),
-		Needed:           n.needed,
-		RosterFile:       rosterFile(n.dir.Path()),
-		StampFile:        stampFile(n.dir.Path()),
-		StoreWrites:      func() uint64 { return uint64(n.store.Stats().Commits) },
-		LastRun:          n.dir.LastRun(),
-		NoteRun:          n.dir.NoteRun,
-		Memory:           n.memory,
-		LoopbackUsers:    cfg.LoopbackUsers,
-		ExternalLimits:   externalLimits(&cfg.Auth),
-		LogExchange:      logExchange,
-		CloseConnections: n.closeConnections,
-		Refuse:           n.refuse,
-		PoliciesChanged:  n.policiesChanged,
-		Draining:         n.yieldLinks,
-		CommitTimeout:    cfg.Cluster.CommitTimeout,
-		Alarmed:          n.alarmed,
-		Removed:          n.removed,
-		Withdrawn:        n.withdrawn,
-		DeliverReply:     n.deliverReply,
-		HasReply:         n.hasReply,
-		Logger:           log,
+		Store:          n.store,
+		ReplicaDir:     replicasDir(n.dir.Path()),
+		RosterFile:     rosterFile(n.dir.Path()),
+		StampFile:      stampFile(n.dir.Path()),
+		StoreWrites:    func() uint64 { return uint64(n.store.Stats().Commits) },
+		LastRun:        n.dir.LastRun(),
+		NoteRun:        n.dir.NoteRun,
+		Memory:         n.memory,
+		LoopbackUsers:  cfg.LoopbackUsers,
+		ExternalLimits: externalLimits(&cfg.Auth),
+		LogExchange:    logExchange,
+		Host:           host{n},
+		CommitTimeout:  cfg.Cluster.CommitTimeout,
+		Logger:         log,
 	})
 	stopPings()
 	if err != nil {
@@ -267,27 +259,6 @@ func (s served) Open(user *auth.Identity, vhost string, connection uint64) (fron
 		return nil, err
 	}
 	return a, nil
-}
-
-// closeConnections implements cluster.Options.CloseConnections. There may be no server yet.
-func (n *Node) closeConnections(match func(id uint64, vhost, user string) bool, reason string) {
-	if s := n.serving.Load(); s != nil {
-		s.CloseConnections(reason, func(c frontend.Connection) bool { return match(c.ID, c.VHost, c.User) })
-	}
-}
-
-// policiesChanged implements cluster.Options.PoliciesChanged.
-func (n *Node) policiesChanged() {
-	if s := n.serving.Load(); s != nil {
-		s.ReviewAckLimits()
-	}
-}
-
-// refuse implements cluster.Options.Refuse.
-func (n *Node) refuse(refuse bool) {
-	if s := n.serving.Load(); s != nil {
-		s.Refuse(refuse)
-	}
 }
 
 var (
@@ -368,13 +339,6 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		reason = "the node was removed from its cluster"
 	}
 	return n.takeDown(ctx, reason)
-}
-
-// removed implements cluster.Options.Removed.
-func (n *Node) removed(err error) {
-	if !n.excluded.Swap(true) {
-		n.fatal <- err
-	}
 }
 
 // takeDown stops whatever was started. Clients are told the reason.

@@ -39,15 +39,9 @@ func (l *Leaders) drain(ctx context.Context, evacuate bool) error {
 		return err
 	}
 	l.log.Info("node is being drained", "node", l.cluster.NodeName(l.cluster.NodeID()))
-	if l.opts.Draining != nil {
-		l.opts.Draining(ctx)
-	}
-	if l.opts.Refuse != nil {
-		l.opts.Refuse(true)
-	}
-	if l.opts.CloseConnections != nil {
-		l.opts.CloseConnections(func(uint64, string, string) bool { return true }, maintenance)
-	}
+	l.opts.Host.Draining(ctx)
+	l.opts.Host.Refuse(true)
+	l.opts.Host.CloseConnections(func(uint64, string, string) bool { return true }, maintenance)
 	if l.network == nil || l.cluster.Alone() {
 		return nil
 	}
@@ -260,9 +254,7 @@ func (l *Leaders) Resume(ctx context.Context) error {
 	if _, err := l.cluster.Propose(ctx, meta.SetDraining{Node: l.cluster.NodeID()}); err != nil {
 		return err
 	}
-	if l.opts.Refuse != nil {
-		l.opts.Refuse(false)
-	}
+	l.opts.Host.Refuse(false)
 	l.log.Info("node is back in service", "node", l.cluster.NodeName(l.cluster.NodeID()))
 	return nil
 }

@@ -130,7 +130,8 @@ func makeNode(t *testing.T, name string, join ...string) *testNode {
 	n.Leaders = New(Options{
 		Machine: testdir.Machine,
 		Cluster: cluster, Tasks: tasks, Store: n.disk, CommitTimeout: 500 * time.Millisecond, Logger: log,
-		Effect: &n.mu, ReplicaDir: t.TempDir(), ReplicaMark: filepath.Join(t.TempDir(), "mark"), PublishTimeout: testwait.Patience,
+		Effect: &n.mu, ReplicaDir: t.TempDir(), ReplicaMark: filepath.Join(t.TempDir(), "mark"),
+		Host: noHost{}, Groups: groups.Settings{PublishTimeout: testwait.Patience},
 		NewEngine: func(q *meta.Queue, o queue.Options) Engine {
 			o.ID, o.Name, o.Durable, o.Logger = q.ID, q.Name, q.Durable, log
 			return testEngine{queue.New(o)}
@@ -272,3 +273,10 @@ func (receiver) Unreserve(*queue.Consumer, int)         {}
 func (receiver) Deliver(*queue.Consumer, []queue.Piece) {}
 func (receiver) Flush(*queue.Consumer, bool)            {}
 func (receiver) Cancelled(*queue.Consumer)              {}
+
+type noHost struct{}
+
+func (noHost) CloseConnections(func(uint64, string, string) bool, string) {}
+func (noHost) Refuse(bool)                                                {}
+func (noHost) Draining(context.Context)                                   {}
+func (noHost) Removed(error)                                              {}

@@ -37,10 +37,20 @@ type Engine interface {
 	Running() groups.Engine
 }
 
+// Host is the part of cluster.Host that a drain or a leave needs.
+type Host interface {
+	CloseConnections(match func(id uint64, vhost, user string) bool, reason string)
+	Refuse(refuse bool)
+	Draining(context.Context)
+	Removed(error)
+}
+
 // Options configure Leaders. Functions are required unless stated otherwise.
 type Options struct {
 	Cluster *membership.Cluster
 	Tasks   *tasks.Tasks
+	Host    Host
+	Groups  groups.Settings
 	// Store keeps the messages of the queues that this node leads.
 	Store Log
 	// NewEngine creates the engine of a queue that this node now leads. o describes its storage,
@@ -51,15 +61,6 @@ type Options struct {
 	Settled func(ctx context.Context, queue uint64)
 	// ForwardDeadLetters is as in handle.Options. May be nil.
 	ForwardDeadLetters func(to queue.Handle, p *queue.Publication)
-	// CloseConnections closes the matching client connections for a drain. It must not block. May
-	// be nil.
-	CloseConnections func(match func(id uint64, vhost, user string) bool, reason string)
-	// Refuse sets whether new client connections are refused. It must not block. May be nil.
-	Refuse func(refuse bool)
-	// Draining is as in cluster.Options.
-	Draining func(context.Context)
-	// Left is called when this node has left its cluster. It must not block. May be nil.
-	Left func(error)
 	// CommitTimeout bounds a change of the metadata.
 	CommitTimeout time.Duration
 	// CallTimeout is as in handle.Options.
@@ -69,10 +70,8 @@ type Options struct {
 	Effect *sync.RWMutex
 	// ReplicaDir and ReplicaMark are Dir and Mark of groups.Options.
 	ReplicaDir, ReplicaMark string
-	// PublishTimeout is as in handle.Options. The others are as in groups.Options.
-	PublishTimeout, ReplaceAfter, ScrubInterval, RecoveryWait time.Duration
-	Machine                                                   machine.Machine
-	Logger                                                    *slog.Logger
+	Machine                 machine.Machine
+	Logger                  *slog.Logger
 }
 
 // Leaders owns the engines and handles of a node and moves queues between nodes. It is safe for
@@ -112,7 +111,7 @@ func New(o Options) *Leaders {
 	l := &Leaders{opts: o, log: o.Logger, cluster: o.Cluster, tasks: o.Tasks, network: o.Cluster.Network(), recovered: make(chan struct{})}
 	l.stuckTime = stuckTime
 	l.queues = registry{led: make(map[uint64]*ledQueue), leaving: make(map[uint64]*ledQueue)}
-	l.handles = handles{all: make(map[uint64]*usedQueue), opts: handle.Options{PublishTimeout: o.PublishTimeout, ForwardDeadLetters: o.ForwardDeadLetters, Waits: l.tasks.Context(),
+	l.handles = handles{all: make(map[uint64]*usedQueue), opts: handle.Options{PublishTimeout: o.Groups.PublishTimeout, ForwardDeadLetters: o.ForwardDeadLetters, Waits: l.tasks.Context(),
 		CallTimeout: o.CallTimeout, Logger: o.Logger}}
 	l.handles.opts.SetDefaults()
 	l.arrivals = arrivals{cluster: o.Cluster, store: o.Store, byQueue: make(map[uint64]*arrival)}

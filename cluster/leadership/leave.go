@@ -56,9 +56,7 @@ func (l *Leaders) Leave(ctx context.Context, force bool) (moved int, err error) 
 	if err != nil {
 		return moved, err
 	}
-	if l.opts.Left != nil {
-		l.opts.Left(nil)
-	}
+	l.opts.Host.Removed(nil)
 	return moved, nil
 }
 

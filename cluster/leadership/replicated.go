@@ -12,8 +12,8 @@ func (l *Leaders) newReplicas() *groups.Groups {
 	return groups.New(groups.Options{
 		Cluster: l.cluster, Tasks: l.tasks, Links: l.links, Dir: l.opts.ReplicaDir, Mark: l.opts.ReplicaMark,
 		Store: l.opts.Store, Stored: l.opts.Store.Recovered,
-		Start: l.startReplicated, End: l.endReplicated, AwaitClients: l.awaitConverted, CallTimeout: l.handles.opts.CallTimeout, ReplaceAfter: l.opts.ReplaceAfter,
-		ScrubInterval: l.opts.ScrubInterval, RecoveryWait: l.opts.RecoveryWait, Machine: l.opts.Machine,
+		Start: l.startReplicated, End: l.endReplicated, AwaitClients: l.awaitConverted, CallTimeout: l.handles.opts.CallTimeout,
+		Settings: l.opts.Groups, Machine: l.opts.Machine,
 		Logger: l.log,
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/internal/machine"
 )
 
@@ -216,10 +217,8 @@ const (
 
 // QuorumQueues configures the queues that have copies on several nodes.
 type QuorumQueues struct {
-	GroupSize      int           // copies of a queue that does not say it
-	PublishTimeout time.Duration // how long publications wait for a leader
-	ReplaceAfter   time.Duration // until another node takes the place of one that is gone; 0: never
-	RecoveryWait   time.Duration // for all other members after a power cut; 0: no limit
+	GroupSize       int // copies of a queue that does not say it
+	groups.Settings     // without ScrubInterval, which is in Store
 }
 
 // Cluster configures the links to other nodes and the replicated state.

@@ -18,8 +18,25 @@ import (
 	"github.com/brokerd/brokerd/store/journal"
 )
 
+// Settings are an operator's choices for the groups. They come from the configuration as one value.
+type Settings struct {
+	// PublishTimeout is how long a publication waits for a leader of its quorum queue before it is
+	// refused; 30 s if 0.
+	PublishTimeout time.Duration
+	// ReplaceAfter is how long a member may be unreachable before a spare node replaces it. Zero
+	// means never.
+	ReplaceAfter time.Duration
+	// ScrubInterval is the pause between background passes that verify stored data; 0 turns them
+	// off.
+	ScrubInterval time.Duration
+	// RecoveryWait is how long a member waits after a power cut to compare its log with all other
+	// members, before it trusts its own. Zero means no limit.
+	RecoveryWait time.Duration
+}
+
 // Options configure Groups.
 type Options struct {
+	Settings
 	Cluster *membership.Cluster
 	Tasks   *tasks.Tasks
 	// Links connect to the other nodes. It is nil on a standalone node.
@@ -45,16 +62,7 @@ type Options struct {
 	AwaitClients func(id uint64) func()
 	// CallTimeout bounds each metadata proposal made while a queue leaves its group.
 	CallTimeout time.Duration
-	// ReplaceAfter is how long a member may be unreachable before a spare node replaces it. Zero
-	// means never.
-	ReplaceAfter time.Duration
-	// ScrubInterval is the pause between background passes that verify stored data; 0 turns them
-	// off.
-	ScrubInterval time.Duration
-	// RecoveryWait is how long a member waits after a power cut to compare its log with all other
-	// members, before it trusts its own. Zero means no limit.
-	RecoveryWait time.Duration
-	Logger       *slog.Logger
+	Logger      *slog.Logger
 }
 
 // Groups runs this node's group members and tracks the leaders of all groups.

@@ -83,9 +83,7 @@ func openNode(t *testing.T, dir string) *Node {
 	n := &Node{t: t}
 	b, stop, err := testnode.OpenBroker(dir, slog.New(slog.DiscardHandler), func(o *cluster.Options) {
 		o.ReplicaDir = filepath.Join(dir, "replicas")
-		o.CloseConnections = func(match func(id uint64, vhost, user string) bool, reason string) {
-			n.Server.CloseConnections(reason, func(c frontend.Connection) bool { return match(c.ID, c.VHost, c.User) })
-		}
+		o.Host = host{node: n}
 	})
 	n.must(err)
 	n.Broker, n.stop = b, sync.OnceFunc(func() { n.must(stop()) })
@@ -204,4 +202,14 @@ func (n *Node) addUser(name, write string) {
 	n.must(err)
 	_, err = n.Broker.SetPermission(n.t.Context(), meta.Permission{User: name, VHost: "/", Configure: ".*", Write: write, Read: ".*"})
 	n.must(err)
+}
+
+// host lets the broker close the connections of the server.
+type host struct {
+	cluster.NoHost
+	node *Node
+}
+
+func (h host) CloseConnections(match func(id uint64, vhost, user string) bool, reason string) {
+	h.node.Server.CloseConnections(reason, func(c frontend.Connection) bool { return match(c.ID, c.VHost, c.User) })
 }
