@@ -90,17 +90,17 @@ func (a *api) backupQueues(s *meta.State, vhost string, exchangeKeys bool) (list
 		if store {
 			name = exchange
 		}
-		if vhost != "" && q.VHost != vhost || q.Exclusive || q.Sequences() && !exchangeKeys ||
-			strings.HasPrefix(name, "amq.") && !q.IsMQTTStore() ||
+		if vhost != "" && q.VHost != vhost || q.Exclusive || q.Role() == meta.RoleDeduplication && !exchangeKeys ||
+			strings.HasPrefix(name, "amq.") && q.Role() != meta.RoleMQTTStore ||
 			!utf8.ValidString(q.Name) || !utf8.ValidString(q.VHost) {
 			continue
 		}
 		switch {
-		case q.Sequences():
+		case q.Role() == meta.RoleDeduplication:
 			rank[q] = rankKeys
 		case store:
 			rank[q] = rankStore
-		case !q.IsStream() && !q.IsMQTTStore() && a.hasDeadLetterExchange(q):
+		case !q.IsStream() && q.Role() != meta.RoleMQTTStore && a.hasDeadLetterExchange(q):
 			rank[q] = rankSource
 		default:
 			rank[q] = rankOther
@@ -150,7 +150,7 @@ func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreaming
 	if q == nil {
 		return status.Errorf(codes.NotFound, "no queue %d", r.GetId())
 	}
-	if q.IsMQTTStore() {
+	if q.Role() == meta.RoleMQTTStore {
 		return a.saveRetained(ctx, q, stream.Send)
 	}
 	if q.IsStream() {

@@ -16,7 +16,7 @@ func (a *api) describeStores(out *adminv1.Exchange, stores []*meta.Queue) {
 				home.online = home.members
 			}
 		}
-		if !q.Sequences() {
+		if q.Role() != meta.RoleDeduplication {
 			out.Node = home.leader
 		}
 		out.Stores = append(out.Stores, &adminv1.ExchangeStore{Holds: q.Holds(), Queue: text(q.Name), Type: q.StorageType(),

@@ -13,7 +13,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
-	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/mqttsession"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -26,13 +27,13 @@ const (
 
 func (a *api) ListMQTTSessions(ctx context.Context, r *adminv1.ListMQTTSessionsRequest) (*adminv1.ListMQTTSessionsResponse, error) {
 	queues, err := a.ListQueues(ctx, &adminv1.ListQueuesRequest{PageSize: r.GetPageSize(), PageToken: r.GetPageToken(), Vhost: r.GetVhost(),
-		NamePrefix: cluster.SessionPrefix + r.GetClientIdPrefix()})
+		NamePrefix: meta.SessionPrefix + r.GetClientIdPrefix()})
 	if err != nil {
 		return nil, err
 	}
 	out, s := &adminv1.ListMQTTSessionsResponse{NextPageToken: queues.GetNextPageToken()}, a.Broker.State()
 	for _, q := range queues.GetQueues() {
-		m := cluster.MQTTSessionOf(s, q.GetVhost(), q.GetName())
+		m := mqttsession.ByQueue(s, q.GetVhost(), q.GetName())
 		if m == nil || len(m.ClientID) < len(r.GetClientIdPrefix()) {
 			continue
 		}
@@ -52,9 +53,9 @@ func (a *api) DeleteMQTTSession(ctx context.Context, r *adminv1.DeleteMQTTSessio
 	if err != nil {
 		return nil, err
 	}
-	m, err := access.MQTTSession(r.GetClientId(), true)
+	m, err := mqttsession.Of(access).MQTTSession(r.GetClientId(), true)
 	if m != nil {
-		err = access.DeleteMQTTSession(m)
+		err = mqttsession.Of(access).DeleteMQTTSession(m)
 	} else if err == nil {
 		err = status.Errorf(codes.NotFound, "no persistent MQTT session '%s' in vhost '%s'", r.GetClientId(), r.GetVhost())
 	}
@@ -114,7 +115,7 @@ func (a *api) ListRetained(ctx context.Context, r *adminv1.ListRetainedRequest) 
 	}
 	out, size := &adminv1.ListRetainedResponse{StoredMessages: uint64(s.Retained), StoredBytes: uint64(s.RetainedBytes), LimitBytes: uint64(s.Limit)}, 0
 	return out, a.eachRetained(ctx, r.GetVhost(), r.GetFilter(), p.after, func(m mqttstore.Retained, r *block.Record) bool {
-		if access.CheckMQTTSubscribe(string(r.Exchange), m.Topic, "") != nil {
+		if mqttsession.Of(access).CheckMQTTSubscribe(string(r.Exchange), m.Topic, "") != nil {
 			return true
 		}
 		if size += len(m.Topic); len(out.Messages) == p.size || size > retainedPage {
@@ -142,7 +143,7 @@ func (a *api) DeleteRetained(ctx context.Context, r *adminv1.DeleteRetainedReque
 	var list []mqttstore.Retained
 	allowed := true
 	err = a.eachRetained(ctx, r.GetVhost(), r.GetFilter(), "", func(m mqttstore.Retained, r *block.Record) bool {
-		list, allowed = append(list, mqttstore.Retained{Topic: m.Topic}), access.CheckMQTTPublish(string(r.Exchange), []byte(m.Topic)) == nil
+		list, allowed = append(list, mqttstore.Retained{Topic: m.Topic}), mqttsession.Of(access).CheckMQTTPublish(string(r.Exchange), []byte(m.Topic)) == nil
 		return allowed
 	})
 	if !allowed { // the user may not be allowed to know the topic either

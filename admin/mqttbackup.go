@@ -27,7 +27,7 @@ const relayWait = 2 * time.Second
 // are in their queues, where a backup finds them. It returns warnings about the rest.
 func (a *api) awaitRelays(ctx context.Context, queues []*meta.Queue) (warnings []string) {
 	for _, q := range queues {
-		if !q.IsMQTTStore() {
+		if q.Role() != meta.RoleMQTTStore {
 			continue
 		}
 		s, err := a.Broker.MQTTStore().Stats(q.VHost)

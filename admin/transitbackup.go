@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -26,7 +27,7 @@ func (a *api) CheckTransit(ctx context.Context, r *adminv1.CheckTransitRequest) 
 	ids, conns := make(map[string][]uint64), make(map[string]grpc.ClientConnInterface)
 	for _, id := range r.GetIds() {
 		q := a.Broker.State().QueueByID(id)
-		if q == nil || q.IsStream() || q.IsMQTTStore() {
+		if q == nil || q.IsStream() || q.Role() == meta.RoleMQTTStore {
 			continue
 		}
 		leader := a.leaderID(q)

@@ -124,7 +124,7 @@ func (d *deleter) settled(ctx context.Context, id uint64) {
 // block.
 func (d *deleter) expired(q *meta.Queue, h *queue.Queue) {
 	d.tasks.Spawn(func() {
-		if sharedBySession(d.finder.cluster.State(), q.VHost, q.Name) || d.judge(q, true)(d.tasks.Staying()) != VerdictDelete {
+		if d.finder.cluster.State().SharedBySession(q) || d.judge(q, true)(d.tasks.Staying()) != VerdictDelete {
 			h.Touch()
 			return
 		}

@@ -60,7 +60,7 @@ func (b *Broker) MQTTStats() (sum MQTTStats) {
 			sum.Retained, sum.RetainedBytes, sum.Waiting = sum.Retained+s.Retained, sum.RetainedBytes+s.RetainedBytes, sum.Waiting+s.Waiting
 			sum.Refused, sum.Resent = sum.Refused+s.Refused, sum.Resent+s.Resent
 			sum.Wills, sum.WillsPublished, sum.WillsRefused = sum.Wills+s.Wills, sum.WillsPublished+s.WillsPublished, sum.WillsRefused+s.WillsRefused
-		} else if MQTTSessionOf(state, e.def.VHost, e.def.Name) != nil {
+		} else if state.HoldsSession(e.def) {
 			sum.Sessions++
 		}
 	}

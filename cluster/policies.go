@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"log/slog"
 	"sync/atomic"
@@ -196,4 +197,14 @@ func (p *policies) shared(set policy.Settings) *policy.Settings {
 	}
 	p.last.Store(&set)
 	return &set
+}
+
+// followArguments applies a meta.SetQueueArguments to the queue's engine. Broker.mu is held.
+func (b *Broker) followArguments(s *meta.State, c meta.Change) {
+	was, _ := c.Before.(*meta.Queue)
+	if q, _ := c.After.(*meta.Queue); was != nil && q != nil && !bytes.Equal(was.Arguments, q.Arguments) {
+		if e := b.engines.get(q.ID); e != nil {
+			b.policies.reconfigure(s, []*engine{e}, q.VHost, everything)
+		}
+	}
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 
+	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/cluster/pubsub"
@@ -82,4 +83,17 @@ func (b *Broker) TapBindings(vhost string) (list []*meta.Binding) {
 		})
 	}
 	return list
+}
+
+// TopicRules returns Options.Topics.
+func (a *Access) TopicRules() convert.TopicRules { return a.broker.opts.Topics }
+
+// PublishingRules returns the rules for the routing keys of new messages from MQTT.
+func (a *Access) PublishingRules() convert.TopicRules {
+	b, rules := a.broker, a.broker.opts.Topics
+	if rules.Sparkplug && !b.knowsSparkplug.Load() {
+		rules.Sparkplug = b.State().Knows(meta.FeatureSparkplug)
+		b.knowsSparkplug.Store(rules.Sparkplug)
+	}
+	return rules
 }

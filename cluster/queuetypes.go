@@ -103,7 +103,7 @@ func (b *Broker) needConversion(list []*engine) []*engine {
 
 // convertible reports whether q can be either a classic or a quorum queue.
 func convertible(q *meta.Queue) bool {
-	return q.Durable && !q.Exclusive && !q.AutoDelete && !q.IsStream() && !q.IsMQTTStore()
+	return q.Durable && !q.Exclusive && !q.AutoDelete && !q.IsStream() && q.Role() != meta.RoleMQTTStore
 }
 
 // typeByPolicy returns the type that q should have. That is its current type if no policy sets one,

@@ -100,7 +100,7 @@ func (a *Access) convertStore(ctx context.Context, q *meta.Queue, kind string) e
 // DelayedMessages returns the number of messages that x holds back, on whichever node.
 func (b *Broker) DelayedMessages(x *meta.Exchange) (int64, error) {
 	q := b.State().AnyQueue(x.VHost, x.StoreName())
-	if q == nil || q.KeepsHistory() {
+	if q == nil || q.Role() == meta.RoleHistory {
 		return 0, nil
 	}
 	s, err := b.engines.handle(q).Status()

@@ -54,3 +54,9 @@ func IdlePolicy(p *meta.Policy) string {
 	}
 	return strings.Join(names, ", ") + does
 }
+
+// Global parameters that choose the vhost of an MQTT client. Each is a JSON object of vhost names.
+const (
+	MQTTCertificateVHosts = "mqtt_default_vhosts"        // by the subject of the certificate
+	MQTTPortVHosts        = "mqtt_port_to_vhost_mapping" // by the port of the listener
+)

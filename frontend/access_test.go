@@ -111,24 +111,21 @@ func TestTopicPermission(t *testing.T) {
 	c.ExpectClose(1, strings.Replace(refused, "yours", "mine", 1), wire.KeyBasicPublish)
 }
 
-// revokedAccess is what a connection gets whose user is deleted while it is being opened.
-type revokedAccess struct{ Access }
+// revokingBroker deletes the user of a connection that is being opened.
+type revokingBroker struct{ Broker }
 
-func (a revokedAccess) Revoked() error {
-	return wire.Errorf(wire.ConnectionForced, "user 'u' is deleted")
-}
-
-type revokingBroker struct{ testBroker }
-
-func (b revokingBroker) Open(u *auth.Identity, vhost string, id uint64) (Access, error) {
-	a, err := b.testBroker.Open(u, vhost, id)
-	return revokedAccess{a}, err
+func (b revokingBroker) Open(u *auth.Identity, vhost string, id uint64) (*cluster.Access, error) {
+	a, err := b.Broker.Open(u, vhost, id)
+	check(node.DeleteUser(context.Background(), u.Name))
+	return a, err
 }
 
 func TestRevokedWhileOpening(t *testing.T) {
 	s := startServer(t, Options{})
-	s.broker = revokingBroker{s.broker.(testBroker)}
-	c := s.Open()
+	s.broker = revokingBroker{s.broker}
+	newUser(t, "u")
+	c := s.openAs("u")
+	testfront.Expect[*wire.ConnectionOpenOk](c, 0)
 	c.ExpectClose(0, "CONNECTION_FORCED - user 'u' is deleted", 0)
 	c.Send(0, &wire.ConnectionCloseOk{})
 	c.ExpectEnd()

@@ -7,6 +7,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/routing"
@@ -20,7 +21,9 @@ type Broker interface {
 	Login(ctx context.Context, c auth.Credentials) (*auth.Identity, error)
 	// Open grants a connection access to a vhost. connection is unique until the node restarts.
 	// Errors are 530.
-	Open(user *auth.Identity, vhost string, connection uint64) (Access, error)
+	Open(user *auth.Identity, vhost string, connection uint64) (*cluster.Access, error)
+	// State returns the latest metadata. It never waits.
+	State() *meta.State
 	// Watches tells connections when their rights may have changed.
 	Watches() *auth.Watches
 	// ClusterName and ClusterID are announced in the server properties.
@@ -33,19 +36,9 @@ type Broker interface {
 	EnableEnvelopes(ctx context.Context) error
 }
 
-// Access is one connection's handle on its vhost. It checks the user's permissions. Methods that
-// declare, delete, bind or purge may block, and so may checks if auth.Identity.Asks. All are
-// safe for concurrent use.
+// Access is the part of cluster.Access that the message path uses, and that its tests and benchmarks
+// replace. Everything else goes through Conn.Cluster. Checks may block if auth.Identity.Asks.
 type Access interface {
-	DeclareExchange(s cluster.ExchangeSpec) error
-	DeleteExchange(name string, ifUnused bool) error
-	BindExchange(b cluster.BindingSpec) error
-	UnbindExchange(b cluster.BindingSpec) error
-	DeclareQueue(s cluster.QueueSpec) (cluster.QueueInfo, error)
-	DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int, err error)
-	PurgeQueue(name string) (messages int, err error)
-	BindQueue(b cluster.BindingSpec) error
-	UnbindQueue(b cluster.BindingSpec) error
 	// QueueForRead finds a queue to consume from. It fails if the queue is missing (404), not
 	// readable (403), or exclusive to another connection (405).
 	QueueForRead(name string) (queue.Handle, error)
@@ -57,23 +50,12 @@ type Access interface {
 	// AckLimits returns a queue's consumer timeout (negative if not set, 0 for no limit) and lease (0
 	// for none), in milliseconds. It never waits.
 	AckLimits(queueID uint64) (timeout int64, lease int32)
-	// QueueError turns an error of a queue's Handle into the *wire.Error for the client.
-	QueueError(err error, name string) error
 	// Exists reports whether a queue is not deleted. It never waits.
 	Exists(queueID uint64) bool
 	// IsQuorum reports whether a queue is a quorum queue. It never waits.
 	IsQuorum(queueID uint64) bool
 	// IsStream reports whether a queue is a stream. It never waits.
 	IsStream(queueID uint64) bool
-	// FindExchange waits for an exchange that Routes lacks but another node may just have declared.
-	// After nil, Routes includes it. Errors are 404 and 541.
-	FindExchange(name string) error
-	// CheckRead checks the read permission on a queue.
-	CheckRead(queue string) error
-	// CheckSubscribe checks the read permission on an exchange, and on a binding key there.
-	CheckSubscribe(exchange, key string) error
-	// KnowsWrite reports, for a user whose checks may wait, whether one would pass at once.
-	KnowsWrite(kind, exchange string, key []byte) bool
 	// CheckPublish checks the write permission on an exchange.
 	CheckPublish(exchange string) error
 	// CheckTopicWrite checks the topic permission on the messages of an exchange with this routing
@@ -84,16 +66,10 @@ type Access interface {
 	HidesKeys() bool
 	// CheckUserID checks the user-id property of a message.
 	CheckUserID(userID []byte) error
-	// Revoked returns the 320 with which the connection must be closed because its vhost or user
-	// was deleted since Open, nil if there is no reason. It never waits.
-	Revoked() error
 	// OpenChannel counts a channel. The error is 530: there are too many. It never waits.
 	OpenChannel() error
 	// CloseChannel is the counterpart of a successful OpenChannel. It never waits.
 	CloseChannel()
-	// Announce publishes the connection.created event. It calls details only if the event has
-	// listeners. It never waits.
-	Announce(details func() wire.Table)
 	// Report is like Announce for an event of a channel or a consumer.
 	Report(key string, details func() wire.Table)
 	// Close deletes the connection's exclusive queues; it returns when they are gone. It is called
@@ -110,7 +86,7 @@ func (c *Conn) DeclareQueue(s cluster.QueueSpec) (cluster.QueueInfo, error) {
 		}
 		return cluster.QueueInfo{Name: s.Name, Consumers: 1}, nil
 	}
-	info, err := c.Access.DeclareQueue(s)
+	info, err := c.Cluster.DeclareQueue(s)
 	if err == nil {
 		c.stats.queuesDeclared.Add(1)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/msgstat"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/budget"
@@ -28,19 +29,20 @@ type Conn struct {
 	Account *budget.Account
 
 	// The handshake sets these. Afterwards they are read-only, and any goroutine may read them.
-	Access     Access         // set by Open
-	VHost      string         // set by Open
-	Name       string         // the client's own name for the connection; may be empty
-	FrameMax   uint32         // set by the protocol, if it has such a limit
-	ChannelMax uint16         // likewise
-	Heartbeat  time.Duration  // set by StartMonitor; 0 for none
-	user       *auth.Identity // set by Login
-	mechanism  string         // of SASL
-	clientID   string         // see LoginFor
-	loginName  string         // as the client gave it
-	external   bool           // another backend than the internal one gives the rights
-	asks       bool           // user.Asks
-	properties []byte         // the client's, encoded; nil if too long to keep
+	Cluster    *cluster.Access // set by Open
+	Access     Access          // Cluster, for the message path
+	VHost      string          // set by Open
+	Name       string          // the client's own name for the connection; may be empty
+	FrameMax   uint32          // set by the protocol, if it has such a limit
+	ChannelMax uint16          // likewise
+	Heartbeat  time.Duration   // set by StartMonitor; 0 for none
+	user       *auth.Identity  // set by Login
+	mechanism  string          // of SASL
+	clientID   string          // see LoginFor
+	loginName  string          // as the client gave it
+	external   bool            // another backend than the internal one gives the rights
+	asks       bool            // user.Asks
+	properties []byte          // the client's, encoded; nil if too long to keep
 
 	// Direct, while not empty, receives the next bytes from the socket in place of In and shrinks
 	// accordingly. Client.Parse sets it to read a large body without a copy.

@@ -272,7 +272,7 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	d.mu.Unlock()
 	if err := c.handle.Consume(&c.Consumer); err != nil {
 		d.forget(c)
-		return d.c.Access.QueueError(err, name)
+		return d.c.Cluster.QueueError(err, name)
 	}
 	d.mu.Lock()
 	d.announce(c)
@@ -388,7 +388,7 @@ func (d *Deliveries) Get(name string, noAck bool, send func(m Delivery, remainin
 	}
 	p, remaining, ok, err := h.Get(noAck)
 	if err != nil {
-		return false, d.c.Access.QueueError(err, name)
+		return false, d.c.Cluster.QueueError(err, name)
 	}
 	stats := d.statsOfGet(h)
 	if !ok {

@@ -11,7 +11,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -51,19 +50,6 @@ func check(err error) {
 	}
 }
 
-// testBroker is the real broker.
-type testBroker struct {
-	*cluster.Broker
-}
-
-func (b testBroker) Open(u *auth.Identity, vhost string, id uint64) (Access, error) {
-	a, err := b.Broker.Open(u, vhost, id)
-	if err != nil {
-		return nil, err
-	}
-	return a, nil
-}
-
 // testServer is a server on loopback.
 type testServer struct {
 	*Server
@@ -82,7 +68,7 @@ func startServer(t *testing.T, o Options) *testServer {
 	}
 	s := &testServer{logs: new(testfront.LogLines)}
 	var err error
-	s.Server, err = New(o, testBroker{node}, slog.New(slog.NewTextHandler(s.logs, nil)))
+	s.Server, err = New(o, node, slog.New(slog.NewTextHandler(s.logs, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -326,7 +327,7 @@ func (localClient) Waiting()            {}
 // uses the caller's access and counts as no connection, so it also works on a drained or full node.
 // routed reports whether any queue got the message, confirmed whether all accepted it. The error is
 // a *wire.Error, ErrBlocked, or that of ctx, after which the message may still arrive.
-func (s *Server) Publish(ctx context.Context, access Access, user *auth.Identity, vhost string, m Message) (routed, confirmed bool, err error) {
+func (s *Server) Publish(ctx context.Context, access *cluster.Access, user *auth.Identity, vhost string, m Message) (routed, confirmed bool, err error) {
 	if s.alarm.Load() != nil {
 		return false, false, ErrBlocked
 	}
@@ -334,9 +335,9 @@ func (s *Server) Publish(ctx context.Context, access Access, user *auth.Identity
 }
 
 // publish ignores alarms, and with exempt also quotas and full queues.
-func (s *Server) publish(ctx context.Context, access Access, user *auth.Identity, vhost string, m Message, exempt bool) (routed, confirmed bool, err error) {
+func (s *Server) publish(ctx context.Context, access *cluster.Access, user *auth.Identity, vhost string, m Message, exempt bool) (routed, confirmed bool, err error) {
 	l := s.newLocal(user, s.nextID.Add(1), "admin", "admin")
-	l.c.VHost, l.c.Access = vhost, access
+	l.c.VHost, l.c.Cluster, l.c.Access = vhost, access, access
 	once := &oneMessage{ctx: ctx, exempt: exempt}
 	l.c.holding().once = once
 	p := l.c.newChannel(1, localClient{Local: l}).NewPublisher(noAnswers{})

@@ -92,7 +92,7 @@ func TestLocalEndsWithItsQueue(t *testing.T) {
 	l, q := openLocal(t, nil)
 	check(l.Consume(q, 0, Subscription{}))
 	check(l.Do(func(c *Conn) error {
-		_, err := c.Access.DeleteQueue(q, false, false)
+		_, err := c.Cluster.DeleteQueue(q, false, false)
 		return err
 	}))
 	testwait.Closed(t, "the connection", l.Closed())

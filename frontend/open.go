@@ -31,11 +31,11 @@ func (c *Conn) handshake() error {
 	}
 	// From now on, deleting the vhost or user closes this connection. Catch a deletion that came
 	// earlier.
-	if err := c.Access.Revoked(); err != nil {
+	if err := c.Cluster.Revoked(); err != nil {
 		return err
 	}
 	c.ReviewSince(0)
-	c.Access.Announce(c.announcement)
+	c.Cluster.Announce(c.announcement)
 	return nil
 }
 
@@ -62,8 +62,8 @@ func (c *Conn) ClusterName() string { return c.srv.broker.ClusterName() }
 // SetNames shows and counts the connection under the version that its handshake has chosen.
 func (c *Conn) SetNames(names *Names) { c.names, c.stats = names, c.srv.statsOf(names) }
 
-// Metadata returns the cluster's metadata. The server's broker must be a cluster.Broker.
-func (c *Conn) Metadata() *meta.State { return c.srv.broker.(interface{ State() *meta.State }).State() }
+// Metadata returns the cluster's metadata.
+func (c *Conn) Metadata() *meta.State { return c.srv.broker.State() }
 
 // ClusterID returns the ID by which federation tells clusters of the same name apart.
 func (c *Conn) ClusterID() string { return c.srv.broker.ClusterID() }
@@ -85,7 +85,7 @@ func (c *Conn) SetProperties(t wire.Table) {
 	}
 }
 
-// Open checks the connection limits and the logged-in user's access to vhost, and sets Access.
+// Open checks the connection limits and the logged-in user's access to vhost, and sets Cluster.
 func (c *Conn) Open(vhost string) error {
 	if c.counted = c.srv.admit(); !c.counted {
 		return wire.Errorf(wire.NotAllowed, "connection refused: node connection limit (%d) is reached", c.opts.MaxConnections)
@@ -98,7 +98,7 @@ func (c *Conn) Open(vhost string) error {
 	if err != nil {
 		return err
 	}
-	c.Access, c.VHost = access, vhost
+	c.Cluster, c.Access, c.VHost = access, access, vhost
 	c.Log.Debug("connection open", "user", c.UserName(), "vhost", vhost, "name", c.Name)
 	return nil
 }

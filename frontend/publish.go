@@ -239,7 +239,7 @@ func (p *Publisher) accept() error {
 		}
 		if x = r.found; x == nil {
 			// Another node may have declared it a moment ago.
-			if err := p.c.Access.FindExchange(r.exchange); err != nil {
+			if err := p.c.Cluster.FindExchange(r.exchange); err != nil {
 				return err
 			}
 			if p.vhost = p.c.Access.Routes(); p.vhost != nil {

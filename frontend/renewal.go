@@ -118,7 +118,7 @@ func (p *Publisher) acceptAfterAsking() error {
 func (p *Publisher) mustAsk() bool {
 	r := &p.route
 	if r.checkedIn != p.chunk {
-		if !p.c.Access.KnowsWrite("exchange", r.exchange, nil) {
+		if !p.c.Cluster.KnowsWrite("exchange", r.exchange, nil) {
 			return true
 		}
 		r.checkedIn = p.chunk
@@ -129,7 +129,7 @@ func (p *Publisher) mustAsk() bool {
 	if !r.mayBeTopic() || p.anyTopic() {
 		return false
 	}
-	unknown := func(key []byte) bool { return !p.c.Access.KnowsWrite(auth.KindTopic, r.exchange, key) }
+	unknown := func(key []byte) bool { return !p.c.Cluster.KnowsWrite(auth.KindTopic, r.exchange, key) }
 	if r.topicIn != p.chunk && unknown(r.parsed.RoutingKey) {
 		return true
 	}

@@ -76,7 +76,7 @@ func (c *Conn) CheckVHost() error {
 // goroutine may call it.
 func (c *Conn) reviewRights() {
 	c.rights.reviews.Add(1)
-	if !c.ready() || c.Access.Revoked() != nil || c.user.Latest().Grants == nil { // for the last, see Options.KeepExpired
+	if !c.ready() || c.Cluster.Revoked() != nil || c.user.Latest().Grants == nil { // for the last, see Options.KeepExpired
 		return
 	}
 	// Other backends refuse every operation in a lost vhost. A provider answers each question by itself.
@@ -111,9 +111,9 @@ func (d *Deliveries) forbidden() map[*Consumer]error {
 	}
 	lost := make(map[*Consumer]error)
 	for _, c := range started {
-		err := d.c.Access.CheckRead(c.queue)
+		err := d.c.Cluster.CheckRead(c.queue)
 		if err == nil && c.binding != nil {
-			err = d.c.Access.CheckSubscribe(c.binding.Source, c.binding.RoutingKey)
+			err = d.c.Cluster.CheckSubscribe(c.binding.Source, c.binding.RoutingKey)
 		}
 		if err != nil {
 			lost[c] = err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 )
 
@@ -16,11 +17,11 @@ func (c *Conn) Outlast(f func(stopping <-chan struct{})) {
 // PublishWill is Server.Publish in the name of a client whose connection has ended. It ignores
 // alarms, because the message is in memory already and cannot be sent again.
 func (c *Conn) PublishWill(ctx context.Context, m Message) error {
-	return c.srv.PublishWill(ctx, c.Access, c.user, c.VHost, m)
+	return c.srv.PublishWill(ctx, c.Cluster, c.user, c.VHost, m)
 }
 
 // PublishWill is Conn.PublishWill for a client of a node that is lost.
-func (s *Server) PublishWill(ctx context.Context, access Access, user *auth.Identity, vhost string, m Message) error {
+func (s *Server) PublishWill(ctx context.Context, access *cluster.Access, user *auth.Identity, vhost string, m Message) error {
 	_, confirmed, err := s.publish(ctx, access, user, vhost, m, true)
 	if err == nil && !confirmed {
 		return errors.New("a queue has not accepted the message")

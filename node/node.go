@@ -24,7 +24,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -58,7 +57,7 @@ type Node struct {
 	jobs    *link.Supervisor
 	server  *frontend.Server
 	memory  *queue.Memory
-	fatal   chan error // capacity 2, for host.Removed and watchDisk
+	fatal   chan error // capacity 2, for brokerHost.Removed and watchDisk
 	inbox   inbox
 	serving atomic.Pointer[frontend.Server] // server, for those who may come before it
 	// clustered is broker, for goroutines that may run before it is open.
@@ -207,7 +206,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		LoopbackUsers:  cfg.LoopbackUsers,
 		ExternalLimits: externalLimits(&cfg.Auth),
 		LogExchange:    logExchange,
-		Host:           host{n},
+		Host:           brokerHost{n},
 		CommitTimeout:  cfg.Cluster.CommitTimeout,
 		Logger:         log,
 	})
@@ -230,7 +229,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		o.Currency = n.broker.Cluster()
 		o.SendReply, o.FindReplies = n.broker.SendReply, n.broker.FindReplies
 	}
-	if n.server, err = frontend.New(o, served{n.broker}, log); err != nil {
+	if n.server, err = frontend.New(o, n.broker, log); err != nil {
 		return nil, err
 	}
 	n.serving.Store(n.server)
@@ -247,18 +246,6 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		return nil, err
 	}
 	return n, nil
-}
-
-// served is the cluster as the server sees it: Access is an interface there.
-type served struct{ *cluster.Broker }
-
-// Open implements frontend.Broker.
-func (s served) Open(user *auth.Identity, vhost string, connection uint64) (frontend.Access, error) {
-	a, err := s.Broker.Open(user, vhost, connection)
-	if err != nil {
-		return nil, err
-	}
-	return a, nil
 }
 
 var (

@@ -16,7 +16,7 @@ import (
 func keysOf(queue string) (exchange string, ok bool) {
 	q := meta.Queue{Type: meta.TypeStore, Name: queue}
 	exchange, _ = q.StoreOf()
-	return exchange, q.Sequences()
+	return exchange, q.Role() == meta.RoleDeduplication
 }
 
 // keys restores the deduplication keys of a queue that has its messages.

@@ -181,7 +181,7 @@ func (l *Leaders) stopEngines() {
 
 func (e *ledQueue) rank() int {
 	switch {
-	case e.def.Sequences():
+	case e.def.Role() == meta.RoleDeduplication:
 		return 0
 	case e.def.Type == meta.TypeStore:
 		return 1

@@ -59,7 +59,7 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 		return u
 	}
 	u := &usedQueue{handle.New(q.ID, &s.opts), q}
-	if q.Sequences() {
+	if q.Role() == meta.RoleDeduplication {
 		u.SetSequencer()
 	} else if q.IsStream() {
 		u.SetStream()

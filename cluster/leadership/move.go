@@ -481,7 +481,7 @@ func (l *Leaders) takeOver(from string, q *meta.Queue, index uint64) {
 		l.start(q, source{log: a.LogID(), arrival: a.IncomingQueue, since: index, pausedAt: a.pausedAt})
 		return
 	}
-	if name, ok := q.StoreOf(); ok && q.Sequences() {
+	if name, ok := q.StoreOf(); ok && q.Role() == meta.RoleDeduplication {
 		l.log.Warn("an exchange has lost what it compares messages with, because its node was removed", "vhost", q.VHost, "exchange", name)
 	} else {
 		l.log.Error("a queue was given to this node without its messages", "vhost", q.VHost, "queue", q.Name, "from", l.cluster.NodeName(from))

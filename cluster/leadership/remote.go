@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // Led returns the engine that serves another node's request, or nil if this node does not lead the
@@ -12,7 +13,7 @@ import (
 // indexes that nodes report, since the index of Cluster.State does not advance on a rejected
 // command.
 func (l *Leaders) Led(id uint64) queue.Handle {
-	if e := l.queues.get(id); e != nil && !(e.def.Sequences() && (l.cluster.Behind() || !l.cluster.Current())) {
+	if e := l.queues.get(id); e != nil && !(e.def.Role() == meta.RoleDeduplication && (l.cluster.Behind() || !l.cluster.Current())) {
 		return e.engine.Running()
 	}
 	return nil

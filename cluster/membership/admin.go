@@ -94,7 +94,7 @@ func (c *Cluster) RemoveNode(ctx context.Context, name string, force bool) error
 func (c *Cluster) neededOf(node string) (needed Holdings) {
 	s := c.State()
 	for q := range s.AllQueues() {
-		if q.Durable && q.Owner.Node != node && !q.Sequences() && s.OnlyOn(q, node) {
+		if q.Durable && q.Owner.Node != node && q.Role() != meta.RoleDeduplication && s.OnlyOn(q, node) {
 			needed.Add(q)
 		}
 	}

@@ -62,7 +62,7 @@ func (c *Cluster) renewsStores(node string) bool {
 
 // OnlyCopy describes the data that is lost with the only copy of q.
 func OnlyCopy(q *meta.Queue) string {
-	if q.IsMQTTStore() {
+	if q.Role() == meta.RoleMQTTStore {
 		return fmt.Sprintf("the retained messages and QoS 2 state of MQTT in vhost '%s'", q.VHost)
 	}
 	if exchange, store := q.StoreOf(); store {

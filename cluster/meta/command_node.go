@@ -176,14 +176,14 @@ func (c RemoveNode) apply(t *txn) (Result, error) {
 		if q.Leader != c.Node && !t.onlyCopy(q, c.Node) {
 			continue
 		}
-		if q.Sequences() && q.Durable && successor != "" {
+		if q.Role() == RoleDeduplication && q.Durable && successor != "" {
 			inherited = append(inherited, q)
 			continue
 		}
 		if q.Durable && q.Owner.Node != c.Node {
 			durable++
 		}
-		if c.KeepExchanges && q.Type == TypeStore && !q.IsMQTTStore() && q.Durable && successor != "" {
+		if c.KeepExchanges && q.Type == TypeStore && q.Role() != RoleMQTTStore && q.Durable && successor != "" {
 			inherited = append(inherited, q)
 		} else {
 			led = append(led, q)
@@ -197,7 +197,7 @@ func (c RemoveNode) apply(t *txn) (Result, error) {
 	for _, q := range inherited {
 		switch _, ok := find(t.queues, q.VHost, q.Name); {
 		case !ok:
-		case q.Sequences() && q.Group == 0:
+		case q.Role() == RoleDeduplication && q.Group == 0:
 			t.lead(q, successor, q.Owner)
 		default:
 			t.renewStore(q, successor)

@@ -199,7 +199,7 @@ func TestSequencer(t *testing.T) {
 	x := Exchange{VHost: "/", Name: "x", Type: "x-delayed-message", Durable: true, Arguments: []byte("a"), Leader: "n1"}
 	sequencer := func() *Queue {
 		for q := range m.state().AllQueues() {
-			if q.Sequences() {
+			if q.Role() == RoleDeduplication {
 				return q
 			}
 		}
@@ -222,7 +222,7 @@ func TestSequencer(t *testing.T) {
 	}
 	m.ok(DeclareExchange{Exchange: x}, Bind{toQueue("x", "q", "")})
 	g := sequencer()
-	if name, ok := g.StoreOf(); name != "x" || !ok || g.KeepsHistory() || string(g.Arguments) != "a" || !g.Durable || g.Leader != "n1" {
+	if name, ok := g.StoreOf(); name != "x" || !ok || g.Role() == RoleHistory || string(g.Arguments) != "a" || !g.Durable || g.Leader != "n1" {
 		t.Errorf("sequencer %+v", g)
 	}
 	m.ok(MoveQueue{ID: g.ID, From: "n1", To: "n2"})

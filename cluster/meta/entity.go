@@ -155,18 +155,6 @@ func (q *Queue) StoreOf() (exchange string, ok bool) {
 	return "", false
 }
 
-// Sequences reports whether q is the sequencer of an exchange. Its Arguments are those of the
-// exchange.
-func (q *Queue) Sequences() bool {
-	return q.Type == TypeStore && strings.HasPrefix(q.Name, sequencerPrefix)
-}
-
-// KeepsHistory reports whether q is the store of a recent-history exchange. Its Arguments are those
-// of the exchange.
-func (q *Queue) KeepsHistory() bool {
-	return q.Type == TypeStore && strings.HasPrefix(q.Name, historyPrefix)
-}
-
 // store returns a new store for x, without an id, or nil if x needs none.
 func (x *Exchange) store() *Queue {
 	if x.Leader == "" {

@@ -6,12 +6,9 @@ import metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 // state. It has TypeStore but belongs to no exchange, and is always replicated.
 const MQTTStore = "amq.mqtt.store"
 
-// IsMQTTStore reports whether q is the MQTTStore of its vhost.
-func (q *Queue) IsMQTTStore() bool { return q.Type == TypeStore && q.Name == MQTTStore }
-
 // RetainsNothing reports whether q is an MQTTStore that was made for wills or deletions, and has
 // never had a retained message. Subscribers need not ask it. Only such a store has arguments.
-func (q *Queue) RetainsNothing() bool { return q.IsMQTTStore() && len(q.Arguments) > 0 }
+func (q *Queue) RetainsNothing() bool { return q.Role() == RoleMQTTStore && len(q.Arguments) > 0 }
 
 // SetQueueArguments replaces the arguments of a queue. Only those that a policy could set as well
 // may differ. Errors: ErrNoQueue.

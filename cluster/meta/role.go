@@ -12,8 +12,8 @@ const (
 	RoleShared             // of a shared MQTT subscription
 	RoleMQTTStore          // see MQTTStore
 	RoleDelay              // the store of a delayed exchange
-	RoleHistory            // the store of a recent-history exchange
-	RoleDeduplication      // the store of a deduplicating exchange
+	RoleHistory            // the store of a recent-history exchange, with its arguments
+	RoleDeduplication      // the sequencer of a deduplicating exchange, with its arguments
 )
 
 // IsStore reports whether the queue holds state of the broker, which clients do not see.
@@ -46,14 +46,14 @@ func (q *Queue) SessionOf() (clientID string) {
 
 // Role returns what q is for. It reads only Name and Type.
 func (q *Queue) Role() Role {
-	switch {
-	case q.IsMQTTStore():
+	switch store := q.Type == TypeStore; {
+	case store && q.Name == MQTTStore:
 		return RoleMQTTStore
-	case q.Sequences():
+	case store && strings.HasPrefix(q.Name, sequencerPrefix):
 		return RoleDeduplication
-	case q.KeepsHistory():
+	case store && strings.HasPrefix(q.Name, historyPrefix):
 		return RoleHistory
-	case q.Type == TypeStore:
+	case store:
 		return RoleDelay
 	case q.SessionOf() != "":
 		return RoleSession
@@ -61,4 +61,21 @@ func (q *Queue) Role() Role {
 		return RoleShared
 	}
 	return RoleOrdinary
+}
+
+// HoldsSession reports whether q is the main queue of an MQTT session, which may have two.
+func (s *State) HoldsSession(q *Queue) bool {
+	return q.Role() == RoleSession && (strings.HasSuffix(q.Name, sessionSuffixes[1]) || s.Queue(q.VHost, SessionQueue(q.SessionOf(), 1)) == nil)
+}
+
+// SharedBySession reports whether q is of a shared subscription to which a persistent session belongs.
+func (s *State) SharedBySession(q *Queue) bool {
+	if q.Role() == RoleShared {
+		for b := range s.BindingsIn(q.VHost) {
+			if b.RoutingKey == q.Name {
+				return true
+			}
+		}
+	}
+	return false
 }

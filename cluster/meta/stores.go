@@ -31,9 +31,9 @@ func (s *State) OnlyCopies(node string) []*Queue {
 // Holds describes, for operators, the contents of a queue of TypeStore.
 func (q *Queue) Holds() string {
 	switch {
-	case q.Sequences():
+	case q.Role() == RoleDeduplication:
 		return "deduplication keys"
-	case q.KeepsHistory():
+	case q.Role() == RoleHistory:
 		return "recent history"
 	}
 	return "delayed messages"
@@ -75,7 +75,7 @@ func (t *txn) followStore(q *Queue) {
 	}
 	if x, ok := find(t.exchanges, q.VHost, name); ok {
 		moved := *x
-		if moved.Owner = q.Owner; q.Sequences() {
+		if moved.Owner = q.Owner; q.Role() == RoleDeduplication {
 			moved.Sequencer = q.Leader
 		} else {
 			moved.Leader = q.Leader

@@ -164,7 +164,7 @@ func versionOf(c Command) uint32 {
 		n.when(c.Queue.Group != 0, FeatureReplicas)
 		n.when(c.Queue.TwoPriorities, FeatureTwoPriorities)
 		n.when(c.Queue.IsStream(), FeatureStreams)
-		n.when(c.Queue.IsMQTTStore(), FeatureMQTT)
+		n.when(c.Queue.Role() == RoleMQTTStore, FeatureMQTT)
 		n.when(c.Queue.RetainsNothing(), FeatureWills)
 	case SetQueueArguments:
 		n.always(FeatureMQTT)

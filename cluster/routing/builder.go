@@ -248,7 +248,7 @@ func (b *Builder) PutQueue(def *meta.Queue, h queue.Handle) error {
 	if v == nil {
 		return fmt.Errorf("%w: vhost %q of queue %q", ErrMissing, def.VHost, def.Name)
 	}
-	if def.IsMQTTStore() {
+	if def.Role() == meta.RoleMQTTStore {
 		return nil // nothing is routed to it
 	}
 	if name, ok := def.StoreOf(); ok {
@@ -290,15 +290,15 @@ func (b *Builder) putOwn(v *VHost, exchange string, def *meta.Queue, h queue.Han
 		return fmt.Errorf("%w: exchange %q of queue %q in vhost %q", ErrMissing, exchange, def.Name, def.VHost)
 	}
 	was := old.store
-	if def.Sequences() {
+	if def.Role() == meta.RoleDeduplication {
 		was = old.sequencer
 	}
 	if was != nil && was.Def == def && was.Handle == h {
 		return nil
 	}
 	x := b.exchange(b.vhost(def.VHost), exchange)
-	q := &Queue{Def: def, Handle: h, local: def.Leader == b.Node, past: def.KeepsHistory(), id: b.newID()}
-	if def.Sequences() {
+	q := &Queue{Def: def, Handle: h, local: def.Leader == b.Node, past: def.Role() == meta.RoleHistory, id: b.newID()}
+	if def.Role() == meta.RoleDeduplication {
 		x.sequencer = q
 	} else {
 		q.store = !q.past

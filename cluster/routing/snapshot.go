@@ -71,7 +71,7 @@ func (v *VHost) Present(q *Queue) *Queue {
 	switch {
 	case x == nil:
 		return nil
-	case q.Def.Sequences():
+	case q.Def.Role() == meta.RoleDeduplication:
 		return x.sequencer
 	}
 	return x.store

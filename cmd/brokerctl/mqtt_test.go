@@ -10,8 +10,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
-	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/mqttsession"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -22,9 +22,9 @@ func (n *testNode) addMeters(t *testing.T, vhost string) {
 	b := n.node.Broker()
 	a, err := b.Act(t.Context(), nil, vhost)
 	testmust.Succeed(t, err)
-	q, err := a.DeclareMQTTSession("meter-7", time.Hour)
+	q, err := mqttsession.Of(a).DeclareMQTTSession("meter-7", time.Hour)
 	testmust.Succeed(t, err)
-	testmust.Succeed(t, a.SetMQTTBinding(cluster.MQTTSubscription{Filter: "tariffs/v1.2/+", Options: 2}.Binding("amq.topic", q.Name), true))
+	testmust.Succeed(t, mqttsession.Of(a).SetMQTTBinding(mqttsession.Subscription{Filter: "tariffs/v1.2/+", Options: 2}.Binding("amq.topic", q.Name), true))
 	_, err = a.PurgeQueue(q.Name) // waits for a leader
 	testmust.Succeed(t, err)
 	for _, topic := range []string{"meters/7/status", "meters/8/status"} {
@@ -70,7 +70,7 @@ func TestBackupWarnsOfWaitingQoS2(t *testing.T) {
 	_, err := b.PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: "full", Pattern: ".*", Definition: []byte(`{"max-length":0,"overflow":"reject-publish"}`)})
 	testmust.Succeed(t, err)
 	n.addMeters(t, "/")
-	id := cluster.FindMQTTSession(b.State(), "/", "meter-7").Queue().ID
+	id := mqttsession.Find(b.State(), "/", "meter-7").Queue().ID
 	_, err = b.MQTTStore().Claim("/", id, 1)
 	testmust.Succeed(t, err)
 	m := mqttstore.Message{Record: block.AppendRecord(nil, &block.Record{Properties: []byte{0, 0}}), Targets: []uint64{id}}

@@ -60,12 +60,10 @@ type testBroker struct {
 	gate *gate
 }
 
-func (b testBroker) Open(u *auth.Identity, vhost string, id uint64) (frontend.Access, error) {
-	a, err := b.Broker.Open(u, vhost, id)
-	if err != nil {
-		return nil, err
-	}
-	return gatedAccess{a, b.gate}, nil
+func (b testBroker) Open(u *auth.Identity, vhost string, id uint64) (*cluster.Access, error) {
+	gated := *u
+	gated.Grants = gatedGrants{u.Grants, b.gate}
+	return b.Broker.Open(&gated, vhost, id)
 }
 
 // gate stops declarations of a queue named "slow" until it is opened.
@@ -74,18 +72,17 @@ type gate struct {
 	waits chan struct{} // gets a value when a declaration has arrived
 }
 
-type gatedAccess struct {
-	frontend.Access
+type gatedGrants struct {
+	auth.Grants
 	gate *gate
 }
 
-func (a gatedAccess) DeclareQueue(s cluster.QueueSpec) (cluster.QueueInfo, error) {
-	if s.Name == "slow" {
-		a.gate.waits <- struct{}{}
-		<-a.gate.open
-		return cluster.QueueInfo{Name: "slow"}, nil
+func (g gatedGrants) Allows(op auth.Operation, r auth.Resource) bool {
+	if op == auth.Configure && r.Name == "slow" {
+		g.gate.waits <- struct{}{}
+		<-g.gate.open
 	}
-	return a.Access.DeclareQueue(s)
+	return g.Grants.Allows(op, r)
 }
 
 // testServer is a server on loopback.

@@ -29,7 +29,7 @@ func (ch *channel) reply(noWait bool, m wire.Method) {
 }
 
 func (ch *channel) exchangeDeclare(m *wire.ExchangeDeclare) error {
-	err := ch.conn.Access.DeclareExchange(cluster.ExchangeSpec{
+	err := ch.conn.Cluster.DeclareExchange(cluster.ExchangeSpec{
 		Name: cluster.CleanName(m.Exchange), Type: m.Type,
 		Passive: m.Passive, Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal,
 		Arguments: m.Arguments,
@@ -47,7 +47,7 @@ func (ch *channel) exchangeDeclare(m *wire.ExchangeDeclare) error {
 }
 
 func (ch *channel) exchangeDelete(m *wire.ExchangeDelete) error {
-	if err := ch.conn.Access.DeleteExchange(cluster.CleanName(m.Exchange), m.IfUnused); err != nil {
+	if err := ch.conn.Cluster.DeleteExchange(cluster.CleanName(m.Exchange), m.IfUnused); err != nil {
 		return err
 	}
 	ch.reply(m.NoWait, &wire.ExchangeDeleteOk{})
@@ -55,7 +55,7 @@ func (ch *channel) exchangeDelete(m *wire.ExchangeDelete) error {
 }
 
 func (ch *channel) exchangeBind(m *wire.ExchangeBind) error {
-	if err := ch.conn.Access.BindExchange(cluster.BindingSpec{
+	if err := ch.conn.Cluster.BindExchange(cluster.BindingSpec{
 		Source: cluster.CleanName(m.Source), Destination: cluster.CleanName(m.Destination), RoutingKey: m.RoutingKey, Arguments: m.Arguments,
 	}); err != nil {
 		return err
@@ -65,7 +65,7 @@ func (ch *channel) exchangeBind(m *wire.ExchangeBind) error {
 }
 
 func (ch *channel) exchangeUnbind(m *wire.ExchangeUnbind) error {
-	if err := ch.conn.Access.UnbindExchange(cluster.BindingSpec{
+	if err := ch.conn.Cluster.UnbindExchange(cluster.BindingSpec{
 		Source: cluster.CleanName(m.Source), Destination: cluster.CleanName(m.Destination), RoutingKey: m.RoutingKey, Arguments: m.Arguments,
 	}); err != nil {
 		return err
@@ -95,7 +95,7 @@ func (ch *channel) queueBind(m *wire.QueueBind) error {
 	if err != nil {
 		return err
 	}
-	if err := ch.conn.Access.BindQueue(b); err != nil {
+	if err := ch.conn.Cluster.BindQueue(b); err != nil {
 		return err
 	}
 	ch.reply(m.NoWait, &wire.QueueBindOk{})
@@ -107,7 +107,7 @@ func (ch *channel) queueUnbind(m *wire.QueueUnbind) error {
 	if err != nil {
 		return err
 	}
-	if err := ch.conn.Access.UnbindQueue(b); err != nil {
+	if err := ch.conn.Cluster.UnbindQueue(b); err != nil {
 		return err
 	}
 	ch.send(&wire.QueueUnbindOk{})
@@ -132,7 +132,7 @@ func (ch *channel) queuePurge(m *wire.QueuePurge) error {
 	if err != nil {
 		return err
 	}
-	n, err := ch.conn.Access.PurgeQueue(name)
+	n, err := ch.conn.Cluster.PurgeQueue(name)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (ch *channel) queueDelete(m *wire.QueueDelete) error {
 	}
 	ch.del.HoldCancels() // basic.cancel for our own consumers comes after delete-ok
 	defer ch.del.ResumeCancels()
-	n, err := ch.conn.Access.DeleteQueue(name, m.IfUnused, m.IfEmpty)
+	n, err := ch.conn.Cluster.DeleteQueue(name, m.IfUnused, m.IfEmpty)
 	if err != nil {
 		return err
 	}

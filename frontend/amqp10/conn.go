@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/wire10"
-	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 )
 
@@ -15,9 +14,8 @@ import (
 type conn struct {
 	*frontend.Conn
 	opts      *Options
-	access    *cluster.Access // read-only after the handshake
-	container string          // likewise
-	opened    atomic.Bool     // the server has sent its open
+	container string      // likewise
+	opened    atomic.Bool // the server has sent its open
 
 	sessions map[uint16]*session // changed with the outbox locked
 	last     *session            // of the previous frame

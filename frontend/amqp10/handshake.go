@@ -13,7 +13,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wire10"
-	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend"
 )
@@ -179,7 +178,6 @@ func (c *conn) open(login *wire10.SASLInit) error {
 	if err := c.Open(vhost); err != nil {
 		return err
 	}
-	c.access = c.Access.(*cluster.Access)
 	if err := c.EnableEnvelopes(); err != nil {
 		return failure(notAllowed, "AMQP 1.0 is not available yet: %v", err)
 	}

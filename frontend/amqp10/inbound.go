@@ -94,11 +94,11 @@ func (in *inbound) openTarget(t *wire10.Terminus) (err error) {
 	case err != nil:
 		return err
 	case exchange != "":
-		return c.Access.FindExchange(exchange)
+		return c.Cluster.FindExchange(exchange)
 	case !in.to.queue, strings.HasPrefix(in.status.Queue, frontend.ReplyQueue):
 		return nil
 	}
-	h, err := c.access.FindQueue(in.status.Queue)
+	h, err := c.Cluster.FindQueue(in.status.Queue)
 	if q, ok := h.(interface{ AfterDrop(func()) func() bool }); ok {
 		stop := q.AfterDrop(func() { in.fail(in.errDeleted()) })
 		in.cleanup = append(in.cleanup, func() { stop() })

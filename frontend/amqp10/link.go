@@ -148,7 +148,7 @@ func (l *link) temporaryQueue() (string, error) {
 		if c.Interrupted() {
 			return // the connection deletes all its queues at once
 		}
-		if _, err := c.Access.DeleteQueue(info.Name, false, false); err != nil {
+		if _, err := c.Cluster.DeleteQueue(info.Name, false, false); err != nil {
 			l.s.warn("temporary queue stays until its connection ends", err, "queue", info.Name)
 		}
 	})
@@ -173,7 +173,7 @@ func (l *link) resolve(t *wire10.Terminus) (a address, err error) {
 		l.status.Queue = string(a.key)
 	}
 	if a.declares {
-		if _, err = c.access.FindQueue(l.status.Queue); err != nil {
+		if _, err = c.Cluster.FindQueue(l.status.Queue); err != nil {
 			_, err = c.DeclareQueue(cluster.QueueSpec{Name: l.status.Queue, Durable: t.Durable > 0})
 		}
 	}

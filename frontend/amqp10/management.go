@@ -180,17 +180,17 @@ func (r request) serve(target string) (response, error) {
 		}
 		return r.declareQueue(s)
 	case "DELETE /queues/*":
-		return counted(r.Access.DeleteQueue(name, false, false))
+		return counted(r.Cluster.DeleteQueue(name, false, false))
 	case "DELETE /queues/*/messages":
-		return counted(r.Access.PurgeQueue(name))
+		return counted(r.Cluster.PurgeQueue(name))
 	case "PUT /exchanges/*":
 		s := cluster.ExchangeSpec{Name: name, Type: "direct", Durable: true}
 		if err := r.decode(map[string]any{"type": &s.Type, "durable": &s.Durable, "auto_delete": &s.AutoDelete, "internal": &s.Internal, "arguments": &s.Arguments}); err != nil {
 			return response{}, err
 		}
-		return noContent, r.Access.DeclareExchange(s)
+		return noContent, r.Cluster.DeclareExchange(s)
 	case "DELETE /exchanges/*":
-		return noContent, r.Access.DeleteExchange(name, false)
+		return noContent, r.Cluster.DeleteExchange(name, false)
 	case "POST /bindings":
 		err := r.bind()
 		if e := translate(err); e != nil && e.Condition == notFound { // the path exists, so the body is at fault
@@ -213,7 +213,7 @@ func counted(messages int, err error) (response, error) {
 
 func (r request) declareQueue(s cluster.QueueSpec) (response, error) {
 	status := http.StatusOK
-	_, missing := r.access.LocateQueue(s.Name)
+	_, missing := r.Cluster.LocateQueue(s.Name)
 	if missing != nil && !s.Passive {
 		status = http.StatusCreated
 	}
@@ -223,7 +223,7 @@ func (r request) declareQueue(s cluster.QueueSpec) (response, error) {
 	} else if err != nil {
 		return response{}, err
 	}
-	q, err := r.access.LocateQueue(s.Name)
+	q, err := r.Cluster.LocateQueue(s.Name)
 	if strings.HasPrefix(s.Name, frontend.ReplyQueue) {
 		q.Queue = &meta.Queue{Type: "rabbit_volatile_queue", AutoDelete: true}
 	} else if err != nil {
@@ -255,10 +255,10 @@ func (r request) bind() error {
 	case (s.Destination == "") == (exchange == ""):
 		return failure(invalidField, "a binding needs either destination_queue or destination_exchange")
 	case exchange == "":
-		return r.Access.BindQueue(s)
+		return r.Cluster.BindQueue(s)
 	}
 	s.Destination = exchange
-	return r.Access.BindExchange(s)
+	return r.Cluster.BindExchange(s)
 }
 
 // bindings lists the bindings with the ends and the key of a query, or deletes the one whose
@@ -268,12 +268,12 @@ func (r request) bindings(query string) (response, error) {
 	if err != nil || v.Has("dstq") == v.Has("dste") {
 		return response{}, failure(invalidField, "a binding is named by src, key, and either dstq or dste")
 	}
-	kind, short, long, unbind := meta.ToQueue, "dstq", "destination_queue", r.Access.UnbindQueue
+	kind, short, long, unbind := meta.ToQueue, "dstq", "destination_queue", r.Cluster.UnbindQueue
 	if v.Has("dste") {
-		kind, short, long, unbind = meta.ToExchange, "dste", "destination_exchange", r.Access.UnbindExchange
+		kind, short, long, unbind = meta.ToExchange, "dste", "destination_exchange", r.Cluster.UnbindExchange
 	}
 	s := cluster.BindingSpec{Source: v.Get("src"), Destination: v.Get(short), RoutingKey: v.Get("key")}
-	all, err := r.access.BindingArguments(kind, s)
+	all, err := r.Cluster.BindingArguments(kind, s)
 	if r.method == http.MethodDelete {
 		if i := slices.IndexFunc(all, func(args []byte) bool { return digest(args) == v.Get("args") }); i >= 0 {
 			s.Arguments, _ = wire.ParseTable(all[i]) // validated before they were stored

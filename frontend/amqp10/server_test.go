@@ -13,8 +13,6 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/wire10"
-	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/amqp10"
 	"github.com/brokerd/brokerd/test/kit/test10"
@@ -23,18 +21,12 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-type served struct{ *cluster.Broker }
-
-func (s served) Open(user *auth.Identity, vhost string, id uint64) (frontend.Access, error) {
-	return s.Broker.Open(user, vhost, id)
-}
-
 // listen starts a server for AMQP 1.0 alone, whose alarms the test controls.
 func listen(tb testing.TB) (*frontend.Server, string) {
 	log := slog.New(slog.DiscardHandler)
 	b, stop, err := testnode.OpenBroker(tb.TempDir(), log)
 	testmust.Succeed(tb, err)
-	server := must(frontend.New(frontend.Options{}, served{b}, log))
+	server := must(frontend.New(frontend.Options{}, b, log))
 	tb.Cleanup(func() {
 		testmust.Succeed(tb, errors.Join(server.Shutdown(context.Background(), "end of test"), stop()))
 	})

@@ -84,7 +84,7 @@ func (o *outbound) openQueue(a *wire10.Attach, f *filters) error {
 		return failure(notImplemented, "queue '%s' is not a stream, so it has no offsets or filter values", name)
 	case source.DistributionMode == modeCopy && from.queue:
 		o.browser = &browser{handle: h, selects: f.selects}
-		o.require(func() error { return c.Access.CheckRead(name) })
+		o.require(func() error { return c.Cluster.CheckRead(name) })
 		return nil
 	case f.selects != nil:
 		return failure(notImplemented, "consumers of '%s' cannot filter: only a stream or a browser (distribution-mode copy) can", source.Address)
@@ -117,7 +117,7 @@ func (o *outbound) subscribe(source *wire10.Terminus, from *address) (b *cluster
 	}
 	source.Durable = 0
 	b = &cluster.BindingSpec{Source: string(from.exchange), Destination: o.status.Queue, RoutingKey: string(from.key)}
-	return b, o.s.conn.Access.BindQueue(*b)
+	return b, o.s.conn.Cluster.BindQueue(*b)
 }
 
 // consumerArguments returns the properties of a link that are arguments of basic.consume.

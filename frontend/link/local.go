@@ -130,21 +130,21 @@ func execute(c *frontend.Conn, m wire.Method) (wire.Method, error) {
 			Passive: m.Passive, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete})
 		return &wire.QueueDeclareOk{Queue: q.Name, MessageCount: uint32(q.Messages), ConsumerCount: uint32(q.Consumers)}, err
 	case *wire.QueueDelete:
-		n, err := c.Access.DeleteQueue(m.Queue, m.IfUnused, m.IfEmpty)
+		n, err := c.Cluster.DeleteQueue(m.Queue, m.IfUnused, m.IfEmpty)
 		return &wire.QueueDeleteOk{MessageCount: uint32(n)}, err
 	case *wire.QueueBind:
-		return &wire.QueueBindOk{}, c.Access.BindQueue(binding(m.Exchange, m.Queue, m.RoutingKey, m.Arguments))
+		return &wire.QueueBindOk{}, c.Cluster.BindQueue(binding(m.Exchange, m.Queue, m.RoutingKey, m.Arguments))
 	case *wire.QueueUnbind:
-		return &wire.QueueUnbindOk{}, c.Access.UnbindQueue(binding(m.Exchange, m.Queue, m.RoutingKey, m.Arguments))
+		return &wire.QueueUnbindOk{}, c.Cluster.UnbindQueue(binding(m.Exchange, m.Queue, m.RoutingKey, m.Arguments))
 	case *wire.ExchangeDeclare:
-		return &wire.ExchangeDeclareOk{}, c.Access.DeclareExchange(cluster.ExchangeSpec{Name: m.Exchange, Type: m.Type,
+		return &wire.ExchangeDeclareOk{}, c.Cluster.DeclareExchange(cluster.ExchangeSpec{Name: m.Exchange, Type: m.Type,
 			Arguments: m.Arguments, Passive: m.Passive, Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal})
 	case *wire.ExchangeDelete:
-		return &wire.ExchangeDeleteOk{}, c.Access.DeleteExchange(m.Exchange, m.IfUnused)
+		return &wire.ExchangeDeleteOk{}, c.Cluster.DeleteExchange(m.Exchange, m.IfUnused)
 	case *wire.ExchangeBind:
-		return &wire.ExchangeBindOk{}, c.Access.BindExchange(binding(m.Source, m.Destination, m.RoutingKey, m.Arguments))
+		return &wire.ExchangeBindOk{}, c.Cluster.BindExchange(binding(m.Source, m.Destination, m.RoutingKey, m.Arguments))
 	case *wire.ExchangeUnbind:
-		return &wire.ExchangeUnbindOk{}, c.Access.UnbindExchange(binding(m.Source, m.Destination, m.RoutingKey, m.Arguments))
+		return &wire.ExchangeUnbindOk{}, c.Cluster.UnbindExchange(binding(m.Source, m.Destination, m.RoutingKey, m.Arguments))
 	}
 	return nil, fmt.Errorf("a link cannot call %s", m.Key())
 }

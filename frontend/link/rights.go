@@ -58,7 +58,7 @@ func (b *bindings) check(c *frontend.Conn) error {
 	made := maps.Clone(b.made)
 	b.mu.Unlock()
 	for one := range made {
-		if err := c.Access.CheckSubscribe(one.source, one.key); err != nil {
+		if err := c.Cluster.CheckSubscribe(one.source, one.key); err != nil {
 			return err
 		}
 	}

@@ -10,8 +10,6 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/msgstat"
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
-	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/mqtt"
 	"github.com/brokerd/brokerd/node/config"
@@ -64,17 +62,10 @@ func TestOutboxTakesPartOfABlock(t *testing.T) {
 	}
 }
 
-// servedBroker lets a test run a server of its own.
-type servedBroker struct{ *cluster.Broker }
-
-func (b servedBroker) Open(user *auth.Identity, vhost string, connection uint64) (frontend.Access, error) {
-	return must(b.Broker.Open(user, vhost, connection)), nil
-}
-
 func TestAlarmLeavesALargePacketInItsSocket(t *testing.T) {
 	t.Parallel()
 	s := start(t)
-	server := must(frontend.New(frontend.Options{}, servedBroker{s.Broker()}, slog.New(slog.DiscardHandler)))
+	server := must(frontend.New(frontend.Options{}, s.Broker(), slog.New(slog.DiscardHandler)))
 	s.ok(server.Listen(t.Context(), mqtt.New(mqtt.Options{}), nil, "127.0.0.1:0"))
 	defer func() { s.ok(server.Shutdown(t.Context(), "done")) }()
 	login := mq.Connect{Version: mq.V5, CleanStart: true, User: []byte("guest"), Password: []byte("guest")}

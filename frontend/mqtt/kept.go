@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/mqttsession"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -63,9 +64,9 @@ func openSession(c *conn) (_ session, present bool, _ error) {
 			return nil, false, err
 		}
 		return &sharing{session: s, conn: c}, false, nil
-	case len(c.clientID) > cluster.MaxSessionClientID || strings.ContainsAny(c.clientID, "\r\n"):
+	case len(c.clientID) > mqttsession.MaxClientID || strings.ContainsAny(c.clientID, "\r\n"):
 		return nil, false, wiremqtt.Errorf(wiremqtt.ClientIDNotValid,
-			"the client id of a persistent session has at most %d bytes and no line break", cluster.MaxSessionClientID)
+			"the client id of a persistent session has at most %d bytes and no line break", mqttsession.MaxClientID)
 	}
 	if err := c.mayResume(old); err != nil {
 		return nil, false, err
@@ -84,7 +85,7 @@ func openSession(c *conn) (_ session, present bool, _ error) {
 
 // mayResume checks the subscriptions of a session, which may be nil, as if they were new. Another
 // user may have made them, or written a filter into the arguments of a binding.
-func (c *conn) mayResume(old *cluster.MQTTSession) error {
+func (c *conn) mayResume(old *mqttsession.Session) error {
 	if old == nil {
 		return nil
 	}
@@ -107,7 +108,7 @@ func (c *conn) subscribesBy(b cluster.BindingSpec) bool { return b.Source == c.p
 func (k *kept) expiry() time.Duration { return time.Duration(max(k.conn.expiry, 1)) * time.Second }
 
 // open attaches the connection to its queue. old may be nil.
-func (k *kept) open(old *cluster.MQTTSession) (present bool, _ error) {
+func (k *kept) open(old *mqttsession.Session) (present bool, _ error) {
 	v := k.conn.vhost()
 	q, err := v.DeclareMQTTSession(k.conn.clientID, max(k.expiry(), firstExpiry))
 	if err != nil {
@@ -140,7 +141,7 @@ func (k *kept) open(old *cluster.MQTTSession) (present bool, _ error) {
 }
 
 // resume restores the subscriptions. Those of an imported queue for QoS 0 move to the main queue.
-func (k *kept) resume(old *cluster.MQTTSession) error {
+func (k *kept) resume(old *mqttsession.Session) error {
 	c := k.conn
 	var all subscriptions
 	for stored, b := range old.Subscriptions {
@@ -202,7 +203,7 @@ func (k *kept) add(s *subscription) error {
 			return err
 		}
 	}
-	b := cluster.MQTTSubscription{Filter: s.text, Options: s.options, ID: s.id}.Binding(k.conn.protocol.opts.Exchange, k.name)
+	b := mqttsession.Subscription{Filter: s.text, Options: s.options, ID: s.id}.Binding(k.conn.protocol.opts.Exchange, k.name)
 	if err := k.conn.vhost().SetMQTTBinding(b, true); err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
@@ -157,7 +158,7 @@ func (k *kept) route(r *block.Record) error {
 		k.router = router
 		k.conn.Out.UnlockForFlush()
 		k.router.Divert(func(r block.Record, to []*routing.Queue) {
-			if len(to) == 1 && to[0].Def.Sequences() {
+			if len(to) == 1 && to[0].Def.Role() == meta.RoleDeduplication {
 				r.Body = slices.Clone(r.Body) // a block shares a large one
 				k.sequenced.Add(to[0], &r, 0, false)
 			} else {

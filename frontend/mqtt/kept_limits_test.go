@@ -33,7 +33,7 @@ func TestQoS2WaitsForRoomInAFullQueue(t *testing.T) {
 		for i, s := range all[:2] { // with the store's leader, and apart from it
 			for _, kind := range []string{"classic", "quorum"} {
 				id := fmt.Sprint("full", kind, i)
-				must(s.admin().DeclareQueue(cluster.QueueSpec{Name: cluster.SessionPrefix + id + "qos1", Durable: true,
+				must(s.admin().DeclareQueue(cluster.QueueSpec{Name: meta.SessionPrefix + id + "qos1", Durable: true,
 					Arguments: wire.Table{{Name: "x-queue-type", Value: wire.String(kind)}}}))
 				all[0].dial(id, resuming).subscribe(1, "t").disconnect()
 				ids = append(ids, id)
@@ -104,7 +104,7 @@ func TestQueueTTLCountsFromTheSubscription(t *testing.T) {
 
 func TestSessionGetsWhatIsSentToItsQueue(t *testing.T) {
 	t.Parallel()
-	s, name := start(t), cluster.SessionPrefix+"cqos1"
+	s, name := start(t), meta.SessionPrefix+"cqos1"
 	c := s.dial("c", resuming).subscribe(0, "t")
 	var b block.Block
 	b.Append(&block.Record{RoutingKey: []byte(name), Properties: []byte{0, 0}, Body: []byte("direct")})
@@ -159,7 +159,7 @@ func TestSessionWaitsForMessagesThatAreHeld(t *testing.T) {
 		for _, payload := range []string{"first", "second"} {
 			s.dial("p").publish(message("t", payload, 1))
 		}
-		q := must(s.admin().QueueForRead(cluster.SessionPrefix + "cqos1"))
+		q := must(s.admin().QueueForRead(meta.SessionPrefix + "cqos1"))
 		held, _, _, err := q.Get(false)
 		s.ok(err)
 		// The delay only gives a wrong delivery the time to happen.

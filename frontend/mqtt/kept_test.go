@@ -12,13 +12,14 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/mqttsession"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-func (s site) session(id string) *cluster.MQTTSession {
-	return cluster.FindMQTTSession(s.Broker().State(), "/", id)
+func (s site) session(id string) *mqttsession.Session {
+	return mqttsession.Find(s.Broker().State(), "/", id)
 }
 
 // take reads a PUBLISH and completes its flow.
@@ -64,7 +65,7 @@ func TestSessionSurvivesRestart(t *testing.T) {
 
 	s.equal("present after a clean start", s.dial("device").Connack.SessionPresent, false)
 	s.equal("discarded", s.session("device") == nil, true)
-	_, err := s.try(strings.Repeat("x", cluster.MaxSessionClientID+1), resuming)
+	_, err := s.try(strings.Repeat("x", mqttsession.MaxClientID+1), resuming)
 	s.fails(err, mq.ClientIDNotValid, "233 bytes")
 }
 

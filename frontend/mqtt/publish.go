@@ -8,7 +8,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
-	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/clock"
 )
@@ -88,7 +87,7 @@ func (c *conn) openPublisher() (err error) {
 }
 
 func (c *conn) mayPublish(topic []byte) error {
-	return c.Access.(*cluster.Access).CheckMQTTPublish(c.protocol.opts.Exchange, topic)
+	return c.vhost().CheckMQTTPublish(c.protocol.opts.Exchange, topic)
 }
 
 // check applies the connection's limits to m and resolves its alias.

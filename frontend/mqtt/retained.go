@@ -7,12 +7,12 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
-	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/mqttsession"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/frontend"
 )
 
-func (c *conn) vhost() *cluster.Access { return c.Access.(*cluster.Access) }
+func (c *conn) vhost() mqttsession.Access { return mqttsession.Of(c.Cluster) }
 
 // retain stores a copy of r as the retained message of its topic, or removes that if the body is
 // empty. It may block. The channel yields the result.

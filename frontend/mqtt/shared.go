@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/mqttsession"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 
 // join makes the client a consumer of a shared subscription's queue.
 func (f *feed) join(s *subscription) (err error) {
-	c, name := f.conn, cluster.SharedQueue(s.group, s.filter)
+	c, name := f.conn, mqttsession.SharedQueue(s.group, s.filter)
 	if s.options.QoS() == 2 && (f.kept == nil || !c.Metadata().Knows(meta.FeatureSharedQoS2)) {
 		s.options--
 	}
@@ -49,7 +50,7 @@ func (f *feed) join(s *subscription) (err error) {
 
 // leave undoes join. The client still gets the messages that the queue has assigned to it.
 func (f *feed) leave(s *subscription) {
-	name := cluster.SharedQueue(s.group, s.filter)
+	name := mqttsession.SharedQueue(s.group, s.filter)
 	f.channel.Deliveries.Cancel(name)
 	delete(f.sources, name)
 	f.conn.vhost().LeaveSharedQueue(name)

@@ -8,7 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
-	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/mqttsession"
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -20,7 +20,7 @@ func TestSessionGetsWhatAnApplicationBinds(t *testing.T) {
 	c, ch := s.dial("c", resuming).subscribe(1, "own", "$share/g/jobs"), dialForClean(s)
 	const queue = "mqtt-subscription-cqos1"
 	ways := []struct{ queue, exchange, binding, key string }{{queue, "amq.topic", "group.*", "group.7"}, {queue, "amq.topic", "#.last", "a.b.last"},
-		{queue, "amq.fanout", "", "all"}, {queue, "amq.direct", "own", "own"}, {cluster.SharedQueue("g", "jobs"), "amq.direct", "more", "more"}}
+		{queue, "amq.fanout", "", "all"}, {queue, "amq.direct", "own", "own"}, {mqttsession.SharedQueue("g", "jobs"), "amq.direct", "more", "more"}}
 	for _, w := range ways {
 		s.ok(ch.QueueBind(w.queue, w.binding, w.exchange, false, nil))
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
-	"github.com/brokerd/brokerd/cluster"
 )
 
 // filterAllowance times Options.MaxSubscriptions, plus one filter of the greatest length, bounds
@@ -76,7 +75,7 @@ func (c *conn) permitted(list []*subscription) (passed subscriptions) {
 			continue
 		}
 		if s.err == nil {
-			s.err = c.Access.(*cluster.Access).CheckMQTTSubscribe(o.Exchange, s.filter, c.clientID)
+			s.err = c.vhost().CheckMQTTSubscribe(o.Exchange, s.filter, c.clientID)
 		}
 		if _, s.existed = c.subscriptions.find(s.text); s.err == nil && !s.existed {
 			if count, size = count+1, size+s.weight(); count > o.MaxSubscriptions || size > maxSize {

@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/mqttsession"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/clock"
@@ -100,7 +101,7 @@ func (c *conn) bequeath() {
 		default:
 			ctx, cancel := context.WithTimeout(context.Background(), willTimeout)
 			defer cancel()
-			if err := w.publish(ctx, c.vhost(), c.VHost, c.author(), w.stored.Stored(), c.PublishWill); err != nil {
+			if err := w.publish(ctx, c.Cluster, c.VHost, c.author(), w.stored.Stored(), c.PublishWill); err != nil {
 				w.warn(c.Log, c.VHost, err)
 			}
 		}
@@ -154,7 +155,7 @@ func (t *testament) warn(log *slog.Logger, vhost string, cause error) {
 // publish retains and routes a will. For ifOwned, see mqttstore.Client.RetainWill.
 func (t *testament) publish(ctx context.Context, a *cluster.Access, vhost string, by mqttstore.Author, ifOwned bool,
 	route func(context.Context, frontend.Message) error) error {
-	if err := a.CheckMQTTWill(t.Exchange, t.Topic); err != nil {
+	if err := mqttsession.Of(a).CheckMQTTWill(t.Exchange, t.Topic); err != nil {
 		return err
 	}
 	r := block.Record{Arrived: clock.Now(), Exchange: []byte(t.Exchange)}

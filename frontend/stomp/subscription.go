@@ -120,12 +120,12 @@ func (c *conn) subscribeToExchange(d destination, s *subscription, m frontend.Su
 		return err
 	}
 	m.Binding = &cluster.BindingSpec{Source: string(d.exchange), Destination: spec.Name, RoutingKey: string(d.key)}
-	if err = c.Access.BindQueue(*m.Binding); err == nil {
+	if err = c.Cluster.BindQueue(*m.Binding); err == nil {
 		err = c.consume(s, m)
 	}
 	if err != nil && !existed {
 		// Another client may have declared a durable queue at the same time, so keep its messages.
-		if _, failed := c.Access.DeleteQueue(spec.Name, true, spec.Durable); failed != nil {
+		if _, failed := c.Cluster.DeleteQueue(spec.Name, true, spec.Durable); failed != nil {
 			c.Log.Warn("the queue of a failed subscription stays", "queue", spec.Name, "cause", failed)
 		}
 	}
@@ -165,7 +165,7 @@ func (c *conn) unsubscribe() error {
 	}
 	delete(c.subscriptions, tag)
 	if c.ch.Deliveries.Cancel(tag); s.topic && c.durable() {
-		_, err = c.Access.DeleteQueue(string(s.queue), false, false)
+		_, err = c.Cluster.DeleteQueue(string(s.queue), false, false)
 	}
 	return err
 }

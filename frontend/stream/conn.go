@@ -11,7 +11,6 @@ import (
 	"time"
 
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
-	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/transport"
 )
@@ -21,7 +20,6 @@ import (
 type conn struct {
 	*frontend.Conn
 	protocol *Protocol
-	access   *cluster.Access   // read-only after the handshake
 	channel  *frontend.Channel // nil until the first publisher or subscription
 
 	deliverVersion uint16       // for future subscriptions

@@ -12,7 +12,6 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
-	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/transport"
@@ -131,7 +130,7 @@ func (c *conn) authenticate(f *ws.Frame) error {
 	switch {
 	case err == nil:
 		code = ws.OK
-	case errors.Is(err, auth.ErrLoginDelayed) && c.access != nil:
+	case errors.Is(err, auth.ErrLoginDelayed) && c.Cluster != nil:
 		err = nil // the renewal fails, and the old credentials stay in force
 	case errors.Is(err, auth.ErrLoginDelayed):
 		return err // the client retries, which it might not do after a refusal
@@ -157,12 +156,12 @@ func (c *conn) updateSecret(f *ws.Frame) error {
 		return err
 	}
 	for _, p := range c.publishers {
-		if c.access.CheckStream(p.Stream, auth.Write) != nil {
+		if c.Cluster.CheckStream(p.Stream, auth.Write) != nil {
 			c.dropStream(p.Stream)
 		}
 	}
 	for _, s := range c.subscriptions {
-		if c.access.CheckStream(s.Stream, auth.Read) != nil {
+		if c.Cluster.CheckStream(s.Stream, auth.Read) != nil {
 			c.dropStream(s.Stream)
 		}
 	}
@@ -185,7 +184,6 @@ func (c *conn) open(f *ws.Frame) error {
 		c.send(f.Key|ws.Response, id, ws.VHostRefused, map[string]string{})
 		return err
 	}
-	c.access = c.Access.(*cluster.Access)
 	// Add no property: the Go client loses its place in the frame at one that it does not know.
 	e := c.protocol.advertise(&c.Conn.Conn, false)
 	c.send(f.Key|ws.Response, id, ws.OK, map[string]string{"advertised_host": e.Host, "advertised_port": strconv.Itoa(int(e.Port))})

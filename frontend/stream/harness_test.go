@@ -15,7 +15,6 @@ import (
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
 	"github.com/brokerd/brokerd/amqp/wirestream/client"
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/amqp091"
 	"github.com/brokerd/brokerd/test/kit/testdir"
@@ -37,11 +36,6 @@ type rig struct {
 	t      testing.TB
 	server *frontend.Server
 	stop   func() error // closes the broker
-}
-
-// Open implements frontend.Broker.
-func (r *rig) Open(user *auth.Identity, vhost string, id uint64) (frontend.Access, error) {
-	return r.Broker.Open(user, vhost, id)
 }
 
 func start(t testing.TB, o Options) *rig {

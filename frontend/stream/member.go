@@ -44,7 +44,7 @@ func (s *subscription) join() error {
 	if err := s.stream.Consume(&s.member.consumer); err != nil {
 		return err
 	}
-	s.member.release = s.conn.Require(func() error { return s.conn.access.CheckRead(s.Stream) }, func(error) { s.later(s.drop) })
+	s.member.release = s.conn.Require(func() error { return s.conn.Cluster.CheckRead(s.Stream) }, func(error) { s.later(s.drop) })
 	return nil
 }
 

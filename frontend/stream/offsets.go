@@ -82,7 +82,7 @@ func (c *conn) storeOffset(f *ws.Frame) {
 	}
 	c.Suspend()
 	defer c.Resume()
-	s, err := c.access.OpenStream(stream, auth.Read)
+	s, err := c.Cluster.OpenStream(stream, auth.Read)
 	if err = cmp.Or(err, checkName("name", name)); err != nil {
 		c.warn("offset not stored", err)
 	} else if !c.offsets.put(s, name, offset, c.Conn) {

@@ -72,7 +72,7 @@ type pack struct {
 var packs = sync.Pool{New: func() any { return new(pack) }}
 
 func (c *conn) declarePublisher(id uint8, reference, stream string) error {
-	s, err := c.access.OpenStream(stream, auth.Write)
+	s, err := c.Cluster.OpenStream(stream, auth.Write)
 	if err = cmp.Or(err, checkName("reference", reference)); err != nil {
 		return err
 	}
@@ -210,7 +210,7 @@ func (p *publisher) begin() error {
 		return nil
 	}
 	c := p.conn
-	if err := c.access.CheckStream(p.Stream, auth.Write); err != nil {
+	if err := c.Cluster.CheckStream(p.Stream, auth.Write); err != nil {
 		return err
 	}
 	now := clock.Now()
@@ -238,7 +238,7 @@ func (p *publisher) add(e *engine.Entry) (err error) {
 		} else if err != nil {
 			return invalid("sub-batch for stream '%s': %v", p.Stream, err)
 		}
-	} else if err := wire10.CheckUserID(e.Wire[sizeLen:], p.conn.access.CheckUserID); err != nil {
+	} else if err := wire10.CheckUserID(e.Wire[sizeLen:], p.conn.Cluster.CheckUserID); err != nil {
 		return err
 	}
 	if limit := p.conn.Options().MaxMessageSize; int64(largest) > limit {
@@ -279,7 +279,7 @@ func (p *publisher) checkSubBatch(b ws.SubBatch) (largest int, err error) {
 	var forged error
 	err = convert.WalkSubBatch(convert.Compression(b.Compression), b.Data, b.Count, b.Size, func(m []byte) {
 		if largest = max(largest, len(m)); forged == nil {
-			forged = wire10.CheckUserID(m, p.conn.access.CheckUserID)
+			forged = wire10.CheckUserID(m, p.conn.Cluster.CheckUserID)
 		}
 	})
 	return largest, cmp.Or(err, forged)
@@ -315,7 +315,7 @@ func (c *conn) pushPacks() {
 func (p *publisher) Confirm(first, last uint64, refused []uint64, _ bool) {
 	c := p.conn
 	// A deleted queue confirms what it drops, as AMQP 0-9-1 asks.
-	stored := len(refused) == 0 && c.access.Exists(p.stream.ID())
+	stored := len(refused) == 0 && c.Cluster.Exists(p.stream.ID())
 	c.mu.Lock()
 	ids := p.unanswered[0]
 	p.unanswered[0], p.unanswered = nil, p.unanswered[1:]

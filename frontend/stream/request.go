@@ -114,7 +114,7 @@ func codeOf(err error) ws.Code {
 
 // ask puts a question to the leader of a stream that the user may read.
 func (c *conn) ask(stream string, op engine.Op, name string) (engine.Response, error) {
-	s, err := c.access.OpenStream(stream, auth.Read)
+	s, err := c.Cluster.OpenStream(stream, auth.Read)
 	if err != nil {
 		return engine.Response{}, err
 	}

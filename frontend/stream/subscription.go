@@ -44,7 +44,7 @@ type subscription struct {
 
 // subscribe starts a subscription without credit.
 func (c *conn) subscribe(id uint8, stream string, start ws.Start, properties map[string]string) error {
-	found, err := c.access.OpenStream(stream, auth.Read)
+	found, err := c.Cluster.OpenStream(stream, auth.Read)
 	filter, tooLong := filterOf(properties)
 	if err = cmp.Or(err, tooLong, checkName("consumer name", properties["name"])); err != nil {
 		return err
@@ -115,7 +115,7 @@ func (s *subscription) read(from queue.Position) error {
 	c.mu.Unlock()
 	err = c.channel.Deliveries.Consume(s.Stream, frontend.Subscription{Tag: s.tag, NoAck: true, Silent: true, Patient: true,
 		Reading: s.reading.At(a.Offset), Chunks: &s.credit})
-	if codeOf(err) == ws.NoStream && c.access.Exists(s.StreamID) {
+	if codeOf(err) == ws.NoStream && c.Cluster.Exists(s.StreamID) {
 		return ws.StreamUnavailable // AMQP has one code for both, but clients give up on a missing stream
 	}
 	return err

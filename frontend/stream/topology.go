@@ -18,10 +18,10 @@ func (r request) parseTopology(f *ws.Frame) func() {
 	switch r.key {
 	case ws.Create:
 		name, arguments := f.Text(), f.Map()
-		return func() { r.respond(created(r.access.CreateStream(name, queueArguments(arguments)))) }
+		return func() { r.respond(created(r.Cluster.CreateStream(name, queueArguments(arguments)))) }
 	case ws.Delete:
 		name := f.Text()
-		return func() { r.deleted(r.access.DeleteStream(name), name) }
+		return func() { r.deleted(r.Cluster.DeleteStream(name), name) }
 	case ws.Metadata:
 		streams := f.Texts()
 		if len(streams) > maxMetadata {
@@ -35,7 +35,7 @@ func (r request) parseTopology(f *ws.Frame) func() {
 		name := f.Text()
 		return func() {
 			streams, _ := r.partitions(name) // the deletion reports the error
-			r.deleted(r.access.DeleteSuperStream(name), streams...)
+			r.deleted(r.Cluster.DeleteSuperStream(name), streams...)
 		}
 	case ws.Partitions:
 		name := f.Text()
@@ -43,7 +43,7 @@ func (r request) parseTopology(f *ws.Frame) func() {
 	case ws.Route:
 		key, name := f.Text(), f.Text()
 		return func() {
-			r.list(name, func(name string) ([]string, error) { return r.access.RouteToStreams(name, key) })
+			r.list(name, func(name string) ([]string, error) { return r.Cluster.RouteToStreams(name, key) })
 		}
 	}
 	return nil
@@ -52,7 +52,7 @@ func (r request) parseTopology(f *ws.Frame) func() {
 // list responds with the streams that find returns for a super stream.
 func (r request) list(name string, find func(name string) ([]string, error)) {
 	var streams []string
-	err := r.access.CheckRoutes(name)
+	err := r.Cluster.CheckRoutes(name)
 	if err == nil {
 		streams, err = find(name)
 	}
@@ -103,7 +103,7 @@ func (r request) metadata(streams []string) {
 			return
 		}
 		leader := self
-		_, err := r.access.FindStream(name)
+		_, err := r.Cluster.FindStream(name)
 		if err != nil {
 			leader = ws.NoLeader
 		}
@@ -120,11 +120,11 @@ func (c *conn) createSuperStream(name string, streams, keys []string, arguments 
 	for i := range partitions {
 		partitions[i] = cluster.Partition{Stream: streams[i], Key: keys[i]}
 	}
-	return created(c.access.CreateSuperStream(name, partitions, queueArguments(arguments)))
+	return created(c.Cluster.CreateSuperStream(name, partitions, queueArguments(arguments)))
 }
 
 func (c *conn) partitions(name string) (streams []string, err error) {
-	partitions, err := c.access.Partitions(name)
+	partitions, err := c.Cluster.Partitions(name)
 	for _, p := range partitions {
 		streams = append(streams, p.Stream)
 	}

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
-	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/mqttsession"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
 )
 
@@ -33,7 +33,7 @@ type fleet struct {
 func (r *round) prepareFleet(ctx context.Context) (*fleet, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTime)
 	defer cancel()
-	f := &fleet{round: r, queues: []string{meta.MQTTStore, cluster.SharedQueue("all", "devices/+")}, devices: []*device{
+	f := &fleet{round: r, queues: []string{meta.MQTTStore, mqttsession.SharedQueue("all", "devices/+")}, devices: []*device{
 		{qos: 2, audience: "exact-a"}, {qos: 2, audience: "exact-b"}, {qos: 1, audience: "at-least"}, {qos: 1, audience: mqttShared}, {qos: 1, audience: mqttShared},
 		{qos: 2}, {qos: 2}, {qos: 2, retains: true}, {qos: 1}, {qos: 1},
 	}}
@@ -43,7 +43,7 @@ func (r *round) prepareFleet(ctx context.Context) (*fleet, error) {
 			return nil, fmt.Errorf("no session for %s: %w", d.id, err)
 		}
 		if d.audience != "" {
-			f.queues = append(f.queues, cluster.SessionPrefix+d.id+"qos1")
+			f.queues = append(f.queues, meta.SessionPrefix+d.id+"qos1")
 		}
 	}
 	return f, awaitHealth(ctx, r.hosts, f.queues, true)

@@ -6,13 +6,13 @@ import (
 	"strings"
 
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
-	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/mqttsession"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
 )
 
 // sharedPrefix and a topic are the name of the queue of an MQTT client's shared subscription.
-var sharedPrefix = cluster.SharedQueue("suite", "")
+var sharedPrefix = mqttsession.SharedQueue("suite", "")
 
 // topicOf returns the key by which a queue is bound to amq.topic.
 func topicOf(queue string) string { return strings.TrimPrefix(queue, sharedPrefix) }

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/test/kit/testnode"
@@ -93,13 +92,6 @@ func openNode(t *testing.T, dir string) *Node {
 	return n
 }
 
-// served adapts the broker to frontend.Broker.
-type served struct{ *cluster.Broker }
-
-func (s served) Open(user *auth.Identity, vhost string, id uint64) (frontend.Access, error) {
-	return s.Broker.Open(user, vhost, id)
-}
-
 // serve starts a new server for the test t and returns the node as that test sees it.
 func (n *Node) serve(t *testing.T, o frontend.Options, drivers ...Driver) *Node {
 	own := *n
@@ -112,7 +104,7 @@ func (n *Node) serve(t *testing.T, o frontend.Options, drivers ...Driver) *Node 
 		t.Cleanup(func() { _ = f.Close() })
 		log = slog.NewTextHandler(f, nil)
 	}
-	s, err := frontend.New(o, served{n.Broker}, slog.New(log))
+	s, err := frontend.New(o, n.Broker, slog.New(log))
 	own.must(err)
 	n.Server, own.Server = s, s
 	t.Cleanup(func() { _ = s.Shutdown(t.Context(), "end of test") }) // the context is done: no waiting

@@ -1,7 +1,12 @@
-package cluster
+// Package mqttsession builds MQTT's persistent sessions, shared subscriptions and permissions from
+// the operations of package cluster. The MQTT front end and the admin API call it. It has no state.
+//
+// A persistent session is a queue whose bindings are its subscriptions, with RabbitMQ's names and
+// arguments. RabbitMQ gives a session a second queue for QoS 0; here only imported sessions have
+// that one.
+package mqttsession
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"fmt"
@@ -13,67 +18,66 @@ import (
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// A persistent MQTT session is a queue whose bindings are its subscriptions, with RabbitMQ's names
-// and arguments. RabbitMQ gives a session a second queue for QoS 0; here only imported sessions
-// have that one.
-const (
-	SessionPrefix = meta.SessionPrefix
-	sharedPrefix  = meta.SharedPrefix
+// Access adds the operations of MQTT to a cluster.Access.
+type Access struct{ *cluster.Access }
 
+// Of returns a with the operations of MQTT.
+func Of(a *cluster.Access) Access { return Access{a} }
+
+const (
 	argExpires             = "x-expires"
 	argSubscriptionOptions = "x-mqtt-subscription-opts"
 	argFilter              = "x-mqtt-filter" // if the binding's key does not tell it
 
-	// MaxSessionClientID is the longest client id of a persistent session, in bytes.
-	MaxSessionClientID = block.MaxNameLen - len(SessionPrefix+"qos1")
+	// MaxClientID is the longest client id of a persistent session, in bytes.
+	MaxClientID = block.MaxNameLen - len(meta.SessionPrefix+"qos1")
 	// maxExpires is the greatest x-expires. A session with a longer interval never expires.
 	maxExpires = 10 * 365 * 24 * time.Hour
 	// sharedExpiry is how long a shared queue outlasts members that could not delete it.
 	sharedExpiry = time.Minute
 )
 
-// MQTTSession is a persistent session as one state of the metadata has it.
-type MQTTSession struct {
+// Session is a persistent session as one state of the metadata has it.
+type Session struct {
 	ClientID string
 	Queues   [2]*meta.Queue // by QoS; one may be nil
 	state    *meta.State
 }
 
-// MQTTSubscription is a subscription of a persistent session.
-type MQTTSubscription struct {
+// Subscription is a subscription of a persistent session.
+type Subscription struct {
 	Filter  string // with the prefix of a shared subscription
 	Options wiremqtt.Options
 	ID      uint32
 }
 
-// FindMQTTSession returns the persistent session of a client, or nil.
-func FindMQTTSession(s *meta.State, vhost, clientID string) *MQTTSession {
+// Find returns the persistent session of a client, or nil.
+func Find(s *meta.State, vhost, clientID string) *Session {
 	queues := [...]*meta.Queue{s.Queue(vhost, meta.SessionQueue(clientID, 0)), s.Queue(vhost, meta.SessionQueue(clientID, 1))}
 	if queues[0] == nil && queues[1] == nil {
 		return nil
 	}
-	return &MQTTSession{clientID, queues, s}
+	return &Session{clientID, queues, s}
 }
 
-// MQTTSessionOf returns the session whose Queue has this name, or nil.
-func MQTTSessionOf(s *meta.State, vhost, queue string) *MQTTSession {
-	if q := s.Queue(vhost, queue); q != nil && q.Role() == meta.RoleSession {
-		if m := FindMQTTSession(s, vhost, q.SessionOf()); m != nil && m.Queue().Name == queue {
-			return m
-		}
+// ByQueue returns the session whose Queue has this name, or nil.
+func ByQueue(s *meta.State, vhost, queue string) *Session {
+	if q := s.Queue(vhost, queue); q != nil && s.HoldsSession(q) {
+		return Find(s, vhost, q.SessionOf())
 	}
 	return nil
 }
 
 // Queue returns the session's main queue.
-func (m *MQTTSession) Queue() *meta.Queue { return cmp.Or(m.Queues[1], m.Queues[0]) }
+func (m *Session) Queue() *meta.Queue { return cmp.Or(m.Queues[1], m.Queues[0]) }
 
 // Expiry returns how long the session outlasts a connection, 0 for ever.
-func (m *MQTTSession) Expiry() time.Duration {
+func (m *Session) Expiry() time.Duration {
 	args, _ := wire.ParseTable(m.Queue().Arguments) // checked at the declare
 	v, _ := args.Get(argExpires)
 	return time.Duration(v.ByValue().Int) * time.Millisecond
@@ -81,13 +85,13 @@ func (m *MQTTSession) Expiry() time.Duration {
 
 // Subscriptions yields the bindings that stand for valid filters. A filter may occur twice after an
 // interrupted change of its options.
-func (m *MQTTSession) Subscriptions(yield func(MQTTSubscription, BindingSpec) bool) {
+func (m *Session) Subscriptions(yield func(Subscription, cluster.BindingSpec) bool) {
 	for qos, q := range m.Queues {
 		if q == nil {
 			continue
 		}
 		for b := range m.state.BindingsTo(q.VHost, meta.ToQueue, q.Name) {
-			spec := BindingSpec{Source: b.Source, Destination: q.Name, RoutingKey: b.RoutingKey}
+			spec := cluster.BindingSpec{Source: b.Source, Destination: q.Name, RoutingKey: b.RoutingKey}
 			spec.Arguments, _ = wire.ParseTable(b.Arguments) // checked at the bind
 			s := subscriptionOf(&spec, wiremqtt.Options(qos))
 			if _, _, valid := wiremqtt.SplitFilter(s.Filter); valid && !yield(s, spec) {
@@ -99,9 +103,9 @@ func (m *MQTTSession) Subscriptions(yield func(MQTTSubscription, BindingSpec) bo
 
 var keyToFilter = strings.NewReplacer(".", "/", "*", "+")
 
-func subscriptionOf(b *BindingSpec, qos wiremqtt.Options) MQTTSubscription {
+func subscriptionOf(b *cluster.BindingSpec, qos wiremqtt.Options) Subscription {
 	filter, _ := b.Arguments.Get(argFilter)
-	s := MQTTSubscription{Filter: cmp.Or(filter.Str, keyToFilter.Replace(b.RoutingKey)), Options: qos}
+	s := Subscription{Filter: cmp.Or(filter.Str, keyToFilter.Replace(b.RoutingKey)), Options: qos}
 	if options, ok := b.Arguments.Get(argSubscriptionOptions); ok {
 		get := func(name string, highest int64) int64 {
 			v, _ := options.Table.Get(name)
@@ -115,8 +119,8 @@ func subscriptionOf(b *BindingSpec, qos wiremqtt.Options) MQTTSubscription {
 
 // Binding returns the binding that stores s. That of a shared subscription only records the
 // membership: its key is the name of the shared queue.
-func (s MQTTSubscription) Binding(exchange, queue string) BindingSpec {
-	b := BindingSpec{Source: exchange, Destination: queue, RoutingKey: convert.BindingKey(s.Filter)}
+func (s Subscription) Binding(exchange, queue string) cluster.BindingSpec {
+	b := cluster.BindingSpec{Source: exchange, Destination: queue, RoutingKey: convert.BindingKey(s.Filter)}
 	if group, filter, _ := wiremqtt.SplitFilter(s.Filter); group != "" {
 		b.RoutingKey = SharedQueue(group, filter)
 	}
@@ -140,15 +144,15 @@ func (s MQTTSubscription) Binding(exchange, queue string) BindingSpec {
 	return b
 }
 
-// MQTTSession is FindMQTTSession. With current it first catches up with the cluster, and otherwise
+// MQTTSession is Find. With current it first catches up with the cluster, and otherwise
 // it does not block. The error is 541.
-func (a *Access) MQTTSession(clientID string, current bool) (*MQTTSession, error) {
+func (a Access) MQTTSession(clientID string, current bool) (*Session, error) {
 	if current {
-		if err := a.broker.finder.catchUp(resource{kindQueue, meta.SessionQueue(clientID, 1), a.vhost}); err != nil {
+		if err := a.CatchUp(meta.SessionQueue(clientID, 1)); err != nil {
 			return nil, err
 		}
 	}
-	return FindMQTTSession(a.broker.State(), a.vhost, clientID), nil
+	return Find(a.State(), a.VHost(), clientID), nil
 }
 
 // withExpiry sets x-expires.
@@ -162,75 +166,50 @@ func withExpiry(args wire.Table, expiry time.Duration) wire.Table {
 
 // declareForMQTT returns a queue, which it creates if needed. A device may reconnect any number of
 // times before it acknowledges, so the queue has no delivery limit.
-func (a *Access) declareForMQTT(name string, expiry time.Duration) (*meta.Queue, error) {
-	r := resource{kindQueue, name, a.vhost}
-	if err := a.check(auth.Configure, r); err != nil {
-		return nil, err
-	}
-	args := wire.Table{{Name: argQueueType, Value: wire.String(typeQuorum)}, {Name: "x-delivery-limit", Value: wire.Int64(-1)}}
-	q, _, _, err := a.ensureQueue(r, &QueueSpec{Name: name, Durable: true, Arguments: withExpiry(args, expiry)}, false)
-	if err == nil && q.IsStream() {
-		err = errPrecondition("%s is a stream", r)
-	}
-	return q, err
+func (a Access) declareForMQTT(name string, expiry time.Duration) (*meta.Queue, error) {
+	args := wire.Table{{Name: "x-queue-type", Value: wire.String(meta.TypeQuorum)}, {Name: "x-delivery-limit", Value: wire.Int64(-1)}}
+	return a.EnsureQueue(cluster.QueueSpec{Name: name, Durable: true, Arguments: withExpiry(args, expiry)})
 }
 
 // DeclareMQTTSession returns the queue of a session. expiry, which is positive, applies to a new
 // one. Errors are those of DeclareQueue.
-func (a *Access) DeclareMQTTSession(clientID string, expiry time.Duration) (*meta.Queue, error) {
+func (a Access) DeclareMQTTSession(clientID string, expiry time.Duration) (*meta.Queue, error) {
 	return a.declareForMQTT(meta.SessionQueue(clientID, 1), expiry)
 }
 
 // SetMQTTExpiry changes the expiry of a queue from DeclareMQTTSession, unless that is deleted.
-func (a *Access) SetMQTTExpiry(queue uint64, expiry time.Duration) error {
-	q := a.broker.State().QueueByID(queue)
+func (a Access) SetMQTTExpiry(queue uint64, expiry time.Duration) error {
+	q := a.State().QueueByID(queue)
 	if q == nil {
 		return nil
 	}
-	r := resource{kindQueue, q.Name, a.vhost}
-	args, err := storedArguments(q.Arguments, r)
-	if v, set := args.Get(argExpires); err != nil || v.ByValue().Int == expiry.Milliseconds() || !set && expiry > maxExpires {
-		return err
+	args, _ := wire.ParseTable(q.Arguments) // checked at the declare
+	if v, set := args.Get(argExpires); v.ByValue().Int == expiry.Milliseconds() || !set && expiry > maxExpires {
+		return nil
 	}
-	_, err = a.propose(meta.SetQueueArguments{ID: queue, Arguments: withExpiry(args, expiry).Encode()})
-	return clientError(err, r)
-}
-
-// followArguments applies a meta.SetQueueArguments to the queue's engine. Broker.mu is held.
-func (b *Broker) followArguments(s *meta.State, c meta.Change) {
-	was, _ := c.Before.(*meta.Queue)
-	if q, _ := c.After.(*meta.Queue); was != nil && q != nil && !bytes.Equal(was.Arguments, q.Arguments) {
-		if e := b.engines.get(q.ID); e != nil {
-			b.policies.reconfigure(s, []*engine{e}, q.VHost, everything)
-		}
-	}
+	return a.SetArguments(q, withExpiry(args, expiry))
 }
 
 // SetMQTTBinding adds or removes a binding to a queue of MQTT. The caller has checked the
 // permissions on exchange and topic, whose key may differ from the binding's.
-func (a *Access) SetMQTTBinding(s BindingSpec, bound bool) error {
-	if err := a.check(auth.Write, resource{kindQueue, s.Destination, a.vhost}); err != nil {
+func (a Access) SetMQTTBinding(s cluster.BindingSpec, bound bool) error {
+	if err := a.CheckQueue(auth.Write, s.Destination); err != nil {
 		return err
 	}
-	checked := &Access{broker: a.broker, user: auth.Identity{Name: a.user.Name}.Elevate(), vhost: a.vhost, conn: a.conn}
 	if bound {
-		return checked.BindQueue(s)
+		return a.Unchecked().BindQueue(s)
 	}
-	return checked.UnbindQueue(s)
+	return a.Unchecked().UnbindQueue(s)
 }
 
 // DeleteMQTTSession deletes a session, which ends its connection. Errors are those of DeleteQueue.
-func (a *Access) DeleteMQTTSession(m *MQTTSession) error {
+func (a Access) DeleteMQTTSession(m *Session) error {
 	for _, q := range m.Queues {
 		if q == nil {
 			continue
 		}
-		r := resource{kindQueue, q.Name, a.vhost}
-		if err := a.check(auth.Configure, r); err != nil {
+		if err := a.Discard(q); err != nil {
 			return err
-		}
-		if _, err := a.broker.deleter.delete(a.context(), a.user.Name, q, a.broker.engines.handle(q), false, false); err != nil {
-			return a.broker.finder.queueError(err, r)
 		}
 	}
 	for _, b := range m.Subscriptions {
@@ -241,38 +220,26 @@ func (a *Access) DeleteMQTTSession(m *MQTTSession) error {
 
 // SharedQueue returns the name of the queue of a shared subscription.
 func SharedQueue(group, filter string) string {
-	name := sharedPrefix + group + "/" + filter
-	if len(name) > block.MaxNameLen || CleanName(name) != name {
-		return fmt.Sprintf("%s%x", sharedPrefix, sha256.Sum256([]byte(name)))
+	name := meta.SharedPrefix + group + "/" + filter
+	if len(name) > block.MaxNameLen || cluster.CleanName(name) != name {
+		return fmt.Sprintf("%s%x", meta.SharedPrefix, sha256.Sum256([]byte(name)))
 	}
 	return name
 }
 
 // DeclareSharedQueue creates a SharedQueue if needed. Errors are those of DeclareQueue.
-func (a *Access) DeclareSharedQueue(name string) error {
+func (a Access) DeclareSharedQueue(name string) error {
 	_, err := a.declareForMQTT(name, sharedExpiry)
 	return err
 }
 
 // LeaveSharedQueue deletes a SharedQueue if no member is left. It ignores other names.
-func (a *Access) LeaveSharedQueue(name string) {
-	q := a.broker.State().Queue(a.vhost, name)
+func (a Access) LeaveSharedQueue(name string) {
+	q := a.State().Queue(a.VHost(), name)
 	if q == nil || q.Role() != meta.RoleShared {
 		return
 	}
-	if s, err := a.broker.engines.handle(q).Status(); err == nil && s.Consumers == 0 && !sharedBySession(a.broker.State(), a.vhost, name) {
+	if s, err := a.Handle(q).Status(); err == nil && s.Consumers == 0 && !a.State().SharedBySession(q) {
 		_, _ = a.DeleteQueue(name, true, false) // otherwise it has a new member, or expires
 	}
-}
-
-// sharedBySession reports whether name is a SharedQueue to which a persistent session belongs.
-func sharedBySession(s *meta.State, vhost, name string) bool {
-	if strings.HasPrefix(name, sharedPrefix) {
-		for b := range s.BindingsIn(vhost) {
-			if b.RoutingKey == name {
-				return true
-			}
-		}
-	}
-	return false
 }
