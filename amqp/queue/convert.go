@@ -3,6 +3,8 @@ package queue
 import (
 	"maps"
 	"slices"
+
+	"github.com/brokerd/brokerd/amqp/block"
 )
 
 // A classic queue keeps one number for each sender (origin.go). A replicated queue keeps one for
@@ -34,7 +36,7 @@ func (m *MovedQueue) replicatedSequences() map[uint64][]byte {
 	states := map[uint64][]byte{}
 	maps.Copy(states, m.Sequences)
 	for _, s := range m.Senders {
-		id := senderID{s.Queue&publisherState != 0, s.Queue & senderMask}
+		id := senderID{s.Queue&block.PublisherState != 0, s.Queue & senderMask}
 		g := progress{run: s.Run, taken: max(s.Taken, s.Highest), refused: s.Refused}
 		for _, l := range m.Subqueues {
 			name := id.state(uint64(l.Number))

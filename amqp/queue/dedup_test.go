@@ -243,7 +243,7 @@ func TestOriginsAndKeysInOneLog(t *testing.T) {
 	q.Stop()
 	for d, v := range l.states {
 		delete(l.states, d)
-		d.Base |= originState
+		d.Base |= block.OriginState
 		l.states[d] = v
 	}
 	q = start(l.recovered(true))
@@ -255,7 +255,7 @@ func TestOriginsAndKeysInOneLog(t *testing.T) {
 	q.Stop()
 
 	for d, v := range l.states {
-		if d.Base == originState|5 {
+		if d.Base == block.OriginState|5 {
 			dedup.EachEntry(v, func(e dedup.Entry) { t.Errorf("an origin is taken for the key %x", e.Key) })
 		}
 	}

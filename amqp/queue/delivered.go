@@ -13,9 +13,6 @@ import (
 // An engine that starts from a note raises the mark or replaces the note (horizon.go) before its
 // first delivery, so a valid note is complete.
 
-// deliveredNote is the name of the state with that note.
-const deliveredNote = ReservedState - 1
-
 // maxNoted bounds the ranges in a note. With more, a mark above all deliveries is stored instead.
 const maxNoted = 16 << 10
 
@@ -55,7 +52,7 @@ func decodeNote(b []byte) (mark uint64, had []Range, ok bool) {
 // markWithNote returns an op that stores a mark with its note and replaces the earlier note.
 func markWithNote(queue, mark uint64, had []Range, earlier block.Desc) *block.Op {
 	value := encodeNote(mark, had)
-	note := &block.Op{Kind: block.OpState, Queue: queue, Desc: block.Desc{Base: deliveredNote, Size: uint32(len(value))}, Records: value}
+	note := &block.Op{Kind: block.OpState, Queue: queue, Desc: block.Desc{Base: block.DeliveredState, Size: uint32(len(value))}, Records: value}
 	if earlier.Size > 0 && earlier.Size != note.Desc.Size { // else it is the same key of the log
 		note.Remove = []block.Desc{earlier}
 	}
@@ -64,7 +61,7 @@ func markWithNote(queue, mark uint64, had []Range, earlier block.Desc) *block.Op
 
 // recoverNote applies the stored note if it is valid. The blocks must be recovered first.
 func (m *deliveredMark) recoverNote(r *block.Recovered) {
-	i := slices.IndexFunc(r.States, func(s block.State) bool { return s.Desc.Base == deliveredNote })
+	i := slices.IndexFunc(r.States, func(s block.State) bool { return s.Desc.Base == block.DeliveredState })
 	if i < 0 {
 		return
 	}

@@ -268,7 +268,7 @@ func TestDeliveredNote(t *testing.T) {
 			t.Errorf("%v is taken for a note", bad)
 		}
 	}
-	if isSequence(block.State{Desc: block.Desc{Base: deliveredNote}}) {
+	if isSequence(block.State{Desc: block.Desc{Base: block.DeliveredState}}) {
 		t.Error("a note is taken for a sender sequence")
 	}
 }

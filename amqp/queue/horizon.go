@@ -10,7 +10,7 @@ import (
 // a failover, and may give no second try to a message that is flagged as redelivered.
 //
 // Each subqueue delivers only below its own committed horizon. The horizons are stored as a
-// deliveredNote with every mark, and the next leader flags what lies below them. A horizon runs ahead
+// block.DeliveredState with every mark, and the next leader flags what lies below them. A horizon runs ahead
 // by a window that follows the rate of deliveries, and moves back when they pause. The mark itself
 // never moves back, because it also prevents the reuse of offsets.
 //

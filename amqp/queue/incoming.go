@@ -42,23 +42,20 @@ type incomingBlock struct {
 // maxIncoming bounds the bytes in flight to the log. A single block may be larger.
 const maxIncoming = 8 << 20
 
-// ReservedState is the name of a state that queues do not use themselves: see NewIncomingQueue.
-const ReservedState = ^uint64(0)
-
 // NewIncomingQueue returns a receiver that writes to log under id, which must never have been used.
-// A non-empty identity is stored as ReservedState, so that the node can map id to its queue after a
+// A non-empty identity is stored as block.ReservedState, so that the node can map id to its queue after a
 // restart.
 func NewIncomingQueue(log block.Log, id uint64, durable bool, identity []byte) *IncomingQueue {
 	a := &IncomingQueue{log: log, id: id, durable: durable}
 	a.changed.L = &a.mu
 	if len(identity) > 0 {
-		a.submit(&block.Op{Kind: block.OpState, Desc: block.Desc{Base: ReservedState, Size: uint32(len(identity))}, Records: identity})
+		a.submit(&block.Op{Kind: block.OpState, Desc: block.Desc{Base: block.ReservedState, Size: uint32(len(identity))}, Records: identity})
 	}
 	return a
 }
 
 // KeepAll prepares for a replicated queue, whose log also keeps transient messages. noted means
-// that all possible leaders understand deliveredNote. Without it, deliveries of one priority can
+// that all possible leaders understand block.DeliveredState. Without it, deliveries of one priority can
 // flag messages of another as redelivered. Call KeepAll before Put.
 func (a *IncomingQueue) KeepAll(noted bool) { a.everything, a.noted = true, noted }
 

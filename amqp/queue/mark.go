@@ -32,7 +32,7 @@ type deliveredMark struct {
 	// mark must be raised above it.
 	restored uint64
 	found    uint64 // the recovered mark; no later one is lower
-	// note describes the stored deliveredNote. It is zero if there is none.
+	// note describes the stored block.DeliveredState. It is zero if there is none.
 	note block.Desc
 	// horizons replaces window in a replicated queue that can have consumers. It is nil otherwise.
 	horizons *horizons

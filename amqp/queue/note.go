@@ -18,16 +18,13 @@ const (
 	MaxQueueAnnotations = 16 << 20
 )
 
-// The name of a note's state is noteState, the subqueue from noteShift on, and the serial number.
-const (
-	noteState = 1 << 61
-	noteShift = 53
-)
+// The name of a note's state is block.NoteState, the subqueue from noteShift on, and the serial number.
+const noteShift = 53
 
-func isNote(name uint64) bool { return name/noteState == 1 }
+func isNote(name uint64) bool { return name/block.NoteState == 1 }
 
 func (b *memBlock) noteName(i uint32) uint64 {
-	return noteState | b.subqueue.number()<<noteShift | (b.base+uint64(i))&serialMask
+	return block.NoteState | b.subqueue.number()<<noteShift | (b.base+uint64(i))&serialMask
 }
 
 func (q *Queue) storesNotes() bool { return q.opts.StoresNotes == nil || q.opts.StoresNotes() }
@@ -114,7 +111,7 @@ func (q *Queue) recoverNotes(states []block.State) {
 		if !isNote(s.Desc.Base) {
 			continue
 		}
-		unused, sub := s.Desc, s.Desc.Base&^noteState>>noteShift
+		unused, sub := s.Desc, s.Desc.Base&^block.NoteState>>noteShift
 		if offset := sub<<subqueueShift | s.Desc.Base&(1<<noteShift-1); sub < uint64(len(q.backlog.subqueues)) {
 			q.backlog.of(offset).eachLive(Range{offset, offset}, func(b *memBlock, i, _ uint32) {
 				unused.Size = b.notes[i].stored

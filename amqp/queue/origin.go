@@ -70,8 +70,6 @@ type passage struct {
 const (
 	// maxOrigins bounds the senders that a queue remembers.
 	maxOrigins = 10_000
-	// originState is the flag in the name of a sender's state. The other bits identify the sender.
-	originState = 1 << 63
 	// originLen is the length of such a state: three numbers, the last without its top byte. The
 	// first release reads every state as deduplication keys, and this is too short to hold one.
 	originLen = 23
@@ -150,7 +148,7 @@ func (o *origin) refuse(n uint64) {
 // sender returns the key of the sender. Nodes and queues are told apart as in a replicated log.
 func (o *Origin) sender() uint64 {
 	if o.Publisher {
-		return publisherState | o.Queue&senderMask
+		return block.PublisherState | o.Queue&senderMask
 	}
 	return o.Queue
 }
@@ -236,14 +234,14 @@ func (r *duplicate) answer(err error) {
 // duplicates are not confirmed.
 func (og *origins) unstored() {
 	for id, o := range og.known {
-		if id&publisherState != 0 {
+		if id&block.PublisherState != 0 {
 			o.unstored = o.taken
 		}
 	}
 }
 
 func originDesc(sender uint64) block.Desc {
-	return block.Desc{Base: originState | sender, Size: originLen}
+	return block.Desc{Base: block.OriginState | sender, Size: originLen}
 }
 
 // encode returns the stored form of o, all of whose messages must be stored.
@@ -319,5 +317,5 @@ func (s *segment) numbered() bool {
 
 // isOrigin reports whether s is a stored origin or one of its receipts.
 func isOrigin(s block.State) bool {
-	return s.Desc.Base&originState != 0 && s.Desc.Base < deliveredNote && len(s.Value) == originLen
+	return s.Desc.Base&block.OriginState != 0 && s.Desc.Base < block.DeliveredState && len(s.Value) == originLen
 }

@@ -199,8 +199,8 @@ func (og *origins) recover(states []block.State) {
 	for _, s := range states {
 		value := append(slices.Clip(s.Value), 0)
 		number := func(i int) uint64 { return binary.LittleEndian.Uint64(value[8*i:]) }
-		name := s.Desc.Base &^ originState
-		if name&publisherState != 0 || name>>slotShift == 0 {
+		name := s.Desc.Base &^ block.OriginState
+		if name&block.PublisherState != 0 || name>>slotShift == 0 {
 			og.add(name, &origin{run: number(0), taken: number(1), unstored: number(2), receipts: newReceipts(number(1))})
 			continue
 		}

@@ -358,7 +358,7 @@ func TestOriginsMove(t *testing.T) {
 	next.Stop()
 	log.flush(next)
 	for d := range log.states {
-		if d.Size != originLen && d.Base != ReservedState {
+		if d.Size != originLen && d.Base != block.ReservedState {
 			t.Errorf("the log has a state of %d bytes", d.Size)
 		}
 	}

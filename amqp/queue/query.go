@@ -4,7 +4,7 @@ import (
 	"errors"
 )
 
-// Querier is what engines and their handles offer beyond Handle, for AMQP 1.0 and MQTT.
+// Querier carries every call to a queue's leader that Handle has no method for.
 type Querier interface {
 	// Query waits for the leader. A query may be repeated after a change of leader. c is nil except
 	// for QueryPending. Errors: ErrGone, ErrUnavailable and those of the log.
@@ -12,12 +12,13 @@ type Querier interface {
 }
 
 // QueryKind selects what a Query does. The comments name its fields and, after the arrow, those of
-// the answer. Nodes exchange these numbers and the names of the fields.
+// the answer. Nodes exchange these numbers and the names of the fields. A new kind adds no
+// field: it puts protobuf messages in Request and Response, see forms in package peer.
 type QueryKind uint8
 
 const (
 	// QueryPending asks whether messages are available that a consumer has not been offered yet ->
-	// More. The answer follows all earlier deliveries. Streams know only this kind.
+	// More. The answer follows all earlier deliveries. Streams know it too.
 	QueryPending QueryKind = iota
 	// QueryBrowse is Peek: From, Limit -> Messages, More.
 	QueryBrowse
@@ -28,6 +29,10 @@ const (
 	// QueryHeld asks which messages are still in the queue: Offsets -> Offsets. The removal of the
 	// others is durable.
 	QueryHeld
+	// QueryRoom asks for room: Room -> Granted.
+	QueryRoom QueryKind = 16
+	// QueryStream is stream.Ask: Request -> Response.
+	QueryStream QueryKind = 17
 )
 
 // Query is the argument of Querier.Query.

@@ -12,9 +12,6 @@ import (
 // new leader needs no state from the old one. The engine accepts whatever arrives, granted or not,
 // except dead letters that their source can keep.
 
-// QueryRoom asks for room: Room -> Granted.
-const QueryRoom QueryKind = 16
-
 // RoomRequest asks how many messages a queue with BlockPublish can take. Other queues grant all.
 type RoomRequest struct {
 	// Sizes are those of the bodies. Without any, the answer is 1 if the queue is not full, and no

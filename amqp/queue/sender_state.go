@@ -13,13 +13,9 @@ import (
 // letters that were never sent are routed again (death.go). So are those with several targets,
 // which may receive them twice.
 
-// inFlightState is the flag in the name of a state that lists dead letters in flight. The other
-// bits are the ID of the target.
-const inFlightState = 1 << 62
-
 // isInFlightState reports whether s lists dead letters in flight.
 func isInFlightState(s block.State) bool {
-	return s.Desc.Base&(originState|inFlightState) == inFlightState
+	return s.Desc.Base&(block.OriginState|block.InFlightState) == block.InFlightState
 }
 
 // inFlightOp owns the write that must commit before l is sent.
@@ -39,7 +35,7 @@ func (dl *deadLetters) send(s *sender, l *DeadLetterBatch) {
 	q.log.flushAcked() // what was answered must be gone before the log forgets its number
 	q.log.flushDeletes()
 	value := s.encode(&q.backlog)
-	q.opts.Log.Submit(&block.Op{Kind: block.OpState, Queue: q.opts.LogID, Desc: block.Desc{Base: inFlightState | s.to, Size: uint32(len(value))},
+	q.opts.Log.Submit(&block.Op{Kind: block.OpState, Queue: q.opts.LogID, Desc: block.Desc{Base: block.InFlightState | s.to, Size: uint32(len(value))},
 		Records: value, Owner: &inFlightOp{q, l}})
 }
 
@@ -140,7 +136,7 @@ func (dl *deadLetters) recover(states []block.State) {
 			q.fault("the log has a damaged state", block.ErrCorrupt)
 			continue
 		}
-		s := &sender{to: v.Desc.Base &^ inFlightState, run: series, last: through, through: through}
+		s := &sender{to: v.Desc.Base &^ block.InFlightState, run: series, last: through, through: through}
 		for _, r := range list {
 			if r.Last>>subqueueShift >= uint64(len(q.backlog.subqueues)) {
 				continue

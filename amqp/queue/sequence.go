@@ -56,11 +56,9 @@ type progress struct {
 }
 
 const (
-	// publisherState flags the state of a node, as opposed to a queue. Below it the name has eight
-	// bits for the subqueue, and then the sender.
-	publisherState = 1 << 62
-	sequenceShift  = 54
-	senderMask     = 1<<sequenceShift - 1
+	// Below its flags, the name of a sender's state has eight bits for the subqueue, and then the sender.
+	sequenceShift = 54
+	senderMask    = 1<<sequenceShift - 1
 	// maxRefused bounds the ranges of refused numbers for one sender and subqueue.
 	maxRefused = 10_000
 )
@@ -358,9 +356,9 @@ func (s *segment) note(n *numbers) {
 
 // state returns the name of the state for a subqueue.
 func (id senderID) state(subqueue uint64) uint64 {
-	name := originState | subqueue<<sequenceShift | id.from
+	name := block.OriginState | subqueue<<sequenceShift | id.from
 	if id.publisher {
-		name |= publisherState
+		name |= block.PublisherState
 	}
 	return name
 }
@@ -408,7 +406,7 @@ func decodeProgress(b []byte) *progress {
 
 // isSequence reports whether s is the stored progress of a sender.
 func isSequence(s block.State) bool {
-	return s.Desc.Base&originState != 0 && s.Desc.Base < deliveredNote
+	return s.Desc.Base&block.OriginState != 0 && s.Desc.Base < block.DeliveredState
 }
 
 // recover loads the stored sender sequences.
@@ -436,7 +434,7 @@ func (st *Senders) Recover(states []block.State, subqueues int) (err error) {
 			err = block.ErrCorrupt
 			continue
 		}
-		id := senderID{v.Desc.Base&publisherState != 0, v.Desc.Base & senderMask}
+		id := senderID{v.Desc.Base&block.PublisherState != 0, v.Desc.Base & senderMask}
 		s := st.known.Get(id)
 		if s == nil {
 			s = st.add(id)

@@ -3,7 +3,7 @@ package queue
 import "slices"
 
 // Service keeps data of its own as states in the log of a replicated queue, under names below
-// 1<<62. The runner calls its methods, which must not block.
+// block.ServiceStates. The runner calls its methods, which must not block.
 type Service interface {
 	// Serve handles a QueryService. The caller receives the response once all that was submitted
 	// to the log is committed. The types of request and response are registered with package gob.

@@ -226,7 +226,7 @@ func (w *world) call(r Request) Response {
 }
 
 func (w *world) try(r Request) (Response, error) {
-	return Forward(r, func(b []byte) ([]byte, error) { return Serve(w, b) })
+	return Ask(w, r)
 }
 
 // send publishes one block. The result tells its fate so far.
@@ -306,9 +306,7 @@ const plenty = 1 << 30
 func (w *world) consume(r queue.Reading, credit int, change ...func(*queue.Consumer)) *client {
 	w.t.Helper()
 	c := &client{w: w, credit: credit}
-	decoded, err := DecodeReading(EncodeReading(&r))
-	w.equal("decoding", err, nil)
-	c.Consumer = queue.Consumer{NoAck: true, Receiver: c, Stream: decoded}
+	c.Consumer = queue.Consumer{NoAck: true, Receiver: c, Stream: &r}
 	for _, f := range change {
 		f(&c.Consumer)
 	}

@@ -22,12 +22,8 @@ const (
 	// savePause is how long a lazily stored offset waits for later values.
 	savePause = 200 * time.Millisecond
 
-	// The name of a block.State is one of these kinds plus a serial number. Its value is Named.Value
-	// and Named.Time in eight bytes each, and Named.Name.
-	offsetState    = 1 << 60
-	publisherState = 2 << 60
-	stateKinds     = 15 << 60
-	namedHeadLen   = 16
+	// The value of a block.State is Named.Value and Named.Time in eight bytes each, and Named.Name.
+	namedHeadLen = 16
 )
 
 // names holds the stored offsets or the publishers of a stream, uncommitted changes included.
@@ -44,7 +40,7 @@ type named struct {
 func recoverNames(kind uint64, states []block.State) names {
 	t := names{byName: make(map[string]*named), last: kind}
 	for _, s := range states {
-		if v := s.Value; s.Desc.Base&stateKinds == kind && len(v) >= namedHeadLen {
+		if v := s.Value; s.Desc.Base&block.StreamStateKinds == kind && len(v) >= namedHeadLen {
 			n := Named{Name: string(v[namedHeadLen:]), Value: binary.LittleEndian.Uint64(v), Time: int64(binary.LittleEndian.Uint64(v[8:]))}
 			t.byName[n.Name], t.last = &named{n, s.Desc.Base}, max(t.last, s.Desc.Base)
 		}

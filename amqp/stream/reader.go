@@ -115,8 +115,11 @@ func (s *Stream) Wake(c *queue.Consumer) {
 	}
 }
 
-// Query implements queue.Querier for queue.QueryPending.
-func (s *Stream) Query(c *queue.Consumer, _ queue.Query) (a queue.Answer, err error) {
+// Query implements queue.Querier for queue.QueryPending and queue.QueryStream.
+func (s *Stream) Query(c *queue.Consumer, q queue.Query) (a queue.Answer, err error) {
+	if r, ok := q.Request.(*Request); ok {
+		return s.answer(r)
+	}
 	err = s.locked(func() error {
 		r := s.readers[c]
 		a.More = r != nil && r.position.Load() < s.readable

@@ -1,14 +1,12 @@
 package stream
 
 import (
-	"bytes"
-	"encoding/gob"
+	"cmp"
 	"errors"
 	"fmt"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/internal/invariant"
 )
 
 // Caller is what the handle of a stream offers beyond queue.Handle, on any node.
@@ -127,68 +125,33 @@ func refusef(format string, args ...any) error { return Refusal(fmt.Sprintf(form
 // ErrUnsupported is the result of Get and Purge.
 const ErrUnsupported = Refusal("not supported by streams")
 
-// answer is a response on its way between nodes.
-type answer struct {
+// ErrNoStream refuses a Request to a queue of another type.
+const ErrNoStream = Refusal("the queue is not a stream")
+
+// Result answers a queue.QueryStream. A refusal is part of it, because it comes with a Response.
+type Result struct {
 	Response Response
 	Refusal  Refusal
 }
 
-// Forward performs r by way of send, which passes the bytes to Serve on the leader's node.
-func Forward(r Request, send func([]byte) ([]byte, error)) (Response, error) {
-	b, err := send(encode(r))
-	if err != nil {
-		return Response{}, err
+// Ask performs r as a query, which is how it travels through handles and to other nodes.
+func Ask(q queue.Querier, r Request) (Response, error) {
+	a, err := q.Query(nil, queue.Query{Kind: queue.QueryStream, Request: &r})
+	result, ok := a.Response.(*Result)
+	switch {
+	case err != nil || !ok:
+		return Response{}, cmp.Or[error](err, ErrNoStream)
+	case result.Refusal != "":
+		return result.Response, result.Refusal
 	}
-	a, err := decode[answer](b)
-	if err == nil && a.Refusal != "" {
-		err = a.Refusal
-	}
-	return a.Response, err
+	return result.Response, nil
 }
 
-// Serve answers a request of Forward. A Refusal is part of the answer, not an error.
-func Serve(c Caller, request []byte) ([]byte, error) {
-	r, err := decode[Request](request)
-	var a answer
-	if err == nil {
-		a.Response, err = c.Call(*r)
+// answer is the leader's side of Ask.
+func (s *Stream) answer(r *Request) (_ queue.Answer, err error) {
+	var result Result
+	if result.Response, err = s.Call(*r); errors.As(err, &result.Refusal) {
+		err = nil
 	}
-	if err != nil && !errors.As(err, &a.Refusal) {
-		return nil, err
-	}
-	return encode(a), nil
-}
-
-// EncodeReading returns r in the form for another node. It is empty only if r is nil.
-func EncodeReading(r *queue.Reading) []byte {
-	if r == nil {
-		return nil
-	}
-	return encode(r)
-}
-
-// DecodeReading reverses EncodeReading.
-func DecodeReading(b []byte) (*queue.Reading, error) {
-	if len(b) == 0 {
-		return nil, nil
-	}
-	return decode[queue.Reading](b)
-}
-
-// encode uses gob, which keeps names that are not UTF-8 and skips fields that a release does not
-// know. It matches fields by name, so they must not be renamed.
-func encode(v any) []byte {
-	var b bytes.Buffer
-	if err := gob.NewEncoder(&b).Encode(v); err != nil {
-		invariant.Broken("a request to a stream cannot be encoded", err)
-	}
-	return b.Bytes()
-}
-
-func decode[T any](b []byte) (*T, error) {
-	v := new(T)
-	if err := gob.NewDecoder(bytes.NewReader(b)).Decode(v); err != nil {
-		return v, refusef("malformed %T from another node: %v", *v, err)
-	}
-	return v, nil
+	return queue.Answer{Response: &result}, err
 }

@@ -86,7 +86,7 @@ func New(o Options) *Stream {
 	if r := o.Log.Recovered(o.ID); r != nil {
 		states = r.States
 	}
-	s.publishers, s.offsets = recoverNames(publisherState, states), recoverNames(offsetState, states)
+	s.publishers, s.offsets = recoverNames(block.SequenceState, states), recoverNames(block.OffsetState, states)
 	if err := s.senders.Recover(states, 1); err != nil {
 		s.logError("the log has a damaged state", err)
 	}

@@ -100,7 +100,7 @@ func (s *arrivals) identify(recovered map[uint64]*block.Recovered) *logs {
 			continue
 		}
 		for i, st := range r.States {
-			if st.Desc.Base != queue.ReservedState || len(st.Value) != identityLen {
+			if st.Desc.Base != block.ReservedState || len(st.Value) != identityLen {
 				continue
 			}
 			q, stamp := binary.BigEndian.Uint64(st.Value), binary.BigEndian.Uint64(st.Value[8:])

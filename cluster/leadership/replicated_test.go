@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -56,7 +56,7 @@ func TestLeaderWithOldMetadata(t *testing.T) {
 	testwait.Until(t, "its seal to be deleted", func() bool {
 		lead(a)
 		r := a.replicas.LeaderLog(group.ID)
-		return r != nil && r.State(leaves.ID, queue.ReservedState) == ""
+		return r != nil && r.State(leaves.ID, block.ReservedState) == ""
 	})
 	testwait.Until(t, "c to lead", func() bool { return lead(c) })
 	if c.replicas.Led(leaves) != nil {

@@ -81,7 +81,7 @@ func (v *values) remove(parts []block.Desc) {
 
 // recover visits the values in the order in which they were written, and deletes unfinished ones.
 func (v *values) recover(states []block.State, visit func(place, []byte)) {
-	for len(states) > 0 && states[0].Desc.Base < 1<<62 { // higher names are the queue's
+	for len(states) > 0 && states[0].Desc.Base < block.ServiceStates { // higher names are the queue's
 		var value []byte
 		var parts []block.Desc
 		v.last = states[0].Desc.Base >> partBits

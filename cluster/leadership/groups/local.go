@@ -2,7 +2,6 @@ package groups
 
 import (
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster/leadership/handle"
 )
 
@@ -57,13 +56,6 @@ func (l local) Claim(held []queue.Range) (void, taken []queue.Range, err error) 
 		return e.Claim(held)
 	}
 	return nil, nil, queue.ErrUnavailable
-}
-
-func (l local) Call(r stream.Request) (stream.Response, error) {
-	if s, ok := l.queue().(stream.Caller); ok {
-		return s.Call(r)
-	}
-	return stream.Response{}, queue.ErrUnavailable
 }
 
 func (l local) Query(c *queue.Consumer, r queue.Query) (queue.Answer, error) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
 )
@@ -138,14 +138,14 @@ func (t *ledGroup) memberToCopy(q *meta.Queue) (*replica.Group, error) {
 
 // fetch copies all of q into this group, leaving it sealed in its own.
 func (t *ledGroup) fetch(ctx context.Context, q *meta.Queue, from *replica.Group, surrender func(attempt uint64) error) error {
-	mirror := replica.NewMirror(from, t.leaderLog, q.ID, queue.ReservedState)
+	mirror := replica.NewMirror(from, t.leaderLog, q.ID, block.ReservedState)
 	if err := catchUp(func() (int64, error) { return mirror.Update(ctx, false) }); err != nil {
 		return err
 	}
 	if err := surrender(q.Attempt); err != nil {
 		return err
 	}
-	for began := time.Now(); from.State(q.ID, queue.ReservedState) != regroupSeal(q.Generation, q.Attempt); {
+	for began := time.Now(); from.State(q.ID, block.ReservedState) != regroupSeal(q.Generation, q.Attempt); {
 		if time.Since(began) > sealTime {
 			return tryLater("%s is behind", t.groups.opts.Cluster.NodeName(t.groups.node))
 		}
@@ -227,7 +227,7 @@ func (g *Groups) Surrender(r *replica.LeaderLog, q *meta.Queue, to string) error
 	}
 	e.Retire()
 	e.log.close()
-	if <-setState(r, q.ID, queue.ReservedState, regroupSeal(q.Generation, q.Attempt)) != nil {
+	if <-setState(r, q.ID, block.ReservedState, regroupSeal(q.Generation, q.Attempt)) != nil {
 		return ErrNotLed
 	}
 	r.ProposeNoop()

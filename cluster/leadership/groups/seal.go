@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -49,19 +48,19 @@ func setState(r *replica.LeaderLog, id, name uint64, value string) <-chan error 
 // Seal stops later leaders of the group from serving a queue that is becoming a classic queue. It
 // waits for the commit. After an error the queue may or may not be sealed.
 func Seal(r *replica.LeaderLog, id uint64) error {
-	return <-setState(r, id, queue.ReservedState, returnSeal)
+	return <-setState(r, id, block.ReservedState, returnSeal)
 }
 
 // Unseal undoes Seal. It does not wait, because later operations follow it in the log.
-func Unseal(r *replica.LeaderLog, id uint64) { setState(r, id, queue.ReservedState, "") }
+func Unseal(r *replica.LeaderLog, id uint64) { setState(r, id, block.ReservedState, "") }
 
-func (t *ledGroup) sealed(id uint64) bool { return t.leaderLog.State(id, queue.ReservedState) != "" }
+func (t *ledGroup) sealed(id uint64) bool { return t.leaderLog.State(id, block.ReservedState) != "" }
 
 // resolve unseals a queue that has no engine, or deletes the group's copy if the queue has left.
 // This node's metadata must be at least as recent as the seal.
 func (t *ledGroup) resolve(id uint64) {
 	var end meta.Command = meta.ReturnQueue{ID: id, Group: t.group.id}
-	if generation, ok := generationIn(t.leaderLog.State(id, queue.ReservedState)); ok {
+	if generation, ok := generationIn(t.leaderLog.State(id, block.ReservedState)); ok {
 		// A new generation makes all nodes re-attach their clients, which lost the engine.
 		end = meta.RegroupQueue{ID: id, From: t.group.id, To: t.group.id, Generation: generation}
 	}
@@ -73,7 +72,7 @@ func (t *ledGroup) resolve(id uint64) {
 		return
 	}
 	t.noteDeparture() // of the previous generation
-	if <-setState(t.leaderLog, id, queue.ReservedState, "") == nil {
+	if <-setState(t.leaderLog, id, block.ReservedState, "") == nil {
 		t.engine(id)
 	}
 }

@@ -19,16 +19,11 @@ func (q *Queue) SetStream() {
 
 // Call implements stream.Caller. The leader receives the request after the publications that were
 // passed to this handle before it.
-func (q *Queue) Call(r stream.Request) (answer stream.Response, err error) {
-	err = q.ask(func(h Leader, _ uint64) (err error) {
-		s, ok := h.(stream.Caller)
-		if !ok || !q.stream {
-			return stream.Refusal("the queue is not a stream")
-		}
-		answer, err = s.Call(r)
-		return err
-	})
-	return answer, err
+func (q *Queue) Call(r stream.Request) (stream.Response, error) {
+	if !q.stream {
+		return stream.Response{}, stream.ErrNoStream
+	}
+	return stream.Ask(q, r)
 }
 
 func isRefusal(err error) bool {

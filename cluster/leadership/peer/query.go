@@ -1,20 +1,18 @@
 package peer
 
 import (
-	"bytes"
-	"encoding/gob"
-
 	"github.com/brokerd/brokerd/amqp/queue"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
-// This file has both sides of what the links of AMQP 1.0 need. It takes no version of the protocol,
-// because such clients are refused until all nodes can read envelopes.
+// This file has both sides of queries and of credit. They take no version of the protocol, because
+// the metadata refuses the features that use them until all nodes know those.
 
 // Query implements queue.Querier.
 func (h *remoteQueue) Query(c *queue.Consumer, r queue.Query) (a queue.Answer, err error) {
-	m := &peerv1.Call{Method: peerv1.Method_METHOD_QUERY}
-	if m.Request, err = encodeGob(r); err != nil {
+	f := formOf(r.Kind)
+	m := &peerv1.Call{Method: f.method}
+	if m.Request, err = f.encode(r, r.Request); err != nil {
 		return a, err
 	}
 	var k *remoteConsumer
@@ -31,7 +29,7 @@ func (h *remoteQueue) Query(c *queue.Consumer, r queue.Query) (a queue.Answer, e
 	if err != nil {
 		return a, err
 	}
-	err = gob.NewDecoder(bytes.NewReader(reply.GetPiece().GetTail())).Decode(&a)
+	err = decodeBody(reply.GetPiece().GetTail(), &a, &a.Response, f.response)
 	if k != nil {
 		k.mu.Lock()
 		a.More = a.More || k.blocked
@@ -40,10 +38,10 @@ func (h *remoteQueue) Query(c *queue.Consumer, r queue.Query) (a queue.Answer, e
 	return a, err
 }
 
-// query answers a Query. Like that of a stream, the answer travels as a body.
-func (s *serverLink) query(h queue.Handle, m *peerv1.Call) (*peerv1.Deliver, error) {
-	var r queue.Query
-	if err := gob.NewDecoder(bytes.NewReader(m.Request)).Decode(&r); err != nil {
+// query answers a Query. The answer travels as a body, so that a large one is sent in chunks.
+func (s *serverLink) query(h queue.Handle, f form, m *peerv1.Call) (*peerv1.Deliver, error) {
+	r := queue.Query{Kind: f.kind}
+	if err := decodeBody(m.Request, &r, &r.Request, f.request); err != nil {
 		return nil, err
 	}
 	var c *queue.Consumer
@@ -62,14 +60,8 @@ func (s *serverLink) query(h queue.Handle, m *peerv1.Call) (*peerv1.Deliver, err
 		a.More = a.More || sub.reserved > 0
 		sub.mu.Unlock()
 	}
-	answer, err := encodeGob(a)
+	answer, err := f.encode(a, a.Response)
 	return &peerv1.Deliver{Tail: answer}, err
-}
-
-func encodeGob(v any) ([]byte, error) {
-	var b bytes.Buffer
-	err := gob.NewEncoder(&b).Encode(v)
-	return b.Bytes(), err
 }
 
 // tellLimit passes the credit of a metered consumer to the leader. It counts from the first

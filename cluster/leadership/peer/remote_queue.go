@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
@@ -366,7 +365,7 @@ func (s *clientLink) drop(h *remoteQueue) {
 func (h *remoteQueue) consumer(id uint64, c *queue.Consumer) *peerv1.Consumer {
 	m := &peerv1.Consumer{Id: id, Tag: c.Tag, NoAck: c.NoAck, Exclusive: c.Exclusive, Priority: c.Priority,
 		Prefetch: uint32(min(max(c.Prefetch, 0), math.MaxInt32)), SharedPrefetch: c.Shared.Limit(),
-		Metered: c.Metered, Reading: stream.EncodeReading(c.Stream)}
+		Metered: c.Metered, Reading: encodeReading(c.Stream)}
 	if c.Returning && !h.isProtocol1() {
 		m.Returning, m.Held, m.Served = true, appendRanges(nil, c.Held), c.Served
 	}

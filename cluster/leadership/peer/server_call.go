@@ -107,12 +107,12 @@ func (s *serverLink) call(h queue.Handle, m *peerv1.Call, until time.Time) {
 		n, err = s.prepare(h, m)
 	case peerv1.Method_METHOD_CLAIM:
 		err = s.claim(h, m, r)
-	case peerv1.Method_METHOD_STREAM:
-		r.Piece, err = serveStream(h, m.Request)
-	case peerv1.Method_METHOD_QUERY:
-		r.Piece, err = s.query(h, m)
-	default: // a method of another protocol version
-		err = s.legacyCall(h, m)
+	default:
+		if f, ok := formOfMethod(m.Method); ok {
+			r.Piece, err = s.query(h, f, m)
+		} else { // a method of another protocol version
+			err = s.legacyCall(h, m)
+		}
 	}
 	r.Count, r.Failure, r.Refusal = int64(n), failureOf(err), refusalOf(err)
 	s.reply(m, r)

@@ -6,29 +6,9 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
-	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
 // Streams need no version of the protocol: the metadata refuses them until all nodes know them.
-
-// Call implements stream.Caller.
-func (h ReplicatedQueue) Call(r stream.Request) (stream.Response, error) {
-	return stream.Forward(r, func(request []byte) ([]byte, error) {
-		_, reply, err := h.ask(&peerv1.Call{Method: peerv1.Method_METHOD_STREAM, Request: request}, nil)
-		return reply.GetPiece().GetTail(), err
-	})
-}
-
-// serveStream answers a request to a stream. The answer travels as a body, so that a large one is
-// sent in chunks.
-func serveStream(h queue.Handle, request []byte) (*peerv1.Deliver, error) {
-	s, ok := h.(stream.Caller)
-	if !ok {
-		return nil, queue.ErrUnavailable
-	}
-	answer, err := stream.Serve(s, request)
-	return &peerv1.Deliver{Tail: answer}, err
-}
 
 // refusalOf returns the text of err if it is a stream.Refusal.
 func refusalOf(err error) []byte {

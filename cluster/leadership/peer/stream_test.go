@@ -24,8 +24,8 @@ func (s *scriptedStream) ID() uint64                      { return 1 }
 func (s *scriptedStream) Cancel(*queue.Consumer)          {}
 func (s *scriptedStream) Wake(*queue.Consumer)            {}
 func (s *scriptedStream) Consume(c *queue.Consumer) error { s.attached <- c; return nil }
-func (s *scriptedStream) Call(stream.Request) (stream.Response, error) {
-	return stream.Response{Offset: s.end}, nil
+func (s *scriptedStream) Query(*queue.Consumer, queue.Query) (queue.Answer, error) {
+	return queue.Answer{Response: &stream.Result{Response: stream.Response{Offset: s.end}}}, nil
 }
 
 // chunkReader records the offsets of the pieces it receives. Its credit counts pieces.

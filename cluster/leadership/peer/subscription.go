@@ -6,7 +6,6 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
-	"github.com/brokerd/brokerd/amqp/stream"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -50,7 +49,7 @@ func (s *serverLink) consume(h queue.Handle, m *peerv1.Consumer) (void []uint64,
 		return nil, queue.ErrUnavailable
 	}
 	sub := newSubscription(s, h, m)
-	if sub.c.Stream, err = stream.DecodeReading(m.Reading); err != nil {
+	if sub.c.Stream, err = decodeReading(m.Reading); err != nil {
 		return nil, err
 	} else if sub.c.Stream != nil {
 		sub.inFlight = &s.streamed
