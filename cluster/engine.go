@@ -109,6 +109,9 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	case meta.RoleDelay:
 		o.Delays, o.Settings.DeadLetters = true, true
 		o.DeadLetter = func(l *queue.DeadLetterBatch) { b.sender.RouteDue(q.VHost, name, l) }
+	case meta.RoleSession: // on an older node, each reconnect of the client would count
+		o.Lenient = func() bool { return !b.State().Knows(meta.FeatureSessionLimits) }
+		fallthrough
 	default:
 		o.Discards = b.sender.Discards(q.Group != 0)
 	}

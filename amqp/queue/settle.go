@@ -128,7 +128,7 @@ func (q *Queue) requeue(r Range, again bool, how Outcome) {
 			b.touch()
 			b.redelivered.setRange(lo, hi, b.count)
 		}
-		if q.set.fails(how) {
+		if q.set.fails(how) && (q.opts.Lenient == nil || !q.opts.Lenient()) {
 			exhausted = append(exhausted, q.countFailures(b, lo, hi, how)...)
 		} else {
 			if q.opts.Replicated && how.byClient() {

@@ -54,6 +54,7 @@ const (
 	FeatureAnnotations   Feature = 15 // stored; an older node takes them for deduplication keys
 	FeatureSharedQoS2    Feature = 15 // shared MQTT subscriptions with QoS 2
 	FeatureSparkplug     Feature = 16 // an older node takes such a routing key for another topic
+	FeatureSessionLimits Feature = 16 // what an MQTT session gives back is no failed delivery
 )
 
 // gatedKeys are the queue arguments, policy keys and limits that need a feature: with the given

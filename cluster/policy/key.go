@@ -111,7 +111,7 @@ var known = []key{
 	{"", "x-single-active-consumer", classic | quorum, 0, argumentFirst, boolean,
 		func(s *Settings, v value) { s.SingleActiveConsumer = v.number != 0 }},
 	{"", "x-queue-type", queues, header, argumentFirst, anyQueueType, nil},
-	{"delivery-limit", "x-delivery-limit", classic | quorum, forOperators | notForSessions, limit, deliveryLimit,
+	{"delivery-limit", "x-delivery-limit", classic | quorum, forOperators, limit, deliveryLimit,
 		func(s *Settings, v value) { s.DeliveryLimit, s.ReturnsAreFree = max(v.number, None), false }},
 	{"consumer-timeout", "x-consumer-timeout", classic | quorum, 0, minimum, amount,
 		func(s *Settings, v value) { s.ConsumerTimeout = v.number }},

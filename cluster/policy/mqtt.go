@@ -2,8 +2,9 @@ package policy
 
 import "slices"
 
-// spareSession skips the keys that would drop or reorder the messages of an MQTT session merely
-// because its client reconnects.
+// spareSession skips the keys that would delay or reorder the messages of an MQTT session merely
+// because its client reconnects. A delivery limit stays, since anybody can give a queue such a
+// name. The session's own consumer causes no failed deliveries.
 func (e *Effective) spareSession() {
 	e.session = true
 	e.Values = slices.DeleteFunc(e.Values, func(v Value) bool {

@@ -105,7 +105,8 @@ func newFeed(c *conn) (f *feed, err error) {
 func (f *feed) consume(s *source, prefetch int) error {
 	s.feed = f
 	f.channel.Deliveries.SetPrefetch(uint16(min(prefetch, f.conn.window.size)), false, func() {})
-	err := f.channel.Deliveries.Consume(s.queue, frontend.Subscription{Tag: s.queue, Exclusive: s.own, Silent: true, Unleased: true, Gate: s})
+	err := f.channel.Deliveries.Consume(s.queue, frontend.Subscription{Tag: s.queue, Exclusive: s.own, Silent: true, Unleased: true, Gate: s,
+		Relay: s.shared == nil})
 	if err == nil {
 		f.sources[s.queue] = s
 	}

@@ -173,18 +173,6 @@ func TestOnlyAdministratorsChangeLimits(t *testing.T) {
 	})
 }
 
-func TestOnlySessionsIgnoreTheDeliveryLimit(t *testing.T) {
-	run(t, 1, func(t *testing.T, s *site) {
-		must(s.broker.PutPolicy(s.ctx, meta.Policy{VHost: "/", Name: "cap", Operator: true, Definition: []byte(`{"delivery-limit": 2}`)}))
-		for rest, want := range map[string]bool{"audit": true, "qos1": true, "aqos2": true, "aqos0": false, "aqos1": false} {
-			e := s.broker.Policies("/").ForQueue(meta.SessionPrefix+rest, "quorum")
-			if _, got := e.Get("delivery-limit"); got != want {
-				t.Errorf("%s is limited: %v", meta.SessionPrefix+rest, got)
-			}
-		}
-	})
-}
-
 func TestEveryPasswordCheckIsThrottled(t *testing.T) {
 	run(t, 1, func(t *testing.T, s *site) {
 		const wrong = "wrong"
