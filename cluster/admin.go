@@ -28,26 +28,34 @@ func (l *nameLocks) lock(name string) (unlock func()) {
 	return m.Unlock
 }
 
+// put commits c unless one of the checks has failed.
+func (b *Broker) put(ctx context.Context, c meta.Command, checks ...error) (created bool, err error) {
+	if err := cmp.Or(checks...); err != nil {
+		return false, err
+	}
+	r, err := b.cluster.Propose(ctx, c)
+	return r.Created, err
+}
+
+// commit is put for a command that creates nothing.
+func (b *Broker) commit(ctx context.Context, c meta.Command, checks ...error) error {
+	_, err := b.put(ctx, c, checks...)
+	return err
+}
+
 // PutVHost creates a vhost or replaces its properties.
 func (b *Broker) PutVHost(ctx context.Context, v meta.VHost) (created bool, err error) {
-	if err := CheckVHost(&v); err != nil {
-		return false, err
-	}
-	r, err := b.cluster.Propose(ctx, meta.PutVHost{VHost: v})
-	if err != nil {
-		return false, err
-	}
-	if v.Name == b.events.VHost() {
+	created, err = b.put(ctx, meta.PutVHost{VHost: v}, CheckVHost(&v))
+	if err == nil && v.Name == b.events.VHost() {
 		b.declareEventExchanges(ctx)
 	}
-	return r.Created, nil
+	return created, err
 }
 
 // DeleteVHost deletes a vhost with everything in it, and closes its connections with 320. A
 // protected one is refused.
 func (b *Broker) DeleteVHost(ctx context.Context, name string) error {
-	_, err := b.cluster.Propose(ctx, meta.DeleteVHost{Name: name})
-	return err
+	return b.commit(ctx, meta.DeleteVHost{Name: name})
 }
 
 // PutUser creates a user or replaces its secret and tags. Hashing may take tens of milliseconds.
@@ -66,8 +74,7 @@ func (b *Broker) PutUser(ctx context.Context, name string, s Secret, tags []stri
 			return false, err
 		}
 	}
-	r, err := b.cluster.Propose(ctx, meta.PutUser{User: u})
-	return r.Created, err
+	return b.put(ctx, meta.PutUser{User: u})
 }
 
 // SetUserSecret replaces a user's password. The old one stops working at once, but open connections
@@ -97,8 +104,7 @@ func (b *Broker) editUser(ctx context.Context, name string, edit func(*meta.User
 	}
 	u := *old
 	edit(&u)
-	_, err := b.cluster.Propose(ctx, meta.PutUser{User: u})
-	return err
+	return b.commit(ctx, meta.PutUser{User: u})
 }
 
 // DeleteUser deletes a user with its permissions and limits, and closes its connections with 320.
@@ -117,65 +123,40 @@ func (b *Broker) clearUserLimits(ctx context.Context, user string) error {
 // SetPermission sets a user's permission patterns in a vhost. They apply to open connections at
 // once.
 func (b *Broker) SetPermission(ctx context.Context, p meta.Permission) (created bool, err error) {
-	if err := CheckPermission(&p); err != nil {
-		return false, err
-	}
-	r, err := b.cluster.Propose(ctx, meta.SetPermission{Permission: p})
-	return r.Created, err
+	return b.put(ctx, meta.SetPermission{Permission: p}, CheckPermission(&p))
 }
 
 // ClearPermission removes a user's permission in a vhost, if any. The user's connections stay open,
 // but every later permission check fails.
 func (b *Broker) ClearPermission(ctx context.Context, user, vhost string) error {
-	if err := cmp.Or(b.needUser(user), b.needVHost(vhost)); err != nil {
-		return err
-	}
-	_, err := b.cluster.Propose(ctx, meta.ClearPermission{User: user, VHost: vhost})
-	return err
+	return b.commit(ctx, meta.ClearPermission{User: user, VHost: vhost}, b.needUser(user), b.needVHost(vhost))
 }
 
 // SetTopicPermission restricts the routing keys with which a user may publish and bind on a topic
 // exchange, which need not exist. In the patterns, {username} and {vhost} match those names
 // literally.
 func (b *Broker) SetTopicPermission(ctx context.Context, p meta.TopicPermission) (created bool, err error) {
-	if err := CheckTopicPermission(&p); err != nil {
-		return false, err
-	}
-	r, err := b.cluster.Propose(ctx, meta.SetTopicPermission{TopicPermission: p})
-	return r.Created, err
+	return b.put(ctx, meta.SetTopicPermission{TopicPermission: p}, CheckTopicPermission(&p))
 }
 
 // ClearTopicPermission removes a user's restriction on one exchange, if any.
 func (b *Broker) ClearTopicPermission(ctx context.Context, user, vhost, exchange string) error {
-	if err := cmp.Or(b.needUser(user), b.needVHost(vhost)); err != nil {
-		return err
-	}
-	_, err := b.cluster.Propose(ctx, meta.ClearTopicPermission{User: user, VHost: vhost, Exchange: exchange})
-	return err
+	return b.commit(ctx, meta.ClearTopicPermission{User: user, VHost: vhost, Exchange: exchange}, b.needUser(user), b.needVHost(vhost))
 }
 
 // ClearTopicPermissions removes a user's restrictions on all exchanges of a vhost.
 func (b *Broker) ClearTopicPermissions(ctx context.Context, user, vhost string) error {
-	if err := cmp.Or(b.needUser(user), b.needVHost(vhost)); err != nil {
-		return err
-	}
-	_, err := b.cluster.Propose(ctx, meta.ClearTopicPermission{User: user, VHost: vhost, All: true})
-	return err
+	return b.commit(ctx, meta.ClearTopicPermission{User: user, VHost: vhost, All: true}, b.needUser(user), b.needVHost(vhost))
 }
 
 // PutPolicy creates or replaces a policy or operator policy. See CheckPolicy for errors.
 func (b *Broker) PutPolicy(ctx context.Context, p meta.Policy) (created bool, err error) {
-	if err := CheckPolicy(ctx, &p); err != nil {
-		return false, err
-	}
-	r, err := b.cluster.Propose(ctx, meta.PutPolicy{Policy: p})
-	return r.Created, err
+	return b.put(ctx, meta.PutPolicy{Policy: p}, CheckPolicy(ctx, &p))
 }
 
 // DeletePolicy deletes a policy, or an operator policy.
 func (b *Broker) DeletePolicy(ctx context.Context, vhost, name string, operator bool) error {
-	_, err := b.cluster.Propose(ctx, meta.DeletePolicy{VHost: vhost, Name: name, Operator: operator})
-	return err
+	return b.commit(ctx, meta.DeletePolicy{VHost: vhost, Name: name, Operator: operator})
 }
 
 func (b *Broker) needUser(name string) error {

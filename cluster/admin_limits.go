@@ -30,8 +30,7 @@ func (b *Broker) SetUserLimits(ctx context.Context, user string, l Limits) error
 // setLimits stores the value of p, or deletes p if that is nil. The caller has locked the name.
 func (b *Broker) setLimits(ctx context.Context, p meta.Parameter, value []byte) error {
 	if p.Value = value; p.Value != nil {
-		_, err := b.cluster.Propose(ctx, meta.PutParameter{Parameter: p})
-		return err
+		return b.commit(ctx, meta.PutParameter{Parameter: p})
 	}
 	if b.State().Parameter(p.VHost, p.Component, p.Name) == nil {
 		return nil
@@ -55,8 +54,7 @@ func (b *Broker) PutParameter(ctx context.Context, p meta.Parameter) (created bo
 	if p.Component == VHostLimitsComponent {
 		return b.putVHostLimits(ctx, &p)
 	}
-	r, err := b.cluster.Propose(ctx, meta.PutParameter{Parameter: p})
-	return r.Created, err
+	return b.put(ctx, meta.PutParameter{Parameter: p})
 }
 
 // putVHostLimits replaces a vhost's limits. Negative limits stay in the stored parameter, as in
@@ -72,6 +70,5 @@ func (b *Broker) putVHostLimits(ctx context.Context, p *meta.Parameter) (created
 
 // DeleteParameter deletes a runtime parameter.
 func (b *Broker) DeleteParameter(ctx context.Context, vhost, component, name string) error {
-	_, err := b.cluster.Propose(ctx, meta.DeleteParameter{VHost: vhost, Component: component, Name: name})
-	return err
+	return b.commit(ctx, meta.DeleteParameter{VHost: vhost, Component: component, Name: name})
 }

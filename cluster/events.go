@@ -58,14 +58,15 @@ func (b *Broker) messageLog() *slog.Logger {
 
 // limitsIn implements events.Options.Limits.
 func limitsIn(p *meta.Parameter) (of string, limits map[string]int64, ok bool) {
-	if of, ok = limited(p); !ok {
+	owner, ok := limited(p)
+	if !ok {
 		return "", nil, false
 	}
 	limits = make(map[string]int64)
 	for name, n := range storedLimits(p) {
 		limits[string(name)] = n
 	}
-	return of, limits, true
+	return owner.Name, limits, true
 }
 
 // Subscribe subscribes to this node's events, see [events.Publisher.Subscribe].

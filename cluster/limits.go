@@ -12,6 +12,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/quota"
 )
 
 // Limit names a limit, as RabbitMQ does.
@@ -64,14 +65,14 @@ func limitsParameter(component, of string) meta.Parameter {
 }
 
 // limited reports whether p holds limits, and returns the vhost or user to which they apply.
-func limited(p *meta.Parameter) (of string, ok bool) {
+func limited(p *meta.Parameter) (of quota.Owner, ok bool) {
 	switch {
 	case p.Component == VHostLimitsComponent && p.Name == VHostLimitsName && p.VHost != "":
-		return p.VHost, true
+		return quota.Owner{Name: p.VHost}, true
 	case p.Component == UserLimitsComponent && p.VHost == "":
-		return p.Name, true
+		return quota.Owner{User: true, Name: p.Name}, true
 	}
-	return "", false
+	return of, false
 }
 
 // ParseLimits decodes the value of a parameter with limits: a JSON object of integers.

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
@@ -45,7 +46,7 @@ func TestConnectionLimits(t *testing.T) {
 	open("w", "/", ofVHost("w", 0))
 	must(t, n.SetVHostLimits(ctx, "/", nil))
 	c := open("u", "/", "")
-	if got := look(n.usage.users, "u").usage(); got != (Usage{Connections: 2}) {
+	if got := userUsage(n.Broker, "u"); got != (Usage{Connections: 2}) {
 		t.Errorf("usage: %+v", got)
 	}
 	for _, x := range []*Access{a, b, c} {
@@ -74,7 +75,7 @@ func TestChannelLimit(t *testing.T) {
 	want(t, b.OpenChannel(), fmt.Sprintf(text, 2))
 	want(t, n.connect().OpenChannel(), "")
 	a.CloseChannel() // late: it was given back already
-	if got := look(n.usage.users, "u").usage(); got != (Usage{Connections: 1, Channels: 2}) {
+	if got := userUsage(n.Broker, "u"); got != (Usage{Connections: 1, Channels: 2}) {
 		t.Errorf("usage: %+v", got)
 	}
 	n.restart()
@@ -139,4 +140,11 @@ func TestQueueLimitIsExact(t *testing.T) {
 	if got := made.Load(); got != 2*limit {
 		t.Errorf("%d declares succeeded, want %d", got, 2*limit)
 	}
+}
+
+func userUsage(b *Broker, name string) Usage {
+	b.usage.mu.Lock()
+	defer b.usage.mu.Unlock()
+	a := b.usage.total((&Access{user: &auth.Identity{Name: name, Backend: auth.Internal}}).owner())
+	return Usage{Connections: a.connections, Channels: a.channels}
 }

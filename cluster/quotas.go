@@ -24,7 +24,7 @@ func (b *Broker) Quotas() *quota.Ledger { return &b.quotas.Ledger }
 func (a *Access) Quotas() quota.Tenant {
 	if b := a.broker; a.external() {
 		limit := b.opts.ExternalLimits.quota
-		if max(limit(quota.Messages), limit(quota.Bytes)) >= 0 && b.quotas.Lend(quota.Owner{User: true, Name: a.user.Key()}, limit) {
+		if max(limit(quota.Messages), limit(quota.Bytes)) >= 0 && b.quotas.Lend(a.owner(), limit) {
 			b.ensureQuotaTicks()
 		}
 	}
@@ -49,7 +49,7 @@ func (b *Broker) followQuotas(s *meta.State, p *meta.Parameter) {
 		return
 	}
 	limits := storedLimits(s.Parameter(p.VHost, p.Component, p.Name))
-	b.quotas.Set(quota.Owner{User: p.Component == UserLimitsComponent, Name: of}, limits.quota)
+	b.quotas.Set(of, limits.quota)
 	b.ensureQuotaTicks()
 }
 
@@ -81,9 +81,7 @@ func (b *Broker) tickQuotas() {
 		others := b.cluster.Reached()
 		report := b.quotas.Tick(1+len(others), stored)
 		if reported || len(report.Uses) > 0 {
-			for _, node := range others {
-				b.cluster.Notify(node, &peerv1.Notice{Quotas: report})
-			}
+			b.usage.notify(others, &peerv1.Notice{Quotas: report})
 		}
 		reported = len(report.Uses) > 0
 		if !tasks.Sleep(b.tasks.Staying(), quota.Interval) {

@@ -140,6 +140,5 @@ func (a *Access) DeleteStream(name string) error {
 	if err != nil {
 		return err
 	}
-	_, err = a.broker.deleter.delete(a.context(), a.user.Name, s.Def, s.Queue, false, false)
-	return a.QueueError(err, s.Def.Name)
+	return a.Discard(s.Def)
 }

@@ -1,8 +1,11 @@
 package cluster
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
@@ -18,36 +21,30 @@ import (
 // reportInterval is the minimum time between two usage reports.
 const reportInterval = 100 * time.Millisecond
 
-// tally is the usage of one vhost or user on another node.
-type tally struct{ connections, channels int }
-
 // tallies is another node's latest report.
-type tallies [2]map[string]tally // by ofVHosts or ofUsers
+type tallies map[quota.Owner]*peerv1.Tally
 
-const (
-	ofVHosts = iota
-	ofUsers
-)
-
-// others sums the usage of a vhost or user on other nodes. mu is held.
-func (u *usage) others(of int, name string) (sum tally) {
+// total returns a copy of an account, with the usage on other nodes added. mu is held.
+func (u *usage) total(of quota.Owner) account {
+	sum := *cmp.Or(u.accounts[of], &account{})
 	for _, t := range u.elsewhere {
-		sum.connections += t[of][name].connections
-		sum.channels += t[of][name].channels
+		sum.connections += int(t[of].GetConnections())
+		sum.channels += int(t[of].GetChannels())
 	}
 	return sum
 }
-
-// scheduleReport wakes reportChanges.
-func (u *usage) scheduleReport() { tasks.Signal(u.changed) }
 
 // receiveReport stores a node's report, and replies with this node's if asked.
 func (u *usage) receiveReport(node string, m *peerv1.Usage) {
 	if !u.cluster.Member(node) {
 		return
 	}
+	report := make(tallies)
+	for i, t := range slices.Concat(m.GetVhosts(), m.GetUsers()) {
+		report[quota.Owner{User: i >= len(m.GetVhosts()), Name: string(t.GetName())}] = t
+	}
 	u.mu.Lock()
-	u.elsewhere[node] = tallies{talliesOf(m.GetVhosts()), talliesOf(m.GetUsers())}
+	u.elsewhere[node] = report
 	u.mu.Unlock()
 	if m.GetAsk() {
 		u.sendReport([]string{node}, false)
@@ -66,29 +63,21 @@ func (u *usage) linked(node string, up bool) {
 	delete(u.elsewhere, node)
 }
 
-func talliesOf(list []*peerv1.Tally) map[string]tally {
-	m := make(map[string]tally, len(list))
-	for _, t := range list {
-		m[string(t.GetName())] = tally{int(t.GetConnections()), int(t.GetChannels())}
-	}
-	return m
-}
-
 // report returns this node's usage.
 func (u *usage) report() *peerv1.Usage {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return &peerv1.Usage{Vhosts: open(u.vhosts), Users: open(u.users)}
-}
-
-// open lists the accounts with connections.
-func open(accounts map[string]*account) (list []*peerv1.Tally) {
-	for name, a := range accounts {
+	r := new(peerv1.Usage)
+	for of, a := range u.accounts {
+		list := &r.Vhosts
+		if of.User {
+			list = &r.Users
+		}
 		if a.connections > 0 {
-			list = append(list, &peerv1.Tally{Name: []byte(name), Connections: uint32(a.connections), Channels: uint32(a.channels)})
+			*list = append(*list, &peerv1.Tally{Name: []byte(of.Name), Connections: uint32(a.connections), Channels: uint32(a.channels)})
 		}
 	}
-	return list
+	return r
 }
 
 // reportChanges sends a report after every change of usage, until leaving is closed.
@@ -100,7 +89,7 @@ func (u *usage) reportChanges(leaving <-chan struct{}) {
 		case <-u.changed:
 		}
 		if !u.sendReport(u.cluster.Reached(), false) {
-			u.scheduleReport() // a send buffer was full
+			tasks.Signal(u.changed) // a send buffer was full
 		}
 		if !tasks.SleepUnless(leaving, reportInterval) {
 			return
@@ -118,9 +107,14 @@ func (u *usage) sendReport(nodes []string, ask bool) (told bool) {
 	defer u.reporting.Unlock()
 	r := u.report()
 	r.Ask = ask
+	return u.notify(nodes, &peerv1.Notice{Usage: r})
+}
+
+// notify sends a report of usage or of quotas, and returns false if a reachable node misses it.
+func (u *usage) notify(nodes []string, report *peerv1.Notice) (told bool) {
 	told = true
 	for _, name := range nodes {
-		if !u.cluster.Notify(name, &peerv1.Notice{Usage: r}) && u.cluster.Reachable(name) {
+		if !u.cluster.Notify(name, report) && u.cluster.Reachable(name) {
 			told = false
 		}
 	}

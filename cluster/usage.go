@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"sync"
 
@@ -8,6 +9,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/quota"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // usage counts the connections, channels and queues of vhosts and users, and enforces their limits.
@@ -16,10 +19,9 @@ import (
 type usage struct {
 	cluster *membership.Cluster // carries the reports
 
-	mu     sync.Mutex
-	vhosts map[string]*account
-	users  map[string]*account
-	open   map[*Access]struct{} // not closed yet
+	mu       sync.Mutex
+	accounts map[quota.Owner]*account
+	open     map[*Access]struct{} // not closed yet
 
 	elsewhere map[string]tallies // by node
 	changed   chan struct{}      // signals that a report is due
@@ -39,39 +41,34 @@ type account struct {
 }
 
 func newUsage(c *membership.Cluster) *usage {
-	return &usage{cluster: c, vhosts: make(map[string]*account), users: make(map[string]*account), open: make(map[*Access]struct{}),
+	return &usage{cluster: c, accounts: make(map[quota.Owner]*account), open: make(map[*Access]struct{}),
 		elsewhere: make(map[string]tallies), changed: make(chan struct{}, 1)}
 }
 
-// change calls edit on the named account, creating it first or removing it afterwards as needed.
-func change(accounts map[string]*account, name string, edit func(*account)) {
-	a := accounts[name]
+// change calls edit on an account, creating it first or removing it afterwards as needed.
+func (u *usage) change(of quota.Owner, edit func(*account)) {
+	a := u.accounts[of]
 	if a == nil {
 		a = new(account)
-		accounts[name] = a
+		u.accounts[of] = a
 	}
 	edit(a)
 	if len(a.limits) == 0 && a.connections == 0 && a.channels == 0 && a.queues == 0 && a.declaring == 0 {
-		delete(accounts, name)
+		delete(u.accounts, of)
 	}
 }
 
-// look returns a copy of the account of name.
-func look(accounts map[string]*account, name string) account {
-	if a := accounts[name]; a != nil {
-		return *a
-	}
-	return account{}
-}
-
-// userOf returns a copy of the account of a's user.
+// userOf returns the total of a's user.
 func (u *usage) userOf(a *Access) account {
-	user := look(u.users, a.user.Key())
+	user := u.total(a.owner())
 	if a.external() {
 		user.limits = a.broker.opts.ExternalLimits
 	}
 	return user
 }
+
+// owner returns a's user as the owner of limits.
+func (a *Access) owner() quota.Owner { return quota.Owner{User: true, Name: a.user.Key()} }
 
 // external reports whether Options.ExternalLimits apply to a's user.
 func (a *Access) external() bool {
@@ -87,7 +84,7 @@ func (u *usage) follow(c meta.Change) {
 		}
 		u.mu.Lock()
 		defer u.mu.Unlock()
-		change(u.vhosts, e.VHost, func(a *account) {
+		u.change(quota.Owner{Name: e.VHost}, func(a *account) {
 			if c.Created() {
 				a.queues++
 			} else if c.Deleted() {
@@ -106,11 +103,7 @@ func (u *usage) setLimits(p *meta.Parameter, deleted bool) {
 	if !ok {
 		return
 	}
-	accounts := u.vhosts
-	if p.Component == UserLimitsComponent {
-		accounts = u.users
-	}
-	change(accounts, of, func(a *account) {
+	u.change(of, func(a *account) {
 		a.limits = nil
 		if !deleted {
 			a.limits = storedLimits(p)
@@ -122,13 +115,11 @@ func (u *usage) setLimits(p *meta.Parameter, deleted bool) {
 func (u *usage) rebuild(s *meta.State) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for _, accounts := range []map[string]*account{u.vhosts, u.users} {
-		for name := range accounts {
-			change(accounts, name, func(a *account) { a.limits, a.queues = nil, 0 })
-		}
+	for of := range u.accounts {
+		u.change(of, func(a *account) { a.limits, a.queues = nil, 0 })
 	}
 	for q := range s.Queues() {
-		change(u.vhosts, q.VHost, func(a *account) { a.queues++ })
+		u.change(quota.Owner{Name: q.VHost}, func(a *account) { a.queues++ })
 	}
 	for p := range s.Parameters() {
 		u.setLimits(p, false)
@@ -140,20 +131,18 @@ func (u *usage) rebuild(s *meta.State) {
 func (u *usage) connect(a *Access, allowed bool) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	vhost, user := look(u.vhosts, a.vhost), u.userOf(a)
-	if n, reached := vhost.limits.reached(MaxConnections, vhost.connections+u.others(ofVHosts, a.vhost).connections); reached {
+	vhost, user := u.total(quota.Owner{Name: a.vhost}), u.userOf(a)
+	if n, reached := vhost.limits.reached(MaxConnections, vhost.connections); reached {
 		return errNotAllowed("access to vhost '%s' refused for user '%s': connection limit (%d) is reached", a.vhost, a.user.Name, n)
 	}
-	if n, reached := user.limits.reached(MaxConnections, user.connections+u.others(ofUsers, a.user.Key()).connections); reached {
+	if n, reached := user.limits.reached(MaxConnections, user.connections); reached {
 		return errNotAllowed("connection refused for user '%s': user connection limit (%d) is reached", a.user.Name, n)
 	}
 	if !allowed {
 		return errNotAllowed("access to vhost '%s' refused for user '%s'", a.vhost, a.user.Name)
 	}
-	change(u.vhosts, a.vhost, func(c *account) { c.connections++ })
-	change(u.users, a.user.Key(), func(c *account) { c.connections++ })
 	u.open[a] = struct{}{}
-	u.scheduleReport()
+	u.count(a, 1, 0)
 	return nil
 }
 
@@ -165,10 +154,7 @@ func (u *usage) disconnect(a *Access) {
 		return
 	}
 	delete(u.open, a)
-	change(u.vhosts, a.vhost, func(c *account) { c.connections--; c.channels -= a.channels })
-	change(u.users, a.user.Key(), func(c *account) { c.connections--; c.channels -= a.channels })
-	a.channels = 0
-	u.scheduleReport()
+	u.count(a, -1, -a.channels)
 }
 
 // openChannel counts a channel. The error is 530 when the user's limit is reached
@@ -180,11 +166,11 @@ func (u *usage) openChannel(a *Access) error {
 		return wire.Errorf(wire.InternalError, "connection is closed")
 	}
 	user := u.userOf(a)
-	if n, reached := user.limits.reached(MaxChannels, user.channels+u.others(ofUsers, a.user.Key()).channels); reached {
+	if n, reached := user.limits.reached(MaxChannels, user.channels); reached {
 		return errNotAllowed("number of channels opened for user '%s' has reached the maximum allowed user limit of %d",
 			a.user.Name, n)
 	}
-	u.countChannels(a, 1)
+	u.count(a, 0, 1)
 	return nil
 }
 
@@ -194,15 +180,20 @@ func (u *usage) closeChannel(a *Access) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if a.channels > 0 {
-		u.countChannels(a, -1)
+		u.count(a, 0, -1)
 	}
 }
 
-func (u *usage) countChannels(a *Access, n int) {
-	a.channels += n
-	change(u.vhosts, a.vhost, func(c *account) { c.channels += n })
-	change(u.users, a.user.Key(), func(c *account) { c.channels += n })
-	u.scheduleReport()
+// count adds to the usage of a's vhost and user. mu is held.
+func (u *usage) count(a *Access, connections, channels int) {
+	a.channels += channels
+	for _, of := range []quota.Owner{{Name: a.vhost}, a.owner()} {
+		u.change(of, func(c *account) {
+			c.connections += connections
+			c.channels += channels
+		})
+	}
+	tasks.Signal(u.changed)
 }
 
 // declareQueue reserves room for one queue in r's vhost. The caller calls done once the declare has
@@ -212,7 +203,7 @@ func (u *usage) declareQueue(ctx context.Context, r resource) (done func(), err 
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for {
-		a := u.vhosts[r.vhost]
+		a := u.accounts[quota.Owner{Name: r.vhost}]
 		if a == nil {
 			return func() {}, nil
 		}
@@ -247,7 +238,7 @@ func (u *usage) declareQueue(ctx context.Context, r resource) (done func(), err 
 func (u *usage) declared(vhost string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	change(u.vhosts, vhost, func(a *account) {
+	u.change(quota.Owner{Name: vhost}, func(a *account) {
 		a.declaring--
 		if a.settled != nil {
 			close(a.settled)
@@ -275,13 +266,10 @@ type Usage struct {
 	Queues                int
 }
 
-func (a account) usage() Usage {
-	return Usage{Connections: a.connections, Channels: a.channels, Queues: a.queues}
-}
-
 // VHostUsage returns a vhost's current usage.
 func (b *Broker) VHostUsage(vhost string) Usage {
 	b.usage.mu.Lock()
 	defer b.usage.mu.Unlock()
-	return look(b.usage.vhosts, vhost).usage()
+	a := cmp.Or(b.usage.accounts[quota.Owner{Name: vhost}], &account{})
+	return Usage{Connections: a.connections, Channels: a.channels, Queues: a.queues}
 }
