@@ -172,12 +172,10 @@ func awaitSettled(ctx context.Context, limit time.Duration, look func() (departu
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for departure != nil {
-		select {
-		case <-departure:
-			departure = look()
-		case <-ctx.Done():
+		if !tasks.Await(departure, ctx.Done()) {
 			return
 		}
+		departure = look()
 	}
 }
 

@@ -82,12 +82,7 @@ func (u *usage) report() *peerv1.Usage {
 
 // reportChanges sends a report after every change of usage, until leaving is closed.
 func (u *usage) reportChanges(leaving <-chan struct{}) {
-	for {
-		select {
-		case <-leaving:
-			return
-		case <-u.changed:
-		}
+	for tasks.Await(u.changed, leaving) {
 		if !u.sendReport(u.cluster.Reached(), false) {
 			tasks.Signal(u.changed) // a send buffer was full
 		}

@@ -37,7 +37,7 @@ type account struct {
 	// exist already are counted in queues as well until the declaration returns, so
 	// queues+declaring can be too high for a moment, never too low.
 	declaring int
-	settled   chan struct{} // closed when declaring decreases; nil without waiters
+	settled   tasks.Broadcast // closed when declaring decreases; nil without waiters
 }
 
 func newUsage(c *membership.Cluster) *usage {
@@ -218,14 +218,9 @@ func (u *usage) declareQueue(ctx context.Context, r resource) (done func(), err 
 			a.declaring++
 			return func() { u.declared(r.vhost) }, nil
 		}
-		if a.settled == nil {
-			a.settled = make(chan struct{})
-		}
-		settled := a.settled
+		settled := a.settled.Next()
 		u.mu.Unlock()
-		select {
-		case <-settled:
-		case <-ctx.Done():
+		if !tasks.Await(settled, ctx.Done()) {
 			err = wire.Errorf(wire.InternalError, "%s could not be declared in time", r)
 		}
 		u.mu.Lock()
@@ -240,10 +235,7 @@ func (u *usage) declared(vhost string) {
 	defer u.mu.Unlock()
 	u.change(quota.Owner{Name: vhost}, func(a *account) {
 		a.declaring--
-		if a.settled != nil {
-			close(a.settled)
-			a.settled = nil
-		}
+		a.settled.Wake()
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Alarms block publishing connections while memory or disk is short (docs/behaviour.md 13).
@@ -38,12 +39,7 @@ func (n *Node) watchResources() {
 	var memory, disk bool
 	var tidy tidier
 	raised := ""
-	for {
-		select {
-		case <-n.stopWatch:
-			return
-		case <-tick.C():
-		}
+	for tasks.Await(tick.C(), n.stopWatch) {
 		n.memory.Trim()
 		n.shortages.Store(&shortages{memory, disk})
 		cfg, used := n.live.Load(), n.memoryUsed()

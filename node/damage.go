@@ -64,10 +64,8 @@ func (n *Node) watchDisk() {
 	n.watch.Go(func() { n.scrub(ctx, found.Damaged > 0) })
 	n.watch.Go(func() {
 		defer cancel()
-		select {
-		case <-n.broker.Meta().Stopped():
+		if tasks.Await(n.broker.Meta().Stopped(), n.stopWatch) {
 			n.fatal <- n.broker.Meta().Failure()
-		case <-n.stopWatch:
 		}
 	})
 }

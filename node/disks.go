@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/node/diskwatch"
 	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/store/journal"
@@ -36,12 +37,10 @@ func (n *Node) guardDisks() (stop func(context.Context) error) {
 	}()
 	return func(ctx context.Context) error {
 		close(stopping)
-		select {
-		case <-stopped:
-			return nil
-		case <-ctx.Done():
+		if !tasks.Await(stopped, ctx.Done()) {
 			return ctx.Err()
 		}
+		return nil
 	}
 }
 

@@ -94,10 +94,8 @@ func (c *compactor) run(s *Store) {
 			return
 		case <-tick.C():
 		case <-c.wake:
-			select {
-			case <-c.stop:
+			if !tasks.SleepUnless(c.stop, flushPause) {
 				return
-			case <-time.After(flushPause):
 			}
 		}
 		s.reportTrouble(c.compact(s)) // the next tick retries

@@ -108,9 +108,7 @@ func (o *Options) setDefaults() {
 	if o.datasync == nil {
 		o.datasync = durable.SyncData
 	}
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
+	o.Logger = cmp.Or(o.Logger, slog.Default())
 }
 
 // Validate reports every field that is out of its bounds. Zero fields are valid, except Dir.

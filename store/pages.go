@@ -33,13 +33,8 @@ func (p *pager) start(s *Store, stop <-chan struct{}) {
 	p.due, p.stopped = make(chan struct{}, 1), make(chan struct{})
 	go func() {
 		defer close(p.stopped)
-		for {
-			select {
-			case <-stop:
-				return
-			case <-p.due:
-				s.releasePages()
-			}
+		for tasks.Await(p.due, stop) {
+			s.releasePages()
 		}
 	}()
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Errors of a Store.
@@ -418,12 +419,10 @@ func (s *Store) liveBytes(key []byte) int64 {
 // continues in the background. It may be called repeatedly.
 func (s *Store) Close(ctx context.Context) error {
 	s.closing.Do(func() { go s.close() })
-	select {
-	case <-s.done:
-		return s.closeErr
-	case <-ctx.Done():
+	if !tasks.Await(s.done, ctx.Done()) {
 		return ctx.Err()
 	}
+	return s.closeErr
 }
 
 func (s *Store) close() {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // deadLetters tracks the discarded messages that their targets have not stored yet.
@@ -504,8 +505,5 @@ func (dl *deadLetters) drain() {
 	}})
 	limit := time.NewTimer(drainTime)
 	defer limit.Stop()
-	select {
-	case <-drained:
-	case <-limit.C:
-	}
+	tasks.Await(drained, limit.C)
 }

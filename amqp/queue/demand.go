@@ -36,9 +36,7 @@ func (d *Demand) Await(ctx context.Context, wanted bool) error {
 		if d.wanted.Load() == wanted {
 			return nil
 		}
-		select {
-		case <-d.changed:
-		case <-ctx.Done():
+		if !tasks.Await(d.changed, ctx.Done()) {
 			return context.Cause(ctx)
 		}
 	}

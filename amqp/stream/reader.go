@@ -192,10 +192,7 @@ func (s *Stream) await(offset uint64) (grown <-chan struct{}, shared bool) {
 	if offset < s.readable {
 		return nil, s.consumers > 1
 	}
-	if s.grown == nil {
-		s.grown = make(chan struct{})
-	}
-	return s.grown, false
+	return s.grown.Next(), false
 }
 
 // failed handles an error of the log. The reader never skips messages: it waits for the repair, or

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Options configure a Stream for its lifetime.
@@ -46,7 +48,7 @@ type Stream struct {
 	// readable is the end of the last block that had its chance to enter the cache. bounds.Next may
 	// be ahead while the log reports a group of commits.
 	readable uint64
-	grown    chan struct{} // closed when readable grows; nil while no reader waits
+	grown    tasks.Broadcast // closed when readable grows; nil while no reader waits
 
 	next    uint64 // offset of the next message to be submitted
 	time    int64  // of the last block submitted
@@ -77,9 +79,7 @@ func New(o Options) *Stream {
 	if o.Cache == nil {
 		o.Cache = NewCache(nil)
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	s := &Stream{opts: o, done: make(chan struct{}), loads: make(chan struct{}, maxLoads),
 		readers: make(map[*queue.Consumer]*reader), groups: make(map[string]*group), unsaved: make(map[*named]struct{})}
 	var states []block.State
@@ -123,9 +123,6 @@ func (s *Stream) Epoch() uint64 { return s.opts.Epoch }
 
 // EngineID is 0, because the log holds the senders' numbers. See queue.Queue.EngineID.
 func (s *Stream) EngineID() uint64 { return 0 }
-
-// AllBack is a no-op, because a stream has no unsettled deliveries.
-func (s *Stream) AllBack() {}
 
 // Claim returns held as void, because a stream has no unsettled deliveries.
 func (s *Stream) Claim(held []queue.Range) (void, taken []queue.Range, err error) {

@@ -225,10 +225,7 @@ func (s *Stream) committed(w *write) {
 		block.PutArena(w.records)
 	}
 	buffer.Done()
-	if s.grown != nil {
-		close(s.grown)
-		s.grown = nil
-	}
+	s.grown.Wake()
 }
 
 // barrier is a block.OpOwner that sends the result of an op on a channel.

@@ -120,9 +120,7 @@ func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue,
 		l.log.Warn("queue was not converted", "vhost", q.VHost, "queue", q.Name, "error", err)
 		return moveError(q, err)
 	}
-	select {
-	case <-e.left:
-	case <-l.tasks.Context().Done():
+	if !tasks.Await(e.left, l.tasks.Context().Done()) {
 		return context.Cause(l.tasks.Context())
 	}
 	l.log.Info("queue is a quorum queue now", "vhost", q.VHost, "queue", q.Name, "group", group, "took", time.Since(began))

@@ -91,9 +91,7 @@ func (m *moveService) AwaitBegun(ctx context.Context, _ *peerv1.AwaitBegunReques
 		if e.def.Group != 0 { // begun is nil: the group waits for the clients
 			continue
 		}
-		select {
-		case <-e.begun:
-		case <-ctx.Done():
+		if !tasks.Await(e.begun, ctx.Done()) {
 			return nil, status.FromContextError(ctx.Err()).Err()
 		}
 	}

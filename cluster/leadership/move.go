@@ -298,9 +298,7 @@ func (l *Leaders) runMove(ctx context.Context, e *ledQueue, q *meta.Queue, to st
 		l.log.Warn("queue was not moved", "vhost", q.VHost, "queue", q.Name, "to", l.cluster.NodeName(to), "error", err)
 		return moveError(q, err)
 	}
-	select {
-	case <-e.left:
-	case <-l.tasks.Context().Done():
+	if !tasks.Await(e.left, l.tasks.Context().Done()) {
 		return context.Cause(l.tasks.Context())
 	}
 	l.log.Info("queue moved", "vhost", q.VHost, "queue", q.Name, "to", l.cluster.NodeName(to), "took", time.Since(began), "held", time.Since(t.pausedAt),
@@ -328,9 +326,7 @@ const settleTime = 30 * time.Second
 func (l *Leaders) awaitAttached(ctx context.Context, e *ledQueue) error {
 	ctx, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()
-	select {
-	case <-e.begun:
-	case <-ctx.Done():
+	if !tasks.Await(e.begun, ctx.Done()) {
 		return context.Cause(ctx)
 	}
 	if !l.cluster.WaitAttached(ctx, e.since) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Led returns the engine that serves another node's request, or nil if this node does not lead the
@@ -26,14 +27,10 @@ func (l *Leaders) AwaitLed(ctx context.Context, id uint64) (queue.Handle, error)
 	if h := l.Led(id); h != nil {
 		return h, nil
 	}
-	select {
-	case <-l.cluster.Opened():
-	case <-ctx.Done():
+	if !tasks.Await(l.cluster.Opened(), ctx.Done()) {
 		return nil, ctx.Err()
 	}
-	select {
-	case <-l.recovered: // the engines have been started
-	case <-ctx.Done():
+	if !tasks.Await(l.recovered, ctx.Done()) { // the engines have been started
 		return nil, ctx.Err()
 	}
 	// Try without the metadata first: it may lack a majority while the group has one.

@@ -50,8 +50,8 @@ type currency struct {
 	returning bool       // the doubt follows a withdrawal
 	// begun and finished count the inquiries.
 	begun, finished uint64
-	changed         chan struct{} // closed at the next update; nil without a waiter
-	callbacks       []func()      // see Outdated
+	changed         tasks.Broadcast // closed at the next update; nil without a waiter
+	callbacks       []func()        // see Outdated
 }
 
 // sighting is an index that another node has applied, and when this node learned that.
@@ -89,10 +89,7 @@ func (k *currency) update(edit func()) {
 	default:
 		k.until.Store(math.MaxInt64)
 	}
-	if k.changed != nil {
-		close(k.changed)
-		k.changed = nil
-	}
+	k.changed.Wake()
 	var due []func()
 	if len(k.callbacks) > 0 && k.current() {
 		due, k.callbacks = k.callbacks, nil
@@ -159,10 +156,7 @@ func (k *currency) await(cancel <-chan struct{}, exempt func() bool) error {
 	k.mu.Unlock()
 	for {
 		k.mu.Lock()
-		if k.changed == nil {
-			k.changed = make(chan struct{})
-		}
-		changed, finished := k.changed, k.finished
+		changed, finished := k.changed.Next(), k.finished
 		k.mu.Unlock()
 		if err := k.cluster.withdrawal(); err != nil {
 			return err

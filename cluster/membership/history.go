@@ -119,12 +119,7 @@ func (h *history) run() {
 
 	tick := clock.NewTicker(stampEvery)
 	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C():
-		case <-c.tasks.Leaving():
-			return
-		}
+	for tasks.Await(tick.C(), c.tasks.Leaving()) {
 		h.judgeFork()
 		h.tell()
 	}
@@ -156,11 +151,7 @@ func (h *history) keepStamps() {
 	defer tick.Stop()
 	var stamped uint64 // the result of writes at the last stamp
 	for leaving := false; !leaving; {
-		select {
-		case <-tick.C():
-		case <-c.tasks.Leaving():
-			leaving = true
-		}
+		leaving = !tasks.Await(tick.C(), c.tasks.Leaving())
 		writes := stamped
 		if h.settled.Load() && !leaving && len(h.witnesses()) > 0 {
 			writes = h.writes()

@@ -119,10 +119,7 @@ func (q *inquirer) catchUp(number uint64, patience int) bool {
 		target = min(target, n.highestApplied())
 		q.mu.Lock()
 		applied := q.applied
-		if q.changed == nil {
-			q.changed = make(chan struct{})
-		}
-		changed := q.changed
+		changed := q.changed.Next()
 		q.mu.Unlock()
 		if answered && applied >= target {
 			return true

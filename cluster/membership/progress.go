@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -92,9 +93,7 @@ func (c *Cluster) WaitAttached(ctx context.Context, index uint64) bool {
 		if !late {
 			return true
 		}
-		select {
-		case <-moved:
-		case <-ctx.Done():
+		if !tasks.Await(moved, ctx.Done()) {
 			return false
 		}
 	}

@@ -3,6 +3,7 @@ package membership
 import (
 	"time"
 
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -81,12 +82,7 @@ func (h *history) judgeRollback(w *witness, since uint64, answer *peerv1.Compare
 func (h *history) awaitAsked() bool {
 	timeout := time.NewTimer(2 * compareTimeout)
 	defer timeout.Stop()
-	select {
-	case <-h.asked:
-		return true
-	case <-timeout.C:
-		return false
-	}
+	return tasks.Await(h.asked, timeout.C)
 }
 
 // MayVote implements meta.Witnesses. All nodes that answer have had their say before the first

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // A run lasts from a node's start until it stops or is declared down. Exclusive and transient
@@ -113,10 +114,7 @@ func (c *Cluster) awaitRun(ctx context.Context, over meta.Owner) bool {
 		if c.Run() != over {
 			return true
 		}
-		select {
-		case <-moved:
-		case <-ctx.Done():
-		}
+		tasks.Await(moved, ctx.Done())
 	}
 	return false
 }

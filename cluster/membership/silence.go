@@ -109,9 +109,7 @@ func (n *nodes) followDetector() {
 				c.onSilent(node)
 			}
 		}
-		select {
-		case <-changed:
-		case <-c.tasks.Leaving():
+		if !tasks.Await(changed, c.tasks.Leaving()) {
 			return
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -31,12 +32,7 @@ func (n *nodes) followWithdrawals() {
 	c := n.cluster
 	tick := clock.NewTicker(fitnessPoll)
 	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C():
-		case <-c.tasks.Leaving():
-			return
-		}
+	for tasks.Await(tick.C(), c.tasks.Leaving()) {
 		var asked sync.WaitGroup
 		n.mu.Lock()
 		for name, o := range n.others {

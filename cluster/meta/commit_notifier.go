@@ -153,9 +153,7 @@ func (n *commitNotifier) start(r *raft.Raft) {
 	n.raft.Store(r)
 	n.wg.Go(func() {
 		for {
-			select {
-			case <-n.wake:
-			case <-n.Closed():
+			if !tasks.Await(n.wake, n.Closed()) {
 				return
 			}
 			if index, term, ok := n.due(); ok && max(r.LastIndex(), n.stored.Load()) >= index {
@@ -221,8 +219,5 @@ func (n *commitNotifier) sendCommit(r *raft.Raft, index, term uint64) {
 		PrevLogTerm:       term,
 		LeaderCommitIndex: index,
 	}
-	select {
-	case <-n.Inject(request, n.Closed()):
-	case <-n.Closed():
-	}
+	tasks.Await(n.Inject(request, n.Closed()), n.Closed())
 }

@@ -41,9 +41,7 @@ func (g *Group) Distrust() error {
 func (g *Group) runFence() {
 	for {
 		g.fence.Run(g.raft, g.quit)
-		select {
-		case <-g.distrusted:
-		case <-g.quit:
+		if !tasks.Await(g.distrusted, g.quit) {
 			return
 		}
 	}

@@ -331,9 +331,7 @@ func (g *Group) Shutdown(ctx context.Context) error {
 		g.reads.close()
 		var late error
 		for _, c := range []chan struct{}{g.collected, g.compacted} {
-			select {
-			case <-c:
-			case <-ctx.Done():
+			if !tasks.Await(c, ctx.Done()) {
 				late = fmt.Errorf("%w: shutdown: %w", ErrTimeout, context.Cause(ctx))
 			}
 		}

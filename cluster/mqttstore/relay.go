@@ -173,9 +173,7 @@ func (e *Engine) advance(target uint64, done int) []parcel {
 // deliver sends parcels until their target has at least the first, or is deleted. It returns how
 // many are done, which means nothing if the engine has stopped. For patience, see firstTries.
 func (e *Engine) deliver(target uint64, round []parcel, patience *int) (done int) {
-	select {
-	case <-round[len(round)-1].committed:
-	case <-e.ctx.Done():
+	if !tasks.Await(round[len(round)-1].committed, e.ctx.Done()) {
 		return 0
 	}
 	if target == tapped {

@@ -5,6 +5,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/republish"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // tapped is the target that stands for all clean sessions. Their routing.Queue has this ID.
@@ -37,8 +38,5 @@ func (e *Engine) sendTapped(round []parcel) {
 		part.To.Handle.Publish(&queue.Publication{Block: part.Block, Batch: batch})
 	}
 	batch.Done()
-	select {
-	case <-done:
-	case <-e.ctx.Done():
-	}
+	tasks.Await(done, e.ctx.Done())
 }

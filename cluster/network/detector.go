@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // The failure detector has one direct connection to each watched node, which carries only that
@@ -42,7 +43,7 @@ type report map[string]bool
 type detector struct {
 	mu      sync.Mutex // never held during I/O
 	nodes   map[string]*watched
-	changed chan struct{} // closed at the next change; nil if no goroutine waits
+	changed tasks.Broadcast // closed at the next change; nil if no goroutine waits
 }
 
 // watched is what the detector knows of one node.
@@ -62,9 +63,8 @@ type watched struct {
 func (d *detector) update(edit func() bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if edit() && d.changed != nil {
-		close(d.changed)
-		d.changed = nil
+	if edit() {
+		d.changed.Wake()
 	}
 }
 
@@ -122,10 +122,7 @@ func (n *Network) Changed() <-chan struct{} {
 	d := &n.detector
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.changed == nil {
-		d.changed = make(chan struct{})
-	}
-	return d.changed
+	return d.changed.Next()
 }
 
 // Watch sets the nodes that the failure detector watches. It ignores this node's own id.

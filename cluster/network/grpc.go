@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // The flow-control windows allow 16 messages of 64 KiB in flight per stream, and 64 per connection.
@@ -218,12 +219,7 @@ func (l *grpcLink) watch(ctx context.Context, every time.Duration) {
 	var read uint64 // last.read at the previous ping
 	missed := 0
 	asked := false
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C():
-		}
+	for tasks.Await(tick.C(), ctx.Done()) {
 		switch l.client.GetState() {
 		case connectivity.Idle:
 			if l.conn.Load() != nil { // it was in use

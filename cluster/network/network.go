@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/brokerd/brokerd/internal/socket"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Network is this node's end of the links between the nodes. All methods are safe for concurrent
@@ -181,9 +182,7 @@ func (n *Network) Close(ctx context.Context) error {
 		n.running.Wait()
 		close(done)
 	}()
-	select {
-	case <-done:
-	case <-ctx.Done():
+	if !tasks.Await(done, ctx.Done()) {
 		errs = append(errs, fmt.Errorf("cluster network: calls of other nodes have not ended: %w", ctx.Err()))
 	}
 	return errors.Join(errs...)

@@ -18,7 +18,7 @@ func TestDocumentedKeys(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("\n| key | values | which value wins | allowed in operator policies |\n| --- | --- | --- | --- |\n")
 	for _, k := range keys {
-		if k.targets&(classic|quorum|exchange) == 0 || (k.traits&missing != 0) || strings.Contains(" "+inert+" ", " "+k.name+" ") {
+		if k.targets&(classic|quorum|exchange) == 0 || k.traits&missing != 0 || strings.Contains(" "+inert+" ", " "+k.name+" ") {
 			continue
 		}
 		operator := ""

@@ -80,7 +80,7 @@ func (c *Claim) awaitAlone(cancel <-chan struct{}) bool {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		late = true
-		h.notify()
+		h.moved.Wake()
 	}).Stop()
 	return h.await(cancel, func() bool { return late || c.alone() })
 }
@@ -112,7 +112,7 @@ func (c *Claim) release() {
 	h := c.hub
 	if rest := slices.DeleteFunc(h.claims[c.id], func(o *Claim) bool { return o == c }); len(rest) > 0 {
 		h.claims[c.id] = rest
-		h.notify()
+		h.moved.Wake()
 	} else {
 		delete(h.claims, c.id)
 	}

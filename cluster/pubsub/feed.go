@@ -110,7 +110,7 @@ func (f *feed) run() {
 		if over {
 			delete(h.feeds, f.node)
 		}
-		h.notify()
+		h.moved.Wake()
 		h.mu.Unlock()
 		if over {
 			return
@@ -248,5 +248,5 @@ func (f *feed) note(r *peerv1.FeedResponse) {
 			delete(f.evicting, stamp)
 		}
 	}
-	f.hub.notify()
+	f.hub.moved.Wake()
 }

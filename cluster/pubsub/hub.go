@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -60,9 +61,9 @@ type Hub struct {
 	targets uint64                // how many were made
 	feeds   map[string]*feed
 	outlets map[string]*outlet
-	moved   chan struct{} // closed when a condition of await may hold; nil if none waits
+	moved   tasks.Broadcast // closed when a condition of await may hold; nil if none waits
 
-	retapped chan struct{} // see Retapped; nil if none waits
+	retapped tasks.Broadcast // see Retapped; nil if none waits
 }
 
 // New returns a Hub. It runs no goroutine until a node of the cluster has a client.
@@ -138,10 +139,7 @@ func (h *Hub) drained() bool {
 // await waits until ok, or returns false when cancel is closed. mu is held, except while it waits.
 func (h *Hub) await(cancel <-chan struct{}, ok func() bool) bool {
 	for !ok() {
-		if h.moved == nil {
-			h.moved = make(chan struct{})
-		}
-		moved := h.moved
+		moved := h.moved.Next()
 		h.mu.Unlock()
 		select {
 		case <-moved:
@@ -152,14 +150,6 @@ func (h *Hub) await(cancel <-chan struct{}, ok func() bool) bool {
 		}
 	}
 	return true
-}
-
-// notify makes the callers of await check again. mu is held.
-func (h *Hub) notify() {
-	if h.moved != nil {
-		close(h.moved)
-		h.moved = nil
-	}
 }
 
 // branch holds one node's filters on one exchange, and the way to that node.
@@ -212,10 +202,7 @@ func (t *tap) Keys(visit func(key string, to *routing.Queue)) {
 func (h *Hub) Retapped() <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.retapped == nil {
-		h.retapped = make(chan struct{})
-	}
-	return h.retapped
+	return h.retapped.Next()
 }
 
 // install makes the current filters on x take effect in routing. mu is held.
@@ -234,10 +221,7 @@ func (h *Hub) install(x Exchange) {
 	} else {
 		h.opts.SetTap(x, &tap{t, h.opts.Rules})
 	}
-	if h.retapped != nil {
-		close(h.retapped)
-		h.retapped = nil
-	}
+	h.retapped.Wake()
 }
 
 // confirm answers the publishers of messages that need no more of their attention.

@@ -79,7 +79,7 @@ func (h *Hub) Serve(node string, c net.Conn) {
 		confirm(done...)
 		if h.closing.Load() {
 			h.mu.Lock()
-			h.notify()
+			h.moved.Wake()
 			h.mu.Unlock()
 		}
 	}

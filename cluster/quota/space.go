@@ -1,6 +1,10 @@
 package quota
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/brokerd/brokerd/internal/tasks"
+)
 
 const (
 	// reserve is the part of the limit that workers may use above it.
@@ -22,7 +26,7 @@ type space struct {
 	// admitted holds the bytes since the last measurement, and those of the period before, which
 	// the reports of other nodes may still lack.
 	admitted [2]float64
-	changed  chan struct{} // closed when waiting loads should try again; nil if none waits
+	changed  tasks.Broadcast // closed when waiting loads should try again; nil if none waits
 }
 
 // take admits a load, or returns a channel to wait on. full distinguishes a reached limit from the
@@ -38,10 +42,7 @@ func (s *space) take(bytes float64, worker bool) (wait <-chan struct{}, full boo
 		s.admitted[0] += bytes
 		return nil, false
 	}
-	if s.changed == nil {
-		s.changed = make(chan struct{})
-	}
-	return s.changed, free <= 0 && s.nodes > 0
+	return s.changed.Next(), free <= 0 && s.nodes > 0
 }
 
 // measured starts the next period. The bytes of a new source do not use up the reserve.
@@ -52,7 +53,7 @@ func (s *space) measured(limit, stored float64, nodes, sources int) {
 		s.ceiling = max(limit, stored) + limit*reserve
 	}
 	if limit != s.limit || stored != s.stored || s.admitted[1] > 0 || s.nodes == 0 {
-		s.wakeLocked()
+		s.changed.Wake()
 	}
 	s.limit, s.stored, s.nodes, s.sources = limit, stored, float64(nodes), sources
 	s.admitted = [2]float64{0, s.admitted[0]}
@@ -61,12 +62,5 @@ func (s *space) measured(limit, stored float64, nodes, sources int) {
 func (s *space) wake() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.wakeLocked()
-}
-
-func (s *space) wakeLocked() {
-	if s.changed != nil {
-		close(s.changed)
-		s.changed = nil
-	}
+	s.changed.Wake()
 }

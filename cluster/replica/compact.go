@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store/journal"
 )
 
@@ -19,12 +20,10 @@ func (g *Group) compact() {
 	tick := clock.NewTicker(min(compactEvery, g.opts.Timeout/4))
 	defer tick.Stop()
 	for tried := int64(0); ; {
-		select {
-		case <-tick.C():
-			g.pauses.running() // a long snapshot counts as a pause, which costs an entry
-		case <-g.stop:
+		if !tasks.Await(tick.C(), g.stop) {
 			return
 		}
+		g.pauses.running() // a long snapshot counts as a pause, which costs an entry
 		if g.opts.Streams {
 			g.snapshots.kept.Store(g.member.streams.retention())
 		}

@@ -3,6 +3,7 @@ package replica
 import (
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/raftfork"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // keyApplied holds a recent applied entry: Raft forgets at a restart what was committed.
@@ -27,11 +28,7 @@ func (g *Group) recordApplied() {
 	defer tick.Stop()
 	recorded := g.fork.Applied()
 	for stopped := false; !stopped; {
-		select {
-		case <-tick.C():
-		case <-g.stop:
-			stopped = true
-		}
+		stopped = !tasks.Await(tick.C(), g.stop)
 		p := g.fork.Applied()
 		// A write that fails is reported by the journal, and tried again.
 		if p != recorded && g.opts.Journal.Trouble() == nil && len(g.opts.Peers()) > 1 && g.log.Set(keyApplied, p.Encode()) == nil {

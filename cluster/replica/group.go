@@ -452,12 +452,7 @@ func (g *Group) begin() bool {
 func (g *Group) push() {
 	var e encoder
 	e.begin(header{})
-	for {
-		select {
-		case <-g.full:
-			_ = g.raft.Apply(e.buf, time.Second) // harmless if this node no longer leads
-		case <-g.stop:
-			return
-		}
+	for tasks.Await(g.full, g.stop) {
+		_ = g.raft.Apply(e.buf, time.Second) // harmless if this node no longer leads
 	}
 }

@@ -141,12 +141,7 @@ func (s *streamStore) noteDamage(id segment.ID, r segment.Range) {
 // repair fills the gaps from other members, until this one closes.
 func (s *streamStore) repair() {
 	s.recheck()
-	for {
-		select {
-		case <-s.lacking:
-		case <-s.g.stop:
-			return
-		}
+	for tasks.Await(s.lacking, s.g.stop) {
 		l := s.lack.Load()
 		if l == nil {
 			continue

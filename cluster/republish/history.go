@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // MaxHistoryBytes bounds the total body size that an x-recent-history exchange keeps, in memory or
@@ -57,12 +58,10 @@ func (s *Sender) Replay(ctx context.Context, bind *meta.Binding) error {
 		}
 	}
 	s.Send(out, &queue.DeadLetterBatch{})
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
+	if !tasks.Await(done, ctx.Done()) {
 		return fmt.Errorf("bound, but the history of exchange '%s' is not stored yet: %w", bind.Source, ctx.Err())
 	}
+	return nil
 }
 
 // replayTargets returns where a message of the history goes.

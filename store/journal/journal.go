@@ -52,9 +52,7 @@ func (o *Options) setDefaults() error {
 	if o.BeforeCut == nil {
 		o.BeforeCut = func(string) {}
 	}
-	if o.Logger == nil {
-		o.Logger = slog.Default()
-	}
+	o.Logger = cmp.Or(o.Logger, slog.Default())
 	if o.Disk == nil || o.FileSize < 4<<10 || o.FileSize > 1<<30 || o.Cache < 0 {
 		return errors.New("invalid options")
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/certs"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -172,10 +173,7 @@ func (d *document[T]) start() {
 	d.pending = make(chan struct{})
 	turn := time.After(fetchGap - time.Since(d.tried))
 	d.fetches.Go(func() {
-		select {
-		case <-turn:
-		case <-d.life.Done():
-		}
+		tasks.Await(turn, d.life.Done())
 		value, err := d.load(d.life)
 		d.mu.Lock()
 		defer d.mu.Unlock()

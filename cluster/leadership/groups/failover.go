@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -43,9 +44,7 @@ func (g *Groups) replaceLeader(p *group, member *replica.Group, lost string) {
 	e := election{term: member.Standing().Term, turn: c.FailureTimeout() / turnsPerTimeout}
 	var others []string
 	for end := time.Now().Add(failoverTimeouts * c.ElectionTimeout()); ; {
-		select {
-		case <-tick.C:
-		case <-g.opts.Tasks.Leaving():
+		if !tasks.Await(tick.C, g.opts.Tasks.Leaving()) {
 			return
 		}
 		leader := member.Leader()

@@ -65,9 +65,7 @@ func (g *Groups) lead(p *group, r *replica.LeaderLog) {
 	t.begin()
 	g.opts.Logger.Info("this node leads a group of replicated queues", "group", p.id, "reign", r.ID(), "not_attached", len(t.missing()))
 	t.startAll()
-	select {
-	case <-r.Over():
-	case <-g.opts.Tasks.Leaving():
+	if !tasks.Await(r.Over(), g.opts.Tasks.Leaving()) {
 		t.retire()
 	}
 	t.end()
@@ -93,10 +91,7 @@ func (t *ledGroup) retire() {
 
 // awaitStored waits up to attachTime until everything submitted to the log is stored.
 func (t *ledGroup) awaitStored() {
-	select {
-	case <-submit(t.leaderLog, &block.Op{Kind: block.OpBarrier}):
-	case <-time.After(attachTime):
-	}
+	tasks.Await(submit(t.leaderLog, &block.Op{Kind: block.OpBarrier}), time.After(attachTime))
 }
 
 // transfer transfers leadership to member to, or to any caught-up member if to is empty. It first
@@ -234,10 +229,8 @@ func (t *ledGroup) startAll() {
 	ctx, cancel := context.WithCancel(g.opts.Tasks.Staying())
 	defer cancel()
 	go func() {
-		select {
-		case <-t.leaderLog.Over():
+		if tasks.Await(t.leaderLog.Over(), ctx.Done()) {
 			cancel()
-		case <-ctx.Done():
 		}
 	}()
 	t.startKnown(ctx)

@@ -26,12 +26,7 @@ func (g *Groups) watch() {
 	tick := clock.NewTicker(watchEvery)
 	defer tick.Stop()
 	used := lastUse{}
-	for {
-		select {
-		case <-tick.C():
-		case <-g.opts.Tasks.Leaving():
-			return
-		}
+	for tasks.Await(tick.C(), g.opts.Tasks.Leaving()) {
 		own := g.own() // before the state, so that a group missing there is really deleted
 		s := g.opts.Cluster.State()
 		g.Follow(s) // reopens members that were closing during the last change

@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // transition attaches the clients of a handle to a new leader, or to the same leader over a new
@@ -90,9 +91,7 @@ func (t *transition) awaitLingering() {
 	limit := time.NewTimer(lingerTime)
 	defer limit.Stop()
 	for _, last := range t.lingering {
-		select {
-		case <-last:
-		case <-limit.C:
+		if !tasks.Await(last, limit.C) {
 			return
 		}
 	}
@@ -121,7 +120,7 @@ func (q *Queue) lose() {
 	q.direct.Store(false)
 	q.turn++
 	q.consumerEnded = false
-	q.signal()
+	q.change.Wake()
 }
 
 const (
@@ -175,7 +174,7 @@ func (q *Queue) begin(h Leader, turn uint64) *transition {
 		return nil
 	}
 	t.opened()
-	q.signal()
+	q.change.Wake()
 	return nil
 }
 
@@ -234,7 +233,7 @@ func (t *transition) greet() error {
 	for {
 		q.mu.Lock()
 		over := q.turn != t.turn || !t.afterClassic || q.senderSequence.inFlight+q.settled.inFlight == 0
-		change := q.changed()
+		change := q.change.Next()
 		q.mu.Unlock()
 		if over {
 			break
@@ -299,7 +298,7 @@ func (t *transition) attach() (over bool) {
 	}
 	q.send(t.to, true)
 	q.mu.Lock()
-	q.signal()
+	q.change.Wake()
 	q.mu.Unlock()
 	return true
 }

@@ -257,7 +257,7 @@ func (q *Queue) Cancel(client *queue.Consumer) {
 	}
 	q.mu.Lock()
 	for q.yielded {
-		change := q.changed()
+		change := q.change.Next()
 		q.mu.Unlock()
 		<-change
 		q.mu.Lock()

@@ -74,7 +74,7 @@ func (q *Queue) Restore(e *queue.HandoffState) {
 	}
 	waiting := append(e.Waiting, q.late...)
 	q.yielded, q.late = false, nil
-	q.signal()
+	q.change.Wake()
 	q.mu.Unlock()
 	if ended != nil {
 		for _, client := range e.Consumers {
@@ -113,14 +113,12 @@ func (q *Queue) Barrier(ctx context.Context) error {
 		q.mu.Lock()
 		s := &q.senderSequence
 		over := q.ended != nil || !q.yielded && (s.off == len(s.open) || s.open[s.off].first > last)
-		change := q.changed()
+		change := q.change.Next()
 		q.mu.Unlock()
 		if over {
 			return nil
 		}
-		select {
-		case <-change:
-		case <-ctx.Done():
+		if !tasks.Await(change, ctx.Done()) {
 			return queue.ErrUnavailable
 		}
 	}
@@ -156,7 +154,7 @@ func (q *Queue) Abandon(turn uint64) {
 	if seen.Len() > 0 { // the next leader marks them redelivered
 		q.settled.add(&queue.Settlement{Outcome: queue.Cut}, nil, seen.All())
 	}
-	q.signal()
+	q.change.Wake()
 	q.mu.Unlock()
 	for _, p := range waiting {
 		p.refuse()

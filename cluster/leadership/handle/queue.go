@@ -1,6 +1,7 @@
 package handle
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Options are shared by all handles of a node.
@@ -40,18 +42,10 @@ const (
 
 // SetDefaults replaces zero values with their defaults.
 func (o *Options) SetDefaults() {
-	if o.PublishTimeout == 0 {
-		o.PublishTimeout = defaultPublishTimeout
-	}
-	if o.CallTimeout == 0 {
-		o.CallTimeout = defaultCallTimeout
-	}
-	if o.Waits == nil {
-		o.Waits = context.Background()
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.PublishTimeout = cmp.Or(o.PublishTimeout, defaultPublishTimeout)
+	o.CallTimeout = cmp.Or(o.CallTimeout, defaultCallTimeout)
+	o.Waits = cmp.Or(o.Waits, context.Background())
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 }
 
 // Leader is a queue's engine, or a proxy for an engine on another node. It is valid for one epoch
@@ -92,8 +86,8 @@ type Queue struct {
 	// leader is nil while none is known. open is set once the transition to it is complete.
 	leader Leader
 	open   bool
-	turn   uint64        // incremented whenever a leader is set or lost
-	change chan struct{} // closed by signal; nil while no goroutine waits
+	turn   uint64          // incremented whenever a leader is set or lost
+	change tasks.Broadcast // woken by each change of state
 	// engineID is the queue.Queue.EngineID of the current or last leader, 0 for a quorum queue.
 	engineID      uint64
 	sequencer     bool        // see SetSequencer
@@ -144,22 +138,6 @@ func New(id uint64, o *Options) *Queue {
 
 // ID implements queue.Handle.
 func (q *Queue) ID() uint64 { return q.id }
-
-// signal wakes the goroutines that wait for a change of state. mu is held.
-func (q *Queue) signal() {
-	if q.change != nil {
-		close(q.change)
-		q.change = nil
-	}
-}
-
-// changed returns a channel that the next signal closes. mu is held.
-func (q *Queue) changed() <-chan struct{} {
-	if q.change == nil {
-		q.change = make(chan struct{})
-	}
-	return q.change
-}
 
 // reached returns the leader, or nil if there is none or a transition is running. The leader may
 // not have been greeted yet.
@@ -216,11 +194,9 @@ func (q *Queue) await(ctx context.Context, after uint64) (Leader, uint64, error)
 			return nil, 0, queue.ErrUnavailable
 		}
 		q.activate()
-		change := q.changed()
+		change := q.change.Next()
 		q.mu.Unlock()
-		select {
-		case <-change:
-		case <-ctx.Done():
+		if !tasks.Await(change, ctx.Done()) {
 			return nil, 0, queue.ErrUnavailable
 		}
 	}
@@ -398,7 +374,7 @@ func (q *Queue) end(why error) {
 	q.lose()
 	late := q.late
 	q.yielded, q.late = false, nil
-	q.signal()
+	q.change.Wake()
 	waiting := q.senderSequence.takeAll()
 	consumers := q.consumers
 	q.consumers = nil

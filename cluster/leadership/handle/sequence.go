@@ -264,7 +264,7 @@ func (a *attempt) complete(b *queue.Batch) {
 				p.engineID = a.before // only an earlier attempt can have been accepted
 			}
 			q.sendSoon()
-			q.signal()
+			q.change.Wake()
 		}
 		q.mu.Unlock()
 		return
@@ -278,7 +278,7 @@ func (a *attempt) complete(b *queue.Batch) {
 	q.senderSequence.arrived(p)
 	q.senderSequence.trim()
 	q.updateDirect()
-	q.signal()
+	q.change.Wake()
 	q.mu.Unlock()
 	if final {
 		p.refuse()
@@ -477,7 +477,7 @@ func (q *Queue) refuseLate() {
 	if !q.open {
 		unsettled = q.settled.giveUp(q.opts.PublishTimeout)
 	}
-	q.signal()
+	q.change.Wake()
 	q.watch()
 	q.mu.Unlock()
 	for _, p := range late {

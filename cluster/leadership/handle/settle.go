@@ -362,7 +362,7 @@ func (q *Queue) noteAnswer() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.settled.inFlight--; q.settled.inFlight == 0 {
-		q.signal()
+		q.change.Wake()
 	}
 }
 

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -54,15 +55,9 @@ type Links struct {
 
 // NewLinks returns Links that are not connected to any node.
 func NewLinks(o Options) *Links {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	if o.LinkTimeout == 0 {
-		o.LinkTimeout = defaultLinkTimeout
-	}
-	if o.CallTimeout == 0 {
-		o.CallTimeout = defaultCallTimeout
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.LinkTimeout = cmp.Or(o.LinkTimeout, defaultLinkTimeout)
+	o.CallTimeout = cmp.Or(o.CallTimeout, defaultCallTimeout)
 	l := &Links{opts: o, connectors: make(map[string]*connector), queues: make(map[uint64]*remoteQueue)}
 	l.waiting, l.cancelWaits = context.WithCancel(context.Background())
 	return l

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,21 +60,15 @@ type Service struct {
 
 // NewService returns a Service.
 func NewService(o ServiceOptions) *Service {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Applied == nil {
 		o.Applied = func() uint64 { return 0 }
 	}
 	if o.Handle == nil {
 		o.Handle = o.Queue
 	}
-	if o.LinkTimeout == 0 {
-		o.LinkTimeout = defaultLinkTimeout
-	}
-	if o.AwaitTimeout == 0 {
-		o.AwaitTimeout = defaultAwaitTimeout
-	}
+	o.LinkTimeout = cmp.Or(o.LinkTimeout, defaultLinkTimeout)
+	o.AwaitTimeout = cmp.Or(o.AwaitTimeout, defaultAwaitTimeout)
 	v := &Service{opts: o, links: make(map[string]*serverLink)}
 	v.ctx, v.cancel = context.WithCancel(context.Background())
 	return v
