@@ -28,6 +28,7 @@ func (a *api) nodes() (list []*adminv1.Node) {
 	for _, n := range a.Broker.Cluster().Nodes() {
 		out := nodeOf(&n)
 		out.Queues += uint64(replicated[n.Name])
+		out.Replicas = uint64(s.ReplicasOn(n.Name))
 		list = append(list, out)
 	}
 	slices.SortFunc(list, func(x, y *adminv1.Node) int { return strings.Compare(keyOf(x.Name, x.Id), keyOf(y.Name, y.Id)) })
@@ -38,7 +39,7 @@ func nodeOf(n *membership.NodeStatus) *adminv1.Node {
 	out := &adminv1.Node{
 		Id: n.Name, Name: cmp.Or(text(n.DisplayName), n.Name), Asked: n.Self, Voter: n.Voter, Leader: n.Leader, Address: n.Address, AmqpAddresses: n.AMQP,
 		AdminAddress: n.Admin, Release: n.Release, Runs: n.Incarnation, Queues: uint64(n.Queues), HttpAddress: n.HTTP,
-		Unfit: unfitText(n.Unfit),
+		Unfit: unfitText(n.Unfit), Zone: n.Zone,
 	}
 	switch {
 	case n.Incarnation == 0:
@@ -101,6 +102,13 @@ func (a *api) GetClusterStatus(ctx context.Context, _ *adminv1.GetClusterStatusR
 		ClusterName: text(a.Broker.ClusterName()), ClusterId: a.Broker.Cluster().ID(), Leader: a.Broker.Meta().Leader(),
 		MetadataIndex: a.Broker.State().Index(), Nodes: a.nodes(), Objects: a.objects(), Alarms: a.alarms(), Time: timestamppb.Now(),
 		Quorum: a.quorumCounts(),
+	}
+	for _, z := range a.Broker.ZoneLosses() {
+		zone := &adminv1.Zone{Name: z.Zone, Nodes: z.Nodes, StopsMetadata: z.Metadata, StopsReplicated: uint64(z.Replicated), StopsClassic: uint64(z.Classic)}
+		for _, name := range z.Examples() {
+			zone.Examples = append(zone.Examples, text(name))
+		}
+		out.Zones = append(out.Zones, zone)
 	}
 	answers, unreachable := askPeers(ctx, a, adminv1.NewNodeServiceClient, adminv1.NodeServiceClient.GetNodeStatus, &adminv1.GetNodeStatusRequest{})
 	for _, one := range answers {
@@ -196,7 +204,10 @@ func (a *api) RebalanceQueues(r *adminv1.RebalanceQueuesRequest, stream grpc.Ser
 	if _, err := newRegex("vhost_regex", r.GetVhostRegex()); err != nil {
 		return err
 	}
-	f := leadership.RebalanceFilter{QueuePattern: r.GetNameRegex(), VHostPattern: r.GetVhostRegex()}
+	f := leadership.RebalanceFilter{QueuePattern: r.GetNameRegex(), VHostPattern: r.GetVhostRegex(), Type: r.GetType(), Unpin: r.GetUnpin()}
+	if !slices.Contains([]string{"", meta.TypeClassic, meta.TypeQuorum, meta.TypeStream}, f.Type) {
+		return violation("type", "want classic, quorum or stream")
+	}
 	if r.GetVhost() != "" {
 		if r.GetVhostRegex() != "" {
 			return violation("vhost_regex", "want nothing beside vhost")
@@ -207,8 +218,11 @@ func (a *api) RebalanceQueues(r *adminv1.RebalanceQueuesRequest, stream grpc.Ser
 	defer cancel()
 	var broken error
 	tell := func(s leadership.RebalanceStep) {
+		if s.Replica && !r.GetReportReplicas() {
+			return
+		}
 		out := &adminv1.RebalanceQueuesResponse{Vhost: text(s.VHost), Queue: text(s.Queue), From: a.nodeName(s.From), To: a.nodeName(s.To),
-			Done: uint64(s.Done), Total: uint64(s.Planned)}
+			Done: uint64(s.Done), Total: uint64(s.Planned), Replica: s.Replica}
 		if s.Err != nil {
 			out.Error = text(s.Err.Error())
 		}

@@ -222,6 +222,7 @@ func (a *api) TransferLeadership(ctx context.Context, r *adminv1.TransferLeaders
 	if err := a.replicas().HandOver(a.actor(ctx), g.ID, n.Name); err != nil {
 		return nil, toStatus(err)
 	}
+	a.Broker.Leaders().Pin(ctx, meta.PinQueues{IDs: []uint64{q.ID}, Leader: &n.Name})
 	return out, nil
 }
 

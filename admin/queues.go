@@ -248,6 +248,10 @@ func (a *api) describeQueue(out *adminv1.Queue, q *meta.Queue, home *homeNames) 
 	out.Vhost, out.Name, out.Type, out.Id = text(q.VHost), text(q.Name), q.Type, q.ID
 	out.Leader, out.Members, out.Online = home.leader, home.members, home.online
 	out.Durable, out.AutoDelete, out.Exclusive, out.Arguments = q.Durable, q.AutoDelete, q.Exclusive, Fields(q.Arguments)
+	out.PinnedLeader, out.PinnedMembers = "", q.PinnedMembers
+	if q.PinnedLeader != "" && a.Broker.State().Node(q.PinnedLeader) != nil {
+		out.PinnedLeader = a.nodeName(q.PinnedLeader)
+	}
 	out.State = adminv1.QueueState_QUEUE_STATE_DOWN
 	if f, known := a.Broker.QueueStats(q.ID); known {
 		out.State = adminv1.QueueState_QUEUE_STATE_RUNNING
@@ -560,11 +564,15 @@ func (a *api) MoveQueue(ctx context.Context, r *adminv1.MoveQueueRequest) (*admi
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	if a.leaderID(q) == n.Name {
-		return &adminv1.MoveQueueResponse{}, nil
-	}
-	if q.Group != 0 {
+	switch {
+	case a.leaderID(q) == n.Name:
+	case q.Group != 0:
 		return nil, status.Errorf(codes.FailedPrecondition, "'%s' is a %s queue: brokerctl queues transfer-leadership has another of its members lead it", q.Name, q.Type)
+	default:
+		if err := a.Broker.Leaders().MoveQueue(a.actor(ctx), q.VHost, q.Name, n.Name); err != nil {
+			return nil, toStatus(err)
+		}
 	}
-	return &adminv1.MoveQueueResponse{}, toStatus(a.Broker.Leaders().MoveQueue(a.actor(ctx), q.VHost, q.Name, n.Name))
+	a.Broker.Leaders().Pin(ctx, meta.PinQueues{IDs: []uint64{q.ID}, Leader: &n.Name})
+	return &adminv1.MoveQueueResponse{}, nil
 }

@@ -71,6 +71,8 @@ type Options struct {
 	// Balanced spreads the leaders of new queues over the nodes, unless an argument or policy
 	// decides.
 	Balanced bool
+	// AutoBalance evens out leaders and replicas; see leadership.Leaders.KeepBalance.
+	AutoBalance bool
 	// DefaultQueueType applies if neither the declaration nor the vhost names a type; classic if
 	// empty.
 	DefaultQueueType string
@@ -247,6 +249,7 @@ func (b *Broker) open(ctx context.Context) error {
 	b.cluster.Watch()
 	if b.opts.Network != nil {
 		b.tasks.Spawn(func() { b.usage.reportChanges(b.tasks.Leaving()) })
+		b.tasks.Spawn(func() { b.leaders.KeepBalance(b.opts.AutoBalance) })
 	}
 	b.declareEventExchanges(ctx)
 	if l := b.opts.LogExchange; l != nil {

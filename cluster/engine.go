@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/dedup"
 	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster/leadership"
@@ -58,6 +59,17 @@ type meter interface {
 	Sample(now int64) bool
 	Contents() queue.Contents
 	LastContents() (queue.Status, queue.Contents)
+}
+
+// messageOverhead estimates the bytes of a stored message beside its body.
+const messageOverhead = 64
+
+// Use implements leadership.Engine.
+func (e *engine) Use() (messages uint64, bytes int64) {
+	m := e.meter()
+	t, n, c := m.Totals(), m.Counters(), m.Contents()
+	return t[msgstat.Published] + t[msgstat.Delivered] + t[msgstat.DeliveredNoAck] + t[msgstat.Got] + t[msgstat.GotNoAck],
+		c.ReadyBytes + c.UnackedBytes + c.LetterBytes + messageOverhead*int64(n.Ready+n.Unacked+n.Delayed)
 }
 
 func (e *engine) meter() meter {

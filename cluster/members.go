@@ -55,9 +55,25 @@ func (b *Broker) ChangeMembers(ctx context.Context, c MembersChange) (list []Cha
 		if g == nil || len(g.Queues) == 0 || slices.Contains(def.Members, c.Node) != c.Remove || c.Even && len(def.Members)%2 != 0 {
 			continue
 		}
-		list = append(list, b.changeMembers(ctx, def, *g, &c)...)
+		changed := b.changeMembers(ctx, def, *g, &c)
+		if list = append(list, changed...); !c.DryRun {
+			b.pinMembers(ctx, changed)
+		}
 	}
 	return list
+}
+
+// pinMembers keeps balancing from undoing the changes that succeeded.
+func (b *Broker) pinMembers(ctx context.Context, list []ChangedMembers) {
+	pin := meta.PinQueues{Members: new(true)}
+	for _, changed := range list {
+		for _, q := range changed.Queues {
+			if changed.Err == nil {
+				pin.IDs = append(pin.IDs, q.ID)
+			}
+		}
+	}
+	b.leaders.Pin(ctx, pin)
 }
 
 // changeMembers applies c to the selected queues of one group.

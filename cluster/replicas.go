@@ -96,13 +96,18 @@ func (b *Broker) placementOf(q *meta.Queue, args wire.Table, leader string) plac
 // replicaGroup returns the ID of a Raft group that matches p, creating one if necessary.
 func (a *Access) replicaGroup(p placement) (uint64, error) {
 	s := a.broker.State()
+	zones, crowded := s.Zones(), false
 	for g := range s.ReplicaGroups() {
-		if g.Preferred == p.leader && g.Size == p.size && g.Streams == p.streams {
+		if g.Preferred != p.leader || g.Size != p.size || g.Streams != p.streams {
+			continue
+		}
+		if e := zones.Exposure(g.Members); e == 0 || e <= zones.Exposure(s.ReplicaMembers(p.leader, p.size)) {
 			return g.ID, nil
 		}
+		crowded = true
 	}
 	r, err := a.propose(meta.DeclareReplicaGroup{Members: s.ReplicaMembers(p.leader, p.size), Preferred: p.leader, Size: p.size,
-		Streams: p.streams})
+		Streams: p.streams, Exact: crowded})
 	if err != nil {
 		return 0, err
 	}

@@ -10,6 +10,8 @@ node:
 #  kubernetes_node: ""
 ## Labels of this node, each as KEY=VALUE. /api/overview shows them as node_tags.
 #  tags: []
+## Availability zone or rack of this node. Voters and replicas are spread over the zones. If it is empty, the tag zone of node.tags applies.
+#  zone: ""
 
 amqp:
 ## Addresses to accept AMQP connections on. IPv6 addresses in brackets and, in YAML, in quotes: "[::1]:5672". An empty host means every interface; port 0 lets the system choose. Where the machine has no IPv6, [::1] is left out. The list may be empty only with amqp.tls.listen.
@@ -318,6 +320,8 @@ cluster:
 #    key: ""
 ## Links to nodes without cluster.tls go without it. Set it only while TLS is switched on or off, node after node.
 #    optional: false
+## Even out leaders and replicas after a rollout or a new node, one move at a time. Give all nodes the same value: that of the metadata leader applies.
+#  auto_balance: false
 ## Which node leads a new queue that does not say it by x-queue-leader-locator or a policy. client-local: the one that the client is connected to. balanced: the one that leads the fewest.
 #  queue_leader_locator: client-local
 ## Time without a sign of life after which a node counts as hung or cut off. Its quorum queues and the metadata then get other leaders, or a third node relays its traffic if only one link is cut. Raft's timeouts follow it. For distant nodes set at least ten round trips, the same on all nodes.

@@ -135,6 +135,12 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	if u := n.broker.Cluster().Unfit(); u != nil {
 		m.UnfitCause, m.UnfitReason = string(u.Cause), u.Error()
 	}
+	m.Replicas, m.Moves = s.ReplicasOn(n.broker.NodeID()), n.broker.Leaders().Moves()
+	for _, z := range n.broker.ZoneLosses() {
+		if z.Zone == n.broker.Cluster().Zone() {
+			m.Zone = z
+		}
+	}
 	if n.broker.Cluster().Withdrawn() { // it has closed its links, and cannot know
 		m.WithoutMajority = 0
 	}

@@ -136,6 +136,8 @@ var checks = []struct {
 	{"quorum_lag", false, (*diagnosis).quorumLag},
 	{"quorum_repair", false, (*diagnosis).quorumRepair},
 	{"quorum_copies", true, (*diagnosis).quorumCopies},
+	{"zones", true, (*diagnosis).zones},
+	{"node_zone", false, (*diagnosis).ownZone},
 	{"stream_retention", false, (*diagnosis).streamRetention},
 	{"stream_lag", false, (*diagnosis).streamLag},
 	{"mqtt_store", false, (*diagnosis).mqttStores},

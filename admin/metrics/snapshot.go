@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/quota"
@@ -82,6 +83,9 @@ type Snapshot struct {
 
 	Quorum          groups.Stats
 	WithoutMajority int // quorum queues of the cluster, as this node sees it
+	Replicas        int
+	Zone            cluster.ZoneLoss // of this node's zone
+	Moves           leadership.Moves
 
 	Links []link.Status // shovels and federation links of the cluster
 

@@ -10,7 +10,8 @@
 // many queues. For a quorum queue the metadata names a Raft group, which elects the leader (package
 // groups). [Leaders.Convert] turns a classic queue into a quorum queue, [Leaders.Return] does the
 // reverse, and [Leaders.Regroup] moves a queue between groups. A stream is led like a quorum queue,
-// but cannot be converted.
+// but cannot be converted. Rebalance and [Leaders.KeepBalance] carry out the plans of package
+// placement, for queues of all types.
 //
 // Package cluster creates Leaders, reports metadata changes to it, and builds the engines
 // (Options.NewEngine). This package knows nothing of queue arguments, bindings, permissions or

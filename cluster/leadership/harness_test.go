@@ -100,6 +100,7 @@ func (d *disk) hold(stuck bool) {
 type testEngine struct{ queue *queue.Queue }
 
 func (e testEngine) Running() groups.Engine { return e.queue }
+func (e testEngine) Use() (uint64, int64)   { return 0, 0 }
 
 // makeNode makes a node that joins those at the given addresses, or makes a cluster if there are
 // none. It has not started yet.

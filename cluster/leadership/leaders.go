@@ -35,6 +35,8 @@ type Log interface {
 type Engine interface {
 	// Running returns a *queue.Queue, unless the queue is a stream.
 	Running() groups.Engine
+	// Use returns how many messages it has accepted and delivered, and about how many bytes it holds.
+	Use() (messages uint64, bytes int64)
 }
 
 // Host is the part of cluster.Host that a drain or a leave needs.
@@ -99,9 +101,8 @@ type Leaders struct {
 	// stopping is set before the first engine stops.
 	stopping atomic.Bool
 	// draining serializes Drain and Resume.
-	draining tasks.Mutex
-	// rebalancing is held by the rebalance that runs on this node.
-	rebalancing sync.Mutex
+	draining  tasks.Mutex
+	balancing balancing
 	// stuckTime is the constant of that name, except in tests.
 	stuckTime time.Duration
 }

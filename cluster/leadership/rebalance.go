@@ -1,19 +1,20 @@
 package leadership
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"regexp"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/placement"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -23,6 +24,8 @@ import (
 // RebalanceFilter selects the queues to rebalance. An empty pattern matches all.
 type RebalanceFilter struct {
 	VHostPattern, QueuePattern string // regular expressions
+	Type                       string // meta.TypeClassic, TypeQuorum or TypeStream; empty for all
+	Unpin                      bool   // first forget the leaders and members that operators chose
 }
 
 // RebalanceStep is one queue that was moved, or could not be.
@@ -32,17 +35,19 @@ type RebalanceStep struct {
 	Err          error  // nil if the queue was moved
 	Done         int    // steps so far, this one included
 	Planned      int    // total number of steps
+	Replica      bool   // a follower moved, not the leader
+	bytes        int64
 }
 
 // ErrRebalancing reports that another rebalance is running.
 var ErrRebalancing = errors.New("a rebalance is in progress")
 
-// Rebalance moves classic queues, shortest first, until no node leads more than its share. Draining
-// nodes receive none. Exclusive queues and queues that fail to move are skipped. progress, if not
-// nil, is called after each queue. Errors include ErrRebalancing, an invalid pattern and that of
-// ctx.
+// Rebalance spreads leaders and replicas evenly over the nodes; see placement.Plan. Draining nodes
+// receive none. Exclusive queues and queues that fail to move are skipped. Pinned leaders move last,
+// and lose their pin. progress, if not nil, is called after each queue. Errors include
+// ErrRebalancing, an invalid pattern and that of ctx.
 func (l *Leaders) Rebalance(ctx context.Context, f RebalanceFilter, progress func(RebalanceStep)) error {
-	if _, _, err := f.compile(); err != nil {
+	if _, err := f.compile(); err != nil {
 		return err
 	}
 	if progress == nil {
@@ -54,6 +59,9 @@ func (l *Leaders) Rebalance(ctx context.Context, f RebalanceFilter, progress fun
 	if err := l.upToDate(ctx); err != nil {
 		return err
 	}
+	if f.Type != "" && f.Type != meta.TypeClassic && !l.cluster.State().Knows(meta.FeaturePlacement) {
+		return nil // an older leader would ignore the type, and move classic queues
+	}
 	leader := l.cluster.Meta().Leader()
 	if leader == l.cluster.NodeID() || leader == "" {
 		return l.rebalance(ctx, f, progress)
@@ -62,7 +70,8 @@ func (l *Leaders) Rebalance(ctx context.Context, f RebalanceFilter, progress fun
 	if err != nil {
 		return fmt.Errorf("node %s, which would do it: %w", l.cluster.NodeName(leader), err)
 	}
-	stream, err := peerv1.NewMoveServiceClient(conn).Rebalance(ctx, &peerv1.RebalanceRequest{VhostPattern: f.VHostPattern, QueuePattern: f.QueuePattern})
+	stream, err := peerv1.NewMoveServiceClient(conn).Rebalance(ctx, &peerv1.RebalanceRequest{VhostPattern: f.VHostPattern, QueuePattern: f.QueuePattern,
+		Type: f.Type, Unpin: f.Unpin})
 	if err != nil {
 		return err
 	}
@@ -77,7 +86,7 @@ func (l *Leaders) Rebalance(ctx context.Context, f RebalanceFilter, progress fun
 			return fmt.Errorf("node %s: %s", l.cluster.NodeName(leader), status.Convert(err).Message())
 		}
 		s := RebalanceStep{VHost: string(p.GetVhost()), Queue: string(p.GetQueue()), From: p.GetFrom(), To: p.GetTo(),
-			Done: int(p.GetDone()), Planned: int(p.GetPlanned())}
+			Done: int(p.GetDone()), Planned: int(p.GetPlanned()), Replica: p.GetReplica()}
 		if p.GetError() != "" {
 			s.Err = errors.New(p.GetError())
 		}
@@ -92,10 +101,10 @@ func (m *moveService) Rebalance(r *peerv1.RebalanceRequest, stream grpc.ServerSt
 	}
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	f := RebalanceFilter{VHostPattern: r.GetVhostPattern(), QueuePattern: r.GetQueuePattern()}
+	f := RebalanceFilter{VHostPattern: r.GetVhostPattern(), QueuePattern: r.GetQueuePattern(), Type: r.GetType(), Unpin: r.GetUnpin()}
 	err := m.leaders.rebalance(ctx, f, func(s RebalanceStep) {
 		p := &peerv1.RebalanceProgress{Vhost: []byte(s.VHost), Queue: []byte(s.Queue), From: s.From, To: s.To, Done: uint32(s.Done),
-			Planned: uint32(s.Planned)}
+			Planned: uint32(s.Planned), Replica: s.Replica}
 		if s.Err != nil {
 			p.Error = s.Err.Error()
 		}
@@ -112,63 +121,73 @@ func (m *moveService) Rebalance(r *peerv1.RebalanceRequest, stream grpc.ServerSt
 	return nil
 }
 
-func (f RebalanceFilter) compile() (vhost, queue *regexp.Regexp, err error) {
-	if vhost, err = regexp.Compile(f.VHostPattern); err != nil {
-		return nil, nil, fmt.Errorf("vhost pattern %q is no regular expression: %w", f.VHostPattern, err)
+func (f RebalanceFilter) compile() (selected func(*meta.Queue) bool, err error) {
+	vhost, err := regexp.Compile(f.VHostPattern)
+	if err != nil {
+		return nil, fmt.Errorf("vhost pattern %q is no regular expression: %w", f.VHostPattern, err)
 	}
-	if queue, err = regexp.Compile(f.QueuePattern); err != nil {
-		return nil, nil, fmt.Errorf("queue pattern %q is no regular expression: %w", f.QueuePattern, err)
+	queue, err := regexp.Compile(f.QueuePattern)
+	if err != nil {
+		return nil, fmt.Errorf("queue pattern %q is no regular expression: %w", f.QueuePattern, err)
 	}
-	return vhost, queue, nil
+	return func(q *meta.Queue) bool {
+		return (f.Type == "" || f.Type == q.StorageType()) && vhost.MatchString(q.VHost) && queue.MatchString(q.Name)
+	}, nil
 }
 
-// rebalance runs a rebalance on this node.
+// rebalance runs a rebalance on this node. It interrupts the balancer.
 func (l *Leaders) rebalance(ctx context.Context, f RebalanceFilter, progress func(RebalanceStep)) error {
-	if !l.rebalancing.TryLock() {
+	if l.balancing.requested.Swap(true) {
 		return ErrRebalancing
 	}
-	defer l.rebalancing.Unlock()
-	vhosts, queues, err := f.compile()
-	if err != nil {
-		return err
+	defer l.balancing.requested.Store(false)
+	if interrupt := l.balancing.interrupt.Load(); interrupt != nil {
+		(*interrupt)()
 	}
-	plan := l.planRebalance(ctx, vhosts, queues)
-	for i, s := range plan {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if q := l.cluster.State().Queue(s.queue.VHost, s.queue.Name); q == nil || q.ID != s.queue.ID || q.Leader != s.queue.Leader {
-			continue // moved or deleted since the plan was made
-		}
-		progress(RebalanceStep{VHost: s.queue.VHost, Queue: s.queue.Name, From: s.queue.Leader, To: s.to,
-			Err: l.Move(ctx, s.queue.ID, s.to), Done: i + 1, Planned: len(plan)})
-	}
-	return nil
+	l.balancing.moving.Lock()
+	defer l.balancing.moving.Unlock()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(l.tasks.Staying(), func() { cancel(errGoingDown) })()
+	return l.spread(ctx, f, false, progress)
 }
 
 // PlanRebalance returns the moves that Rebalance would make now. It fails if a pattern is invalid
 // or ctx ends.
-func (l *Leaders) PlanRebalance(ctx context.Context, f RebalanceFilter) ([]RebalanceStep, error) {
-	vhosts, queues, err := f.compile()
-	if err != nil || l.network == nil {
-		return nil, err
-	}
-	plan := l.planRebalance(ctx, vhosts, queues)
-	steps := make([]RebalanceStep, len(plan))
-	for i, s := range plan {
-		steps[i] = RebalanceStep{VHost: s.queue.VHost, Queue: s.queue.Name, From: s.queue.Leader, To: s.to, Done: i + 1, Planned: len(plan)}
-	}
-	return steps, ctx.Err()
+func (l *Leaders) PlanRebalance(ctx context.Context, f RebalanceFilter) (steps []RebalanceStep, err error) {
+	err = l.spread(ctx, f, true, func(s RebalanceStep) { steps = append(steps, s) })
+	return steps, err
 }
 
-func (l *Leaders) planRebalance(ctx context.Context, vhosts, queues *regexp.Regexp) []plannedMove {
-	var list []*meta.Queue
-	for q := range l.cluster.State().Queues() {
-		if !q.Exclusive && vhosts.MatchString(q.VHost) && queues.MatchString(q.Name) {
-			list = append(list, q)
+// rebalanceWindow is how long a rebalance measures the load.
+const rebalanceWindow = time.Second
+
+func (l *Leaders) spread(ctx context.Context, f RebalanceFilter, dry bool, progress func(RebalanceStep)) error {
+	selected, err := f.compile()
+	if err != nil || l.network == nil || l.cluster.Alone() {
+		return err
+	}
+	if f.Unpin && !dry {
+		if err := l.unpin(ctx, selected); err != nil {
+			return err
 		}
 	}
-	return planRebalance(l.byLength(ctx, list), l.targets())
+	measured := l.measure(ctx, rebalanceWindow)
+	p := &plan{Leaders: l, state: l.cluster.State(), survey: measured, selected: selected, unpinned: f.Unpin, proceed: context.Cause}
+	return p.run(ctx, p.moves(placement.Even), dry, progress)
+}
+
+func (l *Leaders) unpin(ctx context.Context, selected func(*meta.Queue) bool) (err error) {
+	c := meta.PinQueues{Leader: new(""), Members: new(false)}
+	for q := range l.cluster.State().AllQueues() {
+		if (q.PinnedLeader != "" || q.PinnedMembers) && selected(q) {
+			c.IDs = append(c.IDs, q.ID)
+		}
+	}
+	if len(c.IDs) > 0 {
+		_, err = l.cluster.Propose(ctx, c)
+	}
+	return err
 }
 
 // targets returns the nodes that may lead queues, sorted.
@@ -180,63 +199,4 @@ func (l *Leaders) targets() (nodes []string) {
 	}
 	slices.Sort(nodes)
 	return nodes
-}
-
-// byLength sorts queues by their number of ready messages. It omits unreachable queues, which
-// cannot be moved.
-func (l *Leaders) byLength(ctx context.Context, list []*meta.Queue) []*meta.Queue {
-	type length struct {
-		q     *meta.Queue
-		ready int
-	}
-	var known []length
-	for _, q := range list {
-		if ctx.Err() != nil {
-			return nil
-		}
-		if !l.cluster.Reachable(q.Leader) {
-			continue
-		}
-		if s, err := l.Handle(q).Status(); err == nil {
-			known = append(known, length{q, s.Ready})
-		}
-	}
-	slices.SortStableFunc(known, func(a, b length) int { return cmp.Or(cmp.Compare(a.ready, b.ready), cmp.Compare(a.q.ID, b.q.ID)) })
-	list = list[:0]
-	for _, k := range known {
-		list = append(list, k.q)
-	}
-	return list
-}
-
-// plannedMove is a queue and its target node.
-type plannedMove struct {
-	queue *meta.Queue
-	to    string
-}
-
-// planRebalance returns moves, in the order of queues, after which each of nodes leads at most its
-// share, rounded up. Queues on other nodes are moved wherever there is room.
-func planRebalance(queues []*meta.Queue, nodes []string) (plan []plannedMove) {
-	if len(nodes) == 0 {
-		return nil
-	}
-	led := make(map[string]int)
-	for _, q := range queues {
-		led[q.Leader]++
-	}
-	share := (len(queues) + len(nodes) - 1) / len(nodes)
-	for _, q := range queues {
-		if slices.Contains(nodes, q.Leader) && led[q.Leader] <= share {
-			continue
-		}
-		to := slices.MinFunc(nodes, func(a, b string) int { return cmp.Compare(led[a], led[b]) })
-		if to == q.Leader || led[to] >= share {
-			continue
-		}
-		led[q.Leader]--
-		led[to]++
-		plan = append(plan, plannedMove{q, to})
-	}
-	return plan
 }

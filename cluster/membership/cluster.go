@@ -153,6 +153,7 @@ func (c *Cluster) Open(ctx context.Context, links Links) error {
 	if err := c.register(ctx); err != nil {
 		return err
 	}
+	c.announceZone(ctx) // before the node can get replicas; Watch retries
 	if err := c.beginRun(ctx, 0); err != nil {
 		return fmt.Errorf("cluster: starting node %s: %w", c.opts.NodeID, err)
 	}
@@ -164,6 +165,7 @@ func (c *Cluster) Watch() {
 	c.Follow(c.State())
 	if c.network != nil {
 		c.currency.start()
+		c.tasks.Spawn(c.keepAnnouncingZone)
 		c.tasks.Spawn((&watcher{c}).watch)
 		c.tasks.Spawn(c.nodes.followDetector)
 		c.tasks.Spawn(c.nodes.followWithdrawals)

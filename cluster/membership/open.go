@@ -160,7 +160,7 @@ func (c *Cluster) awaitVote(ctx context.Context) {
 		return
 	}
 	for {
-		if voters := c.meta.Voters(); slices.Contains(voters, c.opts.NodeID) || len(voters) >= meta.MaxVoters {
+		if !c.meta.AwaitsVote() {
 			return
 		}
 		if !tasks.Sleep(ctx, tasks.FirstPause) {

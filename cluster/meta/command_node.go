@@ -1,7 +1,7 @@
 package meta
 
-// PutNode registers a node or updates its description. It ignores Incarnation and Ended, which
-// StartNode and EndOwner maintain. Errors: ErrNodeNameTaken if another node has the DisplayName.
+// PutNode registers a node or updates its description. It ignores Incarnation, Ended and Zone, which
+// other commands maintain. Errors: ErrNodeNameTaken if another node has the DisplayName.
 //
 // A joining node is registered before it becomes a Raft member, so that the leader knows which
 // commands it can apply.
@@ -146,9 +146,9 @@ func (c PutNode) apply(t *txn) (Result, error) {
 			}
 		}
 	}
-	n.Incarnation, n.Ended = 0, false
+	n.Incarnation, n.Ended, n.Zone = 0, false, ""
 	if old, ok := find(t.nodes, n.Name); ok {
-		n.Incarnation, n.Ended = old.Incarnation, old.Ended
+		n.Incarnation, n.Ended, n.Zone = old.Incarnation, old.Ended, old.Zone
 	}
 	return Result{Created: put(t, t.nodes, n)}, nil
 }

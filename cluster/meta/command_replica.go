@@ -262,32 +262,45 @@ func (t *txn) leaveReplicaGroups(node string) {
 		}
 		left := slices.Delete(slices.Clone(g.Members), i, i+1)
 		others := slices.DeleteFunc(slices.Clone(nodes), func(n *Node) bool { return n.Name == node })
-		t.changeReplicaGroup(g, complete(left, g.Size, others, node))
+		t.changeReplicaGroup(g, complete(left, g.Size, others, under(t.replicaGroups, nil), node))
 	}
 }
 
 // complete adds nodes to members until there are size of them or no candidate is left, and sorts
 // the result. It picks nodes in cyclic id order from first on, skips draining nodes, and uses
-// stopped nodes last.
-func complete(members []string, size int, nodes []*Node, first string) []string {
+// stopped nodes last. With zones it prefers the emptiest zone, and there the node in fewest groups.
+func complete(members []string, size int, nodes []*Node, groups []*ReplicaGroup, first string) []string {
 	after, _ := slices.BinarySearchFunc(nodes, first, func(n *Node, id string) int { return cmp.Compare(n.Name, id) })
 	ring := slices.Concat(nodes[after:], nodes[:after])
+	zones := zonesOf(slices.Values(nodes))
+	if zones != nil { // the ring alone would favour the first node of each zone
+		follows := map[string]int{}
+		for _, g := range groups {
+			for _, m := range g.Members {
+				follows[m]++
+			}
+			follows[g.Preferred]-- // each node leads a group sooner or later
+		}
+		slices.SortStableFunc(ring, func(a, b *Node) int { return cmp.Compare(follows[a.Name], follows[b.Name]) })
+	}
 	for _, stopped := range []bool{false, true} {
+		var candidates []string
 		for _, n := range ring {
-			if len(members) < size && n.Incarnation != 0 && !n.Draining && n.Ended == stopped && !slices.Contains(members, n.Name) {
-				members = append(members, n.Name)
+			if n.Incarnation != 0 && !n.Draining && n.Ended == stopped {
+				candidates = append(candidates, n.Name)
 			}
 		}
+		members = zones.Extend(members, candidates, size)
 	}
 	slices.Sort(members)
 	return members
 }
 
 // ReplicaMembers extends members to size nodes, as far as possible. It adds the nodes that follow
-// preferred in id order, and skips draining ones.
+// preferred in id order, or spreads them over the zones, and skips draining ones.
 func (s *State) ReplicaMembers(preferred string, size int, members ...string) []string {
 	if len(members) == 0 {
 		members = []string{preferred}
 	}
-	return complete(slices.Clone(members), size, slices.Collect(s.Nodes()), preferred)
+	return complete(slices.Clone(members), size, slices.Collect(s.Nodes()), slices.Collect(s.ReplicaGroups()), preferred)
 }

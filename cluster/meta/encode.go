@@ -88,6 +88,7 @@ func (q *Queue) encode() *metav1.Queue {
 		Id: q.ID, Vhost: []byte(q.VHost), Name: []byte(q.Name), Type: q.Type, Durable: q.Durable, AutoDelete: q.AutoDelete,
 		Exclusive: q.Exclusive, Arguments: q.Arguments, Leader: q.Leader, Owner: q.Owner.encode(), Connection: q.Connection,
 		Group: q.Group, Attempt: q.Attempt, Generation: q.Generation, TwoPriorities: q.TwoPriorities,
+		PinnedLeader: q.PinnedLeader, PinnedMembers: q.PinnedMembers,
 	}
 }
 
@@ -96,7 +97,7 @@ func decodeQueue(m *metav1.Queue) *Queue {
 		ID: m.GetId(), VHost: string(m.GetVhost()), Name: string(m.GetName()), Type: m.GetType(), Durable: m.GetDurable(),
 		AutoDelete: m.GetAutoDelete(), Exclusive: m.GetExclusive(), Arguments: m.GetArguments(), Leader: m.GetLeader(),
 		Owner: decodeOwner(m.GetOwner()), Connection: m.GetConnection(), Group: m.GetGroup(), Attempt: m.GetAttempt(),
-		Generation: m.GetGeneration(), TwoPriorities: m.GetTwoPriorities(),
+		Generation: m.GetGeneration(), TwoPriorities: m.GetTwoPriorities(), PinnedLeader: m.GetPinnedLeader(), PinnedMembers: m.GetPinnedMembers(),
 	}
 }
 
@@ -155,6 +156,7 @@ func (n *Node) encode() *metav1.Node {
 	return &metav1.Node{
 		Name: n.Name, Incarnation: n.Incarnation, Ended: n.Ended, DisplayName: n.DisplayName, Address: n.Address, Amqp: n.AMQP,
 		Admin: n.Admin, Http: n.HTTP, Release: n.Release, Protocol: n.Protocol, CommandVersion: n.CommandVersion, Draining: n.Draining,
+		Zone: n.Zone,
 	}
 }
 
@@ -162,6 +164,6 @@ func decodeNode(m *metav1.Node) *Node {
 	return &Node{
 		Name: m.GetName(), Incarnation: m.GetIncarnation(), Ended: m.GetEnded(), DisplayName: m.GetDisplayName(),
 		Address: m.GetAddress(), AMQP: m.GetAmqp(), Admin: m.GetAdmin(), HTTP: m.GetHttp(), Release: m.GetRelease(),
-		Protocol: m.GetProtocol(), CommandVersion: m.GetCommandVersion(), Draining: m.GetDraining(),
+		Protocol: m.GetProtocol(), CommandVersion: m.GetCommandVersion(), Draining: m.GetDraining(), Zone: m.GetZone(),
 	}
 }

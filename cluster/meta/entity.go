@@ -129,6 +129,10 @@ type Queue struct {
 	// TwoPriorities gives the queue a normal and a high priority. It decides how messages are
 	// stored, so it is fixed at the declaration and survives a conversion.
 	TwoPriorities bool
+	// PinnedMembers says that an operator chose the members, and PinnedLeader is the node that one
+	// chose to lead, or "". That node may have been removed since. Only balancing reads them.
+	PinnedMembers bool
+	PinnedLeader  string
 	// Owner is the run with which a transient or exclusive queue is deleted. It is zero otherwise.
 	Owner Owner
 	// Connection identifies the owning connection of an exclusive queue within Owner, 0 for none.
@@ -194,6 +198,7 @@ type Node struct {
 	Release        string   // version of the program
 	Protocol       uint32   // highest inter-node protocol version that it supports
 	CommandVersion uint32   // highest command version that it can apply; 0 if unknown
+	Zone           string   // nodes of one zone may fail together; "" for none
 	Draining       bool     // it accepts no new queues or clients
 	Incarnation    uint64   // number of the latest run, from 1; 0: never started
 	Ended          bool     // the latest run has ended
@@ -263,7 +268,7 @@ const (
 // SameDescription reports whether n and o agree in everything that PutNode sets.
 func (n *Node) SameDescription(o *Node) bool {
 	a, b := *n, *o
-	a.Incarnation, a.Ended, a.AMQP = 0, false, nil
-	b.Incarnation, b.Ended, b.AMQP = 0, false, nil
+	a.Incarnation, a.Ended, a.Zone, a.AMQP = 0, false, "", nil
+	b.Incarnation, b.Ended, b.Zone, b.AMQP = 0, false, "", nil
 	return reflect.DeepEqual(a, b) && slices.Equal(n.AMQP, o.AMQP)
 }

@@ -19,7 +19,7 @@ import (
 
 // MaxVoters is how many members vote. Each change waits for a majority of them, so more would make
 // the group slower and hardly safer. Those beyond it follow without a vote, and take the place of a
-// voter that is removed.
+// voter that is removed, or whose zone has too many.
 const MaxVoters = 5
 
 // memberTimeout bounds a membership change on the leader, and a status request to a member.
@@ -150,13 +150,13 @@ func (g *Group) changeMember(ctx context.Context, id string, remove bool) error 
 	return err
 }
 
-// reconcile promotes non-voters while this node leads.
+// reconcile chooses the voters while this node leads.
 func (g *Group) reconcile(t *leaderTerm) {
 	tick := clock.NewTicker(g.opts.ElectionTimeout)
 	defer tick.Stop()
 	applied := g.State().Index() // as of the last tick; a member at this index is caught up
 	for {
-		for g.promote(t.ctx, applied) {
+		for g.changeVoter(t.ctx, applied) {
 		}
 		select {
 		case <-g.review:
@@ -168,38 +168,75 @@ func (g *Group) reconcile(t *leaderTerm) {
 	}
 }
 
-// promote makes one member that has reached index applied a voter, if the group needs another. It
-// reports whether it did.
-func (g *Group) promote(ctx context.Context, applied uint64) bool {
+// suffrage returns the voters, with the leader first, and the other members.
+func (g *Group) suffrage(servers []raft.Server) (voters, others []string) {
+	leader := g.Leader()
+	for _, s := range servers {
+		switch id := string(s.ID); {
+		case s.Suffrage != raft.Voter:
+			others = append(others, id)
+		case id == leader:
+			voters = slices.Insert(voters, 0, id)
+		default:
+			voters = append(voters, id)
+		}
+	}
+	return voters, others
+}
+
+// AwaitsVote reports whether this node has no vote yet, and the group has too few voters without it.
+func (g *Group) AwaitsVote() bool {
+	voters := g.Voters()
+	return !slices.Contains(voters, g.opts.NodeID) && len(g.State().Zones().Voters(voters, []string{g.opts.NodeID}, MaxVoters)) > len(voters)
+}
+
+// changeVoter takes one step towards the voters that placement.Zones.Voters chooses among the members
+// that have reached index applied, and reports whether it did. It promotes before it demotes.
+func (g *Group) changeVoter(ctx context.Context, applied uint64) bool {
 	servers, index, err := g.servers()
 	if err != nil || ctx.Err() != nil {
 		return false
 	}
-	voters, ids := 0, []string(nil)
-	for _, s := range servers {
-		if s.Suffrage == raft.Voter {
-			voters++
-		} else {
-			ids = append(ids, string(s.ID))
+	caughtUp := func(ids []string) (list []string) {
+		for _, p := range g.probe(ctx, ids) {
+			if p.applied >= applied {
+				list = append(list, p.id)
+			}
 		}
+		return list
 	}
-	if voters >= MaxVoters || len(ids) == 0 {
+	zones := g.State().Zones()
+	voters, others := g.suffrage(servers)
+	if want := zones.Voters(voters, others, MaxVoters); len(want) == len(voters) && firstMissing(want, voters) == "" {
 		return false
 	}
-	for _, p := range g.probe(ctx, ids) {
-		if p.applied < applied {
-			continue
+	want := zones.Voters(voters, caughtUp(others), MaxVoters)
+	id, change := firstMissing(want, voters), g.raft.AddVoter
+	if id == "" {
+		// The vote of a running member is worth more than that of a lost one in a better zone.
+		if id = firstMissing(voters, want); id == "" || len(caughtUp(want[1:])) < len(want[1:]) {
+			return false
 		}
-		// The configuration index prevents re-adding a member that has just left.
-		err := g.awaitFuture(ctx, func() raft.Future {
-			return g.raft.AddVoter(raft.ServerID(p.id), raft.ServerAddress(p.id), index, memberTimeout)
-		})
-		if err != nil && ctx.Err() == nil {
-			g.opts.Logger.Warn("metadata member got no vote", "node", p.id, "err", err)
+		change = func(id raft.ServerID, _ raft.ServerAddress, index uint64, timeout time.Duration) raft.IndexFuture {
+			return g.raft.DemoteVoter(id, index, timeout)
 		}
-		return err == nil
 	}
-	return false
+	// The configuration index prevents re-adding a member that has just left.
+	err = g.awaitFuture(ctx, func() raft.Future { return change(raft.ServerID(id), raft.ServerAddress(id), index, memberTimeout) })
+	if err != nil && ctx.Err() == nil {
+		g.opts.Logger.Warn("the vote of a metadata member could not be changed", "node", id, "err", err)
+	}
+	return err == nil
+}
+
+// firstMissing returns the first of ids that is not in set, or "".
+func firstMissing(ids, set []string) string {
+	for _, id := range ids {
+		if !slices.Contains(set, id) {
+			return id
+		}
+	}
+	return ""
 }
 
 // progress is a member's position in the log.

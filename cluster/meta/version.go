@@ -55,6 +55,7 @@ const (
 	FeatureSharedQoS2    Feature = 15 // shared MQTT subscriptions with QoS 2
 	FeatureSparkplug     Feature = 16 // an older node takes such a routing key for another topic
 	FeatureSessionLimits Feature = 16 // what an MQTT session gives back is no failed delivery
+	FeaturePlacement     Feature = 16 // zones, pins, and rebalancing of replicated queues
 )
 
 // gatedKeys are the queue arguments, policy keys and limits that need a feature: with the given
@@ -183,6 +184,8 @@ func versionOf(c Command) uint32 {
 		n.when(c.Exchange.Sequencer != "", FeatureSequencers)
 		n.when(c.Group != 0, FeatureStores)
 		n.when(c.Exchange.Type == "x-federation-upstream", FeatureJobs)
+	case SetZone, PinQueues:
+		n.always(FeaturePlacement)
 	case KeepExchanges:
 		n.always(FeatureKeeping)
 	case PutVHost:

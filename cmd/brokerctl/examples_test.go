@@ -373,7 +373,8 @@ func (e *examples) link(t *testing.T) {
 // place moves a queue to a node, unless it is there.
 func (e *examples) place(t *testing.T, queue string, to *testNode) {
 	t.Helper()
-	if n := e.nodes[0]; n.node.Broker().State().Queue("/", queue).Leader != to.node.Broker().NodeID() {
+	n, id := e.nodes[0], to.node.Broker().NodeID()
+	if q := n.node.Broker().State().Queue("/", queue); q.Leader != id || q.PinnedLeader != id {
 		n.must(t, "queues", "move", queue, "--to", to.name)
 	}
 }

@@ -3,6 +3,7 @@ package config
 import (
 	"log/slog"
 	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
@@ -78,6 +79,17 @@ type Node struct {
 
 	Name string
 	Tags []string // each KEY=VALUE, or KEY
+	Zone string   // see EffectiveZone
+}
+
+// EffectiveZone returns Zone, or else the value of the tag zone, or else "".
+func (n Node) EffectiveZone() string {
+	for _, tag := range n.Tags {
+		if zone, ok := strings.CutPrefix(tag, "zone="); ok && n.Zone == "" {
+			return zone
+		}
+	}
+	return n.Zone
 }
 
 // AMQP configures the listeners and the limits of client connections. Sizes are bytes.
@@ -236,6 +248,7 @@ type Cluster struct {
 	FailureTimeout time.Duration // after which a silent node loses the lead of its Raft groups
 	TargetSize     int           // running nodes that a health check expects
 	InitialWait    time.Duration // until a part of Initial founds the cluster; 0: a majority does
+	AutoBalance    bool
 	FoundingWait   time.Duration // for a cluster that looks for a member at this address
 	QueueWait      time.Duration // of a request, for the failed node of its classic queue
 	NodeTimeout    time.Duration // after which an unreachable node counts as down

@@ -602,6 +602,14 @@ test('an unfit node is shown with its reason', async t => {
   assert.equal(await page.getByText('is not running').count(), 0)
 })
 
+test('the cluster view says what a lost zone stops, and what a rebalance would move', async t => {
+  const page = await open(t, 'guest')
+  await view(page, 'Cluster')
+  await card(page, 'What stops if a zone is lost').locator('tr', { hasText: /coast.*west.*go on/ }).waitFor()
+  await page.getByRole('button', { name: 'Rebalance queues' }).click()
+  await page.getByRole('dialog').getByText(/\d+ leaders and \d+ followers would move/).waitFor()
+})
+
 test('a killed node and its queues are shown as down', async t => {
   const page = await open(t, 'guest')
   await card(page, 'Nodes').getByRole('link', { name: 'west' }).click()

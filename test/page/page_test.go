@@ -50,7 +50,7 @@ func TestPage(t *testing.T) {
 	dir, westAddr := t.TempDir(), testnet.FreeAddress(t)
 	west := &testproc.Process{Program: filepath.Join(dir, "brokerd"), LogFile: filepath.Join(dir, "log"), Args: []string{
 		"--node-name", "west", "--data-dir", filepath.Join(dir, "data"), "--amqp-listen", westAddr, "--admin-listen", "",
-		"--cluster-listen", testnet.FreeAddress(t), "--join", seed}}
+		"--cluster-listen", testnet.FreeAddress(t), "--join", seed}, Env: []string{"BROKERD_NODE_ZONE=coast"}}
 	must(t, testproc.Build(ctx, "brokerd", west.Program, "-tags", testproc.Checked))
 	must(t, west.Start())
 	defer func() { west.Kill(); testlog.Check(t, west.Log(0)) }()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/membership"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -20,13 +21,29 @@ func getCluster(c *call) (any, error) {
 	for i, n := range r.GetNodes() {
 		nodes[i] = obj("name", n.GetName(), "state", strings.ToLower(strings.TrimPrefix(n.GetState().String(), "NODE_STATE_")), "asked", n.GetAsked(),
 			"voter", n.GetVoter(), "leader", n.GetLeader(), "release", n.GetRelease(), "queues", n.GetQueues(), "address", n.GetAddress(),
-			"amqp_addresses", n.GetAmqpAddresses(), "unfit", n.GetUnfit())
+			"amqp_addresses", n.GetAmqpAddresses(), "unfit", n.GetUnfit(), "zone", n.GetZone(), "replicas", n.GetReplicas())
+	}
+	zones := make([]*object, len(r.GetZones()))
+	for i, z := range r.GetZones() {
+		zones[i] = obj("name", z.GetName(), "nodes", z.GetNodes(), "stops_metadata", z.GetStopsMetadata(), "stops_replicated", z.GetStopsReplicated(),
+			"stops_classic", z.GetStopsClassic(), "examples", z.GetExamples())
 	}
 	alarms := make([]*object, len(r.GetAlarms()))
 	for i, a := range r.GetAlarms() {
 		alarms[i] = obj("node", a.GetNode(), "resource", a.GetResource(), "text", a.GetText())
 	}
-	return obj("name", r.GetClusterName(), "has_leader", r.GetLeader() != "", "nodes", nodes, "alarms", alarms, "unreachable_nodes", r.GetUnreachableNodes()), nil
+	return obj("name", r.GetClusterName(), "has_leader", r.GetLeader() != "", "nodes", nodes, "alarms", alarms, "unreachable_nodes", r.GetUnreachableNodes(),
+		"zones", zones), nil
+}
+
+// planRebalance lists the moves that a rebalance would make.
+func planRebalance(c *call) (any, error) {
+	steps, err := c.api.Broker.Leaders().PlanRebalance(c.ctx(), leadership.RebalanceFilter{})
+	moves, name := make([]*object, len(steps)), c.api.Broker.Cluster().NodeName
+	for i, s := range steps {
+		moves[i] = obj("vhost", s.VHost, "queue", s.Queue, "from", name(s.From), "to", name(s.To), "replica", s.Replica)
+	}
+	return moves, err
 }
 
 // findMember returns the node of the path.

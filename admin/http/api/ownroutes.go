@@ -46,7 +46,8 @@ var ownRoutes = []route{
 	{"POST", "brokerd/migration/finish", administrator, finishMigration, `begins to drain RabbitMQ: {"restart_delays": false, "ignore_idle_clients": false, "only_chosen": false}`, false},
 	{"POST", "brokerd/migration/abort", administrator, abortMigration, `begins to move messages back; the same body, or {"force": true}`, false},
 
-	{"GET", "brokerd/cluster", monitoring, getCluster, "nodes and alarms", false},
+	{"GET", "brokerd/cluster", monitoring, getCluster, "nodes, zones and alarms", false},
+	{"GET", "brokerd/rebalance", administrator, planRebalance, "the moves that a rebalance would make", false},
 	{"GET", "brokerd/doctor", monitoring, diagnose, "what is wrong or may become so, and what to do", false},
 	{"POST", "brokerd/nodes/:node/drain", administrator, drainNode, "takes clients and queues off a node; it goes on after the answer", false},
 	{"POST", "brokerd/nodes/:node/resume", administrator, resumeNode, "lets the node take part again", false},

@@ -55,7 +55,7 @@ var whoMay = map[string]string{
 		PUT parameters/:component/:vhost/:name, DELETE parameters/:component/:vhost/:name, DELETE shovels/vhost/:vhost/:name,
 		GET global-parameters, GET global-parameters/:name, PUT global-parameters/:name, DELETE global-parameters/:name,
 		POST brokerd/policies/:vhost/:name/preview`,
-	"a": `PUT cluster-name, PUT feature-flags/:name/enable, GET deprecated-features, GET deprecated-features/used, POST rebalance/queues,
+	"a": `PUT cluster-name, PUT feature-flags/:name/enable, GET deprecated-features, GET deprecated-features/used, POST rebalance/queues, GET brokerd/rebalance,
 		POST brokerd/migration/plan, POST brokerd/migration/start, POST brokerd/migration/finish, POST brokerd/migration/abort,
 		GET config/effective, DELETE auth/attempts/:node, POST vhosts/:vhost/deletion/protection, DELETE vhosts/:vhost/deletion/protection,
 		POST queues/quorum/:vhost/:name/replicas/add, DELETE queues/quorum/:vhost/:name/replicas/delete,

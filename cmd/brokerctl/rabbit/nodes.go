@@ -111,13 +111,15 @@ func rabbitMaintenance(a *ctl.App) []*cobra.Command {
 				if err := say(c, "Rebalancing the leaders of queues ..."); err != nil {
 					return err
 				}
-				if kind := c.Arg(0, ""); kind == "quorum" || kind == "stream" {
-					return tell(c, "Quorum queues and streams are led where they belong within half a minute by themselves: brokerctl queues transfer-leadership changes where")
-				}
-				if len(c.Args) > 0 && c.Args[0] != "all" && c.Args[0] != "classic" {
+				kind := c.Arg(0, "all")
+				switch kind {
+				case "classic", "quorum", "stream":
+				case "all":
+					kind = ""
+				default:
 					return client.Problemf(client.ExitData, "there are no queues of type %q to rebalance; there are all, classic, quorum and stream", c.Args[0])
 				}
-				return c.Rebalance(&adminv1.RebalanceQueuesRequest{VhostRegex: c.Text("vhost-pattern"), NameRegex: c.Text("queue-pattern")})
+				return c.Rebalance(&adminv1.RebalanceQueuesRequest{VhostRegex: c.Text("vhost-pattern"), NameRegex: c.Text("queue-pattern"), Type: kind})
 			}}),
 		change(a, "check_if_node_is_quorum_critical", "can the cluster do without the node?", "brokerctl check_if_node_is_quorum_critical",
 			"Checking if the cluster keeps its majority without the node ...", nil, expendable),

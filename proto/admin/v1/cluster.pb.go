@@ -118,7 +118,11 @@ type Node struct {
 	HttpAddress string `protobuf:"bytes,13,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
 	// Why it serves no clients although its process runs, such as a disk that hangs. Empty if it is
 	// fit, or does not say.
-	Unfit         string `protobuf:"bytes,20,opt,name=unfit,proto3" json:"unfit,omitempty"`
+	Unfit string `protobuf:"bytes,20,opt,name=unfit,proto3" json:"unfit,omitempty"`
+	// Its zone, empty if it has none.
+	Zone string `protobuf:"bytes,21,opt,name=zone,proto3" json:"zone,omitempty"`
+	// Quorum queues, streams and replicated internal stores of which it is a member.
+	Replicas      uint64 `protobuf:"varint,22,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -251,6 +255,111 @@ func (x *Node) GetUnfit() string {
 	return ""
 }
 
+func (x *Node) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *Node) GetReplicas() uint64 {
+	if x != nil {
+		return x.Replicas
+	}
+	return 0
+}
+
+// Zone says what stops if the nodes of a zone are lost, in addition to those that are down now.
+type Zone struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The zone's name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Names of its nodes.
+	Nodes []string `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Whether the metadata loses its majority, so that nothing can be declared.
+	StopsMetadata bool `protobuf:"varint,3,opt,name=stops_metadata,json=stopsMetadata,proto3" json:"stops_metadata,omitempty"`
+	// Quorum queues, streams and internal stores that lose their majority.
+	StopsReplicated uint64 `protobuf:"varint,4,opt,name=stops_replicated,json=stopsReplicated,proto3" json:"stops_replicated,omitempty"`
+	// Classic queues and internal stores whose only copy is in the zone.
+	StopsClassic uint64 `protobuf:"varint,5,opt,name=stops_classic,json=stopsClassic,proto3" json:"stops_classic,omitempty"`
+	// The first ten of stops_replicated, each as its vhost, a space and its name.
+	Examples      []string `protobuf:"bytes,6,rep,name=examples,proto3" json:"examples,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Zone) Reset() {
+	*x = Zone{}
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Zone) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Zone) ProtoMessage() {}
+
+func (x *Zone) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Zone.ProtoReflect.Descriptor instead.
+func (*Zone) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Zone) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Zone) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *Zone) GetStopsMetadata() bool {
+	if x != nil {
+		return x.StopsMetadata
+	}
+	return false
+}
+
+func (x *Zone) GetStopsReplicated() uint64 {
+	if x != nil {
+		return x.StopsReplicated
+	}
+	return 0
+}
+
+func (x *Zone) GetStopsClassic() uint64 {
+	if x != nil {
+		return x.StopsClassic
+	}
+	return 0
+}
+
+func (x *Zone) GetExamples() []string {
+	if x != nil {
+		return x.Examples
+	}
+	return nil
+}
+
 // GetClusterStatusRequest asks for the state of the cluster.
 type GetClusterStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -260,7 +369,7 @@ type GetClusterStatusRequest struct {
 
 func (x *GetClusterStatusRequest) Reset() {
 	*x = GetClusterStatusRequest{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[1]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -272,7 +381,7 @@ func (x *GetClusterStatusRequest) String() string {
 func (*GetClusterStatusRequest) ProtoMessage() {}
 
 func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[1]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -285,7 +394,7 @@ func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{1}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{2}
 }
 
 // GetClusterStatusResponse is the state of the cluster as seen from the node that was asked.
@@ -310,14 +419,16 @@ type GetClusterStatusResponse struct {
 	// When the answer was made.
 	Time *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=time,proto3" json:"time,omitempty"`
 	// How the quorum queues are.
-	Quorum        *QuorumCounts `protobuf:"bytes,10,opt,name=quorum,proto3" json:"quorum,omitempty"`
+	Quorum *QuorumCounts `protobuf:"bytes,10,opt,name=quorum,proto3" json:"quorum,omitempty"`
+	// The zones of the nodes, by name.
+	Zones         []*Zone `protobuf:"bytes,11,rep,name=zones,proto3" json:"zones,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetClusterStatusResponse) Reset() {
 	*x = GetClusterStatusResponse{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -329,7 +440,7 @@ func (x *GetClusterStatusResponse) String() string {
 func (*GetClusterStatusResponse) ProtoMessage() {}
 
 func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -342,7 +453,7 @@ func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *GetClusterStatusResponse) GetClusterName() string {
@@ -415,6 +526,13 @@ func (x *GetClusterStatusResponse) GetQuorum() *QuorumCounts {
 	return nil
 }
 
+func (x *GetClusterStatusResponse) GetZones() []*Zone {
+	if x != nil {
+		return x.Zones
+	}
+	return nil
+}
+
 // Alarm is a shortage that blocks publishers.
 type Alarm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -430,7 +548,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -442,7 +560,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -455,7 +573,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Alarm) GetNode() string {
@@ -496,7 +614,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -508,7 +626,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -521,7 +639,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListNodesRequest) GetPageSize() uint32 {
@@ -567,7 +685,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -579,7 +697,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -592,7 +710,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListNodesResponse) GetNodes() []*Node {
@@ -627,7 +745,7 @@ type JoinClusterRequest struct {
 
 func (x *JoinClusterRequest) Reset() {
 	*x = JoinClusterRequest{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -639,7 +757,7 @@ func (x *JoinClusterRequest) String() string {
 func (*JoinClusterRequest) ProtoMessage() {}
 
 func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -652,7 +770,7 @@ func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterRequest.ProtoReflect.Descriptor instead.
 func (*JoinClusterRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *JoinClusterRequest) GetAddress() string {
@@ -673,7 +791,7 @@ type JoinClusterResponse struct {
 
 func (x *JoinClusterResponse) Reset() {
 	*x = JoinClusterResponse{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -685,7 +803,7 @@ func (x *JoinClusterResponse) String() string {
 func (*JoinClusterResponse) ProtoMessage() {}
 
 func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -698,7 +816,7 @@ func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterResponse.ProtoReflect.Descriptor instead.
 func (*JoinClusterResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *JoinClusterResponse) GetMembers() []string {
@@ -719,7 +837,7 @@ type LeaveClusterRequest struct {
 
 func (x *LeaveClusterRequest) Reset() {
 	*x = LeaveClusterRequest{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -731,7 +849,7 @@ func (x *LeaveClusterRequest) String() string {
 func (*LeaveClusterRequest) ProtoMessage() {}
 
 func (x *LeaveClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -744,7 +862,7 @@ func (x *LeaveClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveClusterRequest.ProtoReflect.Descriptor instead.
 func (*LeaveClusterRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LeaveClusterRequest) GetForce() bool {
@@ -765,7 +883,7 @@ type LeaveClusterResponse struct {
 
 func (x *LeaveClusterResponse) Reset() {
 	*x = LeaveClusterResponse{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -777,7 +895,7 @@ func (x *LeaveClusterResponse) String() string {
 func (*LeaveClusterResponse) ProtoMessage() {}
 
 func (x *LeaveClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -790,7 +908,7 @@ func (x *LeaveClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveClusterResponse.ProtoReflect.Descriptor instead.
 func (*LeaveClusterResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LeaveClusterResponse) GetQueuesMoved() uint64 {
@@ -814,7 +932,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -826,7 +944,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -839,7 +957,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RemoveNodeRequest) GetNode() string {
@@ -869,7 +987,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -881,7 +999,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -894,7 +1012,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RemoveNodeResponse) GetQueuesLost() uint64 {
@@ -927,7 +1045,7 @@ type Loss struct {
 
 func (x *Loss) Reset() {
 	*x = Loss{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -939,7 +1057,7 @@ func (x *Loss) String() string {
 func (*Loss) ProtoMessage() {}
 
 func (x *Loss) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -952,7 +1070,7 @@ func (x *Loss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loss.ProtoReflect.Descriptor instead.
 func (*Loss) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Loss) GetVhost() string {
@@ -987,7 +1105,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -999,7 +1117,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1012,7 +1130,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TransferLeaderRequest) GetNode() string {
@@ -1035,7 +1153,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1047,7 +1165,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1060,7 +1178,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TransferLeaderResponse) GetLeader() string {
@@ -1087,14 +1205,20 @@ type RebalanceQueuesRequest struct {
 	// Only tell what would be done.
 	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Only queues of vhosts whose name matches this RE2 expression.
-	VhostRegex    string `protobuf:"bytes,4,opt,name=vhost_regex,json=vhostRegex,proto3" json:"vhost_regex,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	VhostRegex string `protobuf:"bytes,4,opt,name=vhost_regex,json=vhostRegex,proto3" json:"vhost_regex,omitempty"`
+	// Only queues of this type: classic, quorum or stream. Empty means all.
+	Type string `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
+	// Forget the leaders and members that operators chose for these queues.
+	Unpin bool `protobuf:"varint,6,opt,name=unpin,proto3" json:"unpin,omitempty"`
+	// Also stream the moves of followers. They are made, and counted in done and total, either way.
+	ReportReplicas bool `protobuf:"varint,7,opt,name=report_replicas,json=reportReplicas,proto3" json:"report_replicas,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RebalanceQueuesRequest) Reset() {
 	*x = RebalanceQueuesRequest{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1106,7 +1230,7 @@ func (x *RebalanceQueuesRequest) String() string {
 func (*RebalanceQueuesRequest) ProtoMessage() {}
 
 func (x *RebalanceQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1119,7 +1243,7 @@ func (x *RebalanceQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceQueuesRequest.ProtoReflect.Descriptor instead.
 func (*RebalanceQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RebalanceQueuesRequest) GetVhost() string {
@@ -1150,6 +1274,27 @@ func (x *RebalanceQueuesRequest) GetVhostRegex() string {
 	return ""
 }
 
+func (x *RebalanceQueuesRequest) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *RebalanceQueuesRequest) GetUnpin() bool {
+	if x != nil {
+		return x.Unpin
+	}
+	return false
+}
+
+func (x *RebalanceQueuesRequest) GetReportReplicas() bool {
+	if x != nil {
+		return x.ReportReplicas
+	}
+	return false
+}
+
 // RebalanceQueuesResponse is a move, done or (dry_run) planned.
 type RebalanceQueuesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1166,14 +1311,16 @@ type RebalanceQueuesResponse struct {
 	// Moves done so far, this one included.
 	Done uint64 `protobuf:"varint,6,opt,name=done,proto3" json:"done,omitempty"`
 	// Moves in all.
-	Total         uint64 `protobuf:"varint,7,opt,name=total,proto3" json:"total,omitempty"`
+	Total uint64 `protobuf:"varint,7,opt,name=total,proto3" json:"total,omitempty"`
+	// Whether a follower moved between from and to, and the leader stayed.
+	Replica       bool `protobuf:"varint,8,opt,name=replica,proto3" json:"replica,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RebalanceQueuesResponse) Reset() {
 	*x = RebalanceQueuesResponse{}
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[16]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1185,7 +1332,7 @@ func (x *RebalanceQueuesResponse) String() string {
 func (*RebalanceQueuesResponse) ProtoMessage() {}
 
 func (x *RebalanceQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_cluster_proto_msgTypes[16]
+	mi := &file_proto_admin_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1198,7 +1345,7 @@ func (x *RebalanceQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceQueuesResponse.ProtoReflect.Descriptor instead.
 func (*RebalanceQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_proto_admin_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RebalanceQueuesResponse) GetVhost() string {
@@ -1250,11 +1397,18 @@ func (x *RebalanceQueuesResponse) GetTotal() uint64 {
 	return 0
 }
 
+func (x *RebalanceQueuesResponse) GetReplica() bool {
+	if x != nil {
+		return x.Replica
+	}
+	return false
+}
+
 var File_proto_admin_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1cproto/admin/v1/cluster.proto\x12\x10brokerd.admin.v1\x1a\x1bproto/admin/v1/member.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x86\x03\n" +
+	"\x1cproto/admin/v1/cluster.proto\x12\x10brokerd.admin.v1\x1a\x1bproto/admin/v1/member.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb6\x03\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
@@ -1270,8 +1424,17 @@ const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\x04runs\x18\v \x01(\x04R\x04runs\x12\x16\n" +
 	"\x06queues\x18\f \x01(\x04R\x06queues\x12!\n" +
 	"\fhttp_address\x18\r \x01(\tR\vhttpAddress\x12\x14\n" +
-	"\x05unfit\x18\x14 \x01(\tR\x05unfit\"\x19\n" +
-	"\x17GetClusterStatusRequest\"\xc9\x03\n" +
+	"\x05unfit\x18\x14 \x01(\tR\x05unfit\x12\x12\n" +
+	"\x04zone\x18\x15 \x01(\tR\x04zone\x12\x1a\n" +
+	"\breplicas\x18\x16 \x01(\x04R\breplicas\"\xc3\x01\n" +
+	"\x04Zone\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05nodes\x18\x02 \x03(\tR\x05nodes\x12%\n" +
+	"\x0estops_metadata\x18\x03 \x01(\bR\rstopsMetadata\x12)\n" +
+	"\x10stops_replicated\x18\x04 \x01(\x04R\x0fstopsReplicated\x12#\n" +
+	"\rstops_classic\x18\x05 \x01(\x04R\fstopsClassic\x12\x1a\n" +
+	"\bexamples\x18\x06 \x03(\tR\bexamples\"\x19\n" +
+	"\x17GetClusterStatusRequest\"\xf7\x03\n" +
 	"\x18GetClusterStatusResponse\x12!\n" +
 	"\fcluster_name\x18\x01 \x01(\tR\vclusterName\x12\x1d\n" +
 	"\n" +
@@ -1284,7 +1447,8 @@ const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\x11unreachable_nodes\x18\b \x03(\tR\x10unreachableNodes\x12.\n" +
 	"\x04time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x126\n" +
 	"\x06quorum\x18\n" +
-	" \x01(\v2\x1e.brokerd.admin.v1.QuorumCountsR\x06quorum\"K\n" +
+	" \x01(\v2\x1e.brokerd.admin.v1.QuorumCountsR\x06quorum\x12,\n" +
+	"\x05zones\x18\v \x03(\v2\x16.brokerd.admin.v1.ZoneR\x05zones\"K\n" +
 	"\x05Alarm\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\bresource\x18\x02 \x01(\tR\bresource\x12\x12\n" +
@@ -1325,14 +1489,17 @@ const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"D\n" +
 	"\x16TransferLeaderResponse\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\x87\x01\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xda\x01\n" +
 	"\x16RebalanceQueuesRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x1d\n" +
 	"\n" +
 	"name_regex\x18\x02 \x01(\tR\tnameRegex\x12\x17\n" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x1f\n" +
 	"\vvhost_regex\x18\x04 \x01(\tR\n" +
-	"vhostRegex\"\xa9\x01\n" +
+	"vhostRegex\x12\x12\n" +
+	"\x04type\x18\x05 \x01(\tR\x04type\x12\x14\n" +
+	"\x05unpin\x18\x06 \x01(\bR\x05unpin\x12'\n" +
+	"\x0freport_replicas\x18\a \x01(\bR\x0ereportReplicas\"\xc3\x01\n" +
 	"\x17RebalanceQueuesResponse\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -1340,7 +1507,8 @@ const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\x02to\x18\x04 \x01(\tR\x02to\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x12\n" +
 	"\x04done\x18\x06 \x01(\x04R\x04done\x12\x14\n" +
-	"\x05total\x18\a \x01(\x04R\x05total*\xa4\x01\n" +
+	"\x05total\x18\a \x01(\x04R\x05total\x12\x18\n" +
+	"\areplica\x18\b \x01(\bR\areplica*\xa4\x01\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12NODE_STATE_RUNNING\x10\x01\x12\x17\n" +
@@ -1371,58 +1539,60 @@ func file_proto_admin_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_admin_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_proto_admin_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_proto_admin_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                   // 0: brokerd.admin.v1.NodeState
 	(*Node)(nil),                     // 1: brokerd.admin.v1.Node
-	(*GetClusterStatusRequest)(nil),  // 2: brokerd.admin.v1.GetClusterStatusRequest
-	(*GetClusterStatusResponse)(nil), // 3: brokerd.admin.v1.GetClusterStatusResponse
-	(*Alarm)(nil),                    // 4: brokerd.admin.v1.Alarm
-	(*ListNodesRequest)(nil),         // 5: brokerd.admin.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 6: brokerd.admin.v1.ListNodesResponse
-	(*JoinClusterRequest)(nil),       // 7: brokerd.admin.v1.JoinClusterRequest
-	(*JoinClusterResponse)(nil),      // 8: brokerd.admin.v1.JoinClusterResponse
-	(*LeaveClusterRequest)(nil),      // 9: brokerd.admin.v1.LeaveClusterRequest
-	(*LeaveClusterResponse)(nil),     // 10: brokerd.admin.v1.LeaveClusterResponse
-	(*RemoveNodeRequest)(nil),        // 11: brokerd.admin.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),       // 12: brokerd.admin.v1.RemoveNodeResponse
-	(*Loss)(nil),                     // 13: brokerd.admin.v1.Loss
-	(*TransferLeaderRequest)(nil),    // 14: brokerd.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),   // 15: brokerd.admin.v1.TransferLeaderResponse
-	(*RebalanceQueuesRequest)(nil),   // 16: brokerd.admin.v1.RebalanceQueuesRequest
-	(*RebalanceQueuesResponse)(nil),  // 17: brokerd.admin.v1.RebalanceQueuesResponse
-	(*ObjectCounts)(nil),             // 18: brokerd.admin.v1.ObjectCounts
-	(*timestamppb.Timestamp)(nil),    // 19: google.protobuf.Timestamp
-	(*QuorumCounts)(nil),             // 20: brokerd.admin.v1.QuorumCounts
+	(*Zone)(nil),                     // 2: brokerd.admin.v1.Zone
+	(*GetClusterStatusRequest)(nil),  // 3: brokerd.admin.v1.GetClusterStatusRequest
+	(*GetClusterStatusResponse)(nil), // 4: brokerd.admin.v1.GetClusterStatusResponse
+	(*Alarm)(nil),                    // 5: brokerd.admin.v1.Alarm
+	(*ListNodesRequest)(nil),         // 6: brokerd.admin.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 7: brokerd.admin.v1.ListNodesResponse
+	(*JoinClusterRequest)(nil),       // 8: brokerd.admin.v1.JoinClusterRequest
+	(*JoinClusterResponse)(nil),      // 9: brokerd.admin.v1.JoinClusterResponse
+	(*LeaveClusterRequest)(nil),      // 10: brokerd.admin.v1.LeaveClusterRequest
+	(*LeaveClusterResponse)(nil),     // 11: brokerd.admin.v1.LeaveClusterResponse
+	(*RemoveNodeRequest)(nil),        // 12: brokerd.admin.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),       // 13: brokerd.admin.v1.RemoveNodeResponse
+	(*Loss)(nil),                     // 14: brokerd.admin.v1.Loss
+	(*TransferLeaderRequest)(nil),    // 15: brokerd.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),   // 16: brokerd.admin.v1.TransferLeaderResponse
+	(*RebalanceQueuesRequest)(nil),   // 17: brokerd.admin.v1.RebalanceQueuesRequest
+	(*RebalanceQueuesResponse)(nil),  // 18: brokerd.admin.v1.RebalanceQueuesResponse
+	(*ObjectCounts)(nil),             // 19: brokerd.admin.v1.ObjectCounts
+	(*timestamppb.Timestamp)(nil),    // 20: google.protobuf.Timestamp
+	(*QuorumCounts)(nil),             // 21: brokerd.admin.v1.QuorumCounts
 }
 var file_proto_admin_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Node.state:type_name -> brokerd.admin.v1.NodeState
 	1,  // 1: brokerd.admin.v1.GetClusterStatusResponse.nodes:type_name -> brokerd.admin.v1.Node
-	18, // 2: brokerd.admin.v1.GetClusterStatusResponse.objects:type_name -> brokerd.admin.v1.ObjectCounts
-	4,  // 3: brokerd.admin.v1.GetClusterStatusResponse.alarms:type_name -> brokerd.admin.v1.Alarm
-	19, // 4: brokerd.admin.v1.GetClusterStatusResponse.time:type_name -> google.protobuf.Timestamp
-	20, // 5: brokerd.admin.v1.GetClusterStatusResponse.quorum:type_name -> brokerd.admin.v1.QuorumCounts
-	1,  // 6: brokerd.admin.v1.ListNodesResponse.nodes:type_name -> brokerd.admin.v1.Node
-	13, // 7: brokerd.admin.v1.RemoveNodeResponse.lost:type_name -> brokerd.admin.v1.Loss
-	2,  // 8: brokerd.admin.v1.ClusterService.GetClusterStatus:input_type -> brokerd.admin.v1.GetClusterStatusRequest
-	5,  // 9: brokerd.admin.v1.ClusterService.ListNodes:input_type -> brokerd.admin.v1.ListNodesRequest
-	7,  // 10: brokerd.admin.v1.ClusterService.JoinCluster:input_type -> brokerd.admin.v1.JoinClusterRequest
-	9,  // 11: brokerd.admin.v1.ClusterService.LeaveCluster:input_type -> brokerd.admin.v1.LeaveClusterRequest
-	11, // 12: brokerd.admin.v1.ClusterService.RemoveNode:input_type -> brokerd.admin.v1.RemoveNodeRequest
-	14, // 13: brokerd.admin.v1.ClusterService.TransferLeader:input_type -> brokerd.admin.v1.TransferLeaderRequest
-	16, // 14: brokerd.admin.v1.ClusterService.RebalanceQueues:input_type -> brokerd.admin.v1.RebalanceQueuesRequest
-	3,  // 15: brokerd.admin.v1.ClusterService.GetClusterStatus:output_type -> brokerd.admin.v1.GetClusterStatusResponse
-	6,  // 16: brokerd.admin.v1.ClusterService.ListNodes:output_type -> brokerd.admin.v1.ListNodesResponse
-	8,  // 17: brokerd.admin.v1.ClusterService.JoinCluster:output_type -> brokerd.admin.v1.JoinClusterResponse
-	10, // 18: brokerd.admin.v1.ClusterService.LeaveCluster:output_type -> brokerd.admin.v1.LeaveClusterResponse
-	12, // 19: brokerd.admin.v1.ClusterService.RemoveNode:output_type -> brokerd.admin.v1.RemoveNodeResponse
-	15, // 20: brokerd.admin.v1.ClusterService.TransferLeader:output_type -> brokerd.admin.v1.TransferLeaderResponse
-	17, // 21: brokerd.admin.v1.ClusterService.RebalanceQueues:output_type -> brokerd.admin.v1.RebalanceQueuesResponse
-	15, // [15:22] is the sub-list for method output_type
-	8,  // [8:15] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	19, // 2: brokerd.admin.v1.GetClusterStatusResponse.objects:type_name -> brokerd.admin.v1.ObjectCounts
+	5,  // 3: brokerd.admin.v1.GetClusterStatusResponse.alarms:type_name -> brokerd.admin.v1.Alarm
+	20, // 4: brokerd.admin.v1.GetClusterStatusResponse.time:type_name -> google.protobuf.Timestamp
+	21, // 5: brokerd.admin.v1.GetClusterStatusResponse.quorum:type_name -> brokerd.admin.v1.QuorumCounts
+	2,  // 6: brokerd.admin.v1.GetClusterStatusResponse.zones:type_name -> brokerd.admin.v1.Zone
+	1,  // 7: brokerd.admin.v1.ListNodesResponse.nodes:type_name -> brokerd.admin.v1.Node
+	14, // 8: brokerd.admin.v1.RemoveNodeResponse.lost:type_name -> brokerd.admin.v1.Loss
+	3,  // 9: brokerd.admin.v1.ClusterService.GetClusterStatus:input_type -> brokerd.admin.v1.GetClusterStatusRequest
+	6,  // 10: brokerd.admin.v1.ClusterService.ListNodes:input_type -> brokerd.admin.v1.ListNodesRequest
+	8,  // 11: brokerd.admin.v1.ClusterService.JoinCluster:input_type -> brokerd.admin.v1.JoinClusterRequest
+	10, // 12: brokerd.admin.v1.ClusterService.LeaveCluster:input_type -> brokerd.admin.v1.LeaveClusterRequest
+	12, // 13: brokerd.admin.v1.ClusterService.RemoveNode:input_type -> brokerd.admin.v1.RemoveNodeRequest
+	15, // 14: brokerd.admin.v1.ClusterService.TransferLeader:input_type -> brokerd.admin.v1.TransferLeaderRequest
+	17, // 15: brokerd.admin.v1.ClusterService.RebalanceQueues:input_type -> brokerd.admin.v1.RebalanceQueuesRequest
+	4,  // 16: brokerd.admin.v1.ClusterService.GetClusterStatus:output_type -> brokerd.admin.v1.GetClusterStatusResponse
+	7,  // 17: brokerd.admin.v1.ClusterService.ListNodes:output_type -> brokerd.admin.v1.ListNodesResponse
+	9,  // 18: brokerd.admin.v1.ClusterService.JoinCluster:output_type -> brokerd.admin.v1.JoinClusterResponse
+	11, // 19: brokerd.admin.v1.ClusterService.LeaveCluster:output_type -> brokerd.admin.v1.LeaveClusterResponse
+	13, // 20: brokerd.admin.v1.ClusterService.RemoveNode:output_type -> brokerd.admin.v1.RemoveNodeResponse
+	16, // 21: brokerd.admin.v1.ClusterService.TransferLeader:output_type -> brokerd.admin.v1.TransferLeaderResponse
+	18, // 22: brokerd.admin.v1.ClusterService.RebalanceQueues:output_type -> brokerd.admin.v1.RebalanceQueuesResponse
+	16, // [16:23] is the sub-list for method output_type
+	9,  // [9:16] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_cluster_proto_init() }
@@ -1438,7 +1608,7 @@ func file_proto_admin_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_cluster_proto_rawDesc), len(file_proto_admin_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

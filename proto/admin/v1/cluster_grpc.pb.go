@@ -47,7 +47,7 @@ type ClusterServiceClient interface {
 	RemoveNode(ctx context.Context, in *RemoveNodeRequest, opts ...grpc.CallOption) (*RemoveNodeResponse, error)
 	// TransferLeader hands the leadership of the metadata to another node.
 	TransferLeader(ctx context.Context, in *TransferLeaderRequest, opts ...grpc.CallOption) (*TransferLeaderResponse, error)
-	// RebalanceQueues spreads the leaders of the queues over the nodes, and streams a line for each queue that it moves.
+	// RebalanceQueues spreads the leaders and replicas of queues and streams over the nodes, and streams a line for each queue that it moves.
 	RebalanceQueues(ctx context.Context, in *RebalanceQueuesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RebalanceQueuesResponse], error)
 }
 
@@ -157,7 +157,7 @@ type ClusterServiceServer interface {
 	RemoveNode(context.Context, *RemoveNodeRequest) (*RemoveNodeResponse, error)
 	// TransferLeader hands the leadership of the metadata to another node.
 	TransferLeader(context.Context, *TransferLeaderRequest) (*TransferLeaderResponse, error)
-	// RebalanceQueues spreads the leaders of the queues over the nodes, and streams a line for each queue that it moves.
+	// RebalanceQueues spreads the leaders and replicas of queues and streams over the nodes, and streams a line for each queue that it moves.
 	RebalanceQueues(*RebalanceQueuesRequest, grpc.ServerStreamingServer[RebalanceQueuesResponse]) error
 	mustEmbedUnimplementedClusterServiceServer()
 }

@@ -271,7 +271,11 @@ type Queue struct {
 	// The other ready messages that wait at a priority above 4.
 	MessagesReadyHigh uint64 `protobuf:"varint,39,opt,name=messages_ready_high,json=messagesReadyHigh,proto3" json:"messages_ready_high,omitempty"`
 	// Set for a stream whose leader answers. All its messages count as ready.
-	Stream        *StreamStats `protobuf:"bytes,40,opt,name=stream,proto3" json:"stream,omitempty"`
+	Stream *StreamStats `protobuf:"bytes,40,opt,name=stream,proto3" json:"stream,omitempty"`
+	// Name of the node that an operator chose as its leader, or empty. Automatic balancing obeys it.
+	PinnedLeader string `protobuf:"bytes,50,opt,name=pinned_leader,json=pinnedLeader,proto3" json:"pinned_leader,omitempty"`
+	// Whether an operator chose its members. Balancing leaves them as they are.
+	PinnedMembers bool `protobuf:"varint,51,opt,name=pinned_members,json=pinnedMembers,proto3" json:"pinned_members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -584,6 +588,20 @@ func (x *Queue) GetStream() *StreamStats {
 		return x.Stream
 	}
 	return nil
+}
+
+func (x *Queue) GetPinnedLeader() string {
+	if x != nil {
+		return x.PinnedLeader
+	}
+	return ""
+}
+
+func (x *Queue) GetPinnedMembers() bool {
+	if x != nil {
+		return x.PinnedMembers
+	}
+	return false
 }
 
 // QueueTrend describes the last 30 seconds of a queue. Rates are messages per second.
@@ -2480,7 +2498,7 @@ var File_proto_admin_v1_queue_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/admin/v1/queue.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cproto/admin/v1/message.proto\x1a\x1bproto/admin/v1/policy.proto\x1a\x1bproto/admin/v1/stream.proto\x1a\x1aproto/admin/v1/value.proto\"\x98\x0f\n" +
+	"\x1aproto/admin/v1/queue.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cproto/admin/v1/message.proto\x1a\x1bproto/admin/v1/policy.proto\x1a\x1bproto/admin/v1/stream.proto\x1a\x1aproto/admin/v1/value.proto\"\xe4\x0f\n" +
 	"\x05Queue\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -2525,7 +2543,9 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x11message_bytes_dlx\x18% \x01(\x04R\x0fmessageBytesDlx\x126\n" +
 	"\x17messages_ready_returned\x18& \x01(\x04R\x15messagesReadyReturned\x12.\n" +
 	"\x13messages_ready_high\x18' \x01(\x04R\x11messagesReadyHigh\x125\n" +
-	"\x06stream\x18( \x01(\v2\x1d.brokerd.admin.v1.StreamStatsR\x06stream\x1aU\n" +
+	"\x06stream\x18( \x01(\v2\x1d.brokerd.admin.v1.StreamStatsR\x06stream\x12#\n" +
+	"\rpinned_leader\x182 \x01(\tR\fpinnedLeader\x12%\n" +
+	"\x0epinned_members\x183 \x01(\bR\rpinnedMembers\x1aU\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\x1a\\\n" +

@@ -119,6 +119,8 @@ type Command struct {
 	//	*Command_CountMoved
 	//	*Command_UpdateMigration
 	//	*Command_SetQueueArguments
+	//	*Command_SetZone
+	//	*Command_PinQueues
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Actor is the user for whom the command was proposed, for events. It has no effect on the state,
 	// so a node that does not know it may ignore it.
@@ -515,6 +517,24 @@ func (x *Command) GetSetQueueArguments() *Queue {
 	return nil
 }
 
+func (x *Command) GetSetZone() *Node {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SetZone); ok {
+			return x.SetZone
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPinQueues() *PinQueues {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_PinQueues); ok {
+			return x.PinQueues
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetActor() []byte {
 	if x != nil {
 		return x.Actor
@@ -691,6 +711,15 @@ type Command_SetQueueArguments struct {
 	SetQueueArguments *Queue `protobuf:"bytes,60,opt,name=set_queue_arguments,json=setQueueArguments,proto3,oneof"` // only its id and arguments
 }
 
+type Command_SetZone struct {
+	// Since version 16.
+	SetZone *Node `protobuf:"bytes,70,opt,name=set_zone,json=setZone,proto3,oneof"` // only its name and zone
+}
+
+type Command_PinQueues struct {
+	PinQueues *PinQueues `protobuf:"bytes,71,opt,name=pin_queues,json=pinQueues,proto3,oneof"`
+}
+
 func (*Command_Initialize) isCommand_Kind() {}
 
 func (*Command_PutVhost) isCommand_Kind() {}
@@ -769,6 +798,71 @@ func (*Command_UpdateMigration) isCommand_Kind() {}
 
 func (*Command_SetQueueArguments) isCommand_Kind() {}
 
+func (*Command_SetZone) isCommand_Kind() {}
+
+func (*Command_PinQueues) isCommand_Kind() {}
+
+// PinQueues records an operator's choice. A field that is not set stays as it is.
+type PinQueues struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ids           []uint64               `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
+	Leader        *string                `protobuf:"bytes,2,opt,name=leader,proto3,oneof" json:"leader,omitempty"`
+	Members       *bool                  `protobuf:"varint,3,opt,name=members,proto3,oneof" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PinQueues) Reset() {
+	*x = PinQueues{}
+	mi := &file_proto_meta_v1_command_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PinQueues) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PinQueues) ProtoMessage() {}
+
+func (x *PinQueues) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_meta_v1_command_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PinQueues.ProtoReflect.Descriptor instead.
+func (*PinQueues) Descriptor() ([]byte, []int) {
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PinQueues) GetIds() []uint64 {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *PinQueues) GetLeader() string {
+	if x != nil && x.Leader != nil {
+		return *x.Leader
+	}
+	return ""
+}
+
+func (x *PinQueues) GetMembers() bool {
+	if x != nil && x.Members != nil {
+		return *x.Members
+	}
+	return false
+}
+
 // Initialize fills an empty state; it does nothing to one that was initialized before.
 type Initialize struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -782,7 +876,7 @@ type Initialize struct {
 
 func (x *Initialize) Reset() {
 	*x = Initialize{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[2]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -794,7 +888,7 @@ func (x *Initialize) String() string {
 func (*Initialize) ProtoMessage() {}
 
 func (x *Initialize) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[2]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -807,7 +901,7 @@ func (x *Initialize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initialize.ProtoReflect.Descriptor instead.
 func (*Initialize) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{2}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Initialize) GetVhost() *VHost {
@@ -847,7 +941,7 @@ type DeleteVHost struct {
 
 func (x *DeleteVHost) Reset() {
 	*x = DeleteVHost{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[3]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -859,7 +953,7 @@ func (x *DeleteVHost) String() string {
 func (*DeleteVHost) ProtoMessage() {}
 
 func (x *DeleteVHost) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[3]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -872,7 +966,7 @@ func (x *DeleteVHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteVHost.ProtoReflect.Descriptor instead.
 func (*DeleteVHost) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{3}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *DeleteVHost) GetName() []byte {
@@ -891,7 +985,7 @@ type DeleteUser struct {
 
 func (x *DeleteUser) Reset() {
 	*x = DeleteUser{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[4]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +997,7 @@ func (x *DeleteUser) String() string {
 func (*DeleteUser) ProtoMessage() {}
 
 func (x *DeleteUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[4]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1010,7 @@ func (x *DeleteUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUser.ProtoReflect.Descriptor instead.
 func (*DeleteUser) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{4}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeleteUser) GetName() []byte {
@@ -936,7 +1030,7 @@ type ClearPermission struct {
 
 func (x *ClearPermission) Reset() {
 	*x = ClearPermission{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[5]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -948,7 +1042,7 @@ func (x *ClearPermission) String() string {
 func (*ClearPermission) ProtoMessage() {}
 
 func (x *ClearPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[5]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -961,7 +1055,7 @@ func (x *ClearPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearPermission.ProtoReflect.Descriptor instead.
 func (*ClearPermission) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{5}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ClearPermission) GetUser() []byte {
@@ -990,7 +1084,7 @@ type ClearTopicPermission struct {
 
 func (x *ClearTopicPermission) Reset() {
 	*x = ClearTopicPermission{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[6]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1002,7 +1096,7 @@ func (x *ClearTopicPermission) String() string {
 func (*ClearTopicPermission) ProtoMessage() {}
 
 func (x *ClearTopicPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[6]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1015,7 +1109,7 @@ func (x *ClearTopicPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearTopicPermission.ProtoReflect.Descriptor instead.
 func (*ClearTopicPermission) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{6}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ClearTopicPermission) GetUser() []byte {
@@ -1057,7 +1151,7 @@ type DeleteExchange struct {
 
 func (x *DeleteExchange) Reset() {
 	*x = DeleteExchange{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[7]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1069,7 +1163,7 @@ func (x *DeleteExchange) String() string {
 func (*DeleteExchange) ProtoMessage() {}
 
 func (x *DeleteExchange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[7]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1082,7 +1176,7 @@ func (x *DeleteExchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExchange.ProtoReflect.Descriptor instead.
 func (*DeleteExchange) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{7}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeleteExchange) GetVhost() []byte {
@@ -1117,7 +1211,7 @@ type DeleteQueue struct {
 
 func (x *DeleteQueue) Reset() {
 	*x = DeleteQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[8]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1129,7 +1223,7 @@ func (x *DeleteQueue) String() string {
 func (*DeleteQueue) ProtoMessage() {}
 
 func (x *DeleteQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[8]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1142,7 +1236,7 @@ func (x *DeleteQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueue.ProtoReflect.Descriptor instead.
 func (*DeleteQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeleteQueue) GetVhost() []byte {
@@ -1177,7 +1271,7 @@ type DeletePolicy struct {
 
 func (x *DeletePolicy) Reset() {
 	*x = DeletePolicy{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[9]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1189,7 +1283,7 @@ func (x *DeletePolicy) String() string {
 func (*DeletePolicy) ProtoMessage() {}
 
 func (x *DeletePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[9]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1202,7 +1296,7 @@ func (x *DeletePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePolicy.ProtoReflect.Descriptor instead.
 func (*DeletePolicy) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeletePolicy) GetVhost() []byte {
@@ -1237,7 +1331,7 @@ type DeleteParameter struct {
 
 func (x *DeleteParameter) Reset() {
 	*x = DeleteParameter{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[10]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1343,7 @@ func (x *DeleteParameter) String() string {
 func (*DeleteParameter) ProtoMessage() {}
 
 func (x *DeleteParameter) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[10]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1356,7 @@ func (x *DeleteParameter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteParameter.ProtoReflect.Descriptor instead.
 func (*DeleteParameter) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteParameter) GetVhost() []byte {
@@ -1295,7 +1389,7 @@ type AssignJobs struct {
 
 func (x *AssignJobs) Reset() {
 	*x = AssignJobs{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1401,7 @@ func (x *AssignJobs) String() string {
 func (*AssignJobs) ProtoMessage() {}
 
 func (x *AssignJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1414,7 @@ func (x *AssignJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignJobs.ProtoReflect.Descriptor instead.
 func (*AssignJobs) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AssignJobs) GetAssignments() []*Assignment {
@@ -1340,7 +1434,7 @@ type StartNode struct {
 
 func (x *StartNode) Reset() {
 	*x = StartNode{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1352,7 +1446,7 @@ func (x *StartNode) String() string {
 func (*StartNode) ProtoMessage() {}
 
 func (x *StartNode) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1365,7 +1459,7 @@ func (x *StartNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartNode.ProtoReflect.Descriptor instead.
 func (*StartNode) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StartNode) GetName() string {
@@ -1392,7 +1486,7 @@ type EndOwner struct {
 
 func (x *EndOwner) Reset() {
 	*x = EndOwner{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1404,7 +1498,7 @@ func (x *EndOwner) String() string {
 func (*EndOwner) ProtoMessage() {}
 
 func (x *EndOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1417,7 +1511,7 @@ func (x *EndOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndOwner.ProtoReflect.Descriptor instead.
 func (*EndOwner) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *EndOwner) GetOwner() *Owner {
@@ -1444,7 +1538,7 @@ type SetDraining struct {
 
 func (x *SetDraining) Reset() {
 	*x = SetDraining{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1456,7 +1550,7 @@ func (x *SetDraining) String() string {
 func (*SetDraining) ProtoMessage() {}
 
 func (x *SetDraining) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1469,7 +1563,7 @@ func (x *SetDraining) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDraining.ProtoReflect.Descriptor instead.
 func (*SetDraining) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetDraining) GetNode() string {
@@ -1497,7 +1591,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1509,7 +1603,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1522,7 +1616,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveNode) GetNode() string {
@@ -1559,7 +1653,7 @@ type MoveQueue struct {
 
 func (x *MoveQueue) Reset() {
 	*x = MoveQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1571,7 +1665,7 @@ func (x *MoveQueue) String() string {
 func (*MoveQueue) ProtoMessage() {}
 
 func (x *MoveQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1584,7 +1678,7 @@ func (x *MoveQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveQueue.ProtoReflect.Descriptor instead.
 func (*MoveQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *MoveQueue) GetId() uint64 {
@@ -1638,7 +1732,7 @@ type ConvertQueue struct {
 
 func (x *ConvertQueue) Reset() {
 	*x = ConvertQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1650,7 +1744,7 @@ func (x *ConvertQueue) String() string {
 func (*ConvertQueue) ProtoMessage() {}
 
 func (x *ConvertQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1663,7 +1757,7 @@ func (x *ConvertQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConvertQueue.ProtoReflect.Descriptor instead.
 func (*ConvertQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ConvertQueue) GetId() uint64 {
@@ -1729,7 +1823,7 @@ type ReturnQueue struct {
 
 func (x *ReturnQueue) Reset() {
 	*x = ReturnQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1741,7 +1835,7 @@ func (x *ReturnQueue) String() string {
 func (*ReturnQueue) ProtoMessage() {}
 
 func (x *ReturnQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1754,7 +1848,7 @@ func (x *ReturnQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnQueue.ProtoReflect.Descriptor instead.
 func (*ReturnQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReturnQueue) GetId() uint64 {
@@ -1807,7 +1901,7 @@ type RegroupQueue struct {
 
 func (x *RegroupQueue) Reset() {
 	*x = RegroupQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1819,7 +1913,7 @@ func (x *RegroupQueue) String() string {
 func (*RegroupQueue) ProtoMessage() {}
 
 func (x *RegroupQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1832,7 +1926,7 @@ func (x *RegroupQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegroupQueue.ProtoReflect.Descriptor instead.
 func (*RegroupQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RegroupQueue) GetId() uint64 {
@@ -1881,7 +1975,7 @@ type KeepExchanges struct {
 
 func (x *KeepExchanges) Reset() {
 	*x = KeepExchanges{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1893,7 +1987,7 @@ func (x *KeepExchanges) String() string {
 func (*KeepExchanges) ProtoMessage() {}
 
 func (x *KeepExchanges) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1906,7 +2000,7 @@ func (x *KeepExchanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepExchanges.ProtoReflect.Descriptor instead.
 func (*KeepExchanges) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *KeepExchanges) GetNode() string {
@@ -1926,7 +2020,7 @@ type SettlePolicies struct {
 
 func (x *SettlePolicies) Reset() {
 	*x = SettlePolicies{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1938,7 +2032,7 @@ func (x *SettlePolicies) String() string {
 func (*SettlePolicies) ProtoMessage() {}
 
 func (x *SettlePolicies) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1951,7 +2045,7 @@ func (x *SettlePolicies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettlePolicies.ProtoReflect.Descriptor instead.
 func (*SettlePolicies) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SettlePolicies) GetVhost() []byte {
@@ -1981,7 +2075,7 @@ type ChangeReplicaGroup struct {
 
 func (x *ChangeReplicaGroup) Reset() {
 	*x = ChangeReplicaGroup{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1993,7 +2087,7 @@ func (x *ChangeReplicaGroup) String() string {
 func (*ChangeReplicaGroup) ProtoMessage() {}
 
 func (x *ChangeReplicaGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2006,7 +2100,7 @@ func (x *ChangeReplicaGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicaGroup.ProtoReflect.Descriptor instead.
 func (*ChangeReplicaGroup) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ChangeReplicaGroup) GetId() uint64 {
@@ -2053,7 +2147,7 @@ type EnsureClusterID struct {
 
 func (x *EnsureClusterID) Reset() {
 	*x = EnsureClusterID{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[23]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2065,7 +2159,7 @@ func (x *EnsureClusterID) String() string {
 func (*EnsureClusterID) ProtoMessage() {}
 
 func (x *EnsureClusterID) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[23]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2078,7 +2172,7 @@ func (x *EnsureClusterID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureClusterID.ProtoReflect.Descriptor instead.
 func (*EnsureClusterID) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *EnsureClusterID) GetId() string {
@@ -2095,7 +2189,7 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x1bproto/meta/v1/command.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\"W\n" +
 	"\x05Batch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x124\n" +
-	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\x99\x15\n" +
+	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\x8a\x16\n" +
 	"\aCommand\x12=\n" +
 	"\n" +
 	"initialize\x18\x01 \x01(\v2\x1b.brokerd.meta.v1.InitializeH\x00R\n" +
@@ -2145,9 +2239,19 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\vcount_moved\x18* \x01(\v2\x1a.brokerd.meta.v1.ParameterH\x00R\n" +
 	"countMoved\x12G\n" +
 	"\x10update_migration\x183 \x01(\v2\x1a.brokerd.meta.v1.MigrationH\x00R\x0fupdateMigration\x12H\n" +
-	"\x13set_queue_arguments\x18< \x01(\v2\x16.brokerd.meta.v1.QueueH\x00R\x11setQueueArguments\x12\x14\n" +
+	"\x13set_queue_arguments\x18< \x01(\v2\x16.brokerd.meta.v1.QueueH\x00R\x11setQueueArguments\x122\n" +
+	"\bset_zone\x18F \x01(\v2\x15.brokerd.meta.v1.NodeH\x00R\asetZone\x12;\n" +
+	"\n" +
+	"pin_queues\x18G \x01(\v2\x1a.brokerd.meta.v1.PinQueuesH\x00R\tpinQueues\x12\x14\n" +
 	"\x05actor\x18d \x01(\fR\x05actorB\x06\n" +
-	"\x04kind\"\xc1\x01\n" +
+	"\x04kind\"p\n" +
+	"\tPinQueues\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\x04R\x03ids\x12\x1b\n" +
+	"\x06leader\x18\x02 \x01(\tH\x00R\x06leader\x88\x01\x01\x12\x1d\n" +
+	"\amembers\x18\x03 \x01(\bH\x01R\amembers\x88\x01\x01B\t\n" +
+	"\a_leaderB\n" +
+	"\n" +
+	"\b_members\"\xc1\x01\n" +
 	"\n" +
 	"Initialize\x12,\n" +
 	"\x05vhost\x18\x01 \x01(\v2\x16.brokerd.meta.v1.VHostR\x05vhost\x12)\n" +
@@ -2259,97 +2363,100 @@ func file_proto_meta_v1_command_proto_rawDescGZIP() []byte {
 	return file_proto_meta_v1_command_proto_rawDescData
 }
 
-var file_proto_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_proto_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_proto_meta_v1_command_proto_goTypes = []any{
 	(*Batch)(nil),                // 0: brokerd.meta.v1.Batch
 	(*Command)(nil),              // 1: brokerd.meta.v1.Command
-	(*Initialize)(nil),           // 2: brokerd.meta.v1.Initialize
-	(*DeleteVHost)(nil),          // 3: brokerd.meta.v1.DeleteVHost
-	(*DeleteUser)(nil),           // 4: brokerd.meta.v1.DeleteUser
-	(*ClearPermission)(nil),      // 5: brokerd.meta.v1.ClearPermission
-	(*ClearTopicPermission)(nil), // 6: brokerd.meta.v1.ClearTopicPermission
-	(*DeleteExchange)(nil),       // 7: brokerd.meta.v1.DeleteExchange
-	(*DeleteQueue)(nil),          // 8: brokerd.meta.v1.DeleteQueue
-	(*DeletePolicy)(nil),         // 9: brokerd.meta.v1.DeletePolicy
-	(*DeleteParameter)(nil),      // 10: brokerd.meta.v1.DeleteParameter
-	(*AssignJobs)(nil),           // 11: brokerd.meta.v1.AssignJobs
-	(*StartNode)(nil),            // 12: brokerd.meta.v1.StartNode
-	(*EndOwner)(nil),             // 13: brokerd.meta.v1.EndOwner
-	(*SetDraining)(nil),          // 14: brokerd.meta.v1.SetDraining
-	(*RemoveNode)(nil),           // 15: brokerd.meta.v1.RemoveNode
-	(*MoveQueue)(nil),            // 16: brokerd.meta.v1.MoveQueue
-	(*ConvertQueue)(nil),         // 17: brokerd.meta.v1.ConvertQueue
-	(*ReturnQueue)(nil),          // 18: brokerd.meta.v1.ReturnQueue
-	(*RegroupQueue)(nil),         // 19: brokerd.meta.v1.RegroupQueue
-	(*KeepExchanges)(nil),        // 20: brokerd.meta.v1.KeepExchanges
-	(*SettlePolicies)(nil),       // 21: brokerd.meta.v1.SettlePolicies
-	(*ChangeReplicaGroup)(nil),   // 22: brokerd.meta.v1.ChangeReplicaGroup
-	(*EnsureClusterID)(nil),      // 23: brokerd.meta.v1.EnsureClusterID
-	(*VHost)(nil),                // 24: brokerd.meta.v1.VHost
-	(*User)(nil),                 // 25: brokerd.meta.v1.User
-	(*Permission)(nil),           // 26: brokerd.meta.v1.Permission
-	(*TopicPermission)(nil),      // 27: brokerd.meta.v1.TopicPermission
-	(*Exchange)(nil),             // 28: brokerd.meta.v1.Exchange
-	(*Queue)(nil),                // 29: brokerd.meta.v1.Queue
-	(*Binding)(nil),              // 30: brokerd.meta.v1.Binding
-	(*Policy)(nil),               // 31: brokerd.meta.v1.Policy
-	(*Parameter)(nil),            // 32: brokerd.meta.v1.Parameter
-	(*Node)(nil),                 // 33: brokerd.meta.v1.Node
-	(*ReplicaGroup)(nil),         // 34: brokerd.meta.v1.ReplicaGroup
-	(*Migration)(nil),            // 35: brokerd.meta.v1.Migration
-	(*Assignment)(nil),           // 36: brokerd.meta.v1.Assignment
-	(*Owner)(nil),                // 37: brokerd.meta.v1.Owner
+	(*PinQueues)(nil),            // 2: brokerd.meta.v1.PinQueues
+	(*Initialize)(nil),           // 3: brokerd.meta.v1.Initialize
+	(*DeleteVHost)(nil),          // 4: brokerd.meta.v1.DeleteVHost
+	(*DeleteUser)(nil),           // 5: brokerd.meta.v1.DeleteUser
+	(*ClearPermission)(nil),      // 6: brokerd.meta.v1.ClearPermission
+	(*ClearTopicPermission)(nil), // 7: brokerd.meta.v1.ClearTopicPermission
+	(*DeleteExchange)(nil),       // 8: brokerd.meta.v1.DeleteExchange
+	(*DeleteQueue)(nil),          // 9: brokerd.meta.v1.DeleteQueue
+	(*DeletePolicy)(nil),         // 10: brokerd.meta.v1.DeletePolicy
+	(*DeleteParameter)(nil),      // 11: brokerd.meta.v1.DeleteParameter
+	(*AssignJobs)(nil),           // 12: brokerd.meta.v1.AssignJobs
+	(*StartNode)(nil),            // 13: brokerd.meta.v1.StartNode
+	(*EndOwner)(nil),             // 14: brokerd.meta.v1.EndOwner
+	(*SetDraining)(nil),          // 15: brokerd.meta.v1.SetDraining
+	(*RemoveNode)(nil),           // 16: brokerd.meta.v1.RemoveNode
+	(*MoveQueue)(nil),            // 17: brokerd.meta.v1.MoveQueue
+	(*ConvertQueue)(nil),         // 18: brokerd.meta.v1.ConvertQueue
+	(*ReturnQueue)(nil),          // 19: brokerd.meta.v1.ReturnQueue
+	(*RegroupQueue)(nil),         // 20: brokerd.meta.v1.RegroupQueue
+	(*KeepExchanges)(nil),        // 21: brokerd.meta.v1.KeepExchanges
+	(*SettlePolicies)(nil),       // 22: brokerd.meta.v1.SettlePolicies
+	(*ChangeReplicaGroup)(nil),   // 23: brokerd.meta.v1.ChangeReplicaGroup
+	(*EnsureClusterID)(nil),      // 24: brokerd.meta.v1.EnsureClusterID
+	(*VHost)(nil),                // 25: brokerd.meta.v1.VHost
+	(*User)(nil),                 // 26: brokerd.meta.v1.User
+	(*Permission)(nil),           // 27: brokerd.meta.v1.Permission
+	(*TopicPermission)(nil),      // 28: brokerd.meta.v1.TopicPermission
+	(*Exchange)(nil),             // 29: brokerd.meta.v1.Exchange
+	(*Queue)(nil),                // 30: brokerd.meta.v1.Queue
+	(*Binding)(nil),              // 31: brokerd.meta.v1.Binding
+	(*Policy)(nil),               // 32: brokerd.meta.v1.Policy
+	(*Parameter)(nil),            // 33: brokerd.meta.v1.Parameter
+	(*Node)(nil),                 // 34: brokerd.meta.v1.Node
+	(*ReplicaGroup)(nil),         // 35: brokerd.meta.v1.ReplicaGroup
+	(*Migration)(nil),            // 36: brokerd.meta.v1.Migration
+	(*Assignment)(nil),           // 37: brokerd.meta.v1.Assignment
+	(*Owner)(nil),                // 38: brokerd.meta.v1.Owner
 }
 var file_proto_meta_v1_command_proto_depIdxs = []int32{
 	1,  // 0: brokerd.meta.v1.Batch.commands:type_name -> brokerd.meta.v1.Command
-	2,  // 1: brokerd.meta.v1.Command.initialize:type_name -> brokerd.meta.v1.Initialize
-	24, // 2: brokerd.meta.v1.Command.put_vhost:type_name -> brokerd.meta.v1.VHost
-	3,  // 3: brokerd.meta.v1.Command.delete_vhost:type_name -> brokerd.meta.v1.DeleteVHost
-	25, // 4: brokerd.meta.v1.Command.put_user:type_name -> brokerd.meta.v1.User
-	4,  // 5: brokerd.meta.v1.Command.delete_user:type_name -> brokerd.meta.v1.DeleteUser
-	26, // 6: brokerd.meta.v1.Command.set_permission:type_name -> brokerd.meta.v1.Permission
-	5,  // 7: brokerd.meta.v1.Command.clear_permission:type_name -> brokerd.meta.v1.ClearPermission
-	27, // 8: brokerd.meta.v1.Command.set_topic_permission:type_name -> brokerd.meta.v1.TopicPermission
-	6,  // 9: brokerd.meta.v1.Command.clear_topic_permission:type_name -> brokerd.meta.v1.ClearTopicPermission
-	28, // 10: brokerd.meta.v1.Command.declare_exchange:type_name -> brokerd.meta.v1.Exchange
-	7,  // 11: brokerd.meta.v1.Command.delete_exchange:type_name -> brokerd.meta.v1.DeleteExchange
-	29, // 12: brokerd.meta.v1.Command.declare_queue:type_name -> brokerd.meta.v1.Queue
-	8,  // 13: brokerd.meta.v1.Command.delete_queue:type_name -> brokerd.meta.v1.DeleteQueue
-	30, // 14: brokerd.meta.v1.Command.bind:type_name -> brokerd.meta.v1.Binding
-	30, // 15: brokerd.meta.v1.Command.unbind:type_name -> brokerd.meta.v1.Binding
-	31, // 16: brokerd.meta.v1.Command.put_policy:type_name -> brokerd.meta.v1.Policy
-	9,  // 17: brokerd.meta.v1.Command.delete_policy:type_name -> brokerd.meta.v1.DeletePolicy
-	32, // 18: brokerd.meta.v1.Command.put_parameter:type_name -> brokerd.meta.v1.Parameter
-	10, // 19: brokerd.meta.v1.Command.delete_parameter:type_name -> brokerd.meta.v1.DeleteParameter
-	12, // 20: brokerd.meta.v1.Command.start_node:type_name -> brokerd.meta.v1.StartNode
-	13, // 21: brokerd.meta.v1.Command.end_owner:type_name -> brokerd.meta.v1.EndOwner
-	33, // 22: brokerd.meta.v1.Command.put_node:type_name -> brokerd.meta.v1.Node
-	14, // 23: brokerd.meta.v1.Command.set_draining:type_name -> brokerd.meta.v1.SetDraining
-	15, // 24: brokerd.meta.v1.Command.remove_node:type_name -> brokerd.meta.v1.RemoveNode
-	16, // 25: brokerd.meta.v1.Command.move_queue:type_name -> brokerd.meta.v1.MoveQueue
-	23, // 26: brokerd.meta.v1.Command.ensure_cluster_id:type_name -> brokerd.meta.v1.EnsureClusterID
-	21, // 27: brokerd.meta.v1.Command.settle_policies:type_name -> brokerd.meta.v1.SettlePolicies
-	34, // 28: brokerd.meta.v1.Command.declare_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
-	22, // 29: brokerd.meta.v1.Command.change_replica_group:type_name -> brokerd.meta.v1.ChangeReplicaGroup
-	17, // 30: brokerd.meta.v1.Command.convert_queue:type_name -> brokerd.meta.v1.ConvertQueue
-	18, // 31: brokerd.meta.v1.Command.return_queue:type_name -> brokerd.meta.v1.ReturnQueue
-	20, // 32: brokerd.meta.v1.Command.keep_exchanges:type_name -> brokerd.meta.v1.KeepExchanges
-	19, // 33: brokerd.meta.v1.Command.regroup_queue:type_name -> brokerd.meta.v1.RegroupQueue
-	34, // 34: brokerd.meta.v1.Command.declare_exact_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
-	11, // 35: brokerd.meta.v1.Command.assign_jobs:type_name -> brokerd.meta.v1.AssignJobs
-	32, // 36: brokerd.meta.v1.Command.count_moved:type_name -> brokerd.meta.v1.Parameter
-	35, // 37: brokerd.meta.v1.Command.update_migration:type_name -> brokerd.meta.v1.Migration
-	29, // 38: brokerd.meta.v1.Command.set_queue_arguments:type_name -> brokerd.meta.v1.Queue
-	24, // 39: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
-	25, // 40: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
-	26, // 41: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
-	36, // 42: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
-	37, // 43: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
-	44, // [44:44] is the sub-list for method output_type
-	44, // [44:44] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	3,  // 1: brokerd.meta.v1.Command.initialize:type_name -> brokerd.meta.v1.Initialize
+	25, // 2: brokerd.meta.v1.Command.put_vhost:type_name -> brokerd.meta.v1.VHost
+	4,  // 3: brokerd.meta.v1.Command.delete_vhost:type_name -> brokerd.meta.v1.DeleteVHost
+	26, // 4: brokerd.meta.v1.Command.put_user:type_name -> brokerd.meta.v1.User
+	5,  // 5: brokerd.meta.v1.Command.delete_user:type_name -> brokerd.meta.v1.DeleteUser
+	27, // 6: brokerd.meta.v1.Command.set_permission:type_name -> brokerd.meta.v1.Permission
+	6,  // 7: brokerd.meta.v1.Command.clear_permission:type_name -> brokerd.meta.v1.ClearPermission
+	28, // 8: brokerd.meta.v1.Command.set_topic_permission:type_name -> brokerd.meta.v1.TopicPermission
+	7,  // 9: brokerd.meta.v1.Command.clear_topic_permission:type_name -> brokerd.meta.v1.ClearTopicPermission
+	29, // 10: brokerd.meta.v1.Command.declare_exchange:type_name -> brokerd.meta.v1.Exchange
+	8,  // 11: brokerd.meta.v1.Command.delete_exchange:type_name -> brokerd.meta.v1.DeleteExchange
+	30, // 12: brokerd.meta.v1.Command.declare_queue:type_name -> brokerd.meta.v1.Queue
+	9,  // 13: brokerd.meta.v1.Command.delete_queue:type_name -> brokerd.meta.v1.DeleteQueue
+	31, // 14: brokerd.meta.v1.Command.bind:type_name -> brokerd.meta.v1.Binding
+	31, // 15: brokerd.meta.v1.Command.unbind:type_name -> brokerd.meta.v1.Binding
+	32, // 16: brokerd.meta.v1.Command.put_policy:type_name -> brokerd.meta.v1.Policy
+	10, // 17: brokerd.meta.v1.Command.delete_policy:type_name -> brokerd.meta.v1.DeletePolicy
+	33, // 18: brokerd.meta.v1.Command.put_parameter:type_name -> brokerd.meta.v1.Parameter
+	11, // 19: brokerd.meta.v1.Command.delete_parameter:type_name -> brokerd.meta.v1.DeleteParameter
+	13, // 20: brokerd.meta.v1.Command.start_node:type_name -> brokerd.meta.v1.StartNode
+	14, // 21: brokerd.meta.v1.Command.end_owner:type_name -> brokerd.meta.v1.EndOwner
+	34, // 22: brokerd.meta.v1.Command.put_node:type_name -> brokerd.meta.v1.Node
+	15, // 23: brokerd.meta.v1.Command.set_draining:type_name -> brokerd.meta.v1.SetDraining
+	16, // 24: brokerd.meta.v1.Command.remove_node:type_name -> brokerd.meta.v1.RemoveNode
+	17, // 25: brokerd.meta.v1.Command.move_queue:type_name -> brokerd.meta.v1.MoveQueue
+	24, // 26: brokerd.meta.v1.Command.ensure_cluster_id:type_name -> brokerd.meta.v1.EnsureClusterID
+	22, // 27: brokerd.meta.v1.Command.settle_policies:type_name -> brokerd.meta.v1.SettlePolicies
+	35, // 28: brokerd.meta.v1.Command.declare_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
+	23, // 29: brokerd.meta.v1.Command.change_replica_group:type_name -> brokerd.meta.v1.ChangeReplicaGroup
+	18, // 30: brokerd.meta.v1.Command.convert_queue:type_name -> brokerd.meta.v1.ConvertQueue
+	19, // 31: brokerd.meta.v1.Command.return_queue:type_name -> brokerd.meta.v1.ReturnQueue
+	21, // 32: brokerd.meta.v1.Command.keep_exchanges:type_name -> brokerd.meta.v1.KeepExchanges
+	20, // 33: brokerd.meta.v1.Command.regroup_queue:type_name -> brokerd.meta.v1.RegroupQueue
+	35, // 34: brokerd.meta.v1.Command.declare_exact_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
+	12, // 35: brokerd.meta.v1.Command.assign_jobs:type_name -> brokerd.meta.v1.AssignJobs
+	33, // 36: brokerd.meta.v1.Command.count_moved:type_name -> brokerd.meta.v1.Parameter
+	36, // 37: brokerd.meta.v1.Command.update_migration:type_name -> brokerd.meta.v1.Migration
+	30, // 38: brokerd.meta.v1.Command.set_queue_arguments:type_name -> brokerd.meta.v1.Queue
+	34, // 39: brokerd.meta.v1.Command.set_zone:type_name -> brokerd.meta.v1.Node
+	2,  // 40: brokerd.meta.v1.Command.pin_queues:type_name -> brokerd.meta.v1.PinQueues
+	25, // 41: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
+	26, // 42: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
+	27, // 43: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
+	37, // 44: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
+	38, // 45: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
+	46, // [46:46] is the sub-list for method output_type
+	46, // [46:46] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_command_proto_init() }
@@ -2398,14 +2505,17 @@ func file_proto_meta_v1_command_proto_init() {
 		(*Command_CountMoved)(nil),
 		(*Command_UpdateMigration)(nil),
 		(*Command_SetQueueArguments)(nil),
+		(*Command_SetZone)(nil),
+		(*Command_PinQueues)(nil),
 	}
+	file_proto_meta_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_meta_v1_command_proto_rawDesc), len(file_proto_meta_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

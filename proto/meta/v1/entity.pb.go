@@ -587,6 +587,8 @@ type Queue struct {
 	Attempt       uint64 `protobuf:"varint,13,opt,name=attempt,proto3" json:"attempt,omitempty"`                                  // counts attempts to take it out of its group. Since version 7
 	Generation    uint64 `protobuf:"varint,14,opt,name=generation,proto3" json:"generation,omitempty"`                            // incremented by each RegroupQueue. Since version 10
 	TwoPriorities bool   `protobuf:"varint,15,opt,name=two_priorities,json=twoPriorities,proto3" json:"two_priorities,omitempty"` // fixed at the declaration. Since version 11
+	PinnedLeader  string `protobuf:"bytes,16,opt,name=pinned_leader,json=pinnedLeader,proto3" json:"pinned_leader,omitempty"`     // the node that an operator chose. Since version 16
+	PinnedMembers bool   `protobuf:"varint,17,opt,name=pinned_members,json=pinnedMembers,proto3" json:"pinned_members,omitempty"` // an operator chose them. Since version 16
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -722,6 +724,20 @@ func (x *Queue) GetGeneration() uint64 {
 func (x *Queue) GetTwoPriorities() bool {
 	if x != nil {
 		return x.TwoPriorities
+	}
+	return false
+}
+
+func (x *Queue) GetPinnedLeader() string {
+	if x != nil {
+		return x.PinnedLeader
+	}
+	return ""
+}
+
+func (x *Queue) GetPinnedMembers() bool {
+	if x != nil {
+		return x.PinnedMembers
 	}
 	return false
 }
@@ -1180,6 +1196,7 @@ type Node struct {
 	Protocol       uint32                 `protobuf:"varint,10,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	CommandVersion uint32                 `protobuf:"varint,11,opt,name=command_version,json=commandVersion,proto3" json:"command_version,omitempty"` // highest Batch.version that it can apply, 0 if unknown
 	Draining       bool                   `protobuf:"varint,12,opt,name=draining,proto3" json:"draining,omitempty"`
+	Zone           string                 `protobuf:"bytes,13,opt,name=zone,proto3" json:"zone,omitempty"` // since version 16
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1296,6 +1313,13 @@ func (x *Node) GetDraining() bool {
 		return x.Draining
 	}
 	return false
+}
+
+func (x *Node) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
 }
 
 // Migration is the current or last migration from RabbitMQ. Since version 12.
@@ -1415,7 +1439,7 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x05guard\x18\n" +
 	" \x01(\tR\x05guard\x12\x14\n" +
 	"\x05group\x18\v \x01(\x04R\x05group\x12\x18\n" +
-	"\acreator\x18\f \x01(\fR\acreator\"\xa9\x03\n" +
+	"\acreator\x18\f \x01(\fR\acreator\"\xf5\x03\n" +
 	"\x05Queue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x12\n" +
@@ -1437,7 +1461,9 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x0e \x01(\x04R\n" +
 	"generation\x12%\n" +
-	"\x0etwo_priorities\x18\x0f \x01(\bR\rtwoPriorities\"\xa0\x01\n" +
+	"\x0etwo_priorities\x18\x0f \x01(\bR\rtwoPriorities\x12#\n" +
+	"\rpinned_leader\x18\x10 \x01(\tR\fpinnedLeader\x12%\n" +
+	"\x0epinned_members\x18\x11 \x01(\bR\rpinnedMembers\"\xa0\x01\n" +
 	"\fReplicaGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x1c\n" +
@@ -1478,7 +1504,7 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\fR\x04name\x12,\n" +
 	"\x05owner\x18\x04 \x01(\v2\x16.brokerd.meta.v1.OwnerR\x05owner\x12\x14\n" +
-	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\"\xc8\x02\n" +
+	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\"\xdc\x02\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
@@ -1492,7 +1518,8 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\bprotocol\x18\n" +
 	" \x01(\rR\bprotocol\x12'\n" +
 	"\x0fcommand_version\x18\v \x01(\rR\x0ecommandVersion\x12\x1a\n" +
-	"\bdraining\x18\f \x01(\bR\bdraining\"k\n" +
+	"\bdraining\x18\f \x01(\bR\bdraining\x12\x12\n" +
+	"\x04zone\x18\r \x01(\tR\x04zone\"k\n" +
 	"\tMigration\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12\x12\n" +

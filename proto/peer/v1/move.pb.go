@@ -885,7 +885,10 @@ type RebalanceRequest struct {
 	VhostPattern string                 `protobuf:"bytes,1,opt,name=vhost_pattern,json=vhostPattern,proto3" json:"vhost_pattern,omitempty"` // regular expression, empty for all
 	QueuePattern string                 `protobuf:"bytes,2,opt,name=queue_pattern,json=queuePattern,proto3" json:"queue_pattern,omitempty"`
 	// DryRun is not used.
-	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// These require metadata command version 16.
+	Type          string `protobuf:"bytes,4,opt,name=type,proto3" json:"type,omitempty"` // of the queues, empty for all
+	Unpin         bool   `protobuf:"varint,5,opt,name=unpin,proto3" json:"unpin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -941,6 +944,20 @@ func (x *RebalanceRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *RebalanceRequest) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *RebalanceRequest) GetUnpin() bool {
+	if x != nil {
+		return x.Unpin
+	}
+	return false
+}
+
 // RebalanceProgress is one queue that was moved, or could not be.
 type RebalanceProgress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -951,6 +968,7 @@ type RebalanceProgress struct {
 	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	Done          uint32                 `protobuf:"varint,6,opt,name=done,proto3" json:"done,omitempty"`
 	Planned       uint32                 `protobuf:"varint,7,opt,name=planned,proto3" json:"planned,omitempty"`
+	Replica       bool                   `protobuf:"varint,8,opt,name=replica,proto3" json:"replica,omitempty"` // a follower moved, not the leader
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1034,6 +1052,205 @@ func (x *RebalanceProgress) GetPlanned() uint32 {
 	return 0
 }
 
+func (x *RebalanceProgress) GetReplica() bool {
+	if x != nil {
+		return x.Replica
+	}
+	return false
+}
+
+type SurveyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queues        bool                   `protobuf:"varint,1,opt,name=queues,proto3" json:"queues,omitempty"` // otherwise only the groups are wanted
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SurveyRequest) Reset() {
+	*x = SurveyRequest{}
+	mi := &file_proto_peer_v1_move_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SurveyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SurveyRequest) ProtoMessage() {}
+
+func (x *SurveyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_move_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SurveyRequest.ProtoReflect.Descriptor instead.
+func (*SurveyRequest) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *SurveyRequest) GetQueues() bool {
+	if x != nil {
+		return x.Queues
+	}
+	return false
+}
+
+type SurveyResponse struct {
+	state         protoimpl.MessageState  `protogen:"open.v1"`
+	Queues        map[uint64]*QueueUse    `protobuf:"bytes,1,rep,name=queues,proto3" json:"queues,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by id
+	Groups        map[uint64]*GroupVoters `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by id; without those that have a non-voter
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SurveyResponse) Reset() {
+	*x = SurveyResponse{}
+	mi := &file_proto_peer_v1_move_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SurveyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SurveyResponse) ProtoMessage() {}
+
+func (x *SurveyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_move_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SurveyResponse.ProtoReflect.Descriptor instead.
+func (*SurveyResponse) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *SurveyResponse) GetQueues() map[uint64]*QueueUse {
+	if x != nil {
+		return x.Queues
+	}
+	return nil
+}
+
+func (x *SurveyResponse) GetGroups() map[uint64]*GroupVoters {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+type QueueUse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Messages      uint64                 `protobuf:"varint,1,opt,name=messages,proto3" json:"messages,omitempty"` // published and delivered since the engine started
+	Bytes         int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`       // that a move would copy
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueUse) Reset() {
+	*x = QueueUse{}
+	mi := &file_proto_peer_v1_move_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueUse) ProtoMessage() {}
+
+func (x *QueueUse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_move_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueUse.ProtoReflect.Descriptor instead.
+func (*QueueUse) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *QueueUse) GetMessages() uint64 {
+	if x != nil {
+		return x.Messages
+	}
+	return 0
+}
+
+func (x *QueueUse) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+type GroupVoters struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nodes         []string               `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"` // ids, ascending
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupVoters) Reset() {
+	*x = GroupVoters{}
+	mi := &file_proto_peer_v1_move_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupVoters) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupVoters) ProtoMessage() {}
+
+func (x *GroupVoters) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_move_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupVoters.ProtoReflect.Descriptor instead.
+func (*GroupVoters) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_move_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *GroupVoters) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
 var File_proto_peer_v1_move_proto protoreflect.FileDescriptor
 
 const file_proto_peer_v1_move_proto_rawDesc = "" +
@@ -1100,11 +1317,13 @@ const file_proto_peer_v1_move_proto_rawDesc = "" +
 	"\aarrival\x18\x02 \x01(\x04R\aarrival\"\x10\n" +
 	"\x0eForgetResponse\"\x13\n" +
 	"\x11AwaitBegunRequest\"\x14\n" +
-	"\x12AwaitBegunResponse\"u\n" +
+	"\x12AwaitBegunResponse\"\x9f\x01\n" +
 	"\x10RebalanceRequest\x12#\n" +
 	"\rvhost_pattern\x18\x01 \x01(\tR\fvhostPattern\x12#\n" +
 	"\rqueue_pattern\x18\x02 \x01(\tR\fqueuePattern\x12\x17\n" +
-	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"\xa7\x01\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x12\n" +
+	"\x04type\x18\x04 \x01(\tR\x04type\x12\x14\n" +
+	"\x05unpin\x18\x05 \x01(\bR\x05unpin\"\xc1\x01\n" +
 	"\x11RebalanceProgress\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\fR\x05queue\x12\x12\n" +
@@ -1112,14 +1331,32 @@ const file_proto_peer_v1_move_proto_rawDesc = "" +
 	"\x02to\x18\x04 \x01(\tR\x02to\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x12\n" +
 	"\x04done\x18\x06 \x01(\rR\x04done\x12\x18\n" +
-	"\aplanned\x18\a \x01(\rR\aplanned2\x9a\x03\n" +
+	"\aplanned\x18\a \x01(\rR\aplanned\x12\x18\n" +
+	"\areplica\x18\b \x01(\bR\areplica\"'\n" +
+	"\rSurveyRequest\x12\x16\n" +
+	"\x06queues\x18\x01 \x01(\bR\x06queues\"\xc9\x02\n" +
+	"\x0eSurveyResponse\x12C\n" +
+	"\x06queues\x18\x01 \x03(\v2+.brokerd.peer.v1.SurveyResponse.QueuesEntryR\x06queues\x12C\n" +
+	"\x06groups\x18\x02 \x03(\v2+.brokerd.peer.v1.SurveyResponse.GroupsEntryR\x06groups\x1aT\n" +
+	"\vQueuesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12/\n" +
+	"\x05value\x18\x02 \x01(\v2\x19.brokerd.peer.v1.QueueUseR\x05value:\x028\x01\x1aW\n" +
+	"\vGroupsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x122\n" +
+	"\x05value\x18\x02 \x01(\v2\x1c.brokerd.peer.v1.GroupVotersR\x05value:\x028\x01\"<\n" +
+	"\bQueueUse\x12\x1a\n" +
+	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"#\n" +
+	"\vGroupVoters\x12\x14\n" +
+	"\x05nodes\x18\x01 \x03(\tR\x05nodes2\xe5\x03\n" +
 	"\vMoveService\x12C\n" +
 	"\x04Move\x12\x1c.brokerd.peer.v1.MoveRequest\x1a\x1d.brokerd.peer.v1.MoveResponse\x12N\n" +
 	"\aReceive\x12\x1f.brokerd.peer.v1.ReceiveRequest\x1a .brokerd.peer.v1.ReceiveResponse(\x01\x12I\n" +
 	"\x06Forget\x12\x1e.brokerd.peer.v1.ForgetRequest\x1a\x1f.brokerd.peer.v1.ForgetResponse\x12U\n" +
 	"\n" +
 	"AwaitBegun\x12\".brokerd.peer.v1.AwaitBegunRequest\x1a#.brokerd.peer.v1.AwaitBegunResponse\x12T\n" +
-	"\tRebalance\x12!.brokerd.peer.v1.RebalanceRequest\x1a\".brokerd.peer.v1.RebalanceProgress0\x01B1Z/github.com/brokerd/brokerd/proto/peer/v1;peerv1b\x06proto3"
+	"\tRebalance\x12!.brokerd.peer.v1.RebalanceRequest\x1a\".brokerd.peer.v1.RebalanceProgress0\x01\x12I\n" +
+	"\x06Survey\x12\x1e.brokerd.peer.v1.SurveyRequest\x1a\x1f.brokerd.peer.v1.SurveyResponseB1Z/github.com/brokerd/brokerd/proto/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_proto_peer_v1_move_proto_rawDescOnce sync.Once
@@ -1133,7 +1370,7 @@ func file_proto_peer_v1_move_proto_rawDescGZIP() []byte {
 	return file_proto_peer_v1_move_proto_rawDescData
 }
 
-var file_proto_peer_v1_move_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_proto_peer_v1_move_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_proto_peer_v1_move_proto_goTypes = []any{
 	(*MoveRequest)(nil),        // 0: brokerd.peer.v1.MoveRequest
 	(*MoveResponse)(nil),       // 1: brokerd.peer.v1.MoveResponse
@@ -1150,7 +1387,13 @@ var file_proto_peer_v1_move_proto_goTypes = []any{
 	(*AwaitBegunResponse)(nil), // 12: brokerd.peer.v1.AwaitBegunResponse
 	(*RebalanceRequest)(nil),   // 13: brokerd.peer.v1.RebalanceRequest
 	(*RebalanceProgress)(nil),  // 14: brokerd.peer.v1.RebalanceProgress
-	nil,                        // 15: brokerd.peer.v1.End.StreamsEntry
+	(*SurveyRequest)(nil),      // 15: brokerd.peer.v1.SurveyRequest
+	(*SurveyResponse)(nil),     // 16: brokerd.peer.v1.SurveyResponse
+	(*QueueUse)(nil),           // 17: brokerd.peer.v1.QueueUse
+	(*GroupVoters)(nil),        // 18: brokerd.peer.v1.GroupVoters
+	nil,                        // 19: brokerd.peer.v1.End.StreamsEntry
+	nil,                        // 20: brokerd.peer.v1.SurveyResponse.QueuesEntry
+	nil,                        // 21: brokerd.peer.v1.SurveyResponse.GroupsEntry
 }
 var file_proto_peer_v1_move_proto_depIdxs = []int32{
 	3,  // 0: brokerd.peer.v1.ReceiveRequest.begin:type_name -> brokerd.peer.v1.Begin
@@ -1158,22 +1401,28 @@ var file_proto_peer_v1_move_proto_depIdxs = []int32{
 	5,  // 2: brokerd.peer.v1.ReceiveRequest.lane:type_name -> brokerd.peer.v1.Lane
 	6,  // 3: brokerd.peer.v1.ReceiveRequest.end:type_name -> brokerd.peer.v1.End
 	7,  // 4: brokerd.peer.v1.End.refused:type_name -> brokerd.peer.v1.Refused
-	15, // 5: brokerd.peer.v1.End.streams:type_name -> brokerd.peer.v1.End.StreamsEntry
-	0,  // 6: brokerd.peer.v1.MoveService.Move:input_type -> brokerd.peer.v1.MoveRequest
-	2,  // 7: brokerd.peer.v1.MoveService.Receive:input_type -> brokerd.peer.v1.ReceiveRequest
-	9,  // 8: brokerd.peer.v1.MoveService.Forget:input_type -> brokerd.peer.v1.ForgetRequest
-	11, // 9: brokerd.peer.v1.MoveService.AwaitBegun:input_type -> brokerd.peer.v1.AwaitBegunRequest
-	13, // 10: brokerd.peer.v1.MoveService.Rebalance:input_type -> brokerd.peer.v1.RebalanceRequest
-	1,  // 11: brokerd.peer.v1.MoveService.Move:output_type -> brokerd.peer.v1.MoveResponse
-	8,  // 12: brokerd.peer.v1.MoveService.Receive:output_type -> brokerd.peer.v1.ReceiveResponse
-	10, // 13: brokerd.peer.v1.MoveService.Forget:output_type -> brokerd.peer.v1.ForgetResponse
-	12, // 14: brokerd.peer.v1.MoveService.AwaitBegun:output_type -> brokerd.peer.v1.AwaitBegunResponse
-	14, // 15: brokerd.peer.v1.MoveService.Rebalance:output_type -> brokerd.peer.v1.RebalanceProgress
-	11, // [11:16] is the sub-list for method output_type
-	6,  // [6:11] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	19, // 5: brokerd.peer.v1.End.streams:type_name -> brokerd.peer.v1.End.StreamsEntry
+	20, // 6: brokerd.peer.v1.SurveyResponse.queues:type_name -> brokerd.peer.v1.SurveyResponse.QueuesEntry
+	21, // 7: brokerd.peer.v1.SurveyResponse.groups:type_name -> brokerd.peer.v1.SurveyResponse.GroupsEntry
+	17, // 8: brokerd.peer.v1.SurveyResponse.QueuesEntry.value:type_name -> brokerd.peer.v1.QueueUse
+	18, // 9: brokerd.peer.v1.SurveyResponse.GroupsEntry.value:type_name -> brokerd.peer.v1.GroupVoters
+	0,  // 10: brokerd.peer.v1.MoveService.Move:input_type -> brokerd.peer.v1.MoveRequest
+	2,  // 11: brokerd.peer.v1.MoveService.Receive:input_type -> brokerd.peer.v1.ReceiveRequest
+	9,  // 12: brokerd.peer.v1.MoveService.Forget:input_type -> brokerd.peer.v1.ForgetRequest
+	11, // 13: brokerd.peer.v1.MoveService.AwaitBegun:input_type -> brokerd.peer.v1.AwaitBegunRequest
+	13, // 14: brokerd.peer.v1.MoveService.Rebalance:input_type -> brokerd.peer.v1.RebalanceRequest
+	15, // 15: brokerd.peer.v1.MoveService.Survey:input_type -> brokerd.peer.v1.SurveyRequest
+	1,  // 16: brokerd.peer.v1.MoveService.Move:output_type -> brokerd.peer.v1.MoveResponse
+	8,  // 17: brokerd.peer.v1.MoveService.Receive:output_type -> brokerd.peer.v1.ReceiveResponse
+	10, // 18: brokerd.peer.v1.MoveService.Forget:output_type -> brokerd.peer.v1.ForgetResponse
+	12, // 19: brokerd.peer.v1.MoveService.AwaitBegun:output_type -> brokerd.peer.v1.AwaitBegunResponse
+	14, // 20: brokerd.peer.v1.MoveService.Rebalance:output_type -> brokerd.peer.v1.RebalanceProgress
+	16, // 21: brokerd.peer.v1.MoveService.Survey:output_type -> brokerd.peer.v1.SurveyResponse
+	16, // [16:22] is the sub-list for method output_type
+	10, // [10:16] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_proto_peer_v1_move_proto_init() }
@@ -1187,7 +1436,7 @@ func file_proto_peer_v1_move_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_peer_v1_move_proto_rawDesc), len(file_proto_peer_v1_move_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,6 +27,7 @@ const (
 	MoveService_Forget_FullMethodName     = "/brokerd.peer.v1.MoveService/Forget"
 	MoveService_AwaitBegun_FullMethodName = "/brokerd.peer.v1.MoveService/AwaitBegun"
 	MoveService_Rebalance_FullMethodName  = "/brokerd.peer.v1.MoveService/Rebalance"
+	MoveService_Survey_FullMethodName     = "/brokerd.peer.v1.MoveService/Survey"
 )
 
 // MoveServiceClient is the client API for MoveService service.
@@ -49,6 +50,8 @@ type MoveServiceClient interface {
 	// Rebalance asks the metadata leader to spread queues over the nodes. Closing the stream stops
 	// it.
 	Rebalance(ctx context.Context, in *RebalanceRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RebalanceProgress], error)
+	// Survey describes what the called node leads. Older releases do not implement it.
+	Survey(ctx context.Context, in *SurveyRequest, opts ...grpc.CallOption) (*SurveyResponse, error)
 }
 
 type moveServiceClient struct {
@@ -121,6 +124,16 @@ func (c *moveServiceClient) Rebalance(ctx context.Context, in *RebalanceRequest,
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type MoveService_RebalanceClient = grpc.ServerStreamingClient[RebalanceProgress]
 
+func (c *moveServiceClient) Survey(ctx context.Context, in *SurveyRequest, opts ...grpc.CallOption) (*SurveyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SurveyResponse)
+	err := c.cc.Invoke(ctx, MoveService_Survey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MoveServiceServer is the server API for MoveService service.
 // All implementations must embed UnimplementedMoveServiceServer
 // for forward compatibility.
@@ -141,6 +154,8 @@ type MoveServiceServer interface {
 	// Rebalance asks the metadata leader to spread queues over the nodes. Closing the stream stops
 	// it.
 	Rebalance(*RebalanceRequest, grpc.ServerStreamingServer[RebalanceProgress]) error
+	// Survey describes what the called node leads. Older releases do not implement it.
+	Survey(context.Context, *SurveyRequest) (*SurveyResponse, error)
 	mustEmbedUnimplementedMoveServiceServer()
 }
 
@@ -165,6 +180,9 @@ func (UnimplementedMoveServiceServer) AwaitBegun(context.Context, *AwaitBegunReq
 }
 func (UnimplementedMoveServiceServer) Rebalance(*RebalanceRequest, grpc.ServerStreamingServer[RebalanceProgress]) error {
 	return status.Error(codes.Unimplemented, "method Rebalance not implemented")
+}
+func (UnimplementedMoveServiceServer) Survey(context.Context, *SurveyRequest) (*SurveyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Survey not implemented")
 }
 func (UnimplementedMoveServiceServer) mustEmbedUnimplementedMoveServiceServer() {}
 func (UnimplementedMoveServiceServer) testEmbeddedByValue()                     {}
@@ -259,6 +277,24 @@ func _MoveService_Rebalance_Handler(srv interface{}, stream grpc.ServerStream) e
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type MoveService_RebalanceServer = grpc.ServerStreamingServer[RebalanceProgress]
 
+func _MoveService_Survey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SurveyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MoveServiceServer).Survey(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MoveService_Survey_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MoveServiceServer).Survey(ctx, req.(*SurveyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // MoveService_ServiceDesc is the grpc.ServiceDesc for MoveService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -277,6 +313,10 @@ var MoveService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AwaitBegun",
 			Handler:    _MoveService_AwaitBegun_Handler,
+		},
+		{
+			MethodName: "Survey",
+			Handler:    _MoveService_Survey_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -3,7 +3,10 @@ package ctl
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -38,6 +41,14 @@ var AlarmColumns = output.Columns[*adminv1.Alarm]{
 	{Name: "text", Get: func(a *adminv1.Alarm) any { return a.GetText() }},
 }
 
+var zoneColumns = output.Columns[*adminv1.Zone]{
+	{Name: "name", Get: func(z *adminv1.Zone) any { return z.GetName() }},
+	{Name: "nodes", Get: func(z *adminv1.Zone) any { return z.GetNodes() }},
+	{Name: "stops_metadata", Get: func(z *adminv1.Zone) any { return z.GetStopsMetadata() }},
+	{Name: "stops_replicated", Get: func(z *adminv1.Zone) any { return z.GetStopsReplicated() }},
+	{Name: "stops_classic", Get: func(z *adminv1.Zone) any { return z.GetStopsClassic() }},
+}
+
 var clusterStatus = Verb{
 	Use: "status", Short: "Show the nodes of the cluster, its objects and alarms",
 	Example: "brokerctl cluster status\nbrokerctl cluster status --output json",
@@ -64,7 +75,7 @@ func ClusterObject(s *adminv1.GetClusterStatusResponse, format output.Format) ou
 			leader = n.GetName()
 		}
 	}
-	return output.Object{
+	o := output.Object{
 		{Name: "cluster_name", Value: s.GetClusterName()},
 		{Name: "cluster_id", Value: s.GetClusterId()},
 		{Name: "leader", Value: leader},
@@ -74,6 +85,10 @@ func ClusterObject(s *adminv1.GetClusterStatusResponse, format output.Format) ou
 		{Name: "alarms", Value: AlarmColumns.Objects(s.GetAlarms())},
 		{Name: "quorum", Value: quorumObject(s.GetQuorum())},
 	}
+	if len(s.GetZones()) > 0 {
+		o = append(o, output.Member{Name: "zones", Value: zoneColumns.Objects(s.GetZones())})
+	}
+	return o
 }
 
 var clusterJoin = Verb{
@@ -164,20 +179,25 @@ var moveColumns = output.Columns[*adminv1.RebalanceQueuesResponse]{
 	{Name: "from", Get: func(m *adminv1.RebalanceQueuesResponse) any { return m.GetFrom() }},
 	{Name: "to", Get: func(m *adminv1.RebalanceQueuesResponse) any { return m.GetTo() }},
 	{Name: "error", Get: func(m *adminv1.RebalanceQueuesResponse) any { return m.GetError() }},
+	{Name: "replica", Get: func(m *adminv1.RebalanceQueuesResponse) any { return m.GetReplica() }, Extra: true},
 }
 
 var clusterRebalance = Verb{
-	Use: "rebalance", Short: "Spread the leaders of the queues over the nodes",
+	Use: "rebalance", Short: "Spread the leaders and replicas of the queues over the nodes",
 	Columns: moveColumns.Names(),
-	Long: "rebalance moves queues one at a time, the shortest first, until all nodes lead about as many. It prints a line for each. Only\n" +
-		"the queues of --vhost move if that is given. The exit code is 75 if a queue could not be moved.",
+	Long: "rebalance measures the load for a second. Then it moves queues and streams one at a time, until all nodes have about the same\n" +
+		"load and as many leaders and replicas. It prints a line for each leader. Moves of followers go to standard error, unless --columns\n" +
+		"names replica. Only the queues of --vhost move if that is given. The exit code is 75 if a queue could not be moved.",
 	Example: "brokerctl cluster rebalance --dry-run\nbrokerctl cluster rebalance --regex '^orders' --vhost /",
 	Flags: func(fs *pflag.FlagSet) {
 		fs.String("regex", "", "only queues whose name matches this regular expression (RE2)")
+		fs.String("type", "", "only queues of this type: classic, quorum or stream")
+		fs.Bool("unpin", false, "forget the leaders and members that operators chose for these queues")
 		fs.Bool("dry-run", false, "only tell what would be done")
 	},
 	Run: func(c *Call) error {
-		return c.Rebalance(&adminv1.RebalanceQueuesRequest{Vhost: c.ChosenVHost(), NameRegex: c.Text("regex"), DryRun: c.Bool("dry-run")})
+		return c.Rebalance(&adminv1.RebalanceQueuesRequest{Vhost: c.ChosenVHost(), NameRegex: c.Text("regex"), DryRun: c.Bool("dry-run"),
+			Type: c.Text("type"), Unpin: c.Bool("unpin")})
 	},
 }
 
@@ -189,6 +209,7 @@ func (c *Call) Rebalance(r *adminv1.RebalanceQueuesRequest) error {
 	}
 	ctx, cancel := c.bounds()
 	defer cancel()
+	r.ReportReplicas = true
 	stream, err := c.Cluster().RebalanceQueues(ctx, r)
 	if err != nil {
 		return err
@@ -209,7 +230,10 @@ func (c *Call) Rebalance(r *adminv1.RebalanceQueuesRequest) error {
 			failed++
 		}
 		bar.clear()
-		if err := l.Row(selected.Values(move)); err != nil {
+		if move.GetReplica() && !slices.Contains(c.Columns, "replica") { // scripts take a row for a new leader
+			c.Warn("%s", strings.TrimSuffix(fmt.Sprintf("follower of %q in vhost %q from %s to %s: %s",
+				move.GetQueue(), move.GetVhost(), move.GetFrom(), move.GetTo(), move.GetError()), ": "))
+		} else if err := l.Row(selected.Values(move)); err != nil {
 			return WriteProblem(err)
 		}
 		bar.at(move.GetDone(), move.GetTotal())

@@ -32,6 +32,8 @@ var nodeColumns = output.Columns[*adminv1.Node]{
 	{Name: "http_address", Get: func(n *adminv1.Node) any { return n.GetHttpAddress() }, Extra: true},
 	{Name: "id", Get: func(n *adminv1.Node) any { return n.GetId() }, Extra: true},
 	{Name: "unfit", Get: func(n *adminv1.Node) any { return n.GetUnfit() }, Extra: true},
+	{Name: "zone", Get: func(n *adminv1.Node) any { return n.GetZone() }, Extra: true},
+	{Name: "replicas", Get: func(n *adminv1.Node) any { return n.GetReplicas() }, Extra: true},
 }
 
 func (c *Call) Nodes() adminv1.NodeServiceClient { return adminv1.NewNodeServiceClient(c.conn) }

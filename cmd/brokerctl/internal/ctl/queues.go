@@ -47,6 +47,8 @@ var QueueColumns = append(output.Columns[*adminv1.Queue]{
 	{Name: "single_active_consumer_tag", Get: func(q *adminv1.Queue) any { return q.GetSingleActiveConsumerTag() }, Extra: true},
 	{Name: "idle_since", Get: func(q *adminv1.Queue) any { return moment(q.GetIdleSince()) }, Extra: true},
 	{Name: "id", Get: func(q *adminv1.Queue) any { return q.GetId() }, Extra: true},
+	{Name: "pinned_leader", Get: func(q *adminv1.Queue) any { return q.GetPinnedLeader() }, Extra: true},
+	{Name: "pinned_members", Get: func(q *adminv1.Queue) any { return q.GetPinnedMembers() }, Extra: true},
 }, messageRates[*adminv1.Queue]()...)
 
 func queueMessages(q *adminv1.Queue) uint64 {

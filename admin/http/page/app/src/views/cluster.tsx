@@ -14,7 +14,40 @@ export const Unfit = ({ nodes }: { nodes: Member[] }) => (
   <>{nodes.filter(n => n.unfit).map(n => <Notice kind="bad" key={n.name}>Node <NodeLink name={n.name} /> is unfit to serve: {n.unfit}.</Notice>)}</>
 )
 
+const Zones = ({ zones }: Pick<Cluster, 'zones'>) => (
+  <Card title="What stops if a zone is lost">
+    <table>
+      <thead><tr><th>Zone</th><th>Nodes</th><th>Declarations</th><th>Quorum queues and streams</th><th class="number">Classic queues</th></tr></thead>
+      <tbody>
+        {zones?.map(z => (
+          <tr key={z.name}>
+            <td data-label="Zone"><Name>{z.name}</Name></td>
+            <td data-label="Nodes">{z.nodes.join(', ')}</td>
+            <td data-label="Declarations">{z.stops_metadata ? <Badge kind="bad">stop</Badge> : <Badge kind="good">go on</Badge>}</td>
+            <td data-label="Quorum queues and streams">
+              {z.stops_replicated ? <><Badge kind="bad">{count(z.stops_replicated)} stop</Badge> <span class="quiet">{z.examples?.join(', ')}</span></> : <Badge kind="good">go on</Badge>}
+            </td>
+            <td data-label="Classic queues" class="number">{count(z.stops_classic)}</td>
+          </tr>
+        ))}
+      </tbody>
+    </table>
+  </Card>
+)
+
+function Rebalance({ close }: { close: () => void }) {
+  const plan = usePoll<{ replica: boolean }[]>('brokerd/rebalance', 0)
+  return (
+    <Dialog title="Rebalance queues?" label="Rebalance" close={close} send={() => call('POST', 'rebalance/queues').then(() => tell('Rebalancing queues.'))}>
+      <Wait of={plan}>
+        {moves => <p>{count(moves.filter(m => !m.replica).length)} leaders and {count(moves.filter(m => m.replica).length)} followers would move, one at a time. Clients stay connected.</p>}
+      </Wait>
+    </Dialog>
+  )
+}
+
 export function ClusterView() {
+  const [rebalancing, rebalance] = useState(false)
   const { administrator } = useSession()
   const cluster = usePoll<Cluster>('brokerd/cluster', 2000)
   const [drained, drain] = useState<Member>()
@@ -27,15 +60,16 @@ export function ClusterView() {
             <Unfit nodes={c.nodes} />
             {!c.has_leader && <NoLeader />}
             <Card title={<Name>{c.name}</Name>} actions={administrator && c.nodes.length > 1 && (
-              <button type="button" onClick={() => call('POST', 'rebalance/queues').then(() => tell('Rebalancing queues.'), e => tell(e.message))}>Rebalance queues</button>)}>
+              <button type="button" onClick={() => rebalance(true)}>Rebalance queues</button>)}>
               <table>
-                <thead><tr><th>Node</th><th>State</th><th class="number">Queues</th><th>Metadata role</th><th>AMQP listeners</th><th>Version</th>{administrator && <th></th>}</tr></thead>
+                <thead><tr><th>Node</th><th>State</th><th class="number">Queues</th><th class="number">Replicas</th><th>Metadata role</th><th>AMQP listeners</th><th>Version</th>{administrator && <th></th>}</tr></thead>
                 <tbody>
                   {c.nodes.map(n => (
                     <tr key={n.name}>
                       <td data-label="Node"><NodeLink name={n.name} /> {n.asked && <span class="quiet">this node</span>}</td>
                       <td data-label="State">{n.unfit ? <Badge kind="bad">unfit</Badge> : <Badge kind={kinds[n.state]}>{n.state}</Badge>}</td>
                       <td data-label="Queues" class="number">{count(n.queues)}</td>
+                      <td data-label="Replicas" class="number">{count(n.replicas)}</td>
                       <td data-label="Metadata role">{role(n)}</td>
                       <td data-label="AMQP listeners">{n.amqp_addresses?.join(', ')}</td>
                       <td data-label="Version"><Name none="">{n.release}</Name></td>
@@ -50,6 +84,8 @@ export function ClusterView() {
                 </tbody>
               </table>
             </Card>
+            {!!c.zones?.length && <Zones zones={c.zones} />}
+            {rebalancing && <Rebalance close={() => rebalance(false)} />}
             {drained && (
               <Dialog title="Drain this node?" label="Drain" danger close={() => drain(undefined)} send={() => call('POST', path`brokerd/nodes/${drained.name}/drain`).then(() => tell('The node is being drained.'))}>
                 <p>

@@ -18,12 +18,25 @@ export interface Member {
   amqp_addresses: string[] | null
   /** Why it serves no clients although its process runs; empty if it is fit. */
   unfit: string
+  replicas: number
+}
+
+/** What stops if a zone is lost. */
+interface Zone {
+  name: string
+  nodes: string[]
+  stops_metadata: boolean
+  stops_replicated: number
+  stops_classic: number
+  examples: string[] | null
 }
 
 export interface Cluster {
   name: string
   has_leader: boolean
   nodes: Member[]
+  /** Older nodes leave it out. */
+  zones?: Zone[]
   alarms: { node: string; resource: string; text: string }[]
 }
 
