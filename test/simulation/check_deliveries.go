@@ -18,7 +18,7 @@ func (c *checker) copied(id string, by time.Duration) bool {
 	case c.has(dedupQueue), p.by.client == publishStream:
 		return false
 	case c.has(links...):
-		return troubled || c.has(federatedQueue) && c.during(span{p.from, by}, move, convert)
+		return troubled || c.has(federatedQueue) && c.during(span{p.from, by}, relocations...)
 	}
 	return troubled && (p.delay > 0 || c.has(dedupExchange) && len(c.sent[id]) > 1)
 }
@@ -61,7 +61,7 @@ func (c *checker) checkHolders() {
 				c.report("shared", "two consumers held a message", d.id)
 			case o.outcome != requeued:
 				c.report("again", "a message came again after it was "+string(o.outcome), d.id)
-			case c.during(span{o.to, d.from}, move, convert): // a quorum queue's next leader may miss the requeue
+			case c.during(span{o.to, d.from}, relocations...): // a quorum queue's next leader may miss the requeue
 			case c.has(delayedRetry) && !c.lasted(span{o.to, d.from}, retryTime):
 				c.report("early", "a retry came before its time", d.id)
 			}

@@ -7,10 +7,10 @@
 //	make simulate SIMULATE='-run TestReplay -replay DIR'
 //
 // A seed chooses three lanes and a schedule of faults and operations. A lane is a virtual host with a
-// queue, publishers, consumers and features. parts.go lists all choices. A seed does not fix the order
-// of goroutines, so a failure may need several runs to appear again. Its scenario, history and logs
-// are saved, and so are those of the smallest scenario that still broke the same rule. Copy that
-// scenario to testdata with the fix.
+// queue, publishers, consumers and features. parts.go and placement.go list all choices. A seed does
+// not fix the order of goroutines, so a failure may need several runs to appear again. Its scenario,
+// history and logs are saved, and so are those of the smallest scenario that still broke the same
+// rule. Copy that scenario to testdata with the fix.
 //
 // # Rules
 //

@@ -14,7 +14,7 @@ import (
 func (w *world) playEvents() {
 	start := time.Now()
 	var all sync.WaitGroup
-	for _, track := range tracks {
+	for _, track := range append([]parts{{rebalance}}, tracks...) {
 		all.Go(func() {
 			for _, e := range w.Events {
 				if track.has(e.Part) {
@@ -54,7 +54,7 @@ func (w *world) claim(first, count int) (nodes []*testcluster.Node, release func
 }
 
 func (w *world) play(e event) {
-	if operations.has(e.Part) {
+	if operations.has(e.Part) || e.Part == rebalance {
 		w.operate(e)
 		return
 	}

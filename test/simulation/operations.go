@@ -24,6 +24,7 @@ func (w *world) operate(e event) {
 		w.locked(func() { excused = w.disturbed(span{from, from}) })
 		err := w.record(e.Part, detail+" through "+n.Name, f)
 		w.locked(func() { excused = excused || w.during(span{from, w.now()}, slices.Concat(nodeFaults, linkFaults)...) })
+		w.locked(func() { excused = excused || w.contested(e.Part, span{from, w.now()}) })
 		if err != nil && !excused {
 			w.violate("operation", "%s %s at %v: %v", e.Part, detail, from, err)
 		}
@@ -52,6 +53,8 @@ func (w *world) operate(e event) {
 			time.Sleep(lullTime)
 			return nil
 		})
+	case rebalance:
+		attempt("", func() error { return w.rebalance(n) })
 	case backUp:
 		attempt("", func() error { return w.backUp(n) })
 	case drain:

@@ -74,6 +74,7 @@ func newScenario(seed uint64, focus parts) scenario {
 			at += length + upTo(rng, 6*time.Second)
 		}
 	}
+	s.Events = append(s.Events, s.placementEvents(focus)...)
 	return s
 }
 

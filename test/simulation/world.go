@@ -47,6 +47,7 @@ func (w *world) members() (nodes []*testcluster.Node) {
 func (w *world) admin() *testcluster.Admin { return w.members()[0].Admin() }
 
 func (w *world) configure(c *config.Config) {
+	w.configurePlacement(c)
 	if w.Paging {
 		c.Queue.ResidentBytes = 256 << 10
 	}
@@ -67,6 +68,7 @@ func (w *world) run(t *testing.T) {
 
 	idle := measure()
 	w.define()
+	w.grow()
 	w.startClients()
 	w.healLinks()
 	for _, n := range w.nodes {
