@@ -3,7 +3,7 @@ package node
 import (
 	"fmt"
 	"os"
-	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"strings"
 	"time"
@@ -38,9 +38,15 @@ func (n *Node) watchResources() {
 	defer tick.Stop()
 	var memory, disk bool
 	var tidy tidier
+	var collectAt time.Time
 	raised := ""
 	for tasks.Await(tick.C(), n.stopWatch) {
 		n.memory.Trim()
+		// A blocked node allocates too little to start a collection, so garbage would keep the alarm on.
+		if began := time.Now(); memory && began.After(collectAt) && n.cfg.Machine.Simulator == nil && n.live.Load().Memory.Watermark() > 0 {
+			debug.FreeOSMemory()
+			collectAt = began.Add(max(time.Second, 5*time.Since(began)))
+		}
 		n.shortages.Store(&shortages{memory, disk})
 		cfg, used := n.live.Load(), n.memoryUsed()
 		tidy.look(time.Now(), used, n.memory.Resident())
@@ -71,9 +77,6 @@ func (n *Node) watchResources() {
 		} else {
 			n.log.Warn("resource alarm: publishing connections are blocked on all nodes", "short_of", reason,
 				"memory_used", used, "memory_limit", cfg.Memory.Watermark(), "disk_free", free, "disk_min_free", enough)
-			if memory {
-				runtime.GC() // what is garbage should not count for long
-			}
 		}
 		n.broker.Cluster().SetAlarms(names)
 	}
