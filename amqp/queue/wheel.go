@@ -297,7 +297,11 @@ func (tw *timingWheel) moveOn(b *memBlock, moving []dueRecord, now int64) {
 		return cmp.Compare(wheelSlot(a.deadline, now), wheelSlot(b.deadline, now))
 	})
 	var all, part []run
+	// Moves count as routing, or a whole slot would be read faster than the log can write it.
+	size := b.size
+	q.deadLetters.routing += size
 	batch := &Batch{First: 1, Last: 1, Complete: func(b *Batch) {
+		q.post(&item{fn: func() { q.deadLetters.routing -= size }})
 		if !b.Unstored() && !b.Lost() { // else the log keeps them where they were, for the next start
 			q.post(&item{fn: func() {
 				q.deadLetters.deadLettered(all)
