@@ -26,7 +26,7 @@ var (
 )
 
 // balancerDelay is the time from a join to shortly before the cluster moves something by itself.
-const balancerDelay = 40 * time.Second
+const balancerDelay = 45 * time.Second
 
 // placementEvents returns the placements in focus, or random ones if nothing is.
 func (s scenario) placementEvents(focus parts) (events []event) {
