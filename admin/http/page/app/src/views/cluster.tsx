@@ -62,14 +62,13 @@ export function ClusterView() {
             <Card title={<Name>{c.name}</Name>} actions={administrator && c.nodes.length > 1 && (
               <button type="button" onClick={() => rebalance(true)}>Rebalance queues</button>)}>
               <table>
-                <thead><tr><th>Node</th><th>State</th><th class="number">Queues</th><th class="number">Replicas</th><th>Metadata role</th><th>AMQP listeners</th><th>Version</th>{administrator && <th></th>}</tr></thead>
+                <thead><tr><th>Node</th><th>State</th><th class="number">Queues</th><th>Metadata role</th><th>AMQP listeners</th><th>Version</th>{administrator && <th></th>}</tr></thead>
                 <tbody>
                   {c.nodes.map(n => (
                     <tr key={n.name}>
                       <td data-label="Node"><NodeLink name={n.name} /> {n.asked && <span class="quiet">this node</span>}</td>
                       <td data-label="State">{n.unfit ? <Badge kind="bad">unfit</Badge> : <Badge kind={kinds[n.state]}>{n.state}</Badge>}</td>
-                      <td data-label="Queues" class="number">{count(n.queues)}</td>
-                      <td data-label="Replicas" class="number">{count(n.replicas)}</td>
+                      <td data-label="Queues" class="number">{count(n.queues)}<div class="quiet">{count(n.replicas)} replicas</div></td>
                       <td data-label="Metadata role">{role(n)}</td>
                       <td data-label="AMQP listeners">{n.amqp_addresses?.join(', ')}</td>
                       <td data-label="Version"><Name none="">{n.release}</Name></td>
