@@ -52,6 +52,12 @@ simulate:
 differential:
 	DIFFER="-seeds $(or $(SEEDS),100) -seed $(or $(SEED),$(shell date +%s)000)" .ci/run differential
 
+# The chart on a real API server, with an upgrade from the commit FROM; the contract of RabbitMQ's
+# operators; and a backup of 2 GB to object storage. CI runs a short form.
+.PHONY: kubernetes
+kubernetes: build
+	deploy/kubernetes/check.sh bin $(or $(FROM),1c9494aa)
+
 page:
 	.ci/run page
 

@@ -55,6 +55,15 @@ resources:
 terminationGracePeriodSeconds: 300
 # soft: nodes are on different machines if that is possible; hard: always; none.
 antiAffinity: soft
+zones:
+  # soft: nodes are spread evenly over the zones if that is possible; hard: always; none.
+  spread: soft
+  # A node takes its zone from its pod's label topology.kubernetes.io/zone, which Kubernetes sets from
+  # 1.35 on. With fromNode it reads the label of its machine instead, which needs a ClusterRole.
+  fromNode: false
+topologySpreadConstraints: [] # in place of zones.spread
+affinity: {} # its podAntiAffinity replaces antiAffinity
+priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
@@ -65,7 +74,7 @@ monitoring:
   alerts: false
   labels: {}
 
-# Backups of the whole cluster in a volume of their own, each with what is new only.
+# Backups of the whole cluster in a volume of their own or in object storage, each with what is new only.
 backup:
   enabled: false
   schedule: "0 3 * * *"
@@ -73,3 +82,9 @@ backup:
   rate: "" # such as 50MiB
   size: 20Gi
   className: ""
+  s3:
+    url: "" # s3://BUCKET/PREFIX, in place of the volume
+    endpoint: "" # https://HOST[:PORT], unless it is Amazon's
+    region: ""
+    existingSecret: "" # with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+    caSecret: "" # with ca.crt, for an endpoint with a private authority

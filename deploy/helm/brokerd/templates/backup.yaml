@@ -1,6 +1,12 @@
 {{- if .Values.backup.enabled }}
 {{- $name := include "brokerd.name" . }}
 {{- $tls := include "brokerd.tls" . }}
+{{- $s3 := .Values.backup.s3 | default dict }}
+{{- if $s3.url }}
+{{- if not (and (hasPrefix "s3://" $s3.url) $s3.existingSecret) }}
+{{- fail "backup.s3 needs a url such as s3://BUCKET/PREFIX, and an existingSecret with the keys" }}
+{{- end }}
+{{- else }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -39,6 +45,7 @@ spec:
         - name: backup
           persistentVolumeClaim: {claimName: {{ $name }}-backup}
 ---
+{{- end }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -63,7 +70,7 @@ spec:
                 - {{ empty $tls | ternary "--insecure-plaintext" "--tls-ca=/etc/brokerd-tls/ca.crt" }}
                 - backup
                 - create
-                - /backup/brokerd
+                - {{ $s3.url | default "/backup/brokerd" | quote }}
                 - --keep={{ .Values.backup.keep }}
                 {{- with .Values.backup.rate }}
                 - --rate={{ . }}
@@ -71,9 +78,22 @@ spec:
               env:
                 - name: BROKERCTL_PASSWORD
                   valueFrom: {secretKeyRef: {name: {{ include "brokerd.secret" . }}, key: password}}
+                {{- if $s3.url }}
+                {{- range $variable, $value := dict "AWS_ENDPOINT_URL" $s3.endpoint "AWS_REGION" $s3.region "AWS_CA_BUNDLE" (and $s3.caSecret "/etc/brokerd-s3/ca.crt") }}
+                {{- if $value }}
+                - {name: {{ $variable }}, value: {{ $value | quote }}}
+                {{- end }}
+                {{- end }}
+              envFrom:
+                - secretRef: {name: {{ $s3.existingSecret }}}
+                {{- end }}
               securityContext: {{- include "brokerd.security" . | nindent 16 }}
               volumeMounts:
+                {{- if not $s3.url }}
                 - {name: backup, mountPath: /backup}
+                {{- else if $s3.caSecret }}
+                - {name: s3, mountPath: /etc/brokerd-s3, readOnly: true}
+                {{- end }}
                 {{- if $tls }}
                 - {name: tls, mountPath: /etc/brokerd-tls, readOnly: true}
                 {{- end }}
@@ -82,6 +102,11 @@ spec:
             - name: tls
               secret: {secretName: {{ $tls }}, items: [{key: ca.crt, path: ca.crt}]}
             {{- end }}
+            {{- if not $s3.url }}
             - name: backup
               persistentVolumeClaim: {claimName: {{ $name }}-backup}
+            {{- else if $s3.caSecret }}
+            - name: s3
+              secret: {secretName: {{ $s3.caSecret }}, items: [{key: ca.crt, path: ca.crt}]}
+            {{- end }}
 {{- end }}

@@ -32,22 +32,9 @@ spec:
         fsGroup: 65534
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      {{- if ne .Values.antiAffinity "none" }}
-      affinity:
-        podAntiAffinity:
-          {{- if eq .Values.antiAffinity "hard" }}
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {{- include "brokerd.selector" . | nindent 18 }}
-          {{- else }}
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {{- include "brokerd.selector" . | nindent 20 }}
-          {{- end }}
+      {{- include "brokerd.placement" . | nindent 6 }}
+      {{- if (.Values.zones).fromNode }}
+      serviceAccountName: {{ $name }}
       {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
@@ -63,6 +50,14 @@ spec:
           env:
             - name: BROKERD_NODE_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- if (.Values.zones).fromNode }}
+            - name: BROKERD_NODE_KUBERNETES_NODE
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            {{- else if not (dig "node" "zone" "" .Values.config) }}
+            - name: BROKERD_NODE_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            {{- end }}
+            - {name: BROKERD_CLUSTER_AUTO_BALANCE, value: {{ dig "cluster" "auto_balance" true .Values.config | quote }}}
             - {name: BROKERD_DATA_DIR, value: /data}
             - {name: BROKERCTL_DATA_DIR, value: /data}
             - {name: BROKERD_AMQP_LISTEN, value: ":5672"}
