@@ -35,7 +35,7 @@ func OpenSeries(folder Folder) (*Series, error) {
 			continue
 		}
 		switch files, err := folder.Sub(name).List(); {
-		case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
+		case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.ENOTDIR):
 		case err != nil: // it must not pass for unfinished, and be deleted
 			return nil, err
 		case slices.Contains(files, sumsFile):
