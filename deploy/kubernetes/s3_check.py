@@ -71,9 +71,9 @@ for text, wrong in ("signature", {"AWS_SECRET_ACCESS_KEY": "wrong"}), ("no keys"
 
 step(f"the store is killed during a backup of {megabytes} MB")
 fill("large", megabytes)
-half = len(objects("/messages/")) + megabytes // 34
 interrupted = backup("create", SERIES, "--keep=1", f"--rate={megabytes // 10}MB")
-until("half of the backup", lambda: len(objects("/messages/")) >= half, limit=1800)
+counters = pathlib.Path(f"/proc/{interrupted.pid}/io")
+until("half of the backup", lambda: int(re.search(r"wchar: (\d+)", counters.read_text())[1]) > megabytes * 10**6 // 2, limit=1800)
 store.process.kill()
 store.process.wait()
 ends(interrupted, 74, "object storage at 127.0.0.1")
