@@ -8,8 +8,9 @@ from sandbox import BRIDGE, TOP, attempt, background, certificate, spawn, until,
 KEYS = {"AWS_ACCESS_KEY_ID": "test-key", "AWS_SECRET_ACCESS_KEY": "test-secret"}
 PORT = 8333
 URL = f"https://127.0.0.1:{PORT}"
-# The store makes sockets with fixed names in /tmp, which two checks must not share.
-OWN_TMP = ["unshare", "--mount", "sh", "-ec", 'mount -t tmpfs none /tmp; exec "$@"', "-"]
+# The store makes sockets with fixed names in /tmp, which two checks must not share. The program may
+# be in there too, so it is opened first.
+WEED = ["unshare", "--mount", "sh", "-ec", 'exec 3<"$(command -v weed)"; mount -t tmpfs none /tmp; exec /proc/self/fd/3 "$@"', "-"]
 
 
 class Store:
@@ -24,8 +25,8 @@ class Store:
 
     def start(self):
         self.process = spawn(
-            "store", *OWN_TMP, "env", "WEED_MASTER_VOLUME_GROWTH_COPY_1=1",
-            "weed", "-logtostderr", "server", f"-dir={TOP}/store", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false",
+            "store", "env", "WEED_MASTER_VOLUME_GROWTH_COPY_1=1",
+            *WEED, "-logtostderr", "server", f"-dir={TOP}/store", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false",
             "-master.electionTimeout=1s", "-master.volumeSizeLimitMB=1000", "-volume.max=50", "-s3", f"-s3.port={PORT}", "-s3.port.iceberg=0",
             f"-s3.config={self.users}", f"-s3.cert.file={self.cert}", f"-s3.key.file={self.key}", cwd=TOP / "store")
 
