@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // A client that tries a wrong password again and again costs one hash, and is let in once it is

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/tasks"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // cluster simulates three nodes. All sleeps are on the clock of synctest.

@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 func TestBounds(t *testing.T) {

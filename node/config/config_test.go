@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/auth/oauth"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // load writes file (unless empty), sets the variables and parses the flags, then loads.

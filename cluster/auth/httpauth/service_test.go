@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/cluster/auth"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 func serve(t *testing.T, get bool, h http.HandlerFunc) *Service {

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	goldap "github.com/go-ldap/ldap/v3"
+
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // activeDirectory answers like a server with that product's limits, for a user in these groups.

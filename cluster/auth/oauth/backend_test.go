@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/cluster/auth"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testtoken"
 )

@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/auth/oauth"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 	"github.com/brokerd/brokerd/test/kit/testtoken"
 )
 
