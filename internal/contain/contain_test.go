@@ -73,6 +73,7 @@ func TestIsShared(t *testing.T) {
 		"amqp/queue.(*Queue).run.func1": true, "store/journal.Open": true, "cluster/leadership/handle.(*Queue).Publish": true,
 		"cluster/auth.(*cache).find": true, "frontend.(*Deliveries).settleRange": true, "cluster.(*engine).leave": true,
 		"amqp/wire10.Parse": false, "cluster.(*Access).DeclareQueue": false, "cluster/auth/ldap.search": false,
+		"cluster/mqttsession.Access.Open": false, "admin/rates.(*Meter).Run": true,
 		"frontend.(*Deliveries).Consume": false, "frontend/stomp.(*conn).Parse": false, "admin.gather[...].func1": false,
 	} {
 		if got := isShared(function); got != want {

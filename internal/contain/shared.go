@@ -14,7 +14,7 @@ var shared = map[string]bool{
 	// The packages below cluster are shared, but for those that check requests or read immutable state.
 	"cluster/": true, "cluster/meta.State": false, "cluster.engine": true, "cluster.engines": true, "cluster.usage": true,
 	"cluster.typeReview": true, "cluster.nameLocks": true,
-	"cluster/auth": false, "cluster/policy": false, "cluster/routing": false, "amqp/block.Parse": false,
+	"cluster/auth": false, "cluster/mqttsession": false, "cluster/policy": false, "cluster/routing": false, "amqp/block.Parse": false,
 	"cluster.Access.Close": true, "cluster.Broker.VHostUsage": true, "cluster.Broker.reviewed": true,
 	"cluster.Broker.balanced": true, "cluster.Broker.setTap": true, "cluster.Broker.start": true, "cluster.Broker.takeEffect": true,
 	"cluster/auth.throttle": true, "cluster/auth.credentials": true, "cluster/auth.cache": true, "cluster/auth.askedGrants": true,
@@ -28,7 +28,7 @@ var shared = map[string]bool{
 	"frontend.Server": true, "frontend.Server.Local": false, "frontend.Server.Publish": false, "frontend.Server.publish": false,
 	"frontend/transport.Listeners": true, "frontend/link.Supervisor": true, "frontend/link.Reporter": true,
 
-	"admin.meter": true, "admin.queueIndex": true, "admin.Logs": true, "admin/http.connLimit": true, "admin/http/api.shares": true,
+	"admin/rates.Meter": true, "admin.queueIndex": true, "admin.Logs": true, "admin/http.connLimit": true, "admin/http/api.shares": true,
 }
 
 var receiverMarks = strings.NewReplacer("(*", "", ")", "", "[...]", "")
