@@ -90,7 +90,7 @@ func (d *diagnosis) certificates() {
 	}
 }
 
-// maintenance finds a node that somebody forgot to put back into service.
+// maintenance reports a node that is still drained, or refuses new clients.
 func (d *diagnosis) maintenance() {
 	if d.AMQP.Refusing() {
 		d.found(warning, &adminv1.Finding{Finding: "the node takes no new clients",
