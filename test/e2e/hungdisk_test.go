@@ -300,8 +300,8 @@ func TestSlowDisk(t *testing.T) {
 	g := startDiskGroup(t, 3, "", func(*diskGroup) {})
 	other := g.nodes[2]
 	g.leadMetadata(g.victim)
-	term := func(label string) int {
-		found := regexp.MustCompile(`\nrabbitmq_raft_term\{` + label + `.*\} (\d+)`).FindStringSubmatch(g.get(other, "/metrics/per-object"))
+	term := func(m *member, label string) int {
+		found := regexp.MustCompile(`\nrabbitmq_raft_term\{` + label + `.*\} (\d+)`).FindStringSubmatch(g.get(m, "/metrics/per-object"))
 		if found == nil {
 			t.Fatalf("no term with %s", label)
 		}
@@ -310,7 +310,8 @@ func TestSlowDisk(t *testing.T) {
 		return n
 	}
 	const stalls, ofMetadata, ofQueue = 3, `module="rabbit_khepri"`, `queue="old"`
-	before := map[string]int{ofMetadata: term(ofMetadata), ofQueue: term(ofQueue)}
+	// A confirm needs only one follower, so the other one may not have started its member yet.
+	before := map[string]int{ofMetadata: term(g.victim, ofMetadata), ofQueue: term(g.victim, ofQueue)}
 	for i := range stalls {
 		g.check(g.disk.Freeze())
 		thawed := make(chan error, 1)
@@ -322,7 +323,7 @@ func TestSlowDisk(t *testing.T) {
 		g.check(<-thawed)
 	}
 	for label, was := range before {
-		if elections := term(label) - was; elections > 1 {
+		if elections := term(other, label) - was; elections > 1 {
 			t.Errorf("%s: %d elections in %d stalls", label, elections, stalls)
 		}
 	}
