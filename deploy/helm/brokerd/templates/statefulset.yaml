@@ -10,7 +10,7 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-nodes
-  podManagementPolicy: Parallel # the first start needs a majority
+  podManagementPolicy: Parallel # the first start needs all first members
   selector:
     matchLabels: {{- include "brokerd.selector" . | nindent 6 }}
   template:
@@ -66,6 +66,9 @@ spec:
             - {name: BROKERD_CLUSTER_ADVERTISE, value: "$(BROKERD_NODE_NAME).{{ $name }}-nodes.{{ .Release.Namespace }}.svc:7672"}
             - name: BROKERD_CLUSTER_INITIAL
               valueFrom: {configMapKeyRef: {name: {{ $name }}-members, key: initial}}
+            - name: BROKERD_CLUSTER_TARGET_SIZE
+              valueFrom: {configMapKeyRef: {name: {{ $name }}-members, key: size}}
+            - {name: BROKERD_CLUSTER_DISCOVER, value: "{{ $name }}-nodes.{{ .Release.Namespace }}.svc:7672"}
             - name: BROKERD_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: {{ include "brokerd.secret" . }}, key: cluster-secret}}
             - {name: BROKERD_DEFAULT_USER, value: {{ .Values.user | quote }}}
