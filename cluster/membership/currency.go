@@ -10,9 +10,9 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// A change of the metadata is answered without waiting for a node that is slow (waitLimit), silent
-// or without a link. Such a node must not act on what it has. It learns that from its own clock and
-// links, before the others can have given up on it:
+// A change of the metadata is answered without waiting for a node that is slow (waitLimit), or that
+// no other node hears. Such a node must not act on what it has. It learns that from its own clock
+// and links, before the others can have given up on it:
 //
 //   - Another node has reported an index that this one has not applied within a quarter of
 //     waitLimit.

@@ -228,10 +228,12 @@ func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 		n.reportAlarms()
 	case notice.GetReach() != nil:
 		n.change(func() bool {
-			if o := n.others[node]; o != nil {
-				o.reaches = notice.GetReach().GetNodes()
+			o, reaches := n.others[node], notice.GetReach().GetNodes()
+			if o == nil || slices.Equal(o.reaches, reaches) {
+				return false
 			}
-			return false
+			o.reaches = reaches
+			return true
 		})
 		n.wakeWatcher()
 	case c.opts.Noticed != nil:

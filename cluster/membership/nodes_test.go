@@ -53,6 +53,34 @@ func agreeWithStuckNode(t *testing.T, commit, longest time.Duration) {
 	})
 }
 
+// A node that has lost only its link to this one goes on routing, so changes wait for it.
+func TestWaitAppliedAcrossALostLink(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		from   string
+		notice *peerv1.Notice
+		want   time.Duration
+	}{
+		{"far", &peerv1.Notice{Applied: &peerv1.Applied{Index: 2}}, time.Second},
+		{"near", &peerv1.Notice{Reach: &peerv1.Reach{}}, time.Second},
+		{"near", &peerv1.Notice{Reach: &peerv1.Reach{Nodes: []string{"far"}}}, applyTimeout},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := &Cluster{network: new(network.Network), opened: make(chan struct{}), opts: Options{CommitTimeout: time.Minute}}
+			n := newNodes(cluster)
+			cluster.nodes, cluster.currency = n, &currency{cluster: cluster}
+			n.others["near"], n.others["far"] = &other{up: true, applied: 2, reaches: []string{"far"}}, &other{}
+			time.AfterFunc(time.Second, func() { cluster.Noticed(c.from, c.notice) })
+			begin := time.Now()
+			n.waitApplied(t.Context(), 2)
+			n.waitApplied(t.Context(), 2)
+			if took := time.Since(begin); took != c.want {
+				t.Errorf("with %v from %s, two changes waited %s, want %s", c.notice, c.from, took, c.want)
+			}
+		})
+	}
+}
+
 // TestWaitAppliedSkipsStoppedNode changes the metadata while a node that can be reached has not
 // applied them, because it is only starting. The changes wait for it from when its run begins: then
 // it may have clients.

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -127,7 +128,17 @@ func (c *Cluster) Behind() bool {
 	return false
 }
 
-// waitApplied waits until every reachable node has applied index, but no longer than waitLimit. A
+// connected reports whether this node, or one that answers it, has a link to a node. mu is held.
+func (n *nodes) connected(node string) bool {
+	for name, o := range n.others {
+		if o.answers() && (name == node || slices.Contains(o.reaches, node)) {
+			return true
+		}
+	}
+	return false
+}
+
+// waitApplied waits until every connected node has applied index, but no longer than waitLimit. A
 // slower node is about to become unreachable, or cannot write to its disk. It is then skipped until
 // it makes progress, so that it does not delay every change. It holds its clients back by then; see
 // currency.
@@ -141,7 +152,7 @@ func (n *nodes) waitApplied(ctx context.Context, index uint64) {
 		n.mu.Lock()
 		late, state := false, n.cluster.State()
 		for name, o := range n.others {
-			late = late || o.answers() && o.applied < index && !o.stuck && mayServe(state, name)
+			late = late || o.applied < index && !o.stuck && n.connected(name) && mayServe(state, name)
 		}
 		moved := n.moved
 		n.mu.Unlock()
@@ -182,7 +193,7 @@ func (n *nodes) giveUp(index uint64, limit time.Duration) {
 	state := n.cluster.State()
 	n.change(func() (some bool) {
 		for name, o := range n.others {
-			if o.up && o.applied < index && !o.stuck && time.Since(o.advance) >= limit && mayServe(state, name) {
+			if o.applied < index && !o.stuck && time.Since(o.advance) >= limit && mayServe(state, name) {
 				o.stuck, some = true, true
 			}
 		}
