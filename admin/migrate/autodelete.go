@@ -93,6 +93,7 @@ type fetcher struct {
 	link.Getter
 	ready  func(context.Context) (counts, error)
 	window int64
+	idle   tasks.Backoff
 	pause  time.Duration
 }
 
@@ -103,7 +104,7 @@ func (c *conduit) attachFetcher(ctx context.Context, q *queueInfo, window int64)
 	if err != nil {
 		return err
 	}
-	c.source = &fetcher{Getter: getter, window: window,
+	c.source = &fetcher{Getter: getter, window: window, idle: tasks.Backoff{First: 5 * time.Millisecond, Last: tick},
 		ready: func(ctx context.Context) (counts, error) { return c.r.pool.count(ctx, c.lane(c.from), q) }}
 	c.change(func(s *pairState) { s.fetching[c.from], s.problems[c.worker] = true, nil })
 	return nil
@@ -111,10 +112,10 @@ func (c *conduit) attachFetcher(ctx context.Context, q *queueInfo, window int64)
 
 // Receive counts first, because an empty basic.get would pass for an application that wants messages.
 func (f *fetcher) Receive(wait context.Context) (batch []link.Message, _ error) {
-	const minPause, maxBytes = 5 * time.Millisecond, 16 << 20
+	const maxBytes = 16 << 20
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(wait), requestTimeout) // an interrupted call ends its channel
 	defer cancel()
-	for ; len(batch) == 0; f.pause = min(max(2*f.pause, minPause), tick) {
+	for ; len(batch) == 0; f.pause = f.idle.Next() {
 		if f.pause > 0 && !tasks.Sleep(wait, f.pause) {
 			return nil, context.Cause(wait)
 		}
@@ -130,5 +131,6 @@ func (f *fetcher) Receive(wait context.Context) (batch []link.Message, _ error) 
 		}
 	}
 	f.pause = 0
+	f.idle.Reset()
 	return batch, nil
 }

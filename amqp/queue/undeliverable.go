@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // With Settings.AtLeastOnce a queue keeps the dead letters that their target refuses or that match
@@ -18,9 +19,7 @@ import (
 // target gains room, and DeadLetterBatch.Unrouted when a route appears.
 
 const (
-	// firstRetry is the initial backoff. Each attempt without progress doubles it, up to lastRetry.
-	firstRetry = 100 * time.Millisecond
-	lastRetry  = 2 * time.Second
+	firstRetry, lastRetry = 100 * time.Millisecond, 2 * time.Second
 	// retryEach extends the backoff for each dead letter, because a retry routes them all again.
 	retryEach = 20 * time.Microsecond
 	// maxLoggedRanges bounds the ranges that a replicated queue logs for a full target.
@@ -32,9 +31,9 @@ const (
 // backoff schedules the retries of undeliverable dead letters.
 type backoff struct {
 	waits bool
-	turn  uint64        // identifies the wait, so that a cancelled one cannot end a later one
-	pause time.Duration // the last backoff, or 0 after progress
-	seen  any           // see Options.WhenChanged
+	turn  uint64 // identifies the wait, so that a cancelled one cannot end a later one
+	pause tasks.Backoff
+	seen  any // see Options.WhenChanged
 }
 
 // tryLater starts a wait for the queue to, or for new routes if to is 0. At its end the runner
@@ -43,8 +42,8 @@ func (dl *deadLetters) tryLater(a *backoff, to uint64, extra time.Duration, retr
 	q := dl.q
 	a.waits = true
 	a.turn++
-	a.pause = min(max(2*a.pause, firstRetry), lastRetry)
-	turn := a.turn
+	a.pause.First, a.pause.Last = firstRetry, lastRetry
+	turn, pause := a.turn, a.pause.Next()+extra
 	again := func(seen any) {
 		q.post(&item{fn: func() {
 			if a.turn != turn {
@@ -56,10 +55,10 @@ func (dl *deadLetters) tryLater(a *backoff, to uint64, extra time.Duration, retr
 		}})
 	}
 	if q.opts.WhenChanged == nil {
-		time.AfterFunc(a.pause+extra, func() { again(nil) })
+		time.AfterFunc(pause, func() { again(nil) })
 		return
 	}
-	q.opts.WhenChanged(to, a.seen, a.pause+extra, again)
+	q.opts.WhenChanged(to, a.seen, pause, again)
 }
 
 // tryNow ends all backoffs after a change of settings.
@@ -75,7 +74,7 @@ func (a *backoff) cut() { *a = backoff{turn: a.turn + 1} }
 
 // helped resets the backoff after progress. It also forgets seen, because the target may show the
 // same state when it next has room.
-func (a *backoff) helped() { a.pause, a.seen = 0, nil }
+func (a *backoff) helped() { a.pause, a.seen = tasks.Backoff{}, nil }
 
 // KeepUnrouted reports that Records[i] matches no queue under routes. It returns true if the queue
 // keeps the record and will pass it to Options.DeadLetter again. Call it only during

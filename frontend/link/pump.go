@@ -12,6 +12,7 @@ import (
 
 	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/contain"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // AckMode says when a message leaves its source.
@@ -92,7 +93,7 @@ type pumping struct {
 	// allowed bounds inFlight after a refusal, and is 0 otherwise. It starts at 1, because a refusal
 	// may leave the fate of all messages in flight unknown.
 	allowed  int
-	delay    time.Duration // before the next retry
+	delay    tasks.Backoff // before the next retry
 	refusal  string        // why the last message was refused, until a retry succeeds
 	progress time.Time     // of the last outcome, or since when one is awaited
 	silent   bool          // the destination answers nothing
@@ -116,7 +117,7 @@ func (p Pump) Run(ctx context.Context) error {
 	if p.Reporter == nil {
 		p.Reporter = new(Reporter)
 	}
-	s := &pumping{Pump: p, figures: figures{backlog: -1}}
+	s := &pumping{Pump: p, figures: figures{backlog: -1}, delay: tasks.Backoff{First: firstRetry, Last: lastRetry}}
 	work, abort := context.WithCancelCause(context.Background())
 	err := contain.Call(contain.Link, func() error { return s.run(ctx, work, abort) })
 	abort(errClosed)
@@ -194,8 +195,7 @@ func (s *pumping) run(ctx, work context.Context, abort context.CancelCauseFunc) 
 			return s.lost
 		}
 		if stuck && retry == nil {
-			s.delay = min(max(2*s.delay, firstRetry), lastRetry)
-			retry = time.After(s.delay)
+			retry = time.After(s.delay.Next())
 		}
 		if survey == nil && (s.figures.pending > 0 || s.figures.backlog > 0 || stopping || adrift) {
 			survey = time.After(surveyEvery)
@@ -338,7 +338,8 @@ func (s *pumping) confirm(list []Confirm) {
 		}
 	}
 	if s.refused.len() == 0 {
-		s.refusal, s.delay = "", 0
+		s.refusal = ""
+		s.delay.Reset()
 	}
 	s.figures.blocked = s.refusal
 }
