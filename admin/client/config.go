@@ -131,7 +131,7 @@ func (c *Config) Context(name string) (Context, error) {
 	}
 	x, ok := c.Contexts[name]
 	if !ok {
-		return Context{}, Problemf(ExitConfig, "there is no context %q; brokerctl config list shows those there are", name)
+		return Context{}, Problemf(ExitConfig, "there is no context %q; brokerctl config list shows the contexts", name)
 	}
 	return x, nil
 }

@@ -36,7 +36,7 @@ func TestMistakes(t *testing.T) {
 		{"queues lst", ctl.ExitUsage, `no command "lst"; did you mean list?`},
 		{"queues move orders node1 more", ctl.ExitUsage, "takes a name and a node, but got \"more\" as well"},
 		{"queues list more", ctl.ExitUsage, `takes no arguments, but got "more"`},
-		{"queues list --output xml", ctl.ExitUsage, `output "xml" is none of table, json, yaml and csv`},
+		{"queues list --output xml", ctl.ExitUsage, `output "xml" must be table, json, yaml or csv`},
 		{"queues list --timeout soon", ctl.ExitUsage, "neither a number of seconds nor a duration"},
 		{"queues list --address a --data-dir b", ctl.ExitUsage, "--address and --data-dir are both given"},
 		{"queues list --address :1", ctl.ExitUsage, `address ":1" is not host:port`},

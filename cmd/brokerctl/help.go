@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 )
@@ -41,5 +42,34 @@ func foldRabbitHelp(root *cobra.Command) {
 			root.AddCommand(own...)
 		}
 		help(cmd, args)
+	})
+}
+
+// foldGlobalFlags replaces the flags that most commands share with one line of help, and adds the
+// command that lists them.
+func foldGlobalFlags(a *ctl.App, root *cobra.Command) {
+	options := a.Single(ctl.Verb{Use: "options", Short: "List the connection and output flags", Example: "brokerctl options", Offline: true,
+		Run: func(c *ctl.Call) error {
+			return c.Println("Flags of every command that connects to a node:\n" + strings.TrimSuffix(c.Cmd.PersistentFlags().FlagUsages(), "\n"))
+		}})
+	options.GroupID = groupTools
+	root.AddCommand(options)
+	usage := root.UsageFunc()
+	root.SetUsageFunc(func(cmd *cobra.Command) error {
+		shared := root.Flags()
+		for top := cmd; top != root && top != nil; top = top.Parent() {
+			shared = top.PersistentFlags()
+		}
+		folded := false
+		shared.VisitAll(func(f *pflag.Flag) {
+			if options.PersistentFlags().Lookup(f.Name) != nil {
+				f.Hidden, folded = true, true
+			}
+		})
+		err := usage(cmd)
+		if folded {
+			cmd.Println("\nUse \"brokerctl options\" for the connection and output flags, such as --address, --vhost and --output.")
+		}
+		return err
 	})
 }

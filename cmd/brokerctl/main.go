@@ -13,7 +13,6 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"syscall"
@@ -24,20 +23,11 @@ import (
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 	"github.com/brokerd/brokerd/cmd/brokerctl/rabbit"
+	"github.com/brokerd/brokerd/internal/release"
 )
 
-// version overrides the build information. Releases set it with -X main.version=1.2.3.
-var version string
-
-func versionText() string {
-	if version != "" {
-		return version
-	}
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
-		return info.Main.Version
-	}
-	return "(devel)"
-}
+// version is what brokerctl reports. Packages set it with -X main.version=1.2.3.
+var version = release.Version
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -84,7 +74,7 @@ func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 		Example: "  brokerctl status\n" +
 			"  brokerctl --output json queues list\n" +
 			"  brokerctl help",
-		Version:       versionText(),
+		Version:       version,
 		Args:          ctl.NoArguments,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -94,11 +84,11 @@ func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return ctl.UsageError(err) })
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.AddGroup(
-		&cobra.Group{ID: groupBroker, Title: "What the broker holds:"},
+		&cobra.Group{ID: groupBroker, Title: "Queues, users and other objects:"},
 		&cobra.Group{ID: groupCluster, Title: "Nodes and the cluster:"},
-		&cobra.Group{ID: groupLook, Title: "Look at what happens:"},
+		&cobra.Group{ID: groupLook, Title: "Clients and activity:"},
 		&cobra.Group{ID: groupTools, Title: "Tools:"},
-		&cobra.Group{ID: groupRabbit, Title: "Names of rabbitmqctl, for scripts:"},
+		&cobra.Group{ID: groupRabbit, Title: "RabbitMQ's commands, for scripts:"},
 	)
 	// The root has these flags only so that they may precede the command, which reads its own.
 	a.GlobalFlags(root.Flags())
@@ -130,6 +120,7 @@ func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 		rabbit.Impersonate(a, root, tool)
 	} else {
 		foldRabbitHelp(root)
+		foldGlobalFlags(a, root)
 	}
 	helpFlags(a, root)
 	return root

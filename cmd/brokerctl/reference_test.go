@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -70,7 +71,7 @@ func reference(b *strings.Builder, cmd *cobra.Command) {
 	var flags []string
 	cmd.NonInheritedFlags().VisitAll(func(f *pflag.Flag) {
 		if cmd.PersistentFlags().Lookup(f.Name) == nil && f.Name != "help" && !f.Hidden {
-			flags = append(flags, "`--"+f.Name+"`: "+f.Usage)
+			flags = append(flags, "`--"+f.Name+"`: "+f.Usage+shownDefault(f))
 		}
 	})
 	for _, f := range flags {
@@ -84,6 +85,28 @@ func reference(b *strings.Builder, cmd *cobra.Command) {
 		fmt.Fprintf(b, "%s\n", strings.TrimSpace(line))
 	}
 	b.WriteString("```\n\n")
+}
+
+// shownDefault returns a flag's default, unless it is the zero value.
+func shownDefault(f *pflag.Flag) string {
+	if slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) {
+		return ""
+	}
+	return " (default: `" + f.DefValue + "`)"
+}
+
+func TestGlobalFlagsAreFolded(t *testing.T) {
+	t.Parallel()
+	for _, line := range []string{"--help", "queues --help", "queues peek --help", "help doctor", "list_queues --help"} {
+		if out := try(strings.Fields(line)...).out; strings.Contains(out, "--tls-ca") || !strings.Contains(out, `"brokerctl options"`) {
+			t.Errorf("%s: want one line in place of the connection flags:\n%s", line, out)
+		}
+	}
+	for line, flag := range map[string]string{"options": "--tls-ca", "queues peek --help": "--body-bytes", "perf --help": "--output string"} {
+		if out := try(strings.Fields(line)...).out; !strings.Contains(out, flag) {
+			t.Errorf("%s: no %s in\n%s", line, flag, out)
+		}
+	}
 }
 
 func each(cmd *cobra.Command, fn func(*cobra.Command)) {

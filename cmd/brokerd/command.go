@@ -18,7 +18,7 @@ func rootCommand() *cobra.Command {
 		Long: "brokerd runs a node of the broker in the foreground and logs to standard error.\n" +
 			"Every setting can come from a YAML file (--config), from the environment (BROKERD_LOG_LEVEL for log.level)\n" +
 			"or from a flag; flags win over the environment, and the environment over the file.\n" +
-			"SIGTERM and SIGINT shut the node down in order, a second one at once. SIGHUP reads the configuration again.",
+			"SIGTERM and SIGINT shut the node down gracefully; a second signal ends it at once. SIGHUP reads the configuration again.",
 		Args:          noArguments,
 		SilenceErrors: true,
 		SilenceUsage:  true,

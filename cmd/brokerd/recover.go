@@ -13,10 +13,10 @@ func recoverCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Make this node a cluster of its own when a majority of its cluster is lost for ever",
-		Long: "recover makes the node of a data directory, which must not run, a cluster of its own. It keeps its queues with their messages, users\n" +
-			"and all else, and can make changes again. Use it on one node only, and only if so many others are lost for ever that there will be no\n" +
-			"majority again: the cluster takes none of them back but with an empty data directory.",
+		Short: "Continue as a single node after a majority of the cluster is permanently lost",
+		Long: "recover turns a stopped node into a single-node cluster that keeps its queues, messages and definitions. Run\n" +
+			"it on one node only, and only if a majority of the nodes is permanently lost. The others can return only with\n" +
+			"an empty data directory.",
 		Example: "  brokerd recover --config /etc/brokerd/brokerd.yaml --data-dir /var/lib/brokerd --yes",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {

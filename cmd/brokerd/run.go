@@ -63,7 +63,7 @@ func run(flags *pflag.FlagSet) error {
 	defer out.Flush(logPatience)
 	p.log = newLogger(out, cfg.Log.Format, node.LogLevel)
 	slog.SetDefault(p.log) // for packages that have no logger of their own
-	node.Release, _ = release()
+	node.Release, _ = buildName()
 	p.log.Info("starting", "version", versionText(), "node", cfg.Node.Name, "pid", os.Getpid())
 	for _, n := range notes {
 		level := slog.LevelWarn

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Makes a release of the commit that is checked out: static binaries, packages for Debian and RPM, lists of what is in them (CycloneDX) and
 # checksums, all in dist/. The same commit gives the same files, wherever and however often it is built. VERSION names the release; without it the
-# name comes from the last tag, or from the commit. ARCHES are the processors (amd64 arm64).
+# name comes from internal/release, followed by date and commit between releases. ARCHES are the processors (amd64 arm64).
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -13,9 +13,9 @@ commit=$(git rev-parse --short=12 HEAD)
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 export SOURCE_DATE_EPOCH
 time=$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)
-version=${VERSION:-$(git describe --tags --match 'v[0-9]*' 2>/dev/null || true)}
+version=${VERSION:-$(sed -n 's/^const Version = "\(.*\)"$/\1/p' internal/release/release.go)}
 version=${version#v}
-[[ -n $version ]] || version=0.0.0+$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d).$commit
+[[ $version != *-dev ]] || version+=+$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d).$commit
 if [[ -n $(git status --porcelain) ]]; then
 	echo "there are changes that are not committed: the release would not be that of $commit" >&2
 	exit 1
@@ -77,7 +77,8 @@ for arch in ${ARCHES:-amd64 arm64}; do
 	cp LICENSE "$stage/rootfs/"
 	tar --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=65534 --group=65534 --numeric-owner -C "$stage/rootfs" -cf - usr LICENSE data |
 		gzip -9n >"dist/brokerd_${version}_linux_$arch.rootfs.tar.gz"
-	sed -e "s|@arch@|$arch|g; s|@version@|$version|g; s|@time@|$time|g; s|@stage@|$stage|g" \
+	# Package managers sort 1.0~dev before 1.0, and would take -dev for a revision.
+	sed -e "s|@arch@|$arch|g; s|@version@|${version/-dev/\~dev}|g; s|@time@|$time|g; s|@stage@|$stage|g" \
 		deploy/package/nfpm.yaml >"$stage/nfpm.yaml"
 	for kind in deb rpm; do "$stage/nfpm" package --config "$stage/nfpm.yaml" --packager "$kind" --target "dist/brokerd_${version}_linux_$arch.$kind"; done
 done

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -28,7 +29,7 @@ func AddFlags(fs *pflag.FlagSet) {
 			continue
 		}
 		// The flag's own default stays empty: a flag that was not given must not count as set.
-		help := fmt.Sprintf("%s (%s; default %s)", summary(k.Help), k.Name, k.Default)
+		help := fmt.Sprintf("%s (%s; default %s)", summary(k.Help), k.Name, cmp.Or(k.Default, "none"))
 		if k.typ == "list" {
 			fs.StringSlice(k.Flag, nil, help)
 		} else {

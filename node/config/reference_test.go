@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -103,11 +104,18 @@ refuses to start with an unknown key or variable, or an invalid value.
   directory.
 
 This page is generated from the table of keys in ` + "`node/config/keys.go`" + `.
-
 `)
-	b.WriteString("| key | default | allowed | meaning |\n| --- | --- | --- | --- |\n")
+	var sections []string
+	rows := map[string]string{}
 	for i := range keys {
 		k := &keys[i]
+		section := cmp.Or(sectionOf(k.Name), "General")
+		if parts := strings.Split(k.Name, "."); section == "auth" && len(parts) > 2 {
+			section += "." + parts[1]
+		}
+		if rows[section] == "" {
+			sections = append(sections, section)
+		}
 		deflt := "`" + k.Default + "`"
 		switch {
 		case k.computed != nil:
@@ -122,7 +130,10 @@ This page is generated from the table of keys in ` + "`node/config/keys.go`" + `
 		if k.Live {
 			meaning += " *Live.*"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | *%s:* %s | %s |\n", k.Name, deflt, k.typ, k.allowed, meaning)
+		rows[section] += fmt.Sprintf("| `%s` | %s | *%s:* %s | %s |\n", k.Name, deflt, k.typ, k.allowed, meaning)
+	}
+	for _, section := range sections {
+		fmt.Fprintf(&b, "\n## %s\n\n| key | default | allowed | meaning |\n| --- | --- | --- | --- |\n%s", section, rows[section])
 	}
 	return b.Bytes()
 }

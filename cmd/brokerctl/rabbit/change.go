@@ -182,8 +182,8 @@ func rabbitVHosts(a *ctl.App) []*cobra.Command {
 		}
 	}
 	metadata := func(fs *pflag.FlagSet) {
-		fs.StringP("description", "d", "", "what it is for")
-		fs.StringSlice("tags", nil, "words to sort virtual hosts by (a,b,c)")
+		fs.StringP("description", "d", "", "description of the virtual host")
+		fs.StringSlice("tags", nil, "tags of the virtual host (a,b,c)")
 		fs.String("default-queue-type", "", "type of queues that are declared without one")
 	}
 	protection := func(on bool) func(*ctl.Call) error {
@@ -237,7 +237,7 @@ func rabbitPoliciesCommands(a *ctl.App) []*cobra.Command {
 		}
 	}
 	flags := func(fs *pflag.FlagSet) {
-		fs.Int32("priority", 0, "the greatest of those that match counts")
+		fs.Int32("priority", 0, "the matching policy with the highest priority applies")
 		fs.String("apply-to", "all", "all, queues, classic_queues, quorum_queues, streams or exchanges")
 	}
 	definition := []string{"NAME", "PATTERN", "DEFINITION"}

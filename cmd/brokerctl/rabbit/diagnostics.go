@@ -88,7 +88,7 @@ func rabbitDiagnostics(a *ctl.App) []*cobra.Command {
 		logTail(a, "log_tail_stream", "logs --local --follow", "brokerctl log_tail_stream --duration 0.1", true),
 		consumeEvents(a),
 		peekAt(a),
-		change(a, "report", "status of all nodes, configuration, lists", "brokerctl report", "Reporting server status ...", nil,
+		change(a, "report", "cluster status, the status of each node, and the findings of doctor", "brokerctl report", "Reporting server status ...", nil,
 			report),
 	}
 }
@@ -262,7 +262,7 @@ var raftColumns = output.Columns[*adminv1.Node]{
 
 // secondsFlag adds --duration, in seconds as everywhere in RabbitMQ's tools.
 func secondsFlag(fs *pflag.FlagSet) {
-	fs.VarP(new(ctl.Duration), "duration", "d", "end after this time (never)")
+	fs.VarP(new(ctl.Duration), "duration", "d", "stop after this time (default: no limit)")
 	fs.Lookup("duration").DefValue = ""
 }
 

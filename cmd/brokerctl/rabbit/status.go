@@ -90,7 +90,7 @@ func rabbitClusterObject(s *adminv1.GetClusterStatusResponse, format output.Form
 
 func StatusCommand(a *ctl.App) ctl.Verb {
 	return ctl.Verb{
-		Use: "status [NODE]", Short: "Show what a node uses and does (the one that is asked)",
+		Use: "status [NODE]", Short: "Show the status of a node (default: the connected node)",
 		Example: "brokerctl status\nbrokerctl status --output yaml",
 		Args:    ctl.AtMost(1, "one node"), Complete: ctl.CompleteNodes,
 		Flags: func(fs *pflag.FlagSet) { // rabbitmqctl has a command of this name

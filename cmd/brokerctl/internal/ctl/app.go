@@ -49,31 +49,31 @@ const defaultTimeout = 30 * time.Second
 func (a *App) GlobalFlags(fs *pflag.FlagSet) {
 	fs.SortFlags = false
 	fs.StringVarP(&a.VHost, "vhost", "p", "/", "virtual host")
-	fs.StringVarP(&a.output, "output", "o", string(output.Table), "how to print: table, json, yaml or csv")
+	fs.StringVarP(&a.output, "output", "o", string(output.Table), "output format: table, json, yaml or csv")
 	fs.StringSliceVar(&a.Columns, "columns", nil, "columns of a list, in this order (a,b,c)")
-	fs.BoolVar(&a.NoHeaders, "no-headers", false, "no line with the names of the columns")
-	fs.Var(&a.watch, "watch", "show it again and again, every 2 seconds or --watch=INTERVAL")
+	fs.BoolVar(&a.NoHeaders, "no-headers", false, "omit the header line")
+	fs.Var(&a.watch, "watch", "repeat the command every 2 seconds or --watch=INTERVAL")
 	fs.Lookup("watch").NoOptDefVal = "2s"
-	fs.Var(&a.Timeout, "timeout", "time for a request (30s; none for long work)")
+	fs.Var(&a.Timeout, "timeout", "time limit of a request (default: 30s, or none for long operations)")
 	for _, name := range []string{"watch", "timeout"} {
 		fs.Lookup(name).DefValue = "" // or the help would show it as a default of 0s
 	}
-	fs.BoolVarP(&a.Yes, "yes", "y", false, "do not ask before something is destroyed")
+	fs.BoolVarP(&a.Yes, "yes", "y", false, "do not ask for confirmation")
 
 	fs.StringVar(&a.address, "address", "", "admin listener to use, host:port; with several (a,b,c) the first that answers")
-	fs.StringVar(&a.dataDir, "data-dir", "", "data directory of the node on this machine, whose socket is used ("+client.DefaultDataDir+", or else "+client.SystemDataDir+")")
+	fs.StringVar(&a.dataDir, "data-dir", "", "data directory of the node on this machine, whose socket is used (default: "+client.DefaultDataDir+", or else "+client.SystemDataDir+")")
 	fs.StringVar(&a.user, "user", "", "user to log in as; the password comes from BROKERCTL_PASSWORD, --password-file or a prompt")
 	fs.StringVar(&a.passwordFile, "password-file", "", "file with the password")
 	fs.StringVar(&a.accessTokenFile, "access-token-file", "", "file with an OAuth 2 token to log in with; or set BROKERCTL_ACCESS_TOKEN")
 	fs.BoolVar(&a.tls, "tls", false, "use TLS; any other --tls flag implies it")
-	fs.StringVar(&a.ca, "tls-ca", "", "file with the authorities to trust, PEM (those of the system)")
+	fs.StringVar(&a.ca, "tls-ca", "", "file with the CAs to trust, PEM (default: the system's)")
 	fs.StringVar(&a.cert, "tls-cert", "", "file with a client certificate, PEM")
 	fs.StringVar(&a.key, "tls-key", "", "file with its key, PEM")
-	fs.StringVar(&a.serverName, "tls-server-name", "", "name that the node's certificate must have (the host of the address)")
-	fs.BoolVar(&a.skipVerify, "insecure-skip-verify", false, "take any certificate (for tests only)")
+	fs.StringVar(&a.serverName, "tls-server-name", "", "name that the node's certificate must have (default: the host of the address)")
+	fs.BoolVar(&a.skipVerify, "insecure-skip-verify", false, "accept any certificate (for tests only)")
 	fs.BoolVar(&a.insecurePlaintext, "insecure-plaintext", false, "send the password without TLS to another machine")
-	fs.StringVar(&a.context, "context", "", "context of the configuration file to use (the current one)")
-	fs.StringVar(&a.config, "config", "", "configuration file ("+shownConfigFile+")")
+	fs.StringVar(&a.context, "context", "", "context of the configuration file to use (default: the current one)")
+	fs.StringVar(&a.config, "config", "", "configuration file (default: "+shownConfigFile+")")
 }
 
 // persistentFlags adds the global flags and their completions to a command and its subcommands.
@@ -296,7 +296,7 @@ func (a *App) newCall(cmd *cobra.Command, args []string) *Call {
 func (a *App) offline(fn func(*Call) error) runFunc {
 	return func(cmd *cobra.Command, args []string) error {
 		if !slices.Contains(output.Formats, output.Format(a.output)) {
-			return Usagef("output %q is none of table, json, yaml and csv", a.output)
+			return Usagef("output %q must be table, json, yaml or csv", a.output)
 		}
 		return fn(a.newCall(cmd, args))
 	}
@@ -387,7 +387,7 @@ func (c *Call) Number(flag string) uint64 {
 func (c *Call) Changed(flag string) bool { return c.Cmd.Flags().Changed(flag) }
 
 // everyVHost adds the flag of lists that shows all virtual hosts.
-func everyVHost(fs *pflag.FlagSet) { fs.Bool("all-vhosts", false, "of all virtual hosts") }
+func everyVHost(fs *pflag.FlagSet) { fs.Bool("all-vhosts", false, "include all virtual hosts") }
 
 // inVHosts adapts a command that has the flag --all-vhosts. It passes run the virtual host to list,
 // or "" for all.

@@ -20,8 +20,8 @@ var AuthCommand = noun("auth", "logins", "Logins by tokens, a directory or an HT
 
 var authExplain = Verb{
 	Use: "explain [NAME]", Short: "Show each step of a login and the rights that result",
-	Long: "explain logs in with a token, a name, or a name and a password, past the cache. A name alone counts as proved,\n" +
-		"as by a client certificate. The exit code is 77 if the login fails.",
+	Long: "explain tries a login with a token, a name, or a name and a password, bypassing the cache. A name alone is\n" +
+		"treated as authenticated, as with a client certificate. The exit code is 77 if the login fails.",
 	Example: "brokerctl auth explain guest --queue orders",
 	Subject: "user", Optional: true, Args: AtMost(1, "one name"),
 	Flags: func(fs *pflag.FlagSet) {

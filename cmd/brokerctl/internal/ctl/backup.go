@@ -18,7 +18,7 @@ import (
 var BackupCommand = noun("backup", "", "Save and restore definitions and messages", backupCreate, backupVerify, backupRestore)
 
 func rateFlag(fs *pflag.FlagSet) {
-	fs.String("rate", "", "most bytes of messages a second, such as 50MiB; none by default")
+	fs.String("rate", "", "maximum message bytes per second, such as 50MiB (default: no limit)")
 }
 
 func (c *Call) rate() (int64, error) {
@@ -56,21 +56,23 @@ func (c *Call) backupProgress() (tell func(backup.Progress), clear func()) {
 }
 
 var backupCreate = Verb{
-	Use: "create DIR", Short: "Save what the cluster has, while it is used",
-	Long: "create saves definitions and messages to a directory that is empty or not there, or as a tar to standard output (-). Each queue is\n" +
-		"saved as of one moment, in which nothing is missing that was confirmed before and not acknowledged. Exclusive queues are left out.\n\n" +
-		"With --since only what is new is read from the cluster, and the rest taken from a backup made before; both are whole, and on the\n" +
-		"same file system they share the space. With --keep, DIR has many backups: a new one is added, with the time as its name, and\n" +
-		"the oldest ones are deleted.\n\n" +
-		"DIR may be s3://BUCKET/PREFIX. AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL then say how to reach it.",
+	Use: "create DIR", Short: "Back up a running cluster",
+	Long: "create saves definitions and messages to a new or empty directory, or as a tar archive to standard output (-).\n" +
+		"Each queue is saved at one point in time, with every message that was confirmed and not yet acknowledged.\n" +
+		"Exclusive queues are skipped.\n\n" +
+		"--since reads only new messages from the cluster and takes the rest from an earlier backup. Each backup can\n" +
+		"still be restored on its own, and on one file system they share disk space. --keep adds a backup to DIR, named\n" +
+		"by its time, and deletes the oldest.\n\n" +
+		"DIR may be s3://BUCKET/PREFIX, configured by AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and\n" +
+		"AWS_ENDPOINT_URL.",
 	Example: "brokerctl backup create /var/backups/monday\n" +
 		"brokerctl backup create /var/backups/tuesday --since /var/backups/monday --rate 50MiB\n" +
 		"brokerctl backup create /var/backups/brokerd --keep 7\n" +
 		"brokerctl backup create - --vhost shop > shop.tar",
 	Args: AtMost(1, "one directory"),
 	Flags: func(fs *pflag.FlagSet) {
-		fs.String("since", "", "directory of a backup of the same cluster to begin with")
-		fs.Uint64("keep", 0, "add a backup to those in DIR and keep so many")
+		fs.String("since", "", "directory of a backup of the same cluster, to reuse its messages")
+		fs.Uint64("keep", 0, "add a backup to those in DIR and keep this many")
 		rateFlag(fs)
 	},
 	Run: withPlace(runBackupCreate),
@@ -89,7 +91,7 @@ func runBackupCreate(c *Call, place string) (err error) {
 	}
 	switch since, keep := c.Text("since"), int(min(c.Number("keep"), 1<<20)); {
 	case keep > 0 && (since != "" || to == nil):
-		return Usagef("--keep finds out by itself where to begin, and needs a directory: leave out --since and -")
+		return Usagef("--keep cannot be combined with --since or with standard output (-)")
 	case to == nil && Terminal(c.Out):
 		return Usagef("standard output is a terminal: name a directory, or send the tar elsewhere")
 	case keep > 0:
@@ -117,7 +119,7 @@ func (c *Call) addBackup(folder backup.Folder, o backup.CreateOptions, keep int)
 			if c.Ctx.Err() != nil {
 				return err
 			}
-			c.Warn("the last backup cannot be used, so all is read: %v", err)
+			c.Warn("the last backup cannot be used, so all messages are read: %v", err)
 			o.Since = nil
 		}
 	}
@@ -205,8 +207,8 @@ func (c *Call) verifyBackup(from backup.Source) (*backup.Backup, error) {
 const otherPlaces = "\nDIR may also be s3://BUCKET/PREFIX, a tar archive, or - for one on standard input."
 
 var backupVerify = Verb{
-	Use: "verify DIR", Short: "Read all of a backup and say whether anything is damaged",
-	Long:    "verify needs no node. It names each file that is damaged or missing. Of many backups in DIR (create --keep) it reads the latest." + otherPlaces,
+	Use: "verify DIR", Short: "Check a backup for damaged or missing files",
+	Long:    "verify needs no node. It names each file that is damaged or missing. If DIR holds several backups, it reads the latest." + otherPlaces,
 	Example: "brokerctl backup verify /var/backups/monday",
 	Args:    AtMost(1, "one directory"),
 	Offline: true,
@@ -226,14 +228,14 @@ var backupVerify = Verb{
 }
 
 var backupRestore = Verb{
-	Use: "restore DIR", Short: "Put a backup back: into an empty cluster, or one virtual host under a new name",
+	Use: "restore DIR", Short: "Restore a backup into an empty cluster, or one virtual host under a new name",
 	Long: "restore verifies a backup, and then restores definitions and messages into a cluster without queues. With --vhost it restores that\n" +
-		"virtual host alone, under the name --as, into a cluster that is in use; permissions are yours to set. Times to live and delays go\n" +
-		"on from where they were at the backup. Of many backups in DIR (create --keep) it takes the latest." + otherPlaces,
+		"virtual host alone, under the name --as, into a cluster that is in use; set its permissions afterwards. TTLs and delays\n" +
+		"resume where they were at the backup. If DIR holds several backups (create --keep), it takes the latest." + otherPlaces,
 	Example: "brokerctl backup restore /var/backups/monday\nbrokerctl backup restore /var/backups/monday --vhost shop --as shop-monday",
 	Args:    AtMost(1, "one directory"),
 	Flags: func(fs *pflag.FlagSet) {
-		fs.String("as", "", "new name of the virtual host (its own)")
+		fs.String("as", "", "new name of the virtual host (default: its name in the backup)")
 		rateFlag(fs)
 	},
 	Run: reading(func(c *Call, from backup.Source, chosen bool) (err error) {

@@ -70,9 +70,9 @@ func readDestinationType(s string) (adminv1.DestinationType, error) {
 }
 
 func bindingFlags(fs *pflag.FlagSet) {
-	fs.String("source", "", "exchange that the binding starts at")
-	fs.String("destination", "", "queue or exchange that it leads to")
-	fs.String("destination-type", "queue", "what the destination is: queue or exchange")
+	fs.String("source", "", "source exchange")
+	fs.String("destination", "", "destination queue or exchange")
+	fs.String("destination-type", "queue", "type of the destination: queue or exchange")
 	fs.String("routing-key", "", "binding key")
 	argumentFlag(fs)
 }
@@ -81,7 +81,7 @@ func (c *Call) binding() (*adminv1.Binding, error) {
 	b := &adminv1.Binding{Vhost: c.VHost, Source: c.Text("source"), Destination: c.Text("destination"), RoutingKey: c.Text("routing-key")}
 	for _, flag := range []string{"source", "destination"} {
 		if c.Text(flag) == "" {
-			return nil, Usagef("say what the binding leads from and to: --source EXCHANGE --destination NAME (--%s is missing)", flag)
+			return nil, Usagef("name the source and the destination: --source EXCHANGE --destination NAME (--%s is missing)", flag)
 		}
 	}
 	var err error
@@ -93,7 +93,7 @@ func (c *Call) binding() (*adminv1.Binding, error) {
 }
 
 var bindingsDeclare = Verb{
-	Use: "declare --source EXCHANGE --destination NAME", Aliases: []string{"create"}, Short: "Make a binding if it is not there",
+	Use: "declare --source EXCHANGE --destination NAME", Aliases: []string{"create"}, Short: "Create a binding if it does not exist",
 	Example: "brokerctl bindings declare --source events --destination orders --routing-key 'order.*'\n" +
 		"brokerctl bindings declare --source amq.headers --destination events --destination-type exchange --argument x-match=any --argument kind=order",
 	Flags: bindingFlags,

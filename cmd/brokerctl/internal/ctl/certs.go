@@ -15,7 +15,7 @@ import (
 func CertsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "certs",
-		Short: "Make certificates for a cluster",
+		Short: "Create certificates for a cluster",
 		Args:  NoArguments,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -31,11 +31,12 @@ func certsCreateCommand() *cobra.Command {
 	days := 365
 	cmd := &cobra.Command{
 		Use:   "create",
-		Short: "Make a certificate authority, and certificates for nodes and clients",
-		Long: "create makes a certificate authority and, signed by it, a certificate for each node (good for servers and clients) and\n" +
-			"for each client (its common name is the user for SASL EXTERNAL), and prints what to put into the configuration. An\n" +
-			"authority that an earlier call has left in the directory is used again. No file is overwritten.\n" +
-			"Whoever can read ca-key.pem can pretend to be any node and any user: keep it where no node is, or use your own authority.",
+		Short: "Create a certificate authority, and certificates for nodes and clients",
+		Long: "create generates a certificate authority and signs a certificate for each node and client, then prints the\n" +
+			"settings that use them. A client's common name is its user name for SASL EXTERNAL. An existing authority in\n" +
+			"the directory is reused, and no file is overwritten.\n\n" +
+			"Anyone who can read ca-key.pem can impersonate any node or user. Keep it off the nodes, or use your own\n" +
+			"authority.",
 		Example: "  brokerctl certs create\n" +
 			"  brokerctl certs create --out certs --node n1 --node n2 --node n3 --host broker.example --client app",
 		Args: NoArguments,
@@ -57,10 +58,10 @@ func certsCreateCommand() *cobra.Command {
 	s := cmd.Flags()
 	s.SortFlags = false
 	s.StringVar(&r.Dir, "out", "certs", "directory to write to")
-	s.StringArrayVar(&r.Nodes, "node", nil, "node to make a certificate for, repeatable (node1 if neither a node nor a client is given)")
+	s.StringArrayVar(&r.Nodes, "node", nil, "node to make a certificate for, repeatable (default: node1 if neither a node nor a client is given)")
 	s.StringArrayVar(&r.Clients, "client", nil, "user to make a client certificate for, repeatable")
 	s.StringArrayVar(&r.Hosts, "host", r.Hosts, "DNS name or IP address that clients reach the nodes by, repeatable")
-	s.IntVar(&days, "days", days, "how long the certificates are good; the authority is for ten years")
+	s.IntVar(&days, "days", days, "validity of the certificates in days; the authority is valid for ten years")
 	return cmd
 }
 

@@ -15,7 +15,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-var ClusterCommand = noun("cluster", "", "The nodes that make the cluster",
+var ClusterCommand = noun("cluster", "", "Cluster status, membership and balancing",
 	clusterStatus, clusterJoin, clusterLeave, clusterRemove, clusterRebalance, clusterTransferLeader)
 
 func (c *Call) Cluster() adminv1.ClusterServiceClient {
@@ -92,10 +92,10 @@ func ClusterObject(s *adminv1.GetClusterStatusResponse, format output.Format) ou
 }
 
 var clusterJoin = Verb{
-	Use: "join ADDRESS", Short: "Make the node that is asked a member of another cluster",
-	Long: "join makes the node that is asked a member of the cluster of another node, whose cluster address is given. The node must run alone\n" +
-		"and be empty. Its clients are closed and can come back at once; it takes over the users and everything else of the cluster. If it is\n" +
-		"not taken in, it goes on as before, and the reason is told.\n\n" +
+	Use: "join ADDRESS", Short: "Add the connected node to another cluster",
+	Long: "join adds the connected node to the cluster of the node at ADDRESS. The joining node must be alone and empty.\n" +
+		"It closes its client connections and adopts the cluster's users and definitions. If the cluster refuses it, it\n" +
+		"continues as before, and join prints the reason.\n\n" +
 		"After nodes stop, the node may have definitions, which it loses, but no messages. The join starts it.",
 	Example: "brokerctl cluster join node1:7672 --yes",
 	Args:    AtMost(1, "one address"),
@@ -112,13 +112,13 @@ var clusterJoin = Verb{
 }
 
 var clusterLeave = Verb{
-	Use: "leave", Short: "Take the node that is asked out of its cluster in order",
-	Long: "leave moves the queues of the node that is asked to other nodes, sends its clients away and takes it out of the cluster.\n" +
-		"What cannot be moved is tried again for a while; then the node stays, in service, and the answer says which queues are left and\n" +
-		"why. Its process ends when it has left, with code 0; it can come back with an empty data directory.",
+	Use: "leave", Short: "Remove the connected node from its cluster gracefully",
+	Long: "leave moves the connected node's queues to other nodes, closes its client connections and removes it from the\n" +
+		"cluster. Its process then exits with code 0, and can join again with an empty data directory. If a queue\n" +
+		"cannot be moved after several attempts, the node stays in service, and leave prints the reason.",
 	Example: "brokerctl cluster leave --yes",
 	Flags: func(fs *pflag.FlagSet) {
-		fs.Bool("force", false, "although a majority needs the node; if all others are down or being drained, its queues and their messages are lost")
+		fs.Bool("force", false, "leave even if a majority needs the node; if all others are down or being drained, its queues and their messages are lost")
 	},
 	Question: "Take the node at %[3]s out of its cluster",
 	Run: func(c *Call) error {
@@ -151,11 +151,11 @@ func (c *Call) leaving() (stop func()) {
 }
 
 var clusterRemove = Verb{
-	Use: "remove NODE", Aliases: []string{"forget"}, Short: "Take another node out of the cluster that will not come back",
+	Use: "remove NODE", Aliases: []string{"forget"}, Short: "Remove a permanently lost node from the cluster",
 	Example: "brokerctl cluster remove node4 --yes",
 	Subject: "node", Args: AtMost(1, "one node"), Complete: CompleteNodes,
 	Flags: func(fs *pflag.FlagSet) {
-		fs.Bool("force", false, "although it has the only copy of durable queues, delayed messages or a history, which are lost. Also although quorum queues have no majority without it")
+		fs.Bool("force", false, "remove it even if it has the only copy of durable queues, delayed messages or a history, which are lost, or if quorum queues have no majority without it")
 	},
 	Question: "Remove node %[1]q from the cluster for good",
 	Run: func(c *Call) error {
@@ -193,7 +193,7 @@ var clusterRebalance = Verb{
 		fs.String("regex", "", "only queues whose name matches this regular expression (RE2)")
 		fs.String("type", "", "only queues of this type: classic, quorum or stream")
 		fs.Bool("unpin", false, "forget the leaders and members that operators chose for these queues")
-		fs.Bool("dry-run", false, "only tell what would be done")
+		fs.Bool("dry-run", false, "show what would be done, and change nothing")
 	},
 	Run: func(c *Call) error {
 		return c.Rebalance(&adminv1.RebalanceQueuesRequest{Vhost: c.ChosenVHost(), NameRegex: c.Text("regex"), DryRun: c.Bool("dry-run"),
@@ -252,7 +252,9 @@ var clusterTransferLeader = Verb{
 	Use: "transfer-leader [NODE]", Short: "Hand the leadership of the metadata to another node",
 	Example: "brokerctl cluster transfer-leader node2",
 	Args:    AtMost(1, "one node"), Complete: CompleteNodes,
-	Flags: func(fs *pflag.FlagSet) { fs.String("name", "", "name or id of the new leader (the cluster chooses)") },
+	Flags: func(fs *pflag.FlagSet) {
+		fs.String("name", "", "name or id of the new leader (default: chosen by the cluster)")
+	},
 	Run: func(c *Call) error {
 		name, err := c.flagOrArgument("name")
 		if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/brokerd/brokerd/admin/client/output"
 )
 
-var ConfigCommand = noun("config", "", "Contexts: named places to connect to, in the configuration file",
+var ConfigCommand = noun("config", "", "Contexts: saved connection settings",
 	configList, configShow, configUse, configSet, configDelete)
 
 // configVerb adapts v to work on the configuration file: it needs no node, and completes contexts.
@@ -73,7 +73,7 @@ var configList = configVerb(Verb{
 })
 
 var configShow = configVerb(Verb{
-	Use: "show [NAME]", Short: "Show a context (the current one), without its password",
+	Use: "show [NAME]", Short: "Show a context (default: the current one), without its password",
 	Example: "brokerctl config show prod",
 	Args:    AtMost(1, "one name"),
 	Flags:   func(fs *pflag.FlagSet) { nameFlag(fs, "context") },
@@ -84,7 +84,7 @@ var configShow = configVerb(Verb{
 	}
 	name = cmp.Or(name, config.Current)
 	if name == "" {
-		return client.Problemf(client.ExitNotThere, "there is no current context; brokerctl config list shows those there are")
+		return client.Problemf(client.ExitNotThere, "there is no current context; brokerctl config list shows the contexts")
 	}
 	x, err := config.Context(name)
 	if err != nil {
@@ -113,7 +113,7 @@ var configUse = configVerb(Verb{
 })
 
 var configSet = configVerb(Verb{
-	Use: "set NAME", Short: "Make or change a context with the flags that are given",
+	Use: "set NAME", Short: "Create or update a context from the given flags",
 	Long: "set writes the flags --address, --data-dir, --user, --password-file, --vhost and --tls... into a context. With --store-password the\n" +
 		"password is asked for (or read from BROKERCTL_PASSWORD) and stored, too; the file can be read by its owner only. The first context\n" +
 		"becomes the current one.",
@@ -173,7 +173,7 @@ func (c *Call) changeContext(x *client.Context) error {
 		return nil
 	}
 	if x.User == "" {
-		return Usagef("--store-password needs a --user whose password it is")
+		return Usagef("--store-password needs --user")
 	}
 	var err error
 	if p, ok := os.LookupEnv("BROKERCTL_PASSWORD"); ok {

@@ -18,7 +18,7 @@ func (c *Call) confirm(format string, args ...any) error {
 	}
 	question := output.Clean(fmt.Sprintf(format, args...))
 	if !Terminal(c.Cmd.InOrStdin()) {
-		return Usagef("%s: give --yes if that is meant (there is no terminal to ask on)", strings.ToLower(question[:1])+question[1:])
+		return Usagef("%s: give --yes to confirm (there is no terminal to ask on)", strings.ToLower(question[:1])+question[1:])
 	}
 	fmt.Fprintf(c.Cmd.ErrOrStderr(), "%s? [y/N] ", question)
 	line, _ := bufio.NewReader(c.Cmd.InOrStdin()).ReadString('\n') // no answer is a refusal

@@ -28,7 +28,7 @@ var sessionLinkColumns = output.Columns[sessionLink]{
 }
 
 var connectionsLinks = Verb{
-	Use: "links NAME", Short: "List the links of a connection of AMQP 1.0",
+	Use: "links NAME", Short: "List the links of an AMQP 1.0 connection",
 	Columns: sessionLinkColumns.Names(),
 	Example: "brokerctl connections links CONNECTION",
 	Subject: "connection", Args: AtMost(1, "one name"), Complete: completeConnections,

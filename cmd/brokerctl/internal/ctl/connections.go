@@ -99,7 +99,7 @@ var connectionsClose = Verb{
 		"brokerctl connections close --all --reason maintenance --yes",
 	Subject: "connection", Optional: true, Args: AtMost(1, "one name"), Complete: completeConnections,
 	Flags: func(fs *pflag.FlagSet) {
-		fs.String("reason", "", "what the client is told")
+		fs.String("reason", "", "reason sent to the client")
 		fs.String("of-user", "", "all connections of this user")
 		fs.Bool("all", false, "all connections")
 	},

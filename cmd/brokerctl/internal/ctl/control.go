@@ -73,7 +73,7 @@ func (c *Call) Self() (self *adminv1.Node, others []*adminv1.Node, _ error) {
 	prefix, _, qualified := strings.Cut(named, "@")
 	neighbour := qualified && !strings.HasPrefix(RabbitNodeName(self.GetName()), prefix+"@")
 	if err == nil && named != "" && (c.Node != self.GetName() || neighbour) {
-		err = Usagef("%s acts on the node that is asked, which is %s: run it on the machine of %s, with that node's --data-dir",
+		err = Usagef("%s acts on the connected node, which is %s: run it on the machine of %s, with that node's --data-dir",
 			c.Cmd.Name(), self.GetName(), named)
 	}
 	return self, slices.DeleteFunc(nodes, (*adminv1.Node).GetAsked), err

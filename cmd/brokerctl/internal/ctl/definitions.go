@@ -11,7 +11,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-var DefinitionsCommand = noun("definitions", "definition", "Export and import what is defined, in RabbitMQ's JSON",
+var DefinitionsCommand = noun("definitions", "definition", "Export and import definitions in RabbitMQ's JSON format",
 	definitionsExport, definitionsImport, definitionsDiff, definitionsApply)
 
 // MaxDefinitions is the largest definitions file, in bytes, that fits a request.
@@ -30,9 +30,10 @@ var stepColumns = output.Columns[*adminv1.DefinitionStep]{
 }
 
 var definitionsExport = Verb{
-	Use: "export [FILE]", Short: "Write what is defined as RabbitMQ's JSON",
-	Long: "export writes users, virtual hosts, permissions, policies, queues, exchanges, bindings and so on to a file (mode 0600, as it\n" +
-		"holds hashes of passwords) or to standard output, and of one virtual host only if --vhost is given.",
+	Use: "export [FILE]", Short: "Export definitions as RabbitMQ's JSON",
+	Long: "export writes users, virtual hosts, permissions, policies, queues, exchanges and bindings to a file or to\n" +
+		"standard output. The file has mode 0600, because it contains password hashes. --vhost exports one virtual\n" +
+		"host.",
 	Example: "brokerctl definitions export --file definitions.json\nbrokerctl definitions export --vhost /",
 	Args:    AtMost(1, "one file"),
 	Flags:   fileFlag,
@@ -155,18 +156,19 @@ func planText(plan *adminv1.DefinitionPlan, done bool) string {
 }
 
 var definitionsImport = Verb{
-	Use: "import FILE", Short: "Add what a file defines",
-	Long: "import adds what a file defines. Queues and exchanges that are there stay as they are; users, permissions, policies and\n" +
-		"parameters are replaced; it prints which. A file with a mistake changes nothing, unless --skip-invalid is given: then everything\n" +
-		"else is imported, and what is left out is listed. With --vhost the file is that of a single virtual host, and what it defines\n" +
-		"goes there, with the description, tags, default queue type and limits that it has for the virtual host; this is so for diff and\n" +
-		"apply, too. A file may have almost 256 MiB, and 512 MiB at definitions.load.",
+	Use: "import FILE", Short: "Import the definitions in a file",
+	Long: "import adds the objects in a file and prints what changed. It keeps existing queues and exchanges, and\n" +
+		"replaces users, permissions, policies and parameters. An invalid file changes nothing, unless you pass\n" +
+		"--skip-invalid.\n\n" +
+		"With --vhost, import, diff and apply treat the file as the export of one virtual host, including its\n" +
+		"description, tags, default queue type and limits. A file must be smaller than 256 MiB, or 512 MiB for\n" +
+		"definitions.load.",
 	Example: "brokerctl definitions import definitions.json\nbrokerctl definitions import --file definitions.json --output json\n" +
 		"brokerctl definitions import definitions.json --skip-invalid",
 	Args: AtMost(1, "one file"),
 	Flags: func(fs *pflag.FlagSet) {
 		fileFlag(fs)
-		fs.Bool("skip-invalid", false, "import what is right if something in the file is wrong")
+		fs.Bool("skip-invalid", false, "import the valid objects and list the invalid ones")
 	},
 	Run: withDefinitions(func(c *Call, name string, data []byte) error {
 		plan, err := c.ImportDefinitions(name, data)
@@ -192,7 +194,7 @@ func (c *Call) diffDefinitions(name string, data []byte, prune bool) (*adminv1.D
 }
 
 var definitionsDiff = Verb{
-	Use: "diff FILE", Short: "Tell what would have to change to match a file",
+	Use: "diff FILE", Short: "Compare the cluster with a definitions file",
 	Columns: stepColumns.Names(),
 	Long:    "diff compares the cluster with a file. The exit code is 1 if there is a difference.",
 	Example: "brokerctl definitions diff definitions.json\nbrokerctl definitions diff --file definitions.json --prune --output json",
@@ -218,9 +220,9 @@ var definitionsDiff = Verb{
 
 var definitionsApply = Verb{
 	Use: "apply FILE", Short: "Make the cluster match a file",
-	Long: "apply creates and changes what is different and with --prune deletes what is not in the file, queues with their messages\n" +
-		"included. It prints the plan; --dry-run does nothing else. Deleting needs a confirmation. The exit code is 65 if something is\n" +
-		"in conflict: it has other properties and cannot be changed.",
+	Long: "apply creates and updates objects to match the file, and prints its plan. --prune also deletes objects that\n" +
+		"are not in the file, including queues with their messages, and asks for confirmation. The exit code is 65 if\n" +
+		"an existing object has different properties that cannot be changed.",
 	Example: "brokerctl definitions apply definitions.json --prune --dry-run\nbrokerctl definitions apply --file definitions.json",
 	Args:    AtMost(1, "one file"),
 	Flags: func(fs *pflag.FlagSet) {
@@ -252,7 +254,7 @@ var definitionsApply = Verb{
 			return err
 		}
 		if n := r.GetPlan().GetConflicts(); n > 0 {
-			return client.Problemf(client.ExitData, "%d objects are in conflict with %s: delete them first if they shall be as it says", n, name)
+			return client.Problemf(client.ExitData, "%d objects are in conflict with %s: delete them first to recreate them from the file", n, name)
 		}
 		return nil
 	}),

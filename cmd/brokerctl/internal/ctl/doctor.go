@@ -26,14 +26,14 @@ var FindingColumns = output.Columns[*adminv1.Finding]{
 }
 
 var DoctorCommand = Verb{
-	Use: "doctor [CHECK...]", Short: "Look for trouble in the cluster and in how it is used",
+	Use: "doctor [CHECK...]", Short: "Find problems in the cluster and its clients, and suggest fixes",
 	Columns: FindingColumns.Names(),
-	Long: "doctor prints what it finds, the figures that show it and what to do. The exit code is 1 if something critical is among it,\n" +
-		"and 75 if a node did not answer.",
+	Long: "doctor prints each problem with its evidence and a remedy. The exit code is 1 if a problem is critical, and 75\n" +
+		"if a node did not answer.",
 	Example: "brokerctl doctor\nbrokerctl doctor --severity warning --output json",
 	Args:    cobra.ArbitraryArgs,
 	Flags: func(fs *pflag.FlagSet) {
-		fs.String("severity", "info", "only what is at least this bad: info, warning or critical")
+		fs.String("severity", "info", "minimum severity: info, warning or critical")
 	},
 	Run: runDoctor,
 }
@@ -48,7 +48,7 @@ func runDoctor(c *Call) error {
 	case "critical":
 		r.MinSeverity = adminv1.Severity_SEVERITY_CRITICAL
 	default:
-		return Usagef("--severity %q is none of info, warning and critical", s)
+		return Usagef("--severity %q must be info, warning or critical", s)
 	}
 	var bad error
 	err := c.Repeat(func(w io.Writer) error {
@@ -59,7 +59,7 @@ func runDoctor(c *Call) error {
 		bad = nil
 		for _, f := range found.GetFindings() {
 			if f.GetSeverity() == adminv1.Severity_SEVERITY_CRITICAL {
-				bad = client.Problemf(ExitFailure, "there is something critical")
+				bad = client.Problemf(ExitFailure, "a critical problem was found")
 			}
 		}
 		if nodes := found.GetUnreachableNodes(); len(nodes) > 0 {

@@ -19,10 +19,10 @@ var EventColumns = output.Columns[*adminv1.WatchEventsResponse]{
 func (c *Call) Watches() adminv1.WatchServiceClient { return adminv1.NewWatchServiceClient(c.conn) }
 
 var EventsCommand = Verb{
-	Use: "events [PATTERN...]", Short: "Watch what happens: queues declared, connections closed and so on",
+	Use: "events [PATTERN...]", Short: "Follow events, such as declared queues and closed connections",
 	Columns: EventColumns.Names(),
-	Long: "events prints what happens on all nodes, in all virtual hosts or in that of --vhost. Patterns are as of a topic exchange:\n" +
-		"queue.* or #.deleted.",
+	Long: "events prints the events of all nodes, for all virtual hosts or for --vhost. Patterns are those of a topic\n" +
+		"exchange, such as queue.* or #.deleted.",
 	Example: "brokerctl events --for 100ms\nbrokerctl events 'queue.*' 'user.#' --for 100ms --output json",
 	Args:    cobra.ArbitraryArgs, Flags: watchFlags,
 	Run: func(c *Call) error {
@@ -49,10 +49,10 @@ var LogsCommand = Verb{
 	Columns: LogColumns.Names(),
 	Example: "brokerctl logs --tail 20\nbrokerctl logs --level warn --follow --for 100ms",
 	Flags: func(fs *pflag.FlagSet) {
-		fs.Uint64("tail", 50, "lines of the past, at most 1000")
-		fs.String("level", "info", "least level: debug, info, warn or error")
-		fs.BoolP("follow", "f", false, "go on with new lines")
-		fs.Bool("local", false, "only of the node that is asked")
+		fs.Uint64("tail", 50, "number of earlier lines, up to 1000")
+		fs.String("level", "info", "minimum level: debug, info, warn or error")
+		fs.BoolP("follow", "f", false, "keep printing new lines")
+		fs.Bool("local", false, "only the connected node")
 		watchFlags(fs)
 	},
 	Run: func(c *Call) error {

@@ -52,8 +52,8 @@ var exchangesList = Verb{
 
 var exchangesShow = Verb{
 	Use: "show NAME", Aliases: []string{"describe"}, Short: "Show an exchange, its settings and where they come from",
-	Long: "show has an exchange, what is in force there and where that comes from, and which nodes have its delayed messages,\n" +
-		"recent history and deduplication keys.",
+	Long: "show prints an exchange, its effective settings with their sources, and the nodes that store its delayed\n" +
+		"messages, recent history and deduplication keys.",
 	Example: "brokerctl exchanges show events",
 	Subject: "exchange", Args: AtMost(1, "one name"), Complete: completeExchanges,
 	Run: func(c *Call) error {
@@ -81,9 +81,9 @@ func storeObjects(stores []*adminv1.ExchangeStore) (list []output.Object) {
 }
 
 var exchangesConvert = Verb{
-	Use: "convert NAME", Short: "Give the state of an exchange copies on several nodes, or take them away",
-	Long: "convert has a durable exchange keep its delayed messages, recent history and deduplication keys like a quorum queue, or like a\n" +
-		"classic one. Clients go on using it.",
+	Use: "convert NAME", Short: "Turn replication of an exchange's stored state on or off",
+	Long: "convert changes how a durable exchange stores its delayed messages, recent history and deduplication keys:\n" +
+		"replicated like a quorum queue, or on one node like a classic queue. Clients can keep using it.",
 	Example: "brokerctl exchanges convert recent --type quorum",
 	Subject: "exchange", Args: AtMost(1, "one name"), Complete: completeExchanges,
 	Flags: func(fs *pflag.FlagSet) {
@@ -103,16 +103,17 @@ var exchangesConvert = Verb{
 }
 
 var exchangesDeclare = Verb{
-	Use: "declare NAME", Aliases: []string{"create"}, Short: "Make an exchange, or check that the one there is has the same properties",
-	Long: "declare makes an exchange, which survives a restart unless --durable=false is given, or checks that the one there has the same\n" +
-		"properties. Without --durable one that is there may be either.",
+	Use: "declare NAME", Aliases: []string{"create"}, Short: "Create an exchange, or check that the existing one has the same properties",
+	Long: "declare creates an exchange, or checks that the existing one has the same properties. A new exchange is\n" +
+		"durable unless you pass --durable=false. The durability of an existing one is checked only if you pass\n" +
+		"--durable.",
 	Example: "brokerctl exchanges declare events --type topic\n" +
 		"brokerctl exchanges declare --name audit --type fanout --argument alternate-exchange=events",
 	Subject: "exchange", Args: AtMost(1, "one name"),
 	Flags: func(fs *pflag.FlagSet) {
 		fs.String("type", "direct", "direct, fanout, topic, headers, or another that the node knows")
-		fs.Bool("durable", true, "it survives a restart")
-		fs.Bool("auto-delete", false, "it goes with its last binding")
+		fs.Bool("durable", true, "survive a restart")
+		fs.Bool("auto-delete", false, "delete it when its last binding is removed")
 		fs.Bool("internal", false, "clients may not publish to it")
 		argumentFlag(fs)
 	},

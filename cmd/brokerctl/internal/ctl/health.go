@@ -25,11 +25,11 @@ func (c *Call) Diagnostics() adminv1.DiagnosticServiceClient {
 }
 
 var HealthCommand = Verb{
-	Use: "health", Short: "Say whether the cluster can serve",
+	Use: "health", Short: "Check whether the cluster can serve clients",
 	Columns: healthColumns.Names(),
-	Long:    "health checks all nodes, or with --local the one that is asked. The exit code is 69 if a check fails or a node does not answer.",
+	Long:    "health checks all nodes, or with --local the connected node. The exit code is 69 if a check fails or a node does not answer.",
 	Example: "brokerctl health\nbrokerctl health --local --output json",
-	Flags:   func(fs *pflag.FlagSet) { fs.Bool("local", false, "only the node that is asked") },
+	Flags:   func(fs *pflag.FlagSet) { fs.Bool("local", false, "only the connected node") },
 	Run: func(c *Call) error {
 		var bad error
 		err := c.Repeat(func(w io.Writer) error {

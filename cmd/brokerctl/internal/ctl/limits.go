@@ -101,7 +101,7 @@ var limitsList = Verb{
 		case KindUser:
 			return List(c, LimitColumns, c.UserLimitPages(name))
 		}
-		return Usagef("limits are of a vhost or a user, not of a %q", kind)
+		return Usagef("limits apply to a vhost or a user, not to %q", kind)
 	},
 }
 
@@ -121,9 +121,9 @@ func (c *Call) limitTarget() (kind, name string, rest []string, _ error) {
 }
 
 var limitsSet = Verb{
-	Use: "set vhost|user NAME LIMIT=VALUE...", Short: "Set limits of a virtual host or user and leave the others",
+	Use: "set vhost|user NAME LIMIT=VALUE...", Short: "Set limits of a virtual host or user, keeping its other limits",
 	Long: "set sets max-connections and max-queues of a virtual host, or max-connections and max-channels of a user. 0 allows none, a\n" +
-		"negative value takes the limit away.\n\n" +
+		"negative value removes the limit.\n\n" +
 		"The quotas max-publish-rate (messages a second) and max-publish-bytes-rate slow down the publishers of a virtual host or user\n" +
 		"in the whole cluster. max-stored-bytes blocks those of a virtual host whose queues hold that much.",
 	Example: "brokerctl limits set vhost / max-connections=1000 max-queues=5000\nbrokerctl limits set user app max-channels=200 max-publish-rate=10000",
@@ -163,7 +163,7 @@ func (c *Call) SetLimits(kind, name string, limits map[string]int64) error {
 }
 
 var limitsClear = Verb{
-	Use: "clear vhost|user NAME", Short: "Take all limits of a virtual host or user away",
+	Use: "clear vhost|user NAME", Short: "Remove all limits of a virtual host or user",
 	Example: "brokerctl limits clear user app",
 	Args:    cobra.ArbitraryArgs,
 	Run: func(c *Call) error {
@@ -172,7 +172,7 @@ var limitsClear = Verb{
 			return err
 		}
 		if len(rest) > 0 {
-			return Usagef("%q is left over: clear takes all limits away", rest[0])
+			return Usagef("unexpected argument %q: clear removes all limits", rest[0])
 		}
 		if err := c.ClearLimits(kind, name); err != nil {
 			return err

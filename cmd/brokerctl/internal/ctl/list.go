@@ -155,7 +155,7 @@ func (c *Call) width() int {
 
 func (c *Call) WarnUnreachable(nodes []string) {
 	if len(nodes) > 0 {
-		c.Warn("did not answer: %s; what they would have said is missing", strings.Join(nodes, ", "))
+		c.Warn("did not answer: %s; their entries are missing", strings.Join(nodes, ", "))
 	}
 }
 
@@ -181,7 +181,7 @@ func (c *Call) Repeat(show func(io.Writer) error) error {
 		return show(c.Out)
 	}
 	if interval < 100*time.Millisecond {
-		return Usagef("--watch %v is too often, at least 100ms", interval)
+		return Usagef("--watch %v is too short; the minimum is 100ms", interval)
 	}
 	screen := Terminal(c.Out)
 	command := strings.TrimSpace(c.Cmd.CommandPath() + " " + strings.Join(c.Args, " "))

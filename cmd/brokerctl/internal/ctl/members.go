@@ -51,10 +51,11 @@ func (c *Call) MembersOf(queue string) Fetcher[*adminv1.Member] {
 }
 
 var queuesMembers = Verb{
-	Use: "members NAME", Short: "List the nodes that have a copy of a quorum queue or stream, and how far each is",
+	Use: "members NAME", Short: "List the replicas of a quorum queue or stream, with their lag",
 	Columns: memberColumns.Names(),
-	Long: "members lists the nodes that have a copy of a quorum queue. A majority of those that are voters has each message before it is\n" +
-		"confirmed. One is level if it has all that is older than a second; a new member becomes a voter then.",
+	Long: "members lists the replicas of a quorum queue or stream. A message is confirmed once a majority of the voters\n" +
+		"has it. The column level shows whether a replica has caught up to within a second; a new replica then becomes\n" +
+		"a voter.",
 	Example: "brokerctl queues members orders\nbrokerctl queues members orders --columns node,last_index",
 	Subject: "queue", Args: AtMost(1, "one name"), Complete: completeQueues,
 	Run: func(c *Call) error {
@@ -63,8 +64,8 @@ var queuesMembers = Verb{
 }
 
 // sharing is part of the help of the commands that change one queue's members.
-const sharing = "Other queues stay as they are. If the queue has shared a log with some, its\n" +
-	"messages are copied to another one while clients use it, and the command takes as long as that."
+const sharing = "Other queues are not affected. If the queue shares a Raft group with them, its\n" +
+	"messages are first copied to another group, while clients keep using it."
 
 // queueAndNode makes a command about a queue and a node.
 func queueAndNode(v Verb, flags func(*pflag.FlagSet), run func(c *Call, queue, node string) error) Verb {
@@ -78,11 +79,13 @@ func queueAndNode(v Verb, flags func(*pflag.FlagSet), run func(c *Call, queue, n
 	return v
 }
 
-func dryRunFlag(fs *pflag.FlagSet) { fs.Bool("dry-run", false, "only tell what would be done") }
+func dryRunFlag(fs *pflag.FlagSet) {
+	fs.Bool("dry-run", false, "show what would be done, and change nothing")
+}
 
 var queuesAddMember = queueAndNode(Verb{
-	Use: "add-member NAME NODE", Short: "Give a quorum queue or stream a copy on another node",
-	Long: "add-member gives a quorum queue a copy on another node, which counts for the majority as soon as it is level: see brokerctl queues\n" +
+	Use: "add-member NAME NODE", Short: "Add a replica to a quorum queue or stream",
+	Long: "add-member adds a replica on another node. It counts towards the majority once it has caught up; see brokerctl queues\n" +
 		"members. " + sharing,
 	Example: "brokerctl queues add-member orders node3",
 }, dryRunFlag, func(c *Call, queue, node string) error {
@@ -90,9 +93,9 @@ var queuesAddMember = queueAndNode(Verb{
 })
 
 var queuesRemoveMember = queueAndNode(Verb{
-	Use: "remove-member NAME NODE", Short: "Take the copy of a quorum queue or stream on a node away",
-	Long: "remove-member takes the copy of a quorum queue on a node away. No other node takes its place. It is refused if no majority of those\n" +
-		"left can be reached. " + sharing,
+	Use: "remove-member NAME NODE", Short: "Remove a replica from a quorum queue or stream",
+	Long: "remove-member removes a node's replica and does not replace it. It fails unless a majority of the remaining\n" +
+		"replicas is reachable. " + sharing,
 	Example: "brokerctl queues remove-member orders node3 --yes",
 }, dryRunFlag, func(c *Call, queue, node string) error {
 	if !c.Bool("dry-run") {
@@ -139,8 +142,8 @@ func alongText(n int) string {
 }
 
 var queuesTransferLeadership = queueAndNode(Verb{
-	Use: "transfer-leadership NAME NODE", Short: "Have another member lead a quorum queue or stream",
-	Long: "transfer-leadership has another member lead a quorum queue, at once and whenever it can from then on. Clients notice a short\n" +
+	Use: "transfer-leadership NAME NODE", Short: "Choose the leader of a quorum queue or stream",
+	Long: "transfer-leadership makes another replica the leader, now and whenever it is available. Clients notice a short\n" +
 		"pause. " + sharing,
 	Example: "brokerctl queues transfer-leadership orders node2",
 }, nil, (*Call).transferLeadership)
@@ -164,12 +167,12 @@ var recoveredColumns = output.Columns[*adminv1.RecoveredGroup]{
 }
 
 var queuesRecover = Verb{
-	Use: "recover", Short: "Have quorum queues and streams go on whose majority is lost for ever",
+	Use: "recover", Short: "Recover quorum queues and streams that have permanently lost their majority",
 	Columns: recoveredColumns.Names(),
-	Long: "recover looks for quorum queues that have lost the majority of their members for ever: to nodes that were removed from the cluster\n" +
-		"(brokerctl cluster remove), or to damaged files. The member with the latest messages goes on alone, and others are added to it.\n" +
-		"Messages that it does not have are lost, confirmed ones among them. Other queues stay as they are.\n" +
-		"The exit code is 75 if some could not be helped.",
+	Long: "recover restarts quorum queues that have permanently lost a majority of their replicas, through brokerctl\n" +
+		"cluster remove or damaged files. The most recent replica continues alone, and new ones are added. Messages\n" +
+		"that it lacks are lost, even if they were confirmed. Other queues are not affected. The exit code is 75 if a\n" +
+		"queue could not be recovered.",
 	Example: "brokerctl queues recover --dry-run\nbrokerctl queues recover --yes",
 	Flags:   dryRunFlag,
 	Run: func(c *Call) error {
@@ -191,7 +194,7 @@ var queuesRecover = Verb{
 		if err != nil || failed == 0 {
 			return err
 		}
-		return client.Problemf(client.ExitTemporary, "%d groups of queues do not go on: %s", failed, last)
+		return client.Problemf(client.ExitTemporary, "%d groups of queues could not be recovered: %s", failed, last)
 	},
 }
 
@@ -209,15 +212,15 @@ func manyFlags(fs *pflag.FlagSet) {
 }
 
 var queuesGrow = Verb{
-	Use: "grow NODE", Short: "Give all quorum queues and streams a copy on a node",
+	Use: "grow NODE", Short: "Add a replica on a node to all quorum queues and streams",
 	Columns: changedColumns.Names(),
-	Long: "grow gives quorum queues and streams that have no copy on a node one there, and prints a line for each. Only the queues of --vhost get one if that\n" +
-		"is given. The exit code is 75 if a queue could not get one.",
+	Long: "grow adds a replica on a node to every quorum queue and stream that has none there, and prints a line for\n" +
+		"each. --vhost limits it to one virtual host. The exit code is 75 if a replica could not be added.",
 	Example: "brokerctl queues grow node3 --even",
 	Args:    AtMost(1, "one node"), Complete: CompleteNodes,
 	Flags: func(fs *pflag.FlagSet) {
 		manyFlags(fs)
-		fs.Bool("even", false, "only queues with an even number of copies")
+		fs.Bool("even", false, "only queues with an even number of replicas")
 	},
 	Run: func(c *Call) error {
 		return c.changeMany(&adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_ADD, Even: c.Bool("even")})
@@ -225,11 +228,11 @@ var queuesGrow = Verb{
 }
 
 var queuesShrink = Verb{
-	Use: "shrink NODE", Short: "Take the copies of all quorum queues and streams on a node away",
+	Use: "shrink NODE", Short: "Remove a node's replicas of all quorum queues and streams",
 	Columns: changedColumns.Names(),
-	Long: "shrink takes the copies of quorum queues and streams on a node away, and prints a line for each. No other node takes its place: a node that is to\n" +
-		"go for good hands its copies to others by brokerctl cluster leave. Only the queues of --vhost lose theirs if that is given.\n" +
-		"The exit code is 75 if a queue has its copy still.",
+	Long: "shrink removes a node's replicas of all quorum queues and streams, and prints a line for each. They are not\n" +
+		"replaced; to retire a node, use brokerctl cluster leave. --vhost limits it to one virtual host. The exit code\n" +
+		"is 75 if a replica could not be removed.",
 	Example: "brokerctl queues shrink node3 --yes",
 	Args:    AtMost(1, "one node"), Complete: CompleteNodes, Flags: manyFlags,
 	Run: func(c *Call) error {
@@ -273,7 +276,7 @@ func ChangeMany(c *Call, r *adminv1.ChangeMembersRequest, columns output.Columns
 	if err != nil || failed == 0 {
 		return err
 	}
-	return client.Problemf(client.ExitTemporary, "%d queues have the members that they had: %s", failed, last)
+	return client.Problemf(client.ExitTemporary, "the replicas of %d queues could not be changed: %s", failed, last)
 }
 
 func quorumObject(q *adminv1.QuorumCounts) output.Object {

@@ -103,18 +103,18 @@ func (c *Call) messageFilter() (*adminv1.MessageFilter, error) {
 }
 
 var queuesPeek = Verb{
-	Use: "peek NAME", Short: "Show messages of a queue and leave it exactly as it is",
+	Use: "peek NAME", Short: "Show messages without consuming them",
 	Columns: MessageColumns.Names(),
-	Long: "peek shows ready messages without taking them: order, counts and the redelivered flag stay as they are. A search with a filter\n" +
-		"looks at 10000 messages at most and says where to go on.",
+	Long: "peek shows ready messages without changing their order, the counts or the redelivered flag. With a filter it\n" +
+		"searches up to 10000 messages, and prints the offset at which to continue.",
 	Example: "brokerctl queues peek orders\n" +
 		"brokerctl queues peek orders --from tail --count 1 --output json\n" +
 		"brokerctl queues peek orders --header customer=7 --body shoes",
 	Subject: "queue", Args: AtMost(1, "one name"), Complete: completeQueues,
 	Flags: func(fs *pflag.FlagSet) {
-		fs.String("from", "head", "where to start: head, tail (and back) or an offset")
-		fs.Uint64("count", 10, "most messages to show, at most 1000")
-		fs.Uint64("body-bytes", 0, "bytes of each body to show (64 KiB), at most 1 MiB")
+		fs.String("from", "head", "where to start: head, tail (newest first) or an offset")
+		fs.Uint64("count", 10, "number of messages to show, up to 1000")
+		fs.Uint64("body-bytes", 0, "bytes of each body to show, up to 1 MiB (default: 64 KiB)")
 		messageFilterFlags(fs, true)
 	},
 	Run: runPeek,
@@ -152,7 +152,7 @@ func runPeek(c *Call) error {
 			return err
 		}
 		if !found.GetEnd() && len(found.GetMessages()) < int(r.GetCount()) {
-			c.Warn("looked at %d messages; go on with --from %d", found.GetExamined(), found.GetNextOffset())
+			c.Warn("searched %d messages; continue with --from %d", found.GetExamined(), found.GetNextOffset())
 		}
 		return nil
 	})
@@ -162,7 +162,7 @@ func runPeek(c *Call) error {
 func (c *Call) Bounded(flag string, most uint64) (uint32, error) {
 	n := c.Number(flag)
 	if n > most {
-		return 0, Usagef("--%s %d is too much, at most %d", flag, n, most)
+		return 0, Usagef("--%s %d is too large; the maximum is %d", flag, n, most)
 	}
 	return uint32(n), nil
 }
@@ -170,14 +170,15 @@ func (c *Call) Bounded(flag string, most uint64) (uint32, error) {
 var queuesGet = Verb{
 	Use: "get NAME", Short: "Take messages from a queue, as basic.get does",
 	Columns: MessageColumns.Names(),
-	Long: "get takes messages from the head. By default it requeues them as basic.nack does, and they count as redelivered; to look\n" +
-		"without a trace use peek. With --ack-mode acknowledge they are gone, with reject they are dead-lettered or gone.",
+	Long: "get takes messages from the head of a queue. By default it requeues them as basic.nack does, which marks them\n" +
+		"as redelivered; peek has no such effect. --ack-mode acknowledge removes them, and reject dead-letters or drops\n" +
+		"them.",
 	Example: "brokerctl queues get orders --count 1\nbrokerctl queues get orders --ack-mode acknowledge --output json",
 	Subject: "queue", Args: AtMost(1, "one name"), Complete: completeQueues,
 	Flags: func(fs *pflag.FlagSet) {
-		fs.Uint64("count", 1, "most messages to take, at most 1000")
-		fs.String("ack-mode", "requeue", "what becomes of them: requeue, acknowledge or reject")
-		fs.Uint64("body-bytes", 0, "bytes of each body to show (64 KiB), at most 1 MiB")
+		fs.Uint64("count", 1, "number of messages to take, up to 1000")
+		fs.String("ack-mode", "requeue", "how to settle them: requeue, acknowledge or reject")
+		fs.Uint64("body-bytes", 0, "bytes of each body to show, up to 1 MiB (default: 64 KiB)")
 	},
 	Run: func(c *Call) (err error) {
 		r := &adminv1.GetMessagesRequest{Vhost: c.VHost, Name: c.name}
@@ -189,7 +190,7 @@ var queuesGet = Verb{
 		case "reject":
 			r.AckMode = adminv1.AckMode_ACK_MODE_REJECT
 		default:
-			return Usagef("--ack-mode %q is none of requeue, acknowledge and reject", mode)
+			return Usagef("--ack-mode %q must be requeue, acknowledge or reject", mode)
 		}
 		if r.Count, err = c.Bounded("count", 1000); err != nil {
 			return err
@@ -227,8 +228,8 @@ var queuesPublish = Verb{
 	Args: AtMost(2, "a name and a body"), Complete: completeQueues,
 	Flags: func(fs *pflag.FlagSet) {
 		nameFlag(fs, "queue")
-		fs.String("exchange", "", "exchange to publish to (the default exchange)")
-		fs.String("routing-key", "", "routing key (the name of the queue)")
+		fs.String("exchange", "", "exchange to publish to (default: the default exchange)")
+		fs.String("routing-key", "", "routing key (default: the name of the queue)")
 		fs.String("body", "", "the body (or the second argument)")
 		fs.String("body-file", "", "file with the body, - for standard input")
 		fs.Bool("persistent", false, "keep it on disk (delivery_mode 2)")
@@ -251,7 +252,7 @@ func runPublish(c *Call) error {
 	case name == "" && !c.Changed("exchange"):
 		return Usagef("say where to publish to: the name of a queue, or --exchange and --routing-key")
 	case name != "" && (c.Changed("exchange") || c.Changed("routing-key")):
-		return Usagef("the queue %q and --exchange or --routing-key are both given; use one (a body stands behind --body, or behind --exchange and --routing-key)", name)
+		return Usagef("the queue %q and --exchange or --routing-key are both given; use one (give the body with --body, or after --exchange and --routing-key)", name)
 	case name != "":
 		r.RoutingKey = name
 	}
@@ -272,7 +273,7 @@ func runPublish(c *Call) error {
 	case done.GetReason() != "":
 		err = client.Problemf(ExitFailure, "the message was refused: %s", done.GetReason())
 	case !done.GetConfirmed():
-		err = client.Problemf(ExitFailure, "a queue refused the message, it is full perhaps; brokerctl queues show shows its limits")
+		err = client.Problemf(ExitFailure, "a queue refused the message and may be full; brokerctl queues show shows its limits")
 	default:
 		return c.done(o, "published %d bytes, confirmed", len(r.GetBody()))
 	}

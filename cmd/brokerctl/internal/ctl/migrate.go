@@ -34,11 +34,11 @@ func (c *Call) migrations() adminv1.MigrationServiceClient {
 func sourceFlags(fs *pflag.FlagSet) {
 	fs.String("from", "", "RabbitMQ's management listener and an administrator, http://USER@HOST:15672")
 	fs.String("from-password-file", "", "file with that user's password (or in the URL, BROKERCTL_FROM_PASSWORD or a prompt)")
-	fs.String("from-ca", "", "file with the authorities to trust for https and amqps, PEM (those of the nodes' systems)")
-	fs.StringArray("amqp", nil, "RabbitMQ's AMQP listener, amqp[s]://HOST:PORT; repeat it for several nodes (the host of --from)")
-	fs.StringSlice("vhosts", nil, "virtual hosts to migrate, a,b,c (all, or that of --vhost)")
+	fs.String("from-ca", "", "file with the CAs to trust for https and amqps, PEM (default: the nodes' system CAs)")
+	fs.StringArray("amqp", nil, "RabbitMQ's AMQP listener, amqp[s]://HOST:PORT; repeat it for several nodes (default: the host of --from)")
+	fs.StringSlice("vhosts", nil, "virtual hosts to migrate, a,b,c (default: --vhost if given, or all)")
 	fs.String("quorum", "", "make quorum queues of durable classic queues: all or mirrored")
-	fs.Uint64("prefetch", 0, "most messages of a queue in flight, and so repeated after a crash (256)")
+	fs.Uint64("prefetch", 0, "maximum messages in flight per queue, which a crash may repeat (default: 256)")
 }
 
 func (c *Call) migrationOptions() (_ *adminv1.MigrationOptions, err error) {

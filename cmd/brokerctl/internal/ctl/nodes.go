@@ -13,7 +13,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-var NodesCommand = noun("nodes", "node", "Single nodes: figures, configuration, maintenance",
+var NodesCommand = noun("nodes", "node", "Node stats, configuration and maintenance",
 	nodesList, nodesShow, nodesDrain, nodesResume, nodesEnvironment, nodesAdjust,
 	nodesStop, nodesStart, nodesReset)
 
@@ -87,7 +87,7 @@ var certificateColumns = output.Columns[*adminv1.Certificate]{
 }
 
 var nodesShow = Verb{
-	Use: "show [NODE]", Short: "Show what a node uses and does (the one that is asked)",
+	Use: "show [NODE]", Short: "Show the status of a node (default: the connected node)",
 	Example: "brokerctl nodes show\nbrokerctl nodes show --output json",
 	Subject: "node", Optional: true, Args: AtMost(1, "one node"), Complete: CompleteNodes,
 	Run: func(c *Call) error {
@@ -108,10 +108,12 @@ func (c *Call) nodeText(name string) string {
 
 var nodesDrain = Verb{
 	Use: "drain [NODE]", Short: "Put a node into maintenance",
-	Long: "drain makes a node (the one that is asked) take no new clients and queues, moves its queues to other nodes and sends its\n" +
-		"clients away. nodes resume, or a restart, ends the maintenance.\n\n" +
-		"First it waits until the metadata and all quorum queues have a majority without the node, of voters that run, have caught up\n" +
-		"and are not drained. If they do not get one, the node stays in service and the exit code is 75, or 65 if waiting cannot help.",
+	Long: "drain prepares a node for maintenance; the default is the connected node. The node refuses new clients and\n" +
+		"queues, moves its queues to other nodes and closes its client connections. nodes resume or a restart ends the\n" +
+		"maintenance.\n\n" +
+		"It first waits until the metadata and all quorum queues have a majority of caught-up voters on other nodes\n" +
+		"that are not drained. Otherwise the node stays in service, and the exit code is 75, or 65 if waiting cannot\n" +
+		"help.",
 	Example: "brokerctl nodes drain node1 --yes",
 	Subject: "node", Optional: true, Args: AtMost(1, "one node"), Complete: CompleteNodes,
 	Flags: func(fs *pflag.FlagSet) {
@@ -202,14 +204,14 @@ func (c *Call) ListEnvironment(node string) error {
 }
 
 var nodesAdjust = Verb{
-	Use: "adjust [NODE]", Short: "Change what a node does until it is started again, and show what is in force",
-	Long: "adjust changes keys of the configuration that can change while the node runs, and whether it takes new clients. The next start, and\n" +
-		"SIGHUP, put in force again what the configuration says.",
+	Use: "adjust [NODE]", Short: "Change settings of a running node until its next restart",
+	Long: "adjust changes settings of a running node, and whether it accepts new clients. A restart or SIGHUP restores\n" +
+		"the configured values.",
 	Example: "brokerctl nodes adjust node2 --set log.level=debug\nbrokerctl nodes adjust --set memory.limit=50% --set store.min_free=1GiB --output json",
 	Subject: "node", Optional: true, Args: AtMost(1, "one node"), Complete: CompleteNodes,
 	Flags: func(fs *pflag.FlagSet) {
 		fs.StringArray("set", nil, "key=value, repeatable: log.level, memory.limit or store.min_free")
-		fs.Bool("refuse-clients", false, "refuse new connections of clients; those there are stay")
+		fs.Bool("refuse-clients", false, "refuse new client connections, and keep the open ones")
 	},
 	Run: func(c *Call) error {
 		r := &adminv1.AdjustNodeRequest{Node: c.name, Settings: make(map[string]string)}

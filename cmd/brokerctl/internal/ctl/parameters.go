@@ -94,7 +94,7 @@ var parametersSet = Verb{
 			return err
 		}
 		if len(rest) != 1 {
-			return Usagef("give the value of the parameter as JSON behind its name")
+			return Usagef("give the value of the parameter as JSON after its name")
 		}
 		p.Value = rest[0]
 		created, err := c.PutParameter(p)

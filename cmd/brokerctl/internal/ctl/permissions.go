@@ -60,8 +60,8 @@ const anything = ".*"
 
 var permissionsSet = Verb{
 	Use: "set USER [CONFIGURE WRITE READ]", Short: "Set the permissions of a user in a virtual host",
-	Long: "set sets regular expressions on names: of what the user may declare and delete (configure), publish to and bind (write), and\n" +
-		"consume and bind from (read). An empty one allows nothing.",
+	Long: "set takes three regular expressions. They match the names that the user may declare and delete (configure),\n" +
+		"publish to and bind (write), and consume and bind from (read). An empty expression allows nothing.",
 	Example: "brokerctl permissions set app '^app\\.' '^(app\\.|events$)' '^app\\.'\n" +
 		"brokerctl permissions set --name app --vhost / --configure '' --write '.*' --read '.*'",
 	Args: AtMost(4, "a user and three expressions"), Complete: completeUsers,
@@ -103,7 +103,7 @@ func (c *Call) SetPermission(p *adminv1.Permission) error {
 }
 
 var permissionsClear = Verb{
-	Use: "clear USER", Short: "Take the permissions of a user in a virtual host away",
+	Use: "clear USER", Short: "Remove a user's permissions in a virtual host",
 	Example: "brokerctl permissions clear app --vhost /",
 	Subject: "user", Args: AtMost(1, "one user"), Complete: completeUsers,
 	Run: func(c *Call) error {
@@ -164,11 +164,11 @@ func (c *Call) SetTopicPermission(p *adminv1.TopicPermission) error {
 }
 
 var topicClear = Verb{
-	Use: "clear USER", Short: "Take topic permissions of a user in a virtual host away",
+	Use: "clear USER", Short: "Remove a user's topic permissions in a virtual host",
 	Example: "brokerctl permissions topic clear app --exchange events\nbrokerctl permissions topic clear app",
 	Subject: "user", Args: AtMost(1, "one user"), Complete: completeUsers,
 	Flags: func(fs *pflag.FlagSet) {
-		fs.String("exchange", "", "only on this exchange (on all)")
+		fs.String("exchange", "", "only on this exchange (default: all)")
 	},
 	Run: func(c *Call) error {
 		if err := c.ClearTopicPermission(c.name, c.Text("exchange")); err != nil {

@@ -67,8 +67,9 @@ var policiesShow = Verb{
 
 var policiesSet = Verb{
 	Use: "set NAME [PATTERN DEFINITION]", Aliases: []string{"declare", "create"}, Short: "Create or replace a policy",
-	Long: "set gives settings to the queues and exchanges whose names match a regular expression. The definition is a JSON object, or comes\n" +
-		"from --set key=value flags. Of several policies that match, the one with the greatest priority counts.",
+	Long: "set applies settings to the queues and exchanges whose names match a regular expression. Give the definition\n" +
+		"as a JSON object or with --set key=value. If several policies match, the one with the highest priority\n" +
+		"applies.",
 	Example: "brokerctl policies set limits '^orders' '{\"max-length\": 100000}' --apply-to queues --priority 1\n" +
 		"brokerctl policies set dead --pattern '^orders$' --set dead-letter-exchange=events --apply-to queues\n" +
 		"brokerctl policies set cap '.*' '{\"max-length\": 1000000}' --operator --apply-to queues",
@@ -80,7 +81,7 @@ var policiesSet = Verb{
 		fs.String("definition", "", "the settings, a JSON object")
 		fs.StringArray("set", nil, "a setting, k=v or k:=JSON, repeatable")
 		fs.String("apply-to", "all", "all, queues, classic_queues, quorum_queues, streams or exchanges")
-		fs.Int32("priority", 0, "the greatest of those that match counts")
+		fs.Int32("priority", 0, "the matching policy with the highest priority applies")
 	},
 	Run: func(c *Call) error {
 		p, err := c.policy()
@@ -116,7 +117,7 @@ func (c *Call) policy() (*adminv1.Policy, error) {
 	}
 	switch {
 	case len(args) > 0:
-		return nil, Usagef("%q is left over: the rest is given as flags already", args[0])
+		return nil, Usagef("unexpected argument %q: its value is already given as a flag", args[0])
 	case p.Name == "":
 		return nil, Usagef("name the policy: %s NAME [PATTERN DEFINITION]", c.Cmd.CommandPath())
 	case p.Pattern == "":
@@ -179,7 +180,7 @@ func (c *Call) DeletePolicy(name string, operator bool) error {
 }
 
 var policiesEffective = Verb{
-	Use: "effective NAME", Short: "Show what arguments and policies make of a queue or exchange",
+	Use: "effective NAME", Short: "Show the effective settings of a queue or exchange",
 	Example: "brokerctl policies effective orders\nbrokerctl policies effective events --exchange",
 	Subject: "queue or exchange", Args: AtMost(1, "one name"), Complete: completeQueues,
 	Flags: func(fs *pflag.FlagSet) {

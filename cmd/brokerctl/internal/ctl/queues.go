@@ -76,7 +76,7 @@ func (c *Call) QueuePages(request *adminv1.ListQueuesRequest) Fetcher[*adminv1.Q
 }
 
 var queuesList = Verb{
-	Use: "list", Aliases: []string{"ls"}, Short: "List queues with their figures",
+	Use: "list", Aliases: []string{"ls"}, Short: "List queues with their stats",
 	Columns: QueueColumns.Names(),
 	Example: "brokerctl queues list\n" +
 		"brokerctl queues list --all-vhosts --with-messages --columns vhost,name,messages\n" +
@@ -109,18 +109,18 @@ var queuesShow = Verb{
 }
 
 var queuesDeclare = Verb{
-	Use: "declare NAME", Aliases: []string{"create"}, Short: "Make a queue, or check that the one there is has the same properties",
-	Long: "declare makes a queue, which survives a restart unless --durable=false is given, or checks that the one there has the same\n" +
-		"properties. Without --durable one that is there may be either.",
+	Use: "declare NAME", Aliases: []string{"create"}, Short: "Create a queue, or check that the existing one has the same properties",
+	Long: "declare creates a queue, or checks that the existing one has the same properties. A new queue is durable\n" +
+		"unless you pass --durable=false. The durability of an existing one is checked only if you pass --durable.",
 	Example: "brokerctl queues declare orders\n" +
 		"brokerctl queues declare jobs --argument x-max-length=100000 --argument x-overflow=reject-publish\n" +
 		"brokerctl queues declare --name priorities --type classic --argument x-max-priority:=5",
 	Subject: "queue", Args: AtMost(1, "one name"),
 	Flags: func(fs *pflag.FlagSet) {
-		fs.String("type", "", "classic, quorum or stream (the virtual host's default)")
-		fs.Bool("durable", true, "it survives a restart, with its persistent messages")
-		fs.Bool("auto-delete", false, "it goes with its last consumer")
-		fs.String("leader", "", "node that shall lead it, name or id (the cluster chooses)")
+		fs.String("type", "", "classic, quorum or stream (default: the virtual host's default type)")
+		fs.Bool("durable", true, "survive a restart, with its persistent messages")
+		fs.Bool("auto-delete", false, "delete it when its last consumer leaves")
+		fs.String("leader", "", "name or id of the node to lead it (default: chosen by the cluster)")
 		argumentFlag(fs)
 	},
 	Run: func(c *Call) error {
@@ -166,7 +166,7 @@ func (c *Call) declared(noun, name string, created bool) error {
 }
 
 func argumentFlag(fs *pflag.FlagSet) {
-	fs.StringArray("argument", nil, "argument k=v, repeatable; numbers and booleans are such, k:=JSON says exactly what it is")
+	fs.StringArray("argument", nil, "argument k=v, repeatable; numbers and booleans are detected, k:=JSON sets the type")
 }
 
 // table parses the values of a repeatable flag of the form k=v or k:=JSON.
@@ -224,12 +224,12 @@ func (c *Call) PurgeQueue(name string) (messages uint64, _ error) {
 
 var queuesMove = Verb{
 	Use: "move NAME NODE", Short: "Make another node the leader of a queue",
-	Long: "move hands a queue with its messages and consumers to another node. It takes as long as the messages need to travel; clients\n" +
-		"keep using the queue meanwhile.",
+	Long: "move transfers a queue with its messages and consumers to another node, and returns when the messages are\n" +
+		"copied. Clients can keep using the queue.",
 	Example: "brokerctl queues move orders node2\nbrokerctl queues move --name orders --to node2",
 	Subject: "queue", Args: AtMost(2, "a name and a node"), Complete: completeQueues,
 	Flags: func(fs *pflag.FlagSet) {
-		fs.String("to", "", "node that shall lead it, name or id (or as the second argument)")
+		fs.String("to", "", "name or id of the node to lead it (or as the second argument)")
 	},
 	Run: func(c *Call) error {
 		to := c.Arg(1, c.Text("to"))
@@ -237,7 +237,7 @@ var queuesMove = Verb{
 			return Usagef("the node is given twice: %q and --to %q", to, flag)
 		}
 		if to == "" {
-			return Usagef("name the node that shall lead the queue: %s NAME NODE", c.Cmd.CommandPath())
+			return Usagef("name the queue's new leader: %s NAME NODE", c.Cmd.CommandPath())
 		}
 		stop := c.followMove(c.name)
 		_, err := c.Queues().MoveQueue(c.Long(), &adminv1.MoveQueueRequest{Vhost: c.VHost, Name: c.name, Node: to})
@@ -251,13 +251,13 @@ var queuesMove = Verb{
 }
 
 var queuesConvert = Verb{
-	Use: "convert NAME", Short: "Give a queue another type",
-	Long: "convert makes a classic queue a quorum queue, or the other way round, with its messages, while clients go on using it. Clients that declare\n" +
-		"it with its former type go on working, too.",
+	Use: "convert NAME", Short: "Convert a queue between classic and quorum",
+	Long: "convert turns a classic queue into a quorum queue, or back, and keeps its messages. Clients can keep using the\n" +
+		"queue, even if they declare it with its former type.",
 	Example: "brokerctl queues convert orders --type quorum",
 	Subject: "queue", Args: AtMost(1, "a name"), Complete: completeQueues,
 	Flags: func(fs *pflag.FlagSet) {
-		fs.String("type", "quorum", "type that the queue shall have: quorum or classic")
+		fs.String("type", "quorum", "new type: quorum or classic")
 	},
 	Run: func(c *Call) error {
 		kind := c.Text("type")

@@ -26,7 +26,7 @@ var queuesGroups = Verb{
 	Subject: "queue", Args: AtMost(1, "one name"), Complete: completeQueues,
 	Flags: func(fs *pflag.FlagSet) {
 		fs.Bool("oldest", false, "show the oldest groups instead of the largest")
-		fs.Uint64("count", 10, "most groups to show, up to 1000")
+		fs.Uint64("count", 10, "number of groups to show, up to 1000")
 	},
 	Run: func(c *Call) error { return List(c, messageGroupColumns, c.messageGroups) },
 }

@@ -11,10 +11,10 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-var RouteCommand = noun("route", "", "The way that messages take", routeExplain)
+var RouteCommand = noun("route", "", "Message routing", routeExplain)
 
 var routeExplain = Verb{
-	Use: "explain EXCHANGE KEY", Short: "Tell where a message would go, and why",
+	Use: "explain EXCHANGE KEY", Short: "Show where a message would go, and why",
 	Long: "explain prints each exchange on the way with each binding that was considered, whether it matches and why, alternate exchanges,\n" +
 		"and the queues. Nothing is published. An empty exchange ('') is the default one.",
 	Example: "brokerctl route explain events order.created\n" +

@@ -16,8 +16,8 @@ import (
 
 // watchFlags adds the flags that end a stream.
 func watchFlags(fs *pflag.FlagSet) {
-	fs.Uint64("count", 0, "end after so many (never)")
-	fs.Var(new(Duration), "for", "end after this time (never)")
+	fs.Uint64("count", 0, "stop after this many (default: no limit)")
+	fs.Var(new(Duration), "for", "stop after this time (default: no limit)")
 	fs.Lookup("for").DefValue = ""
 }
 

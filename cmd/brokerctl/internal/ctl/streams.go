@@ -96,9 +96,9 @@ var streamsList = Verb{
 }
 
 var streamsStatus = Verb{
-	Use: "status NAME", Aliases: []string{"show"}, Short: "Show a stream with its copies, consumers and named publishers",
-	Long: "status shows a stream with its copies, consumers and named publishers. The commands add-member,\n" +
-		"remove-member and transfer-leadership of brokerctl queues change its copies.",
+	Use: "status NAME", Aliases: []string{"show"}, Short: "Show a stream with its replicas, consumers and named publishers",
+	Long: "status shows a stream with its replicas, consumers and named publishers. The commands add-member,\n" +
+		"remove-member and transfer-leadership of brokerctl queues change its replicas.",
 	Example: "brokerctl streams status clicks",
 	Subject: "stream", Args: AtMost(1, "one name"), Complete: completeStreams,
 	Run: func(c *Call) error {
@@ -124,7 +124,7 @@ var streamsStatus = Verb{
 func streamFlags(fs *pflag.FlagSet) {
 	fs.String("max-age", "", "delete messages older than this, such as 12h or 7D")
 	fs.String("max-length-bytes", "", "delete the oldest messages beyond this size, such as 20GB")
-	fs.Uint64("initial-cluster-size", 0, "number of copies (3, or all nodes if there are fewer)")
+	fs.Uint64("initial-cluster-size", 0, "number of replicas (default: 3, or all nodes if there are fewer)")
 	fs.String("leader-locator", "", "how the leader is chosen: client-local or balanced")
 	argumentFlag(fs)
 }
@@ -227,7 +227,7 @@ var streamsTail = Verb{
 		fs.String("from", "-10", "position of the first message")
 		fs.BoolP("follow", "f", false, "wait for new messages")
 		watchFlags(fs)
-		fs.Uint64("body-bytes", 0, "bytes of each body to show (64 KiB), at most 1 MiB")
+		fs.Uint64("body-bytes", 0, "bytes of each body to show, up to 1 MiB (default: 64 KiB)")
 		messageFilterFlags(fs, true)
 	},
 	Run: func(c *Call) (err error) {
@@ -244,7 +244,7 @@ var streamsTail = Verb{
 
 var streamsTrim = Verb{
 	Use: "trim NAME", Short: "Delete the messages of a stream before a position",
-	Long:    "trim deletes the oldest messages on all copies. The others keep their offsets." + positionHelp,
+	Long:    "trim deletes the oldest messages on all replicas. The others keep their offsets." + positionHelp,
 	Example: "brokerctl streams trim clicks --before 7D --dry-run\nbrokerctl streams trim clicks --before 2 --yes",
 	Subject: "stream", Args: AtMost(1, "one name"), Complete: completeStreams,
 	Flags: func(fs *pflag.FlagSet) {

@@ -63,10 +63,10 @@ var TopCommand = Verb{
 	Use: "top", Short: "Watch rates, nodes and the fullest and busiest queues on a live screen",
 	Columns: rateColumns.Names(),
 	Long: "top draws a screen every second: q quits, s sorts the queues by another column. Without a terminal, or with --output, it prints\n" +
-		"a line for each moment.",
+		"a line for each sample.",
 	Example: "brokerctl top --count 1 --interval 100ms\nbrokerctl top --for 300ms --interval 100ms --output json",
 	Flags: func(fs *pflag.FlagSet) {
-		fs.Var(new(Duration), "interval", "time between two moments, 100ms to 1h (1s)")
+		fs.Var(new(Duration), "interval", "time between samples, 100ms to 1h (default: 1s)")
 		fs.Lookup("interval").DefValue = ""
 		watchFlags(fs)
 	},

@@ -30,8 +30,8 @@ var traceColumns = output.Columns[*adminv1.TraceMessagesResponse]{
 var TraceCommand = Verb{
 	Use: "trace", Short: "Follow messages live: publish, route, enqueue, commit, deliver, ack, dead-letter",
 	Columns: traceColumns.Names(),
-	Long: "trace follows the messages that pass the filter on all nodes, in all virtual hosts or in that of --vhost. It sees what happens\n" +
-		"while it runs. A reader that is too slow is cut off: filter more closely then.",
+	Long: "trace follows matching messages on all nodes while it runs, in all virtual hosts or in --vhost. If it cannot\n" +
+		"keep up, the node disconnects it; use a narrower filter.",
 	Example: "brokerctl trace --exchange events --key '^order\\.' --for 100ms\n" +
 		"brokerctl trace --message-id 42 --for 100ms --output json",
 	Flags: func(fs *pflag.FlagSet) {

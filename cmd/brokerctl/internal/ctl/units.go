@@ -58,7 +58,7 @@ func RabbitSize(s string) (int64, error) {
 	n, err := strconv.ParseFloat(digits, 64)
 	unit, ok := units[s[len(digits):]]
 	if err != nil || !ok || !(n >= 0 && n*unit < 1<<60) {
-		return 0, client.Problemf(client.ExitData, "%q is no size, such as 512MiB, 2GB or 1073741824", s)
+		return 0, client.Problemf(client.ExitData, "%q is not a size, such as 512MiB, 2GB or 1073741824", s)
 	}
 	return int64(n * unit), nil
 }

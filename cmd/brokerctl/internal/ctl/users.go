@@ -54,7 +54,7 @@ var usersShow = Verb{
 }
 
 var usersWhoami = Verb{
-	Use: "whoami", Short: "Show as whom the node knows you",
+	Use: "whoami", Short: "Show the user that you are logged in as",
 	Example: "brokerctl users whoami",
 	Run: func(c *Call) error {
 		r, err := c.Users().GetCurrentUser(c.Ctx, &adminv1.GetCurrentUserRequest{})
@@ -67,13 +67,13 @@ var usersWhoami = Verb{
 }
 
 // forRabbitMQ explains in the help when not to leave the algorithm to the broker.
-const forRabbitMQ = "Passwords are hashed with argon2id, which RabbitMQ does not know. Users who shall log in there after an export need\n" +
+const forRabbitMQ = "Passwords are hashed with argon2id, which RabbitMQ does not know. To export a user to RabbitMQ, pass\n" +
 	"--hash-algorithm rabbit_password_hashing_sha256, which protects weak passwords less."
 
 // secretFlags add what secret reads.
 func secretFlags(fs *pflag.FlagSet) {
 	fs.String("new-password-file", "", "file with the password of the user, - for standard input")
-	fs.String("password", "", "the password; others see it in the list of processes, so better use the file, BROKERCTL_NEW_PASSWORD or the prompt")
+	fs.String("password", "", "the password; visible in the process list, so prefer the file, BROKERCTL_NEW_PASSWORD or the prompt")
 	fs.String("password-hash", "", "hash as RabbitMQ exports it, base64")
 	fs.String("hash-algorithm", "", "rabbit_password_hashing_sha256 (default of a hash), rabbit_password_hashing_sha512 or brokerd_argon2id (default of a password)")
 	fs.Bool("no-password", false, "the user cannot log in with a password")
@@ -243,12 +243,12 @@ func (c *Call) DeleteUser(name string) error {
 
 var usersAuthenticate = Verb{
 	Use: "authenticate NAME", Short: "Check the password of a user",
-	Long:    "authenticate says whether a password is that of a user; the exit code is 77 if not.",
+	Long:    "authenticate checks a user's password. The exit code is 77 if it is wrong.",
 	Example: "echo guest | brokerctl users authenticate guest --new-password-file -",
 	Subject: "user", Args: AtMost(1, "one name"), Complete: completeUsers,
 	Flags: func(fs *pflag.FlagSet) {
 		fs.String("new-password-file", "", "file with the password to check, - for standard input")
-		fs.String("password", "", "the password to check; others see it in the list of processes")
+		fs.String("password", "", "the password to check; visible in the process list")
 	},
 	Run: func(c *Call) (err error) {
 		var secret string

@@ -59,8 +59,8 @@ var vhostsShow = Verb{
 }
 
 func vhostFlags(fs *pflag.FlagSet) {
-	fs.String("description", "", "what it is for")
-	fs.StringSlice("tags", nil, "words to sort virtual hosts by (a,b,c)")
+	fs.String("description", "", "description of the virtual host")
+	fs.StringSlice("tags", nil, "tags of the virtual host (a,b,c)")
 	fs.String("default-queue-type", "", "type of queues that are declared without one")
 	fs.Bool("tracing", false, "copy messages to amq.rabbitmq.trace")
 	fs.Bool("protected", false, "protect it from deletion")
