@@ -69,7 +69,9 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 			} else {
 				b.applyQueue(e, c.Deleted())
 			}
-			b.followArguments(new, c)
+			if b.followArguments(new, c); e.HoldsRecords() {
+				continue // it has no routes and counts for no limit
+			}
 		case *meta.Parameter:
 			b.followQuotas(new, e)
 		case *meta.ReplicaGroup:
@@ -108,7 +110,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 
 func (b *Broker) applyQueue(q *meta.Queue, deleted bool) {
 	if deleted {
-		if b.leaders.Drop(q) && q.Type != meta.TypeStore {
+		if b.leaders.Drop(q) && q.Type != meta.TypeStore && !q.HoldsRecords() {
 			b.stats.deleted.Add(1)
 		}
 	} else {
@@ -135,14 +137,14 @@ func (b *Broker) replace(s *meta.State) (ending []revocation) {
 		ending = append(ending, b.usage.revokeOwners())
 	}
 	b.cluster.Follow(s)
-	for q := range before.AllQueues() {
+	for q := range before.QueuesWithRecords() {
 		if s.QueueByID(q.ID) == nil {
 			b.applyQueue(q, true)
 		}
 	}
 	b.policies.compileAll(s)
 	b.types.policiesChanged()
-	for q := range s.AllQueues() {
+	for q := range s.QueuesWithRecords() {
 		was := before.QueueByID(q.ID)
 		// The queue may have moved away and back between the two states.
 		if was != nil && (was.Leader != q.Leader || was.Group != 0 && (was.Generation != q.Generation || was.Returns() != q.Returns())) {

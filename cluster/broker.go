@@ -24,6 +24,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/cluster/pubsub"
+	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/machine"
@@ -128,6 +129,7 @@ type Broker struct {
 	usage    *usage
 	quotas   quotas
 	events   *events.Publisher
+	records  *records.Store
 	sender   *republish.Sender
 	hub      *pubsub.Hub
 	mqtt     *mqttstore.Client
@@ -219,6 +221,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.finder = finder{cluster: b.cluster, engines: b.engines, tasks: b.tasks, timeout: o.CommitTimeout, effect: &b.mu}
 	b.deleter = deleter{finder: &b.finder, tasks: b.tasks, log: b.log}
 	b.events = b.newEvents()
+	b.records = b.newRecords()
 	b.hub = b.newHub()
 	b.openExchangeFeatures()
 	if o.Network != nil {

@@ -86,7 +86,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	set, names := b.policies.settingsOf(q)
 	e.settings.Store(set)
 	e.policies.Store(names)
-	if b.running && q.Type != meta.TypeStore {
+	if b.running && q.Type != meta.TypeStore && !q.HoldsRecords() {
 		b.stats.created.Add(1)
 	}
 	if q.IsStream() {
@@ -143,12 +143,14 @@ func (s engines) get(id uint64) *engine {
 	return e
 }
 
-// all returns every engine on this node.
+// all returns every engine on this node, but for the streams of records.
 func (s engines) all() (all []*engine) {
 	led := s.leaders.Engines()
-	all = make([]*engine, len(led))
-	for i, e := range led {
-		all[i] = e.(*engine)
+	all = make([]*engine, 0, len(led))
+	for _, e := range led {
+		if e := e.(*engine); !e.def.HoldsRecords() {
+			all = append(all, e)
+		}
 	}
 	return all
 }

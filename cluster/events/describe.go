@@ -46,7 +46,7 @@ func argumentsField(arguments []byte) wire.Field {
 func (p *Publisher) describe(c meta.Change) []description {
 	switch e := c.Entity().(type) {
 	case *meta.Queue:
-		if e.Type == meta.TypeStore {
+		if e.Type == meta.TypeStore || e.HoldsRecords() {
 			return nil
 		}
 		return lifeEvent("queue", c, p.queueHeaders(e))

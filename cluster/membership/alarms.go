@@ -62,3 +62,13 @@ func (c *Cluster) Alarms() map[string][]string {
 	}
 	return all
 }
+
+// DiskAlarm reports whether any node is short of disk space.
+func (c *Cluster) DiskAlarm() bool {
+	for _, names := range c.Alarms() {
+		if slices.Contains(names, "disk") {
+			return true
+		}
+	}
+	return false
+}

@@ -67,7 +67,7 @@ type RegroupQueue struct {
 }
 
 // DropReplicaGroup deletes a replica group if it has no queues, and is a no-op otherwise. The id is
-// never used again.
+// never used again. The group of records is deleted with its streams.
 type DropReplicaGroup struct{ ID uint64 }
 
 func needReplicaGroup(t *txn, id uint64) (*ReplicaGroup, error) {
@@ -101,7 +101,7 @@ func (c DeclareReplicaGroup) apply(t *txn) (Result, error) {
 		return Result{}, fmt.Errorf("%w: a replica group of size %d led by %q, with the members %q", ErrInvalidArgument, c.Size, c.Preferred, members)
 	}
 	for _, g := range under(t.replicaGroups, nil) {
-		if g.Preferred == c.Preferred && g.Size == c.Size && g.Streams == c.Streams && g.ID != c.Except &&
+		if g.Preferred == c.Preferred && g.Size == c.Size && g.Streams == c.Streams && g.ID != c.Except && !IsRecordGroup(g.ID) &&
 			(!c.Exact || slices.Equal(g.Members, members)) {
 			return Result{Group: g}, nil
 		}
@@ -205,6 +205,7 @@ func (c RegroupQueue) apply(t *txn) (Result, error) {
 }
 
 func (c DropReplicaGroup) apply(t *txn) (Result, error) {
+	t.dropRecords(c.ID)
 	if _, used := t.grouped.Get(idKey(nil, c.ID)); !used {
 		remove(t, t.replicaGroups, idKey(nil, c.ID))
 	}
@@ -276,6 +277,9 @@ func complete(members []string, size int, nodes []*Node, groups []*ReplicaGroup,
 	if zones != nil { // the ring alone would favour the first node of each zone
 		follows := map[string]int{}
 		for _, g := range groups {
+			if IsRecordGroup(g.ID) {
+				continue
+			}
 			for _, m := range g.Members {
 				follows[m]++
 			}

@@ -103,6 +103,9 @@ func (c DeleteExchange) apply(t *txn) (Result, error) {
 
 func (c DeclareQueue) apply(t *txn) (Result, error) {
 	q := &c.Queue
+	if q.HoldsRecords() {
+		return t.declareRecords(q)
+	}
 	if err := cmp.Or(needName("queue", q.Name), needVHost(t, q.VHost)); err != nil {
 		return Result{}, err
 	}

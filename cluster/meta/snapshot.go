@@ -78,7 +78,7 @@ func writeSnapshot(to io.Writer, s *State) error {
 	writeAll(w, s.Exchanges(), func(e *Exchange) *metav1.SnapshotRecord {
 		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Exchange{Exchange: e.encode()}}
 	})
-	writeAll(w, s.AllQueues(), func(e *Queue) *metav1.SnapshotRecord {
+	writeAll(w, s.QueuesWithRecords(), func(e *Queue) *metav1.SnapshotRecord {
 		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Queue{Queue: e.encode()}}
 	})
 	writeAll(w, s.Bindings(), func(e *Binding) *metav1.SnapshotRecord {
@@ -93,7 +93,7 @@ func writeSnapshot(to io.Writer, s *State) error {
 	writeAll(w, s.Nodes(), func(e *Node) *metav1.SnapshotRecord {
 		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Node{Node: e.encode()}}
 	})
-	writeAll(w, s.ReplicaGroups(), func(e *ReplicaGroup) *metav1.SnapshotRecord {
+	writeAll(w, s.GroupsWithRecords(), func(e *ReplicaGroup) *metav1.SnapshotRecord {
 		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_ReplicaGroup{ReplicaGroup: e.encode()}}
 	})
 	writeAll(w, s.Assignments(), func(e *Assignment) *metav1.SnapshotRecord {

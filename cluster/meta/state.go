@@ -154,14 +154,19 @@ func (s *State) NumExchanges() int { return s.exchanges.Len() }
 
 // Queue returns a queue, or nil if there is none. It does not find the stores of exchanges.
 func (s *State) Queue(vhost, name string) *Queue {
-	if q := get(s.queues, vhost, name); q != nil && q.Type != TypeStore {
+	if q := s.AnyQueue(vhost, name); q != nil && q.Type != TypeStore {
 		return q
 	}
 	return nil
 }
 
 // AnyQueue is Queue, but finds the stores of exchanges, too.
-func (s *State) AnyQueue(vhost, name string) *Queue { return get(s.queues, vhost, name) }
+func (s *State) AnyQueue(vhost, name string) *Queue {
+	if q := get(s.queues, vhost, name); q != nil && !q.HoldsRecords() {
+		return q
+	}
+	return nil
+}
 
 // QueueByID returns the queue with an id, nil if it is gone.
 func (s *State) QueueByID(id uint64) *Queue {
@@ -180,21 +185,22 @@ func (s *State) QueuesIn(vhost string) iter.Seq[*Queue] { return visible(walk(s.
 func (s *State) SameQueues(as *State) bool { return s.queues.Root() == as.queues.Root() }
 
 // AllQueues yields all queues, with the stores of exchanges.
-func (s *State) AllQueues() iter.Seq[*Queue] { return walk(s.queues, nil) }
+func (s *State) AllQueues() iter.Seq[*Queue] {
+	return except(walk(s.queues, nil), (*Queue).HoldsRecords)
+}
 
-// visible leaves the stores of exchanges out.
+// visible leaves out the stores of exchanges and the streams of records.
 func visible(all iter.Seq[*Queue]) iter.Seq[*Queue] {
-	return func(yield func(*Queue) bool) {
-		for q := range all {
-			if q.Type != TypeStore && !yield(q) {
-				return
-			}
-		}
-	}
+	return except(all, func(q *Queue) bool { return q.Type == TypeStore || q.HoldsRecords() })
 }
 
 // NumQueues returns the number of queues in all vhosts, with the stores of exchanges.
-func (s *State) NumQueues() int { return s.queues.Len() }
+func (s *State) NumQueues() int {
+	if g := s.RecordGroup(); g != nil {
+		return s.queues.Len() - s.QueuesInGroup(g.ID)
+	}
+	return s.queues.Len()
+}
 
 // Binding returns the stored binding with the identity of b, or nil if there is none.
 func (s *State) Binding(b *Binding) *Binding {
@@ -267,8 +273,10 @@ func (s *State) ReplicaGroup(id uint64) *ReplicaGroup {
 	return g
 }
 
-// ReplicaGroups yields all replica groups by their ids.
-func (s *State) ReplicaGroups() iter.Seq[*ReplicaGroup] { return walk(s.replicaGroups, nil) }
+// ReplicaGroups yields all replica groups but the RecordGroup, by their ids.
+func (s *State) ReplicaGroups() iter.Seq[*ReplicaGroup] {
+	return except(walk(s.replicaGroups, nil), func(g *ReplicaGroup) bool { return IsRecordGroup(g.ID) })
+}
 
 // QueuesInGroup returns the number of queues of a replica group. It costs one look-up.
 func (s *State) QueuesInGroup(id uint64) int {

@@ -54,6 +54,7 @@ const (
 	FeatureAnnotations   Feature = 15 // stored; an older node takes them for deduplication keys
 	FeatureSharedQoS2    Feature = 15 // shared MQTT subscriptions with QoS 2
 	FeatureSparkplug     Feature = 16 // an older node takes such a routing key for another topic
+	FeatureRecords       Feature = 16 // the streams of records, and the policy key history
 	FeatureSessionLimits Feature = 16 // what an MQTT session gives back is no failed delivery
 	FeaturePlacement     Feature = 16 // zones, pins, and rebalancing of replicated queues
 )
@@ -167,6 +168,7 @@ func versionOf(c Command) uint32 {
 		n.when(c.Queue.TwoPriorities, FeatureTwoPriorities)
 		n.when(c.Queue.IsStream(), FeatureStreams)
 		n.when(c.Queue.Role() == RoleMQTTStore, FeatureMQTT)
+		n.when(c.Queue.HoldsRecords(), FeatureRecords)
 		n.when(c.Queue.RetainsNothing(), FeatureWills)
 	case SetQueueArguments:
 		n.always(FeatureMQTT)

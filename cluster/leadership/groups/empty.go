@@ -20,7 +20,7 @@ type lastUse map[uint64]time.Time
 func (g *Groups) dropEmpty(s *meta.State, used lastUse) {
 	ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), watchEvery)
 	defer cancel()
-	for def := range s.ReplicaGroups() {
+	for def := range s.GroupsWithRecords() {
 		if last, known := used[def.ID]; !known || !g.mayDrop(s, def) {
 			used[def.ID] = time.Now()
 		} else if time.Since(last) >= emptyTime {

@@ -101,10 +101,13 @@ func (g *Groups) distrust(s *meta.State, j *journal.Journal) error {
 		g.damages.Add(1)
 	}
 	if alone(s, g.node) && !hasOnlyCopy(s, g.node) { // nothing depends on it
+		if err := g.forgetDamagedRecords(s, j); err != nil {
+			return err
+		}
 		return j.ClearLoss()
 	}
 	var own []uint64
-	for def := range s.ReplicaGroups() {
+	for def := range s.GroupsWithRecords() {
 		if slices.Contains(def.Members, g.node) {
 			own = append(own, def.ID)
 		}
@@ -159,7 +162,7 @@ func (g *Groups) Trouble() error {
 	if err := g.trouble.Load(); err != nil {
 		return *err
 	}
-	if j := g.written.Load(); j != nil {
+	if j := g.written.Load(); j != nil && !g.onlyRecords() {
 		return cmp.Or(j.Trouble(), g.stuck())
 	}
 	return nil
@@ -167,7 +170,7 @@ func (g *Groups) Trouble() error {
 
 // Stalled is [journal.Journal.Stalled] for this node's journal.
 func (g *Groups) Stalled() time.Duration {
-	if j := g.written.Load(); j != nil {
+	if j := g.written.Load(); j != nil && !g.onlyRecords() {
 		return j.Stalled()
 	}
 	return 0

@@ -265,7 +265,7 @@ func (t *ledGroup) startAll() {
 
 // startKnown starts the engines of the group's queues in this node's metadata, until ctx ends.
 func (t *ledGroup) startKnown(ctx context.Context) {
-	for q := range t.groups.opts.Cluster.State().AllQueues() {
+	for q := range t.groups.opts.Cluster.State().QueuesWithRecords() {
 		if q.Group == t.group.id && ctx.Err() == nil {
 			t.engine(q.ID)
 		}

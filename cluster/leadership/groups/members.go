@@ -40,10 +40,11 @@ func (g *Groups) watch() {
 				g.reconcile(p, def, member)
 			}
 		}
-		for def := range s.ReplicaGroups() {
+		for def := range s.GroupsWithRecords() {
 			g.watchVacancy(def.ID)
 		}
 		g.dropEmpty(s, used)
+		g.reviveRecords(s)
 		if g.opts.Cluster.Meta().IsLeader() {
 			g.plan(s)
 		} else {
@@ -62,7 +63,7 @@ func (g *Groups) GiveAway(ctx context.Context) {
 	defer cancel()
 	for {
 		left := 0
-		for _, p := range g.own() {
+		for _, p := range g.ownForUsers() {
 			g.mu.Lock()
 			member, leads := p.member, p.member != nil && p.ledGroup != nil
 			g.mu.Unlock()
@@ -101,7 +102,7 @@ func (g *Groups) Vacate(ctx context.Context) error {
 	defer cancel()
 	for {
 		s, left := g.opts.Cluster.State(), 0
-		for _, p := range g.own() {
+		for _, p := range g.ownForUsers() {
 			def := s.ReplicaGroup(p.id)
 			// Skip deleted groups, and those of which this node holds the only copy.
 			if def == nil || len(def.Members) < 2 && slices.Contains(def.Members, g.node) {
@@ -260,7 +261,7 @@ func (g *Groups) stable(node string) bool {
 // plan adds members to groups below their target size and replaces members that have been
 // unreachable for too long. It runs on the metadata leader.
 func (g *Groups) plan(s *meta.State) {
-	for def := range s.ReplicaGroups() {
+	for def := range s.GroupsWithRecords() {
 		left := def.Members
 		for _, node := range def.Members {
 			if g.dueForReplacement(node) && len(left) == len(def.Members) { // one at a time

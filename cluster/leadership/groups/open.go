@@ -27,7 +27,7 @@ func (g *Groups) Open(s *meta.State) {
 func (g *Groups) Follow(s *meta.State) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for def := range s.ReplicaGroups() {
+	for def := range s.GroupsWithRecords() {
 		if !slices.Contains(def.Members, g.node) {
 			continue
 		}
@@ -47,7 +47,7 @@ func (g *Groups) open(p *group, def *meta.ReplicaGroup) {
 	for backoff := new(tasks.Backoff); ; {
 		member, err := g.start(p, def)
 		if err == nil {
-			g.trouble.Store(nil)
+			g.noteTrouble(p.id, nil)
 			g.mu.Lock()
 			closed := g.closed
 			if !closed {
@@ -65,7 +65,7 @@ func (g *Groups) open(p *group, def *meta.ReplicaGroup) {
 			return
 		}
 		why := fmt.Errorf("the log of quorum queues cannot be opened: %w", err)
-		g.trouble.Store(&why)
+		g.noteTrouble(p.id, &why)
 		if !backoff.Wait(g.opts.Tasks.Staying()) {
 			return
 		}
@@ -105,7 +105,7 @@ func (g *Groups) unwanted(p *group) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	p.opened, p.out = false, false
-	g.trouble.Store(nil)
+	g.noteTrouble(p.id, nil)
 	return true
 }
 

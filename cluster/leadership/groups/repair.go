@@ -46,7 +46,7 @@ func Remedy(err error) string {
 // Faults returns, by group, why this node's member does not count as a healthy copy.
 func (g *Groups) Faults() map[uint64]error {
 	faults := map[uint64]error{}
-	for _, p := range g.own() {
+	for _, p := range g.ownForUsers() {
 		if member := g.member(p.id); member != nil {
 			if err := member.Fault(); err != nil {
 				faults[p.id] = g.nameStream(err)

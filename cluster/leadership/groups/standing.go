@@ -3,6 +3,7 @@ package groups
 import (
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
 )
 
@@ -88,7 +89,7 @@ func (g *Groups) Stats() (f Stats) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, p := range g.groups {
-		if p.member == nil {
+		if p.member == nil || meta.IsRecordGroup(p.id) {
 			continue
 		}
 		if f.Groups++; p.member.Fault() != nil {

@@ -1,0 +1,83 @@
+package meta
+
+import "iter"
+
+// The broker keeps its own records in streams that belong to no vhost and share one replica group.
+// They are expendable, so State hides both from all but the code that runs them: nothing can list
+// them, count them or wait for them by accident.
+
+// The group's id is from a range of its own, at the end of the 23 bits that the store allows.
+const (
+	recordGroups     = 1 << 20
+	firstRecordGroup = 1<<23 - recordGroups
+	recordGroupSize  = 3
+)
+
+// IsRecordGroup reports whether the replica group with this id holds the broker's records.
+func IsRecordGroup(id uint64) bool { return id-firstRecordGroup < recordGroups }
+
+// HoldsRecords reports whether q is a stream of the broker's records.
+func (q *Queue) HoldsRecords() bool { return IsRecordGroup(q.Group) }
+
+// DeclareRecords returns the command that creates a stream of records unless it exists. If there is
+// no group for it yet, node becomes the preferred leader of a new one.
+func DeclareRecords(name string, arguments []byte, node string) Command {
+	return DeclareQueue{Queue{Name: name, Type: TypeStream, Durable: true, Arguments: arguments, Leader: node, Group: firstRecordGroup}}
+}
+
+func (t *txn) declareRecords(q *Queue) (Result, error) {
+	if old, ok := find(t.queues, "", q.Name); ok {
+		return Result{Queue: old}, nil
+	}
+	if _, err := needNode(t, q.Leader); err != nil {
+		return Result{}, err
+	}
+	t.lastQueue++
+	_, g, ok := t.replicaGroups.Root().Maximum()
+	if !ok || !IsRecordGroup(g.ID) {
+		members := complete([]string{q.Leader}, recordGroupSize, under(t.nodes, nil), nil, q.Leader)
+		g = &ReplicaGroup{ID: firstRecordGroup + t.lastQueue%recordGroups, Members: members, Founders: members,
+			Preferred: q.Leader, Size: recordGroupSize, Streams: true}
+		put(t, t.replicaGroups, g)
+	}
+	q.ID, q.Leader, q.Group = t.lastQueue, "", g.ID
+	t.putQueue(q)
+	return Result{Created: true, Queue: q}, nil
+}
+
+// dropRecords deletes the streams of records that are in a group.
+func (t *txn) dropRecords(group uint64) {
+	for _, q := range under(t.queues, key("")) {
+		if q.Group == group {
+			t.drop(q)
+		}
+	}
+}
+
+// RecordStream returns a stream of records, or nil if there is none.
+func (s *State) RecordStream(name string) *Queue { return get(s.queues, "", name) }
+
+// RecordGroup returns the group of the streams of records, or nil if there is none.
+func (s *State) RecordGroup() *ReplicaGroup {
+	if _, g, ok := s.replicaGroups.Root().Maximum(); ok && IsRecordGroup(g.ID) {
+		return g
+	}
+	return nil
+}
+
+// QueuesWithRecords is AllQueues with the streams of records.
+func (s *State) QueuesWithRecords() iter.Seq[*Queue] { return walk(s.queues, nil) }
+
+// GroupsWithRecords is ReplicaGroups with the RecordGroup.
+func (s *State) GroupsWithRecords() iter.Seq[*ReplicaGroup] { return walk(s.replicaGroups, nil) }
+
+// except leaves the hidden values out.
+func except[T any](all iter.Seq[T], hidden func(T) bool) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		for v := range all {
+			if !hidden(v) && !yield(v) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,162 @@
+package records
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+// ErrUnavailable means that the streams have no leader that this node can reach.
+var ErrUnavailable = errors.New("the nodes that keep the records are unavailable")
+
+// Stream names a stream of records and its limits, which must be positive. The oldest records go
+// first.
+type Stream struct {
+	Name     string
+	MaxAge   time.Duration
+	MaxBytes int64
+}
+
+func (s Stream) arguments() []byte {
+	return wire.Table{
+		{Name: "x-max-age", Value: wire.String(fmt.Sprintf("%ds", max(int64(s.MaxAge/time.Second), 1)))},
+		{Name: "x-max-length-bytes", Value: wire.Int64(s.MaxBytes)},
+	}.Encode()
+}
+
+// Handle is a stream, wherever it is led.
+type Handle interface {
+	stream.Caller
+	Publish(*queue.Publication)
+}
+
+// Options connect a Store to its node. All fields must be set.
+type Options struct {
+	NodeID  string
+	State   func() *meta.State
+	Propose func(context.Context, meta.Command) (meta.Result, error)
+	// Handle returns nil if most members of the stream are unreachable.
+	Handle func(*meta.Queue) Handle
+	// Room returns an error if the disks have no space to spare for records.
+	Room func() error
+}
+
+// Store is a node's access to the streams of records.
+type Store struct {
+	opts Options
+	// limited holds each Stream whose limits this process has applied. It does so once, so that
+	// nodes with different settings do not take turns.
+	limited sync.Map
+}
+
+// New returns a Store. It creates and starts nothing.
+func New(o Options) *Store { return &Store{opts: o} }
+
+// Exists reports whether a stream has been created.
+func (s *Store) Exists(name string) bool { return s.opts.State().RecordStream(name) != nil }
+
+// ensure creates the stream if necessary.
+func (s *Store) ensure(ctx context.Context, to Stream) (*meta.Queue, error) {
+	state := s.opts.State()
+	q := state.RecordStream(to.Name)
+	if _, done := s.limited.Load(to); q != nil && done {
+		return q, nil
+	}
+	r, err := meta.Result{Queue: q}, state.Require(meta.FeatureRecords)
+	switch {
+	case err != nil:
+	case q == nil:
+		r, err = s.opts.Propose(ctx, meta.DeclareRecords(to.Name, to.arguments(), s.opts.NodeID))
+	case !bytes.Equal(q.Arguments, to.arguments()):
+		r, err = s.opts.Propose(ctx, meta.SetQueueArguments{ID: q.ID, Arguments: to.arguments()})
+	}
+	if err == nil {
+		s.limited.Store(to, nil)
+	}
+	return r.Queue, err
+}
+
+// Append stores a copy of data as one record, and waits until it is committed. It creates the stream
+// on first use. After an error the record may still be stored.
+func (s *Store) Append(ctx context.Context, to Stream, data []byte) error {
+	if err := s.opts.Room(); err != nil {
+		return err
+	}
+	q, err := s.ensure(ctx, to)
+	if err != nil {
+		return err
+	}
+	h := s.opts.Handle(q)
+	if h == nil {
+		return ErrUnavailable
+	}
+	done := make(chan struct{})
+	batch := &queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}
+	batch.Add()
+	p := &queue.Publication{Batch: batch}
+	p.Block.Append(&block.Record{Flags: block.Persistent, Arrived: time.Now().UnixMilli(), Properties: []byte{0, 0}, Body: bytes.Clone(data)})
+	h.Publish(p)
+	if !tasks.Await(done, ctx.Done()) {
+		return ctx.Err()
+	}
+	if len(batch.Refused()) > 0 {
+		return ErrUnavailable
+	}
+	return nil
+}
+
+// Read calls visit with the records that were stored from since until the call, oldest first, while
+// it returns true. data is valid during the call. A missing stream is empty, and damaged records are
+// skipped.
+func (s *Store) Read(ctx context.Context, name string, since time.Time, visit func(data []byte) bool) error {
+	_, _, err := s.read(ctx, name, since, visit)
+	return err
+}
+
+// read is Read. It also returns the extent of the stream, and whether it has skipped damage.
+func (s *Store) read(ctx context.Context, name string, since time.Time, visit func([]byte) bool) (stats stream.Stats, damaged bool, err error) {
+	q := s.opts.State().RecordStream(name)
+	if q == nil {
+		return stats, false, nil
+	}
+	h := s.opts.Handle(q)
+	if h == nil {
+		return stats, false, ErrUnavailable
+	}
+	for from := (queue.Position{Kind: queue.AtTime, Time: since.UnixMilli()}); ctx.Err() == nil; {
+		a, err := h.Call(stream.Request{Op: stream.OpRead, From: from, Packed: true})
+		if a.Damage != nil && a.Damage.Next > from.Offset {
+			a.Offset, damaged = a.Damage.Next, true
+		} else if err != nil {
+			return stats, damaged, fmt.Errorf("%w: %v", ErrUnavailable, err)
+		}
+		if from.Kind == queue.AtTime {
+			stats = a.Stats
+		}
+		for _, run := range a.Runs {
+			for rest := run.Records; len(rest) > 0; {
+				var r block.Record
+				n, err := block.Parse(rest, nil, &r)
+				if err != nil || !visit(r.Body) {
+					return stats, damaged, err
+				}
+				rest = rest[n:]
+			}
+		}
+		if a.Offset >= stats.Next {
+			return stats, damaged, nil
+		}
+		from = queue.Position{Kind: queue.AtOffset, Offset: a.Offset}
+	}
+	return stats, damaged, ctx.Err()
+}
