@@ -61,7 +61,7 @@ func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreami
 	for part := range slices.Chunk(queues, backupQueues) {
 		out := &adminv1.ListBackupResponse{}
 		for _, q := range part {
-			out.Queues = append(out.Queues, &adminv1.BackupQueue{Id: q.ID, Vhost: q.VHost, Name: q.Name,
+			out.Queues = append(out.Queues, &adminv1.BackupQueue{Id: q.ID, Vhost: q.VHost, Name: q.Name, Paused: q.Paused,
 				PassesOn: rank[q] == rankStore || rank[q] == rankSource})
 		}
 		if err := stream.Send(out); err != nil {

@@ -40,7 +40,7 @@ func (a *api) ListMQTTSessions(ctx context.Context, r *adminv1.ListMQTTSessionsR
 		one := &adminv1.MQTTSession{ClientId: m.ClientID, Queue: q, ExpirySeconds: uint64(m.Expiry() / time.Second)}
 		for sub := range m.Subscriptions {
 			if one.SubscriptionCount++; len(one.Subscriptions) < shownSubscriptions {
-				one.Subscriptions = append(one.Subscriptions, &adminv1.MQTTSubscription{Filter: text(sub.Filter), Qos: uint32(sub.Options.QoS())})
+				one.Subscriptions = append(one.Subscriptions, mqttSubscriptionOf(sub))
 			}
 		}
 		out.Sessions = append(out.Sessions, one)

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
+	"fmt"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -93,11 +93,7 @@ func (a *api) inspectAnywhere(ctx context.Context, access *cluster.Access, name 
 
 // PeekMessages runs on the queue's leader.
 func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) (*adminv1.PeekMessagesResponse, error) {
-	count, limit, err := bounds(r.GetCount(), defaultCount, maxCount, r.GetBodyBytes(), maxBody)
-	if err != nil {
-		return nil, err
-	}
-	f, err := newMessageFilter(r.GetFilter())
+	s, err := newSearch(r.GetCount(), r.GetBodyBytes(), r.GetFilter())
 	if err != nil {
 		return nil, err
 	}
@@ -119,8 +115,30 @@ func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) 
 	case adminv1.PeekFrom_PEEK_FROM_OFFSET:
 		from.At = &r.Offset
 	}
+	out, err := s.run(ctx, engine.Peek, from)
+	if err != nil {
+		return nil, toStatus(cmp.Or(ctx.Err(), access.QueueError(err, q.Name)))
+	}
+	return out, nil
+}
+
+// search is a checked request for messages.
+type search struct {
+	count, bodyBytes int
+	filter           *messageFilter
+}
+
+func newSearch(count, bodyBytes uint32, filter *adminv1.MessageFilter) (s search, err error) {
+	if s.count, s.bodyBytes, err = bounds(count, defaultCount, maxCount, bodyBytes, maxBody); err == nil {
+		s.filter, err = newMessageFilter(filter)
+	}
+	return s, err
+}
+
+// run collects one answer from peek.
+func (s search) run(ctx context.Context, peek func(queue.PeekFrom, int) ([]queue.Peeked, *uint64, error), from queue.PeekFrom) (*adminv1.PeekMessagesResponse, error) {
 	out := &adminv1.PeekMessagesResponse{}
-	shown := 0
+	count, limit, f, shown := s.count, s.bodyBytes, s.filter, 0
 	for len(out.Messages) < count && shown < maxShown && ctx.Err() == nil {
 		want := count - len(out.Messages)
 		if f != nil {
@@ -129,9 +147,9 @@ func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) 
 		if want <= 0 {
 			break
 		}
-		list, next, err := engine.Peek(from, min(want, peekBatch))
+		list, next, err := peek(from, min(want, peekBatch))
 		if err != nil {
-			return nil, toStatus(access.QueueError(err, q.Name))
+			return nil, err
 		}
 		for i := range list {
 			m := &list[i]
@@ -141,7 +159,9 @@ func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) 
 			}
 			out.Examined++
 			if f.match(m.Record.RoutingKey, m.Record.Properties, m.Record.Body) {
-				out.Messages = append(out.Messages, messageOf(&m.Record, m.Offset, m.Priority, m.Redelivered, m.Failures, limit))
+				one := messageOf(&m.Record, m.Offset, m.Priority, m.Redelivered, m.Failures, limit)
+				one.Ref, one.Due = refOf(m), timeOf(m.Due())
+				out.Messages = append(out.Messages, one)
 				shown += min(len(m.Record.Body), limit)
 			}
 		}
@@ -166,6 +186,9 @@ func (a *api) GetMessages(ctx context.Context, r *adminv1.GetMessagesRequest) (*
 		return nil, err
 	}
 	h, err := access.QueueForRead(r.GetName())
+	if err == nil {
+		err = a.checkNotPaused(h.ID())
+	}
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -221,6 +244,9 @@ const redriveTell = 100
 // RedriveMessages republishes each message to its origin, and removes it from the queue only after
 // the confirm. A crash may duplicate a message, but never loses one.
 func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, stream grpc.ServerStreamingServer[adminv1.RedriveMessagesResponse]) error {
+	if r.Exchange != nil && r.GetOriginalExchange() {
+		return violation("original_exchange", "want either this or exchange")
+	}
 	ctx := stream.Context()
 	f, err := newMessageFilter(r.GetFilter())
 	if err != nil {
@@ -231,6 +257,9 @@ func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, stream grpc.Ser
 		return err
 	}
 	h, err := access.QueueForRead(r.GetName())
+	if err == nil {
+		err = a.checkNotPaused(h.ID())
+	}
 	if err != nil {
 		return toStatus(err)
 	}
@@ -284,7 +313,7 @@ func (d *redrive) run(stream grpc.ServerStreamingServer[adminv1.RedriveMessagesR
 
 func (d *redrive) keep(offset uint64, reason string) {
 	d.progress.Skipped++
-	d.progress.Reason = reason
+	d.progress.Reason = text(reason)
 	if n := len(d.kept); n > 0 && d.kept[n-1].Last+1 == offset {
 		d.kept[n-1].Last++
 		return
@@ -313,9 +342,12 @@ func (d *redrive) next(ctx context.Context) (more bool, err error) {
 		d.keep(p.First, "does not pass the filter")
 		return true, nil
 	}
-	m, reason := d.origin(&rec)
-	if reason != "" {
-		d.keep(p.First, reason)
+	m, err := destination{from: d.request.GetName(), exchange: d.request.Exchange, originalExchange: d.request.GetOriginalExchange()}.address(&rec)
+	if err == nil && m.Queue != "" && d.api.Broker.State().Queue(d.request.GetVhost(), m.Queue) == nil {
+		err = fmt.Errorf("its queue '%.255s' no longer exists", m.Queue)
+	}
+	if err != nil {
+		d.keep(p.First, err.Error())
 		return true, nil
 	}
 	if d.request.GetDryRun() {
@@ -345,38 +377,4 @@ func (d *redrive) next(ctx context.Context) (more bool, err error) {
 		d.progress.Sent++
 	}
 	return true, nil
-}
-
-// deathHeaders are added by dead-lettering, and removed by a redrive.
-var deathHeaders = []string{"x-death", "x-first-death-exchange", "x-first-death-queue", "x-first-death-reason",
-	"x-last-death-exchange", "x-last-death-queue", "x-last-death-reason"}
-
-// origin addresses rec as it was before it was first dead-lettered, or says why it cannot.
-func (d *redrive) origin(rec *block.Record) (m frontend.Message, reason string) {
-	p, err := wire.ParseProperties(rec.Properties)
-	if err != nil {
-		return m, "damaged: " + err.Error()
-	}
-	m = frontend.Message{Exchange: string(rec.Exchange), RoutingKey: string(rec.RoutingKey), Envelope: rec.Envelope, Body: rec.Body}
-	deaths, dead := p.Headers.Get("x-death")
-	if d.request.Exchange != nil {
-		m.Exchange = d.request.GetExchange()
-	} else {
-		if !dead || deaths.Kind != wire.KindArray || len(deaths.Array) == 0 {
-			return m, "is no dead letter: it has no x-death"
-		}
-		oldest := deaths.Array[len(deaths.Array)-1].Table
-		from, _ := oldest.Get("exchange")
-		m.Exchange = from.Str
-		if keys, ok := oldest.Get("routing-keys"); ok && len(keys.Array) > 0 {
-			m.RoutingKey = keys.Array[0].Str
-		}
-	}
-	p.Headers = slices.DeleteFunc(p.Headers, func(f wire.Field) bool { return slices.Contains(deathHeaders, f.Name) })
-	if len(p.Headers) == 0 {
-		p.Clear(wire.FlagHeaders)
-	}
-	p.Clear(wire.FlagUserID) // do not impersonate the original publisher
-	m.Properties = p.Append(nil)
-	return m, ""
 }

@@ -248,7 +248,7 @@ func (a *api) describeQueue(out *adminv1.Queue, q *meta.Queue, home *homeNames) 
 	out.Vhost, out.Name, out.Type, out.Id = text(q.VHost), text(q.Name), q.Type, q.ID
 	out.Leader, out.Members, out.Online = home.leader, home.members, home.online
 	out.Durable, out.AutoDelete, out.Exclusive, out.Arguments = q.Durable, q.AutoDelete, q.Exclusive, Fields(q.Arguments)
-	out.PinnedLeader, out.PinnedMembers = "", q.PinnedMembers
+	out.PinnedLeader, out.PinnedMembers, out.Paused = "", q.PinnedMembers, q.Paused
 	if q.PinnedLeader != "" && a.Broker.State().Node(q.PinnedLeader) != nil {
 		out.PinnedLeader = a.nodeName(q.PinnedLeader)
 	}

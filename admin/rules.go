@@ -88,6 +88,13 @@ var rules = map[string]rule{
 	prefix + "QueueService/GetMessages":      {tag: management, free: administrator, change: true},
 	prefix + "QueueService/RedriveMessages":  {tag: management, free: administrator, change: true},
 
+	prefix + "QueueService/PauseQueue":          {tag: management, free: administrator, change: true},
+	prefix + "QueueService/ResumeQueue":         {tag: management, free: administrator, change: true},
+	prefix + "QueueService/ListDelayedMessages": {tag: management, free: administrator},
+	prefix + "QueueService/DeleteMessage":       {tag: management, free: administrator, change: true},
+	prefix + "QueueService/ReleaseMessage":      {tag: management, free: administrator, change: true},
+	prefix + "QueueService/MoveMessage":         {tag: management, free: administrator, change: true},
+
 	prefix + "StreamService/ReadStream":        {tag: management, free: administrator},
 	prefix + "StreamService/ListSuperStreams":  {tag: management, free: monitoring},
 	prefix + "StreamService/ResetOffset":       {tag: management, free: administrator, change: true},
@@ -145,6 +152,7 @@ var rules = map[string]rule{
 	prefix + "DefinitionService/ApplyDefinitions":  {tag: administrator, change: true, whole: true},
 
 	prefix + "MQTTService/ListMQTTSessions":  {tag: management, free: monitoring},
+	prefix + "MQTTService/GetMQTTClient":     {tag: management, free: monitoring},
 	prefix + "MQTTService/DeleteMQTTSession": {tag: management, free: administrator, change: true},
 	prefix + "MQTTService/ListRetained":      {tag: management, free: administrator},
 	prefix + "MQTTService/DeleteRetained":    {tag: management, free: administrator, change: true},
@@ -154,8 +162,10 @@ var rules = map[string]rule{
 	prefix + "BackupService/SaveQueue":    {tag: administrator},
 	prefix + "BackupService/RestoreQueue": {tag: administrator, change: true},
 
-	prefix + "DiagnosticService/Diagnose":    {tag: monitoring},
-	prefix + "DiagnosticService/CheckHealth": {tag: monitoring},
+	prefix + "DiagnosticService/CollectSupport": {tag: administrator},
+	prefix + "DiagnosticService/GetProfile":     {tag: administrator},
+	prefix + "DiagnosticService/Diagnose":       {tag: monitoring},
+	prefix + "DiagnosticService/CheckHealth":    {tag: monitoring},
 
 	prefix + "WatchService/WatchEvents": {tag: monitoring},
 	prefix + "WatchService/WatchRates":  {tag: monitoring},

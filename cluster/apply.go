@@ -69,7 +69,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 			} else {
 				b.applyQueue(e, c.Deleted())
 			}
-			if b.followArguments(new, c); e.HoldsRecords() {
+			if b.followSettings(new, c); e.HoldsRecords() {
 				continue // it has no routes and counts for no limit
 			}
 		case *meta.Parameter:

@@ -83,7 +83,7 @@ func (e *engine) meter() meter {
 // Broker.mu is held.
 func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	e := &engine{def: q}
-	set, names := b.policies.settingsOf(q)
+	set, names := b.policies.currentSettings(b.applying.Load(), *q)
 	e.settings.Store(set)
 	e.policies.Store(names)
 	if b.running && q.Type != meta.TypeStore && !q.HoldsRecords() {

@@ -113,11 +113,7 @@ func (p *policies) reconfigure(s *meta.State, queues []*engine, vhost string, ma
 		if e.def.VHost != vhost || !matters(e.def.Name) {
 			continue
 		}
-		def := *e.def
-		if now := s.QueueByID(def.ID); now != nil {
-			def.Arguments = now.Arguments // see meta.SetQueueArguments
-		}
-		set, names := p.settingsOf(&def)
+		set, names := p.currentSettings(s, *e.def)
 		e.policies.Store(names)
 		if set.Equal(*e.settings.Load()) {
 			continue
@@ -165,6 +161,14 @@ func (b *Broker) reviewPolicies(s *meta.State) {
 	}
 }
 
+// currentSettings is settingsOf for a definition that may be older than s. See followSettings.
+func (p *policies) currentSettings(s *meta.State, q meta.Queue) (*policy.Settings, *[2]string) {
+	if now := s.QueueByID(q.ID); now != nil {
+		q.Arguments, q.Paused = now.Arguments, now.Paused
+	}
+	return p.settingsOf(&q)
+}
+
 // settingsOf returns a queue's resolved settings and the names of its policy and operator policy.
 func (p *policies) settingsOf(q *meta.Queue) (*policy.Settings, *[2]string) {
 	if q.Type == meta.TypeStore { // queue policies do not apply to stores
@@ -182,7 +186,7 @@ func (p *policies) settingsOf(q *meta.Queue) (*policy.Settings, *[2]string) {
 			"reason", s.Why)
 	}
 	set, _ := policy.QueueSettings(args, effective)
-	set.RequeueToBack = p.requeueToBack
+	set.RequeueToBack, set.Paused = p.requeueToBack, q.Paused
 	if effective.Policy == "" && effective.OperatorPolicy == "" {
 		return p.shared(set), nil // the common case needs no memory for names
 	}
@@ -199,10 +203,11 @@ func (p *policies) shared(set policy.Settings) *policy.Settings {
 	return &set
 }
 
-// followArguments applies a meta.SetQueueArguments to the queue's engine. Broker.mu is held.
-func (b *Broker) followArguments(s *meta.State, c meta.Change) {
+// followSettings applies a meta.SetQueueArguments or PauseQueue to the queue's engine. Broker.mu is
+// held.
+func (b *Broker) followSettings(s *meta.State, c meta.Change) {
 	was, _ := c.Before.(*meta.Queue)
-	if q, _ := c.After.(*meta.Queue); was != nil && q != nil && !bytes.Equal(was.Arguments, q.Arguments) {
+	if q, _ := c.After.(*meta.Queue); was != nil && q != nil && (was.Paused != q.Paused || !bytes.Equal(was.Arguments, q.Arguments)) {
 		if e := b.engines.get(q.ID); e != nil {
 			b.policies.reconfigure(s, []*engine{e}, q.VHost, everything)
 		}

@@ -31,6 +31,8 @@ type Message struct {
 	// Queue, if set, is the only queue that gets the message, by way of the default exchange.
 	// Exchange and RoutingKey are then just what consumers see.
 	Queue string
+	// Resent sets block.Resent.
+	Resent bool
 }
 
 // maxLocalProperties bounds the properties of a Message, in bytes. Consumers get them in one frame,
@@ -138,6 +140,7 @@ func (p *Publisher) publish(m *Message) error {
 	if err := p.Envelope(m.Envelope); err != nil {
 		return err
 	}
+	p.resent = m.Resent
 	exchange, key := m.Exchange, m.RoutingKey
 	if m.Queue != "" && max(len(exchange), len(key)) <= maxRoutingKey { // Route refuses longer ones
 		exchange, key = "", m.Queue

@@ -86,6 +86,9 @@ func (p *Publisher) take() {
 	if p.props.persist {
 		rec.Flags = block.Persistent
 	}
+	if p.resent {
+		rec.Flags |= block.Resent
+	}
 	if p.props.deadline >= 0 {
 		rec.Deadline = rec.Arrived + p.props.deadline
 	}

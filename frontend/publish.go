@@ -64,6 +64,7 @@ type Publisher struct {
 	asking     bool             // within acceptAfterAsking
 	extends    bool             // see AcceptExtensions
 	mayEnvelop bool             // Conn.EnableEnvelopes has succeeded
+	resent     bool             // see Message.Resent
 	outgoing   *outgoingReplies // nil until the first reply to another node
 
 	divert func(block.Record, []*routing.Queue) // see Divert

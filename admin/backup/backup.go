@@ -76,6 +76,7 @@ type Queue struct {
 	Parts    []Part    `json:"parts,omitempty"`   // where its blocks are, in order
 	Next     []uint64  `json:"next,omitempty"`    // for the next incremental backup
 	Epoch    string    `json:"epoch,omitempty"`
+	Paused   bool      `json:"paused,omitempty"`
 
 	Stream *adminv1.SavedStream `json:"stream,omitempty"` // nil for other queues
 

@@ -286,7 +286,7 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue, before *Que
 		return nil, err
 	}
 	answers := &answerReader{receive: stream.Recv}
-	out := &Queue{ID: q.GetId(), VHost: q.GetVhost(), Name: q.GetName()}
+	out := &Queue{ID: q.GetId(), VHost: q.GetVhost(), Name: q.GetName(), Paused: q.GetPaused()}
 	copied := int64(0)
 	for blocks := NewBlocks(answers); ; {
 		stored, h, records, err := blocks.Next()

@@ -69,6 +69,9 @@ func (r *restoration) fill(ctx context.Context, wanted func(*Queue) bool) error 
 		if o.VHost != "" && q.VHost != o.VHost || !wanted(q) {
 			return nil
 		}
+		if err := r.pause(ctx, q); err != nil {
+			return fmt.Errorf("queue '%s' in vhost '%s': %w", q.Name, q.VHost, err)
+		}
 		if q.Messages > 0 || q.Stream != nil || len(q.Keys) > 0 {
 			before := r.progress
 			err := r.queue(ctx, q)
@@ -89,6 +92,23 @@ func (r *restoration) fill(ctx context.Context, wanted func(*Queue) bool) error 
 		r.tell()
 		return nil
 	})
+}
+
+// pause pauses q if it was saved so.
+func (r *restoration) pause(ctx context.Context, q *Queue) error {
+	if !q.Paused {
+		return nil
+	}
+	vhost := r.request(q).GetVhost()
+	_, err := adminv1.NewQueueServiceClient(r.conn).PauseQueue(ctx, &adminv1.PauseQueueRequest{Vhost: vhost, Name: q.Name})
+	switch status.Code(err) {
+	case codes.OK, codes.NotFound: // expired or deleted
+		return nil
+	case codes.Unimplemented, codes.FailedPrecondition:
+		r.warn(fmt.Sprintf("queue '%s' in vhost '%s' is no longer paused: the cluster has nodes of an older release", q.Name, vhost))
+		return nil
+	}
+	return err
 }
 
 func (r *restoration) tell() {

@@ -102,7 +102,7 @@ func (c *creation) saveChanges(ctx context.Context, list []*Queue, now transits,
 			_, _ = c.checkTransit(ctx, list, pause) // the next round finds what has moved
 			extended = time.Now()
 		}
-		saved, err := c.savePatiently(ctx, &adminv1.BackupQueue{Id: q.ID, Vhost: q.VHost, Name: q.Name}, q)
+		saved, err := c.savePatiently(ctx, &adminv1.BackupQueue{Id: q.ID, Vhost: q.VHost, Name: q.Name, Paused: q.Paused}, q)
 		if err != nil {
 			return err
 		} else if saved != nil {

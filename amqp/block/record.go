@@ -51,6 +51,9 @@ const (
 	// enveloped marks an encoded record with an envelope. It is derived from Record.Envelope and
 	// never appears in Record.Flags, so the two cannot disagree.
 	enveloped
+	// Resent marks a message that an operator has redriven or moved. Deduplication lets it pass,
+	// because the original is deleted. Older releases ignore the flag.
+	Resent
 )
 
 // The top bits of Flags count how often the message was dead-lettered since it was published. Older

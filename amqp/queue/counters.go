@@ -90,7 +90,7 @@ func (c *counters) publish(q *Queue) {
 
 // waitsForConsumers reports whether dispatch has left messages only because no consumer has room.
 func (q *Queue) waitsForConsumers() bool {
-	return q.backlog.readyN > 0 && len(q.consumers.list) > 0 && !q.stalled &&
+	return q.backlog.readyN > 0 && len(q.consumers.list) > 0 && !q.stalled && !q.set.Paused &&
 		(!q.opts.Replicated || q.backlog.deliverable()) && (q.groups == nil || q.consumers.ready.empty())
 }
 

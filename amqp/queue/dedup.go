@@ -159,7 +159,7 @@ func (d *deduplicator) filter(q *Queue, p *Publication, now int64, remember bool
 		pos += n
 		k, ok := d.keyOf(&rec)
 		known := ok && d.window.Known(k, now)
-		if known && d.restoring {
+		if known && (d.restoring || rec.Flags&block.Resent != 0) {
 			d.window.Forget(k) // the last message with a key counts
 			known = false
 		}

@@ -61,7 +61,7 @@ func (cs *consumers) reportDemand() {
 	for d := cs.demand; d != nil; d = d.next {
 		// Messages that only wait for their commit do not end the demand.
 		was := d.wanted.Load()
-		wanted := room && (was || cs.q.backlog.readyN == 0)
+		wanted := room && !cs.q.set.Paused && (was || cs.q.backlog.readyN == 0)
 		if wanted == was && !cs.q.ended() {
 			continue
 		}

@@ -49,7 +49,7 @@ func (q *Queue) serveGets() {
 			q.gets = q.gets[1:]
 			continue
 		}
-		if q.backlog.readyN > 0 {
+		if q.backlog.readyN > 0 && !q.set.Paused {
 			c := Consumer{NoAck: g.noAck, Tracked: true}
 			q.stalled = false
 			if q.takeFor(&c, nil, 1) == 0 {
@@ -65,7 +65,7 @@ func (q *Queue) serveGets() {
 			}
 		}
 		if !g.ok {
-			if q.recall(g) {
+			if !q.set.Paused && q.recall(g) {
 				return
 			}
 			q.totals[msgstat.GotNothing]++

@@ -72,7 +72,7 @@ func (hs *horizons) deliverable(offset uint64, wanted int) uint64 {
 // horizon shares their commit, so that it delays no delivery.
 func (hs *horizons) anticipate(l *subqueue) {
 	h, from := &hs.of[l.number()], max(l.committed, l.curOff)
-	if h.covers(l.next&serialMask) || hs.q.backlog.deliverable() {
+	if h.covers(l.next&serialMask) || hs.q.backlog.deliverable() || hs.q.set.Paused {
 		return
 	}
 	wanted := hs.q.consumers.ready.credit(int(min(l.next-from, maxHorizonDemand)), maxCredit)

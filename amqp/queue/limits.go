@@ -59,7 +59,7 @@ func (q *Queue) hasRoom(n int, bytes int64) bool {
 // leaving returns the number and estimated body bytes of the messages whose delivery waits only for
 // a commit or a higher delivered mark.
 func (q *Queue) leaving() (n int, bytes int64) {
-	if !q.awaitsMark && (!q.opts.Replicated || q.backlog.deliverable()) {
+	if q.set.Paused || !q.awaitsMark && (!q.opts.Replicated || q.backlog.deliverable()) {
 		return 0, 0
 	}
 	if q.groups != nil && q.set.Overflow != DropHead { // their groups may be blocked
@@ -230,6 +230,9 @@ func (q *Queue) enforce() {
 		*s = surplus{min(s.n, over.n), min(s.bytes, over.bytes)}
 	}
 	if !q.set.limited() || q.set.Overflow != DropHead || !q.backlog.full(0, 0) || len(q.deadLetters.drops) > 0 { // those go first
+		return
+	}
+	if len(q.replacing) > 0 {
 		return
 	}
 	q.stalled = false

@@ -25,14 +25,19 @@ type PeekFrom struct {
 	At *uint64
 }
 
-// Peeked is a ready message.
+// Peeked is a ready or delayed message.
 type Peeked struct {
 	Offset      uint64
 	Priority    uint8 // lowest priority of the message's subqueue
 	Record      block.Record
 	Redelivered bool
 	Failures    uint32 // failed deliveries, see Piece.Failures
+
+	due int64
 }
+
+// Due returns when a message from PeekDelayed is due, in Unix milliseconds. It is 0 for others.
+func (p *Peeked) Due() int64 { return p.due }
 
 // Bounds of Peek.
 const (
@@ -49,12 +54,19 @@ const (
 // blocks. So the result is not a snapshot, and may include messages that were consumed meanwhile.
 // Errors: ErrGone and those of the log.
 func (q *Queue) Peek(from PeekFrom, n int) (list []Peeked, next *uint64, err error) {
+	return q.peek(from, n, (*subqueue).view)
+}
+
+// viewer is subqueue.view or subqueue.viewDelayed.
+type viewer func(*subqueue, PeekOrder, *uint64) *peekView
+
+func (q *Queue) peek(from PeekFrom, n int, view viewer) (list []Peeked, next *uint64, err error) {
 	n = min(n, MaxPeek)
 	bytes, failed := 0, 0
 	at := from.At
 	for len(list) < n && bytes < maxPeekBytes {
 		var v *peekView
-		if !q.callIfAlive(func() { v = q.backlog.view(from.Order, at) }) {
+		if !q.callIfAlive(func() { v = q.backlog.view(from.Order, at, view) }) {
 			return nil, nil, ErrGone
 		}
 		if v == nil {
@@ -92,13 +104,14 @@ type peekView struct {
 	ready    []Range     // of indexes, in order
 	again    bitset      // delivered before
 	failures map[uint32]uint32
+	due      map[uint32]int64 // retry times, if the view is of delayed messages
 	// after is the offset at which to continue after this block, or nil at the end.
 	after *uint64
 }
 
 // view returns the ready messages of the first block in the order that has some at or beyond at;
 // nil if there are none.
-func (bl *backlog) view(order PeekOrder, at *uint64) *peekView {
+func (bl *backlog) view(order PeekOrder, at *uint64, view viewer) *peekView {
 	subs := len(bl.subqueues)
 	for i := range subs {
 		l := bl.subqueues[subs-1-i] // the highest priority is next to be delivered
@@ -115,10 +128,7 @@ func (bl *backlog) view(order PeekOrder, at *uint64) *peekView {
 				from = at
 			}
 		}
-		if l.ready == 0 {
-			continue
-		}
-		if v := l.view(order, from); v != nil {
+		if v := view(l, order, from); v != nil {
 			return v
 		}
 	}
@@ -127,6 +137,9 @@ func (bl *backlog) view(order PeekOrder, at *uint64) *peekView {
 
 // view is backlog.view within a subqueue.
 func (l *subqueue) view(order PeekOrder, from *uint64) *peekView {
+	if l.ready == 0 {
+		return nil
+	}
 	start := uint64(0)
 	if order == PeekBackward {
 		start = ^uint64(0)
@@ -227,9 +240,15 @@ func (l *subqueue) viewOf(b *memBlock, order PeekOrder, start uint64) *peekView 
 	for r := range l.readyRanges {
 		add(r)
 	}
-	if len(v.ready) == 0 {
-		return v
+	if len(v.ready) > 0 {
+		v.describe(b)
 	}
+	return v
+}
+
+// describe completes v once ready lists its records of b.
+func (v *peekView) describe(b *memBlock) {
+	q := b.subqueue.q
 	slices.SortFunc(v.ready, byFirst)
 	for _, r := range v.ready {
 		for i := r.First; i <= r.Last; i++ {
@@ -245,7 +264,6 @@ func (l *subqueue) viewOf(b *memBlock, order PeekOrder, start uint64) *peekView 
 		}
 	}
 	v.refer(b)
-	return v
 }
 
 // refer gives v the records of b, or the job that loads them.
@@ -283,7 +301,8 @@ func (v *peekView) each(order PeekOrder, visit func(Peeked) bool) *uint64 {
 		pos += block.RecordLen(v.buf[pos:])
 	}
 	one := func(i uint64) bool {
-		m := Peeked{Offset: v.base + i, Priority: v.priority, Redelivered: v.again.has(uint32(i)), Failures: v.failures[uint32(i)]}
+		m := Peeked{Offset: v.base + i, Priority: v.priority, Redelivered: v.again.has(uint32(i)), Failures: v.failures[uint32(i)],
+			due: v.due[uint32(i)]}
 		for _, l := range v.lost {
 			if uint32(i) >= l[0] && uint32(i) <= l[1] {
 				return true

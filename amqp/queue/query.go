@@ -81,7 +81,7 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 		switch cs := &q.consumers; {
 		case q.ended():
 			err = q.closed()
-		case r.Kind == QueryPending:
+		case r.Kind == QueryPending && !q.set.Paused:
 			q.afterBatch()
 			a.More = q.backlog.readyN > 0 && (!q.opts.Replicated || q.backlog.deliverable()) &&
 				(cs.active == nil || cs.active == c && !cs.outranked)

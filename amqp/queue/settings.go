@@ -21,6 +21,9 @@ type Settings struct {
 	// Release. It applies if there is no DeliveryLimit, or free returns have taken the message
 	// beyond it.
 	RequeueToBack bool
+	// Paused stops deliveries, and makes Get find nothing. Unlike in a paused state of the engine,
+	// all else goes on.
+	Paused bool
 	// LeastBusy gives the next message to the consumer with the fewest unsettled ones.
 	LeastBusy bool
 	// Session refuses a new exclusive consumer until the deliveries of earlier ones are settled, so

@@ -122,13 +122,16 @@ func (s *Stream) Query(c *queue.Consumer, q queue.Query) (a queue.Answer, err er
 	}
 	err = s.locked(func() error {
 		r := s.readers[c]
-		a.More = r != nil && r.position.Load() < s.readable
+		a.More = r != nil && r.position.Load() < s.readable && !s.paused.Load()
 		return nil
 	})
 	return a, err
 }
 
 func (r *reader) signal() { tasks.Signal(r.wake) }
+
+// halted reports whether r must not deliver. A signal follows when that ends.
+func (r *reader) halted() bool { return r.barred.Load() || r.s.paused.Load() }
 
 func (r *reader) run() {
 	pprof.SetGoroutineLabels(r.ctx)
@@ -162,7 +165,7 @@ func (r *reader) read() {
 	s, c := r.s, &r.cursor
 	c.next = max(c.next, s.first.Load())
 	r.position.Store(c.next)
-	if r.blocked || r.barred.Load() {
+	if r.blocked || r.halted() {
 		r.wait(nil, 0)
 		return
 	}
@@ -246,7 +249,7 @@ func (r *reader) deliver(p queue.Piece) (taken int) {
 		if r.blocked {
 			r.wait(nil, holdTime)
 		}
-		if r.blocked || r.ctx.Err() != nil || r.barred.Load() || p.First < s.first.Load() || block.ArrivedOf(p.Records) < s.horizon() {
+		if r.blocked || r.ctx.Err() != nil || r.halted() || p.First < s.first.Load() || block.ArrivedOf(p.Records) < s.horizon() {
 			break
 		}
 		n := r.c.Receiver.Reserve(r.c, p.Count)

@@ -14,6 +14,7 @@ type Settings struct {
 	MaxAge int64 // in milliseconds
 	// MaxBytes bounds Stats.Bytes, except that the last block stays whatever its size.
 	MaxBytes int64
+	Paused   bool // consumers receive nothing
 }
 
 // Pauses before retention runs, in milliseconds.
@@ -36,6 +37,11 @@ type retention struct {
 func (s *Stream) Configure(set Settings) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.paused.Swap(set.Paused) && !set.Paused {
+		for _, r := range s.readers {
+			r.signal()
+		}
+	}
 	s.settings = set
 	s.maxAge.Store(set.MaxAge)
 	s.planRetention()

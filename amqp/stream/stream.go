@@ -38,6 +38,7 @@ type Stream struct {
 	// first and maxAge repeat bounds.First and settings.MaxAge, which readers check for each piece.
 	first  atomic.Uint64
 	maxAge atomic.Int64
+	paused atomic.Bool // likewise settings.Paused
 
 	mu       sync.Mutex // guards the rest, and orders the calls of Log.Submit
 	ended    error      // queue.ErrGone or queue.ErrUnavailable; nil while the engine runs

@@ -88,7 +88,7 @@ func (q *Queue) encode() *metav1.Queue {
 		Id: q.ID, Vhost: []byte(q.VHost), Name: []byte(q.Name), Type: q.Type, Durable: q.Durable, AutoDelete: q.AutoDelete,
 		Exclusive: q.Exclusive, Arguments: q.Arguments, Leader: q.Leader, Owner: q.Owner.encode(), Connection: q.Connection,
 		Group: q.Group, Attempt: q.Attempt, Generation: q.Generation, TwoPriorities: q.TwoPriorities,
-		PinnedLeader: q.PinnedLeader, PinnedMembers: q.PinnedMembers,
+		PinnedLeader: q.PinnedLeader, PinnedMembers: q.PinnedMembers, Paused: q.Paused,
 	}
 }
 
@@ -98,6 +98,7 @@ func decodeQueue(m *metav1.Queue) *Queue {
 		AutoDelete: m.GetAutoDelete(), Exclusive: m.GetExclusive(), Arguments: m.GetArguments(), Leader: m.GetLeader(),
 		Owner: decodeOwner(m.GetOwner()), Connection: m.GetConnection(), Group: m.GetGroup(), Attempt: m.GetAttempt(),
 		Generation: m.GetGeneration(), TwoPriorities: m.GetTwoPriorities(), PinnedLeader: m.GetPinnedLeader(), PinnedMembers: m.GetPinnedMembers(),
+		Paused: m.GetPaused(),
 	}
 }
 

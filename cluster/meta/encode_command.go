@@ -269,6 +269,8 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 		return DeclareReplicaGroup{Members: g.Members, Preferred: g.Preferred, Size: g.Size, Streams: g.Streams, Exact: true, Except: g.ID}, nil
 	case *metav1.Command_SetZone:
 		return SetZone{Node: k.SetZone.GetName(), Zone: k.SetZone.GetZone()}, nil
+	case *metav1.Command_PauseQueue:
+		return PauseQueue{ID: k.PauseQueue.GetId(), Paused: k.PauseQueue.GetPaused()}, nil
 	case *metav1.Command_PinQueues:
 		return PinQueues{IDs: k.PinQueues.GetIds(), Leader: k.PinQueues.Leader, Members: k.PinQueues.Members}, nil
 	case *metav1.Command_DropReplicaGroup:

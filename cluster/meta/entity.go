@@ -129,6 +129,8 @@ type Queue struct {
 	// TwoPriorities gives the queue a normal and a high priority. It decides how messages are
 	// stored, so it is fixed at the declaration and survives a conversion.
 	TwoPriorities bool
+	// Paused says that an operator has stopped the queue's deliveries.
+	Paused bool
 	// PinnedMembers says that an operator chose the members, and PinnedLeader is the node that one
 	// chose to lead, or "". That node may have been removed since. Only balancing reads them.
 	PinnedMembers bool

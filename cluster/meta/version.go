@@ -53,6 +53,7 @@ const (
 	FeatureBacklogs      Feature = 14 // an older shovel would let its backlog queue fill with repeats
 	FeatureAnnotations   Feature = 15 // stored; an older node takes them for deduplication keys
 	FeatureSharedQoS2    Feature = 15 // shared MQTT subscriptions with QoS 2
+	FeatureMending       Feature = 16 // PauseQueue, changes to single messages, and block.Resent
 	FeatureSparkplug     Feature = 16 // an older node takes such a routing key for another topic
 	FeatureRecords       Feature = 16 // the streams of records, and the policy key history
 	FeatureSessionLimits Feature = 16 // what an MQTT session gives back is no failed delivery
@@ -188,6 +189,8 @@ func versionOf(c Command) uint32 {
 		n.when(c.Exchange.Type == "x-federation-upstream", FeatureJobs)
 	case SetZone, PinQueues:
 		n.always(FeaturePlacement)
+	case PauseQueue:
+		n.always(FeatureMending)
 	case KeepExchanges:
 		n.always(FeatureKeeping)
 	case PutVHost:

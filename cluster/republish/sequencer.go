@@ -86,7 +86,7 @@ func (f *forwarding) route() error {
 // duplicate's confirm waits for it and shares its outcome.
 func (f *forwarding) repeated(r *block.Record, view *wire.PropertyView, i uint64) bool {
 	k, ok := f.seen.Options().KeyOf(view)
-	if !ok {
+	if !ok || r.Flags&block.Resent != 0 {
 		return false
 	}
 	holder, fresh := f.claim.Take(k, f.now, i, r.Flags&block.Persistent != 0)

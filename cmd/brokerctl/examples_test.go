@@ -111,7 +111,8 @@ func (e *examples) run(t *testing.T, path, line string, turn int) string {
 	fixed := harmless.MatchString(path) || answered
 	filled := !strings.Contains(path, "delete") && !answered && messages.MatchString(path)
 	if !answered { // a fixed answer does not depend on the cluster
-		special := replicated.MatchString(path) || streaming.MatchString(path) || linked.MatchString(path) || strings.HasPrefix(path, "mqtt ")
+		special := replicated.MatchString(path) || streaming.MatchString(path) || linked.MatchString(path) || strings.HasPrefix(path, "mqtt ") ||
+			strings.HasPrefix(path, "delayed ") || strings.HasPrefix(path, "messages ")
 		if !e.clean || !fixed || filled != e.filled || special {
 			e.reset(t, path, filled)
 		}
@@ -293,6 +294,17 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 	}
 	if linked.MatchString(path) {
 		e.link(t)
+	}
+	if strings.HasPrefix(path, "messages ") {
+		n.csv(t, "queues publish orders shoes --property message-id=order-17")
+		t.Cleanup(func() { n.must(t, "queues", "purge", "orders.dead", "--yes") })
+	}
+	if strings.HasPrefix(path, "delayed ") {
+		n.csv(t, "exchanges declare reminders --type x-delayed-message --argument x-delayed-type=fanout")
+		n.csv(t, "queues publish --exchange reminders --body shoes --header x-delay=86400000 --property message-id=order-17")
+	}
+	if path == "queues pause" {
+		t.Cleanup(func() { n.must(t, "queues", "resume", "orders") })
 	}
 	if path == "queues groups" {
 		n.must(t, "policies", "set", "grouped", "^orders$", `{"group-by":"routing-key"}`, "--priority", "99")
@@ -479,6 +491,7 @@ var (
 	portText   = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 	numberText = regexp.MustCompile(`\d+(\.\d+)?`)
 	logText    = regexp.MustCompile(`(?m)^TIME\s.*\n`)
+	refText    = regexp.MustCompile(`"ref": *"[\w-]+"`)
 	hashText   = regexp.MustCompile(`(?m)^[0-9A-Za-z+/]{48}$`)
 	// What the nodes of the tests are not told alike, and what depends on the machine.
 	ownText   = regexp.MustCompile(`(?m)^(cluster\.join|node\.name)\b.*\n`)
@@ -500,6 +513,7 @@ func (e *examples) normalize(path, s string) string {
 	for _, n := range e.nodes {
 		s = strings.ReplaceAll(s, n.dir, "DIR")
 	}
+	s = refText.ReplaceAllString(s, `"ref":"REF"`)
 	s = hashText.ReplaceAllString(s, "HASH")
 	s = askedText.ReplaceAllString(s, "${1}BOOL")
 	switch path {

@@ -14,7 +14,7 @@ import (
 func (w *world) playEvents() {
 	start := time.Now()
 	var all sync.WaitGroup
-	for _, track := range append([]parts{{rebalance}}, tracks...) {
+	for _, track := range append([]parts{{rebalance}, {pauseQueues}}, tracks...) {
 		all.Go(func() {
 			for _, e := range w.Events {
 				if track.has(e.Part) {
@@ -54,7 +54,7 @@ func (w *world) claim(first, count int) (nodes []*testcluster.Node, release func
 }
 
 func (w *world) play(e event) {
-	if operations.has(e.Part) || e.Part == rebalance {
+	if operations.has(e.Part) || e.Part == rebalance || e.Part == pauseQueues {
 		w.operate(e)
 		return
 	}

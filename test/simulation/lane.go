@@ -21,6 +21,7 @@ type lane struct {
 	letters     []*delivery
 	restored    []*delivery // from the restored copy of the queue
 	reread      []*delivery // from a stream, in the end
+	paused      span        // when all nodes knew the queue to be paused
 }
 
 // Names within a lane.

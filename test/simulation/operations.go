@@ -53,6 +53,8 @@ func (w *world) operate(e event) {
 			time.Sleep(lullTime)
 			return nil
 		})
+	case pauseQueues:
+		w.pauseLanes(e)
 	case rebalance:
 		attempt("", func() error { return w.rebalance(n) })
 	case backUp:

@@ -126,7 +126,7 @@ var (
 	// The events of a track follow each other, and overlap with those of other tracks.
 	tracks = []parts{operations, nodeFaults, slices.Concat(linkFaults, parts{clockJump})}
 
-	allParts = slices.Concat(laneParts, slices.Concat(tracks...), placements)
+	allParts = slices.Concat(laneParts, slices.Concat(tracks...), placements, parts{pauseQueues})
 )
 
 // needs lists what parts depend on: each of the first needs one of the second in its lane.

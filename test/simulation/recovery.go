@@ -99,6 +99,7 @@ func (w *world) readBack() {
 		access.vhost(name)
 		w.load(access)
 		if !l.has(mqttClean) {
+			w.resumeRestored(l, name)
 			w.consume(l, consume091, "restored", name, l.queue(), &l.restored)
 		}
 		if l.has(deadLetters) {

@@ -74,7 +74,7 @@ func newScenario(seed uint64, focus parts) scenario {
 			at += length + upTo(rng, 6*time.Second)
 		}
 	}
-	s.Events = append(s.Events, s.placementEvents(focus)...)
+	s.Events = slices.Concat(s.Events, s.placementEvents(focus), s.pauseEvents(focus))
 	return s
 }
 

@@ -211,7 +211,7 @@ func redrive(c *call) (any, error) {
 		f.refuse("count: got %d, want 1 to %d", count, mostRedriven)
 	}
 	r.Count = uint64(count)
-	r.DryRun = f.flag("dry_run")
+	r.DryRun, r.OriginalExchange = f.flag("dry_run"), f.flag("original_exchange")
 	if f.values["exchange"] != nil {
 		r.Exchange = new(f.text("exchange"))
 	}

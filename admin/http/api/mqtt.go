@@ -17,15 +17,12 @@ func listMQTTSessions(c *call) (any, error) {
 		},
 		name: (*adminv1.MQTTSession).GetClientId,
 		show: func(s *adminv1.MQTTSession, only *columns) *object {
-			o, q, subscriptions := newObject(only, 8), s.GetQueue(), []*object{}
-			for _, sub := range s.GetSubscriptions() {
-				subscriptions = append(subscriptions, obj("filter", sub.GetFilter(), "qos", sub.GetQos()))
-			}
+			o, q := newObject(only, 8), s.GetQueue()
 			o.add("client_id", s.GetClientId())
 			o.add("vhost", q.GetVhost())
 			o.add("queue", q.GetName())
 			o.add("expiry_seconds", s.GetExpirySeconds())
-			o.add("subscriptions", subscriptions)
+			o.add("subscriptions", showMQTTSubscriptions(s.GetSubscriptions()))
 			o.add("subscription_count", s.GetSubscriptionCount())
 			if q.GetState() != adminv1.QueueState_QUEUE_STATE_DOWN {
 				o.add("connected", q.GetConsumers() > 0)
@@ -34,6 +31,24 @@ func listMQTTSessions(c *call) (any, error) {
 			return o
 		},
 	})
+}
+
+func showMQTTSubscriptions(list []*adminv1.MQTTSubscription) []*object {
+	out := make([]*object, len(list))
+	for i, s := range list {
+		if out[i] = obj("filter", s.GetFilter(), "qos", s.GetQos()); len(s.GetOptions()) > 0 {
+			out[i].add("options", s.GetOptions())
+		}
+	}
+	return out
+}
+
+func getMQTTClient(c *call) (any, error) {
+	r, err := c.mqtt().GetMQTTClient(c.ctx(), &adminv1.GetMQTTClientRequest{Vhost: c.params["vhost"], ClientId: c.params["client"]})
+	conn := r.GetConnection()
+	return obj("connected", conn != nil || r.GetQueue().GetConsumers() > 0, "connection", orNull(conn.GetName()), "node", orNull(conn.GetNode()),
+		"user", orNull(conn.GetUser()), "protocol", orNull(conn.GetProtocol()), "queue", orNull(r.GetQueue().GetName()),
+		"subscriptions", showMQTTSubscriptions(r.GetSubscriptions()), "unreachable_nodes", r.GetUnreachableNodes()), explained(err)
 }
 
 func deleteMQTTSession(c *call) (any, error) {

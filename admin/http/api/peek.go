@@ -7,7 +7,8 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func peekMessages(c *call) (any, error) {
+// peekRequest reads the query of a request for messages.
+func (c *call) peekRequest() (*adminv1.PeekMessagesRequest, error) {
 	r := &adminv1.PeekMessagesRequest{Vhost: c.params["vhost"], Name: c.params["name"], Filter: &adminv1.MessageFilter{
 		BodyContains: c.query.Get("contains"), RoutingKeyRegex: c.query.Get("routing_key"), MessageId: c.query.Get("message_id")}}
 	switch from := c.query.Get("from"); from {
@@ -31,6 +32,14 @@ func peekMessages(c *call) (any, error) {
 			*to = uint32(n)
 		}
 	}
+	return r, nil
+}
+
+func peekMessages(c *call) (any, error) {
+	r, err := c.peekRequest()
+	if err != nil {
+		return nil, err
+	}
 	found, err := adminv1.NewQueueServiceClient(c.admin).PeekMessages(c.ctx(), r)
 	if err != nil {
 		return nil, err
@@ -51,6 +60,12 @@ func showMessage(m *adminv1.Message) *object {
 	o := obj("offset", strconv.FormatUint(m.GetOffset(), 10), "exchange", m.GetExchange(), "routing_key", m.GetRoutingKey(),
 		"redelivered", m.GetRedelivered(), "delivery_count", m.GetDeliveryCount(), "priority", m.GetPriority(),
 		"payload_bytes", m.GetBodySize(), "properties", showProperties(m.GetProperties()))
+	if ref := m.GetRef(); ref != "" {
+		o.add("ref", ref)
+	}
+	if t := m.GetDue(); t != nil {
+		o.add("due", t.AsTime().UnixMilli())
+	}
 	if t := m.GetEnqueued(); t != nil {
 		o.add("enqueued", t.AsTime().UnixMilli())
 	}

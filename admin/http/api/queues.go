@@ -102,6 +102,9 @@ func (c *call) showDeclared(o *object, q *adminv1.Queue) {
 	c.showDeliveryLimit(o, q)
 	o.add("vhost", q.GetVhost())
 	o.add("state", queueStates[q.GetState()])
+	if q.GetPaused() {
+		o.add("paused", true)
+	}
 	if o.only.has("policy") || o.only.has("operator_policy") || o.only.has("effective_policy_definition") {
 		e := c.policies(q.GetVhost()).ForQueue(q.GetName(), q.GetType())
 		o.add("policy", orNull(e.Policy))

@@ -151,7 +151,9 @@ type BackupQueue struct {
 	// Name. Exchanges keep messages in queues of their own, whose names begin with amq.delayed. or amq.history.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// It may pass messages on to other queues. These come together in the list.
-	PassesOn      bool `protobuf:"varint,4,opt,name=passes_on,json=passesOn,proto3" json:"passes_on,omitempty"`
+	PassesOn bool `protobuf:"varint,4,opt,name=passes_on,json=passesOn,proto3" json:"passes_on,omitempty"`
+	// Whether its deliveries are paused.
+	Paused        bool `protobuf:"varint,60,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -210,6 +212,13 @@ func (x *BackupQueue) GetName() string {
 func (x *BackupQueue) GetPassesOn() bool {
 	if x != nil {
 		return x.PassesOn
+	}
+	return false
+}
+
+func (x *BackupQueue) GetPaused() bool {
+	if x != nil {
+		return x.Paused
 	}
 	return false
 }
@@ -1074,12 +1083,13 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x12ListBackupResponse\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x125\n" +
 	"\x06queues\x18\x02 \x03(\v2\x1d.brokerd.admin.v1.BackupQueueR\x06queues\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"d\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"|\n" +
 	"\vBackupQueue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12\x1b\n" +
-	"\tpasses_on\x18\x04 \x01(\bR\bpassesOn\"~\n" +
+	"\tpasses_on\x18\x04 \x01(\bR\bpassesOn\x12\x16\n" +
+	"\x06paused\x18< \x01(\bR\x06paused\"~\n" +
 	"\x10SaveQueueRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04from\x18\x02 \x03(\x04R\x04from\x12\x14\n" +

@@ -507,6 +507,208 @@ func (x *CheckHealthResponse) GetUnreachableNodes() []string {
 	return nil
 }
 
+// CollectSupportRequest says what the archive holds.
+type CollectSupportRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How long each node profiles its processors, at most 20. With 0 there is no such profile.
+	CpuSeconds    uint32 `protobuf:"varint,1,opt,name=cpu_seconds,json=cpuSeconds,proto3" json:"cpu_seconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CollectSupportRequest) Reset() {
+	*x = CollectSupportRequest{}
+	mi := &file_proto_admin_v1_diagnostic_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CollectSupportRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CollectSupportRequest) ProtoMessage() {}
+
+func (x *CollectSupportRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_diagnostic_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CollectSupportRequest.ProtoReflect.Descriptor instead.
+func (*CollectSupportRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_diagnostic_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *CollectSupportRequest) GetCpuSeconds() uint32 {
+	if x != nil {
+		return x.CpuSeconds
+	}
+	return 0
+}
+
+// CollectSupportResponse is the archive.
+type CollectSupportResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A zip file.
+	Archive []byte `protobuf:"bytes,1,opt,name=archive,proto3" json:"archive,omitempty"`
+	// What it lacks, and why.
+	Missing       []string `protobuf:"bytes,2,rep,name=missing,proto3" json:"missing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CollectSupportResponse) Reset() {
+	*x = CollectSupportResponse{}
+	mi := &file_proto_admin_v1_diagnostic_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CollectSupportResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CollectSupportResponse) ProtoMessage() {}
+
+func (x *CollectSupportResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_diagnostic_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CollectSupportResponse.ProtoReflect.Descriptor instead.
+func (*CollectSupportResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_diagnostic_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *CollectSupportResponse) GetArchive() []byte {
+	if x != nil {
+		return x.Archive
+	}
+	return nil
+}
+
+func (x *CollectSupportResponse) GetMissing() []string {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
+}
+
+// GetProfileRequest names a profile.
+type GetProfileRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// heap, goroutine or cpu.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The length of a cpu profile, at most 20.
+	CpuSeconds    uint32 `protobuf:"varint,2,opt,name=cpu_seconds,json=cpuSeconds,proto3" json:"cpu_seconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetProfileRequest) Reset() {
+	*x = GetProfileRequest{}
+	mi := &file_proto_admin_v1_diagnostic_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetProfileRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetProfileRequest) ProtoMessage() {}
+
+func (x *GetProfileRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_diagnostic_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetProfileRequest.ProtoReflect.Descriptor instead.
+func (*GetProfileRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_diagnostic_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *GetProfileRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *GetProfileRequest) GetCpuSeconds() uint32 {
+	if x != nil {
+		return x.CpuSeconds
+	}
+	return 0
+}
+
+// GetProfileResponse is a profile.
+type GetProfileResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the format of pprof. It holds call stacks and counts, and no contents of memory.
+	Profile       []byte `protobuf:"bytes,1,opt,name=profile,proto3" json:"profile,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetProfileResponse) Reset() {
+	*x = GetProfileResponse{}
+	mi := &file_proto_admin_v1_diagnostic_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetProfileResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetProfileResponse) ProtoMessage() {}
+
+func (x *GetProfileResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_diagnostic_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetProfileResponse.ProtoReflect.Descriptor instead.
+func (*GetProfileResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_diagnostic_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *GetProfileResponse) GetProfile() []byte {
+	if x != nil {
+		return x.Profile
+	}
+	return nil
+}
+
 var File_proto_admin_v1_diagnostic_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_diagnostic_proto_rawDesc = "" +
@@ -543,15 +745,30 @@ const file_proto_admin_v1_diagnostic_proto_rawDesc = "" +
 	"\x13CheckHealthResponse\x12\x0e\n" +
 	"\x02ok\x18\x01 \x01(\bR\x02ok\x125\n" +
 	"\x06checks\x18\x02 \x03(\v2\x1d.brokerd.admin.v1.HealthCheckR\x06checks\x12+\n" +
-	"\x11unreachable_nodes\x18\x03 \x03(\tR\x10unreachableNodes*d\n" +
+	"\x11unreachable_nodes\x18\x03 \x03(\tR\x10unreachableNodes\"8\n" +
+	"\x15CollectSupportRequest\x12\x1f\n" +
+	"\vcpu_seconds\x18\x01 \x01(\rR\n" +
+	"cpuSeconds\"L\n" +
+	"\x16CollectSupportResponse\x12\x18\n" +
+	"\aarchive\x18\x01 \x01(\fR\aarchive\x12\x18\n" +
+	"\amissing\x18\x02 \x03(\tR\amissing\"H\n" +
+	"\x11GetProfileRequest\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1f\n" +
+	"\vcpu_seconds\x18\x02 \x01(\rR\n" +
+	"cpuSeconds\".\n" +
+	"\x12GetProfileResponse\x12\x18\n" +
+	"\aprofile\x18\x01 \x01(\fR\aprofile*d\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSEVERITY_INFO\x10\x01\x12\x14\n" +
 	"\x10SEVERITY_WARNING\x10\x02\x12\x15\n" +
-	"\x11SEVERITY_CRITICAL\x10\x032\xc2\x01\n" +
+	"\x11SEVERITY_CRITICAL\x10\x032\x80\x03\n" +
 	"\x11DiagnosticService\x12Q\n" +
 	"\bDiagnose\x12!.brokerd.admin.v1.DiagnoseRequest\x1a\".brokerd.admin.v1.DiagnoseResponse\x12Z\n" +
-	"\vCheckHealth\x12$.brokerd.admin.v1.CheckHealthRequest\x1a%.brokerd.admin.v1.CheckHealthResponseB3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
+	"\vCheckHealth\x12$.brokerd.admin.v1.CheckHealthRequest\x1a%.brokerd.admin.v1.CheckHealthResponse\x12c\n" +
+	"\x0eCollectSupport\x12'.brokerd.admin.v1.CollectSupportRequest\x1a(.brokerd.admin.v1.CollectSupportResponse\x12W\n" +
+	"\n" +
+	"GetProfile\x12#.brokerd.admin.v1.GetProfileRequest\x1a$.brokerd.admin.v1.GetProfileResponseB3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_proto_admin_v1_diagnostic_proto_rawDescOnce sync.Once
@@ -566,30 +783,38 @@ func file_proto_admin_v1_diagnostic_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_diagnostic_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_admin_v1_diagnostic_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_proto_admin_v1_diagnostic_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_proto_admin_v1_diagnostic_proto_goTypes = []any{
-	(Severity)(0),               // 0: brokerd.admin.v1.Severity
-	(*Finding)(nil),             // 1: brokerd.admin.v1.Finding
-	(*DiagnoseRequest)(nil),     // 2: brokerd.admin.v1.DiagnoseRequest
-	(*DiagnoseResponse)(nil),    // 3: brokerd.admin.v1.DiagnoseResponse
-	(*CheckHealthRequest)(nil),  // 4: brokerd.admin.v1.CheckHealthRequest
-	(*HealthCheck)(nil),         // 5: brokerd.admin.v1.HealthCheck
-	(*CheckHealthResponse)(nil), // 6: brokerd.admin.v1.CheckHealthResponse
+	(Severity)(0),                  // 0: brokerd.admin.v1.Severity
+	(*Finding)(nil),                // 1: brokerd.admin.v1.Finding
+	(*DiagnoseRequest)(nil),        // 2: brokerd.admin.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),       // 3: brokerd.admin.v1.DiagnoseResponse
+	(*CheckHealthRequest)(nil),     // 4: brokerd.admin.v1.CheckHealthRequest
+	(*HealthCheck)(nil),            // 5: brokerd.admin.v1.HealthCheck
+	(*CheckHealthResponse)(nil),    // 6: brokerd.admin.v1.CheckHealthResponse
+	(*CollectSupportRequest)(nil),  // 7: brokerd.admin.v1.CollectSupportRequest
+	(*CollectSupportResponse)(nil), // 8: brokerd.admin.v1.CollectSupportResponse
+	(*GetProfileRequest)(nil),      // 9: brokerd.admin.v1.GetProfileRequest
+	(*GetProfileResponse)(nil),     // 10: brokerd.admin.v1.GetProfileResponse
 }
 var file_proto_admin_v1_diagnostic_proto_depIdxs = []int32{
-	0, // 0: brokerd.admin.v1.Finding.severity:type_name -> brokerd.admin.v1.Severity
-	0, // 1: brokerd.admin.v1.DiagnoseRequest.min_severity:type_name -> brokerd.admin.v1.Severity
-	1, // 2: brokerd.admin.v1.DiagnoseResponse.findings:type_name -> brokerd.admin.v1.Finding
-	5, // 3: brokerd.admin.v1.CheckHealthResponse.checks:type_name -> brokerd.admin.v1.HealthCheck
-	2, // 4: brokerd.admin.v1.DiagnosticService.Diagnose:input_type -> brokerd.admin.v1.DiagnoseRequest
-	4, // 5: brokerd.admin.v1.DiagnosticService.CheckHealth:input_type -> brokerd.admin.v1.CheckHealthRequest
-	3, // 6: brokerd.admin.v1.DiagnosticService.Diagnose:output_type -> brokerd.admin.v1.DiagnoseResponse
-	6, // 7: brokerd.admin.v1.DiagnosticService.CheckHealth:output_type -> brokerd.admin.v1.CheckHealthResponse
-	6, // [6:8] is the sub-list for method output_type
-	4, // [4:6] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	0,  // 0: brokerd.admin.v1.Finding.severity:type_name -> brokerd.admin.v1.Severity
+	0,  // 1: brokerd.admin.v1.DiagnoseRequest.min_severity:type_name -> brokerd.admin.v1.Severity
+	1,  // 2: brokerd.admin.v1.DiagnoseResponse.findings:type_name -> brokerd.admin.v1.Finding
+	5,  // 3: brokerd.admin.v1.CheckHealthResponse.checks:type_name -> brokerd.admin.v1.HealthCheck
+	2,  // 4: brokerd.admin.v1.DiagnosticService.Diagnose:input_type -> brokerd.admin.v1.DiagnoseRequest
+	4,  // 5: brokerd.admin.v1.DiagnosticService.CheckHealth:input_type -> brokerd.admin.v1.CheckHealthRequest
+	7,  // 6: brokerd.admin.v1.DiagnosticService.CollectSupport:input_type -> brokerd.admin.v1.CollectSupportRequest
+	9,  // 7: brokerd.admin.v1.DiagnosticService.GetProfile:input_type -> brokerd.admin.v1.GetProfileRequest
+	3,  // 8: brokerd.admin.v1.DiagnosticService.Diagnose:output_type -> brokerd.admin.v1.DiagnoseResponse
+	6,  // 9: brokerd.admin.v1.DiagnosticService.CheckHealth:output_type -> brokerd.admin.v1.CheckHealthResponse
+	8,  // 10: brokerd.admin.v1.DiagnosticService.CollectSupport:output_type -> brokerd.admin.v1.CollectSupportResponse
+	10, // 11: brokerd.admin.v1.DiagnosticService.GetProfile:output_type -> brokerd.admin.v1.GetProfileResponse
+	8,  // [8:12] is the sub-list for method output_type
+	4,  // [4:8] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_diagnostic_proto_init() }
@@ -603,7 +828,7 @@ func file_proto_admin_v1_diagnostic_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_diagnostic_proto_rawDesc), len(file_proto_admin_v1_diagnostic_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   6,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,8 +19,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	DiagnosticService_Diagnose_FullMethodName    = "/brokerd.admin.v1.DiagnosticService/Diagnose"
-	DiagnosticService_CheckHealth_FullMethodName = "/brokerd.admin.v1.DiagnosticService/CheckHealth"
+	DiagnosticService_Diagnose_FullMethodName       = "/brokerd.admin.v1.DiagnosticService/Diagnose"
+	DiagnosticService_CheckHealth_FullMethodName    = "/brokerd.admin.v1.DiagnosticService/CheckHealth"
+	DiagnosticService_CollectSupport_FullMethodName = "/brokerd.admin.v1.DiagnosticService/CollectSupport"
+	DiagnosticService_GetProfile_FullMethodName     = "/brokerd.admin.v1.DiagnosticService/GetProfile"
 )
 
 // DiagnosticServiceClient is the client API for DiagnosticService service.
@@ -33,6 +35,11 @@ type DiagnosticServiceClient interface {
 	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error)
 	// CheckHealth says whether a node, or the cluster, can serve.
 	CheckHealth(ctx context.Context, in *CheckHealthRequest, opts ...grpc.CallOption) (*CheckHealthResponse, error)
+	// CollectSupport returns one archive with the status, settings, lists, logs and profiles of all
+	// nodes that answer, without secrets or message bodies. It needs the tag administrator.
+	CollectSupport(ctx context.Context, in *CollectSupportRequest, opts ...grpc.CallOption) (*CollectSupportResponse, error)
+	// GetProfile profiles the node that is asked. It needs the tag administrator.
+	GetProfile(ctx context.Context, in *GetProfileRequest, opts ...grpc.CallOption) (*GetProfileResponse, error)
 }
 
 type diagnosticServiceClient struct {
@@ -63,6 +70,26 @@ func (c *diagnosticServiceClient) CheckHealth(ctx context.Context, in *CheckHeal
 	return out, nil
 }
 
+func (c *diagnosticServiceClient) CollectSupport(ctx context.Context, in *CollectSupportRequest, opts ...grpc.CallOption) (*CollectSupportResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CollectSupportResponse)
+	err := c.cc.Invoke(ctx, DiagnosticService_CollectSupport_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *diagnosticServiceClient) GetProfile(ctx context.Context, in *GetProfileRequest, opts ...grpc.CallOption) (*GetProfileResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetProfileResponse)
+	err := c.cc.Invoke(ctx, DiagnosticService_GetProfile_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DiagnosticServiceServer is the server API for DiagnosticService service.
 // All implementations must embed UnimplementedDiagnosticServiceServer
 // for forward compatibility.
@@ -73,6 +100,11 @@ type DiagnosticServiceServer interface {
 	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error)
 	// CheckHealth says whether a node, or the cluster, can serve.
 	CheckHealth(context.Context, *CheckHealthRequest) (*CheckHealthResponse, error)
+	// CollectSupport returns one archive with the status, settings, lists, logs and profiles of all
+	// nodes that answer, without secrets or message bodies. It needs the tag administrator.
+	CollectSupport(context.Context, *CollectSupportRequest) (*CollectSupportResponse, error)
+	// GetProfile profiles the node that is asked. It needs the tag administrator.
+	GetProfile(context.Context, *GetProfileRequest) (*GetProfileResponse, error)
 	mustEmbedUnimplementedDiagnosticServiceServer()
 }
 
@@ -88,6 +120,12 @@ func (UnimplementedDiagnosticServiceServer) Diagnose(context.Context, *DiagnoseR
 }
 func (UnimplementedDiagnosticServiceServer) CheckHealth(context.Context, *CheckHealthRequest) (*CheckHealthResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckHealth not implemented")
+}
+func (UnimplementedDiagnosticServiceServer) CollectSupport(context.Context, *CollectSupportRequest) (*CollectSupportResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CollectSupport not implemented")
+}
+func (UnimplementedDiagnosticServiceServer) GetProfile(context.Context, *GetProfileRequest) (*GetProfileResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetProfile not implemented")
 }
 func (UnimplementedDiagnosticServiceServer) mustEmbedUnimplementedDiagnosticServiceServer() {}
 func (UnimplementedDiagnosticServiceServer) testEmbeddedByValue()                           {}
@@ -146,6 +184,42 @@ func _DiagnosticService_CheckHealth_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _DiagnosticService_CollectSupport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CollectSupportRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DiagnosticServiceServer).CollectSupport(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DiagnosticService_CollectSupport_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DiagnosticServiceServer).CollectSupport(ctx, req.(*CollectSupportRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _DiagnosticService_GetProfile_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetProfileRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DiagnosticServiceServer).GetProfile(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DiagnosticService_GetProfile_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DiagnosticServiceServer).GetProfile(ctx, req.(*GetProfileRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // DiagnosticService_ServiceDesc is the grpc.ServiceDesc for DiagnosticService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -160,6 +234,14 @@ var DiagnosticService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CheckHealth",
 			Handler:    _DiagnosticService_CheckHealth_Handler,
+		},
+		{
+			MethodName: "CollectSupport",
+			Handler:    _DiagnosticService_CollectSupport_Handler,
+		},
+		{
+			MethodName: "GetProfile",
+			Handler:    _DiagnosticService_GetProfile_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -283,6 +283,10 @@ type Message struct {
 	Expires *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=expires,proto3" json:"expires,omitempty"`
 	// Failed deliveries.
 	DeliveryCount uint32 `protobuf:"varint,11,opt,name=delivery_count,json=deliveryCount,proto3" json:"delivery_count,omitempty"`
+	// Names a message that was peeked or listed, for DeleteMessage, MoveMessage and ReleaseMessage.
+	Ref string `protobuf:"bytes,60,opt,name=ref,proto3" json:"ref,omitempty"`
+	// When a delayed message is due.
+	Due           *timestamppb.Timestamp `protobuf:"bytes,61,opt,name=due,proto3" json:"due,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -392,6 +396,20 @@ func (x *Message) GetDeliveryCount() uint32 {
 		return x.DeliveryCount
 	}
 	return 0
+}
+
+func (x *Message) GetRef() string {
+	if x != nil {
+		return x.Ref
+	}
+	return ""
+}
+
+func (x *Message) GetDue() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Due
+	}
+	return nil
 }
 
 // MessageFilter says which messages pass: those that fit everything that is set.
@@ -1282,7 +1300,7 @@ const file_proto_admin_v1_message_proto_rawDesc = "" +
 	"\n" +
 	"\b_user_idB\t\n" +
 	"\a_app_idB\r\n" +
-	"\v_cluster_id\"\xa0\x03\n" +
+	"\v_cluster_id\"\xe0\x03\n" +
 	"\aMessage\x12\x1a\n" +
 	"\bexchange\x18\x01 \x01(\tR\bexchange\x12\x1f\n" +
 	"\vrouting_key\x18\x02 \x01(\tR\n" +
@@ -1298,7 +1316,9 @@ const file_proto_admin_v1_message_proto_rawDesc = "" +
 	"\benqueued\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\benqueued\x124\n" +
 	"\aexpires\x18\n" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12%\n" +
-	"\x0edelivery_count\x18\v \x01(\rR\rdeliveryCount\"\xc3\x02\n" +
+	"\x0edelivery_count\x18\v \x01(\rR\rdeliveryCount\x12\x10\n" +
+	"\x03ref\x18< \x01(\tR\x03ref\x12,\n" +
+	"\x03due\x18= \x01(\v2\x1a.google.protobuf.TimestampR\x03due\"\xc3\x02\n" +
 	"\rMessageFilter\x12*\n" +
 	"\x11routing_key_regex\x18\x01 \x01(\tR\x0froutingKeyRegex\x12F\n" +
 	"\aheaders\x18\x02 \x03(\v2,.brokerd.admin.v1.MessageFilter.HeadersEntryR\aheaders\x12#\n" +
@@ -1448,32 +1468,33 @@ var file_proto_admin_v1_message_proto_depIdxs = []int32{
 	1,  // 2: brokerd.admin.v1.Message.properties:type_name -> brokerd.admin.v1.Properties
 	17, // 3: brokerd.admin.v1.Message.enqueued:type_name -> google.protobuf.Timestamp
 	17, // 4: brokerd.admin.v1.Message.expires:type_name -> google.protobuf.Timestamp
-	13, // 5: brokerd.admin.v1.MessageFilter.headers:type_name -> brokerd.admin.v1.MessageFilter.HeadersEntry
-	1,  // 6: brokerd.admin.v1.PublishMessageRequest.properties:type_name -> brokerd.admin.v1.Properties
-	14, // 7: brokerd.admin.v1.ExplainRouteRequest.headers:type_name -> brokerd.admin.v1.ExplainRouteRequest.HeadersEntry
-	8,  // 8: brokerd.admin.v1.ExplainRouteResponse.steps:type_name -> brokerd.admin.v1.RouteStep
-	9,  // 9: brokerd.admin.v1.RouteStep.bindings:type_name -> brokerd.admin.v1.RouteBinding
-	15, // 10: brokerd.admin.v1.RouteBinding.arguments:type_name -> brokerd.admin.v1.RouteBinding.ArgumentsEntry
-	3,  // 11: brokerd.admin.v1.TraceMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	17, // 12: brokerd.admin.v1.TraceMessagesResponse.time:type_name -> google.protobuf.Timestamp
-	0,  // 13: brokerd.admin.v1.TraceMessagesResponse.step:type_name -> brokerd.admin.v1.TraceStep
-	16, // 14: brokerd.admin.v1.TraceMessagesResponse.headers:type_name -> brokerd.admin.v1.TraceMessagesResponse.HeadersEntry
-	18, // 15: brokerd.admin.v1.Properties.HeadersEntry.value:type_name -> brokerd.admin.v1.Value
-	18, // 16: brokerd.admin.v1.MessageFilter.HeadersEntry.value:type_name -> brokerd.admin.v1.Value
-	18, // 17: brokerd.admin.v1.ExplainRouteRequest.HeadersEntry.value:type_name -> brokerd.admin.v1.Value
-	18, // 18: brokerd.admin.v1.RouteBinding.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
-	18, // 19: brokerd.admin.v1.TraceMessagesResponse.HeadersEntry.value:type_name -> brokerd.admin.v1.Value
-	4,  // 20: brokerd.admin.v1.MessageService.PublishMessage:input_type -> brokerd.admin.v1.PublishMessageRequest
-	6,  // 21: brokerd.admin.v1.MessageService.ExplainRoute:input_type -> brokerd.admin.v1.ExplainRouteRequest
-	10, // 22: brokerd.admin.v1.MessageService.TraceMessages:input_type -> brokerd.admin.v1.TraceMessagesRequest
-	5,  // 23: brokerd.admin.v1.MessageService.PublishMessage:output_type -> brokerd.admin.v1.PublishMessageResponse
-	7,  // 24: brokerd.admin.v1.MessageService.ExplainRoute:output_type -> brokerd.admin.v1.ExplainRouteResponse
-	11, // 25: brokerd.admin.v1.MessageService.TraceMessages:output_type -> brokerd.admin.v1.TraceMessagesResponse
-	23, // [23:26] is the sub-list for method output_type
-	20, // [20:23] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	17, // 5: brokerd.admin.v1.Message.due:type_name -> google.protobuf.Timestamp
+	13, // 6: brokerd.admin.v1.MessageFilter.headers:type_name -> brokerd.admin.v1.MessageFilter.HeadersEntry
+	1,  // 7: brokerd.admin.v1.PublishMessageRequest.properties:type_name -> brokerd.admin.v1.Properties
+	14, // 8: brokerd.admin.v1.ExplainRouteRequest.headers:type_name -> brokerd.admin.v1.ExplainRouteRequest.HeadersEntry
+	8,  // 9: brokerd.admin.v1.ExplainRouteResponse.steps:type_name -> brokerd.admin.v1.RouteStep
+	9,  // 10: brokerd.admin.v1.RouteStep.bindings:type_name -> brokerd.admin.v1.RouteBinding
+	15, // 11: brokerd.admin.v1.RouteBinding.arguments:type_name -> brokerd.admin.v1.RouteBinding.ArgumentsEntry
+	3,  // 12: brokerd.admin.v1.TraceMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	17, // 13: brokerd.admin.v1.TraceMessagesResponse.time:type_name -> google.protobuf.Timestamp
+	0,  // 14: brokerd.admin.v1.TraceMessagesResponse.step:type_name -> brokerd.admin.v1.TraceStep
+	16, // 15: brokerd.admin.v1.TraceMessagesResponse.headers:type_name -> brokerd.admin.v1.TraceMessagesResponse.HeadersEntry
+	18, // 16: brokerd.admin.v1.Properties.HeadersEntry.value:type_name -> brokerd.admin.v1.Value
+	18, // 17: brokerd.admin.v1.MessageFilter.HeadersEntry.value:type_name -> brokerd.admin.v1.Value
+	18, // 18: brokerd.admin.v1.ExplainRouteRequest.HeadersEntry.value:type_name -> brokerd.admin.v1.Value
+	18, // 19: brokerd.admin.v1.RouteBinding.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
+	18, // 20: brokerd.admin.v1.TraceMessagesResponse.HeadersEntry.value:type_name -> brokerd.admin.v1.Value
+	4,  // 21: brokerd.admin.v1.MessageService.PublishMessage:input_type -> brokerd.admin.v1.PublishMessageRequest
+	6,  // 22: brokerd.admin.v1.MessageService.ExplainRoute:input_type -> brokerd.admin.v1.ExplainRouteRequest
+	10, // 23: brokerd.admin.v1.MessageService.TraceMessages:input_type -> brokerd.admin.v1.TraceMessagesRequest
+	5,  // 24: brokerd.admin.v1.MessageService.PublishMessage:output_type -> brokerd.admin.v1.PublishMessageResponse
+	7,  // 25: brokerd.admin.v1.MessageService.ExplainRoute:output_type -> brokerd.admin.v1.ExplainRouteResponse
+	11, // 26: brokerd.admin.v1.MessageService.TraceMessages:output_type -> brokerd.admin.v1.TraceMessagesResponse
+	24, // [24:27] is the sub-list for method output_type
+	21, // [21:24] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_message_proto_init() }

@@ -110,7 +110,9 @@ type MQTTSubscription struct {
 	// The topic filter.
 	Filter string `protobuf:"bytes,1,opt,name=filter,proto3" json:"filter,omitempty"`
 	// The granted QoS.
-	Qos           uint32 `protobuf:"varint,2,opt,name=qos,proto3" json:"qos,omitempty"`
+	Qos uint32 `protobuf:"varint,2,opt,name=qos,proto3" json:"qos,omitempty"`
+	// Those of no-local, retain-as-published, retained-if-new and retained-never that are set.
+	Options       []string `protobuf:"bytes,3,rep,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -157,6 +159,13 @@ func (x *MQTTSubscription) GetQos() uint32 {
 		return x.Qos
 	}
 	return 0
+}
+
+func (x *MQTTSubscription) GetOptions() []string {
+	if x != nil {
+		return x.Options
+	}
+	return nil
 }
 
 // ListMQTTSessionsRequest selects sessions.
@@ -726,20 +735,158 @@ func (x *DeleteRetainedResponse) GetMessages() uint64 {
 	return 0
 }
 
+// GetMQTTClientRequest names a client.
+type GetMQTTClientRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The virtual host.
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// The client identifier.
+	ClientId string `protobuf:"bytes,2,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	// Only a connection to the node that is asked, and no session: for the nodes among themselves.
+	LocalOnly     bool `protobuf:"varint,3,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetMQTTClientRequest) Reset() {
+	*x = GetMQTTClientRequest{}
+	mi := &file_proto_admin_v1_mqtt_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetMQTTClientRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetMQTTClientRequest) ProtoMessage() {}
+
+func (x *GetMQTTClientRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_mqtt_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetMQTTClientRequest.ProtoReflect.Descriptor instead.
+func (*GetMQTTClientRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_mqtt_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *GetMQTTClientRequest) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *GetMQTTClientRequest) GetClientId() string {
+	if x != nil {
+		return x.ClientId
+	}
+	return ""
+}
+
+func (x *GetMQTTClientRequest) GetLocalOnly() bool {
+	if x != nil {
+		return x.LocalOnly
+	}
+	return false
+}
+
+// GetMQTTClientResponse describes a client.
+type GetMQTTClientResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Not set if the client is offline, or the user may not see its connection.
+	Connection *Connection `protobuf:"bytes,1,opt,name=connection,proto3" json:"connection,omitempty"`
+	// The queue of its persistent session; not set for a clean one.
+	Queue *Queue `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	// All its subscriptions, ordered by filter.
+	Subscriptions []*MQTTSubscription `protobuf:"bytes,3,rep,name=subscriptions,proto3" json:"subscriptions,omitempty"`
+	// Names of the nodes that did not answer. The client may be connected there.
+	UnreachableNodes []string `protobuf:"bytes,4,rep,name=unreachable_nodes,json=unreachableNodes,proto3" json:"unreachable_nodes,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *GetMQTTClientResponse) Reset() {
+	*x = GetMQTTClientResponse{}
+	mi := &file_proto_admin_v1_mqtt_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetMQTTClientResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetMQTTClientResponse) ProtoMessage() {}
+
+func (x *GetMQTTClientResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_mqtt_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetMQTTClientResponse.ProtoReflect.Descriptor instead.
+func (*GetMQTTClientResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_mqtt_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *GetMQTTClientResponse) GetConnection() *Connection {
+	if x != nil {
+		return x.Connection
+	}
+	return nil
+}
+
+func (x *GetMQTTClientResponse) GetQueue() *Queue {
+	if x != nil {
+		return x.Queue
+	}
+	return nil
+}
+
+func (x *GetMQTTClientResponse) GetSubscriptions() []*MQTTSubscription {
+	if x != nil {
+		return x.Subscriptions
+	}
+	return nil
+}
+
+func (x *GetMQTTClientResponse) GetUnreachableNodes() []string {
+	if x != nil {
+		return x.UnreachableNodes
+	}
+	return nil
+}
+
 var File_proto_admin_v1_mqtt_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_mqtt_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/admin/v1/mqtt.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/queue.proto\"\xf9\x01\n" +
+	"\x19proto/admin/v1/mqtt.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fproto/admin/v1/connection.proto\x1a\x1aproto/admin/v1/queue.proto\"\xf9\x01\n" +
 	"\vMQTTSession\x12\x1b\n" +
 	"\tclient_id\x18\x01 \x01(\tR\bclientId\x12-\n" +
 	"\x05queue\x18\x02 \x01(\v2\x17.brokerd.admin.v1.QueueR\x05queue\x12%\n" +
 	"\x0eexpiry_seconds\x18\x03 \x01(\x04R\rexpirySeconds\x12H\n" +
 	"\rsubscriptions\x18\x04 \x03(\v2\".brokerd.admin.v1.MQTTSubscriptionR\rsubscriptions\x12-\n" +
-	"\x12subscription_count\x18\x05 \x01(\x04R\x11subscriptionCount\"<\n" +
+	"\x12subscription_count\x18\x05 \x01(\x04R\x11subscriptionCount\"V\n" +
 	"\x10MQTTSubscription\x12\x16\n" +
 	"\x06filter\x18\x01 \x01(\tR\x06filter\x12\x10\n" +
-	"\x03qos\x18\x02 \x01(\rR\x03qos\"\x95\x01\n" +
+	"\x03qos\x18\x02 \x01(\rR\x03qos\x12\x18\n" +
+	"\aoptions\x18\x03 \x03(\tR\aoptions\"\x95\x01\n" +
 	"\x17ListMQTTSessionsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -777,9 +924,22 @@ const file_proto_admin_v1_mqtt_proto_rawDesc = "" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x16\n" +
 	"\x06filter\x18\x02 \x01(\tR\x06filter\"4\n" +
 	"\x16DeleteRetainedResponse\x12\x1a\n" +
-	"\bmessages\x18\x01 \x01(\x04R\bmessages2\xaa\x03\n" +
+	"\bmessages\x18\x01 \x01(\x04R\bmessages\"h\n" +
+	"\x14GetMQTTClientRequest\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x1b\n" +
+	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x1d\n" +
+	"\n" +
+	"local_only\x18\x03 \x01(\bR\tlocalOnly\"\xfb\x01\n" +
+	"\x15GetMQTTClientResponse\x12<\n" +
+	"\n" +
+	"connection\x18\x01 \x01(\v2\x1c.brokerd.admin.v1.ConnectionR\n" +
+	"connection\x12-\n" +
+	"\x05queue\x18\x02 \x01(\v2\x17.brokerd.admin.v1.QueueR\x05queue\x12H\n" +
+	"\rsubscriptions\x18\x03 \x03(\v2\".brokerd.admin.v1.MQTTSubscriptionR\rsubscriptions\x12+\n" +
+	"\x11unreachable_nodes\x18\x04 \x03(\tR\x10unreachableNodes2\x8c\x04\n" +
 	"\vMQTTService\x12i\n" +
-	"\x10ListMQTTSessions\x12).brokerd.admin.v1.ListMQTTSessionsRequest\x1a*.brokerd.admin.v1.ListMQTTSessionsResponse\x12l\n" +
+	"\x10ListMQTTSessions\x12).brokerd.admin.v1.ListMQTTSessionsRequest\x1a*.brokerd.admin.v1.ListMQTTSessionsResponse\x12`\n" +
+	"\rGetMQTTClient\x12&.brokerd.admin.v1.GetMQTTClientRequest\x1a'.brokerd.admin.v1.GetMQTTClientResponse\x12l\n" +
 	"\x11DeleteMQTTSession\x12*.brokerd.admin.v1.DeleteMQTTSessionRequest\x1a+.brokerd.admin.v1.DeleteMQTTSessionResponse\x12]\n" +
 	"\fListRetained\x12%.brokerd.admin.v1.ListRetainedRequest\x1a&.brokerd.admin.v1.ListRetainedResponse\x12c\n" +
 	"\x0eDeleteRetained\x12'.brokerd.admin.v1.DeleteRetainedRequest\x1a(.brokerd.admin.v1.DeleteRetainedResponseB3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
@@ -796,7 +956,7 @@ func file_proto_admin_v1_mqtt_proto_rawDescGZIP() []byte {
 	return file_proto_admin_v1_mqtt_proto_rawDescData
 }
 
-var file_proto_admin_v1_mqtt_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_proto_admin_v1_mqtt_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_proto_admin_v1_mqtt_proto_goTypes = []any{
 	(*MQTTSession)(nil),               // 0: brokerd.admin.v1.MQTTSession
 	(*MQTTSubscription)(nil),          // 1: brokerd.admin.v1.MQTTSubscription
@@ -809,29 +969,37 @@ var file_proto_admin_v1_mqtt_proto_goTypes = []any{
 	(*ListRetainedResponse)(nil),      // 8: brokerd.admin.v1.ListRetainedResponse
 	(*DeleteRetainedRequest)(nil),     // 9: brokerd.admin.v1.DeleteRetainedRequest
 	(*DeleteRetainedResponse)(nil),    // 10: brokerd.admin.v1.DeleteRetainedResponse
-	(*Queue)(nil),                     // 11: brokerd.admin.v1.Queue
-	(*timestamppb.Timestamp)(nil),     // 12: google.protobuf.Timestamp
+	(*GetMQTTClientRequest)(nil),      // 11: brokerd.admin.v1.GetMQTTClientRequest
+	(*GetMQTTClientResponse)(nil),     // 12: brokerd.admin.v1.GetMQTTClientResponse
+	(*Queue)(nil),                     // 13: brokerd.admin.v1.Queue
+	(*timestamppb.Timestamp)(nil),     // 14: google.protobuf.Timestamp
+	(*Connection)(nil),                // 15: brokerd.admin.v1.Connection
 }
 var file_proto_admin_v1_mqtt_proto_depIdxs = []int32{
-	11, // 0: brokerd.admin.v1.MQTTSession.queue:type_name -> brokerd.admin.v1.Queue
+	13, // 0: brokerd.admin.v1.MQTTSession.queue:type_name -> brokerd.admin.v1.Queue
 	1,  // 1: brokerd.admin.v1.MQTTSession.subscriptions:type_name -> brokerd.admin.v1.MQTTSubscription
 	0,  // 2: brokerd.admin.v1.ListMQTTSessionsResponse.sessions:type_name -> brokerd.admin.v1.MQTTSession
-	12, // 3: brokerd.admin.v1.RetainedMessage.published:type_name -> google.protobuf.Timestamp
-	12, // 4: brokerd.admin.v1.RetainedMessage.expires:type_name -> google.protobuf.Timestamp
+	14, // 3: brokerd.admin.v1.RetainedMessage.published:type_name -> google.protobuf.Timestamp
+	14, // 4: brokerd.admin.v1.RetainedMessage.expires:type_name -> google.protobuf.Timestamp
 	6,  // 5: brokerd.admin.v1.ListRetainedResponse.messages:type_name -> brokerd.admin.v1.RetainedMessage
-	2,  // 6: brokerd.admin.v1.MQTTService.ListMQTTSessions:input_type -> brokerd.admin.v1.ListMQTTSessionsRequest
-	4,  // 7: brokerd.admin.v1.MQTTService.DeleteMQTTSession:input_type -> brokerd.admin.v1.DeleteMQTTSessionRequest
-	7,  // 8: brokerd.admin.v1.MQTTService.ListRetained:input_type -> brokerd.admin.v1.ListRetainedRequest
-	9,  // 9: brokerd.admin.v1.MQTTService.DeleteRetained:input_type -> brokerd.admin.v1.DeleteRetainedRequest
-	3,  // 10: brokerd.admin.v1.MQTTService.ListMQTTSessions:output_type -> brokerd.admin.v1.ListMQTTSessionsResponse
-	5,  // 11: brokerd.admin.v1.MQTTService.DeleteMQTTSession:output_type -> brokerd.admin.v1.DeleteMQTTSessionResponse
-	8,  // 12: brokerd.admin.v1.MQTTService.ListRetained:output_type -> brokerd.admin.v1.ListRetainedResponse
-	10, // 13: brokerd.admin.v1.MQTTService.DeleteRetained:output_type -> brokerd.admin.v1.DeleteRetainedResponse
-	10, // [10:14] is the sub-list for method output_type
-	6,  // [6:10] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	15, // 6: brokerd.admin.v1.GetMQTTClientResponse.connection:type_name -> brokerd.admin.v1.Connection
+	13, // 7: brokerd.admin.v1.GetMQTTClientResponse.queue:type_name -> brokerd.admin.v1.Queue
+	1,  // 8: brokerd.admin.v1.GetMQTTClientResponse.subscriptions:type_name -> brokerd.admin.v1.MQTTSubscription
+	2,  // 9: brokerd.admin.v1.MQTTService.ListMQTTSessions:input_type -> brokerd.admin.v1.ListMQTTSessionsRequest
+	11, // 10: brokerd.admin.v1.MQTTService.GetMQTTClient:input_type -> brokerd.admin.v1.GetMQTTClientRequest
+	4,  // 11: brokerd.admin.v1.MQTTService.DeleteMQTTSession:input_type -> brokerd.admin.v1.DeleteMQTTSessionRequest
+	7,  // 12: brokerd.admin.v1.MQTTService.ListRetained:input_type -> brokerd.admin.v1.ListRetainedRequest
+	9,  // 13: brokerd.admin.v1.MQTTService.DeleteRetained:input_type -> brokerd.admin.v1.DeleteRetainedRequest
+	3,  // 14: brokerd.admin.v1.MQTTService.ListMQTTSessions:output_type -> brokerd.admin.v1.ListMQTTSessionsResponse
+	12, // 15: brokerd.admin.v1.MQTTService.GetMQTTClient:output_type -> brokerd.admin.v1.GetMQTTClientResponse
+	5,  // 16: brokerd.admin.v1.MQTTService.DeleteMQTTSession:output_type -> brokerd.admin.v1.DeleteMQTTSessionResponse
+	8,  // 17: brokerd.admin.v1.MQTTService.ListRetained:output_type -> brokerd.admin.v1.ListRetainedResponse
+	10, // 18: brokerd.admin.v1.MQTTService.DeleteRetained:output_type -> brokerd.admin.v1.DeleteRetainedResponse
+	14, // [14:19] is the sub-list for method output_type
+	9,  // [9:14] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_mqtt_proto_init() }
@@ -839,6 +1007,7 @@ func file_proto_admin_v1_mqtt_proto_init() {
 	if File_proto_admin_v1_mqtt_proto != nil {
 		return
 	}
+	file_proto_admin_v1_connection_proto_init()
 	file_proto_admin_v1_queue_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -846,7 +1015,7 @@ func file_proto_admin_v1_mqtt_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_mqtt_proto_rawDesc), len(file_proto_admin_v1_mqtt_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

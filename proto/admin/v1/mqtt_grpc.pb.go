@@ -20,6 +20,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	MQTTService_ListMQTTSessions_FullMethodName  = "/brokerd.admin.v1.MQTTService/ListMQTTSessions"
+	MQTTService_GetMQTTClient_FullMethodName     = "/brokerd.admin.v1.MQTTService/GetMQTTClient"
 	MQTTService_DeleteMQTTSession_FullMethodName = "/brokerd.admin.v1.MQTTService/DeleteMQTTSession"
 	MQTTService_ListRetained_FullMethodName      = "/brokerd.admin.v1.MQTTService/ListRetained"
 	MQTTService_DeleteRetained_FullMethodName    = "/brokerd.admin.v1.MQTTService/DeleteRetained"
@@ -34,6 +35,9 @@ const (
 type MQTTServiceClient interface {
 	// ListMQTTSessions lists the persistent sessions. The tag monitoring sees all.
 	ListMQTTSessions(ctx context.Context, in *ListMQTTSessionsRequest, opts ...grpc.CallOption) (*ListMQTTSessionsResponse, error)
+	// GetMQTTClient shows a connected client or a persistent session with its subscriptions. The
+	// connections of other users, and so their clean sessions, need the tag monitoring.
+	GetMQTTClient(ctx context.Context, in *GetMQTTClientRequest, opts ...grpc.CallOption) (*GetMQTTClientResponse, error)
 	// DeleteMQTTSession deletes a session and disconnects its client. It needs the configure
 	// permission on the session's queue.
 	DeleteMQTTSession(ctx context.Context, in *DeleteMQTTSessionRequest, opts ...grpc.CallOption) (*DeleteMQTTSessionResponse, error)
@@ -56,6 +60,16 @@ func (c *mQTTServiceClient) ListMQTTSessions(ctx context.Context, in *ListMQTTSe
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListMQTTSessionsResponse)
 	err := c.cc.Invoke(ctx, MQTTService_ListMQTTSessions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *mQTTServiceClient) GetMQTTClient(ctx context.Context, in *GetMQTTClientRequest, opts ...grpc.CallOption) (*GetMQTTClientResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetMQTTClientResponse)
+	err := c.cc.Invoke(ctx, MQTTService_GetMQTTClient_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -101,6 +115,9 @@ func (c *mQTTServiceClient) DeleteRetained(ctx context.Context, in *DeleteRetain
 type MQTTServiceServer interface {
 	// ListMQTTSessions lists the persistent sessions. The tag monitoring sees all.
 	ListMQTTSessions(context.Context, *ListMQTTSessionsRequest) (*ListMQTTSessionsResponse, error)
+	// GetMQTTClient shows a connected client or a persistent session with its subscriptions. The
+	// connections of other users, and so their clean sessions, need the tag monitoring.
+	GetMQTTClient(context.Context, *GetMQTTClientRequest) (*GetMQTTClientResponse, error)
 	// DeleteMQTTSession deletes a session and disconnects its client. It needs the configure
 	// permission on the session's queue.
 	DeleteMQTTSession(context.Context, *DeleteMQTTSessionRequest) (*DeleteMQTTSessionResponse, error)
@@ -121,6 +138,9 @@ type UnimplementedMQTTServiceServer struct{}
 
 func (UnimplementedMQTTServiceServer) ListMQTTSessions(context.Context, *ListMQTTSessionsRequest) (*ListMQTTSessionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListMQTTSessions not implemented")
+}
+func (UnimplementedMQTTServiceServer) GetMQTTClient(context.Context, *GetMQTTClientRequest) (*GetMQTTClientResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetMQTTClient not implemented")
 }
 func (UnimplementedMQTTServiceServer) DeleteMQTTSession(context.Context, *DeleteMQTTSessionRequest) (*DeleteMQTTSessionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteMQTTSession not implemented")
@@ -166,6 +186,24 @@ func _MQTTService_ListMQTTSessions_Handler(srv interface{}, ctx context.Context,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(MQTTServiceServer).ListMQTTSessions(ctx, req.(*ListMQTTSessionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _MQTTService_GetMQTTClient_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMQTTClientRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MQTTServiceServer).GetMQTTClient(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MQTTService_GetMQTTClient_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MQTTServiceServer).GetMQTTClient(ctx, req.(*GetMQTTClientRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -234,6 +272,10 @@ var MQTTService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListMQTTSessions",
 			Handler:    _MQTTService_ListMQTTSessions_Handler,
+		},
+		{
+			MethodName: "GetMQTTClient",
+			Handler:    _MQTTService_GetMQTTClient_Handler,
 		},
 		{
 			MethodName: "DeleteMQTTSession",

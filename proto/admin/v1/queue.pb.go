@@ -276,6 +276,8 @@ type Queue struct {
 	PinnedLeader string `protobuf:"bytes,50,opt,name=pinned_leader,json=pinnedLeader,proto3" json:"pinned_leader,omitempty"`
 	// Whether an operator chose its members. Balancing leaves them as they are.
 	PinnedMembers bool `protobuf:"varint,51,opt,name=pinned_members,json=pinnedMembers,proto3" json:"pinned_members,omitempty"`
+	// Whether an operator has stopped its deliveries.
+	Paused        bool `protobuf:"varint,60,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -600,6 +602,13 @@ func (x *Queue) GetPinnedLeader() string {
 func (x *Queue) GetPinnedMembers() bool {
 	if x != nil {
 		return x.PinnedMembers
+	}
+	return false
+}
+
+func (x *Queue) GetPaused() bool {
+	if x != nil {
+		return x.Paused
 	}
 	return false
 }
@@ -2227,9 +2236,12 @@ type RedriveMessagesRequest struct {
 	// Send all to this exchange instead of where they came from, with the routing key they came with.
 	Exchange *string `protobuf:"bytes,6,opt,name=exchange,proto3,oneof" json:"exchange,omitempty"`
 	// Only tell what would be sent.
-	DryRun        bool `protobuf:"varint,7,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DryRun bool `protobuf:"varint,7,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// Publish to the exchange that each message first came through, instead of to the queue that it
+	// came from. Every queue with a matching binding then gets a copy.
+	OriginalExchange bool `protobuf:"varint,60,opt,name=original_exchange,json=originalExchange,proto3" json:"original_exchange,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RedriveMessagesRequest) Reset() {
@@ -2307,6 +2319,13 @@ func (x *RedriveMessagesRequest) GetExchange() string {
 func (x *RedriveMessagesRequest) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
+	}
+	return false
+}
+
+func (x *RedriveMessagesRequest) GetOriginalExchange() bool {
+	if x != nil {
+		return x.OriginalExchange
 	}
 	return false
 }
@@ -2498,7 +2517,7 @@ var File_proto_admin_v1_queue_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/admin/v1/queue.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cproto/admin/v1/message.proto\x1a\x1bproto/admin/v1/policy.proto\x1a\x1bproto/admin/v1/stream.proto\x1a\x1aproto/admin/v1/value.proto\"\xe4\x0f\n" +
+	"\x1aproto/admin/v1/queue.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19proto/admin/v1/mend.proto\x1a\x1cproto/admin/v1/message.proto\x1a\x1bproto/admin/v1/policy.proto\x1a\x1bproto/admin/v1/stream.proto\x1a\x1aproto/admin/v1/value.proto\"\xfc\x0f\n" +
 	"\x05Queue\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -2545,7 +2564,8 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x13messages_ready_high\x18' \x01(\x04R\x11messagesReadyHigh\x125\n" +
 	"\x06stream\x18( \x01(\v2\x1d.brokerd.admin.v1.StreamStatsR\x06stream\x12#\n" +
 	"\rpinned_leader\x182 \x01(\tR\fpinnedLeader\x12%\n" +
-	"\x0epinned_members\x183 \x01(\bR\rpinnedMembers\x1aU\n" +
+	"\x0epinned_members\x183 \x01(\bR\rpinnedMembers\x12\x16\n" +
+	"\x06paused\x18< \x01(\bR\x06paused\x1aU\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\x1a\\\n" +
@@ -2677,7 +2697,7 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"body_bytes\x18\x05 \x01(\rR\tbodyBytes\"j\n" +
 	"\x13GetMessagesResponse\x125\n" +
 	"\bmessages\x18\x01 \x03(\v2\x19.brokerd.admin.v1.MessageR\bmessages\x12\x1c\n" +
-	"\tremaining\x18\x02 \x01(\x04R\tremaining\"\xec\x01\n" +
+	"\tremaining\x18\x02 \x01(\x04R\tremaining\"\x99\x02\n" +
 	"\x16RedriveMessagesRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -2685,7 +2705,8 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x06filter\x18\x04 \x01(\v2\x1f.brokerd.admin.v1.MessageFilterR\x06filter\x12\x12\n" +
 	"\x04rate\x18\x05 \x01(\rR\x04rate\x12\x1f\n" +
 	"\bexchange\x18\x06 \x01(\tH\x00R\bexchange\x88\x01\x01\x12\x17\n" +
-	"\adry_run\x18\a \x01(\bR\x06dryRunB\v\n" +
+	"\adry_run\x18\a \x01(\bR\x06dryRun\x12+\n" +
+	"\x11original_exchange\x18< \x01(\bR\x10originalExchangeB\v\n" +
 	"\t_exchange\"u\n" +
 	"\x17RedriveMessagesResponse\x12\x12\n" +
 	"\x04sent\x18\x01 \x01(\x04R\x04sent\x12\x18\n" +
@@ -2718,7 +2739,7 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x14ACK_MODE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10ACK_MODE_REQUEUE\x10\x01\x12\x18\n" +
 	"\x14ACK_MODE_ACKNOWLEDGE\x10\x02\x12\x13\n" +
-	"\x0fACK_MODE_REJECT\x10\x032\xfb\b\n" +
+	"\x0fACK_MODE_REJECT\x10\x032\xc7\r\n" +
 	"\fQueueService\x12W\n" +
 	"\n" +
 	"ListQueues\x12#.brokerd.admin.v1.ListQueuesRequest\x1a$.brokerd.admin.v1.ListQueuesResponse\x12Q\n" +
@@ -2733,7 +2754,14 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\fPeekMessages\x12%.brokerd.admin.v1.PeekMessagesRequest\x1a&.brokerd.admin.v1.PeekMessagesResponse\x12i\n" +
 	"\x10GetMessageGroups\x12).brokerd.admin.v1.GetMessageGroupsRequest\x1a*.brokerd.admin.v1.GetMessageGroupsResponse\x12Z\n" +
 	"\vGetMessages\x12$.brokerd.admin.v1.GetMessagesRequest\x1a%.brokerd.admin.v1.GetMessagesResponse\x12h\n" +
-	"\x0fRedriveMessages\x12(.brokerd.admin.v1.RedriveMessagesRequest\x1a).brokerd.admin.v1.RedriveMessagesResponse0\x01B3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
+	"\x0fRedriveMessages\x12(.brokerd.admin.v1.RedriveMessagesRequest\x1a).brokerd.admin.v1.RedriveMessagesResponse0\x01\x12W\n" +
+	"\n" +
+	"PauseQueue\x12#.brokerd.admin.v1.PauseQueueRequest\x1a$.brokerd.admin.v1.PauseQueueResponse\x12Z\n" +
+	"\vResumeQueue\x12$.brokerd.admin.v1.ResumeQueueRequest\x1a%.brokerd.admin.v1.ResumeQueueResponse\x12r\n" +
+	"\x13ListDelayedMessages\x12,.brokerd.admin.v1.ListDelayedMessagesRequest\x1a-.brokerd.admin.v1.ListDelayedMessagesResponse\x12`\n" +
+	"\rDeleteMessage\x12&.brokerd.admin.v1.DeleteMessageRequest\x1a'.brokerd.admin.v1.DeleteMessageResponse\x12c\n" +
+	"\x0eReleaseMessage\x12'.brokerd.admin.v1.ReleaseMessageRequest\x1a(.brokerd.admin.v1.ReleaseMessageResponse\x12Z\n" +
+	"\vMoveMessage\x12$.brokerd.admin.v1.MoveMessageRequest\x1a%.brokerd.admin.v1.MoveMessageResponseB3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_proto_admin_v1_queue_proto_rawDescOnce sync.Once
@@ -2750,48 +2778,60 @@ func file_proto_admin_v1_queue_proto_rawDescGZIP() []byte {
 var file_proto_admin_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_proto_admin_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_proto_admin_v1_queue_proto_goTypes = []any{
-	(QueueState)(0),                  // 0: brokerd.admin.v1.QueueState
-	(PeekFrom)(0),                    // 1: brokerd.admin.v1.PeekFrom
-	(AckMode)(0),                     // 2: brokerd.admin.v1.AckMode
-	(*Queue)(nil),                    // 3: brokerd.admin.v1.Queue
-	(*QueueTrend)(nil),               // 4: brokerd.admin.v1.QueueTrend
-	(*ListQueuesRequest)(nil),        // 5: brokerd.admin.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),       // 6: brokerd.admin.v1.ListQueuesResponse
-	(*GetQueueRequest)(nil),          // 7: brokerd.admin.v1.GetQueueRequest
-	(*GetQueueResponse)(nil),         // 8: brokerd.admin.v1.GetQueueResponse
-	(*DeclareQueueRequest)(nil),      // 9: brokerd.admin.v1.DeclareQueueRequest
-	(*DeclareQueueResponse)(nil),     // 10: brokerd.admin.v1.DeclareQueueResponse
-	(*DeleteQueueRequest)(nil),       // 11: brokerd.admin.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),      // 12: brokerd.admin.v1.DeleteQueueResponse
-	(*PurgeQueueRequest)(nil),        // 13: brokerd.admin.v1.PurgeQueueRequest
-	(*PurgeQueueResponse)(nil),       // 14: brokerd.admin.v1.PurgeQueueResponse
-	(*MoveQueueRequest)(nil),         // 15: brokerd.admin.v1.MoveQueueRequest
-	(*MoveQueueResponse)(nil),        // 16: brokerd.admin.v1.MoveQueueResponse
-	(*ConvertQueueRequest)(nil),      // 17: brokerd.admin.v1.ConvertQueueRequest
-	(*ConvertQueueResponse)(nil),     // 18: brokerd.admin.v1.ConvertQueueResponse
-	(*PeekMessagesRequest)(nil),      // 19: brokerd.admin.v1.PeekMessagesRequest
-	(*PeekMessagesResponse)(nil),     // 20: brokerd.admin.v1.PeekMessagesResponse
-	(*GetMessageGroupsRequest)(nil),  // 21: brokerd.admin.v1.GetMessageGroupsRequest
-	(*GetMessageGroupsResponse)(nil), // 22: brokerd.admin.v1.GetMessageGroupsResponse
-	(*MessageGroup)(nil),             // 23: brokerd.admin.v1.MessageGroup
-	(*GetMessagesRequest)(nil),       // 24: brokerd.admin.v1.GetMessagesRequest
-	(*GetMessagesResponse)(nil),      // 25: brokerd.admin.v1.GetMessagesResponse
-	(*RedriveMessagesRequest)(nil),   // 26: brokerd.admin.v1.RedriveMessagesRequest
-	(*RedriveMessagesResponse)(nil),  // 27: brokerd.admin.v1.RedriveMessagesResponse
-	(*CountPublishersRequest)(nil),   // 28: brokerd.admin.v1.CountPublishersRequest
-	(*CountPublishersResponse)(nil),  // 29: brokerd.admin.v1.CountPublishersResponse
-	nil,                              // 30: brokerd.admin.v1.Queue.ArgumentsEntry
-	nil,                              // 31: brokerd.admin.v1.Queue.PolicyDefinitionEntry
-	nil,                              // 32: brokerd.admin.v1.CountPublishersResponse.PublishersEntry
-	(*timestamppb.Timestamp)(nil),    // 33: google.protobuf.Timestamp
-	(*MessageCounts)(nil),            // 34: brokerd.admin.v1.MessageCounts
-	(*MessageRates)(nil),             // 35: brokerd.admin.v1.MessageRates
-	(*StreamStats)(nil),              // 36: brokerd.admin.v1.StreamStats
-	(*EffectiveSetting)(nil),         // 37: brokerd.admin.v1.EffectiveSetting
-	(*Sample)(nil),                   // 38: brokerd.admin.v1.Sample
-	(*MessageFilter)(nil),            // 39: brokerd.admin.v1.MessageFilter
-	(*Message)(nil),                  // 40: brokerd.admin.v1.Message
-	(*Value)(nil),                    // 41: brokerd.admin.v1.Value
+	(QueueState)(0),                     // 0: brokerd.admin.v1.QueueState
+	(PeekFrom)(0),                       // 1: brokerd.admin.v1.PeekFrom
+	(AckMode)(0),                        // 2: brokerd.admin.v1.AckMode
+	(*Queue)(nil),                       // 3: brokerd.admin.v1.Queue
+	(*QueueTrend)(nil),                  // 4: brokerd.admin.v1.QueueTrend
+	(*ListQueuesRequest)(nil),           // 5: brokerd.admin.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),          // 6: brokerd.admin.v1.ListQueuesResponse
+	(*GetQueueRequest)(nil),             // 7: brokerd.admin.v1.GetQueueRequest
+	(*GetQueueResponse)(nil),            // 8: brokerd.admin.v1.GetQueueResponse
+	(*DeclareQueueRequest)(nil),         // 9: brokerd.admin.v1.DeclareQueueRequest
+	(*DeclareQueueResponse)(nil),        // 10: brokerd.admin.v1.DeclareQueueResponse
+	(*DeleteQueueRequest)(nil),          // 11: brokerd.admin.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),         // 12: brokerd.admin.v1.DeleteQueueResponse
+	(*PurgeQueueRequest)(nil),           // 13: brokerd.admin.v1.PurgeQueueRequest
+	(*PurgeQueueResponse)(nil),          // 14: brokerd.admin.v1.PurgeQueueResponse
+	(*MoveQueueRequest)(nil),            // 15: brokerd.admin.v1.MoveQueueRequest
+	(*MoveQueueResponse)(nil),           // 16: brokerd.admin.v1.MoveQueueResponse
+	(*ConvertQueueRequest)(nil),         // 17: brokerd.admin.v1.ConvertQueueRequest
+	(*ConvertQueueResponse)(nil),        // 18: brokerd.admin.v1.ConvertQueueResponse
+	(*PeekMessagesRequest)(nil),         // 19: brokerd.admin.v1.PeekMessagesRequest
+	(*PeekMessagesResponse)(nil),        // 20: brokerd.admin.v1.PeekMessagesResponse
+	(*GetMessageGroupsRequest)(nil),     // 21: brokerd.admin.v1.GetMessageGroupsRequest
+	(*GetMessageGroupsResponse)(nil),    // 22: brokerd.admin.v1.GetMessageGroupsResponse
+	(*MessageGroup)(nil),                // 23: brokerd.admin.v1.MessageGroup
+	(*GetMessagesRequest)(nil),          // 24: brokerd.admin.v1.GetMessagesRequest
+	(*GetMessagesResponse)(nil),         // 25: brokerd.admin.v1.GetMessagesResponse
+	(*RedriveMessagesRequest)(nil),      // 26: brokerd.admin.v1.RedriveMessagesRequest
+	(*RedriveMessagesResponse)(nil),     // 27: brokerd.admin.v1.RedriveMessagesResponse
+	(*CountPublishersRequest)(nil),      // 28: brokerd.admin.v1.CountPublishersRequest
+	(*CountPublishersResponse)(nil),     // 29: brokerd.admin.v1.CountPublishersResponse
+	nil,                                 // 30: brokerd.admin.v1.Queue.ArgumentsEntry
+	nil,                                 // 31: brokerd.admin.v1.Queue.PolicyDefinitionEntry
+	nil,                                 // 32: brokerd.admin.v1.CountPublishersResponse.PublishersEntry
+	(*timestamppb.Timestamp)(nil),       // 33: google.protobuf.Timestamp
+	(*MessageCounts)(nil),               // 34: brokerd.admin.v1.MessageCounts
+	(*MessageRates)(nil),                // 35: brokerd.admin.v1.MessageRates
+	(*StreamStats)(nil),                 // 36: brokerd.admin.v1.StreamStats
+	(*EffectiveSetting)(nil),            // 37: brokerd.admin.v1.EffectiveSetting
+	(*Sample)(nil),                      // 38: brokerd.admin.v1.Sample
+	(*MessageFilter)(nil),               // 39: brokerd.admin.v1.MessageFilter
+	(*Message)(nil),                     // 40: brokerd.admin.v1.Message
+	(*Value)(nil),                       // 41: brokerd.admin.v1.Value
+	(*PauseQueueRequest)(nil),           // 42: brokerd.admin.v1.PauseQueueRequest
+	(*ResumeQueueRequest)(nil),          // 43: brokerd.admin.v1.ResumeQueueRequest
+	(*ListDelayedMessagesRequest)(nil),  // 44: brokerd.admin.v1.ListDelayedMessagesRequest
+	(*DeleteMessageRequest)(nil),        // 45: brokerd.admin.v1.DeleteMessageRequest
+	(*ReleaseMessageRequest)(nil),       // 46: brokerd.admin.v1.ReleaseMessageRequest
+	(*MoveMessageRequest)(nil),          // 47: brokerd.admin.v1.MoveMessageRequest
+	(*PauseQueueResponse)(nil),          // 48: brokerd.admin.v1.PauseQueueResponse
+	(*ResumeQueueResponse)(nil),         // 49: brokerd.admin.v1.ResumeQueueResponse
+	(*ListDelayedMessagesResponse)(nil), // 50: brokerd.admin.v1.ListDelayedMessagesResponse
+	(*DeleteMessageResponse)(nil),       // 51: brokerd.admin.v1.DeleteMessageResponse
+	(*ReleaseMessageResponse)(nil),      // 52: brokerd.admin.v1.ReleaseMessageResponse
+	(*MoveMessageResponse)(nil),         // 53: brokerd.admin.v1.MoveMessageResponse
 }
 var file_proto_admin_v1_queue_proto_depIdxs = []int32{
 	30, // 0: brokerd.admin.v1.Queue.arguments:type_name -> brokerd.admin.v1.Queue.ArgumentsEntry
@@ -2831,20 +2871,32 @@ var file_proto_admin_v1_queue_proto_depIdxs = []int32{
 	21, // 34: brokerd.admin.v1.QueueService.GetMessageGroups:input_type -> brokerd.admin.v1.GetMessageGroupsRequest
 	24, // 35: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
 	26, // 36: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
-	6,  // 37: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
-	8,  // 38: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
-	29, // 39: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
-	10, // 40: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
-	12, // 41: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
-	14, // 42: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
-	16, // 43: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
-	18, // 44: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
-	20, // 45: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
-	22, // 46: brokerd.admin.v1.QueueService.GetMessageGroups:output_type -> brokerd.admin.v1.GetMessageGroupsResponse
-	25, // 47: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
-	27, // 48: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
-	37, // [37:49] is the sub-list for method output_type
-	25, // [25:37] is the sub-list for method input_type
+	42, // 37: brokerd.admin.v1.QueueService.PauseQueue:input_type -> brokerd.admin.v1.PauseQueueRequest
+	43, // 38: brokerd.admin.v1.QueueService.ResumeQueue:input_type -> brokerd.admin.v1.ResumeQueueRequest
+	44, // 39: brokerd.admin.v1.QueueService.ListDelayedMessages:input_type -> brokerd.admin.v1.ListDelayedMessagesRequest
+	45, // 40: brokerd.admin.v1.QueueService.DeleteMessage:input_type -> brokerd.admin.v1.DeleteMessageRequest
+	46, // 41: brokerd.admin.v1.QueueService.ReleaseMessage:input_type -> brokerd.admin.v1.ReleaseMessageRequest
+	47, // 42: brokerd.admin.v1.QueueService.MoveMessage:input_type -> brokerd.admin.v1.MoveMessageRequest
+	6,  // 43: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
+	8,  // 44: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
+	29, // 45: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
+	10, // 46: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
+	12, // 47: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
+	14, // 48: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
+	16, // 49: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
+	18, // 50: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
+	20, // 51: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
+	22, // 52: brokerd.admin.v1.QueueService.GetMessageGroups:output_type -> brokerd.admin.v1.GetMessageGroupsResponse
+	25, // 53: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
+	27, // 54: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
+	48, // 55: brokerd.admin.v1.QueueService.PauseQueue:output_type -> brokerd.admin.v1.PauseQueueResponse
+	49, // 56: brokerd.admin.v1.QueueService.ResumeQueue:output_type -> brokerd.admin.v1.ResumeQueueResponse
+	50, // 57: brokerd.admin.v1.QueueService.ListDelayedMessages:output_type -> brokerd.admin.v1.ListDelayedMessagesResponse
+	51, // 58: brokerd.admin.v1.QueueService.DeleteMessage:output_type -> brokerd.admin.v1.DeleteMessageResponse
+	52, // 59: brokerd.admin.v1.QueueService.ReleaseMessage:output_type -> brokerd.admin.v1.ReleaseMessageResponse
+	53, // 60: brokerd.admin.v1.QueueService.MoveMessage:output_type -> brokerd.admin.v1.MoveMessageResponse
+	43, // [43:61] is the sub-list for method output_type
+	25, // [25:43] is the sub-list for method input_type
 	25, // [25:25] is the sub-list for extension type_name
 	25, // [25:25] is the sub-list for extension extendee
 	0,  // [0:25] is the sub-list for field type_name
@@ -2855,6 +2907,7 @@ func file_proto_admin_v1_queue_proto_init() {
 	if File_proto_admin_v1_queue_proto != nil {
 		return
 	}
+	file_proto_admin_v1_mend_proto_init()
 	file_proto_admin_v1_message_proto_init()
 	file_proto_admin_v1_policy_proto_init()
 	file_proto_admin_v1_stream_proto_init()

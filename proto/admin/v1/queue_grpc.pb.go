@@ -19,18 +19,24 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	QueueService_ListQueues_FullMethodName       = "/brokerd.admin.v1.QueueService/ListQueues"
-	QueueService_GetQueue_FullMethodName         = "/brokerd.admin.v1.QueueService/GetQueue"
-	QueueService_CountPublishers_FullMethodName  = "/brokerd.admin.v1.QueueService/CountPublishers"
-	QueueService_DeclareQueue_FullMethodName     = "/brokerd.admin.v1.QueueService/DeclareQueue"
-	QueueService_DeleteQueue_FullMethodName      = "/brokerd.admin.v1.QueueService/DeleteQueue"
-	QueueService_PurgeQueue_FullMethodName       = "/brokerd.admin.v1.QueueService/PurgeQueue"
-	QueueService_MoveQueue_FullMethodName        = "/brokerd.admin.v1.QueueService/MoveQueue"
-	QueueService_ConvertQueue_FullMethodName     = "/brokerd.admin.v1.QueueService/ConvertQueue"
-	QueueService_PeekMessages_FullMethodName     = "/brokerd.admin.v1.QueueService/PeekMessages"
-	QueueService_GetMessageGroups_FullMethodName = "/brokerd.admin.v1.QueueService/GetMessageGroups"
-	QueueService_GetMessages_FullMethodName      = "/brokerd.admin.v1.QueueService/GetMessages"
-	QueueService_RedriveMessages_FullMethodName  = "/brokerd.admin.v1.QueueService/RedriveMessages"
+	QueueService_ListQueues_FullMethodName          = "/brokerd.admin.v1.QueueService/ListQueues"
+	QueueService_GetQueue_FullMethodName            = "/brokerd.admin.v1.QueueService/GetQueue"
+	QueueService_CountPublishers_FullMethodName     = "/brokerd.admin.v1.QueueService/CountPublishers"
+	QueueService_DeclareQueue_FullMethodName        = "/brokerd.admin.v1.QueueService/DeclareQueue"
+	QueueService_DeleteQueue_FullMethodName         = "/brokerd.admin.v1.QueueService/DeleteQueue"
+	QueueService_PurgeQueue_FullMethodName          = "/brokerd.admin.v1.QueueService/PurgeQueue"
+	QueueService_MoveQueue_FullMethodName           = "/brokerd.admin.v1.QueueService/MoveQueue"
+	QueueService_ConvertQueue_FullMethodName        = "/brokerd.admin.v1.QueueService/ConvertQueue"
+	QueueService_PeekMessages_FullMethodName        = "/brokerd.admin.v1.QueueService/PeekMessages"
+	QueueService_GetMessageGroups_FullMethodName    = "/brokerd.admin.v1.QueueService/GetMessageGroups"
+	QueueService_GetMessages_FullMethodName         = "/brokerd.admin.v1.QueueService/GetMessages"
+	QueueService_RedriveMessages_FullMethodName     = "/brokerd.admin.v1.QueueService/RedriveMessages"
+	QueueService_PauseQueue_FullMethodName          = "/brokerd.admin.v1.QueueService/PauseQueue"
+	QueueService_ResumeQueue_FullMethodName         = "/brokerd.admin.v1.QueueService/ResumeQueue"
+	QueueService_ListDelayedMessages_FullMethodName = "/brokerd.admin.v1.QueueService/ListDelayedMessages"
+	QueueService_DeleteMessage_FullMethodName       = "/brokerd.admin.v1.QueueService/DeleteMessage"
+	QueueService_ReleaseMessage_FullMethodName      = "/brokerd.admin.v1.QueueService/ReleaseMessage"
+	QueueService_MoveMessage_FullMethodName         = "/brokerd.admin.v1.QueueService/MoveMessage"
 )
 
 // QueueServiceClient is the client API for QueueService service.
@@ -65,6 +71,22 @@ type QueueServiceClient interface {
 	GetMessages(ctx context.Context, in *GetMessagesRequest, opts ...grpc.CallOption) (*GetMessagesResponse, error)
 	// RedriveMessages sends dead letters back to where they came from. It streams its progress.
 	RedriveMessages(ctx context.Context, in *RedriveMessagesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RedriveMessagesResponse], error)
+	// PauseQueue stops all deliveries of a queue or stream until ResumeQueue. Consumers stay, and
+	// publishing, settling, expiry and limits go on. Both need the configure permission.
+	PauseQueue(ctx context.Context, in *PauseQueueRequest, opts ...grpc.CallOption) (*PauseQueueResponse, error)
+	// ResumeQueue ends a pause.
+	ResumeQueue(ctx context.Context, in *ResumeQueueRequest, opts ...grpc.CallOption) (*ResumeQueueResponse, error)
+	// ListDelayedMessages counts and shows the messages that wait for a retry in a queue, or for
+	// their time in an exchange. It needs the read permission.
+	ListDelayedMessages(ctx context.Context, in *ListDelayedMessagesRequest, opts ...grpc.CallOption) (*ListDelayedMessagesResponse, error)
+	// DeleteMessage deletes one message without dead-lettering it. It needs the read permission, and
+	// for an exchange also configure. The error is NOT_FOUND if the message no longer waits there.
+	DeleteMessage(ctx context.Context, in *DeleteMessageRequest, opts ...grpc.CallOption) (*DeleteMessageResponse, error)
+	// ReleaseMessage ends the delay of one message. Rights and errors are those of DeleteMessage.
+	ReleaseMessage(ctx context.Context, in *ReleaseMessageRequest, opts ...grpc.CallOption) (*ReleaseMessageResponse, error)
+	// MoveMessage sends one message, edited or not, to the end of a queue, and deletes the original
+	// after the confirm. It also needs the write permission on amq.default.
+	MoveMessage(ctx context.Context, in *MoveMessageRequest, opts ...grpc.CallOption) (*MoveMessageResponse, error)
 }
 
 type queueServiceClient struct {
@@ -204,6 +226,66 @@ func (c *queueServiceClient) RedriveMessages(ctx context.Context, in *RedriveMes
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type QueueService_RedriveMessagesClient = grpc.ServerStreamingClient[RedriveMessagesResponse]
 
+func (c *queueServiceClient) PauseQueue(ctx context.Context, in *PauseQueueRequest, opts ...grpc.CallOption) (*PauseQueueResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PauseQueueResponse)
+	err := c.cc.Invoke(ctx, QueueService_PauseQueue_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queueServiceClient) ResumeQueue(ctx context.Context, in *ResumeQueueRequest, opts ...grpc.CallOption) (*ResumeQueueResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResumeQueueResponse)
+	err := c.cc.Invoke(ctx, QueueService_ResumeQueue_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queueServiceClient) ListDelayedMessages(ctx context.Context, in *ListDelayedMessagesRequest, opts ...grpc.CallOption) (*ListDelayedMessagesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListDelayedMessagesResponse)
+	err := c.cc.Invoke(ctx, QueueService_ListDelayedMessages_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queueServiceClient) DeleteMessage(ctx context.Context, in *DeleteMessageRequest, opts ...grpc.CallOption) (*DeleteMessageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteMessageResponse)
+	err := c.cc.Invoke(ctx, QueueService_DeleteMessage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queueServiceClient) ReleaseMessage(ctx context.Context, in *ReleaseMessageRequest, opts ...grpc.CallOption) (*ReleaseMessageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReleaseMessageResponse)
+	err := c.cc.Invoke(ctx, QueueService_ReleaseMessage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queueServiceClient) MoveMessage(ctx context.Context, in *MoveMessageRequest, opts ...grpc.CallOption) (*MoveMessageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MoveMessageResponse)
+	err := c.cc.Invoke(ctx, QueueService_MoveMessage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // QueueServiceServer is the server API for QueueService service.
 // All implementations must embed UnimplementedQueueServiceServer
 // for forward compatibility.
@@ -236,6 +318,22 @@ type QueueServiceServer interface {
 	GetMessages(context.Context, *GetMessagesRequest) (*GetMessagesResponse, error)
 	// RedriveMessages sends dead letters back to where they came from. It streams its progress.
 	RedriveMessages(*RedriveMessagesRequest, grpc.ServerStreamingServer[RedriveMessagesResponse]) error
+	// PauseQueue stops all deliveries of a queue or stream until ResumeQueue. Consumers stay, and
+	// publishing, settling, expiry and limits go on. Both need the configure permission.
+	PauseQueue(context.Context, *PauseQueueRequest) (*PauseQueueResponse, error)
+	// ResumeQueue ends a pause.
+	ResumeQueue(context.Context, *ResumeQueueRequest) (*ResumeQueueResponse, error)
+	// ListDelayedMessages counts and shows the messages that wait for a retry in a queue, or for
+	// their time in an exchange. It needs the read permission.
+	ListDelayedMessages(context.Context, *ListDelayedMessagesRequest) (*ListDelayedMessagesResponse, error)
+	// DeleteMessage deletes one message without dead-lettering it. It needs the read permission, and
+	// for an exchange also configure. The error is NOT_FOUND if the message no longer waits there.
+	DeleteMessage(context.Context, *DeleteMessageRequest) (*DeleteMessageResponse, error)
+	// ReleaseMessage ends the delay of one message. Rights and errors are those of DeleteMessage.
+	ReleaseMessage(context.Context, *ReleaseMessageRequest) (*ReleaseMessageResponse, error)
+	// MoveMessage sends one message, edited or not, to the end of a queue, and deletes the original
+	// after the confirm. It also needs the write permission on amq.default.
+	MoveMessage(context.Context, *MoveMessageRequest) (*MoveMessageResponse, error)
 	mustEmbedUnimplementedQueueServiceServer()
 }
 
@@ -281,6 +379,24 @@ func (UnimplementedQueueServiceServer) GetMessages(context.Context, *GetMessages
 }
 func (UnimplementedQueueServiceServer) RedriveMessages(*RedriveMessagesRequest, grpc.ServerStreamingServer[RedriveMessagesResponse]) error {
 	return status.Error(codes.Unimplemented, "method RedriveMessages not implemented")
+}
+func (UnimplementedQueueServiceServer) PauseQueue(context.Context, *PauseQueueRequest) (*PauseQueueResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PauseQueue not implemented")
+}
+func (UnimplementedQueueServiceServer) ResumeQueue(context.Context, *ResumeQueueRequest) (*ResumeQueueResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResumeQueue not implemented")
+}
+func (UnimplementedQueueServiceServer) ListDelayedMessages(context.Context, *ListDelayedMessagesRequest) (*ListDelayedMessagesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListDelayedMessages not implemented")
+}
+func (UnimplementedQueueServiceServer) DeleteMessage(context.Context, *DeleteMessageRequest) (*DeleteMessageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteMessage not implemented")
+}
+func (UnimplementedQueueServiceServer) ReleaseMessage(context.Context, *ReleaseMessageRequest) (*ReleaseMessageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReleaseMessage not implemented")
+}
+func (UnimplementedQueueServiceServer) MoveMessage(context.Context, *MoveMessageRequest) (*MoveMessageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MoveMessage not implemented")
 }
 func (UnimplementedQueueServiceServer) mustEmbedUnimplementedQueueServiceServer() {}
 func (UnimplementedQueueServiceServer) testEmbeddedByValue()                      {}
@@ -512,6 +628,114 @@ func _QueueService_RedriveMessages_Handler(srv interface{}, stream grpc.ServerSt
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type QueueService_RedriveMessagesServer = grpc.ServerStreamingServer[RedriveMessagesResponse]
 
+func _QueueService_PauseQueue_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PauseQueueRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).PauseQueue(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_PauseQueue_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).PauseQueue(ctx, req.(*PauseQueueRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QueueService_ResumeQueue_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResumeQueueRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).ResumeQueue(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_ResumeQueue_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).ResumeQueue(ctx, req.(*ResumeQueueRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QueueService_ListDelayedMessages_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListDelayedMessagesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).ListDelayedMessages(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_ListDelayedMessages_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).ListDelayedMessages(ctx, req.(*ListDelayedMessagesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QueueService_DeleteMessage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteMessageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).DeleteMessage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_DeleteMessage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).DeleteMessage(ctx, req.(*DeleteMessageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QueueService_ReleaseMessage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReleaseMessageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).ReleaseMessage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_ReleaseMessage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).ReleaseMessage(ctx, req.(*ReleaseMessageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QueueService_MoveMessage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MoveMessageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).MoveMessage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_MoveMessage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).MoveMessage(ctx, req.(*MoveMessageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // QueueService_ServiceDesc is the grpc.ServiceDesc for QueueService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -562,6 +786,30 @@ var QueueService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetMessages",
 			Handler:    _QueueService_GetMessages_Handler,
+		},
+		{
+			MethodName: "PauseQueue",
+			Handler:    _QueueService_PauseQueue_Handler,
+		},
+		{
+			MethodName: "ResumeQueue",
+			Handler:    _QueueService_ResumeQueue_Handler,
+		},
+		{
+			MethodName: "ListDelayedMessages",
+			Handler:    _QueueService_ListDelayedMessages_Handler,
+		},
+		{
+			MethodName: "DeleteMessage",
+			Handler:    _QueueService_DeleteMessage_Handler,
+		},
+		{
+			MethodName: "ReleaseMessage",
+			Handler:    _QueueService_ReleaseMessage_Handler,
+		},
+		{
+			MethodName: "MoveMessage",
+			Handler:    _QueueService_MoveMessage_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -121,6 +121,7 @@ type Command struct {
 	//	*Command_SetQueueArguments
 	//	*Command_SetZone
 	//	*Command_PinQueues
+	//	*Command_PauseQueue
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Actor is the user for whom the command was proposed, for events. It has no effect on the state,
 	// so a node that does not know it may ignore it.
@@ -535,6 +536,15 @@ func (x *Command) GetPinQueues() *PinQueues {
 	return nil
 }
 
+func (x *Command) GetPauseQueue() *Queue {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_PauseQueue); ok {
+			return x.PauseQueue
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetActor() []byte {
 	if x != nil {
 		return x.Actor
@@ -720,6 +730,10 @@ type Command_PinQueues struct {
 	PinQueues *PinQueues `protobuf:"bytes,71,opt,name=pin_queues,json=pinQueues,proto3,oneof"`
 }
 
+type Command_PauseQueue struct {
+	PauseQueue *Queue `protobuf:"bytes,72,opt,name=pause_queue,json=pauseQueue,proto3,oneof"` // only its id and paused
+}
+
 func (*Command_Initialize) isCommand_Kind() {}
 
 func (*Command_PutVhost) isCommand_Kind() {}
@@ -801,6 +815,8 @@ func (*Command_SetQueueArguments) isCommand_Kind() {}
 func (*Command_SetZone) isCommand_Kind() {}
 
 func (*Command_PinQueues) isCommand_Kind() {}
+
+func (*Command_PauseQueue) isCommand_Kind() {}
 
 // PinQueues records an operator's choice. A field that is not set stays as it is.
 type PinQueues struct {
@@ -2189,7 +2205,7 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x1bproto/meta/v1/command.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\"W\n" +
 	"\x05Batch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x124\n" +
-	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\x8a\x16\n" +
+	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\xc5\x16\n" +
 	"\aCommand\x12=\n" +
 	"\n" +
 	"initialize\x18\x01 \x01(\v2\x1b.brokerd.meta.v1.InitializeH\x00R\n" +
@@ -2242,7 +2258,9 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x13set_queue_arguments\x18< \x01(\v2\x16.brokerd.meta.v1.QueueH\x00R\x11setQueueArguments\x122\n" +
 	"\bset_zone\x18F \x01(\v2\x15.brokerd.meta.v1.NodeH\x00R\asetZone\x12;\n" +
 	"\n" +
-	"pin_queues\x18G \x01(\v2\x1a.brokerd.meta.v1.PinQueuesH\x00R\tpinQueues\x12\x14\n" +
+	"pin_queues\x18G \x01(\v2\x1a.brokerd.meta.v1.PinQueuesH\x00R\tpinQueues\x129\n" +
+	"\vpause_queue\x18H \x01(\v2\x16.brokerd.meta.v1.QueueH\x00R\n" +
+	"pauseQueue\x12\x14\n" +
 	"\x05actor\x18d \x01(\fR\x05actorB\x06\n" +
 	"\x04kind\"p\n" +
 	"\tPinQueues\x12\x10\n" +
@@ -2447,16 +2465,17 @@ var file_proto_meta_v1_command_proto_depIdxs = []int32{
 	30, // 38: brokerd.meta.v1.Command.set_queue_arguments:type_name -> brokerd.meta.v1.Queue
 	34, // 39: brokerd.meta.v1.Command.set_zone:type_name -> brokerd.meta.v1.Node
 	2,  // 40: brokerd.meta.v1.Command.pin_queues:type_name -> brokerd.meta.v1.PinQueues
-	25, // 41: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
-	26, // 42: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
-	27, // 43: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
-	37, // 44: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
-	38, // 45: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
-	46, // [46:46] is the sub-list for method output_type
-	46, // [46:46] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	30, // 41: brokerd.meta.v1.Command.pause_queue:type_name -> brokerd.meta.v1.Queue
+	25, // 42: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
+	26, // 43: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
+	27, // 44: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
+	37, // 45: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
+	38, // 46: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_command_proto_init() }
@@ -2507,6 +2526,7 @@ func file_proto_meta_v1_command_proto_init() {
 		(*Command_SetQueueArguments)(nil),
 		(*Command_SetZone)(nil),
 		(*Command_PinQueues)(nil),
+		(*Command_PauseQueue)(nil),
 	}
 	file_proto_meta_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}

@@ -589,6 +589,7 @@ type Queue struct {
 	TwoPriorities bool   `protobuf:"varint,15,opt,name=two_priorities,json=twoPriorities,proto3" json:"two_priorities,omitempty"` // fixed at the declaration. Since version 11
 	PinnedLeader  string `protobuf:"bytes,16,opt,name=pinned_leader,json=pinnedLeader,proto3" json:"pinned_leader,omitempty"`     // the node that an operator chose. Since version 16
 	PinnedMembers bool   `protobuf:"varint,17,opt,name=pinned_members,json=pinnedMembers,proto3" json:"pinned_members,omitempty"` // an operator chose them. Since version 16
+	Paused        bool   `protobuf:"varint,18,opt,name=paused,proto3" json:"paused,omitempty"`                                    // it delivers nothing. Since version 16
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -738,6 +739,13 @@ func (x *Queue) GetPinnedLeader() string {
 func (x *Queue) GetPinnedMembers() bool {
 	if x != nil {
 		return x.PinnedMembers
+	}
+	return false
+}
+
+func (x *Queue) GetPaused() bool {
+	if x != nil {
+		return x.Paused
 	}
 	return false
 }
@@ -1439,7 +1447,7 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x05guard\x18\n" +
 	" \x01(\tR\x05guard\x12\x14\n" +
 	"\x05group\x18\v \x01(\x04R\x05group\x12\x18\n" +
-	"\acreator\x18\f \x01(\fR\acreator\"\xf5\x03\n" +
+	"\acreator\x18\f \x01(\fR\acreator\"\x8d\x04\n" +
 	"\x05Queue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x12\n" +
@@ -1463,7 +1471,8 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"generation\x12%\n" +
 	"\x0etwo_priorities\x18\x0f \x01(\bR\rtwoPriorities\x12#\n" +
 	"\rpinned_leader\x18\x10 \x01(\tR\fpinnedLeader\x12%\n" +
-	"\x0epinned_members\x18\x11 \x01(\bR\rpinnedMembers\"\xa0\x01\n" +
+	"\x0epinned_members\x18\x11 \x01(\bR\rpinnedMembers\x12\x16\n" +
+	"\x06paused\x18\x12 \x01(\bR\x06paused\"\xa0\x01\n" +
 	"\fReplicaGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x1c\n" +

@@ -104,7 +104,7 @@ func (c *Call) messageFilter() (*adminv1.MessageFilter, error) {
 
 var queuesPeek = Verb{
 	Use: "peek NAME", Short: "Show messages without consuming them",
-	Columns: MessageColumns.Names(),
+	Columns: peekColumns.Names(),
 	Long: "peek shows ready messages without changing their order, the counts or the redelivered flag. With a filter it\n" +
 		"searches up to 10000 messages, and prints the offset at which to continue.",
 	Example: "brokerctl queues peek orders\n" +
@@ -148,7 +148,7 @@ func runPeek(c *Call) error {
 		if err != nil {
 			return err
 		}
-		if err := printRows(c, w, MessageColumns, found.GetMessages(), c.width()); err != nil {
+		if err := printRows(c, w, peekColumns, found.GetMessages(), c.width()); err != nil {
 			return err
 		}
 		if !found.GetEnd() && len(found.GetMessages()) < int(r.GetCount()) {
@@ -383,8 +383,9 @@ func setProperty(p *adminv1.Properties, name, value string) error {
 
 var queuesRedrive = Verb{
 	Use: "redrive NAME", Short: "Send dead letters back to where they came from",
-	Long: "redrive takes the dead letters of a queue and publishes them to the queues they came from, or to --exchange. Messages that do\n" +
-		"not pass the filter, are no dead letters or find no queue stay where they are. None is lost: each leaves when it has arrived.",
+	Long: "redrive sends each dead letter to the queue that it came from, and to no other, with its original exchange and routing key.\n" +
+		"After several deaths that is the last queue where it did not merely expire. This needs the write permission on amq.default.\n" +
+		"A message is removed only after its confirm. It stays if it fails the filter, is not a dead letter, or reaches no queue.",
 	Example: "brokerctl queues redrive orders.dead --dry-run\n" +
 		"brokerctl queues redrive orders.dead --rate 100 --header customer=7 --yes",
 	Subject: "queue", Args: AtMost(1, "one name"), Complete: completeQueues,
@@ -392,6 +393,7 @@ var queuesRedrive = Verb{
 		fs.Uint64("count", 0, "most messages to send (those that are ready now)")
 		fs.Uint64("rate", 0, "most messages per second (no limit)")
 		fs.String("exchange", "", "send all to this exchange instead, with the routing key they came with")
+		fs.Bool("original-exchange", false, "publish to the exchange that each first came through; every bound queue gets a copy")
 		fs.Bool("dry-run", false, "only tell what would be sent")
 		messageFilterFlags(fs, true)
 	},
@@ -407,7 +409,7 @@ func runRedrive(c *Call) error {
 	if r.Rate, err = c.Bounded("rate", 1_000_000); err != nil {
 		return err
 	}
-	r.Exchange = optional(c, "exchange", c.Text)
+	r.Exchange, r.OriginalExchange = optional(c, "exchange", c.Text), c.Bool("original-exchange")
 	ctx, cancel := c.bounds()
 	defer cancel()
 	stream, err := c.Queues().RedriveMessages(ctx, r)

@@ -9,7 +9,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-var MQTTCommand = noun("mqtt", "", "Persistent sessions and retained messages of MQTT",
+var MQTTCommand = noun("mqtt", "", "Clients, persistent sessions and retained messages of MQTT", mqttShow,
 	noun("sessions", "session", "Sessions that outlast their connections", sessionsList, sessionsDelete),
 	noun("retained", "", "The messages that new subscribers receive first", retainedList, retainedDelete))
 
@@ -38,6 +38,30 @@ var mqttSessionColumns = output.Columns[*adminv1.MQTTSession]{
 	}},
 	{Name: "queue", Get: func(s *adminv1.MQTTSession) any { return s.GetQueue().GetName() }, Extra: true},
 	{Name: "queue_type", Get: func(s *adminv1.MQTTSession) any { return s.GetQueue().GetType() }, Extra: true},
+}
+
+var mqttSubscriptionColumns = output.Columns[*adminv1.MQTTSubscription]{
+	{Name: "filter", Get: func(s *adminv1.MQTTSubscription) any { return s.GetFilter() }},
+	{Name: "qos", Get: func(s *adminv1.MQTTSubscription) any { return s.GetQos() }},
+	{Name: "options", Get: func(s *adminv1.MQTTSubscription) any { return s.GetOptions() }},
+}
+
+var mqttShow = Verb{
+	Use: "show CLIENT_ID", Short: "Show where a client is connected and what it subscribes to",
+	Long:    "show finds a connected client on any node, with a clean session too, or the persistent session of one that is offline.",
+	Example: "brokerctl mqtt show meter-7",
+	Subject: "client", Args: AtMost(1, "one client id"),
+	Run: func(c *Call) error {
+		return c.showLive(func() (output.Object, error) {
+			r, err := c.mqtt().GetMQTTClient(c.Ctx, &adminv1.GetMQTTClientRequest{Vhost: c.VHost, ClientId: c.name})
+			c.WarnUnreachable(r.GetUnreachableNodes())
+			conn, q := r.GetConnection(), r.GetQueue()
+			return output.Object{{Name: "client_id", Value: c.name}, {Name: "connected", Value: conn != nil || q.GetConsumers() > 0},
+				{Name: "connection", Value: conn.GetName()}, {Name: "node", Value: conn.GetNode()}, {Name: "user", Value: conn.GetUser()},
+				{Name: "protocol", Value: conn.GetProtocol()}, {Name: "persistent", Value: q != nil}, {Name: "queue", Value: q.GetName()},
+				{Name: "subscriptions", Value: mqttSubscriptionColumns.Objects(r.GetSubscriptions())}}, err
+		})
+	},
 }
 
 var sessionsList = Verb{

@@ -15,7 +15,7 @@ import (
 var QueuesCommand = noun("queues", "queue", "Queues and the messages in them",
 	queuesList, queuesShow, queuesDeclare, queuesDelete, queuesPurge, queuesMove, queuesConvert,
 	queuesMembers, queuesAddMember, queuesRemoveMember, queuesGrow, queuesShrink, queuesTransferLeadership, queuesRecover,
-	queuesGroups, queuesPeek, queuesGet, queuesPublish, queuesRedrive)
+	queuesGroups, queuesPeek, queuesGet, queuesPublish, queuesRedrive, queuesPause, queuesResume)
 
 var QueueColumns = append(output.Columns[*adminv1.Queue]{
 	{Name: "name", Get: func(q *adminv1.Queue) any { return q.GetName() }},
@@ -30,7 +30,7 @@ var QueueColumns = append(output.Columns[*adminv1.Queue]{
 	{Name: "messages_delayed", Get: func(q *adminv1.Queue) any { return knownStat(q, q.GetMessagesDelayed()) }, Extra: true},
 	{Name: "messages_dlx", Get: func(q *adminv1.Queue) any { return knownStat(q, q.GetMessagesDlx()) }, Extra: true},
 	{Name: "consumers", Get: func(q *adminv1.Queue) any { return knownStat(q, q.GetConsumers()) }},
-	{Name: "state", Get: func(q *adminv1.Queue) any { return Enum(q.GetState().String(), "QUEUE_STATE_") }},
+	{Name: "state", Get: queueState},
 	{Name: "leader", Get: func(q *adminv1.Queue) any { return q.GetLeader() }},
 	{Name: "members", Get: func(q *adminv1.Queue) any { return q.GetMembers() }, Extra: true},
 	{Name: "online", Get: func(q *adminv1.Queue) any { return q.GetOnline() }, Extra: true},

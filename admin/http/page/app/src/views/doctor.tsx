@@ -3,6 +3,7 @@ import { usePoll } from '../poll'
 import { to } from '../route'
 import { useSession } from '../session'
 import { Badge, Name, Notice, Wait } from '../ui'
+import { Support } from './support'
 
 interface Finding {
   check: string
@@ -63,6 +64,7 @@ export function DoctorView() {
   return (
     <>
       <h1>Doctor</h1>
+      <Support />
       <Wait of={result}>
         {r => (
           <>

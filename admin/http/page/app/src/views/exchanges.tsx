@@ -8,6 +8,7 @@ import { go, to } from '../route'
 import { useSession } from '../session'
 import { Arguments, Badge, Card, Check, Dialog, explain, Features, Field, Name, Notice, readJSON, Select, TextArea, Tile, tell, useFields, Wait } from '../ui'
 import { type Access, Bind, Bindings } from './bindings'
+import { Delayed } from './mend'
 import { Publish } from './messages'
 import { type Setting, Settings } from './queue'
 
@@ -119,6 +120,7 @@ export function ExchangeView({ vhost, name: shown }: { vhost: string; name: stri
                 ]} />
               </Charts>
             )}
+            {may?.read && x.type === 'x-delayed-message' && <Delayed of="exchanges" vhost={vhost} name={name} editable={may.configure} />}
             <Explain key={vhost + '\0' + name} vhost={vhost} exchange={name} />
             <Bindings vhost={vhost} exchange={name} may={may} actions={may?.read && name !== '' && <button type="button" onClick={() => ask('bind')}>Bind</button>} />
             <Card title="Details">

@@ -2,6 +2,7 @@ import { useState } from 'preact/hooks'
 import { call, path, query } from '../api'
 import { ago, bytes, count, plural } from '../format'
 import { Arguments, Badge, Card, Check, Dialog, explain, Field, Name, Notice, readJSON, Select, TextArea, tell, useFields } from '../ui'
+import { MessageActions } from './mend'
 
 export interface Message {
   offset: string
@@ -16,6 +17,8 @@ export interface Message {
   properties: Record<string, unknown> & { headers?: Record<string, unknown> }
   enqueued?: number
   expires?: number
+  ref?: string
+  due?: number
 }
 
 export interface Found {
@@ -51,7 +54,7 @@ export function Messages({ vhost, queue, stream }: { vhost: string; queue: strin
       {found && (
         <>
           {found.messages.length === 0 && <p class="empty">{found.examined ? `None of ${plural(found.examined, 'message')} matches.` : 'No ready messages.'}</p>}
-          <ol class="messages">{found.messages.map((m, i) => <li key={m.offset}><MessageRow m={m} open={i === 0} numbered={stream} /></li>)}</ol>
+          <ol class="messages">{found.messages.map((m, i) => <li key={m.ref ?? m.offset}><MessageRow m={m} open={i === 0} numbered={stream} vhost={vhost} queue={queue} /></li>)}</ol>
           {!found.end && found.next !== undefined && <button type="button" onClick={() => look(found.next)}>Show more</button>}
         </>
       )}
@@ -80,7 +83,7 @@ function pretty(text: string): string {
   })
 }
 
-function MessageRow({ m, open, numbered }: { m: Message; open: boolean; numbered?: boolean }) {
+function MessageRow({ m, open, numbered, vhost, queue }: { m: Message; open: boolean; numbered?: boolean; vhost: string; queue: string }) {
   const { headers, ...properties } = m.properties
   const shown = m.payload_encoding === 'base64' ? (m.payload.length * 3) / 4 : new TextEncoder().encode(m.payload).length
   return (
@@ -102,6 +105,7 @@ function MessageRow({ m, open, numbered }: { m: Message; open: boolean; numbered
         <div><dt>Properties</dt><dd><Arguments of={properties} /></dd></div>
         <div><dt>Headers</dt><dd><Arguments of={headers} /></dd></div>
       </dl>
+      {!numbered && <MessageActions vhost={vhost} queue={queue} m={m} />}
     </details>
   )
 }

@@ -6,6 +6,7 @@ import { usePoll } from '../poll'
 import { to } from '../route'
 import { useSession } from '../session'
 import { Badge, Card, Dialog, Name, Table, tell, Wait } from '../ui'
+import { Device } from './device'
 
 /** connected and messages are missing while the queue has no leader. */
 interface MQTTSession {
@@ -44,7 +45,7 @@ const columns: Column<MQTTSession>[] = [
 ]
 
 export function MQTTView({ vhost }: { vhost: string }) {
-  const { may } = useSession()
+  const { may, vhosts } = useSession()
   const [deleting, remove] = useState<MQTTSession>()
   const actions: Column<MQTTSession> = {
     title: 'Actions', field: 'queue', fixed: true,
@@ -54,6 +55,7 @@ export function MQTTView({ vhost }: { vhost: string }) {
   return (
     <>
       <h1>MQTT</h1>
+      {vhosts.length > 0 && <Device key={vhost} vhosts={vhost ? [vhost] : vhosts.map(v => v.name)} />}
       <Card title="Persistent sessions">
         <List name="MQTT sessions" path={vhost ? path`brokerd/mqtt/sessions/${vhost}` : 'brokerd/mqtt/sessions'} columns={[...columns, actions]}
           always={['client_id', 'vhost']} rowKey={s => s.vhost + '\0' + s.client_id} empty="No persistent sessions." />

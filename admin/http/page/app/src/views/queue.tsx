@@ -10,6 +10,7 @@ import { type Flow, Growth, remedyText, severity, whyText } from '../why'
 import { type Access, Bind, Bindings } from './bindings'
 import { type Consumer, Groups } from './groups'
 import { MoveMessages } from './links'
+import { Delayed, PauseButton } from './mend'
 import { Messages, Publish } from './messages'
 import { type Cluster, NodeLink } from './node'
 import { capacity, flow, type Queue } from './queues'
@@ -40,7 +41,7 @@ type Question = 'publish' | 'purge' | 'trim' | 'move' | 'convert' | 'redrive' | 
 export function QueueView({ vhost, name }: { vhost: string; name: string }) {
   const { administrator, monitor, policymaker } = useSession()
   const { range, choose, history } = useRange()
-  const queue = usePoll<Queue & { consumer_details: Consumer[] }>(path`queues/${vhost}/${name}` + history)
+  const queue = usePoll<Queue & { consumer_details: Consumer[]; paused?: boolean; messages_delayed?: number }>(path`queues/${vhost}/${name}` + history)
   const { data: summary } = usePoll<Summary>(path`brokerd/queues/${vhost}/${name}`)
   const { data: cluster } = usePoll<Cluster>(administrator && monitor ? 'brokerd/cluster' : null, 0)
   const [question, ask] = useState<Question>('')
@@ -62,6 +63,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
           {administrator && !down && queue.data.type === 'classic' && others.length > 0 && button('move', 'Move')}
           {administrator && !down && may?.configure && queue.data.type === 'classic' && queue.data.durable && !queue.data.exclusive && !queue.data.auto_delete &&
             button('convert', 'Convert to quorum')}
+          {may?.configure && <PauseButton vhost={vhost} queue={name} paused={queue.data.paused} />}
           {may?.read && !down && !stream && button('purge', 'Purge', true)}
           {may?.configure && !down && stream && button('trim', 'Trim', true)}
           {may?.configure && button('delete', 'Delete', true)}
@@ -105,6 +107,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
                 <Groups vhost={vhost} queue={name} consumers={q.consumer_details} />}
               {may?.read && !down && <Messages key={vhost + '\0' + name} vhost={vhost} queue={name} stream={stream} />}
               <Consumers of={q.consumer_details} />
+              {may?.read && !!q.messages_delayed && <Delayed of="queues" vhost={vhost} name={name} editable />}
               <Bindings vhost={vhost} queue={name} may={may} actions={may?.write && button('bind', 'Bind')} />
               <Card title="Details">
                 <dl class="facts">

@@ -22,17 +22,18 @@ interface Target {
   reason: string
 }
 
-/** targetOf follows the node's rule: the chosen exchange, or else that of the oldest death. */
-function targetOf(m: Message, exchange?: string): Target | undefined {
+/** targetOf follows the node's rule: the chosen exchange, that of the oldest death, or else the queue of the latest failure. */
+function targetOf(m: Message, queue: string, original: boolean, exchange?: string): Target | undefined {
   const deaths = m.properties.headers?.['x-death']
-  const death = Array.isArray(deaths) ? deaths.at(-1) : undefined
+  const rank = (d?: Target) => (d?.queue === queue ? 2 : d?.reason === 'expired' ? 1 : 0)
+  const death = !Array.isArray(deaths) ? undefined : original ? deaths.at(-1) : [...deaths].sort((a, b) => rank(a) - rank(b))[0]
   const text = (v: unknown) => (typeof v === 'string' ? v : '') // publishers can set any header
   const cause = { queue: text(death?.queue), reason: text(death?.reason) }
   if (exchange !== undefined) return { exchange, key: m.routing_key, ...cause }
-  if (death !== undefined) return { exchange: text(death?.exchange), key: text(death?.['routing-keys']?.[0] ?? m.routing_key), ...cause }
+  if (original ? death !== undefined : cause.queue) return { exchange: text(death?.exchange), key: text(death?.['routing-keys']?.[0] ?? m.routing_key), ...cause }
 }
 
-function Preview({ targets }: { targets: Target[] }) {
+function Preview({ targets, direct }: { targets: Target[]; direct: boolean }) {
   const groups = new Map<string, Target & { n: number }>()
   for (const t of targets) {
     const id = JSON.stringify(t)
@@ -41,9 +42,9 @@ function Preview({ targets }: { targets: Target[] }) {
   return (
     <>
       <Table rows={[...groups.values()].sort((a, b) => b.n - a.n).slice(0, shownTargets)} columns={[
-        ['To exchange', t => <Name>{t.exchange}</Name>],
+        [direct ? 'Exchange' : 'To exchange', t => <Name>{t.exchange}</Name>],
         ['Routing key', t => <Name none="–">{t.key}</Name>],
-        ['From queue', t => <Name none="–">{t.queue}</Name>],
+        [direct ? 'Back to queue' : 'From queue', t => <Name none="–">{t.queue}</Name>],
         ['Reason', t => <Name none="–">{t.reason}</Name>],
         ['Messages', t => count(t.n), true],
       ]} />
@@ -55,7 +56,7 @@ function Preview({ targets }: { targets: Target[] }) {
 /** Redrive previews by peeking, because a dry run keeps messages from consumers while it lasts. */
 export function Redrive({ vhost, queue, ready, close }: { vhost: string; queue: string; ready: number; close: () => void }) {
   const route = path`brokerd/queues/${vhost}/${queue}/`
-  const { values: v, bind } = useFields({ where: 'origin', exchange: '', limit: '' })
+  const { values: v, bind } = useFields({ where: 'queue', exchange: '', limit: '' })
   const [total] = useState(ready)
   const [sent, setSent] = useState(0)
   const [found, setFound] = useState<Polled<Found>>({})
@@ -66,14 +67,14 @@ export function Redrive({ vhost, queue, ready, close }: { vhost: string; queue: 
   }, [])
   const exchange = v.where === 'exchange' ? v.exchange : undefined
   const { messages = [], end = true } = found.data ?? {}
-  const targets = messages.flatMap(m => targetOf(m, exchange) ?? [])
+  const targets = messages.flatMap(m => targetOf(m, queue, v.where === 'origin', exchange) ?? [])
   // The count is fixed beforehand, so messages that are dead-lettered again cannot keep it going.
   const wanted = Math.min(Number(v.limit) || Infinity, targets.length + (end ? 0 : Math.max(total - messages.length, 0)))
   const send = async () => {
     let all = sent
     while (all < wanted && !closed.signal.aborted) {
       const asked = Math.min(batch, wanted - all)
-      const r = await call<{ sent: number; reason: string }>('POST', route + 'redrive', { count: asked, exchange })
+      const r = await call<{ sent: number; reason: string }>('POST', route + 'redrive', { count: asked, exchange, original_exchange: v.where === 'origin' })
       setSent((all += r.sent))
       if (r.sent === asked) continue
       if (r.reason) throw new Error(`The remaining messages stay in the queue. The last one: ${r.reason}.`)
@@ -83,15 +84,15 @@ export function Redrive({ vhost, queue, ready, close }: { vhost: string; queue: 
   }
   return (
     <Dialog title="Redrive dead letters" label={`Redrive ${wanted > targets.length ? 'up to ' : ''}${plural(wanted, 'message')}`} disabled={wanted < 1} close={close} send={send}>
-      <p>Each message is published again, and removed from this queue once that is confirmed. Every queue with a matching binding gets a copy.</p>
-      <Select label="Destination" options={[['origin', 'Original exchange and routing key'], ['exchange', 'Another exchange']]} {...bind('where')} />
+      <p>Each message is published again, and removed from this queue once that is confirmed. {v.where === 'queue' ? 'No other queue' : 'Every queue with a matching binding'} gets a copy.</p>
+      <Select label="Destination" options={[['queue', 'The queue that it came from'], ['origin', 'Original exchange and routing key'], ['exchange', 'Another exchange']]} {...bind('where')} />
       {exchange !== undefined && <Field label="Exchange" {...bind('exchange')} />}
       <Field label="Number of messages" type="number" min={1} placeholder="all" {...bind('limit')} />
       <Wait of={found}>
         {() => (
           <>
             <p><strong>{exact(targets.length)} of {!end && 'the first '}{plural(messages.length, 'ready message')} can be redriven.</strong> {targets.length < messages.length && 'Those without an x-death header stay.'}</p>
-            {targets.length > 0 && <Preview targets={targets.slice(0, wanted)} />}
+            {targets.length > 0 && <Preview targets={targets.slice(0, wanted)} direct={v.where === 'queue'} />}
           </>
         )}
       </Wait>
