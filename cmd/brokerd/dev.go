@@ -23,7 +23,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"github.com/brokerd/brokerd/internal/ports"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -34,13 +36,15 @@ const maxDevNodes = 9
 type dev struct {
 	nodes        int
 	dir          string
-	ports        int                 // added to all ports
-	optional     map[string][]string // addresses by section and node; "" where the port is taken
+	ports        int // added to all ports
+	temporary    bool
+	listeners    map[string][]string // addresses by section and node; "" where the port is taken
 	restartAfter time.Duration
 	settings     []string   // of the nodes, as environment variables, beside those of this process
 	chatty       bool       // BROKERD_LOG_LEVEL says what is shown
 	level        slog.Level // the least that is shown then
-	out          io.Writer
+	stdout       io.Writer
+	out          io.Writer // for people: stdout, or standard error if temporary
 
 	mu   sync.Mutex // guards out and pids
 	pids []int      // of the nodes, by index
@@ -50,43 +54,77 @@ func devCommand() *cobra.Command {
 	d := &dev{}
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a cluster on this machine, to try things out",
-		Long: "dev runs a cluster of nodes on this machine, each a process of its own, and keeps their data for the next time.\n" +
-			"Kill one of them and see what happens: it is started again after a while. SIGINT and SIGTERM stop them all in order.\n" +
-			"Settings for all nodes can be given by environment variables; with BROKERD_LOG_LEVEL=info everything is shown that they log.",
-		Example: "  brokerd dev\n  brokerd dev --nodes 1 --dir /tmp/try",
+		Short: "Run a local cluster for development, or a temporary broker for tests",
+		Long: "dev runs a cluster on this machine, with one process per node, and keeps its data for the next run.\n" +
+			"It restarts a node that you kill. SIGINT or SIGTERM stops all nodes gracefully.\n\n" +
+			"With --temporary it takes free ports, prints its addresses as one line of JSON when it is ready,\n" +
+			"and deletes its data when it stops.\n\n" +
+			"Configure the nodes with environment variables, such as BROKERD_DEFINITIONS_LOAD=definitions.json.\n" +
+			"Only warnings and errors are shown, unless BROKERD_LOG_LEVEL is set.",
+		Example: "  brokerd dev\n  brokerd dev --nodes 1 --dir /tmp/try\n  brokerd dev --temporary",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			d.out = cmd.OutOrStdout()
+			d.stdout, d.out = cmd.OutOrStdout(), cmd.OutOrStdout()
+			if given := cmd.Flags().Changed; d.temporary {
+				if given("dir") || given("port-offset") {
+					return &usageError{"--temporary cannot be combined with --dir or --port-offset"}
+				}
+				if !given("nodes") {
+					d.nodes = 1
+				}
+				d.out = cmd.ErrOrStderr()
+			}
 			return d.run()
 		},
 	}
 	cmd.Flags().IntVar(&d.nodes, "nodes", 3, fmt.Sprintf("number of nodes, 1 to %d", maxDevNodes))
+	cmd.Flags().BoolVar(&d.temporary, "temporary", false, "use free ports and temporary data, and one node unless --nodes is given")
 	cmd.Flags().StringVar(&d.dir, "dir", "./brokerd-dev", "directory for the data of all nodes")
 	cmd.Flags().IntVar(&d.ports, "port-offset", 0, "added to all port numbers")
-	cmd.Flags().DurationVar(&d.restartAfter, "restart-after", 5*time.Second, "time after which a node that ended is started again, 0 for never")
+	cmd.Flags().DurationVar(&d.restartAfter, "restart-after", 5*time.Second, "delay before a node that has exited is restarted, 0 for never")
+	usage := cmd.UsageFunc()
+	cmd.SetUsageFunc(func(cmd *cobra.Command) error {
+		cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) { f.Hidden = true }) // they do not reach the nodes
+		return usage(cmd)
+	})
 	return cmd
 }
 
-func (d *dev) run() error {
+func (d *dev) run() (err error) {
 	if d.nodes < 1 || d.nodes > maxDevNodes {
 		return &usageError{fmt.Sprintf("--nodes %d is out of range; allowed: 1 to %d", d.nodes, maxDevNodes)}
 	}
 	if d.ports < 0 || d.ports+devHTTP+d.nodes > 65536 {
 		return &usageError{fmt.Sprintf("--port-offset %d is out of range; allowed: 0 to %d", d.ports, 65536-devHTTP-d.nodes)}
 	}
-	program, err := os.Executable()
-	if err != nil {
-		return err
+	signals := []os.Signal{syscall.SIGINT, syscall.SIGTERM}
+	if d.temporary { // it must also clean up after its terminal or its reader has gone
+		signals = append(signals, syscall.SIGHUP)
+		signal.Ignore(syscall.SIGPIPE)
 	}
-	if err := errors.Join(os.MkdirAll(d.dir, 0o750), d.checkNodes(), d.checkPorts()); err != nil {
+	ctx, stop := signal.NotifyContext(context.Background(), signals...)
+	defer stop()
+	if d.temporary {
+		remove, failure := d.prepareTemporary()
+		if failure != nil {
+			return failure
+		}
+		defer func() { err = errors.Join(err, remove()) }()
+	} else if err := errors.Join(os.MkdirAll(d.dir, 0o750), d.checkNodes(), d.checkPorts()); err != nil {
 		return err
 	}
 	if err := d.setUp(); err != nil {
 		return err
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
+	return d.serve(ctx)
+}
+
+// serve runs the nodes until ctx ends or one of them cannot start.
+func (d *dev) serve(ctx context.Context) error {
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
 	up := make(chan int, d.nodes)
 	ended := make([]error, d.nodes)
 	var running sync.WaitGroup
@@ -104,6 +142,15 @@ func (d *dev) run() error {
 		case <-up:
 		case <-ctx.Done():
 		}
+	}
+	if d.temporary {
+		if ctx.Err() == nil {
+			if err = d.printJSON(); err != nil {
+				cancel()
+			}
+		}
+		running.Wait()
+		return errors.Join(append(ended, err)...)
 	}
 	if ctx.Err() == nil {
 		d.greet()
@@ -159,21 +206,16 @@ func (d *dev) name(i int) string { return "node" + strconv.Itoa(i+1) }
 
 func (d *dev) dataDir(i int) string { return filepath.Join(d.dir, d.name(i)) }
 
+func (d *dev) pageURL() string { return "http://" + d.listeners["http"][0] }
+
 func (d *dev) arguments(i int) []string {
-	var initial []string
-	for j := range d.nodes {
-		initial = append(initial, d.address(devCluster, j))
+	flags := []string{"--data-dir", d.dataDir(i), "--node-name", d.name(i), "--cluster-initial", strings.Join(d.listeners["cluster"], ",")}
+	for section, addresses := range d.listeners {
+		if addresses[i] != "" {
+			flags = append(flags, "--"+ports.Kind{Section: section}.Flag(), addresses[i])
+		}
 	}
-	return append([]string{
-		"--data-dir", d.dataDir(i),
-		"--node-name", d.name(i),
-		"--amqp-listen", d.address(devAMQP, i),
-		"--stream-listen", d.address(devStream, i),
-		"--cluster-listen", d.address(devCluster, i),
-		"--cluster-initial", strings.Join(initial, ","),
-		"--admin-listen", d.address(devAdmin, i),
-		"--http-listen", d.address(devHTTP, i),
-	}, d.optionalFlags(i)...)
+	return flags
 }
 
 // keep runs and restarts node i until ctx ends. It returns an error if the node cannot run.
@@ -200,7 +242,7 @@ func (d *dev) keep(ctx context.Context, program string, i int, up chan<- int) er
 		case refused && !served:
 			return fmt.Errorf("%s: %w", d.name(i), err)
 		case err == nil:
-			err = errors.New("in order")
+			err = errors.New("gracefully")
 		}
 		if refused || d.restartAfter <= 0 {
 			d.say(i, fmt.Sprintf("ended (%v) and is not started again", err))
@@ -286,27 +328,28 @@ func (d *dev) tell(line string) {
 func (d *dev) greet() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	fmt.Fprintf(d.out, "\nManagement page: %s (user guest, password guest)\n", d.pageURL())
 	fmt.Fprintf(d.out, "\nThe cluster is up. Clients connect to any of\n\n")
 	for i := range d.nodes {
-		fmt.Fprintf(d.out, "    amqp://guest:guest@%s/    %s, process %d\n", d.address(devAMQP, i), d.name(i), d.pids[i])
+		fmt.Fprintf(d.out, "    amqp://guest:guest@%s/    %s, process %d\n", d.listeners["amqp"][i], d.name(i), d.pids[i])
 	}
-	fmt.Fprintf(d.out, "\nand stream clients to rabbitmq-stream://guest:guest@%s/, or the next ports for the other nodes.\n\n", d.address(devStream, 0))
+	fmt.Fprintf(d.out, "\nand stream clients to rabbitmq-stream://guest:guest@%s/, or the next ports for the other nodes.\n\n", d.listeners["stream"][0])
 	d.printOptional()
 	fmt.Fprintf(d.out, "\nTry\n\n")
 	ctl := brokerctl() + " --data-dir " + shellWord(d.dataDir(0))
 	for _, line := range []string{
 		ctl + " cluster status",
 		ctl + " queues declare hello",
-		brokerctl() + " perf --duration 10 --uri amqp://guest:guest@" + d.address(devAMQP, d.nodes-1),
+		brokerctl() + " perf --duration 10 --uri amqp://guest:guest@" + d.listeners["amqp"][d.nodes-1],
 		ctl + " top",
-		"curl http://" + d.address(devHTTP, 0) + "/metrics",
+		"curl " + d.pageURL() + "/metrics",
 	} {
 		fmt.Fprintf(d.out, "    %s\n", line)
 	}
 	if d.nodes > 1 && d.restartAfter > 0 {
 		fmt.Fprintf(d.out, "    %s %d    # %s dies, and comes back %s later\n", killCommand, d.pids[d.nodes-1], d.name(d.nodes-1), d.restartAfter)
 	}
-	fmt.Fprintf(d.out, "\nCtrl-C stops everything; the data stay in %s for the next time.\n\n", d.dir)
+	fmt.Fprintf(d.out, "\nCtrl-C stops everything; the data stays in %s for the next time.\n\n", d.dir)
 }
 
 // brokerctl returns the command that runs the client which belongs to this program.

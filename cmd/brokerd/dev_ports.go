@@ -9,14 +9,10 @@ import (
 	"github.com/brokerd/brokerd/internal/ports"
 )
 
-// Ports of the first node of a development cluster; the others count up from there.
-const (
-	devAMQP    = 5672
-	devStream  = 5552
-	devCluster = 7672
-	devAdmin   = 8672
-	devHTTP    = 15672
-)
+const devHTTP = 15672
+
+// devRequired are the ports of the first node, by section. The other nodes count up from there.
+var devRequired = map[string]int{"amqp": 5672, "stream": 5552, "cluster": 7672, "admin": 8672, "http": devHTTP}
 
 // devOptional are the first ports, by section, of the listeners that the cluster can do without.
 // The customary WebSocket ports leave no room to count up, as they lie among the HTTP ports.
@@ -31,7 +27,7 @@ func (d *dev) address(port, i int) string {
 	return net.JoinHostPort("127.0.0.1", strconv.Itoa(moved+i))
 }
 
-// checkPorts finds out before anything is started whether the ports are free, and sets d.optional.
+// checkPorts finds out before anything is started whether the ports are free, and sets d.listeners.
 func (d *dev) checkPorts() error {
 	var held []net.Listener // until the end, so that no port is chosen twice
 	defer func() {
@@ -46,16 +42,17 @@ func (d *dev) checkPorts() error {
 		}
 		return err
 	}
+	d.listeners = make(map[string][]string)
 	for i := range d.nodes {
-		for _, port := range []int{devAMQP, devStream, devCluster, devAdmin, devHTTP} {
+		for section, port := range devRequired {
+			d.listeners[section] = append(d.listeners[section], d.address(port, i))
 			if err := hold(d.address(port, i)); err != nil {
 				return fmt.Errorf("%w (--port-offset moves all ports)", err)
 			}
 		}
 	}
-	d.optional = make(map[string][]string)
 	for section, port := range devOptional {
-		d.optional[section] = make([]string, d.nodes)
+		d.listeners[section] = make([]string, d.nodes)
 		for i := range d.nodes {
 			address := d.address(port, i)
 			if customary := d.address(ports.Of(section).Port, 0); i == 0 && hold(customary) == nil {
@@ -64,33 +61,23 @@ func (d *dev) checkPorts() error {
 				d.say(i, fmt.Sprintf("runs without %s: %v", ports.Of(section).Purpose, err))
 				continue
 			}
-			d.optional[section][i] = address
+			d.listeners[section][i] = address
 		}
 	}
 	return nil
-}
-
-// optionalFlags returns the flags for the optional listeners of node i.
-func (d *dev) optionalFlags(i int) (flags []string) {
-	for section, addresses := range d.optional {
-		if addresses[i] != "" {
-			flags = append(flags, "--"+ports.Of(section).Flag(), addresses[i])
-		}
-	}
-	return flags
 }
 
 // printOptional lists the optional listeners of all nodes. d.mu is held.
 func (d *dev) printOptional() {
 	for _, k := range ports.All {
 		line := ""
-		for _, address := range d.optional[k.Section] {
+		for _, address := range d.listeners[k.Section] {
 			if address != "" && k.Web() {
 				address = "ws://" + address + "/ws"
 			}
 			line += "  " + address
 		}
-		if line != "" {
+		if devOptional[k.Section] != 0 {
 			fmt.Fprintf(d.out, "    %-22s%s\n", k.Purpose, line)
 		}
 	}

@@ -26,7 +26,7 @@ func TestDev(t *testing.T) {
 				t.Errorf("%s: a newcomer is frightened by %s", what, line)
 			}
 		}
-		for _, want := range []string{"amqp://guest:guest@127.0.0.1:", "'" + dir + "/node1' cluster status", "kill -9", "MQTT over WebSockets", "ws://127.0.0.1:"} {
+		for _, want := range []string{"Management page: http://127.0.0.1:", "amqp://guest:guest@127.0.0.1:", "'" + dir + "/node1' cluster status", "kill -9", "MQTT over WebSockets", "ws://127.0.0.1:"} {
 			if !strings.Contains(out, want) {
 				t.Errorf("%s: no %q in\n%s", what, want, out)
 			}

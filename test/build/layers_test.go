@@ -21,6 +21,9 @@ var layers = []string{"test", "examples", "deploy",
 // links are the packages below frontend that are clients of the broker, not protocols.
 var links = []string{"frontend/link", "frontend/shovel", "frontend/federation", "frontend/migrate", "frontend/migration"}
 
+// brokertest is for the tests of applications. It imports package testing, so no program may link it.
+const brokertest = "node/brokertest"
+
 func layer(pkg string) int {
 	top, _, _ := strings.Cut(pkg, "/")
 	return slices.Index(layers, top)
@@ -29,6 +32,9 @@ func layer(pkg string) int {
 // mayImport reports whether product code in package from may import package to. Only node, and the
 // code above it, names a protocol; all other packages use the protocol-neutral frontend.
 func mayImport(from, to string) bool {
+	if to == brokertest {
+		return layer(from) == layer("test")
+	}
 	if slices.ContainsFunc(links, func(l string) bool { return strings.HasPrefix(to+"/", l+"/") }) {
 		return layer(from) >= 0 && layer(from) <= layer(to) && from != "frontend"
 	}
@@ -61,7 +67,7 @@ func wrongImports(t *testing.T, tree fs.FS) (wrong []string) {
 		}
 		for _, spec := range file.Imports {
 			to, ours := strings.CutPrefix(strings.Trim(spec.Path.Value, `"`), modulePath)
-			if ours && !mayImport(path.Dir(name), to) || to == "testing" && !strings.HasPrefix(name, "test/") {
+			if ours && !mayImport(path.Dir(name), to) || to == "testing" && !strings.HasPrefix(name, "test/") && path.Dir(name) != brokertest {
 				wrong = append(wrong, name+" imports "+to)
 			}
 		}
@@ -85,6 +91,7 @@ func TestWrongImportsAreFound(t *testing.T) {
 	for from, to := range map[string]string{
 		"store/journal": "cluster/meta", "internal/clock": "amqp/wire", "node": "test/kit/testwait",
 		"admin": "frontend/amqp091", "frontend": "frontend/amqp091", "util": "proto", "cmd/brokerd": "util",
+		"cmd/brokerctl": brokertest,
 	} {
 		tree := fstest.MapFS{from + "/a.go": {Data: []byte(`package a; import "` + modulePath + to + `"`)}}
 		if got := wrongImports(t, tree); len(got) != 1 {

@@ -1,0 +1,5 @@
+module example.com/orders
+
+go 1.26.0
+
+replace github.com/brokerd/brokerd => ../..

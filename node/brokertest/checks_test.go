@@ -1,0 +1,3 @@
+package brokertest_test
+
+import _ "github.com/brokerd/brokerd/test/kit/testchecks"
