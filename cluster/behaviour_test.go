@@ -27,7 +27,9 @@ func TestDocumentedArguments(t *testing.T) {
 		"x-dead-letter-strategy":    {"quorum queues: `at-most-once`, or `at-least-once` with `reject-publish` or `block-publish` (7.9)", wire.String("maybe")},
 		"x-overflow":                {"`drop-head`, `reject-publish`, `reject-publish-dlx`, `block-publish`", wire.String("block")},
 		"x-single-active-consumer":  {"true, false", wire.Int32(1)},
-		"x-queue-type":              {"`classic`, `quorum`", wire.String("fast")},
+		"x-queue-type":              {"`classic`, `quorum`, `stream`", wire.String("fast")},
+		"x-max-age":                 {"streams: retention, such as `12h` or `7D`", wire.String("long")},
+		"x-initial-cluster-size":    {"streams: number of replicas, 1 or more; capped at 7", wire.Int32(0)},
 		"x-delivery-limit":          {"failed deliveries, 0 or more; negative for no limit", wire.String("5")},
 		"x-delayed-retry-type":      {"`all`, `failed`, `returned`, `disabled` (11.19)", wire.String("some")},
 		"x-delayed-retry-min":       {"delay per failed delivery in milliseconds, 1 or more; no delay if unset", wire.Int32(0)},
@@ -48,7 +50,7 @@ func TestDocumentedArguments(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("\n| argument | policy key | values | example error |\n| --- | --- | --- | --- |\n")
 	for _, a := range policy.QueueArguments {
-		if !a.AcceptedBy(typeQuorum) || a.Inert {
+		if !a.AcceptedBy(typeQuorum) && !a.AcceptedBy("stream") || a.Inert {
 			continue
 		}
 		v, ok := values[a.Name]

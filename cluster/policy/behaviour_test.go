@@ -10,15 +10,16 @@ import (
 
 // TestDocumentedKeys keeps the table of policy keys in docs/behaviour.md.
 func TestDocumentedKeys(t *testing.T) {
-	inert := "queue-mode queue-version federation-upstream federation-upstream-pattern federation-upstream-set max-in-memory-bytes max-in-memory-length"
 	first := map[rule]string{
 		minimum: "the lowest", limit: "the lowest", argumentFirst: "the argument", policyFirst: "the policy",
 		operatorFirst: "the operator policy, then the argument",
 	}
 	var b strings.Builder
 	b.WriteString("\n| key | values | which value wins | allowed in operator policies |\n| --- | --- | --- | --- |\n")
+	var ignored []string
 	for _, k := range keys {
-		if k.targets&(classic|quorum|exchange) == 0 || k.traits&missing != 0 || strings.Contains(" "+inert+" ", " "+k.name+" ") {
+		if k.traits&inert != 0 {
+			ignored = append(ignored, "`"+k.name+"`")
 			continue
 		}
 		operator := ""
@@ -31,6 +32,6 @@ func TestDocumentedKeys(t *testing.T) {
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", k.name, k.domain.want, counts, operator)
 	}
-	b.WriteString("\n")
+	fmt.Fprintf(&b, "\nAccepted without effect: %s.\n\n", strings.Join(ignored, ", "))
 	testdoc.Part(t, "../../docs/behaviour.md", "policy keys", b.String())
 }

@@ -150,7 +150,7 @@ accidents = {
 }
 
 # The documents in the order in which they build on each other, and where they are typed if they do not say it.
-documents = {"getting-started.md": "alone", "three-nodes.md": "", "from-rabbitmq.md": "", "durability.md": "", "security.md": "", "runbook.md": ""}
+documents = {"getting-started.md": "alone", "three-nodes.md": "", "from-rabbitmq.md": "", "durability.md": "", "security.md": "", "upgrading.md": "", "runbook.md": ""}
 documents = {d: documents[d] for d in os.environ.get("DOCS", " ".join(documents)).split()}
 machines = make(views, ["alone", "rabbit", "node1", "node2", "node3", "node4"])
 try:

@@ -1,7 +1,7 @@
 // Package conformance checks a broker's exact replies on the wire. A case is a script of frames to
 // send and frames to expect; type script explains the syntax. A case's ID names what it checks: a
-// rule in docs/behaviour.md (S and its number) or a recorded trace (R and its number). Each rule in
-// that document cites its cases, and TestLines checks the citations.
+// rule in docs/behaviour.md (S and its number) or a recorded trace (R and its number). rules.txt
+// cites the cases of each rule, and TestLines checks the citations.
 //
 // By default the suite starts its nodes in the test process. It repeats the cases about queues with
 // quorum queues; quorum.txt lists those that must differ there, and why.

@@ -14,7 +14,7 @@ import (
 // recordedRows is the number of rows of the recorded traces.
 const recordedRows = 421
 
-// TestLines checks that the cases and tests which docs/behaviour.md cites are there, that no case
+// TestLines checks that the cases and tests which rules.txt cites are there, that no case
 // is left out, and that each row of the traces is a case or in rows.txt.
 func TestLines(t *testing.T) {
 	cases := make(map[string]bool) // and whether something names it
@@ -50,29 +50,30 @@ func TestLines(t *testing.T) {
 	}
 	for id, named := range cases {
 		if !named {
-			t.Errorf("docs/behaviour.md has no line for case %s", id)
+			t.Errorf("rules.txt has no line for case %s", id)
 		}
 	}
 }
 
-// item is a line of docs/behaviour.md: its number, and what it cites.
-var item = regexp.MustCompile(`^- \*\*(\d+\.\d+)\*\* .+ \[([^\[\]]+)\]$`)
+// item is a rule of docs/behaviour.md, with its number.
+var item = regexp.MustCompile(`^- \*\*(\d+\.\d+)\*\* `)
 
-// readBehaviour returns what each line of docs/behaviour.md cites. All must cite something, and be
-// in order.
+// readBehaviour returns what rules.txt cites for each rule of docs/behaviour.md. Both must have the
+// same rules, and the document must have them in order.
 func readBehaviour(t *testing.T) map[string]string {
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "behaviour.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
+	cited := readList(t, "rules.txt")
 	lines, last := make(map[string]string), [2]int{-1, 0}
 	for line := range strings.SplitSeq(strings.ReplaceAll(string(text), "\n  ", " "), "\n") {
 		if !strings.HasPrefix(line, "- ") {
 			continue
 		}
 		m := item.FindStringSubmatch(line)
-		if m == nil {
-			t.Errorf("a line of docs/behaviour.md has no number, or cites nothing: %s", line)
+		if m == nil || cited[m[1]] == "" {
+			t.Errorf("a line of docs/behaviour.md has no number, or none in rules.txt: %s", line)
 			continue
 		}
 		var now [2]int
@@ -80,7 +81,12 @@ func readBehaviour(t *testing.T) map[string]string {
 		if now[0] < last[0] || now[0] == last[0] && now[1] <= last[1] {
 			t.Errorf("docs/behaviour.md has line %s behind %d.%d", m[1], last[0], last[1])
 		}
-		lines[m[1]], last = m[2], now
+		lines[m[1]], last = cited[m[1]], now
+	}
+	for rule := range cited {
+		if lines[rule] == "" {
+			t.Errorf("rules.txt has %s, which docs/behaviour.md lacks", rule)
+		}
 	}
 	return lines
 }

@@ -602,7 +602,7 @@
       brokerd: applied
     - subject: MD5 password hashes
       rabbitmq: accepted
-      brokerd: accepted with a warning, unless a 0.1.0 node is in the cluster
+      brokerd: accepted with a warning
     - subject: vhost metadata other than description, tags, default queue type, tracing and deletion protection
       rabbitmq: kept
       brokerd: dropped with a warning

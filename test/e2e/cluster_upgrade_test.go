@@ -98,7 +98,7 @@ func (u *upgrade) restore(brokerctl string) {
 	u.checkBodies()
 }
 
-// roll replaces the release node by node as docs/runbook.md says, while clients use the cluster: no
+// roll replaces the release node by node as docs/upgrading.md says, while clients use the cluster: no
 // confirmed message is lost, and all nodes know the same topology at every step. Then one node goes
 // back.
 func (u *upgrade) roll(brokerctl string) {

@@ -1,0 +1,99 @@
+package build
+
+import (
+	"io/fs"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/brokerd/brokerd/internal/release"
+	"github.com/brokerd/brokerd/test/kit/testmanual"
+)
+
+var (
+	link        = regexp.MustCompile(`(?:\]\(|src=")([^)"#]*)(?:#([^)]*))?[)"]`)
+	heading     = regexp.MustCompile(`(?m)^#+ (.*)`)
+	punctuation = regexp.MustCompile(`[^\w -]`)
+)
+
+func hasAnchor(page, anchor string) bool {
+	return slices.ContainsFunc(heading.FindAllStringSubmatch(page, -1), func(h []string) bool {
+		return strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-") == anchor
+	})
+}
+
+// brokenLinks returns the links to missing files or headings, and the pages that the index lacks.
+func brokenLinks(t *testing.T, tree fs.FS) (broken []string) {
+	const index = "docs/README.md"
+	pages := testmanual.Pages(t, tree)
+	for name, page := range pages {
+		if path.Dir(name) == "docs" && name != index && !strings.Contains(pages[index], "("+path.Base(name)+")") {
+			broken = append(broken, index+" does not list "+name)
+		}
+		for _, m := range link.FindAllStringSubmatch(testmanual.Code.ReplaceAllString(page, ""), -1) {
+			target := name
+			if strings.Contains(m[1], "://") {
+				continue
+			} else if m[1] != "" {
+				target = path.Join(path.Dir(name), m[1])
+			}
+			if _, err := fs.Stat(tree, target); err != nil || m[2] != "" && !hasAnchor(pages[target], m[2]) {
+				broken = append(broken, name+" has the broken link "+m[0])
+			}
+		}
+	}
+	return broken
+}
+
+func TestManualLinks(t *testing.T) {
+	t.Parallel()
+	for _, broken := range brokenLinks(t, os.DirFS("../..")) {
+		t.Error(broken)
+	}
+	tree := fstest.MapFS{"docs/a.md": {Data: []byte("# 1. A, `b`\n[fine](#1-a-b) [file](b.md) [heading](a.md#b)")}}
+	if got := brokenLinks(t, tree); len(got) != 3 {
+		t.Errorf("got %q, want a file, a heading and an unlisted page", got)
+	}
+}
+
+func fileText(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile("../../" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// TestManualBuildCommands checks the targets of make and the packages of go. The tests of brokerd
+// and brokerctl check their own command lines.
+func TestManualBuildCommands(t *testing.T) {
+	t.Parallel()
+	tree, makefile := os.DirFS("../.."), fileText(t, "Makefile")
+	for name, page := range testmanual.Pages(t, tree) {
+		for _, arg := range slices.Concat(testmanual.Commands(page, "make")...) {
+			if !strings.Contains(arg, "=") && !strings.Contains(makefile, "\n"+arg+":") {
+				t.Errorf("%s: make has no target %s", name, arg)
+			}
+		}
+		for _, arg := range slices.Concat(testmanual.Commands(page, "go")...) {
+			if _, err := fs.Stat(tree, path.Clean(strings.TrimSuffix(arg, "..."))); err != nil && strings.HasPrefix(arg, "./") {
+				t.Errorf("%s: there is no package %s", name, arg)
+			}
+		}
+	}
+}
+
+func TestVersionsAgree(t *testing.T) {
+	t.Parallel()
+	if !strings.Contains(fileText(t, "deploy/helm/brokerd/Chart.yaml"), `appVersion: "`+release.Version+`"`) {
+		t.Errorf("the chart's appVersion is not %s", release.Version)
+	}
+	if first := strings.Split(fileText(t, "CHANGELOG.md"), "\n##")[1]; !strings.Contains(first, release.Version) {
+		t.Errorf("the changelog begins with %q, want %s", first, release.Version)
+	}
+}
