@@ -73,7 +73,7 @@ func (d *desk) send(exchange, key, words string) {
 		c, err := d.ch.PublishWithDeferredConfirm(exchange, key, false, false,
 			amqp.Publishing{DeliveryMode: 2, Body: []byte(w), Headers: amqp.Table{"x-deduplication-header": w, "x-delay": 3_600_000}})
 		if err != nil || !c.Wait() {
-			d.t.Fatalf("no confirm for %s: %v", w, err)
+			d.t.Fatalf("no confirm for %s at %v: %v, channel closed: %t", w, time.Now(), err, d.ch.IsClosed())
 		}
 	}
 }
@@ -292,6 +292,7 @@ func TestChangesToSingleMessages(t *testing.T) {
 			m = d.delays("q", false, "a' b' c'")
 			d.ok(remove("q", m[0]))
 
+			// A replicated store joins the running group of q, and first hears from another node.
 			must(t, d.home.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "fanout", "x-queue-type": kind}))
 			must(t, d.ch.QueueBind("out", "", "later", false, nil))
 			d.send("later", "", "w x y z")

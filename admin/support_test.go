@@ -28,7 +28,7 @@ func (d *desk) plantSecrets() {
 	put("users/bob", `{"password_hash":"`+strings.Repeat("hush", 12)+`","tags":""}`, 201)
 	put("global-parameters/own", `{"value":{"anything":"hush"}}`, 201)
 	put("parameters/shovel/%2F/s", `{"value":{"src-uri":["`+uri+`?server_name_indication=hush"],"src-queue":"in","dest-uri":"amqp://","dest-queue":"q",
-		"dest-publish-properties":{"headers":{"signature":"hush"}}}}`, 201)
+		"dest-publish-properties":{"app_id":"hush"}}}`, 201)
 	put("parameters/shovel/%2F/typo", `{"value":{"src-uri":"ann:hush@nowhere","src-queue":"in","dest-uri":"amqp://","dest-queue":"q"}}`, 400)
 	put("parameters/federation-upstream/%2F/u", `{"value":{"uri":"`+uri+`"}}`, 201)
 	put("policies/%2F/p", `{"pattern":"^q$","definition":{"federation-upstream":"u"}}`, 201)

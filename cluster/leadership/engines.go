@@ -54,6 +54,10 @@ type source struct {
 
 // Start creates the engine of q if this node leads it and it has none.
 func (l *Leaders) Start(q *meta.Queue) {
+	if q.Group != 0 && l.queues.get(q.ID) == nil && l.replicas.Leader(q.Group) == l.cluster.NodeID() {
+		// A publish from another node starts no engine. Led waits until q has taken effect.
+		l.tasks.Spawn(func() { l.replicas.Led(q) })
+	}
 	if q.Leader != l.cluster.NodeID() {
 		return
 	}
