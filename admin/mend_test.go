@@ -333,11 +333,12 @@ func TestRightsToMend(t *testing.T) {
 			{"DELETE" + queue + "messages/" + m[0].Ref, "blind", "reader", 204},
 			{"POST" + queue + "messages/" + m[1].Ref + "/move", "blind reader", "guest", 200},
 			{"POST" + queue + "resume", "reader", "blind", 204},
+			{"POST" + queue + "redrive", "reader", "guest", 200},
 			{"GET" + exchange + "delayed", "blind", "reader", 200},
 			{"DELETE" + exchange + "messages/" + later[0].Ref, "blind reader", "guest", 204},
 			{"POST" + exchange + "messages/" + later[1].Ref + "/release", "blind reader", "guest", 204},
 		} {
-			const body = `{"queue":"q","payload":"","headers":{"x-delay":null,"by":"ann"}}`
+			const body = `{"count":1,"queue":"q","payload":"","headers":{"x-delay":null,"by":"ann"}}`
 			for user := range strings.FieldsSeq(c.refused) {
 				d.ask(user, c.request, body, 401)
 			}

@@ -263,6 +263,10 @@ func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, stream grpc.Ser
 	if err != nil {
 		return toStatus(err)
 	}
+	if err := access.CheckPublish(""); err != nil && r.Exchange == nil && !r.GetOriginalExchange() {
+		return status.Errorf(codes.PermissionDenied, "%s; a redrive to the original exchange (--original-exchange) needs only the right to write there",
+			status.Convert(toStatus(err)).Message())
+	}
 	st, err := h.Status()
 	if err != nil {
 		return toStatus(access.QueueError(err, r.GetName()))
@@ -331,7 +335,7 @@ func (d *redrive) next(ctx context.Context) (more bool, err error) {
 		return false, d.access.QueueError(err, d.request.GetName())
 	}
 	if !ok {
-		return false, nil
+		return false, d.api.checkNotPaused(d.handle.ID())
 	}
 	var rec block.Record
 	if _, err := block.Parse(p.Records, p.Tail, &rec); err != nil {

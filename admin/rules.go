@@ -162,7 +162,7 @@ var rules = map[string]rule{
 	prefix + "BackupService/SaveQueue":    {tag: administrator},
 	prefix + "BackupService/RestoreQueue": {tag: administrator, change: true},
 
-	prefix + "DiagnosticService/CollectSupport": {tag: administrator},
+	prefix + "DiagnosticService/CollectSupport": {tag: administrator, change: true}, // it leaves a record
 	prefix + "DiagnosticService/GetProfile":     {tag: administrator},
 	prefix + "DiagnosticService/Diagnose":       {tag: monitoring},
 	prefix + "DiagnosticService/CheckHealth":    {tag: monitoring},

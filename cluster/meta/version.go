@@ -53,7 +53,7 @@ const (
 	FeatureBacklogs      Feature = 14 // an older shovel would let its backlog queue fill with repeats
 	FeatureAnnotations   Feature = 15 // stored; an older node takes them for deduplication keys
 	FeatureSharedQoS2    Feature = 15 // shared MQTT subscriptions with QoS 2
-	FeatureMending       Feature = 16 // PauseQueue, changes to single messages, and block.Resent
+	FeatureMending       Feature = 16 // PauseQueue, and changes to single messages
 	FeatureSparkplug     Feature = 16 // an older node takes such a routing key for another topic
 	FeatureRecords       Feature = 16 // the streams of records, and the policy key history
 	FeatureSessionLimits Feature = 16 // what an MQTT session gives back is no failed delivery

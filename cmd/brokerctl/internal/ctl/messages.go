@@ -393,7 +393,7 @@ var queuesRedrive = Verb{
 		fs.Uint64("count", 0, "most messages to send (those that are ready now)")
 		fs.Uint64("rate", 0, "most messages per second (no limit)")
 		fs.String("exchange", "", "send all to this exchange instead, with the routing key they came with")
-		fs.Bool("original-exchange", false, "publish to the exchange that each first came through; every bound queue gets a copy")
+		fs.Bool("original-exchange", false, "publish to the exchange that each first came through; every bound queue gets a copy, even one that deduplicates")
 		fs.Bool("dry-run", false, "only tell what would be sent")
 		messageFilterFlags(fs, true)
 	},
