@@ -62,6 +62,8 @@ var (
 		"exclusive":               {number: func(q *adminv1.Queue) float64 { return flag(q.GetExclusive()) }},
 		"policy":                  {text: (*adminv1.Queue).GetPolicy, needs: policies},
 		"operator_policy":         {text: (*adminv1.Queue).GetOperatorPolicy, needs: policies},
+		"oldest_message_ms":       {needs: trends, number: func(q *adminv1.Queue) float64 { return float64(q.GetWaits().GetOldestMs()) }},
+		"wait_ms":                 {needs: trends, number: func(q *adminv1.Queue) float64 { return q.GetTrend().GetWaitMs() }},
 		"idle_since":              {number: idleSince, needs: times},
 		"message_bytes": {needs: contents, number: func(q *adminv1.Queue) float64 {
 			return float64(q.GetMessageBytesReady() + q.GetMessageBytesUnacknowledged())

@@ -24,7 +24,7 @@ func (a *api) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest
 	for _, c := range a.AMQP.ConsumerStatuses(func(c frontend.Connection) bool {
 		return (r.GetVhost() == "" || c.VHost == r.GetVhost()) && (r.GetConnection() == "" || text(c.Title()) == r.GetConnection()) && sees(c.VHost)
 	}) {
-		if (r.GetQueue() == "" || c.Queue == r.GetQueue()) && f.match(c.Queue) {
+		if (r.GetQueue() == "" || c.Queue == r.GetQueue()) && f.match(c.Queue) && (c.LosesLeases || !r.GetLosingLeases()) {
 			all = append(all, a.consumerOf(&c))
 		}
 	}
@@ -38,7 +38,7 @@ func (a *api) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest
 		for _, vhost := range vhosts {
 			one, err := adminv1.NewConsumerServiceClient(conn).ListConsumers(ctx, &adminv1.ListConsumersRequest{
 				PageSize: uint32(p.size), PageToken: r.GetPageToken(), Vhost: vhost, Queue: r.GetQueue(), Connection: r.GetConnection(),
-				NamePrefix: r.GetNamePrefix(), NameRegex: r.GetNameRegex(), LocalOnly: true}, grpc.MaxCallRecvMsgSize(maxAnswer))
+				NamePrefix: r.GetNamePrefix(), NameRegex: r.GetNameRegex(), LosingLeases: r.GetLosingLeases(), LocalOnly: true}, grpc.MaxCallRecvMsgSize(maxAnswer))
 			if err != nil {
 				return nil, err
 			}
@@ -53,7 +53,12 @@ func (a *api) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest
 }
 
 func (a *api) consumerOf(c *frontend.ConsumerStatus) *adminv1.Consumer {
+	var ackTime *float64
+	if c.AckTime != nil {
+		ackTime = new(float64(c.AckTime.Microseconds()) / 1000)
+	}
 	return &adminv1.Consumer{
+		AckTimeMs: ackTime, OldestUnacknowledgedMs: uint64(c.LongestHeld.Milliseconds()), LosesLeases: c.LosesLeases,
 		TimeoutMs: uint64(c.Timeout.Milliseconds()), AckLeaseMs: uint64(c.Lease.Milliseconds()), ExpiredLeases: uint64(c.Expired),
 		Tag: text(c.Tag), Queue: text(c.Queue), Vhost: text(c.VHost), Connection: text(c.Title), Channel: uint32(c.Channel),
 		Node: a.nodeName(a.Broker.NodeID()), User: text(c.User), AckRequired: !c.NoAck, Exclusive: c.Exclusive, Prefetch: uint32(c.Prefetch),

@@ -29,7 +29,7 @@ func (a *api) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*adminv
 	list := doctor.Examine(&doctor.Node{
 		Name: name, Started: a.started, Timeout: PeerTimeout, Broker: a.Broker, AMQP: a.AMQP, Meter: a.meter,
 		Usage: a.Host.Usage(), Certificates: a.Host.Certificates(), Alarms: a.alarmsOf(name),
-		Nodes: a.nodes, Migration: a.migrations.Live, Links: a.linkStatuses, Link: a.linkOf, StreamStats: a.streamStats,
+		Queues: a.ledQueues, Nodes: a.nodes, Migration: a.migrations.Live, Links: a.linkStatuses, Link: a.linkOf, StreamStats: a.streamStats,
 		Clocks:  func() []doctor.ClockReading { return a.readClocks(ctx) },
 		Traffic: func() map[string]frontend.Traffic { return a.census().traffic },
 	}, wanted, r.GetLocalOnly())
@@ -43,7 +43,7 @@ func (a *api) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*adminv
 			list = append(list, one.GetFindings()...)
 		}
 	}
-	list = slices.DeleteFunc(list, func(f *adminv1.Finding) bool { return f.GetSeverity() < r.GetMinSeverity() })
+	list = slices.DeleteFunc(doctor.WithoutSymptoms(list), func(f *adminv1.Finding) bool { return f.GetSeverity() < r.GetMinSeverity() })
 	slices.SortStableFunc(list, func(x, y *adminv1.Finding) int {
 		return cmp.Or(cmp.Compare(y.Severity, x.Severity), strings.Compare(x.Check, y.Check), strings.Compare(x.Vhost, y.Vhost),
 			strings.Compare(x.Object, y.Object), strings.Compare(x.Node, y.Node))

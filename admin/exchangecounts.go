@@ -51,7 +51,7 @@ func (a *api) countExchange(ctx context.Context, out *adminv1.GetExchangeRespons
 	out.Exchange.Messages = rates.Show(rates.ExchangeCounts(a.Broker.TrafficOf(r.GetVhost(), r.GetName())))
 	out.Exchange.Rates = a.meter.OfExchange(r.GetVhost(), r.GetName())
 	if r.GetWithHistory() {
-		out.Histories = histories(a.meter.ExchangeHistory(r.GetVhost(), r.GetName()))
+		out.Histories = append(histories(a.meter.ExchangeHistory(r.GetVhost(), r.GetName())), a.meter.LostHistories()...)
 	}
 	if !r.GetLocalOnly() {
 		in := &adminv1.GetExchangeRequest{Vhost: r.GetVhost(), Name: r.GetName(), WithHistory: r.GetWithHistory(), LocalOnly: true}

@@ -28,6 +28,9 @@ func (a *api) GetNodeStatus(ctx context.Context, r *adminv1.GetNodeStatusRequest
 	}
 	out := a.nodeStatus()
 	out.Rates, out.History = a.meter.OfNode(r.GetWithHistory())
+	if r.GetWithHistory() {
+		out.LostHistories = a.meter.LostHistories()
+	}
 	out.StopAnnounced = a.stopAnnounced()
 	out.MessageSizes = sizesOf(a.AMQP.Sizes())
 	return out, nil

@@ -168,7 +168,7 @@ func (a *api) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind) {
 			out.Rates = a.meter.OfQueue(q.ID)
 		}
 	case trends:
-		out.Trend = a.meter.TrendOf(q.ID, n.Consumers)
+		out.Trend, out.Waits = a.meter.TrendOf(q.ID, n.Consumers), waitsOf(g.Waits(), n)
 	case times:
 		out.LastActive = timeOf(max(g.UnusedSince(), g.LastActive()))
 	case contents:
@@ -263,19 +263,55 @@ func (a *api) describeQueue(out *adminv1.Queue, q *meta.Queue, home *homeNames) 
 		if out.Messages = rates.Show(f.Totals); out.Messages != nil {
 			out.Rates = a.meter.OfQueue(q.ID)
 		}
-		if f.LastActive != 0 || f.Consumers > 0 {
+		if f.LastActive != 0 || f.Consumers+f.DeadLetters > 0 {
 			out.Trend = a.meter.TrendOf(q.ID, f.Consumers)
 		}
-		out.LastActive = timeOf(f.LastActive)
+		out.LastActive, out.LeaderStartedMs, out.Waits = timeOf(f.LastActive), a.started.UnixMilli(), waitsOf(f.Waits, f.Status)
+		if q.IsStream() {
+			if out.Waits = nil; out.Trend != nil {
+				out.Trend.WaitMs = nil
+			}
+		}
 		if out.MessagesCopied = uint64(f.Copied); f.MovingTo != "" {
 			out.MovingTo = a.nodeName(f.MovingTo)
 		}
 	}
 }
 
-// addBytes adds the bytes of messages to a queue that this node leads.
+// waitsOf returns nil for an empty queue with nothing to tell.
+func waitsOf(w queue.Waits, st queue.Status) *adminv1.QueueWaits {
+	if w.Total = 0; w == (queue.Waits{}) && st.Ready+st.Unacked+st.Delayed == 0 {
+		return nil
+	}
+	out := &adminv1.QueueWaits{StandingMs: uint64(w.Standing), HeldBack: uint64(w.HeldBack), Blocking: w.Blocking, Refusing: w.Refusing, Delays: w.Delays}
+	if w.Oldest != queue.None {
+		out.OldestMs = new(uint64(w.Oldest))
+	}
+	return out
+}
+
+// ledQueues describes the queues that this node leads, but for those that are empty and idle.
+func (a *api) ledQueues(yield func(*adminv1.Queue) bool) {
+	state := a.Broker.State()
+	for def, st := range a.Broker.LedQueues() {
+		q := state.QueueByID(def.ID)
+		if q == nil || st.Ready+st.Unacked+st.DeadLetters == 0 && !q.Paused && !a.meter.GivesUp(q.ID) {
+			continue
+		}
+		out := new(adminv1.Queue)
+		if a.describeQueue(out, q, &homeNames{}); !yield(out) {
+			return
+		}
+	}
+}
+
+// addBytes adds the bytes of messages to a queue that this node leads, and refreshes its waits.
 func (a *api) addBytes(q *adminv1.Queue) {
 	c := a.Broker.QueueContents(q.GetId())
+	if q.Waits != nil {
+		f, _ := a.Broker.QueueStats(q.GetId())
+		q.Waits = waitsOf(f.Waits, f.Status)
+	}
 	q.MessageBytesReady, q.MessageBytesUnacknowledged = uint64(c.ReadyBytes), uint64(c.UnackedBytes)
 	q.MessagesPersistent, q.MessageBytesPersistent = uint64(c.Persistent), uint64(c.PersistentBytes)
 	q.MessagesInMemory, q.MessageBytesInMemory = uint64(c.Resident), uint64(c.ResidentBytes)
@@ -439,7 +475,7 @@ func (a *api) GetQueue(ctx context.Context, r *adminv1.GetQueueRequest) (*adminv
 	a.addBytes(out.Queue)
 	out.Queue.Stream = a.streamStats(q, true)
 	if r.GetWithHistory() {
-		out.History = a.meter.QueueHistory(q.ID)
+		out.History = a.meter.QueueHistory(q)
 	}
 	out.Queue.Policy, out.Queue.OperatorPolicy = text(effective.Policy), text(effective.OperatorPolicy)
 	for range a.Broker.State().BindingsTo(q.VHost, meta.ToQueue, q.Name) {

@@ -165,6 +165,7 @@ var rules = map[string]rule{
 	prefix + "DiagnosticService/CollectSupport": {tag: administrator, change: true}, // it leaves a record
 	prefix + "DiagnosticService/GetProfile":     {tag: administrator},
 	prefix + "DiagnosticService/Diagnose":       {tag: monitoring},
+	prefix + "DiagnosticService/GetTimeline":    {tag: management, free: monitoring},
 	prefix + "DiagnosticService/CheckHealth":    {tag: monitoring},
 
 	prefix + "WatchService/WatchEvents": {tag: monitoring},

@@ -169,7 +169,8 @@ func New(o Options) (*Server, error) {
 	s.api = &api{Options: o, log: o.Logger, started: time.Now(), index: &queueIndex{broker: o.Broker},
 		latest: &latest{wanted: make(chan struct{}, 1)}, logins: new(loginBase), announced: new(atomic.Pointer[time.Time])}
 	s.openMigrations()
-	s.api.meter = rates.NewMeter(o.Broker)
+	s.api.meter = rates.NewMeter(o.Broker, o.Broker.NodeID())
+	s.serving.Go(func() { s.api.keepTimeline(s.done) })
 	s.serving.Go(func() { s.api.measure(s.done) })
 	s.methods = &methodTable{make(map[string]grpc.MethodDesc), make(map[string]grpc.StreamDesc)}
 	s.api.register(s.methods)

@@ -107,7 +107,7 @@ func (a *api) GetVHost(ctx context.Context, r *adminv1.GetVHostRequest) (*adminv
 	sums, unreachable := a.clusterStats(ctx)
 	out := &adminv1.GetVHostResponse{Vhost: a.vhost(v, sums), UnreachableNodes: unreachable}
 	if r.GetWithHistory() {
-		out.Histories = histories(a.meter.VHostHistory(v.Name))
+		out.Histories = append(histories(a.meter.VHostHistory(v.Name)), a.meter.LostHistories()...)
 		in := &adminv1.GetVHostRequest{Name: v.Name, WithHistory: true, LocalOnly: true}
 		answers, _ := askPeers(ctx, a, adminv1.NewVHostServiceClient, adminv1.VHostServiceClient.GetVHost, in)
 		for _, one := range answers {

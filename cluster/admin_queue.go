@@ -52,6 +52,7 @@ func (b *Broker) QueueEngine(id uint64) *queue.Queue {
 // QueueStats describes a queue that this node leads.
 type QueueStats struct {
 	queue.Status
+	Waits       queue.Waits
 	UnusedSince int64 // Unix milliseconds, see queue.UnusedSince
 	LastActive  int64 // Unix milliseconds, see queue.Sample; 0 for never
 	Totals      msgstat.Counts
@@ -73,7 +74,7 @@ func (b *Broker) QueueStats(id uint64) (f QueueStats, ok bool) {
 		return f, false
 	}
 	f = QueueStats{Status: e.meter().Counters(), UnusedSince: e.meter().UnusedSince(),
-		LastActive: e.meter().LastActive(), Totals: e.meter().Totals()}
+		LastActive: e.meter().LastActive(), Totals: e.meter().Totals(), Waits: e.meter().Waits()}
 	if p := e.policies.Load(); p != nil {
 		f.Policy, f.OperatorPolicy = p[0], p[1]
 	}
@@ -90,6 +91,7 @@ type Gauge interface {
 	UnusedSince() int64
 	LastActive() int64
 	Saturated() int64
+	Waits() queue.Waits
 	Holders() (exclusive, singleActive string)
 }
 
@@ -113,6 +115,7 @@ func (b *Broker) QueueContents(id uint64) (c queue.Contents) {
 // QueueSample is one result of SampleQueues.
 type QueueSample struct {
 	Gauge
+	Def    *meta.Queue
 	Active bool // the queue was used since the previous sample
 }
 
@@ -121,7 +124,7 @@ type QueueSample struct {
 func (b *Broker) SampleQueues(now int64) iter.Seq2[uint64, QueueSample] {
 	return func(yield func(uint64, QueueSample) bool) {
 		for _, e := range b.engines.all() {
-			if !yield(e.def.ID, QueueSample{e.meter(), e.meter().Sample(now)}) {
+			if !yield(e.def.ID, QueueSample{e.meter(), e.def, e.meter().Sample(now)}) {
 				return
 			}
 		}

@@ -81,11 +81,22 @@ groups:
             and rabbitmq_queue_consumers{queue!=""} == 0
             and delta(rabbitmq_queue_messages_ready[15m]) > 0
             unless brokerd_stream_bytes
+            unless brokerd_queue_waits_by_design == 1
         for: 15m
         labels: {severity: ticket}
         annotations:
           summary: "Queue {{ $labels.queue }} in {{ $labels.vhost }} grows and nobody consumes"
           description: "{{ $value }} messages wait. Start its consumers; if there are none any more, delete the queue or its bindings. Needs the job brokerd-queues."
+      - alert: BrokerdMessagesWaitLong
+        expr: |
+          brokerd_queue_oldest_message_age_seconds > 900
+            and rabbitmq_queue_consumers > 0
+            unless brokerd_queue_paused == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The oldest message of queue {{ $labels.queue }} in {{ $labels.vhost }} has waited {{ $value | humanizeDuration }}"
+          description: "The queue has consumers. brokerctl doctor names the cause, and the queue's page shows each consumer's time to ack. Needs the job brokerd-queues."
       - alert: BrokerdStreamConsumerNearRetention
         expr: |
           brokerd_stream_offset_lag > ignoring (consumer) group_left 0.8 * (brokerd_stream_next_offset - brokerd_stream_first_offset)

@@ -134,6 +134,25 @@ tests:
           - {labels: '{alertname="BrokerdDiskFillsUp", instance="a"}', value: 1}
           - {labels: '{alertname="BrokerdQueueWithoutConsumers", queue="lonely"}', value: 1}
           - {labels: '{alertname="BrokerdCertificateExpires", instance="a"}', value: 1}
+  - name: waiting messages
+    interval: 1m
+    input_series:
+      - {series: 'brokerd_queue_oldest_message_age_seconds{queue="stuck"}', values: "0+60x60"}
+      - {series: 'rabbitmq_queue_consumers{queue="stuck"}', values: "1x60"}
+      - {series: 'brokerd_queue_oldest_message_age_seconds{queue="quick"}', values: "2x60"}
+      - {series: 'rabbitmq_queue_consumers{queue="quick"}', values: "1x60"}
+      - {series: 'brokerd_queue_oldest_message_age_seconds{queue="paused"}', values: "0+60x60"}
+      - {series: 'rabbitmq_queue_consumers{queue="paused"}', values: "1x60"}
+      - {series: 'brokerd_queue_oldest_message_age_seconds{queue="retry"}', values: "0+60x60"}
+      - {series: 'rabbitmq_queue_consumers{queue="retry"}', values: "0x60"}
+      - {series: 'brokerd_queue_paused{queue="paused"}', values: "1x60"}
+      - {series: 'rabbitmq_queue_messages_ready{queue="retry"}', values: "0+100x60"}
+      - {series: 'brokerd_queue_waits_by_design{queue="retry"}', values: "1x60"}
+    promql_expr_test:
+      - expr: sum by (alertname, queue) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - {labels: '{alertname="BrokerdMessagesWaitLong", queue="stuck"}', value: 1}
   - name: shovels and federation
     interval: 1m
     input_series:

@@ -110,11 +110,13 @@ func (d *Deliveries) applyRun(a ackRun) (int, error) {
 // settleRange settles the outstanding tags in [lo, hi], or with held keeps them for the commit. It
 // returns how much of the channel's prefetch limit that frees. mu is held.
 func (d *Deliveries) settleRange(lo, hi uint64, o queue.Outcome, held bool) (n int) {
+	now := d.age()
 	if d.leases != nil {
-		n = d.leases.settleLate(lo, hi, held)
+		n = d.leases.settleLate(lo, hi, held, now)
 	}
 	d.unacked.settle(lo, hi, func(e *delivery, lo, hi uint64) {
 		d.tally.settled(e.consumer, hi-lo+1)
+		e.timeSettled(hi-lo+1, now)
 		if d.leases != nil {
 			d.leases.end(e.consumer, lo, hi)
 		}

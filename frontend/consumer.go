@@ -40,6 +40,7 @@ type Consumer struct {
 
 	// Message counts for status reports, guarded by del.mu.
 	delivered, unacked uint64
+	times              ackTimes
 }
 
 // Wake implements transport.Waker.
@@ -101,6 +102,10 @@ func (c *Consumer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	}
 	out := d.c.Out
 	n, again := 0, 0
+	var sent time.Duration
+	if !c.NoAck {
+		sent = d.age()
+	}
 	d.mu.Lock()
 	d.announce(c)
 	out.Lock()
@@ -119,7 +124,7 @@ func (c *Consumer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 		c.delivered += messages
 		if !c.NoAck {
 			d.track(delivery{first: first, n: uint32(p.Count), left: uint32(p.Count), offset: p.First,
-				handle: c.handle, consumer: c}, c.every)
+				handle: c.handle, consumer: c, sent: sent}, c.every)
 		}
 		if !out.Stopped() {
 			d.ch.owner.Send(c, first, p)

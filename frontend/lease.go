@@ -105,8 +105,9 @@ func (l *leases) end(c *Consumer, lo, hi uint64) {
 
 // settleLate removes the late tags in [lo, hi], and returns how much of the channel's prefetch limit
 // that frees. With again the client may settle them once more, as it does after a rollback.
-func (l *leases) settleLate(lo, hi uint64, again bool) (freed int) {
+func (l *leases) settleLate(lo, hi uint64, again bool, now time.Duration) (freed int) {
 	l.late.settle(lo, hi, func(e *delivery, lo, hi uint64) {
+		e.timeSettled(hi-lo+1, now)
 		if again {
 			l.forgotten = max(l.forgotten, hi)
 		}
@@ -166,8 +167,9 @@ func (d *Deliveries) expire(limits map[ackTimeoutKey]ackLimit, now time.Time) ex
 			d.tally.settled(c, n)
 			d.c.stats.leasesExpired.Add(n)
 			l.end(c, lo, hi)
-			l.late.list = slices.Insert(l.late.list, l.late.from(lo), delivery{first: lo, n: uint32(n), left: uint32(n), consumer: c})
+			l.late.list = slices.Insert(l.late.list, l.late.from(lo), delivery{first: lo, n: uint32(n), left: uint32(n), consumer: c, sent: e.sent})
 			if c != nil {
+				c.times.period(d.age()).expired += n
 				if l.overdue[c] == nil {
 					l.overdue[c] = new(overdue)
 				}
@@ -177,7 +179,7 @@ func (d *Deliveries) expire(limits map[ackTimeoutKey]ackLimit, now time.Time) ex
 		})
 	}
 	if n := len(l.late.list) - maxLateRuns; n > l.late.off {
-		d.limiter.used -= l.settleLate(1, l.late.list[n-1].last(), true)
+		d.limiter.used -= l.settleLate(1, l.late.list[n-1].last(), true, d.age())
 	}
 	// A message that was requeued while its leader was out of reach may be here again under a newer
 	// tag. The end of the old tag's lease must not take it away.

@@ -84,9 +84,12 @@ type ConsumerStatus struct {
 	Priority    int32
 	Unacked     uint64
 	Delivered   uint64
-	Timeout     time.Duration // for acknowledgements, 0 for no limit
-	Lease       time.Duration // 0 for none
-	Expired     int           // deliveries whose leases have ended and that it has not settled
+	Timeout     time.Duration  // for acknowledgements, 0 for no limit
+	Lease       time.Duration  // 0 for none
+	Expired     int            // deliveries whose leases have ended and that it has not settled
+	LosesLeases bool           // most of its leases expire, or Expired uses up its prefetch
+	AckTime     *time.Duration // mean time until it settles a delivery; nil before the first
+	LongestHeld time.Duration  // age of its oldest unsettled delivery
 	Activity    queue.Activity
 	Arguments   wire.Table
 }
@@ -288,10 +291,14 @@ func (s *Server) ConsumerStatuses(match func(Connection) bool) []ConsumerStatus 
 			first := len(list)
 			o.Deliveries.mu.Lock()
 			consumers := slices.Collect(maps.Values(o.Deliveries.consumers))
+			now := o.Deliveries.age()
+			held := o.Deliveries.longestHeld(now)
 			for _, k := range consumers {
 				st := ConsumerStatus{Connection: c.id, Title: title, User: c.UserName(), VHost: c.VHost, Channel: o.id,
 					Tag: k.Tag, Queue: k.queue, NoAck: k.NoAck, Exclusive: k.Exclusive, Prefetch: k.Prefetch, Metered: k.Metered, Priority: k.Priority,
 					Unacked: k.unacked, Delivered: k.delivered, Activity: k.Activity(), ClientName: d.Name, Expired: o.Deliveries.leases.lateOf(k)}
+				st.LongestHeld = held[k]
+				k.times.describe(&st, now)
 				st.Arguments, _ = wire.ParseTable(k.arguments) // they were parsed before
 				list = append(list, st)
 			}

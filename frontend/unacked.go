@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"math/bits"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
 )
@@ -13,6 +14,7 @@ type delivery struct {
 	n        uint32
 	left     uint32 // not settled
 	offset   uint64
+	sent     time.Duration // mean age of the connection at these deliveries; 0 for basic.get
 	handle   queue.Handle
 	consumer *Consumer // nil for basic.get
 	settled  []uint64  // bitmap, nil while nothing or everything is settled
@@ -114,8 +116,9 @@ func (u *unacked) add(d delivery) {
 		// The next run of the same block goes on where the last one ended.
 		l := &u.list[n-1]
 		if l.handle == d.handle && l.consumer == d.consumer && l.left == l.n && l.n+d.n <= 1<<16 &&
-			l.first+uint64(l.n) == d.first && l.offset+uint64(l.n) == d.offset {
+			l.first+uint64(l.n) == d.first && l.offset+uint64(l.n) == d.offset && d.sent-l.sent < sameRun {
 			l.n += d.n
+			l.sent += (d.sent - l.sent) * time.Duration(d.n) / time.Duration(l.n)
 			l.left += d.n
 			return
 		}

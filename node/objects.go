@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/amqp/msgstat"
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -33,6 +34,20 @@ func (o objects) QueueTotals(id uint64) msgstat.Counts {
 		return g.Totals()
 	}
 	return msgstat.Counts{}
+}
+
+// QueueWaits implements metrics.Objects.
+func (o objects) QueueWaits(id uint64) queue.Waits {
+	if g := o.Gauge(id); g != nil {
+		return g.Waits()
+	}
+	return queue.Waits{}
+}
+
+// QueuePaused implements metrics.Objects.
+func (o objects) QueuePaused(id uint64) bool {
+	q := o.State().QueueByID(id)
+	return q != nil && q.Paused
 }
 
 // LedStreams implements metrics.Objects.

@@ -85,15 +85,20 @@ func (d *diagnosis) consumerTimeouts() {
 	}
 }
 
-// expiredLeases finds the consumers on this node whose prefetch is used up by expired leases.
+// expiredLeases finds the consumers on this node that take longer than their leases.
 func (d *diagnosis) expiredLeases() {
 	for _, c := range d.AMQP.ConsumerStatuses(anyConnection) {
-		if c.Prefetch > 0 && c.Expired >= c.Prefetch {
-			d.found(warning, &adminv1.Finding{Vhost: c.VHost, Object: c.Queue,
-				Finding:  fmt.Sprintf("consumer '%s' of queue '%s' gets no messages until it settles those whose leases have expired", c.Tag, c.Queue),
-				Evidence: fmt.Sprintf("expired: %d, prefetch: %d, connection '%s'", c.Expired, c.Prefetch, c.Title),
-				Remedy:   "restart the worker if it hangs; otherwise let it extend its leases, or raise ack-lease (docs/leases.md)"})
+		if !c.LosesLeases {
+			continue
 		}
+		f := &adminv1.Finding{Vhost: c.VHost, Object: c.Queue,
+			Finding:  fmt.Sprintf("the leases of consumer '%s' of queue '%s' expire before it acknowledges", c.Tag, c.Queue),
+			Evidence: fmt.Sprintf("lease: %v, expired and not settled: %d, prefetch: %d, connection '%s'", c.Lease, c.Expired, c.Prefetch, c.Title),
+			Remedy:   "restart the worker if it hangs; otherwise let it extend its leases, or raise ack-lease (docs/leases.md)"}
+		if c.AckTime != nil {
+			f.Evidence = fmt.Sprintf("time to ack: %v, %s", c.AckTime.Round(time.Millisecond), f.Evidence)
+		}
+		d.found(warning, f)
 	}
 }
 

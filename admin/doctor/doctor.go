@@ -1,8 +1,10 @@
 package doctor
 
 import (
+	"iter"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/brokerd/brokerd/admin/rates"
@@ -38,6 +40,7 @@ type Node struct {
 	Certificates []Certificate
 	Alarms       []*adminv1.Alarm
 
+	Queues      iter.Seq[*adminv1.Queue] // led here; it may omit empty, idle ones
 	Nodes       func() []*adminv1.Node
 	Clocks      func() []ClockReading              // of the other nodes
 	Traffic     func() map[string]frontend.Traffic // by vhost
@@ -50,8 +53,10 @@ type Node struct {
 // diagnosis collects findings of one node.
 type diagnosis struct {
 	*Node
-	wanted []string // empty: all
-	list   []*adminv1.Finding
+	check    string
+	troubled func() []*adminv1.Queue
+	wanted   []string // empty: all
+	list     []*adminv1.Finding
 }
 
 func (d *diagnosis) wants(check string) bool {
@@ -78,8 +83,9 @@ func Checks() (names []string) {
 
 // Examine runs the wanted checks, or all if none is named. localOnly leaves out the global ones.
 func Examine(n *Node, wanted []string, localOnly bool) (findings []*adminv1.Finding) {
+	troubled := sync.OnceValue(n.findTroubled)
 	for _, c := range checks {
-		d := &diagnosis{Node: n, wanted: wanted}
+		d := &diagnosis{Node: n, check: c.name, troubled: troubled, wanted: wanted}
 		// A node that has closed its links itself would take all other nodes for lost.
 		blind := n.Broker.Cluster().Withdrawn() && (c.name == "nodes" || c.name == "quorum_majority")
 		if !d.wants(c.name) || c.global && localOnly || blind {
@@ -101,55 +107,60 @@ var checks = []struct {
 	name   string
 	global bool
 	run    func(*diagnosis)
+	finds  string // for the manual
 }{
-	{"unbounded_queues", false, (*diagnosis).queueLimits},
-	{"queues_without_consumers", false, (*diagnosis).idleQueues},
-	{"unacknowledged_growth", false, (*diagnosis).unacknowledged},
-	{"unlimited_prefetch", false, (*diagnosis).prefetch},
-	{"hashed_queues", true, (*diagnosis).hashedQueues},
-	{"blocked_groups", false, (*diagnosis).blockedGroups},
-	{"consumer_timeouts", false, (*diagnosis).consumerTimeouts},
-	{"expired_leases", false, (*diagnosis).expiredLeases},
-	{"looping_messages", false, (*diagnosis).loops},
-	{"missing_dead_letter_exchange", true, (*diagnosis).deadLetters},
-	{"connection_churn", false, (*diagnosis).churn},
-	{"slow_consumers", false, (*diagnosis).slowConsumers},
-	{"unroutable_messages", false, (*diagnosis).unroutable},
-	{"alarms", false, (*diagnosis).alarms},
-	{"quotas", true, (*diagnosis).quotas},
-	{"held_publishers", false, (*diagnosis).heldPublishers},
-	{"memory", false, (*diagnosis).memory},
-	{"memory_budget", false, (*diagnosis).memoryBudget},
-	{"fitness", false, (*diagnosis).fitness},
-	{"disk", false, (*diagnosis).disk},
-	{"store", false, (*diagnosis).store},
-	{"data_directory", false, (*diagnosis).dataDirectory},
-	{"file_descriptors", false, (*diagnosis).descriptors},
-	{"certificates", false, (*diagnosis).certificates},
-	{"login_backends", false, (*diagnosis).loginBackends},
-	{"wrong_passwords", false, (*diagnosis).wrongPasswords},
-	{"maintenance", false, (*diagnosis).maintenance},
-	{"migration", false, (*diagnosis).migration},
-	{"nodes", true, (*diagnosis).reachable},
-	{"links", false, (*diagnosis).links},
-	{"quorum_majority", true, (*diagnosis).quorumMajority},
-	{"quorum_lag", false, (*diagnosis).quorumLag},
-	{"quorum_repair", false, (*diagnosis).quorumRepair},
-	{"quorum_copies", true, (*diagnosis).quorumCopies},
-	{"zones", true, (*diagnosis).zones},
-	{"node_zone", false, (*diagnosis).ownZone},
-	{"stream_retention", false, (*diagnosis).streamRetention},
-	{"stream_lag", false, (*diagnosis).streamLag},
-	{"mqtt_store", false, (*diagnosis).mqttStores},
-	{"single_copy", true, (*diagnosis).singleCopies},
-	{"stuck_links", false, (*diagnosis).stuckLinks},
-	{"orphaned_links", true, (*diagnosis).orphanedLinks},
-	{"disabled_links", true, (*diagnosis).disabledLinks},
-	{"federation", true, (*diagnosis).federation},
-	{"default_user", true, (*diagnosis).defaultUser},
-	{"without_effect", true, (*diagnosis).idle},
-	{"merged_policies", true, (*diagnosis).mergedPolicies},
-	{"clock_skew", true, (*diagnosis).clocks},
+	{"unbounded_queues", false, (*diagnosis).queueLimits, "a queue with a backlog and no limit on length or time"},
+	{"queues_without_consumers", false, (*diagnosis).flows, "a queue with messages and no consumer, except retry queues and offline MQTT sessions"},
+	{"unacknowledged_growth", false, (*diagnosis).unacknowledged, "a queue whose consumers hold very many deliveries"},
+	{"unlimited_prefetch", false, (*diagnosis).prefetch, "a consumer that acknowledges and has no prefetch limit"},
+	{"hashed_queues", true, (*diagnosis).hashedQueues, "a consistent-hash exchange that message groups could replace"},
+	{"blocked_groups", false, (*diagnosis).blockedGroups, "a message group that is stuck, too busy for one consumer, or holds up other groups"},
+	{"consumer_timeouts", false, (*diagnosis).consumerTimeouts, "channels that the consumer timeout closed in the last day"},
+	{"expired_leases", false, (*diagnosis).expiredLeases, "a consumer that takes longer than its lease"},
+	{"looping_messages", false, (*diagnosis).loops, "a message that is requeued again and again"},
+	{"missing_dead_letter_exchange", true, (*diagnosis).deadLetters, "a queue whose dead-letter exchange does not exist"},
+	{"connection_churn", false, (*diagnosis).churn, "clients that keep opening and closing connections"},
+	{"slow_consumers", false, (*diagnosis).flows, "consumers that fall behind, hang, or accept no deliveries"},
+	{"failing_consumers", false, (*diagnosis).flows, "consumers that reject most messages, or requeue all"},
+	{"full_queues", false, (*diagnosis).flows, "a queue that blocks publishers, refuses messages, or loses them to a limit"},
+	{"paused_queues", false, (*diagnosis).flows, "a queue that an operator has paused"},
+	{"waiting_dead_letters", false, (*diagnosis).flows, "dead letters that their target queues do not take"},
+	{"unroutable_messages", false, (*diagnosis).unroutable, "messages that reached no queue in the last ten minutes"},
+	{"alarms", false, (*diagnosis).alarms, "a resource alarm in force"},
+	{"quotas", true, (*diagnosis).quotas, "a quota that is reached, or nearly so"},
+	{"held_publishers", false, (*diagnosis).heldPublishers, "connections that wait for a full queue, or whose acknowledgements wait behind their messages"},
+	{"memory", false, (*diagnosis).memory, "memory use close to the limit"},
+	{"memory_budget", false, (*diagnosis).memoryBudget, "clients that wait for memory for their input, and those that hold it"},
+	{"fitness", false, (*diagnosis).fitness, "a node that runs but serves no clients"},
+	{"disk", false, (*diagnosis).disk, "free space close to the alarm's limit"},
+	{"store", false, (*diagnosis).store, "a message store that cannot write, or has damaged files"},
+	{"data_directory", false, (*diagnosis).dataDirectory, "an outdated copy of the data directory, and damaged or forked metadata"},
+	{"file_descriptors", false, (*diagnosis).descriptors, "too few file descriptors"},
+	{"certificates", false, (*diagnosis).certificates, "a certificate that has expired, or does within 30 days"},
+	{"login_backends", false, (*diagnosis).loginBackends, "a directory, service or token provider that fails or is slow"},
+	{"wrong_passwords", false, (*diagnosis).wrongPasswords, "addresses that are slowed down after wrong passwords"},
+	{"maintenance", false, (*diagnosis).maintenance, "a node that is drained or refuses new clients"},
+	{"migration", false, (*diagnosis).migration, "an unfinished migration from RabbitMQ, and its problems"},
+	{"nodes", true, (*diagnosis).reachable, "a node that is down, and metadata without a leader"},
+	{"links", false, (*diagnosis).links, "two nodes that reach each other only through a third"},
+	{"quorum_majority", true, (*diagnosis).quorumMajority, "quorum queues or streams without a majority or a leader"},
+	{"quorum_lag", false, (*diagnosis).quorumLag, "a replica that is behind its leader"},
+	{"quorum_repair", false, (*diagnosis).quorumRepair, "a replica that is damaged, forked or under repair"},
+	{"quorum_copies", true, (*diagnosis).quorumCopies, "an even number of replicas"},
+	{"zones", true, (*diagnosis).zones, "what the loss of a zone would stop"},
+	{"node_zone", false, (*diagnosis).ownZone, "a node whose zone is missing or has no effect yet"},
+	{"stream_retention", false, (*diagnosis).streamRetention, "a stream without retention"},
+	{"stream_lag", false, (*diagnosis).streamLag, "a consumer that has lost messages to retention, or soon will"},
+	{"mqtt_store", false, (*diagnosis).mqttStores, "retained messages near their limit, and QoS 2 messages that wait for a queue"},
+	{"single_copy", true, (*diagnosis).singleCopies, "durable data that only one node of a cluster has"},
+	{"stuck_links", false, (*diagnosis).stuckLinks, "a shovel or federation link that moves no messages"},
+	{"orphaned_links", true, (*diagnosis).orphanedLinks, "a link with all rights whose author is no administrator any more"},
+	{"disabled_links", true, (*diagnosis).disabledLinks, "a shovel or upstream that waits to be enabled"},
+	{"federation", true, (*diagnosis).federation, "a policy without its upstream, and a federated cluster without a name"},
+	{"default_user", true, (*diagnosis).defaultUser, "the user guest with its default password and remote access"},
+	{"without_effect", true, (*diagnosis).idle, "a parameter or policy that has an effect only in RabbitMQ"},
+	{"merged_policies", true, (*diagnosis).mergedPolicies, "a virtual host that merges policies where RabbitMQ picks one"},
+	{"clock_skew", true, (*diagnosis).clocks, "nodes whose clocks differ"},
 }
 
 const (

@@ -42,23 +42,6 @@ func (d *diagnosis) queueLimits() {
 	}
 }
 
-func (d *diagnosis) idleQueues() {
-	for q, st := range d.backlogs {
-		if st.Ready == 0 || st.Consumers > 0 {
-			continue
-		}
-		severity := info
-		if st.Ready >= manyReady {
-			severity = warning
-		}
-		d.found(severity, &adminv1.Finding{
-			Vhost: q.VHost, Object: q.Name, Finding: fmt.Sprintf("queue '%s' has messages and no consumer", q.Name),
-			Evidence: fmt.Sprintf("%d ready messages, 0 consumers", st.Ready),
-			Remedy:   "start a consumer, or delete the queue and its bindings if nobody needs it",
-		})
-	}
-}
-
 func (d *diagnosis) unacknowledged() {
 	for q, st := range d.backlogs {
 		if st.Unacked < manyUnacked {
@@ -119,8 +102,10 @@ func (d *diagnosis) hashedQueues() {
 	}
 }
 
-// blockedGroups finds queues that have stopped looking for message groups that could be delivered.
+// blockedGroups finds message groups that hold up a queue, and queues that have stopped looking for
+// groups that could be delivered.
 func (d *diagnosis) blockedGroups() {
+	d.flows()
 	for q, st := range d.backlogs {
 		if st.Consumers == 0 || st.Ready == 0 || st.Resident < queue.MinIndexLimit {
 			continue

@@ -16,34 +16,6 @@ const (
 	namedExchanges   = 5 // in one finding
 )
 
-// slowConsumers finds queues whose consumers do not work off their backlog.
-func (d *diagnosis) slowConsumers() {
-	for q, st := range d.backlogs {
-		if st.Consumers == 0 || st.Ready < slowBacklog {
-			continue
-		}
-		if why := slowness(d.Meter.TrendOf(q.ID, st.Consumers), uint64(st.Ready)); why != "" {
-			d.found(warning, &adminv1.Finding{Vhost: q.VHost, Object: q.Name,
-				Finding:  fmt.Sprintf("the consumers of queue '%s' do not keep up", q.Name),
-				Evidence: fmt.Sprintf("%s; %d ready, %d unacknowledged, %d consumers", why, st.Ready, st.Unacked, st.Consumers),
-				Remedy:   "add consumers, raise their prefetch, or find out what holds them up (brokerctl consumers list)"})
-		}
-	}
-}
-
-// slowness says how consumers fall short, "" if they do not.
-func slowness(t *adminv1.QueueTrend, ready uint64) string {
-	switch why := shortfall(t, ready, 0); {
-	case why == "":
-		return ""
-	case why != whySlow:
-		return "they acknowledge nothing"
-	case t.GetGrowth() >= 0.05:
-		return fmt.Sprintf("they take %.1f messages/s, and the backlog grows by %.1f/s", taken(t), t.GetGrowth())
-	}
-	return fmt.Sprintf("they take %.1f messages/s, so the backlog lasts more than %.0f minutes", taken(t), slowDrain.Minutes())
-}
-
 // unroutable finds vhosts in which clients of this node have lately published messages to no queue.
 func (d *diagnosis) unroutable() {
 	for vhost, t := range d.Traffic() {

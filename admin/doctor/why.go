@@ -1,22 +1,36 @@
 package doctor
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/brokerd/brokerd/admin/rates"
+	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // Diagnoses of a queue. A healthy queue has the empty one.
 const (
 	WhyDown      = "down"             // it has no leader that answers
-	WhyUnused    = "no_consumers"     // nobody consumes
+	whyUnused    = "no_consumers"     // nobody consumes
 	whyRejected  = "rejected"         // consumers reject more than they acknowledge
 	whyRequeued  = "requeued"         // consumers requeue messages and acknowledge none
 	whyUnsettled = "not_acknowledged" // consumers hold messages and acknowledge none
 	whyIdle      = "idle_consumers"   // messages wait, and consumers take none
 	whySlow      = "too_slow"         // more comes than consumers manage
 	whyFull      = "full"             // messages expire or are dropped before consumers get them
+
+	whyPaused      = "paused"            // by an operator
+	whyLeases      = "leases_expire"     // consumers take longer than their leases
+	whyStuckGroup  = "stuck_group"       // messages wait behind one of their group that does not leave
+	whyBusyGroup   = "busy_group"        // one consumer cannot take all messages of a group
+	whyBlocking    = "blocks_publishers" // it is full, under block-publish
+	whyRefusing    = "refuses_messages"  // it is full, under reject-publish
+	whyDeadLetters = "dead_letters_wait" // their targets do not take them
+
+	// These have no consumer by design.
+	whyOffline = "offline_session" // of an MQTT client
+	whyDelays  = "retry_queue"     // see queue.Waits
 )
 
 // TrendOf returns the trend of a queue. If an older release leads it, the rates stand in.
@@ -28,23 +42,88 @@ func TrendOf(q *adminv1.Queue) *adminv1.QueueTrend {
 	return &adminv1.QueueTrend{Incoming: in, Consumed: out, Growth: in - out, Backlog: q.GetMessagesReady()}
 }
 
-// Why diagnoses a queue.
-func Why(q *adminv1.Queue) string {
-	t := TrendOf(q)
-	stands := taken(t) == 0
+// NeedsAttention reports whether a running queue with this diagnosis is in trouble.
+func NeedsAttention(q *adminv1.Queue, why string) bool {
+	_, bad := verdicts[why]
+	return bad && (why != whyUnused || q.GetMessagesReady() > 0) || why == whyLeases
+}
+
+// Why diagnoses a queue. losesLeases says that one of its consumers does, on whichever node.
+func Why(q *adminv1.Queue, losesLeases bool) string {
+	t, w := TrendOf(q), q.GetWaits()
+	stands, busy := taken(t) == 0, saturated(t, q.GetMessagesReady())
+	short := shortfall(t, q.GetMessagesReady(), q.GetMessagesUnacknowledged())
 	switch {
 	case q == nil || q.GetState() == adminv1.QueueState_QUEUE_STATE_DOWN:
 		return WhyDown
-	case q.GetStream() != nil: // its messages are no backlog
+	case q.GetPaused():
+		return whyPaused
+	case q.GetType() == meta.TypeStream: // its messages are no backlog
 		return ""
+	case t.GetDeadLettersStuck() && q.GetMessagesDlx() > 0:
+		return whyDeadLetters
 	case q.GetConsumers() == 0 && (stands || q.GetRates().GetGot()+q.GetRates().GetGetEmpty() == 0):
-		return WhyUnused
+		return unconsumed(q)
+	case losesLeases:
+		return whyLeases
 	case t.GetRejected() > t.GetConsumed():
 		return whyRejected
-	case t.GetDiscarded() > 0 && !(stands && saturated(t, q.GetMessagesReady())):
+	case stands && busy: // a full queue is then only the result
+		return short
+	case !busy && groupTrouble(q, t) != "":
+		return groupTrouble(q, t)
+	case t.GetBacklog() > 0 && overflow(w) != "":
+		return overflow(w)
+	case t.GetDiscarded() > 0:
 		return whyFull
 	}
-	return shortfall(t, q.GetMessagesReady(), q.GetMessagesUnacknowledged())
+	return short
+}
+
+// unconsumed diagnoses a queue without consumers.
+func unconsumed(q *adminv1.Queue) string {
+	switch w := q.GetWaits(); {
+	case (&meta.Queue{Name: q.GetName(), Type: q.GetType()}).Role() == meta.RoleSession:
+		return cmp.Or(overflow(w), whyOffline)
+	case w.GetDelays():
+		return cmp.Or(overflow(w), whyDelays)
+	}
+	return whyUnused
+}
+
+func overflow(w *adminv1.QueueWaits) string {
+	switch {
+	case w.GetBlocking():
+		return whyBlocking
+	case w.GetRefusing():
+		return whyRefusing
+	}
+	return ""
+}
+
+// A group is stuck if the oldest message stays for stuckGrowing while stuckBehind messages and more
+// pile up, or for stuckStill in any case.
+const (
+	stuckGrowing = 15 * time.Second
+	stuckBehind  = 10
+	stuckStill   = 5 * time.Minute
+)
+
+// groupTrouble explains messages that wait for their groups although consumers have room.
+func groupTrouble(q *adminv1.Queue, t *adminv1.QueueTrend) string {
+	w := q.GetWaits()
+	standing, held := time.Duration(w.GetStandingMs())*time.Millisecond, w.GetHeldBack()
+	pressed := t.GetGrowth() > 0 || t.GetDiscarded() > 0 || overflow(w) != ""
+	switch {
+	case held > 0 && standing >= stuckStill, held >= stuckBehind && standing >= stuckGrowing && pressed:
+		return whyStuckGroup
+	case held >= slowBacklog && standing < rates.Interval && t.GetBacklog() > 0 && t.GetGrowth() > t.GetIncoming()/50:
+		if q.GetMessagesUnacknowledged() > q.GetConsumers() { // further consumers could take groups over
+			return whySlow
+		}
+		return whyBusyGroup
+	}
+	return ""
 }
 
 const (

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/amqp/msgstat"
@@ -78,6 +79,13 @@ func (onlyQueues) ConsumerCapacity(uint64, int) float64              { return 0.
 func (onlyQueues) QueueTotals(uint64) msgstat.Counts                 { return msgstat.Counts{} }
 func (onlyQueues) QueueContents(uint64) queue.Contents               { return queue.Contents{} }
 
+func (onlyQueues) QueueWaits(uint64) queue.Waits { return queue.Waits{} }
+func (onlyQueues) QueuePaused(uint64) bool       { return false }
+
+func (onlyQueues) ConsumerStatuses(func(frontend.Connection) bool) []frontend.ConsumerStatus {
+	return nil
+}
+
 func (onlyQueues) Inflows(func(*meta.Queue, *routing.Inflow) bool)      {}
 func (onlyQueues) LastContents(func(queue.Status, queue.Contents) bool) {}
 
@@ -139,7 +147,7 @@ func TestNodeMetrics(t *testing.T) {
 		"brokerd_quorum_groups 3", "brokerd_quorum_groups_led 1", "brokerd_quorum_lag_entries 7", "brokerd_quorum_lag_seconds 1.5",
 		"brokerd_quorum_queues_without_majority 2", "rabbitmq_raft_log_commit_index 40",
 		`brokerd_build_info{version="brokerd 1"} 1`,
-		`rabbitmq_identity_info{rabbitmq_cluster="c`+"\uFFFD"+`",rabbitmq_cluster_permanent_id="id",rabbitmq_endpoint="aggregated",rabbitmq_node="n1"} 1`,
+		`rabbitmq_identity_info{rabbitmq_cluster="c`+"\uFFFD"+`FF",rabbitmq_cluster_permanent_id="id",rabbitmq_endpoint="aggregated",rabbitmq_node="n1"} 1`,
 		`brokerd_dispatch_seconds_bucket{le="3.072e-06"} 1`, "brokerd_dispatch_seconds_count 1",
 		"rabbitmq_erlang_uptime_seconds 60", "rabbitmq_channel_messages_unroutable_returned_total 0", "rabbitmq_channel_messages_unroutable_dropped_total 0",
 		`rabbitmq_message_size_bytes_bucket{protocol="amqp091",le="100"} 0`,
@@ -150,6 +158,28 @@ func TestNodeMetrics(t *testing.T) {
 		if !strings.Contains(text, "\n"+name) {
 			t.Errorf("no metric %s", name)
 		}
+	}
+}
+
+func TestSeriesDifferWhateverTheNames(t *testing.T) {
+	names := []string{"a", "a\xff", "a\xfe", "a\xff\xff", "a\uFFFD", "a\uFFFDFF", "a\xef\xbf", "a\n", `a\n`, `a"`, "a\x00"}
+	s := world(0).Snapshot()
+	s.Objects = onlyQueues{led: func(yield func(*meta.Queue, queue.Status) bool) {
+		for _, name := range names {
+			yield(&meta.Queue{VHost: "/", Name: name}, queue.Status{})
+		}
+	}}
+	for _, name := range names {
+		s.Links = append(s.Links, link.Status{Key: link.Key{Kind: "shovel", Name: name}, Here: true})
+	}
+	e := newExporter(t, Source{Snapshot: func() *Snapshot { return s }})
+	scrape(t, e.Handler(), "/metrics") // the registry fails on two that are alike
+	seen := map[string]bool{}
+	for line := range strings.Lines(scrape(t, e.PerObject(true), "/metrics/per-object")) {
+		if seen[line] || !utf8.ValidString(line) {
+			t.Errorf("repeated or invalid: %q", line)
+		}
+		seen[line] = true
 	}
 }
 
@@ -226,7 +256,7 @@ func TestEndpointsSelect(t *testing.T) {
 
 func TestLabelsAreEscaped(t *testing.T) {
 	got := formatLabels([]string{"queue", "a\"b\\c\n\xff", "vhost", "/"})
-	if want := `{queue="a\"b\\c\n` + "\uFFFD" + `",vhost="/"}`; got != want {
+	if want := `{queue="a\"b\\c\n` + "\uFFFDFF" + `",vhost="/"}`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

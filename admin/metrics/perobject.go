@@ -82,9 +82,9 @@ func (v *view) perObject() {
 	if !v.standalone {
 		v.limit = MaxObjects
 	}
-	queues, others := v.writeQueues(), v.writeStreams()+v.writeInflows()+v.writeClients()
+	queues, others := v.writeQueues(), v.writeStreams()+v.writeInflows()+v.writeClients()+v.writeConsumers()
 	v.single("brokerd_per_object_queues_left_out", "Queues that match but are not shown; narrow the scrape, or use /metrics/detailed.", float64(queues))
-	v.single("brokerd_per_object_others_left_out", "Stored offsets, exchanges, pairs of queue and exchange, connections and channels that match but are not shown.", float64(others))
+	v.single("brokerd_per_object_others_left_out", "Stored offsets, exchanges, pairs of queue and exchange, connections, channels and consumers that match but are not shown.", float64(others))
 	if v.standalone && len(v.vhosts)+len(v.queues) == 0 {
 		v.writeNode(func(name string) bool { return !v.written[v.prefix+name] })
 	}
@@ -107,6 +107,7 @@ func (v *view) detailed() {
 	v.writeStreams()
 	v.writeInflows()
 	v.writeClients()
+	v.writeConsumers()
 	v.writeNode(func(name string) bool {
 		return slices.ContainsFunc(v.families, func(f string) bool { return slices.Contains(nodeFamilies[f], name) })
 	})

@@ -169,7 +169,7 @@ func (v *view) writeQueues() (leftOut int) {
 			}
 		}
 	})
-	return writeTable(v, slices.Concat(perQueue, contentGauges), func(add func(ledQueue, ...string)) {
+	return writeTable(v, slices.Concat(perQueue, contentGauges, queueWaits), func(add func(ledQueue, ...string)) {
 		for _, q := range led {
 			add(q, "queue", q.def.Name, "vhost", q.def.VHost)
 		}

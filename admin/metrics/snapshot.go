@@ -39,6 +39,8 @@ type Objects interface {
 	// LedStreams yields the streams among them, by name.
 	LedStreams(yield func(*meta.Queue, stream.Response) bool)
 	QueueTotals(id uint64) msgstat.Counts
+	QueueWaits(id uint64) queue.Waits
+	QueuePaused(id uint64) bool
 	ConsumerCapacity(id uint64, consumers int) float64
 	// QueueContents is the only method that waits for a queue.
 	QueueContents(id uint64) queue.Contents
@@ -50,6 +52,7 @@ type Objects interface {
 	Inflows(yield func(*meta.Queue, *routing.Inflow) bool)
 	ExchangeTraffic() iter.Seq[cluster.ExchangeTraffic]
 	OpenConnections(match func(frontend.Connection) bool) []frontend.OpenConnection
+	ConsumerStatuses(match func(frontend.Connection) bool) []frontend.ConsumerStatus
 	OpenChannels(match func(frontend.Connection) bool) []frontend.OpenChannel
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // view is one scrape of a path below /metrics. It streams the text format, because a Prometheus
@@ -115,7 +116,23 @@ func formatLabels(pairs []string) string {
 	return "{" + strings.Join(parts, ",") + "}"
 }
 
-// valid makes a name fit for a label, which has to be UTF-8.
-func valid(name string) string { return strings.ToValidUTF8(name, "\uFFFD") }
+// valid makes a name fit for a label, which has to be UTF-8. Different names stay different: each
+// invalid byte, and each byte of U+FFFD itself, becomes U+FFFD and two hex digits.
+func valid(name string) string {
+	if !strings.ContainsRune(name, utf8.RuneError) { // which also finds invalid bytes
+		return name
+	}
+	var b []byte
+	for len(name) > 0 {
+		r, size := utf8.DecodeRuneInString(name)
+		if r == utf8.RuneError {
+			b, size = fmt.Appendf(b, "\uFFFD%02X", name[0]), 1
+		} else {
+			b = append(b, name[:size]...)
+		}
+		name = name[size:]
+	}
+	return string(b)
+}
 
 func one[T any](*T) float64 { return 1 }

@@ -1,19 +1,23 @@
 package rates
 
 import (
+	"cmp"
 	"maps"
 	"sync"
 	"time"
 
+	"github.com/brokerd/brokerd/admin/timeline"
 	"github.com/brokerd/brokerd/amqp/msgstat"
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 const (
 	// Interval is the sampling interval, over which rates are computed.
 	Interval = 5 * time.Second
-	// mostSamples bounds all series together, at 208 bytes a sample. More series get shorter.
+	// mostSamples bounds all series together, at 224 bytes a sample. More series get shorter.
 	mostSamples = 130_000
 	// leastSamples is the minimum for each series; rates need that many.
 	leastSamples = 3
@@ -21,10 +25,12 @@ const (
 	ForgetLooks = 2 * time.Minute
 )
 
-// Meter samples this node's counters. Idle objects cost nothing: a queue has samples only for an
+// Meter samples this node's counters. Idle objects cost little: a queue has samples only for an
 // hour after its last activity. It is safe for concurrent use.
 type Meter struct {
 	broker *cluster.Broker
+	// Recorder gets every sample. Its lock comes after mu.
+	Recorder *timeline.Recorder
 
 	mu        sync.Mutex
 	last      time.Time         // when the last samples were taken
@@ -32,7 +38,12 @@ type Meter struct {
 	vhosts    map[string]series
 	exchanges map[exchangeKey]series
 	node      series
-	looks     map[lookKey]*look
+	started   time.Time // of the first samples
+	// counting and counted are the vhosts and exchanges with traffic, in this round and the one before.
+	counting, counted map[timeline.Key]bool
+	reached           int       // nodes, at the last sample
+	lost              time.Time // when they last became fewer
+	looks             map[lookKey]*look
 }
 
 type exchangeKey struct{ vhost, name string }
@@ -51,28 +62,48 @@ type look struct {
 	active time.Time // when n last grew
 }
 
-// NewMeter returns a meter without samples.
-func NewMeter(b *cluster.Broker) *Meter {
+// NewMeter returns a meter without samples, for the node with this id.
+func NewMeter(b *cluster.Broker, node string) *Meter {
 	return &Meter{broker: b, queues: make(map[uint64]series), vhosts: make(map[string]series), exchanges: make(map[exchangeKey]series),
-		looks: make(map[lookKey]*look)}
+		Recorder: timeline.NewRecorder(node, time.Now()), looks: make(map[lookKey]*look)}
 }
 
 // Record adds the samples of the node and its vhosts, and takes those of queues and exchanges.
 func (m *Meter) Record(now time.Time, node Sample, ofVHost func(name string) Sample) {
+	nodes, reached := m.broker.Cluster().Nodes(), 0
+	for _, n := range nodes {
+		if n.Reachable {
+			reached++
+		}
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if reached < m.reached {
+		m.lost = now
+	}
+	m.reached = reached
+	m.Recorder.Round(now, len(nodes), func(observe observer) { m.record(now, node, ofVHost, observe) })
+}
+
+type observer = func(timeline.Key, timeline.Figures)
+
+func (m *Meter) record(now time.Time, node Sample, ofVHost func(name string) Sample, observe observer) {
+	m.started, m.counted, m.counting = cmp.Or(m.started, now), m.counting, make(map[timeline.Key]bool)
 	most := max(mostSamples/max(len(m.queues)+len(m.vhosts)+len(m.exchanges), 1), leastSamples)
-	m.sampleQueues(now, most)
+	m.sampleQueues(now, most, observe)
 	state := m.broker.State()
 	for v := range state.VHosts() { // a node may lead queues of a vhost in which it has no clients
-		if s, one := m.vhosts[v.Name], ofVHost(v.Name); len(s) > 0 || one.Received+one.Ready+one.Unacked > 0 {
-			one.at = now
+		s, one := m.vhosts[v.Name], ofVHost(v.Name)
+		observe(timeline.VHost(v.Name), one.figures())
+		if len(s) > 0 || one.Received+one.Ready+one.Unacked > 0 {
+			one.at, s = now, m.fromZero(s, timeline.VHost(v.Name))
 			s.add(one, m.last)
 			keep(m.vhosts, v.Name, s, now, long, most)
 		}
 	}
 	maps.DeleteFunc(m.vhosts, func(vhost string, _ series) bool { return state.VHost(vhost) == nil })
-	m.sampleExchanges(now, most)
+	m.sampleExchanges(now, most, observe)
+	observe(timeline.Cluster, node.figures())
 	node.at = now
 	m.node.add(node, m.last)
 	if len(m.node)%slack == 0 {
@@ -82,19 +113,31 @@ func (m *Meter) Record(now time.Time, node Sample, ofVHost func(name string) Sam
 	m.last = now
 }
 
+// fromZero begins the series of an object that has its first traffic here. Otherwise the sum over
+// all nodes would not be known before now.
+func (m *Meter) fromZero(s series, key timeline.Key) series {
+	if m.counting[key] = true; len(s) == 0 && m.counted != nil && !m.counted[key] {
+		return series{{at: m.started}}
+	}
+	return s
+}
+
 // sampleQueues samples active queues. It does slow lookups by ID only when a queue has gone.
-func (m *Meter) sampleQueues(now time.Time, most int) {
+func (m *Meter) sampleQueues(now time.Time, most int, observe observer) {
 	b, missing := m.broker, len(m.queues)
 	for id, q := range b.SampleQueues(now.UnixMilli()) {
 		s, known := m.queues[id]
-		status := q.Counters()
+		one, status := queueSample(q.Gauge)
+		if q.Def.Type != meta.TypeStore {
+			observe(timeline.Queue(q.Def.VHost, q.Def.Name), one.figures())
+		}
 		if known {
 			missing--
-		} else if !q.Active && (status.Consumers == 0 || status.Ready == 0) {
+		} else if !q.Active && status.DeadLetters == 0 && (status.Consumers == 0 || status.Ready == 0) {
 			continue
 		}
-		s.add(Sample{at: now, Counts: q.Totals(), Ready: uint64(status.Ready), Unacked: uint64(status.Unacked),
-			saturated: uint64(q.Saturated())}, m.last)
+		one.at, one.saturated, one.waited = now, uint64(q.Saturated()), uint64(q.Waits().Total)
+		s.add(one, m.last)
 		keep(m.queues, id, s, now, short, most)
 	}
 	if missing != 0 {
@@ -102,12 +145,19 @@ func (m *Meter) sampleQueues(now time.Time, most int) {
 	}
 }
 
-func (m *Meter) sampleExchanges(now time.Time, most int) {
+func queueSample(g cluster.Gauge) (Sample, queue.Status) {
+	st := g.Counters()
+	return Sample{Counts: g.Totals(), Ready: uint64(st.Ready), Unacked: uint64(st.Unacked), letters: uint64(st.DeadLetters)}, st
+}
+
+func (m *Meter) sampleExchanges(now time.Time, most int, observe observer) {
 	seen := make(map[exchangeKey]bool, len(m.exchanges))
 	for t := range m.broker.ExchangeTraffic() {
 		key := exchangeKey{t.VHost, t.Name}
-		s := m.exchanges[key]
-		s.add(Sample{at: now, Counts: ExchangeCounts(t)}, m.last)
+		id := timeline.Exchange(t.VHost, t.Name)
+		s, one := m.fromZero(m.exchanges[key], id), Sample{at: now, Counts: ExchangeCounts(t)}
+		observe(id, one.figures())
+		s.add(one, m.last)
 		keep(m.exchanges, key, s, now, short, most)
 		seen[key] = true
 	}
@@ -133,10 +183,40 @@ func (m *Meter) OfQueue(id uint64) *adminv1.MessageRates {
 	return m.queues[id].rates(m.last)
 }
 
-func (m *Meter) QueueHistory(id uint64) []*adminv1.Sample {
+// history returns the samples of s. An object that has been idle for long has at most one, which
+// stands for all the time since its last change. mu is held.
+func (m *Meter) history(s series, key timeline.Key) []*adminv1.Sample {
+	if len(s) == 1 {
+		if since, ok := m.Recorder.Steady(key, s[0].figures()); ok {
+			s = series{s[0]}
+			s[0].at = since
+		}
+	}
+	return s.history()
+}
+
+// LostHistories completes a sum over the histories of the reachable nodes. The share of a lost node
+// is 0 since its loss, and not known before.
+func (m *Meter) LostHistories() []*adminv1.History {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.queues[id].history()
+	if m.lost.IsZero() {
+		return nil
+	}
+	return []*adminv1.History{{Samples: series{{at: m.lost}}.history()}}
+}
+
+func (m *Meter) QueueHistory(q *meta.Queue) []*adminv1.Sample {
+	g := m.broker.Gauge(q.ID)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := m.queues[q.ID]
+	if len(s) == 0 && g != nil {
+		one, _ := queueSample(g)
+		one.at = time.Now()
+		s = series{one}
+	}
+	return m.history(s, timeline.Queue(q.VHost, q.Name))
 }
 
 func (m *Meter) OfExchange(vhost, name string) *adminv1.MessageRates {
@@ -148,7 +228,7 @@ func (m *Meter) OfExchange(vhost, name string) *adminv1.MessageRates {
 func (m *Meter) ExchangeHistory(vhost, name string) []*adminv1.Sample {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.exchanges[exchangeKey{vhost, name}].history()
+	return m.history(m.exchanges[exchangeKey{vhost, name}], timeline.Exchange(vhost, name))
 }
 
 // OfVHost returns the message rates of a vhost, nil if idle, and its byte rates.
@@ -162,7 +242,7 @@ func (m *Meter) OfVHost(name string) (rates *adminv1.MessageRates, received, sen
 func (m *Meter) VHostHistory(name string) []*adminv1.Sample {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.vhosts[name].history()
+	return m.history(m.vhosts[name], timeline.VHost(name))
 }
 
 func (m *Meter) OfNode(history bool) (*adminv1.MessageRates, []*adminv1.Sample) {

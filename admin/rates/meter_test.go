@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/admin/timeline"
 	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -90,7 +91,7 @@ func TestHistoryIsBounded(t *testing.T) {
 
 // TestLook tells rates between looks, the first since the channel was opened.
 func TestLook(t *testing.T) {
-	m := NewMeter(nil)
+	m := NewMeter(nil, "")
 	key := lookKey{1, 2}
 	opened := time.Now().Add(-10 * time.Second)
 	rates, active := m.Look(1, 2, opened, &msgstat.Counts{msgstat.Published: 100})
@@ -131,10 +132,10 @@ func TestSampleQueues(t *testing.T) {
 		testwait.Until(t, "the get to be counted", func() bool { return q.Totals()[msgstat.GotNothing] == 1 })
 		return q.ID()
 	}
-	m := NewMeter(b)
+	m := NewMeter(b, "")
 	sampled := func(want ...uint64) {
 		t.Helper()
-		m.sampleQueues(time.Now(), mostSamples)
+		m.sampleQueues(time.Now(), mostSamples, func(timeline.Key, timeline.Figures) {})
 		if got := slices.Sorted(maps.Keys(m.queues)); !slices.Equal(got, want) {
 			t.Fatalf("samples of the queues %v, want %v", got, want)
 		}

@@ -6,17 +6,19 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/brokerd/brokerd/admin/timeline"
 	"github.com/brokerd/brokerd/amqp/msgstat"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // Sample holds the counters at one instant.
 type Sample struct {
-	at             time.Time
-	Counts         msgstat.Counts
-	Ready, Unacked uint64 // messages, of queues, virtual hosts and nodes
-	Received, Sent uint64 // bytes, of virtual hosts and nodes
-	saturated      uint64 // of queues, see queue.Queue.Saturated
+	at              time.Time
+	Counts          msgstat.Counts
+	Ready, Unacked  uint64 // messages, of queues, virtual hosts and nodes
+	Received, Sent  uint64 // bytes, of virtual hosts and nodes
+	saturated       uint64 // of queues, see queue.Queue.Saturated
+	waited, letters uint64 // of queues: Waits.Total and Status.DeadLetters
 
 	Node *NodeSample
 }
@@ -25,6 +27,8 @@ type NodeSample struct {
 	Memory, Disk, FDs, Connections, Goroutines uint64
 	Churn                                      *adminv1.Churn
 }
+
+func (s *Sample) figures() timeline.Figures { return timeline.FiguresOf(&s.Counts, s.Ready, s.Unacked) }
 
 // same reports whether two samples differ only in their time.
 func (s *Sample) same(as *Sample) bool {

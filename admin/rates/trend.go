@@ -43,8 +43,14 @@ func (s series) trend(last time.Time) *adminv1.QueueTrend {
 	if i == len(s)-1 || begin.same(&s[i+1]) { // the window begins in a pause
 		passed = min(passed, trendWindow)
 	}
+	died := func(one *Sample) uint64 { return one.Counts[msgstat.GivenUp] + one.Counts[msgstat.Discarded] }
+	stuck := begin.letters > 0 && end.letters >= begin.letters+died(end)-died(begin)
 	if passed < 2*Interval-jitter {
-		backlog = 0
+		backlog, stuck = 0, false
+	}
+	var wait *float64
+	if n, before := FirstDeliveries(&end.Counts), FirstDeliveries(&begin.Counts); n > before && end.waited >= begin.waited {
+		wait = new(float64(end.waited-begin.waited) / float64(n-before))
 	}
 	// Counters start again if the queue leaves this node and returns.
 	rate := func(n, before uint64) float64 { return max(slope(n, before, passed), 0) }
@@ -56,9 +62,17 @@ func (s series) trend(last time.Time) *adminv1.QueueTrend {
 		Discarded:        rate(end.Counts[msgstat.Discarded], begin.Counts[msgstat.Discarded]),
 		Redelivered:      r.GetRedelivered(),
 		Growth:           slope(length(end), length(begin), passed),
+		WaitMs:           wait,
+		DeadLettersStuck: stuck,
 		Backlog:          backlog,
 		ConsumerCapacity: max(1-rate(end.saturated, begin.saturated)/1000, 0),
 	}
+}
+
+// FirstDeliveries counts the deliveries whose waiting times queue.Waits adds up.
+func FirstDeliveries(n *msgstat.Counts) uint64 {
+	all := n[msgstat.Delivered] + n[msgstat.DeliveredNoAck] + n[msgstat.Got] + n[msgstat.GotNoAck]
+	return all - min(all, n[msgstat.Redelivered])
 }
 
 // Consumed returns the rate of messages that are acknowledged or need no acknowledgement.

@@ -59,6 +59,7 @@ func (q *Queue) countDropped(reason deadletter.Reason, n int) {
 // publish updates c on the runner. It skips unchanged values, because a store would invalidate the
 // readers' cache line.
 func (c *counters) publish(q *Queue) {
+	q.waits.publish(q)
 	set(&c.ready, int64(q.backlog.readyN))
 	set(&c.unacked, int64(q.backlog.unackedN))
 	set(&c.delayed, int64(q.retries.count))
@@ -126,8 +127,9 @@ func (q *Queue) Totals() (t msgstat.Counts) {
 }
 
 // Sample reports whether Totals has grown since the previous call. If so it records now, in Unix
-// milliseconds, for LastActive. Calls must not overlap.
+// milliseconds, for LastActive. It also refreshes Waits. Calls must not overlap.
 func (q *Queue) Sample(now int64) (changed bool) {
+	q.requestSurvey()
 	sum := q.counters.sum()
 	if sum == q.counters.sampled.Load() {
 		return false
@@ -179,7 +181,10 @@ func (q *Queue) Contents() (c Contents) {
 	if n := q.Counters(); n.Ready+n.Unacked+n.Delayed+n.DeadLetters == 0 {
 		return c
 	}
-	q.callIfAlive(func() { c = q.contents() })
+	q.callIfAlive(func() {
+		c = q.contents()
+		q.survey(false)
+	})
 	return c
 }
 

@@ -13,6 +13,8 @@ type memBlock struct {
 	count    uint32
 	size     int   // bytes of all records, tail included
 	bodies   int64 // bytes of all bodies
+	// arrived is the arrival of a record near the first live one, or 0. See Queue.survey.
+	arrived int64
 
 	buf  []byte // records; nil when paged out
 	tail []byte // body of the only record, see block.Block

@@ -15,6 +15,8 @@ type Memory struct {
 	floor    int64 // bytes that a queue may keep even when the node is over budget
 	resident atomic.Int64
 	queues   sync.Map // *Queue -> struct{}
+
+	surveying atomic.Int64 // bytes, see surveyBytes
 }
 
 // floorPerQueue is the default of Memory.floor.

@@ -49,6 +49,9 @@ func (q *Queue) publish(p *Publication) {
 		return // duplicates need no room; keys are remembered only in accept
 	}
 	if barred := q.barred(p); barred || q.refuses(p) && q.backlog.full(b.Count, b.Bodies) && !q.has(p) {
+		if !barred {
+			q.waits.refused.Store(q.opts.Now())
+		}
 		q.admit(p, barred)
 	} else {
 		q.accept(p)

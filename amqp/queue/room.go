@@ -74,7 +74,9 @@ func (q *Queue) serveRoom() {
 		case q.set.Overflow != BlockPublish:
 			c.granted = max(len(c.Sizes), 1)
 		case q.state == stateOpen && (!behind || c.Worker):
-			c.granted = q.grant(&c.RoomRequest)
+			if c.granted = q.grant(&c.RoomRequest); c.granted == 0 {
+				q.waits.blocked.Store(q.opts.Now())
+			}
 		}
 		if c.granted == 0 && c.err == nil && c.Wait {
 			behind = true

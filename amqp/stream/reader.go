@@ -32,6 +32,7 @@ type reader struct {
 	stop     context.CancelFunc
 	wake     chan struct{} // capacity 1
 	done     chan struct{} // closed after the last delivery
+	transit  *Transit      // nil unless the receiver is a Relay
 	position atomic.Uint64 // the next offset to deliver
 	barred   atomic.Bool   // it reads for a member that is not active; changed under Stream.mu
 
@@ -73,6 +74,9 @@ func (s *Stream) Consume(c *queue.Consumer) error {
 	r := &reader{s: s, c: c, opts: o, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	if r.cursor, err = s.newCursor(start.Offset, o.Filter, o.Packed, r.deliver); err != nil {
 		return err
+	}
+	if relay, ok := c.Receiver.(Relay); ok {
+		r.transit = relay.Transit()
 	}
 	r.cursor.enveloped = o.Enveloped
 	r.position.Store(start.Offset)
@@ -259,7 +263,11 @@ func (r *reader) deliver(p queue.Piece) (taken int) {
 		r.piece[0], p = split(p, n)
 		head := &r.piece[0]
 		end := End(head)
-		s.meter.delivered.Add(end - head.First)
+		if r.transit != nil {
+			r.transit.add(head, &s.meter.delivered)
+		} else {
+			s.meter.delivered.Add(end - head.First)
+		}
 		r.position.Store(end)
 		head.Buffer.Hold()
 		r.c.Receiver.Deliver(r.c, r.piece[:])

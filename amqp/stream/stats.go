@@ -39,7 +39,7 @@ func (s *Stream) Describe() Response {
 	for c, r := range s.readers {
 		d := Reader{Tag: c.Tag, Group: r.opts.Group, Member: r.opts.Member, Join: r.opts.Join, Activity: c.Activity()}
 		if !d.Join {
-			d.Next = r.position.Load()
+			d.Next = r.transit.next(r.position.Load())
 			d.Lag = a.Stats.Lag(d.Next)
 		}
 		a.Readers = append(a.Readers, d)
@@ -108,6 +108,9 @@ func (s *Stream) UnusedSince() int64 { return s.meter.unused.Load() }
 
 // Saturated is 0, because a slow consumer holds up nothing. See Reader.Lag.
 func (s *Stream) Saturated() int64 { return 0 }
+
+// Waits is zero, because the messages of a stream are no backlog.
+func (s *Stream) Waits() queue.Waits { return queue.Waits{} }
 
 // Holders returns no tags, because no consumer has a stream to itself.
 func (s *Stream) Holders() (exclusive, singleActive string) { return "", "" }

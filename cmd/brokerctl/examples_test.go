@@ -38,11 +38,11 @@ var elsewhere = map[string]bool{"perf": true, "perf scenario": true, "backup cre
 
 // restless are the commands whose stats change from run to run: their golden files have 0 for each
 // number.
-var restless = regexp.MustCompile(`^$|^(status|top|logs|log_tail|events|doctor|health|nodes (show|list|environment|adjust)|queues (members|groups)|quorum_status|stream_status|cluster (status|rebalance)|rebalance|cluster_status|metadata_store_status|environment|listeners|memory_breakdown|report|connections|channels|consumers|list_(connections|channels|consumers)|trace|certs|completion|close_|definitions export|export_definitions|hash_password|message_size|list_node_auth)`)
+var restless = regexp.MustCompile(`^$|^(status|top|timeline|logs|log_tail|events|doctor|health|nodes (show|list|environment|adjust)|queues (members|groups)|quorum_status|stream_status|cluster (status|rebalance)|rebalance|cluster_status|metadata_store_status|environment|listeners|memory_breakdown|report|connections|channels|consumers|list_(connections|channels|consumers)|trace|certs|completion|close_|definitions export|export_definitions|hash_password|message_size|list_node_auth)`)
 
 // harmless are the commands that change nothing: each node of the cluster has to give the same
 // answer.
-var harmless = regexp.MustCompile(`(^| )(list|show|status|effective|explain|peek|health|doctor|top|logs|events|trace|environment|whoami|diff|export|members|quorum_status)$|^(list_|check_|await|wait|ping|cluster_status|completion|node_health|listeners|memory_|tls_|metadata_|log_tail|consume_|report|hash_|has_|message_size|rabbitmqctl|start_app|nodes start)`)
+var harmless = regexp.MustCompile(`(^| )(list|show|status|effective|explain|peek|health|doctor|top|timeline|logs|events|trace|environment|whoami|diff|export|members|quorum_status)$|^(list_|check_|await|wait|ping|cluster_status|completion|node_health|listeners|memory_|tls_|metadata_|log_tail|consume_|report|hash_|has_|message_size|rabbitmqctl|start_app|nodes start)`)
 
 // messages are the commands whose examples need some.
 var messages = regexp.MustCompile(`^$|queue|peek|vhosts list|rebalance`)
@@ -501,11 +501,12 @@ var (
 	idText    = regexp.MustCompile(`[0-9a-f]{8,32}`)
 	// What numbers depend on the examples before: offsets of messages, ids of queues, bytes of
 	// memory.
-	askedText  = regexp.MustCompile(`("?\basked"?: *)(true|false)`)
-	leaderText = regexp.MustCompile(`("?\bleader"?: *)(true|false)`)
-	awayText   = regexp.MustCompile(`("unreachable_nodes":)\[[^]]*\]`)
-	memberText = regexp.MustCompile(`("?\b(?:offset|id|memory|[a-z_]+_rate)"?: *)\d+(?:\.\d+)?`)
-	offsetText = regexp.MustCompile(`(?m)^ +\d+( {12}orders )`)
+	askedText    = regexp.MustCompile(`("?\basked"?: *)(true|false)`)
+	leaderText   = regexp.MustCompile(`("?\bleader"?: *)(true|false)`)
+	awayText     = regexp.MustCompile(`("unreachable_nodes":)\[[^]]*\]`)
+	memberText   = regexp.MustCompile(`("?\b(?:offset|id|memory|[a-z_]+_rate)"?: *)\d+(?:\.\d+)?`)
+	measuredText = regexp.MustCompile(`(\b(?:oldest_message|wait|ack_time)_ms"?:) *(?:[\d.]+|null|-)?`)
+	offsetText   = regexp.MustCompile(`(?m)^ +\d+( {12}orders )`)
 )
 
 // normalize replaces what differs between runs, and between the nodes that are asked.
@@ -526,6 +527,7 @@ func (e *examples) normalize(path, s string) string {
 	s = timeText.ReplaceAllString(s, "TIME")
 	s = portText.ReplaceAllString(s, "127.0.0.1:PORT")
 	s = memberText.ReplaceAllString(s, "${1}0")
+	s = measuredText.ReplaceAllString(s, "$1 MS")
 	s = offsetText.ReplaceAllString(s, "     0$1")
 	if restless.MatchString(path) {
 		s = idText.ReplaceAllString(s, "ID")
@@ -543,7 +545,7 @@ func (e *examples) normalize(path, s string) string {
 		s = strings.Join(slices.Compact(lines), "\n")
 	}
 	switch path {
-	case "logs", "log_tail", "log_tail_stream":
+	case "logs", "log_tail", "log_tail_stream", "timeline":
 		s = logText.ReplaceAllString(s, "")
 	case "environment", "nodes environment":
 		s = ownText.ReplaceAllString(s, "")

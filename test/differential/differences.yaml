@@ -413,7 +413,7 @@
       brokerd: the same; for channels and connections, computed since the previous request
     - subject: sample retention
       rabbitmq: up to a day
-      brokerd: a day for virtual hosts, nodes and the overview; an hour for queues and exchanges, or less if thousands of queues are busy; no samples for connections and channels
+      brokerd: a day for virtual hosts, nodes and the overview; an hour for queues and exchanges, or less if thousands of queues are busy; none for connections and channels, in lists, or for times before a restart or failover (`brokerd/timeline` has those)
     - subject: 'traffic between objects: `incoming`, `outgoing`, `publishes`, `deliveries`'
       rabbitmq: counted
       brokerd: always empty

@@ -5,9 +5,9 @@
 import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { after, before, test } from 'node:test'
-import { setTimeout } from 'node:timers/promises'
 import axe from 'axe-core'
 import { chromium } from 'playwright-core'
+import { eventually } from './eventually.js'
 
 const { PAGE, SHOTS, OLD, WEST, CHROMIUM = '/usr/bin/chromium' } = process.env
 const widths = { phone: 390, laptop: 1024, wide: 1680 }
@@ -124,7 +124,7 @@ test('a queue is declared, bound, filled, limited, moved, purged and deleted', a
   await page.getByRole('dialog').getByRole('button', { name: 'Publish' }).click()
   await page.getByText('Message published.').waitFor()
   await page.getByRole('button', { name: 'Get messages' }).click()
-  await page.getByText('by hand').waitFor()
+  await page.locator('pre').getByText('by hand').waitFor()
 
   await view(page, 'Policies')
   await page.getByRole('button', { name: 'Add a policy' }).click()
@@ -201,10 +201,10 @@ test('a stream is declared, its lag shown and reset, and it is trimmed', async t
   await dialog.getByRole('button', { name: 'Delete 2 messages' }).click()
   await reads(offsets, 'billing missed 1 0 1 *')
   await page.getByRole('button', { name: 'Get messages' }).click()
-  await page.getByText('/cart').waitFor()
+  await page.locator('pre').getByText('/cart').waitFor()
   await look(page, 'stream')
   await view(page, 'Streams')
-  await reads(rowOf(page, 'clicks'), 'clicks / 1 * 7D * 0 1')
+  await reads(rowOf(page, 'clicks'), 'clicks / 1 * 7D * 0 1 *')
   await look(page, 'streams')
 
   await page.getByRole('link', { name: 'clicks' }).click()
@@ -313,7 +313,7 @@ test('who may only look is offered nothing else', async t => {
   await page.locator('.notice').getByText('incoming').waitFor()
   await look(page, 'viewer')
   const offered = await page.locator('main').getByRole('button').allTextContents()
-  assert.deepEqual(offered, ['Last ten minutes', 'Last hour', 'Last day']) // of the charts
+  assert.deepEqual(offered, ['Last ten minutes', 'Last hour', 'Last day', 'Last week']) // of the charts
   for (const name of ['Exchanges', 'Policies', 'Cluster']) {
     await view(page, name)
     await page.locator('main [aria-busy]').first().waitFor({ state: 'detached' })
@@ -422,17 +422,6 @@ test('shovels and federation are added, watched and deleted', async t => {
 
 // The remaining tests compare figures with the load of load_test.go, which has run for a while by now.
 
-/** eventually repeats a check until it passes. A busy machine distorts single samples. */
-async function eventually(check) {
-  for (const end = Date.now() + 60_000; ; await setTimeout(250)) {
-    try {
-      return await check()
-    } catch (e) {
-      if (Date.now() > end) throw e
-    }
-  }
-}
-
 const near = (got, want, what) => assert.ok(Math.abs(got - want) <= Math.abs(want) * 0.15, `${what}: got ${got}, want about ${want}`)
 
 /** reads waits until an element has a text. In want, ~20 stands for about 20 and * for anything. */
@@ -488,7 +477,7 @@ test('the page shows the rates of the load', async t => {
     'webhooks.failed': '* 0 ~10/s 0/s 0/s 0',
     archive: '240 0 0/s 0/s 0/s 0',
     reports: '0 0 0/s 0/s 0/s 1',
-  })) await reads(rowOf(page, name), `${name} / ${want}`)
+  })) await reads(rowOf(page, name), `${name} / * running * ${want}`)
   await look(page, 'queues')
   await view(page, 'Topology')
   for (const key of ['order.*.paid', 'order.#', 'retry', strange[0]]) await page.locator('.key').getByText(key, { exact: true }).waitFor()
@@ -530,8 +519,8 @@ test('the queue that grows is found, and why', async t => {
   await page.getByLabel('Payload contains').fill('"customer"')
   await page.getByRole('button', { name: 'Get messages' }).click()
   const message = page.locator('.messages li').first()
-  await message.getByText('"customer": "Zoë"').waitFor()
-  await message.getByText(/"total": \d+\.50/).waitFor() // as it was published
+  await message.locator('pre').getByText('"customer": "Zoë"').waitFor()
+  await message.locator('pre').getByText(/"total": \d+\.50/).waitFor() // as it was published
   await message.getByText('attempt').waitFor()
   await look(page, 'queue')
 })
@@ -632,6 +621,6 @@ test('a killed node and its queues are shown as down', async t => {
   await card(page, 'Details').waitFor()
   await page.screenshot({ path: `${SHOTS}/queue-down.png`, fullPage: true })
   await view(page, 'Queues')
-  await reads(rowOf(page, 'stock.0'), 'stock.0 down / – – – – – –')
+  await reads(rowOf(page, 'stock.0'), 'stock.0 / classic down west – – – – – –')
   await reads(rowOf(page, 'payments'), 'payments / * ~20/s ~20/s ~20/s 1') // it has a new leader
 })

@@ -434,13 +434,13 @@ func TestExchangeStats(t *testing.T) {
 	}
 	r.expect(step{"GET", "/api/exchanges?columns=name,message_stats.publish_in&sort=message_stats.publish_in&sort_reverse=true&page=1&page_size=1", "", 200,
 		`"items":[{"message_stats":{"publish_in":4},"name":"amq.fanout"}]`})
-	// Samples are there for as long as the client wants them.
+	// Samples go back as far as they are known.
 	for path, number := range map[string]string{"exchanges/%2F/amq.fanout": "message_stats.publish_in", "overview": "message_stats.publish", "vhosts/%2F": "message_stats.publish"} {
-		object := r.get("/api/" + path + "?msg_rates_age=60&msg_rates_incr=5").(map[string]any)
+		object := r.get("/api/" + path + "?msg_rates_age=3600&msg_rates_incr=5").(map[string]any)
 		group, name, _ := strings.Cut(number, ".")
 		details, _ := object[group].(map[string]any)[name+"_details"].(map[string]any)
-		if samples, _ := details["samples"].([]any); len(samples) != 13 {
-			t.Errorf("%s: %d samples of %s, want 13", path, len(samples), number)
+		if samples, _ := details["samples"].([]any); len(samples) == 0 || len(samples) > 360 {
+			t.Errorf("%s: %d samples of %s, want those since the start", path, len(samples), number)
 		}
 	}
 }
@@ -471,27 +471,26 @@ func TestLists(t *testing.T) {
 	)
 }
 
-// TestSamples asks for samples of the past, which are bounded whatever the client wants.
+// TestSamples asks for samples of the past. They are bounded, and none is older than its subject.
 func TestSamples(t *testing.T) {
 	t.Parallel()
+	began := float64(time.Now().UnixMilli())
 	r := start(t)
-	for _, c := range []struct{ age, step, want int }{
-		{60, 5, 13}, {1000, 1, 1001}, {1001, 1, 0}, {365 * 24 * 3600, 24 * 3600, 366}, {366 * 24 * 3600, 24 * 3600, 0}, {5, 60, 0},
-		{36028806018963968, 36028797018963969, 0}, {36028806018963968, 36028797018963968, 0},
+	for _, c := range []struct {
+		age, step int
+		valid     bool
+	}{
+		{60, 5, true}, {1000, 1, true}, {1001, 1, false}, {365 * 24 * 3600, 24 * 3600, true}, {366 * 24 * 3600, 24 * 3600, false}, {5, 60, false},
+		{36028806018963968, 36028797018963969, false}, {36028806018963968, 36028797018963968, false},
 	} {
 		o := r.get(fmt.Sprintf("/api/overview?lengths_age=%d&lengths_incr=%d", c.age, c.step)).(map[string]any)
 		samples, _ := o["queue_totals"].(map[string]any)["messages_details"].(map[string]any)["samples"].([]any)
-		if len(samples) != c.want {
-			t.Errorf("%+v: %d samples", c, len(samples))
+		if len(samples) > 0 != c.valid || c.valid && samples[len(samples)-1].(map[string]any)["timestamp"].(float64) < began {
+			t.Errorf("%+v: got %v", c, samples)
 		}
 	}
-	for i := range 40 {
-		r.expect(step{"PUT", fmt.Sprintf("/api/queues/%%2F/q%d", i), "", 201, ""})
-	}
-	body := r.ask("", "GET", "/api/queues?lengths_age=1000&lengths_incr=1&sort=messages_details.rate", "").body
-	if n := strings.Count(body, `"sample":`); n != 100*1001 {
-		t.Errorf("a list of 40 queues with 3 numbers each: %d samples", n)
-	}
+	r.expect(step{"GET", "/api/brokerd/timeline?age=604801", "", 400, "at most 168h"}, step{"GET", "/api/brokerd/timeline?step=90", "", 400, "whole minutes"},
+		step{"GET", "/api/brokerd/timeline?queue=q", "", 400, "virtual host"}, step{"GET", "/api/brokerd/timeline?age=x", "", 400, "want a number"})
 }
 
 func TestHTTP(t *testing.T) {

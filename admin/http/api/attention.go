@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"slices"
+	"sync"
 
 	"github.com/brokerd/brokerd/admin/doctor"
 	"github.com/brokerd/brokerd/admin/paging"
@@ -18,20 +19,22 @@ func listAttention(c *call) (any, error) {
 	var all []*adminv1.Queue
 	down, downCount := []*object{}, 0
 	queues := adminv1.NewQueueServiceClient(c.admin)
+	whys := make(map[*adminv1.Queue]string)
 	for vhost := range c.scopes() {
+		diagnose := c.diagnoser(vhost, "")
 		request := &adminv1.ListQueuesRequest{Vhost: vhost, WithMessages: true, OrFailing: true}
 		for r, err := range paging.Pages(c.ctx(), queues.ListQueues, request) {
 			if err != nil {
 				return nil, err
 			}
 			for _, q := range r.GetQueues() {
-				switch why := doctor.Why(q); {
+				switch why := diagnose(q); {
 				case why == doctor.WhyDown:
 					if downCount++; downCount <= mostShown {
 						down = append(down, obj("vhost", q.GetVhost(), "name", q.GetName(), "type", q.GetType(), "node", orNull(q.GetLeader())))
 					}
-				case why != "" && (why != doctor.WhyUnused || q.GetMessagesReady() > 0):
-					q.Trend = doctor.TrendOf(q)
+				case doctor.NeedsAttention(q, why):
+					q.Trend, whys[q] = doctor.TrendOf(q), why
 					all = append(all, q)
 				}
 			}
@@ -44,21 +47,40 @@ func listAttention(c *call) (any, error) {
 	})
 	items := make([]*object, min(len(all), mostAttention))
 	for i := range items {
-		items[i] = showAttention(all[i])
+		items[i] = showAttention(all[i], whys[all[i]])
 	}
 	return obj("total_count", len(all), "items", items, "down_count", downCount, "down", down), nil
+}
+
+// diagnoser returns doctor.Why for the queues of a scope. Only the nodes of consumers know of
+// expired leases. It asks them at most once, and only for a queue that shows signs of that.
+func (c *call) diagnoser(vhost, queue string) func(*adminv1.Queue) string {
+	losing := sync.OnceValue(func() map[[2]string]bool {
+		queues := make(map[[2]string]bool)
+		list, _ := c.findConsumers(&adminv1.ListConsumersRequest{Vhost: vhost, Queue: queue, LosingLeases: true}) // else the leader's view stands
+		for _, k := range list {
+			if k.GetLosesLeases() {
+				queues[[2]string{k.GetVhost(), k.GetQueue()}] = true
+			}
+		}
+		return queues
+	})
+	return func(q *adminv1.Queue) string {
+		suspect := q.GetConsumers() > 0 && (q.GetTrend().GetRedelivered() > 0 || doctor.Why(q, false) != "")
+		return doctor.Why(q, suspect && losing()[[2]string{q.GetVhost(), q.GetName()}])
+	}
 }
 
 // givenUp is the rate at which a queue dead-letters or drops messages.
 func givenUp(t *adminv1.QueueTrend) float64 { return t.GetRejected() + t.GetDiscarded() }
 
-func showAttention(q *adminv1.Queue) *object {
+func showAttention(q *adminv1.Queue, why string) *object {
 	if !hasStats(q) {
 		return obj("vhost", q.GetVhost(), "name", q.GetName(), "why", doctor.WhyDown)
 	}
 	t := doctor.TrendOf(q)
-	return obj("vhost", q.GetVhost(), "name", q.GetName(), "why", doctor.Why(q), "growth", t.GetGrowth(), "in", t.GetIncoming(),
+	return obj("vhost", q.GetVhost(), "name", q.GetName(), "why", why, "growth", t.GetGrowth(), "in", t.GetIncoming(),
 		"out", t.GetConsumed(), "rejected", t.GetRejected(), "discarded", t.GetDiscarded(), "redelivered", t.GetRedelivered(),
 		"backlog", t.GetBacklog(), "consumers", q.GetConsumers(), "messages_ready", q.GetMessagesReady(),
-		"messages_unacknowledged", q.GetMessagesUnacknowledged())
+		"messages_unacknowledged", q.GetMessagesUnacknowledged(), "held_back", q.GetWaits().GetHeldBack(), "messages_dlx", q.GetMessagesDlx())
 }

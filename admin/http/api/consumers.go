@@ -81,6 +81,12 @@ func showConsumer(k *adminv1.Consumer, only *columns) *object {
 		o.add("ack_lease", k.GetAckLeaseMs())
 		o.add("expired_leases", k.GetExpiredLeases())
 	}
+	if k.AckTimeMs != nil {
+		o.add("ack_time_ms", k.GetAckTimeMs())
+	}
+	if ms := k.GetOldestUnacknowledgedMs(); ms > 0 {
+		o.add("oldest_unacknowledged_ms", ms)
+	}
 	o.add("exclusive", k.GetExclusive())
 	o.add("prefetch_count", k.GetPrefetch())
 	o.add("queue", obj("name", k.GetQueue(), "vhost", k.GetVhost()))

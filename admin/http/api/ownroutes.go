@@ -12,6 +12,7 @@ var ownRoutes = []route{
 	{"POST", "brokerd/logins/explain", administrator, explainLogin, `each step of a login, and its rights: {"name": "", "secret": "", "vhost": "", "queue": "", "exchange": "", "routing_key": ""}`, false},
 
 	{"GET", "brokerd/attention", management, listAttention, "queues that are down, and those that grow, are stuck or lose messages, worst first, and why", false},
+	{"GET", "brokerd/timeline", management, getTimeline, "rates and depths of up to seven days; ?vhost=&queue= or exchange=&age=86400&step=1440, in seconds", false},
 	{"GET", "brokerd/queues/:vhost/:name", inVHost, summarizeQueue, "how a queue does, what is in force there, and what the user may do with it", false},
 	{"GET", "brokerd/exchanges/:vhost/:name", inVHost, summarizeExchange, "the same for an exchange", false},
 	{"GET", "brokerd/queues/:vhost/:name/groups", inVHost, messageGroups, "the largest and the oldest message groups, and who holds them; ?count=10", false},
@@ -58,7 +59,7 @@ var ownRoutes = []route{
 
 	{"GET", "brokerd/cluster", monitoring, getCluster, "nodes, zones and alarms", false},
 	{"GET", "brokerd/rebalance", administrator, planRebalance, "the moves that a rebalance would make", false},
-	{"GET", "brokerd/doctor", monitoring, diagnose, "what is wrong or may become so, and what to do", false},
+	{"GET", "brokerd/doctor", monitoring, diagnose, "what is wrong or may become so, and what to do; ?check= chooses checks", false},
 	{"POST", "brokerd/nodes/:node/drain", administrator, drainNode, "takes clients and queues off a node; it goes on after the answer", false},
 	{"POST", "brokerd/support", administrator, collectSupport, `a zip file about all nodes, without secrets or bodies: {"cpu_seconds": 0}`, false},
 	{"POST", "brokerd/nodes/:node/resume", administrator, resumeNode, "lets the node take part again", false},

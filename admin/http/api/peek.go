@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"strconv"
 	"unicode/utf8"
 
@@ -23,14 +24,8 @@ func (c *call) peekRequest() (*adminv1.PeekMessagesRequest, error) {
 		}
 		r.From, r.Offset = adminv1.PeekFrom_PEEK_FROM_OFFSET, offset
 	}
-	for name, to := range map[string]*uint32{"count": &r.Count, "bytes": &r.BodyBytes} {
-		if text := c.query.Get(name); text != "" {
-			n, err := strconv.ParseUint(text, 10, 32)
-			if err != nil {
-				return nil, bad("%s: got %q, want a number", name, text)
-			}
-			*to = uint32(n)
-		}
+	if err := c.numbers(map[string]*uint32{"count": &r.Count, "bytes": &r.BodyBytes}); err != nil {
+		return nil, err
 	}
 	return r, nil
 }
@@ -74,7 +69,25 @@ func showMessage(m *adminv1.Message) *object {
 	}
 	body, text := readable(m.GetBody(), m.GetBodySize())
 	addPayload(o, body, text)
+	if inner, ok := valueOf10(m.GetBody()); ok {
+		if inner, text := readable(inner, m.GetBodySize()-uint64(len(m.GetBody())-len(inner))); text {
+			o.add("text", string(inner))
+		}
+	}
 	return o
+}
+
+// valueOf10 returns the content of a body that is an amqp-value section of AMQP 1.0 with a string or
+// bytes, which is how its clients send text. The body may be truncated, so no parser accepts it.
+func valueOf10(body []byte) ([]byte, bool) {
+	v, ok := bytes.CutPrefix(body, []byte{0x00, 0x53, 0x77})
+	switch {
+	case ok && len(v) >= 2 && v[0]|1 == 0xa1: // vbin8, str8
+		return v[2:], true
+	case ok && len(v) >= 5 && v[0]|1 == 0xb1: // vbin32, str32
+		return v[5:], true
+	}
+	return nil, false
 }
 
 // readable reports whether a possibly truncated body is UTF-8, and drops a partial last character.

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -139,8 +140,14 @@ func (c *call) showQueue(q *adminv1.Queue, history histories, only *columns) *ob
 	o.add("consumer_capacity", q.GetTrend().GetConsumerCapacity())
 	o.add("consumer_utilisation", q.GetTrend().GetConsumerCapacity())
 	o.add("memory", q.GetMemoryBytes())
+	if w := q.GetWaits(); w != nil && w.OldestMs != nil {
+		o.add("oldest_message_ms", w.GetOldestMs())
+	}
+	if t := q.GetTrend(); t != nil && t.WaitMs != nil {
+		o.add("wait_ms", t.GetWaitMs())
+	}
 	if q.GetRates() == nil && time.Since(q.GetLastActive().AsTime()) > rates.Interval {
-		idle := max(q.GetIdleSince().AsTime().UnixMilli(), q.GetLastActive().AsTime().UnixMilli(), c.api.began.UnixMilli())
+		idle := max(q.GetIdleSince().AsTime().UnixMilli(), q.GetLastActive().AsTime().UnixMilli(), cmp.Or(q.GetLeaderStartedMs(), c.api.began.UnixMilli()))
 		o.add("idle_since", time.UnixMilli(idle).UTC().Format(utcMillis))
 	}
 	o.add("exclusive_consumer_tag", orNull(q.GetExclusiveConsumerTag()))

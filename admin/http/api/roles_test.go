@@ -46,7 +46,7 @@ var whoMay = map[string]string{
 		GET stream/connections/:vhost/:connection, GET stream/connections/:vhost/:connection/consumers,
 		GET stream/connections/:vhost/:connection/publishers, GET stream/consumers, GET stream/consumers/:vhost, GET stream/publishers,
 		GET stream/publishers/:vhost, GET stream/publishers/:vhost/:queue,
-		GET brokerd/session, GET brokerd/queues/:vhost/:name, GET brokerd/exchanges/:vhost/:name, GET brokerd/attention, GET brokerd/queues/:vhost/:name/messages,
+		GET brokerd/session, GET brokerd/queues/:vhost/:name, GET brokerd/exchanges/:vhost/:name, GET brokerd/attention, GET brokerd/timeline, GET brokerd/queues/:vhost/:name/messages,
 		GET brokerd/queues/:vhost/:name/groups,
 		POST brokerd/queues/:vhost/:name/redrive, POST brokerd/explain/:vhost, GET brokerd/topology/:vhost`,
 	"am": `GET nodes, GET nodes/:node, GET nodes/:node/memory, GET nodes/:node/memory/relative, GET auth/attempts/:node, GET auth/attempts/:node/source,

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"slices"
 	"sort"
 	"strconv"
 	"time"
@@ -49,7 +50,9 @@ func (c *call) rated(o *object, name string, n uint64, rate float64, kind string
 	s := c.spanOf(kind)
 	switch {
 	case s.step > 0 && c.samples < allSamples:
-		c.samples += int(s.age/s.step) + 1
+		if len(h) > 0 {
+			c.samples += int(s.age/s.step) + 1
+		}
 		o.add(name+"_details", sampled(s, n, rate, h, of))
 	case rate == 0:
 		o.add(name+"_details", noRate)
@@ -68,15 +71,17 @@ func historyOf(samples []*adminv1.Sample) histories {
 	return histories{{Samples: samples}}
 }
 
-// at returns the value at t, or the oldest known one.
-func (h histories) at(t time.Time, of func(*adminv1.Sample) uint64) (sum uint64) {
+// at returns the value at t. It is not known unless all histories go back that far.
+func (h histories) at(t time.Time, of func(*adminv1.Sample) uint64) (sum uint64, known bool) {
 	for _, one := range h {
 		list := one.GetSamples()
-		if i := sort.Search(len(list), func(i int) bool { return list[i].GetTime().AsTime().After(t) }); len(list) > 0 {
-			sum += of(list[max(i-1, 0)])
+		i := sort.Search(len(list), func(i int) bool { return list[i].GetTime().AsTime().After(t) })
+		if i == 0 {
+			return 0, false
 		}
+		sum += of(list[i-1])
 	}
-	return sum
+	return sum, len(h) > 0
 }
 
 // rate returns the change of a number per second between the last two samples of each node. It is
@@ -93,20 +98,24 @@ func (h histories) rate(of func(*adminv1.Sample) uint64) (sum float64) {
 	return sum
 }
 
-// sampled returns samples, newest first. Without a history the value is constant.
+// sampled returns the samples that are known, newest first, or else the current value alone.
 func sampled(s span, n uint64, rate float64, h histories, of func(*adminv1.Sample) uint64) *object {
-	now := time.Now().Truncate(s.step)
-	samples := make([]*object, 0, int(s.age/s.step)+1)
-	sum, oldest := 0.0, n
+	now := time.Now()
+	var samples []*object
+	sum, avgRate := 0.0, 0.0
 	for back := time.Duration(0); back <= s.age; back += s.step {
-		at := now.Add(-back)
-		if len(h) > 0 {
-			oldest = h.at(at, of)
+		at := now.Truncate(s.step).Add(-back)
+		then, known := h.at(at, of)
+		if !known {
+			break
 		}
-		samples = append(samples, obj("sample", oldest, "timestamp", at.UnixMilli()))
-		sum += float64(oldest)
+		samples = append(samples, obj("sample", then, "timestamp", at.UnixMilli()))
+		sum, avgRate = sum+float64(then), max(float64(int64(n-then)), 0)/max(now.Sub(at), rates.Interval).Seconds()
 	}
-	return obj("rate", rate, "samples", samples, "avg_rate", max(float64(int64(n-oldest)), 0)/s.age.Seconds(), "avg", sum/float64(len(samples)))
+	if len(samples) == 0 {
+		samples, sum = append(samples, obj("sample", n, "timestamp", now.UnixMilli())), float64(n)
+	}
+	return obj("rate", rate, "samples", samples, "avg_rate", avgRate, "avg", sum/float64(len(samples)))
 }
 
 // traffic is the input of message_stats.
@@ -162,5 +171,5 @@ func (c *call) lengths(o *object, ready, unacked, delayed uint64, r *adminv1.Mes
 
 func (t *traffic) add(s *adminv1.GetNodeStatusResponse) {
 	t.n, t.rates = rates.Sum(t.n, s.GetMessages()), rates.Sum(t.rates, s.GetRates())
-	t.history = append(t.history, historyOf(s.GetHistory())...)
+	t.history = slices.Concat(t.history, historyOf(s.GetHistory()), s.GetLostHistories())
 }

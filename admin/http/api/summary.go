@@ -13,7 +13,7 @@ func summarizeQueue(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := showAttention(r.GetQueue())
+	o := showAttention(r.GetQueue(), c.diagnoser(c.params["vhost"], c.params["name"])(r.GetQueue()))
 	o.add("settings", showSettings(r.GetSettings()))
 	o.add("access", c.showAccess("queue"))
 	if r.GetQueue().GetStream() != nil {

@@ -55,6 +55,8 @@ type remoteConsumer struct {
 	// messages and bytes are the credit that has not been sent yet.
 	messages, bytes atomic.Int64
 	crediting       atomic.Bool // it is in clientLink.crediting
+
+	report creditReport
 }
 
 // flowState tracks whether the leader is sending. Refused deliveries are returned all at once after

@@ -3,6 +3,8 @@ package peer
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
@@ -45,6 +47,32 @@ func (c *remoteConsumer) offerSingly(pieces []queue.Piece, inline bool) {
 	if c.kept = pieces; count > 0 {
 		c.c.Receiver.Flush(c.c, inline)
 		c.credit(count, bytes)
+		c.report.soon(c.s)
+	}
+}
+
+// Transit implements stream.Relay.
+func (b *subscription) Transit() *stream.Transit { return b.transit }
+
+// creditDelay bounds how long the credit of a stream's consumer waits for a frame. The leader
+// derives the consumer's lag from it.
+const creditDelay = 50 * time.Millisecond
+
+type creditReport struct {
+	timer *time.Timer // guarded by remoteConsumer.mu
+	armed atomic.Bool
+}
+
+func (r *creditReport) soon(s *clientLink) {
+	switch {
+	case r.armed.Swap(true):
+	case r.timer != nil:
+		r.timer.Reset(creditDelay)
+	default:
+		r.timer = time.AfterFunc(creditDelay, func() {
+			r.armed.Store(false)
+			s.requestWrite()
+		})
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
+	"github.com/brokerd/brokerd/amqp/stream"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -20,6 +21,7 @@ type subscription struct {
 	shared queue.SharedPrefetch
 	// inFlight is the total of the link that bytes counts towards.
 	inFlight *atomic.Int64
+	transit  *stream.Transit // nil unless it reads a stream
 
 	throttled bool // listed in eventOutbox.throttled; guarded by eventOutbox.mu
 
@@ -52,7 +54,7 @@ func (s *serverLink) consume(h queue.Handle, m *peerv1.Consumer) (void []uint64,
 	if sub.c.Stream, err = decodeReading(m.Reading); err != nil {
 		return nil, err
 	} else if sub.c.Stream != nil {
-		sub.inFlight = &s.streamed
+		sub.inFlight, sub.transit = &s.streamed, new(stream.Transit)
 	}
 	if sub.c.Returning = m.Returning; m.Returning {
 		sub.c.Held, sub.c.Served = rangesOf(m.Held), m.Served
@@ -212,6 +214,9 @@ func (b *subscription) clearInFlight() {
 
 // credit refills the window.
 func (b *subscription) credit(messages int, bytes int64) {
+	if b.transit != nil {
+		b.transit.Passed(messages)
+	}
 	b.mu.Lock()
 	bytes = min(bytes, b.bytes)
 	b.messages = max(b.messages-messages, 0)

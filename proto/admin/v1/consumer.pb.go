@@ -118,7 +118,13 @@ type Consumer struct {
 	// Whether the queue gives it messages.
 	Activity ConsumerActivity `protobuf:"varint,15,opt,name=activity,proto3,enum=brokerd.admin.v1.ConsumerActivity" json:"activity,omitempty"`
 	// What the client calls its connection, empty if it does not say.
-	ClientName    string `protobuf:"bytes,16,opt,name=client_name,json=clientName,proto3" json:"client_name,omitempty"`
+	ClientName string `protobuf:"bytes,16,opt,name=client_name,json=clientName,proto3" json:"client_name,omitempty"`
+	// Mean time from delivery to acknowledgement or rejection, in its last active minute; not set before the first.
+	AckTimeMs *float64 `protobuf:"fixed64,80,opt,name=ack_time_ms,json=ackTimeMs,proto3,oneof" json:"ack_time_ms,omitempty"`
+	// Age of its oldest unacknowledged delivery, 0 for none.
+	OldestUnacknowledgedMs uint64 `protobuf:"varint,81,opt,name=oldest_unacknowledged_ms,json=oldestUnacknowledgedMs,proto3" json:"oldest_unacknowledged_ms,omitempty"`
+	// Whether most of its leases expire, or expired leases use up its prefetch.
+	LosesLeases   bool `protobuf:"varint,82,opt,name=loses_leases,json=losesLeases,proto3" json:"loses_leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -286,6 +292,27 @@ func (x *Consumer) GetClientName() string {
 	return ""
 }
 
+func (x *Consumer) GetAckTimeMs() float64 {
+	if x != nil && x.AckTimeMs != nil {
+		return *x.AckTimeMs
+	}
+	return 0
+}
+
+func (x *Consumer) GetOldestUnacknowledgedMs() uint64 {
+	if x != nil {
+		return x.OldestUnacknowledgedMs
+	}
+	return 0
+}
+
+func (x *Consumer) GetLosesLeases() bool {
+	if x != nil {
+		return x.LosesLeases
+	}
+	return false
+}
+
 // ListConsumersRequest asks for consumers.
 type ListConsumersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -304,7 +331,9 @@ type ListConsumersRequest struct {
 	// Only those whose queue matches this RE2 expression.
 	NameRegex string `protobuf:"bytes,7,opt,name=name_regex,json=nameRegex,proto3" json:"name_regex,omitempty"`
 	// Only those of the node that is asked, without asking others: for the nodes among themselves.
-	LocalOnly     bool `protobuf:"varint,8,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
+	LocalOnly bool `protobuf:"varint,8,opt,name=local_only,json=localOnly,proto3" json:"local_only,omitempty"`
+	// Only those with loses_leases. Nodes of older releases ignore it.
+	LosingLeases  bool `protobuf:"varint,80,opt,name=losing_leases,json=losingLeases,proto3" json:"losing_leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -395,6 +424,13 @@ func (x *ListConsumersRequest) GetLocalOnly() bool {
 	return false
 }
 
+func (x *ListConsumersRequest) GetLosingLeases() bool {
+	if x != nil {
+		return x.LosingLeases
+	}
+	return false
+}
+
 // ListConsumersResponse is a page of consumers.
 type ListConsumersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -472,7 +508,7 @@ var File_proto_admin_v1_consumer_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_consumer_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/admin/v1/consumer.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\"\xf4\x05\n" +
+	"\x1dproto/admin/v1/consumer.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\"\x86\a\n" +
 	"\bConsumer\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\tR\x03tag\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
@@ -498,10 +534,14 @@ const file_proto_admin_v1_consumer_proto_rawDesc = "" +
 	"\targuments\x18\x0e \x03(\v2).brokerd.admin.v1.Consumer.ArgumentsEntryR\targuments\x12>\n" +
 	"\bactivity\x18\x0f \x01(\x0e2\".brokerd.admin.v1.ConsumerActivityR\bactivity\x12\x1f\n" +
 	"\vclient_name\x18\x10 \x01(\tR\n" +
-	"clientName\x1aU\n" +
+	"clientName\x12#\n" +
+	"\vack_time_ms\x18P \x01(\x01H\x00R\tackTimeMs\x88\x01\x01\x128\n" +
+	"\x18oldest_unacknowledged_ms\x18Q \x01(\x04R\x16oldestUnacknowledgedMs\x12!\n" +
+	"\floses_leases\x18R \x01(\bR\vlosesLeases\x1aU\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\xfd\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01B\x0e\n" +
+	"\f_ack_time_ms\"\xa2\x02\n" +
 	"\x14ListConsumersRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -516,7 +556,8 @@ const file_proto_admin_v1_consumer_proto_rawDesc = "" +
 	"\n" +
 	"name_regex\x18\a \x01(\tR\tnameRegex\x12\x1d\n" +
 	"\n" +
-	"local_only\x18\b \x01(\bR\tlocalOnly\"\xc5\x01\n" +
+	"local_only\x18\b \x01(\bR\tlocalOnly\x12#\n" +
+	"\rlosing_leases\x18P \x01(\bR\flosingLeases\"\xc5\x01\n" +
 	"\x15ListConsumersResponse\x128\n" +
 	"\tconsumers\x18\x01 \x03(\v2\x1a.brokerd.admin.v1.ConsumerR\tconsumers\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1d\n" +
@@ -573,6 +614,7 @@ func file_proto_admin_v1_consumer_proto_init() {
 		return
 	}
 	file_proto_admin_v1_value_proto_init()
+	file_proto_admin_v1_consumer_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

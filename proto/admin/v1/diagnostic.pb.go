@@ -713,7 +713,7 @@ var File_proto_admin_v1_diagnostic_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_diagnostic_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/admin/v1/diagnostic.proto\x12\x10brokerd.admin.v1\"\xe7\x01\n" +
+	"\x1fproto/admin/v1/diagnostic.proto\x12\x10brokerd.admin.v1\x1a\x1dproto/admin/v1/timeline.proto\"\xe7\x01\n" +
 	"\aFinding\x12\x14\n" +
 	"\x05check\x18\x01 \x01(\tR\x05check\x126\n" +
 	"\bseverity\x18\x02 \x01(\x0e2\x1a.brokerd.admin.v1.SeverityR\bseverity\x12\x18\n" +
@@ -762,9 +762,10 @@ const file_proto_admin_v1_diagnostic_proto_rawDesc = "" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSEVERITY_INFO\x10\x01\x12\x14\n" +
 	"\x10SEVERITY_WARNING\x10\x02\x12\x15\n" +
-	"\x11SEVERITY_CRITICAL\x10\x032\x80\x03\n" +
+	"\x11SEVERITY_CRITICAL\x10\x032\xdc\x03\n" +
 	"\x11DiagnosticService\x12Q\n" +
 	"\bDiagnose\x12!.brokerd.admin.v1.DiagnoseRequest\x1a\".brokerd.admin.v1.DiagnoseResponse\x12Z\n" +
+	"\vGetTimeline\x12$.brokerd.admin.v1.GetTimelineRequest\x1a%.brokerd.admin.v1.GetTimelineResponse\x12Z\n" +
 	"\vCheckHealth\x12$.brokerd.admin.v1.CheckHealthRequest\x1a%.brokerd.admin.v1.CheckHealthResponse\x12c\n" +
 	"\x0eCollectSupport\x12'.brokerd.admin.v1.CollectSupportRequest\x1a(.brokerd.admin.v1.CollectSupportResponse\x12W\n" +
 	"\n" +
@@ -796,6 +797,8 @@ var file_proto_admin_v1_diagnostic_proto_goTypes = []any{
 	(*CollectSupportResponse)(nil), // 8: brokerd.admin.v1.CollectSupportResponse
 	(*GetProfileRequest)(nil),      // 9: brokerd.admin.v1.GetProfileRequest
 	(*GetProfileResponse)(nil),     // 10: brokerd.admin.v1.GetProfileResponse
+	(*GetTimelineRequest)(nil),     // 11: brokerd.admin.v1.GetTimelineRequest
+	(*GetTimelineResponse)(nil),    // 12: brokerd.admin.v1.GetTimelineResponse
 }
 var file_proto_admin_v1_diagnostic_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Finding.severity:type_name -> brokerd.admin.v1.Severity
@@ -803,15 +806,17 @@ var file_proto_admin_v1_diagnostic_proto_depIdxs = []int32{
 	1,  // 2: brokerd.admin.v1.DiagnoseResponse.findings:type_name -> brokerd.admin.v1.Finding
 	5,  // 3: brokerd.admin.v1.CheckHealthResponse.checks:type_name -> brokerd.admin.v1.HealthCheck
 	2,  // 4: brokerd.admin.v1.DiagnosticService.Diagnose:input_type -> brokerd.admin.v1.DiagnoseRequest
-	4,  // 5: brokerd.admin.v1.DiagnosticService.CheckHealth:input_type -> brokerd.admin.v1.CheckHealthRequest
-	7,  // 6: brokerd.admin.v1.DiagnosticService.CollectSupport:input_type -> brokerd.admin.v1.CollectSupportRequest
-	9,  // 7: brokerd.admin.v1.DiagnosticService.GetProfile:input_type -> brokerd.admin.v1.GetProfileRequest
-	3,  // 8: brokerd.admin.v1.DiagnosticService.Diagnose:output_type -> brokerd.admin.v1.DiagnoseResponse
-	6,  // 9: brokerd.admin.v1.DiagnosticService.CheckHealth:output_type -> brokerd.admin.v1.CheckHealthResponse
-	8,  // 10: brokerd.admin.v1.DiagnosticService.CollectSupport:output_type -> brokerd.admin.v1.CollectSupportResponse
-	10, // 11: brokerd.admin.v1.DiagnosticService.GetProfile:output_type -> brokerd.admin.v1.GetProfileResponse
-	8,  // [8:12] is the sub-list for method output_type
-	4,  // [4:8] is the sub-list for method input_type
+	11, // 5: brokerd.admin.v1.DiagnosticService.GetTimeline:input_type -> brokerd.admin.v1.GetTimelineRequest
+	4,  // 6: brokerd.admin.v1.DiagnosticService.CheckHealth:input_type -> brokerd.admin.v1.CheckHealthRequest
+	7,  // 7: brokerd.admin.v1.DiagnosticService.CollectSupport:input_type -> brokerd.admin.v1.CollectSupportRequest
+	9,  // 8: brokerd.admin.v1.DiagnosticService.GetProfile:input_type -> brokerd.admin.v1.GetProfileRequest
+	3,  // 9: brokerd.admin.v1.DiagnosticService.Diagnose:output_type -> brokerd.admin.v1.DiagnoseResponse
+	12, // 10: brokerd.admin.v1.DiagnosticService.GetTimeline:output_type -> brokerd.admin.v1.GetTimelineResponse
+	6,  // 11: brokerd.admin.v1.DiagnosticService.CheckHealth:output_type -> brokerd.admin.v1.CheckHealthResponse
+	8,  // 12: brokerd.admin.v1.DiagnosticService.CollectSupport:output_type -> brokerd.admin.v1.CollectSupportResponse
+	10, // 13: brokerd.admin.v1.DiagnosticService.GetProfile:output_type -> brokerd.admin.v1.GetProfileResponse
+	9,  // [9:14] is the sub-list for method output_type
+	4,  // [4:9] is the sub-list for method input_type
 	4,  // [4:4] is the sub-list for extension type_name
 	4,  // [4:4] is the sub-list for extension extendee
 	0,  // [0:4] is the sub-list for field type_name
@@ -822,6 +827,7 @@ func file_proto_admin_v1_diagnostic_proto_init() {
 	if File_proto_admin_v1_diagnostic_proto != nil {
 		return
 	}
+	file_proto_admin_v1_timeline_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -20,6 +20,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	DiagnosticService_Diagnose_FullMethodName       = "/brokerd.admin.v1.DiagnosticService/Diagnose"
+	DiagnosticService_GetTimeline_FullMethodName    = "/brokerd.admin.v1.DiagnosticService/GetTimeline"
 	DiagnosticService_CheckHealth_FullMethodName    = "/brokerd.admin.v1.DiagnosticService/CheckHealth"
 	DiagnosticService_CollectSupport_FullMethodName = "/brokerd.admin.v1.DiagnosticService/CollectSupport"
 	DiagnosticService_GetProfile_FullMethodName     = "/brokerd.admin.v1.DiagnosticService/GetProfile"
@@ -33,6 +34,8 @@ const (
 type DiagnosticServiceClient interface {
 	// Diagnose checks the cluster and how it is used.
 	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error)
+	// GetTimeline returns the rates and depths of up to seven days. The tag management and permissions in the virtual host suffice.
+	GetTimeline(ctx context.Context, in *GetTimelineRequest, opts ...grpc.CallOption) (*GetTimelineResponse, error)
 	// CheckHealth says whether a node, or the cluster, can serve.
 	CheckHealth(ctx context.Context, in *CheckHealthRequest, opts ...grpc.CallOption) (*CheckHealthResponse, error)
 	// CollectSupport returns one archive with the status, settings, lists, logs and profiles of all
@@ -54,6 +57,16 @@ func (c *diagnosticServiceClient) Diagnose(ctx context.Context, in *DiagnoseRequ
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DiagnoseResponse)
 	err := c.cc.Invoke(ctx, DiagnosticService_Diagnose_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *diagnosticServiceClient) GetTimeline(ctx context.Context, in *GetTimelineRequest, opts ...grpc.CallOption) (*GetTimelineResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetTimelineResponse)
+	err := c.cc.Invoke(ctx, DiagnosticService_GetTimeline_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -98,6 +111,8 @@ func (c *diagnosticServiceClient) GetProfile(ctx context.Context, in *GetProfile
 type DiagnosticServiceServer interface {
 	// Diagnose checks the cluster and how it is used.
 	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error)
+	// GetTimeline returns the rates and depths of up to seven days. The tag management and permissions in the virtual host suffice.
+	GetTimeline(context.Context, *GetTimelineRequest) (*GetTimelineResponse, error)
 	// CheckHealth says whether a node, or the cluster, can serve.
 	CheckHealth(context.Context, *CheckHealthRequest) (*CheckHealthResponse, error)
 	// CollectSupport returns one archive with the status, settings, lists, logs and profiles of all
@@ -117,6 +132,9 @@ type UnimplementedDiagnosticServiceServer struct{}
 
 func (UnimplementedDiagnosticServiceServer) Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Diagnose not implemented")
+}
+func (UnimplementedDiagnosticServiceServer) GetTimeline(context.Context, *GetTimelineRequest) (*GetTimelineResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetTimeline not implemented")
 }
 func (UnimplementedDiagnosticServiceServer) CheckHealth(context.Context, *CheckHealthRequest) (*CheckHealthResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckHealth not implemented")
@@ -162,6 +180,24 @@ func _DiagnosticService_Diagnose_Handler(srv interface{}, ctx context.Context, d
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(DiagnosticServiceServer).Diagnose(ctx, req.(*DiagnoseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _DiagnosticService_GetTimeline_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetTimelineRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DiagnosticServiceServer).GetTimeline(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DiagnosticService_GetTimeline_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DiagnosticServiceServer).GetTimeline(ctx, req.(*GetTimelineRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -230,6 +266,10 @@ var DiagnosticService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Diagnose",
 			Handler:    _DiagnosticService_Diagnose_Handler,
+		},
+		{
+			MethodName: "GetTimeline",
+			Handler:    _DiagnosticService_GetTimeline_Handler,
 		},
 		{
 			MethodName: "CheckHealth",

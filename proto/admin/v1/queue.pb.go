@@ -264,6 +264,10 @@ type Queue struct {
 	SingleActiveConsumerTag string `protobuf:"bytes,35,opt,name=single_active_consumer_tag,json=singleActiveConsumerTag,proto3" json:"single_active_consumer_tag,omitempty"`
 	// Its last 30 seconds. Not set for an idle queue without consumers, or by older releases.
 	Trend *QueueTrend `protobuf:"bytes,36,opt,name=trend,proto3" json:"trend,omitempty"`
+	// What its messages wait for. Not set for streams, for an empty queue with nothing to tell, or by older releases.
+	Waits *QueueWaits `protobuf:"bytes,80,opt,name=waits,proto3" json:"waits,omitempty"`
+	// When its leader's node started, in Unix milliseconds; 0 from older releases.
+	LeaderStartedMs int64 `protobuf:"varint,81,opt,name=leader_started_ms,json=leaderStartedMs,proto3" json:"leader_started_ms,omitempty"`
 	// Bytes of the bodies of messages_dlx. This and the next two are set with the other bytes.
 	MessageBytesDlx uint64 `protobuf:"varint,37,opt,name=message_bytes_dlx,json=messageBytesDlx,proto3" json:"message_bytes_dlx,omitempty"`
 	// Ready messages that were delivered before.
@@ -564,6 +568,20 @@ func (x *Queue) GetTrend() *QueueTrend {
 	return nil
 }
 
+func (x *Queue) GetWaits() *QueueWaits {
+	if x != nil {
+		return x.Waits
+	}
+	return nil
+}
+
+func (x *Queue) GetLeaderStartedMs() int64 {
+	if x != nil {
+		return x.LeaderStartedMs
+	}
+	return 0
+}
+
 func (x *Queue) GetMessageBytesDlx() uint64 {
 	if x != nil {
 		return x.MessageBytesDlx
@@ -613,6 +631,97 @@ func (x *Queue) GetPaused() bool {
 	return false
 }
 
+// QueueWaits says how long the messages of a queue have waited, and for what. It is up to 5 seconds old.
+type QueueWaits struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Age of the oldest ready, unacknowledged or delayed message; not set while it is not known.
+	OldestMs *uint64 `protobuf:"varint,1,opt,name=oldest_ms,json=oldestMs,proto3,oneof" json:"oldest_ms,omitempty"`
+	// How long that message has been the oldest.
+	StandingMs uint64 `protobuf:"varint,2,opt,name=standing_ms,json=standingMs,proto3" json:"standing_ms,omitempty"`
+	// Ready messages that wait for an earlier one of their group.
+	HeldBack uint64 `protobuf:"varint,3,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
+	// Whether a publisher had to wait for room in the last 10 seconds.
+	Blocking bool `protobuf:"varint,4,opt,name=blocking,proto3" json:"blocking,omitempty"`
+	// Whether a message was refused for lack of room in that time.
+	Refusing bool `protobuf:"varint,5,opt,name=refusing,proto3" json:"refusing,omitempty"`
+	// Whether it is a retry queue: messages expire to a dead-letter exchange, and its leader has seen no consumer.
+	Delays        bool `protobuf:"varint,6,opt,name=delays,proto3" json:"delays,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueWaits) Reset() {
+	*x = QueueWaits{}
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueWaits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueWaits) ProtoMessage() {}
+
+func (x *QueueWaits) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueWaits.ProtoReflect.Descriptor instead.
+func (*QueueWaits) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *QueueWaits) GetOldestMs() uint64 {
+	if x != nil && x.OldestMs != nil {
+		return *x.OldestMs
+	}
+	return 0
+}
+
+func (x *QueueWaits) GetStandingMs() uint64 {
+	if x != nil {
+		return x.StandingMs
+	}
+	return 0
+}
+
+func (x *QueueWaits) GetHeldBack() uint64 {
+	if x != nil {
+		return x.HeldBack
+	}
+	return 0
+}
+
+func (x *QueueWaits) GetBlocking() bool {
+	if x != nil {
+		return x.Blocking
+	}
+	return false
+}
+
+func (x *QueueWaits) GetRefusing() bool {
+	if x != nil {
+		return x.Refusing
+	}
+	return false
+}
+
+func (x *QueueWaits) GetDelays() bool {
+	if x != nil {
+		return x.Delays
+	}
+	return false
+}
+
 // QueueTrend describes the last 30 seconds of a queue. Rates are messages per second.
 type QueueTrend struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -632,13 +741,17 @@ type QueueTrend struct {
 	Backlog uint64 `protobuf:"varint,7,opt,name=backlog,proto3" json:"backlog,omitempty"`
 	// Fraction of the time in which no message waited for a consumer with room; 0 without consumers.
 	ConsumerCapacity float64 `protobuf:"fixed64,8,opt,name=consumer_capacity,json=consumerCapacity,proto3" json:"consumer_capacity,omitempty"`
+	// Mean time from arrival to first delivery; not set if there was no such delivery.
+	WaitMs *float64 `protobuf:"fixed64,80,opt,name=wait_ms,json=waitMs,proto3,oneof" json:"wait_ms,omitempty"`
+	// Whether dead letters have waited all that time, and none has left.
+	DeadLettersStuck bool `protobuf:"varint,81,opt,name=dead_letters_stuck,json=deadLettersStuck,proto3" json:"dead_letters_stuck,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *QueueTrend) Reset() {
 	*x = QueueTrend{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[1]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -650,7 +763,7 @@ func (x *QueueTrend) String() string {
 func (*QueueTrend) ProtoMessage() {}
 
 func (x *QueueTrend) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[1]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -663,7 +776,7 @@ func (x *QueueTrend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueTrend.ProtoReflect.Descriptor instead.
 func (*QueueTrend) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{1}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *QueueTrend) GetIncoming() float64 {
@@ -722,6 +835,20 @@ func (x *QueueTrend) GetConsumerCapacity() float64 {
 	return 0
 }
 
+func (x *QueueTrend) GetWaitMs() float64 {
+	if x != nil && x.WaitMs != nil {
+		return *x.WaitMs
+	}
+	return 0
+}
+
+func (x *QueueTrend) GetDeadLettersStuck() bool {
+	if x != nil {
+		return x.DeadLettersStuck
+	}
+	return false
+}
+
 // ListQueuesRequest asks for queues.
 type ListQueuesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -764,7 +891,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -776,7 +903,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -789,7 +916,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{2}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ListQueuesRequest) GetPageSize() uint32 {
@@ -923,7 +1050,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -935,7 +1062,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -948,7 +1075,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{3}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ListQueuesResponse) GetQueues() []*Queue {
@@ -1001,7 +1128,7 @@ type GetQueueRequest struct {
 
 func (x *GetQueueRequest) Reset() {
 	*x = GetQueueRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1140,7 @@ func (x *GetQueueRequest) String() string {
 func (*GetQueueRequest) ProtoMessage() {}
 
 func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1153,7 @@ func (x *GetQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueRequest.ProtoReflect.Descriptor instead.
 func (*GetQueueRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{4}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetQueueRequest) GetVhost() string {
@@ -1067,7 +1194,7 @@ type GetQueueResponse struct {
 
 func (x *GetQueueResponse) Reset() {
 	*x = GetQueueResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +1206,7 @@ func (x *GetQueueResponse) String() string {
 func (*GetQueueResponse) ProtoMessage() {}
 
 func (x *GetQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +1219,7 @@ func (x *GetQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueResponse.ProtoReflect.Descriptor instead.
 func (*GetQueueResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{5}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetQueueResponse) GetQueue() *Queue {
@@ -1134,7 +1261,7 @@ type DeclareQueueRequest struct {
 
 func (x *DeclareQueueRequest) Reset() {
 	*x = DeclareQueueRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1146,7 +1273,7 @@ func (x *DeclareQueueRequest) String() string {
 func (*DeclareQueueRequest) ProtoMessage() {}
 
 func (x *DeclareQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1159,7 +1286,7 @@ func (x *DeclareQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeclareQueueRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeclareQueueRequest) GetQueue() *Queue {
@@ -1180,7 +1307,7 @@ type DeclareQueueResponse struct {
 
 func (x *DeclareQueueResponse) Reset() {
 	*x = DeclareQueueResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1319,7 @@ func (x *DeclareQueueResponse) String() string {
 func (*DeclareQueueResponse) ProtoMessage() {}
 
 func (x *DeclareQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1332,7 @@ func (x *DeclareQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeclareQueueResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeclareQueueResponse) GetCreated() bool {
@@ -1232,7 +1359,7 @@ type DeleteQueueRequest struct {
 
 func (x *DeleteQueueRequest) Reset() {
 	*x = DeleteQueueRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1244,7 +1371,7 @@ func (x *DeleteQueueRequest) String() string {
 func (*DeleteQueueRequest) ProtoMessage() {}
 
 func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1257,7 +1384,7 @@ func (x *DeleteQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQueueRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{8}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeleteQueueRequest) GetVhost() string {
@@ -1299,7 +1426,7 @@ type DeleteQueueResponse struct {
 
 func (x *DeleteQueueResponse) Reset() {
 	*x = DeleteQueueResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1311,7 +1438,7 @@ func (x *DeleteQueueResponse) String() string {
 func (*DeleteQueueResponse) ProtoMessage() {}
 
 func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1324,7 +1451,7 @@ func (x *DeleteQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueueResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQueueResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{9}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeleteQueueResponse) GetMessages() uint64 {
@@ -1347,7 +1474,7 @@ type PurgeQueueRequest struct {
 
 func (x *PurgeQueueRequest) Reset() {
 	*x = PurgeQueueRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1359,7 +1486,7 @@ func (x *PurgeQueueRequest) String() string {
 func (*PurgeQueueRequest) ProtoMessage() {}
 
 func (x *PurgeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1372,7 +1499,7 @@ func (x *PurgeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeQueueRequest.ProtoReflect.Descriptor instead.
 func (*PurgeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{10}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PurgeQueueRequest) GetVhost() string {
@@ -1400,7 +1527,7 @@ type PurgeQueueResponse struct {
 
 func (x *PurgeQueueResponse) Reset() {
 	*x = PurgeQueueResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1412,7 +1539,7 @@ func (x *PurgeQueueResponse) String() string {
 func (*PurgeQueueResponse) ProtoMessage() {}
 
 func (x *PurgeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1425,7 +1552,7 @@ func (x *PurgeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeQueueResponse.ProtoReflect.Descriptor instead.
 func (*PurgeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{11}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PurgeQueueResponse) GetMessages() uint64 {
@@ -1450,7 +1577,7 @@ type MoveQueueRequest struct {
 
 func (x *MoveQueueRequest) Reset() {
 	*x = MoveQueueRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1589,7 @@ func (x *MoveQueueRequest) String() string {
 func (*MoveQueueRequest) ProtoMessage() {}
 
 func (x *MoveQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1602,7 @@ func (x *MoveQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveQueueRequest.ProtoReflect.Descriptor instead.
 func (*MoveQueueRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{12}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *MoveQueueRequest) GetVhost() string {
@@ -1508,7 +1635,7 @@ type MoveQueueResponse struct {
 
 func (x *MoveQueueResponse) Reset() {
 	*x = MoveQueueResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1520,7 +1647,7 @@ func (x *MoveQueueResponse) String() string {
 func (*MoveQueueResponse) ProtoMessage() {}
 
 func (x *MoveQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1533,7 +1660,7 @@ func (x *MoveQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveQueueResponse.ProtoReflect.Descriptor instead.
 func (*MoveQueueResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{13}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{14}
 }
 
 // ConvertQueueRequest names a queue and the type that it shall have.
@@ -1551,7 +1678,7 @@ type ConvertQueueRequest struct {
 
 func (x *ConvertQueueRequest) Reset() {
 	*x = ConvertQueueRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1563,7 +1690,7 @@ func (x *ConvertQueueRequest) String() string {
 func (*ConvertQueueRequest) ProtoMessage() {}
 
 func (x *ConvertQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1576,7 +1703,7 @@ func (x *ConvertQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConvertQueueRequest.ProtoReflect.Descriptor instead.
 func (*ConvertQueueRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{14}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ConvertQueueRequest) GetVhost() string {
@@ -1609,7 +1736,7 @@ type ConvertQueueResponse struct {
 
 func (x *ConvertQueueResponse) Reset() {
 	*x = ConvertQueueResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1621,7 +1748,7 @@ func (x *ConvertQueueResponse) String() string {
 func (*ConvertQueueResponse) ProtoMessage() {}
 
 func (x *ConvertQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1634,7 +1761,7 @@ func (x *ConvertQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConvertQueueResponse.ProtoReflect.Descriptor instead.
 func (*ConvertQueueResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{15}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{16}
 }
 
 // PeekMessagesRequest says which messages to show.
@@ -1660,7 +1787,7 @@ type PeekMessagesRequest struct {
 
 func (x *PeekMessagesRequest) Reset() {
 	*x = PeekMessagesRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[16]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1672,7 +1799,7 @@ func (x *PeekMessagesRequest) String() string {
 func (*PeekMessagesRequest) ProtoMessage() {}
 
 func (x *PeekMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[16]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1685,7 +1812,7 @@ func (x *PeekMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekMessagesRequest.ProtoReflect.Descriptor instead.
 func (*PeekMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{16}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PeekMessagesRequest) GetVhost() string {
@@ -1754,7 +1881,7 @@ type PeekMessagesResponse struct {
 
 func (x *PeekMessagesResponse) Reset() {
 	*x = PeekMessagesResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[17]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1766,7 +1893,7 @@ func (x *PeekMessagesResponse) String() string {
 func (*PeekMessagesResponse) ProtoMessage() {}
 
 func (x *PeekMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[17]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1779,7 +1906,7 @@ func (x *PeekMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekMessagesResponse.ProtoReflect.Descriptor instead.
 func (*PeekMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{17}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PeekMessagesResponse) GetMessages() []*Message {
@@ -1825,7 +1952,7 @@ type GetMessageGroupsRequest struct {
 
 func (x *GetMessageGroupsRequest) Reset() {
 	*x = GetMessageGroupsRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[18]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1837,7 +1964,7 @@ func (x *GetMessageGroupsRequest) String() string {
 func (*GetMessageGroupsRequest) ProtoMessage() {}
 
 func (x *GetMessageGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[18]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1850,7 +1977,7 @@ func (x *GetMessageGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMessageGroupsRequest.ProtoReflect.Descriptor instead.
 func (*GetMessageGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{18}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetMessageGroupsRequest) GetVhost() string {
@@ -1901,7 +2028,7 @@ type GetMessageGroupsResponse struct {
 
 func (x *GetMessageGroupsResponse) Reset() {
 	*x = GetMessageGroupsResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[19]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +2040,7 @@ func (x *GetMessageGroupsResponse) String() string {
 func (*GetMessageGroupsResponse) ProtoMessage() {}
 
 func (x *GetMessageGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[19]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2053,7 @@ func (x *GetMessageGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMessageGroupsResponse.ProtoReflect.Descriptor instead.
 func (*GetMessageGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{19}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetMessageGroupsResponse) GetGroupBy() string {
@@ -2013,7 +2140,7 @@ type MessageGroup struct {
 
 func (x *MessageGroup) Reset() {
 	*x = MessageGroup{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[20]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2025,7 +2152,7 @@ func (x *MessageGroup) String() string {
 func (*MessageGroup) ProtoMessage() {}
 
 func (x *MessageGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[20]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2038,7 +2165,7 @@ func (x *MessageGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageGroup.ProtoReflect.Descriptor instead.
 func (*MessageGroup) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{20}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MessageGroup) GetKey() string {
@@ -2102,7 +2229,7 @@ type GetMessagesRequest struct {
 
 func (x *GetMessagesRequest) Reset() {
 	*x = GetMessagesRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[21]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2241,7 @@ func (x *GetMessagesRequest) String() string {
 func (*GetMessagesRequest) ProtoMessage() {}
 
 func (x *GetMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[21]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2254,7 @@ func (x *GetMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMessagesRequest.ProtoReflect.Descriptor instead.
 func (*GetMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{21}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GetMessagesRequest) GetVhost() string {
@@ -2178,7 +2305,7 @@ type GetMessagesResponse struct {
 
 func (x *GetMessagesResponse) Reset() {
 	*x = GetMessagesResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[22]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2190,7 +2317,7 @@ func (x *GetMessagesResponse) String() string {
 func (*GetMessagesResponse) ProtoMessage() {}
 
 func (x *GetMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[22]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2203,7 +2330,7 @@ func (x *GetMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMessagesResponse.ProtoReflect.Descriptor instead.
 func (*GetMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{22}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetMessagesResponse) GetMessages() []*Message {
@@ -2246,7 +2373,7 @@ type RedriveMessagesRequest struct {
 
 func (x *RedriveMessagesRequest) Reset() {
 	*x = RedriveMessagesRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[23]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2258,7 +2385,7 @@ func (x *RedriveMessagesRequest) String() string {
 func (*RedriveMessagesRequest) ProtoMessage() {}
 
 func (x *RedriveMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[23]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2271,7 +2398,7 @@ func (x *RedriveMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveMessagesRequest.ProtoReflect.Descriptor instead.
 func (*RedriveMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{23}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RedriveMessagesRequest) GetVhost() string {
@@ -2347,7 +2474,7 @@ type RedriveMessagesResponse struct {
 
 func (x *RedriveMessagesResponse) Reset() {
 	*x = RedriveMessagesResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[24]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2359,7 +2486,7 @@ func (x *RedriveMessagesResponse) String() string {
 func (*RedriveMessagesResponse) ProtoMessage() {}
 
 func (x *RedriveMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[24]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2372,7 +2499,7 @@ func (x *RedriveMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveMessagesResponse.ProtoReflect.Descriptor instead.
 func (*RedriveMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{24}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RedriveMessagesResponse) GetSent() uint64 {
@@ -2418,7 +2545,7 @@ type CountPublishersRequest struct {
 
 func (x *CountPublishersRequest) Reset() {
 	*x = CountPublishersRequest{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[25]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2430,7 +2557,7 @@ func (x *CountPublishersRequest) String() string {
 func (*CountPublishersRequest) ProtoMessage() {}
 
 func (x *CountPublishersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[25]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2443,7 +2570,7 @@ func (x *CountPublishersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountPublishersRequest.ProtoReflect.Descriptor instead.
 func (*CountPublishersRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{25}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CountPublishersRequest) GetVhost() string {
@@ -2478,7 +2605,7 @@ type CountPublishersResponse struct {
 
 func (x *CountPublishersResponse) Reset() {
 	*x = CountPublishersResponse{}
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[26]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2490,7 +2617,7 @@ func (x *CountPublishersResponse) String() string {
 func (*CountPublishersResponse) ProtoMessage() {}
 
 func (x *CountPublishersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_queue_proto_msgTypes[26]
+	mi := &file_proto_admin_v1_queue_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2503,7 +2630,7 @@ func (x *CountPublishersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountPublishersResponse.ProtoReflect.Descriptor instead.
 func (*CountPublishersResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{26}
+	return file_proto_admin_v1_queue_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CountPublishersResponse) GetPublishers() map[uint64]uint64 {
@@ -2517,7 +2644,7 @@ var File_proto_admin_v1_queue_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/admin/v1/queue.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19proto/admin/v1/mend.proto\x1a\x1cproto/admin/v1/message.proto\x1a\x1bproto/admin/v1/policy.proto\x1a\x1bproto/admin/v1/stream.proto\x1a\x1aproto/admin/v1/value.proto\"\xfc\x0f\n" +
+	"\x1aproto/admin/v1/queue.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19proto/admin/v1/mend.proto\x1a\x1cproto/admin/v1/message.proto\x1a\x1bproto/admin/v1/policy.proto\x1a\x1bproto/admin/v1/stream.proto\x1a\x1aproto/admin/v1/value.proto\"\xdc\x10\n" +
 	"\x05Queue\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -2558,7 +2685,9 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x10messages_delayed\x18! \x01(\x04R\x0fmessagesDelayed\x124\n" +
 	"\x16exclusive_consumer_tag\x18\" \x01(\tR\x14exclusiveConsumerTag\x12;\n" +
 	"\x1asingle_active_consumer_tag\x18# \x01(\tR\x17singleActiveConsumerTag\x122\n" +
-	"\x05trend\x18$ \x01(\v2\x1c.brokerd.admin.v1.QueueTrendR\x05trend\x12*\n" +
+	"\x05trend\x18$ \x01(\v2\x1c.brokerd.admin.v1.QueueTrendR\x05trend\x122\n" +
+	"\x05waits\x18P \x01(\v2\x1c.brokerd.admin.v1.QueueWaitsR\x05waits\x12*\n" +
+	"\x11leader_started_ms\x18Q \x01(\x03R\x0fleaderStartedMs\x12*\n" +
 	"\x11message_bytes_dlx\x18% \x01(\x04R\x0fmessageBytesDlx\x126\n" +
 	"\x17messages_ready_returned\x18& \x01(\x04R\x15messagesReadyReturned\x12.\n" +
 	"\x13messages_ready_high\x18' \x01(\x04R\x11messagesReadyHigh\x125\n" +
@@ -2571,7 +2700,18 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\x1a\\\n" +
 	"\x15PolicyDefinitionEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\xff\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\xca\x01\n" +
+	"\n" +
+	"QueueWaits\x12 \n" +
+	"\toldest_ms\x18\x01 \x01(\x04H\x00R\boldestMs\x88\x01\x01\x12\x1f\n" +
+	"\vstanding_ms\x18\x02 \x01(\x04R\n" +
+	"standingMs\x12\x1b\n" +
+	"\theld_back\x18\x03 \x01(\x04R\bheldBack\x12\x1a\n" +
+	"\bblocking\x18\x04 \x01(\bR\bblocking\x12\x1a\n" +
+	"\brefusing\x18\x05 \x01(\bR\brefusing\x12\x16\n" +
+	"\x06delays\x18\x06 \x01(\bR\x06delaysB\f\n" +
+	"\n" +
+	"_oldest_ms\"\xd7\x02\n" +
 	"\n" +
 	"QueueTrend\x12\x1a\n" +
 	"\bincoming\x18\x01 \x01(\x01R\bincoming\x12\x1a\n" +
@@ -2581,7 +2721,11 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\vredelivered\x18\x05 \x01(\x01R\vredelivered\x12\x16\n" +
 	"\x06growth\x18\x06 \x01(\x01R\x06growth\x12\x18\n" +
 	"\abacklog\x18\a \x01(\x04R\abacklog\x12+\n" +
-	"\x11consumer_capacity\x18\b \x01(\x01R\x10consumerCapacity\"\x99\x04\n" +
+	"\x11consumer_capacity\x18\b \x01(\x01R\x10consumerCapacity\x12\x1c\n" +
+	"\await_ms\x18P \x01(\x01H\x00R\x06waitMs\x88\x01\x01\x12,\n" +
+	"\x12dead_letters_stuck\x18Q \x01(\bR\x10deadLettersStuckB\n" +
+	"\n" +
+	"\b_wait_ms\"\x99\x04\n" +
 	"\x11ListQueuesRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -2776,130 +2920,132 @@ func file_proto_admin_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proto_admin_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_proto_admin_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_proto_admin_v1_queue_proto_goTypes = []any{
 	(QueueState)(0),                     // 0: brokerd.admin.v1.QueueState
 	(PeekFrom)(0),                       // 1: brokerd.admin.v1.PeekFrom
 	(AckMode)(0),                        // 2: brokerd.admin.v1.AckMode
 	(*Queue)(nil),                       // 3: brokerd.admin.v1.Queue
-	(*QueueTrend)(nil),                  // 4: brokerd.admin.v1.QueueTrend
-	(*ListQueuesRequest)(nil),           // 5: brokerd.admin.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),          // 6: brokerd.admin.v1.ListQueuesResponse
-	(*GetQueueRequest)(nil),             // 7: brokerd.admin.v1.GetQueueRequest
-	(*GetQueueResponse)(nil),            // 8: brokerd.admin.v1.GetQueueResponse
-	(*DeclareQueueRequest)(nil),         // 9: brokerd.admin.v1.DeclareQueueRequest
-	(*DeclareQueueResponse)(nil),        // 10: brokerd.admin.v1.DeclareQueueResponse
-	(*DeleteQueueRequest)(nil),          // 11: brokerd.admin.v1.DeleteQueueRequest
-	(*DeleteQueueResponse)(nil),         // 12: brokerd.admin.v1.DeleteQueueResponse
-	(*PurgeQueueRequest)(nil),           // 13: brokerd.admin.v1.PurgeQueueRequest
-	(*PurgeQueueResponse)(nil),          // 14: brokerd.admin.v1.PurgeQueueResponse
-	(*MoveQueueRequest)(nil),            // 15: brokerd.admin.v1.MoveQueueRequest
-	(*MoveQueueResponse)(nil),           // 16: brokerd.admin.v1.MoveQueueResponse
-	(*ConvertQueueRequest)(nil),         // 17: brokerd.admin.v1.ConvertQueueRequest
-	(*ConvertQueueResponse)(nil),        // 18: brokerd.admin.v1.ConvertQueueResponse
-	(*PeekMessagesRequest)(nil),         // 19: brokerd.admin.v1.PeekMessagesRequest
-	(*PeekMessagesResponse)(nil),        // 20: brokerd.admin.v1.PeekMessagesResponse
-	(*GetMessageGroupsRequest)(nil),     // 21: brokerd.admin.v1.GetMessageGroupsRequest
-	(*GetMessageGroupsResponse)(nil),    // 22: brokerd.admin.v1.GetMessageGroupsResponse
-	(*MessageGroup)(nil),                // 23: brokerd.admin.v1.MessageGroup
-	(*GetMessagesRequest)(nil),          // 24: brokerd.admin.v1.GetMessagesRequest
-	(*GetMessagesResponse)(nil),         // 25: brokerd.admin.v1.GetMessagesResponse
-	(*RedriveMessagesRequest)(nil),      // 26: brokerd.admin.v1.RedriveMessagesRequest
-	(*RedriveMessagesResponse)(nil),     // 27: brokerd.admin.v1.RedriveMessagesResponse
-	(*CountPublishersRequest)(nil),      // 28: brokerd.admin.v1.CountPublishersRequest
-	(*CountPublishersResponse)(nil),     // 29: brokerd.admin.v1.CountPublishersResponse
-	nil,                                 // 30: brokerd.admin.v1.Queue.ArgumentsEntry
-	nil,                                 // 31: brokerd.admin.v1.Queue.PolicyDefinitionEntry
-	nil,                                 // 32: brokerd.admin.v1.CountPublishersResponse.PublishersEntry
-	(*timestamppb.Timestamp)(nil),       // 33: google.protobuf.Timestamp
-	(*MessageCounts)(nil),               // 34: brokerd.admin.v1.MessageCounts
-	(*MessageRates)(nil),                // 35: brokerd.admin.v1.MessageRates
-	(*StreamStats)(nil),                 // 36: brokerd.admin.v1.StreamStats
-	(*EffectiveSetting)(nil),            // 37: brokerd.admin.v1.EffectiveSetting
-	(*Sample)(nil),                      // 38: brokerd.admin.v1.Sample
-	(*MessageFilter)(nil),               // 39: brokerd.admin.v1.MessageFilter
-	(*Message)(nil),                     // 40: brokerd.admin.v1.Message
-	(*Value)(nil),                       // 41: brokerd.admin.v1.Value
-	(*PauseQueueRequest)(nil),           // 42: brokerd.admin.v1.PauseQueueRequest
-	(*ResumeQueueRequest)(nil),          // 43: brokerd.admin.v1.ResumeQueueRequest
-	(*ListDelayedMessagesRequest)(nil),  // 44: brokerd.admin.v1.ListDelayedMessagesRequest
-	(*DeleteMessageRequest)(nil),        // 45: brokerd.admin.v1.DeleteMessageRequest
-	(*ReleaseMessageRequest)(nil),       // 46: brokerd.admin.v1.ReleaseMessageRequest
-	(*MoveMessageRequest)(nil),          // 47: brokerd.admin.v1.MoveMessageRequest
-	(*PauseQueueResponse)(nil),          // 48: brokerd.admin.v1.PauseQueueResponse
-	(*ResumeQueueResponse)(nil),         // 49: brokerd.admin.v1.ResumeQueueResponse
-	(*ListDelayedMessagesResponse)(nil), // 50: brokerd.admin.v1.ListDelayedMessagesResponse
-	(*DeleteMessageResponse)(nil),       // 51: brokerd.admin.v1.DeleteMessageResponse
-	(*ReleaseMessageResponse)(nil),      // 52: brokerd.admin.v1.ReleaseMessageResponse
-	(*MoveMessageResponse)(nil),         // 53: brokerd.admin.v1.MoveMessageResponse
+	(*QueueWaits)(nil),                  // 4: brokerd.admin.v1.QueueWaits
+	(*QueueTrend)(nil),                  // 5: brokerd.admin.v1.QueueTrend
+	(*ListQueuesRequest)(nil),           // 6: brokerd.admin.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),          // 7: brokerd.admin.v1.ListQueuesResponse
+	(*GetQueueRequest)(nil),             // 8: brokerd.admin.v1.GetQueueRequest
+	(*GetQueueResponse)(nil),            // 9: brokerd.admin.v1.GetQueueResponse
+	(*DeclareQueueRequest)(nil),         // 10: brokerd.admin.v1.DeclareQueueRequest
+	(*DeclareQueueResponse)(nil),        // 11: brokerd.admin.v1.DeclareQueueResponse
+	(*DeleteQueueRequest)(nil),          // 12: brokerd.admin.v1.DeleteQueueRequest
+	(*DeleteQueueResponse)(nil),         // 13: brokerd.admin.v1.DeleteQueueResponse
+	(*PurgeQueueRequest)(nil),           // 14: brokerd.admin.v1.PurgeQueueRequest
+	(*PurgeQueueResponse)(nil),          // 15: brokerd.admin.v1.PurgeQueueResponse
+	(*MoveQueueRequest)(nil),            // 16: brokerd.admin.v1.MoveQueueRequest
+	(*MoveQueueResponse)(nil),           // 17: brokerd.admin.v1.MoveQueueResponse
+	(*ConvertQueueRequest)(nil),         // 18: brokerd.admin.v1.ConvertQueueRequest
+	(*ConvertQueueResponse)(nil),        // 19: brokerd.admin.v1.ConvertQueueResponse
+	(*PeekMessagesRequest)(nil),         // 20: brokerd.admin.v1.PeekMessagesRequest
+	(*PeekMessagesResponse)(nil),        // 21: brokerd.admin.v1.PeekMessagesResponse
+	(*GetMessageGroupsRequest)(nil),     // 22: brokerd.admin.v1.GetMessageGroupsRequest
+	(*GetMessageGroupsResponse)(nil),    // 23: brokerd.admin.v1.GetMessageGroupsResponse
+	(*MessageGroup)(nil),                // 24: brokerd.admin.v1.MessageGroup
+	(*GetMessagesRequest)(nil),          // 25: brokerd.admin.v1.GetMessagesRequest
+	(*GetMessagesResponse)(nil),         // 26: brokerd.admin.v1.GetMessagesResponse
+	(*RedriveMessagesRequest)(nil),      // 27: brokerd.admin.v1.RedriveMessagesRequest
+	(*RedriveMessagesResponse)(nil),     // 28: brokerd.admin.v1.RedriveMessagesResponse
+	(*CountPublishersRequest)(nil),      // 29: brokerd.admin.v1.CountPublishersRequest
+	(*CountPublishersResponse)(nil),     // 30: brokerd.admin.v1.CountPublishersResponse
+	nil,                                 // 31: brokerd.admin.v1.Queue.ArgumentsEntry
+	nil,                                 // 32: brokerd.admin.v1.Queue.PolicyDefinitionEntry
+	nil,                                 // 33: brokerd.admin.v1.CountPublishersResponse.PublishersEntry
+	(*timestamppb.Timestamp)(nil),       // 34: google.protobuf.Timestamp
+	(*MessageCounts)(nil),               // 35: brokerd.admin.v1.MessageCounts
+	(*MessageRates)(nil),                // 36: brokerd.admin.v1.MessageRates
+	(*StreamStats)(nil),                 // 37: brokerd.admin.v1.StreamStats
+	(*EffectiveSetting)(nil),            // 38: brokerd.admin.v1.EffectiveSetting
+	(*Sample)(nil),                      // 39: brokerd.admin.v1.Sample
+	(*MessageFilter)(nil),               // 40: brokerd.admin.v1.MessageFilter
+	(*Message)(nil),                     // 41: brokerd.admin.v1.Message
+	(*Value)(nil),                       // 42: brokerd.admin.v1.Value
+	(*PauseQueueRequest)(nil),           // 43: brokerd.admin.v1.PauseQueueRequest
+	(*ResumeQueueRequest)(nil),          // 44: brokerd.admin.v1.ResumeQueueRequest
+	(*ListDelayedMessagesRequest)(nil),  // 45: brokerd.admin.v1.ListDelayedMessagesRequest
+	(*DeleteMessageRequest)(nil),        // 46: brokerd.admin.v1.DeleteMessageRequest
+	(*ReleaseMessageRequest)(nil),       // 47: brokerd.admin.v1.ReleaseMessageRequest
+	(*MoveMessageRequest)(nil),          // 48: brokerd.admin.v1.MoveMessageRequest
+	(*PauseQueueResponse)(nil),          // 49: brokerd.admin.v1.PauseQueueResponse
+	(*ResumeQueueResponse)(nil),         // 50: brokerd.admin.v1.ResumeQueueResponse
+	(*ListDelayedMessagesResponse)(nil), // 51: brokerd.admin.v1.ListDelayedMessagesResponse
+	(*DeleteMessageResponse)(nil),       // 52: brokerd.admin.v1.DeleteMessageResponse
+	(*ReleaseMessageResponse)(nil),      // 53: brokerd.admin.v1.ReleaseMessageResponse
+	(*MoveMessageResponse)(nil),         // 54: brokerd.admin.v1.MoveMessageResponse
 }
 var file_proto_admin_v1_queue_proto_depIdxs = []int32{
-	30, // 0: brokerd.admin.v1.Queue.arguments:type_name -> brokerd.admin.v1.Queue.ArgumentsEntry
+	31, // 0: brokerd.admin.v1.Queue.arguments:type_name -> brokerd.admin.v1.Queue.ArgumentsEntry
 	0,  // 1: brokerd.admin.v1.Queue.state:type_name -> brokerd.admin.v1.QueueState
-	33, // 2: brokerd.admin.v1.Queue.idle_since:type_name -> google.protobuf.Timestamp
-	31, // 3: brokerd.admin.v1.Queue.policy_definition:type_name -> brokerd.admin.v1.Queue.PolicyDefinitionEntry
-	34, // 4: brokerd.admin.v1.Queue.messages:type_name -> brokerd.admin.v1.MessageCounts
-	35, // 5: brokerd.admin.v1.Queue.rates:type_name -> brokerd.admin.v1.MessageRates
-	33, // 6: brokerd.admin.v1.Queue.last_active:type_name -> google.protobuf.Timestamp
-	4,  // 7: brokerd.admin.v1.Queue.trend:type_name -> brokerd.admin.v1.QueueTrend
-	36, // 8: brokerd.admin.v1.Queue.stream:type_name -> brokerd.admin.v1.StreamStats
-	3,  // 9: brokerd.admin.v1.ListQueuesResponse.queues:type_name -> brokerd.admin.v1.Queue
-	3,  // 10: brokerd.admin.v1.GetQueueResponse.queue:type_name -> brokerd.admin.v1.Queue
-	37, // 11: brokerd.admin.v1.GetQueueResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
-	38, // 12: brokerd.admin.v1.GetQueueResponse.history:type_name -> brokerd.admin.v1.Sample
-	3,  // 13: brokerd.admin.v1.DeclareQueueRequest.queue:type_name -> brokerd.admin.v1.Queue
-	1,  // 14: brokerd.admin.v1.PeekMessagesRequest.from:type_name -> brokerd.admin.v1.PeekFrom
-	39, // 15: brokerd.admin.v1.PeekMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	40, // 16: brokerd.admin.v1.PeekMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
-	23, // 17: brokerd.admin.v1.GetMessageGroupsResponse.largest:type_name -> brokerd.admin.v1.MessageGroup
-	23, // 18: brokerd.admin.v1.GetMessageGroupsResponse.oldest:type_name -> brokerd.admin.v1.MessageGroup
-	2,  // 19: brokerd.admin.v1.GetMessagesRequest.ack_mode:type_name -> brokerd.admin.v1.AckMode
-	40, // 20: brokerd.admin.v1.GetMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
-	39, // 21: brokerd.admin.v1.RedriveMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	32, // 22: brokerd.admin.v1.CountPublishersResponse.publishers:type_name -> brokerd.admin.v1.CountPublishersResponse.PublishersEntry
-	41, // 23: brokerd.admin.v1.Queue.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
-	41, // 24: brokerd.admin.v1.Queue.PolicyDefinitionEntry.value:type_name -> brokerd.admin.v1.Value
-	5,  // 25: brokerd.admin.v1.QueueService.ListQueues:input_type -> brokerd.admin.v1.ListQueuesRequest
-	7,  // 26: brokerd.admin.v1.QueueService.GetQueue:input_type -> brokerd.admin.v1.GetQueueRequest
-	28, // 27: brokerd.admin.v1.QueueService.CountPublishers:input_type -> brokerd.admin.v1.CountPublishersRequest
-	9,  // 28: brokerd.admin.v1.QueueService.DeclareQueue:input_type -> brokerd.admin.v1.DeclareQueueRequest
-	11, // 29: brokerd.admin.v1.QueueService.DeleteQueue:input_type -> brokerd.admin.v1.DeleteQueueRequest
-	13, // 30: brokerd.admin.v1.QueueService.PurgeQueue:input_type -> brokerd.admin.v1.PurgeQueueRequest
-	15, // 31: brokerd.admin.v1.QueueService.MoveQueue:input_type -> brokerd.admin.v1.MoveQueueRequest
-	17, // 32: brokerd.admin.v1.QueueService.ConvertQueue:input_type -> brokerd.admin.v1.ConvertQueueRequest
-	19, // 33: brokerd.admin.v1.QueueService.PeekMessages:input_type -> brokerd.admin.v1.PeekMessagesRequest
-	21, // 34: brokerd.admin.v1.QueueService.GetMessageGroups:input_type -> brokerd.admin.v1.GetMessageGroupsRequest
-	24, // 35: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
-	26, // 36: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
-	42, // 37: brokerd.admin.v1.QueueService.PauseQueue:input_type -> brokerd.admin.v1.PauseQueueRequest
-	43, // 38: brokerd.admin.v1.QueueService.ResumeQueue:input_type -> brokerd.admin.v1.ResumeQueueRequest
-	44, // 39: brokerd.admin.v1.QueueService.ListDelayedMessages:input_type -> brokerd.admin.v1.ListDelayedMessagesRequest
-	45, // 40: brokerd.admin.v1.QueueService.DeleteMessage:input_type -> brokerd.admin.v1.DeleteMessageRequest
-	46, // 41: brokerd.admin.v1.QueueService.ReleaseMessage:input_type -> brokerd.admin.v1.ReleaseMessageRequest
-	47, // 42: brokerd.admin.v1.QueueService.MoveMessage:input_type -> brokerd.admin.v1.MoveMessageRequest
-	6,  // 43: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
-	8,  // 44: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
-	29, // 45: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
-	10, // 46: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
-	12, // 47: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
-	14, // 48: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
-	16, // 49: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
-	18, // 50: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
-	20, // 51: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
-	22, // 52: brokerd.admin.v1.QueueService.GetMessageGroups:output_type -> brokerd.admin.v1.GetMessageGroupsResponse
-	25, // 53: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
-	27, // 54: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
-	48, // 55: brokerd.admin.v1.QueueService.PauseQueue:output_type -> brokerd.admin.v1.PauseQueueResponse
-	49, // 56: brokerd.admin.v1.QueueService.ResumeQueue:output_type -> brokerd.admin.v1.ResumeQueueResponse
-	50, // 57: brokerd.admin.v1.QueueService.ListDelayedMessages:output_type -> brokerd.admin.v1.ListDelayedMessagesResponse
-	51, // 58: brokerd.admin.v1.QueueService.DeleteMessage:output_type -> brokerd.admin.v1.DeleteMessageResponse
-	52, // 59: brokerd.admin.v1.QueueService.ReleaseMessage:output_type -> brokerd.admin.v1.ReleaseMessageResponse
-	53, // 60: brokerd.admin.v1.QueueService.MoveMessage:output_type -> brokerd.admin.v1.MoveMessageResponse
-	43, // [43:61] is the sub-list for method output_type
-	25, // [25:43] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	34, // 2: brokerd.admin.v1.Queue.idle_since:type_name -> google.protobuf.Timestamp
+	32, // 3: brokerd.admin.v1.Queue.policy_definition:type_name -> brokerd.admin.v1.Queue.PolicyDefinitionEntry
+	35, // 4: brokerd.admin.v1.Queue.messages:type_name -> brokerd.admin.v1.MessageCounts
+	36, // 5: brokerd.admin.v1.Queue.rates:type_name -> brokerd.admin.v1.MessageRates
+	34, // 6: brokerd.admin.v1.Queue.last_active:type_name -> google.protobuf.Timestamp
+	5,  // 7: brokerd.admin.v1.Queue.trend:type_name -> brokerd.admin.v1.QueueTrend
+	4,  // 8: brokerd.admin.v1.Queue.waits:type_name -> brokerd.admin.v1.QueueWaits
+	37, // 9: brokerd.admin.v1.Queue.stream:type_name -> brokerd.admin.v1.StreamStats
+	3,  // 10: brokerd.admin.v1.ListQueuesResponse.queues:type_name -> brokerd.admin.v1.Queue
+	3,  // 11: brokerd.admin.v1.GetQueueResponse.queue:type_name -> brokerd.admin.v1.Queue
+	38, // 12: brokerd.admin.v1.GetQueueResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
+	39, // 13: brokerd.admin.v1.GetQueueResponse.history:type_name -> brokerd.admin.v1.Sample
+	3,  // 14: brokerd.admin.v1.DeclareQueueRequest.queue:type_name -> brokerd.admin.v1.Queue
+	1,  // 15: brokerd.admin.v1.PeekMessagesRequest.from:type_name -> brokerd.admin.v1.PeekFrom
+	40, // 16: brokerd.admin.v1.PeekMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	41, // 17: brokerd.admin.v1.PeekMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
+	24, // 18: brokerd.admin.v1.GetMessageGroupsResponse.largest:type_name -> brokerd.admin.v1.MessageGroup
+	24, // 19: brokerd.admin.v1.GetMessageGroupsResponse.oldest:type_name -> brokerd.admin.v1.MessageGroup
+	2,  // 20: brokerd.admin.v1.GetMessagesRequest.ack_mode:type_name -> brokerd.admin.v1.AckMode
+	41, // 21: brokerd.admin.v1.GetMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
+	40, // 22: brokerd.admin.v1.RedriveMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	33, // 23: brokerd.admin.v1.CountPublishersResponse.publishers:type_name -> brokerd.admin.v1.CountPublishersResponse.PublishersEntry
+	42, // 24: brokerd.admin.v1.Queue.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
+	42, // 25: brokerd.admin.v1.Queue.PolicyDefinitionEntry.value:type_name -> brokerd.admin.v1.Value
+	6,  // 26: brokerd.admin.v1.QueueService.ListQueues:input_type -> brokerd.admin.v1.ListQueuesRequest
+	8,  // 27: brokerd.admin.v1.QueueService.GetQueue:input_type -> brokerd.admin.v1.GetQueueRequest
+	29, // 28: brokerd.admin.v1.QueueService.CountPublishers:input_type -> brokerd.admin.v1.CountPublishersRequest
+	10, // 29: brokerd.admin.v1.QueueService.DeclareQueue:input_type -> brokerd.admin.v1.DeclareQueueRequest
+	12, // 30: brokerd.admin.v1.QueueService.DeleteQueue:input_type -> brokerd.admin.v1.DeleteQueueRequest
+	14, // 31: brokerd.admin.v1.QueueService.PurgeQueue:input_type -> brokerd.admin.v1.PurgeQueueRequest
+	16, // 32: brokerd.admin.v1.QueueService.MoveQueue:input_type -> brokerd.admin.v1.MoveQueueRequest
+	18, // 33: brokerd.admin.v1.QueueService.ConvertQueue:input_type -> brokerd.admin.v1.ConvertQueueRequest
+	20, // 34: brokerd.admin.v1.QueueService.PeekMessages:input_type -> brokerd.admin.v1.PeekMessagesRequest
+	22, // 35: brokerd.admin.v1.QueueService.GetMessageGroups:input_type -> brokerd.admin.v1.GetMessageGroupsRequest
+	25, // 36: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
+	27, // 37: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
+	43, // 38: brokerd.admin.v1.QueueService.PauseQueue:input_type -> brokerd.admin.v1.PauseQueueRequest
+	44, // 39: brokerd.admin.v1.QueueService.ResumeQueue:input_type -> brokerd.admin.v1.ResumeQueueRequest
+	45, // 40: brokerd.admin.v1.QueueService.ListDelayedMessages:input_type -> brokerd.admin.v1.ListDelayedMessagesRequest
+	46, // 41: brokerd.admin.v1.QueueService.DeleteMessage:input_type -> brokerd.admin.v1.DeleteMessageRequest
+	47, // 42: brokerd.admin.v1.QueueService.ReleaseMessage:input_type -> brokerd.admin.v1.ReleaseMessageRequest
+	48, // 43: brokerd.admin.v1.QueueService.MoveMessage:input_type -> brokerd.admin.v1.MoveMessageRequest
+	7,  // 44: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
+	9,  // 45: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
+	30, // 46: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
+	11, // 47: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
+	13, // 48: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
+	15, // 49: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
+	17, // 50: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
+	19, // 51: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
+	21, // 52: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
+	23, // 53: brokerd.admin.v1.QueueService.GetMessageGroups:output_type -> brokerd.admin.v1.GetMessageGroupsResponse
+	26, // 54: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
+	28, // 55: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
+	49, // 56: brokerd.admin.v1.QueueService.PauseQueue:output_type -> brokerd.admin.v1.PauseQueueResponse
+	50, // 57: brokerd.admin.v1.QueueService.ResumeQueue:output_type -> brokerd.admin.v1.ResumeQueueResponse
+	51, // 58: brokerd.admin.v1.QueueService.ListDelayedMessages:output_type -> brokerd.admin.v1.ListDelayedMessagesResponse
+	52, // 59: brokerd.admin.v1.QueueService.DeleteMessage:output_type -> brokerd.admin.v1.DeleteMessageResponse
+	53, // 60: brokerd.admin.v1.QueueService.ReleaseMessage:output_type -> brokerd.admin.v1.ReleaseMessageResponse
+	54, // 61: brokerd.admin.v1.QueueService.MoveMessage:output_type -> brokerd.admin.v1.MoveMessageResponse
+	44, // [44:62] is the sub-list for method output_type
+	26, // [26:44] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_queue_proto_init() }
@@ -2912,14 +3058,16 @@ func file_proto_admin_v1_queue_proto_init() {
 	file_proto_admin_v1_policy_proto_init()
 	file_proto_admin_v1_stream_proto_init()
 	file_proto_admin_v1_value_proto_init()
-	file_proto_admin_v1_queue_proto_msgTypes[23].OneofWrappers = []any{}
+	file_proto_admin_v1_queue_proto_msgTypes[1].OneofWrappers = []any{}
+	file_proto_admin_v1_queue_proto_msgTypes[2].OneofWrappers = []any{}
+	file_proto_admin_v1_queue_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_queue_proto_rawDesc), len(file_proto_admin_v1_queue_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

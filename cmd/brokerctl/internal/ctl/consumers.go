@@ -29,6 +29,8 @@ var ConsumerColumns = output.Columns[*adminv1.Consumer]{
 	}, Extra: true},
 	{Name: "activity_status", Get: func(x *adminv1.Consumer) any { return activityStatus(x) }, Extra: true},
 	{Name: "arguments", Get: func(x *adminv1.Consumer) any { return client.PlainTable(x.GetArguments()) }, Extra: true},
+	{Name: "ack_time_ms", Get: func(x *adminv1.Consumer) any { return rounded(x.AckTimeMs) }, Extra: true},
+	{Name: "oldest_unacknowledged_ms", Get: func(x *adminv1.Consumer) any { return x.GetOldestUnacknowledgedMs() }, Extra: true},
 	{Name: "ack_lease", Get: func(x *adminv1.Consumer) any { return x.GetAckLeaseMs() }, Extra: true},
 	{Name: "expired_leases", Get: func(x *adminv1.Consumer) any { return x.GetExpiredLeases() }, Extra: true},
 }

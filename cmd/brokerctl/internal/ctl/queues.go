@@ -45,6 +45,8 @@ var QueueColumns = append(output.Columns[*adminv1.Queue]{
 	{Name: "message_bytes_unacknowledged", Get: func(q *adminv1.Queue) any { return knownStat(q, q.GetMessageBytesUnacknowledged()) }, Extra: true},
 	{Name: "exclusive_consumer_tag", Get: func(q *adminv1.Queue) any { return q.GetExclusiveConsumerTag() }, Extra: true},
 	{Name: "single_active_consumer_tag", Get: func(q *adminv1.Queue) any { return q.GetSingleActiveConsumerTag() }, Extra: true},
+	{Name: "oldest_message_ms", Get: func(q *adminv1.Queue) any { return rounded(cmp.Or(q.GetWaits(), &adminv1.QueueWaits{}).OldestMs) }, Extra: true},
+	{Name: "wait_ms", Get: func(q *adminv1.Queue) any { return rounded(cmp.Or(q.GetTrend(), &adminv1.QueueTrend{}).WaitMs) }, Extra: true},
 	{Name: "idle_since", Get: func(q *adminv1.Queue) any { return moment(q.GetIdleSince()) }, Extra: true},
 	{Name: "id", Get: func(q *adminv1.Queue) any { return q.GetId() }, Extra: true},
 	{Name: "pinned_leader", Get: func(q *adminv1.Queue) any { return q.GetPinnedLeader() }, Extra: true},

@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -34,6 +35,14 @@ func short(f float64) string {
 		}
 	}
 	return strconv.FormatFloat(f, 'f', 0, 64)
+}
+
+// rounded returns an optional figure with one decimal, or nil.
+func rounded[N uint64 | float64](n *N) any {
+	if n == nil {
+		return nil
+	}
+	return N(math.Round(float64(*n)*10) / 10)
 }
 
 // upTime writes a duration in its two greatest units.

@@ -1,8 +1,11 @@
-import type { ComponentChildren } from 'preact'
-import { useEffect, useRef, useState } from 'preact/hooks'
+import { type ComponentChildren, createContext } from 'preact'
+import { useContext, useEffect, useRef, useState } from 'preact/hooks'
 import uPlot from 'uplot'
 import 'uplot/dist/uPlot.min.css'
+import { query } from './api'
 import { bytes } from './format'
+import { usePoll } from './poll'
+import { explain, Notice } from './ui'
 
 /** Samples are what the node tells of a number over time, newest first. */
 export interface Details {
@@ -14,29 +17,53 @@ export interface Line {
   label: string
   color: 'a' | 'b' | 'c' | 'd' | 'e'
   details?: Details
+  /** its field in the points of a timeline */
+  field?: string
   /** show how fast the number grows, not how large it is */
   growth?: boolean
 }
 
 /** ranges are how far back charts go: in words, in seconds, and how many seconds are between two points. */
-const ranges: [string, number, number][] = [['Last ten minutes', 600, 5], ['Last hour', 3600, 30], ['Last day', 86400, 720]]
+const ranges: [string, number, number][] = [['Last ten minutes', 600, 5], ['Last hour', 3600, 60], ['Last day', 86400, 600], ['Last week', 604800, 3600]]
 
-/** useRange keeps the choice of a range. history is what asks the node for it. */
+/** useRange keeps the choice of a range. history is what asks the node for its samples. */
 export function useRange() {
   const [range, choose] = useState(0)
   const [, age, step] = ranges[range]
   return { range, choose, history: `?lengths_age=${age}&lengths_incr=${step}&msg_rates_age=${age}&msg_rates_incr=${step}&node_stats_age=${age}&node_stats_incr=${step}` }
 }
 
-/** Charts shows charts beside each other, and the choice of their range. */
-export function Charts({ range, choose, children }: { range: number; choose: (n: number) => void; children: ComponentChildren }) {
+/** Point is one step of a timeline. A gap has only its timestamp. */
+type Point = Record<string, number | undefined> & { timestamp: number }
+
+/** Subject names a timeline. Without fields it is the whole cluster's. */
+type Subject = { vhost?: string; queue?: string; exchange?: string }
+
+const Shown = createContext<{ age: number; points?: Point[] }>({ age: 0 })
+
+/** Charts shows charts beside each other, and the choice of their range. The longer ranges of a subject come from its timeline. */
+export function Charts({ range, choose, subject, children }: { range: number; choose: (n: number) => void; subject?: Subject; children: ComponentChildren }) {
+  const [, age, step] = ranges[range]
+  const path = subject && range > 0 ? 'brokerd/timeline' + query({ ...subject, age, step }) : null
   return (
     <>
       <div class="ranges" role="group" aria-label="Chart range">
-        {ranges.map(([name], i) => <button type="button" class="small" key={name} aria-pressed={range === i} onClick={() => choose(i)}>{name}</button>)}
+        {ranges.slice(0, subject ? undefined : -1).map(([name], i) => <button type="button" class="small" key={name} aria-pressed={range === i} onClick={() => choose(i)}>{name}</button>)}
       </div>
-      <div class="charts" key={range}>{children}</div>
+      <Range key={JSON.stringify([range, subject])} age={age} step={step} path={path}>{children}</Range>
     </>
+  )
+}
+
+function Range({ age, step, path, children }: { age: number; step: number; path: string | null; children: ComponentChildren }) {
+  const { data, error } = usePoll<{ points: Point[]; problem: string | null }>(path, step * 250)
+  const partial = data?.points.filter(p => p.partial).map(p => new Date(p.timestamp).toLocaleString()) ?? []
+  return (
+    <Shown.Provider value={{ age, points: path ? (data?.points ?? []) : undefined }}>
+      {(error || data?.problem) && <Notice kind="warn">The stored records cannot be read: {error ? explain(error) : data?.problem}</Notice>}
+      <div class="charts">{children}</div>
+      {partial.length > 0 && <p><small>The share of a node is missing {partial.length > 1 ? `from ${partial.length} points between ${partial[0]} and ${partial.at(-1)}` : `at ${partial[0]}`}.</small></p>}
+    </Shown.Provider>
   )
 }
 
@@ -44,8 +71,9 @@ export function Charts({ range, choose, children }: { range: number; choose: (n:
 const kept = 240
 
 /** useLines keeps what the node has told of each line, and returns times and values as uPlot wants them. */
-function useLines(lines: Line[], age: number): uPlot.AlignedData {
+function useLines(lines: Line[], points?: Point[]): uPlot.AlignedData {
   const seen = useRef(new Map<string, Map<number, number>>())
+  if (points) return [points.map(p => p.timestamp / 1000), ...lines.map(l => points.map(p => p[l.field!] ?? null))]
   const times = new Set<number>()
   for (const line of lines) {
     let known = seen.current.get(line.label)
@@ -54,23 +82,27 @@ function useLines(lines: Line[], age: number): uPlot.AlignedData {
     for (const s of line.details?.samples?.slice(1) ?? []) if (!known.has(s.timestamp)) known.set(s.timestamp, s.sample)
     for (const t of known.keys()) times.add(t)
   }
-  const all = [...times].sort((a, b) => a - b).slice(-kept)
+  const told = [...times].sort((a, b) => a - b).slice(-kept)
+  const step = Math.min(...told.slice(1).map((t, i) => t - told[i]))
+  const all = told.flatMap((t, i) => (told[i + 1] > t + step ? [t, t + step] : [t])) // a time without a value breaks the line
   const data = lines.map(line => {
     const known = seen.current.get(line.label)!
     let before: [number, number] | undefined
     return all.map(t => {
       const n = known.get(t)
-      if (n === undefined || all.at(-1)! - t > age) return null
       const last = before
-      before = [t, n]
-      if (!line.growth) return n
-      return last ? Math.max(0, ((n - last[1]) * 1000) / (t - last[0])) : null
+      before = n === undefined ? undefined : [t, n]
+      if (n === undefined || !line.growth) return n ?? null
+      return last && n >= last[1] ? ((n - last[1]) * 1000) / (t - last[0]) : null // a counter that falls has started again
     })
   })
   return [all.map(t => t / 1000), ...data]
 }
 
 const latest = (data: ArrayLike<number | null | undefined>) => Array.from(data).findLast(n => n != null)
+
+/** alone returns the values between two gaps, which no line would show. */
+const alone = (u: uPlot, line: number) => Array.from(u.data[line]).flatMap((n, i, all) => (n != null && all[i - 1] == null && all[i + 1] == null ? [i] : []))
 
 function colors() {
   const style = getComputedStyle(document.documentElement)
@@ -81,11 +113,13 @@ function colors() {
 const steps = (least: number) => Array.from({ length: 15 }, (_, i) => [1, 2, 5].map(n => n * least * 10 ** i)).flat()
 const binarySteps = Array.from({ length: 50 }, (_, i) => 2 ** i)
 
-/** Chart draws lines over time. age is for how many milliseconds their subject has existed. */
-export function Chart({ title, lines, format, age = Infinity }: { title: string; lines: Line[]; age?: number; format: (n: number) => string }) {
+/** Chart draws lines over time. What is not known is a gap. */
+export function Chart({ title, lines, format }: { title: string; lines: Line[]; format: (n: number) => string }) {
   const box = useRef<HTMLDivElement>(null)
   const plot = useRef<uPlot>(undefined)
-  const data = useLines(lines, age)
+  const { age, points } = useContext(Shown)
+  const data = useLines(lines, points)
+  const show = (n?: number | null) => (n == null ? '–' : format(n))
   const [dark, setDark] = useState(() => matchMedia('(prefers-color-scheme: dark)').matches)
   useEffect(() => {
     const scheme = matchMedia('(prefers-color-scheme: dark)')
@@ -102,16 +136,16 @@ export function Chart({ title, lines, format, age = Infinity }: { title: string;
         width: element.clientWidth || 300,
         height: 170,
         cursor: { y: false, points: { size: 7 } },
-        scales: { y: { range: (_, __, max) => [0, Math.max(max * 1.1, 1)] } },
+        scales: { x: { range: (_, __, max) => [(max ??= Date.now() / 1000) - age, max] }, y: { range: (_, __, max) => [0, Math.max(max * 1.1, 1)] } },
         axes: [
-          { ...axis, space: 90, size: 28, values: (_, all) => all.map(t => new Date(t * 1000).toLocaleTimeString([], { hour: '2-digit', minute: '2-digit', second: t % 60 ? '2-digit' : undefined })) },
+          { ...axis, space: 90, size: 28, values: (_, all) => all.map(t => new Date(t * 1000).toLocaleString([], { weekday: age > 86400 ? 'short' : undefined, hour: '2-digit', minute: '2-digit', second: t % 60 ? '2-digit' : undefined })) },
           { ...axis, size: 62, incrs: format === bytes ? binarySteps : steps(lines.some(l => l.growth) ? 0.1 : 1), values: (_, all) => all.map(format) },
         ],
         series: [
-          { label: 'Time', value: (u, t) => ((t ??= latest(u.data[0])!) ? new Date(t * 1000).toLocaleTimeString() : '–') },
+          { label: 'Time', value: (u, t) => ((t ??= latest(u.data[0])!) ? new Date(t * 1000).toLocaleTimeString([], { weekday: age > 3600 ? 'short' : undefined }) : '–') },
           ...lines.map(l => ({
-            label: l.label, stroke: color('chart-' + l.color), width: 2, points: { show: false },
-            value: (u: uPlot, n: number | null, i: number, at: number | null) => format((at == null ? latest(u.data[i]) : n) ?? 0), // without a pointer: the latest
+            label: l.label, stroke: color('chart-' + l.color), width: 2, points: { show: false, filter: alone },
+            value: (u: uPlot, n: number | null, i: number, at: number | null) => show(at == null ? latest(u.data[i]) : n), // without a pointer: the latest
           })),
         ],
       },
@@ -126,7 +160,7 @@ export function Chart({ title, lines, format, age = Infinity }: { title: string;
     }
   }, [dark, lines.map(l => l.label).join()])
   useEffect(() => plot.current!.setData(data))
-  const last = lines.map((l, i) => l.label + ' ' + format(latest(data[i + 1]) ?? 0)).join(', ')
+  const last = lines.map((l, i) => l.label + ' ' + show(latest(data[i + 1]))).join(', ')
   return (
     <figure class="chart">
       <figcaption>{title}</figcaption>

@@ -32,3 +32,6 @@ export const ago = (at: number) => duration(Date.now() - at) + ' ago'
 
 /** plural(2, 'queue') is 2 queues. */
 export const plural = (n: number, one: string, many = one + 's') => count(n) + ' ' + (n === 1 ? one : many)
+
+/** elapsed shows a measured time, which may be short; undefined is not known. */
+export const elapsed = (ms?: number) => (ms === undefined ? '–' : ms < 1 ? '< 1 ms' : ms < 999.5 ? Math.round(ms) + ' ms' : ms < 9950 ? (ms / 1000).toFixed(1) + ' s' : duration(ms))

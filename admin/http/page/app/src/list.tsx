@@ -107,7 +107,7 @@ export function List<T>(props: {
       <Wait of={polled}>
         {data => data.items.length === 0 ? <p class="empty">{name ? 'No name matches.' : props.empty}</p> : (
           <>
-            <table>
+            <div class="wide"><table>
               <thead>
                 <tr>
                   {columns.map(c => (
@@ -125,7 +125,7 @@ export function List<T>(props: {
                   </Fragment>
                 ))}
               </tbody>
-            </table>
+            </table></div>
             <nav class="pages" aria-label="Pages">
               <span>
                 {exact((page - 1) * size + 1)}–{exact((page - 1) * size + data.items.length)} of {exact(data.filtered_count)}

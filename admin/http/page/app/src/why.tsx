@@ -5,6 +5,7 @@ export interface Served {
   vhost: string
   name: string
   why: 'no_consumers' | 'rejected' | 'requeued' | 'not_acknowledged' | 'idle_consumers' | 'too_slow' | 'full' | ''
+    | 'paused' | 'leases_expire' | 'stuck_group' | 'busy_group' | 'blocks_publishers' | 'refuses_messages' | 'dead_letters_wait' | 'offline_session' | 'retry_queue'
   growth: number
   in: number
   out: number
@@ -13,6 +14,8 @@ export interface Served {
   redelivered: number
   /** the least number of messages in that time */
   backlog: number
+  held_back: number
+  messages_dlx: number
   consumers: number
   messages_ready: number
   messages_unacknowledged: number
@@ -21,7 +24,7 @@ export interface Served {
 /** Flow is the diagnosis of any queue. One that is down has no figures. */
 export type Flow = Served | { vhost: string; name: string; why: 'down' }
 
-const isIdle = (q: Served) => q.messages_ready + q.messages_unacknowledged + q.in + q.out + q.rejected + q.discarded === 0
+const isIdle = (q: Served) => q.why !== 'paused' && q.messages_dlx + q.messages_ready + q.messages_unacknowledged + q.in + q.out + q.rejected + q.discarded === 0
 
 /** direction is 1 for a queue that grows and -1 for one that shrinks. Messages in flight are noise. */
 const direction = (q: Served) => (Math.abs(q.growth) < Math.max(0.05, q.in / 50) ? 0 : Math.sign(q.growth))
@@ -32,7 +35,7 @@ const some = (n: number) => (n < 0.1 ? 'less than 0.1/s' : rate(n))
 /** severity returns the kind of notice that a diagnosis deserves. */
 export function severity(q: Flow) {
   if (q.why === 'down') return 'bad'
-  if (isIdle(q)) return 'info'
+  if (isIdle(q) || q.why === 'offline_session' || q.why === 'retry_queue') return 'info'
   if (q.why === '') return direction(q) > 0 ? 'info' : 'good'
   return direction(q) > 0 ? 'bad' : 'warn'
 }
@@ -58,6 +61,15 @@ function verdict(q: Served): string {
     case 'idle_consumers': return 'Consumers accept no deliveries'
     case 'too_slow': return 'Consumers are too slow'
     case 'full': return 'Messages reach the TTL or length limit'
+    case 'paused': return 'Paused by an operator'
+    case 'leases_expire': return 'Leases expire before consumers ack'
+    case 'stuck_group': return `A message group is stuck, ${count(q.held_back)} held back`
+    case 'busy_group': return `A message group is too busy for one consumer, ${count(q.held_back)} held back`
+    case 'blocks_publishers': return 'Full, and blocks its publishers'
+    case 'refuses_messages': return 'Full, and refuses new messages'
+    case 'dead_letters_wait': return `${plural(q.messages_dlx, 'dead letter')} cannot leave`
+    case 'offline_session': return 'Keeps messages for an MQTT client that is offline'
+    case 'retry_queue': return 'Holds messages until they expire to the dead letter exchange'
   }
   if (direction(q) > 0 || q.out === 0) return 'Running'
   if (q.backlog === 0 || q.messages_ready <= q.out) return 'Consumers keep up'
@@ -74,6 +86,15 @@ const remedies: Record<Flow['why'], string> = {
   idle_consumers: 'Check their connections: they do not read, or other queues use up their global prefetch.',
   too_slow: 'Add consumers, or raise their prefetch count.',
   full: 'Add consumers, or raise the limit.',
+  paused: 'Resume it when the work is done.',
+  leases_expire: 'Raise ack-lease above the time to ack, or let consumers extend their leases.',
+  stuck_group: 'Find the oldest group below and restart its consumer, or set a lease and a delivery limit.',
+  busy_group: 'Choose a finer key for the groups. More consumers do not help.',
+  blocks_publishers: 'Add consumers, or raise the limit.',
+  refuses_messages: 'Add consumers, or raise the limit.',
+  dead_letters_wait: 'Bind a queue to the dead letter exchange, make room in that queue, or start its node.',
+  offline_session: '',
+  retry_queue: '',
 }
 
 /** remedyText says what helps. */

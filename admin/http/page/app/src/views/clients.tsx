@@ -60,9 +60,9 @@ const connections: Column<Connection>[] = [
   { title: 'Channels', field: 'channels', number: true, show: c => count(c.channels) },
   { title: 'From client', field: 'recv_oct_details.rate', number: true, show: c => bytes(c.recv_oct_details.rate) + '/s' },
   { title: 'To client', field: 'send_oct_details.rate', number: true, show: c => bytes(c.send_oct_details.rate) + '/s' },
-  { title: 'Protocol', field: 'protocol', extra: true, show: c => c.protocol },
+  { title: 'Protocol', field: 'protocol', show: c => c.protocol },
   { title: 'Connected', field: 'connected_at', extra: true, show: c => ago(c.connected_at) },
-  { title: 'Node', field: 'node', extra: true, show: c => <NodeLink name={c.node} /> },
+  { title: 'Node', field: 'node', show: c => <NodeLink name={c.node} /> },
   { title: 'SSL / TLS', field: 'ssl', extra: true, show: c => (c.ssl ? 'yes' : 'no') },
 ]
 
@@ -78,7 +78,7 @@ const channels: Column<Channel>[] = [
   { title: 'Unroutable (return)', field: 'message_stats.return_unroutable_details.rate', number: true, extra: true, show: c => rate(c.message_stats?.return_unroutable_details?.rate) },
   { title: 'Deliver / get', field: 'message_stats.deliver_get_details.rate', number: true, show: c => rate(c.message_stats?.deliver_get_details?.rate) },
   { title: 'Unconfirmed', field: 'messages_unconfirmed', number: true, extra: true, show: c => count(c.messages_unconfirmed) },
-  { title: 'Node', field: 'node', extra: true, show: c => <NodeLink name={c.node} /> },
+  { title: 'Node', field: 'node', show: c => <NodeLink name={c.node} /> },
 ]
 
 export const ConnectionsView = ({ vhost }: { vhost: string }) => (

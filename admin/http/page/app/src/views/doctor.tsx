@@ -24,7 +24,12 @@ function place(f: Finding): [string, string] | undefined {
     case 'unbounded_queues':
     case 'queues_without_consumers':
     case 'unacknowledged_growth':
-    case 'unlimited_prefetch':
+    case 'failing_consumers':
+    case 'full_queues':
+    case 'paused_queues':
+    case 'waiting_dead_letters':
+    case 'expired_leases':
+    case 'consumer_timeouts':
     case 'slow_consumers':
     case 'blocked_groups':
     case 'looping_messages':
@@ -46,6 +51,7 @@ function place(f: Finding): [string, string] | undefined {
       return ['#/migration', 'Open the migration']
     case 'quotas':
       return f.vhost ? ['#/vhosts', 'Open the virtual hosts'] : [to(['users', f.object]), 'Open the user']
+    case 'unlimited_prefetch':
     case 'memory_budget':
     case 'held_publishers':
     case 'connection_churn':
@@ -56,6 +62,25 @@ function place(f: Finding): [string, string] | undefined {
     case 'nodes':
       return ['#/cluster', 'Open the cluster']
   }
+}
+
+/** stopping are the checks for what stops or loses messages, and does not show in a queue's figures. */
+const stopping = ['stuck_links', 'quotas', 'held_publishers', 'memory_budget', 'store', 'missing_dead_letter_exchange', 'stream_lag', 'mqtt_store']
+
+/** Stoppages shows their first findings, for the overview. */
+export function Stoppages() {
+  const { data } = usePoll<{ findings: Finding[]; total_count: number }>('brokerd/doctor?' + stopping.map(c => 'check=' + c).join('&'), 10000)
+  if (!data) return null
+  const shown = data.findings.slice(0, 5)
+  return (
+    <div class="stoppages">
+      {shown.map((f, i) => {
+        const [href, label] = place(f) ?? ['#/doctor', 'Open the doctor']
+        return <Notice kind={kinds[f.severity]} key={i}><strong><bdi>{f.finding[0].toUpperCase() + f.finding.slice(1)}</bdi></strong>: <bdi>{f.evidence}</bdi>. <a href={href}>{label}</a></Notice>
+      })}
+      {data.total_count > shown.length && <p><a href="#/doctor">{count(data.total_count - shown.length)} more</a></p>}
+    </div>
+  )
 }
 
 export function DoctorView() {

@@ -112,14 +112,12 @@ export function ExchangeView({ vhost, name: shown }: { vhost: string; name: stri
               {summary && summary.out !== null && <Tile label="Publish (Out)">{rate(summary.out)}</Tile>}
               {name !== '' && <Tile label="Bindings">{count(summary?.bindings)}</Tile>}
             </div>
-            {x.message_stats && (
-              <Charts range={range} choose={choose}>
-                <Chart title="Message rates" format={n => rate(n)} lines={[
-                  { label: 'Publish (In)', color: 'a', growth: true, details: x.message_stats.publish_in_details },
-                  { label: 'Publish (Out)', color: 'b', growth: true, details: x.message_stats.publish_out_details },
-                ]} />
-              </Charts>
-            )}
+            <Charts range={range} choose={choose} subject={{ vhost, exchange: name || 'amq.default' }}>
+              <Chart title="Message rates" format={n => rate(n)} lines={[
+                { label: 'Publish (In)', color: 'a', growth: true, field: 'publish', details: x.message_stats?.publish_in_details },
+                { label: 'Publish (Out)', color: 'b', growth: true, field: 'route', details: x.message_stats?.publish_out_details },
+              ]} />
+            </Charts>
             {may?.read && x.type === 'x-delayed-message' && <Delayed of="exchanges" vhost={vhost} name={name} editable={may.configure} />}
             <Explain key={vhost + '\0' + name} vhost={vhost} exchange={name} />
             <Bindings vhost={vhost} exchange={name} may={may} actions={may?.read && name !== '' && <button type="button" onClick={() => ask('bind')}>Bind</button>} />

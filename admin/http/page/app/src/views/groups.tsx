@@ -8,6 +8,8 @@ import { Card, Name, Notice, Table, Wait } from '../ui'
 export interface Consumer {
   consumer_tag: string
   prefetch_count: number
+  ack_time_ms?: number
+  oldest_unacknowledged_ms?: number
   ack_lease?: number
   expired_leases?: number
   ack_required: boolean

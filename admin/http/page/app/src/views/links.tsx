@@ -28,7 +28,7 @@ const counts: Column<Link>[] = [
     show: l => <>{count(l.forwarded)}{l.last_message_at && <div><small>{ago(l.last_message_at)}</small></div>}</> },
   { title: 'Dropped', field: 'dropped', number: true, show: l => count(l.dropped) },
   { title: 'Backlog', field: 'backlog', number: true, show: l => count(l.backlog) },
-  { title: 'Node', field: 'node', extra: true, show: l => <Name none="none">{l.node}</Name> },
+  { title: 'Node', field: 'node', show: l => <Name none="none">{l.node}</Name> },
 ]
 
 const withNote = (main: ComponentChildren, note?: string) => <div>{main}{note && <div><small><Name>{note}</Name></small></div>}</div>

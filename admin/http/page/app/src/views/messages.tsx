@@ -14,6 +14,8 @@ export interface Message {
   payload_bytes: number
   payload: string
   payload_encoding: 'string' | 'base64'
+  /** the text inside a body of AMQP 1.0 */
+  text?: string
   properties: Record<string, unknown> & { headers?: Record<string, unknown> }
   enqueued?: number
   expires?: number
@@ -85,17 +87,20 @@ function pretty(text: string): string {
 
 function MessageRow({ m, open, numbered, vhost, queue }: { m: Message; open: boolean; numbered?: boolean; vhost: string; queue: string }) {
   const { headers, ...properties } = m.properties
+  const text = m.text ?? (m.payload_encoding === 'string' ? m.payload : undefined)
   const shown = m.payload_encoding === 'base64' ? (m.payload.length * 3) / 4 : new TextEncoder().encode(m.payload).length
   return (
     <details open={open}>
       <summary>
         <Name none="(no routing key)">{m.routing_key}</Name>
+        {!!properties.message_id && <span>id <Name>{String(properties.message_id)}</Name></span>}
         <span class="quiet">{numbered && `offset ${m.offset} · `}{bytes(m.payload_bytes)}{m.enqueued && ' · ' + ago(m.enqueued)}</span>
         {m.redelivered && <Badge kind="warn">redelivered</Badge>}
         {headers?.['x-death'] !== undefined && <Badge kind="bad">dead letter</Badge>}
+        <bdi class="start">{text?.slice(0, 200) ?? '(binary)'}</bdi>
       </summary>
-      <pre dir="auto">{m.payload_encoding === 'string' ? pretty(m.payload) : m.payload}</pre>
-      {m.payload_encoding === 'base64' && <small>Encoding: base64.</small>}
+      <pre dir="auto">{text === undefined ? m.payload : pretty(text)}</pre>
+      {text === undefined && <small>Encoding: base64.</small>}
       {m.payload_bytes > Math.ceil(shown) && <small> Only the first {bytes(shown)} are shown.</small>}
       <dl class="facts">
         <div><dt>Exchange</dt><dd><Name>{m.exchange}</Name></dd></div>

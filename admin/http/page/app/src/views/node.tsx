@@ -143,13 +143,13 @@ export function NodeView({ name }: { name: string }) {
 
 const Usage = ({ n }: { n: Node }) => (
   <>
-    <Chart title="Memory" format={bytes} age={n.uptime} lines={[{ label: 'Used', color: 'a', details: n.mem_used_details }]} />
-    <Chart title="Disk space" format={bytes} age={n.uptime} lines={[{ label: 'Free', color: 'c', details: n.disk_free_details }]} />
-    <Chart title="File descriptors" format={count} age={n.uptime} lines={[
+    <Chart title="Memory" format={bytes} lines={[{ label: 'Used', color: 'a', details: n.mem_used_details }]} />
+    <Chart title="Disk space" format={bytes} lines={[{ label: 'Free', color: 'c', details: n.disk_free_details }]} />
+    <Chart title="File descriptors" format={count} lines={[
       { label: 'Used', color: 'd', details: n.fd_used_details },
       { label: 'Connections', color: 'b', details: n.sockets_used_details },
     ]} />
-    <Chart title="Churn statistics" format={n => rate(n)} age={n.uptime} lines={[
+    <Chart title="Churn statistics" format={n => rate(n)} lines={[
       { label: 'Connections created', color: 'a', growth: true, details: n.connection_created_details },
       { label: 'Channels created', color: 'b', growth: true, details: n.channel_created_details },
       { label: 'Queues created', color: 'c', growth: true, details: n.queue_created_details },

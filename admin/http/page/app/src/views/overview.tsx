@@ -6,6 +6,7 @@ import { useSession } from '../session'
 import { Card, explain, Name, Notice, Table, Tile, Wait } from '../ui'
 import { type Served, Growth, whyText } from '../why'
 import { NoLeader, Unfit } from './cluster'
+import { Stoppages } from './doctor'
 import { type Cluster, NodeLink, Nodes } from './node'
 
 interface Overview {
@@ -30,6 +31,7 @@ export function OverviewView() {
     <>
       <h1>Overview</h1>
       {monitor && <Alarms />}
+      {monitor && <Stoppages />}
       {attention.data && <DownQueues of={attention.data} />}
       <Diagnoses of={attention} />
       <Wait of={overview}>
@@ -46,17 +48,17 @@ export function OverviewView() {
                 <Tile label="Connections" href="#/connections">{count(o.object_totals.connections)}</Tile>
                 <Tile label="Channels" href="#/channels">{count(o.object_totals.channels)}</Tile>
               </div>
-              <Charts range={range} choose={choose}>
+              <Charts range={range} choose={choose} subject={{}}>
                 <Chart title="Message rates" format={n => rate(n)} lines={[
-                  { label: 'Publish', color: 'a', growth: true, details: messages.publish_details },
-                  { label: 'Deliver / get', color: 'b', growth: true, details: messages.deliver_get_details },
-                  { label: 'Consumer ack', color: 'c', growth: true, details: messages.ack_details },
-                  { label: 'Unroutable (return)', color: 'd', growth: true, details: messages.return_unroutable_details },
-                  { label: 'Unroutable (drop)', color: 'e', growth: true, details: messages.drop_unroutable_details },
+                  { label: 'Publish', color: 'a', growth: true, field: 'publish', details: messages.publish_details },
+                  { label: 'Deliver / get', color: 'b', growth: true, field: 'deliver_get', details: messages.deliver_get_details },
+                  { label: 'Consumer ack', color: 'c', growth: true, field: 'ack', details: messages.ack_details },
+                  { label: 'Unroutable (return)', color: 'd', growth: true, field: 'return_unroutable', details: messages.return_unroutable_details },
+                  { label: 'Unroutable (drop)', color: 'e', growth: true, field: 'drop_unroutable', details: messages.drop_unroutable_details },
                 ]} />
                 <Chart title="Queued messages" format={count} lines={[
-                  { label: 'Ready', color: 'd', details: o.queue_totals.messages_ready_details },
-                  { label: 'Unacked', color: 'b', details: o.queue_totals.messages_unacknowledged_details },
+                  { label: 'Ready', color: 'd', field: 'messages_ready', details: o.queue_totals.messages_ready_details },
+                  { label: 'Unacked', color: 'b', field: 'messages_unacknowledged', details: o.queue_totals.messages_unacknowledged_details },
                 ]} />
               </Charts>
             </>

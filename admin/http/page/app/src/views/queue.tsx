@@ -1,7 +1,7 @@
 import { useState } from 'preact/hooks'
 import { call, path, query } from '../api'
 import { Chart, Charts, useRange } from '../chart'
-import { bytes, count, exact, plural, rate } from '../format'
+import { bytes, count, elapsed, exact, plural, rate } from '../format'
 import { usePoll } from '../poll'
 import { go, to } from '../route'
 import { useSession } from '../session'
@@ -13,7 +13,7 @@ import { MoveMessages } from './links'
 import { Delayed, PauseButton } from './mend'
 import { Messages, Publish } from './messages'
 import { type Cluster, NodeLink } from './node'
-import { capacity, flow, type Queue } from './queues'
+import { capacity, flow, type Queue, QueueState } from './queues'
 import { Redrive } from './redrive'
 import { Positions, type StreamDetails, StreamTiles, Trim } from './streams'
 
@@ -85,24 +85,24 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
                 <Tile label="Unacked">{count(q.messages_unacknowledged)}</Tile>
                 <Tile label="Incoming">{flow(q, 'publish')}</Tile>
                 <Tile label="Ack">{flow(q, 'ack')}</Tile>
+                <Tile label="Oldest">{elapsed(q.oldest_message_ms)}</Tile>
+                <Tile label="Waiting time">{elapsed(q.wait_ms)}</Tile>
                 <Tile label="Consumers">{count(q.consumers)}</Tile>
                 <Tile label="Body bytes">{bytes(q.message_bytes)}</Tile>
               </div>}
               {summary?.stream && <Positions vhost={vhost} name={name} of={summary.stream} editable={summary.access.read} />}
-              {!down && (
-                <Charts range={range} choose={choose}>
-                  <Chart title="Message rates" format={n => rate(n)} lines={[
-                    { label: 'Publish', color: 'a', growth: true, details: stats.publish_details },
-                    { label: 'Deliver / get', color: 'b', growth: true, details: stats.deliver_get_details },
-                    { label: 'Consumer ack', color: 'c', growth: true, details: stats.ack_details },
-                    { label: 'Redelivered', color: 'e', growth: true, details: stats.redeliver_details },
-                  ]} />
-                  <Chart title="Queued messages" format={count} lines={[
-                    { label: 'Ready', color: 'd', details: q.messages_ready_details },
-                    { label: 'Unacked', color: 'b', details: q.messages_unacknowledged_details },
-                  ]} />
-                </Charts>
-              )}
+              <Charts range={range} choose={choose} subject={{ vhost, queue: name }}>
+                <Chart title="Message rates" format={n => rate(n)} lines={[
+                  { label: 'Publish', color: 'a', growth: true, field: 'publish', details: stats.publish_details },
+                  { label: 'Deliver / get', color: 'b', growth: true, field: 'deliver_get', details: stats.deliver_get_details },
+                  { label: 'Consumer ack', color: 'c', growth: true, field: 'ack', details: stats.ack_details },
+                  { label: 'Redelivered', color: 'e', growth: true, field: 'redeliver', details: stats.redeliver_details },
+                ]} />
+                <Chart title="Queued messages" format={count} lines={[
+                  { label: 'Ready', color: 'd', field: 'messages_ready', details: q.messages_ready_details },
+                  { label: 'Unacked', color: 'b', field: 'messages_unacknowledged', details: q.messages_unacknowledged_details },
+                ]} />
+              </Charts>
               {may?.read && !down && summary?.settings.some(s => s.key === 'group-by' && !s.ignored) &&
                 <Groups vhost={vhost} queue={name} consumers={q.consumer_details} />}
               {may?.read && !down && <Messages key={vhost + '\0' + name} vhost={vhost} queue={name} stream={stream} />}
@@ -111,7 +111,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
               <Bindings vhost={vhost} queue={name} may={may} actions={may?.write && button('bind', 'Bind')} />
               <Card title="Details">
                 <dl class="facts">
-                  <div><dt>State</dt><dd><Badge kind={q.state === 'running' ? 'good' : 'bad'}>{q.state}</Badge></dd></div>
+                  <div><dt>State</dt><dd><QueueState of={q} /></dd></div>
                   {q.members ? <Members of={q} /> : <div><dt>Node</dt><dd><NodeLink name={q.node} /></dd></div>}
                   <div><dt>Type</dt><dd>{q.type}</dd></div>
                   <div><dt>Features</dt><dd><Features of={q} /></dd></div>
@@ -164,7 +164,7 @@ export function Settings({ of }: { of: Setting[] }) {
 function Consumers({ of }: { of: Consumer[] }) {
   return (
     <Card title="Consumers">
-      {of.length === 0 ? <p class="empty">No consumers.</p> : <Table rows={of.slice(0, 100)} columns={[
+      {of.length === 0 ? <p class="empty">No consumers.</p> : <div class="wide"><Table rows={of.slice(0, 100)} columns={[
         ['Connection', c => (
           <>
             <a href={to(['connections', c.channel_details.connection_name])}><Name>{c.user_provided_name || c.channel_details.name}</Name></a>
@@ -176,8 +176,10 @@ function Consumers({ of }: { of: Consumer[] }) {
         ['Ack required', c => (c.ack_required ? 'yes' : 'no')],
         ['Activity status', c => c.activity_status.replace('_', ' ')],
         ['Prefetch count', c => c.prefetch_count || 'unlimited', true],
+        ['Time to ack', c => elapsed(c.ack_time_ms), true],
+        ['Oldest unacked', c => elapsed(c.oldest_unacknowledged_ms), true],
         ['Lease', c => (c.ack_lease ? `${c.ack_lease / 1000} s` : 'none') + (c.expired_leases ? `, ${count(c.expired_leases)} expired` : ''), true],
-      ]} />}
+      ]} /></div>}
       {of.length > 100 && <p>and {count(of.length - 100)} more</p>}
     </Card>
   )

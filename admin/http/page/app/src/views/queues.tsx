@@ -1,6 +1,6 @@
 import { useState } from 'preact/hooks'
 import { call, path } from '../api'
-import { bytes, count, rate } from '../format'
+import { bytes, count, elapsed, rate } from '../format'
 import { type Column, List } from '../list'
 import { go, to } from '../route'
 import { useSession } from '../session'
@@ -13,6 +13,7 @@ export interface Queue {
   vhost: string
   type: string
   state: string
+  paused?: boolean
   durable: boolean
   auto_delete: boolean
   exclusive: boolean
@@ -25,6 +26,8 @@ export interface Queue {
   /** These are there only while the node of the queue answers. */
   consumers?: number
   consumer_capacity?: number
+  oldest_message_ms?: number
+  wait_ms?: number
   memory?: number
   message_bytes?: number
   messages?: number
@@ -41,9 +44,15 @@ export const flow = (q: Queue, of: string) => rate(q.state === 'down' ? null : q
 /** capacity shows for how much of the time the consumers had room for the next message. */
 export const capacity = (q: Queue) => (q.consumers ? Math.round(100 * (q.consumer_capacity ?? 0)) + '%' : '–')
 
+export const QueueState = ({ of }: { of: Queue }) =>
+  of.state !== 'running' ? <Badge kind="bad">{of.state}</Badge> : of.paused ? <Badge kind="warn">paused</Badge> : <Badge kind="good">running</Badge>
+
 const columns: Column<Queue>[] = [
-  { title: 'Name', field: 'name', more: ['state'], show: q => <><a href={to(['queues', q.vhost, q.name])}><Name>{q.name}</Name></a> {q.state !== 'running' && <Badge kind="bad">{q.state}</Badge>}</> },
+  { title: 'Name', field: 'name', show: q => <a href={to(['queues', q.vhost, q.name])}><Name>{q.name}</Name></a> },
   { title: 'Virtual host', field: 'vhost', show: q => <Name>{q.vhost}</Name> },
+  { title: 'Type', field: 'type', show: q => q.type },
+  { title: 'State', field: 'state', more: ['paused'], show: q => <QueueState of={q} /> },
+  { title: 'Node', field: 'node', show: q => <NodeLink name={q.node} /> },
   { title: 'Ready', field: 'messages_ready', number: true, show: q => count(q.messages_ready) },
   { title: 'Unacked', field: 'messages_unacknowledged', number: true, show: q => count(q.messages_unacknowledged) },
   { title: 'Total', field: 'messages', number: true, extra: true, show: q => count(q.messages) },
@@ -52,9 +61,8 @@ const columns: Column<Queue>[] = [
   { title: 'Ack', field: 'message_stats.ack_details.rate', number: true, show: q => flow(q, 'ack') },
   { title: 'Consumers', field: 'consumers', number: true, show: q => count(q.consumers) },
   { title: 'Consumer capacity', field: 'consumer_capacity', more: ['consumers'], number: true, extra: true, show: capacity },
-  { title: 'State', field: 'state', extra: true, show: q => q.state },
-  { title: 'Node', field: 'node', extra: true, show: q => <NodeLink name={q.node} /> },
-  { title: 'Type', field: 'type', extra: true, show: q => q.type },
+  { title: 'Oldest message', field: 'oldest_message_ms', number: true, extra: true, show: q => elapsed(q.oldest_message_ms) },
+  { title: 'Waiting time', field: 'wait_ms', number: true, extra: true, show: q => elapsed(q.wait_ms) },
   { title: 'Policy', field: 'policy', extra: true, show: q => <Name none="–">{q.policy}</Name> },
   { title: 'Memory', field: 'memory', number: true, extra: true, show: q => bytes(q.memory) },
   { title: 'Message bytes', field: 'message_bytes', number: true, extra: true, show: q => bytes(q.message_bytes) },

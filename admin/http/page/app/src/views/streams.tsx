@@ -55,7 +55,7 @@ const columns: Column<Queue & Stats>[] = [
   { title: 'Incoming', field: 'publish_rate', number: true, show: s => rate(s.publish_rate ?? null) },
   { title: 'Consumers', field: 'consumers', number: true, show: s => count(s.consumers) },
   { title: 'Highest lag', field: 'lag', number: true, show: s => count(s.lag) },
-  { title: 'Leader', field: 'node', extra: true, show: s => <NodeLink name={s.node} /> },
+  { title: 'Leader', field: 'node', show: s => <NodeLink name={s.node} /> },
 ]
 
 export function StreamsView({ vhost }: { vhost: string }) {

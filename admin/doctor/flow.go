@@ -1,0 +1,115 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// verdict is how a diagnosis of Why appears as a finding.
+type verdict struct{ check, finding, remedy string }
+
+var verdicts = map[string]verdict{
+	whyUnused: {"queues_without_consumers", "queue '%s' has messages and no consumer",
+		"start a consumer, or delete the queue and its bindings if nobody needs it"},
+	whyPaused: {"paused_queues", "queue '%s' is paused, so it delivers nothing",
+		"resume it when the work is done (brokerctl queues resume)"},
+	whySlow: {"slow_consumers", "the consumers of queue '%s' do not keep up",
+		"add consumers, raise their prefetch, or find out what holds them up (brokerctl consumers list)"},
+	whyUnsettled: {"slow_consumers", "the consumers of queue '%s' hold messages and acknowledge nothing",
+		"check whether they hang or forget to acknowledge (brokerctl consumers list)"},
+	whyIdle: {"slow_consumers", "the consumers of queue '%s' accept no deliveries",
+		"check their connections: they do not read, grant no credit, or other queues use up their prefetch"},
+	whyRequeued: {"failing_consumers", "the consumers of queue '%s' requeue messages and acknowledge nothing",
+		"look for a poison message (brokerctl queues peek), and set delivery-limit by a policy"},
+	whyRejected: {"failing_consumers", "the consumers of queue '%s' reject most messages",
+		"read the consumers' logs; without a dead-letter exchange these messages are lost"},
+	whyStuckGroup: {"blocked_groups", "a message group of queue '%s' is stuck behind a message that is not acknowledged",
+		"find its consumer (brokerctl queues groups --oldest) and restart it, or set ack-lease and delivery-limit"},
+	whyBusyGroup: {"blocked_groups", "a message group of queue '%s' gets more than one consumer can take",
+		"find the group (brokerctl queues groups) and choose a finer key; more consumers do not help"},
+	whyBlocking: {"full_queues", "queue '%s' is full and blocks its publishers", "add consumers, or raise max-length or max-length-bytes"},
+	whyRefusing: {"full_queues", "queue '%s' is full and refuses new messages", "add consumers, or raise max-length or max-length-bytes"},
+	whyFull: {"full_queues", "messages of queue '%s' expire or are dropped before consumers get them",
+		"add consumers, or raise message-ttl or the length limit"},
+	whyDeadLetters: {"waiting_dead_letters", "the dead letters of queue '%s' cannot leave",
+		"bind a queue to the dead-letter exchange, make room in that queue, or start its node"},
+}
+
+// flows reports the queues whose diagnosis belongs to the current check, so that doctor and the
+// page agree.
+func (d *diagnosis) flows() {
+	for _, q := range d.troubled() {
+		why := Why(q, false)
+		v, severity, ready := verdicts[why], warning, q.GetMessagesReady()
+		if v.check != d.check {
+			continue
+		}
+		// A few long jobs look like consumers that hang.
+		few := why == whyUnused && ready < manyReady || v.check == "slow_consumers" && ready+q.GetMessagesUnacknowledged() < slowBacklog
+		if few && overflow(q.GetWaits()) == "" {
+			severity = info
+		}
+		d.found(severity, &adminv1.Finding{Vhost: q.GetVhost(), Object: q.GetName(),
+			Finding: fmt.Sprintf(v.finding, q.GetName()), Evidence: evidence(q), Remedy: v.remedy})
+	}
+}
+
+// findTroubled returns the led queues that need attention.
+func (n *Node) findTroubled() (list []*adminv1.Queue) {
+	for q := range n.Queues {
+		if NeedsAttention(q, Why(q, false)) {
+			list = append(list, q)
+		}
+	}
+	return list
+}
+
+func evidence(q *adminv1.Queue) string {
+	t := q.GetTrend()
+	s := fmt.Sprintf("%d ready messages, %d consumers", q.GetMessagesReady(), q.GetConsumers())
+	add := func(format string, n float64) {
+		if n > 0 {
+			s += fmt.Sprintf(format, n)
+		}
+	}
+	add(", %.0f unacknowledged", float64(q.GetMessagesUnacknowledged()))
+	add(", %.0f held back by their groups", float64(q.GetWaits().GetHeldBack()))
+	add(", %.0f dead letters", float64(q.GetMessagesDlx()))
+	if overflow(q.GetWaits()) != "" {
+		s += "; publishers find no room"
+	}
+	if q.GetConsumers() == 0 {
+		return s
+	}
+	s += fmt.Sprintf("; per second %.1f arrive, %.1f are consumed", t.GetIncoming(), t.GetConsumed())
+	add(", %.1f rejected", t.GetRejected())
+	add(", %.1f redelivered", t.GetRedelivered())
+	add(", %.1f expired or dropped", t.GetDiscarded())
+	if age := time.Duration(q.GetWaits().GetOldestMs()) * time.Millisecond; age >= time.Second {
+		s += fmt.Sprintf("; the oldest is %v old", age.Round(time.Second))
+	}
+	return s
+}
+
+// causes names, for a check, the one whose finding about the same queue explains its own. A queue's
+// leader sees an expired lease as a requeue; only the consumer's node knows better.
+var causes = map[string]string{
+	"slow_consumers":    "expired_leases",
+	"failing_consumers": "expired_leases",
+	"looping_messages":  "expired_leases",
+	"held_publishers":   "full_queues",
+}
+
+// WithoutSymptoms removes the findings that another one explains, which may be another node's.
+func WithoutSymptoms(list []*adminv1.Finding) []*adminv1.Finding {
+	found := make(map[[3]string]bool)
+	for _, f := range list {
+		found[[3]string{f.GetCheck(), f.GetVhost(), f.GetObject()}] = true
+	}
+	return slices.DeleteFunc(list, func(f *adminv1.Finding) bool {
+		return found[[3]string{causes[f.GetCheck()], f.GetVhost(), f.GetObject()}]
+	})
+}
