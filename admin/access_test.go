@@ -113,6 +113,8 @@ var needs = map[string]string{
 	"MemberService": "administrator", "MemberService.ListMembers": "management+vhost|monitoring",
 	"BackupService": "administrator", "DefinitionService": "administrator", "DiagnosticService": "monitoring",
 	"WatchService": "monitoring", "WatchService.WatchLogs": "administrator",
+	"DiagnosticService.CollectSupport": "administrator", "DiagnosticService.GetProfile": "administrator",
+	"MQTTService.GetMQTTClient": "management+vhost|monitoring",
 }
 
 // implied are the tags that a tag stands for.

@@ -48,12 +48,14 @@ export function MessageActions({ vhost, queue, m }: { vhost: string; queue: stri
 
 function Resend({ route, queue, m, edit, close, sent }: { route: string; queue: string; m: Message; edit: boolean; close: () => void; sent: (to: string) => void }) {
   const dead = m.properties.headers?.['x-death'] !== undefined
-  const { values: v, bind } = useFields({ back: dead, queue: edit ? queue : '', payload: m.payload, headers: '' })
+  const payload = m.text ?? m.payload
+  const encoding = m.text === undefined ? m.payload_encoding : 'string'
+  const { values: v, bind } = useFields({ back: dead, queue: edit ? queue : '', payload, headers: '' })
   return (
     <Dialog title={edit ? 'Edit and resend' : 'Send to a queue'} label="Send" close={close} disabled={!v.back && !v.queue} send={async () => {
       const moved = await call<{ queue: string }>('POST', route + '/move', {
         queue: v.back ? '' : v.queue, headers: readJSON(v.headers, 'Headers'),
-        ...(v.payload !== m.payload && { payload: v.payload, payload_encoding: m.payload_encoding }),
+        ...(v.payload !== payload && { payload: v.payload, payload_encoding: encoding }),
       })
       sent(moved.queue)
     }}>
@@ -62,7 +64,7 @@ function Resend({ route, queue, m, edit, close, sent }: { route: string; queue: 
       {!v.back && <Field label="Target queue" {...bind('queue')} />}
       {edit && (m.payload_bytes > peekedBytes
         ? <p>This payload is too large to edit here. Use <code>brokerctl messages edit --body-file</code>.</p>
-        : <TextArea label={m.payload_encoding === 'base64' ? 'New payload (base64)' : 'New payload'} rows={8} {...bind('payload')} />)}
+        : <TextArea label={encoding === 'base64' ? 'New payload (base64)' : 'New payload'} rows={8} {...bind('payload')} />)}
       {edit && <TextArea label="Headers to set" placeholder='{"fixed-by": "ann"}' help="null removes a header. The others stay." rows={2} {...bind('headers')} />}
     </Dialog>
   )
@@ -87,7 +89,7 @@ export function Delayed({ of, vhost, name, editable }: { of: 'queues' | 'exchang
               ['Due', m => 'in ' + duration(Math.max(0, m.due! - Date.now()))],
               ['Id', m => <Name none="–">{id(m)}</Name>],
               ['Routing key', m => <Name none="–">{m.routing_key}</Name>],
-              ['Payload', m => <Name none="–">{m.payload}</Name>],
+              ['Payload', m => <Name none="–">{m.text ?? m.payload}</Name>],
               ['Actions', m => editable && (
                 <div class="actions">
                   <button type="button" onClick={() => choose({ m, release: true })}>Release</button>
@@ -107,7 +109,7 @@ export function Delayed({ of, vhost, name, editable }: { of: 'queues' | 'exchang
         <Dialog title={chosen.release ? 'Release this message now?' : 'Delete this message permanently?'} label={chosen.release ? 'Release' : 'Discard'}
           danger={!chosen.release} close={() => choose(undefined)}
           send={() => (chosen.release ? call('POST', route + path`messages/${chosen.m.ref!}/release`) : call('DELETE', route + path`messages/${chosen.m.ref!}`))}>
-          <p><Name none="(no id)">{id(chosen.m)}</Name>: <Name none="(empty)">{chosen.m.payload}</Name></p>
+          <p><Name none="(no id)">{id(chosen.m)}</Name>: <Name none="(empty)">{chosen.m.text ?? chosen.m.payload}</Name></p>
         </Dialog>
       )}
     </Card>
