@@ -90,6 +90,8 @@ func call(t *testing.T, conn *grpc.ClientConn, m protoreflect.MethodDescriptor, 
 // needs are the least tags for the methods, by service, or by method where a service has several.
 // The vhost rule follows.
 var needs = map[string]string{
+	"DiagnosticService.GetTimeline": "management+vhost|monitoring",
+
 	"ClusterService": "administrator", "ClusterService.GetClusterStatus": "monitoring", "ClusterService.ListNodes": "monitoring",
 	"NodeService": "administrator", "NodeService.GetNodeStatus": "monitoring",
 	"VHostService": "administrator", "VHostService.ListVHosts": "management", "VHostService.GetVHost": "management",
