@@ -9,6 +9,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -16,11 +17,13 @@ import (
 
 // committer writes submitted ops, one group at a time. Its goroutine owns all fields.
 type committer struct {
-	s       *Store
-	pending opList
-	urgent  bool      // pending holds an op that is not lazy
-	since   time.Time // arrival of the oldest pending op
-	sync    *syncer
+	s        *Store
+	held     holdback
+	nextPoll time.Time // of held
+	pending  opList
+	urgent   bool      // pending holds an op that is not lazy
+	since    time.Time // arrival of the oldest pending op
+	sync     *syncer
 
 	keyLog, valueLog *activeLog
 	replayed         bool // Open has replayed the value log
@@ -81,7 +84,7 @@ func syncs(op *block.Op) bool {
 // run is the committer's goroutine. It ends when stop is closed, after everything submitted was
 // written and synced.
 func (c *committer) run(stop <-chan struct{}) {
-	c.running = true
+	c.running, c.held.pass = true, c.enlist
 	lazy := time.NewTimer(time.Hour)
 	lazy.Stop()
 	defer lazy.Stop()
@@ -93,11 +96,14 @@ func (c *committer) run(stop <-chan struct{}) {
 	}
 	for {
 		c.collect()
+		c.poll()
 		if c.pending.first != nil && (c.urgent || time.Since(c.since) >= c.s.opt.LazyInterval) {
 			c.commit()
 			continue
 		}
-		if c.pending.first != nil {
+		if c.s.in.polled.Load() {
+			lazy.Reset(time.Until(c.nextPoll))
+		} else if c.pending.first != nil {
 			lazy.Reset(c.s.opt.LazyInterval - time.Since(c.since))
 		}
 		select {
@@ -106,10 +112,12 @@ func (c *committer) run(stop <-chan struct{}) {
 		case <-tick:
 			_ = c.syncNow()
 		case <-stop:
-			c.collect()
-			for c.pending.first != nil {
-				c.commit()
+			for {
 				c.collect()
+				if c.held.release(always); c.pending.first == nil {
+					break
+				}
+				c.commit()
 			}
 			_ = c.syncNow() // fail has recorded any error
 			c.close()
@@ -124,17 +132,42 @@ func (c *committer) close() {
 	c.valueLog.close()
 }
 
-// collect moves what was submitted to pending.
+// collect moves what was submitted to pending or held.
 func (c *committer) collect() {
 	for op := c.s.in.take(); op != nil; {
 		next := op.Next
-		if c.pending.first == nil {
-			c.urgent, c.since = false, time.Now()
-		}
-		c.urgent = c.urgent || !op.Lazy
-		c.pending.append(op)
+		c.held.add(op)
 		op = next
 	}
+	if len(c.held.queues) > 0 && !c.s.in.polled.Swap(true) {
+		c.nextPoll = time.Now().Add(holdTick)
+	}
+}
+
+// poll moves the held ops that are due to pending, once in holdTick. A tick without any ends the
+// polling.
+func (c *committer) poll() {
+	if !c.s.in.polled.Load() {
+		return
+	}
+	switch now := time.Now(); {
+	case now.Before(c.nextPoll):
+	case len(c.held.queues) == 0:
+		c.s.in.polled.Store(false)
+		c.collect()
+	default:
+		c.nextPoll = now.Add(holdTick)
+		c.held.release(clock.Steady(now))
+	}
+}
+
+// enlist adds op to pending.
+func (c *committer) enlist(op *block.Op) {
+	if c.pending.first == nil {
+		c.urgent, c.since = false, time.Now()
+	}
+	c.urgent = c.urgent || !op.Lazy
+	c.pending.append(op)
 }
 
 // commit writes one group of pending ops, at most Options.MaxCommit bytes unless the first op is
@@ -142,7 +175,7 @@ func (c *committer) collect() {
 func (c *committer) commit() {
 	defer c.s.busy.end(c.s.busy.begin())
 	c.arena, c.group, c.first, c.txnErr = c.arena[:0], c.group[:0], 0, nil
-	bytes, needSync := 0, false
+	began, bytes, needSync := time.Now(), 0, false
 	puts, full := c.space()
 	for op := c.pending.first; op != nil; op = c.pending.first {
 		// op may still grow in Claim
@@ -187,6 +220,9 @@ func (c *committer) commit() {
 				}
 			}
 		}
+	}
+	if needSync {
+		c.s.timeCommit(began)
 	}
 	if !early {
 		c.complete(bytes)

@@ -23,7 +23,8 @@
 // Four goroutines work in the background:
 //
 //   - The committer is the only writer. It writes all pending operations as one group and makes
-//     them durable with one or two file syncs.
+//     them durable with one or two file syncs. Blocks that consumers are about to acknowledge wait
+//     for that a moment, and are mostly never written (holdback.go).
 //   - The janitor deletes dropped queues and reclaims space, through the committer.
 //   - The compactor merges tables.
 //   - The pager releases mapped pages, so that a large backlog does not stay resident.

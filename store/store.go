@@ -50,6 +50,8 @@ type Store struct {
 	version  atomic.Uint64 // of the last transaction
 	memtable *memtable     // owned by the committer
 	mark     syncMark
+	// commitTime is in nanoseconds. No op is held back beyond holdUntil, by clock.Steady.
+	commitTime, holdUntil atomic.Int64
 
 	// Badger's limits for one transaction, with a margin for the anchor and the marker that it
 	// adds.
@@ -227,6 +229,9 @@ func (s *Store) Submit(op *block.Op) {
 			op.Owner.Done(op, ErrClosed)
 		}
 		return
+	}
+	if op.Due != 0 && op.Due > s.holdUntil.Load() {
+		op.Due = 0
 	}
 	s.in.push(op)
 	// Close sets drained before its last look at the intake: either it sees op there, or this sees

@@ -1,8 +1,11 @@
 package store
 
 import (
+	"sync/atomic"
+
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/mpsc"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Internal ops. They go through the committer so that there is one writer; none needs a sync.
@@ -37,15 +40,16 @@ func (s *Store) await(kind block.OpKind, keys ...[]byte) error {
 type intake struct {
 	ops  mpsc.Queue[block.Op, *block.Op]
 	wake chan struct{} // capacity 1
+	// polled says that the committer takes the ops within holdTick. It takes them once more after it
+	// has cleared the flag, which push reads after adding its op, so that none is left behind.
+	polled atomic.Bool
 }
 
-// push adds op. Only a push to an empty intake wakes the committer, which always takes all ops.
+// push adds op. It wakes the committer unless op can wait for the next poll.
 func (q *intake) push(op *block.Op) {
-	if q.ops.Push(op) {
-		select {
-		case q.wake <- struct{}{}:
-		default:
-		}
+	patient := op.Due != 0
+	if q.ops.Push(op); !patient || !q.polled.Load() {
+		tasks.Signal(q.wake)
 	}
 }
 

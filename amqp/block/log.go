@@ -1,5 +1,7 @@
 package block
 
+import "time"
+
 // Desc describes a stored block. The log keeps it in the block's key, so that recovery need not
 // read values.
 type Desc struct {
@@ -60,7 +62,10 @@ type Op struct {
 	Time    int64 // OpAppend: when the block's last message arrived, in Unix milliseconds
 	// A Lazy op triggers neither a commit nor a sync. It joins the next commit, and waits at most
 	// the log's lazy interval (about 100 ms).
-	Lazy  bool
+	Lazy bool
+	// Due, if not 0, lets a [PatientLog] hold the op back until then, by clock.Steady, because it will
+	// probably be withdrawn. Owner must be a [Withdrawer].
+	Due   int64
 	Owner OpOwner // may be nil
 	// With lists ops that are stored atomically with this one. Their Owner, Lazy and With are
 	// ignored.
@@ -93,6 +98,19 @@ type Log interface {
 	Load(queue uint64, d Desc) ([]byte, error)
 	// DropQueue deletes all data of a queue in the background, after the ops already submitted.
 	DropQueue(queue uint64)
+}
+
+// PatientLog is a Log that heeds Op.Due.
+type PatientLog interface {
+	Log
+	// CommitTime returns how long its recent commits took.
+	CommitTime() time.Duration
+}
+
+// Withdrawer owns an op with Op.Due.
+type Withdrawer interface {
+	// Withdrawn reports whether Claim will return false. The log may then drop the op without it.
+	Withdrawn() bool
 }
 
 // Recovered is what the log knows of one queue at start-up.

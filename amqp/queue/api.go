@@ -153,6 +153,7 @@ type Batch struct {
 	refused  atomic.Pointer[[]uint64]
 	lost     atomic.Bool
 	unstored atomic.Bool
+	inline   atomic.Bool
 }
 
 // Add counts one more Publication.
@@ -183,6 +184,13 @@ func (b *Batch) Refuse(seqs ...uint64) {
 // Lose records that messages were refused because their queue's leader was unavailable. Call it
 // before Done.
 func (b *Batch) Lose() { b.lost.Store(true) }
+
+// SetInline records that the caller of Done has little else to do, so that Complete may write the
+// answer to a socket itself instead of waking a goroutine.
+func (b *Batch) SetInline() { b.inline.Store(true) }
+
+// Inline reports whether SetInline was called.
+func (b *Batch) Inline() bool { return b.inline.Load() }
 
 // Lost reports whether Lose was called.
 func (b *Batch) Lost() bool { return b.lost.Load() }

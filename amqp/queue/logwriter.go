@@ -17,6 +17,7 @@ type logWriter struct {
 	// failures counts failed deletions and bitmap writes. The log's goroutine increments it.
 	failures atomic.Int64
 
+	grace        grace
 	deletes      []block.Desc
 	undeleted    []block.Desc // failed deletions; a retry timer runs while there are any
 	dirty        []*memBlock  // blocks whose bitmaps must be written
@@ -317,7 +318,8 @@ func (lw *logWriter) submit(blk *memBlock, first uint32, pos int, b *block.Block
 	s.keepWith(p)
 	blk.segs = append(blk.segs, s)
 	blk.inflight++
-	if !blk.sealed {
+	// A segment that kept growing would never be acknowledged as a whole.
+	if s.op.Due = lw.due(s); !blk.sealed && s.op.Due == 0 {
 		blk.open = s
 	} else {
 		s.state = segmentClosed

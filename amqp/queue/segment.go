@@ -25,7 +25,7 @@ type segment struct {
 	keys    *segmentKeys   // deduplication keys stored with the records, or nil
 	notes   []sequenceNote // sender numbers stored with the records
 	op      block.Op
-	buffer  *block.Buffer // backs op.Tail until Done, or nil
+	buffer  *block.Buffer // backs op.Tail until Done or end, or nil
 
 	// The runner owns the remaining fields. Done sets err before it notifies the runner.
 	q      *Queue
@@ -90,6 +90,7 @@ func (s *segment) submit(kind block.OpKind, remove []block.Desc) {
 	s.buffer.Hold()
 	s.op = block.Op{
 		Kind: kind, Queue: s.q.opts.LogID, Desc: s.desc, Records: s.records, Tail: s.blk.tail, Remove: remove, Owner: s,
+		Due: s.op.Due,
 	}
 	s.q.opts.Log.Submit(&s.op)
 }
@@ -99,7 +100,6 @@ func (s *segment) Claim(op *block.Op) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.state == segmentCancelled {
-		s.buffer.Done()
 		return false
 	}
 	s.state = segmentClaimed
@@ -223,6 +223,10 @@ func (s *segment) end(err error) bool {
 	s.state = segmentCancelled
 	s.records = nil
 	s.mu.Unlock()
+	s.buffer.Done()
+	if len(s.waiters) == 1 && s.n == 1 && s.waiters[0].batch != nil && s.q.state == stateOpen && !crowded() {
+		s.waiters[0].batch.SetInline()
+	}
 	for i := range s.waiters {
 		s.waiters[i].done(err)
 	}

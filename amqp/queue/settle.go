@@ -212,6 +212,7 @@ func (l *subqueue) watchReturned(b *memBlock, lo, hi uint32) {
 // settleIn marks the records [lo, hi] of b as gone.
 func (q *Queue) settleIn(b *memBlock, lo, hi uint32) {
 	b.touch()
+	q.log.noteGone(b.offsets(lo, hi))
 	if lo == 0 && hi == b.count-1 && b.deadLetteringN == 0 {
 		b.ackedN = b.count
 	} else {

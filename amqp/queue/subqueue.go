@@ -128,6 +128,9 @@ func (l *subqueue) place(b *block.Block) (blk *memBlock, first uint32, pos int) 
 		}
 		blk = l.tail
 		first, pos = blk.count, len(blk.buf)
+		if need := pos + len(b.Records); pos > 0 && need > cap(blk.buf) { // append would copy it twice as often
+			blk.buf = append(make([]byte, 0, min(max(need, 2*pos), block.TargetLen)), blk.buf...)
+		}
 		blk.buf = append(blk.buf, b.Records...)
 		block.PutArena(b.Records)
 	} else {
