@@ -77,17 +77,29 @@ func (f *confirms) attribute(first, last uint64, refused []uint64) {
 
 // complete is queue.Batch.Complete.
 func (f *confirms) complete(b *queue.Batch) {
+	if f.queueAnswers(b) {
+		f.out.Flush(true)
+	}
+}
+
+// queueAnswers confirms the batches that b has held up. It reports whether the caller must flush the
+// outbox, which is so if it has the time and the publisher waits for nothing else.
+func (f *confirms) queueAnswers(b *queue.Batch) (flush bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	b.Completed = true
 	if f.stopped || f.batches[f.off].Batch != b {
-		return
+		return false
 	}
 	f.out.Lock()
 	for f.off < len(f.batches) && f.batches[f.off].Completed {
 		f.answer()
 	}
-	f.out.UnlockAndWrite()
+	if flush = b.Inline() && f.off == len(f.batches); flush {
+		f.out.UnlockForFlush()
+	} else {
+		f.out.UnlockAndWrite()
+	}
 	switch {
 	case f.off == len(f.batches):
 		f.batches, f.off = f.batches[:0], 0
@@ -96,6 +108,7 @@ func (f *confirms) complete(b *queue.Batch) {
 		clear(f.batches[n:])
 		f.batches, f.off = f.batches[:n], 0
 	}
+	return flush
 }
 
 // answer confirms the first batch, which is complete, together with the complete batches behind it.

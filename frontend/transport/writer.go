@@ -203,7 +203,14 @@ func (o *Outbox) writeAll() error {
 		return o.writeSecure()
 	}
 	if len(o.taken) == 1 {
-		_, err := o.nc.Write(o.taken[0].b)
+		b := o.taken[0].b
+		if o.direct != nil && len(b) <= littleOutput { // cheaper than nc.Write
+			n, err := o.direct.TryWrite(b)
+			if b = b[n:]; err != nil || len(b) == 0 {
+				return err
+			}
+		}
+		_, err := o.nc.Write(b)
 		return err
 	}
 	o.parts = o.parts[:0]

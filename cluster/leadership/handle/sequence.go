@@ -284,6 +284,9 @@ func (a *attempt) complete(b *queue.Batch) {
 		p.refuse()
 		return
 	}
+	if b.Inline() && p.client.Batch != nil {
+		p.client.Batch.SetInline()
+	}
 	p.answer(b.Refused())
 }
 

@@ -43,6 +43,7 @@ type clientLink struct {
 
 	// Owned by the reader.
 	asm      assembler
+	bodies   recentBodies
 	pieces   []queue.Piece
 	answered []answered
 	durable  []pendingSettlement

@@ -14,8 +14,9 @@ import (
 
 // The range of supported protocol versions. A link uses the highest that both nodes support.
 const (
-	oldestProtocol = 1 // see legacy.go
-	protocol       = 2
+	oldestProtocol  = 1 // see legacy.go
+	sharingProtocol = 3 // see recentBodies
+	protocol        = 3
 )
 
 // failureOf returns the wire code for err.

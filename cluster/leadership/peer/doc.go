@@ -52,5 +52,5 @@
 //
 // Pending operations are sent together in one frame. At moderate rates the calling goroutine writes
 // to the socket itself (write_signal.go), and a small operation may wait up to 1 ms to share a
-// frame with the next (send_coalescer.go).
+// frame with the next (send_coalescer.go). A large body for several queues is sent once (bodies.go).
 package peer

@@ -62,14 +62,12 @@ func (o *eventOutbox) push(e outgoing) {
 	o.mu.Lock()
 	o.pushLocked(e)
 	o.mu.Unlock()
+	o.requestWrite()
 }
 
 func (o *eventOutbox) pushLocked(e outgoing) {
-	if o.closed {
-		return
-	}
-	if o.pending = append(o.pending, e); len(o.pending) == 1 {
-		o.requestWrite()
+	if !o.closed {
+		o.pending = append(o.pending, e)
 	}
 }
 
@@ -85,12 +83,15 @@ func (o *eventOutbox) close() {
 	o.requestWrite()
 }
 
-// deliver queues pieces for sub.
+// deliver queues pieces for sub. A small amount from a queue is left for subscription.Flush.
 func (o *eventOutbox) deliver(sub *subscription, pieces []queue.Piece, bytes int) {
 	o.mu.Lock()
 	o.unsent += bytes
 	for i := range pieces {
 		o.pushLocked(outgoing{sub: sub, piece: pieces[i]})
+	}
+	if o.unsent > smallFrame || sub.c.Stream != nil {
+		o.requestWrite()
 	}
 	o.mu.Unlock()
 }
@@ -207,11 +208,12 @@ func encodePiece(consumer uint64, p *queue.Piece) *peerv1.Deliver {
 
 // eventWriter encodes and sends the content of the outbox. mu guards it.
 type eventWriter struct {
-	o    *eventOutbox
-	mu   sync.Mutex
-	seq  interleaver[*peerv1.Event]
-	list []outgoing // taken from the outbox; list[at:] is not encoded yet
-	at   int
+	o      *eventOutbox
+	mu     sync.Mutex
+	seq    interleaver[*peerv1.Event]
+	bodies recentBodies
+	list   []outgoing // taken from the outbox; list[at:] is not encoded yet
+	at     int
 
 	events []keyedEvent
 	sub    *subscription // receiver of the last event, if that is a delivery
@@ -273,6 +275,15 @@ func (o *eventOutbox) writeNow() bool {
 		return false
 	}
 	return o.w.next(false) == nil && !o.w.more()
+}
+
+// writeLast is writeNow for a queue's runner, which writes only a small frame that nobody else is
+// about to write.
+func (o *eventOutbox) writeLast() bool {
+	o.mu.Lock()
+	small := o.unsent <= smallFrame && len(o.throttled) == 0
+	o.mu.Unlock()
+	return small && o.writes.held.Load() == 0 && len(o.writes.wake) == 0 && o.writeNow()
 }
 
 // more reports whether the writer holds unsent data.
@@ -377,6 +388,11 @@ func (w *eventWriter) send(m *peerv1.LinkResponse, wait bool) error {
 	w.events = w.events[:0]
 	if len(w.seq.late) > 0 {
 		w.out = w.seq.round(w.out)
+	}
+	for _, e := range w.out {
+		if d := e.Deliver; d != nil && w.o.s.protocol >= sharingProtocol {
+			d.Tail, d.TailAgain = w.bodies.send(d.Tail)
+		}
 	}
 	m.Events = w.out
 	w.o.spoke.Store(true)

@@ -46,6 +46,10 @@ func (in *inboundPublication) complete(b *queue.Batch) {
 	for _, seq := range b.Refused() {
 		refused = append(refused, uint32(seq))
 	}
+	if out := in.s.out; b.Inline() {
+		out.writes.hold()
+		defer out.writes.release(out.writeLast)
+	}
 	in.s.out.done(in.id, refused, b)
 }
 

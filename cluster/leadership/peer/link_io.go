@@ -57,11 +57,14 @@ func (s *framer) send(m proto.Message, wait bool) error {
 		s.out = nil
 	}
 	s.rest = b
-	if wait {
+	if !wait || s.direct != nil && len(b) <= readBuffer { // cheaper than conn.Write
+		var n int
+		n, err = s.direct.TryWrite(b)
+		s.rest = b[n:]
+	}
+	if wait && err == nil {
 		return s.finish()
 	}
-	n, err := s.direct.TryWrite(b)
-	s.rest = b[n:]
 	return err
 }
 

@@ -98,6 +98,9 @@ func (s *clientLink) answer(m *peerv1.LinkResponse) {
 	}
 	s.mu.Unlock()
 	for _, a := range s.answered {
+		if a.confirm && len(m.Done) <= inlineOperations && len(a.sent.parts) == 1 {
+			a.sent.parts[0].pub.Batch.SetInline()
+		}
 		a.sent.answer(a.confirm, a.release)
 	}
 	for _, w := range s.durable {
@@ -124,7 +127,7 @@ func (s *clientLink) events(list []*peerv1.Event) error {
 				s.pieces = append(s.pieces, p)
 			}
 			i--
-			s.deliver(id, s.pieces, len(s.pieces) == len(list))
+			s.deliver(id, s.pieces, len(s.pieces) == len(list) || len(list) <= inlineOperations)
 			clear(s.pieces)
 		case e.Chunk != nil:
 			if err := s.asm.add(e.Chunk); err != nil {
@@ -157,6 +160,9 @@ func (s *clientLink) events(list []*peerv1.Event) error {
 
 func (s *clientLink) piece(d *peerv1.Deliver) (queue.Piece, error) {
 	tail, err := s.asm.body(d.Tail, d.TailBefore)
+	if err == nil && !d.TailBefore {
+		tail, err = s.bodies.received(tail, d.TailAgain)
+	}
 	if err == nil && d.Count == 0 {
 		err = fmt.Errorf("a delivery of no records to consumer %d", d.Consumer)
 	}

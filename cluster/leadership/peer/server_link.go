@@ -34,7 +34,8 @@ type serverLink struct {
 
 	// reading is held while a request is handled.
 	reading sync.Mutex
-	asm     assembler // guarded by reading
+	asm     assembler    // guarded by reading
+	bodies  recentBodies // guarded by reading
 
 	mu       sync.Mutex // guards the fields below; no queue is called with it held
 	ended    bool       // no new operation may start
@@ -151,6 +152,9 @@ func (s *serverLink) operate(o *peerv1.Operation, inline bool) error {
 	case o.Publish != nil:
 		m := o.Publish
 		tail, err := s.asm.body(m.Tail, m.TailBefore)
+		if err == nil && !m.TailBefore {
+			tail, err = s.bodies.received(tail, m.TailAgain)
+		}
 		if err != nil {
 			return err
 		}

@@ -176,8 +176,12 @@ func (b *subscription) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	b.answerPause()
 }
 
-// Flush implements queue.Receiver. It is a no-op, because Deliver has requested the write.
-func (b *subscription) Flush(*queue.Consumer, bool) {}
+// Flush implements queue.Receiver.
+func (b *subscription) Flush(_ *queue.Consumer, inline bool) {
+	if !inline || !b.s.out.writeLast() {
+		b.s.out.requestWrite()
+	}
+}
 
 // answerPause sends Paused if it is due and no reserved delivery can follow it. mu is held.
 func (b *subscription) answerPause() {

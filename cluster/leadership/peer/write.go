@@ -10,10 +10,11 @@ import (
 
 // operationWriter encodes and sends queued operations. mu guards it.
 type operationWriter struct {
-	s   *clientLink
-	mu  sync.Mutex
-	seq interleaver[*peerv1.Operation]
-	id  uint64 // last id assigned to a publication
+	s      *clientLink
+	mu     sync.Mutex
+	seq    interleaver[*peerv1.Operation]
+	bodies recentBodies
+	id     uint64 // last id assigned to a publication
 
 	list      []queuedOperation // taken from the link; list[at:] is not encoded yet
 	at        int
@@ -281,6 +282,11 @@ func (w *operationWriter) send(wait bool) error {
 		clear(drafts) // deferred operations still use their records, so do not recycle them
 		drafts = nil
 		w.out = w.seq.round(w.out)
+	}
+	for _, o := range w.out {
+		if p := o.Publish; p != nil && w.s.protocol >= sharingProtocol {
+			p.Tail, p.TailAgain = w.bodies.send(p.Tail)
+		}
 	}
 	w.s.spoke.Store(true)
 	err := w.s.framer.send(&peerv1.LinkRequest{Operations: w.out}, wait)

@@ -971,6 +971,7 @@ type Publish struct {
 	Letters       bool                   `protobuf:"varint,9,opt,name=letters,proto3" json:"letters,omitempty"`                         // dead letters, which the sender keeps until they are done
 	Origin        *Origin                `protobuf:"bytes,10,opt,name=origin,proto3" json:"origin,omitempty"`                           // set if the records are numbered
 	Reign         uint64                 `protobuf:"varint,11,opt,name=reign,proto3" json:"reign,omitempty"`                            // the epoch, as in Call
+	TailAgain     uint32                 `protobuf:"varint,12,opt,name=tail_again,json=tailAgain,proto3" json:"tail_again,omitempty"`   // from protocol 3: the tail is the nth last that was sent in this direction
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1078,6 +1079,13 @@ func (x *Publish) GetOrigin() *Origin {
 func (x *Publish) GetReign() uint64 {
 	if x != nil {
 		return x.Reign
+	}
+	return 0
+}
+
+func (x *Publish) GetTailAgain() uint32 {
+	if x != nil {
+		return x.TailAgain
 	}
 	return 0
 }
@@ -2014,6 +2022,7 @@ type Deliver struct {
 	Records       []byte                 `protobuf:"bytes,6,opt,name=records,proto3" json:"records,omitempty"`
 	Tail          []byte                 `protobuf:"bytes,7,opt,name=tail,proto3" json:"tail,omitempty"`
 	TailBefore    bool                   `protobuf:"varint,8,opt,name=tail_before,json=tailBefore,proto3" json:"tail_before,omitempty"`
+	TailAgain     uint32                 `protobuf:"varint,9,opt,name=tail_again,json=tailAgain,proto3" json:"tail_again,omitempty"` // as in Publish
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2102,6 +2111,13 @@ func (x *Deliver) GetTailBefore() bool {
 		return x.TailBefore
 	}
 	return false
+}
+
+func (x *Deliver) GetTailAgain() uint32 {
+	if x != nil {
+		return x.TailAgain
+	}
+	return 0
 }
 
 // Cancelled ends a consumer because its queue was deleted or has another leader.
@@ -3417,7 +3433,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\fprotocol_max\x18\x02 \x01(\rR\vprotocolMax\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\"%\n" +
 	"\aWelcome\x12\x1a\n" +
-	"\bprotocol\x18\x01 \x01(\rR\bprotocol\"\xa9\x02\n" +
+	"\bprotocol\x18\x01 \x01(\rR\bprotocol\"\xc8\x02\n" +
 	"\aPublish\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\x04R\x05queue\x12\x14\n" +
@@ -3431,7 +3447,9 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\aletters\x18\t \x01(\bR\aletters\x12/\n" +
 	"\x06origin\x18\n" +
 	" \x01(\v2\x17.brokerd.peer.v1.OriginR\x06origin\x12\x14\n" +
-	"\x05reign\x18\v \x01(\x04R\x05reign\"\xa8\x01\n" +
+	"\x05reign\x18\v \x01(\x04R\x05reign\x12\x1d\n" +
+	"\n" +
+	"tail_again\x18\f \x01(\rR\ttailAgain\"\xa8\x01\n" +
 	"\x06Origin\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\x04R\x05queue\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\x12\x14\n" +
@@ -3515,7 +3533,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\tconsumers\x18\x03 \x01(\x03R\tconsumers\x12\x1a\n" +
 	"\bresident\x18\x04 \x01(\x03R\bresident\x12\x18\n" +
 	"\aletters\x18\x05 \x01(\x03R\aletters\x12\x18\n" +
-	"\adelayed\x18\x06 \x01(\x03R\adelayed\"\xde\x01\n" +
+	"\adelayed\x18\x06 \x01(\x03R\adelayed\"\xfd\x01\n" +
 	"\aDeliver\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x14\n" +
@@ -3525,7 +3543,9 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\arecords\x18\x06 \x01(\fR\arecords\x12\x12\n" +
 	"\x04tail\x18\a \x01(\fR\x04tail\x12\x1f\n" +
 	"\vtail_before\x18\b \x01(\bR\n" +
-	"tailBefore\"[\n" +
+	"tailBefore\x12\x1d\n" +
+	"\n" +
+	"tail_again\x18\t \x01(\rR\ttailAgain\"[\n" +
 	"\tCancelled\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\x12\x18\n" +
 	"\aapplied\x18\x02 \x01(\x04R\aapplied\x12\x18\n" +

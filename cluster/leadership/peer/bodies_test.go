@@ -1,0 +1,58 @@
+package peer
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+)
+
+func TestRecentBodiesAgree(t *testing.T) {
+	t.Parallel()
+	var sender, receiver recentBodies
+	for _, again := range []uint32{1, 5, 1 << 31} {
+		if _, err := receiver.received(nil, again); err == nil {
+			t.Errorf("body %d is known before any was sent", again)
+		}
+	}
+	text := []byte("abcdefgh")
+	for range 1000 {
+		body := text[rand.N(4):][:rand.N(3)]
+		if got, err := receiver.received(sender.send(body)); err != nil || string(got) != string(body) {
+			t.Fatalf("got %q, %v; want %q", got, err, body)
+		}
+	}
+}
+
+// bodySink notes where the last body lies.
+type bodySink struct {
+	*sink
+	at *byte
+}
+
+func (s *bodySink) Deliver(c *queue.Consumer, pieces []queue.Piece) {
+	s.at = &pieces[0].Tail[0]
+	s.sink.Deliver(c, pieces)
+}
+
+func TestSharedBodyCrossesOnce(t *testing.T) {
+	t.Parallel()
+	l := newLeader(t)
+	u := newUser(t, l, "user")
+	r, copies := rec(7, block.LargeBody, false), map[*byte]bool{}
+	for id := uint64(1); id <= 3; id++ {
+		l.declare(queue.Options{ID: id})
+		h, p := u.queue(id), &queue.Publication{}
+		s := &bodySink{sink: newSink(h, -1)}
+		s.Receiver = s
+		s.consume(t)
+		p.Block.Append(r)
+		h.Publish(p)
+		s.want(t, []uint64{7})
+		copies[s.at] = true
+	}
+	if len(copies) != 1 {
+		t.Errorf("%d copies of the body came back, want 1", len(copies))
+	}
+}
