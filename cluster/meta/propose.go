@@ -29,10 +29,13 @@ const (
 // proposeTimeout bounds how long Raft may take to accept an entry; being committed may take longer.
 const proposeTimeout = 10 * time.Second
 
-// maxInFlight bounds the batches in flight to Raft or to the leader. The next batch arrives while
-// one is being synced, so the disk does not wait for the network. More would only make the batches
-// smaller.
+// maxInFlight bounds the batches in flight to Raft or to the leader. More would only make the
+// batches smaller.
 const maxInFlight = 4
+
+// gatherTime is how long a batch waits for the one before. Each entry costs every member two syncs,
+// so overlapping them pays only if the disk or the network is slow.
+const gatherTime = 10 * time.Millisecond
 
 // While there is no leader, proposals are tried again after pauses from minPause to maxPause, and
 // when the leader changes.
@@ -236,13 +239,15 @@ func (g *Group) whyNoLeader(err error) string {
 	return fmt.Sprintf("%d of %d members reachable", reachable, voters)
 }
 
-// collect groups proposals into batches. Proposals wait only while maxInFlight batches are in
+// collect groups proposals into batches. Proposals wait only while earlier batches are in
 // flight, so batches grow with the load and a lone proposal is not delayed.
 func (g *Group) collect() {
 	defer close(g.collected)
 	defer g.batches.Wait()
 	slots := make(chan struct{}, maxInFlight)
-	var held *proposal // did not fit into the last batch
+	var held *proposal              // did not fit into the last batch
+	answered := make(chan struct{}) // closed when the last batch is
+	close(answered)
 	for {
 		first := held
 		held = nil
@@ -253,6 +258,7 @@ func (g *Group) collect() {
 				return
 			}
 		}
+		tasks.SleepUnless(answered, gatherTime)
 		select {
 		case slots <- struct{}{}:
 		case <-g.stop:
@@ -270,7 +276,9 @@ func (g *Group) collect() {
 			}
 			b.add(p)
 		}
-		g.dispatch(b, func() { <-slots })
+		done := make(chan struct{})
+		answered = done
+		g.dispatch(b, func() { <-slots; close(done) })
 	}
 }
 

@@ -33,7 +33,7 @@ func (t *txn) declareRecords(q *Queue) (Result, error) {
 		return Result{}, err
 	}
 	t.lastQueue++
-	_, g, ok := t.replicaGroups.Root().Maximum()
+	g, ok := t.replicaGroups.Last()
 	if !ok || !IsRecordGroup(g.ID) {
 		members := complete([]string{q.Leader}, recordGroupSize, under(t.nodes, nil), nil, q.Leader)
 		g = &ReplicaGroup{ID: firstRecordGroup + t.lastQueue%recordGroups, Members: members, Founders: members,
@@ -59,7 +59,7 @@ func (s *State) RecordStream(name string) *Queue { return get(s.queues, "", name
 
 // RecordGroup returns the group of the streams of records, or nil if there is none.
 func (s *State) RecordGroup() *ReplicaGroup {
-	if _, g, ok := s.replicaGroups.Root().Maximum(); ok && IsRecordGroup(g.ID) {
+	if g, ok := s.replicaGroups.Last(); ok && IsRecordGroup(g.ID) {
 		return g
 	}
 	return nil

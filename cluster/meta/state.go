@@ -1,10 +1,6 @@
 package meta
 
-import (
-	"iter"
-
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-)
+import "iter"
 
 // State is the metadata as it was after one entry of the Raft log. It never changes; all methods
 // may be called from any goroutine. Entities that it returns must not be written to. Iterators go
@@ -13,25 +9,25 @@ type State struct {
 	index uint64 // of the last entry with commands
 	scalars
 
-	vhosts           *iradix.Tree[*VHost]           // name
-	users            *iradix.Tree[*User]            // name
-	permissions      *iradix.Tree[*Permission]      // vhost, user
-	topicPermissions *iradix.Tree[*TopicPermission] // vhost, user, exchange
-	exchanges        *iradix.Tree[*Exchange]        // vhost, name
-	queues           *iradix.Tree[*Queue]           // vhost, name
-	queuesByID       *iradix.Tree[*Queue]           // id; the same values as in queues
-	bindings         *iradix.Tree[*Binding]         // vhost, source, kind, destination, routing key, digest
-	bindingsTo       *iradix.Tree[*Binding]         // vhost, kind, destination, source, routing key, digest; same values
-	owned            *iradix.Tree[Entity]           // queues and exchanges with an Owner, see ownedKey
-	policies         *iradix.Tree[*Policy]          // vhost, kind, name
-	parameters       *iradix.Tree[*Parameter]       // vhost, component, name
-	nodes            *iradix.Tree[*Node]            // name
+	vhosts           tree[*VHost]           // name
+	users            tree[*User]            // name
+	permissions      tree[*Permission]      // vhost, user
+	topicPermissions tree[*TopicPermission] // vhost, user, exchange
+	exchanges        tree[*Exchange]        // vhost, name
+	queues           tree[*Queue]           // vhost, name
+	queuesByID       tree[*Queue]           // id; the same values as in queues
+	bindings         tree[*Binding]         // vhost, source, kind, destination, routing key, digest
+	bindingsTo       tree[*Binding]         // vhost, kind, destination, source, routing key, digest; same values
+	owned            tree[Entity]           // queues and exchanges with an Owner, see ownedKey
+	policies         tree[*Policy]          // vhost, kind, name
+	parameters       tree[*Parameter]       // vhost, component, name
+	nodes            tree[*Node]            // name
 	// node id -> number of queues that it leads, never 0
-	led           *iradix.Tree[int]
-	stores        *iradix.Tree[int]           // like led, but only the queues of TypeStore
-	replicaGroups *iradix.Tree[*ReplicaGroup] // id
-	grouped       *iradix.Tree[int]           // id of a replica group: number of its queues, never 0
-	assignments   *iradix.Tree[*Assignment]   // kind, vhost, name
+	led           tree[int]
+	stores        tree[int]           // like led, but only the queues of TypeStore
+	replicaGroups tree[*ReplicaGroup] // id
+	grouped       tree[int]           // id of a replica group: number of its queues, never 0
+	assignments   tree[*Assignment]   // kind, vhost, name
 }
 
 // scalars are the fields of a State that a txn copies by value.
@@ -47,29 +43,7 @@ type scalars struct {
 	migration *Migration // nil if there has been none
 }
 
-func newState() *State {
-	return &State{
-		scalars:          scalars{version: 1},
-		vhosts:           iradix.New[*VHost](),
-		users:            iradix.New[*User](),
-		permissions:      iradix.New[*Permission](),
-		topicPermissions: iradix.New[*TopicPermission](),
-		exchanges:        iradix.New[*Exchange](),
-		queues:           iradix.New[*Queue](),
-		queuesByID:       iradix.New[*Queue](),
-		bindings:         iradix.New[*Binding](),
-		bindingsTo:       iradix.New[*Binding](),
-		owned:            iradix.New[Entity](),
-		policies:         iradix.New[*Policy](),
-		parameters:       iradix.New[*Parameter](),
-		nodes:            iradix.New[*Node](),
-		led:              iradix.New[int](),
-		stores:           iradix.New[int](),
-		replicaGroups:    iradix.New[*ReplicaGroup](),
-		grouped:          iradix.New[int](),
-		assignments:      iradix.New[*Assignment](),
-	}
-}
+func newState() *State { return &State{scalars: scalars{version: 1}} }
 
 // Index returns the Raft index of the last applied entry with commands. Raft's internal entries do
 // not count, so it may stay below the commit index indefinitely.
@@ -84,24 +58,10 @@ func (s *State) Initialized() bool { return s.initialized }
 // ClusterID returns the id of the cluster, or "" if it has none yet.
 func (s *State) ClusterID() string { return s.clusterID }
 
-func get[T any](t *iradix.Tree[T], parts ...string) T {
+func get[T any](t tree[T], parts ...string) T {
 	var buf [keySpace]byte
 	v, _ := t.Get(appendKey(buf[:0], parts...))
 	return v
-}
-
-// walk yields what lies under a prefix, in key order.
-func walk[T any](t interface{ Root() *iradix.Node[T] }, prefix []byte) iter.Seq[T] {
-	return func(yield func(T) bool) {
-		it := t.Root().Iterator()
-		it.SeekPrefix(prefix)
-		for {
-			_, v, ok := it.Next()
-			if !ok || !yield(v) {
-				return
-			}
-		}
-	}
 }
 
 // VHost returns a vhost, or nil if there is none.
@@ -182,7 +142,7 @@ func (s *State) Queues() iter.Seq[*Queue] { return visible(walk(s.queues, nil)) 
 func (s *State) QueuesIn(vhost string) iter.Seq[*Queue] { return visible(walk(s.queues, key(vhost))) }
 
 // SameQueues reports, in constant time, whether no queue changed between the two states.
-func (s *State) SameQueues(as *State) bool { return s.queues.Root() == as.queues.Root() }
+func (s *State) SameQueues(as *State) bool { return s.queues == as.queues }
 
 // AllQueues yields all queues, with the stores of exchanges.
 func (s *State) AllQueues() iter.Seq[*Queue] {

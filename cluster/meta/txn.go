@@ -1,10 +1,6 @@
 package meta
 
-import (
-	"slices"
-
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-)
+import "slices"
 
 // txn builds the next State and records the changes. One goroutine uses it. A command validates
 // everything before it changes anything, so no rollback is needed.
@@ -13,24 +9,24 @@ import (
 type txn struct {
 	scalars
 
-	vhosts           *iradix.Txn[*VHost]
-	users            *iradix.Txn[*User]
-	permissions      *iradix.Txn[*Permission]
-	topicPermissions *iradix.Txn[*TopicPermission]
-	exchanges        *iradix.Txn[*Exchange]
-	queues           *iradix.Txn[*Queue]
-	queuesByID       *iradix.Txn[*Queue]
-	bindings         *iradix.Txn[*Binding]
-	bindingsTo       *iradix.Txn[*Binding]
-	owned            *iradix.Txn[Entity]
-	policies         *iradix.Txn[*Policy]
-	parameters       *iradix.Txn[*Parameter]
-	nodes            *iradix.Txn[*Node]
-	led              *iradix.Txn[int]
-	stores           *iradix.Txn[int]
-	replicaGroups    *iradix.Txn[*ReplicaGroup]
-	grouped          *iradix.Txn[int]
-	assignments      *iradix.Txn[*Assignment]
+	vhosts           *treeTxn[*VHost]
+	users            *treeTxn[*User]
+	permissions      *treeTxn[*Permission]
+	topicPermissions *treeTxn[*TopicPermission]
+	exchanges        *treeTxn[*Exchange]
+	queues           *treeTxn[*Queue]
+	queuesByID       *treeTxn[*Queue]
+	bindings         *treeTxn[*Binding]
+	bindingsTo       *treeTxn[*Binding]
+	owned            *treeTxn[Entity]
+	policies         *treeTxn[*Policy]
+	parameters       *treeTxn[*Parameter]
+	nodes            *treeTxn[*Node]
+	led              *treeTxn[int]
+	stores           *treeTxn[int]
+	replicaGroups    *treeTxn[*ReplicaGroup]
+	grouped          *treeTxn[int]
+	assignments      *treeTxn[*Assignment]
 
 	changes []Change
 }
@@ -64,46 +60,46 @@ func (t *txn) commit(index uint64) *State {
 	return &State{
 		index:            index,
 		scalars:          t.scalars,
-		vhosts:           t.vhosts.CommitOnly(),
-		users:            t.users.CommitOnly(),
-		permissions:      t.permissions.CommitOnly(),
-		topicPermissions: t.topicPermissions.CommitOnly(),
-		exchanges:        t.exchanges.CommitOnly(),
-		queues:           t.queues.CommitOnly(),
-		queuesByID:       t.queuesByID.CommitOnly(),
-		bindings:         t.bindings.CommitOnly(),
-		bindingsTo:       t.bindingsTo.CommitOnly(),
-		owned:            t.owned.CommitOnly(),
-		policies:         t.policies.CommitOnly(),
-		parameters:       t.parameters.CommitOnly(),
-		nodes:            t.nodes.CommitOnly(),
-		led:              t.led.CommitOnly(),
-		stores:           t.stores.CommitOnly(),
-		replicaGroups:    t.replicaGroups.CommitOnly(),
-		grouped:          t.grouped.CommitOnly(),
-		assignments:      t.assignments.CommitOnly(),
+		vhosts:           t.vhosts.tree,
+		users:            t.users.tree,
+		permissions:      t.permissions.tree,
+		topicPermissions: t.topicPermissions.tree,
+		exchanges:        t.exchanges.tree,
+		queues:           t.queues.tree,
+		queuesByID:       t.queuesByID.tree,
+		bindings:         t.bindings.tree,
+		bindingsTo:       t.bindingsTo.tree,
+		owned:            t.owned.tree,
+		policies:         t.policies.tree,
+		parameters:       t.parameters.tree,
+		nodes:            t.nodes.tree,
+		led:              t.led.tree,
+		stores:           t.stores.tree,
+		replicaGroups:    t.replicaGroups.tree,
+		grouped:          t.grouped.tree,
+		assignments:      t.assignments.tree,
 	}
 }
 
-func find[T any](t *iradix.Txn[T], parts ...string) (T, bool) {
+func find[T any](t *treeTxn[T], parts ...string) (T, bool) {
 	var buf [keySpace]byte
 	return t.Get(appendKey(buf[:0], parts...))
 }
 
 // under collects what lies under a prefix, in key order.
-func under[T any](t *iradix.Txn[T], prefix []byte) []T {
+func under[T any](t *treeTxn[T], prefix []byte) []T {
 	return slices.Collect(walk(t, prefix))
 }
 
-func anyUnder[T any](t *iradix.Txn[T], prefix []byte) bool {
-	it := t.Root().Iterator()
-	it.SeekPrefix(prefix)
-	_, _, ok := it.Next()
-	return ok
+func anyUnder[T any](t *treeTxn[T], prefix []byte) bool {
+	for range walk(t, prefix) {
+		return true
+	}
+	return false
 }
 
 // put inserts or replaces an entity, and records the change.
-func put[T Entity](t *txn, m *iradix.Txn[T], v T) (created bool) {
+func put[T Entity](t *txn, m *treeTxn[T], v T) (created bool) {
 	old, replaced := m.Insert(v.key(), v)
 	if replaced {
 		t.changes = append(t.changes, Change{Before: old, After: v})
@@ -114,7 +110,7 @@ func put[T Entity](t *txn, m *iradix.Txn[T], v T) (created bool) {
 }
 
 // remove deletes an entity, records the change, and reports whether it existed.
-func remove[T Entity](t *txn, m *iradix.Txn[T], k []byte) bool {
+func remove[T Entity](t *txn, m *treeTxn[T], k []byte) bool {
 	old, ok := m.Delete(k)
 	if ok {
 		t.changes = append(t.changes, Change{Before: old})
@@ -123,7 +119,7 @@ func remove[T Entity](t *txn, m *iradix.Txn[T], k []byte) bool {
 }
 
 // removeUnder removes the entities whose keys start with prefix.
-func removeUnder[T Entity](t *txn, m *iradix.Txn[T], prefix []byte) {
+func removeUnder[T Entity](t *txn, m *treeTxn[T], prefix []byte) {
 	for _, e := range under(m, prefix) {
 		remove(t, m, e.key())
 	}
@@ -200,7 +196,7 @@ func (t *txn) count(q *Queue, n int) {
 }
 
 // increase adds n to a counter, and deletes the counter at 0.
-func increase(counts *iradix.Txn[int], k []byte, n int) {
+func increase(counts *treeTxn[int], k []byte, n int) {
 	old, _ := counts.Get(k)
 	if n += old; n == 0 {
 		counts.Delete(k)
@@ -230,6 +226,13 @@ func (t *txn) takeExchange(x *Exchange) {
 func (t *txn) putBinding(b *Binding) (created bool) {
 	if _, exists := t.bindings.Get(b.key()); exists {
 		return false
+	}
+	// Equal names share their memory.
+	if x, ok := find(t.exchanges, b.VHost, b.Source); ok {
+		b.VHost, b.Source = x.VHost, x.Name
+	}
+	if q, ok := find(t.queues, b.VHost, b.Destination); ok {
+		b.Destination = q.Name
 	}
 	put(t, t.bindings, b)
 	t.bindingsTo.Insert(b.destinationKey(), b)

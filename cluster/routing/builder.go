@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/tidwall/btree"
+
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/exchange/pmap"
@@ -43,19 +45,33 @@ type Builder struct {
 // NewBuilder returns a builder without vhosts.
 func NewBuilder() *Builder { return &Builder{last: nothing} }
 
-// binding is one binding as the builder keeps track of it. It is in the out map of its source and
+// binding is one binding as the builder keeps track of it. It is in the out set of its source and
 // in the list of its destination.
 type binding struct {
-	id         bindingID
-	from       *exchangeNode
-	compiled   exchange.Binding
-	prev, next *binding // in the destination's list
+	from           *exchangeNode
+	to             exchange.Destination
+	key, arguments string
+	prev, next     *binding // in the destination's list
 }
 
-// bindingID identifies a binding among those of one source.
-type bindingID struct {
-	to             uint64
-	key, arguments string
+func (b *binding) compiled() exchange.Binding {
+	c := exchange.Binding{Key: b.key, To: b.to}
+	if b.arguments != "" {
+		c.Arguments = []byte(b.arguments)
+	}
+	return c
+}
+
+// bindingSet holds the bindings of one source. A map would store their keys a second time.
+type bindingSet = btree.BTreeG[*binding]
+
+func newBindingSet() *bindingSet {
+	return btree.NewBTreeGOptions(func(a, b *binding) bool {
+		if x, y := a.to.ID(), b.to.ID(); x != y {
+			return x < y
+		}
+		return a.key < b.key || a.key == b.key && a.arguments < b.arguments
+	}, btree.Options{NoLocks: true})
 }
 
 func (b *Builder) newID() uint64 {
@@ -91,7 +107,7 @@ func (b *Builder) PutVHost(def *meta.VHost) {
 	typ := exchange.Lookup(exchange.Direct)
 	v := &VHost{
 		Def:      def,
-		standard: &Exchange{Def: x, typ: typ, table: typ.New(nil), node: &exchangeNode{id: b.newID()}},
+		standard: &Exchange{Def: x, typ: typ, table: typ.New(nil), node: &exchangeNode{id: b.newID(), out: newBindingSet()}},
 		fresh:    true,
 
 		topics: b.Topics,
@@ -163,7 +179,7 @@ func (b *Builder) PutExchange(def *meta.Exchange) error {
 	}
 	x := b.exchange(v, def.Name)
 	if x == nil {
-		node := &exchangeNode{id: b.newID(), name: def.Name}
+		node := &exchangeNode{id: b.newID(), name: def.Name, out: newBindingSet()}
 		node.traffic.name = def.Name
 		x = &Exchange{typ: typ, table: typ.New(def.Arguments), node: node, cache: newCache(typ), fresh: true, topics: b.Topics}
 		b.freshExchanges = append(b.freshExchanges, x)
@@ -171,8 +187,8 @@ func (b *Builder) PutExchange(def *meta.Exchange) error {
 	}
 	if typ.ReadsArguments && x.Def != nil && !bytes.Equal(x.Def.Arguments, def.Arguments) {
 		x.table = typ.New(def.Arguments)
-		for _, bind := range x.node.out {
-			x.bind(bind.compiled)
+		for bind := range x.node.out.Scan {
+			x.bind(bind.compiled())
 		}
 	}
 	x.Def = def
@@ -230,10 +246,10 @@ func (b *Builder) DeleteExchange(vhost, name string) {
 		return
 	}
 	v = b.vhost(vhost)
-	for _, bind := range x.node.out {
+	for bind := range x.node.out.Scan {
 		unlink(bind)
 	}
-	x.node.out = nil
+	x.node.out.Clear()
 	x.node.traffic.Retire()
 	for x.node.in != nil {
 		b.unbind(v, x.node.in)
@@ -270,13 +286,13 @@ func (b *Builder) PutQueue(def *meta.Queue, h queue.Handle) error {
 		q.id, q.in, q.Inflow = old.id, old.in, old.Inflow
 		for bind := q.in; bind != nil; bind = bind.next {
 			x := b.exchange(v, bind.from.name)
-			x.unbind(bind.compiled)
+			x.unbind(bind.compiled())
 		}
 		// Add them back only after removing all: a table keeps the first destination value it sees.
 		for bind := q.in; bind != nil; bind = bind.next {
-			bind.compiled.To = q
+			bind.to = q
 			x := b.exchange(v, bind.from.name)
-			x.bind(bind.compiled)
+			x.bind(bind.compiled())
 		}
 	}
 	v.queues = v.queues.With(def.Name, q)
@@ -347,23 +363,18 @@ func (b *Builder) PutBinding(def meta.Binding) error {
 	if !ok {
 		return fmt.Errorf("%w: source %q of a binding in vhost %q", ErrMissing, def.Source, def.VHost)
 	}
-	arguments := wire.Canonical(def.Arguments)
-	id := bindingID{to.ID(), def.RoutingKey, string(arguments)}
-	if _, ok := x.node.out[id]; ok {
+	bind := &binding{from: x.node, to: to, key: def.RoutingKey, arguments: string(wire.Canonical(def.Arguments))}
+	if _, ok := x.node.out.Get(bind); ok {
 		return nil
 	}
 	x = b.exchange(b.vhost(def.VHost), def.Source)
-	bind := &binding{id: id, from: x.node, compiled: exchange.Binding{Key: def.RoutingKey, Arguments: arguments, To: to}}
-	if x.node.out == nil {
-		x.node.out = map[bindingID]*binding{}
-	}
-	x.node.out[id] = bind
+	x.node.out.Set(bind)
 	head := inList(to)
 	if bind.next = *head; bind.next != nil {
 		bind.next.prev = bind
 	}
 	*head = bind
-	x.bind(bind.compiled)
+	x.bind(bind.compiled())
 	return nil
 }
 
@@ -377,8 +388,8 @@ func (b *Builder) DeleteBinding(def meta.Binding) {
 	if x == nil || to == nil {
 		return
 	}
-	id := bindingID{to.ID(), def.RoutingKey, string(wire.Canonical(def.Arguments))}
-	if bind, ok := x.node.out[id]; ok {
+	like := &binding{to: to, key: def.RoutingKey, arguments: string(wire.Canonical(def.Arguments))}
+	if bind, ok := x.node.out.Get(like); ok {
 		b.unbind(b.vhost(def.VHost), bind)
 	}
 }
@@ -400,8 +411,8 @@ func (v *VHost) destination(def meta.Binding) exchange.Destination {
 // unbind takes bind out of its source and its destination.
 func (b *Builder) unbind(v *VHost, bind *binding) {
 	x := b.exchange(v, bind.from.name)
-	x.unbind(bind.compiled)
-	delete(bind.from.out, bind.id)
+	x.unbind(bind.compiled())
+	bind.from.out.Delete(bind)
 	unlink(bind)
 }
 
@@ -413,7 +424,7 @@ func unlink(bind *binding) {
 	if bind.prev != nil {
 		bind.prev.next = bind.next
 	} else {
-		*inList(bind.compiled.To) = bind.next
+		*inList(bind.to) = bind.next
 	}
 	bind.prev, bind.next = nil, nil
 }

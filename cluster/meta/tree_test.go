@@ -1,0 +1,43 @@
+package meta
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestTreesKeepTheirContent(t *testing.T) {
+	t.Parallel()
+	random := rand.New(rand.NewPCG(1, 2))
+	trees, models := []tree[int]{{}}, []map[string]int{{}}
+	for i := range 60 {
+		from := max(i-random.IntN(2), 0)
+		txn, model := trees[from].Txn(), maps.Clone(models[from])
+		for range 100 {
+			if k := fmt.Sprint(random.IntN(1000)); random.IntN(60) < i {
+				txn.Delete([]byte(k))
+				delete(model, k)
+			} else {
+				model[k] = random.Int()
+				txn.Insert([]byte(k), model[k])
+			}
+		}
+		trees, models = append(trees, txn.tree), append(models, model)
+	}
+	for i, model := range models {
+		for _, prefix := range []string{"", "4", "77"} {
+			var want []int
+			for _, k := range slices.Sorted(maps.Keys(model)) {
+				if strings.HasPrefix(k, prefix) {
+					want = append(want, model[k])
+				}
+			}
+			if got := slices.Collect(walk(trees[i], []byte(prefix))); !slices.Equal(got, want) {
+				t.Fatalf("tree %d under %q: %v, want %v", i, prefix, got, want)
+			}
+		}
+	}
+}
