@@ -7,7 +7,7 @@ CHAOS    ?=
 COMPARE  ?=
 SOAK     ?= 8h
 
-.PHONY: all build test race lint fuzz bench bench-base compare e2e page chaos soak ci release image clean
+.PHONY: all build test race lint fuzz bench bench-base compare criteria e2e page chaos soak ci release image clean
 
 all: lint test build
 
@@ -37,6 +37,10 @@ bench-base:
 # Some rows, only printed: make compare COMPARE='3 5 confirm tx:quorum confirm:cluster'
 compare:
 	test/compare/scenarios.sh $(COMPARE)
+
+# The six performance targets; fails if one is missed.
+criteria:
+	test/compare/criteria.sh
 
 e2e:
 	.ci/run e2e

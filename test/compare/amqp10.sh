@@ -15,7 +15,7 @@ declare -A flags=([settled]="--size 16 -a" [classic]=$durable [quorum]="$durable
 declare -A openwire=([settled]="size=16" [classic]="size=1024 window=1000")
 declare -A title=([settled]="16 B settled" [classic]="1 KiB durable, classic" [quorum]="1 KiB durable, quorum")
 
-if [[ -n ${BIN:-} ]]; then ln -s "$BIN"/{brokerd,brokerctl} "$work"; else build; fi
+build
 start_node "$work" node "$port"
 if [[ $peers == *RabbitMQ* ]]; then
 	need_rabbit

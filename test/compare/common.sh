@@ -17,7 +17,9 @@ trap cleanup EXIT
 
 export BROKERD_LOG_LEVEL=warn
 export -n BROKERD_PORT # it is for the scripts: brokerd takes no variable that it does not know
-build() { go build -o "$work/" ./cmd/brokerd ./cmd/brokerctl; }
+
+# build makes brokerd and brokerctl, unless BIN names a directory that has them.
+build() { if [[ -n ${BIN:-} ]]; then ln -s "$BIN"/{brokerd,brokerctl} "$work"; else go build -o "$work/" ./cmd/brokerd ./cmd/brokerctl; fi; }
 
 # build_nats makes nats-server and its load generator. It comes before start_rabbit, which changes HOME and so where Go looks for modules.
 build_nats() { go build -C test/compare/nats -o "$work/" . github.com/nats-io/nats-server/v2; }
@@ -34,6 +36,43 @@ start_cluster() {
 	"$1/brokerd" dev --dir "$work/$2" --port-offset $(($3 - 5672)) >"$work/$2.log" 2>&1 &
 	pids+=($!)
 }
+
+# start_member NAME PORT I [FLAG...]: node I, from 0 to 2, of a cluster whose nodes are processes of this script, with its data in $work/NAMEI.
+# Clients use PORT + 10 * I. The next two ports are for the other nodes and for HTTP.
+start_member() {
+	local at=$(($2 + 10 * $3))
+	BROKERD_CLUSTER_SECRET=brokers-are-compared "$work/brokerd" --data-dir "$work/$1$3" --node-name "$1$3" --amqp-listen "127.0.0.1:$at" \
+		--cluster-listen "127.0.0.1:$((at + 1))" --http-listen "127.0.0.1:$((at + 2))" --admin-listen "" \
+		--cluster-initial "127.0.0.1:$(($2 + 1)),127.0.0.1:$(($2 + 11)),127.0.0.1:$(($2 + 21))" "${@:4}" >>"$work/$1$3.log" 2>&1 &
+	pids+=($!)
+}
+
+# end PID...: kills processes of this script, with their children.
+end() {
+	local p i
+	for p in "$@"; do
+		# shellcheck disable=SC2046 # a list
+		kill -9 $(family "$p") || true
+		wait "$p" || true
+		for i in "${!pids[@]}"; do [[ ${pids[i]} != "$p" ]] || unset 'pids[i]'; done
+	done 2>/dev/null
+	pids=("${pids[@]}")
+}
+
+# use_tls makes certificates. Nodes that start afterwards use TLS between them, and RabbitMQ offers it to clients 3 ports above its own.
+tls=
+use_tls() {
+	local new=(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2) files
+	tls=$work/tls
+	"${new[@]}" -subj /CN=authority -keyout "$tls.ca.key" -out "$tls.ca" 2>"$tls.err"
+	"${new[@]}" -subj /CN=localhost -keyout "$tls.key" -out "$tls.cert" -CA "$tls.ca" -CAkey "$tls.ca.key" -addext basicConstraints=CA:FALSE \
+		-addext subjectAltName=DNS:localhost,IP:127.0.0.1 -addext extendedKeyUsage=serverAuth,clientAuth 2>"$tls.err"
+	files="[{cacertfile, \"$tls.ca\"}, {certfile, \"$tls.cert\"}, {keyfile, \"$tls.key\"}, {verify, verify_peer}]"
+	echo "[{server, $files}, {client, $files}]." >"$tls.erlang"
+	erlang_flags+=" -proto_dist inet_tls -ssl_dist_optfile $tls.erlang"
+	export {SSL_CERT_FILE,BROKERD_CLUSTER_TLS_CA}="$tls.ca" BROKERD_{AMQP,CLUSTER}_TLS_CERT="$tls.cert" BROKERD_{AMQP,CLUSTER}_TLS_KEY="$tls.key"
+}
+erlang_flags="-kernel inet_dist_use_interface {127,0,0,1} ${RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS:-}"
 
 # The peer is RabbitMQ from conda-forge, in the user's cache. RABBITMQ_PREFIX names another
 # installation: the directory that has lib/rabbitmq, such as /usr for Debian's package.
@@ -72,9 +111,11 @@ start_rabbit() {
 	fi
 	printf '%s\n' "listeners.tcp.default = 127.0.0.1:$2" "${@:3}" >"$work/$1.conf"
 	! grep -qs rabbitmq_stream "$work/plugins" || echo "stream.listeners.tcp.1 = 127.0.0.1:$(($2 - 120))" >>"$work/$1.conf"
+	[[ -z $tls ]] || printf '%s\n' "listeners.ssl.1 = 127.0.0.1:$(($2 + 3))" ssl_options.{"cacertfile = $tls.ca","certfile = $tls.cert","keyfile = $tls.key"} \
+		"ssl_options.verify = verify_none" >>"$work/$1.conf"
 	export RABBITMQ_NODENAME=$1@localhost RABBITMQ_MNESIA_BASE=$work/$1.mnesia RABBITMQ_LOG_BASE=$work/$1.logs RABBITMQ_CONFIG_FILE=$work/$1.conf \
 		RABBITMQ_ENABLED_PLUGINS_FILE=$work/plugins RABBITMQ_DIST_PORT=$(($2 + 2)) RABBITMQ_PID_FILE=$work/$1.pid \
-		RABBITMQ_CONF_ENV_FILE=$work/env RABBITMQ_{SERVER_ADDITIONAL,CTL}_ERL_ARGS="-kernel inet_dist_use_interface {127,0,0,1}"
+		RABBITMQ_CONF_ENV_FILE=$work/env RABBITMQ_{SERVER_ADDITIONAL,CTL}_ERL_ARGS="$erlang_flags"
 	"$rabbit" >"$work/$1.log" 2>&1 &
 	pids+=($!)
 }
@@ -187,3 +228,21 @@ percentile() {
 
 # median: of the numbers on standard input, one a line; 0 if there are none.
 median() { sort -g | awk -v OFMT=%.10g '{v[NR]=$1} END {if (NR) print NR%2 ? v[(NR+1)/2] : (v[NR/2]+v[NR/2+1])/2; else print 0}'; }
+
+# value OBJECT FIELD: a number out of the JSON that perf has written to $work/report; nothing if the object is null.
+value() { awk -v object="  \"$1\": {" -v field="\"$2\":" '$0 == object {inside = 1} inside && $1 == field {sub(",", "", $2); print $2; exit}' "$work/report"; }
+
+# rounded NUMBER [DIVISOR]: two significant digits, with commas; a dash if the divisor is 0.
+rounded() {
+	awk -v n="$1" -v d="${2:-1}" '
+		function grouped(n) { return n < 1000 ? n : sprintf("%s,%03d", grouped(int(n / 1000)), n % 1000) }
+		BEGIN {
+			if (d == 0) { print "-"; exit }
+			n = sprintf("%.2g", n / d) + 0
+			print (n >= 10 || n == 0 ? grouped(n) : n < 0 ? n : n < 0.01 ? "<0.01" : sprintf("%#.2g", n))
+		}'
+}
+
+# cells CELL...: a row of a Markdown table. heading is for the first one.
+cells() { printf '| %s ' "$@" && echo '|'; }
+heading() { cells "$@" && cells "${@/*/---}"; }

@@ -18,7 +18,7 @@ read -ra brokers <<<"brokerd ${PEERS-RabbitMQ mosquitto}"
 PATH=$PATH:/usr/sbin
 ulimit -n "$(ulimit -Hn)"
 
-if [[ -n ${BIN:-} ]]; then ln -s "$BIN"/{brokerd,brokerctl} "$work"; else build; fi
+build
 [[ ${brokers[*]} != *RabbitMQ* ]] || need_rabbit
 
 # start BROKER: a fresh one, whose MQTT port is $port and whose process is $broker.

@@ -1,34 +1,47 @@
 #!/usr/bin/env bash
 # The scenarios of "brokerctl perf scenario" on brokerd and RabbitMQ in turn, so that a noisy machine treats both alike, and what comes nearest to them on
-# nats-server and ActiveMQ. Writes a table with medians and spread into docs/performance.md, and docs/performance.svg; -n only prints the table.
+# nats-server and ActiveMQ. Prints tables of medians.
 #
-#   test/compare/scenarios.sh [-n] [RUNS [SECONDS [ROW...]]]     default: 3 runs of 5 seconds of all
+#   test/compare/scenarios.sh [-n|-w] [RUNS [SECONDS [ROW|GROUP...]]]     default: 3 runs of 5 seconds of all
 #
-# A row is SCENARIO, SCENARIO:quorum (quorum queues on one node) or SCENARIO:cluster (on three).
-# With named rows the table is only printed.
+# Without rows, or with -w, the tables replace all figures of docs/performance.md, docs/performance.svg and README.md. -n only prints them.
 #
-# A run that is not over after LIMIT seconds (60), with declaring and deleting, breaks off: its broker starts anew, and goes on with the next scenario.
-# Needs RabbitMQ (see common.sh), /proc, and TMPDIR on a disk that allows direct I/O;
+# A row is SCENARIO, SCENARIO:quorum (quorum queues), SCENARIO:cluster (quorum queues on three nodes) or SCENARIO:tls (that with TLS for clients and
+# between nodes). The services and churn always have three nodes, and clients on each. The rows "criteria" and "scale" run the scripts of those names.
+# Groups begin with @, and are listed below.
+#
+# LONG (300) is the length of the one run of services-lag, in seconds. QUEUES are the arguments of scale.sh. PEERS names the further brokers.
+# A run that takes LIMIT seconds (60) too long, with declaring and deleting, breaks off: its broker starts anew, and goes on with the next row.
+# Needs RabbitMQ (see common.sh), openssl 3, /proc, and TMPDIR on a disk that allows direct I/O;
 # nats-server comes as a Go module, and ActiveMQ takes part if Debian's activemq is installed.
 . "$(dirname "$0")/common.sh"
-write=yes
-if [[ ${1:-} == -n ]]; then
-	write=
-	shift
-fi
-runs=${1:-3} seconds=${2:-5}
+declare -A groups=(
+	[@services]=$(echo services{-rate,,-100,-large}{:quorum,} churn services:tls)
+	[@everyday]="confirm confirm-50 confirm-large confirm-window tx rpc get worker connect transient large persistent confirm:cluster confirm-window:cluster"
+	[@protocols]="amqp10 amqp10-durable stream mqtt-qos1 mqtt"
+	[@more]=$(echo confirm-queues {confirm,confirm-50,confirm-queues,confirm-large,confirm-window,tx,rpc,get,worker,connect}:quorum \
+		publish mixed wan prefetch rate fanout topic headers consumers connections backlog replicated{,:cluster})
+)
+# These rows are scenarios over another protocol.
+declare -A variants=(
+	[amqp10]="transient --amqp10"
+	[amqp10-durable]="confirm-window --amqp10"
+	[mqtt]="transient --auto-ack=false --size 64"
+	[mqtt-qos1]="transient --auto-ack=false --size 64 --qos 1 --confirm 100"
+	[stream]="transient --auto-ack=false --size 100"
+)
+mode=
+[[ ${1:-} != -[nw] ]] || { mode=$1 && shift; }
+runs=${1:-3} seconds=${2:-5} long=${LONG:-300} limit=${LIMIT:-60} peers=${PEERS-nats-server ActiveMQ}
 shift $(($# < 2 ? $# : 2))
-names=("$@")
-if ((${#names[@]})); then
-	write=
-else
-	names=({confirm,confirm-50,confirm-queues,confirm-large,confirm-window,tx,rpc,get,worker,connect}{,:quorum}
-		transient publish mixed large persistent wan prefetch rate fanout topic headers consumers connections backlog replicated
-		{confirm,confirm-window,replicated}:cluster)
-fi
-limit=${LIMIT:-60}
-brokerd_port=${BROKERD_PORT:-16672} rabbit_port=${RABBIT_PORT:-15702} nats_port=${NATS_PORT:-15709}
+(($#)) || { mode=${mode:--w} && set -- criteria scale @services services-lag @everyday @protocols @more; }
+names=()
+for name in "$@"; do
+	# shellcheck disable=SC2206 # a list
+	[[ $name == @(criteria|scale) ]] || names+=(${groups[$name]:-$name})
+done
 brokers=(brokerd RabbitMQ)
+declare -A port=([brokerd]=${BROKERD_PORT:-16672} [RabbitMQ]=${RABBIT_PORT:-15702} [nats-server]=${NATS_PORT:-15709} [ActiveMQ]=${ACTIVEMQ_PORT:-15708})
 # What nats-server has no counterpart for is left out. Its streams confirm before they sync.
 declare -A nats=(
 	[publish]="-kind memory -consumers 0"
@@ -52,180 +65,238 @@ declare -A activemq=(
 	[large]="size=$((1 << 20))"
 	[persistent]="window=1000"
 )
-need_rabbit
+((${#names[@]} == 0)) || need_rabbit
 ulimit -n "$(ulimit -Hn)" # for 10,000 connections
 
 commit=$(git rev-parse --short HEAD)
 build
 scenarios=$("$work/brokerctl" perf scenario --help)
 for name in "${names[@]}"; do
-	if ! [[ $name =~ ^[a-z][a-z0-9-]*(:quorum|:cluster)?$ && $scenarios == *$'\n'"  ${name%:*} "* ]]; then
-		echo "no row \"$name\": give a name of \"brokerctl perf scenario\", alone or with :quorum or :cluster" >&2
+	if ! [[ -n ${variants[$name]:-} || $name =~ ^[a-z][a-z0-9-]*(:quorum|:cluster|:tls)?$ && $scenarios == *$'\n'"  ${name%:*} "* ]]; then
+		echo "no row \"$name\": give a name of \"brokerctl perf scenario\", alone or with :quorum, :cluster or :tls, or one of: ${!variants[*]} ${!groups[*]}" >&2
 		exit 64
 	fi
-	[[ -z ${nats[$name]:-} ]] || brokers[2]=nats-server
-	[[ -z ${activemq[$name]:-} ]] || brokers[3]=ActiveMQ
+	[[ -z ${nats[$name]:-} || $peers != *nats-server* ]] || brokers[2]=nats-server
+	[[ -z ${activemq[$name]:-} || $peers != *ActiveMQ* ]] || brokers[3]=ActiveMQ
 done
 [[ -z ${brokers[2]:-} ]] || build_nats
 [[ -z ${brokers[3]:-} ]] || has_activemq || unset 'brokers[3]'
-declare -A port=([brokerd]=$brokerd_port [RabbitMQ]=$rabbit_port [nats-server]=$nats_port [ActiveMQ]=${ACTIVEMQ_PORT:-15708})
 declare -A roots=() # the pids of the nodes of each broker
-nodes=0             # how many nodes each broker has at present
+
+is_service() { [[ $1 == @(services|churn)* ]]; }
+
+# setup_of ROW: what it runs on: 1 node, 3 nodes, or those with tls.
+setup_of() { if [[ $1 == *:tls ]]; then echo tls; elif [[ $1 == *:cluster ]] || is_service "$1"; then echo 3; else echo 1; fi; }
 
 # stop BROKER: kills its nodes and deletes their data.
 stop() {
-	local p i
-	for p in ${roots[$1]:-}; do
-		# shellcheck disable=SC2046 # a list
-		kill -9 $(family "$p") || true
-		wait "$p" || true
-		for i in "${!pids[@]}"; do [[ ${pids[i]} != "$p" ]] || unset 'pids[i]'; done
-	done 2>/dev/null
-	pids=("${pids[@]}")
-	[[ -z ${roots[$1]:-} ]] || sleep 1
+	# shellcheck disable=SC2086 # a list
+	end ${roots[$1]:-}
+	[[ -z ${roots[$1]:-} ]] || sleep 0.5
 	roots[$1]=
 	rm -rf "$work/$1-node"*
 }
 
-# start BROKER: an empty one, in the place of the one before.
+# start BROKER: an empty one, in the place of the one before. Its nodes have ports 10 apart. TLS is 3 above AMQP, MQTT 4 above, and streams 120 below.
 start() {
-	local processes=$nodes at=${port[$1]}
+	local at=${port[$1]} i
 	stop "$1"
 	case $1:$nodes in
-	brokerd:1) start_node "$work" "$1-node" "$at" ;;
+	brokerd:1) BROKERD_MQTT_LISTEN=127.0.0.1:$((at + 4)) BROKERD_STREAM_LISTEN=127.0.0.1:$((at - 120)) start_node "$work" "$1-node" "$at" ;;
 	brokerd:3)
-		start_cluster "$work" "$1-node" "$at"
-		wait_for $((at + 1)) $((at + 2))
-		processes=1
+		for i in 0 1 2; do start_member "$1-node" "$at" $i ${tls:+--amqp-tls-listen 127.0.0.1:$((at + 10 * i + 3))}; done
+		wait_for $((at + 10)) $((at + 20))
 		;;
-	RabbitMQ:1) start_rabbit "$1-node" "$at" ;;
-	RabbitMQ:3) start_rabbits "$1-node" "$at" ;;
+	RabbitMQ:1)
+		echo '[rabbitmq_mqtt,rabbitmq_stream].' >"$work/plugins"
+		start_rabbit "$1-node" "$at" "mqtt.listeners.tcp.1 = 127.0.0.1:$((at + 4))" "mqtt.prefetch = 1000"
+		;;
+	RabbitMQ:3)
+		rm -f "$work/plugins"
+		start_rabbits "$1-node" "$at"
+		;;
 	nats-server:*) start_nats "$1-node" "$at" "$nodes" ;;
 	ActiveMQ:1) start_activemq "$1-node" "$at" ;;
 	ActiveMQ:3) return ;;
 	esac
-	roots[$1]=${pids[*]: -processes}
+	roots[$1]=${pids[*]: -nodes}
 	wait_for "$at"
 	[[ $1 != RabbitMQ ]] || rabbit_version=${rabbit_version:-$(rabbitmq-diagnostics -q server_version)}
-	sleep "$nodes"
+	sleep 1
 }
 
-# resize NODES: replaces all brokers, unless they have that many nodes.
-resize() {
-	local broker
-	((nodes != $1)) || return 0
-	nodes=$1
-	for broker in "${brokers[@]}"; do stop "$broker"; done
-	for broker in "${brokers[@]}"; do start "$broker"; done
-}
-
-# total ticks|resident BROKER: the sum over its nodes.
-total() {
-	local p sum=0
-	for p in ${roots[$2]}; do sum=$((sum + $("$1" "$p"))); done
-	echo "$sum"
-}
-
-# broke_off ROW BROKER LOG: the broker has not borne a run.
-broke_off() {
-	echo "$1: $2 broke off: $(tail -n 1 "$3")" >&2
+# attempt ROW BROKER SECONDS COMMAND...: a run, with its output in $work/report. It fails if the broker does not bear this run or an earlier one.
+attempt() {
+	[[ ! -e $work/$1.$2.broken ]] || return 1
+	timeout --foreground -v -s KILL $(($3 + limit)) "${@:4}" >"$work/report" 2>>"$work/load.err" && return
+	echo "$1: $2 broke off: $(tail -n 1 "$work/load.err")" >&2
 	touch "$work/$1.$2.broken"
 	start "$2"
+	return 1
 }
 
-# value OBJECT FIELD: a number out of the report of a run.
-value() { awk -v object="\"$1\": {" -v field="\"$2\":" 'index($0, object) {inside = 1} inside && $1 == field {sub(",", "", $2); print $2; exit}' "$work/report"; }
+# scenario ROW BROKER [FLAG...]: an attempt with the load generator.
+scenario() {
+	local at=${port[$2]} time=$seconds scheme=amqp flags p
+	read -ra flags <<<"${variants[$1]:-${1%:*}}"
+	[[ $1 != *:* ]] || flags+=(--queue-arg x-queue-type=quorum)
+	[[ -z $tls ]] || scheme=amqps at=$((at + 3))
+	case ${1%:*} in
+	backlog) time=$((4 * seconds)) ;;                    # or until all is published
+	get | worker) flags+=(--count $((10000 * seconds))) ;; # bounds the time for filling
+	services-rate) [[ $1 != *:* ]] || flags+=(--rate 15) ;;
+	services-lag) time=$long flags+=(--consumer-lag "$((long * 200))ms") ;;
+	mqtt*) scheme=mqtt at=$((at + 4)) flags+=(-u "perf/$RANDOM") ;;
+	stream) flags+=(--stream-uri "rabbitmq-stream://guest:guest@127.0.0.1:$((at - 120))") ;;
+	esac
+	flags+=(--uri "$scheme://guest:guest@127.0.0.1:$at")
+	! is_service "$1" || flags+=(--warmup 1 --uri="$scheme://guest:guest@127.0.0.1:"{$((at + 10)),$((at + 20))})
+	for p in $(processes "$2"); do flags+=(--broker-pid "$p"); done
+	attempt "$1" "$2" "$time" "$work/brokerctl" perf scenario "${flags[@]}" --no-progress --duration "$time" --output json "${@:3}"
+}
 
-# cores BROKER TICKS TIME: how many it has kept busy since then.
-cores() { awk -v t=$(($(total ticks "$1") - $2)) -v from="${3/,/.}" -v to="${EPOCHREALTIME/,/.}" 'BEGIN {print t / 100 / (to - from)}'; }
+# processes BROKER: those of its nodes, without the helpers that come and go.
+processes() {
+	local p
+	for p in ${roots[$1]}; do family "$p"; done | while read -r p; do ! grep -qsxE 'brokerd|beam.smp' "/proc/$p/comm" || echo "$p"; done
+}
 
 measured() { [[ ($2 != nats-server || -n ${nats[$1]:-}) && ($2 != ActiveMQ || -n ${activemq[$1]:-}) ]]; }
 
 # measure ROW BROKER: adds the results of a run to files in $work, unless the broker does not bear it.
 measure() {
-	local out=$work/$1.$2 before began=$EPOCHREALTIME flow latency=latency seconds=$seconds flags=()
-	[[ ! -e $out.broken ]] || return 0
-	[[ $1 != backlog ]] || seconds=$((4 * seconds)) # or until all is published
-	[[ $1 != *:* ]] || flags+=(--queue-arg x-queue-type=quorum)
-	[[ ${1%:*} != @(get|worker) ]] || flags+=(--count $((10000 * seconds))) # bounds the time for filling
-	before=$(total ticks "$2")
+	local out=$work/$1.$2 flow latency=latency flags window p
+	measured "$1" "$2" || return 0
 	if [[ $2 == @(nats-server|ActiveMQ) ]]; then
-		measured "$1" "$2" || return 0
 		# shellcheck disable=SC2206 # lists
 		case $2 in
-		nats-server) flags=("$work/nats" -url "nats://127.0.0.1:$nats_port" -replicas "$nodes" -duration "${seconds}s" ${nats[$1]}) ;;
+		nats-server) flags=("$work/nats" -url "nats://127.0.0.1:${port[$2]}" -replicas "$nodes" -duration "${seconds}s" ${nats[$1]}) ;;
 		ActiveMQ) flags=("${activemq_load[@]}" "tcp://127.0.0.1:${port[$2]}" "$seconds" ${activemq[$1]}) ;;
 		esac
-		if ! timeout --foreground -v -s KILL "$limit" "${flags[@]}" >"$work/report" 2>>"$work/$2.err"; then
-			broke_off "$1" "$2" "$work/$2.err"
-			return
-		fi
-		cores "$2" "$before" "$began" >>"$out.cores"
+		attempt "$1" "$2" "$seconds" "${flags[@]}" || return 0
 		awk '/on average/ {sub("/s", "", $2); print $2}' "$work/report" >>"$out.rate"
-		awk '/p99/ {print $3}' "$work/report" >>"$out.p99"
-		total resident "$2" >>"$out.memory"
 		return
 	fi
-	if ! timeout --foreground -v -s KILL "$limit" "$work/brokerctl" perf scenario "${1%:*}" "${flags[@]}" --no-progress --uri "$(uri "${port[$2]}")" \
-		--duration "${seconds}s" --output json >"$work/report" 2>>"$work/perf.err"; then
-		broke_off "$1" "$2" "$work/perf.err"
-		return
-	fi
-	cores "$2" "$before" "$began" >>"$out.cores"
+	scenario "$1" "$2" || return 0
 	for flow in received confirmed published; do [[ $(value $flow total) == 0 ]] || break; done
+	[[ $1 != services-lag* ]] || flow=confirmed
 	[[ $flow != confirmed ]] || latency=confirm_latency
 	value "$flow" rate_avg >>"$out.rate"
+	value published rate_avg >>"$out.published"
 	value $latency p99_us >>"$out.p99"
-	total resident "$2" >>"$out.memory"
-	if [[ $2 == brokerd && $(value options persistent) == true && $(value confirmed total) != 0 ]]; then
-		local window
+	value $latency p999_us >>"$out.p999"
+	value broker cpu_per_message_us >>"$out.cpu"
+	value broker disk_bytes_per_message >>"$out.bytes"
+	value broker syncs_per_message >>"$out.syncs"
+	for p in ${roots[$2]}; do resident "$p"; done | awk '{sum += $1} END {print sum}' >>"$out.memory"
+	if [[ $2 == brokerd && $(value options persistent) == true && $(value confirmed total) != 0 ]] && ! is_service "$1"; then
 		window=$(value options confirm)
 		disk "$(value options size)" $(((window ? window : 1) * $(value options producers))) >>"$work/$1.disk.rate"
 	fi
 }
 
-for name in "${names[@]}"; do
-	if [[ $name == *:cluster ]]; then resize 3; else resize 1; fi
-	echo "measuring $name" >&2
-	for _ in $(seq "$runs"); do
-		for broker in "${brokers[@]}"; do measure "$name" "$broker"; done
-	done
-	[[ -z ${brokers[3]:-} || -z ${activemq[$name]:-} ]] || start ActiveMQ # its load leaves queues behind
-done
+# figure ROW BROKER WHAT: the median of the runs, 0 without any.
+figure() { touch "$work/$1.$2.$3" && median <"$work/$1.$2.$3"; }
 
-# figures ROW BROKER: median, lowest and highest rate, p99 in µs, cores, MiB; all 0 if the first run broke off.
-figures() {
-	local f=$work/$1.$2
-	touch "$f".{rate,p99,cores,memory}
-	echo "$(median <"$f.rate") $(sort -g "$f.rate" | awk 'NR == 1 {low = $1} {high = $1} END {print int(low), int(high)}') $(median <"$f.p99") $(median <"$f.cores") $(median <"$f.memory")"
+# pace ROW: replaces the latencies at full speed by those of one run in which both brokers are offered half of RabbitMQ's rate.
+pace() {
+	local broker each producers=20
+	each=$(figure "$1" RabbitMQ published | awk -v n=$producers '{print $1 / 2 / n}')
+	for broker in brokerd RabbitMQ; do
+		rm -f "$work/$1.$broker.p99"
+		if [[ $each != 0 ]] && scenario "$1" $broker --producers $producers --rate "$each"; then value latency p99_us >"$work/$1.$broker.p99"; fi
+	done
 }
 
-table() {
-	cat <<-END
-		Commit \`$commit\` and RabbitMQ $rabbit_version on $(nproc) cores ($(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo)), which also run the load generator.
-		Rates are messages received per second, or published if there is no consumer: medians of $runs runs of
-		$seconds s, ± half their range. The last three columns are brokerd / RabbitMQ and include set-up and
-		clean-up. A run "failed" if it ended with an error or took more than $limit s.
-
-		| load | brokerd | RabbitMQ | ratio | disk | nats-server | ActiveMQ | p99 ms | cores | MiB |
-		| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |
-	END
-	local name column
+status=0
+[[ " $* " != *" criteria "* ]] || BROKERD_PORT=${port[brokerd]} BIN=$work test/compare/criteria.sh "$runs" "$seconds" >"$work/criteria" || status=1
+# shellcheck disable=SC2086 # a list
+[[ " $* " != *" scale "* ]] || BROKERD_PORT=${port[brokerd]} BIN=$work test/compare/scale.sh ${QUEUES:-} >"$work/scale" || status=1
+for setup in 1 3 tls; do
+	nodes=${setup/tls/3}
 	for name in "${names[@]}"; do
-		for column in brokerd RabbitMQ disk nats-server ActiveMQ; do
-			echo "$(figures "$name" $column) $([[ ! -e $work/$name.$column.broken ]] || echo broken)"
-		done | awk -v name="$name" '
-			function grouped(n) { return n < 1000 ? n : sprintf("%s,%03d", grouped(int(n / 1000)), n % 1000) }
-			function cell(format, v) { return v ? sprintf(format, v) : "-" }
-			function pair(format, v) { return cell(format, v[1]) " / " cell(format, v[2]) }
-			{ rate[NR] = $1; p99[NR] = $4 / 1000; cores[NR] = $5; memory[NR] = $6 }
-			$1 { text[NR] = sprintf("%s ±%.0f%%", grouped(int($1)), 50 * ($3 - $2) / $1) }
-			$7 { text[NR] = text[NR] ($1 ? ", then " : "") "failed" }
-			END {
-				printf "| %s | %s | %s | %s | %s | %s | %s | %s | %s | %s |\n", name, text[1], text[2], cell("%.1f", rate[2] ? rate[1] / rate[2] : 0),
-					text[3], text[4], text[5], pair("%.1f", p99), pair("%.2f", cores), pair("%d", memory)
-			}'
+		[[ $(setup_of "$name") == "$setup" ]] || continue
+		[[ $setup != tls || -n $tls ]] || use_tls
+		for broker in "${brokers[@]}"; do [[ -n ${roots[$broker]:-} ]] || ! measured "$name" "$broker" || start "$broker"; done
+		echo "$SECONDS s: measuring $name" >&2
+		for _ in $(seq "$runs"); do
+			for broker in "${brokers[@]}"; do measure "$name" "$broker"; done
+			[[ $name != services-lag* ]] || break
+		done
+		[[ ${name%:*} != services?(-100|-large) ]] || pace "$name"
+		stop ActiveMQ                           # its load leaves queues behind
+		[[ $name != mqtt ]] || stop RabbitMQ # it would work off its input for minutes
 	done
+	for broker in "${brokers[@]}"; do stop "$broker"; done
+done
+
+# shown ROW BROKER WHAT [DIVISOR]: a figure for a table. pair is for both brokers.
+shown() { if [[ -s $work/$1.$2.$3 ]]; then rounded "$(figure "$1" "$2" "$3")" "${4:-1}"; else echo -; fi; }
+pair() { echo "$(shown "$1" brokerd "${@:2}") / $(shown "$1" RabbitMQ "${@:2}")"; }
+faster() { rounded "$(figure "$1" brokerd rate)" "$(figure "$1" RabbitMQ rate)"; }
+cheaper() { rounded "$(figure "$1" RabbitMQ cpu)" "$(figure "$1" brokerd cpu)"; }
+
+# spread ROW BROKER: the rate, with half the range of the runs.
+spread() {
+	local middle
+	middle=$(figure "$1" "$2" rate)
+	printf %s "$(shown "$1" "$2" rate)"
+	sort -g "$work/$1.$2.rate" | awk -v m="$middle" 'NR == 1 {low = $1} {high = $1} END {if (NR > 1 && m) printf " ±%.0f%%", 50 * (high - low) / m}'
+	[[ ! -e $work/$1.$2.broken ]] || echo " (failed)"
+}
+
+conditions() {
+	echo "Commit \`$commit\`${rabbit_version:+ and RabbitMQ $rabbit_version} on $(nproc) cores ($(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo)), which also run the load generator."
+	if ((runs > 1)); then echo "Medians of $runs runs of $seconds s."; else echo "One run of $seconds s for each figure."; fi
+}
+
+# section FILE TITLE [COLUMN...]: a table, unless it has no rows.
+section() {
+	[[ -s $work/$1 ]] || return 0
+	printf '\n### %s\n\n' "$2"
+	(($# == 2)) || heading "${@:3}"
+	cat "$work/$1"
+}
+
+tables() {
+	local name row broker further=()
+	for broker in "${brokers[@]}"; do [[ $broker == @(brokerd|RabbitMQ) ]] || further+=("$broker"); done
+	for name in "${names[@]}"; do
+		row=("\`$name\`" "$(spread "$name" brokerd)" "$(spread "$name" RabbitMQ)" "$(faster "$name")" "$(pair "$name" cpu)" "$(cheaper "$name")"
+			"$(pair "$name" bytes 1000)" "$(pair "$name" syncs)" "$(pair "$name" p99 1000)")
+		if [[ $name == services-lag* ]]; then
+			cells "${row[@]}" "$(pair "$name" p999 1000)" >>"$work/lag"
+		elif is_service "$name"; then
+			cells "${row[@]}" >>"$work/services"
+		else
+			row+=("$(pair "$name" memory)")
+			for broker in disk "${further[@]}"; do row+=("$(shown "$name" "$broker" rate)"); done
+			cells "${row[@]}" >>"$work/single"
+		fi
+	done
+	row=(load brokerd RabbitMQ ratio "CPU µs" ratio "disk KB" syncs "p99 ms")
+	conditions
+	section services "Services on three nodes" "${row[@]}"
+	section lag "Confirms during $long s with a backlog of $(rounded "$long" 5) s" "${row[@]}" "p99.9 ms"
+	section criteria Targets
+	section scale "Many queues"
+	section single "Uniform loads" "${row[@]}" MiB dd "${further[@]}"
+}
+
+headline() {
+	local name title
+	conditions
+	echo
+	heading "deliveries per second" brokerd RabbitMQ "times less CPU"
+	while read -r name title; do
+		[[ ! -s $work/$name.brokerd.rate ]] || cells "$title" "$(shown "$name" brokerd rate)" "$(shown "$name" RabbitMQ rate)" "$(cheaper "$name")"
+	done <<-END
+		services:quorum three nodes, 50 quorum queues, 1 KiB, 20 publishers await each confirm
+		services-100:quorum three nodes, 50 quorum queues, 1 KiB, 100 confirms outstanding each
+		services three nodes, 50 classic queues, 1 KiB, 20 publishers await each confirm
+		confirm-large one node, one queue, persistent, 100 KiB
+		transient one node, one queue, transient, 16 bytes
+	END
 }
 
 # plot: a bar for each median, of a length by its logarithm: 10 to 10,000,000 messages a second.
@@ -233,10 +304,10 @@ plot() {
 	local name broker
 	for name in "${names[@]}"; do
 		for broker in "${brokers[@]}"; do
-			if measured "$name" "$broker"; then echo "$name $broker $(figures "$name" "$broker")"; fi
+			if measured "$name" "$broker"; then echo "$name $broker $(figure "$name" "$broker" rate) $(rounded "$(figure "$name" "$broker" rate)")"; fi
 		done
 	done | awk '
-		{ name[NR] = $1; broker[NR] = $2; rate[NR] = $3 }
+		{ name[NR] = $1; broker[NR] = $2; rate[NR] = $3; label[NR] = $4 }
 		END {
 			printf "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"830\" height=\"%d\" font-family=\"sans-serif\" font-size=\"12\">\n", NR * 20 + 40
 			print "<rect width=\"100%\" height=\"100%\" fill=\"white\"/>"
@@ -246,18 +317,27 @@ plot() {
 				y += name[i] == name[i - 1] ? 16 : 24
 				if (name[i] != name[i - 1]) printf "<text x=\"10\" y=\"%d\">%s</text>\n", y, name[i]
 				printf "<rect x=\"170\" y=\"%d\" width=\"%.1f\" height=\"14\" fill=\"%s\"/>\n", y - 12, length_, fill[broker[i]]
-				printf "<text x=\"%.1f\" y=\"%d\">%s %s</text>\n", 176 + length_, y, broker[i], rate[i] ? sprintf("%d/s", rate[i]) : "failed"
+				printf "<text x=\"%.1f\" y=\"%d\">%s %s</text>\n", 176 + length_, y, broker[i], rate[i] ? label[i] "/s" : "failed"
 			}
 			print "</svg>"
 		}'
 }
 
-table | tee "$work/table"
-[[ -n $write ]] || exit 0
-plot >docs/performance.svg
-awk -v table="$work/table" '
-	/<!-- scenarios end -->/ { skip = 0 }
-	!skip { print }
-	/<!-- scenarios begin -->/ { skip = 1; while ((getline line < table) > 0) print line }
-' docs/performance.md >"$work/performance.md"
-cat "$work/performance.md" >docs/performance.md
+# fill FILE BEGIN END: replaces the lines between two comments by standard input.
+fill() {
+	cat >"$work/part"
+	awk -v part="$work/part" -v from="<!-- $2 -->" -v to="<!-- $3 -->" '
+		$0 == to { skip = 0 }
+		!skip { print }
+		$0 == from { skip = 1; while ((getline line < part) > 0) print line }
+	' "$1" >"$work/filled"
+	cat "$work/filled" >"$1"
+}
+
+tables | tee "$work/tables"
+if [[ $mode == -w ]]; then
+	plot >docs/performance.svg
+	fill docs/performance.md figures end <"$work/tables"
+	headline | fill README.md headline end
+fi
+exit $status

@@ -37,6 +37,7 @@ type conn struct {
 	amqp10  bool
 	session wire10.BeginSession // as the broker began it
 
+	cancels int                     // basic.cancel frames to expect, for queues that the client has deleted itself
 	blocked *wire.ConnectionBlocked // came during call and was not taken back; nil if none did
 
 	buf        []byte // what was read; frames are parsed in place
@@ -212,7 +213,9 @@ func (c *conn) await(channel uint16, answer wire.MethodKey) (wire.Method, error)
 		case *wire.BasicGetEmpty:
 			return nil, errors.New("the queue is empty: it dropped messages, or another client took them")
 		case *wire.BasicCancel:
-			return nil, errors.New("the broker cancelled the consumer: its queue is gone")
+			if c.cancels--; c.cancels < 0 {
+				return nil, errors.New("the broker cancelled the consumer: its queue is gone")
+			}
 		default:
 			if f.Channel == channel && m.Key() == answer {
 				return m, nil

@@ -337,25 +337,32 @@ func (b *consuming) receive(k *consumer) error {
 		}
 		q.receive(id, stamped, k.redelivered, k.from.last)
 	}
-	if b.run.o.ConsumerDelay > 0 {
-		if err := b.work(); err != nil {
+	delay := b.run.o.ConsumerDelay
+	if b.run.o.ConsumerLag > 0 {
+		sent, _ := k.message.sent()
+		delay = max(delay, b.run.o.ConsumerLag-time.Duration(max(b.run.clock.now()-sent, 0)))
+	}
+	if delay > 0 {
+		if err := b.work(delay); err != nil {
 			return err
 		}
 	}
 	if o := b.run.o; !o.AutoAck && o.MultiAck > 0 && k.tag-k.acknowledged >= uint64(o.MultiAck) {
-		b.acknowledge(k, k.tag)
+		if b.acknowledge(k, k.tag); o.Services {
+			return b.flush()
+		}
 	}
 	return nil
 }
 
-// work publishes the stats and acknowledgements so far, and then waits for the consumer delay.
-func (b *consuming) work() error {
+// work publishes the stats and acknowledgements so far, and then waits.
+func (b *consuming) work(delay time.Duration) error {
 	b.account()
 	b.unlockVerifier()
 	if err := b.flush(); err != nil {
 		return err
 	}
-	tasks.SleepUnless(b.stop, b.run.o.ConsumerDelay)
+	tasks.SleepUnless(b.stop, delay)
 	return nil
 }
 

@@ -21,6 +21,8 @@
 // (streamproto.go), and with [Options].AMQP10 they speak AMQP 1.0 (amqp10*.go). The queues are
 // still declared and deleted over 0-9-1. With an mqtt:// URI they speak MQTT 3.1.1 (mqtt.go).
 //
+// [Options].Services gives up the batching and the identical messages (services.go).
+//
 // An [Operation] measures round trips instead. Each client is then one goroutine that waits for the
 // broker's answer before it continues.
 //

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/test/kit/testlog"
@@ -69,6 +70,7 @@ func TestBroker(t *testing.T) {
 		}, 10_000},
 		{"headers", func(o *Options) { o.Exchange, o.ExchangeType, o.Queues, o.Count = "perf.h", "headers", 2, 5_000 }, 5_000},
 		{"large", func(o *Options) { o.Size, o.Count, o.Confirm = 300_000, 200, 10 }, 200},
+		{"services", func(o *Options) { services(o); o.URIs, o.Copies, o.Count = []string{uri, uri}, 5, 20 }, 2_000},
 		{"streams", func(o *Options) { o.Stream, o.Count, o.Queues, o.Consumers = true, 10_000, 2, 3 }, 15_000},
 		{"stream protocol", func(o *Options) {
 			o.StreamURIs, o.Offset, o.Count, o.Producers, o.Consumers = []string{"rabbitmq-stream://" + native}, "first", 20_000, 2, 3
@@ -113,6 +115,20 @@ func TestBroker(t *testing.T) {
 	}
 	t.Run("operations", func(t *testing.T) { testOperations(t, uri) })
 	t.Run("failed operations", func(t *testing.T) { testFailedOperations(t, uri) })
+	t.Run("churn", func(t *testing.T) {
+		o := FindScenario("churn").Options()
+		o.URIs, o.Count, o.Duration = []string{uri}, 3, 0
+		if r, err := Run(t.Context(), o); err != nil || r.Received.Total != 60 {
+			t.Fatalf("%+v, %v", r, err)
+		}
+	})
+	t.Run("consumer lag", func(t *testing.T) {
+		o := DefaultOptions()
+		o.URIs, o.Rate, o.Prefetch, o.ConsumerLag, o.Duration = []string{uri}, 1000, 1, time.Hour, 200*time.Millisecond
+		if r, err := Run(t.Context(), o); err != nil || r.Received.Total > 1 {
+			t.Fatalf("%+v, %v", r, err)
+		}
+	})
 	t.Run("fill and drain", func(t *testing.T) {
 		fill := DefaultOptions()
 		fill.URIs, fill.Consumers, fill.Count, fill.Keep = []string{uri}, 0, 30_000, true

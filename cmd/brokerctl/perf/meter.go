@@ -15,6 +15,7 @@ type meter struct {
 	start       int64 // of what counts, Unix nanoseconds
 	base        totals
 	used        usage
+	broker      brokerUsage
 	interrupted bool
 	failed      bool
 
@@ -28,7 +29,7 @@ type meter struct {
 
 func newMeter(r *run, now int64) *meter {
 	return &meter{
-		r: r, started: time.Unix(0, now), start: now, at: now, used: currentUsage(),
+		r: r, started: time.Unix(0, now), start: now, at: now, used: currentUsage(), broker: readBrokerUsage(r.o.BrokerPIDs),
 		latency: newHistogram(), confirms: newHistogram(), fresh: newHistogram(), freshConfirm: newHistogram(),
 	}
 }
@@ -73,7 +74,7 @@ func (m *meter) begin() {
 	}
 	m.tick()
 	m.start, m.base, m.used = m.at, m.last, currentUsage()
-	m.intervals = nil
+	m.intervals, m.broker = nil, readBrokerUsage(m.r.o.BrokerPIDs)
 	m.latency.Reset()
 	m.confirms.Reset()
 }
@@ -121,6 +122,9 @@ func (m *meter) report() *Report {
 		confirms:  m.confirms,
 		usage:     u,
 	})
+	if pids := m.r.o.BrokerPIDs; len(pids) > 0 {
+		r.Broker = readBrokerUsage(pids).costSince(m.broker, r)
+	}
 	r.Started = m.started.UTC()
 	r.Interrupted = m.interrupted
 	r.Blocked.Reasons = m.r.reasons

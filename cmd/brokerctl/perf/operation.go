@@ -12,11 +12,12 @@ import (
 // Operation is an exchange with the broker that a client completes before it begins the next one.
 type Operation string
 
-// The operations. Producers run the first three, and consumers the last two.
+// The operations. Producers run the first four, and consumers the last two.
 const (
 	OpTx      Operation = "tx"      // publish and commit
 	OpConnect Operation = "connect" // connect, declare, publish with a confirm, close
 	OpRPC     Operation = "rpc"     // publish a request and receive the reply of a consumer
+	OpChurn   Operation = "churn"   // declare, bind, use and delete an exclusive queue
 	OpGet     Operation = "get"     // basic.get and acknowledge
 	OpWorker  Operation = "worker"  // receive a delivery and acknowledge it
 )
@@ -66,8 +67,11 @@ func (r *run) connectCallers(ctx context.Context, endpoints []endpoint) error {
 	for i := range r.o.callers() {
 		r.callers = append(r.callers, &caller{
 			run: r, id: i, name: fmt.Sprintf("%s client %d", r.o.Operation, i),
-			endpoint: endpoints[i%len(endpoints)], queue: r.topology.queues[i%r.o.Queues],
+			endpoint: endpoints[i%len(endpoints)],
 		})
+		if r.o.Queues > 0 {
+			r.callers[i].queue = r.topology.queues[i%r.o.Queues]
+		}
 	}
 	if r.o.Operation == OpConnect {
 		return nil
@@ -135,6 +139,8 @@ func (k *caller) operate() error {
 		return k.c.explain(k.commit())
 	case OpRPC:
 		return k.c.explain(k.request())
+	case OpChurn:
+		return k.c.explain(k.churn())
 	case OpGet:
 		return k.c.explain(k.get())
 	case OpWorker:

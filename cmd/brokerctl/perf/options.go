@@ -71,6 +71,10 @@ type Options struct {
 	Bindings int
 	// RoutingKeys, if not 0, is the number of routing keys that go to a fanout exchange in turn.
 	RoutingKeys int
+	// Services makes the clients behave as separate services do, see services.go. It needs a topic
+	// exchange. Each message then reaches Copies queues, or one if that is 0.
+	Services bool
+	Copies   int
 	// QueueArguments are the arguments of queue.declare.
 	QueueArguments wire.Table
 	// Predeclared uses the existing exchange, queues and bindings, and deletes nothing.
@@ -97,6 +101,8 @@ type Options struct {
 	MultiAck int
 	// ConsumerDelay is how long a consumer works on each message.
 	ConsumerDelay time.Duration
+	// ConsumerLag is the age at which consumers take a message, which keeps up a backlog.
+	ConsumerLag time.Duration
 
 	// LineDelay is a one-way network delay, which is simulated in this process.
 	LineDelay time.Duration
@@ -116,6 +122,9 @@ type Options struct {
 
 	// Purge empties the queues before the run. Keep keeps the queues and exchange that it created.
 	Purge, Keep bool
+
+	// BrokerPIDs are the broker's processes on this machine, for Report.Broker. It needs Linux.
+	BrokerPIDs []int
 
 	// ReportInterval is the length of an interval of the series and of the progress output.
 	ReportInterval time.Duration
@@ -224,11 +233,26 @@ func (o *Options) Validate() error {
 	check(!o.Verify || o.Size >= stampLen, "verification needs messages of at least %d bytes", stampLen)
 	check(!o.Verify || o.Consumers > 0, "verification needs consumers")
 	check(!o.Verify || o.Producers > 0 || !o.Predeclared || o.Drain || o.Duration > 0, "verification needs an end: drain or duration")
+	check(o.ConsumerLag >= 0, "the consumer lag must not be negative")
+	check(o.ConsumerLag == 0 || o.Channels == 1 && o.Size >= timeLen && o.Operation == "" && o.Count == 0 && !o.Drain && !o.Verify,
+		"a consumer lag needs 1 channel and messages of at least %d bytes, and excludes count, drain, verify and scenarios of single operations", timeLen)
+	check(o.Copies == 0 || o.Services && o.Copies > 0 && o.Queues%o.Copies == 0, "copies needs services, and must divide the number of queues")
+	if o.Services {
+		check(o.ExchangeType == "topic" && o.Queues > 0 && o.RoutingKey == "" && o.Bindings == 0 && !o.Mandatory && !o.AMQP10,
+			"services need a topic exchange and queues, and exclude a routing key, bindings, mandatory and AMQP 1.0")
+		check(float64(o.Producers)*float64(o.Queues/max(o.Copies, 1))*float64(o.Size+512) <= 1<<30,
+			"with services, one message from each producer to each queue must fit in 1 GiB")
+	}
 	if op := o.Operation; op != "" {
 		check(o.Channels == 1 && o.Confirm == 0 && o.MultiAck == 0 && o.Rate == 0 && o.ConsumerDelay == 0 && !o.Mandatory && !o.Drain && !o.Verify,
 			"%s runs one operation at a time: channels, confirm, multi-ack, rate, consumer-delay, mandatory, drain and verify do not apply", op)
-		check(o.Exchange == "", "%s uses the default exchange", op)
-		check(o.Queues >= 1 && o.Queues <= o.callers(), "%s needs a queue, and a client for each queue", op)
+		if op == OpChurn {
+			check(o.Exchange != "" && (o.ExchangeType == "topic" || o.ExchangeType == "direct") && o.Queues == 0,
+				"churn needs a topic or direct exchange, and 0 queues: it declares its own")
+		} else {
+			check(o.Exchange == "", "%s uses the default exchange", op)
+			check(o.Queues >= 1 && o.Queues <= o.callers(), "%s needs a queue, and a client for each queue", op)
+		}
 		check(op != OpRPC || o.Consumers > 0, "rpc needs a consumer that replies")
 		check(!op.needsBacklog() || o.Producers == 0 && o.Count > 0, "%s needs a count of messages to fill the queue with, and no producers", op)
 	}

@@ -2,6 +2,7 @@ package perf
 
 import (
 	"math"
+	"math/rand/v2"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wire10"
@@ -59,6 +60,9 @@ func (p *producer) step(now int64) (t *template, sent int64, id messageID) {
 	if p.next++; p.next == len(p.templates) {
 		p.next = 0
 		p.sequence++
+	}
+	if t.varying != nil {
+		t.vary()
 	}
 	if p.sent++; t.hasPacketID {
 		t.setPacketID(p.sent)
@@ -156,6 +160,9 @@ func newProducer(r *run, i int, channel uint16, frameMax uint32) *producer {
 		targets: share(i, o.Producers, len(r.topology.targets)),
 		count:   math.MaxInt64,
 	}
+	if o.Services {
+		p.targets = rand.Perm(len(r.topology.targets))
+	}
 	for _, at := range p.targets {
 		to := r.topology.targets[at]
 		if o.usesMQTT() {
@@ -172,6 +179,9 @@ func newProducer(r *run, i int, channel uint16, frameMax uint32) *producer {
 		}
 		p.templates = append(p.templates,
 			newTemplate(channel, o.Exchange, to.routingKey, o.Mandatory, r.topology.properties(to), o.Size, frameMax))
+		if o.Services {
+			p.templates[len(p.templates)-1].individualize(frameMax)
+		}
 	}
 	if o.Count > 0 {
 		p.count = o.Count
@@ -187,6 +197,9 @@ func (p *producer) start(now int64, o *Options) {
 	if o.Rate > 0 {
 		phase := 1e9 / o.Rate * float64(p.id) / float64(o.Producers)
 		p.schedule = newSchedule(now+int64(phase), o.Rate)
+		if o.Services {
+			p.schedule.seed = rand.Uint64() | 1
+		}
 	}
 }
 

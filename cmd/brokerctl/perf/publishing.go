@@ -111,7 +111,7 @@ func (b *publishing) publish(stop <-chan struct{}) error {
 				if n == 0 {
 					continue
 				}
-				if size > writeBuffer/2 && !b.c.stream {
+				if size > writeBuffer/2 && !b.c.stream || b.run.o.Services {
 					if err := b.c.send(p.patch(now)); err != nil {
 						return b.late(err, stop)
 					}

@@ -42,6 +42,7 @@ type Report struct {
 	Blocked      Blocked       `json:"blocked"`
 	Verification *Verification `json:"verification"` // nil if not asked for
 	Tool         Tool          `json:"tool"`
+	Broker       *Cost         `json:"broker,omitempty"`
 	Intervals    []Interval    `json:"intervals"`
 }
 
@@ -73,7 +74,10 @@ type ReportOptions struct {
 	ConsumerDelay  float64 `json:"consumer_delay_s"`
 	Verify         bool    `json:"verify"`
 
-	Operation Operation `json:"operation,omitempty"`
+	Operation   Operation `json:"operation,omitempty"`
+	Services    bool      `json:"services,omitempty"`
+	Copies      int       `json:"copies,omitempty"`
+	ConsumerLag float64   `json:"consumer_lag_s,omitempty"`
 }
 
 // Flow holds the count and rates of published, confirmed or received messages.
@@ -178,7 +182,7 @@ func newReport(o *Options, s summary) *Report {
 			Confirm: o.Confirm, Prefetch: o.Prefetch, MultiAck: o.MultiAck, AutoAck: o.AutoAck, Rate: o.Rate, Count: o.Count,
 			Duration: o.Duration.Seconds(), Warmup: o.Warmup.Seconds(), ConsumerDelay: o.ConsumerDelay.Seconds(), Verify: o.Verify,
 			Operation: o.Operation, Stream: o.Stream, StreamProtocol: len(o.StreamURIs) > 0, AMQP10: o.AMQP10,
-			MQTT: o.usesMQTT(), QoS: o.QoS,
+			MQTT: o.usesMQTT(), QoS: o.QoS, Services: o.Services, Copies: o.Copies, ConsumerLag: o.ConsumerLag.Seconds(),
 		},
 		Published:      newFlow(t.published, t.lastPublished-s.start, s.intervals, func(i Interval) float64 { return i.Published }),
 		Confirmed:      newFlow(t.confirmed, t.lastConfirmed-s.start, s.intervals, func(i Interval) float64 { return i.Confirmed }),
@@ -298,6 +302,9 @@ func (r *Report) WriteText(w io.Writer) error {
 	}
 	fmt.Fprintf(&b, "this tool  %.2f of %d cores (user %.2f s, system %.2f s), %.0f ns per message, %d GC cycles, %.2f ms paused\n",
 		r.Tool.Cores, r.Tool.Machine, r.Tool.User, r.Tool.System, r.Tool.PerEvent, r.Tool.GCCycles, r.Tool.GCPause)
+	if c := r.Broker; c != nil {
+		fmt.Fprintf(&b, "broker     %.2f cores; per message %.1f us, %.0f bytes to disk, %.3f syncs\n", c.Cores, c.CPU, c.DiskBytes, c.Syncs)
+	}
 	if v := r.Verification; v != nil {
 		verdict := "ok"
 		if !v.OK {

@@ -46,6 +46,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
+	if u := readBrokerUsage(o.BrokerPIDs); u.err != nil {
+		return nil, u.err
+	}
 	if o.usesStreams() {
 		o.setStreamDefaults()
 	}
@@ -77,18 +80,14 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		return r.load(ctx, endpoints)
 	}
 
-	c, err := dial(ctx, endpoints[0], "control connection", minReadBuffer*2, minReadBuffer)
-	if err != nil {
-		return nil, err
-	}
-	if r.control, err = newControl(c, r.topology); err != nil {
-		c.socket.Close()
+	var err error
+	if r.control, err = dialControl(ctx, endpoints[0], r.topology); err != nil {
 		return nil, err
 	}
 	if len(o.StreamURIs) > 0 {
 		endpoints = endpoints[len(o.URIs):]
 	}
-	report, err := (*Report)(nil), r.control.setUp()
+	report, err := (*Report)(nil), r.control.setUp(ctx, endpoints)
 	if err == nil {
 		report, err = r.load(ctx, endpoints)
 	}

@@ -20,7 +20,7 @@ const scenarioTime = 10 * time.Second
 func (s *Scenario) Options() Options {
 	o := DefaultOptions()
 	o.QueuePattern = "perf-" + s.Name + "-%d"
-	if s.set(&o); o.Count == 0 {
+	if s.set(&o); o.Count == 0 && o.Duration == 0 {
 		o.Duration = scenarioTime
 	}
 	return o
@@ -122,6 +122,34 @@ var Scenarios = []Scenario{
 		everyday(o)
 		o.Operation, o.Consumers = OpConnect, 0
 	}},
+	{"services", "20 producers await each confirm; distinct messages of 1 KiB, a topic exchange, 50 queues, single acks", services},
+	{"services-rate", "services at 1,000 messages a second", func(o *Options) {
+		services(o)
+		o.Rate = 50
+	}},
+	{"services-100", "services with a window of 100 confirms", func(o *Options) {
+		services(o)
+		o.Confirm = 100
+	}},
+	{"services-large", "services with messages of 32 KiB that reach 5 queues each", func(o *Options) {
+		services(o)
+		o.Size, o.Copies = 32<<10, 5
+	}},
+	{"services-lag", "services at 1,000 messages a second for five minutes, with consumers a minute behind", func(o *Options) {
+		services(o)
+		o.Rate, o.Confirm, o.ConsumerLag, o.Duration = 50, 100, time.Minute, 5*time.Minute
+	}},
+	{"churn", "20 clients declare, bind, use and delete an exclusive queue for each message", func(o *Options) {
+		everyday(o)
+		o.Operation, o.Producers, o.Consumers, o.Queues = OpChurn, 20, 0, 0
+		o.Exchange, o.ExchangeType = "perf-churn", "topic"
+	}},
+}
+
+func services(o *Options) {
+	everyday(o)
+	o.Services, o.Exchange, o.ExchangeType = true, "perf-services", "topic"
+	o.Producers, o.Consumers, o.Queues, o.Confirm, o.Prefetch, o.MultiAck = 20, 50, 50, 1, 50, 1
 }
 
 func everyday(o *Options) { o.Size, o.Persistent, o.Durable = 1024, true, true }

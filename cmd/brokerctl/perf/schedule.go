@@ -1,11 +1,15 @@
 package perf
 
-import "math"
+import (
+	"math"
+	"math/rand/v2"
+)
 
 // schedule says when the messages of a producer are due: message i (from 0) at start + i/rate.
 type schedule struct {
 	start    int64   // Unix nanoseconds
 	interval float64 // nanoseconds between two messages
+	seed     uint64  // if not 0, each message is due at a random time within its interval
 }
 
 func newSchedule(start int64, rate float64) *schedule {
@@ -14,7 +18,11 @@ func newSchedule(start int64, rate float64) *schedule {
 
 // at returns when message i is due. It never decreases with i.
 func (s *schedule) at(i int64) int64 {
-	return s.start + int64(math.Ceil(float64(i)*s.interval))
+	place := float64(i)
+	if s.seed != 0 {
+		place += float64(rand.NewPCG(s.seed, uint64(i)).Uint64()>>11) / (1 << 53)
+	}
+	return s.start + int64(math.Ceil(place*s.interval))
 }
 
 // due returns how many messages are due at now: the n with at(n-1) <= now < at(n).

@@ -12,7 +12,8 @@ type template struct {
 	stamp  int // where the stamp starts in frames
 	room   int // its length: stampLen, timeLen or 0
 
-	hasPacketID bool // see setPacketID
+	varying     []int // see vary
+	hasPacketID bool  // see setPacketID
 }
 
 // newTemplate needs a frameMax of at least wire.FrameMinSize, so that one frame holds the stamp.

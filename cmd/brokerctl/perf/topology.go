@@ -2,6 +2,7 @@ package perf
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -33,6 +34,10 @@ func newTopology(o *Options) *topology {
 	t := &topology{o: o}
 	for i := range o.Queues {
 		t.queues = append(t.queues, strings.Replace(o.QueuePattern, "%d", strconv.Itoa(i), 1))
+	}
+	if o.Services {
+		t.targets = serviceTargets(o)
+		return t
 	}
 	if o.Queues == 0 || o.RoutingKey != "" || o.ExchangeType == "fanout" {
 		all := target{routingKey: o.RoutingKey, bindingKey: cmp.Or(o.BindingKey, o.RoutingKey)}
@@ -109,6 +114,9 @@ func (t *topology) properties(to target) *wire.Properties {
 	if t.o.ExchangeType == "headers" {
 		p.Headers = wire.Table{}.Set(headerKey, wire.String(to.routingKey))
 	}
+	if t.o.Services {
+		addServiceProperties(p)
+	}
 	if t.o.Operation == OpRPC {
 		p.ReplyTo, p.CorrelationID = directReplyTo, "perf"
 	}
@@ -132,9 +140,17 @@ type control struct {
 	}
 }
 
-func newControl(c *conn, t *topology) (*control, error) {
+func dialControl(ctx context.Context, e endpoint, t *topology) (*control, error) {
+	c, err := dial(ctx, e, "control connection", minReadBuffer*2, minReadBuffer)
+	if err != nil {
+		return nil, err
+	}
 	k := &control{c: c, t: t, channel: 1}
-	return k, c.openChannel(k.channel)
+	if err := c.openChannel(k.channel); err != nil {
+		c.socket.Close()
+		return nil, err
+	}
+	return k, nil
 }
 
 // call runs a method; if the broker refuses it, the channel is replaced by a new one.
@@ -162,16 +178,24 @@ func (k *control) absent(m wire.Method, answer wire.MethodKey) (bool, error) {
 }
 
 // setUp declares exchange, queues and bindings, and remembers what did not exist before.
-func (k *control) setUp() error {
-	o := k.t.o
+func (k *control) setUp(ctx context.Context, endpoints []endpoint) error {
+	o, homes := k.t.o, []*control{k}
+	for i := 1; o.Services && i < len(endpoints); i++ {
+		home, err := dialControl(ctx, endpoints[i], k.t)
+		if err != nil {
+			return err
+		}
+		defer home.c.close(settleLimit)
+		homes = append(homes, home)
+	}
 	if !o.Predeclared {
 		if err := k.declareExchange(); err != nil {
 			return fmt.Errorf("declaring exchange %q: %w", o.Exchange, err)
 		}
 	}
-	for _, name := range k.t.queues {
+	for i, name := range k.t.queues {
 		if !o.Predeclared {
-			if err := k.declareQueue(name); err != nil {
+			if err := k.declareQueue(name, homes[i/o.Channels%len(homes)]); err != nil {
 				return fmt.Errorf("declaring queue %q: %w", name, err)
 			}
 		}
@@ -206,12 +230,12 @@ func (k *control) declareExchange() error {
 	return nil
 }
 
-func (k *control) declareQueue(name string) error {
+func (k *control) declareQueue(name string, home *control) error {
 	absent, err := k.absent(&wire.QueueDeclare{Queue: name, Passive: true}, wire.KeyQueueDeclareOk)
 	if err != nil {
 		return err
 	}
-	if _, err := k.call(k.t.declaration(name), wire.KeyQueueDeclareOk); err != nil {
+	if _, err := home.call(k.t.declaration(name), wire.KeyQueueDeclareOk); err != nil {
 		return err
 	}
 	if absent {

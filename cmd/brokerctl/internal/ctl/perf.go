@@ -126,6 +126,8 @@ func addPerfFlags(cmd *cobra.Command, o *perf.Options, f *perfFlags) {
 	s.IntVar(&o.RoutingKeys, "routing-keys", o.RoutingKeys, "numbered routing keys that go to a fanout exchange in turn, such as for message groups")
 	s.StringVar(&o.BindingKey, "binding-key", o.BindingKey, "binding key, such as a topic pattern (the routing key)")
 	s.IntVar(&o.Bindings, "bindings", o.Bindings, "bindings with a routing key each, spread over the queues, 0 for one for each queue")
+	s.BoolVar(&o.Services, "services", o.Services, "give each message its own id, headers, routing key and write; needs a topic exchange")
+	s.IntVar(&o.Copies, "copies", o.Copies, "with --services: queues that each message reaches (default: 1)")
 	s.BoolVarP(&o.Predeclared, "predeclared", "p", o.Predeclared, "use existing queues and bindings, declare and delete nothing")
 	s.BoolVar(&f.durable, "durable", false, "durable queues and exchange (as --persistent)")
 	s.BoolVar(&o.AutoDelete, "auto-delete", o.AutoDelete, "auto-delete queues")
@@ -148,6 +150,7 @@ func addPerfFlags(cmd *cobra.Command, o *perf.Options, f *perfFlags) {
 	s.BoolVarP(&o.AutoAck, "auto-ack", "a", o.AutoAck, "consume without acknowledgements")
 	s.IntVarP(&o.MultiAck, "multi-ack", "A", o.MultiAck, "acknowledge every N messages, 0 for what was read at once")
 	s.Var((*Duration)(&o.ConsumerDelay), "consumer-delay", "time that a consumer works on each message")
+	s.Var((*Duration)(&o.ConsumerLag), "consumer-lag", "age at which consumers take a message, which keeps up a backlog")
 
 	s.Var((*Duration)(&o.LineDelay), "line-delay", "have the line to the broker take this long, each way")
 
@@ -161,6 +164,7 @@ func addPerfFlags(cmd *cobra.Command, o *perf.Options, f *perfFlags) {
 	s.BoolVar(&o.Keep, "keep", o.Keep, "leave queues and exchange behind")
 
 	s.VarP((*Duration)(&o.ReportInterval), "report-interval", "i", "time between two lines")
+	s.IntSliceVar(&o.BrokerPIDs, "broker-pid", o.BrokerPIDs, "the broker's processes on this machine, to report CPU, disk bytes and syncs per message (Linux)")
 	s.BoolVar(&f.noProgress, "no-progress", false, "print the summary only")
 	s.StringVar(&f.output, "output", "text", "what to print on standard output: text or json (progress then goes to standard error)")
 	s.StringVar(&f.jsonFile, "json", "", "write the summary as JSON to this file, too")
