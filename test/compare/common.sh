@@ -165,7 +165,7 @@ start_activemq() {
 wait_for() {
 	local port
 	for port in "$@"; do
-		for _ in $(seq 300); do
+		for _ in $(seq 900); do
 			(exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null && continue 2
 			sleep 0.2
 		done

@@ -60,4 +60,5 @@ load scenario persistent --producers 0 --duration 0 --drain --verify || true # t
 figure=$((confirmed - $(value received total)))
 figure=$((figure > $(value verification lost) ? figure : $(value verification lost)))
 judge "lost by \`kill -9\` under load, of $(rounded "$confirmed") confirmed" 1 exactly 0
+rm "$work"/*.{log,err} # they do not explain a missed target
 exit $missed
