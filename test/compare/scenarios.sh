@@ -139,7 +139,7 @@ attempt() {
 scenario() {
 	local at=${port[$2]} time=$seconds scheme=amqp flags p
 	read -ra flags <<<"${variants[$1]:-${1%:*}}"
-	[[ $1 != *:* ]] || flags+=(--queue-arg x-queue-type=quorum)
+	[[ $1 != *:* || $1 == churn:* ]] || flags+=(--queue-arg x-queue-type=quorum)
 	[[ -z $tls ]] || scheme=amqps at=$((at + 3))
 	case ${1%:*} in
 	backlog) time=$((4 * seconds)) ;;                    # or until all is published
