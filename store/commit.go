@@ -221,7 +221,7 @@ func (c *committer) commit() {
 			}
 		}
 	}
-	if needSync {
+	if needSync && !early {
 		c.s.timeCommit(began)
 	}
 	if !early {

@@ -33,8 +33,8 @@ const proposeTimeout = 10 * time.Second
 // batches smaller.
 const maxInFlight = 4
 
-// gatherTime is how long a batch waits for the one before. Each entry costs every member two syncs,
-// so overlapping them pays only if the disk or the network is slow.
+// gatherTime is how long a batch in flight holds up the next. Each entry costs every member two
+// syncs, so overlapping them pays only if the disk or the network is slow.
 const gatherTime = 10 * time.Millisecond
 
 // While there is no leader, proposals are tried again after pauses from minPause to maxPause, and
@@ -248,6 +248,7 @@ func (g *Group) collect() {
 	var held *proposal              // did not fit into the last batch
 	answered := make(chan struct{}) // closed when the last batch is
 	close(answered)
+	var sent time.Time // of the last batch
 	for {
 		first := held
 		held = nil
@@ -257,8 +258,8 @@ func (g *Group) collect() {
 			case <-g.stop:
 				return
 			}
+			tasks.SleepUnless(answered, gatherTime-time.Since(sent))
 		}
-		tasks.SleepUnless(answered, gatherTime)
 		select {
 		case slots <- struct{}{}:
 		case <-g.stop:
@@ -277,7 +278,7 @@ func (g *Group) collect() {
 			b.add(p)
 		}
 		done := make(chan struct{})
-		answered = done
+		answered, sent = done, time.Now()
 		g.dispatch(b, func() { <-slots; close(done) })
 	}
 }
