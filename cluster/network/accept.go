@@ -144,7 +144,7 @@ func (n *Network) admit(k kind) code {
 	switch {
 	case len(n.conns) >= maxConns, n.barred(k):
 		return codeBusy
-	case k == kindProbe, k == kindGRPC, k == kindRaft && n.members[0] != nil, k == kindGroup, k == kindBeats, k == kindRelay,
+	case k == kindProbe, k == kindGRPC, k == kindRaft && n.members[0] != nil, k == kindGroup, k == kindAppend, k == kindBeats, k == kindRelay,
 		k == kindStream && n.onStream != nil, k == kindFeed && n.onFeed != nil:
 		return codeOK
 	}
@@ -170,7 +170,7 @@ func (n *Network) deliver(c *conn, k kind) error {
 		return nil
 	}
 	group := uint64(0)
-	if k == kindGroup {
+	if k != kindRaft {
 		var err error
 		if group, err = readPreamble(c); err != nil {
 			return handshakeError(err)
@@ -181,6 +181,10 @@ func (n *Network) deliver(c *conn, k kind) error {
 	n.mu.Unlock()
 	if m == nil {
 		return ErrNotReady // the group has no transport here
+	}
+	if k == kindAppend {
+		n.serveConn(c, m.stream.serveAppends)
+		return nil
 	}
 	// Raft owns the serving goroutine, whose last action is to close the connection.
 	n.running.Add(1)

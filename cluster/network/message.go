@@ -53,11 +53,12 @@ const (
 	kindBeats  kind = 6 // heartbeats for the failure detector
 	kindRelay  kind = 7 // relayed to a third node
 	kindFeed   kind = 8 // see DialFeed
+	kindAppend kind = 9 // a Raft pipeline; starts with the group id
 )
 
 var kindNames = map[kind]string{
 	kindProbe: "probe", kindRaft: "raft", kindGRPC: "grpc", kindStream: "stream",
-	kindGroup: "group", kindBeats: "beats", kindRelay: "relay", kindFeed: "feed",
+	kindGroup: "group", kindBeats: "beats", kindRelay: "relay", kindFeed: "feed", kindAppend: "append",
 }
 
 func (k kind) String() string {

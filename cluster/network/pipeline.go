@@ -9,11 +9,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raftTransport wraps Raft's transport to retry election messages and to buffer pipeline responses.
-type raftTransport struct{ *raft.NetworkTransport }
+// raftTransport wraps Raft's transport to retry election messages and to replace its pipelines.
+type raftTransport struct {
+	*raft.NetworkTransport
+	stream *raftStream
+}
 
-// AppendEntriesPipeline implements raft.Transport.
+// AppendEntriesPipeline implements raft.Transport. Older releases get Raft's own pipeline.
 func (t raftTransport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
+	if t.stream.onAppend.Load() != nil {
+		if p, err := t.stream.dialAppends(string(to)); !errors.Is(err, ErrNotReady) {
+			return p, err
+		}
+	}
 	p, err := t.NetworkTransport.AppendEntriesPipeline(id, to)
 	if err != nil {
 		return nil, err

@@ -18,7 +18,7 @@ func TestRefusedWhileSending(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = n.Close() })
-		return raftTransport{n}
+		return raftTransport{n, new(raftStream)}
 	}
 	const count = 4
 	from, to := open(), open()

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -46,7 +47,7 @@ func (n *Network) GroupTransport(group uint64) raft.Transport {
 		Logger: hclog.New(&hclog.LoggerOptions{
 			Name: "raft-net", Level: hclog.Warn, DisableTime: true, Output: debugLog{n.log},
 		}),
-	})}}
+	}), s}}
 	if n.closed {
 		s.closed = true
 		close(s.in.done)
@@ -73,6 +74,8 @@ type raftStream struct {
 	life    context.Context // cancelled by Close, which aborts dials
 	end     context.CancelFunc
 
+	onAppend atomic.Pointer[func(raft.RPC)] // see SetAppendHandler
+
 	mu     sync.Mutex
 	closed bool
 	conns  map[*conn]struct{} // dialed and accepted
@@ -96,8 +99,11 @@ func (s *raftStream) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	from := c.(*conn)
-	return &inbound{Conn: s.keep(from), silent: func() bool { return s.network.Silent(from.peer.Node) }}, nil
+	return s.accepted(c.(*conn)), nil
+}
+
+func (s *raftStream) accepted(from *conn) net.Conn {
+	return &inbound{Conn: s.keep(from), silent: func() bool { return s.network.Silent(from.peer.Node) }}
 }
 
 // Dial implements raft.StreamLayer; the address is a node id.
@@ -113,9 +119,15 @@ func (s *raftStream) Dial(node raft.ServerAddress, timeout time.Duration) (net.C
 		return nil, err
 	}
 	if k == kindGroup {
-		if _, err := c.Write(binary.BigEndian.AppendUint64(nil, s.group)); err != nil {
-			return nil, errors.Join(err, c.Close())
-		}
+		return s.nameGroup(c)
+	}
+	return s.keep(c), nil
+}
+
+// nameGroup sends the preamble of a dialed connection, and registers it.
+func (s *raftStream) nameGroup(c *conn) (net.Conn, error) {
+	if _, err := c.Write(binary.BigEndian.AppendUint64(nil, s.group)); err != nil {
+		return nil, errors.Join(err, c.Close())
 	}
 	return s.keep(c), nil
 }
@@ -129,7 +141,7 @@ func (s *raftStream) keep(c *conn) net.Conn {
 		return c
 	}
 	s.conns[c] = struct{}{}
-	return &raftConn{progressConn{Conn: c}, c, s}
+	return &raftConn{progressConn{Conn: direct(c)}, c, s}
 }
 
 // raftConn is a connection that unregisters itself on Close.

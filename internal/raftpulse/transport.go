@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Transport wraps a member's Raft transport. It installs [Guard], and lets the owner filter
@@ -17,6 +19,7 @@ type Transport struct {
 	member     atomic.Pointer[raft.Raft] // nil until Start
 	inbox      chan raft.RPC             // consumed by Raft; unbuffered, as Guard requires
 	stop       chan struct{}
+	passing    tasks.Mutex // makes Raft see messages in the order of their admission
 	forwarding sync.WaitGroup
 	close      sync.Once
 }
@@ -28,6 +31,9 @@ type Transport struct {
 // returns an error, outgoing vote and pre-vote requests fail with it.
 func NewTransport(inner raft.Transport, admit func(*raft.RPC) bool, unfit func() error) *Transport {
 	t := &Transport{Transport: inner, admit: admit, unfit: unfit, inbox: make(chan raft.RPC), stop: make(chan struct{})}
+	if direct, ok := inner.(interface{ SetAppendHandler(func(raft.RPC)) }); ok {
+		direct.SetAppendHandler(t.pass)
+	}
 	t.forwarding.Go(t.forward)
 	return t
 }
@@ -36,12 +42,19 @@ func (t *Transport) forward() {
 	for {
 		select {
 		case rpc := <-t.Transport.Consumer():
-			if t.admit(&rpc) && !t.deliver(rpc, t.stop) {
-				return
-			}
+			t.pass(rpc)
 		case <-t.stop:
 			return
 		}
+	}
+}
+
+// pass gives Raft an incoming message, unless it is refused or the transport is closed.
+func (t *Transport) pass(rpc raft.RPC) {
+	t.passing.Lock()
+	defer t.passing.Unlock()
+	if !tasks.Closed(t.stop) && t.admit(&rpc) {
+		t.deliver(rpc, t.stop)
 	}
 }
 
@@ -72,6 +85,14 @@ func (t *Transport) Start(r *raft.Raft) { t.member.Store(r) }
 func (t *Transport) Leads() bool {
 	r := t.member.Load()
 	return r != nil && r.State() == raft.Leader
+}
+
+// Members returns the latest Raft configuration, which must not be modified, or nil before Start.
+func (t *Transport) Members() []raft.Server {
+	if r := t.member.Load(); r != nil {
+		return r.GetConfiguration().Configuration().Servers
+	}
+	return nil
 }
 
 // Closed returns a channel that Close closes.
@@ -118,6 +139,8 @@ func (t *Transport) Close() (err error) {
 	t.close.Do(func() {
 		close(t.stop)
 		t.forwarding.Wait()
+		t.passing.Lock() // waits for a running admit
+		defer t.passing.Unlock()
 		err = CloseTransport(t.Transport)
 	})
 	return err

@@ -1,0 +1,215 @@
+package network
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// SetAppendHandler lets the transport use connections of kindAppend for its pipelines. They cost
+// less than Raft's own, which encode by reflection and pass each message through more goroutines.
+// Their requests go to handle instead of Consumer, possibly concurrently.
+func (t raftTransport) SetAppendHandler(handle func(raft.RPC)) { t.stream.onAppend.Store(&handle) }
+
+// serveAppends answers the requests of one pipeline until its connection or the transport ends.
+func (s *raftStream) serveAppends(from *conn) {
+	handle := s.onAppend.Load()
+	if handle == nil {
+		return
+	}
+	c := s.accepted(from)
+	defer c.Close()
+	in, out := appendDecoder{in: bufio.NewReaderSize(c, appendBuffer)}, appendEncoder{bufio.NewWriter(c)}
+	response := make(chan raft.RPCResponse, 1)
+	for {
+		m, err := in.request()
+		if err != nil {
+			return // the leader reports it
+		}
+		(*handle)(raft.RPC{Command: m, RespChan: response})
+		select {
+		case r := <-response:
+			if out.response(r) != nil {
+				return
+			}
+		case <-s.life.Done():
+			return
+		}
+	}
+}
+
+// dialAppends opens a pipeline. A release without kindAppend answers ErrNotReady.
+func (s *raftStream) dialAppends(node string) (raft.AppendPipeline, error) {
+	ctx, cancel := context.WithTimeout(s.life, raftTimeout)
+	defer cancel()
+	dialed, err := s.network.dialRoute(ctx, node, kindAppend, s.network.detector.route(node))
+	if err != nil {
+		return nil, err
+	}
+	c, err := s.nameGroup(dialed)
+	if err != nil {
+		return nil, err
+	}
+	return newAppendPipeline(c), nil
+}
+
+// appendPipeline is the leader's end of a connection of kindAppend. One goroutine at a time sends.
+// The pipeline ends at the first error or rejection, after which Raft reads no more responses.
+type appendPipeline struct {
+	conn    net.Conn
+	out     appendEncoder
+	answers chan raft.AppendFuture
+	life    context.Context // cancelled by Close
+	end     context.CancelFunc
+	reader  sync.WaitGroup
+
+	mu        sync.Mutex
+	inFlight  []*appendCall // oldest first
+	roundTrip time.Duration // moving average
+	err       error         // why the pipeline has ended
+}
+
+// maxInFlight bounds the unanswered requests. Raft puts the entries that arrive meanwhile into one
+// request, which takes the follower one sync.
+const maxInFlight = 2
+
+func newAppendPipeline(c net.Conn) *appendPipeline {
+	p := &appendPipeline{conn: c, out: appendEncoder{bufio.NewWriterSize(c, appendBuffer)}, answers: make(chan raft.AppendFuture, maxInFlight)}
+	p.life, p.end = context.WithCancel(context.Background())
+	p.reader.Go(p.read)
+	return p
+}
+
+// AppendEntries implements raft.AppendPipeline. It returns when there is room for another request.
+func (p *appendPipeline) AppendEntries(m *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	call := &appendCall{request: m, response: response, start: time.Now(), done: make(chan struct{})}
+	p.mu.Lock()
+	err := p.err
+	if err == nil {
+		p.inFlight = append(p.inFlight, call)
+	}
+	p.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(p.conn.SetWriteDeadline(call.start.Add(raftTimeout)), p.out.request(m)); err != nil {
+		_ = p.conn.Close() // ends read
+		return nil, err
+	}
+	if oldest := p.written(call); oldest != nil {
+		<-oldest.done
+	}
+	return call, nil
+}
+
+// written starts the timeout of call if it is next. It returns the call to wait for, if any.
+func (p *appendPipeline) written(call *appendCall) *appendCall {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if call.written = true; len(p.inFlight) >= maxInFlight {
+		return p.inFlight[0]
+	}
+	p.expect()
+	return nil
+}
+
+// expect sets the deadline of the next response. The caller holds mu.
+func (p *appendPipeline) expect() {
+	var deadline time.Time
+	if len(p.inFlight) > 0 && p.inFlight[0].written {
+		deadline = time.Now().Add(raftTimeout)
+	}
+	_ = p.conn.SetReadDeadline(deadline) // read notices a closed connection
+}
+
+func (p *appendPipeline) read() {
+	in := appendDecoder{in: bufio.NewReader(p.conn)}
+	for more := true; more; {
+		var call *appendCall
+		if call, more = p.answered(in.response()); !more {
+			_ = p.conn.Close() // ends a blocked write
+		}
+		if call != nil {
+			select {
+			case p.answers <- call:
+			case <-p.life.Done():
+			}
+		}
+	}
+}
+
+// answered completes the oldest call, and returns it if there is one. If the pipeline ends with
+// this response, it fails the other calls.
+func (p *appendPipeline) answered(m raft.AppendEntriesResponse, err error) (call *appendCall, more bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.inFlight) == 0 {
+		p.err = cmp.Or(err, errMalformed)
+		return nil, false
+	}
+	call = p.inFlight[0]
+	p.inFlight = slices.Delete(p.inFlight, 0, 1)
+	*call.response = m
+	call.finish(err)
+	if m.Success && m.Term <= call.request.Term {
+		p.roundTrip += (time.Since(call.start) - p.roundTrip) / 16
+		p.expect()
+		return call, true
+	}
+	p.err = cmp.Or(err, raft.ErrPipelineShutdown)
+	for _, later := range p.inFlight {
+		later.finish(p.err)
+	}
+	p.inFlight = nil
+	return call, false
+}
+
+// RoundTrip estimates how long the follower takes to store a request and answer it.
+func (p *appendPipeline) RoundTrip() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.inFlight) > 0 {
+		return max(p.roundTrip, time.Since(p.inFlight[0].start))
+	}
+	return p.roundTrip
+}
+
+// Consumer implements raft.AppendPipeline.
+func (p *appendPipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
+
+// Close implements raft.AppendPipeline. It also ends a concurrent AppendEntries.
+func (p *appendPipeline) Close() error {
+	p.end()
+	defer p.reader.Wait()
+	return closeQuietly(p.conn)
+}
+
+// appendCall implements raft.AppendFuture.
+type appendCall struct {
+	request  *raft.AppendEntriesRequest
+	response *raft.AppendEntriesResponse
+	start    time.Time
+	written  bool          // guarded by appendPipeline.mu
+	done     chan struct{} // closed after response and err are set
+	err      error
+}
+
+func (c *appendCall) finish(err error) {
+	c.err = err
+	close(c.done)
+}
+
+func (c *appendCall) Error() error {
+	<-c.done
+	return c.err
+}
+
+func (c *appendCall) Start() time.Time                      { return c.start }
+func (c *appendCall) Request() *raft.AppendEntriesRequest   { return c.request }
+func (c *appendCall) Response() *raft.AppendEntriesResponse { return c.response }
