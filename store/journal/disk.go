@@ -20,8 +20,7 @@ type Disk interface {
 	// Open opens a file for reading and writing. The error is fs.ErrNotExist if there is none.
 	Open(name string) (File, error)
 	// Create atomically and durably creates a file that starts with head and is padded with zeros
-	// to size. The zeros are written: fallocate made quorum queues 10% faster on ext4 without a
-	// journal, but 8% slower with one and 24% slower on XFS.
+	// to size.
 	Create(name string, head []byte, size int64) (File, error)
 	Remove(name string) error
 	// Boot returns a number that changes whenever unsynced writes may have been lost, 0 if there is
@@ -47,7 +46,7 @@ func Dir(path string, floor int64) (Disk, error) {
 	if err := os.MkdirAll(path, 0o750); err != nil {
 		return nil, err
 	}
-	d := dir{path, floor}
+	d := dir{path: path, floor: floor}
 	names, err := os.ReadDir(path)
 	if err != nil {
 		return nil, err
@@ -75,6 +74,22 @@ func Exists(path string) (bool, error) {
 type dir struct {
 	path  string
 	floor int64
+	// unwritten lets Create allocate the zeros instead of writing them.
+	unwritten bool
+}
+
+// largeWrite is the average length of writes from which new files are not filled. Filling doubles
+// the bytes of a file's first use. Without it, each sync in that use also writes some pages of the
+// file system's metadata.
+const largeWrite = 24 << 10
+
+// forWrites returns the variant of d that creates files for writes of about that length.
+func forWrites(d Disk, length int) Disk {
+	if own, ok := d.(dir); ok {
+		own.unwritten = length >= largeWrite
+		return own
+	}
+	return d
 }
 
 // unfinished is the suffix of a file that Create has not completed.
@@ -129,8 +144,11 @@ func (d dir) fill(f *osFile, head []byte, size int64, path string) error {
 	if _, err := f.WriteAt(head, 0); err != nil {
 		return err
 	}
-	zeros := make([]byte, maxDirect)
-	for at := int64(len(head)); at < size; {
+	at := int64(len(head))
+	if d.unwritten && allocate(f.f, size) {
+		at = size
+	}
+	for zeros := make([]byte, maxDirect); at < size; {
 		n, err := f.WriteAt(zeros[:min(maxDirect-at%maxDirect, size-at)], at)
 		if err != nil {
 			return err

@@ -27,3 +27,11 @@ func bootID() uint64 {
 	}
 	return crc64.Checksum(b, crc64.MakeTable(crc64.ECMA))
 }
+
+// allocate extends f to size with zeros that it does not write, and reports whether it could. It
+// does so only on ext4: on XFS such files made quorum queues 24% slower.
+func allocate(f *os.File, size int64) bool {
+	var fs unix.Statfs_t
+	fd := int(f.Fd())
+	return unix.Fstatfs(fd, &fs) == nil && fs.Type == unix.EXT4_SUPER_MAGIC && unix.Fallocate(fd, 0, 0, size) == nil
+}

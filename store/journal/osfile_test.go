@@ -16,7 +16,7 @@ import (
 // between. Meanwhile somebody reads the latest bytes, so that the page cache reads ahead into what
 // is about to be written. Each read has to see what was written last.
 func TestAppends(t *testing.T) {
-	for name, size := range map[string]int64{"whole blocks": 3 * maxDirect, "a part of a block at the end": 3*maxDirect - 8} {
+	for name, size := range map[string]int64{"whole blocks": 3 * maxDirect, "only allocated": 2 * maxDirect, "a part of a block at the end": 3*maxDirect - 8} {
 		t.Run(name, func(t *testing.T) {
 			check := func(err error) {
 				t.Helper()
@@ -31,6 +31,9 @@ func TestAppends(t *testing.T) {
 			r := rand.New(source)
 			want := make([]byte, size)
 			_, _ = source.Read(want[:fileHead])
+			if name == "only allocated" {
+				d = forWrites(d, largeWrite)
+			}
 			f, err := d.Create("file", want[:fileHead], size)
 			check(err)
 			defer func() { check(f.Close()) }()

@@ -38,6 +38,7 @@ type writer struct {
 	pos   int64  // where the next write begins
 	write uint64 // its number
 	buf   []byte // its records so far
+	usual int    // moving average of the length of writes
 	// states holds the StableStore values of each group, for the next checkpoint.
 	states map[uint64]map[string][]byte
 	// since is the file that was current when this batch of jobs began. Their entries are in it or
@@ -200,6 +201,7 @@ func (w *writer) flush() {
 	w.j.writes.Add(1)
 	w.pos += int64(len(w.buf))
 	w.write++
+	w.usual += (len(w.buf) - w.usual) / 64
 	w.buf = w.buf[:0]
 	w.prepare()
 }
@@ -417,7 +419,7 @@ func (w *writer) create() {
 	w.made = make(chan made, 1)
 	w.names++
 	id, result := w.names, w.made
-	disk, size, head := w.j.opt.Disk, w.j.opt.FileSize, header(w.id)
+	disk, size, head := forWrites(w.j.opt.Disk, w.usual), w.j.opt.FileSize, header(w.id)
 	go func() {
 		f, err := disk.Create(fileName(id), head, size)
 		result <- made{&file{f: f, name: fileName(id), id: id, size: size}, err}
