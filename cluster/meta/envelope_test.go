@@ -10,10 +10,18 @@ import (
 // closes it.
 func TestEnableEnvelopes(t *testing.T) {
 	t.Parallel()
-	const old = FeatureEnvelopes - 1
+	testEnabling(t, FeatureEnvelopes-1, EnableEnvelopes(), (*State).AllowsEnvelopes)
+}
+
+func TestEnableSharedBodies(t *testing.T) {
+	t.Parallel()
+	testEnabling(t, FeatureSharedBodies-1, EnableSharedBodies(), (*State).AllowsSharedBodies)
+}
+
+func testEnabling(t *testing.T, old uint32, enable Command, allows func(*State) bool) {
 	m := newMachine(t)
 	m.ok(PutNode{Node{Name: "n1", CommandVersion: old}})
-	if err := m.state().Require(versionOf(EnableEnvelopes())); !errors.Is(err, ErrTooNew) {
+	if err := m.state().Require(versionOf(enable)); !errors.Is(err, ErrTooNew) {
 		t.Errorf("with an old node: %v, want %v", err, ErrTooNew)
 	}
 	for _, step := range []struct {
@@ -21,7 +29,7 @@ func TestEnableEnvelopes(t *testing.T) {
 		oldReader error
 	}{
 		{PutNode{Node{Name: "n1", CommandVersion: CommandVersion}}, nil},
-		{EnableEnvelopes(), ErrIncompatible},
+		{enable, ErrIncompatible},
 	} {
 		m.ok(step.command)
 		var saved bytes.Buffer
@@ -34,8 +42,8 @@ func TestEnableEnvelopes(t *testing.T) {
 			t.Errorf("%T: an old node gets %v and %v, want %v", step.command, entryErr, snapshotErr, step.oldReader)
 		}
 		restored, err := readSnapshot(&saved, CommandVersion)
-		if want := step.oldReader != nil; err != nil || restored.AllowsEnvelopes() != want {
-			t.Errorf("%T: AllowsEnvelopes is not %t: %v", step.command, want, err)
+		if want := step.oldReader != nil; err != nil || allows(restored) != want {
+			t.Errorf("%T: the gate is not %t: %v", step.command, want, err)
 		}
 	}
 }

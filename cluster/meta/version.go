@@ -54,6 +54,7 @@ const (
 	FeatureAnnotations   Feature = 15 // stored; an older node takes them for deduplication keys
 	FeatureSharedQoS2    Feature = 15 // shared MQTT subscriptions with QoS 2
 	FeatureMending       Feature = 16 // PauseQueue, and changes to single messages
+	FeatureSharedBodies  Feature = 16 // see State.AllowsSharedBodies
 	FeatureSparkplug     Feature = 16 // an older node takes such a routing key for another topic
 	FeatureRecords       Feature = 16 // the streams of records, and the policy key history
 	FeatureSessionLimits Feature = 16 // what an MQTT session gives back is no failed delivery
@@ -240,6 +241,14 @@ func (s *State) HidesKeys() bool {
 	}
 	return false
 }
+
+// EnableSharedBodies returns a command whose only effect is that [State.AllowsSharedBodies] becomes
+// true. Any command of that version has this effect.
+func EnableSharedBodies() Command { return PinQueues{} }
+
+// AllowsSharedBodies reports whether the queues in an entry of a replica group may share a body.
+// Older releases cannot apply such an entry, and by then cannot load the metadata either.
+func (s *State) AllowsSharedBodies() bool { return s.version >= FeatureSharedBodies }
 
 // EnableEnvelopes returns a command whose only effect is that [State.AllowsEnvelopes] becomes true.
 // Any command of that version has this effect; this one drops group 0, which never exists.

@@ -10,7 +10,9 @@
 // engine stores messages in blocks, which are batches of encoded messages (records) with
 // consecutive offsets. It submits operations such as "store this block" and "delete this block" to
 // a [LeaderLog], which packs the operations of all queues into Raft entries. An operation completes
-// when a majority of the members, including the leader, has synced its entry.
+// when a majority of the members, including the leader, has synced its entry. In a steady flow, the
+// followers beyond that majority get entries in batches (spare.go). The queues in one entry share
+// the large bodies that they have in common (share.go).
 //
 // Every member applies the entries to an in-memory index. For each queue the index holds the
 // blocks, which of their messages are acknowledged or removed, the delivered mark (an upper bound

@@ -29,8 +29,8 @@ type opKind uint8
 const (
 	// opPut stores a block. It carries the descriptor and the last, usually the only, piece.
 	opPut opKind = 1 + iota
-	// opPart carries a leading piece of a block that is too large for one entry. The block exists
-	// only once the opPut follows.
+	// opPart carries a leading piece of a block that is too large for one entry, or shares a body.
+	// The block exists only once the opPut follows.
 	opPart
 	// opJoin merges neighbouring blocks, and carries the records that fill the gaps between them.
 	opJoin
@@ -49,6 +49,8 @@ const (
 	// opTrim deletes a stream's offsets below desc.Base. mark is the position of that offset's
 	// block.
 	opTrim
+	// opShared is an opPart whose bytes are at an earlier position of the same entry.
+	opShared
 )
 
 // op is one operation of an entry.
@@ -56,7 +58,7 @@ type op struct {
 	kind  opKind
 	queue uint64
 	desc  block.Desc
-	// data is the payload of an opPut, opAppend, opPart or opState.
+	// data is the payload of an opPut, opAppend, opPart, opShared or opState.
 	data span
 	// joined lists the inputs of an opJoin by ascending offset.
 	joined []joined
@@ -234,6 +236,8 @@ func (d *decoder) op() (o op) {
 		o.desc, o.data = d.desc(), d.data()
 	case opPart:
 		o.data = d.data()
+	case opShared:
+		o.data = d.shared()
 	case opJoin:
 		o.desc = d.desc()
 		for n := d.count(); n > 0 && d.err == nil; n-- {
@@ -275,9 +279,7 @@ func (d *decoder) op() (o op) {
 func (e *encoder) encode(o *block.Op, data ...[]byte) {
 	switch o.Kind {
 	case block.OpPut:
-		e.op(opPut, o.Queue)
-		e.desc(o.Desc)
-		e.data(data...)
+		e.put(o, data...)
 	case block.OpReplace:
 		e.op(opJoin, o.Queue)
 		e.desc(o.Desc)
@@ -336,6 +338,16 @@ func (e *encoder) encode(o *block.Op, data ...[]byte) {
 	case opDropQueue:
 		e.op(opDrop, o.Queue)
 	}
+	e.companions(o)
+}
+
+func (e *encoder) put(o *block.Op, data ...[]byte) {
+	e.op(opPut, o.Queue)
+	e.desc(o.Desc)
+	e.data(data...)
+}
+
+func (e *encoder) companions(o *block.Op) {
 	for _, w := range o.With {
 		e.encode(w, w.Records, w.Tail)
 	}

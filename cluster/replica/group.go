@@ -77,6 +77,9 @@ type Options struct {
 	// owner closes it and opens it again, which rewrites those blocks from the log. It must not
 	// block, and may be nil.
 	OnUnsynced func(*Group)
+	// SharesBodies reports whether all members understand entries in which queues share a body. It
+	// is called when two could, and must not block. Nil means that they do.
+	SharesBodies func() bool
 	// commitTimeout is how often a leader resends the commit index to followers that are caught up;
 	// the default is 1 s.
 	commitTimeout time.Duration
@@ -105,6 +108,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.OnUnsynced == nil {
 		o.OnUnsynced = func(*Group) {}
+	}
+	if o.SharesBodies == nil {
+		o.SharesBodies = func() bool { return true }
 	}
 	if o.Now == nil {
 		o.Now = func() int64 { return time.Now().UnixMilli() }
@@ -261,6 +267,9 @@ func (g *Group) open() error {
 	g.log.SkipCommands(state.index + 1)
 	g.transport = newTransport(o.Transport, g.unfit, g.admit, g.member.ahead.durable, g.full)
 	g.transport.fork = g.fork
+	if !o.Streams { // whose readers may wait at any member
+		g.transport.followers = &followers{members: g.transport.Members, failed: g.full}
+	}
 	config.PreVoteDisabled = !g.transport.CanPreVote()
 	g.raft, err = raft.NewRaft(config, g.member, &raftLog{g.log, snapshots, g.transport.Leads}, g.fence.Stable(), snapshots, g.transport)
 	g.fork.Start(g.raft)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -24,11 +25,14 @@ type LeaderLog struct {
 	// id is the epoch, and term the Raft term in which it started.
 	id, term uint64
 
-	mu   sync.Mutex
-	ops  []*block.Op // submitted, not yet collected by the proposer
-	over bool
-	wake chan struct{} // capacity 1: wakes the proposer
-	done chan struct{} // closed when over is set
+	mu     sync.Mutex
+	ops    []*block.Op // submitted, not yet collected by the proposer
+	bytes  int         // of the blocks in ops, at their submission
+	urgent bool        // one of ops is not lazy, or has waited for lazyPause
+	lazy   *time.Timer // calls hurry; nil until it is needed
+	over   bool
+	wake   chan struct{} // capacity 1: wakes the proposer
+	done   chan struct{} // closed when over is set
 }
 
 var _ block.Log = (*LeaderLog)(nil)
@@ -85,9 +89,7 @@ func (r *LeaderLog) Submit(op *block.Op) {
 	}
 	r.mu.Lock()
 	over := r.over
-	if !over {
-		r.ops = append(r.ops, op)
-	}
+	wake := !over && r.add(op)
 	r.mu.Unlock()
 	if over {
 		if op.Owner == nil || op.Owner.Claim(op) {
@@ -95,7 +97,39 @@ func (r *LeaderLog) Submit(op *block.Op) {
 		}
 		return
 	}
+	if wake {
+		tasks.Signal(r.wake)
+	}
+}
+
+// add queues op, and reports whether that may make an entry due. The caller holds mu.
+func (r *LeaderLog) add(op *block.Op) bool {
+	r.ops, r.bytes = append(r.ops, op), r.bytes+int(op.Desc.Size)
+	switch {
+	case r.urgent:
+		return r.bytes >= pipelineBytes
+	case !op.Lazy:
+		r.urgent = true
+	case r.lazy == nil:
+		r.lazy = time.AfterFunc(lazyPause, r.hurry)
+	case len(r.ops) == 1:
+		r.lazy.Reset(lazyPause)
+	}
+	return r.urgent
+}
+
+// hurry ends the wait of lazy operations.
+func (r *LeaderLog) hurry() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.urgent = len(r.ops) > 0
 	tasks.Signal(r.wake)
+}
+
+func (r *LeaderLog) waiting() (urgent bool, bytes int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.urgent, r.bytes
 }
 
 // Load implements block.Log.
@@ -122,7 +156,10 @@ func (r *LeaderLog) take() []*block.Op {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ops := r.ops
-	r.ops = nil
+	r.ops, r.bytes, r.urgent = nil, 0, false
+	if r.lazy != nil {
+		r.lazy.Stop()
+	}
 	return ops
 }
 

@@ -43,7 +43,7 @@ func (p *pressure) admit(entries []*raft.Log) {
 		return
 	}
 	for _, e := range entries {
-		p.credit.Add(-int64(len(e.Data)))
+		p.credit.Add(-unsharedLen(e.Data))
 	}
 	for began := time.Now(); p.credit.Load() < 0 && p.copying.Load() && time.Since(began) < longestHold; {
 		time.Sleep(2 * time.Millisecond)

@@ -28,8 +28,6 @@ const (
 	pipelineBytes = 64 << 10
 	// lazyPause is how long lazy operations wait to share an entry with an urgent one.
 	lazyPause = 100 * time.Millisecond
-	// untilWoken is a wait that a submission or a commit ends.
-	untilWoken = time.Hour
 )
 
 // proposer packs the operations submitted to a LeaderLog into Raft entries. The goroutine of run
@@ -37,12 +35,10 @@ const (
 type proposer struct {
 	r       *LeaderLog
 	entry   encoder
+	bodies  bodies      // in entry
 	number  uint64      // sequence number of entry
-	length  int         // size of the previous entry in bytes
 	ops     []*block.Op // operations that complete with entry
 	pending []*block.Op // collected, not yet encoded
-	urgent  bool        // a pending operation is not lazy
-	since   time.Time   // when pending became non-empty
 	sent    chan proposal
 	slots   chan struct{} // semaphore: one token per entry in flight
 	held    atomic.Bool   // operations may be waiting for a commit
@@ -58,7 +54,7 @@ type proposal struct {
 }
 
 func newProposer(r *LeaderLog) *proposer {
-	p := &proposer{r: r, sent: make(chan proposal, 2*maxProposals), slots: make(chan struct{}, maxProposals)}
+	p := &proposer{r: r, bodies: bodies{}, sent: make(chan proposal, 2*maxProposals), slots: make(chan struct{}, maxProposals)}
 	p.begin()
 	return p
 }
@@ -67,27 +63,11 @@ func newProposer(r *LeaderLog) *proposer {
 func (p *proposer) run() {
 	p.r.g.background.Go(p.answer)
 	defer close(p.sent)
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
-	for over := false; !over; {
-		p.collect()
-		p.held.Store(p.urgent && len(p.pending) > 0) // before due looks at the slots
-		wait := p.due(time.Now())
-		if tasks.Closed(p.r.done) {
-			over = true
-			continue
-		}
-		if wait <= 0 {
+	for !tasks.Closed(p.r.done) {
+		if p.due() {
 			p.build()
-			continue
-		}
-		if wait != untilWoken {
-			timer.Reset(wait)
-		}
-		select {
-		case <-p.r.wake:
-		case <-timer.C:
-		case <-p.r.done:
+		} else {
+			tasks.Await(p.r.wake, p.r.done)
 		}
 	}
 	p.collect()
@@ -95,33 +75,23 @@ func (p *proposer) run() {
 }
 
 func (p *proposer) collect() {
-	for _, op := range p.r.take() {
-		if len(p.pending) == 0 {
-			p.urgent, p.since = false, time.Now()
-		}
-		p.urgent = p.urgent || !op.Lazy
-		p.pending = append(p.pending, op)
+	if ops := p.r.take(); len(p.pending) == 0 {
+		p.pending = ops
+	} else {
+		p.pending = append(p.pending, ops...)
 	}
 }
 
-// due returns how long the next entry must wait. No timer delays a confirm: an urgent operation is
+// due reports whether to build the next entry now. No timer delays a confirm: an urgent operation is
 // proposed at once if nothing is in flight, and batches form only while a commit is running.
-func (p *proposer) due(now time.Time) time.Duration {
-	switch {
-	case len(p.pending) == 0:
-		return untilWoken
-	case !p.urgent:
-		return lazyPause - now.Sub(p.since)
-	case len(p.slots) == 0:
-		return 0
+func (p *proposer) due() bool {
+	urgent, ready := p.r.waiting()
+	for i := 0; i < len(p.pending) && ready < pipelineBytes; i++ {
+		ready += int(p.pending[i].Desc.Size)
 	}
-	ready := 0
-	for _, op := range p.pending {
-		if ready += int(op.Desc.Size); ready >= pipelineBytes {
-			return 0
-		}
-	}
-	return untilWoken
+	urgent = urgent || len(p.pending) > 0
+	p.held.Store(urgent) // before the look at the slots
+	return urgent && (len(p.slots) == 0 || ready >= pipelineBytes)
 }
 
 // claim returns those ops that their owners still want.
@@ -138,7 +108,6 @@ func claim(ops []*block.Op) (claimed []*block.Op) {
 func (p *proposer) build() {
 	p.slots <- struct{}{} // first, so that blocks can grow during the wait
 	p.collect()
-	p.entry.buf = slices.Grow(p.entry.buf, p.expected())
 	for len(p.pending) > 0 && len(p.entry.buf) < maxEntry {
 		op := p.pending[0]
 		if len(p.ops) > 0 && len(p.entry.buf)+int(op.Desc.Size) > maxEntry {
@@ -156,21 +125,12 @@ func (p *proposer) build() {
 	p.send()
 }
 
-// opOverhead estimates the encoded size of an operation and its state value, without records.
-const opOverhead = 64
-
-// expected estimates the size of the next entry. Blocks may have grown since they were submitted,
-// so the estimate is at least the size of the previous entry.
-func (p *proposer) expected() (n int) {
-	for _, op := range p.pending {
-		if n += opOverhead + int(op.Desc.Size); n >= maxEntry {
-			break
-		}
-	}
-	return min(max(n, p.length), maxEntry) + 1<<10
-}
-
 func (p *proposer) add(op *block.Op) {
+	if worthSharing(op) {
+		p.bodies.put(&p.entry, op, p.r.g.opts.SharesBodies)
+		p.ops = append(p.ops, op)
+		return
+	}
 	records, tail := op.Records, op.Tail
 	if (op.Kind == block.OpPut || op.Kind == block.OpAppend) && len(records)+len(tail) > maxPart {
 		if len(p.entry.buf) > headerLen {
@@ -202,8 +162,7 @@ func (p *proposer) next() {
 
 func (p *proposer) begin() {
 	p.number++
-	p.length = len(p.entry.buf)
-	p.entry = encoder{buf: make([]byte, 0, headerLen)} // Raft retains the previous buffer
+	clear(p.bodies)
 	p.entry.begin(header{term: p.r.term, epoch: p.r.id, number: p.number, time: p.r.g.opts.Now()})
 }
 
@@ -223,7 +182,8 @@ func (p *proposer) send() {
 		}
 		ops = nil
 	}
-	p.sent <- proposal{at: time.Now(), future: p.r.g.raft.Apply(p.entry.buf, 0), ops: ops}
+	// Raft retains the data. A copy costs no more than clearing a new buffer of a guessed size.
+	p.sent <- proposal{at: time.Now(), future: p.r.g.raft.Apply(slices.Clone(p.entry.buf), 0), ops: ops}
 	p.begin()
 }
 

@@ -149,7 +149,7 @@ func (s *state) applyOp(index uint64, o *op, unused []garbage) []garbage {
 		return piece{index: index, pos: d.pos, size: d.size, crc: d.crc, count: count}
 	}
 	switch o.kind {
-	case opPart:
+	case opPart, opShared:
 		q.parts = append(q.parts, at(o.data, 0))
 	case opPut:
 		q.blocks.Set(o.desc.Base, &storedBlock{desc: o.desc, pieces: append(q.parts, at(o.data, o.desc.Count))})

@@ -15,16 +15,18 @@ import (
 //     from electing a working leader.
 //   - It tags those outside a pipeline; see package raftfork.
 //   - It signals when a follower is sent a full batch; see Group.push.
+//   - It merges those to a follower that commits do not need; see followers.
 type transport struct {
 	*raftpulse.Transport
-	unfit   func() error
-	durable func() uint64   // see sendAhead
-	full    chan struct{}   // capacity 1
-	fork    *raftfork.Guard // may be nil
+	unfit     func() error
+	durable   func() uint64   // see sendAhead
+	full      chan struct{}   // capacity 1
+	fork      *raftfork.Guard // may be nil
+	followers *followers      // may be nil
 }
 
 func newTransport(inner raft.Transport, unfit func() error, admit func(*raft.RPC) bool, durable func() uint64, full chan struct{}) transport {
-	return transport{raftpulse.NewTransport(inner, admit, unfit), unfit, durable, full, nil}
+	return transport{raftpulse.NewTransport(inner, admit, unfit), unfit, durable, full, nil, nil}
 }
 
 func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, m *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
@@ -42,7 +44,7 @@ func (t transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress
 	if err != nil {
 		return nil, err
 	}
-	return pipeline{p, t.unfit, t.durable, t.full}, nil
+	return pipeline{t.followers.pace(id, p), t.unfit, t.durable, t.full}, nil
 }
 
 type pipeline struct {

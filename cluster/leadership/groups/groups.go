@@ -70,7 +70,8 @@ type Groups struct {
 	opts Options
 	node string
 
-	trouble atomic.Pointer[error] // error of the last attempt to open a group, or nil
+	trouble  atomic.Pointer[error] // error of the last attempt to open a group, or nil
+	enabling atomic.Bool           // see sharesBodies
 
 	// atStart is the state passed to Open, kept until the journal is open. Groups created later
 	// cannot have lost data.

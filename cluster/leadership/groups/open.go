@@ -135,7 +135,7 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 		Store: nodeStore{g.opts.Store, p.id}, Stored: g.storedOf(p.id),
 		Timeout: g.opts.Cluster.ElectionTimeout(), Streams: def.Streams,
 		Peers: func() []string { return g.peers(p.id) }, RecoveryWait: g.opts.RecoveryWait, ScrubInterval: g.opts.ScrubInterval,
-		OnDamage: g.noteDamage,
+		OnDamage: g.noteDamage, SharesBodies: g.sharesBodies,
 		Segments: g.segmentDisk(p.id),
 		OnReplaceable: func(m *replica.Group) {
 			g.opts.Tasks.Spawn(func() { g.replace(p, m) })
