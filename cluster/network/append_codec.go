@@ -19,11 +19,13 @@ import (
 //	response: error text; if that is empty, header, Term, LastLog, Success, NoRetryBackoff
 //	header:   ProtocolVersion, ID, Addr
 //
-// The deprecated field Leader, which repeats Addr, is left out.
+// The deprecated field Leader is left out. It repeats Addr, because package raftfork tags no
+// pipelined request.
 
 const (
-	maxEntries = 1024 // in one request; Raft allows no more
-	maxField   = 1 << 30
+	maxEntries = 1024     // in one request; Raft allows no more
+	maxData    = 1 << 30  // of an entry
+	maxField   = 64 << 10 // any other field
 	// appendBuffer is the size of the buffers on both sides. Longer data bypass them.
 	appendBuffer = 128 << 10
 )
@@ -115,8 +117,9 @@ func (d *appendDecoder) length(limit uint64) int {
 }
 
 // field reads a field. It returns known if that has the same bytes.
-func (d *appendDecoder) field(known []byte) []byte {
-	n := d.length(maxField)
+func (d *appendDecoder) field(known []byte) []byte { return d.take(d.length(maxField), known) }
+
+func (d *appendDecoder) take(n int, known []byte) []byte {
 	if n == 0 {
 		return nil
 	}
@@ -149,7 +152,7 @@ func (d *appendDecoder) request() (*raft.AppendEntriesRequest, error) {
 		if appended := d.number(); appended != 0 {
 			l.AppendedAt = time.Unix(0, int64(appended))
 		}
-		l.Extensions, l.Data, m.Entries[i] = d.field(nil), d.field(nil), l
+		l.Extensions, l.Data, m.Entries[i] = d.field(nil), d.take(d.length(maxData), nil), l
 	}
 	return m, d.err
 }

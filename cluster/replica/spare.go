@@ -87,11 +87,13 @@ func (s *followers) isSpare(f *follower) bool {
 	if i >= 0 {
 		s.needed[i] = f
 	}
-	return i < 0
+	// The lowest id is never a spare, however slow. That member campaigns first in a failover, and
+	// needs all entries to be elected.
+	return i < 0 && slices.ContainsFunc(s.needed, func(n *follower) bool { return n.id < f.id })
 }
 
 // replaces reports whether f should be needed instead of other. Unless one is clearly quicker, the
-// lower id wins: that member campaigns first in a failover, and needs all entries to be elected.
+// lower id wins.
 func (f *follower) replaces(other *follower) bool {
 	if f.id < other.id {
 		return f.RoundTrip() <= other.RoundTrip()*5/4

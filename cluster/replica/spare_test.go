@@ -132,7 +132,7 @@ func TestSpare(t *testing.T) {
 		}
 		a.roundTrip *= 2
 		f.run(30, time.Millisecond)
-		f.want("while a is slow", "b")
+		f.want("while a is slow", "ab")
 		a.roundTrip /= 2
 		f.run(30, time.Millisecond)
 		f.want("when a has recovered", "a")
