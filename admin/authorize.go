@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/internal/redact"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"google.golang.org/grpc"
@@ -190,14 +191,19 @@ func (c *checkedStream) RecvMsg(m any) error {
 func (s *Server) authorize(c *caller, method string, request any) error {
 	err := s.check(c, method, request)
 	if err != nil {
+		if rules[method].change {
+			s.audit(audit.Refusal, c, method, request, "", err)
+		}
 		s.log.Warn("admin request refused", "user", c.title(), "address", c.address, "method", method, "error", status.Convert(err).Message())
 	}
 	return err
 }
 
-// changed writes the audit log line for a change, successful or not.
+// changed logs and audits a change, successful or not.
 func (s *Server) changed(c *caller, method string, request any, begin time.Time, err error) {
-	args := []any{"user", c.title(), "address", c.address, "method", method, "request", describe(request, err != nil),
+	described := describe(request, err != nil)
+	s.audit(auditKind(method, request, err), c, method, request, described, err)
+	args := []any{"user", c.title(), "address", c.address, "method", method, "request", described,
 		"took", time.Since(begin).Round(time.Millisecond)}
 	if err != nil {
 		s.log.Warn("admin change failed", append(args, "error", status.Convert(err).Message())...)

@@ -148,6 +148,7 @@ func (s *Server) identify(ctx context.Context) (*caller, error) {
 	u, err := s.opts.Broker.Login(ctx, given)
 	if err != nil {
 		s.log.Warn("admin login refused", "address", c.address, "error", err)
+		s.opts.Broker.Audit().Refused(given.ShownName(), c.address, "gRPC", err)
 		return nil, loginStatus(given, err)
 	}
 	c.user = *u

@@ -18,6 +18,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/history"
 	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -132,7 +133,9 @@ func (a *api) DeleteMessage(ctx context.Context, r *adminv1.DeleteMessageRequest
 	if h.leader != nil {
 		return h.leader.DeleteMessage(a.forPeer(ctx), r)
 	}
-	return &adminv1.DeleteMessageResponse{}, h.with(r.GetRef(), func(m *queue.Peeked) error { return h.engine.Remove(m.Offset) })
+	return &adminv1.DeleteMessageResponse{}, h.with(r.GetRef(), func(m *queue.Peeked) error {
+		return a.mended(ctx, h, m, history.Removed, "deleted", h.engine.Remove(m.Offset))
+	})
 }
 
 func (a *api) ReleaseMessage(ctx context.Context, r *adminv1.ReleaseMessageRequest) (*adminv1.ReleaseMessageResponse, error) {
@@ -143,7 +146,9 @@ func (a *api) ReleaseMessage(ctx context.Context, r *adminv1.ReleaseMessageReque
 	if h.leader != nil {
 		return h.leader.ReleaseMessage(a.forPeer(ctx), r)
 	}
-	return &adminv1.ReleaseMessageResponse{}, h.with(r.GetRef(), func(m *queue.Peeked) error { return h.engine.EndDelay(m.Offset) })
+	return &adminv1.ReleaseMessageResponse{}, h.with(r.GetRef(), func(m *queue.Peeked) error {
+		return a.mended(ctx, h, m, history.Released, "", h.engine.EndDelay(m.Offset))
+	})
 }
 
 // resendTime bounds the wait for the confirm of a moved message, during which its queue delivers
@@ -167,8 +172,9 @@ func (a *api) MoveMessage(ctx context.Context, r *adminv1.MoveMessageRequest) (*
 	}
 	out := &adminv1.MoveMessageResponse{}
 	return out, h.with(r.GetRef(), func(found *queue.Peeked) error {
-		rec := found.Record
+		rec, how := found.Record, "moved to "
 		if r.Body != nil || len(headers) > 0 {
+			how = "edited and sent to "
 			if err := (convert.Edit{Body: r.Body, Headers: headers}).Apply(&rec); err != nil {
 				return notHere("%v", err)
 			}
@@ -178,7 +184,7 @@ func (a *api) MoveMessage(ctx context.Context, r *adminv1.MoveMessageRequest) (*
 			return notHere("the message stays where it is: %v", err)
 		}
 		out.Queue = text(m.Queue)
-		return a.resend(ctx, h, found, m)
+		return a.mended(ctx, h, found, history.Removed, how+m.Queue, a.resend(ctx, h, found, m))
 	})
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/history"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -195,7 +196,12 @@ func (a *api) GetMessages(ctx context.Context, r *adminv1.GetMessagesRequest) (*
 	out := &adminv1.GetMessagesResponse{}
 	var taken []queue.Range
 	outcome := queue.Release
-	defer func() { settle(ctx, h, outcome, taken) }()
+	defer func() {
+		for _, offsets := range taken {
+			a.Broker.History().Offsets(a.operator(ctx), h.ID(), offsets, history.KindOf(outcome), "")
+		}
+		settle(ctx, h, outcome, taken)
+	}()
 	for shown := 0; len(out.Messages) < count && shown < maxShown && ctx.Err() == nil; {
 		p, remaining, ok, err := h.Get(false)
 		if err != nil {
@@ -205,6 +211,7 @@ func (a *api) GetMessages(ctx context.Context, r *adminv1.GetMessagesRequest) (*
 		if !ok {
 			break
 		}
+		a.Broker.History().Delivered(a.operator(ctx), h.ID(), false, p)
 		taken = append(taken, queue.Range{First: p.First, Last: p.First})
 		var rec block.Record
 		if _, err := block.Parse(p.Records, p.Tail, &rec); err != nil {
@@ -377,6 +384,9 @@ func (d *redrive) next(ctx context.Context) (more bool, err error) {
 	case !confirmed:
 		d.keep(p.First, "a queue refused it")
 	default:
+		if q := d.access.State().QueueByID(d.handle.ID()); q != nil {
+			d.api.Broker.History().Changed(d.api.operator(ctx), q, history.Removed, "redriven", rec.Properties)
+		}
 		d.handle.Settle(&queue.Settlement{Handle: d.handle, Outcome: queue.Ack, Ranges: []queue.Range{{First: p.First, Last: p.First}}})
 		d.progress.Sent++
 	}

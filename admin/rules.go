@@ -146,6 +146,10 @@ var rules = map[string]rule{
 	prefix + "MessageService/ExplainRoute":   {tag: management, free: monitoring},
 	prefix + "MessageService/TraceMessages":  {tag: administrator},
 
+	prefix + "RecordService/GetMessageHistory": {tag: management, free: administrator},
+	prefix + "RecordService/GetAudit":          {tag: administrator},
+	prefix + "RecordService/GetRecorders":      {tag: monitoring},
+
 	prefix + "DefinitionService/ExportDefinitions": {tag: administrator},
 	prefix + "DefinitionService/ImportDefinitions": {tag: administrator, change: true, whole: true},
 	prefix + "DefinitionService/DiffDefinitions":   {tag: administrator},

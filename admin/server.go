@@ -101,6 +101,7 @@ type api struct {
 	adminv1.UnimplementedPermissionServiceServer
 	adminv1.UnimplementedPolicyServiceServer
 	adminv1.UnimplementedQueueServiceServer
+	adminv1.UnimplementedRecordServiceServer
 	adminv1.UnimplementedStreamServiceServer
 	adminv1.UnimplementedMQTTServiceServer
 	adminv1.UnimplementedUserServiceServer
@@ -129,6 +130,7 @@ func (a *api) register(r grpc.ServiceRegistrar) {
 	adminv1.RegisterPermissionServiceServer(r, a)
 	adminv1.RegisterPolicyServiceServer(r, a)
 	adminv1.RegisterQueueServiceServer(r, a)
+	adminv1.RegisterRecordServiceServer(r, a)
 	adminv1.RegisterStreamServiceServer(r, a)
 	adminv1.RegisterMQTTServiceServer(r, a)
 	adminv1.RegisterUserServiceServer(r, a)

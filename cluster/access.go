@@ -33,6 +33,7 @@ type Access struct {
 	user   *auth.Identity
 	vhost  string
 	conn   connection
+	client Client          // see AuditAs; may be nil
 	ctx    context.Context // bounds an administrative operation; nil for a connection
 
 	channels int                        // open channels; guarded by usage.mu
@@ -199,7 +200,12 @@ func (a *Access) Close() {
 
 // propose commits a change in the name of the connection's user.
 func (a *Access) propose(c meta.Command) (meta.Result, error) {
-	return a.broker.cluster.ProposeAs(a.context(), a.user.Name, c)
+	before := a.broker.State()
+	r, err := a.broker.cluster.ProposeAs(a.context(), a.user.Name, c)
+	if err == nil && a.client != nil {
+		a.auditCommand(before, c, r)
+	}
+	return r, err
 }
 
 // context returns the context that bounds a's operations.

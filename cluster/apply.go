@@ -60,6 +60,9 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 	if len(affected) > 0 {
 		b.types.policiesChanged()
 	}
+	if len(affected) > 0 && b.history.On() || slices.ContainsFunc(changes, concernsHistory) {
+		b.followHistory(new)
+	}
 	members := false
 	for _, c := range changes {
 		switch e := c.Entity().(type) {
@@ -88,6 +91,9 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 		case *meta.VHost:
 			if c.Deleted() {
 				ending = append(ending, b.usage.revokeVHost(e.Name))
+				if b.cluster.Meta().IsLeader() { // a node that lags would hide events of the successor
+					b.history.VHostDeleted(e.Name)
+				}
 			}
 		}
 		b.users.Follow(c)
@@ -143,6 +149,7 @@ func (b *Broker) replace(s *meta.State) (ending []revocation) {
 		}
 	}
 	b.policies.compileAll(s)
+	b.followHistory(s)
 	b.types.policiesChanged()
 	for q := range s.QueuesWithRecords() {
 		was := before.QueueByID(q.ID)

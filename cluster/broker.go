@@ -25,6 +25,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/records"
+	"github.com/brokerd/brokerd/cluster/records/audit"
+	"github.com/brokerd/brokerd/cluster/records/history"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/machine"
@@ -95,6 +97,10 @@ type Options struct {
 	MaxRetainedBytes int64
 	// MQTTMemory returns the bytes that all MQTT stores may take on this node; no limit if nil.
 	MQTTMemory func() int64
+	// AuditRetention is how long the audit trail is kept, 0 for not at all. AuditBytes bounds each of
+	// its kinds, and HistoryBytes each stream of message history (512 MiB if 0).
+	AuditRetention           time.Duration
+	AuditBytes, HistoryBytes int64
 	// Topics says how MQTT topics and routing keys correspond.
 	Topics convert.TopicRules
 	// RosterFile, if set, records the other nodes, so that lost metadata can be fetched from them.
@@ -130,6 +136,8 @@ type Broker struct {
 	quotas   quotas
 	events   *events.Publisher
 	records  *records.Store
+	history  *history.Recorder
+	audit    *audit.Trail
 	sender   *republish.Sender
 	hub      *pubsub.Hub
 	mqtt     *mqttstore.Client
@@ -152,6 +160,8 @@ type Broker struct {
 	policies policies
 	routes   routes
 	types    *typeReview
+	// unfollowLetters is set, under mu, while the history follows dead letters.
+	unfollowLetters func()
 
 	applying atomic.Pointer[meta.State] // the state being applied, or else the current one
 	routing  routing.Table
@@ -221,7 +231,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.finder = finder{cluster: b.cluster, engines: b.engines, tasks: b.tasks, timeout: o.CommitTimeout, effect: &b.mu}
 	b.deleter = deleter{finder: &b.finder, tasks: b.tasks, log: b.log}
 	b.events = b.newEvents()
-	b.records = b.newRecords()
+	b.openRecords()
 	b.hub = b.newHub()
 	b.openExchangeFeatures()
 	if o.Network != nil {
@@ -270,6 +280,9 @@ func (b *Broker) start() {
 	defer b.mu.Unlock()
 	s := b.State()
 	b.policies.compileAll(s)
+	if b.followHistory(s); b.cluster.Run().Incarnation > 1 {
+		b.history.Restarted()
+	}
 	led := b.leaders.Recover(s)
 	b.rebuild(s)
 	close(b.routed)
@@ -319,6 +332,7 @@ func (b *Broker) CancelWaits() {
 // which the caller closes afterwards. The server must have closed its connections. ctx bounds the
 // wait for the metadata.
 func (b *Broker) Close(ctx context.Context) error {
+	b.finishRecords(ctx)
 	if !b.tasks.Refuse() {
 		return nil // it was called before
 	}

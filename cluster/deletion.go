@@ -8,6 +8,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -16,6 +17,7 @@ type deleter struct {
 	finder *finder
 	tasks  *tasks.Tasks
 	log    *slog.Logger
+	audit  *audit.Trail
 	keeper atomic.Pointer[Keeper]
 }
 
@@ -89,9 +91,10 @@ func (d *deleter) unused(e *engine) {
 // deleteUnused deletes the queue of e unless a consumer comes in between.
 func (d *deleter) deleteUnused(e *engine) {
 	for backoff := new(tasks.Backoff); ; {
-		_, err := d.delete(d.tasks.Context(), "", e.def, e.queue, true, false)
+		messages, err := d.delete(d.tasks.Context(), "", e.def, e.queue, true, false)
 		switch {
 		case err == nil:
+			d.auditUnused(e.def, "auto-delete", messages)
 			e.endDeletion()
 			return
 		case errors.Is(err, queue.ErrInUse):
@@ -128,7 +131,9 @@ func (d *deleter) expired(q *meta.Queue, h *queue.Queue) {
 			h.Touch()
 			return
 		}
-		if _, err := d.delete(d.tasks.Context(), "", q, h, true, false); err != nil {
+		if messages, err := d.delete(d.tasks.Context(), "", q, h, true, false); err == nil {
+			d.auditUnused(q, "expired", messages)
+		} else {
 			d.log.Debug("expired queue not deleted", "vhost", q.VHost, "queue", q.Name, "error", err)
 			h.Touch()
 		}

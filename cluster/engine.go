@@ -125,6 +125,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		o.Lenient = func() bool { return !b.State().Knows(meta.FeatureSessionLimits) }
 		fallthrough
 	default:
+		o.Observer = b.history.Observer(q)
 		o.Discards = b.sender.Discards(q.Group != 0)
 	}
 	e.queue = queue.New(o)

@@ -45,14 +45,14 @@ func (n *testNode) wantLimit(vhost, queue string, limit int64, policy string) {
 	}
 }
 
-var catchAll, audit = [3]string{"small", ".*", `{"max-length":10}`}, [3]string{"audit", "^audit$", `{"dead-letter-exchange":"amq.fanout"}`}
+var catchAll, auditPolicy = [3]string{"small", ".*", `{"max-length":10}`}, [3]string{"audit", "^audit$", `{"dead-letter-exchange":"amq.fanout"}`}
 
 // TestOnePolicyApplies: a queue with a policy of its own is not limited by one for all.
 func TestOnePolicyApplies(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	ctx := context.Background()
-	putPolicies(t, n.putPolicy, "/", catchAll, audit)
+	putPolicies(t, n.putPolicy, "/", catchAll, auditPolicy)
 	for _, q := range []string{"audit", "other"} {
 		_, _, err := n.DeclareQueue(ctx, "/", QueueSpec{Name: q, Durable: true})
 		must(t, err)
@@ -91,7 +91,7 @@ func TestPoliciesAfterUpgrade(t *testing.T) {
 	for _, v := range []string{"overlapping", "apart", "same keys"} {
 		must(t, propose(meta.PutVHost{VHost: meta.VHost{Name: v}}))
 	}
-	putPolicies(t, put, "overlapping", catchAll, audit)
+	putPolicies(t, put, "overlapping", catchAll, auditPolicy)
 	putPolicies(t, put, "apart", [3]string{"a", "^a\\.", `{"max-length":5}`}, [3]string{"b", "^b$", `{"expires":60000}`})
 	putPolicies(t, put, "same keys", catchAll, [3]string{"own", "^audit", `{"max-length":5}`})
 	must(t, old.Shutdown(ctx))
@@ -124,7 +124,7 @@ func TestPoliciesInMixedClusters(t *testing.T) {
 	must(t, old.Shutdown(ctx))
 	n.start()
 	t.Cleanup(n.stop)
-	putPolicies(t, n.putPolicy, "/", catchAll, audit)
+	putPolicies(t, n.putPolicy, "/", catchAll, auditPolicy)
 	_, _, err = n.DeclareQueue(ctx, "/", QueueSpec{Name: "audit", Durable: true})
 	must(t, err)
 	n.wantLimit("/", "audit", 10, "audit")

@@ -5,6 +5,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 )
 
 // These operations are for packages that build a protocol's own objects from queues and bindings.
@@ -28,7 +29,7 @@ func (a *Access) CatchUp(name string) error {
 
 // Unchecked returns an Access that acts in the same name, and may do everything.
 func (a *Access) Unchecked() *Access {
-	return &Access{broker: a.broker, user: auth.Identity{Name: a.user.Name}.Elevate(), vhost: a.vhost, conn: a.conn}
+	return &Access{broker: a.broker, user: auth.Identity{Name: a.user.Name}.Elevate(), vhost: a.vhost, conn: a.conn, client: a.client}
 }
 
 // CheckLogin returns 403 if the user's login has ended, or no longer covers the vhost.
@@ -85,6 +86,9 @@ func (a *Access) Discard(q *meta.Queue) error {
 	if err := a.CheckQueue(auth.Configure, q.Name); err != nil {
 		return err
 	}
-	_, err := a.broker.deleter.delete(a.context(), a.user.Name, q, a.Handle(q), false, false)
+	messages, err := a.broker.deleter.delete(a.context(), a.user.Name, q, a.Handle(q), false, false)
+	if err == nil {
+		a.auditQueue(audit.Delete, "DeleteQueue", q, audit.Messages(messages))
+	}
 	return a.QueueError(err, q.Name)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 )
 
 // DeclareQueue implements queue.declare (docs/behaviour.md 5.1 to 5.13). A redeclare changes
@@ -227,6 +228,9 @@ func (a *Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int,
 		return 0, err
 	}
 	messages, err = a.broker.deleter.delete(a.broker.tasks.Context(), a.user.Name, q, h, ifUnused, ifEmpty)
+	if err == nil {
+		a.auditQueue(audit.Delete, "DeleteQueue", q, audit.Messages(messages))
+	}
 	return messages, a.broker.finder.queueError(err, r)
 }
 
@@ -240,6 +244,8 @@ func (a *Access) PurgeQueue(name string) (messages int, err error) {
 	if a.IsStream(h.ID()) {
 		return 0, wire.Errorf(wire.NotImplemented, "queue.purge not supported by stream queues %s", resource{kindQueue, CleanName(name), a.vhost})
 	}
-	messages, err = h.Purge()
+	if messages, err = h.Purge(); err == nil || messages > 0 {
+		a.auditPurge(CleanName(name), messages)
+	}
 	return messages, a.QueueError(err, CleanName(name))
 }

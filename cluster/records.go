@@ -2,25 +2,77 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records"
+	"github.com/brokerd/brokerd/cluster/records/audit"
+	"github.com/brokerd/brokerd/cluster/records/history"
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
 // Records returns the streams in which the broker keeps its own records.
 func (b *Broker) Records() *records.Store { return b.records }
 
-func (b *Broker) newRecords() *records.Store {
-	return records.New(records.Options{NodeID: b.opts.NodeID, State: b.State, Propose: b.cluster.Propose, Room: b.roomForRecords,
+// History returns the history of messages.
+func (b *Broker) History() *history.Recorder { return b.history }
+
+// Audit returns the audit trail.
+func (b *Broker) Audit() *audit.Trail { return b.audit }
+
+// RecordsLeader returns the id of the node that leads the streams of records, or "".
+func (b *Broker) RecordsLeader() string {
+	if g := b.State().RecordGroup(); g != nil {
+		return b.leaders.Replicas().Leader(g.ID)
+	}
+	return ""
+}
+
+func (b *Broker) openRecords() {
+	b.records = records.New(records.Options{NodeID: b.opts.NodeID, NodeName: cmp.Or(b.opts.Node.DisplayName, b.opts.NodeID), Tasks: b.tasks,
+		State: b.State, Propose: b.cluster.Propose, Room: b.roomForRecords,
 		Handle: func(q *meta.Queue) records.Handle {
 			if h := b.leaders.StreamHandle(q); h != nil && b.reachesMajority(q) {
 				return h
 			}
 			return nil
 		}})
+	b.history = history.New(b.records, b.State, cmp.Or(b.opts.HistoryBytes, 512<<20))
+	b.audit = audit.New(b.records, b.opts.AuditRetention, b.opts.AuditBytes)
+	b.deleter.audit = b.audit
+}
+
+// followHistory applies the compiled policies of s to the history of messages. mu is held.
+func (b *Broker) followHistory(s *meta.State) {
+	switch b.history.Follow(s, b.policies.byVHost); {
+	case b.history.On() && b.unfollowLetters == nil:
+		b.unfollowLetters = b.sender.Follow(b.history.DeadLettered)
+	case !b.history.On() && b.unfollowLetters != nil:
+		b.unfollowLetters()
+		b.unfollowLetters = nil
+	}
+}
+
+func concernsHistory(c meta.Change) bool {
+	p, ok := c.Entity().(*meta.Policy)
+	return ok && history.Asked(p) > 0
+}
+
+// finishTime is how long a stopping node tries to store its last records.
+const finishTime = time.Second
+
+func (b *Broker) finishRecords(ctx context.Context) {
+	limit := finishTime
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)/5)
+	}
+	ctx, cancel := context.WithTimeout(b.tasks.Staying(), limit)
+	defer cancel()
+	slices.Concat(b.audit.Writers, b.history.Writers).Finish(ctx)
 }
 
 // roomForRecords implements records.Options.Room.

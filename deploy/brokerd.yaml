@@ -379,6 +379,16 @@ default_permissions:
 ## Users that may only log in from a loopback address. An empty list lifts the restriction.
 #loopback_users: [guest]
 
+audit:
+## How long brokerctl audit shows an entry. Give all nodes the same.
+#  retention: 2160h
+## Disk space for each kind of audit entry. Give all nodes the same.
+#  max_bytes: 16MiB
+
+history:
+## Disk space for the message history that policies keep for up to an hour. That of up to a day and longer history each get as much again. Give all nodes the same.
+#  max_bytes: 512MiB
+
 auth:
 ## Where users come from, in the order of asking. In a pair the first backend checks the password or token, and the second gives the rights of its user with that name.
 #  backends: [internal]

@@ -163,7 +163,7 @@ func (d *Deliveries) add(h heldAck) {
 		by = &h.consumer.Consumer
 	}
 	d.tally.outcome(h.outcome, h.hi-h.lo+1)
-	d.traceSettled(h.handle, r, h.outcome)
+	d.traceSettled(h.handle, h.consumer, r, h.outcome, "")
 	for i := len(d.settled) - 1; i >= max(0, len(d.settled)-joinable); i-- {
 		s := d.settled[i]
 		if s.Outcome != h.outcome || s.Handle != h.handle || s.Consumer != by {
@@ -179,7 +179,10 @@ func (d *Deliveries) add(h heldAck) {
 	d.settled = append(d.settled, &queue.Settlement{Handle: h.handle, Consumer: by, Outcome: h.outcome, Ranges: []queue.Range{r}})
 }
 
-func (d *Deliveries) traceSettled(h queue.Handle, r queue.Range, o queue.Outcome) {
+func (d *Deliveries) traceSettled(h queue.Handle, c *Consumer, r queue.Range, o queue.Outcome, detail string) {
+	if d.recorded() {
+		d.recordSettled(d.holderOf(h, c), r, o, detail)
+	}
 	if list := d.c.srv.tracers.Load(); list != nil {
 		for _, t := range *list {
 			t.settled(h.ID(), r, o)

@@ -100,6 +100,9 @@ func (c *Consumer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	if list := d.c.srv.tracers.Load(); list != nil && !packed {
 		d.follow(*list, c.handle, c.queue, c.NoAck, pieces)
 	}
+	if d.recorded() && !packed {
+		d.recordDelivered(d.holderOf(c.handle, c), c.queue, c.NoAck, pieces...)
+	}
 	out := d.c.Out
 	n, again := 0, 0
 	var sent time.Duration
@@ -412,6 +415,9 @@ func (d *Deliveries) Get(name string, noAck bool, send func(m Delivery, remainin
 	}
 	if list := d.c.srv.tracers.Load(); list != nil {
 		d.follow(*list, h, name, noAck, []queue.Piece{p})
+	}
+	if d.recorded() {
+		d.recordDelivered(d.holderOf(h, nil), name, noAck, p)
 	}
 	every := d.limitOf(ackTimeoutKey{handle: h}).interval()
 	defer d.c.Out.Flush(true) // after d.mu is released

@@ -211,7 +211,7 @@ func (d *Deliveries) requeue(ended expiry) {
 			s.Consumer = &key.consumer.Consumer
 		}
 		for _, r := range s.Ranges {
-			d.traceSettled(key.handle, r, s.Outcome)
+			d.traceSettled(key.handle, key.consumer, r, s.Outcome, "the lease has ended")
 		}
 		key.handle.Settle(s)
 	}

@@ -96,8 +96,10 @@ func (c *Conn) Open(vhost string) error {
 	c.rights.watch = c.srv.broker.Watches().Add(c.user, func() { c.Guard(c.reviewRights) })
 	access, err := c.srv.broker.Open(c.user, vhost, c.id)
 	if err != nil {
+		c.auditRefusal(c.UserName(), err)
 		return err
 	}
+	access.AuditAs(c)
 	c.Cluster, c.Access, c.VHost = access, access, vhost
 	c.Log.Debug("connection open", "user", c.UserName(), "vhost", vhost, "name", c.Name)
 	return nil

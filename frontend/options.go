@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/records/audit"
+	"github.com/brokerd/brokerd/cluster/records/history"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/machine"
@@ -21,6 +23,10 @@ type Options struct {
 	// FindReplies asks a node which of the named reply consumers exist, and waits for the answer.
 	// It is nil without a cluster.
 	FindReplies func(node, vhost string, names [][]byte) []bool
+	// History, Audit and Spans record what clients do. Each may be nil.
+	History *history.Recorder
+	Audit   *audit.Trail
+	Spans   Spans
 	// Currency holds clients back while the metadata may be outdated. It may be nil.
 	Currency Currency
 	// AnonymousUser and AnonymousPass are the credentials that SASL ANONYMOUS stands for. Without a

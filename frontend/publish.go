@@ -346,6 +346,9 @@ func (r *routeMemo) lead(sequencer *routing.Queue) {
 // put adds the message to its targets' blocks, or returns it if it is mandatory and unroutable.
 func (p *Publisher) put() {
 	r := &p.route
+	if p.c.opts.History.On() {
+		p.record()
+	}
 	if !r.undecided {
 		p.unreported.routed += uint64(len(r.targets))
 	}

@@ -100,6 +100,7 @@ func (n *Node) administrator(ctx context.Context, given auth.Credentials) (_ con
 	}
 	u, err := n.broker.Login(ctx, given)
 	if err != nil {
+		n.broker.Audit().Refused(given.ShownName(), given.Address.String(), "HTTP", err)
 		return nil, nil, err
 	}
 	ctx, stop = n.broker.Watches().While(ctx, u, func(now *auth.Identity) error {
@@ -146,6 +147,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	}
 	m.Quotas = n.broker.Quotas().All()
 	m.Held, m.HeldBytes = n.server.Held()
+	m.Recorders = n.server.Recorders()
 	m.Input = n.server.Budget().Stats()
 	m.Objects = objects{n.broker, n.server, n.admin}
 	m.Logins.Backends, m.Logins.Throttled = n.broker.Backends().Stats()

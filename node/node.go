@@ -40,6 +40,7 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/node/datadir"
+	"github.com/brokerd/brokerd/node/spans"
 	"github.com/brokerd/brokerd/store"
 )
 
@@ -57,7 +58,8 @@ type Node struct {
 	jobs    *link.Supervisor
 	server  *frontend.Server
 	memory  *queue.Memory
-	fatal   chan error // capacity 2, for brokerHost.Removed and watchDisk
+	spans   *spans.Tracer // nil without a collector
+	fatal   chan error    // capacity 2, for brokerHost.Removed and watchDisk
 	inbox   inbox
 	serving atomic.Pointer[frontend.Server] // server, for those who may come before it
 	// clustered is broker, for goroutines that may run before it is open.
@@ -206,6 +208,9 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		Memory:         n.memory,
 		LoopbackUsers:  cfg.LoopbackUsers,
 		ExternalLimits: externalLimits(&cfg.Auth),
+		AuditRetention: cfg.Recording.AuditRetention,
+		AuditBytes:     cfg.Recording.AuditBytes,
+		HistoryBytes:   cfg.Recording.HistoryBytes,
 		LogExchange:    logExchange,
 		Host:           brokerHost{n},
 		CommitTimeout:  cfg.Cluster.CommitTimeout,
@@ -225,7 +230,10 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		return nil, err
 	}
 	o := serverOptions(cfg)
-	o.NodeID = n.dir.NodeID()
+	o.NodeID, o.History, o.Audit = n.dir.NodeID(), n.broker.History(), n.broker.Audit()
+	if n.spans = spans.New(ctx, cfg.Node.Name, Release, log); n.spans != nil {
+		o.Spans = n.spans
+	}
 	if links != nil {
 		o.Currency = n.broker.Cluster()
 		o.SendReply, o.FindReplies = n.broker.SendReply, n.broker.FindReplies
@@ -362,6 +370,7 @@ func (n *Node) takeDown(ctx context.Context, reason string) error {
 		note("waiting for the disk", n.stopGuard(ctx))
 	}
 	note("closing HTTP", n.closeHTTP(ctx))
+	n.spans.Close(ctx)
 	if n.dir != nil {
 		note("closing the data directory", n.dir.Close())
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/quota"
+	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/frontend"
@@ -58,6 +59,8 @@ type Objects interface {
 
 // Snapshot holds the stats of a node at one moment. Sizes are bytes.
 type Snapshot struct {
+	Recorders map[string]records.Stats // by name
+
 	Node, Cluster, ClusterID string // names, and the cluster's permanent id
 	Release, Compatible      string // own version, and RabbitMQ's that clients are told
 	Ready                    bool   // the node serves

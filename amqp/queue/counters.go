@@ -44,6 +44,7 @@ func (q *Queue) countDiscarded(reason deadletter.Reason, runs []run) {
 	}
 	for _, r := range runs {
 		n += int(r.hi - r.lo + 1)
+		q.observeDiscarded(reason, r)
 	}
 	q.totals[kind] += uint64(n)
 	q.countDropped(reason, n)

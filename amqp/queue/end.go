@@ -83,6 +83,7 @@ func (q *Queue) Drop() {
 		}
 		q.dismissClients(stateGone, func(*Consumer) bool { return true })
 		q.deadLetters.sendRest()
+		q.observeDeleted()
 		q.log.answerAll(nil) // a deleted queue confirms them (docs/behaviour.md 10.4)
 		if q.opts.Replicated {
 			q.log.deleteSpilled(q.pager.spilled())

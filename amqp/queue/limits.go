@@ -152,6 +152,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 			}
 			continue
 		}
+		q.observeDeclined(FateRefused, &rec)
 		refused, barred = refused+n, q.inOrder(p) || p.Origin.resends() && !forwards
 		if p.Batch != nil && !passedOn {
 			p.Batch.Refuse(p.seq(i))

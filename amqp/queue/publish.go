@@ -158,6 +158,7 @@ func (q *Queue) append(l *subqueue, p *Publication) {
 			l.seal() // refused messages must stay out of the log, see keepRefused
 		}
 	}
+	q.observeEnqueued(l, b)
 	blk, first, pos := l.place(b)
 	if b.Tail != nil && !q.opts.Replicated {
 		blk.buffer = p.Buffer

@@ -229,7 +229,7 @@ func (rt *retries) purge() int {
 	for _, r := range slices.Clone(rt.blocks) {
 		r.waits.each(0, r.blk.count-1, func(lo, hi uint32) {
 			rt.end(r.blk, lo, hi)
-			rt.q.settleIn(r.blk, lo, hi)
+			rt.q.purgeRun(r.blk, lo, hi)
 		})
 	}
 	return n

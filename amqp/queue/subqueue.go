@@ -228,14 +228,14 @@ func (l *subqueue) purge() {
 // purgeIn removes the records within [lo, hi] of b that are not reclaimed.
 func (l *subqueue) purgeIn(b *memBlock, lo, hi uint32) {
 	if b.reclaimed == nil {
-		l.q.settleIn(b, lo, hi)
+		l.q.purgeRun(b, lo, hi)
 		return
 	}
 	reclaimed := slices.Clone(b.reclaimed)
 	b.reclaimed.clearRange(lo, hi)
 	reclaimed.eachOther(lo, hi, func(lo, hi uint32) {
 		if !b.dead {
-			l.q.settleIn(b, lo, hi)
+			l.q.purgeRun(b, lo, hi)
 		}
 	})
 }

@@ -75,6 +75,7 @@ var gatedKeys = []struct {
 	{feature: FeatureQuotas, limit: "max-publish-rate"},
 	{feature: FeatureQuotas, limit: "max-publish-bytes-rate"},
 	{feature: FeatureQuotas, limit: "max-stored-bytes"},
+	{feature: FeatureRecords, policy: "history"},
 }
 
 // Require returns ErrTooNew, naming an outdated node, unless all registered nodes have f.

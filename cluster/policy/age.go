@@ -3,6 +3,7 @@ package policy
 import (
 	"math"
 	"strconv"
+	"time"
 )
 
 // ageUnits holds the seconds of each unit. A year has 365 days and a month 30, as in RabbitMQ.
@@ -18,3 +19,11 @@ func ParseAge(s string) (ms int64, ok bool) {
 	unit := 1000 * ageUnits[s[len(s)-1]]
 	return int64(min(n, math.MaxInt64/unit) * unit), true
 }
+
+// MaxHistory is the greatest value of the key history.
+const MaxHistory = 30 * 24 * time.Hour
+
+var historyAge = textual("a number above 0 and a unit of D, h, m or s, up to 30D", "", func(s string) bool {
+	ms, ok := ParseAge(s)
+	return ok && ms <= MaxHistory.Milliseconds()
+})

@@ -154,6 +154,7 @@ var known = []key{
 	{"federation-upstream", "", classic | quorum | exchange, 0, policyFirst, notEmpty, nil},
 	{"federation-upstream-pattern", "", classic | quorum | exchange, 0, policyFirst, expression, nil},
 	{"federation-upstream-set", "", classic | quorum | exchange, 0, policyFirst, notEmpty, nil},
+	{"history", "", all, forOperators, operatorFirst, historyAge, nil},
 	{"queue-type", "", classic | quorum | exchange, forOperators, operatorFirst, oneOf("", typeClassic, typeQuorum), nil},
 }
 

@@ -4,5 +4,7 @@
 // The streams belong to no vhost and share one Raft group, which the first record creates. Users
 // and operators see neither, and no operation on the cluster waits for them (see meta.State).
 //
-// A [Store] appends to the streams and reads them, on any node. It is safe for concurrent use.
+// A [Store] appends to the streams and reads them, on any node. A [Writer] batches small entries
+// for callers that must not wait, and accounts for those that are lost. Both are safe for
+// concurrent use.
 package records

@@ -19,6 +19,11 @@ import (
 // ErrUnavailable means that the streams have no leader that this node can reach.
 var ErrUnavailable = errors.New("the nodes that keep the records are unavailable")
 
+var errSlow = errors.New("the nodes that keep the records are slow to answer")
+
+// ClockSkew is how much earlier than its own time a reader must look for an entry of another node.
+const ClockSkew = time.Minute
+
 // Stream names a stream of records and its limits, which must be positive. The oldest records go
 // first.
 type Stream struct {
@@ -38,13 +43,15 @@ func (s Stream) arguments() []byte {
 type Handle interface {
 	stream.Caller
 	Publish(*queue.Publication)
+	Status() (queue.Status, error)
 }
 
 // Options connect a Store to its node. All fields must be set.
 type Options struct {
-	NodeID  string
-	State   func() *meta.State
-	Propose func(context.Context, meta.Command) (meta.Result, error)
+	NodeID, NodeName string
+	Tasks            *tasks.Tasks
+	State            func() *meta.State
+	Propose          func(context.Context, meta.Command) (meta.Result, error)
 	// Handle returns nil if most members of the stream are unreachable.
 	Handle func(*meta.Queue) Handle
 	// Room returns an error if the disks have no space to spare for records.
@@ -57,6 +64,7 @@ type Store struct {
 	// limited holds each Stream whose limits this process has applied. It does so once, so that
 	// nodes with different settings do not take turns.
 	limited sync.Map
+	started sync.Map // ids of the streams whose engines have answered
 }
 
 // New returns a Store. It creates and starts nothing.
@@ -86,6 +94,21 @@ func (s *Store) ensure(ctx context.Context, to Stream) (*meta.Queue, error) {
 	return r.Queue, err
 }
 
+// engineTries bounds awaitEngine. Each try waits a second.
+const engineTries = 10
+
+// awaitEngine waits until a stream that may be new has a leader and an engine.
+func (s *Store) awaitEngine(ctx context.Context, id uint64, h Handle) bool {
+	_, started := s.started.Load(id)
+	for i := 0; !started && i < engineTries && ctx.Err() == nil; i++ {
+		if _, err := h.Status(); err == nil {
+			started = true
+			s.started.Store(id, nil)
+		}
+	}
+	return started
+}
+
 // Append stores a copy of data as one record, and waits until it is committed. It creates the stream
 // on first use. After an error the record may still be stored.
 func (s *Store) Append(ctx context.Context, to Stream, data []byte) error {
@@ -97,7 +120,7 @@ func (s *Store) Append(ctx context.Context, to Stream, data []byte) error {
 		return err
 	}
 	h := s.opts.Handle(q)
-	if h == nil {
+	if h == nil || !s.awaitEngine(ctx, q.ID, h) {
 		return ErrUnavailable
 	}
 	done := make(chan struct{})

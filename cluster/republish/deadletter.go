@@ -64,6 +64,7 @@ func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
 		}
 		if vhost != nil && x == nil && !from.AtLeastOnce && l.Reason <= deadletter.DeliveryLimit {
 			s.Discards(from.Quorum).Dropped[l.Reason].Add(uint64(len(l.Records)))
+			s.notifyDropped(from, l)
 		}
 		l.Done()
 		return
@@ -93,15 +94,19 @@ func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
 			kept++
 			continue
 		}
-		s.notifyFollowers(from, l.Reason, &d.was, targets)
-		for _, t := range targets {
-			if deadletter.Cycle(d.record.Properties, t.Def.Name, l.Reason, d.record.Flags.Deaths()) {
+		only := len(targets) == 1
+		targets = slices.DeleteFunc(targets, func(t *routing.Queue) bool {
+			cycle := deadletter.Cycle(d.record.Properties, t.Def.Name, l.Reason, d.record.Flags.Deaths())
+			if cycle {
 				s.opts.Logger.Warn("message dropped: dead-lettering goes in a circle without a rejection",
 					"vhost", from.VHost, "queue", from.Queue, "target", t.Def.Name)
-				continue
 			}
+			return cycle
+		})
+		s.notifyFollowers(from, l.Reason, &d.was, targets)
+		for _, t := range targets {
 			if !sendLater(t, l, i) {
-				out.Add(t, &d.record, i, len(targets) == 1)
+				out.Add(t, &d.record, i, only)
 			}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
@@ -54,5 +55,15 @@ func (s *Sender) notifyFollowers(from Source, reason deadletter.Reason, r *block
 	for _, tell := range *list {
 		(*tell)(&Letter{VHost: from.VHost, Queue: from.Queue, Reason: reason.String(), Exchange: r.Exchange, RoutingKey: r.RoutingKey,
 			Properties: r.Properties, BodySize: len(r.Body), Targets: targets})
+	}
+}
+
+// notifyDropped is notifyFollowers for dead letters whose exchange does not exist.
+func (s *Sender) notifyDropped(from Source, l *queue.DeadLetterBatch) {
+	for i := 0; i < len(l.Records) && s.followers.Load() != nil; i++ {
+		var r block.Record
+		if _, err := block.Parse(l.Records[i].Record, l.Records[i].Tail, &r); err == nil {
+			s.notifyFollowers(from, l.Reason, &r, nil)
+		}
 	}
 }

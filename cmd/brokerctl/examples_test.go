@@ -38,11 +38,11 @@ var elsewhere = map[string]bool{"perf": true, "perf scenario": true, "backup cre
 
 // restless are the commands whose stats change from run to run: their golden files have 0 for each
 // number.
-var restless = regexp.MustCompile(`^$|^(status|top|timeline|logs|log_tail|events|doctor|health|nodes (show|list|environment|adjust)|queues (members|groups)|quorum_status|stream_status|cluster (status|rebalance)|rebalance|cluster_status|metadata_store_status|environment|listeners|memory_breakdown|report|connections|channels|consumers|list_(connections|channels|consumers)|trace|certs|completion|close_|definitions export|export_definitions|hash_password|message_size|list_node_auth)`)
+var restless = regexp.MustCompile(`^$|^(status|top|timeline|logs|log_tail|events|doctor|health|nodes (show|list|environment|adjust|recorders)|queues (members|groups)|quorum_status|stream_status|cluster (status|rebalance)|rebalance|cluster_status|metadata_store_status|environment|listeners|memory_breakdown|report|connections|channels|consumers|list_(connections|channels|consumers)|trace|certs|completion|close_|definitions export|export_definitions|hash_password|message_size|list_node_auth)`)
 
 // harmless are the commands that change nothing: each node of the cluster has to give the same
 // answer.
-var harmless = regexp.MustCompile(`(^| )(list|show|status|effective|explain|peek|health|doctor|top|timeline|logs|events|trace|environment|whoami|diff|export|members|quorum_status)$|^(list_|check_|await|wait|ping|cluster_status|completion|node_health|listeners|memory_|tls_|metadata_|log_tail|consume_|report|hash_|has_|message_size|rabbitmqctl|start_app|nodes start)`)
+var harmless = regexp.MustCompile(`(^| )(list|show|status|effective|explain|peek|health|doctor|top|timeline|logs|events|trace|audit|history|recorders|environment|whoami|diff|export|members|quorum_status)$|^(list_|check_|await|wait|ping|cluster_status|completion|node_health|listeners|memory_|tls_|metadata_|log_tail|consume_|report|hash_|has_|message_size|rabbitmqctl|start_app|nodes start)`)
 
 // messages are the commands whose examples need some.
 var messages = regexp.MustCompile(`^$|queue|peek|vhosts list|rebalance`)

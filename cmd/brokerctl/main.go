@@ -109,7 +109,7 @@ func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 	verbs(groupBroker, ctl.ShovelsCommand, ctl.FederationCommand, ctl.MigrateCommand)
 	verbs(groupCluster, ctl.ClusterCommand, ctl.NodesCommand, rabbit.StatusCommand(a), ctl.HealthCommand, ctl.DoctorCommand, ctl.SupportCommand)
 	verbs(groupLook, ctl.ConnectionsCommand, ctl.ChannelsCommand, ctl.ConsumersCommand, ctl.TopCommand, ctl.TimelineCommand, ctl.EventsCommand,
-		ctl.LogsCommand, ctl.TraceCommand, ctl.RouteCommand)
+		ctl.LogsCommand, ctl.AuditCommand, ctl.TraceCommand, ctl.RouteCommand)
 	add(groupTools, ctl.PerfCommand(), ctl.CertsCommand(), a.Single(ctl.ConfigCommand), ctl.CompletionCommand())
 	// RabbitMQ's commands are costly to build, so skip them if args select another command.
 	if cmd, _, _ := root.Find(args); cmd == root {

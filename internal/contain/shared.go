@@ -28,6 +28,8 @@ var shared = map[string]bool{
 	"frontend.Server": true, "frontend.Server.Local": false, "frontend.Server.Publish": false, "frontend.Server.publish": false,
 	"frontend/transport.Listeners": true, "frontend/link.Supervisor": true, "frontend/link.Reporter": true,
 
+	"node/spans.Tracer.hold": true, "node/spans.Tracer.Settled": true,
+
 	"admin/rates.Meter": true, "admin/timeline.Recorder": true, "admin.queueIndex": true, "admin.Logs": true, "admin/http.connLimit": true, "admin/http/api.shares": true,
 }
 

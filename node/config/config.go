@@ -29,6 +29,7 @@ type Config struct {
 	// Definitions are imported before clients are served.
 	Definitions Definitions
 	Links       Links
+	Recording   Recording
 	Auth        Auth
 	Log         Log
 	Shutdown    Shutdown

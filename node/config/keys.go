@@ -47,7 +47,7 @@ func (k *Key) defaultValue() string {
 const envPrefix = "BROKERD_"
 
 // keys lists all settings in the order of the documentation.
-var keys = slices.Concat(generalKeys, authKeys, oauthKeys)
+var keys = slices.Concat(generalKeys, recordingKeys, authKeys, oauthKeys)
 
 var generalKeys = []Key{
 	{Name: "data_dir", Default: "./brokerd-data", Flag: "data-dir",

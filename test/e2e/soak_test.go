@@ -106,9 +106,19 @@ func TestSoak(t *testing.T) {
 	for _, m := range g.nodes {
 		m.set("http.listen", testnet.FreeAddress(t))
 		m.set("log.level", "error")           // a node keeps its last lines in memory
+		m.set("audit.retention", "0")         // the trail rightly grows with each round
 		m.set("queue.resident_bytes", "1MiB") // so that backlogs go by way of the disk
 	}
 	g.start()
+	// One record makes the nodes open their group of records now, and not amid the rounds.
+	for _, r := range [][3]string{
+		{"PUT", "/api/policies/%2F/history", `{"pattern": "^amq.match$", "definition": {"history": "1h"}}`},
+		{"POST", "/api/exchanges/%2F/amq.match/publish", `{"routing_key": "", "properties": {"message_id": "1"}, "payload": "", "payload_encoding": "string"}`},
+	} {
+		if _, err := g.nodes[0].http(r[0], r[1], r[2]); err != nil {
+			t.Fatal(err)
+		}
+	}
 	lasting, restarted := g.nodes[:2], g.nodes[2]
 	series := make(map[string][]float64)
 	for begin, round := time.Now(), 0; round < warmUp+judged || time.Since(begin) < *soak; round++ {

@@ -20,6 +20,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/admin/backup"
+	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -90,6 +91,10 @@ func (b *broker) mustReadStored(first, next int) {
 
 func (b *broker) replicaFiles(pattern string) []string {
 	paths, _ := fs.Glob(os.DirFS(b.dir), "replicas/"+pattern) // the patterns are valid
+	paths = slices.DeleteFunc(paths, func(path string) bool {
+		group, _ := strconv.ParseUint(regexp.MustCompile(`\d+`).FindString(path), 10, 64)
+		return meta.IsRecordGroup(group)
+	})
 	for i, path := range paths {
 		paths[i] = filepath.Join(b.dir, path)
 	}

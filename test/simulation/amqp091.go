@@ -36,7 +36,7 @@ func (ch channel) failure() error {
 }
 
 func (m message) publishing() amqp.Publishing {
-	return amqp.Publishing{Body: m.body(), DeliveryMode: amqp.Persistent, Priority: m.priority, Expiration: m.expiration(), Headers: m.headers()}
+	return amqp.Publishing{MessageId: m.id, Body: m.body(), DeliveryMode: amqp.Persistent, Priority: m.priority, Expiration: m.expiration(), Headers: m.headers()}
 }
 
 func (p *publisher) dial091(s *socket) (sender, error) {

@@ -25,6 +25,7 @@
 //	early        Delays and retries take their time.
 //	gap, changed All readers of a stream see the same consecutive offsets.
 //	backup       A restored queue has what the original held throughout the backup.
+//	history      The history of a message agrees with what its clients saw, or shows a gap.
 //	interrupted  A nack or a broken connection has a fault or a full queue as its cause.
 //	operation    So does a failed request of the operator.
 //	stale        Every node that is not cut off routes by an answered bind or unbind.

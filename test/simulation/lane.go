@@ -92,6 +92,7 @@ func (l *lane) settings(scale int64) object {
 	set(deliveryLimit, "delivery-limit", scale*failureLimit)
 	set(delayedRetry, "delayed-retry-type", "all")
 	set(delayedRetry, "delayed-retry-min", scale*retryTime.Milliseconds())
+	set(recorded, "history", "30D")
 	set(groups, "group-by", "routing-key")
 	set(leases, "ack-lease", scale*leaseTime.Milliseconds())
 	set(retention, "max-age", (time.Duration(scale) * retentionTime).String())

@@ -100,5 +100,5 @@ func (w *world) awaitRelease(idle usage) {
 		})
 	}
 	time.Sleep(groupLinger)
-	w.await("leak", func() error { return measure().exceeds(idle, len(w.members())) })
+	w.await("leak", func() error { return cmp.Or(w.dropRecords(), measure().exceeds(idle, len(w.members()))) })
 }

@@ -116,7 +116,7 @@ var (
 	features   = slices.Concat(limits, links, parts{priorities, queueTTL, messageTTL, deadLetters, atLeastOnce, deliveryLimit,
 		delayedRetry, delays, dedupQueue, dedupExchange, groups, singleActive, leases, retention, rateQuota, bytesQuota, remoteLink,
 		dottedTopics, addedBinding, unroutable, backlog, mediumBodies, largeBodies})
-	laneParts = slices.Concat(sinks, publishers, consumers, features)
+	laneParts = slices.Concat(sinks, publishers, consumers, features, parts{recorded})
 
 	nodeFaults = parts{kill, killAll, powerCut, blackout, restart, damage, slowDisk, hungDisk}
 	linkFaults = parts{isolate, cutLink, slowLink, resetLink}
@@ -131,7 +131,7 @@ var (
 
 // needs lists what parts depend on: each of the first needs one of the second in its lane.
 var needs = [][2]parts{
-	{{priorities, deliveryLimit, delayedRetry, dedupQueue, groups, singleActive, leases, federatedQueue, consumeTx, consumeGet}, queues},
+	{{priorities, deliveryLimit, delayedRetry, dedupQueue, groups, singleActive, leases, federatedQueue, consumeTx, consumeGet, recorded}, queues},
 	{{queueTTL, messageTTL, dropHead, rejectPublish, blockPublish, deadLetters, bytesQuota}, {classic, quorum, mqttSession, mqttShared}},
 	{{consume091, consume10, consumeSTOMP}, {classic, quorum, stream}},
 	{{publishStream, consumeStream, retention}, {stream}},

@@ -56,7 +56,7 @@ func newScenario(seed uint64, focus parts) scenario {
 	rng := s.random()
 	s.Latency, s.Paging = pick[time.Duration](rng, 0, 2, 10)*time.Millisecond, rng.IntN(2) == 0
 	for i := range laneCount {
-		s.Lanes[string(rune('a'+i))] = randomLane(rng, focus.among(laneParts))
+		s.Lanes[string(rune('a'+i))] = maybeRecorded(s.random(recorded, i), randomLane(rng, focus.among(laneParts)))
 	}
 	for _, track := range tracks {
 		if focus.has(track...) {

@@ -48,6 +48,7 @@ func (w *world) admin() *testcluster.Admin { return w.members()[0].Admin() }
 
 func (w *world) configure(c *config.Config) {
 	w.configurePlacement(c)
+	w.configureRecords(c)
 	if w.Paging {
 		c.Queue.ResidentBytes = 256 << 10
 	}
@@ -94,6 +95,7 @@ func (w *world) run(t *testing.T) {
 	}
 	w.await("metadata", w.equalMetadata)
 	w.checkBindings()
+	w.checkRecords()
 	w.awaitRelease(idle)
 }
 

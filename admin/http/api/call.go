@@ -241,6 +241,7 @@ func (c *call) refuseLogin(name string, cause error) error {
 		return &problem{nethttp.StatusServiceUnavailable, "service_unavailable", auth.ErrLoginDelayed.Error()}
 	}
 	c.api.refused.Add(1)
+	c.api.Broker.Audit().Refused(name, c.r.RemoteAddr, "HTTP", cause)
 	return errLoginFailed
 }
 

@@ -45,6 +45,10 @@ var ownRoutes = []route{
 	{"GET", "brokerd/mqtt/retained/:vhost", inVHost, listRetained, "retained messages, 100 at a time; ?filter= a topic filter&from= the last answer's next", false},
 	{"DELETE", "brokerd/mqtt/retained/:vhost", inVHost, deleteRetained, "deletes those that ?filter= matches", false},
 
+	{"GET", "brokerd/history/:vhost", inVHost, messageHistory, "what happened to a message, where a policy has the key history; ?message_id= or ?correlation_id=", false},
+	{"GET", "brokerd/audit", administrator, auditTrail, "who changed what, and who was refused; ?vhost=&kind=&user=&object=&limit=100, and since= and until= in Unix milliseconds", false},
+	{"GET", "brokerd/recorders", monitoring, listRecorders, "whether each node keeps up with message history, the audit trail and spans", false},
+
 	{"POST", "brokerd/explain/:vhost", inVHost, explainRoute, `where a message would go, and why: {"exchange": "", "routing_key": "", "headers": {}}`, false},
 	{"GET", "brokerd/topology/:vhost", inVHost, getTopology, "bindings with the rates at both ends; ?exchange= or ?queue=: around that one; ?dead_letters=true: and where dead letters go", false},
 	{"POST", "brokerd/trace", administrator, trace, `what happens to messages, one JSON object a line while the request lasts: {"vhost": "/", "queue": "", "exchange": null, "message_id": ""}`, false},

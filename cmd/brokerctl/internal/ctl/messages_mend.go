@@ -12,7 +12,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-var MessagesCommand = noun("messages", "message", "Single messages", messagesDelete, messagesMove, messagesEdit)
+var MessagesCommand = noun("messages", "message", "Single messages", messagesHistory, messagesDelete, messagesMove, messagesEdit)
 
 var peekColumns = slices.Concat(MessageColumns, output.Columns[*adminv1.Message]{
 	{Name: "ref", Get: func(m *adminv1.Message) any { return m.GetRef() }, Extra: true},

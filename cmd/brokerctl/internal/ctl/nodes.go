@@ -14,7 +14,7 @@ import (
 )
 
 var NodesCommand = noun("nodes", "node", "Node stats, configuration and maintenance",
-	nodesList, nodesShow, nodesDrain, nodesResume, nodesEnvironment, nodesAdjust,
+	nodesList, nodesShow, nodesDrain, nodesResume, nodesEnvironment, nodesAdjust, nodesRecorders,
 	nodesStop, nodesStart, nodesReset)
 
 var nodeColumns = output.Columns[*adminv1.Node]{

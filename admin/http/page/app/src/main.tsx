@@ -23,6 +23,7 @@ import { MQTTView } from './views/mqtt'
 import { QueueView } from './views/queue'
 import { StreamsView } from './views/streams'
 import { TopologyView } from './views/topology'
+import { AuditView, HistoryView } from './views/records'
 import { TraceView } from './views/trace'
 import { UsersView, UserView, VHostsView } from './views/users'
 
@@ -89,6 +90,7 @@ function Page({ logOut }: { logOut: () => void }) {
         {item('mqtt', 'MQTT')}
         {item('exchanges', 'Exchanges')}
         {item('topology', 'Topology')}
+        {item('history', 'History')}
         {session.administrator && item('trace', 'Trace')}
         <hr />
         {item('connections', 'Connections')}
@@ -100,6 +102,7 @@ function Page({ logOut }: { logOut: () => void }) {
         {session.policymaker && item('parameters', 'Parameters')}
         {session.administrator && item('users', 'Users')}
         {session.administrator && item('logins', 'Logins')}
+        {session.administrator && item('audit', 'Audit')}
         {session.administrator && item('vhosts', 'Virtual hosts')}
         {session.administrator && item('definitions', 'Definitions')}
         {session.monitor && <hr />}
@@ -124,6 +127,7 @@ function View({ path: [view, first, second], vhost }: { path: string[]; vhost: s
     case 'streams': return second !== undefined ? <QueueView vhost={first} name={second} /> : <StreamsView vhost={vhost} />
     case 'mqtt': return <MQTTView vhost={vhost} />
     case 'exchanges': return second !== undefined ? <ExchangeView vhost={first} name={second} /> : <ExchangesView vhost={vhost} />
+    case 'history': return <HistoryView vhost={vhost} />
     case 'topology': return <TopologyView vhost={vhost} />
     case 'connections': return first !== undefined ? <ConnectionView name={first} /> : <ConnectionsView vhost={vhost} />
     case 'channels': return <ChannelsView vhost={vhost} />
@@ -144,6 +148,7 @@ function View({ path: [view, first, second], vhost }: { path: string[]; vhost: s
     switch (view) {
       case 'trace': return <TraceView vhost={vhost} />
       case 'users': return first !== undefined ? <UserView name={first} /> : <UsersView />
+      case 'audit': return <AuditView vhost={vhost} />
       case 'logins': return <LoginsView vhost={vhost} />
       case 'definitions': return <DefinitionsView vhost={vhost} />
       case 'vhosts': return <VHostsView />

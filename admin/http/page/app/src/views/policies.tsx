@@ -19,7 +19,7 @@ interface Policy {
 /** routes of the two kinds of policies */
 type Kind = 'policies' | 'operator-policies'
 
-const hints: [string, unknown][] = [['max-length', 10000], ['message-ttl', 60000], ['dead-letter-exchange', ''], ['overflow', 'reject-publish'], ['expires', 3600000], ['max-age', '7D'], ['alternate-exchange', '']]
+const hints: [string, unknown][] = [['max-length', 10000], ['message-ttl', 60000], ['dead-letter-exchange', ''], ['overflow', 'reject-publish'], ['history', '1h'], ['expires', 3600000], ['max-age', '7D'], ['alternate-exchange', '']]
 
 export function PoliciesView({ vhost }: { vhost: string }) {
   const { policymaker, vhosts } = useSession()

@@ -1,0 +1,112 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"path"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/brokerd/brokerd/cluster/records/audit"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// The number of entries in an answer.
+const (
+	defaultAudit = 100
+	maxAudit     = 10_000
+)
+
+func (a *api) GetAudit(ctx context.Context, r *adminv1.GetAuditRequest) (*adminv1.GetAuditResponse, error) {
+	q := audit.Query{Kind: audit.Kind(r.GetKind()), VHost: r.GetVhost(), User: r.GetUser(), Object: r.GetObject(),
+		Since: timeOrZero(r.GetSince()), Until: timeOrZero(r.GetUntil()), Limit: int(cmp.Or(r.GetLimit(), defaultAudit))}
+	if q.Kind != "" && !slices.Contains(audit.Kinds, q.Kind) {
+		return nil, violation("kind", "got %q, want one of %v", q.Kind, audit.Kinds)
+	}
+	if r.GetLimit() > maxAudit {
+		return nil, violation("limit", "got %d, want at most %d", r.GetLimit(), maxAudit)
+	}
+	out := &adminv1.GetAuditResponse{Gaps: a.flushRecords(ctx, "audit"), Enabled: a.Broker.Audit().Stats().Enabled}
+	found, err := a.Broker.Audit().Find(ctx, q)
+	if err != nil {
+		return nil, recordsStatus(err)
+	}
+	out.Truncated = found.Truncated
+	for _, kind := range audit.Kinds {
+		out.Gaps = append(out.Gaps, gapsOf(found.Gaps[kind], " (kind "+string(kind)+")")...)
+	}
+	for _, e := range found.Entries { // JSON has made the texts valid
+		out.Entries = append(out.Entries, &adminv1.AuditEntry{Time: timestamppb.New(e.Time), Kind: string(e.Kind), Action: e.Action,
+			Vhost: e.VHost, Object: e.Object, User: e.User, Address: e.Address, Protocol: e.Protocol, Node: e.Node, Detail: e.Detail, Error: e.Error})
+	}
+	return out, nil
+}
+
+// name is the caller's user, for records.
+func (c *caller) name() string { return cmp.Or(c.user.Name, "local administrator") }
+
+// audit records a request, which may be nil, unless it is a dry run.
+func (s *Server) audit(kind audit.Kind, c *caller, method string, request any, detail string, err error) {
+	if r, ok := request.(interface{ GetDryRun() bool }); ok && r.GetDryRun() {
+		return
+	}
+	e := audit.Entry{Kind: kind, Action: path.Base(method), User: c.name(), Address: c.address, Protocol: "gRPC", Detail: detail,
+		Error: status.Convert(err).Message()}
+	if c.ownPermissions {
+		e.Protocol = "HTTP"
+	}
+	if m, ok := request.(proto.Message); ok {
+		e.Object = objectOf(m.ProtoReflect())
+	}
+	if e.VHost, _ = vhostOf(request); strings.HasSuffix(method, "VHost") {
+		e.VHost = e.Object
+	}
+	s.opts.Broker.Audit().Add(e)
+}
+
+// auditKind classifies a method that changes something.
+func auditKind(method string, request any, err error) audit.Kind {
+	get, _ := request.(*adminv1.GetMessagesRequest)
+	switch name := path.Base(method); {
+	case slices.Contains([]codes.Code{codes.PermissionDenied, codes.NotFound, codes.InvalidArgument}, status.Code(err)):
+		return audit.Refusal // what had no effect must not push out what had
+	case get.GetAckMode() == adminv1.AckMode_ACK_MODE_ACKNOWLEDGE, get.GetAckMode() == adminv1.AckMode_ACK_MODE_REJECT:
+		return audit.Purge
+	case name == "PublishMessage", name == "GetMessages":
+		return audit.Message
+	case strings.HasPrefix(name, "Declare"), strings.HasPrefix(name, "Create"), name == "DeleteBinding":
+		return audit.Declare
+	case name == "PurgeQueue", name == "TrimStream", name == "DeleteRetained", strings.Contains(name, "Message"):
+		return audit.Purge
+	case strings.HasPrefix(name, "Delete"):
+		return audit.Delete
+	}
+	return audit.Change
+}
+
+// objectFields may name what a request acts on. The first that is set does.
+var objectFields = []protoreflect.Name{"name", "queue", "stream", "destination", "user", "exchange", "client_id", "node", "id"}
+
+// objectOf returns the name of what a request acts on, from the request or the entity in it.
+func objectOf(request protoreflect.Message) string {
+	candidates := []protoreflect.Message{request}
+	for i, fields := 0, request.Descriptor().Fields(); i < fields.Len(); i++ {
+		if f := fields.Get(i); f.Message() != nil && f.Cardinality() != protoreflect.Repeated && !hidden[f.Name()] {
+			candidates = append(candidates, request.Get(f).Message())
+		}
+	}
+	for _, m := range candidates {
+		for _, name := range objectFields {
+			if f := m.Descriptor().Fields().ByName(name); f != nil && f.Kind() == protoreflect.StringKind && !f.IsList() && m.Has(f) {
+				return m.Get(f).String()
+			}
+		}
+	}
+	return ""
+}

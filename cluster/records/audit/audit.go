@@ -1,0 +1,156 @@
+// Package audit keeps the trail of who changed what, and who was refused.
+//
+// Each [Kind] of entry has a stream of its own, so that a flood of one kind does not push out the
+// others. A [Trail] is safe for concurrent use, and adding to it never blocks.
+package audit
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/records"
+	"github.com/brokerd/brokerd/internal/redact"
+)
+
+// Kind is a class of entries.
+type Kind string
+
+// The kinds.
+const (
+	Purge   Kind = "purge"   // messages were removed, moved or edited
+	Delete  Kind = "delete"  // a queue, exchange, user or the like was deleted
+	Change  Kind = "change"  // any other change by an operator
+	Refusal Kind = "refusal" // of a login, or of an admin request
+	Declare Kind = "declare" // a declaration, bind or unbind
+	Message Kind = "message" // an operator's publish or get, or a purge of nothing durable
+	Session Kind = "session" // MQTT changed the queue of a session or of a shared subscription
+	Expiry  Kind = "expiry"  // the broker deleted an unused queue
+)
+
+// Kinds lists all kinds. Those from Declare on are routine.
+var Kinds = []Kind{Purge, Delete, Change, Refusal, Declare, Message, Session, Expiry}
+
+// Entry is one action. It is stored as a line of JSON.
+type Entry struct {
+	Time                    time.Time // set by Add
+	Kind                    Kind      `json:"-"`
+	Node                    string    `json:"-"` // set by Find
+	Action                  string
+	VHost, Object           string `json:",omitempty"`
+	User, Address, Protocol string `json:",omitempty"`
+	Detail, Error           string `json:",omitempty"`
+}
+
+// Trail is a node's access to the audit trail.
+type Trail struct {
+	records.Writers // in the order of Kinds; none if the trail is off
+}
+
+// New returns a Trail that keeps up to maxBytes of each kind for maxAge, or nothing if that is 0.
+func New(s *records.Store, maxAge time.Duration, maxBytes int64) *Trail {
+	t := new(Trail)
+	if maxAge == 0 {
+		return t
+	}
+	for i, k := range Kinds {
+		o := records.WriterOptions{Stream: records.Stream{Name: "audit." + string(k), MaxAge: maxAge, MaxBytes: maxBytes},
+			Pause: 50 * time.Millisecond, Batches: 4}
+		if i >= slices.Index(Kinds, Declare) {
+			o.Pause, o.Patient = 500*time.Millisecond, true
+		}
+		t.Writers = append(t.Writers, s.NewWriter(o))
+	}
+	return t
+}
+
+// maxText bounds each text of an entry in bytes. Strangers choose some of them.
+const maxText = 1024
+
+// Add records an action that has just ended. t may be nil.
+func (t *Trail) Add(e Entry) {
+	if t == nil || t.Writers == nil {
+		return
+	}
+	e.Error = redact.Passwords(e.Error)
+	for _, s := range []*string{&e.VHost, &e.Object, &e.User, &e.Detail, &e.Error} {
+		*s = (*s)[:min(len(*s), maxText)]
+	}
+	e.Time = time.Now()
+	line, _ := json.Marshal(e) // no field can fail
+	t.Writers[slices.Index(Kinds, e.Kind)].Add(e.Time, func(b []byte) []byte { return append(append(b, line...), '\n') })
+}
+
+// Refused records a refused login. t may be nil.
+func (t *Trail) Refused(user, address, protocol string, cause error) {
+	t.Add(Entry{Kind: Refusal, Action: "Login", User: user, Address: address, Protocol: protocol, Error: cause.Error()})
+}
+
+// Query selects the entries that match all fields that are set.
+type Query struct {
+	Kind         Kind
+	VHost, User  string
+	Object       string // a part of it
+	Since, Until time.Time
+	Limit        int // must be positive
+}
+
+func (q *Query) matches(e *Entry) bool {
+	return (q.VHost == "" || e.VHost == q.VHost) && (q.User == "" || e.User == q.User) && strings.Contains(e.Object, q.Object) &&
+		!e.Time.Before(q.Since) && (q.Until.IsZero() || e.Time.Before(q.Until))
+}
+
+// Result holds the latest entries that match a Query, oldest first.
+type Result struct {
+	Entries   []Entry
+	Gaps      map[Kind][]records.Gap
+	Truncated bool
+}
+
+// keep drops all but the latest n entries.
+func (r *Result) keep(n int) {
+	slices.SortStableFunc(r.Entries, func(a, b Entry) int { return a.Time.Compare(b.Time) })
+	if extra := len(r.Entries) - n; extra > 0 {
+		r.Entries, r.Truncated = slices.Delete(r.Entries, 0, extra), true
+	}
+}
+
+// Find searches what all nodes have stored.
+func (t *Trail) Find(ctx context.Context, q Query) (Result, error) {
+	r := Result{Gaps: map[Kind][]records.Gap{}}
+	for i, w := range t.Writers {
+		kind := Kinds[i]
+		if q.Kind != "" && q.Kind != kind {
+			continue
+		}
+		gaps, err := w.Scan(ctx, q.Since.Add(-records.ClockSkew), func(node string, entries []byte) {
+			for line := range bytes.Lines(entries) {
+				if e := (Entry{Kind: kind, Node: node}); json.Unmarshal(line, &e) == nil && q.matches(&e) {
+					r.Entries = append(r.Entries, e)
+				}
+			}
+			if len(r.Entries) > 2*q.Limit {
+				r.keep(q.Limit)
+			}
+		})
+		if err != nil {
+			return r, err
+		}
+		// Entries are stored within a moment, so a node that has left is not worth months of warnings.
+		r.Gaps[kind] = slices.DeleteFunc(gaps, func(g records.Gap) bool { return g.Cause == records.Removal })
+	}
+	r.keep(q.Limit)
+	return r, nil
+}
+
+// Messages returns the Entry.Detail for a number of messages that were removed.
+func Messages(n int) string {
+	if n == 1 {
+		return "1 message"
+	}
+	return strconv.Itoa(n) + " messages"
+}

@@ -1,0 +1,41 @@
+// Message history and the audit trail in Chromium. records_test.go starts the node and this script.
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { chromium } from 'playwright-core'
+
+const { PAGE, SHOTS, CHROMIUM = '/usr/bin/chromium' } = process.env
+
+test('history and audit', async t => {
+  const browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] })
+  t.after(() => browser.close())
+  const page = await browser.newPage({ viewport: { width: 1280, height: 800 } })
+  page.setDefaultTimeout(60_000)
+  const errors = []
+  page.on('pageerror', e => errors.push(e.message))
+  const search = () => page.getByRole('button', { name: 'Search' }).click()
+  const row = text => page.getByRole('row').filter({ hasText: text })
+
+  await page.goto(PAGE + '/#/history')
+  await page.getByLabel('User name').fill('guest')
+  await page.getByLabel('Password').fill('guest')
+  await page.keyboard.press('Enter')
+  await page.getByLabel('Message id').fill('unknown')
+  await search()
+  await page.getByText('No record of such a message.').waitFor()
+  await page.getByLabel('Message id').fill('<b>7?')
+  await search()
+  await row('purged').waitFor()
+  assert.deepEqual(await row('<b>7?').locator('.badge').allTextContents(), ['published', 'enqueued', 'delivered', 'requeued', 'purged'])
+  await row(/spans\s*off/).waitFor()
+  await page.screenshot({ path: `${SHOTS}/history.png`, fullPage: true })
+
+  await page.getByRole('link', { name: 'Audit' }).click()
+  await row(/PutPolicy.*history.*guest.*HTTP/).waitFor()
+  await page.screenshot({ path: `${SHOTS}/audit.png`, fullPage: true })
+  await page.getByLabel('Kind').selectOption('purge')
+  await search()
+  await row('PutPolicy').waitFor({ state: 'detached' })
+  await row(/PurgeQueue.*invoices.*guest.*127\.0\.0\.1.*AMQP 0-9-1.*1 message/).waitFor()
+  assert.deepEqual(errors, [])
+})
