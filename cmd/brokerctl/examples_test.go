@@ -520,6 +520,8 @@ func (e *examples) normalize(path, s string) string {
 	switch path {
 	case "", "status", "nodes show":
 		s = leaderText.ReplaceAllString(s, "${1}BOOL")
+	case "drain", "nodes drain": // only a slow drain reports its progress
+		s = strings.ReplaceAll(s, "queues move to other nodes\n", "")
 	case "is_booting", "is_running":
 		s = numberText.ReplaceAllString(s, "N")
 	case "check_port_listener":
