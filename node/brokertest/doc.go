@@ -10,7 +10,7 @@
 // test ends, and leaves no file or goroutine. Its warnings go to the test's log.
 //
 // A broker has the default settings, except that all protocols listen and classic queues do not
-// sync to disk. It reads no configuration file and no BROKERD_* variable.
+// sync to disk. It reads no configuration file and no BROKERD_* variable, but follows OTEL_*.
 //
 // Failures end the test with Fatal, so call [Start], [Broker.Stop] and [Broker.Restart] from the
 // test's goroutine. The methods that return addresses are safe for concurrent use.
