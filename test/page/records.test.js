@@ -17,7 +17,7 @@ test('history and audit', async t => {
   const row = text => page.getByRole('row').filter({ hasText: text })
 
   await page.goto(PAGE + '/#/history')
-  await page.getByLabel('User name').fill('guest')
+  await page.getByLabel('Username').fill('guest')
   await page.getByLabel('Password').fill('guest')
   await page.keyboard.press('Enter')
   await page.getByLabel('Message id').fill('unknown')
