@@ -26,6 +26,9 @@ interface Audit extends Answer {
 /** when shows local time in a form that sorts. */
 const when = (at: number) => new Date(at).toLocaleString('sv') + '.' + String(at % 1000).padStart(3, '0')
 
+/** roomy keeps long texts in other columns from breaking a short name. */
+const roomy = { minWidth: '8em' }
+
 const Quiet = ({ children }: { children: string }) => <div class="quiet"><Name none="">{children}</Name></div>
 
 /** Search asks once, because the broker reads all records for each answer. A new key asks again. */
@@ -78,7 +81,7 @@ export function HistoryView({ vhost }: { vhost: string }) {
                   ['Event', e => <div><Badge kind={tones[e.event] ?? 'bad'}>{e.event}</Badge><Quiet>{e.detail}</Quiet></div>],
                   ['Message id', e => <Name none="">{e.message_id}</Name>],
                   ['Exchange and key', e => (e.event === 'published' || !e.queue) && <div><Name>{e.exchange}</Name><Quiet>{e.routing_key}</Quiet></div>],
-                  ['Queue', e => e.queue && <a href={to(['queues', within, e.queue])}><Name>{e.queue}</Name></a>],
+                  ['Queue', e => e.queue && <div style={roomy}><a href={to(['queues', within, e.queue])}><Name>{e.queue}</Name></a></div>],
                   ['Client', e => <div><Name none="">{e.user}</Name><Quiet>{e.connection}</Quiet><Quiet>{e.consumer}</Quiet></div>],
                   ['Node', e => e.node],
                 ]} />
@@ -119,7 +122,7 @@ export function AuditView({ vhost }: { vhost: string }) {
               <Table rows={[...a.entries].reverse()} columns={[
                 ['Time', e => when(e.time)],
                 ['Action', e => <div>{e.action} {e.error && <Badge kind="bad">failed</Badge>}</div>],
-                ['Object', e => <div><Name none="">{e.object}</Name><Quiet>{e.vhost}</Quiet></div>],
+                ['Object', e => <div style={roomy}><Name none="">{e.object}</Name><Quiet>{e.vhost}</Quiet></div>],
                 ['User', e => <Name none={e.address ? '' : '(the broker)'}>{e.user}</Name>],
                 ['From', e => <div>{e.address}<Quiet>{e.protocol}</Quiet></div>],
                 ['Detail', e => <Quiet>{e.error || e.detail}</Quiet>],
