@@ -140,6 +140,7 @@ func (s *stage) useEverything() {
 	s.api.put("vhosts/%2F", map[string]any{"default_queue_type": "quorum"})
 	s.api.put("cluster-name", map[string]any{"name": "healthy"})
 	s.api.put("vhost-limits/%2F/max-stored-bytes", map[string]any{"value": 1 << 30})
+	s.api.put("policies/%2F/history", map[string]any{"pattern": "^grouped$", "definition": map[string]any{"history": "1h"}})
 	for name, args := range map[string]amqp.Table{
 		"grouped": {"x-group-by": "header:customer"},
 		"bounded": {"x-max-length": 1000, "x-overflow": "block-publish"},
