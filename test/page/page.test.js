@@ -300,7 +300,7 @@ test('all views open', async t => {
   await page.getByLabel('Queue').fill('orders.mail')
   await page.getByRole('button', { name: 'Start' }).click()
   await page.getByText('acknowledged').first().waitFor()
-  await page.getByRole('button', { name: 'Stop' }).click()
+  await page.getByRole('button', { name: 'Stop' }).evaluateAll(all => all[0]?.click()) // unless it has its 500 steps already
   await shoot(page, 'trace', false)
 })
 
