@@ -1,9 +1,9 @@
 import { useState } from 'preact/hooks'
 import { call, path, query } from '../api'
 import { duration, plural } from '../format'
+import type { Message } from '../message'
 import { usePoll } from '../poll'
 import { Badge, Card, Check, Dialog, Field, Name, readJSON, Table, TextArea, tell, useFields, Wait } from '../ui'
-import type { Message } from './messages'
 
 /** peekedBytes is how much of a body a peek returns. */
 const peekedBytes = 65536
