@@ -196,6 +196,13 @@ func TestRedriveReachesOnlyItsQueue(t *testing.T) {
 		redrive(&adminv1.RedriveMessagesRequest{OriginalExchange: true})
 		d.holds("billing", "a a")
 
+		// A user who may write only to the exchange redrives through it.
+		must(t, d.get("mail").Reject(false))
+		d.holds("dead", "a")
+		d.addUser("app", "", `^amq\.fanout$`, ".*")
+		d.ask("app", "POST brokerd/queues/%2F/dead/redrive", `{"count":1}`, 200)
+		d.holds("billing", "a a a")
+
 		must(t, d.get("mail").Reject(false))
 		d.ok(d.MoveMessage(t.Context(), &adminv1.MoveMessageRequest{Vhost: "/", Name: "dead", Ref: d.holds("dead", "a")[0].GetRef(), Body: []byte("b")}))
 		must(t, d.get("mail").Reject(false))
@@ -333,7 +340,7 @@ func TestRightsToMend(t *testing.T) {
 			{"DELETE" + queue + "messages/" + m[0].Ref, "blind", "reader", 204},
 			{"POST" + queue + "messages/" + m[1].Ref + "/move", "blind reader", "guest", 200},
 			{"POST" + queue + "resume", "reader", "blind", 204},
-			{"POST" + queue + "redrive", "reader", "guest", 200},
+			{"POST" + queue + "redrive", "blind", "reader", 200},
 			{"GET" + exchange + "delayed", "blind", "reader", 200},
 			{"DELETE" + exchange + "messages/" + later[0].Ref, "blind reader", "guest", 204},
 			{"POST" + exchange + "messages/" + later[1].Ref + "/release", "blind reader", "guest", 204},

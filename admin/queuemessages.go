@@ -270,9 +270,9 @@ func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, stream grpc.Ser
 	if err != nil {
 		return toStatus(err)
 	}
-	if err := access.CheckPublish(""); err != nil && r.Exchange == nil && !r.GetOriginalExchange() {
-		return status.Errorf(codes.PermissionDenied, "%s; a redrive to the original exchange (--original-exchange) needs only the right to write there",
-			status.Convert(toStatus(err)).Message())
+	// A publisher can forge x-death, so only those who may write to any queue can bypass the exchange.
+	if r.Exchange == nil && access.CheckPublish("") != nil {
+		r.OriginalExchange = true
 	}
 	st, err := h.Status()
 	if err != nil {
