@@ -81,6 +81,9 @@ const channels: Column<Channel>[] = [
   { title: 'Node', field: 'node', show: c => <NodeLink name={c.node} /> },
 ]
 
+/** The channels of one connection are all on its node. */
+const ownChannels = channels.filter(c => !c.extra && c.field !== 'node')
+
 export const ConnectionsView = ({ vhost }: { vhost: string }) => (
   <>
     <h1>Connections</h1>
@@ -135,10 +138,10 @@ export function ConnectionView({ name }: { name: string }) {
         <Wait of={open}>
           {all => all.length === 0 ? <p class="empty">No channels.</p> : (
             <table>
-              <thead><tr>{channels.filter(c => !c.extra).map(c => <th key={c.field} class={c.number ? 'number' : ''}>{c.title}</th>)}</tr></thead>
+              <thead><tr>{ownChannels.map(c => <th key={c.field} class={c.number ? 'number' : ''}>{c.title}</th>)}</tr></thead>
               <tbody>
                 {all.slice(0, 100).map(row => (
-                  <tr key={row.name}>{channels.filter(c => !c.extra).map((c, i) => <td key={c.field} class={c.number ? 'number' : ''} data-label={c.title}>{i ? c.show(row) : row.number}</td>)}</tr>
+                  <tr key={row.name}>{ownChannels.map((c, i) => <td key={c.field} class={c.number ? 'number' : ''} data-label={c.title}>{i ? c.show(row) : row.number}</td>)}</tr>
                 ))}
               </tbody>
             </table>
