@@ -24,6 +24,9 @@ type publisher struct {
 const (
 	batchPause   = 1400 * time.Millisecond // at most
 	backlogBatch = 300
+	// repeatedTx bounds a transaction that is sent again. One that does not fit its queue fails each
+	// time, and would use up the rate quota.
+	repeatedTx = 20
 )
 
 func (p *publisher) run() {
@@ -41,9 +44,11 @@ func (p *publisher) run() {
 }
 
 func (p *publisher) sendBatch(send sender, c *connection) error {
-	batch := p.pending
+	batch, later := p.pending, []*publish(nil)
 	if len(batch) == 0 {
 		batch = p.newBatch()
+	} else if p.kind == publishTx && len(batch) > repeatedTx {
+		batch, later = batch[:repeatedTx], batch[repeatedTx:]
 	}
 	for _, m := range batch {
 		m.span, m.by = p.begin(), c
@@ -58,6 +63,7 @@ func (p *publisher) sendBatch(send sender, c *connection) error {
 			p.pending = append(p.pending, &publish{message: m.message, serial: m.serial})
 		}
 	}
+	p.pending = append(p.pending, later...)
 	return err
 }
 
