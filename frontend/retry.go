@@ -26,7 +26,8 @@ func (c *Conn) Retry(f func() error) error {
 		err = f()
 	}
 	for ; ; err = f() {
-		if _, failed := errors.AsType[cluster.LeaderAway](err); !failed || time.Since(began) >= c.opts.QueueWait || c.releasing() {
+		_, failed := errors.AsType[cluster.LeaderAway](err)
+		if !failed || time.Since(began) >= c.opts.QueueWait || c.releasing() && c.Cause() == nil {
 			return err
 		}
 		if !tasks.SleepUnless(c.interrupt, homePause) { // clients reconnect after this cause, but not after the queue's error
