@@ -54,6 +54,11 @@ type source struct {
 
 // Start creates the engine of q if this node leads it and it has none.
 func (l *Leaders) Start(q *meta.Queue) {
+	if q.Group != 0 && q.Type == meta.TypeStore && l.replicas.Leader(q.Group) == l.cluster.NodeID() {
+		// The declare of a queue starts its engine by asking for the counts. That of an exchange does
+		// not, nor does a publish from another node. Led waits until q has taken effect.
+		l.tasks.Spawn(func() { l.replicas.Led(q) })
+	}
 	if q.Leader != l.cluster.NodeID() {
 		return
 	}
