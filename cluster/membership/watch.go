@@ -77,6 +77,9 @@ func (w *watcher) watch() {
 		}
 		w.removeNeverJoined(w.neverJoined(leading))
 		for _, run := range w.down(leading) {
+			if !c.meta.IsLeader() { // the proposal would reach the next leader, once the links are back
+				break
+			}
 			c.log.Warn("node counts as down: its exclusive and transient queues are deleted", "node", c.NodeName(run.Node),
 				"run", run.Incarnation)
 			ctx, cancel := context.WithTimeout(c.tasks.Context(), c.opts.CommitTimeout)
@@ -89,13 +92,17 @@ func (w *watcher) watch() {
 	}
 }
 
-// down returns the runs of the nodes that have been unreachable for NodeTimeout since leading.
+// down returns the runs of the nodes that have been unreachable for NodeTimeout since leading. A
+// leader that reaches no majority judges nobody, because it is the one that is cut off.
 func (w *watcher) down(leading time.Time) (runs []meta.Owner) {
 	c := w.cluster
 	for n := range c.State().Nodes() {
 		if !n.Ended && n.Incarnation > 0 && c.nodes.away(n.Name, leading) > c.opts.NodeTimeout {
 			runs = append(runs, meta.Owner{Node: n.Name, Incarnation: n.Incarnation})
 		}
+	}
+	if len(runs) > 0 && len(c.nodes.missing()) > 0 {
+		return nil
 	}
 	slices.SortFunc(runs, func(a, b meta.Owner) int { return strings.Compare(a.Node, b.Node) })
 	return runs
