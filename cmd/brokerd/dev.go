@@ -110,6 +110,7 @@ func (d *dev) run() (err error) {
 			return failure
 		}
 		defer func() { err = errors.Join(err, remove()) }()
+		ctx = whileParentRuns(ctx)
 	} else if err := errors.Join(os.MkdirAll(d.dir, 0o750), d.checkNodes(), d.checkPorts()); err != nil {
 		return err
 	}

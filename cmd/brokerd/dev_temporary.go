@@ -1,12 +1,15 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/brokerd/brokerd/internal/freeport"
 	"github.com/brokerd/brokerd/internal/ports"
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/node/config"
 )
 
@@ -29,6 +32,23 @@ func (d *dev) prepareTemporary() (remove func() error, err error) {
 		release()
 		return os.RemoveAll(d.dir)
 	}, nil
+}
+
+// whileParentRuns returns a context that ends with the parent process, such as a killed test runner.
+// That applies only if the output is a pipe or socket: a script that sends it to a file may leave
+// the broker to later scripts.
+func whileParentRuns(ctx context.Context) context.Context {
+	if out, err := os.Stdout.Stat(); err != nil || out.Mode()&(os.ModeNamedPipe|os.ModeSocket) == 0 {
+		return ctx
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	parent := os.Getppid()
+	go func() {
+		defer cancel()
+		for os.Getppid() == parent && tasks.Sleep(ctx, 200*time.Millisecond) {
+		}
+	}()
+	return ctx
 }
 
 // printJSON prints the one line of a temporary cluster. Its fields are stable; see docs/testing.md.

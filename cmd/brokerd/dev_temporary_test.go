@@ -3,9 +3,11 @@ package main
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
 	"io"
 	"net"
 	"os"
+	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -71,6 +73,28 @@ func TestDevTemporary(t *testing.T) {
 		if p, err := os.FindProcess(last.PID); err == nil && p.Signal(syscall.Signal(0)) == nil {
 			t.Errorf("process %d is left", last.PID)
 		}
+	}
+}
+
+func TestDevTemporaryEndsWithItsParent(t *testing.T) {
+	t.Parallel()
+	out, in, err := os.Pipe()
+	testmust.Succeed(t, err)
+	defer out.Close()
+	runner := exec.CommandContext(t.Context(), "sh", "-c", `"$0" dev --temporary & echo $!; wait`, binary)
+	runner.Env, runner.Stdout = append(command().Env, temporaryDir(t)), in
+	testmust.Succeed(t, errors.Join(runner.Start(), in.Close(), out.SetReadDeadline(time.Now().Add(time.Minute))))
+	var pid int
+	lines := json.NewDecoder(out)
+	testmust.Succeed(t, lines.Decode(&pid))
+	ready := lines.Decode(new(any))
+	testmust.Succeed(t, runner.Process.Kill())
+	_ = runner.Wait() // it reports the kill
+	if _, err := io.ReadAll(out); err != nil || ready != nil {
+		if p, err := os.FindProcess(pid); err == nil {
+			_ = p.Kill()
+		}
+		t.Errorf("the start: %v; the end of the output: %v", ready, err)
 	}
 }
 
