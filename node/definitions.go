@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/node/config"
 )
 
@@ -19,6 +21,9 @@ func (n *Node) loadDefinitions(ctx context.Context) error {
 		return nil
 	}
 	unused := n.unused()
+	if unused {
+		n.awaitFounders(ctx)
+	}
 	loaded, err := definitions.Load(ctx, n.broker, path)
 	if err != nil {
 		return fmt.Errorf("definitions.load: %w", err)
@@ -40,6 +45,19 @@ func (n *Node) loadDefinitions(ctx context.Context) error {
 		return n.dropDefaultUser(ctx, loaded.Definitions)
 	}
 	return nil
+}
+
+// foundersWait bounds awaitFounders, because the next node may be started only when this one is ready.
+const foundersWait = 5 * time.Second
+
+// awaitFounders lets the other nodes of a new cluster join, so that the queues of the definitions
+// begin with all their replicas.
+func (n *Node) awaitFounders(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, foundersWait)
+	defer cancel()
+	size := n.cfg.Cluster.ExpectedSize()
+	for len(n.broker.State().ReplicaMembers(n.broker.NodeID(), size)) < size && tasks.Sleep(ctx, 20*time.Millisecond) {
+	}
 }
 
 func defaultRights(cfg *config.Config) *meta.Rights {

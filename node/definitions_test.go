@@ -5,11 +5,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	. "github.com/brokerd/brokerd/node"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testlog"
+	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 )
 
@@ -75,4 +78,24 @@ func TestLoadDefinitions(t *testing.T) {
 		t.Error("content that was loaded before was loaded again")
 	}
 	stop(n)
+}
+
+func TestDefinitionsWaitForFounders(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		path := filepath.Join(testdir.New(t), "definitions.json")
+		testmust.Succeed(t, os.WriteFile(path, []byte(loadedFile), 0o600))
+		c := testcluster.Start(t, 0)
+		nodes := []*testcluster.Node{c.New(), c.New(), c.New()}
+		started := make(chan error, len(nodes))
+		for i, n := range nodes {
+			n.Config.Definitions.Load, n.Config.Queue.DefaultType, n.Config.Cluster.TargetSize = path, "quorum", len(nodes)
+			time.AfterFunc(time.Duration(i)*time.Second, func() { started <- n.Start() })
+		}
+		testmust.Succeed(t, errors.Join(<-started, <-started, <-started))
+		s := nodes[0].Broker().State()
+		if founders := s.ReplicaGroup(s.Queue("/", "q").Group).Founders; len(founders) != len(nodes) {
+			t.Errorf("the queue began with the members %v", founders)
+		}
+	})
 }

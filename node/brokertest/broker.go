@@ -58,7 +58,6 @@ func Start(t testing.TB, opts ...Option) *Broker {
 		b.Stop()
 	})
 	b.Restart()
-	// The setting definitions.load would declare quorum queues before all nodes have joined.
 	for _, path := range o.definitions {
 		b.check(each(b.members[:1], func(ctx context.Context, m *member) error {
 			_, err := definitions.Load(ctx, m.running.Broker(), path)
