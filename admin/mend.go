@@ -202,7 +202,7 @@ func (a *api) resend(ctx context.Context, h holder, old *queue.Peeked, m fronten
 	defer cancel()
 	sent, to := false, text(m.Queue)
 	err := h.engine.Replace(ctx, old.Offset, func() error {
-		routed, confirmed, err := a.AMQP.Publish(ctx, h.access, a.callerOf(ctx).as(), h.def.VHost, m)
+		routed, confirmed, err := a.publish(ctx, h.access, h.def.VHost, m)
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
 			return status.Errorf(codes.Unavailable, "the message stays where it is: queue '%s' did not confirm it in time, but may still get a copy", to)

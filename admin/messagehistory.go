@@ -7,8 +7,10 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/records/history"
+	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -50,7 +52,12 @@ func (a *api) GetMessageHistory(ctx context.Context, r *adminv1.GetMessageHistor
 
 // searchHistory checks no permission.
 func (a *api) searchHistory(ctx context.Context, r *adminv1.GetMessageHistoryRequest) (*adminv1.GetMessageHistoryResponse, error) {
-	found, err := a.Broker.History().Find(ctx, history.Query{VHost: r.GetVhost(), MessageID: r.GetMessageId(), CorrelationID: r.GetCorrelationId()})
+	deleted, err := a.Broker.DeletedVHosts(ctx)
+	if err != nil {
+		return nil, recordsStatus(err)
+	}
+	found, err := a.Broker.History().Find(ctx, history.Query{VHost: r.GetVhost(), MessageID: r.GetMessageId(), CorrelationID: r.GetCorrelationId(),
+		After: deleted[r.GetVhost()]})
 	if err != nil {
 		return nil, recordsStatus(err)
 	}
@@ -68,6 +75,12 @@ func (a *api) searchHistory(ctx context.Context, r *adminv1.GetMessageHistoryReq
 func (a *api) operator(ctx context.Context) history.Client {
 	c := a.callerOf(ctx)
 	return history.Client{User: c.name(), Connection: c.address}
+}
+
+// publish sends a message in the caller's name.
+func (a *api) publish(ctx context.Context, access *cluster.Access, vhost string, m frontend.Message) (routed, confirmed bool, err error) {
+	m.Operator = new(a.operator(ctx))
+	return a.AMQP.Publish(ctx, access, a.callerOf(ctx).as(), vhost, m)
 }
 
 // mended records the caller's change of m unless it has failed with err, which it returns.

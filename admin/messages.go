@@ -27,7 +27,7 @@ func (a *api) PublishMessage(ctx context.Context, r *adminv1.PublishMessageReque
 	if err != nil {
 		return nil, err
 	}
-	routed, confirmed, err := a.AMQP.Publish(ctx, access, a.callerOf(ctx).as(), r.GetVhost(), frontend.Message{
+	routed, confirmed, err := a.publish(ctx, access, r.GetVhost(), frontend.Message{
 		Exchange: r.GetExchange(), RoutingKey: r.GetRoutingKey(), Properties: properties.Append(nil), Body: r.GetBody()})
 	if err != nil {
 		return nil, toStatus(err)

@@ -15,7 +15,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/history"
 	"github.com/brokerd/brokerd/frontend"
@@ -278,7 +277,7 @@ func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, stream grpc.Ser
 	if err != nil {
 		return toStatus(access.QueueError(err, r.GetName()))
 	}
-	d := &redrive{pace: tasks.Pace(ctx.Done(), int64(r.GetRate()), 0), api: a, access: access, request: r, filter: f, handle: h, user: a.callerOf(ctx).as()}
+	d := &redrive{pace: tasks.Pace(ctx.Done(), int64(r.GetRate()), 0), api: a, access: access, request: r, filter: f, handle: h}
 	d.progress.Total = uint64(st.Ready)
 	if c := r.GetCount(); c > 0 {
 		d.progress.Total = min(d.progress.Total, c)
@@ -296,7 +295,6 @@ type redrive struct {
 	pace     func(messages int) bool
 	api      *api
 	access   *cluster.Access
-	user     *auth.Identity
 	request  *adminv1.RedriveMessagesRequest
 	filter   *messageFilter
 	handle   queue.Handle
@@ -371,7 +369,7 @@ func (d *redrive) next(ctx context.Context) (more bool, err error) {
 		d.keep(p.First, "")
 		return false, ctx.Err()
 	}
-	routed, confirmed, err := d.api.AMQP.Publish(ctx, d.access, d.user, d.request.GetVhost(), m)
+	routed, confirmed, err := d.api.publish(ctx, d.access, d.request.GetVhost(), m)
 	switch {
 	case err != nil:
 		d.keep(p.First, err.Error())

@@ -92,7 +92,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 			if c.Deleted() {
 				ending = append(ending, b.usage.revokeVHost(e.Name))
 				if b.cluster.Meta().IsLeader() { // a node that lags would hide events of the successor
-					b.history.VHostDeleted(e.Name)
+					b.deleted.Note(e.Name)
 				}
 			}
 		}

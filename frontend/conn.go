@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/records/history"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/clock"
@@ -80,6 +81,7 @@ type Conn struct {
 	rights       rights
 	holder       atomic.Pointer[holder] // nil until a quota or a queue may hold messages back
 	titled       atomic.Pointer[string] // caches title
+	operator     *history.Client        // see Message.Operator
 	gave         atomic.Bool            // messages without confirms were pushed since takeTurn last ran
 	backlog      atomic.Int64           // see CountBacklog
 	committing   atomic.Int32           // transactions whose queues have not answered

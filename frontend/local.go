@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/records/history"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -33,6 +34,8 @@ type Message struct {
 	Queue string
 	// Resent sets block.Resent.
 	Resent bool
+	// Operator, if set, is whom the history names as the publisher. It is for Server.Publish.
+	Operator *history.Client
 }
 
 // maxLocalProperties bounds the properties of a Message, in bytes. Consumers get them in one frame,
@@ -340,7 +343,7 @@ func (s *Server) Publish(ctx context.Context, access *cluster.Access, user *auth
 // publish ignores alarms, and with exempt also quotas and full queues.
 func (s *Server) publish(ctx context.Context, access *cluster.Access, user *auth.Identity, vhost string, m Message, exempt bool) (routed, confirmed bool, err error) {
 	l := s.newLocal(user, s.nextID.Add(1), "admin", "admin")
-	l.c.VHost, l.c.Cluster, l.c.Access = vhost, access, access
+	l.c.VHost, l.c.Cluster, l.c.Access, l.c.operator = vhost, access, access, m.Operator
 	once := &oneMessage{ctx: ctx, exempt: exempt}
 	l.c.holding().once = once
 	p := l.c.newChannel(1, localClient{Local: l}).NewPublisher(noAnswers{})

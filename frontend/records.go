@@ -46,6 +46,9 @@ func (c *Conn) auditRefusal(user string, cause error) {
 }
 
 func (c *Conn) actor() history.Client {
+	if c.operator != nil {
+		return *c.operator
+	}
 	return history.Client{User: c.UserName(), Connection: c.title()}
 }
 

@@ -132,7 +132,7 @@ func TestMessageHistory(t *testing.T) {
 		did(admin.PauseQueue(t.Context(), &adminv1.PauseQueueRequest{Vhost: "/", Name: "work"}))
 		c.wantStory("bad", "published work guest", "enqueued work", "delivered work local administrator", "rejected work local administrator",
 			"dead-lettered work rejected, to dead", "enqueued dead", "removed dead local administrator moved to work",
-			"published work", "enqueued work", "removed work local administrator deleted")
+			"published work local administrator", "enqueued work", "removed work local administrator deleted")
 		trail, err := c.Nodes[0].Admin().GetAudit(t.Context(), &adminv1.GetAuditRequest{Limit: 3})
 		var actions []string
 		for _, e := range trail.GetEntries() {

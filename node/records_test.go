@@ -6,9 +6,13 @@ import (
 	"testing"
 	"time"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -64,5 +68,61 @@ func TestRecordsFollowTheCluster(t *testing.T) {
 			}
 		}
 		appendAndRead(t, c.Nodes[2], "e", "a b c d e")
+	})
+}
+
+// TestRecordsOutliveTheirMembers loses two of their three members for good.
+func TestRecordsOutliveTheirMembers(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 5)
+		first := c.Nodes[0]
+		appendAndRead(t, first, "a", "a")
+		members := first.Broker().State().RecordGroup().Members
+		lost := slices.DeleteFunc(slices.Clone(c.Nodes[1:]), func(n *testcluster.Node) bool { return !slices.Contains(members, n.Broker().NodeID()) })
+		time.Sleep(5 * time.Second) // all five get their votes in the metadata
+		for _, n := range lost {
+			n.Kill()
+		}
+		for _, n := range lost {
+			testwait.Until(t, "the removal of "+n.Name, func() bool { return first.Broker().Cluster().RemoveNode(t.Context(), n.Name, false) == nil })
+		}
+		appendAndRead(t, first, "b", "a b")
+	})
+}
+
+func TestNewVHostHasNoPast(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		c := &three{testcluster.Start(t, 1), t}
+		use := func(messages int) {
+			c.keepHistory("q", "1h")
+			ch := c.channel(t, 0)
+			ch.declare("q", nil)
+			for range messages {
+				ch.must(ch.Publish("", "q", false, false, amqp.Publishing{MessageId: "1"}))
+			}
+			time.Sleep(3 * time.Minute)
+			if events := c.story(0, "1").GetEvents(); len(events) != 2*messages {
+				t.Errorf("the history of %d messages: %v", messages, events)
+			}
+			for _, queue := range []string{"q", ""} {
+				r, err := c.Nodes[0].Admin().GetTimeline(t.Context(), &adminv1.GetTimelineRequest{Vhost: "/", Queue: queue, StepSeconds: 60})
+				testmust.Succeed(t, err)
+				most := 0
+				for _, p := range r.GetPoints() {
+					most = max(most, int(p.GetMessagesReady()))
+				}
+				if most != messages {
+					t.Errorf("the timeline of %q shows up to %d messages, want %d", queue, most, messages)
+				}
+			}
+		}
+		use(9)
+		c.commit(meta.DeleteVHost{Name: "/"})
+		c.commit(meta.PutVHost{VHost: meta.VHost{Name: "/"}})
+		c.commit(meta.SetPermission{Permission: meta.Permission{User: "guest", VHost: "/", Configure: ".*", Write: ".*", Read: ".*"}})
+		time.Sleep(time.Second)
+		use(2)
 	})
 }

@@ -126,6 +126,10 @@ func (u *upgrade) roll(brokerctl string) {
 		estate{group: g}.awaitWills(1, g.nodes...)
 	}
 	control(t, brokerctl, g.nodes[0], "cluster", "rebalance")
+	testwait.Until(t, "the audit entry from the time of mixed releases", func() bool {
+		out, err := g.nodes[2].ctl("audit", "--kind", "delete")
+		return err == nil && strings.Contains(out, "after-0-2") // deleted by way of the first node
+	})
 	r.awaitProgress("the downgrade")
 
 	// Back again: the old program works with what the new one has written, or says that it cannot

@@ -26,7 +26,6 @@ const (
 	Purged
 	Removed
 	Released
-	vhostDeleted // hides all earlier events of its vhost
 )
 
 var kindNames = [...]string{"unknown", "published", "unroutable", "enqueued", "refused", "duplicate", "delivered", "acked", "rejected",

@@ -74,15 +74,6 @@ func (r *Recorder) Restarted() {
 	}
 }
 
-// VHostDeleted keeps the history of a vhost from the users of a later one with its name.
-func (r *Recorder) VHostDeleted(name string) {
-	for _, s := range streams {
-		if r.store.Exists(s.Name) {
-			r.add(time.Now(), &Source{VHost: name, keep: s.MaxAge}, entry{kind: vhostDeleted})
-		}
-	}
-}
-
 // On reports whether any policy asks for history. r may be nil.
 func (r *Recorder) On() bool { return r != nil && r.rules.Load() != nil }
 

@@ -14,7 +14,10 @@ import (
 const maxHits = 5000
 
 // Query names a vhost and at least one id. With both, both must match.
-type Query struct{ VHost, MessageID, CorrelationID string }
+type Query struct {
+	VHost, MessageID, CorrelationID string
+	After                           time.Time // earlier events are left out
+}
 
 func (q *Query) matches(m *Message) bool {
 	return (q.MessageID == "" || q.MessageID == string(m.ID)) && (q.CorrelationID == "" || q.CorrelationID == string(m.CorrelationID))
@@ -51,7 +54,6 @@ type search struct {
 	found   int                 // events with the id
 	first   time.Time           // of these
 	hits    []hit
-	deleted int64 // when the vhost last was, in Unix microseconds
 }
 
 // Find searches what all nodes have stored. It checks no permission.
@@ -85,7 +87,11 @@ func (r *Recorder) Find(ctx context.Context, q Query) (Result, error) {
 
 // wants reports whether e has the id, and is not too old.
 func (s *search) wants(from *Source, e *entry) bool {
-	return s.matches(&e.Message) && from.VHost == s.VHost && time.Since(time.UnixMicro(e.micros)) <= from.keep
+	return s.matches(&e.Message) && from.VHost == s.VHost && s.current(from, time.UnixMicro(e.micros))
+}
+
+func (s *search) current(from *Source, at time.Time) bool {
+	return time.Since(at) <= from.keep && at.After(s.After)
 }
 
 // locate is the first pass.
@@ -105,9 +111,7 @@ func (s *search) locate(from *Source, e *entry) {
 
 // collect is the second pass.
 func (s *search) collect(node string, from *Source, e *entry) {
-	if e.kind == vhostDeleted && from.VHost == s.VHost {
-		s.deleted = max(s.deleted, e.micros)
-	} else if s.wants(from, e) {
+	if s.wants(from, e) {
 		s.keep(node, from, e, e.first)
 	} else if e.count > 0 {
 		list := s.offsets[from.queueID]
@@ -147,7 +151,7 @@ func (s *search) attribute() {
 		} else if h.placed {
 			h.Message = last[inQueue]
 		}
-		if s.matches(&h.Message) && time.Since(h.Time) <= h.keep && h.Time.UnixMicro() > s.deleted {
+		if s.matches(&h.Message) && s.current(&h.Source, h.Time) {
 			s.Events = append(s.Events, h.Event)
 		}
 	}

@@ -19,7 +19,7 @@ func TestReusedOffset(t *testing.T) {
 			&entry{kind, micros, first, count, Message{ID: []byte(id)}})
 	}
 	add(Enqueued, "", "old", 1, 1)
-	add(vhostDeleted, "", "", 0, 0)
+	deleted := time.UnixMicro(micros)
 	add(Enqueued, "", "old", 5, 1)
 	add(Delivered, "ann", "old", 5, 1)
 	add(Enqueued, "", "new", 5, 1)
@@ -27,7 +27,7 @@ func TestReusedOffset(t *testing.T) {
 	add(Expired, "", "", 2, 3)
 	add(Purged, "", "", 5, 100)
 	for id, want := range map[string]string{"old": "[enqueued delivered acked]", "new": "[enqueued purged]", "ne": "[]"} {
-		s := &search{Query: Query{VHost: "/", MessageID: id}, offsets: map[uint64][]uint64{}}
+		s := &search{Query: Query{VHost: "/", MessageID: id, After: deleted}, offsets: map[uint64][]uint64{}}
 		decode(batch, s.locate)
 		decode(batch, func(from *Source, e *entry) { s.collect("n1", from, e) })
 		s.attribute()
@@ -45,7 +45,7 @@ func TestReusedOffset(t *testing.T) {
 			whole++
 		}
 	}
-	if whole != 10 {
-		t.Errorf("%d prefixes are well-formed, want one for each of 8 events and 2 sources", whole)
+	if whole != 9 {
+		t.Errorf("%d prefixes are well-formed, want one for each of 7 events and 2 sources", whole)
 	}
 }
