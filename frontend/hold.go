@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/budget"
+	"github.com/brokerd/brokerd/internal/clock"
 )
 
 const (
@@ -275,6 +276,7 @@ func (h *holder) send(b heldBlock) {
 		b.Answer(nil)
 		return
 	}
+	b.Block.Arrive(clock.Now())
 	h.c.flow.add(b.Block.Size())
 	b.to.Handle.Publish(b.Publication)
 }

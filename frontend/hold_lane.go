@@ -218,7 +218,6 @@ func cutFront(p *queue.Publication, n int) *queue.Publication {
 		p.Batch.Add()
 	}
 	length := eachRecord(rest, n, front.Block.Append)
-	// MinDeadline may now be too early, which costs the queue a look at the block.
 	rest.Records = rest.Records[:copy(rest.Records, rest.Records[length:])]
 	rest.Count, rest.Persistent, rest.Bodies = rest.Count-n, rest.Persistent-front.Block.Persistent, rest.Bodies-front.Block.Bodies
 	return front

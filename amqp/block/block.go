@@ -38,6 +38,19 @@ func (b *Block) Copy() Block {
 	return c
 }
 
+// Arrive dates the records of a block that has waited outside its queue to now, in Unix
+// milliseconds. Their TTLs and delays start then (docs/behaviour.md 6.2).
+func (b *Block) Arrive(now int64) {
+	b.MinDeadline = 0
+	for pos := 0; pos < len(b.Records); pos += RecordLen(b.Records[pos:]) {
+		r := b.Records[pos:]
+		ShiftTimes(r, now-ArrivedOf(r))
+		if d := DeadlineOf(r); d != 0 && (b.MinDeadline == 0 || d < b.MinDeadline) {
+			b.MinDeadline = d
+		}
+	}
+}
+
 // Fits reports whether r may be appended to b. An empty block accepts any record. Otherwise the
 // block must stay within TargetLen, and a large body needs a block of its own.
 func (b *Block) Fits(r *Record) bool {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // senderSequence holds this node's unanswered publications to a queue. Queue.mu guards it.
@@ -387,6 +388,7 @@ func (q *Queue) send(h Leader, all bool) {
 		}
 		b := p.block
 		b.Records = append(block.GetArena(len(b.Records)), b.Records...)
+		b.Arrive(clock.Now())
 		list = append(list, p.attempt(b, q.senderSequence.missing(i)))
 	}
 	q.mu.Unlock()
