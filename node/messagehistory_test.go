@@ -96,7 +96,7 @@ func TestMessageHistory(t *testing.T) {
 
 		send("", "work", "late", "10")
 		testwait.Until(t, "the dead letter", func() bool { n, _ := to.QueuePurge("dead", false); return n == 1 })
-		c.wantStory("late", "published work guest", "enqueued work", "expired work", "dead-lettered work expired, to dead", "enqueued dead", "purged dead")
+		c.wantStory("late", "published work guest", "enqueued work", "expired work", "dead-lettered work expired, to dead", "enqueued dead", "purged dead see the audit trail")
 		send("amq.direct", "nowhere", "stray", "")
 		c.wantStory("stray", "unroutable guest dropped")
 		send("", "full", "extra", "")

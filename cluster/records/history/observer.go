@@ -18,7 +18,7 @@ var fates = [...]struct {
 	queue.FateExpired:   {Expired, ""},
 	queue.FateOverflow:  {Dropped, "the queue is full"},
 	queue.FateExhausted: {Dropped, "the delivery limit is reached"},
-	queue.FatePurged:    {Purged, ""},
+	queue.FatePurged:    {Purged, "see the audit trail"},
 	queue.FateDeleted:   {Dropped, "the queue was deleted"},
 	queue.FateDamaged:   {Dropped, "damaged on disk"},
 }

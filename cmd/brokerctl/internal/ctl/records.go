@@ -52,6 +52,8 @@ func (c *Call) messageHistory(string) (p Page[*adminv1.MessageEvent], _ error) {
 	}
 	if !r.GetEnabled() {
 		c.Warn("no policy in vhost %q has the key history, so nothing is being recorded", c.VHost)
+	} else if len(r.GetEvents()) == 0 {
+		c.Warn("no such message is recorded; one that reached no queue is recorded only if its exchange has the key history")
 	}
 	if r.GetTruncated() {
 		c.Warn("there are too many events; these are the first")
