@@ -75,6 +75,7 @@ type Conn struct {
 	sample   transport.Sampler // of Parse and Flush
 	reported uint64            // the part of In.Total that the stats include
 	due      time.Duration     // since born: when the pause of takeTurn ends
+	pacer    readPacer
 
 	// These are safe for concurrent use.
 	flow         flow
@@ -82,7 +83,7 @@ type Conn struct {
 	holder       atomic.Pointer[holder] // nil until a quota or a queue may hold messages back
 	titled       atomic.Pointer[string] // caches title
 	operator     *history.Client        // see Message.Operator
-	gave         atomic.Bool            // messages without confirms were pushed since takeTurn last ran
+	gave         atomic.Int64           // messages without confirms that were pushed to their first queue since takeTurn last ran
 	backlog      atomic.Int64           // see CountBacklog
 	committing   atomic.Int32           // transactions whose queues have not answered
 	openChannels atomic.Int32
@@ -222,6 +223,7 @@ func (c *Conn) read() error {
 			c.waitForAlarm()
 		}
 		c.awaitHeld()
+		c.paceReads(unread)
 		if c.idles && c.rest() {
 			return errIdle
 		}

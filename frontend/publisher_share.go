@@ -26,9 +26,9 @@ const (
 // its share.
 func (c *Conn) takeTurn(now time.Time) {
 	took := c.In.Turns.Next(now.Sub(c.born))
-	gave := c.gave.Load()
+	gave := c.gave.Load() > 0
 	if gave {
-		c.gave.Store(false)
+		c.gave.Store(0)
 	}
 	if took == 0 || !gave || !c.flow.behind.Load() || c.opts.PublisherShare >= 100 || !socket.Crowded() {
 		return

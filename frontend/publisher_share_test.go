@@ -47,7 +47,7 @@ func TestPauseIsNoWork(t *testing.T) {
 	defer c.In.Turns.Rest()
 	c.flow.Behind(true)
 	c.In.Turns.Next(0)
-	c.gave.Store(true)
+	c.gave.Store(1)
 	c.due = pause
 	c.takeTurn(c.born.Add(time.Millisecond))
 	if waited := time.Since(c.born); waited < pause {

@@ -69,8 +69,8 @@ func (p *Publisher) push(tx *queue.Batch, inline bool) {
 	if batch != nil {
 		batch.Add() // until everything is pushed
 	}
-	if p.mode == ModePlain && len(p.pending) > 0 && !p.c.gave.Load() {
-		p.c.gave.Store(true)
+	if p.mode == ModePlain && len(p.pending) > 0 {
+		p.c.gave.Add(int64(p.pending[0].block.Count))
 	}
 	var held *parcel
 	if tx == nil { // see admitCommit
