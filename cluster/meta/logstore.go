@@ -192,6 +192,20 @@ func (s *logStore) FirstIndex() (first uint64, err error) {
 	return first, err
 }
 
+// cut returns the index before the first entry, or 0 without entries. It answers while the disk
+// hangs, unlike FirstIndex: bbolt locks readers out during the last write of a commit.
+func (s *logStore) cut() uint64 {
+	s.entriesMu.RLock()
+	defer s.entriesMu.RUnlock()
+	first := uint64(0)
+	for index := range s.entries {
+		if first == 0 || index < first {
+			first = index
+		}
+	}
+	return max(first, 1) - 1
+}
+
 // LastIndex implements raft.LogStore.
 func (s *logStore) LastIndex() (last uint64, err error) {
 	err = s.view(func(db *raftboltdb.BoltStore) (err error) {

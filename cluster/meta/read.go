@@ -182,8 +182,5 @@ func (g *Group) lastCommitted() (uint64, error) {
 // Progress returns this member's Raft term and the indexes of the last entry that is stored, known
 // to be committed, applied, and removed by compaction.
 func (g *Group) Progress() (term, last, committed, applied, cut uint64) {
-	if first, err := g.db.FirstIndex(); err == nil && first > 0 {
-		cut = first - 1
-	}
-	return g.raft.CurrentTerm(), g.raft.LastIndex(), g.raft.CommitIndex(), g.raft.AppliedIndex(), cut
+	return g.raft.CurrentTerm(), g.raft.LastIndex(), g.raft.CommitIndex(), g.raft.AppliedIndex(), g.db.cut()
 }
