@@ -161,6 +161,7 @@ func TestMessageHistory(t *testing.T) {
 		c.wantStory("a", long...)
 		down := fmt.Sprint(c.story(2, "a").GetGaps())
 		c.start(0)
+		testwait.Until(t, "the node to store its records", func() bool { return c.node(0).Broker().History().Flush(t.Context()) == nil })
 		if back := fmt.Sprint(c.story(0, "a").GetGaps()); !strings.Contains(down, "does not answer") || !strings.Contains(back, "restarted") {
 			t.Errorf("gaps while a node is down: %s\nand afterwards: %s", down, back)
 		}
