@@ -80,7 +80,10 @@ func TestRecordsOutliveTheirMembers(t *testing.T) {
 		appendAndRead(t, first, "a", "a")
 		members := first.Broker().State().RecordGroup().Members
 		lost := slices.DeleteFunc(slices.Clone(c.Nodes[1:]), func(n *testcluster.Node) bool { return !slices.Contains(members, n.Broker().NodeID()) })
-		time.Sleep(5 * time.Second) // all five get their votes in the metadata
+		testwait.Until(t, "five voters in the metadata", func() bool {
+			all, _ := first.Broker().Meta().Members()
+			return len(slices.DeleteFunc(all, func(m meta.Member) bool { return !m.Voter })) == 5
+		})
 		for _, n := range lost {
 			n.Kill()
 		}
@@ -102,7 +105,7 @@ func TestNewVHostHasNoPast(t *testing.T) {
 			for range messages {
 				ch.must(ch.Publish("", "q", false, false, amqp.Publishing{MessageId: "1"}))
 			}
-			time.Sleep(3 * time.Minute)
+			time.Sleep(3 * time.Minute) // fake time, until the timeline has stored a whole minute
 			if events := c.story(0, "1").GetEvents(); len(events) != 2*messages {
 				t.Errorf("the history of %d messages: %v", messages, events)
 			}
@@ -122,7 +125,7 @@ func TestNewVHostHasNoPast(t *testing.T) {
 		c.commit(meta.DeleteVHost{Name: "/"})
 		c.commit(meta.PutVHost{VHost: meta.VHost{Name: "/"}})
 		c.commit(meta.SetPermission{Permission: meta.Permission{User: "guest", VHost: "/", Configure: ".*", Write: ".*", Read: ".*"}})
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // fake time, so that new events are later than the deletion
 		use(2)
 	})
 }

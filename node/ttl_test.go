@@ -25,7 +25,7 @@ func TestTTLStartsInTheQueue(t *testing.T) {
 		ch.declare("full", amqp.Table{"x-max-length": 2, "x-overflow": "block-publish"})
 		ch.send("", "full", nil, "a", "b")
 		publish("full")
-		time.Sleep(3 * time.Second)
+		time.Sleep(3 * time.Second) // fake time, beyond the TTL
 		take(t, orPanic(c.channel(t, 1).Consume("full", "", true, false, false, false, nil)), 4)
 
 		c.channel(t, 0).declare("leaderless", amqp.Table{"x-queue-type": "quorum"})
