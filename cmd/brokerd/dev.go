@@ -58,7 +58,7 @@ func devCommand() *cobra.Command {
 		Long: "dev runs a cluster on this machine, with one process per node, and keeps its data for the next run.\n" +
 			"It restarts a node that you kill. SIGINT or SIGTERM stops all nodes gracefully.\n\n" +
 			"With --temporary it takes free ports, prints its addresses as one line of JSON when it is ready,\n" +
-			"and deletes its data when it stops.\n\n" +
+			"and deletes its data when it stops. On Unix, if its output is a pipe, it stops with its parent process.\n\n" +
 			"Configure the nodes with environment variables, such as BROKERD_DEFINITIONS_LOAD=definitions.json.\n" +
 			"Only warnings and errors are shown, unless BROKERD_LOG_LEVEL is set.",
 		Example: "  brokerd dev\n  brokerd dev --nodes 1 --dir /tmp/try\n  brokerd dev --temporary",
