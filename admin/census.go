@@ -24,12 +24,23 @@ const (
 // census is an immutable snapshot of this node's totals.
 type census struct {
 	at                                   time.Time
+	state                                *meta.State // read first, so that no figure is from an earlier vhost than it has
 	queues                               uint64
 	ready, unacked, delayed, deadLetters uint64
 	consumers                            uint64
 	quorumMemory                         uint64                      // bytes of messages
 	vhosts                               map[string]*adminv1.VHost   // by name as text
 	traffic                              map[string]frontend.Traffic // by vhost
+}
+
+// outlived reports whether one of the vhosts that c has counted is gone in s.
+func (c *census) outlived(s *meta.State) bool {
+	for v := range c.state.VHosts() {
+		if !s.HasVHost(v.Identity()) {
+			return true
+		}
+	}
+	return false
 }
 
 // latest caches the last census.
@@ -42,7 +53,7 @@ type latest struct {
 // in the background on demand and with each sample of the meter.
 func (a *api) census() *census {
 	last := a.latest.census.Load()
-	if last == nil || last.queues+uint64(a.AMQP.Stats().Connections) < manyObjects {
+	if last == nil || last.queues+uint64(a.AMQP.Stats().Connections) < manyObjects || last.outlived(a.Broker.State()) {
 		return a.count()
 	}
 	if time.Since(last.at) > freshCensus {
@@ -53,7 +64,7 @@ func (a *api) census() *census {
 
 // count takes a census.
 func (a *api) count() *census {
-	c := &census{at: time.Now(), vhosts: make(map[string]*adminv1.VHost), consumers: uint64(a.AMQP.Consumers())}
+	c := &census{at: time.Now(), state: a.Broker.State(), vhosts: make(map[string]*adminv1.VHost), consumers: uint64(a.AMQP.Consumers())}
 	of := func(vhost string) *adminv1.VHost {
 		vhost = text(vhost)
 		f := c.vhosts[vhost]
@@ -63,10 +74,13 @@ func (a *api) count() *census {
 		}
 		return f
 	}
-	last, f := "", (*adminv1.VHost)(nil)
+	last, f := meta.VHostIdentity{}, (*adminv1.VHost)(nil)
 	for q, st := range a.Broker.LedQueues() {
-		if f == nil || q.VHost != last {
-			last, f = q.VHost, of(q.VHost)
+		if f == nil || q.VHost != last.Name {
+			last, f = c.state.VHostIdentity(q.VHost), of(q.VHost)
+		}
+		if !last.Owns(q.ID) {
+			continue // the engine of a replicated queue ends some time after its vhost
 		}
 		f.MessagesReady += uint64(st.Ready)
 		f.MessagesUnacknowledged += uint64(st.Unacked)
@@ -83,7 +97,7 @@ func (a *api) count() *census {
 		c.deadLetters += f.MessagesDlx
 		c.delayed += f.MessagesDelayed
 	}
-	c.traffic = a.AMQP.VHostTraffic(func(vhost string) bool { return a.Broker.State().VHost(vhost) != nil })
+	c.traffic = a.AMQP.VHostTraffic(func(v meta.VHostIdentity) bool { return a.Broker.State().HasVHost(v) })
 	for vhost, t := range c.traffic {
 		f := of(vhost)
 		f.Messages, f.ReceivedBytes, f.SentBytes = rates.Show(t.Counts), t.Received, t.Sent
@@ -123,7 +137,7 @@ func (a *api) sample(now time.Time) {
 	node := rates.Sample{Counts: stats.Messages, Ready: all.ready, Unacked: all.unacked, Received: stats.BytesRead, Sent: stats.BytesWritten,
 		Node: &rates.NodeSample{Memory: n(usage.Memory), Disk: n(usage.DiskFree), FDs: n(usage.FDs), Connections: uint64(stats.Connections),
 			Goroutines: uint64(runtime.NumGoroutine()), Churn: churnOf(&stats, a.Broker.Stats(), &usage)}}
-	a.meter.Record(now, node, func(vhost string) rates.Sample {
+	a.meter.Record(now, all.state, node, func(vhost string) rates.Sample {
 		t, f := all.traffic[vhost], cmp.Or(all.vhosts[text(vhost)], &adminv1.VHost{})
 		return rates.Sample{Counts: t.Counts, Received: t.Received, Sent: t.Sent, Ready: f.MessagesReady, Unacked: f.MessagesUnacknowledged}
 	})

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -19,6 +20,12 @@ func (a *api) GetMessageHistory(ctx context.Context, r *adminv1.GetMessageHistor
 		return nil, violation("message_id", "want a message id or a correlation id")
 	}
 	if a.trusted { // the node that asks does the rest
+		// With older metadata, the name could mean an earlier vhost. After an error that node searches.
+		brief, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		if err := a.Broker.Cluster().CatchUp(brief); err != nil {
+			return nil, recordsStatus(err)
+		}
 		return a.searchHistory(ctx, r)
 	}
 	access, err := a.act(ctx, r.GetVhost())
@@ -52,12 +59,8 @@ func (a *api) GetMessageHistory(ctx context.Context, r *adminv1.GetMessageHistor
 
 // searchHistory checks no permission.
 func (a *api) searchHistory(ctx context.Context, r *adminv1.GetMessageHistoryRequest) (*adminv1.GetMessageHistoryResponse, error) {
-	deleted, err := a.Broker.DeletedVHosts(ctx)
-	if err != nil {
-		return nil, recordsStatus(err)
-	}
-	found, err := a.Broker.History().Find(ctx, history.Query{VHost: r.GetVhost(), MessageID: r.GetMessageId(), CorrelationID: r.GetCorrelationId(),
-		After: deleted[r.GetVhost()]})
+	found, err := a.Broker.History().Find(ctx, history.Query{VHost: a.Broker.State().VHostIdentity(r.GetVhost()),
+		MessageID: r.GetMessageId(), CorrelationID: r.GetCorrelationId()})
 	if err != nil {
 		return nil, recordsStatus(err)
 	}

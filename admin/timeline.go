@@ -3,12 +3,12 @@ package admin
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/admin/timeline"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -68,11 +68,10 @@ func (a *api) GetTimeline(ctx context.Context, r *adminv1.GetTimelineRequest) (*
 	if step%timeline.Step != 0 || step > timeline.MaxAge {
 		return nil, violation("step_seconds", "got %v, want whole minutes up to %v", step, timeline.MaxAge)
 	}
-	series, err := a.timelineSeries(ctx, r)
+	keys, err := a.timelineKeys(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	keys := slices.Collect(maps.Keys(series))
 	// The nodes are asked first, so that what they store meanwhile is in the stream.
 	unsaved := a.meter.Recorder.Unsaved(keys)
 	answers, _ := askPeers(ctx, a, adminv1.NewDiagnosticServiceClient, adminv1.DiagnosticServiceClient.GetTimeline,
@@ -85,14 +84,10 @@ func (a *api) GetTimeline(ctx context.Context, r *adminv1.GetTimelineRequest) (*
 	chart := timeline.NewChart(keys, r.GetQueue() == "" && r.Exchange == nil, now.Add(-age), now, step)
 	ctx, cancel := context.WithTimeout(ctx, timelineReadTime)
 	defer cancel()
-	deleted, err := a.Broker.DeletedVHosts(ctx)
-	for key, vhost := range series {
-		chart.Begin(key, deleted[vhost])
+	if err := a.Broker.Records().Read(ctx, timelineStream.Name, now.Add(-age-step), func(record []byte) bool { chart.Add(record); return true }); err != nil {
+		out.Problem = text(err.Error())
 	}
-	if err == nil {
-		err = a.Broker.Records().Read(ctx, timelineStream.Name, now.Add(-age-step), func(record []byte) bool { chart.Add(record); return true })
-	}
-	if err != nil {
+	if err := a.Broker.State().Require(meta.FeatureVHostIDs); err != nil {
 		out.Problem = text(err.Error())
 	}
 	for _, record := range unsaved {
@@ -102,24 +97,24 @@ func (a *api) GetTimeline(ctx context.Context, r *adminv1.GetTimelineRequest) (*
 	return out, nil
 }
 
-// timelineSeries returns the series whose sum a request asks for, with their virtual hosts.
-func (a *api) timelineSeries(ctx context.Context, r *adminv1.GetTimelineRequest) (map[timeline.Key]string, error) {
+// timelineKeys returns the series whose sum a request asks for.
+func (a *api) timelineKeys(ctx context.Context, r *adminv1.GetTimelineRequest) (keys []timeline.Key, _ error) {
+	identity := a.Broker.State().VHostIdentity
 	switch {
 	case r.GetQueue() != "" && r.Exchange != nil:
 		return nil, violation("exchange", "want a queue or an exchange, not both")
 	case r.GetVhost() == "" && (r.GetQueue() != "" || r.Exchange != nil):
 		return nil, violation("vhost", "want the virtual host of the queue or exchange")
 	case r.GetQueue() != "":
-		return map[timeline.Key]string{timeline.Queue(r.GetVhost(), r.GetQueue()): r.GetVhost()}, nil
+		return []timeline.Key{timeline.Queue(identity(r.GetVhost()), r.GetQueue())}, nil
 	case r.Exchange != nil:
-		return map[timeline.Key]string{timeline.Exchange(r.GetVhost(), r.GetExchange()): r.GetVhost()}, nil
+		return []timeline.Key{timeline.Exchange(identity(r.GetVhost()), r.GetExchange())}, nil
 	}
-	keys := map[timeline.Key]string{}
 	for _, vhost := range a.vhostsFor(ctx, r.GetVhost()) {
 		if vhost == "" {
-			return map[timeline.Key]string{timeline.Cluster: ""}, nil
+			return []timeline.Key{timeline.Cluster}, nil
 		}
-		keys[timeline.VHost(vhost)] = vhost
+		keys = append(keys, timeline.VHost(identity(vhost)))
 	}
 	if len(keys) > maxSummedVHosts {
 		return nil, violation("vhost", "want one: without the tag monitoring, at most %d are added up", maxSummedVHosts)

@@ -29,12 +29,13 @@ func (c connection) owns(q *meta.Queue) bool {
 // adds the failing method. The connection's channels may use it concurrently. Any check of a
 // permission may wait if auth.Identity.Asks.
 type Access struct {
-	broker *Broker
-	user   *auth.Identity
-	vhost  string
-	conn   connection
-	client Client          // see AuditAs; may be nil
-	ctx    context.Context // bounds an administrative operation; nil for a connection
+	broker  *Broker
+	user    *auth.Identity
+	vhost   string
+	vhostID uint64
+	conn    connection
+	client  Client          // see AuditAs; may be nil
+	ctx     context.Context // bounds an administrative operation; nil for a connection
 
 	channels int                        // open channels; guarded by usage.mu
 	revoked  atomic.Pointer[wire.Error] // see Revoked
@@ -69,6 +70,7 @@ func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, er
 	if b.State().VHost(vhost) == nil {
 		return nil, errNotAllowed("vhost %s not found", vhost)
 	}
+	a.vhostID = b.State().VHostIdentity(vhost).ID
 	if err := b.usage.connect(a, granted || stored && user.AllowsVHost(vhost)); err != nil {
 		return nil, err
 	}

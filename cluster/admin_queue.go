@@ -30,7 +30,7 @@ func (b *Broker) Act(ctx context.Context, user *auth.Identity, vhost string) (*A
 	if !user.AllowsVHost(vhost) {
 		return nil, errVHostRefused(user, vhost)
 	}
-	return &Access{broker: b, user: user, vhost: vhost, conn: connection{broker: b}, ctx: ctx}, nil
+	return &Access{broker: b, user: user, vhost: vhost, vhostID: b.State().VHostIdentity(vhost).ID, conn: connection{broker: b}, ctx: ctx}, nil
 }
 
 // Inspect finds a queue that a's user may read. engine is as for QueueEngine. Errors: 403, 404, 405.

@@ -91,9 +91,6 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 		case *meta.VHost:
 			if c.Deleted() {
 				ending = append(ending, b.usage.revokeVHost(e.Name))
-				if b.cluster.Meta().IsLeader() { // a node that lags would hide events of the successor
-					b.deleted.Note(e.Name)
-				}
 			}
 		}
 		b.users.Follow(c)
@@ -130,7 +127,7 @@ func (b *Broker) applyQueue(q *meta.Queue, deleted bool) {
 func (b *Broker) replace(s *meta.State) (ending []revocation) {
 	before := b.State()
 	for v := range before.VHosts() {
-		if s.VHost(v.Name) == nil {
+		if !s.HasVHost(v.Identity()) {
 			ending = append(ending, b.usage.revokeVHost(v.Name))
 		}
 	}

@@ -138,7 +138,6 @@ type Broker struct {
 	records  *records.Store
 	history  *history.Recorder
 	audit    *audit.Trail
-	deleted  records.Deletions
 	sender   *republish.Sender
 	hub      *pubsub.Hub
 	mqtt     *mqttstore.Client

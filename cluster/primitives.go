@@ -29,7 +29,8 @@ func (a *Access) CatchUp(name string) error {
 
 // Unchecked returns an Access that acts in the same name, and may do everything.
 func (a *Access) Unchecked() *Access {
-	return &Access{broker: a.broker, user: auth.Identity{Name: a.user.Name}.Elevate(), vhost: a.vhost, conn: a.conn, client: a.client}
+	return &Access{broker: a.broker, user: auth.Identity{Name: a.user.Name}.Elevate(), vhost: a.vhost, vhostID: a.vhostID,
+		conn: a.conn, client: a.client}
 }
 
 // CheckLogin returns 403 if the user's login has ended, or no longer covers the vhost.

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/cluster/records/history"
@@ -25,9 +24,12 @@ func (b *Broker) History() *history.Recorder { return b.history }
 // Audit returns the audit trail.
 func (b *Broker) Audit() *audit.Trail { return b.audit }
 
-// DeletedVHosts returns the times before which records belong to an earlier vhost of the same name.
-func (b *Broker) DeletedVHosts(ctx context.Context) (map[string]time.Time, error) {
-	return b.deleted.Last(ctx)
+// VHostID returns the meta.VHost.ID of the vhost that a was made for, or 0 if a is nil.
+func (a *Access) VHostID() uint64 {
+	if a == nil {
+		return 0
+	}
+	return a.vhostID
 }
 
 // RecordsLeader returns the id of the node that leads the streams of records, or "".
@@ -49,7 +51,6 @@ func (b *Broker) openRecords() {
 		}})
 	b.history = history.New(b.records, b.State, cmp.Or(b.opts.HistoryBytes, 512<<20))
 	b.audit = audit.New(b.records, b.opts.AuditRetention, b.opts.AuditBytes)
-	b.deleted = b.records.NewDeletions(policy.MaxHistory)
 	b.deleter.audit = b.audit
 }
 
@@ -79,7 +80,7 @@ func (b *Broker) finishRecords(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(b.tasks.Staying(), limit)
 	defer cancel()
-	slices.Concat(b.audit.Writers, b.history.Writers, records.Writers{b.deleted.Writer}).Finish(ctx)
+	slices.Concat(b.audit.Writers, b.history.Writers).Finish(ctx)
 }
 
 // roomForRecords implements records.Options.Room.

@@ -369,7 +369,7 @@ func (s *Server) publish(ctx context.Context, access *cluster.Access, user *auth
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.keepTraffic(vhost, t)
+		s.keepTraffic(l.c.vhostIdentity(), t)
 	}()
 	select {
 	case confirmed = <-done:

@@ -56,7 +56,7 @@ func (c *Conn) actor() history.Client {
 func (p *Publisher) record() {
 	r, view := &p.route, &p.props.view
 	m := history.Message{ID: view.MessageID, CorrelationID: view.CorrelationID, Exchange: r.parsed.Exchange, RoutingKey: r.parsed.RoutingKey}
-	p.c.opts.History.Published(p.c.actor(), p.c.VHost, r.exchange, m, r.targets, r.parsed.Mandatory)
+	p.c.opts.History.Published(p.c.actor(), p.c.vhostIdentity(), r.exchange, m, r.targets, r.parsed.Mandatory)
 }
 
 // recorded reports whether history or spans may want to know of deliveries.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/contain"
 	"github.com/brokerd/brokerd/internal/socket"
@@ -58,9 +59,9 @@ type Server struct {
 	// connections that are releasing their resources; closed when done
 	ending   map[*Conn]chan struct{}
 	stopping bool
-	stopped  chan struct{}      // closed when stopping is set
-	refusing bool               // see Refuse
-	past     map[string]Traffic // of connections that have ended, by virtual host
+	stopped  chan struct{}                  // closed when stopping is set
+	refusing bool                           // see Refuse
+	past     map[meta.VHostIdentity]Traffic // of connections that have ended
 	// readers, started under mu while not stopping, and their reply senders
 	running sync.WaitGroup
 }
@@ -155,7 +156,7 @@ func (s *Server) forget(c *Conn) {
 	defer s.mu.Unlock()
 	delete(s.conns, c)
 	if c.Access != nil {
-		s.keepTraffic(c.VHost, last)
+		s.keepTraffic(c.vhostIdentity(), last)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // Status reports lock one connection or channel at a time, for a few loads each, so monitoring does
@@ -191,28 +192,37 @@ func (t *Traffic) sum(o Traffic) {
 }
 
 // VHostTraffic returns the traffic by virtual host, and forgets that of deleted ones.
-func (s *Server) VHostTraffic(exists func(vhost string) bool) map[string]Traffic {
+func (s *Server) VHostTraffic(exists func(meta.VHostIdentity) bool) map[string]Traffic {
+	sums := make(map[string]Traffic)
 	s.mu.Lock()
-	maps.DeleteFunc(s.past, func(vhost string, _ Traffic) bool { return !exists(vhost) })
-	sums := maps.Clone(s.past)
-	s.mu.Unlock()
-	if sums == nil {
-		sums = make(map[string]Traffic)
+	for vhost, t := range s.past {
+		if exists(vhost) {
+			sums[vhost.Name] = t
+		} else {
+			delete(s.past, vhost)
+		}
 	}
+	s.mu.Unlock()
 	for _, c := range s.openConns() {
-		t := sums[c.VHost]
-		t.add(c)
-		sums[c.VHost] = t
+		if exists(c.vhostIdentity()) {
+			t := sums[c.VHost]
+			t.add(c)
+			sums[c.VHost] = t
+		}
 	}
 	return sums
 }
 
+func (c *Conn) vhostIdentity() meta.VHostIdentity {
+	return meta.VHostIdentity{Name: c.VHost, ID: c.Cluster.VHostID()}
+}
+
 // keepTraffic adds the final counts of a connection. mu is held.
-func (s *Server) keepTraffic(vhost string, last Traffic) {
+func (s *Server) keepTraffic(vhost meta.VHostIdentity, last Traffic) {
 	t := s.past[vhost]
 	t.sum(last)
 	if s.past == nil {
-		s.past = make(map[string]Traffic)
+		s.past = make(map[meta.VHostIdentity]Traffic)
 	}
 	s.past[vhost] = t
 }

@@ -179,7 +179,7 @@ func BenchmarkHistorySearch(b *testing.B) {
 	for i := range uint64(10_000_000 / 4) {
 		p := wire.Properties{MessageID: id(i)}
 		piece := queue.Piece{Records: block.AppendRecord(nil, &block.Record{Properties: p.Append(nil)}), First: i, Count: 1}
-		r.Published(who, "/", "", history.Message{ID: []byte(p.MessageID), RoutingKey: []byte(q.Name)}, targets, false)
+		r.Published(who, meta.VHostIdentity{Name: "/"}, "", history.Message{ID: []byte(p.MessageID), RoutingKey: []byte(q.Name)}, targets, false)
 		engine.Enqueued(piece)
 		if r.Delivered(who, q.ID, true, piece); i%50_000 == 0 {
 			testmust.Succeed(b, r.Flush(b.Context()))

@@ -6,13 +6,10 @@ import (
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
-
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
-	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -91,41 +88,5 @@ func TestRecordsOutliveTheirMembers(t *testing.T) {
 			testwait.Until(t, "the removal of "+n.Name, func() bool { return first.Broker().Cluster().RemoveNode(t.Context(), n.Name, false) == nil })
 		}
 		appendAndRead(t, first, "b", "a b")
-	})
-}
-
-func TestNewVHostHasNoPast(t *testing.T) {
-	t.Parallel()
-	testcluster.Run(t, func(t *testing.T) {
-		c := &three{testcluster.Start(t, 1), t}
-		use := func(messages int) {
-			c.keepHistory("q", "1h")
-			ch := c.channel(t, 0)
-			ch.declare("q", nil)
-			for range messages {
-				ch.must(ch.Publish("", "q", false, false, amqp.Publishing{MessageId: "1"}))
-			}
-			time.Sleep(3 * time.Minute) // fake time, until the timeline has stored a whole minute
-			if events := c.story(0, "1").GetEvents(); len(events) != 2*messages {
-				t.Errorf("the history of %d messages: %v", messages, events)
-			}
-			for _, queue := range []string{"q", ""} {
-				r, err := c.Nodes[0].Admin().GetTimeline(t.Context(), &adminv1.GetTimelineRequest{Vhost: "/", Queue: queue, StepSeconds: 60})
-				testmust.Succeed(t, err)
-				most := 0
-				for _, p := range r.GetPoints() {
-					most = max(most, int(p.GetMessagesReady()))
-				}
-				if most != messages {
-					t.Errorf("the timeline of %q shows up to %d messages, want %d", queue, most, messages)
-				}
-			}
-		}
-		use(9)
-		c.commit(meta.DeleteVHost{Name: "/"})
-		c.commit(meta.PutVHost{VHost: meta.VHost{Name: "/"}})
-		c.commit(meta.SetPermission{Permission: meta.Permission{User: "guest", VHost: "/", Configure: ".*", Write: ".*", Read: ".*"}})
-		time.Sleep(time.Second) // fake time, so that new events are later than the deletion
-		use(2)
 	})
 }

@@ -35,8 +35,8 @@ type Meter struct {
 	mu        sync.Mutex
 	last      time.Time         // when the last samples were taken
 	queues    map[uint64]series // by id
-	vhosts    map[string]series
-	exchanges map[exchangeKey]series
+	vhosts    map[timeline.Key]series
+	exchanges map[timeline.Key]series
 	node      series
 	started   time.Time // of the first samples
 	// counting and counted are the vhosts and exchanges with traffic, in this round and the one before.
@@ -45,8 +45,6 @@ type Meter struct {
 	lost              time.Time // when they last became fewer
 	looks             map[lookKey]*look
 }
-
-type exchangeKey struct{ vhost, name string }
 
 // lookKey names a connection, or a channel of it if number is not 0.
 type lookKey struct {
@@ -64,12 +62,13 @@ type look struct {
 
 // NewMeter returns a meter without samples, for the node with this id.
 func NewMeter(b *cluster.Broker, node string) *Meter {
-	return &Meter{broker: b, queues: make(map[uint64]series), vhosts: make(map[string]series), exchanges: make(map[exchangeKey]series),
+	return &Meter{broker: b, queues: make(map[uint64]series), vhosts: make(map[timeline.Key]series), exchanges: make(map[timeline.Key]series),
 		Recorder: timeline.NewRecorder(node, time.Now()), looks: make(map[lookKey]*look)}
 }
 
-// Record adds the samples of the node and its vhosts, and takes those of queues and exchanges.
-func (m *Meter) Record(now time.Time, node Sample, ofVHost func(name string) Sample) {
+// Record adds the samples of the node and its vhosts, and takes those of queues and exchanges. state
+// must have been read before the samples were taken.
+func (m *Meter) Record(now time.Time, state *meta.State, node Sample, ofVHost func(name string) Sample) {
 	nodes, reached := m.broker.Cluster().Nodes(), 0
 	for _, n := range nodes {
 		if n.Reachable {
@@ -82,27 +81,32 @@ func (m *Meter) Record(now time.Time, node Sample, ofVHost func(name string) Sam
 		m.lost = now
 	}
 	m.reached = reached
-	m.Recorder.Round(now, len(nodes), func(observe observer) { m.record(now, node, ofVHost, observe) })
+	if !state.Knows(meta.FeatureVHostIDs) { // a vhost that is created again would inherit the timeline
+		m.Recorder.Discard()
+	}
+	m.Recorder.Round(now, len(nodes), func(observe observer) { m.record(now, state, node, ofVHost, observe) })
 }
 
 type observer = func(timeline.Key, timeline.Figures)
 
-func (m *Meter) record(now time.Time, node Sample, ofVHost func(name string) Sample, observe observer) {
+func (m *Meter) record(now time.Time, state *meta.State, node Sample, ofVHost func(name string) Sample, observe observer) {
 	m.started, m.counted, m.counting = cmp.Or(m.started, now), m.counting, make(map[timeline.Key]bool)
 	most := max(mostSamples/max(len(m.queues)+len(m.vhosts)+len(m.exchanges), 1), leastSamples)
 	m.sampleQueues(now, most, observe)
-	state := m.broker.State()
 	for v := range state.VHosts() { // a node may lead queues of a vhost in which it has no clients
-		s, one := m.vhosts[v.Name], ofVHost(v.Name)
-		observe(timeline.VHost(v.Name), one.figures())
+		key := timeline.VHost(v.Identity())
+		s, one := m.vhosts[key], ofVHost(v.Name)
+		observe(key, one.figures())
 		if len(s) > 0 || one.Received+one.Ready+one.Unacked > 0 {
-			one.at, s = now, m.fromZero(s, timeline.VHost(v.Name))
+			one.at, s = now, m.fromZero(s, key)
 			s.add(one, m.last)
-			keep(m.vhosts, v.Name, s, now, long, most)
+			keep(m.vhosts, key, s, now, long, most)
 		}
 	}
-	maps.DeleteFunc(m.vhosts, func(vhost string, _ series) bool { return state.VHost(vhost) == nil })
-	m.sampleExchanges(now, most, observe)
+	m.sampleExchanges(now, state, most, observe)
+	gone := func(key timeline.Key, _ series) bool { return !m.counting[key] }
+	maps.DeleteFunc(m.vhosts, gone)
+	maps.DeleteFunc(m.exchanges, gone)
 	observe(timeline.Cluster, node.figures())
 	node.at = now
 	m.node.add(node, m.last)
@@ -128,8 +132,8 @@ func (m *Meter) sampleQueues(now time.Time, most int, observe observer) {
 	for id, q := range b.SampleQueues(now.UnixMilli()) {
 		s, known := m.queues[id]
 		one, status := queueSample(q.Gauge)
-		if q.Def.Type != meta.TypeStore {
-			observe(timeline.Queue(q.Def.VHost, q.Def.Name), one.figures())
+		if vhost := m.identity(q.Def.VHost); q.Def.Type != meta.TypeStore && vhost.Owns(id) {
+			observe(timeline.Queue(vhost, q.Def.Name), one.figures())
 		}
 		if known {
 			missing--
@@ -150,18 +154,22 @@ func queueSample(g cluster.Gauge) (Sample, queue.Status) {
 	return Sample{Counts: g.Totals(), Ready: uint64(st.Ready), Unacked: uint64(st.Unacked), letters: uint64(st.DeadLetters)}, st
 }
 
-func (m *Meter) sampleExchanges(now time.Time, most int, observe observer) {
-	seen := make(map[exchangeKey]bool, len(m.exchanges))
+func (m *Meter) identity(vhost string) meta.VHostIdentity {
+	return m.broker.State().VHostIdentity(vhost)
+}
+
+func (m *Meter) sampleExchanges(now time.Time, state *meta.State, most int, observe observer) {
 	for t := range m.broker.ExchangeTraffic() {
-		key := exchangeKey{t.VHost, t.Name}
-		id := timeline.Exchange(t.VHost, t.Name)
-		s, one := m.fromZero(m.exchanges[key], id), Sample{at: now, Counts: ExchangeCounts(t)}
-		observe(id, one.figures())
+		v := state.VHost(t.VHost)
+		if v == nil {
+			continue
+		}
+		key := timeline.Exchange(v.Identity(), t.Name)
+		s, one := m.fromZero(m.exchanges[key], key), Sample{at: now, Counts: ExchangeCounts(t)}
+		observe(key, one.figures())
 		s.add(one, m.last)
 		keep(m.exchanges, key, s, now, short, most)
-		seen[key] = true
 	}
-	maps.DeleteFunc(m.exchanges, func(key exchangeKey, _ series) bool { return !seen[key] })
 }
 
 // keep stores a series, or drops it if it has been idle for its whole retention time.
@@ -216,33 +224,36 @@ func (m *Meter) QueueHistory(q *meta.Queue) []*adminv1.Sample {
 		one.at = time.Now()
 		s = series{one}
 	}
-	return m.history(s, timeline.Queue(q.VHost, q.Name))
+	return m.history(s, timeline.Queue(m.identity(q.VHost), q.Name))
 }
 
 func (m *Meter) OfExchange(vhost, name string) *adminv1.MessageRates {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.exchanges[exchangeKey{vhost, name}].rates(m.last)
+	return m.exchanges[timeline.Exchange(m.identity(vhost), name)].rates(m.last)
 }
 
 func (m *Meter) ExchangeHistory(vhost, name string) []*adminv1.Sample {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.history(m.exchanges[exchangeKey{vhost, name}], timeline.Exchange(vhost, name))
+	key := timeline.Exchange(m.identity(vhost), name)
+	return m.history(m.exchanges[key], key)
 }
 
 // OfVHost returns the message rates of a vhost, nil if idle, and its byte rates.
 func (m *Meter) OfVHost(name string) (rates *adminv1.MessageRates, received, sent float64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	received, sent = m.vhosts[name].bytes(m.last)
-	return m.vhosts[name].rates(m.last), received, sent
+	s := m.vhosts[timeline.VHost(m.identity(name))]
+	received, sent = s.bytes(m.last)
+	return s.rates(m.last), received, sent
 }
 
 func (m *Meter) VHostHistory(name string) []*adminv1.Sample {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.history(m.vhosts[name], timeline.VHost(name))
+	key := timeline.VHost(m.identity(name))
+	return m.history(m.vhosts[key], key)
 }
 
 func (m *Meter) OfNode(history bool) (*adminv1.MessageRates, []*adminv1.Sample) {

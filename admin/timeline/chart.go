@@ -13,7 +13,6 @@ import (
 // Chart sums up series from records in any order. Its memory does not depend on their number.
 type Chart struct {
 	keys    map[Key]bool
-	begins  map[Key]int64 // Unix seconds, see Begin
 	total   bool
 	from    int64 // Unix seconds, a multiple of the step
 	seconds int64 // from then to the end
@@ -35,24 +34,18 @@ type minute struct {
 func NewChart(keys []Key, total bool, from, to time.Time, step time.Duration) *Chart {
 	from = from.Truncate(step)
 	c := &Chart{keys: make(map[Key]bool), total: total, from: from.Unix(), seconds: to.Unix() - from.Unix() + 1, step: int(step / Step),
-		minutes: make([]minute, to.Sub(from)/Step+1), covered: make(map[[2]Key][]uint64), begins: make(map[Key]int64)}
+		minutes: make([]minute, to.Sub(from)/Step+1), covered: make(map[[2]Key][]uint64)}
 	for _, key := range keys {
 		c.keys[key] = true
 	}
 	return c
 }
 
-// Begin makes Add skip the spans of a series that start before t.
-func (c *Chart) Begin(key Key, t time.Time) { c.begins[key] = t.Unix() }
-
 // Add counts the spans of a record.
 func (c *Chart) Add(record []byte) { decode(record, c.keys, c.add) }
 
 // add spreads a span evenly over its seconds.
 func (c *Chart) add(h header, s *span) {
-	if s.from < c.begins[s.key] {
-		return
-	}
 	source := [2]Key{h.node, s.key}
 	if c.covered[source] == nil {
 		c.covered[source] = make([]uint64, len(c.minutes))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/msgstat"
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 const (
@@ -19,22 +20,24 @@ const (
 	MaxBytes = 192 << 20
 )
 
-// Key identifies a series by name, so that it outlasts the deletion or conversion of a queue.
+// Key identifies a series by name, so that it outlasts the deletion or conversion of a queue. It
+// does not outlast its virtual host.
 type Key = uint64
 
 // Cluster is the key of the totals of all virtual hosts.
 const Cluster Key = 0
 
 // VHost, Queue and Exchange return the keys of these objects.
-func VHost(name string) Key { return keyOf('v', name, "") }
+func VHost(vhost meta.VHostIdentity) Key { return keyOf('v', vhost, "") }
 
-func Queue(vhost, name string) Key    { return keyOf('q', vhost, name) }
-func Exchange(vhost, name string) Key { return keyOf('x', vhost, name) }
+func Queue(vhost meta.VHostIdentity, name string) Key    { return keyOf('q', vhost, name) }
+func Exchange(vhost meta.VHostIdentity, name string) Key { return keyOf('x', vhost, name) }
 
 // keyOf uses a strong hash, so that nobody can choose a name to see another tenant's figures.
-func keyOf(kind byte, vhost, name string) Key {
-	b := binary.AppendUvarint(append(make([]byte, 0, 128), kind), uint64(len(vhost)))
-	sum := sha256.Sum256(append(append(b, vhost...), name...))
+func keyOf(kind byte, vhost meta.VHostIdentity, name string) Key {
+	b := binary.AppendUvarint(append(make([]byte, 0, 128), kind), vhost.ID)
+	b = binary.AppendUvarint(b, uint64(len(vhost.Name)))
+	sum := sha256.Sum256(append(append(b, vhost.Name...), name...))
 	return binary.LittleEndian.Uint64(sum[:])
 }
 

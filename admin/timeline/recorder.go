@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 const (
@@ -27,6 +29,7 @@ type Recorder struct {
 	closed   []span
 	unsaved  [][]byte // oldest first
 	used     bool
+	discard  int // the number of rounds that will leave no spans
 }
 
 // series is what has been observed of one object since its last span. Times are Unix seconds.
@@ -48,7 +51,7 @@ type change struct {
 
 // NewRecorder returns a recorder for the node with this id, whose counters are 0 now.
 func NewRecorder(node string, now time.Time) *Recorder {
-	return &Recorder{header: header{node: keyOf('n', node, ""), at: now.Unix()}, series: make(map[Key]*series)}
+	return &Recorder{header: header{node: keyOf('n', meta.VHostIdentity{}, node), at: now.Unix()}, series: make(map[Key]*series)}
 }
 
 // Round takes one sample of each object of the node, which sample passes to observe. nodes is the
@@ -63,6 +66,19 @@ func (r *Recorder) Round(now time.Time, nodes int, sample func(observe func(Key,
 	}
 	sample(r.observe)
 	r.closeUnseen()
+	if r.discard > 0 {
+		r.discard, r.closed = r.discard-1, nil
+		for _, s := range r.series {
+			s.from, s.busy = s.to, nil
+		}
+	}
+}
+
+// Discard drops all that has not been cut, up to the round after the next. Steady is not affected.
+func (r *Recorder) Discard() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.discard = 2
 }
 
 func (r *Recorder) closeUnseen() {

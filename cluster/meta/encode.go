@@ -10,14 +10,14 @@ import (
 func (v *VHost) encode() *metav1.VHost {
 	return &metav1.VHost{
 		Name: []byte(v.Name), Description: v.Description, Tags: v.Tags, DefaultQueueType: v.DefaultQueueType,
-		Tracing: v.Tracing, Protected: v.Protected, Policies: uint32(v.Policies),
+		Tracing: v.Tracing, Protected: v.Protected, Policies: uint32(v.Policies), Id: v.ID,
 	}
 }
 
 func decodeVHost(m *metav1.VHost) *VHost {
 	return &VHost{
 		Name: string(m.GetName()), Description: m.GetDescription(), Tags: m.GetTags(), DefaultQueueType: m.GetDefaultQueueType(),
-		Tracing: m.GetTracing(), Protected: m.GetProtected(), Policies: PolicyChoice(m.GetPolicies()),
+		Tracing: m.GetTracing(), Protected: m.GetProtected(), Policies: PolicyChoice(m.GetPolicies()), ID: m.GetId(),
 	}
 }
 

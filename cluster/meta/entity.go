@@ -19,6 +19,9 @@ type VHost struct {
 	Tracing          bool
 	Protected        bool
 	Policies         PolicyChoice
+	// ID is from the sequence of queue ids: above those of all earlier vhosts and queues, and below
+	// those of its own queues. It is 0 if the vhost predates State.GivesVHostIDs. Commands ignore it.
+	ID uint64
 }
 
 // PolicyChoice says which of the policies that match a queue or an exchange apply to it.

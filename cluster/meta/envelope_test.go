@@ -18,6 +18,18 @@ func TestEnableSharedBodies(t *testing.T) {
 	testEnabling(t, FeatureSharedBodies-1, EnableSharedBodies(), (*State).AllowsSharedBodies)
 }
 
+func TestEnableVHostIDs(t *testing.T) {
+	t.Parallel()
+	testEnabling(t, FeatureVHostIDs-1, EnableVHostIDs(), (*State).GivesVHostIDs)
+	m, put := newMachine(t), PutVHost{VHost{Name: "v", ID: 7}}
+	if q := m.ok(put, queue("q")).Queue; q.ID != 1 {
+		t.Errorf("the first queue has id %d, and 1 on an older node", q.ID)
+	}
+	if m.ok(EnableVHostIDs(), put); m.state().VHost("v").ID != 0 {
+		t.Error("an existing vhost has changed its identity")
+	}
+}
+
 func testEnabling(t *testing.T, old uint32, enable Command, allows func(*State) bool) {
 	m := newMachine(t)
 	m.ok(PutNode{Node{Name: "n1", CommandVersion: old}})

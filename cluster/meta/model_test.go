@@ -146,6 +146,11 @@ func (m *model) apply(c Command) (created bool, err error) {
 	switch c := c.(type) {
 	case PutVHost:
 		c.VHost.Policies = PoliciesFirst
+		old, exists := m.vhosts[id(c.VHost.Name)]
+		if c.VHost.ID = old.ID; !exists {
+			m.lastQueue++
+			c.VHost.ID = m.lastQueue
+		}
 		if created = set(m.vhosts, id(c.VHost.Name), c.VHost); created {
 			for _, x := range predeclared {
 				x.VHost = c.VHost.Name

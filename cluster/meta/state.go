@@ -32,7 +32,7 @@ type State struct {
 
 // scalars are the fields of a State that a txn copies by value.
 type scalars struct {
-	lastQueue   uint64 // greatest queue id ever assigned
+	lastQueue   uint64 // greatest id ever assigned to a queue or vhost
 	lastGroup   uint64 // greatest id of a replica group ever assigned
 	term        uint64 // of the last entry; 0 if the state comes from a snapshot
 	hash        uint64 // sum of the entityHash of all entities

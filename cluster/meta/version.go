@@ -58,6 +58,7 @@ const (
 	FeatureSparkplug     Feature = 16 // an older node takes such a routing key for another topic
 	FeatureRecords       Feature = 16 // the streams of records, and the policy key history
 	FeatureSessionLimits Feature = 16 // what an MQTT session gives back is no failed delivery
+	FeatureVHostIDs      Feature = 16 // see State.GivesVHostIDs
 	FeaturePlacement     Feature = 16 // zones, pins, and rebalancing of replicated queues
 )
 

@@ -49,7 +49,7 @@ type Source struct {
 	VHost, Queue string
 	Client
 	Detail  string
-	queueID uint64
+	queueID uint64 // without a queue, an id that the vhost owns
 	keep    time.Duration
 }
 

@@ -134,12 +134,12 @@ func idsIn(properties []byte) Message {
 
 // Published records a publish once for each target, or as unroutable. returned says that the
 // publisher gets the message back.
-func (r *Recorder) Published(by Client, vhost, exchange string, m Message, targets []*routing.Queue, returned bool) {
-	if len(m.ID)+len(m.CorrelationID) == 0 || !r.OnIn(vhost) {
+func (r *Recorder) Published(by Client, vhost meta.VHostIdentity, exchange string, m Message, targets []*routing.Queue, returned bool) {
+	if len(m.ID)+len(m.CorrelationID) == 0 || !r.OnIn(vhost.Name) {
 		return
 	}
 	now, routed := time.Now(), false
-	at := Source{VHost: vhost, Client: by, keep: r.rules.Load().keep(object{vhost: vhost, name: exchange})}
+	at := Source{VHost: vhost.Name, Client: by, queueID: vhost.ID, keep: r.rules.Load().keep(object{vhost: vhost.Name, name: exchange})}
 	for _, t := range targets {
 		s := at
 		switch {
@@ -213,7 +213,7 @@ func (r *Recorder) DeadLettered(l *republish.Letter) {
 func (r *Recorder) Changed(by Client, q *meta.Queue, kind Kind, detail string, properties []byte) {
 	s, m := r.source(q, by, detail), idsIn(properties)
 	if exchange, store := q.StoreOf(); store {
-		s = Source{VHost: q.VHost, Client: by, Detail: detail, keep: r.rules.Load().keep(object{vhost: q.VHost, name: exchange})}
+		s = Source{VHost: q.VHost, Client: by, Detail: detail, queueID: q.ID, keep: r.rules.Load().keep(object{vhost: q.VHost, name: exchange})}
 		m.Exchange = []byte(exchange)
 	}
 	r.add(time.Now(), &s, entry{kind: kind, Message: m})

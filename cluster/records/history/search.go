@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records"
 )
 
@@ -15,8 +16,8 @@ const maxHits = 5000
 
 // Query names a vhost and at least one id. With both, both must match.
 type Query struct {
-	VHost, MessageID, CorrelationID string
-	After                           time.Time // earlier events are left out
+	VHost                    meta.VHostIdentity
+	MessageID, CorrelationID string
 }
 
 func (q *Query) matches(m *Message) bool {
@@ -87,11 +88,11 @@ func (r *Recorder) Find(ctx context.Context, q Query) (Result, error) {
 
 // wants reports whether e has the id, and is not too old.
 func (s *search) wants(from *Source, e *entry) bool {
-	return s.matches(&e.Message) && from.VHost == s.VHost && s.current(from, time.UnixMicro(e.micros))
+	return s.matches(&e.Message) && from.VHost == s.VHost.Name && s.current(from, time.UnixMicro(e.micros))
 }
 
 func (s *search) current(from *Source, at time.Time) bool {
-	return time.Since(at) <= from.keep && at.After(s.After)
+	return time.Since(at) <= from.keep && s.VHost.Owns(from.queueID)
 }
 
 // locate is the first pass.

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
@@ -12,14 +13,15 @@ import (
 func TestReusedOffset(t *testing.T) {
 	var c encoder
 	var batch []byte
-	micros := time.Now().UnixMicro()
+	micros, queueID := time.Now().UnixMicro(), uint64(1)
 	add := func(kind Kind, user, id string, first, count uint64) {
 		micros++
-		batch = c.append(batch, &Source{VHost: "/", Client: Client{User: user}, queueID: 1, keep: time.Hour},
+		batch = c.append(batch, &Source{VHost: "/", Client: Client{User: user}, queueID: queueID, keep: time.Hour},
 			&entry{kind, micros, first, count, Message{ID: []byte(id)}})
 	}
 	add(Enqueued, "", "old", 1, 1)
-	deleted := time.UnixMicro(micros)
+	vhost := meta.VHostIdentity{Name: "/", ID: 2} // created again
+	queueID = 3
 	add(Enqueued, "", "old", 5, 1)
 	add(Delivered, "ann", "old", 5, 1)
 	add(Enqueued, "", "new", 5, 1)
@@ -27,7 +29,7 @@ func TestReusedOffset(t *testing.T) {
 	add(Expired, "", "", 2, 3)
 	add(Purged, "", "", 5, 100)
 	for id, want := range map[string]string{"old": "[enqueued delivered acked]", "new": "[enqueued purged]", "ne": "[]"} {
-		s := &search{Query: Query{VHost: "/", MessageID: id, After: deleted}, offsets: map[uint64][]uint64{}}
+		s := &search{Query: Query{VHost: vhost, MessageID: id}, offsets: map[uint64][]uint64{}}
 		decode(batch, s.locate)
 		decode(batch, func(from *Source, e *entry) { s.collect("n1", from, e) })
 		s.attribute()
@@ -45,7 +47,7 @@ func TestReusedOffset(t *testing.T) {
 			whole++
 		}
 	}
-	if whole != 9 {
-		t.Errorf("%d prefixes are well-formed, want one for each of 7 events and 2 sources", whole)
+	if whole != 10 {
+		t.Errorf("%d prefixes are well-formed, want one for each of 7 events and 3 sources", whole)
 	}
 }

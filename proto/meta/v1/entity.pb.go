@@ -79,7 +79,9 @@ type VHost struct {
 	Tracing          bool                   `protobuf:"varint,5,opt,name=tracing,proto3" json:"tracing,omitempty"`
 	Protected        bool                   `protobuf:"varint,6,opt,name=protected,proto3" json:"protected,omitempty"`
 	// Which of several matching policies apply: 0 undecided, 1 the first, 2 all. Since version 4.
-	Policies      uint32 `protobuf:"varint,7,opt,name=policies,proto3" json:"policies,omitempty"`
+	Policies uint32 `protobuf:"varint,7,opt,name=policies,proto3" json:"policies,omitempty"`
+	// Tells it from earlier virtual hosts with its name. Ignored in commands. Since version 16.
+	Id            uint64 `protobuf:"varint,8,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -159,6 +161,13 @@ func (x *VHost) GetProtected() bool {
 func (x *VHost) GetPolicies() uint32 {
 	if x != nil {
 		return x.Policies
+	}
+	return 0
+}
+
+func (x *VHost) GetId() uint64 {
+	if x != nil {
+		return x.Id
 	}
 	return 0
 }
@@ -1403,7 +1412,7 @@ var File_proto_meta_v1_entity_proto protoreflect.FileDescriptor
 
 const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/meta/v1/entity.proto\x12\x0fbrokerd.meta.v1\"\xd3\x01\n" +
+	"\x1aproto/meta/v1/entity.proto\x12\x0fbrokerd.meta.v1\"\xe3\x01\n" +
 	"\x05VHost\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x12\n" +
@@ -1411,7 +1420,8 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x12default_queue_type\x18\x04 \x01(\tR\x10defaultQueueType\x12\x18\n" +
 	"\atracing\x18\x05 \x01(\bR\atracing\x12\x1c\n" +
 	"\tprotected\x18\x06 \x01(\bR\tprotected\x12\x1a\n" +
-	"\bpolicies\x18\a \x01(\rR\bpolicies\"z\n" +
+	"\bpolicies\x18\a \x01(\rR\bpolicies\x12\x0e\n" +
+	"\x02id\x18\b \x01(\x04R\x02id\"z\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12#\n" +
 	"\rpassword_hash\x18\x02 \x01(\fR\fpasswordHash\x12%\n" +

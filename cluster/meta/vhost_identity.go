@@ -1,0 +1,48 @@
+package meta
+
+import "math"
+
+// VHostIdentity tells a vhost from earlier ones with the same name. Stats and records are kept
+// under it, because the users of a later vhost must not see them.
+type VHostIdentity struct {
+	Name string
+	ID   uint64 // see VHost.ID
+}
+
+// Identity returns the identity of v.
+func (v *VHost) Identity() VHostIdentity { return VHostIdentity{v.Name, v.ID} }
+
+// VHostIdentity returns the identity of the vhost with this name. If there is none, the result
+// equals no vhost's identity, and owns nothing.
+func (s *State) VHostIdentity(name string) VHostIdentity {
+	if v := s.VHost(name); v != nil {
+		return v.Identity()
+	}
+	return VHostIdentity{name, math.MaxUint64}
+}
+
+// HasVHost reports whether v still exists.
+func (s *State) HasVHost(v VHostIdentity) bool { return s.VHostIdentity(v.Name) == v }
+
+// Owns reports whether the id of a queue or vhost under v's name is not from an earlier vhost.
+func (v VHostIdentity) Owns(id uint64) bool { return id >= v.ID }
+
+// EnableVHostIDs returns a command whose only effect is that [State.GivesVHostIDs] becomes true.
+// Any command of that version has this effect, so it precedes all stored records.
+func EnableVHostIDs() Command { return PinQueues{} }
+
+// GivesVHostIDs reports whether new vhosts get an ID. Older releases would give them none, and by
+// then cannot load the metadata.
+func (s *State) GivesVHostIDs() bool { return s.version >= FeatureVHostIDs }
+
+// vhostID returns the ID for a vhost that is about to be stored.
+func (t *txn) vhostID(name string) uint64 {
+	if old, ok := find(t.vhosts, name); ok {
+		return old.ID
+	}
+	if t.version < FeatureVHostIDs {
+		return 0
+	}
+	t.lastQueue++
+	return t.lastQueue
+}
