@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -65,6 +66,11 @@ func TestRecordsFollowTheCluster(t *testing.T) {
 			}
 		}
 		appendAndRead(t, c.Nodes[2], "e", "a b c d e")
+		for line := range strings.Lines(c.Log()) {
+			if strings.Contains(line, "level=INFO") && strings.Contains(line, fmt.Sprint("group=", s.RecordGroup().ID)) {
+				t.Errorf("a cluster without queues logs %s", line)
+			}
+		}
 	})
 }
 

@@ -74,7 +74,7 @@ func (g *Groups) deleteGarbage(s *meta.State) {
 		if def := s.ReplicaGroup(id); def != nil && slices.Contains(def.Members, g.node) {
 			continue // the member fetches a new copy and deletes what it does not need
 		}
-		g.opts.Logger.Info("what is left of a quorum queue is deleted, of whose group this node is no member", "group", id, "queue_id", queue)
+		g.loggerOf(id).Info("what is left of a quorum queue is deleted, of whose group this node is no member", "group", id, "queue_id", queue)
 		nodeStore{g.opts.Store, id}.Submit(&block.Op{Kind: block.OpDelete, Queue: queue, Remove: r.Blocks, Lazy: true})
 	}
 }

@@ -63,7 +63,7 @@ func (g *Groups) lead(p *group, r *replica.LeaderLog) {
 	g.noteLeader(g.node, p.id, r.ID())
 	t.awaitAll()
 	t.begin()
-	g.opts.Logger.Info("this node leads a group of replicated queues", "group", p.id, "reign", r.ID(), "not_attached", len(t.missing()))
+	g.loggerOf(p.id).Info("this node leads a group of replicated queues", "group", p.id, "reign", r.ID(), "not_attached", len(t.missing()))
 	t.startAll()
 	if !tasks.Await(r.Over(), g.opts.Tasks.Leaving()) {
 		t.retire()

@@ -230,7 +230,7 @@ func (g *Groups) leaveGroup(p *group, member *replica.Group) {
 	g.mu.Lock()
 	p.opened, p.out = false, false
 	g.mu.Unlock()
-	g.opts.Logger.Info("this node has no copy of a group of replicated queues any more", "group", p.id)
+	g.loggerOf(p.id).Info("this node has no copy of a group of replicated queues any more", "group", p.id)
 	g.Follow(g.opts.Cluster.State())
 }
 
@@ -288,7 +288,7 @@ func (g *Groups) refill(ctx context.Context, s *meta.State, def *meta.ReplicaGro
 		g.opts.Logger.Warn("a group of replicated queues could not get other members, trying again", "group", def.ID, "error", err)
 		return
 	}
-	g.opts.Logger.Info("a group of replicated queues gets other members", "group", def.ID, "before", def.Members, "now", members)
+	g.loggerOf(def.ID).Info("a group of replicated queues gets other members", "group", def.ID, "before", def.Members, "now", members)
 }
 
 // dueForReplacement reports whether node has been unreachable for Options.ReplaceAfter.

@@ -146,7 +146,7 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 		OnLead: func(r *replica.LeaderLog) {
 			g.opts.Tasks.Spawn(func() { g.lead(p, r) })
 		},
-		Logger: g.opts.Logger,
+		Logger: g.loggerOf(p.id),
 	})
 	if err == nil {
 		p.alone.Store(nil)

@@ -3,6 +3,7 @@ package groups
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"slices"
 	"time"
@@ -31,6 +32,30 @@ func (g *Groups) onlyRecords() bool {
 		return false
 	}
 	return s.RecordGroup() != nil
+}
+
+// loggerOf returns the logger for a group. The group of records logs its routine at debug level,
+// because a reader would take those lines for news of a queue or stream.
+func (g *Groups) loggerOf(id uint64) *slog.Logger {
+	if meta.IsRecordGroup(id) {
+		return slog.New(infoAsDebug{g.opts.Logger.Handler()})
+	}
+	return g.opts.Logger
+}
+
+type infoAsDebug struct{ slog.Handler }
+
+func (h infoAsDebug) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return infoAsDebug{h.Handler.WithAttrs(attrs)}
+}
+
+func (h infoAsDebug) Handle(ctx context.Context, r slog.Record) error {
+	if r.Level == slog.LevelInfo {
+		if r.Level = slog.LevelDebug; !h.Enabled(ctx, r.Level) {
+			return nil
+		}
+	}
+	return h.Handler.Handle(ctx, r)
 }
 
 // noteTrouble stores the result of an attempt to open a group.
