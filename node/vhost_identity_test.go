@@ -26,6 +26,10 @@ func (c *three) useVHost(n int, pause time.Duration) {
 // recreateVHost leaves no audit entry, and no time for a sample.
 func (c *three) recreateVHost() {
 	testmust.Succeed(c.t, c.node(0).Broker().DeleteVHost(c.t.Context(), "/"))
+	c.createVHost()
+}
+
+func (c *three) createVHost() {
 	c.commit(meta.PutVHost{VHost: meta.VHost{Name: "/"}})
 	c.commit(meta.SetPermission{Permission: meta.Permission{User: "guest", VHost: "/", Configure: ".*", Write: ".*", Read: ".*"}})
 }
@@ -90,9 +94,12 @@ func TestNewVHostHasNoPast(t *testing.T) {
 			if events := c.story(0, "1").GetEvents(); len(events) != 3*n {
 				c.t.Errorf("history of %d messages and as many unroutable ones: %v", n, events)
 			}
-			c.recreateVHost()
+			c.Nodes[0].SlowDisk(100 * time.Millisecond) // nothing is stored after the deletion
+			c.commit(meta.DeleteVHost{Name: "/"})
 			c.Nodes[0].Kill()
+			c.Nodes[0].MendDisk()
 			c.start(0)
+			c.createVHost()
 		}
 	})
 	run("records are unreadable", 2, func(c *three) {
