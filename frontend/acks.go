@@ -154,8 +154,8 @@ func (d *Deliveries) release(n int) []*Consumer {
 // joinable is the number of recent settlements that add searches.
 const joinable = 16
 
-// add queues a settlement for push, merging it into a recent one if possible. The order in which
-// different messages are settled does not matter.
+// add queues a settlement for push, merging it into a recent one if possible. Any outcome but Ack
+// can make a dead letter, so those keep their order within a queue.
 func (d *Deliveries) add(h heldAck) {
 	r := h.offsets()
 	var by *queue.Consumer
@@ -167,6 +167,9 @@ func (d *Deliveries) add(h heldAck) {
 	for i := len(d.settled) - 1; i >= max(0, len(d.settled)-joinable); i-- {
 		s := d.settled[i]
 		if s.Outcome != h.outcome || s.Handle != h.handle || s.Consumer != by {
+			if h.outcome != queue.Ack && s.Outcome != queue.Ack && s.Handle == h.handle {
+				break
+			}
 			continue
 		}
 		if m := len(s.Ranges); s.Ranges[m-1].Last+1 == r.First {

@@ -284,3 +284,32 @@ func TestRequeueBeforeRoom(t *testing.T) {
 		t.Errorf("the queue got %v, want settle and then wake", q.calls)
 	}
 }
+
+// Rejects and requeues can both make dead letters, so a queue must get them in the client's order.
+// The acknowledgements between them still travel together.
+func TestRejectsKeepTheirOrder(t *testing.T) {
+	r := newRig(t, &testfront.Sink{})
+	defer r.c.Out.Close(flushTimeout)
+	d, q, a, b := r.open(1).Deliveries, &ledgerQueue{}, &Consumer{}, &Consumer{}
+	for i, h := range []heldAck{
+		{consumer: a, outcome: queue.Drop},
+		{consumer: a, outcome: queue.Ack},
+		{consumer: a, outcome: queue.Drop},
+		{consumer: a, outcome: queue.Requeue},
+		{consumer: a, outcome: queue.Ack},
+		{consumer: a, outcome: queue.Drop},
+		{consumer: b, outcome: queue.Drop},
+		{consumer: a, outcome: queue.Drop},
+	} {
+		h.handle, h.offset = q, uint64(i)
+		d.add(h)
+	}
+	got := ""
+	for _, s := range d.settled {
+		got += fmt.Sprint(s.Ranges)
+	}
+	d.settled = nil
+	if want := "[{0 0} {2 2}][{1 1} {4 4}][{3 3}][{5 5}][{6 6}][{7 7}]"; got != want {
+		t.Errorf("the settlements are %s, want %s", got, want)
+	}
+}
