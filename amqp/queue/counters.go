@@ -93,7 +93,7 @@ func (c *counters) publish(q *Queue) {
 // waitsForConsumers reports whether dispatch has left messages only because no consumer has room.
 func (q *Queue) waitsForConsumers() bool {
 	return q.backlog.readyN > 0 && len(q.consumers.list) > 0 && !q.stalled && !q.set.Paused &&
-		(!q.opts.Replicated || q.backlog.deliverable()) && (q.groups == nil || q.consumers.ready.empty())
+		(!q.withholds() || q.backlog.deliverable()) && (q.groups == nil || q.consumers.ready.empty())
 }
 
 // Saturated returns the total milliseconds during which the queue had consumers, and ready messages

@@ -17,7 +17,7 @@ type getCall struct {
 	done      chan struct{}
 	until     time.Time // when the caller stops waiting; zero for never
 	// asked is set once the call waits for earlier publishes to commit, and current once they have.
-	// Only a queue that is replicated or has groups uses them.
+	// Only a queue that withholds messages or has groups uses them.
 	asked, current bool
 	recalled       bool // see Queue.recall
 }
@@ -56,7 +56,7 @@ func (q *Queue) serveGets() {
 				if q.stalled {
 					return // retried when the stall ends
 				}
-				if !g.current && (q.groups.awaitsAcks() || q.opts.Replicated) {
+				if !g.current && (q.groups.awaitsAcks() || q.withholds()) {
 					q.awaitCommit(g)
 					return
 				}

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"math"
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -59,7 +60,7 @@ func (q *Queue) hasRoom(n int, bytes int64) bool {
 // leaving returns the number and estimated body bytes of the messages whose delivery waits only for
 // a commit or a higher delivered mark.
 func (q *Queue) leaving() (n int, bytes int64) {
-	if q.set.Paused || !q.awaitsMark && (!q.opts.Replicated || q.backlog.deliverable()) {
+	if q.set.Paused || !q.awaitsMark && (!q.withholds() || q.backlog.deliverable()) {
 		return 0, 0
 	}
 	if q.groups != nil && q.set.Overflow != DropHead { // their groups may be blocked
@@ -235,6 +236,16 @@ func (q *Queue) enforce() {
 	}
 	if len(q.replacing) > 0 {
 		return
+	}
+	if q.backlog.withheld > 0 && q.consumers.ready.empty() { // no consumer waits for them
+		for _, l := range q.backlog.subqueues {
+			l.committed = math.MaxUint64
+		}
+		defer func() {
+			for _, l := range q.backlog.subqueues {
+				l.stopAtWithheld()
+			}
+		}()
 	}
 	q.stalled = false
 	for q.backlog.readyN > 0 && q.backlog.full(0, 0) && !q.stalled {

@@ -40,6 +40,8 @@ func (lw *logWriter) segmentDone(s *segment) {
 	}
 	if q.opts.Replicated && !s.desc.Spill {
 		q.committed(s)
+	} else if s.awaited && !q.ended() {
+		b.subqueue.written(s)
 	}
 	if b.dead || q.ended() {
 		return
@@ -299,13 +301,13 @@ func (lw *logWriter) tick() {
 }
 
 // submit hands the records [first, first+b.Count) of blk to the log, within the segment that is
-// still open if there is one.
-func (lw *logWriter) submit(blk *memBlock, first uint32, pos int, b *block.Block, w waiter, p *Publication) {
+// still open if there is one. It returns their segment.
+func (lw *logWriter) submit(blk *memBlock, first uint32, pos int, b *block.Block, w waiter, p *Publication) *segment {
 	n := uint32(b.Count)
 	blk.covered += n
 	if s := blk.open; s != nil && s.first+s.n == first &&
 		s.extend(n, uint32(b.Persistent), b.Bodies, b.MinDeadline, blk.buf[s.pos:], w, p) {
-		return
+		return s
 	}
 	s := &segment{q: lw.q, blk: blk, first: first, pos: pos, n: n, records: blk.buf[pos:], with: w.source}
 	s.desc = block.Desc{
@@ -318,11 +320,15 @@ func (lw *logWriter) submit(blk *memBlock, first uint32, pos int, b *block.Block
 	s.keepWith(p)
 	blk.segs = append(blk.segs, s)
 	blk.inflight++
+	if !p.DeadLetters && len(blk.subqueue.withheld) == 0 { // else no consumer can be first
+		s.op.Due = lw.due(s)
+	}
 	// A segment that kept growing would never be acknowledged as a whole.
-	if s.op.Due = lw.due(s); !blk.sealed && s.op.Due == 0 {
+	if !blk.sealed && s.op.Due == 0 {
 		blk.open = s
 	} else {
 		s.state = segmentClosed
 	}
 	s.submit(block.OpPut, nil)
+	return s
 }

@@ -169,17 +169,25 @@ func (q *Queue) append(l *subqueue, p *Publication) {
 		q.backlog.readyBytes += bodies
 	}
 	q.pager.account(int64(w.bytes))
-	q.expiry.watch(blk, deadline)
 	if p.fresh != nil {
 		q.deduplicator.placed(p.fresh, blk.base+uint64(first))
 	}
+	var awaited *segment
 	if q.opts.Durable && persistent > 0 {
 		if q.mark.horizons != nil {
 			q.mark.horizons.anticipate(l)
 		}
-		q.log.submit(blk, first, pos, b, w, p)
+		kept := p.DeadLetters // p may be reused once it is answered
+		if s := q.log.submit(blk, first, pos, b, w, p); kept && !q.opts.Replicated && !q.opts.Delays {
+			awaited = s
+		}
 	} else {
 		q.pager.answer(w)
+	}
+	if awaited != nil || deadline != 0 && len(l.withheld) > 0 {
+		l.withhold(withheld{blk, blk.base + uint64(first), deadline, awaited})
+	} else {
+		q.expiry.watch(blk, deadline)
 	}
 	if blk.sealed {
 		q.pager.pageOut(blk)

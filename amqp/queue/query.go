@@ -83,7 +83,7 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 			err = q.closed()
 		case r.Kind == QueryPending && !q.set.Paused:
 			q.afterBatch()
-			a.More = q.backlog.readyN > 0 && (!q.opts.Replicated || q.backlog.deliverable()) &&
+			a.More = q.backlog.readyN > 0 && (!q.withholds() || q.backlog.deliverable()) &&
 				(cs.active == nil || cs.active == c && !cs.outranked)
 			if q.groups != nil && c != nil && c.waiting && !q.stalled { // the ready messages are not for c
 				if a.More = false; durable == nil && q.groups.awaitsAcks() {

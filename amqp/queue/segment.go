@@ -28,16 +28,17 @@ type segment struct {
 	buffer  *block.Buffer // backs op.Tail until Done or end, or nil
 
 	// The runner owns the remaining fields. Done sets err before it notifies the runner.
-	q      *Queue
-	blk    *memBlock
-	first  uint32 // index of the first record in blk
-	n      uint32
-	pos    int    // byte position of the first record
-	goneN  uint32 // bits in the last bitmap that writeAcked submitted
-	stored bool
-	marked bool // an OpGone for it was submitted
-	log    *ackedBitmap
-	err    error
+	q       *Queue
+	blk     *memBlock
+	first   uint32 // index of the first record in blk
+	n       uint32
+	pos     int    // byte position of the first record
+	goneN   uint32 // bits in the last bitmap that writeAcked submitted
+	stored  bool
+	marked  bool // an OpGone for it was submitted
+	awaited bool // deliveries wait for its write, see withheld
+	log     *ackedBitmap
+	err     error
 	// merged holds the segments that this one replaces, until it is stored.
 	merged []*segment
 }
@@ -208,9 +209,10 @@ func (s *segment) close() {
 }
 
 // cancel withdraws a segment whose records are all gone, and confirms them. It returns false if the
-// log has claimed the segment, if keys or numbers must be stored with it, or if it is replicated.
+// log has claimed the segment, if keys or numbers must be stored with it, or if it is awaited or
+// replicated.
 func (s *segment) cancel() bool {
-	return s.keys == nil && !s.numbered() && (!s.q.opts.Replicated || s.desc.Spill) && s.end(nil)
+	return s.keys == nil && !s.awaited && !s.numbered() && (!s.q.opts.Replicated || s.desc.Spill) && s.end(nil)
 }
 
 // end withdraws any unclaimed segment and answers its publishers with err.

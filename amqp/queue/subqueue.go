@@ -18,6 +18,7 @@ type backlog struct {
 	countBytes bool
 	readyBytes int64
 	surplus    surplus
+	withheld   int   // total length of subqueue.withheld
 	claimed    bool  // a client has claimed messages, see memBlock.reclaimed
 	cycle      uint8 // turns used of the current cycle, with Options.TwoPriorities
 }
@@ -46,8 +47,9 @@ type subqueue struct {
 	// no client has seen this engine deliver this offset or a later one; at most curOff
 	seen uint64
 	// committed is the end of the committed messages, and nothing from there on is delivered. It is
-	// the maximum value unless the queue is replicated.
+	// the maximum value unless the queue is replicated or withheld is not empty.
 	committed uint64
+	withheld  []withheld // ascending; only in a classic queue
 	// Recovery skipped the offsets [found, begin) between the recovered messages and new ones.
 	found, begin uint64
 	offered      uint64 // lower offsets were offered to consumers; valid while there are deadlines

@@ -1,0 +1,121 @@
+package queue
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/brokerd/brokerd/amqp/block"
+)
+
+// relay publishes the persistent messages from to to-1 as a source that keeps them.
+func relay(q *Queue, o *Origin, from, to uint64) {
+	p := &Publication{DeadLetters: true, Origin: o, Batch: &Batch{First: from, Last: to - 1, Complete: func(*Batch) {}}}
+	for id := from; id < to; id++ {
+		r := rec(id, 16, true)
+		r.Arrived = q.opts.Now()
+		p.Block.Append(r)
+	}
+	p.Batch.Add()
+	q.Publish(p)
+	settled(q)
+}
+
+// The node crashes before it has stored a message, and the source sends that again.
+func TestResentMessageIsNewOnce(t *testing.T) {
+	for name, from := range map[string]*Origin{
+		"QoS 2":              {Queue: 9, Run: OnlyRun, First: 1, Open: 1},
+		"remote dead letter": {Queue: 9, Run: 1, First: 1, Open: 1},
+		"local dead letter":  nil,
+	} {
+		for _, groups := range []*Grouping{nil, {By: "routing-key", MaxInFlight: 1}} {
+			set, s := NoSettings, newSink()
+			set.Groups = groups
+			q := New(Options{ID: 1, Durable: true, Log: newScriptLog(), Settings: set})
+			consume(t, q, s)
+			relay(q, from, 0, 1)
+			q.Stop()
+
+			log := newScriptLog()
+			q = New(Options{ID: 1, Durable: true, Log: log, Settings: set, Recovered: log.recovered(false)})
+			consume(t, q, s)
+			relay(q, from, 0, 1)
+			log.flush(q)
+			q.Stop()
+			if len(s.again) != 1 {
+				t.Errorf("%s, groups %v: deliveries with the flags %v, want one delivery", name, groups, s.again)
+			}
+		}
+	}
+}
+
+// The wait for the write changes neither the order nor what limits and deadlines leave to a consumer.
+func TestWithheldMessages(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Settings, *scriptLog)
+		left   int
+	}{
+		"plain":        {func(*Settings, *scriptLog) {}, 2},
+		"failed write": {func(_ *Settings, l *scriptLog) { l.fail = func(*block.Op) error { return errDisk } }, 2},
+		"drop-head":    {func(s *Settings, _ *scriptLog) { s.MaxLength = 1 }, 1},
+		"reject":       {func(s *Settings, _ *scriptLog) { s.MaxLength, s.Overflow = 1, RejectPublish }, 1},
+		"TTL of 0":     {func(s *Settings, _ *scriptLog) { s.MessageTTL = 0 }, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			set, s, log := NoSettings, newSink(), newScriptLog()
+			c.change(&set, log)
+			q := New(Options{ID: 1, Durable: true, Log: log, Settings: set})
+			defer q.Stop()
+			if err := q.Consume(&Consumer{Receiver: s, Prefetch: 3}); err != nil {
+				t.Fatal(err)
+			}
+			relay(q, nil, 0, 2)
+			log.claim(1)
+			relay(q, nil, 2, 4)
+			publish(q, 4, 5, 16, false)
+			settled(q)
+			equal(t, "before the writes", s.taken(), nil)
+			log.finish()
+			settled(q)
+			equal(t, "after the first write", s.taken(), span(0, 2))
+			log.flush(q)
+			equal(t, "after both", s.taken(), span(0, 3))
+			if got := status(t, q).Ready; got != c.left {
+				t.Errorf("%d messages are left, want %d", got, c.left)
+			}
+		})
+	}
+}
+
+func TestLimitDropsWithheldMessages(t *testing.T) {
+	set, s, log := NoSettings, newSink(), newScriptLog()
+	set.MaxLength = 1
+	q := New(Options{ID: 1, Durable: true, Log: log, Settings: set})
+	defer q.Stop()
+	relay(q, nil, 0, 3)
+	if got := status(t, q).Ready; got != 1 {
+		t.Errorf("%d messages are ready, want 1", got)
+	}
+	consume(t, q, s)
+	settled(q)
+	equal(t, "before the write", s.taken(), nil)
+	log.flush(q)
+	equal(t, "after it", s.taken(), span(2, 3))
+}
+
+func TestGetWaitsForWithheldMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := newScriptLog()
+		q := New(Options{ID: 1, Durable: true, Log: log})
+		defer q.Stop()
+		relay(q, nil, 0, 1)
+		found := make(chan bool)
+		go func() {
+			_, _, ok, _ := q.Get(true)
+			found <- ok
+		}()
+		synctest.Wait()
+		if log.flush(q); !<-found {
+			t.Error("the queue counts a ready message, but Get finds none")
+		}
+	})
+}
