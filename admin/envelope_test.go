@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/admin/backup"
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -123,7 +124,9 @@ func TestEnvelopesTravel(t *testing.T) {
 // Only backups with envelopes have format 2, and only restoring one enables envelopes.
 func TestEnvelopesInBackups(t *testing.T) {
 	t.Parallel()
-	from, to := start(t), start(t)
+	// The first audit entry raises the metadata version too, at a moment of its own.
+	noAudit := func(c *config.Config) { c.Recording.AuditRetention = 0 }
+	from, to := start(t, noAudit), start(t, noAudit)
 	_, ch := from.amqp()
 	for _, name := range []string{"plain", "q"} {
 		_, err := ch.QueueDeclare(name, true, false, false, false, nil)
