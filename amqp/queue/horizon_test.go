@@ -157,6 +157,29 @@ func TestHorizonsNeedFewCommits(t *testing.T) {
 	})
 }
 
+// A large prefetch count is no reason to raise the horizon, and to take it back before the next message.
+func TestTrickleNeedsNoCommitForHorizons(t *testing.T) {
+	withLed(t, func(d *led) {
+		s := newSink()
+		consume(d.t, d.q, s)
+		marks := 0
+		d.log.fail = func(op *block.Op) error {
+			if op.Kind == block.OpMark && !op.Lazy {
+				marks++
+			}
+			return nil
+		}
+		for id := range uint64(100) {
+			publish(d.q, id, id+1, 16, true)
+			d.log.flush(d.q)
+			d.rest()
+		}
+		if len(s.got) != 100 || marks > 0 {
+			d.t.Errorf("%d of 100 messages were delivered, with %d commits for horizons alone", len(s.got), marks)
+		}
+	})
+}
+
 func TestLengthLimitWaitsForHorizon(t *testing.T) {
 	withLed(t, func(d *led) {
 		set := NoSettings
