@@ -211,10 +211,7 @@ func (w *writer) flush() {
 // else is at risk.
 func (w *writer) store(f File, name string, b []byte, at int64, sync bool) {
 	for failing := false; ; failing = true {
-		_, err := f.WriteAt(b, at)
-		if err == nil && sync {
-			err = f.Sync()
-		}
+		err := writeTo(f, b, at, sync)
 		if err == nil {
 			if failing {
 				w.j.trouble.Store(nil)
