@@ -67,6 +67,7 @@ func BenchmarkCommit(b *testing.B) {
 		{"1x100", 1, 100},
 		{"1x64K", 1, 64 << 10},
 		{"16x64K", 16, 64 << 10},
+		{"256x32K", 256, 32 << 10},
 		{"1000x100", 1000, 100},
 	} {
 		b.Run(c.name, func(b *testing.B) { commitGroups(b, Options{}, c.group, c.size) })

@@ -28,25 +28,39 @@ import (
 //   - It collects dead files, which hold only garbage. This copies nothing and is the normal case,
 //     because neighbouring blocks have similar lifetimes.
 //   - If too much remains, it moves the live entries out of files that are mostly garbage
-//     (move.go).
+//     (move.go). While deletions go on, it does so only for files that a few old blocks pin.
 //
 // Badger must never collect a file with live entries. It copies any entry whose key and version are
 // in the tree, even below a tombstone. If a compaction drops that tombstone before the copy is
 // flushed, the deleted block reappears. It also ignores everything after a damaged entry.
 
 const (
-	padEvery   = 2 // minimum steps between paddings
+	padEvery = 2 // minimum steps between paddings
+	// padInFlow replaces padEvery in a flow that has deleted less than a file since the last padding.
+	// A padding delays commits by tens of milliseconds, and would most likely free nothing.
+	padInFlow  = 60
 	stuckLimit = 3 // steps without progress after which live blocks are moved
+	// pinnedRatio is the share of garbage from which a file counts as pinned. It is above that of a
+	// backlog whose small blocks were merged.
+	pinnedRatio = 0.875
 )
 
 // reclaim is the janitor's state for reclaiming space.
 type reclaim struct {
-	s       *Store
-	written int64 // Stats.Bytes at the last step
-	deleted int64 // counters.deleted at the last padding
-	padded  time.Time
-	stuck   int // steps with too much garbage, nothing to pad and no dead file
-	mover   mover
+	s                *Store
+	stepped, flushed progress // at the last step, and at the last padding
+	padded           time.Time
+	stuck            int // steps with too much garbage, nothing to pad and no dead file
+	mover            mover
+	unpinned         map[string]bool // files that unpin has emptied, until they are collected
+}
+
+// progress has the store's counts of bytes written, bytes live, and blocks deleted.
+type progress struct{ written, live, deleted int64 }
+
+// died returns about how many bytes have become garbage since before.
+func (p progress) died(before progress) int64 {
+	return p.written - before.written - (p.live - before.live)
 }
 
 // step measures the disk use and reclaims space if needed.
@@ -56,9 +70,10 @@ func (r *reclaim) step() error {
 	if err != nil {
 		return err
 	}
-	written := s.stats.bytes.Load()
-	idle := written-r.written < 1<<20
-	r.written = written
+	now := progress{s.stats.bytes.Load(), s.live.Load(), s.stats.deleted.Load()}
+	idle := now.written-r.stepped.written < 1<<20
+	flows := now.written != r.stepped.written && now.deleted != r.stepped.deleted
+	r.stepped = now
 
 	collected, err := r.collect()
 	if err != nil {
@@ -80,15 +95,19 @@ func (r *reclaim) step() error {
 		r.stuck = 0
 		return nil
 	}
-	if d := s.stats.deleted.Load(); d != r.deleted {
-		if time.Since(r.padded) < padEvery*s.opt.tick {
+	if now.deleted != r.flushed.deleted {
+		pause := padEvery * s.opt.tick
+		if flows && now.died(r.flushed) < s.opt.ValueFile {
+			pause = padInFlow * s.opt.tick
+		}
+		if time.Since(r.padded) < pause {
 			return nil
 		}
-		r.deleted, r.padded = d, time.Now()
+		r.flushed, r.padded = now, time.Now()
 		if s.FreeBytes() < s.opt.MinFree/2 {
 			return nil // the padding and its table need space before they free any
 		}
-		return s.pad()
+		return errors.Join(r.unpin(s.opt.Slack+live/2), s.pad())
 	}
 	r.stuck++
 	if r.stuck < stuckLimit || garbage <= limit+live/2 {
@@ -97,6 +116,30 @@ func (r *reclaim) step() error {
 	r.stuck = 0
 	// On a full disk, moving is what makes room, so it may take half of what puts must leave.
 	return r.mover.step(s, min(s.opt.ValueFile, s.FreeBytes()-s.opt.MinFree/2))
+}
+
+// unpin empties the oldest pinned files, until the others take at most keep bytes. It goes by
+// Badger's counts, so it reads no other file and leaves recent garbage alone.
+func (r *reclaim) unpin(keep int64) error {
+	s := r.s
+	pinned, err := s.counted(pinnedRatio)
+	if err != nil {
+		return err
+	}
+	before := r.unpinned
+	r.unpinned = map[string]bool{}
+	for _, name := range pinned[:max(0, len(pinned)-int(keep/s.opt.ValueFile))] {
+		if !before[name] {
+			if tasks.Closed(s.janitor.stop) || s.FreeBytes() < s.opt.MinFree/2+s.opt.ValueFile/2 {
+				return nil
+			}
+			if _, err := r.mover.empty(s, name, s.opt.ValueFile/2); err != nil {
+				return fmt.Errorf("emptying %s: %w", filepath.Base(name), err)
+			}
+		}
+		r.unpinned[name] = true
+	}
+	return nil
 }
 
 // deadRatio is the share of garbage that makes a file of about full length dead: all but its
@@ -137,7 +180,11 @@ func (r *reclaim) collect() (n int, err error) {
 }
 
 // countedDead returns the value-log files that Badger would collect.
-func (s *Store) countedDead() (dead []string, err error) {
+func (s *Store) countedDead() ([]string, error) { return s.counted(s.deadRatio()) }
+
+// counted returns the value-log files of which Badger counts at least a share as garbage, oldest
+// first.
+func (s *Store) counted(share float64) (names []string, err error) {
 	files, err := numbered(s.values, ".vlog")
 	if err != nil {
 		return nil, err
@@ -151,11 +198,11 @@ func (s *Store) countedDead() (dead []string, err error) {
 		if ignoreMissing(err) != nil {
 			return nil, err
 		}
-		if err == nil && float64(counted[fileID(name)]) >= s.deadRatio()*float64(fi.Size()) {
-			dead = append(dead, name)
+		if err == nil && float64(counted[fileID(name)]) >= share*float64(fi.Size()) {
+			names = append(names, name)
 		}
 	}
-	return dead, nil
+	return names, nil
 }
 
 // vacate makes a hole of a file that Badger counts as dead. It still has live entries if it was

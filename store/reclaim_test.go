@@ -1,0 +1,70 @@
+package store
+
+import (
+	"testing"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/test/kit/testwait"
+)
+
+// steppedFlow writes and deletes blocks between all steps of the janitor.
+type steppedFlow struct {
+	t *testing.T
+	reclaim
+	next uint64
+	kept []*block.Op
+}
+
+func newSteppedFlow(t *testing.T) *steppedFlow {
+	s := openAt(t, Options{Dir: t.TempDir(), Sync: SyncOS, MemTable: 512 << 10, ValueFile: 16 << 20, Slack: 1 << 20, tick: time.Hour})
+	t.Cleanup(func() { closeStore(t, s) })
+	return &steppedFlow{t: t, reclaim: reclaim{s: s}}
+}
+
+// tick keeps one small block, passes one of size bytes through, and takes a step.
+func (f *steppedFlow) tick(size int) (padded bool) {
+	t, s := f.t, f.s
+	f.next++
+	stays, passes := put(1, f.next, 1, 1, 1<<10), put(2, f.next, 1, 1, size)
+	f.kept = append(f.kept, stays)
+	for _, op := range []*block.Op{stays, passes, {Kind: block.OpDelete, Queue: 2, Remove: []block.Desc{passes.Desc}}} {
+		must(t, do(t, s, op))
+	}
+	before := f.padded.Add(-s.opt.tick)
+	f.padded = before
+	must(t, f.step())
+	testwait.Until(t, "the memtable is not flushed", func() bool { return flushed(s.opt.Dir) })
+	must(t, s.compactor.compact(s))
+	return f.padded.After(before)
+}
+
+func TestSlowFlowIsRarelyPadded(t *testing.T) {
+	t.Parallel()
+	f, pads := newSteppedFlow(t), 0
+	f.tick(2 << 20)
+	for range padInFlow {
+		if f.tick(1 << 10) {
+			pads++
+		}
+	}
+	if pads != 1 {
+		t.Errorf("%d paddings in %d steps, want 1", pads, padInFlow)
+	}
+}
+
+// A queue that nobody consumes must not keep the garbage of a busy one.
+func TestPinnedFilesAreFreedInAFlow(t *testing.T) {
+	t.Parallel()
+	f := newSteppedFlow(t)
+	for f.s.stats.gcRuns.Load() == 0 {
+		if f.tick(4 << 20); f.next > 30 {
+			t.Fatalf("no file was freed, and the store takes %s", mb(f.s.stats.disk.Load()))
+		}
+	}
+	for _, op := range f.kept {
+		if got, err := f.s.Load(op.Queue, op.Desc); err != nil || string(got) != content(op) {
+			t.Errorf("block %d is lost: %v", op.Desc.Base, err)
+		}
+	}
+}
