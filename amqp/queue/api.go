@@ -251,6 +251,8 @@ type Settlement struct {
 	Returns bool
 	// Inline is as in Publication.
 	Inline bool
+	// Lazy says that no client waits for Done, so the settlement needs no commit of its own.
+	Lazy bool
 	// Done, if set, is called when the settlement is durable (for tx.commit) or has failed. It must
 	// not block.
 	Done func()

@@ -144,13 +144,16 @@ func (lw *logWriter) merge(b *memBlock) {
 
 // commit writes all pending bitmaps and deletions. It calls done, from any goroutine, when they are
 // durable or one has failed.
-func (lw *logWriter) commit(done func(error)) {
+func (lw *logWriter) commit(done func(error)) { lw.commitAs(false, done) }
+
+// commitAs is commit with a choice of block.Op.Lazy.
+func (lw *logWriter) commitAs(lazy bool, done func(error)) {
 	q := lw.q
 	b := &barrier{q: q, before: lw.failures.Load(), done: done} // read before an op can fail
 	lw.deleteAgain()
 	lw.flushAcked()
 	lw.flushDeletes()
-	q.opts.Log.Submit(&block.Op{Kind: block.OpBarrier, Queue: q.opts.LogID, Owner: b})
+	q.opts.Log.Submit(&block.Op{Kind: block.OpBarrier, Queue: q.opts.LogID, Lazy: lazy, Owner: b})
 }
 
 // after calls done, from any goroutine, when all earlier ops are durable or have failed.

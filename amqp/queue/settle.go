@@ -70,7 +70,7 @@ func (q *Queue) settle(s *Settlement) {
 		// only waits for earlier settlements to be handled
 		s.Done()
 	default:
-		q.log.commit(func(err error) {
+		q.log.commitAs(s.Lazy, func(err error) {
 			if err != nil && s.Failed != nil {
 				s.Failed(err)
 			}

@@ -56,6 +56,8 @@ func (s *settlement) end(why error) {
 const (
 	// askEvery is the minimum interval between requests for confirmation that no client waits for.
 	askEvery = 100 * time.Millisecond
+	// flowGap is the interval below which such requests are part of a flow, and share a later commit.
+	flowGap = time.Second
 	// maxJoined is the number of ranges at which a settlement stops merging with later ones.
 	maxJoined = 256
 )
@@ -219,6 +221,7 @@ func (q *Queue) settle(v *queue.Settlement) {
 			q.askDurable(out, number)
 		case isFinal(v.Outcome) && (q.settled.asked != 0 || time.Since(q.settled.at) < askEvery):
 		case q.engineID == 0:
+			out.Lazy = v.Outcome == queue.Ack && time.Since(q.settled.at) < flowGap
 			q.askDurable(out, number)
 		default:
 			ask = q.askTaken(h, number)

@@ -217,7 +217,7 @@ func (s *serverLink) settle(m *peerv1.Settle, inline bool) {
 		done = func() { s.out.settled(id, failed) }
 	}
 	v := &queue.Settlement{Outcome: queue.Outcome(m.Outcome), Ranges: rangesOf(m.Ranges), Done: done, Failed: fail,
-		Inline: inline}
+		Inline: inline, Lazy: m.Lazy}
 	if v.Outcome > queue.Abandon {
 		v.Outcome = queue.Requeue // an outcome of a later release
 	}

@@ -219,7 +219,7 @@ func (w *operationWriter) settle(e *queuedOperation) int {
 		return settleBytes
 	}
 	m := &peerv1.Settle{Queue: e.h.id, Consumer: e.consumer, Outcome: peerv1.Outcome(e.settle.Outcome), Id: e.id,
-		Reign:  e.h.epoch.Load(),
+		Reign: e.h.epoch.Load(), Lazy: e.settle.Lazy,
 		Ranges: appendRanges(make([]uint64, 0, 2*len(e.settle.Ranges)), e.settle.Ranges)}
 	size := settleBytes + 8*len(m.Ranges)
 	w.ops = append(w.ops, keyedOp{&peerv1.Operation{Settle: m}, e.h.id, size})

@@ -1263,6 +1263,7 @@ type Settle struct {
 	// The epoch, as in Call. It is checked only if ranges is empty, which asks the queue to confirm
 	// earlier settlements.
 	Reign         uint64 `protobuf:"varint,7,opt,name=reign,proto3" json:"reign,omitempty"`
+	Lazy          bool   `protobuf:"varint,8,opt,name=lazy,proto3" json:"lazy,omitempty"` // the answer may wait for a later commit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1344,6 +1345,13 @@ func (x *Settle) GetReign() uint64 {
 		return x.Reign
 	}
 	return 0
+}
+
+func (x *Settle) GetLazy() bool {
+	if x != nil {
+		return x.Lazy
+	}
+	return false
 }
 
 // Credit refills a consumer's window by the deliveries that its client has accepted.
@@ -3461,7 +3469,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\aRefusal\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\aindexes\x18\x02 \x03(\rR\aindexes\x12\x12\n" +
-	"\x04lost\x18\x03 \x01(\bR\x04lost\"\xc4\x01\n" +
+	"\x04lost\x18\x03 \x01(\bR\x04lost\"\xd8\x01\n" +
 	"\x06Settle\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\x04R\x05queue\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\x04R\bconsumer\x122\n" +
@@ -3469,7 +3477,8 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x06ranges\x18\x04 \x03(\x04R\x06ranges\x12\x0e\n" +
 	"\x02id\x18\x05 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06estate\x18\x06 \x01(\x04R\x06estate\x12\x14\n" +
-	"\x05reign\x18\a \x01(\x04R\x05reign\"V\n" +
+	"\x05reign\x18\a \x01(\x04R\x05reign\x12\x12\n" +
+	"\x04lazy\x18\b \x01(\bR\x04lazy\"V\n" +
 	"\x06Credit\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\x12\x1a\n" +
 	"\bmessages\x18\x02 \x01(\rR\bmessages\x12\x14\n" +
