@@ -60,9 +60,11 @@ func foldGlobalFlags(a *ctl.App, root *cobra.Command) {
 		for top := cmd; top != root && top != nil; top = top.Parent() {
 			shared = top.PersistentFlags()
 		}
+		var global pflag.FlagSet
+		new(ctl.App).GlobalFlags(&global)
 		folded := false
 		shared.VisitAll(func(f *pflag.Flag) {
-			if options.PersistentFlags().Lookup(f.Name) != nil {
+			if global.Lookup(f.Name) != nil {
 				f.Hidden, folded = true, true
 			}
 		})

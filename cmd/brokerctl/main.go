@@ -65,7 +65,7 @@ const (
 
 // rootCommand builds the command tree. See ctl.App for tool and completing.
 func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
-	a := &ctl.App{Tool: tool, Completing: completing}
+	a := &ctl.App{Tool: tool, Completing: completing, Words: args}
 	root := &cobra.Command{
 		Use:   "brokerctl",
 		Short: "Operate and measure a broker",

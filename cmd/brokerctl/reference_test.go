@@ -115,3 +115,13 @@ func each(cmd *cobra.Command, fn func(*cobra.Command)) {
 		each(sub, fn)
 	}
 }
+
+func TestOnlyNamedCommandsAreBuilt(t *testing.T) {
+	t.Parallel()
+	root := rootCommand("", false, "queue", "list")
+	for name, want := range map[string]bool{"queues": true, "users": false} {
+		if cmd, _, err := root.Find([]string{name}); err != nil || cmd.Name() != name || cmd.HasSubCommands() != want {
+			t.Errorf("%s: found %s (%v), want subcommands: %v", name, cmd.Name(), err, want)
+		}
+	}
+}

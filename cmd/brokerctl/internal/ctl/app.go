@@ -41,6 +41,9 @@ type App struct {
 	Yes                       bool
 	Tool                      string // of RabbitMQ, that brokerctl was started as; empty for itself
 	Completing                bool   // a shell asks what may come next
+
+	// Words is the command line. Unless it is empty, Single completes only the commands that it names.
+	Words []string
 }
 
 // defaultTimeout bounds a request; long work has no bound unless --timeout gives one.

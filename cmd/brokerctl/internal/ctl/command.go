@@ -3,6 +3,7 @@ package ctl
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -105,8 +106,14 @@ func noun(name, singular, short string, verbs ...Verb) Verb {
 	return Verb{Use: name, Aliases: strings.Fields(singular), Short: short, Verbs: verbs}
 }
 
-// Single builds a top-level command.
+// Single builds a top-level command. One that the command line does not name can only be listed or
+// suggested, so it gets no flags and no subcommands, which are costly to build.
 func (a *App) Single(v Verb) *cobra.Command {
+	name, _, _ := strings.Cut(v.Use, " ")
+	names := func(word string) bool { return word == name || slices.Contains(v.Aliases, word) }
+	if len(a.Words) > 0 && !slices.ContainsFunc(a.Words, names) {
+		return &cobra.Command{Use: v.Use, Short: v.Short, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	}
 	cmd := a.verb(v)
 	a.persistentFlags(cmd)
 	return cmd
