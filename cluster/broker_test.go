@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/store"
+	_ "github.com/brokerd/brokerd/test/kit/testcheap"
 	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -25,7 +26,6 @@ import (
 // The clock of patterns that backtrack goes on for a second after the last one.
 func TestMain(m *testing.M) {
 	testwait.Overlap()
-	testdir.PreferMemory()
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/dlclark/regexp2.runClock"))
 }
 
@@ -85,6 +85,7 @@ func (n *testNode) start() {
 		NodeID:        node,
 		Meta:          meta.Options{Dir: filepath.Join(n.dir, "meta"), Bootstrap: true},
 		Store:         n.store,
+		Machine:       testdir.Machine,
 		LoopbackUsers: []string{"guest"},
 		Logger:        log,
 		Opened:        n.opened,

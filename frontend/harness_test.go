@@ -11,6 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/cluster"
+	_ "github.com/brokerd/brokerd/test/kit/testcheap"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -35,6 +36,7 @@ func TestMain(m *testing.M) {
 	check(err)
 	node = broker
 	testwait.Overlap()
+	testwait.RapidChecks(100)
 	code := m.Run()
 	check(stop())
 	check(os.RemoveAll(dir))

@@ -501,7 +501,7 @@ func TestGoneEverywhere(t *testing.T) {
 		c := newThree(t)
 		owner, conn, publisher := c.channel(t, 0), c.dial(t, 1), c.channel(t, 2)
 		returns := publisher.NotifyReturn(make(chan amqp.Return, 1))
-		for n := range rounds(80) {
+		for n := range testwait.Rounds(80) {
 			name := fmt.Sprint("brief", n)
 			owner.declare(name, nil)
 			getter, err := conn.Channel()

@@ -50,11 +50,19 @@ func TestIdleConnectionsLeaveDescriptors(t *testing.T) {
 			t.Fatal(err)
 		}
 		idle = append(idle, c)
-		_ = c.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
+		_ = c.SetReadDeadline(time.Now().Add(testwait.Patience))
+		_, _ = c.Write([]byte("AMQP\x00\x00\x09\x01")) // a refusal also fails the read
 		_, err = c.Read(make([]byte, 1))
-		return !errors.Is(err, os.ErrDeadlineExceeded)
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Fatal("a connection is neither greeted nor refused")
+		}
+		return err != nil
 	}
-	for !refused() {
+	// The first refusal may be due to a file that the node has open for a moment.
+	for refusals := 0; refusals < 4; {
+		if refused() {
+			refusals++
+		}
 		if len(idle) > 256 {
 			t.Fatal("more connections than descriptors")
 		}

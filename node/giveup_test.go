@@ -13,6 +13,7 @@ import (
 // TestMoveGivenUp ends moves while a backlog is being copied: the queue keeps everything, and the
 // node that does not lead it nothing.
 func TestMoveGivenUp(t *testing.T) {
+	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		const messages, length = 200, 100 << 10
 		c := newThree(t)
@@ -25,7 +26,7 @@ func TestMoveGivenUp(t *testing.T) {
 		ch.send("", "left", nil, sent...)
 		id := c.state().Queue("/", "left").ID
 		givenUp := 0
-		for range rounds(8) {
+		for range testwait.Rounds(8) {
 			from := c.leader("left")
 			ctx, cancel := context.WithCancel(t.Context())
 			ended := make(chan error, 1)
@@ -53,7 +54,7 @@ func TestMoveGivenUp(t *testing.T) {
 				return leaders == 1
 			})
 		}
-		t.Logf("%d of %d moves were given up", givenUp, rounds(8))
+		t.Logf("%d of %d moves were given up", givenUp, testwait.Rounds(8))
 		for i, want := range sent {
 			d, ok, err := ch.Get("left", true)
 			if err != nil || !ok || string(d.Body) != want || d.Redelivered {

@@ -12,11 +12,3 @@ func TestMain(m *testing.M) {
 	debug.SetGCPercent(200)
 	m.Run()
 }
-
-// rounds returns n, or a quarter of it with -short.
-func rounds(n int) int {
-	if testing.Short() {
-		return n / 4
-	}
-	return n
-}

@@ -314,7 +314,7 @@ func TestMoveUnderLoad(t *testing.T) {
 	c := newThree(t, func(cfg *config.Config) { cfg.Cluster.CommitTimeout = limit / 2 })
 	list := []*traffic{startTraffic(c, "alone", false, true, 0), startTraffic(c, "shared", false, false, 0),
 		startTraffic(c, "deep", false, true, 20000)}
-	for n := range rounds(12) {
+	for n := range testwait.Rounds(12) {
 		for _, x := range list {
 			to := (c.leader(x.queue) + 1 + rand.IntN(2)) % 3
 			if n%3 == 2 { // whoever asks loses patience: the queue moves, or it does not
@@ -345,7 +345,7 @@ func TestMoveWithFaults(t *testing.T) {
 		proxies, cfg.Cluster.Advertise = append(proxies, p), p.Address()
 	})
 	list := []*traffic{startTraffic(c, "alone", true, true, 0), startTraffic(c, "shared", true, false, 0)}
-	for n := range rounds(12) {
+	for n := range testwait.Rounds(12) {
 		x := list[n%2]
 		from := c.leader(x.queue)
 		to := (from + 1 + rand.IntN(2)) % 3
@@ -395,7 +395,7 @@ func TestFormerLeaderStops(t *testing.T) {
 	for i := range 4 {
 		list[1].client(i%2, 10+100*i)
 	}
-	for range rounds(4) {
+	for range testwait.Rounds(4) {
 		for _, n := range c.nodes() { // a queue that moves just after a node has come cannot know what that one's clients had
 			testwait.Until(t, "all nodes to be there for a while", func() bool { return n.Broker().Cluster().Steady(time.Second) })
 		}

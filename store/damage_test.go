@@ -14,6 +14,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // fill writes n blocks to queue 1, half of them small, in groups, and returns them.
@@ -283,11 +284,7 @@ func TestDamageAnywhere(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
-	rounds := 20
-	if testing.Short() {
-		rounds = 4
-	}
-	for i := range rounds {
+	for i := range testwait.Rounds(20) {
 		dir := copyDir(t, []string{killed, running}[i%2])
 		var names []string
 		for _, p := range []string{"*.mem", "*.sst", "values/*.vlog"} {

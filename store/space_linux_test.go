@@ -63,11 +63,7 @@ func TestDiskFull(t *testing.T) {
 			}
 		}
 	}
-	rounds := 3
-	if testing.Short() {
-		rounds = 2
-	}
-	for round := range rounds {
+	for round := range max(2, testwait.Rounds(3)) {
 		fill()
 		if round == 1 {
 			closeStore(t, s)

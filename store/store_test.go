@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"errors"
-	"flag"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -23,16 +22,10 @@ func TestMain(m *testing.M) {
 	if dir := os.Getenv(childEnv); dir != "" {
 		os.Exit(childMain(dir))
 	}
-	testwait.OverlapBy(4) // they wait for the disk and for the janitor
-	flag.Parse()
-	set := false
-	flag.Visit(func(f *flag.Flag) { set = set || f.Name == "rapid.checks" })
-	if !set {
-		checks := "8" // each opens the store several times
-		if testing.Short() {
-			checks = "3"
-		}
-		_ = flag.Set("rapid.checks", checks)
+	testwait.OverlapBy(4)   // they wait for the disk and for the janitor
+	testwait.RapidChecks(8) // each opens the store several times
+	if !testwait.Thorough() {
+		testdir.PreferMemory()
 	}
 	goleak.VerifyTestMain(m)
 }
@@ -98,8 +91,11 @@ func closeStore(t testing.TB, s *Store) {
 func put(queue, base uint64, n, persistent, size int) *block.Op {
 	var b block.Block
 	body := make([]byte, size)
-	for i := range body {
+	for i := range min(size, 256) {
 		body[i] = byte(base) + byte(i)
+	}
+	for filled := 256; filled < size; filled *= 2 { // the race detector makes single bytes slow
+		copy(body[filled:], body[:filled])
 	}
 	for i := range n {
 		r := block.Record{Arrived: 1, RoutingKey: []byte("rk"), Properties: []byte{0, 0}, Body: body}

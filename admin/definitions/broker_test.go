@@ -8,6 +8,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/cluster"
+	_ "github.com/brokerd/brokerd/test/kit/testcheap"
 	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -16,6 +17,7 @@ import (
 // The clock of patterns that backtrack goes on for a second after the last one.
 func TestMain(m *testing.M) {
 	testwait.Overlap()
+	testwait.RapidChecks(100)
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/dlclark/regexp2.runClock"))
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend/link"
+	_ "github.com/brokerd/brokerd/test/kit/testcheap"
 	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 )

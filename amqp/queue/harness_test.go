@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"runtime"
@@ -16,15 +15,11 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestMain(m *testing.M) {
-	flag.Parse()
-	set := false
-	flag.Visit(func(f *flag.Flag) { set = set || f.Name == "rapid.checks" })
-	if !set {
-		_ = flag.Set("rapid.checks", "60") // rapid runs a fifth of them with -short
-	}
+	testwait.RapidChecks(60)
 	retryDelay, handoverTime, returnPause = time.Millisecond, 0, 0 // the models have no time
 	goleak.VerifyTestMain(m)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store"
+	_ "github.com/brokerd/brokerd/test/kit/testcheap"
 	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"

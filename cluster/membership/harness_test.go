@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/tasks"
+	_ "github.com/brokerd/brokerd/test/kit/testcheap"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )

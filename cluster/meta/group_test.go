@@ -19,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/internal/tasks"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -31,6 +32,10 @@ func TestMain(m *testing.M) {
 		declareUntilKilled(dir)
 	}
 	testwait.Overlap()
+	testwait.RapidChecks(100)
+	if !testwait.Thorough() {
+		testdir.PreferMemory()
+	}
 	goleak.VerifyTestMain(m)
 }
 

@@ -100,7 +100,7 @@ func (s *stream) publish(t *testing.T, ch *amqp.Channel, stop <-chan struct{}) {
 		select {
 		case <-stop:
 			return
-		default:
+		case <-time.After(10 * time.Millisecond): // or the fastest queue would starve the others
 		}
 	}
 }

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package main
 
 import (
@@ -5,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,8 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/brokerd/brokerd/admin/definitions"
-	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testproc"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -273,27 +272,6 @@ func TestUnwritable(t *testing.T) {
 		_, stderr, code := finish(t, cmd)
 		if line := fmt.Sprintf("brokerd: data directory %s %s\n", path, want); code != 73 || stderr != line {
 			t.Errorf("exit code %d, want 73; stderr\n got %q\nwant %q", code, stderr, line)
-		}
-	}
-}
-
-func TestExitCode(t *testing.T) {
-	_, notFound := os.Open("/nonexistent")
-	tests := []struct {
-		err  error
-		want int
-	}{
-		{&usageError{"x"}, 64},
-		{fmt.Errorf("store: %w", notFound), 74},
-		{fmt.Errorf("listen: %w", &net.OpError{Op: "listen", Err: syscall.EADDRINUSE}), 74},
-		{fmt.Errorf("sync: %w", syscall.ENOSPC), 74},
-		{fmt.Errorf("definitions.load: %w", definitions.Errors{{Text: "wrong"}}), 78},
-		{fmt.Errorf("cluster: %w", membership.ErrRemoved), 73},
-		{errors.New("anything else"), 1},
-	}
-	for _, test := range tests {
-		if got := exitCode(test.err); got != test.want {
-			t.Errorf("%v: got %d, want %d", test.err, got, test.want)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/node/config"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // TestLoopWhileStarting feeds the loop with what can happen before the node is up.

@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/frontend"
+	_ "github.com/brokerd/brokerd/test/kit/testcheap"
 	"github.com/brokerd/brokerd/test/kit/testfront"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 )

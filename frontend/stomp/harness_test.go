@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
+	_ "github.com/brokerd/brokerd/test/kit/testcheap"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 	"github.com/brokerd/brokerd/test/kit/teststomp"

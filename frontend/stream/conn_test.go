@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/test/kit/protocolsuite"
+	_ "github.com/brokerd/brokerd/test/kit/testcheap"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 

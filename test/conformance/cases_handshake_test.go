@@ -21,7 +21,7 @@ var handshakeCases = []conformanceCase{
 	{id: "R15", about: "unknown user, and the client wants to know", script: `
 		connect b user=nobody
 		b0< connection.close 403 ACCESS_REFUSED - Login was refused using authentication mechanism PLAIN. For details see the broker logfile. (0,0)`},
-	{id: "R16", about: "wrong password, and the client did not ask to be told", script: `
+	{id: "R16", about: "wrong password, and the client did not ask to be told", alone: true, script: `
 		connect b password=wrong bare
 		b0< EOF`},
 	{id: "R25", about: "unknown vhost", script: `

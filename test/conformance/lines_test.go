@@ -129,13 +129,13 @@ func lookForTest(dir, test string) error {
 	if err != nil {
 		return err
 	}
-	is := regexp.MustCompile(`(?m)^func ` + test + `\(`)
+	is := "\nfunc " + test + "("
 	for _, name := range files {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			return err
 		}
-		if is.Match(text) {
+		if strings.Contains(string(text), is) {
 			return nil
 		}
 	}

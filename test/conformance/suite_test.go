@@ -16,8 +16,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/test/kit/testdir"
+	_ "github.com/brokerd/brokerd/test/kit/testcheap"
 )
 
 // conformanceCase is a script, and what it needs.
@@ -58,8 +57,6 @@ func TestMain(m *testing.M) { os.Exit(testMain(m)) }
 
 func testMain(m *testing.M) int {
 	flag.Parse()
-	meta.UseCheapHashes()
-	testdir.PreferMemory()
 	// Most cases that are played at once only wait, so that the number of processors says nothing.
 	if err := flag.Set("test.parallel", "32"); err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 var (
@@ -129,10 +130,7 @@ func simulate(t *testing.T, s scenario, keep string, environment ...string) (r r
 }
 
 func TestSeeds(t *testing.T) {
-	list := fixedSeeds
-	if testing.Short() {
-		list = list[:1]
-	}
+	list := fixedSeeds[:testwait.Rounds(len(fixedSeeds))]
 	if *seeds > 0 {
 		list = []uint64{cmp.Or(*firstSeed, rand.Uint64N(1e9))}
 		for i := range *seeds - 1 {

@@ -219,7 +219,7 @@ func (u *user) leave(c *client) {
 // with answers in flight.
 func TestModel(t *testing.T) {
 	t.Parallel()
-	for range rounds(5) {
+	for range testwait.Rounds(5) {
 		seed := uint64(time.Now().UnixNano())
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
@@ -315,12 +315,4 @@ func (w *world) startUsers(seed uint64, steps int) (all []*user, done chan struc
 		close(done)
 	}()
 	return all, done
-}
-
-// rounds returns n, or 1 with -short.
-func rounds(n int) int {
-	if testing.Short() {
-		return 1
-	}
-	return n
 }

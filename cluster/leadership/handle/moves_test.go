@@ -148,7 +148,7 @@ func (m *moving) close() {
 func TestMoves(t *testing.T) {
 	t.Parallel()
 	for _, cuts := range []bool{false, true} {
-		for range rounds(3) {
+		for range testwait.Rounds(3) {
 			seed := uint64(time.Now().UnixNano())
 			t.Run(fmt.Sprint("cuts ", cuts, " seed ", seed), func(t *testing.T) {
 				t.Parallel()

@@ -19,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/journal/disktest"
+	_ "github.com/brokerd/brokerd/test/kit/testcheap"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 

@@ -21,6 +21,7 @@ import (
 
 func TestMain(m *testing.M) {
 	testwait.Overlap()
+	testwait.RapidChecks(100)
 	goleak.VerifyTestMain(m)
 }
 

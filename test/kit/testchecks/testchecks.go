@@ -11,8 +11,11 @@ import (
 	"github.com/brokerd/brokerd/internal/invariant"
 )
 
-func init() {
-	invariant.Checking = !slices.ContainsFunc(os.Args, func(arg string) bool {
+func init() { invariant.Checking = !Benchmarking() }
+
+// Benchmarking reports whether the program runs benchmarks. It works before flag.Parse.
+func Benchmarking() bool {
+	return slices.ContainsFunc(os.Args, func(arg string) bool {
 		return strings.HasPrefix(arg, "-test.bench")
 	})
 }
