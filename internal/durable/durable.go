@@ -44,10 +44,3 @@ func SyncDir(dir string) error {
 	}
 	return errors.Join(SyncOpenDir(d), d.Close())
 }
-
-func writeThenSync(f *os.File, b []byte, at int64) error {
-	if _, err := f.WriteAt(b, at); err != nil {
-		return err
-	}
-	return SyncData(f)
-}

@@ -36,22 +36,3 @@ func TestReplace(t *testing.T) {
 		t.Errorf("a temporary file is left: %v", err)
 	}
 }
-
-func TestWriteSynced(t *testing.T) {
-	name := filepath.Join(t.TempDir(), "file")
-	for _, mode := range []int{os.O_CREATE | os.O_WRONLY, os.O_RDONLY} {
-		f, err := os.OpenFile(name, mode, 0o600)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := WriteSynced(f, []byte("entry"), 2); (err != nil) != (mode == os.O_RDONLY) {
-			t.Errorf("mode %#x: error %v", mode, err)
-		}
-		if f.Close(); SyncData(f) == nil || WriteSynced(f, []byte("late"), 0) == nil {
-			t.Error("a closed file was synced")
-		}
-	}
-	if got, err := os.ReadFile(name); string(got) != "\x00\x00entry" {
-		t.Errorf("the file has %q, %v", got, err)
-	}
-}

@@ -18,7 +18,7 @@ type osFile struct {
 	f *os.File
 	// direct is the same file for direct writes, nil if there are none.
 	direct interface {
-		syncedWriter
+		io.WriterAt
 		io.Closer
 	}
 	// tail holds the partial last disk block of the previous write, which ended at end.
@@ -54,51 +54,25 @@ func newOSFile(f *os.File, size int64) *osFile {
 func (o *osFile) ReadAt(b []byte, at int64) (int, error) { return o.f.ReadAt(b, at) }
 
 func (o *osFile) WriteAt(b []byte, at int64) (int, error) {
-	if err := o.write(b, at, false); err != nil {
-		return 0, err
-	}
-	return len(b), nil
-}
-
-func (o *osFile) write(b []byte, at int64, sync bool) error {
 	if o.direct != nil {
-		err := o.writeDirect(b, at, sync)
+		err := o.writeDirect(b, at)
+		if err == nil {
+			return len(b), nil
+		}
 		if !errors.Is(err, syscall.EINVAL) {
-			return err
+			return 0, err
 		}
 		// The device has larger blocks, or the file system only pretended.
 		if err, o.direct = o.direct.Close(), nil; err != nil {
-			return err
+			return 0, err
 		}
 	}
-	return writeTo(o.f, b, at, sync)
-}
-
-// syncedWriter is the part of a file that writeTo needs.
-type syncedWriter interface {
-	io.WriterAt
-	Sync() error
-}
-
-// writeTo writes b to f, and optionally syncs f. A real file does both in one step.
-func writeTo(f syncedWriter, b []byte, at int64, sync bool) error {
-	if sync {
-		switch f := f.(type) {
-		case *osFile:
-			return f.write(b, at, true)
-		case *os.File:
-			return durable.WriteSynced(f, b, at)
-		}
-	}
-	if _, err := f.WriteAt(b, at); err != nil || !sync {
-		return err
-	}
-	return f.Sync()
+	return o.f.WriteAt(b, at)
 }
 
 // writeDirect extends b to whole disk blocks, with the existing bytes in front and zeros behind,
 // and writes them. Writing from huge pages gained 3%, which is within the noise.
-func (o *osFile) writeDirect(b []byte, at int64, sync bool) error {
+func (o *osFile) writeDirect(b []byte, at int64) error {
 	buf := directBuffers.Get().(*[maxDirect]byte)
 	defer directBuffers.Put(buf)
 	before, end := int(at%blockLen), at+int64(len(b))
@@ -113,11 +87,10 @@ func (o *osFile) writeDirect(b []byte, at int64, sync bool) error {
 		n := before + copy(buf[before:], b)
 		whole := (n + blockLen - 1) / blockLen * blockLen
 		clear(buf[n:whole])
-		b = b[n-before:]
-		if err := writeTo(o.direct, buf[:whole], from, sync && len(b) == 0); err != nil {
+		if _, err := o.direct.WriteAt(buf[:whole], from); err != nil {
 			return err
 		}
-		if len(b) == 0 {
+		if b = b[n-before:]; len(b) == 0 {
 			o.tail, o.end = append(o.tail[:0], buf[n-n%blockLen:n]...), end
 			return nil
 		}

@@ -67,7 +67,6 @@ func (r refusing) WriteAt([]byte, int64) (int, error) {
 	return 0, &os.PathError{Op: "write", Err: r.err}
 }
 func (refusing) Close() error { return nil }
-func (refusing) Sync() error  { return nil }
 
 // TestDirectWriteFails has the page cache take over if a device cannot do direct writes, but not if
 // it is broken.

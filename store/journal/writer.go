@@ -211,7 +211,10 @@ func (w *writer) flush() {
 // else is at risk.
 func (w *writer) store(f File, name string, b []byte, at int64, sync bool) {
 	for failing := false; ; failing = true {
-		err := writeTo(f, b, at, sync)
+		_, err := f.WriteAt(b, at)
+		if err == nil && sync {
+			err = f.Sync()
+		}
 		if err == nil {
 			if failing {
 				w.j.trouble.Store(nil)
