@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"math"
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -60,7 +59,7 @@ func (q *Queue) hasRoom(n int, bytes int64) bool {
 // leaving returns the number and estimated body bytes of the messages whose delivery waits only for
 // a commit or a higher delivered mark.
 func (q *Queue) leaving() (n int, bytes int64) {
-	if q.set.Paused || !q.awaitsMark && (!q.withholds() || q.backlog.deliverable()) {
+	if q.set.Paused || !q.awaitsMark && (!q.opts.Replicated || q.backlog.deliverable()) {
 		return 0, 0
 	}
 	if q.groups != nil && q.set.Overflow != DropHead { // their groups may be blocked
@@ -107,8 +106,9 @@ func (q *Queue) admit(p *Publication, barred bool) {
 	if len(q.expiry.deadlines) > 0 {
 		q.expiry.expire(q.opts.Now() - 1)
 	}
-	q.dispatch()
 	b := &p.Block
+	q.releaseIfFull(b.Count, b.Bodies)
+	q.dispatch()
 	if !barred && q.hasRoom(b.Count, b.Bodies) {
 		q.accept(p)
 		return
@@ -144,6 +144,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 		pos += n
 		if kept.Block.Count > 0 && !q.hasRoom(kept.Block.Count+1, kept.Block.Bodies+int64(len(rec.Body))) {
 			acceptKept(i)
+			q.releaseIfFull(1, int64(len(rec.Body)))
 			q.dispatch()
 		}
 		if !barred && q.hasRoom(kept.Block.Count+1, kept.Block.Bodies+int64(len(rec.Body))) {
@@ -237,17 +238,8 @@ func (q *Queue) enforce() {
 	if len(q.replacing) > 0 {
 		return
 	}
-	if q.backlog.withheld > 0 && q.consumers.ready.empty() { // no consumer waits for them
-		for _, l := range q.backlog.subqueues {
-			l.committed = math.MaxUint64
-		}
-		defer func() {
-			for _, l := range q.backlog.subqueues {
-				l.stopAtWithheld()
-			}
-		}()
-	}
 	q.stalled = false
+	q.releaseIfFull(0, 0)
 	for q.backlog.readyN > 0 && q.backlog.full(0, 0) && !q.stalled {
 		c := Consumer{Tracked: true}
 		q.pager.pinned = true // dead letters are routed from memory

@@ -76,7 +76,7 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 	if r.Kind == QueryService || r.Kind == QueryHeld {
 		return q.queryCommitted(r)
 	}
-	var durable chan struct{} // closed when the log has the acknowledgements that block groups
+	var durable chan struct{} // closed when the log has the withheld messages, and the acknowledgements that block groups
 	answer := func() {
 		switch cs := &q.consumers; {
 		case q.ended():
@@ -85,11 +85,13 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 			q.afterBatch()
 			a.More = q.backlog.readyN > 0 && (!q.withholds() || q.backlog.deliverable()) &&
 				(cs.active == nil || cs.active == c && !cs.outranked)
+			waits := q.backlog.withheld > 0
 			if q.groups != nil && c != nil && c.waiting && !q.stalled { // the ready messages are not for c
-				if a.More = false; durable == nil && q.groups.awaitsAcks() {
-					durable = make(chan struct{})
-					q.log.after(func(error) { close(durable) })
-				}
+				a.More, waits = false, waits || q.groups.awaitsAcks()
+			}
+			if waits && !a.More && durable == nil {
+				durable = make(chan struct{})
+				q.log.after(func(error) { close(durable) })
 			}
 		}
 	}

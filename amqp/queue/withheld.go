@@ -29,9 +29,24 @@ func (l *subqueue) withhold(w withheld) {
 // written releases the records that have waited for s.
 func (l *subqueue) written(s *segment) {
 	s.awaited = false
+	l.release(false)
+}
+
+// releaseIfFull ends all waits if the limits leave no room for n more messages. Otherwise the queue
+// would drop or refuse what its consumers have room for, which is worse than a missing flag.
+func (q *Queue) releaseIfFull(n int, bytes int64) {
+	if q.backlog.withheld > 0 && q.set.Overflow != BlockPublish && q.backlog.full(n, bytes) {
+		for _, l := range q.backlog.subqueues {
+			l.release(true)
+		}
+	}
+}
+
+// release makes the records before the first unwritten ones deliverable, or all.
+func (l *subqueue) release(all bool) {
 	for ; len(l.withheld) > 0; l.withheld = l.withheld[1:] {
 		w := &l.withheld[0]
-		if w.write != nil && w.write.awaited {
+		if !all && w.write != nil && w.write.awaited {
 			break
 		}
 		l.q.expiry.watch(w.blk, w.deadline)
