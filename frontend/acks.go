@@ -154,8 +154,13 @@ func (d *Deliveries) release(n int) []*Consumer {
 // joinable is the number of recent settlements that add searches.
 const joinable = 16
 
-// add queues a settlement for push, merging it into a recent one if possible. Any outcome but Ack
-// can make a dead letter, so those keep their order within a queue.
+// keepOrder reports whether two settlements must reach their queue in order. Any outcome but Ack can
+// make a dead letter, but a client abandons all its deliveries at once.
+func keepOrder(a, b queue.Outcome) bool {
+	return a != queue.Ack && b != queue.Ack && (a != queue.Abandon || b != queue.Abandon)
+}
+
+// add queues a settlement for push, merging it into a recent one if possible.
 func (d *Deliveries) add(h heldAck) {
 	r := h.offsets()
 	var by *queue.Consumer
@@ -167,7 +172,7 @@ func (d *Deliveries) add(h heldAck) {
 	for i := len(d.settled) - 1; i >= max(0, len(d.settled)-joinable); i-- {
 		s := d.settled[i]
 		if s.Outcome != h.outcome || s.Handle != h.handle || s.Consumer != by {
-			if h.outcome != queue.Ack && s.Outcome != queue.Ack && s.Handle == h.handle {
+			if s.Handle == h.handle && keepOrder(s.Outcome, h.outcome) {
 				break
 			}
 			continue

@@ -121,8 +121,8 @@ func (s *settled) takeTo(number uint64) []settlement {
 		n++
 	}
 	durable := slices.Clone(s.list[:n])
-	s.list = slices.Delete(s.list, 0, n)
-	if len(s.list) == 0 {
+	clear(s.list[:n])
+	if s.list = s.list[n:]; len(s.list) == 0 {
 		s.list = nil
 	}
 	return durable
@@ -390,10 +390,8 @@ func (q *Queue) askTaken(h Leader, number uint64) *queue.Settlement {
 		if s.asked == number {
 			s.asked = 0
 		}
-		s.list = slices.DeleteFunc(s.list, func(l settlement) bool { return l.number <= number && l.done == nil })
-		if len(s.list) == 0 {
-			s.list = nil
-		}
+		awaited := slices.DeleteFunc(s.takeTo(number), func(l settlement) bool { return l.done == nil })
+		s.list = slices.Insert(s.list, 0, awaited...)
 	}}
 }
 
