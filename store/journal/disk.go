@@ -78,11 +78,6 @@ type dir struct {
 	unwritten bool
 }
 
-// largeWrite is the average length of writes from which new files are not filled. Filling doubles
-// the bytes of a file's first use. Without it, each sync in that use also writes some pages of the
-// file system's metadata.
-const largeWrite = 24 << 10
-
 // forWrites returns the variant of d that creates files for writes of about that length.
 func forWrites(d Disk, length int) Disk {
 	if own, ok := d.(dir); ok {

@@ -7,3 +7,6 @@ const (
 	fileSize = 4 << 20
 	cache    = 1 << 20
 )
+
+// largeWrite leaves all files but the first unfilled, so that power cuts meet both kinds.
+const largeWrite = 1
