@@ -13,6 +13,7 @@ func (c Initialize) encode() *metav1.Command {
 }
 
 func (c PutVHost) encode() *metav1.Command {
+	c.VHost.ID = wantsID
 	return &metav1.Command{Kind: &metav1.Command_PutVhost{PutVhost: c.VHost.encode()}}
 }
 

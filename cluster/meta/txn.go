@@ -352,7 +352,7 @@ func (t *txn) putVHost(v *VHost) (created bool) {
 	} else if t.version >= FeatureChoice {
 		v.Policies = PoliciesFirst
 	}
-	v.ID = t.vhostID(v.Name)
+	v.ID = t.vhostID(v)
 	if !put(t, t.vhosts, v) {
 		return false
 	}

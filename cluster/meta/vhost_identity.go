@@ -35,12 +35,16 @@ func EnableVHostIDs() Command { return PinQueues{} }
 // then cannot load the metadata.
 func (s *State) GivesVHostIDs() bool { return s.version >= FeatureVHostIDs }
 
+// wantsID is the ID in an encoded PutVHost. An entry without it predates the IDs, and must take no
+// number when it is replayed: all later queues would get other ids than their messages have.
+const wantsID = 1
+
 // vhostID returns the ID for a vhost that is about to be stored.
-func (t *txn) vhostID(name string) uint64 {
-	if old, ok := find(t.vhosts, name); ok {
+func (t *txn) vhostID(v *VHost) uint64 {
+	if old, ok := find(t.vhosts, v.Name); ok {
 		return old.ID
 	}
-	if t.version < FeatureVHostIDs {
+	if t.version < FeatureVHostIDs || v.ID != wantsID {
 		return 0
 	}
 	t.lastQueue++

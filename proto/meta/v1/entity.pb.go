@@ -80,7 +80,7 @@ type VHost struct {
 	Protected        bool                   `protobuf:"varint,6,opt,name=protected,proto3" json:"protected,omitempty"`
 	// Which of several matching policies apply: 0 undecided, 1 the first, 2 all. Since version 4.
 	Policies uint32 `protobuf:"varint,7,opt,name=policies,proto3" json:"policies,omitempty"`
-	// Tells it from earlier virtual hosts with its name. Ignored in commands. Since version 16.
+	// Tells it from earlier virtual hosts with its name. In a command, 1 asks for one. Since version 16.
 	Id            uint64 `protobuf:"varint,8,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
