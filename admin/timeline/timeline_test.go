@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 var begin = time.Unix(1_800_000_000, 0)

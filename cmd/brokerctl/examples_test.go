@@ -63,9 +63,12 @@ var linked = regexp.MustCompile(`shovel|federation`)
 // adjusting are the commands that change a running node.
 var adjusting = regexp.MustCompile(`^(nodes adjust|set_log_level|set_vm_memory_high_watermark|set_disk_free_limit|suspend_listeners)$`)
 
+// waiting are the commands whose examples take seconds.
+var waiting = regexp.MustCompile(`_replica$|add.member|rebalance|cluster leave|transfer.leadership`)
+
 // TestExamples runs the examples in the help of every command against a cluster of three nodes, and
-// compares what they print with golden files. What changes nothing is asked of each node, the rest
-// of one node after the other.
+// compares what they print with golden files. The nodes take turns; with THOROUGH, what changes
+// nothing is asked of each.
 func TestExamples(t *testing.T) {
 	nodes := startCluster(t)
 	t.Chdir(t.TempDir())
@@ -87,6 +90,9 @@ func TestExamples(t *testing.T) {
 		turn++ // whichever examples are run, each has its node
 		first := turn
 		t.Run(strings.ReplaceAll(path, " ", "/"), func(t *testing.T) {
+			if waiting.MatchString(path) && !testwait.Thorough() {
+				t.Skip("it waits for real timers; set THOROUGH=1")
+			}
 			var b strings.Builder
 			for i, line := range strings.Split(strings.TrimSpace(cmd.Example), "\n") {
 				b.WriteString(e.run(t, path, strings.TrimSpace(line), first+i))
@@ -122,7 +128,7 @@ func (e *examples) run(t *testing.T, path, line string, turn int) string {
 		defer e.readjust(t)
 	}
 	asked := e.nodes[turn%len(e.nodes):][:1]
-	if fixed && !testing.Short() {
+	if fixed && testwait.Thorough() {
 		asked = e.nodes
 	} else if guest := e.guest(t, path); guest != nil {
 		defer e.dismiss(t, guest)

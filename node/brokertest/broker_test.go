@@ -104,7 +104,11 @@ func TestCluster(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "definitions.json")
 	check(t, os.WriteFile(file, []byte(`{"queues": [{"vhost": "/", "name": "orders", "arguments": {"x-queue-type": "quorum"}}]}`), 0o600))
 	b := brokertest.Start(t, brokertest.WithNodes(3), brokertest.WithDefinitions(file))
-	for i := range 3 {
+	stops := 1 // each takes seconds
+	if os.Getenv("THOROUGH") != "" {
+		stops = 3
+	}
+	for i := range stops {
 		b.Stop(i)
 		if _, err := amqp.Dial(b.NodeURL(i)); err == nil {
 			t.Fatalf("node %d serves clients after Stop", i)
@@ -114,8 +118,8 @@ func TestCluster(t *testing.T) {
 	}
 	b.Restart()
 	publish(t, b.URL()) // waits for a leader, without which a declare counts no messages
-	if n := publish(t, b.URL()); n != 4 {
-		t.Errorf("%d messages after the restarts, want 4", n)
+	if n := publish(t, b.URL()); n != stops+1 {
+		t.Errorf("%d messages after the restarts, want %d", n, stops+1)
 	}
 }
 
