@@ -141,16 +141,20 @@ func TestRepetitionAndLimit(t *testing.T) {
 	equal(t, "taken", drain(t, q), []uint64{7})
 }
 
-// After a crash a queue knows exactly what it has stored, even if it was consumed before.
+// After a crash a queue knows exactly what it has stored, and has delivered nothing else.
 func TestRepetitionAfterCrash(t *testing.T) {
 	l := newScriptLog()
 	q := New(Options{ID: 1, Durable: true, Log: l, Deduplication: byID})
 	stored := put(q, marked(1, "a", true), marked(2, "t", false))
-	equal(t, "taken before it is stored", drain(t, q), []uint64{1, 2})
 	l.flush(q)
 	stored.confirmed(t)
+	equal(t, "taken", drain(t, q), []uint64{1, 2})
+	l.flush(q)
+	s := newSink()
+	consume(t, q, s)
 	lost := put(q, marked(3, "b", true))
 	settled(q)
+	equal(t, "delivered before it is stored", s.taken(), nil)
 	l.mu.Lock()
 	l.off, l.pending = true, nil
 	l.mu.Unlock()

@@ -177,7 +177,7 @@ func (q *Queue) append(l *subqueue, p *Publication) {
 		if q.mark.horizons != nil {
 			q.mark.horizons.anticipate(l)
 		}
-		kept := p.DeadLetters // p may be reused once it is answered
+		kept := p.DeadLetters || p.fresh != nil && !q.deduplicator.opts.Held // p may be reused once it is answered
 		if s := q.log.submit(blk, first, pos, b, w, p); kept && !q.opts.Replicated && !q.opts.Delays {
 			awaited = s
 		}

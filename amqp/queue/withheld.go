@@ -6,7 +6,8 @@ import "math"
 // Publication.DeadLetters, whose source sends them again after a crash: they would get new offsets,
 // and arrive a second time without the redelivered flag. So subqueue.committed stays before them
 // until their write has ended, as in a replicated queue. After a failed write they are delivered
-// from memory.
+// from memory. The same goes for messages whose deduplication keys outlast them: their publisher
+// repeats them, and relies on the queue to notice.
 
 // withheld describes the records of one append that lie beyond subqueue.committed.
 type withheld struct {
