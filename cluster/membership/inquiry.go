@@ -116,11 +116,15 @@ func (q *inquirer) catchUp(number uint64, patience int) bool {
 		if !answered {
 			answered, target = n.answered(number, polls >= patience), n.highestApplied()
 		}
-		target = min(target, n.highestApplied())
 		q.mu.Lock()
 		applied := q.applied
 		changed := q.changed.Next()
 		q.mu.Unlock()
+		// The target outlasts the nodes that named it, or waiting messages would take routes that are
+		// known to be old. But the wait must end if stepBack will not end it.
+		if applied == q.stuckAt || n.diskFull() {
+			target = min(target, n.highestApplied())
+		}
 		if answered && applied >= target {
 			return true
 		}
