@@ -96,13 +96,14 @@ func Patience(ctx context.Context, usual time.Duration) time.Duration {
 }
 
 // Vacate replaces this node in its groups before it leaves the cluster. It waits until the node is
-// no longer a voter, and returns a Refusal if that takes too long.
+// no longer a voter, and returns a Refusal if that takes too long. The group of records gets only
+// vacateRecordsTime, and causes no refusal.
 func (g *Groups) Vacate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, Patience(ctx, vacateTime))
 	defer cancel()
-	for {
-		s, left := g.opts.Cluster.State(), 0
-		for _, p := range g.ownForUsers() {
+	for recordsUntil := time.Now().Add(min(vacateRecordsTime, Patience(ctx, 0)/2)); ; {
+		s, left, records := g.opts.Cluster.State(), 0, false
+		for _, p := range g.own() {
 			def := s.ReplicaGroup(p.id)
 			// Skip deleted groups, and those of which this node holds the only copy.
 			if def == nil || len(def.Members) < 2 && slices.Contains(def.Members, g.node) {
@@ -116,11 +117,15 @@ func (g *Groups) Vacate(ctx context.Context) error {
 					g.opts.Logger.Warn("no other node could take the place of this one in a group yet", "group", def.ID, "error", err)
 				}
 			}
-			if member := g.member(p.id); member != nil && votes(member.Members(), g.node) {
+			switch member := g.member(p.id); {
+			case member == nil || !votes(member.Members(), g.node):
+			case meta.IsRecordGroup(p.id):
+				records = time.Until(recordsUntil) > watchEvery
+			default:
 				left++
 			}
 		}
-		if left == 0 {
+		if left == 0 && !records {
 			return nil
 		}
 		if !tasks.Sleep(ctx, watchEvery) {

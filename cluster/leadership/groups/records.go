@@ -14,8 +14,11 @@ import (
 	"github.com/brokerd/brokerd/store/journal"
 )
 
-// Operators do not see the group of the broker's records, and nodes leave without regard for it.
+// Operators do not see the group of the broker's records, and it keeps no node from leaving.
 // It therefore repairs itself.
+
+// vacateRecordsTime is how long a node that leaves waits for its replacement in that group.
+const vacateRecordsTime = 15 * time.Second
 
 // hopelessTime is how long that group may lack a leader for no visible reason before it is given up.
 const hopelessTime = 5 * time.Minute
