@@ -22,6 +22,17 @@ func (w *world) healthy() error {
 	return nil
 }
 
+// linkedDirectly fails while a node uses a relay. The return from it fails the requests in flight,
+// see aftermath.
+func (w *world) linkedDirectly() error {
+	for _, n := range w.members() {
+		if relays := n.Node().Broker().Cluster().Network().Relays(); len(relays) > 0 {
+			return fmt.Errorf("%s still uses the relays %v", n.Name, relays)
+		}
+	}
+	return w.healthy()
+}
+
 // awaitProgress waits until a new message of each publisher is confirmed and delivered.
 func (w *world) awaitProgress(since time.Duration) {
 	for _, l := range w.lanes {

@@ -82,6 +82,7 @@ func (w *world) run(t *testing.T) {
 	endPublishing()
 	w.awaitAnswers()
 	w.awaitEmpty()
+	w.await("relay", w.linkedDirectly)
 	w.readBack()
 	endClients()
 	w.receivers.Wait()
