@@ -51,12 +51,13 @@ func (l *Leaders) endReplicated(id uint64, ended groups.Engine) {
 // ledInGroup returns the definition, engine and leader log of a quorum queue. All are nil if this
 // node does not lead it.
 func (l *Leaders) ledInGroup(id uint64) (*meta.Queue, *ledQueue, *replica.LeaderLog) {
-	q, e := l.cluster.State().QueueByID(id), l.queues.get(id)
-	if q == nil || q.Group == 0 || e == nil {
+	q := l.cluster.State().QueueByID(id)
+	if q == nil || q.Group == 0 {
 		return nil, nil, nil
 	}
-	r := l.replicas.LeaderLog(q.Group)
-	if r == nil || e.engine.Running().Epoch() != groups.EpochOf(q, r.ID()) {
+	l.replicas.Led(q) // a queue that nobody has used has no engine yet
+	e, r := l.queues.get(id), l.replicas.LeaderLog(q.Group)
+	if e == nil || r == nil || e.engine.Running().Epoch() != groups.EpochOf(q, r.ID()) {
 		return nil, nil, nil
 	}
 	return q, e, r

@@ -30,10 +30,6 @@ func TestLeaderWithOldMetadata(t *testing.T) {
 	r, err := a.cluster.Propose(t.Context(), meta.DeclareReplicaGroup{Members: []string{"a", "b", "c"}, Preferred: "a", Size: 3})
 	must(t, err)
 	group := r.Group
-	for _, name := range []string{"leaves", "stays"} {
-		_, err := a.cluster.Propose(t.Context(), meta.DeclareQueue{Queue: meta.Queue{VHost: "v", Name: name, Type: meta.TypeQuorum, Durable: true, Group: group.ID}})
-		must(t, err)
-	}
 	lead := func(to *testNode) bool { // on a busy machine any may be elected
 		for _, n := range []*testNode{a, b, c} {
 			if n != to && n.replicas.LeaderLog(group.ID) != nil {
@@ -46,6 +42,10 @@ func TestLeaderWithOldMetadata(t *testing.T) {
 		members := a.replicas.Members(group.ID)
 		return lead(a) && len(members) == 3 && !slices.ContainsFunc(members, func(m groups.Member) bool { return !m.Known })
 	})
+	for _, name := range []string{"leaves", "stays"} { // so late that nothing starts their engines
+		_, err := a.cluster.Propose(t.Context(), meta.DeclareQueue{Queue: meta.Queue{VHost: "v", Name: name, Type: meta.TypeQuorum, Durable: true, Group: group.ID}})
+		must(t, err)
+	}
 	c.hold(t, a)
 	release := sync.OnceFunc(c.holding.Unlock)
 	defer release()
