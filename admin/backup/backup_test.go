@@ -109,6 +109,39 @@ func TestSinceDamage(t *testing.T) {
 	}
 }
 
+// expiringNode has a stream with the offsets 1 and 2. The first has expired, and is not trimmed yet.
+type expiringNode struct{ fakeNode }
+
+func (*expiringNode) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreamingServer[adminv1.SaveQueueResponse]) error {
+	first, blocks := uint64(2), stored(2)
+	if len(r.GetFrom()) > 0 { // only a read notices the expiry
+		first, blocks = 1, nil
+	}
+	var present Present
+	present.Add(Run{First: first, Last: 2})
+	return stream.Send(&adminv1.SaveQueueResponse{Blocks: blocks, Present: present.Data, End: &adminv1.SavedQueue{Moment: timestamppb.Now(),
+		Next: []uint64{3}, Partial: blocks == nil, Messages: present.Messages, Stream: &adminv1.SavedStream{FirstOffset: first, NextOffset: 3}}})
+}
+
+func TestSinceExpiry(t *testing.T) {
+	n := &expiringNode{fakeNode{names: []string{"s"}}}
+	conn := serve(t, func(r grpc.ServiceRegistrar) { adminv1.RegisterBackupServiceServer(r, n) })
+	var last *Backup
+	for i := range 3 {
+		dir := filepath.Join(t.TempDir(), "backup")
+		info, err := Create(t.Context(), conn, dir, CreateOptions{Since: last})
+		if err == nil {
+			last, err = Open(dir)
+		}
+		if err == nil {
+			err = last.Verify(t.Context(), func(int, int) {})
+		}
+		if err != nil || info.Messages != 1 {
+			t.Fatalf("backup %d: %+v, %v", i, info, err)
+		}
+	}
+}
+
 // emptyCluster takes a backup. Of its queues, gone goes while it is filled.
 type emptyCluster struct {
 	adminv1.UnimplementedBackupServiceServer

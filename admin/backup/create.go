@@ -219,7 +219,10 @@ func (c *creation) readSince() error {
 	c.info.Since = b.Info.ID
 	c.before = make(map[uint64]*Queue)
 	return b.Queues(func(q *Queue) error {
-		q.Present, q.Held, q.Keys, q.Stream = nil, nil, nil, nil
+		q.Present, q.Held, q.Keys = nil, nil, nil
+		if q.Stream != nil {
+			q.Stream = &adminv1.SavedStream{FirstOffset: q.Stream.GetFirstOffset()}
+		}
 		c.before[q.ID] = q
 		return nil
 	})
@@ -369,6 +372,14 @@ func (c *creation) endMessages() error {
 
 // reuse links the parts of the base backup that hold messages still in the queue.
 func (c *creation) reuse(q, before *Queue) error {
+	// A stream's extent includes expired messages until they are trimmed. The base could not read them.
+	if s, first := q.Stream, before.Stream.GetFirstOffset(); s != nil && s.FirstOffset < first {
+		var present Present
+		if first < s.NextOffset {
+			present.Add(Run{First: first, Last: s.NextOffset - 1})
+		}
+		s.FirstOffset, q.Messages, q.Present = first, s.NextOffset-first, present.Data
+	}
 	var old []Part
 	for _, p := range before.Parts {
 		there, err := anyWithin(q.Present, p.First, p.Last)
