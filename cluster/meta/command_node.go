@@ -1,5 +1,7 @@
 package meta
 
+import "github.com/brokerd/brokerd/internal/sorted"
+
 // PutNode registers a node or updates its description. It ignores Incarnation, Ended and Zone, which
 // other commands maintain. Errors: ErrNodeNameTaken if another node has the DisplayName.
 //
@@ -79,7 +81,7 @@ func (s *State) NeedsKeepExchanges(node string) bool {
 	for n := range s.Nodes() {
 		others = others || n.Name != node && n.runs()
 	}
-	for e := range walk(s.owned, key(node)) {
+	for e := range sorted.Under(s.owned, key(node)) {
 		if x, ok := e.(*Exchange); ok && others && x.movable() {
 			return true
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/brokerd/brokerd/internal/sorted"
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
@@ -112,7 +113,7 @@ func TestRemoveNode(t *testing.T) {
 	m.ok(RemoveNode{Node: "n2", Force: true})
 	s := m.state()
 	if s.NumQueues() != 1 || s.Exchange("/", "x") != nil || s.Node("n2") != nil || s.QueuesLedBy("n2") != 0 || s.QueuesLedBy("n1") != 1 ||
-		s.NumBindings() != 0 || len(slices.Collect(walk(s.owned, key("n2")))) != 0 {
+		s.NumBindings() != 0 || len(slices.Collect(sorted.Under(s.owned, key("n2")))) != 0 {
 		t.Errorf("left: %s", listState(s))
 	}
 	m.ok(RemoveNode{Node: "n1", Force: true})

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/brokerd/brokerd/internal/sorted"
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
@@ -288,7 +289,7 @@ func TestOwners(t *testing.T) {
 	m.ok(StartNode{Node: "n10"}, queue("durable"), own("c1", run1, 1), own("c2", run1, 2), own("c257", run1, 257),
 		own("transient", run1, 0), own("other", Owner{"n10", 1}, 1))
 	m.ok(DeclareExchange{Exchange: Exchange{VHost: "/", Name: "x", Owner: run1}})
-	if n := len(slices.Collect(walk(m.state().owned, ownerKey(run1)))); n != 5 {
+	if n := len(slices.Collect(sorted.Under(m.state().owned, ownerKey(run1)))); n != 5 {
 		t.Errorf("%d owned, want 5", n)
 	}
 	m.ok(EndOwner{Owner: run1, Connection: 1})

@@ -3,6 +3,7 @@ package meta
 import (
 	"iter"
 
+	"github.com/brokerd/brokerd/internal/sorted"
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
@@ -51,7 +52,7 @@ func (a *Assignment) key() []byte { return key(a.Kind, a.VHost, a.Name) }
 func (s *State) Assignment(k JobKey) *Assignment { return get(s.assignments, k.Kind, k.VHost, k.Name) }
 
 // Assignments yields all assignments.
-func (s *State) Assignments() iter.Seq[*Assignment] { return walk(s.assignments, nil) }
+func (s *State) Assignments() iter.Seq[*Assignment] { return sorted.Under(s.assignments, nil) }
 
 // AssignJobs replaces assignments, or deletes those with a zero Owner. Each Epoch is the one that
 // the proposer saw, 0 for none. An entry whose assignment has changed since is skipped.

@@ -13,6 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
+
+	"github.com/brokerd/brokerd/internal/sorted"
 )
 
 // model is the state machine over plain maps, written for obviousness: cascades run to a fixed
@@ -446,7 +448,7 @@ func checkIndexes(t *rapid.T, s *State) {
 		to += len(slices.Collect(s.BindingsTo(q.VHost, ToQueue, q.Name)))
 		if q.Owner != (Owner{}) {
 			owned++
-			if !slices.Contains(slices.Collect(walk(s.owned, ownerKey(q.Owner))), Entity(q)) {
+			if !slices.Contains(slices.Collect(sorted.Under(s.owned, ownerKey(q.Owner))), Entity(q)) {
 				t.Fatalf("queue %+v is not found by its owner", q)
 			}
 		}

@@ -1,6 +1,10 @@
 package meta
 
-import "iter"
+import (
+	"iter"
+
+	"github.com/brokerd/brokerd/internal/sorted"
+)
 
 // The broker keeps its own records in streams that belong to no vhost and share one replica group.
 // They are expendable, so State hides both from all but the code that runs them: nothing can list
@@ -66,10 +70,12 @@ func (s *State) RecordGroup() *ReplicaGroup {
 }
 
 // QueuesWithRecords is AllQueues with the streams of records.
-func (s *State) QueuesWithRecords() iter.Seq[*Queue] { return walk(s.queues, nil) }
+func (s *State) QueuesWithRecords() iter.Seq[*Queue] { return sorted.Under(s.queues, nil) }
 
 // GroupsWithRecords is ReplicaGroups with the RecordGroup.
-func (s *State) GroupsWithRecords() iter.Seq[*ReplicaGroup] { return walk(s.replicaGroups, nil) }
+func (s *State) GroupsWithRecords() iter.Seq[*ReplicaGroup] {
+	return sorted.Under(s.replicaGroups, nil)
+}
 
 // except leaves the hidden values out.
 func except[T any](all iter.Seq[T], hidden func(T) bool) iter.Seq[T] {

@@ -1,6 +1,10 @@
 package meta
 
-import "iter"
+import (
+	"iter"
+
+	"github.com/brokerd/brokerd/internal/sorted"
+)
 
 // State is the metadata as it was after one entry of the Raft log. It never changes; all methods
 // may be called from any goroutine. Entities that it returns must not be written to. Iterators go
@@ -9,25 +13,25 @@ type State struct {
 	index uint64 // of the last entry with commands
 	scalars
 
-	vhosts           tree[*VHost]           // name
-	users            tree[*User]            // name
-	permissions      tree[*Permission]      // vhost, user
-	topicPermissions tree[*TopicPermission] // vhost, user, exchange
-	exchanges        tree[*Exchange]        // vhost, name
-	queues           tree[*Queue]           // vhost, name
-	queuesByID       tree[*Queue]           // id; the same values as in queues
-	bindings         tree[*Binding]         // vhost, source, kind, destination, routing key, digest
-	bindingsTo       tree[*Binding]         // vhost, kind, destination, source, routing key, digest; same values
-	owned            tree[Entity]           // queues and exchanges with an Owner, see ownedKey
-	policies         tree[*Policy]          // vhost, kind, name
-	parameters       tree[*Parameter]       // vhost, component, name
-	nodes            tree[*Node]            // name
+	vhosts           sorted.Tree[*VHost]           // name
+	users            sorted.Tree[*User]            // name
+	permissions      sorted.Tree[*Permission]      // vhost, user
+	topicPermissions sorted.Tree[*TopicPermission] // vhost, user, exchange
+	exchanges        sorted.Tree[*Exchange]        // vhost, name
+	queues           sorted.Tree[*Queue]           // vhost, name
+	queuesByID       sorted.Tree[*Queue]           // id; the same values as in queues
+	bindings         sorted.Tree[*Binding]         // vhost, source, kind, destination, routing key, digest
+	bindingsTo       sorted.Tree[*Binding]         // vhost, kind, destination, source, routing key, digest; same values
+	owned            sorted.Tree[Entity]           // queues and exchanges with an Owner, see ownedKey
+	policies         sorted.Tree[*Policy]          // vhost, kind, name
+	parameters       sorted.Tree[*Parameter]       // vhost, component, name
+	nodes            sorted.Tree[*Node]            // name
 	// node id -> number of queues that it leads, never 0
-	led           tree[int]
-	stores        tree[int]           // like led, but only the queues of TypeStore
-	replicaGroups tree[*ReplicaGroup] // id
-	grouped       tree[int]           // id of a replica group: number of its queues, never 0
-	assignments   tree[*Assignment]   // kind, vhost, name
+	led           sorted.Tree[int]
+	stores        sorted.Tree[int]           // like led, but only the queues of TypeStore
+	replicaGroups sorted.Tree[*ReplicaGroup] // id
+	grouped       sorted.Tree[int]           // id of a replica group: number of its queues, never 0
+	assignments   sorted.Tree[*Assignment]   // kind, vhost, name
 }
 
 // scalars are the fields of a State that a txn copies by value.
@@ -58,7 +62,7 @@ func (s *State) Initialized() bool { return s.initialized }
 // ClusterID returns the id of the cluster, or "" if it has none yet.
 func (s *State) ClusterID() string { return s.clusterID }
 
-func get[T any](t tree[T], parts ...string) T {
+func get[T any](t sorted.Tree[T], parts ...string) T {
 	var buf [keySpace]byte
 	v, _ := t.Get(appendKey(buf[:0], parts...))
 	return v
@@ -68,23 +72,23 @@ func get[T any](t tree[T], parts ...string) T {
 func (s *State) VHost(name string) *VHost { return get(s.vhosts, name) }
 
 // VHosts yields all vhosts.
-func (s *State) VHosts() iter.Seq[*VHost] { return walk(s.vhosts, nil) }
+func (s *State) VHosts() iter.Seq[*VHost] { return sorted.Under(s.vhosts, nil) }
 
 // User returns a user, or nil if there is none.
 func (s *State) User(name string) *User { return get(s.users, name) }
 
 // Users yields all users.
-func (s *State) Users() iter.Seq[*User] { return walk(s.users, nil) }
+func (s *State) Users() iter.Seq[*User] { return sorted.Under(s.users, nil) }
 
 // Permission returns what user may do in vhost, or nil if there is no entry.
 func (s *State) Permission(user, vhost string) *Permission { return get(s.permissions, vhost, user) }
 
 // Permissions yields all permissions by vhost and user.
-func (s *State) Permissions() iter.Seq[*Permission] { return walk(s.permissions, nil) }
+func (s *State) Permissions() iter.Seq[*Permission] { return sorted.Under(s.permissions, nil) }
 
 // PermissionsIn yields the permissions in a vhost.
 func (s *State) PermissionsIn(vhost string) iter.Seq[*Permission] {
-	return walk(s.permissions, key(vhost))
+	return sorted.Under(s.permissions, key(vhost))
 }
 
 // TopicPermission returns the restriction of user on an exchange, or nil if there is none.
@@ -93,21 +97,25 @@ func (s *State) TopicPermission(user, vhost, exchange string) *TopicPermission {
 }
 
 // TopicPermissions yields all topic permissions by vhost, user and exchange.
-func (s *State) TopicPermissions() iter.Seq[*TopicPermission] { return walk(s.topicPermissions, nil) }
+func (s *State) TopicPermissions() iter.Seq[*TopicPermission] {
+	return sorted.Under(s.topicPermissions, nil)
+}
 
 // TopicPermissionsIn yields the topic permissions in a vhost.
 func (s *State) TopicPermissionsIn(vhost string) iter.Seq[*TopicPermission] {
-	return walk(s.topicPermissions, key(vhost))
+	return sorted.Under(s.topicPermissions, key(vhost))
 }
 
 // Exchange returns an exchange, or nil if there is none.
 func (s *State) Exchange(vhost, name string) *Exchange { return get(s.exchanges, vhost, name) }
 
 // Exchanges yields all exchanges.
-func (s *State) Exchanges() iter.Seq[*Exchange] { return walk(s.exchanges, nil) }
+func (s *State) Exchanges() iter.Seq[*Exchange] { return sorted.Under(s.exchanges, nil) }
 
 // ExchangesIn yields the exchanges of a vhost.
-func (s *State) ExchangesIn(vhost string) iter.Seq[*Exchange] { return walk(s.exchanges, key(vhost)) }
+func (s *State) ExchangesIn(vhost string) iter.Seq[*Exchange] {
+	return sorted.Under(s.exchanges, key(vhost))
+}
 
 // NumExchanges returns the number of exchanges in all vhosts.
 func (s *State) NumExchanges() int { return s.exchanges.Len() }
@@ -136,17 +144,19 @@ func (s *State) QueueByID(id uint64) *Queue {
 }
 
 // Queues yields all queues but the stores of exchanges.
-func (s *State) Queues() iter.Seq[*Queue] { return visible(walk(s.queues, nil)) }
+func (s *State) Queues() iter.Seq[*Queue] { return visible(sorted.Under(s.queues, nil)) }
 
 // QueuesIn yields the queues of a vhost but the stores of exchanges.
-func (s *State) QueuesIn(vhost string) iter.Seq[*Queue] { return visible(walk(s.queues, key(vhost))) }
+func (s *State) QueuesIn(vhost string) iter.Seq[*Queue] {
+	return visible(sorted.Under(s.queues, key(vhost)))
+}
 
 // SameQueues reports, in constant time, whether no queue changed between the two states.
 func (s *State) SameQueues(as *State) bool { return s.queues == as.queues }
 
 // AllQueues yields all queues, with the stores of exchanges.
 func (s *State) AllQueues() iter.Seq[*Queue] {
-	return except(walk(s.queues, nil), (*Queue).HoldsRecords)
+	return except(sorted.Under(s.queues, nil), (*Queue).HoldsRecords)
 }
 
 // visible leaves out the stores of exchanges and the streams of records.
@@ -170,19 +180,21 @@ func (s *State) Binding(b *Binding) *Binding {
 
 // Bindings yields all bindings, by vhost, source, and destination. The implicit ones of the default
 // exchange are not stored.
-func (s *State) Bindings() iter.Seq[*Binding] { return walk(s.bindings, nil) }
+func (s *State) Bindings() iter.Seq[*Binding] { return sorted.Under(s.bindings, nil) }
 
 // BindingsIn yields the bindings of a vhost.
-func (s *State) BindingsIn(vhost string) iter.Seq[*Binding] { return walk(s.bindings, key(vhost)) }
+func (s *State) BindingsIn(vhost string) iter.Seq[*Binding] {
+	return sorted.Under(s.bindings, key(vhost))
+}
 
 // BindingsFrom yields the bindings that start at an exchange.
 func (s *State) BindingsFrom(vhost, source string) iter.Seq[*Binding] {
-	return walk(s.bindings, key(vhost, source))
+	return sorted.Under(s.bindings, key(vhost, source))
 }
 
 // BindingsTo yields the bindings that lead to a queue or exchange.
 func (s *State) BindingsTo(vhost string, kind DestinationKind, destination string) iter.Seq[*Binding] {
-	return walk(s.bindingsTo, key(vhost, kind.key(), destination))
+	return sorted.Under(s.bindingsTo, key(vhost, kind.key(), destination))
 }
 
 // NumBindings returns the number of bindings in all vhosts.
@@ -194,10 +206,12 @@ func (s *State) Policy(vhost, name string, operator bool) *Policy {
 }
 
 // Policies yields all policies, by vhost, operator policies first, and name.
-func (s *State) Policies() iter.Seq[*Policy] { return walk(s.policies, nil) }
+func (s *State) Policies() iter.Seq[*Policy] { return sorted.Under(s.policies, nil) }
 
 // PoliciesIn yields the policies of a vhost, operator policies first.
-func (s *State) PoliciesIn(vhost string) iter.Seq[*Policy] { return walk(s.policies, key(vhost)) }
+func (s *State) PoliciesIn(vhost string) iter.Seq[*Policy] {
+	return sorted.Under(s.policies, key(vhost))
+}
 
 // Parameter returns a runtime parameter, or nil if there is none. The vhost of a global one is
 // empty.
@@ -206,18 +220,18 @@ func (s *State) Parameter(vhost, component, name string) *Parameter {
 }
 
 // Parameters yields all runtime parameters, global ones first.
-func (s *State) Parameters() iter.Seq[*Parameter] { return walk(s.parameters, nil) }
+func (s *State) Parameters() iter.Seq[*Parameter] { return sorted.Under(s.parameters, nil) }
 
 // ParametersIn yields the runtime parameters of a vhost, or the global ones for "".
 func (s *State) ParametersIn(vhost string) iter.Seq[*Parameter] {
-	return walk(s.parameters, key(vhost))
+	return sorted.Under(s.parameters, key(vhost))
 }
 
 // Node returns a node by its id, nil if it was never announced or started, or was removed.
 func (s *State) Node(name string) *Node { return get(s.nodes, name) }
 
 // Nodes yields all nodes by their ids.
-func (s *State) Nodes() iter.Seq[*Node] { return walk(s.nodes, nil) }
+func (s *State) Nodes() iter.Seq[*Node] { return sorted.Under(s.nodes, nil) }
 
 // QueuesLedBy returns the number of queues of which a node is the Leader, without the stores of
 // exchanges. It costs two look-ups.
@@ -235,7 +249,7 @@ func (s *State) ReplicaGroup(id uint64) *ReplicaGroup {
 
 // ReplicaGroups yields all replica groups but the RecordGroup, by their ids.
 func (s *State) ReplicaGroups() iter.Seq[*ReplicaGroup] {
-	return except(walk(s.replicaGroups, nil), func(g *ReplicaGroup) bool { return IsRecordGroup(g.ID) })
+	return except(sorted.Under(s.replicaGroups, nil), func(g *ReplicaGroup) bool { return IsRecordGroup(g.ID) })
 }
 
 // QueuesInGroup returns the number of queues of a replica group. It costs one look-up.

@@ -1,6 +1,10 @@
 package meta
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/brokerd/brokerd/internal/sorted"
+)
 
 // txn builds the next State and records the changes. One goroutine uses it. A command validates
 // everything before it changes anything, so no rollback is needed.
@@ -9,24 +13,24 @@ import "slices"
 type txn struct {
 	scalars
 
-	vhosts           *treeTxn[*VHost]
-	users            *treeTxn[*User]
-	permissions      *treeTxn[*Permission]
-	topicPermissions *treeTxn[*TopicPermission]
-	exchanges        *treeTxn[*Exchange]
-	queues           *treeTxn[*Queue]
-	queuesByID       *treeTxn[*Queue]
-	bindings         *treeTxn[*Binding]
-	bindingsTo       *treeTxn[*Binding]
-	owned            *treeTxn[Entity]
-	policies         *treeTxn[*Policy]
-	parameters       *treeTxn[*Parameter]
-	nodes            *treeTxn[*Node]
-	led              *treeTxn[int]
-	stores           *treeTxn[int]
-	replicaGroups    *treeTxn[*ReplicaGroup]
-	grouped          *treeTxn[int]
-	assignments      *treeTxn[*Assignment]
+	vhosts           *sorted.Txn[*VHost]
+	users            *sorted.Txn[*User]
+	permissions      *sorted.Txn[*Permission]
+	topicPermissions *sorted.Txn[*TopicPermission]
+	exchanges        *sorted.Txn[*Exchange]
+	queues           *sorted.Txn[*Queue]
+	queuesByID       *sorted.Txn[*Queue]
+	bindings         *sorted.Txn[*Binding]
+	bindingsTo       *sorted.Txn[*Binding]
+	owned            *sorted.Txn[Entity]
+	policies         *sorted.Txn[*Policy]
+	parameters       *sorted.Txn[*Parameter]
+	nodes            *sorted.Txn[*Node]
+	led              *sorted.Txn[int]
+	stores           *sorted.Txn[int]
+	replicaGroups    *sorted.Txn[*ReplicaGroup]
+	grouped          *sorted.Txn[int]
+	assignments      *sorted.Txn[*Assignment]
 
 	changes []Change
 }
@@ -60,46 +64,46 @@ func (t *txn) commit(index uint64) *State {
 	return &State{
 		index:            index,
 		scalars:          t.scalars,
-		vhosts:           t.vhosts.tree,
-		users:            t.users.tree,
-		permissions:      t.permissions.tree,
-		topicPermissions: t.topicPermissions.tree,
-		exchanges:        t.exchanges.tree,
-		queues:           t.queues.tree,
-		queuesByID:       t.queuesByID.tree,
-		bindings:         t.bindings.tree,
-		bindingsTo:       t.bindingsTo.tree,
-		owned:            t.owned.tree,
-		policies:         t.policies.tree,
-		parameters:       t.parameters.tree,
-		nodes:            t.nodes.tree,
-		led:              t.led.tree,
-		stores:           t.stores.tree,
-		replicaGroups:    t.replicaGroups.tree,
-		grouped:          t.grouped.tree,
-		assignments:      t.assignments.tree,
+		vhosts:           t.vhosts.Tree,
+		users:            t.users.Tree,
+		permissions:      t.permissions.Tree,
+		topicPermissions: t.topicPermissions.Tree,
+		exchanges:        t.exchanges.Tree,
+		queues:           t.queues.Tree,
+		queuesByID:       t.queuesByID.Tree,
+		bindings:         t.bindings.Tree,
+		bindingsTo:       t.bindingsTo.Tree,
+		owned:            t.owned.Tree,
+		policies:         t.policies.Tree,
+		parameters:       t.parameters.Tree,
+		nodes:            t.nodes.Tree,
+		led:              t.led.Tree,
+		stores:           t.stores.Tree,
+		replicaGroups:    t.replicaGroups.Tree,
+		grouped:          t.grouped.Tree,
+		assignments:      t.assignments.Tree,
 	}
 }
 
-func find[T any](t *treeTxn[T], parts ...string) (T, bool) {
+func find[T any](t *sorted.Txn[T], parts ...string) (T, bool) {
 	var buf [keySpace]byte
 	return t.Get(appendKey(buf[:0], parts...))
 }
 
 // under collects what lies under a prefix, in key order.
-func under[T any](t *treeTxn[T], prefix []byte) []T {
-	return slices.Collect(walk(t, prefix))
+func under[T any](t *sorted.Txn[T], prefix []byte) []T {
+	return slices.Collect(sorted.Under(t.Tree, prefix))
 }
 
-func anyUnder[T any](t *treeTxn[T], prefix []byte) bool {
-	for range walk(t, prefix) {
+func anyUnder[T any](t *sorted.Txn[T], prefix []byte) bool {
+	for range sorted.Under(t.Tree, prefix) {
 		return true
 	}
 	return false
 }
 
 // put inserts or replaces an entity, and records the change.
-func put[T Entity](t *txn, m *treeTxn[T], v T) (created bool) {
+func put[T Entity](t *txn, m *sorted.Txn[T], v T) (created bool) {
 	old, replaced := m.Insert(v.key(), v)
 	if replaced {
 		t.changes = append(t.changes, Change{Before: old, After: v})
@@ -110,7 +114,7 @@ func put[T Entity](t *txn, m *treeTxn[T], v T) (created bool) {
 }
 
 // remove deletes an entity, records the change, and reports whether it existed.
-func remove[T Entity](t *txn, m *treeTxn[T], k []byte) bool {
+func remove[T Entity](t *txn, m *sorted.Txn[T], k []byte) bool {
 	old, ok := m.Delete(k)
 	if ok {
 		t.changes = append(t.changes, Change{Before: old})
@@ -119,7 +123,7 @@ func remove[T Entity](t *txn, m *treeTxn[T], k []byte) bool {
 }
 
 // removeUnder removes the entities whose keys start with prefix.
-func removeUnder[T Entity](t *txn, m *treeTxn[T], prefix []byte) {
+func removeUnder[T Entity](t *txn, m *sorted.Txn[T], prefix []byte) {
 	for _, e := range under(m, prefix) {
 		remove(t, m, e.key())
 	}
@@ -196,7 +200,7 @@ func (t *txn) count(q *Queue, n int) {
 }
 
 // increase adds n to a counter, and deletes the counter at 0.
-func increase(counts *treeTxn[int], k []byte, n int) {
+func increase(counts *sorted.Txn[int], k []byte, n int) {
 	old, _ := counts.Get(k)
 	if n += old; n == 0 {
 		counts.Delete(k)

@@ -8,11 +8,10 @@ import (
 	"sync"
 	"time"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/sorted"
 )
 
 // DefaultLimit is the default of Options.Limit.
@@ -59,7 +58,7 @@ type Engine struct {
 	mu         sync.Mutex // guards the rest, and orders submissions to the log
 	values     values
 	intake     intake
-	retained   *iradix.Txn[*retained] // by keyOf
+	retained   sorted.Txn[*retained] // by keyOf
 	sessions   map[uint64]*session
 	relay      relay
 	tombstones tombstones
@@ -77,7 +76,7 @@ type session struct {
 
 // New starts an engine from the committed log. It does not block.
 func New(o Options) *Engine {
-	e := &Engine{opts: o, values: values{log: o.Log, queue: o.ID}, retained: iradix.New[*retained]().Txn(),
+	e := &Engine{opts: o, values: values{log: o.Log, queue: o.ID},
 		intake: intake{budget: o.Budget}, sessions: map[uint64]*session{}, stats: Stats{Limit: cmp.Or(o.Limit, DefaultLimit)}}
 	e.opts.States, e.relay.lines = nil, map[uint64]*line{}
 	e.tombstones.index, e.tombstones.latest = map[grave]*list.Element{}, map[string]*tombstone{}

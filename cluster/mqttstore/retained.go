@@ -10,6 +10,7 @@ import (
 	"weak"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/sorted"
 )
 
 const (
@@ -138,12 +139,11 @@ func (e *Engine) forget(topic string) {
 
 func (e *Engine) expire(now int64) {
 	var topics []string
-	e.retained.Root().Walk(func(_ []byte, r *retained) bool {
+	for r := range sorted.Under(e.retained.Tree, nil) {
 		if r.expired(now) {
 			topics = append(topics, r.topic)
 		}
-		return false
-	})
+	}
 	for _, topic := range topics {
 		e.forget(topic)
 	}
@@ -157,18 +157,23 @@ func (e *Engine) match(filter, from string, budget *int) (p Page, _ Refusal) {
 		levels = bytes.Split([]byte(filter), []byte("/"))
 	}
 	now, floor := time.Now().UnixMilli(), max(*budget-pageLen, 0)
-	it := e.retained.Root().Iterator()
-	it.SeekLowerBound(keyOf(from))
-	for key, r, ok := it.Next(); ok; key, r, ok = it.Next() {
-		if *budget <= floor {
-			p.Next = r.topic
-			break
-		}
-		*budget -= stepCost
-		if next := skip(levels, key); next != nil {
-			it = e.retained.Root().Iterator()
-			it.SeekLowerBound(next)
-		} else if !r.expired(now) {
+	var key []byte
+	for next := keyOf(from); next != nil; {
+		rest := sorted.From(e.retained.Tree, next)
+		next = nil
+		for k, r := range rest {
+			if *budget <= floor {
+				p.Next = r.topic
+				break
+			}
+			*budget -= stepCost
+			key = append(key[:0], k...)
+			if next = skip(levels, key); next != nil {
+				break
+			}
+			if r.expired(now) {
+				continue
+			}
 			record := e.record(r)
 			if len(record) == 0 {
 				return Page{}, errDeposed

@@ -63,9 +63,16 @@ func (b *binding) compiled() exchange.Binding {
 }
 
 // bindingSet holds the bindings of one source. A map would store their keys a second time.
-type bindingSet = btree.BTreeG[*binding]
+// It is an interface, so that the packages that import this one do not compile the tree again.
+type bindingSet interface {
+	Get(*binding) (*binding, bool)
+	Set(*binding) (*binding, bool)
+	Delete(*binding) (*binding, bool)
+	Scan(func(*binding) bool)
+	Clear()
+}
 
-func newBindingSet() *bindingSet {
+func newBindingSet() bindingSet {
 	return btree.NewBTreeGOptions(func(a, b *binding) bool {
 		if x, y := a.to.ID(), b.to.ID(); x != y {
 			return x < y

@@ -196,8 +196,8 @@ type exchangeNode struct {
 	id   uint64
 	name string
 
-	in  *binding    // owned by the builder
-	out *bindingSet // owned by the builder
+	in  *binding   // owned by the builder
+	out bindingSet // owned by the builder
 
 	traffic Traffic
 }

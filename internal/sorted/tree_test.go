@@ -1,4 +1,4 @@
-package meta
+package sorted
 
 import (
 	"fmt"
@@ -12,7 +12,7 @@ import (
 func TestTreesKeepTheirContent(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
-	trees, models := []tree[int]{{}}, []map[string]int{{}}
+	trees, models := []Tree[int]{{}}, []map[string]int{{}}
 	for i := range 60 {
 		from := max(i-random.IntN(2), 0)
 		txn, model := trees[from].Txn(), maps.Clone(models[from])
@@ -25,7 +25,7 @@ func TestTreesKeepTheirContent(t *testing.T) {
 				txn.Insert([]byte(k), model[k])
 			}
 		}
-		trees, models = append(trees, txn.tree), append(models, model)
+		trees, models = append(trees, txn.Tree), append(models, model)
 	}
 	for i, model := range models {
 		for _, prefix := range []string{"", "4", "77"} {
@@ -35,7 +35,7 @@ func TestTreesKeepTheirContent(t *testing.T) {
 					want = append(want, model[k])
 				}
 			}
-			if got := slices.Collect(walk(trees[i], []byte(prefix))); !slices.Equal(got, want) {
+			if got := slices.Collect(Under(trees[i], []byte(prefix))); !slices.Equal(got, want) {
 				t.Fatalf("tree %d under %q: %v, want %v", i, prefix, got, want)
 			}
 		}
