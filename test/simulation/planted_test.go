@@ -1,19 +1,23 @@
-//go:build planted
-
 package simulation
 
 import (
+	"flag"
 	"slices"
 	"testing"
 
 	"github.com/brokerd/brokerd/internal/planted"
 )
 
+var planting = flag.Bool("planted", false, "look for the planted faults; needs -tags planted")
+
 // plantedSeeds is so far above what a fault needs that chance cannot fail the test.
 const plantedSeeds = 250
 
 // TestFindsPlanted requires that random scenarios around each fault break the rule that it should.
 func TestFindsPlanted(t *testing.T) {
+	if !*planting {
+		t.Skip("needs -planted")
+	}
 	for fault, c := range map[planted.Fault]struct {
 		focus parts
 		rules []string
