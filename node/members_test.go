@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -217,9 +218,17 @@ func TestHandOver(t *testing.T) {
 		if err := q.node(2).Broker().Leaders().Replicas().HandOver(t.Context(), q.group, to); !errors.Is(err, groups.ErrCannotHandOver) {
 			t.Errorf("asked of a node that does not lead: %v", err)
 		}
-		if err := q.node(0).Broker().Leaders().Replicas().HandOver(t.Context(), q.group, to); err != nil {
-			t.Fatal(err)
+		handOver := func() {
+			if err := q.node(0).Broker().Leaders().Replicas().HandOver(t.Context(), q.group, to); err != nil {
+				t.Error(err)
+			}
 		}
+		var requests sync.WaitGroup // as for several queues of the group
+		for range 3 {
+			requests.Go(handOver)
+		}
+		requests.Wait()
+		handOver() // this one arrives late
 		if !q.leads(1) {
 			t.Error("node 1 does not lead")
 		}

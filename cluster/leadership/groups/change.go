@@ -90,11 +90,24 @@ const (
 	// handOverTime bounds the wait for the new leader after a leadership transfer.
 	handOverTime = 10 * time.Second
 	handOverPoll = 10 * time.Millisecond
+	// overtakenTime bounds the wait for a transfer that another request may have started.
+	overtakenTime = time.Second
 )
 
 // HandOver makes member to the preferred leader of a group that this node leads, transfers
-// leadership, and waits until that member leads.
+// leadership, and waits until that member leads. It also succeeds if another request does so first.
 func (g *Groups) HandOver(ctx context.Context, id uint64, to string) error {
+	err := g.tryHandOver(ctx, id, to)
+	if refusal, ok := errors.AsType[*Refusal](err); ok && refusal.Later {
+		def := g.opts.Cluster.State().ReplicaGroup(id)
+		if def != nil && def.Preferred == to && g.awaitLeader(ctx, id, to, overtakenTime) == nil {
+			return nil
+		}
+	}
+	return err
+}
+
+func (g *Groups) tryHandOver(ctx context.Context, id uint64, to string) error {
 	g.mu.Lock()
 	p := g.groups[id]
 	leads := p != nil && p.member != nil && p.ledGroup != nil
