@@ -224,6 +224,7 @@
       why: both mean transient
       matches:
         - '^(amqp091|http) \w+ from \S*\.(DeliveryMode|delivery_mode): (-|1|uint8\(1\)) => (-|1|uint8\(1\))$'
+        - '^http classic from amqp10\S*\.properties: \[\] => -$' # if it is the only property
         - '^stomp .*\.persistent: "1" => -$'
     - subject: booleans, floats, timestamps, small integers and bytes in headers
       rabbitmq: partly dropped for STOMP and MQTT; floats have 20 decimals
