@@ -18,6 +18,10 @@ import (
 // flushTime bounds the wait for a node's latest records, so that it answers within PeerTimeout.
 const flushTime = PeerTimeout * 3 / 4
 
+// flushRounds is how often a search waits for flushTime if all nodes answer. The first records of a
+// cluster need a new Raft group, an election and a journal.
+const flushRounds = 8
+
 func (a *api) GetRecorders(ctx context.Context, r *adminv1.GetRecordersRequest) (*adminv1.GetRecordersResponse, error) {
 	limited, cancel := context.WithTimeout(ctx, flushTime)
 	defer cancel()
@@ -49,7 +53,14 @@ func (a *api) GetRecorders(ctx context.Context, r *adminv1.GetRecordersRequest) 
 
 // flushRecords has all nodes store what a recorder holds, and returns a gap for each that fails to.
 func (a *api) flushRecords(ctx context.Context, name string) (gaps []*adminv1.RecordGap) {
-	all, _ := a.GetRecorders(ctx, &adminv1.GetRecordersRequest{Flush: name}) // it never fails
+	slow := func(r *adminv1.Recorder) bool { return r.GetError() == records.ErrSlow.Error() }
+	var all *adminv1.GetRecordersResponse
+	for range flushRounds {
+		all, _ = a.GetRecorders(ctx, &adminv1.GetRecordersRequest{Flush: name}) // it never fails
+		if len(all.GetUnreachableNodes()) > 0 || !slices.ContainsFunc(all.GetRecorders(), slow) {
+			break
+		}
+	}
 	for _, node := range all.GetUnreachableNodes() {
 		gaps = append(gaps, &adminv1.RecordGap{To: timestamppb.Now(), Node: node, Reason: "the node does not answer, and may not have stored its latest records"})
 	}

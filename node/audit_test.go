@@ -14,6 +14,23 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testmust"
 )
 
+func TestFirstSearchWaitsForRecords(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		c := &three{testcluster.Start(t, 1), t}
+		n := c.Nodes[0]
+		_, err := c.channel(t, 0).QueueDeclare("invoices", true, false, false, false, nil)
+		testmust.Succeed(t, err)
+		n.HangDisk()
+		defer n.MendDisk()
+		time.AfterFunc(3*time.Second, n.MendDisk)
+		r, err := n.Admin().GetAudit(t.Context(), &adminv1.GetAuditRequest{})
+		if err != nil || len(r.GetEntries()) != 1 || len(r.GetGaps()) > 0 {
+			t.Errorf("got %v, %v; want the declaration and no gap", r, err)
+		}
+	})
+}
+
 func TestAuditTrail(t *testing.T) {
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {

@@ -19,7 +19,8 @@ import (
 // ErrUnavailable means that the streams have no leader that this node can reach.
 var ErrUnavailable = errors.New("the nodes that keep the records are unavailable")
 
-var errSlow = errors.New("the nodes that keep the records are slow to answer")
+// ErrSlow means that a flush has run out of time, though no write has failed.
+var ErrSlow = errors.New("the nodes that keep the records are slow to answer")
 
 // ClockSkew is how much earlier than its own time a reader must look for an entry of another node.
 const ClockSkew = time.Minute

@@ -201,7 +201,7 @@ func (w *Writer) flush(ctx context.Context) error {
 		woken := tasks.Await(next, ctx.Done())
 		w.mu.Lock()
 		if !woken {
-			return errSlow
+			return ErrSlow
 		}
 	}
 	return nil
