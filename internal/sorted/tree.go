@@ -37,7 +37,8 @@ func Under[T any](t Tree[T], prefix []byte) iter.Seq[T] {
 	}
 }
 
-// Txn derives a Tree from another one, which stays as it is. The zero value starts empty.
+// Txn derives a Tree from another one, which stays as it is. The zero value starts empty. Its own
+// Tree changes in place, so share that only after the last change.
 type Txn[T any] struct {
 	Tree[T]
 	own bool // Tree is a copy

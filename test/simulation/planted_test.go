@@ -8,6 +8,8 @@ import (
 	"github.com/brokerd/brokerd/internal/planted"
 )
 
+// planting is set by ".ci/run simulation". A build tag on this file would make vet and staticcheck
+// analyze the whole broker a second time.
 var planting = flag.Bool("planted", false, "look for the planted faults; needs -tags planted")
 
 // plantedSeeds is so far above what a fault needs that chance cannot fail the test.
