@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
@@ -243,5 +244,40 @@ func TestRetry(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// ending is a context in the instant in which it has ended, and those derived from it have not.
+type ending struct {
+	context.Context
+	done chan struct{}
+}
+
+func (c ending) Done() <-chan struct{}        { return c.done }
+func (c ending) AfterFunc(func()) func() bool { return func() bool { return true } }
+
+func (c ending) Err() error {
+	if tasks.Closed(c.done) {
+		return context.Canceled
+	}
+	return nil
+}
+
+// interruptingNode ends its caller's context when it is asked for a queue.
+type interruptingNode struct {
+	fakeNode
+	caller ending
+}
+
+func (n *interruptingNode) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreamingServer[adminv1.SaveQueueResponse]) error {
+	close(n.caller.done)
+	return n.fakeNode.SaveQueue(r, stream)
+}
+
+func TestInterruptedBackupFails(t *testing.T) {
+	n := &interruptingNode{fakeNode{names: []string{"q"}}, ending{context.Background(), make(chan struct{})}}
+	conn := serve(t, func(r grpc.ServiceRegistrar) { adminv1.RegisterBackupServiceServer(r, n) })
+	if info, err := Create(n.caller, conn, filepath.Join(t.TempDir(), "backup"), CreateOptions{}); !errors.Is(err, context.Canceled) {
+		t.Errorf("got a backup of %d queues and error %v, want %v", info.Queues, err, context.Canceled)
 	}
 }

@@ -57,7 +57,7 @@ type creation struct {
 	number   int   // of files of messages
 	before   map[uint64]*Queue
 	linked   map[string]bool // files shared with the base backup
-	pace     func(bytes int) bool
+	pace     func(bytes int) error
 	progress Progress
 }
 
@@ -84,7 +84,7 @@ func create(ctx context.Context, conn grpc.ClientConnInterface, f *files, o Crea
 	now := time.Now().UTC()
 	random := make([]byte, 4)
 	_, _ = rand.Read(random) // it never fails
-	c := &creation{client: adminv1.NewBackupServiceClient(conn), opts: o, files: f, linked: make(map[string]bool), pace: tasks.Pace(ctx.Done(), o.Rate, tasks.PaceAhead),
+	c := &creation{client: adminv1.NewBackupServiceClient(conn), opts: o, files: f, linked: make(map[string]bool), pace: pacer(ctx, o.Rate),
 		info: Info{Format: formatPlain, ID: now.Format("20060102T150405Z") + "-" + hex.EncodeToString(random), Created: now, VHost: o.VHost}}
 	err := c.settings(ctx, conn)
 	if err == nil {
@@ -93,6 +93,16 @@ func create(ctx context.Context, conn grpc.ClientConnInterface, f *files, o Crea
 	c.index.abandon()
 	c.messages.abandon()
 	return c.info, err
+}
+
+// pacer returns a function that limits work to rate bytes a second, and fails once ctx has ended.
+// Callers must return that error: a context derived from ctx may not have one yet.
+func pacer(ctx context.Context, rate int64) func(bytes int) error {
+	pace := tasks.Pace(ctx.Done(), rate, tasks.PaceAhead)
+	return func(bytes int) error {
+		pace(bytes)
+		return context.Cause(ctx)
+	}
 }
 
 // settings notes the settings of the vhost if only one is saved.
@@ -309,8 +319,8 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue, before *Que
 		copied += int64(len(stored))
 		c.progress.Messages += messages
 		c.progress.Bytes += int64(len(stored))
-		if !c.pace(len(stored) / int(max(copied/max(answers.size, 1<<20), 1))) {
-			return nil, context.Cause(ctx)
+		if err := c.pace(len(stored) / int(max(copied/max(answers.size, 1<<20), 1))); err != nil {
+			return nil, err
 		}
 		c.tell()
 	}

@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -17,7 +16,7 @@ import (
 // missing and in present. It restores no other definition. Of o it uses Rate, Progress and Warn.
 func (b *Backup) Merge(ctx context.Context, conn grpc.ClientConnInterface, vhosts []string, missing, present []*Queue, o RestoreOptions) (Progress, error) {
 	o.VHost, o.As = "", ""
-	r := &restoration{backup: b, conn: conn, opts: o, pace: tasks.Pace(ctx.Done(), o.Rate, tasks.PaceAhead)}
+	r := &restoration{backup: b, conn: conn, opts: o, pace: pacer(ctx, o.Rate)}
 	if len(vhosts)+len(missing) > 0 {
 		data, err := b.Definitions()
 		if err == nil {

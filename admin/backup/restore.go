@@ -14,7 +14,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -35,7 +34,7 @@ type restoration struct {
 	backup   *Backup
 	conn     grpc.ClientConnInterface
 	opts     RestoreOptions
-	pace     func(bytes int) bool
+	pace     func(bytes int) error
 	progress Progress
 	people   []byte // definitions of the users, nil if they stay as they are
 }
@@ -45,7 +44,7 @@ type restoration struct {
 func (b *Backup) Restore(ctx context.Context, conn grpc.ClientConnInterface, o RestoreOptions) (Progress, error) {
 	o.VHost = cmp.Or(o.VHost, b.Info.VHost)
 	o.As = cmp.Or(o.As, o.VHost)
-	r := &restoration{backup: b, conn: conn, opts: o, pace: tasks.Pace(ctx.Done(), o.Rate, tasks.PaceAhead)}
+	r := &restoration{backup: b, conn: conn, opts: o, pace: pacer(ctx, o.Rate)}
 	if err := r.define(ctx); err != nil {
 		return r.progress, err
 	}
@@ -205,9 +204,9 @@ func (r *restoration) queue(ctx context.Context, q *Queue) error {
 	}
 	s := &sending{stream: stream}
 	if q.Stream != nil {
-		err = r.sendStream(ctx, q, s)
+		err = r.sendStream(q, s)
 	} else {
-		err = r.sendMessages(ctx, q, s)
+		err = r.sendMessages(q, s)
 	}
 	if err == nil {
 		s.endBlock()
@@ -231,7 +230,7 @@ func (r *restoration) queue(ctx context.Context, q *Queue) error {
 }
 
 // sendMessages sends the messages of a queue, in new blocks for each delivery history.
-func (r *restoration) sendMessages(ctx context.Context, q *Queue, s *sending) error {
+func (r *restoration) sendMessages(q *Queue, s *sending) error {
 	return r.backup.messages(q, func(run Run, record []byte) error {
 		run.First, run.Last = 0, 0
 		if run != s.past || len(s.records)+len(record) > block.TargetLen {
@@ -246,19 +245,19 @@ func (r *restoration) sendMessages(ctx context.Context, q *Queue, s *sending) er
 		}
 		s.records = append(s.records, record...)
 		s.count++
-		return r.added(ctx, s, 1, len(record))
+		return r.added(s, 1, len(record))
 	})
 }
 
 // added counts messages that were added to s, and sends its blocks once they fill a part.
-func (r *restoration) added(ctx context.Context, s *sending, messages uint64, bytes int) error {
+func (r *restoration) added(s *sending, messages uint64, bytes int) error {
 	r.progress.Messages += messages
 	r.progress.Bytes += int64(bytes)
 	if len(s.blocks) < restorePart {
 		return nil
 	}
-	if !r.pace(len(s.blocks)) {
-		return context.Cause(ctx)
+	if err := r.pace(len(s.blocks)); err != nil {
+		return err
 	}
 	r.tell()
 	return s.flush()

@@ -66,9 +66,9 @@ func (r *restoration) streams(ctx context.Context, vhost string, definitions []b
 }
 
 // sendStream sends the blocks of a stream as they are stored, with their offsets.
-func (r *restoration) sendStream(ctx context.Context, q *Queue, s *sending) error {
+func (r *restoration) sendStream(q *Queue, s *sending) error {
 	return r.backup.streamBlocks(q, func(stored []byte, messages uint64) error {
 		s.blocks = append(s.blocks, stored...)
-		return r.added(ctx, s, messages, len(stored))
+		return r.added(s, messages, len(stored))
 	})
 }

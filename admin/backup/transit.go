@@ -53,7 +53,7 @@ func (c *creation) catchUp(ctx context.Context, list []*Queue) error {
 	}()
 	for round, still := 0, 0; round < maxCatchUps; round++ {
 		if round == 1 { // the first round has read the bulk of the changes
-			pause, c.pace = transitPause, func(int) bool { return true }
+			pause, c.pace = transitPause, pacer(ctx, 0)
 		}
 		var now transits
 		ask := pause
