@@ -243,10 +243,10 @@ func (c *Conn) reportRead() {
 }
 
 // receive waits for more bytes, with room for need unread ones, and meanwhile serves RunOnReader
-// and End.
+// and End. After StopForAlarm it returns without any.
 func (c *Conn) receive(need int) error {
 	for {
-		if err := c.attend(); err != nil {
+		if err := c.attend(); err != nil || c.blockDue.Load() {
 			return err
 		}
 		var err error
@@ -348,7 +348,7 @@ func (c *Conn) Interrupted() bool { return tasks.Closed(c.interrupt) }
 // published makes the reader stop after this chunk if an alarm is raised.
 func (c *Conn) published() {
 	if c.srv.alarm.Load() != nil && !c.Paced {
-		c.blockDue.Store(true)
+		c.StopForAlarm()
 	}
 }
 

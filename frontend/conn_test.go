@@ -100,6 +100,18 @@ func TestAlarm(t *testing.T) {
 	publisher.Sync(1)
 }
 
+// A publish behind a method that waits is handled on the channel's goroutine, when the reader is
+// back at its socket.
+func TestAlarmBehindAMethod(t *testing.T) {
+	s := startServer(t, Options{})
+	c := s.OpenChannel()
+	s.Blocked("low on memory")
+	defer s.Unblocked()
+	declare := wire.AppendMethod(nil, 1, &wire.QueueDeclare{Exclusive: true, NoWait: true})
+	c.Raw(append(declare, testfront.Publish(1, "amq.fanout", "", "x")...))
+	testfront.Expect[*wire.ConnectionBlocked](c, 0)
+}
+
 func TestShutdown(t *testing.T) {
 	s := startServer(t, Options{})
 	c := s.OpenChannel()

@@ -181,5 +181,10 @@ func (c *Conn) AfterAlarm(f func()) {
 	})
 }
 
-// StopForAlarm makes the reader of a Paced connection wait for the end of the alarm after all.
-func (c *Conn) StopForAlarm() { c.blockDue.Store(true) }
+// StopForAlarm makes the reader wait for the end of the alarm, even on a Paced connection. Any
+// goroutine may call it: a channel's may handle a publish while the reader waits for input.
+func (c *Conn) StopForAlarm() {
+	if !c.blockDue.Swap(true) {
+		c.RunOnReader(func() {}, true)
+	}
+}
