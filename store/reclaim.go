@@ -72,7 +72,7 @@ func (r *reclaim) step() error {
 	}
 	now := progress{s.stats.bytes.Load(), s.live.Load(), s.stats.deleted.Load()}
 	idle := now.written-r.stepped.written < 1<<20
-	flows := now.written != r.stepped.written && now.deleted != r.stepped.deleted
+	flows := now.written != r.stepped.written
 	r.stepped = now
 
 	collected, err := r.collect()

@@ -8,7 +8,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// steppedFlow writes and deletes blocks between all steps of the janitor.
+// steppedFlow writes blocks between all steps of the janitor.
 type steppedFlow struct {
 	t *testing.T
 	reclaim
@@ -22,14 +22,17 @@ func newSteppedFlow(t *testing.T) *steppedFlow {
 	return &steppedFlow{t: t, reclaim: reclaim{s: s}}
 }
 
-// tick keeps one small block, passes one of size bytes through, and takes a step.
+// tick keeps one small block, passes one of size bytes through unless that is 0, and takes a step.
 func (f *steppedFlow) tick(size int) (padded bool) {
 	t, s := f.t, f.s
 	f.next++
-	stays, passes := put(1, f.next, 1, 1, 1<<10), put(2, f.next, 1, 1, size)
+	stays := put(1, f.next, 1, 1, 1<<10)
 	f.kept = append(f.kept, stays)
-	for _, op := range []*block.Op{stays, passes, {Kind: block.OpDelete, Queue: 2, Remove: []block.Desc{passes.Desc}}} {
-		must(t, do(t, s, op))
+	must(t, do(t, s, stays))
+	if size > 0 {
+		passes := put(2, f.next, 1, 1, size)
+		must(t, do(t, s, passes))
+		must(t, do(t, s, &block.Op{Kind: block.OpDelete, Queue: 2, Remove: []block.Desc{passes.Desc}}))
 	}
 	before := f.padded.Add(-s.opt.tick)
 	f.padded = before
@@ -43,8 +46,8 @@ func TestSlowFlowIsRarelyPadded(t *testing.T) {
 	t.Parallel()
 	f, pads := newSteppedFlow(t), 0
 	f.tick(2 << 20)
-	for range padInFlow {
-		if f.tick(1 << 10) {
+	for i := range padInFlow {
+		if f.tick(i % 2 << 10) { // a backlog is deleted in whole blocks, so not in every step
 			pads++
 		}
 	}
