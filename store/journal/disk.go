@@ -78,10 +78,10 @@ type dir struct {
 	unwritten bool
 }
 
-// forWrites returns the variant of d that creates files for writes of about that length.
-func forWrites(d Disk, length int) Disk {
+// allocating returns the variant of d that only allocates new files.
+func allocating(d Disk) Disk {
 	if own, ok := d.(dir); ok {
-		own.unwritten = length >= largeWrite
+		own.unwritten = true
 		return own
 	}
 	return d

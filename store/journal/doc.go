@@ -8,8 +8,8 @@
 // # Files
 //
 // Files have a fixed size. They are filled with zeros and synced before use, so that later syncs
-// write no file metadata; for large writes, they are only allocated. They are reused when no log
-// needs them. Writes bypass the page cache where possible.
+// write no file metadata; for large writes, or very few, they are only allocated. They are reused
+// when no log needs them. Writes bypass the page cache where possible.
 //
 // A file holds a constant header and then checksummed records, such as Raft entries. The first
 // record is a checkpoint: it repeats every group's StableStore values and names the oldest file

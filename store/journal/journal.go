@@ -36,6 +36,9 @@ type Options struct {
 	// Cache is how many bytes of each log's newest entries stay in memory, default 4 MiB. Followers
 	// that keep up are served from it.
 	Cache int64
+	// Quiet says that few writes are expected. The first file is then only allocated, as the
+	// reserve always is: filling a file delays all syncs on its disk for about a second.
+	Quiet bool
 	// LastRun is what Journal.Run returned last, 0 if there has been no journal. A journal that has
 	// not seen that run is Lost.
 	LastRun uint64

@@ -32,7 +32,7 @@ func TestAppends(t *testing.T) {
 			want := make([]byte, size)
 			_, _ = source.Read(want[:fileHead])
 			if name == "only allocated" {
-				d = forWrites(d, largeWrite)
+				d = allocating(d)
 			}
 			f, err := d.Create("file", want[:fileHead], size)
 			check(err)

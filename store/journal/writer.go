@@ -419,7 +419,10 @@ func (w *writer) create() {
 	w.made = make(chan made, 1)
 	w.names++
 	id, result := w.names, w.made
-	disk, size, head := forWrites(w.j.opt.Disk, w.usual), w.j.opt.FileSize, header(w.id)
+	disk, size, head := w.j.opt.Disk, w.j.opt.FileSize, header(w.id)
+	if w.usual >= largeWrite || w.spare() < 0 || w.j.opt.Quiet && len(w.files) == 0 {
+		disk = allocating(disk)
+	}
 	go func() {
 		f, err := disk.Create(fileName(id), head, size)
 		result <- made{&file{f: f, name: fileName(id), id: id, size: size}, err}

@@ -32,7 +32,7 @@ func (g *Groups) findFormer() bool {
 	if g.closed {
 		return true
 	}
-	if err := g.openJournal(); err != nil {
+	if err := g.openJournal(false); err != nil {
 		return false // open reports the error
 	}
 	s := g.opts.Cluster.State()

@@ -26,8 +26,8 @@ import (
 const journalFloor = 64 << 20
 
 // openJournal opens the journal if needed, and fences the members whose entries it may have lost.
-// opening is held.
-func (g *Groups) openJournal() error {
+// quiet is journal.Options.Quiet. opening is held.
+func (g *Groups) openJournal(quiet bool) error {
 	if g.journal != nil || g.lost != nil {
 		return g.lost
 	}
@@ -43,7 +43,7 @@ func (g *Groups) openJournal() error {
 	if g.disk, err = journal.Dir(filepath.Join(g.opts.Dir, "snapshots"), 0); err != nil {
 		return fmt.Errorf("groups: %w", err)
 	}
-	o := journal.Options{Disk: disk, LastRun: lastRun, FileSize: g.opts.Machine.JournalFileSize, Logger: g.opts.Logger}
+	o := journal.Options{Disk: disk, Quiet: quiet, LastRun: lastRun, FileSize: g.opts.Machine.JournalFileSize, Logger: g.opts.Logger}
 	if hasOnlyCopy(s, g.node) {
 		o.BeforeCut = g.keepDamaged
 	}

@@ -115,7 +115,7 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 	if g.closed {
 		return nil, nil
 	}
-	if err := g.openJournal(); err != nil {
+	if err := g.openJournal(meta.IsRecordGroup(p.id)); err != nil {
 		return nil, err
 	}
 	var members []raft.Server
