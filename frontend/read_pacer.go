@@ -33,6 +33,9 @@ const (
 	minPacedReads, minPacedMessages = 2, 30
 	// maxPacedRead is the size in bytes from which a read is efficient as it is.
 	maxPacedRead = 32 << 10
+	// lateWrites is how many pauses a flow may fall behind, besides a tenth of the spell. A client
+	// that waits for nothing is that late now and then, and catches up.
+	lateWrites = 2
 	// minSpellGap and maxSpellGap bound the backoff.
 	minSpellGap, maxSpellGap = 10 * time.Millisecond, 10 * time.Second
 )
@@ -52,7 +55,7 @@ func (p *readPacer) next(now time.Duration, messages, bytes int) bool {
 			rate = 0
 		}
 		return p.begin(now, rate)
-	case float64(p.messages) < p.rate*(0.9*pauses-0.5):
+	case float64(p.messages) < p.rate*(0.9*pauses-lateWrites):
 		p.backoff.First, p.backoff.Last = minSpellGap, maxSpellGap
 		p.until = now + p.backoff.Next()
 		return p.begin(now, 0)
