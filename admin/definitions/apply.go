@@ -131,7 +131,16 @@ func (a *application) run(ctx context.Context, plan Plan) error {
 // phase executes the steps of the given kinds concurrently.
 func (a *application) phase(ctx context.Context, plan Plan, kinds []Kind, deletions bool) error {
 	group, running := errgroup.WithContext(ctx)
-	group.SetLimit(inFlight)
+	// Workers take one step after the other, because a goroutine for each would grow a new stack.
+	steps, workers := make(chan *Step), 0
+	work := func() error {
+		for step := range steps {
+			if err := a.step(running, step); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 	for i := range plan {
 		step := &plan[i]
 		if !slices.Contains(kinds, a.phaseOf(step)) || (step.Action == Delete) != deletions {
@@ -144,10 +153,15 @@ func (a *application) phase(ctx context.Context, plan Plan, kinds []Kind, deleti
 		if running.Err() != nil {
 			break
 		}
-		group.Go(func() error {
-			return contain.Call(contain.Admin, func() error { return a.step(running, step) })
-		})
+		if workers++; workers <= inFlight {
+			group.Go(func() error { return contain.Call(contain.Admin, work) })
+		}
+		select {
+		case steps <- step:
+		case <-running.Done():
+		}
 	}
+	close(steps)
 	if err := group.Wait(); err != nil {
 		c := a.report.Counts
 		return fmt.Errorf("%w (%d created, %d updated, %d deleted before that; what was done stays, and applying again does the rest)",

@@ -22,6 +22,7 @@ func Diff(s *meta.State, d *Definitions) (Plan, error) {
 	}
 	var plan Plan
 	for _, k := range kinds {
+		plan = slices.Grow(plan, len(d.items[k]))
 		for _, i := range d.items[k] {
 			if !lacksLogExchange(s, i) {
 				plan = append(plan, compare(s, have[k][i.id()], i))
