@@ -133,6 +133,8 @@ func (a *application) phase(ctx context.Context, plan Plan, kinds []Kind, deleti
 	group, running := errgroup.WithContext(ctx)
 	// Workers take one step after the other, because a goroutine for each would grow a new stack.
 	steps, workers := make(chan *Step), 0
+	dismiss := sync.OnceFunc(func() { close(steps) })
+	defer dismiss()
 	work := func() error {
 		for step := range steps {
 			if err := a.step(running, step); err != nil {
@@ -161,7 +163,7 @@ func (a *application) phase(ctx context.Context, plan Plan, kinds []Kind, deleti
 		case <-running.Done():
 		}
 	}
-	close(steps)
+	dismiss()
 	if err := group.Wait(); err != nil {
 		c := a.report.Counts
 		return fmt.Errorf("%w (%d created, %d updated, %d deleted before that; what was done stays, and applying again does the rest)",

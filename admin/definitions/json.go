@@ -231,9 +231,6 @@ func (s *scanner) value() (v value, err error) {
 	switch {
 	case c == '{':
 		v.kind = object
-		if s.depth == 2 { // an item of a section, of which a file has many
-			v.members = make([]member, 0, 6)
-		}
 		err = s.object(func(name string, at int) error {
 			m, err := s.value()
 			if !s.full() {
