@@ -40,6 +40,7 @@ func (q *Queue) releaseIfFull(n int, bytes int64) {
 		for _, l := range q.backlog.subqueues {
 			l.release(true)
 		}
+		q.expiry.expire(q.opts.Now() - 1) // it has not seen the deadlines of withheld records
 	}
 }
 

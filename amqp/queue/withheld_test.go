@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -111,6 +112,32 @@ func TestLimitTakesNoDeadLettersFromConsumers(t *testing.T) {
 			relay(q, nil, 10, 500)
 			log.flush(q)
 			equal(t, "delivered", s.taken(), span(0, 500))
+			q.Stop()
+		}
+	}
+}
+
+func TestLimitReleasesNoExpiredMessage(t *testing.T) {
+	for name, fill := range map[string]func(*Queue, Settings){
+		"lower limit":   func(q *Queue, set Settings) { set.MaxLength = 0; q.Configure(set) },
+		"more messages": func(q *Queue, _ Settings) { publish(q, 2, 4, 16, false) },
+	} {
+		for _, overflow := range []Overflow{DropHead, RejectPublish} {
+			var now atomic.Int64
+			now.Store(1000)
+			set, s := NoSettings, newSink()
+			set.MessageTTL, set.MaxLength, set.Overflow = 10, 3, overflow
+			q := New(Options{ID: 1, Durable: true, Log: newScriptLog(), Settings: set, Now: now.Load})
+			consume(t, q, s)
+			relay(q, nil, 0, 2)
+			now.Add(20)
+			set.MessageTTL = None
+			q.Configure(set)
+			fill(q, set)
+			settled(q)
+			if got := s.taken(); len(got) > 0 && got[0] < 2 {
+				t.Errorf("%s, overflow %v: delivered %v, of which 0 and 1 have expired", name, overflow, got)
+			}
 			q.Stop()
 		}
 	}
