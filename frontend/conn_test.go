@@ -1,8 +1,10 @@
 package frontend
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -110,6 +112,24 @@ func TestAlarmBehindAMethod(t *testing.T) {
 	declare := wire.AppendMethod(nil, 1, &wire.QueueDeclare{Exclusive: true, NoWait: true})
 	c.Raw(append(declare, testfront.Publish(1, "amq.fanout", "", "x")...))
 	testfront.Expect[*wire.ConnectionBlocked](c, 0)
+}
+
+// A channel that works off a backlog answers a method only when the publishes before it are in
+// their queues, where other channels may look for them.
+func TestAnswerFollowsPublishes(t *testing.T) {
+	c := startServer(t, Options{}).OpenChannel()
+	c.Channel(2)
+	more := bytes.Repeat(testfront.Publish(2, "amq.fanout", "", ""), 1000)
+	for i := range 20 {
+		q := fmt.Sprint("answer follows publishes ", i)
+		frames := wire.AppendMethod(nil, 2, &wire.QueueDeclare{Queue: q, Exclusive: true, NoWait: true})
+		frames = wire.AppendMethod(append(frames, testfront.Publish(2, "", q, "x")...), 2, &wire.BasicQos{})
+		c.Raw(append(frames, more...))
+		testfront.Expect[*wire.BasicQosOk](c, 2)
+		c.Send(1, &wire.BasicGet{Queue: q, NoAck: true})
+		testfront.Expect[*wire.BasicGetOk](c, 1)
+		c.Content(1)
+	}
 }
 
 func TestShutdown(t *testing.T) {

@@ -83,6 +83,9 @@ func (ch *channel) dispatch(payload []byte) (wait wire.Method, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if ch.busy.Load() {
+		return m, nil // earlier publishes must reach their queues first: the reader serves other channels meanwhile
+	}
 	if !ch.conn.Out.HasRoom() || ch.pub.ReturnsPending() {
 		return m, nil // the answer must wait, and the reader must not
 	}
