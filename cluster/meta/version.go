@@ -16,7 +16,7 @@ import (
 // version of the commands that produced them. A member that meets a greater version than its own
 // stops applying; so that this does not happen to a running one, the leader refuses a command that
 // a registered node could not apply.
-const CommandVersion = 16
+const CommandVersion = 17
 
 // Feature is something that older nodes must not meet. Its value is the version that introduced it.
 type Feature = uint32
@@ -60,6 +60,7 @@ const (
 	FeatureSessionLimits Feature = 16 // what an MQTT session gives back is no failed delivery
 	FeatureVHostIDs      Feature = 16 // see State.GivesVHostIDs
 	FeaturePlacement     Feature = 16 // zones, pins, and rebalancing of replicated queues
+	FeatureLevels        Feature = 17 // the cluster stores the release whose behaviour it has
 )
 
 // gatedKeys are the queue arguments, policy keys and limits that need a feature: with the given
@@ -94,6 +95,10 @@ func (s *State) Require(f Feature) error {
 
 // Knows reports whether all registered nodes have f.
 func (s *State) Knows(f Feature) bool { return s.Require(f) == nil }
+
+// MayStore reports whether the broker may write the stored formats of f without being asked. It is
+// true once the metadata has that version, because older releases then refuse the data anyway.
+func (s *State) MayStore(f Feature) bool { return s.version >= f }
 
 // FeatureOfArgument returns the feature that a queue argument needs, or 0. With an empty value it
 // returns what the argument needs whatever its value is.
