@@ -14,6 +14,7 @@ lint:
   ignore_only:
     # What nodes say to each other is documented with the Go packages that say it.
     COMMENTS:
+      - proto/engine
       - proto/meta
       - proto/peer
     # Zero values that mean something: absent fields cost nothing on links and in the log.

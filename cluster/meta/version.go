@@ -60,6 +60,8 @@ const (
 	FeatureSessionLimits Feature = 16 // what an MQTT session gives back is no failed delivery
 	FeatureVHostIDs      Feature = 16 // see State.GivesVHostIDs
 	FeaturePlacement     Feature = 16 // zones, pins, and rebalancing of replicated queues
+	FeatureRecounts      Feature = 17 // queue.QueryRecount
+	FeatureReplacements  Feature = 17 // queue.QueryReplace
 	FeatureLevels        Feature = 17 // the cluster stores the release whose behaviour it has
 )
 

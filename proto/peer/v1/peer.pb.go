@@ -109,9 +109,11 @@ const (
 	Method_METHOD_SUCCEED Method = 9 // protocol 1: a consumer replaces the one that was offered a Shortcut
 	// Reclaims deliveries that clients fetched or settled under an earlier leader or link. Without an
 	// epoch, it waits until the called node leads the queue.
-	Method_METHOD_CLAIM  Method = 10
-	Method_METHOD_STREAM Method = 11 // a request to a stream, which package amqp/stream encodes
-	Method_METHOD_QUERY  Method = 12 // a queue.Query in request, for consumer unless that is 0
+	Method_METHOD_CLAIM   Method = 10
+	Method_METHOD_STREAM  Method = 11 // a request to a stream, which package amqp/stream encodes
+	Method_METHOD_QUERY   Method = 12 // a queue.Query in request, for consumer unless that is 0
+	Method_METHOD_RECOUNT Method = 20 // see engine.proto
+	Method_METHOD_REPLACE Method = 21 // see engine.proto
 )
 
 // Enum value maps for Method.
@@ -130,6 +132,8 @@ var (
 		10: "METHOD_CLAIM",
 		11: "METHOD_STREAM",
 		12: "METHOD_QUERY",
+		20: "METHOD_RECOUNT",
+		21: "METHOD_REPLACE",
 	}
 	Method_value = map[string]int32{
 		"METHOD_UNSPECIFIED":    0,
@@ -145,6 +149,8 @@ var (
 		"METHOD_CLAIM":          10,
 		"METHOD_STREAM":         11,
 		"METHOD_QUERY":          12,
+		"METHOD_RECOUNT":        20,
+		"METHOD_REPLACE":        21,
 	}
 )
 
@@ -2031,6 +2037,7 @@ type Deliver struct {
 	Tail          []byte                 `protobuf:"bytes,7,opt,name=tail,proto3" json:"tail,omitempty"`
 	TailBefore    bool                   `protobuf:"varint,8,opt,name=tail_before,json=tailBefore,proto3" json:"tail_before,omitempty"`
 	TailAgain     uint32                 `protobuf:"varint,9,opt,name=tail_again,json=tailAgain,proto3" json:"tail_again,omitempty"` // as in Publish
+	Attempts      uint32                 `protobuf:"varint,10,opt,name=attempts,proto3" json:"attempts,omitempty"`                   // see queue.Piece; older releases do not send it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2124,6 +2131,13 @@ func (x *Deliver) GetTailBefore() bool {
 func (x *Deliver) GetTailAgain() uint32 {
 	if x != nil {
 		return x.TailAgain
+	}
+	return 0
+}
+
+func (x *Deliver) GetAttempts() uint32 {
+	if x != nil {
+		return x.Attempts
 	}
 	return 0
 }
@@ -3542,7 +3556,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\tconsumers\x18\x03 \x01(\x03R\tconsumers\x12\x1a\n" +
 	"\bresident\x18\x04 \x01(\x03R\bresident\x12\x18\n" +
 	"\aletters\x18\x05 \x01(\x03R\aletters\x12\x18\n" +
-	"\adelayed\x18\x06 \x01(\x03R\adelayed\"\xfd\x01\n" +
+	"\adelayed\x18\x06 \x01(\x03R\adelayed\"\x99\x02\n" +
 	"\aDeliver\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x14\n" +
@@ -3554,7 +3568,9 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\vtail_before\x18\b \x01(\bR\n" +
 	"tailBefore\x12\x1d\n" +
 	"\n" +
-	"tail_again\x18\t \x01(\rR\ttailAgain\"[\n" +
+	"tail_again\x18\t \x01(\rR\ttailAgain\x12\x1a\n" +
+	"\battempts\x18\n" +
+	" \x01(\rR\battempts\"[\n" +
 	"\tCancelled\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\x12\x18\n" +
 	"\aapplied\x18\x02 \x01(\x04R\aapplied\x12\x18\n" +
@@ -3650,7 +3666,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x0eOUTCOME_RETURN\x10\x03\x12\x13\n" +
 	"\x0fOUTCOME_RELEASE\x10\x04\x12\x0f\n" +
 	"\vOUTCOME_CUT\x10\x05\x12\x13\n" +
-	"\x0fOUTCOME_ABANDON\x10\x06*\x88\x02\n" +
+	"\x0fOUTCOME_ABANDON\x10\x06*\xb0\x02\n" +
 	"\x06Method\x12\x16\n" +
 	"\x12METHOD_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eMETHOD_CONSUME\x10\x01\x12\x11\n" +
@@ -3666,7 +3682,9 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\fMETHOD_CLAIM\x10\n" +
 	"\x12\x11\n" +
 	"\rMETHOD_STREAM\x10\v\x12\x10\n" +
-	"\fMETHOD_QUERY\x10\f*D\n" +
+	"\fMETHOD_QUERY\x10\f\x12\x12\n" +
+	"\x0eMETHOD_RECOUNT\x10\x14\x12\x12\n" +
+	"\x0eMETHOD_REPLACE\x10\x15*D\n" +
 	"\x06Client\x12\x16\n" +
 	"\x12CLIENT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vCLIENT_HERE\x10\x01\x12\x11\n" +
