@@ -60,7 +60,7 @@ differential:
 # operators; and a backup of 2 GB to object storage. CI runs a short form.
 .PHONY: kubernetes
 kubernetes: build
-	deploy/kubernetes/check.sh bin $(or $(FROM),1c9494aa)
+	deploy/kubernetes/check.sh bin $(or $(FROM),362dbb5c)
 
 page:
 	.ci/run page
