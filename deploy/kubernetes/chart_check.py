@@ -29,7 +29,23 @@ def rendered(values):
     return [o for o in yaml.load_all(run(*TEMPLATE, f"{SECRETS},{values}"), yaml.CSafeLoader) if o]
 
 
+def check_empty_sections():
+    """A section whose keys are all commented out means the same as none."""
+    def objects(values):
+        text = run(*TEMPLATE, SECRETS, "--values=-", input=yaml.dump({"backup": {"enabled": True}} | values))
+        return [line for line in text.splitlines() if "brokerd.yaml:" not in line and "checksum/config:" not in line]
+
+    defaults, want = yaml.safe_load((CHART / "values.yaml").read_text()), objects({})
+    sections = [name for name, value in defaults.items() if isinstance(value, dict) and name not in ("backup", "resources")]
+    for values in (dict.fromkeys(sections), {"config": dict.fromkeys(["node", "cluster", "http"])},
+                   {"config": {"http": {"tls": None}, "cluster": {"auto_balance": None}}, "backup": {"enabled": True, "s3": None}}):
+        assert objects(values) == want, values
+    assert objects({"backup": None}) == objects({"backup": {}})
+    assert not any("memory:" in line for line in objects({"resources": None}))  # Helm's way to ask for no limits
+
+
 def check_templates():
+    check_empty_sections()
     run("helm", "lint", "--strict", CHART, "--set", SECRETS)
     assert rendered("replicas=3") == rendered("replicas=3"), "two runs of helm template differ"
     for values in "password=p", "clusterSecret=s":

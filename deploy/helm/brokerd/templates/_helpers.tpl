@@ -1,3 +1,18 @@
+{{- /*
+A section whose keys are all commented out is null, and Helm drops its defaults too. So templates write
+(.Values.section).key, and look into config through this: a map without its nulls, as JSON.
+*/}}
+{{- define "brokerd.filled" -}}
+{{- $filled := dict }}
+{{- range $key, $value := . }}
+{{- if kindIs "map" $value }}
+{{- $_ := include "brokerd.filled" $value | fromJson | set $filled $key }}
+{{- else if not (kindIs "invalid" $value) }}
+{{- $_ := set $filled $key $value }}
+{{- end }}
+{{- end }}
+{{- toJson $filled }}
+{{- end }}
 {{- define "brokerd.name" -}}
 {{- if contains .Chart.Name .Release.Name }}{{ .Release.Name | trunc 50 | trimSuffix "-" }}{{ else }}{{ printf "%s-%s" .Release.Name .Chart.Name | trunc 50 | trimSuffix "-" }}{{ end }}
 {{- end }}
@@ -15,7 +30,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ .Values.existingSecret | default (include "brokerd.name" .) }}
 {{- end }}
 {{- define "brokerd.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{ (.Values.image).repository | default "brokerd" }}:{{ (.Values.image).tag | default .Chart.AppVersion }}
 {{- end }}
 {{- /* The first members, by the names that the headless service gives them. Nodes that come later find the cluster by them. */}}
 {{- define "brokerd.initial" -}}
@@ -37,14 +52,14 @@ capabilities: {drop: [ALL]}
 {{- end }}
 {{- /* Not empty if HTTP is served by TLS. */}}
 {{- define "brokerd.https" -}}
-{{ include "brokerd.tls" . | default (dig "http" "tls" "cert" "" .Values.config) }}
+{{ include "brokerd.tls" . | default (dig "http" "tls" "cert" "" (include "brokerd.filled" .Values.config | fromJson)) }}
 {{- end }}
 {{- /* What the pods of jobs have in common. */}}
 {{- define "brokerd.job" -}}
 restartPolicy: Never
 securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, fsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
-imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
-nodeSelector: {{ toJson .Values.nodeSelector }}
+imagePullSecrets: {{ (.Values.image).pullSecrets | default list | toJson }}
+nodeSelector: {{ .Values.nodeSelector | default dict | toJson }}
 tolerations: {{ toJson .Values.tolerations }}
 {{- end }}
 {{- /* The listeners of the protocols that are enabled beside AMQP, as a YAML list. */}}

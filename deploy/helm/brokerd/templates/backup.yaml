@@ -1,4 +1,4 @@
-{{- if .Values.backup.enabled }}
+{{- if (.Values.backup).enabled }}
 {{- $name := include "brokerd.name" . }}
 {{- $tls := include "brokerd.tls" . }}
 {{- $s3 := .Values.backup.s3 | default dict }}

@@ -5,7 +5,7 @@ metadata:
   name: {{ include "brokerd.name" . }}-config
   labels: {{- include "brokerd.labels" . | nindent 4 }}
 stringData:
-  brokerd.yaml: {{ toYaml .Values.config | quote }}
+  brokerd.yaml: {{ .Values.config | default dict | toYaml | quote }}
   {{- with .Values.definitions }}
   definitions.json: {{ . | quote }}
   {{- end }}

@@ -19,4 +19,4 @@ metadata:
   labels: {{- include "brokerd.labels" . | nindent 4 }}
 data:
   initial: {{ include "brokerd.initial" . | quote }}
-  size: {{ dig "cluster" "target_size" 0 .Values.config | max 3 | min $replicas | quote }}
+  size: {{ dig "cluster" "target_size" 0 (include "brokerd.filled" .Values.config | fromJson) | max 3 | min $replicas | quote }}

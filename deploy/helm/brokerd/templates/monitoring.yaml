@@ -1,12 +1,12 @@
 {{- $name := include "brokerd.name" . }}
-{{- if .Values.monitoring.serviceMonitor }}
+{{- if (.Values.monitoring).serviceMonitor }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ $name }}
   labels:
     {{- include "brokerd.labels" . | nindent 4 }}
-    {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+    {{- with (.Values.monitoring).labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
   selector:
     matchLabels: {{- include "brokerd.selector" . | nindent 6 }}
@@ -25,7 +25,7 @@ spec:
       relabelings:
         - {targetLabel: job, replacement: brokerd}
 {{- end }}
-{{- if .Values.monitoring.alerts }}
+{{- if (.Values.monitoring).alerts }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
@@ -33,6 +33,6 @@ metadata:
   name: {{ $name }}
   labels:
     {{- include "brokerd.labels" . | nindent 4 }}
-    {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+    {{- with (.Values.monitoring).labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec: {{- .Files.Get "files/alerts.yml" | replace `job="brokerd"` (printf `job="brokerd", namespace=%q, service="%s-admin"` .Release.Namespace $name) | fromYaml | toYaml | nindent 2 }}
 {{- end }}

@@ -10,7 +10,7 @@
 {{- fail "set existingSecret, or password and clusterSecret: without access to the cluster (helm template, Argo CD) new secrets would be made each time, and nodes would not know each other" }}
 {{- end }}
 {{- end }}
-{{- if and $former (ne $former $secret) (not (dig "cluster" "former_secret" "" .Values.config)) }}
+{{- if and $former (ne $former $secret) (not (dig "cluster" "former_secret" "" (include "brokerd.filled" .Values.config | fromJson))) }}
 {{- fail "clusterSecret is not the one that the nodes have: set config.cluster.former_secret to that until all have been restarted" }}
 {{- end }}
 apiVersion: v1

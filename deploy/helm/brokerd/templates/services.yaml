@@ -1,14 +1,15 @@
 {{- $name := include "brokerd.name" . }}
+{{- $type := (.Values.service).type | default "ClusterIP" }}
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
   labels: {{- include "brokerd.labels" . | nindent 4 }}
-  {{- with .Values.service.annotations }}
+  {{- with (.Values.service).annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ .Values.service.type }}
+  type: {{ $type }}
   selector: {{- include "brokerd.selector" . | nindent 4 }}
   ports:
     - {name: amqp, port: 5672, targetPort: amqp}
@@ -18,7 +19,7 @@ spec:
     {{- range include "brokerd.listeners" . | fromYamlArray }}
     - {name: {{ .name }}, port: {{ .port }}, targetPort: {{ .name }}}
     {{- end }}
-    {{- if or (eq .Values.service.type "ClusterIP") (include "brokerd.https" .) (dig "http" "insecure" false .Values.config) }}
+    {{- if or (eq $type "ClusterIP") (include "brokerd.https" .) (dig "http" "insecure" false (include "brokerd.filled" .Values.config | fromJson)) }}
     - {name: http, port: 15672, targetPort: http}
     {{- end }}
 ---
@@ -34,7 +35,7 @@ spec:
   selector: {{- include "brokerd.selector" . | nindent 4 }}
   ports:
     - {name: http, port: 15672, targetPort: http}
-    {{- if .Values.backup.enabled }}
+    {{- if (.Values.backup).enabled }}
     - {name: admin, port: 8672, targetPort: admin}
     {{- end }}
 ---

@@ -22,7 +22,7 @@ spec:
     spec:
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       enableServiceLinks: false # variables such as BROKERD_PORT would pass for settings
-      {{- with .Values.image.pullSecrets }}
+      {{- with (.Values.image).pullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
       securityContext:
@@ -45,7 +45,7 @@ spec:
       containers:
         - name: brokerd
           image: {{ include "brokerd.image" . }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          imagePullPolicy: {{ (.Values.image).pullPolicy | default "IfNotPresent" }}
           args: [--config, /etc/brokerd/brokerd.yaml]
           env:
             - name: BROKERD_NODE_NAME
@@ -53,11 +53,11 @@ spec:
             {{- if (.Values.zones).fromNode }}
             - name: BROKERD_NODE_KUBERNETES_NODE
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
-            {{- else if not (dig "node" "zone" "" .Values.config) }}
+            {{- else if not (dig "node" "zone" "" (include "brokerd.filled" .Values.config | fromJson)) }}
             - name: BROKERD_NODE_ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             {{- end }}
-            - {name: BROKERD_CLUSTER_AUTO_BALANCE, value: {{ dig "cluster" "auto_balance" true .Values.config | quote }}}
+            - {name: BROKERD_CLUSTER_AUTO_BALANCE, value: {{ dig "cluster" "auto_balance" true (include "brokerd.filled" .Values.config | fromJson) | quote }}}
             - {name: BROKERD_DATA_DIR, value: /data}
             - {name: BROKERCTL_DATA_DIR, value: /data}
             - {name: BROKERD_AMQP_LISTEN, value: ":5672"}
@@ -77,7 +77,7 @@ spec:
             {{- if .Values.definitions }}
             - {name: BROKERD_DEFINITIONS_LOAD, value: /etc/brokerd/definitions.json}
             {{- end }}
-            {{- if .Values.backup.enabled }}
+            {{- if (.Values.backup).enabled }}
             - {name: BROKERD_ADMIN_LISTEN, value: ":8672"}
             - {name: BROKERD_ADMIN_INSECURE, value: {{ empty $tls | quote }}}
             {{- end }}
@@ -88,7 +88,7 @@ spec:
             - {name: BROKERD_{{ . }}_TLS_KEY, value: /etc/brokerd-tls/tls.key}
             {{- end }}
             {{- else if eq $scheme "HTTP" }}
-            - {name: BROKERD_HTTP_INSECURE, value: {{ dig "http" "insecure" true .Values.config | quote }}}
+            - {name: BROKERD_HTTP_INSECURE, value: {{ dig "http" "insecure" true (include "brokerd.filled" .Values.config | fromJson) | quote }}}
             {{- end }}
             {{- range include "brokerd.listeners" . | fromYamlArray }}
             - {name: {{ .variable }}, value: ":{{ .port }}"}
@@ -103,7 +103,7 @@ spec:
             {{- end }}
             - {name: http, containerPort: 15672}
             - {name: cluster, containerPort: 7672}
-            {{- if .Values.backup.enabled }}
+            {{- if (.Values.backup).enabled }}
             - {name: admin, containerPort: 8672}
             {{- end }}
           startupProbe:
@@ -144,7 +144,7 @@ spec:
     - metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
+        {{- with (.Values.storage).className }}
         storageClassName: {{ . }}
         {{- end }}
-        resources: {requests: {storage: {{ .Values.storage.size }}}}
+        resources: {requests: {storage: {{ (.Values.storage).size | default "10Gi" }}}}
