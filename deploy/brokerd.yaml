@@ -85,6 +85,8 @@ stream:
 #  frame_max: 1MiB
 ## Heartbeat interval that is offered to stream clients.
 #  heartbeat: 60s
+## Whether the stream protocol refuses a message whose user-id names another user, as the other protocols do.
+#  check_user_id: false
 ## Host that stream clients are told to connect to. All nodes may name the same load balancer. Empty: the host that each client has reached, as far as its connection shows.
 #  advertised_host: ""
 ## Port that stream clients are told to connect to. 0: the port that each client has reached.

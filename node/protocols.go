@@ -34,7 +34,8 @@ func (n *Node) newAMQPProtocol() (frontend.Protocol, error) {
 func (n *Node) newStreamProtocol() (frontend.Protocol, error) {
 	c, s := n.cfg, &n.live.Load().Stream
 	return stream.New(stream.Options{Product: c.AMQP.Product, Version: c.AMQP.Version, Release: Release, FrameMax: s.FrameMax,
-		Heartbeat: s.Heartbeat, Advertised: stream.Endpoint(s.Advertised), AdvertisedTLS: stream.Endpoint(s.AdvertisedTLS)}), nil
+		Heartbeat: s.Heartbeat, Advertised: stream.Endpoint(s.Advertised), AdvertisedTLS: stream.Endpoint(s.AdvertisedTLS),
+		CheckUserID: s.CheckUserID}), nil
 }
 
 // listen opens the listeners for clients that are not open yet. It closes those of a section that

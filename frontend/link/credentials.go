@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/certs"
 )
 
@@ -66,6 +67,17 @@ func (d *Dialer) Identity(ctx context.Context, u URI, o DialOptions) (*auth.Iden
 		err = auth.ErrLoginRefused // the details tell which users exist
 	}
 	return id, err
+}
+
+// ActingAuthor returns a if a connection to one of the URIs would act as a. It returns no author if
+// each URI logs in by itself: the link then has the rights of those logins, whatever becomes of a.
+func ActingAuthor(a meta.Author, uris []URI) meta.Author {
+	for _, u := range uris {
+		if password, _ := u.login.Password(); u.Local() && (u.login == nil || password == "" && u.login.Username() == a.Name) {
+			return a
+		}
+	}
+	return meta.Author{}
 }
 
 // locate returns the directory to which the author is confined, and the name within it of the file

@@ -27,7 +27,8 @@ type Job struct {
 	Key
 	// Revision stands for the job's definition. The job restarts when it changes. It is never shown.
 	Revision string
-	// Author, if set, is the user for whom the job runs. See cluster.Broker.WhileAuthor.
+	// Author, if set, is the user whose rights the job uses. See ActingAuthor and
+	// cluster.Broker.WhileAuthor.
 	Author meta.Author
 	// Disabled, if not empty, says why the job does not run and how to start it.
 	Disabled string

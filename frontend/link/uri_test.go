@@ -8,6 +8,31 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
+func TestActingAuthor(t *testing.T) {
+	t.Parallel()
+	for list, want := range map[string]string{
+		"amqp://":                          "pat",
+		"amqp://pat@/v":                    "pat",
+		"amqp://pat:@":                     "pat",
+		"amqp://app:secret@host amqp:///v": "pat",
+		"amqp://pat:secret@":               "",
+		"amqp://app@?password_file=f":      "",
+		"amqp://pat@host amqp://host":      "",
+	} {
+		var uris []URI
+		for text := range strings.FieldsSeq(list) {
+			u, err := ParseURI(text)
+			if err != nil {
+				t.Fatal(err)
+			}
+			uris = append(uris, u)
+		}
+		if got := ActingAuthor(meta.Author{Name: "pat"}, uris).Name; got != want {
+			t.Errorf("%s acts as %q, want %q", list, got, want)
+		}
+	}
+}
+
 func TestParseURI(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{

@@ -13,7 +13,7 @@ import (
 // Service is the name of the protocol's listeners, for [frontend.Server.Addrs].
 const Service = "streams"
 
-// Options configures what the handshake offers. A zero field takes its default.
+// Options configures the protocol. A zero field takes its default.
 type Options struct {
 	// Product and Version go into the server properties. Clients enable filters and super streams
 	// by the version. Defaults: RabbitMQ, 4.2.0.
@@ -31,6 +31,9 @@ type Options struct {
 	// Advertised is where clients are told to connect, and AdvertisedTLS where those with TLS are.
 	// An empty host or port is derived from each connection.
 	Advertised, AdvertisedTLS Endpoint
+	// CheckUserID refuses a message whose user-id names another user, as the other protocols do.
+	// RabbitMQ makes no such check in this protocol.
+	CheckUserID bool
 }
 
 // Protocol implements frontend.Protocol. The server's broker must be a cluster.Broker.

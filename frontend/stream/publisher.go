@@ -238,7 +238,7 @@ func (p *publisher) add(e *engine.Entry) (err error) {
 		} else if err != nil {
 			return invalid("sub-batch for stream '%s': %v", p.Stream, err)
 		}
-	} else if err := wire10.CheckUserID(e.Wire[sizeLen:], p.conn.Cluster.CheckUserID); err != nil {
+	} else if err := p.conn.checkUserID(e.Wire[sizeLen:]); err != nil {
 		return err
 	}
 	if limit := p.conn.Options().MaxMessageSize; int64(largest) > limit {
@@ -262,6 +262,13 @@ func (p *publisher) add(e *engine.Entry) (err error) {
 	return nil
 }
 
+func (c *conn) checkUserID(message []byte) error {
+	if !c.protocol.opts.CheckUserID {
+		return nil
+	}
+	return wire10.CheckUserID(message, c.Cluster.CheckUserID)
+}
+
 // checkSubBatch verifies that b holds what it claims, and returns the size of its largest message.
 // A stored sub-batch that does not would stop every reader of the stream. It checks the user-ids too.
 func (p *publisher) checkSubBatch(b ws.SubBatch) (largest int, err error) {
@@ -279,7 +286,7 @@ func (p *publisher) checkSubBatch(b ws.SubBatch) (largest int, err error) {
 	var forged error
 	err = convert.WalkSubBatch(convert.Compression(b.Compression), b.Data, b.Count, b.Size, func(m []byte) {
 		if largest = max(largest, len(m)); forged == nil {
-			forged = wire10.CheckUserID(m, p.conn.Cluster.CheckUserID)
+			forged = p.conn.checkUserID(m)
 		}
 	})
 	return largest, cmp.Or(err, forged)

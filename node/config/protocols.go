@@ -91,6 +91,7 @@ type Stream struct {
 	FrameMax                  uint32   // bytes
 	Heartbeat                 time.Duration
 	Advertised, AdvertisedTLS Endpoint
+	CheckUserID               bool
 }
 
 // Endpoint is where clients are told to connect. An empty field is derived from each connection.

@@ -149,7 +149,7 @@
       brokerd: is cancelled; MQTT gets 0x87, and STOMP an ERROR that ends the connection
       loses: messages to a consumer that has lost its permission
       protects: 'a right: to read'
-    - subject: a link whose policymaker loses that tag or the vhost, or is deleted
+    - subject: a link that acts as its policymaker, who loses that tag or the vhost, or is deleted
       rabbitmq: goes on
       brokerd: stops
       loses: messages over a link whose author has lost the right to it
@@ -157,11 +157,6 @@
     - subject: the parameter `vhost-limits`
       rabbitmq: a policymaker may set it
       brokerd: needs an administrator
-    - subject: a false `user-id` in the stream protocol
-      rabbitmq: accepted
-      brokerd: publish error 17
-      loses: a message of the stream protocol with a false `user-id`
-      protects: "a right: to publish in a user's name"
     - subject: '`Route` and `Partitions` of the stream protocol'
       rabbitmq: need no permission
       brokerd: error 16 without any permission on the exchange or on one partition

@@ -16,6 +16,7 @@ import (
 	streamclient "github.com/brokerd/brokerd/amqp/wirestream/client"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/test10"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
@@ -224,8 +225,17 @@ func TestStreamRoutesNeedAPermission(t *testing.T) {
 	})
 }
 
-func TestStreamChecksUserID(t *testing.T) {
-	run(t, 1, func(t *testing.T, s *site) {
+func TestStreamAcceptsAnyUserID(t *testing.T) { publishUserIDs(t, ws.OK) }
+
+func TestStreamChecksUserIDIfAsked(t *testing.T) {
+	publishUserIDs(t, ws.PreconditionFailed, func(c *config.Config) { c.Stream.CheckUserID = true })
+}
+
+// publishUserIDs expects the answer foreign for a message in the name of another user.
+func publishUserIDs(t *testing.T, foreign ws.Code, changes ...func(*config.Config)) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		s := start(t, 1, stored, changes...)
 		answers := make(chan ws.Code, 1)
 		c := must(s.streams(tenant, streamclient.Options{Confirmed: func(uint8, []uint64) { answers <- ws.OK },
 			Refused: func(_ uint8, _ uint64, code ws.Code) { answers <- code }}))
@@ -243,7 +253,7 @@ func TestStreamChecksUserID(t *testing.T) {
 		}
 		expect(tenant, ws.OK)
 		expect("", ws.OK)
-		expect("guest", ws.PreconditionFailed)
+		expect("guest", foreign)
 		check(s.broker.SetUserTags(s.ctx, tenant, []string{"impersonator"}))
 		expect("guest", ws.OK)
 	})

@@ -71,13 +71,16 @@ type site struct {
 	provider provider
 }
 
-func start(t *testing.T, nodes int, from backend) *site {
+func start(t *testing.T, nodes int, from backend, changes ...func(*config.Config)) *site {
 	c := testcluster.Start(t, nodes, func(c *config.Config) {
 		host, _, _ := net.SplitHostPort(c.HTTP.Listen)
 		c.Admin.Listen, c.LoopbackUsers = host+":999", nil
 		c.Auth.Backends = []string{auth.Internal, oauth.Name}
 		c.OAuth2.Audience, c.OAuth2.ScopePrefix = "rabbitmq", oauth.NoPrefix
 		c.OAuth2.Keys = []oauth.Key{{Text: string(testtoken.First.PEM())}}
+		for _, change := range changes {
+			change(c)
+		}
 	})
 	s := &site{Cluster: c, t: t, ctx: t.Context(), node: c.Nodes[nodes-1], broker: c.Nodes[0].Broker(), backend: from,
 		secrets: map[string]string{}, expiry: time.Now().Add(12 * time.Second).Truncate(time.Second), provider: provider{rules: from == ruled}}

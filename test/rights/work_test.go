@@ -143,11 +143,11 @@ var table = map[string]work{
 	"shovel to this cluster": {authorship | publishing, func(s *site, q string) probe {
 		return s.shovel(q, s.remoteURI(), fmt.Sprintf(`"src-queue": %q`, s.queue(q)), s.localURI())
 	}},
-	"shovel with remote ends": {authorship, func(s *site, q string) probe {
-		return s.shovel(q, s.remoteURI(), fmt.Sprintf(`"src-queue": %q`, s.queue(q)), s.remoteURI())
+	"shovel with its own logins": {0, func(s *site, q string) probe {
+		return s.shovel(q, "amqp://far:far@", fmt.Sprintf(`"src-queue": %q`, s.queue(q)), s.remoteURI())
 	}},
 	"federation with a local upstream":  {authorship | readQueue | subscribing, func(s *site, q string) probe { return s.federate(q, s.localURI()) }},
-	"federation with a remote upstream": {authorship, func(s *site, q string) probe { return s.federate(q, s.remoteURI()) }},
+	"federation with a remote upstream": {0, func(s *site, q string) probe { return s.federate(q, s.remoteURI()) }},
 }
 
 // moment is enough fake time for a message to arrive anywhere.
