@@ -10,14 +10,12 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"path/filepath"
-	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/amqp/dedup"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -97,7 +95,8 @@ type Part struct {
 type Backup struct {
 	Info   Info
 	source Source
-	sums   map[string]string // by name of the file
+	sums   map[string]string   // by name of the file
+	queues atomic.Pointer[int] // the result of CountQueues, once Verify has found it
 }
 
 // Open is OpenIn for a directory.
@@ -124,14 +123,14 @@ func OpenIn(source Source) (*Backup, error) {
 			return nil, fmt.Errorf("%w: %s does not name %s", ErrDamaged, sumsFile, name)
 		}
 	}
-	if err := b.check(context.Background(), infoFile); err != nil {
+	err = b.check(context.Background(), infoFile, func(r io.Reader) error {
+		if err := json.NewDecoder(r).Decode(&b.Info); err != nil {
+			return damage(infoFile, err)
+		}
+		return nil
+	})
+	if err != nil {
 		return nil, err
-	}
-	if data, err = b.read(infoFile); err != nil {
-		return nil, err
-	}
-	if err := json.Unmarshal(data, &b.Info); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, infoFile, err)
 	}
 	if b.Info.Format < formatPlain || b.Info.Format > formatStreams {
 		return nil, fmt.Errorf("%s has format %d, this program reads 1 to %d: use a newer one", source, b.Info.Format, formatStreams)
@@ -151,77 +150,6 @@ func readSums(data []byte) (map[string]string, error) {
 	return sums, nil
 }
 
-// check compares a file with its checksum.
-func (b *Backup) check(ctx context.Context, name string) error {
-	f, err := b.open(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: %s is missing", ErrDamaged, name)
-	}
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	sum := sha256.New()
-	if _, err := io.Copy(sum, &boundReader{ctx, f}); err != nil {
-		return fmt.Errorf("%s: %w", name, err)
-	}
-	if hex.EncodeToString(sum.Sum(nil)) != b.sums[name] {
-		return fmt.Errorf("%w: %s is not what was written", ErrDamaged, name)
-	}
-	return nil
-}
-
-// boundReader fails once its context ends.
-type boundReader struct {
-	ctx  context.Context
-	from io.Reader
-}
-
-func (r *boundReader) Read(p []byte) (int, error) {
-	if err := r.ctx.Err(); err != nil {
-		return 0, context.Cause(r.ctx)
-	}
-	return r.from.Read(p)
-}
-
-// Verify checks all checksums, and that each queue has its messages. The error names all damaged
-// files. progress counts files.
-func (b *Backup) Verify(ctx context.Context, progress func(done, total int)) error {
-	names := slices.Sorted(maps.Keys(b.sums))
-	var damage []error
-	for i, name := range names {
-		progress(i, len(names))
-		if err := b.check(ctx, name); err != nil {
-			if !errors.Is(err, ErrDamaged) {
-				return err
-			}
-			damage = append(damage, err)
-		}
-	}
-	if len(damage) > 0 {
-		return errors.Join(damage...)
-	}
-	queues, messages := 0, uint64(0)
-	err := b.Queues(func(q *Queue) error {
-		if err := ctx.Err(); err != nil {
-			return context.Cause(ctx)
-		}
-		queues++
-		messages += q.Messages
-		if len(q.Keys)%dedup.EntryLen != 0 {
-			return fmt.Errorf("%w: queue '%s' in vhost '%s' has a part of a deduplication key", ErrDamaged, q.Name, q.VHost)
-		}
-		if q.Stream != nil {
-			return b.streamBlocks(q, func([]byte, uint64) error { return nil })
-		}
-		return b.messages(q, func(Run, []byte) error { return nil })
-	})
-	if err == nil && (queues != b.Info.Queues || messages != b.Info.Messages) {
-		err = fmt.Errorf("%w: %d queues with %d messages, %s says %d with %d", ErrDamaged, queues, messages, infoFile, b.Info.Queues, b.Info.Messages)
-	}
-	return err
-}
-
 // Definitions returns RabbitMQ's definitions.
 func (b *Backup) Definitions() ([]byte, error) {
 	return b.read(definitionsFile)
@@ -234,7 +162,11 @@ func (b *Backup) Queues(visit func(*Queue) error) error {
 		return err
 	}
 	defer f.Close()
-	lines := json.NewDecoder(bufio.NewReaderSize(f, 1<<16))
+	return readQueues(f, visit)
+}
+
+func readQueues(r io.Reader, visit func(*Queue) error) error {
+	lines := json.NewDecoder(bufio.NewReaderSize(r, 1<<16))
 	for {
 		q := &Queue{}
 		if err := lines.Decode(q); errors.Is(err, io.EOF) {
@@ -250,6 +182,9 @@ func (b *Backup) Queues(visit func(*Queue) error) error {
 
 // CountQueues returns the number of queues, without the stores of exchanges.
 func (b *Backup) CountQueues() (n int, err error) {
+	if known := b.queues.Load(); known != nil {
+		return *known, nil
+	}
 	err = b.Queues(func(q *Queue) error {
 		n += countQueue(q.Name)
 		return nil
@@ -271,14 +206,12 @@ func (b *Backup) messages(q *Queue, visit func(Run, []byte) error) error {
 	if err != nil {
 		return fmt.Errorf("queue '%s' in vhost '%s': %w", q.Name, q.VHost, err)
 	}
-	found := uint64(0)
-	err = b.blocks(q, func(_ []byte, h block.Header, records []byte) error {
+	return b.blocks(q, func(_ []byte, h block.Header, records []byte) error {
 		for i := range uint64(h.Count) {
 			record := records[:block.RecordLen(records)]
 			records = records[len(record):]
 			run, ok, err := there.at(h.Base + i)
 			if ok {
-				found++
 				err = visit(run, record)
 			}
 			if err != nil {
@@ -287,10 +220,6 @@ func (b *Backup) messages(q *Queue, visit func(Run, []byte) error) error {
 		}
 		return nil
 	})
-	if err == nil && found != q.Messages {
-		err = fmt.Errorf("%w: queue '%s' in vhost '%s' has %d messages of %d", ErrDamaged, q.Name, q.VHost, found, q.Messages)
-	}
-	return err
 }
 
 // blockVisitor receives the results of Blocks.Next.
@@ -299,9 +228,6 @@ type blockVisitor func(stored []byte, h block.Header, records []byte) error
 // blocks visits the blocks in all parts of q.
 func (b *Backup) blocks(q *Queue, visit blockVisitor) error {
 	for _, p := range q.Parts {
-		if b.sums[p.File] == "" {
-			return fmt.Errorf("%w: %s does not name %s, which queue '%s' in vhost '%s' needs", ErrDamaged, sumsFile, p.File, q.Name, q.VHost)
-		}
 		if err := b.part(p, visit); err != nil {
 			return fmt.Errorf("queue '%s' in vhost '%s', %s: %w", q.Name, q.VHost, p.File, err)
 		}
@@ -315,7 +241,11 @@ func (b *Backup) part(p Part, visit blockVisitor) error {
 		return err
 	}
 	defer f.Close()
-	for blocks := NewBlocks(bufio.NewReaderSize(f, 1<<16)); ; {
+	return readBlocks(bufio.NewReaderSize(f, 1<<16), visit)
+}
+
+func readBlocks(r io.Reader, visit blockVisitor) error {
+	for blocks := NewBlocks(r); ; {
 		stored, h, records, err := blocks.Next()
 		if errors.Is(err, io.EOF) {
 			return nil

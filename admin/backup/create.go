@@ -9,8 +9,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -66,16 +66,17 @@ func Create(ctx context.Context, conn grpc.ClientConnInterface, dir string, o Cr
 	return CreateIn(ctx, conn, Dir(dir), o)
 }
 
-// CreateIn writes a backup to a folder, which must be empty or missing. On error it removes it.
+// CreateIn writes a backup to a folder, which must be empty, missing, or hold an unfinished backup.
+// On error it tries to remove the folder.
 func CreateIn(ctx context.Context, conn grpc.ClientConnInterface, to Folder, o CreateOptions) (Info, error) {
-	if names, err := to.List(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := clearLeftover(to, o.Warn); err != nil {
 		return Info{}, err
-	} else if len(names) > 0 {
-		return Info{}, fmt.Errorf("%s is not empty: name a directory that is not there", to)
 	}
 	info, err := create(ctx, conn, &files{to: to}, o)
 	if err != nil {
-		_ = to.Remove(sumsFile) // it was empty before; leftovers without checksums are not a backup
+		if names, err := to.List(); err == nil && !slices.Contains(names, sumsFile) { // another backup may have finished there
+			_ = to.Remove(sumsFile) // the next run deletes what stays
+		}
 	}
 	return info, err
 }
@@ -124,7 +125,7 @@ func (c *creation) run(ctx context.Context) error {
 	if err := c.readSince(); err != nil {
 		return err
 	}
-	queues, err := c.list(ctx)
+	definitions, queues, err := c.list(ctx)
 	if err != nil {
 		return err
 	}
@@ -162,6 +163,9 @@ func (c *creation) run(ctx context.Context) error {
 	if err := index.finish(); err != nil {
 		return err
 	}
+	if err := c.files.write(definitionsFile, bytes.NewReader(definitions)); err != nil {
+		return err
+	}
 	info, err := json.MarshalIndent(c.info, "", "  ")
 	if err != nil {
 		return err
@@ -169,7 +173,7 @@ func (c *creation) run(ctx context.Context) error {
 	if err := c.files.write(infoFile, bytes.NewReader(append(info, '\n'))); err != nil {
 		return err
 	}
-	return c.files.finish()
+	return c.files.finish(ctx)
 }
 
 // saveTogether saves one queue, or all that pass messages on.
@@ -238,20 +242,19 @@ func (c *creation) readSince() error {
 	})
 }
 
-// list writes the definitions and returns the queues.
-func (c *creation) list(ctx context.Context) (queues []*adminv1.BackupQueue, err error) {
+// list returns the definitions and the queues.
+func (c *creation) list(ctx context.Context) (definitions []byte, queues []*adminv1.BackupQueue, err error) {
 	list, err := c.client.ListBackup(ctx, &adminv1.ListBackupRequest{Vhost: c.opts.VHost, ExchangeKeys: true})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var definitions []byte
 	for {
 		part, err := list.Recv()
 		if errors.Is(err, io.EOF) {
-			return queues, c.files.write(definitionsFile, bytes.NewReader(append(definitions, '\n')))
+			return append(definitions, '\n'), queues, nil
 		}
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		for _, w := range part.GetWarnings() {
 			c.warn("%s", w)

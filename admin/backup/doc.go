@@ -56,6 +56,7 @@
 //
 // # Memory
 //
-// Create holds one block, the runs and keys of one queue, and the queue lines of the previous
-// backup. For a tar archive or object storage, it also buffers each file until it is complete.
+// Create holds the definitions, one block, the runs and keys of one queue, and the queue lines of
+// the previous backup. For a tar archive or object storage, it also buffers each file until it is
+// complete. Verify holds one block, and the queue lines without their keys.
 package backup

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -86,4 +87,12 @@ func (f *files) link(from *Backup, name string) error {
 }
 
 // finish writes the checksums, which complete the backup.
-func (f *files) finish() error { return f.to.Seal(sumsFile, []byte(f.sums.String())) }
+func (f *files) finish(ctx context.Context) error {
+	sums := []byte(f.sums.String())
+	if to, ok := f.to.(Folder); ok {
+		if err := checkUndisturbed(ctx, to, sums); err != nil {
+			return err
+		}
+	}
+	return f.to.Seal(sumsFile, sums)
+}

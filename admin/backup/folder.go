@@ -36,7 +36,8 @@ type Folder interface {
 	Seal(name string, data []byte) error
 	// Modified returns when a file was last added.
 	Modified() (time.Time, error)
-	// Remove deletes the named file, and then the whole folder. Both may be missing.
+	// Remove deletes the named file, and then the whole folder. Both may be missing. If the named
+	// file stays, all stay. Otherwise it deletes as many as it can.
 	Remove(first string) error
 }
 

@@ -55,33 +55,35 @@ func (s *Series) Newest() Folder {
 	return s.folder.Sub(s.names[len(s.names)-1])
 }
 
-// Next returns the folder for a new backup, and deletes abandoned ones. Another may be in progress.
-func (s *Series) Next(now time.Time) (Folder, error) {
+// Sweep deletes abandoned backups, as far as it can. A younger unfinished one may be in progress.
+func (s *Series) Sweep(now time.Time) (failures error) {
 	for _, name := range s.unfinished {
 		last, err := s.folder.Sub(name).Modified()
 		if errors.Is(err, fs.ErrNotExist) || err == nil && now.Sub(last) >= abandonedAfter {
 			err = s.folder.Sub(name).Remove(sumsFile)
 		}
-		if err != nil {
-			return nil, err
-		}
+		failures = errors.Join(failures, err)
 	}
+	return failures
+}
+
+// Next returns the folder for a new backup.
+func (s *Series) Next(now time.Time) Folder {
 	name := now.UTC().Format("20060102T150405Z")
-	if n := len(s.names); n > 0 && s.names[n-1] >= name { // same second, or the clock went back
-		base, number, _ := strings.Cut(s.names[n-1], "-")
+	if taken := slices.Concat(s.names, s.unfinished); len(taken) > 0 && slices.Max(taken) >= name { // same second, or the clock went back
+		base, number, _ := strings.Cut(slices.Max(taken), "-")
 		k, _ := strconv.Atoi(number) // none is 0
 		name = fmt.Sprintf("%s-%03d", base, k+1)
 	}
 	s.names = append(s.names, name)
-	return s.folder.Sub(name), nil
+	return s.folder.Sub(name)
 }
 
-// Prune deletes all but the last n backups. Call it only once the backup of Next is finished.
-func (s *Series) Prune(n int) error {
+// Prune deletes all but the last n backups, as far as it can. Call it only once the backup of Next
+// is finished. One that is deleted in part counts as unfinished, and is left to Sweep.
+func (s *Series) Prune(n int) (failures error) {
 	for _, old := range s.names[:max(len(s.names)-n, 0)] {
-		if err := s.folder.Sub(old).Remove(sumsFile); err != nil {
-			return err
-		}
+		failures = errors.Join(failures, s.folder.Sub(old).Remove(sumsFile))
 	}
-	return nil
+	return failures
 }

@@ -19,29 +19,6 @@ func Offsets(records []byte) (n uint64) {
 	return n
 }
 
-// streamBlocks visits the stored blocks that hold a stream's messages, and checks that they have no
-// gap. The first one may begin with messages that were trimmed, which do not count.
-func (b *Backup) streamBlocks(q *Queue, visit func(stored []byte, messages uint64) error) error {
-	first := q.Stream.GetFirstOffset()
-	next := first
-	err := b.blocks(q, func(stored []byte, h block.Header, records []byte) error {
-		end := h.Base + Offsets(records)
-		if end <= first {
-			return nil
-		}
-		if max(h.Base, first) != next {
-			return fmt.Errorf("%w: a block begins at offset %d instead of %d", ErrDamaged, h.Base, next)
-		}
-		messages := end - next
-		next = end
-		return visit(stored, messages)
-	})
-	if err == nil && (next != q.Stream.GetNextOffset() || next-first != q.Messages) {
-		err = fmt.Errorf("%w: stream '%s' in vhost '%s' has %d messages of %d", ErrDamaged, q.Name, q.VHost, next-first, q.Messages)
-	}
-	return err
-}
-
 // streams declares and fills the streams before any binding or shovel can feed them, because a new
 // message would take the offset of a saved one. The complete import that follows gives the warnings.
 func (r *restoration) streams(ctx context.Context, vhost string, definitions []byte) error {
@@ -65,10 +42,16 @@ func (r *restoration) streams(ctx context.Context, vhost string, definitions []b
 	return r.fill(ctx, func(q *Queue) bool { return q.Stream != nil })
 }
 
-// sendStream sends the blocks of a stream as they are stored, with their offsets.
+// sendStream sends the blocks of a stream as they are stored, with their offsets. The first one may
+// begin with messages that were trimmed, which do not count.
 func (r *restoration) sendStream(q *Queue, s *sending) error {
-	return r.backup.streamBlocks(q, func(stored []byte, messages uint64) error {
+	first := q.Stream.GetFirstOffset()
+	return r.backup.blocks(q, func(stored []byte, h block.Header, records []byte) error {
+		end := h.Base + Offsets(records)
+		if end <= first {
+			return nil
+		}
 		s.blocks = append(s.blocks, stored...)
-		return r.added(s, messages, len(stored))
+		return r.added(s, end-max(h.Base, first), len(stored))
 	})
 }

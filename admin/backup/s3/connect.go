@@ -1,12 +1,10 @@
 package s3
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
 	"path"
 	"strings"
 
@@ -31,13 +29,17 @@ func Open(ctx context.Context, address string) (backup.Folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	return (&folder{ctx: ctx, client: client, bucket: bucket}).Sub(path.Clean("/" + prefix)), nil
+	return (&folder{ctx: ctx, client: &store{Core: client}, bucket: bucket}).Sub(path.Clean("/" + prefix)), nil
 }
 
 func connect() (*minio.Core, error) {
-	endpoint, err := url.Parse(cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
+	s, err := readSettings()
+	if err != nil {
+		return nil, err
+	}
+	endpoint, err := url.Parse(s.endpoint)
 	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || strings.Trim(endpoint.Path, "/") != "" {
-		return nil, errors.New("AWS_ENDPOINT_URL must be https://HOST[:PORT] or http://HOST[:PORT]")
+		return nil, errors.New("AWS_ENDPOINT_URL, or the profile's endpoint_url, must be https://HOST[:PORT] or http://HOST[:PORT]")
 	}
 	keys := credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})
 	if v, err := keys.GetWithContext(nil); err != nil || v.AccessKeyID == "" || v.SecretAccessKey == "" {
@@ -49,10 +51,10 @@ func connect() (*minio.Core, error) {
 		return nil, err
 	}
 	if secure {
-		if transport.TLSClientConfig, err = certs.Client(certs.Options{Field: "s3", CA: os.Getenv("AWS_CA_BUNDLE")}); err != nil {
+		if transport.TLSClientConfig, err = certs.Client(certs.Options{Field: "s3", CA: s.authorities}); err != nil {
 			return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
 		}
 	}
 	return minio.NewCore(endpoint.Host, &minio.Options{Creds: keys, Secure: secure, Transport: transport,
-		Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))})
+		Region: s.region, MaxRetries: libraryAttempts})
 }

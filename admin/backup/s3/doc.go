@@ -4,6 +4,6 @@
 // with any tool. Each request carries one file or a piece of one, has a time limit, and is repeated
 // after a transient error. No connection stays open while a restore waits for the cluster.
 //
-// Keys come from AWS's environment variables or credentials file. The package never asks a cloud's
-// metadata service.
+// The address and the keys come from AWS's environment variables or profile. The package never asks
+// a cloud's metadata service.
 package s3

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5"
 	"encoding/base64"
@@ -17,7 +18,7 @@ import (
 	"github.com/brokerd/brokerd/admin/backup"
 )
 
-// requestTime bounds a request with its repetitions. An upload gets a further uploadTime per MiB.
+// requestTime bounds one attempt of a request. An upload gets a further uploadTime per MiB.
 const (
 	requestTime = 2 * time.Minute
 	uploadTime  = 10 * time.Second
@@ -27,7 +28,7 @@ const (
 type folder struct {
 	backup.Whole
 	ctx    context.Context
-	client *minio.Core
+	client *store
 	bucket string
 	prefix string // empty, or ends in a slash
 }
@@ -40,11 +41,9 @@ func (f *folder) Sub(name string) backup.Folder {
 	return sub
 }
 
-// request calls do with a time limit, and describes its error.
+// request calls do, repeats it during an outage, and describes its error.
 func (f *folder) request(op, name string, limit time.Duration, do func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(f.ctx, limit)
-	defer cancel()
-	err := do(ctx)
+	err := f.client.patiently(f.ctx, limit, do)
 	switch {
 	case err == nil:
 		return nil
@@ -82,6 +81,7 @@ func (f *folder) Share(from backup.Source, name string) bool {
 // objects lists the folder, with keys that are relative to it. An empty folder does not exist.
 func (f *folder) objects(recursive bool) (list []minio.ObjectInfo, err error) {
 	err = f.request("list", "", requestTime, func(ctx context.Context) error {
+		list = nil
 		for o := range f.client.ListObjectsIter(ctx, f.bucket, minio.ListObjectsOptions{Prefix: f.prefix, Recursive: recursive}) {
 			if o.Err != nil {
 				return o.Err
@@ -121,14 +121,19 @@ func (f *folder) Remove(first string) error {
 	list, err := f.objects(true)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
+	} else if err != nil {
+		return err
 	}
 	if i := slices.IndexFunc(list, func(o minio.ObjectInfo) bool { return o.Key == first }); i > 0 {
 		list[0], list[i] = list[i], list[0]
 	}
-	for ; err == nil && len(list) > 0; list = list[1:] {
-		err = f.request("delete", list[0].Key, requestTime, func(ctx context.Context) error {
-			return f.client.RemoveObject(ctx, f.bucket, f.prefix+list[0].Key, minio.RemoveObjectOptions{})
+	for _, o := range list {
+		failed := f.request("delete", o.Key, requestTime, func(ctx context.Context) error {
+			return f.client.RemoveObject(ctx, f.bucket, f.prefix+o.Key, minio.RemoveObjectOptions{})
 		})
+		if err = cmp.Or(err, failed); failed != nil && (o.Key == first || f.client.down.Load() || f.ctx.Err() != nil) {
+			break
+		}
 	}
 	return err
 }

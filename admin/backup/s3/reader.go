@@ -9,11 +9,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-const (
-	pieceSize = 8 << 20
-	// bodyAttempts is for answers that break off. The library repeats only until it has the header.
-	bodyAttempts = 3
-)
+const pieceSize = 8 << 20
 
 // reader reads a range of an object, one piece at a time.
 type reader struct {
@@ -55,20 +51,16 @@ func (r *reader) fetch(ctx context.Context, size int64) error {
 	if err := o.SetRange(r.at, r.at+size-1); err != nil {
 		return err
 	}
-	for attempt := 1; ; attempt++ {
-		body, info, _, err := r.folder.client.GetObject(ctx, r.folder.bucket, r.folder.prefix+r.name, o)
-		if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
-			return nil // the object ends before the range
-		} else if err != nil {
-			return err
-		}
-		r.piece.Grow(int(min(max(info.Size, 0), size)) + bytes.MinRead)
-		_, err = r.piece.ReadFrom(io.LimitReader(body, size))
-		if _ = body.Close(); err == nil {
-			return nil
-		}
-		if r.piece.Reset(); attempt == bodyAttempts {
-			return err
-		}
+	body, info, _, err := r.folder.client.GetObject(ctx, r.folder.bucket, r.folder.prefix+r.name, o)
+	if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
+		return nil // the object ends before the range
+	} else if err != nil {
+		return err
 	}
+	defer body.Close()
+	r.piece.Grow(int(min(max(info.Size, 0), size)) + bytes.MinRead)
+	if _, err = r.piece.ReadFrom(io.LimitReader(body, size)); err != nil {
+		r.piece.Reset()
+	}
+	return err
 }

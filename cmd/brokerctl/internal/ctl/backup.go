@@ -123,14 +123,16 @@ func (c *Call) addBackup(folder backup.Folder, o backup.CreateOptions, keep int)
 			o.Since = nil
 		}
 	}
-	to, err := series.Next(time.Now())
-	if err == nil {
-		err = c.saveBackup(to, o)
+	if err := series.Sweep(time.Now()); err != nil {
+		c.Warn("the remains of an unfinished backup stay: %v", err)
 	}
-	if err != nil {
+	if err := c.saveBackup(series.Next(time.Now()), o); err != nil {
 		return err
 	}
-	return series.Prune(keep)
+	if err := series.Prune(keep); err != nil {
+		return fmt.Errorf("the backup is saved, but an old one stays: %w", err)
+	}
+	return nil
 }
 
 // saveBackup writes a backup to a folder, or to standard output if that is nil.
