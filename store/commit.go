@@ -201,6 +201,9 @@ func (c *committer) commit() {
 		}
 		if err != nil {
 			c.group[len(c.group)-1].err = err
+			if o, ok := op.Owner.(block.RefusalOwner); ok {
+				o.Refused(op)
+			}
 			continue
 		}
 		needSync = needSync || syncs(op)

@@ -87,6 +87,13 @@ type OpOwner interface {
 	Done(op *Op, err error)
 }
 
+// RefusalOwner is an OpOwner whose Claim changes what later ops write.
+type RefusalOwner interface {
+	// Refused precedes Done if the log fails op but may store later ops of the same commit. It is
+	// called before those are claimed.
+	Refused(op *Op)
+}
+
 // Log is the storage of queues. Package store implements it on the local disk, and cluster/replica
 // on a Raft log.
 type Log interface {

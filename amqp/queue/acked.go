@@ -68,21 +68,30 @@ func (o *ackedOp) Claim(op *block.Op) bool {
 }
 
 // undo clears the bits that Claim added, because the enclosing op failed and the records have not
-// moved. Another op may have written the bits meanwhile, so Done must follow to rewrite the bitmap.
+// moved. A second call does nothing.
 func (o *ackedOp) undo() {
+	if o.news == nil {
+		return
+	}
 	o.log.mu.Lock()
-	defer o.log.mu.Unlock()
 	for i, w := range o.news {
 		o.log.acked[i] &^= w
 	}
+	o.log.mu.Unlock()
+	o.news = nil
+	o.rewrite()
 }
 
 // Done implements block.OpOwner.
 func (o *ackedOp) Done(_ *block.Op, err error) {
-	if err == nil {
-		return
+	if err != nil {
+		o.q.log.failures.Add(1)
+		o.rewrite()
 	}
-	o.q.log.failures.Add(1)
+}
+
+// rewrite schedules another write of the bitmap.
+func (o *ackedOp) rewrite() {
 	o.q.post(&item{fn: func() {
 		if !o.q.ended() {
 			o.q.log.markDirty(o.blk)

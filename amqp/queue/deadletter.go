@@ -51,7 +51,7 @@ type DeadLetterBatch struct {
 	Refused func(indexes []uint64)
 	Gone    func()
 	// Failed replaces Done if the records were not stored. With lost, the queue To was unreachable
-	// and they are resent. Otherwise the log keeps them for the next start.
+	// and they are resent. Otherwise they are sent as new ones after a pause.
 	Failed func(lost bool)
 
 	origin Origin // of Records[0], if To is set
@@ -121,6 +121,9 @@ const (
 	maxRouting = 16 << 20
 	// routedTogether is the size in bytes at which a batch of waiting dead letters is full.
 	routedTogether = 1 << 20
+	// unstoredRetries is the pause before routeAgain, in units of retryDelay. It is long, because each
+	// attempt can leave duplicates with the targets.
+	unstoredRetries = 10
 )
 
 // discard removes the records of runs, which no longer count as ready or unacknowledged. If there
@@ -309,13 +312,32 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 			}})
 		}
 	}
-	l.Failed = func(bool) { q.post(&item{fn: func() { dl.routing -= size }}) }
+	l.Failed = func(bool) {
+		q.after(unstoredRetries*retryDelay, func() {
+			dl.routing -= size
+			dl.routeAgain(reason, runs)
+		})
+	}
 	q.opts.DeadLetter(l)
 	done := early.Swap(true)
 	if done {
 		dl.routing -= size
 	}
 	dl.routed(l, runs, done)
+}
+
+// routeAgain takes back records in flight that a target has failed to store for good.
+func (dl *deadLetters) routeAgain(reason deadletter.Reason, runs []run) {
+	if dl.q.ended() {
+		return
+	}
+	for _, r := range runs {
+		n := int(r.hi - r.lo + 1)
+		dl.inFlight -= n
+		r.blk.leaving -= n
+	}
+	dl.drops = append(addDrop(nil, reason, runs...), dl.drops...)
+	dl.signalDrained()
 }
 
 // routed accounts for the deferred targets of l, which holds the records of runs. done means that

@@ -304,20 +304,25 @@ func (k *segmentKeys) answer(err error) {
 	k.late = nil
 }
 
-// segmentDone handles the completed write of a segment with keys. After a failure it forgets the
-// keys, so that the messages can be resent.
-func (d *deduplicator) segmentDone(q *Queue, s *segment) {
-	keys := s.keys
-	s.keys = nil
-	for _, k := range keys.keys {
+// stopStoring ends the write of the keys of s. After a failure it forgets them, so that the messages
+// can be resent.
+func (d *deduplicator) stopStoring(s *segment, err error) {
+	for _, k := range s.keys.keys {
 		if d.storing[k] != s {
 			continue // it was evicted from the window and added again
 		}
 		delete(d.storing, k)
-		if s.err != nil {
+		if err != nil {
 			d.window.Forget(k)
 		}
 	}
+}
+
+// segmentDone handles the completed write of a segment with keys.
+func (d *deduplicator) segmentDone(q *Queue, s *segment) {
+	d.stopStoring(s, s.err)
+	keys := s.keys
+	s.keys = nil
 	keys.answer(s.err)
 	if s.err != nil {
 		return

@@ -59,14 +59,18 @@ func (q *Queue) hasRoom(n int, bytes int64) bool {
 // leaving returns the number and estimated body bytes of the messages whose delivery waits only for
 // a commit or a higher delivered mark.
 func (q *Queue) leaving() (n int, bytes int64) {
-	if q.set.Paused || !q.awaitsMark && (!q.opts.Replicated || q.backlog.deliverable()) {
-		return 0, 0
-	}
-	if q.groups != nil && q.set.Overflow != DropHead { // their groups may be blocked
-		return 0, 0
-	}
 	ready := q.backlog.readyN
-	if n = q.consumers.ready.credit(ready, maxRun); n < ready {
+	blocked := q.groups != nil && q.set.Overflow != DropHead // their groups may be blocked
+	if !blocked && (q.awaitsMark || q.opts.Replicated && !q.backlog.deliverable()) {
+		n = q.consumers.ready.credit(ready, maxRun)
+	}
+	if q.backlog.withheld > 0 {
+		n = max(n, q.consumers.ready.credit(q.backlog.uncommitted(), maxCredit))
+	}
+	if q.set.Paused || n == 0 {
+		return 0, 0
+	}
+	if n < ready {
 		return n, q.backlog.readyBytes / int64(ready) * int64(n)
 	}
 	return ready, q.backlog.readyBytes
@@ -107,7 +111,6 @@ func (q *Queue) admit(p *Publication, barred bool) {
 		q.expiry.expire(q.opts.Now() - 1)
 	}
 	b := &p.Block
-	q.releaseIfFull(b.Count, b.Bodies)
 	q.dispatch()
 	if !barred && q.hasRoom(b.Count, b.Bodies) {
 		q.accept(p)
@@ -144,7 +147,6 @@ func (q *Queue) admit(p *Publication, barred bool) {
 		pos += n
 		if kept.Block.Count > 0 && !q.hasRoom(kept.Block.Count+1, kept.Block.Bodies+int64(len(rec.Body))) {
 			acceptKept(i)
-			q.releaseIfFull(1, int64(len(rec.Body)))
 			q.dispatch()
 		}
 		if !barred && q.hasRoom(kept.Block.Count+1, kept.Block.Bodies+int64(len(rec.Body))) {
@@ -238,8 +240,12 @@ func (q *Queue) enforce() {
 	if len(q.replacing) > 0 {
 		return
 	}
+	if q.backlog.withheld > 0 {
+		if n, _ := q.leaving(); n == 0 { // else the consumers get their turn first
+			defer q.backlog.expose()()
+		}
+	}
 	q.stalled = false
-	q.releaseIfFull(0, 0)
 	for q.backlog.readyN > 0 && q.backlog.full(0, 0) && !q.stalled {
 		c := Consumer{Tracked: true}
 		q.pager.pinned = true // dead letters are routed from memory

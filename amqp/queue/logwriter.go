@@ -18,6 +18,7 @@ type logWriter struct {
 	failures atomic.Int64
 
 	grace        grace
+	refused      *refusedWrites // nil unless the log refuses the broker's own messages
 	deletes      []block.Desc
 	undeleted    []block.Desc // failed deletions; a retry timer runs while there are any
 	dirty        []*memBlock  // blocks whose bitmaps must be written
@@ -30,6 +31,13 @@ type logWriter struct {
 // segmentDone is the runner's part of a segment's commit; its publishers were answered by Done.
 func (lw *logWriter) segmentDone(s *segment) {
 	q := lw.q
+	if s.err != nil && s.repeated {
+		lw.segmentRefused(s)
+		return
+	}
+	if s.err == nil && lw.refused != nil {
+		lw.accepted(s)
+	}
 	b := s.blk
 	b.inflight--
 	if s.desc.Spill {
@@ -57,7 +65,9 @@ func (lw *logWriter) segmentDone(s *segment) {
 		s.op = block.Op{}
 	case s.desc.Spill:
 		b.spill = nil
-		q.logError("a block could not be written out to free memory", b, s.err)
+		if q.due(&lw.unstoredTold) {
+			q.logError("a block could not be written out to free memory", b, s.err)
+		}
 		return
 	case s.merged != nil: // the log still has the segments that it should have replaced
 		b.replace(s, s.merged)

@@ -338,11 +338,13 @@ func (w *moves) flush() {
 
 func (w *moves) check() {
 	w.rest()
-	var stalled, marking, dropping bool
+	var stalled, marking, dropping, leaving bool
 	for _, q := range w.q {
 		q.call(func() {
 			stalled, marking = stalled || q.stalled, marking || q.mark.pending
 			dropping = dropping || len(q.deadLetters.drops) > 0
+			n, _ := q.leaving()
+			leaving = leaving || n > 0 && q.backlog.withheld > 0
 		})
 	}
 	w.mu.Lock()
@@ -357,7 +359,7 @@ func (w *moves) check() {
 			w.t.Fatal(err)
 		}
 		sum, out = sum+s.Ready+s.Unacked, out+s.Unacked
-		if q == w.q[0] && !(stalled && marking) && !dropping && w.set.Overflow == DropHead {
+		if q == w.q[0] && !(stalled && marking) && !dropping && !leaving && w.set.Overflow == DropHead {
 			if w.set.MaxLength >= 0 && int64(s.Ready) > w.set.MaxLength {
 				w.failf("%d messages ready, the limit is %d", s.Ready, w.set.MaxLength)
 			}

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"bytes"
+
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 )
@@ -66,7 +68,7 @@ func (q *Queue) annotate(r Range, annotations []byte) (ok bool) {
 				return
 			}
 			if n.annotations = merged; stores && b.persistent > 0 {
-				q.storeNote(b.noteName(i), &n)
+				q.storeNote(b, i, &n)
 			}
 			q.setNote(b, i, n)
 		}
@@ -74,15 +76,38 @@ func (q *Queue) annotate(r Range, annotations []byte) (ok bool) {
 	return ok
 }
 
-// storeNote writes n as promptly as an acknowledgement. If that fails, n lasts as long as the engine.
-func (q *Queue) storeNote(name uint64, n *note) {
-	size := uint32(len(n.annotations))
+// storeNote writes n as promptly as an acknowledgement.
+func (q *Queue) storeNote(b *memBlock, i uint32, n *note) {
+	name, size := b.noteName(i), uint32(len(n.annotations))
 	op := &block.Op{Kind: block.OpState, Queue: q.opts.LogID, Desc: block.Desc{Base: name, Size: size}, Records: n.annotations, Lazy: true}
 	if n.stored > 0 && n.stored != size { // else it is the same key of the log
 		op.Remove = []block.Desc{{Base: name, Size: n.stored}}
 	}
-	n.stored = size
+	n.stored, op.Owner = size, noteOp{q, b, i}
 	q.opts.Log.Submit(op)
+}
+
+// noteOp owns the write of the note of record i of b.
+type noteOp struct {
+	q *Queue
+	b *memBlock
+	i uint32
+}
+
+// Claim implements block.OpOwner.
+func (noteOp) Claim(*block.Op) bool { return true }
+
+// Done implements block.OpOwner. It repeats a refused write while the note is the same.
+func (o noteOp) Done(op *block.Op, err error) {
+	if err == nil || o.q.opts.Replicated {
+		return
+	}
+	again := *op
+	o.q.after(retryDelay, func() {
+		if !o.q.ended() && bytes.Equal(o.b.notes[o.i].annotations, again.Records) {
+			o.q.opts.Log.Submit(&again)
+		}
+	})
 }
 
 func (q *Queue) dropNotes(b *memBlock) {

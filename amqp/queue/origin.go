@@ -104,7 +104,7 @@ func (og *origins) takeOnce(p *Publication) bool {
 		return false
 	case from.First < next:
 		p.Batch.Add()
-		og.answerAgain(waiter{batch: p.Batch}, o, Range{from.First, next - 1})
+		og.answerAgain(waiter{batch: p.Batch, kept: p.DeadLetters}, o, Range{from.First, next - 1})
 		p.shrinkTo(og.q.copyRecords(p, int(next-from.First), p.Block.Count))
 	}
 	o.taken = from.First + n - 1
@@ -223,8 +223,22 @@ func (r *duplicate) Claim(*block.Op) bool { return true }
 // originals were stored.
 func (r *duplicate) Done(_ *block.Op, err error) { r.q.post(&item{fn: func() { r.answer(err) }}) }
 
+// answer ends the wait, unless the write of the originals may still be repeated.
 func (r *duplicate) answer(err error) {
-	if err == nil && r.First <= r.o.unstored {
+	unsure := r.kept && (err != nil || r.o.receipts.postpones())
+	switch {
+	case unsure && r.q.ended():
+		err = ErrUnavailable
+	case unsure:
+		r.q.after(retryDelay, func() {
+			if r.q.ended() {
+				r.done(ErrUnavailable)
+			} else {
+				r.await()
+			}
+		})
+		return
+	case err == nil && r.First <= r.o.unstored:
 		err = errUnstored
 	}
 	r.done(err)
@@ -301,7 +315,7 @@ func (og *origins) noteAfter(p *Publication) {
 				op.Owner = loneNote{op.Owner.(*originOp)}
 				q.opts.Log.Submit(op)
 			}
-			og.answerAgain(waiter{batch: whole}, n.o, way.Range)
+			og.answerAgain(waiter{batch: whole, kept: true}, n.o, way.Range)
 			for _, r := range way.duplicates {
 				r.await()
 			}
@@ -312,6 +326,8 @@ func (og *origins) noteAfter(p *Publication) {
 
 // numbered reports whether an origin is stored with the segment.
 func (s *segment) numbered() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.with, func(op *block.Op) bool { _, ok := op.Owner.(*originOp); return ok })
 }
 

@@ -25,13 +25,15 @@ const (
 
 // receipts tracks the writes for one run of a sender. The runner and the log share it.
 type receipts struct {
-	mu       sync.Mutex
-	settled  uint64 // highest number of the writes that are done
-	unstored uint64 // as origin.unstored, but without the delay of the runner's inbox
-	writing  int    // writes that are claimed and not done
-	slot     int    // of the latest write
-	slots    int    // how many may be stored
-	serial   uint64 // of the latest write
+	mu        sync.Mutex
+	settled   uint64 // highest number of the writes that are done, as of when none was postponed
+	done      uint64 // the same as of now
+	postponed int    // refused writes that are repeated; they count as writing and keep their slots
+	unstored  uint64 // as origin.unstored, but without the delay of the runner's inbox
+	writing   int    // writes that are claimed and not done
+	slot      int    // of the latest write
+	slots     int    // how many may be stored
+	serial    uint64 // of the latest write
 }
 
 // newReceipts starts at a random serial number, so that no older receipt continues a new one.
@@ -45,16 +47,17 @@ func receiptDesc(sender uint64, slot int) block.Desc {
 
 // originOp stands for the numbers of a publication among the ops that are stored with its messages.
 type originOp struct {
-	q        *Queue
-	o        *origin
-	receipts *receipts
-	sender   uint64
-	run      uint64
-	taken    uint64 // the publication's last number
-	covers   uint64 // the number to store
-	before   uint64 // the number to store with a part of the publication that is not its last
-	unstored uint64
-	counted  bool // in receipts.writing
+	q         *Queue
+	o         *origin
+	receipts  *receipts
+	sender    uint64
+	run       uint64
+	taken     uint64 // the publication's last number
+	covers    uint64 // the number to store
+	before    uint64 // the number to store with a part of the publication that is not its last
+	unstored  uint64
+	counted   bool // in receipts.writing
+	postponed bool // in receipts.postponed
 }
 
 // note returns the op that stores o as it is now.
@@ -123,6 +126,28 @@ func (n *originOp) claim(op *block.Op) *block.Op {
 	return &block.Op{Kind: block.OpState, Queue: op.Queue, Desc: receiptDesc(n.sender, r.slot), Records: encodeOrigin(n.run, n.covers, r.serial)}
 }
 
+// postponeNumbers notes that a write that claimNumbers has completed will be repeated as it is.
+func postponeNumbers(with []*block.Op) {
+	for _, op := range with {
+		if n, ok := op.Owner.(*originOp); ok {
+			r := n.receipts
+			r.mu.Lock()
+			r.postponed, n.postponed = r.postponed+1, true
+			r.mu.Unlock()
+		}
+	}
+}
+
+// postpones reports whether a write waits to be repeated. r may be nil.
+func (r *receipts) postpones() bool {
+	if r == nil {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.postponed > 0
+}
+
 // settleNumbers notes the outcome of a write that claimNumbers has completed.
 func settleNumbers(with []*block.Op, err error) {
 	for _, op := range with {
@@ -132,7 +157,12 @@ func settleNumbers(with []*block.Op, err error) {
 			}
 			r := n.receipts
 			r.mu.Lock()
-			r.writing, r.settled = r.writing-1, max(r.settled, n.covers)
+			if r.writing, r.done = r.writing-1, max(r.done, n.covers); n.postponed {
+				r.postponed--
+			}
+			if r.postponed == 0 {
+				r.settled = max(r.settled, r.done)
+			}
 			r.mu.Unlock()
 		}
 	}

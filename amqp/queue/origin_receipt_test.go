@@ -10,8 +10,8 @@ import (
 )
 
 // TestNumberCoversOnlyStoredMessages has the log refuse each subset of four writes, which it claims
-// in one or two groups. The sender repeats all, before or after a crash. What the queue then
-// confirms must be on its disk, and without a failure nothing is there twice.
+// in one or two groups. The sender repeats all, before or after a crash. The queue then confirms
+// all and has them on its disk. Only a refusal and a crash together may leave one there twice.
 func TestNumberCoversOnlyStoredMessages(t *testing.T) {
 	t.Parallel()
 	const writes = 4
@@ -88,7 +88,7 @@ func TestNumberCoversOnlyStoredMessages(t *testing.T) {
 			log.flush(q)
 			stored := slices.Sorted(slices.Values(got.taken()))
 			lost := slices.ContainsFunc(confirmed, func(id uint64) bool { return !slices.Contains(stored, id) })
-			if lost || failing == 0 && (len(confirmed) != writes || len(stored) != writes) {
+			if lost || len(confirmed) != writes || (failing == 0 || !crash) && len(stored) != writes {
 				t.Errorf("%s, failing %04b, %d in the first group, crash %v: confirmed %v, stored %v", name, failing, group, crash, confirmed, stored)
 			}
 			end(q)

@@ -272,31 +272,6 @@ func sendLetters(q *Queue, ids ...uint64) *answered {
 	return a
 }
 
-// TestRepetitionBeforeFailure has letters come again before the log fails to store them: neither
-// copy is confirmed.
-func TestRepetitionBeforeFailure(t *testing.T) {
-	log := newScriptLog()
-	q := New(Options{ID: lineTo, Durable: true, Log: log})
-	defer q.Stop()
-	send := func(ids ...uint64) *answered { return sendLetters(q, ids...) }
-	first := send(1, 2)
-	log.claim(1)
-	again, more := send(1, 2), send(1, 2, 3)
-	log.fail = refuseKind(block.OpPut, 0)
-	log.finish()
-	log.heal()
-	log.flush(q)
-	for i, a := range []*answered{first, again, more, send(2)} {
-		log.flush(q)
-		if testwait.Until(t, "the answer", a.done.Load); !a.batch.Unstored() {
-			t.Errorf("copy %d is confirmed, and in memory only", i)
-		}
-	}
-	if s := status(t, q); s.Ready != 3 {
-		t.Errorf("%+v, want 3 messages", s)
-	}
-}
-
 // TestLettersForFullQueueComeOnce has a queue keep some dead letters of another node, and pass the
 // rest on for want of room. They come again after a crash, because the answer was lost.
 func TestLettersForFullQueueComeOnce(t *testing.T) {

@@ -106,7 +106,8 @@ func (l *subqueue) closeSegment() {
 }
 
 func (p *Publication) waiter() waiter {
-	return waiter{batch: p.Batch, seqs: p.Seqs, flow: p.Flow, bytes: p.Block.Size(), source: p.Source}
+	return waiter{batch: p.Batch, seqs: p.Seqs, flow: p.Flow, bytes: p.Block.Size(), source: p.Source,
+		kept: p.DeadLetters && p.Batch != nil}
 }
 
 // Answer completes p for an engine: it confirms p if err is nil and refuses it otherwise. After

@@ -13,32 +13,36 @@ import (
 // The log owns op from Submit to Done, and the runner must not touch it. So the growing content is
 // kept in separate fields, which Claim copies into op.
 //
-// mu guards the fields that Claim reads, from state to notes. Apart from state only the runner
-// writes them, so it reads them without the lock. They do not change between Claim and Done.
+// mu guards the fields that Claim reads, from state to notes. Apart from state and what setAside
+// changes, only the runner writes them, so it reads them without the lock. They do not change between
+// Claim and Done.
 type segment struct {
-	mu      sync.Mutex
-	state   segmentState
-	desc    block.Desc
-	records []byte
-	waiters []waiter
-	with    []*block.Op
-	keys    *segmentKeys   // deduplication keys stored with the records, or nil
-	notes   []sequenceNote // sender numbers stored with the records
-	op      block.Op
-	buffer  *block.Buffer // backs op.Tail until Done or end, or nil
+	mu    sync.Mutex
+	state segmentState
+	// repeated is set by the first Done that sets the segment aside. with is complete from then on.
+	repeated bool
+	desc     block.Desc
+	records  []byte
+	waiters  []waiter
+	with     []*block.Op
+	keys     *segmentKeys   // deduplication keys stored with the records, or nil
+	notes    []sequenceNote // sender numbers stored with the records
+	op       block.Op
+	buffer   *block.Buffer // backs op.Tail until Done or end, or nil
 
 	// The runner owns the remaining fields. Done sets err before it notifies the runner.
-	q       *Queue
-	blk     *memBlock
-	first   uint32 // index of the first record in blk
-	n       uint32
-	pos     int    // byte position of the first record
-	goneN   uint32 // bits in the last bitmap that writeAcked submitted
-	stored  bool
-	marked  bool // an OpGone for it was submitted
-	awaited bool // deliveries wait for its write, see withheld
-	log     *ackedBitmap
-	err     error
+	q        *Queue
+	blk      *memBlock
+	first    uint32 // index of the first record in blk
+	n        uint32
+	pos      int    // byte position of the first record
+	goneN    uint32 // bits in the last bitmap that writeAcked submitted
+	stored   bool
+	marked   bool  // an OpGone for it was submitted
+	awaited  bool  // deliveries wait for its write, see withheld
+	refusals uint8 // of its write, up to patientWrites
+	log      *ackedBitmap
+	err      error
 	// merged holds the segments that this one replaces, until it is stored.
 	merged []*segment
 }
@@ -60,6 +64,8 @@ type waiter struct {
 	bytes int
 	// source is stored in one transaction with the publication, see Publication.Source.
 	source []*block.Op
+	// kept means that the sender is the broker, which keeps the records until batch completes.
+	kept bool
 }
 
 func (w *waiter) waits() bool { return w.batch != nil || w.flow != nil }
@@ -110,6 +116,9 @@ func (s *segment) Claim(op *block.Op) bool {
 			op.With = append(op.With, w)
 		}
 	}
+	if s.repeated {
+		return true
+	}
 	op.With = claimNumbers(op.With)
 	if s.keys != nil {
 		op.With = append(op.With, s.q.deduplicator.journal.Op(s.keys.record, s.keys.entries))
@@ -120,31 +129,32 @@ func (s *segment) Claim(op *block.Op) bool {
 	return true
 }
 
-// companion owns an op that is written with a segment. It is called only on failure: undo, then
-// Done.
-type companion interface {
-	block.OpOwner
-	undo()
+// Refused implements block.RefusalOwner.
+func (s *segment) Refused(op *block.Op) {
+	for _, w := range op.With {
+		if o, ok := w.Owner.(*ackedOp); ok {
+			o.undo()
+		}
+	}
 }
 
 // Done implements block.OpOwner. Publishers are answered from here, without waiting for the runner.
 func (s *segment) Done(op *block.Op, err error) {
 	s.buffer.Done()
 	s.buffer = nil // the segment stays in memory when its block is paged out
-	settleNumbers(op.With, err)
 	if err != nil {
-		for _, w := range op.With {
-			if o, ok := w.Owner.(companion); ok {
-				o.undo()
-				o.Done(w, err)
-			}
-		}
+		s.Refused(op)
+	}
+	waiters := s.waiters
+	if err != nil && s.repeats() {
+		waiters = s.setAside(op)
+	} else {
+		settleNumbers(op.With, err)
 	}
 	if err != nil && s.q.opts.Replicated && !s.desc.Spill {
 		err = ErrUnavailable // they may still commit; the next leader knows
 	}
 	s.err = err
-	waiters := s.waiters
 	// Push before confirming, so that the runner knows of the commit before the publisher's next
 	// request.
 	s.q.in.push(&item{seg: s})
@@ -209,10 +219,10 @@ func (s *segment) close() {
 }
 
 // cancel withdraws a segment whose records are all gone, and confirms them. It returns false if the
-// log has claimed the segment, if keys or numbers must be stored with it, or if it is awaited or
-// replicated.
+// log has claimed the segment. Unless the log has refused it before, it also does if keys or numbers
+// must be stored with it, or if it is awaited or replicated.
 func (s *segment) cancel() bool {
-	return s.keys == nil && !s.awaited && !s.numbered() && (!s.q.opts.Replicated || s.desc.Spill) && s.end(nil)
+	return (s.refusals > 0 || s.keys == nil && !s.awaited && (!s.q.opts.Replicated || s.desc.Spill) && !s.numbered()) && s.end(nil)
 }
 
 // end withdraws any unclaimed segment and answers its publishers with err.
@@ -226,6 +236,9 @@ func (s *segment) end(err error) bool {
 	s.records = nil
 	s.mu.Unlock()
 	s.buffer.Done()
+	if s.refusals > 0 {
+		s.q.log.withdrawRefused(s, err)
+	}
 	if len(s.waiters) == 1 && s.n == 1 && s.waiters[0].batch != nil && s.q.state == stateOpen && !crowded() {
 		s.waiters[0].batch.SetInline()
 	}

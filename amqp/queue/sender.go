@@ -141,7 +141,7 @@ func (dl *deadLetters) sendLater(to uint64, reason deadletter.Reason, r run) {
 // was nacked, and the message does not survive a restart.
 func (dl *deadLetters) keepRefused(letter DeadLetter, batch *Batch) run {
 	q := dl.q
-	p := &Publication{Batch: batch}
+	p := &Publication{Batch: batch, DeadLetters: batch != nil}
 	var rec block.Record
 	if _, err := block.Parse(letter.Record, letter.Tail, &rec); err != nil {
 		q.fault("a refused message is damaged", err)
@@ -193,7 +193,7 @@ func (dl *deadLetters) waitRefused(l *DeadLetterBatch) {
 	}
 }
 
-// owe records that record i needs n+1 answers.
+// owe records that record i needs n more answers.
 func (b *memBlock) owe(i, n uint32) {
 	if n == 0 {
 		return
@@ -201,7 +201,7 @@ func (b *memBlock) owe(i, n uint32) {
 	if b.owed == nil {
 		b.owed = make(map[uint32]uint32)
 	}
-	b.owed[i] = n
+	b.owed[i] += n
 }
 
 // serveSenders sends waiting dead letters as far as the limits allow.
@@ -352,7 +352,7 @@ type letterOutcome uint8
 const (
 	lettersSafe letterOutcome = iota
 	lettersLost
-	lettersUnstored   // the target may hold them in memory only
+	lettersUnstored   // the target does not repeat its write, and may get them twice
 	lettersRefused    // some of them
 	lettersTargetGone // the target is gone
 )
@@ -374,6 +374,9 @@ func (dl *deadLetters) answered(s *sender, sent []letterRange, o letterOutcome, 
 		s.retry.helped()
 	case lettersLost:
 		s.away = true
+		s.back = append(s.back, sent...)
+	case lettersUnstored:
+		s.full = true
 		s.back = append(s.back, sent...)
 	case lettersRefused:
 		dl.refused(s, sent, refused)

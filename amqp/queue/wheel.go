@@ -15,6 +15,9 @@ type timingWheel struct {
 	lookedAt int64 // time of the last expireDue, Unix milliseconds
 	expiring bool  // expireDue is running; pageOut defers blocks to pager.unpaged
 	latest   uint8 // slot that appendInOrder used last
+	// moving is the bytes that moveOn has in flight. Without a bound on it, a whole slot would be read
+	// faster than the log can write it.
+	moving int
 }
 
 // A queue with Options.Delays sorts messages roughly by deadline when they arrive, so that millions
@@ -179,7 +182,11 @@ func (tw *timingWheel) near(b *memBlock) bool {
 func (tw *timingWheel) fetch(b *memBlock) {
 	q := tw.q
 	stored, _ := q.pager.mem.share()
-	if b.subqueue.loading || q.deadLetters.routing >= maxRouting || !tw.heldUp && q.pager.resident+int64(b.size) > stored {
+	writing := q.deadLetters.routing
+	if !q.log.refusing() { // else no more moves begin, and due messages must not wait for them
+		writing += tw.moving
+	}
+	if b.subqueue.loading || writing >= maxRouting || !tw.heldUp && q.pager.resident+int64(b.size) > stored {
 		return
 	}
 	ahead := aheadBlocks
@@ -255,7 +262,7 @@ func (tw *timingWheel) limitBefore(missing *memBlock, here []*memBlock) int64 {
 // reschedules b.
 func (tw *timingWheel) collectDue(due []dueRecord, b *memBlock, now, limit int64) []dueRecord {
 	l := b.subqueue
-	dissolve := l.lookAt(now) != now
+	dissolve := l.lookAt(now) != now && !tw.q.log.refusing()
 	next := int64(0)
 	pos := 0
 	var moving []dueRecord
@@ -297,12 +304,11 @@ func (tw *timingWheel) moveOn(b *memBlock, moving []dueRecord, now int64) {
 		return cmp.Compare(wheelSlot(a.deadline, now), wheelSlot(b.deadline, now))
 	})
 	var all, part []run
-	// Moves count as routing, or a whole slot would be read faster than the log can write it.
 	size := b.size
-	q.deadLetters.routing += size
+	tw.moving += size
 	batch := &Batch{First: 1, Last: 1, Complete: func(b *Batch) {
-		q.post(&item{fn: func() { q.deadLetters.routing -= size }})
-		if !b.Unstored() && !b.Lost() { // else the log keeps them where they were, for the next start
+		q.post(&item{fn: func() { tw.moving -= size }})
+		if !b.Unstored() && !b.Lost() { // else the engine has ended, and the next one finds them in b
 			q.post(&item{fn: func() {
 				q.deadLetters.deadLettered(all)
 				q.deadLetters.transit.Left -= uint64(len(all)) // they are still in the queue
@@ -316,7 +322,7 @@ func (tw *timingWheel) moveOn(b *memBlock, moving []dueRecord, now int64) {
 		to := q.backlog.subqueues[wheelSlot(m.deadline, now)]
 		if k == 0 || subs[len(subs)-1] != to {
 			subs = append(subs, to)
-			pubs = append(pubs, &Publication{Batch: batch})
+			pubs = append(pubs, &Publication{Batch: batch, DeadLetters: true})
 			batch.Add()
 		}
 		var r block.Record

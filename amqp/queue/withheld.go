@@ -5,9 +5,9 @@ import "math"
 // A classic queue delivers a client's message before it is stored. It must not do so with
 // Publication.DeadLetters, whose source sends them again after a crash: they would get new offsets,
 // and arrive a second time without the redelivered flag. So subqueue.committed stays before them
-// until their write has ended, as in a replicated queue. After a failed write they are delivered
-// from memory. The same goes for messages whose deduplication keys outlast them: their publisher
-// repeats them, and relies on the queue to notice.
+// until they are stored, as in a replicated queue; refused.go has the exception. The same goes for
+// messages whose deduplication keys outlast them: their publisher repeats them, and relies on the
+// queue to notice. A length limit does not count those for which consumers have room (Queue.leaving).
 
 // withheld describes the records of one append that lie beyond subqueue.committed.
 type withheld struct {
@@ -27,28 +27,12 @@ func (l *subqueue) withhold(w withheld) {
 	l.q.backlog.withheld++
 }
 
-// written releases the records that have waited for s.
+// written ends the wait for s. It makes the records before the first unwritten ones deliverable.
 func (l *subqueue) written(s *segment) {
 	s.awaited = false
-	l.release(false)
-}
-
-// releaseIfFull ends all waits if the limits leave no room for n more messages. Otherwise the queue
-// would drop or refuse what its consumers have room for, which is worse than a missing flag.
-func (q *Queue) releaseIfFull(n int, bytes int64) {
-	if q.backlog.withheld > 0 && q.set.Overflow != BlockPublish && q.backlog.full(n, bytes) {
-		for _, l := range q.backlog.subqueues {
-			l.release(true)
-		}
-		q.expiry.expire(q.opts.Now() - 1) // it has not seen the deadlines of withheld records
-	}
-}
-
-// release makes the records before the first unwritten ones deliverable, or all.
-func (l *subqueue) release(all bool) {
 	for ; len(l.withheld) > 0; l.withheld = l.withheld[1:] {
 		w := &l.withheld[0]
-		if !all && w.write != nil && w.write.awaited {
+		if w.write != nil && w.write.awaited {
 			break
 		}
 		l.q.expiry.watch(w.blk, w.deadline)
@@ -65,6 +49,26 @@ func (l *subqueue) stopAtWithheld() {
 	} else {
 		l.committed = max(l.withheld[0].first, l.curOff)
 	}
+}
+
+// expose lets take reach the withheld records until hide is called, in order to drop them.
+func (bl *backlog) expose() (hide func()) {
+	for _, l := range bl.subqueues {
+		l.committed = math.MaxUint64
+	}
+	return func() {
+		for _, l := range bl.subqueues {
+			l.stopAtWithheld()
+		}
+	}
+}
+
+// uncommitted returns how many ready messages wait for a write, at most.
+func (bl *backlog) uncommitted() (n int) {
+	for _, l := range bl.subqueues {
+		n += min(l.ready, int(l.next-min(l.committed, l.next)))
+	}
+	return n
 }
 
 // withholds reports whether ready messages may be waiting for a commit.

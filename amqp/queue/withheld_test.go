@@ -4,8 +4,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-
-	"github.com/brokerd/brokerd/amqp/block"
 )
 
 // relay publishes the persistent messages from to to-1 as a source that keeps them.
@@ -52,18 +50,17 @@ func TestResentMessageIsNewOnce(t *testing.T) {
 // The wait for the write changes neither the order nor what limits and deadlines leave to a consumer.
 func TestWithheldMessages(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*Settings, *scriptLog)
+		change func(*Settings)
 		left   int
 	}{
-		"plain":        {func(*Settings, *scriptLog) {}, 2},
-		"failed write": {func(_ *Settings, l *scriptLog) { l.fail = func(*block.Op) error { return errDisk } }, 2},
-		"drop-head":    {func(s *Settings, _ *scriptLog) { s.MaxLength = 5 }, 2},
-		"reject":       {func(s *Settings, _ *scriptLog) { s.MaxLength, s.Overflow = 5, RejectPublish }, 2},
-		"TTL of 0":     {func(s *Settings, _ *scriptLog) { s.MessageTTL = 0 }, 0},
+		"plain":     {func(*Settings) {}, 2},
+		"drop-head": {func(s *Settings) { s.MaxLength = 5 }, 2},
+		"reject":    {func(s *Settings) { s.MaxLength, s.Overflow = 5, RejectPublish }, 2},
+		"TTL of 0":  {func(s *Settings) { s.MessageTTL = 0 }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			set, s, log := NoSettings, newSink(), newScriptLog()
-			c.change(&set, log)
+			c.change(&set)
 			q := New(Options{ID: 1, Durable: true, Log: log, Settings: set})
 			defer q.Stop()
 			if err := q.Consume(&Consumer{Receiver: s, Prefetch: 3}); err != nil {
@@ -97,6 +94,8 @@ func TestLimitDropsWithheldMessages(t *testing.T) {
 		t.Errorf("%d messages are ready, want 1", got)
 	}
 	consume(t, q, s)
+	settled(q)
+	equal(t, "before the write", s.taken(), nil)
 	log.flush(q)
 	equal(t, "delivered", s.taken(), span(2, 3))
 }
@@ -110,6 +109,7 @@ func TestLimitTakesNoDeadLettersFromConsumers(t *testing.T) {
 			consume(t, q, s)
 			relay(q, nil, 0, 10)
 			relay(q, nil, 10, 500)
+			equal(t, "before the write", s.taken(), nil)
 			log.flush(q)
 			equal(t, "delivered", s.taken(), span(0, 500))
 			q.Stop()
@@ -134,7 +134,7 @@ func TestLimitReleasesNoExpiredMessage(t *testing.T) {
 			set.MessageTTL = None
 			q.Configure(set)
 			fill(q, set)
-			settled(q)
+			q.opts.Log.(*scriptLog).flush(q)
 			if got := s.taken(); len(got) > 0 && got[0] < 2 {
 				t.Errorf("%s, overflow %v: delivered %v, of which 0 and 1 have expired", name, overflow, got)
 			}

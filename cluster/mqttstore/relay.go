@@ -205,14 +205,20 @@ func (e *Engine) deliver(target uint64, round []parcel, patience *int) (done int
 				backoff.Reset()
 			}
 		}
-		e.mu.Lock()
-		e.relay.lines[target].stuck = true
-		e.mu.Unlock()
+		e.markStuck(target)
 		if !backoff.Wait(e.ctx) {
 			return 0
 		}
 	}
 	return len(round)
+}
+
+func (e *Engine) markStuck(target uint64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if l := e.relay.lines[target]; l != nil {
+		l.stuck = true
+	}
 }
 
 // outcome sums up the answers of a target.
@@ -231,6 +237,8 @@ func (e *Engine) send(to *routing.Queue, round []parcel) outcome {
 		p.Batch.Add()
 		to.Handle.Publish(p)
 	}
+	// A queue on a full disk answers only when it has room again.
+	defer time.AfterFunc(time.Second, func() { e.markStuck(to.Def.ID) }).Stop()
 	o := outcome{open: math.MaxUint64}
 	for range list {
 		select {
