@@ -24,12 +24,14 @@ const (
 // that messages in flight still fit.
 func hardFloor(minFree int64) int64 { return min(64<<20, max(32<<20, minFree/2)) }
 
-// diskLimit is store.min_free, raised so that the alarm comes before the store's floor; 0 for no alarm.
+// diskLimit is store.min_free, raised so that the alarm comes before the store or the journal refuses
+// a write; 0 for no alarm.
 func (n *Node) diskLimit() int64 {
-	if want := n.live.Load().Store.MinFree; want != 0 {
-		return max(want, n.store.Floor()+hardFloor(n.cfg.Store.MinFree))
+	limit := n.live.Load().Store.MinFree
+	if limit == 0 {
+		return 0
 	}
-	return 0
+	return max(limit, n.store.Floor()+hardFloor(n.cfg.Store.MinFree), n.broker.Leaders().Replicas().Floor())
 }
 
 // watchResources raises and ends the alarms until the node stops.

@@ -14,11 +14,12 @@ import (
 // compactEvery is how often compact checks the length of the log.
 const compactEvery = time.Second
 
-// compact takes a snapshot when the log reaches twice what is retained, or pins spanCut of the
-// journal. Raft then deletes the oldest entries.
+// compact takes a snapshot when the log reaches twice what is retained, pins spanCut of the
+// journal, or is to give space back. Raft then deletes the oldest entries.
 func (g *Group) compact() {
 	tick := clock.NewTicker(min(compactEvery, g.opts.Timeout/4))
 	defer tick.Stop()
+	var ages logAges
 	for tried := int64(0); ; {
 		if !tasks.Await(tick.C(), g.stop) {
 			return
@@ -28,7 +29,9 @@ func (g *Group) compact() {
 			g.snapshots.kept.Store(g.member.streams.retention())
 		}
 		kept := g.snapshots.kept.Load()
-		if !g.scrubber.resave.Swap(false) && g.log.Bytes() < 2*kept && g.log.Span() < spanCut*g.opts.KeepLog/4 {
+		releases := g.release(&ages)
+		due := releases || g.log.Bytes() >= 2*kept || g.log.Span() >= spanCut*g.opts.KeepLog/4
+		if !g.scrubber.resave.Swap(false) && (!due || g.waitsForRoom()) {
 			continue
 		}
 		err := g.raft.Snapshot().Error()
@@ -41,10 +44,10 @@ func (g *Group) compact() {
 		if err != nil && !errors.Is(err, raft.ErrRaftShutdown) && !errors.Is(err, errClosing) && g.member.halted.get() == nil {
 			g.opts.Logger.Warn("the log of a group of replicated queues could not be cut, trying again", "group", g.opts.ID, "error", err)
 		}
-		if kept == 0 {
+		if kept == 0 || releases {
 			g.opts.Journal.Shrink()
 		}
-		tried = g.relocateLog(tried)
+		tried = g.relocateLog(tried, releases)
 	}
 }
 
@@ -55,9 +58,13 @@ const moveShare = 4
 // relocateLog rewrites a stalled log at the end of the journal. A group without a majority cannot
 // compact its unapplied entries, which would pin everything that other groups write later. tried
 // and the result are the log's span after the last attempt, so that failed attempts are no more
-// frequent than successful ones.
-func (g *Group) relocateLog(tried int64) int64 {
-	if span := g.log.Span(); span < max(spanCut*g.opts.KeepLog/4, tried)+moveShare*g.log.Bytes() {
+// frequent than successful ones. With early, the log need not pin spanCut.
+func (g *Group) relocateLog(tried int64, early bool) int64 {
+	tolerated, bytes := spanCut*g.opts.KeepLog/4, g.log.Bytes()
+	if early && g.Leader() == "" {
+		tolerated = 0
+	}
+	if span := g.log.Span(); span < max(tolerated, tried)+moveShare*bytes || moveShare*bytes > g.opts.Room() {
 		return min(tried, span)
 	}
 	if err := g.log.Move(g.stop); err != nil && !errors.Is(err, journal.ErrNotMoved) {

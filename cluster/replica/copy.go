@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -26,31 +27,60 @@ type copied struct {
 // copyOld durably copies to the node's store the blocks of s that have records in entries below
 // index before. It records their new locations in s and in the member's state. Streams go to their
 // segments instead.
-func (m *member) copyOld(s *state, before uint64) error {
+//
+// It copies the oldest first, and takes about half of the room at most. It returns the first entry
+// that s may still refer to.
+func (m *member) copyOld(s *state, before uint64, room func() int64) (uint64, error) {
 	w := newStoreWriter(m.store)
 	m.pressure.credit.Store(0)
 	m.pressure.copying.Store(true)
 	defer m.pressure.copying.Store(false)
 	if m.streams != nil {
-		return m.streams.secure(s)
+		return before, m.streams.secure(s)
 	}
 	var done []copied
-	for id, q := range s.queues {
-		for _, b := range q.blocks.All() {
-			if m.closing.Load() {
-				return errors.Join(errClosing, w.undo())
-			}
-			if !slices.ContainsFunc(b.pieces, func(p piece) bool { return p.index > 0 && p.index < before }) {
-				continue
-			}
-			done = append(done, m.copyBlock(w, id, b)...)
+	var taken int64
+	for _, b := range s.inLog(before) {
+		if m.closing.Load() {
+			return 0, errors.Join(errClosing, w.undo())
 		}
+		if taken += b.bytes; taken > room() { // asked each time, because other groups copy too
+			before = b.first
+			break
+		}
+		done = append(done, m.copyBlock(w, b.queue, b.storedBlock)...)
 	}
 	if err := w.sync(); err != nil {
-		return errors.Join(err, w.undo())
+		return 0, errors.Join(err, w.undo())
 	}
 	m.remove(m.replace(done))
-	return nil
+	return before, nil
+}
+
+// loggedBlock is a block with records in the log.
+type loggedBlock struct {
+	queueBlock
+	first uint64 // the oldest entry that it refers to
+	bytes int64  // in the log
+}
+
+// inLog returns the blocks that have records in entries below index before, oldest first.
+func (s *state) inLog(before uint64) (list []loggedBlock) {
+	for id, q := range s.queues {
+		for _, b := range q.blocks.All() {
+			l := loggedBlock{queueBlock: queueBlock{id, b}, first: before}
+			for _, p := range b.pieces {
+				if p.index > 0 {
+					l.first, l.bytes = min(l.first, p.index), l.bytes+int64(p.size)
+				}
+			}
+			if l.first < before {
+				list = append(list, l)
+			}
+		}
+	}
+	slices.SortFunc(list, func(a, b loggedBlock) int { return cmp.Compare(a.first, b.first) })
+	return list
 }
 
 // copyBlock copies the records of b that are in the log. It modifies b, which must not be shared.

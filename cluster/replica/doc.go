@@ -35,7 +35,8 @@
 // soon is written only once. When a log grows too long, the member compacts it: it copies the
 // remaining blocks of the oldest entries to the node's message store (package store), saves the
 // index as a snapshot, and deletes those entries. An old message thus never keeps the log from
-// shrinking. When an engine joins small blocks into one, only the index changes.
+// shrinking. When an engine joins small blocks into one, only the index changes. A member at rest
+// or on a short disk compacts earlier, and no copy goes beyond the room on the disk (space.go).
 //
 // A follower that needs deleted entries receives the index and all blocks from the leader
 // (transfer.go). A [Mirror] copies one queue to another group.

@@ -57,6 +57,10 @@ type Options struct {
 	// is 256 MiB. The log varies between one and two times that size. It is shorter if other groups
 	// write more, because no group may pin more than four times KeepLog of the journal.
 	KeepLog int64
+	// Room returns how many more bytes Store takes, and DiskAlarm whether this node blocks publishers
+	// for lack of space; see space.go. The default is a disk without limit.
+	Room      func() int64
+	DiskAlarm func() bool
 	// Timeout is Raft's heartbeat and election timeout; the default is 2 s. A leader that reaches
 	// no majority steps down after three quarters of it.
 	Timeout time.Duration
@@ -99,6 +103,12 @@ func (o *Options) setDefaults() {
 			ids = append(ids, string(m.ID))
 		}
 		o.Peers = func() []string { return ids }
+	}
+	if o.Room == nil {
+		o.Room = anyRoom
+	}
+	if o.DiskAlarm == nil {
+		o.DiskAlarm = func() bool { return false }
 	}
 	if o.OnDamage == nil {
 		o.OnDamage = func() {}
@@ -162,6 +172,7 @@ type Group struct {
 	latency    atomic.Int64 // see Standing.CommitLatency
 	scrubber   scrubber
 	pauses     pauses
+	released   atomic.Uint64 // last entry that is not retained for lagging members; see space.go
 
 	mu        sync.Mutex
 	closing   bool
@@ -238,9 +249,10 @@ func (g *Group) open() error {
 	if err != nil {
 		return err
 	}
-	g.member = &member{log: g.log, store: o.Store, logger: o.Logger, state: state}
+	o.Journal.KeepReserve() // for acknowledgements, purges and trims
+	g.member = &member{log: g.log, store: o.Store, room: o.Room, logger: o.Logger, state: state}
 	g.member.pressure.tooLong = func() bool { return g.log.Span() >= spanPressed*o.KeepLog/4 }
-	snapshots.member, g.snapshots = g.member, snapshots
+	snapshots.member, snapshots.cutAt, g.snapshots = g.member, g.cutAt, snapshots
 	if err := g.member.sweep(o.Stored); err != nil {
 		return err
 	}

@@ -27,7 +27,8 @@ type member struct {
 	damaged atomic.Pointer[func(error)]
 
 	log     *journal.Log
-	store   block.Log // the node's message store
+	store   block.Log    // the node's message store
+	room    func() int64 // Options.Room
 	logger  *slog.Logger
 	streams *streamStore // nil in a group of quorum queues
 

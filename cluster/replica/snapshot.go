@@ -29,9 +29,10 @@ type snapshots struct {
 	disk   journal.Disk
 	prefix string // of this group's file names
 	member *member
-	keep   int64 // Options.KeepLog
 	// kept is how many bytes of the log the next snapshot retains.
 	kept atomic.Int64
+	// cutAt returns the first entry to keep when a state is saved.
+	cutAt func(*state) uint64
 
 	mu   tasks.Mutex
 	name string // of the current file; empty if there is none
@@ -52,7 +53,7 @@ const (
 )
 
 func newSnapshots(disk journal.Disk, group uint64, keep int64) *snapshots {
-	s := &snapshots{disk: disk, prefix: fmt.Sprintf("%d-", group), keep: keep}
+	s := &snapshots{disk: disk, prefix: fmt.Sprintf("%d-", group)}
 	s.kept.Store(keep)
 	return s
 }
@@ -368,7 +369,7 @@ func (i *fsmSnapshot) Persist(to raft.SnapshotSink) error {
 	}
 	st := i.state
 	st.index, st.term, st.members, st.membersAt = s.meta.Index, s.meta.Term, s.meta.Configuration, s.meta.ConfigurationIndex
-	before := s.to.needed(min(i.m.log.Before(s.to.kept.Load(), spanKept*s.to.keep/4), st.index+1))
+	before := s.to.needed(s.to.cutAt(st))
 	for _, q := range st.queues {
 		for _, p := range q.parts {
 			if p.bytes == nil {
@@ -376,7 +377,8 @@ func (i *fsmSnapshot) Persist(to raft.SnapshotSink) error {
 			}
 		}
 	}
-	if err := i.m.copyOld(st, before); err != nil {
+	before, err := i.m.copyOld(st, before, i.m.room)
+	if err != nil {
 		return err
 	}
 	if invariant.Checking {

@@ -59,7 +59,6 @@ func openStreamStore(g *Group) (*streamStore, error) {
 	if s.segments, err = segment.Open(g.opts.Segments, g.opts.segmentSize, live); err != nil {
 		return nil, err
 	}
-	g.opts.Journal.KeepReserve()
 	s.noteLack(false)
 	return s, nil
 }

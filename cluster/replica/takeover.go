@@ -26,7 +26,7 @@ func (g *Group) takeOver() error {
 	// The next entry replaces the log, but the snapshot still refers to records in it.
 	if last < g.member.state.index {
 		st := g.member.state.clone()
-		if err := g.member.copyOld(st, last+1); err != nil {
+		if _, err := g.member.copyOld(st, last+1, anyRoom); err != nil {
 			return err
 		}
 		if err := g.snapshots.save(st); err != nil {

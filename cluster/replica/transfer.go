@@ -170,6 +170,9 @@ func (m *member) receive(r io.Reader) (*state, error) {
 		return s, nil
 	}
 	have := m.inStore()
+	if need, room := s.missing(have), max(m.room(), 0); need > room { // the leader tries again
+		return nil, fmt.Errorf("the group's messages take %d more bytes, and the disk has room for %d", need, room)
+	}
 	w := newStoreWriter(m.store)
 	for _, b := range s.all() {
 		records := make([]byte, b.desc.Size)
@@ -193,6 +196,27 @@ func (m *member) receive(r io.Reader) (*state, error) {
 	return s, nil
 }
 
+// missing returns how many bytes of the blocks of s are not among the stored pieces in have.
+func (s *state) missing(have map[uint64][]block.Desc) (bytes int64) {
+	for _, b := range s.all() {
+		bytes += int64(b.desc.Size)
+		for _, d := range inside(b.desc, have[b.queue]) {
+			bytes -= int64(d.Size)
+		}
+	}
+	return bytes
+}
+
+// inside returns those of the sorted pieces that belong to block b. Blocks are merged but never
+// split, so each lies entirely inside or outside b.
+func inside(b block.Desc, pieces []block.Desc) []block.Desc {
+	at := func(base uint64) int {
+		i, _ := slices.BinarySearchFunc(pieces, base, func(d block.Desc, base uint64) int { return cmp.Compare(d.Base, base) })
+		return i
+	}
+	return pieces[at(b.Base):at(b.Base+uint64(b.Count))]
+}
+
 // inStore returns each queue's pieces in the node's store, sorted by offset.
 func (m *member) inStore() map[uint64][]block.Desc {
 	m.mu.RLock()
@@ -205,8 +229,7 @@ func (m *member) inStore() map[uint64][]block.Desc {
 }
 
 // complete stores the missing records of b and returns its pieces. have lists the queue's pieces
-// that are already stored. Blocks are merged but never split, so each lies entirely inside or
-// outside b.
+// that are already stored.
 func (w *storeWriter) complete(b queueBlock, records []byte, have []block.Desc) (pieces []piece) {
 	at, pos, end := b.desc.Base, 0, b.desc.Base+uint64(b.desc.Count)
 	fill := func(to uint64) {
@@ -220,11 +243,7 @@ func (w *storeWriter) complete(b queueBlock, records []byte, have []block.Desc) 
 			pieces = append(pieces, p)
 		}
 	}
-	first, _ := slices.BinarySearchFunc(have, at, func(d block.Desc, base uint64) int { return cmp.Compare(d.Base, base) })
-	for _, d := range have[first:] {
-		if d.Base >= end {
-			break
-		}
+	for _, d := range inside(b.desc, have) {
 		fill(d.Base)
 		pieces = append(pieces, piece{size: d.Size, count: d.Count})
 		at, pos = d.Base+uint64(d.Count), pos+int(d.Size)

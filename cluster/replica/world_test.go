@@ -180,6 +180,8 @@ type world struct {
 	nodes         [3]*node
 	onLead        func(n *node, r *LeaderLog)
 	keep          int64
+	room          func() int64                              // Options.Room
+	alarm         atomic.Bool                               // Options.DiskAlarm
 	streams       bool                                      // Options.Streams
 	distrust      bool                                      // members are fenced after a power cut, as in a node
 	commitTimeout time.Duration                             // Options.commitTimeout of nodes that start
@@ -232,6 +234,7 @@ func (w *world) start(n *node) {
 	}
 	group, err := Open(Options{ID: 1, Node: n.id, Members: members, Transport: line, commitTimeout: w.commitTimeout, Journal: n.journal, Snapshots: n.disk.Dir("snapshots"),
 		Streams: w.streams, Segments: n.segments, segmentSize: testSegment, OnUnsynced: func(*Group) { n.unsynced.Store(true) },
+		Room: w.room, DiskAlarm: w.alarm.Load,
 		Alone: n.takesOver, Sources: n.sources, RecoveryWait: time.Second, OnReplaceable: func(*Group) { n.replaceable.Store(true) },
 		Store: n.store, Stored: stored, KeepLog: w.keep, Timeout: time.Second, Logger: logger, OnLead: func(r *LeaderLog) {
 			if w.onLead != nil {

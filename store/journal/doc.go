@@ -9,7 +9,8 @@
 //
 // Files have a fixed size. They are filled with zeros and synced before use, so that later syncs
 // write no file metadata; for large writes, or very few, they are only allocated. They are reused
-// when no log needs them. Writes bypass the page cache where possible.
+// when no log needs them, and removed when the journal is idle (shrink.go). Neither needs free
+// space. Writes bypass the page cache where possible.
 //
 // A file holds a constant header and then checksummed records, such as Raft entries. The first
 // record is a checkpoint: it repeats every group's StableStore values and names the oldest file

@@ -10,6 +10,9 @@ const reserveAfter = 2 * time.Second
 // entries free disk space, and thus must be written when there is none.
 func (j *Journal) KeepReserve() { j.reserve.Store(1) }
 
+// FileSize returns the number of bytes by which the journal grows.
+func (j *Journal) FileSize() int64 { return j.opt.FileSize }
+
 // spare returns the number of free files beyond the reserve; it is negative if that is missing.
 func (w *writer) spare() int { return len(w.free) - int(w.j.reserve.Load()) }
 
@@ -31,29 +34,3 @@ func (w *writer) addReserve(m made) {
 
 // rollFrees reports whether starting another file frees one.
 func (w *writer) rollFrees() bool { return len(w.files) > 1 && w.oldest() != w.files[0] }
-
-// quietTime is how long after starting a file the journal counts as busy.
-const quietTime = 2 * time.Second
-
-// Shrink removes the files that no log needs, except for one. It does nothing to a busy journal,
-// which is about to reuse them.
-func (j *Journal) Shrink() {
-	var trimmed removal
-	_ = j.call(func(w *writer) { // Trouble reports a failure
-		if w.commit(j.take()); w.failed != nil || time.Since(w.began) < quietTime {
-			return
-		}
-		select {
-		case m := <-w.made:
-			w.addReserve(m)
-		default:
-		}
-		if w.since = w.files[len(w.files)-1]; len(w.free) > 0 && w.rollFrees() {
-			w.rollNow()
-			w.began = time.Time{}
-		}
-		w.trim(1)
-		trimmed = w.trimmed
-	})
-	trimmed.wait()
-}

@@ -25,7 +25,7 @@ type writer struct {
 	trimmed removal
 	// createAt is when prepare may try again to create the reserve.
 	createAt time.Time
-	// idle fires when no file was started for idleTime.
+	// idle fires every idleTime while no file is started.
 	idle *time.Timer
 	// tend fires when it is time to sync the witness and check retired files. It is nil if neither
 	// is needed.
@@ -186,11 +186,16 @@ func (w *writer) add(k kind, parts ...[]byte) place {
 	return place{file: w.files[len(w.files)-1], at: uint32(w.pos) + uint32(at), size: uint32(n)}
 }
 
-// flush writes and syncs what was added.
+// flush makes durable what was added, and provides for the next file.
 func (w *writer) flush() {
-	if len(w.buf) == 0 {
-		return
+	if len(w.buf) > 0 {
+		w.sync()
+		w.prepare()
 	}
+}
+
+// sync writes and syncs what was added.
+func (w *writer) sync() {
 	if f := w.files[len(w.files)-1]; w.failed == nil {
 		w.j.writing.Store(clock.Steady(time.Now()))
 		w.store(f.f, f.name, w.buf, w.pos, true)
@@ -203,7 +208,6 @@ func (w *writer) flush() {
 	w.write++
 	w.usual += (len(w.buf) - w.usual) / 64
 	w.buf = w.buf[:0]
-	w.prepare()
 }
 
 // store writes b to a file, and optionally syncs it. While the disk returns errors it repeats both,
@@ -259,8 +263,7 @@ func (w *writer) fail(err error) {
 	}
 }
 
-// roll closes the current file and starts another. The closing record names the oldest needed file,
-// and is durable before any older file is reused.
+// roll closes the current file and starts another.
 func (w *writer) roll() {
 	last := w.files[len(w.files)-1]
 	var next *file
@@ -270,28 +273,40 @@ func (w *writer) roll() {
 			w.fail(err)
 		}
 	}
-	if w.failed == nil && w.pos+int64(len(w.buf)+endLen) <= last.size { // else a start found it closed
+	if w.end(next) {
+		w.begin(next, last.number)
+	}
+}
+
+// end closes the current file, and reports whether next may be started. The closing record names
+// the oldest needed file, and is durable before any older file is reused.
+func (w *writer) end(next *file) bool {
+	unused := 0
+	if w.failed == nil && !w.closed() {
 		oldest := w.oldest()
 		le := binary.LittleEndian
 		w.buf = w.j.codec.append(w.buf, kindEnd, w.write, uint32(w.pos), le.AppendUint64(le.AppendUint64(nil, oldest.number), uint64(next.id)))
-		w.flush()
-		if w.failed == nil {
-			unused := slices.Index(w.files, oldest)
-			for _, f := range w.files[:unused] {
-				if f.damaged {
-					w.remove(f)
-				} else {
-					w.free = append(w.free, f)
-				}
-			}
-			w.files = slices.Clone(w.files[unused:])
-		}
+		w.sync()
+		unused = slices.Index(w.files, oldest)
 	}
 	if w.failed != nil { // nothing is written any more
 		w.buf, w.pos = w.buf[:0], 0
-		return
+		return false
 	}
-	w.begin(next, last.number)
+	w.recycle(w.files[:unused], next)
+	w.files = slices.Clone(w.files[unused:])
+	return true
+}
+
+// recycle frees files that no start would read any more, except for next.
+func (w *writer) recycle(files []*file, next *file) {
+	for _, f := range files {
+		if f.damaged {
+			w.remove(f)
+		} else if f != next {
+			w.free = append(w.free, f)
+		}
+	}
 }
 
 // begin makes f the last file. Its checkpoint is the first thing of the next write.
@@ -337,9 +352,7 @@ func (w *writer) next() (*file, error) {
 	for told, began := (time.Time{}), time.Now(); ; {
 		if w.spare() > 0 || len(w.free) > 0 && (w.rollFrees() || time.Since(began) >= reserveAfter) {
 			w.j.trouble.Store(nil)
-			f := w.free[0]
-			w.free = w.free[1:]
-			return f, nil
+			return w.reuse(), nil
 		}
 		if w.made == nil {
 			w.create()
@@ -351,6 +364,11 @@ func (w *writer) next() (*file, error) {
 		}
 		if len(w.files) == 0 { // during Open, fail instead of waiting
 			return nil, m.err
+		}
+		if len(w.free) == 0 {
+			if f := w.reuse(); f != nil {
+				return f, nil
+			}
 		}
 		if time.Since(told) > 10*time.Second {
 			told = time.Now()
@@ -364,28 +382,38 @@ func (w *writer) next() (*file, error) {
 	}
 }
 
+// reuse returns an existing file for the next roll, or nil: a free one, or else one that the roll
+// itself frees.
+func (w *writer) reuse() (f *file) {
+	if len(w.free) > 0 {
+		f, w.free = w.free[0], w.free[1:]
+	} else if w.rollFrees() && !w.files[0].damaged && !w.closed() {
+		f = w.files[0]
+	}
+	return f
+}
+
+func (w *writer) halfFull() bool { return w.pos > w.files[len(w.files)-1].size/2 }
+
+// closed reports whether Open has found the closing record in the current file.
+func (w *writer) closed() bool {
+	return w.pos+int64(len(w.buf)+endLen) > w.files[len(w.files)-1].size
+}
+
 // prepare creates the next file once the current one is half full, so that no write waits for it.
 // It also replaces the reserve, and removes surplus free files.
 func (w *writer) prepare() {
-	due := w.spare() == 0 && w.pos > w.files[len(w.files)-1].size/2 || w.spare() < 0 && time.Now().After(w.createAt)
+	due := w.spare() == 0 && w.halfFull() || w.spare() < 0 && time.Now().After(w.createAt)
 	if due && w.made == nil && w.failed == nil {
 		w.create()
 	}
 	w.trim(busyFree)
 }
 
-// rest removes one free file, and rearms the timer while more than idleFree remain.
-func (w *writer) rest() {
-	w.trim(max(len(w.free)-1, idleFree))
-	if len(w.free) > idleFree {
-		w.idle.Reset(idleTime)
-	}
-}
-
 // trim removes free files until n are left. It does so in the background, one file at a time,
 // because each removal can take tens of milliseconds, which no commit should wait for.
 func (w *writer) trim(n int) {
-	if len(w.free) <= n {
+	if len(w.free) <= n || w.failed != nil {
 		return
 	}
 	surplus, earlier, done := w.free[:len(w.free)-n], w.trimmed, make(chan struct{})

@@ -21,10 +21,6 @@ import (
 // journal's run number, which grows each time it is opened. The file is written after the journal
 // is opened and before any group uses it. Earlier releases left it empty.
 
-// journalFloor is the disk space that the journal leaves free. It matches the store's own reserve
-// (store.Options.MinFree).
-const journalFloor = 64 << 20
-
 // openJournal opens the journal if needed, and fences the members whose entries it may have lost.
 // quiet is journal.Options.Quiet. opening is held.
 func (g *Groups) openJournal(quiet bool) error {
@@ -64,6 +60,7 @@ func (g *Groups) openJournal(quiet bool) error {
 	// Cancelled tasks may be blocked on a full disk.
 	context.AfterFunc(g.opts.Tasks.Context(), g.stopWaiting)
 	g.opts.Tasks.Spawn(func() { g.scrubJournal(j) })
+	g.opts.Tasks.Spawn(func() { g.shrinkJournal(j) })
 	return nil
 }
 

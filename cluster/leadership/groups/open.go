@@ -136,7 +136,7 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 		Timeout: g.opts.Cluster.ElectionTimeout(), Streams: def.Streams,
 		Peers: func() []string { return g.peers(p.id) }, RecoveryWait: g.opts.RecoveryWait, ScrubInterval: g.opts.ScrubInterval,
 		OnDamage: g.noteDamage, SharesBodies: g.sharesBodies,
-		Segments: g.segmentDisk(p.id),
+		Segments: g.segmentDisk(p.id), Room: g.storeRoom(), DiskAlarm: g.diskAlarm,
 		OnReplaceable: func(m *replica.Group) {
 			g.opts.Tasks.Spawn(func() { g.replace(p, m) })
 		},

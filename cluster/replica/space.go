@@ -1,0 +1,123 @@
+package replica
+
+import (
+	"math"
+	"time"
+)
+
+// A member retains applied entries so that lagging members need no transfer. It releases them early
+// in two cases, each member by itself and without a new entry:
+//
+//   - Its disk is short.
+//   - The group is at rest, and a transfer would be much smaller than what the log pins.
+//
+// Cutting the log copies its live blocks to the store, which takes space before it frees any. On a
+// short disk a member therefore copies only what is in the journal's oldest file, and only if that
+// pays. Entries without live blocks need no room.
+
+const (
+	// lagTimeouts is for how many Options.Timeout an entry is retained even on a short disk.
+	lagTimeouts = 3
+	// restTimeouts is how many Options.Timeout without an entry put a group at rest.
+	restTimeouts = 15
+	// smallCopyShare is the fraction of Options.KeepLog that is worth copying for any file.
+	smallCopyShare = 16
+)
+
+// anyRoom is the Options.Room of a disk without limit.
+func anyRoom() int64 { return math.MaxInt64 }
+
+// short reports whether the disk has an alarm, or less room than this log pins.
+func (g *Group) short() bool {
+	span := g.log.Span()
+	return g.opts.DiskAlarm() || span > 0 && span >= g.opts.Room()
+}
+
+// logAges tells how old the entries of a log are. Only Group.compact uses it.
+type logAges struct {
+	recent []logEnd // of the last lagTimeouts, oldest first
+	aged   uint64   // the last entry that is older
+	end    logEnd   // the last entry, and since when the group may be at rest
+}
+
+// logEnd is the last index of a log at some time.
+type logEnd struct {
+	index uint64
+	at    time.Time
+}
+
+// release advances Group.released if the log is to give space back, and reports whether it is.
+func (g *Group) release(a *logAges) bool {
+	first, _ := g.log.FirstIndex()
+	last, _ := g.log.LastIndex()
+	if last != a.end.index {
+		a.end = logEnd{last, time.Now()}
+		a.recent = append(a.recent, a.end)
+	}
+	for len(a.recent) > 0 && time.Since(a.recent[0].at) >= lagTimeouts*g.opts.Timeout {
+		a.aged, a.recent = a.recent[0].index, a.recent[1:]
+	}
+	span := g.log.Span()
+	switch {
+	case first == 0 || first > a.aged:
+		return false
+	case g.short():
+		if span == 0 && a.aged != last { // the current file would stay in use
+			return false
+		}
+	case span == 0 || time.Since(a.end.at) < restTimeouts*g.opts.Timeout:
+		return false
+	case moveShare*g.member.liveBytes() > span:
+		a.end.at = time.Now() // counting visits every block
+		return false
+	}
+	g.released.Store(a.aged)
+	return true
+}
+
+// liveBytes returns the size of all blocks of quorum queues.
+func (m *member) liveBytes() (bytes int64) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, q := range m.state.queues {
+		for _, b := range q.blocks.All() {
+			bytes += int64(b.desc.Size)
+		}
+	}
+	return bytes
+}
+
+// cutAt returns the first entry to keep when s is saved.
+func (g *Group) cutAt(s *state) uint64 {
+	before := g.log.Before(g.snapshots.kept.Load(), spanKept*g.opts.KeepLog/4)
+	before = min(max(before, g.released.Load()+1), s.index+1)
+	if !g.short() {
+		return before
+	}
+	blocks := s.inLog(before)
+	second := g.log.Before(math.MaxInt64, g.opts.Journal.Span()-1) // the first entry after the oldest file
+	var all, oldest int64
+	next := before
+	for _, b := range blocks {
+		if all += b.bytes; b.first < second {
+			oldest += b.bytes
+		} else {
+			next = min(next, b.first)
+		}
+	}
+	if oldest > 0 && (oldest > g.opts.Room() || all > g.log.Span()+g.opts.KeepLog/smallCopyShare) {
+		return blocks[0].first
+	}
+	return next
+}
+
+// waitsForRoom reports whether a short disk keeps a snapshot from deleting any applied entry.
+func (g *Group) waitsForRoom() bool {
+	if !g.short() {
+		return false
+	}
+	first, _ := g.log.FirstIndex()
+	g.member.mu.RLock()
+	defer g.member.mu.RUnlock()
+	return first <= g.member.state.index && g.cutAt(g.member.state) <= first
+}

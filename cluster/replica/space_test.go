@@ -1,0 +1,105 @@
+package replica
+
+import (
+	"bytes"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+)
+
+// The sleeps in this file are on synctest's clock.
+
+// sparseWorld returns a group whose log spans several files, and the blocks that are left in it: the
+// first, and one in a later file. room is that of each node's store.
+func sparseWorld(t *testing.T, room *atomic.Int64) (w *world, left []*block.Op) {
+	room.Store(1 << 40)
+	w = (&world{keep: longLog, room: room.Load}).open(t, 1)
+	purge := &block.Op{Kind: block.OpDelete, Queue: queueID}
+	for base := range uint64(24) {
+		op := put(base, 1, 200<<10)
+		if w.do(op); base%12 == 0 {
+			left = append(left, op)
+		} else {
+			purge.Remove = append(purge.Remove, op.Desc)
+		}
+	}
+	w.do(purge)
+	return w, left
+}
+
+// expectSmall checks that every member has given its journal back, and still has the blocks.
+func (w *world) expectSmall(left []*block.Op) {
+	w.t.Helper()
+	for _, n := range w.nodes {
+		if names, _ := n.disk.Dir("journal").List(); len(names) > 3 {
+			w.t.Errorf("%s has %v, want one file, the reserve and the witness", n.id, names)
+		}
+		for _, op := range left {
+			if got, err := n.group.member.load(queueID, op.Desc); !bytes.Equal(got, slices.Concat(op.Records, op.Tail)) {
+				w.t.Errorf("%s has lost block %d: %v", n.id, op.Desc.Base, err)
+			}
+		}
+	}
+}
+
+func TestGroupAtRestGivesSpaceBack(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w, left := sparseWorld(t, new(atomic.Int64))
+		time.Sleep((restTimeouts + 2) * time.Second)
+		w.expectSmall(left)
+	})
+}
+
+func TestShortDiskGetsSpaceBackAfterRestart(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var room atomic.Int64
+		w, left := sparseWorld(t, &room)
+		room.Store(100 << 10)
+		w.alarm.Store(true)
+		for _, n := range w.nodes {
+			w.stop(n)
+			w.start(n)
+		}
+		w.leader(nil)
+		time.Sleep((lagTimeouts + 2) * time.Second)
+		for _, n := range w.nodes {
+			must(t, n.disk.Do(func() {
+				if n.store.puts > 0 {
+					t.Errorf("%s has copied %d blocks without room for one", n.id, n.store.puts)
+				}
+			}))
+		}
+		room.Store(300 << 10) // for one block at a time
+		time.Sleep(2 * time.Second)
+		w.expectSmall(left)
+	})
+}
+
+func TestTransferWaitsForRoom(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var room atomic.Int64
+		room.Store(1 << 40)
+		w := (&world{keep: longLog, room: room.Load}).open(t, 1)
+		late, op := w.nodes[0], put(0, 1, 1<<10)
+		w.stop(late)
+		w.do(op)
+		w.alarm.Store(true)
+		time.Sleep((lagTimeouts + 2) * time.Second)
+		room.Store(0)
+		w.start(late)
+		for _, fits := range []bool{false, true} {
+			time.Sleep(12 * time.Second) // Raft's longest backoff
+			if has := late.group.member.find(queueID, op.Desc) != nil; has != fits {
+				t.Errorf("with room for %d bytes, the member has the block: %t", room.Load(), has)
+			}
+			room.Store(2 << 10)
+		}
+	})
+}
