@@ -113,6 +113,7 @@ func (c *committer) set(key, value []byte) {
 		n = 0
 	}
 	c.add(badger.NewEntry(key, value).WithMeta(c.userMeta), n)
+	c.ledger.note(key, c.s.liveBytes(key))
 }
 
 func (c *committer) removeKey(key []byte) {
@@ -122,6 +123,7 @@ func (c *committer) removeKey(key []byte) {
 	}
 	c.count++
 	c.size += entryOverhead + int64(len(key))
+	c.ledger.note(key, -c.s.liveBytes(key))
 }
 
 func (c *committer) add(e *badger.Entry, inline int64) {
@@ -170,6 +172,7 @@ func (c *committer) flush() error {
 		c.dirtyKeys, c.dirtyValues = true, c.dirtyValues || c.values > 0
 		c.s.releaseVersions()
 	}
+	c.settle(err == nil)
 	c.txn.Discard()
 	c.txn, c.values = nil, 0
 	if err != nil {
@@ -184,39 +187,4 @@ func (c *committer) flush() error {
 	// The current op may continue in the next transaction.
 	c.first = max(0, len(c.group)-1)
 	return err
-}
-
-// account updates the count of live bytes in the value log.
-func (c *committer) account(op *block.Op) {
-	for _, w := range op.With {
-		c.account(w)
-	}
-	var n int64
-	switch op.Kind {
-	case block.OpPut, block.OpReplace:
-		n += c.s.valueBytes(op.Desc)
-	case block.OpState:
-		if len(op.Records) > 0 {
-			n += c.s.stateBytes(op.Desc)
-		}
-		for i := range op.Remove {
-			n -= c.s.stateBytes(op.Remove[i])
-		}
-		c.s.stats.deleted.Add(int64(len(op.Remove)))
-		c.s.live.Add(n)
-		return
-	case opMove:
-		c.s.stats.deleted.Add(1) // the old values are garbage now
-	case opRaw:
-		keys := op.Owner.(*rawDelete).keys
-		for _, k := range keys {
-			n -= c.s.liveBytes(k)
-		}
-		c.s.stats.deleted.Add(int64(len(keys)))
-	}
-	for i := range op.Remove {
-		n -= c.s.valueBytes(op.Remove[i])
-	}
-	c.s.stats.deleted.Add(int64(len(op.Remove)))
-	c.s.live.Add(n)
 }

@@ -40,6 +40,11 @@ type committer struct {
 	// needs no second tombstone. A queue that is consumed in order has one or two entries.
 	gone map[blockID]struct{}
 
+	ledger ledger
+	// refused holds the failed deletions that have no owner to repeat them. They precede the next
+	// write, so they keep their order with all ops that take effect.
+	refused opList
+
 	arena    []byte // keys and values of the current group
 	txn      *badger.Txn
 	count    int64 // entries and bytes of txn as Badger counts them
@@ -105,10 +110,15 @@ func (c *committer) run(stop <-chan struct{}) {
 			lazy.Reset(time.Until(c.nextPoll))
 		} else if c.pending.first != nil {
 			lazy.Reset(c.s.opt.LazyInterval - time.Since(c.since))
+		} else if c.refused.first != nil {
+			lazy.Reset(c.s.opt.tick)
 		}
 		select {
 		case <-c.s.in.wake:
 		case <-lazy.C:
+			if c.refused.first != nil {
+				c.commit()
+			}
 		case <-tick:
 			_ = c.syncNow()
 		case <-stop:
@@ -177,9 +187,15 @@ func (c *committer) commit() {
 	c.arena, c.group, c.first, c.txnErr = c.arena[:0], c.group[:0], 0, nil
 	began, bytes, needSync := time.Now(), 0, false
 	puts, full := c.space()
+	for full == nil && c.refused.first != nil {
+		op := c.refused.pop()
+		c.group = append(c.group, result{op: op})
+		_ = c.write(op) // a deletion fails only with its transaction
+	}
+	repeated := len(c.group)
 	for op := c.pending.first; op != nil; op = c.pending.first {
 		// op may still grow in Claim
-		if len(c.group) > 0 && bytes+putBytes(op) > c.s.opt.MaxCommit {
+		if len(c.group) > repeated && bytes+putBytes(op) > c.s.opt.MaxCommit {
 			break
 		}
 		c.pending.pop()
@@ -255,11 +271,11 @@ func (c *committer) complete(bytes int) {
 		c.group[i] = result{}
 		if r.err != nil {
 			c.s.reportTrouble(r.err)
-		} else {
-			c.account(r.op)
 		}
 		if r.op.Owner != nil {
 			r.op.Owner.Done(r.op, r.err)
+		} else if r.err != nil && r.op.Kind == block.OpDelete && c.failed == nil {
+			c.refused.append(r.op)
 		}
 	}
 	if cap(c.arena) > 2*c.s.opt.MaxCommit {
@@ -284,6 +300,9 @@ func (c *committer) space() (puts int64, full error) {
 // Floor returns the free bytes below which puts are refused: Options.MinFree, or more if a
 // compaction needs more.
 func (s *Store) Floor() int64 { return max(s.opt.MinFree, s.opt.MinFree/2+s.compactor.tables.Load()) }
+
+// Room returns how many more bytes puts may take. It is negative below the floor.
+func (s *Store) Room() int64 { return s.FreeBytes() - s.Floor() }
 
 // syncGroup makes the current group durable, with one sync if a replay can restore its keys.
 // Acknowledgements then stay behind the confirms by at most keysLag.

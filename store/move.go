@@ -62,12 +62,16 @@ func (m *mover) step(s *Store, budget int64) error {
 		if err != nil {
 			return fmt.Errorf("emptying %s: %w", filepath.Base(name), err)
 		}
-		if budget -= n; budget <= 0 {
+		if budget -= n; n > 0 && budget <= 0 {
 			return nil
 		}
 	}
 	return nil
 }
+
+// moveRoom returns how many bytes may be moved now. On a full disk, moving is what makes room, so it
+// may take half of what puts must leave.
+func (s *Store) moveRoom() int64 { return s.FreeBytes() - s.opt.MinFree/2 }
 
 // inspection describes the contents of a value-log file.
 type inspection struct {
@@ -168,6 +172,7 @@ func (c *committer) move(op *moving) error {
 			return fmt.Errorf("store: moving %x: %w", e.key, err)
 		}
 		c.set(e.key, value)
+		c.s.stats.deleted.Add(1) // the ledger does not know every kind of key
 	}
 	return nil
 }

@@ -88,14 +88,15 @@ func (r *reclaim) step() error {
 	live := s.live.Load()
 	garbage := used.values - live
 	limit := s.opt.Slack
-	if idle {
+	if idle || garbage > s.Room()/2 {
 		limit = min(limit, s.opt.ValueFile)
 	}
 	if garbage <= limit {
 		r.stuck = 0
 		return nil
 	}
-	if now.deleted != r.flushed.deleted {
+	// The padding and its table need space before they free any. The mover frees dead files without.
+	if now.deleted != r.flushed.deleted && s.moveRoom() >= 0 {
 		pause := padEvery * s.opt.tick
 		if flows && now.died(r.flushed) < s.opt.ValueFile {
 			pause = padInFlow * s.opt.tick
@@ -104,18 +105,14 @@ func (r *reclaim) step() error {
 			return nil
 		}
 		r.flushed, r.padded = now, time.Now()
-		if s.FreeBytes() < s.opt.MinFree/2 {
-			return nil // the padding and its table need space before they free any
-		}
 		return errors.Join(r.unpin(s.opt.Slack+live/2), s.pad())
 	}
 	r.stuck++
-	if r.stuck < stuckLimit || garbage <= limit+live/2 {
+	if r.stuck < stuckLimit || garbage <= limit+live/2 && s.moveRoom() >= 0 {
 		return nil
 	}
 	r.stuck = 0
-	// On a full disk, moving is what makes room, so it may take half of what puts must leave.
-	return r.mover.step(s, min(s.opt.ValueFile, s.FreeBytes()-s.opt.MinFree/2))
+	return r.mover.step(s, min(s.opt.ValueFile, s.moveRoom()))
 }
 
 // unpin empties the oldest pinned files, until the others take at most keep bytes. It goes by
@@ -130,7 +127,7 @@ func (r *reclaim) unpin(keep int64) error {
 	r.unpinned = map[string]bool{}
 	for _, name := range pinned[:max(0, len(pinned)-int(keep/s.opt.ValueFile))] {
 		if !before[name] {
-			if tasks.Closed(s.janitor.stop) || s.FreeBytes() < s.opt.MinFree/2+s.opt.ValueFile/2 {
+			if tasks.Closed(s.janitor.stop) || s.moveRoom() < s.opt.ValueFile/2 {
 				return nil
 			}
 			if _, err := r.mover.empty(s, name, s.opt.ValueFile/2); err != nil {
@@ -161,16 +158,19 @@ func (r *reclaim) collect() (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
+	var vacated []string
 	for _, name := range dead {
 		if tasks.Closed(s.janitor.stop) {
 			return 0, errEnding
 		}
-		if err := s.vacate(name); err != nil {
+		if ok, err := s.vacate(name); err != nil {
 			return 0, err
+		} else if ok {
+			vacated = append(vacated, name)
 		}
 	}
-	for range dead { // Badger chooses their order
-		ok, err := r.collectOne(dead)
+	for range vacated { // Badger chooses their order
+		ok, err := r.collectOne(vacated)
 		if err != nil || !ok {
 			return n, err
 		}
@@ -207,19 +207,19 @@ func (s *Store) counted(share float64) (names []string, err error) {
 
 // vacate makes a hole of a file that Badger counts as dead. It still has live entries if it was
 // truncated, or if the count is too high: a compaction that did not finish counts twice. Those
-// are moved first.
-func (s *Store) vacate(name string) error {
+// are moved first, and ok is false while there is no room for them.
+func (s *Store) vacate(name string) (ok bool, err error) {
 	in, err := s.inspect(name)
-	if err != nil {
-		return err
+	if err != nil || in.size > max(s.moveRoom(), 0) {
+		return false, err
 	}
 	if _, err := s.moveEntries(in.live); err != nil {
-		return err
+		return false, err
 	}
-	if err := s.forceSync(); err != nil || in.end <= logHeaderLen {
-		return err
+	if err = s.forceSync(); err == nil && in.end > logHeaderLen {
+		err = punch(name, logHeaderLen, in.end)
 	}
-	return punch(name, logHeaderLen, in.end)
+	return err == nil, err
 }
 
 // collectOne has Badger remove the file with the most garbage, if it can only choose one of those

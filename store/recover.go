@@ -26,6 +26,7 @@ func (s *Store) recover(c *committer, clean bool) (void [][]byte, err error) {
 		return r
 	}
 	err = s.eachKey([]byte{prefixBlock}, nil, func(it *badger.Item) error {
+		c.found(it.Key())
 		_, queue, d, ok := parseBlockKey(it.Key())
 		switch {
 		case !ok || d.Count == 0:
@@ -83,17 +84,13 @@ func (s *Store) recover(c *committer, clean bool) (void [][]byte, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading marks: %w", err)
 	}
-	invalid, err := s.recoverStates(get)
+	invalid, err := s.recoverStates(c, get)
 	if err != nil {
 		return nil, fmt.Errorf("reading states: %w", err)
 	}
 	void = append(void, invalid...)
-	for _, key := range void {
-		s.live.Add(s.liveBytes(key)) // until it is deleted
-	}
 	for queue, r := range s.recovered {
 		for _, d := range r.Blocks {
-			s.live.Add(s.valueBytes(d))
 			if d.Persistent < d.Count {
 				s.voidTransient(r, queue, d)
 			}

@@ -49,7 +49,7 @@ func (s *Store) stateBytes(d block.Desc) int64 {
 
 // recoverStates reads the states of all queues. It returns the keys of damaged ones: what they held
 // is forgotten.
-func (s *Store) recoverStates(get func(queue uint64) *block.Recovered) (void [][]byte, err error) {
+func (s *Store) recoverStates(c *committer, get func(queue uint64) *block.Recovered) (void [][]byte, err error) {
 	type found struct {
 		queue uint64
 		desc  block.Desc
@@ -57,6 +57,7 @@ func (s *Store) recoverStates(get func(queue uint64) *block.Recovered) (void [][
 	}
 	var all []found
 	err = s.eachKey([]byte{prefixState}, nil, func(it *badger.Item) error {
+		c.found(it.Key())
 		queue, d, ok := parseStateKey(it.Key())
 		if !ok {
 			void = append(void, it.KeyCopy(nil))
@@ -84,7 +85,6 @@ func (s *Store) recoverStates(get func(queue uint64) *block.Recovered) (void [][
 			void = append(void, f.key)
 			continue
 		}
-		s.live.Add(s.stateBytes(f.desc))
 		r := get(f.queue)
 		r.States = append(r.States, block.State{Desc: f.desc, Value: v[crc32.Size:]})
 	}

@@ -181,7 +181,7 @@ func (s *Store) open() (err error) {
 // start creates the committer, restores blocks whose keys were lost, and recovers the queues. It
 // returns the obsolete keys in void.
 func (s *Store) start(clean bool, d damage) (_ *committer, void [][]byte, err error) {
-	c := &committer{s: s, gone: map[blockID]struct{}{}}
+	c := &committer{s: s, gone: map[blockID]struct{}{}, ledger: ledger{keys: map[uint64]struct{}{}}}
 	if c.keyLog, err = openActiveLog(s.opt.Dir, keyLogName); err != nil {
 		return nil, nil, err
 	}
@@ -394,26 +394,6 @@ func (s *Store) corrupt(queue, base uint64, err error) {
 	if s.opt.OnCorrupt != nil {
 		s.opt.OnCorrupt(queue, base, err)
 	}
-}
-
-// valueBytes returns what d takes in the value log; a small block is in the tree instead.
-func (s *Store) valueBytes(d block.Desc) int64 {
-	if n := storedLen(d); n >= int64(s.opt.Inline) {
-		return n + maxKeyLen
-	}
-	return 0
-}
-
-// liveBytes returns how much of Store.live is the value of key. The spilled blocks of earlier runs
-// are not in it.
-func (s *Store) liveBytes(key []byte) int64 {
-	if epoch, _, d, ok := parseBlockKey(key); ok && (!d.Spill || epoch == s.epoch) {
-		return s.valueBytes(d)
-	}
-	if _, d, ok := parseStateKey(key); ok {
-		return s.stateBytes(d)
-	}
-	return 0
 }
 
 // Close writes, syncs and completes all submitted ops and waits for running Loads. Later ops and
