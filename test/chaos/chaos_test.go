@@ -36,8 +36,9 @@ var (
 	grouped  = flag.Bool("groups", false, "TestChaos uses queues with message groups instead of the others")
 	disks    = flag.Bool("disks", false, "TestChaos gives the nodes real file systems, and uses queues, streams and MQTT together; needs root")
 	alone    = flag.Bool("alone", false, "TestChaos runs one node, with -disks, and only cuts its power")
+	fills    = flag.Int("fills", 0, "how often TestFullDisks fills the disks without a restart; needs root")
 	planting = flag.Duration("planted", 15*time.Second, "length of the rounds that must find a planted bug")
-	program  = flag.String("brokerd", "", "the program for TestChaos; default: it is built")
+	program  = flag.String("brokerd", "", "the program for TestChaos and TestFullDisks; default: it is built")
 	race     = flag.Bool("race-brokerd", false, "build brokerd with the race detector")
 	keep     = flag.String("keep", "", "directory for what is left of each round; default: a temporary one, kept on failure")
 )
@@ -46,6 +47,8 @@ func TestMain(m *testing.M) {
 	flag.Parse()
 	if *disks = *disks || *alone; *disks {
 		*streamed, *devices = true, true
+	}
+	if *disks || *fills > 0 {
 		if err := errors.Join(testdisk.Usable(), testdisk.Isolate()); err != nil {
 			log.Fatal(err)
 		}
@@ -194,6 +197,23 @@ func checkRound(t *testing.T, o Options) bool {
 		_ = os.RemoveAll(o.Dir) // hours of rounds would fill the disk
 	}
 	return n == 0
+}
+
+// TestFullDisks has a cluster fill its disks again and again.
+func TestFullDisks(t *testing.T) {
+	if *fills == 0 {
+		t.Skip("needs -fills")
+	}
+	o := Options{Program: *program, Dir: directory(t), Seed: firstSeed(), Log: func(line string) { fmt.Println(line) }}
+	if o.Program == "" {
+		var err error
+		if o.Program, err = Build(t.Context(), t.TempDir(), "", *race); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := Fill(t.Context(), o, *fills); err != nil {
+		t.Errorf("%v\nrepeat the load with -seed %d; logs and disk images are in %s", err, o.Seed, o.Dir)
+	}
 }
 
 // TestFindsPlanted requires that bugs are found that are in the broker on purpose.

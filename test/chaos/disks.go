@@ -28,8 +28,8 @@ const (
 )
 
 // mount gives the node a file system and a boot id of its own.
-func (n *node) mount() (err error) {
-	if n.disk, err = testdisk.Make(filepath.Join(n.dir, n.name())); err != nil {
+func (n *node) mount(size int64) (err error) {
+	if n.disk, err = testdisk.Make(filepath.Join(n.dir, n.name()), size); err != nil {
 		return err
 	}
 	return testdisk.Reboot(n.bootFile())

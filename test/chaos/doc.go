@@ -86,6 +86,16 @@
 // exit only when the nemesis causes it, and finally all shut down gracefully. Disk errors may end a
 // process in the two ways that docs/durability.md describes.
 //
+// # Full disks
+//
+//	go test -v -timeout 0 -tags chaos -run TestFullDisks ./test/chaos -fills 20
+//
+// runs [Fill], as root. Publishers fill three small disks until an alarm lasts for some seconds.
+// Meanwhile messages expire, fall due, and are rejected, redriven and purged, and queues are moved and
+// converted. Then a client drains the queues. No confirmed message may be missing, none that was
+// acknowledged or purged may return, and all nodes must take publishes within a minute. All rounds use
+// the same cluster, so space that leaks adds up.
+//
 // # Planted bugs
 //
 // TestFindsPlanted requires that the checker detects the faults of package internal/planted.

@@ -23,6 +23,8 @@ import (
 // stopTime is what a node may take to stop in order.
 const stopTime = 30 * time.Second
 
+const clusterSecret = "BROKERD_CLUSTER_SECRET=a secret for tests only"
+
 // node is a brokerd process that is started again and again on the same data. Its methods are safe
 // for concurrent use.
 type node struct {
@@ -49,7 +51,7 @@ func newNode(index int, o Options, h *History, amqp, listen string) *node {
 	n.Process = testproc.Process{
 		Program: o.Program,
 		LogFile: n.logFile(),
-		Env: []string{"BROKERD_CLUSTER_SECRET=a secret for tests only", "BROKERD_CLUSTER_COMMIT_TIMEOUT=3s", "BROKERD_CLUSTER_QUEUE_WAIT=0",
+		Env: []string{clusterSecret, "BROKERD_CLUSTER_COMMIT_TIMEOUT=3s", "BROKERD_CLUSTER_QUEUE_WAIT=0",
 			"BROKERD_CLUSTER_NODE_TIMEOUT=3s", "BROKERD_MEMORY_LIMIT=512MiB", "BROKERD_STORE_MIN_FREE=64MiB", "BROKERD_STORE_SCRUB_INTERVAL=5s",
 			"BROKERD_QUEUE_RESIDENT_BYTES=256KiB", // so that the kept queues are on disk, for the most part
 			planted.Variable + "=" + string(o.Planted)},

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/test/kit/testdisk"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testproc"
 )
@@ -145,7 +146,7 @@ func (r *round) prepare() error {
 			return err
 		}
 		if r.opts.Disks {
-			if err := n.mount(); err != nil {
+			if err := n.mount(testdisk.Roomy); err != nil {
 				return err
 			}
 		}

@@ -31,8 +31,8 @@ const (
 	immutable       = 0x10       // FS_IMMUTABLE_FL
 )
 
-// size is the apparent size of an image, which is sparse.
-const size = 8 << 30
+// Roomy is the size of a disk that is not meant to fill. Images are sparse.
+const Roomy = 8 << 30
 
 // Disk is a mounted file system. One goroutine at a time uses it.
 type Disk struct {
@@ -60,7 +60,7 @@ func New(t testing.TB) *Disk {
 	if err := Usable(); err != nil && os.Getenv("CI") == "" {
 		t.Skip(err)
 	}
-	d, err := Make(filepath.Join(t.TempDir(), "disk"))
+	d, err := Make(filepath.Join(t.TempDir(), "disk"), Roomy)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,8 +72,8 @@ func New(t testing.TB) *Disk {
 	return d
 }
 
-// Make creates the directory path and an image beside it, and mounts the image there.
-func Make(path string) (*Disk, error) {
+// Make creates the directory path and an image of size bytes beside it, and mounts the image there.
+func Make(path string, size int64) (*Disk, error) {
 	d := &Disk{Path: path, image: path + ".img"}
 	f, err := os.OpenFile(d.image, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
