@@ -58,11 +58,11 @@ const moveShare = 4
 // relocateLog rewrites a stalled log at the end of the journal. A group without a majority cannot
 // compact its unapplied entries, which would pin everything that other groups write later. tried
 // and the result are the log's span after the last attempt, so that failed attempts are no more
-// frequent than successful ones. With early, the log need not pin spanCut.
+// frequent than successful ones. With early, a log without a leader need not pin spanCut.
 func (g *Group) relocateLog(tried int64, early bool) int64 {
 	tolerated, bytes := spanCut*g.opts.KeepLog/4, g.log.Bytes()
 	if early && g.Leader() == "" {
-		tolerated = 0
+		tolerated = min(tolerated, moveShare*g.opts.Journal.Bytes()) // or stalled logs would displace each other
 	}
 	if span := g.log.Span(); span < max(tolerated, tried)+moveShare*bytes || moveShare*bytes > g.opts.Room() {
 		return min(tried, span)

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
@@ -100,6 +102,28 @@ func TestTransferWaitsForRoom(t *testing.T) {
 				t.Errorf("with room for %d bytes, the member has the block: %t", room.Load(), has)
 			}
 			room.Store(2 << 10)
+		}
+	})
+}
+
+func TestGroupWithoutMajorityPinsNoShortDisk(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, longLog, nil)
+		w.do(put(0, 1, 16))
+		for _, n := range w.nodes {
+			w.stop(n)
+		}
+		n := w.nodes[0]
+		w.start(n)
+		for index := range uint64(10) {
+			must(t, n.journal.Log(2).StoreLog(&raft.Log{Index: 1 + index, Data: make([]byte, 400<<10)}))
+		}
+		must(t, n.journal.Drop(2))
+		w.alarm.Store(true)
+		time.Sleep((lagTimeouts + 2) * time.Second)
+		if span := n.journal.Span(); span > 0 {
+			t.Errorf("the log pins %d bytes", span)
 		}
 	})
 }

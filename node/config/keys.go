@@ -356,7 +356,7 @@ var generalKeys = []Key{
 		Help: "Time between syncs with `store.sync: interval`."},
 	{Name: "store.min_free", Default: "256MiB", Live: true,
 		kind: size(func(c *Config) *int64 { return &c.Store.MinFree }, mib, 1024*tib, "no disk alarm"),
-		Help: "Free disk space below which publishers are blocked. Less than 64MiB counts as 64MiB: the store needs some of it to work."},
+		Help: "Free disk space below which publishers are blocked. At least 64MiB apply, or 128MiB with quorum queues or streams: the node needs that much to empty its queues."},
 	{Name: "store.scrub_interval", Default: "6h",
 		kind: duration(func(c *Config) *time.Duration { return &c.Store.ScrubInterval }, 0, 100*time.Millisecond, 30*24*time.Hour, "off"),
 		Help: "Pause between slow background passes that verify the stored messages and metadata, so that damage is found before the data is needed."},

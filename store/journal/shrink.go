@@ -81,3 +81,11 @@ func (j *Journal) Span() (span int64) {
 	}
 	return span
 }
+
+// Bytes returns the sum of [Log.Bytes] over all logs.
+func (j *Journal) Bytes() (bytes int64) {
+	for _, l := range j.all() {
+		bytes += l.Bytes()
+	}
+	return bytes
+}
