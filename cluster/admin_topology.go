@@ -11,8 +11,7 @@ import (
 // exclusive queues. Deleting a missing exchange or queue returns *meta.NameError, where a client
 // would succeed.
 
-// DeclareExchange declares an exchange. It returns 406 if one exists with other properties. A
-// non-durable exchange is deleted when this node stops.
+// DeclareExchange declares an exchange. It returns 406 if one exists with other properties.
 func (b *Broker) DeclareExchange(ctx context.Context, vhost string, s ExchangeSpec) (created bool, err error) {
 	a, err := b.Act(ctx, nil, vhost)
 	if err != nil {

@@ -327,14 +327,14 @@ func TestDeleteDelayedExchange(t *testing.T) {
 	if got, _ := n.take(a, "q"); got != 10 {
 		t.Errorf("got message %d of the deleted exchange", got)
 	}
-	// One that is not durable goes with the run of its node.
+	// One that is not durable outlasts the run of its node too.
 	must(t, a.DeclareExchange(ExchangeSpec{Name: "passing", Type: "x-delayed-message", Arguments: table("x-delayed-type", "direct")}))
 	if n.stores() != 2 {
 		t.Errorf("%d stores, want 2", n.stores())
 	}
 	n.restart()
-	if n.stores() != 1 {
-		t.Errorf("%d stores after a restart, want 1", n.stores())
+	if n.stores() != 2 {
+		t.Errorf("%d stores after a restart, want 2", n.stores())
 	}
 }
 

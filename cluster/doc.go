@@ -24,8 +24,8 @@
 //
 // Package membership tracks the nodes and submits proposals, package leadership decides where
 // engines run, and package auth checks logins and permissions. A run is the time from a node's
-// start until it stops or is declared dead. Non-durable exchanges and queues are deleted when the
-// run that owns them ends.
+// start until it stops or is declared dead. Non-durable queues are deleted when the run that owns
+// them ends.
 //
 // # Concurrency
 //

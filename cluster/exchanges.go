@@ -52,11 +52,7 @@ func (a *Access) DeclareExchange(s ExchangeSpec) error {
 	if err := a.checkNewExchange(r, &s); err != nil {
 		return err
 	}
-	result, err := a.broker.cluster.InRun(func() (meta.Owner, meta.Result, error) {
-		x := a.newExchange(&s)
-		result, err := a.proposeExchange(x, s.Arguments)
-		return x.Owner, result, err
-	})
+	result, err := a.proposeExchange(a.newExchange(&s), s.Arguments)
 	if err != nil {
 		return clientError(err, r)
 	}
@@ -121,9 +117,6 @@ func (a *Access) newExchange(s *ExchangeSpec) meta.Exchange {
 		Internal:   s.Internal,
 		Arguments:  s.Arguments.Encode(),
 		Creator:    a.user.Name,
-	}
-	if !x.Durable {
-		x.Owner = a.broker.cluster.Run()
 	}
 	if x.Type == exchange.Delayed || x.Type == exchange.RecentHistory {
 		x.Leader = a.broker.opts.NodeID

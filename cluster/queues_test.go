@@ -362,6 +362,10 @@ func TestRestart(t *testing.T) {
 	must(t, a.DeclareExchange(ExchangeSpec{Name: "xt", Type: "topic"}))
 	must(t, a.BindQueue(BindingSpec{Source: "xd", Destination: "durable", RoutingKey: "a.*"}))
 	must(t, a.BindQueue(BindingSpec{Source: "xd", Destination: "transient", RoutingKey: "a.*"}))
+	must(t, a.DeclareExchange(ExchangeSpec{Name: "xh", Type: "x-recent-history"}))
+	for _, x := range []string{"xt", "xh"} {
+		must(t, a.BindQueue(BindingSpec{Source: x, Destination: "durable", RoutingKey: "a.*"}))
+	}
 	for _, name := range []string{"durable", "doomed"} {
 		h, err := a.QueueForRead(name)
 		must(t, err)
@@ -387,7 +391,7 @@ func TestRestart(t *testing.T) {
 		want(t, err, text)
 	}
 	want(t, a.DeclareExchange(ExchangeSpec{Name: "xd", Passive: true}), "")
-	want(t, a.DeclareExchange(ExchangeSpec{Name: "xt", Passive: true}), "NOT_FOUND - no exchange 'xt' in vhost '/'")
+	want(t, a.DeclareExchange(ExchangeSpec{Name: "xt", Passive: true}), "")
 	info, err := a.DeclareQueue(QueueSpec{Name: "durable", Durable: true})
 	must(t, err)
 	if info.Messages != 3 {
@@ -397,9 +401,11 @@ func TestRestart(t *testing.T) {
 		t.Error("the store kept a deleted queue")
 	}
 	r := a.Routes()
-	got := r.Route(nil, r.Exchange("xd"), []byte("a.b"), nil, nil)
-	if len(got) != 1 || got[0].Def.Name != "durable" {
-		t.Errorf("routed to %d queues, want durable alone", len(got))
+	for x, queues := range map[string]int{"xd": 1, "xt": 1, "xh": 2} { // the history is a queue too
+		got := r.Route(nil, r.Exchange(x), []byte("a.b"), nil, nil)
+		if len(got) != queues || got[0].Def.Name != "durable" && got[queues-1].Def.Name != "durable" {
+			t.Errorf("%s routes to %d queues, want %d with durable among them", x, len(got), queues)
+		}
 	}
 }
 

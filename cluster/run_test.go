@@ -21,7 +21,6 @@ func TestDeclareAfterRun(t *testing.T) {
 		want(t, err, "")
 		_, err = a.DeclareQueue(QueueSpec{Name: "transient"})
 		want(t, err, "")
-		want(t, a.DeclareExchange(ExchangeSpec{Name: "transient", Type: "fanout"}), "")
 		testwait.Until(t, "another run", func() bool { return n.cluster.Run() != run })
 		a.Close()
 	}

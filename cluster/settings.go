@@ -4,6 +4,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/dedup"
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 )
 
@@ -30,6 +31,13 @@ func exchangeDeduplication(arguments []byte) *dedup.Options {
 	}
 	c, _ := policy.ExchangeSettings(args, policy.Effective{})
 	return c.Deduplication()
+}
+
+// Expires reports whether an argument or a policy deletes q when it is unused. q need not exist.
+func (b *Broker) Expires(q *meta.Queue) bool {
+	args, _ := wire.ParseTable(q.Arguments) // unreadable arguments have no effect
+	set, _ := policy.QueueSettings(args, b.Policies(q.VHost).ForQueue(q.Name, q.Type))
+	return set.Expires != policy.None && !q.IsStream()
 }
 
 // AckLimits returns the consumer timeout (negative if not set, 0 for no limit) and the lease (0 for

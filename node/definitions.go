@@ -29,7 +29,10 @@ func (n *Node) loadDefinitions(ctx context.Context) error {
 		return fmt.Errorf("definitions.load: %w", err)
 	}
 	if loaded.Skipped {
-		n.log.Info("definitions are as they were loaded before", "path", path)
+		for _, w := range loaded.Report.Warnings {
+			n.log.Warn("definitions", "warning", w.Error())
+		}
+		n.log.Info("definitions are as they were loaded before", "path", path, "declared_again", loaded.Report.Counts.Create)
 		return nil
 	}
 	for _, w := range slices.Concat(loaded.Definitions.Warnings, loaded.Report.Warnings) {

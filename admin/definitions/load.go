@@ -21,10 +21,11 @@ const loadedParameter = internalPrefix + "_definitions_load"
 
 // Loaded is the result of Load.
 type Loaded struct {
-	// Skipped is set if the content is unchanged since the last load.
+	// Skipped is set if the content is unchanged since the last load. Only its missing temporary
+	// objects are declared then.
 	Skipped     bool
 	Definitions *Definitions // nil if skipped
-	Report      *Report      // nil if skipped
+	Report      *Report
 }
 
 // Load imports a file, or all *.json files in a directory, unless the cluster last loaded the same
@@ -36,7 +37,7 @@ func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) 
 	}
 	digest := digestOf(files)
 	if loadedBefore(b.State(), digest) {
-		return &Loaded{Skipped: true}, nil
+		return &Loaded{Skipped: true, Report: reload(ctx, b, files)}, nil
 	}
 	d, err := parseAll(ctx, files, Parse)
 	if err != nil {

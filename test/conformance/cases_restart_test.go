@@ -29,7 +29,7 @@ var restartCases = []conformanceCase{
 		do restart
 		0< connection.close 320 CONNECTION_FORCED - broker forced connection closure with reason 'shutdown' (0,0)
 		0< EOF`},
-	{id: "R421", about: "durable queues and exchanges, persistent messages and acknowledgements survive, what is transient does not", on: mortal, do: reviving, script: `
+	{id: "R421", about: "exchanges, durable queues, persistent messages and acknowledgements survive, transient queues and messages do not", on: mortal, do: reviving, script: `
 		> queue.declare queue=xd durable
 		< queue.declare-ok queue=xd
 		> queue.declare queue=xt
@@ -72,7 +72,7 @@ var restartCases = []conformanceCase{
 		b> basic.get queue=xd no-ack
 		b< basic.get-ok delivery-tag=3 exchange=exd body=x
 		b> exchange.declare exchange=ext passive
-		b< channel.close 404 NOT_FOUND - no exchange 'ext' in vhost '/' (40,10)
+		b< exchange.declare-ok
 		b2> queue.declare queue=xt passive
 		b2< channel.close 404 NOT_FOUND - no queue 'xt' in vhost '/' (50,10)`},
 	{id: "S11.10", about: "redelivered is right after a restart", on: mortal, do: reviving, script: `
