@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -22,8 +23,8 @@ type deleter struct {
 }
 
 // delete deletes q if its engine h finds the conditions met. actor is empty for the broker itself.
-// The engine stays paused from the check until the commit, so the conditions keep holding and a
-// failed commit loses nothing. After a crash in between, the metadata decides. Errors are those of
+// The engine stays paused from the check until the commit, so the conditions keep holding. After a
+// failed commit it resumes only if there was no condition; see condemned. Errors are those of
 // queue.Handle and meta.
 func (d *deleter) delete(ctx context.Context, actor string, q *meta.Queue, h queue.Handle, ifUnused, ifEmpty bool) (messages int, err error) {
 	if err := d.majority(ctx); err != nil {
@@ -55,8 +56,29 @@ func (d *deleter) delete(ctx context.Context, actor string, q *meta.Queue, h que
 	return messages, nil
 }
 
-// majority returns an error unless a majority is reachable. A deletion proposed without one could
-// be committed much later, after the queue has been used again.
+// overdue is how long the leader of a condemned queue leaves the proposal to the caller of delete.
+const overdue = time.Second
+
+// condemned completes a conditional deletion whose caller fails to. It gives up when this node no
+// longer leads the queue, because the next leader takes over. It is called by the engine and does
+// not block.
+func (d *deleter) condemned(e *engine) {
+	q := e.def
+	complete := func() {
+		ctx := d.tasks.Staying()
+		for backoff := new(tasks.Backoff); d.finder.engines.get(q.ID) == e; {
+			_, err := d.finder.cluster.ProposeAs(ctx, "", meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID})
+			if err == nil || errors.Is(err, meta.ErrNoQueue) || !backoff.Wait(ctx) {
+				return
+			}
+			d.log.Warn("a queue is unavailable until its deletion is committed", "vhost", q.VHost, "queue", q.Name, "error", err)
+		}
+	}
+	time.AfterFunc(overdue, func() { d.tasks.Spawn(complete) })
+}
+
+// majority returns an error unless a majority is reachable. Without one, a condemned queue would be
+// unavailable for long, and any other could be deleted much later.
 func (d *deleter) majority(ctx context.Context) error {
 	if d.finder.cluster.Network() == nil {
 		return nil
@@ -127,11 +149,11 @@ func (d *deleter) settled(ctx context.Context, id uint64) {
 // block.
 func (d *deleter) expired(q *meta.Queue, h *queue.Queue) {
 	d.tasks.Spawn(func() {
-		if d.finder.cluster.State().SharedBySession(q) || d.judge(q, true)(d.tasks.Staying()) != VerdictDelete {
+		if d.judge(q, true)(d.tasks.Staying()) != VerdictDelete {
 			h.Touch()
 			return
 		}
-		if messages, err := d.delete(d.tasks.Context(), "", q, h, true, false); err == nil {
+		if messages, err := d.delete(d.tasks.Context(), "", q, expiring{h}, true, false); err == nil {
 			d.auditUnused(q, "expired", messages)
 		} else {
 			d.log.Debug("expired queue not deleted", "vhost", q.VHost, "queue", q.Name, "error", err)
@@ -139,6 +161,11 @@ func (d *deleter) expired(q *meta.Queue, h *queue.Queue) {
 		}
 	})
 }
+
+// expiring is an engine for which a declare or a get since its expiry counts as use too.
+type expiring struct{ *queue.Queue }
+
+func (e expiring) PrepareDelete(_, _ bool) (int, error) { return e.PrepareExpiry() }
 
 // deletion returns a channel that is closed when the pending auto-delete ends, or nil if there is
 // none.

@@ -89,9 +89,10 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	if b.running && q.Type != meta.TypeStore && !q.HoldsRecords() {
 		b.stats.created.Add(1)
 	}
+	o.OnCondemned = func() { b.deleter.condemned(e) }
 	if q.IsStream() {
 		e.stream = stream.New(stream.Options{ID: q.ID, Name: q.Name, Epoch: o.Epoch, Log: o.Log.(block.StreamLog), Lead: o.Lead,
-			Cache: b.streamCache, Settings: streamSettings(set), Logger: b.messageLog()})
+			Cache: b.streamCache, Settings: streamSettings(set), Logger: b.messageLog(), OnCondemned: o.OnCondemned})
 		return e
 	}
 	o.ID, o.Name, o.Durable, o.AutoDelete = q.ID, q.Name, q.Durable, q.AutoDelete
@@ -106,6 +107,9 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.WhenReachable = b.sender.WhenReachable
 	o.WhenChanged = func(to uint64, since any, pause time.Duration, again func(any)) {
 		b.sender.WhenChanged(e.deadLetterSource, to, since, pause, again)
+	}
+	if q.Role() == meta.RoleShared { // a member that is offline has only a binding
+		o.Needed = func() bool { return !b.cluster.Current() || b.State().SharedBySession(q) }
 	}
 	switch name, _ := q.StoreOf(); q.Role() {
 	case meta.RoleMQTTStore:

@@ -69,7 +69,11 @@ func (a *Access) EnsureQueue(s QueueSpec) (*meta.Queue, error) {
 	if err := a.check(auth.Configure, r); err != nil {
 		return nil, err
 	}
-	q, _, _, err := a.ensureQueue(r, &s, false)
+	var q *meta.Queue
+	_, err := a.inspect(r, func() (h queue.Handle, made bool, err error) {
+		q, h, made, err = a.ensureQueue(r, &s, false)
+		return h, made, err
+	})
 	if err == nil && q.IsStream() {
 		err = errPrecondition("%s is a stream", r)
 	}
@@ -83,11 +87,11 @@ func (a *Access) SetArguments(q *meta.Queue, args wire.Table) error {
 }
 
 // Discard deletes q, and never a later queue of its name. Errors are those of DeleteQueue.
-func (a *Access) Discard(q *meta.Queue) error {
+func (a *Access) Discard(q *meta.Queue, ifUnused bool) error {
 	if err := a.CheckQueue(auth.Configure, q.Name); err != nil {
 		return err
 	}
-	messages, err := a.broker.deleter.delete(a.context(), a.user.Name, q, a.Handle(q), false, false)
+	messages, err := a.broker.deleter.delete(a.context(), a.user.Name, q, a.Handle(q), ifUnused, false)
 	if err == nil {
 		a.auditQueue(audit.Delete, "DeleteQueue", q, audit.Messages(messages))
 	}

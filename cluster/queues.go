@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/leadership/handle"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/audit"
 )
@@ -55,9 +56,8 @@ func (a *Access) inspect(r resource, find func() (h queue.Handle, made bool, err
 		}
 		made = made || attempt > 2 && h.ID() != before // the second attempt has seen all that is older than this call
 		before = h.ID()
-		h.Touch()
-		status, err := h.Status()
-		if errors.Is(err, queue.ErrGone) && made || a.leaderless(h, err) {
+		status, err := a.use(h, made)
+		if errors.Is(err, queue.ErrGone) && made {
 			return QueueInfo{Name: r.name}, nil
 		}
 		if errors.Is(err, queue.ErrGone) && attempt < maxDeclareAttempts {
@@ -71,6 +71,25 @@ func (a *Access) inspect(r resource, find func() (h queue.Handle, made bool, err
 		}
 		return QueueInfo{Name: r.name, Messages: status.Ready, Consumers: status.Consumers}, nil
 	}
+}
+
+// use tells a queue of a declare, and returns its counts. A replicated queue without a reachable
+// leader has zero counts, as in RabbitMQ. But if it may expire, only its leader can promise that it
+// stays, unless the declare has made it.
+func (a *Access) use(h queue.Handle, made bool) (queue.Status, error) {
+	status, err := handle.Declare(h, false)
+	if !errors.Is(err, queue.ErrUnavailable) {
+		return status, err
+	}
+	switch q := a.State().QueueByID(h.ID()); {
+	case q == nil:
+		return status, queue.ErrGone
+	case q.Group == 0:
+		return status, err
+	case !made && a.broker.Expires(q):
+		return handle.Declare(h, true)
+	}
+	return queue.Status{}, nil
 }
 
 // maxDeclareAttempts bounds the retries of a declare that races with deletions.

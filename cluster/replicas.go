@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
@@ -126,16 +125,6 @@ func (a *Access) proposeReplicated(group *uint64, p placement, propose func() (m
 		}
 	}
 	return r, err
-}
-
-// leaderless reports whether err means that h's quorum queue has no reachable leader. A declare
-// then succeeds with zero counts, as in RabbitMQ.
-func (a *Access) leaderless(h queue.Handle, err error) bool {
-	if !errors.Is(err, queue.ErrUnavailable) {
-		return false
-	}
-	q := a.broker.State().QueueByID(h.ID())
-	return q != nil && q.Group != 0
 }
 
 // errLeaderless returns the error for a quorum queue without a leader, naming the unreachable

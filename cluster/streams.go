@@ -140,5 +140,5 @@ func (a *Access) DeleteStream(name string) error {
 	if err != nil {
 		return err
 	}
-	return a.Discard(s.Def)
+	return a.Discard(s.Def, false)
 }

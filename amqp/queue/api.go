@@ -41,12 +41,14 @@ type Handle interface {
 	Purge() (int, error)
 	// Touch restarts the timer of Settings.Expires.
 	Touch()
-	// Status returns the current counts.
+	// Status returns the current counts. It fails once a conditional deletion is decided, so its
+	// success shows that an earlier Touch of the same engine came in time.
 	Status() (Status, error)
 	// PrepareDelete checks the conditions and pauses the queue until Drop or Resume. It returns the
-	// number of ready messages. Errors: ErrGone, ErrInUse, ErrNotEmpty.
+	// number of ready messages. Errors: ErrGone, ErrInUse, ErrNotEmpty. If there is a condition and it
+	// holds, the deletion is final, and the queue's leader completes it if the caller does not.
 	PrepareDelete(ifUnused, ifEmpty bool) (int, error)
-	// Resume undoes PrepareDelete when the cluster did not commit the deletion.
+	// Resume undoes an unconditional PrepareDelete when the cluster did not commit the deletion.
 	Resume()
 	// Drop deletes the queue and its messages, cancels its consumers and answers waiting
 	// publishers. An engine returns at once. Other handles may wait for deliveries and publications

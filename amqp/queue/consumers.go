@@ -26,7 +26,7 @@ type consumers struct {
 // Consume implements Handle.
 func (q *Queue) Consume(c *Consumer) (err error) {
 	q.ask(!c.Returning, func() {
-		if q.ended() || q.state != stateOpen && !c.Returning {
+		if q.ended() || q.state == stateCondemned || q.state != stateOpen && !c.Returning {
 			err = q.closed()
 			return
 		}

@@ -9,32 +9,51 @@ const lettersPause = 10 * time.Millisecond
 
 // PrepareDelete implements Handle. It waits up to quietTime for dead letters to be routed.
 func (q *Queue) PrepareDelete(ifUnused, ifEmpty bool) (n int, err error) {
+	return q.prepare(conditions{unused: ifUnused, empty: ifEmpty})
+}
+
+// PrepareExpiry is PrepareDelete on the condition that the queue was not used since it called
+// Options.OnExpired.
+func (q *Queue) PrepareExpiry() (n int, err error) {
+	return q.prepare(conditions{unused: true, expired: true})
+}
+
+// conditions say what a queue must be for a deletion.
+type conditions struct{ unused, empty, expired bool }
+
+func (q *Queue) prepare(c conditions) (n int, err error) {
 	for began := time.Now(); ; time.Sleep(lettersPause) {
-		if n, ready, err := q.prepareDelete(ifUnused, ifEmpty, time.Since(began) < quietTime); ready {
+		if n, ready, err := q.prepareDelete(c, time.Since(began) < quietTime); ready {
 			return n, err
 		}
 	}
 }
 
 // prepareDelete is one attempt of PrepareDelete. ready is false if the caller must try again.
-func (q *Queue) prepareDelete(ifUnused, ifEmpty, patient bool) (n int, ready bool, err error) {
+func (q *Queue) prepareDelete(c conditions, patient bool) (n int, ready bool, err error) {
+	var sealed <-chan error
 	q.ask(true, func() {
 		q.afterBatch()
 		ready = true
 		switch {
 		case q.state != stateOpen:
 			err = q.closed()
-		case ifUnused && len(q.consumers.list) > 0:
+		case c.unused && (len(q.consumers.list) > 0 || q.opts.Needed != nil && q.opts.Needed()),
+			c.expired && (!q.idle.expired || q.deadLetters.pending()):
 			err = ErrInUse
-		case ifEmpty && (q.backlog.readyN+q.retries.count > 0 || q.deadLetters.stuck()):
+		case c.empty && (q.backlog.readyN+q.retries.count > 0 || q.deadLetters.stuck()):
 			err = ErrNotEmpty
 		case patient && len(q.deadLetters.drops) > 0:
 			ready = false
+		case c != conditions{}:
+			n, sealed = q.backlog.readyN, q.condemn()
 		default:
-			q.state = statePrepared
-			n = q.backlog.readyN
+			n, q.state = q.backlog.readyN, statePrepared
 		}
 	})
+	if sealed != nil {
+		err = <-sealed
+	}
 	return n, ready, err
 }
 

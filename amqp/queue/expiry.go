@@ -24,6 +24,7 @@ type idleTimer struct {
 	q       *Queue
 	timer   *time.Timer // nil while the queue is used
 	expires atomic.Bool // Settings.Expires is set; read by Touch
+	expired bool        // OnExpired was called, and there was no use since
 }
 
 // deadlines is a min-heap of blocks by minDeadline.
@@ -333,10 +334,23 @@ func (q *Queue) Touch() {
 	}
 }
 
+// verify proposes a no-op, and returns true, if a declare must wait for a commit: the timer of a
+// deposed leader is not the one that counts. The declare of a session need not, since a consumer
+// follows it.
+func (it *idleTimer) verify() bool {
+	q := it.q
+	if it.timer == nil || q.opts.Lead == nil || q.set.Session {
+		return false
+	}
+	q.opts.Lead.ProposeNoop()
+	return true
+}
+
 // restart restarts the timer, or stops it if the queue is in use.
 func (it *idleTimer) restart() {
 	q := it.q
 	it.expires.Store(q.set.Expires >= 0)
+	it.expired = false
 	if it.timer != nil {
 		it.timer.Stop()
 		it.timer = nil
@@ -351,7 +365,7 @@ func (it *idleTimer) restart() {
 		case q.deadLetters.pending(): // deleting the queue would lose them
 			t.Reset(retryDelay)
 		default:
-			it.timer = nil
+			it.timer, it.expired = nil, true
 			q.opts.OnExpired(q)
 		}
 	})

@@ -277,23 +277,23 @@ func (w *world) doPurge(t *rapid.T) {
 func (w *world) doPrepare(t *rapid.T) {
 	must, may, _ := w.counts()
 	ifUnused, ifEmpty := rapid.Bool().Draw(t, "ifUnused"), rapid.Bool().Draw(t, "ifEmpty")
-	mustWait, mayWait := w.delayed()
+	mustWait, _ := w.delayed()
+	// A condition that holds would end the queue.
+	ifUnused, ifEmpty = ifUnused && len(w.receivers) > 0, ifEmpty && must+mustWait > 0
 	n, err := w.q.PrepareDelete(ifUnused, ifEmpty)
 	switch {
-	case ifUnused && len(w.receivers) > 0:
+	case ifUnused:
 		if !errors.Is(err, ErrInUse) {
 			t.Fatalf("prepare: %v, want %v", err, ErrInUse)
 		}
 		return
-	case ifEmpty && must+mustWait > 0:
+	case ifEmpty:
 		if !errors.Is(err, ErrNotEmpty) {
 			t.Fatalf("prepare: %v, want %v", err, ErrNotEmpty)
 		}
 		return
-	case err != nil && !(ifEmpty && may+mayWait > 0):
-		t.Fatalf("prepare: %v", err)
 	case err != nil:
-		return
+		t.Fatalf("prepare: %v", err)
 	case n < must || n > may:
 		t.Fatalf("prepare: %d messages, want %d to %d", n, must, may)
 	}

@@ -304,7 +304,7 @@ func TestPreparedHoldsStill(t *testing.T) {
 		l := newScriptLog()
 		q := newQueue(l, nil)
 		publish(q, 0, 5, 16, false)
-		if n, err := q.PrepareDelete(true, false); n != 5 || err != nil {
+		if n, err := q.PrepareDelete(false, false); n != 5 || err != nil {
 			t.Fatalf("PrepareDelete: %d, %v; want 5", n, err)
 		}
 		answers := make(chan error)

@@ -81,6 +81,9 @@ func (s *Stream) Consume(c *queue.Consumer) error {
 	r.cursor.enveloped = o.Enveloped
 	r.position.Store(start.Offset)
 	return s.locked(func() error {
+		if s.condemned {
+			return queue.ErrUnavailable
+		}
 		if d := s.damage; d.DamageError != nil && !o.Join && start.Offset < d.Next &&
 			(start.Offset >= d.First || c.Returning && c.Tag == d.tag) {
 			return Refusal(d.Error())

@@ -25,6 +25,8 @@ type Options struct {
 	Settings Settings
 	Now      func() int64 // Unix milliseconds; nil means clock.Now
 	Logger   *slog.Logger
+
+	OnCondemned func() // see queue.Options
 }
 
 // Stream is the engine of a stream that this node leads.
@@ -63,6 +65,7 @@ type Stream struct {
 	readers   map[*queue.Consumer]*reader
 	consumers int // the readers that receive messages
 	groups    map[string]*group
+	condemned bool // a deletion if unused is final, so no consumer may attach
 	damage    damage
 	retention retention
 }
@@ -157,11 +160,20 @@ func (s *Stream) Status() (queue.Status, error) {
 }
 
 // PrepareDelete implements queue.Handle. Like RabbitMQ it ignores ifEmpty and reports no messages,
-// so the stream need not pause.
+// so only consumers are kept out.
 func (s *Stream) PrepareDelete(ifUnused, _ bool) (int, error) {
-	status, err := s.Status()
-	if err == nil && ifUnused && status.Consumers > 0 {
-		err = queue.ErrInUse
+	var sealed <-chan error
+	err := s.locked(func() error {
+		if ifUnused && s.consumers > 0 {
+			return queue.ErrInUse
+		}
+		if ifUnused {
+			s.condemned, sealed = true, queue.SealForDeletion(s.opts.Log, s.opts.ID, s.opts.OnCondemned)
+		}
+		return nil
+	})
+	if sealed != nil {
+		err = <-sealed
 	}
 	return 0, err
 }

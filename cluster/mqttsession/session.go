@@ -203,12 +203,23 @@ func (a Access) SetMQTTBinding(s cluster.BindingSpec, bound bool) error {
 }
 
 // DeleteMQTTSession deletes a session, which ends its connection. Errors are those of DeleteQueue.
-func (a Access) DeleteMQTTSession(m *Session) error {
+func (a Access) DeleteMQTTSession(m *Session) error { return a.deleteSession(m, nil) }
+
+// EndMQTTSession is DeleteMQTTSession, but fails with 406 if another connection has resumed m.
+func (a Access) EndMQTTSession(m *Session) error {
+	if err := a.Discard(m.Queue(), true); err != nil {
+		return err
+	}
+	return a.deleteSession(m, m.Queue())
+}
+
+// deleteSession deletes m, except for a queue that is already gone.
+func (a Access) deleteSession(m *Session, gone *meta.Queue) error {
 	for _, q := range m.Queues {
-		if q == nil {
+		if q == nil || q == gone {
 			continue
 		}
-		if err := a.Discard(q); err != nil {
+		if err := a.Discard(q, false); err != nil {
 			return err
 		}
 	}
@@ -240,6 +251,6 @@ func (a Access) LeaveSharedQueue(name string) {
 		return
 	}
 	if s, err := a.Handle(q).Status(); err == nil && s.Consumers == 0 && !a.State().SharedBySession(q) {
-		_, _ = a.DeleteQueue(name, true, false) // otherwise it has a new member, or expires
+		_ = a.Discard(q, true) // otherwise it has a new member, or expires
 	}
 }

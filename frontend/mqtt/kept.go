@@ -322,7 +322,9 @@ func (k *kept) close() {
 	}
 	k.feed.close()
 	if m, _ := c.vhost().MQTTSession(c.clientID, false); c.expiry == 0 && m != nil && m.Queue().ID == k.handle.ID() {
-		err = c.vhost().DeleteMQTTSession(m)
+		if err = c.vhost().EndMQTTSession(m); hasCode(err, wire.PreconditionFailed) {
+			return // the session belongs to the next connection
+		}
 	} else {
 		_, _ = k.handle.Status() // the requeued messages must precede the next connection's consumer
 	}

@@ -227,6 +227,14 @@ func (g *Groups) Surrender(r *replica.LeaderLog, q *meta.Queue, to string) error
 	}
 	e.Retire()
 	e.log.close()
+	if <-submit(r, &block.Op{Kind: block.OpBarrier}) != nil { // the engine's own seal may be in flight
+		return ErrNotLed
+	}
+	if t.condemned(q.ID) {
+		t.forget(q.ID)
+		g.opts.Tasks.Spawn(func() { t.resolve(q.ID) })
+		return ErrNotLed
+	}
 	if <-setState(r, q.ID, block.ReservedState, regroupSeal(q.Generation, q.Attempt)) != nil {
 		return ErrNotLed
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -19,6 +20,9 @@ import (
 //
 // Only the owner of a queue's engine seals it, and a sealed queue gets no new engine, so one seal
 // never overwrites another.
+//
+// An engine that has decided a conditional deletion stores queue.DeletionSeal. A new leader that
+// finds it completes the deletion. Older releases take it for a returnSeal, and keep the queue.
 
 // returnSeal is the seal of a queue that is becoming a classic queue.
 const returnSeal = "\x01"
@@ -56,13 +60,20 @@ func Unseal(r *replica.LeaderLog, id uint64) { setState(r, id, block.ReservedSta
 
 func (t *ledGroup) sealed(id uint64) bool { return t.leaderLog.State(id, block.ReservedState) != "" }
 
+func (t *ledGroup) condemned(id uint64) bool {
+	return t.leaderLog.State(id, block.ReservedState) == queue.DeletionSeal
+}
+
 // resolve unseals a queue that has no engine, or deletes the group's copy if the queue has left.
-// This node's metadata must be at least as recent as the seal.
+// It deletes a condemned queue. This node's metadata must be at least as recent as the seal.
 func (t *ledGroup) resolve(id uint64) {
 	var end meta.Command = meta.ReturnQueue{ID: id, Group: t.group.id}
 	if generation, ok := generationIn(t.leaderLog.State(id, block.ReservedState)); ok {
 		// A new generation makes all nodes re-attach their clients, which lost the engine.
 		end = meta.RegroupQueue{ID: id, From: t.group.id, To: t.group.id, Generation: generation}
+	}
+	if q := t.groups.opts.Cluster.State().QueueByID(id); q != nil && t.condemned(id) {
+		end = meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: id}
 	}
 	if t.has(id) && !t.decide(end) {
 		return

@@ -315,12 +315,29 @@ func (q *Queue) Touch() {
 }
 
 // Status implements queue.Handle.
-func (q *Queue) Status() (s queue.Status, err error) {
+func (q *Queue) Status() (queue.Status, error) { return q.status(false, false) }
+
+// Declare is Touch and Status on one leader, so the use has counted if it succeeds. With patient it
+// waits for the leader of a quorum queue as long as other calls do.
+func Declare(h queue.Handle, patient bool) (queue.Status, error) {
+	if q, ok := h.(interface {
+		status(touch, patient bool) (queue.Status, error)
+	}); ok {
+		return q.status(true, patient)
+	}
+	h.Touch()
+	return h.Status()
+}
+
+func (q *Queue) status(touch, patient bool) (s queue.Status, err error) {
 	limit := q.opts.CallTimeout
-	if q.replicated.Load() {
+	if q.replicated.Load() && !patient {
 		limit = statusTimeout
 	}
 	err = q.askWithin(limit, func(h Leader, _ uint64) (err error) {
+		if touch {
+			h.Touch()
+		}
 		s, err = h.Status()
 		return err
 	})

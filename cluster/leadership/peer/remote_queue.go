@@ -266,15 +266,26 @@ func (h *remoteQueue) Purge() (int, error) {
 	return int(r.Count), nil
 }
 
-// Touch implements queue.Handle.
+// Touch implements queue.Handle. Callers share a signal that is still queued. The lock puts that
+// signal ahead of their next calls.
 func (h *remoteQueue) Touch() {
-	if s := h.on; s != nil && h.touched.CompareAndSwap(false, true) && !s.signal(h, peerv1.SignalKind_SIGNAL_KIND_TOUCH) {
+	s := h.on
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if h.touched.CompareAndSwap(false, true) && !s.pushLocked(h.signalOf(peerv1.SignalKind_SIGNAL_KIND_TOUCH)) {
 		h.touched.Store(false)
 	}
 }
 
 func (s *clientLink) signal(h *remoteQueue, kind peerv1.SignalKind) bool {
-	return s.push(queuedOperation{h: h, key: h.id, op: &peerv1.Operation{Signal: &peerv1.Signal{Kind: kind, Queue: h.id}}})
+	return s.push(h.signalOf(kind))
+}
+
+func (h *remoteQueue) signalOf(kind peerv1.SignalKind) queuedOperation {
+	return queuedOperation{h: h, key: h.id, op: &peerv1.Operation{Signal: &peerv1.Signal{Kind: kind, Queue: h.id}}}
 }
 
 // Status implements queue.Handle.
