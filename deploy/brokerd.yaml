@@ -338,7 +338,7 @@ cluster:
 #  commit_timeout: 5s
 
 definitions:
-## Definitions to import before clients are served: a JSON file as RabbitMQ exports it, or a directory whose *.json files are taken together. Content that was loaded before is skipped; a mistake in it stops the start. A new cluster that gets another administrator this way does not keep default_user.
+## Definitions to import before clients are served: a JSON file as RabbitMQ exports it, or a directory whose *.json files are taken together. A mistake in them stops the start. Of content that was loaded before, only transient, auto-delete and expiring objects are declared again. A new cluster that gets another administrator this way does not keep default_user.
 #  load: ""
 ## A new cluster keeps only the users of definitions.load, even if none of them is an administrator.
 #  only_users: false

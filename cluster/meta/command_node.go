@@ -68,7 +68,7 @@ type EndOwner struct {
 // KeepExchanges reassigns the transient exchanges of a node to another running node, because
 // clients of all nodes use them. Once it has been applied, the same happens whenever a run ends.
 // Exchanges with a store or a sequencer are not reassigned, and none are if no other node is
-// running.
+// running. Only exchanges that a node below version 17 has declared have an owner.
 type KeepExchanges struct{ Node string }
 
 // NeedsKeepExchanges reports whether KeepExchanges must be proposed before a run of node ends:

@@ -459,7 +459,7 @@ var generalKeys = []Key{
 		Help: "Time a topology change (a declare, a bind) may take before the client gets an error."},
 	{Name: "definitions.load", Default: "", Flag: "definitions-load",
 		kind: text(func(c *Config) *string { return &c.Definitions.Load }, 0, 4096),
-		Help: "Definitions to import before clients are served: a JSON file as RabbitMQ exports it, or a directory whose *.json files are taken together. Content that was loaded before is skipped; a mistake in it stops the start. A new cluster that gets another administrator this way does not keep `default_user`."},
+		Help: "Definitions to import before clients are served: a JSON file as RabbitMQ exports it, or a directory whose *.json files are taken together. A mistake in them stops the start. Of content that was loaded before, only transient, auto-delete and expiring objects are declared again. A new cluster that gets another administrator this way does not keep `default_user`."},
 	{Name: "definitions.only_users", Default: "false",
 		kind: boolean(func(c *Config) *bool { return &c.Definitions.OnlyUsers }),
 		Help: "A new cluster keeps only the users of `definitions.load`, even if none of them is an administrator."},

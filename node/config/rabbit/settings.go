@@ -169,7 +169,7 @@ func (t *translator) definitions() {
 		t.fail(e, "definitions can only be loaded from files: use local_filesystem")
 	}
 	if e := t.take("definitions.skip_if_unchanged"); e.or("true") != "true" {
-		t.note(e, "has no meaning here: definitions that were loaded before are always skipped")
+		t.note(e, "has no meaning here: definitions that were loaded before are always skipped, except for their temporary objects")
 	}
 	t.copy("definitions.load", file, "definitions.local.path", "load_definitions", "management.load_definitions")
 	// RabbitMQ makes no default user beside definitions, so the well-known password must not work.
