@@ -101,7 +101,7 @@ func (a *api) GetClusterStatus(ctx context.Context, _ *adminv1.GetClusterStatusR
 	out := &adminv1.GetClusterStatusResponse{
 		ClusterName: text(a.Broker.ClusterName()), ClusterId: a.Broker.Cluster().ID(), Leader: a.Broker.Meta().Leader(),
 		MetadataIndex: a.Broker.State().Index(), Nodes: a.nodes(), Objects: a.objects(), Alarms: a.alarms(), Time: timestamppb.Now(),
-		Quorum: a.quorumCounts(),
+		Quorum: a.quorumCounts(), Upgrade: upgradeStatus(a.Broker.State()),
 	}
 	for _, z := range a.Broker.ZoneLosses() {
 		zone := &adminv1.Zone{Name: z.Zone, Nodes: z.Nodes, StopsMetadata: z.Metadata, StopsReplicated: uint64(z.Replicated), StopsClassic: uint64(z.Classic)}

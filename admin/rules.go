@@ -32,6 +32,11 @@ var rules = map[string]rule{
 	prefix + "ClusterService/TransferLeader":   {tag: administrator, change: true},
 	prefix + "ClusterService/RebalanceQueues":  {tag: administrator, change: true},
 
+	prefix + "UpgradeService/PlanUpgrade":      {tag: monitoring},
+	prefix + "UpgradeService/FinishUpgrade":    {tag: administrator, change: true},
+	prefix + "UpgradeService/HoldUpgrade":      {tag: administrator, change: true},
+	prefix + "UpgradeService/RestoreBehaviour": {tag: administrator, change: true},
+
 	prefix + "NodeService/GetNodeStatus":  {tag: monitoring},
 	prefix + "NodeService/DrainNode":      {tag: administrator, change: true},
 	prefix + "NodeService/ResumeNode":     {tag: administrator, change: true},

@@ -133,6 +133,7 @@ func (a *api) register(r grpc.ServiceRegistrar) {
 	adminv1.RegisterRecordServiceServer(r, a)
 	adminv1.RegisterStreamServiceServer(r, a)
 	adminv1.RegisterMQTTServiceServer(r, a)
+	adminv1.RegisterUpgradeServiceServer(r, &upgradeService{broker: a.Broker, queues: a, links: a, actor: a.actor})
 	adminv1.RegisterUserServiceServer(r, a)
 	adminv1.RegisterVHostServiceServer(r, a)
 	adminv1.RegisterWatchServiceServer(r, a)

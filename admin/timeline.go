@@ -8,7 +8,6 @@ import (
 
 	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/admin/timeline"
-	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -87,7 +86,7 @@ func (a *api) GetTimeline(ctx context.Context, r *adminv1.GetTimelineRequest) (*
 	if err := a.Broker.Records().Read(ctx, timelineStream.Name, now.Add(-age-step), func(record []byte) bool { chart.Add(record); return true }); err != nil {
 		out.Problem = text(err.Error())
 	}
-	if err := a.Broker.State().Require(meta.FeatureVHostIDs); err != nil {
+	if err := a.Broker.Records().Allowed(); err != nil {
 		out.Problem = text(err.Error())
 	}
 	for _, record := range unsaved {

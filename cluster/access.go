@@ -57,7 +57,7 @@ func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, er
 		user:   user,
 		vhost:  vhost,
 		conn:   connection{broker: b, id: id},
-		events: events.Connection{ID: id, Node: b.nodeName(b.opts.NodeID), VHost: vhost, User: user.Name},
+		events: events.Connection{ID: id, Node: b.nodeInEvents(), VHost: vhost, User: user.Name},
 	}
 	stored := user.Backend == auth.Internal
 	if b.State().VHost(vhost) == nil || stored && !user.AllowsVHost(vhost) {

@@ -55,11 +55,6 @@ func (b *Broker) PutVHost(ctx context.Context, v meta.VHost) (created bool, err 
 // DeleteVHost deletes a vhost with everything in it, and closes its connections with 320. A
 // protected one is refused.
 func (b *Broker) DeleteVHost(ctx context.Context, name string) error {
-	if s := b.State(); !s.GivesVHostIDs() && s.Knows(meta.FeatureVHostIDs) { // its successor needs one
-		if err := b.commit(ctx, meta.EnableVHostIDs()); err != nil {
-			return err
-		}
-	}
 	return b.commit(ctx, meta.DeleteVHost{Name: name})
 }
 

@@ -23,7 +23,7 @@ func (b *Broker) apply(old, new *meta.State, changes []meta.Change) {
 	for _, c := range changes {
 		b.watches.Follow(c)
 	}
-	if old == nil || slices.ContainsFunc(changes, changesPolicy) {
+	if old == nil || new.Upgraded(old) || slices.ContainsFunc(changes, changesPolicy) {
 		b.opts.Host.PoliciesChanged()
 	}
 	if f := b.onChange.Load(); f != nil {
@@ -49,6 +49,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 			b.leaders.FollowGroups(new) // which looks at the state again
 		}
 	}()
+	newRules := (old == nil || !b.running || new.Upgraded(old)) && b.followBehaviour(new)
 	if !b.running {
 		return nil // start takes the state as a whole
 	}
@@ -100,6 +101,13 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 	for vhost, matters := range affected {
 		b.policies.reconfigure(new, b.engines.all(), vhost, matters)
 		b.routes.applyPolicies(new, vhost, matters)
+	}
+	if newRules {
+		b.policies.compileAll(new)
+		b.followHistory(new)
+		b.types.policiesChanged()
+		b.reconfigureAll(new)
+		b.routes.rebuild(new)
 	}
 	if members {
 		b.cluster.Follow(new)
@@ -158,12 +166,17 @@ func (b *Broker) replace(s *meta.State) (ending []revocation) {
 		}
 	}
 	b.leaders.Review(s)
+	b.reconfigureAll(s)
+	b.rebuild(s)
+	return ending
+}
+
+// reconfigureAll applies the compiled policies to all engines.
+func (b *Broker) reconfigureAll(s *meta.State) {
 	queues := b.engines.all()
 	for v := range s.VHosts() {
 		b.policies.reconfigure(s, queues, v.Name, everything)
 	}
-	b.rebuild(s)
-	return ending
 }
 
 // rebuild recomputes everything derived from the state, except the engines.

@@ -29,6 +29,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/records/history"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
@@ -82,7 +83,9 @@ type Options struct {
 	// RequeueToBack makes quorum queues without a delivery limit requeue behind their ready
 	// messages.
 	RequeueToBack bool
-	// StrictPolicies is policy.Live.Strict.
+	// Explicit names the changed behaviours that apply before the cluster adopts them.
+	Explicit upgrade.Explicit
+	// StrictPolicies is policy.Rules.Strict.
 	StrictPolicies bool
 	// TwoPriorities sets meta.Queue.TwoPriorities for the quorum queues without x-max-priority that
 	// are declared through this node.
@@ -196,7 +199,6 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b := &Broker{opts: o, log: o.Logger, types: newTypeReview(), routed: make(chan struct{}),
 		tasks: tasks.New(), streamCache: stream.NewCache(o.Memory)}
 	b.policies.log, b.policies.requeueToBack = b.log, b.opts.RequeueToBack
-	b.policies.strict = o.StrictPolicies
 	b.routes = routes{broker: b, taps: map[pubsub.Exchange]routing.Tap{}}
 	b.mqtt = mqttstore.NewClient(mqttStores{b})
 	b.mqttBudget.Limit, b.mqttBudget.Stored = o.MQTTMemory, b.mqttStored

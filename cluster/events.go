@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 )
 
 // newEvents creates this node's event publisher.
@@ -25,8 +26,18 @@ func (b *Broker) newEvents() *events.Publisher {
 		},
 		DefaultQueueType: b.QueueTypeIn,
 		Limits:           limitsIn,
+		OldHeaders:       func() bool { return !b.Adopted(upgrade.EventHeaders) },
+		LeaderID:         b.leaders.LeaderOf,
 		Logger:           b.log,
 	})
+}
+
+// nodeInEvents returns the header node of a connection's events.
+func (b *Broker) nodeInEvents() string {
+	if b.Adopted(upgrade.EventHeaders) {
+		return b.nodeName(b.opts.NodeID)
+	}
+	return b.opts.NodeID
 }
 
 // declareEventExchanges declares the event exchange and, if enabled, the log exchange, provided

@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 )
 
 // MQTTStore returns this node's client of the vhosts' stores. It checks no permission.
@@ -93,7 +94,7 @@ func (s mqttStores) Prepare(vhost string, use mqttstore.Use) (queue.Handle, erro
 	r := meta.Result{Queue: b.State().AnyQueue(vhost, meta.MQTTStore)}
 	if r.Queue == nil {
 		q := meta.Queue{VHost: vhost, Name: meta.MQTTStore, Type: meta.TypeStore, Durable: true}
-		if use == mqttstore.ForWills && b.State().Knows(meta.FeatureWills) {
+		if use == mqttstore.ForWills && b.Adopted(upgrade.StoredWills) {
 			q.Arguments = wire.Table{{Name: "x-retains", Value: wire.Bool(false)}}.Encode()
 		}
 		r, err = a.proposeReplicated(&q.Group, placement{leader: b.leaders.Place(false).Node, size: min(b.opts.GroupSize, MaxGroupSize)},

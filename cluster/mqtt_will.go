@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -132,7 +133,7 @@ func (b *Broker) awaitEarlierWills(vhost string, by mqttstore.Author, resumes bo
 // before the call returns, within willPatience. hadSession means that there was a persistent one.
 func (a *Access) SucceedWills(by mqttstore.Author, hadSession, resumes bool) {
 	b := a.broker
-	if s := b.State(); s.AnyQueue(a.vhost, meta.MQTTStore) != nil && s.Knows(meta.FeatureWills) &&
+	if s := b.State(); s.AnyQueue(a.vhost, meta.MQTTStore) != nil && upgrade.StoredWills.In(s) &&
 		(hadSession || !(willNodes{b}).AllReachable() && b.reachesStore(a.vhost)) {
 		b.withStore(a.vhost, func() { b.awaitEarlierWills(a.vhost, by, resumes) })
 	}
@@ -155,7 +156,7 @@ type StoredWill struct {
 }
 
 // KeepWill is SucceedWills for a connection with a will, which it stores. Without a majority, or
-// before all nodes are upgraded, it goes on trying in the background. lost is called if the cluster
+// before an upgrade is finished, it goes on trying in the background. lost is called if the cluster
 // takes this node for dead, and therefore publishes the will.
 func (a *Access) KeepWill(by mqttstore.Author, will mqttstore.Will, lost func()) *StoredWill {
 	b := a.broker
@@ -164,7 +165,7 @@ func (a *Access) KeepWill(by mqttstore.Author, will mqttstore.Will, lost func())
 	if !b.tasks.Spawn(func() { w.keep(ctx, will, lost) }) {
 		close(w.done)
 	}
-	if b.State().Knows(meta.FeatureWills) {
+	if b.Adopted(upgrade.StoredWills) {
 		b.awaitStore(a.vhost, w.done)
 	}
 	return w
@@ -174,7 +175,7 @@ func (w *StoredWill) keep(ctx context.Context, will mqttstore.Will, lost func())
 	defer close(w.done)
 	b := w.broker
 	for backoff := new(tasks.Backoff); ctx.Err() == nil; {
-		if b.State().Knows(meta.FeatureWills) && b.reachesStore(w.vhost) { // what is not sent needs no revoking
+		if b.Adopted(upgrade.StoredWills) && b.reachesStore(w.vhost) { // what is not sent needs no revoking
 			w.tried, will.Run, will.Listed = true, b.cluster.Run(), b.State().Index()
 			pending, err := b.mqtt.KeepWill(w.vhost, w.by, will)
 			if err == nil {

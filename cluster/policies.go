@@ -17,12 +17,18 @@ type policies struct {
 	log     *slog.Logger
 	last    atomic.Pointer[policy.Settings] // see shared
 
-	requeueToBack bool // see Options.RequeueToBack
-	strict        bool // see Options.StrictPolicies
+	requeueToBack bool         // see Options.RequeueToBack
+	rules         policy.Rules // see Broker.followBehaviour
 }
 
-// in returns the policies of a vhost, nil if it never had any.
-func (p *policies) in(vhost string) *policy.Set { return p.byVHost[vhost].Set() }
+// in returns the policies of a vhost. It may return nil if there never were any.
+func (p *policies) in(vhost string) *policy.Set {
+	set := p.byVHost[vhost].Set()
+	if set == nil && p.rules.SessionsByPrefix { // this rule also concerns a default
+		return policy.Set{}.Under(p.rules)
+	}
+	return set
+}
 
 // compileAll compiles all policies in s.
 func (p *policies) compileAll(s *meta.State) {
@@ -41,7 +47,7 @@ func (p *policies) change(s *meta.State, vhost string, steps []policy.Step) *pol
 	live := p.byVHost[vhost]
 	if live == nil {
 		live = policy.NewLive(s.VHost(vhost).MergesPolicies())
-		live.Strict = p.strict
+		live.Rules = p.rules
 		p.byVHost[vhost] = live
 	}
 	changed, problems := live.Change(steps)
@@ -58,9 +64,6 @@ func (b *Broker) Policies(vhost string) *policy.Set {
 	defer b.mu.RUnlock()
 	return b.policies.in(vhost)
 }
-
-// StrictPolicies returns Options.StrictPolicies.
-func (b *Broker) StrictPolicies() bool { return b.opts.StrictPolicies }
 
 // touched reports whether a policy change may affect the named queue or exchange.
 type touched func(name string) bool

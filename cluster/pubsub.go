@@ -22,7 +22,7 @@ func (b *Broker) SecondKey(of *meta.Binding) string {
 
 func (b *Broker) newHub() *pubsub.Hub {
 	n := b.opts.Network
-	o := pubsub.Options{Node: b.opts.NodeID, NodeName: b.cluster.NodeName, SetTap: b.setTap, Rules: b.opts.Topics, Logger: b.log,
+	o := pubsub.Options{Node: b.opts.NodeID, NodeName: b.cluster.NodeName, SetTap: b.setTap, Logger: b.log,
 		Memory: b.opts.Memory.Budget()}
 	if n == nil {
 		return pubsub.New(o)
@@ -85,12 +85,12 @@ func (b *Broker) TapBindings(vhost string) (list []*meta.Binding) {
 	return list
 }
 
-// TopicRules returns Options.Topics.
-func (a *Access) TopicRules() convert.TopicRules { return a.broker.opts.Topics }
+// TopicRules returns the part of Options.Topics that is in force.
+func (a *Access) TopicRules() convert.TopicRules { return a.broker.hub.Rules() }
 
 // PublishingRules returns the rules for the routing keys of new messages from MQTT.
 func (a *Access) PublishingRules() convert.TopicRules {
-	b, rules := a.broker, a.broker.opts.Topics
+	b, rules := a.broker, a.TopicRules()
 	if rules.Sparkplug && !b.knowsSparkplug.Load() {
 		rules.Sparkplug = b.State().Knows(meta.FeatureSparkplug)
 		b.knowsSparkplug.Store(rules.Sparkplug)

@@ -19,7 +19,7 @@ type routes struct {
 // rebuild compiles a whole state from scratch.
 func (r *routes) rebuild(s *meta.State) {
 	r.builder = routing.NewBuilder()
-	r.builder.Node, r.builder.Topics = r.broker.opts.NodeID, r.broker.opts.Topics
+	r.builder.Node, r.builder.Topics = r.broker.opts.NodeID, r.broker.hub.Rules()
 	for v := range s.VHosts() {
 		r.builder.PutVHost(v)
 	}

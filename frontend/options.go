@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/cluster/records/history"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/machine"
@@ -44,6 +45,8 @@ type Options struct {
 	KeepExpired bool
 	// QueueWait is how long a request waits for a classic queue whose node has failed; see Conn.Retry.
 	QueueWait time.Duration
+	// Explicit names the changed behaviours that apply before the cluster adopts them.
+	Explicit upgrade.Explicit
 	// CloseTimeout bounds the wait for the client's part of closing the connection; the heartbeat
 	// interval does, too, when it is shorter. Default: 30 s.
 	CloseTimeout time.Duration

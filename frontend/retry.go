@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -27,7 +28,8 @@ func (c *Conn) Retry(f func() error) error {
 	}
 	for ; ; err = f() {
 		_, failed := errors.AsType[cluster.LeaderAway](err)
-		if !failed || time.Since(began) >= c.opts.QueueWait || c.releasing() && c.Cause() == nil {
+		if !failed || time.Since(began) >= c.opts.QueueWait || !c.opts.Explicit.Has(upgrade.QueueWait, c.Metadata()) ||
+			c.releasing() && c.Cause() == nil {
 			return err
 		}
 		if !tasks.SleepUnless(c.interrupt, homePause) { // clients reconnect after this cause, but not after the queue's error

@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/certs"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/node/datadir"
@@ -22,7 +23,7 @@ func Check(cfg *config.Config) error {
 	quiet := slog.New(slog.DiscardHandler)
 	problems := append(checkHosts(cfg), datadir.Check(cfg.DataDir), checkPermissions(cfg), checkLogins(cfg, quiet))
 	if cfg.TLSListener() != "" {
-		_, err := amqpCertificates(cfg, quiet)
+		_, err := new(Node).amqpCertificates(cfg, quiet)
 		problems = append(problems, err)
 	}
 	if cfg.WebCert != "" {
@@ -87,13 +88,14 @@ func checkHosts(cfg *config.Config) (problems []error) {
 	return problems
 }
 
-func amqpCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, error) {
+func (n *Node) amqpCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, error) {
 	t := &cfg.AMQP.TLS
 	return certs.Load(certs.Options{
 		Field: "amqp.tls",
 		Cert:  t.Cert, Key: t.Key, CA: t.CA,
 		ClientAuth: clientAuth[t.ClientCerts],
 		MaxChain:   t.MaxIntermediates + 1,
+		AnyChain:   func() bool { return !n.broker.Adopted(upgrade.ChainDepth) },
 		MinVersion: tlsVersions[t.MinVersion],
 		Logger:     log,
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/admin/http/api"
 	"github.com/brokerd/brokerd/admin/metrics"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/socket"
 	"github.com/brokerd/brokerd/store"
 )
@@ -127,7 +128,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 		Release: Release, Compatible: n.cfg.AMQP.Version, Ready: n.notReady() == "",
 		Server: n.server.Stats(), Latencies: n.server.Latencies(), Protocols: n.server.ProtocolStats(), Uptime: time.Since(n.began), Broker: n.broker.Stats(), MQTT: n.broker.MQTTStats(), Store: n.store.Stats(),
 		Queues: metrics.Sum(n.broker.LedQueues()), Quorum: n.broker.Leaders().Replicas().Stats(), WithoutMajority: n.broker.WithoutMajority(),
-		Exchanges: s.NumExchanges(), Bindings: s.NumBindings(), ClusterQueues: s.NumQueues(),
+		Exchanges: s.NumExchanges(), Bindings: s.NumBindings(), ClusterQueues: s.NumQueues(), UpgradeUnfinished: s.Behaviour() != meta.NewestRelease,
 		MetadataLeads: group.IsLeader(), MetadataHasLeader: group.Leader() != "", RelayedLinks: len(n.broker.Cluster().Relays()),
 		MemoryUsed: memoryInUse(), MemoryLimit: n.live.Load().Memory.Watermark(),
 		MessageMemory: n.memory.Resident(), MessageBudget: n.memory.Budget(), Migration: n.admin.Migration(),

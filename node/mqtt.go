@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/mqtt"
 	"github.com/brokerd/brokerd/frontend/transport"
@@ -27,6 +28,9 @@ func (n *Node) newMQTTProtocol() (frontend.Protocol, error) {
 
 // mqttMemory bounds the MQTT stores. The default leaves room for a snapshot, which copies them.
 func (n *Node) mqttMemory() int64 {
+	if !n.clustered.Load().Adopted(upgrade.MQTTStoreLimit) {
+		return 0
+	}
 	return cmp.Or(n.cfg.MQTT.MaxStoreMemory, n.live.Load().Memory.Limit/4)
 }
 

@@ -28,6 +28,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/amqp091"
 	"github.com/brokerd/brokerd/frontend/link"
@@ -186,6 +187,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		AutoBalance:      cfg.Cluster.AutoBalance,
 		DefaultQueueType: string(cfg.Queue.DefaultType), GroupSize: cfg.Quorum.GroupSize, MaxRetainedBytes: cfg.MQTT.MaxRetainedBytes,
 		MQTTMemory: n.mqttMemory, Topics: convert.TopicRules{ByKey: cfg.MQTT.MatchKeys, Sparkplug: cfg.MQTT.Sparkplug},
+		Explicit:       upgrade.ExplicitOf(cfg.IsExplicit),
 		StrictPolicies: cfg.Queue.StrictPolicies,
 		RequeueToBack:  cfg.Queue.QuorumRequeue == config.RequeueBack,
 		TwoPriorities:  cfg.Queue.QuorumPriorities == config.TwoPriorities,
@@ -297,6 +299,7 @@ func amqpOptions(cfg *config.Config) amqp091.Options {
 func serverOptions(cfg *config.Config) frontend.Options {
 	a := &cfg.AMQP
 	o := frontend.Options{
+		Explicit:         upgrade.ExplicitOf(cfg.IsExplicit),
 		QueueWait:        cfg.Cluster.QueueWait,
 		HandshakeTimeout: a.HandshakeTimeout,
 		KeepExpired:      !cfg.Auth.CloseExpired,

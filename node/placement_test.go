@@ -210,14 +210,13 @@ func TestReplicasAndVotesMoveToANewZone(t *testing.T) {
 }
 
 func TestZoneWaitsForTheUpgrade(t *testing.T) {
-	runPlaced(t, 1, func(*config.Config) {}, func(t *testing.T, c *placed) {
+	runPlaced(t, 0, inZones("a"), func(t *testing.T, c *placed) {
+		c.must(c.Add(testcluster.UpgradedFrom(t, meta.Release03)))
 		b := c.Nodes[0].Broker()
-		c.must(b.Meta().Propose(t.Context(), meta.PutNode{Node: meta.Node{Name: "old", CommandVersion: meta.FeaturePlacement - 1}}))
-		c.must(c.Add(func(c *config.Config) { c.Node.Zone = "a" }))
 		if zones := b.State().Zones(); zones != nil {
-			t.Errorf("zones beside an older node: %v", zones)
+			t.Errorf("zones that an older node cannot read: %v", zones)
 		}
-		c.must(b.Meta().Propose(t.Context(), meta.PutNode{Node: meta.Node{Name: "old", CommandVersion: meta.FeaturePlacement}}))
+		c.must(nil, c.Nodes[0].FinishUpgrade(false))
 		c.await("the zone", func() bool { return len(b.State().Zones()) == 1 })
 	})
 }

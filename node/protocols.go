@@ -52,7 +52,7 @@ func (n *Node) listen(ctx context.Context, cfg *config.Config, open *listeners) 
 		}
 	}
 	open.protocols = inUse
-	if err := cmp.Or(n.loadCerts(open, "amqp.tls", cfg.TLSListener() != "", amqpCertificates),
+	if err := cmp.Or(n.loadCerts(open, "amqp.tls", cfg.TLSListener() != "", n.amqpCertificates),
 		n.loadCerts(open, "websocket.tls", cfg.WebCert != "", webCertificates)); err != nil {
 		return err
 	}

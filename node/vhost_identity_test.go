@@ -111,17 +111,16 @@ func TestNewVHostHasNoPast(t *testing.T) {
 		time.Sleep(sampled)
 		c.wantTimeline(0)
 	})
-	run("mixed releases", 1, func(c *three) {
-		n := *c.node(0).Broker().State().Node(c.id(0))
-		n.CommandVersion = meta.FeatureVHostIDs - 1
-		c.commit(meta.PutNode{Node: n})
+	run("unfinished upgrade", 0, func(c *three) {
+		n := orPanic(c.Add(testcluster.UpgradedFrom(c.t, meta.Release03)))
 		c.useVHost(9, time.Minute+sampled)
 		c.recreateVHost()
-		if c.node(0).Broker().State().GivesVHostIDs() {
+		if n.Broker().State().MayStore(meta.FeatureVHostIDs) {
 			c.t.Fatal("an older node cannot load the metadata")
 		}
-		n.CommandVersion = meta.CommandVersion
-		c.commit(meta.PutNode{Node: n})
+		if err := n.FinishUpgrade(false); err != nil {
+			c.t.Fatal(err)
+		}
 		time.Sleep(sampled)
 		c.useVHost(2, stored)
 		c.wantTimeline(2)

@@ -142,6 +142,7 @@ var checks = []struct {
 	{"wrong_passwords", false, (*diagnosis).wrongPasswords, "addresses that are slowed down after wrong passwords"},
 	{"maintenance", false, (*diagnosis).maintenance, "a node that is drained or refuses new clients"},
 	{"migration", false, (*diagnosis).migration, "an unfinished migration from RabbitMQ, and its problems"},
+	{"upgrade", true, (*diagnosis).unfinishedUpgrade, "a cluster that keeps the behaviour of an earlier release"},
 	{"nodes", true, (*diagnosis).reachable, "a node that is down, and metadata without a leader"},
 	{"links", false, (*diagnosis).links, "two nodes that reach each other only through a third"},
 	{"quorum_majority", true, (*diagnosis).quorumMajority, "quorum queues or streams without a majority or a leader"},

@@ -8,7 +8,7 @@ import (
 
 // recorders names those that have dropped records and still cannot write.
 func (d *diagnosis) recorders() {
-	const storage = "start the nodes that are down, free disk space, or finish the upgrade"
+	const storage = "start the nodes that are down, or free disk space"
 	all := d.AMQP.Recorders()
 	for _, r := range []struct{ name, what, remedy string }{
 		{"audit", "entries of the audit trail", storage},

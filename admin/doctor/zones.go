@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -43,8 +43,9 @@ func (d *diagnosis) zones() {
 // ownZone finds that the cluster does not know this node's zone, although zones are in use.
 func (d *diagnosis) ownZone() {
 	s, zone := d.Broker.State(), d.Broker.Cluster().Zone()
-	if err := s.Require(meta.FeaturePlacement); err != nil && zone != "" {
-		d.found(info, &adminv1.Finding{Object: zone, Finding: "the zone of this node has no effect yet", Evidence: err.Error(), Remedy: "upgrade all nodes"})
+	if !upgrade.Placement.In(s) && zone != "" {
+		d.found(info, &adminv1.Finding{Object: zone, Finding: "the zone of this node has no effect yet",
+			Evidence: fmt.Sprintf("release %s could not read it", s.OldestReader()), Remedy: "upgrade all nodes, and run brokerctl upgrade finish"})
 	}
 	if zones := s.Zones(); zones != nil && zone == "" {
 		d.found(warning, &adminv1.Finding{Finding: "this node has no zone, so it is taken to fail independently of all others",

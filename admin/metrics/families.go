@@ -96,6 +96,7 @@ func families(s *Snapshot) []family {
 		{"brokerd_queue_messages_dlx", "", nil, gauge, "Dead letters that wait for the queues that are to get them.",
 			float64(s.Queues.DeadLetters)},
 
+		{"brokerd_upgrade_unfinished", "", nil, gauge, "Whether the cluster keeps the behaviour of an earlier release.", truth(s.UpgradeUnfinished)},
 		{"brokerd_cluster_vhosts", "", nil, gauge, "Virtual hosts of the cluster.", float64(s.VHosts)},
 		{"brokerd_cluster_users", "", nil, gauge, "Users of the cluster.", float64(s.Users)},
 		{"brokerd_cluster_exchanges", "", nil, gauge, "Exchanges of the cluster.", float64(s.Exchanges)},

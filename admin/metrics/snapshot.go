@@ -97,6 +97,7 @@ type Snapshot struct {
 
 	RelayedLinks int // nodes that this one reaches only through another
 
+	UpgradeUnfinished                                 bool
 	VHosts, Users, Exchanges, Bindings, ClusterQueues int   // of the cluster
 	MetadataDamages                                   int64 // times that its files were found damaged
 	UnreachableNodes                                  int

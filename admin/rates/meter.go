@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -81,7 +82,7 @@ func (m *Meter) Record(now time.Time, state *meta.State, node Sample, ofVHost fu
 		m.lost = now
 	}
 	m.reached = reached
-	if !state.Knows(meta.FeatureVHostIDs) { // a vhost that is created again would inherit the timeline
+	if !upgrade.Records.In(state) { // a vhost that is created again would inherit the timeline
 		m.Recorder.Discard()
 	}
 	m.Recorder.Round(now, len(nodes), func(observe observer) { m.record(now, state, node, ofVHost, observe) })

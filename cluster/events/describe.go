@@ -72,7 +72,7 @@ func (p *Publisher) describe(c meta.Change) []description {
 	case *meta.Policy:
 		return setEvent("policy.set", "policy.cleared", c,
 			wire.Table{textField("name", e.Name), textField("vhost", e.VHost), flagField("operator", e.Operator)},
-			policyFields(e)...)
+			p.policyFields(e)...)
 	case *meta.Parameter:
 		if e.Moved > 0 && !c.Deleted() {
 			return nil // meta.CountMoved leaves the definition as it is
@@ -103,10 +103,14 @@ func setEvent(set, cleared string, c meta.Change, headers wire.Table, values ...
 
 func (p *Publisher) queueHeaders(q *meta.Queue) wire.Table {
 	leader, members := p.opts.Locate(q)
+	node := leader
+	if p.opts.OldHeaders() {
+		node = p.opts.LeaderID(q)
+	}
 	return wire.Table{
 		textField("name", q.Name), textField("vhost", q.VHost), textField("type", p.opts.QueueType(q.Type)),
 		flagField("durable", q.Durable), flagField("auto_delete", q.AutoDelete), flagField("exclusive", q.Exclusive),
-		argumentsField(q.Arguments), textField("node", leader), textField("leader", leader), listField("members", members),
+		argumentsField(q.Arguments), textField("node", node), textField("leader", leader), listField("members", members),
 	}
 }
 
@@ -166,5 +170,5 @@ func (p *Publisher) parameterEvents(c meta.Change, param *meta.Parameter) []desc
 	}
 	return setEvent("parameter.set", "parameter.cleared", c,
 		wire.Table{textField("component", cmp.Or(param.Component, "global")), textField("name", param.Name), textField("vhost", param.VHost)},
-		jsonField("value", redact.Passwords(string(param.Value))))
+		p.jsonField("value", redact.Passwords(string(param.Value))))
 }

@@ -12,9 +12,13 @@ import (
 	"github.com/brokerd/brokerd/cluster/policy"
 )
 
-func policyFields(p *meta.Policy) wire.Table {
-	return wire.Table{textField("pattern", p.Pattern), textField("apply-to", p.ApplyTo),
-		field("priority", wire.Int64(int64(p.Priority))), jsonField("definition", string(p.Definition))}
+func (p *Publisher) policyFields(of *meta.Policy) wire.Table {
+	priority := wire.Int64(int64(of.Priority))
+	if p.opts.OldHeaders() {
+		priority = wire.Int32(of.Priority)
+	}
+	return wire.Table{textField("pattern", of.Pattern), textField("apply-to", of.ApplyTo),
+		field("priority", priority), p.jsonField("definition", string(of.Definition))}
 }
 
 // queuePolicyEvents returns an event for each queue to which the policy of c applies or has applied.
@@ -42,7 +46,7 @@ func (p *Publisher) queuePolicyEvents(e *pendingEvent, c meta.Change) (all []des
 		}
 		all = append(all, setEvent("queue.policy.updated", "queue.policy.cleared", c,
 			wire.Table{textField("name", q.Name), textField("vhost", q.VHost), textField("type", p.opts.QueueType(q.Type))},
-			append(policyFields(changed), textField("policy_name", changed.Name))...)...)
+			append(p.policyFields(changed), textField("policy_name", changed.Name))...)...)
 	}
 	return all
 }
@@ -63,9 +67,9 @@ func (e *pendingEvent) policiesOf(s *meta.State, vhost string) *policy.Set {
 
 // jsonField shows a JSON object as a table. Any other value stays JSON text, and so does whatever
 // an object nests.
-func jsonField(name, text string) wire.Field {
+func (p *Publisher) jsonField(name, text string) wire.Field {
 	var object map[string]json.RawMessage
-	if json.Unmarshal([]byte(text), &object) != nil || object == nil {
+	if p.opts.OldHeaders() || json.Unmarshal([]byte(text), &object) != nil || object == nil {
 		return textField(name, text)
 	}
 	var t wire.Table

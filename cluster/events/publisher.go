@@ -46,7 +46,10 @@ type Options struct {
 	// Limits returns the limits that a parameter sets, and the name of the vhost or user that they
 	// are for; ok is false for other parameters.
 	Limits func(p *meta.Parameter) (of string, limits map[string]int64, ok bool)
-	Logger *slog.Logger
+	// OldHeaders reports that upgrade.EventHeaders is not adopted. The header node then is LeaderID.
+	OldHeaders func() bool
+	LeaderID   func(*meta.Queue) string
+	Logger     *slog.Logger
 }
 
 // Publisher publishes to the event exchange and to subscribers. It keeps and builds no events while

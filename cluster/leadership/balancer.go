@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/placement"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -90,7 +91,7 @@ func (l *Leaders) KeepBalance(even bool) {
 // its zone gets another pointer. The list is nil if this node must not move anything.
 func (l *Leaders) roster() (nodes []*meta.Node) {
 	s := l.cluster.State()
-	if !l.cluster.Meta().IsLeader() || !s.Knows(meta.FeaturePlacement) {
+	if !l.cluster.Meta().IsLeader() || !upgrade.Placement.In(s) {
 		return nil
 	}
 	alarms := l.cluster.Alarms()

@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/placement"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -60,7 +61,7 @@ func (p *plan) anchored(s *meta.State) map[uint64]bool {
 
 func (p *plan) covers(q *meta.Queue) bool {
 	if q.Group != 0 {
-		return p.selected(q) && p.state.Knows(meta.FeaturePlacement)
+		return p.selected(q) && upgrade.Placement.In(p.state)
 	}
 	return p.selected(q) && !q.Exclusive && q.Type != meta.TypeStore && p.cluster.Reachable(q.Leader) &&
 		(!p.automatic || q.Durable && !q.AutoDelete)
@@ -185,10 +186,10 @@ func (l *Leaders) changeGroup(ctx context.Context, def *meta.ReplicaGroup, membe
 	return context.Cause(ctx)
 }
 
-// Pin records a placement that an operator has made, once all nodes can store it. The placement
+// Pin records a placement that an operator has made, if the cluster may store it. The placement
 // holds even if that fails, so a failure is only logged.
 func (l *Leaders) Pin(ctx context.Context, pin meta.PinQueues) {
-	if l.network == nil || len(pin.IDs) == 0 || !l.cluster.State().Knows(meta.FeaturePlacement) {
+	if l.network == nil || len(pin.IDs) == 0 || !upgrade.Placement.In(l.cluster.State()) {
 		return
 	}
 	if _, err := l.cluster.Propose(ctx, pin); err != nil {

@@ -150,6 +150,12 @@ func (c *Cluster) Open(ctx context.Context, links Links) error {
 	if err := c.openMeta(ctx); err != nil {
 		return err
 	}
+	if first := c.meta.State().FirstBehaviour(); first != nil {
+		// ErrTooNew: a founder with an older release has registered meanwhile, or the upgrade is on hold.
+		if _, err := c.ProposeWithRetry(ctx, "behaviour of the cluster", first); err != nil && !errors.Is(err, meta.ErrTooNew) {
+			return fmt.Errorf("cluster: storing its behaviour: %w", err)
+		}
+	}
 	if err := c.register(ctx); err != nil {
 		return err
 	}

@@ -5,17 +5,18 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// announceZone commits this node's zone if all nodes can store it. It reports whether the metadata
+// announceZone commits this node's zone if the cluster may store it. It reports whether the metadata
 // has it.
 func (c *Cluster) announceZone(ctx context.Context) bool {
 	s, zone := c.meta.State(), c.opts.Node.Zone
 	if n := s.Node(c.opts.NodeID); n == nil || n.Zone == zone {
 		return true
 	}
-	if !s.Knows(meta.FeaturePlacement) {
+	if !upgrade.Placement.In(s) {
 		return false
 	}
 	_, err := c.Propose(ctx, meta.SetZone{Node: c.opts.NodeID, Zone: zone})
@@ -25,7 +26,7 @@ func (c *Cluster) announceZone(ctx context.Context) bool {
 	return err == nil
 }
 
-// keepAnnouncingZone repeats announceZone until it succeeds, as at the end of a rolling upgrade.
+// keepAnnouncingZone repeats announceZone until it succeeds, as when an upgrade is finished.
 func (c *Cluster) keepAnnouncingZone() {
 	for ctx := c.tasks.Staying(); !c.announceZone(ctx) && tasks.Sleep(ctx, time.Second); {
 	}

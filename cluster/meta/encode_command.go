@@ -272,6 +272,8 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 		return SetZone{Node: k.SetZone.GetName(), Zone: k.SetZone.GetZone()}, nil
 	case *metav1.Command_PauseQueue:
 		return PauseQueue{ID: k.PauseQueue.GetId(), Paused: k.PauseQueue.GetPaused()}, nil
+	case *metav1.Command_SetBehaviour:
+		return SetBehaviour{Release(k.SetBehaviour.GetRelease()), k.SetBehaviour.GetCause()}, nil
 	case *metav1.Command_PinQueues:
 		return PinQueues{IDs: k.PinQueues.GetIds(), Leader: k.PinQueues.Leader, Members: k.PinQueues.Members}, nil
 	case *metav1.Command_DropReplicaGroup:

@@ -20,7 +20,7 @@ type VHost struct {
 	Protected        bool
 	Policies         PolicyChoice
 	// ID is from the sequence of queue ids: above those of all earlier vhosts and queues, and below
-	// those of its own queues. It is 0 if the vhost predates State.GivesVHostIDs. Proposers cannot set it.
+	// those of its own queues. It is 0 if the vhost predates FeatureVHostIDs. Proposers cannot set it.
 	ID uint64
 }
 

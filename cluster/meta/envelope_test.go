@@ -13,19 +13,14 @@ func TestEnableEnvelopes(t *testing.T) {
 	testEnabling(t, FeatureEnvelopes-1, EnableEnvelopes(), (*State).AllowsEnvelopes)
 }
 
-func TestEnableSharedBodies(t *testing.T) {
-	t.Parallel()
-	testEnabling(t, FeatureSharedBodies-1, EnableSharedBodies(), (*State).AllowsSharedBodies)
-}
-
 func TestEnableVHostIDs(t *testing.T) {
 	t.Parallel()
-	testEnabling(t, FeatureVHostIDs-1, EnableVHostIDs(), (*State).GivesVHostIDs)
+	testEnabling(t, FeatureVHostIDs-1, markRelease04{}, func(s *State) bool { return s.MayStore(FeatureVHostIDs) })
 	m, put := newMachine(t), PutVHost{VHost{Name: "v", ID: 7}}
 	if q := m.ok(put, queue("q")).Queue; q.ID != 1 {
 		t.Errorf("the first queue has id %d, and 1 on an older node", q.ID)
 	}
-	if m.ok(EnableVHostIDs(), put); m.state().VHost("v").ID != 0 {
+	if m.ok(markRelease04{}, put); m.state().VHost("v").ID != 0 {
 		t.Error("an existing vhost has changed its identity")
 	}
 }

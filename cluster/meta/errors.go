@@ -39,7 +39,7 @@ var (
 	ErrNoLeader = errors.New("metadata group has no leader")
 	// ErrNotSent is what Options.Forward wraps when a request certainly did not reach the leader.
 	ErrNotSent = errors.New("request was not sent")
-	// ErrTooNew: a node is too old to apply the command; it was not applied.
+	// ErrTooNew: a node is too old for the command, or the upgrade is on hold; it was not applied.
 	ErrTooNew = errors.New("command is too new")
 	// ErrNoSuccessor: no other voter is available to take over leadership.
 	ErrNoSuccessor = errors.New("no other member can lead the metadata group")

@@ -100,7 +100,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			responses[i] = err
 			continue
 		}
-		t.version, t.term = max(t.version, version), l.Term
+		t.raise(version, l, commands)
+		t.term = l.Term
 		f.ledger.noteHash(index+1, l.Index-1, t.fullHash()) // entries without commands
 		before := len(t.changes)
 		responses[i] = applyAll(t, l, commands)
@@ -133,7 +134,7 @@ func applyAll(t *txn, l *raft.Log, commands []actedCommand) []outcome {
 // publish makes new the current state. onApply runs first, so it has processed everything that a
 // reader can see.
 func (f *fsm) publish(old, new *State, changes []Change) {
-	if f.onApply != nil && (len(changes) > 0 || old == nil) {
+	if f.onApply != nil && (len(changes) > 0 || old == nil || new.Upgraded(old)) {
 		f.onApply(old, new, changes)
 	}
 	f.state.Store(new)

@@ -79,7 +79,7 @@ func (g *Group) ProposeAs(ctx context.Context, actor string, c Command) (Result,
 			return r, err
 		}
 	}
-	version := versionOf(c)
+	version := g.versionFor(c)
 	if version > g.opts.Version {
 		return Result{}, tooNew(version, g.opts.NodeID, g.opts.Version)
 	}

@@ -61,7 +61,7 @@ func writeSnapshot(to io.Writer, s *State) error {
 	w := &snapshotWriter{w: bufio.NewWriterSize(to, 256<<10)}
 	w.record(&metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Header{Header: &metav1.SnapshotHeader{
 		Version: s.version, Index: s.index, LastQueueId: s.lastQueue, Initialized: s.initialized, ClusterId: s.clusterID,
-		LastGroupId: s.lastGroup, Migration: s.migration.encode(),
+		LastGroupId: s.lastGroup, Migration: s.migration.encode(), Behaviour: uint32(s.behaviour), ClosedBy: s.closedBy,
 	}}})
 	writeAll(w, s.VHosts(), func(e *VHost) *metav1.SnapshotRecord {
 		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Vhost{Vhost: e.encode()}}
@@ -131,6 +131,7 @@ func readSnapshot(from io.Reader, version uint32) (*State, error) {
 	t := newTxn(newState())
 	t.version, t.clusterID = header.GetVersion(), header.GetClusterId()
 	t.lastQueue, t.lastGroup, t.initialized = header.GetLastQueueId(), header.GetLastGroupId(), header.GetInitialized()
+	t.behaviour, t.closedBy = Release(header.GetBehaviour()), header.GetClosedBy()
 	t.migration = decodeMigration(header.GetMigration())
 	for n := uint64(0); ; n++ {
 		if m, err = next(); err != nil {

@@ -44,6 +44,9 @@ type scalars struct {
 	initialized bool   // Initialize was applied
 	clusterID   string // "" if the cluster was not given one
 
+	behaviour Release // 0 before FeatureLevels; see Behaviour
+	closedBy  string  // see ClosedBy
+
 	migration *Migration // nil if there has been none
 }
 

@@ -50,15 +50,13 @@ const (
 	FeatureLeases        Feature = 13 // the policy key ack-lease
 	FeatureQuotas        Feature = 13 // an older node ignores them, and drops under block-publish
 	FeatureWills         Feature = 14 // an MQTTStore keeps wills, and may have arguments
-	FeatureBacklogs      Feature = 14 // an older shovel would let its backlog queue fill with repeats
 	FeatureAnnotations   Feature = 15 // stored; an older node takes them for deduplication keys
-	FeatureSharedQoS2    Feature = 15 // shared MQTT subscriptions with QoS 2
 	FeatureMending       Feature = 16 // PauseQueue, and changes to single messages
-	FeatureSharedBodies  Feature = 16 // see State.AllowsSharedBodies
+	FeatureSharedBodies  Feature = 16 // the queues in an entry of a replica group share a body
 	FeatureSparkplug     Feature = 16 // an older node takes such a routing key for another topic
 	FeatureRecords       Feature = 16 // the streams of records, and the policy key history
 	FeatureSessionLimits Feature = 16 // what an MQTT session gives back is no failed delivery
-	FeatureVHostIDs      Feature = 16 // see State.GivesVHostIDs
+	FeatureVHostIDs      Feature = 16 // VHost.ID
 	FeaturePlacement     Feature = 16 // zones, pins, and rebalancing of replicated queues
 	FeatureRecounts      Feature = 17 // queue.QueryRecount
 	FeatureReplacements  Feature = 17 // queue.QueryReplace
@@ -82,8 +80,18 @@ var gatedKeys = []struct {
 	{feature: FeatureRecords, policy: "history"},
 }
 
-// Require returns ErrTooNew, naming an outdated node, unless all registered nodes have f.
+// Require returns ErrTooNew unless a user may ask for f, which stores something: all registered nodes
+// must have it, and it must not close the way back during a hold.
 func (s *State) Require(f Feature) error {
+	if s.closes(f) && s.Held() {
+		return fmt.Errorf("%w: release %s could not read the data any more, and the upgrade is on hold: "+
+			"run brokerctl upgrade finish, or upgrade hold --off", ErrTooNew, s.OldestReader())
+	}
+	return s.RequireNodes(f)
+}
+
+// RequireNodes returns ErrTooNew, naming an outdated node, unless all registered nodes have f.
+func (s *State) RequireNodes(f Feature) error {
 	if f <= 1 {
 		return nil
 	}
@@ -96,7 +104,7 @@ func (s *State) Require(f Feature) error {
 }
 
 // Knows reports whether all registered nodes have f.
-func (s *State) Knows(f Feature) bool { return s.Require(f) == nil }
+func (s *State) Knows(f Feature) bool { return s.RequireNodes(f) == nil }
 
 // MayStore reports whether the broker may write the stored formats of f without being asked. It is
 // true once the metadata has that version, because older releases then refuse the data anyway.
@@ -197,7 +205,9 @@ func versionOf(c Command) uint32 {
 		n.when(c.Exchange.Sequencer != "", FeatureSequencers)
 		n.when(c.Group != 0, FeatureStores)
 		n.when(c.Exchange.Type == "x-federation-upstream", FeatureJobs)
-	case SetZone, PinQueues:
+	case SetBehaviour:
+		n.always(CommandVersion)
+	case SetZone, PinQueues, markRelease04:
 		n.always(FeaturePlacement)
 	case PauseQueue:
 		n.always(FeatureMending)
@@ -250,14 +260,6 @@ func (s *State) HidesKeys() bool {
 	}
 	return false
 }
-
-// EnableSharedBodies returns a command whose only effect is that [State.AllowsSharedBodies] becomes
-// true. Any command of that version has this effect.
-func EnableSharedBodies() Command { return PinQueues{} }
-
-// AllowsSharedBodies reports whether the queues in an entry of a replica group may share a body.
-// Older releases cannot apply such an entry, and by then cannot load the metadata either.
-func (s *State) AllowsSharedBodies() bool { return s.version >= FeatureSharedBodies }
 
 // EnableEnvelopes returns a command whose only effect is that [State.AllowsEnvelopes] becomes true.
 // Any command of that version has this effect; this one drops group 0, which never exists.

@@ -27,14 +27,6 @@ func (s *State) HasVHost(v VHostIdentity) bool { return s.VHostIdentity(v.Name) 
 // Owns reports whether the id of a queue or vhost under v's name is not from an earlier vhost.
 func (v VHostIdentity) Owns(id uint64) bool { return id >= v.ID }
 
-// EnableVHostIDs returns a command whose only effect is that [State.GivesVHostIDs] becomes true.
-// Any command of that version has this effect, so it precedes all stored records.
-func EnableVHostIDs() Command { return PinQueues{} }
-
-// GivesVHostIDs reports whether new vhosts get an ID. Older releases would give them none, and by
-// then cannot load the metadata.
-func (s *State) GivesVHostIDs() bool { return s.version >= FeatureVHostIDs }
-
 // wantsID is the ID in an encoded PutVHost. An entry without it predates the IDs, and must take no
 // number when it is replayed: all later queues would get other ids than their messages have.
 const wantsID = 1

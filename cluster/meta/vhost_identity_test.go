@@ -15,7 +15,7 @@ func (c earlierPutVHost) encode() *metav1.Command {
 
 func TestReplayedVHostTakesNoQueueID(t *testing.T) {
 	m := newMachine(t)
-	m.ok(EnableVHostIDs())
+	m.ok(markRelease04{})
 	want := m.state().lastQueue + 1
 	m.ok(earlierPutVHost{PutVHost{VHost{Name: "old"}}})
 	m.ok(PutVHost{VHost{Name: "new"}})

@@ -10,8 +10,7 @@ import (
 // only on demand, so a series of changes takes linear time. It is safe for concurrent use. A nil
 // Live has no policies.
 type Live struct {
-	// Strict keeps a policy from discarding messages where RabbitMQ would skip it. Set it before use.
-	Strict bool
+	Rules Rules // set it before use
 
 	mu    sync.Mutex // guards what follows
 	merge bool
@@ -81,7 +80,7 @@ func (l *Live) Set() *Set {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.set == nil {
-		l.set = &Set{merge: l.merge, strict: l.Strict}
+		l.set = &Set{merge: l.merge, rules: l.Rules}
 		for _, c := range l.known {
 			l.set.add(c)
 		}

@@ -14,7 +14,22 @@ import (
 type Set struct {
 	users, operators table
 	merge            bool // all matching policies apply, not only the first
-	strict           bool // see Live.Strict
+	rules            Rules
+}
+
+// Rules are the choices in applying policies that depend on the node and on the cluster's behaviour.
+type Rules struct {
+	// Strict keeps a policy from discarding messages where RabbitMQ would skip it.
+	Strict bool
+	// SessionsByPrefix takes every queue with the prefix of MQTT sessions for one, and spares it the
+	// delivery limit of policies.
+	SessionsByPrefix bool
+}
+
+// Under returns a copy of s with other rules.
+func (s Set) Under(rules Rules) *Set {
+	s.rules = rules
+	return &s
 }
 
 // compiled is a parsed policy.
@@ -107,8 +122,9 @@ func compile(p *meta.Policy) (c *compiled, problems []error) {
 // ForQueue applies the policies to a queue. An unknown queueType counts as "classic".
 func (s *Set) ForQueue(name, queueType string) Effective {
 	e := s.effective(targetOf(queueType), name, queueType)
-	if q := (meta.Queue{Name: name, Type: queueType}); q.Role() == meta.RoleSession {
-		e.spareSession()
+	byPrefix := s != nil && s.rules.SessionsByPrefix
+	if q := (meta.Queue{Name: name, Type: queueType}); q.Role() == meta.RoleSession || byPrefix && strings.HasPrefix(name, meta.SessionPrefix) {
+		e.spareSession(byPrefix)
 	}
 	return e
 }
@@ -173,7 +189,7 @@ func (s *Set) applicable(matching []*compiled, on target) []*compiled {
 	if s.merge || len(matching) < 2 {
 		return matching
 	}
-	i := max(0, slices.IndexFunc(matching, func(p *compiled) bool { return p.foreign&on == 0 || s.strict && p.unfit&on == 0 }))
+	i := max(0, slices.IndexFunc(matching, func(p *compiled) bool { return p.foreign&on == 0 || s.rules.Strict && p.unfit&on == 0 }))
 	return matching[i : i+1]
 }
 

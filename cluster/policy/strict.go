@@ -18,11 +18,5 @@ var discarding = []string{"delivery-limit", "expires", "max-age", "max-length", 
 // keeps. The other keys stay: without a dead-letter exchange, for one, more would be lost. Operator
 // policies protect the node, and vhosts that merge policies have left RabbitMQ's rules.
 func (s *Set) spares(p *compiled, k *key, on target) bool {
-	return s.strict && !s.merge && !p.operator && p.unfit&on != 0 && slices.Contains(discarding, k.name)
-}
-
-// WithStrict returns a copy of s under the given Live.Strict.
-func (s Set) WithStrict(strict bool) *Set {
-	s.strict = strict
-	return &s
+	return s.rules.Strict && !s.merge && !p.operator && p.unfit&on != 0 && slices.Contains(discarding, k.name)
 }

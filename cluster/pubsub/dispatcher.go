@@ -3,6 +3,7 @@ package pubsub
 import (
 	"bytes"
 	"sync"
+	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
@@ -28,7 +29,7 @@ func (h *Hub) Stats() Stats {
 // The busier they are, the more gathers in each backlog, and the fewer writes a message costs.
 type dispatcher struct {
 	maxWorkers int
-	rules      convert.TopicRules
+	rules      atomic.Pointer[convert.TopicRules]
 	ceiling    int // see backlogCeiling
 
 	mu       sync.Mutex
@@ -74,7 +75,7 @@ func (d *dispatcher) publish(sp *space, p *queue.Publication) {
 			from += n
 			continue
 		}
-		topics := d.rules.RecordTopics(room[:0], &first)
+		topics := d.rules.Load().RecordTopics(room[:0], &first)
 		found := d.match(sp, &topics)
 		d.spread(found, run{whole, from, from + n, h, convert.MQTTQoS(&first) > 0}, count)
 		clear(found)

@@ -27,7 +27,6 @@ type Options struct {
 	Node     string // id
 	NodeName func(id string) string
 	Logger   *slog.Logger
-	Rules    convert.TopicRules
 	Memory   int64 // bytes for all backlogs; 0 for the most that they ever get
 	// SetTap installs the tap of an exchange, or removes it if t is nil, before it returns.
 	SetTap func(x Exchange, t routing.Tap)
@@ -70,14 +69,41 @@ type Hub struct {
 func New(o Options) *Hub {
 	h := &Hub{opts: o, spaces: map[Exchange]*space{}, claims: map[clientID][]*Claim{},
 		feeds: map[string]*feed{}, outlets: map[string]*outlet{}}
-	h.dispatcher.maxWorkers, h.dispatcher.rules = runtime.GOMAXPROCS(0), o.Rules
+	h.SetRules(convert.TopicRules{})
+	h.dispatcher.maxWorkers = runtime.GOMAXPROCS(0)
 	h.dispatcher.ceiling, h.dispatcher.laggards = int(min(cmp.Or(o.Memory, backlogCeiling), backlogCeiling)), map[*Subscriber]struct{}{}
 	h.life, h.stop = context.WithCancel(context.Background())
 	return h
 }
 
-// Rules returns Options.Rules.
-func (h *Hub) Rules() convert.TopicRules { return h.opts.Rules }
+// Rules returns how topics and routing keys correspond.
+func (h *Hub) Rules() convert.TopicRules { return *h.dispatcher.rules.Load() }
+
+// SetRules replaces the rules. It never blocks. Existing filters follow them after Reindex.
+func (h *Hub) SetRules(r convert.TopicRules) { h.dispatcher.rules.Store(&r) }
+
+// Reindex rebuilds the tries of all filters under the current rules.
+func (h *Hub) Reindex() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	rebuilt := func(old *trie, of func(filter string) *audience) (t *trie) {
+		old.each(nil, func(filter string) { t = t.with(h.Rules(), filter, of(filter)) })
+		return t
+	}
+	for _, o := range h.outlets {
+		for x, b := range o.branches {
+			o.branches[x] = branch{rebuilt(b.filters, func(string) *audience { return elsewhere }), b.to}
+			h.install(x)
+		}
+	}
+	for x, sp := range h.spaces {
+		t := rebuilt(sp.filters, func(filter string) *audience { return sp.audiences[filter] })
+		h.dispatcher.mu.Lock()
+		sp.filters = t
+		h.dispatcher.mu.Unlock()
+		h.install(x)
+	}
+}
 
 // peerWait bounds how long a node that starts or stops waits for the others.
 const peerWait = 2 * time.Second
@@ -219,7 +245,7 @@ func (h *Hub) install(x Exchange) {
 	if t == nil {
 		h.opts.SetTap(x, nil)
 	} else {
-		h.opts.SetTap(x, &tap{t, h.opts.Rules})
+		h.opts.SetTap(x, &tap{t, h.Rules()})
 	}
 	h.retapped.Wake()
 }

@@ -206,7 +206,7 @@ func (o *outlet) setFilters(filters []*peerv1.FeedFilter, whole bool) {
 		if f.Removed {
 			a = nil
 		}
-		b.filters = b.filters.with(o.hub.opts.Rules, string(f.Filter), a)
+		b.filters = b.filters.with(o.hub.Rules(), string(f.Filter), a)
 		o.branches[x], changed[x] = b, true
 	}
 	for x := range changed {

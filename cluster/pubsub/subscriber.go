@@ -88,7 +88,7 @@ func (s *Subscriber) Subscribe(filters []Filter, cancel <-chan struct{}) error {
 		a := sp.audiences[f.Topic]
 		if a == nil {
 			a = &audience{since: s.announce(f.Topic, false)}
-			sp.audiences[f.Topic], trie = a, trie.with(d.rules, f.Topic, a)
+			sp.audiences[f.Topic], trie = a, trie.with(h.Rules(), f.Topic, a)
 		}
 		change = max(change, a.since)
 		d.mu.Lock()
@@ -136,7 +136,7 @@ func (s *Subscriber) unsubscribe(filters []string) {
 		d.mu.Unlock()
 		if last == 0 {
 			delete(sp.audiences, filter)
-			trie = trie.with(d.rules, filter, nil)
+			trie = trie.with(s.hub.Rules(), filter, nil)
 			s.announce(filter, true)
 		}
 	}

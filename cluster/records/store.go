@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -74,14 +75,23 @@ func New(o Options) *Store { return &Store{opts: o} }
 // Exists reports whether a stream has been created.
 func (s *Store) Exists(name string) bool { return s.opts.State().RecordStream(name) != nil }
 
+// Allowed returns an error while nothing is recorded, to keep the way back from an upgrade open.
+func (s *Store) Allowed() error {
+	if state := s.opts.State(); state != nil && !upgrade.Records.In(state) {
+		return errUnfinished
+	}
+	return nil
+}
+
+var errUnfinished = errors.New("nothing is recorded until the upgrade is finished (brokerctl upgrade plan)")
+
 // ensure creates the stream if necessary.
 func (s *Store) ensure(ctx context.Context, to Stream) (*meta.Queue, error) {
-	state := s.opts.State()
-	q := state.RecordStream(to.Name)
+	q := s.opts.State().RecordStream(to.Name)
 	if _, done := s.limited.Load(to); q != nil && done {
 		return q, nil
 	}
-	r, err := meta.Result{Queue: q}, state.Require(meta.FeatureRecords)
+	r, err := meta.Result{Queue: q}, s.Allowed()
 	switch {
 	case err != nil:
 	case q == nil:

@@ -87,6 +87,9 @@ func (s *Store) NewWriter(o WriterOptions) *Writer {
 // Add calls encode to append one entry to a batch, which is empty if it is new. Calls of encode do
 // not overlap.
 func (w *Writer) Add(now time.Time, encode func(batch []byte) []byte) {
+	if w.store.Allowed() != nil {
+		return
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if b := w.open(); b != nil {
@@ -238,7 +241,7 @@ func (ws Writers) Finish(ctx context.Context) {
 
 // Stats sums the stats of the Writers.
 func (ws Writers) Stats() Stats {
-	sum := Stats{Enabled: len(ws) > 0}
+	sum := Stats{Enabled: len(ws) > 0 && ws[0].store.Allowed() == nil}
 	for _, w := range ws {
 		w.mu.Lock()
 		sum.Written, sum.Dropped = sum.Written+w.stats.Written, sum.Dropped+w.stats.Dropped

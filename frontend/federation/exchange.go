@@ -73,7 +73,7 @@ func (l exchangeLink) forwardDuring(ctx context.Context, s *session, queue strin
 		return err
 	}
 	entry := slices.Concat(l.origin(s), s.there.Fields())
-	pump.DropUnroutable = true // its binding was removed while it travelled
+	pump.DropUnroutable = func() bool { return true } // its binding was removed while it travelled
 	pump.Transform = func(m *link.Message) (bool, error) {
 		// The gate has checked this already, unless it is a fanout.
 		var view wire.PropertyView

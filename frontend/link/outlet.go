@@ -96,7 +96,7 @@ func (s *pumping) park(work context.Context) bool {
 	s.closeOutlet()
 	s.Sink.Close()
 	onward := s.Pump
-	s.onward, s.Sink, s.parks, s.DropUnroutable = &onward, sink, true, false
+	s.onward, s.Sink, s.parks, s.DropUnroutable = &onward, sink, true, nil
 	s.Transform = func(m *Message) (bool, error) { m.Queue = k.queue; return true, nil }
 	s.openOutlet(work)
 	s.cancel()

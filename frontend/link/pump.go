@@ -60,8 +60,8 @@ type Pump struct {
 	// Transform, if set, changes a copy of the message before each attempt to publish it. A message
 	// that it does not keep is acknowledged. An error ends the pump.
 	Transform func(*Message) (keep bool, err error)
-	// DropUnroutable acknowledges messages that reach no queue.
-	DropUnroutable bool
+	// DropUnroutable, if not nil, reports whether to acknowledge a message that has reached no queue.
+	DropUnroutable func() bool
 	// Parking, if set, takes the window when the pump is in trouble with a message that has Failures.
 	// Run then returns ErrAgain, or the failure of the destination.
 	Parking *Parking
@@ -319,7 +319,7 @@ func (s *pumping) confirm(list []Confirm) {
 					s.figures.repeated++
 				}
 				s.finish(&m)
-			case c.Err == ErrUnroutable && s.DropUnroutable:
+			case c.Err == ErrUnroutable && s.DropUnroutable != nil && s.DropUnroutable():
 				s.figures.dropped++
 				s.finish(&m)
 			default:

@@ -26,7 +26,7 @@ type conn struct {
 	maxPacket  int    // the largest packet that the client accepts
 	aliasMax   uint16 // the highest alias that it may be sent
 	version    wiremqtt.Version
-	rules      convert.TopicRules
+	rules      convert.TopicRules // for subscription.keyFilter; the end of an upgrade may outdate them
 	cleanStart bool
 	bridge     bool // see wiremqtt.Connect
 	terse      bool // the client wants no reason strings in acknowledgements

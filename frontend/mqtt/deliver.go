@@ -42,7 +42,7 @@ func (c *conn) wake() {
 
 // message converts a record. m is valid until the next call.
 func (c *conn) message(r *block.Record, m *convert.MQTTMessage) {
-	if b := c.rules.ToMQTT(c.converted[:0], r, m); cap(b) <= keptScratch {
+	if b := c.Hub().Rules().ToMQTT(c.converted[:0], r, m); cap(b) <= keptScratch {
 		c.converted = b
 	}
 }

@@ -1,13 +1,18 @@
 package mqtt_test
 
 import (
+	"slices"
 	"testing"
+	"testing/synctest"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node/config"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/memnet"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
 // subscribers returns a clean session, a persistent one and a member of a group.
@@ -95,6 +100,41 @@ func TestSparkplug(t *testing.T) {
 		p.publish(message("spBv1.0/d", "", 1))
 		expect("spBv1.0/d", "spBv1___0.d")
 	}
+}
+
+// Clients that stay connected follow the new keys too.
+func TestKeysChangeAtUpgradeFinish(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		sites := startCluster(t, testcluster.UpgradedFrom(t, meta.Release03), func(c *config.Config) { c.MQTT.MatchKeys, c.MQTT.Sparkplug = true, true })
+		s := sites[0]
+		ch, p := must(must(memnet.DialAMQP(s.host.URL(), amqp.Config{})).Channel()), s.dial("p")
+		must(ch.QueueDeclare("q", true, false, false, false, nil))
+		s.ok(ch.QueueBind("q", "spBv1.0.#", "amq.topic", false, nil))
+		s.ok(ch.QueueBind("q", "spBv1___0.#", "amq.topic", false, nil))
+		all, byKey := sites[1].subscribers("spBv1.0/#"), sites[1].subscribers("a/b")
+		plan := must(s.host.Admin().PlanUpgrade(t.Context(), &adminv1.PlanUpgradeRequest{}))
+		named := slices.DeleteFunc(plan.GetEffects(), func(e *adminv1.UpgradeEffect) bool { return e.GetChange() != "sparkplug-keys" })
+		s.equal("bindings in the plan", len(named), 1)
+		for _, want := range [][2]string{{"spBv1.0.a", "spBv1/0/a"}, {"spBv1___0.a", "spBv1.0/a"}} {
+			p.publish(message("a.b", want[0], 1))
+			p.publish(message("spBv1.0/a", "", 1))
+			d, _, err := ch.Get("q", true)
+			s.ok(err)
+			s.equal("the key", d.RoutingKey, want[0])
+			s.ok(ch.Publish("amq.topic", want[0], false, false, amqp.Publishing{}))
+			for _, each := range all {
+				each.expect("spBv1.0/a", "", 0)
+				each.expect(want[1], "", 0)
+			}
+			must(ch.QueuePurge("q", false))
+			s.ok(s.host.FinishUpgrade(false))
+			synctest.Wait()
+		}
+		for _, each := range byKey {
+			each.expect("a.b", "spBv1___0.a", 0)
+		}
+	})
 }
 
 func TestSecondKeyNeedsTheTopicPermission(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
-	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttsession"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 // join makes the client a consumer of a shared subscription's queue.
 func (f *feed) join(s *subscription) (err error) {
 	c, name := f.conn, mqttsession.SharedQueue(s.group, s.filter)
-	if s.options.QoS() == 2 && (f.kept == nil || !c.Metadata().Knows(meta.FeatureSharedQoS2)) {
+	if s.options.QoS() == 2 && (f.kept == nil || !upgrade.SharedQoS2.In(c.Metadata())) {
 		s.options--
 	}
 	if old := f.sources[name]; old != nil {

@@ -55,10 +55,7 @@ func TestSharedQoS2ReachesNoSecondMember(t *testing.T) {
 
 func TestSharedQoS2WaitsForTheUpgrade(t *testing.T) {
 	t.Parallel()
-	s := start(t)
-	n := *s.Broker().State().Node(s.Broker().NodeID())
-	n.CommandVersion = 14
-	must(s.Broker().Meta().Propose(t.Context(), meta.PutNode{Node: n}))
+	s := start(t, testcluster.UpgradedFrom(t, meta.Release03))
 	c := s.dial("c", resuming).subscribe(2, "$share/g/t")
 	s.dial("p").publish(message("t", "", 2))
 	c.take("t", "", 1)

@@ -39,15 +39,15 @@ func (k *kept) wantsStray(r *block.Record) bool {
 
 // overreaches reports whether the binding of s routes a stray; see convert.BindingKey.
 func (c *conn) overreaches(s *subscription, r *block.Record) bool {
-	filter, keyFilter := s.filter, s.keyFilter
+	filter, keyFilter := s.filter, c.keyFilter(s)
 	if len(filter) > block.MaxNameLen {
 		filter = filter[:len(convert.BindingKey(filter))-1] + "#"
-		keyFilter = c.rules.KeyFilter(filter)
+		keyFilter = c.Hub().Rules().KeyFilter(filter)
 	} else if !strings.ContainsAny(filter[:1], "+#*") {
 		return false
 	}
 	var room [block.MaxNameLen]byte
-	t := c.rules.RecordTopics(room[:0], r)
+	t := c.Hub().Rules().RecordTopics(room[:0], r)
 	plain := convert.Topics{Published: withoutDollar(t.Published), Key: withoutDollar(t.Key)}
 	return t.Match(filter, keyFilter) || plain.Match(filter, keyFilter)
 }

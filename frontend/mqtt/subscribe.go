@@ -48,7 +48,7 @@ func (c *conn) filtersOf(m *wiremqtt.Subscribe) (list []*subscription, _ error) 
 	id := m.Properties.Number(wiremqtt.SubscriptionID, 0)
 	for text, options := range m.All {
 		s := c.newSubscription(string(text), options, id)
-		if s.err != nil && s.group == "" && c.rules.ByKey && wiremqtt.ValidFilter(s.keyFilter) { // such as "a.#"
+		if s.err != nil && s.group == "" && c.Hub().Rules().ByKey && wiremqtt.ValidFilter(s.keyFilter) { // such as "a.#"
 			s = c.newSubscription(s.keyFilter, options, id)
 		}
 		switch most := c.protocol.opts.MaxSubscriptions; {

@@ -140,6 +140,14 @@ func (c *conn) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wante
 	}
 	byKey := func(topic []byte) {
 		c.subscriptions.match(topic, 0, 0, visit)
+		if c.outdated() {
+			for _, s := range c.subscriptions {
+				if s.group == "" && s.keyFilter != "" && wiremqtt.Match(c.keyFilter(s), topic) {
+					visit(s)
+				}
+			}
+			return
+		}
 		c.keyFilters.match(topic, 0, 0, func(entry *subscription) {
 			for _, s := range entry.stands {
 				visit(s)
@@ -149,7 +157,7 @@ func (c *conn) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wante
 	topics := convert.Topics{Published: m.Topic}
 	if len(c.keyFilters) > 0 || convert.MayHaveCopies(r) || bytes.IndexByte(m.Topic, '.') >= 0 {
 		var room [block.MaxNameLen]byte
-		topics = c.rules.RecordTopics(room[:0], r)
+		topics = c.Hub().Rules().RecordTopics(room[:0], r)
 	}
 	if topics.Published != nil {
 		c.subscriptions.match(topics.Published, 0, 0, visit)
@@ -167,6 +175,17 @@ func (c *conn) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wante
 // covers reports whether the filter of s matches a record.
 func (c *conn) covers(s *subscription, r *block.Record) bool {
 	var room [block.MaxNameLen]byte
-	topics := c.rules.RecordTopics(room[:0], r)
-	return topics.Match(s.filter, s.keyFilter)
+	topics := c.Hub().Rules().RecordTopics(room[:0], r)
+	return topics.Match(s.filter, c.keyFilter(s))
+}
+
+// outdated reports whether the rules for key filters have changed since the client connected.
+func (c *conn) outdated() bool { return c.Hub().Rules().Sparkplug != c.rules.Sparkplug }
+
+// keyFilter returns s.keyFilter under the current rules.
+func (c *conn) keyFilter(s *subscription) string {
+	if c.outdated() {
+		return c.Hub().Rules().KeyFilter(s.filter)
+	}
+	return s.keyFilter
 }

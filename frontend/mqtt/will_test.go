@@ -20,23 +20,17 @@ func (s site) awaitWills(n int) {
 	})
 }
 
-func TestWillsAreStoredOnceAllNodesCan(t *testing.T) {
+func TestWillsAreStoredAfterTheUpgrade(t *testing.T) {
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
-		s := start(t)
-		setVersion := func(version uint32) {
-			n := *s.Broker().State().Node(s.Broker().NodeID())
-			n.CommandVersion = version
-			must(s.Broker().Meta().Propose(t.Context(), meta.PutNode{Node: n}))
-		}
+		s := start(t, testcluster.UpgradedFrom(t, meta.Release03))
 		watcher := s.dial("").subscribe(1, "will")
 		s.equal("no store without a will", s.store() == nil, true)
-		setVersion(13)
 		s.dial("staying", withWill("other", 0))
 		s.ok(s.dial("", withWill("will", 0)).Close())
 		watcher.expect("will", "gone", 1)
 		s.equal("no store during an upgrade", s.store() == nil, true)
-		setVersion(meta.CommandVersion)
+		s.ok(s.host.FinishUpgrade(false))
 		s.awaitWills(1)
 
 		clients := make([]client, 50)

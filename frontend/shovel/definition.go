@@ -46,6 +46,7 @@ type definition struct {
 	deleteAfter         int64
 	retryDelay          time.Duration // see link.Job
 	dropUnroutable      bool
+	dropsByDefault      bool // see upgrade.ShovelUnroutable
 	forwardHeaders      bool
 	timestampHeader     bool
 	overrides           []func(*wire.Properties)
@@ -65,8 +66,9 @@ func parse(value []byte, predeclared bool) (*definition, error) {
 	d.prefetch = uint16(f.Int(either("src-", "prefetch-count"), 1000, 0, math.MaxUint16))
 	d.consumerArguments = f.Table("src-consumer-args")
 	d.retryDelay = cmp.Or(time.Duration(f.Int("reconnect-delay", 1, 0, math.MaxInt32))*time.Second, -1)
+	d.dropUnroutable = f.OneOf("dest-unroutable", "keep", "drop") == "drop"
 	// An exchange sends all that matches, wanted or not. A queue was filled on purpose.
-	d.dropUnroutable = f.OneOf("dest-unroutable", "keep", "drop") == "drop" || d.source.hasExchange && !f.Has("dest-unroutable")
+	d.dropsByDefault = d.source.hasExchange && !f.Has("dest-unroutable")
 	d.forwardHeaders = f.Bool(either("dest-", "add-forward-headers"))
 	d.timestampHeader = f.Bool(either("dest-", "add-timestamp-header"))
 	d.overrides = parseOverrides(f, either("dest-", "publish-properties"))

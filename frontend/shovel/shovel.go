@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend/link"
 )
 
@@ -159,7 +160,7 @@ func (s *shovel) showBacklog(r *link.Reporter) {
 // because each delivery that is given back counts against a quorum queue's delivery limit.
 func (s *shovel) attempt(ctx context.Context, r *link.Reporter) error {
 	order := []*end{&s.source, &s.destination}
-	s.exclusive = s.exclusive || s.private() && !s.links.Broker.State().Knows(meta.FeatureBacklogs)
+	s.exclusive = s.exclusive || s.private() && !s.links.Broker.Adopted(upgrade.ShovelBacklog)
 	needsBuffer := s.source.hasExchange && !s.exclusive && (s.private() || !s.buffered)
 	if s.source.uris[0].Local() && !needsBuffer {
 		order[0], order[1] = order[1], order[0] // a broker that is down costs no local connection
@@ -220,7 +221,10 @@ func (s *shovel) declareSource(ctx context.Context, c link.Conn) (q *wire.QueueD
 
 func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn, q *wire.QueueDeclareOk) (err error) {
 	hop := s.hop(from.URI(), to.URI())
-	pump := link.Pump{Mode: s.mode, DropUnroutable: s.dropUnroutable, Reporter: r, Budget: s.links.Budget(),
+	drops := func() bool {
+		return s.dropUnroutable || s.dropsByDefault && s.links.Broker.Adopted(upgrade.ShovelUnroutable)
+	}
+	pump := link.Pump{Mode: s.mode, DropUnroutable: drops, Reporter: r, Budget: s.links.Budget(),
 		Transform: func(m *link.Message) (bool, error) { return true, s.transform(m, &hop) }}
 	defer func() { to.Close() }()
 	pump.Reopen = func(ctx context.Context) (link.Sink, error) {
@@ -265,7 +269,7 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 	if err != nil {
 		return s.blame(&s.source, err)
 	}
-	if s.exclusive && !parked && s.links.Broker.State().Knows(meta.FeatureBacklogs) {
+	if s.exclusive && !parked && s.links.Broker.Adopted(upgrade.ShovelBacklog) {
 		s.unbindBacklog(ctx, from)
 	}
 	if s.source.Address == "" {

@@ -39,6 +39,8 @@ type Options struct {
 	ClientAuth tls.ClientAuthType
 	// MaxChain bounds the certificates below an authority of CA, the client's included; 0 for no limit.
 	MaxChain int
+	// AnyChain, if not nil, reports whether MaxChain is suspended.
+	AnyChain func() bool
 	// MinVersion is the oldest version of TLS that is spoken; 0 for TLS 1.2, which is also the
 	// least.
 	MinVersion uint16
@@ -224,7 +226,7 @@ func (s *Source) parse(c contents) (*loaded, error) {
 // checkChain enforces MaxChain. One short chain is enough.
 func (o *Options) checkChain(s tls.ConnectionState) error {
 	short := func(chain []*x509.Certificate) bool { return len(chain)-1 <= o.MaxChain }
-	if o.MaxChain == 0 || len(s.VerifiedChains) == 0 || slices.ContainsFunc(s.VerifiedChains, short) {
+	if o.MaxChain == 0 || o.AnyChain != nil && o.AnyChain() || len(s.VerifiedChains) == 0 || slices.ContainsFunc(s.VerifiedChains, short) {
 		return nil
 	}
 	return fmt.Errorf("the client's certificate has more than %d intermediate authorities (%s.max_intermediates)", o.MaxChain-1, o.Field)

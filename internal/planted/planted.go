@@ -19,8 +19,11 @@ const (
 	ForgetIDs     Fault = "forget_ids"     // an MQTT session resumes without its packet ids
 )
 
+// NewestBehaviour makes an upgrade change the behaviour at once. test/differential finds it.
+const NewestBehaviour Fault = "newest_behaviour"
+
 // Faults that matter only in moments that random faults seldom hit. The tests of cluster/replica
-// and internal/raftpulse find them. The simulation finds all faults of both lists.
+// and internal/raftpulse find them. The simulation finds the faults of both lists.
 const (
 	ForgetVote       Fault = "forget_vote"       // a vote is kept only in memory
 	ServeEarly       Fault = "serve_early"       // a new leader serves before it has applied its log

@@ -3,6 +3,7 @@ package config
 import (
 	"log/slog"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -60,6 +61,7 @@ type Config struct {
 	Machine machine.Machine
 
 	memoryLimit string            // Memory.Limit as it was written
+	preset      []string          // the keys whose values come from Presets
 	sources     map[string]Source // by key; where the value comes from
 }
 
@@ -359,6 +361,11 @@ func (s Source) String() string {
 func (c *Config) IsDefault(key string) bool {
 	k := findKey(key)
 	return k != nil && c.Source(key).Origin == FromDefault && k.format(c).String() == k.defaultValue()
+}
+
+// IsExplicit reports whether the operator has set a key under its own name, and not by a Preset.
+func (c *Config) IsExplicit(key string) bool {
+	return c.Source(key).Origin != FromDefault && !slices.Contains(c.preset, key)
 }
 
 // Source returns where the value of a key comes from, or the zero Source for an unknown key.

@@ -223,7 +223,7 @@ func build(v *viper.Viper, presets Presets, source func(*Key) Source) (*Config, 
 		}
 		c.sources[k.Name] = source(k)
 		if p, ok := presets[k.Name]; ok && c.sources[k.Name].Origin == FromDefault {
-			raw, c.sources[k.Name] = p.Value, p.Source
+			raw, c.sources[k.Name], c.preset = p.Value, p.Source, append(c.preset, k.Name)
 		}
 		if k.typ == recordsType {
 			raw = recordsText(raw)

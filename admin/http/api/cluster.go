@@ -33,7 +33,7 @@ func getCluster(c *call) (any, error) {
 		alarms[i] = obj("node", a.GetNode(), "resource", a.GetResource(), "text", a.GetText())
 	}
 	return obj("name", r.GetClusterName(), "has_leader", r.GetLeader() != "", "nodes", nodes, "alarms", alarms, "unreachable_nodes", r.GetUnreachableNodes(),
-		"zones", zones), nil
+		"zones", zones, "upgrade", showUpgrade(r.GetUpgrade())), nil
 }
 
 // planRebalance lists the moves that a rebalance would make.

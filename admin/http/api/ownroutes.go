@@ -62,6 +62,9 @@ var ownRoutes = []route{
 	{"POST", "brokerd/migration/abort", administrator, abortMigration, `begins to move messages back; the same body, or {"force": true}`, false},
 
 	{"GET", "brokerd/cluster", monitoring, getCluster, "nodes, zones and alarms", false},
+	{"GET", "brokerd/upgrade", monitoring, planUpgrade, "what finishing the upgrade would change, and whether the way back is open", false},
+	{"POST", "brokerd/upgrade/finish", administrator, finishUpgrade, `adopts the behaviour of this release: {"force": false}`, false},
+	{"POST", "brokerd/upgrade/hold", administrator, holdUpgrade, `refuses features that would close the way back: {"off": false}`, false},
 	{"GET", "brokerd/rebalance", administrator, planRebalance, "the moves that a rebalance would make", false},
 	{"GET", "brokerd/doctor", monitoring, diagnose, "what is wrong or may become so, and what to do; ?check= chooses checks", false},
 	{"POST", "brokerd/nodes/:node/drain", administrator, drainNode, "takes clients and queues off a node; it goes on after the answer", false},

@@ -30,7 +30,7 @@ func previewPolicy(c *call) (any, error) {
 			}
 		}
 		yield(p)
-	}, state.VHost(vhost).MergesPolicies()).WithStrict(c.api.Broker.StrictPolicies())
+	}, state.VHost(vhost).MergesPolicies()).Under(c.api.Broker.PolicyRules(state))
 	list, changes, applies := []*object{}, 0, 0
 	compare := func(kind, name string, before, after policy.Effective) {
 		if uses(&after, p) {

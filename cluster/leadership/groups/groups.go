@@ -70,8 +70,7 @@ type Groups struct {
 	opts Options
 	node string
 
-	trouble  atomic.Pointer[error] // error of the last attempt to open a group, or nil
-	enabling atomic.Bool           // see sharesBodies
+	trouble atomic.Pointer[error] // error of the last attempt to open a group, or nil
 
 	// atStart is the state passed to Open, kept until the journal is open. Groups created later
 	// cannot have lost data.

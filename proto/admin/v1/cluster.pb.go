@@ -421,7 +421,9 @@ type GetClusterStatusResponse struct {
 	// How the quorum queues are.
 	Quorum *QuorumCounts `protobuf:"bytes,10,opt,name=quorum,proto3" json:"quorum,omitempty"`
 	// The zones of the nodes, by name.
-	Zones         []*Zone `protobuf:"bytes,11,rep,name=zones,proto3" json:"zones,omitempty"`
+	Zones []*Zone `protobuf:"bytes,11,rep,name=zones,proto3" json:"zones,omitempty"`
+	// How far the last upgrade is.
+	Upgrade       *UpgradeStatus `protobuf:"bytes,12,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -529,6 +531,13 @@ func (x *GetClusterStatusResponse) GetQuorum() *QuorumCounts {
 func (x *GetClusterStatusResponse) GetZones() []*Zone {
 	if x != nil {
 		return x.Zones
+	}
+	return nil
+}
+
+func (x *GetClusterStatusResponse) GetUpgrade() *UpgradeStatus {
+	if x != nil {
+		return x.Upgrade
 	}
 	return nil
 }
@@ -1408,7 +1417,7 @@ var File_proto_admin_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1cproto/admin/v1/cluster.proto\x12\x10brokerd.admin.v1\x1a\x1bproto/admin/v1/member.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb6\x03\n" +
+	"\x1cproto/admin/v1/cluster.proto\x12\x10brokerd.admin.v1\x1a\x1bproto/admin/v1/member.proto\x1a\x1cproto/admin/v1/upgrade.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb6\x03\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
@@ -1434,7 +1443,7 @@ const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\x10stops_replicated\x18\x04 \x01(\x04R\x0fstopsReplicated\x12#\n" +
 	"\rstops_classic\x18\x05 \x01(\x04R\fstopsClassic\x12\x1a\n" +
 	"\bexamples\x18\x06 \x03(\tR\bexamples\"\x19\n" +
-	"\x17GetClusterStatusRequest\"\xf7\x03\n" +
+	"\x17GetClusterStatusRequest\"\xb2\x04\n" +
 	"\x18GetClusterStatusResponse\x12!\n" +
 	"\fcluster_name\x18\x01 \x01(\tR\vclusterName\x12\x1d\n" +
 	"\n" +
@@ -1448,7 +1457,8 @@ const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\x04time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x126\n" +
 	"\x06quorum\x18\n" +
 	" \x01(\v2\x1e.brokerd.admin.v1.QuorumCountsR\x06quorum\x12,\n" +
-	"\x05zones\x18\v \x03(\v2\x16.brokerd.admin.v1.ZoneR\x05zones\"K\n" +
+	"\x05zones\x18\v \x03(\v2\x16.brokerd.admin.v1.ZoneR\x05zones\x129\n" +
+	"\aupgrade\x18\f \x01(\v2\x1f.brokerd.admin.v1.UpgradeStatusR\aupgrade\"K\n" +
 	"\x05Alarm\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\bresource\x18\x02 \x01(\tR\bresource\x12\x12\n" +
@@ -1563,6 +1573,7 @@ var file_proto_admin_v1_cluster_proto_goTypes = []any{
 	(*ObjectCounts)(nil),             // 19: brokerd.admin.v1.ObjectCounts
 	(*timestamppb.Timestamp)(nil),    // 20: google.protobuf.Timestamp
 	(*QuorumCounts)(nil),             // 21: brokerd.admin.v1.QuorumCounts
+	(*UpgradeStatus)(nil),            // 22: brokerd.admin.v1.UpgradeStatus
 }
 var file_proto_admin_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Node.state:type_name -> brokerd.admin.v1.NodeState
@@ -1572,27 +1583,28 @@ var file_proto_admin_v1_cluster_proto_depIdxs = []int32{
 	20, // 4: brokerd.admin.v1.GetClusterStatusResponse.time:type_name -> google.protobuf.Timestamp
 	21, // 5: brokerd.admin.v1.GetClusterStatusResponse.quorum:type_name -> brokerd.admin.v1.QuorumCounts
 	2,  // 6: brokerd.admin.v1.GetClusterStatusResponse.zones:type_name -> brokerd.admin.v1.Zone
-	1,  // 7: brokerd.admin.v1.ListNodesResponse.nodes:type_name -> brokerd.admin.v1.Node
-	14, // 8: brokerd.admin.v1.RemoveNodeResponse.lost:type_name -> brokerd.admin.v1.Loss
-	3,  // 9: brokerd.admin.v1.ClusterService.GetClusterStatus:input_type -> brokerd.admin.v1.GetClusterStatusRequest
-	6,  // 10: brokerd.admin.v1.ClusterService.ListNodes:input_type -> brokerd.admin.v1.ListNodesRequest
-	8,  // 11: brokerd.admin.v1.ClusterService.JoinCluster:input_type -> brokerd.admin.v1.JoinClusterRequest
-	10, // 12: brokerd.admin.v1.ClusterService.LeaveCluster:input_type -> brokerd.admin.v1.LeaveClusterRequest
-	12, // 13: brokerd.admin.v1.ClusterService.RemoveNode:input_type -> brokerd.admin.v1.RemoveNodeRequest
-	15, // 14: brokerd.admin.v1.ClusterService.TransferLeader:input_type -> brokerd.admin.v1.TransferLeaderRequest
-	17, // 15: brokerd.admin.v1.ClusterService.RebalanceQueues:input_type -> brokerd.admin.v1.RebalanceQueuesRequest
-	4,  // 16: brokerd.admin.v1.ClusterService.GetClusterStatus:output_type -> brokerd.admin.v1.GetClusterStatusResponse
-	7,  // 17: brokerd.admin.v1.ClusterService.ListNodes:output_type -> brokerd.admin.v1.ListNodesResponse
-	9,  // 18: brokerd.admin.v1.ClusterService.JoinCluster:output_type -> brokerd.admin.v1.JoinClusterResponse
-	11, // 19: brokerd.admin.v1.ClusterService.LeaveCluster:output_type -> brokerd.admin.v1.LeaveClusterResponse
-	13, // 20: brokerd.admin.v1.ClusterService.RemoveNode:output_type -> brokerd.admin.v1.RemoveNodeResponse
-	16, // 21: brokerd.admin.v1.ClusterService.TransferLeader:output_type -> brokerd.admin.v1.TransferLeaderResponse
-	18, // 22: brokerd.admin.v1.ClusterService.RebalanceQueues:output_type -> brokerd.admin.v1.RebalanceQueuesResponse
-	16, // [16:23] is the sub-list for method output_type
-	9,  // [9:16] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	22, // 7: brokerd.admin.v1.GetClusterStatusResponse.upgrade:type_name -> brokerd.admin.v1.UpgradeStatus
+	1,  // 8: brokerd.admin.v1.ListNodesResponse.nodes:type_name -> brokerd.admin.v1.Node
+	14, // 9: brokerd.admin.v1.RemoveNodeResponse.lost:type_name -> brokerd.admin.v1.Loss
+	3,  // 10: brokerd.admin.v1.ClusterService.GetClusterStatus:input_type -> brokerd.admin.v1.GetClusterStatusRequest
+	6,  // 11: brokerd.admin.v1.ClusterService.ListNodes:input_type -> brokerd.admin.v1.ListNodesRequest
+	8,  // 12: brokerd.admin.v1.ClusterService.JoinCluster:input_type -> brokerd.admin.v1.JoinClusterRequest
+	10, // 13: brokerd.admin.v1.ClusterService.LeaveCluster:input_type -> brokerd.admin.v1.LeaveClusterRequest
+	12, // 14: brokerd.admin.v1.ClusterService.RemoveNode:input_type -> brokerd.admin.v1.RemoveNodeRequest
+	15, // 15: brokerd.admin.v1.ClusterService.TransferLeader:input_type -> brokerd.admin.v1.TransferLeaderRequest
+	17, // 16: brokerd.admin.v1.ClusterService.RebalanceQueues:input_type -> brokerd.admin.v1.RebalanceQueuesRequest
+	4,  // 17: brokerd.admin.v1.ClusterService.GetClusterStatus:output_type -> brokerd.admin.v1.GetClusterStatusResponse
+	7,  // 18: brokerd.admin.v1.ClusterService.ListNodes:output_type -> brokerd.admin.v1.ListNodesResponse
+	9,  // 19: brokerd.admin.v1.ClusterService.JoinCluster:output_type -> brokerd.admin.v1.JoinClusterResponse
+	11, // 20: brokerd.admin.v1.ClusterService.LeaveCluster:output_type -> brokerd.admin.v1.LeaveClusterResponse
+	13, // 21: brokerd.admin.v1.ClusterService.RemoveNode:output_type -> brokerd.admin.v1.RemoveNodeResponse
+	16, // 22: brokerd.admin.v1.ClusterService.TransferLeader:output_type -> brokerd.admin.v1.TransferLeaderResponse
+	18, // 23: brokerd.admin.v1.ClusterService.RebalanceQueues:output_type -> brokerd.admin.v1.RebalanceQueuesResponse
+	17, // [17:24] is the sub-list for method output_type
+	10, // [10:17] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_cluster_proto_init() }
@@ -1601,6 +1613,7 @@ func file_proto_admin_v1_cluster_proto_init() {
 		return
 	}
 	file_proto_admin_v1_member_proto_init()
+	file_proto_admin_v1_upgrade_proto_init()
 	file_proto_admin_v1_value_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -306,6 +306,8 @@ type SnapshotHeader struct {
 	ClusterId     string                 `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	LastGroupId   uint64                 `protobuf:"varint,6,opt,name=last_group_id,json=lastGroupId,proto3" json:"last_group_id,omitempty"` // the greatest ever assigned to a replica group
 	Migration     *Migration             `protobuf:"bytes,17,opt,name=migration,proto3" json:"migration,omitempty"`                          // since version 12
+	Behaviour     uint32                 `protobuf:"varint,18,opt,name=behaviour,proto3" json:"behaviour,omitempty"`                         // since version 17; see SetBehaviour
+	ClosedBy      string                 `protobuf:"bytes,19,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"`            // since version 17; the change that older releases cannot read
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -389,6 +391,20 @@ func (x *SnapshotHeader) GetMigration() *Migration {
 	return nil
 }
 
+func (x *SnapshotHeader) GetBehaviour() uint32 {
+	if x != nil {
+		return x.Behaviour
+	}
+	return 0
+}
+
+func (x *SnapshotHeader) GetClosedBy() string {
+	if x != nil {
+		return x.ClosedBy
+	}
+	return ""
+}
+
 type SnapshotTrailer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Entities      uint64                 `protobuf:"varint,1,opt,name=entities,proto3" json:"entities,omitempty"` // number of records between header and trailer
@@ -458,7 +474,7 @@ const file_proto_meta_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"assignment\x18\x0e \x01(\v2\x1b.brokerd.meta.v1.AssignmentH\x00R\n" +
 	"assignmentB\x06\n" +
-	"\x04kind\"\x83\x02\n" +
+	"\x04kind\"\xbe\x02\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\"\n" +
@@ -467,7 +483,9 @@ const file_proto_meta_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x05 \x01(\tR\tclusterId\x12\"\n" +
 	"\rlast_group_id\x18\x06 \x01(\x04R\vlastGroupId\x128\n" +
-	"\tmigration\x18\x11 \x01(\v2\x1a.brokerd.meta.v1.MigrationR\tmigration\"-\n" +
+	"\tmigration\x18\x11 \x01(\v2\x1a.brokerd.meta.v1.MigrationR\tmigration\x12\x1c\n" +
+	"\tbehaviour\x18\x12 \x01(\rR\tbehaviour\x12\x1b\n" +
+	"\tclosed_by\x18\x13 \x01(\tR\bclosedBy\"-\n" +
 	"\x0fSnapshotTrailer\x12\x1a\n" +
 	"\bentities\x18\x01 \x01(\x04R\bentitiesB1Z/github.com/brokerd/brokerd/proto/meta/v1;metav1b\x06proto3"
 

@@ -41,6 +41,7 @@ type Admin struct {
 	adminv1.PolicyServiceClient
 	adminv1.QueueServiceClient
 	adminv1.StreamServiceClient
+	adminv1.UpgradeServiceClient
 	adminv1.UserServiceClient
 	adminv1.VHostServiceClient
 	adminv1.WatchServiceClient
@@ -58,7 +59,7 @@ func (n *Node) Admin() *Admin {
 		adminv1.NewMemberServiceClient(c), adminv1.NewMessageServiceClient(c), adminv1.NewMigrationServiceClient(c),
 		adminv1.NewNodeServiceClient(c), adminv1.NewParameterServiceClient(c), adminv1.NewPermissionServiceClient(c),
 		adminv1.NewPolicyServiceClient(c), adminv1.NewQueueServiceClient(c), adminv1.NewStreamServiceClient(c),
-		adminv1.NewUserServiceClient(c), adminv1.NewVHostServiceClient(c), adminv1.NewWatchServiceClient(c),
+		adminv1.NewUpgradeServiceClient(c), adminv1.NewUserServiceClient(c), adminv1.NewVHostServiceClient(c), adminv1.NewWatchServiceClient(c),
 	}
 }
 

@@ -117,7 +117,7 @@ func (c *Call) auditEntries(string) (p Page[*adminv1.AuditEntry], _ error) {
 		return p, err
 	}
 	if !r.GetEnabled() {
-		c.Warn("this node keeps no audit trail: audit.retention is 0")
+		c.Warn("this node keeps no audit trail: audit.retention is 0, or an upgrade from 0.3.0 is not finished")
 	}
 	if r.GetTruncated() {
 		c.Warn("older entries match too; raise --limit, or use --until")

@@ -14,6 +14,16 @@ export const Unfit = ({ nodes }: { nodes: Member[] }) => (
   <>{nodes.filter(n => n.unfit).map(n => <Notice kind="bad" key={n.name}>Node <NodeLink name={n.name} /> is unfit to serve: {n.unfit}.</Notice>)}</>
 )
 
+export function UnfinishedUpgrade({ upgrade: u }: Pick<Cluster, 'upgrade'>) {
+  if (!u || u.behaviour === u.newest) return null
+  const back = u.way_back ? `to ${u.way_back} is ${u.held ? 'held ' : ''}open` : 'was closed by ' + u.closed_by
+  return (
+    <Notice>
+      The upgrade to {u.newest} is not finished, so the cluster behaves like {u.behaviour}. The way back {back}. <code>brokerctl upgrade plan</code> shows what would change.
+    </Notice>
+  )
+}
+
 const Zones = ({ zones }: Pick<Cluster, 'zones'>) => (
   <Card title="What stops if a zone is lost">
     <table>
@@ -59,6 +69,7 @@ export function ClusterView() {
           <>
             <Unfit nodes={c.nodes} />
             {!c.has_leader && <NoLeader />}
+            <UnfinishedUpgrade upgrade={c.upgrade} />
             <Card title={<Name>{c.name}</Name>} actions={administrator && c.nodes.length > 1 && (
               <button type="button" onClick={() => rebalance(true)}>Rebalance queues</button>)}>
               <table>

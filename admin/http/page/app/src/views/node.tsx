@@ -35,8 +35,9 @@ export interface Cluster {
   name: string
   has_leader: boolean
   nodes: Member[]
-  /** Older nodes leave it out. */
+  /** Older nodes leave these out. */
   zones?: Zone[]
+  upgrade?: { behaviour: string; newest: string; way_back: string; closed_by: string; held: boolean }
   alarms: { node: string; resource: string; text: string }[]
 }
 

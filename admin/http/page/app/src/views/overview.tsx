@@ -5,7 +5,7 @@ import { to } from '../route'
 import { useSession } from '../session'
 import { Card, explain, Name, Notice, Table, Tile, Wait } from '../ui'
 import { type Served, Growth, whyText } from '../why'
-import { NoLeader, Unfit } from './cluster'
+import { NoLeader, UnfinishedUpgrade, Unfit } from './cluster'
 import { Stoppages } from './doctor'
 import { type Cluster, NodeLink, Nodes } from './node'
 
@@ -81,6 +81,7 @@ function Alarms() {
       <Unfit nodes={data.nodes} />
       {!data.has_leader && <NoLeader />}
       {lost.map(n => <Notice kind="bad" key={n.name}>Node <NodeLink name={n.name} /> is not running, or unreachable.</Notice>)}
+      <UnfinishedUpgrade upgrade={data.upgrade} />
     </>
   )
 }

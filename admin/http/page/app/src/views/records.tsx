@@ -117,7 +117,7 @@ export function AuditView({ vhost }: { vhost: string }) {
       <Search<Audit> key={round + address} address={address}>
         {a => (
           <Card title="Entries">
-            {!a.enabled && <Notice>This node keeps no audit trail: <code>audit.retention</code> is 0.</Notice>}
+            {!a.enabled && <Notice>This node keeps no audit trail: <code>audit.retention</code> is 0, or an upgrade from 0.3.0 is not finished.</Notice>}
             {a.entries.length === 0 ? <p class="empty">No entry matches.</p> : (
               <Table rows={[...a.entries].reverse()} columns={[
                 ['Time', e => when(e.time)],

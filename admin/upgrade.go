@@ -1,0 +1,157 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"slices"
+	"sync"
+
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// maxEffects bounds the effects that a plan lists. It counts all.
+const maxEffects = 5000
+
+// upgradeService implements adminv1.UpgradeServiceServer.
+type upgradeService struct {
+	adminv1.UnimplementedUpgradeServiceServer
+	broker *cluster.Broker
+	queues adminv1.QueueServiceServer
+	links  adminv1.LinkServiceServer
+	actor  func(context.Context) context.Context
+}
+
+func upgradeStatus(s *meta.State) *adminv1.UpgradeStatus {
+	out := &adminv1.UpgradeStatus{Behaviour: s.Behaviour().String(), Newest: meta.NewestRelease.String(), Held: s.Held()}
+	if r := s.OldestReader(); r < meta.NewestRelease {
+		out.WayBack = r.String()
+	} else {
+		out.ClosedBy = text(s.ClosedBy())
+	}
+	for n := range s.Nodes() {
+		if n.CommandVersion != 0 && n.CommandVersion < meta.CommandVersion {
+			out.OlderNodes = append(out.OlderNodes, text(n.DisplayName))
+		}
+	}
+	slices.Sort(out.OlderNodes)
+	return out
+}
+
+func (u *upgradeService) PlanUpgrade(ctx context.Context, _ *adminv1.PlanUpgradeRequest) (*adminv1.PlanUpgradeResponse, error) {
+	survey := u.broker.SurveyUpgrade()
+	shovels := sync.OnceValue(func() map[string]*adminv1.Link { return u.shovels(ctx) })
+	survey.Backlog = func(q *meta.Queue) (upgrade.Backlog, bool) { return u.backlog(ctx, q.VHost, q.Name) }
+	survey.ShovelBacklog = func(p *meta.Parameter) (uint64, bool) {
+		return u.shovelBacklog(ctx, p, shovels()[keyOf(p.VHost, p.Name)])
+	}
+	out := &adminv1.PlanUpgradeResponse{Status: upgradeStatus(survey.State)}
+	for c, row := range upgrade.All() {
+		if u.broker.Adopted(c) {
+			continue
+		}
+		out.Changes = append(out.Changes, &adminv1.UpgradeChange{Name: row.Name, Release: row.Release.String(), Summary: row.Summary,
+			Setting: row.Setting, NewFormat: row.Format != 0})
+		for _, e := range survey.Effects(c) {
+			out.Effects = append(out.Effects, &adminv1.UpgradeEffect{Change: row.Name, Vhost: text(e.VHost), Kind: e.Kind, Name: text(e.Name),
+				Effect: text(e.Text), Discards: e.Discards, Uncounted: e.Uncounted})
+			if out.Discards += e.Discards; e.Uncounted {
+				out.Uncounted++
+			}
+		}
+	}
+	slices.SortStableFunc(out.Effects, func(a, b *adminv1.UpgradeEffect) int { return cmp.Compare(risk(b), risk(a)) })
+	out.TotalEffects, out.Effects = uint64(len(out.Effects)), out.Effects[:min(len(out.Effects), maxEffects)]
+	return out, toStatus(ctx.Err())
+}
+
+func risk(e *adminv1.UpgradeEffect) uint64 {
+	if e.GetUncounted() {
+		return ^uint64(0)
+	}
+	return e.GetDiscards()
+}
+
+// backlog implements upgrade.Survey.Backlog.
+func (u *upgradeService) backlog(ctx context.Context, vhost, name string) (upgrade.Backlog, bool) {
+	r, err := u.queues.GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: vhost, Name: name})
+	q := r.GetQueue()
+	return upgrade.Backlog{Messages: q.GetMessagesReady() + q.GetMessagesUnacknowledged() + q.GetMessagesDelayed(),
+		Bytes:       max(q.GetMessageBytesReady()+q.GetMessageBytesUnacknowledged(), q.GetStream().GetBytes()),
+		DeadLetters: q.GetMessagesDlx(), Consumers: q.GetConsumers(),
+	}, err == nil && q.GetState() == adminv1.QueueState_QUEUE_STATE_RUNNING
+}
+
+// shovels returns the shovels by keyOf their vhost and name. One that is missing stays uncounted.
+func (u *upgradeService) shovels(ctx context.Context) map[string]*adminv1.Link {
+	all := map[string]*adminv1.Link{}
+	for request := (&adminv1.ListLinksRequest{Kind: adminv1.LinkKind_LINK_KIND_SHOVEL, PageSize: 10_000}); ; {
+		page, _ := u.links.ListLinks(ctx, request)
+		for _, l := range page.GetLinks() {
+			all[keyOf(l.GetVhost(), l.GetName())] = l
+		}
+		if request.PageToken = page.GetNextPageToken(); request.PageToken == "" {
+			return all
+		}
+	}
+}
+
+// shovelBacklog implements upgrade.Survey.ShovelBacklog. A link's own figure is some seconds old, and
+// missing while it fails, so it also counts the shovel's queue if that may be in this cluster.
+func (u *upgradeService) shovelBacklog(ctx context.Context, p *meta.Parameter, l *adminv1.Link) (uint64, bool) {
+	var keys struct {
+		Queue string `json:"src-exchange-queue"`
+	}
+	if json.Unmarshal(p.Value, &keys) != nil || keys.Queue == "" { // its queue ends with its connection
+		return l.GetBacklog(), true
+	}
+	b, here := u.backlog(ctx, p.VHost, keys.Queue)
+	return max(b.Messages, l.GetBacklog()), here || l.GetState() == adminv1.LinkState_LINK_STATE_RUNNING
+}
+
+func (u *upgradeService) FinishUpgrade(ctx context.Context, r *adminv1.FinishUpgradeRequest) (*adminv1.FinishUpgradeResponse, error) {
+	plan, err := u.PlanUpgrade(ctx, nil)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(plan.Status.OlderNodes) > 0:
+		return nil, notHere("the nodes %q run an earlier release: upgrade or remove them first", plan.Status.OlderNodes)
+	case r.GetForce():
+	case plan.Discards > 0:
+		return nil, notHere("finishing would discard up to %d messages: see brokerctl upgrade plan, or add --force", plan.Discards)
+	case plan.Uncounted > 0:
+		return nil, notHere("finishing may discard messages that cannot be counted now: see brokerctl upgrade plan, or add --force")
+	}
+	if ctx = u.actor(ctx); plan.Status.Held {
+		err = u.broker.HoldUpgrade(ctx, false)
+	}
+	if err == nil {
+		err = u.broker.SetBehaviour(ctx, meta.NewestRelease, "upgrade finish")
+	}
+	return &adminv1.FinishUpgradeResponse{Status: upgradeStatus(u.broker.State())}, toStatus(err)
+}
+
+func (u *upgradeService) HoldUpgrade(ctx context.Context, r *adminv1.HoldUpgradeRequest) (*adminv1.HoldUpgradeResponse, error) {
+	if s := upgradeStatus(u.broker.State()); s.WayBack == "" && !r.GetOff() {
+		return nil, notHere("there is no way back to hold open: it was closed by %s", s.ClosedBy)
+	}
+	err := u.broker.HoldUpgrade(u.actor(ctx), !r.GetOff())
+	return &adminv1.HoldUpgradeResponse{Status: upgradeStatus(u.broker.State())}, toStatus(err)
+}
+
+func (u *upgradeService) RestoreBehaviour(ctx context.Context, r *adminv1.RestoreBehaviourRequest) (*adminv1.RestoreBehaviourResponse, error) {
+	s := u.broker.State()
+	release, err := meta.ParseRelease(r.GetBehaviour())
+	if err != nil || release == s.Behaviour() {
+		return &adminv1.RestoreBehaviourResponse{}, toStatus(err)
+	}
+	for q := range s.Queues() {
+		if !q.Exclusive {
+			return nil, notHere("the cluster has queues, which keep the behaviour of release %s", s.Behaviour())
+		}
+	}
+	return &adminv1.RestoreBehaviourResponse{}, toStatus(u.broker.SetBehaviour(u.actor(ctx), release, "the restore of a backup"))
+}

@@ -1,0 +1,59 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+
+	"github.com/brokerd/brokerd/amqp/convert"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/upgrade"
+)
+
+// Adopted reports whether this node has a changed behaviour. It never blocks.
+func (b *Broker) Adopted(c upgrade.Change) bool { return b.opts.Explicit.Has(c, b.State()) }
+
+// PolicyRules returns the rules by which this node applies the policies of s.
+func (b *Broker) PolicyRules(s *meta.State) policy.Rules {
+	return policy.Rules{Strict: b.opts.StrictPolicies && b.opts.Explicit.Has(upgrade.StrictPolicies, s),
+		SessionsByPrefix: !upgrade.SessionPolicies.In(s)}
+}
+
+func (b *Broker) topicRules(s *meta.State) convert.TopicRules {
+	set, has := b.opts.Topics, b.opts.Explicit.Has
+	return convert.TopicRules{ByKey: set.ByKey && has(upgrade.MQTTKeyMatching, s), Sparkplug: set.Sparkplug && has(upgrade.SparkplugKeys, s)}
+}
+
+// followBehaviour sets the rules that depend on the behaviour of s, and reports whether they have
+// changed. mu is held.
+func (b *Broker) followBehaviour(s *meta.State) (changed bool) {
+	if rules := b.topicRules(s); rules != b.hub.Rules() {
+		b.hub.SetRules(rules)
+		b.tasks.Spawn(b.hub.Reindex) // it takes mu
+		changed = true
+	}
+	if rules := b.PolicyRules(s); rules != b.policies.rules {
+		b.policies.rules, changed = rules, true
+	}
+	return changed
+}
+
+// SurveyUpgrade returns a Survey that still lacks its functions.
+func (b *Broker) SurveyUpgrade() *upgrade.Survey {
+	s := b.State()
+	return &upgrade.Survey{State: s, Policies: b.PolicyRules(s), NewPolicies: policy.Rules{Strict: b.opts.StrictPolicies},
+		Sparkplug: b.opts.Topics.Sparkplug}
+}
+
+// SetBehaviour commits a meta.SetBehaviour. Errors: meta.ErrTooNew.
+func (b *Broker) SetBehaviour(ctx context.Context, r meta.Release, cause string) error {
+	return b.commit(ctx, meta.SetBehaviour{Release: r, Cause: cause})
+}
+
+// HoldUpgrade sets meta.State.Held.
+func (b *Broker) HoldUpgrade(ctx context.Context, on bool) error {
+	if err := b.commit(ctx, meta.Hold(on)); !errors.Is(err, meta.ErrNoParameter) {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,119 @@
+package upgrade
+
+import (
+	"iter"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+)
+
+// Change is a behaviour that a release has changed. Its number is never stored.
+type Change uint8
+
+// The changes. The table describes them.
+const (
+	StrictPolicies Change = iota
+	SessionPolicies
+	ShovelUnroutable
+	ShovelBacklog
+	SparkplugKeys
+	MQTTKeyMatching
+	SharedQoS2
+	MQTTStoreLimit
+	RedriveToQueue
+	QueueWait
+	DiskWatch
+	ChainDepth
+	EventHeaders
+	Records
+	Placement
+	StoredWills
+	StoredAnnotations
+	SharedBodies
+)
+
+// Row describes a Change.
+type Row struct {
+	Name    string
+	Release meta.Release
+	Summary string // the new behaviour, for the plan and the manual
+	// Setting, if there is one, applies in any cluster once the operator sets it.
+	Setting string
+	// Format is set if the change waits only to keep the way back open.
+	Format meta.Feature
+	// find reports the stored objects that the change affects. It is nil if there are none to name.
+	find func(*finder)
+}
+
+var table = [...]Row{
+	StrictPolicies: {Name: "strict-policies", Release: meta.Release04, Setting: "queue.strict_policies", find: (*finder).strictPolicies,
+		Summary: "In RabbitMQ mode, a queue gets the policy that RabbitMQ would choose, and no limit from one that RabbitMQ would skip."},
+	SessionPolicies: {Name: "session-policies", Release: meta.Release04, find: (*finder).sessionPolicies,
+		Summary: "Queues named `mqtt-subscription-*` follow the delivery limit of policies, and all keys unless they are MQTT sessions."},
+	ShovelUnroutable: {Name: "shovel-unroutable", Release: meta.Release04, find: (*finder).droppingShovels,
+		Summary: "A shovel from an exchange drops what its destination cannot route, unless `dest-unroutable` is `keep`."},
+	ShovelBacklog: {Name: "shovel-backlog", Release: meta.Release04, find: (*finder).exclusiveShovels,
+		Summary: "A shovel from an exchange keeps its backlog in a quorum queue, not in an exclusive one that is lost with its connection."},
+	SparkplugKeys: {Name: "sparkplug-keys", Release: meta.Release04, Setting: "mqtt.sparkplug", find: (*finder).sparkplugKeys,
+		Summary: "With `mqtt.sparkplug` in `rabbitmq.conf`, routing keys begin with `spBv1___0` instead of `spBv1.0`."},
+	MQTTKeyMatching: {Name: "mqtt-key-matching", Release: meta.Release04, Setting: "mqtt.match_routing_keys",
+		Summary: "In RabbitMQ mode, `.` and `*` in MQTT filters match between MQTT clients as they do in routing keys."},
+	SharedQoS2: {Name: "shared-qos2", Release: meta.Release04, find: (*finder).sharedSubscriptions,
+		Summary: "Shared subscriptions of persistent MQTT sessions are granted QoS 2, whose messages never pass to another member."},
+	MQTTStoreLimit: {Name: "mqtt-store-limit", Release: meta.Release04, Setting: "mqtt.max_store_memory", find: (*finder).mqttStores,
+		Summary: "The retained messages of all virtual hosts together may take a quarter of `memory.limit`."},
+	RedriveToQueue: {Name: "redrive-to-queue", Release: meta.Release04,
+		Summary: "A redrive sends a dead letter only to the queue that it came from, not through its original exchange."},
+	QueueWait: {Name: "queue-wait", Release: meta.Release04, Setting: "cluster.queue_wait",
+		Summary: "A request for a classic queue whose node has crashed waits for a minute before it gets 404."},
+	DiskWatch: {Name: "disk-watch", Release: meta.Release04, Setting: "store.stall_timeout",
+		Summary: "A node whose disk fails, or hangs for 8 s, closes its clients and hands over what it leads."},
+	ChainDepth: {Name: "tls-depth", Release: meta.Release04, Setting: "amqp.tls.max_intermediates",
+		Summary: "`ssl_options.depth` in `rabbitmq.conf` limits the certificate chains of clients."},
+	EventHeaders: {Name: "event-headers", Release: meta.Release04, find: (*finder).eventBindings,
+		Summary: "In events, `node` is a name instead of an ID, and `definition` and `value` are tables instead of JSON."},
+	Records: {Name: "records", Release: meta.Release04, Format: meta.FeatureRecords,
+		Summary: "The audit trail and a week of rates are stored, and a new virtual host inherits no rates from one of the same name."},
+	Placement: {Name: "placement", Release: meta.Release04, Format: meta.FeaturePlacement,
+		Summary: "Zones and automatic balancing take effect, a move pins its queue, and `cluster rebalance` moves replicas."},
+	StoredWills: {Name: "stored-wills", Release: meta.Release04, Format: meta.FeatureWills,
+		Summary: "The wills of a crashed node's MQTT clients are published."},
+	StoredAnnotations: {Name: "stored-annotations", Release: meta.Release04, Format: meta.FeatureAnnotations,
+		Summary: "The annotations and counts of AMQP 1.0's `modified` survive a restart or failover."},
+	SharedBodies: {Name: "shared-bodies", Release: meta.Release04, Format: meta.FeatureSharedBodies,
+		Summary: "Quorum queues store a large body once for all that get it."},
+}
+
+// All yields the changes, oldest first. The rows must not be written to.
+func All() iter.Seq2[Change, *Row] {
+	return func(yield func(Change, *Row) bool) {
+		for c := range table {
+			if !yield(Change(c), &table[c]) {
+				return
+			}
+		}
+	}
+}
+
+// In reports whether a cluster has adopted c. It takes constant time.
+func (c Change) In(s *meta.State) bool {
+	if f := table[c].Format; f != 0 {
+		return s.MayStore(f)
+	}
+	return s.Behaviour() >= table[c].Release
+}
+
+// Explicit is the set of changes whose settings the operator has set on a node.
+type Explicit uint64
+
+// ExplicitOf returns the changes for whose setting isSet is true.
+func ExplicitOf(isSet func(setting string) bool) (e Explicit) {
+	for c, row := range All() {
+		if row.Setting != "" && isSet(row.Setting) {
+			e |= 1 << c
+		}
+	}
+	return e
+}
+
+// Has is c.In for a node with these settings. s is nil before the node has read its metadata.
+func (e Explicit) Has(c Change, s *meta.State) bool { return e&(1<<c) != 0 || s != nil && c.In(s) }
