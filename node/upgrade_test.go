@@ -175,7 +175,7 @@ func TestChangesWaitForFinish(t *testing.T) {
 			isNew  func() bool
 		}{
 			{"event-headers", func() bool {
-				c.commit(meta.PutPolicy{Policy: meta.Policy{VHost: "/", Name: "p", Pattern: "jobs", Definition: []byte(`{"delivery-limit": 0}`)}})
+				c.commit(meta.PutPolicy{Policy: meta.Policy{VHost: "/", Name: "p", Pattern: "jobs", Operator: true, Definition: []byte(`{"delivery-limit": 0}`)}})
 				_, table := take(t, events, 1)[0].Headers["definition"].(amqp.Table)
 				return table
 			}},
@@ -184,6 +184,7 @@ func TestChangesWaitForFinish(t *testing.T) {
 				d, _, err := ch.Get("mqtt-subscription-jobs", false)
 				ch.must(err)
 				ch.must(d.Reject(true))
+				time.Sleep(time.Second)
 				return orPanic(ch.QueuePurge("mqtt-subscription-jobs", false)) == 0
 			}},
 			{"mqtt-store-limit", func() bool {
