@@ -105,6 +105,9 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.StoresNotes = func() bool { return b.State().Knows(meta.FeatureAnnotations) }
 	o.Outdated = b.cluster.Outdated
 	o.WhenReachable = b.sender.WhenReachable
+	if q.Durable && !q.Exclusive { // any other queue may end before there is room, and lose what waits
+		o.Disks = b.sender
+	}
 	o.WhenChanged = func(to uint64, since any, pause time.Duration, again func(any)) {
 		b.sender.WhenChanged(e.deadLetterSource, to, since, pause, again)
 	}

@@ -12,14 +12,15 @@ import (
 // openExchangeFeatures sets up dead-lettering, delays, recent history and deduplication.
 func (b *Broker) openExchangeFeatures() {
 	b.sender = republish.NewSender(republish.Options{
-		Logger:    b.messageLog(),
-		Routes:    b.firstRoutes,
-		State:     b.State,
-		LeaderOf:  b.leaders.LeaderOf,
-		Reachable: b.cluster.Reachable,
-		Stopping:  b.leaders.Stopping,
-		Spawn:     b.tasks.Spawn,
-		Leaving:   b.tasks.Leaving(),
+		Logger:     b.messageLog(),
+		Routes:     b.firstRoutes,
+		State:      b.State,
+		LeaderOf:   b.leaders.LeaderOf,
+		Reachable:  b.cluster.Reachable,
+		TightDisks: b.cluster.TightDisks,
+		Stopping:   b.leaders.Stopping,
+		Spawn:      b.tasks.Spawn,
+		Leaving:    b.tasks.Leaving(),
 	})
 }
 

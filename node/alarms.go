@@ -36,6 +36,7 @@ func (n *Node) diskLimit() int64 {
 
 // watchResources raises and ends the alarms until the node stops.
 func (n *Node) watchResources() {
+	n.watch.Go(n.watchSpace)
 	tick := clock.NewTicker(watchInterval)
 	defer tick.Stop()
 	var memory, disk bool

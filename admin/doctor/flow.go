@@ -35,7 +35,7 @@ var verdicts = map[string]verdict{
 	whyFull: {"full_queues", "messages of queue '%s' expire or are dropped before consumers get them",
 		"add consumers, or raise message-ttl or the length limit"},
 	whyDeadLetters: {"waiting_dead_letters", "the dead letters of queue '%s' cannot leave",
-		"bind a queue to the dead-letter exchange, make room in that queue, or start its node"},
+		"bind a queue to the dead-letter exchange, make room in that queue or on its disk, or start its node"},
 }
 
 // flows reports the queues whose diagnosis belongs to the current check, so that doctor and the

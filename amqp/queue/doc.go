@@ -80,8 +80,10 @@
 //   - Dead letters for another node, and all those of a replicated queue, are numbered and sent in
 //     order, with a bounded amount in flight. An unreachable target does not delay the others.
 //   - Messages refused under reject-publish-dlx become dead letters too, but a restart loses them.
-//   - Waiting dead letters postpone the automatic deletion of a queue. An explicit deletion drops
-//     those that cannot be sent.
+//   - They wait while the disk of their target is tight (space.go), and a target repeats a write
+//     that its log has refused (refused.go).
+//   - Waiting dead letters postpone the deletion of a queue. An explicit one drops only those whose
+//     target stays unreachable, is at its length limit or is missing (debt.go).
 //
 // # Deduplication and exchanges
 //

@@ -4,10 +4,10 @@ import (
 	"time"
 )
 
-// lettersPause is how often PrepareDelete polls for dead letters that wait to be routed.
+// lettersPause is how often PrepareDelete polls for dead letters that are not stored yet.
 const lettersPause = 10 * time.Millisecond
 
-// PrepareDelete implements Handle. It waits up to quietTime for dead letters to be routed.
+// PrepareDelete implements Handle. It waits up to quietTime for dead letters, see debt.
 func (q *Queue) PrepareDelete(ifUnused, ifEmpty bool) (n int, err error) {
 	return q.prepare(conditions{unused: ifUnused, empty: ifEmpty})
 }
@@ -22,15 +22,16 @@ func (q *Queue) PrepareExpiry() (n int, err error) {
 type conditions struct{ unused, empty, expired bool }
 
 func (q *Queue) prepare(c conditions) (n int, err error) {
+	var owed debt
 	for began := time.Now(); ; time.Sleep(lettersPause) {
-		if n, ready, err := q.prepareDelete(c, time.Since(began) < quietTime); ready {
-			return n, err
+		if n, ready, err := q.prepareDelete(c, &owed, time.Since(began) < quietTime); ready {
+			return n + owed.purged, err
 		}
 	}
 }
 
 // prepareDelete is one attempt of PrepareDelete. ready is false if the caller must try again.
-func (q *Queue) prepareDelete(c conditions, patient bool) (n int, ready bool, err error) {
+func (q *Queue) prepareDelete(c conditions, owed *debt, patient bool) (n int, ready bool, err error) {
 	var sealed <-chan error
 	q.ask(true, func() {
 		q.afterBatch()
@@ -43,8 +44,11 @@ func (q *Queue) prepareDelete(c conditions, patient bool) (n int, ready bool, er
 			err = ErrInUse
 		case c.empty && (q.backlog.readyN+q.retries.count > 0 || q.deadLetters.stuck()):
 			err = ErrNotEmpty
-		case patient && len(q.deadLetters.drops) > 0:
-			ready = false
+		default:
+			ready, err = owed.settle(q, c, patient)
+		}
+		switch {
+		case !ready || err != nil:
 		case c != conditions{}:
 			n, sealed = q.backlog.readyN, q.condemn()
 		default:
@@ -199,6 +203,7 @@ func (q *Queue) stop(retire bool) {
 	}
 	if q.opts.Durable {
 		q.log.flushAcked()
+		q.log.writeAgain()
 		q.log.deleteAgain()
 		q.log.flushDeletes()
 		if op := q.mark.last(); op != nil {

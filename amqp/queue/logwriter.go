@@ -118,7 +118,7 @@ func (lw *logWriter) merge(b *memBlock) {
 	if b.inflight > 0 || !b.resident() || b.tail != nil || b.leaving > 0 {
 		return
 	}
-	if len(b.segs) < maxSegments && (!b.sealed || len(b.segs) < 2 || b.subqueue.near(b)) {
+	if len(b.segs) < maxSegments && (!b.sealed || len(b.segs) < 2 || b.subqueue.near(b)) || !lw.q.mayCopy() {
 		return
 	}
 	first, last := b.segs[0], b.segs[len(b.segs)-1]

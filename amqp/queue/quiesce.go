@@ -36,3 +36,17 @@ func Quiesce(engines ...*Queue) (resume func()) {
 	pause(func(q *Queue) bool { return q.opts.Delays })
 	return resume
 }
+
+// StopSending prepares classic engines for a shutdown. They send no more numbered dead letters, and
+// it waits up to drainTime for the answers to those in flight, which the next start would repeat.
+func StopSending(engines ...*Queue) {
+	var drained sync.WaitGroup
+	for _, q := range engines {
+		q.callIfAlive(func() {
+			if dl := &q.deadLetters; len(dl.senders) > 0 {
+				drained.Go(dl.drain)
+			}
+		})
+	}
+	drained.Wait()
+}

@@ -94,6 +94,40 @@ func TestRefusedDeadLetterIsWrittenAgain(t *testing.T) {
 	})
 }
 
+func TestDeletionWaitsForRefusedDeadLetter(t *testing.T) {
+	for _, ifEmpty := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newFullDisk(t)
+			d.reject(0)
+			d.commit(1)
+			if _, err := d.source.PrepareDelete(false, ifEmpty); err != ErrNotEmpty {
+				t.Fatalf("if-empty %v: %v, want %v", ifEmpty, err, ErrNotEmpty)
+			}
+			d.log.heal()
+			go d.commit(1)
+			if _, err := d.source.PrepareDelete(false, ifEmpty); err != nil {
+				t.Fatal(err)
+			}
+			d.expectStored(t, 2, 1)
+		})
+	}
+}
+
+func TestShutdownWaitsForDeadLettersInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log, o := newScriptLog(), newPostOffice(7)
+		q := o.queue(log, nil)
+		publish(q, 0, 3, 16, true)
+		log.flush(q)
+		time.AfterFunc(drainTime/2, func() { o.answer(7, 1) })
+		StopSending(q)
+		q.Stop()
+		if log.flush(q); len(log.blocks) > 0 {
+			t.Error("the next start would send them again")
+		}
+	})
+}
+
 // A bitmap that the source writes in the commit of a refused move must not record that move.
 func TestRefusedMoveLeavesItsSourceAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

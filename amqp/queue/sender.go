@@ -47,6 +47,10 @@ type sender struct {
 	full   bool
 	retry  backoff
 	window int
+	// cramped is set while a disk of the target is tight. Only allowance bytes are sent then. asking
+	// is set until Disks.WhenRoom grants more.
+	cramped, asking bool
+	allowance       int
 
 	// Only a replicated queue uses these fields, see sender_state.go. sent holds the batches in
 	// flight by first number. through is the highest number ever sent, and next follows the latest
@@ -90,10 +94,10 @@ func (l *DeadLetterBatch) SendLater(to uint64, i int) bool {
 	return true
 }
 
-// InLine reports whether earlier dead letters for the queue to are waiting or in flight. Call it
-// only during Options.DeadLetter and before Done.
+// InLine reports whether earlier dead letters for the queue to are waiting or in flight, or
+// whether new ones must wait for disk space. Call it only during Options.DeadLetter and before Done.
 func (l *DeadLetterBatch) InLine(to uint64) bool {
-	return l.queue != nil && l.queue.deadLetters.senders[to] != nil
+	return l.queue != nil && (l.queue.deadLetters.senders[to] != nil || l.queue.tight(to))
 }
 
 // Apart reports whether all records must go through SendLater. One transaction cannot move them if
@@ -208,7 +212,7 @@ func (b *memBlock) owe(i, n uint32) {
 func (dl *deadLetters) serveSenders() {
 	q := dl.q
 	for _, s := range dl.senders {
-		for !s.held() && !dl.draining && !dl.stale && dl.pause == nil && s.room(0, 0) {
+		for !s.held() && !dl.draining && !dl.stale && dl.pause == nil && s.room(0, 0) && dl.hasSpace(s) {
 			l := dl.pack(s, s.room)
 			if l == nil {
 				break // the end of the load wakes the runner
@@ -322,6 +326,7 @@ func (dl *deadLetters) pack(s *sender, room func(n, bytes int) bool) *DeadLetter
 	}
 	s.inFlight += n
 	s.bytes += bytes
+	s.allowance = max(s.allowance-bytes, 0)
 	dl.inFlight += n
 	answer := func(o letterOutcome, refused ...uint64) {
 		q.post(&item{fn: func() {

@@ -230,10 +230,10 @@ func (dl *deadLetters) targetGone(s *sender, sent []letterRange) {
 	}
 }
 
-// stuck reports whether dead letters wait for an unreachable node, a full queue or a route.
+// stuck reports whether dead letters wait for an unreachable node, a full queue or disk, or a route.
 func (dl *deadLetters) stuck() bool {
 	for _, s := range dl.senders {
-		if s.away || s.retry.waits {
+		if s.away || s.retry.waits || s.cramped {
 			return true
 		}
 	}

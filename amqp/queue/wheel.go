@@ -262,7 +262,7 @@ func (tw *timingWheel) limitBefore(missing *memBlock, here []*memBlock) int64 {
 // reschedules b.
 func (tw *timingWheel) collectDue(due []dueRecord, b *memBlock, now, limit int64) []dueRecord {
 	l := b.subqueue
-	dissolve := l.lookAt(now) != now && !tw.q.log.refusing()
+	dissolve := l.lookAt(now) != now && tw.q.mayCopy()
 	next := int64(0)
 	pos := 0
 	var moving []dueRecord

@@ -79,14 +79,14 @@ func (l *Leaders) convertHere(ctx context.Context, id, group uint64) error {
 	if q.Exclusive || !q.Durable || q.AutoDelete {
 		return errCannotMove("only a durable queue that is neither exclusive nor deleted by itself can be a quorum queue")
 	}
-	return l.runHandoff(ctx, e, func(work context.Context) error {
+	return l.runHandoff(ctx, e, l.whileSpace(l.membersOf(group), func(work context.Context) error {
 		r, done := l.replicas.Admit(group, id)
 		if r == nil {
 			return errNotLed
 		}
 		defer done()
 		return l.runConversion(work, e, q, r, group)
-	})
+	}))
 }
 
 func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue, r *replica.LeaderLog, group uint64) error {

@@ -166,6 +166,11 @@ func (l *Leaders) stopEngines() {
 	all := slices.DeleteFunc(l.queues.all(), func(e *ledQueue) bool { return e.def.Group != 0 })
 	for rank := range 3 {
 		if rank == 2 {
+			engines := make([]*queue.Queue, len(all))
+			for i, e := range all {
+				engines[i] = e.queue
+			}
+			queue.StopSending(engines...)
 			for _, u := range l.handles.list() {
 				u.Close()
 			}

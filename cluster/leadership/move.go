@@ -225,7 +225,7 @@ func (l *Leaders) moveAway(ctx context.Context, id uint64, to string) error {
 	if err := l.checkMove(q, to); err != nil {
 		return err
 	}
-	return l.runHandoff(ctx, e, func(work context.Context) error { return l.runMove(work, e, q, to) })
+	return l.runHandoff(ctx, e, l.whileSpace([]string{to}, func(work context.Context) error { return l.runMove(work, e, q, to) }))
 }
 
 // runHandoff calls run in a background task with e.moving held.

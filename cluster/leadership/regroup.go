@@ -85,7 +85,7 @@ func (l *Leaders) regroupHere(ctx context.Context, id, group uint64) error {
 	if q == nil || q.Group == 0 || q.Group == group {
 		return errNotLed // the metadata lags here or on the caller
 	}
-	return l.inTask(ctx, func(work context.Context) error {
+	return l.inTask(ctx, l.whileSpace(l.membersOf(group), func(work context.Context) error {
 		began := time.Now()
 		var pausedAt time.Time
 		err := l.replicas.Take(work, q, group, func(attempt uint64) error {
@@ -102,7 +102,7 @@ func (l *Leaders) regroupHere(ctx context.Context, id, group uint64) error {
 		l.log.Info("queue is in another group now", "vhost", q.VHost, "queue", q.Name, "group", group, "took", time.Since(began), "held", time.Since(pausedAt))
 		l.cluster.WaitApplied(l.tasks.Context(), l.cluster.State().Index())
 		return nil
-	})
+	}))
 }
 
 // askToSeal asks the leader of q's group to seal q for attempt.

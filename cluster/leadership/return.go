@@ -52,7 +52,9 @@ func (l *Leaders) returnHere(ctx context.Context, id uint64) error {
 	if n := l.cluster.State().Node(l.cluster.NodeID()); n == nil || n.Draining {
 		return errCannotMove("node %s is being drained", l.cluster.NodeName(l.cluster.NodeID()))
 	}
-	return l.runHandoff(ctx, e, func(work context.Context) error { return l.runReturn(work, e, q, r) })
+	return l.runHandoff(ctx, e, l.whileSpace([]string{l.cluster.NodeID()}, func(work context.Context) error {
+		return l.runReturn(work, e, q, r)
+	}))
 }
 
 func (l *Leaders) runReturn(ctx context.Context, e *ledQueue, q *meta.Queue, r *replica.LeaderLog) error {

@@ -16,34 +16,58 @@ func (c *Cluster) SetAlarms(names []string) {
 	n.reportAlarms()
 }
 
+// SetTightDisk broadcasts whether this node's disk has no room for the broker's own moves.
+func (c *Cluster) SetTightDisk(tight bool) {
+	n := c.nodes
+	n.mu.Lock()
+	n.tight = tight
+	n.mu.Unlock()
+	n.sendAlarms(n.reached()...)
+	n.reportAlarms()
+}
+
+// TightDisks returns the ids of the nodes with a tight disk. It takes no lock, and the caller must not
+// change the result.
+func (c *Cluster) TightDisks() []string {
+	if list := c.nodes.tightDisks.Load(); list != nil {
+		return *list
+	}
+	return nil
+}
+
 // sendAlarms sends this node's alarms to other nodes without waiting for them.
 func (n *nodes) sendAlarms(to ...string) {
 	n.telling.Lock()
 	defer n.telling.Unlock()
 	n.mu.Lock()
-	own := slices.Clone(n.own)
+	own, tight := slices.Clone(n.own), n.tight
 	n.mu.Unlock()
 	for _, name := range to {
-		n.cluster.links.Notify(name, &peerv1.Notice{Alarms: &peerv1.Alarms{Names: own}})
+		n.cluster.links.Notify(name, &peerv1.Notice{Alarms: &peerv1.Alarms{Names: own, TightDisk: tight}})
 	}
 }
 
 // reportAlarms passes the alarms of all nodes to Options.Alarmed, because a message published here
-// may be routed to any node.
+// may be routed to any node. It also updates TightDisks.
 func (n *nodes) reportAlarms() {
-	if n.cluster.opts.Alarmed == nil {
-		return
-	}
 	n.telling.Lock()
 	defer n.telling.Unlock()
 	n.mu.Lock()
 	all := slices.Clone(n.own)
-	for _, o := range n.others {
-		all = append(all, o.alarms...)
+	var tight []string
+	if n.tight {
+		tight = append(tight, n.cluster.opts.NodeID)
+	}
+	for node, o := range n.others {
+		if all = append(all, o.alarms...); o.tight {
+			tight = append(tight, node)
+		}
 	}
 	n.mu.Unlock()
-	slices.Sort(all)
-	n.cluster.opts.Alarmed(slices.Compact(all))
+	n.tightDisks.Store(&tight)
+	if slices.Sort(all); n.cluster.opts.Alarmed != nil {
+		n.cluster.opts.Alarmed(slices.Compact(all))
+	}
 }
 
 // Alarms returns the active resource alarms by node id.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -24,6 +25,7 @@ type nodes struct {
 	// moved is closed and replaced to wake waiters after a change.
 	moved chan struct{}
 	own   []string // alarms of this node
+	tight bool     // see SetTightDisk
 	// inquiry is the number of this node's latest inquiry. answering counts the nodes that answered
 	// at the last reviewContact.
 	inquiry   uint64
@@ -36,7 +38,8 @@ type nodes struct {
 
 	// telling serializes reports of alarms and reachability, so that the last one sent is the
 	// newest. It is locked before mu.
-	telling sync.Mutex
+	telling    sync.Mutex
+	tightDisks atomic.Pointer[[]string] // written under telling
 }
 
 // other is another node of the cluster.
@@ -56,6 +59,7 @@ type other struct {
 	// unsettled is the index of the node's oldest unfinished BeginAttach, or 0.
 	unsettled uint64
 	alarms    []string
+	tight     bool
 	reaches   []string   // the bidirectional peers that it last reported
 	unfit     *Unfitness // why it has closed its link, if it has said so
 	// silent is the verdict of the failure detector. While it holds, linkEnds is when the link
@@ -141,7 +145,7 @@ func (c *Cluster) Linked(node string, up bool) {
 		o.up, o.since, o.stopped = up, time.Now(), stopped
 		o.advance, o.stuck, o.unfit = o.since, false, nil
 		if !up {
-			o.alarms, o.applied, o.unsettled, o.reaches, o.answer = nil, 0, 0, nil, 0
+			o.alarms, o.tight, o.applied, o.unsettled, o.reaches, o.answer = nil, false, 0, 0, nil, 0
 			o.since = o.since.Add(o.grace())
 		}
 		n.reviewContact()
@@ -216,7 +220,7 @@ func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 		n.change(func() bool {
 			if o := n.others[node]; o != nil {
 				news = !slices.Equal(o.alarms, short)
-				o.alarms = short
+				o.alarms, o.tight = short, notice.GetAlarms().GetTightDisk()
 			}
 			return false
 		})

@@ -284,15 +284,14 @@ func TestManyStuckQueuesLeaveRoomForOthers(t *testing.T) {
 // fullDisk is a log that refuses messages while full is set.
 type fullDisk struct {
 	block.Log
-	full            atomic.Bool
-	refused, stored atomic.Uint32
+	full   atomic.Bool
+	stored atomic.Uint32
 }
 
 func (d *fullDisk) Submit(op *block.Op) {
 	switch {
 	case op.Owner == nil || !op.Owner.Claim(op):
 	case op.Kind == block.OpPut && d.full.Load():
-		d.refused.Add(op.Desc.Count)
 		op.Owner.Done(op, syscall.ENOSPC)
 	default:
 		d.stored.Add(op.Desc.Count)
@@ -300,20 +299,36 @@ func (d *fullDisk) Submit(op *block.Op) {
 	}
 }
 
+// writesOnce is a queue that does not repeat a refused write, as those of older releases.
+type writesOnce struct{ *queue.Queue }
+
+func (q writesOnce) Publish(p *queue.Publication) {
+	p.DeadLetters = false
+	q.Queue.Publish(p)
+}
+
 func TestRelayKeepsWhatAQueueCannotWrite(t *testing.T) {
 	t.Parallel()
+	relayToFullDisk(t, 0, func(q *queue.Queue) queue.Handle { return q })
+	relayToFullDisk(t, 9, func(q *queue.Queue) queue.Handle { return writesOnce{q} })
+}
+
+func relayToFullDisk(t *testing.T, resent int, handle func(*queue.Queue) queue.Handle) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, l := new(fullDisk), new(recorder)
 		disk.full.Store(true)
 		targets := map[uint64]*queue.Queue{1: queue.New(queue.Options{ID: 1, Durable: true, Log: disk})}
 		defer targets[1].Stop()
 		e, persistent := lead(t, l, targets), record("x")
+		e.opts.Target = func(id uint64) *routing.Queue {
+			return &routing.Queue{Def: &meta.Queue{ID: id}, Handle: handle(targets[id])}
+		}
 		block.SetPersistent(persistent)
 		w := Write{Session: 1, Owner: 1, Number: 1, Messages: []Message{{persistent, []uint64{1}}}}
 		e.do(op{Kind: opClaim, Write: w})
 		e.do(op{Kind: opWrite, Write: w})
 		time.Sleep(time.Hour) // in the bubble's time
-		want(t, "waiting, resent and in memory", []any{e.Stats().Waiting, e.Stats().Resent, disk.refused.Load()}, []any{1, 9, 10})
+		want(t, "waiting, resent and in memory", []any{e.Stats().Waiting, e.Stats().Resent, targets[1].Counters().Ready}, []any{1, resent, resent + 1})
 		e.Stop()
 		disk.full.Store(false)
 		e = lead(t, l, targets)

@@ -26,6 +26,8 @@ type Options struct {
 	LeaderOf func(*meta.Queue) string
 	// Reachable reports whether a node can be reached.
 	Reachable func(node string) bool
+	// TightDisks returns the nodes that have no room for the broker's own moves. It must be cheap.
+	TightDisks func() []string
 	// Stopping reports whether this node's queues are being stopped.
 	Stopping func() bool
 	// Spawn runs a task in a goroutine. It returns false if the broker is closing.
@@ -41,6 +43,9 @@ type Sender struct {
 	classic, quorum, atLeastOnce [deadletter.DeliveryLimit + 1]atomic.Uint64
 
 	classicDiscards, quorumDiscards queue.DiscardCounts // see Discards
+
+	// lengths maps queue IDs to what keepsUp last accepted. It is nil while no disk is tight.
+	lengths atomic.Pointer[sync.Map]
 
 	// followers holds the callbacks of Follow, nil if there are none. The list is copied on write.
 	followers atomic.Pointer[[]*func(*Letter)]
@@ -111,22 +116,26 @@ type occupancy struct {
 // occupancy returns the occupancy of the queue with the ID to.
 func (s *Sender) occupancy(vhost *routing.VHost, to uint64) occupancy {
 	state := s.opts.State()
-	r := occupancy{state: state.Index()}
-	q := state.QueueByID(to)
+	n, _ := statusOf(vhost, state.QueueByID(to))
+	return occupancy{state.Index(), n.Ready + n.Delayed + n.DeadLetters}
+}
+
+// statusOf asks the leader of q for its counts. Both arguments may be nil.
+func statusOf(vhost *routing.VHost, q *meta.Queue) (_ queue.Status, ok bool) {
 	if vhost == nil || q == nil {
-		return r
+		return queue.Status{}, false
 	}
-	if there := vhost.Present(&routing.Queue{Def: q}); there != nil {
-		if n, err := there.Handle.Status(); err == nil {
-			r.messages = n.Ready + n.Delayed + n.DeadLetters
-		}
+	there := vhost.Present(&routing.Queue{Def: q})
+	if there == nil {
+		return queue.Status{}, false
 	}
-	return r
+	n, err := there.Handle.Status()
+	return n, err == nil
 }
 
 // Outgoing returns an empty Outgoing that answers l when all targets have answered, so that the
 // source may forget the messages. If a target refused them because its log failed or the node is
-// stopping, they stay in the source's log for the next start.
+// stopping, the source keeps them.
 func (s *Sender) Outgoing(l *queue.DeadLetterBatch) *Outgoing {
 	return &Outgoing{numbered: l.To != 0, Batch: &queue.Batch{First: 1, Last: 1, Complete: func(batch *queue.Batch) {
 		switch {
@@ -147,9 +156,9 @@ func (s *Sender) Outgoing(l *queue.DeadLetterBatch) *Outgoing {
 }
 
 // sendLater leaves l.Records[letter] with the source queue if it cannot go to the target at once:
-// the target is on another node, earlier messages still wait for it, or the two queues have
-// different logs. It returns false if the caller must send the message now. It may be called only
-// during the callback that passed l.
+// the target is on another node, its disk is tight, earlier messages still wait for it, or the two
+// queues have different logs. It returns false if the caller must send the message now. It may be
+// called only during the callback that passed l.
 func sendLater(to *routing.Queue, l *queue.DeadLetterBatch, letter int) bool {
 	return !to.Tapped() && (l.Apart() || !to.Local() || l.InLine(to.Def.ID)) && l.SendLater(to.Def.ID, letter)
 }

@@ -3282,8 +3282,10 @@ func (x *Applied) GetAnswer() uint64 {
 
 // Alarms is the full list of alarms raised on the sender.
 type Alarms struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Names []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	// The sender's disk has no room for messages that the broker moves by itself.
+	TightDisk     bool `protobuf:"varint,2,opt,name=tight_disk,json=tightDisk,proto3" json:"tight_disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3323,6 +3325,13 @@ func (x *Alarms) GetNames() []string {
 		return x.Names
 	}
 	return nil
+}
+
+func (x *Alarms) GetTightDisk() bool {
+	if x != nil {
+		return x.TightDisk
+	}
+	return false
 }
 
 // DirectReply is a message for a direct reply-to consumer.
@@ -3649,9 +3658,11 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x06greets\x18\x04 \x01(\bR\x06greets\x12\x10\n" +
 	"\x03ask\x18\n" +
 	" \x01(\x04R\x03ask\x12\x16\n" +
-	"\x06answer\x18\v \x01(\x04R\x06answer\"\x1e\n" +
+	"\x06answer\x18\v \x01(\x04R\x06answer\"=\n" +
 	"\x06Alarms\x12\x14\n" +
-	"\x05names\x18\x01 \x03(\tR\x05names\"\x84\x01\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1d\n" +
+	"\n" +
+	"tight_disk\x18\x02 \x01(\bR\ttightDisk\"\x84\x01\n" +
 	"\vDirectReply\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x16\n" +
