@@ -12,8 +12,9 @@ import (
 	"github.com/brokerd/brokerd/admin/backup"
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -124,9 +125,8 @@ func TestEnvelopesTravel(t *testing.T) {
 // Only backups with envelopes have format 2, and only restoring one enables envelopes.
 func TestEnvelopesInBackups(t *testing.T) {
 	t.Parallel()
-	// The first audit entry raises the metadata version too, at a moment of its own.
-	noAudit := func(c *config.Config) { c.Recording.AuditRetention = 0 }
-	from, to := start(t, noAudit), start(t, noAudit)
+	old := testcluster.UpgradedFrom(t, meta.Release03) // a new cluster allows envelopes from the start
+	from, to := start(t, old), start(t, old)
 	_, ch := from.amqp()
 	for _, name := range []string{"plain", "q"} {
 		_, err := ch.QueueDeclare(name, true, false, false, false, nil)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -91,7 +92,9 @@ func (u *upgradeService) shovels(ctx context.Context) map[string]*adminv1.Link {
 	for request := (&adminv1.ListLinksRequest{Kind: adminv1.LinkKind_LINK_KIND_SHOVEL, PageSize: 10_000}); ; {
 		page, _ := u.links.ListLinks(ctx, request)
 		for _, l := range page.GetLinks() {
-			all[keyOf(l.GetVhost(), l.GetName())] = l
+			if !slices.Contains(page.GetUnreachableNodes(), l.GetNode()) {
+				all[keyOf(l.GetVhost(), l.GetName())] = l
+			}
 		}
 		if request.PageToken = page.GetNextPageToken(); request.PageToken == "" {
 			return all
@@ -106,7 +109,7 @@ func (u *upgradeService) shovelBacklog(ctx context.Context, p *meta.Parameter, l
 		Queue string `json:"src-exchange-queue"`
 	}
 	if json.Unmarshal(p.Value, &keys) != nil || keys.Queue == "" { // its queue ends with its connection
-		return l.GetBacklog(), true
+		return l.GetBacklog(), l != nil
 	}
 	b, here := u.backlog(ctx, p.VHost, keys.Queue)
 	return max(b.Messages, l.GetBacklog()), here || l.GetState() == adminv1.LinkState_LINK_STATE_RUNNING
@@ -130,6 +133,9 @@ func (u *upgradeService) FinishUpgrade(ctx context.Context, r *adminv1.FinishUpg
 	}
 	if err == nil {
 		err = u.broker.SetBehaviour(ctx, meta.NewestRelease, "upgrade finish")
+	}
+	if err != nil && plan.Status.Held && u.broker.HoldUpgrade(context.WithoutCancel(ctx), true) != nil {
+		err = fmt.Errorf("%w; the hold may have ended", err)
 	}
 	return &adminv1.FinishUpgradeResponse{Status: upgradeStatus(u.broker.State())}, toStatus(err)
 }

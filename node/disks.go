@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 
 	"github.com/brokerd/brokerd/cluster/membership"
-	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/node/diskwatch"
 	"github.com/brokerd/brokerd/store"
@@ -25,7 +24,7 @@ func (n *Node) guardDisks() (stop func(context.Context) error) {
 		Timeout: n.cfg.Store.StallTimeout,
 		Writers: func() []diskwatch.Writer { return n.writers(dir) },
 		Report: func(fault error) {
-			if b := n.clustered.Load(); b != nil && (fault == nil || b.Adopted(upgrade.DiskWatch)) {
+			if b := n.clustered.Load(); b != nil {
 				b.Cluster().SetUnfit(membership.CauseDisk, fault)
 			}
 		},

@@ -199,13 +199,6 @@ func TestChangesWaitForFinish(t *testing.T) {
 				c.failsWith(err, "404")
 				return time.Since(began) >= time.Minute
 			}},
-			{"disk-watch", func() bool {
-				client := c.dial(t, 1)
-				c.Nodes[1].HangDisk()
-				defer c.Nodes[1].MendDisk()
-				time.Sleep(15 * time.Second)
-				return client.IsClosed()
-			}},
 		}
 		for _, finished := range []bool{false, true} {
 			if finished {

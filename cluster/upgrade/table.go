@@ -21,7 +21,6 @@ const (
 	MQTTStoreLimit
 	RedriveToQueue
 	QueueWait
-	DiskWatch
 	ChainDepth
 	EventHeaders
 	Records
@@ -65,8 +64,6 @@ var table = [...]Row{
 		Summary: "A redrive sends a dead letter only to the queue that it came from, not through its original exchange."},
 	QueueWait: {Name: "queue-wait", Release: meta.Release04, Setting: "cluster.queue_wait",
 		Summary: "A request for a classic queue whose node has crashed waits for a minute before it gets 404."},
-	DiskWatch: {Name: "disk-watch", Release: meta.Release04, Setting: "store.stall_timeout",
-		Summary: "A node whose disk fails, or hangs for 8 s, closes its clients and hands over what it leads."},
 	ChainDepth: {Name: "tls-depth", Release: meta.Release04, Setting: "amqp.tls.max_intermediates",
 		Summary: "`ssl_options.depth` in `rabbitmq.conf` limits the certificate chains of clients."},
 	EventHeaders: {Name: "event-headers", Release: meta.Release04, find: (*finder).eventBindings,
