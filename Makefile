@@ -54,7 +54,12 @@ simulate:
 # Random programs on brokerd and on RabbitMQ: make differential SEEDS=500, or SEEDS=1 SEED=17
 .PHONY: differential
 differential:
-	DIFFER="-seeds $(or $(SEEDS),100) -seed $(or $(SEED),$(shell date +%s)000)" .ci/run differential
+	DIFFER="-run TestDifferential -seeds $(or $(SEEDS),100) -seed $(or $(SEED),$(shell date +%s)000)" .ci/run differential
+
+# Random programs on a release, and across its upgrade to this code; see test/differential/doc.go.
+.PHONY: oracle
+oracle:
+	go test -C test/differential -count=1 -timeout 0 -tags e2e -run TestOracle -from '$(FROM)' -seeds $(or $(SEEDS),200) -seed $(or $(SEED),1) $(ORACLE)
 
 # The chart on a real API server, with an upgrade from the commit FROM; the contract of RabbitMQ's
 # operators; and a backup of 2 GB to object storage. CI runs a short form.

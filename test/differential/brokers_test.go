@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -21,9 +22,13 @@ type broker struct {
 	amqp, tls, http, stream, mqtt, stomp, metrics string
 
 	logins *logins
+
+	// Only a node of a cluster has these.
+	data   string // its directory
+	queues adminv1.QueueServiceClient
 }
 
-// pair is RabbitMQ and then brokerd.
+// pair is the model, which is RabbitMQ or a release, and then the broker under test.
 type pair [2]*broker
 
 // All programs share these vhosts, because RabbitMQ is slow to create one. The exchange amq.topic
@@ -41,7 +46,7 @@ var plugins = strings.Fields(`rabbitmq_mqtt rabbitmq_stomp rabbitmq_stream rabbi
 func newBroker(t *testing.T, l *logins) *broker {
 	a, err := testnet.FreeAddresses(7)
 	testmust.Succeed(t, err)
-	return &broker{a[0], a[1], a[2], a[3], a[4], a[5], a[6], l}
+	return &broker{amqp: a[0], tls: a[1], http: a[2], stream: a[3], mqtt: a[4], stomp: a[5], metrics: a[6], logins: l}
 }
 
 func port(address string) string { return address[strings.LastIndexByte(address, ':')+1:] }
@@ -60,8 +65,9 @@ func startRabbitMQ(t *testing.T, l *logins) *broker {
 	return b
 }
 
-func startBrokerd(t *testing.T, l *logins, program string) *broker {
-	b, dir := newBroker(t, l), testdir.New(t)
+// process returns a brokerd in RabbitMQ mode with the listeners of b. It has not started yet.
+func (b *broker) process(t *testing.T, program string) *testproc.Process {
+	dir := testdir.New(t)
 	config := append(b.config(), "listeners.tcp.default = "+b.amqp, "stream.listeners.tcp.1 = "+b.stream,
 		"management.tcp.ip = 127.0.0.1", "management.tcp.port = "+port(b.http))
 	testmust.Succeed(t, os.WriteFile(dir+"/rabbitmq.conf", []byte(strings.Join(config, "\n")), 0o600))
@@ -70,11 +76,17 @@ func startBrokerd(t *testing.T, l *logins, program string) *broker {
 		"RABBITMQ_CONFIG_FILE=" + dir + "/rabbitmq.conf", "RABBITMQ_CONF_ENV_FILE=" + os.DevNull,
 		"RABBITMQ_ENABLED_PLUGINS=rabbitmq_management," + strings.Join(plugins, ","),
 		"BROKERD_HTTP_LISTEN=" + b.http, "BROKERD_ADMIN_LISTEN=", "BROKERD_CLUSTER_LISTEN="}}
-	testmust.Succeed(t, p.Start())
 	t.Cleanup(func() {
 		p.Kill()
 		testlog.Check(t, p.Log(0))
 	})
+	return p
+}
+
+func startBrokerd(t *testing.T, l *logins, program string) *broker {
+	b := newBroker(t, l)
+	p := b.process(t, program)
+	testmust.Succeed(t, p.Start())
 	_, err := p.Line(0, "Server startup complete")
 	testmust.Succeed(t, err)
 	b.prepare(t)

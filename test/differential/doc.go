@@ -15,4 +15,14 @@
 // No step sleeps. It waits for a confirm, for a known number of messages, or for a marker that
 // follows them. The generator avoids what RabbitMQ itself leaves to timing, such as the order of
 // dead letters from two queues.
+//
+// # The last release as an oracle
+//
+//	make oracle SEEDS=200                  an upgrade from the last release
+//	make oracle FROM=1c9494aa              from an earlier one
+//	make oracle ORACLE=-plant              also shows that a planted fault is found
+//
+// TestOracle runs the random programs on two clusters of a release. Halfway, the nodes of one
+// cluster restart with the same release, and those of the other with this code. All programs share
+// that restart. A difference fails unless fixes.yaml lists it, with its entry in the changelog.
 package differential

@@ -17,6 +17,7 @@ import (
 type generator struct {
 	*rand.Rand
 	program
+	variant
 	last       int // numbers names and messages
 	exchanges  []string
 	queues     []queue // without streams; a queue precedes the one for its dead letters
@@ -27,7 +28,17 @@ type generator struct {
 	// dots lets MQTT clients publish topics with dots. Otherwise they may subscribe with "+", which
 	// only on brokerd matches a level with a dot.
 	dots bool
+	// afterRestart has the scenes that use again what the first half has set up.
+	afterRestart []func()
 }
+
+// variant adapts the programs to the comparison of two releases. It is zero for RabbitMQ.
+type variant struct {
+	restarts bool     // the nodes restart halfway
+	omitted  []string // see fixes.yaml
+}
+
+func (v variant) omits(scene string) bool { return slices.Contains(v.omitted, scene) }
 
 type queue struct{ name, kind string }
 
@@ -42,20 +53,27 @@ func newGenerator(name string, seed uint64) *generator {
 }
 
 // generate returns the program of a seed.
-func generate(seed uint64) *program {
+func generate(seed uint64, v variant) *program {
 	g := newGenerator(fmt.Sprint("p", seed), seed)
-	g.quorum, g.dots = g.oneIn(2), seed%2 == 0
+	g.variant, g.quorum, g.dots = v, g.oneIn(2), seed%2 == 0
 	if g.oneIn(8) {
 		g.vhost = downstream
 		g.federate()
+		g.afterRestart = append(g.afterRestart, g.federate)
 	} else if g.oneIn(4) {
-		g.listen("queue.*", "exchange.*", "binding.created", "policy.*")
+		listen := func() { g.listen("queue.*", "exchange.*", "binding.created", "policy.*") }
+		listen()
+		g.afterRestart = append(g.afterRestart, listen)
 	}
 	for range 1 + g.IntN(2) {
 		g.addExchange()
 		g.addQueue()
 	}
-	for range 10 + g.IntN(8) {
+	scenes := 10 + g.IntN(8)
+	for i := range scenes {
+		if g.restarts && i == scenes/2 {
+			g.restart()
+		}
 		pick(g, g.publish, g.publish, g.publish, g.publish, g.publish, g.publish, g.read, g.read, g.read, g.read, g.bind, g.inspect,
 			pick(g, g.addSession, g.setPolicy), pick(g, g.shovel, g.expire, g.retry, g.overflow, g.purge))()
 		g.settle()
@@ -173,6 +191,9 @@ func (g *generator) settle() {
 	queues := g.queues
 	g.await("count the messages", func(s *side) {
 		for _, q := range queues {
+			if g.restarts {
+				s.awaitRest(q.name)
+			}
 			s.facts.note("messages in "+q.name, s.depth(q.name))
 		}
 	})

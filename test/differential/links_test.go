@@ -38,6 +38,9 @@ func (g *generator) expire() {
 // retry lets a client send a dead letter, with its history, through a delay queue back to the queue
 // in which it has died.
 func (g *generator) retry() {
+	if g.omits("retry") {
+		return
+	}
 	work, dead := g.withDeadLetters("classic", object{})
 	delay := g.newQueue(g.queueKind(), object{"x-message-ttl": int64(1), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": work.name})
 	body := g.body("retry")
@@ -72,6 +75,10 @@ func (g *generator) shovel() {
 	g.expect(to, n)
 	g.request("guest", "GET", path, nil)
 	g.queues = append(g.queues, to)
+	g.afterRestart = append(g.afterRestart, func() {
+		g.take(to, pick(g, readers...), all, "accept")
+		g.expect(to, g.fill(from))
+	})
 }
 
 // federate sends a message from upstream to a queue, and one to an MQTT session.
@@ -81,6 +88,9 @@ func (g *generator) federate() {
 	g.publishUpstream(q.name + ".a")
 	g.expect(q, 1)
 	g.queues = append(g.queues, q)
+	if g.omits("federation to sessions") {
+		return
+	}
 
 	m := g.subscribe(topic + "/+")
 	g.publishUpstream(keyOf(topic) + ".b")

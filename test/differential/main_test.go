@@ -5,6 +5,7 @@ package differential
 import (
 	"flag"
 	"fmt"
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -18,9 +19,24 @@ var (
 	seeds     = flag.Uint64("seeds", 30, "number of random programs")
 )
 
-func TestDifferential(t *testing.T) {
-	dir := t.TempDir() // a file system in memory may forbid programs
+// disk is the directory for temporary files, before testdir.PreferMemory changes that.
+var disk = os.TempDir()
+
+func TestMain(m *testing.M) {
 	testdir.PreferMemory()
+	m.Run()
+}
+
+// programDir returns a temporary directory on the disk. A file system in memory may forbid programs.
+func programDir(t *testing.T) string {
+	dir, err := os.MkdirTemp(disk, "differential-")
+	testmust.Succeed(t, err)
+	t.Cleanup(func() { testmust.Succeed(t, os.RemoveAll(dir)) })
+	return dir
+}
+
+func TestDifferential(t *testing.T) {
+	dir := programDir(t)
 	l, program := newLogins(dir), filepath.Join(dir, "rabbitmq-server")
 	rabbit := startRabbitMQ(t, l)
 	testmust.Succeed(t, testproc.Build(t.Context(), "brokerd", program, "-tags", testproc.Checked))
@@ -28,7 +44,7 @@ func TestDifferential(t *testing.T) {
 }
 
 func playAll(t *testing.T, brokers pair) {
-	known := readTable(t)
+	known := readTable(t, differencesFile)
 	for _, s := range surfaces {
 		t.Run(s.name, func(t *testing.T) {
 			g := newGenerator(s.name, 0)
@@ -39,7 +55,7 @@ func playAll(t *testing.T, brokers pair) {
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			generate(seed).play(t, brokers, known)
+			generate(seed, variant{}).play(t, brokers, known)
 		})
 	}
 }

@@ -16,6 +16,7 @@ type session struct {
 	version wiremqtt.Version
 	clean   bool
 	qos     wiremqtt.Options
+	filter  string
 }
 
 func (s *side) dialMQTT(m session) *testmqtt.Client {
@@ -79,8 +80,8 @@ func (m session) queue() string { return fmt.Sprintf("mqtt-subscription-%sqos%d"
 
 // subscribe starts a session. It also subscribes to its own id, for the marker of readMQTT.
 func (g *generator) subscribe(filter string) session {
-	m := session{g.newName("device"), pick(g, wiremqtt.V311, wiremqtt.V5, wiremqtt.V5), g.oneIn(2), pick[wiremqtt.Options](g, 0, 1, 1)}
-	g.add(fmt.Sprintf("subscribe over mqtt to %s as %+v", filter, m), func(s *side) {
+	m := session{g.newName("device"), pick(g, wiremqtt.V311, wiremqtt.V5, wiremqtt.V5), g.oneIn(2), pick[wiremqtt.Options](g, 0, 1, 1), filter}
+	g.add(fmt.Sprintf("subscribe over mqtt as %+v", m), func(s *side) {
 		s.later(func(s *side) { _ = s.dialMQTT(session{id: m.id, version: m.version, clean: true}).Close() })
 		s.sessions[m.id] = s.dialMQTT(m)
 		s.facts.note("mqtt suback", must(s.sessions[m.id].Request(wiremqtt.Subscribe{Type: wiremqtt.TypeSubscribe}, m.qos, filter, m.id)).Reasons)

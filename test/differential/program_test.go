@@ -23,6 +23,7 @@ import (
 type program struct {
 	name, vhost string
 	steps       []step
+	half        int // the number of steps before the nodes restart, if they do
 }
 
 type step struct {
@@ -129,28 +130,48 @@ func (s *side) close() (err error) {
 
 // play runs p, and fails with its listing if the brokers differ in a way that known does not list.
 func (p *program) play(t *testing.T, brokers pair, known table) {
-	var sides [2]*side
-	for i, b := range brokers {
-		sides[i] = &side{broker: b, vhost: p.vhost, sessions: map[string]*testmqtt.Client{}}
-		t.Cleanup(func() { testmust.Succeed(t, sides[i].close()) })
+	g := p.begin(brokers)
+	if g.advance(len(p.steps), known); g.differs {
+		t.Errorf("the brokers differ (! PATH: RABBITMQ => BROKERD) %s", g.report())
 	}
-	listing, differs := "", false
-	for i, step := range p.steps {
-		lines, goOn := step.compare(sides, known)
-		if !step.repeat || len(lines) > 0 {
-			listing += fmt.Sprintf("%3d %s\n", i+1, strings.ReplaceAll(step.text, "\n", "\n      "))
+	testmust.Succeed(t, g.close())
+}
+
+// game is one run of a program on two brokers.
+type game struct {
+	*program
+	sides   [2]*side
+	done    int // steps
+	listing string
+	differs bool
+	parted  bool // further steps would say nothing
+}
+
+func (p *program) begin(brokers pair) *game {
+	g := &game{program: p}
+	for i, b := range brokers {
+		g.sides[i] = &side{broker: b, vhost: p.vhost, sessions: map[string]*testmqtt.Client{}}
+	}
+	return g
+}
+
+// advance runs the steps that are left of the first n.
+func (g *game) advance(n int, known table) {
+	for ; g.done < n && !g.parted; g.done++ {
+		step := g.steps[g.done]
+		lines, goOn := step.compare(g.sides, known)
+		if g.parted = !goOn; !step.repeat || len(lines) > 0 {
+			g.listing += fmt.Sprintf("%3d %s\n", g.done+1, strings.ReplaceAll(step.text, "\n", "\n      "))
 		}
 		for _, line := range lines {
-			listing, differs = listing+"    ! "+line+"\n", true
+			g.listing, g.differs = g.listing+"    ! "+line+"\n", true
 		}
-		if !goOn {
-			break
-		}
-	}
-	if differs {
-		t.Errorf("the brokers differ (! PATH: RABBITMQ => BROKERD) in vhost %s:\n%s", p.vhost, listing)
 	}
 }
+
+func (g *game) report() string { return fmt.Sprintf("in vhost %s:\n%s", g.vhost, g.listing) }
+
+func (g *game) close() error { return errors.Join(g.sides[1].close(), g.sides[0].close()) }
 
 // compare runs the step and returns the unlisted differences. goOn is false if the states of the
 // brokers have parted, so that further steps would say nothing.

@@ -21,7 +21,7 @@ func (s *side) dialStream(o client.Options) *client.Conn {
 // that the broker has announced.
 func (g *generator) publishStream(stream string) {
 	text, frames := "publish over stream to "+stream, [2][][]byte{}
-	large := g.oneIn(8)
+	large := g.oneIn(8) && !g.omits("large frames")
 	for i := range 3 {
 		m := g.message10("stream")
 		if large && i < 2 {

@@ -20,7 +20,9 @@ import (
 // facts are what a step has seen on one broker, by path.
 type facts map[string]string
 
-// table is the content of differences.yaml.
+const differencesFile, fixesFile = "differences.yaml", "fixes.yaml"
+
+// table is the content of one of those files.
 type table []struct {
 	Name, Page string
 	Rows       []row
@@ -30,13 +32,14 @@ type row struct {
 	Subject, RabbitMQ, Brokerd, Why string
 	Loses, Protects                 string
 	Matches                         []*regexp.Regexp
+	Omits                           []string
 }
 
 // aboutMessages matches the lines that say which messages have arrived. No row can excuse them.
 var aboutMessages = regexp.MustCompile(`^messages `)
 
-func readTable(t *testing.T) (known table) {
-	content, err := os.ReadFile("differences.yaml")
+func readTable(t *testing.T, file string) (known table) {
+	content, err := os.ReadFile(file)
 	testmust.Succeed(t, err)
 	d := yaml.NewDecoder(bytes.NewReader(content))
 	d.KnownFields(true)
@@ -98,7 +101,7 @@ func markdown(rows []row) string {
 
 func TestManualIsCurrent(t *testing.T) {
 	losses := "| brokerd does not deliver | this protects |\n| --- | --- |\n"
-	for _, section := range readTable(t) {
+	for _, section := range readTable(t, differencesFile) {
 		testdoc.Part(t, "../../docs/"+section.Page, "differences.yaml: "+section.Name, markdown(section.Rows))
 		for _, r := range section.Rows {
 			if r.Loses == "" {
@@ -113,6 +116,23 @@ func TestManualIsCurrent(t *testing.T) {
 	testdoc.Part(t, "../../docs/compatibility.md", "differences.yaml: losses", losses)
 }
 
+func TestFixesAreInTheChangelog(t *testing.T) {
+	content, err := os.ReadFile("../../CHANGELOG.md")
+	testmust.Succeed(t, err)
+	// Each part ends where the section of the next older release names its commit.
+	parts := strings.Split(strings.Join(strings.Fields(string(content)), " "), "Commit `")
+	for i, release := range readTable(t, fixesFile) {
+		if !strings.HasPrefix(parts[i+1], release.Name) {
+			t.Fatalf("section %d of %s is for %s, want %.8s", i+1, fixesFile, release.Name, parts[i+1])
+		}
+		for _, r := range release.Rows {
+			if !strings.Contains(parts[i], r.Subject) {
+				t.Errorf("the changelog of the release after %s lacks %q", release.Name, r.Subject)
+			}
+		}
+	}
+}
+
 func TestNoRowExcusesLostMessages(t *testing.T) {
 	everything := table{{Rows: []row{{Matches: []*regexp.Regexp{regexp.MustCompile("")}}}}}
 	got := everything.unlisted(facts{"a": "1", "messages in q": "2"}, facts{"a": "2", "messages in q": "1"})
@@ -123,7 +143,7 @@ func TestNoRowExcusesLostMessages(t *testing.T) {
 
 // TestRowsAreNarrow checks that the table hides none of a sample of faults.
 func TestRowsAreNarrow(t *testing.T) {
-	known := readTable(t)
+	known := readTable(t, differencesFile)
 	for _, fault := range [][3]string{
 		{"amqp091 classic from amqp10[0].Body", `bytes"<1 amqp10>"`, `bytes"<1 amqp10>x"`},
 		{"amqp091 classic from http[0].Headers.int", "int64(7)", "int32(7)"},

@@ -97,6 +97,9 @@ func (g *generator) addQueue() {
 	arguments := object{"x-max-length": int64(2 + g.IntN(5)), "x-message-ttl": int64(72_000_000), "x-expires": int64(72_000_000)}
 	if kind == "quorum" {
 		arguments["x-delivery-limit"] = pick[int64](g, -7, -1, 0, 1, 2)
+		if g.omits("negative limits") {
+			arguments["x-delivery-limit"] = max(arguments["x-delivery-limit"].(int64), -1)
+		}
 	} else {
 		arguments["x-max-priority"] = int64(5)
 	}
