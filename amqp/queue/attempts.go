@@ -2,7 +2,7 @@ package queue
 
 // attempts counts the deliveries of a message that ended in a requeue.
 type attempts struct {
-	failed uint32 // those that count for Settings.DeliveryLimit and Settings.Retry
+	failed uint32 // those that count for Settings.DeliveryLimit
 	free   uint32 // the others; only a replicated queue counts them
 	// correction turns total into the delivery count of AMQP 1.0, which leaves out releases and
 	// exists in every type of queue.
@@ -11,6 +11,16 @@ type attempts struct {
 
 // total is what consumers see as x-delivery-count.
 func (a attempts) total() uint32 { return uint32(min(uint64(a.failed)+uint64(a.free), 1<<32-1)) }
+
+// next returns a with one more attempt.
+func (a attempts) next(failed bool) attempts {
+	if failed {
+		a.failed++
+	} else {
+		a.free = max(a.free, a.free+1)
+	}
+	return a
+}
 
 // countsAttempts reports whether deliveries carry their number of attempts.
 func (q *Queue) countsAttempts() bool { return q.opts.Replicated || q.set.countsFailures() }
@@ -65,8 +75,7 @@ func (b *memBlock) setAttempts(i uint32, a attempts) {
 // countFree counts an attempt of the records [lo, hi] of b that no limit applies to.
 func (q *Queue) countFree(b *memBlock, lo, hi uint32, how Outcome) {
 	for i := lo; i <= hi; i++ {
-		a := b.failures[i]
-		a.free = max(a.free, a.free+1)
+		a := b.failures[i].next(false)
 		b.setAttempts(i, a)
 		q.chooseRear(b, i, a, how)
 	}

@@ -59,6 +59,30 @@ func TestRetryWaitsLongerEachTime(t *testing.T) {
 	}
 }
 
+// Under the default limit, nacks are delayed longer each time, but only failures use it up.
+func TestDelayedReturnsAreFree(t *testing.T) {
+	clock := newClock(1_000_000)
+	q, _ := retrying(t, clock, Retry{Failed: true, Returned: true, Min: 100, Max: 10_000}, func(o *Options) {
+		o.Settings.DeliveryLimit, o.Settings.ReturnsAreFree = 1, true
+	})
+	publish(q, 1, 2, 10, false)
+	c := consume(t, q, newSink())
+	settled(q)
+	for n, how := range []Outcome{Release, Release, Release, Requeue, Release} {
+		returned(q, c, how, 0, 0)
+		clock.Add(int64(n)*100 + 99)
+		early := status(t, q)
+		clock.Add(1)
+		if due := status(t, q); early.Delayed != 1 || due.Unacked != 1 {
+			t.Fatalf("requeue %d: %+v before its time, then %+v", n+1, early, due)
+		}
+	}
+	returned(q, c, Requeue, 0, 0)
+	if st := status(t, q); st.Ready+st.Delayed+st.Unacked != 0 {
+		t.Errorf("after the second failure: %+v", st)
+	}
+}
+
 // TestRetryTypes delays only what the type names. What no client has seen is never delayed.
 func TestRetryTypes(t *testing.T) {
 	for _, v := range []struct {

@@ -15,7 +15,7 @@ type Settings struct {
 	// accepted them. Overflow must be RejectPublish or BlockPublish.
 	AtLeastOnce   bool
 	DeliveryLimit int64 // a message with more failed deliveries is discarded; or None
-	// ReturnsAreFree means that a Release is not a failed delivery, unless Retry delays it.
+	// ReturnsAreFree means that a Release is not a failed delivery. Retry may still delay it.
 	ReturnsAreFree bool
 	// RequeueToBack makes a replicated queue put a message behind the ready ones on Requeue or
 	// Release. It applies if there is no DeliveryLimit, or free returns have taken the message
@@ -45,7 +45,15 @@ func (o Outcome) byClient() bool { return o != Return && o != Cut }
 
 // fails reports whether the outcome counts as a failed delivery.
 func (s *Settings) fails(how Outcome) bool {
-	return s.countsFailures() && how.byClient() && (how != Release || !s.ReturnsAreFree || s.Retry.delays(how))
+	return s.countsFailures() && how.byClient() && (how != Release || !s.ReturnsAreFree)
+}
+
+// retryDelay returns the milliseconds that a message with these attempts waits for its next one.
+func (s *Settings) retryDelay(a attempts) int64 {
+	if s.ReturnsAreFree && s.Retry.Returned {
+		return s.Retry.after(a.total())
+	}
+	return s.Retry.after(a.failed)
 }
 
 // Overflow says what a full queue does with a new message.

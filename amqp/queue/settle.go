@@ -128,7 +128,7 @@ func (q *Queue) requeue(r Range, again bool, how Outcome) {
 			b.touch()
 			b.redelivered.setRange(lo, hi, b.count)
 		}
-		if q.set.fails(how) && (q.opts.Lenient == nil || !q.opts.Lenient()) {
+		if (q.set.fails(how) || q.set.Retry.delays(how)) && (q.opts.Lenient == nil || !q.opts.Lenient()) {
 			exhausted = append(exhausted, q.countFailures(b, lo, hi, how)...)
 		} else {
 			if q.opts.Replicated && how.byClient() {
@@ -145,20 +145,19 @@ func (q *Queue) requeue(r Range, again bool, how Outcome) {
 	}
 }
 
-// countFailures counts a failed delivery of each record and requeues or delays it. It returns the
+// countFailures counts an attempt of each record and requeues or delays it. It returns the
 // records that exceed the delivery limit instead.
 func (q *Queue) countFailures(b *memBlock, lo, hi uint32, how Outcome) (exhausted []Range) {
-	now, delayed := int64(0), q.set.Retry.delays(how)
+	now, delayed, failed := int64(0), q.set.Retry.delays(how), q.set.fails(how)
 	if delayed {
 		now = q.opts.Now()
 	}
 	for i := lo; i <= hi; i++ {
-		a := b.failures[i]
-		a.failed++
+		a := b.failures[i].next(failed)
 		b.setAttempts(i, a)
-		if n := a.failed; q.set.DeliveryLimit < 0 || int64(n) <= q.set.DeliveryLimit {
+		if !failed || q.set.DeliveryLimit < 0 || int64(a.failed) <= q.set.DeliveryLimit {
 			if delayed {
-				q.retries.add(b, newRetryTime(now+q.set.Retry.after(n), i))
+				q.retries.add(b, newRetryTime(now+q.set.retryDelay(a), i))
 			} else {
 				q.chooseRear(b, i, a, how)
 				b.subqueue.pushRequeued(b, i, i)
