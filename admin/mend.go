@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"strconv"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -19,18 +17,13 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/history"
-	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // refOf names a message by its offset, its time of arrival and a checksum. The offset alone may
 // belong to another message after a restart or a restore, or in a queue that was declared anew.
 func refOf(m *queue.Peeked) string {
-	r, sum := &m.Record, uint32(0)
-	for _, part := range [][]byte{r.Exchange, r.RoutingKey, r.Properties, r.Body} {
-		sum = crc32.Update(sum, crc32.IEEETable, part)
-	}
-	return fmt.Sprintf("%d-%s%08x", m.Offset, strconv.FormatInt(r.Arrived, 36), sum)
+	return fmt.Sprintf("%d-%s%08x", m.Offset, strconv.FormatInt(m.Record.Arrived, 36), m.Checksum())
 }
 
 // holder is a queue, or the store of a delayed exchange. Either engine or leader is set.
@@ -151,10 +144,6 @@ func (a *api) ReleaseMessage(ctx context.Context, r *adminv1.ReleaseMessageReque
 	})
 }
 
-// resendTime bounds the wait for the confirm of a moved message, during which its queue delivers
-// nothing.
-const resendTime = 5 * time.Second
-
 func (a *api) MoveMessage(ctx context.Context, r *adminv1.MoveMessageRequest) (*adminv1.MoveMessageResponse, error) {
 	headers, err := tableOf("set_headers", r.GetSetHeaders())
 	if err != nil {
@@ -184,60 +173,18 @@ func (a *api) MoveMessage(ctx context.Context, r *adminv1.MoveMessageRequest) (*
 			return notHere("the message stays where it is: %v", err)
 		}
 		out.Queue = text(m.Queue)
-		return a.mended(ctx, h, found, history.Removed, how+m.Queue, a.resend(ctx, h, found, m))
-	})
-}
-
-// resend replaces a message of h by m. A failure may leave both, but never neither.
-func (a *api) resend(ctx context.Context, h holder, old *queue.Peeked, m frontend.Message) error {
-	messages, bytes := 1, len(m.Body)
-	if m.Queue == h.def.Name {
-		messages, bytes = 0, bytes-len(old.Record.Body)
-	}
-	if err := a.checkRoom(ctx, h.def.VHost, m.Queue, messages, bytes); err != nil {
-		return err
-	}
-	// A caller that gives up must not leave a duplicate.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resendTime)
-	defer cancel()
-	sent, to := false, text(m.Queue)
-	err := h.engine.Replace(ctx, old.Offset, func() error {
-		routed, confirmed, err := a.publish(ctx, h.access, h.def.VHost, m)
-		switch {
-		case errors.Is(err, context.DeadlineExceeded):
-			return status.Errorf(codes.Unavailable, "the message stays where it is: queue '%s' did not confirm it in time, but may still get a copy", to)
-		case err == nil && (!routed || !confirmed):
-			return notHere("the message stays where it is: queue '%s' refused it", to)
+		if _, err := a.findQueue(h.def.VHost, m.Queue); err != nil {
+			return err
 		}
-		sent = err == nil
-		return err
-	})
-	if sent && err != nil {
-		return status.Errorf(codes.Unknown, "queue '%s' has the message, but the original may not have been deleted: %v", to, err)
-	}
-	return err
-}
-
-// checkRoom fails if a queue is missing or down, or would exceed a limit by growing that much. A
-// full queue may confirm a message and drop it or another one.
-func (a *api) checkRoom(ctx context.Context, vhost, name string, messages, bytes int) error {
-	r, err := a.GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: vhost, Name: name})
-	if err != nil {
-		return err
-	}
-	q := r.GetQueue()
-	if q.GetState() == adminv1.QueueState_QUEUE_STATE_DOWN {
-		return status.Errorf(codes.Unavailable, "the message stays where it is: queue '%s' is down", q.GetName())
-	}
-	after := map[string]int64{
-		"max-length":       int64(q.GetMessagesReady()+q.GetMessagesDelayed()) + int64(messages),
-		"max-length-bytes": int64(q.GetMessageBytesReady()) + int64(bytes),
-	}
-	for _, s := range r.GetSettings() {
-		limit, err := strconv.ParseInt(s.GetValue(), 10, 64)
-		if n, limits := after[s.GetKey()]; limits && err == nil && n > limit && s.GetIgnored() == "" && q.GetType() != meta.TypeStream {
-			return notHere("the message stays where it is: queue '%s' would exceed its %s of %d", q.GetName(), s.GetKey(), limit)
+		ctx, cancel := context.WithTimeout(ctx, queue.ReplaceTime)
+		defer cancel()
+		one := mover{api: a, access: h.access, from: h.def, source: &inPlace{queue.Scan{Handle: h.engine}}, detail: how + m.Queue}
+		switch err := cmp.Or(one.add(ctx, found, m), one.finish(ctx)); {
+		case err != nil || one.sent > 0:
+			return err
+		case one.left > 0:
+			return status.Errorf(status.Code(toStatus(one.why)), "the message stays where it is: %s", one.reason())
 		}
-	}
-	return nil
+		return queue.ErrNotWaiting
+	})
 }

@@ -3,22 +3,16 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/history"
-	"github.com/brokerd/brokerd/frontend"
-	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -242,151 +236,4 @@ func settle(ctx context.Context, h queue.Handle, o queue.Outcome, taken []queue.
 	case <-done:
 	case <-ctx.Done():
 	}
-}
-
-// redriveTell is the number of messages between progress reports.
-const redriveTell = 100
-
-// RedriveMessages republishes each message to its origin, and removes it from the queue only after
-// the confirm. A crash may duplicate a message, but never loses one.
-func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, stream grpc.ServerStreamingServer[adminv1.RedriveMessagesResponse]) error {
-	if r.Exchange != nil && r.GetOriginalExchange() {
-		return violation("original_exchange", "want either this or exchange")
-	}
-	ctx := stream.Context()
-	f, err := newMessageFilter(r.GetFilter())
-	if err != nil {
-		return err
-	}
-	access, err := a.act(ctx, r.GetVhost())
-	if err != nil {
-		return err
-	}
-	h, err := access.QueueForRead(r.GetName())
-	if err == nil {
-		err = a.checkNotPaused(h.ID())
-	}
-	if err != nil {
-		return toStatus(err)
-	}
-	// A publisher can forge x-death, so only those who may write to any queue can bypass the exchange.
-	if r.Exchange == nil && access.CheckPublish("") != nil {
-		r.OriginalExchange = true
-	}
-	st, err := h.Status()
-	if err != nil {
-		return toStatus(access.QueueError(err, r.GetName()))
-	}
-	d := &redrive{pace: tasks.Pace(ctx.Done(), int64(r.GetRate()), 0), api: a, access: access, request: r, filter: f, handle: h}
-	d.progress.Total = uint64(st.Ready)
-	if c := r.GetCount(); c > 0 {
-		d.progress.Total = min(d.progress.Total, c)
-	}
-	err = d.run(stream, uint64(st.Ready))
-	settle(ctx, h, queue.Return, d.kept) // does not count as a failed delivery
-	if err != nil {
-		return err
-	}
-	return stream.Send(proto.CloneOf(&d.progress))
-}
-
-// redrive is one call of RedriveMessages.
-type redrive struct {
-	pace     func(messages int) bool
-	api      *api
-	access   *cluster.Access
-	request  *adminv1.RedriveMessagesRequest
-	filter   *messageFilter
-	handle   queue.Handle
-	progress adminv1.RedriveMessagesResponse
-	kept     []queue.Range // skipped; held until the end so that they are not fetched again
-}
-
-// run examines at most ready messages.
-func (d *redrive) run(stream grpc.ServerStreamingServer[adminv1.RedriveMessagesResponse], ready uint64) error {
-	for looked := uint64(1); looked <= ready; looked++ {
-		if c := d.request.GetCount(); c > 0 && d.progress.Sent >= c {
-			return nil
-		}
-		if more, err := d.next(stream.Context()); !more {
-			return toStatus(err)
-		}
-		if looked%redriveTell == 0 {
-			if err := stream.Send(proto.CloneOf(&d.progress)); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func (d *redrive) keep(offset uint64, reason string) {
-	d.progress.Skipped++
-	d.progress.Reason = text(reason)
-	if n := len(d.kept); n > 0 && d.kept[n-1].Last+1 == offset {
-		d.kept[n-1].Last++
-		return
-	}
-	d.kept = append(d.kept, queue.Range{First: offset, Last: offset})
-}
-
-// next handles one message. more is false after an error, or if the queue is empty.
-func (d *redrive) next(ctx context.Context) (more bool, err error) {
-	if err := cmp.Or(ctx.Err(), d.access.CheckRead(d.request.GetName())); err != nil {
-		return false, err
-	}
-	p, _, ok, err := d.handle.Get(false)
-	if err != nil {
-		return false, d.access.QueueError(err, d.request.GetName())
-	}
-	if !ok {
-		return false, d.api.checkNotPaused(d.handle.ID())
-	}
-	var rec block.Record
-	if _, err := block.Parse(p.Records, p.Tail, &rec); err != nil {
-		d.keep(p.First, "damaged: "+err.Error())
-		return true, nil
-	}
-	if !d.filter.match(rec.RoutingKey, rec.Properties, rec.Body) {
-		d.keep(p.First, "does not pass the filter")
-		return true, nil
-	}
-	m, err := destination{from: d.request.GetName(), exchange: d.request.Exchange, originalExchange: d.request.GetOriginalExchange()}.address(&rec)
-	if err == nil && m.Queue != "" && d.api.Broker.State().Queue(d.request.GetVhost(), m.Queue) == nil {
-		err = fmt.Errorf("its queue '%.255s' no longer exists", m.Queue)
-	}
-	if err != nil {
-		d.keep(p.First, err.Error())
-		return true, nil
-	}
-	if d.request.GetDryRun() {
-		d.keep(p.First, "")
-		d.progress.Skipped--
-		d.progress.Sent++
-		return true, nil
-	}
-	if !d.pace(1) {
-		d.keep(p.First, "")
-		return false, ctx.Err()
-	}
-	routed, confirmed, err := d.api.publish(ctx, d.access, d.request.GetVhost(), m)
-	switch {
-	case err != nil:
-		d.keep(p.First, err.Error())
-		var amqp *wire.Error
-		if !errors.As(err, &amqp) || errors.Is(err, frontend.ErrBlocked) {
-			return false, err
-		}
-	case !routed:
-		d.keep(p.First, "no queue takes it any more")
-	case !confirmed:
-		d.keep(p.First, "a queue refused it")
-	default:
-		if q := d.access.State().QueueByID(d.handle.ID()); q != nil {
-			d.api.Broker.History().Changed(d.api.operator(ctx), q, history.Removed, "redriven", rec.Properties)
-		}
-		d.handle.Settle(&queue.Settlement{Handle: d.handle, Outcome: queue.Ack, Ranges: []queue.Range{{First: p.First, Last: p.First}}})
-		d.progress.Sent++
-	}
-	return true, nil
 }

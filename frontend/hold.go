@@ -31,7 +31,7 @@ type holder struct {
 	forced chan struct{} // closed when all messages must go to their queues at once
 	force  func()        // closes forced
 	work   sync.WaitGroup
-	once   *oneMessage // nil except in Server.Publish
+	once   *directCall // nil except in Server.publish
 
 	shedWeight atomic.Int64 // sum of heldBlock.shed
 

@@ -254,25 +254,7 @@ func (p *Publisher) admitCommit() error {
 	return nil
 }
 
-// oneMessage is a call of Server.Publish, which has no connection to hold its message for it.
-type oneMessage struct {
-	ctx    context.Context
-	exempt bool  // nothing could repeat the message, so it passes all limits
-	err    error // why the message was not published
-}
-
-// passOnce waits for the rates, and publishes k either to all its queues or to none.
-func (h *holder) passOnce(k *parcel) {
-	if h.once.err = h.admitOnce(k); h.once.err != nil {
-		k.Withdraw()
-		return
-	}
-	for _, b := range k.blocks {
-		h.send(b)
-	}
-	k.batch.Done()
-}
-
+// admitOnce waits until k, which is of a directCall, may be published.
 func (h *holder) admitOnce(k *parcel) error {
 	if h.once.exempt {
 		return nil

@@ -8,10 +8,8 @@ import (
 	"fmt"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/records/history"
 	"github.com/brokerd/brokerd/frontend/transport"
@@ -328,59 +326,3 @@ func (localClient) Blocked(string)      {}
 func (localClient) SendHeartbeat()      {}
 func (localClient) Started(*Consumer)   {}
 func (localClient) Waiting()            {}
-
-// Publish publishes one message for an operator, with all checks, and waits for its confirm. It
-// uses the caller's access and counts as no connection, so it also works on a drained or full node.
-// routed reports whether any queue got the message, confirmed whether all accepted it. The error is
-// a *wire.Error, ErrBlocked, or that of ctx, after which the message may still arrive.
-func (s *Server) Publish(ctx context.Context, access *cluster.Access, user *auth.Identity, vhost string, m Message) (routed, confirmed bool, err error) {
-	if s.alarm.Load() != nil {
-		return false, false, ErrBlocked
-	}
-	return s.publish(ctx, access, user, vhost, m, false)
-}
-
-// publish ignores alarms, and with exempt also quotas and full queues.
-func (s *Server) publish(ctx context.Context, access *cluster.Access, user *auth.Identity, vhost string, m Message, exempt bool) (routed, confirmed bool, err error) {
-	l := s.newLocal(user, s.nextID.Add(1), "admin", "admin")
-	l.c.VHost, l.c.Cluster, l.c.Access, l.c.operator = vhost, access, access, m.Operator
-	once := &oneMessage{ctx: ctx, exempt: exempt}
-	l.c.holding().once = once
-	p := l.c.newChannel(1, localClient{Local: l}).NewPublisher(noAnswers{})
-	defer p.Close()
-	p.SelectConfirm()
-	done := make(chan bool, 1)
-	p.complete = func(b *queue.Batch) { done <- len(b.Refused()) == 0 }
-	m.Mandatory = true
-	if err := p.publish(&m); err != nil {
-		return false, false, err
-	}
-	if p.flush(false); once.err != nil {
-		return false, false, once.err
-	}
-	routed = p.stats.returned.Load() == 0
-	defer func() {
-		t := Traffic{Counts: msgstat.Counts{msgstat.Published: 1}}
-		if confirmed {
-			t.Counts[msgstat.Confirmed] = 1
-		}
-		if !routed {
-			t.Counts[msgstat.Dropped] = 1
-		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.keepTraffic(l.c.vhostIdentity(), t)
-	}()
-	select {
-	case confirmed = <-done:
-		return routed, confirmed, nil
-	case <-ctx.Done():
-		return routed, false, ctx.Err()
-	}
-}
-
-// noAnswers is a Confirmer that ignores everything.
-type noAnswers struct{}
-
-func (noAnswers) Confirm(uint64, uint64, []uint64, bool) {}
-func (noAnswers) Return(uint64, block.Record)            {}

@@ -22,9 +22,9 @@ func (c *Conn) PublishWill(ctx context.Context, m Message) error {
 
 // PublishWill is Conn.PublishWill for a client of a node that is lost.
 func (s *Server) PublishWill(ctx context.Context, access *cluster.Access, user *auth.Identity, vhost string, m Message) error {
-	_, confirmed, err := s.publish(ctx, access, user, vhost, m, true)
-	if err == nil && !confirmed {
+	r := s.publish(&directCall{ctx: ctx, exempt: true}, access, user, vhost, m)[0]
+	if r.Err == nil && !r.Confirmed {
 		return errors.New("a queue has not accepted the message")
 	}
-	return err
+	return r.Err
 }

@@ -52,7 +52,7 @@ const (
 	// never appears in Record.Flags, so the two cannot disagree.
 	enveloped
 	// Resent marks a message that an operator has redriven or moved. Deduplication lets it pass,
-	// because the original is deleted. Older releases ignore the flag.
+	// because the original is deleted, and a full queue refuses it. Older releases ignore the flag.
 	Resent
 )
 

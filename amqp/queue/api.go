@@ -275,6 +275,7 @@ type Piece struct {
 	Bytes       int // encoded bytes of the Count records, Tail included
 	Redelivered bool
 	Failures    uint32 // x-delivery-count of each of the records, 0 if the queue does not count
+	Attempts    uint32 // their earlier requeues, whatever the consumer sees; for QueryRecount
 }
 
 // Consumer is one basic.consume. The caller sets the fields before Consume. Afterwards only the

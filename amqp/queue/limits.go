@@ -110,9 +110,12 @@ func (q *Queue) admit(p *Publication, barred bool) {
 	if len(q.expiry.deadlines) > 0 {
 		q.expiry.expire(q.opts.Now() - 1)
 	}
-	b := &p.Block
+	b, moved, hasRoom := &p.Block, p.moved(), q.hasRoom
+	if moved {
+		hasRoom = q.hasRoomForMoved
+	}
 	q.dispatch()
-	if !barred && q.hasRoom(b.Count, b.Bodies) {
+	if !barred && hasRoom(b.Count, b.Bodies) {
 		q.accept(p)
 		return
 	}
@@ -120,7 +123,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 		q.origins.noteAfter(p)
 	}
 	kept := &Publication{Batch: p.Batch, Flow: p.Flow, DeadLetters: p.DeadLetters}
-	forwards := q.forwardsRefused()
+	forwards := q.forwardsRefused() && !moved
 	passedOn := forwards && p.DeadLetters // their source sees them as accepted
 	var letters []DeadLetter
 	acceptKept := func(before int) {
@@ -145,11 +148,11 @@ func (q *Queue) admit(p *Publication, barred bool) {
 		}
 		raw := b.Records[pos:min(pos+n, len(b.Records))]
 		pos += n
-		if kept.Block.Count > 0 && !q.hasRoom(kept.Block.Count+1, kept.Block.Bodies+int64(len(rec.Body))) {
+		if kept.Block.Count > 0 && !hasRoom(kept.Block.Count+1, kept.Block.Bodies+int64(len(rec.Body))) {
 			acceptKept(i)
 			q.dispatch()
 		}
-		if !barred && q.hasRoom(kept.Block.Count+1, kept.Block.Bodies+int64(len(rec.Body))) {
+		if !barred && hasRoom(kept.Block.Count+1, kept.Block.Bodies+int64(len(rec.Body))) {
 			kept.Block.Append(&rec)
 			if p.Batch != nil {
 				kept.Seqs = append(kept.Seqs, p.seq(i))
@@ -157,7 +160,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 			continue
 		}
 		q.observeDeclined(FateRefused, &rec)
-		refused, barred = refused+n, q.inOrder(p) || p.Origin.resends() && !forwards
+		refused, barred = refused+n, moved || q.inOrder(p) || p.Origin.resends() && !forwards
 		if p.Batch != nil && !passedOn {
 			p.Batch.Refuse(p.seq(i))
 		}

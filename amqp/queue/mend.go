@@ -1,9 +1,7 @@
 package queue
 
 import (
-	"context"
 	"errors"
-	"sync"
 
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
@@ -71,19 +69,36 @@ func (q *Queue) Find(offset uint64) (*Peeked, error) {
 	return nil, ErrNotWaiting
 }
 
-// withWaiting calls change on the runner for a ready or delayed message. Only the caller of Replace,
-// who sets own, gets one that is being replaced.
-func (q *Queue) withWaiting(offset uint64, own bool, change func(b *memBlock, i uint32) error) error {
+// waiting locates a ready or delayed message that is not reserved. The block is nil for any other.
+func (q *Queue) waiting(offset uint64) (*memBlock, uint32) {
+	for _, v := range q.replacing {
+		if v.offsets[offset] {
+			return nil, 0
+		}
+	}
+	if q.backlog.has(offset) {
+		if b, i := q.backlog.locate(offset); b.subqueue.isReady(b, i) {
+			return b, i
+		}
+	}
+	return nil, 0
+}
+
+func (q *Queue) removeWaiting(b *memBlock, i uint32) {
+	b.subqueue.withdraw(b, i, i)
+	q.settleIn(b, i, i)
+	b.subqueue.skipGone()
+}
+
+// withWaiting calls change on the runner for a message that waiting finds.
+func (q *Queue) withWaiting(offset uint64, change func(b *memBlock, i uint32) error) error {
 	err := ErrNotWaiting
 	q.ask(true, func() {
-		switch {
-		case q.state != stateOpen || q.deadLetters.draining:
+		if q.state != stateOpen || q.deadLetters.draining {
 			err = ErrUnavailable
-		case offset>>subqueueShift < uint64(len(q.backlog.subqueues)) && (own || !q.replacing[offset]):
-			if b, i := q.backlog.locate(offset); b != nil && b.subqueue.isReady(b, i) {
-				err = change(b, i)
-				q.counters.publish(q)
-			}
+		} else if b, i := q.waiting(offset); b != nil {
+			err = change(b, i)
+			q.counters.publish(q)
 		}
 	})
 	return err
@@ -91,14 +106,10 @@ func (q *Queue) withWaiting(offset uint64, own bool, change func(b *memBlock, i 
 
 // Remove durably deletes a ready or delayed message, without a dead letter. Errors: ErrNotWaiting,
 // ErrUnavailable and those of the log.
-func (q *Queue) Remove(offset uint64) error { return q.remove(offset, false) }
-
-func (q *Queue) remove(offset uint64, own bool) error {
+func (q *Queue) Remove(offset uint64) error {
 	stored := make(chan error, 1)
-	if err := q.withWaiting(offset, own, func(b *memBlock, i uint32) error {
-		b.subqueue.withdraw(b, i, i)
-		q.settleIn(b, i, i)
-		b.subqueue.skipGone()
+	if err := q.withWaiting(offset, func(b *memBlock, i uint32) error {
+		q.removeWaiting(b, i)
 		q.log.commit(func(err error) { stored <- err })
 		return nil
 	}); err != nil {
@@ -107,39 +118,10 @@ func (q *Queue) remove(offset uint64, own bool) error {
 	return <-stored
 }
 
-// Replace calls send, and removes a ready or delayed message if that succeeds. Until then, or until
-// ctx ends, the queue delivers nothing and drops no head. So no consumer gets the message as well,
-// none overtakes it if send fails, and a copy in the same queue pushes out no other message.
-// Errors: those of send and Remove.
-func (q *Queue) Replace(ctx context.Context, offset uint64, send func() error) error {
-	if err := q.withWaiting(offset, false, func(*memBlock, uint32) error {
-		if q.replacing == nil {
-			q.replacing = map[uint64]bool{}
-		}
-		q.replacing[offset] = true
-		q.verifying++
-		return nil
-	}); err != nil {
-		return err
-	}
-	resume := sync.OnceFunc(func() {
-		q.post(&item{fn: func() {
-			delete(q.replacing, offset)
-			q.verifying--
-		}})
-	})
-	defer resume()
-	defer context.AfterFunc(ctx, resume)()
-	if err := send(); err != nil {
-		return err
-	}
-	return q.remove(offset, true)
-}
-
 // EndDelay makes a delayed message due now. After a crash it may wait for its old time again.
 // Errors: ErrNotWaiting, ErrNotDelayed, ErrUnavailable.
 func (q *Queue) EndDelay(offset uint64) error {
-	return q.withWaiting(offset, false, func(b *memBlock, i uint32) error {
+	return q.withWaiting(offset, func(b *memBlock, i uint32) error {
 		switch {
 		case q.opts.Delays:
 			b.subqueue.unready(b, i, 1)

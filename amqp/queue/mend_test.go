@@ -1,15 +1,11 @@
 package queue
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"testing"
 	"time"
 
 	"pgregory.net/rapid"
-
-	"github.com/brokerd/brokerd/test/kit/testmust"
 )
 
 // Removing and releasing messages, in memory or not, leaves all others as they were.
@@ -69,30 +65,4 @@ func TestSingleMessages(t *testing.T) {
 			t.Fatalf("got %v, want %v", got, want)
 		}
 	})
-}
-
-func TestReplaceHoldsDeliveries(t *testing.T) {
-	for _, failure := range []error{nil, context.DeadlineExceeded} {
-		log, s := newScriptLog(), newSink()
-		q := newQueue(log, nil)
-		publish(q, 0, 3, 8, false)
-		want, _ := peekAll(t, q, PeekForward, 10)
-		var err, meanwhile error
-		committing(log, q, func() {
-			err = q.Replace(t.Context(), 1, func() error {
-				meanwhile = errors.Join(q.Consume(&Consumer{Receiver: s}), q.Remove(1))
-				return failure
-			})
-		})
-		if err != failure || !errors.Is(meanwhile, ErrNotWaiting) {
-			t.Errorf("Replace: %v, and a Remove meanwhile: %v", err, meanwhile)
-		}
-		if failure == nil {
-			want = slices.Delete(want, 1, 2)
-		}
-		_, err = q.Status()
-		testmust.Succeed(t, err)
-		equal(t, "deliveries", s.taken(), want)
-		q.Drop()
-	}
 }

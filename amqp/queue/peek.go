@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -104,6 +105,7 @@ type peekView struct {
 	ready    []Range     // of indexes, in order
 	again    bitset      // delivered before
 	failures map[uint32]uint32
+	notes    map[uint32]note
 	due      map[uint32]int64 // retry times, if the view is of delayed messages
 	// after is the offset at which to continue after this block, or nil at the end.
 	after *uint64
@@ -263,6 +265,7 @@ func (v *peekView) describe(b *memBlock) {
 			}
 		}
 	}
+	v.notes = maps.Clone(b.notes)
 	v.refer(b)
 }
 
@@ -311,7 +314,7 @@ func (v *peekView) each(order PeekOrder, visit func(Peeked) bool) *uint64 {
 		if int(i) >= len(positions) {
 			return true
 		}
-		if _, err := block.Parse(v.buf[positions[i]:], v.tail, &m.Record); err != nil {
+		if _, err := block.Parse(v.notes[uint32(i)].apply(v.buf[positions[i]:], v.tail), v.tail, &m.Record); err != nil {
 			return true // damaged; reported when it is delivered
 		}
 		return visit(m)

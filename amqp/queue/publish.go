@@ -53,6 +53,8 @@ func (q *Queue) publish(p *Publication) {
 			q.waits.refused.Store(q.opts.Now())
 		}
 		q.admit(p, barred)
+	} else if q.set.limited() && p.moved() {
+		q.admit(p, false)
 	} else {
 		q.accept(p)
 	}

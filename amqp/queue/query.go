@@ -2,6 +2,8 @@ package queue
 
 import (
 	"errors"
+
+	enginev1 "github.com/brokerd/brokerd/proto/engine/v1"
 )
 
 // Querier carries every call to a queue's leader that Handle has no method for.
@@ -33,6 +35,10 @@ const (
 	QueryRoom QueryKind = 16
 	// QueryStream is stream.Ask: Request -> Response.
 	QueryStream QueryKind = 17
+	// QueryRecount repeats requeues (recount.go): Request -> Response.
+	QueryRecount QueryKind = 20
+	// QueryReplace reserves or removes waiting messages (replace.go): Request -> Response.
+	QueryReplace QueryKind = 21
 )
 
 // Query is the argument of Querier.Query.
@@ -67,14 +73,17 @@ func Ask(h Handle, c *Consumer, r Query) (Answer, error) {
 
 // Query implements Querier.
 func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
-	if r.Kind == QueryRoom {
+	switch r.Kind {
+	case QueryRoom:
 		return q.askRoom(r.Room)
-	}
-	if r.Kind == QueryAnnotate {
+	case QueryAnnotate:
 		return q.queryAnnotate(r)
-	}
-	if r.Kind == QueryService || r.Kind == QueryHeld {
+	case QueryService, QueryHeld:
 		return q.queryCommitted(r)
+	case QueryRecount:
+		return q.queryRecount(r.Request.(*enginev1.RecountRequest))
+	case QueryReplace:
+		return q.queryReplace(r.Request.(*enginev1.ReplaceRequest))
 	}
 	var durable chan struct{} // closed when the log has the withheld messages, and the acknowledgements that block groups
 	answer := func() {

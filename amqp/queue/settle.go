@@ -128,7 +128,7 @@ func (q *Queue) requeue(r Range, again bool, how Outcome) {
 			b.touch()
 			b.redelivered.setRange(lo, hi, b.count)
 		}
-		if (q.set.fails(how) || q.set.Retry.delays(how)) && (q.opts.Lenient == nil || !q.opts.Lenient()) {
+		if (q.set.fails(how) || q.set.Retry.delays(how)) && !q.lenient() {
 			exhausted = append(exhausted, q.countFailures(b, lo, hi, how)...)
 		} else {
 			if q.opts.Replicated && how.byClient() {
@@ -144,6 +144,8 @@ func (q *Queue) requeue(r Range, again bool, how Outcome) {
 		q.deadLetters.drop(r, deadletter.DeliveryLimit)
 	}
 }
+
+func (q *Queue) lenient() bool { return q.opts.Lenient != nil && q.opts.Lenient() }
 
 // countFailures counts an attempt of each record and requeues or delays it. It returns the
 // records that exceed the delivery limit instead.

@@ -114,6 +114,7 @@ func New(o Options) *Leaders {
 	l.queues = registry{led: make(map[uint64]*ledQueue), leaving: make(map[uint64]*ledQueue)}
 	l.handles = handles{all: make(map[uint64]*usedQueue), opts: handle.Options{PublishTimeout: o.Groups.PublishTimeout, ForwardDeadLetters: o.ForwardDeadLetters, Waits: l.tasks.Context(),
 		CallTimeout: o.CallTimeout, Logger: o.Logger}}
+	l.handles.opts.Recounts = func() bool { return o.Cluster.State().Knows(meta.FeatureRecounts) }
 	l.handles.opts.SetDefaults()
 	l.arrivals = arrivals{cluster: o.Cluster, store: o.Store, byQueue: make(map[uint64]*arrival)}
 	if l.network == nil {

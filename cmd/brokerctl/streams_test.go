@@ -141,6 +141,9 @@ func TestStreamsThroughAFollower(t *testing.T) {
 		"queues purge log":                            "not supported",
 		"queues get log":                              "not supported",
 		"queues redrive log":                          "not supported",
+		"queues redrive log --message-id=":            "is empty",
+		"queues redrive log --key=":                   "is empty",
+		"queues redrive log --header=":                "--header",
 		"queues convert log":                          "cannot be converted",
 	} {
 		if r := runWith("", n.here(strings.Fields(line+" --yes"))...); r.code == 0 || !strings.Contains(r.errs, reason) {

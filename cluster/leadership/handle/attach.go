@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
 	"github.com/brokerd/brokerd/internal/tasks"
+	enginev1 "github.com/brokerd/brokerd/proto/engine/v1"
 )
 
 // transition attaches the clients of a handle to a new leader, or to the same leader over a new
@@ -22,6 +23,8 @@ type transition struct {
 	// those whose settlement will be resent.
 	claims  []queue.Range
 	claimed bool
+	// requeues are still to be repeated, see recount.
+	requeues []*enginev1.Requeue
 	// greeted is set once the leader is ready. engineID is valid from then on.
 	greeted  bool
 	engineID uint64
@@ -208,7 +211,11 @@ func (t *transition) gather() {
 		held.Add(r)
 	}
 	for _, s := range q.settled.renew(&held) {
-		addAll(&claims, s.ranges)
+		if s.repeated {
+			t.requeues = append(t.requeues, s.requeues...)
+		} else {
+			addAll(&claims, s.ranges)
+		}
 	}
 	t.claims = claims.All()
 }
@@ -257,14 +264,14 @@ func (t *transition) over() bool {
 	return t.q.turn != t.turn
 }
 
-// attach sends the leader the consumers, claims, settlements and publications, in that order. It
-// returns false if it must be retried.
+// attach sends the leader the requeues, consumers, claims, settlements and publications, in that
+// order. It returns false if it must be retried.
 func (t *transition) attach() (over bool) {
 	q := t.q
 	if t.over() {
 		return true
 	}
-	if !t.greeted && t.greet() != nil {
+	if !t.greeted && t.greet() != nil || t.recount() != nil {
 		return false
 	}
 	t.attachConsumers()

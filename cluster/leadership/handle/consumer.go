@@ -147,6 +147,9 @@ func (a *attachment) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	defer c.mu.Unlock()
 	for i := range pieces {
 		c.held.Add(rangeOf(&pieces[i]))
+		if n := pieces[i].Attempts; n > 0 {
+			c.q.attempts.note(n, rangeOf(&pieces[i]))
+		}
 		if c.attaching != nil {
 			c.early.Add(rangeOf(&pieces[i]))
 		}

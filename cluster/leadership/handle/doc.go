@@ -25,7 +25,8 @@
 // The handle tracks the deliveries that its clients have not settled (acked, rejected or requeued).
 // It attaches each consumer to a new leader together with these deliveries. A delivery is void if
 // the new leader has removed the message or delivered it to another consumer: settling it does
-// nothing. Acks are kept until the queue confirms them, and are resent to the next leader. Once a
+// nothing. Acks are kept until the queue confirms them, and are resent to the next leader. So are
+// requeues, in a form that counts once even if the former leader has stored them (recount.go). Once a
 // consumer is being attached to a new leader, it receives nothing from the old one.
 //
 // A consumer of a stream holds no deliveries. The handle resolves its start to an offset once, and

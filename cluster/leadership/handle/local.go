@@ -71,6 +71,7 @@ func (q *Queue) Restore(e *queue.HandoffState) {
 			q.adopt(client)
 		}
 		addAll(&q.loose, e.Loose)
+		q.attempts.note(unknownAttempts, e.Loose...)
 	}
 	waiting := append(e.Waiting, q.late...)
 	q.yielded, q.late = false, nil
@@ -99,6 +100,7 @@ func (q *Queue) resume(list []queue.Arrival) {
 func (q *Queue) adopt(client *queue.Consumer) {
 	c := &consumer{q: q, client: client, served: client.Served}
 	addAll(&c.held, client.Held)
+	q.attempts.note(unknownAttempts, client.Held...)
 	client.Held, client.Served = nil, false
 	q.keep(c)
 }
@@ -152,7 +154,7 @@ func (q *Queue) Abandon(turn uint64) {
 		}
 	}
 	if seen.Len() > 0 { // the next leader marks them redelivered
-		q.settled.add(&queue.Settlement{Outcome: queue.Cut}, nil, seen.All())
+		q.settled.add(&queue.Settlement{Outcome: queue.Cut}, nil, seen.All(), recount{})
 	}
 	q.change.Wake()
 	q.mu.Unlock()

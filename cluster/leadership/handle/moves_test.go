@@ -43,7 +43,7 @@ func newMoving(t *testing.T) *moving {
 	}
 	m := &moving{world: &world{t: t}, store: s, ids: 1, links: map[*node][]*link{}}
 	for i := range 3 {
-		o := &Options{Node: uint64(i + 1), Run: 1, PublishTimeout: time.Hour, CallTimeout: time.Minute}
+		o := &Options{Node: uint64(i + 1), Run: 1, PublishTimeout: time.Hour, CallTimeout: time.Minute, Recounts: func() bool { return i > 0 }}
 		o.SetDefaults()
 		m.nodes = append(m.nodes, &node{w: m.world, index: i, handle: New(theQueue, o)})
 	}

@@ -30,7 +30,10 @@ type Options struct {
 	// receives those that a local queue sent just as the target moved to another node. It is called
 	// from any goroutine and must not block.
 	ForwardDeadLetters func(to queue.Handle, p *queue.Publication)
-	Logger             *slog.Logger
+	// Recounts reports whether all leaders know queue.QueryRecount. It must not block. The
+	// default says no.
+	Recounts func() bool
+	Logger   *slog.Logger
 
 	made atomic.Uint32 // number of handles created
 }
@@ -46,6 +49,9 @@ func (o *Options) SetDefaults() {
 	o.CallTimeout = cmp.Or(o.CallTimeout, defaultCallTimeout)
 	o.Waits = cmp.Or(o.Waits, context.Background())
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	if o.Recounts == nil {
+		o.Recounts = func() bool { return false }
+	}
 }
 
 // Leader is a queue's engine, or a proxy for an engine on another node. It is valid for one epoch
@@ -112,6 +118,8 @@ type Queue struct {
 	// of consumers cancelled under an earlier leader.
 	loose   offsets.Set
 	settled settled
+
+	attempts attempts // has its own lock
 }
 
 // legacyLeader is a Greeter that may speak version 1 of the peer protocol. When a queue moves
@@ -289,7 +297,9 @@ func (q *Queue) Get(noAck bool) (piece queue.Piece, remaining int, ok bool, err 
 			go h.Settle(&queue.Settlement{Handle: h, Outcome: queue.Return, Ranges: []queue.Range{{First: piece.First, Last: piece.First}}})
 			return queue.ErrUnavailable
 		}
-		q.loose.Add(queue.Range{First: piece.First, Last: piece.First})
+		if q.loose.Add(rangeOf(&piece)); piece.Attempts > 0 {
+			q.attempts.note(piece.Attempts, rangeOf(&piece))
+		}
 		return nil
 	})
 	if err != nil {

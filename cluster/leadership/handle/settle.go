@@ -19,8 +19,8 @@ type settled struct {
 	inFlight int // unanswered requests for confirmation
 }
 
-// settlement is one unconfirmed settlement, or several merged ones. Requeues also wait in this form
-// while there is no usable leader.
+// settlement is one unconfirmed settlement, or several merged ones. Those that need no confirmation
+// also wait in this form while there is no usable leader.
 type settlement struct {
 	number  uint64
 	outcome queue.Outcome
@@ -29,6 +29,7 @@ type settlement struct {
 	done    func()      // see queue.Settlement
 	failed  func(error) // see queue.Settlement
 	since   time.Time   // when it was made; set only with done
+	recount
 }
 
 // isFinal reports whether o removes messages from the queue. A new leader must learn of such an
@@ -38,6 +39,7 @@ func isFinal(o queue.Outcome) bool { return o == queue.Ack || o == queue.Drop }
 // mustKeep reports whether a settlement is kept until the leader confirms it. For a classic queue
 // that includes requeues: its next leader treats a delivery that was neither claimed nor requeued
 // as unseen. It also includes all settlements of a transaction, which must survive a failover.
+// Other requeues are kept if they have a recount, but their clients do not wait for the next leader.
 func mustKeep(o queue.Outcome, engineID uint64, inTx bool) bool {
 	return isFinal(o) || engineID != 0 || inTx
 }
@@ -63,11 +65,11 @@ const (
 )
 
 // add records ranges as settled and returns the settlement's number.
-func (s *settled) add(v *queue.Settlement, by *consumer, ranges []queue.Range) uint64 {
+func (s *settled) add(v *queue.Settlement, by *consumer, ranges []queue.Range, again recount) uint64 {
 	s.last++
-	if n := len(s.list); v.Done == nil && n > 0 && s.list[n-1].canMerge(v.Outcome, by, s.asked) {
+	if n := len(s.list); v.Done == nil && n > 0 && s.list[n-1].canMerge(v.Outcome, by, s.asked) && s.list[n-1].joins(again) {
 		l := &s.list[n-1]
-		l.number = s.last
+		l.number, l.requeues = s.last, append(l.requeues, again.requeues...)
 		for _, r := range ranges {
 			if k := len(l.ranges); l.ranges[k-1].Last+1 == r.First {
 				l.ranges[k-1].Last = r.Last
@@ -77,7 +79,7 @@ func (s *settled) add(v *queue.Settlement, by *consumer, ranges []queue.Range) u
 		}
 		return s.last
 	}
-	l := settlement{number: s.last, outcome: v.Outcome, ranges: slices.Clone(ranges), by: by, done: v.Done, failed: v.Failed}
+	l := settlement{number: s.last, outcome: v.Outcome, ranges: slices.Clone(ranges), by: by, done: v.Done, failed: v.Failed, recount: again}
 	if l.done != nil {
 		l.since = time.Now()
 	}
@@ -90,15 +92,16 @@ func (s *settlement) canMerge(o queue.Outcome, by *consumer, asked uint64) bool 
 }
 
 // renew prepares the list for a new leader and returns it. Requeues are resent too, because they
-// count as failed deliveries and may delay a retry. They are dropped for messages that clients have
-// received again since, which are in held. renew modifies held.
+// count as failed deliveries and may delay a retry. Those without a recount are dropped for messages
+// that clients have received again since, which are in held. renew modifies held.
 func (s *settled) renew(held *offsets.Set) []settlement {
 	s.asked = 0
 	for i := range slices.Backward(s.list) {
 		l := &s.list[i]
 		latest := without(l.ranges, held)
 		addAll(held, latest)
-		if l.by = nil; !isFinal(l.outcome) {
+		l.by, l.repeated = nil, l.requeues != nil && !l.unsent
+		if !isFinal(l.outcome) && !l.repeated {
 			l.ranges = latest
 		}
 	}
@@ -188,6 +191,8 @@ func (q *Queue) settle(v *queue.Settlement) {
 		return
 	}
 	c, found := q.take(v)
+	again := q.recountOf(v.Outcome, c, found)
+	q.attempts.forget(v.Ranges)
 	if q.ended != nil || len(found) == 0 {
 		why := q.ended
 		q.mu.Unlock()
@@ -211,10 +216,10 @@ func (q *Queue) settle(v *queue.Settlement) {
 			fail(v, queue.ErrUnavailable)
 			v = &queue.Settlement{Outcome: v.Outcome}
 		}
-		q.settled.add(v, c, found)
+		q.settled.add(v, c, found, again)
 		q.watch()
 	case mustKeep(v.Outcome, q.engineID, v.Failed != nil):
-		number := q.settled.add(v, c, found)
+		number := q.settled.add(v, c, found, again)
 		out = c.settlement(h, v.Outcome, found)
 		switch {
 		case v.Done != nil:
@@ -228,7 +233,15 @@ func (q *Queue) settle(v *queue.Settlement) {
 		}
 	default:
 		out = c.settlement(h, v.Outcome, found)
-		out.Done = v.Done
+		if out.Done = v.Done; again.requeues == nil {
+			break
+		}
+		number := q.settled.add(&queue.Settlement{Outcome: v.Outcome}, c, found, again)
+		if q.settled.asked == 0 && time.Since(q.settled.at) >= askEvery {
+			// Not by out: a paused engine lets requeues overtake the acks that number covers too.
+			ask = &queue.Settlement{Handle: h, Outcome: queue.Ack, Lazy: true}
+			q.askDurable(ask, number)
+		}
 	}
 	q.mu.Unlock()
 	if h != nil {
@@ -287,6 +300,9 @@ func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 			set, lost = &gone, &gone
 		}
 		rest := without(s.ranges, set)
+		if s.unsent = false; s.repeated {
+			rest = nil
+		}
 		if s.failed != nil && isFinal(s.outcome) && count(without(s.ranges, lost)) < count(s.ranges) {
 			s.failed(queue.ErrUnavailable)
 			s.failed = nil
@@ -294,7 +310,9 @@ func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 		out := s.by.settlement(h, s.outcome, rest)
 		switch {
 		case !mustKeep(s.outcome, q.engineID, s.failed != nil):
-			out.Done = s.done
+			if out.Done, s.done = s.done, nil; s.requeues != nil {
+				keep = append(keep, s)
+			}
 		case q.engineID != 0 && s.done != nil:
 			q.askDurable(out, s.number)
 			fallthrough

@@ -81,7 +81,7 @@ func newWorld(t *testing.T) *world {
 		transports = append(transports, transport)
 	}
 	for i := range members {
-		o := &Options{Node: uint64(i + 1), Run: 1, PublishTimeout: time.Hour, CallTimeout: time.Minute}
+		o := &Options{Node: uint64(i + 1), Run: 1, PublishTimeout: time.Hour, CallTimeout: time.Minute, Recounts: func() bool { return i > 0 }}
 		o.SetDefaults()
 		w.nodes = append(w.nodes, &node{w: w, index: i, handle: New(theQueue, o)})
 	}
@@ -513,6 +513,14 @@ func (l *link) Claim(held []queue.Range) (void, taken []queue.Range, err error) 
 		return func() { void, taken = lost, others }, err
 	})
 	return void, taken, err
+}
+
+func (l *link) Query(c *queue.Consumer, r queue.Query) (answer queue.Answer, err error) {
+	err = l.call(func() (func(), error) {
+		a, err := l.engine.Query(c, r)
+		return func() { answer = a }, err
+	})
+	return answer, err
 }
 
 func (l *link) Purge() (int, error)                   { return l.engine.Purge() }

@@ -203,7 +203,7 @@ func encodePiece(consumer uint64, p *queue.Piece) *peerv1.Deliver {
 		records, tail = records[:head:head], records[head:]
 	}
 	return &peerv1.Deliver{Consumer: consumer, First: p.First, Count: uint32(p.Count), Redelivered: p.Redelivered,
-		Failures: p.Failures, Records: records, Tail: tail}
+		Failures: p.Failures, Attempts: p.Attempts, Records: records, Tail: tail}
 }
 
 // eventWriter encodes and sends the content of the outbox. mu guards it.
@@ -366,7 +366,7 @@ func eventSize(e *peerv1.Event) int {
 func (w *eventWriter) join(p *queue.Piece) bool {
 	k := &w.events[len(w.events)-1]
 	d := k.event.Deliver
-	if d.First+uint64(d.Count) != p.First || d.Redelivered != p.Redelivered || d.Failures != p.Failures || len(d.Tail) > 0 ||
+	if d.First+uint64(d.Count) != p.First || d.Redelivered != p.Redelivered || d.Failures != p.Failures || d.Attempts != p.Attempts || len(d.Tail) > 0 ||
 		len(p.Tail) > 0 || len(d.Records)+p.Bytes > block.TargetLen {
 		return false
 	}

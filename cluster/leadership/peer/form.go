@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
+	enginev1 "github.com/brokerd/brokerd/proto/engine/v1"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -24,11 +25,13 @@ type form struct {
 }
 
 // forms begins with the form of all kinds without a row. A new call takes a row with two messages
-// of peer.proto, where buf finds breaking changes. The released ones are gob, which matches fields
+// of engine.proto, where buf finds breaking changes. The released ones are gob, which matches fields
 // by name; TestRecordedCalls pins those.
 var forms = []form{
 	{method: peerv1.Method_METHOD_QUERY},
 	{peerv1.Method_METHOD_STREAM, queue.QueryStream, reflect.TypeFor[stream.Request](), reflect.TypeFor[stream.Result]()},
+	{peerv1.Method_METHOD_RECOUNT, queue.QueryRecount, reflect.TypeFor[enginev1.RecountRequest](), reflect.TypeFor[enginev1.RecountResponse]()},
+	{peerv1.Method_METHOD_REPLACE, queue.QueryReplace, reflect.TypeFor[enginev1.ReplaceRequest](), reflect.TypeFor[enginev1.ReplaceResponse]()},
 }
 
 func formOf(k queue.QueryKind) form {

@@ -167,7 +167,7 @@ func (s *clientLink) piece(d *peerv1.Deliver) (queue.Piece, error) {
 		err = fmt.Errorf("a delivery of no records to consumer %d", d.Consumer)
 	}
 	return queue.Piece{Records: d.Records, Tail: tail, First: d.First, Count: int(d.Count), Bytes: len(d.Records) + len(tail),
-		Redelivered: d.Redelivered, Failures: d.Failures}, err
+		Redelivered: d.Redelivered, Failures: d.Failures, Attempts: d.Attempts}, err
 }
 
 func (s *clientLink) consumer(id uint64) *remoteConsumer {

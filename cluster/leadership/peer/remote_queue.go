@@ -246,7 +246,7 @@ func (h *remoteQueue) Get(noAck bool) (piece queue.Piece, remaining int, ok bool
 	}
 	d := r.Piece
 	return queue.Piece{Records: d.Records, Tail: d.Tail, First: d.First, Count: 1, Bytes: len(d.Records) + len(d.Tail),
-		Redelivered: d.Redelivered, Failures: d.Failures}, int(r.Count), true, nil
+		Redelivered: d.Redelivered, Failures: d.Failures, Attempts: d.Attempts}, int(r.Count), true, nil
 }
 
 // lost reports whether the link has ended. Its unsettled deliveries are requeued then and may have

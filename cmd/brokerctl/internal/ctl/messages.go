@@ -93,6 +93,17 @@ func messageFilterFlags(fs *pflag.FlagSet, body bool) {
 	fs.String("correlation-id", "", "only with this correlation_id")
 }
 
+// refuseEmpty keeps a filter without a value, such as an unset variable of a script, from selecting
+// more messages for a change than was meant.
+func (c *Call) refuseEmpty(flags ...string) error {
+	for _, flag := range flags {
+		if c.Changed(flag) && c.Text(flag) == "" && len(c.list(flag)) == 0 {
+			return Usagef("--%s is empty, and would match every message; give a value or leave it out", flag)
+		}
+	}
+	return nil
+}
+
 func (c *Call) messageFilter() (*adminv1.MessageFilter, error) {
 	headers, err := c.table("header")
 	if err != nil {
@@ -385,7 +396,8 @@ var queuesRedrive = Verb{
 	Use: "redrive NAME", Short: "Send dead letters back to where they came from",
 	Long: "redrive sends each dead letter to the queue that it came from, and to no other, with its original exchange and routing key.\n" +
 		"After several deaths that is the last queue where it did not merely expire. This needs the write permission on amq.default.\n" +
-		"A message is removed only after its confirm. It stays if it fails the filter, is not a dead letter, or reaches no queue.",
+		"A message is removed only after its confirm. It stays if it fails the filter, is not a dead letter, reaches no queue,\n" +
+		"or would take a queue beyond a length limit.",
 	Example: "brokerctl queues redrive orders.dead --dry-run\n" +
 		"brokerctl queues redrive orders.dead --rate 100 --header customer=7 --yes",
 	Subject: "queue", Args: AtMost(1, "one name"), Complete: completeQueues,
@@ -401,6 +413,9 @@ var queuesRedrive = Verb{
 }
 
 func runRedrive(c *Call) error {
+	if err := c.refuseEmpty("message-id", "correlation-id", "key", "body", "header"); err != nil {
+		return err
+	}
 	filter, err := c.messageFilter()
 	if err != nil {
 		return err
@@ -424,10 +439,12 @@ func runRedrive(c *Call) error {
 		bar.at(step.GetSent()+step.GetSkipped(), step.GetTotal())
 		return nil
 	})
-	if err != nil {
+	if bar.clear(); err != nil {
+		if last.GetSent() > 0 && !r.GetDryRun() {
+			c.Warn("sent at least %d messages of queue %q before the failure", last.GetSent(), c.name)
+		}
 		return err
 	}
-	bar.clear()
 	verb := "sent"
 	if r.GetDryRun() {
 		verb = "would send"

@@ -50,6 +50,9 @@ func (c *Call) choose(finders ...finder) (ref string, _ error) {
 	} else if ref != "" {
 		return ref, nil
 	}
+	if err := c.refuseEmpty("message-id", "correlation-id"); err != nil {
+		return "", err
+	}
 	var refs []string
 	for _, find := range finders {
 		for from, more := (*uint64)(nil), true; more; more = from != nil {

@@ -1,0 +1,144 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// A redrive reads pages that grow from firstPage while they take less than pageTime. Slow targets
+// and quotas thus get batches that end well within queue.ReplaceTime.
+const firstPage, pageTime = 16, 500 * time.Millisecond
+
+// redrive is one call of RedriveMessages.
+type redrive struct {
+	mover
+	filter *messageFilter
+	to     destination
+	count  uint64 // most messages to send
+	most   int    // in a batch
+	pace   func(messages int) bool
+}
+
+// RedriveMessages runs on the node that is asked, which knows the caller's rights.
+func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, out grpc.ServerStreamingServer[adminv1.RedriveMessagesResponse]) error {
+	ctx := out.Context()
+	d, h, err := a.newRedrive(ctx, r)
+	if err != nil {
+		return toStatus(err)
+	}
+	if !a.Broker.State().Knows(meta.FeatureReplacements) {
+		if err := a.checkNotPaused(h.ID()); err != nil {
+			return err
+		}
+		older := &fetched{ctx: ctx, handle: h}
+		defer older.giveBack()
+		d.source = older
+	}
+	st, err := h.Status()
+	if err != nil {
+		return toStatus(d.access.QueueError(err, d.from.Name))
+	}
+	if st.Delayed > 0 {
+		d.left, d.why = uint64(st.Delayed), errors.New("it waits for a retry")
+	}
+	total := min(uint64(st.Ready+st.Delayed), d.count)
+	tell := func() error {
+		h.Touch() // the queue must not expire meanwhile
+		return out.Send(&adminv1.RedriveMessagesResponse{Sent: d.sent, Skipped: d.left, Total: total, Reason: d.reason()})
+	}
+	err = d.run(ctx, st.Ready, tell)
+	return toStatus(cmp.Or(d.awaitRemoval(), err, d.blocked, tell())) // tells the counts after a failure too
+}
+
+func (a *api) newRedrive(ctx context.Context, r *adminv1.RedriveMessagesRequest) (d *redrive, h queue.Handle, err error) {
+	if r.Exchange != nil && r.GetOriginalExchange() {
+		return nil, nil, violation("original_exchange", "want either this or exchange")
+	}
+	d = &redrive{mover: mover{api: a, detail: "redriven", dryRun: r.GetDryRun()}, count: cmp.Or(r.GetCount(), math.MaxUint64), most: queue.MaxPeek}
+	if rate := int64(r.GetRate()); rate > 0 && !d.dryRun {
+		d.pace, d.most = tasks.Pace(ctx.Done(), rate, 0), int(rate/100+1)
+	}
+	if d.filter, err = newMessageFilter(r.GetFilter()); err != nil {
+		return nil, nil, err
+	}
+	if d.access, err = a.act(ctx, r.GetVhost()); err != nil {
+		return nil, nil, err
+	}
+	if h, err = d.access.QueueForRead(r.GetName()); err != nil {
+		return nil, nil, err
+	}
+	if d.from = d.access.State().QueueByID(h.ID()); d.from == nil {
+		return nil, nil, d.access.QueueError(queue.ErrGone, r.GetName())
+	} else if d.from.IsStream() {
+		return nil, nil, d.access.QueueError(stream.ErrUnsupported, r.GetName())
+	}
+	// A publisher can forge x-death, so only those who may write to any queue can bypass the exchange.
+	d.to = destination{from: d.from.Name, exchange: r.Exchange, originalExchange: r.GetOriginalExchange() || d.access.CheckPublish("") != nil}
+	d.source = &inPlace{queue.Scan{Handle: h}}
+	return d, h, nil
+}
+
+// run examines at most ready messages, and calls tell after each page.
+func (d *redrive) run(ctx context.Context, ready int, tell func() error) error {
+	for size := firstPage; ready > 0 && d.sent < d.count; {
+		if err := cmp.Or(ctx.Err(), d.access.CheckRead(d.from.Name)); err != nil {
+			return err
+		}
+		page, err := d.source.Next(min(size, ready))
+		if err != nil {
+			return d.access.QueueError(err, d.from.Name)
+		} else if len(page) == 0 {
+			break
+		}
+		began := time.Now()
+		for i := 0; i < len(page) && d.sent < d.count; i++ {
+			if err := d.offer(ctx, &page[i]); err != nil {
+				return err
+			}
+		}
+		if err := cmp.Or(d.flush(ctx), tell()); err != nil {
+			return err
+		}
+		if ready -= len(page); time.Since(began) < pageTime {
+			size = min(4*size, queue.MaxPeek)
+		} else {
+			size = max(size/2, 1)
+		}
+	}
+	return nil
+}
+
+// offer passes m to the mover if it is to be sent.
+func (d *redrive) offer(ctx context.Context, m *queue.Peeked) error {
+	if !d.filter.match(m.Record.RoutingKey, m.Record.Properties, m.Record.Body) {
+		d.leave(errFiltered)
+		return nil
+	}
+	to, why := d.to.address(&m.Record)
+	if why != nil {
+		d.leave(why)
+		return nil
+	}
+	left := d.left
+	if err := d.add(ctx, m, to); err != nil {
+		return err
+	}
+	if d.pace != nil && d.left == left && !d.pace(1) {
+		return ctx.Err()
+	}
+	if n := len(d.batch); n >= d.most || d.sent+uint64(n) >= d.count {
+		return d.flush(ctx)
+	}
+	return nil
+}

@@ -1,0 +1,59 @@
+package queue
+
+import enginev1 "github.com/brokerd/brokerd/proto/engine/v1"
+
+// A node cannot know whether a former leader stored a requeue that it did not confirm. So it repeats
+// the requeue with the Piece.Attempts of the delivery. A message that has more attempts by now was
+// counted already, and keeps its count and its retry time.
+
+// queryRecount answers QueryRecount. It does not wait for Begin, which would deliver the messages.
+func (q *Queue) queryRecount(r *enginev1.RecountRequest) (_ Answer, err error) {
+	q.call(func() {
+		switch {
+		case q.ended():
+			err = q.closed()
+		case q.state != stateOpen && q.state != stateIncoming:
+			err = ErrUnavailable
+		default:
+			for _, v := range r.GetRequeues() {
+				for _, live := range q.backlog.stillLive([]Range{{v.First, v.Last}}) {
+					for offset := live.First; offset <= live.Last; offset++ {
+						q.recount(offset, v)
+					}
+				}
+			}
+		}
+	})
+	return Answer{Response: &enginev1.RecountResponse{}}, err
+}
+
+// recount applies v to one message.
+func (q *Queue) recount(offset uint64, v *enginev1.Requeue) {
+	b, i := q.backlog.locate(offset)
+	if b == nil || b.attemptsOf(i).total() > v.Attempts {
+		return
+	}
+	r, how := Range{offset, offset}, Outcome(v.Outcome)
+	failed := q.set.fails(how) && !q.lenient()
+	counts := failed || q.opts.Replicated
+	if counts {
+		// Earlier attempts may be missing too. Their nodes come too late for them now.
+		a := b.attemptsOf(i)
+		if missing := v.Attempts - a.total(); failed && !q.set.ReturnsAreFree {
+			a.failed += missing
+		} else {
+			a.free += missing
+		}
+		if b.setAttempts(i, a); v.Metered {
+			q.correctCount(r, how)
+		}
+	}
+	if n, _ := q.backlog.reclaim([]Range{r}, nil); n > 0 {
+		q.requeue(r, true, how)
+		q.groups.note(change{Range: r})
+		q.backlog.unackedN--
+	} else if counts { // a client holds it again
+		b.setAttempts(i, b.attemptsOf(i).next(failed))
+		q.log.markDirty(b)
+	}
+}
