@@ -40,6 +40,9 @@ func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreami
 	if v := r.GetVhost(); v != "" && s.VHost(v) == nil {
 		return toStatus(noVHost(v))
 	}
+	if a.Broker.RestoresAll() { // a series would replace its good backups with partial ones
+		return status.Error(codes.FailedPrecondition, "a restore of this cluster is unfinished: see brokerctl doctor")
+	}
 	d := definitions.Export(s, r.GetVhost())
 	first := &adminv1.ListBackupResponse{}
 	for _, w := range d.Warnings {
@@ -353,6 +356,7 @@ func (a *api) restoreQueue(ctx context.Context, engine *queue.Queue, first *admi
 	// Like a transaction, the restore counts as one message in the batch, and fails as a whole.
 	r.batch = queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}
 	r.batch.Add()
+	engine.BeginRestore(&r.batch)
 	end := sync.OnceFunc(func() {
 		engine.EndRestore(func(err error) {
 			if err != nil {
@@ -381,7 +385,7 @@ func (a *api) restoreQueue(ctx context.Context, engine *queue.Queue, first *admi
 		return 0, ctx.Err()
 	}
 	switch {
-	case r.batch.Unstored():
+	case r.batch.Unstored(), r.batch.Lost():
 		return 0, status.Error(codes.Unavailable, "the queue could not store all messages")
 	case len(r.batch.Refused()) > 0:
 		return 0, status.Error(codes.Aborted, "the queue has refused messages")

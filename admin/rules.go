@@ -166,10 +166,12 @@ var rules = map[string]rule{
 	prefix + "MQTTService/ListRetained":      {tag: management, free: administrator},
 	prefix + "MQTTService/DeleteRetained":    {tag: management, free: administrator, change: true},
 
-	prefix + "BackupService/ListBackup":   {tag: administrator},
-	prefix + "BackupService/CheckTransit": {tag: administrator},
-	prefix + "BackupService/SaveQueue":    {tag: administrator},
-	prefix + "BackupService/RestoreQueue": {tag: administrator, change: true},
+	prefix + "BackupService/ListBackup":    {tag: administrator},
+	prefix + "BackupService/CheckTransit":  {tag: administrator},
+	prefix + "BackupService/SaveQueue":     {tag: administrator},
+	prefix + "BackupService/BeginRestore":  {tag: administrator, change: true},
+	prefix + "BackupService/FinishRestore": {tag: administrator, change: true},
+	prefix + "BackupService/RestoreQueue":  {tag: administrator, change: true},
 
 	prefix + "DiagnosticService/CollectSupport": {tag: administrator, change: true}, // it leaves a record
 	prefix + "DiagnosticService/GetProfile":     {tag: administrator},

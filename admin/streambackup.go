@@ -129,7 +129,15 @@ func (a *api) restoreStream(ctx context.Context, q *meta.Queue, parts *requestRe
 		return 0, err
 	}
 	saved := parts.next.GetStream()
-	if err := s.advance(stream.Request{Op: stream.OpStats}, 0); err != nil || saved == nil {
+	var had uint64 // from an earlier attempt, since nothing else enters a frozen stream
+	if a.Broker.Frozen(q) {
+		now, err := s.call(stream.Request{Op: stream.OpRestore}) // it waits for writes in flight
+		if err != nil {
+			return 0, err
+		}
+		had = now.Stats.Next
+	}
+	if err := s.advance(stream.Request{Op: stream.OpStats}, had); err != nil || saved == nil {
 		return 0, err
 	}
 	start, next := saved.GetNextOffset(), saved.GetNextOffset()
@@ -143,7 +151,7 @@ func (a *api) restoreStream(ctx context.Context, q *meta.Queue, parts *requestRe
 		}
 		last := runs[len(runs)-1]
 		start, next = min(start, runs[0].First), last.First+backup.Offsets(last.Records)
-		if err := s.advance(stream.Request{Op: stream.OpRestore, Runs: runs}, next); err != nil {
+		if err := s.advance(stream.Request{Op: stream.OpRestore, Runs: runs}, max(next, had)); err != nil {
 			return 0, err
 		}
 	}

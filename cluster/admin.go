@@ -55,7 +55,10 @@ func (b *Broker) PutVHost(ctx context.Context, v meta.VHost) (created bool, err 
 // DeleteVHost deletes a vhost with everything in it, and closes its connections with 320. A
 // protected one is refused.
 func (b *Broker) DeleteVHost(ctx context.Context, name string) error {
-	return b.commit(ctx, meta.DeleteVHost{Name: name})
+	if err := b.commit(ctx, meta.DeleteVHost{Name: name}); err != nil {
+		return err
+	}
+	return b.Thaw(ctx, UnfinishedRestore{VHost: name})
 }
 
 // PutUser creates a user or replaces its secret and tags. Hashing may take tens of milliseconds.

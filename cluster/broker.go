@@ -72,6 +72,9 @@ type Options struct {
 	Node meta.Node
 	// NodeTimeout is how long a node may be unreachable before it counts as down; 5 s if 0.
 	NodeTimeout time.Duration
+	// Rejoining freezes the queues of which this node has the only copy (see queue.Settings.Frozen),
+	// and keeps queues from being moved or converted here.
+	Rejoining bool
 	// Balanced spreads the leaders of new queues over the nodes, unless an argument or policy
 	// decides.
 	Balanced bool
@@ -199,6 +202,9 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b := &Broker{opts: o, log: o.Logger, types: newTypeReview(), routed: make(chan struct{}),
 		tasks: tasks.New(), streamCache: stream.NewCache(o.Memory)}
 	b.policies.log, b.policies.requeueToBack = b.log, b.opts.RequeueToBack
+	if o.Rejoining {
+		b.policies.freezer = freezer{node: o.NodeID, alone: o.Network == nil}
+	}
 	b.routes = routes{broker: b, taps: map[pubsub.Exchange]routing.Tap{}}
 	b.mqtt = mqttstore.NewClient(mqttStores{b})
 	b.mqttBudget.Limit, b.mqttBudget.Stored = o.MQTTMemory, b.mqttStored
@@ -227,7 +233,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.leaders = leadership.New(leadership.Options{
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardDeadLetters,
 		Host: o.Host, CallTimeout: o.CallTimeout, CommitTimeout: o.CommitTimeout, Logger: o.Logger,
-		Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, Groups: o.Groups, Machine: o.Machine,
+		NoMoves: o.Rejoining, Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, Groups: o.Groups, Machine: o.Machine,
 	})
 	b.engines = engines{b.leaders}
 	b.finder = finder{cluster: b.cluster, engines: b.engines, tasks: b.tasks, timeout: o.CommitTimeout, effect: &b.mu}
@@ -264,6 +270,8 @@ func (b *Broker) open(ctx context.Context) error {
 	b.cluster.Watch()
 	if b.opts.Network != nil {
 		b.tasks.Spawn(func() { b.usage.reportChanges(b.tasks.Leaving()) })
+	}
+	if b.opts.Network != nil && !b.opts.Rejoining {
 		b.tasks.Spawn(func() { b.leaders.KeepBalance(b.opts.AutoBalance) })
 	}
 	b.declareEventExchanges(ctx)
@@ -272,7 +280,9 @@ func (b *Broker) open(ctx context.Context) error {
 	}
 	b.addSequencers(ctx)
 	b.settlePolicies(ctx)
-	b.tasks.Spawn(b.followTypes)
+	if !b.opts.Rejoining {
+		b.tasks.Spawn(b.followTypes)
+	}
 	return nil
 }
 

@@ -98,7 +98,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.ID, o.Name, o.Durable, o.AutoDelete = q.ID, q.Name, q.Durable, q.AutoDelete
 	o.Memory, o.Turns, o.Logger = b.opts.Memory, &b.turns, b.messageLog()
 	o.MaxPriority, o.TwoPriorities, o.SingleActive = set.MaxPriority, q.TwoPriorities, set.SingleActiveConsumer
-	o.Settings, o.Deduplication = set.Settings, set.Deduplication()
+	o.Settings, o.Deduplication = engineSettings(q, set), set.Deduplication()
 	o.OnUnused = func() { b.deleter.unused(e) }
 	o.OnExpired = func(h *queue.Queue) { b.deleter.expired(q, h) }
 	o.DeadLetter = func(l *queue.DeadLetterBatch) { b.deadLetter(e, l) }
@@ -123,10 +123,9 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		o.Forward = func(g *dedup.Sequencer, p *queue.Publication, done func()) {
 			b.sender.Forward(q.VHost, name, g, p, done)
 		}
-	case meta.RoleHistory:
-		o.Settings.MaxLength, o.Settings.MaxBytes = int64(exchange.HistoryLength(q.Arguments)), republish.MaxHistoryBytes
+	case meta.RoleHistory: // its discards are not counted
 	case meta.RoleDelay:
-		o.Delays, o.Settings.DeadLetters = true, true
+		o.Delays = true
 		o.DeadLetter = func(l *queue.DeadLetterBatch) { b.sender.RouteDue(q.VHost, name, l) }
 	case meta.RoleSession: // on an older node, each reconnect of the client would count
 		o.Lenient = func() bool { return !b.State().Knows(meta.FeatureSessionLimits) }
@@ -140,6 +139,18 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		b.types.led(q.ID)
 	}
 	return e
+}
+
+// engineSettings adds what the role of a store requires.
+func engineSettings(q *meta.Queue, set *policy.Settings) queue.Settings {
+	s := set.Settings
+	switch q.Role() {
+	case meta.RoleHistory:
+		s.MaxLength, s.MaxBytes = int64(exchange.HistoryLength(q.Arguments)), republish.MaxHistoryBytes
+	case meta.RoleDelay:
+		s.DeadLetters = true
+	}
+	return s
 }
 
 // engines is a typed view of the engines in leaders. They match the state while Broker.mu is held.

@@ -16,6 +16,7 @@ type policies struct {
 	byVHost map[string]*policy.Live
 	log     *slog.Logger
 	last    atomic.Pointer[policy.Settings] // see shared
+	freezer freezer
 
 	requeueToBack bool         // see Options.RequeueToBack
 	rules         policy.Rules // see Broker.followBehaviour
@@ -32,6 +33,7 @@ func (p *policies) in(vhost string) *policy.Set {
 
 // compileAll compiles all policies in s.
 func (p *policies) compileAll(s *meta.State) {
+	p.freezer.restores = UnfinishedRestores(s)
 	p.byVHost = make(map[string]*policy.Live)
 	steps := make(map[string][]policy.Step)
 	for one := range s.Policies() {
@@ -90,6 +92,10 @@ func (p *policies) follow(s *meta.State, changes []meta.Change) map[string]touch
 			step.Before, _ = c.Before.(*meta.Policy)
 			step.After, _ = c.After.(*meta.Policy)
 			steps[e.VHost] = append(steps[e.VHost], step)
+		case *meta.Parameter:
+			for _, vhost := range p.freezer.follow(s, e) {
+				note(vhost, everything)
+			}
 		case *meta.VHost:
 			if c.Deleted() {
 				delete(p.byVHost, e.Name)
@@ -124,7 +130,7 @@ func (p *policies) reconfigure(s *meta.State, queues []*engine, vhost string, ma
 		if e.settings.Store(set); e.stream != nil {
 			e.stream.Configure(streamSettings(set))
 		} else {
-			e.queue.Configure(set.Settings)
+			e.queue.Configure(engineSettings(e.def, set))
 		}
 	}
 }
@@ -169,7 +175,12 @@ func (p *policies) currentSettings(s *meta.State, q meta.Queue) (*policy.Setting
 	if now := s.QueueByID(q.ID); now != nil {
 		q.Arguments, q.Paused = now.Arguments, now.Paused
 	}
-	return p.settingsOf(&q)
+	set, names := p.settingsOf(&q)
+	if p.freezer.covers(s, &q) {
+		set = new(*set)
+		set.Frozen = true
+	}
+	return set, names
 }
 
 // settingsOf returns a queue's resolved settings and the names of its policy and operator policy.

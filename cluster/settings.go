@@ -11,7 +11,7 @@ import (
 // streamSettings translates settings for the engine of a stream. A limit of 0 bytes keeps as little
 // as possible.
 func streamSettings(s *policy.Settings) stream.Settings {
-	set := stream.Settings{Paused: s.Paused}
+	set := stream.Settings{Paused: s.Paused, Frozen: s.Frozen}
 	set.MaxAge, _ = policy.ParseAge(s.MaxAge) // 0 if it is not set
 	if s.MaxBytes != policy.None {
 		set.MaxBytes = max(s.MaxBytes, 1)

@@ -182,6 +182,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		Network:          links,
 		Formation:        formation(&cfg.Cluster),
 		Node:             meta.Node{DisplayName: cfg.Node.Name, Release: Release, Zone: cfg.Node.EffectiveZone()},
+		Rejoining:        cfg.Rejoining,
 		NodeTimeout:      cfg.Cluster.NodeTimeout,
 		Balanced:         cfg.Cluster.LeaderLocator == config.Balanced,
 		AutoBalance:      cfg.Cluster.AutoBalance,

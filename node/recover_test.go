@@ -2,9 +2,14 @@ package node_test
 
 import (
 	"context"
+	"hash/crc32"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
+	"github.com/brokerd/brokerd/internal/folder"
 	. "github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
@@ -22,9 +27,20 @@ func TestRecover(t *testing.T) {
 		c.channel(t, 0).declare("mail", nil)
 		c.stopAll()
 		cfg, log := c.Nodes[2].Offline()
+		files := checksums(t, cfg.DataDir)
 		lost, err := Recover(cfg, log)
 		if want := []Lost{{"n0", 1}, {"n1", 0}}; err != nil || len(lost) != 2 || !slices.Contains(lost, want[0]) || !slices.Contains(lost, want[1]) {
 			t.Fatalf("lost %v, want %v; %v", lost, want, err)
+		}
+		kept := orPanic(folder.Match(cfg.DataDir, "before-recover-*"))[0]
+		for name, sum := range files {
+			in := cfg.DataDir
+			if strings.HasPrefix(name, "metadata") {
+				in = kept
+			}
+			if crc32.ChecksumIEEE(orPanic(os.ReadFile(filepath.Join(in, name)))) != sum {
+				t.Errorf("%s has changed", name)
+			}
 		}
 		c.start(2)
 		if _, err := Recover(cfg, log); err == nil {

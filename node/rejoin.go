@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -29,19 +28,28 @@ import (
 // under the metadata of the other side. Rejoin carries the messages over by name:
 //
 //  1. It moves the node's data into rejoinDir, as a data directory of its own.
-//  2. It runs that as a cluster of one, and backs it up.
+//  2. It runs a copy of that as a cluster of one, and backs it up.
 //  3. It runs the node, which fetches the metadata and its replicas as after a loss of its files.
-//  4. It restores the queues that the cluster lacks, and those that the node alone holds.
+//  4. It restores the queues that were declared on its side, and those that it alone holds.
 //
-// Each step can be repeated, and none deletes a file of the node.
+// In steps 2 to 4 these queues are frozen: no timer runs, and they take no new message. So each step
+// can be repeated. None changes a file of the node's former data.
 
 // rejoinDir exists while a rejoin is unfinished.
 func rejoinDir(dir string) string { return filepath.Join(dir, "rejoin") }
 
-// checkRejoined refuses a start that would serve queues without their messages.
+// unservedMark exists from step 1 until the node serves clients. Meanwhile its queues hold nothing
+// but restored messages. It is outside rejoinDir, which an operator may move away and back.
+func unservedMark(dir string) string { return filepath.Join(dir, "rejoining") }
+
+// checkRejoined refuses a start that would serve queues without their messages. Otherwise it removes
+// unservedMark.
 func checkRejoined(dir string) error {
 	if _, err := os.Stat(rejoinDir(dir)); err != nil {
-		return nil
+		if _, err := os.Stat(unservedMark(dir)); err != nil {
+			return nil
+		}
+		return errors.Join(os.Remove(unservedMark(dir)), durable.SyncDir(dir))
 	}
 	return fmt.Errorf("a rejoin is unfinished: run 'brokerd rejoin --yes' again, or move %s away to start without the messages in it", rejoinDir(dir))
 }
@@ -55,6 +63,10 @@ type Rejoined struct {
 	// Left are the queues whose saved messages are only in Backup. The cluster has its own copy of
 	// each, and nobody can tell which of the messages that one has delivered.
 	Left []*backup.Queue
+	// Deleted are only in Backup too. The cluster has deleted them, or may have.
+	Deleted []*backup.Queue
+	// OwnRoutes says that bindings or policies were added on the node's side of the fork.
+	OwnRoutes bool
 }
 
 // Rejoin makes a stopped node whose history has forked a member of its cluster again, and keeps its
@@ -64,8 +76,9 @@ func Rejoin(ctx context.Context, cfg *config.Config, log *slog.Logger, tell func
 		return nil, fmt.Errorf("data directory %s has no cluster to rejoin: it names no other node", cfg.DataDir)
 	}
 	work := rejoinDir(cfg.DataDir)
-	former, saved := filepath.Join(work, "data"), filepath.Join(work, "backup")
-	if err := saveFormer(ctx, cfg, former, saved, log, tell); err != nil {
+	saved := filepath.Join(work, "backup")
+	was, err := saveFormer(ctx, cfg, saved, log, tell)
+	if err != nil {
 		return nil, err
 	}
 	b, err := backup.Open(saved)
@@ -76,10 +89,10 @@ func Rejoin(ctx context.Context, cfg *config.Config, log *slog.Logger, tell func
 		return nil, fmt.Errorf("the backup in %s: %w; delete it and try again", saved, err)
 	}
 	tell("Fetching the metadata, which needs a majority of the cluster without this node.")
-	out := &Rejoined{Kept: filepath.Join(cfg.DataDir, "before-rejoin-"+time.Now().UTC().Format("20060102T150405Z"))}
+	out := &Rejoined{Kept: keptDir(cfg.DataDir, "rejoin")}
 	out.Backup = filepath.Join(out.Kept, filepath.Base(saved))
 	err = withoutClients(ctx, *cfg, log, func(n *Node, conn *grpc.ClientConn) error {
-		if err := n.restoreFormer(ctx, conn, b, out, tell); err != nil {
+		if err := n.restoreFormer(ctx, conn, b, was, out, tell); err != nil {
 			return fmt.Errorf("restoring %s: %w", saved, err)
 		}
 		return errors.Join(os.Rename(work, out.Kept), durable.SyncDir(cfg.DataDir))
@@ -87,26 +100,38 @@ func Rejoin(ctx context.Context, cfg *config.Config, log *slog.Logger, tell func
 	return out, err
 }
 
-// saveFormer moves the node's data to former and backs it up in saved, unless that is done.
-func saveFormer(ctx context.Context, cfg *config.Config, former, saved string, log *slog.Logger, tell func(string)) (err error) {
+// saveFormer sets the node's data aside and backs it up in saved, unless that is done. It returns the
+// former metadata. Opening any of the files changes them, so it works on a copy.
+func saveFormer(ctx context.Context, cfg *config.Config, saved string, log *slog.Logger, tell func(string)) (was formerMetadata, err error) {
 	d, err := datadir.Open(cfg.DataDir)
 	if err != nil {
-		return err
+		return was, err
 	}
-	defer func() { err = errors.Join(err, d.Close()) }()
-	if _, err := backup.Open(saved); err == nil {
-		return nil
+	former, scratch := filepath.Join(rejoinDir(cfg.DataDir), "data"), filepath.Join(rejoinDir(cfg.DataDir), "copy")
+	defer func() { err = errors.Join(err, os.RemoveAll(scratch), d.Close()) }()
+	_, unsaved := backup.Open(saved)
+	if unsaved != nil {
+		if err := moveFormer(d, former, log); err != nil {
+			return was, fmt.Errorf("setting the data aside: %w", err)
+		}
+		tell("Saving the queues of this node.")
 	}
-	if err := moveFormer(d, former, log); err != nil {
-		return fmt.Errorf("setting the data aside: %w", err)
+	if err := errors.Join(os.RemoveAll(scratch), d.Twin(scratch), copyParts(ctx, former, scratch, metadataDir)); err != nil {
+		return was, err
 	}
-	tell("Saving the queues of this node.")
+	if was.past, err = meta.ReadPast(metadataDir(scratch)); err != nil {
+		return was, err
+	}
+	was.state, err = membership.Recover(meta.Options{Dir: metadataDir(scratch), NodeID: d.NodeID(), Logger: log}, rosterFile(scratch))
+	if err != nil || unsaved == nil {
+		return was, err
+	}
+	if err := copyParts(ctx, former, scratch, messagesDir, replicasDir); err != nil {
+		return was, err
+	}
 	alone := *cfg
-	alone.DataDir, alone.Cluster.Listen, alone.Cluster.Join, alone.Cluster.Initial, alone.Cluster.Discover = former, "", nil, nil, ""
-	if _, err := Recover(&alone, log); err != nil {
-		return err
-	}
-	return withoutClients(ctx, alone, log, func(n *Node, conn *grpc.ClientConn) error {
+	alone.DataDir, alone.Cluster.Listen, alone.Cluster.Join, alone.Cluster.Initial, alone.Cluster.Discover = scratch, "", nil, nil, ""
+	return was, withoutClients(ctx, alone, log, func(n *Node, conn *grpc.ClientConn) error {
 		err := errors.Join(n.dropOthers(ctx), os.RemoveAll(saved))
 		if err == nil {
 			err = n.leadOwnGroups(ctx)
@@ -125,7 +150,7 @@ func saveFormer(ctx context.Context, cfg *config.Config, former, saved string, l
 func moveFormer(d *datadir.Dir, former string, log *slog.Logger) error {
 	dir := d.Path()
 	if _, err := os.Stat(metadataDir(former)); errors.Is(err, fs.ErrNotExist) { // it moves last
-		if err := errors.Join(d.Twin(former), durable.SyncDir(dir)); err != nil {
+		if err := errors.Join(d.Twin(former), durable.Replace(unservedMark(dir), nil, 0o640)); err != nil {
 			return err
 		}
 		for _, path := range []func(string) string{messagesDir, replicasDir, metadataDir} {
@@ -151,9 +176,10 @@ func moveFormer(d *datadir.Dir, former string, log *slog.Logger) error {
 }
 
 // withoutClients runs a node while it calls use. The node has no listener for clients, and runs no
-// shovel or federation link.
+// shovel or federation link. Its own queues are frozen.
 func withoutClients(ctx context.Context, cfg config.Config, log *slog.Logger, use func(*Node, *grpc.ClientConn) error) (err error) {
 	cfg.ShutOut()
+	cfg.Rejoining = true
 	n, err := open(ctx, &cfg, log, settleMetadata)
 	if err != nil {
 		return err
@@ -210,34 +236,4 @@ func (n *Node) leadOwnGroups(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// restoreFormer merges the backup of the node's former data into the cluster.
-func (n *Node) restoreFormer(ctx context.Context, conn *grpc.ClientConn, b *backup.Backup, out *Rejoined, tell func(string)) error {
-	s := n.broker.State()
-	var vhosts []string
-	var missing, emptied []*backup.Queue
-	err := b.Queues(func(saved *backup.Queue) error {
-		q := &backup.Queue{ID: saved.ID, VHost: saved.VHost, Name: saved.Name, Messages: saved.Messages}
-		switch now := s.AnyQueue(q.VHost, q.Name); {
-		case q.Messages == 0 && (saved.Stream == nil || now == nil || !s.OnlyOn(now, n.dir.NodeID())): // a stream has its offsets
-		case now == nil && !strings.HasPrefix(q.Name, "amq."):
-			if missing = append(missing, q); s.VHost(q.VHost) == nil && !slices.Contains(vhosts, q.VHost) {
-				vhosts = append(vhosts, q.VHost)
-			}
-		case now != nil && s.OnlyOn(now, n.dir.NodeID()) && now.IsStream() == (saved.Stream != nil):
-			emptied = append(emptied, q)
-		default:
-			out.Left = append(out.Left, q)
-		}
-		return nil
-	})
-	if err == nil {
-		err = n.leadOwnGroups(ctx)
-	}
-	if err == nil {
-		tell("Restoring the messages.")
-		out.Restored, err = b.Merge(ctx, conn, vhosts, missing, emptied, backup.RestoreOptions{Warn: tell})
-	}
-	return err
 }

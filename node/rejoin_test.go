@@ -3,8 +3,12 @@ package node_test
 import (
 	"context"
 	"errors"
+	"hash/crc32"
+	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,6 +32,10 @@ func TestForkAndRejoin(t *testing.T) {
 		ch.declare("old", nil)
 		ch.declare("single", amqp.Table{"x-queue-type": "quorum", "x-quorum-initial-group-size": 1})
 		q.channel(t, 1).declare("foreign", amqp.Table{"x-queue-type": "quorum", "x-quorum-initial-group-size": 1})
+		q.channel(t, 1).declare("work", nil)
+		ch.declare("retry", amqp.Table{"x-message-ttl": 3000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work"})
+		ch.declare("paid", amqp.Table{"x-queue-type": "quorum"})
+		ch.send("", "paid", nil, "a bill")
 		ch.send("", "old", nil, "before")
 		ch.send("", "single", nil, "before")
 		q.stop(2)
@@ -42,12 +50,22 @@ func TestForkAndRejoin(t *testing.T) {
 		for _, name := range []string{"old", "single", "classic", "quorum", "stream", "q"} {
 			ch.send("", name, nil, "a hat", "a coat")
 		}
-		q.stop(2)
-		q.stop(0)
+		ch.declare("empty", nil)
+		ch.exchange("later", "x-delayed-message", amqp.Table{"x-delayed-type": "fanout"})
+		ch.bind("empty", "", "later")
+		ch.send("later", "", amqp.Table{"x-delay": 3000}, "delayed")
+		ch.send("", "retry", nil, "expired")
+		q.Nodes[0].Kill()
+		q.Nodes[2].Kill()
+		time.Sleep(3 * time.Second)
 		q.Nodes[2].Config.DataDir = older
 		q.startBoth(1, 2)
 		ch = q.channel(t, 1)
-		ch.declare("other", nil) // with the id of "classic"
+		ch.declare("brief", nil) // with the id of "classic"
+		ch.declare("other", nil)
+		for _, name := range []string{"brief", "paid"} {
+			orPanic(ch.QueueDelete(name, false, false, false))
+		}
 		ch.send("", "other", nil, "a shoe")
 		ch.send("", "q", nil, "a shoe")
 
@@ -66,6 +84,7 @@ func TestForkAndRejoin(t *testing.T) {
 		}
 		noError(t, forked.Stop())
 
+		files := checksums(t, cfg.DataDir)
 		interrupted, interrupt := context.WithCancel(t.Context())
 		if _, err := Rejoin(interrupted, cfg, log, func(string) { interrupt() }); err == nil {
 			t.Fatal("an interrupted rejoin succeeds")
@@ -73,29 +92,67 @@ func TestForkAndRejoin(t *testing.T) {
 		if _, err := Start(t.Context(), cfg, log); err == nil {
 			t.Fatal("the node starts in the middle of a rejoin")
 		}
-		time.Sleep(time.Second) // no two commands run in one millisecond, which names a snapshot
+		interrupted, interrupt = context.WithCancel(t.Context())
+		defer interrupt()
+		var newer *amqp.DeferredConfirmation
+		if _, err := Rejoin(interrupted, cfg, log, func(line string) {
+			if strings.HasPrefix(line, "Restoring") {
+				time.Sleep(time.Second)
+				newer = orPanic(ch.PublishWithDeferredConfirm("", "old", false, false, amqp.Publishing{DeliveryMode: amqp.Persistent}))
+				time.Sleep(time.Second)
+			} else if strings.HasSuffix(line, "are restored.") {
+				interrupt()
+			}
+		}); !errors.Is(err, context.Canceled) || newer.Wait() {
+			t.Fatalf("a rejoin that is interrupted late: %v, or a message has overtaken the backlog", err)
+		}
 		ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
 		defer cancel()
 		r, err := Rejoin(ctx, cfg, log, func(line string) { t.Log(line) })
 		noError(t, err)
-		if r.Restored.Messages != 12 || len(r.Left) != 1 || r.Left[0].Name != "q" {
-			t.Errorf("restored %+v, left %+v", r.Restored, r.Left)
+		if r.Restored.Messages != 14 || len(r.Deleted) != 1 || r.Deleted[0].Name != "paid" || !r.OwnRoutes || len(r.Left) != 1 || r.Left[0].Name != "q" {
+			t.Errorf("restored %+v, left %+v, deleted %+v", r.Restored, r.Left, r.Deleted)
+		}
+		if !maps.Equal(files, checksums(t, filepath.Join(r.Kept, "data"))) {
+			t.Error("the former data has changed")
 		}
 		q.start(0)
 		q.agree()
-		q.expect(1, "old", "before", "a hat", "a coat")
-		q.expect(1, "single", "before", "a hat", "a coat")
-		q.expect(2, "classic", "a hat", "a coat")
-		q.expect(2, "quorum", "a hat", "a coat")
+		time.Sleep(2 * time.Second)
+		ch.holdsExactly(t, "old", "before", "a hat", "a coat")
+		ch.holdsExactly(t, "single", "before", "a hat", "a coat")
+		ch.holdsExactly(t, "classic", "a hat", "a coat")
+		ch.holdsExactly(t, "quorum", "a hat", "a coat")
+		ch.holdsExactly(t, "work", "expired")
+		ch.holdsExactly(t, "empty", "delayed")
+		if q.node(1).Broker().State().Queue("/", "paid") != nil {
+			t.Error("a deleted queue is back")
+		}
 		q.expect(0, "other", "a shoe")
 		q.expect(0, "q", "a shoe")
 
 		saved, err := backup.Open(r.Backup)
 		noError(t, err)
-		if p, err := saved.Restore(ctx, q.Nodes[0].Admin(), backup.RestoreOptions{VHost: "/", As: "forked"}); err != nil || p.Messages != 14 {
+		if p, err := saved.Restore(ctx, q.Nodes[0].Admin(), backup.RestoreOptions{VHost: "/", As: "forked"}); err != nil || p.Messages != 17 {
 			t.Errorf("the backup gives %+v, %v", p, err)
 		}
 	})
+}
+
+// checksums describes the messages and the metadata in a data directory.
+func checksums(t *testing.T, dir string) map[string]uint32 {
+	sums := map[string]uint32{}
+	for _, part := range []string{"messages", "replicas", "metadata"} {
+		noError(t, fs.WalkDir(os.DirFS(dir), part, func(name string, e fs.DirEntry, err error) error {
+			if err == nil && !e.IsDir() {
+				sums[name] = crc32.ChecksumIEEE(orPanic(os.ReadFile(filepath.Join(dir, name))))
+			} else if errors.Is(err, fs.ErrNotExist) {
+				return nil
+			}
+			return err
+		}))
+	}
+	return sums
 }
 
 // TestForkOfReplica rolls back only the replicas of a node, so that the metadata has one history and

@@ -49,6 +49,8 @@ type Info struct {
 	Queues   int       `json:"queues"`                   // includes the stores of exchanges
 	Messages uint64    `json:"messages"`
 	Lost     uint64    `json:"lost,omitempty"` // messages damaged in the cluster
+	// Behaviour is the release whose behaviour the cluster had, if it could tell.
+	Behaviour string `json:"behaviour,omitempty"`
 }
 
 // Settings are the properties of a vhost.

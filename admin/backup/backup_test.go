@@ -69,11 +69,21 @@ func stored(offset uint64) []byte {
 	return block.AppendStored(nil, block.Header{Base: offset, Count: 1}, b.Records)
 }
 
+// olderCluster does not name its behaviour.
+type olderCluster struct {
+	adminv1.UnimplementedClusterServiceServer
+}
+
+func (olderCluster) GetClusterStatus(context.Context, *adminv1.GetClusterStatusRequest) (*adminv1.GetClusterStatusResponse, error) {
+	return &adminv1.GetClusterStatusResponse{}, nil
+}
+
 // serve connects to a server that has what register adds.
 func serve(t *testing.T, register func(grpc.ServiceRegistrar)) *grpc.ClientConn {
 	t.Helper()
 	listener, server := bufconn.Listen(1<<20), grpc.NewServer()
 	register(server)
+	adminv1.RegisterClusterServiceServer(server, olderCluster{})
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
 	conn, err := grpc.NewClient("passthrough:///node", grpc.WithTransportCredentials(insecure.NewCredentials()),

@@ -3,63 +3,63 @@ package backup
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"slices"
 
 	"google.golang.org/grpc"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// Merge restores some queues of a verified backup of a whole cluster into a cluster that is in use.
-// It first declares those in missing, and the given vhosts. It then appends the messages of those in
-// missing and in present. It restores no other definition. Of o it uses Rate, Progress and Warn.
-func (b *Backup) Merge(ctx context.Context, conn grpc.ClientConnInterface, vhosts []string, missing, present []*Queue, o RestoreOptions) (Progress, error) {
-	o.VHost, o.As = "", ""
-	r := &restoration{backup: b, conn: conn, opts: o, pace: pacer(ctx, o.Rate)}
-	if len(vhosts)+len(missing) > 0 {
-		data, err := b.Definitions()
-		if err == nil {
-			data, err = definitionsOf(data, vhosts, missing)
-		}
-		if err == nil {
-			err = r.load(ctx, &adminv1.ImportDefinitionsRequest{File: definitionsFile, Definitions: data})
-		}
-		if err != nil {
-			return r.progress, err
-		}
+// Selection is what Merge adds to a cluster.
+type Selection struct {
+	Definitions []byte // of a whole cluster
+	// VHosts, Queues and Exchanges are declared. So are the bindings from these exchanges, if Exists
+	// or this selection has their destination.
+	VHosts            map[string]bool
+	Queues, Exchanges map[meta.Name]bool
+	Exists            func(destination meta.Name, queue bool) bool
+	Filled            map[uint64]bool // the saved queues whose messages are restored
+}
+
+// Merge restores a part of a verified backup of a whole cluster into a cluster that is in use. The
+// messages replace those of a frozen queue, and follow those of any other.
+func (b *Backup) Merge(ctx context.Context, conn grpc.ClientConnInterface, s *Selection, warn func(string)) (Progress, error) {
+	r := &restoration{backup: b, conn: conn, opts: RestoreOptions{Warn: warn}, pace: pacer(ctx, 0)}
+	data, err := s.definitions()
+	if err == nil {
+		err = r.load(ctx, &adminv1.ImportDefinitionsRequest{File: definitionsFile, Definitions: data})
 	}
-	wanted := map[uint64]bool{}
-	for _, q := range slices.Concat(missing, present) {
-		wanted[q.ID] = true
-		r.progress.Total += countQueue(q.Name)
-	}
-	err := r.fill(ctx, func(q *Queue) bool { return wanted[q.ID] && len(q.Held) == 0 })
-	if err == nil { // as in Restore
-		err = r.fill(ctx, func(q *Queue) bool { return wanted[q.ID] && len(q.Held) > 0 })
+	if err == nil {
+		err = r.fillInOrder(ctx, func(q *Queue) bool { return s.Filled[q.ID] })
 	}
 	return r.progress, err
 }
 
-// definitionsOf extracts some vhosts and queues from a cluster's definitions.
-func definitionsOf(data []byte, vhosts []string, queues []*Queue) ([]byte, error) {
-	var all struct{ VHosts, Queues []json.RawMessage }
-	if err := json.Unmarshal(data, &all); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, definitionsFile, err)
+// definitions extracts the selected objects.
+func (s *Selection) definitions() ([]byte, error) {
+	var all struct{ VHosts, Queues, Exchanges, Bindings []json.RawMessage }
+	if err := json.Unmarshal(s.Definitions, &all); err != nil {
+		return nil, err
 	}
-	type identity struct{ VHost, Name string }
-	wanted := map[identity]bool{}
-	for _, name := range vhosts {
-		wanted[identity{Name: name}] = true
+	type object struct {
+		VHost, Name, Source, Destination string
+		Kind                             string `json:"destination_type"`
 	}
-	for _, q := range queues {
-		wanted[identity{q.VHost, q.Name}] = true
-	}
-	filter := func(items []json.RawMessage) []json.RawMessage {
+	filter := func(items []json.RawMessage, keep func(object) bool) []json.RawMessage {
 		return slices.DeleteFunc(append([]json.RawMessage{}, items...), func(item json.RawMessage) bool {
-			var id identity
-			return json.Unmarshal(item, &id) != nil || !wanted[id]
+			var o object
+			return json.Unmarshal(item, &o) != nil || !keep(o)
 		})
 	}
-	return json.Marshal(map[string]any{"rabbitmq_definition_format": "cluster", "vhosts": filter(all.VHosts), "queues": filter(all.Queues)})
+	return json.Marshal(map[string]any{
+		"rabbitmq_definition_format": "cluster",
+		"vhosts":                     filter(all.VHosts, func(o object) bool { return s.VHosts[o.Name] }),
+		"queues":                     filter(all.Queues, func(o object) bool { return s.Queues[meta.Name{VHost: o.VHost, Name: o.Name}] }),
+		"exchanges":                  filter(all.Exchanges, func(o object) bool { return s.Exchanges[meta.Name{VHost: o.VHost, Name: o.Name}] }),
+		"bindings": filter(all.Bindings, func(o object) bool {
+			to, queue := meta.Name{VHost: o.VHost, Name: o.Destination}, o.Kind == "queue"
+			return s.Exchanges[meta.Name{VHost: o.VHost, Name: o.Source}] && (queue && s.Queues[to] || !queue && s.Exchanges[to] || s.Exists(to, queue))
+		}),
+	})
 }

@@ -24,6 +24,8 @@ type RestoreOptions struct {
 	Rate     int64          // bytes per second, 0 for no limit
 	Progress func(Progress) // may be nil
 	Warn     func(string)   // reports what was not restored; may be nil
+	// Behaviour is the release whose behaviour a full restore gives the cluster; the backup's if empty.
+	Behaviour string
 }
 
 // ErrNotEmpty refuses a full restore into a cluster that has queues.
@@ -36,29 +38,76 @@ type restoration struct {
 	opts     RestoreOptions
 	pace     func(bytes int) error
 	progress Progress
+	frozen   bool   // the cluster keeps the queues frozen until FinishRestore
 	people   []byte // definitions of the users, nil if they stay as they are
 }
 
 // Restore restores a verified backup: first definitions, then messages, and users last, because the
-// caller's own password may change. TTLs and delays resume from each queue's snapshot.
+// caller's own password may change. TTLs and delays resume from each queue's snapshot. The queues
+// are frozen meanwhile, and after a failure the same restore can be run again.
 func (b *Backup) Restore(ctx context.Context, conn grpc.ClientConnInterface, o RestoreOptions) (Progress, error) {
 	o.VHost = cmp.Or(o.VHost, b.Info.VHost)
-	o.As = cmp.Or(o.As, o.VHost)
+	if o.As = cmp.Or(o.As, o.VHost); o.VHost == "" {
+		o.As = ""
+	}
 	r := &restoration{backup: b, conn: conn, opts: o, pace: pacer(ctx, o.Rate)}
-	if err := r.define(ctx); err != nil {
+	err := r.define(ctx)
+	if err != nil && !r.frozen {
 		return r.progress, err
+	} else if err == nil {
+		err = r.fillInOrder(ctx, func(q *Queue) bool { return q.Stream == nil })
 	}
-	// Held dead letters come last: they follow their targets' own messages, if there is room.
-	err := r.fill(ctx, func(q *Queue) bool { return q.Stream == nil && len(q.Held) == 0 })
-	if err == nil {
-		err = r.fill(ctx, func(q *Queue) bool { return len(q.Held) > 0 })
+	err = r.finish(ctx, err)
+	return r.progress, err
+}
+
+// begin checks that the target is unused, or holds an earlier attempt of this restore.
+func (r *restoration) begin(ctx context.Context) (repeated bool, _ error) {
+	source := "backup " + r.backup.Info.ID
+	if r.opts.VHost != "" {
+		source = fmt.Sprintf("vhost '%s' of %s", r.opts.VHost, source)
 	}
-	if r.people != nil { // also if messages are missing
+	answer, err := adminv1.NewBackupServiceClient(r.conn).BeginRestore(ctx, &adminv1.BeginRestoreRequest{Vhost: r.opts.As, Source: source})
+	switch code := status.Code(err); {
+	case code == codes.Unimplemented && r.opts.VHost == "":
+		return false, r.checkEmpty(ctx)
+	case code == codes.Unimplemented:
+		return false, nil
+	case code == codes.FailedPrecondition:
+		return false, fmt.Errorf("%w: %s", ErrNotEmpty, status.Convert(err).Message())
+	}
+	r.frozen = err == nil
+	return answer.GetRepeated(), err
+}
+
+// finish restores the users and lets the queues run. err is the outcome so far.
+func (r *restoration) finish(ctx context.Context, err error) error {
+	if r.frozen && err == nil {
+		var answer *adminv1.FinishRestoreResponse
+		answer, err = adminv1.NewBackupServiceClient(r.conn).FinishRestore(ctx, &adminv1.FinishRestoreRequest{Vhost: r.opts.As, Definitions: r.people})
+		for _, w := range answer.GetWarnings() {
+			r.warn(w)
+		}
+	} else if !r.frozen && r.people != nil { // also if messages are missing, because there is no second try
 		if failed := r.load(ctx, &adminv1.ImportDefinitionsRequest{File: definitionsFile, Definitions: r.people}); failed != nil {
 			err = errors.Join(err, fmt.Errorf("users and permissions are missing, import them from %s: %w", definitionsFile, failed))
 		}
 	}
-	return r.progress, err
+	if err != nil && r.frozen {
+		r.warn("the restore is unfinished, and its queues serve no client: run it again")
+	} else if err != nil {
+		r.warn("the restore is unfinished: delete its queues or its virtual host before you run it again")
+	}
+	return err
+}
+
+// fillInOrder fills the queues with held dead letters last. Where queues are not frozen, those then
+// still follow their targets' own messages.
+func (r *restoration) fillInOrder(ctx context.Context, wanted func(*Queue) bool) error {
+	if err := r.fill(ctx, func(q *Queue) bool { return wanted(q) && len(q.Held) == 0 }); err != nil {
+		return err
+	}
+	return r.fill(ctx, func(q *Queue) bool { return wanted(q) && len(q.Held) > 0 })
 }
 
 // fill restores the messages of the wanted queues.
@@ -139,7 +188,7 @@ func (r *restoration) define(ctx context.Context) error {
 	// A restored copy must not take messages from the brokers that the original was linked to.
 	request := &adminv1.ImportDefinitionsRequest{File: definitionsFile, SpreadLeaders: true, HoldBackLinks: new(true)}
 	if r.opts.VHost == "" {
-		if err := r.checkEmpty(ctx); err != nil {
+		if _, err := r.begin(ctx); err != nil {
 			return err
 		}
 		if data, r.people, err = withoutUsers(data); err != nil {
@@ -153,10 +202,17 @@ func (r *restoration) define(ctx context.Context) error {
 			}
 		}
 		v.Name, request.Vhost = r.opts.As, r.opts.As
-		_, err := adminv1.NewVHostServiceClient(r.conn).PutVHost(ctx, &adminv1.PutVHostRequest{Vhost: v, Mode: adminv1.PutMode_PUT_MODE_CREATE})
+		repeated, err := r.begin(ctx)
 		if err != nil {
 			return err
 		}
+		_, err = adminv1.NewVHostServiceClient(r.conn).PutVHost(ctx, &adminv1.PutVHostRequest{Vhost: v, Mode: adminv1.PutMode_PUT_MODE_CREATE})
+		if err != nil && (!repeated || status.Code(err) != codes.AlreadyExists) {
+			return err
+		}
+	}
+	if err := r.behave(ctx); err != nil {
+		return err
 	}
 	if err := r.streams(ctx, request.Vhost, data); err != nil {
 		return err

@@ -141,6 +141,7 @@ var checks = []struct {
 	{"login_backends", false, (*diagnosis).loginBackends, "a directory, service or token provider that fails or is slow"},
 	{"wrong_passwords", false, (*diagnosis).wrongPasswords, "addresses that are slowed down after wrong passwords"},
 	{"maintenance", false, (*diagnosis).maintenance, "a node that is drained or refuses new clients"},
+	{"restore", true, (*diagnosis).restores, "an unfinished restore, whose queues are frozen"},
 	{"migration", false, (*diagnosis).migration, "an unfinished migration from RabbitMQ, and its problems"},
 	{"upgrade", true, (*diagnosis).unfinishedUpgrade, "a cluster that keeps the behaviour of an earlier release"},
 	{"nodes", true, (*diagnosis).reachable, "a node that is down, and metadata without a leader"},

@@ -159,7 +159,9 @@ func (q *Queue) afterBatch() {
 	if q.forwarder != nil {
 		q.forwarder.openOrClose()
 	}
-	if q.state == stateOpen {
+	if q.state == stateOpen && q.set.Frozen {
+		q.serveGets()
+	} else if q.state == stateOpen {
 		if len(q.retries.blocks) > 0 {
 			q.retries.serve(q.opts.Now())
 		}
@@ -196,7 +198,7 @@ func (q *Queue) afterBatch() {
 			q.groups.endRound()
 		}
 	}
-	if len(q.deadLetters.senders) > 0 && !q.ended() {
+	if len(q.deadLetters.senders) > 0 && !q.ended() && !q.set.Frozen {
 		q.deadLetters.serveSenders()
 	}
 	if q.transfer.drained != nil {
@@ -225,7 +227,8 @@ func (q *Queue) handleAll(it *item) {
 }
 
 func (q *Queue) handle(it *item) {
-	if q.state.paused() && (it.pub != nil && !q.transfer.admits(it.pub) || it.settle != nil && !q.returns(it.settle) || it.waits) {
+	if q.state.paused() && (it.pub != nil && !q.transfer.admits(it.pub) || it.settle != nil && !q.returns(it.settle) || it.waits) ||
+		q.set.Frozen && it.pub != nil && !q.ended() {
 		it.next = q.parked
 		q.parked = it
 		return

@@ -318,6 +318,26 @@ func (s *saver) damaged(r Range) bool {
 	return slices.ContainsFunc(s.lost, func(l Range) bool { return l.First <= r.Last && r.First <= l.Last })
 }
 
+// BeginRestore empties a frozen queue, which holds only what an earlier attempt has restored. Restore
+// then refuses all batches but b, because blocks of that attempt may still be in flight.
+func (q *Queue) BeginRestore(b *Batch) {
+	q.post(&item{waits: true, fn: func() {
+		if q.backlog.restorer = nil; q.ended() || !q.set.Frozen {
+			return
+		}
+		q.backlog.restorer = b
+		q.backlog.purge()
+		dl := &q.deadLetters
+		dl.routeFound()
+		for _, d := range dl.drops {
+			for _, r := range d.ranges {
+				q.backlog.of(r.First).eachBlock(r, dl.safe)
+			}
+		}
+		dl.drops = nil
+	}})
+}
+
 // Restore publishes messages from a backup, with the redelivered flag, delivery counts and retry
 // delay of run. A full queue neither refuses nor drops them, and none counts as a duplicate. With
 // keysFollow their keys are left to RestoreKeys. p must have a Batch. Dead letters wait for
@@ -326,6 +346,10 @@ func (q *Queue) Restore(p *Publication, run SavedRun, keysFollow bool) {
 	q.post(&item{waits: true, fn: func() {
 		if q.ended() || q.forwarder != nil {
 			q.publish(p)
+			return
+		}
+		if only := q.backlog.restorer; only != nil && p.Batch != only {
+			p.Answer(ErrGone)
 			return
 		}
 		if q.opts.Replicated {

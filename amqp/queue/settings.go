@@ -24,6 +24,9 @@ type Settings struct {
 	// Paused stops deliveries, and makes Get find nothing. Unlike in a paused state of the engine,
 	// all else goes on.
 	Paused bool
+	// Frozen lets only a restore change the messages. Publications are parked, and nothing is
+	// delivered, expires, is dropped or goes to the dead-letter exchange.
+	Frozen bool
 	// LeastBusy gives the next message to the consumer with the fewest unsettled ones.
 	LeastBusy bool
 	// Session refuses a new exclusive consumer until the deliveries of earlier ones are settled, so
@@ -73,12 +76,18 @@ func (q *Queue) Configure(s Settings) {
 		if q.ended() {
 			return
 		}
-		q.configure(s)
+		thaws := q.set.Frozen && !s.Frozen
+		if q.configure(s); thaws {
+			q.unpark()
+		}
 	}})
 }
 
 func (q *Queue) configure(s Settings) {
 	counted, leastBusy := q.backlog.countBytes, q.set.LeastBusy
+	if s.Frozen {
+		s.Paused, s.Expires = true, None
+	}
 	q.set = s
 	if leastBusy != s.LeastBusy {
 		q.consumers.reorder()

@@ -18,9 +18,10 @@ type backlog struct {
 	countBytes bool
 	readyBytes int64
 	surplus    surplus
-	withheld   int   // total length of subqueue.withheld
-	claimed    bool  // a client has claimed messages, see memBlock.reclaimed
-	cycle      uint8 // turns used of the current cycle, with Options.TwoPriorities
+	restorer   *Batch // the only restore that may add messages, if not nil; see BeginRestore
+	withheld   int    // total length of subqueue.withheld
+	claimed    bool   // a client has claimed messages, see memBlock.reclaimed
+	cycle      uint8  // turns used of the current cycle, with Options.TwoPriorities
 }
 
 // subqueue holds the messages of one priority in order. A queue without priorities has only

@@ -15,6 +15,8 @@ type Settings struct {
 	// MaxBytes bounds Stats.Bytes, except that the last block stays whatever its size.
 	MaxBytes int64
 	Paused   bool // consumers receive nothing
+	// Frozen parks publications and suspends the limits, as long as a restore runs.
+	Frozen bool
 }
 
 // Pauses before retention runs, in milliseconds.
@@ -37,6 +39,9 @@ type retention struct {
 func (s *Stream) Configure(set Settings) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if set.Frozen {
+		set = Settings{Paused: true, Frozen: true}
+	}
 	if s.paused.Swap(set.Paused) && !set.Paused {
 		for _, r := range s.readers {
 			r.signal()
@@ -44,6 +49,7 @@ func (s *Stream) Configure(set Settings) {
 	}
 	s.settings = set
 	s.maxAge.Store(set.MaxAge)
+	s.unpark()
 	s.planRetention()
 }
 

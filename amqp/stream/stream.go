@@ -47,7 +47,8 @@ type Stream struct {
 	silent   bool       // consumers are not told of the end
 	begun    bool
 	settings Settings
-	bounds   block.StreamBounds // as of the last commit
+	parked   []*queue.Publication // see Settings.Frozen
+	bounds   block.StreamBounds   // as of the last commit
 	// readable is the end of the last block that had its chance to enter the cache. bounds.Next may
 	// be ahead while the log reports a group of commits.
 	readable uint64
@@ -217,6 +218,7 @@ func (s *Stream) end(why error, silent bool) bool {
 	}
 	s.ended, s.silent = why, silent
 	close(s.done)
+	s.unpark()
 	for _, r := range s.readers {
 		r.stop()
 	}

@@ -37,6 +37,21 @@ func (s *Stream) Publish(p *queue.Publication) {
 	}
 }
 
+// unpark publishes the parked publications, or refuses them if the engine has ended. mu is held.
+func (s *Stream) unpark() {
+	parked := s.parked
+	s.parked = nil
+	for _, p := range parked {
+		err := s.ended
+		if err == nil {
+			err = s.publish(p)
+		}
+		if err != nil {
+			go refuse(p, err)
+		}
+	}
+}
+
 // refuse answers a publication that is not known to be stored. A deleted stream confirms, as a
 // queue does, except for dead letters that their source may reroute.
 func refuse(p *queue.Publication, why error) {
@@ -49,6 +64,10 @@ func refuse(p *queue.Publication, why error) {
 
 // publish submits the part of p that is no duplicate. mu is held.
 func (s *Stream) publish(p *queue.Publication) error {
+	if s.settings.Frozen {
+		s.parked = append(s.parked, p)
+		return nil
+	}
 	a := addition{records: p.Block.Records, tail: p.Block.Tail}
 	if p.Origin != nil {
 		repeated, state := s.senders.Take(p.Origin, p.Block.Count, s.opts.Log, s.opts.ID)

@@ -65,6 +65,8 @@ type Options struct {
 	ForwardDeadLetters func(to queue.Handle, p *queue.Publication)
 	// CommitTimeout bounds a change of the metadata.
 	CommitTimeout time.Duration
+	// NoMoves refuses the requests of other nodes to move or convert queues.
+	NoMoves bool
 	// CallTimeout is as in handle.Options.
 	CallTimeout time.Duration
 	// Effect is write-locked while a metadata change is applied. Leaders read-locks it to call

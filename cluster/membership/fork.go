@@ -2,8 +2,12 @@ package membership
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/raftfork"
@@ -37,6 +41,34 @@ func (c *Cluster) Forks() (list []Fork) {
 	}
 	slices.SortFunc(list, func(a, b Fork) int { return cmp.Compare(a.Node, b.Node) })
 	return list
+}
+
+// NeverHad reports whether the cluster is known not to have passed through a state. This node must be
+// caught up. It asks the others, because a snapshot comes without the hashes of earlier states.
+func (c *Cluster) NeverHad(ctx context.Context, state meta.StateHash) (bool, error) {
+	if s := c.meta.State(); state.Index == 0 || state.Index > s.Index() {
+		return state.Index != 0, nil
+	}
+	if own := c.meta.Hash(state.Index); own.Index == state.Index {
+		return own.Hash != state.Hash, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.opts.CommitTimeout)
+	defer cancel()
+	for _, node := range c.Reached() {
+		conn, err := c.network.Conn(node)
+		if err != nil {
+			return false, err
+		}
+		// Without a hash version, the node does not take the question for this node's state.
+		r, err := peerv1.NewHistoryServiceClient(conn).Compare(ctx, &peerv1.CompareRequest{History: &peerv1.History{Index: state.Index}})
+		if err != nil && status.Code(err) != codes.Unimplemented {
+			return false, fmt.Errorf("asking node %s for its history: %w", c.NodeName(node), err)
+		}
+		if h := r.GetHistory(); h.GetIndex() == state.Index && h.GetHashVersion() == meta.HashVersion && !h.GetForked() {
+			return h.GetHash() != state.Hash, nil
+		}
+	}
+	return false, nil
 }
 
 func encodeHistory(s meta.StateHash, forked bool) *peerv1.History {

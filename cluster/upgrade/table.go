@@ -28,6 +28,7 @@ const (
 	StoredWills
 	StoredAnnotations
 	SharedBodies
+	FrozenRestores
 )
 
 // Row describes a Change.
@@ -78,6 +79,8 @@ var table = [...]Row{
 		Summary: "The annotations and counts of AMQP 1.0's `modified` survive a restart or failover."},
 	SharedBodies: {Name: "shared-bodies", Release: meta.Release04, Format: meta.FeatureSharedBodies,
 		Summary: "Quorum queues store a large body once for all that get it."},
+	FrozenRestores: {Name: "frozen-restores", Release: meta.Release05, Format: meta.FeatureFreezing,
+		Summary: "Queues are frozen until their restore has finished, and an interrupted restore can be run again."},
 }
 
 // All yields the changes, oldest first. The rows must not be written to.

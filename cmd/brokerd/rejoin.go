@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/brokerd/brokerd/admin/backup"
 	"github.com/brokerd/brokerd/node"
 )
 
@@ -20,7 +21,7 @@ func rejoinCommand() *cobra.Command {
 		Use:   "rejoin",
 		Short: "Bring a node whose history has forked back into its cluster, with its messages",
 		Long: "rejoin backs up the queues of a node that does not run, replaces its metadata and replicas with those of the cluster, and restores\n" +
-			"the queues that the cluster lacks or that only this node holds. It deletes nothing, and needs disk space for two more copies of the\n" +
+			"the queues that the cluster never had or that only this node holds. It deletes nothing, and needs disk space for two more copies of the\n" +
 			"node's messages. Give it the settings of the node, and use it only on a node that brokerctl doctor or its own log names as forked.",
 		Example: "  brokerd rejoin --config /etc/brokerd/brokerd.yaml --data-dir /var/lib/brokerd --yes",
 		Args:    noArguments,
@@ -55,12 +56,21 @@ func rejoinCommand() *cobra.Command {
 
 func printRejoined(out io.Writer, r *node.Rejoined) error {
 	fmt.Fprintf(out, "The node is a member of its cluster again, with %d messages in %d queues. Start it.\n", r.Restored.Messages, r.Restored.Queues)
-	if len(r.Left) > 0 {
-		fmt.Fprintln(out, "The cluster has its own copy of these queues, which may lack some of the messages that this node had:")
-		for _, q := range r.Left {
+	list := func(title string, queues []*backup.Queue) {
+		if len(queues) == 0 {
+			return
+		}
+		fmt.Fprintln(out, title)
+		for _, q := range queues {
 			fmt.Fprintf(out, "    '%s' in vhost '%s': %d messages\n", q.Name, q.VHost, q.Messages)
 		}
-		fmt.Fprintf(out, "To get them in a virtual host of their own:\n    brokerctl backup restore %s --vhost '%s' --as forked\n", r.Backup, r.Left[0].VHost)
+		fmt.Fprintf(out, "To get them in a virtual host of their own:\n    brokerctl backup restore %s --vhost '%s' --as forked\n", r.Backup, queues[0].VHost)
+	}
+	list("The cluster has its own copy of these queues, which may lack some of the messages that this node had:", r.Left)
+	list("The cluster has deleted these queues, or may have, so they are not restored:", r.Deleted)
+	if r.OwnRoutes {
+		fmt.Fprintf(out, "The cluster may lack bindings or policies of this node. Before you start it, add those that its dead letters and delayed\n"+
+			"messages need:\n    brokerctl definitions diff %s/definitions.json\n", r.Kept)
 	}
 	_, err := fmt.Fprintf(out, "Its former data and definitions are in %s. Delete that when you no longer need it.\n", r.Kept)
 	return err

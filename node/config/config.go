@@ -57,6 +57,8 @@ type Config struct {
 	// LoopbackUsers may only log in from a loopback address.
 	LoopbackUsers []string
 
+	// Rejoining is no setting: node.Rejoin sets it. See cluster.Options.
+	Rejoining bool
 	// Machine is no setting: only tests replace the operating system.
 	Machine machine.Machine
 

@@ -1072,6 +1072,208 @@ func (x *RestoreQueueResponse) GetOverLimit() bool {
 	return false
 }
 
+// BeginRestoreRequest names a restore.
+type BeginRestoreRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The virtual host that it creates; empty for the whole cluster.
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Identifies what is restored. An unfinished restore can be repeated only from the same source.
+	Source        string `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginRestoreRequest) Reset() {
+	*x = BeginRestoreRequest{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginRestoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginRestoreRequest) ProtoMessage() {}
+
+func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
+func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *BeginRestoreRequest) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *BeginRestoreRequest) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+// BeginRestoreResponse says what was found.
+type BeginRestoreResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// This restore was begun before.
+	Repeated      bool `protobuf:"varint,1,opt,name=repeated,proto3" json:"repeated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginRestoreResponse) Reset() {
+	*x = BeginRestoreResponse{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginRestoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginRestoreResponse) ProtoMessage() {}
+
+func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
+func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *BeginRestoreResponse) GetRepeated() bool {
+	if x != nil {
+		return x.Repeated
+	}
+	return false
+}
+
+// FinishRestoreRequest ends a restore.
+type FinishRestoreRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in BeginRestoreRequest.
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Users and permissions in RabbitMQ's JSON, if any. They come with the last call because they may change the caller's password.
+	Definitions   []byte `protobuf:"bytes,2,opt,name=definitions,proto3" json:"definitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishRestoreRequest) Reset() {
+	*x = FinishRestoreRequest{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishRestoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishRestoreRequest) ProtoMessage() {}
+
+func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishRestoreRequest.ProtoReflect.Descriptor instead.
+func (*FinishRestoreRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *FinishRestoreRequest) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *FinishRestoreRequest) GetDefinitions() []byte {
+	if x != nil {
+		return x.Definitions
+	}
+	return nil
+}
+
+// FinishRestoreResponse says what was done.
+type FinishRestoreResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Those of the import.
+	Warnings      []string `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishRestoreResponse) Reset() {
+	*x = FinishRestoreResponse{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishRestoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishRestoreResponse) ProtoMessage() {}
+
+func (x *FinishRestoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishRestoreResponse.ProtoReflect.Descriptor instead.
+func (*FinishRestoreResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *FinishRestoreResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 var File_proto_admin_v1_backup_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_backup_proto_rawDesc = "" +
@@ -1157,13 +1359,25 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x1d\n" +
 	"\n" +
-	"over_limit\x18\x03 \x01(\bR\toverLimit2\x82\x03\n" +
+	"over_limit\x18\x03 \x01(\bR\toverLimit\"C\n" +
+	"\x13BeginRestoreRequest\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x16\n" +
+	"\x06source\x18\x02 \x01(\tR\x06source\"2\n" +
+	"\x14BeginRestoreResponse\x12\x1a\n" +
+	"\brepeated\x18\x01 \x01(\bR\brepeated\"N\n" +
+	"\x14FinishRestoreRequest\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12 \n" +
+	"\vdefinitions\x18\x02 \x01(\fR\vdefinitions\"3\n" +
+	"\x15FinishRestoreResponse\x12\x1a\n" +
+	"\bwarnings\x18\x01 \x03(\tR\bwarnings2\xc3\x04\n" +
 	"\rBackupService\x12Y\n" +
 	"\n" +
 	"ListBackup\x12#.brokerd.admin.v1.ListBackupRequest\x1a$.brokerd.admin.v1.ListBackupResponse0\x01\x12V\n" +
 	"\tSaveQueue\x12\".brokerd.admin.v1.SaveQueueRequest\x1a#.brokerd.admin.v1.SaveQueueResponse0\x01\x12]\n" +
 	"\fCheckTransit\x12%.brokerd.admin.v1.CheckTransitRequest\x1a&.brokerd.admin.v1.CheckTransitResponse\x12_\n" +
-	"\fRestoreQueue\x12%.brokerd.admin.v1.RestoreQueueRequest\x1a&.brokerd.admin.v1.RestoreQueueResponse(\x01B3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
+	"\fRestoreQueue\x12%.brokerd.admin.v1.RestoreQueueRequest\x1a&.brokerd.admin.v1.RestoreQueueResponse(\x01\x12]\n" +
+	"\fBeginRestore\x12%.brokerd.admin.v1.BeginRestoreRequest\x1a&.brokerd.admin.v1.BeginRestoreResponse\x12`\n" +
+	"\rFinishRestore\x12&.brokerd.admin.v1.FinishRestoreRequest\x1a'.brokerd.admin.v1.FinishRestoreResponseB3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_proto_admin_v1_backup_proto_rawDescOnce sync.Once
@@ -1177,7 +1391,7 @@ func file_proto_admin_v1_backup_proto_rawDescGZIP() []byte {
 	return file_proto_admin_v1_backup_proto_rawDescData
 }
 
-var file_proto_admin_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_proto_admin_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_proto_admin_v1_backup_proto_goTypes = []any{
 	(*ListBackupRequest)(nil),     // 0: brokerd.admin.v1.ListBackupRequest
 	(*ListBackupResponse)(nil),    // 1: brokerd.admin.v1.ListBackupResponse
@@ -1193,32 +1407,40 @@ var file_proto_admin_v1_backup_proto_goTypes = []any{
 	(*RestoreQueueRequest)(nil),   // 11: brokerd.admin.v1.RestoreQueueRequest
 	(*RestoredPast)(nil),          // 12: brokerd.admin.v1.RestoredPast
 	(*RestoreQueueResponse)(nil),  // 13: brokerd.admin.v1.RestoreQueueResponse
-	nil,                           // 14: brokerd.admin.v1.CheckTransitResponse.QueuesEntry
-	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
+	(*BeginRestoreRequest)(nil),   // 14: brokerd.admin.v1.BeginRestoreRequest
+	(*BeginRestoreResponse)(nil),  // 15: brokerd.admin.v1.BeginRestoreResponse
+	(*FinishRestoreRequest)(nil),  // 16: brokerd.admin.v1.FinishRestoreRequest
+	(*FinishRestoreResponse)(nil), // 17: brokerd.admin.v1.FinishRestoreResponse
+	nil,                           // 18: brokerd.admin.v1.CheckTransitResponse.QueuesEntry
+	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
 }
 var file_proto_admin_v1_backup_proto_depIdxs = []int32{
 	2,  // 0: brokerd.admin.v1.ListBackupResponse.queues:type_name -> brokerd.admin.v1.BackupQueue
 	5,  // 1: brokerd.admin.v1.SaveQueueResponse.end:type_name -> brokerd.admin.v1.SavedQueue
-	15, // 2: brokerd.admin.v1.SavedQueue.moment:type_name -> google.protobuf.Timestamp
+	19, // 2: brokerd.admin.v1.SavedQueue.moment:type_name -> google.protobuf.Timestamp
 	9,  // 3: brokerd.admin.v1.SavedQueue.stream:type_name -> brokerd.admin.v1.SavedStream
 	6,  // 4: brokerd.admin.v1.SavedQueue.transit:type_name -> brokerd.admin.v1.Transit
-	14, // 5: brokerd.admin.v1.CheckTransitResponse.queues:type_name -> brokerd.admin.v1.CheckTransitResponse.QueuesEntry
+	18, // 5: brokerd.admin.v1.CheckTransitResponse.queues:type_name -> brokerd.admin.v1.CheckTransitResponse.QueuesEntry
 	10, // 6: brokerd.admin.v1.SavedStream.offsets:type_name -> brokerd.admin.v1.SavedName
 	10, // 7: brokerd.admin.v1.SavedStream.sequences:type_name -> brokerd.admin.v1.SavedName
 	12, // 8: brokerd.admin.v1.RestoreQueueRequest.past:type_name -> brokerd.admin.v1.RestoredPast
-	15, // 9: brokerd.admin.v1.RestoreQueueRequest.moment:type_name -> google.protobuf.Timestamp
+	19, // 9: brokerd.admin.v1.RestoreQueueRequest.moment:type_name -> google.protobuf.Timestamp
 	9,  // 10: brokerd.admin.v1.RestoreQueueRequest.stream:type_name -> brokerd.admin.v1.SavedStream
 	6,  // 11: brokerd.admin.v1.CheckTransitResponse.QueuesEntry.value:type_name -> brokerd.admin.v1.Transit
 	0,  // 12: brokerd.admin.v1.BackupService.ListBackup:input_type -> brokerd.admin.v1.ListBackupRequest
 	3,  // 13: brokerd.admin.v1.BackupService.SaveQueue:input_type -> brokerd.admin.v1.SaveQueueRequest
 	7,  // 14: brokerd.admin.v1.BackupService.CheckTransit:input_type -> brokerd.admin.v1.CheckTransitRequest
 	11, // 15: brokerd.admin.v1.BackupService.RestoreQueue:input_type -> brokerd.admin.v1.RestoreQueueRequest
-	1,  // 16: brokerd.admin.v1.BackupService.ListBackup:output_type -> brokerd.admin.v1.ListBackupResponse
-	4,  // 17: brokerd.admin.v1.BackupService.SaveQueue:output_type -> brokerd.admin.v1.SaveQueueResponse
-	8,  // 18: brokerd.admin.v1.BackupService.CheckTransit:output_type -> brokerd.admin.v1.CheckTransitResponse
-	13, // 19: brokerd.admin.v1.BackupService.RestoreQueue:output_type -> brokerd.admin.v1.RestoreQueueResponse
-	16, // [16:20] is the sub-list for method output_type
-	12, // [12:16] is the sub-list for method input_type
+	14, // 16: brokerd.admin.v1.BackupService.BeginRestore:input_type -> brokerd.admin.v1.BeginRestoreRequest
+	16, // 17: brokerd.admin.v1.BackupService.FinishRestore:input_type -> brokerd.admin.v1.FinishRestoreRequest
+	1,  // 18: brokerd.admin.v1.BackupService.ListBackup:output_type -> brokerd.admin.v1.ListBackupResponse
+	4,  // 19: brokerd.admin.v1.BackupService.SaveQueue:output_type -> brokerd.admin.v1.SaveQueueResponse
+	8,  // 20: brokerd.admin.v1.BackupService.CheckTransit:output_type -> brokerd.admin.v1.CheckTransitResponse
+	13, // 21: brokerd.admin.v1.BackupService.RestoreQueue:output_type -> brokerd.admin.v1.RestoreQueueResponse
+	15, // 22: brokerd.admin.v1.BackupService.BeginRestore:output_type -> brokerd.admin.v1.BeginRestoreResponse
+	17, // 23: brokerd.admin.v1.BackupService.FinishRestore:output_type -> brokerd.admin.v1.FinishRestoreResponse
+	18, // [18:24] is the sub-list for method output_type
+	12, // [12:18] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name
@@ -1235,7 +1457,7 @@ func file_proto_admin_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_backup_proto_rawDesc), len(file_proto_admin_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

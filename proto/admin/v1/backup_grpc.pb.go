@@ -19,10 +19,12 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	BackupService_ListBackup_FullMethodName   = "/brokerd.admin.v1.BackupService/ListBackup"
-	BackupService_SaveQueue_FullMethodName    = "/brokerd.admin.v1.BackupService/SaveQueue"
-	BackupService_CheckTransit_FullMethodName = "/brokerd.admin.v1.BackupService/CheckTransit"
-	BackupService_RestoreQueue_FullMethodName = "/brokerd.admin.v1.BackupService/RestoreQueue"
+	BackupService_ListBackup_FullMethodName    = "/brokerd.admin.v1.BackupService/ListBackup"
+	BackupService_SaveQueue_FullMethodName     = "/brokerd.admin.v1.BackupService/SaveQueue"
+	BackupService_CheckTransit_FullMethodName  = "/brokerd.admin.v1.BackupService/CheckTransit"
+	BackupService_RestoreQueue_FullMethodName  = "/brokerd.admin.v1.BackupService/RestoreQueue"
+	BackupService_BeginRestore_FullMethodName  = "/brokerd.admin.v1.BackupService/BeginRestore"
+	BackupService_FinishRestore_FullMethodName = "/brokerd.admin.v1.BackupService/FinishRestore"
 )
 
 // BackupServiceClient is the client API for BackupService service.
@@ -41,6 +43,12 @@ type BackupServiceClient interface {
 	CheckTransit(ctx context.Context, in *CheckTransitRequest, opts ...grpc.CallOption) (*CheckTransitResponse, error)
 	// RestoreQueue adds messages to a queue, and answers when the queue has them for good.
 	RestoreQueue(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreQueueRequest, RestoreQueueResponse], error)
+	// BeginRestore freezes the queues that a restore will declare, until FinishRestore. Their clients wait, no timer runs, and RestoreQueue
+	// replaces their messages, so a restore can be repeated. FAILED_PRECONDITION if the cluster has queues or another restore is unfinished,
+	// ALREADY_EXISTS for a virtual host, UNIMPLEMENTED until an upgrade is finished.
+	BeginRestore(ctx context.Context, in *BeginRestoreRequest, opts ...grpc.CallOption) (*BeginRestoreResponse, error)
+	// FinishRestore imports the users, and lets the queues run.
+	FinishRestore(ctx context.Context, in *FinishRestoreRequest, opts ...grpc.CallOption) (*FinishRestoreResponse, error)
 }
 
 type backupServiceClient struct {
@@ -112,6 +120,26 @@ func (c *backupServiceClient) RestoreQueue(ctx context.Context, opts ...grpc.Cal
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type BackupService_RestoreQueueClient = grpc.ClientStreamingClient[RestoreQueueRequest, RestoreQueueResponse]
 
+func (c *backupServiceClient) BeginRestore(ctx context.Context, in *BeginRestoreRequest, opts ...grpc.CallOption) (*BeginRestoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BeginRestoreResponse)
+	err := c.cc.Invoke(ctx, BackupService_BeginRestore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backupServiceClient) FinishRestore(ctx context.Context, in *FinishRestoreRequest, opts ...grpc.CallOption) (*FinishRestoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FinishRestoreResponse)
+	err := c.cc.Invoke(ctx, BackupService_FinishRestore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // BackupServiceServer is the server API for BackupService service.
 // All implementations must embed UnimplementedBackupServiceServer
 // for forward compatibility.
@@ -128,6 +156,12 @@ type BackupServiceServer interface {
 	CheckTransit(context.Context, *CheckTransitRequest) (*CheckTransitResponse, error)
 	// RestoreQueue adds messages to a queue, and answers when the queue has them for good.
 	RestoreQueue(grpc.ClientStreamingServer[RestoreQueueRequest, RestoreQueueResponse]) error
+	// BeginRestore freezes the queues that a restore will declare, until FinishRestore. Their clients wait, no timer runs, and RestoreQueue
+	// replaces their messages, so a restore can be repeated. FAILED_PRECONDITION if the cluster has queues or another restore is unfinished,
+	// ALREADY_EXISTS for a virtual host, UNIMPLEMENTED until an upgrade is finished.
+	BeginRestore(context.Context, *BeginRestoreRequest) (*BeginRestoreResponse, error)
+	// FinishRestore imports the users, and lets the queues run.
+	FinishRestore(context.Context, *FinishRestoreRequest) (*FinishRestoreResponse, error)
 	mustEmbedUnimplementedBackupServiceServer()
 }
 
@@ -149,6 +183,12 @@ func (UnimplementedBackupServiceServer) CheckTransit(context.Context, *CheckTran
 }
 func (UnimplementedBackupServiceServer) RestoreQueue(grpc.ClientStreamingServer[RestoreQueueRequest, RestoreQueueResponse]) error {
 	return status.Error(codes.Unimplemented, "method RestoreQueue not implemented")
+}
+func (UnimplementedBackupServiceServer) BeginRestore(context.Context, *BeginRestoreRequest) (*BeginRestoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method BeginRestore not implemented")
+}
+func (UnimplementedBackupServiceServer) FinishRestore(context.Context, *FinishRestoreRequest) (*FinishRestoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FinishRestore not implemented")
 }
 func (UnimplementedBackupServiceServer) mustEmbedUnimplementedBackupServiceServer() {}
 func (UnimplementedBackupServiceServer) testEmbeddedByValue()                       {}
@@ -218,6 +258,42 @@ func _BackupService_RestoreQueue_Handler(srv interface{}, stream grpc.ServerStre
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type BackupService_RestoreQueueServer = grpc.ClientStreamingServer[RestoreQueueRequest, RestoreQueueResponse]
 
+func _BackupService_BeginRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BeginRestoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServiceServer).BeginRestore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: BackupService_BeginRestore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServiceServer).BeginRestore(ctx, req.(*BeginRestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _BackupService_FinishRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FinishRestoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServiceServer).FinishRestore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: BackupService_FinishRestore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServiceServer).FinishRestore(ctx, req.(*FinishRestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // BackupService_ServiceDesc is the grpc.ServiceDesc for BackupService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -228,6 +304,14 @@ var BackupService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CheckTransit",
 			Handler:    _BackupService_CheckTransit_Handler,
+		},
+		{
+			MethodName: "BeginRestore",
+			Handler:    _BackupService_BeginRestore_Handler,
+		},
+		{
+			MethodName: "FinishRestore",
+			Handler:    _BackupService_FinishRestore_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

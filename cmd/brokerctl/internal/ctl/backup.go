@@ -233,16 +233,19 @@ var backupRestore = Verb{
 	Use: "restore DIR", Short: "Restore a backup into an empty cluster, or one virtual host under a new name",
 	Long: "restore verifies a backup, and then restores definitions and messages into a cluster without queues. With --vhost it restores that\n" +
 		"virtual host alone, under the name --as, into a cluster that is in use; set its permissions afterwards. TTLs and delays\n" +
-		"resume where they were at the backup. If DIR holds several backups (create --keep), it takes the latest." + otherPlaces,
+		"resume where they were at the backup. If DIR holds several backups (create --keep), it takes the latest.\n" +
+		"If it is interrupted, run it again." + otherPlaces,
 	Example: "brokerctl backup restore /var/backups/monday\nbrokerctl backup restore /var/backups/monday --vhost shop --as shop-monday",
 	Args:    AtMost(1, "one directory"),
 	Flags: func(fs *pflag.FlagSet) {
 		fs.String("as", "", "new name of the virtual host (default: its name in the backup)")
+		fs.String("behaviour", "", "release whose behaviour the cluster gets, such as 0.3.0 (default: that of the backup)")
 		rateFlag(fs)
 	},
 	Run: reading(func(c *Call, from backup.Source, chosen bool) (err error) {
 		tell, clear := c.backupProgress()
-		o := backup.RestoreOptions{VHost: c.ChosenVHost(), As: c.Text("as"), Progress: tell, Warn: func(w string) { c.Warn("%s", w) }}
+		o := backup.RestoreOptions{VHost: c.ChosenVHost(), As: c.Text("as"), Behaviour: c.Text("behaviour"),
+			Progress: tell, Warn: func(w string) { c.Warn("%s", w) }}
 		if o.Rate, err = c.rate(); err != nil {
 			return err
 		}
