@@ -40,6 +40,9 @@ func (w *world) expectSmall(left []*block.Op) {
 		if names, _ := n.disk.Dir("journal").List(); len(names) > 3 {
 			w.t.Errorf("%s has %v, want one file, the reserve and the witness", n.id, names)
 		}
+		if s := n.group.Standing(); s.Cut != s.Last {
+			w.t.Errorf("%s reports %d of %d entries as cut", n.id, s.Cut, s.Last)
+		}
 		for _, op := range left {
 			if got, err := n.group.member.load(queueID, op.Desc); !bytes.Equal(got, slices.Concat(op.Records, op.Tail)) {
 				w.t.Errorf("%s has lost block %d: %v", n.id, op.Desc.Base, err)

@@ -51,6 +51,8 @@ func (g *Group) Standing() Standing {
 	}
 	if first, err := g.log.FirstIndex(); err == nil && first > 0 {
 		s.Cut = first - 1
+	} else if end := g.snapshots.end.Load(); end != nil {
+		s.Cut = end.Index
 	}
 	return s
 }

@@ -1,0 +1,39 @@
+package node_test
+
+import (
+	"io/fs"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	. "github.com/brokerd/brokerd/node"
+	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
+)
+
+func TestDiskAlarmGuardsAndShrinksJournal(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 1, func(cfg *config.Config) { cfg.Store.MinFree = 1 << 20 })
+		n := c.Nodes[0]
+		ch := newChannel(t, orPanic(c.DialAMQP(n.URL())))
+		ch.declare("q", amqp.Table{"x-queue-type": "quorum"})
+		file := n.Config.Machine.JournalFileSize
+		ch.send("", "q", nil, strings.Repeat("x", int(2*file)))
+		if got, want := n.Node().Host().Usage().DiskMin, 64<<20+file; got != want {
+			t.Errorf("publishers are blocked below %d, and the journal stops growing below %d", got, want)
+		}
+		orPanic(ch.QueuePurge("q", false))
+		testmust.Succeed(t, n.Stop())
+		n.Config.Store.MinFree = 1 << 50
+		testmust.Succeed(t, n.Start())
+		testwait.Within(t, 10*time.Second, "a journal of one file and the reserve", func() bool {
+			return len(orPanic(fs.Glob(os.DirFS(ReplicasDir(n.Config.DataDir)), "*.journal"))) == 2
+		})
+	})
+}
