@@ -41,7 +41,7 @@ func (g *Group) compact() {
 			}
 			err = g.cutAgain()
 		}
-		if err != nil && !errors.Is(err, raft.ErrRaftShutdown) && !errors.Is(err, errClosing) && g.member.halted.get() == nil {
+		if err != nil && !errors.Is(err, raft.ErrRaftShutdown) && !g.member.closing.Load() && g.member.halted.get() == nil {
 			g.opts.Logger.Warn("the log of a group of replicated queues could not be cut, trying again", "group", g.opts.ID, "error", err)
 		}
 		if kept == 0 || releases {
