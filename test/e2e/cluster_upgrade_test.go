@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"os/exec"
@@ -34,6 +33,8 @@ type release struct {
 	brokerctl string
 	// mqtt is set for a commit with all protocols, streams and links.
 	mqtt bool
+	// records is set for a commit with the audit trail, stored wills and the balancer.
+	records bool
 }
 
 // TestClusterUpgrade builds each release and has this code take over from it in each supported way.
@@ -60,15 +61,21 @@ func TestClusterUpgrade(t *testing.T) {
 	}
 }
 
-// startOld starts a cluster of a release and fills it.
-func startOld(t *testing.T, old release, nodes int) *upgrade {
+// prepareOld returns a cluster of a release that has not started yet.
+func prepareOld(t *testing.T, old release, nodes int) *upgrade {
 	t.Helper()
 	u := &upgrade{t: t, g: newGroup(t, nodes, withPatience), old: old}
 	for _, m := range u.g.nodes {
-		m.proc.Program = old.brokerd
-		m.proc.Env = slices.DeleteFunc(m.proc.Env, func(v string) bool { return strings.Contains(v, "_WAIT=") }) // unknown to them
-		m.keepIn(t.TempDir())                                                                                    // old releases lose messages in a path with brackets
+		m.install(old)
+		m.keepIn(t.TempDir()) // old releases lose messages in a path with brackets
 	}
+	return u
+}
+
+// startOld starts a cluster of a release and fills it.
+func startOld(t *testing.T, old release, nodes int) *upgrade {
+	t.Helper()
+	u := prepareOld(t, old, nodes)
 	u.g.start()
 	u.furnish()
 	return u
@@ -100,7 +107,7 @@ func (u *upgrade) restore(brokerctl string) {
 
 // roll replaces the release node by node as docs/upgrading.md says, while clients use the cluster: no
 // confirmed message is lost, and all nodes know the same topology at every step. Then one node goes
-// back.
+// back and forward again, and the upgrade is finished.
 func (u *upgrade) roll(brokerctl string) {
 	t, g, mqtt := u.t, u.g, testnet.FreeAddress(u.t)
 	r := startRolling(t, g, u.old.arguments()...)
@@ -116,24 +123,21 @@ func (u *upgrade) roll(brokerctl string) {
 		control(t, brokerctl, m, "nodes", "resume")
 		g.awaitLinks()
 		u.check("the upgrade of " + m.name)
-		if m == g.nodes[0] && u.old.mqtt {
-			keepsWillsToItself(estate{g, map[*member]string{m: mqtt}}, m)
-		} else if m == g.nodes[0] {
+		switch e := (estate{g, map[*member]string{m: mqtt}}); {
+		case m != g.nodes[0]:
+		case u.old.records:
+			e.dial(m, "staying", leavingWill)
+		case u.old.mqtt:
+			keepsWillsToItself(e, m)
+		default:
 			refusesNewFormats(t, m, mqtt)
 		}
 	}
-	if u.old.mqtt {
-		estate{group: g}.awaitWills(1, g.nodes...)
-	}
 	control(t, brokerctl, g.nodes[0], "cluster", "rebalance")
-	testwait.Until(t, "the audit entry from the time of mixed releases", func() bool {
-		out, err := g.nodes[2].ctl("audit", "--kind", "delete")
-		return err == nil && strings.Contains(out, "after-0-2") // deleted by way of the first node
-	})
 	r.awaitProgress("the downgrade")
 
-	// Back again: the old program works with what the new one has written, or says that it cannot
-	// and leaves it alone.
+	// Back again: the old program works with what the new one has written, or, before 0.3.0, says
+	// that it cannot and leaves it alone.
 	m := g.nodes[2]
 	control(t, brokerctl, m, "nodes", "drain", "--yes")
 	m.stop()
@@ -145,13 +149,22 @@ func (u *upgrade) roll(brokerctl string) {
 		g.awaitLinks()
 		u.check("the downgrade")
 		m.stop()
-	} else if text := m.log(since); !strings.Contains(text, "upgrade") {
-		t.Errorf("the old program does not work with the data of this code, and does not say why:\n%s", text)
+	} else if text := m.log(since); u.old.mqtt || !strings.Contains(text, "upgrade") {
+		t.Errorf("the old program does not work with the data of this code:\n%s", text)
 	}
 	m.proc.Program = executable
 	m.start()
 	g.awaitLinks()
 	u.check("the second upgrade")
+
+	u.finish(brokerctl)
+	if u.old.mqtt {
+		estate{group: g}.awaitWills(1, g.nodes...)
+	}
+	testwait.Until(t, "the audit entry of the last deletion", func() bool {
+		out, err := m.ctl("audit", "--kind", "delete")
+		return err == nil && strings.Contains(out, fmt.Sprintf("after-%d-2", u.steps-1))
+	})
 	r.finish()
 	u.checkBodies()
 	u.checkHistory()
@@ -240,28 +253,14 @@ func (b *broker) settles() bool {
 // commit is not in the history.
 func buildRevision(t *testing.T, revision string) release {
 	t.Helper()
-	if out, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--verify", "--quiet", revision+"^{commit}").CombinedOutput(); err != nil {
-		t.Skipf("there is no commit %s to upgrade from: %v %s", revision, err, out)
-	}
-	source := t.TempDir()
-	archive := exec.CommandContext(t.Context(), "git", "archive", "--format", "tar", revision+":")
-	archive.Dir = repository(t)
-	files, err := archive.Output()
-	if err != nil {
-		t.Fatalf("git archive %s: %v", revision, err)
-	}
-	unpack := exec.CommandContext(t.Context(), "tar", "-x", "-C", source)
-	unpack.Stdin = bytes.NewReader(files)
-	if out, err := unpack.CombinedOutput(); err != nil {
-		t.Fatalf("tar: %v\n%s", err, out)
-	}
+	source := testproc.Checkout(t, revision)
 	t.Logf("upgrading from %s (another one with -args -from)", revision)
 	old := release{brokerd: goBuild(t, source, "brokerd")}
 	has := func(pkg string) bool {
 		_, err := os.Stat(filepath.Join(source, "cluster", pkg))
 		return err == nil
 	}
-	if old.mqtt = has("mqttstore"); has("replica") {
+	if old.mqtt, old.records = has("mqttstore"), has("records"); has("replica") {
 		old.brokerctl = goBuild(t, source, "brokerctl")
 	}
 	return old
@@ -273,16 +272,6 @@ func (r release) arguments() []amqp.Table {
 		return []amqp.Table{{}}
 	}
 	return []amqp.Table{{}, {"x-queue-type": "quorum"}}
-}
-
-// repository returns the top directory of this one.
-func repository(t *testing.T) string {
-	t.Helper()
-	out, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--show-toplevel").Output()
-	if err != nil {
-		t.Fatalf("git rev-parse: %v", err)
-	}
-	return strings.TrimSpace(string(out))
 }
 
 // goBuild builds a command of the module around source and returns the file.
