@@ -200,6 +200,14 @@ func withoutClients(ctx context.Context, cfg config.Config, log *slog.Logger, us
 // dropOthers removes the other nodes from a recovered cluster, and the queues that only they held.
 func (n *Node) dropOthers(ctx context.Context) error {
 	s, self := n.broker.State(), n.dir.NodeID()
+	for x := range s.Exchanges() {
+		if x.AutoDelete && len(s.Stores(x)) > 0 { // it would go with its last binding, and its messages too
+			loop := meta.Binding{VHost: x.VHost, Source: x.Name, Destination: x.Name, DestinationKind: meta.ToExchange}
+			if _, err := n.broker.Meta().Propose(ctx, meta.Bind{Binding: loop}); err != nil {
+				return err
+			}
+		}
+	}
 	for q := range s.Queues() {
 		if g := s.ReplicaGroup(q.Group); g != nil && !slices.Contains(g.Members, self) {
 			if _, err := n.broker.Meta().Propose(ctx, meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID}); err != nil {

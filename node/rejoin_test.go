@@ -34,6 +34,8 @@ func TestForkAndRejoin(t *testing.T) {
 		q.channel(t, 1).declare("foreign", amqp.Table{"x-queue-type": "quorum", "x-quorum-initial-group-size": 1})
 		q.channel(t, 1).declare("work", nil)
 		ch.declare("retry", amqp.Table{"x-message-ttl": 3000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work"})
+		ch.must(ch.ExchangeDeclare("fleeting", "x-delayed-message", true, true, false, false, amqp.Table{"x-delayed-type": "fanout"}))
+		ch.bind("foreign", "", "fleeting")
 		ch.declare("paid", amqp.Table{"x-queue-type": "quorum"})
 		ch.send("", "paid", nil, "a bill")
 		ch.send("", "old", nil, "before")
@@ -54,6 +56,7 @@ func TestForkAndRejoin(t *testing.T) {
 		ch.exchange("later", "x-delayed-message", amqp.Table{"x-delayed-type": "fanout"})
 		ch.bind("empty", "", "later")
 		ch.send("later", "", amqp.Table{"x-delay": 3000}, "delayed")
+		ch.send("fleeting", "", amqp.Table{"x-delay": 3000}, "delayed")
 		ch.send("", "retry", nil, "expired")
 		q.Nodes[0].Kill()
 		q.Nodes[2].Kill()
@@ -110,7 +113,7 @@ func TestForkAndRejoin(t *testing.T) {
 		defer cancel()
 		r, err := Rejoin(ctx, cfg, log, func(line string) { t.Log(line) })
 		noError(t, err)
-		if r.Restored.Messages != 14 || len(r.Deleted) != 1 || r.Deleted[0].Name != "paid" || !r.OwnRoutes || len(r.Left) != 1 || r.Left[0].Name != "q" {
+		if r.Restored.Messages != 15 || len(r.Deleted) != 1 || r.Deleted[0].Name != "paid" || !r.OwnRoutes || len(r.Left) != 1 || r.Left[0].Name != "q" {
 			t.Errorf("restored %+v, left %+v, deleted %+v", r.Restored, r.Left, r.Deleted)
 		}
 		if !maps.Equal(files, checksums(t, filepath.Join(r.Kept, "data"))) {
@@ -124,6 +127,7 @@ func TestForkAndRejoin(t *testing.T) {
 		ch.holdsExactly(t, "classic", "a hat", "a coat")
 		ch.holdsExactly(t, "quorum", "a hat", "a coat")
 		ch.holdsExactly(t, "work", "expired")
+		ch.holdsExactly(t, "foreign", "delayed")
 		ch.holdsExactly(t, "empty", "delayed")
 		if q.node(1).Broker().State().Queue("/", "paid") != nil {
 			t.Error("a deleted queue is back")
@@ -133,7 +137,7 @@ func TestForkAndRejoin(t *testing.T) {
 
 		saved, err := backup.Open(r.Backup)
 		noError(t, err)
-		if p, err := saved.Restore(ctx, q.Nodes[0].Admin(), backup.RestoreOptions{VHost: "/", As: "forked"}); err != nil || p.Messages != 17 {
+		if p, err := saved.Restore(ctx, q.Nodes[0].Admin(), backup.RestoreOptions{VHost: "/", As: "forked"}); err != nil || p.Messages != 18 {
 			t.Errorf("the backup gives %+v, %v", p, err)
 		}
 	})

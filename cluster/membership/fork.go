@@ -49,26 +49,36 @@ func (c *Cluster) NeverHad(ctx context.Context, state meta.StateHash) (bool, err
 	if s := c.meta.State(); state.Index == 0 || state.Index > s.Index() {
 		return state.Index != 0, nil
 	}
-	if own := c.meta.Hash(state.Index); own.Index == state.Index {
-		return own.Hash != state.Hash, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, c.opts.CommitTimeout)
-	defer cancel()
-	for _, node := range c.Reached() {
-		conn, err := c.network.Conn(node)
-		if err != nil {
-			return false, err
+	var failure error
+	answered := false
+	for _, node := range slices.Concat(c.Reached(), c.meta.Voters()) {
+		if node == c.opts.NodeID {
+			continue
 		}
-		// Without a hash version, the node does not take the question for this node's state.
-		r, err := peerv1.NewHistoryServiceClient(conn).Compare(ctx, &peerv1.CompareRequest{History: &peerv1.History{Index: state.Index}})
+		h, err := c.historyAt(ctx, node, state.Index)
 		if err != nil && status.Code(err) != codes.Unimplemented {
-			return false, fmt.Errorf("asking node %s for its history: %w", c.NodeName(node), err)
-		}
-		if h := r.GetHistory(); h.GetIndex() == state.Index && h.GetHashVersion() == meta.HashVersion && !h.GetForked() {
+			failure = fmt.Errorf("asking node %s for its history: %w", c.NodeName(node), err)
+		} else if answered = true; h.GetIndex() == state.Index && h.GetHashVersion() == meta.HashVersion && !h.GetForked() {
 			return h.GetHash() != state.Hash, nil
 		}
 	}
-	return false, nil
+	if answered {
+		return false, context.Cause(ctx)
+	}
+	return false, failure
+}
+
+// historyAt asks a node for its hash at index. The request has no hash version, so the node does not
+// take it for this node's state.
+func (c *Cluster) historyAt(ctx context.Context, node string, index uint64) (*peerv1.History, error) {
+	conn, err := c.network.Conn(node)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.opts.CommitTimeout)
+	defer cancel()
+	r, err := peerv1.NewHistoryServiceClient(conn).Compare(ctx, &peerv1.CompareRequest{History: &peerv1.History{Index: index}})
+	return r.GetHistory(), err
 }
 
 func encodeHistory(s meta.StateHash, forked bool) *peerv1.History {
