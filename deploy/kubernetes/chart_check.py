@@ -15,7 +15,7 @@ from load import Load
 from store import KEYS, Store
 
 parser = argparse.ArgumentParser(description=__doc__)
-parser.add_argument("--earlier", type=pathlib.Path, help="a checkout with programs in bin/: upgrade from it, and also scale")
+parser.add_argument("--earlier", type=pathlib.Path, help="a checkout with programs in bin/: upgrade from it, go back, and also scale")
 earlier = parser.parse_args().earlier
 CHART = pathlib.Path(__file__).resolve().parent.parent / "helm/brokerd"
 SERVICE = "brokerd.shop.svc"
@@ -134,8 +134,11 @@ first_secret = secret("brokerd")
 loads = [Load(kind, SERVICE, first_secret["password"], tls["ca.crt"]) for kind in ("quorum", "stream", "classic")]
 settled(3)
 if earlier:
-    step("upgrade")
-    run(*UPGRADE, new, *WAIT)
+    step("upgrade, roll back, upgrade again, and finish")
+    for command in (*UPGRADE, new), ("helm", "rollback", "brokerd"), (*UPGRADE, new):
+        run(*command, *WAIT)
+        settled(3)
+    pods["brokerd-0"].ctl("upgrade", "finish")
 else:
     step("restart a pod")
     replace("brokerd-1")
@@ -186,7 +189,9 @@ until("the alarm", lambda: "publishers are blocked" in pods["brokerd-0"].ctl("cl
 assert pods["brokerd-0"].probe("readinessProbe")
 if earlier:
     step("uninstall, and install without TLS")
-    run("helm", "uninstall", "brokerd", "--cascade=foreground", *WAIT)
+    run("helm", "uninstall", "brokerd", "--cascade=foreground")  # its --wait may give up at once
+    until("the release's objects are gone", lambda: not run("kubectl", "get", "all,configmaps,pdb,serviceaccounts", "--output=name",
+                                                            "--selector=app.kubernetes.io/instance=brokerd"))
     run("helm", "install", "brokerd", CHART, "--set", "image.tag=new,replicas=1,backup.enabled=true", *WAIT)
     pods["brokerd-0"].ctl("queues", "show", "quorum")
     back_up("in-plain")

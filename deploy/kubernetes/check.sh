@@ -4,7 +4,7 @@
 #
 #   check.sh                    only installs the tools
 #   check.sh PROGRAMS           the short form, for the brokerd and brokerctl in this directory
-#   check.sh PROGRAMS COMMIT    also upgrades from that commit, scales, and makes a backup of 2 GB
+#   check.sh PROGRAMS COMMIT    also upgrades from that commit, rolls back, scales, and backs up 2 GB
 #
 # It needs root or sudo, micromamba, and Debian's curl, iproute2, python3-pika and python3-yaml.
 set -euo pipefail

@@ -35,6 +35,8 @@ spec:
       {{- include "brokerd.placement" . | nindent 6 }}
       {{- if (.Values.zones).fromNode }}
       serviceAccountName: {{ $name }}
+      # Kubernetes would fill in this alias, and keep it when a rollback deletes the account.
+      serviceAccount: {{ $name }}
       {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
