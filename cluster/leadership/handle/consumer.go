@@ -1,6 +1,8 @@
 package handle
 
 import (
+	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +26,8 @@ type consumer struct {
 	served    bool        // has received a delivery
 	cancelled bool        // Cancel was called, or the leader refused it
 	gone      bool        // Cancel has returned
+	starting  bool        // Consume has not returned
+	untold    bool        // it was ended while starting, and its client does not know yet
 	held      offsets.Set // delivered and not settled
 	// from is a copy of held made at the last leader change. void is the part of it that can no
 	// longer be settled.
@@ -208,13 +212,35 @@ func (a *attachment) Cancelled(*queue.Consumer) {
 // renewPause is the delay between a leader ending a consumer and the call to renew.
 const renewPause = 2 * time.Second
 
-// Consume implements queue.Handle.
+// Consume implements queue.Handle. A consumer that comes too late to prevent a deletion gets an
+// error, and no cancellation, which would tell its client that it had been attached.
 func (q *Queue) Consume(client *queue.Consumer) error {
-	c := &consumer{q: q, client: client}
+	c := &consumer{q: q, client: client, starting: true}
 	if err := c.resolve(); err != nil {
 		return err
 	}
-	return q.ask(func(h Leader, turn uint64) error {
+	pending, err := c.start()
+	if pending {
+		ctx, cancel := context.WithTimeout(q.opts.Waits, q.opts.CallTimeout)
+		defer cancel()
+		if _, _, ended := q.await(ctx, 0); errors.Is(ended, queue.ErrGone) {
+			err = ended
+		}
+	}
+	c.mu.Lock()
+	c.starting = false
+	tell := c.untold && err == nil
+	c.mu.Unlock()
+	if tell {
+		client.Receiver.Cancelled(client)
+	}
+	return err
+}
+
+// start attaches a new consumer. pending means that a transition attaches it to the next leader.
+func (c *consumer) start() (pending bool, err error) {
+	q, client := c.q, c.client
+	err = q.ask(func(h Leader, turn uint64) error {
 		if e, local := h.(*queue.Queue); local {
 			return e.Consume(client) // the engine tracks its deliveries
 		}
@@ -245,10 +271,11 @@ func (q *Queue) Consume(client *queue.Consumer) error {
 		if q.turn == turn { // no transition has attached it
 			q.forget(client)
 		} else if q.ended == nil {
-			return nil // the transition attaches it to the next leader
+			pending, err = true, nil
 		}
 		return err
 	})
+	return pending, err
 }
 
 // Cancel implements queue.Handle.

@@ -437,7 +437,8 @@ func tellCancelled(consumers map[*queue.Consumer]*consumer) {
 		c.mu.Lock()
 		c.current.Store(nil)
 		c.former.Store(nil)
-		tell := !c.cancelled
+		tell := !c.cancelled && !c.starting
+		c.untold = !c.cancelled && c.starting
 		c.mu.Unlock()
 		if tell {
 			c.client.Receiver.Cancelled(c.client)
