@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/republish"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -102,7 +103,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.OnUnused = func() { b.deleter.unused(e) }
 	o.OnExpired = func(h *queue.Queue) { b.deleter.expired(q, h) }
 	o.DeadLetter = func(l *queue.DeadLetterBatch) { b.deadLetter(e, l) }
-	o.StoresNotes = func() bool { return b.State().Knows(meta.FeatureAnnotations) }
+	o.StoresNotes = func() bool { return b.Adopted(upgrade.StoredAnnotations) }
 	o.Outdated = b.cluster.Outdated
 	o.WhenReachable = b.sender.WhenReachable
 	if q.Durable && !q.Exclusive { // any other queue may end before there is room, and lose what waits
