@@ -13,7 +13,7 @@
     - subject: A dead letter that a client published again was dropped as a cycle
       omits: [retry]
     - subject: MQTT subscribers get messages that they missed
-      omits: [federation to sessions]
+      omits: [federation to sessions, filters with dots]
     - subject: A stream client's publish frame may exceed `stream.frame_max`
       omits: [large frames]
     - subject: Any negative delivery limit means none

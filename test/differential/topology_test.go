@@ -153,10 +153,11 @@ func (g *generator) bind() {
 // addSession adds an MQTT subscriber. An application may bind the queue of a persistent one.
 func (g *generator) addSession() {
 	filter := func() string {
-		if f := g.filter(); !g.dots || !strings.Contains(f, "+") {
-			return f
+		f := g.filter()
+		if g.dots && strings.Contains(f, "+") || g.omits("filters with dots") && strings.Contains(f, ".") {
+			return g.name + "/#"
 		}
-		return g.name + "/#"
+		return f
 	}
 	m := g.subscribe(filter())
 	if g.sessions = append(g.sessions, m); !m.clean && m.qos == 1 {
