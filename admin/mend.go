@@ -44,7 +44,7 @@ func (a *api) holderOf(ctx context.Context, vhost, name string, exchange, change
 	} else {
 		h.def, _, err = h.access.Inspect(name)
 	}
-	if err = cmp.Or(err, a.Broker.State().Require(meta.FeatureMending)); err != nil {
+	if err = cmp.Or(err, a.Broker.State().RequireNodes(meta.FeatureMending)); err != nil {
 		return h, toStatus(err)
 	}
 	if h.def.IsStream() {

@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -83,8 +84,9 @@ func (a *api) newRedrive(ctx context.Context, r *adminv1.RedriveMessagesRequest)
 	} else if d.from.IsStream() {
 		return nil, nil, d.access.QueueError(stream.ErrUnsupported, r.GetName())
 	}
+	toQueue := !r.GetOriginalExchange() && (r.GetSourceQueue() || a.Broker.Adopted(upgrade.RedriveToQueue))
 	// A publisher can forge x-death, so only those who may write to any queue can bypass the exchange.
-	d.to = destination{from: d.from.Name, exchange: r.Exchange, originalExchange: r.GetOriginalExchange() || d.access.CheckPublish("") != nil}
+	d.to = destination{from: d.from.Name, exchange: r.Exchange, originalExchange: !toQueue || d.access.CheckPublish("") != nil}
 	d.source = &inPlace{queue.Scan{Handle: h}}
 	return d, h, nil
 }

@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -110,6 +111,30 @@ func TestRedriveFromAnyQueue(t *testing.T) {
 		bury(t, d.ch, "ranked", "failing", strings.Repeat("xxx ", 20))
 		redrive(t, d.Admin, &adminv1.RedriveMessagesRequest{Name: "ranked", Rate: 50}, "sent 23, left 0")
 		d.holds("sound", "bb a c")
+	})
+}
+
+func TestRedriveDuringAnUpgrade(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 1, testcluster.UpgradedFrom(t, meta.Release03))
+		d := &desk{Cluster: c, Admin: c.Nodes[0].Admin(), t: t}
+		d.home, d.ch = d.channel(0), d.channel(0)
+		d.declare("dead", nil)
+		for _, q := range []string{"q", "other"} {
+			d.declare(q, amqp.Table{"x-max-length": 3})
+			must(t, d.ch.QueueBind(q, "q", "amq.direct", false, nil))
+		}
+		bury(t, d.ch, "dead", "q", "a b c d e")
+		redrive(t, d.Admin, &adminv1.RedriveMessagesRequest{Name: "dead", Count: 1}, "sent 1, left 0")
+		b := c.Nodes[0].Broker()
+		d.ok(b.Cluster().Meta().Propose(t.Context(), meta.PutNode{Node: meta.Node{Name: "older", CommandVersion: uint32(meta.Release04)}}))
+		redrive(t, d.Admin, &adminv1.RedriveMessagesRequest{Name: "dead", SourceQueue: true}, "sent 2, left 2")
+		if b.State().Knows(meta.FeatureReplacements) {
+			t.Error("the older node is no longer registered")
+		}
+		d.holds("q", "a b c")
+		d.holds("other", "a")
+		d.holds("dead", "d e")
 	})
 }
 

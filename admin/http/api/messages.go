@@ -212,6 +212,7 @@ func redrive(c *call) (any, error) {
 	}
 	r.Count = uint64(count)
 	r.DryRun, r.OriginalExchange = f.flag("dry_run"), f.flag("original_exchange")
+	r.SourceQueue = f.values["original_exchange"] != nil && !r.OriginalExchange
 	if f.values["exchange"] != nil {
 		r.Exchange = new(f.text("exchange"))
 	}

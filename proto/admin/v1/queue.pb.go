@@ -2367,8 +2367,11 @@ type RedriveMessagesRequest struct {
 	// Publish to the exchange that each message first came through, instead of to the queue that it
 	// came from. Every queue with a matching binding then gets a copy.
 	OriginalExchange bool `protobuf:"varint,60,opt,name=original_exchange,json=originalExchange,proto3" json:"original_exchange,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Send each message to the queue that it came from, even if the cluster's upgrade has not made
+	// that the default yet. exchange and original_exchange override it.
+	SourceQueue   bool `protobuf:"varint,61,opt,name=source_queue,json=sourceQueue,proto3" json:"source_queue,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RedriveMessagesRequest) Reset() {
@@ -2457,12 +2460,19 @@ func (x *RedriveMessagesRequest) GetOriginalExchange() bool {
 	return false
 }
 
+func (x *RedriveMessagesRequest) GetSourceQueue() bool {
+	if x != nil {
+		return x.SourceQueue
+	}
+	return false
+}
+
 // RedriveMessagesResponse is the progress so far.
 type RedriveMessagesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Messages sent back.
 	Sent uint64 `protobuf:"varint,1,opt,name=sent,proto3" json:"sent,omitempty"`
-	// Messages left where they are: they did not pass the filter, are no dead letters, or found no queue.
+	// Messages left where they are: they did not pass the filter, are no dead letters, or found no queue with room.
 	Skipped uint64 `protobuf:"varint,2,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// Messages to look at in all.
 	Total uint64 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
@@ -2841,7 +2851,7 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"body_bytes\x18\x05 \x01(\rR\tbodyBytes\"j\n" +
 	"\x13GetMessagesResponse\x125\n" +
 	"\bmessages\x18\x01 \x03(\v2\x19.brokerd.admin.v1.MessageR\bmessages\x12\x1c\n" +
-	"\tremaining\x18\x02 \x01(\x04R\tremaining\"\x99\x02\n" +
+	"\tremaining\x18\x02 \x01(\x04R\tremaining\"\xbc\x02\n" +
 	"\x16RedriveMessagesRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -2850,7 +2860,8 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x04rate\x18\x05 \x01(\rR\x04rate\x12\x1f\n" +
 	"\bexchange\x18\x06 \x01(\tH\x00R\bexchange\x88\x01\x01\x12\x17\n" +
 	"\adry_run\x18\a \x01(\bR\x06dryRun\x12+\n" +
-	"\x11original_exchange\x18< \x01(\bR\x10originalExchangeB\v\n" +
+	"\x11original_exchange\x18< \x01(\bR\x10originalExchange\x12!\n" +
+	"\fsource_queue\x18= \x01(\bR\vsourceQueueB\v\n" +
 	"\t_exchange\"u\n" +
 	"\x17RedriveMessagesResponse\x12\x12\n" +
 	"\x04sent\x18\x01 \x01(\x04R\x04sent\x12\x18\n" +

@@ -425,6 +425,7 @@ func runRedrive(c *Call) error {
 		return err
 	}
 	r.Exchange, r.OriginalExchange = optional(c, "exchange", c.Text), c.Bool("original-exchange")
+	r.SourceQueue = c.Changed("original-exchange") && !r.OriginalExchange
 	ctx, cancel := c.bounds()
 	defer cancel()
 	stream, err := c.Queues().RedriveMessages(ctx, r)
