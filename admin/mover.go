@@ -89,7 +89,7 @@ func (m *mover) add(ctx context.Context, original *queue.Peeked, to frontend.Mes
 // flush sends the batch and starts the removal of its originals.
 func (m *mover) flush(ctx context.Context) error {
 	batch := m.batch
-	if m.batch, m.bytes = nil, 0; m.dryRun || len(batch) == 0 {
+	if m.batch, m.bytes = batch[:0], 0; m.dryRun || len(batch) == 0 {
 		m.sent += uint64(len(batch))
 		return nil
 	}
@@ -126,6 +126,7 @@ func (m *mover) publish(ctx context.Context, batch []move) (confirmed []move, st
 		list[i] = v.copy
 		list[i].Operator = &by
 	}
+	confirmed = make([]move, 0, len(batch)) // outlives batch, which is reused
 	// A caller that gives up must not leave duplicates, so the confirms get some more time.
 	patient, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()

@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/upgrade"
+	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -91,17 +92,54 @@ func (a *api) newRedrive(ctx context.Context, r *adminv1.RedriveMessagesRequest)
 	return d, h, nil
 }
 
+// letter is a message of the source, with its copy or the reason why it stays.
+type letter struct {
+	*queue.Peeked
+	to  frontend.Message
+	why error
+}
+
+// readAhead starts to read and address up to n messages. The result waits for them.
+func (d *redrive) readAhead(n int) func() ([]letter, error) {
+	var page []letter
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		err = guard(func() error {
+			list, err := d.source.Next(n)
+			page = make([]letter, len(list))
+			for i := range list {
+				l, r := &page[i], &list[i].Record
+				if l.Peeked, l.why = &list[i], errFiltered; d.filter.match(r.RoutingKey, r.Properties, r.Body) {
+					l.to, l.why = d.to.address(r)
+				}
+			}
+			return err
+		})
+	}()
+	return func() ([]letter, error) {
+		<-done
+		return page, err
+	}
+}
+
 // run examines at most ready messages, and calls tell after each page.
 func (d *redrive) run(ctx context.Context, ready int, tell func() error) error {
+	next := d.readAhead(min(firstPage, ready))
+	defer func() { _, _ = next() }() // only waits: that page is not needed
 	for size := firstPage; ready > 0 && d.sent < d.count; {
 		if err := cmp.Or(ctx.Err(), d.access.CheckRead(d.from.Name)); err != nil {
 			return err
 		}
-		page, err := d.source.Next(min(size, ready))
+		page, err := next()
 		if err != nil {
 			return d.access.QueueError(err, d.from.Name)
 		} else if len(page) == 0 {
 			break
+		}
+		if ready -= len(page); ready > 0 {
+			next = d.readAhead(min(size, ready))
 		}
 		began := time.Now()
 		for i := 0; i < len(page) && d.sent < d.count; i++ {
@@ -112,7 +150,7 @@ func (d *redrive) run(ctx context.Context, ready int, tell func() error) error {
 		if err := cmp.Or(d.flush(ctx), tell()); err != nil {
 			return err
 		}
-		if ready -= len(page); time.Since(began) < pageTime {
+		if time.Since(began) < pageTime {
 			size = min(4*size, queue.MaxPeek)
 		} else {
 			size = max(size/2, 1)
@@ -122,18 +160,13 @@ func (d *redrive) run(ctx context.Context, ready int, tell func() error) error {
 }
 
 // offer passes m to the mover if it is to be sent.
-func (d *redrive) offer(ctx context.Context, m *queue.Peeked) error {
-	if !d.filter.match(m.Record.RoutingKey, m.Record.Properties, m.Record.Body) {
-		d.leave(errFiltered)
-		return nil
-	}
-	to, why := d.to.address(&m.Record)
-	if why != nil {
-		d.leave(why)
+func (d *redrive) offer(ctx context.Context, m *letter) error {
+	if m.why != nil {
+		d.leave(m.why)
 		return nil
 	}
 	left := d.left
-	if err := d.add(ctx, m, to); err != nil {
+	if err := d.add(ctx, m.Peeked, m.to); err != nil {
 		return err
 	}
 	if d.pace != nil && d.left == left && !d.pace(1) {
