@@ -7,6 +7,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/test/contract"
 )
 
 // channel is a connection with one channel.
@@ -35,8 +37,8 @@ func (ch channel) failure() error {
 	return cmp.Or(<-ch.closed, amqp.ErrClosed)
 }
 
-func (m message) publishing() amqp.Publishing {
-	return amqp.Publishing{MessageId: m.id, Body: m.body(), DeliveryMode: amqp.Persistent, Priority: m.priority, Expiration: m.expiration(), Headers: m.headers()}
+func publishing(m contract.Message) amqp.Publishing {
+	return amqp.Publishing{MessageId: m.ID, Body: body(m), DeliveryMode: amqp.Persistent, Priority: m.Priority, Expiration: expiration(m), Headers: headers(m)}
 }
 
 func (p *publisher) dial091(s *socket) (sender, error) {
@@ -45,7 +47,7 @@ func (p *publisher) dial091(s *socket) (sender, error) {
 		return nil, err
 	}
 	confirms := ch.NotifyPublish(make(chan amqp.Confirmation, backlogBatch))
-	return func(batch []*publish, answer func(int, outcome)) error {
+	return func(batch []*contract.Publish, answer func(int, contract.Outcome)) error {
 		if err := p.write091(ch, batch); err != nil {
 			return err
 		}
@@ -60,16 +62,16 @@ func (p *publisher) dial091(s *socket) (sender, error) {
 	}, ch.Confirm(false)
 }
 
-func confirmedIf(ok bool) outcome {
+func confirmedIf(ok bool) contract.Outcome {
 	if ok {
-		return confirmed
+		return contract.Confirmed
 	}
-	return refused
+	return contract.Refused
 }
 
-func (p *publisher) write091(ch channel, batch []*publish) (err error) {
+func (p *publisher) write091(ch channel, batch []*contract.Publish) (err error) {
 	for _, m := range batch {
-		err = cmp.Or(err, ch.Publish(p.lane.entry(), m.key, false, false, m.publishing()))
+		err = cmp.Or(err, ch.Publish(p.lane.entry(), m.Key, false, false, publishing(m.Message)))
 	}
 	return err
 }
@@ -79,10 +81,10 @@ func (p *publisher) dialTx(s *socket) (sender, error) {
 	if err != nil {
 		return nil, err
 	}
-	return func(batch []*publish, answer func(int, outcome)) error {
-		end, o := ch.TxCommit, confirmed
+	return func(batch []*contract.Publish, answer func(int, contract.Outcome)) error {
+		end, o := ch.TxCommit, contract.Confirmed
 		if p.rng.IntN(8) == 0 {
-			end, o = ch.TxRollback, rolledBack
+			end, o = ch.TxRollback, contract.RolledBack
 		}
 		if err := cmp.Or(p.write091(ch, batch), end()); err != nil {
 			return err
@@ -101,18 +103,15 @@ func (s *subscription) openQueue() (channel, error) {
 		return ch, err
 	}
 	if _, err := ch.QueueDeclarePassive(s.queue, true, false, false, false, nil); err != nil {
-		return ch, fmt.Errorf("%w: %w", errDeclare, err)
+		return ch, fmt.Errorf("%w: %w", contract.ErrDeclare, err)
 	}
 	if s.kind == consumeTx {
 		err = ch.Tx()
 	}
-	return ch, cmp.Or(err, ch.Qos(s.record.prefetch, 0, false))
+	return ch, cmp.Or(err, ch.Qos(s.record.Prefetch, 0, false))
 }
 
-var (
-	errDeclare   = errors.New("declare")
-	errCancelled = errors.New("the broker has cancelled the consumer")
-)
+var errCancelled = errors.New("the broker has cancelled the consumer")
 
 func (s *subscription) receive091() error {
 	ch, err := s.openQueue()
@@ -128,7 +127,7 @@ func (s *subscription) receive091() error {
 		return err
 	}
 	for m := range deliveries {
-		s.hold(s.note091(m), func(o outcome) error {
+		s.hold(s.note091(m), func(o contract.Outcome) error {
 			if err := settle091(m, o); err != nil || s.kind != consumeTx {
 				return err
 			}
@@ -147,7 +146,7 @@ func (s *subscription) get091() error {
 			pause(s.socket.ctx, 300*time.Millisecond)
 			continue
 		}
-		s.hold(s.note091(m), func(o outcome) error { settled <- settle091(m, o); return nil })
+		s.hold(s.note091(m), func(o contract.Outcome) error { settled <- settle091(m, o); return nil })
 		select {
 		case err = <-settled:
 		case <-s.socket.ctx.Done():
@@ -156,21 +155,21 @@ func (s *subscription) get091() error {
 	return err
 }
 
-func (s *subscription) note091(m amqp.Delivery) *delivery {
-	d := &delivery{marked: m.Redelivered, relayed: m.Headers["x-shovel-redelivered"] == true}
+func (s *subscription) note091(m amqp.Delivery) *contract.Delivery {
+	d := &contract.Delivery{Marked: m.Redelivered, Relayed: m.Headers["x-shovel-redelivered"] == true}
 	if hops, _ := m.Headers["x-received-from"].([]any); len(hops) > 0 {
 		hop, _ := hops[0].(amqp.Table)
-		d.relayed = hop["redelivered"] == true
+		d.Relayed = hop["redelivered"] == true
 	}
-	d.offset, _ = m.Headers["x-stream-offset"].(int64)
-	d.reason, _ = m.Headers["x-last-death-reason"].(string)
+	d.Offset, _ = m.Headers["x-stream-offset"].(int64)
+	d.Reason, _ = m.Headers["x-last-death-reason"].(string)
 	s.note(m.Body, d)
 	return d
 }
 
-func settle091(m amqp.Delivery, o outcome) error {
-	if o == acked {
+func settle091(m amqp.Delivery, o contract.Outcome) error {
+	if o == contract.Acked {
 		return m.Ack(false)
 	}
-	return m.Reject(o == requeued)
+	return m.Reject(o == contract.Requeued)
 }

@@ -1,6 +1,10 @@
 package simulation
 
-import amqp10 "github.com/Azure/go-amqp"
+import (
+	amqp10 "github.com/Azure/go-amqp"
+
+	"github.com/brokerd/brokerd/test/contract"
+)
 
 func openSession(s *socket, vhost string) (*amqp10.Session, error) {
 	c, err := amqp10.NewConn(s.ctx, s, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(user, user), HostName: "vhost:" + vhost})
@@ -16,15 +20,15 @@ func (p *publisher) dial10(s *socket) (sender, error) {
 		return nil, err
 	}
 	link, err := session.NewSender(s.ctx, "", nil)
-	return func(batch []*publish, answer func(int, outcome)) (err error) {
+	return func(batch []*contract.Publish, answer func(int, contract.Outcome)) (err error) {
 		receipts := make([]amqp10.SendReceipt, len(batch))
 		for i, m := range batch {
 			if receipts[i], err = link.SendWithReceipt(s.ctx, &amqp10.Message{
-				Header:                &amqp10.MessageHeader{Durable: true, Priority: m.priority, TTL: m.ttl},
-				Properties:            &amqp10.MessageProperties{To: new("/exchanges/" + p.lane.entry() + "/" + m.key)},
-				Annotations:           amqp10.Annotations{"x-delay": m.delay.Milliseconds()},
-				ApplicationProperties: map[string]any{dedupHeader: m.id},
-				Data:                  [][]byte{m.body()},
+				Header:                &amqp10.MessageHeader{Durable: true, Priority: m.Priority, TTL: m.TTL},
+				Properties:            &amqp10.MessageProperties{To: new("/exchanges/" + p.lane.entry() + "/" + m.Key)},
+				Annotations:           amqp10.Annotations{"x-delay": m.Delay.Milliseconds()},
+				ApplicationProperties: map[string]any{dedupHeader: m.ID},
+				Data:                  [][]byte{body(m.Message)},
 			}, nil); err != nil {
 				return err
 			}
@@ -47,7 +51,7 @@ func (s *subscription) receive10() error {
 	if err != nil {
 		return err
 	}
-	options := &amqp10.ReceiverOptions{Credit: int32(s.record.prefetch)}
+	options := &amqp10.ReceiverOptions{Credit: int32(s.record.Prefetch)}
 	if s.lane.has(stream) {
 		options.Filters = []amqp10.LinkFilter{amqp10.NewLinkFilter("rabbitmq:stream-offset-spec", 0, uint64(s.next))}
 	}
@@ -60,14 +64,14 @@ func (s *subscription) receive10() error {
 		if err != nil {
 			return err
 		}
-		d := &delivery{marked: m.Header != nil && !m.Header.FirstAcquirer && !s.lane.has(stream)}
-		d.offset, _ = m.Annotations["x-stream-offset"].(int64)
+		d := &contract.Delivery{Marked: m.Header != nil && !m.Header.FirstAcquirer && !s.lane.has(stream)}
+		d.Offset, _ = m.Annotations["x-stream-offset"].(int64)
 		s.note(m.GetData(), d)
-		s.hold(d, func(o outcome) error {
+		s.hold(d, func(o contract.Outcome) error {
 			switch o {
-			case requeued:
+			case contract.Requeued:
 				return link.ModifyMessage(ctx, m, &amqp10.ModifyMessageOptions{DeliveryFailed: true, Annotations: amqp10.Annotations{"x-opt-by": s.name}})
-			case rejected:
+			case contract.Rejected:
 				return link.RejectMessage(ctx, m, nil)
 			}
 			return link.AcceptMessage(ctx, m)

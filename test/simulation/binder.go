@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
@@ -30,12 +31,12 @@ func (w *world) changeBindings() {
 	}
 	w.bindings = map[string]bool{}
 	for rng := w.random(binderVHost); pause(w.publishing, upTo(rng, 2*time.Second)); {
-		p, n := probe{fmt.Sprint(w.now()), rng.IntN(2) == 0}, pick(rng, w.members()...)
+		p, n := probe{fmt.Sprint(w.Now()), rng.IntN(2) == 0}, pick(rng, w.members()...)
 		all.Go(func() { // a node without a majority takes long to refuse
 			if w.changeBinding(n, p) != nil {
 				return
 			}
-			w.locked(func() { w.bindings[p.key] = p.bound })
+			w.Locked(func() { w.bindings[p.key] = p.bound })
 			for _, c := range probes {
 				select {
 				case c <- p:
@@ -92,7 +93,7 @@ func (w *world) probeRoutes(n *testcluster.Node, probes <-chan probe) {
 }
 
 func (w *world) probeRoute(n *testcluster.Node, ch channel, returns chan amqp.Return, p probe) error {
-	from := w.now()
+	from := w.Now()
 	confirm, err := ch.PublishWithDeferredConfirm(binderExchange, p.key, true, false, amqp.Publishing{})
 	if err != nil || !confirm.Wait() {
 		return amqp.ErrClosed
@@ -101,8 +102,8 @@ func (w *world) probeRoute(n *testcluster.Node, ch channel, returns chan amqp.Re
 	if !routed {
 		<-returns
 	}
-	if w.locked(func() { cutOff = w.during(span{from, from}, isolate, cutLink) }); routed != p.bound && !cutOff {
-		w.violate("stale", "%s at %v: key %s is bound: %t, but routed: %t", n.Name, from, p.key, p.bound, routed)
+	if w.Locked(func() { cutOff = w.during(contract.Span{From: from, To: from}, isolate, cutLink) }); routed != p.bound && !cutOff {
+		w.Violate("stale", "%s at %v: key %s is bound: %t, but routed: %t", n.Name, from, p.key, p.bound, routed)
 	}
 	return nil
 }
@@ -113,7 +114,7 @@ func (w *world) checkBindings() {
 	w.require("metadata", err)
 	for key, want := range w.bindings {
 		if want != slices.ContainsFunc(r.GetBindings(), func(b *adminv1.Binding) bool { return b.GetRoutingKey() == key }) {
-			w.violate("metadata", "the last change of the binding %s is lost", key)
+			w.Violate("metadata", "the last change of the binding %s is lost", key)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
@@ -30,17 +31,17 @@ func (w *world) newClient(l *lane, kind part, role string) client {
 const reconnectPause = 700 * time.Millisecond // at most
 
 // reconnect calls serve with connections to random nodes until ctx ends.
-func (c *client) reconnect(ctx context.Context, serve func(*socket, *connection) error) {
+func (c *client) reconnect(ctx context.Context, serve func(*socket, *contract.Connection) error) {
 	for count := 1; ctx.Err() == nil; count++ {
 		n := pick(c.rng, c.members()...)
 		if s, err := c.dial(c.address(n)); err == nil {
-			record := &connection{span: c.begin(), name: fmt.Sprint(c.name, ".", count), client: c.kind, node: n.Name}
-			c.locked(func() { c.lane.connections = append(c.lane.connections, record) })
+			record := &contract.Connection{Span: c.Begin(), Name: fmt.Sprint(c.name, ".", count), Client: string(c.kind), Protocol: c.protocol(), Node: n.Name}
+			c.Locked(func() { c.lane.Connections = append(c.lane.Connections, record) })
 			if err = serve(s, record); c.serving.Err() != nil || errors.Is(err, errLeft) {
 				err = nil
 			}
 			s.cancel()
-			c.locked(func() { record.to, record.err = c.now(), err })
+			c.Locked(func() { record.To, record.Err = c.Now(), err })
 		}
 		pause(ctx, upTo(c.rng, reconnectPause))
 	}
@@ -48,13 +49,27 @@ func (c *client) reconnect(ctx context.Context, serve func(*socket, *connection)
 
 var errLeft = errors.New("the client has left")
 
-func (c *client) address(n *testcluster.Node) string {
+func (c *client) protocol() contract.Protocol {
 	switch c.kind {
+	case publish10, consume10:
+		return contract.AMQP10
 	case publishSTOMP, consumeSTOMP:
-		return n.STOMP()
+		return contract.STOMP
 	case publishStream, consumeStream:
-		return n.Stream()
+		return contract.StreamProtocol
 	case publishQoS1, publishQoS2, mqttSession, mqttShared, mqttClean:
+		return contract.MQTT
+	}
+	return contract.AMQP091
+}
+
+func (c *client) address(n *testcluster.Node) string {
+	switch c.protocol() {
+	case contract.STOMP:
+		return n.STOMP()
+	case contract.StreamProtocol:
+		return n.Stream()
+	case contract.MQTT:
 		return n.MQTT()
 	}
 	return n.AMQP()

@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/brokerd/brokerd/test/contract"
 )
 
 // A consumer reads a queue through one node after the other. Until the faults end, one of the main
@@ -11,7 +13,7 @@ import (
 type consumer struct {
 	client
 	vhost, queue string
-	into         *[]*delivery
+	into         *[]*contract.Delivery
 	next         int64 // the offset at which it resumes in a stream
 
 	// The state of an MQTT session.
@@ -24,21 +26,21 @@ type consumer struct {
 type subscription struct {
 	*consumer
 	socket *socket
-	record *connection
+	record *contract.Connection
 	held   chan heldDelivery
 }
 
 type heldDelivery struct {
-	*delivery
-	settle func(outcome) error
+	*contract.Delivery
+	settle func(contract.Outcome) error
 }
 
 const maxPrefetch = 8
 
 func (c *consumer) run() {
-	c.reconnect(c.serving, func(nc *socket, record *connection) error {
+	c.reconnect(c.serving, func(nc *socket, record *contract.Connection) error {
 		s := &subscription{c, nc, record, make(chan heldDelivery, maxPrefetch)}
-		c.locked(func() { record.prefetch = 1 + c.rng.IntN(maxPrefetch) })
+		c.Locked(func() { record.Prefetch = 1 + c.rng.IntN(maxPrefetch) })
 		receive := map[part]func() error{
 			consume091: s.receive091, consumeTx: s.receive091, consumeGet: s.get091, consume10: s.receive10, consumeSTOMP: s.receiveSTOMP,
 			consumeStream: s.receiveStream, mqttSession: s.receiveMQTT, mqttShared: s.receiveMQTT, mqttClean: s.receiveMQTT,
@@ -58,13 +60,13 @@ func (c *consumer) run() {
 }
 
 // note records a delivery.
-func (s *subscription) note(body []byte, d *delivery) {
-	d.id, d.by, d.span, s.next = identify(body), s.record, s.begin(), d.offset+1
-	s.locked(func() { *s.into = append(*s.into, d) })
+func (s *subscription) note(body []byte, d *contract.Delivery) {
+	d.ID, d.By, d.Span, s.next = identify(body), s.record, s.Begin(), d.Offset+1
+	s.Locked(func() { *s.into = append(*s.into, d) })
 }
 
 // hold passes a delivery to the worker, which calls settle.
-func (s *subscription) hold(d *delivery, settle func(outcome) error) {
+func (s *subscription) hold(d *contract.Delivery, settle func(contract.Outcome) error) {
 	select {
 	case s.held <- heldDelivery{d, settle}:
 	case <-s.socket.ctx.Done():
@@ -82,10 +84,10 @@ func (s *subscription) work() error {
 			if wait > 0 && !pause(s.socket.ctx, wait) {
 				return nil
 			}
-			if o == open {
+			if o == contract.Open {
 				return errLeft
 			}
-			s.locked(func() { d.to, d.outcome = s.now(), o })
+			s.Locked(func() { d.To, d.Outcome = s.Now(), o })
 			if err := d.settle(o); err != nil {
 				return err
 			}
@@ -94,21 +96,21 @@ func (s *subscription) work() error {
 }
 
 // decide returns how long the consumer works on a delivery, and what it does then.
-func (s *subscription) decide() (wait time.Duration, _ outcome) {
-	if s.into != &s.lane.deliveries || s.faulty.Err() != nil || s.kind == mqttClean {
-		return 0, acked
+func (s *subscription) decide() (wait time.Duration, _ contract.Outcome) {
+	if s.into != &s.lane.Deliveries || s.faulty.Err() != nil || s.kind == mqttClean {
+		return 0, contract.Acked
 	}
 	if wait = upTo(s.rng, 100*time.Millisecond); s.rng.IntN(25) == 0 {
 		wait = upTo(s.rng, 4*time.Second)
 	}
 	switch n := s.rng.IntN(60); {
 	case n == 0:
-		return wait, open
+		return wait, contract.Open
 	case !s.lane.has(queues...):
 	case n <= 3:
-		return wait, rejected
+		return wait, contract.Rejected
 	case n <= 8, n <= 24 && s.lane.has(deliveryLimit):
-		return wait, requeued
+		return wait, contract.Requeued
 	}
-	return wait, acked
+	return wait, contract.Acked
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
@@ -28,15 +29,6 @@ func (w *world) playEvents() {
 	all.Wait()
 }
 
-// record adds what f does to the history.
-func (w *world) record(p part, detail string, f func() error) error {
-	i := &incident{span: w.begin(), part: p, detail: detail}
-	w.locked(func() { w.incidents = append(w.incidents, i) })
-	err := f()
-	w.locked(func() { i.to, i.err = w.now(), err })
-	return err
-}
-
 // claim returns up to count members that no other event starts or stops until release is called.
 func (w *world) claim(first, count int) (nodes []*testcluster.Node, release func()) {
 	w.Lock()
@@ -48,7 +40,7 @@ func (w *world) claim(first, count int) (nodes []*testcluster.Node, release func
 	}
 	return nodes, func() {
 		for _, n := range nodes {
-			w.locked(func() { delete(w.claimed, n) })
+			w.Locked(func() { delete(w.claimed, n) })
 		}
 	}
 }
@@ -61,7 +53,11 @@ func (w *world) play(e event) {
 	nodes := w.members()
 	if !nodeFaults.has(e.Part) {
 		a, b := nodes[e.Node%len(nodes)], nodes[(e.Node+1)%len(nodes)]
-		_ = w.record(e.Part, a.Name+" "+b.Name, func() error { w.disturbLinks(e, a, b); return nil })
+		struck := []*testcluster.Node{a, b}
+		if e.Part == isolate {
+			struck = struck[:1]
+		}
+		_ = w.Record(incident(e.Part, struck...), func() error { w.disturbLinks(e, a, b); return nil })
 		return
 	}
 	count := 1
@@ -73,8 +69,8 @@ func (w *world) play(e event) {
 	var all sync.WaitGroup
 	for i, n := range victims {
 		all.Go(func() {
-			if err := w.record(e.Part, n.Name, func() error { return w.disturbNode(e, n, i) }); err != nil {
-				w.violate("process", "%s of %s: %v", e.Part, n.Name, err)
+			if err := w.Record(incident(e.Part, n), func() error { return w.disturbNode(e, n, i) }); err != nil {
+				w.Violate("process", "%s of %s: %v", e.Part, n.Name, err)
 			}
 		})
 	}
@@ -154,9 +150,11 @@ func (w *world) outage(e event, victim *testcluster.Node, unnoticed time.Duratio
 		asked := pick(rng, without(w.members(), victim)...)
 		r, _ := asked.Admin().CheckHealth(ctx, &adminv1.CheckHealthRequest{})
 		var bridged bool // an isolated node may have left, or a new one may relay its traffic
-		w.locked(func() { bridged = e.Part == isolate && w.during(span{w.now() - e.For, w.now()}, join, leave) })
+		w.Locked(func() {
+			bridged = e.Part == isolate && w.during(contract.Span{From: w.Now() - e.For, To: w.Now()}, join, leave)
+		})
 		if r.GetOk() && !bridged {
-			w.violate("health", "%s reports health at %v, during %s of %s", asked.Name, w.now(), e.Part, victim.Name)
+			w.Violate("health", "%s reports health at %v, during %s of %s", asked.Name, w.Now(), e.Part, victim.Name)
 		}
 	}
 	<-ctx.Done()

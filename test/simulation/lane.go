@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"net/url"
 	"time"
+
+	"github.com/brokerd/brokerd/test/contract"
 )
 
 // A lane is a virtual host with its clients. Messages take this way, without the steps in brackets
@@ -12,16 +14,38 @@ import (
 //	[entry exchange] -> [amq.topic of the upstream vhost -> link] -> amq.topic -> queue -> [dead letters]
 type lane struct {
 	parts
-	vhost string
+	vhost          string
+	contract.Queue // the history's lock guards it
+}
 
-	// The history's lock guards the rest. Each list is in the order of the records' starts.
-	connections []*connection
-	publishes   []*publish
-	deliveries  []*delivery
-	letters     []*delivery
-	restored    []*delivery // from the restored copy of the queue
-	reread      []*delivery // from a stream, in the end
-	paused      span        // when all nodes knew the queue to be paused
+// addLane adds the lane of that name to the run, and what it needs to d.
+func (w *world) addLane(name string, d definitions, addresses []string) {
+	l := &lane{parts: w.Lanes[name], vhost: name}
+	l.Name, l.Traits = name+"/"+l.queue(), l.traits()
+	l.define(d, w.random(name), addresses)
+	w.lanes, w.Queues = append(w.lanes, l), append(w.Queues, &l.Queue)
+}
+
+// traits tells the checker what the lane's features promise.
+func (l *lane) traits() contract.Traits {
+	t := contract.Traits{
+		Type: contract.Type(l.among(sinks)[0]), TTL: given(l.has(queueTTL), lifetime), DeadLetters: l.has(deadLetters),
+		DeliveryLimit: given(l.has(deliveryLimit), failureLimit), RetryDelay: given(l.has(delayedRetry), retryTime),
+		Lease: given(l.has(leases), leaseTime), MaxAge: given(l.has(retention), retentionTime), Groups: l.has(groups), Deduplicates: l.has(dedupQueue),
+		Entry: l.entry() == entryExchange, EntryDeduplicates: l.has(dedupExchange), Linked: l.has(links...), Federated: l.has(federatedQueue),
+	}
+	for _, p := range l.among(limits) {
+		t.MaxLength, t.Overflow = lengthLimit, contract.Overflow(p)
+	}
+	return t
+}
+
+// given returns v, or else the zero value.
+func given[T any](on bool, v T) (zero T) {
+	if on {
+		return v
+	}
+	return zero
 }
 
 // Names within a lane.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
 )
 
@@ -27,17 +28,19 @@ func (c *client) openMQTT(s *socket, vhost, id string, resumes bool, properties 
 	}
 	conn, err := testmqtt.Connect(s, mq.Connect{Version: mq.V5, ClientID: []byte(id), User: []byte(vhost + ":" + user), Password: []byte(user), Properties: properties})
 	if err == nil && persistent && resumes && !conn.Connack.SessionPresent {
-		c.violate("lost", "the session of %s at %v", c.name, c.now())
+		c.Violate("lost", "the session of %s at %v", c.name, c.Now())
 	}
 	return conn, err
 }
 
+var qos = map[part]uint8{publishQoS1: 1, publishQoS2: 2}
+
 // packetID repeats soon, but not within a batch.
-func packetID(m *publish) uint16 {
-	if m.serial <= backlogBatch {
-		return uint16(m.serial)
+func packetID(m *contract.Publish) uint16 {
+	if m.Serial <= backlogBatch {
+		return uint16(m.Serial)
 	}
-	return uint16(1 + m.serial%8)
+	return uint16(1 + m.Serial%8)
 }
 
 func (p *publisher) dialMQTT(s *socket) (sender, error) {
@@ -49,23 +52,22 @@ func (p *publisher) dialMQTT(s *socket) (sender, error) {
 	for _, id := range sorted(p.unreleased) {
 		err = cmp.Or(err, c.Send(mq.Ack{Type: mq.TypePubrel, ID: id}.Append(nil, c.Version)))
 	}
-	qos := map[part]uint8{publishQoS1: 1, publishQoS2: 2}[p.kind]
-	return func(batch []*publish, answer func(int, outcome)) error {
+	return func(batch []*contract.Publish, answer func(int, contract.Outcome)) error {
 		var b []byte
 		for _, m := range batch {
-			properties := mq.Properties{}.Add(mq.Property{ID: mq.UserProperty, Name: []byte(dedupHeader), Data: []byte(m.id)})
-			if m.ttl > 0 {
-				properties = properties.AddNumber(mq.MessageExpiry, uint32(m.ttl.Seconds()))
+			properties := mq.Properties{}.Add(mq.Property{ID: mq.UserProperty, Name: []byte(dedupHeader), Data: []byte(m.ID)})
+			if m.TTL > 0 {
+				properties = properties.AddNumber(mq.MessageExpiry, uint32(m.TTL.Seconds()))
 			}
-			b = (&mq.Publish{ID: packetID(m), Dup: qos == 2 && len(p.pending) > 0,
-				Message: mq.Message{Topic: []byte(p.lane.topic(m.key)), Payload: m.body(), QoS: qos, Properties: properties}}).Append(b, c.Version)
+			b = (&mq.Publish{ID: packetID(m), Dup: m.QoS == 2 && len(p.pending) > 0,
+				Message: mq.Message{Topic: []byte(p.lane.topic(m.Key)), Payload: body(m.Message), QoS: m.QoS, Properties: properties}}).Append(b, c.Version)
 		}
 		return cmp.Or(c.Send(b), p.awaitMQTT(c, batch, answer))
 	}, cmp.Or(err, p.awaitMQTT(c, nil, nil))
 }
 
 // awaitMQTT reads until the batch is answered and all packet ids are free.
-func (p *publisher) awaitMQTT(c *testmqtt.Client, batch []*publish, answer func(int, outcome)) error {
+func (p *publisher) awaitMQTT(c *testmqtt.Client, batch []*contract.Publish, answer func(int, contract.Outcome)) error {
 	for left := len(batch); left > 0 || len(p.unreleased) > 0; {
 		var a mq.Ack
 		packet, err := c.Next()
@@ -76,7 +78,7 @@ func (p *publisher) awaitMQTT(c *testmqtt.Client, batch []*publish, answer func(
 			delete(p.unreleased, a.ID)
 			continue
 		}
-		i := slices.IndexFunc(batch, func(m *publish) bool { return packetID(m) == a.ID })
+		i := slices.IndexFunc(batch, func(m *contract.Publish) bool { return packetID(m) == a.ID })
 		if left--; i < 0 {
 			return fmt.Errorf("got %+v", a)
 		}
@@ -100,7 +102,7 @@ func (s *subscription) filter() string {
 }
 
 func (s *subscription) receiveMQTT() error {
-	c, err := s.openMQTT(s.socket, s.vhost, s.id, s.subscribed.Load(), mq.Properties{}.AddNumber(mq.ReceiveMaximum, uint32(s.record.prefetch)))
+	c, err := s.openMQTT(s.socket, s.vhost, s.id, s.subscribed.Load(), mq.Properties{}.AddNumber(mq.ReceiveMaximum, uint32(s.record.Prefetch)))
 	if err != nil {
 		return err
 	}
@@ -132,12 +134,12 @@ func (s *subscription) handleMQTT(c *testmqtt.Client, p mq.Packet) error {
 		return c.Send(mq.Ack{Type: mq.TypePubcomp, ID: a.ID}.Append(nil, c.Version))
 	case p.Type == mq.TypePublish && m.Parse(p, c.Version) == nil && m.QoS > 0:
 		// An application sees no mark with QoS 2, and has a message as soon as it arrives.
-		d := &delivery{marked: m.Dup && m.QoS == 1}
+		d := &contract.Delivery{Marked: m.Dup && m.QoS == 1}
 		if !s.unreleased[m.ID] || m.QoS == 1 {
 			s.note(m.Payload, d)
 		}
 		s.unreleased[m.ID] = m.QoS == 2
-		s.hold(d, func(outcome) error {
+		s.hold(d, func(contract.Outcome) error {
 			return c.Send(mq.Ack{Type: mq.TypePublish + mq.Type(m.QoS), ID: m.ID}.Append(nil, c.Version))
 		})
 		return nil

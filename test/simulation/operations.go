@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/backup"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
@@ -18,15 +19,23 @@ import (
 func (w *world) operate(e event) {
 	rng, nodes := w.random(e), w.members()
 	n := nodes[e.Node%len(nodes)]
-	attempt := func(detail string, f func() error) {
-		from := w.now()
+	attempt := func(queue string, f func() error) {
+		from := w.Now()
 		var excused bool
-		w.locked(func() { excused = w.disturbed(span{from, from}) })
-		err := w.record(e.Part, detail+" through "+n.Name, f)
-		w.locked(func() { excused = excused || w.during(span{from, w.now()}, slices.Concat(nodeFaults, linkFaults)...) })
-		w.locked(func() { excused = excused || w.contested(e.Part, span{from, w.now()}) })
+		w.Locked(func() { excused = w.Disturbed(contract.Span{From: from, To: from}) })
+		i := incident(e.Part)
+		if e.Part == drain {
+			i = incident(drain, n)
+		}
+		i.Queue, i.Detail = queue, "through "+n.Name
+		err := w.Record(i, f)
+		w.Locked(func() {
+			excused = excused || w.during(contract.Span{From: from, To: w.Now()}, slices.Concat(nodeFaults, linkFaults)...)
+		})
+		w.Locked(func() { excused = excused || w.contested(e.Part, contract.Span{From: from, To: w.Now()}) })
+		w.Locked(func() { excused = excused || w.Deleted(queue, contract.Span{From: from, To: w.Now()}) })
 		if err != nil && !excused {
-			w.violate("operation", "%s %s at %v: %v", e.Part, detail, from, err)
+			w.Violate("operation", "%s %s at %v: %v", e.Part, queue, from, err)
 		}
 	}
 	switch e.Part {
@@ -42,14 +51,14 @@ func (w *world) operate(e event) {
 		all.Wait()
 	case policyChange:
 		for _, l := range w.lanes {
-			attempt(l.vhost, func() error {
+			attempt(l.Name, func() error {
 				return failure(n.Admin().PutPolicy(w.call(), &adminv1.PutPolicyRequest{Policy: &adminv1.Policy{
 					Vhost: l.vhost, Name: mainQueue, Pattern: queuePattern, ApplyTo: "queues", Definition: string(toJSON(l.settings(pick[int64](rng, 1, 2, 2))))}}))
 			})
 		}
 	case lull:
 		attempt("", func() error {
-			w.locked(func() { w.lullEnd = w.now() + lullTime })
+			w.Locked(func() { w.lullEnd = w.Now() + lullTime })
 			time.Sleep(lullTime)
 			return nil
 		})
@@ -74,7 +83,7 @@ func (w *world) operate(e event) {
 const lullTime = 14 * time.Second
 
 func (w *world) lullLeft() (d time.Duration) {
-	w.locked(func() { d = max(0, w.lullEnd-w.now()) })
+	w.Locked(func() { d = max(0, w.lullEnd-w.Now()) })
 	return d
 }
 
@@ -104,7 +113,7 @@ func (w *world) changeOf(p part, admin *testcluster.Admin, q *adminv1.Queue, rng
 
 // backUp makes a backup, which is incremental after the first.
 func (w *world) backUp(n *testcluster.Node) error {
-	dir, from := w.t.TempDir(), w.now()
+	dir, from := w.t.TempDir(), w.Now()
 	if _, err := backup.Create(w.call(), n.Admin(), dir, backup.CreateOptions{Since: w.backup}); err != nil {
 		return err
 	}
@@ -113,9 +122,9 @@ func (w *world) backUp(n *testcluster.Node) error {
 		err = b.Verify(w.call(), func(int, int) {})
 	}
 	if err != nil {
-		w.violate("backup", "%v", err)
+		w.Violate("backup", "%v", err)
 	}
-	w.locked(func() { w.backup, w.saved = b, span{from, w.now()} })
+	w.Locked(func() { w.backup, w.Backup = b, contract.Span{From: from, To: w.Now()} })
 	return err
 }
 
@@ -138,15 +147,15 @@ func (w *world) join() {
 	if len(w.members()) == maxNodes {
 		return
 	}
-	if err := w.record(join, "", func() error {
+	if err := w.Record(incident(join), func() error {
 		n, err := w.cluster.Add()
 		if err != nil {
 			err = eventually(n.Start) // as a service manager does
 		}
-		w.locked(func() { w.nodes = append(slices.Clip(w.nodes), n) })
+		w.Locked(func() { w.nodes = append(slices.Clip(w.nodes), n) })
 		return err
 	}); err != nil {
-		w.violate("operation", "join: %v", err)
+		w.Violate("operation", "join: %v", err)
 	}
 }
 
@@ -159,15 +168,15 @@ func (w *world) leave(e event) {
 		return
 	}
 	n := claimed[0]
-	if err := w.record(leave, n.Name, func() error {
+	if err := w.Record(incident(leave, n), func() error {
 		err := eventually(func() error {
 			err := failure(n.Admin().LeaveCluster(w.call(), &adminv1.LeaveClusterRequest{}))
 			r, _ := w.admin().ListNodes(w.call(), &adminv1.ListNodesRequest{})
 			return unless(err == nil || len(r.GetNodes()) == len(w.members())-1, "%w", err)
 		})
-		w.locked(func() { w.nodes = without(w.nodes, n) })
+		w.Locked(func() { w.nodes = without(w.nodes, n) })
 		return cmp.Or(err, n.Stop())
 	}); err != nil {
-		w.violate("operation", "leave of %s: %v", n.Name, err)
+		w.Violate("operation", "leave of %s: %v", n.Name, err)
 	}
 }

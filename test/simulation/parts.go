@@ -67,32 +67,6 @@ const (
 	largeBodies    part = "large-bodies"
 )
 
-// Faults and operations.
-const (
-	kill      part = "kill"
-	killAll   part = "kill-all"
-	powerCut  part = "power-cut"
-	blackout  part = "blackout"
-	restart   part = "restart"
-	damage    part = "damage" // a node loses the end of its journal while another is behind
-	slowDisk  part = "slow-disk"
-	hungDisk  part = "hung-disk"
-	isolate   part = "isolate"
-	cutLink   part = "cut-link"
-	slowLink  part = "slow-link"
-	resetLink part = "reset-link"
-	clockJump part = "clock-jump"
-
-	lull         part = "lull" // the publishers pause until streams drop their Raft log
-	move         part = "move"
-	convert      part = "convert"
-	drain        part = "drain"
-	join         part = "join"
-	leave        part = "leave"
-	policyChange part = "policy-change"
-	backUp       part = "backup-and-restore"
-)
-
 type parts []part
 
 // has reports whether any of the given parts is in ps.
@@ -118,15 +92,7 @@ var (
 		dottedTopics, addedBinding, unroutable, backlog, mediumBodies, largeBodies})
 	laneParts = slices.Concat(sinks, publishers, consumers, features, parts{recorded})
 
-	nodeFaults = parts{kill, killAll, powerCut, blackout, restart, damage, slowDisk, hungDisk}
-	linkFaults = parts{isolate, cutLink, slowLink, resetLink}
-	operations = parts{move, convert, drain, join, leave, policyChange, backUp, lull}
-	// These can end a node, or a connection between nodes.
-	losses = parts{kill, killAll, powerCut, blackout, restart, damage, hungDisk, isolate, cutLink, resetLink, drain, leave}
-	// The events of a track follow each other, and overlap with those of other tracks.
-	tracks = []parts{operations, nodeFaults, slices.Concat(linkFaults, parts{clockJump})}
-
-	allParts = slices.Concat(laneParts, slices.Concat(tracks...), placements, parts{pauseQueues})
+	allParts = slices.Concat(laneParts, eventParts)
 )
 
 // needs lists what parts depend on: each of the first needs one of the second in its lane.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/contract"
 )
 
 // pauseQueues pauses and resumes the queue of each lane. It overlaps with the events of all tracks.
@@ -26,33 +27,27 @@ func (w *world) pauseLanes(e event) {
 			continue
 		}
 		all.Go(func() {
-			if err := w.record(pauseQueues, l.vhost, func() error { return w.pauseLane(l, e) }); err != nil {
-				w.violate("operation", "pause of lane %s: %v", l.vhost, err)
+			i := incident(pauseQueues)
+			i.Queue = l.Name
+			if err := w.Record(i, func() error { return w.pauseLane(l, e) }); err != nil {
+				w.Violate("operation", "pause of lane %s: %v", l.vhost, err)
 			}
 		})
 	}
 	all.Wait()
 }
 
-// pauseLane requires that nothing which is published during the pause arrives before its end.
 func (w *world) pauseLane(l *lane, e event) error {
-	nodes, asked := w.members(), w.now()
+	nodes, asked := w.members(), w.Now()
 	_, err := nodes[e.Node%len(nodes)].Admin().PauseQueue(w.call(), &adminv1.PauseQueueRequest{Vhost: l.vhost, Name: l.queue()})
-	from := w.now()
+	from := w.Now()
 	time.Sleep(e.For)
-	w.locked(func() {
-		if w.disturbed(span{asked, from}) { // a node that is cut off learns of the pause later
+	w.Locked(func() {
+		if w.Disturbed(contract.Span{From: asked, To: from}) { // a node that is cut off learns of the pause later
 			err = nil
 			return
 		}
-		l.paused = span{from, w.now()}
-		c := newChecker(&w.history, l)
-		for _, d := range l.deliveries {
-			if c.sent[d.id] != nil && c.first(d.id).from > from {
-				c.report("paused", "a paused queue has delivered a message", d.id)
-			}
-		}
-		w.violations = append(w.violations, c.found...)
+		l.Paused = contract.Span{From: from, To: w.Now()}
 	})
 	return errors.Join(err, w.resume(l.vhost, l.queue()))
 }
@@ -68,7 +63,7 @@ func (w *world) resumeRestored(l *lane, vhost string) {
 	r, err := w.admin().GetQueue(w.call(), &adminv1.GetQueueRequest{Vhost: vhost, Name: l.queue()})
 	if r.GetQueue().GetPaused() {
 		w.require("backup", w.resume(vhost, l.queue()))
-	} else if l.paused.from < w.saved.from && w.saved.to < l.paused.to {
-		w.violate("paused", "the restored queue of lane %s is not paused: %v", l.vhost, err)
+	} else if l.Paused.From < w.Backup.From && w.Backup.To < l.Paused.To {
+		w.Violate("paused", "the restored queue of lane %s is not paused: %v", l.vhost, err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
@@ -20,10 +21,7 @@ const (
 	rebalance   part = "rebalance"
 )
 
-var (
-	placements  = parts{zones, autoBalance, rebalance}
-	relocations = slices.Concat(placements, parts{move, convert})
-)
+var placements = parts{zones, autoBalance, rebalance}
 
 // balancerDelay is the time from a join to shortly before the cluster moves something by itself.
 const balancerDelay = 45 * time.Second
@@ -57,7 +55,9 @@ func (w *world) grow() {
 	}
 	for _, p := range (parts{zones, autoBalance}) {
 		if w.plans(p) {
-			w.locked(func() { w.incidents = append(w.incidents, &incident{span: w.begin(), part: p}) })
+			i := incident(p)
+			i.Span = w.Begin()
+			w.Locked(func() { w.Incidents = append(w.Incidents, &i) })
 		}
 	}
 	if w.plans(zones, autoBalance) {
@@ -66,11 +66,11 @@ func (w *world) grow() {
 }
 
 // contested reports whether something else may have moved the same queues as operation p during s.
-func (h *history) contested(p part, s span) bool {
+func (w *world) contested(p part, s contract.Span) bool {
 	if p == rebalance {
-		return h.during(s, move, convert, drain, join, leave)
+		return w.during(s, move, convert, drain, join, leave)
 	}
-	return parts{move, convert}.has(p) && h.during(s, placements...)
+	return parts{move, convert}.has(p) && w.during(s, placements...)
 }
 
 func (w *world) rebalance(n *testcluster.Node) error {

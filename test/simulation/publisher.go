@@ -4,17 +4,19 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
+
+	"github.com/brokerd/brokerd/test/contract"
 )
 
 // A sender publishes a batch on one connection, and waits for the answers. It reports each of them,
 // with the message's index.
-type sender func(batch []*publish, answer func(int, outcome)) error
+type sender func(batch []*contract.Publish, answer func(int, contract.Outcome)) error
 
 // A publisher sends batches through one node after the other.
 type publisher struct {
 	client
 	serial  int
-	pending []*publish // what it sends again, where the broker promises to drop duplicates
+	pending []*contract.Publish // what it sends again, where the broker promises to drop duplicates
 
 	// The state of a persistent MQTT session.
 	connected  bool
@@ -34,7 +36,7 @@ func (p *publisher) run() {
 		publish091: p.dial091, publishTx: p.dialTx, publish10: p.dial10, publishSTOMP: p.dialSTOMP,
 		publishQoS1: p.dialMQTT, publishQoS2: p.dialMQTT, publishStream: p.dialStream,
 	}[p.kind]
-	p.reconnect(p.publishing, func(s *socket, c *connection) error {
+	p.reconnect(p.publishing, func(s *socket, c *contract.Connection) error {
 		send, err := dial(s)
 		for err == nil && p.rng.IntN(40) > 0 && pause(p.publishing, p.lullLeft()+upTo(p.rng, batchPause)) {
 			err = p.sendBatch(send, c)
@@ -43,24 +45,24 @@ func (p *publisher) run() {
 	})
 }
 
-func (p *publisher) sendBatch(send sender, c *connection) error {
-	batch, later := p.pending, []*publish(nil)
+func (p *publisher) sendBatch(send sender, c *contract.Connection) error {
+	batch, later := p.pending, []*contract.Publish(nil)
 	if len(batch) == 0 {
 		batch = p.newBatch()
 	} else if p.kind == publishTx && len(batch) > repeatedTx {
 		batch, later = batch[:repeatedTx], batch[repeatedTx:]
 	}
 	for _, m := range batch {
-		m.span, m.by = p.begin(), c
+		m.Span, m.By = p.Begin(), c
 	}
-	p.locked(func() { p.lane.publishes = append(p.lane.publishes, batch...) })
-	err := send(batch, func(i int, o outcome) {
-		p.locked(func() { batch[i].to, batch[i].outcome = p.now(), o })
+	p.Locked(func() { p.lane.Publishes = append(p.lane.Publishes, batch...) })
+	err := send(batch, func(i int, o contract.Outcome) {
+		p.Locked(func() { batch[i].To, batch[i].Outcome = p.Now(), o })
 	})
 	p.pending = nil
 	for _, m := range batch {
 		if p.repeats(m) {
-			p.pending = append(p.pending, &publish{message: m.message, serial: m.serial})
+			p.pending = append(p.pending, &contract.Publish{Message: m.Message, Serial: m.Serial})
 		}
 	}
 	p.pending = append(p.pending, later...)
@@ -72,49 +74,50 @@ func choosesExchange(kind part) bool {
 	return parts{publish091, publishTx, publish10, publishSTOMP}.has(kind)
 }
 
-func (p *publisher) repeats(m *publish) bool {
+func (p *publisher) repeats(m *contract.Publish) bool {
 	switch {
 	case p.kind == publishQoS2:
-		return m.outcome == open
+		return m.Outcome == contract.Open
 	case p.kind == publishStream, p.lane.has(dedupQueue), p.lane.has(dedupExchange) && choosesExchange(p.kind):
-		return m.outcome != confirmed || p.rng.IntN(10) == 0
+		return m.Outcome != contract.Confirmed || p.rng.IntN(10) == 0
 	}
 	return false
 }
 
-func (p *publisher) newBatch() []*publish {
+func (p *publisher) newBatch() []*contract.Publish {
 	size := 1 + p.rng.IntN(5)
 	if p.serial == 0 && p.lane.has(backlog) {
 		size = backlogBatch
 	}
-	batch := make([]*publish, size)
+	batch := make([]*contract.Publish, size)
 	for i := range batch {
 		p.serial++
-		batch[i] = &publish{message: p.newMessage(p.rng), serial: p.serial}
+		batch[i] = &contract.Publish{Message: p.newMessage(p.rng), Serial: p.serial}
 	}
 	return batch
 }
 
-func (p *publisher) newMessage(rng *rand.Rand) message {
+func (p *publisher) newMessage(rng *rand.Rand) contract.Message {
 	oneIn := func(n int, feature part) bool { return rng.IntN(n) == 0 && p.lane.has(feature) }
-	m := message{id: fmt.Sprint(p.name, "#", p.serial), size: rng.IntN(200), key: fmt.Sprint(keyPrefix, rng.IntN(groupCount))}
+	m := contract.Message{ID: fmt.Sprint(p.name, "#", p.serial), Size: rng.IntN(200), Key: fmt.Sprint(keyPrefix, rng.IntN(groupCount))}
+	m.QoS = qos[p.kind]
 	if oneIn(20, mediumBodies) {
-		m.size = 1 << (10 + m.size%8)
+		m.Size = 1 << (10 + m.Size%8)
 	}
 	if p.lane.has(largeBodies) && (p.serial == 8 || p.serial == 40) {
-		m.size = 1<<20 + m.size
+		m.Size = 1<<20 + m.Size
 	}
 	if oneIn(10, unroutable) && p.kind != publishStream {
-		m.key = strayKey
+		m.Key, m.Stray = strayKey, true
 	}
 	if oneIn(4, messageTTL) {
-		m.ttl = lifetime
+		m.TTL = lifetime
 	}
 	if oneIn(3, priorities) && choosesExchange(p.kind) {
-		m.priority = 2
+		m.Priority = 2
 	}
 	if oneIn(2, delays) && choosesExchange(p.kind) {
-		m.delay = delayTime
+		m.Delay = delayTime
 	}
 	return m
 }

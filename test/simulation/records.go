@@ -2,7 +2,6 @@ package simulation
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/contract"
 )
 
 // recorded gives a lane's queue the policy key history, and the cluster an audit trail.
@@ -48,62 +48,28 @@ func (w *world) checkRecords() {
 		if !l.has(recorded) {
 			continue
 		}
-		c, rng := newChecker(&w.history, l), w.random(recorded, l.vhost)
+		rng := w.random(recorded, l.vhost)
 		// Only these publishers give their messages ids.
-		sent := slices.DeleteFunc(slices.Clone(l.publishes), func(p *publish) bool { return !parts{publish091, publishTx}.has(p.by.client) })
+		sent := slices.DeleteFunc(slices.Clone(l.Publishes), func(p *contract.Publish) bool { return !parts{publish091, publishTx}.has(part(p.By.Client)) })
 		for _, i := range rng.Perm(len(sent))[:min(len(sent), storiesChecked)] {
 			var story *adminv1.GetMessageHistoryResponse
 			w.await("history", func() (err error) {
 				story, err = pick(rng, w.members()...).Admin().GetMessageHistory(w.call(),
-					&adminv1.GetMessageHistoryRequest{Vhost: l.vhost, MessageId: sent[i].id})
+					&adminv1.GetMessageHistoryRequest{Vhost: l.vhost, MessageId: sent[i].ID})
 				return err
 			})
-			c.checkStory(sent[i].id, story)
+			w.CheckStory(&l.Queue, w.story(sent[i].ID, story))
 		}
-		w.locked(func() { w.violations = append(w.violations, c.found...) })
 	}
 }
 
-// A step is a kind of event on a node.
-type step struct{ event, node string }
-
-// checkStory requires that the history has each step that surely took place outside its gaps, and no
-// publish, ack or rejection that no client has made.
-func (c *checker) checkStory(id string, story *adminv1.GetMessageHistoryResponse) {
-	told, least, most := map[step]int{}, map[step]int{}, map[step]int{}
-	for _, e := range story.GetEvents() {
-		told[step{e.GetEvent(), e.GetNode()}]++
+func (w *world) story(id string, r *adminv1.GetMessageHistoryResponse) contract.Story {
+	s := contract.Story{ID: id}
+	for _, e := range r.GetEvents() {
+		s.Steps = append(s.Steps, contract.Step{Event: e.GetEvent(), Node: e.GetNode()})
 	}
-	saw := func(s step, when span, surely bool) {
-		if most[s]++; surely && !c.inGap(story, s.node, when) {
-			least[s]++
-		}
+	for _, g := range r.GetGaps() {
+		s.Gaps = append(s.Gaps, contract.Gap{Node: g.GetNode(), Span: contract.Span{From: g.GetFrom().AsTime().Sub(w.Start), To: g.GetTo().AsTime().Sub(w.Start)}})
 	}
-	direct := !c.has(links...) && c.entry() == topicExchange
-	for _, p := range c.sent[id] {
-		saw(step{"published", p.by.node}, p.span, direct && p.outcome == confirmed)
-	}
-	for _, d := range c.got[id] {
-		saw(step{"delivered", d.by.node}, span{d.from - heardTime, d.from}, true)
-		saw(step{string(d.outcome), d.by.node}, span{d.from - heardTime, d.to + heardTime}, d.outcome != open && !c.takenBack(d, never))
-	}
-	for s, n := range least {
-		if told[s] < n {
-			c.report("history", fmt.Sprintf("%v is missing from %v", s, story), id)
-		}
-	}
-	for s, n := range told {
-		if n > most[s] && (s.event == string(acked) || s.event == string(rejected) || s.event == "published" && direct || c.sent[id] == nil) {
-			c.report("history", fmt.Sprintf("%v is invented in %v", s, story), id)
-		}
-	}
-	if len(story.GetGaps()) > 0 && !c.disturbed(span{0, never}) {
-		c.report("history", fmt.Sprint("there are gaps without a fault: ", story.GetGaps()))
-	}
-}
-
-func (c *checker) inGap(story *adminv1.GetMessageHistoryResponse, node string, when span) bool {
-	return slices.ContainsFunc(story.GetGaps(), func(g *adminv1.RecordGap) bool {
-		return (g.GetNode() == "" || g.GetNode() == node) && when.overlaps(span{g.GetFrom().AsTime().Sub(c.start), g.GetTo().AsTime().Sub(c.start)})
-	})
+	return s
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/backup"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/contract"
 )
 
 func (w *world) healthy() error {
@@ -23,7 +24,7 @@ func (w *world) healthy() error {
 }
 
 // linkedDirectly fails while a node uses a relay. The return from it fails the requests in flight,
-// see aftermath.
+// see contract.Incident.Felt.
 func (w *world) linkedDirectly() error {
 	for _, n := range w.members() {
 		if relays := n.Node().Broker().Cluster().Network().Relays(); len(relays) > 0 {
@@ -39,10 +40,10 @@ func (w *world) awaitProgress(since time.Duration) {
 		err := eventually(func() error {
 			w.Lock()
 			defer w.Unlock()
-			waiting, arrived := l.clients(publishers), byID(l.deliveries)
-			for _, p := range l.publishes {
-				if p.from > since && p.outcome == confirmed && arrived[p.id] != nil {
-					waiting = without(waiting, p.by.client)
+			waiting, arrived := l.clients(publishers), contract.ByID(l.Deliveries)
+			for _, p := range l.Publishes {
+				if p.From > since && p.Outcome == contract.Confirmed && arrived[p.ID] != nil {
+					waiting = without(waiting, part(p.By.Client))
 				}
 			}
 			return unless(len(waiting) == 0, "lane %s carries no message of %v", l.vhost, waiting)
@@ -78,19 +79,17 @@ func (w *world) backlog() error {
 
 // awaitEmpty waits until the consumers have emptied all queues.
 func (w *world) awaitEmpty() {
-	w.awaitArrival(func(c *checker) { c.checkLosses() })
+	w.awaitArrival(w.Missing)
 	w.await("stuck", w.backlog)
 }
 
-// awaitArrival waits while a rule misses messages. The final check reports those that never come.
-func (w *world) awaitArrival(rule func(*checker)) {
-	for _, l := range w.lanes {
+// awaitArrival waits while messages are missing. The final check reports those that never come.
+func (w *world) awaitArrival(missing func(*contract.Queue) bool) {
+	for _, q := range w.Queues {
 		_ = eventually(func() error {
 			w.Lock()
 			defer w.Unlock()
-			c := newChecker(&w.history, l)
-			rule(c)
-			return unless(len(c.found) == 0, "messages are missing")
+			return unless(!missing(q), "messages are missing")
 		})
 	}
 }
@@ -99,7 +98,8 @@ func (w *world) awaitArrival(rule func(*checker)) {
 func (w *world) readBack() {
 	for _, l := range w.lanes {
 		if l.has(stream) {
-			w.consume(l, consumeStream, "last-reader", l.vhost, mainQueue, &l.reread)
+			w.consume(l, consumeStream, "last-reader", l.vhost, mainQueue, &l.Reread)
+			time.Sleep(time.Second) // with retention, no message is sure to come
 		}
 		if w.backup == nil {
 			continue
@@ -111,13 +111,13 @@ func (w *world) readBack() {
 		w.load(access)
 		if !l.has(mqttClean) {
 			w.resumeRestored(l, name)
-			w.consume(l, consume091, "restored", name, l.queue(), &l.restored)
+			w.consume(l, consume091, "restored", name, l.queue(), &l.Restored)
 		}
 		if l.has(deadLetters) {
-			w.consume(l, consume091, "restored-letters", name, letterQueue, &l.restored)
+			w.consume(l, consume091, "restored-letters", name, letterQueue, &l.Restored)
 		}
 	}
-	w.awaitArrival(func(c *checker) { c.checkBackup(); c.checkReread() })
+	w.awaitArrival(w.Unread)
 }
 
 func (w *world) equalMetadata() error {

@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -52,13 +53,14 @@ const (
 )
 
 type result struct {
-	Violations []violation
+	Violations []contract.Violation
 	Done       parts // the events that were carried out
 	Confirmed  int
+	Tally      contract.Tally
 }
 
 func (r result) breaks(rule string) bool {
-	return slices.ContainsFunc(r.Violations, func(v violation) bool { return v.Rule == rule })
+	return slices.ContainsFunc(r.Violations, func(v contract.Violation) bool { return v.Rule == rule })
 }
 
 func fromJSON(path string, v any) error {
@@ -81,20 +83,20 @@ func TestReplay(t *testing.T) {
 		}
 	}
 	defer func() {
-		r := result{Violations: w.violations}
-		for _, i := range w.incidents {
-			if i.err == nil {
-				r.Done = append(r.Done, i.part)
+		r := result{Violations: w.Violations, Tally: w.Tally}
+		for _, i := range w.Incidents {
+			if i.Err == nil {
+				r.Done = append(r.Done, part(i.Name))
 			}
 		}
 		for _, l := range w.lanes {
-			r.Confirmed += len(slices.DeleteFunc(slices.Clone(l.publishes), func(p *publish) bool { return p.outcome != confirmed }))
+			r.Confirmed += len(slices.DeleteFunc(slices.Clone(l.Publishes), func(p *contract.Publish) bool { return p.Outcome != contract.Confirmed }))
 		}
 		for _, v := range r.Violations {
 			t.Errorf("%s: %s", v.Rule, v.Detail)
 		}
 		save(resultFile, toJSON(r))
-		save(historyFile, []byte(w.history.String()))
+		save(historyFile, []byte(w.History.String()))
 		if w.cluster != nil {
 			save(logFile, []byte(w.cluster.Log()))
 		}
@@ -119,7 +121,7 @@ func simulate(t *testing.T, s scenario, keep string, environment ...string) (r r
 	child.Env = slices.Concat(os.Environ(), environment, []string{fmt.Sprint("GOMAXPROCS=", threads), "GOGC=300"})
 	output, err := child.CombinedOutput()
 	if err = cmp.Or(err, fromJSON(filepath.Join(dir, resultFile), &r)); err != nil && len(r.Violations) == 0 {
-		r.Violations = []violation{{"crash", fmt.Sprintf("%v\n%.800s", err, output)}}
+		r.Violations = []contract.Violation{{Rule: "crash", Detail: fmt.Sprintf("%v\n%.800s", err, output)}}
 	}
 	if err != nil && keep != "" {
 		if err := errors.Join(os.WriteFile(filepath.Join(dir, outputFile), output, 0o600), os.RemoveAll(keep), os.CopyFS(keep, os.DirFS(dir))); err != nil {
@@ -139,6 +141,7 @@ func TestSeeds(t *testing.T) {
 	}
 	var mu sync.Mutex
 	met, passed, messages := coverage{}, 0, 0
+	var tally contract.Tally
 	var all errgroup.Group
 	all.SetLimit(runtime.GOMAXPROCS(0))
 	for _, seed := range list {
@@ -152,11 +155,13 @@ func TestSeeds(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			met.add(s, r.Done)
+			tally.Add(r.Tally)
 			passed, messages = passed+1, messages+r.Confirmed
 			return nil
 		})
 	}
 	_ = all.Wait() // the runs report to t
+	t.Logf("\n%v", tally)
 	if *seeds > 0 {
 		table, pairs, possible := met.table()
 		t.Logf("%s%d of %d seeds from %d passed, with %d confirmed messages; %d of %d possible pairs have met",
@@ -165,8 +170,8 @@ func TestSeeds(t *testing.T) {
 }
 
 // explain reports a failure, and reduces its scenario if the run has the time for that.
-func explain(t *testing.T, s scenario, v violation, dir string) {
-	t.Errorf("seed %d: %s: %s\n%v\nsaved in %s", s.Seed, v.Rule, strings.TrimSpace(v.Detail), s, dir)
+func explain(t *testing.T, s scenario, v contract.Violation, dir string) {
+	t.Errorf("seed %d: %s: %s\n%s\n%v\nsaved in %s", s.Seed, v.Rule, strings.TrimSpace(v.Detail), rules[v.Rule], s, dir)
 	if _, limited := t.Deadline(); limited || *tries == 0 {
 		return
 	}

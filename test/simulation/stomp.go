@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/teststomp"
 )
 
@@ -19,17 +20,17 @@ func openSTOMP(s *socket, vhost string) (*teststomp.Client, error) {
 
 func (p *publisher) dialSTOMP(s *socket) (sender, error) {
 	c, err := openSTOMP(s, p.lane.source())
-	return func(batch []*publish, answer func(int, outcome)) error {
+	return func(batch []*contract.Publish, answer func(int, contract.Outcome)) error {
 		var frames strings.Builder
 		for i, m := range batch {
-			head := fmt.Sprintf("SEND|destination:/exchange/%s/%s|persistent:true|priority:%d|receipt:%d", p.lane.entry(), m.key, m.priority, i)
-			for name, value := range m.headers() {
+			head := fmt.Sprintf("SEND|destination:/exchange/%s/%s|persistent:true|priority:%d|receipt:%d", p.lane.entry(), m.Key, m.Priority, i)
+			for name, value := range headers(m.Message) {
 				head += fmt.Sprintf("|%s:%v", name, value)
 			}
-			if m.ttl > 0 {
-				head += "|expiration:" + m.expiration()
+			if m.TTL > 0 {
+				head += "|expiration:" + expiration(m.Message)
 			}
-			frames.WriteString(teststomp.Frame(head, string(m.body())))
+			frames.WriteString(teststomp.Frame(head, string(body(m.Message))))
 		}
 		if err := c.Send(frames.String()); err != nil {
 			return err
@@ -43,7 +44,7 @@ func (p *publisher) dialSTOMP(s *socket) (sender, error) {
 			if err != nil {
 				return err
 			}
-			answer(i, confirmed)
+			answer(i, contract.Confirmed)
 		}
 		return nil
 	}, err
@@ -54,7 +55,7 @@ func (s *subscription) receiveSTOMP() error {
 	if err != nil {
 		return err
 	}
-	head := fmt.Sprintf("SUBSCRIBE|id:0|ack:client-individual|destination:/amq/queue/%s|prefetch-count:%d", s.queue, s.record.prefetch)
+	head := fmt.Sprintf("SUBSCRIBE|id:0|ack:client-individual|destination:/amq/queue/%s|prefetch-count:%d", s.queue, s.record.Prefetch)
 	if s.lane.has(stream) {
 		head += fmt.Sprint("|x-stream-offset:offset=", s.next)
 	}
@@ -66,11 +67,11 @@ func (s *subscription) receiveSTOMP() error {
 		if err != nil {
 			return err
 		}
-		d, id := &delivery{marked: f.Bool("redelivered", false)}, string(f.Get("ack"))
-		d.offset, _ = strconv.ParseInt(string(f.Get("x-stream-offset")), 10, 64) // only streams have it
+		d, id := &contract.Delivery{Marked: f.Bool("redelivered", false)}, string(f.Get("ack"))
+		d.Offset, _ = strconv.ParseInt(string(f.Get("x-stream-offset")), 10, 64) // only streams have it
 		s.note(f.Body, d)
-		s.hold(d, func(o outcome) error {
-			command := map[outcome]string{acked: "ACK", requeued: "NACK", rejected: "NACK|requeue:false"}[o]
+		s.hold(d, func(o contract.Outcome) error {
+			command := map[contract.Outcome]string{contract.Acked: "ACK", contract.Requeued: "NACK", contract.Rejected: "NACK|requeue:false"}[o]
 			return c.Send(teststomp.Frame(command+"|id:"+id, ""))
 		})
 	}

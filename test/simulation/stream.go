@@ -7,6 +7,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire10"
 	"github.com/brokerd/brokerd/amqp/wirestream"
 	streamclient "github.com/brokerd/brokerd/amqp/wirestream/client"
+	"github.com/brokerd/brokerd/test/contract"
 )
 
 // openStream connects. A refusal or a metadata update ends the connection.
@@ -32,14 +33,14 @@ func (p *publisher) dialStream(s *socket) (sender, error) {
 	if err != nil {
 		return nil, err
 	}
-	return func(batch []*publish, answer func(int, outcome)) (err error) {
+	return func(batch []*contract.Publish, answer func(int, contract.Outcome)) (err error) {
 		for _, m := range batch {
-			err = cmp.Or(err, c.Publish(0, uint64(m.serial), wire10.AppendData(nil, m.body())))
+			err = cmp.Or(err, c.Publish(0, uint64(m.Serial), wire10.AppendData(nil, body(m.Message))))
 		}
 		for range batch {
 			select {
 			case id := <-confirms:
-				answer(slices.IndexFunc(batch, func(m *publish) bool { return uint64(m.serial) == id }), confirmed)
+				answer(slices.IndexFunc(batch, func(m *contract.Publish) bool { return uint64(m.Serial) == id }), contract.Confirmed)
 			case <-c.Done():
 				return c.Err()
 			}
@@ -60,16 +61,16 @@ func (s *subscription) receiveStream() error {
 				m.Data = nil
 			}
 			if offset := int64(chunk.First) + i; offset >= start { // the first chunk may begin earlier
-				s.note(m.Data, &delivery{offset: offset})
+				s.note(m.Data, &contract.Delivery{Offset: offset})
 			}
 		}
-		s.hold(new(delivery), func(outcome) error { return c.Credit(0, 1) })
+		s.hold(new(contract.Delivery), func(contract.Outcome) error { return c.Credit(0, 1) })
 	}})
 	if close(opened); err != nil {
 		return err
 	}
 	defer c.Abort()
-	if err := c.Subscribe(0, s.queue, wirestream.Start{Kind: wirestream.FromOffset, Value: start}, uint16(s.record.prefetch), nil); err != nil {
+	if err := c.Subscribe(0, s.queue, wirestream.Start{Kind: wirestream.FromOffset, Value: start}, uint16(s.record.Prefetch), nil); err != nil {
 		return err
 	}
 	<-c.Done()

@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/admin/backup"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
@@ -22,9 +23,10 @@ const patience = 2 * time.Minute
 // A world is one run of a scenario.
 type world struct {
 	scenario
-	history
+	contract.History
 	t       *testing.T
 	cluster *testcluster.Cluster
+	lanes   []*lane
 
 	// These end in this order: with the last event, the last publish, and the last client.
 	faulty, publishing, serving context.Context
@@ -40,7 +42,7 @@ type world struct {
 }
 
 func (w *world) members() (nodes []*testcluster.Node) {
-	w.locked(func() { nodes = w.nodes })
+	w.Locked(func() { nodes = w.nodes })
 	return nodes
 }
 
@@ -56,7 +58,7 @@ func (w *world) configure(c *config.Config) {
 
 // run plays the scenario in the bubble of t, and leaves the violations in the history.
 func (w *world) run(t *testing.T) {
-	w.t, w.start, w.claimed = t, time.Now(), map[*testcluster.Node]bool{}
+	w.t, w.Start, w.claimed = t, time.Now(), map[*testcluster.Node]bool{}
 	w.cluster = testcluster.Start(t, startNodes, w.configure)
 	w.nodes = slices.Clone(w.cluster.Nodes)
 	var endFaults, endPublishing, endClients func()
@@ -70,7 +72,8 @@ func (w *world) run(t *testing.T) {
 	idle := measure()
 	w.define()
 	w.grow()
-	w.startClients()
+	w.startLanes()
+	w.senders.Go(w.changeBindings)
 	w.healLinks()
 	for _, n := range w.nodes {
 		w.mendDisk(n)
@@ -78,7 +81,7 @@ func (w *world) run(t *testing.T) {
 	w.playEvents()
 	endFaults()
 	w.await("health", w.healthy)
-	w.awaitProgress(w.now())
+	w.awaitProgress(w.Now())
 	endPublishing()
 	w.awaitAnswers()
 	w.awaitEmpty()
@@ -86,12 +89,10 @@ func (w *world) run(t *testing.T) {
 	w.readBack()
 	endClients()
 	w.receivers.Wait()
-	for _, l := range w.lanes {
-		w.violations = append(w.violations, check(&w.history, l)...)
-	}
+	w.Check()
 	for _, n := range w.cluster.Nodes {
 		for _, what := range n.Forgotten() {
-			w.violate("forgotten", "%s: %s", n.Name, what)
+			w.Violate("forgotten", "%s: %s", n.Name, what)
 		}
 	}
 	w.await("metadata", w.equalMetadata)
@@ -115,7 +116,7 @@ func (w *world) await(rule string, condition func() error) { w.require(rule, eve
 // require ends the run with a violation unless err is nil.
 func (w *world) require(rule string, err error) {
 	if err != nil {
-		w.violate(rule, "at %v: %v", w.now(), err)
+		w.Violate(rule, "at %v: %v", w.Now(), err)
 		w.t.FailNow()
 	}
 }
@@ -150,64 +151,9 @@ func (w *world) define() {
 		addresses = append(addresses, n.AMQP())
 	}
 	for _, name := range sorted(w.Lanes) {
-		l := &lane{parts: w.Lanes[name], vhost: name}
-		l.define(d, w.random(name), addresses)
-		w.lanes = append(w.lanes, l)
+		w.addLane(name, d, addresses)
 	}
 	w.load(d)
-}
-
-// clients returns those of the kinds that the lane has, or else the first.
-func (l *lane) clients(kinds parts) parts {
-	if l.has(kinds...) {
-		return l.among(kinds)
-	}
-	return kinds[:1]
-}
-
-func (w *world) consume(l *lane, kind part, role, vhost, queue string, into *[]*delivery) *consumer {
-	c := &consumer{client: w.newClient(l, kind, role), id: role, vhost: vhost, queue: queue, into: into}
-	w.receivers.Go(c.run)
-	return c
-}
-
-// startClients starts the consumers, and the publishers once every message has a way.
-func (w *world) startClients() {
-	for _, l := range w.lanes {
-		if l.has(deadLetters) {
-			w.consume(l, consume091, letterQueue, l.vhost, letterQueue, &l.letters)
-		}
-		if l.has(mqttSinks...) {
-			w.subscribe(l)
-			continue
-		}
-		for _, kind := range l.clients(consumers) {
-			w.consume(l, kind, string(kind), l.vhost, mainQueue, &l.deliveries)
-		}
-	}
-	w.await("setup", w.linksRun)
-	time.Sleep(bindingTime)
-	for _, l := range w.lanes {
-		for _, kind := range l.clients(publishers) {
-			w.senders.Go((&publisher{client: w.newClient(l, kind, string(kind)), unreleased: map[uint16]bool{}}).run)
-		}
-	}
-	w.senders.Go(w.changeBindings)
-}
-
-// bindingTime is how long a subscription may take to reach the upstream of a federated exchange.
-const bindingTime = time.Second
-
-func (w *world) subscribe(l *lane) {
-	for i, kind := range slices.Concat(l.among(mqttSinks), l.among(parts{mqttShared})) {
-		c := w.consume(l, kind, fmt.Sprint(subscriberID, i), l.vhost, l.queue(), &l.deliveries)
-		w.await("setup", func() error { return unless(c.subscribed.Load(), "%s has not subscribed", c.name) })
-	}
-	if l.has(addedBinding) {
-		_, err := w.admin().DeclareBinding(w.call(), &adminv1.DeclareBindingRequest{Binding: &adminv1.Binding{
-			Vhost: l.vhost, Source: topicExchange, RoutingKey: keyPrefix + "*", Destination: l.queue(), DestinationType: adminv1.DestinationType_DESTINATION_TYPE_QUEUE}})
-		w.require("setup", err)
-	}
 }
 
 func unless(ok bool, format string, args ...any) error {

@@ -1,0 +1,151 @@
+package contract
+
+import (
+	"errors"
+	"fmt"
+	"time"
+)
+
+// A Type says where messages wait for their consumers.
+type Type string
+
+// The types of queues, and of the subscriptions of MQTT.
+const (
+	Classic     Type = "classic"
+	Quorum      Type = "quorum"
+	Stream      Type = "stream"
+	MQTTSession Type = "mqtt-session"
+	MQTTShared  Type = "mqtt-shared"
+	MQTTClean   Type = "mqtt-clean"
+)
+
+// Overflow is what a full queue does.
+type Overflow string
+
+// The values of the policy key overflow.
+const (
+	DropHead      Overflow = "drop-head"
+	RejectPublish Overflow = "reject-publish"
+	BlockPublish  Overflow = "block-publish"
+)
+
+// Traits are what the broker has been asked to do with a queue. A zero field turns its feature off.
+type Traits struct {
+	Type          Type
+	MaxLength     int
+	Overflow      Overflow
+	TTL           time.Duration
+	DeadLetters   bool
+	DeliveryLimit int
+	RetryDelay    time.Duration
+	Lease         time.Duration
+	MaxAge        time.Duration // of a stream
+	Groups        bool          // by Message.Key
+	Deduplicates  bool
+
+	// The way from the publishers to the queue.
+	Entry             bool // an exchange that stores messages or their ids comes first
+	EntryDeduplicates bool
+	Linked            bool // a shovel or federation carries the messages
+	Federated         bool // the link is that of a federated queue
+}
+
+// A Queue is what clients have seen of one queue. Each list is in the order of the records' starts.
+type Queue struct {
+	Name string
+	Traits
+	Connections []*Connection
+	Publishes   []*Publish
+	Deliveries  []*Delivery
+	Letters     []*Delivery // from its dead-letter queue
+	Restored    []*Delivery // from its copy in the last backup
+	Reread      []*Delivery // from a stream, in the end
+	Paused      Span        // when all nodes knew it to be paused
+}
+
+// A Protocol is what a connection speaks.
+type Protocol string
+
+// The protocols.
+const (
+	AMQP091        Protocol = "AMQP 0-9-1"
+	AMQP10         Protocol = "AMQP 1.0"
+	STOMP          Protocol = "STOMP"
+	MQTT           Protocol = "MQTT"
+	StreamProtocol Protocol = "stream"
+)
+
+// A Connection is one socket of a client.
+type Connection struct {
+	Span
+	Name     string
+	Client   string // the same for the connections that follow each other
+	Protocol Protocol
+	Node     string
+	Prefetch int   // of a consumer; 0 for a publisher
+	Err      error // nil if the client has ended it
+}
+
+// ErrDeclare is in the error of a connection that ended in a passive declare of its queue.
+var ErrDeclare = errors.New("declare")
+
+func (c *Connection) String() string {
+	return fmt.Sprintf("%v %s@%s connected, prefetch %d: %v", c.Span, c.Name, c.Node, c.Prefetch, c.Err)
+}
+
+// An Outcome is the answer to a publish, or what a consumer did with a delivery.
+type Outcome string
+
+// The outcomes.
+const (
+	Open       Outcome = ""
+	Confirmed  Outcome = "confirmed"
+	Refused    Outcome = "refused" // the message may arrive all the same
+	RolledBack Outcome = "rolled back"
+
+	Acked    Outcome = "acked"
+	Requeued Outcome = "requeued"
+	Rejected Outcome = "rejected"
+)
+
+// A Message is what a publisher sends.
+type Message struct {
+	ID       string
+	Size     int
+	Key      string // the routing key, and the message group
+	Stray    bool   // no binding leads it to the queue
+	Priority uint8
+	TTL      time.Duration
+	Delay    time.Duration
+	QoS      uint8 // in MQTT
+}
+
+// A Publish is one attempt to send a message. It spans the wait for the answer.
+type Publish struct {
+	Span
+	Message
+	By      *Connection
+	Serial  int // ascends for each publisher
+	Outcome Outcome
+}
+
+func (p *Publish) String() string {
+	return fmt.Sprintf("%v %s@%s sent %v: %s", p.Span, p.By.Name, p.By.Node, p.Message, p.Outcome)
+}
+
+// A Delivery spans the time for which a consumer held a message.
+type Delivery struct {
+	Span
+	ID      string
+	By      *Connection
+	Marked  bool   // as redelivered
+	Relayed bool   // a link has marked it as a possible repeat
+	Offset  int64  // in a stream
+	Reason  string // of a dead letter
+	Outcome Outcome
+}
+
+func (d *Delivery) String() string {
+	return fmt.Sprintf("%v %s@%s got {%s marked=%t relayed=%t offset=%d %s}: %s", d.Span, d.By.Name, d.By.Node, d.ID, d.Marked, d.Relayed,
+		d.Offset, d.Reason, d.Outcome)
+}

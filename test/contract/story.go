@@ -1,0 +1,72 @@
+package contract
+
+import (
+	"fmt"
+	"slices"
+)
+
+// A Step is a kind of event on a node.
+type Step struct{ Event, Node string }
+
+// A Gap is a time for which a node, or else the cluster, admits that it has lost steps.
+type Gap struct {
+	Span
+	Node string
+}
+
+// A Story is the broker's own record of a message.
+type Story struct {
+	ID    string
+	Steps []Step
+	Gaps  []Gap
+}
+
+// CheckStory adds the violations of the story of a message of q to the history.
+func (h *History) CheckStory(q *Queue, s Story) {
+	h.Lock()
+	defer h.Unlock()
+	c := newChecker(h, q)
+	c.checkStory(s.ID, s)
+	h.Violations = append(h.Violations, c.found...)
+}
+
+// checkStory requires that the history has each step that surely took place outside its gaps, and no
+// publish, ack or rejection that no client has made.
+func (c *checker) checkStory(id string, story Story) {
+	told, least, most := map[Step]int{}, map[Step]int{}, map[Step]int{}
+	for _, e := range story.Steps {
+		told[e]++
+	}
+	saw := func(s Step, when Span, surely bool) {
+		if most[s]++; surely && !c.inGap(story, s.Node, when) {
+			least[s]++
+		}
+	}
+	direct := !c.Linked && !c.Entry
+	for _, p := range c.sent[id] {
+		saw(Step{"published", p.By.Node}, p.Span, direct && p.Outcome == Confirmed)
+	}
+	for _, d := range c.got[id] {
+		saw(Step{"delivered", d.By.Node}, Span{d.From - heardTime, d.From}, true)
+		saw(Step{string(d.Outcome), d.By.Node}, Span{d.From - heardTime, d.To + heardTime}, d.Outcome != Open && !c.takenBack(d, Never))
+	}
+	for s, n := range least {
+		if told[s] < n {
+			c.report("history", fmt.Sprintf("%v is missing from %v", s, story), id)
+		}
+	}
+	for s, n := range told {
+		if n > most[s] && (s.Event == string(Acked) || s.Event == string(Rejected) || s.Event == "published" && direct || c.sent[id] == nil) {
+			c.report("history", fmt.Sprintf("%v is invented in %v", s, story), id)
+		}
+	}
+	if len(story.Gaps) > 0 && !c.Disturbed(Span{0, Never}) {
+		c.report("history", fmt.Sprint("there are gaps without a fault: ", story.Gaps))
+	}
+}
+
+func (c *checker) inGap(story Story, node string, when Span) bool {
+	return slices.ContainsFunc(story.Gaps, func(g Gap) bool {
+		return (g.Node == "" || g.Node == node) && when.Overlaps(g.Span)
+	})
+}

@@ -1,0 +1,14 @@
+package simulation
+
+// rules explains the rules that the simulation checks beside those of package contract.
+var rules = map[string]string{
+	"operation": "A failed request of the operator has a fault as its cause.",
+	"stale":     "Every node that is not cut off routes by an answered bind or unbind.",
+	"metadata":  "Answered binds and unbinds last, and all nodes export the same definitions.",
+	"forgotten": "A member keeps its term, its vote and its part of a stream, or knows of the loss.",
+	"health":    "The health check fails while a node is down, cut off or hung, and passes afterwards.",
+	"stuck":     "After the faults each publisher gets through, and all queues drain.",
+	"leak":      "Consumers, goroutines and memory go with their clients and virtual hosts.",
+	"process":   "Nodes stop and start without an error.",
+	"crash":     "No node panics, breaks an invariant, logs an internal error, or stops fake time.",
+}
