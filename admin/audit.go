@@ -23,7 +23,7 @@ const (
 	maxAudit     = 10_000
 )
 
-func (a *api) GetAudit(ctx context.Context, r *adminv1.GetAuditRequest) (*adminv1.GetAuditResponse, error) {
+func (svc *recordService) GetAudit(ctx context.Context, r *adminv1.GetAuditRequest) (*adminv1.GetAuditResponse, error) {
 	q := audit.Query{Kind: audit.Kind(r.GetKind()), VHost: r.GetVhost(), User: r.GetUser(), Object: r.GetObject(),
 		Since: timeOrZero(r.GetSince()), Until: timeOrZero(r.GetUntil()), Limit: int(cmp.Or(r.GetLimit(), defaultAudit))}
 	if q.Kind != "" && !slices.Contains(audit.Kinds, q.Kind) {
@@ -32,8 +32,8 @@ func (a *api) GetAudit(ctx context.Context, r *adminv1.GetAuditRequest) (*adminv
 	if r.GetLimit() > maxAudit {
 		return nil, violation("limit", "got %d, want at most %d", r.GetLimit(), maxAudit)
 	}
-	out := &adminv1.GetAuditResponse{Gaps: a.flushRecords(ctx, "audit"), Enabled: a.Broker.Audit().Stats().Enabled}
-	found, err := a.Broker.Audit().Find(ctx, q)
+	out := &adminv1.GetAuditResponse{Gaps: svc.flushRecords(ctx, "audit"), Enabled: svc.broker.Audit().Stats().Enabled}
+	found, err := svc.broker.Audit().Find(ctx, q)
 	if err != nil {
 		return nil, recordsStatus(err)
 	}

@@ -30,17 +30,25 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// backupService implements adminv1.BackupServiceServer.
+type backupService struct {
+	adminv1.UnsafeBackupServiceServer
+	broker      *cluster.Broker
+	peers       *peers
+	definitions *definitionService
+}
+
 const (
 	backupChunk  = 256 << 10 // bytes of one part of a backup
 	backupQueues = 1000      // queues in one part of the list
 )
 
-func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreamingServer[adminv1.ListBackupResponse]) error {
-	s := a.Broker.State()
+func (svc *backupService) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreamingServer[adminv1.ListBackupResponse]) error {
+	s := svc.broker.State()
 	if v := r.GetVhost(); v != "" && s.VHost(v) == nil {
 		return toStatus(noVHost(v))
 	}
-	if a.Broker.RestoresAll() { // a series would replace its good backups with partial ones
+	if svc.broker.RestoresAll() { // a series would replace its good backups with partial ones
 		return status.Error(codes.FailedPrecondition, "a restore of this cluster is unfinished: see brokerctl doctor")
 	}
 	d := definitions.Export(s, r.GetVhost())
@@ -51,8 +59,8 @@ func (a *api) ListBackup(r *adminv1.ListBackupRequest, stream grpc.ServerStreami
 		}
 		first.Warnings = append(first.Warnings, text(w.Error()))
 	}
-	queues, rank := a.backupQueues(s, r.GetVhost(), r.GetExchangeKeys())
-	first.Warnings = append(first.Warnings, a.awaitRelays(stream.Context(), queues)...)
+	queues, rank := svc.backupQueues(s, r.GetVhost(), r.GetExchangeKeys())
+	first.Warnings = append(first.Warnings, svc.awaitRelays(stream.Context(), queues)...)
 	if err := stream.Send(first); err != nil {
 		return err
 	}
@@ -85,7 +93,7 @@ const (
 // backupQueues returns the queues that the definitions restore, with sources of messages first.
 // Each is saved at its own instant, so a message that moves between two may be saved twice. In the
 // opposite order it would be lost. The keys of exchanges precede all, so that none lacks its message.
-func (a *api) backupQueues(s *meta.State, vhost string, exchangeKeys bool) (list []*meta.Queue, rank map[*meta.Queue]int) {
+func (svc *backupService) backupQueues(s *meta.State, vhost string, exchangeKeys bool) (list []*meta.Queue, rank map[*meta.Queue]int) {
 	rank = make(map[*meta.Queue]int)
 	for q := range s.AllQueues() {
 		name := q.Name
@@ -103,7 +111,7 @@ func (a *api) backupQueues(s *meta.State, vhost string, exchangeKeys bool) (list
 			rank[q] = rankKeys
 		case store:
 			rank[q] = rankStore
-		case !q.IsStream() && q.Role() != meta.RoleMQTTStore && a.hasDeadLetterExchange(q):
+		case !q.IsStream() && q.Role() != meta.RoleMQTTStore && svc.hasDeadLetterExchange(q):
 			rank[q] = rankSource
 		default:
 			rank[q] = rankOther
@@ -114,63 +122,38 @@ func (a *api) backupQueues(s *meta.State, vhost string, exchangeKeys bool) (list
 	return list, rank
 }
 
-func (a *api) hasDeadLetterExchange(q *meta.Queue) bool {
-	settings, _ := a.Broker.EffectiveSettings(q, nil)
+func (svc *backupService) hasDeadLetterExchange(q *meta.Queue) bool {
+	settings, _ := svc.broker.EffectiveSettings(q, nil)
 	return slices.ContainsFunc(settings, func(s cluster.Setting) bool {
 		return s.Key == "dead-letter-exchange" && s.Ignored == ""
 	})
 }
 
-// engineFor returns a queue's engine if this node leads it, or else a connection to its leader.
-func (a *api) engineFor(ctx context.Context, q *meta.Queue) (*queue.Queue, grpc.ClientConnInterface, error) {
-	if engine := a.Broker.QueueEngine(q.ID); engine != nil {
-		return engine, nil, nil
-	}
-	conn, err := a.awaitLeader(ctx, q)
-	if err != nil {
-		return nil, nil, err
-	}
-	if conn != nil && !a.trusted {
-		return nil, conn, nil
-	}
-	if q.Group != 0 {
-		a.replicas().Led(q) // starts the engine of a queue that nobody has used yet
-	}
-	if engine := a.Broker.QueueEngine(q.ID); engine != nil {
-		return engine, nil, nil
-	}
-	return nil, nil, errMoving(q)
-}
-
-func errMoving(q *meta.Queue) error {
-	return status.Errorf(codes.Unavailable, "queue '%s' in vhost '%s' is on its way to another node, try again", text(q.Name), text(q.VHost))
-}
-
 // SaveQueue runs on the queue's leader.
-func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreamingServer[adminv1.SaveQueueResponse]) error {
+func (svc *backupService) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreamingServer[adminv1.SaveQueueResponse]) error {
 	ctx := stream.Context()
-	q := a.Broker.State().QueueByID(r.GetId())
+	q := svc.broker.State().QueueByID(r.GetId())
 	if q == nil {
 		return status.Errorf(codes.NotFound, "no queue %d", r.GetId())
 	}
 	if q.Role() == meta.RoleMQTTStore {
-		return a.saveRetained(ctx, q, stream.Send)
+		return svc.saveRetained(ctx, q, stream.Send)
 	}
 	if q.IsStream() {
-		return a.saveStream(ctx, q, r, stream.Send)
+		return svc.saveStream(ctx, q, r, stream.Send)
 	}
-	engine, conn, err := a.engineFor(ctx, q)
+	engine, conn, err := svc.peers.engineFor(ctx, q)
 	if err != nil {
 		return err
 	}
 	if conn != nil {
-		answers, err := adminv1.NewBackupServiceClient(conn).SaveQueue(a.forPeer(ctx), r)
+		answers, err := adminv1.NewBackupServiceClient(conn).SaveQueue(svc.peers.forPeer(ctx), r)
 		if err != nil {
 			return err
 		}
 		return paging.Each(answers.Recv, stream.Send)
 	}
-	run := a.Broker.Cluster().Run()
+	run := svc.broker.Cluster().Run()
 	out := blockWriter{send: func(b []byte) error { return stream.Send(&adminv1.SaveQueueResponse{Blocks: b}) }}
 	var present backup.Present
 	epoch := func(log uint64) string { return fmt.Sprintf("%s.%d.%x", run.Node, run.Incarnation, log) }
@@ -187,7 +170,7 @@ func (a *api) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.ServerStreaming
 		return out.add(block.Header{Queue: q.ID, Base: b.Base, Count: b.Count}, b.Records, b.Tail)
 	}, func(r queue.SavedRun) { present.Add(backup.Run(r)) })
 	if errors.Is(err, queue.ErrGone) {
-		if a.Broker.State().QueueByID(q.ID) != nil {
+		if svc.broker.State().QueueByID(q.ID) != nil {
 			return errMoving(q)
 		}
 		return status.Errorf(codes.NotFound, "no queue %d", r.GetId())
@@ -244,21 +227,21 @@ func (w *blockWriter) flush() error {
 }
 
 // RestoreQueue runs on the queue's leader.
-func (a *api) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.RestoreQueueRequest, adminv1.RestoreQueueResponse]) error {
+func (svc *backupService) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.RestoreQueueRequest, adminv1.RestoreQueueResponse]) error {
 	ctx := stream.Context()
 	first, err := stream.Recv()
 	if err != nil {
 		return err
 	}
 	if first.GetName() == meta.MQTTStore {
-		return a.restoreRetained(ctx, &requestReader{next: first, receive: stream.Recv}, stream.SendAndClose)
+		return svc.restoreRetained(ctx, &requestReader{next: first, receive: stream.Recv}, stream.SendAndClose)
 	}
-	q := a.Broker.State().AnyQueue(first.GetVhost(), first.GetName())
+	q := svc.broker.State().AnyQueue(first.GetVhost(), first.GetName())
 	if q == nil {
 		return status.Errorf(codes.NotFound, "no queue '%s' in vhost '%s'", first.GetName(), first.GetVhost())
 	}
 	if q.IsStream() {
-		n, err := a.restoreStream(ctx, q, &requestReader{next: first, receive: stream.Recv})
+		n, err := svc.restoreStream(ctx, q, &requestReader{next: first, receive: stream.Recv})
 		if err != nil {
 			return err
 		}
@@ -267,12 +250,12 @@ func (a *api) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.RestoreQueu
 	if first.GetStream() != nil {
 		return violation("stream", "want none for a %s queue", q.Type)
 	}
-	engine, conn, err := a.engineFor(ctx, q)
+	engine, conn, err := svc.peers.engineFor(ctx, q)
 	if err != nil {
 		return err
 	}
 	if conn != nil {
-		to, err := adminv1.NewBackupServiceClient(conn).RestoreQueue(a.forPeer(ctx))
+		to, err := adminv1.NewBackupServiceClient(conn).RestoreQueue(svc.peers.forPeer(ctx))
 		if err != nil {
 			return err
 		}
@@ -293,10 +276,10 @@ func (a *api) RestoreQueue(stream grpc.ClientStreamingServer[adminv1.RestoreQueu
 	if len(first.GetKeys()) > 0 {
 		answer.Keys, err = restoreKeys(engine, first, stream.Recv)
 	} else {
-		answer.Messages, err = a.restoreQueue(ctx, engine, first, stream.Recv)
+		answer.Messages, err = svc.restoreQueue(ctx, engine, first, stream.Recv)
 		answer.OverLimit = engine.OverLimit()
 	}
-	if engine.Deleted() || a.Broker.State().QueueByID(q.ID) == nil {
+	if engine.Deleted() || svc.broker.State().QueueByID(q.ID) == nil {
 		return status.Errorf(codes.NotFound, "queue '%s' in vhost '%s' was deleted meanwhile", first.GetName(), first.GetVhost())
 	}
 	if err != nil {
@@ -348,7 +331,8 @@ func (r *requestReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-func (a *api) restoreQueue(ctx context.Context, engine *queue.Queue, first *adminv1.RestoreQueueRequest, receive func() (*adminv1.RestoreQueueRequest, error)) (uint64, error) {
+func (svc *backupService) restoreQueue(ctx context.Context, engine *queue.Queue, first *adminv1.RestoreQueueRequest,
+	receive func() (*adminv1.RestoreQueueRequest, error)) (uint64, error) {
 	defer keepUsed(engine)()
 	done := make(chan struct{})
 	r := &restoring{engine: engine, shift: ageOf(first), keysFollow: first.GetKeysFollow(),
@@ -367,7 +351,7 @@ func (a *api) restoreQueue(ctx context.Context, engine *queue.Queue, first *admi
 	})
 	defer end() // the dead letters of a failed restore must leave, too
 	for blocks := backup.NewBlocks(&r.parts); ; {
-		h, records, err := a.nextBlock(ctx, blocks)
+		h, records, err := svc.nextBlock(ctx, blocks)
 		if errors.Is(err, io.EOF) {
 			break
 		}
@@ -394,13 +378,13 @@ func (a *api) restoreQueue(ctx context.Context, engine *queue.Queue, first *admi
 }
 
 // nextBlock reads a block to restore, and prepares the cluster for its records.
-func (a *api) nextBlock(ctx context.Context, blocks *backup.Blocks) (block.Header, []byte, error) {
+func (svc *backupService) nextBlock(ctx context.Context, blocks *backup.Blocks) (block.Header, []byte, error) {
 	_, h, records, err := blocks.Next()
 	if errors.Is(err, backup.ErrDamaged) {
 		err = status.Error(codes.InvalidArgument, err.Error())
 	}
 	if err == nil && block.HasEnvelopes(records) {
-		err = a.Broker.EnableEnvelopes(ctx)
+		err = svc.broker.EnableEnvelopes(ctx)
 	}
 	return h, records, err
 }

@@ -10,6 +10,12 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// bindingService implements adminv1.BindingServiceServer.
+type bindingService struct {
+	adminv1.UnsafeBindingServiceServer
+	broker *cluster.Broker
+}
+
 // bindingSource returns the narrowest index that holds the requested bindings.
 func bindingSource(s *meta.State, r *adminv1.ListBindingsRequest) iter.Seq[*meta.Binding] {
 	switch {
@@ -21,9 +27,9 @@ func bindingSource(s *meta.State, r *adminv1.ListBindingsRequest) iter.Seq[*meta
 	return s.BindingsIn(r.GetVhost())
 }
 
-func (a *api) ListBindings(ctx context.Context, r *adminv1.ListBindingsRequest) (*adminv1.ListBindingsResponse, error) {
-	s := a.Broker.State()
-	sees := a.visible(a.callerOf(ctx), monitoring)
+func (svc *bindingService) ListBindings(ctx context.Context, r *adminv1.ListBindingsRequest) (*adminv1.ListBindingsResponse, error) {
+	s := svc.broker.State()
+	sees := callerOf(ctx).visible(monitoring)
 	match := func(f *filter, b *meta.Binding) bool {
 		switch {
 		case r.Source != nil && b.Source != r.GetSource(), r.GetDestination() != "" && b.Destination != r.GetDestination():
@@ -86,17 +92,17 @@ func findBinding(s *meta.State, vhost string, spec *cluster.BindingSpec, kind me
 	return nil
 }
 
-func (a *api) DeclareBinding(ctx context.Context, r *adminv1.DeclareBindingRequest) (*adminv1.DeclareBindingResponse, error) {
+func (svc *bindingService) DeclareBinding(ctx context.Context, r *adminv1.DeclareBindingRequest) (*adminv1.DeclareBindingResponse, error) {
 	spec, kind, err := readBinding(r.GetBinding())
 	if err != nil {
 		return nil, err
 	}
 	vhost := r.GetBinding().GetVhost()
-	access, err := a.act(ctx, vhost)
+	access, err := act(ctx, svc.broker, vhost)
 	if err != nil {
 		return nil, err
 	}
-	existed := findBinding(a.Broker.State(), vhost, &spec, kind) != nil
+	existed := findBinding(svc.broker.State(), vhost, &spec, kind) != nil
 	if !existed {
 		if kind == meta.ToExchange {
 			err = access.BindExchange(spec)
@@ -107,17 +113,17 @@ func (a *api) DeclareBinding(ctx context.Context, r *adminv1.DeclareBindingReque
 	return &adminv1.DeclareBindingResponse{Created: !existed}, toStatus(err)
 }
 
-func (a *api) DeleteBinding(ctx context.Context, r *adminv1.DeleteBindingRequest) (*adminv1.DeleteBindingResponse, error) {
+func (svc *bindingService) DeleteBinding(ctx context.Context, r *adminv1.DeleteBindingRequest) (*adminv1.DeleteBindingResponse, error) {
 	spec, kind, err := readBinding(r.GetBinding())
 	if err != nil {
 		return nil, err
 	}
 	vhost := r.GetBinding().GetVhost()
-	access, err := a.act(ctx, vhost)
+	access, err := act(ctx, svc.broker, vhost)
 	if err != nil {
 		return nil, err
 	}
-	stored := findBinding(a.Broker.State(), vhost, &spec, kind)
+	stored := findBinding(svc.broker.State(), vhost, &spec, kind)
 	if stored != nil {
 		spec.Arguments = tableIn(stored.Arguments)
 	}

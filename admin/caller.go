@@ -91,16 +91,37 @@ func (c *caller) title() string {
 	return c.user.Name
 }
 
+// sees reports whether the caller has permissions in a vhost, or the tag free.
+func (c *caller) sees(vhost string, free tag) bool {
+	return c.has(free) || c.user.AllowsVHost(vhost)
+}
+
+// visible returns sees for one tag. It caches the last result: lists are sorted by vhost.
+func (c *caller) visible(free tag) func(vhost string) bool {
+	last, known, sees := "", false, false
+	return func(vhost string) bool {
+		if !known || vhost != last {
+			last, known, sees = vhost, true, c.sees(vhost, free)
+		}
+		return sees
+	}
+}
+
 type callerKey struct{}
 
 // callerOf returns the caller of a request. For PeerServices that is another node.
-func (a *api) callerOf(ctx context.Context) *caller {
+func callerOf(ctx context.Context) *caller {
 	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
 		return c
 	}
-	if !a.trusted {
-		return &caller{} // unreachable; this caller has no rights
-	}
+	return &caller{} // outside of a request; this caller has no rights
+}
+
+// fromPeer reports whether a request came through PeerServices.
+func fromPeer(ctx context.Context) bool { return callerOf(ctx).node != "" }
+
+// peerCaller returns the caller that another node names in the metadata of its request.
+func peerCaller(ctx context.Context) *caller {
 	md, _ := metadata.FromIncomingContext(ctx)
 	name := cmp.Or(first(md.Get(userHeader)), first(md.Get(binaryUserHeader)))
 	return &caller{

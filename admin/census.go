@@ -2,11 +2,13 @@ package admin
 
 import (
 	"cmp"
+	"log/slog"
 	"runtime"
 	"sync/atomic"
 	"time"
 
 	"github.com/brokerd/brokerd/admin/rates"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -43,28 +45,35 @@ func (c *census) outlived(s *meta.State) bool {
 	return false
 }
 
-// latest caches the last census.
-type latest struct {
-	census atomic.Pointer[census]
-	wanted chan struct{} // requests a refresh
+// sampler counts this node's totals, and records them for rates and the timeline.
+type sampler struct {
+	broker  *cluster.Broker
+	amqp    *frontend.Server
+	host    Host
+	log     *slog.Logger
+	started time.Time
+	meter   *rates.Meter
+	index   *queueIndex
+	latest  atomic.Pointer[census]
+	wanted  chan struct{} // requests a refresh of latest
 }
 
 // census returns this node's totals. With many objects they come from the cache, which is refreshed
 // in the background on demand and with each sample of the meter.
-func (a *api) census() *census {
-	last := a.latest.census.Load()
-	if last == nil || last.queues+uint64(a.AMQP.Stats().Connections) < manyObjects || last.outlived(a.Broker.State()) {
-		return a.count()
+func (sm *sampler) census() *census {
+	last := sm.latest.Load()
+	if last == nil || last.queues+uint64(sm.amqp.Stats().Connections) < manyObjects || last.outlived(sm.broker.State()) {
+		return sm.count()
 	}
 	if time.Since(last.at) > freshCensus {
-		tasks.Signal(a.latest.wanted)
+		tasks.Signal(sm.wanted)
 	}
 	return last
 }
 
 // count takes a census.
-func (a *api) count() *census {
-	c := &census{at: time.Now(), state: a.Broker.State(), vhosts: make(map[string]*adminv1.VHost), consumers: uint64(a.AMQP.Consumers())}
+func (sm *sampler) count() *census {
+	c := &census{at: time.Now(), state: sm.broker.State(), vhosts: make(map[string]*adminv1.VHost), consumers: uint64(sm.amqp.Consumers())}
 	of := func(vhost string) *adminv1.VHost {
 		vhost = text(vhost)
 		f := c.vhosts[vhost]
@@ -75,7 +84,7 @@ func (a *api) count() *census {
 		return f
 	}
 	last, f := meta.VHostIdentity{}, (*adminv1.VHost)(nil)
-	for q, st := range a.Broker.LedQueues() {
+	for q, st := range sm.broker.LedQueues() {
 		if f == nil || q.VHost != last.Name {
 			last, f = c.state.VHostIdentity(q.VHost), of(q.VHost)
 		}
@@ -97,47 +106,62 @@ func (a *api) count() *census {
 		c.deadLetters += f.MessagesDlx
 		c.delayed += f.MessagesDelayed
 	}
-	c.traffic = a.AMQP.VHostTraffic(func(v meta.VHostIdentity) bool { return a.Broker.State().HasVHost(v) })
+	c.traffic = sm.amqp.VHostTraffic(func(v meta.VHostIdentity) bool { return sm.broker.State().HasVHost(v) })
 	for vhost, t := range c.traffic {
 		f := of(vhost)
 		f.Messages, f.ReceivedBytes, f.SentBytes = rates.Show(t.Counts), t.Received, t.Sent
 	}
-	for v := range a.Broker.State().VHosts() {
-		if n := a.Broker.VHostUsage(v.Name).Connections; n > 0 {
+	for v := range sm.broker.State().VHosts() {
+		if n := sm.broker.VHostUsage(v.Name).Connections; n > 0 {
 			of(v.Name).Connections = uint64(n)
 		}
 		if f := c.vhosts[text(v.Name)]; f != nil {
-			f.Rates, f.ReceiveRate, f.SendRate = a.meter.OfVHost(v.Name)
+			f.Rates, f.ReceiveRate, f.SendRate = sm.meter.OfVHost(v.Name)
 		}
 	}
-	a.latest.census.Store(c)
+	sm.latest.Store(c)
 	return c
 }
 
+// objects counts the cluster's definitions and this node's clients.
+func (sm *sampler) objects() *adminv1.ObjectCounts {
+	s, st := sm.broker.State(), sm.amqp.Stats()
+	out := &adminv1.ObjectCounts{Exchanges: uint64(s.NumExchanges()), Bindings: uint64(s.NumBindings()),
+		Connections: uint64(st.Connections), Channels: uint64(st.Channels), Consumers: sm.census().consumers}
+	for v := range s.VHosts() {
+		out.Vhosts++
+		out.Queues += uint64(sm.broker.VHostUsage(v.Name).Queues)
+	}
+	for range s.Users() {
+		out.Users++
+	}
+	return out
+}
+
 // measure feeds the meter and refreshes the census until end is closed.
-func (a *api) measure(end <-chan struct{}) {
+func (sm *sampler) measure(end <-chan struct{}) {
 	tick := time.NewTicker(rates.Interval)
 	defer tick.Stop()
 	for {
 		select {
 		case now := <-tick.C:
-			a.sample(now)
-			a.index.forget(now.Add(-rates.ForgetLooks))
-		case <-a.latest.wanted:
-			a.count()
+			sm.sample(now)
+			sm.index.forget(now.Add(-rates.ForgetLooks))
+		case <-sm.wanted:
+			sm.count()
 		case <-end:
 			return
 		}
 	}
 }
 
-func (a *api) sample(now time.Time) {
-	all, stats, usage := a.count(), a.AMQP.Stats(), a.Host.Usage()
+func (sm *sampler) sample(now time.Time) {
+	all, stats, usage := sm.count(), sm.amqp.Stats(), sm.host.Usage()
 	n := func(v int64) uint64 { return uint64(max(v, 0)) }
 	node := rates.Sample{Counts: stats.Messages, Ready: all.ready, Unacked: all.unacked, Received: stats.BytesRead, Sent: stats.BytesWritten,
 		Node: &rates.NodeSample{Memory: n(usage.Memory), Disk: n(usage.DiskFree), FDs: n(usage.FDs), Connections: uint64(stats.Connections),
-			Goroutines: uint64(runtime.NumGoroutine()), Churn: churnOf(&stats, a.Broker.Stats(), &usage)}}
-	a.meter.Record(now, all.state, node, func(vhost string) rates.Sample {
+			Goroutines: uint64(runtime.NumGoroutine()), Churn: churnOf(&stats, sm.broker.Stats(), &usage)}}
+	sm.meter.Record(now, all.state, node, func(vhost string) rates.Sample {
 		t, f := all.traffic[vhost], cmp.Or(all.vhosts[text(vhost)], &adminv1.VHost{})
 		return rates.Sample{Counts: t.Counts, Received: t.Received, Sent: t.Sent, Ready: f.MessagesReady, Unacked: f.MessagesUnacknowledged}
 	})
@@ -145,5 +169,5 @@ func (a *api) sample(now time.Time) {
 
 // ConsumerCapacity returns QueueTrend.consumer_capacity of a queue that this node leads.
 func (s *Server) ConsumerCapacity(id uint64, consumers int) float64 {
-	return s.api.meter.TrendOf(id, consumers).GetConsumerCapacity()
+	return s.sampler.meter.TrendOf(id, consumers).GetConsumerCapacity()
 }

@@ -12,20 +12,31 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// nodes returns the nodes of the cluster, sorted by name.
-func (a *api) nodes() (list []*adminv1.Node) {
+// clusterService implements adminv1.ClusterServiceServer.
+type clusterService struct {
+	adminv1.UnsafeClusterServiceServer
+	broker     *cluster.Broker
+	peers      *peers
+	sampler    *sampler
+	departures *departures
+	join       func(ctx context.Context, address string) (members []string, err error) // see Options
+}
+
+// nodesOf returns the nodes of the cluster, sorted by name.
+func nodesOf(broker *cluster.Broker) (list []*adminv1.Node) {
 	replicated := make(map[string]int) // quorum queues that nodes lead
-	s := a.Broker.State()
+	s := broker.State()
 	for g := range s.ReplicaGroups() {
-		replicated[a.leaderID(&meta.Queue{Group: g.ID})] += s.QueuesInGroup(g.ID)
+		replicated[broker.Leaders().LeaderOf(&meta.Queue{Group: g.ID})] += s.QueuesInGroup(g.ID)
 	}
-	for _, n := range a.Broker.Cluster().Nodes() {
+	for _, n := range broker.Cluster().Nodes() {
 		out := nodeOf(&n)
 		out.Queues += uint64(replicated[n.Name])
 		out.Replicas = uint64(s.ReplicasOn(n.Name))
@@ -56,10 +67,10 @@ func nodeOf(n *membership.NodeStatus) *adminv1.Node {
 	return out
 }
 
-func (a *api) alarms() (list []*adminv1.Alarm) {
-	for id, resources := range a.Broker.Cluster().Alarms() {
+func clusterAlarms(broker *cluster.Broker) (list []*adminv1.Alarm) {
+	for id, resources := range broker.Cluster().Alarms() {
 		for _, r := range resources {
-			list = append(list, &adminv1.Alarm{Node: a.nodeName(id), Resource: r, Text: alarmText(r)})
+			list = append(list, &adminv1.Alarm{Node: broker.Cluster().NodeName(id), Resource: r, Text: alarmText(r)})
 		}
 	}
 	slices.SortFunc(list, func(x, y *adminv1.Alarm) int {
@@ -68,8 +79,8 @@ func (a *api) alarms() (list []*adminv1.Alarm) {
 	return list
 }
 
-func (a *api) alarmsOf(node string) []*adminv1.Alarm {
-	return slices.DeleteFunc(a.alarms(), func(x *adminv1.Alarm) bool { return x.GetNode() != node })
+func alarmsOf(broker *cluster.Broker, node string) []*adminv1.Alarm {
+	return slices.DeleteFunc(clusterAlarms(broker), func(x *adminv1.Alarm) bool { return x.GetNode() != node })
 }
 
 func alarmText(resource string) string {
@@ -82,35 +93,21 @@ func alarmText(resource string) string {
 	return "publishers are blocked on all nodes"
 }
 
-// objects counts the cluster's definitions and this node's clients.
-func (a *api) objects() *adminv1.ObjectCounts {
-	s, st := a.Broker.State(), a.AMQP.Stats()
-	out := &adminv1.ObjectCounts{Exchanges: uint64(s.NumExchanges()), Bindings: uint64(s.NumBindings()),
-		Connections: uint64(st.Connections), Channels: uint64(st.Channels), Consumers: a.census().consumers}
-	for v := range s.VHosts() {
-		out.Vhosts++
-		out.Queues += uint64(a.Broker.VHostUsage(v.Name).Queues)
-	}
-	for range s.Users() {
-		out.Users++
-	}
-	return out
-}
-
-func (a *api) GetClusterStatus(ctx context.Context, _ *adminv1.GetClusterStatusRequest) (*adminv1.GetClusterStatusResponse, error) {
+func (svc *clusterService) GetClusterStatus(ctx context.Context, _ *adminv1.GetClusterStatusRequest) (*adminv1.GetClusterStatusResponse, error) {
 	out := &adminv1.GetClusterStatusResponse{
-		ClusterName: text(a.Broker.ClusterName()), ClusterId: a.Broker.Cluster().ID(), Leader: a.Broker.Meta().Leader(),
-		MetadataIndex: a.Broker.State().Index(), Nodes: a.nodes(), Objects: a.objects(), Alarms: a.alarms(), Time: timestamppb.Now(),
-		Quorum: a.quorumCounts(), Upgrade: upgradeStatus(a.Broker.State()),
+		ClusterName: text(svc.broker.ClusterName()), ClusterId: svc.broker.Cluster().ID(), Leader: svc.broker.Meta().Leader(),
+		MetadataIndex: svc.broker.State().Index(), Nodes: nodesOf(svc.broker), Objects: svc.sampler.objects(),
+		Alarms: clusterAlarms(svc.broker), Time: timestamppb.Now(), Quorum: quorumCounts(svc.broker), Upgrade: upgradeStatus(svc.broker.State()),
 	}
-	for _, z := range a.Broker.ZoneLosses() {
+	for _, z := range svc.broker.ZoneLosses() {
 		zone := &adminv1.Zone{Name: z.Zone, Nodes: z.Nodes, StopsMetadata: z.Metadata, StopsReplicated: uint64(z.Replicated), StopsClassic: uint64(z.Classic)}
 		for _, name := range z.Examples() {
 			zone.Examples = append(zone.Examples, text(name))
 		}
 		out.Zones = append(out.Zones, zone)
 	}
-	answers, unreachable := askPeers(ctx, a, adminv1.NewNodeServiceClient, adminv1.NodeServiceClient.GetNodeStatus, &adminv1.GetNodeStatusRequest{})
+	answers, unreachable := askPeers(ctx, svc.peers, adminv1.NewNodeServiceClient, adminv1.NodeServiceClient.GetNodeStatus,
+		&adminv1.GetNodeStatusRequest{})
 	for _, one := range answers {
 		out.Objects.Connections += one.GetObjects().GetConnections()
 		out.Objects.Channels += one.GetObjects().GetChannels()
@@ -121,83 +118,83 @@ func (a *api) GetClusterStatus(ctx context.Context, _ *adminv1.GetClusterStatusR
 	return out, nil
 }
 
-func (a *api) ListNodes(_ context.Context, r *adminv1.ListNodesRequest) (*adminv1.ListNodesResponse, error) {
+func (svc *clusterService) ListNodes(_ context.Context, r *adminv1.ListNodesRequest) (*adminv1.ListNodesResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
 	}
-	all := slices.DeleteFunc(a.nodes(), func(n *adminv1.Node) bool { return !f.match(n.GetName()) })
+	all := slices.DeleteFunc(nodesOf(svc.broker), func(n *adminv1.Node) bool { return !f.match(n.GetName()) })
 	out := &adminv1.ListNodesResponse{}
 	out.Nodes, out.NextPageToken, out.TotalSize = take(p, sorted(all, func(n *adminv1.Node) string { return keyOf(n.GetName(), n.GetId()) }))
 	return out, f.err
 }
 
-func (a *api) JoinCluster(ctx context.Context, r *adminv1.JoinClusterRequest) (*adminv1.JoinClusterResponse, error) {
+func (svc *clusterService) JoinCluster(ctx context.Context, r *adminv1.JoinClusterRequest) (*adminv1.JoinClusterResponse, error) {
 	if r.GetAddress() == "" {
 		return nil, violation("address", "want the cluster address (host:port) of a member")
 	}
-	if a.Join == nil {
+	if svc.join == nil {
 		return nil, notHere("this node cannot join another cluster while it runs: start it with an empty data directory and --join %s", r.GetAddress())
 	}
-	members, err := a.Join(ctx, r.GetAddress())
+	members, err := svc.join(ctx, r.GetAddress())
 	return &adminv1.JoinClusterResponse{Members: members}, toStatus(err)
 }
 
-func (a *api) LeaveCluster(ctx context.Context, r *adminv1.LeaveClusterRequest) (*adminv1.LeaveClusterResponse, error) {
-	moved, err := a.leave(a.actor(ctx), r.GetForce())
+func (svc *clusterService) LeaveCluster(ctx context.Context, r *adminv1.LeaveClusterRequest) (*adminv1.LeaveClusterResponse, error) {
+	moved, err := svc.departures.leave(actor(ctx), r.GetForce())
 	return &adminv1.LeaveClusterResponse{QueuesMoved: uint64(moved)}, toStatus(err)
 }
 
-func (a *api) RemoveNode(ctx context.Context, r *adminv1.RemoveNodeRequest) (*adminv1.RemoveNodeResponse, error) {
-	n, err := a.Broker.Cluster().FindNode(r.GetNode())
+func (svc *clusterService) RemoveNode(ctx context.Context, r *adminv1.RemoveNodeRequest) (*adminv1.RemoveNodeResponse, error) {
+	n, err := svc.broker.Cluster().FindNode(r.GetNode())
 	if err != nil {
 		return nil, toStatus(err)
 	}
 	lost := 0
-	s := a.Broker.State()
+	s := svc.broker.State()
 	for q := range s.Queues() {
 		if s.OnlyOn(q, n.Name) {
 			lost++
 		}
 	}
-	if err := a.awaitRemovable(ctx, n.Name, r.GetForce()); err != nil {
+	if err := svc.departures.awaitRemovable(ctx, n.Name, r.GetForce()); err != nil {
 		return nil, toStatus(err)
 	}
-	if err := a.Broker.Cluster().RemoveNode(a.actor(ctx), n.Name, r.GetForce()); err != nil {
+	if err := svc.broker.Cluster().RemoveNode(actor(ctx), n.Name, r.GetForce()); err != nil {
 		return nil, toStatus(err)
 	}
-	return &adminv1.RemoveNodeResponse{QueuesLost: uint64(lost), Lost: losses(s, a.Broker.State(), n.Name)}, nil
+	return &adminv1.RemoveNodeResponse{QueuesLost: uint64(lost), Lost: losses(s, svc.broker.State(), n.Name)}, nil
 }
 
 // TransferLeader runs on the metadata leader.
-func (a *api) TransferLeader(ctx context.Context, r *adminv1.TransferLeaderRequest) (*adminv1.TransferLeaderResponse, error) {
-	leader, to := a.Broker.Meta().Leader(), ""
+func (svc *clusterService) TransferLeader(ctx context.Context, r *adminv1.TransferLeaderRequest) (*adminv1.TransferLeaderResponse, error) {
+	leader, to := svc.broker.Meta().Leader(), ""
 	if r.GetNode() != "" {
-		n, err := a.Broker.Cluster().FindNode(r.GetNode())
+		n, err := svc.broker.Cluster().FindNode(r.GetNode())
 		if err != nil {
 			return nil, toStatus(err)
 		}
 		if to = n.Name; to == leader {
-			return a.leads(leader), nil
+			return svc.leads(leader), nil
 		}
 	}
 	if leader == "" {
 		return nil, status.Error(codes.Unavailable, "the metadata group has no leader at the moment")
 	}
-	if conn := a.peers()[leader]; conn != nil && !a.trusted {
-		return adminv1.NewClusterServiceClient(conn).TransferLeader(a.forPeer(ctx), r)
+	if conn := svc.peers.conns()[leader]; conn != nil && !fromPeer(ctx) {
+		return adminv1.NewClusterServiceClient(conn).TransferLeader(svc.peers.forPeer(ctx), r)
 	}
-	if err := a.Broker.Cluster().TransferLeader(a.actor(ctx), to); err != nil {
+	if err := svc.broker.Cluster().TransferLeader(actor(ctx), to); err != nil {
 		return nil, toStatus(err)
 	}
-	return a.leads(a.Broker.Meta().Leader()), nil
+	return svc.leads(svc.broker.Meta().Leader()), nil
 }
 
-func (a *api) leads(id string) *adminv1.TransferLeaderResponse {
-	return &adminv1.TransferLeaderResponse{Leader: id, Name: a.nodeName(id)}
+func (svc *clusterService) leads(id string) *adminv1.TransferLeaderResponse {
+	return &adminv1.TransferLeaderResponse{Leader: id, Name: svc.broker.Cluster().NodeName(id)}
 }
 
-func (a *api) RebalanceQueues(r *adminv1.RebalanceQueuesRequest, stream grpc.ServerStreamingServer[adminv1.RebalanceQueuesResponse]) error {
+func (svc *clusterService) RebalanceQueues(r *adminv1.RebalanceQueuesRequest, stream grpc.ServerStreamingServer[adminv1.RebalanceQueuesResponse]) error {
 	if _, err := newRegex("name_regex", r.GetNameRegex()); err != nil {
 		return err
 	}
@@ -214,14 +211,15 @@ func (a *api) RebalanceQueues(r *adminv1.RebalanceQueuesRequest, stream grpc.Ser
 		}
 		f.VHostPattern = "^" + regexp.QuoteMeta(r.GetVhost()) + "$"
 	}
-	ctx, cancel := context.WithCancel(a.actor(stream.Context()))
+	ctx, cancel := context.WithCancel(actor(stream.Context()))
 	defer cancel()
 	var broken error
 	tell := func(s leadership.RebalanceStep) {
 		if s.Replica && !r.GetReportReplicas() {
 			return
 		}
-		out := &adminv1.RebalanceQueuesResponse{Vhost: text(s.VHost), Queue: text(s.Queue), From: a.nodeName(s.From), To: a.nodeName(s.To),
+		out := &adminv1.RebalanceQueuesResponse{Vhost: text(s.VHost), Queue: text(s.Queue),
+			From: svc.broker.Cluster().NodeName(s.From), To: svc.broker.Cluster().NodeName(s.To),
 			Done: uint64(s.Done), Total: uint64(s.Planned), Replica: s.Replica}
 		if s.Err != nil {
 			out.Error = text(s.Err.Error())
@@ -234,12 +232,12 @@ func (a *api) RebalanceQueues(r *adminv1.RebalanceQueuesRequest, stream grpc.Ser
 	var err error
 	if r.GetDryRun() {
 		var steps []leadership.RebalanceStep
-		steps, err = a.Broker.Leaders().PlanRebalance(ctx, f)
+		steps, err = svc.broker.Leaders().PlanRebalance(ctx, f)
 		for _, s := range steps {
 			tell(s)
 		}
 	} else {
-		err = a.Broker.Leaders().Rebalance(ctx, f, tell)
+		err = svc.broker.Leaders().Rebalance(ctx, f, tell)
 	}
 	return cmp.Or(broken, toStatus(err))
 }

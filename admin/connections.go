@@ -13,25 +13,35 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/admin/rates"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// connectionService implements adminv1.ConnectionServiceServer.
+type connectionService struct {
+	adminv1.UnsafeConnectionServiceServer
+	broker *cluster.Broker
+	amqp   *frontend.Server
+	meter  *rates.Meter
+	peers  *peers
+}
+
 // ownUser returns "" if the caller has the tag need, or else the user that it is limited to.
-func (a *api) ownUser(ctx context.Context, need tag) string {
-	if c := a.callerOf(ctx); !c.has(need) {
+func ownUser(ctx context.Context, need tag) string {
+	if c := callerOf(ctx); !c.has(need) {
 		return c.user.Name
 	}
 	return ""
 }
 
-// wanted returns a filter for this node's connections by vhost and user name; an empty value
-// matches all. A caller without the tag need is also limited to the connections of its own
+// wantedConnections returns a filter for this node's connections by vhost and user name; an empty
+// value matches all. A caller without the tag need is also limited to the connections of its own
 // identity, and the returned context passes that limit on to other nodes.
-func (a *api) wanted(ctx context.Context, need tag, vhost, user string) (context.Context, func(frontend.Connection) bool) {
+func wantedConnections(ctx context.Context, broker *cluster.Broker, need tag, vhost, user string) (context.Context, func(frontend.Connection) bool) {
 	var own map[uint64]bool
-	if c := a.callerOf(ctx); c.ownOnly || !c.has(need) {
-		own = a.Broker.ConnectionsOf(&c.user)
+	if c := callerOf(ctx); c.ownOnly || !c.has(need) {
+		own = broker.ConnectionsOf(&c.user)
 		ctx = metadata.AppendToOutgoingContext(ctx, ownerHeader, c.user.Namespace())
 	}
 	return ctx, func(c frontend.Connection) bool {
@@ -47,17 +57,17 @@ func askFor(user, own string) (ask string, any bool) {
 	return own, user == "" || user == own
 }
 
-func (a *api) ListConnections(ctx context.Context, r *adminv1.ListConnectionsRequest) (*adminv1.ListConnectionsResponse, error) {
+func (svc *connectionService) ListConnections(ctx context.Context, r *adminv1.ListConnectionsRequest) (*adminv1.ListConnectionsResponse, error) {
 	p, o, f, err := readOrderedList(r, connectionColumns)
 	if err != nil {
 		return nil, err
 	}
-	user, any := askFor(r.GetUser(), a.ownUser(ctx, monitoring))
+	user, any := askFor(r.GetUser(), ownUser(ctx, monitoring))
 	if !any {
 		return &adminv1.ListConnectionsResponse{}, nil
 	}
-	ctx, match := a.wanted(ctx, monitoring, r.GetVhost(), user)
-	all := a.AMQP.OpenConnections(func(c frontend.Connection) bool {
+	ctx, match := wantedConnections(ctx, svc.broker, monitoring, r.GetVhost(), user)
+	all := svc.amqp.OpenConnections(func(c frontend.Connection) bool {
 		if r.GetStreamsOnly() && c.Protocol.Label != frontend.StreamLabel {
 			return false
 		}
@@ -67,17 +77,17 @@ func (a *api) ListConnections(ctx context.Context, r *adminv1.ListConnectionsReq
 	readers := streamReaders{}
 	l := openList[frontend.OpenConnection, *adminv1.Connection]{
 		key:    func(c *frontend.OpenConnection) string { return keyOf(c.Title) },
-		sketch: a.sketchConnection,
+		sketch: sketchConnection,
 		show: func(c *frontend.OpenConnection) *adminv1.Connection {
 			st := c.Status()
-			shown := a.connectionOf(&st)
+			shown := connectionOf(svc.broker, svc.meter, &st)
 			if r.GetStreamsOnly() {
 				readers.describe(shown, c)
 			}
 			return shown
 		},
 	}
-	lone := r.GetLocalOnly() || len(a.peers()) == 0
+	lone := r.GetLocalOnly() || len(svc.peers.conns()) == 0
 	out.Connections, out.NextPageToken, out.TotalSize = l.page(all, p, o, lone)
 	readers.addLag(ctx)
 	if lone {
@@ -89,7 +99,7 @@ func (a *api) ListConnections(ctx context.Context, r *adminv1.ListConnectionsReq
 	in := &adminv1.ListConnectionsRequest{PageSize: uint32(p.size + o.offset), PageToken: r.GetPageToken(), Vhost: r.GetVhost(), User: user,
 		NamePrefix: r.GetNamePrefix(), NameRegex: r.GetNameRegex(), LocalOnly: true, OrderBy: r.GetOrderBy(), Descending: r.GetDescending(),
 		StreamsOnly: r.GetStreamsOnly()}
-	answers, unreachable := askPeers(ctx, a, adminv1.NewConnectionServiceClient, adminv1.ConnectionServiceClient.ListConnections,
+	answers, unreachable := askPeers(ctx, svc.peers, adminv1.NewConnectionServiceClient, adminv1.ConnectionServiceClient.ListConnections,
 		in, grpc.MaxCallRecvMsgSize(maxAnswer))
 	out.UnreachableNodes = unreachable
 	if r.GetStreamsOnly() {
@@ -101,7 +111,7 @@ func (a *api) ListConnections(ctx context.Context, r *adminv1.ListConnectionsReq
 }
 
 // sketchConnection fills in only the fields that connections can be ordered by.
-func (a *api) sketchConnection(c *frontend.OpenConnection) *adminv1.Connection {
+func sketchConnection(c *frontend.OpenConnection) *adminv1.Connection {
 	st := c.Status()
 	return &adminv1.Connection{Vhost: st.VHost, User: st.User, Channels: uint32(max(st.Channels, 0)), Connected: timestamppb.New(st.Since),
 		ReceivedBytes: st.Received, SentBytes: st.Sent, ReceiveRate: st.ReceiveRate, SendRate: st.SendRate, State: connectionStates[st.State],
@@ -115,10 +125,10 @@ var connectionStates = map[frontend.ConnectionState]adminv1.ConnectionState{
 	frontend.ConnectionBlocked: adminv1.ConnectionState_CONNECTION_STATE_BLOCKED,
 }
 
-func (a *api) connectionOf(c *frontend.ConnectionStatus) *adminv1.Connection {
-	perSecond, _ := a.meter.Look(c.ID, 0, c.Since, &c.Counts)
+func connectionOf(broker *cluster.Broker, meter *rates.Meter, c *frontend.ConnectionStatus) *adminv1.Connection {
+	perSecond, _ := meter.Look(c.ID, 0, c.Since, &c.Counts)
 	return &adminv1.Connection{
-		Name: text(c.Title()), Node: a.nodeName(a.Broker.NodeID()), Id: c.ID, Vhost: text(c.VHost), User: text(c.User), PeerAddress: c.Peer,
+		Name: text(c.Title()), Node: ownName(broker), Id: c.ID, Vhost: text(c.VHost), User: text(c.User), PeerAddress: c.Peer,
 		LocalAddress: c.Local, State: connectionStates[c.State], Channels: uint32(max(c.Channels, 0)), Connected: timestamppb.New(c.Since),
 		ClientProperties: fieldsOf(c.ClientProperties()), ClientName: text(c.Name), Mechanism: text(c.Mechanism), Tls: c.TLSVersion != "",
 		HeartbeatSeconds: uint32(c.Heartbeat / time.Second), FrameMax: c.FrameMax, ChannelMax: uint32(c.ChannelMax),
@@ -133,22 +143,22 @@ func errNoConnection(name string) error {
 	return status.Errorf(codes.NotFound, "no connection '%s'", name)
 }
 
-func (a *api) GetConnection(ctx context.Context, r *adminv1.GetConnectionRequest) (*adminv1.GetConnectionResponse, error) {
-	own := a.ownUser(ctx, monitoring)
-	ctx, match := a.wanted(ctx, monitoring, "", own)
-	list := a.AMQP.OpenConnections(func(c frontend.Connection) bool {
+func (svc *connectionService) GetConnection(ctx context.Context, r *adminv1.GetConnectionRequest) (*adminv1.GetConnectionResponse, error) {
+	own := ownUser(ctx, monitoring)
+	ctx, match := wantedConnections(ctx, svc.broker, monitoring, "", own)
+	list := svc.amqp.OpenConnections(func(c frontend.Connection) bool {
 		return match(c) && text(c.Title()) == r.GetName()
 	})
 	if len(list) > 0 {
 		st := list[0].Status()
-		shown := a.connectionOf(&st)
+		shown := connectionOf(svc.broker, svc.meter, &st)
 		shown.Sessions = sessionsOf(&list[0])
 		return &adminv1.GetConnectionResponse{Connection: shown}, nil
 	}
 	if r.GetLocalOnly() {
 		return nil, errNoConnection(r.GetName())
 	}
-	answers, unreachable := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.GetConnectionResponse, error) {
+	answers, unreachable := gather(ctx, svc.peers, func(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.GetConnectionResponse, error) {
 		out, err := adminv1.NewConnectionServiceClient(conn).GetConnection(ctx, &adminv1.GetConnectionRequest{Name: r.GetName(), LocalOnly: true})
 		return out, foundElsewhere(err)
 	})
@@ -184,14 +194,14 @@ func reasonOf(reason string) (string, error) {
 	return cmp.Or(reason, "closed by the administrator"), nil
 }
 
-func (a *api) CloseConnection(ctx context.Context, r *adminv1.CloseConnectionRequest) (*adminv1.CloseConnectionResponse, error) {
+func (svc *connectionService) CloseConnection(ctx context.Context, r *adminv1.CloseConnectionRequest) (*adminv1.CloseConnectionResponse, error) {
 	reason, err := reasonOf(r.GetReason())
 	if err != nil {
 		return nil, err
 	}
-	if own := a.ownUser(ctx, administrator); own != "" {
+	if own := ownUser(ctx, administrator); own != "" {
 		// Check the owner before another node is asked to close the connection.
-		c, err := a.GetConnection(ctx, &adminv1.GetConnectionRequest{Name: r.GetName()})
+		c, err := svc.GetConnection(ctx, &adminv1.GetConnectionRequest{Name: r.GetName()})
 		if err != nil {
 			return nil, err
 		}
@@ -199,14 +209,14 @@ func (a *api) CloseConnection(ctx context.Context, r *adminv1.CloseConnectionReq
 			return nil, status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s to close connections of other users", own, administrator)
 		}
 	}
-	ctx, match := a.wanted(ctx, administrator, "", "")
-	if a.AMQP.CloseConnections(reason, func(c frontend.Connection) bool { return match(c) && text(c.Title()) == r.GetName() }) > 0 {
+	ctx, match := wantedConnections(ctx, svc.broker, administrator, "", "")
+	if svc.amqp.CloseConnections(reason, func(c frontend.Connection) bool { return match(c) && text(c.Title()) == r.GetName() }) > 0 {
 		return &adminv1.CloseConnectionResponse{}, nil
 	}
 	if r.GetLocalOnly() {
 		return nil, errNoConnection(r.GetName())
 	}
-	answers, unreachable := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (bool, error) {
+	answers, unreachable := gather(ctx, svc.peers, func(ctx context.Context, conn grpc.ClientConnInterface) (bool, error) {
 		_, err := adminv1.NewConnectionServiceClient(conn).CloseConnection(ctx, &adminv1.CloseConnectionRequest{Name: r.GetName(), Reason: reason, LocalOnly: true})
 		return err == nil, foundElsewhere(err)
 	})
@@ -217,7 +227,7 @@ func (a *api) CloseConnection(ctx context.Context, r *adminv1.CloseConnectionReq
 }
 
 // CloseConnections closes only the caller's own connections, unless it is an administrator.
-func (a *api) CloseConnections(ctx context.Context, r *adminv1.CloseConnectionsRequest) (*adminv1.CloseConnectionsResponse, error) {
+func (svc *connectionService) CloseConnections(ctx context.Context, r *adminv1.CloseConnectionsRequest) (*adminv1.CloseConnectionsResponse, error) {
 	reason, err := reasonOf(r.GetReason())
 	if err != nil {
 		return nil, err
@@ -225,17 +235,17 @@ func (a *api) CloseConnections(ctx context.Context, r *adminv1.CloseConnectionsR
 	if r.GetVhost() == "" && r.GetUser() == "" && !r.GetAll() {
 		return nil, violation("all", "want true to close the connections of all virtual hosts and users, or else a vhost or a user")
 	}
-	user, any := askFor(r.GetUser(), a.ownUser(ctx, administrator))
+	user, any := askFor(r.GetUser(), ownUser(ctx, administrator))
 	if !any {
 		return nil, status.Errorf(codes.PermissionDenied, "the tag %s is needed to close connections of other users", administrator)
 	}
 	out := &adminv1.CloseConnectionsResponse{}
-	ctx, match := a.wanted(ctx, administrator, r.GetVhost(), user)
-	out.Closed = uint64(a.AMQP.CloseConnections(reason, match))
+	ctx, match := wantedConnections(ctx, svc.broker, administrator, r.GetVhost(), user)
+	out.Closed = uint64(svc.amqp.CloseConnections(reason, match))
 	if r.GetLocalOnly() {
 		return out, nil
 	}
-	answers, unreachable := askPeers(ctx, a, adminv1.NewConnectionServiceClient, adminv1.ConnectionServiceClient.CloseConnections,
+	answers, unreachable := askPeers(ctx, svc.peers, adminv1.NewConnectionServiceClient, adminv1.ConnectionServiceClient.CloseConnections,
 		&adminv1.CloseConnectionsRequest{Vhost: r.GetVhost(), User: user,
 			Reason: reason, All: r.GetAll(), LocalOnly: true})
 	for _, one := range answers {

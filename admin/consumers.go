@@ -7,11 +7,20 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *api) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest) (*adminv1.ListConsumersResponse, error) {
+// consumerService implements adminv1.ConsumerServiceServer.
+type consumerService struct {
+	adminv1.UnsafeConsumerServiceServer
+	broker *cluster.Broker
+	amqp   *frontend.Server
+	peers  *peers
+}
+
+func (svc *consumerService) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest) (*adminv1.ListConsumersResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
@@ -19,13 +28,13 @@ func (a *api) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest
 	key := func(c *adminv1.Consumer) string {
 		return keyOf(c.GetVhost(), c.GetQueue(), c.GetConnection(), number(c.GetChannel()), c.GetTag())
 	}
-	sees := a.visible(a.callerOf(ctx), monitoring)
+	sees := callerOf(ctx).visible(monitoring)
 	var all []*adminv1.Consumer
-	for _, c := range a.AMQP.ConsumerStatuses(func(c frontend.Connection) bool {
+	for _, c := range svc.amqp.ConsumerStatuses(func(c frontend.Connection) bool {
 		return (r.GetVhost() == "" || c.VHost == r.GetVhost()) && (r.GetConnection() == "" || text(c.Title()) == r.GetConnection()) && sees(c.VHost)
 	}) {
 		if (r.GetQueue() == "" || c.Queue == r.GetQueue()) && f.match(c.Queue) && (c.LosesLeases || !r.GetLosingLeases()) {
-			all = append(all, a.consumerOf(&c))
+			all = append(all, svc.consumerOf(&c))
 		}
 	}
 	out := &adminv1.ListConsumersResponse{}
@@ -33,8 +42,8 @@ func (a *api) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest
 	if r.GetLocalOnly() {
 		return out, f.err
 	}
-	vhosts := a.vhostsFor(ctx, r.GetVhost())
-	answers, unreachable := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (pages []*adminv1.ListConsumersResponse, _ error) {
+	vhosts := vhostsFor(ctx, svc.broker, r.GetVhost())
+	answers, unreachable := gather(ctx, svc.peers, func(ctx context.Context, conn grpc.ClientConnInterface) (pages []*adminv1.ListConsumersResponse, _ error) {
 		for _, vhost := range vhosts {
 			one, err := adminv1.NewConsumerServiceClient(conn).ListConsumers(ctx, &adminv1.ListConsumersRequest{
 				PageSize: uint32(p.size), PageToken: r.GetPageToken(), Vhost: vhost, Queue: r.GetQueue(), Connection: r.GetConnection(),
@@ -52,7 +61,7 @@ func (a *api) ListConsumers(ctx context.Context, r *adminv1.ListConsumersRequest
 	return out, f.err
 }
 
-func (a *api) consumerOf(c *frontend.ConsumerStatus) *adminv1.Consumer {
+func (svc *consumerService) consumerOf(c *frontend.ConsumerStatus) *adminv1.Consumer {
 	var ackTime *float64
 	if c.AckTime != nil {
 		ackTime = new(float64(c.AckTime.Microseconds()) / 1000)
@@ -61,7 +70,7 @@ func (a *api) consumerOf(c *frontend.ConsumerStatus) *adminv1.Consumer {
 		AckTimeMs: ackTime, OldestUnacknowledgedMs: uint64(c.LongestHeld.Milliseconds()), LosesLeases: c.LosesLeases,
 		TimeoutMs: uint64(c.Timeout.Milliseconds()), AckLeaseMs: uint64(c.Lease.Milliseconds()), ExpiredLeases: uint64(c.Expired),
 		Tag: text(c.Tag), Queue: text(c.Queue), Vhost: text(c.VHost), Connection: text(c.Title), Channel: uint32(c.Channel),
-		Node: a.nodeName(a.Broker.NodeID()), User: text(c.User), AckRequired: !c.NoAck, Exclusive: c.Exclusive, Prefetch: uint32(c.Prefetch),
+		Node: ownName(svc.broker), User: text(c.User), AckRequired: !c.NoAck, Exclusive: c.Exclusive, Prefetch: uint32(c.Prefetch),
 		Priority: c.Priority, MessagesUnacknowledged: c.Unacked, MessagesDelivered: c.Delivered, Arguments: fieldsOf(c.Arguments),
 		Activity: activities[c.Activity], ClientName: text(c.ClientName),
 	}

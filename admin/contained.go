@@ -24,6 +24,8 @@ func guard(f func() error) error {
 type wrapped struct {
 	grpc.ServiceRegistrar
 	around func(method func() error) error
+	// identify, if not nil, returns the caller that the methods find in their context.
+	identify func(context.Context) *caller
 }
 
 func (g wrapped) RegisterService(d *grpc.ServiceDesc, impl any) {
@@ -31,6 +33,9 @@ func (g wrapped) RegisterService(d *grpc.ServiceDesc, impl any) {
 	desc.Methods, desc.Streams = slices.Clone(d.Methods), slices.Clone(d.Streams)
 	for i, m := range d.Methods {
 		desc.Methods[i].Handler = func(srv any, ctx context.Context, decode func(any) error, next grpc.UnaryServerInterceptor) (answer any, _ error) {
+			if g.identify != nil {
+				ctx = context.WithValue(ctx, callerKey{}, g.identify(ctx))
+			}
 			err := g.around(func() (err error) {
 				answer, err = m.Handler(srv, ctx, decode, next)
 				return err
@@ -40,8 +45,20 @@ func (g wrapped) RegisterService(d *grpc.ServiceDesc, impl any) {
 	}
 	for i, m := range d.Streams {
 		desc.Streams[i].Handler = func(srv any, stream grpc.ServerStream) error {
+			if g.identify != nil {
+				ctx := stream.Context()
+				stream = identifiedStream{stream, context.WithValue(ctx, callerKey{}, g.identify(ctx))}
+			}
 			return g.around(func() error { return m.Handler(srv, stream) })
 		}
 	}
 	g.ServiceRegistrar.RegisterService(&desc, impl)
 }
+
+// identifiedStream is a stream whose context has its caller.
+type identifiedStream struct {
+	grpc.ServerStream
+	ctx context.Context
+}
+
+func (s identifiedStream) Context() context.Context { return s.ctx }

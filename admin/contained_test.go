@@ -22,14 +22,14 @@ func (drillStream) Context() context.Context { panic(contain.Drill("stream")) }
 // TestPanicsEndOneCall is not parallel: its reports would fail the test whose node started last.
 func TestPanicsEndOneCall(t *testing.T) {
 	contain.LogTo(slog.New(slog.DiscardHandler))
-	a, methods := new(api), &methodTable{make(map[string]grpc.MethodDesc), make(map[string]grpc.StreamDesc)}
-	a.register(methods)
+	methods := newMethodTable(new(services))
 	for name, m := range methods.unary {
-		if _, err := m.Handler(a, t.Context(), func(any) error { panic(contain.Drill("unary")) }, nil); status.Code(err) != codes.Internal {
+		if _, err := m.desc.Handler(m.service, t.Context(), func(any) error { panic(contain.Drill("unary")) }, nil); status.Code(err) != codes.Internal {
 			t.Errorf("%s: got %v, want INTERNAL", name, err)
 		}
 	}
-	if err := methods.streams[adminv1.WatchService_WatchLogs_FullMethodName].Handler(a, drillStream{}); status.Code(err) != codes.Internal {
+	m := methods.streams[adminv1.WatchService_WatchLogs_FullMethodName]
+	if err := m.desc.Handler(m.service, drillStream{}); status.Code(err) != codes.Internal {
 		t.Errorf("a stream: got %v, want INTERNAL", err)
 	}
 	f := newFeed[int]()

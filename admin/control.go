@@ -19,8 +19,8 @@ import (
 // announceTime is how long NODE_ACTION_ANNOUNCE_STOP lasts.
 const announceTime = 5 * time.Second
 
-func (a *api) stopAnnounced() bool {
-	at := a.announced.Load()
+func (svc *nodeService) stopAnnounced() bool {
+	at := svc.announced.Load()
 	return at != nil && time.Since(*at) < announceTime
 }
 
@@ -31,7 +31,7 @@ func checkAction(action adminv1.NodeAction) error {
 	return nil
 }
 
-func (a *api) ControlNode(ctx context.Context, r *adminv1.ControlNodeRequest) (*adminv1.ControlNodeResponse, error) {
+func (svc *nodeService) ControlNode(ctx context.Context, r *adminv1.ControlNodeRequest) (*adminv1.ControlNodeResponse, error) {
 	if err := checkAction(r.GetAction()); err != nil {
 		return nil, err
 	}
@@ -39,31 +39,31 @@ func (a *api) ControlNode(ctx context.Context, r *adminv1.ControlNodeRequest) (*
 	case adminv1.NodeAction_NODE_ACTION_START:
 		return &adminv1.ControlNodeResponse{}, nil
 	case adminv1.NodeAction_NODE_ACTION_ANNOUNCE_STOP:
-		a.announced.Store(new(time.Now()))
+		svc.announced.Store(new(time.Now()))
 		return &adminv1.ControlNodeResponse{}, nil
 	case adminv1.NodeAction_NODE_ACTION_APPLY_PLUGINS:
-		if a.ApplyPlugins == nil {
+		if svc.applyPlugins == nil {
 			return nil, notHere("this node has no list of plugins")
 		}
-		if err := a.ApplyPlugins(ctx); err != nil {
+		if err := svc.applyPlugins(ctx); err != nil {
 			return nil, notHere("not all ports are as the list of plugins says: %v", err)
 		}
 		return &adminv1.ControlNodeResponse{}, nil
 	case adminv1.NodeAction_NODE_ACTION_RESET, adminv1.NodeAction_NODE_ACTION_FORCE_RESET:
 		return nil, notHere("the node is running: stop it first (stop_app, or brokerctl nodes stop)")
 	}
-	if p, ok := peer.FromContext(ctx); !ok || p.Addr.Network() != "unix" || a.Control == nil {
+	if p, ok := peer.FromContext(ctx); !ok || p.Addr.Network() != "unix" || svc.control == nil {
 		return nil, notHere("a node is stopped only over its socket, because only that can start it again: run the command on its machine")
 	}
-	return &adminv1.ControlNodeResponse{}, a.Control(ctx, r.GetAction())
+	return &adminv1.ControlNodeResponse{}, svc.control(ctx, r.GetAction())
 }
 
 // Nodes returns the nodes of the cluster.
-func (s *Server) Nodes() []*adminv1.Node { return s.api.nodes() }
+func (s *Server) Nodes() []*adminv1.Node { return nodesOf(s.opts.Broker) }
 
 // Leave takes this node out of its cluster, as LeaveCluster does.
 func (s *Server) Leave(ctx context.Context) error {
-	_, err := s.api.leave(ctx, false)
+	_, err := s.departures.leave(ctx, false)
 	return err
 }
 

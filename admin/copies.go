@@ -8,11 +8,11 @@ import (
 )
 
 // describeStores fills in where an exchange keeps its state.
-func (a *api) describeStores(out *adminv1.Exchange, stores []*meta.Queue) {
+func (svc *exchangeService) describeStores(out *adminv1.Exchange, stores []*meta.Queue) {
 	for _, q := range stores {
-		home := a.homeOf(q)
+		home := homeOf(svc.broker, q)
 		if q.Group == 0 {
-			if home.members = []string{home.leader}; a.Broker.Cluster().Reachable(q.Leader) {
+			if home.members = []string{home.leader}; svc.broker.Cluster().Reachable(q.Leader) {
 				home.online = home.members
 			}
 		}
@@ -24,20 +24,12 @@ func (a *api) describeStores(out *adminv1.Exchange, stores []*meta.Queue) {
 	}
 }
 
-func (a *api) ConvertExchange(ctx context.Context, r *adminv1.ConvertExchangeRequest) (*adminv1.ConvertExchangeResponse, error) {
-	access, err := a.act(ctx, r.GetVhost())
+func (svc *exchangeService) ConvertExchange(ctx context.Context, r *adminv1.ConvertExchangeRequest) (*adminv1.ConvertExchangeResponse, error) {
+	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.ConvertExchangeResponse{}, toStatus(access.ConvertExchange(a.actor(ctx), r.GetName(), r.GetType()))
-}
-
-// findQueueOrStore is findQueue, but finds the stores of exchanges too.
-func (a *api) findQueueOrStore(vhost, name string) (*meta.Queue, error) {
-	if q := a.Broker.State().AnyQueue(vhost, name); q != nil {
-		return q, nil
-	}
-	return a.findQueue(vhost, name)
+	return &adminv1.ConvertExchangeResponse{}, toStatus(access.ConvertExchange(actor(ctx), r.GetName(), r.GetType()))
 }
 
 // maxLosses bounds RemoveNodeResponse.Lost.

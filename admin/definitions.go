@@ -3,17 +3,25 @@ package admin
 import (
 	"cmp"
 	"context"
+	"log/slog"
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// definitionService implements adminv1.DefinitionServiceServer.
+type definitionService struct {
+	adminv1.UnsafeDefinitionServiceServer
+	broker *cluster.Broker
+	log    *slog.Logger
+}
+
 // maxSteps bounds the steps of a plan that are shown.
 const maxSteps = 100_000
 
-func (a *api) ExportDefinitions(_ context.Context, r *adminv1.ExportDefinitionsRequest) (*adminv1.ExportDefinitionsResponse, error) {
-	s := a.Broker.State()
+func (svc *definitionService) ExportDefinitions(_ context.Context, r *adminv1.ExportDefinitionsRequest) (*adminv1.ExportDefinitionsResponse, error) {
+	s := svc.broker.State()
 	if v := r.GetVhost(); v != "" && s.VHost(v) == nil {
 		return nil, toStatus(noVHost(v))
 	}
@@ -22,13 +30,13 @@ func (a *api) ExportDefinitions(_ context.Context, r *adminv1.ExportDefinitionsR
 }
 
 // plan parses a file and compares it with the cluster. skip leaves out invalid entries.
-func (a *api) plan(ctx context.Context, data []byte, file, vhost string, skip bool) (definitions.Plan, *definitions.Definitions, error) {
+func (svc *definitionService) plan(ctx context.Context, data []byte, file, vhost string, skip bool) (definitions.Plan, *definitions.Definitions, error) {
 	file = cmp.Or(file, "definitions")
 	parse := definitions.Parse
 	if skip {
 		parse = definitions.ParseValid
 	}
-	s := a.Broker.State()
+	s := svc.broker.State()
 	d, err := parse(ctx, data, file)
 	if err != nil {
 		return nil, nil, definitions.AllMistakes(ctx, s, data, file, vhost, err)
@@ -51,7 +59,7 @@ func (a *api) plan(ctx context.Context, data []byte, file, vhost string, skip bo
 	if err != nil {
 		return nil, nil, err
 	}
-	p, wrong := p.CheckLinks(a.actor(ctx), a.Broker)
+	p, wrong := p.CheckLinks(actor(ctx), svc.broker)
 	if len(wrong) > 0 && !skip {
 		return nil, nil, wrong
 	}
@@ -102,23 +110,23 @@ func planOf(p definitions.Plan, d *definitions.Definitions, prune bool) *adminv1
 	return out
 }
 
-func (a *api) DiffDefinitions(ctx context.Context, r *adminv1.DiffDefinitionsRequest) (*adminv1.DiffDefinitionsResponse, error) {
-	p, d, err := a.plan(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), false)
+func (svc *definitionService) DiffDefinitions(ctx context.Context, r *adminv1.DiffDefinitionsRequest) (*adminv1.DiffDefinitionsResponse, error) {
+	p, d, err := svc.plan(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), false)
 	if err != nil {
 		return nil, toStatus(err)
 	}
 	out := planOf(p, d, r.GetPrune())
-	out.Warnings = appendProblems(out.Warnings, p.TypeWarnings(a.Broker))
+	out.Warnings = appendProblems(out.Warnings, p.TypeWarnings(svc.broker))
 	return &adminv1.DiffDefinitionsResponse{Plan: out}, nil
 }
 
-func (a *api) apply(ctx context.Context, data []byte, file, vhost string, skip bool, o definitions.ApplyOptions) (*adminv1.DefinitionPlan, error) {
-	p, d, err := a.plan(ctx, data, file, vhost, skip)
+func (svc *definitionService) apply(ctx context.Context, data []byte, file, vhost string, skip bool, o definitions.ApplyOptions) (*adminv1.DefinitionPlan, error) {
+	p, d, err := svc.plan(ctx, data, file, vhost, skip)
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	o.Actor = a.callerOf(ctx).user.Name
-	report, err := definitions.Apply(a.actor(ctx), a.Broker, p, o)
+	o.Actor = callerOf(ctx).user.Name
+	report, err := definitions.Apply(actor(ctx), svc.broker, p, o)
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -127,14 +135,14 @@ func (a *api) apply(ctx context.Context, data []byte, file, vhost string, skip b
 	for _, w := range report.Warnings {
 		effects = append(effects, text(w.Error()))
 		if !o.DryRun {
-			a.log.Warn("definitions", "warning", w.Error())
+			svc.log.Warn("definitions", "warning", w.Error())
 		}
 	}
 	out.Warnings = append(effects, out.Warnings...)
 	return out, nil
 }
 
-func (a *api) ImportDefinitions(ctx context.Context, r *adminv1.ImportDefinitionsRequest) (*adminv1.ImportDefinitionsResponse, error) {
+func (svc *definitionService) ImportDefinitions(ctx context.Context, r *adminv1.ImportDefinitionsRequest) (*adminv1.ImportDefinitionsResponse, error) {
 	// brokerctl 0.2.0 restores a backup by a request that equals its import of a file of this name.
 	// A restore is the safe guess: the answer warns of links that are held back, and that release
 	// neither started links nor had the limits that a restore is exempt from.
@@ -145,12 +153,12 @@ func (a *api) ImportDefinitions(ctx context.Context, r *adminv1.ImportDefinition
 	if restores || r.GetHoldBackLinks() {
 		ctx = cluster.HoldBack(ctx)
 	}
-	p, err := a.apply(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), r.GetSkipInvalid(), definitions.ApplyOptions{Spread: r.GetSpreadLeaders()})
+	p, err := svc.apply(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), r.GetSkipInvalid(), definitions.ApplyOptions{Spread: r.GetSpreadLeaders()})
 	return &adminv1.ImportDefinitionsResponse{Plan: p}, err
 }
 
-func (a *api) ApplyDefinitions(ctx context.Context, r *adminv1.ApplyDefinitionsRequest) (*adminv1.ApplyDefinitionsResponse, error) {
-	p, err := a.apply(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), false,
+func (svc *definitionService) ApplyDefinitions(ctx context.Context, r *adminv1.ApplyDefinitionsRequest) (*adminv1.ApplyDefinitionsResponse, error) {
+	p, err := svc.apply(ctx, r.GetDefinitions(), r.GetFile(), r.GetVhost(), false,
 		definitions.ApplyOptions{Prune: r.GetPrune(), DryRun: r.GetDryRun()})
 	return &adminv1.ApplyDefinitionsResponse{Plan: p}, err
 }

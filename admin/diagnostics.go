@@ -11,33 +11,57 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/brokerd/brokerd/admin/doctor"
+	"github.com/brokerd/brokerd/admin/migrate"
+	"github.com/brokerd/brokerd/admin/rates"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// diagnosticService implements adminv1.DiagnosticServiceServer.
+type diagnosticService struct {
+	adminv1.UnsafeDiagnosticServiceServer
+	broker         *cluster.Broker
+	amqp           *frontend.Server
+	host           Host
+	started        time.Time
+	meter          *rates.Meter
+	peers          *peers
+	sampler        *sampler
+	lister         *queueLister
+	logs           *Logs // may be nil
+	migrations     *migrate.Service
+	links          *linkService
+	node           *nodeService
+	collectCluster func(*collection) // the listings of a support archive
+}
+
 const maxFindings = 1000
 
-func (a *api) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*adminv1.DiagnoseResponse, error) {
+func (svc *diagnosticService) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*adminv1.DiagnoseResponse, error) {
 	names, wanted := doctor.Checks(), r.GetChecks()
 	for _, name := range wanted {
 		if !slices.Contains(names, name) {
 			return nil, violation("checks", "got %q, want some of %s", name, strings.Join(names, ", "))
 		}
 	}
-	name := a.nodeName(a.Broker.NodeID())
+	name := ownName(svc.broker)
 	list := doctor.Examine(&doctor.Node{
-		Name: name, Started: a.started, Timeout: PeerTimeout, Broker: a.Broker, AMQP: a.AMQP, Meter: a.meter,
-		Usage: a.Host.Usage(), Certificates: a.Host.Certificates(), Alarms: a.alarmsOf(name),
-		Queues: a.ledQueues, Nodes: a.nodes, Migration: a.migrations.Live, Links: a.linkStatuses, Link: a.linkOf, StreamStats: a.streamStats,
-		Clocks:  func() []doctor.ClockReading { return a.readClocks(ctx) },
-		Traffic: func() map[string]frontend.Traffic { return a.census().traffic },
+		Name: name, Started: svc.started, Timeout: PeerTimeout, Broker: svc.broker, AMQP: svc.amqp, Meter: svc.meter,
+		Usage: svc.host.Usage(), Certificates: svc.host.Certificates(), Alarms: alarmsOf(svc.broker, name),
+		Queues: svc.lister.ledQueues, Migration: svc.migrations.Live, Links: svc.links.linkStatuses, Link: svc.links.linkOf,
+		StreamStats: func(q *meta.Queue, details bool) *adminv1.StreamStats { return streamStats(svc.broker, q, details) },
+		Nodes:       func() []*adminv1.Node { return nodesOf(svc.broker) },
+		Clocks:      func() []doctor.ClockReading { return svc.readClocks(ctx) },
+		Traffic:     func() map[string]frontend.Traffic { return svc.sampler.census().traffic },
 	}, wanted, r.GetLocalOnly())
 	out := &adminv1.DiagnoseResponse{}
 	if !r.GetLocalOnly() {
 		out.Checks = slices.DeleteFunc(names, func(name string) bool { return len(wanted) > 0 && !slices.Contains(wanted, name) })
 		var answers []*adminv1.DiagnoseResponse
-		answers, out.UnreachableNodes = askPeers(ctx, a, adminv1.NewDiagnosticServiceClient, adminv1.DiagnosticServiceClient.Diagnose,
+		answers, out.UnreachableNodes = askPeers(ctx, svc.peers, adminv1.NewDiagnosticServiceClient, adminv1.DiagnosticServiceClient.Diagnose,
 			&adminv1.DiagnoseRequest{Checks: r.GetChecks(), LocalOnly: true})
 		for _, one := range answers {
 			list = append(list, one.GetFindings()...)
@@ -53,45 +77,45 @@ func (a *api) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*adminv
 	return out, nil
 }
 
-func (a *api) CheckHealth(ctx context.Context, r *adminv1.CheckHealthRequest) (*adminv1.CheckHealthResponse, error) {
-	node := a.nodeName(a.Broker.NodeID())
+func (svc *diagnosticService) CheckHealth(ctx context.Context, r *adminv1.CheckHealthRequest) (*adminv1.CheckHealthResponse, error) {
+	node := ownName(svc.broker)
 	out := &adminv1.CheckHealthResponse{}
 	add := func(name, reason string) {
 		out.Checks = append(out.Checks, &adminv1.HealthCheck{Name: name, Ok: reason == "", Reason: reason, Node: node})
 	}
 	reason := ""
-	if why := a.Broker.Cluster().Leaderless(); why != "" {
+	if why := svc.broker.Cluster().Leaderless(); why != "" {
 		reason = "the metadata group has no leader: " + why
 	}
 	add("metadata_leader", reason)
 	reason = ""
-	for _, alarm := range a.alarmsOf(node) {
+	for _, alarm := range alarmsOf(svc.broker, node) {
 		reason = strings.TrimSpace(reason + " low on " + alarm.GetResource())
 	}
 	add("alarms", reason)
 	reason = ""
-	usage := a.Host.Usage()
-	if !slices.ContainsFunc(a.Host.Listeners(), func(l Listener) bool { return strings.HasPrefix(l.Protocol, "amqp") }) {
+	usage := svc.host.Usage()
+	if !slices.ContainsFunc(svc.host.Listeners(), func(l Listener) bool { return strings.HasPrefix(l.Protocol, "amqp") }) {
 		reason = "no listener for AMQP"
-	} else if a.AMQP.Refusing() {
+	} else if svc.amqp.Refusing() {
 		reason = "new connections are refused (brokerctl nodes resume)"
 	} else if usage.FewFDs {
 		reason = fmt.Sprintf("new connections are refused: %d of %d file descriptors are in use", usage.FDs, usage.MaxFDs)
 	}
 	add("listeners", reason)
 	add("store", usage.StoreTrouble)
-	add("fitness", unfitText(a.Broker.Cluster().Unfit()))
+	add("fitness", unfitText(svc.broker.Cluster().Unfit()))
 	if !r.GetLocalOnly() {
-		if !a.Broker.Cluster().Withdrawn() { // or it would take all other nodes for lost
-			add("quorum_queues", a.minority())
+		if !svc.broker.Cluster().Withdrawn() { // or it would take all other nodes for lost
+			add("quorum_queues", svc.minority())
 		}
 		var answers []*adminv1.CheckHealthResponse
-		answers, out.UnreachableNodes = askPeers(ctx, a, adminv1.NewDiagnosticServiceClient, adminv1.DiagnosticServiceClient.CheckHealth,
+		answers, out.UnreachableNodes = askPeers(ctx, svc.peers, adminv1.NewDiagnosticServiceClient, adminv1.DiagnosticServiceClient.CheckHealth,
 			&adminv1.CheckHealthRequest{LocalOnly: true})
 		for _, one := range answers {
 			out.Checks = append(out.Checks, one.GetChecks()...)
 		}
-		for _, n := range a.nodes() { // the other checks of such a node may wait for its disk
+		for _, n := range nodesOf(svc.broker) { // the other checks of such a node may wait for its disk
 			if n.GetUnfit() != "" && slices.Contains(out.UnreachableNodes, n.GetName()) {
 				out.Checks = append(out.Checks, &adminv1.HealthCheck{Name: "fitness", Reason: n.GetUnfit(), Node: n.GetName()})
 			}
@@ -102,8 +126,8 @@ func (a *api) CheckHealth(ctx context.Context, r *adminv1.CheckHealthRequest) (*
 }
 
 // readClocks reads the clocks of the other nodes.
-func (a *api) readClocks(ctx context.Context) []doctor.ClockReading {
-	readings, _ := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (doctor.ClockReading, error) {
+func (svc *diagnosticService) readClocks(ctx context.Context) []doctor.ClockReading {
+	readings, _ := gather(ctx, svc.peers, func(ctx context.Context, conn grpc.ClientConnInterface) (doctor.ClockReading, error) {
 		sent := time.Now()
 		st, err := adminv1.NewNodeServiceClient(conn).GetNodeStatus(ctx, &adminv1.GetNodeStatusRequest{})
 		took := time.Since(sent)
@@ -121,8 +145,8 @@ func unfitText(u *membership.Unfitness) string {
 }
 
 // minority describes the quorum queues without a majority, "" if there are none.
-func (a *api) minority() string {
-	if n := a.Broker.WithoutMajority(); n > 0 {
+func (svc *diagnosticService) minority() string {
+	if n := svc.broker.WithoutMajority(); n > 0 {
 		return fmt.Sprintf("%d quorum queues have no majority of their members, or no leader", n)
 	}
 	return ""

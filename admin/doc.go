@@ -11,6 +11,11 @@
 // says whether the caller also needs permissions in the virtual host. A method that is not in the
 // table is refused.
 //
+// # Services
+//
+// Each gRPC service is a type of its own, which newServices gives only what it uses. The same
+// services answer operators and other nodes; a handler finds its caller in the context.
+//
 // # Answers
 //
 // The package owns no definitions and no messages. It reads users, queues, exchanges and other

@@ -22,17 +22,17 @@ func addTraffic(x, from *adminv1.Exchange) *adminv1.Exchange {
 }
 
 // exchangeCounts sums the traffic of a vhost ("" for all) over all nodes, or only the local one.
-func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) exchangeCounts {
+func (svc *exchangeService) exchangeCounts(ctx context.Context, vhost string, local bool) exchangeCounts {
 	c := make(exchangeCounts)
-	for t := range a.Broker.ExchangeTraffic() {
+	for t := range svc.broker.ExchangeTraffic() {
 		if vhost == "" || t.VHost == vhost {
-			c[exchangeName{t.VHost, t.Name}] = &adminv1.Exchange{Messages: rates.Show(rates.ExchangeCounts(t)), Rates: a.meter.OfExchange(t.VHost, t.Name)}
+			c[exchangeName{t.VHost, t.Name}] = &adminv1.Exchange{Messages: rates.Show(rates.ExchangeCounts(t)), Rates: svc.meter.OfExchange(t.VHost, t.Name)}
 		}
 	}
 	if local {
 		return c
 	}
-	answers, _ := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) ([]*adminv1.Exchange, error) {
+	answers, _ := gather(ctx, svc.peers, func(ctx context.Context, conn grpc.ClientConnInterface) ([]*adminv1.Exchange, error) {
 		in := &adminv1.ListExchangesRequest{Vhost: vhost, LocalOnly: true, WithMessages: true}
 		return paging.All(ctx, adminv1.NewExchangeServiceClient(conn).ListExchanges, in,
 			(*adminv1.ListExchangesResponse).GetExchanges, grpc.MaxCallRecvMsgSize(maxAnswer))
@@ -47,15 +47,15 @@ func (a *api) exchangeCounts(ctx context.Context, vhost string, local bool) exch
 }
 
 // countExchange adds the exchange's traffic, and its history if requested, to out.
-func (a *api) countExchange(ctx context.Context, out *adminv1.GetExchangeResponse, r *adminv1.GetExchangeRequest) {
-	out.Exchange.Messages = rates.Show(rates.ExchangeCounts(a.Broker.TrafficOf(r.GetVhost(), r.GetName())))
-	out.Exchange.Rates = a.meter.OfExchange(r.GetVhost(), r.GetName())
+func (svc *exchangeService) countExchange(ctx context.Context, out *adminv1.GetExchangeResponse, r *adminv1.GetExchangeRequest) {
+	out.Exchange.Messages = rates.Show(rates.ExchangeCounts(svc.broker.TrafficOf(r.GetVhost(), r.GetName())))
+	out.Exchange.Rates = svc.meter.OfExchange(r.GetVhost(), r.GetName())
 	if r.GetWithHistory() {
-		out.Histories = append(histories(a.meter.ExchangeHistory(r.GetVhost(), r.GetName())), a.meter.LostHistories()...)
+		out.Histories = append(histories(svc.meter.ExchangeHistory(r.GetVhost(), r.GetName())), svc.meter.LostHistories()...)
 	}
 	if !r.GetLocalOnly() {
 		in := &adminv1.GetExchangeRequest{Vhost: r.GetVhost(), Name: r.GetName(), WithHistory: r.GetWithHistory(), LocalOnly: true}
-		answers, _ := askPeers(ctx, a, adminv1.NewExchangeServiceClient, adminv1.ExchangeServiceClient.GetExchange, in)
+		answers, _ := askPeers(ctx, svc.peers, adminv1.NewExchangeServiceClient, adminv1.ExchangeServiceClient.GetExchange, in)
 		for _, one := range answers {
 			addTraffic(out.Exchange, one.GetExchange())
 			out.Histories = append(out.Histories, one.GetHistories()...)

@@ -3,20 +3,29 @@ package admin
 import (
 	"context"
 
+	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *api) ListExchanges(ctx context.Context, r *adminv1.ListExchangesRequest) (*adminv1.ListExchangesResponse, error) {
+// exchangeService implements adminv1.ExchangeServiceServer.
+type exchangeService struct {
+	adminv1.UnsafeExchangeServiceServer
+	broker *cluster.Broker
+	meter  *rates.Meter
+	peers  *peers
+}
+
+func (svc *exchangeService) ListExchanges(ctx context.Context, r *adminv1.ListExchangesRequest) (*adminv1.ListExchangesResponse, error) {
 	p, f, err := readList(r)
 	if err != nil {
 		return nil, err
 	}
-	s := a.Broker.State()
-	sees := a.visible(a.callerOf(ctx), monitoring)
-	counts := a.exchangeCounts(ctx, r.GetVhost(), r.GetLocalOnly())
+	s := svc.broker.State()
+	sees := callerOf(ctx).visible(monitoring)
+	counts := svc.exchangeCounts(ctx, r.GetVhost(), r.GetLocalOnly())
 	match := func(x *meta.Exchange) bool {
 		return f.match(x.Name) && (r.GetType() == "" || x.Type == r.GetType()) && sees(x.VHost) &&
 			(!r.GetWithMessages() || counts[exchangeName{x.VHost, x.Name}] != nil)
@@ -38,7 +47,7 @@ func (a *api) ListExchanges(ctx context.Context, r *adminv1.ListExchangesRequest
 	})
 	out := &adminv1.ListExchangesResponse{NextPageToken: next, TotalSize: total}
 	for _, x := range list {
-		out.Exchanges = append(out.Exchanges, addTraffic(a.exchangeOf(s, x), counts[exchangeName{x.VHost, x.Name}]))
+		out.Exchanges = append(out.Exchanges, addTraffic(svc.exchangeOf(s, x), counts[exchangeName{x.VHost, x.Name}]))
 	}
 	return out, f.err
 }
@@ -48,22 +57,22 @@ func defaultExchange(vhost string) *meta.Exchange {
 	return &meta.Exchange{VHost: vhost, Type: exchange.Direct, Durable: true}
 }
 
-func (a *api) exchangeOf(s *meta.State, x *meta.Exchange) *adminv1.Exchange {
+func (svc *exchangeService) exchangeOf(s *meta.State, x *meta.Exchange) *adminv1.Exchange {
 	out := &adminv1.Exchange{Vhost: text(x.VHost), Name: text(x.Name), Type: text(x.Type), Durable: x.Durable, AutoDelete: x.AutoDelete,
 		Internal: x.Internal, Arguments: Fields(x.Arguments)}
-	a.describeStores(out, s.Stores(x))
+	svc.describeStores(out, s.Stores(x))
 	if x.Name != "" {
 		for range s.BindingsFrom(x.VHost, x.Name) {
 			out.Bindings++
 		}
-		effective := a.Broker.Policies(x.VHost).ForExchange(x.Name, x.Type)
+		effective := svc.broker.Policies(x.VHost).ForExchange(x.Name, x.Type)
 		out.Policy = text(effective.Policy)
 	}
 	return out
 }
 
-func (a *api) GetExchange(ctx context.Context, r *adminv1.GetExchangeRequest) (*adminv1.GetExchangeResponse, error) {
-	s := a.Broker.State()
+func (svc *exchangeService) GetExchange(ctx context.Context, r *adminv1.GetExchangeRequest) (*adminv1.GetExchangeResponse, error) {
+	s := svc.broker.State()
 	if s.VHost(r.GetVhost()) == nil {
 		return nil, toStatus(noVHost(r.GetVhost()))
 	}
@@ -74,25 +83,16 @@ func (a *api) GetExchange(ctx context.Context, r *adminv1.GetExchangeRequest) (*
 	if x == nil {
 		return nil, toStatus(&meta.NameError{Err: meta.ErrNoExchange, VHost: r.GetVhost(), Name: r.GetName()})
 	}
-	out := &adminv1.GetExchangeResponse{Exchange: a.exchangeOf(s, x)}
+	out := &adminv1.GetExchangeResponse{Exchange: svc.exchangeOf(s, x)}
 	if r.GetName() != "" {
-		settings, _ := a.Broker.EffectiveSettings(nil, x)
+		settings, _ := svc.broker.EffectiveSettings(nil, x)
 		out.Settings = settingsOf(settings)
 	}
-	a.countExchange(ctx, out, r)
+	svc.countExchange(ctx, out, r)
 	return out, nil
 }
 
-// act opens a vhost with the caller's permissions.
-func (a *api) act(ctx context.Context, vhost string) (*cluster.Access, error) {
-	if vhost == "" {
-		return nil, violation("vhost", "want the name of a virtual host")
-	}
-	access, err := a.Broker.Act(a.actor(ctx), a.callerOf(ctx).as(), vhost)
-	return access, toStatus(err)
-}
-
-func (a *api) DeclareExchange(ctx context.Context, r *adminv1.DeclareExchangeRequest) (*adminv1.DeclareExchangeResponse, error) {
+func (svc *exchangeService) DeclareExchange(ctx context.Context, r *adminv1.DeclareExchangeRequest) (*adminv1.DeclareExchangeResponse, error) {
 	x := r.GetExchange()
 	if x == nil {
 		return nil, violation("exchange", "want an exchange")
@@ -107,11 +107,11 @@ func (a *api) DeclareExchange(ctx context.Context, r *adminv1.DeclareExchangeReq
 	if err != nil {
 		return nil, err
 	}
-	access, err := a.act(ctx, x.GetVhost())
+	access, err := act(ctx, svc.broker, x.GetVhost())
 	if err != nil {
 		return nil, err
 	}
-	existed := a.Broker.State().Exchange(x.GetVhost(), x.GetName()) != nil
+	existed := svc.broker.State().Exchange(x.GetVhost(), x.GetName()) != nil
 	err = access.DeclareExchange(cluster.ExchangeSpec{Name: x.GetName(), Type: x.GetType(), Durable: x.GetDurable(),
 		AutoDelete: x.GetAutoDelete(), Internal: x.GetInternal(), Arguments: args})
 	return &adminv1.DeclareExchangeResponse{Created: !existed}, toStatus(err)
@@ -120,15 +120,15 @@ func (a *api) DeclareExchange(ctx context.Context, r *adminv1.DeclareExchangeReq
 // defaultExchangeText matches the error that AMQP clients get.
 const defaultExchangeText = "ACCESS_REFUSED - operation not permitted on the default exchange"
 
-func (a *api) DeleteExchange(ctx context.Context, r *adminv1.DeleteExchangeRequest) (*adminv1.DeleteExchangeResponse, error) {
+func (svc *exchangeService) DeleteExchange(ctx context.Context, r *adminv1.DeleteExchangeRequest) (*adminv1.DeleteExchangeResponse, error) {
 	if r.GetName() == "" {
 		return nil, violation("name", "want the name of an exchange: %s", defaultExchangeText)
 	}
-	access, err := a.act(ctx, r.GetVhost())
+	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
 		return nil, err
 	}
-	if a.Broker.State().Exchange(r.GetVhost(), r.GetName()) == nil {
+	if svc.broker.State().Exchange(r.GetVhost(), r.GetName()) == nil {
 		return nil, toStatus(&meta.NameError{Err: meta.ErrNoExchange, VHost: r.GetVhost(), Name: r.GetName()})
 	}
 	return &adminv1.DeleteExchangeResponse{}, toStatus(access.DeleteExchange(r.GetName(), r.GetIfUnused()))

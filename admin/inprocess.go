@@ -30,16 +30,28 @@ type inProcess struct {
 
 // methodTable holds the methods of all services by full name.
 type methodTable struct {
-	unary   map[string]grpc.MethodDesc
-	streams map[string]grpc.StreamDesc
+	unary   map[string]bound[grpc.MethodDesc]
+	streams map[string]bound[grpc.StreamDesc]
 }
 
-func (t *methodTable) RegisterService(d *grpc.ServiceDesc, _ any) {
+// bound is a method and the service that its handler takes.
+type bound[D any] struct {
+	desc    D
+	service any
+}
+
+func newMethodTable(s *services) *methodTable {
+	t := &methodTable{make(map[string]bound[grpc.MethodDesc]), make(map[string]bound[grpc.StreamDesc])}
+	s.register(t)
+	return t
+}
+
+func (t *methodTable) RegisterService(d *grpc.ServiceDesc, service any) {
 	for _, m := range d.Methods {
-		t.unary["/"+d.ServiceName+"/"+m.MethodName] = m
+		t.unary["/"+d.ServiceName+"/"+m.MethodName] = bound[grpc.MethodDesc]{m, service}
 	}
 	for _, m := range d.Streams {
-		t.streams["/"+d.ServiceName+"/"+m.StreamName] = m
+		t.streams["/"+d.ServiceName+"/"+m.StreamName] = bound[grpc.StreamDesc]{m, service}
 	}
 }
 
@@ -50,7 +62,7 @@ func (p *inProcess) Invoke(ctx context.Context, method string, request, answer a
 		return status.Errorf(codes.Unimplemented, "no method %s", method)
 	}
 	ctx = context.WithValue(ctx, callerKey{}, p.caller)
-	out, err := m.Handler(p.server.api, ctx, func(in any) error { return share(in, request) }, p.server.unary)
+	out, err := m.desc.Handler(m.service, ctx, func(in any) error { return share(in, request) }, p.server.unary)
 	if err != nil {
 		return err
 	}
@@ -74,7 +86,7 @@ func share(to, from any) error {
 // NewStream supports only server streaming. The caller must read to the end or cancel ctx.
 func (p *inProcess) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
 	m, ok := p.server.methods.streams[method]
-	if !ok || m.ClientStreams {
+	if !ok || m.desc.ClientStreams {
 		return nil, status.Errorf(codes.Unimplemented, "no method %s with one request and many answers", method)
 	}
 	s := &inStream{ctx: context.WithValue(ctx, callerKey{}, p.caller), request: make(chan any, 1), answers: make(chan any), begun: make(chan struct{}),
@@ -82,7 +94,7 @@ func (p *inProcess) NewStream(ctx context.Context, _ *grpc.StreamDesc, method st
 	go func() {
 		defer close(s.ended)
 		s.err = guard(func() error {
-			return p.server.stream(p.server.api, &handlerEnd{inStream: s}, &grpc.StreamServerInfo{FullMethod: method, IsServerStream: true}, m.Handler)
+			return p.server.stream(m.service, &handlerEnd{inStream: s}, &grpc.StreamServerInfo{FullMethod: method, IsServerStream: true}, m.desc.Handler)
 		})
 	}()
 	return &callerEnd{s}, nil

@@ -10,6 +10,12 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// limitService implements adminv1.LimitServiceServer.
+type limitService struct {
+	adminv1.UnsafeLimitServiceServer
+	broker *cluster.Broker
+}
+
 func limitsOf(l cluster.Limits) map[string]int64 {
 	out := make(map[string]int64, len(l))
 	for k, n := range l {
@@ -28,64 +34,64 @@ func edited(old cluster.Limits, change map[string]int64) cluster.Limits {
 	return next
 }
 
-func (a *api) ListVHostLimits(ctx context.Context, r *adminv1.ListVHostLimitsRequest) (*adminv1.ListVHostLimitsResponse, error) {
-	sees := a.visible(a.callerOf(ctx), monitoring)
+func (svc *limitService) ListVHostLimits(ctx context.Context, r *adminv1.ListVHostLimitsRequest) (*adminv1.ListVHostLimitsResponse, error) {
+	sees := callerOf(ctx).visible(monitoring)
 	match := func(f *filter, v *meta.VHost) bool {
-		return (r.GetVhost() == "" || v.Name == r.GetVhost()) && f.match(v.Name) && sees(v.Name) && len(a.Broker.VHostLimits(v.Name)) > 0
+		return (r.GetVhost() == "" || v.Name == r.GetVhost()) && f.match(v.Name) && sees(v.Name) && len(svc.broker.VHostLimits(v.Name)) > 0
 	}
 	show := func(v *meta.VHost) *adminv1.VHostLimits {
-		return &adminv1.VHostLimits{Vhost: text(v.Name), Limits: limitsOf(a.Broker.VHostLimits(v.Name)), Usage: a.quotaUsage(quota.Owner{Name: v.Name})}
+		return &adminv1.VHostLimits{Vhost: text(v.Name), Limits: limitsOf(svc.broker.VHostLimits(v.Name)), Usage: svc.quotaUsage(quota.Owner{Name: v.Name})}
 	}
-	list, next, total, err := takeMatching(r, a.Broker.State().VHosts(), match, func(v *meta.VHost) string { return v.Name }, show)
+	list, next, total, err := takeMatching(r, svc.broker.State().VHosts(), match, func(v *meta.VHost) string { return v.Name }, show)
 	return &adminv1.ListVHostLimitsResponse{Limits: list, NextPageToken: next, TotalSize: total}, err
 }
 
-func (a *api) SetVHostLimits(ctx context.Context, r *adminv1.SetVHostLimitsRequest) (*adminv1.SetVHostLimitsResponse, error) {
+func (svc *limitService) SetVHostLimits(ctx context.Context, r *adminv1.SetVHostLimitsRequest) (*adminv1.SetVHostLimitsResponse, error) {
 	l := r.GetLimits()
 	if len(l.GetLimits()) == 0 {
 		return nil, violation("limits.limits", "want at least one of %s", cluster.LimitNames(cluster.VHostLimitsComponent))
 	}
-	err := a.Broker.SetVHostLimits(a.actor(ctx), l.GetVhost(), edited(a.Broker.VHostLimits(l.GetVhost()), l.GetLimits()))
+	err := svc.broker.SetVHostLimits(actor(ctx), l.GetVhost(), edited(svc.broker.VHostLimits(l.GetVhost()), l.GetLimits()))
 	return &adminv1.SetVHostLimitsResponse{}, toStatus(err)
 }
 
-func (a *api) ClearVHostLimits(ctx context.Context, r *adminv1.ClearVHostLimitsRequest) (*adminv1.ClearVHostLimitsResponse, error) {
-	return &adminv1.ClearVHostLimitsResponse{}, toStatus(a.Broker.SetVHostLimits(a.actor(ctx), r.GetVhost(), nil))
+func (svc *limitService) ClearVHostLimits(ctx context.Context, r *adminv1.ClearVHostLimitsRequest) (*adminv1.ClearVHostLimitsResponse, error) {
+	return &adminv1.ClearVHostLimitsResponse{}, toStatus(svc.broker.SetVHostLimits(actor(ctx), r.GetVhost(), nil))
 }
 
 // ListUserLimits shows only the caller's own limits, unless it has the tag monitoring.
-func (a *api) ListUserLimits(ctx context.Context, r *adminv1.ListUserLimitsRequest) (*adminv1.ListUserLimitsResponse, error) {
-	c := a.callerOf(ctx)
+func (svc *limitService) ListUserLimits(ctx context.Context, r *adminv1.ListUserLimitsRequest) (*adminv1.ListUserLimitsResponse, error) {
+	c := callerOf(ctx)
 	match := func(f *filter, u *meta.User) bool {
 		sees := u.Name == c.user.Key() || c.has(monitoring)
-		return (r.GetUser() == "" || u.Name == r.GetUser()) && f.match(u.Name) && sees && len(a.Broker.UserLimits(u.Name)) > 0
+		return (r.GetUser() == "" || u.Name == r.GetUser()) && f.match(u.Name) && sees && len(svc.broker.UserLimits(u.Name)) > 0
 	}
 	show := func(u *meta.User) *adminv1.UserLimits {
-		return &adminv1.UserLimits{User: text(u.Name), Limits: limitsOf(a.Broker.UserLimits(u.Name)), Usage: a.quotaUsage(quota.Owner{User: true, Name: u.Name})}
+		return &adminv1.UserLimits{User: text(u.Name), Limits: limitsOf(svc.broker.UserLimits(u.Name)), Usage: svc.quotaUsage(quota.Owner{User: true, Name: u.Name})}
 	}
-	list, next, total, err := takeMatching(r, a.Broker.State().Users(), match, func(u *meta.User) string { return u.Name }, show)
+	list, next, total, err := takeMatching(r, svc.broker.State().Users(), match, func(u *meta.User) string { return u.Name }, show)
 	return &adminv1.ListUserLimitsResponse{Limits: list, NextPageToken: next, TotalSize: total}, err
 }
 
-func (a *api) SetUserLimits(ctx context.Context, r *adminv1.SetUserLimitsRequest) (*adminv1.SetUserLimitsResponse, error) {
+func (svc *limitService) SetUserLimits(ctx context.Context, r *adminv1.SetUserLimitsRequest) (*adminv1.SetUserLimitsResponse, error) {
 	l := r.GetLimits()
 	if len(l.GetLimits()) == 0 {
 		return nil, violation("limits.limits", "want at least one of %s", cluster.LimitNames(cluster.UserLimitsComponent))
 	}
-	err := a.Broker.SetUserLimits(a.actor(ctx), l.GetUser(), edited(a.Broker.UserLimits(l.GetUser()), l.GetLimits()))
+	err := svc.broker.SetUserLimits(actor(ctx), l.GetUser(), edited(svc.broker.UserLimits(l.GetUser()), l.GetLimits()))
 	return &adminv1.SetUserLimitsResponse{}, toStatus(err)
 }
 
-func (a *api) ClearUserLimits(ctx context.Context, r *adminv1.ClearUserLimitsRequest) (*adminv1.ClearUserLimitsResponse, error) {
-	if a.Broker.State().User(r.GetUser()) == nil {
+func (svc *limitService) ClearUserLimits(ctx context.Context, r *adminv1.ClearUserLimitsRequest) (*adminv1.ClearUserLimitsResponse, error) {
+	if svc.broker.State().User(r.GetUser()) == nil {
 		return nil, toStatus(&meta.NameError{Err: meta.ErrNoUser, Name: r.GetUser()})
 	}
-	return &adminv1.ClearUserLimitsResponse{}, toStatus(a.Broker.SetUserLimits(a.actor(ctx), r.GetUser(), nil))
+	return &adminv1.ClearUserLimitsResponse{}, toStatus(svc.broker.SetUserLimits(actor(ctx), r.GetUser(), nil))
 }
 
-func (a *api) quotaUsage(o quota.Owner) map[string]*adminv1.QuotaUsage {
+func (svc *limitService) quotaUsage(o quota.Owner) map[string]*adminv1.QuotaUsage {
 	usage := make(map[string]*adminv1.QuotaUsage)
-	for _, s := range a.Broker.Quotas().Of(o) {
+	for _, s := range svc.broker.Quotas().Of(o) {
 		usage[s.Kind.String()] = &adminv1.QuotaUsage{Used: s.Used, Reached: s.Reached}
 	}
 	return usage

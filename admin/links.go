@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -12,11 +13,21 @@ import (
 
 	"github.com/brokerd/brokerd/admin/doctor"
 	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend/federation"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/shovel"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
+
+// linkService implements adminv1.LinkServiceServer.
+type linkService struct {
+	adminv1.UnsafeLinkServiceServer
+	broker     *cluster.Broker
+	started    time.Time
+	peers      *peers
+	supervisor *link.Supervisor // may be nil
+}
 
 const (
 	shovelLink     = adminv1.LinkKind_LINK_KIND_SHOVEL
@@ -33,30 +44,30 @@ var linkStates = map[link.State]adminv1.LinkState{
 }
 
 // linkStatuses returns what this node knows of the cluster's links. Zero arguments select all.
-func (a *api) linkStatuses(kind adminv1.LinkKind, vhost string) (list []link.Status) {
-	if a.Links == nil {
+func (svc *linkService) linkStatuses(kind adminv1.LinkKind, vhost string) (list []link.Status) {
+	if svc.supervisor == nil {
 		return nil
 	}
 	if kind != federationLink {
-		list = a.Links.Statuses(shovel.Component)
+		list = svc.supervisor.Statuses(shovel.Component)
 	}
 	if kind != shovelLink {
-		list = append(list, a.Links.Statuses(federation.Kind)...)
+		list = append(list, svc.supervisor.Statuses(federation.Kind)...)
 	}
 	return slices.DeleteFunc(list, func(s link.Status) bool { return vhost != "" && s.VHost != vhost })
 }
 
 func linkKey(l *adminv1.Link) string { return keyOf(l.GetVhost(), l.GetKind().String(), l.GetName()) }
 
-func (a *api) ListLinks(ctx context.Context, r *adminv1.ListLinksRequest) (*adminv1.ListLinksResponse, error) {
+func (svc *linkService) ListLinks(ctx context.Context, r *adminv1.ListLinksRequest) (*adminv1.ListLinksResponse, error) {
 	p, err := newPage(r.GetPageSize(), r.GetPageToken())
 	if err != nil {
 		return nil, err
 	}
 	var all []*adminv1.Link
-	for _, s := range a.linkStatuses(r.GetKind(), r.GetVhost()) {
+	for _, s := range svc.linkStatuses(r.GetKind(), r.GetVhost()) {
 		if s.Here || !r.GetLocalOnly() {
-			all = append(all, a.linkOf(&s))
+			all = append(all, svc.linkOf(&s))
 		}
 	}
 	out := &adminv1.ListLinksResponse{}
@@ -67,7 +78,7 @@ func (a *api) ListLinks(ctx context.Context, r *adminv1.ListLinksRequest) (*admi
 	// Every node knows all links, but only the state of its own.
 	ask := paging.At(r, r.GetPageSize(), r.GetPageToken())
 	ask.LocalOnly = true
-	answers, unreachable := askPeers(ctx, a, adminv1.NewLinkServiceClient, adminv1.LinkServiceClient.ListLinks, ask, grpc.MaxCallRecvMsgSize(maxAnswer))
+	answers, unreachable := askPeers(ctx, svc.peers, adminv1.NewLinkServiceClient, adminv1.LinkServiceClient.ListLinks, ask, grpc.MaxCallRecvMsgSize(maxAnswer))
 	out.UnreachableNodes = unreachable
 	elsewhere := make(map[string]*adminv1.Link)
 	for _, answer := range answers {
@@ -84,10 +95,10 @@ func (a *api) ListLinks(ctx context.Context, r *adminv1.ListLinksRequest) (*admi
 	return out, nil
 }
 
-func (a *api) linkOf(s *link.Status) *adminv1.Link {
+func (svc *linkService) linkOf(s *link.Status) *adminv1.Link {
 	l := &adminv1.Link{
-		Vhost: text(s.VHost), Name: text(s.Name), Node: a.nodeName(s.Node), State: linkStates[s.State],
-		Since:     timestamppb.New(cmp.Or(s.Since, a.started)),
+		Vhost: text(s.VHost), Name: text(s.Name), Node: svc.broker.Cluster().NodeName(s.Node), State: linkStates[s.State],
+		Since:     timestamppb.New(cmp.Or(s.Since, svc.started)),
 		Forwarded: s.Forwarded, Dropped: s.Dropped, Pending: uint64(max(s.Pending, 0)), Backlog: uint64(max(s.Backlog, 0) + s.Pending),
 		LastError: text(s.LastError),
 	}
@@ -117,18 +128,18 @@ func linkEnd(e shovel.End, connected string) *adminv1.LinkEnd {
 		Exchange: text(e.Exchange), RoutingKey: text(e.Key), Address: text(e.Address)}
 }
 
-func (a *api) RestartLink(ctx context.Context, r *adminv1.RestartLinkRequest) (*adminv1.RestartLinkResponse, error) {
+func (svc *linkService) RestartLink(ctx context.Context, r *adminv1.RestartLinkRequest) (*adminv1.RestartLinkResponse, error) {
 	if r.GetVhost() == "" {
 		return nil, violation("vhost", "want the virtual host of the link")
 	}
-	for _, s := range a.linkStatuses(r.GetKind(), r.GetVhost()) {
-		if a.linkOf(&s).GetName() != r.GetName() {
+	for _, s := range svc.linkStatuses(r.GetKind(), r.GetVhost()) {
+		if svc.linkOf(&s).GetName() != r.GetName() {
 			continue
 		}
 		if s.State == link.Disabled {
 			return nil, notHere("'%s' is disabled: %s", r.GetName(), text(s.Reason))
 		}
-		return &adminv1.RestartLinkResponse{}, toStatus(a.Links.Restart(a.actor(ctx), s.Key))
+		return &adminv1.RestartLinkResponse{}, toStatus(svc.supervisor.Restart(actor(ctx), s.Key))
 	}
 	return nil, status.Errorf(codes.NotFound, "no shovel or federation link '%s' in vhost '%s'", r.GetName(), r.GetVhost())
 }

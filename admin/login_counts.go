@@ -17,12 +17,12 @@ type loginBase struct {
 }
 
 // loginCounts returns the logins since the last reset, which is now if reset is set.
-func (a *api) loginCounts(reset bool, u *Usage) []*adminv1.LoginCounts {
-	base := a.logins
+func (svc *nodeService) loginCounts(reset bool, u *Usage) []*adminv1.LoginCounts {
+	base := svc.logins
 	base.mu.Lock()
 	defer base.mu.Unlock()
 	var counts []*adminv1.LoginCounts
-	stats := a.AMQP.ProtocolStats()
+	stats := svc.amqp.ProtocolStats()
 	for _, p := range slices.Sorted(maps.Keys(stats)) {
 		counts = append(counts, &adminv1.LoginCounts{Protocol: p, Accepted: stats[p].LoginsAccepted, Refused: stats[p].LoginsRefused})
 	}
@@ -40,10 +40,10 @@ func (a *api) loginCounts(reset bool, u *Usage) []*adminv1.LoginCounts {
 	return counts
 }
 
-func (a *api) ResetLogins(ctx context.Context, r *adminv1.ResetLoginsRequest) (*adminv1.ResetLoginsResponse, error) {
-	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.ResetLogins, r); done {
+func (svc *nodeService) ResetLogins(ctx context.Context, r *adminv1.ResetLoginsRequest) (*adminv1.ResetLoginsResponse, error) {
+	if out, done, err := forward(ctx, svc.peers, r.GetNode(), adminv1.NodeServiceClient.ResetLogins, r); done {
 		return out, err
 	}
-	a.loginCounts(true, new(a.Host.Usage()))
+	svc.loginCounts(true, new(svc.host.Usage()))
 	return &adminv1.ResetLoginsResponse{}, nil
 }

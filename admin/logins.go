@@ -16,7 +16,7 @@ import (
 // maxExplainedVHosts bounds the requests that one explanation causes.
 const maxExplainedVHosts = 100
 
-func (a *api) ExplainLogin(ctx context.Context, r *adminv1.ExplainLoginRequest) (*adminv1.ExplainLoginResponse, error) {
+func (svc *nodeService) ExplainLogin(ctx context.Context, r *adminv1.ExplainLoginRequest) (*adminv1.ExplainLoginResponse, error) {
 	switch {
 	case r.GetName() == "" && r.GetSecret() == "":
 		return nil, violation("name", "want a name, or a token as the secret")
@@ -25,24 +25,24 @@ func (a *api) ExplainLogin(ctx context.Context, r *adminv1.ExplainLoginRequest) 
 	case r.GetExchange() == "" && r.GetRoutingKey() != "":
 		return nil, violation("exchange", "want the exchange of the routing key")
 	}
-	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.ExplainLogin, r); done {
+	if out, done, err := forward(ctx, svc.peers, r.GetNode(), adminv1.NodeServiceClient.ExplainLogin, r); done {
 		return out, err
 	}
 	c := auth.Credentials{Name: r.GetName(), Password: r.GetSecret(), Verified: r.GetSecret() == "", Bearer: r.GetName() == "",
-		Address: a.callerOf(ctx).from(), Trace: new(auth.Trace)}
+		Address: callerOf(ctx).from(), Trace: new(auth.Trace)}
 	if c.ClientID = r.GetClientId(); c.ClientID != "" {
 		c.VHost = r.GetVhost()
 	}
 	out := &adminv1.ExplainLoginResponse{}
-	if id, err := a.Broker.Backends().Login(ctx, c); err != nil {
+	if id, err := svc.broker.Backends().Login(ctx, c); err != nil {
 		out.Cause = text(err.Error())
 	} else {
-		out = &adminv1.ExplainLoginResponse{Accepted: true, User: text(id.Name), Backend: id.Origin(), Tags: texts(id.Tags), Checks: a.loginChecks(id, r)}
+		out = &adminv1.ExplainLoginResponse{Accepted: true, User: text(id.Name), Backend: id.Origin(), Tags: texts(id.Tags), Checks: svc.loginChecks(id, r)}
 		out.Expires = expiryOf(id.Expires)
 		if d, ok := id.Grants.(auth.Describer); ok {
 			out.Rights = texts(d.Describe())
 		}
-		if a.Broker.OnlyLoopback(id) {
+		if svc.broker.OnlyLoopback(id) {
 			c.Trace.Addf("the user is among loopback_users, and is refused from other machines")
 		}
 	}
@@ -59,13 +59,13 @@ func expiryOf(t time.Time) *timestamppb.Timestamp {
 	return timestamppb.New(t)
 }
 
-func (a *api) loginChecks(id *auth.Identity, r *adminv1.ExplainLoginRequest) (checks []*adminv1.LoginCheck) {
+func (svc *nodeService) loginChecks(id *auth.Identity, r *adminv1.ExplainLoginRequest) (checks []*adminv1.LoginCheck) {
 	add := func(allowed bool, verb any, kind, name string) {
 		checks = append(checks, &adminv1.LoginCheck{Operation: text(fmt.Sprintf("%s %s '%s'", verb, kind, name)), Allowed: allowed})
 	}
 	vhost := r.GetVhost()
 	if vhost == "" {
-		for v := range a.Broker.State().VHosts() {
+		for v := range svc.broker.State().VHosts() {
 			if add(id.AllowsVHost(v.Name), "open", "vhost", v.Name); len(checks) == maxExplainedVHosts {
 				break
 			}
@@ -85,11 +85,11 @@ func (a *api) loginChecks(id *auth.Identity, r *adminv1.ExplainLoginRequest) (ch
 	return checks
 }
 
-func (a *api) ClearLoginCache(ctx context.Context, r *adminv1.ClearLoginCacheRequest) (*adminv1.ClearLoginCacheResponse, error) {
-	a.Broker.Backends().ClearCache()
+func (svc *nodeService) ClearLoginCache(ctx context.Context, r *adminv1.ClearLoginCacheRequest) (*adminv1.ClearLoginCacheResponse, error) {
+	svc.broker.Backends().ClearCache()
 	out := &adminv1.ClearLoginCacheResponse{}
 	if !r.GetLocalOnly() {
-		_, out.UnreachableNodes = askPeers(ctx, a, adminv1.NewNodeServiceClient, adminv1.NodeServiceClient.ClearLoginCache,
+		_, out.UnreachableNodes = askPeers(ctx, svc.peers, adminv1.NewNodeServiceClient, adminv1.NodeServiceClient.ClearLoginCache,
 			&adminv1.ClearLoginCacheRequest{LocalOnly: true})
 	}
 	return out, nil
@@ -97,8 +97,8 @@ func (a *api) ClearLoginCache(ctx context.Context, r *adminv1.ClearLoginCacheReq
 
 // mistakesOwner reports whether a node would take the external user to whose connections a call is
 // limited for the stored user of that name. Such a node has no connections of external users.
-func (a *api) mistakesOwner(ctx context.Context, node string) bool {
+func (p *peers) mistakesOwner(ctx context.Context, node string) bool {
 	md, _ := metadata.FromOutgoingContext(ctx)
-	owner, n := first(md.Get(ownerHeader)), a.Broker.State().Node(node)
+	owner, n := first(md.Get(ownerHeader)), p.broker.State().Node(node)
 	return owner != "" && owner != auth.Internal && (n == nil || n.CommandVersion < meta.FeatureOwners)
 }

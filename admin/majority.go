@@ -4,14 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/brokerd/brokerd/admin/majority"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -35,21 +38,29 @@ type need struct {
 	groups  []uint64
 }
 
+// departures lets a node stop, leave or be removed only if the majorities can do without it.
+type departures struct {
+	broker  *cluster.Broker
+	amqp    *frontend.Server
+	log     *slog.Logger
+	members *memberService
+}
+
 // Needed says what would have no majority if this node stopped, "" if there is nothing.
 // ids are the replica groups among that.
 func (s *Server) Needed(ctx context.Context) (reason string, ids []uint64) {
-	n := s.api.needOf(ctx, s.api.Broker.NodeID(), majority.Stop)
+	n := s.departures.needOf(ctx, s.opts.Broker.NodeID(), majority.Stop)
 	return n.reason, n.groups
 }
 
 // Irremovable says what would have no majority if a node that is down were removed, "" for nothing.
 func (s *Server) Irremovable(ctx context.Context, node string) string {
-	return s.api.needOf(ctx, node, majority.Remove).reason
+	return s.departures.needOf(ctx, node, majority.Remove).reason
 }
 
 // needOf asks the members of all groups with queues whether they can do without a node.
-func (a *api) needOf(ctx context.Context, node string, way majority.Way) (n need) {
-	s, d := a.Broker.State(), majority.Departure{Node: a.nodeName(node), Way: way, Nodes: a.nodes()}
+func (dep *departures) needOf(ctx context.Context, node string, way majority.Way) (n need) {
+	s, d := dep.broker.State(), majority.Departure{Node: dep.broker.Cluster().NodeName(node), Way: way, Nodes: nodesOf(dep.broker)}
 	var samples []*meta.Queue // one for each group: older releases find a group by a queue
 	for q := range s.AllQueues() {
 		if q.Group != 0 && !slices.ContainsFunc(samples, func(o *meta.Queue) bool { return o.Group == q.Group }) {
@@ -61,7 +72,7 @@ func (a *api) needOf(ctx context.Context, node string, way majority.Way) (n need
 	for i, q := range samples {
 		asked.Go(func() {
 			if err := guard(func() error {
-				if r, err := a.ListMembers(ctx, &adminv1.ListMembersRequest{Vhost: text(q.VHost), Name: text(q.Name), Group: q.Group}); err == nil {
+				if r, err := dep.members.ListMembers(ctx, &adminv1.ListMembersRequest{Vhost: text(q.VHost), Name: text(q.Name), Group: q.Group}); err == nil {
 					found[i] = d.Group(r.GetMembers())
 				} // else the group was deleted meanwhile
 				return nil
@@ -90,7 +101,7 @@ func (a *api) needOf(ctx context.Context, node string, way majority.Way) (n need
 
 // awaitSpared calls look until it finds that a node can be spared, for as long as wait. Errors: a
 // refusal with errNeeded, and those of look.
-func (a *api) awaitSpared(ctx context.Context, node string, wait time.Duration, look func() (need, error)) error {
+func (dep *departures) awaitSpared(ctx context.Context, node string, wait time.Duration, look func() (need, error)) error {
 	for end := time.Now().Add(wait); ; {
 		n, err := look()
 		if err != nil || n.reason == "" {
@@ -99,7 +110,7 @@ func (a *api) awaitSpared(ctx context.Context, node string, wait time.Duration, 
 		pause := sparePause + rand.N(sparePause)
 		if !n.passing || time.Until(end) < pause {
 			return &groups.Refusal{What: errNeeded, Later: n.passing,
-				Reason: fmt.Sprintf("without %s %s; --force accepts that", a.nodeName(node), n.reason)}
+				Reason: fmt.Sprintf("without %s %s; --force accepts that", dep.broker.Cluster().NodeName(node), n.reason)}
 		}
 		if !tasks.Sleep(ctx, pause) {
 			return context.Cause(ctx)
@@ -112,13 +123,13 @@ func (a *api) awaitSpared(ctx context.Context, node string, wait time.Duration, 
 // Nodes that are drained at the same time must not count on each other. So each commits its mark
 // and then looks again: the later of two marks sees the earlier one, and its node steps back. If
 // both step back, the random pause of awaitSpared parts them.
-func (a *api) claimDeparture(ctx context.Context, way majority.Way) (need, error) {
-	c, self := a.Broker.Cluster(), a.Broker.NodeID()
+func (dep *departures) claimDeparture(ctx context.Context, way majority.Way) (need, error) {
+	c, self := dep.broker.Cluster(), dep.broker.NodeID()
 	claimed := c.Draining(self)
-	n := a.needOf(ctx, self, way)
+	n := dep.needOf(ctx, self, way)
 	for _, id := range n.groups {
 		if def := c.State().ReplicaGroup(id); def != nil && n.passing {
-			a.replicas().ReplaceDrained(ctx, def)
+			dep.broker.Leaders().Replicas().ReplaceDrained(ctx, def)
 		}
 	}
 	if n.reason != "" || claimed {
@@ -126,31 +137,31 @@ func (a *api) claimDeparture(ctx context.Context, way majority.Way) (need, error
 	}
 	_, err := c.Propose(ctx, meta.SetDraining{Node: self, Draining: true})
 	if err == nil {
-		n = a.needOf(ctx, self, way)
+		n = dep.needOf(ctx, self, way)
 	}
 	if err != nil || n.reason != "" { // a proposal that failed may have been committed
-		err = errors.Join(err, a.dropClaim(ctx))
+		err = errors.Join(err, dep.dropClaim(ctx))
 	}
 	return n, err
 }
 
 // dropClaim undoes claimDeparture, unless the drain has begun.
-func (a *api) dropClaim(ctx context.Context) error {
-	if a.AMQP.Refusing() {
+func (dep *departures) dropClaim(ctx context.Context) error {
+	if dep.amqp.Refusing() {
 		return nil
 	}
-	_, err := a.Broker.Cluster().Propose(context.WithoutCancel(ctx), meta.SetDraining{Node: a.Broker.NodeID()})
+	_, err := dep.broker.Cluster().Propose(context.WithoutCancel(ctx), meta.SetDraining{Node: dep.broker.NodeID()})
 	return err
 }
 
 // awaitDrainable waits until this node may be drained, and tells the client what it waits for.
-func (a *api) awaitDrainable(ctx context.Context, r *adminv1.DrainNodeRequest, send func(*adminv1.DrainNodeResponse) error) error {
+func (dep *departures) awaitDrainable(ctx context.Context, r *adminv1.DrainNodeRequest, send func(*adminv1.DrainNodeResponse) error) error {
 	wait, told := r.GetWait().AsDuration(), ""
 	if r.GetWait() == nil && !r.GetForce() {
 		wait = groups.Patience(ctx, spareTime)
 	}
-	err := a.awaitSpared(ctx, a.Broker.NodeID(), wait, func() (need, error) {
-		n, err := a.claimDeparture(ctx, majority.Stop)
+	err := dep.awaitSpared(ctx, dep.broker.NodeID(), wait, func() (need, error) {
+		n, err := dep.claimDeparture(ctx, majority.Stop)
 		if err == nil && n.passing && wait > 0 && n.reason != told {
 			told = n.reason
 			err = send(&adminv1.DrainNodeResponse{Step: "waiting, because without the node " + told, Waiting: true})
@@ -158,34 +169,34 @@ func (a *api) awaitDrainable(ctx context.Context, r *adminv1.DrainNodeRequest, s
 		return n, err
 	})
 	if errors.Is(err, errNeeded) && r.GetForce() {
-		a.log.Warn("the node is drained by force", "reason", err)
+		dep.log.Warn("the node is drained by force", "reason", err)
 		return nil
 	}
 	return err
 }
 
 // leave takes this node out of its cluster once the others keep their majorities by themselves.
-func (a *api) leave(ctx context.Context, force bool) (moved int, err error) {
-	self := a.Broker.NodeID()
+func (dep *departures) leave(ctx context.Context, force bool) (moved int, err error) {
+	self := dep.broker.NodeID()
 	if !force {
-		look := func() (need, error) { return a.claimDeparture(ctx, majority.Leave) }
-		if err := a.awaitSpared(ctx, self, groups.Patience(ctx, spareTime), look); err != nil {
+		look := func() (need, error) { return dep.claimDeparture(ctx, majority.Leave) }
+		if err := dep.awaitSpared(ctx, self, groups.Patience(ctx, spareTime), look); err != nil {
 			return 0, err
 		}
 	}
-	if moved, err = a.Broker.Leaders().Leave(ctx, force); err != nil && a.Broker.Cluster().Draining(self) {
-		err = errors.Join(err, a.dropClaim(ctx))
+	if moved, err = dep.broker.Leaders().Leave(ctx, force); err != nil && dep.broker.Cluster().Draining(self) {
+		err = errors.Join(err, dep.dropClaim(ctx))
 	}
 	return moved, err
 }
 
 // awaitRemovable returns when the groups of a node that is down can take its vote away. A removed
 // node never comes back, so a group that needs it would stand still for ever.
-func (a *api) awaitRemovable(ctx context.Context, node string, force bool) error {
-	if force || a.Broker.Cluster().Reachable(node) { // the removal refuses a node that runs
+func (dep *departures) awaitRemovable(ctx context.Context, node string, force bool) error {
+	if force || dep.broker.Cluster().Reachable(node) { // the removal refuses a node that runs
 		return nil
 	}
-	return a.awaitSpared(ctx, node, min(removeTime, groups.Patience(ctx, removeTime)), func() (need, error) {
-		return a.needOf(ctx, node, majority.Remove), nil
+	return dep.awaitSpared(ctx, node, min(removeTime, groups.Patience(ctx, removeTime)), func() (need, error) {
+		return dep.needOf(ctx, node, majority.Remove), nil
 	})
 }

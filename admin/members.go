@@ -17,15 +17,20 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *api) replicas() *groups.Groups { return a.Broker.Leaders().Replicas() }
+// memberService implements adminv1.MemberServiceServer.
+type memberService struct {
+	adminv1.UnsafeMemberServiceServer
+	broker *cluster.Broker
+	peers  *peers
+}
 
 // findQuorumQueue fails with NOT_FOUND, or FAILED_PRECONDITION for a queue of another type.
-func (a *api) findQuorumQueue(vhost, name string) (*meta.Queue, *meta.ReplicaGroup, error) {
-	q, err := a.findQueueOrStore(vhost, name)
+func (svc *memberService) findQuorumQueue(vhost, name string) (*meta.Queue, *meta.ReplicaGroup, error) {
+	q, err := svc.findQueueOrStore(vhost, name)
 	if err != nil {
 		return nil, nil, err
 	}
-	s := a.Broker.State()
+	s := svc.broker.State()
 	q = cmp.Or(s.QueueByID(q.ID), q) // it may have left a group that is now deleted
 	g := s.ReplicaGroup(q.Group)
 	if g == nil {
@@ -42,20 +47,20 @@ var memberRoles = map[replica.Role]adminv1.MemberRole{
 
 // membersHere returns this node's view of a group. Only its own member has a role, and is added if
 // it is too new to be in its own log.
-func (a *api) membersHere(group uint64) (list []*adminv1.Member) {
-	self := a.Broker.NodeID()
-	members := a.replicas().Members(group)
-	s, opened := a.replicas().Standing(group)
+func (svc *memberService) membersHere(group uint64) (list []*adminv1.Member) {
+	self := svc.broker.NodeID()
+	members := svc.broker.Leaders().Replicas().Members(group)
+	s, opened := svc.broker.Leaders().Replicas().Standing(group)
 	if opened && !slices.ContainsFunc(members, func(m groups.Member) bool { return m.Node == self }) {
 		members = append(members, groups.Member{Member: replica.Member{Node: self}})
 	}
 	for _, m := range members {
-		out := &adminv1.Member{Node: a.nodeName(m.Node), Voter: m.Voter}
+		out := &adminv1.Member{Node: svc.broker.Cluster().NodeName(m.Node), Voter: m.Voter}
 		if m.Known {
 			out.LagEntries, out.Lag, out.Level = &m.Lag.Entries, durationpb.New(m.Lag.Time), m.Lag.CaughtUp()
 		}
 		if opened && m.Node == self {
-			out.Role, out.Term, out.LastTerm = memberRoles[s.Role], s.Term, a.replicas().LastTerm(group)
+			out.Role, out.Term, out.LastTerm = memberRoles[s.Role], s.Term, svc.broker.Leaders().Replicas().LastTerm(group)
 			out.LastIndex, out.CommitIndex, out.AppliedIndex, out.SnapshotIndex = s.Last, s.Committed, s.Applied, s.Cut
 			if s.Fault != nil {
 				out.Fault, out.Fenced = text(s.Fault.Error()), s.Fenced
@@ -67,32 +72,32 @@ func (a *api) membersHere(group uint64) (list []*adminv1.Member) {
 }
 
 // ListMembers asks each member for its log position, and the leader for the followers' lag.
-func (a *api) ListMembers(ctx context.Context, r *adminv1.ListMembersRequest) (*adminv1.ListMembersResponse, error) {
-	g := a.Broker.State().ReplicaGroup(r.GetGroup())
+func (svc *memberService) ListMembers(ctx context.Context, r *adminv1.ListMembersRequest) (*adminv1.ListMembersResponse, error) {
+	g := svc.broker.State().ReplicaGroup(r.GetGroup())
 	if r.GetGroup() == 0 {
 		var err error
-		if _, g, err = a.findQuorumQueue(r.GetVhost(), r.GetName()); err != nil {
+		if _, g, err = svc.findQuorumQueue(r.GetVhost(), r.GetName()); err != nil {
 			return nil, err
 		}
 	} else if g == nil {
 		return nil, status.Errorf(codes.NotFound, "there is no group %d", r.GetGroup())
 	}
-	out := &adminv1.ListMembersResponse{Members: a.membersHere(g.ID), Size: uint32(g.Size), Group: g.ID,
-		Queues: uint64(a.Broker.State().QueuesInGroup(g.ID))}
+	out := &adminv1.ListMembersResponse{Members: svc.membersHere(g.ID), Size: uint32(g.Size), Group: g.ID,
+		Queues: uint64(svc.broker.State().QueuesInGroup(g.ID))}
 	if r.GetLocalOnly() {
 		return out, nil
 	}
-	out.Leader = a.homeOf(&meta.Queue{Group: g.ID}).leader
-	answers, _ := askPeers(ctx, a, adminv1.NewMemberServiceClient, adminv1.MemberServiceClient.ListMembers,
+	out.Leader = homeOf(svc.broker, &meta.Queue{Group: g.ID}).leader
+	answers, _ := askPeers(ctx, svc.peers, adminv1.NewMemberServiceClient, adminv1.MemberServiceClient.ListMembers,
 		&adminv1.ListMembersRequest{Vhost: r.GetVhost(), Name: r.GetName(), Group: g.ID, LocalOnly: true})
 	views := [][]*adminv1.Member{out.Members}
 	for _, one := range answers {
 		views = append(views, one.GetMembers())
 	}
-	out.Members = mergeMembers(views, a.names(g.Members))
+	out.Members = mergeMembers(views, svc.broker.Cluster().NodeNames(g.Members))
 	for _, m := range out.Members {
-		if n, err := a.Broker.Cluster().FindNode(m.GetNode()); err == nil {
-			m.Online, m.Leaving = a.Broker.Cluster().Reachable(n.Name), !slices.Contains(g.Members, n.Name)
+		if n, err := svc.broker.Cluster().FindNode(m.GetNode()); err == nil {
+			m.Online, m.Leaving = svc.broker.Cluster().Reachable(n.Name), !slices.Contains(g.Members, n.Name)
 		} else {
 			m.Leaving = true // it was removed from the cluster
 		}
@@ -140,27 +145,28 @@ func mergeMembers(views [][]*adminv1.Member, wanted []string) (list []*adminv1.M
 	return list
 }
 
-func (a *api) ChangeMembers(ctx context.Context, r *adminv1.ChangeMembersRequest) (*adminv1.ChangeMembersResponse, error) {
+func (svc *memberService) ChangeMembers(ctx context.Context, r *adminv1.ChangeMembersRequest) (*adminv1.ChangeMembersResponse, error) {
 	c := cluster.MembersChange{Remove: r.GetChange() == adminv1.MemberChange_MEMBER_CHANGE_REMOVE, Even: r.GetEven(), DryRun: r.GetDryRun()}
 	if r.GetChange() == adminv1.MemberChange_MEMBER_CHANGE_UNSPECIFIED {
 		return nil, violation("change", "want add or remove")
 	}
-	n, err := a.Broker.Cluster().FindNode(r.GetNode())
+	n, err := svc.broker.Cluster().FindNode(r.GetNode())
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	if c.Node = n.Name; !c.Remove && (!a.Broker.Cluster().Reachable(n.Name) || n.Draining) {
-		return nil, status.Errorf(codes.FailedPrecondition, "node '%s' cannot get copies of queues: it is down or being drained", a.nodeName(n.Name))
+	if c.Node = n.Name; !c.Remove && (!svc.broker.Cluster().Reachable(n.Name) || n.Draining) {
+		return nil, status.Errorf(codes.FailedPrecondition, "node '%s' cannot get copies of queues: it is down or being drained",
+			svc.broker.Cluster().NodeName(n.Name))
 	}
-	if c.Wanted, err = a.wantedQueues(r); err != nil {
+	if c.Wanted, err = svc.wantedQueues(r); err != nil {
 		return nil, err
 	}
 	out := &adminv1.ChangeMembersResponse{}
-	for _, g := range a.Broker.ChangeMembers(a.actor(ctx), c) {
+	for _, g := range svc.broker.ChangeMembers(actor(ctx), c) {
 		if g.Err != nil && r.GetName() != "" {
 			return nil, toStatus(g.Err)
 		}
-		members, failure := a.names(g.Members), ""
+		members, failure := svc.broker.Cluster().NodeNames(g.Members), ""
 		if g.Err != nil {
 			failure = g.Err.Error()
 		}
@@ -175,9 +181,9 @@ func (a *api) ChangeMembers(ctx context.Context, r *adminv1.ChangeMembersRequest
 	return out, nil
 }
 
-func (a *api) wantedQueues(r *adminv1.ChangeMembersRequest) (func(*meta.Queue) bool, error) {
+func (svc *memberService) wantedQueues(r *adminv1.ChangeMembersRequest) (func(*meta.Queue) bool, error) {
 	if r.GetName() != "" {
-		q, _, err := a.findQuorumQueue(r.GetVhost(), r.GetName())
+		q, _, err := svc.findQuorumQueue(r.GetVhost(), r.GetName())
 		return func(one *meta.Queue) bool { return one.ID == q.ID }, err
 	}
 	vhosts, err := newRegex("vhost_regex", r.GetVhostRegex())
@@ -191,38 +197,38 @@ func (a *api) wantedQueues(r *adminv1.ChangeMembersRequest) (func(*meta.Queue) b
 }
 
 // TransferLeadership runs on the group's leader.
-func (a *api) TransferLeadership(ctx context.Context, r *adminv1.TransferLeadershipRequest) (*adminv1.TransferLeadershipResponse, error) {
-	q, g, err := a.findQuorumQueue(r.GetVhost(), r.GetName())
+func (svc *memberService) TransferLeadership(ctx context.Context, r *adminv1.TransferLeadershipRequest) (*adminv1.TransferLeadershipResponse, error) {
+	q, g, err := svc.findQuorumQueue(r.GetVhost(), r.GetName())
 	if err != nil {
 		return nil, err
 	}
-	n, err := a.Broker.Cluster().FindNode(r.GetNode())
+	n, err := svc.broker.Cluster().FindNode(r.GetNode())
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	gone, err := a.Broker.PreferLeader(a.actor(ctx), q, g, n.Name)
+	gone, err := svc.broker.PreferLeader(actor(ctx), q, g, n.Name)
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	if q, g, err = a.findQuorumQueue(r.GetVhost(), r.GetName()); err != nil {
+	if q, g, err = svc.findQuorumQueue(r.GetVhost(), r.GetName()); err != nil {
 		return nil, err
 	}
-	out := &adminv1.TransferLeadershipResponse{Leader: a.nodeName(n.Name), Queues: 1}
-	if !gone && a.replicas().Leader(g.ID) != n.Name { // the group's other queues move too
-		out.Queues = uint64(a.Broker.State().QueuesInGroup(g.ID))
+	out := &adminv1.TransferLeadershipResponse{Leader: svc.broker.Cluster().NodeName(n.Name), Queues: 1}
+	if !gone && svc.broker.Leaders().Replicas().Leader(g.ID) != n.Name { // the group's other queues move too
+		out.Queues = uint64(svc.broker.State().QueuesInGroup(g.ID))
 	}
-	conn, err := a.awaitLeader(ctx, q)
+	conn, err := svc.peers.awaitLeader(ctx, q)
 	if err != nil {
 		return nil, leaderLost(err)
 	}
-	if conn != nil && !a.trusted {
-		_, err = adminv1.NewMemberServiceClient(conn).TransferLeadership(a.forPeer(ctx), r)
+	if conn != nil && !fromPeer(ctx) {
+		_, err = adminv1.NewMemberServiceClient(conn).TransferLeadership(svc.peers.forPeer(ctx), r)
 		return out, leaderLost(err)
 	}
-	if err := a.replicas().HandOver(a.actor(ctx), g.ID, n.Name); err != nil {
+	if err := svc.broker.Leaders().Replicas().HandOver(actor(ctx), g.ID, n.Name); err != nil {
 		return nil, toStatus(err)
 	}
-	a.Broker.Leaders().Pin(ctx, meta.PinQueues{IDs: []uint64{q.ID}, Leader: &n.Name})
+	svc.broker.Leaders().Pin(ctx, meta.PinQueues{IDs: []uint64{q.ID}, Leader: &n.Name})
 	return out, nil
 }
 
@@ -234,18 +240,9 @@ func leaderLost(err error) error {
 	return toStatus(&groups.Refusal{What: groups.ErrCannotHandOver, Reason: status.Convert(err).Message(), Later: true})
 }
 
-func (a *api) groupsLed() (ids []uint64) {
-	for g := range a.Broker.State().ReplicaGroups() {
-		if a.replicas().Leader(g.ID) == a.Broker.NodeID() {
-			ids = append(ids, g.ID)
-		}
-	}
-	return ids
-}
-
-func (a *api) quorumCounts() *adminv1.QuorumCounts {
-	f := a.replicas().Stats()
-	return &adminv1.QuorumCounts{GroupsLed: uint64(f.Led), QueuesWithoutMajority: uint64(a.Broker.WithoutMajority()),
+func quorumCounts(broker *cluster.Broker) *adminv1.QuorumCounts {
+	f := broker.Leaders().Replicas().Stats()
+	return &adminv1.QuorumCounts{GroupsLed: uint64(f.Led), QueuesWithoutMajority: uint64(broker.WithoutMajority()),
 		LagEntries: f.Lag.Entries, Lag: durationpb.New(f.Lag.Time)}
 }
 
@@ -256,4 +253,12 @@ func addQuorumCounts(sum, one *adminv1.QuorumCounts) {
 	if one.GetLag().AsDuration() > sum.GetLag().AsDuration() {
 		sum.Lag = one.GetLag()
 	}
+}
+
+// findQueueOrStore is findQueue, but finds the stores of exchanges too.
+func (svc *memberService) findQueueOrStore(vhost, name string) (*meta.Queue, error) {
+	if q := svc.broker.State().AnyQueue(vhost, name); q != nil {
+		return q, nil
+	}
+	return findQueue(svc.broker, vhost, name)
 }

@@ -35,8 +35,8 @@ type holder struct {
 }
 
 // holderOf finds a holder whose messages the caller may read or, with change, remove.
-func (a *api) holderOf(ctx context.Context, vhost, name string, exchange, change bool) (h holder, err error) {
-	if h.access, err = a.act(ctx, vhost); err != nil {
+func (svc *queueService) holderOf(ctx context.Context, vhost, name string, exchange, change bool) (h holder, err error) {
+	if h.access, err = act(ctx, svc.broker, vhost); err != nil {
 		return h, err
 	}
 	if exchange {
@@ -44,13 +44,13 @@ func (a *api) holderOf(ctx context.Context, vhost, name string, exchange, change
 	} else {
 		h.def, _, err = h.access.Inspect(name)
 	}
-	if err = cmp.Or(err, a.Broker.State().RequireNodes(meta.FeatureMending)); err != nil {
+	if err = cmp.Or(err, svc.broker.State().RequireNodes(meta.FeatureMending)); err != nil {
 		return h, toStatus(err)
 	}
 	if h.def.IsStream() {
 		return h, notHere("'%s' is a stream, whose messages are never delayed or changed", name)
 	}
-	engine, conn, err := a.engineFor(ctx, h.def)
+	engine, conn, err := svc.peers.engineFor(ctx, h.def)
 	if h.engine = engine; conn != nil {
 		h.leader = adminv1.NewQueueServiceClient(conn)
 	}
@@ -91,17 +91,17 @@ func (h holder) status(err error) error {
 }
 
 // ListDelayedMessages runs on the holder's leader, like the calls below.
-func (a *api) ListDelayedMessages(ctx context.Context, r *adminv1.ListDelayedMessagesRequest) (*adminv1.ListDelayedMessagesResponse, error) {
+func (svc *queueService) ListDelayedMessages(ctx context.Context, r *adminv1.ListDelayedMessagesRequest) (*adminv1.ListDelayedMessagesResponse, error) {
 	s, err := newSearch(r.GetCount(), r.GetBodyBytes(), r.GetFilter())
 	if err != nil {
 		return nil, err
 	}
-	h, err := a.holderOf(ctx, r.GetVhost(), r.GetName(), r.GetExchange(), false)
+	h, err := svc.holderOf(ctx, r.GetVhost(), r.GetName(), r.GetExchange(), false)
 	if err != nil {
 		return nil, err
 	}
 	if h.leader != nil {
-		return h.leader.ListDelayedMessages(a.forPeer(ctx), r, grpc.MaxCallRecvMsgSize(maxAnswer))
+		return h.leader.ListDelayedMessages(svc.peers.forPeer(ctx), r, grpc.MaxCallRecvMsgSize(maxAnswer))
 	}
 	found, err := s.run(ctx, h.engine.PeekDelayed, queue.PeekFrom{At: r.Offset})
 	if err != nil {
@@ -118,38 +118,38 @@ func (a *api) ListDelayedMessages(ctx context.Context, r *adminv1.ListDelayedMes
 	return out, h.status(err)
 }
 
-func (a *api) DeleteMessage(ctx context.Context, r *adminv1.DeleteMessageRequest) (*adminv1.DeleteMessageResponse, error) {
-	h, err := a.holderOf(ctx, r.GetVhost(), r.GetName(), r.GetExchange(), true)
+func (svc *queueService) DeleteMessage(ctx context.Context, r *adminv1.DeleteMessageRequest) (*adminv1.DeleteMessageResponse, error) {
+	h, err := svc.holderOf(ctx, r.GetVhost(), r.GetName(), r.GetExchange(), true)
 	if err != nil {
 		return nil, err
 	}
 	if h.leader != nil {
-		return h.leader.DeleteMessage(a.forPeer(ctx), r)
+		return h.leader.DeleteMessage(svc.peers.forPeer(ctx), r)
 	}
 	return &adminv1.DeleteMessageResponse{}, h.with(r.GetRef(), func(m *queue.Peeked) error {
-		return a.mended(ctx, h, m, history.Removed, "deleted", h.engine.Remove(m.Offset))
+		return svc.mended(ctx, h, m, history.Removed, "deleted", h.engine.Remove(m.Offset))
 	})
 }
 
-func (a *api) ReleaseMessage(ctx context.Context, r *adminv1.ReleaseMessageRequest) (*adminv1.ReleaseMessageResponse, error) {
-	h, err := a.holderOf(ctx, r.GetVhost(), r.GetName(), r.GetExchange(), true)
+func (svc *queueService) ReleaseMessage(ctx context.Context, r *adminv1.ReleaseMessageRequest) (*adminv1.ReleaseMessageResponse, error) {
+	h, err := svc.holderOf(ctx, r.GetVhost(), r.GetName(), r.GetExchange(), true)
 	if err != nil {
 		return nil, err
 	}
 	if h.leader != nil {
-		return h.leader.ReleaseMessage(a.forPeer(ctx), r)
+		return h.leader.ReleaseMessage(svc.peers.forPeer(ctx), r)
 	}
 	return &adminv1.ReleaseMessageResponse{}, h.with(r.GetRef(), func(m *queue.Peeked) error {
-		return a.mended(ctx, h, m, history.Released, "", h.engine.EndDelay(m.Offset))
+		return svc.mended(ctx, h, m, history.Released, "", h.engine.EndDelay(m.Offset))
 	})
 }
 
-func (a *api) MoveMessage(ctx context.Context, r *adminv1.MoveMessageRequest) (*adminv1.MoveMessageResponse, error) {
+func (svc *queueService) MoveMessage(ctx context.Context, r *adminv1.MoveMessageRequest) (*adminv1.MoveMessageResponse, error) {
 	headers, err := tableOf("set_headers", r.GetSetHeaders())
 	if err != nil {
 		return nil, err
 	}
-	h, err := a.holderOf(ctx, r.GetVhost(), r.GetName(), false, true)
+	h, err := svc.holderOf(ctx, r.GetVhost(), r.GetName(), false, true)
 	if err == nil {
 		err = h.access.CheckPublish("") // here, because the leader trusts this node
 	}
@@ -157,7 +157,7 @@ func (a *api) MoveMessage(ctx context.Context, r *adminv1.MoveMessageRequest) (*
 		return nil, toStatus(err)
 	}
 	if h.leader != nil {
-		return h.leader.MoveMessage(a.forPeer(ctx), r)
+		return h.leader.MoveMessage(svc.peers.forPeer(ctx), r)
 	}
 	out := &adminv1.MoveMessageResponse{}
 	return out, h.with(r.GetRef(), func(found *queue.Peeked) error {
@@ -173,12 +173,12 @@ func (a *api) MoveMessage(ctx context.Context, r *adminv1.MoveMessageRequest) (*
 			return notHere("the message stays where it is: %v", err)
 		}
 		out.Queue = text(m.Queue)
-		if _, err := a.findQueue(h.def.VHost, m.Queue); err != nil {
+		if _, err := findQueue(svc.broker, h.def.VHost, m.Queue); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(ctx, queue.ReplaceTime)
 		defer cancel()
-		one := mover{api: a, access: h.access, from: h.def, source: &inPlace{queue.Scan{Handle: h.engine}}, detail: how + m.Queue}
+		one := mover{service: svc, access: h.access, from: h.def, source: &inPlace{queue.Scan{Handle: h.engine}}, detail: how + m.Queue}
 		switch err := cmp.Or(one.add(ctx, found, m), one.finish(ctx)); {
 		case err != nil || one.sent > 0:
 			return err
@@ -187,4 +187,12 @@ func (a *api) MoveMessage(ctx context.Context, r *adminv1.MoveMessageRequest) (*
 		}
 		return queue.ErrNotWaiting
 	})
+}
+
+// mended records the caller's change of m unless it has failed with err, which it returns.
+func (svc *queueService) mended(ctx context.Context, h holder, m *queue.Peeked, kind history.Kind, detail string, err error) error {
+	if err == nil {
+		svc.broker.History().Changed(operator(ctx), h.def, kind, detail, m.Record.Properties)
+	}
+	return err
 }

@@ -10,21 +10,21 @@ import (
 
 // GetMessageGroups runs on the queue's leader. Keys are parts of messages, so the caller needs the
 // same permission as for PeekMessages.
-func (a *api) GetMessageGroups(ctx context.Context, r *adminv1.GetMessageGroupsRequest) (*adminv1.GetMessageGroupsResponse, error) {
+func (svc *queueService) GetMessageGroups(ctx context.Context, r *adminv1.GetMessageGroupsRequest) (*adminv1.GetMessageGroupsResponse, error) {
 	count, _, err := bounds(r.GetCount(), defaultCount, queue.MaxGroupsShown, 0, 0)
 	if err != nil {
 		return nil, err
 	}
-	access, err := a.act(ctx, r.GetVhost())
+	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
 		return nil, err
 	}
-	q, found, leader, err := a.inspectAnywhere(ctx, access, r.GetName())
+	q, found, leader, err := svc.inspectAnywhere(ctx, access, r.GetName())
 	if err != nil {
 		return nil, err
 	}
 	if leader != nil {
-		return leader.GetMessageGroups(a.forPeer(ctx), r)
+		return leader.GetMessageGroups(svc.peers.forPeer(ctx), r)
 	}
 	engine, ok := found.(*queue.Queue)
 	if !ok { // a stream

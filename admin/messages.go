@@ -12,7 +12,15 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *api) PublishMessage(ctx context.Context, r *adminv1.PublishMessageRequest) (*adminv1.PublishMessageResponse, error) {
+// messageService implements adminv1.MessageServiceServer.
+type messageService struct {
+	adminv1.UnsafeMessageServiceServer
+	broker *cluster.Broker
+	amqp   *frontend.Server
+	peers  *peers
+}
+
+func (svc *messageService) PublishMessage(ctx context.Context, r *adminv1.PublishMessageRequest) (*adminv1.PublishMessageResponse, error) {
 	if err := cmp.Or(checkShort("exchange", r.GetExchange()), checkShort("routing_key", r.GetRoutingKey())); err != nil {
 		return nil, err
 	}
@@ -23,18 +31,18 @@ func (a *api) PublishMessage(ctx context.Context, r *adminv1.PublishMessageReque
 	if r.GetLongIntegers() {
 		widen(&wire.Value{Table: properties.Headers})
 	}
-	access, err := a.act(ctx, r.GetVhost())
+	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
 		return nil, err
 	}
-	routed, confirmed, err := a.publish(ctx, access, r.GetVhost(), frontend.Message{
+	routed, confirmed, err := svc.publish(ctx, access, r.GetVhost(), frontend.Message{
 		Exchange: r.GetExchange(), RoutingKey: r.GetRoutingKey(), Properties: properties.Append(nil), Body: r.GetBody()})
 	if err != nil {
 		return nil, toStatus(err)
 	}
 	out := &adminv1.PublishMessageResponse{Routed: routed, Confirmed: confirmed}
 	if routed && !confirmed {
-		out.Reason = a.whyRefused(access, r.GetExchange(), r.GetRoutingKey(), properties.Headers)
+		out.Reason = svc.whyRefused(access, r.GetExchange(), r.GetRoutingKey(), properties.Headers)
 	}
 	return out, nil
 }
@@ -53,7 +61,7 @@ func widen(v *wire.Value) {
 }
 
 // whyRefused names an unreachable queue or exchange on a message's route, or returns "".
-func (a *api) whyRefused(access *cluster.Access, exchange, key string, headers wire.Table) string {
+func (svc *messageService) whyRefused(access *cluster.Access, exchange, key string, headers wire.Table) string {
 	stops, _, err := access.ExplainRoute(exchange, key, headers)
 	if err != nil {
 		return "" // the exchange has been deleted since
@@ -64,19 +72,19 @@ func (a *api) whyRefused(access *cluster.Access, exchange, key string, headers w
 			if name, store := q.Def.StoreOf(); store {
 				what = fmt.Sprintf("exchange '%s'", text(name))
 			}
-			leader := a.leaderID(q.Def)
+			leader := svc.broker.Leaders().LeaderOf(q.Def)
 			if leader == "" {
 				return what + " has no leader at the moment"
 			}
-			if leader != a.Broker.NodeID() && !a.Broker.Cluster().Reachable(leader) {
-				return fmt.Sprintf("%s keeps its messages on node '%s', which cannot be reached", what, a.nodeName(leader))
+			if leader != svc.broker.NodeID() && !svc.broker.Cluster().Reachable(leader) {
+				return fmt.Sprintf("%s keeps its messages on node '%s', which cannot be reached", what, svc.broker.Cluster().NodeName(leader))
 			}
 		}
 	}
 	return ""
 }
 
-func (a *api) ExplainRoute(ctx context.Context, r *adminv1.ExplainRouteRequest) (*adminv1.ExplainRouteResponse, error) {
+func (svc *messageService) ExplainRoute(ctx context.Context, r *adminv1.ExplainRouteRequest) (*adminv1.ExplainRouteResponse, error) {
 	headers, err := tableOf("headers", r.GetHeaders())
 	if err != nil {
 		return nil, err
@@ -85,7 +93,7 @@ func (a *api) ExplainRoute(ctx context.Context, r *adminv1.ExplainRouteRequest) 
 		return nil, violation("vhost", "want the name of a virtual host")
 	}
 	// A caller that may list the bindings needs no further permission.
-	access, err := a.Broker.Act(ctx, nil, r.GetVhost())
+	access, err := svc.broker.Act(ctx, nil, r.GetVhost())
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -111,4 +119,10 @@ func (a *api) ExplainRoute(ctx context.Context, r *adminv1.ExplainRouteRequest) 
 		out.Steps = append(out.Steps, step)
 	}
 	return out, nil
+}
+
+// publish sends a message in the caller's name.
+func (svc *messageService) publish(ctx context.Context, access *cluster.Access, vhost string, m frontend.Message) (routed, confirmed bool, err error) {
+	m.Operator = new(operator(ctx))
+	return svc.amqp.Publish(ctx, access, callerOf(ctx).as(), vhost, m)
 }

@@ -10,24 +10,33 @@ import (
 
 	"github.com/brokerd/brokerd/admin/migrate"
 	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend/link"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
+
+// migrationService implements adminv1.MigrationServiceServer.
+type migrationService struct {
+	adminv1.UnsafeMigrationServiceServer
+	broker     *cluster.Broker
+	peers      *peers
+	migrations *migrate.Service
+}
 
 // openMigrations lets the supervisor, if there is one, run migrations.
 func (s *Server) openMigrations() {
 	o, host := s.opts, migrationHost{&inProcess{server: s, caller: &caller{local: true}}}
 	if o.Links == nil {
-		s.api.migrations = migrate.New(&link.Dialer{Broker: o.Broker, Server: o.AMQP, Machine: o.Machine}, host, o.Plugins, o.Logger)
+		s.migrations = migrate.New(&link.Dialer{Broker: o.Broker, Server: o.AMQP, Machine: o.Machine}, host, o.Plugins, o.Logger)
 		return
 	}
-	s.api.migrations = migrate.New(&o.Links.Dialer, host, o.Plugins, o.Logger)
-	o.Links.Register(s.api.migrations.Kind())
-	o.Broker.SetKeeper(s.api.migrations.Keeper)
+	s.migrations = migrate.New(&o.Links.Dialer, host, o.Plugins, o.Logger)
+	o.Links.Register(s.migrations.Kind())
+	o.Broker.SetKeeper(s.migrations.Keeper)
 }
 
 // Migration returns the status of the migration that this node runs, or nil. It must not be changed.
-func (s *Server) Migration() *adminv1.Migration { return s.api.migrations.Live() }
+func (s *Server) Migration() *adminv1.Migration { return s.migrations.Live() }
 
 // migrationHost implements migrate.Host.
 type migrationHost struct{ conn grpc.ClientConnInterface }
@@ -54,28 +63,28 @@ func migrationError(err error) error {
 	return toStatus(err)
 }
 
-func (a *api) PlanMigration(ctx context.Context, r *adminv1.PlanMigrationRequest) (*adminv1.PlanMigrationResponse, error) {
-	p, err := a.migrations.Plan(a.actor(ctx), r.GetMigration())
+func (svc *migrationService) PlanMigration(ctx context.Context, r *adminv1.PlanMigrationRequest) (*adminv1.PlanMigrationResponse, error) {
+	p, err := svc.migrations.Plan(actor(ctx), r.GetMigration())
 	return &adminv1.PlanMigrationResponse{Plan: p}, migrationError(err)
 }
 
-func (a *api) StartMigration(ctx context.Context, r *adminv1.StartMigrationRequest) (*adminv1.StartMigrationResponse, error) {
-	p, err := a.migrations.Start(a.actor(ctx), r.GetMigration())
+func (svc *migrationService) StartMigration(ctx context.Context, r *adminv1.StartMigrationRequest) (*adminv1.StartMigrationResponse, error) {
+	p, err := svc.migrations.Start(actor(ctx), r.GetMigration())
 	return &adminv1.StartMigrationResponse{Plan: p}, migrationError(err)
 }
 
-func (a *api) EndMigration(ctx context.Context, r *adminv1.EndMigrationRequest) (*adminv1.EndMigrationResponse, error) {
-	warnings, err := a.migrations.End(ctx, r)
+func (svc *migrationService) EndMigration(ctx context.Context, r *adminv1.EndMigrationRequest) (*adminv1.EndMigrationResponse, error) {
+	warnings, err := svc.migrations.End(ctx, r)
 	return &adminv1.EndMigrationResponse{Warnings: warnings}, migrationError(err)
 }
 
-func (a *api) GetMigration(ctx context.Context, r *adminv1.GetMigrationRequest) (*adminv1.GetMigrationResponse, error) {
-	m, active := a.migrations.Stored()
-	if live := a.migrations.Live(); live != nil {
+func (svc *migrationService) GetMigration(ctx context.Context, r *adminv1.GetMigrationRequest) (*adminv1.GetMigrationResponse, error) {
+	m, active := svc.migrations.Stored()
+	if live := svc.migrations.Live(); live != nil {
 		m = proto.CloneOf(live)
-		m.Node = a.nodeName(a.Broker.NodeID())
+		m.Node = ownName(svc.broker)
 	} else if active && !r.GetLocalOnly() {
-		answers, _ := askPeers(ctx, a, adminv1.NewMigrationServiceClient, adminv1.MigrationServiceClient.GetMigration,
+		answers, _ := askPeers(ctx, svc.peers, adminv1.NewMigrationServiceClient, adminv1.MigrationServiceClient.GetMigration,
 			&adminv1.GetMigrationRequest{MaxQueues: r.GetMaxQueues(), LocalOnly: true}, grpc.MaxCallRecvMsgSize(maxAnswer))
 		for _, answer := range answers {
 			if other := answer.GetMigration(); other.GetNode() != "" && other.GetPhase() == m.GetPhase() {

@@ -22,12 +22,12 @@ import (
 // A failure may leave both, but never neither. One goroutine uses it, and must await the last
 // removal.
 type mover struct {
-	api    *api
-	access *cluster.Access
-	from   *meta.Queue
-	source source
-	detail string // for the history
-	dryRun bool
+	service *queueService
+	access  *cluster.Access
+	from    *meta.Queue
+	source  source
+	detail  string // for the history
+	dryRun  bool
 
 	targets  map[uint64]*target // by queue ID
 	batch    []move
@@ -102,7 +102,7 @@ func (m *mover) flush(ctx context.Context) error {
 	}
 	confirmed, err := m.publish(ctx, batch)
 	m.sent += uint64(len(confirmed))
-	earlier, removed, by := m.awaitRemoval(), make(chan error, 1), m.api.operator(ctx)
+	earlier, removed, by := m.awaitRemoval(), make(chan error, 1), operator(ctx)
 	m.removing = removed
 	go func() {
 		removed <- guard(func() error {
@@ -111,7 +111,7 @@ func (m *mover) flush(ctx context.Context) error {
 					len(confirmed), text(m.from.Name), err)
 			}
 			for _, v := range confirmed {
-				m.api.Broker.History().Changed(by, m.from, history.Removed, m.detail, v.original.Record.Properties)
+				m.service.broker.History().Changed(by, m.from, history.Removed, m.detail, v.original.Record.Properties)
 			}
 			return nil
 		})
@@ -121,7 +121,7 @@ func (m *mover) flush(ctx context.Context) error {
 
 // publish returns the part of batch that was confirmed, and an error if the mover must stop.
 func (m *mover) publish(ctx context.Context, batch []move) (confirmed []move, stop error) {
-	list, by := make([]frontend.Message, len(batch)), m.api.operator(ctx)
+	list, by := make([]frontend.Message, len(batch)), operator(ctx)
 	for i, v := range batch {
 		list[i] = v.copy
 		list[i].Operator = &by
@@ -131,7 +131,7 @@ func (m *mover) publish(ctx context.Context, batch []move) (confirmed []move, st
 	patient, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(queue.ReplaceTime, cancel) })()
-	for i, r := range m.api.AMQP.PublishAll(patient, m.access, m.api.callerOf(ctx).as(), m.from.VHost, list...) {
+	for i, r := range m.service.amqp.PublishAll(patient, m.access, callerOf(ctx).as(), m.from.VHost, list...) {
 		v := &batch[i]
 		for _, t := range v.targets {
 			t.measured = t.measured && !t.limited()

@@ -74,7 +74,7 @@ func (m *mover) route(v *move) error {
 		}
 		if m.targets[q.Def.ID] == nil {
 			args, _ := wire.ParseTable(q.Def.Arguments) // checked at the declaration
-			set, _ := policy.QueueSettings(args, m.api.Broker.Policies(q.Def.VHost).ForQueue(q.Def.Name, q.Def.Type))
+			set, _ := policy.QueueSettings(args, m.service.broker.Policies(q.Def.VHost).ForQueue(q.Def.Name, q.Def.Type))
 			m.targets[q.Def.ID] = &target{Queue: q, set: set.Settings, source: q.Def.ID == m.from.ID}
 		}
 		v.targets = append(v.targets, m.targets[q.Def.ID])
@@ -146,7 +146,7 @@ func (m *mover) measure(ctx context.Context, t *target) error {
 	if t.set.MaxBytes < 0 {
 		return nil
 	}
-	r, err := m.api.GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: t.Def.VHost, Name: t.Def.Name})
+	r, err := m.service.GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: t.Def.VHost, Name: t.Def.Name})
 	t.bytes = int64(r.GetQueue().GetMessageBytesReady())
 	return err
 }

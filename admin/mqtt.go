@@ -9,15 +9,28 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttsession"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
+	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
+
+// mqttService implements adminv1.MQTTServiceServer.
+type mqttService struct {
+	adminv1.UnsafeMQTTServiceServer
+	broker *cluster.Broker
+	amqp   *frontend.Server
+	meter  *rates.Meter
+	peers  *peers
+	queues *queueService
+}
 
 const (
 	shownSubscriptions = 100
@@ -25,13 +38,13 @@ const (
 	retainedPage       = 1 << 20 // bytes of topics at which a page ends
 )
 
-func (a *api) ListMQTTSessions(ctx context.Context, r *adminv1.ListMQTTSessionsRequest) (*adminv1.ListMQTTSessionsResponse, error) {
-	queues, err := a.ListQueues(ctx, &adminv1.ListQueuesRequest{PageSize: r.GetPageSize(), PageToken: r.GetPageToken(), Vhost: r.GetVhost(),
+func (svc *mqttService) ListMQTTSessions(ctx context.Context, r *adminv1.ListMQTTSessionsRequest) (*adminv1.ListMQTTSessionsResponse, error) {
+	queues, err := svc.queues.ListQueues(ctx, &adminv1.ListQueuesRequest{PageSize: r.GetPageSize(), PageToken: r.GetPageToken(), Vhost: r.GetVhost(),
 		NamePrefix: meta.SessionPrefix + r.GetClientIdPrefix()})
 	if err != nil {
 		return nil, err
 	}
-	out, s := &adminv1.ListMQTTSessionsResponse{NextPageToken: queues.GetNextPageToken()}, a.Broker.State()
+	out, s := &adminv1.ListMQTTSessionsResponse{NextPageToken: queues.GetNextPageToken()}, svc.broker.State()
 	for _, q := range queues.GetQueues() {
 		m := mqttsession.ByQueue(s, q.GetVhost(), q.GetName())
 		if m == nil || len(m.ClientID) < len(r.GetClientIdPrefix()) {
@@ -48,8 +61,8 @@ func (a *api) ListMQTTSessions(ctx context.Context, r *adminv1.ListMQTTSessionsR
 	return out, nil
 }
 
-func (a *api) DeleteMQTTSession(ctx context.Context, r *adminv1.DeleteMQTTSessionRequest) (*adminv1.DeleteMQTTSessionResponse, error) {
-	access, err := a.act(ctx, r.GetVhost())
+func (svc *mqttService) DeleteMQTTSession(ctx context.Context, r *adminv1.DeleteMQTTSessionRequest) (*adminv1.DeleteMQTTSessionResponse, error) {
+	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
 		return nil, err
 	}
@@ -81,9 +94,9 @@ func storeStatus(err error) error {
 }
 
 // eachRetained visits matching messages from a topic on, until visit returns false.
-func (a *api) eachRetained(ctx context.Context, vhost, filter, from string, visit func(mqttstore.Retained, *block.Record) bool) error {
+func eachRetained(ctx context.Context, broker *cluster.Broker, vhost, filter, from string, visit func(mqttstore.Retained, *block.Record) bool) error {
 	for more := true; more && ctx.Err() == nil; more = from != "" {
-		p, err := a.Broker.MQTTStore().Page(vhost, filter, from)
+		p, err := broker.MQTTStore().Page(vhost, filter, from)
 		if from = p.Next; err != nil {
 			return storeStatus(err)
 		}
@@ -97,7 +110,7 @@ func (a *api) eachRetained(ctx context.Context, vhost, filter, from string, visi
 	return toStatus(ctx.Err())
 }
 
-func (a *api) ListRetained(ctx context.Context, r *adminv1.ListRetainedRequest) (*adminv1.ListRetainedResponse, error) {
+func (svc *mqttService) ListRetained(ctx context.Context, r *adminv1.ListRetainedRequest) (*adminv1.ListRetainedResponse, error) {
 	p, err := newPage(r.GetPageSize(), r.GetPageToken())
 	if err == nil && r.GetFilter() != "" {
 		err = checkFilter(r.GetFilter())
@@ -105,16 +118,16 @@ func (a *api) ListRetained(ctx context.Context, r *adminv1.ListRetainedRequest) 
 	if err != nil {
 		return nil, err
 	}
-	access, err := a.act(ctx, r.GetVhost())
+	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
 		return nil, err
 	}
-	s, err := a.Broker.MQTTStore().Stats(r.GetVhost())
+	s, err := svc.broker.MQTTStore().Stats(r.GetVhost())
 	if err != nil {
 		return nil, storeStatus(err)
 	}
 	out, size := &adminv1.ListRetainedResponse{StoredMessages: uint64(s.Retained), StoredBytes: uint64(s.RetainedBytes), LimitBytes: uint64(s.Limit)}, 0
-	return out, a.eachRetained(ctx, r.GetVhost(), r.GetFilter(), p.after, func(m mqttstore.Retained, r *block.Record) bool {
+	return out, eachRetained(ctx, svc.broker, r.GetVhost(), r.GetFilter(), p.after, func(m mqttstore.Retained, r *block.Record) bool {
 		if mqttsession.Of(access).CheckMQTTSubscribe(string(r.Exchange), m.Topic, "") != nil {
 			return true
 		}
@@ -132,17 +145,17 @@ func (a *api) ListRetained(ctx context.Context, r *adminv1.ListRetainedRequest) 
 	})
 }
 
-func (a *api) DeleteRetained(ctx context.Context, r *adminv1.DeleteRetainedRequest) (*adminv1.DeleteRetainedResponse, error) {
+func (svc *mqttService) DeleteRetained(ctx context.Context, r *adminv1.DeleteRetainedRequest) (*adminv1.DeleteRetainedResponse, error) {
 	if err := checkFilter(r.GetFilter()); err != nil {
 		return nil, err
 	}
-	access, err := a.act(ctx, r.GetVhost())
+	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
 		return nil, err
 	}
 	var list []mqttstore.Retained
 	allowed := true
-	err = a.eachRetained(ctx, r.GetVhost(), r.GetFilter(), "", func(m mqttstore.Retained, r *block.Record) bool {
+	err = eachRetained(ctx, svc.broker, r.GetVhost(), r.GetFilter(), "", func(m mqttstore.Retained, r *block.Record) bool {
 		list, allowed = append(list, mqttstore.Retained{Topic: m.Topic}), mqttsession.Of(access).CheckMQTTPublish(string(r.Exchange), []byte(m.Topic)) == nil
 		return allowed
 	})
@@ -152,5 +165,5 @@ func (a *api) DeleteRetained(ctx context.Context, r *adminv1.DeleteRetainedReque
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.DeleteRetainedResponse{Messages: uint64(len(list))}, storeStatus(a.Broker.MQTTStore().RetainAll(r.GetVhost(), list))
+	return &adminv1.DeleteRetainedResponse{Messages: uint64(len(list))}, storeStatus(svc.broker.MQTTStore().RetainAll(r.GetVhost(), list))
 }

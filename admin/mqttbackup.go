@@ -25,15 +25,15 @@ const relayWait = 2 * time.Second
 
 // awaitRelays waits until the QoS 2 messages that the MQTT stores among queues have accepted so far
 // are in their queues, where a backup finds them. It returns warnings about the rest.
-func (a *api) awaitRelays(ctx context.Context, queues []*meta.Queue) (warnings []string) {
+func (svc *backupService) awaitRelays(ctx context.Context, queues []*meta.Queue) (warnings []string) {
 	for _, q := range queues {
 		if q.Role() != meta.RoleMQTTStore {
 			continue
 		}
-		s, err := a.Broker.MQTTStore().Stats(q.VHost)
+		s, err := svc.broker.MQTTStore().Stats(q.VHost)
 		accepted := s.Accepted
 		for began := time.Now(); err == nil && s.Relayed < accepted && time.Since(began) < relayWait && tasks.Sleep(ctx, tasks.FirstPause); {
-			s, err = a.Broker.MQTTStore().Stats(q.VHost)
+			s, err = svc.broker.MQTTStore().Stats(q.VHost)
 		}
 		if err == nil && s.Relayed < accepted {
 			err = fmt.Errorf("%d wait for queues that are full or cannot be reached", s.Waiting)
@@ -47,11 +47,11 @@ func (a *api) awaitRelays(ctx context.Context, queues []*meta.Queue) (warnings [
 
 // saveRetained is SaveQueue for an MQTT store, which appears as a queue of its retained messages.
 // The state of QoS 2 is left out: the clients will have moved on by the time of a restore.
-func (a *api) saveRetained(ctx context.Context, q *meta.Queue, send func(*adminv1.SaveQueueResponse) error) error {
+func (svc *backupService) saveRetained(ctx context.Context, q *meta.Queue, send func(*adminv1.SaveQueueResponse) error) error {
 	end := &adminv1.SavedQueue{Moment: timestamppb.Now()}
 	out := blockWriter{send: func(b []byte) error { return send(&adminv1.SaveQueueResponse{Blocks: b}) }}
 	var unsent error
-	err := a.eachRetained(ctx, q.VHost, "", "", func(m mqttstore.Retained, _ *block.Record) bool {
+	err := eachRetained(ctx, svc.broker, q.VHost, "", "", func(m mqttstore.Retained, _ *block.Record) bool {
 		unsent = out.add(block.Header{Queue: q.ID, Base: end.Messages, Count: 1}, m.Record)
 		end.Messages++
 		return unsent == nil
@@ -67,10 +67,10 @@ func (a *api) saveRetained(ctx context.Context, q *meta.Queue, send func(*adminv
 }
 
 // restoreRetained is RestoreQueue for an MQTT store.
-func (a *api) restoreRetained(ctx context.Context, parts *requestReader, answer func(*adminv1.RestoreQueueResponse) error) error {
+func (svc *backupService) restoreRetained(ctx context.Context, parts *requestReader, answer func(*adminv1.RestoreQueueResponse) error) error {
 	vhost, shift, count := parts.next.GetVhost(), ageOf(parts.next), uint64(0)
 	for blocks := backup.NewBlocks(parts); ; {
-		_, records, err := a.nextBlock(ctx, blocks)
+		_, records, err := svc.nextBlock(ctx, blocks)
 		if errors.Is(err, io.EOF) {
 			return answer(&adminv1.RestoreQueueResponse{Messages: count})
 		} else if err != nil {
@@ -89,7 +89,7 @@ func (a *api) restoreRetained(ctx context.Context, parts *requestReader, answer 
 			}
 			list, records = append(list, mqttstore.Retained{Topic: topic, Record: records[:n]}), records[n:]
 		}
-		if err := a.Broker.MQTTStore().RetainAll(vhost, list); err != nil {
+		if err := svc.broker.MQTTStore().RetainAll(vhost, list); err != nil {
 			return storeStatus(err)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 // GetMQTTClient asks all nodes, because a clean session exists only where its client is connected.
-func (a *api) GetMQTTClient(ctx context.Context, r *adminv1.GetMQTTClientRequest) (*adminv1.GetMQTTClientResponse, error) {
+func (svc *mqttService) GetMQTTClient(ctx context.Context, r *adminv1.GetMQTTClientRequest) (*adminv1.GetMQTTClientResponse, error) {
 	vhost, id := r.GetVhost(), r.GetClientId()
 	if vhost == "" {
 		return nil, violation("vhost", "want the name of a virtual host")
@@ -27,10 +27,10 @@ func (a *api) GetMQTTClient(ctx context.Context, r *adminv1.GetMQTTClientRequest
 			out = one
 		}
 	}
-	asking, match := a.wanted(ctx, monitoring, vhost, "")
-	for _, c := range a.AMQP.OpenConnections(func(c frontend.Connection) bool { return c.Name == id && match(c) }) {
+	asking, match := wantedConnections(ctx, svc.broker, monitoring, vhost, "")
+	for _, c := range svc.amqp.OpenConnections(func(c frontend.Connection) bool { return c.Name == id && match(c) }) {
 		if client := c.MQTT(); client != nil {
-			one := &adminv1.GetMQTTClientResponse{Connection: a.connectionOf(new(c.Status()))}
+			one := &adminv1.GetMQTTClientResponse{Connection: connectionOf(svc.broker, svc.meter, new(c.Status()))}
 			for _, s := range client.Subscriptions() {
 				one.Subscriptions = append(one.Subscriptions, mqttSubscriptionOf(s))
 			}
@@ -40,13 +40,13 @@ func (a *api) GetMQTTClient(ctx context.Context, r *adminv1.GetMQTTClientRequest
 	if r.GetLocalOnly() {
 		return out, nil
 	}
-	answers, unreachable := askPeers(asking, a, adminv1.NewMQTTServiceClient, adminv1.MQTTServiceClient.GetMQTTClient,
+	answers, unreachable := askPeers(asking, svc.peers, adminv1.NewMQTTServiceClient, adminv1.MQTTServiceClient.GetMQTTClient,
 		&adminv1.GetMQTTClientRequest{Vhost: vhost, ClientId: id, LocalOnly: true}, grpc.MaxCallRecvMsgSize(maxAnswer))
 	for _, one := range answers {
 		consider(one)
 	}
 	out.UnreachableNodes = unreachable
-	session := mqttsession.Find(a.Broker.State(), vhost, id)
+	session := mqttsession.Find(svc.broker.State(), vhost, id)
 	switch {
 	case session == nil && out.Connection == nil:
 		return nil, elsewhere(status.Errorf(codes.NotFound, "no MQTT client '%s' in vhost '%s'", id, vhost), unreachable)
@@ -58,7 +58,7 @@ func (a *api) GetMQTTClient(ctx context.Context, r *adminv1.GetMQTTClientRequest
 		}
 		slices.SortFunc(out.Subscriptions, func(a, b *adminv1.MQTTSubscription) int { return strings.Compare(a.Filter, b.Filter) })
 	}
-	q, err := a.GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: vhost, Name: session.Queue().Name})
+	q, err := svc.queues.GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: vhost, Name: session.Queue().Name})
 	out.Queue = q.GetQueue()
 	return out, err
 }

@@ -3,11 +3,13 @@ package admin
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"maps"
 	"math"
 	"os"
 	"runtime"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -22,17 +24,35 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *api) GetNodeStatus(ctx context.Context, r *adminv1.GetNodeStatusRequest) (*adminv1.GetNodeStatusResponse, error) {
-	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.GetNodeStatus, r); done {
+// nodeService implements adminv1.NodeServiceServer.
+type nodeService struct {
+	adminv1.UnsafeNodeServiceServer
+	broker       *cluster.Broker
+	amqp         *frontend.Server
+	host         Host
+	log          *slog.Logger
+	started      time.Time
+	meter        *rates.Meter
+	peers        *peers
+	sampler      *sampler
+	departures   *departures
+	logins       *loginBase
+	announced    *atomic.Pointer[time.Time]                      // see stopAnnounced
+	control      func(context.Context, adminv1.NodeAction) error // see Options
+	applyPlugins func(context.Context) error                     // see Options
+}
+
+func (svc *nodeService) GetNodeStatus(ctx context.Context, r *adminv1.GetNodeStatusRequest) (*adminv1.GetNodeStatusResponse, error) {
+	if out, done, err := forward(ctx, svc.peers, r.GetNode(), adminv1.NodeServiceClient.GetNodeStatus, r); done {
 		return out, err
 	}
-	out := a.nodeStatus()
-	out.Rates, out.History = a.meter.OfNode(r.GetWithHistory())
+	out := svc.nodeStatus()
+	out.Rates, out.History = svc.meter.OfNode(r.GetWithHistory())
 	if r.GetWithHistory() {
-		out.LostHistories = a.meter.LostHistories()
+		out.LostHistories = svc.meter.LostHistories()
 	}
-	out.StopAnnounced = a.stopAnnounced()
-	out.MessageSizes = sizesOf(a.AMQP.Sizes())
+	out.StopAnnounced = svc.stopAnnounced()
+	out.MessageSizes = sizesOf(svc.amqp.Sizes())
 	return out, nil
 }
 
@@ -47,30 +67,30 @@ func sizesOf(sizes *frontend.Sizes) map[uint64]uint64 {
 	return counts
 }
 
-func (a *api) nodeStatus() *adminv1.GetNodeStatusResponse {
-	u, st, all := a.Host.Usage(), a.AMQP.Stats(), a.census()
+func (svc *nodeService) nodeStatus() *adminv1.GetNodeStatusResponse {
+	u, st, all := svc.host.Usage(), svc.amqp.Stats(), svc.sampler.census()
 	out := &adminv1.GetNodeStatusResponse{
-		Uptime: durationpb.New(time.Since(a.started)), Started: timestamppb.New(a.started),
-		Platform: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH, Pid: int64(os.Getpid()), DataDir: a.Host.DataDir(),
-		Usage: usageOf(&u), Objects: a.objects(), Messages: rates.Message(st.Messages), ReceivedBytes: st.BytesRead, SentBytes: st.BytesWritten,
-		Time: timestamppb.Now(), Churn: churnOf(&st, a.Broker.Stats(), &u), Quorum: a.quorumCounts(),
+		Uptime: durationpb.New(time.Since(svc.started)), Started: timestamppb.New(svc.started),
+		Platform: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH, Pid: int64(os.Getpid()), DataDir: svc.host.DataDir(),
+		Usage: usageOf(&u), Objects: svc.sampler.objects(), Messages: rates.Message(st.Messages), ReceivedBytes: st.BytesRead, SentBytes: st.BytesWritten,
+		Time: timestamppb.Now(), Churn: churnOf(&st, svc.broker.Stats(), &u), Quorum: quorumCounts(svc.broker),
 	}
 	out.Objects.Queues, out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx = all.queues, all.ready, all.unacked, all.deadLetters
 	out.MessagesDelayed = all.delayed
 	out.Usage.QuorumMessageMemoryBytes = all.quorumMemory
-	out.Usage.InputMemoryBytes = a.AMQP.Budget().Stats().Bytes
+	out.Usage.InputMemoryBytes = svc.amqp.Budget().Stats().Bytes
 	out.Usage.StackBytes, out.Usage.UnusedHeapBytes = memoryuse.Runtime()
-	out.Logins, out.AuthMechanisms = a.loginCounts(false, &u), u.Mechanisms
-	for _, n := range a.nodes() {
+	out.Logins, out.AuthMechanisms = svc.loginCounts(false, &u), u.Mechanisms
+	for _, n := range nodesOf(svc.broker) {
 		if n.GetAsked() {
 			out.Node = n
 		}
 	}
-	out.Alarms = a.alarmsOf(out.GetNode().GetName())
-	for _, l := range a.Host.Listeners() {
+	out.Alarms = alarmsOf(svc.broker, out.GetNode().GetName())
+	for _, l := range svc.host.Listeners() {
 		out.Listeners = append(out.Listeners, &adminv1.Listener{Protocol: l.Protocol, Address: l.Address})
 	}
-	for _, c := range a.Host.Certificates() {
+	for _, c := range svc.host.Certificates() {
 		out.Certificates = append(out.Certificates, &adminv1.Certificate{Listener: c.Listener, Subject: text(c.Subject), Expires: timestamppb.New(c.Expires)})
 	}
 	return out
@@ -91,36 +111,36 @@ func churnOf(st *frontend.Stats, f cluster.Stats, u *Usage) *adminv1.Churn {
 		DiskReads: uint64(u.DiskReads), DiskWrites: uint64(u.DiskWrites)}
 }
 
-func (a *api) GetEnvironment(ctx context.Context, r *adminv1.GetEnvironmentRequest) (*adminv1.GetEnvironmentResponse, error) {
-	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.GetEnvironment, r); done {
+func (svc *nodeService) GetEnvironment(ctx context.Context, r *adminv1.GetEnvironmentRequest) (*adminv1.GetEnvironmentResponse, error) {
+	if out, done, err := forward(ctx, svc.peers, r.GetNode(), adminv1.NodeServiceClient.GetEnvironment, r); done {
 		return out, err
 	}
 	out := &adminv1.GetEnvironmentResponse{}
-	for _, s := range a.Host.Settings() {
+	for _, s := range svc.host.Settings() {
 		out.Settings = append(out.Settings, settingOf(&s))
 	}
 	return out, nil
 }
 
 // DrainNode runs on the node to be drained.
-func (a *api) DrainNode(r *adminv1.DrainNodeRequest, stream grpc.ServerStreamingServer[adminv1.DrainNodeResponse]) error {
-	conn, err := a.peer(r.GetNode())
+func (svc *nodeService) DrainNode(r *adminv1.DrainNodeRequest, stream grpc.ServerStreamingServer[adminv1.DrainNodeResponse]) error {
+	conn, err := svc.peers.find(r.GetNode())
 	if err != nil {
 		return toStatus(err)
 	}
 	if conn != nil {
-		steps, err := adminv1.NewNodeServiceClient(conn).DrainNode(a.forPeer(stream.Context()), r)
+		steps, err := adminv1.NewNodeServiceClient(conn).DrainNode(svc.peers.forPeer(stream.Context()), r)
 		if err != nil {
 			return err
 		}
 		return paging.Each(steps.Recv, stream.Send)
 	}
-	if err := a.awaitDrainable(a.actor(stream.Context()), r, stream.Send); err != nil {
+	if err := svc.departures.awaitDrainable(actor(stream.Context()), r, stream.Send); err != nil {
 		return toStatus(err)
 	}
-	if err = a.drain(stream.Context(), r.GetKeepQueues(), stream.Send); err != nil && a.Broker.Cluster().Draining(a.Broker.NodeID()) {
-		if err := a.dropClaim(stream.Context()); err != nil {
-			a.log.Warn("the node counts as drained until brokerctl nodes resume", "error", err)
+	if err = svc.drain(stream.Context(), r.GetKeepQueues(), stream.Send); err != nil && svc.broker.Cluster().Draining(svc.broker.NodeID()) {
+		if err := svc.departures.dropClaim(stream.Context()); err != nil {
+			svc.log.Warn("the node counts as drained until brokerctl nodes resume", "error", err)
 		}
 	}
 	return err
@@ -130,24 +150,24 @@ func (a *api) DrainNode(r *adminv1.DrainNodeRequest, stream grpc.ServerStreaming
 const drainTell = 200 * time.Millisecond
 
 // drain drains this node, and reports how many queues have moved.
-func (a *api) drain(ctx context.Context, keepQueues bool, send func(*adminv1.DrainNodeResponse) error) error {
+func (svc *nodeService) drain(ctx context.Context, keepQueues bool, send func(*adminv1.DrainNodeResponse) error) error {
 	led := func() (n uint64) {
-		for q := range a.Broker.State().Queues() {
-			if q.Leader == a.Broker.NodeID() && !q.Exclusive {
+		for q := range svc.broker.State().Queues() {
+			if q.Leader == svc.broker.NodeID() && !q.Exclusive {
 				n++
 			}
 		}
 		return n
 	}
-	total, drain := led(), a.Broker.Leaders().Drain
+	total, drain := led(), svc.broker.Leaders().Drain
 	if keepQueues {
-		total, drain = 0, a.Broker.Leaders().DrainInPlace
+		total, drain = 0, svc.broker.Leaders().DrainInPlace
 	}
 	if err := send(&adminv1.DrainNodeResponse{Step: "the drain begins", Total: total}); err != nil {
 		return err
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- guard(func() error { return drain(a.actor(ctx)) }) }()
+	go func() { ended <- guard(func() error { return drain(actor(ctx)) }) }()
 	moved := func() uint64 { return total - min(total, led()) }
 	tick := time.NewTicker(drainTell)
 	defer tick.Stop()
@@ -168,27 +188,27 @@ func (a *api) drain(ctx context.Context, keepQueues bool, send func(*adminv1.Dra
 	}
 }
 
-func (a *api) ResumeNode(ctx context.Context, r *adminv1.ResumeNodeRequest) (*adminv1.ResumeNodeResponse, error) {
-	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.ResumeNode, r); done {
+func (svc *nodeService) ResumeNode(ctx context.Context, r *adminv1.ResumeNodeRequest) (*adminv1.ResumeNodeResponse, error) {
+	if out, done, err := forward(ctx, svc.peers, r.GetNode(), adminv1.NodeServiceClient.ResumeNode, r); done {
 		return out, err
 	}
-	return &adminv1.ResumeNodeResponse{}, toStatus(a.Broker.Leaders().Resume(a.actor(ctx)))
+	return &adminv1.ResumeNodeResponse{}, toStatus(svc.broker.Leaders().Resume(actor(ctx)))
 }
 
-func (a *api) AdjustNode(ctx context.Context, r *adminv1.AdjustNodeRequest) (*adminv1.AdjustNodeResponse, error) {
-	if out, done, err := forward(ctx, a, r.GetNode(), adminv1.NodeServiceClient.AdjustNode, r); done {
+func (svc *nodeService) AdjustNode(ctx context.Context, r *adminv1.AdjustNodeRequest) (*adminv1.AdjustNodeResponse, error) {
+	if out, done, err := forward(ctx, svc.peers, r.GetNode(), adminv1.NodeServiceClient.AdjustNode, r); done {
 		return out, err
 	}
 	if len(r.GetSettings()) > 0 {
-		if err := a.Host.Adjust(r.GetSettings()); err != nil {
+		if err := svc.host.Adjust(r.GetSettings()); err != nil {
 			return nil, violation("settings", "%v", err)
 		}
 	}
 	if r.RefuseClients != nil {
-		a.AMQP.Refuse(r.GetRefuseClients())
+		svc.amqp.Refuse(r.GetRefuseClients())
 	}
-	out := &adminv1.AdjustNodeResponse{RefuseClients: a.AMQP.Refusing()}
-	for _, s := range a.Host.Settings() {
+	out := &adminv1.AdjustNodeResponse{RefuseClients: svc.amqp.Refusing()}
+	for _, s := range svc.host.Settings() {
 		if s.Live {
 			out.Settings = append(out.Settings, settingOf(&s))
 		}

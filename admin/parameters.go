@@ -12,9 +12,15 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *api) ListParameters(ctx context.Context, r *adminv1.ListParametersRequest) (*adminv1.ListParametersResponse, error) {
-	s, c := a.Broker.State(), a.callerOf(ctx)
-	sees := a.visible(c, administrator)
+// parameterService implements adminv1.ParameterServiceServer.
+type parameterService struct {
+	adminv1.UnsafeParameterServiceServer
+	broker *cluster.Broker
+}
+
+func (svc *parameterService) ListParameters(ctx context.Context, r *adminv1.ListParametersRequest) (*adminv1.ListParametersResponse, error) {
+	s, c := svc.broker.State(), callerOf(ctx)
+	sees := c.visible(administrator)
 	match := func(f *filter, m *meta.Parameter) bool {
 		switch {
 		case m.VHost == "" && !c.has(monitoring), m.VHost != "" && (r.GetGlobal() || !sees(m.VHost)):
@@ -32,54 +38,54 @@ func parameterOf(p *meta.Parameter) *adminv1.Parameter {
 }
 
 // globalParameter requires the tag need for a parameter outside any vhost.
-func (a *api) globalParameter(ctx context.Context, vhost string, need tag) error {
-	if c := a.callerOf(ctx); vhost == "" && !c.has(need) {
+func globalParameter(ctx context.Context, vhost string, need tag) error {
+	if c := callerOf(ctx); vhost == "" && !c.has(need) {
 		return status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s for global parameters", c.user.Name, need)
 	}
 	return nil
 }
 
 // mayChangeParameter keeps global parameters, and the limits that bind a tenant, from policymakers.
-func (a *api) mayChangeParameter(ctx context.Context, vhost, component string) error {
+func mayChangeParameter(ctx context.Context, vhost, component string) error {
 	if component == cluster.VHostLimitsComponent {
-		return a.callerOf(ctx).require(administrator, "the limits of a vhost")
+		return callerOf(ctx).require(administrator, "the limits of a vhost")
 	}
-	return a.globalParameter(ctx, vhost, administrator)
+	return globalParameter(ctx, vhost, administrator)
 }
 
-func (a *api) GetParameter(ctx context.Context, r *adminv1.GetParameterRequest) (*adminv1.GetParameterResponse, error) {
-	if err := a.globalParameter(ctx, r.GetVhost(), monitoring); err != nil {
+func (svc *parameterService) GetParameter(ctx context.Context, r *adminv1.GetParameterRequest) (*adminv1.GetParameterResponse, error) {
+	if err := globalParameter(ctx, r.GetVhost(), monitoring); err != nil {
 		return nil, err
 	}
-	p := a.Broker.State().Parameter(r.GetVhost(), r.GetComponent(), r.GetName())
+	p := svc.broker.State().Parameter(r.GetVhost(), r.GetComponent(), r.GetName())
 	if p == nil {
 		return nil, toStatus(&meta.NameError{Err: meta.ErrNoParameter, VHost: r.GetVhost(), Name: r.GetName()})
 	}
 	return &adminv1.GetParameterResponse{Parameter: parameterOf(p)}, nil
 }
 
-func (a *api) PutParameter(ctx context.Context, r *adminv1.PutParameterRequest) (*adminv1.PutParameterResponse, error) {
+func (svc *parameterService) PutParameter(ctx context.Context, r *adminv1.PutParameterRequest) (*adminv1.PutParameterResponse, error) {
 	p := r.GetParameter()
 	if p == nil {
 		return nil, violation("parameter", "want a parameter")
 	}
-	if err := a.mayChangeParameter(ctx, p.GetVhost(), p.GetComponent()); err != nil {
+	if err := mayChangeParameter(ctx, p.GetVhost(), p.GetComponent()); err != nil {
 		return nil, err
 	}
 	parameter := meta.Parameter{VHost: p.GetVhost(), Component: p.GetComponent(), Name: p.GetName(), Value: []byte(p.GetValue())}
-	created, err := a.Broker.PutParameter(a.actor(ctx), parameter)
+	created, err := svc.broker.PutParameter(actor(ctx), parameter)
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	warning := cmp.Or(cluster.IdleParameter(&parameter), a.Broker.DisabledWarning(&parameter))
+	warning := cmp.Or(cluster.IdleParameter(&parameter), svc.broker.DisabledWarning(&parameter))
 	return &adminv1.PutParameterResponse{Created: created, Warnings: warningsOf(warning)}, nil
 }
 
-func (a *api) DeleteParameter(ctx context.Context, r *adminv1.DeleteParameterRequest) (*adminv1.DeleteParameterResponse, error) {
-	if err := a.mayChangeParameter(ctx, r.GetVhost(), r.GetComponent()); err != nil {
+func (svc *parameterService) DeleteParameter(ctx context.Context, r *adminv1.DeleteParameterRequest) (*adminv1.DeleteParameterResponse, error) {
+	if err := mayChangeParameter(ctx, r.GetVhost(), r.GetComponent()); err != nil {
 		return nil, err
 	}
-	err := a.Broker.DeleteParameter(a.actor(ctx), r.GetVhost(), r.GetComponent(), r.GetName())
+	err := svc.broker.DeleteParameter(actor(ctx), r.GetVhost(), r.GetComponent(), r.GetName())
 	return &adminv1.DeleteParameterResponse{}, toStatus(err)
 }
 

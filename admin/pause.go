@@ -6,16 +6,16 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *api) PauseQueue(ctx context.Context, r *adminv1.PauseQueueRequest) (*adminv1.PauseQueueResponse, error) {
-	return &adminv1.PauseQueueResponse{}, a.setPaused(ctx, r.GetVhost(), r.GetName(), true)
+func (svc *queueService) PauseQueue(ctx context.Context, r *adminv1.PauseQueueRequest) (*adminv1.PauseQueueResponse, error) {
+	return &adminv1.PauseQueueResponse{}, svc.setPaused(ctx, r.GetVhost(), r.GetName(), true)
 }
 
-func (a *api) ResumeQueue(ctx context.Context, r *adminv1.ResumeQueueRequest) (*adminv1.ResumeQueueResponse, error) {
-	return &adminv1.ResumeQueueResponse{}, a.setPaused(ctx, r.GetVhost(), r.GetName(), false)
+func (svc *queueService) ResumeQueue(ctx context.Context, r *adminv1.ResumeQueueRequest) (*adminv1.ResumeQueueResponse, error) {
+	return &adminv1.ResumeQueueResponse{}, svc.setPaused(ctx, r.GetVhost(), r.GetName(), false)
 }
 
-func (a *api) setPaused(ctx context.Context, vhost, name string, paused bool) error {
-	access, err := a.act(ctx, vhost)
+func (svc *queueService) setPaused(ctx context.Context, vhost, name string, paused bool) error {
+	access, err := act(ctx, svc.broker, vhost)
 	if err != nil {
 		return err
 	}
@@ -23,8 +23,8 @@ func (a *api) setPaused(ctx context.Context, vhost, name string, paused bool) er
 }
 
 // checkNotPaused keeps an operator from taking a paused queue for an empty one.
-func (a *api) checkNotPaused(id uint64) error {
-	if q := a.Broker.State().QueueByID(id); q != nil && q.Paused {
+func (svc *queueService) checkNotPaused(id uint64) error {
+	if q := svc.broker.State().QueueByID(id); q != nil && q.Paused {
 		return notHere("queue '%s' in vhost '%s' is paused and hands out no messages: resume it first", text(q.Name), text(q.VHost))
 	}
 	return nil

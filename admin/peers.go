@@ -2,39 +2,49 @@ package admin
 
 import (
 	"context"
+	"log/slog"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/brokerd/brokerd/admin/socket"
-	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/brokerd/brokerd/admin/socket"
+	"github.com/brokerd/brokerd/cluster"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // PeerTimeout bounds the wait for other nodes in an answer for the whole cluster.
 const PeerTimeout = 2 * time.Second
 
+// peers reaches the admin services of the other nodes.
+type peers struct {
+	broker  *cluster.Broker
+	log     *slog.Logger
+	connect func() map[string]grpc.ClientConnInterface // see Options.Peers
+}
+
 // gather queries all other nodes in parallel, and names those that did not answer in time.
-func gather[T any](ctx context.Context, a *api, ask func(context.Context, grpc.ClientConnInterface) (T, error)) (answers []T, unreachable []string) {
-	answers, down := gatherIDs(ctx, a, ask)
-	return answers, a.names(down)
+func gather[T any](ctx context.Context, p *peers, ask func(context.Context, grpc.ClientConnInterface) (T, error)) (answers []T, unreachable []string) {
+	answers, down := gatherIDs(ctx, p, ask)
+	return answers, p.broker.Cluster().NodeNames(down)
 }
 
 // gatherIDs is like gather, but returns the IDs of the nodes that did not answer.
-func gatherIDs[T any](ctx context.Context, a *api, ask func(context.Context, grpc.ClientConnInterface) (T, error)) (answers []T, down []string) {
-	conns := a.peers()
+func gatherIDs[T any](ctx context.Context, p *peers, ask func(context.Context, grpc.ClientConnInterface) (T, error)) (answers []T, down []string) {
+	conns := p.conns()
 	if len(conns) == 0 {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(a.forPeer(ctx), PeerTimeout)
+	ctx, cancel := context.WithTimeout(p.forPeer(ctx), PeerTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	for id, conn := range conns {
-		if a.mistakesOwner(ctx, id) {
+		if p.mistakesOwner(ctx, id) {
 			continue
 		}
 		all.Go(func() {
@@ -43,7 +53,7 @@ func gatherIDs[T any](ctx context.Context, a *api, ask func(context.Context, grp
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				a.log.Debug("a node did not answer an admin request", "node", a.nodeName(id), "error", err)
+				p.log.Debug("a node did not answer an admin request", "node", p.broker.Cluster().NodeName(id), "error", err)
 				down = append(down, id)
 				return
 			}
@@ -54,69 +64,69 @@ func gatherIDs[T any](ctx context.Context, a *api, ask func(context.Context, grp
 	return answers, down
 }
 
-func (a *api) names(ids []string) []string { return a.Broker.Cluster().NodeNames(ids) }
-
 // forPeer adds the caller's identity to outgoing calls.
-func (a *api) forPeer(ctx context.Context) context.Context {
-	header, user := userHeader, a.callerOf(ctx).user.Name
+func (p *peers) forPeer(ctx context.Context) context.Context {
+	header, user := userHeader, callerOf(ctx).user.Name
 	if strings.ContainsFunc(user, func(r rune) bool { return r < ' ' || r > '~' }) {
 		header = binaryUserHeader
 	}
-	return metadata.AppendToOutgoingContext(ctx, header, user, nodeHeader, a.nodeName(a.Broker.NodeID()))
+	return metadata.AppendToOutgoingContext(ctx, header, user, nodeHeader, ownName(p.broker))
 }
 
-// peers returns connections to the other nodes, by id.
-func (a *api) peers() map[string]grpc.ClientConnInterface {
-	if a.Peers == nil {
+// conns returns connections to the other nodes, by id.
+func (p *peers) conns() map[string]grpc.ClientConnInterface {
+	if p.connect == nil {
 		return nil
 	}
 	conns := make(map[string]grpc.ClientConnInterface)
-	for id, conn := range a.Peers() {
-		conns[id] = peerConn{conn, a.nodeName(id)}
+	for id, conn := range p.connect() {
+		conns[id] = peerConn{conn, p.broker.Cluster().NodeName(id)}
 	}
 	return conns
 }
 
-// peer finds a node by name or ID; nil for this node or "". Errors: NOT_FOUND, UNAVAILABLE.
-func (a *api) peer(name string) (grpc.ClientConnInterface, error) {
+// find returns a connection to a node by name or ID; nil for this node or "". Errors: NOT_FOUND,
+// UNAVAILABLE.
+func (p *peers) find(name string) (grpc.ClientConnInterface, error) {
 	if name == "" {
 		return nil, nil
 	}
-	n, err := a.Broker.Cluster().FindNode(name)
+	n, err := p.broker.Cluster().FindNode(name)
 	if err != nil {
 		return nil, err
 	}
-	if n.Name == a.Broker.NodeID() {
+	if n.Name == p.broker.NodeID() {
 		return nil, nil
 	}
-	conn := a.peers()[n.Name]
-	if conn == nil || !a.Broker.Cluster().Reachable(n.Name) {
-		return nil, status.Errorf(codes.Unavailable, "node '%s' cannot be reached", a.nodeName(n.Name))
+	conn := p.conns()[n.Name]
+	if conn == nil || !p.broker.Cluster().Reachable(n.Name) {
+		return nil, status.Errorf(codes.Unavailable, "node '%s' cannot be reached", p.broker.Cluster().NodeName(n.Name))
 	}
 	return conn, nil
 }
 
-func (a *api) nodeName(id string) string { return a.Broker.Cluster().NodeName(id) }
+// ownName returns the name of this node.
+func ownName(broker *cluster.Broker) string { return broker.Cluster().NodeName(broker.NodeID()) }
 
 // method is a unary method of the generated client C, such as adminv1.NodeServiceClient.ResumeNode.
 type method[C, Q, R any] = func(C, context.Context, Q, ...grpc.CallOption) (R, error)
 
 // askPeers is gather for one request that is the same for all nodes.
-func askPeers[C, Q, R any](ctx context.Context, a *api, client func(grpc.ClientConnInterface) C, call method[C, Q, R],
+func askPeers[C, Q, R any](ctx context.Context, p *peers, client func(grpc.ClientConnInterface) C, call method[C, Q, R],
 	request Q, opts ...grpc.CallOption) (answers []R, unreachable []string) {
-	return gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (R, error) {
+	return gather(ctx, p, func(ctx context.Context, conn grpc.ClientConnInterface) (R, error) {
 		return call(client(conn), ctx, request, opts...)
 	})
 }
 
 // forward sends a request about a node to that node. If done is false, the request is about this
 // node and the caller must answer it.
-func forward[Q, R any](ctx context.Context, a *api, node string, call method[adminv1.NodeServiceClient, Q, R], request Q) (out R, done bool, err error) {
-	conn, err := a.peer(node)
+func forward[Q, R any](ctx context.Context, p *peers, node string, call method[adminv1.NodeServiceClient, Q, R], request Q) (out R, done bool, err error) {
+	conn, err := p.find(node)
 	if conn == nil {
 		return out, err != nil, toStatus(err)
 	}
-	out, err = call(adminv1.NewNodeServiceClient(conn), a.forPeer(ctx), request)
+	out, err = call(adminv1.NewNodeServiceClient(conn), p.forPeer(ctx), request)
 	return out, true, err
 }
 

@@ -11,21 +11,21 @@ import (
 // PeerServices are the services that other nodes call. They are registered before the broker
 // exists, because nodes must find each other first. Until Open they return UNAVAILABLE.
 type PeerServices struct {
-	api   *api
-	ready atomic.Bool // set once api is initialized and may be read
+	services services    // a copy of the Server's
+	ready    atomic.Bool // set once services is initialized and may be read
 }
 
 // NewPeerServices returns services that are not open.
-func NewPeerServices() *PeerServices { return &PeerServices{api: &api{trusted: true}} }
+func NewPeerServices() *PeerServices { return &PeerServices{} }
 
 // Register adds the services to r, which must authenticate nodes: callers have all rights.
-func (p *PeerServices) Register(r grpc.ServiceRegistrar) { p.api.register(wrapped{r, p.gate}) }
+func (p *PeerServices) Register(r grpc.ServiceRegistrar) {
+	p.services.register(wrapped{ServiceRegistrar: r, around: p.gate, identify: peerCaller})
+}
 
 // Open lets the services answer for s. It is called once.
 func (p *PeerServices) Open(s *Server) {
-	p.api.Options, p.api.log, p.api.started, p.api.meter = s.opts, s.log, s.api.started, s.api.meter
-	p.api.index, p.api.latest, p.api.migrations, p.api.logins = s.api.index, s.api.latest, s.api.migrations, s.api.logins
-	p.api.announced = s.api.announced
+	p.services = *s.services
 	p.ready.Store(true)
 }
 

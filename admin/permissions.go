@@ -3,12 +3,19 @@ package admin
 import (
 	"context"
 
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *api) ListPermissions(_ context.Context, r *adminv1.ListPermissionsRequest) (*adminv1.ListPermissionsResponse, error) {
-	s := a.Broker.State()
+// permissionService implements adminv1.PermissionServiceServer.
+type permissionService struct {
+	adminv1.UnsafePermissionServiceServer
+	broker *cluster.Broker
+}
+
+func (svc *permissionService) ListPermissions(_ context.Context, r *adminv1.ListPermissionsRequest) (*adminv1.ListPermissionsResponse, error) {
+	s := svc.broker.State()
 	match := func(f *filter, m *meta.Permission) bool {
 		return f.match(m.User) && (r.GetUser() == "" || m.User == r.GetUser())
 	}
@@ -21,22 +28,22 @@ func (a *api) ListPermissions(_ context.Context, r *adminv1.ListPermissionsReque
 	return &adminv1.ListPermissionsResponse{Permissions: list, NextPageToken: next, TotalSize: total}, err
 }
 
-func (a *api) SetPermission(ctx context.Context, r *adminv1.SetPermissionRequest) (*adminv1.SetPermissionResponse, error) {
+func (svc *permissionService) SetPermission(ctx context.Context, r *adminv1.SetPermissionRequest) (*adminv1.SetPermissionResponse, error) {
 	p := r.GetPermission()
 	if p == nil {
 		return nil, violation("permission", "want a permission")
 	}
-	created, err := a.Broker.SetPermission(a.actor(ctx), meta.Permission{User: p.GetUser(), VHost: p.GetVhost(),
+	created, err := svc.broker.SetPermission(actor(ctx), meta.Permission{User: p.GetUser(), VHost: p.GetVhost(),
 		Configure: p.GetConfigure(), Write: p.GetWrite(), Read: p.GetRead()})
 	return &adminv1.SetPermissionResponse{Created: created}, toStatus(err)
 }
 
-func (a *api) ClearPermission(ctx context.Context, r *adminv1.ClearPermissionRequest) (*adminv1.ClearPermissionResponse, error) {
-	return &adminv1.ClearPermissionResponse{}, toStatus(a.Broker.ClearPermission(a.actor(ctx), r.GetUser(), r.GetVhost()))
+func (svc *permissionService) ClearPermission(ctx context.Context, r *adminv1.ClearPermissionRequest) (*adminv1.ClearPermissionResponse, error) {
+	return &adminv1.ClearPermissionResponse{}, toStatus(svc.broker.ClearPermission(actor(ctx), r.GetUser(), r.GetVhost()))
 }
 
-func (a *api) ListTopicPermissions(_ context.Context, r *adminv1.ListTopicPermissionsRequest) (*adminv1.ListTopicPermissionsResponse, error) {
-	s := a.Broker.State()
+func (svc *permissionService) ListTopicPermissions(_ context.Context, r *adminv1.ListTopicPermissionsRequest) (*adminv1.ListTopicPermissionsResponse, error) {
+	s := svc.broker.State()
 	match := func(f *filter, m *meta.TopicPermission) bool {
 		return f.match(m.User) && (r.GetUser() == "" || m.User == r.GetUser())
 	}
@@ -49,22 +56,22 @@ func (a *api) ListTopicPermissions(_ context.Context, r *adminv1.ListTopicPermis
 	return &adminv1.ListTopicPermissionsResponse{Permissions: list, NextPageToken: next, TotalSize: total}, err
 }
 
-func (a *api) SetTopicPermission(ctx context.Context, r *adminv1.SetTopicPermissionRequest) (*adminv1.SetTopicPermissionResponse, error) {
+func (svc *permissionService) SetTopicPermission(ctx context.Context, r *adminv1.SetTopicPermissionRequest) (*adminv1.SetTopicPermissionResponse, error) {
 	p := r.GetPermission()
 	if p == nil {
 		return nil, violation("permission", "want a topic permission")
 	}
-	created, err := a.Broker.SetTopicPermission(a.actor(ctx), meta.TopicPermission{User: p.GetUser(), VHost: p.GetVhost(),
+	created, err := svc.broker.SetTopicPermission(actor(ctx), meta.TopicPermission{User: p.GetUser(), VHost: p.GetVhost(),
 		Exchange: p.GetExchange(), Write: p.GetWrite(), Read: p.GetRead()})
 	return &adminv1.SetTopicPermissionResponse{Created: created}, toStatus(err)
 }
 
-func (a *api) ClearTopicPermission(ctx context.Context, r *adminv1.ClearTopicPermissionRequest) (*adminv1.ClearTopicPermissionResponse, error) {
+func (svc *permissionService) ClearTopicPermission(ctx context.Context, r *adminv1.ClearTopicPermissionRequest) (*adminv1.ClearTopicPermissionResponse, error) {
 	var err error
 	if r.GetExchange() == "" {
-		err = a.Broker.ClearTopicPermissions(a.actor(ctx), r.GetUser(), r.GetVhost())
+		err = svc.broker.ClearTopicPermissions(actor(ctx), r.GetUser(), r.GetVhost())
 	} else {
-		err = a.Broker.ClearTopicPermission(a.actor(ctx), r.GetUser(), r.GetVhost(), r.GetExchange())
+		err = svc.broker.ClearTopicPermission(actor(ctx), r.GetUser(), r.GetVhost(), r.GetExchange())
 	}
 	return &adminv1.ClearTopicPermissionResponse{}, toStatus(err)
 }

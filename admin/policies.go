@@ -15,15 +15,21 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// policyService implements adminv1.PolicyServiceServer.
+type policyService struct {
+	adminv1.UnsafePolicyServiceServer
+	broker *cluster.Broker
+}
+
 // tableIn decodes stored arguments, which were validated when they were declared.
 func tableIn(stored []byte) wire.Table {
 	t, _ := wire.ParseTable(stored)
 	return t
 }
 
-func (a *api) ListPolicies(ctx context.Context, r *adminv1.ListPoliciesRequest) (*adminv1.ListPoliciesResponse, error) {
-	s := a.Broker.State()
-	sees := a.visible(a.callerOf(ctx), monitoring)
+func (svc *policyService) ListPolicies(ctx context.Context, r *adminv1.ListPoliciesRequest) (*adminv1.ListPoliciesResponse, error) {
+	s := svc.broker.State()
+	sees := callerOf(ctx).visible(monitoring)
 	match := func(f *filter, m *meta.Policy) bool {
 		return f.match(m.Name) && (r.Operator == nil || *r.Operator == m.Operator) && sees(m.VHost)
 	}
@@ -36,8 +42,8 @@ func policyOf(p *meta.Policy) *adminv1.Policy {
 		Priority: p.Priority, Definition: text(string(p.Definition))}
 }
 
-func (a *api) GetPolicy(_ context.Context, r *adminv1.GetPolicyRequest) (*adminv1.GetPolicyResponse, error) {
-	p := a.Broker.State().Policy(r.GetVhost(), r.GetName(), r.GetOperator())
+func (svc *policyService) GetPolicy(_ context.Context, r *adminv1.GetPolicyRequest) (*adminv1.GetPolicyResponse, error) {
+	p := svc.broker.State().Policy(r.GetVhost(), r.GetName(), r.GetOperator())
 	if p == nil {
 		return nil, toStatus(&meta.NameError{Err: meta.ErrNoPolicy, VHost: r.GetVhost(), Name: r.GetName()})
 	}
@@ -45,22 +51,22 @@ func (a *api) GetPolicy(_ context.Context, r *adminv1.GetPolicyRequest) (*adminv
 }
 
 // operatorPolicy requires an administrator for operator policies.
-func (a *api) operatorPolicy(ctx context.Context, operator bool) error {
-	if c := a.callerOf(ctx); operator && !c.has(administrator) {
+func operatorPolicy(ctx context.Context, operator bool) error {
+	if c := callerOf(ctx); operator && !c.has(administrator) {
 		return status.Errorf(codes.PermissionDenied, "user '%s' needs the tag %s for operator policies", c.user.Name, administrator)
 	}
 	return nil
 }
 
-func (a *api) PutPolicy(ctx context.Context, r *adminv1.PutPolicyRequest) (*adminv1.PutPolicyResponse, error) {
+func (svc *policyService) PutPolicy(ctx context.Context, r *adminv1.PutPolicyRequest) (*adminv1.PutPolicyResponse, error) {
 	p := r.GetPolicy()
 	if p == nil {
 		return nil, violation("policy", "want a policy")
 	}
-	if err := a.operatorPolicy(ctx, p.GetOperator()); err != nil {
+	if err := operatorPolicy(ctx, p.GetOperator()); err != nil {
 		return nil, err
 	}
-	if err := putMode(r.GetMode(), a.Broker.State().Policy(p.GetVhost(), p.GetName(), p.GetOperator()) != nil, "policy", p.GetName()); err != nil {
+	if err := putMode(r.GetMode(), svc.broker.State().Policy(p.GetVhost(), p.GetName(), p.GetOperator()) != nil, "policy", p.GetName()); err != nil {
 		return nil, err
 	}
 	applyTo := p.GetApplyTo()
@@ -72,22 +78,22 @@ func (a *api) PutPolicy(ctx context.Context, r *adminv1.PutPolicyRequest) (*admi
 	}
 	policy := meta.Policy{VHost: p.GetVhost(), Name: p.GetName(), Operator: p.GetOperator(),
 		Pattern: p.GetPattern(), ApplyTo: applyTo, Priority: p.GetPriority(), Definition: []byte(p.GetDefinition())}
-	created, err := a.Broker.PutPolicy(a.actor(ctx), policy)
+	created, err := svc.broker.PutPolicy(actor(ctx), policy)
 	if err != nil {
 		return nil, toStatus(err)
 	}
 	return &adminv1.PutPolicyResponse{Created: created, Warnings: warningsOf(cluster.IdlePolicy(&policy))}, nil
 }
 
-func (a *api) DeletePolicy(ctx context.Context, r *adminv1.DeletePolicyRequest) (*adminv1.DeletePolicyResponse, error) {
-	if err := a.operatorPolicy(ctx, r.GetOperator()); err != nil {
+func (svc *policyService) DeletePolicy(ctx context.Context, r *adminv1.DeletePolicyRequest) (*adminv1.DeletePolicyResponse, error) {
+	if err := operatorPolicy(ctx, r.GetOperator()); err != nil {
 		return nil, err
 	}
-	return &adminv1.DeletePolicyResponse{}, toStatus(a.Broker.DeletePolicy(a.actor(ctx), r.GetVhost(), r.GetName(), r.GetOperator()))
+	return &adminv1.DeletePolicyResponse{}, toStatus(svc.broker.DeletePolicy(actor(ctx), r.GetVhost(), r.GetName(), r.GetOperator()))
 }
 
-func (a *api) GetEffectiveSettings(_ context.Context, r *adminv1.GetEffectiveSettingsRequest) (*adminv1.GetEffectiveSettingsResponse, error) {
-	s := a.Broker.State()
+func (svc *policyService) GetEffectiveSettings(_ context.Context, r *adminv1.GetEffectiveSettingsRequest) (*adminv1.GetEffectiveSettingsResponse, error) {
+	s := svc.broker.State()
 	var q *meta.Queue
 	var x *meta.Exchange
 	switch k := r.GetTarget().(type) {
@@ -102,7 +108,7 @@ func (a *api) GetEffectiveSettings(_ context.Context, r *adminv1.GetEffectiveSet
 	default:
 		return nil, violation("target", "want the name of a queue or an exchange")
 	}
-	settings, effective := a.Broker.EffectiveSettings(q, x)
+	settings, effective := svc.broker.EffectiveSettings(q, x)
 	return &adminv1.GetEffectiveSettingsResponse{Settings: settingsOf(settings), Policy: text(effective.Policy),
 		OperatorPolicy: text(effective.OperatorPolicy)}, nil
 }

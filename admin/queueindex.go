@@ -80,12 +80,3 @@ func behind(list []indexed, after string) int {
 	}
 	return sort.Search(len(list), func(i int) bool { return keyOf(list[i].VHost, list[i].Name) > after })
 }
-
-// gaugeOf returns the gauge of a queue, nil if there is none.
-func (a *api) gaugeOf(q *indexed) cluster.Gauge {
-	// The leader of a quorum queue changes without a change in the metadata.
-	if q.Group != 0 || q.gauge == nil && q.Leader == a.Broker.NodeID() {
-		return a.Broker.Gauge(q.ID)
-	}
-	return q.gauge
-}

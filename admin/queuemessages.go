@@ -55,52 +55,52 @@ type peeker interface {
 }
 
 // inspect finds a queue that the caller may read. The engine is nil if another node leads it.
-func (a *api) inspect(access *cluster.Access, name string) (*meta.Queue, peeker, error) {
+func (svc *queueService) inspect(access *cluster.Access, name string) (*meta.Queue, peeker, error) {
 	q, engine, err := access.Inspect(name)
 	if err != nil || engine != nil {
 		return q, engine, err
 	}
-	if s := a.Broker.StreamEngine(q.ID); s != nil {
+	if s := svc.broker.StreamEngine(q.ID); s != nil {
 		return q, s, nil
 	}
 	return q, nil, nil
 }
 
 // inspectAnywhere is inspect, but returns either the engine or a client of the node that has it.
-func (a *api) inspectAnywhere(ctx context.Context, access *cluster.Access, name string) (*meta.Queue, peeker, adminv1.QueueServiceClient, error) {
-	q, engine, err := a.inspect(access, name)
+func (svc *queueService) inspectAnywhere(ctx context.Context, access *cluster.Access, name string) (*meta.Queue, peeker, adminv1.QueueServiceClient, error) {
+	q, engine, err := svc.inspect(access, name)
 	if err != nil || engine != nil {
 		return q, engine, nil, toStatus(err)
 	}
-	conn, err := a.awaitLeader(ctx, q)
+	conn, err := svc.peers.awaitLeader(ctx, q)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	if conn != nil && !a.trusted {
+	if conn != nil && !fromPeer(ctx) {
 		return q, nil, adminv1.NewQueueServiceClient(conn), nil
 	}
-	if q, engine, err = a.inspect(access, name); err == nil && engine == nil {
+	if q, engine, err = svc.inspect(access, name); err == nil && engine == nil {
 		return nil, nil, nil, errMoving(q)
 	}
 	return q, engine, nil, toStatus(err)
 }
 
 // PeekMessages runs on the queue's leader.
-func (a *api) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) (*adminv1.PeekMessagesResponse, error) {
+func (svc *queueService) PeekMessages(ctx context.Context, r *adminv1.PeekMessagesRequest) (*adminv1.PeekMessagesResponse, error) {
 	s, err := newSearch(r.GetCount(), r.GetBodyBytes(), r.GetFilter())
 	if err != nil {
 		return nil, err
 	}
-	access, err := a.act(ctx, r.GetVhost())
+	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
 		return nil, err
 	}
-	q, engine, leader, err := a.inspectAnywhere(ctx, access, r.GetName())
+	q, engine, leader, err := svc.inspectAnywhere(ctx, access, r.GetName())
 	if err != nil {
 		return nil, err
 	}
 	if leader != nil {
-		return leader.PeekMessages(a.forPeer(ctx), r, grpc.MaxCallRecvMsgSize(maxAnswer))
+		return leader.PeekMessages(svc.peers.forPeer(ctx), r, grpc.MaxCallRecvMsgSize(maxAnswer))
 	}
 	from := queue.PeekFrom{}
 	switch r.GetFrom() {
@@ -170,18 +170,18 @@ func (s search) run(ctx context.Context, peek func(queue.PeekFrom, int) ([]queue
 }
 
 // GetMessages returns the messages to the queue if the call is canceled.
-func (a *api) GetMessages(ctx context.Context, r *adminv1.GetMessagesRequest) (*adminv1.GetMessagesResponse, error) {
+func (svc *queueService) GetMessages(ctx context.Context, r *adminv1.GetMessagesRequest) (*adminv1.GetMessagesResponse, error) {
 	count, limit, err := bounds(r.GetCount(), 1, maxTaken, r.GetBodyBytes(), maxMessage)
 	if err != nil {
 		return nil, err
 	}
-	access, err := a.act(ctx, r.GetVhost())
+	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
 		return nil, err
 	}
 	h, err := access.QueueForRead(r.GetName())
 	if err == nil {
-		err = a.checkNotPaused(h.ID())
+		err = svc.checkNotPaused(h.ID())
 	}
 	if err != nil {
 		return nil, toStatus(err)
@@ -191,7 +191,7 @@ func (a *api) GetMessages(ctx context.Context, r *adminv1.GetMessagesRequest) (*
 	outcome := queue.Release
 	defer func() {
 		for _, offsets := range taken {
-			a.Broker.History().Offsets(a.operator(ctx), h.ID(), offsets, history.KindOf(outcome), "")
+			svc.broker.History().Offsets(operator(ctx), h.ID(), offsets, history.KindOf(outcome), "")
 		}
 		settle(ctx, h, outcome, taken)
 	}()
@@ -204,7 +204,7 @@ func (a *api) GetMessages(ctx context.Context, r *adminv1.GetMessagesRequest) (*
 		if !ok {
 			break
 		}
-		a.Broker.History().Delivered(a.operator(ctx), h.ID(), false, p)
+		svc.broker.History().Delivered(operator(ctx), h.ID(), false, p)
 		taken = append(taken, queue.Range{First: p.First, Last: p.First})
 		var rec block.Record
 		if _, err := block.Parse(p.Records, p.Tail, &rec); err != nil {

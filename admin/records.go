@@ -11,9 +11,19 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/records"
+	"github.com/brokerd/brokerd/frontend"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
+
+// recordService implements adminv1.RecordServiceServer.
+type recordService struct {
+	adminv1.UnsafeRecordServiceServer
+	broker *cluster.Broker
+	amqp   *frontend.Server
+	peers  *peers
+}
 
 // flushTime bounds the wait for a node's latest records, so that it answers within PeerTimeout.
 const flushTime = PeerTimeout * 3 / 4
@@ -22,13 +32,13 @@ const flushTime = PeerTimeout * 3 / 4
 // cluster need a new Raft group, an election and a journal.
 const flushRounds = 8
 
-func (a *api) GetRecorders(ctx context.Context, r *adminv1.GetRecordersRequest) (*adminv1.GetRecordersResponse, error) {
+func (svc *recordService) GetRecorders(ctx context.Context, r *adminv1.GetRecordersRequest) (*adminv1.GetRecordersResponse, error) {
 	limited, cancel := context.WithTimeout(ctx, flushTime)
 	defer cancel()
-	unflushed := map[string]records.Writers{"history": a.Broker.History().Writers, "audit": a.Broker.Audit().Writers}[r.GetFlush()].Flush(limited)
+	unflushed := map[string]records.Writers{"history": svc.broker.History().Writers, "audit": svc.broker.Audit().Writers}[r.GetFlush()].Flush(limited)
 	out := &adminv1.GetRecordersResponse{}
-	for name, s := range a.AMQP.Recorders() {
-		one := &adminv1.Recorder{Node: a.nodeName(a.Broker.NodeID()), Name: name, Enabled: s.Enabled, Written: s.Written, Dropped: s.Dropped}
+	for name, s := range svc.amqp.Recorders() {
+		one := &adminv1.Recorder{Node: ownName(svc.broker), Name: name, Enabled: s.Enabled, Written: s.Written, Dropped: s.Dropped}
 		if name == r.GetFlush() {
 			s.Err = cmp.Or(unflushed, s.Err)
 		}
@@ -39,7 +49,7 @@ func (a *api) GetRecorders(ctx context.Context, r *adminv1.GetRecordersRequest) 
 	}
 	if !r.GetLocalOnly() {
 		var answers []*adminv1.GetRecordersResponse
-		answers, out.UnreachableNodes = askPeers(ctx, a, adminv1.NewRecordServiceClient, adminv1.RecordServiceClient.GetRecorders,
+		answers, out.UnreachableNodes = askPeers(ctx, svc.peers, adminv1.NewRecordServiceClient, adminv1.RecordServiceClient.GetRecorders,
 			&adminv1.GetRecordersRequest{LocalOnly: true, Flush: r.GetFlush()})
 		for _, answer := range answers {
 			out.Recorders = append(out.Recorders, answer.GetRecorders()...)
@@ -52,11 +62,11 @@ func (a *api) GetRecorders(ctx context.Context, r *adminv1.GetRecordersRequest) 
 }
 
 // flushRecords has all nodes store what a recorder holds, and returns a gap for each that fails to.
-func (a *api) flushRecords(ctx context.Context, name string) (gaps []*adminv1.RecordGap) {
+func (svc *recordService) flushRecords(ctx context.Context, name string) (gaps []*adminv1.RecordGap) {
 	slow := func(r *adminv1.Recorder) bool { return r.GetError() == records.ErrSlow.Error() }
 	var all *adminv1.GetRecordersResponse
 	for range flushRounds {
-		all, _ = a.GetRecorders(ctx, &adminv1.GetRecordersRequest{Flush: name}) // it never fails
+		all, _ = svc.GetRecorders(ctx, &adminv1.GetRecordersRequest{Flush: name}) // it never fails
 		if len(all.GetUnreachableNodes()) > 0 || !slices.ContainsFunc(all.GetRecorders(), slow) {
 			break
 		}

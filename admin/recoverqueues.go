@@ -13,15 +13,15 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *api) RecoverQueues(ctx context.Context, r *adminv1.RecoverQueuesRequest) (*adminv1.RecoverQueuesResponse, error) {
+func (svc *memberService) RecoverQueues(ctx context.Context, r *adminv1.RecoverQueuesRequest) (*adminv1.RecoverQueuesResponse, error) {
 	if r.GetGroup() != 0 {
-		if !a.trusted {
+		if !fromPeer(ctx) {
 			return nil, status.Error(codes.InvalidArgument, "groups are named by the nodes among themselves, which have compared their logs")
 		}
-		return &adminv1.RecoverQueuesResponse{}, toStatus(a.replicas().Recover(ctx, r.GetGroup()))
+		return &adminv1.RecoverQueuesResponse{}, toStatus(svc.broker.Leaders().Replicas().Recover(ctx, r.GetGroup()))
 	}
 	out := &adminv1.RecoverQueuesResponse{}
-	s := a.Broker.State()
+	s := svc.broker.State()
 	one := map[uint64]*meta.Queue{} // of each group
 	for q := range s.AllQueues() {
 		if q.Group != 0 && one[q.Group] == nil {
@@ -32,25 +32,25 @@ func (a *api) RecoverQueues(ctx context.Context, r *adminv1.RecoverQueuesRequest
 		if one[g.ID] == nil {
 			continue
 		}
-		found, err := a.ListMembers(ctx, &adminv1.ListMembersRequest{Vhost: one[g.ID].VHost, Name: one[g.ID].Name})
+		found, err := svc.ListMembers(ctx, &adminv1.ListMembersRequest{Vhost: one[g.ID].VHost, Name: one[g.ID].Name})
 		if err != nil {
 			return nil, err
 		}
-		voters, fenced := a.votersOf(found)
+		voters, fenced := svc.votersOf(found)
 		lost, forever := groups.Lost(s, voters, fenced...)
 		leads := func(m *adminv1.Member) bool { return m.GetRole() == adminv1.MemberRole_MEMBER_ROLE_LEADER }
 		if !forever || slices.ContainsFunc(found.GetMembers(), leads) {
 			continue
 		}
 		item := &adminv1.RecoveredGroup{Group: g.ID, Queues: found.GetQueues(), Node: latestMember(found.GetMembers()), Lost: uint32(lost)}
-		silent := a.silentMember(found.GetMembers())
+		silent := svc.silentMember(found.GetMembers())
 		switch {
 		case item.Node == "":
 			item.Error = "no member is left"
 		case silent != "":
 			item.Error = fmt.Sprintf("node %s does not answer and may have later messages: start it, or remove it from the cluster if it is lost", silent)
 		case !r.GetDryRun():
-			if err := a.recoverOn(ctx, item.Node, g.ID); err != nil {
+			if err := svc.recoverOn(ctx, item.Node, g.ID); err != nil {
 				item.Error = text(err.Error())
 			}
 		}
@@ -61,7 +61,7 @@ func (a *api) RecoverQueues(ctx context.Context, r *adminv1.RecoverQueuesRequest
 
 // votersOf returns the ids of the members that have a vote, and of those that are fenced. The ids
 // of nodes that were removed are their names.
-func (a *api) votersOf(r *adminv1.ListMembersResponse) (ids, fenced []string) {
+func (svc *memberService) votersOf(r *adminv1.ListMembersResponse) (ids, fenced []string) {
 	// The voters are unknown if all logs are gone.
 	known := slices.ContainsFunc(r.GetMembers(), (*adminv1.Member).GetVoter)
 	for _, m := range r.GetMembers() {
@@ -69,7 +69,7 @@ func (a *api) votersOf(r *adminv1.ListMembersResponse) (ids, fenced []string) {
 			continue
 		}
 		id := m.GetNode()
-		if n, err := a.Broker.Cluster().FindNode(id); err == nil {
+		if n, err := svc.broker.Cluster().FindNode(id); err == nil {
 			id = n.Name
 		}
 		if ids = append(ids, id); m.GetFenced() {
@@ -80,9 +80,9 @@ func (a *api) votersOf(r *adminv1.ListMembersResponse) (ids, fenced []string) {
 }
 
 // silentMember names a voter that is still in the cluster but reports no log position, if any.
-func (a *api) silentMember(members []*adminv1.Member) string {
+func (svc *memberService) silentMember(members []*adminv1.Member) string {
 	i := slices.IndexFunc(members, func(m *adminv1.Member) bool {
-		_, err := a.Broker.Cluster().FindNode(m.GetNode())
+		_, err := svc.broker.Cluster().FindNode(m.GetNode())
 		return err == nil && m.GetVoter() && (!m.GetOnline() || m.GetLastIndex() == 0 && !m.GetFenced())
 	})
 	if i < 0 {
@@ -103,15 +103,15 @@ func latestMember(members []*adminv1.Member) string {
 }
 
 // recoverOn has a node lead a group alone.
-func (a *api) recoverOn(ctx context.Context, node string, group uint64) error {
-	conn, err := a.peer(node)
+func (svc *memberService) recoverOn(ctx context.Context, node string, group uint64) error {
+	conn, err := svc.peers.find(node)
 	if err != nil {
 		return err
 	}
 	if conn == nil {
-		return a.replicas().Recover(ctx, group)
+		return svc.broker.Leaders().Replicas().Recover(ctx, group)
 	}
-	if _, err = adminv1.NewMemberServiceClient(conn).RecoverQueues(a.forPeer(ctx), &adminv1.RecoverQueuesRequest{Group: group}); err != nil {
+	if _, err = adminv1.NewMemberServiceClient(conn).RecoverQueues(svc.peers.forPeer(ctx), &adminv1.RecoverQueuesRequest{Group: group}); err != nil {
 		return fmt.Errorf("node %s: %w", node, err)
 	}
 	return nil

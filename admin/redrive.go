@@ -33,14 +33,14 @@ type redrive struct {
 }
 
 // RedriveMessages runs on the node that is asked, which knows the caller's rights.
-func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, out grpc.ServerStreamingServer[adminv1.RedriveMessagesResponse]) error {
+func (svc *queueService) RedriveMessages(r *adminv1.RedriveMessagesRequest, out grpc.ServerStreamingServer[adminv1.RedriveMessagesResponse]) error {
 	ctx := out.Context()
-	d, h, err := a.newRedrive(ctx, r)
+	d, h, err := svc.newRedrive(ctx, r)
 	if err != nil {
 		return toStatus(err)
 	}
-	if !a.Broker.State().Knows(meta.FeatureReplacements) {
-		if err := a.checkNotPaused(h.ID()); err != nil {
+	if !svc.broker.State().Knows(meta.FeatureReplacements) {
+		if err := svc.checkNotPaused(h.ID()); err != nil {
 			return err
 		}
 		older := &fetched{ctx: ctx, handle: h}
@@ -63,18 +63,18 @@ func (a *api) RedriveMessages(r *adminv1.RedriveMessagesRequest, out grpc.Server
 	return toStatus(cmp.Or(d.awaitRemoval(), err, d.blocked, tell())) // tells the counts after a failure too
 }
 
-func (a *api) newRedrive(ctx context.Context, r *adminv1.RedriveMessagesRequest) (d *redrive, h queue.Handle, err error) {
+func (svc *queueService) newRedrive(ctx context.Context, r *adminv1.RedriveMessagesRequest) (d *redrive, h queue.Handle, err error) {
 	if r.Exchange != nil && r.GetOriginalExchange() {
 		return nil, nil, violation("original_exchange", "want either this or exchange")
 	}
-	d = &redrive{mover: mover{api: a, detail: "redriven", dryRun: r.GetDryRun()}, count: cmp.Or(r.GetCount(), math.MaxUint64), most: queue.MaxPeek}
+	d = &redrive{mover: mover{service: svc, detail: "redriven", dryRun: r.GetDryRun()}, count: cmp.Or(r.GetCount(), math.MaxUint64), most: queue.MaxPeek}
 	if rate := int64(r.GetRate()); rate > 0 && !d.dryRun {
 		d.pace, d.most = tasks.Pace(ctx.Done(), rate, 0), int(rate/100+1)
 	}
 	if d.filter, err = newMessageFilter(r.GetFilter()); err != nil {
 		return nil, nil, err
 	}
-	if d.access, err = a.act(ctx, r.GetVhost()); err != nil {
+	if d.access, err = act(ctx, svc.broker, r.GetVhost()); err != nil {
 		return nil, nil, err
 	}
 	if h, err = d.access.QueueForRead(r.GetName()); err != nil {
@@ -85,7 +85,7 @@ func (a *api) newRedrive(ctx context.Context, r *adminv1.RedriveMessagesRequest)
 	} else if d.from.IsStream() {
 		return nil, nil, d.access.QueueError(stream.ErrUnsupported, r.GetName())
 	}
-	toQueue := !r.GetOriginalExchange() && (r.GetSourceQueue() || a.Broker.Adopted(upgrade.RedriveToQueue))
+	toQueue := !r.GetOriginalExchange() && (r.GetSourceQueue() || svc.broker.Adopted(upgrade.RedriveToQueue))
 	// A publisher can forge x-death, so only those who may write to any queue can bypass the exchange.
 	d.to = destination{from: d.from.Name, exchange: r.Exchange, originalExchange: !toQueue || d.access.CheckPublish("") != nil}
 	d.source = &inPlace{queue.Scan{Handle: h}}

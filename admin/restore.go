@@ -12,8 +12,8 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *api) BeginRestore(ctx context.Context, r *adminv1.BeginRestoreRequest) (*adminv1.BeginRestoreResponse, error) {
-	s, restore := a.Broker.State(), cluster.UnfinishedRestore{Source: r.GetSource(), VHost: r.GetVhost()}
+func (svc *backupService) BeginRestore(ctx context.Context, r *adminv1.BeginRestoreRequest) (*adminv1.BeginRestoreResponse, error) {
+	s, restore := svc.broker.State(), cluster.UnfinishedRestore{Source: r.GetSource(), VHost: r.GetVhost()}
 	earlier, unfinished := cluster.UnfinishedRestores(s)[restore.Parameter()]
 	var err error
 	switch {
@@ -35,18 +35,18 @@ func (a *api) BeginRestore(ctx context.Context, r *adminv1.BeginRestoreRequest) 
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.BeginRestoreResponse{}, toStatus(a.Broker.Freeze(a.actor(ctx), restore))
+	return &adminv1.BeginRestoreResponse{}, toStatus(svc.broker.Freeze(actor(ctx), restore))
 }
 
-func (a *api) FinishRestore(ctx context.Context, r *adminv1.FinishRestoreRequest) (*adminv1.FinishRestoreResponse, error) {
+func (svc *backupService) FinishRestore(ctx context.Context, r *adminv1.FinishRestoreRequest) (*adminv1.FinishRestoreResponse, error) {
 	out := &adminv1.FinishRestoreResponse{}
 	if len(r.GetDefinitions()) > 0 {
-		imported, err := a.ImportDefinitions(ctx, &adminv1.ImportDefinitionsRequest{File: "definitions.json", Definitions: r.GetDefinitions()})
+		imported, err := svc.definitions.ImportDefinitions(ctx, &adminv1.ImportDefinitionsRequest{File: "definitions.json", Definitions: r.GetDefinitions()})
 		if err != nil {
 			return nil, err
 		}
 		out.Warnings = imported.GetPlan().GetWarnings()
 	}
 	// The import may have ended the caller's rights.
-	return out, toStatus(a.Broker.Thaw(context.WithoutCancel(a.actor(ctx)), cluster.UnfinishedRestore{VHost: r.GetVhost()}))
+	return out, toStatus(svc.broker.Thaw(context.WithoutCancel(actor(ctx)), cluster.UnfinishedRestore{VHost: r.GetVhost()}))
 }

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/net/netutil"
@@ -67,86 +66,18 @@ const (
 	dialTimeout = 10 * time.Second
 )
 
-// api implements all services of adminv1. trusted is set for the instance that other nodes call.
-type api struct {
-	Options
-	log     *slog.Logger
-	trusted bool
-	started time.Time
-	meter   *rates.Meter
-	index   *queueIndex
-	latest  *latest
-	logins  *loginBase
-
-	announced *atomic.Pointer[time.Time] // see stopAnnounced
-
-	migrations *migrate.Service
-
-	adminv1.UnimplementedBackupServiceServer
-	adminv1.UnimplementedBindingServiceServer
-	adminv1.UnimplementedChannelServiceServer
-	adminv1.UnimplementedClusterServiceServer
-	adminv1.UnimplementedConnectionServiceServer
-	adminv1.UnimplementedConsumerServiceServer
-	adminv1.UnimplementedDefinitionServiceServer
-	adminv1.UnimplementedDiagnosticServiceServer
-	adminv1.UnimplementedExchangeServiceServer
-	adminv1.UnimplementedLimitServiceServer
-	adminv1.UnimplementedLinkServiceServer
-	adminv1.UnimplementedMemberServiceServer
-	adminv1.UnimplementedMessageServiceServer
-	adminv1.UnimplementedMigrationServiceServer
-	adminv1.UnimplementedNodeServiceServer
-	adminv1.UnimplementedParameterServiceServer
-	adminv1.UnimplementedPermissionServiceServer
-	adminv1.UnimplementedPolicyServiceServer
-	adminv1.UnimplementedQueueServiceServer
-	adminv1.UnimplementedRecordServiceServer
-	adminv1.UnimplementedStreamServiceServer
-	adminv1.UnimplementedMQTTServiceServer
-	adminv1.UnimplementedUserServiceServer
-	adminv1.UnimplementedVHostServiceServer
-	adminv1.UnimplementedWatchServiceServer
-}
-
-func (a *api) register(r grpc.ServiceRegistrar) {
-	r = wrapped{r, guard}
-	adminv1.RegisterBackupServiceServer(r, a)
-	adminv1.RegisterBindingServiceServer(r, a)
-	adminv1.RegisterChannelServiceServer(r, a)
-	adminv1.RegisterClusterServiceServer(r, a)
-	adminv1.RegisterConnectionServiceServer(r, a)
-	adminv1.RegisterConsumerServiceServer(r, a)
-	adminv1.RegisterDefinitionServiceServer(r, a)
-	adminv1.RegisterDiagnosticServiceServer(r, a)
-	adminv1.RegisterExchangeServiceServer(r, a)
-	adminv1.RegisterLimitServiceServer(r, a)
-	adminv1.RegisterLinkServiceServer(r, a)
-	adminv1.RegisterMemberServiceServer(r, a)
-	adminv1.RegisterMessageServiceServer(r, a)
-	adminv1.RegisterMigrationServiceServer(r, a)
-	adminv1.RegisterNodeServiceServer(r, a)
-	adminv1.RegisterParameterServiceServer(r, a)
-	adminv1.RegisterPermissionServiceServer(r, a)
-	adminv1.RegisterPolicyServiceServer(r, a)
-	adminv1.RegisterQueueServiceServer(r, a)
-	adminv1.RegisterRecordServiceServer(r, a)
-	adminv1.RegisterStreamServiceServer(r, a)
-	adminv1.RegisterMQTTServiceServer(r, a)
-	adminv1.RegisterUpgradeServiceServer(r, &upgradeService{broker: a.Broker, queues: a, links: a, actor: a.actor})
-	adminv1.RegisterUserServiceServer(r, a)
-	adminv1.RegisterVHostServiceServer(r, a)
-	adminv1.RegisterWatchServiceServer(r, a)
-}
-
 // Server serves the admin API. All methods are safe for concurrent use.
 type Server struct {
 	opts    Options
 	log     *slog.Logger
-	api     *api
 	methods *methodTable  // for As
 	streams chan struct{} // semaphore for open streams
 	health  *health.Server
+
+	services   *services
+	sampler    *sampler
+	departures *departures
+	migrations *migrate.Service
 
 	mu        sync.Mutex
 	servers   []*grpc.Server
@@ -169,14 +100,13 @@ func New(o Options) (*Server, error) {
 	s := &Server{opts: o, log: o.Logger, streams: make(chan struct{}, maxStreams),
 		health: health.NewServer(), done: make(chan struct{})}
 	s.life, s.release = context.WithCancel(context.Background())
-	s.api = &api{Options: o, log: o.Logger, started: time.Now(), index: &queueIndex{broker: o.Broker},
-		latest: &latest{wanted: make(chan struct{}, 1)}, logins: new(loginBase), announced: new(atomic.Pointer[time.Time])}
 	s.openMigrations()
-	s.api.meter = rates.NewMeter(o.Broker, o.Broker.NodeID())
-	s.serving.Go(func() { s.api.keepTimeline(s.done) })
-	s.serving.Go(func() { s.api.measure(s.done) })
-	s.methods = &methodTable{make(map[string]grpc.MethodDesc), make(map[string]grpc.StreamDesc)}
-	s.api.register(s.methods)
+	s.sampler = &sampler{broker: o.Broker, amqp: o.AMQP, host: o.Host, log: o.Logger, started: time.Now(),
+		meter: rates.NewMeter(o.Broker, o.Broker.NodeID()), index: &queueIndex{broker: o.Broker}, wanted: make(chan struct{}, 1)}
+	s.services, s.departures = newServices(o, s.sampler, s.migrations)
+	s.serving.Go(func() { s.sampler.keepTimeline(s.done) })
+	s.serving.Go(func() { s.sampler.measure(s.done) })
+	s.methods = newMethodTable(s.services)
 	return s, nil
 }
 
@@ -240,7 +170,7 @@ func (s *Server) serve(l net.Listener, secure *tls.Config) error {
 		transport = credentials.NewTLS(secure)
 	}
 	g := grpc.NewServer(append(o, grpc.Creds(intakeCredentials{transport, s.opts.AMQP.Budget()}))...)
-	s.api.register(g)
+	s.services.register(g)
 	healthv1.RegisterHealthServer(g, s.health)
 	reflection.Register(g)
 	s.mu.Lock()

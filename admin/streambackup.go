@@ -23,11 +23,11 @@ const streamEpoch = "stream"
 
 // saveStream is SaveQueue for a stream. One request fixes the end of the messages together with the
 // stored offsets and publisher sequences, so that the three agree after a restore.
-func (a *api) saveStream(ctx context.Context, q *meta.Queue, r *adminv1.SaveQueueRequest, send func(*adminv1.SaveQueueResponse) error) error {
+func (svc *backupService) saveStream(ctx context.Context, q *meta.Queue, r *adminv1.SaveQueueRequest, send func(*adminv1.SaveQueueResponse) error) error {
 	if !r.GetStreams() {
 		return status.Error(codes.FailedPrecondition, "it is a stream, which this release of brokerctl cannot save: upgrade brokerctl")
 	}
-	s, err := a.openStream(ctx, q.VHost, q.Name, auth.Read)
+	s, err := openStream(ctx, svc.broker, q.VHost, q.Name, auth.Read)
 	if err != nil {
 		return err
 	}
@@ -123,14 +123,14 @@ func restoreNames(saved []*adminv1.SavedName) (list []stream.Named) {
 }
 
 // restoreStream is RestoreQueue for a stream. A call without a SavedStream only probes its leader.
-func (a *api) restoreStream(ctx context.Context, q *meta.Queue, parts *requestReader) (messages uint64, _ error) {
-	s, err := a.openStream(ctx, q.VHost, q.Name, auth.Write)
+func (svc *backupService) restoreStream(ctx context.Context, q *meta.Queue, parts *requestReader) (messages uint64, _ error) {
+	s, err := openStream(ctx, svc.broker, q.VHost, q.Name, auth.Write)
 	if err != nil {
 		return 0, err
 	}
 	saved := parts.next.GetStream()
 	var had uint64 // from an earlier attempt, since nothing else enters a frozen stream
-	if a.Broker.Frozen(q) {
+	if svc.broker.Frozen(q) {
 		now, err := s.call(stream.Request{Op: stream.OpRestore}) // it waits for writes in flight
 		if err != nil {
 			return 0, err
@@ -142,7 +142,7 @@ func (a *api) restoreStream(ctx context.Context, q *meta.Queue, parts *requestRe
 	}
 	start, next := saved.GetNextOffset(), saved.GetNextOffset()
 	for blocks := backup.NewBlocks(parts); ; {
-		runs, err := a.nextRuns(ctx, blocks)
+		runs, err := svc.nextRuns(ctx, blocks)
 		if err != nil {
 			return 0, err
 		}
@@ -171,9 +171,9 @@ func (a *api) restoreStream(ctx context.Context, q *meta.Queue, parts *requestRe
 const restoreBatch = 1 << 20
 
 // nextRuns reads about restoreBatch bytes, and nothing at the end.
-func (a *api) nextRuns(ctx context.Context, blocks *backup.Blocks) (runs []stream.Run, _ error) {
+func (svc *backupService) nextRuns(ctx context.Context, blocks *backup.Blocks) (runs []stream.Run, _ error) {
 	for size := 0; size < restoreBatch; {
-		h, records, err := a.nextBlock(ctx, blocks)
+		h, records, err := svc.nextBlock(ctx, blocks)
 		if errors.Is(err, io.EOF) {
 			break
 		}

@@ -75,7 +75,7 @@ func TestStreamBackupRefusals(t *testing.T) {
 	s := openedStream{leader: &scriptedLeader{{0, 11}}}
 	for what, err := range map[string]error{
 		"a restore beside a publisher": s.advance(stream.Request{Op: stream.OpRestore}, 10),
-		"a client without streams":     new(api).saveStream(t.Context(), nil, &adminv1.SaveQueueRequest{}, nil),
+		"a client without streams":     new(backupService).saveStream(t.Context(), nil, &adminv1.SaveQueueRequest{}, nil),
 	} {
 		if status.Code(err) != codes.FailedPrecondition {
 			t.Errorf("%s: got %v, want a refusal", what, err)

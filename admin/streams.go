@@ -21,17 +21,23 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
+// streamService implements adminv1.StreamServiceServer.
+type streamService struct {
+	adminv1.UnsafeStreamServiceServer
+	broker *cluster.Broker
+}
+
 // streamStats describes a stream that this node leads, and returns nil for any other queue.
-func (a *api) streamStats(q *meta.Queue, details bool) *adminv1.StreamStats {
+func streamStats(broker *cluster.Broker, q *meta.Queue, details bool) *adminv1.StreamStats {
 	if !q.IsStream() {
 		return nil
 	}
-	engine := a.Broker.StreamEngine(q.ID)
+	engine := broker.StreamEngine(q.ID)
 	if engine == nil {
 		return nil
 	}
 	d := engine.Describe()
-	set, _ := policy.QueueSettings(tableIn(q.Arguments), a.Broker.Policies(q.VHost).ForQueue(q.Name, q.Type))
+	set, _ := policy.QueueSettings(tableIn(q.Arguments), broker.Policies(q.VHost).ForQueue(q.Name, q.Type))
 	out := &adminv1.StreamStats{FirstOffset: d.Stats.First, NextOffset: d.Stats.Next, Bytes: uint64(d.Stats.Bytes),
 		FirstTime: timeOf(d.Stats.FirstTime), LastTime: timeOf(d.Stats.LastTime),
 		MaxAge: text(set.MaxAge), MaxBytes: uint64(max(set.MaxBytes, 0)), Lag: max(d.StoredLag(), d.ReaderLag())}
@@ -61,8 +67,8 @@ type openedStream struct {
 }
 
 // openStream finds a stream on which the caller has the permission op.
-func (a *api) openStream(ctx context.Context, vhost, name string, op auth.Operation) (*openedStream, error) {
-	access, err := a.act(ctx, vhost)
+func openStream(ctx context.Context, broker *cluster.Broker, vhost, name string, op auth.Operation) (*openedStream, error) {
+	access, err := act(ctx, broker, vhost)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +130,7 @@ func (s *openedStream) resolve(field, position string) (uint64, stream.Stats, er
 // not count as a consumer.
 const tailPause = 100 * time.Millisecond
 
-func (a *api) ReadStream(r *adminv1.ReadStreamRequest, out grpc.ServerStreamingServer[adminv1.ReadStreamResponse]) error {
+func (svc *streamService) ReadStream(r *adminv1.ReadStreamRequest, out grpc.ServerStreamingServer[adminv1.ReadStreamResponse]) error {
 	ctx := out.Context()
 	_, limit, err := bounds(0, 0, 0, r.GetBodyBytes(), maxBody)
 	if err != nil {
@@ -134,7 +140,7 @@ func (a *api) ReadStream(r *adminv1.ReadStreamRequest, out grpc.ServerStreamingS
 	if err != nil {
 		return err
 	}
-	s, err := a.openStream(ctx, r.GetVhost(), r.GetName(), auth.Read)
+	s, err := openStream(ctx, svc.broker, r.GetVhost(), r.GetName(), auth.Read)
 	if err != nil {
 		return err
 	}
@@ -184,8 +190,8 @@ func (s *openedStream) read(ctx context.Context, from uint64, visit func(offset 
 	return r.Offset, ctx.Err()
 }
 
-func (a *api) ResetOffset(ctx context.Context, r *adminv1.ResetOffsetRequest) (*adminv1.ResetOffsetResponse, error) {
-	s, err := a.openStream(ctx, r.GetVhost(), r.GetName(), auth.Read)
+func (svc *streamService) ResetOffset(ctx context.Context, r *adminv1.ResetOffsetRequest) (*adminv1.ResetOffsetResponse, error) {
+	s, err := openStream(ctx, svc.broker, r.GetVhost(), r.GetName(), auth.Read)
 	if err != nil {
 		return nil, err
 	}
@@ -197,8 +203,8 @@ func (a *api) ResetOffset(ctx context.Context, r *adminv1.ResetOffsetRequest) (*
 	return &adminv1.ResetOffsetResponse{NextOffset: done.Offset}, err
 }
 
-func (a *api) DeleteOffset(ctx context.Context, r *adminv1.DeleteOffsetRequest) (*adminv1.DeleteOffsetResponse, error) {
-	s, err := a.openStream(ctx, r.GetVhost(), r.GetName(), auth.Read)
+func (svc *streamService) DeleteOffset(ctx context.Context, r *adminv1.DeleteOffsetRequest) (*adminv1.DeleteOffsetResponse, error) {
+	s, err := openStream(ctx, svc.broker, r.GetVhost(), r.GetName(), auth.Read)
 	if err != nil {
 		return nil, err
 	}
@@ -211,8 +217,8 @@ func (a *api) DeleteOffset(ctx context.Context, r *adminv1.DeleteOffsetRequest) 
 
 // TrimStream resolves the position first, so that a request that is repeated after a change of
 // leader deletes no further messages.
-func (a *api) TrimStream(ctx context.Context, r *adminv1.TrimStreamRequest) (*adminv1.TrimStreamResponse, error) {
-	s, err := a.openStream(ctx, r.GetVhost(), r.GetName(), auth.Configure)
+func (svc *streamService) TrimStream(ctx context.Context, r *adminv1.TrimStreamRequest) (*adminv1.TrimStreamResponse, error) {
+	s, err := openStream(ctx, svc.broker, r.GetVhost(), r.GetName(), auth.Configure)
 	if err != nil {
 		return nil, err
 	}
@@ -225,8 +231,8 @@ func (a *api) TrimStream(ctx context.Context, r *adminv1.TrimStreamRequest) (*ad
 
 // checkEmptyStream gives operators the guard if-empty, which a stream ignores for AMQP clients as in
 // RabbitMQ. It does not stop a publish between the check and the deletion.
-func (a *api) checkEmptyStream(ctx context.Context, q *meta.Queue) error {
-	s, err := a.openStream(ctx, q.VHost, q.Name, auth.Configure)
+func (svc *queueService) checkEmptyStream(ctx context.Context, q *meta.Queue) error {
+	s, err := openStream(ctx, svc.broker, q.VHost, q.Name, auth.Configure)
 	if err != nil {
 		return err
 	}

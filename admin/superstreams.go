@@ -25,14 +25,14 @@ func superStreamOf(vhost, name string, partitions []cluster.Partition) *adminv1.
 	return out
 }
 
-func (a *api) ListSuperStreams(ctx context.Context, r *adminv1.ListSuperStreamsRequest) (*adminv1.ListSuperStreamsResponse, error) {
-	out, c := &adminv1.ListSuperStreamsResponse{}, a.callerOf(ctx)
-	for x := range a.Broker.State().Exchanges() {
-		if r.GetVhost() != "" && x.VHost != r.GetVhost() || !isSuperStream(x) || !a.sees(c, x.VHost, monitoring) {
+func (svc *streamService) ListSuperStreams(ctx context.Context, r *adminv1.ListSuperStreamsRequest) (*adminv1.ListSuperStreamsResponse, error) {
+	out, c := &adminv1.ListSuperStreamsResponse{}, callerOf(ctx)
+	for x := range svc.broker.State().Exchanges() {
+		if r.GetVhost() != "" && x.VHost != r.GetVhost() || !isSuperStream(x) || !c.sees(x.VHost, monitoring) {
 			continue
 		}
 		var partitions []cluster.Partition
-		access, err := a.Broker.Act(ctx, nil, x.VHost)
+		access, err := svc.broker.Act(ctx, nil, x.VHost)
 		if err == nil {
 			partitions, err = access.Partitions(x.Name)
 		}
@@ -45,7 +45,7 @@ func (a *api) ListSuperStreams(ctx context.Context, r *adminv1.ListSuperStreamsR
 	return out, nil
 }
 
-func (a *api) CreateSuperStream(ctx context.Context, r *adminv1.CreateSuperStreamRequest) (*adminv1.CreateSuperStreamResponse, error) {
+func (svc *streamService) CreateSuperStream(ctx context.Context, r *adminv1.CreateSuperStreamRequest) (*adminv1.CreateSuperStreamResponse, error) {
 	keys := r.GetBindingKeys()
 	if n := r.GetPartitions(); n > cluster.MaxPartitions || (n == 0) == (len(keys) == 0) {
 		return nil, violation("partitions", "got %d and %d binding keys, want either 1 to %d or binding keys", n, len(keys), cluster.MaxPartitions)
@@ -64,7 +64,7 @@ func (a *api) CreateSuperStream(ctx context.Context, r *adminv1.CreateSuperStrea
 	if err != nil {
 		return nil, err
 	}
-	access, err := a.act(ctx, r.GetVhost())
+	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
 		return nil, err
 	}
@@ -77,12 +77,12 @@ func (a *api) CreateSuperStream(ctx context.Context, r *adminv1.CreateSuperStrea
 
 // DeleteSuperStream refuses an ordinary exchange, so that a wrong name does not delete the streams
 // that are bound to it.
-func (a *api) DeleteSuperStream(ctx context.Context, r *adminv1.DeleteSuperStreamRequest) (*adminv1.DeleteSuperStreamResponse, error) {
-	access, err := a.act(ctx, r.GetVhost())
+func (svc *streamService) DeleteSuperStream(ctx context.Context, r *adminv1.DeleteSuperStreamRequest) (*adminv1.DeleteSuperStreamResponse, error) {
+	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
 		return nil, err
 	}
-	if x := a.Broker.State().Exchange(r.GetVhost(), r.GetName()); x == nil || !isSuperStream(x) {
+	if x := svc.broker.State().Exchange(r.GetVhost(), r.GetName()); x == nil || !isSuperStream(x) {
 		return nil, status.Errorf(codes.NotFound, "no super stream '%s' in vhost '%s'", r.GetName(), r.GetVhost())
 	}
 	return &adminv1.DeleteSuperStreamResponse{}, toStatus(access.DeleteSuperStream(r.GetName()))

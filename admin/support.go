@@ -32,7 +32,7 @@ func cpuTime(seconds uint32) (time.Duration, error) {
 	return time.Duration(seconds) * time.Second, nil
 }
 
-func (a *api) GetProfile(ctx context.Context, r *adminv1.GetProfileRequest) (*adminv1.GetProfileResponse, error) {
+func (svc *diagnosticService) GetProfile(ctx context.Context, r *adminv1.GetProfileRequest) (*adminv1.GetProfileResponse, error) {
 	length, err := cpuTime(r.GetCpuSeconds())
 	if err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ func collect[Q any, R proto.Message](c *collection, name string, call func(conte
 	})
 }
 
-func (a *api) CollectSupport(ctx context.Context, r *adminv1.CollectSupportRequest) (*adminv1.CollectSupportResponse, error) {
+func (svc *diagnosticService) CollectSupport(ctx context.Context, r *adminv1.CollectSupportRequest) (*adminv1.CollectSupportResponse, error) {
 	length, err := cpuTime(r.GetCpuSeconds())
 	if err != nil {
 		return nil, err
@@ -98,52 +98,57 @@ func (a *api) CollectSupport(ctx context.Context, r *adminv1.CollectSupportReque
 	bounded, cancel := context.WithTimeout(ctx, collectTime+length)
 	defer cancel()
 	c := &collection{ctx: bounded, archive: support.New()}
-	const n = paging.MaxSize
-	collect(c, "cluster/status.json", a.GetClusterStatus, &adminv1.GetClusterStatusRequest{})
-	collect(c, "cluster/health.json", a.CheckHealth, &adminv1.CheckHealthRequest{})
-	collect(c, "cluster/doctor.json", a.Diagnose, &adminv1.DiagnoseRequest{})
-	collect(c, "cluster/nodes.json", a.ListNodes, &adminv1.ListNodesRequest{PageSize: n})
-	collect(c, "cluster/vhosts.json", a.ListVHosts, &adminv1.ListVHostsRequest{PageSize: n})
-	collect(c, "cluster/queues.json", a.ListQueues, &adminv1.ListQueuesRequest{PageSize: n})
-	collect(c, "cluster/largest-queues.json", a.ListQueues, &adminv1.ListQueuesRequest{OrderBy: "messages", Descending: true})
-	collect(c, "cluster/exchanges.json", a.ListExchanges, &adminv1.ListExchangesRequest{PageSize: n})
-	collect(c, "cluster/bindings.json", a.ListBindings, &adminv1.ListBindingsRequest{PageSize: n})
-	collect(c, "cluster/policies.json", a.ListPolicies, &adminv1.ListPoliciesRequest{PageSize: n})
-	collect(c, "cluster/parameters.json", a.ListParameters, &adminv1.ListParametersRequest{PageSize: n})
-	collect(c, "cluster/links.json", a.ListLinks, &adminv1.ListLinksRequest{PageSize: n})
-	collect(c, "cluster/users.json", a.ListUsers, &adminv1.ListUsersRequest{PageSize: n})
-	collect(c, "cluster/permissions.json", a.ListPermissions, &adminv1.ListPermissionsRequest{PageSize: n})
-	collect(c, "cluster/vhost-limits.json", a.ListVHostLimits, &adminv1.ListVHostLimitsRequest{PageSize: n})
-	collect(c, "cluster/user-limits.json", a.ListUserLimits, &adminv1.ListUserLimitsRequest{PageSize: n})
-	collect(c, "cluster/connections.json", a.ListConnections, &adminv1.ListConnectionsRequest{PageSize: n})
-	collect(c, "cluster/channels.json", a.ListChannels, &adminv1.ListChannelsRequest{PageSize: n})
-	collect(c, "cluster/consumers.json", a.ListConsumers, &adminv1.ListConsumersRequest{PageSize: n})
-	for _, node := range a.nodes() {
-		a.collectNode(c, node, r.GetCpuSeconds())
+	svc.collectCluster(c)
+	for _, node := range nodesOf(svc.broker) {
+		svc.collectNode(c, node, r.GetCpuSeconds())
 	}
 	c.files.Wait()
 	out, err := c.archive.Close()
 	return out, cmp.Or(ctx.Err(), err) // the caller may have lost the right
 }
 
+// collectCluster adds the files that describe the whole cluster.
+func (s *services) collectCluster(c *collection) {
+	const n = paging.MaxSize
+	collect(c, "cluster/status.json", s.cluster.GetClusterStatus, &adminv1.GetClusterStatusRequest{})
+	collect(c, "cluster/health.json", s.diagnostic.CheckHealth, &adminv1.CheckHealthRequest{})
+	collect(c, "cluster/doctor.json", s.diagnostic.Diagnose, &adminv1.DiagnoseRequest{})
+	collect(c, "cluster/nodes.json", s.cluster.ListNodes, &adminv1.ListNodesRequest{PageSize: n})
+	collect(c, "cluster/vhosts.json", s.vhost.ListVHosts, &adminv1.ListVHostsRequest{PageSize: n})
+	collect(c, "cluster/queues.json", s.queue.ListQueues, &adminv1.ListQueuesRequest{PageSize: n})
+	collect(c, "cluster/largest-queues.json", s.queue.ListQueues, &adminv1.ListQueuesRequest{OrderBy: "messages", Descending: true})
+	collect(c, "cluster/exchanges.json", s.exchange.ListExchanges, &adminv1.ListExchangesRequest{PageSize: n})
+	collect(c, "cluster/bindings.json", s.binding.ListBindings, &adminv1.ListBindingsRequest{PageSize: n})
+	collect(c, "cluster/policies.json", s.policy.ListPolicies, &adminv1.ListPoliciesRequest{PageSize: n})
+	collect(c, "cluster/parameters.json", s.parameter.ListParameters, &adminv1.ListParametersRequest{PageSize: n})
+	collect(c, "cluster/links.json", s.link.ListLinks, &adminv1.ListLinksRequest{PageSize: n})
+	collect(c, "cluster/users.json", s.user.ListUsers, &adminv1.ListUsersRequest{PageSize: n})
+	collect(c, "cluster/permissions.json", s.permission.ListPermissions, &adminv1.ListPermissionsRequest{PageSize: n})
+	collect(c, "cluster/vhost-limits.json", s.limit.ListVHostLimits, &adminv1.ListVHostLimitsRequest{PageSize: n})
+	collect(c, "cluster/user-limits.json", s.limit.ListUserLimits, &adminv1.ListUserLimitsRequest{PageSize: n})
+	collect(c, "cluster/connections.json", s.connection.ListConnections, &adminv1.ListConnectionsRequest{PageSize: n})
+	collect(c, "cluster/channels.json", s.channel.ListChannels, &adminv1.ListChannelsRequest{PageSize: n})
+	collect(c, "cluster/consumers.json", s.consumer.ListConsumers, &adminv1.ListConsumersRequest{PageSize: n})
+}
+
 // collectNode adds the files of a node. One of an older release gives all but the profiles.
-func (a *api) collectNode(c *collection, node *adminv1.Node, cpuSeconds uint32) {
+func (svc *diagnosticService) collectNode(c *collection, node *adminv1.Node, cpuSeconds uint32) {
 	dir := "nodes/" + url.PathEscape(node.GetName()) + "/"
-	conn, err := a.peer(node.GetId())
+	conn, err := svc.peers.find(node.GetId())
 	if err != nil {
 		c.archive.Lack(dir, err)
 		return
 	}
-	collect(c, dir+"status.json", a.GetNodeStatus, &adminv1.GetNodeStatusRequest{Node: node.GetId()})
-	collect(c, dir+"settings.json", a.GetEnvironment, &adminv1.GetEnvironmentRequest{Node: node.GetId()})
+	collect(c, dir+"status.json", svc.node.GetNodeStatus, &adminv1.GetNodeStatusRequest{Node: node.GetId()})
+	collect(c, dir+"settings.json", svc.node.GetEnvironment, &adminv1.GetEnvironmentRequest{Node: node.GetId()})
 	c.start(dir+"log.txt", func() (func() error, error) {
-		lines, err := a.recentLog(c.ctx, conn)
+		lines, err := svc.recentLog(c.ctx, conn)
 		return func() error { return c.archive.AddLog(dir+"log.txt", lines) }, err
 	})
-	profile := a.GetProfile
+	profile := svc.GetProfile
 	if conn != nil {
 		profile = func(ctx context.Context, r *adminv1.GetProfileRequest) (*adminv1.GetProfileResponse, error) {
-			return adminv1.NewDiagnosticServiceClient(conn).GetProfile(a.forPeer(ctx), r, grpc.MaxCallRecvMsgSize(maxAnswer))
+			return adminv1.NewDiagnosticServiceClient(conn).GetProfile(svc.peers.forPeer(ctx), r, grpc.MaxCallRecvMsgSize(maxAnswer))
 		}
 	}
 	for _, kind := range []string{"heap", "goroutine", "cpu"} {
@@ -154,17 +159,17 @@ func (a *api) collectNode(c *collection, node *adminv1.Node, cpuSeconds uint32) 
 }
 
 // recentLog returns the lines that a node keeps. conn is nil for this one.
-func (a *api) recentLog(ctx context.Context, conn grpc.ClientConnInterface) (lines []*adminv1.WatchLogsResponse, _ error) {
+func (svc *diagnosticService) recentLog(ctx context.Context, conn grpc.ClientConnInterface) (lines []*adminv1.WatchLogsResponse, _ error) {
 	if conn == nil {
-		if a.Logs == nil {
+		if svc.logs == nil {
 			return nil, notHere("this node keeps no log lines")
 		}
-		for _, l := range a.Logs.watch(keptLines, slog.LevelDebug, nil) {
+		for _, l := range svc.logs.watch(keptLines, slog.LevelDebug, nil) {
 			lines = append(lines, l.line)
 		}
 		return lines, nil
 	}
-	stream, err := adminv1.NewWatchServiceClient(conn).WatchLogs(a.forPeer(ctx),
+	stream, err := adminv1.NewWatchServiceClient(conn).WatchLogs(svc.peers.forPeer(ctx),
 		&adminv1.WatchLogsRequest{Level: "debug", Tail: keptLines, NoFollow: true, LocalOnly: true})
 	if err == nil {
 		err = paging.Each(stream.Recv, func(l *adminv1.WatchLogsResponse) error { lines = append(lines, l); return nil })

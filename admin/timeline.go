@@ -31,21 +31,21 @@ const (
 )
 
 // keepTimeline stores a record every minute, and a last one when end is closed.
-func (a *api) keepTimeline(end <-chan struct{}) {
+func (sm *sampler) keepTimeline(end <-chan struct{}) {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { <-end; cancel() }()
-	recorder, store := a.meter.Recorder, a.Broker.Records()
+	recorder, store := sm.meter.Recorder, sm.broker.Records()
 	save := func(ctx context.Context, limit time.Duration) {
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		if err := recorder.Save(func(record []byte) error { return store.Append(ctx, timelineStream, record) }); err != nil {
-			a.log.Debug("rates and depths were not stored", "error", err)
+			sm.log.Debug("rates and depths were not stored", "error", err)
 		}
 	}
 	tasks.Sleep(ctx, time.Second) // so that a record follows a sample, and does not race with it
 	for tasks.Sleep(ctx, timeline.Step) {
-		recorder.Cut(max(timeline.StepBytes/max(len(a.Broker.Cluster().Nodes()), 1), leastRecordBytes))
-		if store.Exists(timelineStream.Name) || recorder.Used() && time.Since(a.started) >= timelineWarmUp {
+		recorder.Cut(max(timeline.StepBytes/max(len(sm.broker.Cluster().Nodes()), 1), leastRecordBytes))
+		if store.Exists(timelineStream.Name) || recorder.Used() && time.Since(sm.started) >= timelineWarmUp {
 			save(ctx, timeline.Step/4)
 		}
 	}
@@ -55,9 +55,9 @@ func (a *api) keepTimeline(end <-chan struct{}) {
 	}
 }
 
-func (a *api) GetTimeline(ctx context.Context, r *adminv1.GetTimelineRequest) (*adminv1.GetTimelineResponse, error) {
-	if a.trusted {
-		return &adminv1.GetTimelineResponse{Unsaved: a.meter.Recorder.Unsaved(r.GetUnsavedKeys())}, nil
+func (svc *diagnosticService) GetTimeline(ctx context.Context, r *adminv1.GetTimelineRequest) (*adminv1.GetTimelineResponse, error) {
+	if fromPeer(ctx) {
+		return &adminv1.GetTimelineResponse{Unsaved: svc.meter.Recorder.Unsaved(r.GetUnsavedKeys())}, nil
 	}
 	age := cmp.Or(time.Duration(r.GetAgeSeconds())*time.Second, 24*time.Hour)
 	step := cmp.Or(time.Duration(r.GetStepSeconds())*time.Second, (age/defaultPoints + timeline.Step - 1).Truncate(timeline.Step))
@@ -67,13 +67,13 @@ func (a *api) GetTimeline(ctx context.Context, r *adminv1.GetTimelineRequest) (*
 	if step%timeline.Step != 0 || step > timeline.MaxAge {
 		return nil, violation("step_seconds", "got %v, want whole minutes up to %v", step, timeline.MaxAge)
 	}
-	keys, err := a.timelineKeys(ctx, r)
+	keys, err := svc.timelineKeys(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	// The nodes are asked first, so that what they store meanwhile is in the stream.
-	unsaved := a.meter.Recorder.Unsaved(keys)
-	answers, _ := askPeers(ctx, a, adminv1.NewDiagnosticServiceClient, adminv1.DiagnosticServiceClient.GetTimeline,
+	unsaved := svc.meter.Recorder.Unsaved(keys)
+	answers, _ := askPeers(ctx, svc.peers, adminv1.NewDiagnosticServiceClient, adminv1.DiagnosticServiceClient.GetTimeline,
 		&adminv1.GetTimelineRequest{UnsavedKeys: keys})
 	for _, one := range answers {
 		unsaved = slices.Concat(unsaved, one.GetUnsaved())
@@ -83,10 +83,10 @@ func (a *api) GetTimeline(ctx context.Context, r *adminv1.GetTimelineRequest) (*
 	chart := timeline.NewChart(keys, r.GetQueue() == "" && r.Exchange == nil, now.Add(-age), now, step)
 	ctx, cancel := context.WithTimeout(ctx, timelineReadTime)
 	defer cancel()
-	if err := a.Broker.Records().Read(ctx, timelineStream.Name, now.Add(-age-step), func(record []byte) bool { chart.Add(record); return true }); err != nil {
+	if err := svc.broker.Records().Read(ctx, timelineStream.Name, now.Add(-age-step), func(record []byte) bool { chart.Add(record); return true }); err != nil {
 		out.Problem = text(err.Error())
 	}
-	if err := a.Broker.Records().Allowed(); err != nil {
+	if err := svc.broker.Records().Allowed(); err != nil {
 		out.Problem = text(err.Error())
 	}
 	for _, record := range unsaved {
@@ -97,8 +97,8 @@ func (a *api) GetTimeline(ctx context.Context, r *adminv1.GetTimelineRequest) (*
 }
 
 // timelineKeys returns the series whose sum a request asks for.
-func (a *api) timelineKeys(ctx context.Context, r *adminv1.GetTimelineRequest) (keys []timeline.Key, _ error) {
-	identity := a.Broker.State().VHostIdentity
+func (svc *diagnosticService) timelineKeys(ctx context.Context, r *adminv1.GetTimelineRequest) (keys []timeline.Key, _ error) {
+	identity := svc.broker.State().VHostIdentity
 	switch {
 	case r.GetQueue() != "" && r.Exchange != nil:
 		return nil, violation("exchange", "want a queue or an exchange, not both")
@@ -109,7 +109,7 @@ func (a *api) timelineKeys(ctx context.Context, r *adminv1.GetTimelineRequest) (
 	case r.Exchange != nil:
 		return []timeline.Key{timeline.Exchange(identity(r.GetVhost()), r.GetExchange())}, nil
 	}
-	for _, vhost := range a.vhostsFor(ctx, r.GetVhost()) {
+	for _, vhost := range vhostsFor(ctx, svc.broker, r.GetVhost()) {
 		if vhost == "" {
 			return []timeline.Key{timeline.Cluster}, nil
 		}

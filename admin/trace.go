@@ -25,7 +25,7 @@ var traceSteps = map[frontend.TraceStep]adminv1.TraceStep{
 }
 
 // TraceMessages has each node report the steps of its clients and of the queues that it leads.
-func (a *api) TraceMessages(r *adminv1.TraceMessagesRequest, stream grpc.ServerStreamingServer[adminv1.TraceMessagesResponse]) error {
+func (svc *messageService) TraceMessages(r *adminv1.TraceMessagesRequest, stream grpc.ServerStreamingServer[adminv1.TraceMessagesResponse]) error {
 	if r.GetFilter().GetBodyContains() != "" {
 		return violation("filter.body_contains", "want nothing: bodies are not looked into")
 	}
@@ -42,21 +42,21 @@ func (a *api) TraceMessages(r *adminv1.TraceMessagesRequest, stream grpc.ServerS
 		return (r.GetVhost() == "" || vhost == r.GetVhost()) && (r.Exchange == nil || string(exchange) == r.GetExchange()) &&
 			filter.match(routingKey, properties, nil)
 	}
-	node := a.nodeName(a.Broker.NodeID())
-	stop := a.AMQP.Follow(&frontend.Tracer{Match: match, Emit: func(m frontend.Traced) {
+	node := ownName(svc.broker)
+	stop := svc.amqp.Follow(&frontend.Tracer{Match: match, Emit: func(m frontend.Traced) {
 		if q := r.GetQueue(); q == "" || m.Queue == q || m.Queue == "" && slices.Contains(m.Queues, q) {
 			f.put(tracedOf(node, &m))
 		}
 	}})
 	defer stop()
-	stopLetters := a.Broker.FollowDeadLetters(func(l *republish.Letter) {
+	stopLetters := svc.broker.FollowDeadLetters(func(l *republish.Letter) {
 		if match(l.VHost, l.Exchange, l.RoutingKey, l.Properties) && (r.GetQueue() == "" || l.Queue == r.GetQueue()) {
 			f.put(letterOf(node, l))
 		}
 	})
 	defer stopLetters()
 	if !r.GetLocalOnly() {
-		follow(ctx, a, &others, func(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[adminv1.TraceMessagesResponse], error) {
+		follow(ctx, svc.peers, &others, func(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[adminv1.TraceMessagesResponse], error) {
 			return adminv1.NewMessageServiceClient(conn).TraceMessages(ctx, &adminv1.TraceMessagesRequest{Vhost: r.GetVhost(), Filter: r.GetFilter(),
 				Exchange: r.Exchange, Queue: r.GetQueue(), LocalOnly: true})
 		}, f.put)

@@ -22,19 +22,19 @@ func transitOf(t queue.Transit) *adminv1.Transit {
 
 // CheckTransit asks each leader once. It goes on after a failure, so that the pauses of the other
 // queues still end.
-func (a *api) CheckTransit(ctx context.Context, r *adminv1.CheckTransitRequest) (_ *adminv1.CheckTransitResponse, failure error) {
+func (svc *backupService) CheckTransit(ctx context.Context, r *adminv1.CheckTransitRequest) (_ *adminv1.CheckTransitResponse, failure error) {
 	out := &adminv1.CheckTransitResponse{Queues: make(map[uint64]*adminv1.Transit)}
 	ids, conns := make(map[string][]uint64), make(map[string]grpc.ClientConnInterface)
 	for _, id := range r.GetIds() {
-		q := a.Broker.State().QueueByID(id)
+		q := svc.broker.State().QueueByID(id)
 		if q == nil || q.IsStream() || q.Role() == meta.RoleMQTTStore {
 			continue
 		}
-		leader := a.leaderID(q)
+		leader := svc.broker.Leaders().LeaderOf(q)
 		if leader == "" && failure != nil {
 			continue // one wait for an election is enough
 		}
-		switch engine, conn, err := a.engineFor(ctx, q); {
+		switch engine, conn, err := svc.peers.engineFor(ctx, q); {
 		case err != nil:
 			failure = err
 		case conn != nil:
@@ -45,7 +45,8 @@ func (a *api) CheckTransit(ctx context.Context, r *adminv1.CheckTransitRequest) 
 		}
 	}
 	for leader, conn := range conns {
-		there, err := adminv1.NewBackupServiceClient(conn).CheckTransit(a.forPeer(ctx), &adminv1.CheckTransitRequest{Ids: ids[leader], PauseMs: r.GetPauseMs()})
+		there, err := adminv1.NewBackupServiceClient(conn).CheckTransit(svc.peers.forPeer(ctx),
+			&adminv1.CheckTransitRequest{Ids: ids[leader], PauseMs: r.GetPauseMs()})
 		maps.Copy(out.Queues, there.GetQueues())
 		failure = cmp.Or(failure, err)
 	}

@@ -19,11 +19,10 @@ const maxEffects = 5000
 
 // upgradeService implements adminv1.UpgradeServiceServer.
 type upgradeService struct {
-	adminv1.UnimplementedUpgradeServiceServer
+	adminv1.UnsafeUpgradeServiceServer
 	broker *cluster.Broker
-	queues adminv1.QueueServiceServer
-	links  adminv1.LinkServiceServer
-	actor  func(context.Context) context.Context
+	queues *queueService
+	links  *linkService
 }
 
 func upgradeStatus(s *meta.State) *adminv1.UpgradeStatus {
@@ -42,16 +41,16 @@ func upgradeStatus(s *meta.State) *adminv1.UpgradeStatus {
 	return out
 }
 
-func (u *upgradeService) PlanUpgrade(ctx context.Context, _ *adminv1.PlanUpgradeRequest) (*adminv1.PlanUpgradeResponse, error) {
-	survey := u.broker.SurveyUpgrade()
-	shovels := sync.OnceValue(func() map[string]*adminv1.Link { return u.shovels(ctx) })
-	survey.Backlog = func(q *meta.Queue) (upgrade.Backlog, bool) { return u.backlog(ctx, q.VHost, q.Name) }
+func (svc *upgradeService) PlanUpgrade(ctx context.Context, _ *adminv1.PlanUpgradeRequest) (*adminv1.PlanUpgradeResponse, error) {
+	survey := svc.broker.SurveyUpgrade()
+	shovels := sync.OnceValue(func() map[string]*adminv1.Link { return svc.shovels(ctx) })
+	survey.Backlog = func(q *meta.Queue) (upgrade.Backlog, bool) { return svc.backlog(ctx, q.VHost, q.Name) }
 	survey.ShovelBacklog = func(p *meta.Parameter) (uint64, bool) {
-		return u.shovelBacklog(ctx, p, shovels()[keyOf(p.VHost, p.Name)])
+		return svc.shovelBacklog(ctx, p, shovels()[keyOf(p.VHost, p.Name)])
 	}
 	out := &adminv1.PlanUpgradeResponse{Status: upgradeStatus(survey.State)}
 	for c, row := range upgrade.All() {
-		if u.broker.Adopted(c) {
+		if svc.broker.Adopted(c) {
 			continue
 		}
 		out.Changes = append(out.Changes, &adminv1.UpgradeChange{Name: row.Name, Release: row.Release.String(), Summary: row.Summary,
@@ -77,8 +76,8 @@ func risk(e *adminv1.UpgradeEffect) uint64 {
 }
 
 // backlog implements upgrade.Survey.Backlog.
-func (u *upgradeService) backlog(ctx context.Context, vhost, name string) (upgrade.Backlog, bool) {
-	r, err := u.queues.GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: vhost, Name: name})
+func (svc *upgradeService) backlog(ctx context.Context, vhost, name string) (upgrade.Backlog, bool) {
+	r, err := svc.queues.GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: vhost, Name: name})
 	q := r.GetQueue()
 	return upgrade.Backlog{Messages: q.GetMessagesReady() + q.GetMessagesUnacknowledged() + q.GetMessagesDelayed(),
 		Bytes:       max(q.GetMessageBytesReady()+q.GetMessageBytesUnacknowledged(), q.GetStream().GetBytes()),
@@ -87,10 +86,10 @@ func (u *upgradeService) backlog(ctx context.Context, vhost, name string) (upgra
 }
 
 // shovels returns the shovels by keyOf their vhost and name. One that is missing stays uncounted.
-func (u *upgradeService) shovels(ctx context.Context) map[string]*adminv1.Link {
+func (svc *upgradeService) shovels(ctx context.Context) map[string]*adminv1.Link {
 	all := map[string]*adminv1.Link{}
 	for request := (&adminv1.ListLinksRequest{Kind: adminv1.LinkKind_LINK_KIND_SHOVEL, PageSize: 10_000}); ; {
-		page, _ := u.links.ListLinks(ctx, request)
+		page, _ := svc.links.ListLinks(ctx, request)
 		for _, l := range page.GetLinks() {
 			if !slices.Contains(page.GetUnreachableNodes(), l.GetNode()) {
 				all[keyOf(l.GetVhost(), l.GetName())] = l
@@ -104,19 +103,19 @@ func (u *upgradeService) shovels(ctx context.Context) map[string]*adminv1.Link {
 
 // shovelBacklog implements upgrade.Survey.ShovelBacklog. A link's own figure is some seconds old, and
 // missing while it fails, so it also counts the shovel's queue if that may be in this cluster.
-func (u *upgradeService) shovelBacklog(ctx context.Context, p *meta.Parameter, l *adminv1.Link) (uint64, bool) {
+func (svc *upgradeService) shovelBacklog(ctx context.Context, p *meta.Parameter, l *adminv1.Link) (uint64, bool) {
 	var keys struct {
 		Queue string `json:"src-exchange-queue"`
 	}
 	if json.Unmarshal(p.Value, &keys) != nil || keys.Queue == "" { // its queue ends with its connection
 		return l.GetBacklog(), l != nil
 	}
-	b, here := u.backlog(ctx, p.VHost, keys.Queue)
+	b, here := svc.backlog(ctx, p.VHost, keys.Queue)
 	return max(b.Messages, l.GetBacklog()), here || l.GetState() == adminv1.LinkState_LINK_STATE_RUNNING
 }
 
-func (u *upgradeService) FinishUpgrade(ctx context.Context, r *adminv1.FinishUpgradeRequest) (*adminv1.FinishUpgradeResponse, error) {
-	plan, err := u.PlanUpgrade(ctx, nil)
+func (svc *upgradeService) FinishUpgrade(ctx context.Context, r *adminv1.FinishUpgradeRequest) (*adminv1.FinishUpgradeResponse, error) {
+	plan, err := svc.PlanUpgrade(ctx, nil)
 	switch {
 	case err != nil:
 		return nil, err
@@ -128,28 +127,28 @@ func (u *upgradeService) FinishUpgrade(ctx context.Context, r *adminv1.FinishUpg
 	case plan.Uncounted > 0:
 		return nil, notHere("finishing may discard messages that cannot be counted now: see brokerctl upgrade plan, or add --force")
 	}
-	if ctx = u.actor(ctx); plan.Status.Held {
-		err = u.broker.HoldUpgrade(ctx, false)
+	if ctx = actor(ctx); plan.Status.Held {
+		err = svc.broker.HoldUpgrade(ctx, false)
 	}
 	if err == nil {
-		err = u.broker.SetBehaviour(ctx, meta.NewestRelease, "upgrade finish")
+		err = svc.broker.SetBehaviour(ctx, meta.NewestRelease, "upgrade finish")
 	}
-	if err != nil && plan.Status.Held && u.broker.HoldUpgrade(context.WithoutCancel(ctx), true) != nil {
+	if err != nil && plan.Status.Held && svc.broker.HoldUpgrade(context.WithoutCancel(ctx), true) != nil {
 		err = fmt.Errorf("%w; the hold may have ended", err)
 	}
-	return &adminv1.FinishUpgradeResponse{Status: upgradeStatus(u.broker.State())}, toStatus(err)
+	return &adminv1.FinishUpgradeResponse{Status: upgradeStatus(svc.broker.State())}, toStatus(err)
 }
 
-func (u *upgradeService) HoldUpgrade(ctx context.Context, r *adminv1.HoldUpgradeRequest) (*adminv1.HoldUpgradeResponse, error) {
-	if s := upgradeStatus(u.broker.State()); s.WayBack == "" && !r.GetOff() {
+func (svc *upgradeService) HoldUpgrade(ctx context.Context, r *adminv1.HoldUpgradeRequest) (*adminv1.HoldUpgradeResponse, error) {
+	if s := upgradeStatus(svc.broker.State()); s.WayBack == "" && !r.GetOff() {
 		return nil, notHere("there is no way back to hold open: it was closed by %s", s.ClosedBy)
 	}
-	err := u.broker.HoldUpgrade(u.actor(ctx), !r.GetOff())
-	return &adminv1.HoldUpgradeResponse{Status: upgradeStatus(u.broker.State())}, toStatus(err)
+	err := svc.broker.HoldUpgrade(actor(ctx), !r.GetOff())
+	return &adminv1.HoldUpgradeResponse{Status: upgradeStatus(svc.broker.State())}, toStatus(err)
 }
 
-func (u *upgradeService) RestoreBehaviour(ctx context.Context, r *adminv1.RestoreBehaviourRequest) (*adminv1.RestoreBehaviourResponse, error) {
-	s := u.broker.State()
+func (svc *upgradeService) RestoreBehaviour(ctx context.Context, r *adminv1.RestoreBehaviourRequest) (*adminv1.RestoreBehaviourResponse, error) {
+	s := svc.broker.State()
 	release, err := meta.ParseRelease(r.GetBehaviour())
 	if err != nil || release == s.Behaviour() {
 		return &adminv1.RestoreBehaviourResponse{}, toStatus(err)
@@ -159,5 +158,5 @@ func (u *upgradeService) RestoreBehaviour(ctx context.Context, r *adminv1.Restor
 			return nil, notHere("the cluster has queues, which keep the behaviour of release %s", s.Behaviour())
 		}
 	}
-	return &adminv1.RestoreBehaviourResponse{}, toStatus(u.broker.SetBehaviour(u.actor(ctx), release, "the restore of a backup"))
+	return &adminv1.RestoreBehaviourResponse{}, toStatus(svc.broker.SetBehaviour(actor(ctx), release, "the restore of a backup"))
 }

@@ -14,10 +14,16 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-func (a *api) ListUsers(_ context.Context, r *adminv1.ListUsersRequest) (*adminv1.ListUsersResponse, error) {
+// userService implements adminv1.UserServiceServer.
+type userService struct {
+	adminv1.UnsafeUserServiceServer
+	broker *cluster.Broker
+}
+
+func (svc *userService) ListUsers(_ context.Context, r *adminv1.ListUsersRequest) (*adminv1.ListUsersResponse, error) {
 	match := func(f *filter, m *meta.User) bool { return f.match(m.Name) }
 	key := func(m *meta.User) string { return keyOf(m.Name) }
-	list, next, total, err := takeMatching(r, a.Broker.State().Users(), match, key, userOf)
+	list, next, total, err := takeMatching(r, svc.broker.State().Users(), match, key, userOf)
 	return &adminv1.ListUsersResponse{Users: list, NextPageToken: next, TotalSize: total}, err
 }
 
@@ -25,16 +31,16 @@ func userOf(u *meta.User) *adminv1.User {
 	return &adminv1.User{Name: text(u.Name), Tags: texts(u.Tags), HasPassword: len(u.PasswordHash) > 0, HashAlgorithm: u.HashAlgorithm}
 }
 
-func (a *api) GetUser(_ context.Context, r *adminv1.GetUserRequest) (*adminv1.GetUserResponse, error) {
-	u := a.Broker.State().User(r.GetName())
+func (svc *userService) GetUser(_ context.Context, r *adminv1.GetUserRequest) (*adminv1.GetUserResponse, error) {
+	u := svc.broker.State().User(r.GetName())
 	if u == nil {
 		return nil, toStatus(&meta.NameError{Err: meta.ErrNoUser, Name: r.GetName()})
 	}
 	return &adminv1.GetUserResponse{User: userOf(u)}, nil
 }
 
-func (a *api) GetCurrentUser(ctx context.Context, _ *adminv1.GetCurrentUserRequest) (*adminv1.GetCurrentUserResponse, error) {
-	c := a.callerOf(ctx)
+func (svc *userService) GetCurrentUser(ctx context.Context, _ *adminv1.GetCurrentUserRequest) (*adminv1.GetCurrentUserResponse, error) {
+	c := callerOf(ctx)
 	if c.local || c.node != "" {
 		return &adminv1.GetCurrentUserResponse{User: &adminv1.User{Tags: []string{string(administrator)}}, Local: true}, nil
 	}
@@ -64,39 +70,39 @@ func secretOf(s *adminv1.Secret) (out cluster.Secret, err error) {
 	return out, nil
 }
 
-func (a *api) PutUser(ctx context.Context, r *adminv1.PutUserRequest) (*adminv1.PutUserResponse, error) {
+func (svc *userService) PutUser(ctx context.Context, r *adminv1.PutUserRequest) (*adminv1.PutUserResponse, error) {
 	secret, err := secretOf(r.GetSecret())
 	if err != nil {
 		return nil, err
 	}
-	if err := putMode(r.GetMode(), a.Broker.State().User(r.GetName()) != nil, "user", r.GetName()); err != nil {
+	if err := putMode(r.GetMode(), svc.broker.State().User(r.GetName()) != nil, "user", r.GetName()); err != nil {
 		return nil, err
 	}
-	created, err := a.Broker.PutUser(a.actor(ctx), r.GetName(), secret, r.GetTags())
+	created, err := svc.broker.PutUser(actor(ctx), r.GetName(), secret, r.GetTags())
 	return &adminv1.PutUserResponse{Created: created}, toStatus(err)
 }
 
-func (a *api) DeleteUser(ctx context.Context, r *adminv1.DeleteUserRequest) (*adminv1.DeleteUserResponse, error) {
-	if c := a.callerOf(ctx); c.user.Name != "" && c.user.Key() == r.GetName() {
+func (svc *userService) DeleteUser(ctx context.Context, r *adminv1.DeleteUserRequest) (*adminv1.DeleteUserResponse, error) {
+	if c := callerOf(ctx); c.user.Name != "" && c.user.Key() == r.GetName() {
 		return nil, notHere("user '%s' cannot delete himself", c.user.Name)
 	}
-	return &adminv1.DeleteUserResponse{}, toStatus(a.Broker.DeleteUser(a.actor(ctx), r.GetName()))
+	return &adminv1.DeleteUserResponse{}, toStatus(svc.broker.DeleteUser(actor(ctx), r.GetName()))
 }
 
-func (a *api) SetPassword(ctx context.Context, r *adminv1.SetPasswordRequest) (*adminv1.SetPasswordResponse, error) {
+func (svc *userService) SetPassword(ctx context.Context, r *adminv1.SetPasswordRequest) (*adminv1.SetPasswordResponse, error) {
 	secret, err := secretOf(r.GetSecret())
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.SetPasswordResponse{}, toStatus(a.Broker.SetUserSecret(a.actor(ctx), r.GetName(), secret))
+	return &adminv1.SetPasswordResponse{}, toStatus(svc.broker.SetUserSecret(actor(ctx), r.GetName(), secret))
 }
 
-func (a *api) SetUserTags(ctx context.Context, r *adminv1.SetUserTagsRequest) (*adminv1.SetUserTagsResponse, error) {
-	return &adminv1.SetUserTagsResponse{}, toStatus(a.Broker.SetUserTags(a.actor(ctx), r.GetName(), r.GetTags()))
+func (svc *userService) SetUserTags(ctx context.Context, r *adminv1.SetUserTagsRequest) (*adminv1.SetUserTagsResponse, error) {
+	return &adminv1.SetUserTagsResponse{}, toStatus(svc.broker.SetUserTags(actor(ctx), r.GetName(), r.GetTags()))
 }
 
-func (a *api) CheckPassword(ctx context.Context, r *adminv1.CheckPasswordRequest) (*adminv1.CheckPasswordResponse, error) {
-	_, err := a.Broker.Login(ctx, auth.Credentials{Name: r.GetName(), Password: r.GetPassword(), Address: a.callerOf(ctx).from(), Loopback: true})
+func (svc *userService) CheckPassword(ctx context.Context, r *adminv1.CheckPasswordRequest) (*adminv1.CheckPasswordResponse, error) {
+	_, err := svc.broker.Login(ctx, auth.Credentials{Name: r.GetName(), Password: r.GetPassword(), Address: callerOf(ctx).from(), Loopback: true})
 	if errors.Is(err, auth.ErrLoginDelayed) {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}

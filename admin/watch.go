@@ -16,10 +16,20 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
+
+// watchService implements adminv1.WatchServiceServer.
+type watchService struct {
+	adminv1.UnsafeWatchServiceServer
+	broker *cluster.Broker
+	peers  *peers
+	logs   *Logs // may be nil
+	node   *nodeService
+}
 
 // feed is a bounded queue for one reader. lagged is closed when it overflows.
 type feed[T any] struct {
@@ -83,10 +93,10 @@ func (f *feed[T]) serve(ctx context.Context, send func(T) error) error {
 
 // follow passes the streams of all other nodes to put, and reopens broken ones until ctx ends. It
 // returns at once; done tracks its goroutines.
-func follow[T any](ctx context.Context, a *api, done *sync.WaitGroup,
+func follow[T any](ctx context.Context, p *peers, done *sync.WaitGroup,
 	open func(context.Context, grpc.ClientConnInterface) (grpc.ServerStreamingClient[T], error), put func(*T)) {
-	ctx = a.forPeer(ctx)
-	for _, conn := range a.peers() {
+	ctx = p.forPeer(ctx)
+	for _, conn := range p.conns() {
 		done.Go(func() {
 			for ctx.Err() == nil {
 				if stream, err := open(ctx, conn); err == nil {
@@ -101,7 +111,7 @@ func follow[T any](ctx context.Context, a *api, done *sync.WaitGroup,
 // followPause is the time between attempts to follow another node.
 const followPause = time.Second
 
-func (a *api) WatchEvents(r *adminv1.WatchEventsRequest, stream grpc.ServerStreamingServer[adminv1.WatchEventsResponse]) error {
+func (svc *watchService) WatchEvents(r *adminv1.WatchEventsRequest, stream grpc.ServerStreamingServer[adminv1.WatchEventsResponse]) error {
 	if len(r.GetPatterns()) > 100 {
 		return violation("patterns", "got %d, want at most 100", len(r.GetPatterns()))
 	}
@@ -110,9 +120,9 @@ func (a *api) WatchEvents(r *adminv1.WatchEventsRequest, stream grpc.ServerStrea
 	defer others.Wait()
 	defer cancel()
 	f := newFeed[*adminv1.WatchEventsResponse]()
-	sub := a.Broker.Subscribe(watchBuffer)
+	sub := svc.broker.Subscribe(watchBuffer)
 	defer sub.Close()
-	node := a.nodeName(a.Broker.NodeID())
+	node := ownName(svc.broker)
 	others.Go(f.guarded(func() {
 		for {
 			select {
@@ -129,7 +139,7 @@ func (a *api) WatchEvents(r *adminv1.WatchEventsRequest, stream grpc.ServerStrea
 		}
 	}))
 	if !r.GetLocalOnly() {
-		follow(ctx, a, &others, func(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[adminv1.WatchEventsResponse], error) {
+		follow(ctx, svc.peers, &others, func(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[adminv1.WatchEventsResponse], error) {
 			return adminv1.NewWatchServiceClient(conn).WatchEvents(ctx, &adminv1.WatchEventsRequest{Patterns: r.GetPatterns(), Vhost: r.GetVhost(), LocalOnly: true})
 		}, f.put)
 	}
@@ -180,7 +190,7 @@ const (
 )
 
 // WatchRates sends the first stats at once, without rates.
-func (a *api) WatchRates(r *adminv1.WatchRatesRequest, stream grpc.ServerStreamingServer[adminv1.WatchRatesResponse]) error {
+func (svc *watchService) WatchRates(r *adminv1.WatchRatesRequest, stream grpc.ServerStreamingServer[adminv1.WatchRatesResponse]) error {
 	interval := defaultInterval
 	if r.GetInterval() != nil {
 		if interval = r.GetInterval().AsDuration(); interval < minInterval || interval > maxInterval {
@@ -195,7 +205,7 @@ func (a *api) WatchRates(r *adminv1.WatchRatesRequest, stream grpc.ServerStreami
 	sampling.Go(f.guarded(func() {
 		before := map[string]*adminv1.GetNodeStatusResponse{}
 		for range tasks.Ticks(ctx.Done(), interval) {
-			rates := a.rates(ctx, r.GetLocalOnly(), before)
+			rates := svc.rates(ctx, r.GetLocalOnly(), before)
 			if end, ok := ctx.Deadline(); ctx.Err() != nil || ok && len(rates.GetUnreachableNodes()) > 0 && time.Until(end) < minInterval {
 				return // the other nodes had no time to answer
 			}
@@ -206,12 +216,13 @@ func (a *api) WatchRates(r *adminv1.WatchRatesRequest, stream grpc.ServerStreami
 }
 
 // rates compares the nodes' current stats with before, which it updates.
-func (a *api) rates(ctx context.Context, localOnly bool, before map[string]*adminv1.GetNodeStatusResponse) *adminv1.WatchRatesResponse {
+func (svc *watchService) rates(ctx context.Context, localOnly bool, before map[string]*adminv1.GetNodeStatusResponse) *adminv1.WatchRatesResponse {
 	out := &adminv1.WatchRatesResponse{Time: timestamppb.Now()}
-	all := []*adminv1.GetNodeStatusResponse{a.nodeStatus()}
+	all := []*adminv1.GetNodeStatusResponse{svc.node.nodeStatus()}
 	if !localOnly {
 		var answers []*adminv1.GetNodeStatusResponse
-		answers, out.UnreachableNodes = askPeers(ctx, a, adminv1.NewNodeServiceClient, adminv1.NodeServiceClient.GetNodeStatus, &adminv1.GetNodeStatusRequest{})
+		answers, out.UnreachableNodes = askPeers(ctx, svc.peers, adminv1.NewNodeServiceClient, adminv1.NodeServiceClient.GetNodeStatus,
+			&adminv1.GetNodeStatusRequest{})
 		all = append(all, answers...)
 	}
 	for _, now := range all {
@@ -251,8 +262,8 @@ func ratesOf(before, now *adminv1.GetNodeStatusResponse) *adminv1.NodeRates {
 }
 
 // WatchLogs sends past lines node by node.
-func (a *api) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreamingServer[adminv1.WatchLogsResponse]) error {
-	if a.Logs == nil {
+func (svc *watchService) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreamingServer[adminv1.WatchLogsResponse]) error {
+	if svc.logs == nil {
 		return notHere("this node keeps no log lines")
 	}
 	level := slog.LevelInfo
@@ -268,7 +279,7 @@ func (a *api) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreaming
 	var others sync.WaitGroup
 	defer others.Wait()
 	defer cancel()
-	node := a.nodeName(a.Broker.NodeID())
+	node := ownName(svc.broker)
 	send := func(m *adminv1.WatchLogsResponse) error {
 		m = proto.CloneOf(m) // all watchers share this node's lines
 		m.Node = cmp.Or(m.Node, node)
@@ -277,15 +288,15 @@ func (a *api) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreaming
 	var f *feed[*adminv1.WatchLogsResponse]
 	if !r.GetNoFollow() {
 		f = newFeed[*adminv1.WatchLogsResponse]()
-		defer a.Logs.unwatch(f)
+		defer svc.logs.unwatch(f)
 	}
-	for _, l := range a.Logs.watch(int(r.GetTail()), level, f) {
+	for _, l := range svc.logs.watch(int(r.GetTail()), level, f) {
 		if err := send(l.line); err != nil {
 			return err
 		}
 	}
 	if r.GetNoFollow() {
-		return a.pastLogs(ctx, r, stream)
+		return svc.pastLogs(ctx, r, stream)
 	}
 	if r.GetTail() == 0 {
 		if err := begin(stream); err != nil {
@@ -293,7 +304,7 @@ func (a *api) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreaming
 		}
 	}
 	if !r.GetLocalOnly() {
-		follow(ctx, a, &others, func(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[adminv1.WatchLogsResponse], error) {
+		follow(ctx, svc.peers, &others, func(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[adminv1.WatchLogsResponse], error) {
 			return adminv1.NewWatchServiceClient(conn).WatchLogs(ctx, &adminv1.WatchLogsRequest{Level: r.GetLevel(), Tail: r.GetTail(), LocalOnly: true})
 		}, f.put)
 	}
@@ -301,11 +312,11 @@ func (a *api) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreaming
 }
 
 // pastLogs sends the other nodes' past lines.
-func (a *api) pastLogs(ctx context.Context, r *adminv1.WatchLogsRequest, stream grpc.ServerStreamingServer[adminv1.WatchLogsResponse]) error {
+func (svc *watchService) pastLogs(ctx context.Context, r *adminv1.WatchLogsRequest, stream grpc.ServerStreamingServer[adminv1.WatchLogsResponse]) error {
 	if r.GetLocalOnly() {
 		return nil
 	}
-	answers, _ := gather(ctx, a, func(ctx context.Context, conn grpc.ClientConnInterface) (list []*adminv1.WatchLogsResponse, err error) {
+	answers, _ := gather(ctx, svc.peers, func(ctx context.Context, conn grpc.ClientConnInterface) (list []*adminv1.WatchLogsResponse, err error) {
 		lines, err := adminv1.NewWatchServiceClient(conn).WatchLogs(ctx, &adminv1.WatchLogsRequest{Level: r.GetLevel(), Tail: r.GetTail(),
 			NoFollow: true, LocalOnly: true})
 		if err != nil {
