@@ -45,11 +45,10 @@ criteria:
 e2e:
 	.ci/run e2e
 
-# Random features and faults on fake time; see test/simulation/doc.go. With
-# TAGS=compact_often,short_log the nodes also need snapshots.
+# Random features and faults on fake time; see test/simulation/doc.go.
 .PHONY: simulate
 simulate:
-	go test -C test/simulation -v -timeout 0 -tags '$(TAGS)' -run TestSeeds -seeds $(or $(SEEDS),100) $(SIMULATE)
+	go test -C test/simulation -v -timeout 0 -run TestSeeds -seeds $(or $(SEEDS),100) $(SIMULATE)
 
 # Random programs on brokerd and on RabbitMQ: make differential SEEDS=500, or SEEDS=1 SEED=17
 .PHONY: differential

@@ -12,7 +12,6 @@ import (
 	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/cluster/records/history"
-	"github.com/brokerd/brokerd/internal/durable"
 )
 
 // Records returns the streams in which the broker keeps its own records.
@@ -87,7 +86,7 @@ func (b *Broker) finishRecords(ctx context.Context) {
 func (b *Broker) roomForRecords() error {
 	// The first record may create the journal, which takes several files.
 	floor := cmp.Or(8*b.opts.Machine.JournalFileSize, 512<<20)
-	if free, err := durable.FreeBytes(b.opts.Meta.Dir); err == nil && free < floor {
+	if free, err := b.opts.Machine.FreeBytes(b.opts.Meta.Dir); err == nil && free < floor {
 		return fmt.Errorf("less than %d MiB of disk are free", floor>>20)
 	}
 	if b.cluster.DiskAlarm() {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/clock"
-	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -286,7 +285,7 @@ func (c *committer) complete(bytes int) {
 // space returns the number of bytes that puts may take, and an error when not even deletions can be
 // written. Puts leave the room that deleting, moving and compacting need.
 func (c *committer) space() (puts int64, full error) {
-	free, err := durable.FreeBytes(c.s.opt.Dir)
+	free, err := c.s.opt.Machine.FreeBytes(c.s.opt.Dir)
 	if err != nil {
 		return 0, fmt.Errorf("store: asking for free space: %w", err)
 	}

@@ -2,8 +2,6 @@ package store
 
 import (
 	"sync/atomic"
-
-	"github.com/brokerd/brokerd/internal/durable"
 )
 
 // Stats are counters since Open, and gauges.
@@ -69,7 +67,7 @@ func (s *Store) Stats() Stats {
 // FreeBytes returns the free space of the store's file system. If the system call fails, it returns
 // the value from the last commit.
 func (s *Store) FreeBytes() int64 {
-	free, err := durable.FreeBytes(s.opt.Dir)
+	free, err := s.opt.Machine.FreeBytes(s.opt.Dir)
 	if err != nil {
 		return s.stats.free.Load()
 	}

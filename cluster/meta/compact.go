@@ -1,14 +1,22 @@
-//go:build !compact_often
-
 package meta
 
-// A snapshot is due when the log since the last one has compactCommands commands, or half as many
-// as the state has entities, whichever is more, so that its cost is spread over the changes; and in
-// any case after compactBytes of log. Both keep a restart to well under a second of replay.
-const (
-	compactCommands = 50_000
-	compactBytes    = 64 << 20
-	// trailingLogs is enough for a member that was away for a moment to catch up without a
-	// snapshot.
-	trailingLogs = 1024
-)
+import "github.com/brokerd/brokerd/internal/machine"
+
+// compaction says when a snapshot is due: when the log since the last one has so many commands, or
+// half as many as the state has entities, whichever is more, so that its cost is spread over the
+// changes; and in any case after so many bytes of log.
+type compaction struct {
+	commands, bytes int
+	// trailing entries stay, so that a member that was away for a moment needs no snapshot.
+	trailing uint64
+}
+
+// usualCompaction keeps a restart to well under a second of replay.
+var usualCompaction = compaction{commands: 50_000, bytes: 64 << 20, trailing: 1024}
+
+func compactionOn(m machine.Machine) compaction {
+	if n := m.ShortLogs.Commands; n > 0 {
+		return compaction{commands: n, bytes: 1 << 20, trailing: uint64(n / 12)}
+	}
+	return usualCompaction
+}

@@ -44,9 +44,11 @@ type fsm struct {
 	broken     atomic.Pointer[error]
 	stopped    chan struct{} // closed when broken is set
 	restoreErr error         // of the last Restore; Open reads it when Raft did not start
+	running    atomic.Bool   // Raft has started, so a snapshot comes from the leader
 
 	// commands and bytes measure the log since the last snapshot, which a restart must replay.
 	commands, bytes int
+	limits          compaction
 	compact         chan struct{} // capacity 1: a snapshot is due
 	filled          chan struct{} // capacity 1: the directory now holds metadata
 }
@@ -54,7 +56,7 @@ type fsm struct {
 func newFSM(log *slog.Logger, onApply func(old, new *State, changes []Change)) *fsm {
 	f := &fsm{
 		log: log, version: CommandVersion, onApply: onApply, compact: make(chan struct{}, 1), filled: make(chan struct{}, 1),
-		stopped: make(chan struct{}),
+		stopped: make(chan struct{}), limits: usualCompaction,
 	}
 	f.state.Store(newState())
 	return f
@@ -145,7 +147,7 @@ func (f *fsm) publish(old, new *State, changes []Change) {
 	f.waiters.wake(new.index)
 	tasks.Signal(f.filled)
 	entities := new.NumQueues() + new.NumExchanges() + new.NumBindings()
-	if f.commands >= max(compactCommands, entities/2) || f.bytes >= compactBytes {
+	if f.commands >= max(f.limits.commands, entities/2) || f.bytes >= f.limits.bytes {
 		tasks.Signal(f.compact)
 	}
 }
@@ -203,5 +205,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	f.commands, f.bytes = 0, 0
 	f.ledger.noteHash(s.index, s.index, s.fullHash())
 	f.publish(nil, s, nil)
+	if f.running.Load() {
+		f.log.Info("the metadata has caught up by a snapshot", "index", s.index)
+	}
 	return nil
 }

@@ -169,7 +169,9 @@ func (g *Group) startRaft() error {
 			return fmt.Errorf("bootstrap of the metadata group: %w", err)
 		}
 	}
+	g.fsm.limits = compactionOn(g.opts.Machine)
 	r, err := raft.NewRaft(config, g.fsm, notifyingLog{g.db, g.commits, g.opts.Machine}, g.fence.Stable(), g.snapshots, g.commits)
+	g.fsm.running.Store(err == nil)
 	if err != nil {
 		return fmt.Errorf("start of the metadata group: %w", errors.Join(err, g.fsm.restoreErr))
 	}

@@ -156,7 +156,7 @@ func TestSnapshotWhenDue(t *testing.T) {
 	b := toQueue("amq.topic", "q", "k")
 	b.Arguments = []byte(strings.Repeat("x", 16<<10))
 	propose(t, g, queue("q"))
-	g.fsm.bytes = compactBytes - 2<<20 // the state machine is idle
+	g.fsm.bytes = g.fsm.limits.bytes - 2<<20 // the state machine is idle
 	deadline := time.Now().Add(2 * time.Minute)
 	for {
 		found, err := filepath.Glob(filepath.Join(o.Dir, "snapshots", "*-*-*[0-9]"))

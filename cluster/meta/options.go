@@ -53,7 +53,7 @@ type Options struct {
 	Peers func() []string
 	// Witnesses guard against a rollback of this member and against a fork. It may be nil.
 	Witnesses Witnesses
-	// Machine may delay writes.
+	// Machine may delay writes, and shorten the log.
 	Machine machine.Machine
 	// ScrubInterval is the pause between two verifications of the files; 0 turns them off.
 	ScrubInterval time.Duration
@@ -126,8 +126,8 @@ func (o Options) raftConfig() *raft.Config {
 	// The group decides itself when a snapshot is due, because one entry may hold hundreds of
 	// commands; this is only the backstop for a log of very many small ones.
 	c.SnapshotInterval = 2 * time.Minute
-	c.SnapshotThreshold = 4 * compactCommands
-	c.TrailingLogs = trailingLogs
+	c.SnapshotThreshold = 4 * uint64(usualCompaction.commands)
+	c.TrailingLogs = compactionOn(o.Machine).trailing
 	if o.noTrailingLogs {
 		c.TrailingLogs = 0
 	}

@@ -30,9 +30,11 @@ type Options struct {
 	ID uint64
 	// Streams says that the group carries streams instead of quorum queues. Segments holds
 	// their files, and no other group's.
-	Streams     bool
-	Segments    segment.Disk
-	segmentSize int64 // the default is the constant
+	Streams  bool
+	Segments segment.Disk
+	// SegmentSize is how many bytes of a stream one file holds. It is part of the format, so only
+	// tests change the default of 32 MiB.
+	SegmentSize int64
 	// Node is this member's id.
 	Node string
 	// Members are the initial members of a new group, including this one. An existing log overrides
@@ -93,8 +95,8 @@ type Options struct {
 }
 
 func (o *Options) setDefaults() {
-	o.KeepLog = cmp.Or(o.KeepLog, keepLog)
-	o.segmentSize = cmp.Or(o.segmentSize, segmentSize)
+	o.KeepLog = cmp.Or(o.KeepLog, 256<<20)
+	o.SegmentSize = cmp.Or(o.SegmentSize, 32<<20)
 	o.Timeout = cmp.Or(o.Timeout, 2*time.Second)
 	o.commitTimeout = cmp.Or(o.commitTimeout, time.Second)
 	if o.Peers == nil {
@@ -222,7 +224,7 @@ func (g *Group) Delete() error {
 // deleteBlocks durably deletes the closed member's blocks from the node's store, or its segments.
 func (g *Group) deleteBlocks() error {
 	if g.opts.Streams {
-		_, err := segment.Open(g.opts.Segments, g.opts.segmentSize, nil)
+		_, err := segment.Open(g.opts.Segments, g.opts.SegmentSize, nil)
 		return err
 	}
 	w := newStoreWriter(g.opts.Store)

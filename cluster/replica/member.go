@@ -171,6 +171,7 @@ func (m *member) install(next *state) {
 	m.mu.Unlock()
 	m.log.Keep(next.index + 1) // Raft now deletes the log, but keeps its cached last index
 	m.remove(unused)
+	m.logger.Info("this member has caught up by a snapshot", "index", next.index)
 }
 
 func (m *member) recovered(queue uint64) *block.Recovered {

@@ -56,7 +56,7 @@ func openStreamStore(g *Group) (*streamStore, error) {
 		live[st.id] = st.Range
 	}
 	var err error
-	if s.segments, err = segment.Open(g.opts.Segments, g.opts.segmentSize, live); err != nil {
+	if s.segments, err = segment.Open(g.opts.Segments, g.opts.SegmentSize, live); err != nil {
 		return nil, err
 	}
 	s.noteLack(false)
@@ -68,7 +68,7 @@ func openStreamStore(g *Group) (*streamStore, error) {
 func (s *streamStore) applied(l *raft.Log) {
 	s.m.state.noteTerm(l)
 	s.report(invariant.Promised, l.Index)
-	s.m.state.hold = s.held.Add(int64(len(l.Data))) <= s.g.opts.segmentSize
+	s.m.state.hold = s.held.Add(int64(len(l.Data))) <= s.g.opts.SegmentSize
 	if s.unflushed += len(l.Data); s.unflushed >= flushBytes {
 		s.unflushed = 0
 		tasks.Signal(s.due)

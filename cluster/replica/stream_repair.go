@@ -197,14 +197,14 @@ func (s *streamStore) fillSome() (bool, error) {
 	for _, st := range s.views(hasGaps) {
 		for _, g := range st.gaps {
 			for rest := g.Range; rest.Bytes() > 0; {
-				if filled >= s.g.opts.segmentSize || s.m.closing.Load() {
+				if filled >= s.g.opts.SegmentSize || s.m.closing.Load() {
 					return filled > 0, nil
 				}
 				if !g.damaged && s.g.opts.Segments.Free() < copyFloor {
 					return filled > 0, fmt.Errorf("%w: a copy leaves %d bytes free", syscall.ENOSPC, copyFloor)
 				}
 				began := time.Now()
-				f, err := s.fetch(request{st.id, rest, atOffset(rest.From.Offset), min(maxFetch, s.g.opts.segmentSize)})
+				f, err := s.fetch(request{st.id, rest, atOffset(rest.From.Offset), min(maxFetch, s.g.opts.SegmentSize)})
 				if d, ok := errors.AsType[*segment.Damage](err); ok {
 					rest.From = d.To
 					continue

@@ -233,7 +233,7 @@ func (w *world) start(n *node) {
 		line = w.line(n.trans)
 	}
 	group, err := Open(Options{ID: 1, Node: n.id, Members: members, Transport: line, commitTimeout: w.commitTimeout, Journal: n.journal, Snapshots: n.disk.Dir("snapshots"),
-		Streams: w.streams, Segments: n.segments, segmentSize: testSegment, OnUnsynced: func(*Group) { n.unsynced.Store(true) },
+		Streams: w.streams, Segments: n.segments, SegmentSize: testSegment, OnUnsynced: func(*Group) { n.unsynced.Store(true) },
 		Room: w.room, DiskAlarm: w.alarm.Load,
 		Alone: n.takesOver, Sources: n.sources, RecoveryWait: time.Second, OnReplaceable: func(*Group) { n.replaceable.Store(true) },
 		Store: n.store, Stored: stored, KeepLog: w.keep, Timeout: time.Second, Logger: logger, OnLead: func(r *LeaderLog) {

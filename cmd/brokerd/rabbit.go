@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/node/config/rabbit"
 )
@@ -27,8 +28,16 @@ var rabbitMode = strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe") == rabbit
 
 var errRabbitData = errors.New("holds RabbitMQ's own data, which brokerd does not read and does not change")
 
+// thisMachine is the zero value, except in a build for tests.
+var thisMachine machine.Machine
+
 // loadConfig reads the configuration of the mode. The notes are about what has no effect.
-func loadConfig(flags *pflag.FlagSet) (*config.Config, []rabbit.Note, error) {
+func loadConfig(flags *pflag.FlagSet) (cfg *config.Config, _ []rabbit.Note, _ error) {
+	defer func() {
+		if cfg != nil {
+			cfg.Machine = thisMachine
+		}
+	}()
 	host := rabbit.Local()
 	if !rabbitMode {
 		var notes []rabbit.Note

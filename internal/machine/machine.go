@@ -1,6 +1,6 @@
-// Package machine is the environment of a node: its sockets and the speed of its disk. A broker
-// uses the zero [Machine], which is the operating system. A test can replace it, to run a whole
-// cluster in one process.
+// Package machine is the environment of a node: its sockets, and the speed and size of its disk.
+// A broker uses the zero [Machine], which is the operating system. A test can replace it, to run a
+// whole cluster in one process.
 //
 // A node asks its Machine when it opens a socket and once for each batch that it writes to a disk,
 // never for a message.
@@ -9,6 +9,8 @@ package machine
 import (
 	"context"
 	"net"
+
+	"github.com/brokerd/brokerd/internal/durable"
 )
 
 // Simulator stands in for the operating system. Its methods are called concurrently.
@@ -19,6 +21,8 @@ type Simulator interface {
 	Dial(ctx context.Context, address string) (net.Conn, error)
 	// AwaitDisk blocks for as long as the disk takes for one write.
 	AwaitDisk()
+	// FreeBytes returns how much room the disk has at most.
+	FreeBytes() int64
 	// Memory returns the bytes that the node uses besides its messages.
 	Memory() int64
 }
@@ -29,7 +33,22 @@ type Machine struct {
 	// JournalFileSize is the length of new journal files, or zero for the default. They are filled with
 	// zeros, which is costly where one process starts hundreds of nodes.
 	JournalFileSize int64
+	ShortLogs       ShortLogs
 }
+
+// ShortLogs makes the Raft logs reach their limits soon, so that a member needs a snapshot after a
+// short absence. Only tests set it. The zero value of each field means the default.
+type ShortLogs struct {
+	Commands int   // of the metadata between two snapshots
+	Keep     int64 // replica.Options.KeepLog
+	Segment  int64 // replica.Options.SegmentSize
+	Cache    int64 // journal.Options.Cache
+	Unfilled bool  // journal.Options.Unfilled
+}
+
+// ShortLogsVariable is the environment variable that, if "true", gives short logs to a brokerd with
+// the build tag "invariants". Other builds ignore it.
+const ShortLogsVariable = "SHORT_LOGS"
 
 // Listen opens a TCP listener. A Simulator ignores the socket options.
 func (m Machine) Listen(ctx context.Context, options net.ListenConfig, address string) (net.Listener, error) {
@@ -53,4 +72,13 @@ func (m Machine) AwaitDisk() {
 	if m.Simulator != nil {
 		m.Simulator.AwaitDisk()
 	}
+}
+
+// FreeBytes is durable.FreeBytes, unless a Simulator has less room.
+func (m Machine) FreeBytes(dir string) (int64, error) {
+	free, err := durable.FreeBytes(dir)
+	if m.Simulator != nil {
+		free = min(free, m.Simulator.FreeBytes())
+	}
+	return free, err
 }

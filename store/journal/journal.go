@@ -39,6 +39,9 @@ type Options struct {
 	// Quiet says that few writes are expected. The first file is then only allocated, as the
 	// reserve always is: filling a file delays all syncs on its disk for about a second.
 	Quiet bool
+	// Unfilled leaves the files after the first write only allocated, as large writes do. Tests set
+	// it, so that power cuts meet both kinds of file.
+	Unfilled bool
 	// LastRun is what Journal.Run returned last, 0 if there has been no journal. A journal that has
 	// not seen that run is Lost.
 	LastRun uint64
@@ -50,8 +53,8 @@ type Options struct {
 }
 
 func (o *Options) setDefaults() error {
-	o.FileSize = cmp.Or(o.FileSize, fileSize)
-	o.Cache = cmp.Or(o.Cache, cache)
+	o.FileSize = cmp.Or(o.FileSize, 64<<20)
+	o.Cache = cmp.Or(o.Cache, 4<<20)
 	if o.BeforeCut == nil {
 		o.BeforeCut = func(string) {}
 	}

@@ -442,13 +442,18 @@ func (w *writer) remove(f *file) {
 	}
 }
 
+// largeWrite is the average length of writes from which new files are not filled. Filling doubles
+// the bytes of a file's first use. Without it, each sync in that use also writes some pages of the
+// file system's metadata.
+const largeWrite = 24 << 10
+
 // create creates a file in the background.
 func (w *writer) create() {
 	w.made = make(chan made, 1)
 	w.names++
 	id, result := w.names, w.made
 	disk, size, head := w.j.opt.Disk, w.j.opt.FileSize, header(w.id)
-	if w.usual >= largeWrite || w.spare() < 0 || w.j.opt.Quiet && len(w.files) == 0 {
+	if w.usual >= largeWrite || w.j.opt.Unfilled && w.usual > 0 || w.spare() < 0 || w.j.opt.Quiet && len(w.files) == 0 {
 		disk = allocating(disk)
 	}
 	go func() {

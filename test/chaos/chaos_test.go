@@ -131,7 +131,13 @@ func TestChaos(t *testing.T) {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		t.Fatal(err)
 	}
-	programs := map[string]string{} // by build tag
+	brokerd := *program
+	if brokerd == "" {
+		var err error
+		if brokerd, err = Build(t.Context(), dir, "", *race); err != nil {
+			t.Fatal(err)
+		}
+	}
 	kinds, left := chosenFaults(t), *duration
 	// The links of all clusters go through this process, which must get as much of the machine as
 	// one for each would.
@@ -143,23 +149,10 @@ func TestChaos(t *testing.T) {
 		if slots <- struct{}{}; t.Failed() && *clusters <= 1 {
 			break
 		}
-		tag := ""
-		if (s%2 == 1 || !*disks && (*streamed || *devices)) && *program == "" {
-			tag = "compact_often,short_log"
-		}
-		if tag == "" && *program != "" {
-			programs[tag] = *program
-		}
-		if programs[tag] == "" {
-			var err error
-			if programs[tag], err = Build(t.Context(), dir, tag, *race); err != nil {
-				t.Error(err)
-				break
-			}
-		}
 		o := Options{
-			Program: programs[tag], Dir: filepath.Join(dir, fmt.Sprintf("seed-%d", s)), Seed: s, Length: min(left, *length), Faults: kinds,
+			Program: brokerd, Dir: filepath.Join(dir, fmt.Sprintf("seed-%d", s)), Seed: s, Length: min(left, *length), Faults: kinds,
 			QuorumOnly: *quorum, Streams: *streamed, MQTT: *devices, Groups: *grouped, Links: true, Disks: *disks, Alone: *alone,
+			ShortLogs: *program == "" && (s%2 == 1 || !*disks && (*streamed || *devices)),
 		}
 		left -= o.Length
 		rounds++

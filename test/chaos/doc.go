@@ -26,10 +26,10 @@
 // one [Op] per line of JSON, next to the nodes' logs. [Check] needs only a history, so it also
 // works on handwritten and saved ones. A [Report] summarizes a round.
 //
-// Rounds with odd seeds build the broker with two tags that make rare paths common. With
-// compact_often, a node needs a metadata snapshot after a short absence. With short_log, quorum
-// queues soon move messages from the Raft log to the message store. Rounds with streams or MQTT
-// always use these tags, so that segments are written, copied and deleted.
+// Rounds with odd seeds run with short logs, which make rare paths common. A node then needs a
+// metadata snapshot after a short absence, and quorum queues soon move messages from the Raft log
+// to the message store. Rounds with streams or MQTT always have short logs,
+// so that segments are written, copied and deleted.
 //
 // # What is checked
 //

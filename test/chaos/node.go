@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/test/kit/testdisk"
 	"github.com/brokerd/brokerd/test/kit/testlog"
@@ -54,7 +55,7 @@ func newNode(index int, o Options, h *History, amqp, listen string) *node {
 		Env: []string{clusterSecret, "BROKERD_CLUSTER_COMMIT_TIMEOUT=3s", "BROKERD_CLUSTER_QUEUE_WAIT=0",
 			"BROKERD_CLUSTER_NODE_TIMEOUT=3s", "BROKERD_MEMORY_LIMIT=512MiB", "BROKERD_STORE_MIN_FREE=64MiB", "BROKERD_STORE_SCRUB_INTERVAL=5s",
 			"BROKERD_QUEUE_RESIDENT_BYTES=256KiB", // so that the kept queues are on disk, for the most part
-			planted.Variable + "=" + string(o.Planted)},
+			fmt.Sprint(machine.ShortLogsVariable, "=", o.ShortLogs), planted.Variable + "=" + string(o.Planted)},
 		Lost: func(err error) {
 			if n.endedByDisk(err) {
 				return

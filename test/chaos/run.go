@@ -28,6 +28,8 @@ type Options struct {
 	Length  time.Duration // of the part with faults, at least 5 s
 	Faults  []FaultKind   // nil for all
 	Planted planted.Fault // for a program with the tag "planted"
+	// ShortLogs needs a program from Build; see machine.ShortLogs.
+	ShortLogs bool
 	// QuorumOnly has clients use quorum queues alone for messages.
 	QuorumOnly bool
 	Links      bool // also run shovels and a federation link

@@ -52,11 +52,7 @@ func TestMain(m *testing.M) {
 		if *race {
 			flags = append(flags, "-race")
 		}
-		tags := testproc.Checked
-		if *soak > 0 {
-			tags += ",compact_often,short_log" // what has a limit reaches it in the first rounds
-		}
-		flags = append(flags, "-tags", tags)
+		flags = append(flags, "-tags", testproc.Checked)
 		file, remove, err := testproc.BuildShared(context.Background(), "brokerd", flags...)
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cmd/brokerctl/perf"
+	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -108,6 +109,8 @@ func TestSoak(t *testing.T) {
 		m.set("log.level", "error")           // a node keeps its last lines in memory
 		m.set("audit.retention", "0")         // the trail rightly grows with each round
 		m.set("queue.resident_bytes", "1MiB") // so that backlogs go by way of the disk
+		// What has a limit reaches it in the first rounds.
+		m.proc.Env = append(m.proc.Env, machine.ShortLogsVariable+"=true")
 	}
 	g.start()
 	// One record makes the nodes open their group of records now, and not amid the rounds.

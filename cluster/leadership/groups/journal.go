@@ -39,7 +39,8 @@ func (g *Groups) openJournal(quiet bool) error {
 	if g.disk, err = journal.Dir(filepath.Join(g.opts.Dir, "snapshots"), 0); err != nil {
 		return fmt.Errorf("groups: %w", err)
 	}
-	o := journal.Options{Disk: disk, Quiet: quiet, LastRun: lastRun, FileSize: g.opts.Machine.JournalFileSize, Logger: g.opts.Logger}
+	o := journal.Options{Disk: disk, Quiet: quiet, LastRun: lastRun, Logger: g.opts.Logger,
+		FileSize: g.opts.Machine.JournalFileSize, Cache: g.opts.Machine.ShortLogs.Cache, Unfilled: g.opts.Machine.ShortLogs.Unfilled}
 	if hasOnlyCopy(s, g.node) {
 		o.BeforeCut = g.keepDamaged
 	}

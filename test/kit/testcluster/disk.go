@@ -4,11 +4,15 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"maps"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
@@ -29,6 +33,8 @@ type disk struct {
 	delay   time.Duration
 	changed chan struct{} // closed when delay changes; may be nil
 	boots   uint64
+	seed    uint64 // of what power cuts undo
+	free    *int64 // nil unless the disk is filled
 	// durable has the synced content of each sector that was written since, by the file's path in
 	// the data directory and by position.
 	durable map[string]map[int64][]byte
@@ -41,6 +47,23 @@ func (d *disk) setDelay(delay time.Duration) {
 		close(d.changed)
 	}
 	d.delay, d.changed = delay, make(chan struct{})
+}
+
+func (d *disk) setFree(free *int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.free = free
+}
+
+// FreeBytes implements machine.Simulator. A killed process has room, so that it can end.
+func (p *process) FreeBytes() int64 {
+	d := &p.n.disk
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.free == nil || !p.alive() {
+		return math.MaxInt64
+	}
+	return *d.free
 }
 
 // await waits for one write, or until exited is closed.
@@ -67,17 +90,18 @@ func (d *disk) reboot(dir string) (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.boots++
-	for name, sectors := range d.durable {
+	rng := rand.New(rand.NewPCG(d.seed, d.boots))
+	for _, name := range slices.Sorted(maps.Keys(d.durable)) {
 		f, openErr := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY, 0)
 		if errors.Is(openErr, fs.ErrNotExist) {
 			continue
 		} else if openErr != nil {
 			return openErr
 		}
-		all := rand.N(2) == 0
-		for at, content := range sectors {
-			if all || rand.N(2) == 0 {
-				_, writeErr := f.WriteAt(content, at)
+		sectors, all := d.durable[name], rng.IntN(2) == 0
+		for _, at := range slices.Sorted(maps.Keys(sectors)) {
+			if all || rng.IntN(2) == 0 {
+				_, writeErr := f.WriteAt(sectors[at], at)
 				err = errors.Join(err, writeErr)
 			}
 		}
@@ -174,6 +198,9 @@ func (d journalDisk) Open(name string) (journal.File, error) {
 // Create leaves a hole for the zeros, which is cheaper to write and to copy.
 func (d journalDisk) Create(name string, head []byte, size int64) (journal.File, error) {
 	path := filepath.Join(d.dir, name)
+	if size > max(sector, d.p.FreeBytes()) {
+		return nil, &fs.PathError{Op: "create", Path: path, Err: syscall.ENOSPC}
+	}
 	d.p.cached(path).forget()
 	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o750), os.WriteFile(path+".new", head, 0o640),
 		os.Truncate(path+".new", size), os.Rename(path+".new", path)); err != nil {
@@ -195,6 +222,8 @@ type segmentDisk struct {
 	p *process
 }
 
+func (d segmentDisk) Free() int64 { return min(d.Disk.Free(), d.p.FreeBytes()) }
+
 func (d segmentDisk) Open(name string, create bool) (segment.File, error) {
 	c := d.p.cached(d.Path(name))
 	f, err := d.Disk.Open(name, false)
@@ -213,5 +242,11 @@ type segmentFile struct {
 	cached
 }
 
-func (f segmentFile) WriteAt(b []byte, at int64) (int, error) { return f.write(f.File, b, at) }
-func (f segmentFile) Sync() error                             { return f.sync() }
+func (f segmentFile) WriteAt(b []byte, at int64) (int, error) {
+	if int64(len(b)) > f.p.FreeBytes() {
+		return 0, &fs.PathError{Op: "write", Path: f.name, Err: syscall.ENOSPC}
+	}
+	return f.write(f.File, b, at)
+}
+
+func (f segmentFile) Sync() error { return f.sync() }

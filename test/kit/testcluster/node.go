@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -50,7 +51,7 @@ type Node struct {
 func (c *Cluster) New(edit ...func(*config.Config)) *Node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n := &Node{c: c}
+	n := &Node{c: c, disk: disk{seed: rand.Uint64()}}
 	address := func(uint16) string { return testnet.FreeAddress(c.t) }
 	name := fmt.Sprint("n", len(c.Nodes)+1)
 	cfg := testnode.Config(filepath.Join(c.dir, name))
@@ -185,8 +186,25 @@ func (n *Node) SlowDisk(d time.Duration) {
 // HangDisk blocks what SlowDisk delays.
 func (n *Node) HangDisk() { n.SlowDisk(365 * 24 * time.Hour) }
 
-// MendDisk ends SlowDisk and HangDisk, also for the writes that are waiting.
-func (n *Node) MendDisk() { n.disk.setDelay(0) }
+// FillDisk leaves so many bytes free until MendDisk, whatever the node writes or deletes. The store,
+// new files of the journal and the segments obey that; the metadata log does not.
+func (n *Node) FillDisk(free int64) {
+	n.c.simulated()
+	n.disk.setFree(&free)
+}
+
+// MendDisk ends FillDisk, SlowDisk and HangDisk, also for the writes that are waiting.
+func (n *Node) MendDisk() {
+	n.disk.setFree(nil)
+	n.disk.setDelay(0)
+}
+
+// SeedDisk fixes which of the unsynced writes each PowerCut loses. The seed is random at first.
+func (n *Node) SeedDisk(seed uint64) {
+	n.disk.mu.Lock()
+	defer n.disk.mu.Unlock()
+	n.disk.seed = seed
+}
 
 // UseMemory sets how many bytes the node seems to use besides its messages, which is 0 at first.
 // Enough of them raise the memory alarm.
