@@ -6,6 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -315,7 +316,9 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 	l.Failed = func(bool) {
 		q.after(unstoredRetries*retryDelay, func() {
 			dl.routing -= size
-			dl.routeAgain(reason, runs)
+			if !planted.On(planted.ForgetRefusals) {
+				dl.routeAgain(reason, runs)
+			}
 		})
 	}
 	q.opts.DeadLetter(l)

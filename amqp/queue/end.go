@@ -2,6 +2,8 @@ package queue
 
 import (
 	"time"
+
+	"github.com/brokerd/brokerd/internal/planted"
 )
 
 // lettersPause is how often PrepareDelete polls for dead letters that are not stored yet.
@@ -15,7 +17,7 @@ func (q *Queue) PrepareDelete(ifUnused, ifEmpty bool) (n int, err error) {
 // PrepareExpiry is PrepareDelete on the condition that the queue was not used since it called
 // Options.OnExpired.
 func (q *Queue) PrepareExpiry() (n int, err error) {
-	return q.prepare(conditions{unused: true, expired: true})
+	return q.prepare(conditions{unused: true, expired: !planted.On(planted.ExpireInUse)})
 }
 
 // conditions say what a queue must be for a deletion.

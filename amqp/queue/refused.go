@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/planted"
 )
 
 // When the log refuses a segment of a classic queue, clients get a nack and publish again. The
@@ -29,7 +30,7 @@ func (lw *logWriter) refusing() bool { return lw.refused != nil && lw.refused.co
 
 // repeats reports whether a refused write of s must be repeated.
 func (s *segment) repeats() bool {
-	return !s.q.opts.Replicated && slices.ContainsFunc(s.waiters, func(w waiter) bool { return w.kept })
+	return !s.q.opts.Replicated && !planted.On(planted.ForgetRefusals) && slices.ContainsFunc(s.waiters, func(w waiter) bool { return w.kept })
 }
 
 // setAside prepares s for another write after the log has refused op. It returns the waiters to

@@ -8,6 +8,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/internal/planted"
 )
 
 // Dead letters for a queue on another node stay in the source's blocks, which are paged out as
@@ -345,7 +346,7 @@ func (dl *deadLetters) pack(s *sender, room func(n, bytes int) bool) *DeadLetter
 	l.Failed = func(lost bool) {
 		if lost {
 			answer(lettersLost)
-		} else {
+		} else if !planted.On(planted.ForgetRefusals) {
 			answer(lettersUnstored)
 		}
 	}

@@ -33,3 +33,9 @@ const (
 	DropAcknowledged Fault = "drop_acknowledged" // a snapshot drops blocks that the member has acknowledged
 	TermBack         Fault = "term_back"         // heartbeats race with Raft's main goroutine and lower the term
 )
+
+// Faults that a release has had. The simulation finds them with seeds that have no focus.
+const (
+	ExpireInUse    Fault = "expire_in_use"   // a declare does not stop an expiry that has begun
+	ForgetRefusals Fault = "forget_refusals" // nobody writes a dead letter again that a full disk has refused
+)

@@ -186,8 +186,8 @@ func (n *Node) SlowDisk(d time.Duration) {
 // HangDisk blocks what SlowDisk delays.
 func (n *Node) HangDisk() { n.SlowDisk(365 * 24 * time.Hour) }
 
-// FillDisk leaves so many bytes free until MendDisk, whatever the node writes or deletes. The store,
-// new files of the journal and the segments obey that; the metadata log does not.
+// FillDisk leaves so many bytes free until the next call or MendDisk, whatever the node writes or
+// deletes. The store, the segments and new files of the journal obey that; the metadata log does not.
 func (n *Node) FillDisk(free int64) {
 	n.c.simulated()
 	n.disk.setFree(&free)
