@@ -36,7 +36,8 @@ func TestFoundationsAreLinked(t *testing.T) {
 func TestInvariantsAreChecked(t *testing.T) {
 	t.Parallel()
 	const format = `{{if eq .Name "main"}}{{.ImportPath}}{{range .Deps}} {{.}}{{end}} {{end}}`
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-test", "-f", format, modulePath+"...").Output()
+	// A pattern with the module's path would make Go download the go.mod files of all dependencies.
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-test", "-f", format, "../../...").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
