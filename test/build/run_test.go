@@ -31,30 +31,14 @@ func once(t *testing.T, name string) bool {
 func exit(status int) { os.Exit(status) }
 `
 
-// run runs a section of .ci/run, reduced to its tests, on a module with the given packages. Each is a
-// file of tests. It returns what the script printed and whether it passed.
-func run(t *testing.T, section string, packages map[string]string) (string, bool) {
+// run runs a section of .ci/run, reduced to its tests, on a module with one package of these
+// tests. It returns what the script printed and whether it passed.
+func run(t *testing.T, section, tests string) (string, bool) {
 	t.Helper()
-	script, err := os.ReadFile("../../.ci/run")
-	if err != nil {
-		t.Fatal(err)
-	}
-	module := t.TempDir()
-	write := func(name, text string, mode os.FileMode) {
-		path := filepath.Join(module, name)
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, []byte(text), mode); err != nil {
-			t.Fatal(err)
-		}
-	}
-	write(".ci/run", strings.Replace(string(script), `"section_$2"`, `[[ $2 == install ]] || tests "$2" ./...`, 1), 0o755)
-	write("go.mod", "module planted\n\ngo 1.26\n", 0o644)
-	for name, tests := range packages {
-		write(name+"/once_test.go", once, 0o644)
-		write(name+"/planted_test.go", "package planted\n\nimport \"testing\"\n\n"+tests, 0o644)
-	}
+	module := copyScript(t, `case $2 in e2e | page) tests "$2" ./p ;; test) section_test ;; esac`)
+	write(t, module+"/go.mod", "module planted\n\ngo 1.26\n")
+	write(t, module+"/p/once_test.go", once)
+	write(t, module+"/p/planted_test.go", "package planted\n\nimport \"testing\"\n\n"+tests)
 	command := exec.Command(filepath.Join(module, ".ci/run"), section)
 	command.Env = append(os.Environ(), "PLANTED="+t.TempDir(), "CI_RUN_LIMITED=", "CI_LIMIT=5m")
 	output, err := command.CombinedOutput()
@@ -76,9 +60,8 @@ const late = `func TestLate(t *testing.T) { t.Run("part", func(t *testing.T) { i
 func TestTimeOutsGetASecondTry(t *testing.T) {
 	t.Parallel()
 	for _, section := range []string{"e2e", "page"} {
-		output, passed := run(t, section, map[string]string{
-			"p": late + `func TestOther(t *testing.T) { if !once(t, "other") { t.Error("ran again, though it had passed") } }`,
-		})
+		output, passed := run(t, section,
+			late+`func TestOther(t *testing.T) { if !once(t, "other") { t.Error("ran again, though it had passed") } }`)
 		if got, want := summary(output), "unsteady     "+section+" planted/p TestLate"; !passed || got != want {
 			t.Fatalf("passed is %v, the summary names\n%s\nwant true and\n%s\nof\n%s", passed, got, want, output)
 		}
@@ -105,7 +88,7 @@ func TestOtherFailuresAreFinal(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			output, passed := run(t, c.section, map[string]string{"p": c.tests})
+			output, passed := run(t, c.section, c.tests)
 			if passed || !regexp.MustCompile(`\n`+c.section+` +FAILED `).MatchString(output) {
 				t.Errorf("passed is %v, want a run that fails:\n%s", passed, output)
 			}
