@@ -294,6 +294,7 @@ type Consumer struct {
 	Shared *SharedPrefetch
 	// Metered marks a link of AMQP 1.0. Piece.Failures leaves out its releases. A leader on another
 	// node sends it no more than Credit, which is set on the client's node and read after each Wake.
+	// A length limit also asks Credit how many messages are about to leave. It must not block.
 	Metered bool
 	Credit  func() int
 	// Returning marks a consumer that re-attaches after a change of leader or a lost connection

@@ -123,6 +123,8 @@ func (r *ready) credit(limit, each int) (n int) {
 		for _, c := range l.ring[l.head:] {
 			switch {
 			case c == nil:
+			case c.Credit != nil:
+				n += min(c.credit(), c.Credit(), maxRun)
 			case c.Metered || c.Shared.Limit() > 0: // only its receiver knows
 				n += min(c.credit(), maxRun)
 			default:

@@ -295,6 +295,24 @@ func TestReturningExclusiveConsumer(t *testing.T) {
 	q.Drop()
 }
 
+// TestLimitCountsOnlyRealCredit publishes to a limited queue whose consumer is about to take two messages.
+func TestLimitCountsOnlyRealCredit(t *testing.T) {
+	l := newEpochLog()
+	q := leading(l, func(o *Options) {
+		o.Settings = NoSettings
+		o.Settings.MaxLength, o.Settings.Overflow = 1, RejectPublish
+	})
+	q.Begin()
+	if err := q.Consume(&Consumer{Receiver: &sink{room: 2}, Metered: true, Credit: func() int { return 2 }}); err != nil {
+		t.Fatal(err)
+	}
+	b := publishFrom(q, 1, 1, 2, 3, 4, 5)
+	if l.flush(q); !slices.Equal(b.Refused(), []uint64{4, 5}) {
+		t.Errorf("refused %v, want 4 and 5", b.Refused())
+	}
+	q.Drop()
+}
+
 // TestRefusedPublicationStaysRefused has the answers for a refused message, and for a later one
 // that was taken, be lost with the leader.
 func TestRefusedPublicationStaysRefused(t *testing.T) {

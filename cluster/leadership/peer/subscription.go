@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -105,8 +106,18 @@ func newSubscription(s *serverLink, h queue.Handle, m *peerv1.Consumer) *subscri
 	sub := &subscription{s: s, h: h, id: m.Id, inFlight: &s.inFlight}
 	sub.c = queue.Consumer{Tag: m.Tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: m.Priority, Prefetch: int(m.Prefetch),
 		Receiver: sub, Tracked: own, Shared: &sub.shared, Metered: m.Metered}
+	if m.Metered {
+		sub.c.Credit = sub.unusedCredit
+	}
 	sub.shared.Set(m.SharedPrefetch)
 	return sub
+}
+
+// unusedCredit returns how many more messages the client of a metered consumer has asked for.
+func (b *subscription) unusedCredit() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return int(min(max(b.limit-b.sent, 0), math.MaxInt32))
 }
 
 func (s *serverLink) remove(sub *subscription) {
