@@ -21,6 +21,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testdisk"
 )
 
@@ -228,7 +229,7 @@ func TestFindsPlanted(t *testing.T) {
 		{planted.CommitEarly, "streams", []FaultKind{Isolate, Strand}, []string{"lost", "changed"}},
 		{planted.ForgetHolders, "groups", []FaultKind{Move}, []string{"shared"}},
 		{planted.ResumeAtEnd, "streams", []FaultKind{Isolate}, []string{"gap"}},
-		{planted.ForgetIDs, "mqtt", []FaultKind{Kill}, []string{"duplicate", "lost"}},
+		{planted.ForgetIDs, "mqtt", []FaultKind{Kill}, []string{"repeat", "lost"}},
 	} {
 		t.Run(strings.TrimSpace(string(bug.fault)+" "+bug.uses), func(t *testing.T) {
 			dir, first := directory(t), firstSeed()
@@ -238,7 +239,7 @@ func TestFindsPlanted(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if slices.ContainsFunc(report.Verdict.Violations, func(v Violation) bool { return slices.Contains(bug.rules, v.Rule) }) {
+				if slices.ContainsFunc(report.Verdict.Violations, func(v contract.Violation) bool { return slices.Contains(bug.rules, v.Rule) }) {
 					t.Logf("seed %d: %d violations, the first is %s", s, len(report.Verdict.Violations), report.Verdict.Violations[0])
 					return
 				}

@@ -6,24 +6,18 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/brokerd/brokerd/test/contract"
 )
-
-// Violation is a contract that was not kept.
-type Violation struct {
-	Rule   string // "lost", "foreign", "duplicate", "unmarked", "again", "gap", "changed", "order", "single", "shared", "names", "lingering", "phantom", "interrupted" or "process"
-	Detail string
-}
-
-func (v Violation) String() string { return v.Rule + ": " + v.Detail }
 
 // Verdict is what the checker has to say of a history.
 type Verdict struct {
-	Violations []Violation
+	Violations []contract.Violation
 	Names      int      // that were checked
 	Undecided  []string // names for which the search took too long
 	Confirmed  int      // messages
-	Consumed   int      // messages that were acknowledged at least once
-	Excused    int      // confirmed messages that went with their queue, or with a process
+	Consumed   int      // messages that a client has acknowledged or read
+	Tally      contract.Tally
 }
 
 // maxViolations bounds a verdict: one bug may break a rule for each message.
@@ -32,27 +26,15 @@ const maxViolations = 50
 // DisturbedFor is how long after a fault of its links, or a pause, a node may not know the latest.
 const DisturbedFor = 5 * time.Second
 
-// lateFor is how long after a fault a node may still hand out what came over a link that is lost by
-// then.
-const lateFor = 2 * time.Second
-
 // window is a time in which something is excused.
 type window struct{ from, to int64 }
 
 type checker struct {
 	ops      []Op
 	windows  [][]window          // when a node may not know the latest
-	losses   []window            // when links were lost: by a fault of theirs, or with a process
-	lates    []window            // when something may have come over a link that was lost
-	drains   []*Op               // faults by which nodes sent their clients away
-	ends     []*Op               // faults by which nodes ended, or left
-	deaths   []int64             // when processes ended, at the latest
-	wiped    bool                // a node has lost files, and with them messages of classic queues
-	replaced bool                // a node has lost its disk, and its classic queues
 	traits   map[string]*Traits  // by queue, of those that are not plain
-	latest   map[string]int64    // when a client got its last message
 	changes  map[string][]window // of bindings; nil until it is needed
-	retyped  map[string][]window // when a queue was given another type
+	replaced bool                // a node has lost its disk, and its classic queues
 	verdict  Verdict
 }
 
@@ -61,10 +43,15 @@ type checker struct {
 func Check(ops []Op, nodes int) Verdict {
 	c := newChecker(ops, nodes)
 	c.checkProcesses()
-	c.checkMessages()
-	c.checkStreams()
-	c.checkMQTT()
-	c.checkInterrupts()
+	c.checkPhantoms()
+	h := translate(ops, c.traits)
+	h.Check()
+	c.checkSessions(h)
+	for _, v := range h.Violations {
+		c.violate(v.Rule, v.Detail)
+	}
+	c.verdict.Tally = h.Tally
+	c.verdict.Confirmed, c.verdict.Consumed = countMessages(ops)
 	if !c.replaced {
 		c.checkNames()
 	}
@@ -72,39 +59,14 @@ func Check(ops []Op, nodes int) Verdict {
 }
 
 func newChecker(ops []Op, nodes int) *checker {
-	c := &checker{ops: ops, windows: make([][]window, nodes), traits: map[string]*Traits{}, latest: map[string]int64{}, retyped: map[string][]window{}}
+	c := &checker{ops: ops, windows: make([][]window, nodes), traits: map[string]*Traits{}}
 	for i := range ops {
 		op := &ops[i]
 		if op.Kind == DeclareQueue && op.Traits != nil {
 			c.traits[op.Name] = op.Traits
 		}
-		if op.Kind == ConvertQueue {
-			w := window{op.Start, op.End}
-			if op.Outcome != OK { // it may happen yet
-				w.to += int64(lateFor)
-			}
-			c.retyped[op.Name] = append(c.retyped[op.Name], w)
-		}
 		if op.Kind == FaultDone && op.Fault != nil {
-			c.wiped = c.wiped || op.Fault.Kind.destroys()
 			c.replaced = c.replaced || op.Fault.Kind == Wipe
-			if op.Fault.Kind.dismisses() {
-				c.drains = append(c.drains, op)
-			}
-			if op.Fault.Kind.track() == processes && op.Fault.Kind != Pause || op.Fault.Kind == Drain {
-				c.ends = append(c.ends, op)
-			}
-			if op.Fault.Kind.track() == processes && op.Fault.Kind != Pause && op.Fault.Kind != Freeze {
-				c.deaths = append(c.deaths, op.End)
-			}
-			if op.Fault.Kind.track() != upkeep {
-				c.losses = append(c.losses, window{op.Start, op.End + int64(DisturbedFor)})
-				last := op.End
-				if op.Fault.Kind.sudden() {
-					last = max(op.Start, op.Struck)
-				}
-				c.lates = append(c.lates, window{op.Start, last + int64(lateFor)})
-			}
 			for _, n := range op.Fault.disturbed(nodes) {
 				c.windows[n] = append(c.windows[n], window{op.Start, op.End + int64(DisturbedFor)})
 			}
@@ -113,25 +75,39 @@ func newChecker(ops []Op, nodes int) *checker {
 	return c
 }
 
-// lostLinks says whether links may have been lost in that time.
-func (c *checker) lostLinks(from, to int64) bool {
-	return slices.ContainsFunc(c.losses, func(w window) bool { return from <= w.to && to >= w.from })
+// countMessages returns how many messages were confirmed, and how many were consumed.
+func countMessages(ops []Op) (confirmed, consumed int) {
+	seen := map[string]bool{}
+	for i := range ops {
+		switch op := &ops[i]; {
+		case op.Outcome == OK && (op.Kind == Publish || op.Kind == Append || op.Kind == MQTTPublish):
+			confirmed++
+		case op.Settled == Acked, op.Settled == Committed, op.Kind == Read, op.Kind == MQTTDeliver:
+			seen[op.Message] = true
+		}
+	}
+	return confirmed, len(seen)
 }
 
-// lostWay says whether the way to a queue may have ended in that time, with the acknowledgements on
-// it: the queue was given another type.
-func (c *checker) lostWay(queue string, from, to int64) bool {
-	return slices.ContainsFunc(c.retyped[queue], func(w window) bool { return from <= w.to && to >= w.from })
+// missing reports whether a queue of one of the types has yet to deliver a message.
+func missing(ops []Op, types ...contract.Type) bool {
+	h := translate(ops, newChecker(ops, Nodes).traits)
+	return slices.ContainsFunc(h.Queues, func(q *contract.Queue) bool { return slices.Contains(types, q.Type) && h.Missing(q) })
 }
 
-// died says whether a process has ended since then.
-func (c *checker) died(since int64) bool {
-	return slices.ContainsFunc(c.deaths, func(at int64) bool { return at >= since })
-}
-
-// late says whether a delivery may have come over a link that was lost before another one.
-func (c *checker) late(other, delivery int64) bool {
-	return slices.ContainsFunc(c.lates, func(w window) bool { return w.from <= other && delivery <= w.to })
+// checkPhantoms requires that a message is returned if its queue was deleted before.
+func (c *checker) checkPhantoms() {
+	deleted := map[string]*Op{}
+	for i := range c.ops {
+		switch op, d := &c.ops[i], deleted[c.ops[i].Name]; {
+		case op.Outcome != OK:
+		case op.Kind == DeleteQueue && d == nil:
+			deleted[op.Name] = op
+		case op.Kind == Publish && d != nil && op.Start > d.End:
+			c.violate("phantom", fmt.Sprintf("message %s was confirmed and not returned, but its queue %s was deleted before\n    %s\n    %s",
+				op.Message, op.Name, d.line(), op.line()))
+		}
+	}
 }
 
 // disturbed says whether the node may not have known the latest during an operation.
@@ -149,7 +125,7 @@ func (c *checker) disturbed(op *Op) bool {
 
 func (c *checker) violate(rule, detail string) {
 	if len(c.verdict.Violations) < maxViolations {
-		c.verdict.Violations = append(c.verdict.Violations, Violation{rule, detail})
+		c.verdict.Violations = append(c.verdict.Violations, contract.Violation{Rule: rule, Detail: detail})
 	}
 }
 
@@ -166,9 +142,6 @@ func (op *Op) line() string {
 	s := fmt.Sprintf("%9.4f - %9.4f  node %d  %-16s %-8s %s", seconds(op.Start), seconds(op.End), op.Node, op.Kind, op.Outcome, op.Client)
 	if op.Message != "" {
 		s += " " + op.Message
-	}
-	if op.Kind == Read {
-		s += fmt.Sprint(" at ", op.Offset)
 	}
 	if op.Error != "" {
 		s += " (" + op.Error + ")"

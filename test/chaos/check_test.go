@@ -172,15 +172,15 @@ func TestCheck(t *testing.T) {
 		{"two first deliveries", `
 			p 0 publish q 1 2 ok p/1
 			c 1 deliver q 3 3 ok p/1 ack
-			d 1 deliver q 4 4 ok p/1 ack`, []string{"duplicate"}},
+			d 1 deliver q 4 4 ok p/1 ack`, []string{"repeat"}},
 		{"two first deliveries of what has no known outcome", `
 			p 0 publish q 1 2 unknown p/1
 			c 1 deliver q 3 3 ok p/1 ack
-			d 1 deliver q 4 4 ok p/1 ack`, nil},
+			d 1 deliver q 4 4 ok p/1 ack`, []string{"repeat"}},
 		{"a first delivery behind another one", `
 			p 0 publish q 1 2 ok p/1
 			c 1 deliver q 3 3 ok p/1 ack again
-			d 1 deliver q 4 4 ok p/1 ack`, []string{"unmarked"}},
+			d 1 deliver q 4 4 ok p/1 ack`, []string{"repeat"}},
 		{"a first delivery that is settled behind another one", `
 			p 0 publish q 1 2 ok p/1
 			c 1 deliver q 4 4 ok p/1 ack again
@@ -194,7 +194,7 @@ func TestCheck(t *testing.T) {
 			n 0 kill 0 2 3000 ok
 			p 0 publish q 1 2 ok p/1
 			c 1 deliver q 3 3 ok p/1 ack again
-			d 1 deliver q 2004 2004 ok p/1 ack`, []string{"unmarked"}},
+			d 1 deliver q 2004 2004 ok p/1 ack`, []string{"repeat"}},
 		{"a first delivery to a node that was paused", `
 			n 0 pause 0 2 3000 ok
 			p 0 publish q 1 2 ok p/1
@@ -209,7 +209,7 @@ func TestCheck(t *testing.T) {
 			n 0 cut 1 3 9000 ok 1500
 			p 0 publish q 1 2 ok p/1
 			c 1 deliver q 1600 1600 ok p/1 ack again
-			d 0 deliver q 3600 3600 ok p/1 ack`, []string{"unmarked"}},
+			d 0 deliver q 3600 3600 ok p/1 ack`, []string{"repeat"}},
 		{"a first delivery that was read late on a node that is being drained", `
 			n 0 drain 0 3 9 ok
 			p 0 publish q 1 2 ok p/1
@@ -219,7 +219,7 @@ func TestCheck(t *testing.T) {
 			n 0 drain 0 3 9 ok
 			p 0 publish q 1 2 ok p/1
 			c 1 deliver q 4 4 ok p/1 ack again
-			d 1 deliver q 5 5 ok p/1 ack`, []string{"unmarked"}},
+			d 1 deliver q 5 5 ok p/1 ack`, []string{"repeat"}},
 		{"again after the acknowledgement", `
 			p 0 publish q 1 2 ok p/1
 			p 0 publish q 1 2 ok p/2
@@ -240,6 +240,14 @@ func TestCheck(t *testing.T) {
 			c 1 deliver q 3 4 ok p/1 ack
 			d 1 deliver q 5 5 ok p/1 ack again
 			c 1 deliver q 1005 1005 ok p/2 ack`, nil},
+		{"again from a quorum queue after another node was killed", `
+			a 0 declare-queue q 0 1 ok quorum
+			n 0 kill 0 4 5 ok
+			p 0 publish q 1 2 ok p/1
+			p 0 publish q 1 2 ok p/2
+			c 1 deliver q 3 4 ok p/1 ack
+			d 1 deliver q 5 5 ok p/1 ack again
+			c 1 deliver q 1005 1005 ok p/2 ack`, []string{"again"}},
 		{"again after a transaction was committed", `
 			n 0 kill 0 5 6 ok
 			p 0 publish q 1 2 ok p/1
@@ -467,7 +475,7 @@ func TestCheck(t *testing.T) {
 			a 0 declare-queue q 0 0 ok letters=r
 			p 0 publish q 1 2 ok p/1
 			d 0 deliver r 3 3 ok p/1 ack
-			c 0 deliver q 4 4 ok p/1 ack`, []string{"foreign"}},
+			c 0 deliver q 4 4 ok p/1 ack`, []string{"dropped"}},
 		{"a dead letter in a wrong queue", `
 			a 0 declare-queue q 0 0 ok letters=r
 			p 0 publish q 1 2 ok p/1
@@ -594,7 +602,7 @@ func TestCheckCounts(t *testing.T) {
 		n 0 kill 0 5 6 ok
 		a 0 delete-queue q 6 1001 ok`)
 	v := Check(ops, 3)
-	if v.Confirmed != 3 || v.Consumed != 2 || v.Excused != 1 || v.Names != 1 || len(v.Violations) != 0 {
+	if v.Confirmed != 3 || v.Consumed != 2 || v.Tally["lost"].Excused != 1 || v.Names != 1 || len(v.Violations) != 0 {
 		t.Errorf("verdict %+v", v)
 	}
 	r := NewReport(NewPlan(1, 3, time.Minute, AllFaults()), ops, v)
@@ -608,7 +616,7 @@ func TestCheckCounts(t *testing.T) {
 	if !reflect.DeepEqual(r.Gaps, want) {
 		t.Errorf("gaps %v, want %v", r.Gaps, want)
 	}
-	for _, part := range []string{"seed 1,", "faults: kill 1", "3 confirmed, 2 of them consumed, 1 gone", "violations: 0"} {
+	for _, part := range []string{"seed 1,", "faults: kill 1", "3 confirmed, 2 consumed", "violations: 0"} {
 		if !strings.Contains(r.String(), part) {
 			t.Errorf("report without %q:\n%s", part, r)
 		}
@@ -619,7 +627,7 @@ func TestCheckCounts(t *testing.T) {
 func TestViolationsBounded(t *testing.T) {
 	var text strings.Builder
 	for i := range 1000 {
-		fmt.Fprintf(&text, "p 0 publish q 1 2 ok p/%d\n", i)
+		fmt.Fprintf(&text, "p 0 publish q%d 1 2 ok p/%d\n", i, i)
 	}
 	if v := Check(script(t, text.String()), 3); len(v.Violations) != maxViolations {
 		t.Errorf("%d violations, want %d", len(v.Violations), maxViolations)

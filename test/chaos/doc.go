@@ -33,35 +33,14 @@
 //
 // # What is checked
 //
-// Messages:
-//   - A confirmed message is never lost, unless its queue was deleted, or it was transient and a
-//     process ended.
-//   - Every delivered message was published with that body, and not in an uncommitted transaction.
-//   - A repeated delivery is marked as redelivered, unless the message was in flight between nodes
-//     that lost their connection.
-//   - An acknowledged message is not delivered again, unless the acknowledgement was lost with a
-//     connection or a process, or was in flight outside a transaction while the queue changed type.
-//   - A consumer's first deliveries of confirmed messages keep each channel's publishing order
-//     within a priority.
-//   - Rejected, expired and overflowing messages reach a dead-letter queue on another node at least
-//     once.
-//   - On a queue with a single active consumer, deliveries to two consumers do not interleave.
-//   - A message group has one delivery at a time, and all its deliveries keep each channel's order.
-//     The exception is a delivery that the queue took back when it lost the consumer's node.
+// Package contract judges the messages of queues, streams and MQTT sessions, and what their clients
+// notice of faults. queues.go and incidents.go translate the history for it.
 //
 // Clients of AMQP 1.0 share the queues. For them "accepted" is the confirm, and a repeated delivery
 // has first-acquirer false.
 //
-// Quorum queues also keep transient messages. Their clients do not notice faults of other nodes:
-// they get no nack, and keep their consumers and channels.
-//
 // Streams are written and read over both protocols, through all nodes. At the end each member leads
-// each stream in turn, and its copy is read:
-//   - An offset has one message for all readers, and a message has one offset, although named
-//     publishers repeat theirs.
-//   - A message that was confirmed or read is never lost, except by retention.
-//   - A reader gets consecutive offsets. An offset that the broker keeps is never ahead of it.
-//   - A confirmed message precedes the later ones of its writer, and all that follow its confirm.
+// each stream in turn, and its copy is read.
 //
 // MQTT clients with persistent sessions cut their connections at random and resume on any node:
 //   - No session is lost. Each subscriber and a shared subscription get every acknowledged message.

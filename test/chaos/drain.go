@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/brokerd/brokerd/test/contract"
 )
 
 // Bounds of the end of a round.
@@ -120,16 +122,11 @@ func (e *finalCheck) drain(ctx context.Context) error {
 		if err := e.perNode(func(i int) error { return e.drainPart(ctx, i) }); err != nil {
 			return err
 		}
-		c := newChecker(e.history.Ops(), len(e.nodes))
-		c.checkMessages()
-		if c.verdict.Consumed > consumed {
-			consumed, since = c.verdict.Consumed, time.Now()
+		ops := e.history.Ops()
+		if _, n := countMessages(ops); n > consumed {
+			consumed, since = n, time.Now()
 		}
-		complete := true
-		for _, v := range c.verdict.Violations {
-			complete = complete && v.Rule != "lost"
-		}
-		if complete || time.Since(since) > drainIdle || !pause(ctx, drainPause) {
+		if !missing(ops, contract.Classic, contract.Quorum) || time.Since(since) > drainIdle || !pause(ctx, drainPause) {
 			return nil
 		}
 	}

@@ -25,7 +25,7 @@ func TestCheckGroups(t *testing.T) {
 		"holder forgotten":   {[]Op{kill, got("a", "p/1", 1, 9, Acked), got("b", "p/2", 3, 4, Acked)}, "shared"},
 		"back after a crash": {[]Op{kill, got("a", "p/1", 0, 1, Acked), got("a", "p/2", 1, 2, Acked), got("b", "p/1", 3, 4, Acked)}, "order"},
 	} {
-		var ops []Op
+		ops := []Op{{Kind: DeclareQueue, Name: "q", Traits: &Traits{Grouped: true}, Outcome: OK}}
 		for _, id := range []string{"p/1", "p/2"} {
 			ops = append(ops, Op{Kind: Publish, Name: "q", Client: "p", Message: id, Group: "g", Outcome: OK})
 		}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/contract"
 )
 
 // linkDefinitions lead from the exchange in vhost up to each of linkedQueues in vhost down. NODES
@@ -134,7 +135,7 @@ func (r *round) checkLinks(ctx context.Context) error {
 			err = checkArrivals(l.confirmed, arrivals)
 		}
 		if err != nil {
-			r.broken = append(r.broken, Violation{"link", name + ": " + err.Error()})
+			r.broken = append(r.broken, contract.Violation{Rule: "link", Detail: name + ": " + err.Error()})
 		}
 		r.opts.Log(fmt.Sprintf("%s: %d confirmed messages have arrived %d times", name, len(l.confirmed), len(arrivals)))
 	}

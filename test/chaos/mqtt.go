@@ -1,8 +1,9 @@
 package chaos
 
 import (
-	"fmt"
-	"strings"
+	"slices"
+
+	"github.com/brokerd/brokerd/test/contract"
 )
 
 // Operations of MQTT clients. Op.Client is the client id, which outlasts connections. Op.Name is
@@ -16,58 +17,45 @@ const (
 	MQTTTakeover  Kind = "mqtt-takeover"  // Fail if the earlier connection still answered afterwards
 )
 
-// checkMQTT judges the clients with persistent sessions, all of which subscribe to all messages.
-func (c *checker) checkMQTT() {
-	published, newest := map[string]*Op{}, map[string]string{}
-	for i := range c.ops {
-		switch op := &c.ops[i]; {
-		case op.Kind == MQTTPublish:
-			if published[op.Message], newest[op.Client] = op, op.Message; op.Outcome == OK {
-				c.verdict.Confirmed++
+// addSessions adds a queue for each audience. All subscribe to all messages.
+func (t *translation) addSessions(ops []Op) {
+	var published []*contract.Publish
+	qos, granted := map[string]uint8{}, map[string]uint8{} // by message, and by audience
+	for i := range ops {
+		switch op := &ops[i]; op.Kind {
+		case MQTTPublish:
+			p := t.publish(op)
+			if published, qos[op.Message] = append(published, p), op.QoS; op.Outcome != OK {
+				p.Outcome = contract.Open
 			}
-		case op.Kind == MQTTResume && op.Outcome == Absent:
-			c.violate("lost", "the session: "+op.line())
-		case op.Kind == MQTTTakeover && op.Outcome == Fail && !c.lostLinks(op.Start, op.End):
-			c.violate("single", "two connections have one client id: "+op.line())
-		case op.Kind == MQTTRetained && op.Message != newest[op.Name]:
-			c.violate("lost", fmt.Sprintf("the retained message of %s is %q, not %q", op.Name, op.Message, newest[op.Name]))
+		case MQTTSubscribe:
+			granted[op.Name] = op.QoS
 		}
 	}
-	audiences, consumed := map[string]uint8{}, map[string]bool{}
-	for _, op := range c.ops {
-		if op.Kind == MQTTSubscribe {
-			audiences[op.Name] = op.QoS
-		} else if op.Kind == MQTTDeliver {
-			consumed[op.Message] = true
+	for name := range granted {
+		q, audience := t.queue(name), &contract.Connection{Name: name, Protocol: contract.MQTT}
+		q.Type, q.Publishes = contract.MQTTSession, slices.Clone(published)
+		for i := range ops {
+			if op := &ops[i]; op.Kind == MQTTDeliver && op.Name == name { // QoS 1 may repeat any message
+				q.Deliveries = append(q.Deliveries, &contract.Delivery{Span: op.span(), ID: op.Message, By: audience, Marked: min(qos[op.Message], granted[name]) < 2})
+			}
 		}
-	}
-	c.verdict.Consumed += len(consumed)
-	for _, name := range sorted(audiences) {
-		c.checkAudience(name, audiences[name], published)
 	}
 }
 
-func (c *checker) checkAudience(name string, qos uint8, published map[string]*Op) {
-	got, latest := map[string]bool{}, map[string]int64{}
-	for _, op := range c.ops {
-		if op.Kind != MQTTDeliver || op.Name != name {
-			continue
-		}
-		publisher, serial, _ := parseMessage(op.Message)
-		switch p := published[op.Message]; {
-		case p == nil:
-			c.violate("foreign", op.line())
-		case min(p.QoS, qos) < 2:
-		case got[op.Message]:
-			c.violate("duplicate", op.line())
-		case serial < latest[publisher]:
-			c.violate("order", op.line())
-		}
-		got[op.Message], latest[publisher] = true, serial
-	}
-	for _, id := range sorted(published) {
-		if p := published[id]; p.Outcome == OK && !got[id] {
-			c.violate("lost", fmt.Sprintf("%s never got %s", name, strings.TrimSpace(p.line())))
+// checkSessions judges what MQTT promises beside the delivery of messages.
+func (c *checker) checkSessions(h *contract.History) {
+	newest := map[string]string{}
+	for i := range c.ops {
+		switch op := &c.ops[i]; op.Kind {
+		case MQTTPublish:
+			newest[op.Client] = op.Message
+		case MQTTResume:
+			h.Judge("lost", op.Outcome != Absent, false, "the session: %s", op.line())
+		case MQTTTakeover:
+			h.Judge("single", op.Outcome != Fail, h.Troubled(op.span()), "two connections have one client id: %s", op.line())
+		case MQTTRetained:
+			h.Judge("lost", op.Message == newest[op.Name], false, "the retained message of %s is %q, not %q", op.Name, op.Message, newest[op.Name])
 		}
 	}
 }

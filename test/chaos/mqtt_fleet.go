@@ -15,6 +15,7 @@ import (
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttsession"
+	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
 )
 
@@ -128,11 +129,11 @@ func (f *fleet) finish(ctx context.Context) error {
 // awaitDeliveries returns when no message is missing, or none has arrived for a while.
 func (f *fleet) awaitDeliveries(ctx context.Context) {
 	for last := f.history.Now(); f.history.Now() < last+int64(patience) && pause(ctx, stayTime); {
-		c := newChecker(f.history.Ops(), Nodes)
-		if c.checkMQTT(); len(c.verdict.Violations) == 0 {
+		ops := f.history.Ops()
+		if !missing(ops, contract.MQTTSession) {
 			return
 		}
-		for _, op := range c.ops {
+		for _, op := range ops {
 			if op.Kind == MQTTDeliver {
 				last = max(last, op.End)
 			}

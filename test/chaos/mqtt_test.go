@@ -17,7 +17,7 @@ func TestCheckMQTT(t *testing.T) {
 		{2, "p/1 p/2", []Op{{Kind: MQTTRetained, Name: "p", Message: "p/2"}}, ""},
 		{1, "p/1 p/2 p/1", nil, ""},
 		{1, "p/2", nil, "lost"},
-		{2, "p/1 p/2 p/2", nil, "duplicate"},
+		{2, "p/1 p/2 p/2", nil, "repeat"},
 		{2, "p/2 p/1", nil, "order"},
 		{2, "p/1 p/2 p/3", nil, "foreign"},
 		{2, "p/1 p/2", []Op{{Kind: MQTTResume, Outcome: Absent}}, "lost"},

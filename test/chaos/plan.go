@@ -64,9 +64,6 @@ func (k FaultKind) destroys() bool { return slices.Contains(DataFaults(), k) }
 
 func (k FaultKind) killsAll() bool { return k == KillAll || k == DamageBehind || k == Blackout }
 
-// dismisses reports whether a node that keeps running may send its clients away.
-func (k FaultKind) dismisses() bool { return k == Drain || k == Freeze || k == DiskErrors }
-
 // AllFaults returns all kinds but DataFaults and DiskFaults.
 func AllFaults() []FaultKind {
 	return []FaultKind{Kill, KillAll, Restart, Pause, Isolate, Strand, Cut, Hang, Slow, Narrow, Move, Drain, Rebalance, Convert}

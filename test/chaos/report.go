@@ -82,7 +82,7 @@ func (r *Report) String() string {
 		fmt.Fprintf(&b, " %s %d", kind, r.Faults[kind])
 	}
 	v := &r.Verdict
-	fmt.Fprintf(&b, "\nmessages: %d confirmed, %d of them consumed, %d gone with their queue or process, or by retention\n", v.Confirmed, v.Consumed, v.Excused)
+	fmt.Fprintf(&b, "\nmessages: %d confirmed, %d consumed\n%v", v.Confirmed, v.Consumed, v.Tally)
 	fmt.Fprintf(&b, "over AMQP 1.0: %d accepted, %d delivered\n", r.Over10[Publish], r.Over10[Deliver])
 	fmt.Fprintf(&b, "names: %d checked, %d undecided\n", v.Names, len(v.Undecided))
 	fmt.Fprintf(&b, "error lines in the logs: %d\n", r.ErrorLines)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testdisk"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testproc"
@@ -75,10 +76,10 @@ type round struct {
 	hosts   []*node // those of them that have a process
 	wires   *testproc.Wires
 	stable  []string
-	links   *linkClient // nil without Options.Links
-	fleet   *fleet      // nil without Options.MQTT
-	broken  []Violation // seen outside of the history
-	errors  int         // error lines in logs
+	links   *linkClient          // nil without Options.Links
+	fleet   *fleet               // nil without Options.MQTT
+	broken  []contract.Violation // seen outside of the history
+	errors  int                  // error lines in logs
 }
 
 // Run does one round: it starts a cluster, lets clients and the nemesis at it, repairs everything,
@@ -212,7 +213,7 @@ func (r *round) work(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return err
 			}
-			r.broken = append(r.broken, Violation{"recovery", err.Error()})
+			r.broken = append(r.broken, contract.Violation{Rule: "recovery", Detail: err.Error()})
 			return nil
 		}
 	}
@@ -320,14 +321,14 @@ func (r *round) stop() {
 	}
 	for i, n := range r.hosts {
 		if results[i] != nil {
-			r.broken = append(r.broken, Violation{"process", fmt.Sprintf("node %d: %v", i, results[i])})
+			r.broken = append(r.broken, contract.Violation{Rule: "process", Detail: fmt.Sprintf("node %d: %v", i, results[i])})
 		}
 		bad, errorLines, err := n.readLog()
 		if err != nil {
 			bad = append(bad, err.Error())
 		}
 		for _, line := range bad {
-			r.broken = append(r.broken, Violation{"process", fmt.Sprintf("node %d: %s", i, line)})
+			r.broken = append(r.broken, contract.Violation{Rule: "process", Detail: fmt.Sprintf("node %d: %s", i, line)})
 		}
 		r.errors += errorLines
 	}

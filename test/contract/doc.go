@@ -8,17 +8,37 @@
 //
 // # Rules
 //
-//	lost         A confirmed message is consumed, dead-lettered, or dropped as its lane allows.
+//	lost         A confirmed message is consumed, dead-lettered, or dropped as its queue allows.
 //	dropped      A dead letter has a reason that applies to it.
 //	foreign      A delivered message was published with that body, and not rolled back.
 //	order        The messages of a connection keep their order, within a priority and a group.
-//	repeat       Only one delivery of a message lacks the mark of a repetition.
+//	repeat       Only the first delivery of a message lacks the mark of a repetition.
 //	marked       A quorum queue marks few messages that no consumer had.
 //	shared       A message or a group is with one consumer at a time.
-//	again        A settled message stays away, unless a fault followed at once.
-//	early        Delays and retries take their time.
+//	again        An acknowledged or rejected message stays away. A commit makes that final.
 //	gap, changed All readers of a stream see the same consecutive offsets.
 //	backup       A restored queue has what the original held throughout the backup.
 //	history      The history of a message agrees with what its clients saw, or shows a gap.
 //	interrupted  A nack or a broken connection has a fault or a full queue as its cause.
+//
+// Each feature has an obligation:
+//
+//	altered      Headers and properties arrive unchanged.
+//	length       No more messages are ready than max-length allows.
+//	ttl          No message is delivered after its TTL.
+//	retention    Nor does a stream deliver one after its max-age.
+//	priority     A higher priority goes first.
+//	limit        Deliveries stop at the delivery limit.
+//	single       One consumer is active at a time.
+//	lease        A message that is held beyond its lease comes again.
+//	early        Delays and retries take their time.
+//	rate, stored A quota bounds the confirms, and the bytes that wait.
+//	removed      What was ready at a purge or a deletion never comes.
+//	paused       A paused queue delivers nothing.
+//
+// # Excuses
+//
+// The table in excuses.go says what an incident excuses, for the clients of which node, for which
+// type of queue and for how long. The [Tally] shows how many cases each rule has judged, and how many
+// would have passed whatever the broker did.
 package contract

@@ -35,6 +35,9 @@ func (v Violation) String() string { return v.Rule + ": " + v.Detail }
 // take the lock; the caller holds it for those that only read.
 type History struct {
 	Start time.Time
+	// RealTime says that clients and nodes compete for processors. Nothing then bounds how long a
+	// delivery takes, so the obligations of features.go do not apply.
+	RealTime bool
 
 	sync.Mutex
 	Queues     []*Queue
@@ -42,6 +45,7 @@ type History struct {
 	Backup     Span // of the last backup
 	Violations []Violation
 	Tally      Tally
+	checked    bool
 }
 
 // Now returns the time since the start. It needs no lock.

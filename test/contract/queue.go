@@ -35,25 +35,34 @@ type Traits struct {
 	MaxLength     int
 	Overflow      Overflow
 	TTL           time.Duration
-	DeadLetters   bool
+	DeadLetters   Type // of the queue that gets them
 	DeliveryLimit int
 	RetryDelay    time.Duration
 	Lease         time.Duration
 	MaxAge        time.Duration // of a stream
-	Groups        bool          // by Message.Key
+	MaxSize       bool          // a stream has a limit of bytes
+	Priorities    bool
+	SingleActive  bool
+	Groups        bool // by Message.Key
 	Deduplicates  bool
+	MaxRate       int // of the virtual host, in messages a second
+	MaxStored     int // of the virtual host, in bytes
 
 	// The way from the publishers to the queue.
 	Entry             bool // an exchange that stores messages or their ids comes first
 	EntryDeduplicates bool
 	Linked            bool // a shovel or federation carries the messages
 	Federated         bool // the link is that of a federated queue
+	FannedOut         bool // the messages go to another queue too
 }
 
 // A Queue is what clients have seen of one queue. Each list is in the order of the records' starts.
 type Queue struct {
 	Name string
 	Traits
+	Home        string // the node of a classic queue at the start, if it is known
+	NotRestored bool   // nobody reads its copy in the backup
+
 	Connections []*Connection
 	Publishes   []*Publish
 	Deliveries  []*Delivery
@@ -78,12 +87,15 @@ const (
 // A Connection is one socket of a client.
 type Connection struct {
 	Span
-	Name     string
-	Client   string // the same for the connections that follow each other
-	Protocol Protocol
-	Node     string
-	Prefetch int   // of a consumer; 0 for a publisher
-	Err      error // nil if the client has ended it
+	Name          string
+	Client        string // the same for the connections that follow each other
+	Protocol      Protocol
+	Node          string
+	Prefetch      int // of a consumer; 0 for a publisher
+	Transactional bool
+	SeesLinks     bool // its protocol shows the mark that Delivery.Relayed stands for
+	AutoAck       bool
+	Err           error // nil if the client has ended it
 }
 
 // ErrDeclare is in the error of a connection that ended in a passive declare of its queue.
@@ -110,14 +122,21 @@ const (
 
 // A Message is what a publisher sends.
 type Message struct {
-	ID       string
-	Size     int
-	Key      string // the routing key, and the message group
-	Stray    bool   // no binding leads it to the queue
-	Priority uint8
-	TTL      time.Duration
-	Delay    time.Duration
-	QoS      uint8 // in MQTT
+	ID        string
+	Size      int
+	Key       string // the routing key, and the message group
+	Stray     bool   // no binding leads it to the queue
+	Priority  uint8
+	TTL       time.Duration
+	Delay     time.Duration
+	QoS       uint8 // in MQTT
+	Transient bool
+	// Properties has the headers and properties that the publisher's protocol can set, as text.
+	Properties map[string]string
+}
+
+func (m Message) String() string {
+	return fmt.Sprintf("{%s size=%d key=%s priority=%d ttl=%v delay=%v transient=%t}", m.ID, m.Size, m.Key, m.Priority, m.TTL, m.Delay, m.Transient)
 }
 
 // A Publish is one attempt to send a message. It spans the wait for the answer.
@@ -141,11 +160,16 @@ type Delivery struct {
 	Marked  bool   // as redelivered
 	Relayed bool   // a link has marked it as a possible repeat
 	Offset  int64  // in a stream
-	Reason  string // of a dead letter
+	Resumed bool   // it is the first after an offset that the broker keeps
+	Reason  string // of a dead letter, if it is known
 	Outcome Outcome
+	// Committed is when the broker has answered the transaction with the outcome, or 0.
+	Committed time.Duration
+	// Properties has those of Message.Properties that the consumer's protocol can show.
+	Properties map[string]string
 }
 
 func (d *Delivery) String() string {
-	return fmt.Sprintf("%v %s@%s got {%s marked=%t relayed=%t offset=%d %s}: %s", d.Span, d.By.Name, d.By.Node, d.ID, d.Marked, d.Relayed,
-		d.Offset, d.Reason, d.Outcome)
+	return fmt.Sprintf("%v %s@%s got {%s marked=%t relayed=%t offset=%d %s}: %s, committed at %v", d.Span, d.By.Name, d.By.Node, d.ID, d.Marked, d.Relayed,
+		d.Offset, d.Reason, d.Outcome, d.Committed)
 }

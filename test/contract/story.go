@@ -27,7 +27,7 @@ func (h *History) CheckStory(q *Queue, s Story) {
 	defer h.Unlock()
 	c := newChecker(h, q)
 	c.checkStory(s.ID, s)
-	h.Violations = append(h.Violations, c.found...)
+	c.conclude()
 }
 
 // checkStory requires that the history has each step that surely took place outside its gaps, and no
@@ -47,13 +47,11 @@ func (c *checker) checkStory(id string, story Story) {
 		saw(Step{"published", p.By.Node}, p.Span, direct && p.Outcome == Confirmed)
 	}
 	for _, d := range c.got[id] {
-		saw(Step{"delivered", d.By.Node}, Span{d.From - heardTime, d.From}, true)
-		saw(Step{string(d.Outcome), d.By.Node}, Span{d.From - heardTime, d.To + heardTime}, d.Outcome != Open && !c.takenBack(d, Never))
+		saw(Step{"delivered", d.By.Node}, Span{d.From - lateTime, d.From}, true)
+		saw(Step{string(d.Outcome), d.By.Node}, Span{d.From - lateTime, d.To + lateTime}, d.Outcome != Open && !c.takenBack(d, Never) && !c.Disturbed(Span{d.From, d.To + lateTime}) && d.By.To > d.To+lateTime && !d.By.AutoAck)
 	}
 	for s, n := range least {
-		if told[s] < n {
-			c.report("history", fmt.Sprintf("%v is missing from %v", s, story), id)
-		}
+		c.judge("history", told[s] >= n, false, fmt.Sprintf("%v is missing from %v", s, story), id)
 	}
 	for s, n := range told {
 		if n > most[s] && (s.Event == string(Acked) || s.Event == string(Rejected) || s.Event == "published" && direct || c.sent[id] == nil) {

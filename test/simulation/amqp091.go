@@ -38,7 +38,8 @@ func (ch channel) failure() error {
 }
 
 func publishing(m contract.Message) amqp.Publishing {
-	return amqp.Publishing{MessageId: m.ID, Body: body(m), DeliveryMode: amqp.Persistent, Priority: m.Priority, Expiration: expiration(m), Headers: headers(m)}
+	return amqp.Publishing{MessageId: m.ID, Body: body(m), DeliveryMode: given(!m.Transient, amqp.Persistent),
+		ContentType: m.Properties[contentType], CorrelationId: m.Properties[correlationID], Priority: m.Priority, Expiration: expiration(m), Headers: headers(m)}
 }
 
 func (p *publisher) dial091(s *socket) (sender, error) {
@@ -108,6 +109,9 @@ func (s *subscription) openQueue() (channel, error) {
 	if s.kind == consumeTx {
 		err = ch.Tx()
 	}
+	if s.kind == consumeAuto {
+		return ch, nil
+	}
 	return ch, cmp.Or(err, ch.Qos(s.record.Prefetch, 0, false))
 }
 
@@ -119,7 +123,7 @@ func (s *subscription) receive091() error {
 		return err
 	}
 	var arguments amqp.Table
-	if s.lane.has(stream) {
+	if s.watched.Type == contract.Stream {
 		arguments = amqp.Table{"x-stream-offset": s.next}
 	}
 	deliveries, err := ch.Consume(s.queue, "", false, false, false, false, arguments)
@@ -128,13 +132,41 @@ func (s *subscription) receive091() error {
 	}
 	for m := range deliveries {
 		s.hold(s.note091(m), func(o contract.Outcome) error {
-			if err := settle091(m, o); err != nil || s.kind != consumeTx {
+			if err := settle091(m, o, s.lane.told.has(multipleAcks)); err != nil || s.kind != consumeTx {
 				return err
 			}
 			return ch.TxCommit()
 		})
 	}
 	return cmp.Or(ch.failure(), errCancelled)
+}
+
+// autoTime is how long a consumer without acknowledgements stays at most.
+const autoTime = 6 * time.Second
+
+// receiveAuto cancels its consumer before it leaves, so that it misses no message.
+func (s *subscription) receiveAuto() error {
+	ch, err := s.openQueue()
+	if err != nil {
+		return err
+	}
+	deliveries, err := ch.Consume(s.queue, s.id, s.lane.told.has(consumeAuto), false, false, false, nil)
+	if err != nil {
+		return err
+	}
+	leave := time.AfterFunc(upTo(s.rng, autoTime), func() {
+		if s.faulty.Err() == nil {
+			_ = ch.Cancel(s.id, false) // a failure closes the channel
+		}
+	})
+	for m := range deliveries {
+		d := s.note091(m)
+		s.Locked(func() { d.To, d.Outcome = d.From, contract.Acked })
+	}
+	if leave.Stop() {
+		return cmp.Or(ch.failure(), errCancelled)
+	}
+	return cmp.Or(ch.failure(), errLeft)
 }
 
 func (s *subscription) get091() error {
@@ -146,7 +178,7 @@ func (s *subscription) get091() error {
 			pause(s.socket.ctx, 300*time.Millisecond)
 			continue
 		}
-		s.hold(s.note091(m), func(o contract.Outcome) error { settled <- settle091(m, o); return nil })
+		s.hold(s.note091(m), func(o contract.Outcome) error { settled <- settle091(m, o, false); return nil })
 		select {
 		case err = <-settled:
 		case <-s.socket.ctx.Done():
@@ -156,20 +188,22 @@ func (s *subscription) get091() error {
 }
 
 func (s *subscription) note091(m amqp.Delivery) *contract.Delivery {
-	d := &contract.Delivery{Marked: m.Redelivered, Relayed: m.Headers["x-shovel-redelivered"] == true}
+	d := &contract.Delivery{Marked: m.Redelivered, Relayed: m.Headers[shovelMark] == true}
 	if hops, _ := m.Headers["x-received-from"].([]any); len(hops) > 0 {
 		hop, _ := hops[0].(amqp.Table)
 		d.Relayed = hop["redelivered"] == true
 	}
 	d.Offset, _ = m.Headers["x-stream-offset"].(int64)
 	d.Reason, _ = m.Headers["x-last-death-reason"].(string)
+	d.Properties = map[string]string{contentType: m.ContentType, correlationID: m.CorrelationId, noteHeader: text(m.Headers[noteHeader]),
+		priority: fmt.Sprint(m.Priority), persistent: fmt.Sprint(m.DeliveryMode == amqp.Persistent)}
 	s.note(m.Body, d)
 	return d
 }
 
-func settle091(m amqp.Delivery, o contract.Outcome) error {
+func settle091(m amqp.Delivery, o contract.Outcome, multiple bool) error {
 	if o == contract.Acked {
-		return m.Ack(false)
+		return m.Ack(multiple)
 	}
 	return m.Reject(o == contract.Requeued)
 }

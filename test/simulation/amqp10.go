@@ -1,6 +1,9 @@
 package simulation
 
 import (
+	"cmp"
+	"fmt"
+
 	amqp10 "github.com/Azure/go-amqp"
 
 	"github.com/brokerd/brokerd/test/contract"
@@ -24,10 +27,11 @@ func (p *publisher) dial10(s *socket) (sender, error) {
 		receipts := make([]amqp10.SendReceipt, len(batch))
 		for i, m := range batch {
 			if receipts[i], err = link.SendWithReceipt(s.ctx, &amqp10.Message{
-				Header:                &amqp10.MessageHeader{Durable: true, Priority: m.Priority, TTL: m.TTL},
-				Properties:            &amqp10.MessageProperties{To: new("/exchanges/" + p.lane.entry() + "/" + m.Key)},
+				Header: &amqp10.MessageHeader{Durable: !m.Transient, Priority: m.Priority, TTL: m.TTL},
+				Properties: &amqp10.MessageProperties{To: new("/exchanges/" + p.lane.entry() + "/" + m.Key),
+					ContentType: new(m.Properties[contentType]), CorrelationID: m.Properties[correlationID]},
 				Annotations:           amqp10.Annotations{"x-delay": m.Delay.Milliseconds()},
-				ApplicationProperties: map[string]any{dedupHeader: m.ID},
+				ApplicationProperties: map[string]any{dedupHeader: m.ID, noteHeader: m.Properties[noteHeader]},
 				Data:                  [][]byte{body(m.Message)},
 			}, nil); err != nil {
 				return err
@@ -64,8 +68,13 @@ func (s *subscription) receive10() error {
 		if err != nil {
 			return err
 		}
-		d := &contract.Delivery{Marked: m.Header != nil && !m.Header.FirstAcquirer && !s.lane.has(stream)}
+		d := &contract.Delivery{Marked: m.Header != nil && !m.Header.FirstAcquirer && !s.lane.has(stream), Relayed: m.Annotations[shovelMark] == true}
+		if hops, _ := m.Annotations["x-received-from"].([]any); len(hops) > 0 {
+			hop, _ := hops[0].(map[string]any)
+			d.Relayed = hop["redelivered"] == true
+		}
 		d.Offset, _ = m.Annotations["x-stream-offset"].(int64)
+		d.Properties = properties10(m)
 		s.note(m.GetData(), d)
 		s.hold(d, func(o contract.Outcome) error {
 			switch o {
@@ -77,4 +86,10 @@ func (s *subscription) receive10() error {
 			return link.AcceptMessage(ctx, m)
 		})
 	}
+}
+
+func properties10(m *amqp10.Message) map[string]string {
+	h, p := cmp.Or(m.Header, new(amqp10.MessageHeader)), cmp.Or(m.Properties, new(amqp10.MessageProperties))
+	return map[string]string{contentType: *cmp.Or(p.ContentType, new("")), correlationID: text(p.CorrelationID), noteHeader: text(m.ApplicationProperties[noteHeader]),
+		priority: fmt.Sprint(h.Priority), persistent: fmt.Sprint(h.Durable)}
 }

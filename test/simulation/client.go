@@ -17,15 +17,17 @@ const user = "app"
 // client is what publishers and consumers have in common.
 type client struct {
 	*world
-	lane *lane
-	kind part
-	name string
-	rng  *rand.Rand
+	lane    *lane
+	watched *contract.Queue // that has its connections
+	kind    part
+	id      string // within the lane
+	name    string
+	rng     *rand.Rand
 }
 
 func (w *world) newClient(l *lane, kind part, role string) client {
 	name := l.vhost + "/" + role
-	return client{w, l, kind, name, w.random(name)}
+	return client{w, l, &l.Queue, kind, role, name, w.random(name)}
 }
 
 const reconnectPause = 700 * time.Millisecond // at most
@@ -35,8 +37,9 @@ func (c *client) reconnect(ctx context.Context, serve func(*socket, *contract.Co
 	for count := 1; ctx.Err() == nil; count++ {
 		n := pick(c.rng, c.members()...)
 		if s, err := c.dial(c.address(n)); err == nil {
-			record := &contract.Connection{Span: c.Begin(), Name: fmt.Sprint(c.name, ".", count), Client: string(c.kind), Protocol: c.protocol(), Node: n.Name}
-			c.Locked(func() { c.lane.Connections = append(c.lane.Connections, record) })
+			record := &contract.Connection{Span: c.Begin(), Name: fmt.Sprint(c.name, ".", count), Client: c.id, Protocol: c.protocol(), Node: n.Name,
+				Transactional: c.kind == publishTx || c.kind == consumeTx, AutoAck: c.kind == consumeAuto, SeesLinks: c.seesLinks()}
+			c.Locked(func() { c.watched.Connections = append(c.watched.Connections, record) })
 			if err = serve(s, record); c.serving.Err() != nil || errors.Is(err, errLeft) {
 				err = nil
 			}
@@ -61,6 +64,12 @@ func (c *client) protocol() contract.Protocol {
 		return contract.MQTT
 	}
 	return contract.AMQP091
+}
+
+// seesLinks reports whether the protocol shows that the lane's link may have repeated a message.
+func (c *client) seesLinks() bool {
+	p := c.protocol()
+	return p == contract.AMQP091 || p == contract.AMQP10 || p == contract.STOMP && c.lane.has(queueShovel, exchangeShovel)
 }
 
 func (c *client) address(n *testcluster.Node) string {

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +18,6 @@ type consumer struct {
 	next         int64 // the offset at which it resumes in a stream
 
 	// The state of an MQTT session.
-	id         string
 	subscribed atomic.Bool
 	unreleased map[uint16]bool
 }
@@ -28,6 +28,8 @@ type subscription struct {
 	socket *socket
 	record *contract.Connection
 	held   chan heldDelivery
+	// done has what the next acknowledgement settles too. The worker owns it.
+	done []heldDelivery
 }
 
 type heldDelivery struct {
@@ -37,12 +39,19 @@ type heldDelivery struct {
 
 const maxPrefetch = 8
 
+// lettersWait is how long dead letters that must not be lost find their queue full.
+const lettersWait = 8 * time.Second
+
 func (c *consumer) run() {
+	if c.into == &c.lane.Letters && c.lane.has(atLeastOnce) {
+		pause(c.faulty, lettersWait)
+	}
 	c.reconnect(c.serving, func(nc *socket, record *contract.Connection) error {
-		s := &subscription{c, nc, record, make(chan heldDelivery, maxPrefetch)}
+		s := &subscription{c, nc, record, make(chan heldDelivery, maxPrefetch), nil}
 		c.Locked(func() { record.Prefetch = 1 + c.rng.IntN(maxPrefetch) })
 		receive := map[part]func() error{
-			consume091: s.receive091, consumeTx: s.receive091, consumeGet: s.get091, consume10: s.receive10, consumeSTOMP: s.receiveSTOMP,
+			consume091: s.receive091, consumeTx: s.receive091, consumeAuto: s.receiveAuto,
+			consumeGet: s.get091, consume10: s.receive10, consumeSTOMP: s.receiveSTOMP,
 			consumeStream: s.receiveStream, mqttSession: s.receiveMQTT, mqttShared: s.receiveMQTT, mqttClean: s.receiveMQTT,
 		}[c.kind]
 		ended := make(chan error, 2)
@@ -80,24 +89,57 @@ func (s *subscription) work() error {
 		case <-s.socket.ctx.Done():
 			return nil
 		case d := <-s.held:
-			wait, o := s.decide()
+			wait, o := s.decide(d.ID)
 			if wait > 0 && !pause(s.socket.ctx, wait) {
 				return nil
 			}
 			if o == contract.Open {
 				return errLeft
 			}
-			s.Locked(func() { d.To, d.Outcome = s.Now(), o })
-			if err := d.settle(o); err != nil {
+			if err := s.finish(d, o); err != nil {
 				return err
 			}
 		}
 	}
 }
 
+// finish settles d, or leaves its acknowledgement to that of a delivery that is waiting.
+func (s *subscription) finish(d heldDelivery, o contract.Outcome) error {
+	if o != contract.Acked {
+		if err := s.settle(contract.Acked); err != nil {
+			return err
+		}
+	}
+	s.done = append(s.done, d)
+	if o == contract.Acked && len(s.held) > 0 && s.lane.has(multipleAcks) && (s.kind == consume091 || s.kind == consumeTx) {
+		return nil
+	}
+	return s.settle(o)
+}
+
+// settle gives the deliveries that are done one outcome.
+func (s *subscription) settle(o contract.Outcome) error {
+	done := s.done
+	if s.done = nil; len(done) == 0 {
+		return nil
+	}
+	s.Locked(func() {
+		for _, d := range done {
+			d.To, d.Outcome = s.Now(), o
+		}
+	})
+	err := done[len(done)-1].settle(o)
+	for _, d := range done {
+		if err == nil && s.kind == consumeTx {
+			s.Locked(func() { d.Committed = s.Now() })
+		}
+	}
+	return err
+}
+
 // decide returns how long the consumer works on a delivery, and what it does then.
-func (s *subscription) decide() (wait time.Duration, _ contract.Outcome) {
-	if s.into != &s.lane.Deliveries || s.faulty.Err() != nil || s.kind == mqttClean {
+func (s *subscription) decide(id string) (wait time.Duration, _ contract.Outcome) {
+	if s.into != &s.watched.Deliveries || s.faulty.Err() != nil || s.kind == mqttClean {
 		return 0, contract.Acked
 	}
 	if wait = upTo(s.rng, 100*time.Millisecond); s.rng.IntN(25) == 0 {
@@ -106,10 +148,12 @@ func (s *subscription) decide() (wait time.Duration, _ contract.Outcome) {
 	switch n := s.rng.IntN(60); {
 	case n == 0:
 		return wait, contract.Open
-	case !s.lane.has(queues...):
-	case n <= 3:
+	case !s.lane.has(queues...), s.watched == s.lane.second:
+	case s.lane.has(deliveryLimit) && strings.HasSuffix(id, "7"): // it fails every time
+		return wait, contract.Requeued
+	case n <= 3, n >= 45 && s.lane.has(atLeastOnce):
 		return wait, contract.Rejected
-	case n <= 8, n <= 24 && s.lane.has(deliveryLimit):
+	case n <= 8, n <= 16 && s.lane.has(deliveryLimit):
 		return wait, contract.Requeued
 	}
 	return wait, contract.Acked

@@ -14,7 +14,8 @@
 //
 // Package contract has the rules for the lanes. rules_test.go lists those for the rest of the cluster.
 //
-// To add a feature, give it a part, say what it needs, and set it up in lane.go.
+// To add a feature, give it a part, say what it needs, and set it up in lane.go. It needs an
+// obligation in package contract, and a proof in hidden_test.go that a broker without it fails.
 //
 // Real sockets, signals and file systems are left to package chaos. All nodes share one wall clock,
 // and a power cut spares the files of Badger and bbolt.

@@ -3,6 +3,7 @@ package simulation
 import (
 	"math/rand/v2"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/test/contract"
@@ -12,24 +13,39 @@ import (
 // that the lane lacks:
 //
 //	[entry exchange] -> [amq.topic of the upstream vhost -> link] -> amq.topic -> queue -> [dead letters]
+//	                                                                          \-> [second queue]
 type lane struct {
 	parts
-	vhost          string
-	contract.Queue // the history's lock guards it
+	told  parts // those that the broker knows of
+	vhost string
+
+	// The history's lock guards these.
+	contract.Queue
+	second *contract.Queue // with fanOut
 }
 
 // addLane adds the lane of that name to the run, and what it needs to d.
 func (w *world) addLane(name string, d definitions, addresses []string) {
 	l := &lane{parts: w.Lanes[name], vhost: name}
+	l.told = without(append(slices.Clip(l.parts), properties), w.Hidden[name])
 	l.Name, l.Traits = name+"/"+l.queue(), l.traits()
-	l.define(d, w.random(name), addresses)
 	w.lanes, w.Queues = append(w.lanes, l), append(w.Queues, &l.Queue)
+	if l.has(fanOut) {
+		// It shares the nacks of the first queue.
+		l.second = &contract.Queue{Name: name + "/" + secondQueue, NotRestored: true, Traits: contract.Traits{
+			Type: contract.Type(pick(w.random(fanOut, name), queues...)), Overflow: given(l.has(rejectPublish), contract.RejectPublish), Entry: l.Entry, FannedOut: true}}
+		w.Queues = append(w.Queues, l.second)
+	}
+	l.define(d, w.random(name), addresses)
 }
 
 // traits tells the checker what the lane's features promise.
 func (l *lane) traits() contract.Traits {
 	t := contract.Traits{
-		Type: contract.Type(l.among(sinks)[0]), TTL: given(l.has(queueTTL), lifetime), DeadLetters: l.has(deadLetters),
+		Type: contract.Type(l.among(sinks)[0]), TTL: given(l.has(queueTTL), lifetime),
+		DeadLetters: given(l.has(deadLetters), contract.Classic), // at worst
+		Priorities:  l.has(priorities), SingleActive: l.has(singleActive), FannedOut: l.has(fanOut),
+		MaxRate: given(l.has(rateQuota), rateLimit), MaxStored: given(l.has(bytesQuota), storedLimit),
 		DeliveryLimit: given(l.has(deliveryLimit), failureLimit), RetryDelay: given(l.has(delayedRetry), retryTime),
 		Lease: given(l.has(leases), leaseTime), MaxAge: given(l.has(retention), retentionTime), Groups: l.has(groups), Deduplicates: l.has(dedupQueue),
 		Entry: l.entry() == entryExchange, EntryDeduplicates: l.has(dedupExchange), Linked: l.has(links...), Federated: l.has(federatedQueue),
@@ -51,6 +67,7 @@ func given[T any](on bool, v T) (zero T) {
 // Names within a lane.
 const (
 	mainQueue     = "main"
+	secondQueue   = "second"
 	letterQueue   = "letters"
 	entryExchange = "entry"
 	topicExchange = "amq.topic"
@@ -66,6 +83,8 @@ const (
 	retryTime     = 300 * time.Millisecond
 	retentionTime = 4 * time.Second
 	failureLimit  = 2
+	rateLimit     = 20
+	storedLimit   = 8 << 10
 )
 
 // source returns the virtual host of the publishers.
@@ -102,7 +121,7 @@ type object = map[string]any
 func (l *lane) settings(scale int64) object {
 	s := object{}
 	set := func(p part, key string, value any) {
-		if l.has(p) {
+		if l.told.has(p) {
 			s[key] = value
 		}
 	}
@@ -158,35 +177,45 @@ func (l *lane) define(d definitions, rng *rand.Rand, addresses []string) {
 	d.vhost(l.vhost)
 	d.add("policies", l.vhost, mainQueue, object{"pattern": queuePattern, "apply-to": "queues", "definition": l.settings(1)})
 	if !l.has(mqttSinks...) {
-		arguments := deduplication(l.has(dedupQueue), object{"x-queue-type": l.among(sinks)[0]})
-		if l.has(priorities) {
+		arguments := deduplication(l.told.has(dedupQueue), object{"x-queue-type": l.among(sinks)[0]})
+		if l.told.has(priorities) {
 			arguments["x-max-priority"] = 2
 		}
-		if l.has(singleActive) {
+		if l.told.has(singleActive) {
 			arguments["x-single-active-consumer"] = true
 		}
 		d.queue(l.vhost, mainQueue, topicExchange, arguments)
 	}
 	if l.has(deadLetters) {
-		d.queue(l.vhost, letterQueue, "amq.fanout", object{"x-queue-type": letterType})
+		arguments := object{"x-queue-type": letterType}
+		if l.has(atLeastOnce) { // it refuses letters, which must then wait
+			arguments["x-max-length"], arguments["x-overflow"] = 1, rejectPublish
+		}
+		d.queue(l.vhost, letterQueue, "amq.fanout", arguments)
+	}
+	if l.has(fanOut) {
+		d.queue(l.vhost, secondQueue, map[bool]string{true: topicExchange, false: "amq.direct"}[l.told.has(fanOut)], object{"x-queue-type": l.second.Type})
+	}
+	if l.has(unroutable) && !l.told.has(unroutable) {
+		d.bind(l.vhost, topicExchange, "#", "queue", mainQueue)
 	}
 	if l.has(links...) {
 		l.defineLink(d, linkType, addresses)
 	}
 	if l.entry() == entryExchange {
-		kind, arguments := "fanout", deduplication(l.has(dedupExchange), object{"x-queue-type": entryType})
-		if l.has(delays) {
+		kind, arguments := "fanout", deduplication(l.told.has(dedupExchange), object{"x-queue-type": entryType})
+		if l.told.has(delays) {
 			kind, arguments["x-delayed-type"] = "x-delayed-message", kind
 		}
 		d.add("exchanges", l.source(), entryExchange, object{"type": kind, "durable": true, "arguments": arguments})
 		d.bind(l.source(), entryExchange, "", "exchange", topicExchange)
 	}
 	quotas := object{}
-	if l.has(rateQuota) {
-		quotas["max-publish-rate"] = 20
+	if l.told.has(rateQuota) {
+		quotas["max-publish-rate"] = rateLimit
 	}
-	if l.has(bytesQuota) {
-		quotas["max-stored-bytes"] = 8 << 10
+	if l.told.has(bytesQuota) {
+		quotas["max-stored-bytes"] = storedLimit
 	}
 	if len(quotas) > 0 {
 		d.add("parameters", l.vhost, "limits", object{"component": "vhost-limits", "value": quotas})
@@ -226,5 +255,7 @@ func (l *lane) defineLink(d definitions, queueType part, addresses []string) {
 	default:
 		component, link = "federation-upstream", object{"uri": uris(l.source()), "queue-type": queueType}
 	}
-	d.add("parameters", l.vhost, "upstream", object{"component": component, "value": link})
+	if l.told.has(links...) {
+		d.add("parameters", l.vhost, "upstream", object{"component": component, "value": link})
+	}
 }

@@ -15,10 +15,10 @@ const (
 	groupCount = 3
 )
 
-// body repeats the id of a message.
+// body repeats the id of a message. A negative size cuts it short.
 func body(m contract.Message) []byte {
 	head := fmt.Appendf(nil, "%s %d\n", m.ID, m.Size)
-	return bytes.Repeat(head, 1+m.Size/len(head))
+	return bytes.Repeat(head, 1+max(m.Size, 0)/len(head))
 }
 
 // identify returns the id of the message that has this body, or else a description of the body.
@@ -32,10 +32,27 @@ func identify(b []byte) string {
 	return string(id)
 }
 
-const dedupHeader = "identity"
+// Headers, and the names of properties in STOMP.
+const (
+	dedupHeader   = "identity"
+	shovelMark    = "x-shovel-redelivered"
+	noteHeader    = "note"
+	contentType   = "content-type"
+	correlationID = "correlation-id"
+	priority      = "priority"
+	persistent    = "persistent"
+)
+
+// text returns a string or the bytes of one, and "" for nil.
+func text(v any) string {
+	if v == nil {
+		return ""
+	}
+	return fmt.Sprintf("%s", v)
+}
 
 func headers(m contract.Message) map[string]any {
-	h := map[string]any{dedupHeader: m.ID}
+	h := map[string]any{dedupHeader: m.ID, noteHeader: m.Properties[noteHeader]}
 	if m.Delay > 0 {
 		h["x-delay"] = m.Delay.Milliseconds()
 	}

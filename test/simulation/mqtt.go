@@ -56,6 +56,8 @@ func (p *publisher) dialMQTT(s *socket) (sender, error) {
 		var b []byte
 		for _, m := range batch {
 			properties := mq.Properties{}.Add(mq.Property{ID: mq.UserProperty, Name: []byte(dedupHeader), Data: []byte(m.ID)})
+			properties = properties.Add(mq.Property{ID: mq.UserProperty, Name: []byte(noteHeader), Data: []byte(m.Properties[noteHeader])}).
+				AddData(mq.ContentType, []byte(m.Properties[contentType])).AddData(mq.CorrelationData, []byte(m.Properties[correlationID]))
 			if m.TTL > 0 {
 				properties = properties.AddNumber(mq.MessageExpiry, uint32(m.TTL.Seconds()))
 			}
@@ -134,7 +136,7 @@ func (s *subscription) handleMQTT(c *testmqtt.Client, p mq.Packet) error {
 		return c.Send(mq.Ack{Type: mq.TypePubcomp, ID: a.ID}.Append(nil, c.Version))
 	case p.Type == mq.TypePublish && m.Parse(p, c.Version) == nil && m.QoS > 0:
 		// An application sees no mark with QoS 2, and has a message as soon as it arrives.
-		d := &contract.Delivery{Marked: m.Dup && m.QoS == 1}
+		d := &contract.Delivery{Marked: m.Dup && m.QoS == 1, Properties: propertiesMQTT(m.Properties)}
 		if !s.unreleased[m.ID] || m.QoS == 1 {
 			s.note(m.Payload, d)
 		}
@@ -145,4 +147,15 @@ func (s *subscription) handleMQTT(c *testmqtt.Client, p mq.Packet) error {
 		return nil
 	}
 	return fmt.Errorf("got %v %.60q", p.Type, p.Body)
+}
+
+func propertiesMQTT(list mq.Properties) map[string]string {
+	found := map[string]string{contentType: "", correlationID: "", noteHeader: ""}
+	for p := range list.All {
+		name := cmp.Or(map[mq.PropertyID]string{mq.ContentType: contentType, mq.CorrelationData: correlationID}[p.ID], string(p.Name))
+		if _, ok := found[name]; ok {
+			found[name] = string(p.Data)
+		}
+	}
+	return found
 }

@@ -28,6 +28,7 @@ const (
 	consume091    part = "consume-0-9-1"
 	consumeTx     part = "consume-in-transactions"
 	consumeGet    part = "consume-by-get"
+	consumeAuto   part = "consume-without-acks"
 	consume10     part = "consume-1.0"
 	consumeSTOMP  part = "consume-stomp"
 	consumeStream part = "consume-stream"
@@ -61,6 +62,12 @@ const (
 	remoteLink     part = "remote-link"
 	dottedTopics   part = "dotted-topics"
 	addedBinding   part = "added-binding" // an application binds the queue of an MQTT session
+	transient      part = "transient"
+	multipleAcks   part = "multiple-acks"
+	fanOut         part = "fan-out" // a second queue gets the same messages
+	purges         part = "purges"
+	deletions      part = "deletions"  // of the second queue
+	properties     part = "properties" // every lane has them
 	unroutable     part = "unroutable"
 	backlog        part = "backlog"
 	mediumBodies   part = "medium-bodies"
@@ -84,12 +91,12 @@ var (
 	mqttSinks  = parts{mqttSession, mqttShared, mqttClean}
 	sinks      = slices.Concat(queues, parts{stream}, mqttSinks)
 	publishers = parts{publish091, publishTx, publish10, publishSTOMP, publishQoS1, publishQoS2, publishStream}
-	consumers  = parts{consume091, consumeTx, consumeGet, consume10, consumeSTOMP, consumeStream}
+	consumers  = parts{consume091, consumeTx, consumeGet, consumeAuto, consume10, consumeSTOMP, consumeStream}
 	limits     = parts{dropHead, rejectPublish, blockPublish}
 	links      = parts{queueShovel, exchangeShovel, federation, federatedQueue}
 	features   = slices.Concat(limits, links, parts{priorities, queueTTL, messageTTL, deadLetters, atLeastOnce, deliveryLimit,
 		delayedRetry, delays, dedupQueue, dedupExchange, groups, singleActive, leases, retention, rateQuota, bytesQuota, remoteLink,
-		dottedTopics, addedBinding, unroutable, backlog, mediumBodies, largeBodies})
+		dottedTopics, addedBinding, transient, multipleAcks, fanOut, purges, deletions, unroutable, backlog, mediumBodies, largeBodies})
 	laneParts = slices.Concat(sinks, publishers, consumers, features, parts{recorded})
 
 	allParts = slices.Concat(laneParts, eventParts)
@@ -97,14 +104,16 @@ var (
 
 // needs lists what parts depend on: each of the first needs one of the second in its lane.
 var needs = [][2]parts{
-	{{priorities, deliveryLimit, delayedRetry, dedupQueue, groups, singleActive, leases, federatedQueue, consumeTx, consumeGet, recorded}, queues},
+	{{priorities, deliveryLimit, delayedRetry, dedupQueue, groups, singleActive, leases, federatedQueue, consumeTx, consumeGet, consumeAuto, multipleAcks, purges, recorded}, queues},
 	{{queueTTL, messageTTL, dropHead, rejectPublish, blockPublish, deadLetters, bytesQuota}, {classic, quorum, mqttSession, mqttShared}},
-	{{consume091, consume10, consumeSTOMP}, {classic, quorum, stream}},
+	{{consume091, consume10, consumeSTOMP, transient}, {classic, quorum, stream}},
 	{{publishStream, consumeStream, retention}, {stream}},
 	{{atLeastOnce}, {quorum}},
 	{{atLeastOnce}, {rejectPublish, blockPublish}},
 	// Without dead letters, these would excuse the loss of any message.
 	{{atLeastOnce, queueTTL, dropHead}, {deadLetters}},
+	{{multipleAcks}, {consume091, consumeTx}},
+	{{deletions}, {fanOut}},
 	{{remoteLink}, links},
 	{{dottedTopics}, mqttSinks},
 	{{addedBinding}, {mqttSession}},
@@ -115,6 +124,12 @@ var exclusive = []parts{
 	sinks, limits, links,
 	{dottedTopics, addedBinding},
 	{consumeGet, singleActive},
+	{consumeAuto, groups}, // such a consumer holds no group
+	// Publishers repeat messages for these, and links after a refusal. The second queue would get both.
+	{fanOut, dedupQueue}, {fanOut, dedupExchange}, {fanOut, publishStream},
+	{fanOut, queueShovel, exchangeShovel, federation, federatedQueue},
+	// A crash may keep only one of a transient message and its key.
+	{transient, dedupQueue}, {transient, dedupExchange},
 	{consumeGet, federatedQueue}, // only consumers pull from the upstream
 }
 

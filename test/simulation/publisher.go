@@ -55,8 +55,12 @@ func (p *publisher) sendBatch(send sender, c *contract.Connection) error {
 	for _, m := range batch {
 		m.Span, m.By = p.Begin(), c
 	}
-	p.Locked(func() { p.lane.Publishes = append(p.lane.Publishes, batch...) })
-	err := send(batch, func(i int, o contract.Outcome) {
+	p.Locked(func() {
+		if p.lane.Publishes = append(p.lane.Publishes, batch...); p.lane.second != nil {
+			p.lane.second.Publishes = p.lane.Publishes
+		}
+	})
+	err := send(p.lane.onTheWire(batch), func(i int, o contract.Outcome) {
 		p.Locked(func() { batch[i].To, batch[i].Outcome = p.Now(), o })
 	})
 	p.pending = nil
@@ -119,5 +123,29 @@ func (p *publisher) newMessage(rng *rand.Rand) contract.Message {
 	if oneIn(2, delays) && choosesExchange(p.kind) {
 		m.Delay = delayTime
 	}
+	m.Transient = oneIn(3, transient) && choosesExchange(p.kind)
+	if p.kind != publishStream {
+		m.Properties = map[string]string{contentType: fmt.Sprint("text/v", p.serial), correlationID: "c-" + m.ID, noteHeader: fmt.Sprint("n ", rng.Uint32())}
+	}
+	if choosesExchange(p.kind) {
+		m.Properties[persistent] = fmt.Sprint(!m.Transient)
+	}
+	if m.Priority > 0 { // protocols differ in their default
+		m.Properties[priority] = fmt.Sprint(m.Priority)
+	}
 	return m
+}
+
+// onTheWire returns a batch without what the lane hides from the broker.
+func (l *lane) onTheWire(batch []*contract.Publish) (sent []*contract.Publish) {
+	for _, m := range batch {
+		told := *m
+		told.TTL, told.Transient = given(l.told.has(messageTTL), m.TTL), l.told.has(transient) && m.Transient
+		told.Properties = given(l.told.has(properties), m.Properties)
+		if m.Size >= 1<<10 && !l.told.has(mediumBodies, largeBodies) {
+			told.Size = -m.Size
+		}
+		sent = append(sent, &told)
+	}
+	return sent
 }

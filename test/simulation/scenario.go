@@ -27,6 +27,8 @@ type scenario struct {
 	// Latency slows all disks and links between nodes, so that faults meet work in progress.
 	Latency time.Duration
 	Paging  bool // queues keep few messages in memory
+	// Hidden names a feature of a lane that the checker expects, but the broker is not told of.
+	Hidden map[string]part `json:",omitempty"`
 }
 
 // An event is a fault or an operation.

@@ -83,6 +83,7 @@ func TestReplay(t *testing.T) {
 		}
 	}
 	defer func() {
+		w.CheckAborted()
 		r := result{Violations: w.Violations, Tally: w.Tally}
 		for _, i := range w.Incidents {
 			if i.Err == nil {

@@ -23,7 +23,8 @@ func (p *publisher) dialSTOMP(s *socket) (sender, error) {
 	return func(batch []*contract.Publish, answer func(int, contract.Outcome)) error {
 		var frames strings.Builder
 		for i, m := range batch {
-			head := fmt.Sprintf("SEND|destination:/exchange/%s/%s|persistent:true|priority:%d|receipt:%d", p.lane.entry(), m.Key, m.Priority, i)
+			head := fmt.Sprintf("SEND|destination:/exchange/%s/%s|persistent:%t|priority:%d|receipt:%d|content-type:%s|correlation-id:%s",
+				p.lane.entry(), m.Key, !m.Transient, m.Priority, i, m.Properties[contentType], m.Properties[correlationID])
 			for name, value := range headers(m.Message) {
 				head += fmt.Sprintf("|%s:%v", name, value)
 			}
@@ -67,8 +68,12 @@ func (s *subscription) receiveSTOMP() error {
 		if err != nil {
 			return err
 		}
-		d, id := &contract.Delivery{Marked: f.Bool("redelivered", false)}, string(f.Get("ack"))
+		d, id := &contract.Delivery{Marked: f.Bool("redelivered", false), Relayed: f.Bool(shovelMark, false)}, string(f.Get("ack"))
 		d.Offset, _ = strconv.ParseInt(string(f.Get("x-stream-offset")), 10, 64) // only streams have it
+		d.Properties = map[string]string{persistent: fmt.Sprint(f.Bool(persistent, false))}
+		for _, name := range []string{priority, contentType, correlationID, noteHeader} {
+			d.Properties[name] = string(f.Get(name))
+		}
 		s.note(f.Body, d)
 		s.hold(d, func(o contract.Outcome) error {
 			command := map[contract.Outcome]string{contract.Acked: "ACK", contract.Requeued: "NACK", contract.Rejected: "NACK|requeue:false"}[o]

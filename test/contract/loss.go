@@ -1,0 +1,166 @@
+package contract
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+func settledAs(list []*Delivery, o Outcome) bool {
+	return slices.ContainsFunc(list, func(d *Delivery) bool { return d.Outcome == o })
+}
+
+// checkLosses accounts for every confirmed message.
+func (c *checker) checkLosses() {
+	trimmed, reread := c.trimmedUnread(), ByID(c.Reread)
+	for _, id := range sorted(c.sent) {
+		p := c.confirm(id)
+		if p == nil {
+			continue
+		}
+		arrived := settledAs(c.got[id], Acked) || settledAs(c.dead[id], Acked) || !c.settles() && c.got[id] != nil || reread[id] != nil
+		excused := c.mayVanish(p)
+		if !arrived && !excused && trimmed > 0 {
+			excused, trimmed = true, trimmed-1
+		}
+		c.judge("lost", arrived, excused, "a confirmed message is gone", id)
+	}
+}
+
+// mayVanish reports whether a message may leave without an acknowledgement or a dead letter.
+func (c *checker) mayVanish(p *Publish) bool {
+	since := Span{c.first(p.ID).From, Never}
+	way := p.By.Node
+	if c.Linked || p.Delay > 0 || c.DeadLetters == Classic && c.droppable(p.ID, Never) {
+		way = ""
+	}
+	switch {
+	case c.Type == MQTTClean && !c.subscribedThroughout(p):
+	case p.Delay > 0 && c.Overflow == RejectPublish && !c.Linked: // refused when it was due
+	case p.TTL > 0 && c.Linked: // the queue of a link has no dead letters
+	case c.DeadLetters == "" && c.droppable(p.ID, Never):
+	case p.Transient && c.doubts(lostMemory, way).touch(since):
+	case c.doubts(lostDisk, way).touch(since):
+	case c.mayBeRemoved(p.ID), c.lostInFlight(since):
+	default:
+		return false
+	}
+	return true
+}
+
+// lostInFlight reports whether a delivery that needs no acknowledgement may have been lost during s.
+func (c *checker) lostInFlight(s Span) bool {
+	return slices.ContainsFunc(c.automatic, func(conn *Connection) bool {
+		return conn.To+lateTime >= s.From && (conn.Err != nil || c.doubts(staleDelivery, "").touch(Span{max(conn.From, s.From), conn.To}))
+	})
+}
+
+// mayBeRemoved reports whether a message may have gone in a purge, or with its queue.
+func (c *checker) mayBeRemoved(id string) bool {
+	from := c.first(id).From
+	if got := c.got[id]; len(got) > 0 && !c.slow(got[len(got)-1].Span) {
+		from = got[len(got)-1].From - travelTime
+	}
+	return slices.ContainsFunc(c.own, func(i *Incident) bool {
+		// A request that has failed may take effect later.
+		return i.Effect&(Purge|Absent) != 0 && (from <= i.To || i.Err != nil && from <= i.To+time.Minute)
+	})
+}
+
+// The reasons for dead letters.
+var reasons = []string{"rejected", "expired", "maxlen", "delivery_limit"}
+
+// droppable reports whether the queue may have dropped a message by that time, for any reason.
+func (c *checker) droppable(id string, by time.Duration) bool {
+	return slices.ContainsFunc(reasons, func(r string) bool { return c.mayDrop(id, r, by) })
+}
+
+// mayDrop reports whether the traits let the queue drop a message by that time.
+func (c *checker) mayDrop(id, reason string, by time.Duration) bool {
+	p := c.first(id)
+	switch reason {
+	case "":
+		return c.droppable(id, by)
+	case "rejected":
+		return slices.ContainsFunc(c.got[id], func(d *Delivery) bool { return d.Outcome == Rejected && d.From <= by })
+	case "expired":
+		return (p.TTL > 0 || c.TTL > 0) && c.lasted(Span{p.From, by}, min(cmp.Or(p.TTL, Never), cmp.Or(c.TTL, Never)))
+	case "maxlen":
+		return c.Overflow == DropHead && (c.troubled(Span{0, by}) || c.overfull(Span{p.From, by}))
+	case "delivery_limit":
+		return c.DeliveryLimit > 0 && c.failures(id, Span{p.From, by}) > c.DeliveryLimit
+	}
+	return false
+}
+
+// overfull reports whether the queue can have had more messages than its limit during s.
+func (c *checker) overfull(s Span) bool {
+	count := 0
+	for id, attempts := range c.sent {
+		got := c.got[id]
+		gone := len(got) > 0 && got[len(got)-1].Outcome == Acked && got[len(got)-1].To < s.From && c.dead[id] == nil
+		if !gone && attempts[0].From <= s.To {
+			count++
+		}
+		if count > c.MaxLength {
+			return true
+		}
+	}
+	return false
+}
+
+// failures returns how many deliveries of a message can have failed. One may have been on its way
+// to each consumer that ended.
+func (c *checker) failures(id string, s Span) int {
+	count, last := len(c.got[id]), c.Publishes[len(c.Publishes)-1].From
+	for _, conn := range c.Connections {
+		if conn.Prefetch > 0 && s.From <= conn.To+lateTime && conn.To < min(s.To, last) {
+			count++
+		}
+	}
+	return count
+}
+
+const (
+	// linkPause is the longest that a link waits between two attempts.
+	linkPause = 30 * time.Second
+	// BindingTime is how long a subscription may take to reach the upstream of a federated exchange.
+	BindingTime = time.Second
+)
+
+// subscribedThroughout reports whether a clean session is owed a message.
+func (c *checker) subscribedThroughout(p *Publish) bool {
+	s := Span{c.first(p.ID).From - BindingTime, p.To + p.Delay + lateTime}
+	since := s
+	if c.Linked {
+		since.From, since.To, s.To = s.From-linkPause, Never, Never
+	}
+	return !c.troubled(since) && slices.ContainsFunc(c.Connections, func(conn *Connection) bool {
+		return conn.Prefetch > 0 && conn.From <= s.From && (conn.To >= s.To || conn.Err == nil)
+	})
+}
+
+func (c *checker) checkLetters() {
+	for _, d := range c.Letters {
+		c.judge("dropped", c.mayDrop(d.ID, d.Reason, d.From), false, "a message became a dead letter without cause", d.ID)
+	}
+}
+
+// checkBackup requires that a backup holds what was in the queue from its start to its end.
+func (c *checker) checkBackup() {
+	if c.Type == MQTTClean || c.trims() || c.NotRestored {
+		return
+	}
+	restored := ByID(c.Restored)
+	for _, id := range sorted(c.sent) {
+		p, got := c.confirm(id), c.got[id]
+		if p == nil || p.To >= c.Backup.From || !c.direct(p) || p.TTL > 0 {
+			continue
+		}
+		settled := slices.ContainsFunc(got, func(d *Delivery) bool { return d.To <= c.Backup.To })
+		if c.Type == Stream || !settled && c.dead[id] == nil && len(got) > 0 && got[len(got)-1].From > c.Backup.To {
+			c.judge("backup", restored[id] != nil, p.Transient && !c.replicated(c.Backup.To), fmt.Sprintf("the backup of %v lacks a message", c.Backup), id)
+		}
+	}
+}

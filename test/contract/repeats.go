@@ -1,0 +1,136 @@
+package contract
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// copied reports whether the queue may hold a second copy of a message by that time.
+func (c *checker) copied(id string, by time.Duration) bool {
+	p := c.first(id)
+	if c.Deduplicates || p.By.Protocol == StreamProtocol {
+		return false
+	}
+	if c.EntryDeduplicates && len(c.sent[id]) > 1 && c.troubled(Span{p.From, by}) {
+		return true
+	}
+	// A link or a delaying exchange repeats a message if it misses the confirm, or its source the ack.
+	onTheWay := Span{p.From, by}
+	if got := c.got[id]; len(got) > 0 {
+		onTheWay.To = min(by, c.storedBy(got[0].From)+lateTime)
+	}
+	return (c.Linked || p.Delay > 0) && c.doubts(staleDelivery, "").touch(onTheWay) || c.Federated && c.During(onTheWay, Move|Convert)
+}
+
+// seesCopies reports whether a consumer can tell by Delivery.Relayed which copy it has.
+// Only links mark their repeats.
+func (c *checker) seesCopies(conn *Connection, id string) bool {
+	return conn.SeesLinks && c.first(id).Delay == 0 && len(c.sent[id]) == 1
+}
+
+// checkRepeats allows each message one delivery without a mark, which is its first.
+func (c *checker) checkRepeats() {
+	for _, id := range sorted(c.got) {
+		var unmarked *Delivery
+		for _, d := range c.got[id] {
+			if d.Marked || d.Relayed {
+				continue
+			}
+			excused, o := !c.seesCopies(d.By, id) && c.copied(id, d.From), unmarked
+			switch {
+			case o == nil:
+				o, unmarked = c.got[id][0], d
+				late := c.doubts(overtaken, d.By.Node).cover(Span{o.From, d.From})
+				c.judge("repeat", o == d || o.Relayed, excused || o != d && late, "a message came without a mark when a consumer had had it", id)
+				continue
+			case c.Type == Stream && d.Offset == o.Offset:
+				continue
+			case c.Type == MQTTClean: // for another session it is new
+				excused = excused || d.By != o.By && c.troubled(Span{o.From, d.From})
+			case c.Type == MQTTShared: // and so it is for another member
+				excused = excused || o.By.To <= d.From || c.troubled(Span{o.From, d.From})
+			}
+			c.judge("repeat", false, excused, "a message came twice without a mark", id)
+		}
+	}
+}
+
+// QuorumAcks is the row of a Tally that counts what consumers of quorum queues have acknowledged, and
+// those acknowledgements whose message could have returned unnoticed.
+const QuorumAcks = "again (quorum acks)"
+
+// checkReturns requires that a message is with one consumer at a time, and stays away once it is
+// acknowledged or rejected.
+func (c *checker) checkReturns() {
+	for _, id := range sorted(c.got) {
+		for i, o := range c.got[id] {
+			later := c.got[id][i+1:]
+			if len(later) > 0 && o.To > later[0].From && (!c.RealTime || o.To > later[0].From+c.clockError()) {
+				c.judge("shared", false, c.mayFollow(later[0], o), "two consumers held a message", id)
+			}
+			if o.Outcome != Acked && o.Outcome != Rejected {
+				continue
+			}
+			if slices.ContainsFunc(later, func(d *Delivery) bool { return o.To <= d.From && !c.mayFollow(d, o) }) {
+				c.report("again", "a message came again after it was "+string(o.Outcome), id)
+			}
+			excused := c.mayReturn(o, Never) || c.copied(id, Never) && slices.ContainsFunc(c.Connections, func(conn *Connection) bool {
+				return conn.Prefetch > 0 && conn.To > o.From && c.mayGetCopy(conn, o.Relayed, o)
+			})
+			if c.counts.count("again", excused); o.Outcome == Acked && c.replicated(o.To) && !o.By.AutoAck {
+				c.counts.count(QuorumAcks, excused)
+			}
+			for _, d := range c.dead[id] {
+				if o.Outcome == Acked && !c.mayReturn(o, d.From) && !c.copied(id, Never) && !c.troubled(Span{c.got[id][0].From, d.From}) {
+					c.report("again", "a message became a dead letter although it was acknowledged", id)
+				}
+			}
+		}
+	}
+}
+
+// mayFollow reports whether a message may come as d although a consumer has or had it as o.
+func (c *checker) mayFollow(d, o *Delivery) bool {
+	return c.mayReturn(o, d.From) || c.stale(d, o) || c.mayGetCopy(d.By, d.Relayed, o) && c.copied(d.ID, d.From)
+}
+
+// mayGetCopy reports whether a delivery with that mark may be of another copy than o.
+func (c *checker) mayGetCopy(conn *Connection, relayed bool, o *Delivery) bool {
+	return relayed || o.Relayed || !c.seesCopies(conn, o.ID) || !c.seesCopies(o.By, o.ID)
+}
+
+// mayReturn reports whether the queue may have a delivered message again by that time. A committed
+// settlement is final, whatever happens to nodes and links.
+func (c *checker) mayReturn(o *Delivery, by time.Duration) bool {
+	if o.Committed > 0 && o.Committed < by {
+		return c.outlived(o, by) || c.doubts(lostDisk, o.By.Node).touch(Span{o.From, by})
+	}
+	return c.takenBack(o, by)
+}
+
+// markSlack is how many messages a new leader may mark although no consumer held them.
+const markSlack = 128
+
+// checkMarks bounds the messages that a quorum queue marks as redelivered when they first arrive.
+// The other queues mark more. In real time, so does a leader for the rate of its deliveries.
+func (c *checker) checkMarks() {
+	if !c.replicated(Never) || c.Groups || c.RealTime || len(c.automatic) > 0 {
+		return
+	}
+	allowed, marked := 0, 0
+	for _, conn := range c.Connections {
+		allowed += conn.Prefetch
+	}
+	for _, i := range c.Incidents {
+		if i.Effect&Losses != 0 {
+			allowed += markSlack
+		}
+	}
+	for _, got := range c.got {
+		if got[0].Marked {
+			marked++
+		}
+	}
+	c.judge("marked", marked <= allowed, false, fmt.Sprintf("%d messages were marked at their first delivery, and at most %d can have been on their way", marked, allowed))
+}

@@ -1,0 +1,64 @@
+package simulation
+
+import (
+	"cmp"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/test/contract"
+)
+
+// A janitor purges a lane's queue, or deletes and declares its second one, while clients use it.
+type janitor struct{ client }
+
+const janitorPause = 6 * time.Second // at most, beside calmStart
+
+func (j *janitor) run() {
+	for pause(j.faulty, calmStart+upTo(j.rng, janitorPause)) {
+		if j.kind == purges {
+			_ = j.remove(contract.Purge, &j.lane.Queue, func(ch channel) error { return failure(ch.QueuePurge(mainQueue, false)) })
+			continue
+		}
+		if err := j.Record(contract.Incident{Name: "absence", Effect: contract.Absent, Queue: j.lane.second.Name}, j.replace); err != nil {
+			j.Violate("stuck", "%s: %v", j.name, err)
+		}
+	}
+}
+
+func (j *janitor) replace() error {
+	return cmp.Or(eventually(func() error {
+		return j.remove(contract.Delete, j.lane.second, func(ch channel) error { return failure(ch.QueueDelete(secondQueue, false, false, false)) })
+	}), eventually(func() error {
+		return j.request(func(ch channel) error {
+			_, err := ch.QueueDeclare(secondQueue, true, false, false, false, amqp.Table{"x-queue-type": string(j.lane.second.Type)})
+			return cmp.Or(err, ch.QueueBind(secondQueue, keyPrefix+"*", topicExchange, false, nil))
+		})
+	}))
+}
+
+// remove records a request that takes messages out of q.
+func (j *janitor) remove(effect contract.Effect, q *contract.Queue, f func(channel) error) error {
+	return j.request(func(ch channel) error {
+		return j.Record(contract.Incident{Name: string(j.kind), Effect: effect, Queue: q.Name}, func() error {
+			if !j.lane.told.has(j.kind) {
+				return nil
+			}
+			return f(ch)
+		})
+	})
+}
+
+// request calls f with a new channel to a random node.
+func (j *janitor) request(f func(channel) error) error {
+	s, err := j.dial(pick(j.rng, j.members()...).AMQP())
+	if err != nil {
+		return err
+	}
+	defer s.cancel()
+	ch, err := openChannel(s, j.lane.vhost)
+	if err != nil {
+		return err
+	}
+	return f(ch)
+}
