@@ -13,7 +13,7 @@ import (
 // clients give the rule many cases, in any order of goroutines.
 type proof struct {
 	rules string // one of which must be broken
-	with parts // the rest of the lane
+	with  parts  // the rest of the lane
 }
 
 var proofs = map[part]proof{
