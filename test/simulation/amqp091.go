@@ -14,7 +14,8 @@ import (
 // channel is a connection with one channel.
 type channel struct {
 	*amqp.Channel
-	closed chan *amqp.Error
+	connection *amqp.Connection
+	closed     chan *amqp.Error
 }
 
 func openChannel(s *socket, vhost string) (channel, error) {
@@ -26,7 +27,7 @@ func openChannel(s *socket, vhost string) (channel, error) {
 	if err != nil {
 		return channel{}, err
 	}
-	return channel{ch, ch.NotifyClose(make(chan *amqp.Error, 1))}, nil
+	return channel{ch, c, ch.NotifyClose(make(chan *amqp.Error, 1))}, nil
 }
 
 // failure returns why the channel is closed, or nil if it is open.

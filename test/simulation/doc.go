@@ -12,7 +12,11 @@
 // history and logs are saved, and so are those of the smallest scenario that still broke the same
 // rule. Copy that scenario to testdata with the fix.
 //
-// Package contract has the rules for the lanes. rules_test.go lists those for the rest of the cluster.
+// It may also choose short logs, shortages of memory and disk, and workloads that run beside the
+// lanes: temporary queues, retained messages, wills and redrives. See workloads.go.
+//
+// Package contract has the rules for the lanes and workloads.
+// rules_test.go lists those for the rest of the cluster.
 //
 // To add a feature, give it a part, say what it needs, and set it up in lane.go. It needs an
 // obligation in package contract, and a proof in hidden_test.go that a broker without it fails.

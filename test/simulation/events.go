@@ -34,13 +34,13 @@ const (
 )
 
 var (
-	nodeFaults = parts{kill, killAll, powerCut, blackout, restart, damage, slowDisk, hungDisk}
+	nodeFaults = parts{kill, killAll, powerCut, blackout, restart, damage, slowDisk, hungDisk, rejoin}
 	linkFaults = parts{isolate, cutLink, slowLink, resetLink}
 	operations = parts{move, convert, drain, join, leave, policyChange, backUp, lull}
 	// The events of a track follow each other, and overlap with those of other tracks.
 	tracks = []parts{operations, nodeFaults, slices.Concat(linkFaults, parts{clockJump})}
 
-	eventParts = slices.Concat(slices.Concat(tracks...), placements, parts{pauseQueues})
+	eventParts = slices.Concat(slices.Concat(tracks...), placements, shortages, workloadParts, parts{pauseQueues, shortLogs})
 )
 
 // effects says what each event does to the cluster, and so what it excuses. The others excuse nothing.
@@ -52,6 +52,8 @@ var effects = map[part]contract.Effect{
 	isolate: contract.Isolate, cutLink: contract.Cut, resetLink: contract.Reset,
 	move: contract.Move, zones: contract.Move, autoBalance: contract.Move, rebalance: contract.Move,
 	convert: contract.Convert, policyChange: contract.Reconfigure, clockJump: contract.ClockJump,
+	memoryAlarm: contract.Alarm, diskAlarm: contract.Alarm, fullDisk: contract.Alarm | contract.Stall,
+	rejoin: contract.Stop | contract.PowerCut,
 }
 
 // incident returns the record of an event that strikes the given nodes, or else all.

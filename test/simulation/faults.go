@@ -15,7 +15,7 @@ import (
 func (w *world) playEvents() {
 	start := time.Now()
 	var all sync.WaitGroup
-	for _, track := range append([]parts{{rebalance}, {pauseQueues}}, tracks...) {
+	for _, track := range append([]parts{{rebalance}, {pauseQueues}, shortages}, tracks...) {
 		all.Go(func() {
 			for _, e := range w.Events {
 				if track.has(e.Part) {
@@ -51,6 +51,10 @@ func (w *world) play(e event) {
 		return
 	}
 	nodes := w.members()
+	if n := nodes[e.Node%len(nodes)]; shortages.has(e.Part) {
+		_ = w.Record(incident(e.Part, n), func() error { w.runShort(e, n); return nil })
+		return
+	}
 	if !nodeFaults.has(e.Part) {
 		a, b := nodes[e.Node%len(nodes)], nodes[(e.Node+1)%len(nodes)]
 		struck := []*testcluster.Node{a, b}
@@ -107,10 +111,8 @@ func (w *world) healLinks() {
 	}
 }
 
-func (w *world) mendDisk(n *testcluster.Node) {
-	n.MendDisk()
-	n.SlowDisk(w.Latency)
-}
+// mendDisk restores the speed of a disk. A full one stays full.
+func (w *world) mendDisk(n *testcluster.Node) { n.SlowDisk(w.Latency) }
 
 // stallTime is how long a disk hangs until its node must have noticed.
 const stallTime = 10 * time.Second
@@ -119,6 +121,8 @@ func (w *world) disturbNode(e event, n *testcluster.Node, rank int) error {
 	switch e.Part {
 	case damage:
 		return w.damage(e, n, rank)
+	case rejoin:
+		return w.rejoin(e, n)
 	case slowDisk:
 		n.SlowDisk(upTo(w.random(e), 150*time.Millisecond))
 		time.Sleep(e.For)
@@ -132,6 +136,7 @@ func (w *world) disturbNode(e event, n *testcluster.Node, rank int) error {
 	case kill, killAll:
 		n.Kill()
 	case powerCut, blackout:
+		n.SeedDisk(w.random(e, n.Name).Uint64())
 		n.PowerCut()
 	case restart:
 		if err := n.Stop(); err != nil {

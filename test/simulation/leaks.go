@@ -48,9 +48,9 @@ const (
 	heapSlack = 6 << 20
 )
 
-// onDemand matches the goroutines of the journal and of lasting connections. They start with
+// onDemand matches the goroutines of the journal, of wills and of lasting connections. They start with
 // the first use, and stay.
-var onDemand = regexp.MustCompile(`NetworkTransport|/network\.|/memnet\.|/pubsub\.|/journal\.|openJournal|admin\.\(\*intake\)`)
+var onDemand = regexp.MustCompile(`NetworkTransport|/network\.|/memnet\.|/pubsub\.|/journal\.|openJournal|admin\.\(\*intake\)|\.runContext\.`)
 
 // exceeds returns an error if a cluster of so many nodes holds more than the new one did, apart
 // from what it opens on demand for each pair of nodes.

@@ -30,7 +30,7 @@ func (w *world) operate(e event) {
 		i.Queue, i.Detail = queue, "through "+n.Name
 		err := w.Record(i, f)
 		w.Locked(func() {
-			excused = excused || w.during(contract.Span{From: from, To: w.Now()}, slices.Concat(nodeFaults, linkFaults)...)
+			excused = excused || w.during(contract.Span{From: from, To: w.Now()}, slices.Concat(nodeFaults, linkFaults, parts{diskAlarm, fullDisk})...)
 		})
 		w.Locked(func() { excused = excused || w.contested(e.Part, contract.Span{From: from, To: w.Now()}) })
 		w.Locked(func() { excused = excused || w.Deleted(queue, contract.Span{From: from, To: w.Now()}) })
@@ -44,6 +44,10 @@ func (w *world) operate(e event) {
 		var all sync.WaitGroup
 		for _, q := range r.GetQueues() {
 			if change := w.changeOf(e.Part, n.Admin(), q, rng); change != nil {
+				if temporaries.has(part(q.GetVhost())) {
+					try := change
+					change = func() error { _ = try(); return nil } // the queue may go, or belong to a connection
+				}
 				all.Go(func() { attempt(q.GetVhost()+"/"+q.GetName(), change) })
 				time.Sleep(upTo(rng, 300*time.Millisecond))
 			}
@@ -93,7 +97,7 @@ func failure[T any](_ T, err error) error { return err }
 func (w *world) changeOf(p part, admin *testcluster.Admin, q *adminv1.Queue, rng *rand.Rand) func() error {
 	vhost, name, kind := q.GetVhost(), q.GetName(), part(q.GetType())
 	switch {
-	case p == convert && (kind == stream || vhost == binderVHost || w.Lanes[vhost].has(atLeastOnce) && name == mainQueue):
+	case p == convert && (kind == stream || vhost == binderVHost || temporaries.has(part(vhost)) || w.Lanes[vhost].has(atLeastOnce) && name == mainQueue):
 		return nil
 	case p == convert:
 		return func() error {

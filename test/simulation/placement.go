@@ -37,8 +37,8 @@ func (s scenario) placementEvents(focus parts) (events []event) {
 	return events
 }
 
-func (w *world) plans(any ...part) bool {
-	return slices.ContainsFunc(w.Events, func(e event) bool { return parts(any).has(e.Part) })
+func (s scenario) plans(any ...part) bool {
+	return slices.ContainsFunc(s.Events, func(e event) bool { return parts(any).has(e.Part) })
 }
 
 // configurePlacement leaves the third zone to the first node that joins.

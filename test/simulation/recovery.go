@@ -94,6 +94,9 @@ func (w *world) awaitArrival(missing func(*contract.Queue) bool) {
 	}
 }
 
+// restoredSuffix ends the name of a virtual host that is restored from a backup.
+const restoredSuffix = "-restored"
+
 // readBack reads each stream once more, and each queue of the last backup.
 func (w *world) readBack() {
 	for _, l := range w.lanes {
@@ -104,7 +107,7 @@ func (w *world) readBack() {
 		if w.backup == nil {
 			continue
 		}
-		name := l.vhost + "-restored"
+		name := l.vhost + restoredSuffix
 		w.require("backup", failure(w.backup.Restore(w.call(), w.admin(), backup.RestoreOptions{VHost: l.vhost, As: name})))
 		access := definitions{}
 		access.vhost(name)

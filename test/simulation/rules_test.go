@@ -8,6 +8,8 @@ var rules = map[string]string{
 	"forgotten": "A member keeps its term, its vote and its part of a stream, or knows of the loss.",
 	"health":    "The health check fails while a node is down, cut off or hung, and passes afterwards.",
 	"stuck":     "After the faults each publisher gets through, and all queues drain.",
+	"returned":  "After a disk was full, a graceful restart brings no message back.",
+	"rejoin":    "A node that has not forked has no routes of its own.",
 	"leak":      "Consumers, goroutines and memory go with their clients and virtual hosts.",
 	"process":   "Nodes stop and start without an error.",
 	"crash":     "No node panics, breaks an invariant, logs an internal error, or stops fake time.",

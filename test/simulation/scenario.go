@@ -76,7 +76,7 @@ func newScenario(seed uint64, focus parts) scenario {
 			at += length + upTo(rng, 6*time.Second)
 		}
 	}
-	s.Events = slices.Concat(s.Events, s.placementEvents(focus), s.pauseEvents(focus))
+	s.Events = slices.Concat(s.Events, s.placementEvents(focus), s.pauseEvents(focus), s.shortageEvents(focus), s.lastingEvents(focus))
 	return s
 }
 

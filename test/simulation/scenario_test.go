@@ -6,27 +6,28 @@ import (
 	"testing"
 )
 
-func (s scenario) planned() (events parts) {
-	for _, e := range s.Events {
-		events = append(events, e.Part)
-	}
-	return events
-}
-
 func TestSeedsCoverAllPairs(t *testing.T) {
 	met := coverage{}
-	for seed := range uint64(1000) {
+	for seed := range uint64(3000) {
 		s := newScenario(seed, nil)
-		met.add(s, s.planned())
+		met.add(s, s.Events)
 	}
 	if table, pairs, possible := met.table(); pairs < possible {
 		t.Errorf("%d of %d pairs meet:\n%s", pairs, possible, table)
 	}
 }
 
+func TestOnlyOverlappingEventsMeet(t *testing.T) {
+	met := coverage{}
+	met.add(scenario{}, []event{{Part: kill, At: 1, For: 2}, {Part: isolate, At: 2, For: 3}, {Part: move, At: 4, For: 2}})
+	if !met[[2]part{kill, isolate}] || !met[[2]part{move, isolate}] || met[[2]part{kill, move}] {
+		t.Errorf("got %v, want the isolation with each of the others", met)
+	}
+}
+
 func TestReduce(t *testing.T) {
 	s := newScenario(1, parts{quorum, queueTTL, kill}).reduced(func(s scenario) bool {
-		return s.Lanes["b"].has(queueTTL) && s.planned().has(kill)
+		return s.Lanes["b"].has(queueTTL) && s.plans(kill)
 	})
 	if !maps.EqualFunc(s.Lanes, map[string]parts{"b": {quorum, queueTTL, deadLetters}}, slices.Equal) || len(s.Events) != 1 {
 		t.Errorf("got %v, want one kill, and a TTL with what it needs", s)

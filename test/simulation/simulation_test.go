@@ -54,7 +54,8 @@ const (
 
 type result struct {
 	Violations []contract.Violation
-	Done       parts // the events that were carried out
+	Done       []event // those that were carried out, with their real times
+	Transfers  transfers
 	Confirmed  int
 	Tally      contract.Tally
 }
@@ -87,7 +88,7 @@ func TestReplay(t *testing.T) {
 		r := result{Violations: w.Violations, Tally: w.Tally}
 		for _, i := range w.Incidents {
 			if i.Err == nil {
-				r.Done = append(r.Done, part(i.Name))
+				r.Done = append(r.Done, event{Part: part(i.Name), At: i.From, For: i.To - i.From})
 			}
 		}
 		for _, l := range w.lanes {
@@ -96,11 +97,12 @@ func TestReplay(t *testing.T) {
 		for _, v := range r.Violations {
 			t.Errorf("%s: %s", v.Rule, v.Detail)
 		}
-		save(resultFile, toJSON(r))
 		save(historyFile, []byte(w.History.String()))
 		if w.cluster != nil {
+			r.Transfers = transfersIn(w.cluster.Log())
 			save(logFile, []byte(w.cluster.Log()))
 		}
+		save(resultFile, toJSON(r))
 	}()
 	testcluster.Run(t, w.run)
 }
@@ -143,6 +145,7 @@ func TestSeeds(t *testing.T) {
 	var mu sync.Mutex
 	met, passed, messages := coverage{}, 0, 0
 	var tally contract.Tally
+	var snapshots transfers
 	var all errgroup.Group
 	all.SetLimit(runtime.GOMAXPROCS(0))
 	for _, seed := range list {
@@ -157,12 +160,13 @@ func TestSeeds(t *testing.T) {
 			defer mu.Unlock()
 			met.add(s, r.Done)
 			tally.Add(r.Tally)
+			snapshots.add(r.Transfers)
 			passed, messages = passed+1, messages+r.Confirmed
 			return nil
 		})
 	}
 	_ = all.Wait() // the runs report to t
-	t.Logf("\n%v", tally)
+	t.Logf("\n%v%v", tally, snapshots)
 	if *seeds > 0 {
 		table, pairs, possible := met.table()
 		t.Logf("%s%d of %d seeds from %d passed, with %d confirmed messages; %d of %d possible pairs have met",

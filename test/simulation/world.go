@@ -24,18 +24,20 @@ const patience = 2 * time.Minute
 type world struct {
 	scenario
 	contract.History
-	t       *testing.T
-	cluster *testcluster.Cluster
-	lanes   []*lane
+	t         *testing.T
+	cluster   *testcluster.Cluster
+	lanes     []*lane
+	workloads []workload
 
 	// These end in this order: with the last event, the last publish, and the last client.
 	faulty, publishing, serving context.Context
 	senders, receivers          sync.WaitGroup
 
 	// The history's lock guards these.
-	nodes   []*testcluster.Node // the members
-	claimed map[*testcluster.Node]bool
-	lullEnd time.Duration
+	nodes       []*testcluster.Node // the members
+	claimed     map[*testcluster.Node]bool
+	lullEnd     time.Duration
+	alarmProbes []contract.AlarmProbe
 
 	backup   *backup.Backup  // the last one; the operator owns it
 	bindings map[string]bool // whether a key must be bound or unbound
@@ -49,6 +51,8 @@ func (w *world) members() (nodes []*testcluster.Node) {
 func (w *world) admin() *testcluster.Admin { return w.members()[0].Admin() }
 
 func (w *world) configure(c *config.Config) {
+	c.Store.Sync = config.Default().Store.Sync
+	w.configureLogs(c)
 	w.configurePlacement(c)
 	w.configureRecords(c)
 	if w.Paging {
@@ -74,6 +78,9 @@ func (w *world) run(t *testing.T) {
 	w.grow()
 	w.startLanes()
 	w.senders.Go(w.changeBindings)
+	for _, l := range w.workloads {
+		l.start()
+	}
 	w.healLinks()
 	for _, n := range w.nodes {
 		w.mendDisk(n)
@@ -84,12 +91,19 @@ func (w *world) run(t *testing.T) {
 	w.awaitProgress(w.Now())
 	endPublishing()
 	w.awaitAnswers()
+	for _, l := range w.workloads {
+		l.finish()
+	}
 	w.awaitEmpty()
 	w.await("relay", w.linkedDirectly)
 	w.readBack()
 	endClients()
 	w.receivers.Wait()
 	w.Check()
+	w.CheckAlarms(w.alarmProbes)
+	for _, l := range w.workloads {
+		l.check()
+	}
 	for _, n := range w.cluster.Nodes {
 		for _, what := range n.Forgotten() {
 			w.Violate("forgotten", "%s: %s", n.Name, what)
@@ -98,6 +112,9 @@ func (w *world) run(t *testing.T) {
 	w.await("metadata", w.equalMetadata)
 	w.checkBindings()
 	w.checkRecords()
+	if w.plans(fullDisk) {
+		w.checkRestart()
+	}
 	w.awaitRelease(idle)
 }
 
@@ -153,6 +170,7 @@ func (w *world) define() {
 	for _, name := range sorted(w.Lanes) {
 		w.addLane(name, d, addresses)
 	}
+	w.addWorkloads(d)
 	w.load(d)
 }
 

@@ -1,0 +1,52 @@
+package contract
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// AlarmTime is how long a shortage may last until all nodes block their publishers.
+const AlarmTime = 2 * time.Second
+
+// An AlarmProbe is what two new connections have met during an alarm.
+type AlarmProbe struct {
+	Span
+	Node     string
+	Resource string // that is short: "memory" or "disk"
+	Told     string // the reason of connection.blocked that the publishing one got
+	Served   bool   // the other one could get from a queue
+}
+
+// CheckAlarms requires that during an alarm no node takes a publish, that publishers learn why, and
+// that consumers continue. It takes the lock.
+func (h *History) CheckAlarms(probes []AlarmProbe) {
+	for _, i := range h.Incidents {
+		if i.Effect&Alarm == 0 {
+			continue
+		}
+		for _, p := range probes {
+			if i.From < p.From && p.From < i.To {
+				h.Judge("alarm", strings.Contains(p.Told, p.Resource), h.unheard(i, p.Span, p.Node), "a publisher was not told of the shortage: %+v", p)
+				h.Judge("alarm", p.Served, h.During(p.Span, Losses|Slow|Move), "a consumer was not served: %+v", p)
+			}
+		}
+		for _, q := range h.Queues {
+			for _, p := range q.Publishes {
+				if i.From+AlarmTime <= p.From && p.From < i.To {
+					h.Judge("alarm", p.Outcome != Confirmed || p.To >= i.To, h.unheard(i, Span{p.From, min(p.To, i.To)}, p.By.Node),
+						"a publish was confirmed during %v: %v", i, p)
+				}
+			}
+		}
+	}
+}
+
+// unheard reports whether a node may not know of an alarm during s, because another incident strikes
+// it or the node that is short.
+func (h *History) unheard(alarm *Incident, s Span, node string) bool {
+	return slices.ContainsFunc(h.Incidents, func(i *Incident) bool {
+		return i.Effect&Losses != 0 && i.Effect&Alarm == 0 && s.Overlaps(Span{i.From, i.To + 2*AlarmTime}) &&
+			(i.strikes(node) || slices.ContainsFunc(alarm.Nodes, i.strikes))
+	})
+}

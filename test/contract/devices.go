@@ -1,0 +1,116 @@
+package contract
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A Topic has the retained messages of one publisher, and what new subscriptions got.
+type Topic struct {
+	Name    string
+	Changes []*Change // in the order in which they were sent
+	Reads   []*Read
+}
+
+// A Change is a publish that sets or deletes a retained message. It spans the wait for the answer.
+type Change struct {
+	Span
+	Node      string
+	Value     string // unique; empty for a deletion
+	Confirmed bool
+}
+
+func (c *Change) String() string {
+	return fmt.Sprintf("%v @%s retained %q, confirmed: %t", c.Span, c.Node, c.Value, c.Confirmed)
+}
+
+// A Read is a new subscription. It spans the wait for the retained message.
+type Read struct {
+	Span
+	Node  string
+	Value string // empty if none came
+}
+
+// CheckRetained requires that a new subscription gets the last confirmed change of its topic, or a
+// later one. It takes the lock.
+func (h *History) CheckRetained(t *Topic) {
+	for _, r := range t.Reads {
+		possible := []*Change{{}}
+		for _, c := range t.Changes {
+			if c.Confirmed && c.To < r.From {
+				possible = nil
+			}
+			if c.From <= r.To {
+				possible = append(possible, c)
+			}
+		}
+		ok := slices.ContainsFunc(possible, func(c *Change) bool { return c.Value == r.Value })
+		late := r.Value == "" && h.During(r.Span, Losses|Slow) // the reader may not have waited long enough
+		h.Judge("retained", ok, late, "%s has %q on %s in %v, after\n  %s", t.Name, r.Value, r.Node, r.Span, strings.Join(texts(possible), "\n  "))
+	}
+}
+
+// A Will is an accepted MQTT connection that has a will.
+type Will struct {
+	ID      string // the payload
+	Node    string
+	Connect Span
+	Ended   time.Duration
+	Revoked bool // the client has ended it with DISCONNECT
+}
+
+func (w *Will) String() string {
+	return fmt.Sprintf("%s@%s connected in %v, ended at %v, revoked: %t", w.ID, w.Node, w.Connect, w.Ended, w.Revoked)
+}
+
+// willTime is how long a node may take to publish or revoke a will.
+const willTime = 3 * time.Second
+
+// WillsDue reports whether a will that must arrive has not done so yet.
+func (h *History) WillsDue(wills []*Will, arrivals []*Delivery) bool {
+	got := ByID(arrivals)
+	return slices.ContainsFunc(wills, func(w *Will) bool { return !w.Revoked && got[w.ID] == nil && !h.unreplicated(w) })
+}
+
+func (h *History) nodeLost(w *Will, until time.Duration) bool {
+	return h.During(Span{w.Connect.From, until}, Losses, w.Node)
+}
+
+// unreplicated reports whether a will may have gone with its node, because the cluster had no
+// majority to store it.
+func (h *History) unreplicated(w *Will) bool {
+	return h.Disturbed(w.Connect) && h.nodeLost(w, w.Ended+willTime)
+}
+
+// CheckWills requires that a will is published once, after its connection, unless the client has
+// revoked it. It takes the lock.
+func (h *History) CheckWills(wills []*Will, arrivals []*Delivery) {
+	byID := ByID(arrivals)
+	for _, w := range wills {
+		got, end := byID[w.ID], Span{w.Ended, w.Ended + willTime}
+		judge := func(ok, excused bool, what string) {
+			h.Judge("will", ok, excused, "%s: %v\n  %s", what, w, strings.Join(texts(got), "\n  "))
+		}
+		if w.Revoked { // without a majority, only the node knows of that
+			judge(got == nil, h.nodeLost(w, end.To) || h.Disturbed(end) && h.nodeLost(w, Never), "a revoked will has arrived")
+			continue
+		}
+		judge(got != nil, h.unreplicated(w), "a will is lost")
+		if got != nil {
+			judge(got[0].From >= w.Ended, h.nodeLost(w, got[0].From), "a will has arrived during its connection")
+			judge(unmarked(got) <= 1, h.Disturbed(Span{w.Connect.From, got[len(got)-1].From}), "a will has arrived twice")
+		}
+	}
+}
+
+// unmarked counts the deliveries that claim to be the first of a message.
+func unmarked(list []*Delivery) (count int) {
+	for _, d := range list {
+		if !d.Marked {
+			count++
+		}
+	}
+	return count
+}

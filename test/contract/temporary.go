@@ -1,0 +1,119 @@
+package contract
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// A Lifetime says what ends a temporary queue.
+type Lifetime string
+
+// The lifetimes.
+const (
+	Exclusive  Lifetime = "exclusive"   // it ends with the connection that declared it
+	AutoDelete Lifetime = "auto-delete" // it ends with its last consumer
+	Expiring   Lifetime = "expiring"    // it ends some time after its last declare
+)
+
+// Temporary is what clients have seen of the queues that had one name, one after the other.
+type Temporary struct {
+	Name      string
+	Lifetime  Lifetime
+	Uses      []*Use
+	Sightings []*Sighting
+}
+
+// A Use keeps a temporary queue alive: it is the owner's connection, a consumer, or a declare.
+type Use struct {
+	Node string
+	// Begin spans the request for it. End spans the request that ends it, or the time in which the
+	// declare runs out.
+	Begin, End Span
+	Err        error // of the first request
+}
+
+func (u *Use) String() string {
+	return fmt.Sprintf("a use through %s that began in %v and ended in %v: %v", u.Node, u.Begin, u.End, u.Err)
+}
+
+// A Presence is an answer to the question whether a queue exists.
+type Presence string
+
+// The answers.
+const (
+	Missing Presence = "missing"
+	Present Presence = "present"
+	Locked  Presence = "locked" // it belongs to another connection
+)
+
+// A Sighting is a look at a temporary queue by a client that does not use it.
+type Sighting struct {
+	Span
+	Node  string
+	Found Presence
+}
+
+// deletionTime is how long a healthy cluster may take to delete a queue that has lost its last use.
+const deletionTime = time.Second
+
+// CheckTemporary requires that a queue exists while it is used, and goes afterwards. It takes the lock.
+func (h *History) CheckTemporary(t *Temporary) {
+	rule, there := string(t.Lifetime), Present
+	if t.Lifetime == Exclusive {
+		there = Locked
+	}
+	for _, s := range t.Sightings {
+		var last *Use
+		idle := true
+		for _, u := range t.Uses {
+			idle = idle && !s.Overlaps(Span{u.Begin.From, u.End.To + deletionTime})
+			if u.Err == nil && u.End.To < s.From && (last == nil || u.End.To > last.End.To) {
+				last = u
+			}
+			if u.Err == nil && u.Begin.To <= s.From && s.To < u.End.From {
+				h.Judge(rule, s.Found == there, h.mayLose(t, u, s), "%s is %s on %s in %v, during %v", t.Name, s.Found, s.Node, s.Span, u)
+			}
+		}
+		if idle && last != nil {
+			delayed := h.During(Span{last.Begin.From, s.To}, Losses|Slow|Move|Alarm)
+			h.Judge(rule+" ends", s.Found == Missing, delayed, "%s is %s on %s in %v, after %v", t.Name, s.Found, s.Node, s.Span, last)
+		}
+	}
+	for _, u := range t.Uses {
+		switch {
+		case t.Lifetime == Expiring:
+			h.Judge(rule, u.Err == nil, h.Disturbed(u.Begin), "a declare of %s has failed: %v", t.Name, u)
+		case t.Lifetime == Exclusive && u.Err == nil:
+			owned := Span{u.Begin.To, u.End.From}
+			shared := slices.ContainsFunc(t.Uses, func(o *Use) bool {
+				return o != u && o.Err == nil && owned.From <= o.Begin.To && o.Begin.To < owned.To
+			})
+			h.Judge(rule, !shared, h.During(owned, Losses, u.Node), "%s got another owner during %v", t.Name, u)
+		}
+	}
+}
+
+// mayLose reports whether a fault may hide a queue from s in spite of u. A node that is cut off may
+// not know of the queue. Exclusive and auto-delete queues also go with their node or its clients.
+func (h *History) mayLose(t *Temporary, u *Use, s *Sighting) bool {
+	since := Span{u.Begin.From, s.To}
+	switch t.Lifetime {
+	case Exclusive:
+		return h.During(since, Losses, u.Node, s.Node)
+	case AutoDelete: // it may live on any node
+		return h.Disturbed(since)
+	}
+	return h.During(since, Isolate|Cut, u.Node, s.Node)
+}
+
+// CheckDelayedJobs requires that each confirmed job has arrived. The caller lists those that had the
+// time to expire before their queue could. It takes the lock.
+func (h *History) CheckDelayedJobs(jobs []*Publish, arrivals []*Delivery) {
+	got := ByID(arrivals)
+	for _, p := range jobs {
+		if p.Outcome == Confirmed { // a TTL follows the wall clock, and the expiry of a queue does not
+			h.Judge("delayed job", got[p.ID] != nil, h.During(Span{p.From, p.To + p.TTL}, ClockJump), "it has gone with its queue: %v", p)
+		}
+	}
+}

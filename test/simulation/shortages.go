@@ -1,0 +1,110 @@
+package simulation
+
+import (
+	"math"
+	"strings"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/contract"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+)
+
+// One node runs short of a resource. These events follow each other, and overlap with all others.
+const (
+	memoryAlarm part = "memory-alarm"
+	diskAlarm   part = "disk-alarm"
+	fullDisk    part = "full-disk" // it also refuses writes
+)
+
+var shortages = parts{memoryAlarm, diskAlarm, fullDisk}
+
+// shortageEvents returns the shortages in focus. Without a focus, a third of the seeds have some.
+func (s scenario) shortageEvents(focus parts) (events []event) {
+	rng, kinds := s.random("shortages"), shortages
+	if len(focus) > 0 {
+		kinds = focus.among(shortages)
+	} else if rng.IntN(3) > 0 {
+		return nil
+	}
+	for at := calmStart + upTo(rng, 8*time.Second); at < eventsEnd && len(kinds) > 0; {
+		e := event{Part: pick(rng, kinds...), At: at, For: time.Second + upTo(rng, 9*time.Second), Node: rng.IntN(60)}
+		events, at = append(events, e), at+e.For+upTo(rng, 12*time.Second)
+	}
+	return events
+}
+
+func (w *world) runShort(e event, n *testcluster.Node) {
+	resource := "disk"
+	switch rng := w.random(e); e.Part {
+	case memoryAlarm:
+		resource = "memory"
+		n.UseMemory(1 << 50)
+	case diskAlarm: // the broker's own moves go on, or wait
+		n.FillDisk(pick[int64](rng, 220, 130) << 20)
+	case fullDisk: // the store still deletes, or not even that
+		n.FillDisk(pick[int64](rng, 40, 0) << 20)
+	}
+	if e.For > contract.AlarmTime+probeTime {
+		w.senders.Go(func() { w.probeAlarm(e, resource) })
+	}
+	time.Sleep(e.For)
+	n.UseMemory(0)
+	n.FillDisk(math.MaxInt64)
+}
+
+// probeTime is how long the clients of probeAlarm wait.
+const probeTime = time.Second
+
+// probeAlarm publishes on one connection, and gets from a queue on another.
+func (w *world) probeAlarm(e event, resource string) {
+	time.Sleep(contract.AlarmTime)
+	n := pick(w.random(e, "probe"), w.members()...)
+	v := w.newVisitor(binderVHost, "probe")
+	p := contract.AlarmProbe{Span: contract.Span{From: w.Now(), To: w.Now() + probeTime}, Node: n.Name, Resource: resource}
+	_ = v.connect(n, func(c visit) error { // the rule asks for the cause of a failure
+		defer time.AfterFunc(probeTime, c.socket.cancel).Stop()
+		blocked := c.connection.NotifyBlocked(make(chan amqp.Blocking, 4))
+		if err := c.Publish(binderExchange, "probe", false, false, amqp.Publishing{}); err != nil {
+			return err
+		}
+		p.Told = (<-blocked).Reason
+		return v.connect(n, func(other visit) error {
+			_, _, err := other.Get(mainQueue, false)
+			p.Served = err == nil && w.Now() <= p.To
+			return err
+		})
+	})
+	w.Locked(func() { w.alarmProbes = append(w.alarmProbes, p) })
+}
+
+// checkRestart requires that no message returns when all nodes restart gracefully. A write that a
+// full disk has refused must have been repeated by now.
+func (w *world) checkRestart() {
+	count := func() (sum map[string]uint64) {
+		time.Sleep(restTime)
+		r, err := w.admin().ListQueues(w.call(), &adminv1.ListQueuesRequest{})
+		w.require("returned", err)
+		sum = map[string]uint64{}
+		for _, q := range r.GetQueues() {
+			if !strings.HasSuffix(q.GetVhost(), restoredSuffix) { // their delayed messages still flow
+				sum[q.GetVhost()+"/"+q.GetName()] = q.GetMessagesReady() + q.GetMessagesUnacknowledged() + q.GetMessagesDelayed() + q.GetMessagesDlx()
+			}
+		}
+		return sum
+	}
+	before := count()
+	for _, n := range w.members() {
+		w.require("process", n.Stop())
+		w.require("process", n.Start())
+		w.await("health", w.healthy)
+	}
+	for name, after := range count() {
+		w.Judge("returned", after <= before[name], false, "%s had %d messages, and has %d after a graceful restart", name, before[name], after)
+	}
+}
+
+// restTime lets the messages that are under way arrive, and the counts follow.
+const restTime = 3 * time.Second
