@@ -42,11 +42,13 @@ func (g *Groups) Recover(ctx context.Context, id uint64) error {
 		return cannotChange("this node has no copy that stands still")
 	}
 	voters := votersOf(member)
+	// A new member has no log until a leader sends one. Without other nodes, none ever will.
+	orphaned := len(voters) == 0 && alone(s, g.node)
 	if len(voters) == 0 { // its log is gone
 		voters = def.Members
 	}
 	fenced := slices.DeleteFunc(slices.Clone(voters), func(v string) bool { return s.Node(v) == nil || !member.Fenced(v) })
-	if lost, forever := Lost(s, voters, fenced...); !forever {
+	if lost, forever := Lost(s, voters, fenced...); !forever && !orphaned {
 		return cannotChange("%d of %d members were removed from the cluster or have lost data, so there may be a majority again", lost, len(voters))
 	}
 	g.mu.Lock()
