@@ -2,11 +2,12 @@ package queue
 
 import "time"
 
-// With Options.SingleActive the oldest consumer receives all messages. A replicated queue compares
-// consumer priorities first, as RabbitMQ's quorum queues do. An outranked consumer receives nothing
-// more, but stays active until it has settled its deliveries, so two never work at the same time.
+// With Options.SingleActive one consumer receives all messages. Its successor is the oldest of those
+// with the highest priority. In a replicated queue a higher priority also displaces the active
+// consumer, as in RabbitMQ's quorum queues. An outranked consumer receives nothing more, but stays
+// active until it has settled its deliveries, so two never work at the same time.
 
-// outranks reports whether a takes precedence over b regardless of their age.
+// outranks reports whether a displaces b.
 func (cs *consumers) outranks(a, b *Consumer) bool {
 	return cs.q.opts.Replicated && a.Priority > b.Priority
 }
@@ -55,7 +56,7 @@ func (cs *consumers) review() {
 // first returns the consumer that should be active, or nil if there is none.
 func (cs *consumers) first() (first *Consumer) {
 	for _, c := range cs.list {
-		if first == nil || cs.outranks(c, first) || !cs.outranks(first, c) && c.joined < first.joined {
+		if first == nil || c.Priority > first.Priority || c.Priority == first.Priority && c.joined < first.joined {
 			first = c
 		}
 	}

@@ -58,3 +58,23 @@ func TestClassicActiveConsumerIgnoresPriority(t *testing.T) {
 		t.Errorf("the first consumer has activity %d, error %v", first.Activity(), err)
 	}
 }
+
+func TestClassicSuccessorByPriority(t *testing.T) {
+	t.Parallel()
+	q := New(Options{ID: 1, Log: newScriptLog(), SingleActive: true})
+	defer q.Drop()
+	var list []*Consumer
+	for _, priority := range []int32{0, 1, 2, 2} {
+		c := &Consumer{Priority: priority, Receiver: newSink()}
+		if err := q.Consume(c); err != nil {
+			t.Fatal(err)
+		}
+		list = append(list, c)
+	}
+	for _, i := range []int{0, 2, 3, 1} {
+		if got := list[i].Activity(); got != SingleActive {
+			t.Fatalf("consumer %d is %v, want it active", i, got)
+		}
+		q.Cancel(list[i])
+	}
+}
