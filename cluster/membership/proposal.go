@@ -37,11 +37,26 @@ func (c *Cluster) ProposeAs(ctx context.Context, actor string, change meta.Comma
 		actor = ""
 	}
 	r, err := c.meta.ProposeAs(ctx, actor, change)
+	for backoff := new(tasks.Backoff); errors.Is(err, meta.ErrLeadershipLost) && repeatable(change) && backoff.Wait(ctx); {
+		r, err = c.meta.ProposeAs(ctx, actor, change)
+	}
 	if err != nil {
 		return r, c.nodes.explain(err)
 	}
 	c.nodes.waitApplied(ctx, r.Index) // the client may use the change on another node at once
 	return r, nil
+}
+
+// repeatable reports whether a change may be proposed again if the leader is lost before its answer.
+// These are the changes of clients, whose connection would otherwise end. Each has the same outcome
+// when it is applied twice, but then does not report that it has created the object, or reports
+// that the object to delete is missing.
+func repeatable(change meta.Command) bool {
+	switch change.(type) {
+	case meta.DeclareQueue, meta.DeclareExchange, meta.DeclareReplicaGroup, meta.Bind, meta.Unbind, meta.DeleteQueue, meta.DeleteExchange:
+		return true
+	}
+	return false
 }
 
 // ProposeUntilDone commits an idempotent change on behalf of the broker. If the first attempt

@@ -1,8 +1,11 @@
 package failover
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -57,5 +60,39 @@ func TestRestartKeepsRoutes(t *testing.T) {
 		if s := n.Broker().State(); s.Queue("/", "deleted") != nil || s.VHost("deleted") != nil {
 			t.Error("the deleted queue or vhost is back")
 		}
+	})
+}
+
+// A change that is on its way to a metadata leader which hangs is committed by the next one.
+func TestChangesOutlastTheMetadataLeader(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 3)
+		leader := slices.IndexFunc(c.Nodes, func(n *testcluster.Node) bool { return n.Broker().Cluster().Meta().IsLeader() })
+		n := c.Nodes[(leader+1)%3]
+		setUp := channelAt(c, n)
+		testmust.Succeed(t, errors.Join(declareHere(setUp, "old", "classic", 0), declareHere(setUp, "bound", "classic", 0),
+			setUp.QueueBind("bound", "old", "amq.direct", false, nil), setUp.ExchangeDeclare("old", "fanout", true, false, false, false, nil)))
+		changes := map[string]func(*amqp.Channel) error{
+			"classic queue": func(ch *amqp.Channel) error { return declareHere(ch, "classic", "classic", 0) },
+			"quorum queue":  func(ch *amqp.Channel) error { return declareHere(ch, "quorum", "quorum", 0) },
+			"exchange": func(ch *amqp.Channel) error {
+				return ch.ExchangeDeclare("new", "fanout", true, false, false, false, nil)
+			},
+			"bind":            func(ch *amqp.Channel) error { return ch.QueueBind("bound", "new", "amq.direct", false, nil) },
+			"unbind":          func(ch *amqp.Channel) error { return ch.QueueUnbind("bound", "old", "amq.direct", nil) },
+			"delete exchange": func(ch *amqp.Channel) error { return ch.ExchangeDelete("old", false, false) },
+			"delete queue":    func(ch *amqp.Channel) error { _, err := ch.QueueDelete("old", false, false, false); return err },
+		}
+		c.Isolate(c.Nodes[leader])
+		var all sync.WaitGroup
+		for name, change := range changes {
+			ch := channelAt(c, n)
+			all.Go(func() {
+				if err := change(ch); err != nil {
+					t.Errorf("%s: %v", name, err)
+				}
+			})
+		}
+		all.Wait()
 	})
 }
