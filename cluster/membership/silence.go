@@ -38,14 +38,18 @@ func (c *Cluster) DropSilent(node string) {
 }
 
 // Grace returns how long the link to a silent node would still last without DropSilent. Queues with
-// a single copy wait that much longer for the node, so that they survive a short hang.
-func (c *Cluster) Grace(node string) time.Duration {
+// a single copy wait that much longer for the node, so that they survive a short hang. They also
+// wait for the link that follows a change of the route, because the node is known to run.
+func (c *Cluster) Grace(node string) (grace time.Duration) {
+	if c.network != nil {
+		grace = max(time.Until(c.network.Rerouted(node).Add(linkTimeout)), 0)
+	}
 	c.nodes.mu.Lock()
 	defer c.nodes.mu.Unlock()
 	if o := c.nodes.others[node]; o != nil {
-		return o.grace()
+		grace = max(grace, o.grace())
 	}
-	return 0
+	return grace
 }
 
 func (o *other) grace() time.Duration {

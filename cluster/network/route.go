@@ -15,6 +15,7 @@ type route struct {
 	via    string          // the node that relays them; "" for none
 	ctx    context.Context // ends when another route replaces this one
 	cancel context.CancelFunc
+	since  time.Time // when it replaced another route; zero for the first
 }
 
 func newRoute(via string) *route {
@@ -62,6 +63,10 @@ func (n *Network) Relays() map[string]string {
 	}
 	return relays
 }
+
+// Rerouted returns when the route to a node last changed, which ended its connections, or the zero
+// time.
+func (n *Network) Rerouted(node string) time.Time { return n.detector.route(node).since }
 
 // steer chooses the route to a node until ctx ends. It sleeps while the direct link works.
 func (n *Network) steer(ctx context.Context, w *watched) {
@@ -128,6 +133,7 @@ func (n *Network) answers(ctx context.Context, w *watched, via string, limit tim
 // that their users reconnect at once.
 func (n *Network) reroute(w *watched, via string) {
 	next := newRoute(via)
+	next.since = time.Now()
 	n.detector.update(func() bool {
 		w.route.cancel()
 		w.route = next
