@@ -1,11 +1,13 @@
 package testrabbit
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +17,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testproc"
 )
@@ -46,9 +49,11 @@ type Server struct {
 	// The listeners, as host:port. Stream listens only with the plugin rabbitmq_stream.
 	AMQP, HTTP, Stream string
 
-	dir  string
-	epmd *testproc.Process // the nodes of a cluster share it
-	node testproc.Process
+	dir        string
+	epmd, node testproc.Process
+	// The addresses of the node's own port mapper, and of its listener for other nodes.
+	mapper, distribution string
+	links                map[*Server]*testnet.Proxy // carry the connections that this node opens
 }
 
 // New starts a server that ends with the test.
@@ -60,11 +65,15 @@ func New(t testing.TB, o Options) *Server {
 // NewCluster starts the n nodes of a cluster, which end with the test.
 func NewCluster(t testing.TB, n int, o Options) []*Server {
 	t.Helper()
-	nodes, err := launch(o.prefix(t), n, o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	nodes, err := install(o.prefix(t), n, o)
 	t.Cleanup(func() { closeAll(nodes) })
+	testmust.Succeed(t, err)
+	link(t, nodes)
+	var starts errgroup.Group
+	for _, s := range nodes {
+		starts.Go(s.start)
+	}
+	testmust.Succeed(t, starts.Wait())
 	return nodes
 }
 
@@ -81,7 +90,11 @@ type Shared struct {
 func (s *Shared) Get(t testing.TB) *Server {
 	t.Helper()
 	prefix := s.prefix(t)
-	s.once.Do(func() { s.nodes, s.err = launch(prefix, 1, s.Options) })
+	s.once.Do(func() {
+		if s.nodes, s.err = install(prefix, 1, s.Options); s.err == nil {
+			s.err = s.nodes[0].start()
+		}
+	})
 	if s.err != nil {
 		t.Fatal(s.err)
 	}
@@ -103,52 +116,37 @@ func (o Options) prefix(t testing.TB) string {
 	return prefix
 }
 
-func launch(prefix string, n int, o Options) (_ []*Server, err error) {
+// install configures n nodes and starts their port mappers. The caller closes the nodes, also after
+// an error.
+func install(prefix string, n int, o Options) (nodes []*Server, err error) {
 	programs, _ := filepath.Glob(filepath.Join(prefix, "lib/rabbitmq/*bin/rabbitmq-server"))
 	if len(programs) == 0 {
 		return nil, fmt.Errorf("no RabbitMQ in %s", prefix)
 	}
-	const portsPerNode = 4
-	free, err := testnet.FreeAddresses(1 + n*portsPerNode)
+	const portsPerNode = 5
+	free, err := testnet.FreeAddresses(n * portsPerNode)
 	if err != nil {
 		return nil, err
 	}
-	// Erlang would start its port mapper as a daemon that outlives the test.
-	epmd := &testproc.Process{Program: filepath.Join(prefix, "bin/epmd"), Args: []string{"-address", "127.0.0.1", "-port", port(free[0])}}
-	var nodes []*Server
-	defer func() {
-		if err != nil {
-			closeAll(nodes)
-		}
-	}()
 	o.cookie = rand.Text()
-	o.Config = slices.Concat([]string{"cluster_name = rabbit-" + port(free[1])}, discovery(n), o.Config)
+	o.Config = slices.Concat([]string{"cluster_name = rabbit-" + port(free[0])}, discovery(n), o.Config)
 	for i := range n {
-		own := free[1+i*portsPerNode:]
-		s := &Server{AMQP: own[0], HTTP: own[1], Stream: own[2], epmd: epmd}
+		own := free[i*portsPerNode:]
+		s := &Server{AMQP: own[0], HTTP: own[1], Stream: own[2], distribution: own[3], mapper: own[4]}
 		if s.dir, err = os.MkdirTemp("", "rabbitmq-test-"); err != nil {
-			return nil, err
+			return nodes, err
 		}
 		nodes = append(nodes, s)
-		s.node.Program, s.node.LogFile = programs[0], s.path("node.log")
-		s.node.Env = s.environment(prefix, nodeName(i), port(free[0]), port(own[3]))
-		if err := s.configure(o); err != nil {
-			return nil, err
+		s.node.Program, s.node.LogFile, s.node.Env = programs[0], s.path("node.log"), s.environment(prefix, nodeName(i))
+		// Erlang would start its port mapper as a daemon that outlives the test.
+		s.epmd.Program, s.epmd.LogFile = filepath.Join(prefix, "bin/epmd"), s.path("epmd.log")
+		s.epmd.Args = []string{"-address", "127.0.0.1", "-port", port(s.mapper)}
+		if err := errors.Join(s.configure(o), s.epmd.Start()); err != nil {
+			return nodes, err
 		}
-	}
-	epmd.LogFile = nodes[0].path("epmd.log")
-	if err := epmd.Start(); err != nil {
-		return nil, err
-	}
-	if err := epmd.Listening(free[0]); err != nil {
-		return nil, err
-	}
-	var starts errgroup.Group
-	for _, s := range nodes {
-		starts.Go(s.start)
-	}
-	if err := starts.Wait(); err != nil {
-		return nil, err
+		if err := s.epmd.Listening(s.mapper); err != nil {
+			return nodes, err
+		}
 	}
 	return nodes, nil
 }
@@ -171,14 +169,14 @@ func discovery(n int) (config []string) {
 	return append(config, "cluster_formation.peer_discovery_backend = classic_config")
 }
 
-func (s *Server) environment(prefix, name, epmdPort, distPort string) []string {
+func (s *Server) environment(prefix, name string) []string {
 	return []string{
 		"PATH=" + filepath.Join(prefix, "bin") + ":" + os.Getenv("PATH"), "HOME=" + s.dir, "LANG=C.UTF-8",
-		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + epmdPort, "ERL_CRASH_DUMP_SECONDS=0",
+		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + port(s.mapper), "ERL_CRASH_DUMP_SECONDS=0",
 		"ERL_FLAGS=-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
 		"RUNNING_UNDER_SYSTEMD=true", // the script then execs the VM, so signals reach it
 		"RABBITMQ_SERVER_ERL_ARGS=+P 262144 +Q 16384 +sbwt none +sbwtdcpu none +sbwtdio none",
-		"RABBITMQ_NODENAME=" + name, "RABBITMQ_DIST_PORT=" + distPort,
+		"RABBITMQ_NODENAME=" + name, "RABBITMQ_DIST_PORT=" + port(s.distribution),
 		"RABBITMQ_MNESIA_BASE=" + s.path("data"), "RABBITMQ_LOG_BASE=" + s.path("log"), "RABBITMQ_LOGS=-",
 		"RABBITMQ_CONFIG_FILE=" + s.path("rabbitmq.conf"), "RABBITMQ_CONF_ENV_FILE=" + s.path("env"),
 		"RABBITMQ_ENABLED_PLUGINS_FILE=" + s.path("plugins"), "RABBITMQ_PID_FILE=" + s.path("pid"),
@@ -224,6 +222,21 @@ func (s *Server) Start(t testing.TB) {
 	if err := s.start(); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// Process returns the node's Erlang VM, for tests that send it signals.
+func (s *Server) Process() *testproc.Process { return &s.node }
+
+// Ctl runs rabbitmqctl for the node.
+func (s *Server) Ctl(args ...string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), startLimit)
+	defer cancel()
+	ctl := exec.CommandContext(ctx, filepath.Join(filepath.Dir(s.node.Program), "rabbitmqctl"), args...)
+	ctl.Env = append(os.Environ(), s.node.Env...)
+	if out, err := ctl.CombinedOutput(); err != nil {
+		return fmt.Errorf("rabbitmqctl %q: %w\n%s", args, err, out)
+	}
+	return nil
 }
 
 // Log returns all that the server has logged.
