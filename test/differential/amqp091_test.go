@@ -23,6 +23,11 @@ func (s *side) channel() *amqp.Channel {
 	return s.ch
 }
 
+func (s *side) newChannel() *amqp.Channel {
+	s.channel()
+	return must(s.conn.Channel())
+}
+
 // depth returns the ready messages of a queue once its consumers have gone. A quorum queue of
 // RabbitMQ counts a consumer until all its deliveries are settled, so this is a barrier.
 func (s *side) depth(queue string) int {
@@ -90,8 +95,16 @@ func (g *generator) publish091(targets []target) {
 }
 
 // read091 cancels its consumer before it settles, so that no further message comes.
-func read091(s *side, r reading) (list []received) {
-	ch, arguments := must(s.conn.Channel()), amqp.Table{}
+func read091(s *side, r reading) []received {
+	ch := s.newChannel()
+	list := consume091(ch, r)
+	settle091(ch, r, len(list))
+	check(ch.Close())
+	return list
+}
+
+func consume091(ch *amqp.Channel, r reading) (list []received) {
+	arguments := amqp.Table{}
 	if r.marker != "" {
 		arguments["x-stream-offset"] = "first"
 	}
@@ -101,18 +114,18 @@ func read091(s *side, r reading) (list []received) {
 		list = append(list, received{string(d.Body), setFields(d)})
 	}
 	check(ch.Cancel("reader", false))
-	settle091(ch, r, len(list))
 	return list
 }
 
 func get091(s *side, r reading) (list []received) {
-	ch := must(s.conn.Channel())
+	ch := s.newChannel()
 	for r.wantsMore(list) {
 		d, _, err := ch.Get(r.queue, false)
 		check(err)
 		list = append(list, received{string(d.Body), setFields(d)})
 	}
 	settle091(ch, r, len(list))
+	check(ch.Close())
 	return list
 }
 
@@ -129,7 +142,6 @@ func settle091(ch *amqp.Channel, r reading, n int) {
 			check(ch.Reject(tag, true))
 		}
 	}
-	check(ch.Close())
 }
 
 func confirmed(c *amqp.DeferredConfirmation) bool {

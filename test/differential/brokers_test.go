@@ -26,6 +26,8 @@ type broker struct {
 	// Only a node of a cluster has these.
 	data   string // its directory
 	queues adminv1.QueueServiceClient
+	// peers has all nodes of the cluster, if each step of a program is to use any of them.
+	peers []*broker
 }
 
 // pair is the model, which is RabbitMQ or a release, and then the broker under test.

@@ -18,7 +18,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// cluster is three nodes of brokerd. Clients use the first.
+// cluster is three nodes of brokerd.
 type cluster [3]node
 
 type node struct {
@@ -26,24 +26,45 @@ type node struct {
 	*testproc.Process
 }
 
-func startCluster(t *testing.T, l *logins, program string, env ...string) (c cluster) {
+// startCluster starts a cluster that a busy machine does not drive into a failover, and prepares it
+// for the programs.
+func startCluster(t *testing.T, l *logins, program string, env ...string) cluster {
+	c := formCluster(t, l, program, func(p *testproc.Process, listen string) string {
+		p.Env = append(append(p.Env, env...), "BROKERD_CLUSTER_FAILURE_TIMEOUT=5s", "BROKERD_CLUSTER_NODE_TIMEOUT=1m", "BROKERD_CLUSTER_COMMIT_TIMEOUT=30s")
+		return listen
+	})
+	c[0].prepare(t)
+	return c
+}
+
+// formCluster starts the nodes. setUp may change a node before it starts. It gets the node's
+// cluster.listen, and returns the address at which the others reach it.
+func formCluster(t *testing.T, l *logins, program string, setUp func(p *testproc.Process, listen string) string) (c cluster) {
 	peers, err := testnet.FreeAddresses(len(c))
 	testmust.Succeed(t, err)
 	for i := range c {
 		b, data := newBroker(t, l), t.TempDir()
 		p := b.process(t, program)
-		p.Env = append(append(p.Env, env...), fmt.Sprintf("RABBITMQ_NODENAME=member%d@localhost", i), "BROKERD_DATA_DIR="+data,
-			"BROKERD_CLUSTER_LISTEN="+peers[i], "BROKERD_CLUSTER_INITIAL="+strings.Join(peers, ","),
-			// A busy machine must not cause a failover on one side.
-			"BROKERD_CLUSTER_FAILURE_TIMEOUT=5s", "BROKERD_CLUSTER_NODE_TIMEOUT=1m", "BROKERD_CLUSTER_COMMIT_TIMEOUT=30s")
-		testmust.Succeed(t, p.Start())
+		p.Env = append(p.Env, fmt.Sprintf("RABBITMQ_NODENAME=member%d@localhost", i), "BROKERD_DATA_DIR="+data, "BROKERD_CLUSTER_LISTEN="+peers[i])
+		peers[i] = setUp(p, peers[i])
 		c[i], b.data = node{b, p}, data
+	}
+	for _, n := range c {
+		n.Env = append(n.Env, "BROKERD_CLUSTER_INITIAL="+strings.Join(peers, ","))
+		testmust.Succeed(t, n.Start())
 	}
 	for _, n := range c {
 		n.awaitReady(t, 0)
 	}
-	c[0].prepare(t)
 	return c
+}
+
+// anyNode returns a broker whose clients use all nodes.
+func (c cluster) anyNode() *broker {
+	for _, n := range c {
+		n.peers = []*broker{c[0].broker, c[1].broker, c[2].broker}
+	}
+	return c[0].broker
 }
 
 // awaitReady waits for the start that the log reports after offset, and connects to the admin API.

@@ -13,20 +13,28 @@
       rabbitmq: applied at the head of the queue
       brokerd: applied anywhere in the queue
       why: expired messages should not linger behind a live one or inflate the queue depth
+      matches:
+        - '^row expiry behind a live message: 2 => 1$'
     - subject: '`x-delivery-limit` on a classic queue'
       rabbitmq: '406; a policy with `delivery-limit` is skipped'
       brokerd: enforced; in RabbitMQ mode only as an argument or from an operator policy
       why: poison messages harm classic queues too
       loses: a message beyond the `delivery-limit` of an operator policy that matches a classic queue
       protects: 'a limit: that of the operator'
+      matches:
+        - '^row classic with x-delivery-limit: 406 => ok$'
     - subject: invalid `x-overflow`
       rabbitmq: '406 `invalid_overflow`'
       brokerd: the text goes on to list the modes
       why: 'there is a fourth, [`block-publish`](quotas.md#blocking-queues)'
+      matches:
+        - '^row invalid x-overflow: .*invalid_overflow\\"" => .*invalid_overflow: want drop-head, reject-publish, reject-publish-dlx or block-publish\\""$'
     - subject: invalid `x-queue-master-locator` or `x-consumer-timeout`, or an `x-delivery-limit` that is not an integer
       rabbitmq: accepted
       brokerd: '406'
       why: mistakes should be reported
+      matches:
+        - '^row classic with x-(queue-master-locator|consumer-timeout): ok => 406$'
     - subject: '`mandatory` direct reply to a requester that has cancelled'
       rabbitmq: dropped
       brokerd: returned with 312
@@ -41,6 +49,8 @@
       rabbitmq: '406 without a plugin'
       brokerd: built in
       why: they are widely used
+      matches:
+        - '^row exchange x-(consistent-hash|modulus-hash|random|recent-history): 406 => ok$'
     - subject: history of an `x-recent-history` exchange
       rabbitmq: kept in the metadata store
       brokerd: as durable as the exchange, limited to 100,000 messages and 64 MiB, and replayed before `bind-ok`
@@ -82,6 +92,8 @@
       rabbitmq: differ
       brokerd: match
       why: some languages have only one number type
+      matches:
+        - '^row 5 and 5\.0: 0 => 1$'
     - subject: '`tx.commit` after a target queue was deleted'
       rabbitmq: '506 or 406'
       brokerd: 'succeeds ([12.2](behaviour.md#12-transactions))'
@@ -90,18 +102,26 @@
       rabbitmq: '16 MiB'
       brokerd: up to 128 MiB (`amqp.max_message_size`)
       why: RabbitMQ 3 accepts messages of that size
+      matches:
+        - '^row message of 17 MiB: false => true$'
     - subject: AMQP 0-8 clients (before 2009)
       rabbitmq: refused
       brokerd: accepted; methods that 0-9-1 left unchanged work, but `connection.close` does not
       why: RabbitMQ 3 accepts them
+      matches:
+        - '^row header of 0-8: "AMQP\\x03\\x01\\x00\\x00" => a frame$'
     - subject: reply to an unknown protocol header
       rabbitmq: the AMQP 1.0 header
       brokerd: the AMQP 0-9-1 header
       why: RabbitMQ 3 replies so
+      matches:
+        - '^row unknown protocol header: "AMQP\\x03\\x01\\x00\\x00" => "AMQP\\x00\\x00\\t\\x01"$'
     - subject: smallest `frame_max`
       rabbitmq: '8192 bytes'
       brokerd: '4096 bytes'
       why: the specification allows it, and older clients ask for it
+      matches:
+        - '^row frame_max 4096: false => true$'
     - subject: SASL ANONYMOUS
       rabbitmq: logs in as `guest`
       brokerd: the same in RabbitMQ mode; otherwise offered only with `amqp.anonymous_user`
@@ -110,6 +130,8 @@
       rabbitmq: refused
       brokerd: accepted if it is the user's own
       why: RFC 4616
+      matches:
+        - '^row authorization identity: false => true$'
     - subject: passive declare
       rabbitmq: needs no permission
       brokerd: needs configure, write or read permission on the name
@@ -120,6 +142,8 @@
       why: the decoder is recursive
       loses: a message whose headers exceed 128 levels or 131,072 values; its publisher gets an error
       protects: 'a limit: memory'
+      matches:
+        - '^row nested tables: true => false$'
     - subject: size of arguments
       rabbitmq: limited by the frame or request size
       brokerd: at most 1 MiB and 131,072 values (see below)
@@ -219,7 +243,6 @@
       why: both mean transient
       matches:
         - '^(amqp091|http) \w+ from \S*\.(DeliveryMode|delivery_mode): (-|1|uint8\(1\)) => (-|1|uint8\(1\))$'
-        - '^http classic from amqp10\S*\.properties: \[\] => -$' # if it is the only property
         - '^stomp .*\.persistent: "1" => -$'
     - subject: booleans, floats, timestamps, small integers and bytes in headers
       rabbitmq: partly dropped for STOMP and MQTT; floats have 20 decimals
@@ -282,7 +305,7 @@
       rabbitmq: ids of Erlang processes
       brokerd: the name of the connection or channel
       matches:
-        - '^event .*\.Headers\.(pid|connection|channel): "<rabbit@.* => "'
+        - '^event .*\.Headers\.(pid|connection|channel): "<\*.* => "'
     - subject: further headers
       brokerd: such as `node`, `operator` and `policy_name`; the event of a deletion has all headers of the creation
       matches:
@@ -347,6 +370,8 @@
     - subject: '`x-max-priority`'
       rabbitmq: '406'
       brokerd: works as on classic queues
+      matches:
+        - '^row quorum with x-max-priority: 406 => ok$'
     - subject: '`priority` without `x-max-priority`'
       rabbitmq: 'two levels: two high messages (`priority` above 4) are delivered for each normal one'
       brokerd: 'ignored, unless the queue was declared with the setting `queue.quorum_priorities: two`, as in RabbitMQ mode ([8.4](behaviour.md#8-priorities)). Two differences then remain: message ages are compared in milliseconds, and a high message that is requeued to the back stays high'
@@ -370,12 +395,19 @@
     - subject: redeclaring a queue of a non-default type without `x-queue-type`
       rabbitmq: '406'
       brokerd: accepted
+      matches:
+        - '^row redeclare without a type: 406 => ok$'
     - subject: '`x-queue-mode`, `x-queue-version`, `x-queue-master-locator`'
       rabbitmq: not supported
       brokerd: accepted and ignored, as on classic queues
+      matches:
+        - '^row quorum with x-queue-mode: 406 => ok$'
     - subject: '`queue.delete` with `if-unused` or `if-empty`, exclusive consumers, `basic.qos` with `global`, `basic.get` on a queue with a single active consumer'
       rabbitmq: refused or ignored
       brokerd: work as on classic queues
+      matches:
+        - '^row quorum (delete if unused|with global qos): 540 => ok$'
+        - '^row quorum get with a single active consumer: 405 => ok$'
     - subject: '`x-dead-letter-strategy: at-least-once`'
       rabbitmq: retries undelivered dead letters every three minutes
       brokerd: retries as soon as the target has room or a route exists
@@ -391,6 +423,8 @@
     - subject: '`x-ack-lease`, the exchange `amq.lease`'
       rabbitmq: ignored, 404
       brokerd: '[leases](leases.md)'
+      matches:
+        - '^row exchange amq\.lease: 404 => 406$'
     - subject: '`x-delayed-retry-type`, `-min`, `-max`'
       rabbitmq: ignored
       brokerd: supported, also on classic queues
@@ -434,9 +468,13 @@
     - subject: a password hash that does not fit its algorithm, or an unknown algorithm
       rabbitmq: stored; the user cannot log in
       brokerd: '400'
+      matches:
+        - '^row unfit password hash: 201 => 400$'
     - subject: virtual host names
       rabbitmq: any length
       brokerd: at most 255 bytes
+      matches:
+        - '^row long name of a vhost: 201 => 400$'
     - subject: negative limits
       rabbitmq: stored and shown
       brokerd: mean unlimited, and are not shown
@@ -449,6 +487,8 @@
     - subject: error text for an invalid policy
       rabbitmq: RabbitMQ's wording
       brokerd: states the given value and the allowed values
+      matches:
+        - '^row invalid policy: "Validation failed.* => "policy: max-length: got \\"many\\", want an integer of 0 or more"$'
     - subject: a request without permission
       rabbitmq: '`Access refused.`'
       brokerd: the same, followed by the cause
@@ -457,9 +497,13 @@
     - subject: '`reason` for a wrong password'
       rabbitmq: '`Not_Authorized`'
       brokerd: '`Login failed`'
+      matches:
+        - '^row wrong password: "Not_Authorized" => "Login failed"$'
     - subject: '`arguments` of a queue that was declared without a type'
       rabbitmq: 'gain `"x-queue-type": "classic"`'
       brokerd: stay as declared, so Terraform sees no change; `type` has the type
+      matches:
+        - '^row arguments without a type(: - => \{\}|\.x-queue-type: "classic" => -)$'
     - subject: a refused change to a quorum queue's members
       rabbitmq: '503; `grow` and `shrink` report success'
       brokerd: '400 with the cause, or 404 for a missing queue'
@@ -481,12 +525,16 @@
     - subject: '`/api/deprecated-features`'
       rabbitmq: eight features
       brokerd: 'empty: nothing is deprecated'
+      matches:
+        - '^row deprecated features: 8 => 0$'
     - subject: '`/api/auth/attempts`'
       rabbitmq: '`DELETE` resets the counts; sources can be tracked'
       brokerd: '`DELETE` requires an administrator and does not reset the Prometheus metrics; sources of failed logins are in the log'
     - subject: '`missing` in the check `protocol-listener`'
       rabbitmq: a list
       brokerd: a list if several protocols were requested; otherwise a string, as before RabbitMQ 4.1
+      matches:
+        - '^row missing protocol(: - => "absent"|\[0\]: "absent" => -)$'
     - subject: '`is-in-service`, `ready-to-serve-clients`, `below-node-connection-limit`'
       rabbitmq: ignore alarms
       brokerd: 'ignore alarms [unless the request has credentials](http.md#health-checks)'
@@ -514,9 +562,13 @@
     - subject: '`/`'
       rabbitmq: RabbitMQ's management page, as `text/html`
       brokerd: brokerd's management page, as `text/html` with a charset
+      matches:
+        - '^row content type of the page: "text/html" => "text/html; charset=utf-8"$'
     - subject: '`/cli/rabbitmqadmin`'
       rabbitmq: serves the program
       brokerd: '404 that explains where to get it'
+      matches:
+        - '^row rabbitmqadmin: 200 => 404$'
     - subject: '`/api/login`'
       rabbitmq: sets a cookie for the management page
       brokerd: "404; [brokerd's page](http.md#the-management-page) has its own login route"
@@ -543,7 +595,7 @@
       matches:
         - '^http .*\.(effective_policy_definition|properties): \[\] => \{\}$'
         - '^http GET \S+ fields(\[0\])?\.(ssl|peer_cert)_\w+: string => <nil>$'
-        - '^http .*\.properties(\.headers: \{\} => -|: - => \{\})$'
+        - '^http .*\.properties\.headers: \{\} => -$'
     - subject: '`disk_reads`, `disk_writes` of the overview'
       rabbitmq: messages
       brokerd: blocks that were loaded, and group commits
@@ -584,6 +636,8 @@
     - subject: mirroring keys (`ha-*`) in policies
       rabbitmq: refused
       brokerd: dropped with a warning; a policy with no other keys is dropped too
+      matches:
+        - '^row mirroring keys: 400 => 204$'
     - subject: '`default_queue_type: classic`, which RabbitMQ exports even if it was never set'
       rabbitmq: applied
       brokerd: applied, with a warning if it overrides a `quorum` default of the node or vhost. The warning appears in `brokerctl`, the log and the HTTP `Warning` header
@@ -596,6 +650,8 @@
     - subject: policy key `queue-type`
       rabbitmq: refused as unknown, so remove such policies before importing there
       brokerd: applied
+      matches:
+        - '^row policy key queue-type: 400 => 201$'
     - subject: MD5 password hashes
       rabbitmq: accepted
       brokerd: accepted with a warning
@@ -640,7 +696,7 @@
       brokerd: classic queues too
       matches:
         - '^\w+ classic from \S*x-opt-note: - =>'
-        - '^amqp10 classic from \S*\]\.delivery-count: - =>'
+        - '^amqp10 classic from \S*\]\.delivery-count: - => its failures$'
     - subject: '`x-opt-deaths`'
       rabbitmq: first and last time
       brokerd: both are the first time, in whole seconds
@@ -668,8 +724,8 @@
       rabbitmq: leaves out the requeues of other protocols; a dead letter keeps the count, plus one if it was rejected
       brokerd: counts those requeues; a dead letter starts at 0
       matches:
-        - '^amqp10 quorum from \S*\]\.delivery-count: \S+ => uint'
-        - '^amqp10 classic from \S*\]\.delivery-count: uint'
+        - '^amqp10 quorum from \S*\]\.delivery-count: (-|uint\(\d+\)) => its failures and the requeues of other protocols$'
+        - '^amqp10 classic from \S*\]\.delivery-count: uint\(\d+\) after a quorum queue => (-|its failures)$'
 
 - name: stomp
   page: stomp.md
@@ -832,7 +888,7 @@
       brokerd: 'count as for 0-9-1: `released` is a confirm, and so is the acceptance of QoS 0 among messages of QoS 1. Kinds of deliveries, routed messages and sizes are counted too'
       why: all protocols share the counters
       matches:
-        - '^counter \w+(_confirmed_total\[protocol="(amqp10|mqtt\d+)"\]|received_confirm_total\[protocol="mqtt\d+"\]): \d+ => \d+$'
+        - '^counter rabbitmq_global_messages_confirmed_total\[protocol="amqp10"\]: 4 => 6$'
         - '^counter \w+(consume_manual_ack_total\[protocol="amqp10".*|(routed_total|bytes_count)\[protocol="stream"\]): - =>'
 
 - name: mqtt

@@ -16,6 +16,22 @@
 // follows them. The generator avoids what RabbitMQ itself leaves to timing, such as the order of
 // dead letters from two queues.
 //
+// RabbitMQ has one node. Two in three random programs give brokerd three, and use any of them in
+// each step.
+//
+// # Bad days
+//
+//	make baddays DAYS=35           35 new days, with faults of up to 40 s
+//	make baddays DAYS=1 DAY=17     one day again
+//
+// TestBadDays runs three nodes of each broker with default settings. On each day one node is paused,
+// isolated, cut off from one other node, short of memory or disk, killed or restarted. Several
+// programs meet that fault. Each has queues of all kinds but streams, and publishers and consumers of
+// AMQP 0-9-1 on all nodes, which work before, during and after it.
+//
+// Whatever RabbitMQ has kept in the end, brokerd must have kept: connections, queues, bindings,
+// consumers and messages, confirmed or not. It may keep more. outages.yaml lists the exceptions.
+//
 // # The last release as an oracle
 //
 //	make oracle SEEDS=200                  an upgrade from the last release

@@ -15,8 +15,7 @@ import (
 // listen collects the events with these keys, for readEvents.
 func (g *generator) listen(keys ...string) {
 	g.add(fmt.Sprint("listen to the events ", keys), func(s *side) {
-		s.channel()
-		ch := must(s.conn.Channel())
+		ch := s.newChannel()
 		q := must(ch.QueueDeclare("", false, false, true, false, nil))
 		for _, key := range keys {
 			check(ch.QueueBind(q.Name, key, "amq.rabbitmq.event", false, nil))

@@ -22,7 +22,7 @@ type object = map[string]any
 type verbatim string
 
 // volatile matches the parts of a text that differ between two runs on one broker.
-var volatile = regexp.MustCompile(`127\.0\.0\.1:\d+|member\d@localhost|session-[\w-]+|amq\.(gen|ctag)-[\w-]+`)
+var volatile = regexp.MustCompile(`127\.0\.0\.1:\d+|(rabbit|member\d)@localhost|session-[\w-]+|amq\.(gen|ctag)-[\w-]+`)
 
 // note adds a fact for each leaf of v, with its type.
 func (f facts) note(path string, v any) {

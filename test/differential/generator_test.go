@@ -77,6 +77,10 @@ func generate(seed uint64, v variant) *program {
 		pick(g, g.publish, g.publish, g.publish, g.publish, g.publish, g.publish, g.read, g.read, g.read, g.read, g.bind, g.inspect,
 			pick(g, g.addSession, g.setPolicy), pick(g, g.shovel, g.expire, g.retry, g.overflow, g.purge))()
 		g.settle()
+		if !g.restarts && g.oneIn(4) {
+			pick(g, g.transact, g.transact, g.singleActive, g.autoDelete)()
+			g.settle()
+		}
 	}
 	for _, q := range g.inputs {
 		if q.kind == "stream" {

@@ -81,6 +81,12 @@ func readHTTP(s *side, r reading) (list []received) {
 	for _, m := range messages {
 		o := m.(object)
 		body := string(must(base64.StdEncoding.DecodeString(o["payload"].(string))))
+		if properties, ok := o["properties"].(object); ok { // the field is a fact of its own, beside its content
+			for name, v := range properties {
+				o["properties."+name] = v
+			}
+			o["properties"] = object{}
+		}
 		o["payload"], list = body, append(list, received{body, o})
 	}
 	return list

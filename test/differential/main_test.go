@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"testing"
 
 	"github.com/brokerd/brokerd/test/kit/testdir"
@@ -35,27 +37,33 @@ func programDir(t *testing.T) string {
 	return dir
 }
 
+// threeReplicas matches what a queue reports because it has more nodes than on RabbitMQ.
+var threeReplicas = table{{Rows: []row{{Matches: []*regexp.Regexp{regexp.MustCompile(`^amqp10 .*\.replicas\.array\[[12]\]: - => "\*"$`)}}}}}
+
+// TestDifferential compares one node of RabbitMQ with one of brokerd, and for two in three random
+// programs with a cluster.
 func TestDifferential(t *testing.T) {
 	dir := programDir(t)
 	l, program := newLogins(dir), filepath.Join(dir, "rabbitmq-server")
 	rabbit := startRabbitMQ(t, l)
 	testmust.Succeed(t, testproc.Build(t.Context(), "brokerd", program, "-tags", testproc.Checked))
-	playAll(t, pair{rabbit, startBrokerd(t, l, program)})
-}
-
-func playAll(t *testing.T, brokers pair) {
+	one, three := pair{rabbit, startBrokerd(t, l, program)}, pair{rabbit, startCluster(t, l, program).anyNode()}
 	known := readTable(t, differencesFile)
 	for _, s := range surfaces {
 		t.Run(s.name, func(t *testing.T) {
 			g := newGenerator(s.name, 0)
 			s.write(g)
-			g.play(t, brokers, known)
+			g.play(t, one, known)
 		})
 	}
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			generate(seed, variant{}).play(t, brokers, known)
+			if seed%3 == 0 {
+				generate(seed, variant{}).play(t, one, known)
+			} else {
+				generate(seed, variant{}).play(t, three, slices.Concat(known, threeReplicas))
+			}
 		})
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -31,6 +33,8 @@ type step struct {
 	run  func(*side)
 	// repeat marks a step without effects. It runs until the brokers agree.
 	repeat bool
+	// differs marks a step that shows a row of differences.yaml. It fails if the brokers agree.
+	differs bool
 }
 
 func (p *program) add(text string, run func(*side)) {
@@ -38,21 +42,41 @@ func (p *program) add(text string, run func(*side)) {
 }
 
 func (p *program) await(text string, run func(*side)) {
-	p.steps = append(p.steps, step{text, run, true})
+	p.steps = append(p.steps, step{text: text, run: run, repeat: true})
 }
 
 // side is the state of one program on one broker.
 type side struct {
 	*broker
+	link                      // to that node
+	parked   map[*broker]link // to the other nodes
 	vhost    string
-	facts    facts // of the current step
-	conn     *amqp.Connection
-	ch       *amqp.Channel
-	returns  chan amqp.Return
+	facts    facts               // of the current step
+	requeues map[string][]string // see explainCounts
+	rivals   *rivals
 	sessions map[string]*testmqtt.Client
 	events   <-chan amqp.Delivery
 	counters map[string]float64
 	cleanups []func(*side)
+}
+
+// link is a side's connection of AMQP 0-9-1 to one node.
+type link struct {
+	conn    *amqp.Connection
+	ch      *amqp.Channel
+	returns chan amqp.Return
+}
+
+// moveTo lets the side use another node, if the broker has several. Any number stands for one.
+func (s *side) moveTo(node int) {
+	if len(s.peers) > 0 {
+		if s.parked == nil {
+			s.parked = map[*broker]link{}
+		}
+		s.parked[s.broker] = s.link
+		s.broker = s.peers[node%len(s.peers)]
+		s.link = s.parked[s.broker]
+	}
 }
 
 // failure is the panic that ends a step which cannot go on.
@@ -69,13 +93,22 @@ func must[T any](v T, err error) T {
 	return v
 }
 
+func either[T any](first bool, a, b T) T {
+	if first {
+		return a
+	}
+	return b
+}
+
 var patience = 2 * testwait.Patience
 
 // poll reports whether ok returns true in time.
-func poll(ok func() bool) bool {
+func poll(ok func() bool) bool { return pollFor(patience, ok) }
+
+func pollFor(limit time.Duration, ok func() bool) bool {
 	begin := time.Now()
 	for pause := time.Millisecond; !ok(); pause = min(2*pause, time.Second/2) {
-		if time.Since(begin) > patience {
+		if time.Since(begin) > limit {
 			return false
 		}
 		time.Sleep(pause)
@@ -122,8 +155,10 @@ func (s *side) close() (err error) {
 	for _, cleanup := range slices.Backward(s.cleanups) {
 		err = errors.Join(err, s.try(cleanup))
 	}
-	if s.conn != nil {
-		_ = s.conn.Close() // a step may have broken it
+	for node := range max(1, len(s.peers)) {
+		if s.moveTo(node); s.conn != nil {
+			_ = s.conn.Close() // a step may have broken it
+		}
 	}
 	return err
 }
@@ -150,7 +185,7 @@ type game struct {
 func (p *program) begin(brokers pair) *game {
 	g := &game{program: p}
 	for i, b := range brokers {
-		g.sides[i] = &side{broker: b, vhost: p.vhost, sessions: map[string]*testmqtt.Client{}}
+		g.sides[i] = &side{broker: b, vhost: p.vhost, sessions: map[string]*testmqtt.Client{}, requeues: map[string][]string{}}
 	}
 	return g
 }
@@ -158,7 +193,10 @@ func (p *program) begin(brokers pair) *game {
 // advance runs the steps that are left of the first n.
 func (g *game) advance(n int, known table) {
 	for ; g.done < n && !g.parted; g.done++ {
-		step := g.steps[g.done]
+		step, node := g.steps[g.done], int(crc32.ChecksumIEEE(fmt.Append(nil, g.name, g.done))%3)
+		if g.sides[1].moveTo(node); len(g.sides[1].peers) > 0 {
+			step.text = fmt.Sprintf("(node %d) %s", node, step.text)
+		}
 		lines, goOn := step.compare(g.sides, known)
 		if g.parted = !goOn; !step.repeat || len(lines) > 0 {
 			g.listing += fmt.Sprintf("%3d %s\n", g.done+1, strings.ReplaceAll(step.text, "\n", "\n      "))
@@ -192,6 +230,9 @@ func (s step) compare(sides [2]*side, known table) (lines []string, goOn bool) {
 	})
 	if cmp.Or(errs[:]...) != nil {
 		return []string{fmt.Sprintf("the step failed: %v => %v", errs[0], errs[1])}, false
+	}
+	if s.differs && maps.Equal(sides[0].facts, sides[1].facts) {
+		lines = append(lines, fmt.Sprintf("the brokers agree, against %s: %v", differencesFile, sides[0].facts))
 	}
 	return lines, agreed && !slices.ContainsFunc(lines, aboutMessages.MatchString)
 }

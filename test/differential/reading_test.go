@@ -50,7 +50,11 @@ func (g *generator) read() {
 		g.readStream(q)
 		return
 	}
-	q, r, count := pick(g, g.queues...), pick(g, readers...), 1+g.IntN(4)
+	g.readSome(pick(g, g.queues...), pick(g, readers...))
+}
+
+func (g *generator) readSome(q queue, r reader) {
+	count := 1 + g.IntN(4)
 	if r.protocol == "stomp" {
 		count = all
 	}
@@ -76,9 +80,45 @@ func requeues(outcome string) bool {
 func (g *generator) take(q queue, r reader, count int, outcomes ...string) {
 	g.add(fmt.Sprintf("%s up to %d of %s over %s, and %s", r.how, count, q.name, r.protocol, strings.Join(outcomes, ", ")), func(s *side) {
 		if n := min(count, s.depth(q.name)); n > 0 {
-			s.facts.noteMessages(r.protocol+" "+q.kind, r.read(s, reading{queue: q.name, count: n, outcomes: outcomes}))
+			how := reading{queue: q.name, count: n, outcomes: outcomes}
+			list := r.read(s, how)
+			if !g.restarts {
+				s.explainCounts(q, r.protocol, how, list)
+			}
+			s.facts.noteMessages(r.protocol+" "+q.kind, list)
 		}
 	})
+}
+
+// explainCounts names the delivery-count of AMQP 1.0 if it is what the manual promises for the
+// message's requeues so far, so that differences.yaml can accept that number alone. It then records
+// the requeues of this reading.
+func (s *side) explainCounts(q queue, protocol string, r reading, list []received) {
+	for i, m := range list {
+		key := q.name + label.FindString(m.body)
+		failures, others := 0, 0
+		for _, requeue := range s.requeues[key] {
+			if requeue == "amqp10 fail" || requeue == "amqp10 abandon" {
+				failures++
+			} else if !strings.HasPrefix(requeue, "amqp10") {
+				others++
+			}
+		}
+		annotations, _ := m.fields["annotations"].(object)
+		died, _ := annotations[":x-last-death-queue"].(string)
+		switch count, _ := m.fields["delivery-count"].(verbatim); {
+		case count == "":
+		case q.kind == "quorum" && others > 0 && count == verbatim(fmt.Sprintf("uint(%d)", failures+others)):
+			m.fields["delivery-count"] = verbatim("its failures and the requeues of other protocols")
+		case q.kind == "classic" && count == verbatim(fmt.Sprintf("uint(%d)", failures)):
+			m.fields["delivery-count"] = verbatim("its failures")
+		case q.kind == "classic" && strings.Contains(died, "-quorum"):
+			m.fields["delivery-count"] = count + " after a quorum queue"
+		}
+		if outcome := r.outcome(either(protocol == "http", 0, i)); requeues(outcome) {
+			s.requeues[key] = append(s.requeues[key], protocol+" "+outcome)
+		}
+	}
 }
 
 // mark publishes a marker, and returns a reading that ends with it.

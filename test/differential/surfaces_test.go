@@ -17,7 +17,8 @@ import (
 var surfaces = []struct {
 	name  string
 	write func(*generator)
-}{{"metrics", everyMetric}, {"events", everyEvent}, {"links", linkEvents}, {"management", everyRequest10}, {"refusals", refusalsHTTP}, {"fields", everyField}}
+}{{"metrics", everyMetric}, {"events", everyEvent}, {"links", linkEvents}, {"management", everyRequest10}, {"refusals", refusalsHTTP}, {"fields", everyField},
+	{"rows", showRows}}
 
 // everyRequest10 sends each management request of AMQP 1.0 with each kind of login.
 func everyRequest10(g *generator) {

@@ -38,7 +38,9 @@ type row struct {
 // aboutMessages matches the lines that say which messages have arrived. No row can excuse them.
 var aboutMessages = regexp.MustCompile(`^messages `)
 
-func readTable(t *testing.T, file string) (known table) {
+func readTable(t *testing.T, file string) table { return readYAML[table](t, file) }
+
+func readYAML[T any](t *testing.T, file string) (known T) {
 	content, err := os.ReadFile(file)
 	testmust.Succeed(t, err)
 	d := yaml.NewDecoder(bytes.NewReader(content))
@@ -152,6 +154,11 @@ func TestRowsAreNarrow(t *testing.T) {
 		{"amqp10 classic from stomp[0].first-acquirer", "", "true"},
 		{"amqp10 quorum from mqtt[0].correlation-id", `bytes"c1"`, `"c1"`},
 		{"amqp10 PUT /auth/tokens as anonymous status", "204", "403"},
+		{"amqp10 classic from amqp091[0].delivery-count", "", "uint(2)"},
+		{"amqp10 classic from amqp091[0].delivery-count", "uint(1)", ""},
+		{"amqp10 quorum from amqp091[0].delivery-count", "uint(1)", "uint(7)"},
+		{`counter rabbitmq_global_messages_confirmed_total[protocol="amqp10"]`, "4", "3"},
+		{"http classic from amqp10[0].properties", "[]", ""},
 		{"mqtt session from amqp091[0].qos", "1", "0"},
 		{"stomp classic from amqp091[0].colour", `"red"`, ""},
 		{"http POST exchanges/~/amq.default/publish as guest status", "400", "200"},
