@@ -46,7 +46,7 @@ func (c *checker) checkInterruptions() {
 // mayInterrupt reports whether a fault may have reached a client during s.
 func (c *checker) mayInterrupt(conn *Connection, s Span) bool {
 	node := conn.Node
-	if conn.Prefetch == 0 && (c.Linked || c.Entry || c.FannedOut) || conn.Protocol == MQTT { // it depends on other queues too
+	if conn.Prefetch == 0 && (c.Linked || c.Entry || c.FannedOut) || conn.Aside || conn.Protocol == MQTT { // it depends on other queues too
 		node = ""
 	}
 	// On a busy machine, nodes can take each other for lost without a fault.

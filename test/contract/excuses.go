@@ -97,7 +97,9 @@ var excuses = []struct {
 
 	// "The latest acknowledgements may be lost; those messages return as redelivered." The node of a
 	// consumer repeats its settlements to each new leader, so the loss of a leader loses none.
-	{lostSettlement, Crash | Reset | Stop | Drain, clientNode, allQueues, onset, lateTime},
+	{lostSettlement, Crash | Reset, clientNode, allQueues, onset, lateTime},
+	// "Graceful restart: No acknowledgement is lost either", unless the node finds no leader for it.
+	{lostSettlement, Stop, clientNode, allQueues, start, lateTime},
 	{lostSettlement, Losses &^ Drain, queueNode, classicQueues, end, noticeTime},
 	// "The network link between two nodes fails: Messages in flight may be redelivered."
 	{lostSettlement, splits | Stall, clientNode, allQueues, end, lateTime},
@@ -281,9 +283,15 @@ func (c *checker) takenBack(d *Delivery, by time.Duration) bool {
 	if d.By.AutoAck && c.doubts(heldSettlement, "").touch(Span{d.From, min(d.From+storeTime, by)}) {
 		return true // the leader acknowledges, and no node repeats that to the next
 	}
-	return d.By.To <= held+c.clockError() && (c.RealTime || d.By.Err != nil || d.To > by || d.Outcome == Open) ||
-		c.outlived(d, by) || c.doubts(lostDisk, node).touch(Span{d.From, by}) ||
-		c.doubts(lostSettlement, node).touch(Span{d.From, min(c.storedBy(held), by)})
+	unsafe := Span{d.From, min(c.storedBy(held), by)}
+	switch {
+	case d.By.To <= held+c.clockError() && (c.RealTime || d.To > by || d.Outcome == Open): // the consumer has left with it
+	case d.By.Err != nil && d.By.To <= unsafe.To+c.clockError(): // or was sent away
+	case c.outlived(d, by), c.doubts(lostDisk, node).touch(Span{d.From, by}), c.doubts(lostSettlement, node).touch(unsafe):
+	default:
+		return false
+	}
+	return true
 }
 
 // outlived reports whether the lease of a delivery may have ended by then.

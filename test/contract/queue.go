@@ -94,6 +94,7 @@ type Connection struct {
 	Prefetch      int // of a consumer; 0 for a publisher
 	Transactional bool
 	SeesLinks     bool // its protocol shows the mark that Delivery.Relayed stands for
+	Aside         bool // it consumes from the dead-letter queue, or from a restored copy
 	AutoAck       bool
 	Err           error // nil if the client has ended it
 }

@@ -56,8 +56,8 @@ func (c *checker) checkRepeats() {
 	}
 }
 
-// QuorumAcks is the row of a Tally that counts what consumers of quorum queues have acknowledged, and
-// those acknowledgements whose message could have returned unnoticed.
+// QuorumAcks is the row of a Tally for the acknowledgements that consumers of quorum queues have sent
+// within their lease. It counts one as excused if its message could have returned unnoticed.
 const QuorumAcks = "again (quorum acks)"
 
 // checkReturns requires that a message is with one consumer at a time, and stays away once it is
@@ -78,7 +78,7 @@ func (c *checker) checkReturns() {
 			excused := c.mayReturn(o, Never) || c.copied(id, Never) && slices.ContainsFunc(c.Connections, func(conn *Connection) bool {
 				return conn.Prefetch > 0 && conn.To > o.From && c.mayGetCopy(conn, o.Relayed, o)
 			})
-			if c.counts.count("again", excused); o.Outcome == Acked && c.replicated(o.To) && !o.By.AutoAck {
+			if c.counts.count("again", excused); o.Outcome == Acked && c.replicated(o.To) && !o.By.AutoAck && !c.outlived(o, Never) {
 				c.counts.count(QuorumAcks, excused)
 			}
 			for _, d := range c.dead[id] {

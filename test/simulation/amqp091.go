@@ -182,6 +182,8 @@ func (s *subscription) get091() error {
 		s.hold(s.note091(m), func(o contract.Outcome) error { settled <- settle091(m, o, false); return nil })
 		select {
 		case err = <-settled:
+		case closed := <-ch.closed:
+			return cmp.Or(closed, amqp.ErrClosed)
 		case <-s.socket.ctx.Done():
 		}
 	}

@@ -48,7 +48,9 @@ func (c *consumer) run() {
 	}
 	c.reconnect(c.serving, func(nc *socket, record *contract.Connection) error {
 		s := &subscription{c, nc, record, make(chan heldDelivery, maxPrefetch), nil}
-		c.Locked(func() { record.Prefetch = 1 + c.rng.IntN(maxPrefetch) })
+		c.Locked(func() {
+			record.Prefetch, record.Aside = 1+c.rng.IntN(maxPrefetch), c.queue == letterQueue || c.vhost != c.lane.vhost
+		})
 		receive := map[part]func() error{
 			consume091: s.receive091, consumeTx: s.receive091, consumeAuto: s.receiveAuto,
 			consumeGet: s.get091, consume10: s.receive10, consumeSTOMP: s.receiveSTOMP,

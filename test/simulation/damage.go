@@ -20,12 +20,22 @@ const (
 // damage plays one node's part. The first node falls behind. Then all die, and the second loses what
 // it has written to its journal since. These two return first, and must wait for the others.
 func (w *world) damage(e event, n *testcluster.Node, rank int) error {
-	if rank == 0 {
-		n.Kill()
-	}
 	name, size := journalEnd(n)
-	time.Sleep(behindTime)
-	n.Kill()
+	if rank > 0 {
+		time.Sleep(behindTime)
+	}
+	crash := incident(kill, n)
+	crash.Name = "crash"
+	return w.Record(crash, func() error {
+		if n.Kill(); rank == 0 {
+			time.Sleep(behindTime)
+		}
+		return w.restartDamaged(e, n, rank, name, size)
+	})
+}
+
+// restartDamaged starts a node again. The second loses what follows size in that file of its journal.
+func (w *world) restartDamaged(e event, n *testcluster.Node, rank int, name string, size int64) error {
 	time.Sleep(time.Millisecond)
 	// A second damage could hit the only intact copy.
 	first := w.Events[slices.IndexFunc(w.Events, func(e event) bool { return e.Part == damage })] == e

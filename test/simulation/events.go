@@ -45,7 +45,7 @@ var (
 
 // effects says what each event does to the cluster, and so what it excuses. The others excuse nothing.
 var effects = map[part]contract.Effect{
-	kill: contract.Crash, killAll: contract.Crash, damage: contract.Crash | contract.PowerCut,
+	kill: contract.Crash, killAll: contract.Crash, damage: contract.PowerCut,
 	powerCut: contract.Crash | contract.PowerCut, blackout: contract.Crash | contract.PowerCut,
 	restart: contract.Stop, leave: contract.Stop | contract.Drain, join: contract.Slow, drain: contract.Drain,
 	slowDisk: contract.Slow, slowLink: contract.Slow, hungDisk: contract.Stall,
@@ -59,7 +59,7 @@ var effects = map[part]contract.Effect{
 // incident returns the record of an event that strikes the given nodes, or else all.
 func incident(p part, nodes ...*testcluster.Node) contract.Incident {
 	i := contract.Incident{Name: string(p), Effect: effects[p]}
-	if i.Effect&(contract.Crash|contract.Reset) == 0 || p == damage {
+	if i.Effect&(contract.Crash|contract.Reset) == 0 {
 		i.Struck = contract.Never
 	}
 	for _, n := range nodes {
