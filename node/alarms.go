@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -31,7 +32,10 @@ func (n *Node) diskLimit() int64 {
 	if limit == 0 {
 		return 0
 	}
-	return max(limit, n.store.Floor()+hardFloor(n.cfg.Store.MinFree), n.broker.Leaders().Replicas().Floor())
+	if n.broker.Adopted(upgrade.JournalAlarm) {
+		limit = max(limit, n.broker.Leaders().Replicas().Floor())
+	}
+	return max(limit, n.store.Floor()+hardFloor(n.cfg.Store.MinFree))
 }
 
 // watchResources raises and ends the alarms until the node stops.

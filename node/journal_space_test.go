@@ -9,6 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	. "github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
@@ -19,12 +20,16 @@ import (
 func TestDiskAlarmGuardsAndShrinksJournal(t *testing.T) {
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
-		c := testcluster.Start(t, 1, func(cfg *config.Config) { cfg.Store.MinFree = 1 << 20 })
+		c := testcluster.Start(t, 1, func(cfg *config.Config) { cfg.Store.MinFree = 1 << 20 }, testcluster.UpgradedFrom(t, meta.Release04))
 		n := c.Nodes[0]
 		ch := newChannel(t, orPanic(c.DialAMQP(n.URL())))
 		ch.declare("q", amqp.Table{"x-queue-type": "quorum"})
 		file := n.Config.Machine.JournalFileSize
 		ch.send("", "q", nil, strings.Repeat("x", int(2*file)))
+		if got := n.Node().Host().Usage().DiskMin; got != 64<<20 {
+			t.Errorf("before the upgrade is finished, publishers are blocked below %d, want 64 MiB", got)
+		}
+		testmust.Succeed(t, n.FinishUpgrade(false))
 		if got, want := n.Node().Host().Usage().DiskMin, 64<<20+file; got != want {
 			t.Errorf("publishers are blocked below %d, and the journal stops growing below %d", got, want)
 		}

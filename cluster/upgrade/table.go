@@ -29,6 +29,7 @@ const (
 	StoredAnnotations
 	SharedBodies
 	FrozenRestores
+	JournalAlarm
 )
 
 // Row describes a Change.
@@ -81,6 +82,8 @@ var table = [...]Row{
 		Summary: "Quorum queues store a large body once for all that get it."},
 	FrozenRestores: {Name: "frozen-restores", Release: meta.Release05, Format: meta.FeatureFreezing,
 		Summary: "Queues are frozen until their restore has finished, and an interrupted restore can be run again."},
+	JournalAlarm: {Name: "journal-alarm", Release: meta.Release05,
+		Summary: "With quorum queues, streams or an audit trail, a `store.min_free` below 128 MiB counts as 128 MiB."},
 }
 
 // All yields the changes, oldest first. The rows must not be written to.
