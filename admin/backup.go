@@ -53,6 +53,11 @@ func (svc *backupService) ListBackup(r *adminv1.ListBackupRequest, stream grpc.S
 	}
 	d := definitions.Export(s, r.GetVhost())
 	first := &adminv1.ListBackupResponse{}
+	for _, u := range cluster.UnfinishedRestores(s) {
+		if u.VHost != "" && (r.GetVhost() == "" || r.GetVhost() == u.VHost) {
+			first.Warnings = append(first.Warnings, text(fmt.Sprintf("vhost '%s' lacks messages, because its restore is unfinished", u.VHost)))
+		}
+	}
 	for _, w := range d.Warnings {
 		if w.Field == string(definitions.Users) {
 			continue // RabbitMQ's support for password hashes does not matter to a backup

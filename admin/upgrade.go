@@ -153,8 +153,9 @@ func (svc *upgradeService) RestoreBehaviour(ctx context.Context, r *adminv1.Rest
 	if err != nil || release == s.Behaviour() {
 		return &adminv1.RestoreBehaviourResponse{}, toStatus(err)
 	}
+	restores := svc.broker.RestoresAll()
 	for q := range s.Queues() {
-		if !q.Exclusive {
+		if !q.Exclusive && (!restores || !svc.broker.Frozen(q)) {
 			return nil, notHere("the cluster has queues, which keep the behaviour of release %s", s.Behaviour())
 		}
 	}

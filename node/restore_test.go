@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/admin/backup"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
@@ -106,6 +107,11 @@ func TestRestoreAgain(t *testing.T) {
 			interrupt(backup.RestoreOptions{VHost: "/", As: "copy"}, queues+1)
 		}
 		ch.send("", "work", nil, "not frozen")
+		var warnings []string
+		orPanic(backup.Create(t.Context(), c.Nodes[0].Admin(), t.TempDir(), backup.CreateOptions{Warn: func(w string) { warnings = append(warnings, w) }}))
+		if !slices.Contains(warnings, "vhost 'copy' lacks messages, because its restore is unfinished") {
+			t.Errorf("a backup of a half-restored vhost warns only of %q", warnings)
+		}
 		orPanic(adminv1.NewVHostServiceClient(c.Nodes[0].Admin()).DeleteVHost(t.Context(), &adminv1.DeleteVHostRequest{Name: "copy"}))
 		if left := cluster.UnfinishedRestores(c.Nodes[0].Broker().State()); len(left) > 0 {
 			t.Errorf("a deleted vhost leaves %v", left)
@@ -130,4 +136,38 @@ func TestBackupCarriesBehaviour(t *testing.T) {
 			t.Errorf("the restored cluster has the behaviour of %s", got)
 		}
 	})
+}
+
+func TestBackupWithoutBehaviourLosesNothing(t *testing.T) {
+	t.Parallel()
+	shovel := func(c *three, _ *channel) {
+		orPanic(c.Nodes[0].Admin().PutParameter(c.t.Context(), &adminv1.PutParameterRequest{Parameter: &adminv1.Parameter{Vhost: "/", Component: "shovel",
+			Name: "s", Value: `{"src-uri": "amqp://", "src-exchange": "amq.fanout", "dest-uri": "amqp://", "dest-exchange": "amq.direct"}`}}))
+		time.Sleep(5 * time.Second)
+	}
+	for name, test := range map[string]struct {
+		from, want meta.Release
+		furnish    func(*three, *channel)
+	}{
+		"plain":           {meta.Release03, meta.Release04, func(_ *three, ch *channel) { ch.declare("orders", nil) }},
+		"policies":        {meta.Release03, meta.Release03, (*three).fillUnderTwoPolicies},
+		"shovel of 0.3.0": {meta.Release03, meta.Release03, shovel},
+		"shovel of 0.4.0": {meta.Release04, meta.Release04, shovel},
+	} {
+		t.Run(name, func(t *testing.T) {
+			upgraded(t, test.from, 1, func(c *three, t *testing.T) {
+				test.furnish(c, c.channel(t, 0))
+				dir := t.TempDir()
+				orPanic(backup.Create(t.Context(), c.Nodes[0].Admin(), dir, backup.CreateOptions{}))
+				b := orPanic(backup.Open(dir))
+				b.Info.Behaviour = ""
+				c.Nodes[0].Kill()
+				n := testcluster.Start(t, 1, func(c *config.Config) { c.Queue.StrictPolicies = true }).Nodes[0]
+				orPanic(b.Restore(t.Context(), n.Admin(), backup.RestoreOptions{}))
+				if got := n.Broker().State().Behaviour(); got != test.want {
+					t.Errorf("the restored cluster has the behaviour of %s, want %s", got, test.want)
+				}
+			})
+		})
+	}
 }

@@ -57,6 +57,9 @@ func (b *Backup) Restore(ctx context.Context, conn grpc.ClientConnInterface, o R
 	} else if err == nil {
 		err = r.fillInOrder(ctx, func(q *Queue) bool { return q.Stream == nil })
 	}
+	if err == nil {
+		err = r.chooseBehaviour(ctx)
+	}
 	err = r.finish(ctx, err)
 	return r.progress, err
 }

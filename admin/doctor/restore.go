@@ -9,8 +9,11 @@ import (
 
 func (d *diagnosis) restores() {
 	for name, r := range cluster.UnfinishedRestores(d.Broker.State()) {
+		remedy := fmt.Sprintf("if it was interrupted, run it again; to go on with what is there: brokerctl parameters delete --global '%s'", name)
+		if r.VHost == "" && r.Node == "" {
+			remedy += ", and import the backup's definitions.json for its users and permissions"
+		}
 		d.found(warning, &adminv1.Finding{Vhost: r.VHost, Finding: "queues are frozen, so their publishers and consumers wait",
-			Evidence: fmt.Sprintf("the restore of %s is unfinished", r.Source),
-			Remedy:   fmt.Sprintf("if it was interrupted, run it again; to go on with what is there: brokerctl parameters delete --global '%s'", name)})
+			Evidence: fmt.Sprintf("the restore of %s is unfinished", r.Source), Remedy: remedy})
 	}
 }
