@@ -49,6 +49,12 @@ func (r UnfinishedRestore) lastCovered(s *meta.State) uint64 {
 	return r.After
 }
 
+// HoldsRestore reports whether p is an UnfinishedRestore, which names vhosts and queues of any tenant.
+func HoldsRestore(p *meta.Parameter) bool {
+	_, ok := restoreIn(p)
+	return ok
+}
+
 func restoreIn(p *meta.Parameter) (r UnfinishedRestore, ok bool) {
 	ok = p.VHost == "" && p.Component == "" && strings.HasPrefix(p.Name, restoreParameter) && json.Unmarshal(p.Value, &r) == nil
 	return r, ok && r.Source != "" && p.Name == r.Parameter()

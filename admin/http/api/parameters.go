@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -64,9 +65,11 @@ func deleteParameter(c *call) (any, error) {
 
 // listGlobalParameters omits user limits, which are stored globally but have their own route.
 func listGlobalParameters(c *call) (any, error) {
-	global := where(c.state().ParametersIn(""), func(p *meta.Parameter) bool { return p.Component == "" })
+	global := where(c.state().ParametersIn(""), func(p *meta.Parameter) bool { return p.Component == "" && c.seesGlobal(p) })
 	return answerItems(c, prepend(c.clusterID(), global), showGlobalParameter)
 }
+
+func (c *call) seesGlobal(p *meta.Parameter) bool { return c.isMonitor() || !cluster.HoldsRestore(p) }
 
 // clusterID imitates the parameter that holds RabbitMQ's cluster ID.
 func (c *call) clusterID() *meta.Parameter {
@@ -85,7 +88,7 @@ func getGlobalParameter(c *call) (any, error) {
 	if id := c.clusterID(); p == nil && c.params["name"] == id.Name {
 		p = id
 	}
-	if p == nil {
+	if p == nil || !c.seesGlobal(p) {
 		return nil, errNotFound
 	}
 	return showGlobalParameter(p, nil), nil

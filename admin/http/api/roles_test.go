@@ -197,3 +197,17 @@ func TestOwnThings(t *testing.T) {
 		}
 	}
 }
+
+func TestTenantsSeeNoRestore(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	r.expect(step{"PUT", "/api/global-parameters/internal_restore.secret", `{"value": {"source": "a backup", "vhost": "secret"}}`, 201, ""})
+	for tag, sees := range map[string]bool{"policymaker": false, "administrator": true} {
+		r.user(tag, tag, "")
+		for _, path := range []string{"/api/global-parameters", "/api/global-parameters/internal_restore.secret"} {
+			if a := r.ask(tag, "GET", path, ""); strings.Contains(a.body, "secret") != sees {
+				t.Errorf("%s as %s: %d %s", path, tag, a.status, a.body)
+			}
+		}
+	}
+}
