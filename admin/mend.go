@@ -110,7 +110,7 @@ func (svc *queueService) ListDelayedMessages(ctx context.Context, r *adminv1.Lis
 	st, err := h.engine.Status()
 	out := &adminv1.ListDelayedMessagesResponse{Messages: found.Messages, Total: uint64(st.Delayed)}
 	if r.GetExchange() {
-		out.Total = uint64(st.Ready)
+		out.Total = uint64(st.Ready + st.DeadLetters) // with those that are due and wait for their queues
 	}
 	if !found.End {
 		out.NextOffset = &found.NextOffset

@@ -53,6 +53,19 @@ func (b *Broker) LedQueues() iter.Seq2[*meta.Queue, queue.Status] {
 	}
 }
 
+// WaitingDue yields the stores of delayed exchanges that this node leads, with the number of their due
+// messages that wait to be sent, if there are any.
+func (b *Broker) WaitingDue(yield func(*meta.Queue, int) bool) {
+	for _, e := range b.engines.all() {
+		if e.def.Role() != meta.RoleDelay {
+			continue
+		}
+		if n := e.meter().Counters().DeadLetters; n > 0 && !yield(e.def, n) {
+			return
+		}
+	}
+}
+
 // LastContents yields queue.Queue.LastContents for each of LedQueues.
 func (b *Broker) LastContents(yield func(queue.Status, queue.Contents) bool) {
 	for _, e := range b.engines.all() {

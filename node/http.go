@@ -134,6 +134,9 @@ func (n *Node) snapshot() *metrics.Snapshot {
 		MessageMemory: n.memory.Resident(), MessageBudget: n.memory.Budget(), Migration: n.admin.Migration(),
 		DiskMinFree: n.diskLimit(), FewFiles: socket.Scarce(socket.Spare()),
 	}
+	for _, due := range n.broker.WaitingDue {
+		m.Queues.DeadLetters += due
+	}
 	if u := n.broker.Cluster().Unfit(); u != nil {
 		m.UnfitCause, m.UnfitReason = string(u.Cause), u.Error()
 	}

@@ -9,6 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
@@ -66,6 +67,12 @@ func TestMovesWaitForDiskSpace(t *testing.T) {
 			send()
 		}
 		expect("on a tight disk", 1, 1, 1, 3, 1)
+		admin := c.Nodes[0].Admin()
+		due := orPanic(admin.ListDelayedMessages(t.Context(), &adminv1.ListDelayedMessagesRequest{Vhost: "/", Name: "late", Exchange: true})).GetTotal()
+		found := orPanic(admin.Diagnose(t.Context(), &adminv1.DiagnoseRequest{Checks: []string{"waiting_dead_letters"}})).GetFindings()
+		if due != 2 || !slices.ContainsFunc(found, func(f *adminv1.Finding) bool { return f.GetObject() == "late" }) {
+			t.Errorf("the exchange shows %d of 2 due messages, and doctor finds %v", due, found)
+		}
 		if err := c.move(2, "roomy", 0, time.Minute); err == nil || !strings.Contains(err.Error(), "short of disk space") {
 			t.Errorf("a move to the tight disk: %v", err)
 		}

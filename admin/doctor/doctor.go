@@ -124,7 +124,7 @@ var checks = []struct {
 	{"failing_consumers", false, (*diagnosis).flows, "consumers that reject most messages, or requeue all"},
 	{"full_queues", false, (*diagnosis).flows, "a queue that blocks publishers, refuses messages, or loses them to a limit"},
 	{"paused_queues", false, (*diagnosis).flows, "a queue that an operator has paused"},
-	{"waiting_dead_letters", false, (*diagnosis).flows, "dead letters that their target queues do not take"},
+	{"waiting_dead_letters", false, (*diagnosis).waitingLetters, "dead letters and due messages that their target queues do not take"},
 	{"unroutable_messages", false, (*diagnosis).unroutable, "messages that reached no queue in the last ten minutes"},
 	{"alarms", false, (*diagnosis).alarms, "a resource alarm in force"},
 	{"quotas", true, (*diagnosis).quotas, "a quota that is reached, or nearly so"},

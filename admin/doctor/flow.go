@@ -57,6 +57,20 @@ func (d *diagnosis) flows() {
 	}
 }
 
+// waitingLetters adds due messages to flows. They also wait briefly in a burst, so only a tight disk
+// makes them a finding.
+func (d *diagnosis) waitingLetters() {
+	d.flows()
+	if len(d.Broker.Cluster().TightDisks()) == 0 {
+		return
+	}
+	for q, n := range d.Broker.WaitingDue {
+		exchange, _ := q.StoreOf()
+		d.found(warning, &adminv1.Finding{Vhost: q.VHost, Object: exchange, Finding: fmt.Sprintf("the due messages of exchange '%s' wait for disk space", exchange),
+			Evidence: fmt.Sprintf("%d messages", n), Remedy: "free disk space, or consume the queues that are to get them"})
+	}
+}
+
 // findTroubled returns the led queues that need attention.
 func (n *Node) findTroubled() (list []*adminv1.Queue) {
 	for q := range n.Queues {
