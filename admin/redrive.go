@@ -30,6 +30,7 @@ type redrive struct {
 	count  uint64 // most messages to send
 	most   int    // in a batch
 	pace   func(messages int) bool
+	writes bool // it began with the permission for to.exchange, and ends when that is lost
 }
 
 // RedriveMessages runs on the node that is asked, which knows the caller's rights.
@@ -88,7 +89,7 @@ func (svc *queueService) newRedrive(ctx context.Context, r *adminv1.RedriveMessa
 	toQueue := !r.GetOriginalExchange() && (r.GetSourceQueue() || svc.broker.Adopted(upgrade.RedriveToQueue))
 	// A publisher can forge x-death, so only those who may write to any queue can bypass the exchange.
 	d.to = destination{from: d.from.Name, exchange: r.Exchange, originalExchange: !toQueue || d.access.CheckPublish("") != nil}
-	d.source = &inPlace{queue.Scan{Handle: h}}
+	d.source, d.writes = &inPlace{queue.Scan{Handle: h}}, r.Exchange != nil && d.access.CheckPublish(r.GetExchange()) == nil
 	return d, h, nil
 }
 
@@ -168,6 +169,11 @@ func (d *redrive) offer(ctx context.Context, m *letter) error {
 	left := d.left
 	if err := d.add(ctx, m.Peeked, m.to); err != nil {
 		return err
+	}
+	if d.writes && d.left > left {
+		if err := d.access.CheckPublish(*d.to.exchange); err != nil {
+			return err
+		}
 	}
 	if d.pace != nil && d.left == left && !d.pace(1) {
 		return ctx.Err()

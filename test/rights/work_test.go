@@ -52,7 +52,7 @@ var table = map[string]work{
 
 	"ReadStream":                   {tag | password | readQueue, tail(tenant)},
 	"ReadStream, as administrator": {tag | password, tail(operator)},
-	"RedriveMessages": {tag | readQueue, func(s *site, q string) probe {
+	"RedriveMessages": {tag | readQueue | write, func(s *site, q string) probe {
 		s.queue(q)
 		for range 60 {
 			s.publish(q)
