@@ -259,7 +259,7 @@ store:
 #  sync: always
 ## Time between syncs with store.sync: interval.
 #  interval: 100ms
-## Free disk space below which publishers are blocked. Less than 64MiB counts as 64MiB: the store needs some of it to work.
+## Free disk space below which publishers are blocked. At least 64MiB apply, or 128MiB with quorum queues or streams: the node needs that much to empty its queues.
 #  min_free: 256MiB
 ## Pause between slow background passes that verify the stored messages and metadata, so that damage is found before the data is needed.
 #  scrub_interval: 6h
