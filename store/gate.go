@@ -5,9 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,7 +17,7 @@ import (
 // It does give up a compaction if it cannot open its directory afterwards, to sync it. So Badger
 // knows that directory as "gate/..", and the empty subdirectory exists only while every table that
 // the compaction has begun is whole and durable. Badger cleans all other paths, which removes the
-// detour.
+// detour. badger_hooks.go tells the gate what a compaction does.
 type gate struct {
 	path     string
 	retry    func(func() error)
@@ -69,11 +67,8 @@ func (g *gate) begun() {
 	g.retry(func() error { return os.RemoveAll(g.path) })
 }
 
-// mapped is called on the goroutine on which Badger has mapped a new table.
+// mapped is called before Badger writes to a table of a compaction.
 func (g *gate) mapped(name string) {
-	if !calledBy(".(*levelsController).subcompact") {
-		return
-	}
 	if f, err := os.Open(name); err == nil { // otherwise the compaction fails, and is repeated
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -110,16 +105,4 @@ func (g *gate) verifyWritten() bool {
 		_ = os.Mkdir(g.path, 0o750) // otherwise the compaction fails, and is repeated
 	}
 	return g.missing == 0 || failed
-}
-
-// calledBy reports whether the name of a function on this goroutine's stack contains part.
-func calledBy(part string) bool {
-	var pcs [32]uintptr
-	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs[:])])
-	for {
-		frame, more := frames.Next()
-		if found := strings.Contains(frame.Function, part); found || !more {
-			return found
-		}
-	}
 }

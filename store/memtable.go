@@ -120,6 +120,8 @@ func (c *committer) commitTxn(txn *badger.Txn, keys, values int64) error {
 	if values > 0 {
 		c.valueLog.prepare(values + maxEntryHeader) // findEnd reads the header that follows
 	}
+	c.s.touchLog(c.valueLog)
+	c.s.touchLog(c.keyLog)
 	err := txn.CommitAt(ts, nil)
 	if err := c.persist(func() (int, error) { return 0, errors.Join(c.keyLog.follow(), c.valueLog.follow()) }); err != nil {
 		return err

@@ -53,8 +53,8 @@ func (m *mapping) touch(from, to int64) (err error) {
 	return nil
 }
 
-// touchLog returns when Badger can append the current transaction to a log. It runs on Badger's
-// goroutine, while the committer waits.
+// touchLog returns when Badger can append the current transaction to a log. It runs on the
+// committer, or on Badger's goroutine while the committer waits.
 func (s *Store) touchLog(l *activeLog) {
 	if l == nil || l.mapping == nil || l.coming == 0 {
 		return

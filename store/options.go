@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
@@ -62,7 +61,7 @@ type Options struct {
 	// Slack is the number of garbage bytes in the value log that is left alone while the store is
 	// busy: default 192 MiB.
 	Slack int64
-	// Machine may delay writes.
+	// Machine may delay writes, and may declare the data disposable.
 	Machine machine.Machine
 	// Logger is slog.Default() by default.
 	Logger *slog.Logger
@@ -83,6 +82,8 @@ type Options struct {
 	datasync func(*os.File) error
 	// onMap is called with the path of each file that Badger is about to map; only tests set it.
 	onMap func(name string)
+	// onLog is called with the format of each of Badger's log lines, before its hook; likewise.
+	onLog func(format string)
 }
 
 // partLen is the length of the parts that a longer value is split into. Badger refuses a value
@@ -175,51 +176,3 @@ func (s *Store) badgerOptions() badger.Options {
 // formatVersion is the version of the keys and values; Badger refuses to open a directory of
 // another one.
 const formatVersion = 1
-
-// badgerLog forwards Badger's warnings and errors, and drops its informational lines. Unreadable
-// values are logged at debug level only, because Load reports them with queue and offset.
-type badgerLog struct{ s *Store }
-
-func (b badgerLog) Errorf(f string, a ...any) {
-	if strings.HasPrefix(f, "Unable to read: Key") || strings.HasPrefix(f, "Key: ") {
-		b.s.opt.Logger.Debug("badger: " + trimLine(f, a))
-		return
-	}
-	if f == "while deleting file: %s, err: %v" {
-		b.s.compactor.leftovers.Store(fmt.Sprint(a[0]), nil)
-	}
-	b.s.opt.Logger.Error("badger: " + trimLine(f, a))
-	b.s.reportTrouble(errors.New(trimLine(f, a)))
-}
-
-func (b badgerLog) Warningf(f string, a ...any) {
-	if !strings.Contains(f, "LOG Compact FAILED") && !strings.HasPrefix(f, "While running doCompact") { // the compactor reports it
-		b.s.opt.Logger.Warn("badger: " + trimLine(f, a))
-	}
-}
-
-func (b badgerLog) Infof(string, ...any) {}
-
-// Debugf is called on Badger's goroutines, right before the writes that the store must guard.
-func (b badgerLog) Debugf(f string, a ...any) {
-	switch {
-	case f == "writeRequests called. Writing to value log":
-		b.s.touchLog(b.s.valueLog)
-	case f == "Writing to memtable":
-		b.s.touchLog(b.s.keyLog)
-	case strings.HasPrefix(f, "Flushing memtable, mt.size="):
-		b.s.awaitNextMemtable()
-	case strings.HasPrefix(f, "[%d] LOG Compact. Added %d keys."):
-		if a[1] != uint64(0) {
-			b.s.gate.begun()
-		}
-		b.s.touchDiscards()
-	case f == "Discard stats: %v":
-		b.s.gate.verify(b.s.opt.tableWait)
-	}
-}
-
-// trimLine formats a line of Badger's without its line break.
-func trimLine(format string, args []any) string {
-	return strings.TrimSpace(fmt.Sprintf(format, args...))
-}

@@ -85,3 +85,17 @@ func writeDirect(name string, b []byte, at int64) error {
 
 // takeError syncs a memory map for the error, which the kernel reports once to each open file.
 func takeError(mapped []byte) { _ = unix.Msync(mapped, unix.MS_SYNC) }
+
+// allocate reserves disk space for a range of f, which may lie behind its end. It does nothing on a
+// file system that cannot.
+func allocate(f *os.File, from, to int64) error {
+	for {
+		switch err := unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, from, to-from); err {
+		case unix.EINTR:
+		case nil, unix.EOPNOTSUPP, unix.ENOSYS:
+			return nil
+		default:
+			return &os.PathError{Op: "allocating", Path: f.Name(), Err: err}
+		}
+	}
+}

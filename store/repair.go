@@ -268,6 +268,9 @@ func (s *Store) repairTables(d *damage) error {
 			}
 		}
 	}
+	for id := range levels {
+		s.lastOldTable = max(s.lastOldTable, id)
+	}
 	if !rewrite {
 		return nil
 	}

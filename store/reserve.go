@@ -4,15 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-	"strings"
-	"sync"
 	"syscall"
 	"time"
-
-	"github.com/dgraph-io/badger/v4"
-
-	"github.com/brokerd/brokerd/internal/durable"
 )
 
 // Full disks
@@ -27,7 +20,8 @@ import (
 //	tables, starts of logs beforeMap; it waits for room, since Badger cannot be told of a failure
 //	MANIFEST, DISCARD      with each table, and before each compaction
 //
-// A compaction that cannot even create a table is stopped by the gate (gate.go).
+// beforeMap is in badger_hooks.go. A compaction that cannot even create a table is stopped by the
+// gate (gate.go).
 
 const (
 	// maxFolio is the largest unit of the page cache. A write through a memory map needs disk space
@@ -38,74 +32,6 @@ const (
 	manifestAhead = 64 << 10
 	roomPause     = 50 * time.Millisecond
 )
-
-// mappers has the open stores, by the resolved paths of their directories.
-var mappers sync.Map
-
-// watchMaps has beforeMap called for the store's files, until the result is called.
-func (s *Store) watchMaps() (stop func(), err error) {
-	dirs := []string{s.opt.Dir, s.values}
-	for i := range dirs {
-		if dirs[i], err = filepath.Abs(dirs[i]); err == nil {
-			dirs[i], err = filepath.EvalSymlinks(dirs[i])
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	for _, dir := range dirs {
-		mappers.Store(dir, s)
-	}
-	return func() {
-		for _, dir := range dirs {
-			mappers.CompareAndDelete(dir, s)
-		}
-	}, nil
-}
-
-// beforeMap returns when Badger can write to a file of which it is about to map length bytes. It
-// runs on Badger's goroutine.
-func (s *Store) beforeMap(name string, length int64) {
-	s.gate.armed.Store(true)
-	if s.opt.onMap != nil {
-		s.opt.onMap(name)
-	}
-	switch ext := filepath.Ext(name); {
-	case ext == ".vlog" && length != 2*s.opt.ValueFile:
-		return // it is complete, and may have holes on purpose
-	case ext == ".vlog" || ext == ".mem":
-		length = min(length, maxFolio)
-	}
-	s.retry(func() error { return allocateFile(name, length) })
-	if strings.HasSuffix(name, ".sst") {
-		s.retry(func() error { return allocateAhead(filepath.Join(s.opt.Dir, badger.ManifestFilename), manifestAhead) })
-		// Badger deletes a flushed memtable's log without making the table's name durable.
-		s.retry(func() error { return durable.SyncDir(s.opt.Dir) })
-	}
-}
-
-// afterMap notes a new map, and returns when Badger's first writes to it cannot fault (mend.go).
-func (s *Store) afterMap(m *mapping) {
-	first := int64(0)
-	switch ext := filepath.Ext(m.name); {
-	case ext == ".sst":
-		first = int64(len(m.data))
-		if !calledBy("table.CreateTable") {
-			return
-		}
-		defer s.gate.mapped(m.name)
-	case ext == ".mem":
-		if s.maps.keys.Store(m); calledBy(".ensureRoomForWrite") {
-			first = logHeaderLen + logBytes(1, padKeyLen) + maxEntryHeader // see rotate
-		}
-	case ext == ".vlog" && calledBy(".createVlogFile"):
-		s.maps.values.Store(m)
-		first = logHeaderLen + maxEntryHeader
-	case filepath.Base(m.name) == filepath.Base(s.discardName()):
-		s.maps.discards.Store(m)
-	}
-	s.retry(func() error { return m.touch(0, first) })
-}
 
 // retry calls f until it succeeds, also while the store closes.
 func (s *Store) retry(f func() error) {

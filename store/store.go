@@ -74,9 +74,10 @@ type Store struct {
 	gate      gate
 	unwatch   func() // ends watchMaps
 	maps      mappings
-	// keyLog and valueLog are the committer's, for touchLog.
-	keyLog, valueLog *activeLog
-	busy             stopwatch // runs while the committer works
+	// lastOldTable is the highest number of a table at the start. Badger counts on from there.
+	lastOldTable uint64
+	keyLog       *activeLog // the committer's, for the hooks; nil until Badger is open
+	busy         stopwatch  // runs while the committer works
 	// mends is odd while the committer repairs a failed sync. Unsynced blocks may be unreadable then.
 	mends atomic.Uint64
 
@@ -195,7 +196,7 @@ func (s *Store) start(clean bool, d damage) (_ *committer, void [][]byte, err er
 		c.valueLog.close()
 		return nil, nil, err
 	}
-	s.keyLog, s.valueLog = c.keyLog, c.valueLog
+	s.keyLog = c.keyLog
 	c.sync.mem.active, c.sync.values.active = c.keyLog, c.valueLog
 	defer func() {
 		if err != nil {

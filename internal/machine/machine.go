@@ -34,6 +34,9 @@ type Machine struct {
 	// zeros, which is costly where one process starts hundreds of nodes.
 	JournalFileSize int64
 	ShortLogs       ShortLogs
+	// Disposable says that the node's data ends with the process, which belongs to another program.
+	// The store then does not wrap unix.Mmap, and so does not survive a disk that fills up or fails.
+	Disposable bool
 }
 
 // ShortLogs makes the Raft logs reach their limits soon, so that a member needs a snapshot after a

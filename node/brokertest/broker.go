@@ -226,6 +226,6 @@ func nodeConfig(assigned, chosen map[string]string) (*config.Config, error) {
 			return nil, fmt.Errorf("there is no setting %q", key)
 		}
 	}
-	cfg.Machine.JournalFileSize = journalFileSize
+	cfg.Machine.JournalFileSize, cfg.Machine.Disposable = journalFileSize, true
 	return cfg, nil
 }

@@ -11,6 +11,7 @@
 //
 // A broker has the default settings, except that all protocols listen and classic queues do not
 // sync to disk. It reads no configuration file and no BROKERD_* variable, but follows OTEL_*.
+// Unlike brokerd it does not wrap unix.Mmap, so a disk that fills up or fails may end the process.
 //
 // Failures end the test with Fatal, so call [Start], [Broker.Stop] and [Broker.Restart] from the
 // test's goroutine. The methods that return addresses are safe for concurrent use.
