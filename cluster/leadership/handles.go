@@ -1,6 +1,7 @@
 package leadership
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -20,9 +21,9 @@ type handles struct {
 
 	mu  sync.RWMutex
 	all map[uint64]*usedQueue
-	// gone holds the queues deleted by the current and the previous metadata change. The published
-	// state may not show those deletions yet.
-	gone [2]map[uint64]bool
+	// recent holds the queues that the current and the previous metadata change have moved, and nil
+	// for those that they have deleted. The published state may not show those changes yet.
+	recent [2]map[uint64]*meta.Queue
 }
 
 // usedQueue is a queue that has a handle on this node.
@@ -64,20 +65,7 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 	} else if q.IsStream() {
 		u.SetStream()
 	}
-	// The published state lacks a queue whose declaration is still being applied.
-	switch latest := l.cluster.Meta().State(); {
-	case latest.Deleted(q.ID):
-		return handle.Unavailable{Number: q.ID, Err: queue.ErrGone}
-	case latest.QueueByID(q.ID) != nil:
-		u.def = latest.QueueByID(q.ID)
-	}
-	s.mu.Lock()
-	gone := s.gone[0][q.ID] || s.gone[1][q.ID]
-	if !gone {
-		s.all[q.ID] = u
-	}
-	s.mu.Unlock()
-	if gone {
+	if !s.add(u, l.cluster.Meta()) {
 		return handle.Unavailable{Number: q.ID, Err: queue.ErrGone}
 	}
 	if !l.follow(u, func() {}) {
@@ -88,6 +76,26 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 		}
 	}
 	return u
+}
+
+// add registers u with the latest definition of its queue, unless that is deleted. leaderOrder is
+// held.
+func (s *handles) add(u *usedQueue, metadata *meta.Group) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// Under mu, each change that has taken effect is in the published state or in recent.
+	id, published := u.def.ID, metadata.State()
+	q, known := s.recent[0][id]
+	if !known {
+		q, known = s.recent[1][id]
+	}
+	if !known && !published.Deleted(id) {
+		q = cmp.Or(published.QueueByID(id), u.def) // its declaration may not be published yet
+	}
+	if q != nil {
+		u.def, s.all[id] = q, u
+	}
+	return q != nil
 }
 
 // StreamHandle is like Handle, but gives access to the methods for streams. It returns nil if q is
@@ -177,18 +185,36 @@ func (s *handles) forget(id uint64) *usedQueue {
 	defer s.mu.Unlock()
 	u := s.all[id]
 	delete(s.all, id)
-	if s.gone[0] == nil {
-		s.gone[0] = make(map[uint64]bool)
-	}
-	s.gone[0][id] = true
+	s.note(id, nil)
 	return u
 }
 
-// review ages gone after each metadata change.
+// redefine gives the handle of q its new definition, and returns it, or nil if there is none yet.
+// leaderOrder is held.
+func (s *handles) redefine(q *meta.Queue) *usedQueue {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.note(q.ID, q)
+	u := s.all[q.ID]
+	if u != nil {
+		u.def = q
+	}
+	return u
+}
+
+// note adds to recent. mu is held.
+func (s *handles) note(id uint64, q *meta.Queue) {
+	if s.recent[0] == nil {
+		s.recent[0] = make(map[uint64]*meta.Queue)
+	}
+	s.recent[0][id] = q
+}
+
+// review ages recent after each metadata change.
 func (s *handles) review() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.gone[0], s.gone[1] = nil, s.gone[0]
+	s.recent[0], s.recent[1] = nil, s.recent[0]
 }
 
 // handleOf implements peer.ServiceOptions.Handle.

@@ -385,10 +385,7 @@ func (l *Leaders) Change(was, q *meta.Queue, index uint64) {
 	r.mu.Unlock()
 	s.leaderOrder.Lock()
 	defer s.leaderOrder.Unlock()
-	u := s.get(q.ID)
-	if u != nil {
-		u.def = q
-	}
+	u := s.redefine(q)
 	if was.Group != 0 {
 		l.replicas.Forget(q.ID)
 	}
