@@ -339,7 +339,7 @@ func TestDeleteWhileNodeEnds(t *testing.T) {
 	_, err := a.DeclareQueue(QueueSpec{Name: "q", Durable: true})
 	must(t, err)
 	q, _ := n.finder.find(resource{kindQueue, "q", "/"})
-	n.leaders.Drop(q)
+	n.leaders.Engine(q.ID).Running().Drop()
 	_, err = a.DeleteQueue("q", false, false)
 	want(t, err, "NOT_FOUND - home node '"+n.cluster.NodeName(q.Leader)+"' of durable queue 'q' in vhost '/' is down or inaccessible")
 	if n.State().Queue("/", "q") == nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -56,6 +57,8 @@ type committer struct {
 	// The next transaction may hold the deletions of an op whose block was in that one.
 	txnErr error
 	failed error // final, see persist
+
+	uncheckedCommits int // see checkedPerCommit
 }
 
 type blockID struct{ queue, base uint64 }
@@ -241,6 +244,9 @@ func (c *committer) commit() {
 	}
 	if needSync && !early {
 		c.s.timeCommit(began)
+	}
+	if invariant.Checking {
+		c.checkInvariants(needSync && c.s.opt.Sync == SyncAlways)
 	}
 	if !early {
 		c.complete(bytes)

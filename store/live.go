@@ -10,9 +10,9 @@ import (
 // block twice, or delete one that was refused or is already gone, as a Raft log does when it is
 // replayed. It belongs to the committer.
 type ledger struct {
-	keys    map[uint64]struct{} // hashes, which cost far less than a lookup in the tree
-	peak    int                 // greatest length of keys
-	changes []keyChange         // of the current transaction
+	keys    map[uint64]int64 // bytes by hash, which costs far less than a lookup in the tree
+	peak    int              // greatest length of keys
+	changes []keyChange      // of the current transaction
 }
 
 // keyChange is a write of a key, or a deletion if bytes is negative. A key determines its size.
@@ -50,12 +50,12 @@ func (c *committer) settle(committed bool) {
 			delete(l.keys, change.hash)
 			bytes += change.bytes
 		case !stored && change.bytes > 0:
-			l.keys[change.hash] = struct{}{}
+			l.keys[change.hash] = change.bytes
 			bytes += change.bytes
 		}
 	}
 	if l.peak = max(l.peak, len(l.keys)); len(l.keys) == 0 && l.peak > smallLedger {
-		l.keys, l.peak = map[uint64]struct{}{}, 0 // a map never shrinks
+		l.keys, l.peak = map[uint64]int64{}, 0 // a map never shrinks
 	}
 	c.s.live.Add(bytes)
 	c.s.stats.deleted.Add(died)

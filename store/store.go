@@ -182,7 +182,7 @@ func (s *Store) open() (err error) {
 // start creates the committer, restores blocks whose keys were lost, and recovers the queues. It
 // returns the obsolete keys in void.
 func (s *Store) start(clean bool, d damage) (_ *committer, void [][]byte, err error) {
-	c := &committer{s: s, gone: map[blockID]struct{}{}, ledger: ledger{keys: map[uint64]struct{}{}}}
+	c := &committer{s: s, gone: map[blockID]struct{}{}, ledger: ledger{keys: map[uint64]int64{}}}
 	if c.keyLog, err = openActiveLog(s.opt.Dir, keyLogName); err != nil {
 		return nil, nil, err
 	}

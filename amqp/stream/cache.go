@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/invariant"
 )
 
 const (
@@ -50,6 +51,8 @@ type Cache struct {
 	bytes   int64
 	stale   int // entries that the next sweep drops
 	timer   *time.Timer
+
+	uncheckedCalls int // see checkedPerCall
 }
 
 // NewCache returns a cache that counts towards memory, which may be nil.
@@ -90,6 +93,9 @@ func (c *Cache) add(s *Stream, e *extent) {
 	}
 	if c.timer == nil {
 		c.timer = time.AfterFunc(cacheTime, c.sweep)
+	}
+	if invariant.Checking {
+		c.checkInvariants(s)
 	}
 }
 

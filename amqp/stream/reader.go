@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -158,7 +159,9 @@ func (r *reader) run() {
 			s.meter.unused.Store(s.opts.Now())
 		}
 	}
-	s.leave(r)
+	if s.leave(r); invariant.Checking {
+		s.checkInvariants()
+	}
 	tell := !r.cancelled && !s.silent
 	s.mu.Unlock()
 	close(r.done)
@@ -266,6 +269,9 @@ func (r *reader) deliver(p queue.Piece) (taken int) {
 		r.piece[0], p = split(p, n)
 		head := &r.piece[0]
 		end := End(head)
+		if invariant.Checking {
+			r.checkPiece(head.First, end)
+		}
 		if r.transit != nil {
 			r.transit.add(head, &s.meter.delivered)
 		} else {

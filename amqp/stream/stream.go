@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -69,6 +70,8 @@ type Stream struct {
 	condemned bool // a deletion if unused is final, so no consumer may attach
 	damage    damage
 	retention retention
+
+	uncheckedCalls int // see checkedPerCall
 }
 
 var (
@@ -241,7 +244,11 @@ func (s *Stream) locked(fn func() error) error {
 	if s.ended != nil {
 		return s.ended
 	}
-	return fn()
+	err := fn()
+	if invariant.Checking {
+		s.checkInvariants()
+	}
+	return err
 }
 
 // enter adds the caller to working, unless the engine has ended.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/invariant"
 )
 
 // write is a block on its way to the log. Publications join it until the log claims it.
@@ -231,7 +232,9 @@ func (s *Stream) committed(w *write) {
 	if s.open == w {
 		s.open = nil
 	}
-	s.refresh()
+	if s.refresh(); invariant.Checking {
+		s.checkCommitted(w)
+	}
 	s.readable = w.op.Desc.Base + w.offsets
 	var buffer *block.Buffer
 	if w.tail != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/invariant"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -251,6 +252,9 @@ func (s *arrivals) review(state *meta.State) {
 func (l *Leaders) Review(s *meta.State) {
 	l.handles.review()
 	l.arrivals.review(s)
+	if invariant.Checking {
+		l.checkInvariants(s)
+	}
 }
 
 // callerOf returns the id of the node that made an RPC.

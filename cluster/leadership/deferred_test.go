@@ -49,6 +49,7 @@ func TestChangeDuringPublication(t *testing.T) {
 		now := *q
 		now.Leader = "b"
 		a.Change(q, &now, a.cluster.State().Index()+1)
+		a.running = false // the real metadata lacks this change
 	}()
 	defer func() {
 		close(leader.take)

@@ -107,6 +107,8 @@ type Leaders struct {
 	balancing balancing
 	// stuckTime is the constant of that name, except in tests.
 	stuckTime time.Duration
+
+	uncheckedStates int // see checkedPerState; only Review uses it
 }
 
 // New returns Leaders without any queues. Requests from other nodes wait or fail until Recover.

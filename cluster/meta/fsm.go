@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/raftfork"
 	"github.com/brokerd/brokerd/internal/tasks"
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
@@ -51,6 +52,8 @@ type fsm struct {
 	limits          compaction
 	compact         chan struct{} // capacity 1: a snapshot is due
 	filled          chan struct{} // capacity 1: the directory now holds metadata
+
+	uncheckedStates int // see checkedPerState
 }
 
 func newFSM(log *slog.Logger, onApply func(old, new *State, changes []Change)) *fsm {
@@ -136,6 +139,9 @@ func applyAll(t *txn, l *raft.Log, commands []actedCommand) []outcome {
 // publish makes new the current state. onApply runs first, so it has processed everything that a
 // reader can see.
 func (f *fsm) publish(old, new *State, changes []Change) {
+	if invariant.Checking {
+		f.checkInvariants(old, new)
+	}
 	if f.onApply != nil && (len(changes) > 0 || old == nil || new.Upgraded(old)) {
 		f.onApply(old, new, changes)
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
 
-	"github.com/brokerd/brokerd/internal/sorted"
 )
 
 // model is the state machine over plain maps, written for obviousness: cascades run to a fixed
@@ -431,59 +430,6 @@ func listState(s *State) string {
 	return strings.Join(lines, "\n")
 }
 
-// checkIndexes compares the indexes with the maps that they index.
-func checkIndexes(t *rapid.T, s *State) {
-	byID, to, owned := 0, 0, 0
-	led, grouped := map[string]int{}, map[uint64]int{}
-	for q := range s.Queues() {
-		byID++
-		if q.Group != 0 {
-			grouped[q.Group]++
-		} else {
-			led[q.Leader]++
-		}
-		if s.QueueByID(q.ID) != q || s.Queue(q.VHost, q.Name) != q {
-			t.Fatalf("queue %+v is not found", q)
-		}
-		to += len(slices.Collect(s.BindingsTo(q.VHost, ToQueue, q.Name)))
-		if q.Owner != (Owner{}) {
-			owned++
-			if !slices.Contains(slices.Collect(sorted.Under(s.owned, ownerKey(q.Owner))), Entity(q)) {
-				t.Fatalf("queue %+v is not found by its owner", q)
-			}
-		}
-	}
-	from := 0
-	for x := range s.Exchanges() {
-		from += len(slices.Collect(s.BindingsFrom(x.VHost, x.Name)))
-		to += len(slices.Collect(s.BindingsTo(x.VHost, ToExchange, x.Name)))
-		if x.Owner != (Owner{}) {
-			owned++
-		}
-	}
-	for node, n := range led {
-		if s.QueuesLedBy(node) != n {
-			t.Fatalf("%s leads %d queues, counted are %d", node, n, s.QueuesLedBy(node))
-		}
-	}
-	for g, n := range grouped {
-		if s.QueuesInGroup(g) != n || s.ReplicaGroup(g) == nil {
-			t.Fatalf("group %d (%v) has %d queues, counted are %d", g, s.ReplicaGroup(g), n, s.QueuesInGroup(g))
-		}
-	}
-	if s.grouped.Len() != len(grouped) {
-		t.Fatalf("%d groups have queues, counted are %d", len(grouped), s.grouped.Len())
-	}
-	if s.led.Len() != len(led) {
-		t.Fatalf("%d nodes lead queues, counted are %d", len(led), s.led.Len())
-	}
-	n := s.NumBindings()
-	if byID != s.queuesByID.Len() || to != n || from != n || s.bindingsTo.Len() != n || owned != s.owned.Len() {
-		t.Fatalf("%d queues, %d ids; %d bindings, %d from, %d to, %d in the index; %d owned, %d in the index",
-			byID, s.queuesByID.Len(), n, from, to, s.bindingsTo.Len(), owned, s.owned.Len())
-	}
-}
-
 // genCommand draws commands over few names, so that they meet.
 func genCommand(t *rapid.T, lastQueue uint64) Command {
 	// A zero byte and a name that starts like another one test the keys.
@@ -636,7 +582,7 @@ func TestAgainstModel(t *testing.T) {
 			if got, want := listState(s), m.list(); got != want {
 				t.Fatalf("state:\n%s\nwant:\n%s", got, want)
 			}
-			checkIndexes(t, s)
+			s.check()
 			if got, want := strings.Join(slices.Sorted(maps.Values(known)), "\n"), m.list(); got != want {
 				t.Fatalf("changes led to:\n%s\nwant:\n%s", got, want)
 			}
@@ -649,7 +595,7 @@ func TestAgainstModel(t *testing.T) {
 					two.Apply(l)
 				}
 			}
-			checkIndexes(t, two.state.Load())
+			two.state.Load().check()
 			if got, want := two.state.Load().fullHash(), s.fullHash(); got != want {
 				t.Fatalf("the hashes of two machines are %x and %x", got, want)
 			}

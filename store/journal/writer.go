@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/invariant"
 )
 
 // writer writes the submitted jobs. Its goroutine owns all fields.
@@ -46,6 +47,8 @@ type writer struct {
 	since   *file
 	running bool  // Open has returned
 	failed  error // final, see store
+
+	uncheckedRounds int // see checkedPerRound
 }
 
 type made struct {
@@ -64,6 +67,9 @@ func (w *writer) run() {
 	defer close(j.ended)
 	defer w.idle.Stop()
 	for ended := false; !ended; {
+		if invariant.Checking {
+			w.checkInvariants()
+		}
 		select {
 		case <-j.wake:
 		case <-w.idle.C:

@@ -1,0 +1,47 @@
+package store
+
+import (
+	"errors"
+
+	"github.com/brokerd/brokerd/internal/invariant"
+)
+
+// checkedPerCommit is the average number of keys that checkInvariants visits after a commit. It adds
+// up a larger ledger only now and then, so that tests do not take quadratic time.
+const checkedPerCommit = 64
+
+// checkInvariants panics if the committer's state is inconsistent. It is called after each commit if
+// invariant.Checking is set, and does not allocate. synced says that the commit had to be durable.
+func (c *committer) checkInvariants(synced bool) {
+	s := c.s
+	s.assert(c.txn == nil && len(c.ledger.changes) == 0, "a commit leaves no transaction open")
+	if c.uncheckedCommits--; c.uncheckedCommits < 0 {
+		c.uncheckedCommits = len(c.ledger.keys) / checkedPerCommit
+		var live int64
+		for _, bytes := range c.ledger.keys {
+			s.assert(bytes > 0, "a live key has bytes")
+			live += bytes
+		}
+		s.assert(live == s.live.Load(), "live is the sum of the ledger")
+	}
+	s.assert(s.mark.keys <= s.mark.values && s.mark.values <= s.version.Load(), "synced keys <= synced values <= version")
+	s.assert(c.toReplay <= s.opt.MinFree/8, "a replay fits into the free space")
+	if c.failed != nil {
+		return // the logs may be anywhere
+	}
+	s.assert(s.mends.Load()%2 == 0, "a repair ends within its commit")
+	s.assert(!synced || !c.dirtyValues && !(c.dirtyKeys && c.needKeys), "a confirmed commit is durable")
+	s.assert(c.dirtyValues || c.valueLog.synced == c.valueLog.end, "a clean value log is synced to its end")
+	s.assert(s.memtable.id == c.keyLog.id, "only the committer replaces the memtable")
+	s.assert(c.keyLog.end-logHeaderLen <= s.memtable.log, "memtable.log bounds the memtable's log")
+	for _, l := range [...]*activeLog{c.keyLog, c.valueLog} {
+		s.assert(logHeaderLen <= l.synced && l.synced <= l.end && l.end <= l.guess, "synced <= end <= guess")
+		s.assert(l.reserved == 0 || l.end <= l.reserved, "Badger writes only to allocated space")
+	}
+}
+
+func (s *Store) assert(holds bool, rule string) {
+	if !holds {
+		invariant.Broken("the store in "+s.opt.Dir+" breaks an invariant", errors.New(rule))
+	}
+}
