@@ -62,9 +62,6 @@ const (
 	Dropped   Settled = "none"   // not settled: the channel ended with it
 )
 
-// consumed says whether the message is gone by that.
-func (s Settled) consumed() bool { return s == Acked || s == Committed }
-
 // Traits are what the declaration of a queue says. The zero Traits are those of a plain durable
 // queue.
 type Traits struct {

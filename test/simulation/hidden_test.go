@@ -70,8 +70,8 @@ func TestEachFeatureHasAProof(t *testing.T) {
 
 // TestHiddenFeatures requires that each feature has an obligation that fails without it.
 func TestHiddenFeatures(t *testing.T) {
-	if !testwait.Thorough() && !*planting {
-		t.Skip("needs THOROUGH or -planted")
+	if !testwait.Thorough() {
+		t.Skip("needs THOROUGH")
 	}
 	runs := map[string]parts{}
 	for p, c := range proofs {
