@@ -55,6 +55,11 @@ simulate:
 differential:
 	DIFFER="-run TestDifferential -seeds $(or $(SEEDS),100) -seed $(or $(SEED),$(shell date +%s)000)" .ci/run differential
 
+# The same faults on three nodes of each broker: make baddays DAYS=28, or DAYS=1 DAY=17
+.PHONY: baddays
+baddays:
+	DIFFER="-days $(or $(DAYS),28) -day $(or $(DAY),$(shell date +%s))" .ci/run baddays
+
 # Random programs on a release, and across its upgrade to this code; see test/differential/doc.go.
 .PHONY: oracle
 oracle:
