@@ -13,7 +13,6 @@ import (
 
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
-
 )
 
 // model is the state machine over plain maps, written for obviousness: cascades run to a fixed
