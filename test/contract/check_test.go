@@ -92,6 +92,10 @@ func TestRules(t *testing.T) {
 		{"old ack lost", "again", Traits{Type: Quorum}, func(s *sample) { s.repeat(true); s.killAt(20) }},
 		{"all marked", "marked", Traits{Type: Quorum}, func(s *sample) { s.Deliveries[0].Marked, s.Deliveries[1].Marked = true, true }},
 		{"group held twice", "shared", Traits{Type: Quorum, Groups: true}, func(s *sample) { s.Deliveries[0].To = time.Minute }},
+		{"group freed by the loss of an unconfirmed message", "", Traits{Type: Classic, Groups: true}, func(s *sample) {
+			s.Deliveries[0].To, s.Deliveries[0].Outcome, s.Publishes[0].Outcome = Never, Open, Open
+			s.killAt(10)
+		}},
 		{"not delayed", "early", Traits{Type: Classic, Entry: true}, func(s *sample) { s.Publishes[0].Delay = 1500 * time.Millisecond }},
 		{"offset skipped", "gap", Traits{Type: Stream}, func(s *sample) { s.Deliveries[1].Offset++; s.Reread[1].Offset++ }},
 		{"offset reused", "changed", Traits{Type: Stream}, func(s *sample) { s.Reread[0].ID, s.Reread[1].ID = "b", "a" }},

@@ -200,7 +200,7 @@ func (c *checker) checkLeases() {
 			continue
 		}
 		got := c.got[d.ID]
-		excused := c.jumped <= d.To || c.mayVanish(c.first(d.ID))
+		excused := c.jumped <= d.To || c.mayNotReturn(d.ID)
 		c.judge("lease", got[len(got)-1] != d || c.dead[d.ID] != nil, excused, "a message stayed with its consumer beyond its lease", d.ID)
 	}
 }

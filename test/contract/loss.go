@@ -49,6 +49,13 @@ func (c *checker) mayVanish(p *Publish) bool {
 	return true
 }
 
+// mayNotReturn reports whether a message may be gone after the queue has taken it back. A crash can
+// lose one that was delivered but not confirmed.
+func (c *checker) mayNotReturn(id string) bool {
+	p := c.confirm(id)
+	return p == nil || c.mayVanish(p)
+}
+
 // lostInFlight reports whether a delivery that needs no acknowledgement may have been lost during s.
 func (c *checker) lostInFlight(s Span) bool {
 	return slices.ContainsFunc(c.automatic, func(conn *Connection) bool {

@@ -98,7 +98,7 @@ func (c *checker) checkGroups() {
 		ok := true
 		for _, o := range held[key] {
 			// What the queue has taken back comes again, unless it may drop that.
-			if !(c.takenBack(o, d.From) && (c.repeated(o.ID) || c.mayVanish(c.first(o.ID)))) && !(c.repeated(d.ID) && c.stale(d, o)) {
+			if !(c.takenBack(o, d.From) && (c.repeated(o.ID) || c.mayNotReturn(o.ID))) && !(c.repeated(d.ID) && c.stale(d, o)) {
 				c.report("shared", "a group had two deliveries at a time", o.ID, d.ID)
 				ok = false
 			}
