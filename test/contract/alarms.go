@@ -9,6 +9,10 @@ import (
 // AlarmTime is how long a shortage may last until all nodes block their publishers.
 const AlarmTime = 2 * time.Second
 
+// windowOverrun is how many bytes a node takes from a client of AMQP 1.0 after it has closed the
+// session's window. The message that crosses that limit may be as large again.
+const windowOverrun = 2 << 20
+
 // An AlarmProbe is what two new connections have met during an alarm.
 type AlarmProbe struct {
 	Span
@@ -18,8 +22,8 @@ type AlarmProbe struct {
 	Served   bool   // the other one could get from a queue
 }
 
-// CheckAlarms requires that during an alarm no node takes a publish, that publishers learn why, and
-// that consumers continue. It takes the lock.
+// CheckAlarms requires that an alarm stops each connection after one batch, that publishers learn
+// why, and that consumers continue. It takes the lock.
 func (h *History) CheckAlarms(probes []AlarmProbe) {
 	for _, i := range h.Incidents {
 		if i.Effect&Alarm == 0 {
@@ -32,9 +36,18 @@ func (h *History) CheckAlarms(probes []AlarmProbe) {
 			}
 		}
 		for _, q := range h.Queues {
+			first, bytes := map[*Connection]*Publish{}, map[*Connection]int{}
 			for _, p := range q.Publishes {
-				if i.From+AlarmTime <= p.From && p.From < i.To {
-					h.Judge("alarm", p.Outcome != Confirmed || p.To >= i.To, h.unheard(i, Span{p.From, min(p.To, i.To)}, p.By.Node),
+				if p.From < i.From+AlarmTime || p.From >= i.To {
+					continue
+				}
+				// A node blocks a connection as soon as it publishes, and handles what it has read by then.
+				if first[p.By] == nil {
+					first[p.By] = p
+				}
+				bytes[p.By] += p.Size
+				if p.From > first[p.By].From && (p.By.Protocol != AMQP10 || bytes[p.By] > 2*windowOverrun) {
+					h.Judge("alarm", p.Outcome != Confirmed || p.To >= i.To, h.unheard(i, Span{first[p.By].From, min(p.To, i.To)}, p.By.Node),
 						"a publish was confirmed during %v: %v", i, p)
 				}
 			}

@@ -35,9 +35,9 @@ func TestWorkloadRules(t *testing.T) {
 	}
 	alarmed := func(end time.Duration, told string, served bool) func(*History) {
 		return func(h *History) {
-			p := sent()
-			p.To = end * time.Second
-			h.Incidents, h.Queues = []*Incident{{Span: Span{0, 8 * time.Second}, Effect: Alarm}}, []*Queue{{Publishes: []*Publish{p}}}
+			first, p := sent(), sent()
+			first.Span, p.To = at(4), end*time.Second
+			h.Incidents, h.Queues = []*Incident{{Span: Span{0, 8 * time.Second}, Effect: Alarm}}, []*Queue{{Publishes: []*Publish{first, p}}}
 			h.CheckAlarms([]AlarmProbe{{Span: at(3), Resource: "disk", Told: told, Served: served}})
 		}
 	}

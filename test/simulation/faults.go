@@ -51,7 +51,8 @@ func (w *world) play(e event) {
 		return
 	}
 	nodes := w.members()
-	if n := nodes[e.Node%len(nodes)]; shortages.has(e.Part) {
+	if shortages.has(e.Part) {
+		n := w.shortNode(e, nodes)
 		_ = w.Record(incident(e.Part, n), func() error { w.runShort(e, n); return nil })
 		return
 	}

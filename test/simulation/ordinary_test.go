@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"fmt"
 	"iter"
 	"slices"
 	"testing"
@@ -39,24 +40,26 @@ func TestOrdinarySeedsTransferSnapshots(t *testing.T) {
 	t.Error(sum)
 }
 
-// TestOrdinarySeedsFindPlanted requires that seeds without a focus find the faults that a release has had.
-func TestOrdinarySeedsFindPlanted(t *testing.T) {
+// TestFindsPlantedWithoutFocus requires that ordinary seeds find the faults that a release has had.
+func TestFindsPlantedWithoutFocus(t *testing.T) {
 	if !*planting {
 		t.Skip("needs -planted")
 	}
 	for fault, c := range map[planted.Fault]struct {
-		needs part
+		needs parts
 		rules []string
 	}{
-		planted.ExpireInUse:    {expiringQueues, []string{"delayed job"}},
-		planted.ForgetRefusals: {fullDisk, []string{"stuck", "returned", "lost", "redrive"}},
+		planted.ExpireInUse:    {parts{expiringQueues}, []string{"delayed job"}},
+		planted.ForgetRefusals: {parts{fullDisk, redrive}, []string{"stuck", "returned", "lost", "redrive"}},
 	} {
 		t.Run(string(fault), func(t *testing.T) {
 			t.Parallel()
-			for s := range ordinary(plantedSeeds, func(s scenario) bool { return s.plans(c.needs) }) {
+			for s := range ordinary(plantedSeeds, func(s scenario) bool {
+				return !slices.ContainsFunc(c.needs, func(p part) bool { return !s.plans(p) })
+			}) {
 				r := simulate(t, s, "", planted.Variable+"="+string(fault))
+				t.Logf("seed %d: %.400s", s.Seed, fmt.Sprint(r.Violations))
 				if slices.ContainsFunc(c.rules, r.breaks) && len(simulate(t, s, "").Violations) == 0 {
-					t.Logf("seed %d: %.400s", s.Seed, r.Violations[0])
 					return
 				}
 			}

@@ -36,6 +36,25 @@ func (s scenario) shortageEvents(focus parts) (events []event) {
 	return events
 }
 
+// shortNode returns the node that e strikes. A full disk prefers one with a classic queue of dead
+// letters, because little else is written while the alarm blocks the publishers.
+func (w *world) shortNode(e event, nodes []*testcluster.Node) *testcluster.Node {
+	var homes []*testcluster.Node
+	for _, n := range nodes {
+		if running := n.Node(); running != nil && e.Part == fullDisk {
+			for q := range running.Broker().State().Queues() {
+				if q.Name == letterQueue && q.Group == 0 && running.Broker().State().OnlyOn(q, running.Broker().NodeID()) {
+					homes = append(homes, n)
+				}
+			}
+		}
+	}
+	if len(homes) > 0 {
+		nodes = homes
+	}
+	return nodes[e.Node%len(nodes)]
+}
+
 func (w *world) runShort(e event, n *testcluster.Node) {
 	resource := "disk"
 	switch rng := w.random(e); e.Part {
