@@ -18,7 +18,11 @@ func (c *checker) copied(id string, by time.Duration) bool {
 	// A link or a delaying exchange repeats a message if it misses the confirm, or its source the ack.
 	onTheWay := Span{p.From, by}
 	if got := c.got[id]; len(got) > 0 {
-		onTheWay.To = min(by, c.storedBy(got[0].From)+lateTime)
+		// One whose target holds it back may take any time to acknowledge what has arrived.
+		arrived := Span{p.From, min(by, c.storedBy(got[0].From)+lateTime)}
+		if c.MaxLength == 0 && c.MaxRate == 0 && c.MaxStored == 0 && !c.During(arrived, Alarm) {
+			onTheWay = arrived
+		}
 	}
 	return (c.Linked || p.Delay > 0) && c.doubts(staleDelivery, "").touch(onTheWay) || c.Federated && c.During(onTheWay, Move|Convert)
 }
