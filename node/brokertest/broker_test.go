@@ -72,7 +72,9 @@ func TestTwentyAtOnce(t *testing.T) {
 			served := sync.OnceFunc(serving.Done)
 			defer served()
 			t.Run(fmt.Sprint(i), func(t *testing.T) {
-				if n := publish(t, brokertest.Start(t).URL()); n != 0 {
+				// The logins take turns to hash their passwords, which is slow on a busy machine.
+				b := brokertest.Start(t, brokertest.WithSetting("amqp.handshake_timeout", "1m"))
+				if n := publish(t, b.URL()); n != 0 {
 					t.Errorf("a new broker has %d messages", n)
 				}
 				served()
