@@ -3,7 +3,7 @@
 // network. It also moves queues, drains nodes and rebalances, as an operator would. Afterwards a
 // checker compares the history of all client operations with the broker's guarantees.
 //
-//	make chaos                                     one round of 50 s, and the planted bugs
+//	make chaos                                     one round of 50 s
 //	make chaos CHAOS='-duration 20m'               rounds with successive seeds
 //	go test -v -timeout 0 -tags chaos -run TestChaos ./test/chaos FLAGS
 //

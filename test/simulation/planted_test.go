@@ -8,7 +8,7 @@ import (
 	"github.com/brokerd/brokerd/internal/planted"
 )
 
-// planting is set by ".ci/run simulation". A build tag on this file would make vet and staticcheck
+// planting is set by ".ci/run planted". A build tag on this file would make vet and staticcheck
 // analyze the whole broker a second time.
 var planting = flag.Bool("planted", false, "look for the planted faults; needs -tags planted")
 

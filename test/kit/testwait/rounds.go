@@ -8,7 +8,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
-// Thorough reports whether tests should take their time: THOROUGH is set, as in the test section of
+// Thorough reports whether tests should take their time: THOROUGH is set, as in that section of
 // .ci/run, or benchmarks run.
 func Thorough() bool { return os.Getenv("THOROUGH") != "" || testchecks.Benchmarking() }
 
