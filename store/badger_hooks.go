@@ -124,7 +124,7 @@ var (
 
 // watchMaps has beforeMap and afterMap called for the store's files, until the result is called. The
 // first call replaces the system call of unix.Mmap for the rest of the process. A store with
-// disposable data goes without, so that it leaves the process of somebody else's test unchanged.
+// disposable data goes without, so that brokertest leaves the process of a user's test unchanged.
 func (s *Store) watchMaps() (stop func(), err error) {
 	if runtime.GOOS != "linux" || s.opt.Machine.Disposable {
 		return func() {}, nil
