@@ -232,7 +232,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.usage = newUsage(b.cluster)
 	b.leaders = leadership.New(leadership.Options{
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardDeadLetters,
-		Host: o.Host, CallTimeout: o.CallTimeout, CommitTimeout: o.CommitTimeout, Logger: o.Logger,
+		Host: o.Host, CallTimeout: o.CallTimeout, CommitTimeout: o.CommitTimeout, Logger: o.Logger, MaxAge: b.maxAge,
 		NoMoves: o.Rejoining, Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, Groups: o.Groups, Machine: o.Machine,
 	})
 	b.engines = engines{b.leaders}

@@ -19,6 +19,19 @@ func streamSettings(s *policy.Settings) stream.Settings {
 	return set
 }
 
+// maxAge implements leadership.Options.MaxAge.
+func (b *Broker) maxAge(id uint64) (millis int64, ok bool) {
+	if !b.mu.TryRLock() {
+		return 0, false
+	}
+	defer b.mu.RUnlock()
+	if q := b.State().QueueByID(id); q != nil {
+		set, _ := b.policies.settingsOf(q)
+		millis = streamSettings(set).MaxAge
+	}
+	return millis, true
+}
+
 // exchangeDeduplication returns the deduplication options in an exchange's arguments, or nil. The
 // arguments were validated at the declare, so unreadable ones count as missing.
 func exchangeDeduplication(arguments []byte) *dedup.Options {

@@ -63,6 +63,8 @@ type Options struct {
 	Settled func(ctx context.Context, queue uint64)
 	// ForwardDeadLetters is as in handle.Options. May be nil.
 	ForwardDeadLetters func(to queue.Handle, p *queue.Publication)
+	// MaxAge is as in peer.Options.
+	MaxAge func(stream uint64) (millis int64, ok bool)
 	// CommitTimeout bounds a change of the metadata.
 	CommitTimeout time.Duration
 	// NoMoves refuses the requests of other nodes to move or convert queues.
@@ -135,8 +137,9 @@ func New(o Options) *Leaders {
 		Logger:   l.log,
 	})
 	l.links = peer.NewLinks(peer.Options{
-		Node: l.cluster.NodeID(),
-		Dial: l.network.Dial,
+		Node:   l.cluster.NodeID(),
+		Dial:   l.network.Dial,
+		MaxAge: o.MaxAge,
 		OnLink: func(node string, up bool) {
 			if up { // first, so that the node's queues are usable once it counts as reachable
 				l.linked(node, up)

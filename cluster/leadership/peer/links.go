@@ -28,6 +28,9 @@ type Options struct {
 	LinkTimeout time.Duration
 	// CallTimeout bounds the blocking calls of a proxy. The default is 10 seconds.
 	CallTimeout time.Duration
+	// MaxAge returns the max-age of a stream in milliseconds, 0 for none. It must not block, and returns
+	// false if it would have to. It may be nil.
+	MaxAge func(stream uint64) (millis int64, ok bool)
 }
 
 const (

@@ -57,6 +57,7 @@ type remoteConsumer struct {
 	crediting       atomic.Bool // it is in clientLink.crediting
 
 	report creditReport
+	age    streamAge
 }
 
 // flowState tracks whether the leader is sending. Refused deliveries are returned all at once after
@@ -275,6 +276,7 @@ func (c *remoteConsumer) resume() {
 		return
 	}
 	c.blocked = false
+	c.dropOld()
 	c.tellLimit()
 	if c.flow == flowPaused {
 		c.pull()
