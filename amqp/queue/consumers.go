@@ -8,6 +8,7 @@ import (
 
 // consumers holds the consumers of a queue and the order in which they are served.
 type consumers struct {
+	muted  int // calls of Quiesce that hold deliveries back
 	q      *Queue
 	list   []*Consumer
 	ready  ready                    // those that can accept messages

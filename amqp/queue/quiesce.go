@@ -2,13 +2,14 @@ package queue
 
 import (
 	"context"
+	"slices"
 	"sync"
 )
 
 // Quiesce prepares replicated engines for a planned change of leader. It pauses those that pass
 // messages on for an exchange, and waits up to drainTime until the targets have answered what is in
-// flight. Otherwise the next leader could pass those messages on again. Other engines are left
-// alone.
+// flight. Otherwise the next leader could pass those messages on again. For the same reason, a queue
+// delivers nothing more if one of its consumers does not acknowledge.
 //
 // The caller must call resume, which has no effect on engines that have ended by then.
 func Quiesce(engines ...*Queue) (resume func()) {
@@ -34,6 +35,14 @@ func Quiesce(engines ...*Queue) (resume func()) {
 	}
 	pause(func(q *Queue) bool { return q.forwarder != nil }) // first: their targets include the others
 	pause(func(q *Queue) bool { return q.opts.Delays })
+	for _, q := range engines {
+		q.callIfAlive(func() {
+			if cs := &q.consumers; slices.ContainsFunc(cs.list, func(c *Consumer) bool { return c.NoAck }) {
+				cs.muted++
+				context.AfterFunc(paused, func() { q.post(&item{fn: func() { cs.muted-- }}) })
+			}
+		})
+	}
 	return resume
 }
 
