@@ -34,6 +34,9 @@ import (
 //
 // In steps 2 to 4 these queues are frozen: no timer runs, and they take no new message. So each step
 // can be repeated. None changes a file of the node's former data.
+//
+// The queues forget which numbers their senders have used (queue.Origin). A sender may have given the
+// same numbers to other messages on the other side, and a repeat is better than their loss.
 
 // rejoinDir exists while a rejoin is unfinished.
 func rejoinDir(dir string) string { return filepath.Join(dir, "rejoin") }

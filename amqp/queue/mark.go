@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"math/rand/v2"
+
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/clock"
 )
@@ -45,6 +47,9 @@ const (
 	implicitMark = 4 << 10
 	// transientReach is so large that queues of transient messages need a mark only now and then.
 	transientReach = 1 << 20
+	// farSerials is the start and the length of the range in which a queue begins that does not know
+	// its earlier offsets. It ends far below firstTime.
+	farSerials = 1 << 36
 )
 
 func newDeliveredMark(q *Queue) deliveredMark {
@@ -65,7 +70,12 @@ func (m *deliveredMark) recover(r *block.Recovered, found uint64) (next uint64) 
 	m.found = r.Mark
 	m.recoverNote(r)
 	m.horizons = newHorizons(m.q)
-	return max(found, max(r.Mark, implicitMark)+transientReach)
+	next = max(found, max(r.Mark, implicitMark)+transientReach)
+	if o := &m.q.opts; found == 0 && (o.Settings.Frozen || r.Mark == 0 && !r.Clean && !o.Replicated) {
+		// The mark may be lost with the queue's data, while other nodes hold deliveries.
+		next = max(next, farSerials+rand.Uint64N(farSerials))
+	}
+	return next
 }
 
 // least returns a mark above every message that clients may have seen.

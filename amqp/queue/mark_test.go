@@ -140,3 +140,35 @@ func TestOldAcknowledgementRemovesNothing(t *testing.T) {
 		})
 	}
 }
+
+// Other nodes may still hold deliveries of a queue whose data is lost, or is being restored by a rejoin.
+func TestNoOffsetIsReusedWithoutTheMark(t *testing.T) {
+	frozen := NoSettings
+	frozen.Frozen = true
+	used := map[uint64]bool{0: true}
+	for _, o := range []Options{{}, {}, {Replicated: true, Settings: frozen}, {Replicated: true, Settings: frozen}} {
+		o.ID, o.Durable, o.Log, o.Recovered = 1, true, newScriptLog(), new(block.Recovered)
+		q := New(o)
+		var first uint64
+		q.call(func() { first = q.backlog.subqueues[0].next })
+		if q.Stop(); used[first] {
+			t.Errorf("two engines begin at the offset %d", first)
+		}
+		used[first] = true
+	}
+}
+
+// The next leader would deliver again what a consumer without acknowledgements gets during a handover.
+func TestQuiesceHoldsBackUnacknowledgedDeliveries(t *testing.T) {
+	q, s := New(Options{ID: 1, Log: newScriptLog()}), newSink()
+	defer q.Stop()
+	if err := q.Consume(&Consumer{NoAck: true, Receiver: s}); err != nil {
+		t.Fatal(err)
+	}
+	resume := Quiesce(q)
+	publish(q, 0, 3, 16, false)
+	settled(q)
+	equal(t, "delivered during the handover", s.taken(), nil)
+	resume()
+	testwait.Until(t, "the deliveries after a failed handover", func() bool { return len(s.taken()) == 3 })
+}
