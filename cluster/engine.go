@@ -135,6 +135,9 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		o.Observer = b.history.Observer(q)
 		o.Discards = b.sender.Discards(q.Group != 0)
 	}
+	if w := b.opts.Machine.Witness; w != nil {
+		o.Observer = witnessed{w, q, o.Observer}
+	}
 	e.queue = queue.New(o)
 	if convertible(q) {
 		b.types.led(q.ID)

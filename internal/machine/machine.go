@@ -2,7 +2,7 @@
 // A broker uses the zero [Machine], which is the operating system. A test can replace it, to run a
 // whole cluster in one process.
 //
-// A node asks its Machine when it opens a socket and once for each batch that it writes to a disk,
+// A node asks its Simulator when it opens a socket and once for each batch that it writes to a disk,
 // never for a message.
 package machine
 
@@ -27,9 +27,16 @@ type Simulator interface {
 	Memory() int64
 }
 
+// A Witness sees each message that enters a queue. Its method is called concurrently and must not
+// block. The body is valid during the call.
+type Witness interface {
+	Enqueued(vhost, queue string, body []byte)
+}
+
 // Machine is what a node runs on. The zero value is the operating system.
 type Machine struct {
 	Simulator Simulator // nil for none
+	Witness   Witness   // likewise
 	// JournalFileSize is the length of new journal files, or zero for the default. They are filled with
 	// zeros, which is costly where one process starts hundreds of nodes.
 	JournalFileSize int64

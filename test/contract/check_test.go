@@ -47,6 +47,11 @@ func (s *sample) bury(reason string, second time.Duration) {
 	s.Deliveries, s.Letters = s.Deliveries[:1], []*Delivery{{Span: at(second), ID: "b", By: s.consumer, Reason: reason, Outcome: Acked}}
 }
 
+// buryTwin adds a dead letter of a message that is delivered too.
+func (s *sample) buryTwin() {
+	s.Letters = []*Delivery{{Span: at(11), ID: "b", By: s.consumer, Outcome: Acked}}
+}
+
 func (s *sample) killAt(second time.Duration) {
 	s.Incidents = []*Incident{{Span: at(second), Effect: Crash}}
 }
@@ -69,6 +74,13 @@ func TestRules(t *testing.T) {
 		{"expired too soon", "dropped", Traits{Type: Classic, TTL: 2 * time.Second, DeadLetters: Classic}, func(s *sample) { s.bury("expired", 10) }},
 		{"dropped below the limit", "dropped", Traits{Type: Classic, MaxLength: 10, Overflow: DropHead, DeadLetters: Classic}, func(s *sample) { s.bury("maxlen", 11) }},
 		{"never tried", "dropped", Traits{Type: Quorum, DeliveryLimit: 2, DeadLetters: Classic}, func(s *sample) { s.bury("delivery_limit", 11) }},
+		{"acknowledged after its letter", "again", Traits{Type: Classic, TTL: 2 * time.Second, DeadLetters: Classic}, (*sample).buryTwin},
+		{"rejection lost after its letter", "", Traits{Type: Classic, DeadLetters: Classic}, func(s *sample) {
+			s.buryTwin()
+			s.Deliveries[1].Outcome = Rejected
+			s.killAt(12)
+			s.repeat(true)
+		}},
 		{"rolled back", "foreign", Traits{Type: Classic}, func(s *sample) { s.Publishes[0].Outcome = RolledBack }},
 		{"overtaken", "order", Traits{Type: Classic}, func(s *sample) { s.Publishes[0].Serial = 2 }},
 		{"unmarked after a kill", "repeat", Traits{Type: Quorum}, func(s *sample) { s.repeat(false); s.killAt(12) }},
@@ -81,6 +93,14 @@ func TestRules(t *testing.T) {
 		}},
 		{"ack lost with the queue's node", "", Traits{Type: Classic}, func(s *sample) { s.repeat(true); s.Home = "other"; s.strike(Crash, "other", 11) }},
 		{"ack lost with a third node", "again", Traits{Type: Classic}, func(s *sample) { s.repeat(true); s.Home = "own"; s.strike(Crash, "other", 11) }},
+		{"repeated by a link", "", Traits{Type: Quorum, Linked: true}, func(s *sample) { s.repeat(true); s.strike(Crash, "other", 11) }},
+		{"back, although the link sent one copy", "again", Traits{Type: Quorum, Linked: true}, func(s *sample) {
+			s.repeat(true)
+			s.strike(Crash, "other", 11)
+			s.Copies = map[string]int{"b": 1}
+		}},
+		{"QoS 2 twice after a restart", "repeat", Traits{Type: Classic}, func(s *sample) { s.repeat(false); s.Publishes[1].QoS = 2; s.strike(Stop, "own", 9) }},
+		{"QoS 2 twice after a rejoin", "", Traits{Type: Classic}, func(s *sample) { s.repeat(false); s.Publishes[1].QoS = 2; s.strike(Stop|Refill, "own", 9) }},
 		{"commit lost", "again", Traits{Type: Classic}, func(s *sample) { s.repeat(true); s.killAt(12); s.Deliveries[1].Committed = s.Deliveries[1].To }},
 		{"transient and gone", "lost", Traits{Type: Quorum}, func(s *sample) { s.Deliveries = s.Deliveries[:1]; s.Publishes[1].Transient = true; s.killAt(9) }},
 		{"transient and gone with its node", "", Traits{Type: Classic}, func(s *sample) { s.Deliveries = s.Deliveries[:1]; s.Publishes[1].Transient = true; s.killAt(9) }},

@@ -69,24 +69,29 @@ func (w *Will) String() string {
 const willTime = 3 * time.Second
 
 // WillsDue reports whether a will that must arrive has not done so yet.
-func (h *History) WillsDue(wills []*Will, arrivals []*Delivery) bool {
+func (h *History) WillsDue(q *Queue, wills []*Will, arrivals []*Delivery) bool {
 	got := ByID(arrivals)
-	return slices.ContainsFunc(wills, func(w *Will) bool { return !w.Revoked && got[w.ID] == nil && !h.unreplicated(w) })
+	return slices.ContainsFunc(wills, func(w *Will) bool { return !w.Revoked && got[w.ID] == nil && !h.mayLoseWill(q, w) })
 }
 
 func (h *History) nodeLost(w *Will, until time.Duration) bool {
 	return h.During(Span{w.Connect.From, until}, Losses, w.Node)
 }
 
-// unreplicated reports whether a will may have gone with its node, because the cluster had no
-// majority to store it.
-func (h *History) unreplicated(w *Will) bool {
-	return h.Disturbed(w.Connect) && h.nodeLost(w, w.Ended+willTime)
+// mayLoseWill reports whether a will may have gone with its node, because the cluster had no majority to
+// store it. Like any publish, it is also refused by a classic queue whose node is away.
+func (h *History) mayLoseWill(q *Queue, w *Will) bool {
+	c, sent := newChecker(h, q), Span{w.Ended, w.Ended + willTime}
+	orphan := h.nodeLost(w, sent.To)
+	if orphan { // another node publishes it, once there is a majority
+		sent = Span{w.Connect.From, w.Ended + recoveryWait + callTime}
+	}
+	return orphan && h.Disturbed(w.Connect) || !c.replicated(sent.To) && c.doubts(sentAway, w.Node).touch(sent)
 }
 
 // CheckWills requires that a will is published once, after its connection, unless the client has
 // revoked it. It takes the lock.
-func (h *History) CheckWills(wills []*Will, arrivals []*Delivery) {
+func (h *History) CheckWills(q *Queue, wills []*Will, arrivals []*Delivery) {
 	byID := ByID(arrivals)
 	for _, w := range wills {
 		got, end := byID[w.ID], Span{w.Ended, w.Ended + willTime}
@@ -97,7 +102,7 @@ func (h *History) CheckWills(wills []*Will, arrivals []*Delivery) {
 			judge(got == nil, h.nodeLost(w, end.To) || h.Disturbed(end) && h.nodeLost(w, Never), "a revoked will has arrived")
 			continue
 		}
-		judge(got != nil, h.unreplicated(w), "a will is lost")
+		judge(got != nil, h.mayLoseWill(q, w), "a will is lost")
 		if got != nil {
 			judge(got[0].From >= w.Ended, h.nodeLost(w, got[0].From), "a will has arrived during its connection")
 			judge(unmarked(got) <= 1, h.Disturbed(Span{w.Connect.From, got[len(got)-1].From}), "a will has arrived twice")

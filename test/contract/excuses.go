@@ -19,6 +19,8 @@ const (
 	lostLink                    // what is on its way between two nodes is lost, or sent again
 	lostMemory                  // transient messages are gone
 	lostDisk                    // stored messages are gone, and consumed ones are back
+	lostNumbers                 // the queue forgets which messages other nodes have sent it
+	oldRoutes                   // a node misses a change of the bindings
 	slowDelivery                // a message takes longer than travelTime to its consumer
 )
 
@@ -125,6 +127,11 @@ var excuses = []struct {
 	{lostMemory, Crash | Stop | Stall, queueNode, classicQueues, end, 0},
 	// "A disk is lost: Quorum queues lose nothing [...]. Its classic queues are lost."
 	{lostDisk, Wipe, queueNode, classicQueues, end, 0},
+	// "A dead letter or QoS 2 message that was on its way [...] may arrive twice." (docs/runbook.md)
+	{lostNumbers, Refill, queueNode, classicQueues, start, lateTime},
+
+	// "A node that is cut off cannot learn of changes, and continues with what it has."
+	{oldRoutes, Isolate | Cut, clientNode, allQueues, end, time.Second},
 
 	{slowDelivery, Losses, anyNode, allQueues, end, noticeTime},
 	{slowDelivery, Slow | Alarm | Move | Convert, anyNode, allQueues, end, time.Second},
@@ -280,8 +287,10 @@ func (c *checker) commitAfter(t time.Duration) time.Duration {
 // forgotten its settlement.
 func (c *checker) takenBack(d *Delivery, by time.Duration) bool {
 	node, held := d.By.Node, min(d.To, by)
-	if d.By.AutoAck && c.doubts(heldSettlement, "").touch(Span{d.From, min(d.From+storeTime, by)}) {
-		return true // the leader acknowledges, and no node repeats that to the next
+	if d.By.AutoAck && c.troubled(Span{d.From, min(d.From+storeTime, by)}) {
+		// The leader acknowledges, and no node repeats that to the next. The return of a node that may
+		// have lost data causes an election too.
+		return true
 	}
 	unsafe := Span{d.From, min(c.storedBy(held), by)}
 	switch {

@@ -19,6 +19,7 @@ const (
 	Stall                       // the disk hangs or fails
 	Suspend                     // the process hangs
 	PowerCut                    // after the restart, the node waits for absent members before it votes
+	Refill                      // the node restores its classic queues from a backup
 	Isolate                     // the node has no link to any other
 	Cut                         // the link between two nodes is down
 	Reset                       // the connections between two nodes break once

@@ -71,7 +71,8 @@ func (c *checker) mayBeRemoved(id string) bool {
 	}
 	return slices.ContainsFunc(c.own, func(i *Incident) bool {
 		// A request that has failed may take effect later.
-		return i.Effect&(Purge|Absent) != 0 && (from <= i.To || i.Err != nil && from <= i.To+time.Minute)
+		return i.Effect&(Purge|Absent) != 0 && (from <= i.To || i.Err != nil && from <= i.To+time.Minute) ||
+			i.Effect&Absent != 0 && c.doubts(oldRoutes, c.first(id).By.Node).cover(Span{i.To, from})
 	})
 }
 

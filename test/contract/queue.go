@@ -66,10 +66,11 @@ type Queue struct {
 	Connections []*Connection
 	Publishes   []*Publish
 	Deliveries  []*Delivery
-	Letters     []*Delivery // from its dead-letter queue
-	Restored    []*Delivery // from its copy in the last backup
-	Reread      []*Delivery // from a stream, in the end
-	Paused      Span        // when all nodes knew it to be paused
+	Letters     []*Delivery    // from its dead-letter queue
+	Restored    []*Delivery    // from its copy in the last backup
+	Reread      []*Delivery    // from a stream, in the end
+	Copies      map[string]int // how often each message has entered it, as far as the driver can see that
+	Paused      Span           // when all nodes knew it to be paused
 }
 
 // A Protocol is what a connection speaks.

@@ -9,10 +9,10 @@ import (
 // copied reports whether the queue may hold a second copy of a message by that time.
 func (c *checker) copied(id string, by time.Duration) bool {
 	p := c.first(id)
-	if c.Deduplicates || p.By.Protocol == StreamProtocol {
+	if c.Deduplicates || p.By.Protocol == StreamProtocol || c.Copies[id] == 1 {
 		return false
 	}
-	if c.EntryDeduplicates && len(c.sent[id]) > 1 && c.troubled(Span{p.From, by}) {
+	if c.renumbered(p, by) || c.EntryDeduplicates && len(c.sent[id]) > 1 && c.troubled(Span{p.From, by}) {
 		return true
 	}
 	// A link or a delaying exchange repeats a message if it misses the confirm, or its source the ack.
@@ -27,10 +27,19 @@ func (c *checker) copied(id string, by time.Duration) bool {
 	return (c.Linked || p.Delay > 0) && c.doubts(staleDelivery, "").touch(onTheWay) || c.Federated && c.During(onTheWay, Move|Convert)
 }
 
+// renumbered reports whether a queue may have taken a message with QoS 2 for a new one by that time.
+func (c *checker) renumbered(p *Publish, by time.Duration) bool {
+	way := p.By.Node
+	if c.Linked {
+		way = ""
+	}
+	return p.QoS == 2 && c.doubts(lostNumbers, way).touch(Span{p.From, by})
+}
+
 // seesCopies reports whether a consumer can tell by Delivery.Relayed which copy it has.
 // Only links mark their repeats.
 func (c *checker) seesCopies(conn *Connection, id string) bool {
-	return conn.SeesLinks && c.first(id).Delay == 0 && len(c.sent[id]) == 1
+	return conn.SeesLinks && c.first(id).Delay == 0 && len(c.sent[id]) == 1 && !c.renumbered(c.first(id), Never)
 }
 
 // checkRepeats allows each message one delivery without a mark, which is its first.
@@ -86,7 +95,9 @@ func (c *checker) checkReturns() {
 				c.counts.count(QuorumAcks, excused)
 			}
 			for _, d := range c.dead[id] {
-				if o.Outcome == Acked && !c.mayReturn(o, d.From) && !c.copied(id, Never) && !c.troubled(Span{c.got[id][0].From, d.From}) {
+				// The letter may come first, from a queue that then forgets its removal.
+				both := Span{min(c.got[id][0].From, d.From), max(o.From, d.From)}
+				if o.Outcome == Acked && !c.mayReturn(o, d.From) && !c.copied(id, Never) && !c.troubled(both) {
 					c.report("again", "a message became a dead letter although it was acknowledged", id)
 				}
 			}

@@ -25,7 +25,7 @@ func TestWorkloadRules(t *testing.T) {
 	}
 	will := func(revoked bool, ended time.Duration, count int) func(*History) {
 		return func(h *History) {
-			h.CheckWills([]*Will{{ID: "m", Connect: at(1), Ended: ended * time.Second, Revoked: revoked}}, got(Acked, Acked)[:count])
+			h.CheckWills(&Queue{Traits: Traits{Type: Quorum}}, []*Will{{ID: "m", Connect: at(1), Ended: ended * time.Second, Revoked: revoked}}, got(Acked, Acked)[:count])
 		}
 	}
 	redriven := func(copies int, outcomes ...Outcome) func(*History) {

@@ -116,6 +116,7 @@ func (v *visitor) readRetained(c *testmqtt.Client, node string, topics []*contra
 
 // mortalDevices connect with a will, and leave with or without a word.
 func (w *world) mortalDevices(p part) workload {
+	heir := &contract.Queue{Name: string(p) + "/" + mainQueue, Traits: contract.Traits{Type: contract.Quorum}}
 	var all []*contract.Will
 	var arrivals []*contract.Delivery
 	return workload{
@@ -136,8 +137,8 @@ func (w *world) mortalDevices(p part) workload {
 				})
 			}
 		},
-		finish: func() { w.awaitUnless(func() bool { return w.WillsDue(all, arrivals) }) },
-		check:  func() { w.CheckWills(all, arrivals) },
+		finish: func() { w.awaitUnless(func() bool { return w.WillsDue(heir, all, arrivals) }) },
+		check:  func() { w.CheckWills(heir, all, arrivals) },
 	}
 }
 

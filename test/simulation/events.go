@@ -53,7 +53,7 @@ var effects = map[part]contract.Effect{
 	move: contract.Move, zones: contract.Move, autoBalance: contract.Move, rebalance: contract.Move,
 	convert: contract.Convert, policyChange: contract.Reconfigure, clockJump: contract.ClockJump,
 	memoryAlarm: contract.Alarm, diskAlarm: contract.Alarm, fullDisk: contract.Alarm | contract.Stall,
-	rejoin: contract.Stop | contract.PowerCut,
+	rejoin: contract.Stop | contract.PowerCut | contract.Refill,
 }
 
 // incident returns the record of an event that strikes the given nodes, or else all.

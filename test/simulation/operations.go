@@ -97,8 +97,6 @@ func failure[T any](_ T, err error) error { return err }
 func (w *world) changeOf(p part, admin *testcluster.Admin, q *adminv1.Queue, rng *rand.Rand) func() error {
 	vhost, name, kind := q.GetVhost(), q.GetName(), part(q.GetType())
 	switch {
-	case p == convert && part(vhost) == wills: // a classic queue refuses a will while its node is away
-		return nil
 	case p == convert && (kind == stream || vhost == binderVHost || temporaries.has(part(vhost)) || w.Lanes[vhost].has(atLeastOnce) && name == mainQueue):
 		return nil
 	case p == convert:

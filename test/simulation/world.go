@@ -28,6 +28,7 @@ type world struct {
 	cluster   *testcluster.Cluster
 	lanes     []*lane
 	workloads []workload
+	copies    copies
 
 	// These end in this order: with the last event, the last publish, and the last client.
 	faulty, publishing, serving context.Context
@@ -52,6 +53,7 @@ func (w *world) admin() *testcluster.Admin { return w.members()[0].Admin() }
 
 func (w *world) configure(c *config.Config) {
 	c.Store.Sync = config.Default().Store.Sync
+	c.Machine.Witness = &w.copies
 	w.configureLogs(c)
 	w.configurePlacement(c)
 	w.configureRecords(c)
@@ -99,6 +101,7 @@ func (w *world) run(t *testing.T) {
 	w.readBack()
 	endClients()
 	w.receivers.Wait()
+	w.noteCopies()
 	w.Check()
 	w.CheckAlarms(w.alarmProbes)
 	for _, l := range w.workloads {

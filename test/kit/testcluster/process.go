@@ -33,7 +33,7 @@ type process struct {
 	sockets   *memnet.Process // nil on real time
 	admin     *grpc.ClientConn
 	serving   atomic.Pointer[node.Node]
-	terminate context.CancelFunc
+	terminate context.CancelFunc // nil for Node.Offline
 
 	exiting, detached atomic.Bool
 	exited            chan struct{} // closed when the fields below are set

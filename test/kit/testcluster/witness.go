@@ -67,6 +67,9 @@ func (w witness) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level != invariant.LevelPromise {
 		return w.Handler.Handle(ctx, r)
 	}
+	if w.p.terminate == nil && invariant.Step(r.Message) == invariant.Remembered {
+		return nil // an offline program may run one copy of the data after the other
+	}
 	for a := range r.Attrs {
 		if w.p.alive() {
 			w.p.n.promises.note(invariant.Step(r.Message), w.group, a.Key, a.Value.Uint64())

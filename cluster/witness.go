@@ -1,0 +1,39 @@
+package cluster
+
+import (
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/machine"
+)
+
+// witnessed adds a test's witness to the observer of a queue, which may be nil.
+type witnessed struct {
+	witness  machine.Witness
+	def      *meta.Queue
+	observer queue.Observer
+}
+
+func (w witnessed) observed() bool { return w.observer != nil && w.observer.Active() }
+
+func (w witnessed) Active() bool { return true }
+
+func (w witnessed) Enqueued(p queue.Piece) {
+	for _, r := range p.All {
+		w.witness.Enqueued(w.def.VHost, w.def.Name, r.Body)
+	}
+	if w.observed() {
+		w.observer.Enqueued(p)
+	}
+}
+
+func (w witnessed) Declined(why queue.Fate, properties []byte) {
+	if w.observed() {
+		w.observer.Declined(why, properties)
+	}
+}
+
+func (w witnessed) Left(why queue.Fate, offsets queue.Range) {
+	if w.observed() {
+		w.observer.Left(why, offsets)
+	}
+}
