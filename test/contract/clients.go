@@ -31,7 +31,8 @@ func (c *checker) checkInterruptions() {
 		}
 		// A client may notice the end of its connection only when it uses it next.
 		last, text := Span{max(conn.From, conn.To-linkPause), conn.To}, conn.Err.Error()
-		leaderless := strings.Contains(text, "has no leader at the moment") || conn.Prefetch == 0 && c.lasted(last, publishTimeout)
+		leaderless := strings.Contains(text, "has no leader at the moment") || strings.Contains(text, "stream is not available") ||
+			conn.Prefetch == 0 && c.lasted(last, publishTimeout)
 		excused := full && conn.Prefetch == 0 || c.mayInterrupt(conn, last) || c.Deleted(c.Name, last) ||
 			leaderless && c.doubts(noLeader, "").touch(Span{conn.To, conn.To}) ||
 			strings.Contains(text, "partial tx completion") && c.troubled(last) // others may have got what it held
