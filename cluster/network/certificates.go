@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/certs"
 	"github.com/brokerd/brokerd/internal/textfile"
 )
 
@@ -20,6 +21,7 @@ type TLSOptions struct {
 	CAFile   string // trusted authorities; they must sign for this cluster only
 	CertFile string // this node's certificate, followed by its intermediates
 	KeyFile  string // the key of the certificate
+	Password string // of the key, if that is encrypted
 }
 
 // files returns the configuration keys and the paths.
@@ -106,13 +108,17 @@ func (o TLSOptions) stat() (stamps [3]fileStamp, err error) {
 
 // load reads the files and makes sure that others will accept the certificate.
 func (o TLSOptions) load() (loadedFiles, error) {
-	pair, err := textfile.KeyPair(o.CertFile, o.KeyFile)
+	var texts [3][]byte
+	for i, f := range o.files() {
+		var err error
+		if texts[i], err = textfile.Read(f[1]); err != nil {
+			return loadedFiles{}, fmt.Errorf("%s: %w", f[0], err)
+		}
+	}
+	pem := texts[0]
+	pair, err := certs.KeyPair(texts[1], texts[2], pem, o.Password)
 	if err != nil {
 		return loadedFiles{}, fmt.Errorf("cluster.tls.cert %s with cluster.tls.key %s: %w", o.CertFile, o.KeyFile, err)
-	}
-	pem, err := textfile.Read(o.CAFile)
-	if err != nil {
-		return loadedFiles{}, fmt.Errorf("cluster.tls.ca: %w", err)
 	}
 	l := loadedFiles{pair: pair, roots: x509.NewCertPool()}
 	if !l.roots.AppendCertsFromPEM(pem) {

@@ -16,7 +16,11 @@ func Client(o Options) (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	config := &tls.Config{MinVersion: o.MinVersion}
+	config := new(tls.Config)
+	if err := o.restrict(config); err != nil {
+		return nil, err
+	}
+	config.VerifyConnection = func(s tls.ConnectionState) error { return checkSuite(config, &s) }
 	if o.CA != "" {
 		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(c.ca) {
 			return nil, fmt.Errorf("%s.ca %q holds no certificate in PEM form", o.Field, o.CA)
@@ -25,7 +29,7 @@ func Client(o Options) (*tls.Config, error) {
 		config.RootCAs = Authorities()
 	}
 	if o.Cert+o.Key != "" {
-		pair, err := tls.X509KeyPair(c.cert, c.key)
+		pair, err := KeyPair(c.cert, c.key, c.ca, o.Password)
 		if err != nil {
 			return nil, fmt.Errorf("%[1]s.cert and %[1]s.key: %w", o.Field, err)
 		}

@@ -32,9 +32,14 @@ type Options struct {
 	// Cert is the path of the certificate chain in PEM, leaf first; Key that of its private key.
 	// Both are needed.
 	Cert, Key string
+	// Password decrypts Key, if that is encrypted.
+	Password string
 	// CA is the path of the authorities in PEM that client certificates are verified against. It is
-	// needed if ClientAuth verifies.
+	// needed if ClientAuth verifies. Its intermediates complete the chain of Cert.
 	CA string
+	// CRL is the path of a file or directory with revocation lists for client certificates, if any.
+	CRL      string
+	CRLCheck CRLCheck
 	// ClientAuth says whether clients have to show a certificate.
 	ClientAuth tls.ClientAuthType
 	// MaxChain bounds the certificates below an authority of CA, the client's included; 0 for no limit.
@@ -44,6 +49,10 @@ type Options struct {
 	// MinVersion is the oldest version of TLS that is spoken; 0 for TLS 1.2, which is also the
 	// least.
 	MinVersion uint16
+	// MaxVersion is the newest one; 0 for any.
+	MaxVersion uint16
+	// Ciphers are the names of the allowed suites, see Suite; none for Go's choice.
+	Ciphers []string
 	// Logger is slog.Default() if nil.
 	Logger *slog.Logger
 
@@ -71,10 +80,13 @@ type loaded struct {
 }
 
 // contents are the bytes of the files.
-type contents struct{ cert, key, ca []byte }
+type contents struct {
+	cert, key, ca []byte
+	lists         []listFile
+}
 
 func (c contents) equal(d contents) bool {
-	return bytes.Equal(c.cert, d.cert) && bytes.Equal(c.key, d.key) && bytes.Equal(c.ca, d.ca)
+	return bytes.Equal(c.cert, d.cert) && bytes.Equal(c.key, d.key) && bytes.Equal(c.ca, d.ca) && slices.Equal(c.lists, d.lists)
 }
 
 // Load reads the files for the first time. Its error names the field and the file.
@@ -181,16 +193,28 @@ func (s *Source) read() (c contents, err error) {
 			return c, fmt.Errorf("%s.%s: %w", s.opts.Field, f.name, err)
 		}
 	}
+	if s.opts.CRL != "" {
+		if c.lists, err = findLists(s.opts.CRL); err != nil {
+			return c, fmt.Errorf("%s.crl: %w", s.opts.Field, err)
+		}
+	}
 	return c, nil
 }
 
-func readFile(path string) ([]byte, error) {
+func statFile(path string, most int64) (os.FileInfo, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, err
 	}
-	if !info.Mode().IsRegular() || info.Size() > maxFile {
-		return nil, fmt.Errorf("%q is no file of at most %d bytes", path, maxFile)
+	if !info.Mode().IsRegular() || info.Size() > most {
+		return nil, fmt.Errorf("%q is no file of at most %d bytes", path, most)
+	}
+	return info, nil
+}
+
+func readFile(path string) ([]byte, error) {
+	if _, err := statFile(path, maxFile); err != nil {
+		return nil, err
 	}
 	return textfile.Read(path)
 }
@@ -198,15 +222,13 @@ func readFile(path string) ([]byte, error) {
 // parse makes a configuration of contents.
 func (s *Source) parse(c contents) (*loaded, error) {
 	o := &s.opts
-	pair, err := tls.X509KeyPair(c.cert, c.key)
+	pair, err := KeyPair(c.cert, c.key, c.ca, o.Password)
 	if err != nil {
 		return nil, fmt.Errorf("%s.cert %q and %s.key %q: %s", o.Field, o.Cert, o.Field, o.Key, strings.TrimPrefix(err.Error(), "tls: "))
 	}
 	config := &tls.Config{
-		Certificates:     []tls.Certificate{pair},
-		MinVersion:       o.MinVersion,
-		ClientAuth:       o.ClientAuth,
-		VerifyConnection: o.checkChain,
+		Certificates: []tls.Certificate{pair},
+		ClientAuth:   o.ClientAuth,
 		// A resumed session would live on the certificate it began with, whatever the authorities
 		// are by then.
 		SessionTicketsDisabled: true,
@@ -220,7 +242,21 @@ func (s *Source) parse(c contents) (*loaded, error) {
 			return nil, fmt.Errorf("%s.ca: no certificate in %q", o.Field, o.CA)
 		}
 	}
-	return &loaded{contents: c, config: config, leaf: pair.Leaf}, nil
+	lists, err := readLists(o.CRL, c.lists)
+	if err != nil {
+		return nil, fmt.Errorf("%s.crl: %w", o.Field, err)
+	}
+	authorities := certificates(c.ca)
+	config.VerifyConnection = func(s tls.ConnectionState) error {
+		err := cmp.Or(checkSuite(config, &s), o.checkChain(s))
+		if o.CRL != "" {
+			for _, chain := range s.VerifiedChains { // it may end at an intermediate of CA
+				err = cmp.Or(err, o.checkRevoked(complete(chain, authorities), lists))
+			}
+		}
+		return err
+	}
+	return &loaded{contents: c, config: config, leaf: pair.Leaf}, o.restrict(config)
 }
 
 // checkChain enforces MaxChain. One short chain is enough.
