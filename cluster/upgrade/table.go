@@ -29,6 +29,8 @@ const (
 	StoredAnnotations
 	SharedBodies
 	FrozenRestores
+	RabbitKeys
+	ProtectedUsers
 	JournalAlarm
 )
 
@@ -82,6 +84,10 @@ var table = [...]Row{
 		Summary: "Quorum queues store a large body once for all that get it."},
 	FrozenRestores: {Name: "frozen-restores", Release: meta.Release05, Format: meta.FeatureFreezing,
 		Summary: "Queues are frozen until their restore has finished, and an interrupted restore can be run again."},
+	RabbitKeys: {Name: "rabbitmq-keys", Release: meta.Release05,
+		Summary: "The keys of `rabbitmq.conf` that were ignored apply; each node logs at its start which settings wait. Those for ports, TLS, HTTP, memory and logs, and the two renamed in RabbitMQ 4.3, follow at its next start. From then on, MQTT and STOMP accept passwords whatever `auth_mechanisms` says."},
+	ProtectedUsers: {Name: "protected-users", Release: meta.Release05,
+		Summary: "`/api/users` neither changes nor deletes a user with the tag `protected`."},
 	JournalAlarm: {Name: "journal-alarm", Release: meta.Release05,
 		Summary: "With quorum queues, streams or an audit trail, a `store.min_free` below 128 MiB counts as 128 MiB."},
 }
