@@ -45,9 +45,17 @@ func (b *Broker) commit(ctx context.Context, c meta.Command, checks ...error) er
 
 // PutVHost creates a vhost or replaces its properties.
 func (b *Broker) PutVHost(ctx context.Context, v meta.VHost) (created bool, err error) {
+	done, err := b.reserveVHost(ctx, v.Name)
+	if err != nil {
+		return false, err
+	}
+	defer done()
 	created, err = b.put(ctx, meta.PutVHost{VHost: v}, CheckVHost(&v))
 	if err == nil && v.Name == b.events.VHost() {
 		b.declareEventExchanges(ctx)
+	}
+	if err == nil && created {
+		err = b.SeedVHost(ctx, v.Name)
 	}
 	return created, err
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/cluster/records/audit"
@@ -59,6 +60,11 @@ type Options struct {
 	LoopbackUsers []string
 	// ExternalLimits apply to each user whose rights are not in the metadata.
 	ExternalLimits Limits
+	// Bounds and VHostDefaults return the settings in force, and must not block. Each may be nil.
+	// Neither applies to OwnVHost, which the broker creates for itself.
+	Bounds        func() *Bounds
+	VHostDefaults func() []policy.VHostDefault
+	OwnVHost      string
 	// CommitTimeout bounds how long a client waits for a change of the metadata; 10 s if 0.
 	CommitTimeout time.Duration
 	// Host is NoHost if nil.
@@ -128,6 +134,8 @@ type Options struct {
 
 // Broker is this node's part of the cluster. All methods are safe for concurrent use.
 type Broker struct {
+	newVHosts, newQueues, newExchanges creations
+
 	opts     Options
 	log      *slog.Logger
 	cluster  *membership.Cluster

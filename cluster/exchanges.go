@@ -52,6 +52,11 @@ func (a *Access) DeclareExchange(s ExchangeSpec) error {
 	if err := a.checkNewExchange(r, &s); err != nil {
 		return err
 	}
+	done, err := a.broker.reserveExchange(r)
+	if err != nil {
+		return err
+	}
+	defer done()
 	result, err := a.proposeExchange(a.newExchange(&s), s.Arguments)
 	if err != nil {
 		return clientError(err, r)

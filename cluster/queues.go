@@ -176,7 +176,7 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 	}
 	ctx, cancel := context.WithTimeout(a.broker.tasks.Context(), a.broker.opts.CommitTimeout)
 	defer cancel()
-	done, err := a.broker.usage.declareQueue(ctx, r)
+	done, err := a.broker.reserveQueue(ctx, r, kind)
 	if err != nil {
 		// Another client may have reached the limit by declaring this very queue.
 		if q := a.broker.State().Queue(r.vhost, r.name); q != nil {

@@ -41,6 +41,11 @@ func (a *Access) CreateSuperStream(name string, partitions []Partition, args wir
 		return false, nil
 	}
 	// Of several concurrent calls, the one that creates the exchange continues.
+	done, err := a.broker.reserveExchange(r)
+	if err != nil {
+		return false, err
+	}
+	defer done()
 	result, err := a.propose(meta.DeclareExchange{Exchange: a.newExchange(&ExchangeSpec{Name: r.name, Type: exchange.Direct,
 		Durable: true, Arguments: wire.Table{{Name: argSuperStream, Value: wire.Bool(true)}}})})
 	if err != nil || !result.Created {

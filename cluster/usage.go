@@ -22,6 +22,7 @@ type usage struct {
 	mu       sync.Mutex
 	accounts map[quota.Owner]*account
 	open     map[*Access]struct{} // not closed yet
+	channels int                  // of open
 
 	elsewhere map[string]tallies // by node
 	changed   chan struct{}      // signals that a report is due
@@ -170,6 +171,9 @@ func (u *usage) openChannel(a *Access) error {
 		return errNotAllowed("number of channels opened for user '%s' has reached the maximum allowed user limit of %d",
 			a.user.Name, n)
 	}
+	if n := a.broker.bounds(a.vhost).Channels; n >= 0 && u.channels >= n {
+		return errNotAllowed("number of channels opened on this node has reached the maximum allowed limit of %d", n)
+	}
 	u.count(a, 0, 1)
 	return nil
 }
@@ -187,6 +191,7 @@ func (u *usage) closeChannel(a *Access) {
 // count adds to the usage of a's vhost and user. mu is held.
 func (u *usage) count(a *Access, connections, channels int) {
 	a.channels += channels
+	u.channels += channels
 	for _, of := range []quota.Owner{{Name: a.vhost}, a.owner()} {
 		u.change(of, func(c *account) {
 			c.connections += connections
