@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -84,6 +85,13 @@ func ActingAuthor(a meta.Author, uris []URI) meta.Author {
 // that a parameter names. A link sends its password to any host that its author chooses, so a
 // policymaker gets only the subdirectory of the link's vhost.
 func (d *Dialer) locate(u URI, parameter string, o DialOptions) (dir, name string, err error) {
+	if path := u.query.Get(parameter); o.Author.Administrator && filepath.IsAbs(path) &&
+		slices.ContainsFunc(d.Configured, func(c URI) bool { return c.query.Get(parameter) == path }) {
+		if target, err := filepath.EvalSymlinks(path); err == nil { // reading reports a missing file
+			path = target
+		}
+		return filepath.Dir(path), filepath.Base(path), nil
+	}
 	if d.SecretsDir == "" {
 		return "", "", fmt.Errorf("%s needs the setting links.secrets_dir", parameter)
 	}
@@ -135,9 +143,17 @@ func (d *Dialer) login(u URI, o DialOptions) (user, password string, err error) 
 
 // tlsConfig reads the files anew, so that each connection uses the current certificates.
 func (d *Dialer) tlsConfig(u URI, o DialOptions) (*tls.Config, error) {
-	c := &tls.Config{RootCAs: cmp.Or(o.Authorities, certs.Authorities()),
-		InsecureSkipVerify: strings.EqualFold(u.query.Get("verify"), "verify_none")}
-	if c.ServerName = u.query.Get("server_name_indication"); c.ServerName == "" || c.ServerName == "disable" {
+	c := new(tls.Config)
+	if d.TLS != nil {
+		var err error
+		if c, err = d.TLS(); err != nil {
+			return nil, err
+		}
+	}
+	if c.RootCAs = cmp.Or(o.Authorities, c.RootCAs, certs.Authorities()); u.query.Has("verify") {
+		c.InsecureSkipVerify = strings.EqualFold(u.query.Get("verify"), "verify_none")
+	}
+	if c.ServerName = cmp.Or(u.query.Get("server_name_indication"), c.ServerName); c.ServerName == "" || c.ServerName == "disable" {
 		c.ServerName, _, _ = net.SplitHostPort(u.Address)
 	}
 	roots, rootsErr := d.read(u, "cacertfile", o)
@@ -155,7 +171,7 @@ func (d *Dialer) tlsConfig(u URI, o DialOptions) (*tls.Config, error) {
 		key = cert
 	}
 	if cert != nil {
-		pair, err := tls.X509KeyPair(cert, key)
+		pair, err := certs.KeyPair(cert, key, roots, "")
 		if err != nil {
 			return nil, fmt.Errorf("certfile and keyfile: %w", err)
 		}

@@ -30,6 +30,7 @@ type end struct {
 	hasExchange, hasKey bool // the empty string is a valid exchange and a valid key
 	queueArguments      wire.Table
 	predeclared         bool
+	declarations        []wire.Method
 }
 
 // Values of definition.deleteAfter other than a number of messages.
@@ -104,6 +105,8 @@ func parseEnd(f *link.Fields, prefix string, predeclared bool) end {
 	}
 	if e.Protocol == "amqp10" {
 		e.parseAddress(f)
+	} else {
+		e.declarations = parseDeclarations(f, prefix+"declarations")
 	}
 	var shown []string
 	for i, u := range e.uris {

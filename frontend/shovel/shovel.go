@@ -174,9 +174,14 @@ func (s *shovel) attempt(ctx context.Context, r *link.Reporter) error {
 			return s.blame(e, err)
 		}
 		defer c.Close()
+		if err := e.declare(ctx, c, ""); err != nil {
+			return s.blame(e, err)
+		}
 		if conns[e] = c; e == &s.source {
 			if source, err = s.declareSource(ctx, c); s.refusesBacklog(err) {
 				return errNoBacklog
+			} else if err == nil {
+				err = e.declare(ctx, c, source.Queue)
 			}
 		} else if e.Queue != "" {
 			_, err = e.ensureQueue(ctx, c)
