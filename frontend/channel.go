@@ -50,6 +50,7 @@ func (c *Conn) Channels() int { return int(c.openChannels.Load()) }
 func (ch *Channel) NewPublisher(to Confirmer) *Publisher {
 	p := &Publisher{c: ch.c, ch: ch, confirmer: to, source: new(routing.Source), epoch: 1, chunk: 1, stats: new(publishStats)}
 	p.explainer, _ = to.(Explainer)
+	p.stamper = ch.c.newStamper()
 	ch.c.mu.Lock()
 	defer ch.c.mu.Unlock()
 	ch.publishers = append(slices.Clip(ch.publishers), p)

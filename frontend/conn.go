@@ -59,6 +59,7 @@ type Conn struct {
 	// AllowExternal is set before Login by a protocol that has its own setting for logins by
 	// certificate. Options.Mechanisms then need not list EXTERNAL.
 	AllowExternal bool
+	AllowPlain    bool // likewise for passwords
 	unproxied     bool // see WithoutProxy
 
 	srv      *Server
@@ -69,7 +70,8 @@ type Conn struct {
 	client   Client
 	id       uint64 // unique until the node restarts
 	born     time.Time
-	counted  bool              // against Options.MaxConnections
+	counted  bool              // against Options.MaxConnections and limited
+	limited  *limited          // may be nil
 	idles    bool              // see ExpectIdle
 	frame    int               // bytes that are reserved for the read buffer
 	sample   transport.Sampler // of Parse and Flush

@@ -87,7 +87,11 @@ func (c *Conn) SetProperties(t wire.Table) {
 
 // Open checks the connection limits and the logged-in user's access to vhost, and sets Cluster.
 func (c *Conn) Open(vhost string) error {
+	if err := c.limited.admit(); err != nil {
+		return err
+	}
 	if c.counted = c.srv.admit(); !c.counted {
+		c.limited.leave()
 		return wire.Errorf(wire.NotAllowed, "connection refused: node connection limit (%d) is reached", c.opts.MaxConnections)
 	}
 	if c.asks {

@@ -56,6 +56,8 @@ type Options struct {
 	ConsumerTimeout time.Duration
 	// MaxConnections bounds the open connections, 0 for no limit.
 	MaxConnections int
+	// Rules returns the rules in force, and must not block. It may be nil.
+	Rules func() Rules
 	// Machine opens the sockets.
 	Machine machine.Machine
 	// SpareDescriptors is the number of file descriptors reserved for the rest of the process. A

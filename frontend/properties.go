@@ -39,6 +39,9 @@ func (p *Publisher) Properties(bodySize uint64, properties []byte) error {
 	}
 	p.bodySize = bodySize
 	p.bodyGot = nil
+	if p.stamper != nil && !p.resent {
+		properties, p.envelope = p.stamper.stamp(properties, p.envelope)
+	}
 	m := &p.props
 	if m.raw != nil && bytes.Equal(properties, m.raw) {
 		return nil

@@ -27,6 +27,7 @@ type Publisher struct {
 	confirmer Confirmer
 	explainer Explainer       // confirmer, if it is one
 	source    *routing.Source // a separate allocation, because queues may retain it
+	stamper   *stamper        // nil without stamps
 
 	// The message being received.
 	envelope []byte // not copied

@@ -23,7 +23,8 @@ func (c *Conn) allows(mechanism string) bool {
 	if c.ForeignPage && (mechanism == "EXTERNAL" || mechanism == "ANONYMOUS") {
 		return false
 	}
-	enabled := c.opts.Mechanisms == nil || slices.Contains(c.opts.Mechanisms, mechanism) || c.AllowExternal && mechanism == "EXTERNAL"
+	enabled := c.opts.Mechanisms == nil || slices.Contains(c.opts.Mechanisms, mechanism) ||
+		c.AllowExternal && mechanism == "EXTERNAL" || c.AllowPlain && mechanism == "PLAIN"
 	return enabled && (mechanism != "EXTERNAL" || c.hasCertificate()) && (mechanism != "ANONYMOUS" || c.opts.AnonymousUser != "")
 }
 

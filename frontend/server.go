@@ -286,9 +286,10 @@ type Connection struct {
 	Expires       time.Time // of the credentials; zero for never
 	TLSVersion    string    // such as "TLS 1.3"; empty: plain
 	TLSCipher     string
-	Certificate   string // subject of the client's certificate, empty without
-	Name          string // as the client calls it, may be empty
-	Channels      int    // number of open channels
+	TLS           *transport.TLSSession // nil: plain
+	Certificate   string                // subject of the client's certificate, empty without
+	Name          string                // as the client calls it, may be empty
+	Channels      int                   // number of open channels
 	Since         time.Time
 	FrameMax      uint32
 	Heartbeat     time.Duration
@@ -330,7 +331,7 @@ func (c *Conn) describe() Connection {
 		BlockedByNode: c.blocked.Load(), Certificate: c.TLS.Subject(), Backend: c.user.Origin(), Expires: c.user.Latest().Expires,
 	}
 	if c.TLS != nil {
-		d.TLSVersion, d.TLSCipher = c.TLS.Version, c.TLS.Cipher
+		d.TLS, d.TLSVersion, d.TLSCipher = c.TLS, c.TLS.Version, c.TLS.Cipher
 	}
 	return d
 }
@@ -375,6 +376,7 @@ func (s *Server) closing(c *Conn) {
 func (s *Server) closed(c *Conn) {
 	if c.counted {
 		c.counted = false
+		c.limited.leave()
 		s.open.Add(-1)
 	}
 	s.mu.Lock()

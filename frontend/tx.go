@@ -141,7 +141,10 @@ func (p *Publisher) putHeld(b *queue.Batch) {
 func (p *Publisher) putAgain(h *heldPublish) {
 	// Both were checked when the client sent them.
 	_ = p.RouteEncoded(h.args)
+	stamper := p.stamper
+	p.stamper = nil // the message has its stamps
 	_ = p.Properties(0, h.properties)
+	p.stamper = stamper
 	p.bodyGot, p.envelope = h.body, h.envelope
 	if len(h.body) >= block.LargeBody {
 		p.own = h.body // passes to the queues without a copy

@@ -34,10 +34,14 @@ func (e *envelope) append(b []byte) []byte {
 
 // parse returns false unless r has a well-formed envelope of AMQP 1.0.
 func (e *envelope) parse(r *block.Record) bool {
-	if len(r.Envelope) == 0 || r.Envelope[0] != EnvelopeKind {
+	return e.split(r.Envelope) && e.cut <= uint64(len(r.Body))
+}
+
+func (e *envelope) split(b []byte) bool {
+	if len(b) == 0 || b[0] != EnvelopeKind {
 		return false
 	}
-	b, ok := r.Envelope[1:], true
+	b, ok := b[1:], true
 	number := func() uint64 {
 		n, size := binary.Uvarint(b)
 		b, ok = b[max(size, 0):], ok && size > 0
@@ -51,7 +55,7 @@ func (e *envelope) parse(r *block.Record) bool {
 	}
 	e.annotations, e.cut, e.head = take(number()), number(), take(number())
 	e.foot = b
-	return ok && e.cut <= uint64(len(r.Body))
+	return ok
 }
 
 // Wrap is FromAMQP10 for a parsed message that has a body and its sections in order. It also
@@ -112,10 +116,7 @@ func CountAnnotation(n uint32) []byte {
 // Annotate sets the annotations of an encoded map in r, for readers of every protocol. It replaces
 // the slices of r and does not write to them.
 func Annotate(r *block.Record, annotations []byte) {
-	if e := new(envelope); e.parse(r) {
-		e.annotations = MergeAnnotations(e.annotations, annotations)
-		r.Envelope = e.append(nil)
-	}
+	r.Envelope = AnnotateEnvelope(r.Envelope, annotations)
 	p, err := wire.ParseProperties(r.Properties)
 	added, ok := ToTable(mapOf(annotations))
 	if err != nil || !ok {
@@ -127,6 +128,21 @@ func Annotate(r *block.Record, annotations []byte) {
 	if b := p.Append(nil); len(b) <= MaxHeadersLen && wire.CheckValues(added.Encode()) == nil {
 		r.Properties = b
 	}
+}
+
+// PlainEnvelope returns the envelope that Wrap leaves out for a body of that size.
+func PlainEnvelope(size int) []byte {
+	return (&envelope{head: wire10.AppendDataHead(nil, size)}).append(nil)
+}
+
+// AnnotateEnvelope is Annotate for an envelope alone. It returns one of another kind as it is.
+func AnnotateEnvelope(b, annotations []byte) []byte {
+	var e envelope
+	if !e.split(b) {
+		return b
+	}
+	e.annotations = MergeAnnotations(e.annotations, annotations)
+	return e.append(nil)
 }
 
 // ToTable converts a map, or null. It returns false if a table cannot express it.

@@ -218,6 +218,7 @@ func (ch *channel) open() error {
 	ch.failure.Store(nil)
 	ch.shared, ch.pub, ch.del = shared, shared.NewPublisher(ch), shared.Deliveries
 	ch.pub.AcceptExtensions()
+	ch.del.SetPrefetch(ch.conn.Rules().Prefetch, false, func() {})
 	ch.lastQueue, ch.content, ch.left = "", content{}, false
 	ch.state = channelOpen
 	ch.send(&wire.ChannelOpenOk{})

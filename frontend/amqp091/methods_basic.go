@@ -27,6 +27,9 @@ func (ch *channel) basicGet(m *wire.BasicGet) error {
 }
 
 func (ch *channel) basicConsume(m *wire.BasicConsume) error {
+	if err := ch.del.CheckRoom(); err != nil {
+		return err
+	}
 	s := frontend.Subscription{Tag: m.ConsumerTag, NoAck: m.NoAck, Exclusive: m.Exclusive, Arguments: m.Arguments,
 		Silent: m.NoWait, Patient: !ch.conn.caps.consumerCancelNotify}
 	if m.Queue == frontend.ReplyQueue {

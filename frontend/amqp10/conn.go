@@ -13,6 +13,8 @@ import (
 // unless noted.
 type conn struct {
 	*frontend.Conn
+	handleMax uint32 // the highest handle of a link; set by the handshake
+
 	opts      *Options
 	container string      // likewise
 	opened    atomic.Bool // the server has sent its open
@@ -132,7 +134,7 @@ func (c *conn) begin(f *wire10.Frame) error {
 	defer c.Out.UnlockAndWrite()
 	c.sessions[s.id], c.last = s, s
 	c.sendLocked(s.id, &wire10.BeginSession{RemoteChannel: wire10.Some(uint32(s.id)), IncomingWindow: incomingWindow,
-		OutgoingWindow: math.MaxInt32, HandleMax: handleMax})
+		OutgoingWindow: math.MaxInt32, HandleMax: c.handleMax})
 	return nil
 }
 

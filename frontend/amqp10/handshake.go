@@ -157,6 +157,10 @@ func (c *conn) open(login *wire10.SASLInit) error {
 		return failure(invalidField, "container-id is longer than %d bytes", maxName)
 	}
 	c.FrameMax, c.ChannelMax = min(o.FrameMax, c.opts.FrameMax), min(o.ChannelMax, c.opts.ChannelMax)
+	rules := c.Rules()
+	if c.handleMax = uint32(cmp.Or(rules.MaxLinks, maxLinks) - 1); rules.MaxSessions > 0 {
+		c.ChannelMax = min(c.ChannelMax, uint16(rules.MaxSessions-1))
+	}
 	c.container = strings.ToValidUTF8(o.ContainerID, "?")
 	properties, ok := convert.ToTable(o.Properties)
 	if !ok {

@@ -32,8 +32,8 @@ func (s *session) attach(f *wire10.Frame) error {
 	switch err := a.Decode(f.Fields); {
 	case err != nil:
 		return malformed(err)
-	case a.Handle > handleMax:
-		return failure(limitExceeded, "handle %d is above handle-max %d", a.Handle, handleMax)
+	case a.Handle > s.conn.handleMax:
+		return failure(limitExceeded, "handle %d is above handle-max %d", a.Handle, s.conn.handleMax)
 	case len(a.Name) > maxName || !utf8.ValidString(a.Name):
 		return failure(invalidField, "the name of a link must be text of at most %d bytes", maxName)
 	case s.links[a.Handle] != nil || s.sendsOn(a.Handle):
@@ -207,7 +207,7 @@ func (s *session) describe() (st frontend.SessionStatus, open bool) {
 	s.conn.Out.Lock()
 	defer s.conn.Out.UnlockAndWrite()
 	w := &s.window
-	st = frontend.SessionStatus{Channel: s.id, HandleMax: handleMax, NextIncomingID: w.incoming, NextOutgoingID: w.outgoing,
+	st = frontend.SessionStatus{Channel: s.id, HandleMax: s.conn.handleMax, NextIncomingID: w.incoming, NextOutgoingID: w.outgoing,
 		RemoteIncomingWindow: w.room, RemoteOutgoingWindow: w.remoteOutgoing}
 	if !s.held {
 		st.IncomingWindow = remaining(incomingWindow, w.granted, w.incoming)

@@ -113,6 +113,9 @@ func (in *inbound) publish(b []byte) error {
 	case !d.settled:
 		pub.SelectConfirm()
 	}
+	if len(envelope) == 0 && pub.Stamps() { // or the stamps would change the bare message
+		envelope = convert.PlainEnvelope(len(body))
+	}
 	if err := pub.Envelope(envelope); err != nil {
 		return err
 	}

@@ -5,8 +5,8 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 )
 
-// handleMax is the highest handle of a link.
-const handleMax = 1023
+// maxLinks is the default of frontend.Rules.MaxLinks.
+const maxLinks = 1024
 
 // session is the state of one channel number. It implements frontend.Owner.
 type session struct {

@@ -35,6 +35,7 @@ func (c *conn) login(m *wiremqtt.Connect) error {
 	} else if certified && o.CertificateLogin {
 		mechanism, c.AllowExternal = "EXTERNAL", true
 	}
+	c.AllowPlain = o.AlwaysPasswords
 	switch allowed := slices.Contains(c.Mechanisms(), mechanism); {
 	case mechanism == "ANONYMOUS" && (o.DenyAnonymous || !allowed):
 		return wiremqtt.Errorf(wiremqtt.BadCredentials, "a user name and password are required")

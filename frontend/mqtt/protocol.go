@@ -16,6 +16,8 @@ const Service = "MQTT"
 
 // Options configures the protocol. A zero field takes its default.
 type Options struct {
+	// AlwaysPasswords accepts them even if frontend.Options.Mechanisms lacks PLAIN.
+	AlwaysPasswords bool
 	// VHost is that of clients that choose none. Default: "/".
 	VHost string
 	// Exchange is the topic exchange that carries all messages. Default: amq.topic.

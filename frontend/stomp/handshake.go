@@ -115,6 +115,7 @@ func (c *conn) login() error {
 	default:
 		return fatal(badConnect, "Missing login or passcode header(s)")
 	}
+	c.AllowPlain = c.opts.AlwaysPasswords && passcode != nil
 	switch err := c.Login(mechanism, []byte("\x00"+user+"\x00"+password)); {
 	case errors.Is(err, frontend.ErrLoginRefused):
 		return fatal(badConnect, "Access refused for user '%.255s'", user)

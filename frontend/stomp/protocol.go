@@ -10,6 +10,8 @@ import (
 
 // Options configures the protocol. A zero field takes its default.
 type Options struct {
+	// AlwaysPasswords accepts them even if frontend.Options.Mechanisms lacks PLAIN.
+	AlwaysPasswords bool
 	// Server is the server header of CONNECTED. Default: none.
 	Server string
 	// VHost is for clients that send no host header. Default: /.
@@ -27,6 +29,8 @@ type Options struct {
 	NackDrops bool
 	// FrameMax is the largest frame that a client may send, in bytes. Default: 4 MiB.
 	FrameMax uint32
+	// MaxConnectSize is FrameMax before the login. Default: wirestomp.MaxHead.
+	MaxConnectSize int
 	// Binary makes all WebSocket messages binary, not only those that are not valid UTF-8.
 	Binary bool
 }
@@ -56,5 +60,5 @@ func (p *protocol) NewClient(c *frontend.Conn) frontend.Client {
 	if c.FrameMax, c.ChannelMax = p.FrameMax, 1; c.Web != nil {
 		c.Web.Textual = true
 	}
-	return &conn{Conn: c, opts: p, frame: wirestomp.Parser{MaxFrame: wirestomp.MaxHead}}
+	return &conn{Conn: c, opts: p, frame: wirestomp.Parser{MaxFrame: cmp.Or(p.MaxConnectSize, wirestomp.MaxHead)}}
 }

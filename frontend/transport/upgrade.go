@@ -25,6 +25,8 @@ type WebOptions struct {
 	// Origins are the pages that are not foreign, beside those of the client's own machine. "*"
 	// matches all pages, but does not let them count as loopback clients.
 	Origins []string
+	// Allowed may be nil. If it returns any pages, those count as Origins and all others are refused.
+	Allowed func() []string
 }
 
 // Upgrade answers the request that opens a WebSocket (RFC 6455, section 4.2). It sets Web and
@@ -43,13 +45,22 @@ func (c *Conn) Upgrade(o *WebOptions) error {
 	case err != nil || len(nonce) != 16:
 		return c.refuse(http.StatusBadRequest, "Sec-WebSocket-Key is not 16 bytes in base64")
 	}
+	var allowed []string
+	if o.Allowed != nil {
+		allowed = o.Allowed()
+	}
+	for _, origin := range r.Header.Values("Origin") {
+		if len(allowed) > 0 && !slices.ContainsFunc(allowed, func(s string) bool { return s == "*" || strings.EqualFold(s, origin) }) {
+			return c.refuse(http.StatusForbidden, fmt.Sprintf("the origin %.255q is not allowed", origin))
+		}
+	}
 	sum := sha1.Sum([]byte(key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"))
 	answer := "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: " +
 		base64.StdEncoding.EncodeToString(sum[:])
 	if i := slices.IndexFunc(o.Subprotocols, func(p string) bool { return hasToken(r, "Sec-WebSocket-Protocol", p) }); i >= 0 {
 		answer += "\r\nSec-WebSocket-Protocol: " + o.Subprotocols[i]
 	}
-	c.judgeOrigin(r, o.Origins)
+	c.judgeOrigin(r, slices.Concat(o.Origins, allowed))
 	c.Web = &WebSocket{Origin: fmt.Sprintf("%.255s", r.Header.Get("Origin")), out: c.Out, status: closeNormal}
 	c.Web.User, c.Web.Password, _ = r.BasicAuth()
 	c.Out.Lock()
