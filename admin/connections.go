@@ -134,7 +134,7 @@ func connectionOf(broker *cluster.Broker, meter *rates.Meter, c *frontend.Connec
 		HeartbeatSeconds: uint32(c.Heartbeat / time.Second), FrameMax: c.FrameMax, ChannelMax: uint32(c.ChannelMax),
 		ReceivedBytes: c.Received, SentBytes: c.Sent, ReceiveRate: c.ReceiveRate, SendRate: c.SendRate, Messages: rates.Message(c.Counts),
 		Reads: c.Reads, Writes: c.Writes, Rates: perSecond, Protocol: c.Protocol.Title, ProtocolTerm: c.Protocol.Term,
-		ContainerId: c.ContainerID, HeldBy: text(c.HeldBy), AuthBackend: c.Backend, AuthExpires: expiryOf(c.Expires),
+		ContainerId: c.ContainerID, HeldBy: text(c.HeldBy), AuthBackend: c.Backend, AuthExpires: expiryOf(c.Expires), TlsDetails: c.TLS.Details(),
 	}
 }
 

@@ -1,6 +1,7 @@
 package http
 
 import (
+	"cmp"
 	"crypto/tls"
 	"net"
 	nethttp "net/http"
@@ -18,6 +19,8 @@ const (
 // connLimit bounds the connections of a server. At the limit a new connection takes the place of
 // the one that has been without a request for longest, so idle clients do not keep probes out.
 type connLimit struct {
+	most int // 0 for maxConnections
+
 	mu sync.Mutex
 	// idle maps each connection to the time when it became idle, or zero while it is active.
 	idle    map[net.Conn]time.Time
@@ -54,7 +57,7 @@ func (l *connLimit) track(c net.Conn, state nethttp.ConnState) {
 func (l *connLimit) admit(c net.Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.idle) >= maxConnections && !l.closed {
+	if len(l.idle) >= cmp.Or(l.most, maxConnections) && !l.closed {
 		var oldest net.Conn
 		before := time.Now().Add(-idleGrace)
 		for other, since := range l.idle {

@@ -14,6 +14,8 @@ type Scope struct {
 	OnlyMetrics bool
 	// MetricsAt is the address of the listener that serves the metrics in place of this one.
 	MetricsAt string
+	// MetricsPath is another name for /metrics on a listener with OnlyMetrics.
+	MetricsPath string
 	// PerObject answers /metrics as /metrics/per-object.
 	PerObject bool
 	// Prefix is a path below which the routes are served as well. The root redirects to it.
@@ -34,6 +36,9 @@ func (s Scope) apply(routes nethttp.Handler) nethttp.Handler {
 			for _, path := range []*string{&r.URL.Path, &r.URL.RawPath, &r.RequestURI} {
 				*path = strings.TrimPrefix(*path, s.Prefix)
 			}
+		}
+		if s.MetricsPath != "" && strings.HasPrefix(r.URL.Path+"/", s.MetricsPath+"/") {
+			r.URL.Path, r.URL.RawPath = "/metrics"+r.URL.Path[len(s.MetricsPath):], ""
 		}
 		metrics := strings.HasPrefix(r.URL.Path+"/", "/metrics/")
 		switch {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	nethttp "net/http"
 	"strings"
@@ -53,6 +54,10 @@ type Options struct {
 	API nethttp.Handler
 	// Insecure serves the management page to other machines without TLS.
 	Insecure bool
+	// MaxConnections replaces maxConnections, unless it is 0.
+	MaxConnections int
+	// Headers are added to every response.
+	Headers nethttp.Header
 	// TLS is nil for plain HTTP.
 	TLS *tls.Config
 	// Administrator checks a login for profiles. The context that it returns ends with the user's
@@ -86,9 +91,9 @@ func Listen(ctx context.Context, o Options) (*Server, error) {
 	}
 	// AMQP clients leave more descriptors spare, so they cannot lock operators out.
 	l = socket.KeepSpare(l, socket.Spare()/2, func(net.Conn) {})
-	s := &Server{opts: o, log: o.Logger, listener: l, limit: connLimit{idle: map[net.Conn]time.Time{}}}
+	s := &Server{opts: o, log: o.Logger, listener: l, limit: connLimit{most: o.MaxConnections, idle: map[net.Conn]time.Time{}}}
 	s.http = &nethttp.Server{
-		Handler: guarded(o.Scope.apply(s.handler())),
+		Handler: guarded(withHeaders(o.Headers, o.Scope.apply(s.handler()))),
 		// A body deadline would cut off long profiles. The API sets its own.
 		ReadHeaderTimeout: readTimeout,
 		ConnState:         s.limit.track,
@@ -122,6 +127,13 @@ func (s *Server) Close(ctx context.Context) error {
 	}
 	s.served.Wait()
 	return err
+}
+
+func withHeaders(headers nethttp.Header, h nethttp.Handler) nethttp.Handler {
+	return nethttp.HandlerFunc(func(w nethttp.ResponseWriter, r *nethttp.Request) {
+		maps.Copy(w.Header(), headers.Clone())
+		h.ServeHTTP(w, r)
+	})
 }
 
 // guarded answers a request whose handler panics with 500, and ends its connection.

@@ -6,6 +6,7 @@ import (
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/ports"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -82,9 +83,6 @@ func (c *call) showConnection(n *adminv1.Connection, only *columns) *object {
 	o.add("host", host)
 	o.add("name", n.GetName())
 	o.add("node", n.GetNode())
-	o.add("peer_cert_issuer", nil)
-	o.add("peer_cert_subject", nil)
-	o.add("peer_cert_validity", nil)
 	peer, peerPort := ports.Split(n.GetPeerAddress())
 	o.add("peer_host", peer)
 	o.add("peer_port", peerPort)
@@ -98,8 +96,12 @@ func (c *call) showConnection(n *adminv1.Connection, only *columns) *object {
 	o.add("send_oct_details", obj("rate", n.GetSendRate()))
 	o.add("send_pend", 0)
 	o.add("ssl", n.GetTls())
-	for _, name := range []string{"ssl_cipher", "ssl_hash", "ssl_key_exchange", "ssl_protocol"} {
-		o.add(name, nil)
+	for _, name := range transport.TLSDetails {
+		if value, ok := n.GetTlsDetails()[name]; ok {
+			o.add(name, value)
+		} else {
+			o.add(name, nil)
+		}
 	}
 	o.add("state", connectionStates[n.GetState()])
 	o.add("timeout", n.GetHeartbeatSeconds())

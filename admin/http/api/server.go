@@ -37,6 +37,8 @@ type Options struct {
 	Product, Version string
 	MaxBody          int64    // bytes of a request
 	Origins          []string // allowed CORS origins, "*" for any
+	// SessionLife is how long a login to the page lasts; 0 for the default.
+	SessionLife time.Duration
 	// Insecure admits clients beyond loopback without TLS.
 	Insecure bool
 	// HidePasswords leaves the page with single sign-on alone. OnlyTokens refuses passwords.
@@ -88,6 +90,7 @@ type API struct {
 // New returns an API that serves until Close.
 func New(o Options) *API {
 	o.Logger = cmp.Or(o.Logger, slog.Default())
+	o.SessionLife = cmp.Or(o.SessionLife, sessionLife)
 	a := &API{Options: o, log: o.Logger, routes: newRouteTable(routes), calls: make(chan struct{}, maxCalls),
 		answers: semaphore.NewWeighted(maxAnswers), began: time.Now(), observer: o.Admin.As(&auth.Identity{Tags: []string{"monitoring"}}, "http")}
 	a.sessionKey = sync.OnceValue(func() []byte { return newSessionKey(o.Secret) })

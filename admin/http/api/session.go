@@ -148,7 +148,7 @@ func postSession(c *call) (any, error) {
 	if !ok || !is {
 		return nil, bad("user and password: want strings")
 	}
-	return c.openSession(externalSession{Name: name, Password: password}, time.Now().Add(sessionLife))
+	return c.openSession(externalSession{Name: name, Password: password}, time.Now().Add(c.api.SessionLife))
 }
 
 // openSession logs in and sets the cookie. That of an internal user contains no secret.
@@ -171,7 +171,7 @@ func (c *call) openSession(s externalSession, until time.Time) (any, error) {
 	case u == nil:
 		return nil, errLoginFailed // just deleted
 	default:
-		c.setCookie(c.cookieName(), c.api.session(u, until.Unix()), sessionLife)
+		c.setCookie(c.cookieName(), c.api.session(u, until.Unix()), c.api.SessionLife)
 	}
 	return getSession(c)
 }

@@ -96,7 +96,7 @@ func finishSignOn(c *call) (any, error) {
 		return nil, c.refuseLogin("", err)
 	}
 	s := externalSession{signOn: a.signOn, Tokens: tokens}
-	session, err := c.openSession(s, time.Now().Add(sessionLife))
+	session, err := c.openSession(s, time.Now().Add(c.api.SessionLife))
 	if err == errNotManagement {
 		// Only this node has seen the token, so an operator could not have it explained.
 		given := s.credentials()

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"encoding/base64"
 	"iter"
+	"slices"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -52,6 +54,9 @@ func getUser(c *call) (any, error) {
 // putUser replaces a user completely. Without password and password_hash, the user can no longer
 // log in with a password.
 func putUser(c *call) (any, error) {
+	if err := c.checkUnprotected(c.params["user"]); err != nil {
+		return nil, err
+	}
 	f := c.fields()
 	r := &adminv1.PutUserRequest{Name: c.params["user"]}
 	if !f.has("tags") {
@@ -88,11 +93,14 @@ func readSecret(f *fields) *adminv1.Secret {
 }
 
 func deleteUser(c *call) (any, error) {
+	if err := c.checkUnprotected(c.params["user"]); err != nil {
+		return nil, err
+	}
 	_, err := adminv1.NewUserServiceClient(c.admin).DeleteUser(c.ctx(), &adminv1.DeleteUserRequest{Name: c.params["user"]})
 	return nil, err
 }
 
-// deleteUsers skips users that do not exist, and stops at the first that it cannot delete.
+// deleteUsers skips users that are missing or protected, and stops at the first that it cannot delete.
 func deleteUsers(c *call) (any, error) {
 	f := c.fields("users")
 	if f.err != nil {
@@ -107,7 +115,7 @@ func deleteUsers(c *call) (any, error) {
 		if !ok {
 			return nil, bad("there is no user %s", appendJSON(nil, n))
 		}
-		if c.state().User(name) == nil {
+		if c.state().User(name) == nil || c.checkUnprotected(name) != nil {
 			continue
 		}
 		if _, err := adminv1.NewUserServiceClient(c.admin).DeleteUser(c.ctx(), &adminv1.DeleteUserRequest{Name: name}); err != nil {
@@ -131,4 +139,11 @@ func hashPassword(c *call) (any, error) {
 		return nil, err
 	}
 	return obj("ok", base64.StdEncoding.EncodeToString(hash)), nil
+}
+
+func (c *call) checkUnprotected(name string) error {
+	if u := c.state().User(name); u != nil && slices.Contains(u.Tags, "protected") && c.api.Broker.Adopted(upgrade.ProtectedUsers) {
+		return bad("user '%s' has the tag protected: use brokerctl or rabbitmqctl", name)
+	}
+	return nil
 }

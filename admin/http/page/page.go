@@ -83,7 +83,7 @@ func Handler() nethttp.Handler {
 		}
 		h := w.Header()
 		h.Set("Content-Type", f.kind)
-		h.Set("Content-Security-Policy", policy)
+		h.Add("Content-Security-Policy", policy) // browsers also enforce one from http.headers
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("Cache-Control", "no-cache") // always revalidate

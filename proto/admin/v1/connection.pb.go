@@ -122,6 +122,10 @@ type Connection struct {
 	AuthExpires *timestamppb.Timestamp `protobuf:"bytes,48,opt,name=auth_expires,json=authExpires,proto3" json:"auth_expires,omitempty"`
 	// Whether it is encrypted.
 	Tls bool `protobuf:"varint,14,opt,name=tls,proto3" json:"tls,omitempty"`
+	// What the TLS handshake has settled, under RabbitMQ's names: ssl_protocol, ssl_key_exchange,
+	// ssl_cipher and ssl_hash, and with a client certificate peer_cert_subject, peer_cert_issuer and
+	// peer_cert_validity.
+	TlsDetails map[string]string `protobuf:"bytes,61,rep,name=tls_details,json=tlsDetails,proto3" json:"tls_details,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Seconds between heartbeats, 0 for none.
 	HeartbeatSeconds uint32 `protobuf:"varint,15,opt,name=heartbeat_seconds,json=heartbeatSeconds,proto3" json:"heartbeat_seconds,omitempty"`
 	// Largest frame in bytes.
@@ -302,6 +306,13 @@ func (x *Connection) GetTls() bool {
 		return x.Tls
 	}
 	return false
+}
+
+func (x *Connection) GetTlsDetails() map[string]string {
+	if x != nil {
+		return x.TlsDetails
+	}
+	return nil
 }
 
 func (x *Connection) GetHeartbeatSeconds() uint32 {
@@ -1446,7 +1457,7 @@ var File_proto_admin_v1_connection_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_connection_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/admin/v1/connection.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dproto/admin/v1/consumer.proto\x1a\x1aproto/admin/v1/value.proto\"\x9e\v\n" +
+	"\x1fproto/admin/v1/connection.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dproto/admin/v1/consumer.proto\x1a\x1aproto/admin/v1/value.proto\"\xac\f\n" +
 	"\n" +
 	"Connection\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
@@ -1466,7 +1477,9 @@ const file_proto_admin_v1_connection_proto_rawDesc = "" +
 	"\tmechanism\x18\r \x01(\tR\tmechanism\x12!\n" +
 	"\fauth_backend\x18/ \x01(\tR\vauthBackend\x12=\n" +
 	"\fauth_expires\x180 \x01(\v2\x1a.google.protobuf.TimestampR\vauthExpires\x12\x10\n" +
-	"\x03tls\x18\x0e \x01(\bR\x03tls\x12+\n" +
+	"\x03tls\x18\x0e \x01(\bR\x03tls\x12M\n" +
+	"\vtls_details\x18= \x03(\v2,.brokerd.admin.v1.Connection.TlsDetailsEntryR\n" +
+	"tlsDetails\x12+\n" +
 	"\x11heartbeat_seconds\x18\x0f \x01(\rR\x10heartbeatSeconds\x12\x1b\n" +
 	"\tframe_max\x18\x10 \x01(\rR\bframeMax\x12\x1f\n" +
 	"\vchannel_max\x18\x11 \x01(\rR\n" +
@@ -1491,7 +1504,10 @@ const file_proto_admin_v1_connection_proto_rawDesc = "" +
 	"\bsessions\x18\x1f \x03(\v2#.brokerd.admin.v1.ConnectionSessionR\bsessions\x1a\\\n" +
 	"\x15ClientPropertiesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\x88\x03\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\x1a=\n" +
+	"\x0fTlsDetailsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x88\x03\n" +
 	"\x11ConnectionSession\x12\x18\n" +
 	"\achannel\x18\x01 \x01(\rR\achannel\x12\x1d\n" +
 	"\n" +
@@ -1615,7 +1631,7 @@ func file_proto_admin_v1_connection_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_connection_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_admin_v1_connection_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_proto_admin_v1_connection_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_proto_admin_v1_connection_proto_goTypes = []any{
 	(ConnectionState)(0),             // 0: brokerd.admin.v1.ConnectionState
 	(*Connection)(nil),               // 1: brokerd.admin.v1.Connection
@@ -1632,42 +1648,44 @@ var file_proto_admin_v1_connection_proto_goTypes = []any{
 	(*CloseConnectionsRequest)(nil),  // 12: brokerd.admin.v1.CloseConnectionsRequest
 	(*CloseConnectionsResponse)(nil), // 13: brokerd.admin.v1.CloseConnectionsResponse
 	nil,                              // 14: brokerd.admin.v1.Connection.ClientPropertiesEntry
-	nil,                              // 15: brokerd.admin.v1.ConnectionSubscription.PropertiesEntry
-	(*timestamppb.Timestamp)(nil),    // 16: google.protobuf.Timestamp
-	(*MessageCounts)(nil),            // 17: brokerd.admin.v1.MessageCounts
-	(*MessageRates)(nil),             // 18: brokerd.admin.v1.MessageRates
-	(ConsumerActivity)(0),            // 19: brokerd.admin.v1.ConsumerActivity
-	(*Value)(nil),                    // 20: brokerd.admin.v1.Value
+	nil,                              // 15: brokerd.admin.v1.Connection.TlsDetailsEntry
+	nil,                              // 16: brokerd.admin.v1.ConnectionSubscription.PropertiesEntry
+	(*timestamppb.Timestamp)(nil),    // 17: google.protobuf.Timestamp
+	(*MessageCounts)(nil),            // 18: brokerd.admin.v1.MessageCounts
+	(*MessageRates)(nil),             // 19: brokerd.admin.v1.MessageRates
+	(ConsumerActivity)(0),            // 20: brokerd.admin.v1.ConsumerActivity
+	(*Value)(nil),                    // 21: brokerd.admin.v1.Value
 }
 var file_proto_admin_v1_connection_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Connection.state:type_name -> brokerd.admin.v1.ConnectionState
-	16, // 1: brokerd.admin.v1.Connection.connected:type_name -> google.protobuf.Timestamp
+	17, // 1: brokerd.admin.v1.Connection.connected:type_name -> google.protobuf.Timestamp
 	14, // 2: brokerd.admin.v1.Connection.client_properties:type_name -> brokerd.admin.v1.Connection.ClientPropertiesEntry
-	16, // 3: brokerd.admin.v1.Connection.auth_expires:type_name -> google.protobuf.Timestamp
-	17, // 4: brokerd.admin.v1.Connection.messages:type_name -> brokerd.admin.v1.MessageCounts
-	18, // 5: brokerd.admin.v1.Connection.rates:type_name -> brokerd.admin.v1.MessageRates
-	4,  // 6: brokerd.admin.v1.Connection.publishers:type_name -> brokerd.admin.v1.ConnectionPublisher
-	5,  // 7: brokerd.admin.v1.Connection.subscriptions:type_name -> brokerd.admin.v1.ConnectionSubscription
-	2,  // 8: brokerd.admin.v1.Connection.sessions:type_name -> brokerd.admin.v1.ConnectionSession
-	3,  // 9: brokerd.admin.v1.ConnectionSession.links:type_name -> brokerd.admin.v1.SessionLink
-	15, // 10: brokerd.admin.v1.ConnectionSubscription.properties:type_name -> brokerd.admin.v1.ConnectionSubscription.PropertiesEntry
-	19, // 11: brokerd.admin.v1.ConnectionSubscription.activity:type_name -> brokerd.admin.v1.ConsumerActivity
-	1,  // 12: brokerd.admin.v1.ListConnectionsResponse.connections:type_name -> brokerd.admin.v1.Connection
-	1,  // 13: brokerd.admin.v1.GetConnectionResponse.connection:type_name -> brokerd.admin.v1.Connection
-	20, // 14: brokerd.admin.v1.Connection.ClientPropertiesEntry.value:type_name -> brokerd.admin.v1.Value
-	6,  // 15: brokerd.admin.v1.ConnectionService.ListConnections:input_type -> brokerd.admin.v1.ListConnectionsRequest
-	8,  // 16: brokerd.admin.v1.ConnectionService.GetConnection:input_type -> brokerd.admin.v1.GetConnectionRequest
-	10, // 17: brokerd.admin.v1.ConnectionService.CloseConnection:input_type -> brokerd.admin.v1.CloseConnectionRequest
-	12, // 18: brokerd.admin.v1.ConnectionService.CloseConnections:input_type -> brokerd.admin.v1.CloseConnectionsRequest
-	7,  // 19: brokerd.admin.v1.ConnectionService.ListConnections:output_type -> brokerd.admin.v1.ListConnectionsResponse
-	9,  // 20: brokerd.admin.v1.ConnectionService.GetConnection:output_type -> brokerd.admin.v1.GetConnectionResponse
-	11, // 21: brokerd.admin.v1.ConnectionService.CloseConnection:output_type -> brokerd.admin.v1.CloseConnectionResponse
-	13, // 22: brokerd.admin.v1.ConnectionService.CloseConnections:output_type -> brokerd.admin.v1.CloseConnectionsResponse
-	19, // [19:23] is the sub-list for method output_type
-	15, // [15:19] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	17, // 3: brokerd.admin.v1.Connection.auth_expires:type_name -> google.protobuf.Timestamp
+	15, // 4: brokerd.admin.v1.Connection.tls_details:type_name -> brokerd.admin.v1.Connection.TlsDetailsEntry
+	18, // 5: brokerd.admin.v1.Connection.messages:type_name -> brokerd.admin.v1.MessageCounts
+	19, // 6: brokerd.admin.v1.Connection.rates:type_name -> brokerd.admin.v1.MessageRates
+	4,  // 7: brokerd.admin.v1.Connection.publishers:type_name -> brokerd.admin.v1.ConnectionPublisher
+	5,  // 8: brokerd.admin.v1.Connection.subscriptions:type_name -> brokerd.admin.v1.ConnectionSubscription
+	2,  // 9: brokerd.admin.v1.Connection.sessions:type_name -> brokerd.admin.v1.ConnectionSession
+	3,  // 10: brokerd.admin.v1.ConnectionSession.links:type_name -> brokerd.admin.v1.SessionLink
+	16, // 11: brokerd.admin.v1.ConnectionSubscription.properties:type_name -> brokerd.admin.v1.ConnectionSubscription.PropertiesEntry
+	20, // 12: brokerd.admin.v1.ConnectionSubscription.activity:type_name -> brokerd.admin.v1.ConsumerActivity
+	1,  // 13: brokerd.admin.v1.ListConnectionsResponse.connections:type_name -> brokerd.admin.v1.Connection
+	1,  // 14: brokerd.admin.v1.GetConnectionResponse.connection:type_name -> brokerd.admin.v1.Connection
+	21, // 15: brokerd.admin.v1.Connection.ClientPropertiesEntry.value:type_name -> brokerd.admin.v1.Value
+	6,  // 16: brokerd.admin.v1.ConnectionService.ListConnections:input_type -> brokerd.admin.v1.ListConnectionsRequest
+	8,  // 17: brokerd.admin.v1.ConnectionService.GetConnection:input_type -> brokerd.admin.v1.GetConnectionRequest
+	10, // 18: brokerd.admin.v1.ConnectionService.CloseConnection:input_type -> brokerd.admin.v1.CloseConnectionRequest
+	12, // 19: brokerd.admin.v1.ConnectionService.CloseConnections:input_type -> brokerd.admin.v1.CloseConnectionsRequest
+	7,  // 20: brokerd.admin.v1.ConnectionService.ListConnections:output_type -> brokerd.admin.v1.ListConnectionsResponse
+	9,  // 21: brokerd.admin.v1.ConnectionService.GetConnection:output_type -> brokerd.admin.v1.GetConnectionResponse
+	11, // 22: brokerd.admin.v1.ConnectionService.CloseConnection:output_type -> brokerd.admin.v1.CloseConnectionResponse
+	13, // 23: brokerd.admin.v1.ConnectionService.CloseConnections:output_type -> brokerd.admin.v1.CloseConnectionsResponse
+	20, // [20:24] is the sub-list for method output_type
+	16, // [16:20] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_connection_proto_init() }
@@ -1684,7 +1702,7 @@ func file_proto_admin_v1_connection_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_connection_proto_rawDesc), len(file_proto_admin_v1_connection_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
