@@ -67,7 +67,13 @@ var rabbitConnectionColumns = withUnknown(renamed(ctl.ConnectionColumns, map[str
 	output.Column[*adminv1.Connection]{Name: "pid", Get: func(x *adminv1.Connection) any { return x.GetName() }},
 	output.Column[*adminv1.Connection]{Name: "protocol", Get: func(c *adminv1.Connection) any { return cmp.Or(c.GetProtocolTerm(), "{0,9,1}") }},
 	output.Column[*adminv1.Connection]{Name: "connected_at", Get: func(x *adminv1.Connection) any { return x.GetConnected().AsTime().UnixMilli() }},
-), "ssl_protocol ssl_key_exchange ssl_cipher ssl_hash peer_cert_subject peer_cert_issuer peer_cert_validity recv_cnt send_cnt send_pend channels")
+	tlsColumn("ssl_protocol"), tlsColumn("ssl_key_exchange"), tlsColumn("ssl_cipher"), tlsColumn("ssl_hash"),
+	tlsColumn("peer_cert_subject"), tlsColumn("peer_cert_issuer"), tlsColumn("peer_cert_validity"),
+), "recv_cnt send_cnt send_pend channels")
+
+func tlsColumn(name string) output.Column[*adminv1.Connection] {
+	return output.Column[*adminv1.Connection]{Name: name, Get: func(x *adminv1.Connection) any { return x.GetTlsDetails()[name] }}
+}
 
 // addressColumn is the host (part 0) or port (part 1) of an address.
 func addressColumn(name string, address func(*adminv1.Connection) string, part int) output.Column[*adminv1.Connection] {
