@@ -60,18 +60,28 @@ amqp:
 #    listen: []
 ## File with the certificate chain in PEM, the node's certificate first. The files of amqp.tls are read again when they change; connections stay.
 #    cert: ""
-## File with the private key of the certificate in PEM.
+## File with the private key of the certificate in PEM. It may be the certificate's file.
 #    key: ""
-## File with the authorities in PEM that client certificates are verified against.
+## Password of the key, if that is encrypted.
+#    key_password: ""
+## File with the authorities in PEM that client certificates are verified against. Its intermediates complete the node's own chain.
 #    ca: ""
 ## Whether clients are asked for a certificate. request: they may show one, and it must be good then. require: they must. Those who have shown one can log in without a password, with SASL EXTERNAL.
 #    client_certs: none
 ## How many authorities may stand between a client's certificate and one in ca. -1 means any number.
 #    max_intermediates: -1
-## The name in a client's certificate that is its user for SASL EXTERNAL: the common name, the distinguished name of the whole subject as RabbitMQ writes it (CN=orders,O=Example), or the first alternative name of a kind.
-#    user_from: cn
+## File with revocation lists for client certificates in PEM or DER, or a directory of such files named *.crl, *.pem or *.r0.
+#    crl: ""
+## With crl, which certificates need a current list of their issuer: all of a client's chain, only its own, or none.
+#    crl_check: chain
 ## Oldest version of TLS that is accepted.
 #    min_version: "1.2"
+## Newest version of TLS that is accepted.
+#    max_version: "1.3"
+## Allowed cipher suites, by IANA's or OpenSSL's names. Empty: Go's choice.
+#    ciphers: []
+## The name in a client's certificate that is its user for SASL EXTERNAL: the common name, the distinguished name of the whole subject as RabbitMQ writes it (CN=orders,O=Example), or the first alternative name of a kind.
+#    user_from: cn
   proxy_protocol:
 ## Addresses of proxies that speak the PROXY protocol, version 1 or 2, on the listeners for clients. Connections from there must begin with its header and count as coming from the address in it; connections from elsewhere must not.
 #    trusted: []
@@ -136,6 +146,8 @@ mqtt:
 #  max_retained_bytes: 64MiB
 ## Memory for the retained messages, wills and waiting QoS 2 messages of all virtual hosts together.
 #  max_store_memory: "0"
+## Accept passwords even if amqp.mechanisms lacks PLAIN, as RabbitMQ does.
+#  always_passwords: false
   tls:
 ## As mqtt.listen, with the certificate and the other settings of amqp.tls; usually port 8883.
 #    listen: []
@@ -163,8 +175,12 @@ stomp:
 #  nack_requeue: true
 ## Largest frame that a STOMP client may send.
 #  frame_max: 4MiB
+## Largest frame before the login.
+#  max_connect_size: 100KiB
 ## Leave the server header out of CONNECTED.
 #  hide_server: false
+## Accept passwords even if amqp.mechanisms lacks PLAIN, as RabbitMQ does.
+#  always_passwords: false
   tls:
 ## As stomp.listen, with the certificate and the other settings of amqp.tls; usually port 61614.
 #    listen: []
@@ -174,6 +190,8 @@ web_amqp:
 #  listen: []
 ## Path in the URL of the WebSocket.
 #  path: /ws
+## If set, only these web pages may connect. They are trusted as those of websocket.origins are.
+#  allow_origins: []
   tls:
 ## As web_amqp.listen, with the certificate and the other settings of amqp.tls; usually port 15677.
 #    listen: []
@@ -183,6 +201,8 @@ web_mqtt:
 #  listen: []
 ## Path in the URL of the WebSocket.
 #  path: /ws
+## If set, only these web pages may connect. They are trusted as those of websocket.origins are.
+#  allow_origins: []
   tls:
 ## As web_mqtt.listen, with the certificate and the other settings of amqp.tls; usually port 15676.
 #    listen: []
@@ -192,6 +212,8 @@ web_stomp:
 #  listen: []
 ## Path in the URL of the WebSocket.
 #  path: /ws
+## If set, only these web pages may connect. They are trusted as those of websocket.origins are.
+#  allow_origins: []
 ## Type of the WebSocket messages that carry STOMP frames. A frame that is not valid UTF-8 is always binary.
 #  frames: text
 ## A client that sends no STOMP credentials logs in with the basic authentication of its WebSocket request.
@@ -204,10 +226,28 @@ websocket:
 ## Web pages that are trusted like other clients, beside those from localhost. Any other page needs a password or token of its own, and cannot be one of loopback_users. * lifts only the first of these rules.
 #  origins: []
   tls:
-## File with a certificate chain in PEM that WebSocket listeners use in place of amqp.tls. They then ask for no client certificate.
+## File with a certificate chain in PEM that WebSocket listeners use in place of amqp.tls.
 #    cert: ""
-## File with the private key of that certificate in PEM.
+## As amqp.tls.key.
 #    key: ""
+## As amqp.tls.key_password.
+#    key_password: ""
+## As amqp.tls.ca.
+#    ca: ""
+## As amqp.tls.client_certs.
+#    client_certs: none
+## As amqp.tls.max_intermediates.
+#    max_intermediates: -1
+## As amqp.tls.crl.
+#    crl: ""
+## As amqp.tls.crl_check.
+#    crl_check: chain
+## As amqp.tls.min_version.
+#    min_version: "1.2"
+## As amqp.tls.max_version.
+#    max_version: "1.3"
+## As amqp.tls.ciphers.
+#    ciphers: []
 
 admin:
 ## Address of the admin API (gRPC) for users with the tag administrator, monitoring, policymaker or management. The local administrator reaches it by the Unix socket admin.sock in data_dir in any case. An address beyond loopback needs admin.tls.cert, or admin.insecure.
@@ -232,14 +272,38 @@ http:
 #    listen: ""
 ## File with the certificate chain of http.listen in PEM, the node's certificate first. Everything there is served by TLS then. The files are read again when they change.
 #    cert: ""
-## File with the private key of the certificate in PEM.
+## As amqp.tls.key.
 #    key: ""
+## As amqp.tls.key_password.
+#    key_password: ""
+## As amqp.tls.ca.
+#    ca: ""
+## As amqp.tls.client_certs.
+#    client_certs: none
+## As amqp.tls.max_intermediates.
+#    max_intermediates: -1
+## As amqp.tls.crl.
+#    crl: ""
+## As amqp.tls.crl_check.
+#    crl_check: chain
+## As amqp.tls.min_version.
+#    min_version: "1.2"
+## As amqp.tls.max_version.
+#    max_version: "1.3"
+## As amqp.tls.ciphers.
+#    ciphers: []
 ## Serve /api and the management page to other machines without TLS, so that passwords cross the network as they are. For private networks.
 #  insecure: false
 ## Where pages may come from that use /api in a browser, beside those of the node itself (CORS).
 #  origins: []
 ## Largest request to /api, such as a message or a file with definitions.
 #  max_body: 20MiB
+## Connections of each HTTP listener. A further one replaces an idle one, or waits.
+#  max_connections: 256
+## How long a login to the management page lasts.
+#  session_timeout: 12h
+## Headers of every response, such as [{name: Strict-Transport-Security, value: max-age=31536000}].
+#  headers: ""
 
 metrics:
 ## Address that serves /metrics and the paths below it, without TLS, in place of http.listen.
@@ -249,8 +313,30 @@ metrics:
 #    listen: ""
 ## File with the certificate chain of metrics.tls.listen in PEM. The files are read again when they change.
 #    cert: ""
-## File with the private key of the certificate in PEM.
+## As amqp.tls.key.
 #    key: ""
+## As amqp.tls.key_password.
+#    key_password: ""
+## As amqp.tls.ca.
+#    ca: ""
+## As amqp.tls.client_certs.
+#    client_certs: none
+## As amqp.tls.max_intermediates.
+#    max_intermediates: -1
+## As amqp.tls.crl.
+#    crl: ""
+## As amqp.tls.crl_check.
+#    crl_check: chain
+## As amqp.tls.min_version.
+#    min_version: "1.2"
+## As amqp.tls.max_version.
+#    max_version: "1.3"
+## As amqp.tls.ciphers.
+#    ciphers: []
+## Another name for /metrics on metrics.listen and metrics.tls.listen.
+#  path: /metrics
+## As http.max_connections, for those listeners.
+#  max_connections: 256
 ## Answer /metrics as /metrics/per-object.
 #  per_object: false
 
@@ -267,6 +353,8 @@ store:
 #  stall_timeout: 8s
 
 memory:
+## Memory that a percentage in memory.limit refers to.
+#  total: "0"
 ## Memory of the process, in percent of the machine (or of the container's limit, if that is less) or as a size. 0% blocks all publishers. The soft limit of the Go runtime is up to 32 MiB lower, unless GOMEMLIMIT is set.
 #  limit: 60%
 
@@ -320,6 +408,8 @@ cluster:
 #    cert: ""
 ## PEM file with the private key of cluster.tls.cert.
 #    key: ""
+## Password of the key, if that is encrypted.
+#    key_password: ""
 ## Links to nodes without cluster.tls go without it. Set it only while TLS is switched on or off, node after node.
 #    optional: false
 ## Even out leaders and replicas after a rollout or a new node, one move at a time. Give all nodes the same value: that of the metadata leader applies.
@@ -340,12 +430,50 @@ cluster:
 definitions:
 ## Definitions to import before clients are served: a JSON file as RabbitMQ exports it, or a directory whose *.json files are taken together. A mistake in them stops the start. Of content that was loaded before, only transient, auto-delete and expiring objects are declared again. A new cluster that gets another administrator this way does not keep default_user.
 #  load: ""
+## Where to fetch the definitions, in place of definitions.load. If that fails, only a cluster that is already in use starts.
+#  url: ""
+  tls:
+## PEM file of the authorities that sign the server's certificate; empty for the system's.
+#    ca: ""
+## PEM file of a client certificate.
+#    cert: ""
+## PEM file of its key.
+#    key: ""
+## Password of the key, if that is encrypted.
+#    key_password: ""
+## Allowed cipher suites, by IANA's or OpenSSL's names. Empty: Go's choice.
+#    ciphers: []
+## Name in the server's certificate, if it is not the host of the URL.
+#    server_name: ""
+## Oldest version of TLS that is accepted.
+#    min_version: "1.2"
+## Accept any certificate from the server.
+#    insecure: false
 ## A new cluster keeps only the users of definitions.load, even if none of them is an administrator.
 #  only_users: false
 
 links:
 ## Shovels wait for missing queues instead of declaring them: the default of src-predeclared and dest-predeclared.
 #  predeclared: false
+## Shovels that the node sets at its start, each with name, definition and optionally vhost. One is deleted once no node lists it.
+#  shovels: ""
+  tls:
+## PEM file of the authorities that sign the server's certificate; empty for the system's.
+#    ca: ""
+## PEM file of a client certificate.
+#    cert: ""
+## PEM file of its key.
+#    key: ""
+## Password of the key, if that is encrypted.
+#    key_password: ""
+## Allowed cipher suites, by IANA's or OpenSSL's names. Empty: Go's choice.
+#    ciphers: []
+## Name in the server's certificate, if it is not the host of the URL.
+#    server_name: ""
+## Oldest version of TLS that is accepted.
+#    min_version: "1.2"
+## Accept any certificate from the server.
+#    insecure: false
 ## Directory of the files that the URIs of shovels and upstreams may name (password_file, cacertfile, certfile, keyfile). A user who is not an administrator may name only those in the subdirectory of the vhost, such as %2F.
 #  secrets_dir: ""
 
@@ -356,6 +484,38 @@ log:
 #  format: text
 ## Least severe level that is published to the exchange amq.rabbitmq.log in the default virtual host, whatever log.level is.
 #  exchange: none
+## Whether the console gets the log beside a file or syslog.
+#  console: true
+  file:
+## File to append the log to. It is opened again if logrotate moves it. While it cannot be written, the console gets the log.
+#    path: ""
+## Size at which the file becomes PATH.0, that one PATH.1, and so on.
+#    rotate_size: "0"
+## Local time of rotation: $H30 hourly at minute 30, $D0 daily at hour 0, $W0D23 on Sundays, $M1D0 or $MLD0 on a month's first or last day.
+#    rotate_at: ""
+## Number of rotated files that are kept.
+#    keep: 5
+## Compress rotated files with gzip.
+#    compress: false
+## Least severe level that goes there. same follows log.level.
+#    level: same
+## Form of the lines there.
+#    format: text
+  syslog:
+## Syslog server that gets the log, without TLS.
+#    address: ""
+## How it is reached.
+#    transport: udp
+## Form of the header of its messages.
+#    protocol: rfc3164
+## Facility in that header.
+#    facility: daemon
+## Name of the program in that header.
+#    identity: brokerd
+## Least severe level that goes there. same follows log.level.
+#    level: same
+## Form of the lines there.
+#    format: text
 
 shutdown:
 ## Time an orderly shutdown may take.
@@ -380,6 +540,52 @@ default_permissions:
 #default_vhost: /
 ## Users that may only log in from a loopback address. An empty list lifts the restriction.
 #loopback_users: [guest]
+
+limits:
+  connections:
+## Connections of this node's AMQP 0-9-1 and AMQP 1.0 listeners. -1: no limit.
+#    amqp: -1
+## Connections of this node's stream protocol listeners. -1: no limit.
+#    stream: -1
+## Connections of this node's MQTT listeners. -1: no limit.
+#    mqtt: -1
+## Connections of this node's STOMP listeners. -1: no limit.
+#    stomp: -1
+## Connections of this node's AMQP over WebSockets listeners. -1: no limit.
+#    web_amqp: -1
+## Connections of this node's MQTT over WebSockets listeners. -1: no limit.
+#    web_mqtt: -1
+## Connections of this node's STOMP over WebSockets listeners. -1: no limit.
+#    web_stomp: -1
+## Virtual hosts of the cluster. Give all nodes the same limits. -1: no limit.
+#  vhosts: -1
+## Queues of the cluster. -1: no limit.
+#  queues: -1
+## Exchanges of the cluster, counting the predeclared ones. -1: no limit.
+#  exchanges: -1
+## Channels of this node, in all protocols. -1: no limit.
+#  channels: -1
+## Consumers of a channel of AMQP 0-9-1. -1: no limit.
+#  consumers_per_channel: -1
+## Sessions of a connection of AMQP 1.0. 0: as amqp.channel_max allows.
+#  sessions_per_connection: 0
+## Links of a session of AMQP 1.0.
+#  links_per_session: 1024
+## Prefetch limit of consumers of AMQP 0-9-1 that set none. 0: no limit.
+#  default_prefetch: 0
+## Types that a new queue may have.
+#  queue_types: [classic, quorum, stream]
+
+## What new virtual hosts get, such as [{vhosts: ^tenant, limits: {max-queues: 100}, policy: cap, pattern: .*, apply_to: queues, definition: {max-length: 5000}}]. The first matching limits apply, and every matching policy, as an operator policy.
+#vhost_defaults: ""
+
+stamp:
+## Write the time of arrival into the property timestamp and the header timestamp_in_ms. missing keeps a publisher's own values. The stream protocol stamps nothing.
+#  time: never
+## Likewise this node's name, into the header x-routed-by.
+#  node: never
+## Likewise an MQTT publisher's client id, into the header x-opt-mqtt-client-id.
+#  mqtt_client_id: never
 
 audit:
 ## How long brokerctl audit shows an entry. Give all nodes the same.
@@ -472,6 +678,10 @@ auth:
 #      cert: ""
 ## PEM file of its key.
 #      key: ""
+## Password of the key, if that is encrypted.
+#      key_password: ""
+## Allowed cipher suites, by IANA's or OpenSSL's names. Empty: Go's choice.
+#      ciphers: []
 ## Name in the server's certificate, if it is not the host of the URL.
 #      server_name: ""
 ## Oldest version of TLS that is accepted.
@@ -498,6 +708,10 @@ auth:
 #      cert: ""
 ## PEM file of its key.
 #      key: ""
+## Password of the key, if that is encrypted.
+#      key_password: ""
+## Allowed cipher suites, by IANA's or OpenSSL's names. Empty: Go's choice.
+#      ciphers: []
 ## Name in the server's certificate, if it is not the host of the URL.
 #      server_name: ""
 ## Oldest version of TLS that is accepted.

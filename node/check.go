@@ -21,12 +21,12 @@ import (
 // do not answer. It changes nothing.
 func Check(cfg *config.Config) error {
 	quiet := slog.New(slog.DiscardHandler)
-	problems := append(checkHosts(cfg), datadir.Check(cfg.DataDir), checkPermissions(cfg), checkLogins(cfg, quiet))
+	problems := append(checkHosts(cfg), datadir.Check(cfg.DataDir), checkDefaults(cfg), checkLogins(cfg, quiet))
 	if cfg.TLSListener() != "" {
 		_, err := new(Node).amqpCertificates(cfg, quiet)
 		problems = append(problems, err)
 	}
-	if cfg.WebCert != "" {
+	if cfg.WebTLS.Cert != "" {
 		_, err := webCertificates(cfg, quiet)
 		problems = append(problems, err)
 	}
@@ -47,6 +47,8 @@ func Check(cfg *config.Config) error {
 	} else if t := clusterTLS(cfg); t != nil {
 		problems = append(problems, t.Check())
 	}
+	_, err := cfg.Links.TLS.Load("links.tls")
+	problems = append(problems, err)
 	if path := cfg.Definitions.Load; path != "" {
 		if err := definitions.Check(path); err != nil {
 			problems = append(problems, fmt.Errorf("definitions.load: %w", err))
@@ -89,16 +91,14 @@ func checkHosts(cfg *config.Config) (problems []error) {
 }
 
 func (n *Node) amqpCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, error) {
-	t := &cfg.AMQP.TLS
-	return certs.Load(certs.Options{
-		Field: "amqp.tls",
-		Cert:  t.Cert, Key: t.Key, CA: t.CA,
-		ClientAuth: clientAuth[t.ClientCerts],
-		MaxChain:   t.MaxIntermediates + 1,
-		AnyChain:   func() bool { return !n.broker.Adopted(upgrade.ChainDepth) },
-		MinVersion: tlsVersions[t.MinVersion],
-		Logger:     log,
-	})
+	o := cfg.AMQP.TLS.Options("amqp.tls")
+	o.AnyChain = func() bool { return !n.broker.Adopted(upgrade.ChainDepth) }
+	return loadCertificates(o, log)
+}
+
+func loadCertificates(o certs.Options, log *slog.Logger) (*certs.Source, error) {
+	o.Logger = log
+	return certs.Load(o)
 }
 
 func adminCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, error) {
@@ -111,19 +111,24 @@ func adminCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, err
 }
 
 func webCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, error) {
-	return certs.Load(certs.Options{Field: "websocket.tls", Cert: cfg.WebCert, Key: cfg.WebKey, Logger: log})
+	return loadCertificates(cfg.WebTLS.Options("websocket.tls"), log)
 }
 
 func httpCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, error) {
-	return certs.Load(certs.Options{Field: "http.tls", Cert: cfg.HTTP.Cert, Key: cfg.HTTP.Key, Logger: log})
+	return loadCertificates(cfg.HTTP.Options("http.tls"), log)
 }
 
 func metricsCertificates(cfg *config.Config, log *slog.Logger) (*certs.Source, error) {
-	return certs.Load(certs.Options{Field: "metrics.tls", Cert: cfg.Metrics.Cert, Key: cfg.Metrics.Key, Logger: log})
+	return loadCertificates(cfg.Metrics.Options("metrics.tls"), log)
 }
 
-// checkPermissions refuses patterns of default_permissions that do not compile.
-func checkPermissions(cfg *config.Config) error {
+// checkDefaults refuses patterns of default_permissions that do not compile, and unknown limits.
+func checkDefaults(cfg *config.Config) error {
+	for i := range cfg.VHostDefaults {
+		if err := cluster.CheckVHostDefault(&cfg.VHostDefaults[i]); err != nil {
+			return config.Errors{{Key: "vhost_defaults", Text: err.Error()}}
+		}
+	}
 	p := cfg.DefaultPermissions
 	err := cluster.CheckPermission(&meta.Permission{User: cfg.DefaultUser, VHost: cfg.DefaultVHost, Configure: p.Configure, Write: p.Write, Read: p.Read})
 	if err != nil {
@@ -146,5 +151,5 @@ func clusterTLS(cfg *config.Config) *network.TLSOptions {
 	if t == (config.ClusterTLS{}) {
 		return nil
 	}
-	return &network.TLSOptions{CAFile: t.CA, CertFile: t.Cert, KeyFile: t.Key}
+	return &network.TLSOptions{CAFile: t.CA, CertFile: t.Cert, KeyFile: t.Key, Password: t.KeyPassword}
 }

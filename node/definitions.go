@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -14,9 +16,35 @@ import (
 	"github.com/brokerd/brokerd/node/config"
 )
 
-// loadDefinitions imports definitions.load. An error stops the start, or valid clients would fail.
-func (n *Node) loadDefinitions(ctx context.Context) error {
+// provision creates what the configuration asks for. An error stops the start, or valid clients
+// would fail.
+func (n *Node) provision(ctx context.Context) error {
+	if n.cfg.Rejoining {
+		return nil
+	}
+	if n.broker.Cluster().Run().Incarnation == 1 && n.unused() && n.broker.State().VHost(n.cfg.DefaultVHost) != nil {
+		if err := n.broker.SeedVHost(ctx, n.cfg.DefaultVHost); err != nil {
+			return err
+		}
+	}
 	path := n.cfg.Definitions.Load
+	if n.cfg.Definitions.URL != "" {
+		path = filepath.Join(n.dir.Path(), "fetched-definitions.json")
+		defer os.Remove(path)
+		if err := fetchDefinitions(ctx, n.cfg, path); err != nil && n.unused() {
+			return fmt.Errorf("definitions.url: %w", err)
+		} else if err != nil {
+			n.log.Error("definitions.url cannot be fetched; the cluster keeps the definitions that it has", "cause", err)
+			path = ""
+		}
+	}
+	if err := n.loadDefinitions(ctx, path); err != nil {
+		return err
+	}
+	return n.setShovels(ctx)
+}
+
+func (n *Node) loadDefinitions(ctx context.Context, path string) error {
 	if path == "" {
 		return nil
 	}

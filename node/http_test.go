@@ -196,8 +196,8 @@ func TestTLSReload(t *testing.T) {
 	}
 	serve(one)
 	n := startNode(t, func(c *config.Config) {
-		c.AMQP.TLS = config.TLS{Listen: []string{"127.0.0.1:0"}, Cert: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key"),
-			CA: filepath.Join(dir, "ca"), ClientCerts: config.ClientCertsRequire, UserFrom: "cn", MinVersion: "1.3"}
+		c.AMQP.TLS = config.TLS{Listen: []string{"127.0.0.1:0"}, UserFrom: "cn", ServerTLS: config.ServerTLS{Cert: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key"),
+			CA: filepath.Join(dir, "ca"), ClientCerts: config.ClientCertsRequire, MinVersion: "1.3"}}
 	})
 	connect := func(c *certs.Created) (*amqp.Connection, error) {
 		ca, err := os.ReadFile(c.CA)

@@ -1,6 +1,10 @@
 package node
 
 import (
+	"crypto/tls"
+	"encoding/json"
+	"slices"
+
 	"github.com/brokerd/brokerd/frontend/federation"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/shovel"
@@ -10,6 +14,12 @@ import (
 // No link runs before Supervisor.Start.
 func (n *Node) openLinks() {
 	d := link.Dialer{Broker: n.broker, Machine: n.cfg.Machine, DefaultVHost: n.cfg.DefaultVHost, SecretsDir: n.cfg.Links.SecretsDir, Predeclared: n.cfg.Links.Predeclared}
+	d.TLS = func() (*tls.Config, error) { return n.cfg.Links.TLS.Load("links.tls") }
+	for _, s := range n.cfg.Links.Shovels {
+		text, _ := json.Marshal(s.Definition) // setShovels reports all mistakes
+		f := link.ReadFields(shovel.Component, text)
+		d.Configured = slices.Concat(d.Configured, f.URIs("src-uri"), f.URIs("dest-uri"))
+	}
 	n.jobs = link.NewSupervisor(d, n.cfg.Cluster.NodeTimeout, n.log)
 	shovel.Register(n.jobs)
 	federation.Register(n.jobs)

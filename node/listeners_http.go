@@ -67,21 +67,26 @@ func (n *Node) listenHTTP(ctx context.Context, cfg *config.Config, open *listene
 	}
 	m := &cfg.Metrics
 	common := http.Options{
-		Scope:         http.Scope{Prefix: cfg.HTTP.PathPrefix, MetricsAt: m.Listen, PerObject: m.PerObject},
-		Metrics:       exporter.Handler(),
-		PerObject:     exporter.PerObject(m.Listen != "" || m.PerObject),
-		API:           nethttp.HandlerFunc(n.serveAPI),
-		Machine:       cfg.Machine,
-		Insecure:      cfg.HTTP.Insecure,
-		NotReady:      n.notReady,
-		Administrator: n.administrator,
-		Logger:        n.log,
+		Scope:          http.Scope{Prefix: cfg.HTTP.PathPrefix, MetricsAt: m.Listen, PerObject: m.PerObject},
+		Metrics:        exporter.Handler(),
+		PerObject:      exporter.PerObject(m.Listen != "" || m.PerObject),
+		API:            nethttp.HandlerFunc(n.serveAPI),
+		Machine:        cfg.Machine,
+		Insecure:       cfg.HTTP.Insecure,
+		NotReady:       n.notReady,
+		Administrator:  n.administrator,
+		Logger:         n.log,
+		MaxConnections: cfg.HTTP.MaxConnections,
+		Headers:        nethttp.Header{},
+	}
+	for _, h := range cfg.HTTP.Headers {
+		common.Headers.Add(h.Name, h.Value)
 	}
 	for _, p := range wanted {
 		o := common
 		o.Key, o.Listen = p.key, p.address
 		if p.onlyMetrics {
-			o.Scope = http.Scope{OnlyMetrics: true, PerObject: m.PerObject}
+			o.Scope, o.MaxConnections = http.Scope{OnlyMetrics: true, MetricsPath: m.Path, PerObject: m.PerObject}, m.MaxConnections
 		}
 		if p.certs != "" {
 			o.TLS = open.certs[p.certs].Config()

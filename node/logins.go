@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,7 +15,6 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth/httpauth"
 	"github.com/brokerd/brokerd/cluster/auth/ldap"
 	"github.com/brokerd/brokerd/cluster/auth/oauth"
-	"github.com/brokerd/brokerd/internal/certs"
 	"github.com/brokerd/brokerd/node/config"
 )
 
@@ -81,21 +79,13 @@ func externalLimits(a *config.Auth) cluster.Limits {
 		cluster.MaxPublishRate: a.MaxPublishRate, cluster.MaxPublishBytesRate: a.MaxPublishBytesRate}
 }
 
-func providerTLS(t *config.ProviderTLS) (*tls.Config, error) {
-	c, err := certs.Client(certs.Options{Field: "tls", CA: t.CA, Cert: t.Cert, Key: t.Key, MinVersion: tlsVersions[t.MinVersion]})
-	if err == nil {
-		c.ServerName, c.InsecureSkipVerify = t.ServerName, t.Insecure
-	}
-	return c, err
-}
-
 func remoteBackend(p auth.Provider, a *config.Auth, log *slog.Logger) auth.Backend {
 	return auth.NewRemote(p, auth.RemoteOptions{Timeout: a.Timeout, Cache: a.Cache, Logger: log})
 }
 
 func openDirectory(cfg *config.Config, log *slog.Logger) (auth.Backend, error) {
 	l := &cfg.Auth.LDAP
-	secure, err := providerTLS(&l.TLS)
+	secure, err := l.TLS.Load("tls")
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +107,7 @@ func openAuthService(cfg *config.Config, log *slog.Logger) (auth.Backend, error)
 	if h.UserURL == "" || givesRights && (h.VHostURL == "" || h.ResourceURL == "") {
 		return nil, errors.New("set user_url and, unless another backend gives the rights, vhost_url and resource_url")
 	}
-	secure, err := providerTLS(&h.TLS)
+	secure, err := h.TLS.Load("tls")
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,7 @@ func (n *Node) newMQTTProtocol() (frontend.Protocol, error) {
 	c := &n.live.Load().MQTT
 	o := mqtt.Options{
 		VHost: cmp.Or(c.VHost, n.cfg.DefaultVHost), Exchange: c.Exchange,
-		DenyAnonymous: !c.AllowAnonymous, CertificateLogin: c.CertificateLogin,
+		AlwaysPasswords: c.AlwaysPasswords, DenyAnonymous: !c.AllowAnonymous, CertificateLogin: c.CertificateLogin,
 		IgnoreColons: c.IgnoreColons, KeepUnauthorized: !c.DisconnectUnauthorized,
 		MaxSessionExpiry: c.MaxSessionExpiry, MaxKeepAlive: c.MaxKeepAlive,
 		MaxPacketSize: c.MaxPacketSize, MaxConnectSize: c.MaxConnectSize,

@@ -9,7 +9,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -28,6 +27,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/amqp091"
@@ -95,7 +95,7 @@ var Release = "brokerd"
 
 // Start starts a node, which runs until Shutdown. ctx bounds only the start.
 func Start(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Node, error) {
-	if err := cmp.Or(checkPermissions(cfg), checkRejoined(cfg.DataDir)); err != nil {
+	if err := cmp.Or(checkDefaults(cfg), checkRejoined(cfg.DataDir)); err != nil {
 		return nil, err
 	}
 	return start(ctx, cfg, log, settleMetadata)
@@ -144,6 +144,9 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	}
 	for _, file := range n.dir.Mended() {
 		log.Warn("a damaged file is restored from its copy", "file", file)
+	}
+	if missing(metadataDir(n.dir.Path())) {
+		n.noteStage(true) // in case this start is interrupted
 	}
 	if err := n.relisten(ctx, n.listenHTTP); err != nil {
 		return nil, err
@@ -209,6 +212,9 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		LastRun:        n.dir.LastRun(),
 		NoteRun:        n.dir.NoteRun,
 		Memory:         n.memory,
+		Bounds:         func() *cluster.Bounds { return (*cluster.Bounds)(&n.inForce().Bounds) },
+		VHostDefaults:  func() []policy.VHostDefault { return n.inForce().VHostDefaults },
+		OwnVHost:       link.ParkingVHost,
 		LoopbackUsers:  cfg.LoopbackUsers,
 		ExternalLimits: externalLimits(&cfg.Auth),
 		AuditRetention: cfg.Recording.AuditRetention,
@@ -225,14 +231,16 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	}
 	pprof.SetGoroutineLabels(context.Background())
 	n.watchDisk()
+	n.watch.Go(n.followStage)
 	n.openLinks()
 	if err := n.openLogins(); err != nil {
 		return nil, err
 	}
-	if err := n.loadDefinitions(ctx); err != nil {
+	if err := n.provision(ctx); err != nil {
 		return nil, err
 	}
 	o := serverOptions(cfg)
+	o.Rules = n.clientRules
 	o.NodeID, o.History, o.Audit = n.dir.NodeID(), n.broker.History(), n.broker.Audit()
 	if n.spans = spans.New(ctx, cfg.Node.Name, Release, log); n.spans != nil {
 		o.Spans = n.spans
@@ -259,15 +267,6 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	}
 	return n, nil
 }
-
-var (
-	clientAuth = map[config.ClientCerts]tls.ClientAuthType{
-		config.ClientCertsNone:    tls.NoClientCert,
-		config.ClientCertsRequest: tls.VerifyClientCertIfGiven,
-		config.ClientCertsRequire: tls.RequireAndVerifyClientCert,
-	}
-	tlsVersions = map[string]uint16{"1.2": tls.VersionTLS12, "1.3": tls.VersionTLS13}
-)
 
 // TLSAddrs returns the addresses on which AMQP over TLS is served.
 func (n *Node) TLSAddrs() []string { return texts(n.server.Addrs(amqp091.Service, true)) }

@@ -53,7 +53,7 @@ func (n *Node) listen(ctx context.Context, cfg *config.Config, open *listeners) 
 	}
 	open.protocols = inUse
 	if err := cmp.Or(n.loadCerts(open, "amqp.tls", cfg.TLSListener() != "", n.amqpCertificates),
-		n.loadCerts(open, "websocket.tls", cfg.WebCert != "", webCertificates)); err != nil {
+		n.loadCerts(open, "websocket.tls", cfg.WebTLS.Cert != "", webCertificates)); err != nil {
 		return err
 	}
 	for _, l := range wanted {
@@ -73,8 +73,10 @@ func (n *Node) listenFor(ctx context.Context, cfg *config.Config, open *listener
 	certs := open.certs["amqp.tls"]
 	if l.Web() {
 		certs = cmp.Or(open.certs["websocket.tls"], certs)
-		p = frontend.OverWebSocket(p, l.Purpose, transport.WebOptions{Path: *l.Path, Subprotocols: l.Subprotocols, Origins: cfg.WebOrigins})
+		p = frontend.OverWebSocket(p, l.Purpose, transport.WebOptions{Path: *l.Path, Subprotocols: l.Subprotocols, Origins: cfg.WebOrigins,
+			Allowed: func() []string { return *n.inForce().Protocol(l.Section).Origins }})
 	}
+	p = frontend.Limited(p, func() int { return *n.inForce().Protocol(l.Section).MaxConnections })
 	if !slices.Contains(cfg.AMQP.Proxied, l.Section) || len(cfg.AMQP.ProxyTrusted) == 0 {
 		p = frontend.WithoutProxy(p)
 	}

@@ -10,8 +10,8 @@ import (
 func (n *Node) newSTOMPProtocol() (frontend.Protocol, error) {
 	c, s := n.cfg, &n.live.Load().STOMP
 	o := stomp.Options{VHost: cmp.Or(s.VHost, c.DefaultVHost), User: s.User, Password: s.Password,
-		CertLogin: s.CertLogin, HTTPLogin: s.HTTPLogin, ImplicitConnect: s.ImplicitConnect,
-		TopicExchange: s.TopicExchange, NackDrops: !s.NackRequeue, FrameMax: s.FrameMax, Binary: s.WebFrames == "binary"}
+		AlwaysPasswords: s.AlwaysPasswords, CertLogin: s.CertLogin, HTTPLogin: s.HTTPLogin, ImplicitConnect: s.ImplicitConnect,
+		TopicExchange: s.TopicExchange, NackDrops: !s.NackRequeue, FrameMax: s.FrameMax, MaxConnectSize: s.MaxConnectSize, Binary: s.WebFrames == "binary"}
 	if !s.HideServer {
 		o.Server = c.AMQP.Product + "/" + c.AMQP.Version
 	}

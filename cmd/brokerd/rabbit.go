@@ -2,21 +2,19 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/internal/machine"
+	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/node/config/rabbit"
 )
@@ -58,12 +56,7 @@ func loadConfig(flags *pflag.FlagSet) (cfg *config.Config, _ []rabbit.Note, _ er
 		}
 		notes = append(notes, rabbit.Note{Name: dir, Text: errRabbitData.Error()})
 	}
-	return cfg, notes, nil
-}
-
-// announce logs a line whatever the log level is.
-func announce(log *slog.Logger, level slog.Level, text string) {
-	_ = log.Handler().Handle(context.Background(), slog.NewRecord(time.Now(), level, text, 0)) // as slog does
+	return node.Staged(cfg), notes, nil
 }
 
 // asRabbitServer gives root the command line of rabbitmq-server.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -16,7 +15,6 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/brokerd/brokerd/internal/spool"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 )
@@ -32,6 +30,7 @@ type process struct {
 	cfg   *config.Config // in effect: what was started with, and live changes since
 	flags *pflag.FlagSet
 	log   *slog.Logger
+	out   *outputs // of log
 
 	node     *node.Node // nil until started
 	started  chan startResult
@@ -59,9 +58,9 @@ func run(flags *pflag.FlagSet) error {
 	}
 	p := &process{cfg: cfg, flags: flags, started: make(chan startResult, 1), stopped: make(chan error, 1)}
 	node.LogLevel.Set(cfg.Log.Level)
-	out := logOutput()
-	defer out.Flush(logPatience)
-	p.log = newLogger(out, cfg.Log.Format, node.LogLevel)
+	p.out = openLog(cfg.Log)
+	defer p.out.flush()
+	p.log = slog.New(slog.NewMultiHandler(p.out.handlers...))
 	slog.SetDefault(p.log) // for packages that have no logger of their own
 	node.Release, _ = buildName()
 	p.log.Info("starting", "version", versionText(), "node", cfg.Node.Name, "pid", os.Getpid())
@@ -70,7 +69,7 @@ func run(flags *pflag.FlagSet) error {
 		if n.Severe {
 			level = slog.LevelError
 		}
-		announce(p.log, level, n.String())
+		p.out.announce(level, n.String())
 	}
 	p.limitMemory()
 	defer runtime.KeepAlive(ballast())
@@ -115,7 +114,7 @@ func (p *process) loop(ctx context.Context, signals <-chan os.Signal, cancelStar
 			p.node, fatal, orders = r.node, r.node.Fatal(), r.node.Orders()
 			p.log.Info("started", "took", r.node.Uptime().Round(time.Millisecond))
 			if rabbitMode { // test containers wait for this line
-				announce(p.log, slog.LevelInfo, "Server startup complete")
+				p.out.announce(slog.LevelInfo, "Server startup complete")
 			}
 			p.adjust() // to what was reloaded meanwhile
 			if p.stopping {
@@ -234,25 +233,3 @@ func (p *process) limitMemory() {
 // ballast returns memory that must stay referenced and untouched, so that it is never resident. It
 // spaces out collections, which dominate at high rates on the small heap of a node without backlog.
 func ballast() []byte { return make([]byte, min(maxBallast, debug.SetMemoryLimit(-1)/16)) }
-
-// logPatience is how long a process that ends waits for its last lines to be written.
-const logPatience = 2 * time.Second
-
-// logOutput returns where the log goes. That may be a file on a disk that hangs, or a full pipe.
-func logOutput() *spool.Writer {
-	out := os.Stderr
-	if rabbitMode {
-		out = os.Stdout
-	}
-	return spool.New(out, func(lines int) {
-		announce(slog.Default(), slog.LevelWarn, fmt.Sprintf("%d lines of the log were dropped, because its output was blocked", lines))
-	})
-}
-
-func newLogger(out io.Writer, format config.LogFormat, level slog.Leveler) *slog.Logger {
-	options := &slog.HandlerOptions{Level: level}
-	if format == config.LogJSON {
-		return slog.New(slog.NewJSONHandler(out, options))
-	}
-	return slog.New(slog.NewTextHandler(out, options))
-}

@@ -25,8 +25,8 @@ func TestTLS(t *testing.T) {
 	testmust.Succeed(t, err)
 	s := start(t, func(c *config.Config) {
 		c.Links.SecretsDir, c.AMQP.Mechanisms = dir, []string{"PLAIN", "EXTERNAL"}
-		c.AMQP.TLS = config.TLS{Listen: []string{"127.0.0.1:0"}, Cert: made.Nodes[0].Cert, Key: made.Nodes[0].Key, CA: made.CA,
-			ClientCerts: config.ClientCertsRequest, UserFrom: "cn", MinVersion: "1.2"}
+		c.AMQP.TLS = config.TLS{Listen: []string{"127.0.0.1:0"}, UserFrom: "cn", ServerTLS: config.ServerTLS{Cert: made.Nodes[0].Cert, Key: made.Nodes[0].Key, CA: made.CA,
+			ClientCerts: config.ClientCertsRequest, MinVersion: "1.2"}}
 	})
 	mutual := url.Values{"cacertfile": {made.CA}, "certfile": {made.Clients[0].Cert}, "keyfile": {made.Clients[0].Key}, "auth_mechanism": {"external"}}.Encode()
 	next := s.consume("to")

@@ -39,6 +39,8 @@ type AuthService struct {
 
 // ProviderTLS configures TLS towards a directory or service.
 type ProviderTLS struct {
+	KeyPassword   string
+	Ciphers       []string
 	CA, Cert, Key string // paths of PEM files
 	ServerName    string
 	MinVersion    string
@@ -67,9 +69,9 @@ func usersKey(section string, field func(*Config) *string) Key {
 		checked("a regular expression", func(s string) error { _, err := regexp.Compile(s); return err })
 }
 
-// serviceURL is secret because it may hold the credentials of the service.
-func serviceURL(name string, field func(*Config) *string, help string) Key {
-	k := optionalText("auth.http."+name, field, help)
+// secretURL is secret because it may hold the credentials of the service.
+func secretURL(name string, field func(*Config) *string, help string) Key {
+	k := optionalText(name, field, help)
 	k.Secret = true
 	return k.checked("an http or https URL", func(s string) error {
 		if u, err := url.Parse(s); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
@@ -88,6 +90,8 @@ func providerTLSKeys(section string, of func(*Config) *ProviderTLS) []Key {
 		optionalText(section+".tls.ca", func(c *Config) *string { return &of(c).CA }, "PEM file of the authorities that sign the server's certificate; empty for the system's."),
 		optionalText(section+".tls.cert", func(c *Config) *string { return &of(c).Cert }, "PEM file of a client certificate."),
 		optionalText(section+".tls.key", func(c *Config) *string { return &of(c).Key }, "PEM file of its key."),
+		passwordKey(section+".tls", func(c *Config) *string { return &of(c).KeyPassword }),
+		ciphersKey(section+".tls", func(c *Config) *[]string { return &of(c).Ciphers }),
 		optionalText(section+".tls.server_name", func(c *Config) *string { return &of(c).ServerName }, "Name in the server's certificate, if it is not the host of the URL."),
 		{Name: section + ".tls.min_version", Default: "1.2", kind: choice(func(c *Config) *string { return &of(c).MinVersion }, "1.2", "1.3"),
 			Help: "Oldest version of TLS that is accepted."},
@@ -136,10 +140,10 @@ var ldapKeys = []Key{
 }
 
 var serviceKeys = []Key{
-	serviceURL("user_url", func(c *Config) *string { return &c.Auth.HTTP.UserURL }, "Where the HTTP service checks a name and password."),
-	serviceURL("vhost_url", func(c *Config) *string { return &c.Auth.HTTP.VHostURL }, "Where it is asked about a virtual host."),
-	serviceURL("resource_url", func(c *Config) *string { return &c.Auth.HTTP.ResourceURL }, "Where it is asked about an exchange or queue."),
-	serviceURL("topic_url", func(c *Config) *string { return &c.Auth.HTTP.TopicURL }, "Where it is asked about a routing key of a topic exchange. Empty allows all keys."),
+	secretURL("auth.http.user_url", func(c *Config) *string { return &c.Auth.HTTP.UserURL }, "Where the HTTP service checks a name and password."),
+	secretURL("auth.http.vhost_url", func(c *Config) *string { return &c.Auth.HTTP.VHostURL }, "Where it is asked about a virtual host."),
+	secretURL("auth.http.resource_url", func(c *Config) *string { return &c.Auth.HTTP.ResourceURL }, "Where it is asked about an exchange or queue."),
+	secretURL("auth.http.topic_url", func(c *Config) *string { return &c.Auth.HTTP.TopicURL }, "Where it is asked about a routing key of a topic exchange. Empty allows all keys."),
 	{Name: "auth.http.method", Default: "post", kind: choice(func(c *Config) *string { return &c.Auth.HTTP.Method }, "post", "get"),
 		Help: "Method of the requests. With `get`, passwords are part of the URL, which servers tend to log."},
 	usersKey("auth.http", func(c *Config) *string { return &c.Auth.HTTP.Users }),

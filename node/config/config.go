@@ -1,14 +1,20 @@
 package config
 
 import (
+	"errors"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
+	"golang.org/x/net/http/httpguts"
+
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
+	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/internal/machine"
+	"github.com/brokerd/brokerd/node/logsink"
 )
 
 // Config is a complete, validated configuration. Treat it as read-only once it is handed to others.
@@ -44,10 +50,16 @@ type Config struct {
 	Closed error
 	// Reread reads the configuration again. It is nil unless the node runs in RabbitMQ mode.
 	Reread func() (*Config, error)
-	// WebCert and WebKey are paths of PEM files that replace AMQP.TLS for WebSockets, or both empty.
-	WebCert, WebKey string
+	// WebTLS replaces AMQP.TLS for WebSockets, if it has a certificate.
+	WebTLS ServerTLS
 
 	OAuth2 OAuth2
+
+	Bounds        Bounds
+	VHostDefaults []policy.VHostDefault
+	Rules         Rules
+	// Stages is nil unless upgrade.RabbitKeys changes a setting.
+	Stages *Stages
 
 	// DefaultUser, DefaultPass and DefaultVHost are created at the first start.
 	DefaultUser, DefaultPass, DefaultVHost string
@@ -67,15 +79,20 @@ type Config struct {
 	sources     map[string]Source // by key; where the value comes from
 }
 
+// Stages are the meanings of the same sources before and after a cluster adopts upgrade.RabbitKeys.
+type Stages struct{ Before, After *Config }
+
 // Permissions are regular expressions for the names of queues and exchanges.
 type Permissions struct{ Configure, Write, Read string }
 
 // Metrics configures the endpoints for Prometheus.
 type Metrics struct {
-	Listen    string // host:port, "" to serve them with the rest of HTTP
-	TLSListen string // host:port, "" for none
-	Cert, Key string // PEM files for TLSListen
-	PerObject bool   // /metrics answers as /metrics/per-object
+	Listen         string // host:port, "" to serve them with the rest of HTTP
+	TLSListen      string // host:port, "" for none
+	ServerTLS             // for TLSListen
+	PerObject      bool   // /metrics answers as /metrics/per-object
+	Path           string // another name for /metrics on these listeners
+	MaxConnections int
 }
 
 // Node says which node this is.
@@ -110,7 +127,8 @@ type AMQP struct {
 	ConsumerTimeout  time.Duration // 0 switches it off
 	AnonymousUser    string        // empty: no SASL ANONYMOUS
 	AnonymousPass    string
-	MaxConnections   int
+	MaxConnections   int // of all protocols
+	OwnConnections   int // of these listeners; -1: no limit
 	MaxMessageSize   int64
 	OutboxBytes      int64 // per connection
 	InflightBytes    int64 // per publishing connection
@@ -121,14 +139,11 @@ type AMQP struct {
 	Proxied          []string       // the sections whose listeners expect that
 }
 
-// TLS configures AMQP over TLS. A listener requires Cert and Key, and CA to verify clients.
+// TLS configures AMQP over TLS.
 type TLS struct {
-	Listen           []string // host:port, may be none
-	Cert, Key, CA    string   // paths of PEM files
-	ClientCerts      ClientCerts
-	MaxIntermediates int    // in a client's chain; -1 for no limit
-	UserFrom         string // cn, dn, dns, email or uri
-	MinVersion       string // 1.2 or 1.3
+	ServerTLS
+	Listen   []string // host:port, may be none
+	UserFrom string   // cn, dn, dns, email or uri
 }
 
 // ClientCerts says whether clients show certificates.
@@ -159,13 +174,26 @@ type Admin struct {
 
 // HTTP configures metrics, health, profiles and the management API. Cert and Key come together.
 type HTTP struct {
-	Listen     string   // host:port, "" for none
-	Cert, Key  string   // paths of PEM files
-	TLSListen  string   // host:port; if set, TLS is served there and Listen is plain
-	PathPrefix string   // "", or a path that does not end in a slash
-	Insecure   bool     // the API beyond loopback without TLS
-	Origins    []string // of pages that may use the API
-	MaxBody    int64    // bytes of a request
+	Listen string // host:port, "" for none
+	ServerTLS
+	TLSListen      string   // host:port; if set, TLS is served there and Listen is plain
+	PathPrefix     string   // "", or a path that does not end in a slash
+	Insecure       bool     // the API beyond loopback without TLS
+	Origins        []string // of pages that may use the API
+	MaxBody        int64    // bytes of a request
+	MaxConnections int
+	SessionTimeout time.Duration
+	Headers        []Header
+}
+
+// Header is a header of HTTP responses.
+type Header struct{ Name, Value string }
+
+func (h *Header) check() error {
+	if !httpguts.ValidHeaderFieldName(h.Name) || !httpguts.ValidHeaderFieldValue(h.Value) {
+		return fmt.Errorf("%q is no valid header", h.Name)
+	}
+	return nil
 }
 
 // SyncMode says when a commit counts as durable.
@@ -190,6 +218,7 @@ type Store struct {
 // Memory bounds the process.
 type Memory struct {
 	Limit int64 // bytes; a percentage is already resolved against the machine or the cgroup
+	Total int64 // bytes that replace those of the machine, or 0
 
 	blocking bool // see lowerWatermark
 }
@@ -274,6 +303,7 @@ func (c *Cluster) ExpectedSize() int {
 // ClusterTLS names the PEM files for links between nodes; all three are set, or none.
 type ClusterTLS struct {
 	CA, Cert, Key string
+	KeyPassword   string
 	Optional      bool
 }
 
@@ -298,12 +328,30 @@ const (
 type Definitions struct {
 	Load      string // a file, or a directory with *.json files; empty for none
 	OnlyUsers bool   // a new cluster has no users but those of Load
+	URL       string // replaces Load
+	TLS       ProviderTLS
 }
 
 // Links configures shovels and federation.
 type Links struct {
-	SecretsDir  string // holds the files that their URIs may name; empty for none
-	Predeclared bool   // shovels declare no queues unless their definitions say so
+	SecretsDir  string      // holds the files that their URIs may name; empty for none
+	Predeclared bool        // shovels declare no queues unless their definitions say so
+	TLS         ProviderTLS // the defaults for amqps URIs
+	Shovels     []Shovel
+}
+
+// Shovel is a shovel that the configuration defines.
+type Shovel struct {
+	Name       string
+	VHost      string `yaml:",omitempty"` // empty for Config.DefaultVHost
+	Definition map[string]any
+}
+
+func (s *Shovel) check() error {
+	if s.Name == "" || len(s.Definition) == 0 {
+		return errors.New("a shovel needs a name and a definition")
+	}
+	return nil
 }
 
 // LogFormat is the form of log lines.
@@ -315,12 +363,17 @@ const (
 	LogJSON LogFormat = "json"
 )
 
-// Log configures the log, which goes to standard error.
+// Log configures the log.
 type Log struct {
 	Level  slog.Level
 	Format LogFormat
 	// Exchange is the least severe level that is published as messages, or "none".
 	Exchange string
+
+	Console                bool
+	File                   logsink.File
+	Syslog                 logsink.SyslogOptions
+	FileStyle, SyslogStyle LogStyle
 }
 
 // Shutdown configures how the node goes down.

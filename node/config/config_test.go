@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/auth/oauth"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
+	"github.com/brokerd/brokerd/node/logsink"
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
@@ -43,7 +44,14 @@ func load(t *testing.T, file string, environ map[string]string, flags ...string)
 
 func TestDefaults(t *testing.T) {
 	c := Default()
+	server := ServerTLS{ClientCerts: ClientCertsNone, MaxIntermediates: -1, CRLCheck: "chain", MinVersion: "1.2", MaxVersion: "1.3"}
+	client, web, style := ProviderTLS{MinVersion: "1.2"}, Web{Path: "/ws", MaxConnections: -1}, LogStyle{"same", LogText}
 	want := &Config{
+		Bounds:  Bounds{-1, -1, -1, -1, []string{"classic", "quorum", "stream"}},
+		Rules:   Rules{MaxConsumers: -1, MaxLinks: 1024, StampTime: "never", StampNode: "never", StampMQTTClientID: "never"},
+		Metrics: Metrics{ServerTLS: server, Path: "/metrics", MaxConnections: 256},
+		WebTLS:  server, Definitions: Definitions{TLS: client}, Links: Links{TLS: client},
+
 		OAuth2: OAuth2{HTTPPasswords: "allow", Options: oauth.Options{RequireExpiry: true, Leeway: 30 * time.Second, KeyRefresh: 5 * time.Minute,
 			ResourceServer: oauth.ResourceServer{Preset: "none", Algorithms: oauth.Algorithms}}},
 		DefaultUserTags: []string{"administrator"}, DefaultPermissions: Permissions{".*", ".*", ".*"},
@@ -57,21 +65,22 @@ func TestDefaults(t *testing.T) {
 			Proxied:         []string{"amqp", "stream", "mqtt", "stomp", "web_amqp", "web_mqtt", "web_stomp"},
 			MaxConnections:  65535, MaxMessageSize: 128 * mib, OutboxBytes: mib, InflightBytes: 16 * mib, PublisherShare: 5,
 			TCP: TCP{NoDelay: true, KeepAlive: 30 * time.Second},
-			TLS: TLS{ClientCerts: ClientCertsNone, MaxIntermediates: -1, UserFrom: "cn", MinVersion: "1.2"},
+			TLS: TLS{ServerTLS: server, UserFrom: "cn"}, OwnConnections: -1,
 		},
 		Admin: Admin{Listen: "127.0.0.1:8672"},
-		MQTT: MQTT{Exchange: "amq.topic", AllowAnonymous: true, DisconnectUnauthorized: true, ClientIDFrom: "none", MaxSessionExpiry: 24 * time.Hour,
+		MQTT: MQTT{MaxConnections: -1, Exchange: "amq.topic", AllowAnonymous: true, DisconnectUnauthorized: true, ClientIDFrom: "none", MaxSessionExpiry: 24 * time.Hour,
 			MaxPacketSize: 16 * mib, MaxConnectSize: 128 * kib, Prefetch: 1024, ReceiveMaximum: 65535, TopicAliases: 16, MaxSubscriptions: 10000, MaxRetainedBytes: 64 * mib},
-		Stream: Stream{FrameMax: 1 << 20, Heartbeat: time.Minute},
-		HTTP:   HTTP{Listen: "127.0.0.1:15672", MaxBody: 20 * mib},
+		Stream: Stream{MaxConnections: -1, FrameMax: 1 << 20, Heartbeat: time.Minute},
+		HTTP:   HTTP{Listen: "127.0.0.1:15672", MaxBody: 20 * mib, ServerTLS: server, MaxConnections: 256, SessionTimeout: 12 * time.Hour},
 		Store:  Store{Sync: SyncAlways, Interval: 100 * time.Millisecond, MinFree: 256 * mib, ScrubInterval: 6 * time.Hour, StallTimeout: 8 * time.Second},
 		Queue:  Queue{ResidentBytes: 32 * mib, DefaultType: Classic, QuorumRequeue: RequeueFront, QuorumPriorities: NoPriorities}, Quorum: QuorumQueues{GroupSize: 3, Settings: groups.Settings{PublishTimeout: 30 * time.Second, ReplaceAfter: 10 * time.Minute, RecoveryWait: 30 * time.Second}},
 		Cluster: Cluster{
 			Listen: "127.0.0.1:7672", LeaderLocator: ClientLocal, FailureTimeout: 1500 * time.Millisecond, FoundingWait: 2 * time.Second, QueueWait: time.Minute, NodeTimeout: 5 * time.Second, CommitTimeout: 5 * time.Second,
 		},
-		WebAMQP: Web{Path: "/ws"}, WebMQTT: Web{Path: "/ws"}, WebSTOMP: Web{Path: "/ws"},
-		STOMP:     STOMP{User: "guest", Password: "guest", TopicExchange: "amq.topic", NackRequeue: true, FrameMax: 4 * mib, WebFrames: "text"},
-		Log:       Log{Level: slog.LevelInfo, Format: LogText, Exchange: "none"},
+		WebAMQP: web, WebMQTT: web, WebSTOMP: web,
+		STOMP: STOMP{MaxConnections: -1, MaxConnectSize: 100 * kib, User: "guest", Password: "guest", TopicExchange: "amq.topic", NackRequeue: true, FrameMax: 4 * mib, WebFrames: "text"},
+		Log: Log{Level: slog.LevelInfo, Format: LogText, Exchange: "none", Console: true, FileStyle: style, SyslogStyle: style,
+			File: logsink.File{Keep: 5}, Syslog: logsink.SyslogOptions{Transport: "udp", Protocol: "rfc3164", Facility: "daemon", Identity: "brokerd"}},
 		Recording: Recording{AuditRetention: 90 * 24 * time.Hour, AuditBytes: 16 * mib, HistoryBytes: 512 * mib},
 		Shutdown:  Shutdown{Timeout: 10 * time.Second},
 		Auth: Auth{Backends: []string{"internal"}, Timeout: 5 * time.Second, Cache: auth.CacheOptions{TTL: 15 * time.Second, RefusalTTL: time.Second, Size: 50000},
@@ -174,7 +183,8 @@ func TestValues(t *testing.T) {
 			Store{Sync: SyncInterval, Interval: 5 * time.Millisecond, MinFree: 256 * mib, ScrubInterval: 6 * time.Hour, StallTimeout: 8 * time.Second}},
 		{"amqp: {tls: {min_version: 1.3}}", func(c *Config) any { return c.AMQP.TLS.MinVersion }, "1.3"},
 		{"amqp: {tls: {listen: ':5671', cert: a, key: b, ca: c, client_certs: require, user_from: dns}}", func(c *Config) any { return c.AMQP.TLS },
-			TLS{Listen: []string{":5671"}, Cert: "a", Key: "b", CA: "c", ClientCerts: ClientCertsRequire, MaxIntermediates: -1, UserFrom: "dns", MinVersion: "1.2"}},
+			TLS{Listen: []string{":5671"}, UserFrom: "dns", ServerTLS: ServerTLS{Cert: "a", Key: "b", CA: "c", ClientCerts: ClientCertsRequire,
+				MaxIntermediates: -1, CRLCheck: "chain", MinVersion: "1.2", MaxVersion: "1.3"}}},
 		{"amqp: {proxy_protocol: {trusted: '10.1.2.3/8, fd00::1'}}", func(c *Config) any { return c.AMQP.ProxyTrusted },
 			[]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("fd00::1/128")}},
 		{"loopback_users: []", func(c *Config) any { return len(c.LoopbackUsers) }, 0},
@@ -215,7 +225,7 @@ func TestRefused(t *testing.T) {
 		{name: "unknown key like nothing", file: "zookeeper: x",
 			want: []string{"zookeeper (file FILE): not a configuration key"}},
 		{name: "value instead of section", file: "log: debug",
-			want: []string{"log (file FILE): a section, not a key (it has level, format, exchange)"}},
+			want: []string{"log (file FILE): a section, not a key (it has level, format, exchange, console, file.path, file.rotate_size, file.rotate_at, file.keep, file.compress, file.level, file.format, syslog.address, syslog.transport, syslog.protocol, syslog.facility, syslog.identity, syslog.level, syslog.format)"}},
 		{name: "section instead of value", file: "data_dir: {x: 1}", want: []string{
 			"data_dir.x (file FILE): not a configuration key (data_dir has nothing below it)",
 			"data_dir (file FILE): a section, not a value; allowed: text of 1 to 4096 bytes"}},

@@ -47,9 +47,9 @@ func (k *Key) defaultValue() string {
 const envPrefix = "BROKERD_"
 
 // keys lists all settings in the order of the documentation.
-var keys = slices.Concat(generalKeys, recordingKeys, authKeys, oauthKeys)
+var keys = slices.Concat(generalKeys, limitKeys, recordingKeys, authKeys, oauthKeys)
 
-var generalKeys = []Key{
+var generalKeys = slices.Concat([]Key{
 	{Name: "data_dir", Default: "./brokerd-data", Flag: "data-dir",
 		kind: text(func(c *Config) *string { return &c.DataDir }, 1, 4096),
 		Help: "Directory of everything that survives a restart. Created if it does not exist."},
@@ -133,24 +133,10 @@ var generalKeys = []Key{
 	{Name: "amqp.tls.cert", Default: "",
 		kind: text(func(c *Config) *string { return &c.AMQP.TLS.Cert }, 0, 4096),
 		Help: "File with the certificate chain in PEM, the node's certificate first. The files of `amqp.tls` are read again when they change; connections stay."},
-	{Name: "amqp.tls.key", Default: "",
-		kind: text(func(c *Config) *string { return &c.AMQP.TLS.Key }, 0, 4096),
-		Help: "File with the private key of the certificate in PEM."},
-	{Name: "amqp.tls.ca", Default: "",
-		kind: text(func(c *Config) *string { return &c.AMQP.TLS.CA }, 0, 4096),
-		Help: "File with the authorities in PEM that client certificates are verified against."},
-	{Name: "amqp.tls.client_certs", Default: "none",
-		kind: choice(func(c *Config) *ClientCerts { return &c.AMQP.TLS.ClientCerts }, ClientCertsNone, ClientCertsRequest, ClientCertsRequire),
-		Help: "Whether clients are asked for a certificate. `request`: they may show one, and it must be good then. `require`: they must. Those who have shown one can log in without a password, with SASL EXTERNAL."},
-	{Name: "amqp.tls.max_intermediates", Default: "-1",
-		kind: number(func(c *Config) *int { return &c.AMQP.TLS.MaxIntermediates }, -1, 255),
-		Help: "How many authorities may stand between a client's certificate and one in `ca`. -1 means any number."},
+}, serverTLSKeys("amqp.tls", func(c *Config) *ServerTLS { return &c.AMQP.TLS.ServerTLS }), []Key{
 	{Name: "amqp.tls.user_from", Default: "cn",
 		kind: choice(func(c *Config) *string { return &c.AMQP.TLS.UserFrom }, "cn", "dn", "dns", "email", "uri"),
 		Help: "The name in a client's certificate that is its user for SASL EXTERNAL: the common name, the distinguished name of the whole subject as RabbitMQ writes it (`CN=orders,O=Example`), or the first alternative name of a kind."},
-	{Name: "amqp.tls.min_version", Default: "1.2",
-		kind: choice(func(c *Config) *string { return &c.AMQP.TLS.MinVersion }, "1.2", "1.3"),
-		Help: "Oldest version of TLS that is accepted."},
 	{Name: "amqp.proxy_protocol.trusted", Default: "",
 		kind: networks(func(c *Config) *[]netip.Prefix { return &c.AMQP.ProxyTrusted }),
 		Help: "Addresses of proxies that speak the PROXY protocol, version 1 or 2, on the listeners for clients. Connections from there must begin with its header and count as coming from the address in it; connections from elsewhere must not."},
@@ -234,6 +220,9 @@ var generalKeys = []Key{
 	{Name: "mqtt.max_store_memory", Default: "0",
 		kind: size(func(c *Config) *int64 { return &c.MQTT.MaxStoreMemory }, 1*kib, 1<<40, "a quarter of `memory.limit`"),
 		Help: "Memory for the retained messages, wills and waiting QoS 2 messages of all virtual hosts together."},
+	{Name: "mqtt.always_passwords", Default: "false",
+		kind: boolean(func(c *Config) *bool { return &c.MQTT.AlwaysPasswords }),
+		Help: "Accept passwords even if `amqp.mechanisms` lacks `PLAIN`, as RabbitMQ does."},
 	tlsListenKey("mqtt"),
 	{Name: "mqtt.tls.cert_login", Default: "false",
 		kind: boolean(func(c *Config) *bool { return &c.MQTT.CertificateLogin }),
@@ -267,14 +256,20 @@ var generalKeys = []Key{
 	{Name: "stomp.frame_max", Default: "4MiB",
 		kind: size(func(c *Config) *uint32 { return &c.STOMP.FrameMax }, 64, 512*mib, ""),
 		Help: "Largest frame that a STOMP client may send."},
+	{Name: "stomp.max_connect_size", Default: "100KiB",
+		kind: size(func(c *Config) *int { return &c.STOMP.MaxConnectSize }, 64, 100*kib, ""),
+		Help: "Largest frame before the login."},
 	{Name: "stomp.hide_server", Default: "false",
 		kind: boolean(func(c *Config) *bool { return &c.STOMP.HideServer }),
 		Help: "Leave the `server` header out of CONNECTED."},
+	{Name: "stomp.always_passwords", Default: "false",
+		kind: boolean(func(c *Config) *bool { return &c.STOMP.AlwaysPasswords }),
+		Help: "Accept passwords even if `amqp.mechanisms` lacks `PLAIN`, as RabbitMQ does."},
 	tlsListenKey("stomp"),
 
-	listenKey("web_amqp"), pathKey("web_amqp"), tlsListenKey("web_amqp"),
-	listenKey("web_mqtt"), pathKey("web_mqtt"), tlsListenKey("web_mqtt"),
-	listenKey("web_stomp"), pathKey("web_stomp"),
+	listenKey("web_amqp"), pathKey("web_amqp"), originsKey("web_amqp"), tlsListenKey("web_amqp"),
+	listenKey("web_mqtt"), pathKey("web_mqtt"), originsKey("web_mqtt"), tlsListenKey("web_mqtt"),
+	listenKey("web_stomp"), pathKey("web_stomp"), originsKey("web_stomp"),
 	{Name: "web_stomp.frames", Default: "text",
 		kind: choice(func(c *Config) *string { return &c.STOMP.WebFrames }, "text", "binary"),
 		Help: "Type of the WebSocket messages that carry STOMP frames. A frame that is not valid UTF-8 is always binary."},
@@ -286,12 +281,9 @@ var generalKeys = []Key{
 		kind: origins(func(c *Config) *[]string { return &c.WebOrigins }),
 		Help: "Web pages that are trusted like other clients, beside those from `localhost`. Any other page needs a password or token of its own, and cannot be one of `loopback_users`. `*` lifts only the first of these rules."},
 	{Name: "websocket.tls.cert", Default: "",
-		kind: text(func(c *Config) *string { return &c.WebCert }, 0, 4096),
-		Help: "File with a certificate chain in PEM that WebSocket listeners use in place of `amqp.tls`. They then ask for no client certificate."},
-	{Name: "websocket.tls.key", Default: "",
-		kind: text(func(c *Config) *string { return &c.WebKey }, 0, 4096),
-		Help: "File with the private key of that certificate in PEM."},
-
+		kind: text(func(c *Config) *string { return &c.WebTLS.Cert }, 0, 4096),
+		Help: "File with a certificate chain in PEM that WebSocket listeners use in place of `amqp.tls`."},
+}, serverTLSKeys("websocket.tls", func(c *Config) *ServerTLS { return &c.WebTLS }), []Key{
 	{Name: "admin.listen", Default: "127.0.0.1:8672", Flag: "admin-listen",
 		kind: address(func(c *Config) *string { return &c.Admin.Listen }, "the Unix socket only"),
 		Help: "Address of the admin API (gRPC) for users with the tag administrator, monitoring, policymaker or management. The local administrator reaches it by the Unix socket admin.sock in `data_dir` in any case. An address beyond loopback needs `admin.tls.cert`, or `admin.insecure`."},
@@ -320,9 +312,7 @@ var generalKeys = []Key{
 	{Name: "http.tls.cert", Default: "",
 		kind: text(func(c *Config) *string { return &c.HTTP.Cert }, 0, 4096),
 		Help: "File with the certificate chain of `http.listen` in PEM, the node's certificate first. Everything there is served by TLS then. The files are read again when they change."},
-	{Name: "http.tls.key", Default: "",
-		kind: text(func(c *Config) *string { return &c.HTTP.Key }, 0, 4096),
-		Help: "File with the private key of the certificate in PEM."},
+}, serverTLSKeys("http.tls", func(c *Config) *ServerTLS { return &c.HTTP.ServerTLS }), []Key{
 	{Name: "http.insecure", Default: "false",
 		kind: boolean(func(c *Config) *bool { return &c.HTTP.Insecure }),
 		Help: "Serve `/api` and the management page to other machines without TLS, so that passwords cross the network as they are. For private networks."},
@@ -332,6 +322,15 @@ var generalKeys = []Key{
 	{Name: "http.max_body", Default: "20MiB",
 		kind: size(func(c *Config) *int64 { return &c.HTTP.MaxBody }, 64*kib, 512*mib, ""),
 		Help: "Largest request to `/api`, such as a message or a file with definitions."},
+	{Name: "http.max_connections", Default: "256",
+		kind: number(func(c *Config) *int { return &c.HTTP.MaxConnections }, 1, 65535),
+		Help: "Connections of each HTTP listener. A further one replaces an idle one, or waits."},
+	{Name: "http.session_timeout", Default: "12h",
+		kind: duration(func(c *Config) *time.Duration { return &c.HTTP.SessionTimeout }, time.Second, time.Minute, 8760*time.Hour, ""),
+		Help: "How long a login to the management page lasts."},
+	{Name: "http.headers",
+		kind: records(func(c *Config) *[]Header { return &c.HTTP.Headers }, "a list of names and values, or empty", (*Header).check),
+		Help: "Headers of every response, such as `[{name: Strict-Transport-Security, value: max-age=31536000}]`."},
 	{Name: "metrics.listen", Default: "",
 		kind: address(func(c *Config) *string { return &c.Metrics.Listen }, "`http.listen`"),
 		Help: "Address that serves `/metrics` and the paths below it, without TLS, in place of `http.listen`."},
@@ -341,9 +340,13 @@ var generalKeys = []Key{
 	{Name: "metrics.tls.cert", Default: "",
 		kind: text(func(c *Config) *string { return &c.Metrics.Cert }, 0, 4096),
 		Help: "File with the certificate chain of `metrics.tls.listen` in PEM. The files are read again when they change."},
-	{Name: "metrics.tls.key", Default: "",
-		kind: text(func(c *Config) *string { return &c.Metrics.Key }, 0, 4096),
-		Help: "File with the private key of the certificate in PEM."},
+}, serverTLSKeys("metrics.tls", func(c *Config) *ServerTLS { return &c.Metrics.ServerTLS }), []Key{
+	{Name: "metrics.path", Default: "/metrics",
+		kind: pathPrefix(func(c *Config) *string { return &c.Metrics.Path }),
+		Help: "Another name for `/metrics` on `metrics.listen` and `metrics.tls.listen`."},
+	{Name: "metrics.max_connections", Default: "256",
+		kind: number(func(c *Config) *int { return &c.Metrics.MaxConnections }, 1, 65535),
+		Help: "As `http.max_connections`, for those listeners."},
 	{Name: "metrics.per_object", Default: "false",
 		kind: boolean(func(c *Config) *bool { return &c.Metrics.PerObject }),
 		Help: "Answer `/metrics` as `/metrics/per-object`."},
@@ -364,6 +367,9 @@ var generalKeys = []Key{
 		kind: duration(func(c *Config) *time.Duration { return &c.Store.StallTimeout }, 0, 2*time.Second, time.Hour, "off"),
 		Help: "Time after which a disk that does not finish a write counts as hung. A node whose disk hangs or fails is not ready, and leaves its clients and all that it leads to the other nodes until the disk works again."},
 
+	{Name: "memory.total", Default: "0", // before memory.limit, which depends on it
+		kind: size(func(c *Config) *int64 { return &c.Memory.Total }, minMemory, 1024*tib, "that of the machine or container"),
+		Help: "Memory that a percentage in `memory.limit` refers to."},
 	{Name: "memory.limit", Default: "60%", Flag: "memory-limit", Live: true,
 		kind: memory(),
 		Help: "Memory of the process, in percent of the machine (or of the container's limit, if that is less) or as a size. `0%` blocks all publishers. The soft limit of the Go runtime is up to 32 MiB lower, unless GOMEMLIMIT is set."},
@@ -433,6 +439,7 @@ var generalKeys = []Key{
 	{Name: "cluster.tls.key", Default: "",
 		kind: text(func(c *Config) *string { return &c.Cluster.TLS.Key }, 0, 4096),
 		Help: "PEM file with the private key of `cluster.tls.cert`."},
+	passwordKey("cluster.tls", func(c *Config) *string { return &c.Cluster.TLS.KeyPassword }),
 	{Name: "cluster.tls.optional", Default: "false",
 		kind: boolean(func(c *Config) *bool { return &c.Cluster.TLS.Optional }),
 		Help: "Links to nodes without `cluster.tls` go without it. Set it only while TLS is switched on or off, node after node."},
@@ -460,12 +467,19 @@ var generalKeys = []Key{
 	{Name: "definitions.load", Default: "", Flag: "definitions-load",
 		kind: text(func(c *Config) *string { return &c.Definitions.Load }, 0, 4096),
 		Help: "Definitions to import before clients are served: a JSON file as RabbitMQ exports it, or a directory whose *.json files are taken together. A mistake in them stops the start. Of content that was loaded before, only transient, auto-delete and expiring objects are declared again. A new cluster that gets another administrator this way does not keep `default_user`."},
+	secretURL("definitions.url", func(c *Config) *string { return &c.Definitions.URL },
+		"Where to fetch the definitions, in place of `definitions.load`. If that fails, only a cluster that is already in use starts."),
+}, providerTLSKeys("definitions", func(c *Config) *ProviderTLS { return &c.Definitions.TLS }), []Key{
 	{Name: "definitions.only_users", Default: "false",
 		kind: boolean(func(c *Config) *bool { return &c.Definitions.OnlyUsers }),
 		Help: "A new cluster keeps only the users of `definitions.load`, even if none of them is an administrator."},
 	{Name: "links.predeclared", Default: "false",
 		kind: boolean(func(c *Config) *bool { return &c.Links.Predeclared }),
 		Help: "Shovels wait for missing queues instead of declaring them: the default of `src-predeclared` and `dest-predeclared`."},
+	{Name: "links.shovels", Secret: true,
+		kind: records(func(c *Config) *[]Shovel { return &c.Links.Shovels }, "a list of shovels, or empty", (*Shovel).check),
+		Help: "Shovels that the node sets at its start, each with `name`, `definition` and optionally `vhost`. One is deleted once no node lists it."},
+}, providerTLSKeys("links", func(c *Config) *ProviderTLS { return &c.Links.TLS }), []Key{
 	{Name: "links.secrets_dir", Default: "",
 		kind: text(func(c *Config) *string { return &c.Links.SecretsDir }, 0, 4096),
 		Help: "Directory of the files that the URIs of shovels and upstreams may name (`password_file`, `cacertfile`, `certfile`, `keyfile`). A user who is not an administrator may name only those in the subdirectory of the vhost, such as `%2F`."},
@@ -479,6 +493,7 @@ var generalKeys = []Key{
 	{Name: "log.exchange", Default: "none",
 		kind: choice(func(c *Config) *string { return &c.Log.Exchange }, "none", "debug", "info", "warn", "error"),
 		Help: "Least severe level that is published to the exchange `amq.rabbitmq.log` in the default virtual host, whatever `log.level` is."},
+}, logKeys, []Key{
 	{Name: "shutdown.timeout", Default: "10s",
 		kind: duration(func(c *Config) *time.Duration { return &c.Shutdown.Timeout }, 0, 100*time.Millisecond, 10*time.Minute, ""),
 		Help: "Time an orderly shutdown may take."},
@@ -507,7 +522,7 @@ var generalKeys = []Key{
 	{Name: "loopback_users", Default: "guest",
 		kind: names(func(c *Config) *[]string { return &c.LoopbackUsers }),
 		Help: "Users that may only log in from a loopback address. An empty list lifts the restriction."},
-}
+})
 
 // hostName is the default of node.name. An invalid host name is ignored, so that the node starts.
 func hostName() string {

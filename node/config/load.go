@@ -272,9 +272,9 @@ func checkTLS(c *Config) Errors {
 			missing("amqp.tls.ca", t.CA, "amqp.tls.client_certs: "+string(t.ClientCerts)+" needs one")
 		}
 	}
-	if c.WebCert+c.WebKey != "" {
-		missing("websocket.tls.cert", c.WebCert, "websocket.tls.key needs one")
-		missing("websocket.tls.key", c.WebKey, "websocket.tls.cert needs one")
+	if c.WebTLS.Cert+c.WebTLS.Key != "" || c.WebTLS.ClientCerts != ClientCertsNone {
+		missing("websocket.tls.cert", c.WebTLS.Cert, "the other keys of websocket.tls need one")
+		missing("websocket.tls.key", c.WebTLS.Key, "websocket.tls.cert needs one")
 	}
 	a := &c.Admin
 	switch {
@@ -297,6 +297,8 @@ func checkTLS(c *Config) Errors {
 		missing("http.tls.cert", h.Cert, "http.tls.key needs one")
 	case h.TLSListen != "":
 		missing("http.tls.cert", h.Cert, "http.tls.listen needs one")
+	case h.ClientCerts != ClientCertsNone:
+		missing("http.tls.cert", h.Cert, "http.tls.client_certs needs TLS")
 	}
 	return problems
 }

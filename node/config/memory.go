@@ -27,6 +27,13 @@ func TotalMemory() (int64, error) {
 	return int64(total), nil
 }
 
+func (m Memory) total() (int64, error) {
+	if m.Total > 0 {
+		return m.Total, nil
+	}
+	return TotalMemory()
+}
+
 // resolveMemory converts "60%" or a size to bytes. It calls total only for a percentage.
 func resolveMemory(s string, total func() (int64, error)) (int64, error) {
 	percent, ok := strings.CutSuffix(s, "%")
@@ -57,7 +64,7 @@ func memory() kind {
 		typ:     "memory",
 		allowed: "1% to 100%, or a size of at least " + formatSize(minMemory),
 		parse: single(func(c *Config, s string) error {
-			n, err := resolveMemory(s, TotalMemory)
+			n, err := resolveMemory(s, c.Memory.total)
 			if err != nil {
 				return notMemory(s, err)
 			}
@@ -90,7 +97,7 @@ func (c *Config) lowerWatermark(s string) bool {
 	if err != nil || !(share == 0 || relative && share > 0 && share < 1) {
 		return false
 	}
-	total, err := TotalMemory()
+	total, err := c.Memory.total()
 	if err != nil && share > 0 {
 		return false
 	}

@@ -8,13 +8,13 @@ func (c *Config) WithPlugins(fresh *Config) *Config {
 	n.WebAMQP, n.WebMQTT, n.WebSTOMP = fresh.WebAMQP, fresh.WebMQTT, fresh.WebSTOMP
 	n.Dispensable, n.Closed = fresh.Dispensable, fresh.Closed
 	n.AMQP.Proxied, n.AMQP.ProxyTrusted = fresh.AMQP.Proxied, fresh.AMQP.ProxyTrusted
-	n.WebCert, n.WebKey = fresh.WebCert, fresh.WebKey
+	n.WebTLS = fresh.WebTLS
 	if len(c.AMQP.TLS.Listen) == 0 { // only plugins use these
 		n.AMQP.TLS = fresh.AMQP.TLS
 		n.AMQP.TLS.Listen = nil
 	}
-	n.HTTP.Listen, n.HTTP.TLSListen, n.HTTP.Cert, n.HTTP.Key = fresh.HTTP.Listen, fresh.HTTP.TLSListen, fresh.HTTP.Cert, fresh.HTTP.Key
-	n.Metrics = fresh.Metrics
+	n.HTTP.Listen, n.HTTP.TLSListen, n.HTTP.ServerTLS = fresh.HTTP.Listen, fresh.HTTP.TLSListen, fresh.HTTP.ServerTLS
+	n.Metrics, n.Stages = fresh.Metrics, fresh.Stages
 	return &n
 }
 
@@ -24,5 +24,5 @@ func (c *Config) ShutOut() {
 		*p.Listen, *p.TLSListen = nil, nil
 	}
 	c.HTTP.Listen, c.HTTP.TLSListen, c.Metrics.Listen, c.Metrics.TLSListen = "", "", "", ""
-	c.Admin.Listen, c.Definitions.Load, c.Reread = "", "", nil
+	c.Admin.Listen, c.Definitions, c.Reread = "", Definitions{}, nil
 }

@@ -82,9 +82,7 @@ func (t *translator) backends() {
 func (t *translator) refuseRest(section string) {
 	for _, e := range sorted(t.entries) {
 		if rest, ok := strings.CutPrefix(e.key, section+"."); ok && !e.taken {
-			if e.taken = true; whyHarmless(rest) != "" {
-				t.note(e, noMeaning+": "+whyHarmless(rest))
-			} else if e.value != "false" || rest != "ssl_options.crl_check" {
+			if e.taken = true; !t.judge(e, rest) {
 				t.fail(e, unguarded)
 			}
 		}
@@ -141,17 +139,6 @@ func (t *translator) authService() {
 }
 
 func (t *translator) providerTLS(section, to string) {
-	from := section + ".ssl_options."
-	t.copy(to+".tls.ca", file, from+"cacertfile")
-	t.copy(to+".tls.cert", file, from+"certfile")
-	t.copy(to+".tls.key", file, from+"keyfile")
-	t.copy(to+".tls.insecure", oneOf(map[string]string{"verify_none": "true", "verify_peer": "false"}), from+"verify")
-	if e := t.take(from+"sni", from+"server_name_indication"); e.or("none") != "none" && e.value != "disable" {
-		t.set(to+".tls.server_name", e.value, e)
-	}
-	if versions := t.takeBelow(from + "versions"); len(versions) == 1 && versions[0].value == "tlsv1.3" {
-		t.set(to+".tls.min_version", "1.3", versions[0])
-	}
-	t.needless("the server's whole chain and its name are verified, and wildcards match",
-		from+"depth", from+"fail_if_no_peer_cert", from+"hostname_verification", section+".ssl_hostname_verification")
+	t.clientTLS(to+".tls", section+".ssl_options")
+	t.needless(wholeChain, section+".ssl_hostname_verification")
 }

@@ -11,6 +11,7 @@ import (
 const (
 	classicNodes    = "cluster_formation.classic_config.nodes"
 	defaultDistPort = "25672"
+	distInterface   = "distribution.listener.interface"
 	initialWait     = "10s"
 )
 
@@ -37,7 +38,8 @@ func (t *translator) node() {
 	}
 	backend, _ := t.discovery()
 	t.set("data_dir", t.dataDir(len(hosts) > 1 || backend == "dns"), nil)
-	cookie, port, ip := t.cookie(), t.distPort(), t.take("distribution.listener.interface")
+	cookie, port, ip := t.cookie(), t.distPort(t.portByVariables()), t.take(distInterface)
+	t.clusterTLS()
 	t.discover(host, port)
 	if cookie.or("") == "" {
 		t.set("cluster.listen", "", nil)
@@ -58,7 +60,18 @@ func (t *translator) node() {
 	}
 }
 
-func (t *translator) distPort() string {
+// distPort returns the usual port if the configured range has it, and else the first of the range.
+func (t *translator) distPort(usual string) string {
+	first := t.take("kernel.inet_dist_listen_min", "distribution.listener.port_range.min").or(usual)
+	last := t.take("kernel.inet_dist_listen_max", "distribution.listener.port_range.max").or(first)
+	number := func(s string) int { n, _ := strconv.Atoi(s); return n } // cluster.listen checks the result
+	if number(first) <= number(usual) && number(usual) <= number(last) {
+		return usual
+	}
+	return first
+}
+
+func (t *translator) portByVariables() string {
 	port := defaultDistPort
 	if amqp, err := strconv.Atoi(t.variable("RABBITMQ_NODE_PORT").or("")); err == nil {
 		port = strconv.Itoa(amqp + 20000)

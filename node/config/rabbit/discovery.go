@@ -39,7 +39,7 @@ func (t *translator) discover(host, port string) {
 	case backend == "k8s":
 		t.discoverPods(host, port, from)
 	case backend != "dns":
-		t.fail(from, "brokerd has only classic_config, k8s and dns; without discovery each node would be a broker of its own")
+		t.fail(from, "brokerd has only classic_config, k8s and dns: use dns with a name that resolves to all nodes, such as that of a Consul service")
 	default:
 		name := t.take("cluster_formation.dns.hostname")
 		if name == nil {

@@ -3,7 +3,7 @@
 //
 // Every input (rabbitmq.conf, Erlang terms, variables) first becomes entries with the keys of
 // rabbitmq.conf, a later entry replacing an earlier one. The translation then takes the entries
-// that it can honour. Each entry that is left becomes a note, or an error if it guards something.
+// that it can honour. Each entry that is left gets its verdict from a table.
 //
 // The package writes no file. Notes have no values in them, because these may be passwords.
 package rabbit

@@ -2,7 +2,6 @@ package rabbit
 
 import (
 	"encoding/json"
-	"maps"
 	"net"
 	"strings"
 )
@@ -18,8 +17,8 @@ func (t *translator) flattenLDAP(from *entry, key string, x term) bool {
 		return false
 	}
 	bind := name == "dn_lookup_bind" || name == "other_bind"
-	if bind || name == "servers" { // they replace those of an earlier file
-		maps.DeleteFunc(t.entries, func(k string, _ *entry) bool { return strings.HasPrefix(k+".", key+".") })
+	if bind || name == "servers" {
+		t.forget(key)
 	}
 	switch dn, password, isPair := x.pair(); {
 	case ldapQueries[name] != "":

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/brokerd/brokerd/internal/ports"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // address joins a host and a port. A Go listener for every interface serves both IPv4 and IPv6.
@@ -42,16 +43,7 @@ func (t *translator) amqp() {
 		t.withoutListener("ssl_options", "ssl_cert_login_")
 		return
 	}
-	t.copy("amqp.tls.cert", file, "ssl_options.certfile")
-	t.copy("amqp.tls.key", file, "ssl_options.keyfile")
-	t.copy("amqp.tls.ca", file, "ssl_options.cacertfile")
-	if mode, e := t.clientCerts("ssl_options"); e != nil {
-		t.set("amqp.tls.client_certs", mode, e)
-	}
-	t.copy("amqp.tls.max_intermediates", same, "ssl_options.depth")
-	if version, e := t.minVersion("ssl_options"); e != nil {
-		t.set("amqp.tls.min_version", version, e)
-	}
+	t.serverTLS("amqp.tls", "ssl_options")
 	t.set("amqp.tls.user_from", "dn", nil)
 	san := t.take("ssl_cert_login_san_type").or("dns")
 	t.copy("amqp.tls.user_from", oneOf(map[string]string{
@@ -80,51 +72,26 @@ func (t *translator) proxies() {
 // withoutListener takes the TLS options of a listener that is not there. They guard nothing.
 func (t *translator) withoutListener(prefixes ...string) {
 	for _, e := range sorted(t.entries) {
-		if slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(e.key, p) }) {
+		if !e.taken && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(e.key, p) }) {
 			t.note(t.take(e.key), "has no meaning without a TLS listener")
 		}
 	}
-}
-
-// clientCerts returns the value of amqp.tls.client_certs for a section of TLS options.
-func (t *translator) clientCerts(section string) (string, *entry) {
-	verify, must := t.take(section+".verify"), t.take(section+".fail_if_no_peer_cert")
-	optional := t.is(must, "false", "true")
-	if t.is(verify, "verify_peer", "verify_none") {
-		if optional {
-			return "request", verify
-		}
-		return "require", verify
-	}
-	if must != nil && !optional {
-		t.fail(must, "needs %s.verify = verify_peer", section)
-	}
-	if e := t.take(section + ".depth"); e != nil {
-		t.note(e, "has no meaning without verify_peer")
-	}
-	return "none", verify
-}
-
-// minVersion returns the oldest listed version of TLS that brokerd has. from is nil without a list.
-func (t *translator) minVersion(section string) (version string, from *entry) {
-	listed := t.takeBelow(section + ".versions")
-	for _, e := range listed {
-		if v := strings.TrimPrefix(e.value, "tlsv"); v != "1.2" && v != "1.3" {
-			t.note(e, "has no meaning here: brokerd has TLS 1.2 and 1.3")
-		} else if from == nil || v < version {
-			version, from = v, e
-		}
-	}
-	if listed != nil && from == nil {
-		t.fail(listed[0], "neither tlsv1.2 nor tlsv1.3 is listed")
-	}
-	return version, from
 }
 
 func (t *translator) management() {
 	plain, secure, options := []string{"management.tcp", "management.listener"}, "management.ssl", "management.ssl"
 	if t.is(t.take("management.listener.ssl"), "true", "false") {
 		plain, secure, options = plain[:1], "management.listener", "management.listener.ssl_opts"
+		if t.entries[options+".certfile"] == nil { // the old keys name the port, and others the files
+			options = "management.ssl"
+		}
+		if t.entries[options+".certfile"] == nil && t.entries["ssl_options.certfile"] != nil {
+			options = "ssl_options"
+		}
+		if t.entries["management.ssl.port"] != nil {
+			secure = "management.ssl"
+			t.needless("management.ssl.port is the TLS port", "management.listener.port", "management.listener.ip")
+		}
 	} else {
 		t.withoutListener("management.listener.ssl_opts")
 	}
@@ -136,13 +103,39 @@ func (t *translator) management() {
 		}
 		t.listener("http.tls.listen", "15671", secure)
 		t.serverTLS("http.tls", options)
+	} else {
+		t.withoutListener("management.ssl.")
 	}
+	t.copy("http.max_connections", limit(65535, "infinity"), "management.ssl.max_connections", "management.tcp.max_connections")
+	t.copy("http.session_timeout", withUnit("m"), "management.login_session_timeout")
+	t.responseHeaders()
 	t.copy("http.path_prefix", urlPath, "management.path_prefix")
 	t.copy("http.max_body", size(64<<10), "management.http.max_body_size")
+	t.origins("http.origins", "management.cors.allow_origins")
+}
+
+func (t *translator) origins(to, from string) {
+	if e := t.take(from); e.or("none") != "none" {
+		t.refuse(e, "write each origin as "+from+".NAME")
+	}
 	var origins []string
-	for _, e := range t.takeBelow("management.cors.allow_origins") {
+	for _, e := range t.takeBelow(from) {
 		origins = append(origins, strings.Trim(e.value, `/"`))
-		t.set("http.origins", origins, e)
+		t.set(to, origins, e)
+	}
+}
+
+func (t *translator) responseHeaders() {
+	var headers []config.Header
+	for _, h := range [][2]string{
+		{"csp.policy", "Content-Security-Policy"}, {"hsts.policy", "Strict-Transport-Security"},
+		{"headers.content_type_options", "X-Content-Type-Options"}, {"headers.frame_options", "X-Frame-Options"},
+		{"headers.referrer_policy", "Referrer-Policy"}, {"headers.xss_protection", "X-XSS-Protection"},
+	} {
+		if e := t.take("management." + h[0]); e != nil {
+			headers = append(headers, config.Header{Name: h[1], Value: strings.Trim(e.value, `"`)})
+			t.set("http.headers", generic(headers), e)
+		}
 	}
 }
 
@@ -156,35 +149,17 @@ func (t *translator) listener(to, defaultPort string, sections ...string) bool {
 	return ip != nil || port != nil
 }
 
-// serverTLS translates the TLS options of a listener that has no client certificates here.
-func (t *translator) serverTLS(to, section string) {
-	t.copy(to+".cert", file, section+".certfile")
-	t.copy(to+".key", file, section+".keyfile")
-	const noCerts = "has no meaning here: HTTP clients are not asked for certificates"
-	if e := t.take(section + ".cacertfile"); e != nil {
-		t.note(e, noCerts)
-	}
-	switch mode, e := t.clientCerts(section); mode {
-	case "require":
-		t.fail(e, unguarded)
-	case "request":
-		t.note(e, noCerts)
-		if depth := t.take(section + ".depth"); depth != nil {
-			t.note(depth, noCerts)
-		}
-	}
-	if version, e := t.minVersion(section); version == "1.3" {
-		t.fail(e, unguarded)
-	}
-}
-
 func (t *translator) prometheus() {
 	t.listener("metrics.listen", "15692", "prometheus.tcp")
 	t.copy("metrics.per_object", same, "prometheus.return_per_object_metrics")
 	if t.take("prometheus.ssl.port", "prometheus.ssl.certfile") != nil {
 		t.listener("metrics.tls.listen", "15691", "prometheus.ssl")
 		t.serverTLS("metrics.tls", "prometheus.ssl")
+	} else {
+		t.withoutListener("prometheus.ssl.")
 	}
+	t.copy("metrics.path", urlPath, "prometheus.path")
+	t.copy("metrics.max_connections", limit(65535, "infinity"), "prometheus.ssl.max_connections", "prometheus.tcp.max_connections")
 	if e := t.take("prometheus.tcp.listener"); e != nil {
 		t.confine("metrics.listen", e)
 	}

@@ -1,15 +1,16 @@
 package rabbit
 
 import (
-	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 
+	"github.com/brokerd/brokerd/internal/certs"
 	"github.com/brokerd/brokerd/node/config"
 )
 
@@ -38,18 +39,19 @@ func (p part) key() string {
 	return p.section + ".listen"
 }
 
-// Load returns the configuration of a node on h: that of Read, overridden by brokerd's own sources.
-// Dispensable listeners whose settings cannot be honoured stay closed, with a severe note.
-func Load(h Host, flags *pflag.FlagSet) (*config.Config, []Note, error) {
-	cfg, notes, err := loadWithout(h, flags, nil)
+// loadBefore returns config.Stages.Before, and the parts that stay closed.
+func loadBefore(h Host, flags *pflag.FlagSet) (_ *config.Config, closed []part, why []Note, _ error) {
+	load := func(closed []part) (*config.Config, error) {
+		cfg, _, err := loadWithout(h, flags, omissions{closed, lateKeys, true})
+		return cfg, err
+	}
+	cfg, err := load(nil)
 	if err == nil {
-		return cfg, notes, nil
+		return cfg, nil, nil, nil
 	}
 	// A problem may lie in shared settings, such as ssl_options, so only a trial finds its part.
-	var closed []part
-	var why []Note
 	for i, p := range dispensable {
-		_, _, cause := loadWithout(h, flags, slices.Concat(closed, dispensable[i+1:]))
+		_, cause := load(slices.Concat(closed, dispensable[i+1:]))
 		if cause == nil {
 			continue
 		}
@@ -58,21 +60,21 @@ func Load(h Host, flags *pflag.FlagSet) (*config.Config, []Note, error) {
 			text = "stays closed, with all listeners that need rabbitmq_" + p.section + ": "
 		}
 		closed = append(closed, p)
-		why = append(why, Note{Name: p.key(), Text: text + strings.ReplaceAll(cause.Error(), "\n", "; "), Severe: true})
+		why = append(why, Note{Name: p.key(), Text: text + oneLine(cause), Severe: true})
 	}
-	cfg, notes, still := loadWithout(h, flags, closed)
+	cfg, still := load(closed)
 	// brokerd's own settings must not open a listener whose protections were left out.
 	if still != nil || slices.ContainsFunc(closed, func(p part) bool { return slices.ContainsFunc(opened(cfg), p.covers) }) {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
 	for _, n := range why {
 		cfg.Closed = errors.Join(cfg.Closed, errors.New(n.String()))
 	}
-	return cfg, append(notes, why...), nil
+	return cfg, closed, why, nil
 }
 
-func loadWithout(h Host, flags *pflag.FlagSet, closed []part) (*config.Config, []Note, error) {
-	t, err := readWithout(h, closed)
+func loadWithout(h Host, flags *pflag.FlagSet, o omissions) (*config.Config, []Note, error) {
+	t, err := readWithout(h, o)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -91,12 +93,13 @@ func loadWithout(h Host, flags *pflag.FlagSet, closed []part) (*config.Config, [
 		if cfg.Dispensable = append(cfg.Dispensable, p.key()); !p.secure {
 			continue
 		}
-		cert, key := cfg.AMQP.TLS.Cert, cfg.AMQP.TLS.Key
-		if strings.HasPrefix(p.section, "web_") && cfg.WebCert != "" {
-			cert, key = cfg.WebCert, cfg.WebKey
+		files := cfg.AMQP.TLS.Options("amqp.tls")
+		if strings.HasPrefix(p.section, "web_") && cfg.WebTLS.Cert != "" {
+			files = cfg.WebTLS.Options("websocket.tls")
 		}
-		if _, err := tls.LoadX509KeyPair(cert, key); err != nil {
-			return nil, nil, config.Errors{{Source: source, Key: p.key(), Text: fmt.Sprintf("cannot use the certificate %s: %v", cert, err)}}
+		files.Logger = slog.New(slog.DiscardHandler)
+		if _, err := certs.Load(files); err != nil {
+			return nil, nil, config.Errors{{Source: source, Key: p.key(), Text: fmt.Sprintf("cannot use the certificate %s: %v", files.Cert, err)}}
 		}
 	}
 	return cfg, t.Notes, nil
@@ -115,12 +118,12 @@ func opened(cfg *config.Config) (list []part) {
 	return list
 }
 
-// leaveOut makes the translation skip parts.
-func (t *translator) leaveOut(closed []part) {
-	t.closed = closed
-	for _, p := range closed {
-		secure := sections(p.section + `\.(listeners\.)?ssl`)
-		maps.DeleteFunc(t.entries, func(key string, _ *entry) bool { return key == p.section || secure.MatchString(key) })
+// leaveOut makes the translation skip its omissions.
+func (t *translator) leaveOut() {
+	t.dropLate()
+	for _, p := range t.closed {
+		secure := sections(p.section + `.(listeners.)?ssl`)
+		maps.DeleteFunc(t.entries, func(key string, _ *entry) bool { return key == p.section || secure(key) })
 	}
 }
 

@@ -4,6 +4,7 @@ import "fmt"
 
 // mqttBehaviour translates the settings of the MQTT plugin other than its listeners.
 func (t *translator) mqttBehaviour() {
+	t.passwords("mqtt")
 	t.set("mqtt.vhost", "/", nil) // whatever default_vhost is
 	t.set("mqtt.match_routing_keys", "true", nil)
 	for _, key := range []string{"vhost", "exchange", "allow_anonymous", "ignore_colons_in_username", "disconnect_on_unauthorized", "topic_alias_maximum", "sparkplug"} {
@@ -14,6 +15,7 @@ func (t *translator) mqttBehaviour() {
 	t.copy("mqtt.max_connect_size", limit(512<<10, ""), "mqtt.max_packet_size_unauthenticated")
 	t.copy("mqtt.max_session_expiry", sessionExpiry(1000), "mqtt.subscription_ttl")
 	t.copy("mqtt.max_session_expiry", sessionExpiry(1), "mqtt.max_session_expiry_interval_seconds")
+	t.copy("stamp.mqtt_client_id", either("always", "never"), "mqtt.message_interceptors.incoming.set_client_id_annotation.enabled")
 	t.copy("mqtt.tls.cert_login", same, "mqtt.ssl_cert_login")
 	san := t.take("mqtt.ssl_cert_login_san_type").or("dns")
 	t.copy("mqtt.tls.client_id_from", oneOf(map[string]string{"distinguished_name": "dn", "subject_alternative_name": san}), "mqtt.ssl_cert_client_id_from")

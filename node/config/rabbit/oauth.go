@@ -30,6 +30,7 @@ func (t *translator) oauth() {
 	}
 	if used {
 		t.resourceServers(signOn)
+		t.copy("auth.oauth2.require_expiry", same, oauthRoot+".require_exp")
 	}
 	if e := t.take("management.oauth_disable_basic_auth"); signOn && (e == nil || t.is(e, "true", "false")) {
 		t.set("auth.oauth2.http_passwords", "hide", e)
@@ -59,7 +60,6 @@ func (t *translator) resourceServers(signOn bool) {
 	for _, name := range t.children(oauthProviders) {
 		providers[name] = t.oauthProvider(oauthProviders + "." + name)
 	}
-	anyAudience := t.is(t.take(oauthRoot+".verify_aud"), "false", "true")
 	var others []oauth.ResourceServer
 	var from *entry
 	for _, name := range append([]string{""}, t.children(oauthServers)...) {
@@ -73,7 +73,10 @@ func (t *translator) resourceServers(signOn bool) {
 		if !ok {
 			t.fail(provider, "%s has no provider %q", oauthProviders, provider.value)
 		}
-		r.Audience, r.AnyAudience = id.or(name), anyAudience
+		r.Audience, r.AnyAudience = id.or(name), t.is(t.take(own+".verify_aud", oauthRoot+".verify_aud"), "false", "true")
+		if e := t.take(own + ".require_exp"); e != nil && e.value != t.take(oauthRoot+".require_exp").or("true") {
+			t.fail(e, "set %s.require_exp, which applies to all resource servers", oauthRoot)
+		}
 		t.oauthScopes(&r, own)
 		if signOn && r.Audience != "" {
 			t.oauthPage(&r)

@@ -36,6 +36,7 @@ func (t *translator) protocol(section string) bool {
 	}
 	t.set(section+".listen", ":"+strconv.Itoa(ports.Of(section).Port), nil)
 	t.listeners(section+".listen", section+".listeners.tcp")
+	t.connectionLimit(section)
 	t.secure = t.listeners(section+".tls.listen", section+".listeners.ssl") || t.secure
 	return true
 }
@@ -60,4 +61,11 @@ func (t *translator) mqtt() {
 		return
 	}
 	t.mqttBehaviour()
+}
+
+// passwords exempts a protocol without SASL from auth_mechanisms.
+func (t *translator) passwords(section string) {
+	if listed, ok := t.Presets["amqp.mechanisms"].Value.([]string); ok && !t.before && !slices.Contains(listed, "PLAIN") {
+		t.set(section+".always_passwords", "true", nil)
+	}
 }

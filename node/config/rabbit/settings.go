@@ -1,7 +1,7 @@
 package rabbit
 
 import (
-	"maps"
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -24,19 +24,20 @@ func (t *translator) translate() {
 	t.copy("amqp.heartbeat", withUnit("s"), "heartbeat")
 	t.copy("amqp.handshake_timeout", withUnit("ms"), "handshake_timeout")
 	t.copy("amqp.consumer_timeout", ackTimeout, "consumer_timeout")
-	t.copy("amqp.channel_max", limit(65535, "0"), "channel_max")
+	t.copy("amqp.channel_max", limit(65535, "0"), "max_channels_per_connection", "channel_max")
 	t.copy("amqp.frame_max", limit(16<<20, "0"), "frame_max")
-	t.copy("amqp.max_connections", limit(1_000_000, "infinity"), "connection_max")
+	t.copy("amqp.max_connections", limit(1_000_000, "infinity"), "max_connections", "connection_max")
 	t.copy("amqp.max_message_size", limit(512<<20, "infinity"), "max_message_size")
 	t.copy("amqp.tcp.nodelay", same, "tcp_listen_options.nodelay")
 	t.copy("amqp.tcp.keepalive", either("30s", "0"), "tcp_listen_options.keepalive")
 	t.copy("amqp.tcp.rcvbuf", size(4<<10), "tcp_listen_options.recbuf")
 	t.copy("amqp.tcp.sndbuf", size(4<<10), "tcp_listen_options.sndbuf")
 
+	t.copy("memory.total", size(64<<20), "total_memory_available_override_value")
 	// An absolute limit wins over a relative one.
 	t.copy("memory.limit", percentage, "vm_memory_high_watermark.relative")
 	t.copy("memory.limit", memorySize, "vm_memory_high_watermark.absolute")
-	t.copy("store.min_free", timesMemory, "disk_free_limit.relative")
+	t.copy("store.min_free", t.timesMemory, "disk_free_limit.relative")
 	t.copy("store.min_free", size(1<<20), "disk_free_limit.absolute")
 
 	t.copy("queue.default_type", same, "default_queue_type")
@@ -45,8 +46,6 @@ func (t *translator) translate() {
 	t.copy("cluster.name", same, "cluster_name")
 	t.copy("links.predeclared", same, "shovel.topology.predeclared")
 	t.copy("cluster.queue_leader_locator", oneOf(locators), "queue_leader_locator", "queue_master_locator")
-	t.copy("log.level", oneOf(Levels), "log.console.level", "log.default.level", "log.file.level")
-	t.copy("log.format", oneOf(map[string]string{"json": "json", "plaintext": "text"}), "log.console.formatter")
 
 	var tags []string
 	for _, e := range t.takeBelow("node_tags") {
@@ -54,7 +53,10 @@ func (t *translator) translate() {
 		t.set("node.tags", tags, e)
 	}
 
-	t.logExchange()
+	t.logs()
+	t.limits()
+	t.vhostDefaults()
+	t.links()
 	t.users()
 	t.logins()
 	t.oauth()
@@ -63,23 +65,10 @@ func (t *translator) translate() {
 	t.mqtt()
 	t.stomp()
 	t.webSockets()
+	t.management()
 	t.proxies() // after the protocols, as it skips disabled ones
 	t.amqp()    // after the other protocols, which share its TLS options
-	t.management()
 	t.prometheus()
-}
-
-// logExchange maps RabbitMQ's switch and its level to one setting.
-func (t *translator) logExchange() {
-	enabled := t.take("log.exchange")
-	if !t.is(enabled, "true", "false") {
-		return
-	}
-	t.set("log.exchange", "info", enabled)
-	withNone := maps.Clone(Levels)
-	withNone["none"] = "none"
-	t.copy("log.exchange", oneOf(withNone), "log.default.level")
-	t.copy("log.exchange", oneOf(withNone), "log.exchange.level")
 }
 
 // copy sets a key of brokerd to the converted value of the first of RabbitMQ's keys that is set.
@@ -165,15 +154,21 @@ func (t *translator) logins() {
 }
 
 func (t *translator) definitions() {
-	if e := t.take("definitions.import_backend"); !strings.Contains(e.or("local"), "local") {
-		t.fail(e, "definitions can only be loaded from files: use local_filesystem")
+	switch e := t.take("definitions.import_backend"); {
+	case strings.Contains(e.or("local"), "local"):
+		t.needless("definitions.import_backend is not https", "definitions.https", "definitions.tls")
+	case t.take("definitions.https.url") == nil || !strings.Contains(e.value, "http"):
+		t.fail(e, "use local_filesystem, or https with definitions.https.url")
+	default:
+		t.copy("definitions.url", file, "definitions.https.url")
+		t.clientTLS("definitions.tls", "definitions.tls")
 	}
 	if e := t.take("definitions.skip_if_unchanged"); e.or("true") != "true" {
 		t.note(e, "has no meaning here: definitions that were loaded before are always skipped, except for their temporary objects")
 	}
 	t.copy("definitions.load", file, "definitions.local.path", "load_definitions", "management.load_definitions")
 	// RabbitMQ makes no default user beside definitions, so the well-known password must not work.
-	if _, ok := t.Presets["definitions.load"]; ok && t.take("default_pass") == nil {
+	if cmp.Or(t.Presets["definitions.load"].Value, t.Presets["definitions.url"].Value) != nil && t.take("default_pass") == nil {
 		t.set("definitions.only_users", "true", nil)
 	}
 }

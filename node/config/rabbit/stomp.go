@@ -4,6 +4,7 @@ func (t *translator) stomp() {
 	if !t.protocol("stomp") {
 		return
 	}
+	t.passwords("stomp")
 	t.set("stomp.vhost", "/", nil) // whatever default_vhost is
 	t.copy("stomp.vhost", same, "stomp.default_vhost")
 	t.copy("stomp.default_user", credential, "stomp.default_user", "stomp.default_user.login")
@@ -13,5 +14,6 @@ func (t *translator) stomp() {
 	t.copy("stomp.topic_exchange", same, "stomp.default_topic_exchange")
 	t.copy("stomp.nack_requeue", same, "stomp.default_nack_requeue")
 	t.copy("stomp.frame_max", limit(512<<20, "unlimited"), "stomp.max_frame_size")
+	t.copy("stomp.max_connect_size", limit(100<<10, "unlimited"), "stomp.max_frame_size_unauthenticated")
 	t.copy("stomp.hide_server", same, "stomp.hide_server_info")
 }

@@ -2,17 +2,19 @@ package rabbit
 
 import (
 	"fmt"
+	"net/netip"
 	"regexp"
 	"strconv"
 	"strings"
 )
 
-// term is an Erlang term. Atoms, numbers, strings and binaries are all scalars. A map is a list of
-// pairs.
+// term is an Erlang term. Atoms, numbers, strings, binaries and IP addresses are all scalars. A map is
+// a list of pairs.
 type term struct {
-	kind  termKind
-	text  string // of a scalar
-	items []term // of a list or tuple
+	kind   termKind
+	text   string // of a scalar
+	quoted bool   // the scalar is a string or a binary
+	items  []term // of a list or tuple
 }
 
 type termKind uint8
@@ -31,12 +33,31 @@ func (x term) pair() (key string, value term, ok bool) {
 	return x.items[0].text, x.items[1], true
 }
 
+// ip returns the address that a tuple of four or eight numbers stands for, or "".
+func (x term) ip() string {
+	var b []byte
+	for _, item := range x.items {
+		n, err := strconv.ParseUint(item.text, 10, 2*len(x.items))
+		if err != nil {
+			return ""
+		}
+		if len(x.items) == 8 {
+			b = append(b, byte(n>>8))
+		}
+		b = append(b, byte(n))
+	}
+	if ip, ok := netip.AddrFromSlice(b); ok {
+		return ip.String()
+	}
+	return ""
+}
+
 // maxDepth bounds the nesting of terms.
 const maxDepth = 32
 
 var (
 	termSpace  = regexp.MustCompile(`^(?:[\s\p{Zs}]|%.*)*`)
-	termBare   = regexp.MustCompile(`^(?:[a-z][\w@]*|-?\d[\d_]*(?:\.\d+)?)`)
+	termBare   = regexp.MustCompile(`^(?:[a-z][\w@]*|16#[[:xdigit:]]+|-?\d[\d_]*(?:\.\d+)?)`)
 	termQuoted = regexp.MustCompile(`^(?:"(?:[^"\\]|\\.)*"|'[^'\\]*')`)
 )
 
@@ -83,9 +104,15 @@ func (p *termParser) term(depth int) (term, bool) {
 	case p.eat("#{"):
 		return p.sequence(list, "}", p.association, depth)
 	case p.eat("{"):
-		return p.sequence(tuple, "}", p.term, depth)
+		x, ok := p.sequence(tuple, "}", p.term, depth)
+		if ip := x.ip(); ip != "" {
+			x = term{text: ip}
+		}
+		return x, ok
 	case p.eat("<<"):
-		p.token(termSpace)
+		if p.eat(">>") {
+			return term{quoted: true}, true
+		}
 		x, ok := p.quoted()
 		p.eat("/utf8")
 		return x, ok && p.eat(">>")
@@ -97,6 +124,9 @@ func (p *termParser) term(depth int) (term, bool) {
 	if s[0] <= '9' {
 		s = strings.ReplaceAll(s, "_", "")
 	}
+	if n, err := strconv.ParseUint(strings.TrimPrefix(s, "16#"), 16, 64); err == nil && strings.HasPrefix(s, "16#") {
+		s = strconv.FormatUint(n, 10)
+	}
 	return term{text: s}, true
 }
 
@@ -105,7 +135,7 @@ func (p *termParser) quoted() (term, bool) {
 	if strings.HasPrefix(s, "'") {
 		return term{text: s[1 : len(s)-1]}, true
 	}
-	var x term
+	x := term{quoted: true}
 	for ; ; s = p.token(termQuoted) { // adjacent strings are one
 		part, err := strconv.Unquote(strings.ReplaceAll(s, "\n", `\n`))
 		if x.text += part; err != nil || p.done() || p.rest[0] != '"' {

@@ -20,7 +20,7 @@ type Translation struct {
 type Note struct {
 	Name, Text string
 	Source     config.Source
-	Severe     bool // clients cannot connect
+	Severe     bool // clients cannot connect, or a limit does not hold
 }
 
 // String returns one line.
@@ -53,16 +53,18 @@ type entry struct {
 // translator collects entries and translates them. It goes on after a problem, to report them all.
 type translator struct {
 	Translation
+	omissions
 	host     Host
 	env      map[string]*entry // variables that are not empty
 	entries  map[string]*entry
 	files    int // read so far
 	problems config.Errors
 
-	enabled   []string // plugins
-	closed    []part   // see Load
-	filesOnly bool     // see Convert
-	secure    bool     // a plugin has a TLS listener
+	enabled        []string // plugins
+	shovels        []config.Shovel
+	shovelDefaults term
+	filesOnly      bool // see Convert
+	secure         bool // a plugin has a TLS listener
 }
 
 func newTranslator(h Host) *translator {
@@ -77,17 +79,18 @@ func newTranslator(h Host) *translator {
 }
 
 // Read translates all that RabbitMQ's official image would read on h. The error is a config.Errors.
-func Read(h Host) (*Translation, error) { return readWithout(h, nil) }
+func Read(h Host) (*Translation, error) { return readWithout(h, omissions{}) }
 
-func readWithout(h Host, closed []part) (*Translation, error) {
+func readWithout(h Host, o omissions) (*Translation, error) {
 	t := newTranslator(h)
+	t.omissions = o
 	t.readEnvFile()
 	t.readFiles()
 	t.readVariables()
 	names, from := t.enabledPlugins()
 	t.enabled = names
 	t.respellWebTLS()
-	t.leaveOut(closed)
+	t.leaveOut()
 	t.translate()
 	t.plugins(names, from)
 	t.node()
@@ -104,10 +107,12 @@ func Convert(h Host, files ...string) (*Translation, error) {
 	}
 	t.respellWebTLS()
 	t.translate()
-	t.discover("", defaultDistPort)
+	port := t.distPort(defaultDistPort)
+	t.needless("set cluster.listen", distInterface)
+	t.discover("", port)
 	if hosts, e := t.peers(); len(hosts) > 1 {
-		t.formCluster(hosts, defaultDistPort, e)
-		t.note(e, "also set cluster.listen to port "+defaultDistPort+", and cluster.secret in place of the cookie")
+		t.formCluster(hosts, port, e)
+		t.note(e, "also set cluster.listen to port "+port+", and cluster.secret in place of the cookie")
 	}
 	return t.finish()
 }
@@ -132,16 +137,20 @@ func (t *translator) take(keys ...string) (first *entry) {
 
 // takeBelow takes the entries whose keys continue section, sorted by key.
 func (t *translator) takeBelow(section string) (list []*entry) {
-	for _, e := range sorted(t.entries) {
-		if strings.HasPrefix(e.key, section+".") {
+	prefix := section + "."
+	for key, e := range t.entries {
+		if strings.HasPrefix(key, prefix) {
 			e.taken, list = true, append(list, e)
 		}
 	}
+	slices.SortFunc(list, byKey)
 	return list
 }
 
+func byKey(a, b *entry) int { return strings.Compare(a.key, b.key) }
+
 func sorted(m map[string]*entry) []*entry {
-	return slices.SortedFunc(maps.Values(m), func(a, b *entry) int { return strings.Compare(a.key, b.key) })
+	return slices.SortedFunc(maps.Values(m), byKey)
 }
 
 // or returns the value of e, or otherwise if e is nil.

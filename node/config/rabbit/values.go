@@ -113,9 +113,12 @@ func percentage(s string) (string, error) {
 }
 
 // timesMemory converts a multiple of the memory of this machine to bytes.
-func timesMemory(s string) (string, error) {
+func (t *translator) timesMemory(s string) (string, error) {
 	f, err := fraction(s)
 	total, unknown := config.TotalMemory()
+	if given, ok := t.Presets["memory.total"].Value.(string); ok {
+		total, unknown = strconv.ParseInt(given, 10, 64)
+	}
 	return fmt.Sprintf("%.0f", f*float64(total)), errors.Join(err, unknown)
 }
 

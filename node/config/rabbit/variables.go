@@ -50,34 +50,6 @@ func (t *translator) variable(name string) *entry {
 	return v
 }
 
-var (
-	assignment = regexp.MustCompile(`^(?:export\s+)?(\w+)=(?:'([^']*)'|"([^"\\]*)"|([^\s"'\\;&|]*))(?:\s+#.*)?$`)
-	needsShell = regexp.MustCompile("`|\\$\\(|\\$\\{\\w*[^\\w}]")
-)
-
-// readEnvFile reads the assignments of rabbitmq-env.conf. The environment wins over them.
-func (t *translator) readEnvFile() {
-	path := t.variable("RABBITMQ_CONF_ENV_FILE").or(t.etc("rabbitmq-env.conf"))
-	if !t.present(path) {
-		return
-	}
-	given, own := newTranslator(t.host).env, map[string]string{"HOSTNAME": t.host.Name}
-	for i, line := range strings.Split(t.text(path), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
-			continue
-		}
-		m := assignment.FindStringSubmatch(line)
-		if m == nil || needsShell.MatchString(m[3]+m[4]) {
-			t.fail(at(path, i+1), "not understood: write NAME=value, as no shell runs this file")
-			continue
-		}
-		own[m[1]] = m[2] + os.Expand(m[3]+m[4], func(name string) string { return cmp.Or(own[name], given[name].or("")) })
-		if name := prefix + strings.TrimPrefix(m[1], prefix); given[name] == nil && own[m[1]] != "" {
-			t.env[name] = at(path, i+1).with(name, own[m[1]])
-		}
-	}
-}
-
 // readVariables adds the entries that variables stand for.
 func (t *translator) readVariables() {
 	for _, name := range []string{"SERVER_ERL_ARGS", "SERVER_ADDITIONAL_ERL_ARGS", "SERVER_START_ARGS"} {

@@ -1,10 +1,13 @@
 package rabbit
 
 import (
+	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 
 	"github.com/brokerd/brokerd/internal/ports"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 func (t *translator) webSockets() {
@@ -26,16 +29,33 @@ func (t *translator) webListeners(k ports.Kind) {
 		t.set(s+".listen", "", off)
 	}
 	t.copy(s+".path", urlPath, s+".ws_path")
+	t.origins(s+".allow_origins", s+".allow_origins")
+	t.connectionLimit(s)
 	cert := t.take(s + ".ssl.certfile")
 	if t.take(s+".ssl.listener") != nil || cert == nil {
 		t.withoutListener(s + ".ssl.")
 		return
 	}
 	t.listener(s+".tls.listen", strconv.Itoa(k.TLSPort), s+".ssl")
-	former := t.Presets["websocket.tls.cert"].Value
-	if t.serverTLS("websocket.tls", s+".ssl"); former != nil && former != t.Presets["websocket.tls.cert"].Value {
+	former, protection := t.Presets["websocket.tls.cert"].Value, t.webProtection()
+	maps.DeleteFunc(t.Presets, func(key string, _ config.Preset) bool { return strings.HasPrefix(key, "websocket.tls.") })
+	switch t.serverTLS("websocket.tls", s+".ssl"); {
+	case former == nil:
+	case protection != t.webProtection():
+		t.fail(cert, "all WebSocket listeners share their TLS options here: give them the same")
+	case former != t.Presets["websocket.tls.cert"].Value:
 		t.note(cert, "serves all WebSocket listeners, which share one certificate here")
 	}
+}
+
+// webProtection sums up the settings by which websocket.tls keeps clients out.
+func (t *translator) webProtection() string {
+	get := func(key string) any { return t.Presets["websocket.tls."+key].Value }
+	s := fmt.Sprintln(get("min_version") == "1.3", get("ciphers"), get("crl"), get("crl_check"))
+	if get("client_certs") == "require" {
+		s += fmt.Sprintln(get("ca"), get("max_intermediates"))
+	}
+	return s
 }
 
 // respellWebTLS accepts web_amqp.tls, which RabbitMQ's operator writes, for web_amqp.ssl.

@@ -1,0 +1,52 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"time"
+
+	"github.com/brokerd/brokerd/node/config"
+)
+
+// Bounds of the download of definitions.url.
+const (
+	fetchTimeout = time.Minute
+	maxFetched   = 512 << 20
+)
+
+// fetchDefinitions downloads definitions.url to a file. Errors omit the URL, which may hold a token.
+func fetchDefinitions(ctx context.Context, cfg *config.Config, path string) error {
+	secure, err := cfg.Definitions.TLS.Load("definitions.tls")
+	if err != nil {
+		return err
+	}
+	client := http.Client{Timeout: fetchTimeout, Transport: &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true},
+		CheckRedirect: func(r *http.Request, via []*http.Request) error {
+			if len(via) > 10 || via[0].URL.Scheme == "https" && r.URL.Scheme != "https" {
+				return errors.New("the server redirects too often, or away from TLS")
+			}
+			return nil
+		}}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, cfg.Definitions.URL, nil)
+	if err != nil {
+		return errors.New("not a URL")
+	}
+	r, err := client.Do(request)
+	if err != nil {
+		return err.(*url.Error).Err // Do returns no other type
+	}
+	defer r.Body.Close()
+	if r.StatusCode != http.StatusOK {
+		return errors.New("the server answers " + r.Status)
+	}
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, http.MaxBytesReader(nil, r.Body, maxFetched))
+	return errors.Join(err, f.Close())
+}
