@@ -2,7 +2,9 @@ package admin
 
 import (
 	"bytes"
+	"fmt"
 	"regexp"
+	"strconv"
 
 	"google.golang.org/protobuf/proto"
 
@@ -53,9 +55,29 @@ func (f *messageFilter) match(routingKey, properties, body []byte) bool {
 	}
 	for name, want := range f.headers {
 		v, ok := p.Headers.Get(name)
-		if !ok || want.GetKind() != nil && !proto.Equal(valueOf(v), want) {
+		if !ok || want.GetKind() != nil && !headerMatches(valueOf(v), want) {
 			return false
 		}
 	}
 	return true
+}
+
+// headerMatches lets a number or a boolean match its text too, because an operator rarely knows
+// which a publisher has sent. Text matches a fraction, which has several spellings.
+func headerMatches(got, want *adminv1.Value) bool {
+	var plain any
+	switch k := want.GetKind().(type) {
+	case *adminv1.Value_IntValue:
+		plain = k.IntValue
+	case *adminv1.Value_DoubleValue:
+		plain = k.DoubleValue
+	case *adminv1.Value_BoolValue:
+		plain = k.BoolValue
+	case *adminv1.Value_StringValue:
+		if fraction, ok := got.GetKind().(*adminv1.Value_DoubleValue); ok {
+			f, err := strconv.ParseFloat(k.StringValue, 64)
+			return err == nil && f == fraction.DoubleValue
+		}
+	}
+	return proto.Equal(got, want) || plain != nil && got.GetStringValue() == fmt.Sprint(plain)
 }

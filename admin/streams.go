@@ -18,6 +18,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/internal/tasks"
+	"github.com/brokerd/brokerd/internal/units"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -104,10 +105,13 @@ func parsePosition(s string, now time.Time) (p queue.Position, back uint64, ok b
 	} else if err == nil {
 		return atOffset(uint64(n)), 0, true
 	}
-	if t, err := time.Parse(time.RFC3339, s); err == nil {
+	if t, err := units.Time(s); err == nil {
 		return queue.Position{Kind: queue.AtTime, Time: t.UnixMilli()}, 0, true
 	}
-	age, ok := policy.ParseAge(s)
+	age, ok := policy.ParseAge(s) // which also has months and years
+	if d, err := units.Duration(s); err == nil && d > 0 {
+		age, ok = d.Milliseconds(), true
+	}
 	return queue.Position{Kind: queue.AtTime, Time: now.UnixMilli() - age}, 0, ok
 }
 

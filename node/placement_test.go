@@ -189,6 +189,15 @@ func TestAnyZoneCanBeLost(t *testing.T) {
 	})
 }
 
+func TestDoctorFindsZonesThatLookAlike(t *testing.T) {
+	runPlaced(t, 2, inZones("aA"), func(t *testing.T, c *placed) {
+		r, err := c.Nodes[0].Admin().Diagnose(t.Context(), &adminv1.DiagnoseRequest{Checks: []string{"zones"}})
+		if !strings.Contains(r.String(), "differ only in case") {
+			t.Errorf("doctor: %v, %v", r, err)
+		}
+	})
+}
+
 func TestReplicasAndVotesMoveToANewZone(t *testing.T) {
 	runPlaced(t, 3, inZones("aabc"), func(t *testing.T, c *placed) {
 		c.declare(c.Nodes[0], 2, "quorum", "stream")

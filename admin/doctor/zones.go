@@ -11,7 +11,14 @@ import (
 // zones says what stops if a zone is lost.
 func (d *diagnosis) zones() {
 	losses := d.Broker.ZoneLosses()
+	spelt := map[string]string{}
 	for _, z := range losses {
+		plain := strings.ToLower(strings.Trim(z.Zone, `"' `))
+		if other, ok := spelt[plain]; ok {
+			d.found(warning, &adminv1.Finding{Object: z.Zone, Finding: fmt.Sprintf("the zones %q and %q differ only in case, quotes or spaces", other, z.Zone),
+				Evidence: "replicas are placed as if they failed independently", Remedy: "write node.zone alike on their nodes, and restart those"})
+		}
+		spelt[plain] = z.Zone
 		var stops []string
 		severity, f := info, &adminv1.Finding{Object: z.Zone, Evidence: "its nodes are " + strings.Join(z.Nodes, ", "),
 			Remedy: "make quorum queues of those that must go on (brokerctl queues convert)"}

@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 	"github.com/brokerd/brokerd/cmd/brokerctl/rabbit"
 	"github.com/brokerd/brokerd/internal/release"
@@ -48,7 +49,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 	err := root.ExecuteContext(ctx)
 	if err != nil && !(ctx.Err() != nil && client.ExitCode(err) == client.ExitInterrupted) {
 		for line := range strings.Lines(err.Error()) {
-			fmt.Fprintf(errs, "%s: %s\n", root.Name(), strings.TrimSuffix(line, "\n"))
+			fmt.Fprintf(errs, "%s: %s\n", root.Name(), output.Clean(strings.TrimSuffix(line, "\n")))
 		}
 	}
 	return client.ExitCode(err)

@@ -1,11 +1,17 @@
 package ctl
 
 import (
+	"bufio"
+	"compress/flate"
+	"compress/gzip"
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"os"
 	"regexp"
 	"strings"
+	"unicode"
 
 	"github.com/brokerd/brokerd/admin/backup"
 	"github.com/brokerd/brokerd/admin/backup/s3"
@@ -16,6 +22,10 @@ var urlStart = regexp.MustCompile(`(?i)^([a-z][a-z0-9+.-]+://|s3:)`)
 
 // backupFolder returns the directory or the prefix in object storage that place names.
 func backupFolder(ctx context.Context, place string) (backup.Folder, error) {
+	bare := strings.TrimLeftFunc(place, func(r rune) bool { return unicode.In(r, unicode.White_Space, unicode.Quotation_Mark, unicode.Cf) })
+	if bare != place && urlStart.MatchString(bare) {
+		return nil, Usagef("%q is a URL with a space or a quote before it; remove that", place)
+	}
 	if strings.HasPrefix(place, s3.Scheme) {
 		folder, err := s3.Open(ctx, place)
 		if err != nil {
@@ -49,8 +59,8 @@ func (c *Call) withBackup(place string, use func(from backup.Source, chosen bool
 	return use(folder, false)
 }
 
-// withArchive calls use with a tar archive. It copies a pipe to a temporary file, because the
-// checksums come last and a restore verifies them first.
+// withArchive calls use with a tar archive. It copies a pipe or a gzipped one to a temporary file,
+// because the checksums come last and a restore verifies them first.
 func (c *Call) withArchive(place string, use func(backup.Source) error) (err error) {
 	in := c.Cmd.InOrStdin()
 	if place != "-" {
@@ -65,6 +75,14 @@ func (c *Call) withArchive(place string, use func(backup.Source) error) (err err
 		return Usagef("standard input is a terminal: name a backup, or send its tar archive here")
 	}
 	f, _ := in.(*os.File)
+	buffered := bufio.NewReader(in)
+	in = buffered
+	if magic, _ := buffered.Peek(2); string(magic) == "\x1f\x8b" {
+		if in, err = gzip.NewReader(buffered); err != nil {
+			return fmt.Errorf("%w: %s: %w", backup.ErrDamaged, ShownPath(place), err)
+		}
+		f = nil
+	}
 	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
 		if f, err = os.CreateTemp("", "brokerctl-*.tar"); err != nil {
 			return err
@@ -73,7 +91,11 @@ func (c *Call) withArchive(place string, use func(backup.Source) error) (err err
 			defer os.Remove(f.Name())
 		}
 		defer f.Close()
-		if _, err := io.Copy(f, in); err != nil {
+		_, err := io.Copy(f, in)
+		if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, gzip.ErrChecksum) || errors.As(err, new(flate.CorruptInputError)) {
+			err = fmt.Errorf("%w: %s: %w", backup.ErrDamaged, ShownPath(place), err)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -184,7 +184,7 @@ var moveColumns = output.Columns[*adminv1.RebalanceQueuesResponse]{
 
 var clusterRebalance = Verb{
 	Use: "rebalance", Short: "Spread the leaders and replicas of the queues over the nodes",
-	Columns: moveColumns.Names(),
+	Columns: moveColumns.Names(), Changes: true,
 	Long: "rebalance measures the load for a second. Then it moves queues and streams one at a time, until all nodes have about the same\n" +
 		"load and as many leaders and replicas. It prints a line for each leader. Moves of followers go to standard error, unless --columns\n" +
 		"names replica. Only the queues of --vhost move if that is given. The exit code is 75 if a queue could not be moved.",

@@ -100,7 +100,7 @@ var connectionsClose = Verb{
 	Subject: "connection", Optional: true, Args: AtMost(1, "one name"), Complete: completeConnections,
 	Flags: func(fs *pflag.FlagSet) {
 		fs.String("reason", "", "reason sent to the client")
-		fs.String("of-user", "", "all connections of this user")
+		fs.String("of-user", "", "only the connections of this user")
 		fs.Bool("all", false, "all connections")
 	},
 	Run: func(c *Call) error {

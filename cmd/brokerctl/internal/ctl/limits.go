@@ -137,6 +137,9 @@ var limitsSet = Verb{
 		for _, arg := range rest {
 			l, value, ok := strings.Cut(arg, "=")
 			n, err := strconv.ParseInt(value, 10, 64)
+			if err != nil && strings.Contains(l, "bytes") {
+				n, err = RabbitSize(value)
+			}
 			if !ok || l == "" || err != nil {
 				return Usagef("%q is not LIMIT=NUMBER, such as max-connections=100", arg)
 			}

@@ -168,7 +168,7 @@ var recoveredColumns = output.Columns[*adminv1.RecoveredGroup]{
 
 var queuesRecover = Verb{
 	Use: "recover", Short: "Recover quorum queues and streams that have permanently lost their majority",
-	Columns: recoveredColumns.Names(),
+	Columns: recoveredColumns.Names(), Changes: true,
 	Long: "recover restarts quorum queues that have permanently lost a majority of their replicas, through brokerctl\n" +
 		"cluster remove or damaged files. The most recent replica continues alone, and new ones are added. Messages\n" +
 		"that it lacks are lost, even if they were confirmed. Other queues are not affected. The exit code is 75 if a\n" +
@@ -213,7 +213,7 @@ func manyFlags(fs *pflag.FlagSet) {
 
 var queuesGrow = Verb{
 	Use: "grow NODE", Short: "Add a replica on a node to all quorum queues and streams",
-	Columns: changedColumns.Names(),
+	Columns: changedColumns.Names(), Changes: true,
 	Long: "grow adds a replica on a node to every quorum queue and stream that has none there, and prints a line for\n" +
 		"each. --vhost limits it to one virtual host. The exit code is 75 if a replica could not be added.",
 	Example: "brokerctl queues grow node3 --even",
@@ -229,7 +229,7 @@ var queuesGrow = Verb{
 
 var queuesShrink = Verb{
 	Use: "shrink NODE", Short: "Remove a node's replicas of all quorum queues and streams",
-	Columns: changedColumns.Names(),
+	Columns: changedColumns.Names(), Changes: true,
 	Long: "shrink removes a node's replicas of all quorum queues and streams, and prints a line for each. They are not\n" +
 		"replaced; to retire a node, use brokerctl cluster leave. --vhost limits it to one virtual host. The exit code\n" +
 		"is 75 if a replica could not be removed.",

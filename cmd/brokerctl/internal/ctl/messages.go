@@ -8,7 +8,6 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/pflag"
@@ -17,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/internal/units"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -93,19 +93,8 @@ func messageFilterFlags(fs *pflag.FlagSet, body bool) {
 	fs.String("correlation-id", "", "only with this correlation_id")
 }
 
-// refuseEmpty keeps a filter without a value, such as an unset variable of a script, from selecting
-// more messages for a change than was meant.
-func (c *Call) refuseEmpty(flags ...string) error {
-	for _, flag := range flags {
-		if c.Changed(flag) && c.Text(flag) == "" && len(c.list(flag)) == 0 {
-			return Usagef("--%s is empty, and would match every message; give a value or leave it out", flag)
-		}
-	}
-	return nil
-}
-
 func (c *Call) messageFilter() (*adminv1.MessageFilter, error) {
-	headers, err := c.table("header")
+	headers, err := c.wantedHeaders()
 	if err != nil {
 		return nil, err
 	}
@@ -341,7 +330,7 @@ func (c *Call) ReadFile(file string, most int64) ([]byte, error) {
 func (c *Call) properties() (*adminv1.Properties, error) {
 	p := &adminv1.Properties{}
 	var err error
-	if p.Headers, err = c.table("header"); err != nil {
+	if p.Headers, err = c.headers(); err != nil {
 		return nil, err
 	}
 	if c.Bool("persistent") {
@@ -382,7 +371,7 @@ func setProperty(p *adminv1.Properties, name, value string) error {
 		}
 		return nil
 	case "timestamp":
-		t, err := time.Parse(time.RFC3339, value)
+		t, err := units.Time(value)
 		if err != nil {
 			return fmt.Errorf("timestamp is a time such as 2026-01-31T12:00:00Z")
 		}
@@ -413,9 +402,6 @@ var queuesRedrive = Verb{
 }
 
 func runRedrive(c *Call) error {
-	if err := c.refuseEmpty("message-id", "correlation-id", "key", "body", "header"); err != nil {
-		return err
-	}
 	filter, err := c.messageFilter()
 	if err != nil {
 		return err

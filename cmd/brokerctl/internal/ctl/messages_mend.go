@@ -22,7 +22,7 @@ const choiceHelp = "Name the message by an id that only it has, or by the ref fr
 	"keep their order, flags and delivery counts. A message that a consumer holds cannot be changed."
 
 func choiceFlags(fs *pflag.FlagSet) {
-	fs.String("ref", "", "the message with this ref")
+	fs.String("ref", "", "the only message with this ref")
 	fs.String("message-id", "", "the only message with this message_id")
 	fs.String("correlation-id", "", "the only message with this correlation_id")
 }
@@ -49,9 +49,6 @@ func (c *Call) choose(finders ...finder) (ref string, _ error) {
 		return "", Usagef("name the message either by --ref, or by --message-id or --correlation-id")
 	} else if ref != "" {
 		return ref, nil
-	}
-	if err := c.refuseEmpty("message-id", "correlation-id"); err != nil {
-		return "", err
 	}
 	var refs []string
 	for _, find := range finders {
@@ -132,7 +129,7 @@ var messagesEdit = Verb{
 		if r.Body, err = c.body(); err != nil {
 			return err
 		}
-		if r.SetHeaders, err = c.table("header"); err != nil {
+		if r.SetHeaders, err = c.headers(); err != nil {
 			return err
 		}
 		if r.Body == nil && len(r.SetHeaders) == 0 {

@@ -118,7 +118,8 @@ var nodesDrain = Verb{
 	Subject: "node", Optional: true, Args: AtMost(1, "one node"), Complete: CompleteNodes,
 	Flags: func(fs *pflag.FlagSet) {
 		fs.Bool("keep-queues", false, "leave the queues where they are")
-		fs.Duration("wait", 0, "how long to wait for the majorities (default: 4/5 of --timeout, or 30s; 0 with --force)")
+		fs.Var(new(Duration), "wait", "how long to wait for the majorities (default: 4/5 of --timeout, or 30s; 0 with --force)")
+		fs.Lookup("wait").DefValue = ""
 		fs.Bool("force", false, "after the wait, drain the node even if a majority needs it")
 	},
 	Run: func(c *Call) error {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cmd/brokerctl/perf"
+	"github.com/brokerd/brokerd/internal/units"
 )
 
 // errVerification reports a failed verification. The report has the details.
@@ -242,7 +243,7 @@ func (d *Duration) Set(s string) error {
 		*d = Duration(n * float64(time.Second))
 		return nil
 	}
-	v, err := time.ParseDuration(s)
+	v, err := units.Duration(s)
 	if err != nil {
 		return fmt.Errorf("%q is neither a number of seconds nor a duration such as 1m30s", s)
 	}

@@ -171,15 +171,6 @@ func argumentFlag(fs *pflag.FlagSet) {
 	fs.StringArray("argument", nil, "argument k=v, repeatable; numbers and booleans are detected, k:=JSON sets the type")
 }
 
-// table parses the values of a repeatable flag of the form k=v or k:=JSON.
-func (c *Call) table(flag string) (map[string]*adminv1.Value, error) {
-	m, err := client.ParseArguments(c.list(flag))
-	if err != nil {
-		return nil, Usagef("--%s: %w", flag, err)
-	}
-	return m, nil
-}
-
 var queuesDelete = Verb{
 	Use: "delete NAME", Aliases: []string{"rm"}, Short: "Delete a queue with its messages",
 	Example: "brokerctl queues delete orders --if-empty --yes\nbrokerctl queues delete --name orders --yes",

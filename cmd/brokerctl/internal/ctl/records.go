@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/brokerd/brokerd/admin/client/output"
+	"github.com/brokerd/brokerd/internal/units"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -35,8 +36,8 @@ var messagesHistory = Verb{
 		"history=1h. It leaves out those that you may not read, and warns of times whose records may be missing.",
 	Example: "brokerctl messages history --message-id 42\nbrokerctl messages history --correlation-id order-7 --output json",
 	Flags: func(fs *pflag.FlagSet) {
-		fs.String("message-id", "", "the message id to look for")
-		fs.String("correlation-id", "", "the correlation id to look for")
+		fs.String("message-id", "", "only messages with this message id")
+		fs.String("correlation-id", "", "only messages with this correlation id")
 	},
 	Run: func(c *Call) error { return List(c, historyColumns, c.messageHistory) },
 }
@@ -90,14 +91,14 @@ var auditColumns = output.Columns[*adminv1.AuditEntry]{
 var AuditCommand = Verb{
 	Use: "audit", Short: "Show who purged, deleted or changed something, and who was refused",
 	Columns: auditColumns.Names(),
-	Long: "audit shows the latest changes to durable things and the latest refused logins, of all nodes and protocols, in all\n" +
+	Long: "audit shows the latest changes to durable things and the latest refusals, of all nodes and protocols, in all\n" +
 		"virtual hosts or in that of --vhost. The settings audit.retention and audit.max_bytes say how much is kept.",
 	Example: "brokerctl audit --object payroll --since 12h\nbrokerctl audit --kind refusal --by mallory --output json",
 	Flags: func(fs *pflag.FlagSet) {
 		fs.String("kind", "", "only this kind: purge, delete, change, refusal, declare, message, session or expiry")
 		fs.String("by", "", "only what this user did")
 		fs.String("object", "", "only objects whose name contains this")
-		fs.String("since", "", "only from this time on: RFC 3339, or an age such as 12h")
+		fs.String("since", "", "only from this time on: a date, RFC 3339, or an age such as 12h or 7d")
 		fs.String("until", "", "only before this time")
 		fs.Uint64("limit", 100, "most entries to show, up to 10000")
 	},
@@ -133,10 +134,10 @@ func (c *Call) pastTime(flag string) (*timestamppb.Timestamp, error) {
 	if text == "" {
 		return nil, nil
 	}
-	if age, err := time.ParseDuration(text); err == nil {
-		return timestamppb.New(time.Now().Add(-age)), nil
+	if age, err := units.Duration(text); err == nil {
+		return timestamppb.New(time.Now().Add(-age.Abs())), nil // as in journalctl, -1h is an hour ago
 	}
-	t, err := time.Parse(time.RFC3339, text)
+	t, err := units.Time(text)
 	if err != nil {
 		return nil, Usagef("--%s: got %q, want an age such as 12h or a time such as 2026-01-31T08:00:00Z", flag, text)
 	}

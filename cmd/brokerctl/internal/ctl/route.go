@@ -25,7 +25,7 @@ var routeExplain = Verb{
 		if len(c.Args) != 2 {
 			return Usagef("name the exchange and the routing key: %s EXCHANGE KEY ('' for the default exchange or no key)", c.Cmd.CommandPath())
 		}
-		headers, err := c.table("header")
+		headers, err := c.headers()
 		if err != nil {
 			return err
 		}

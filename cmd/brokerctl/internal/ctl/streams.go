@@ -2,7 +2,6 @@ package ctl
 
 import (
 	"strconv"
-	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -138,7 +137,7 @@ func (c *Call) streamArguments(maxAge string) (map[string]*adminv1.Value, error)
 	if args == nil {
 		args = map[string]*adminv1.Value{}
 	}
-	for name, s := range map[string]string{"x-max-age": maxAge, "x-queue-leader-locator": c.Text("leader-locator")} {
+	for name, s := range map[string]string{"x-max-age": rabbitAge(maxAge), "x-queue-leader-locator": c.Text("leader-locator")} {
 		if s != "" {
 			args[name] = &adminv1.Value{Kind: &adminv1.Value_StringValue{StringValue: s}}
 		}
@@ -148,7 +147,7 @@ func (c *Call) streamArguments(maxAge string) (map[string]*adminv1.Value, error)
 	}
 	for _, flag := range []string{"max-length-bytes", "stream-max-segment-size-bytes"} {
 		if c.Changed(flag) {
-			n, err := RabbitSize(strings.Replace(strings.ToUpper(c.Text(flag)), "IB", "iB", 1)) // scripts write 20gb
+			n, err := RabbitSize(c.Text(flag))
 			if err != nil {
 				return nil, Usagef("--%s: %w", flag, err)
 			}

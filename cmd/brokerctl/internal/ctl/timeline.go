@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/admin/client/output"
+	"github.com/brokerd/brokerd/internal/units"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -48,8 +49,8 @@ var TimelineCommand = Verb{
 	Flags: func(fs *pflag.FlagSet) {
 		fs.String("queue", "", "show this queue or stream, even if it has been deleted")
 		fs.String("exchange", "", "show this exchange")
-		fs.Duration("since", 24*time.Hour, "how far to go back, up to 168h")
-		fs.Duration("step", 0, "length of a row, in whole minutes; 0 gives about 60 rows")
+		fs.String("since", "24h", "how far to go back, up to 7d: an age or a time")
+		fs.Var(new(Duration), "step", "length of a row, in whole minutes; 0 gives about 60 rows")
 	},
 	Run: func(c *Call) error { return List(c, timelineColumns, c.timeline) },
 }
@@ -62,12 +63,18 @@ func (c *Call) timeline(string) (p Page[*point], err error) {
 	if in.Queue != "" || in.Exchange != nil {
 		in.Vhost = c.VHost
 	}
-	for flag, to := range map[string]*uint32{"since": &in.AgeSeconds, "step": &in.StepSeconds} {
-		d, _ := c.Cmd.Flags().GetDuration(flag)
+	age, err := units.Duration(c.Text("since"))
+	if at, notTime := units.Time(c.Text("since")); notTime == nil {
+		age = time.Since(at).Truncate(time.Minute) + time.Minute
+	} else if err != nil {
+		return p, Usagef("--since: %w", err)
+	}
+	step, _ := c.Cmd.Flags().GetDuration("step")
+	in.AgeSeconds, in.StepSeconds = uint32(age.Seconds()), uint32(step.Seconds())
+	for flag, d := range map[string]time.Duration{"since": age, "step": step} {
 		if d < 0 || d > 168*time.Hour || d%time.Minute != 0 {
 			return p, Usagef("--%s is %v; use whole minutes up to 168h", flag, d)
 		}
-		*to = uint32(d.Seconds())
 	}
 	r, err := c.Diagnostics().GetTimeline(c.Ctx, in)
 	if err != nil {

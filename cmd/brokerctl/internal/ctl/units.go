@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"math"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/internal/units"
 )
 
 // size writes bytes as people read them.
@@ -61,13 +61,9 @@ func upTime(d time.Duration) string {
 
 // RabbitSize converts one of RabbitMQ's sizes, such as 2GB, 2G or 2GiB, to a number of bytes.
 func RabbitSize(s string) (int64, error) {
-	digits := strings.TrimRight(s, "kKMGTPiB")
-	units := map[string]float64{"": 1, "B": 1, "k": 1 << 10, "K": 1 << 10, "kiB": 1 << 10, "KiB": 1 << 10, "M": 1 << 20, "MiB": 1 << 20, "G": 1 << 30, "GiB": 1 << 30,
-		"T": 1 << 40, "TiB": 1 << 40, "kB": 1e3, "KB": 1e3, "MB": 1e6, "GB": 1e9, "TB": 1e12}
-	n, err := strconv.ParseFloat(digits, 64)
-	unit, ok := units[s[len(digits):]]
-	if err != nil || !ok || !(n >= 0 && n*unit < 1<<60) {
-		return 0, client.Problemf(client.ExitData, "%q is not a size, such as 512MiB, 2GB or 1073741824", s)
+	n, err := units.Size(s)
+	if err != nil {
+		return 0, &client.Problem{Code: client.ExitData, Err: err}
 	}
-	return int64(n * unit), nil
+	return n, nil
 }
