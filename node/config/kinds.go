@@ -15,6 +15,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/brokerd/brokerd/internal/units"
 )
 
 // kind is the type of a key together with the field that its values go to.
@@ -375,7 +377,7 @@ func duration(field func(*Config) *time.Duration, step, least, most time.Duratio
 		typ:     "duration",
 		allowed: allowed,
 		parse: single(func(c *Config, s string) error {
-			d, err := time.ParseDuration(s)
+			d, err := units.Duration(s)
 			if err != nil {
 				return notDuration(s)
 			}
