@@ -242,7 +242,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	o := serverOptions(cfg)
 	o.Rules = n.clientRules
 	o.NodeID, o.History, o.Audit = n.dir.NodeID(), n.broker.History(), n.broker.Audit()
-	if n.spans = spans.New(ctx, cfg.Node.Name, Release, log); n.spans != nil {
+	if n.spans = spans.New(ctx, cfg.Node.Name, Release, n.broker.State, log); n.spans != nil {
 		o.Spans = n.spans
 	}
 	if links != nil {

@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -17,6 +19,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/node/spans"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -128,4 +135,49 @@ func TestSpansWithoutCollector(t *testing.T) {
 	down()
 	pass()
 	testwait.Until(t, "all spans to count as dropped", func() bool { s := stats(); return s.Dropped == 400 && s.Written == 0 && s.Error != "" })
+}
+
+// A tenant fills both buffers while the collector is busy. The collector then answers with a warning.
+func TestSpansOfAModestTenant(t *testing.T) {
+	busy, ready := context.WithCancel(t.Context())
+	defer ready()
+	receiver := new(spanReceiver)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		receiver.ServeHTTP(w, r)
+		<-busy.Done()
+		w.Header().Set("Content-Type", "application/x-protobuf")
+		_, _ = w.Write(orPanic(proto.Marshal(&otlp.ExportTraceServiceResponse{PartialSuccess: &otlp.ExportTracePartialSuccess{ErrorMessage: "note"}})))
+	}))
+	t.Cleanup(server.Close)
+	c := &three{testcluster.Start(t, 1), t}
+	c.channel(t, 0).declare("q", nil)
+	t.Setenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", server.URL)
+	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "Authorization: Bearer s3cret")
+	t.Setenv("OTEL_BSP_MAX_QUEUE_SIZE", "10001")
+	t.Setenv("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", "-1")
+	var log strings.Builder
+	tracer := spans.New(t.Context(), "n", "1", c.node(0).Broker().State, slog.New(slog.NewTextHandler(&log, nil)))
+	defer tracer.Close(t.Context())
+	if got := log.String(); strings.Contains(got, "s3cret") || !strings.Contains(got, "malformed") || !strings.Contains(got, "BATCH_SIZE") {
+		t.Errorf("the log has %q, want two warnings without the token", got)
+	}
+
+	properties := wire.Properties{Headers: wire.Table{}.Set("traceparent", wire.String("00-"+spanParent+"-01"))}
+	message := queue.Piece{Records: block.AppendRecord(nil, &block.Record{Properties: properties.Append(nil)}), Count: 1}
+	modest := frontend.Holder{QueueID: c.node(0).Broker().State().Queue("/", "q").ID}
+	tracer.Delivered(modest, "/", "q", false, message)
+	for message.First = range 11_000 {
+		tracer.Delivered(frontend.Holder{}, "greedy", "amq.gen-1", false, message)
+	}
+	tracer.Delivered(modest, "/", "q", false, message)
+	tracer.Settled(modest, queue.Range{Last: message.First}, queue.Ack, "")
+	dropped := tracer.Stats().Dropped
+	ready()
+	testwait.Until(t, "two exports", func() bool { s := tracer.Stats(); return s.Written >= 1024 || s.Err != nil })
+	receiver.mu.Lock()
+	got := strings.Join(receiver.spans, ",")
+	receiver.mu.Unlock()
+	if s := tracer.Stats(); dropped == 0 || s.Dropped != dropped || strings.Count(got, " q ") != 4 || strings.Contains(got, "amq.gen") {
+		t.Errorf("got %d of 4 spans, and %+v after %d dropped: %.300s", strings.Count(got, " q "), s, dropped, got)
+	}
 }

@@ -67,9 +67,11 @@ def check_options():
     objects = rendered(
         r"existingSecret=mine,antiAffinity=hard,zones.spread=hard,definitions=\{\},backup.enabled=true,backup.rate=50MiB,monitoring.serviceMonitor=true,"
         "monitoring.alerts=true,monitoring.labels.team=mq,storage.className=fast,nodeSelector.disk=ssd,mqtt.enabled=true,service.type=LoadBalancer,"
+        "extraEnv[0].name=OTEL_SERVICE_NAME,extraEnv[0].value=bus,"
         "affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].weight=1")
     pod, = (o["spec"]["template"]["spec"] for o in objects if o["kind"] == "StatefulSet")
     assert sorted(pod["affinity"]) == ["nodeAffinity", "podAntiAffinity"], pod["affinity"]
+    assert {"name": "OTEL_SERVICE_NAME", "value": "bus"} in pod["containers"][0]["env"]
     run("kubectl", "create", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "--filename=-",
         input=yaml.dump_all(o for o in objects if not o["apiVersion"].startswith("monitoring.")))
     refused("violates PodSecurity", "kubectl", "run", "plain", "--image=none")

@@ -10,13 +10,12 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"sync/atomic"
 
+	"github.com/go-logr/logr"
+	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
-
-	"github.com/brokerd/brokerd/internal/redact"
 )
 
 // variable returns an exporter's variable for traces, or else that for all signals.
@@ -25,7 +24,7 @@ func variable(name string) string {
 }
 
 // newExporter returns the exporter that the environment asks for, or nil. It does not connect.
-func newExporter(ctx context.Context) (sdk.SpanExporter, error) {
+func newExporter(ctx context.Context, log *slog.Logger) (sdk.SpanExporter, error) {
 	endpoint := variable("ENDPOINT")
 	if endpoint == "" || strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true") ||
 		!strings.Contains(cmp.Or(os.Getenv("OTEL_TRACES_EXPORTER"), "otlp"), "otlp") {
@@ -35,6 +34,8 @@ func newExporter(ctx context.Context) (sdk.SpanExporter, error) {
 	if u, err := url.Parse(endpoint); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return nil, errors.New("OTEL_EXPORTER_OTLP_ENDPOINT: want a URL such as http://collector:4318")
 	}
+	otel.SetLogger(logr.FromSlogHandler(complaints{log.Handler()}))
+	defer otel.SetLogger(logr.FromSlogHandler(complaints{slog.Default().Handler()})) // the SDK outlives the node
 	switch protocol := variable("PROTOCOL"); protocol {
 	case "", "http/protobuf":
 		return otlptracehttp.New(ctx)
@@ -45,53 +46,24 @@ func newExporter(ctx context.Context) (sdk.SpanExporter, error) {
 	}
 }
 
-// counter counts what becomes of spans, which the SDK does not tell.
-type counter struct {
-	sdk.SpanExporter
-	log              *slog.Logger
-	waiting          atomic.Int64
-	written, dropped atomic.Uint64
-	failure          atomic.Pointer[error] // of the last export
+// positive returns the number in a variable. It ignores an invalid one, as OpenTelemetry specifies.
+func positive(log *slog.Logger, name string, otherwise int) int {
+	text := strings.TrimSpace(os.Getenv(name))
+	if n, err := strconv.ParseInt(text, 10, 32); err == nil && n > 0 {
+		return int(n)
+	}
+	if text != "" {
+		log.Warn("a variable is ignored, because it is not a positive number", "variable", name)
+	}
+	return otherwise
 }
 
-// ExportSpans logs the first failure of a series, and hides all from the SDK's global handler.
-func (c *counter) ExportSpans(ctx context.Context, spans []sdk.ReadOnlySpan) error {
-	defer c.waiting.Add(-int64(len(spans)))
-	err := c.SpanExporter.ExportSpans(ctx, spans)
-	if err == nil {
-		c.failure.Store(nil)
-		c.written.Add(uint64(len(spans)))
-		return nil
-	}
-	if err = errors.New(redact.Passwords(err.Error())); c.failure.Swap(&err) == nil {
-		c.log.Warn("spans are dropped until the collector accepts them", "error", err)
-	}
-	c.dropped.Add(uint64(len(spans)))
+// complaints passes on the SDK's errors without their details, which quote malformed variables.
+type complaints struct{ slog.Handler }
+
+func (complaints) Enabled(_ context.Context, level slog.Level) bool { return level >= slog.LevelError }
+
+func (c complaints) Handle(_ context.Context, r slog.Record) error {
+	slog.New(c.Handler).Warn("part of the variables OTEL_* is malformed, and has no effect", "step", r.Message)
 	return nil
-}
-
-// batcher drops and counts a span where the SDK's queue would drop it silently.
-type batcher struct {
-	sdk.SpanProcessor
-	counter *counter
-	size    int64
-}
-
-func newBatcher(c *counter) batcher {
-	size, _ := strconv.Atoi(os.Getenv("OTEL_BSP_MAX_QUEUE_SIZE"))
-	if size <= 0 {
-		size = sdk.DefaultMaxQueueSize
-	}
-	return batcher{sdk.NewBatchSpanProcessor(c, sdk.WithMaxQueueSize(size)), c, int64(size)}
-}
-
-func (b batcher) full() bool { return b.counter.waiting.Load() >= b.size }
-
-func (b batcher) OnEnd(s sdk.ReadOnlySpan) {
-	if b.counter.waiting.Add(1) > b.size {
-		b.counter.waiting.Add(-1)
-		b.counter.dropped.Add(1)
-		return
-	}
-	b.SpanProcessor.OnEnd(s)
 }

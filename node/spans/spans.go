@@ -5,11 +5,12 @@
 // not changed. The OTEL_* variables configure the export.
 //
 // A [Tracer] is safe for concurrent use. It never waits for the collector, and drops the spans that
-// do not fit its buffers.
+// do not fit its buffers: first those of the user and vhost with the most.
 package spans
 
 import (
 	"bytes"
+	"container/list"
 	"context"
 	"log/slog"
 	"strings"
@@ -27,6 +28,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/cluster/records/history"
 	"github.com/brokerd/brokerd/frontend"
@@ -44,14 +46,14 @@ const (
 
 // Tracer implements frontend.Spans.
 type Tracer struct {
-	provider *sdk.TracerProvider // nil if the variables are wrong
-	tracer   trace.Tracer
-	counter  counter
-	batcher  batcher
+	tracer  trace.Tracer // nil if the variables are wrong
+	state   func() *meta.State
+	batcher batcher
 
 	mu     sync.Mutex
-	open   map[delivery]trace.Span
-	opened atomic.Int64 // len(open), which spares most settlements the lock
+	held   shares[heldSpan]
+	open   map[delivery]*list.Element // in held
+	opened atomic.Int64               // len(open), which spares most settlements the lock
 }
 
 type delivery struct {
@@ -59,14 +61,21 @@ type delivery struct {
 	offset uint64
 }
 
+// heldSpan is the span of an unsettled delivery.
+type heldSpan struct {
+	delivery delivery
+	tenant   tenant
+	span     trace.Span
+}
+
 // New returns nil unless the environment names an OTLP endpoint. Wrong variables do not keep a node
 // from starting, since they may be meant for other programs: Stats reports them.
-func New(ctx context.Context, node, release string, log *slog.Logger) *Tracer {
-	exporter, err := newExporter(ctx)
-	t := &Tracer{counter: counter{SpanExporter: exporter, log: log}, open: map[delivery]trace.Span{}}
+func New(ctx context.Context, node, release string, state func() *meta.State, log *slog.Logger) *Tracer {
+	exporter, err := newExporter(ctx, log)
+	t := &Tracer{state: state, held: shares[heldSpan]{limit: maxOpen}, open: map[delivery]*list.Element{}}
 	if err != nil {
 		log.Warn("no spans are sent", "error", err)
-		t.counter.failure.Store(&err)
+		t.batcher.failure.Store(&err)
 		return t
 	}
 	if exporter == nil {
@@ -77,26 +86,24 @@ func New(ctx context.Context, node, release string, log *slog.Logger) *Tracer {
 	if err != nil {
 		log.Warn("part of OTEL_RESOURCE_ATTRIBUTES has no effect", "error", err)
 	}
-	t.batcher = newBatcher(&t.counter)
-	t.provider = sdk.NewTracerProvider(sdk.WithResource(self), sdk.WithSpanProcessor(t.batcher))
-	t.tracer = t.provider.Tracer("brokerd")
+	t.batcher.start(exporter, log)
+	t.tracer = sdk.NewTracerProvider(sdk.WithResource(self)).Tracer("brokerd")
 	return t
 }
 
 // Close sends the spans that wait, if the collector is quick. t may be nil.
 func (t *Tracer) Close(ctx context.Context) {
-	if t != nil && t.provider != nil {
+	if t != nil && t.tracer != nil {
 		ctx, cancel := context.WithTimeout(ctx, closeTime)
 		defer cancel()
-		_ = t.provider.Shutdown(ctx) // counter has logged a failure
-		_ = t.counter.Shutdown(ctx)  // aborts an export that hangs
+		t.batcher.stop(ctx)
 	}
 }
 
 // Stats implements frontend.Spans.
 func (t *Tracer) Stats() records.Stats {
-	s := records.Stats{Enabled: true, Written: t.counter.written.Load(), Dropped: t.counter.dropped.Load()}
-	if err := t.counter.failure.Load(); err != nil {
+	s := records.Stats{Enabled: true, Written: t.batcher.written.Load(), Dropped: t.batcher.dropped.Load()}
+	if err := t.batcher.failure.Load(); err != nil {
 		s.Err = *err
 	}
 	return s
@@ -104,36 +111,47 @@ func (t *Tracer) Stats() records.Stats {
 
 // Delivered implements frontend.Spans.
 func (t *Tracer) Delivered(to frontend.Holder, vhost, queueName string, noAck bool, p queue.Piece) {
-	if t.provider == nil {
+	if t.tracer == nil {
 		return
 	}
+	who := tenant{vhost, to.User}
 	for offset, m := range p.All {
 		var v wire.PropertyView
 		parent := sampledParent(&m, &v)
 		if parent == nil {
 			continue
 		}
-		if t.batcher.full() {
-			t.counter.dropped.Add(2)
+		if t.batcher.refuses(who) {
+			t.batcher.dropped.Add(2)
 			continue
 		}
+		title, temporary := t.title(to.QueueID, queueName)
 		shared := trace.WithAttributes(append(attributesOf(&m, &v), text("messaging.destination.name", queueName),
+			attribute.Bool("messaging.destination.temporary", temporary),
 			text("brokerd.vhost", vhost), attribute.Bool("brokerd.redelivered", p.Redelivered))...)
 		start := func(operation string, at time.Time) trace.Span {
-			_, span := t.tracer.Start(parent, valid(operation+" "+queueName), shared, trace.WithTimestamp(at),
+			_, span := t.tracer.Start(parent, valid(operation+" "+title), shared, trace.WithTimestamp(at),
 				trace.WithAttributes(text("messaging.operation.name", operation)))
 			return span
 		}
 		now, waited := time.Now(), time.Duration(max(clock.Now()-m.Arrived, 0))*time.Millisecond
-		start("wait", now.Add(-waited)).End(trace.WithTimestamp(now))
+		t.batcher.end(who, start("wait", now.Add(-waited)), trace.WithTimestamp(now))
 		span := start("deliver", now)
 		span.SetAttributes(text("messaging.client.id", to.Connection), text("messaging.destination.subscription.name", to.Consumer))
 		if noAck {
-			end(span, queue.Ack, "")
+			t.end(who, span, queue.Ack, "")
 		} else if span.IsRecording() {
-			t.hold(delivery{to, offset}, span)
+			t.hold(heldSpan{delivery{to, offset}, who, span})
 		}
 	}
+}
+
+// title returns what stands for a queue in the names of spans, of which a collector expects few.
+func (t *Tracer) title(id uint64, name string) (_ string, temporary bool) {
+	if q := t.state().QueueByID(id); q == nil || q.Exclusive || q.AutoDelete || strings.HasPrefix(name, "amq.gen-") {
+		return "(temporary)", true
+	}
+	return name, false
 }
 
 // sampledParent returns the context in m's headers and fills v, or returns nil without allocating.
@@ -162,17 +180,17 @@ func sampledParent(m *block.Record, v *wire.PropertyView) context.Context {
 }
 
 func attributesOf(m *block.Record, v *wire.PropertyView) []attribute.KeyValue {
-	list := []attribute.KeyValue{text("messaging.system", "rabbitmq"), attribute.Int("messaging.message.body.size", len(m.Body))}
+	all := []attribute.KeyValue{text("messaging.system", "rabbitmq"), attribute.Int("messaging.message.body.size", len(m.Body))}
 	add := func(key string, value []byte) {
 		if len(value) > 0 {
-			list = append(list, text(key, string(value)))
+			all = append(all, text(key, string(value)))
 		}
 	}
 	add("messaging.message.id", v.MessageID)
 	add("messaging.message.conversation_id", v.CorrelationID)
 	add("messaging.rabbitmq.destination.routing_key", m.RoutingKey)
 	add("brokerd.exchange", m.Exchange)
-	return list
+	return all
 }
 
 // valid replaces what is not UTF-8, for which a whole batch of spans would be refused.
@@ -181,17 +199,26 @@ func valid(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 func text(key, value string) attribute.KeyValue { return attribute.String(key, valid(value)) }
 
 // hold keeps a span until its delivery is settled.
-func (t *Tracer) hold(d delivery, span trace.Span) {
+func (t *Tracer) hold(h heldSpan) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if earlier := t.open[d]; earlier != nil {
-		end(earlier, queue.Cut, "the queue has taken the message back")
-	} else if len(t.open) == maxOpen {
-		t.counter.dropped.Add(1)
-		return
+	t.release(h.delivery, queue.Cut, "the queue has taken the message back")
+	at, lost, full := t.held.add(h.tenant, h)
+	if t.open[h.delivery] = at; full {
+		delete(t.open, lost.delivery)
+		t.batcher.dropped.Add(1)
 	}
-	t.open[d] = span
 	t.opened.Store(int64(len(t.open)))
+}
+
+// release ends the span of d, if it is held. mu is held.
+func (t *Tracer) release(d delivery, o queue.Outcome, detail string) {
+	if at := t.open[d]; at != nil {
+		h := at.Value.(heldSpan)
+		delete(t.open, d)
+		t.held.remove(h.tenant, at)
+		t.end(h.tenant, h.span, o, detail)
+	}
 }
 
 // Settled implements frontend.Spans.
@@ -202,19 +229,16 @@ func (t *Tracer) Settled(by frontend.Holder, offsets queue.Range, o queue.Outcom
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for d := (delivery{by, offsets.First}); d.offset <= offsets.Last; d.offset++ {
-		if span := t.open[d]; span != nil {
-			delete(t.open, d)
-			end(span, o, detail)
-		}
+		t.release(d, o, detail)
 	}
 	t.opened.Store(int64(len(t.open)))
 }
 
-func end(span trace.Span, o queue.Outcome, detail string) {
+func (t *Tracer) end(who tenant, span trace.Span, o queue.Outcome, detail string) {
 	outcome := history.KindOf(o).String()
 	if span.SetAttributes(text("brokerd.outcome", outcome)); o != queue.Ack {
 		span.SetAttributes(text("error.type", outcome))
 		span.SetStatus(codes.Error, detail)
 	}
-	span.End()
+	t.batcher.end(who, span)
 }

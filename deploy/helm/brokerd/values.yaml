@@ -48,6 +48,9 @@ service:
 storage:
   size: 10Gi
   className: "" # the cluster's default
+# More variables for the nodes, as in a container's env, such as
+# [{name: OTEL_EXPORTER_OTLP_ENDPOINT, value: "http://collector:4318"}]. Take tokens from a Secret with valueFrom.
+extraEnv: []
 resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 1Gi}

@@ -60,6 +60,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             {{- end }}
             - {name: BROKERD_CLUSTER_AUTO_BALANCE, value: {{ dig "cluster" "auto_balance" true (include "brokerd.filled" .Values.config | fromJson) | quote }}}
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
             - {name: BROKERD_DATA_DIR, value: /data}
             - {name: BROKERCTL_DATA_DIR, value: /data}
             - {name: BROKERD_AMQP_LISTEN, value: ":5672"}
