@@ -73,13 +73,13 @@ func (b *Broker) tickQuotas() {
 	var scale queue.Scale
 	var due time.Time // of the next measurement
 	for reported := false; b.quotas.Active(); {
-		var stored map[string]int64
+		var stored, parked map[string]int64
 		if begin := time.Now(); !begin.Before(due) {
-			stored = b.measureStored(&scale)
+			stored, parked = b.measureStored(&scale)
 			due = begin.Add(min(10*time.Since(begin), time.Second)) // less often with very many queues
 		}
 		others := b.cluster.Reached()
-		report := b.quotas.Tick(1+len(others), stored)
+		report := b.quotas.Tick(1+len(others), stored, parked)
 		if reported || len(report.Uses) > 0 {
 			b.usage.notify(others, &peerv1.Notice{Quotas: report})
 		}
@@ -93,21 +93,26 @@ func (b *Broker) tickQuotas() {
 }
 
 // measureStored returns the bytes in the queues that this node leads, for the vhosts that limit them.
-func (b *Broker) measureStored(scale *queue.Scale) map[string]int64 {
-	stored := b.quotas.ToMeasure()
+// These include what their links have parked.
+func (b *Broker) measureStored(scale *queue.Scale) (stored, parked map[string]int64) {
+	stored, parked = b.quotas.ToMeasure(), map[string]int64{}
 	var queues []*queue.Queue
-	var vhosts []string
+	var defs []*meta.Queue
+	s := b.State()
 	if len(stored) > 0 {
 		for _, e := range b.engines.all() {
 			if _, limited := stored[e.def.VHost]; limited && e.stream != nil {
 				stored[e.def.VHost] += e.stream.Contents().ReadyBytes
-			} else if limited {
-				queues, vhosts = append(queues, e.queue), append(vhosts, e.def.VHost)
+			} else if limited || e.def.VHost == meta.ParkingVHost && e.stream == nil {
+				queues, defs = append(queues, e.queue), append(defs, e.def)
 			}
 		}
 	}
 	for i, bytes := range scale.Weigh(queues) {
-		stored[vhosts[i]] += bytes
+		stored[defs[i].VHost] += bytes
+		if vhost := s.TenantOf(defs[i]); vhost != defs[i].VHost {
+			stored[vhost], parked[vhost] = stored[vhost]+bytes, parked[vhost]+bytes
+		}
 	}
-	return stored
+	return stored, parked
 }

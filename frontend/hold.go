@@ -206,6 +206,7 @@ func (h *holder) advance() (w quota.Wait) {
 	if h.isForced() {
 		k.Withdraw()
 	} else {
+		h.client.Link = h.c.names == &localNames
 		w = h.client.Admit(h.c.Access.Quotas(), &k.Load, func() bool { return k.worker || h.c.holds(0, 1) })
 	}
 	h.mu.Lock()

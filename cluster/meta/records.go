@@ -61,6 +61,9 @@ func (t *txn) dropRecords(group uint64) {
 // RecordStream returns a stream of records, or nil if there is none.
 func (s *State) RecordStream(name string) *Queue { return get(s.queues, "", name) }
 
+// RecordStreams yields all streams of records.
+func (s *State) RecordStreams() iter.Seq[*Queue] { return sorted.Under(s.queues, key("")) }
+
 // RecordGroup returns the group of the streams of records, or nil if there is none.
 func (s *State) RecordGroup() *ReplicaGroup {
 	if g, ok := s.replicaGroups.Last(); ok && IsRecordGroup(g.ID) {

@@ -325,6 +325,7 @@ func (t *txn) dropVHost(name string) {
 	removeUnder(t, t.permissions, in)
 	removeUnder(t, t.policies, in)
 	removeUnder(t, t.parameters, in)
+	t.dropParked(name)
 	remove(t, t.vhosts, in)
 }
 

@@ -141,6 +141,7 @@ func (b *bucket) setLimit(limit float64) {
 type demand struct {
 	used float64 // per second, or bytes stored
 	// weight is about the number of connections that wait for a rate. 0 means that used is enough.
+	// For stored bytes it is the part that is parked.
 	weight float64
 }
 

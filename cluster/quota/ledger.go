@@ -2,6 +2,7 @@ package quota
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -206,8 +207,9 @@ func (l *Ledger) ToMeasure() map[string]int64 {
 }
 
 // Tick divides the quotas anew among the reachable nodes, this one included, and returns the report
-// for the others. stored holds this node's bytes of the vhosts that it has just measured.
-func (l *Ledger) Tick(nodes int, stored map[string]int64) *peerv1.Quotas {
+// for the others. stored holds this node's bytes of the vhosts that it has just measured, and parked
+// the part of them that their links have parked.
+func (l *Ledger) Tick(nodes int, stored, parked map[string]int64) *peerv1.Quotas {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.reports, func(_ string, r report) bool { return time.Since(r.at) > reportLife })
@@ -227,9 +229,9 @@ func (l *Ledger) Tick(nodes int, stored map[string]int64) *peerv1.Quotas {
 			all := total(append(others, q.own))
 			q.seen = demand{0.8*q.seen.used + 0.2*all.used, all.weight}
 		} else if ok {
-			q.own.used, q.measured = float64(bytes), true
+			q.own, q.measured = demand{float64(bytes), float64(parked[id.Name])}, true
 			q.seen = total(append(others, q.own))
-			q.space.measured(float64(q.limit), q.seen.used, nodes, len(others))
+			q.space.measured(float64(q.limit), q.seen.used, q.seen.weight, nodes, len(others))
 		}
 		if q.measured || q.own != (demand{}) {
 			m.Uses = append(m.Uses, &peerv1.QuotaUse{User: id.User, Name: []byte(id.Name), Kind: uint32(id.Kind), Used: q.own.used, Weight: q.own.weight})
@@ -237,6 +239,17 @@ func (l *Ledger) Tick(nodes int, stored map[string]int64) *peerv1.Quotas {
 	}
 	l.forgetIdle()
 	return m
+}
+
+// MayPark returns an error if parked messages alone fill a vhost's quota. Its other messages do not
+// count here: a full vhost is one reason to park, and not to park may lose messages at their source.
+func (l *Ledger) MayPark(vhost string) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if q := l.quotas[ID{Owner{Name: vhost}, Stored}]; q != nil && q.seen.weight >= float64(q.limit) {
+		return errors.New(q.reason)
+	}
+	return nil
 }
 
 // Status is the state of a quota in the whole cluster.
@@ -247,7 +260,7 @@ type Status struct {
 }
 
 func (q *quota) status() Status {
-	return Status{ID{q.shown(), q.Kind}, q.limit, int64(q.seen.used + 0.5), q.seen.weight > 0 || q.space != nil && q.seen.used >= float64(q.limit)}
+	return Status{ID{q.shown(), q.Kind}, q.limit, int64(q.seen.used + 0.5), q.Kind != Stored && q.seen.weight > 0 || q.space != nil && q.seen.used >= float64(q.limit)}
 }
 
 // All returns the state of every quota, ordered by owner.

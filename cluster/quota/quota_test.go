@@ -34,7 +34,7 @@ func simulate(t *testing.T, run func(c *cluster)) {
 					if i == 0 {
 						stored[shop.Name] = c.stored.Load()
 					}
-					m := c.nodes[i].Tick(len(c.nodes), stored)
+					m := c.nodes[i].Tick(len(c.nodes), stored, nil)
 					c.nodes[(i+1)%3].Receive(fmt.Sprint(i), m)
 					c.nodes[(i+2)%3].Receive(fmt.Sprint(i), m)
 				}

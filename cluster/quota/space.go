@@ -18,6 +18,7 @@ type space struct {
 	mu     sync.Mutex
 	limit  float64
 	stored float64 // in the cluster, as last measured
+	parked float64 // a part of stored
 	// ceiling is the limit for workers. It is fixed when the vhost becomes full, so the reserve also
 	// exists after a large message, or with a limit below what was stored already.
 	ceiling float64
@@ -31,12 +32,15 @@ type space struct {
 
 // take admits a load, or returns a channel to wait on. full distinguishes a reached limit from the
 // wait for the next measurement.
-func (s *space) take(bytes float64, worker bool) (wait <-chan struct{}, full bool) {
+func (s *space) take(bytes float64, worker, link bool) (wait <-chan struct{}, full bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	free := s.limit - s.stored
 	if worker {
 		free = s.ceiling - s.stored
+	}
+	if link {
+		free += s.parked
 	}
 	if (s.admitted[0]+s.admitted[1])*s.nodes < free {
 		s.admitted[0] += bytes
@@ -46,16 +50,16 @@ func (s *space) take(bytes float64, worker bool) (wait <-chan struct{}, full boo
 }
 
 // measured starts the next period. The bytes of a new source do not use up the reserve.
-func (s *space) measured(limit, stored float64, nodes, sources int) {
+func (s *space) measured(limit, stored, parked float64, nodes, sources int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if limit != s.limit || min(stored, s.stored) < limit || sources > s.sources {
 		s.ceiling = max(limit, stored) + limit*reserve
 	}
-	if limit != s.limit || stored != s.stored || s.admitted[1] > 0 || s.nodes == 0 {
+	if limit != s.limit || stored != s.stored || parked != s.parked || s.admitted[1] > 0 || s.nodes == 0 {
 		s.changed.Wake()
 	}
-	s.limit, s.stored, s.nodes, s.sources = limit, stored, float64(nodes), sources
+	s.limit, s.stored, s.parked, s.nodes, s.sources = limit, stored, parked, float64(nodes), sources
 	s.admitted = [2]float64{0, s.admitted[0]}
 }
 

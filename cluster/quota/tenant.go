@@ -70,7 +70,11 @@ type Wait struct {
 }
 
 // Client is the state of one connection, which presents one load at a time.
-type Client struct{ turns [stages]turn }
+type Client struct {
+	// Link keeps parked bytes from blocking the connection, which may be the one to forward them.
+	Link  bool
+	turns [stages]turn
+}
 
 // Admit takes l through as many of t's quotas as it can without waiting. worker reports whether
 // the connection holds unsettled deliveries.
@@ -82,9 +86,9 @@ func (c *Client) Admit(t Tenant, l *Load, worker func() bool) Wait {
 		}
 		cost := float64(l.Cost[q.Kind])
 		if q.space != nil {
-			over, full := q.space.take(cost, false)
+			over, full := q.space.take(cost, false, c.Link)
 			if over != nil && worker() {
-				over, full = q.space.take(cost, true)
+				over, full = q.space.take(cost, true, c.Link)
 			}
 			if over != nil {
 				return Wait{over, q.reason, full}

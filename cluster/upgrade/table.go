@@ -28,6 +28,8 @@ const (
 	StoredWills
 	StoredAnnotations
 	SharedBodies
+	RecordShares
+	ParkedQuota
 	FrozenRestores
 	RabbitKeys
 	ProtectedUsers
@@ -82,6 +84,10 @@ var table = [...]Row{
 		Summary: "The annotations and counts of AMQP 1.0's `modified` survive a restart or failover."},
 	SharedBodies: {Name: "shared-bodies", Release: meta.Release04, Format: meta.FeatureSharedBodies,
 		Summary: "Quorum queues store a large body once for all that get it."},
+	RecordShares: {Name: "record-shares", Release: meta.Release05, Format: meta.FeatureTenants,
+		Summary: "A full audit trail or message history drops the records of its largest user or virtual host first."},
+	ParkedQuota: {Name: "parked-quota", Release: meta.Release05, Format: meta.FeatureTenants,
+		Summary: "What a link parks counts for the `max-stored-bytes` of its virtual host, and is deleted with it."},
 	FrozenRestores: {Name: "frozen-restores", Release: meta.Release05, Format: meta.FeatureFreezing,
 		Summary: "Queues are frozen until their restore has finished, and an interrupted restore can be run again."},
 	RabbitKeys: {Name: "rabbitmq-keys", Release: meta.Release05,

@@ -13,12 +13,13 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // ParkingVHost holds the queues of all parkings. No user has permissions there and no policy
 // applies, so nobody can read, add or expire the messages of another's link.
-const ParkingVHost = "brokerd-parked"
+const ParkingVHost = meta.ParkingVHost
 
 // parkingPoll is the interval at which a link looks whether it has emptied its parking.
 const parkingPoll = 100 * time.Millisecond
@@ -29,10 +30,11 @@ const parkingPoll = 100 * time.Millisecond
 // again with such a message, its Pump moves the whole window here.
 //
 // A link empties its parking before it consumes from its source again. That keeps the order, and
-// bounds the queue by one window. The queue exists only in between.
+// bounds the queue by one window. The queue exists only in between. It belongs to the link's vhost,
+// see meta.State.TenantOf.
 type Parking struct {
-	jobs  *Supervisor
-	queue string
+	jobs         *Supervisor
+	vhost, queue string
 }
 
 // Parking returns the parking of a job that has logged in at reached, one of its uris, to read source.
@@ -45,7 +47,7 @@ func (s *Supervisor) Parking(job Key, uris []URI, reached URI, source ...string)
 	}
 	slices.Sort(hosts)
 	origin := fmt.Sprintf("%q%q%q", slices.Compact(hosts), reached.reader(), source)
-	return &Parking{s, UniqueName(job.Kind+" "+job.Name, job.VHost, origin)}
+	return &Parking{s, job.VHost, UniqueName(job.Kind+" "+job.Name, job.VHost, origin)}
 }
 
 // UniqueName returns a name for a queue that begins like title, and differs if any argument does.
@@ -72,7 +74,11 @@ func (k *Parking) dial(ctx context.Context) (Conn, error) {
 
 // sink declares the queue and returns a sink for it.
 func (k *Parking) sink(ctx context.Context) (Sink, error) {
-	if b := k.jobs.Broker; b.State().VHost(ParkingVHost) == nil {
+	b := k.jobs.Broker
+	if err := b.Quotas().MayPark(k.vhost); err != nil && b.Adopted(upgrade.ParkedQuota) {
+		return nil, err
+	}
+	if b.State().VHost(ParkingVHost) == nil {
 		if _, err := b.PutVHost(ctx, meta.VHost{Name: ParkingVHost, Description: "Messages that shovels and federation links have yet to forward"}); err != nil {
 			return nil, err
 		}
@@ -87,7 +93,12 @@ func (k *Parking) sink(ctx context.Context) (Sink, error) {
 	}
 	if err == nil {
 		_, err = EnsureQueue(ctx, c, wire.QueueDeclare{Queue: k.queue, Durable: true,
-			Arguments: wire.Table{}.Set("x-queue-type", wire.String("quorum")).Set("x-delivery-limit", wire.Int64(-1))})
+			Arguments: wire.Table{}.Set("x-queue-type", wire.String("quorum")).Set("x-delivery-limit", wire.Int64(-1)).
+				Set(meta.ParkedFor, wire.String(k.vhost))})
+	}
+	if err == nil && b.State().VHost(k.vhost) == nil { // its deletion came before the queue
+		_, err = b.DeleteQueue(context.WithoutCancel(ctx), ParkingVHost, k.queue, false, true)
+		err = errors.Join(ErrRemoved, err)
 	}
 	if err != nil {
 		c.Close()

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/link"
@@ -150,6 +152,43 @@ func TestMessageTooLargeToPark(t *testing.T) {
 		far.holds("to", 2)
 		if got := s.status(); got.Failures > 0 {
 			t.Errorf("got %+v, want no failure", got)
+		}
+	})
+}
+
+func TestParkedMessagesBelongToTheirVHost(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		s, far := start(t), start(t)
+		b := s.Broker()
+		s.declare("full", refusesAll)
+		s.must(b.SetVHostLimits(t.Context(), "/", cluster.Limits{"max-stored-bytes": 1000}))
+		shovel := func(from, to string) {
+			s.set(keys{"src-uri": "amqp://" + far.Addrs()[0], "src-queue": from, "dest-queue": to})
+			time.Sleep(10 * time.Second)
+		}
+		for _, name := range []string{"first", "second"} {
+			far.declare(name, limited(5))
+			far.publish("", name, amqp.Publishing{Body: make([]byte, 5000)})
+			d, _, err := far.ch.Get(name, false)
+			s.must(err)
+			s.must(d.Nack(false, true))
+			shovel(name, "full")
+			if used := b.Quotas().All()[0].Used; used/5000 != 1 || len(s.queuesIn(link.ParkingVHost)) != 1 {
+				t.Fatalf("after the %s link, %d bytes count in %v; want one parked message", name, used, s.queuesIn(link.ParkingVHost))
+			}
+		}
+		shovel("first", "to") // its parked message must not block it
+		if n, err := s.ch.QueuePurge("to", false); n != 1 {
+			t.Fatalf("%d messages were forwarded (%v), want 1", n, err)
+		}
+		shovel("second", "full")
+		_, err := b.PutVHost(t.Context(), meta.VHost{Name: "other"})
+		s.must(err)
+		for i, vhost := range []string{"other", "/"} {
+			if s.must(b.DeleteVHost(t.Context(), vhost)); len(s.queuesIn(link.ParkingVHost)) != 1-i {
+				t.Errorf("the deletion of vhost %s leaves %v", vhost, s.queuesIn(link.ParkingVHost))
+			}
 		}
 	})
 }
