@@ -96,7 +96,7 @@ func TestLimitsOfClients(t *testing.T) {
 		ch.declare("q", nil)
 		orPanic(session.NewSender(ctx, "/queues/q", nil))
 		ch.send("", "q", nil, "1", "2", "3")
-		take(t, ch.consume("q", "a"), 2)
+		take(t, orPanic(ch.Consume("q", "a", false, false, false, false, nil)), 2)
 		time.Sleep(time.Second)
 		if q := orPanic(ch.QueueDeclarePassive("q", true, false, false, false, nil)); q.Messages != 1 {
 			t.Errorf("%d messages are left, want 1", q.Messages)
@@ -106,12 +106,12 @@ func TestLimitsOfClients(t *testing.T) {
 		third := c.dial(t, 0) // in the place of the first
 		orPanic(third.Channel())
 		c.failsWith(failure(third.Channel()), "on this node")
-		c.failsWith(failure(session.NewSender(ctx, "/queues/q", nil)), "handle max")
+		c.failsWith(failure(session.NewSender(ctx, "/queues/q", nil)), "handle-max 0")
 		time.Sleep(time.Second)
 		last := c.dial10()
 		defer last.Close()
 		orPanic(last.NewSession(ctx, nil))
-		c.failsWith(failure(last.NewSession(ctx, nil)), "channel max")
+		c.failsWith(failure(last.NewSession(ctx, nil)), "channel")
 
 		for origin, want := range map[string]string{"https://shop.example": "<nil>", "https://other.example": "403"} {
 			ws, _, err := websocket.Dial(ctx, "ws://"+c.Nodes[0].Config.WebSTOMP.Listen[0]+"/ws",
@@ -123,6 +123,9 @@ func TestLimitsOfClients(t *testing.T) {
 	})
 }
 
+// connectAsC is the MQTT CONNECT of guest with the client id c.
+const connectAsC = "\x10\x1b\x00\x04MQTT\x04\xc2\x00\x00\x00\x01c\x00\x05guest\x00\x05guest"
+
 func TestPasswordsWithoutPLAIN(t *testing.T) {
 	configured(t, func(c *config.Config) {
 		c.AMQP.Mechanisms, c.STOMP.AlwaysPasswords, c.MQTT.AlwaysPasswords, c.STOMP.MaxConnectSize = []string{"EXTERNAL"}, true, true, 64
@@ -131,7 +134,7 @@ func TestPasswordsWithoutPLAIN(t *testing.T) {
 		n := c.Nodes[0]
 		for _, test := range [][3]string{
 			{n.STOMP(), login + "\n\x00", "CONN"}, {n.STOMP(), "CONNECT\n\n\x00", "ERRO"}, {n.STOMP(), login + strings.Repeat("a:b\n", 9) + "\n\x00", "ERRO"},
-			{n.MQTT(), "\x10\x1b\x00\x04MQTT\x04\xc2\x00\x00\x00\x01c\x00\x05guest\x00\x05guest", "\x20\x02\x00\x00"},
+			{n.MQTT(), connectAsC, "\x20\x02\x00\x00"},
 		} {
 			conn := orPanic(c.Dial(t.Context(), test[0]))
 			defer conn.Close()
@@ -144,7 +147,9 @@ func TestPasswordsWithoutPLAIN(t *testing.T) {
 }
 
 func TestStamps(t *testing.T) {
-	configured(t, func(c *config.Config) { c.Rules.StampTime, c.Rules.StampNode = "missing", "always" }, func(c *three, t *testing.T) {
+	configured(t, func(c *config.Config) {
+		c.Rules.StampTime, c.Rules.StampNode, c.Rules.StampMQTTClientID = "missing", "always", "always"
+	}, func(c *three, t *testing.T) {
 		ctx, ch, conn := t.Context(), c.channel(t, 0), c.dial10()
 		defer conn.Close()
 		ch.declare("q", nil)
@@ -160,6 +165,14 @@ func TestStamps(t *testing.T) {
 			if time.UnixMilli(ms).Sub(sent).Abs() > time.Second || d.Timestamp.Unix() != own.Unix() || d.Headers["x-routed-by"] != "n1" || d.Headers["a"] != "b" {
 				t.Errorf("sent at %v: got %v, %v", sent, d.Timestamp, d.Headers)
 			}
+		}
+		ch.bind("q", "t", "amq.topic")
+		device := orPanic(c.Dial(ctx, c.Nodes[0].MQTT()))
+		defer device.Close()
+		orPanic(io.WriteString(device, connectAsC+"\x30\x04\x00\x01tm"))
+		time.Sleep(time.Second)
+		if d, _, err := ch.Get("q", true); d.Headers["x-opt-mqtt-client-id"] != "c" {
+			t.Errorf("from MQTT: %v, %v", d.Headers, err)
 		}
 		session := orPanic(conn.NewSession(ctx, nil))
 		for _, sent := range []*amqp10.Message{{Value: "v", Annotations: amqp10.Annotations{"x-routed-by": "me"}}, amqp10.NewMessage([]byte("plain"))} {

@@ -142,7 +142,7 @@ func (a *authority) issue(t testing.TB, dir string, serial int64, expires time.T
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := &TLSOptions{filepath.Join(dir, "ca.pem"), filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")}
+	o := &TLSOptions{filepath.Join(dir, "ca.pem"), filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), ""}
 	writePEM(t, o.CAFile, "CERTIFICATE", a.cert.Raw)
 	writePEM(t, o.CertFile, "CERTIFICATE", der)
 	writePEM(t, o.KeyFile, "EC PRIVATE KEY", keyDER)
