@@ -6,6 +6,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -51,23 +52,51 @@ func (svc *recordService) GetAudit(ctx context.Context, r *adminv1.GetAuditReque
 // name is the caller's user, for records.
 func (c *caller) name() string { return cmp.Or(c.user.Name, "local administrator") }
 
-// audit records a request, which may be nil, unless it is a dry run.
-func (s *Server) audit(kind audit.Kind, c *caller, method string, request any, detail string, err error) {
-	if r, ok := request.(interface{ GetDryRun() bool }); ok && r.GetDryRun() {
-		return
-	}
-	e := audit.Entry{Kind: kind, Action: path.Base(method), User: c.name(), Address: c.address, Protocol: "gRPC", Detail: detail,
-		Error: status.Convert(err).Message()}
+func (c *caller) actor() audit.Actor {
 	if c.ownPermissions {
-		e.Protocol = "HTTP"
+		return audit.Actor{User: c.name(), Address: c.address, Protocol: "HTTP"}
 	}
+	return audit.Actor{User: c.name(), Address: c.address, Protocol: "gRPC"}
+}
+
+// audited returns a context in which changes are recorded as parts of a request.
+func (c *caller) audited(ctx context.Context, method string, request func() any) context.Context {
+	by := c.actor()
+	by.Request = sync.OnceValue(func() audit.Entry { return entryOf(method, request()) })
+	return audit.WithActor(ctx, by)
+}
+
+// entryOf says what a request, which may be nil, acts on.
+func entryOf(method string, request any) audit.Entry {
+	e := audit.Entry{Action: path.Base(method)}
 	if m, ok := request.(proto.Message); ok {
 		e.Object = objectOf(m.ProtoReflect())
 	}
 	if e.VHost, _ = vhostOf(request); strings.HasSuffix(method, "VHost") {
 		e.VHost = e.Object
 	}
+	return e
+}
+
+// audit records a request, unless it is a permitted dry run. request and response may be nil.
+func (s *Server) audit(kind audit.Kind, c *caller, method string, request, response any, detail string, err error) {
+	if r, ok := request.(interface{ GetDryRun() bool }); ok && r.GetDryRun() && !denied(err) {
+		return
+	}
+	e := c.actor().Sign(entryOf(method, request))
+	e.Kind, e.Detail, e.Error, e.Idle = kind, detail, status.Convert(err).Message(), err != nil || foundNothing(response)
 	s.opts.Broker.Audit().Add(e)
+}
+
+func denied(err error) bool { return status.Code(err) == codes.PermissionDenied }
+
+// foundNothing reports whether a response says that there was nothing to act on.
+func foundNothing(response any) bool {
+	switch response.(type) {
+	case *adminv1.CloseConnectionsResponse, *adminv1.PurgeQueueResponse, *adminv1.GetMessagesResponse, *adminv1.DeleteRetainedResponse:
+		return proto.Size(response.(proto.Message)) == 0
+	}
+	return false
 }
 
 // auditKind classifies a method that changes something.

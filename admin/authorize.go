@@ -110,13 +110,11 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 		return nil, status.FromContextError(err).Err()
 	}
 	begin := time.Now()
-	response, err := handler(call.ctx, request)
+	response, err := handler(c.audited(call.ctx, info.FullMethod, func() any { return request }), request)
 	if err != nil {
 		err = cmp.Or(call.lost(), toStatus(err))
 	}
-	if rules[info.FullMethod].change {
-		s.changed(c, info.FullMethod, request, begin, err)
-	}
+	s.ended(c, info.FullMethod, request, response, begin, err)
 	return response, err
 }
 
@@ -138,14 +136,15 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	ctx, cancel := context.WithCancel(ss.Context())
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
-	checked := &checkedStream{ServerStream: ss, runningCall: s.watch(ctx, c, info.FullMethod), server: s}
+	checked := &checkedStream{ServerStream: ss, server: s}
+	checked.runningCall = s.watch(c.audited(ctx, info.FullMethod, func() any { return checked.request }), c, info.FullMethod)
 	defer checked.stop()
 	result := make(chan error, 1)
 	go func() {
 		begin := time.Now()
 		err := guard(func() error { return handler(srv, checked) })
-		if err = cmp.Or(checked.lost(), toStatus(err)); rules[info.FullMethod].change {
-			s.changed(c, info.FullMethod, checked.request, begin, err)
+		if err = cmp.Or(checked.lost(), toStatus(err)); !checked.refused {
+			s.ended(c, info.FullMethod, checked.request, nil, begin, err)
 		}
 		result <- err
 	}()
@@ -159,6 +158,7 @@ type checkedStream struct {
 	*runningCall
 	server  *Server
 	request any
+	refused bool // authorize has recorded the end of the call
 }
 
 func (c *checkedStream) Context() context.Context { return c.ctx }
@@ -184,25 +184,33 @@ func (c *checkedStream) RecvMsg(m any) error {
 		c.request = m
 		c.note(m)
 	}
-	return cmp.Or(c.server.authorize(c.caller, c.method, m), c.lost())
+	err := c.server.authorize(c.caller, c.method, m)
+	c.refused = err != nil
+	return cmp.Or(err, c.lost())
 }
 
 // authorize is check, and logs a refusal.
 func (s *Server) authorize(c *caller, method string, request any) error {
 	err := s.check(c, method, request)
 	if err != nil {
-		if rules[method].change {
-			s.audit(audit.Refusal, c, method, request, "", err)
+		if rules[method].change || denied(err) {
+			s.audit(audit.Refusal, c, method, request, nil, "", err)
 		}
 		s.log.Warn("admin request refused", "user", c.title(), "address", c.address, "method", method, "error", status.Convert(err).Message())
 	}
 	return err
 }
 
-// changed logs and audits a change, successful or not.
-func (s *Server) changed(c *caller, method string, request any, begin time.Time, err error) {
+// ended logs and audits a change, successful or not. Of other calls it audits a missing permission.
+func (s *Server) ended(c *caller, method string, request, response any, begin time.Time, err error) {
+	if !rules[method].change {
+		if denied(err) {
+			s.audit(audit.Refusal, c, method, request, nil, "", err)
+		}
+		return
+	}
 	described := describe(request, err != nil)
-	s.audit(auditKind(method, request, err), c, method, request, described, err)
+	s.audit(auditKind(method, request, err), c, method, request, response, described, err)
 	args := []any{"user", c.title(), "address", c.address, "method", method, "request", described,
 		"took", time.Since(begin).Round(time.Millisecond)}
 	if err != nil {

@@ -5,11 +5,13 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/internal/socket"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -125,7 +127,7 @@ func peerCaller(ctx context.Context) *caller {
 	md, _ := metadata.FromIncomingContext(ctx)
 	name := cmp.Or(first(md.Get(userHeader)), first(md.Get(binaryUserHeader)))
 	return &caller{
-		user:    auth.Identity{Name: name, Backend: first(md.Get(ownerHeader))},
+		user:    auth.Identity{Name: name, Backend: cmp.Or(first(md.Get(ownerHeader)), first(md.Get(namespaceHeader)))},
 		ownOnly: len(md.Get(ownerHeader)) > 0,
 		node:    cmp.Or(first(md.Get(nodeHeader)), "another node"),
 	}
@@ -140,6 +142,8 @@ const (
 	binaryUserHeader = "brokerd-user-bin"
 	// ownerHeader limits the call to the user's own connections. Its value is the user's namespace.
 	ownerHeader = "brokerd-owner"
+	// namespaceHeader has the same value and limits nothing. The user's quotas depend on it.
+	namespaceHeader = "brokerd-namespace-bin"
 )
 
 func first(list []string) string {
@@ -163,18 +167,20 @@ func (s *Server) identify(ctx context.Context) (*caller, error) {
 	given, err := credentialsOf(ctx, p)
 	if err != nil {
 		s.log.Warn("admin login refused", "address", c.address, "error", err)
+		s.opts.Broker.Audit().Refused("", c.address, "gRPC", err)
 		return nil, err
 	}
 	given.Address, given.Loopback, given.Repeatable = c.from(), socket.IsLoopback(p.Addr), true
-	u, err := s.opts.Broker.Login(ctx, given)
+	u, err := s.opts.Broker.Login(audit.WithActor(ctx, c.actor()), given)
 	if err != nil {
 		s.log.Warn("admin login refused", "address", c.address, "error", err)
-		s.opts.Broker.Audit().Refused(given.ShownName(), c.address, "gRPC", err)
 		return nil, loginStatus(given, err)
 	}
 	c.user = *u
 	if !c.has(anyTag) {
-		return nil, status.Errorf(codes.PermissionDenied, "user '%s' has none of the tags %s", c.user.Name, anyTag)
+		err := fmt.Errorf("user '%s' has none of the tags %s", c.user.Name, anyTag)
+		s.opts.Broker.Audit().Refused(c.user.Name, c.address, "gRPC", err)
+		return nil, status.Error(codes.PermissionDenied, err.Error())
 	}
 	return c, nil
 }

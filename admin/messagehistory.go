@@ -2,11 +2,12 @@ package admin
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/records/history"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -23,7 +24,7 @@ func (svc *recordService) GetMessageHistory(ctx context.Context, r *adminv1.GetM
 		if err := svc.broker.Cluster().CatchUp(brief); err != nil {
 			return nil, recordsStatus(err)
 		}
-		return svc.searchHistory(ctx, r)
+		return svc.searchHistory(ctx, r, nil)
 	}
 	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
@@ -34,30 +35,49 @@ func (svc *recordService) GetMessageHistory(ctx context.Context, r *adminv1.GetM
 	if enabled {
 		gaps = svc.flushRecords(ctx, "history")
 	}
-	// A search reads all records, so it runs where they are if possible.
-	var out *adminv1.GetMessageHistoryResponse
-	if conn, _ := svc.peers.find(svc.broker.RecordsLeader()); conn != nil {
-		out, _ = adminv1.NewRecordServiceClient(conn).GetMessageHistory(svc.peers.forPeer(ctx), r)
-	}
+	reader := historyReader(callerOf(ctx), access)
+	out := svc.searchAtLeader(ctx, r, reader)
 	if out == nil {
-		if out, err = svc.searchHistory(ctx, r); err != nil {
+		if out, err = svc.searchHistory(ctx, r, reader); err != nil {
 			return nil, err
 		}
 	}
 	out.Enabled, out.Gaps = enabled, append(out.Gaps, gaps...)
-	out.Events = slices.DeleteFunc(out.Events, func(e *adminv1.MessageEvent) bool {
-		if e.GetQueue() == "" {
-			return access.CheckExchange(auth.Read, e.GetExchange()) != nil
-		}
-		return access.CheckQueue(auth.Read, e.GetQueue()) != nil
-	})
 	return out, nil
 }
 
-// searchHistory checks no permission.
-func (svc *recordService) searchHistory(ctx context.Context, r *adminv1.GetMessageHistoryRequest) (*adminv1.GetMessageHistoryResponse, error) {
+func historyReader(c *caller, access *cluster.Access) *history.Reader {
+	mayRead := func(p history.Place) bool {
+		if p.Queue != "" {
+			return access.CheckQueue(auth.Read, p.Queue) == nil
+		}
+		x, user := access.State().Exchange(access.VHost(), p.Exchange), access.User()
+		topics := p.Exchange != "" && (x == nil || x.Type == exchange.Topic) && !user.Elevated() && user.RestrictsTopics()
+		return access.CheckExchange(auth.Read, p.Exchange) == nil && (!topics || access.CheckKey(auth.Read, p.Exchange, []byte(p.RoutingKey)) == nil)
+	}
+	return &history.Reader{State: access.State(), User: c.user.Key(), Administrator: c.has(administrator), MayRead: mayRead}
+}
+
+// searchAtLeader searches where the records are. That node does not know the reader's rights, so the
+// result is nil unless the reader may see all of it.
+func (svc *recordService) searchAtLeader(ctx context.Context, r *adminv1.GetMessageHistoryRequest, reader *history.Reader) *adminv1.GetMessageHistoryResponse {
+	conn, _ := svc.peers.find(svc.broker.RecordsLeader())
+	if conn == nil || !reader.Administrator {
+		return nil
+	}
+	out, _ := adminv1.NewRecordServiceClient(conn).GetMessageHistory(svc.peers.forPeer(ctx), r)
+	for _, e := range out.GetEvents() {
+		if !reader.Reads(history.Place{Queue: e.GetQueue(), Exchange: e.GetExchange(), RoutingKey: e.GetRoutingKey()}) {
+			return nil
+		}
+	}
+	return out
+}
+
+// searchHistory searches from this node. A nil reader sees all.
+func (svc *recordService) searchHistory(ctx context.Context, r *adminv1.GetMessageHistoryRequest, reader *history.Reader) (*adminv1.GetMessageHistoryResponse, error) {
 	found, err := svc.broker.History().Find(ctx, history.Query{VHost: svc.broker.State().VHostIdentity(r.GetVhost()),
-		MessageID: r.GetMessageId(), CorrelationID: r.GetCorrelationId()})
+		MessageID: r.GetMessageId(), CorrelationID: r.GetCorrelationId(), Reader: reader})
 	if err != nil {
 		return nil, recordsStatus(err)
 	}

@@ -70,7 +70,7 @@ func (p *peers) forPeer(ctx context.Context) context.Context {
 	if strings.ContainsFunc(user, func(r rune) bool { return r < ' ' || r > '~' }) {
 		header = binaryUserHeader
 	}
-	return metadata.AppendToOutgoingContext(ctx, header, user, nodeHeader, ownName(p.broker))
+	return metadata.AppendToOutgoingContext(ctx, header, user, namespaceHeader, callerOf(ctx).user.Namespace(), nodeHeader, ownName(p.broker))
 }
 
 // conns returns connections to the other nodes, by id.

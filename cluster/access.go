@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -39,6 +40,7 @@ type Access struct {
 
 	channels int                        // open channels; guarded by usage.mu
 	revoked  atomic.Pointer[wire.Error] // see Revoked
+	refused  atomic.Uint64              // see refuse
 	events   events.Connection          // describes the connection in events
 
 	// exclusive is read-locked while an exclusive queue is being declared, so that Close misses
@@ -202,12 +204,7 @@ func (a *Access) Close() {
 
 // propose commits a change in the name of the connection's user.
 func (a *Access) propose(c meta.Command) (meta.Result, error) {
-	before := a.broker.State()
-	r, err := a.broker.cluster.ProposeAs(a.context(), a.user.Name, c)
-	if err == nil && a.client != nil {
-		a.auditCommand(before, c, r)
-	}
-	return r, err
+	return a.broker.cluster.ProposeAs(audit.WithActor(a.context(), a.actor()), a.user.Name, c)
 }
 
 // context returns the context that bounds a's operations.
@@ -226,7 +223,7 @@ func (a *Access) declareOwned(propose func() (meta.Result, error)) (meta.Result,
 		return meta.Result{}, wire.Errorf(wire.InternalError, "connection is closed")
 	}
 	a.owning.Store(true)
-	a.broker.owners.Store(a.conn.id, nil)
+	a.broker.owners.Store(a.conn.id, a.user.Key())
 	return propose()
 }
 

@@ -1,8 +1,13 @@
 package cluster
 
 import (
-	"fmt"
+	"cmp"
+	"context"
+	"errors"
+	"hash/maphash"
+	"strings"
 
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/audit"
 )
@@ -12,81 +17,87 @@ type Client interface {
 	Origin() (address, protocol string)
 }
 
-// AuditAs makes a record its changes in the audit trail. It must precede them. The admin API records
-// whole requests instead.
+// AuditAs names the client that the audit trail shows for a's changes and refusals. It must precede
+// them.
 func (a *Access) AuditAs(c Client) { a.client = c }
 
-// audit records a client's change. It also logs one that destroys messages.
-func (a *Access) audit(kind audit.Kind, action, object, detail string) {
+// actor returns who acts through a.
+func (a *Access) actor() audit.Actor {
 	if a.client == nil {
+		return audit.ActorOf(a.context())
+	}
+	by := audit.Actor{User: a.user.Name}
+	by.Address, by.Protocol = a.client.Origin()
+	return by
+}
+
+// These context keys add to the entry for the deletion of a queue.
+type (
+	messagesKey struct{} // the number of its messages
+	unusedKey   struct{} // why the broker itself deletes it
+)
+
+// auditProposal implements membership.Options.Proposed. Every change passes it, whatever its way in.
+func (b *Broker) auditProposal(ctx context.Context, user string, before *meta.State, c meta.Command, r meta.Result, err error) {
+	by := audit.ActorOf(ctx)
+	by.User = cmp.Or(by.User, user)
+	// The broker repeats its own proposals until it knows the outcome.
+	uncertain := by.User != "" && !errors.Is(err, meta.ErrNoLeader) &&
+		(errors.Is(err, meta.ErrLeadershipLost) || errors.Is(err, meta.ErrTimeout) || errors.Is(err, context.Canceled))
+	if err != nil && !uncertain || before == nil || b.opts.AuditRetention == 0 && by.Address == "" {
 		return
 	}
-	e := audit.Entry{Kind: kind, Action: action, VHost: a.vhost, Object: object, User: a.user.Name, Detail: detail}
-	e.Address, e.Protocol = a.client.Origin()
-	if a.broker.audit.Add(e); kind == audit.Purge || kind == audit.Delete {
-		a.broker.log.Info("client change", "user", e.User, "address", e.Address, "protocol", e.Protocol, "action", action,
-			"vhost", a.vhost, "name", object, "detail", detail)
+	e := audit.Describe(before, c, r.Created || uncertain)
+	if e.Kind == "" {
+		return
+	}
+	if uncertain {
+		e.Error = "the outcome is unknown: " + err.Error()
+	}
+	if n, ok := ctx.Value(messagesKey{}).(int); ok {
+		e.Detail = audit.Messages(n)
+	}
+	if why, ok := ctx.Value(unusedKey{}).(string); ok {
+		e.Kind, e.Detail = audit.Expiry, why+", "+e.Detail
+	}
+	b.auditChange(by, e)
+	if v, ok := c.(meta.DeleteVHost); ok && !uncertain {
+		for _, e := range audit.QueuesOf(before, v.Name) {
+			b.audit.Add(by.Sign(e))
+		}
 	}
 }
 
-// auditQueue is audit for a change of q, unless that is nil or transient.
-func (a *Access) auditQueue(kind audit.Kind, action string, q *meta.Queue, detail string) {
-	if q == nil || !q.Durable {
-		return
+// auditChange records a change, unless the entry of its request says the same. It also logs a
+// client's change that destroys messages.
+func (b *Broker) auditChange(by audit.Actor, e audit.Entry) {
+	if by.Request != nil {
+		r := by.Request()
+		if r.Implies(e) {
+			return
+		}
+		e.Detail = strings.TrimPrefix(e.Detail+", by "+r.Action, ", ")
+	} else if by.Address != "" && (e.Kind == audit.Purge || e.Kind == audit.Delete) && e.Error == "" {
+		b.log.Info("client change", "user", by.User, "address", by.Address, "protocol", by.Protocol, "action", e.Action,
+			"vhost", e.VHost, "name", e.Object, "detail", e.Detail)
 	}
-	if q.Role() != meta.RoleOrdinary {
-		kind = audit.Session
-	}
-	a.audit(kind, action, q.Name, detail)
+	b.audit.Add(by.Sign(e))
 }
 
 // auditPurge records a purge. One that removes nothing durable must not push out those that do.
 func (a *Access) auditPurge(name string, messages int) {
-	kind := audit.Purge
+	e := audit.Entry{Kind: audit.Purge, Action: "PurgeQueue", VHost: a.vhost, Object: name, Detail: audit.Messages(messages)}
 	if q := a.State().Queue(a.vhost, name); messages == 0 || q != nil && !q.Durable {
-		kind = audit.Message
+		e.Kind = audit.Message
 	}
-	a.audit(kind, "PurgeQueue", name, audit.Messages(messages))
+	a.broker.auditChange(a.actor(), e)
 }
 
-// auditCommand records a committed command if it has changed something durable.
-func (a *Access) auditCommand(before *meta.State, c meta.Command, r meta.Result) {
-	durable := func(exchange string) bool { x := before.Exchange(a.vhost, exchange); return x != nil && x.Durable }
-	binding := func(action string, b *meta.Binding) {
-		q := before.Queue(a.vhost, b.Destination)
-		detail := func() string { return fmt.Sprintf("from exchange '%s' with key '%s'", b.Source, b.RoutingKey) }
-		if b.DestinationKind == meta.ToQueue && q != nil && q.Durable {
-			a.auditQueue(audit.Declare, action, q, detail())
-		} else if b.DestinationKind == meta.ToExchange && durable(b.Destination) {
-			a.audit(audit.Declare, action, b.Destination, detail())
-		}
+// refuse returns 403 for a missing permission, and records it unless it repeats the client's last
+// refusal. The admin API records refused requests instead, because it also asks in order to filter.
+func (a *Access) refuse(op auth.Operation, name, text string) error {
+	if id := maphash.String(nameSeed, name) ^ maphash.Comparable(nameSeed, op); a.client != nil && a.refused.Swap(id) != id {
+		a.broker.audit.Add(a.actor().Sign(audit.Entry{Kind: audit.Refusal, Action: "Access", VHost: a.vhost, Object: name, Error: text}))
 	}
-	switch c := c.(type) {
-	case meta.DeclareQueue:
-		if r.Created {
-			a.auditQueue(audit.Declare, "DeclareQueue", r.Queue, c.Queue.Type)
-		}
-	case meta.DeclareExchange:
-		if r.Created && c.Exchange.Durable {
-			a.audit(audit.Declare, "DeclareExchange", c.Exchange.Name, c.Exchange.Type)
-		}
-	case meta.DeleteExchange:
-		if durable(c.Name) {
-			a.audit(audit.Delete, "DeleteExchange", c.Name, "")
-		}
-	case meta.Bind:
-		if r.Created {
-			binding("DeclareBinding", &c.Binding)
-		}
-	case meta.Unbind:
-		binding("DeleteBinding", &c.Binding)
-	}
-}
-
-// auditUnused records that the broker itself has deleted q.
-func (d *deleter) auditUnused(q *meta.Queue, why string, messages int) {
-	if q.Durable {
-		d.audit.Add(audit.Entry{Kind: audit.Expiry, Action: "DeleteQueue", VHost: q.VHost, Object: q.Name,
-			Detail: why + ", " + audit.Messages(messages)})
-	}
+	return errAccessRefused(text)
 }

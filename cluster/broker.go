@@ -233,7 +233,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 				b.hub.Reached(node)
 			}
 		},
-		Noticed: b.noticed,
+		Noticed: b.noticed, Proposed: b.auditProposal,
 	})
 	b.users = auth.NewUsers(b.cluster.State, b.readIndex)
 	b.backends.Append(b.users)
@@ -275,6 +275,7 @@ func (b *Broker) open(ctx context.Context) error {
 	}
 	b.startHub(ctx)
 	b.start()
+	b.audit.Resume()
 	b.cluster.Watch()
 	if b.opts.Network != nil {
 		b.tasks.Spawn(func() { b.usage.reportChanges(b.tasks.Leaving()) })

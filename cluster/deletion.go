@@ -9,7 +9,6 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -18,7 +17,6 @@ type deleter struct {
 	finder *finder
 	tasks  *tasks.Tasks
 	log    *slog.Logger
-	audit  *audit.Trail
 	keeper atomic.Pointer[Keeper]
 }
 
@@ -42,7 +40,7 @@ func (d *deleter) delete(ctx context.Context, actor string, q *meta.Queue, h que
 	if err != nil && !leaderless {
 		return 0, err
 	}
-	_, err = d.finder.cluster.ProposeAs(ctx, actor, meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID})
+	_, err = d.finder.cluster.ProposeAs(context.WithValue(ctx, messagesKey{}, messages), actor, meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID})
 	switch {
 	case errors.Is(err, meta.ErrNoQueue): // deleted with its owner or vhost, or concurrently
 		return messages, d.awaitDeleted(q)
@@ -113,10 +111,9 @@ func (d *deleter) unused(e *engine) {
 // deleteUnused deletes the queue of e unless a consumer comes in between.
 func (d *deleter) deleteUnused(e *engine) {
 	for backoff := new(tasks.Backoff); ; {
-		messages, err := d.delete(d.tasks.Context(), "", e.def, e.queue, true, false)
+		_, err := d.delete(context.WithValue(d.tasks.Context(), unusedKey{}, "auto-delete"), "", e.def, e.queue, true, false)
 		switch {
 		case err == nil:
-			d.auditUnused(e.def, "auto-delete", messages)
 			e.endDeletion()
 			return
 		case errors.Is(err, queue.ErrInUse):
@@ -153,9 +150,7 @@ func (d *deleter) expired(q *meta.Queue, h *queue.Queue) {
 			h.Touch()
 			return
 		}
-		if messages, err := d.delete(d.tasks.Context(), "", q, expiring{h}, true, false); err == nil {
-			d.auditUnused(q, "expired", messages)
-		} else {
+		if _, err := d.delete(context.WithValue(d.tasks.Context(), unusedKey{}, "expired"), "", q, expiring{h}, true, false); err != nil {
 			d.log.Debug("expired queue not deleted", "vhost", q.VHost, "queue", q.Name, "error", err)
 			h.Touch()
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/events"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 )
 
 // Backends returns the authentication backends that all listeners share. At first it has only the
@@ -31,7 +32,8 @@ func (b *Broker) AuthenticateExternal(user string, loopback bool) (*auth.Identit
 	return b.Login(b.tasks.Context(), auth.Credentials{Name: user, Verified: true, Loopback: loopback})
 }
 
-// Login is Authenticate for any credentials.
+// Login is Authenticate for any credentials. It records a refusal, with the address and protocol of
+// the audit.Actor of ctx.
 func (b *Broker) Login(ctx context.Context, c auth.Credentials) (*auth.Identity, error) {
 	if err := b.AwaitRights(ctx); err != nil {
 		return nil, fmt.Errorf("%w: %w", auth.ErrLoginDelayed, err)
@@ -44,6 +46,8 @@ func (b *Broker) Login(ctx context.Context, c auth.Credentials) (*auth.Identity,
 		b.events.Authenticated(id.Name, nil, events.DetailsIn(ctx))
 	} else if !errors.Is(err, auth.ErrLoginDelayed) {
 		b.events.Authenticated(c.ShownName(), err, events.DetailsIn(ctx))
+		by := audit.ActorOf(ctx)
+		b.audit.Refused(c.ShownName(), by.Address, by.Protocol, err)
 	}
 	return id, err
 }

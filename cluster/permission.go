@@ -20,7 +20,7 @@ func (a *Access) check(op auth.Operation, r resource) error {
 	if a.user.Allows(op, auth.Resource{Kind: r.kind, Name: name, VHost: a.vhost}) {
 		return nil
 	}
-	return errAccessRefused(fmt.Sprintf("%s access to %s refused for user '%s'", op,
+	return a.refuse(op, name, fmt.Sprintf("%s access to %s refused for user '%s'", op,
 		resource{r.kind, name, r.vhost}, a.user.Name))
 }
 
@@ -67,7 +67,7 @@ func (a *Access) checkTopic(op auth.Operation, name string, key []byte) error {
 }
 
 func (a *Access) errTopic(op auth.Operation, name string, key []byte) error {
-	return errAccessRefused(fmt.Sprintf("%s access to topic '%s' in %s refused for user '%s'", op, key,
+	return a.refuse(op, name, fmt.Sprintf("%s access to topic '%s' in %s refused for user '%s'", op, key,
 		resource{kindExchange, name, a.vhost}, a.user.Name))
 }
 

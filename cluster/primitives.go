@@ -91,9 +91,6 @@ func (a *Access) Discard(q *meta.Queue, ifUnused bool) error {
 	if err := a.CheckQueue(auth.Configure, q.Name); err != nil {
 		return err
 	}
-	messages, err := a.broker.deleter.delete(a.context(), a.user.Name, q, a.Handle(q), ifUnused, false)
-	if err == nil {
-		a.auditQueue(audit.Delete, "DeleteQueue", q, audit.Messages(messages))
-	}
+	_, err := a.broker.deleter.delete(audit.WithActor(a.context(), a.actor()), a.user.Name, q, a.Handle(q), ifUnused, false)
 	return a.QueueError(err, q.Name)
 }

@@ -246,10 +246,7 @@ func (a *Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int,
 	if err := a.checkExclusive(q); err != nil {
 		return 0, err
 	}
-	messages, err = a.broker.deleter.delete(a.broker.tasks.Context(), a.user.Name, q, h, ifUnused, ifEmpty)
-	if err == nil {
-		a.auditQueue(audit.Delete, "DeleteQueue", q, audit.Messages(messages))
-	}
+	messages, err = a.broker.deleter.delete(audit.WithActor(a.broker.tasks.Context(), a.actor()), a.user.Name, q, h, ifUnused, ifEmpty)
 	return messages, a.broker.finder.queueError(err, r)
 }
 

@@ -41,16 +41,23 @@ func (b *Broker) RecordsLeader() string {
 
 func (b *Broker) openRecords() {
 	b.records = records.New(records.Options{NodeID: b.opts.NodeID, NodeName: cmp.Or(b.opts.Node.DisplayName, b.opts.NodeID), Tasks: b.tasks,
-		State: b.State, Propose: b.cluster.Propose, Room: b.roomForRecords,
+		Dir: b.opts.Meta.Dir, Logger: b.log, State: b.State, Propose: b.cluster.Propose, Room: b.roomForRecords,
 		Handle: func(q *meta.Queue) records.Handle {
 			if h := b.leaders.StreamHandle(q); h != nil && b.reachesMajority(q) {
 				return h
 			}
 			return nil
 		}})
-	b.history = history.New(b.records, b.State, cmp.Or(b.opts.HistoryBytes, 512<<20))
+	b.history = history.New(b.records, b.State, b.ownerOf, cmp.Or(b.opts.HistoryBytes, 512<<20))
 	b.audit = audit.New(b.records, b.opts.AuditRetention, b.opts.AuditBytes)
-	b.deleter.audit = b.audit
+}
+
+// ownerOf returns the key of the user whose connection to this node owns q, or "".
+func (b *Broker) ownerOf(q *meta.Queue) string {
+	if user, ok := b.owners.Load(q.Connection); ok && q.Owner.Node == b.opts.NodeID {
+		return user.(string)
+	}
+	return ""
 }
 
 // followHistory applies the compiled policies of s to the history of messages. mu is held.

@@ -39,7 +39,7 @@ func (s *Server) Recorders() map[string]records.Stats {
 // Origin implements cluster.Client.
 func (c *Conn) Origin() (address, protocol string) { return c.Peer.String(), c.names.Title }
 
-// auditRefusal records a refused login.
+// auditRefusal records a login that the front end refuses. Broker.Login records its own refusals.
 func (c *Conn) auditRefusal(user string, cause error) {
 	address, protocol := c.Origin()
 	c.opts.Audit.Refused(user, address, protocol, cause)

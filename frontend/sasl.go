@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 )
 
 // Mechanisms returns the SASL mechanisms to offer to this client.
@@ -54,6 +55,7 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 	if _, malformed := errors.AsType[malformedLogin](err); malformed {
 		return err
 	} else if err != nil {
+		c.auditRefusal(given.ShownName(), err)
 		return c.refuseLogin(mechanism, given, err)
 	}
 	return c.login(mechanism, given)
@@ -72,12 +74,15 @@ func (c *Conn) login(mechanism string, given auth.Credentials) error {
 	} else {
 		defer c.srv.stepAside()()
 	}
-	user, err := c.srv.broker.Login(c.loginContext(mechanism), given)
+	address, protocol := c.Origin()
+	user, err := c.srv.broker.Login(audit.WithActor(c.loginContext(mechanism), audit.Actor{Address: address, Protocol: protocol}), given)
 	if err == nil && c.user == nil {
 		c.mechanism, c.loginName = mechanism, given.Name
 		c.setUser(user)
 	} else if err == nil {
-		err = c.renew(user)
+		if err = c.renew(user); err != nil {
+			c.auditRefusal(given.ShownName(), err)
+		}
 	}
 	if err != nil {
 		return c.refuseLogin(mechanism, given, err)
@@ -94,7 +99,6 @@ func (c *Conn) refuseLogin(mechanism string, given auth.Credentials, cause error
 		return auth.ErrLoginDelayed
 	}
 	c.stats.loginsRefused.Add(1)
-	c.auditRefusal(given.ShownName(), cause)
 	if c.Log.Warn("login refused", details...); errors.Is(cause, ErrOtherUser) {
 		return cause
 	}

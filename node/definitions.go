@@ -12,6 +12,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/node/config"
 )
@@ -48,6 +49,7 @@ func (n *Node) loadDefinitions(ctx context.Context, path string) error {
 	if path == "" {
 		return nil
 	}
+	ctx = audit.WithActor(ctx, audit.Actor{User: "definitions.load"})
 	unused := n.unused()
 	if unused {
 		n.awaitFounders(ctx)

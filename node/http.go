@@ -16,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/admin/metrics"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/internal/socket"
 	"github.com/brokerd/brokerd/store"
 )
@@ -99,9 +100,8 @@ func (n *Node) administrator(ctx context.Context, given auth.Credentials) (_ con
 	if n.phase.Load() != phaseServing {
 		return nil, nil, errors.New("the node does not serve, so that logins cannot be checked")
 	}
-	u, err := n.broker.Login(ctx, given)
+	u, err := n.broker.Login(audit.WithActor(ctx, audit.Actor{Address: given.Address.String(), Protocol: "HTTP"}), given)
 	if err != nil {
-		n.broker.Audit().Refused(given.ShownName(), given.Address.String(), "HTTP", err)
 		return nil, nil, err
 	}
 	ctx, stop = n.broker.Watches().While(ctx, u, func(now *auth.Identity) error {
@@ -112,6 +112,7 @@ func (n *Node) administrator(ctx context.Context, given auth.Credentials) (_ con
 	})
 	if err := context.Cause(ctx); err != nil {
 		stop()
+		n.broker.Audit().Refused(u.Name, given.Address.String(), "HTTP", err)
 		return nil, nil, err
 	}
 	return ctx, stop, nil

@@ -40,7 +40,12 @@ func startNode(t testing.TB, edit func(*config.Config)) *Node {
 // get returns the code and body of an answer.
 func get(t testing.TB, n *Node, path, user, password string) (int, string) {
 	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+n.HTTPAddr()+path, nil)
+	return request(t, n, "GET", path, "", user, password)
+}
+
+func request(t testing.TB, n *Node, method, path, body, user, password string) (int, string) {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.HTTPAddr()+path, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ func (c *three) useVHost(n int, pause time.Duration) {
 	time.Sleep(pause)
 }
 
-// recreateVHost leaves no audit entry, and no time for a sample.
+// recreateVHost leaves no time for a sample.
 func (c *three) recreateVHost() {
 	testmust.Succeed(c.t, c.node(0).Broker().DeleteVHost(c.t.Context(), "/"))
 	c.createVHost()

@@ -62,7 +62,7 @@ func (d *diagnosis) defaultUser() {
 	if u == nil || !meta.VerifyPassword(u, "guest") {
 		return
 	}
-	if _, err := d.Broker.Login(context.Background(), auth.Credentials{Name: "guest", Verified: true, Origin: auth.Internal}); err == nil {
+	if id, err := d.Broker.Backends().Login(context.Background(), auth.Credentials{Name: "guest", Verified: true, Origin: auth.Internal}); err == nil && !d.Broker.OnlyLoopback(id) {
 		d.found(critical, &adminv1.Finding{Object: "guest", Finding: "user 'guest' has its default password and may log in from everywhere",
 			Evidence: "guest is not among loopback_users", Remedy: "change the password, delete the user, or put it back into loopback_users"})
 	}

@@ -63,6 +63,8 @@ func (s *Stream) serve(r Request) (a Response, err error) {
 		if a.Offset, err = s.resolve(r.From); err == nil {
 			a.Offset, err = s.trim(a.Offset)
 		}
+	case OpShrink:
+		err = s.shrink(r.Name, int64(r.Offset))
 	case OpRead:
 		a.Runs, a.Offset, err = s.read(r)
 	case OpRestore:

@@ -49,6 +49,9 @@ const (
 	OpRestore
 	// OpSteppedDown reports that Member of the group Name, which was told to wait, has stopped.
 	OpSteppedDown
+	// OpShrink removes the oldest blocks, but not the last, until at most Offset bytes are left. It
+	// stores the last removed offset under Name.
+	OpShrink
 )
 
 // Request is the argument of Caller.Call.

@@ -140,3 +140,17 @@ func (s *Stream) trim(first uint64) (uint64, error) {
 		return nil
 	})
 }
+
+// shrink implements OpShrink.
+func (s *Stream) shrink(name string, keep int64) error {
+	bounds := s.opts.Log.StreamBounds(s.opts.ID)
+	fits, err := s.opts.Log.SeekBytes(s.opts.ID, keep)
+	first := min(fits.Offset, bounds.LastBlock)
+	if err != nil || first <= bounds.First {
+		return err
+	}
+	if err = s.locked(func() error { return s.storeOffset(name, first-1, false) }); err == nil {
+		_, err = s.trim(first)
+	}
+	return err
+}

@@ -69,7 +69,9 @@ type Options struct {
 	// NamesActors reports whether changes should record the user who made them. If it is nil they
 	// do not.
 	NamesActors func() bool
-	Logger      *slog.Logger
+	// Proposed, if set, learns the outcome of each attempt to commit a change. It must not block.
+	Proposed func(ctx context.Context, actor string, before *meta.State, c meta.Command, r meta.Result, err error)
+	Logger   *slog.Logger
 }
 
 // Links carry notices to the other nodes.

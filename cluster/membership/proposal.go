@@ -33,18 +33,28 @@ func (c *Cluster) Propose(ctx context.Context, change meta.Command) (meta.Result
 func (c *Cluster) ProposeAs(ctx context.Context, actor string, change meta.Command) (meta.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.CommitTimeout)
 	defer cancel()
-	if c.opts.NamesActors == nil || !c.opts.NamesActors() {
-		actor = ""
-	}
-	r, err := c.meta.ProposeAs(ctx, actor, change)
+	r, err := c.attempt(ctx, actor, change)
 	for backoff := new(tasks.Backoff); errors.Is(err, meta.ErrLeadershipLost) && repeatable(change) && backoff.Wait(ctx); {
-		r, err = c.meta.ProposeAs(ctx, actor, change)
+		r, err = c.attempt(ctx, actor, change)
 	}
 	if err != nil {
 		return r, c.nodes.explain(err)
 	}
 	c.nodes.waitApplied(ctx, r.Index) // the client may use the change on another node at once
 	return r, nil
+}
+
+// attempt proposes a change once.
+func (c *Cluster) attempt(ctx context.Context, actor string, change meta.Command) (meta.Result, error) {
+	before, named := c.State(), ""
+	if actor != "" && c.opts.NamesActors != nil && c.opts.NamesActors() {
+		named = actor
+	}
+	r, err := c.meta.ProposeAs(ctx, named, change)
+	if c.opts.Proposed != nil {
+		c.opts.Proposed(ctx, actor, before, change, r, err)
+	}
+	return r, err
 }
 
 // repeatable reports whether a change may be proposed again if the leader is lost before its answer.
@@ -84,7 +94,7 @@ func (c *Cluster) ProposeWithRetry(ctx context.Context, what string, change meta
 	return proposeWithRetry(ctx, c.log.With("change", what), func() (meta.Result, error) {
 		attempt, cancel := context.WithTimeout(ctx, c.opts.CommitTimeout)
 		defer cancel()
-		return c.meta.Propose(attempt, change)
+		return c.attempt(attempt, "", change)
 	})
 }
 

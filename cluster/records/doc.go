@@ -5,6 +5,6 @@
 // and operators see neither, and no operation on the cluster waits for them (see meta.State).
 //
 // A [Store] appends to the streams and reads them, on any node. A [Writer] batches small entries
-// for callers that must not wait, and accounts for those that are lost. Both are safe for
-// concurrent use.
+// for callers that must not wait, and accounts for those that are lost. When its buffer or its
+// streams are full, the tenant with the most bytes there loses first. Both are safe for concurrent use.
 package records

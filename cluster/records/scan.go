@@ -5,8 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
+
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // Gap is a time of which entries may be missing.
@@ -44,47 +47,100 @@ const manyGaps = 20
 func addGap(gaps []Gap, g Gap) []Gap {
 	for i, old := range slices.Backward(gaps) {
 		if old.Node == g.Node && old.Cause == g.Cause && (len(gaps) >= manyGaps || g.From.Sub(old.To) < time.Second) {
-			gaps[i].To, gaps[i].Dropped = g.To, old.Dropped+g.Dropped
+			if gaps[i].Dropped += g.Dropped; g.To.After(old.To) {
+				gaps[i].To = g.To
+			}
+			if g.From.Before(old.From) {
+				gaps[i].From = g.From
+			}
 			return gaps
 		}
 	}
 	return append(gaps, g)
 }
 
-// Scan calls visit once for each batch that the Writers of all nodes have stored in w's stream since
-// a time, and returns what they may lack. entries is valid during the call.
-func (w *Writer) Scan(ctx context.Context, since time.Time, visit func(node string, entries []byte)) (gaps []Gap, _ error) {
-	last, unreadable := map[string]header{}, false
-	stats, damaged, err := w.store.read(ctx, w.opts.Name, since, func(data []byte) bool {
-		var h header
-		line, entries, _ := bytes.Cut(data, []byte{'\n'})
-		if json.Unmarshal(line, &h) != nil {
-			unreadable = true
-			return true
+// Scan calls visit once for each batch that the Writers of all nodes have stored since a time, and
+// returns what they may lack. It reads the shares that may have entries of tenant, or all if that is
+// empty, one after the other. entries is valid during the call.
+func (w *Writer) Scan(ctx context.Context, tenant string, since time.Time, visit func(node string, entries []byte)) ([]Gap, error) {
+	s := scan{visit: visit, latest: map[run]header{}, restarts: map[run]bool{}}
+	own, pooled := w.opts.namesOf(tenant)
+	for _, q := range w.shares(w.store.opts.State()) {
+		if tenant != "" && q.Name != w.opts.Name && q.Name != own && q.Name != pooled {
+			continue
 		}
-		before := last[h.Node]
-		if h.Start.Equal(before.Start) && h.Seq <= before.Seq {
-			return true
+		s.seen = map[run]uint64{}
+		stats, damaged, err := w.store.read(ctx, q.Name, since, s.batch)
+		first, trimmed := time.UnixMilli(stats.FirstTime), false
+		if err == nil && first.After(since) {
+			trimmed, err = w.trimmed(ctx, q, stats)
 		}
-		if last[h.Node] = h; h.Restarted {
-			gaps = addGap(gaps, Gap{From: before.Time, To: h.Start, Node: h.Name, Cause: Restart})
+		if err != nil {
+			return nil, err
 		}
-		if h.Loss.Count > 0 {
-			gaps = addGap(gaps, Gap{h.Loss.From, h.Loss.To, h.Name, Overflow, h.Loss.Count})
+		if s.damaged = s.damaged || damaged; trimmed {
+			s.gaps = addGap(s.gaps, Gap{To: first, Cause: Trimmed})
 		}
-		visit(h.Name, entries)
+	}
+	return s.allGaps(w.store.opts.State()), nil
+}
+
+// run identifies a Writer among those of all nodes and times.
+type run struct {
+	node  string
+	start int64
+}
+
+// scan is the state of Scan.
+type scan struct {
+	visit    func(node string, entries []byte)
+	seen     map[run]uint64 // the last Seq in the current stream
+	latest   map[run]header // in all streams
+	restarts map[run]bool
+	gaps     []Gap
+	damaged  bool
+}
+
+func (s *scan) batch(data []byte) bool {
+	var h header
+	line, entries, _ := bytes.Cut(data, []byte{'\n'})
+	if json.Unmarshal(line, &h) != nil {
+		s.damaged = true
 		return true
-	})
+	}
+	r := run{h.Node, h.Start.UnixNano()}
+	if h.Seq <= s.seen[r] {
+		return true
+	}
+	if s.seen[r] = h.Seq; h.Time.After(s.latest[r].Time) {
+		s.latest[r] = h
+	}
+	if h.Restarted {
+		s.restarts[r] = true
+	}
+	if h.Loss.Count > 0 {
+		s.gaps = addGap(s.gaps, Gap{h.Loss.From, h.Loss.To, h.Name, Overflow, h.Loss.Count})
+	}
+	s.visit(h.Name, entries)
+	return true
+}
+
+// allGaps adds the gaps that are known only after the last stream.
+func (s *scan) allGaps(state *meta.State) []Gap {
+	last := map[string]header{} // by node
+	for _, h := range slices.SortedFunc(maps.Values(s.latest), func(a, b header) int { return a.Start.Compare(b.Start) }) {
+		if s.restarts[run{h.Node, h.Start.UnixNano()}] {
+			s.gaps = addGap(s.gaps, Gap{From: last[h.Node].Time, To: h.Start, Node: h.Name, Cause: Restart})
+		}
+		last[h.Node] = h
+	}
 	for id, h := range last {
-		if w.store.opts.State().Node(id) == nil {
-			gaps = append(gaps, Gap{From: h.Time, To: time.Now(), Node: h.Name, Cause: Removal})
+		if state.Node(id) == nil {
+			s.gaps = append(s.gaps, Gap{From: h.Time, To: time.Now(), Node: h.Name, Cause: Removal})
 		}
 	}
-	if first := time.UnixMilli(stats.FirstTime); stats.First > 0 && stats.Bytes > w.opts.MaxBytes-2*batchLen && first.After(since) {
-		gaps = append(gaps, Gap{To: first, Cause: Trimmed})
+	if s.damaged {
+		s.gaps = append(s.gaps, Gap{To: time.Now(), Cause: Damage})
 	}
-	if damaged || unreadable {
-		gaps = append(gaps, Gap{To: time.Now(), Cause: Damage})
-	}
-	return gaps, err
+	return s.gaps
 }

@@ -2,9 +2,12 @@ package records
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -51,6 +54,8 @@ type Handle interface {
 // Options connect a Store to its node. All fields must be set.
 type Options struct {
 	NodeID, NodeName string
+	Dir              string // for entries that wait for the next run
+	Logger           *slog.Logger
 	Tasks            *tasks.Tasks
 	State            func() *meta.State
 	Propose          func(context.Context, meta.Command) (meta.Result, error)
@@ -120,9 +125,9 @@ func (s *Store) awaitEngine(ctx context.Context, id uint64, h Handle) bool {
 	return started
 }
 
-// Append stores a copy of data as one record, and waits until it is committed. It creates the stream
+// Append stores a copy of the parts as one record, and waits until it is committed. It creates the stream
 // on first use. After an error the record may still be stored.
-func (s *Store) Append(ctx context.Context, to Stream, data []byte) error {
+func (s *Store) Append(ctx context.Context, to Stream, parts ...[]byte) error {
 	if err := s.opts.Room(); err != nil {
 		return err
 	}
@@ -138,12 +143,12 @@ func (s *Store) Append(ctx context.Context, to Stream, data []byte) error {
 	batch := &queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}
 	batch.Add()
 	p := &queue.Publication{Batch: batch}
-	p.Block.Append(&block.Record{Flags: block.Persistent, Arrived: time.Now().UnixMilli(), Properties: []byte{0, 0}, Body: bytes.Clone(data)})
+	p.Block.Append(&block.Record{Flags: block.Persistent, Arrived: time.Now().UnixMilli(), Properties: []byte{0, 0}, Body: slices.Concat(parts...)})
 	h.Publish(p)
 	if !tasks.Await(done, ctx.Done()) {
 		return ctx.Err()
 	}
-	if len(batch.Refused()) > 0 {
+	if len(batch.Refused()) > 0 || s.opts.State().Deleted(q.ID) { // a deleted stream confirms and drops
 		return ErrUnavailable
 	}
 	return nil
@@ -157,22 +162,33 @@ func (s *Store) Read(ctx context.Context, name string, since time.Time, visit fu
 	return err
 }
 
+// call asks the leader of a stream. One that has been deleted answers like an empty one.
+func (s *Store) call(ctx context.Context, q *meta.Queue, r stream.Request) (stream.Response, error) {
+	h := s.opts.Handle(q)
+	a, err := stream.Response{}, cmp.Or(ctx.Err(), ErrUnavailable)
+	if h != nil && ctx.Err() == nil {
+		if a, err = h.Call(r); err != nil {
+			err = fmt.Errorf("%w: %v", ErrUnavailable, err)
+		}
+	}
+	if err != nil && s.opts.State().Deleted(q.ID) {
+		return stream.Response{}, nil
+	}
+	return a, err
+}
+
 // read is Read. It also returns the extent of the stream, and whether it has skipped damage.
 func (s *Store) read(ctx context.Context, name string, since time.Time, visit func([]byte) bool) (stats stream.Stats, damaged bool, err error) {
 	q := s.opts.State().RecordStream(name)
 	if q == nil {
 		return stats, false, nil
 	}
-	h := s.opts.Handle(q)
-	if h == nil {
-		return stats, false, ErrUnavailable
-	}
 	for from := (queue.Position{Kind: queue.AtTime, Time: since.UnixMilli()}); ctx.Err() == nil; {
-		a, err := h.Call(stream.Request{Op: stream.OpRead, From: from, Packed: true})
+		a, err := s.call(ctx, q, stream.Request{Op: stream.OpRead, From: from, Packed: true})
 		if a.Damage != nil && a.Damage.Next > from.Offset {
 			a.Offset, damaged = a.Damage.Next, true
 		} else if err != nil {
-			return stats, damaged, fmt.Errorf("%w: %v", ErrUnavailable, err)
+			return stats, damaged, err
 		}
 		if from.Kind == queue.AtTime {
 			stats = a.Stats
@@ -187,7 +203,7 @@ func (s *Store) read(ctx context.Context, name string, since time.Time, visit fu
 				rest = rest[n:]
 			}
 		}
-		if a.Offset >= stats.Next {
+		if a.Offset >= min(stats.Next, a.Stats.Next) {
 			return stats, damaged, nil
 		}
 		from = queue.Position{Kind: queue.AtOffset, Offset: a.Offset}

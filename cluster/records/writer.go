@@ -1,31 +1,33 @@
 package records
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-const (
-	// batchLen is the size in bytes at which a batch is full.
-	batchLen = 512 << 10
-	// patience is how long a patient Writer waits for another one to create the group.
-	patience = time.Minute
-)
+// patience is how long a patient Writer waits for another one to create the group.
+const patience = time.Minute
 
 // WriterOptions configure a Writer.
 type WriterOptions struct {
+	// Stream has the limits of all tenants together.
 	Stream
 	// Pause is how long entries are collected, unless they fill a batch.
 	Pause time.Duration
-	// Batches bounds the batches that wait.
-	Batches int
-	// Patient is for routine entries. They spare a short-lived cluster the cost of the Raft group.
+	// Buffer bounds the bytes that wait.
+	Buffer int
+	// Patient spares a short-lived cluster the cost of the Raft group, until Insist is called. The
+	// entries wait in a file meanwhile, as do those that a stopping node cannot store.
 	Patient bool
+	// Tenants, if set, returns all tenants that exist. The shares of others are deleted.
+	Tenants func(*meta.State) []string
 }
 
 // Stats counts the entries of a node since its start.
@@ -35,119 +37,96 @@ type Stats struct {
 	Err              error // of the last attempt to write
 }
 
-// header precedes the entries of a stored batch, as a line of JSON.
-type header struct {
-	Node, Name string
-	// Start and Seq identify the batch, which a retry may store twice. Start is when its Writer was
-	// made.
-	Start time.Time
-	Seq   uint64
-	// Time is that of the last entry. All earlier ones are in this batch or before it.
-	Time      time.Time
-	Restarted bool `json:",omitzero"`
-	Loss      loss `json:",omitzero"`
-}
-
-// loss counts entries that found no room.
-type loss struct {
-	Count    uint64
-	From, To time.Time
-}
-
-type batch struct {
-	entries []byte
-	count   uint64
-	time    time.Time
-	loss    loss // after its entries
-}
-
 // Writer collects small entries and stores them in batches. It never makes its caller wait for the
 // stream: it drops what does not fit, and stores that it did. An idle Writer has no goroutine.
 type Writer struct {
-	store *Store
-	opts  WriterOptions
-	start time.Time
-	hurry chan struct{} // ends a pause
+	store  *Store
+	opts   WriterOptions
+	start  time.Time
+	hurry  chan struct{} // ends a pause
+	urgent atomic.Bool   // see Insist
+	spool  spool
 
-	mu          sync.Mutex // guards the rest
-	waiting     []batch    // the last one is open
-	begun, sent uint64     // batches
-	failures    uint64
-	running     bool
-	restarted   bool // for the next header
-	stats       Stats
-	progress    tasks.Broadcast
+	// run owns these: the time of the last call of balance, and the bytes stored since.
+	balanced   time.Time
+	unbalanced int64
+
+	mu       sync.Mutex // guards the rest
+	waiting  backlog
+	sealed   []*record // taken from waiting and not stored yet, oldest first
+	failures uint64
+	running  bool
+	stats    Stats
+	progress tasks.Broadcast
 }
 
 // NewWriter returns a Writer. A node has at most one for each stream.
 func (s *Store) NewWriter(o WriterOptions) *Writer {
-	return &Writer{store: s, opts: o, start: time.Now(), hurry: make(chan struct{}, 1)}
+	w := &Writer{store: s, opts: o, start: time.Now(), hurry: make(chan struct{}, 1)}
+	// A stream is trimmed by whole batches, so they must be small beside a share.
+	w.waiting = backlog{limit: o.Buffer, batchLen: int(min(max(o.MaxBytes/maxShares, maxBatch/8), maxBatch)), streamOf: w.streamOf}
+	if o.Patient {
+		w.load()
+	}
+	return w
 }
 
-// Add calls encode to append one entry to a batch, which is empty if it is new. Calls of encode do
-// not overlap.
-func (w *Writer) Add(now time.Time, encode func(batch []byte) []byte) {
+// Add calls encode to append one entry to a batch. The entry counts for the share of tenant, or for
+// the common one if that is empty. Calls of encode do not overlap.
+func (w *Writer) Add(tenant string, now time.Time, encode func(*Batch)) {
 	if w.store.Allowed() != nil {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if b := w.open(); b != nil {
-		b.entries, b.count, b.time = encode(b.entries), b.count+1, now
-		return
+	if filled := w.waiting.add(tenant, now, encode); filled {
+		tasks.Signal(w.hurry)
 	}
-	l := &w.waiting[len(w.waiting)-1].loss
-	if l.Count == 0 {
-		l.From = now
-	}
-	l.Count, l.To = l.Count+1, now
-	w.stats.Dropped++
+	w.wake()
 }
+
+// Insist ends the patience of w.
+func (w *Writer) Insist() { w.urgent.Store(true) }
 
 // Restarted stores that the last entries of the node's previous run may be missing.
 func (w *Writer) Restarted() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.restarted = true
-	w.open()
+	l := w.waiting.laneOf("")
+	l.restarted = true
+	w.waiting.open(l, w.start)
+	w.wake()
 }
 
-// open returns a batch with room, or nil. mu is held.
-func (w *Writer) open() *batch {
-	n := len(w.waiting)
-	switch {
-	case n > 0 && len(w.waiting[n-1].entries) < batchLen:
-		return &w.waiting[n-1]
-	case n == w.opts.Batches:
-		return nil
-	case n > 0:
-		tasks.Signal(w.hurry)
-	}
-	w.waiting = append(w.waiting, batch{time: w.start})
-	w.begun++
-	w.running = w.running || w.store.opts.Tasks.Spawn(w.run)
-	return &w.waiting[n]
-}
+// wake starts run unless it is running. mu is held.
+func (w *Writer) wake() { w.running = w.running || w.store.opts.Tasks.Spawn(w.run) }
 
-// run stores batches until none waits.
+// run stores batches until none waits. In each round, every share stores one.
 func (w *Writer) run() {
 	ctx := w.store.opts.Tasks.Staying()
 	for more := true; more && ctx.Err() == nil; {
 		hurried := w.pause(ctx, w.opts.Pause)
-		for began := time.Now(); !hurried && w.holdsBack() && time.Since(began) < patience; {
+		for began := time.Now(); !hurried && w.holdsBack() && time.Since(began) < patience && w.save(); {
 			hurried = w.pause(ctx, time.Second)
 		}
-		data, count := w.take()
-		for backoff := new(tasks.Backoff); ctx.Err() == nil; w.pause(ctx, backoff.Next()) {
-			err := w.store.Append(ctx, w.opts.Stream, data)
-			if more = w.note(count, err); err == nil {
-				break
-			}
+		w.mu.Lock()
+		w.seal()
+		w.mu.Unlock()
+		for backoff := new(tasks.Backoff); ctx.Err() == nil && w.send(ctx) != nil; {
+			w.pause(ctx, backoff.Next())
 		}
+		w.forgetSaved()
+		w.balanceIfDue(ctx)
+		w.mu.Lock()
+		more = len(w.waiting.lanes)+len(w.sealed) > 0
+		w.running = more
+		w.mu.Unlock()
 	}
 }
 
-func (w *Writer) holdsBack() bool { return w.opts.Patient && w.store.opts.State().RecordGroup() == nil }
+func (w *Writer) holdsBack() bool {
+	return w.opts.Patient && !w.urgent.Load() && w.store.opts.State().RecordGroup() == nil
+}
 
 // pause waits for d, and reports whether something ended the wait early.
 func (w *Writer) pause(ctx context.Context, d time.Duration) bool {
@@ -160,41 +139,67 @@ func (w *Writer) pause(ctx context.Context, d time.Duration) bool {
 	return true
 }
 
-// take removes the oldest batch, and returns it with its header.
-func (w *Writer) take() (data []byte, count uint64) {
+// seal moves the oldest batch of each share to sealed. mu is held.
+func (w *Writer) seal() {
 	o := &w.store.opts
-	w.mu.Lock()
-	b := w.waiting[0]
-	h := header{Node: o.NodeID, Name: o.NodeName, Start: w.start, Seq: w.sent + 1, Time: b.time, Restarted: w.restarted, Loss: b.loss}
-	w.waiting[0], w.restarted = batch{}, false
-	if w.waiting = w.waiting[1:]; len(w.waiting) > 1 {
+	taken, behind := w.waiting.take(header{Node: o.NodeID, Name: o.NodeName, Start: w.start})
+	if w.sealed = append(w.sealed, taken...); behind {
 		tasks.Signal(w.hurry)
 	}
-	w.mu.Unlock()
-	data, _ = json.Marshal(h) // no field can fail
-	return append(append(data, '\n'), b.entries...), b.count
 }
 
-// note counts an attempt to store a batch, and reports whether run must go on.
-func (w *Writer) note(count uint64, err error) (more bool) {
+// send tries to store the sealed records: those of one stream in order, and all streams at once.
+func (w *Writer) send(ctx context.Context) (failure error) {
+	byStream := map[string][]*record{}
+	w.mu.Lock()
+	for _, r := range w.sealed {
+		byStream[r.Stream] = append(byStream[r.Stream], r)
+	}
+	w.mu.Unlock()
+	// The common share goes first, so that no entry of a run is stored without the note of its restart.
+	failure = w.sendInOrder(ctx, byStream[w.opts.Name])
+	if delete(byStream, w.opts.Name); failure != nil {
+		clear(byStream)
+	}
+	results := make(chan error, len(byStream))
+	for _, list := range byStream {
+		go func() { results <- w.sendInOrder(ctx, list) }()
+	}
+	for range byStream {
+		failure = cmp.Or(failure, <-results)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.progress.Wake()
-	if w.stats.Err = err; err != nil {
+	w.sealed = slices.DeleteFunc(w.sealed, func(r *record) bool {
+		if r.stored {
+			w.stats.Written += r.Count
+			w.unbalanced += int64(len(r.Header) + len(r.Entries))
+		}
+		return r.stored
+	})
+	if w.stats.Err = failure; failure != nil {
 		w.failures++
-		return true
 	}
-	w.sent++
-	w.stats.Written += count
-	w.running = len(w.waiting) > 0
-	return w.running
+	w.progress.Wake()
+	return failure
+}
+
+func (w *Writer) sendInOrder(ctx context.Context, list []*record) error {
+	for _, r := range list {
+		if err := w.store.Append(ctx, w.opts.named(r.Stream), r.Header, r.Entries); err != nil {
+			return err
+		}
+		r.stored = true
+	}
+	return nil
 }
 
 // flush waits until the entries so far are stored, or an attempt fails.
 func (w *Writer) flush(ctx context.Context) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for target, failures := w.begun, w.failures; w.sent < target; {
+	target, failures := w.waiting.begun, w.failures
+	for w.waiting.holds(target) || slices.ContainsFunc(w.sealed, func(r *record) bool { return r.seq <= target }) {
 		if w.failures != failures && w.stats.Err != nil {
 			return w.stats.Err
 		}
@@ -230,11 +235,16 @@ func (ws Writers) Flush(ctx context.Context) error {
 	return nil
 }
 
-// Finish is Flush for a node that stops. It creates no group for patient Writers.
+// Finish is Flush for a node that stops. Patient Writers create no group, and save what is left.
 func (ws Writers) Finish(ctx context.Context) {
 	for range 2 { // the first round may create the group
 		if slices.DeleteFunc(slices.Clone(ws), (*Writer).holdsBack).Flush(ctx) != nil {
-			return
+			break
+		}
+	}
+	for _, w := range ws {
+		if w.opts.Patient {
+			w.save()
 		}
 	}
 }
@@ -244,7 +254,7 @@ func (ws Writers) Stats() Stats {
 	sum := Stats{Enabled: len(ws) > 0 && ws[0].store.Allowed() == nil}
 	for _, w := range ws {
 		w.mu.Lock()
-		sum.Written, sum.Dropped = sum.Written+w.stats.Written, sum.Dropped+w.stats.Dropped
+		sum.Written, sum.Dropped = sum.Written+w.stats.Written, sum.Dropped+w.waiting.dropped
 		if w.stats.Err != nil {
 			sum.Err = w.stats.Err
 		}

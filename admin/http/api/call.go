@@ -17,6 +17,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -153,6 +154,7 @@ func (c *call) handle() (any, error) {
 		return nil, errNotAcceptable
 	}
 	if err := c.permit(); err != nil {
+		c.audit(audit.Entry{Kind: audit.Refusal, Action: "Access", VHost: c.params["vhost"], Object: c.r.URL.Path, Detail: c.r.Method, Error: err.Error()})
 		return nil, err
 	}
 	if vhost, ok := c.params["vhost"]; ok && !c.route.strange && c.state().VHost(vhost) == nil {
@@ -226,22 +228,39 @@ func (c *call) identify(given auth.Credentials) error {
 	}
 	from, _ := netip.ParseAddrPort(c.r.RemoteAddr) // a TCP listener has written it
 	given.Address, given.Loopback, given.Repeatable = from.Addr(), onLoopback(c.r), true
-	u, err := c.api.Broker.Login(c.ctx(), given)
+	u, err := c.api.Broker.Login(c.loginContext(), given)
 	if err != nil {
-		return c.refuseLogin(given.ShownName(), err)
+		return c.loginFailed(given.ShownName(), err)
 	}
 	c.user, c.admin = u, c.api.Admin.As(u, c.r.RemoteAddr)
 	return nil
 }
 
-// refuseLogin logs the cause, and returns an answer without it.
+// loginContext names the client for Broker.Login, which records its own refusals.
+func (c *call) loginContext() context.Context {
+	return audit.WithActor(c.ctx(), audit.Actor{Address: c.r.RemoteAddr, Protocol: "HTTP"})
+}
+
+// audit records what does not pass the admin API.
+func (c *call) audit(e audit.Entry) {
+	c.api.Broker.Audit().Add(audit.Actor{User: c.user.Name, Address: c.r.RemoteAddr, Protocol: "HTTP"}.Sign(e))
+}
+
+// refuseLogin is loginFailed for a login that has not reached the broker.
 func (c *call) refuseLogin(name string, cause error) error {
+	if errors.Is(cause, auth.ErrLoginRefused) {
+		c.api.Broker.Audit().Refused(name, c.r.RemoteAddr, "HTTP", cause)
+	}
+	return c.loginFailed(name, cause)
+}
+
+// loginFailed logs the cause, and returns an answer without it.
+func (c *call) loginFailed(name string, cause error) error {
 	c.api.log.Warn("HTTP login refused", "user", name, "address", c.r.RemoteAddr, "error", cause)
 	if !errors.Is(cause, auth.ErrLoginRefused) {
 		return &problem{nethttp.StatusServiceUnavailable, "service_unavailable", auth.ErrLoginDelayed.Error()}
 	}
 	c.api.refused.Add(1)
-	c.api.Broker.Audit().Refused(name, c.r.RemoteAddr, "HTTP", cause)
 	return errLoginFailed
 }
 

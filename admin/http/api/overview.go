@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/internal/ports"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -259,6 +260,7 @@ func enableFeatureFlag(c *call) (any, error) {
 func rebalance(c *call) (any, error) {
 	a, ctx := c.api, membership.WithActor(c.api.life, c.user.Name)
 	c.api.log.Info("admin change", "user", c.user.Name, "address", c.r.RemoteAddr, "method", "POST /api/rebalance/queues")
+	c.audit(audit.Entry{Kind: audit.Change, Action: "RebalanceQueues"})
 	a.errand.Go(func() {
 		if err := a.Broker.Leaders().Rebalance(ctx, leadership.RebalanceFilter{}, nil); err != nil {
 			a.log.Warn("rebalancing queues failed", "error", err)

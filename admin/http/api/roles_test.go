@@ -141,6 +141,9 @@ func TestRoles(t *testing.T) {
 		}
 		refused := func(user string) bool {
 			a := r.ask(user, method, url, "")
+			if path == "brokerd/audit" && a.status == 200 { // it quotes earlier refusals
+				return false
+			}
 			for _, reason := range refusals {
 				if strings.Contains(a.body, reason) {
 					if a.status != 401 {

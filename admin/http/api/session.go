@@ -103,7 +103,7 @@ func (c *call) resume() error {
 	if u == nil || c.api.OnlyTokens || !hmac.Equal([]byte(cookie), []byte(c.api.session(u, until))) {
 		return errNoLogin
 	}
-	user, err := c.api.Broker.Login(c.ctx(), auth.Credentials{Name: u.Name, Verified: true, Origin: auth.Internal, Loopback: onLoopback(c.r)})
+	user, err := c.api.Broker.Login(c.loginContext(), auth.Credentials{Name: u.Name, Verified: true, Origin: auth.Internal, Loopback: onLoopback(c.r)})
 	if err != nil {
 		return errNoLogin
 	}
@@ -160,6 +160,7 @@ func (c *call) openSession(s externalSession, until time.Time) (any, error) {
 		return nil, err
 	}
 	if err := c.requireTag(); err != nil {
+		c.api.Broker.Audit().Refused(c.user.Name, c.r.RemoteAddr, "HTTP", err)
 		return nil, err
 	}
 	switch u := c.user.Stored(); {

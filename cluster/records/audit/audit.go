@@ -1,7 +1,7 @@
 // Package audit keeps the trail of who changed what, and who was refused.
 //
-// Each [Kind] of entry has a stream of its own, so that a flood of one kind does not push out the
-// others. A [Trail] is safe for concurrent use, and adding to it never blocks.
+// Each [Kind] of entry has a size limit of its own, and each user a share of that, so that a flood
+// pushes out only its like. A [Trail] is safe for concurrent use, and adding to it never blocks.
 package audit
 
 import (
@@ -25,7 +25,7 @@ const (
 	Purge   Kind = "purge"   // messages were removed, moved or edited
 	Delete  Kind = "delete"  // a queue, exchange, user or the like was deleted
 	Change  Kind = "change"  // any other change by an operator
-	Refusal Kind = "refusal" // of a login, or of an admin request
+	Refusal Kind = "refusal" // of a login, a permission or an admin request
 	Declare Kind = "declare" // a declaration, bind or unbind
 	Message Kind = "message" // an operator's publish or get, or a purge of nothing durable
 	Session Kind = "session" // MQTT changed the queue of a session or of a shared subscription
@@ -44,6 +44,24 @@ type Entry struct {
 	VHost, Object           string `json:",omitempty"`
 	User, Address, Protocol string `json:",omitempty"`
 	Detail, Error           string `json:",omitempty"`
+	// Idle marks a request without an effect, which must not push out even its own user's changes.
+	Idle bool `json:"-"`
+}
+
+// login is the Action of a refused login.
+const login = "Login"
+
+// tenant returns for whose share e counts.
+func (e *Entry) tenant() string {
+	switch {
+	case e.Action == login: // a stranger can claim any name
+		return ""
+	case e.User == "":
+		return "vhost " + e.VHost
+	case e.Idle && e.Kind != Refusal:
+		return "idle " + e.User
+	}
+	return "user " + e.User
 }
 
 // Trail is a node's access to the audit trail.
@@ -59,9 +77,9 @@ func New(s *records.Store, maxAge time.Duration, maxBytes int64) *Trail {
 	}
 	for i, k := range Kinds {
 		o := records.WriterOptions{Stream: records.Stream{Name: "audit." + string(k), MaxAge: maxAge, MaxBytes: maxBytes},
-			Pause: 50 * time.Millisecond, Batches: 4}
+			Pause: 50 * time.Millisecond, Buffer: 2 << 20, Patient: true}
 		if i >= slices.Index(Kinds, Declare) {
-			o.Pause, o.Patient = 500*time.Millisecond, true
+			o.Pause = 500 * time.Millisecond
 		}
 		t.Writers = append(t.Writers, s.NewWriter(o))
 	}
@@ -82,12 +100,16 @@ func (t *Trail) Add(e Entry) {
 	}
 	e.Time = time.Now()
 	line, _ := json.Marshal(e) // no field can fail
-	t.Writers[slices.Index(Kinds, e.Kind)].Add(e.Time, func(b []byte) []byte { return append(append(b, line...), '\n') })
+	w := t.Writers[slices.Index(Kinds, e.Kind)]
+	w.Add(e.tenant(), e.Time, func(b *records.Batch) { b.Entries = append(append(b.Entries, line...), '\n') })
+	if e.Address != "" && (e.Kind == Purge || e.Kind == Delete || e.Kind == Change) {
+		w.Insist() // it should outlive this node's disk
+	}
 }
 
 // Refused records a refused login. t may be nil.
 func (t *Trail) Refused(user, address, protocol string, cause error) {
-	t.Add(Entry{Kind: Refusal, Action: "Login", User: user, Address: address, Protocol: protocol, Error: cause.Error()})
+	t.Add(Entry{Kind: Refusal, Action: login, User: user, Address: address, Protocol: protocol, Error: cause.Error()})
 }
 
 // Query selects the entries that match all fields that are set.
@@ -127,7 +149,7 @@ func (t *Trail) Find(ctx context.Context, q Query) (Result, error) {
 		if q.Kind != "" && q.Kind != kind {
 			continue
 		}
-		gaps, err := w.Scan(ctx, q.Since.Add(-records.ClockSkew), func(node string, entries []byte) {
+		gaps, err := w.Scan(ctx, "", q.Since.Add(-records.ClockSkew), func(node string, entries []byte) {
 			for line := range bytes.Lines(entries) {
 				if e := (Entry{Kind: kind, Node: node}); json.Unmarshal(line, &e) == nil && q.matches(&e) {
 					r.Entries = append(r.Entries, e)

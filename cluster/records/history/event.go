@@ -26,6 +26,7 @@ const (
 	Purged
 	Removed
 	Released
+	exclusiveTo // no event, see encoder
 )
 
 var kindNames = [...]string{"unknown", "published", "unroutable", "enqueued", "refused", "duplicate", "delivered", "acked", "rejected",
@@ -51,6 +52,9 @@ type Source struct {
 	Detail  string
 	queueID uint64 // without a queue, an id that the vhost owns
 	keep    time.Duration
+	// exclusive is that of the queue. Only the queue's node knows its owner, an auth.Identity.Key.
+	exclusive bool
+	owner     string
 }
 
 func (s *Source) texts() [6]*string {
@@ -74,7 +78,8 @@ type entry struct {
 
 // encoder writes the entries of a batch. Each is its kind, the number of its Source, the time since
 // the entry before, first, count and the texts of its Message. A Source is written before its first
-// use. Numbers are varints, and texts follow their lengths.
+// use. Numbers are varints, and texts follow their lengths. The Source of an exclusive queue is
+// followed by an entry exclusiveTo, with the owner as its Exchange, which older releases ignore.
 type encoder struct {
 	sources map[Source]uint64
 	last    Source // and its number, which spares most lookups
@@ -95,10 +100,17 @@ func (c *encoder) append(b []byte, s *Source, e *entry) []byte {
 			for _, t := range s.texts() {
 				b = appendText(b, *t)
 			}
+			if s.exclusive {
+				b = c.appendEntry(b, number, &entry{kind: exclusiveTo, micros: e.micros, Message: Message{Exchange: []byte(s.owner)}})
+			}
 		}
 		c.last, c.number = *s, number
 	}
-	b = binary.AppendVarint(binary.AppendUvarint(append(b, byte(e.kind)), c.number), e.micros-c.micros)
+	return c.appendEntry(b, c.number, e)
+}
+
+func (c *encoder) appendEntry(b []byte, source uint64, e *entry) []byte {
+	b = binary.AppendVarint(binary.AppendUvarint(append(b, byte(e.kind)), source), e.micros-c.micros)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, e.first), e.count)
 	for _, t := range e.texts() {
 		b = appendText(b, *t)
@@ -159,7 +171,11 @@ func decode(batch []byte, visit func(*Source, *entry)) bool {
 		if d.at > len(batch) || source >= uint64(len(sources)) {
 			return false
 		}
-		visit(&sources[source], &e)
+		if s := &sources[source]; e.kind == exclusiveTo {
+			s.exclusive, s.owner = true, string(e.Exchange)
+		} else {
+			visit(s, &e)
+		}
 	}
 	return d.at == len(batch)
 }

@@ -31,28 +31,28 @@ func streamFor(keep time.Duration) int {
 type Recorder struct {
 	rules atomic.Pointer[rules] // nil unless a policy asks for history
 	state func() *meta.State
-	store *records.Store
+	owner func(*meta.Queue) string
 
-	records.Writers                       // by stream
-	encoders        [len(streams)]encoder // each is guarded by its Writer
+	records.Writers // by stream
 }
 
-// New returns a Recorder without policies. maxBytes bounds each stream.
-func New(s *records.Store, state func() *meta.State, maxBytes int64) *Recorder {
-	r := &Recorder{state: state, store: s}
+// New returns a Recorder without policies. maxBytes bounds each stream. owner returns the
+// auth.Identity.Key of the user of an exclusive queue, or "" if this node does not know it.
+func New(s *records.Store, state func() *meta.State, owner func(*meta.Queue) string, maxBytes int64) *Recorder {
+	r := &Recorder{state: state, owner: owner}
 	for _, stream := range streams {
 		stream.MaxBytes = maxBytes
-		r.Writers = append(r.Writers, s.NewWriter(records.WriterOptions{Stream: stream, Pause: 250 * time.Millisecond, Batches: 32}))
+		r.Writers = append(r.Writers, s.NewWriter(records.WriterOptions{Stream: stream, Pause: 250 * time.Millisecond, Buffer: 16 << 20, Tenants: tenants}))
 	}
 	return r
 }
 
 // Follow applies the policies of s, which compiled holds by vhost.
 func (r *Recorder) Follow(s *meta.State, compiled map[string]*policy.Live) {
-	next := &rules{policies: map[string]*policy.Live{}, cache: map[object]time.Duration{}}
+	next := &rules{policies: map[string]*policy.Live{}, tenants: map[string]string{}, cache: map[object]time.Duration{}}
 	for p := range s.Policies() {
 		if next.policies[p.VHost] == nil && Asked(p) > 0 {
-			next.policies[p.VHost] = compiled[p.VHost]
+			next.policies[p.VHost], next.tenants[p.VHost] = compiled[p.VHost], tenantOf(s.VHostIdentity(p.VHost))
 		}
 	}
 	if len(next.policies) == 0 {
@@ -63,13 +63,13 @@ func (r *Recorder) Follow(s *meta.State, compiled map[string]*policy.Live) {
 
 // Restarted notes a gap in each stream that the node's previous run may have had events for.
 func (r *Recorder) Restarted() {
-	for i, s := range streams {
-		used := r.store.Exists(s.Name)
+	for i, w := range r.Writers {
+		used := w.Used()
 		for p := range r.state().Policies() {
 			used = used || r.OnIn(p.VHost) && Asked(p) > 0 && streamFor(Asked(p)) == i
 		}
 		if used {
-			r.Writers[i].Restarted()
+			w.Restarted()
 		}
 	}
 }
@@ -95,16 +95,26 @@ func (r *Recorder) source(q *meta.Queue, by Client, detail string) Source {
 	if q == nil || q.ID == 0 || q.Type == meta.TypeStore {
 		return Source{}
 	}
-	return Source{q.VHost, q.Name, by, detail, q.ID, r.rules.Load().keep(object{q.VHost, q.Name, q.Type})}
+	s := Source{q.VHost, q.Name, by, detail, q.ID, r.rules.Load().keep(object{q.VHost, q.Name, q.Type}), q.Exclusive, ""}
+	if q.Exclusive {
+		s.owner = r.owner(q)
+	}
+	return s
 }
 
 // add records an event unless its source has no history.
 func (r *Recorder) add(now time.Time, s *Source, e entry) {
-	if s.keep > 0 {
-		i := streamFor(s.keep)
-		e.micros = now.UnixMicro()
-		r.Writers[i].Add(now, func(b []byte) []byte { return r.encoders[i].append(b, s, &e) })
+	rules := r.rules.Load()
+	if s.keep == 0 || rules == nil {
+		return
 	}
+	e.micros = now.UnixMicro()
+	r.Writers[streamFor(s.keep)].Add(rules.tenants[s.VHost], now, func(b *records.Batch) {
+		if b.Encoder == nil {
+			b.Encoder = new(encoder)
+		}
+		b.Entries = b.Encoder.(*encoder).append(b.Entries, s, &e)
+	})
 }
 
 // addRange records an event of the messages at some offsets.

@@ -2,6 +2,7 @@ package history
 
 import (
 	"encoding/json"
+	"fmt"
 	"sync"
 	"time"
 
@@ -24,6 +25,17 @@ func parseAge(text string) time.Duration {
 	return time.Duration(min(ms, policy.MaxHistory.Milliseconds())) * time.Millisecond
 }
 
+// tenantOf names the share of a vhost, which a later one of the same name does not inherit.
+func tenantOf(v meta.VHostIdentity) string { return fmt.Sprintf("%d %s", v.ID, v.Name) }
+
+// tenants implements records.WriterOptions.Tenants.
+func tenants(s *meta.State) (list []string) {
+	for v := range s.VHosts() {
+		list = append(list, tenantOf(v.Identity()))
+	}
+	return list
+}
+
 // object is a queue of some type, or an exchange if that is empty.
 type object struct{ vhost, name, queueType string }
 
@@ -33,6 +45,7 @@ const maxCached = 1 << 16
 // rules say how long the history of each object is kept. They are replaced when a policy changes.
 type rules struct {
 	policies map[string]*policy.Live // of the vhosts that have history
+	tenants  map[string]string       // of the same, see tenantOf
 
 	mu    sync.RWMutex
 	cache map[object]time.Duration

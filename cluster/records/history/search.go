@@ -18,6 +18,7 @@ const maxHits = 5000
 type Query struct {
 	VHost                    meta.VHostIdentity
 	MessageID, CorrelationID string
+	Reader                   *Reader // nil shows all
 }
 
 func (q *Query) matches(m *Message) bool {
@@ -57,12 +58,12 @@ type search struct {
 	hits    []hit
 }
 
-// Find searches what all nodes have stored. It checks no permission.
+// Find searches what all nodes have stored.
 func (r *Recorder) Find(ctx context.Context, q Query) (Result, error) {
 	s := &search{Query: q, offsets: map[uint64][]uint64{}}
 	id, intact := []byte(cmp.Or(q.MessageID, q.CorrelationID)), true
 	for _, w := range r.Writers {
-		gaps, err := w.Scan(ctx, time.Time{}, func(_ string, batch []byte) {
+		gaps, err := w.Scan(ctx, tenantOf(q.VHost), time.Time{}, func(_ string, batch []byte) {
 			if bytes.Contains(batch, id) {
 				intact = decode(batch, s.locate) && intact
 			}
@@ -72,7 +73,7 @@ func (r *Recorder) Find(ctx context.Context, q Query) (Result, error) {
 		}
 	}
 	for i := 0; i < len(r.Writers) && s.found > 0; i++ {
-		_, err := r.Writers[i].Scan(ctx, s.first.Add(-records.ClockSkew), func(node string, batch []byte) {
+		_, err := r.Writers[i].Scan(ctx, tenantOf(q.VHost), s.first.Add(-records.ClockSkew), func(node string, batch []byte) {
 			intact = decode(batch, func(from *Source, e *entry) { s.collect(node, from, e) }) && intact
 		})
 		if err != nil {
@@ -86,9 +87,10 @@ func (r *Recorder) Find(ctx context.Context, q Query) (Result, error) {
 	return s.Result, nil
 }
 
-// wants reports whether e has the id, and is not too old.
+// wants reports whether e has the id, is not too old, and may be shown.
 func (s *search) wants(from *Source, e *entry) bool {
-	return s.matches(&e.Message) && from.VHost == s.VHost.Name && s.current(from, time.UnixMicro(e.micros))
+	return s.matches(&e.Message) && from.VHost == s.VHost.Name && s.current(from, time.UnixMicro(e.micros)) &&
+		(s.Reader == nil || s.Reader.sees(from, &e.Message))
 }
 
 func (s *search) current(from *Source, at time.Time) bool {
