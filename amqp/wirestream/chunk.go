@@ -72,6 +72,17 @@ type Chunk struct {
 	Size     int    // bytes of the entries
 	// Committed is the id of the stream's last chunk. Only version 2 carries it.
 	Committed uint64
+	// Trailer is the result of TrailerLen. No trailer is sent.
+	Trailer uint32
+}
+
+// TrailerLen returns the bytes in which RabbitMQ stores the sequence of a publisher behind a chunk:
+// a type, a length, the reference and a publishing id.
+func TrailerLen(reference []byte) uint32 {
+	if len(reference) == 0 {
+		return 0
+	}
+	return uint32(2 + len(reference) + 8)
 }
 
 const (
@@ -94,7 +105,7 @@ func AppendDeliver(b []byte, version uint16, subscription uint8, c *Chunk) []byt
 	b = be.AppendUint64(b, c.First)
 	b = be.AppendUint32(b, c.CRC)
 	b = be.AppendUint32(b, uint32(c.Size))
-	return be.AppendUint64(b, 0) // no trailer and no Bloom filter
+	return be.AppendUint32(be.AppendUint32(b, c.Trailer), 0) // no Bloom filter
 }
 
 // Deliver reads the fields of a Deliver frame.
@@ -107,6 +118,7 @@ func (f *Frame) Deliver() (subscription uint8, c Chunk, entries []byte) {
 	c.Entries, c.Messages, c.Time = f.Uint16(), f.Uint32(), int64(f.Uint64())
 	f.Take(8)
 	c.First, c.CRC, c.Size = f.Uint64(), f.Uint32(), int(f.Uint32())
-	f.Take(8)
+	c.Trailer = f.Uint32()
+	f.Take(4)
 	return subscription, c, f.Take(c.Size)
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -62,8 +63,9 @@ func (r *rig) address() string { return r.server.Addrs(Service, false)[0].String
 // peer is a client that notes what the server sends unasked, one line for each message or frame.
 type peer struct {
 	*client.Conn
-	t      testing.TB
-	events chan string
+	t       testing.TB
+	events  chan string
+	trailer atomic.Uint32 // of the last chunk
 }
 
 func (r *rig) dial() *peer { return r.dialAs("guest") }
@@ -92,6 +94,7 @@ func (p *peer) note(format string, args ...any) {
 }
 
 func (p *peer) delivered(_ uint8, c ws.Chunk, entries []byte) {
+	p.trailer.Store(c.Trailer)
 	offset := c.First
 	message := func(m []byte) {
 		p.note("%d=%s", offset, m)

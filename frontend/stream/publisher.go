@@ -164,6 +164,7 @@ func (c *conn) publish(f *ws.Frame) error {
 			return nil
 		}
 		refusal = p.begin()
+		c.keepOrder(p)
 	}
 	for len(f.Rest) > 0 {
 		e := engine.Entry{ID: f.Uint64()}
@@ -191,6 +192,15 @@ func (c *conn) publish(f *ws.Frame) error {
 		}
 	}
 	return nil
+}
+
+// keepOrder pushes what other publishers have gathered for the stream of p, which precedes its entries.
+func (c *conn) keepOrder(p *publisher) {
+	for _, other := range c.packing {
+		if other != p && other.Stream == p.Stream {
+			other.push()
+		}
+	}
 }
 
 func (c *conn) refuse(id uint8, e *engine.Entry, cause error) {

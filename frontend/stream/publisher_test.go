@@ -22,6 +22,9 @@ func TestDeduplication(t *testing.T) {
 	p := r.publisher("ref", "s")
 	equal(t, p.want(ws.OK, ws.QuerySequence, "ref", "s").Uint64(), "0")
 	p.put(0, "a", "b")
+	reader := r.reader("s", first, nil)
+	reader.expect("0=a 1=b")
+	equal(t, reader.trailer.Load(), "13") // as in RabbitMQ 4.2.5
 	p.put(1, "again", "c")
 	p.put(100, "d")
 	r.publisher("ref", "s").put(50, "late")
@@ -171,4 +174,19 @@ func TestBetweenProtocols(t *testing.T) {
 			t.Errorf("got %.200q, want offset %d with its exchange, key and body", m, 2+i)
 		}
 	}
+}
+
+func TestPublishersOfAConnectionKeepTheirOrder(t *testing.T) {
+	t.Parallel()
+	r := start(t, Options{})
+	p := r.publisher("", "s")
+	p.want(ws.OK, ws.DeclarePublisher, uint8(1), "", "s")
+	var frames []byte
+	for i := range byte(4) {
+		frame := publishFrame(1, uint64(i), ws.AppendMessage(nil, []byte{'a' + i}))
+		frame[8] = i % 2 // the publisher
+		frames = append(frames, frame...)
+	}
+	p.raw(frames)
+	r.reader("s", first, nil).expect("0=a 1=b 2=c 3=d")
 }

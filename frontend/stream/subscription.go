@@ -205,7 +205,7 @@ func (c *conn) Send(k *frontend.Consumer, _ uint64, p *queue.Piece) {
 		return
 	}
 	chunk := ws.Chunk{Entries: uint16(packed.Entries), Messages: uint32(packed.Messages), Time: r.Arrived, First: p.First,
-		CRC: packed.CRC, Size: len(packed.Body)}
+		CRC: packed.CRC, Size: len(packed.Body), Trailer: ws.TrailerLen(packed.Reference)}
 	c.mu.Lock()
 	s := c.subscriptionOf(k)
 	s.Delivered += uint64(packed.Messages)
