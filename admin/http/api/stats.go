@@ -71,17 +71,19 @@ func historyOf(samples []*adminv1.Sample) histories {
 	return histories{{Samples: samples}}
 }
 
-// at returns the value at t. It is not known unless all histories go back that far.
-func (h histories) at(t time.Time, of func(*adminv1.Sample) uint64) (sum uint64, known bool) {
+// at returns the value at t. It is not known unless all histories go back that far. The value
+// was true lag before t. A longer gap than one interval means that nothing has changed.
+func (h histories) at(t time.Time, of func(*adminv1.Sample) uint64) (sum uint64, lag time.Duration, known bool) {
 	for _, one := range h {
 		list := one.GetSamples()
 		i := sort.Search(len(list), func(i int) bool { return list[i].GetTime().AsTime().After(t) })
 		if i == 0 {
-			return 0, false
+			return 0, 0, false
 		}
 		sum += of(list[i-1])
+		lag += t.Sub(list[i-1].GetTime().AsTime()) % rates.Interval / time.Duration(len(h))
 	}
-	return sum, len(h) > 0
+	return sum, lag, len(h) > 0
 }
 
 // rate returns the change of a number per second between the last two samples of each node. It is
@@ -105,12 +107,12 @@ func sampled(s span, n uint64, rate float64, h histories, of func(*adminv1.Sampl
 	sum, avgRate := 0.0, 0.0
 	for back := time.Duration(0); back <= s.age; back += s.step {
 		at := now.Truncate(s.step).Add(-back)
-		then, known := h.at(at, of)
+		then, lag, known := h.at(at, of)
 		if !known {
 			break
 		}
 		samples = append(samples, obj("sample", then, "timestamp", at.UnixMilli()))
-		sum, avgRate = sum+float64(then), max(float64(int64(n-then)), 0)/max(now.Sub(at), rates.Interval).Seconds()
+		sum, avgRate = sum+float64(then), max(float64(int64(n-then)), 0)/max(now.Sub(at)+lag, rates.Interval).Seconds()
 	}
 	if len(samples) == 0 {
 		samples, sum = append(samples, obj("sample", n, "timestamp", now.UnixMilli())), float64(n)

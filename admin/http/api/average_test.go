@@ -1,0 +1,30 @@
+package api
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/brokerd/brokerd/admin/rates"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+func TestAverageRateBetweenSamples(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		count := func(at time.Time) uint64 { return uint64(20 * at.Sub(began).Seconds()) }
+		var samples []*adminv1.Sample
+		for ; time.Since(began) < 20*time.Second; time.Sleep(time.Second) {
+			if time.Since(began)%rates.Interval == 0 {
+				samples = append(samples, &adminv1.Sample{Time: timestamppb.Now()})
+			}
+			o := sampled(span{age: 10 * time.Second, step: time.Second}, count(time.Now()), 20, historyOf(samples),
+				func(s *adminv1.Sample) uint64 { return count(s.GetTime().AsTime()) })
+			if got := o.get("avg_rate"); len(samples) > 1 && got != 20.0 {
+				t.Errorf("after %v: %v, want 20", time.Since(began), got)
+			}
+		}
+	})
+}
