@@ -25,6 +25,9 @@ type destination struct {
 var deathHeaders = []string{"x-death", "x-first-death-exchange", "x-first-death-queue", "x-first-death-reason",
 	"x-last-death-exchange", "x-last-death-queue", "x-last-death-reason"}
 
+// countHeaders are the same for a queue with queue.Settings.CountsApart, which always adds the first.
+var countHeaders = []string{"x-acquired-count", "x-delivery-count"}
+
 var errNoLetter = errors.New("it is not a dead letter: no x-death header says where it came from")
 
 // address returns the message to publish for rec.
@@ -55,6 +58,9 @@ func (d destination) address(rec *block.Record) (m frontend.Message, _ error) {
 		}
 	}
 	if d.queue == "" { // a moved dead letter can still be redriven
+		if _, counted := p.Headers.Get(countHeaders[0]); counted {
+			p.Headers = slices.DeleteFunc(p.Headers, func(f wire.Field) bool { return slices.Contains(countHeaders, f.Name) })
+		}
 		p.Headers = slices.DeleteFunc(p.Headers, func(f wire.Field) bool { return slices.Contains(deathHeaders, f.Name) })
 	}
 	if len(p.Headers) == 0 {

@@ -17,7 +17,7 @@ func TestIdle(t *testing.T) {
 			Value: `{"src-uri": "amqp://", "src-queue": "i", "dest-uri": "amqp://", "dest-queue": "o", "dest-properties": {}}`}})
 	must(t, err)
 	idle, err := adminv1.NewPolicyServiceClient(r.local).PutPolicy(ctx, &adminv1.PutPolicyRequest{
-		Policy: &adminv1.Policy{Vhost: "/", Name: "f", Pattern: "^f", Definition: `{"consumer-disconnected-timeout": 1000}`}})
+		Policy: &adminv1.Policy{Vhost: "/", Name: "f", Pattern: "^f", Definition: `{"stream-filter-size-bytes": 32}`}})
 	must(t, err)
 	limit, err := adminv1.NewPolicyServiceClient(r.local).PutPolicy(ctx, &adminv1.PutPolicyRequest{
 		Policy: &adminv1.Policy{Vhost: "/", Name: "l", Pattern: "^l", Definition: `{"max-length": 5, "queue-mode": "lazy"}`}})

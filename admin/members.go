@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -146,23 +147,16 @@ func mergeMembers(views [][]*adminv1.Member, wanted []string) (list []*adminv1.M
 }
 
 func (svc *memberService) ChangeMembers(ctx context.Context, r *adminv1.ChangeMembersRequest) (*adminv1.ChangeMembersResponse, error) {
-	c := cluster.MembersChange{Remove: r.GetChange() == adminv1.MemberChange_MEMBER_CHANGE_REMOVE, Even: r.GetEven(), DryRun: r.GetDryRun()}
-	if r.GetChange() == adminv1.MemberChange_MEMBER_CHANGE_UNSPECIFIED {
-		return nil, violation("change", "want add or remove")
+	change := svc.changeOnNode
+	if r.GetCount() > 0 {
+		change = svc.growToCount
 	}
-	n, err := svc.broker.Cluster().FindNode(r.GetNode())
+	changed, err := change(ctx, r)
 	if err != nil {
-		return nil, toStatus(err)
-	}
-	if c.Node = n.Name; !c.Remove && (!svc.broker.Cluster().Reachable(n.Name) || n.Draining) {
-		return nil, status.Errorf(codes.FailedPrecondition, "node '%s' cannot get copies of queues: it is down or being drained",
-			svc.broker.Cluster().NodeName(n.Name))
-	}
-	if c.Wanted, err = svc.wantedQueues(r); err != nil {
 		return nil, err
 	}
 	out := &adminv1.ChangeMembersResponse{}
-	for _, g := range svc.broker.ChangeMembers(actor(ctx), c) {
+	for _, g := range changed {
 		if g.Err != nil && r.GetName() != "" {
 			return nil, toStatus(g.Err)
 		}
@@ -179,6 +173,59 @@ func (svc *memberService) ChangeMembers(ctx context.Context, r *adminv1.ChangeMe
 		return strings.Compare(keyOf(x.Vhost, x.Name), keyOf(y.Vhost, y.Name))
 	})
 	return out, nil
+}
+
+func (svc *memberService) changeOnNode(ctx context.Context, r *adminv1.ChangeMembersRequest) ([]cluster.ChangedMembers, error) {
+	c := cluster.MembersChange{Remove: r.GetChange() == adminv1.MemberChange_MEMBER_CHANGE_REMOVE, Even: r.GetEven(), DryRun: r.GetDryRun()}
+	if r.GetChange() == adminv1.MemberChange_MEMBER_CHANGE_UNSPECIFIED {
+		return nil, violation("change", "want add or remove")
+	}
+	n, err := svc.broker.Cluster().FindNode(r.GetNode())
+	if err != nil {
+		return nil, toStatus(err)
+	}
+	if c.Node = n.Name; !c.Remove && (!svc.broker.Cluster().Reachable(n.Name) || n.Draining) {
+		return nil, status.Errorf(codes.FailedPrecondition, "node '%s' cannot get copies of queues: it is down or being drained",
+			svc.broker.Cluster().NodeName(n.Name))
+	}
+	if c.Wanted, err = svc.wantedQueues(r); err != nil {
+		return nil, err
+	}
+	return svc.broker.ChangeMembers(actor(ctx), c), nil
+}
+
+// growToCount offers each available node, the least used first, to the queues that are still short.
+// It returns the last change of each queue.
+func (svc *memberService) growToCount(ctx context.Context, r *adminv1.ChangeMembersRequest) ([]cluster.ChangedMembers, error) {
+	if r.GetChange() != adminv1.MemberChange_MEMBER_CHANGE_ADD || r.GetNode() != "" || r.GetDryRun() {
+		return nil, violation("count", "want it only with add, and without node and dry_run")
+	}
+	wanted, err := svc.wantedQueues(r)
+	if err != nil {
+		return nil, err
+	}
+	s, copies, short := svc.broker.State(), map[string]int{}, map[uint64]bool{}
+	for q := range s.AllQueues() {
+		if g := s.ReplicaGroup(q.Group); g != nil {
+			short[q.ID] = wanted(q) && !q.IsStream() && len(g.Members) < int(r.GetCount()) && (!r.GetEven() || len(g.Members)%2 == 0)
+			for _, node := range g.Members {
+				copies[node]++
+			}
+		}
+	}
+	last := map[uint64]cluster.ChangedMembers{}
+	for _, n := range slices.SortedStableFunc(s.Nodes(), func(a, b *meta.Node) int { return copies[a.Name] - copies[b.Name] }) {
+		if n.Draining || !svc.broker.Cluster().Reachable(n.Name) {
+			continue
+		}
+		for _, g := range svc.broker.ChangeMembers(actor(ctx), cluster.MembersChange{Node: n.Name, Wanted: func(q *meta.Queue) bool { return short[q.ID] }}) {
+			for _, q := range g.Queues {
+				short[q.ID] = len(g.Members) < int(r.GetCount())
+				last[q.ID] = cluster.ChangedMembers{Queues: []*meta.Queue{q}, Members: g.Members, Err: g.Err}
+			}
+		}
+	}
+	return slices.Collect(maps.Values(last)), nil
 }
 
 func (svc *memberService) wantedQueues(r *adminv1.ChangeMembersRequest) (func(*meta.Queue) bool, error) {

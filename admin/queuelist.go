@@ -178,6 +178,7 @@ func (l *queueLister) sketchQueue(out *adminv1.Queue, q *indexed, needs statKind
 		out.MessageBytesReady, out.MessageBytesUnacknowledged, out.MessagesPersistent, out.MessageBytesPersistent = 0, 0, 0, 0
 		out.MessagesInMemory, out.MessageBytesInMemory = 0, 0
 		out.MessageBytesDlx, out.MessagesReadyReturned, out.MessagesReadyHigh = 0, 0, 0
+		out.MessagesByPriority, out.NextDelayedMs, out.LastDelayedMs = nil, 0, 0
 	}
 }
 
@@ -312,6 +313,7 @@ func (l *queueLister) addBytes(q *adminv1.Queue) {
 	q.MessagesPersistent, q.MessageBytesPersistent = uint64(c.Persistent), uint64(c.PersistentBytes)
 	q.MessagesInMemory, q.MessageBytesInMemory = uint64(c.Resident), uint64(c.ResidentBytes)
 	q.MessageBytesDlx, q.MessagesReadyReturned, q.MessagesReadyHigh = uint64(c.LetterBytes), uint64(c.Returned), uint64(c.High)
+	q.MessagesByPriority, q.NextDelayedMs, q.LastDelayedMs = c.ByPriority, c.NextDelayed, c.LastDelayed
 }
 
 // gaugeOf returns the gauge of a queue, nil if there is none.

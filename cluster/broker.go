@@ -99,6 +99,8 @@ type Options struct {
 	// TwoPriorities sets meta.Queue.TwoPriorities for the quorum queues without x-max-priority that
 	// are declared through this node.
 	TwoPriorities bool
+	// Rabbit43 asks for the behaviour of RabbitMQ 4.3; see Broker.Rabbit43.
+	Rabbit43 bool
 	// GroupSize is the default number of replicas of a quorum queue; DefaultGroupSize if 0.
 	GroupSize int
 	// Groups configures the Raft groups of queues. Its ScrubInterval applies to the metadata too.

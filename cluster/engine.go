@@ -99,6 +99,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.ID, o.Name, o.Durable, o.AutoDelete = q.ID, q.Name, q.Durable, q.AutoDelete
 	o.Memory, o.Turns, o.Logger = b.opts.Memory, &b.turns, b.messageLog()
 	o.MaxPriority, o.TwoPriorities, o.SingleActive = set.MaxPriority, q.TwoPriorities, set.SingleActiveConsumer
+	o.StrictPriorities = q.StrictPriorities
 	o.Settings, o.Deduplication = engineSettings(q, set), set.Deduplication()
 	o.OnUnused = func() { b.deleter.unused(e) }
 	o.OnExpired = func(h *queue.Queue) { b.deleter.expired(q, h) }

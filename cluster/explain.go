@@ -133,7 +133,7 @@ func explainBinding(x *routing.Exchange, b *meta.Binding, m *exchange.Message, l
 		return out
 	}
 	switch t.Name {
-	case exchange.Direct, exchange.Fanout, exchange.Topic, exchange.Headers:
+	case exchange.Direct, exchange.Fanout, exchange.Topic, exchange.Headers, exchange.JMSTopic:
 		only := t.New(x.Def.Arguments).With(exchange.Binding{Key: b.RoutingKey, Arguments: b.Arguments, To: probeDestination{}})
 		out.Matched = len(only.Match(nil, m)) > 0
 		out.Why = reason(t.Name, b, m, out.Matched)
@@ -162,6 +162,8 @@ func reason(kind string, b *meta.Binding, m *exchange.Message, matched bool) str
 			verb = "matches"
 		}
 		return fmt.Sprintf("the routing key '%s' %s the pattern '%s'", m.Key, verb, b.RoutingKey)
+	case exchange.JMSTopic:
+		return fmt.Sprintf("the selector %s true of the headers", not)
 	case exchange.Headers:
 		args, _ := wire.ParseTable(b.Arguments)
 		mode := "all"

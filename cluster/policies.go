@@ -201,6 +201,7 @@ func (p *policies) settingsOf(q *meta.Queue) (*policy.Settings, *[2]string) {
 	}
 	set, _ := policy.QueueSettings(args, effective)
 	set.RequeueToBack, set.Paused = p.requeueToBack, q.Paused
+	p.rules.Adapt(&set, q)
 	if effective.Policy == "" && effective.OperatorPolicy == "" {
 		return p.shared(set), nil // the common case needs no memory for names
 	}

@@ -192,11 +192,13 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 		Durable:    s.Durable && !s.Exclusive,
 		AutoDelete: s.AutoDelete,
 		Exclusive:  s.Exclusive,
+		Creator:    a.user.Name,
 		Arguments:  s.Arguments.Encode(),
 	}
 	// MQTT has no priorities, and promises the order of a topic.
 	if _, own := s.Arguments.Get("x-max-priority"); !own && kind == typeQuorum && declared.Role() == meta.RoleOrdinary {
-		declared.TwoPriorities = a.broker.opts.TwoPriorities && a.broker.State().Knows(meta.FeatureTwoPriorities)
+		declared.StrictPriorities = a.broker.Rabbit43()
+		declared.TwoPriorities = !declared.StrictPriorities && a.broker.opts.TwoPriorities && a.broker.State().Knows(meta.FeatureTwoPriorities)
 	}
 	propose := func() (meta.Result, error) { return a.propose(meta.DeclareQueue{Queue: declared}) }
 	if declared.Exclusive {

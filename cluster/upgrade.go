@@ -13,10 +13,14 @@ import (
 // Adopted reports whether this node has a changed behaviour. It never blocks.
 func (b *Broker) Adopted(c upgrade.Change) bool { return b.opts.Explicit.Has(c, b.State()) }
 
+// Rabbit43 reports whether this node follows RabbitMQ 4.3 where that contradicts 4.2. It never blocks.
+func (b *Broker) Rabbit43() bool { return b.opts.Rabbit43 && b.Adopted(upgrade.Rabbit43) }
+
 // PolicyRules returns the rules by which this node applies the policies of s.
 func (b *Broker) PolicyRules(s *meta.State) policy.Rules {
 	return policy.Rules{Strict: b.opts.StrictPolicies && b.opts.Explicit.Has(upgrade.StrictPolicies, s),
-		SessionsByPrefix: !upgrade.SessionPolicies.In(s)}
+		SessionsByPrefix: !upgrade.SessionPolicies.In(s), Rabbit43: b.opts.Rabbit43 && upgrade.Rabbit43.In(s),
+		IgnoresDisconnects: !upgrade.DisconnectedTimeout.In(s)}
 }
 
 func (b *Broker) topicRules(s *meta.State) convert.TopicRules {
@@ -41,7 +45,7 @@ func (b *Broker) followBehaviour(s *meta.State) (changed bool) {
 // SurveyUpgrade returns a Survey that still lacks its functions.
 func (b *Broker) SurveyUpgrade() *upgrade.Survey {
 	s := b.State()
-	return &upgrade.Survey{State: s, Policies: b.PolicyRules(s), NewPolicies: policy.Rules{Strict: b.opts.StrictPolicies},
+	return &upgrade.Survey{State: s, Policies: b.PolicyRules(s), NewPolicies: policy.Rules{Strict: b.opts.StrictPolicies, Rabbit43: b.opts.Rabbit43},
 		Sparkplug: b.opts.Topics.Sparkplug}
 }
 

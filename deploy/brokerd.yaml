@@ -20,7 +20,7 @@ amqp:
 #  mechanisms: [AMQPLAIN, PLAIN, EXTERNAL, ANONYMOUS]
 ## The server property product. Some clients switch features by it.
 #  product: RabbitMQ
-## The server property version. Some clients switch features by it.
+## The server property version. Some clients switch features by it. From 4.3.0 on it also selects [the behaviour of RabbitMQ 4.3](rabbitmq-4.3.md). It must be the same on all nodes.
 #  version: 4.2.0
 ## Channels per connection.
 #  channel_max: 2047

@@ -14,7 +14,7 @@ import (
 // The acknowledgement timeout (docs/behaviour.md 11.18) is the first that is set of: the consumer's
 // argument, the smaller of the queue's argument and its current policies, and
 // Options.ConsumerTimeout. 0 means no limit. A lease (lease.go) has the same sources but the last,
-// and replaces the timeout.
+// and replaces the timeout. For RabbitMQ 4.3, see acktimeout_release.go.
 
 // ackWatch estimates the age of a channel's unacknowledged deliveries. Deliveries carry no
 // timestamp. Instead each check records the next delivery tag in a mark, and all lower tags are at
@@ -42,8 +42,11 @@ const (
 	maxAckMarks = 256
 )
 
-// ackLimit is the time that a client has to settle a delivery. At most one field is not 0.
-type ackLimit struct{ timeout, lease time.Duration }
+// ackLimit is the time that a client has to settle a delivery. At most one of the times is not 0.
+type ackLimit struct {
+	timeout, lease time.Duration
+	releases       bool // the lease stands for a consumer timeout of RabbitMQ 4.3
+}
 
 // interval returns how often to check. A delivery waits up to one interval for its mark and one for
 // the check, so a lease ends up to a tenth late.
@@ -110,13 +113,19 @@ func (d *Deliveries) limitOf(p ackTimeoutKey) ackLimit {
 			lease = c.lease
 		}
 	}
+	limit := time.Duration(min(timeout, maxExpiration)) * time.Millisecond
+	if timeout < 0 {
+		limit = max(0, d.c.opts.ConsumerTimeout)
+	}
 	switch {
 	case lease > 0:
 		return ackLimit{lease: time.Duration(lease) * time.Millisecond}
-	case timeout < 0:
-		return ackLimit{timeout: max(0, d.c.opts.ConsumerTimeout)}
+	case limit == 0 || !d.c.Rabbit43() || p.consumer != nil && p.consumer.unleased:
+		return ackLimit{timeout: limit}
+	case d.c.Access.IsQuorum(p.handle.ID()):
+		return ackLimit{lease: limit, releases: true}
 	}
-	return ackLimit{timeout: time.Duration(min(timeout, maxExpiration)) * time.Millisecond}
+	return ackLimit{}
 }
 
 // ReviewAckLimits applies changed policies to all channels, whose next checks may be a minute away.
@@ -202,7 +211,14 @@ func (d *Deliveries) checkAcks() {
 	for p := range tags {
 		limits[p] = d.limitOf(p)
 	}
-	d.requeue(d.enforce(limits, time.Now()))
+	ended := d.enforce(limits, time.Now())
+	for p, set := range ended {
+		if limit := limits[p]; limit.releases {
+			delete(ended, p)
+			d.timeOut(p, set, limit.lease)
+		}
+	}
+	d.requeue(ended)
 }
 
 // enforce applies the limits as of now, and plans the next check.
@@ -233,8 +249,7 @@ func (d *Deliveries) enforce(limits map[ackTimeoutKey]ackLimit, now time.Time) e
 				d.c.srv.timeouts.add(TimedOut{p.handle.ID(), 1, now, timeout})
 			}
 			d.stopWatch()
-			d.ch.owner.Fail(wire.Errorf(wire.PreconditionFailed, "delivery acknowledgement on channel %d timed out. Timeout value used: %d ms. "+
-				"This timeout value can be configured, see consumers doc guide to learn more", d.ch.id, timeout.Milliseconds()))
+			d.ch.owner.Fail(d.errTimedOut(timeout))
 			return nil
 		}
 		every = min(every, limit.interval())
@@ -249,6 +264,11 @@ func (d *Deliveries) enforce(limits map[ackTimeoutKey]ackLimit, now time.Time) e
 		return nil
 	}
 	return d.expire(limits, now)
+}
+
+func (d *Deliveries) errTimedOut(timeout time.Duration) error {
+	return wire.Errorf(wire.PreconditionFailed, "delivery acknowledgement on channel %d timed out. Timeout value used: %d ms. "+
+		"This timeout value can be configured, see consumers doc guide to learn more", d.ch.id, timeout.Milliseconds())
 }
 
 // stopWatch ends the watch. mu is held.

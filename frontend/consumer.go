@@ -26,6 +26,7 @@ type Consumer struct {
 	del       *Deliveries
 	quorum    bool          // the queue was a quorum queue when the consumer started
 	relay     bool          // see Subscription.Relay
+	unleased  bool          // see Subscription.Unleased
 	lease     int32         // x-ack-lease in milliseconds, 0 for none, or queue.None for that of the queue
 	timeout   int64         // x-consumer-timeout in milliseconds, or queue.None
 	every     time.Duration // interval of timeout checks; guarded by del.mu
@@ -257,7 +258,7 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	if !m.Unleased && !m.NoAck && args.Reading == nil {
 		c.lease = args.Lease
 	}
-	c.binding = m.Binding
+	c.binding, c.unleased = m.Binding, m.Unleased
 	relay, _ := m.Arguments.Get(RelayArgument)
 	c.relay = (m.Relay || relay.Equal(wire.Bool(true))) && args.Reading == nil
 	c.every = d.limitOf(ackTimeoutKey{h, c}).interval()

@@ -18,6 +18,22 @@ type Gate interface {
 	Credit() int
 }
 
+// Link is a Gate that can tell its client more. Its methods must not block.
+type Link interface {
+	Gate
+	// Released reports that the deliveries from lo to hi have timed out, and go back to their queue.
+	Released(lo, hi uint64)
+	// ActivityChanged reports that the result of c.Activity may have changed.
+	ActivityChanged(c *Consumer)
+}
+
+// ActivityChanged implements queue.ActivityReceiver.
+func (c *Consumer) ActivityChanged(*queue.Consumer, queue.Activity) {
+	if link, ok := c.Gate.(Link); ok {
+		link.ActivityChanged(c)
+	}
+}
+
 // QueueID returns the id of the consumer's queue.
 func (c *Consumer) QueueID() uint64 { return c.handle.ID() }
 

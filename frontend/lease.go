@@ -165,7 +165,9 @@ func (d *Deliveries) expire(limits map[ackTimeoutKey]ackLimit, now time.Time) ex
 			}
 			ended[key].Add(e.offsets(lo, hi))
 			d.tally.settled(c, n)
-			d.c.stats.leasesExpired.Add(n)
+			if !limits[key].releases {
+				d.c.stats.leasesExpired.Add(n)
+			}
 			l.end(c, lo, hi)
 			l.late.list = slices.Insert(l.late.list, l.late.from(lo), delivery{first: lo, n: uint32(n), left: uint32(n), consumer: c, sent: e.sent})
 			if c != nil {
@@ -175,6 +177,9 @@ func (d *Deliveries) expire(limits map[ackTimeoutKey]ackLimit, now time.Time) ex
 				}
 				l.overdue[c].late += int(n)
 				l.overdue[c].rests = now.Add(leaseRest)
+				if limits[key].releases {
+					l.overdue[c].suspend(c, lo, hi)
+				}
 			}
 		})
 	}
@@ -206,14 +211,7 @@ func (d *Deliveries) requeue(ended expiry) {
 		return
 	}
 	for key, set := range ended {
-		s := &queue.Settlement{Handle: key.handle, Outcome: queue.Abandon, Ranges: set.Take()}
-		if key.consumer != nil {
-			s.Consumer = &key.consumer.Consumer
-		}
-		for _, r := range s.Ranges {
-			d.traceSettled(key.handle, key.consumer, r, s.Outcome, "the lease has ended")
-		}
-		key.handle.Settle(s)
+		d.giveBack(key, set, queue.Abandon, "the lease has ended")
 	}
 	time.AfterFunc(leaseRest, func() {
 		d.mu.Lock()
@@ -221,4 +219,15 @@ func (d *Deliveries) requeue(ended expiry) {
 		d.mu.Unlock()
 		wakeAll(wake)
 	})
+}
+
+func (d *Deliveries) giveBack(key ackTimeoutKey, set *offsets.Set, how queue.Outcome, why string) {
+	s := &queue.Settlement{Handle: key.handle, Outcome: how, Ranges: set.Take()}
+	if key.consumer != nil {
+		s.Consumer = &key.consumer.Consumer
+	}
+	for _, r := range s.Ranges {
+		d.traceSettled(key.handle, key.consumer, r, s.Outcome, why)
+	}
+	key.handle.Settle(s)
 }

@@ -47,6 +47,8 @@ type Options struct {
 	QueueWait time.Duration
 	// Explicit names the changed behaviours that apply before the cluster adopts them.
 	Explicit upgrade.Explicit
+	// Rabbit43 is cluster.Broker.Rabbit43. Nil means false.
+	Rabbit43 func() bool
 	// CloseTimeout bounds the wait for the client's part of closing the connection; the heartbeat
 	// interval does, too, when it is shorter. Default: 30 s.
 	CloseTimeout time.Duration

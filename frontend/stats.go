@@ -30,7 +30,7 @@ type Stats struct {
 	QueuesDeclared uint64 // declarations answered, whether the queue was there or not
 
 	LeasesExpired, LeasesExtended uint64
-	ConsumerTimeouts              uint64 // channels that the consumer timeout has closed
+	ConsumerTimeouts              uint64 // times that the consumer timeout has struck
 }
 
 // stats are one protocol's counters. Padding keeps those of different goroutines on different cache

@@ -126,7 +126,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	s, group := n.broker.State(), n.broker.Meta()
 	m := &metrics.Snapshot{
 		Node: n.cfg.Node.Name, Cluster: n.broker.ClusterName(), ClusterID: n.broker.Cluster().ID(),
-		Release: Release, Compatible: n.cfg.AMQP.Version, Ready: n.notReady() == "",
+		Release: Release, Compatible: n.cfg.AMQP.Version, Rabbit43: n.broker.Rabbit43(), Ready: n.notReady() == "",
 		Server: n.server.Stats(), Latencies: n.server.Latencies(), Protocols: n.server.ProtocolStats(), Uptime: time.Since(n.began), Broker: n.broker.Stats(), MQTT: n.broker.MQTTStats(), Store: n.store.Stats(),
 		Queues: metrics.Sum(n.broker.LedQueues()), Quorum: n.broker.Leaders().Replicas().Stats(), WithoutMajority: n.broker.WithoutMajority(),
 		Exchanges: s.NumExchanges(), Bindings: s.NumBindings(), ClusterQueues: s.NumQueues(), UpgradeUnfinished: s.Behaviour() != meta.NewestRelease,

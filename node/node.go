@@ -37,6 +37,7 @@ import (
 	"github.com/brokerd/brokerd/internal/certs"
 	"github.com/brokerd/brokerd/internal/contain"
 	"github.com/brokerd/brokerd/internal/invariant"
+	"github.com/brokerd/brokerd/internal/release"
 	"github.com/brokerd/brokerd/internal/socket"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/node/config"
@@ -174,6 +175,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	n.adminPeers = admin.NewPeerServices()
 	if links != nil {
 		n.adminPeers.Register(links.Server())
+		links.OnTool(n.serveTool)
 	}
 	pprof.SetGoroutineLabels(metadataLabels)
 	replicas := cfg.Quorum.Settings
@@ -195,6 +197,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		StrictPolicies: cfg.Queue.StrictPolicies,
 		RequeueToBack:  cfg.Queue.QuorumRequeue == config.RequeueBack,
 		TwoPriorities:  cfg.Queue.QuorumPriorities == config.TwoPriorities,
+		Rabbit43:       release.Rabbit43(cfg.AMQP.Version),
 		Groups:         replicas,
 		Opened:         n.clustered.Store, Machine: cfg.Machine,
 		Meta: meta.Options{
@@ -241,6 +244,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	}
 	o := serverOptions(cfg)
 	o.Rules = n.clientRules
+	o.Rabbit43 = n.broker.Rabbit43
 	o.NodeID, o.History, o.Audit = n.dir.NodeID(), n.broker.History(), n.broker.Audit()
 	if n.spans = spans.New(ctx, cfg.Node.Name, Release, n.broker.State, log); n.spans != nil {
 		o.Spans = n.spans

@@ -81,6 +81,8 @@ type Target struct {
 	Plaintext bool
 	// Machine has the socket.
 	Machine machine.Machine
+	// Tunnel, if set, opens a connection to the socket of the node at the only address.
+	Tunnel func(context.Context) (net.Conn, error)
 }
 
 // Local reports whether the target is the socket of the node on this machine.
@@ -146,6 +148,9 @@ func (t Target) Dial() (*grpc.ClientConn, error) {
 		grpc.WithUserAgent("brokerctl"),
 		grpc.WithDisableServiceConfig(),
 	}
+	if t.Tunnel != nil {
+		return dialThrough(t.Tunnel, options)
+	}
 	if t.Local() {
 		return t.dialSocket(options)
 	}
@@ -189,9 +194,13 @@ func (t Target) dialSocket(options []grpc.DialOption) (*grpc.ClientConn, error) 
 	case err != nil:
 		return nil, &Problem{ExitUnavailable, err}
 	}
+	return dialThrough(func(ctx context.Context) (net.Conn, error) { return dial(ctx, path) }, options)
+}
+
+func dialThrough(dial func(context.Context) (net.Conn, error), options []grpc.DialOption) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///localhost", append(options,
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx, path) }))...)
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx) }))...)
 }
 
 func (t Target) tlsConfig() (*tls.Config, error) {

@@ -75,7 +75,7 @@ func families(s *Snapshot) []family {
 		{"brokerd_leases_expired_total", "", nil, counter, "Deliveries that were requeued because their leases ended.",
 			float64(s.Server.LeasesExpired)},
 		{"brokerd_leases_extended_total", "", nil, counter, "Extensions of leases.", float64(s.Server.LeasesExtended)},
-		{"brokerd_consumer_timeouts_total", "", nil, counter, "Channels that the consumer timeout has closed.",
+		{"brokerd_consumer_timeouts_total", "", nil, counter, "Channels or consumers that the consumer timeout has stopped.",
 			float64(s.Server.ConsumerTimeouts)},
 
 		{"brokerd_queues", "rabbitmq_queues", nil, gauge, "Queues that this node leads.", float64(s.Queues.Queues)},

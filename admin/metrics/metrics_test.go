@@ -340,3 +340,17 @@ func BenchmarkScrape(b *testing.B) {
 		})
 	}
 }
+
+func TestQueuePatterns(t *testing.T) {
+	for query, want := range map[string][2]int{"0000[12]$": {2, 2}, ".*": {10, 10}, "customer": {0, 10}, "orders.of.customer.00003": {1, 1}} {
+		for i, follows43 := range []bool{false, true} {
+			source := world(10)
+			node := source.Snapshot()
+			node.Rabbit43, source.Snapshot = follows43, func() *Snapshot { return node }
+			text := scrape(t, newExporter(t, source).PerObject(false), "/metrics/detailed?family=queue_coarse_metrics&queue="+query)
+			if got := strings.Count(text, "queue_messages_ready{"); got != want[i] {
+				t.Errorf("%s, 4.3 %t: %d queues, want %d", query, follows43, got, want[i])
+			}
+		}
+	}
+}

@@ -62,6 +62,10 @@ func (e *Exporter) PerObject(standalone bool) http.Handler {
 		if v.node == nil {
 			return // the node is starting
 		}
+		if err := v.readPattern(); err != nil {
+			http.Error(w, "parameter queue: "+err.Error(), http.StatusBadRequest)
+			return
+		}
 		var to io.Writer = w
 		if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 			w.Header().Set("Content-Encoding", "gzip")

@@ -63,6 +63,7 @@ type Snapshot struct {
 
 	Node, Cluster, ClusterID string // names, and the cluster's permanent id
 	Release, Compatible      string // own version, and RabbitMQ's that clients are told
+	Rabbit43                 bool   // see cluster.Broker.Rabbit43
 	Ready                    bool   // the node serves
 	UnfitCause, UnfitReason  string // both empty while the node is fit
 

@@ -3,6 +3,7 @@ package metrics
 import (
 	"bufio"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,8 +23,9 @@ type view struct {
 
 	all            bool // every family is wanted
 	families       []string
-	vhosts, queues []string // empty for all
-	limit          int      // objects of one kind, 0 for all
+	vhosts, queues []string       // empty for all
+	pattern        *regexp.Regexp // also selects queues; may be nil
+	limit          int            // objects of one kind, 0 for all
 }
 
 // series is a metric that each object of a kind has. It is a counter if its name ends in _total.
@@ -46,8 +48,29 @@ func (v *view) wantsVHost(name string) bool {
 	return len(v.vhosts) == 0 || slices.Contains(v.vhosts, name)
 }
 
+// maxPattern bounds a regular expression for queues, in bytes.
+const maxPattern = 2000
+
+// readPattern reads a single parameter queue as a regular expression too. Without Snapshot.Rabbit43 it
+// does so only for one that looks like neither a name nor a prefix, and never fails.
+func (v *view) readPattern() (err error) {
+	if v.endpoint != "detailed" || len(v.queues) != 1 {
+		return nil
+	}
+	switch text := v.queues[0]; {
+	case len(text) > maxPattern:
+		err = fmt.Errorf("it is longer than %d bytes", maxPattern)
+	case v.node.Rabbit43 || text == ".*" || strings.ContainsAny(strings.TrimSuffix(text, "*"), `^$|([{*+?\`):
+		v.pattern, err = regexp.Compile(text)
+	}
+	if !v.node.Rabbit43 {
+		return nil
+	}
+	return err
+}
+
 func (v *view) wantsQueue(vhost, name string) bool {
-	return v.wantsVHost(vhost) && (len(v.queues) == 0 || slices.ContainsFunc(v.queues, func(q string) bool {
+	return v.wantsVHost(vhost) && (len(v.queues) == 0 || v.pattern != nil && v.pattern.MatchString(name) || slices.ContainsFunc(v.queues, func(q string) bool {
 		prefix, open := strings.CutSuffix(q, "*")
 		return q == name || open && strings.HasPrefix(name, prefix)
 	}))

@@ -17,7 +17,7 @@ import (
 const encodedType = "amqp-1.0"
 
 // ofDelivery are the annotations that describe a delivery, and that each broker writes itself.
-var ofDelivery = []string{"x-exchange", "x-routing-key", headerFailures, streamOffset, "x-opt-deaths"}
+var ofDelivery = []string{"x-exchange", "x-routing-key", headerFailures, headerReturns, streamOffset, "x-opt-deaths"}
 
 func propertiesOf(encoded []byte) wire.Properties {
 	p, _ := wire.ParseProperties(encoded) // a broker has accepted them

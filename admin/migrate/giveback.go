@@ -15,6 +15,7 @@ import (
 
 const (
 	headerFailures = "x-delivery-count"
+	headerReturns  = "x-acquired-count" // since RabbitMQ 4.3
 	// holdLimit is how long a message that cannot spare a failed delivery waits for the destination.
 	// It is below the shortest consumer timeout, after which RabbitMQ would take the message back.
 	holdLimit = 30 * time.Second
@@ -75,7 +76,7 @@ func (t *transfer) putBack(ctx context.Context, copies []link.Message) error {
 	defer back.close()
 	for i := range copies {
 		m := &copies[i]
-		if err := cmp.Or(m.Edit(func(p *wire.Properties) { removeHeader(p, headerFailures) }), back.address(m)); err != nil {
+		if err := cmp.Or(m.Edit(func(p *wire.Properties) { removeHeader(p, headerFailures); removeHeader(p, headerReturns) }), back.address(m)); err != nil {
 			return err
 		}
 	}

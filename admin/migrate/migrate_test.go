@@ -158,3 +158,26 @@ func TestPlanNamesWhatIsLeftOut(t *testing.T) {
 		t.Errorf("notes: %s", notes)
 	}
 }
+
+func TestPlanWarnsOfVersionsAndHashes(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		version   string
+		follows43 bool
+		want      string
+	}{{"4.2.5", false, ""}, {"4.3.1", true, ""}, {"4.3.1", false, "is 4.3.0"}, {"4.2.5", true, "is 4.2.0"}, {"3.13.7", false, "version 3.13.7"}} {
+		p := plan{MigrationPlan: new(adminv1.MigrationPlan), spec: &spec{Version: c.version}}
+		if p.reviewVersion(c.follows43); len(p.Notes) != min(len(c.want), 1) || !strings.Contains(strings.Join(p.Notes, ""), c.want) {
+			t.Errorf("%+v: %q", c, p.Notes)
+		}
+	}
+	there, err := scripted(t, map[string]string{"exchanges": `[{"vhost":"v","name":"a","type":"x-consistent-hash"},{"vhost":"v","name":"t","type":"topic"},
+		{"vhost":"w","name":"c","type":"x-modulus-hash"},{"vhost":"v","name":"b","type":"x-delayed-message","arguments":{"x-delayed-type":"x-modulus-hash"}}]`}).survey(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := plan{MigrationPlan: new(adminv1.MigrationPlan), spec: &spec{VHosts: []string{"v"}}, there: there}
+	if p.reviewExchanges(); !slices.EqualFunc(p.Notes, []string{"exchange 'a'", "exchange 'b'"}, strings.HasPrefix) {
+		t.Errorf("notes: %q", p.Notes)
+	}
+}

@@ -15,10 +15,12 @@ import (
 	"strings"
 
 	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/internal/release"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -83,6 +85,8 @@ func (s *Service) plan(ctx context.Context, sp *spec, api *management) (_ *plan,
 	if err := p.compare(ctx, s.broker); err != nil {
 		return nil, err
 	}
+	p.reviewVersion(s.broker.Rabbit43())
+	p.reviewExchanges()
 	p.reviewQueues()
 	p.reviewLogins(s.broker)
 	r := s.newRunner(sp)
@@ -265,6 +269,43 @@ func (p *plan) explain(problem *definitions.Problem) string {
 		object += fmt.Sprintf(" in vhost '%s'", e.VHost)
 	}
 	return fmt.Sprintf("%s, %s: %s", section, object, &shown)
+}
+
+// reviewVersion notes a source of another release than the one that this cluster follows.
+func (p *plan) reviewVersion(follows43 bool) {
+	here, advice := "4.2", "read RabbitMQ's release notes for what lies between"
+	if follows43 {
+		here = "4.3"
+	}
+	major, minor := release.Series(p.spec.Version)
+	if major == 0 || fmt.Sprint(major, ".", minor) == here {
+		return
+	}
+	const differs = "returns, priorities and consumer timeouts differ unless amqp.version is "
+	if is43 := release.Rabbit43(p.spec.Version); is43 && !follows43 {
+		advice = differs + "4.3.0 before the start"
+	} else if !is43 && follows43 {
+		advice = differs + "4.2.0 before the start"
+	}
+	p.note("RabbitMQ has version %s, and this cluster behaves like %s: %s", p.spec.Version, here, advice)
+}
+
+// reviewExchanges notes each exchange that chooses a queue by a hash, which is another one here.
+func (p *plan) reviewExchanges() {
+	var hashing []string
+	for n, x := range p.there.exchanges {
+		kind := x.Type
+		if inner, _ := x.Arguments.Get("x-delayed-type"); kind == exchange.Delayed {
+			kind = inner.Str
+		}
+		if p.spec.chosen(n.VHost) && (kind == exchange.ConsistentHash || kind == exchange.ModulusHash) {
+			hashing = append(hashing, n.String())
+		}
+	}
+	for _, x := range slices.Sorted(slices.Values(hashing)) {
+		p.note("exchange %s has another hash here, so most keys change their queue: "+
+			"to keep the order of a key, stop all its publishers and let its queues run empty before they move", x)
+	}
 }
 
 // reviewQueues notes the queues that need attention. Queues with the same note share a line.

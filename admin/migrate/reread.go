@@ -158,7 +158,7 @@ func (t *transfer) complete(batch []link.Message) (ready []link.Message) {
 			join(&m, t.views[i].properties)
 			t.views = slices.Delete(t.views, i, i+1)
 		case hasEncodedBody(&m) || !t.origin.spares(m.Failures): // RabbitMQ encodes such a body anew for 0-9-1
-			dropAnnotations(&m, headerFailures)
+			dropAnnotations(&m, headerFailures, headerReturns)
 		default:
 			continue
 		}

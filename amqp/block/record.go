@@ -242,6 +242,16 @@ func ArrivedOf(b []byte) int64 { return int64(binary.LittleEndian.Uint64(b[8:]))
 // PriorityOf returns the priority of the record at the start of b.
 func PriorityOf(b []byte) uint8 { return b[5] }
 
+// PropertiesOf returns the properties of the record at the start of b, which must hold its valid head.
+func PropertiesOf(b []byte) []byte {
+	start := PrefixLen + int(b[24]) + int(b[25]) + int(binary.LittleEndian.Uint16(b[26:]))
+	r := Record{Properties: b[start:][:binary.LittleEndian.Uint32(b[28:])]}
+	if Flags(b[4])&enveloped != 0 && !r.splitEnvelope() {
+		return nil
+	}
+	return r.Properties
+}
+
 // SetDeadline changes the deadline of the record at the start of b. The caller must have exclusive
 // access.
 func SetDeadline(b []byte, deadline int64) { binary.LittleEndian.PutUint64(b[16:], uint64(deadline)) }

@@ -3,6 +3,7 @@ package convert
 import (
 	"bytes"
 	"encoding/binary"
+	"math"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -104,13 +105,32 @@ func MergeAnnotations(earlier, later []byte) []byte {
 	return wire10.EndMap(b, start)
 }
 
-// CountAnnotation returns an encoded map with x-delivery-count, or nil for 0.
-func CountAnnotation(n uint32) []byte {
-	if n == 0 {
+// CountAnnotations returns an encoded map with x-delivery-count and x-acquired-count. It leaves out a
+// count of 0, and returns nil for an empty map.
+func CountAnnotations(delivery, acquired uint32) []byte {
+	if delivery|acquired == 0 {
 		return nil
 	}
 	b, start := wire10.Begin(nil)
-	return wire10.EndMap(wire10.AppendLong(wire10.AppendSymbol(b, annotationCount), int64(n)), start)
+	if acquired > 0 {
+		b = wire10.AppendLong(wire10.AppendSymbol(b, "x-acquired-count"), int64(acquired))
+	}
+	if delivery > 0 {
+		b = wire10.AppendLong(wire10.AppendSymbol(b, annotationCount), int64(delivery))
+	}
+	return wire10.EndMap(b, start)
+}
+
+// DeliveryTime returns x-opt-delivery-time of an encoded map in Unix milliseconds, or 0. Clients send
+// a timestamp or an integer.
+func DeliveryTime(annotations []byte) int64 {
+	switch v := mapOf(annotations).Lookup("x-opt-delivery-time"); v.Kind() {
+	case wire10.Timestamp, wire10.Long:
+		return v.Int()
+	case wire10.Ulong:
+		return int64(min(v.Uint(), math.MaxInt64))
+	}
+	return 0
 }
 
 // Annotate sets the annotations of an encoded map in r, for readers of every protocol. It replaces

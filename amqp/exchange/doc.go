@@ -10,6 +10,7 @@
 //   - x-delayed-message routes like another type. [Delay] returns how long to hold a message first.
 //   - x-recent-history routes like fanout. [HistoryLength] and [InHistory] say which messages to
 //     keep for later bindings.
+//   - x-jms-topic routes by the topic selectors of RabbitMQ's JMS client.
 //   - x-federation-upstream is declared by a federation link. It routes like fanout, except for
 //     messages that have no hops left or have been at the other end, see [Site].
 //

@@ -20,6 +20,7 @@ const (
 	Delayed        = "x-delayed-message"
 	RecentHistory  = "x-recent-history"
 	Upstream       = "x-federation-upstream"
+	JMSTopic       = "x-jms-topic"
 )
 
 // Destination is what a binding leads to. Two destinations with the same ID are the same.
@@ -154,6 +155,7 @@ var types = map[string]*Type{
 		checkBinding: checkNoKey, checkDestination: checkClassic},
 	RecentHistory: {Name: RecentHistory, table: of(fanout{}), checkExchange: checkHistoryLength},
 	Upstream:      {Name: Upstream, table: newUpstream, ReadsArguments: true, checkExchange: checkMaxHops},
+	JMSTopic:      {Name: JMSTopic, table: of(selectors{}), checkBinding: checkSelector, Repeats: true},
 }
 
 // Lookup returns the type with the given name, or nil if there is none.

@@ -433,10 +433,10 @@ func TestCheckBinding(t *testing.T) {
 }
 
 func TestLookup(t *testing.T) {
-	if got := strings.Join(Names(), " "); got != "direct fanout headers topic x-consistent-hash x-delayed-message x-federation-upstream x-local-random x-modulus-hash x-random x-recent-history" {
+	if got := strings.Join(Names(), " "); got != "direct fanout headers topic x-consistent-hash x-delayed-message x-federation-upstream x-jms-topic x-local-random x-modulus-hash x-random x-recent-history" {
 		t.Errorf("types are %s", got)
 	}
-	if Lookup("x-jms-topic") != nil || Lookup("") != nil {
+	if Lookup("x-lvc") != nil || Lookup("") != nil {
 		t.Error("unknown types are known")
 	}
 }
@@ -449,7 +449,8 @@ func TestMatchDoesNotAllocate(t *testing.T) {
 		t.Skip("under the race detector sync.Pool drops values at random")
 	}
 	buf := make([]Destination, 0, 100)
-	h := wire.Table{{Name: "a", Value: wire.String("1")}, {Name: "b", Value: wire.Int32(1)}, {Name: "n", Value: wire.Double(1)}}.Encode()
+	h := wire.Table{{Name: "a", Value: wire.String("1")}, {Name: "b", Value: wire.Int32(1)}, {Name: "n", Value: wire.Double(1)},
+		selecting(`{'=',{'ident',<<"n">>},1}`)[0]}.Encode()
 	m := &Message{Key: []byte("a.b.c"), Headers: h}
 	for _, typ := range Names() {
 		tab := Lookup(typ).New(nil)

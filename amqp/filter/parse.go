@@ -126,10 +126,11 @@ func (p *parser) between(subject expression) expression {
 	low := p.sum()
 	p.expect("AND")
 	high := p.sum()
-	return func(m *wire10.Message) value {
-		v := subject(m)
-		return join(false, compare(">=", v, low(m)), compare("<=", v, high(m)))
-	}
+	return func(m *wire10.Message) value { return within(subject(m), low(m), high(m)) }
+}
+
+func within(v, low, high value) value {
+	return join(false, compare(">=", v, low), compare("<=", v, high))
 }
 
 func (p *parser) sum() expression     { return p.chain(p.product, "+", "-") }
@@ -183,12 +184,14 @@ func arithmetic(op byte, a, b expression, whole bool) expression {
 }
 
 func negation(e expression) expression {
-	return func(m *wire10.Message) value {
-		if v := e(m); v.kind == boolean {
-			return truth(v.is(false))
-		}
-		return value{}
+	return func(m *wire10.Message) value { return not(e(m)) }
+}
+
+func not(v value) value {
+	if v.kind == boolean {
+		return truth(v.is(false))
 	}
+	return value{}
 }
 
 // junction returns OR if a true operand decides the result, and AND if a false one does.

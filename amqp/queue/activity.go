@@ -35,7 +35,18 @@ func (c *Consumer) SetActivity(now Activity) {
 }
 
 // AttachedAs records that via represents c at the queue. From now on c reports via's Activity.
-func (c *Consumer) AttachedAs(via *Consumer) { c.via.Store(via) }
+func (c *Consumer) AttachedAs(via *Consumer) {
+	c.via.Store(via)
+	c.RelayActivity()
+}
+
+// RelayActivity tells the Receiver of a metered consumer the Activity of the one that represents it.
+// The Receiver may know that value already.
+func (c *Consumer) RelayActivity() {
+	if r, ok := c.Receiver.(ActivityReceiver); ok && c.Metered && c.Activity() != Up {
+		r.ActivityChanged(c, c.Activity())
+	}
+}
 
 // Holders returns the tags of the exclusive consumer and of the single active consumer, or "" where
 // there is none. It does not wake the runner.

@@ -1,5 +1,7 @@
 package queue
 
+import "github.com/brokerd/brokerd/amqp/convert"
+
 // attempts counts the deliveries of a message that ended in a requeue.
 type attempts struct {
 	failed uint32 // those that count for Settings.DeliveryLimit
@@ -9,7 +11,7 @@ type attempts struct {
 	correction int32
 }
 
-// total is what consumers see as x-delivery-count.
+// total is what consumers see as x-delivery-count, or with Settings.CountsApart as x-acquired-count.
 func (a attempts) total() uint32 { return uint32(min(uint64(a.failed)+uint64(a.free), 1<<32-1)) }
 
 // next returns a with one more attempt.
@@ -27,6 +29,9 @@ func (q *Queue) countsAttempts() bool { return q.opts.Replicated || q.set.counts
 
 // deliveryCount returns Piece.Failures.
 func (q *Queue) deliveryCount(a attempts, metered bool) (n uint32) {
+	if q.set.CountsApart {
+		return a.failed
+	}
 	if q.countsAttempts() {
 		n = a.total()
 	}
@@ -34,6 +39,18 @@ func (q *Queue) deliveryCount(a attempts, metered bool) (n uint32) {
 		n = uint32(max(0, int64(n)+int64(a.correction)))
 	}
 	return n
+}
+
+// countAnnotations returns the counts that a message carries beside Piece.Failures, or nil.
+func (q *Queue) countAnnotations(a attempts, metered bool) []byte {
+	var delivery, acquired uint32
+	if metered {
+		delivery = q.deliveryCount(a, false)
+	}
+	if q.set.CountsApart {
+		acquired = a.total()
+	}
+	return convert.CountAnnotations(delivery, acquired)
 }
 
 // correctCount updates attempts.correction for the messages that a metered consumer requeues.

@@ -170,6 +170,10 @@ type Contents struct {
 	// Returned counts the ready messages that were requeued. High counts the other ready messages
 	// that wait at a priority above 4.
 	Returned, High int
+	// ByPriority counts the other ready messages by subqueue.priority, if there are several.
+	ByPriority map[uint32]uint64
+	// NextDelayed and LastDelayed are when delayed messages are due, in Unix milliseconds, or 0.
+	NextDelayed, LastDelayed int64
 	// ActiveGroups counts the message groups that are blocked or have messages that were passed
 	// over, and HeldBack those messages. It may include some that have expired or were dropped.
 	ActiveGroups, HeldBack int
@@ -221,6 +225,7 @@ func (q *Queue) LastContents() (Status, Contents) {
 // contents walks the queue's blocks. It runs on the runner.
 func (q *Queue) contents() (c Contents) {
 	c.ReadyBytes = q.backlog.sumReady()
+	c.NextDelayed, c.LastDelayed = q.retries.span()
 	if gs := q.groups; gs != nil {
 		c.ActiveGroups, c.HeldBack, c.IndexFull = gs.known.n, min(gs.listed, q.backlog.readyN), gs.full()
 	}
@@ -231,8 +236,8 @@ func (q *Queue) contents() (c Contents) {
 		l.eachReady(func(b *memBlock, lo, hi uint32) {
 			if b.base+uint64(lo) < l.curOff {
 				c.Returned += int(hi - lo + 1)
-			} else if l.priority() >= highPriority {
-				c.High += int(hi - lo + 1)
+			} else if len(q.backlog.subqueues) > 1 {
+				c.addFresh(l.priority(), int(hi-lo+1))
 			}
 		})
 		if l.idx.len() > 0 {
@@ -241,6 +246,15 @@ func (q *Queue) contents() (c Contents) {
 	}
 	c.UnackedBytes = max(c.UnackedBytes-c.ReadyBytes-c.LetterBytes-q.retries.sumBodies(), 0)
 	return c
+}
+
+func (c *Contents) addFresh(priority uint8, n int) {
+	if c.ByPriority == nil {
+		c.ByPriority = make(map[uint32]uint64)
+	}
+	if c.ByPriority[uint32(priority)] += uint64(n); priority >= highPriority {
+		c.High += n
+	}
 }
 
 // add counts the records [lo, hi] of b, whether or not they are ready.

@@ -386,7 +386,11 @@ func (dl *deadLetters) routed(l *DeadLetterBatch, runs []run, done bool) {
 // letter returns record i of b, which is in memory at pos.
 func (b *memBlock) letter(i uint32, pos int) DeadLetter {
 	end := min(pos+block.RecordLen(b.buf[pos:]), len(b.buf))
-	return DeadLetter{b.notes[i].apply(b.buf[pos:end:end], b.tail), b.keepTail()}
+	n := b.notes[i]
+	if q := b.subqueue.q; q.set.CountsApart {
+		n = n.with(q.countAnnotations(b.attemptsOf(i), true))
+	}
+	return DeadLetter{n.apply(b.buf[pos:end:end], b.tail), b.keepTail()}
 }
 
 // removal returns the ops that record runs as gone in the log. All runs are in one block.
@@ -461,7 +465,16 @@ func (dl *deadLetters) deadLettered(runs []run) {
 // safe notes that one target has stored the records [lo, hi] of b. After the last target they are
 // removed from the log.
 func (dl *deadLetters) safe(b *memBlock, lo, hi uint32) {
-	q, before := dl.q, dl.count
+	before := dl.count
+	dl.waive(b, lo, hi)
+	if c := dl.q.opts.Discards; c != nil && dl.q.set.AtLeastOnce {
+		c.Confirmed.Add(uint64(before - dl.count))
+	}
+}
+
+// waive stops waiting for one target of the records [lo, hi] of b.
+func (dl *deadLetters) waive(b *memBlock, lo, hi uint32) {
+	q := dl.q
 	dl.transit.Left++
 	for i := lo; i <= hi; i++ {
 		if len(b.owed) == 0 {
@@ -482,9 +495,6 @@ func (dl *deadLetters) safe(b *memBlock, lo, hi uint32) {
 		default:
 			b.owed[i]--
 		}
-	}
-	if c := q.opts.Discards; c != nil && q.set.AtLeastOnce {
-		c.Confirmed.Add(uint64(before - dl.count))
 	}
 	if b.deadLetteringN == 0 {
 		b.deadLettering, b.owed, b.taken, b.deaths = nil, nil, nil, b.deaths[:0]

@@ -106,7 +106,7 @@ func (q *Queue) purgeThen(stored func(error)) (n int, err error) {
 			return
 		}
 		q.afterBatch()
-		if n = q.backlog.purge(); n == 0 && len(q.log.undeleted) == 0 || !q.opts.Durable {
+		if n = q.backlog.purge() + q.deadLetters.purge(); n == 0 && len(q.log.undeleted) == 0 || !q.opts.Durable {
 			stored(nil)
 			return
 		}

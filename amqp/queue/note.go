@@ -171,15 +171,28 @@ func (q *Queue) describeNotes(states map[uint64][]byte) {
 // and the annotations in more.
 func (c *Consumer) addNoted(b *memBlock, p Piece, more []byte) {
 	for ; p.Count > 0; p.First, p.Count = p.First+1, p.Count-1 {
-		n, one := b.notes[uint32(p.First-b.base)], p
-		if more != nil {
-			n.annotations = convert.MergeAnnotations(n.annotations, more)
-		}
+		n, one := b.notes[uint32(p.First-b.base)].with(more), p
 		end := min(block.RecordLen(p.Records), len(p.Records))
 		one.Records, p.Records = n.apply(p.Records[:end:end], p.Tail), p.Records[end:]
 		one.Count, one.Bytes = 1, len(one.Records)+len(p.Tail)
 		c.batch = append(c.batch, one)
 	}
+}
+
+// with returns n with more annotations, which may be nil.
+func (n note) with(more []byte) note {
+	if more != nil {
+		n.annotations = convert.MergeAnnotations(n.annotations, more)
+	}
+	return n
+}
+
+// deliveryTime returns the time until which a consumer has put off record i, or 0.
+func (b *memBlock) deliveryTime(i uint32, how Outcome) int64 {
+	if n, ok := b.notes[i]; ok && (how == Requeue || how == Release) {
+		return convert.DeliveryTime(n.annotations)
+	}
+	return 0
 }
 
 // apply returns an encoded record with the note's annotations. The tail stays apart.

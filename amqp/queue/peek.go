@@ -257,7 +257,7 @@ func (v *peekView) describe(b *memBlock) {
 			if q.wasDelivered(b, uint32(i)) {
 				v.again.setRange(uint32(i), uint32(i), b.count)
 			}
-			if n := b.failures[uint32(i)].total(); n > 0 && q.countsAttempts() {
+			if n := q.deliveryCount(b.failures[uint32(i)], false); n > 0 {
 				if v.failures == nil {
 					v.failures = make(map[uint32]uint32)
 				}

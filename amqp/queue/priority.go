@@ -1,6 +1,12 @@
 package queue
 
-import "github.com/brokerd/brokerd/amqp/block"
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/wire"
+)
 
 // A queue with Options.TwoPriorities has two subqueues, normal and high. It takes messages in
 // cycles of three, as a quorum queue of RabbitMQ 4.2 does: two high ones, and then whichever of the
@@ -8,6 +14,9 @@ import "github.com/brokerd/brokerd/amqp/block"
 // Messages that were requeued to the front go first and do not count for the cycle.
 //
 // The position in the cycle is not stored. A new engine starts a new cycle.
+//
+// Options.StrictPriorities follows RabbitMQ 4.3 instead: requeued messages go first, and then
+// always the highest priority.
 
 const (
 	normalSubqueue = 0
@@ -15,13 +24,21 @@ const (
 
 	highPriority = 5 // the lowest message priority that counts as high
 	highTurns    = 2 // turns of each cycle that belong to high messages
+
+	strictLevels    = 32
+	defaultPriority = 4 // of a message without one, among strictLevels
 )
 
-// subqueueFor returns the number of the subqueue for a message priority. A priority above the
-// queue's maximum counts as the maximum.
-func (bl *backlog) subqueueFor(priority uint8) int {
+// subqueueFor returns the number of the subqueue for the record at the start of b. A priority
+// above the queue's maximum counts as the maximum.
+func (bl *backlog) subqueueFor(b []byte) int {
+	priority := block.PriorityOf(b)
 	if bl.q.opts.TwoPriorities {
 		priority /= highPriority
+	} else if bl.q.opts.StrictPriorities && priority == 0 {
+		if p := block.PropertiesOf(b); len(p) < 2 || wire.PropertyFlag(binary.BigEndian.Uint16(p))&wire.FlagPriority == 0 {
+			priority = defaultPriority
+		}
 	}
 	return min(int(priority), len(bl.subqueues)-1)
 }
@@ -32,6 +49,18 @@ func (l *subqueue) priority() uint8 {
 		return uint8(l.number()) * highPriority
 	}
 	return uint8(l.number())
+}
+
+// takeReturned takes up to n messages that were requeued to the front, highest priority first.
+func (bl *backlog) takeReturned(c *Consumer, n int) (got int) {
+	for _, l := range slices.Backward(bl.subqueues) {
+		for more := l.ready > 0; more && !l.requeued.empty() && got < n && c.batchBytes < maxTurn && !bl.q.stalled; {
+			var k int
+			k, more = l.takeRequeued(c, n-got)
+			got += k
+		}
+	}
+	return got
 }
 
 // takeWeighted implements Queue.take for Options.TwoPriorities.

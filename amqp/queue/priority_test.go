@@ -5,6 +5,9 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/wire"
 )
 
 func twoPriorities(o *Options) {
@@ -151,5 +154,18 @@ func TestTwoPrioritiesBackup(t *testing.T) {
 		l.flush(to)
 		got, _ := all(t, to, l)
 		equal(t, "restored messages", got, c.want)
+	}
+}
+
+func TestNoPriorityIsNotZero(t *testing.T) {
+	q := leading(newEpochLog(), func(o *Options) { o.StrictPriorities = true })
+	defer q.StepDown()
+	for want, properties := range map[int][]byte{0: {byte(wire.FlagPriority >> 8), 0, 0}, 4: {0, 0}} {
+		for _, envelope := range [][]byte{nil, []byte("8 bytes.")} {
+			record := block.AppendRecord(nil, &block.Record{RoutingKey: []byte("key"), Properties: properties, Envelope: envelope})
+			if got := q.backlog.subqueueFor(record); got != want {
+				t.Errorf("properties %x, envelope %q: level %d, want %d", properties, envelope, got, want)
+			}
+		}
 	}
 }

@@ -208,7 +208,7 @@ func (bl *backlog) subqueueOf(b []byte, now int64) int {
 	if bl.q.opts.Delays {
 		return wheelSlot(block.DeadlineOf(b), now)
 	}
-	return bl.subqueueFor(block.PriorityOf(b))
+	return bl.subqueueFor(b)
 }
 
 // split splits p, so that each part is for one subqueue. With inOrder a part has only records that

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"container/heap"
 	"slices"
 )
@@ -161,6 +162,21 @@ func (rt *retries) next() int64 {
 		return 0
 	}
 	return max(1, rt.blocks[0].times[0].at())
+}
+
+// span returns the times of the first and the last retry, or zeros.
+func (rt *retries) span() (first, last int64) {
+	for _, r := range rt.blocks {
+		waits := func(t retryTime) bool { return r.waits.has(t.index()) }
+		if i := slices.IndexFunc(r.times, waits); i >= 0 {
+			k := len(r.times) - 1
+			for !waits(r.times[k]) {
+				k--
+			}
+			first, last = min(cmp.Or(first, maxRetryAt), r.times[i].at()), max(last, r.times[k].at())
+		}
+	}
+	return first, last
 }
 
 // serve makes the messages that are due ready at their old positions.

@@ -48,6 +48,7 @@ type sender struct {
 	full   bool
 	retry  backoff
 	window int
+	purged bool // the batches in flight precede a purge; implies full
 	// cramped is set while a disk of the target is tight. Only allowance bytes are sent then. asking
 	// is set until Disks.WhenRoom grants more.
 	cramped, asking bool
@@ -158,7 +159,7 @@ func (dl *deadLetters) keepRefused(letter DeadLetter, batch *Batch) run {
 	}
 	rec.Deadline = 0
 	p.Block.Append(&rec)
-	l := q.backlog.subqueues[q.backlog.subqueueFor(rec.Priority)]
+	l := q.backlog.subqueues[q.backlog.subqueueFor(p.Block.Records)]
 	first := l.next
 	q.append(l, p)
 	b := l.idx.at(l.idx.find(first))
@@ -361,6 +362,7 @@ const (
 	lettersUnstored   // the target does not repeat its write, and may get them twice
 	lettersRefused    // some of them
 	lettersTargetGone // the target is gone
+	lettersPurged     // any failure after a purge
 )
 
 // answered handles the outcome of a batch. refused holds the indexes that the target refused.
@@ -369,7 +371,14 @@ func (dl *deadLetters) answered(s *sender, sent []letterRange, o letterOutcome, 
 	if q.ended() {
 		return
 	}
-	switch o {
+	if s.purged && o != lettersSafe {
+		o = lettersPurged
+	}
+	switch s.purged = s.purged && s.inFlight > 0; o {
+	case lettersPurged:
+		for _, r := range sent {
+			dl.abandon(r.Range)
+		}
 	case lettersSafe:
 		for _, r := range sent {
 			q.backlog.of(r.First).eachBlock(r.Range, dl.arrived)

@@ -17,6 +17,11 @@ type Settings struct {
 	DeliveryLimit int64 // a message with more failed deliveries is discarded; or None
 	// ReturnsAreFree means that a Release is not a failed delivery. Retry may still delay it.
 	ReturnsAreFree bool
+	// CountsApart counts as RabbitMQ 4.3 does: x-delivery-count and the retry delay follow only the
+	// failed deliveries, x-acquired-count has all, and dead letters keep both. It needs ReturnsAreFree.
+	CountsApart bool
+	// PurgesLetters makes Purge also remove the dead letters that are kept for AtLeastOnce.
+	PurgesLetters bool
 	// RequeueToBack makes a replicated queue put a message behind the ready ones on Requeue or
 	// Release. It applies if there is no DeliveryLimit, or free returns have taken the message
 	// beyond it.
@@ -32,7 +37,9 @@ type Settings struct {
 	// Session refuses a new exclusive consumer until the deliveries of earlier ones are settled, so
 	// that none of them can come back after later messages.
 	Session bool
-	Retry   Retry
+	// AwaitsLost is how many milliseconds the deliveries of a Consumer.Lost wait for its return.
+	AwaitsLost int64
+	Retry      Retry
 	// Groups is nil for a queue without message groups. It overrides RequeueToBack.
 	Groups *Grouping
 }
@@ -41,7 +48,9 @@ type Settings struct {
 var NoSettings = Settings{MessageTTL: None, Expires: None, MaxLength: None, MaxBytes: None, DeliveryLimit: None}
 
 // countsFailures reports whether failed deliveries matter.
-func (s *Settings) countsFailures() bool { return s.DeliveryLimit >= 0 || s.Retry != (Retry{}) }
+func (s *Settings) countsFailures() bool {
+	return s.DeliveryLimit >= 0 || s.Retry != (Retry{}) || s.CountsApart
+}
 
 // byClient reports whether the client caused the requeue.
 func (o Outcome) byClient() bool { return o != Return && o != Cut }
@@ -53,7 +62,7 @@ func (s *Settings) fails(how Outcome) bool {
 
 // retryDelay returns the milliseconds that a message with these attempts waits for its next one.
 func (s *Settings) retryDelay(a attempts) int64 {
-	if s.ReturnsAreFree && s.Retry.Returned {
+	if s.ReturnsAreFree && s.Retry.Returned && !s.CountsApart {
 		return s.Retry.after(a.total())
 	}
 	return s.Retry.after(a.failed)

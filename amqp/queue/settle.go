@@ -34,7 +34,11 @@ func (q *Queue) settle(s *Settlement) {
 			if s.Consumer != nil && s.Consumer.Metered {
 				q.correctCount(r, s.Outcome)
 			}
-			q.requeue(r, true, s.Outcome)
+			if s.Outcome == Cut && q.awaits(s.Consumer) && !q.opts.SingleActive {
+				q.setAside(r)
+			} else {
+				q.requeue(r, true, s.Outcome)
+			}
 		}
 	}
 	switch s.Outcome {
@@ -60,7 +64,7 @@ func (q *Queue) settle(s *Settlement) {
 			delete(q.consumers.left, c)
 		}
 		q.consumers.makeReady(c)
-		if c == q.consumers.active && (!c.attached || q.consumers.outranked) && c.unacked == 0 {
+		if c == q.consumers.active && (!c.attached || q.consumers.outranked) && c.unacked == 0 && !q.awaits(c) {
 			q.consumers.promote()
 		}
 	}
@@ -128,7 +132,7 @@ func (q *Queue) requeue(r Range, again bool, how Outcome) {
 			b.touch()
 			b.redelivered.setRange(lo, hi, b.count)
 		}
-		if (q.set.fails(how) || q.set.Retry.delays(how)) && !q.lenient() {
+		if (q.set.fails(how) || q.set.Retry.delays(how) || b.notes != nil && how.byClient()) && !q.lenient() {
 			exhausted = append(exhausted, q.countFailures(b, lo, hi, how)...)
 		} else {
 			if q.opts.Replicated && how.byClient() {
@@ -150,25 +154,26 @@ func (q *Queue) lenient() bool { return q.opts.Lenient != nil && q.opts.Lenient(
 // countFailures counts an attempt of each record and requeues or delays it. It returns the
 // records that exceed the delivery limit instead.
 func (q *Queue) countFailures(b *memBlock, lo, hi uint32, how Outcome) (exhausted []Range) {
-	now, delayed, failed := int64(0), q.set.Retry.delays(how), q.set.fails(how)
-	if delayed {
-		now = q.opts.Now()
-	}
+	now, retried, failed, before := q.opts.Now(), q.set.Retry.delays(how), q.set.fails(how), q.retries.count
 	for i := lo; i <= hi; i++ {
-		a := b.failures[i].next(failed)
-		b.setAttempts(i, a)
-		if !failed || q.set.DeliveryLimit < 0 || int64(a.failed) <= q.set.DeliveryLimit {
-			if delayed {
-				q.retries.add(b, newRetryTime(now+q.set.retryDelay(a), i))
-			} else {
-				q.chooseRear(b, i, a, how)
-				b.subqueue.pushRequeued(b, i, i)
-			}
-			continue
+		a := b.failures[i]
+		if failed || retried || q.opts.Replicated {
+			a = a.next(failed)
 		}
-		exhausted = appendRange(exhausted, b.offsets(i, i))
+		b.setAttempts(i, a) // also if unchanged: the log keeps retry times only beside counts
+		switch at := b.deliveryTime(i, how); {
+		case failed && q.set.DeliveryLimit >= 0 && int64(a.failed) > q.set.DeliveryLimit:
+			exhausted = appendRange(exhausted, b.offsets(i, i))
+		case at > now:
+			q.retries.add(b, newRetryTime(at, i))
+		case retried:
+			q.retries.add(b, newRetryTime(now+q.set.retryDelay(a), i))
+		default:
+			q.chooseRear(b, i, a, how)
+			b.subqueue.pushRequeued(b, i, i)
+		}
 	}
-	if delayed {
+	if retried || q.retries.count > before {
 		b.subqueue.watchReturned(b, lo, hi)
 		if !b.returned {
 			b.returned = true
@@ -177,6 +182,25 @@ func (q *Queue) countFailures(b *memBlock, lo, hi uint32, how Outcome) (exhauste
 	}
 	q.log.markDirty(b)
 	return exhausted
+}
+
+// awaits reports whether Settings.AwaitsLost applies to c, which may be nil.
+func (q *Queue) awaits(c *Consumer) bool {
+	return q.set.AwaitsLost > 0 && c != nil && !c.attached && c.Lost.Load()
+}
+
+// setAside delays the deliveries of a lost consumer, which claims them if it returns in time. For
+// a single active consumer the whole queue waits instead, see replaceActive.
+func (q *Queue) setAside(r Range) {
+	until := q.opts.Now() + q.set.AwaitsLost
+	q.backlog.of(r.First).eachLive(r, func(b *memBlock, lo, hi uint32) {
+		b.touch()
+		b.redelivered.setRange(lo, hi, b.count)
+		for i := lo; i <= hi; i++ {
+			q.retries.add(b, newRetryTime(until, i))
+		}
+		b.subqueue.watchReturned(b, lo, hi)
+	})
 }
 
 func (l *subqueue) pushRequeued(b *memBlock, lo, hi uint32) {

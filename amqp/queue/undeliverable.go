@@ -239,3 +239,39 @@ func (dl *deadLetters) stuck() bool {
 	}
 	return len(dl.unrouted) > 0 || (dl.stale || dl.outdated) && dl.count > 0
 }
+
+// purge implements Settings.PurgesLetters, and returns how many dead letters it has removed. Those
+// in flight may still arrive, but are not sent again.
+func (dl *deadLetters) purge() int {
+	if set := &dl.q.set; !set.PurgesLetters || !set.AtLeastOnce {
+		return 0
+	}
+	before := dl.count
+	dl.tryNow()
+	for _, d := range dl.drops {
+		for _, r := range d.ranges {
+			dl.abandon(r)
+		}
+		d.ranges = nil
+	}
+	for _, s := range dl.senders {
+		for _, r := range slices.Concat(s.back, s.waiting) {
+			dl.abandon(r.Range)
+		}
+		// The numbers have a gap now, so later dead letters need a new run.
+		if s.back, s.waiting = nil, nil; s.inFlight > 0 {
+			s.full, s.purged = true, true
+		} else {
+			s.restart(nil)
+		}
+	}
+	return before - dl.count
+}
+
+// abandon gives up one target of purged dead letters.
+func (dl *deadLetters) abandon(r Range) {
+	if dl.q.observed() {
+		dl.q.opts.Observer.Left(FatePurged, r)
+	}
+	dl.q.backlog.of(r.First).eachBlock(r, dl.waive)
+}

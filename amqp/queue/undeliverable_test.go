@@ -262,3 +262,41 @@ func TestNextLeaderKeepsLetters(t *testing.T) {
 	}
 	equal(t, "taken", o.got, span(0, count))
 }
+
+func TestPurgeOfLetters(t *testing.T) {
+	for _, state := range []string{"refused", "unrouted", "in flight", "kept"} {
+		log, o := newScriptLog(), &fullOffice{unrouted: state == "unrouted"}
+		var unanswered []*DeadLetterBatch
+		slow := state == "in flight"
+		q := o.queue(log, func(opts *Options) {
+			opts.Settings.PurgesLetters = state != "kept"
+			opts.DeadLetter = func(l *DeadLetterBatch) {
+				if slow && l.To != 0 {
+					unanswered = append(unanswered, l)
+				} else {
+					o.deadLetter(l)
+				}
+			}
+		})
+		rejectAll(t, q, log, 0, 10, 16)
+		n, err := q.purgeThen(func(error) {})
+		if want := map[string]int{"refused": 10, "unrouted": 10}[state]; n != want || err != nil {
+			t.Errorf("%s: purged %d (%v), want %d", state, n, err, want)
+		}
+		q.call(func() {
+			for _, l := range unanswered {
+				o.deadLetter(l)
+			}
+			slow, o.unrouted, o.room = false, false, 100
+		})
+		rejectAll(t, q, log, 10, 12, 16)
+		o.retry(q)
+		want := span(10, 12)
+		if state == "kept" {
+			want = span(0, 12)
+		}
+		drainLetters(t, q, log, len(want))
+		equal(t, state, o.got, want)
+		q.Stop()
+	}
+}

@@ -129,9 +129,12 @@ type Queue struct {
 	Group       uint64 // id of the ReplicaGroup of a quorum queue, stream or replicated store, or 0
 	Attempt     uint64 // increases with each attempt to leave Group; see ReturnQueue
 	Generation  uint64 // increases with each RegroupQueue
+	Creator     string // the user who declared it, if that is known; it is only shown
 	// TwoPriorities gives the queue a normal and a high priority. It decides how messages are
 	// stored, so it is fixed at the declaration and survives a conversion.
 	TwoPriorities bool
+	// StrictPriorities gives it 32 priorities instead, and is fixed in the same way.
+	StrictPriorities bool
 	// Paused says that an operator has stopped the queue's deliveries.
 	Paused bool
 	// PinnedMembers says that an operator chose the members, and PinnedLeader is the node that one

@@ -58,6 +58,8 @@ const (
 	FeatureSessionLimits Feature = 16 // what an MQTT session gives back is no failed delivery
 	FeatureVHostIDs      Feature = 16 // VHost.ID
 	FeaturePlacement     Feature = 16 // zones, pins, and rebalancing of replicated queues
+	FeatureRabbit43      Feature = 17 // Queue.StrictPriorities, and the shovel keys of RabbitMQ 4.3
+	FeatureSelectors     Feature = 17 // the exchange type x-jms-topic
 	FeatureRecounts      Feature = 17 // queue.QueryRecount
 	FeatureReplacements  Feature = 17 // queue.QueryReplace
 	FeatureTenants       Feature = 17 // stored; each tenant has its own records, and owns what it parks
@@ -161,6 +163,13 @@ func (n *needs) arguments(encoded []byte) {
 	}
 }
 
+// routesAs reports whether x has a type, or delays messages and then routes like that type.
+func (x *Exchange) routesAs(kind string) bool {
+	args, _ := wire.ParseTable(x.Arguments) // unreadable arguments have no effect
+	inner, _ := args.Get("x-delayed-type")
+	return x.Type == kind || inner.Str == kind
+}
+
 // versionOf returns the least version that can apply c.
 func versionOf(c Command) uint32 {
 	n := needs{version: 1}
@@ -187,6 +196,7 @@ func versionOf(c Command) uint32 {
 		n.arguments(c.Queue.Arguments)
 		n.when(c.Queue.Group != 0, FeatureReplicas)
 		n.when(c.Queue.TwoPriorities, FeatureTwoPriorities)
+		n.when(c.Queue.StrictPriorities, FeatureRabbit43)
 		n.when(c.Queue.IsStream(), FeatureStreams)
 		n.when(c.Queue.Role() == RoleMQTTStore, FeatureMQTT)
 		n.when(c.Queue.HoldsRecords(), FeatureRecords)
@@ -207,6 +217,7 @@ func versionOf(c Command) uint32 {
 		n.when(c.Exchange.Sequencer != "", FeatureSequencers)
 		n.when(c.Group != 0, FeatureStores)
 		n.when(c.Exchange.Type == "x-federation-upstream", FeatureJobs)
+		n.when(c.Exchange.routesAs("x-jms-topic"), FeatureSelectors)
 	case SetBehaviour:
 		n.always(CommandVersion)
 	case SetZone, PinQueues, markRelease04:

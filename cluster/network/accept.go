@@ -124,7 +124,7 @@ func (n *Network) identify(ctx context.Context, raw net.Conn) (*conn, kind, erro
 		return nil, 0, err
 	}
 	id, k, err := p.accept(c, n.admit)
-	if err == nil || errors.Is(err, ErrWrongNode) || errors.Is(err, ErrNotReady) || errors.Is(err, ErrBusy) {
+	if k != kindTool && (err == nil || errors.Is(err, ErrWrongNode) || errors.Is(err, ErrNotReady) || errors.Is(err, ErrBusy)) {
 		n.recordHandshake(id, "")
 	}
 	if err != nil {
@@ -145,7 +145,7 @@ func (n *Network) admit(k kind) code {
 	case len(n.conns) >= maxConns, n.barred(k):
 		return codeBusy
 	case k == kindProbe, k == kindGRPC, k == kindRaft && n.members[0] != nil, k == kindGroup, k == kindAppend, k == kindBeats, k == kindRelay,
-		k == kindStream && n.onStream != nil, k == kindFeed && n.onFeed != nil:
+		k == kindStream && n.onStream != nil, k == kindFeed && n.onFeed != nil, k == kindTool && n.onTool != nil && !n.insecure:
 		return codeOK
 	}
 	return codeNotReady
@@ -161,6 +161,9 @@ func (n *Network) deliver(c *conn, k kind) error {
 		return nil
 	case kindFeed:
 		n.serveConn(c, func(c *conn) { n.onFeed(c.peer.Node, c) })
+		return nil
+	case kindTool:
+		n.serveConn(c, func(c *conn) { n.onTool(c) })
 		return nil
 	case kindBeats:
 		n.serveConn(c, n.sendBeats)

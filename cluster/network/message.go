@@ -49,16 +49,17 @@ const (
 	kindRaft   kind = 2
 	kindGRPC   kind = 3
 	kindStream kind = 4
-	kindGroup  kind = 5 // Raft for a replica group; starts with the group id
-	kindBeats  kind = 6 // heartbeats for the failure detector
-	kindRelay  kind = 7 // relayed to a third node
-	kindFeed   kind = 8 // see DialFeed
-	kindAppend kind = 9 // a Raft pipeline; starts with the group id
+	kindGroup  kind = 5  // Raft for a replica group; starts with the group id
+	kindBeats  kind = 6  // heartbeats for the failure detector
+	kindRelay  kind = 7  // relayed to a third node
+	kindFeed   kind = 8  // see DialFeed
+	kindAppend kind = 9  // a Raft pipeline; starts with the group id
+	kindTool   kind = 10 // see DialAsTool
 )
 
 var kindNames = map[kind]string{
 	kindProbe: "probe", kindRaft: "raft", kindGRPC: "grpc", kindStream: "stream",
-	kindGroup: "group", kindBeats: "beats", kindRelay: "relay", kindFeed: "feed", kindAppend: "append",
+	kindGroup: "group", kindBeats: "beats", kindRelay: "relay", kindFeed: "feed", kindAppend: "append", kindTool: "tool",
 }
 
 func (k kind) String() string {

@@ -41,6 +41,7 @@ type Network struct {
 	grpcClosed sync.Once  // closes grpcIn.done
 	onStream   func(node string, c net.Conn)
 	onFeed     func(node string, c net.Conn)
+	onTool     func(c net.Conn)
 
 	life    context.Context // ends with Close
 	stop    context.CancelFunc

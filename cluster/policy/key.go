@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 
@@ -117,7 +118,8 @@ var known = []key{
 		func(s *Settings, v value) { s.ConsumerTimeout = v.number }},
 	{"ack-lease", "x-ack-lease", classic | quorum, late, minimum, queueLease,
 		func(s *Settings, v value) { s.AckLease = int32(v.number) }},
-	{"consumer-disconnected-timeout", "x-consumer-disconnected-timeout", quorum, inert | missing, minimum, amount, nil},
+	{"consumer-disconnected-timeout", "x-consumer-disconnected-timeout", quorum, notForSessions, minimum, amount,
+		func(s *Settings, v value) { s.AwaitsLost = min(v.number, math.MaxUint32) }},
 	{"delayed-retry-type", "x-delayed-retry-type", classic | quorum, notForSessions, policyFirst, retryType,
 		func(s *Settings, v value) { s.Retry = retryTypes[v.text] }},
 	{"delayed-retry-min", "x-delayed-retry-min", classic | quorum, notForSessions, minimum, positive,

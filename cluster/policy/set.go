@@ -24,6 +24,10 @@ type Rules struct {
 	// SessionsByPrefix takes every queue with the prefix of MQTT sessions for one, and spares it the
 	// delivery limit of policies.
 	SessionsByPrefix bool
+	// Rabbit43 makes quorum queues follow RabbitMQ 4.3 where it contradicts 4.2.
+	Rabbit43 bool
+	// IgnoresDisconnects leaves consumer-disconnected-timeout without effect.
+	IgnoresDisconnects bool
 }
 
 // Under returns a copy of s with other rules.

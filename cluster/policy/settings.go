@@ -7,6 +7,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/dedup"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // None marks a number that is not set.
@@ -73,6 +74,17 @@ func QueueSettings(args wire.Table, e Effective) (Settings, Origins) {
 	// Without a cache size or TTL, a key is remembered while its message is in the queue.
 	s.cache.Held = s.cache.Size == 0 && s.cache.TTL == 0
 	return s, origins
+}
+
+// Adapt applies r to the settings with which q is about to run.
+func (r Rules) Adapt(s *Settings, q *meta.Queue) {
+	if r.IgnoresDisconnects {
+		s.AwaitsLost = 0
+	}
+	if r.Rabbit43 && q.Type == typeQuorum && q.Role() == meta.RoleOrdinary {
+		s.ReturnsAreFree, s.CountsApart, s.PurgesLetters = true, true, true
+		s.RequeueToBack = s.RequeueToBack && s.DeliveryLimit == None
+	}
 }
 
 // ExchangeSettings resolves an exchange's settings. Arguments override policies.

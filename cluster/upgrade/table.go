@@ -33,6 +33,8 @@ const (
 	FrozenRestores
 	RabbitKeys
 	ProtectedUsers
+	Rabbit43
+	DisconnectedTimeout
 	JournalAlarm
 )
 
@@ -94,6 +96,10 @@ var table = [...]Row{
 		Summary: "The keys of `rabbitmq.conf` that were ignored apply; each node logs at its start which settings wait. Those for ports, TLS, HTTP, memory and logs, and the two renamed in RabbitMQ 4.3, follow at its next start. From then on, MQTT and STOMP accept passwords whatever `auth_mechanisms` says."},
 	ProtectedUsers: {Name: "protected-users", Release: meta.Release05,
 		Summary: "`/api/users` neither changes nor deletes a user with the tag `protected`."},
+	Rabbit43: {Name: "rabbitmq-4.3", Release: meta.Release05, find: (*finder).rabbit43,
+		Summary: "An `amqp.version` of 4.3 or later also selects that release's counting of returns, priorities, consumer timeouts and purges."},
+	DisconnectedTimeout: {Name: "disconnected-timeout", Release: meta.Release05, find: (*finder).disconnectedTimeouts,
+		Summary: "`consumer-disconnected-timeout` keeps the deliveries of a consumer whose node is unreachable."},
 	JournalAlarm: {Name: "journal-alarm", Release: meta.Release05,
 		Summary: "With quorum queues, streams or an audit trail, a `store.min_free` below 128 MiB counts as 128 MiB."},
 }

@@ -173,7 +173,9 @@ func (s site) drain(c *test10.Client, handle, count, credit uint32) string {
 		f, err := c.Next()
 		s.ok(err)
 		if flow := new(wire10.Flow); f.Code == wire10.CodeFlow {
-			s.ok(flow.Decode(f.Fields))
+			if s.ok(flow.Decode(f.Fields)); !flow.Drain && flow.Properties.Lookup("rabbitmq:active").Kind() == wire10.Bool {
+				continue
+			}
 			s.equal("count and credit", []uint32{flow.DeliveryCount.N, flow.Credit.N}, []uint32{count + credit, 0})
 			return strings.Join(bodies, " ")
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// outbound is a link on which the server sends. It implements frontend.Gate.
+// outbound is a link on which the server sends. It implements frontend.Link.
 type outbound struct {
 	*link
 	settled  bool     // deliveries are settled when they are sent
@@ -39,6 +39,8 @@ type outbound struct {
 	waiting  int
 	flowDue  bool
 	farewell *wire10.Detach
+	// activity is that of its consumer, and told what the client knows of it.
+	activity, told queue.Activity
 }
 
 // flow applies the link's part of a flow. The outbox is locked.
@@ -65,9 +67,42 @@ func (o *outbound) answer() {
 	case o.farewell != nil:
 		o.s.conn.sendLocked(o.s.id, o.farewell)
 		o.farewell = nil
-	case (o.flowDue || drained) && o.reserved == 0 && !o.closed:
+	case o.reserved > 0 || o.closed:
+	case o.flowDue || drained:
 		o.flowDue, o.draining = false, o.draining && !drained
-		o.s.sendFlow(wire10.Flow{Handle: wire10.Some(o.handle), DeliveryCount: wire10.Some(o.count), Credit: wire10.Some(o.credit), Drain: o.drain})
+		o.sendFlow(o.drain)
+	case o.activity != o.told && o.flows > 0 && !o.draining: // a client may take any flow for the end of its drain
+		o.sendFlow(false)
+	}
+}
+
+func (o *outbound) sendFlow(drain bool) {
+	f := wire10.Flow{Handle: wire10.Some(o.handle), DeliveryCount: wire10.Some(o.count), Credit: wire10.Some(o.credit), Drain: drain}
+	if o.told = o.activity; o.told != queue.Up {
+		b, start := wire10.Begin(nil)
+		b = wire10.AppendBool(wire10.AppendSymbol(b, "rabbitmq:active"), o.told == queue.SingleActive)
+		f.Properties = wire10.Encoded(wire10.EndMap(b, start))
+	}
+	o.s.sendFlow(f)
+}
+
+// ActivityChanged implements frontend.Link.
+func (o *outbound) ActivityChanged(c *frontend.Consumer) {
+	o.s.conn.Out.Lock()
+	defer o.s.conn.Out.UnlockAndWrite()
+	if now := c.Activity(); now != queue.Up && !o.s.ended && !o.s.conn.closing {
+		o.activity = now
+		o.answer()
+	}
+}
+
+// Released implements frontend.Link. The deliveries stay unsettled, so that the client answers.
+func (o *outbound) Released(lo, hi uint64) {
+	o.s.conn.Out.Lock()
+	defer o.s.conn.Out.UnlockAndWrite()
+	if o.waiting == 0 && !o.closed && !o.s.ended && !o.s.conn.closing { // it must not overtake its transfers
+		d := wire10.Disposition{First: uint32(lo - 1), Last: uint32(hi - 1), State: wire10.State{Code: wire10.CodeReleased}}
+		o.s.conn.sendLocked(o.s.id, &d)
 	}
 }
 

@@ -129,6 +129,9 @@ func consumerArguments(properties wire10.Value) (wire.Table, error) {
 	if v, ok := t.Get("rabbitmq:priority"); ok {
 		t = t.Set("x-priority", v)
 	}
+	if v, ok := t.Get("rabbitmq:consumer-timeout"); ok {
+		t = t.Set("x-consumer-timeout", v)
+	}
 	return slices.DeleteFunc(t, func(f wire.Field) bool { return !strings.HasPrefix(f.Name, "x-") }), nil
 }
 

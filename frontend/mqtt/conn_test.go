@@ -278,3 +278,11 @@ func FuzzConnection(f *testing.F) {
 		}
 	})
 }
+
+func TestFullQueueAsInRabbitMQ43(t *testing.T) {
+	t.Parallel()
+	s := start(t, func(c *config.Config) { c.AMQP.Version = "4.3.0" })
+	s.bind("full", "full", wire.Field{Name: "x-max-length", Value: wire.Int64(1)}, wire.Field{Name: "x-overflow", Value: wire.String("reject-publish")})
+	p := s.dial("")
+	s.equal("reasons", []any{p.publish(message("full", "", 1)), p.publish(message("full", "", 1)), p.publish(message("full", "", 2))}, []int{0, 0x97, 0x97})
+}

@@ -133,9 +133,8 @@ func (k *kept) receive(id uint16, r *block.Record, retain bool) error {
 		if len(k.routed.Targets) == 0 {
 			answer.Reason = wiremqtt.NoMatchingSubscribers
 		} else if k.sequenced.Parts != nil {
-			if k.routed.Targets = nil; !k.passSequenced() {
-				answer.Reason = wiremqtt.ImplementationError
-			}
+			k.routed.Targets = nil
+			answer.Reason = k.passSequenced()
 		}
 	}
 	c.Out.Lock()
@@ -178,7 +177,7 @@ func (k *kept) route(r *block.Record) error {
 // passSequenced publishes the message for a deduplicating exchange, and reports whether all queues
 // have taken it. The store cannot pass it on: repeating it for a queue that is full would repeat it
 // for all others.
-func (k *kept) passSequenced() bool {
+func (k *kept) passSequenced() wiremqtt.Reason {
 	part, taken := k.sequenced.Parts[0], make(chan bool, 1)
 	k.sequenced = republish.Outgoing{}
 	batch := &queue.Batch{First: 1, Last: 1, Complete: func(b *queue.Batch) { taken <- len(b.Refused()) == 0 }}
@@ -188,10 +187,14 @@ func (k *kept) passSequenced() bool {
 	part.To.Handle.Publish(&queue.Publication{Block: part.Block, Batch: batch})
 	select {
 	case ok := <-taken:
-		return ok
+		if ok {
+			return wiremqtt.Success
+		} else if k.conn.Rabbit43() && !batch.Lost() && !batch.Unstored() {
+			return wiremqtt.QuotaExceeded
+		}
 	case <-k.conn.Ending():
-		return false
 	}
+	return wiremqtt.ImplementationError
 }
 
 // retain waits for conn.retain. That must precede the commit of the packet id, after which a

@@ -81,7 +81,11 @@ func (c *conn) openPublisher() (err error) {
 	}
 	p := &publisher{conn: c}
 	if p.channel, err = c.OpenChannel(1, p); err == nil {
-		p.Publisher, c.publisher = p.channel.NewPublisher(p), p
+		var to frontend.Confirmer = p
+		if c.version == wiremqtt.V5 && c.Rabbit43() {
+			to = explainer{p}
+		}
+		p.Publisher, c.publisher = p.channel.NewPublisher(to), p
 	}
 	return err
 }
@@ -296,13 +300,28 @@ func (p *publisher) sendAnswers() {
 
 // Confirm implements frontend.Confirmer.
 func (p *publisher) Confirm(_, last uint64, refused []uint64, _ bool) {
-	for i := 0; len(refused) > 0 && i < len(p.answers) && p.answers[i].seq <= last; i++ {
-		if _, found := slices.BinarySearch(refused, p.answers[i].seq); found {
-			p.answers[i].reason = wiremqtt.ImplementationError
-		}
-	}
+	p.refuse(refused, wiremqtt.ImplementationError)
 	p.confirmed = last
 	p.sendAnswers()
+}
+
+// refuse raises the reason of the answers that wait for the ascending seqs. The outbox is locked.
+func (p *publisher) refuse(seqs []uint64, reason wiremqtt.Reason) {
+	for i := 0; len(seqs) > 0 && i < len(p.answers) && p.answers[i].seq <= seqs[len(seqs)-1]; i++ {
+		if _, found := slices.BinarySearch(seqs, p.answers[i].seq); found {
+			p.answers[i].reason = max(p.answers[i].reason, reason)
+		}
+	}
+}
+
+// explainer is a publisher that tells a full queue from other refusals, as RabbitMQ 4.3 does.
+type explainer struct{ *publisher }
+
+// Refused implements frontend.Explainer.
+func (p explainer) Refused(seqs []uint64, why frontend.Refusal) {
+	if why.Full {
+		p.refuse(slices.Sorted(slices.Values(seqs)), wiremqtt.QuotaExceeded)
+	}
 }
 
 // Return implements frontend.Confirmer. No message is mandatory.

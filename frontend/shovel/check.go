@@ -19,6 +19,11 @@ func check(links *link.Supervisor, p *meta.Parameter) error {
 	if err != nil {
 		return err
 	}
+	if s.consumerName != "" || s.lifetime > 0 {
+		if err := links.Broker.State().Require(meta.FeatureRabbit43); err != nil {
+			return err
+		}
+	}
 	for _, e := range []*end{&s.source, &s.destination} {
 		if err := s.checkRights(e); err != nil {
 			return &cluster.ArgumentError{Entity: Component, Field: e.prefix + "uri", Want: "an end that its author may use, but " + err.Error()}

@@ -39,12 +39,17 @@ const (
 	queueLength = -2
 )
 
+// minLifetime is what RabbitMQ makes of a shorter src-delete-after-duration.
+const minLifetime = time.Minute
+
 type definition struct {
 	source, destination end
 	mode                link.AckMode
 	prefetch            uint16
 	consumerArguments   wire.Table
+	consumerName        string
 	deleteAfter         int64
+	lifetime            time.Duration // src-delete-after-duration, 0 for none
 	retryDelay          time.Duration // see link.Job
 	dropUnroutable      bool
 	dropsByDefault      bool // see upgrade.ShovelUnroutable
@@ -66,6 +71,10 @@ func parse(value []byte, predeclared bool) (*definition, error) {
 	}
 	d.prefetch = uint16(f.Int(either("src-", "prefetch-count"), 1000, 0, math.MaxUint16))
 	d.consumerArguments = f.Table("src-consumer-args")
+	d.consumerName = f.Name("src-consumer-name")
+	if seconds := f.Int("src-delete-after-duration", 0, 1, math.MaxInt32); seconds > 0 {
+		d.lifetime = max(time.Duration(seconds)*time.Second, minLifetime)
+	}
 	d.retryDelay = cmp.Or(time.Duration(f.Int("reconnect-delay", 1, 0, math.MaxInt32))*time.Second, -1)
 	d.dropUnroutable = f.OneOf("dest-unroutable", "keep", "drop") == "drop"
 	// An exchange sends all that matches, wanted or not. A queue was filled on purpose.

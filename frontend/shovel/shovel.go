@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -73,9 +74,10 @@ type shovel struct {
 	links     *link.Supervisor
 	parameter *meta.Parameter
 
-	buffered bool  // src-exchange-queue was declared and bound
-	moved    int64 // counts towards deleteAfter
-	complete bool  // only the deletion of the parameter is left
+	buffered bool      // src-exchange-queue was declared and bound
+	moved    int64     // counts towards deleteAfter
+	complete bool      // only the deletion of the parameter is left
+	ends     time.Time // of its lifetime; zero until it has run on this node
 	// These choose how the attempt reads its source. The attempt before it may ask for either.
 	exclusive bool // through an exclusive queue, instead of the backlog queue
 	by091     bool // one message over AMQP 0-9-1, instead of 1.0
@@ -122,6 +124,8 @@ func (s *shovel) run(ctx context.Context, r *link.Reporter) error {
 	}
 	return err
 }
+
+var errOutlived = errors.New("src-delete-after-duration is over")
 
 // errNoBacklog is the result of an attempt whose source has refused the backlog queue.
 var errNoBacklog = errors.New("the source refuses the shovel's queue")
@@ -265,7 +269,7 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 	if err != nil {
 		return s.blame(&s.destination, err)
 	}
-	subscription := link.Subscription{Queue: q.Queue, Prefetch: prefetch, NoAck: pump.Mode == link.NoAck, Arguments: s.consumerArguments, Wary: true}
+	subscription := link.Subscription{Queue: q.Queue, Tag: s.consumerName, Prefetch: prefetch, NoAck: pump.Mode == link.NoAck, Arguments: s.consumerArguments, Wary: true}
 	if pump.Parking = parking.For(from, pump.Mode); parked {
 		pump.Source, err = parking.Source(ctx, from, subscription)
 	} else if pump.Source, err = from.Source(ctx, subscription); s.refusesBacklog(err) {
@@ -282,10 +286,16 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 	}
 	r.Running(from.URI(), to.URI())
 	stopCounting := s.count(ctx, r)
+	if s.lifetime > 0 && !parked {
+		s.ends = cmp.Or(s.ends, time.Now().Add(s.lifetime))
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadlineCause(ctx, s.ends, errOutlived)
+		defer cancel()
+	}
 	err = pump.Run(ctx)
 	moved := stopCounting()
 	s.moved += moved
-	if s.complete = goal > 0 && moved == goal; single && err == nil {
+	if s.complete = goal > 0 && moved == goal || context.Cause(ctx) == errOutlived; single && err == nil {
 		return link.ErrAgain
 	}
 	return err

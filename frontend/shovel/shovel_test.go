@@ -3,15 +3,19 @@ package shovel_test
 import (
 	"bytes"
 	"fmt"
+	"io"
+	"net/http"
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/shovel"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -173,5 +177,34 @@ func TestDeletedSource(t *testing.T) {
 		_, err := s.ch.QueueDelete("from", false, false, false)
 		s.must(err)
 		s.await(link.Failed, "no queue 'from'")
+	})
+}
+
+func TestNameAndLifetime(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 1)
+		api := func(method, path, body string) string {
+			r, err := http.NewRequest(method, "http://guest:guest@"+c.Nodes[0].HTTP()+"/api/"+path, strings.NewReader(body))
+			testmust.Succeed(t, err)
+			r.Header.Set("Content-Type", "application/json")
+			answer, err := c.HTTPClient().Do(r)
+			testmust.Succeed(t, err)
+			defer answer.Body.Close()
+			text, _ := io.ReadAll(answer.Body) // the caller checks it
+			return string(text)
+		}
+		refusal := api("PUT", "parameters/shovel/%2F/s", `{"value": {"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b",
+			"src-consumer-name": "mover", "src-delete-after-duration": 5}}`)
+		for _, step := range []struct {
+			after time.Duration
+			runs  bool
+		}{{55 * time.Second, true}, {15 * time.Second, false}} {
+			time.Sleep(step.after)
+			for _, path := range []string{"consumers", "parameters"} {
+				if got := api("GET", path, ""); strings.Contains(got, `"mover"`) != step.runs {
+					t.Fatalf("%+v: %s are %s %s", step, path, got, refusal)
+				}
+			}
+		}
 	})
 }

@@ -179,8 +179,11 @@ func (c *conn) Cancelled(consumer *frontend.Consumer) {
 	c.RunOnReader(func() {
 		if s := c.subscriptions[consumer.Tag]; s != nil && s.consumer == consumer {
 			delete(c.subscriptions, consumer.Tag)
-			c.sendError(invalid("Server cancelled subscription", "The queue '%s' is deleted or unavailable.\n", s.queue),
-				"subscription", []byte(consumer.Tag[len(tagOfID):]))
+			why := "The queue '" + string(s.queue) + "' is deleted or unavailable."
+			if err := consumer.Failure(); err != nil && consumer.Stream == nil {
+				why = err.Error()
+			}
+			c.sendError(invalid("Server cancelled subscription", "%s\n", why), "subscription", []byte(consumer.Tag[len(tagOfID):]))
 		}
 	}, true)
 }

@@ -45,7 +45,7 @@
       why: vhosts are isolated
       loses: a direct reply from another vhost
       protects: 'a right: access to the vhost'
-    - subject: exchange types `x-consistent-hash`, `x-modulus-hash`, `x-random`, `x-delayed-message`, `x-recent-history`
+    - subject: exchange types `x-consistent-hash`, `x-modulus-hash`, `x-random`, `x-delayed-message`, `x-recent-history`, `x-jms-topic`
       rabbitmq: '406 without a plugin'
       brokerd: built in
       why: they are widely used

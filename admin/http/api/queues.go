@@ -2,6 +2,8 @@ package api
 
 import (
 	"cmp"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,15 +20,29 @@ const fetched = paging.MaxSize
 
 func (c *call) policies(vhost string) *policy.Set { return c.api.Broker.Policies(vhost) }
 
-func listQueues(c *call) (any, error) {
-	show := func(q *adminv1.Queue, only *columns) *object { return c.showQueue(q, nil, only) }
+func (c *call) showListedQueue(q *adminv1.Queue, only *columns) *object {
 	if c.query.Get("disable_stats") == "true" {
-		show = c.showQueueBriefly
+		return c.showQueueBriefly(q, only)
 	}
+	return c.showQueue(q, nil, only)
+}
+
+// listUserQueues lists the queues that a user has declared, as far as the caller sees them.
+func listUserQueues(c *call) (any, error) {
+	return answerList(c, list[*adminv1.Queue]{name: (*adminv1.Queue).GetName, show: c.showListedQueue, all: func() ([]*adminv1.Queue, error) {
+		all, err := c.queues()
+		return slices.DeleteFunc(all, func(q *adminv1.Queue) bool {
+			def := c.state().Queue(q.GetVhost(), q.GetName())
+			return def == nil || def.Creator != c.params["user"]
+		}), err
+	}})
+}
+
+func listQueues(c *call) (any, error) {
 	return answerList(c, list[*adminv1.Queue]{
 		all:  c.queues,
 		name: (*adminv1.Queue).GetName,
-		show: show,
+		show: c.showListedQueue,
 		part: c.queuesPart, orders: admin.OrdersQueues, far: true, named: c.oneVHost(),
 		total: func() (n int, _ error) {
 			for vhost := range c.vhosts() {
@@ -50,7 +66,7 @@ func (c *call) countsBytes() bool {
 	wanted := c.query.Get("columns") + c.query.Get("sort")
 	return !c.query.Has("columns") && c.query.Get("disable_stats") != "true" || strings.Contains(wanted, "message_bytes") ||
 		strings.Contains(wanted, "_ram") || strings.Contains(wanted, "persistent") || strings.Contains(wanted, "_high") ||
-		strings.Contains(wanted, "_normal") || strings.Contains(wanted, "_returned")
+		strings.Contains(wanted, "_normal") || strings.Contains(wanted, "_returned") || strings.Contains(wanted, "_priority") || strings.Contains(wanted, "_delayed_at")
 }
 
 // queues returns the queues of the virtual host of the path, or all that the user sees.
@@ -170,6 +186,10 @@ func (c *call) showQueue(q *adminv1.Queue, history histories, only *columns) *ob
 	delivered := min(q.GetMessagesUnacknowledged(), q.GetMessagesInMemory())
 	o.add("messages_unacknowledged_ram", delivered)
 	o.add("messages_ready_ram", q.GetMessagesInMemory()-delivered)
+	if at := q.GetNextDelayedMs(); at != 0 {
+		o.add("next_delayed_at", at)
+		o.add("last_delayed_at", q.GetLastDelayedMs())
+	}
 	if q.GetType() == meta.TypeQuorum {
 		c.showPublishers(o, q)
 		o.add("messages_dlx", q.GetMessagesDlx())
@@ -178,6 +198,11 @@ func (c *call) showQueue(q *adminv1.Queue, history histories, only *columns) *ob
 		o.add("messages_ready_high", high)
 		o.add("messages_ready_normal", q.GetMessagesReady()-min(high+returned, q.GetMessagesReady()))
 		o.add("messages_ready_returned", returned)
+		levels := map[string]any{}
+		for priority, n := range q.GetMessagesByPriority() {
+			levels[strconv.Itoa(int(priority))] = n
+		}
+		o.add("messages_by_priority", levels)
 		o.add("single_active_consumer_ctag", orNull(q.GetSingleActiveConsumerTag()))
 	}
 	return o

@@ -15,7 +15,7 @@ import (
 var whoMay = map[string]string{
 	"anybody": `GET auth, GET brokerd/sign-on, GET health/checks/ready-to-serve-clients, GET health/checks/is-in-service,
 		GET health/checks/below-node-connection-limit, GET health/checks/reached-target-cluster-size`,
-	"ampu": `GET overview, GET cluster-name, GET extensions, GET feature-flags, GET version, GET auth/hash_password/:password, GET whoami,
+	"ampu": `GET overview, GET cluster-name, GET extensions, GET feature-flags, GET version, GET auth/hash_password/:password, GET whoami, GET users/:user/queues,
 		GET connections, GET connections/username/:user, DELETE connections/username/:user, GET connections/:name, DELETE connections/:name,
 		GET connections/:name/channels, GET channels, GET channels/:name, GET consumers, GET consumers/:vhost,
 		GET exchanges, GET exchanges/:vhost, GET exchanges/:vhost/:name, PUT exchanges/:vhost/:name, DELETE exchanges/:vhost/:name,

@@ -111,6 +111,7 @@ var sharedRoutes = []route{
 	{"GET", "users/:user", administrator, getUser, "one of them", false},
 	{"PUT", "users/:user", administrator, putUser, `{"password": "", "tags": "a,b"}, or password_hash and hashing_algorithm`, false},
 	{"DELETE", "users/:user", administrator, deleteUser, "", false},
+	{"GET", "users/:user/queues", management, listUserQueues, "the queues that the user has declared", false},
 	{"GET", "users/:user/permissions", administrator, listPermissions, "what he may do", false},
 	{"GET", "users/:user/topic-permissions", administrator, listTopicPermissions, "the same for routing keys", false},
 	{"GET", "permissions", administrator, listPermissions, "who may do what where", false},

@@ -70,6 +70,7 @@ func (a *attachment) superseded() bool { return a.Stream != nil && !a.isCurrent(
 // its activity until the next leader reports another, so its client does not notice a failover.
 func (a *attachment) ActivityChanged(_ *queue.Consumer, now queue.Activity) {
 	if a.Stream == nil {
+		a.of.client.RelayActivity()
 		return
 	}
 	c := a.of

@@ -486,7 +486,9 @@ type ChangeMembersRequest struct {
 	// Only queues with an even number of members.
 	Even bool `protobuf:"varint,7,opt,name=even,proto3" json:"even,omitempty"`
 	// Only tell what would be done.
-	DryRun        bool `protobuf:"varint,8,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,8,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// In place of node: add members until each quorum queue has this many, or one on every available node.
+	Count         uint32 `protobuf:"varint,9,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -575,6 +577,13 @@ func (x *ChangeMembersRequest) GetDryRun() bool {
 		return x.DryRun
 	}
 	return false
+}
+
+func (x *ChangeMembersRequest) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
 }
 
 // ChangeMembersResponse says what was done.
@@ -1117,7 +1126,7 @@ const file_proto_admin_v1_member_proto_rawDesc = "" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\rR\x04size\x12\x14\n" +
 	"\x05group\x18\x04 \x01(\x04R\x05group\x12\x16\n" +
-	"\x06queues\x18\x05 \x01(\x04R\x06queues\"\xf9\x01\n" +
+	"\x06queues\x18\x05 \x01(\x04R\x06queues\"\x8f\x02\n" +
 	"\x14ChangeMembersRequest\x126\n" +
 	"\x06change\x18\x01 \x01(\x0e2\x1e.brokerd.admin.v1.MemberChangeR\x06change\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
@@ -1128,7 +1137,8 @@ const file_proto_admin_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"name_regex\x18\x06 \x01(\tR\tnameRegex\x12\x12\n" +
 	"\x04even\x18\a \x01(\bR\x04even\x12\x17\n" +
-	"\adry_run\x18\b \x01(\bR\x06dryRun\"Q\n" +
+	"\adry_run\x18\b \x01(\bR\x06dryRun\x12\x14\n" +
+	"\x05count\x18\t \x01(\rR\x05count\"Q\n" +
 	"\x15ChangeMembersResponse\x128\n" +
 	"\x06queues\x18\x01 \x03(\v2 .brokerd.admin.v1.ChangedMembersR\x06queues\"\x80\x01\n" +
 	"\x0eChangedMembers\x12\x14\n" +

@@ -274,6 +274,12 @@ type Queue struct {
 	MessagesReadyReturned uint64 `protobuf:"varint,38,opt,name=messages_ready_returned,json=messagesReadyReturned,proto3" json:"messages_ready_returned,omitempty"`
 	// The other ready messages that wait at a priority above 4.
 	MessagesReadyHigh uint64 `protobuf:"varint,39,opt,name=messages_ready_high,json=messagesReadyHigh,proto3" json:"messages_ready_high,omitempty"`
+	// Ready messages that were not delivered before, by priority level. Empty for a queue without levels. Set with the bytes.
+	MessagesByPriority map[uint32]uint64 `protobuf:"bytes,90,rep,name=messages_by_priority,json=messagesByPriority,proto3" json:"messages_by_priority,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// When the first of messages_delayed is due, in Unix milliseconds; 0 for none. Set with the bytes.
+	NextDelayedMs int64 `protobuf:"varint,91,opt,name=next_delayed_ms,json=nextDelayedMs,proto3" json:"next_delayed_ms,omitempty"`
+	// The same for the last of them.
+	LastDelayedMs int64 `protobuf:"varint,92,opt,name=last_delayed_ms,json=lastDelayedMs,proto3" json:"last_delayed_ms,omitempty"`
 	// Set for a stream whose leader answers. All its messages count as ready.
 	Stream *StreamStats `protobuf:"bytes,40,opt,name=stream,proto3" json:"stream,omitempty"`
 	// Name of the node that an operator chose as its leader, or empty. Automatic balancing obeys it.
@@ -599,6 +605,27 @@ func (x *Queue) GetMessagesReadyReturned() uint64 {
 func (x *Queue) GetMessagesReadyHigh() uint64 {
 	if x != nil {
 		return x.MessagesReadyHigh
+	}
+	return 0
+}
+
+func (x *Queue) GetMessagesByPriority() map[uint32]uint64 {
+	if x != nil {
+		return x.MessagesByPriority
+	}
+	return nil
+}
+
+func (x *Queue) GetNextDelayedMs() int64 {
+	if x != nil {
+		return x.NextDelayedMs
+	}
+	return 0
+}
+
+func (x *Queue) GetLastDelayedMs() int64 {
+	if x != nil {
+		return x.LastDelayedMs
 	}
 	return 0
 }
@@ -2654,7 +2681,7 @@ var File_proto_admin_v1_queue_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/admin/v1/queue.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19proto/admin/v1/mend.proto\x1a\x1cproto/admin/v1/message.proto\x1a\x1bproto/admin/v1/policy.proto\x1a\x1bproto/admin/v1/stream.proto\x1a\x1aproto/admin/v1/value.proto\"\xdc\x10\n" +
+	"\x1aproto/admin/v1/queue.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19proto/admin/v1/mend.proto\x1a\x1cproto/admin/v1/message.proto\x1a\x1bproto/admin/v1/policy.proto\x1a\x1bproto/admin/v1/stream.proto\x1a\x1aproto/admin/v1/value.proto\"\xd6\x12\n" +
 	"\x05Queue\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -2700,7 +2727,10 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x11leader_started_ms\x18Q \x01(\x03R\x0fleaderStartedMs\x12*\n" +
 	"\x11message_bytes_dlx\x18% \x01(\x04R\x0fmessageBytesDlx\x126\n" +
 	"\x17messages_ready_returned\x18& \x01(\x04R\x15messagesReadyReturned\x12.\n" +
-	"\x13messages_ready_high\x18' \x01(\x04R\x11messagesReadyHigh\x125\n" +
+	"\x13messages_ready_high\x18' \x01(\x04R\x11messagesReadyHigh\x12a\n" +
+	"\x14messages_by_priority\x18Z \x03(\v2/.brokerd.admin.v1.Queue.MessagesByPriorityEntryR\x12messagesByPriority\x12&\n" +
+	"\x0fnext_delayed_ms\x18[ \x01(\x03R\rnextDelayedMs\x12&\n" +
+	"\x0flast_delayed_ms\x18\\ \x01(\x03R\rlastDelayedMs\x125\n" +
 	"\x06stream\x18( \x01(\v2\x1d.brokerd.admin.v1.StreamStatsR\x06stream\x12#\n" +
 	"\rpinned_leader\x182 \x01(\tR\fpinnedLeader\x12%\n" +
 	"\x0epinned_members\x183 \x01(\bR\rpinnedMembers\x12\x16\n" +
@@ -2710,7 +2740,10 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\x1a\\\n" +
 	"\x15PolicyDefinitionEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\"\xca\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\x1aE\n" +
+	"\x17MessagesByPriorityEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xca\x01\n" +
 	"\n" +
 	"QueueWaits\x12 \n" +
 	"\toldest_ms\x18\x01 \x01(\x04H\x00R\boldestMs\x88\x01\x01\x12\x1f\n" +
@@ -2931,7 +2964,7 @@ func file_proto_admin_v1_queue_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_queue_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proto_admin_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_proto_admin_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_proto_admin_v1_queue_proto_goTypes = []any{
 	(QueueState)(0),                     // 0: brokerd.admin.v1.QueueState
 	(PeekFrom)(0),                       // 1: brokerd.admin.v1.PeekFrom
@@ -2966,97 +2999,99 @@ var file_proto_admin_v1_queue_proto_goTypes = []any{
 	(*CountPublishersResponse)(nil),     // 30: brokerd.admin.v1.CountPublishersResponse
 	nil,                                 // 31: brokerd.admin.v1.Queue.ArgumentsEntry
 	nil,                                 // 32: brokerd.admin.v1.Queue.PolicyDefinitionEntry
-	nil,                                 // 33: brokerd.admin.v1.CountPublishersResponse.PublishersEntry
-	(*timestamppb.Timestamp)(nil),       // 34: google.protobuf.Timestamp
-	(*MessageCounts)(nil),               // 35: brokerd.admin.v1.MessageCounts
-	(*MessageRates)(nil),                // 36: brokerd.admin.v1.MessageRates
-	(*StreamStats)(nil),                 // 37: brokerd.admin.v1.StreamStats
-	(*EffectiveSetting)(nil),            // 38: brokerd.admin.v1.EffectiveSetting
-	(*Sample)(nil),                      // 39: brokerd.admin.v1.Sample
-	(*MessageFilter)(nil),               // 40: brokerd.admin.v1.MessageFilter
-	(*Message)(nil),                     // 41: brokerd.admin.v1.Message
-	(*Value)(nil),                       // 42: brokerd.admin.v1.Value
-	(*PauseQueueRequest)(nil),           // 43: brokerd.admin.v1.PauseQueueRequest
-	(*ResumeQueueRequest)(nil),          // 44: brokerd.admin.v1.ResumeQueueRequest
-	(*ListDelayedMessagesRequest)(nil),  // 45: brokerd.admin.v1.ListDelayedMessagesRequest
-	(*DeleteMessageRequest)(nil),        // 46: brokerd.admin.v1.DeleteMessageRequest
-	(*ReleaseMessageRequest)(nil),       // 47: brokerd.admin.v1.ReleaseMessageRequest
-	(*MoveMessageRequest)(nil),          // 48: brokerd.admin.v1.MoveMessageRequest
-	(*PauseQueueResponse)(nil),          // 49: brokerd.admin.v1.PauseQueueResponse
-	(*ResumeQueueResponse)(nil),         // 50: brokerd.admin.v1.ResumeQueueResponse
-	(*ListDelayedMessagesResponse)(nil), // 51: brokerd.admin.v1.ListDelayedMessagesResponse
-	(*DeleteMessageResponse)(nil),       // 52: brokerd.admin.v1.DeleteMessageResponse
-	(*ReleaseMessageResponse)(nil),      // 53: brokerd.admin.v1.ReleaseMessageResponse
-	(*MoveMessageResponse)(nil),         // 54: brokerd.admin.v1.MoveMessageResponse
+	nil,                                 // 33: brokerd.admin.v1.Queue.MessagesByPriorityEntry
+	nil,                                 // 34: brokerd.admin.v1.CountPublishersResponse.PublishersEntry
+	(*timestamppb.Timestamp)(nil),       // 35: google.protobuf.Timestamp
+	(*MessageCounts)(nil),               // 36: brokerd.admin.v1.MessageCounts
+	(*MessageRates)(nil),                // 37: brokerd.admin.v1.MessageRates
+	(*StreamStats)(nil),                 // 38: brokerd.admin.v1.StreamStats
+	(*EffectiveSetting)(nil),            // 39: brokerd.admin.v1.EffectiveSetting
+	(*Sample)(nil),                      // 40: brokerd.admin.v1.Sample
+	(*MessageFilter)(nil),               // 41: brokerd.admin.v1.MessageFilter
+	(*Message)(nil),                     // 42: brokerd.admin.v1.Message
+	(*Value)(nil),                       // 43: brokerd.admin.v1.Value
+	(*PauseQueueRequest)(nil),           // 44: brokerd.admin.v1.PauseQueueRequest
+	(*ResumeQueueRequest)(nil),          // 45: brokerd.admin.v1.ResumeQueueRequest
+	(*ListDelayedMessagesRequest)(nil),  // 46: brokerd.admin.v1.ListDelayedMessagesRequest
+	(*DeleteMessageRequest)(nil),        // 47: brokerd.admin.v1.DeleteMessageRequest
+	(*ReleaseMessageRequest)(nil),       // 48: brokerd.admin.v1.ReleaseMessageRequest
+	(*MoveMessageRequest)(nil),          // 49: brokerd.admin.v1.MoveMessageRequest
+	(*PauseQueueResponse)(nil),          // 50: brokerd.admin.v1.PauseQueueResponse
+	(*ResumeQueueResponse)(nil),         // 51: brokerd.admin.v1.ResumeQueueResponse
+	(*ListDelayedMessagesResponse)(nil), // 52: brokerd.admin.v1.ListDelayedMessagesResponse
+	(*DeleteMessageResponse)(nil),       // 53: brokerd.admin.v1.DeleteMessageResponse
+	(*ReleaseMessageResponse)(nil),      // 54: brokerd.admin.v1.ReleaseMessageResponse
+	(*MoveMessageResponse)(nil),         // 55: brokerd.admin.v1.MoveMessageResponse
 }
 var file_proto_admin_v1_queue_proto_depIdxs = []int32{
 	31, // 0: brokerd.admin.v1.Queue.arguments:type_name -> brokerd.admin.v1.Queue.ArgumentsEntry
 	0,  // 1: brokerd.admin.v1.Queue.state:type_name -> brokerd.admin.v1.QueueState
-	34, // 2: brokerd.admin.v1.Queue.idle_since:type_name -> google.protobuf.Timestamp
+	35, // 2: brokerd.admin.v1.Queue.idle_since:type_name -> google.protobuf.Timestamp
 	32, // 3: brokerd.admin.v1.Queue.policy_definition:type_name -> brokerd.admin.v1.Queue.PolicyDefinitionEntry
-	35, // 4: brokerd.admin.v1.Queue.messages:type_name -> brokerd.admin.v1.MessageCounts
-	36, // 5: brokerd.admin.v1.Queue.rates:type_name -> brokerd.admin.v1.MessageRates
-	34, // 6: brokerd.admin.v1.Queue.last_active:type_name -> google.protobuf.Timestamp
+	36, // 4: brokerd.admin.v1.Queue.messages:type_name -> brokerd.admin.v1.MessageCounts
+	37, // 5: brokerd.admin.v1.Queue.rates:type_name -> brokerd.admin.v1.MessageRates
+	35, // 6: brokerd.admin.v1.Queue.last_active:type_name -> google.protobuf.Timestamp
 	5,  // 7: brokerd.admin.v1.Queue.trend:type_name -> brokerd.admin.v1.QueueTrend
 	4,  // 8: brokerd.admin.v1.Queue.waits:type_name -> brokerd.admin.v1.QueueWaits
-	37, // 9: brokerd.admin.v1.Queue.stream:type_name -> brokerd.admin.v1.StreamStats
-	3,  // 10: brokerd.admin.v1.ListQueuesResponse.queues:type_name -> brokerd.admin.v1.Queue
-	3,  // 11: brokerd.admin.v1.GetQueueResponse.queue:type_name -> brokerd.admin.v1.Queue
-	38, // 12: brokerd.admin.v1.GetQueueResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
-	39, // 13: brokerd.admin.v1.GetQueueResponse.history:type_name -> brokerd.admin.v1.Sample
-	3,  // 14: brokerd.admin.v1.DeclareQueueRequest.queue:type_name -> brokerd.admin.v1.Queue
-	1,  // 15: brokerd.admin.v1.PeekMessagesRequest.from:type_name -> brokerd.admin.v1.PeekFrom
-	40, // 16: brokerd.admin.v1.PeekMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	41, // 17: brokerd.admin.v1.PeekMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
-	24, // 18: brokerd.admin.v1.GetMessageGroupsResponse.largest:type_name -> brokerd.admin.v1.MessageGroup
-	24, // 19: brokerd.admin.v1.GetMessageGroupsResponse.oldest:type_name -> brokerd.admin.v1.MessageGroup
-	2,  // 20: brokerd.admin.v1.GetMessagesRequest.ack_mode:type_name -> brokerd.admin.v1.AckMode
-	41, // 21: brokerd.admin.v1.GetMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
-	40, // 22: brokerd.admin.v1.RedriveMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	33, // 23: brokerd.admin.v1.CountPublishersResponse.publishers:type_name -> brokerd.admin.v1.CountPublishersResponse.PublishersEntry
-	42, // 24: brokerd.admin.v1.Queue.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
-	42, // 25: brokerd.admin.v1.Queue.PolicyDefinitionEntry.value:type_name -> brokerd.admin.v1.Value
-	6,  // 26: brokerd.admin.v1.QueueService.ListQueues:input_type -> brokerd.admin.v1.ListQueuesRequest
-	8,  // 27: brokerd.admin.v1.QueueService.GetQueue:input_type -> brokerd.admin.v1.GetQueueRequest
-	29, // 28: brokerd.admin.v1.QueueService.CountPublishers:input_type -> brokerd.admin.v1.CountPublishersRequest
-	10, // 29: brokerd.admin.v1.QueueService.DeclareQueue:input_type -> brokerd.admin.v1.DeclareQueueRequest
-	12, // 30: brokerd.admin.v1.QueueService.DeleteQueue:input_type -> brokerd.admin.v1.DeleteQueueRequest
-	14, // 31: brokerd.admin.v1.QueueService.PurgeQueue:input_type -> brokerd.admin.v1.PurgeQueueRequest
-	16, // 32: brokerd.admin.v1.QueueService.MoveQueue:input_type -> brokerd.admin.v1.MoveQueueRequest
-	18, // 33: brokerd.admin.v1.QueueService.ConvertQueue:input_type -> brokerd.admin.v1.ConvertQueueRequest
-	20, // 34: brokerd.admin.v1.QueueService.PeekMessages:input_type -> brokerd.admin.v1.PeekMessagesRequest
-	22, // 35: brokerd.admin.v1.QueueService.GetMessageGroups:input_type -> brokerd.admin.v1.GetMessageGroupsRequest
-	25, // 36: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
-	27, // 37: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
-	43, // 38: brokerd.admin.v1.QueueService.PauseQueue:input_type -> brokerd.admin.v1.PauseQueueRequest
-	44, // 39: brokerd.admin.v1.QueueService.ResumeQueue:input_type -> brokerd.admin.v1.ResumeQueueRequest
-	45, // 40: brokerd.admin.v1.QueueService.ListDelayedMessages:input_type -> brokerd.admin.v1.ListDelayedMessagesRequest
-	46, // 41: brokerd.admin.v1.QueueService.DeleteMessage:input_type -> brokerd.admin.v1.DeleteMessageRequest
-	47, // 42: brokerd.admin.v1.QueueService.ReleaseMessage:input_type -> brokerd.admin.v1.ReleaseMessageRequest
-	48, // 43: brokerd.admin.v1.QueueService.MoveMessage:input_type -> brokerd.admin.v1.MoveMessageRequest
-	7,  // 44: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
-	9,  // 45: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
-	30, // 46: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
-	11, // 47: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
-	13, // 48: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
-	15, // 49: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
-	17, // 50: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
-	19, // 51: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
-	21, // 52: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
-	23, // 53: brokerd.admin.v1.QueueService.GetMessageGroups:output_type -> brokerd.admin.v1.GetMessageGroupsResponse
-	26, // 54: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
-	28, // 55: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
-	49, // 56: brokerd.admin.v1.QueueService.PauseQueue:output_type -> brokerd.admin.v1.PauseQueueResponse
-	50, // 57: brokerd.admin.v1.QueueService.ResumeQueue:output_type -> brokerd.admin.v1.ResumeQueueResponse
-	51, // 58: brokerd.admin.v1.QueueService.ListDelayedMessages:output_type -> brokerd.admin.v1.ListDelayedMessagesResponse
-	52, // 59: brokerd.admin.v1.QueueService.DeleteMessage:output_type -> brokerd.admin.v1.DeleteMessageResponse
-	53, // 60: brokerd.admin.v1.QueueService.ReleaseMessage:output_type -> brokerd.admin.v1.ReleaseMessageResponse
-	54, // 61: brokerd.admin.v1.QueueService.MoveMessage:output_type -> brokerd.admin.v1.MoveMessageResponse
-	44, // [44:62] is the sub-list for method output_type
-	26, // [26:44] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	33, // 9: brokerd.admin.v1.Queue.messages_by_priority:type_name -> brokerd.admin.v1.Queue.MessagesByPriorityEntry
+	38, // 10: brokerd.admin.v1.Queue.stream:type_name -> brokerd.admin.v1.StreamStats
+	3,  // 11: brokerd.admin.v1.ListQueuesResponse.queues:type_name -> brokerd.admin.v1.Queue
+	3,  // 12: brokerd.admin.v1.GetQueueResponse.queue:type_name -> brokerd.admin.v1.Queue
+	39, // 13: brokerd.admin.v1.GetQueueResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
+	40, // 14: brokerd.admin.v1.GetQueueResponse.history:type_name -> brokerd.admin.v1.Sample
+	3,  // 15: brokerd.admin.v1.DeclareQueueRequest.queue:type_name -> brokerd.admin.v1.Queue
+	1,  // 16: brokerd.admin.v1.PeekMessagesRequest.from:type_name -> brokerd.admin.v1.PeekFrom
+	41, // 17: brokerd.admin.v1.PeekMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	42, // 18: brokerd.admin.v1.PeekMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
+	24, // 19: brokerd.admin.v1.GetMessageGroupsResponse.largest:type_name -> brokerd.admin.v1.MessageGroup
+	24, // 20: brokerd.admin.v1.GetMessageGroupsResponse.oldest:type_name -> brokerd.admin.v1.MessageGroup
+	2,  // 21: brokerd.admin.v1.GetMessagesRequest.ack_mode:type_name -> brokerd.admin.v1.AckMode
+	42, // 22: brokerd.admin.v1.GetMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
+	41, // 23: brokerd.admin.v1.RedriveMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	34, // 24: brokerd.admin.v1.CountPublishersResponse.publishers:type_name -> brokerd.admin.v1.CountPublishersResponse.PublishersEntry
+	43, // 25: brokerd.admin.v1.Queue.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
+	43, // 26: brokerd.admin.v1.Queue.PolicyDefinitionEntry.value:type_name -> brokerd.admin.v1.Value
+	6,  // 27: brokerd.admin.v1.QueueService.ListQueues:input_type -> brokerd.admin.v1.ListQueuesRequest
+	8,  // 28: brokerd.admin.v1.QueueService.GetQueue:input_type -> brokerd.admin.v1.GetQueueRequest
+	29, // 29: brokerd.admin.v1.QueueService.CountPublishers:input_type -> brokerd.admin.v1.CountPublishersRequest
+	10, // 30: brokerd.admin.v1.QueueService.DeclareQueue:input_type -> brokerd.admin.v1.DeclareQueueRequest
+	12, // 31: brokerd.admin.v1.QueueService.DeleteQueue:input_type -> brokerd.admin.v1.DeleteQueueRequest
+	14, // 32: brokerd.admin.v1.QueueService.PurgeQueue:input_type -> brokerd.admin.v1.PurgeQueueRequest
+	16, // 33: brokerd.admin.v1.QueueService.MoveQueue:input_type -> brokerd.admin.v1.MoveQueueRequest
+	18, // 34: brokerd.admin.v1.QueueService.ConvertQueue:input_type -> brokerd.admin.v1.ConvertQueueRequest
+	20, // 35: brokerd.admin.v1.QueueService.PeekMessages:input_type -> brokerd.admin.v1.PeekMessagesRequest
+	22, // 36: brokerd.admin.v1.QueueService.GetMessageGroups:input_type -> brokerd.admin.v1.GetMessageGroupsRequest
+	25, // 37: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
+	27, // 38: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
+	44, // 39: brokerd.admin.v1.QueueService.PauseQueue:input_type -> brokerd.admin.v1.PauseQueueRequest
+	45, // 40: brokerd.admin.v1.QueueService.ResumeQueue:input_type -> brokerd.admin.v1.ResumeQueueRequest
+	46, // 41: brokerd.admin.v1.QueueService.ListDelayedMessages:input_type -> brokerd.admin.v1.ListDelayedMessagesRequest
+	47, // 42: brokerd.admin.v1.QueueService.DeleteMessage:input_type -> brokerd.admin.v1.DeleteMessageRequest
+	48, // 43: brokerd.admin.v1.QueueService.ReleaseMessage:input_type -> brokerd.admin.v1.ReleaseMessageRequest
+	49, // 44: brokerd.admin.v1.QueueService.MoveMessage:input_type -> brokerd.admin.v1.MoveMessageRequest
+	7,  // 45: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
+	9,  // 46: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
+	30, // 47: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
+	11, // 48: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
+	13, // 49: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
+	15, // 50: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
+	17, // 51: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
+	19, // 52: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
+	21, // 53: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
+	23, // 54: brokerd.admin.v1.QueueService.GetMessageGroups:output_type -> brokerd.admin.v1.GetMessageGroupsResponse
+	26, // 55: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
+	28, // 56: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
+	50, // 57: brokerd.admin.v1.QueueService.PauseQueue:output_type -> brokerd.admin.v1.PauseQueueResponse
+	51, // 58: brokerd.admin.v1.QueueService.ResumeQueue:output_type -> brokerd.admin.v1.ResumeQueueResponse
+	52, // 59: brokerd.admin.v1.QueueService.ListDelayedMessages:output_type -> brokerd.admin.v1.ListDelayedMessagesResponse
+	53, // 60: brokerd.admin.v1.QueueService.DeleteMessage:output_type -> brokerd.admin.v1.DeleteMessageResponse
+	54, // 61: brokerd.admin.v1.QueueService.ReleaseMessage:output_type -> brokerd.admin.v1.ReleaseMessageResponse
+	55, // 62: brokerd.admin.v1.QueueService.MoveMessage:output_type -> brokerd.admin.v1.MoveMessageResponse
+	45, // [45:63] is the sub-list for method output_type
+	27, // [27:45] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_queue_proto_init() }
@@ -3078,7 +3113,7 @@ func file_proto_admin_v1_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_queue_proto_rawDesc), len(file_proto_admin_v1_queue_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -592,15 +592,17 @@ type Queue struct {
 	Connection uint64                 `protobuf:"varint,11,opt,name=connection,proto3" json:"connection,omitempty"`
 	// The replica group that stores the queue and elects its leader, or 0 for a queue with a single
 	// copy. Since version 5.
-	Group         uint64 `protobuf:"varint,12,opt,name=group,proto3" json:"group,omitempty"`
-	Attempt       uint64 `protobuf:"varint,13,opt,name=attempt,proto3" json:"attempt,omitempty"`                                  // counts attempts to take it out of its group. Since version 7
-	Generation    uint64 `protobuf:"varint,14,opt,name=generation,proto3" json:"generation,omitempty"`                            // incremented by each RegroupQueue. Since version 10
-	TwoPriorities bool   `protobuf:"varint,15,opt,name=two_priorities,json=twoPriorities,proto3" json:"two_priorities,omitempty"` // fixed at the declaration. Since version 11
-	PinnedLeader  string `protobuf:"bytes,16,opt,name=pinned_leader,json=pinnedLeader,proto3" json:"pinned_leader,omitempty"`     // the node that an operator chose. Since version 16
-	PinnedMembers bool   `protobuf:"varint,17,opt,name=pinned_members,json=pinnedMembers,proto3" json:"pinned_members,omitempty"` // an operator chose them. Since version 16
-	Paused        bool   `protobuf:"varint,18,opt,name=paused,proto3" json:"paused,omitempty"`                                    // it delivers nothing. Since version 16
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Group            uint64 `protobuf:"varint,12,opt,name=group,proto3" json:"group,omitempty"`
+	Attempt          uint64 `protobuf:"varint,13,opt,name=attempt,proto3" json:"attempt,omitempty"`                                           // counts attempts to take it out of its group. Since version 7
+	Generation       uint64 `protobuf:"varint,14,opt,name=generation,proto3" json:"generation,omitempty"`                                     // incremented by each RegroupQueue. Since version 10
+	TwoPriorities    bool   `protobuf:"varint,15,opt,name=two_priorities,json=twoPriorities,proto3" json:"two_priorities,omitempty"`          // fixed at the declaration. Since version 11
+	PinnedLeader     string `protobuf:"bytes,16,opt,name=pinned_leader,json=pinnedLeader,proto3" json:"pinned_leader,omitempty"`              // the node that an operator chose. Since version 16
+	PinnedMembers    bool   `protobuf:"varint,17,opt,name=pinned_members,json=pinnedMembers,proto3" json:"pinned_members,omitempty"`          // an operator chose them. Since version 16
+	Paused           bool   `protobuf:"varint,18,opt,name=paused,proto3" json:"paused,omitempty"`                                             // it delivers nothing. Since version 16
+	StrictPriorities bool   `protobuf:"varint,19,opt,name=strict_priorities,json=strictPriorities,proto3" json:"strict_priorities,omitempty"` // fixed at the declaration. Since version 17
+	Creator          []byte `protobuf:"bytes,20,opt,name=creator,proto3" json:"creator,omitempty"`                                            // the user who declared it. Only shown, so older releases may drop it
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Queue) Reset() {
@@ -757,6 +759,20 @@ func (x *Queue) GetPaused() bool {
 		return x.Paused
 	}
 	return false
+}
+
+func (x *Queue) GetStrictPriorities() bool {
+	if x != nil {
+		return x.StrictPriorities
+	}
+	return false
+}
+
+func (x *Queue) GetCreator() []byte {
+	if x != nil {
+		return x.Creator
+	}
+	return nil
 }
 
 // ReplicaGroup is a Raft group that replicates a set of quorum queues. Since version 5.
@@ -1457,7 +1473,7 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x05guard\x18\n" +
 	" \x01(\tR\x05guard\x12\x14\n" +
 	"\x05group\x18\v \x01(\x04R\x05group\x12\x18\n" +
-	"\acreator\x18\f \x01(\fR\acreator\"\x8d\x04\n" +
+	"\acreator\x18\f \x01(\fR\acreator\"\xd4\x04\n" +
 	"\x05Queue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x12\n" +
@@ -1482,7 +1498,9 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x0etwo_priorities\x18\x0f \x01(\bR\rtwoPriorities\x12#\n" +
 	"\rpinned_leader\x18\x10 \x01(\tR\fpinnedLeader\x12%\n" +
 	"\x0epinned_members\x18\x11 \x01(\bR\rpinnedMembers\x12\x16\n" +
-	"\x06paused\x18\x12 \x01(\bR\x06paused\"\xa0\x01\n" +
+	"\x06paused\x18\x12 \x01(\bR\x06paused\x12+\n" +
+	"\x11strict_priorities\x18\x13 \x01(\bR\x10strictPriorities\x12\x18\n" +
+	"\acreator\x18\x14 \x01(\fR\acreator\"\xa0\x01\n" +
 	"\fReplicaGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x1c\n" +
