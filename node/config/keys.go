@@ -77,7 +77,7 @@ var generalKeys = slices.Concat([]Key{
 		Help: "The server property `product`. Some clients switch features by it."},
 	{Name: "amqp.version", Default: "4.2.0",
 		kind: text(func(c *Config) *string { return &c.AMQP.Version }, 1, 64),
-		Help: "The server property `version`. Some clients switch features by it."},
+		Help: "The server property `version`. Some clients switch features by it. From `4.3.0` on it also selects [the behaviour of RabbitMQ 4.3](rabbitmq-4.3.md). It must be the same on all nodes."},
 	{Name: "amqp.channel_max", Default: "2047",
 		kind: number(func(c *Config) *uint16 { return &c.AMQP.ChannelMax }, 1, 65535),
 		Help: "Channels per connection."},

@@ -13,7 +13,7 @@ import (
 // BuiltIn are the plugins of RabbitMQ whose features every brokerd has.
 var BuiltIn = []string{
 	"rabbitmq_auth_backend_oauth2",
-	"rabbitmq_amqp1_0",
+	"rabbitmq_amqp1_0", "rabbitmq_jms_topic_exchange",
 	"rabbitmq_auth_backend_cache", "rabbitmq_auth_backend_http", "rabbitmq_auth_backend_ldap",
 	"rabbitmq_auth_mechanism_ssl", "rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange",
 	"rabbitmq_exchange_federation", "rabbitmq_federation", "rabbitmq_federation_common", "rabbitmq_federation_management",
