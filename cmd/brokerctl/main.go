@@ -46,8 +46,8 @@ func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) 
 	root.SetOut(out)
 	root.SetErr(errs)
 	root.SetArgs(args)
-	err := root.ExecuteContext(ctx)
-	if err != nil && !(ctx.Err() != nil && client.ExitCode(err) == client.ExitInterrupted) {
+	cmd, err := root.ExecuteContextC(ctx)
+	if err != nil && !(ctx.Err() != nil && client.ExitCode(err) == client.ExitInterrupted) && (tool == "" || !rabbit.ReportInJSON(cmd, err)) {
 		for line := range strings.Lines(err.Error()) {
 			fmt.Fprintf(errs, "%s: %s\n", root.Name(), output.Clean(strings.TrimSuffix(line, "\n")))
 		}
@@ -66,7 +66,7 @@ const (
 
 // rootCommand builds the command tree. See ctl.App for tool and completing.
 func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
-	a := &ctl.App{Tool: tool, Completing: completing, Words: args}
+	a := &ctl.App{Tool: tool, Completing: completing, Words: args, Redirect: rabbit.ByCookie}
 	root := &cobra.Command{
 		Use:   "brokerctl",
 		Short: "Operate and measure a broker",

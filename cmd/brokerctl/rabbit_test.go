@@ -132,6 +132,19 @@ func TestToolNames(t *testing.T) {
 		{"rabbitmqctl -q list_queues name effective_policy_definition --formatter json", 0,
 			`{"name": ?"tool-a", ?"effective_policy_definition": ?\[\["max-length", ?10\], ?\["overflow", ?"reject-publish"\]\]}`},
 		{"brokerctl -q list_queues name effective_policy_definition", 0, `(?m)^tool-a.*max-length.*10.*reject-publish`},
+		{"brokerctl queues declare grown --type quorum --argument x-quorum-initial-group-size=1", 0, ""},
+		{"rabbitmq-queues -s grow_to_count 3 even --queue-pattern ^grown$", 0, "^$"},
+		{"rabbitmq-queues -s grow_to_count 2 all --queue-pattern ^grown$", 0, "^/\tgrown\t2\tok\n$"},
+		{"brokerctl queues delete grown --yes", 0, ""},
+		{"rabbitmqctl -q cluster_status", 0, `^Cluster name: \S+\n`},
+		{`rabbitmqctl eval rabbit_access_control:check_user_pass_login(list_to_binary("guest"), <<"guest">>).`, 0, `^{ok,`},
+		{`rabbitmqctl eval rabbit_access_control:check_user_pass_login(<<"guest">>,<<"gu\"est">>).`, 0, `^{refused,`},
+		{`rabbitmqctl eval rabbit_access_control:check_user_pass_login(<<"nobody">>,<<"guest">>).`, 0, `^{refused,`},
+		{"rabbitmqctl eval halt().", ctl.ExitUsage, "no Erlang"},
+		{"rabbitmqctl -s list_feature_flags name stability", 0, "quorum_queue\trequired"},
+		{"rabbitmq-diagnostics listeners --formatter json", 0, `(?s)^{.*"node": "rabbit@node1",\s*"listeners": \[`},
+		{"rabbitmq-plugins list --formatter json", 0, `(?s)^{.*"status": "running".*"plugins": \[`},
+		{"rabbitmq-diagnostics check_port_listener 1 --formatter json", client.ExitUnavailable, `^{"message":".*","result":"error"}\n$`},
 		{"brokerctl queues delete tool-a --yes", 0, ""},
 		{"rabbitmqctl clear_policy tool", 0, ""},
 	} {
@@ -139,6 +152,26 @@ func TestToolNames(t *testing.T) {
 		code := run(context.Background(), strings.Fields(c.line), strings.NewReader(""), &out, &errs)
 		if text := out.String() + errs.String(); code != c.code || !regexp.MustCompile(c.want).MatchString(text) {
 			t.Errorf("%s: exit code %d\n%s\nwant %d and %s", c.line, code, text, c.code, c.want)
+		}
+	}
+}
+
+// TestFormatterJSON runs every listing and check, and some commands of each other kind.
+func TestFormatterJSON(t *testing.T) {
+	t.Setenv("BROKERCTL_DATA_DIR", newNode(t, "localhost").dir)
+	lines := []string{"add_vhost v", "add_user u p", "hash_password p", "version", "server_version", "tls_versions", "memory_breakdown", "environment",
+		"await_startup", "await_online_quorum_plus_one", "enable_feature_flag all", "rebalance all", "set_log_level info", "report", "shovel_status",
+		"federation_status", "list_user_limits --user u", "eval rabbit_nodes:reached_target_cluster_size().", "drain", "revive"}
+	for _, cmd := range rabbit.Commands(new(ctl.App)) {
+		if name := cmd.Name(); strings.HasPrefix(name, "list") || strings.HasPrefix(name, "check_") {
+			lines = append(lines, name)
+		}
+	}
+	for _, line := range lines {
+		var out bytes.Buffer
+		code := run(t.Context(), strings.Fields("rabbitmqctl --formatter json "+line), strings.NewReader(""), &out, &out)
+		if !json.Valid(out.Bytes()) && !strings.Contains(out.String(), "is not done here") || code != 0 && code != ctl.ExitUsage {
+			t.Errorf("%s: exit code %d\n%s", line, code, &out)
 		}
 	}
 }

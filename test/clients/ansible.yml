@@ -1,5 +1,5 @@
 # Every module of Ansible's collection community.rabbitmq that works with RabbitMQ's command line tools or AMQP, each as playbooks use it. The
-# modules for queues, exchanges and bindings need RabbitMQ's HTTP API.
+# modules for queues, exchanges and bindings are in ansible_topology.yml.
 #
 # The tools are looked for in the PATH: links to brokerctl with their names do. By hand:
 #

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 	"github.com/brokerd/brokerd/node/config/rabbit"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -116,7 +117,12 @@ func hashPassword(a *ctl.App) *cobra.Command {
 		salt := make([]byte, 4)
 		_, _ = rand.Read(salt) // it never fails
 		sum := sha256.Sum256(append(salt[:4:4], secret...))
-		return c.Println(base64.StdEncoding.EncodeToString(append(salt, sum[:]...)))
+		hash := base64.StdEncoding.EncodeToString(append(salt, sum[:]...))
+		if c.Text("formatter") == "json" {
+			c.Format = output.JSON
+			return tell(c, "%s", hash)
+		}
+		return c.Println(hash)
 	}
 	return cmd
 }

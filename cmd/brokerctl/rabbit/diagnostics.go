@@ -26,6 +26,9 @@ import (
 func rabbitDiagnostics(a *ctl.App) []*cobra.Command {
 	return []*cobra.Command{
 		ofNode(a, "listeners", "nodes show", "Asking the node for its listeners ...", func(c *ctl.Call, s *adminv1.GetNodeStatusResponse) error {
+			if rabbitJSON(c) {
+				return showResult(c, "listeners", listenerObjects(s))
+			}
 			return rabbitList(c, listenerColumns, listenerColumns.Names(), ctl.OnePage(s.GetListeners()), "")
 		}),
 		versionOfTool(a),
@@ -34,6 +37,9 @@ func rabbitDiagnostics(a *ctl.App) []*cobra.Command {
 		messageSizeStats(a),
 		ofNode(a, "list_node_auth_attempt_stats", "logins since the start or the last reset", "Listing authentication attempts ...",
 			func(c *ctl.Call, s *adminv1.GetNodeStatusResponse) error {
+				if rabbitJSON(c) {
+					return showResult(c, "attempts", loginColumns.Objects(s.GetLogins()))
+				}
 				return rabbitList(c, loginColumns, loginColumns.Names(), ctl.OnePage(s.GetLogins()), "")
 			}),
 		change(a, "reset_node_auth_attempt_metrics", "count the node's logins from 0 again", "brokerctl reset_node_auth_attempt_metrics",
@@ -53,25 +59,27 @@ func rabbitDiagnostics(a *ctl.App) []*cobra.Command {
 				n := min(u.GetInputMemoryBytes()[use], rest)
 				shares, rest = append(shares, share{use, n, used}), rest-n
 			}
-			return rabbitList(c, shareColumns, shareColumns.Names(), ctl.OnePage(append(shares, share{"other", rest, used})), "")
+			return showShares(c, append(shares, share{"other", rest, used}))
 		}, ignoredOptions("unit")),
 		ofNode(a, "server_version", "status", "Asking the node for its version ...", func(c *ctl.Call, s *adminv1.GetNodeStatusResponse) error {
 			release := s.GetNode().GetRelease()
 			if c.Tool != "" {
-				release = Version
+				release = versionOf(c)
 			}
-			_, err := fmt.Fprintln(c.Out, release)
-			return err
+			return showValue(c, release)
 		}),
 		ofNode(a, "tls_versions", "nodes environment", "Listing the TLS versions of the node ...", func(c *ctl.Call, _ *adminv1.GetNodeStatusResponse) error {
 			oldest, err := setting(c, "amqp.tls.min_version")
-			if err == nil && oldest != "1.3" {
-				_, err = fmt.Fprintln(c.Out, "tlsv1.2")
+			versions := []string{"tlsv1.2", "tlsv1.3"}
+			if err != nil {
+				return err
+			} else if oldest == "1.3" {
+				versions = versions[1:]
 			}
-			if err == nil {
-				_, err = fmt.Fprintln(c.Out, "tlsv1.3")
+			if c.Text("formatter") == "json" {
+				return showResult(c, "versions", versions)
 			}
-			return err
+			return c.Println(strings.Join(versions, "\n"))
 		}),
 		change(a, "metadata_store_status", "cluster status", "brokerctl metadata_store_status", "Status of the metadata on all nodes ...", nil, func(c *ctl.Call) error {
 			nodes, err := c.Members()
@@ -80,10 +88,10 @@ func rabbitDiagnostics(a *ctl.App) []*cobra.Command {
 			}
 			return rabbitList(c, raftColumns, raftColumns.Names(), ctl.OnePage(nodes), "")
 		}),
-		change(a, "list_feature_flags", "those of RabbitMQ whose features every node has", "brokerctl list_feature_flags", "Listing feature flags ...", nil, func(c *ctl.Call) error {
-			columns := output.Columns[string]{{Name: "name", Get: func(name string) any { return name }}, {Name: "state", Get: func(string) any { return "enabled" }}}
-			return rabbitList(c, columns, columns.Names(), ctl.OnePage(features.Flags), "")
-		}),
+		command(a, ctl.Verb{Use: "list_feature_flags [COLUMN...]", Short: "those of RabbitMQ whose features every node has", Args: cobra.ArbitraryArgs,
+			Example: "brokerctl list_feature_flags", Run: func(c *ctl.Call) error {
+				return rabbitList(c, flagColumns, []string{"name", "state"}, ctl.OnePage(features.Flags), "Listing feature flags ...")
+			}}),
 		logTail(a, "log_tail", "logs --local", "brokerctl log_tail -N 5", false),
 		logTail(a, "log_tail_stream", "logs --local --follow", "brokerctl log_tail_stream --duration 0.1", true),
 		consumeEvents(a),
@@ -112,6 +120,11 @@ func versionOfTool(a *ctl.App) *cobra.Command {
 		text := "brokerctl " + cmd.Root().Version
 		if a.Tool != "" {
 			text = Version
+			_ = a.Connected(func(c *ctl.Call) error { text = versionOf(c); return nil })(cmd, nil) // it needs no node
+		}
+		if format, _ := cmd.Flags().GetString("formatter"); format == "json" {
+			result := output.Object{{Name: "result", Value: "ok"}, {Name: "value", Value: output.Object{{Name: "version", Value: text}}}}
+			return ctl.WriteProblem(output.Item(cmd.OutOrStdout(), output.JSON, result))
 		}
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), text)
 		return ctl.WriteProblem(err)
@@ -147,6 +160,9 @@ func checkPortListener(a *ctl.App) *cobra.Command {
 			}
 			for _, l := range s.GetListeners() {
 				if _, port := ports.Split(l.GetAddress()); port != 0 && strconv.Itoa(port) == c.Args[0] {
+					if rabbitJSON(c) {
+						return showResult(c, "port", c.Args[0])
+					}
 					return say(c, "A listener for %s is on port %s", l.GetProtocol(), c.Args[0])
 				}
 			}
@@ -158,7 +174,13 @@ func checkPortConnectivity(a *ctl.App) *cobra.Command {
 	host := ""
 	return ofNode(a, "check_port_connectivity", "connect to each listener of the node", "Testing TCP connections to all listeners of the node ...",
 		func(c *ctl.Call, s *adminv1.GetNodeStatusResponse) error {
-			return connectToAll(c, s.GetListeners(), cmp.Or(host, "localhost"))
+			if c.Target.Tunnel != nil && host == "" {
+				host, _ = ports.Split(c.Target.Addresses[0])
+			}
+			if err := connectToAll(c, s.GetListeners(), cmp.Or(host, "localhost")); err != nil || !rabbitJSON(c) {
+				return err
+			}
+			return showResult(c, "listeners", listenerObjects(s))
 		},
 		func(fs *pflag.FlagSet) {
 			if a.Tool != "" { // brokerctl's own --address names the admin listener
@@ -235,6 +257,24 @@ var shareColumns = output.Columns[share]{
 	{Name: "bytes", Get: func(s share) any { return s.bytes }},
 	{Name: "percentage", Get: func(s share) any { return float64(s.bytes*1000/max(s.of, 1)) / 10 }},
 }
+
+func showShares(c *ctl.Call, shares []share) error {
+	if !rabbitJSON(c) {
+		return rabbitList(c, shareColumns, shareColumns.Names(), ctl.OnePage(shares), "")
+	}
+	var o output.Object
+	for _, s := range shares {
+		o = append(o, output.Member{Name: s.category, Value: shareColumns[1:].Object(s)})
+	}
+	return c.Show(o)
+}
+
+var flagColumns = withUnknown(output.Columns[string]{
+	{Name: "name", Get: func(name string) any { return name }},
+	{Name: "state", Get: func(string) any { return "enabled" }},
+	{Name: "stability", Get: func(string) any { return "required" }},
+	{Name: "provided_by", Get: func(string) any { return "brokerd" }},
+}, "desc doc_url")
 
 var loginColumns = output.Columns[*adminv1.LoginCounts]{
 	{Name: "protocol", Get: func(l *adminv1.LoginCounts) any { return l.GetProtocol() }},

@@ -58,6 +58,9 @@ func rabbitHealth(a *ctl.App) []*cobra.Command {
 				}
 				for _, l := range s.GetListeners() {
 					if strings.EqualFold(l.GetProtocol(), protocols[c.Args[0]]) || strings.EqualFold(l.GetProtocol(), ports.Canonical(c.Args[0])) {
+						if rabbitJSON(c) {
+							return showResult(c, "protocol", c.Args[0])
+						}
 						return say(c, "A listener for protocol %s is running on %s", c.Args[0], l.GetAddress())
 					}
 				}
@@ -72,7 +75,7 @@ var protocols = map[string]string{"clustering": "cluster", "http/prometheus": "h
 // answer prints a yes or no: a sentence, or in JSON what programs read.
 func answer(c *ctl.Call, yes bool, format string, args ...any) error {
 	if c.Format == output.JSON {
-		return c.Show(output.Object{{Name: "result", Value: yes}})
+		return c.Show(output.Object{{Name: "result", Value: yes}, {Name: "message", Value: fmt.Sprintf(format, args...)}})
 	}
 	return tell(c, format, args...)
 }

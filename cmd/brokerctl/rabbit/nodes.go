@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/admin/client"
+	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/admin/majority"
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -36,6 +37,9 @@ func rabbitNodes(a *ctl.App) []*cobra.Command {
 			if err := healthy(c, local); err != nil {
 				return err
 			}
+			if c.Format == output.JSON {
+				return showResult(c, "message", healthText[c.Cmd.Name()])
+			}
 			return tell(c, "%s", healthText[c.Cmd.Name()])
 		}
 	}
@@ -45,8 +49,12 @@ func rabbitNodes(a *ctl.App) []*cobra.Command {
 			if err != nil {
 				return err
 			}
-			forPeople(c)
-			return c.Show(rabbitClusterObject(s, c.Format))
+			if forPeople(c); c.Tool != "" && c.Format == output.Table && len(c.Columns) == 0 {
+				if err := c.Println(output.Clean("Cluster name: " + s.GetClusterName())); err != nil {
+					return err
+				}
+			}
+			return c.Show(rabbitClusterObject(s, versionOf(c), c.Format))
 		}),
 		change(a, "forget_cluster_node", "cluster remove", "brokerctl forget_cluster_node node4", "Removing node %s from the cluster ...", []string{"NODE"}, func(c *ctl.Call) error {
 			node, err := nodeNamed(c, c.Args[0])

@@ -58,7 +58,7 @@ func plugins(a *ctl.App, use, short, example string, flags func(*pflag.FlagSet),
 		if err := rabbitFormat(c); err != nil {
 			return err
 		}
-		return run(c)
+		return answered(c, func(c *ctl.Call) string { return c.Text("node") }, run)
 	}
 	return cmd
 }

@@ -16,7 +16,7 @@ import (
 
 // plugin is the state of a plugin whose features are built in.
 type plugin struct {
-	name                     string
+	name, version            string
 	listed, enabled, running bool
 }
 
@@ -33,7 +33,7 @@ func (p plugin) state() (word, letter string) {
 
 var pluginColumns = output.Columns[plugin]{
 	{Name: "name", Get: func(p plugin) any { return p.name }},
-	{Name: "version", Get: func(plugin) any { return Version }},
+	{Name: "version", Get: func(p plugin) any { return p.version }},
 	{Name: "enabled", Get: func(p plugin) any { word, _ := p.state(); return word }},
 	{Name: "running", Get: func(p plugin) any { return p.running }},
 }
@@ -48,8 +48,11 @@ func pluginStates(c *ctl.Call) (list []plugin, err error) {
 		}
 	}
 	var status *adminv1.GetNodeStatusResponse
+	version := Version
 	up := withNode(c, func(c *ctl.Call) (err error) {
-		status, err = c.NodeStatus(c.Node)
+		if status, err = c.NodeStatus(c.Node); err == nil {
+			version = versionOf(c)
+		}
 		return err
 	}) == nil
 	for _, name := range slices.Sorted(slices.Values(rabbit.BuiltIn)) {
@@ -58,7 +61,7 @@ func pluginStates(c *ctl.Call) (list []plugin, err error) {
 			k, _ := ports.Named(l.GetProtocol())
 			return k.Section == section || k.Protocol() == section
 		})
-		p := plugin{name: name}
+		p := plugin{name: name, version: version}
 		if rabbit.InImage() || !up || !closed {
 			p.listed, p.enabled = slices.Contains(listed, name), rabbit.Enabled(listed, name)
 		}
@@ -77,10 +80,16 @@ func listPlugins(c *ctl.Call) error {
 	if err != nil {
 		return err
 	}
+	status := "node_down"
+	if slices.ContainsFunc(found, func(p plugin) bool { return p.running }) {
+		status = "running"
+	}
 	found = slices.DeleteFunc(found, func(p plugin) bool {
 		return !pattern.MatchString(p.name) || c.Bool("implicitly-enabled") && !p.enabled || c.Bool("enabled") && !c.Bool("implicitly-enabled") && !p.listed
 	})
 	switch {
+	case c.Text("formatter") == "json":
+		return c.Show(output.Object{{Name: "status", Value: status}, {Name: "format", Value: "normal"}, {Name: "plugins", Value: pluginColumns.Objects(found)}})
 	case c.Bool("minimal"):
 		c.NoHeaders, c.Columns, c.Args = true, []string{"name"}, nil
 	case c.Format == output.TSV:
@@ -89,7 +98,7 @@ func listPlugins(c *ctl.Call) error {
 			if p.running {
 				marks += "*"
 			}
-			if err := c.Println(fmt.Sprintf("[%-2s] %s %s", marks, p.name, Version)); err != nil {
+			if err := c.Println(fmt.Sprintf("[%-2s] %s %s", marks, p.name, p.version)); err != nil {
 				return err
 			}
 		}

@@ -1,6 +1,8 @@
 package rabbit
 
 import (
+	"strconv"
+
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -63,11 +65,19 @@ func rabbitQuorum(a *ctl.App) []*cobra.Command {
 		fs.Bool("errors-only", false, "print only queues that could not be changed")
 	}
 	many := func(c *ctl.Call, node string, r *adminv1.ChangeMembersRequest) (err error) {
-		if r.Node, err = nodeNamed(c, node); err != nil {
-			return err
+		if r.Count == 0 {
+			if r.Node, err = nodeNamed(c, node); err != nil {
+				return err
+			}
 		}
 		r.VhostRegex, r.NameRegex = c.Text("vhost-pattern"), c.Text("queue-pattern")
 		return ctl.ChangeMany(c, r, resultColumns)
+	}
+	grow := func(c *ctl.Call, count uint32) error {
+		if c.Args[1] != "all" && c.Args[1] != "even" {
+			return ctl.Usagef("strategy %q is none of all and even", c.Args[1])
+		}
+		return many(c, c.Args[0], &adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_ADD, Even: c.Args[1] == "even", Count: count})
 	}
 	return []*cobra.Command{
 		change(a, "add_member", "queues add-member", "brokerctl add_member orders node3", "Adding a replica for queue %s on node %s...",
@@ -79,11 +89,14 @@ func rabbitQuorum(a *ctl.App) []*cobra.Command {
 		change(a, "delete_replica", "queues remove-member", "brokerctl delete_replica clicks node3", "Removing a replica of queue %s on node %s...",
 			[]string{"STREAM", "NODE"}, member(adminv1.MemberChange_MEMBER_CHANGE_REMOVE)),
 		change(a, "grow", "queues grow", "brokerctl grow node3 all --queue-pattern '^orders'", "Growing quorum queues on %s...", []string{"NODE", "STRATEGY"},
-			func(c *ctl.Call) error {
-				if c.Args[1] != "all" && c.Args[1] != "even" {
-					return ctl.Usagef("strategy %q is none of all and even", c.Args[1])
+			func(c *ctl.Call) error { return grow(c, 0) }, patterns, ignoredOptions("membership")),
+		change(a, "grow_to_count", "queues grow, on as many nodes as it takes", "brokerctl grow_to_count 3 all", "Growing quorum queues to %s members...",
+			[]string{"COUNT", "STRATEGY"}, func(c *ctl.Call) error {
+				count, err := strconv.ParseUint(c.Args[0], 10, 16)
+				if err != nil || count == 0 {
+					return ctl.Usagef("%q is no number of members", c.Args[0])
 				}
-				return many(c, c.Args[0], &adminv1.ChangeMembersRequest{Change: adminv1.MemberChange_MEMBER_CHANGE_ADD, Even: c.Args[1] == "even"})
+				return grow(c, uint32(count))
 			}, patterns, ignoredOptions("membership")),
 		change(a, "shrink", "queues shrink", "brokerctl shrink node3", "Shrinking quorum queues on %s...", []string{"NODE"},
 			func(c *ctl.Call) error {

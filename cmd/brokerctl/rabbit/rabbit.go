@@ -25,8 +25,9 @@ func Flags(a *ctl.App, fs *pflag.FlagSet) {
 	fs.Bool("no-table-headers", false, "print no names of columns")
 	fs.String("formatter", "", "table (tab-separated), json, csv or pretty_table")
 	fs.VarP(&a.Timeout, "seconds", "t", "as --timeout")
+	fs.String("erlang-cookie", "", "cookie for a --node on another machine")
 	rabbitIgnored(fs)
-	for _, name := range []string{"node", "longnames", "quiet", "silent", "no-table-headers", "formatter", "seconds"} {
+	for _, name := range []string{"node", "longnames", "quiet", "silent", "no-table-headers", "formatter", "seconds", "erlang-cookie"} {
 		fs.Lookup(name).Hidden = true
 	}
 }
@@ -53,13 +54,13 @@ func command(a *ctl.App, v ctl.Verb) *cobra.Command {
 		if err := rabbitNode(c); err != nil {
 			return err
 		}
-		return v.Run(c)
+		return answered(c, nodeName, v.Run)
 	}})
 }
 
 // rabbitNode finds the node of --node; without one, the command is about the node that is asked.
 func rabbitNode(c *ctl.Call) (err error) {
-	if name := c.Text("node"); name != "" {
+	if name := c.Text("node"); name != "" && c.Target.Tunnel == nil {
 		c.Node, err = nodeNamed(c, name)
 	}
 	return err

@@ -1,6 +1,7 @@
 package rabbit
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -21,7 +22,6 @@ var Replaced = []struct {
 		answer: "brokerd logs to standard error: the service manager or container runtime that keeps the lines rotates them"},
 	{Names: "enable_feature_flag", Done: true, example: "all",
 		answer: "there are no feature flags: what all nodes of the cluster know is in use as soon as the last one is upgraded"},
-	{Names: "grow_to_count", example: "orders", answer: "brokerctl queues grow gives quorum queues a copy on a node"},
 	{Names: "coordinator_status", Done: true,
 		answer: "streams need no coordinator, their members elect a leader: brokerctl streams status shows them"},
 	{Names: "activate_stream_consumer", Done: true, example: "--stream clicks --reference billing",
@@ -75,6 +75,13 @@ func rabbitReplaced() (commands []*cobra.Command) {
 			cmd := &cobra.Command{Use: name, Short: r.answer, Hidden: true, Example: ctl.Indent(strings.TrimSpace("brokerctl " + name + " " + r.example)),
 				Args: cobra.ArbitraryArgs, DisableFlagParsing: true, ValidArgsFunction: cobra.NoFileCompletions}
 			cmd.RunE = func(cmd *cobra.Command, args []string) error {
+				if r.Done && asksForJSON(args) {
+					var result any = map[string]string{"result": "ok", "message": r.answer}
+					if strings.HasPrefix(name, "list_") {
+						result = []any{}
+					}
+					return ctl.WriteProblem(json.NewEncoder(cmd.OutOrStdout()).Encode(result))
+				}
 				if r.Done {
 					_, err := fmt.Fprintln(cmd.OutOrStdout(), r.answer)
 					return ctl.WriteProblem(err)

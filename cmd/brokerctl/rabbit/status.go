@@ -19,26 +19,25 @@ func maintained(n *adminv1.Node) bool { return n.GetState() == adminv1.NodeState
 // rabbitStatus prints a node's status, with the fields that scripts for rabbitmqctl expect.
 func rabbitStatus(c *ctl.Call, w io.Writer, s *adminv1.GetNodeStatusResponse) error {
 	if c.Format == output.Table && len(c.Columns) == 0 {
-		if _, err := fmt.Fprintf(w, "RabbitMQ version: %s\n", Version); err != nil {
+		heading := ""
+		if !c.Bool("quiet") && !c.Bool("silent") {
+			heading = "Status of node " + output.Clean(ctl.RabbitNodeName(s.GetNode().GetName())) + " ...\n"
+		}
+		if _, err := fmt.Fprintf(w, "%sRabbitMQ version: %s\n", heading, versionOf(c)); err != nil {
 			return ctl.WriteProblem(err)
 		}
 		return c.ShowIn(w, ctl.StatusObject(s))
 	}
 	n, u, objects := s.GetNode(), s.GetUsage(), s.GetObjects()
-	listeners := make([]output.Object, 0, len(s.GetListeners()))
-	for _, l := range s.GetListeners() {
-		listeners = append(listeners, append(output.Object{{Name: "address", Value: l.GetAddress()}, {Name: "node", Value: ctl.RabbitNodeName(n.GetName())}},
-			listenerColumns.Object(l)...))
-	}
 	o := ctl.NodeStatusObject(s)
 	for i := range o {
 		if o[i].Name == "listeners" {
-			o[i].Value = listeners
+			o[i].Value = listenerObjects(s)
 		}
 	}
 	system, _, _ := strings.Cut(s.GetPlatform()[strings.LastIndexByte(s.GetPlatform(), ' ')+1:], "/")
 	return c.ShowIn(w, append(o, output.Object{
-		{Name: "rabbitmq_version", Value: Version},
+		{Name: "rabbitmq_version", Value: versionOf(c)},
 		{Name: "product_name", Value: "brokerd"},
 		{Name: "product_version", Value: strings.TrimPrefix(n.GetRelease(), "brokerd ")},
 		{Name: "is_under_maintenance", Value: maintained(n)},
@@ -55,8 +54,17 @@ func rabbitStatus(c *ctl.Call, w io.Writer, s *adminv1.GetNodeStatusResponse) er
 	}...))
 }
 
+func listenerObjects(s *adminv1.GetNodeStatusResponse) []output.Object {
+	listeners := make([]output.Object, 0, len(s.GetListeners()))
+	for _, l := range s.GetListeners() {
+		listeners = append(listeners, append(output.Object{{Name: "address", Value: l.GetAddress()}, {Name: "node", Value: ctl.RabbitNodeName(s.GetNode().GetName())}},
+			listenerColumns.Object(l)...))
+	}
+	return listeners
+}
+
 // rabbitClusterObject is the state of the cluster with what rabbitmqctl has of it.
-func rabbitClusterObject(s *adminv1.GetClusterStatusResponse, format output.Format) output.Object {
+func rabbitClusterObject(s *adminv1.GetClusterStatusResponse, version string, format output.Format) output.Object {
 	var all, running []string
 	versions, maintenance := output.Object{}, output.Object{}
 	for _, n := range s.GetNodes() {
@@ -66,7 +74,7 @@ func rabbitClusterObject(s *adminv1.GetClusterStatusResponse, format output.Form
 			continue
 		}
 		running = append(running, name)
-		versions = append(versions, output.Member{Name: name, Value: output.Object{{Name: "rabbitmq_name", Value: "RabbitMQ"}, {Name: "rabbitmq_version", Value: Version}}})
+		versions = append(versions, output.Member{Name: name, Value: output.Object{{Name: "rabbitmq_name", Value: "RabbitMQ"}, {Name: "rabbitmq_version", Value: version}}})
 		status := "not under maintenance"
 		if maintained(n) {
 			status = "marked for maintenance"

@@ -9,10 +9,19 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
+	"github.com/brokerd/brokerd/internal/release"
 )
 
-// Version is the release that a node reports to AMQP clients. Scripts detect features by it.
+// Version is the release that a node reports to AMQP clients by default. Scripts detect features by it.
 const Version = "4.2.0"
+
+// versionOf returns the release of RabbitMQ that the node follows.
+func versionOf(c *ctl.Call) string {
+	if v, _ := setting(c, "amqp.version"); release.Rabbit43(v) { // the caller may not be allowed to ask
+		return v
+	}
+	return Version
+}
 
 // Group is the ID of the group of these commands in the help.
 const Group = "rabbit"
@@ -31,7 +40,7 @@ func ToolName(program string) string {
 
 // rabbitIgnored adds RabbitMQ's options for Erlang and for files that brokerd does not have.
 func rabbitIgnored(fs *pflag.FlagSet) {
-	ignoredOptions("erlang-cookie", "script-name", "rabbitmq-home", "mnesia-dir", "plugins-dir", "enabled-plugins-file", "aliases-file")(fs)
+	ignoredOptions("script-name", "rabbitmq-home", "mnesia-dir", "plugins-dir", "enabled-plugins-file", "aliases-file")(fs)
 	ignoredSwitches("print-stacktrace")(fs)
 }
 

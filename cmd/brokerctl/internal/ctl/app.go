@@ -44,6 +44,8 @@ type App struct {
 
 	// Words is the command line. Unless it is empty, Single completes only the commands that it names.
 	Words []string
+	// Redirect, if set, may change Call.Target before it is dialed.
+	Redirect func(*Call) error
 }
 
 // defaultTimeout bounds a request; long work has no bound unless --timeout gives one.
@@ -310,6 +312,11 @@ func (a *App) Connected(fn func(*Call) error) runFunc {
 	return a.offline(func(c *Call) (err error) {
 		if c.Target, err = a.Target(c.Cmd); err != nil {
 			return err
+		}
+		if a.Redirect != nil {
+			if err := a.Redirect(c); err != nil {
+				return err
+			}
 		}
 		conn, err := c.Target.Dial()
 		if err != nil {
