@@ -91,16 +91,17 @@ func leader(nodes []*raftNode) *raftNode {
 	return nil
 }
 
-// apply brings an entry into the log, whichever member leads.
-func apply(t testing.TB, nodes []*raftNode, entry string) {
+// apply brings an entry into the log, whichever member leads. It returns that member.
+func apply(t testing.TB, nodes []*raftNode, entry string) (l *raftNode) {
 	t.Helper()
 	testwait.Until(t, "somebody takes "+entry, func() bool {
-		l := leader(nodes)
+		l = leader(nodes)
 		return l != nil && l.raft.Apply([]byte(entry), time.Second).Error() == nil
 	})
 	for _, n := range nodes {
 		testwait.Until(t, n.id+" has "+entry, func() bool { return n.list.has(entry) })
 	}
+	return l
 }
 
 // Three members elect and replicate; one moves to another address and is found again, whether it
@@ -132,9 +133,7 @@ func TestRaftFollowsItsMembers(t *testing.T) {
 	if err := nodes[0].raft.BootstrapCluster(raft.Configuration{Servers: servers}).Error(); err != nil {
 		t.Fatal(err)
 	}
-	apply(t, nodes, "first")
-
-	moved := leader(nodes)
+	moved := apply(t, nodes, "first")
 	old := moved.net.Advertised()
 	moved.stop(t)
 	moved.start(t, book(moved))
@@ -149,9 +148,7 @@ func TestRaftFollowsItsMembers(t *testing.T) {
 			}
 		}
 	}
-	apply(t, nodes, "second")
-
-	again := leader(nodes)
+	again := apply(t, nodes, "second")
 	transport := again.net.Transport()
 	if err := again.raft.Shutdown().Error(); err != nil {
 		t.Fatal(err)
