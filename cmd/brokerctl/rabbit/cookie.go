@@ -76,7 +76,7 @@ func credentialsFor(c *ctl.Call, name string) (address string, o network.Options
 		return "", o, false
 	}
 	if t := cfg.Cluster.TLS; t.Cert != "" {
-		o.TLS = &network.TLSOptions{CAFile: t.CA, CertFile: t.Cert, KeyFile: t.Key}
+		o.TLS = &network.TLSOptions{CAFile: t.CA, CertFile: t.Cert, KeyFile: t.Key, Password: t.KeyPassword}
 	}
 	o.Secret = []byte(cfg.Cluster.Secret)
 	return ctl.ClusterAddress(name, cfg.Cluster.Listen), o, len(o.Secret) > 0
