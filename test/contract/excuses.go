@@ -305,7 +305,15 @@ func (c *checker) takenBack(d *Delivery, by time.Duration) bool {
 
 // outlived reports whether the lease of a delivery may have ended by then.
 func (c *checker) outlived(d *Delivery, by time.Duration) bool {
-	return c.Lease > 0 && min(d.To, by)-d.From >= c.Lease-c.clockError()
+	if c.Lease == 0 {
+		return false
+	}
+	heard := d.To
+	// A settlement waits behind an earlier one with annotations, which needs the queue's leader.
+	if d.By.Protocol == AMQP10 && c.doubts(heldSettlement, "").touch(Span{d.To, d.To}) {
+		heard = c.storedBy(d.To)
+	}
+	return min(heard, by)-d.From >= c.Lease-c.clockError()
 }
 
 // stale reports whether d may have been sent before other, and taken back since.

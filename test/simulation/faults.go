@@ -65,6 +65,9 @@ func (w *world) play(e event) {
 		_ = w.Record(incident(e.Part, struck...), func() error { w.disturbLinks(e, a, b); return nil })
 		return
 	}
+	if e.Part == rejoin {
+		w.awaitEarlierRejoin(e)
+	}
 	count := 1
 	if e.Part == killAll || e.Part == blackout || e.Part == damage {
 		count = len(nodes)

@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/node"
@@ -13,6 +14,15 @@ import (
 // over by a backup. The node has not forked, since a fork loses confirmed messages by its nature. So
 // the lanes' rules hold as after a restart.
 const rejoin part = "rejoin"
+
+// awaitEarlierRejoin waits until a node that has rejoined before e has its replicas back.
+func (w *world) awaitEarlierRejoin(e event) {
+	if slices.ContainsFunc(w.Events, func(o event) bool { return o.Part == rejoin && o.At < e.At }) {
+		if err := eventually(w.healthy); err != nil {
+			w.Violate("health", "after a rejoin: %v", err)
+		}
+	}
+}
 
 // rejoin does what the runbook says. The operator may interrupt the first attempt.
 func (w *world) rejoin(e event, n *testcluster.Node) error {
