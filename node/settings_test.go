@@ -40,8 +40,8 @@ func (c *three) dial10() *amqp10.Conn {
 	return orPanic(amqp10.NewConn(ctx, orPanic(c.Dial(ctx, c.addr(0))), &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain("guest", "guest")}))
 }
 
-// request returns the status, the headers and the body of the answer as one error.
-func request(client *http.Client, method, url, body string) error {
+// answerTo returns the status, the headers and the body of the answer as one error.
+func answerTo(client *http.Client, method, url, body string) error {
 	r := orPanic(http.NewRequest(method, url, strings.NewReader(body)))
 	r.SetBasicAuth("guest", "guest")
 	r.Close = true
@@ -75,7 +75,7 @@ func TestLimitsOfObjects(t *testing.T) {
 			{"PUT", "users/u", `{"tags":"protected","password":"p"}`, "201 Created"}, {"PUT", "users/u", `{"tags":""}`, "tag protected"},
 			{"POST", "users/bulk-delete", `{"users":["u"]}`, "204 No"}, {"DELETE", "users/u", "", "tag protected"},
 		} {
-			c.failsWith(request(c.HTTPClient(), step[0], api+step[1], step[2]), step[3])
+			c.failsWith(answerTo(c.HTTPClient(), step[0], api+step[1], step[2]), step[3])
 		}
 		if a, first := b.VHostLimits("a"), b.VHostLimits("/"); a[cluster.MaxQueues] != 7 || first[cluster.MaxQueues] != 8 {
 			t.Errorf("the limits are %v and %v", a, first)
@@ -234,7 +234,7 @@ func TestConfiguredShovel(t *testing.T) {
 		ch := c.channel(t, 0)
 		ch.send("x", "k", nil, "m")
 		take(t, ch.consume("out", ""), 1)
-		c.failsWith(request(c.HTTPClient(), "PUT", "http://"+c.Nodes[0].HTTP()+"/api/parameters/shovel/%2f/other",
+		c.failsWith(answerTo(c.HTTPClient(), "PUT", "http://"+c.Nodes[0].HTTP()+"/api/parameters/shovel/%2f/other",
 			`{"value": {"src-uri": "amqp://u@localhost?password_file=/nowhere/ca", "src-queue": "c", "dest-uri": "amqp://", "dest-queue": "d"}}`), "secrets_dir")
 		c.stop(0)
 		c.Nodes[0].Config.Links.Shovels = nil
@@ -266,11 +266,11 @@ func TestSecuredManagement(t *testing.T) {
 	ask := func(o certs.Options, path string) error {
 		secure := orPanic(certs.Client(o))
 		secure.ServerName = "n"
-		return request(&http.Client{Transport: &http.Transport{TLSClientConfig: secure}}, "GET", "https://"+c.Nodes[0].HTTP()+"/api/"+path, "")
+		return answerTo(&http.Client{Transport: &http.Transport{TLSClientConfig: secure}}, "GET", "https://"+c.Nodes[0].HTTP()+"/api/"+path, "")
 	}
 	c.failsWith(ask(certs.Options{CA: made.CA}, "vhosts"), `Get "https`)
 	c.failsWith(ask(ann, "vhosts"), `"fetched"`)
-	c.failsWith(request(c.HTTPClient(), "GET", "http://"+c.Nodes[0].Config.Metrics.Listen+"/scrape", ""), "200 OK")
+	c.failsWith(answerTo(c.HTTPClient(), "GET", "http://"+c.Nodes[0].Config.Metrics.Listen+"/scrape", ""), "200 OK")
 	conn := orPanic(amqp.DialTLS("amqps://"+c.node(0).TLSAddrs()[0], orPanic(certs.Client(ann))))
 	defer conn.Close()
 	orPanic(conn.Channel())
