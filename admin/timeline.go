@@ -81,6 +81,9 @@ func (svc *diagnosticService) GetTimeline(ctx context.Context, r *adminv1.GetTim
 	// Until then every running node has taken its samples.
 	now, out := time.Now().Add(-rates.Interval-2*time.Second), &adminv1.GetTimelineResponse{}
 	chart := timeline.NewChart(keys, r.GetQueue() == "" && r.Exchange == nil, now.Add(-age), now, step)
+	if q := svc.broker.State().Queue(r.GetVhost(), r.GetQueue()); q != nil {
+		chart.Queue = q.ID
+	}
 	ctx, cancel := context.WithTimeout(ctx, timelineReadTime)
 	defer cancel()
 	if err := svc.broker.Records().Read(ctx, timelineStream.Name, now.Add(-age-step), func(record []byte) bool { chart.Add(record); return true }); err != nil {

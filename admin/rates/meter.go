@@ -85,19 +85,17 @@ func (m *Meter) Record(now time.Time, state *meta.State, node Sample, ofVHost fu
 	if !upgrade.Records.In(state) { // a vhost that is created again would inherit the timeline
 		m.Recorder.Discard()
 	}
-	m.Recorder.Round(now, len(nodes), func(observe observer) { m.record(now, state, node, ofVHost, observe) })
+	m.Recorder.Round(now, len(nodes), func(observe timeline.Observer) { m.record(now, state, node, ofVHost, observe) })
 }
 
-type observer = func(timeline.Key, timeline.Figures)
-
-func (m *Meter) record(now time.Time, state *meta.State, node Sample, ofVHost func(name string) Sample, observe observer) {
+func (m *Meter) record(now time.Time, state *meta.State, node Sample, ofVHost func(name string) Sample, observe timeline.Observer) {
 	m.started, m.counted, m.counting = cmp.Or(m.started, now), m.counting, make(map[timeline.Key]bool)
 	most := max(mostSamples/max(len(m.queues)+len(m.vhosts)+len(m.exchanges), 1), leastSamples)
 	m.sampleQueues(now, most, observe)
 	for v := range state.VHosts() { // a node may lead queues of a vhost in which it has no clients
 		key := timeline.VHost(v.Identity())
 		s, one := m.vhosts[key], ofVHost(v.Name)
-		observe(key, one.figures())
+		observe(key, 0, one.figures())
 		if len(s) > 0 || one.Received+one.Ready+one.Unacked > 0 {
 			one.at, s = now, m.fromZero(s, key)
 			s.add(one, m.last)
@@ -108,7 +106,7 @@ func (m *Meter) record(now time.Time, state *meta.State, node Sample, ofVHost fu
 	gone := func(key timeline.Key, _ series) bool { return !m.counting[key] }
 	maps.DeleteFunc(m.vhosts, gone)
 	maps.DeleteFunc(m.exchanges, gone)
-	observe(timeline.Cluster, node.figures())
+	observe(timeline.Cluster, 0, node.figures())
 	node.at = now
 	m.node.add(node, m.last)
 	if len(m.node)%slack == 0 {
@@ -128,13 +126,13 @@ func (m *Meter) fromZero(s series, key timeline.Key) series {
 }
 
 // sampleQueues samples active queues. It does slow lookups by ID only when a queue has gone.
-func (m *Meter) sampleQueues(now time.Time, most int, observe observer) {
+func (m *Meter) sampleQueues(now time.Time, most int, observe timeline.Observer) {
 	b, missing := m.broker, len(m.queues)
 	for id, q := range b.SampleQueues(now.UnixMilli()) {
 		s, known := m.queues[id]
 		one, status := queueSample(q.Gauge)
 		if vhost := m.identity(q.Def.VHost); q.Def.Type != meta.TypeStore && vhost.Owns(id) {
-			observe(timeline.Queue(vhost, q.Def.Name), one.figures())
+			observe(timeline.Queue(vhost, q.Def.Name), id, one.figures())
 		}
 		if known {
 			missing--
@@ -159,7 +157,7 @@ func (m *Meter) identity(vhost string) meta.VHostIdentity {
 	return m.broker.State().VHostIdentity(vhost)
 }
 
-func (m *Meter) sampleExchanges(now time.Time, state *meta.State, most int, observe observer) {
+func (m *Meter) sampleExchanges(now time.Time, state *meta.State, most int, observe timeline.Observer) {
 	for t := range m.broker.ExchangeTraffic() {
 		v := state.VHost(t.VHost)
 		if v == nil {
@@ -167,7 +165,7 @@ func (m *Meter) sampleExchanges(now time.Time, state *meta.State, most int, obse
 		}
 		key := timeline.Exchange(v.Identity(), t.Name)
 		s, one := m.fromZero(m.exchanges[key], key), Sample{at: now, Counts: ExchangeCounts(t)}
-		observe(key, one.figures())
+		observe(key, 0, one.figures())
 		s.add(one, m.last)
 		keep(m.exchanges, key, s, now, short, most)
 	}

@@ -135,7 +135,7 @@ func TestSampleQueues(t *testing.T) {
 	m := NewMeter(b, "")
 	sampled := func(want ...uint64) {
 		t.Helper()
-		m.sampleQueues(time.Now(), mostSamples, func(timeline.Key, timeline.Figures) {})
+		m.sampleQueues(time.Now(), mostSamples, func(timeline.Key, uint64, timeline.Figures) {})
 		if got := slices.Sorted(maps.Keys(m.queues)); !slices.Equal(got, want) {
 			t.Fatalf("samples of the queues %v, want %v", got, want)
 		}

@@ -12,6 +12,9 @@ import (
 
 // Chart sums up series from records in any order. Its memory does not depend on their number.
 type Chart struct {
+	// Queue, if set before Add, leaves out the spans of queues with other ids.
+	Queue uint64
+
 	keys    map[Key]bool
 	total   bool
 	from    int64 // Unix seconds, a multiple of the step
@@ -46,6 +49,9 @@ func (c *Chart) Add(record []byte) { decode(record, c.keys, c.add) }
 
 // add spreads a span evenly over its seconds.
 func (c *Chart) add(h header, s *span) {
+	if c.Queue != 0 && s.id != 0 && s.id != c.Queue {
+		return
+	}
 	source := [2]Key{h.node, s.key}
 	if c.covered[source] == nil {
 		c.covered[source] = make([]uint64, len(c.minutes))

@@ -21,7 +21,7 @@ const (
 )
 
 // Key identifies a series by name, so that it outlasts the deletion or conversion of a queue. It
-// does not outlast its virtual host.
+// does not outlast its virtual host. The ids in the spans tell queues of the same name apart.
 type Key = uint64
 
 // Cluster is the key of the totals of all virtual hosts.
@@ -41,7 +41,8 @@ func keyOf(kind byte, vhost meta.VHostIdentity, name string) Key {
 	return binary.LittleEndian.Uint64(sum[:])
 }
 
-// The figures of a span. Records store these numbers: add new ones at the end.
+// The figures of a span. Records store these numbers: add new ones at the end, and store them
+// behind the id.
 const (
 	ready = iota
 	unacked
@@ -70,6 +71,7 @@ func FiguresOf(n *msgstat.Counts, readyNow, unackedNow uint64) Figures {
 // span has the mean depths, and the growth of the counters, in the Unix seconds [from, to).
 type span struct {
 	key      Key
+	id       uint64 // of a queue; 0 for other objects, and in the records of older releases
 	from, to int64
 	figures  Figures
 }
@@ -84,7 +86,7 @@ type header struct {
 const (
 	recordVersion = 1
 	// maxSpanBytes bounds an encoded span.
-	maxSpanBytes = 9 + (3+figureCount)*binary.MaxVarintLen64
+	maxSpanBytes = 9 + (4+figureCount)*binary.MaxVarintLen64
 )
 
 func (h header) encode() []byte {
@@ -93,7 +95,7 @@ func (h header) encode() []byte {
 }
 
 // appendSpan adds the key, the length of the rest, and as varints: the time from the span's end to
-// the record, its duration, a mask of the figures that are not 0, and those.
+// the record, its duration, a mask of the figures that are not 0, those, and any id.
 func (h header) appendSpan(b []byte, s *span) []byte {
 	b = append(binary.LittleEndian.AppendUint64(b, s.key), 0)
 	start, mask := len(b), uint64(0)
@@ -107,6 +109,9 @@ func (h header) appendSpan(b []byte, s *span) []byte {
 		if n != 0 {
 			b = binary.AppendUvarint(b, n)
 		}
+	}
+	if s.id != 0 {
+		b = binary.AppendUvarint(b, s.id)
 	}
 	b[start-1] = byte(len(b) - start)
 	return b
@@ -140,6 +145,7 @@ func decode(record []byte, wanted map[Key]bool, visit func(header, *span)) {
 				s.figures[i] = v.next()
 			}
 		}
+		s.id = v.next()
 		visit(h, &s)
 	}
 }

@@ -35,6 +35,7 @@ type Recorder struct {
 // series is what has been observed of one object since its last span. Times are Unix seconds.
 type series struct {
 	key      Key
+	id       uint64
 	from, to int64
 	changed  int64 // when last differed from the sample before
 	last     Figures
@@ -54,9 +55,12 @@ func NewRecorder(node string, now time.Time) *Recorder {
 	return &Recorder{header: header{node: keyOf('n', meta.VHostIdentity{}, node), at: now.Unix()}, series: make(map[Key]*series)}
 }
 
+// Observer takes the sample of an object. id is that of a queue, or 0.
+type Observer func(key Key, id uint64, f Figures)
+
 // Round takes one sample of each object of the node, which sample passes to observe. nodes is the
 // size of the cluster. The series of the other objects end.
-func (r *Recorder) Round(now time.Time, nodes int, sample func(observe func(Key, Figures))) {
+func (r *Recorder) Round(now time.Time, nodes int, sample func(observe Observer)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.previous, r.at, r.nodes = r.at, now.Unix(), uint64(nodes)
@@ -82,19 +86,30 @@ func (r *Recorder) Discard() {
 }
 
 func (r *Recorder) closeUnseen() {
-	for key, s := range r.series {
+	for _, s := range r.series {
 		if s.to != r.at {
-			if delete(r.series, key); len(r.closed) < maxClosed {
-				r.closed = s.appendSpans(r.closed)
-			}
+			r.close(s)
 		}
 	}
 }
 
-func (r *Recorder) observe(key Key, f Figures) {
+func (r *Recorder) close(s *series) {
+	if delete(r.series, s.key); len(r.closed) < maxClosed {
+		r.closed = s.appendSpans(r.closed)
+	}
+}
+
+func (r *Recorder) observe(key Key, id uint64, f Figures) {
 	s := r.series[key]
+	if s != nil && id < s.id {
+		return // a deleted queue that has not stopped yet
+	}
+	if s != nil && id > s.id {
+		r.close(s)
+		s = nil
+	}
 	if s == nil {
-		s = &series{key: key, from: r.at, to: r.at, changed: r.at, last: f}
+		s = &series{key: key, id: id, from: r.at, to: r.at, changed: r.at, last: f}
 		if r.series[key] = s; r.previous != 0 { // it has counted from 0 since the previous round
 			s.from, s.to, s.last = r.previous, r.previous, Figures{}
 		}
@@ -132,11 +147,11 @@ func (s *series) add(f Figures, seconds uint64) {
 func (s *series) appendSpans(list []span) []span {
 	c := cmp.Or(s.busy, &change{from: s.to, before: [published]uint64(s.last[:])})
 	if s.from < c.from {
-		list = append(list, span{s.key, s.from, c.from, Figures{c.before[ready], c.before[unacked]}})
+		list = append(list, span{s.key, s.id, s.from, c.from, Figures{c.before[ready], c.before[unacked]}})
 	}
 	if seconds, f := uint64(s.to-c.from), c.sum; seconds > 0 {
 		f[ready], f[unacked] = (f[ready]+seconds/2)/seconds, (f[unacked]+seconds/2)/seconds
-		list = append(list, span{s.key, c.from, s.to, f})
+		list = append(list, span{s.key, s.id, c.from, s.to, f})
 	}
 	return list
 }

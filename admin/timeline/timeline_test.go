@@ -15,9 +15,9 @@ var begin = time.Unix(1_800_000_000, 0)
 func at(seconds int) time.Time { return begin.Add(time.Duration(seconds) * time.Second) }
 
 // run samples every so many seconds of (from, to], and returns the records of each minute.
-func run(r *Recorder, from, to, every int, sample func(second int, observe func(Key, Figures))) (records [][]byte) {
+func run(r *Recorder, from, to, every int, sample func(second int, observe Observer)) (records [][]byte) {
 	for s := from + every; s <= to; s += every {
-		if r.Round(at(s), 2, func(observe func(Key, Figures)) { sample(s, observe) }); s%60 == 0 {
+		if r.Round(at(s), 2, func(observe Observer) { sample(s, observe) }); s%60 == 0 {
 			r.Cut(StepBytes)
 			_ = r.Save(func(b []byte) error { records = append(records, b); return nil })
 		}
@@ -52,9 +52,9 @@ func expect(t *testing.T, got []shown, want ...shown) {
 
 func TestQueueChangesNodes(t *testing.T) {
 	lead := func(node string, from, to int) [][]byte {
-		return run(NewRecorder(node, begin), 0, 300, 5, func(s int, observe func(Key, Figures)) {
+		return run(NewRecorder(node, begin), 0, 300, 5, func(s int, observe Observer) {
 			if s > from && s <= to {
-				observe(1, Figures{ready: 500, published: uint64(s-from) * 3})
+				observe(1, 0, Figures{ready: 500, published: uint64(s-from) * 3})
 			}
 		})
 	}
@@ -67,11 +67,11 @@ func TestQueueChangesNodes(t *testing.T) {
 }
 
 func TestTotalsSayWhenANodeIsMissing(t *testing.T) {
-	sample := func(s int, observe func(Key, Figures)) {
+	sample := func(s int, observe Observer) {
 		if s == 20 {
 			s = 0 // a connection is closing
 		}
-		observe(Cluster, Figures{ready: 7, published: uint64(s)})
+		observe(Cluster, 0, Figures{ready: 7, published: uint64(s)})
 	}
 	a, b := NewRecorder("a", begin), NewRecorder("b", begin)
 	got := chartOf(Cluster, 3, run(a, 0, 180, 5, sample), run(b, 0, 60, 5, sample), run(b, 115, 180, 5, sample))
@@ -81,7 +81,7 @@ func TestTotalsSayWhenANodeIsMissing(t *testing.T) {
 func TestRecordsWaitForTheStream(t *testing.T) {
 	r := NewRecorder("a", begin)
 	for s := 30; s <= 60*(maxUnsaved+1); s += 30 {
-		if r.Round(at(s), 1, func(observe func(Key, Figures)) { observe(1, Figures{ready: 4}) }); s%60 == 0 {
+		if r.Round(at(s), 1, func(observe Observer) { observe(1, 0, Figures{ready: 4}) }); s%60 == 0 {
 			r.Cut(StepBytes)
 			_ = r.Save(func([]byte) error { return errors.ErrUnsupported })
 		}
@@ -95,10 +95,10 @@ func TestManyQueuesTakeTurns(t *testing.T) {
 		t.Error("the stream does not hold the records of MaxAge")
 	}
 	r, all := NewRecorder("a", begin), map[Key]bool{}
-	records := run(r, 0, minutes*60, 30, func(s int, observe func(Key, Figures)) {
+	records := run(r, 0, minutes*60, 30, func(s int, observe Observer) {
 		for q := Key(1); q <= queues; q++ {
 			all[q] = true
-			observe(q, Figures{ready: q, published: uint64(s) * q})
+			observe(q, 0, Figures{ready: q, published: uint64(s) * q})
 		}
 	})
 	written := map[Key]bool{}
