@@ -150,6 +150,10 @@ func (d *Dialer) tlsConfig(u URI, o DialOptions) (*tls.Config, error) {
 			return nil, err
 		}
 	}
+	if !o.Author.Administrator { // the node's certificate is a login, like the files that locate guards
+		c.Certificates = nil
+	}
+	c.InsecureSkipVerify = c.InsecureSkipVerify && o.Authorities == nil
 	if c.RootCAs = cmp.Or(o.Authorities, c.RootCAs, certs.Authorities()); u.query.Has("verify") {
 		c.InsecureSkipVerify = strings.EqualFold(u.query.Get("verify"), "verify_none")
 	}

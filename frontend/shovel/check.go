@@ -19,7 +19,7 @@ func check(links *link.Supervisor, p *meta.Parameter) error {
 	if err != nil {
 		return err
 	}
-	if s.consumerName != "" || s.lifetime > 0 {
+	if s.consumerName != "" || s.lifetime > 0 || s.source.declarations != nil || s.destination.declarations != nil {
 		if err := links.Broker.State().Require(meta.FeatureRabbit43); err != nil {
 			return err
 		}
