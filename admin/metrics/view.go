@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"regexp"
+	"regexp/syntax"
 	"slices"
 	"strconv"
 	"strings"
@@ -48,8 +49,30 @@ func (v *view) wantsVHost(name string) bool {
 	return len(v.vhosts) == 0 || slices.Contains(v.vhosts, name)
 }
 
-// maxPattern bounds a regular expression for queues, in bytes.
-const maxPattern = 2000
+// Bounds of a regular expression for queues, which anybody may send.
+const (
+	maxPattern  = 2000 // bytes
+	maxExpanded = 5000 // see expanded
+)
+
+// expanded estimates the size of the program for re, which has a copy for each repetition.
+func expanded(re *syntax.Regexp) int {
+	n := 1
+	if re.Op == syntax.OpLiteral {
+		n = len(re.Rune)
+	}
+	for _, sub := range re.Sub {
+		n += expanded(sub)
+	}
+	return n * max(1, re.Min, re.Max)
+}
+
+func compilePattern(text string) (*regexp.Regexp, error) {
+	if re, err := syntax.Parse(text, syntax.Perl); err == nil && expanded(re) > maxExpanded {
+		return nil, fmt.Errorf("its repetitions have more than %d parts", maxExpanded)
+	}
+	return regexp.Compile(text)
+}
 
 // readPattern reads a single parameter queue as a regular expression too. Without Snapshot.Rabbit43 it
 // does so only for one that looks like neither a name nor a prefix, and never fails.
@@ -61,7 +84,7 @@ func (v *view) readPattern() (err error) {
 	case len(text) > maxPattern:
 		err = fmt.Errorf("it is longer than %d bytes", maxPattern)
 	case v.node.Rabbit43 || text == ".*" || strings.ContainsAny(strings.TrimSuffix(text, "*"), `^$|([{*+?\`):
-		v.pattern, err = regexp.Compile(text)
+		v.pattern, err = compilePattern(text)
 	}
 	if !v.node.Rabbit43 {
 		return nil
