@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"bytes"
+	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/convert"
@@ -74,7 +75,8 @@ func (s *stamper) edit(p *wire.Properties) {
 	set := func(how Stamp, header string, v wire.Value) bool {
 		_, present := p.Headers.Get(header)
 		if how.applies(present) {
-			p.Headers = p.Headers.Set(header, v)
+			// A name may be repeated, and many clients would read the publisher's last value.
+			p.Headers = slices.DeleteFunc(p.Headers, func(f wire.Field) bool { return f.Name == header }).Set(header, v)
 		}
 		return how.applies(present)
 	}
