@@ -272,7 +272,7 @@ func checkTLS(c *Config) Errors {
 			missing("amqp.tls.ca", t.CA, "amqp.tls.client_certs: "+string(t.ClientCerts)+" needs one")
 		}
 	}
-	if c.WebTLS.Cert+c.WebTLS.Key != "" || c.WebTLS.ClientCerts != ClientCertsNone {
+	if w := &c.WebTLS; w.Cert+w.Key+w.CA+w.CRL != "" || w.ClientCerts != ClientCertsNone || len(w.Ciphers) > 0 || w.MinVersion == "1.3" {
 		missing("websocket.tls.cert", c.WebTLS.Cert, "the other keys of websocket.tls need one")
 		missing("websocket.tls.key", c.WebTLS.Key, "websocket.tls.cert needs one")
 	}

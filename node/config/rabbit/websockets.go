@@ -37,12 +37,15 @@ func (t *translator) webListeners(k ports.Kind) {
 		return
 	}
 	t.listener(s+".tls.listen", strconv.Itoa(k.TLSPort), s+".ssl")
-	former, protection := t.Presets["websocket.tls.cert"].Value, t.webProtection()
+	former, protection, trust := t.Presets["websocket.tls.cert"].Value, t.webProtection(), t.optionalWebTrust()
 	maps.DeleteFunc(t.Presets, func(key string, _ config.Preset) bool { return strings.HasPrefix(key, "websocket.tls.") })
 	switch t.serverTLS("websocket.tls", s+".ssl"); {
 	case former == nil:
 	case protection != t.webProtection():
 		t.fail(cert, "all WebSocket listeners share their TLS options here: give them the same")
+	case trust != t.optionalWebTrust(): // one listener's authority must not name the users of another
+		t.set("websocket.tls.client_certs", "none", cert)
+		t.refuse(cert.with(s+".ssl.verify", ""), "WebSocket listeners ask for no certificate until all have the same verify, cacertfile and depth")
 	case former != t.Presets["websocket.tls.cert"].Value:
 		t.note(cert, "serves all WebSocket listeners, which share one certificate here")
 	}
@@ -56,6 +59,14 @@ func (t *translator) webProtection() string {
 		s += fmt.Sprintln(get("ca"), get("max_intermediates"))
 	}
 	return s
+}
+
+// optionalWebTrust sums up which certificates websocket.tls accepts from clients that need none.
+func (t *translator) optionalWebTrust() string {
+	if t.Presets["websocket.tls.client_certs"].Value != "request" {
+		return ""
+	}
+	return fmt.Sprintln(t.Presets["websocket.tls.ca"].Value, t.Presets["websocket.tls.max_intermediates"].Value)
 }
 
 // respellWebTLS accepts web_amqp.tls, which RabbitMQ's operator writes, for web_amqp.ssl.
