@@ -81,6 +81,7 @@ func (svc *nodeService) nodeStatus() *adminv1.GetNodeStatusResponse {
 	out.Usage.InputMemoryBytes = svc.amqp.Budget().Stats().Bytes
 	out.Usage.StackBytes, out.Usage.UnusedHeapBytes = memoryuse.Runtime()
 	out.Logins, out.AuthMechanisms = svc.loginCounts(false, &u), u.Mechanisms
+	out.LogFile = text(u.LogFile)
 	for _, n := range nodesOf(svc.broker) {
 		if n.GetAsked() {
 			out.Node = n

@@ -93,6 +93,9 @@ func (h host) Usage() admin.Usage {
 		Release: Release, MaxClientConnections: h.cfg.AMQP.MaxConnections, DiskReads: stored.Loads, DiskWrites: stored.Commits,
 	}
 	u.HTTPLoginsAccepted, u.HTTPLoginsRefused = h.httpLogins()
+	if path := h.cfg.Log.File.Path; path != "" {
+		u.LogFile, _ = filepath.Abs(path) // empty without a working directory
+	}
 	for _, m := range h.cfg.AMQP.Mechanisms {
 		if m != "ANONYMOUS" || h.cfg.AMQP.AnonymousUser != "" {
 			u.Mechanisms = append(u.Mechanisms, m)

@@ -29,6 +29,7 @@ func fetchDefinitions(ctx context.Context, cfg *config.Config, path string) erro
 			if len(via) > 10 || via[0].URL.Scheme == "https" && r.URL.Scheme != "https" {
 				return errors.New("the server redirects too often, or away from TLS")
 			}
+			r.Header.Del("Referer") // it would show the URL to the next server
 			return nil
 		}}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, cfg.Definitions.URL, nil)

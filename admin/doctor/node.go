@@ -173,6 +173,8 @@ type Usage struct {
 	HTTPLoginsAccepted, HTTPLoginsRefused uint64 // since the start
 
 	Mechanisms []string // the enabled SASL mechanisms
+	// LogFile is an absolute path, or empty for none.
+	LogFile string
 }
 
 // Certificate is a certificate of a listener.

@@ -91,7 +91,7 @@ func (c *call) showNode(m *member, only *columns) *object {
 	}
 	o.add("rates_mode", "basic")
 	o.add("db_dir", s.GetDataDir())
-	o.add("log_files", []string{"standard error"})
+	o.add("log_files", []string{cmp.Or(s.GetLogFile(), "standard error")})
 	o.add("config_files", []any{})
 	o.add("enabled_plugins", []string{"rabbitmq_management"})
 	o.add("applications", []any{})

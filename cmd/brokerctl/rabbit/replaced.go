@@ -19,7 +19,7 @@ var Replaced = []struct {
 	example string // arguments
 }{
 	{Names: "rotate_logs", Done: true,
-		answer: "brokerd logs to standard error: the service manager or container runtime that keeps the lines rotates them"},
+		answer: "brokerd rotates a log file as log.file says, and opens it again if another program moves it"},
 	{Names: "enable_feature_flag", Done: true, example: "all",
 		answer: "there are no feature flags: what all nodes of the cluster know is in use as soon as the last one is upgraded"},
 	{Names: "coordinator_status", Done: true,
@@ -58,7 +58,7 @@ var Replaced = []struct {
 		answer: "a node is known by the id in its data directory: its name and address may change from one start to the next (node.name, cluster.advertise)"},
 	{Names: "eval_file exec remote_shell erlang_version erlang_cookie_hash erlang_cookie_sources runtime_thread_stats", example: "1",
 		answer: noErlang},
-	{Names: "log_location", answer: "brokerd logs to standard error: brokerctl logs shows the last lines"},
+	{Names: "log_location", answer: "brokerd logs to the console, and to log.file.path if that is set: brokerctl logs shows the last lines"},
 	{Names: "observer", answer: "use brokerctl top"},
 	{Names: "force_checkpoint", Done: true, answer: "the logs of quorum queues are compacted continuously: there are no checkpoints to force"},
 	{Names: "reset_stats_db", Done: true, answer: "there is no statistics database: each node keeps a bounded history in memory"},

@@ -206,6 +206,8 @@ type GetNodeStatusResponse struct {
 	MessageSizes map[uint64]uint64 `protobuf:"bytes,25,rep,name=message_sizes,json=messageSizes,proto3" json:"message_sizes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The SASL mechanisms that are enabled. Empty from a node of an older release.
 	AuthMechanisms []string `protobuf:"bytes,26,rep,name=auth_mechanisms,json=authMechanisms,proto3" json:"auth_mechanisms,omitempty"`
+	// Absolute path of its log file. Empty if it has none.
+	LogFile string `protobuf:"bytes,27,opt,name=log_file,json=logFile,proto3" json:"log_file,omitempty"`
 	// A stop hook is waiting until the cluster can do without the node.
 	StopAnnounced bool `protobuf:"varint,30,opt,name=stop_announced,json=stopAnnounced,proto3" json:"stop_announced,omitempty"`
 	// With the history: what to add to the histories of all nodes for those that are lost.
@@ -424,6 +426,13 @@ func (x *GetNodeStatusResponse) GetAuthMechanisms() []string {
 		return x.AuthMechanisms
 	}
 	return nil
+}
+
+func (x *GetNodeStatusResponse) GetLogFile() string {
+	if x != nil {
+		return x.LogFile
+	}
+	return ""
 }
 
 func (x *GetNodeStatusResponse) GetStopAnnounced() bool {
@@ -1475,7 +1484,7 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\x19proto/admin/v1/node.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1cproto/admin/v1/cluster.proto\x1a\x1aproto/admin/v1/login.proto\x1a\x1bproto/admin/v1/member.proto\"M\n" +
 	"\x14GetNodeStatusRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12!\n" +
-	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"\xac\v\n" +
+	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"\xc7\v\n" +
 	"\x15GetNodeStatusResponse\x12*\n" +
 	"\x04node\x18\x01 \x01(\v2\x16.brokerd.admin.v1.NodeR\x04node\x121\n" +
 	"\x06uptime\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06uptime\x124\n" +
@@ -1504,7 +1513,8 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\x10messages_delayed\x18\x17 \x01(\x04R\x0fmessagesDelayed\x125\n" +
 	"\x06logins\x18\x18 \x03(\v2\x1d.brokerd.admin.v1.LoginCountsR\x06logins\x12^\n" +
 	"\rmessage_sizes\x18\x19 \x03(\v29.brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntryR\fmessageSizes\x12'\n" +
-	"\x0fauth_mechanisms\x18\x1a \x03(\tR\x0eauthMechanisms\x12%\n" +
+	"\x0fauth_mechanisms\x18\x1a \x03(\tR\x0eauthMechanisms\x12\x19\n" +
+	"\blog_file\x18\x1b \x01(\tR\alogFile\x12%\n" +
 	"\x0estop_announced\x18\x1e \x01(\bR\rstopAnnounced\x12@\n" +
 	"\x0elost_histories\x18P \x03(\v2\x19.brokerd.admin.v1.HistoryR\rlostHistories\x1a?\n" +
 	"\x11MessageSizesEntry\x12\x10\n" +
