@@ -355,6 +355,7 @@ func TestRouteDoesNotAllocate(t *testing.T) {
 		f.bind("topic", "#", name)
 		f.bind("topic", "k.#", name)
 		f.bind("headers", "", name, match)
+		f.bind(exchange.JMSTopic, "", name, wire.Field{Name: "rjms_erlang_selector", Value: wire.String(`{'=',{'ident',<<"a">>},<<"1">>}.`)})
 		for _, typ := range []string{exchange.ConsistentHash, exchange.ModulusHash, exchange.Random, exchange.LocalRandom} {
 			f.bind(typ, "1", name)
 		}
