@@ -147,6 +147,7 @@ func TestPoliciesInMixedClusters(t *testing.T) {
 // TestManyPolicies: a change compiles what has changed, and asks only the queues for which that may
 // matter.
 func TestManyPolicies(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	n := startNode(t)
 	ctx := context.Background()

@@ -12,6 +12,7 @@ import (
 // TestQueueTypeByPolicy has policies make a classic queue a quorum queue, and that a classic one
 // again, with its messages and its consumer.
 func TestQueueTypeByPolicy(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	n := startNode(t)
 	a := n.connect()

@@ -83,6 +83,7 @@ func (c *three) expectIDs(t *testing.T, queue string, n int) {
 
 // TestDeduplicationAcross publishes repetitions by way of all nodes to exchanges that drop them.
 func TestDeduplicationAcross(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	onThree(t, "at once", (*three).repeatAtOnce)
 	onThree(t, "kinds", (*three).repeatKinds)

@@ -173,6 +173,7 @@ func (c *placed) rebalance(r *adminv1.RebalanceQueuesRequest) (moves []string) {
 }
 
 func TestAnyZoneCanBeLost(t *testing.T) {
+	testwait.Lengthy(t)
 	runPlaced(t, 6, inZones("aabbcc"), func(t *testing.T, c *placed) {
 		for _, n := range c.Nodes {
 			c.declare(n, 1, "quorum", "stream")
@@ -199,6 +200,7 @@ func TestDoctorFindsZonesThatLookAlike(t *testing.T) {
 }
 
 func TestReplicasAndVotesMoveToANewZone(t *testing.T) {
+	testwait.Lengthy(t)
 	runPlaced(t, 3, inZones("aabc"), func(t *testing.T, c *placed) {
 		c.declare(c.Nodes[0], 2, "quorum", "stream")
 		ch := c.channel(c.Nodes[0])
@@ -231,6 +233,7 @@ func TestZoneWaitsForTheUpgrade(t *testing.T) {
 }
 
 func TestGrownClusterEvensOut(t *testing.T) {
+	testwait.Lengthy(t)
 	runPlaced(t, 3, func(c *config.Config) { c.Cluster.AutoBalance = true }, func(t *testing.T, c *placed) {
 		for i := range 5 {
 			c.declare(c.Nodes[i%3], 1, "classic", "quorum", "quorum", "stream")
@@ -257,6 +260,7 @@ func TestGrownClusterEvensOut(t *testing.T) {
 }
 
 func TestBalancerWaitsAndObeys(t *testing.T) {
+	testwait.Lengthy(t)
 	runPlaced(t, 3, func(c *config.Config) { c.Cluster.AutoBalance = true }, func(t *testing.T, c *placed) {
 		c.declare(c.Nodes[0], 3, "classic", "quorum")
 		admin := c.Nodes[1].Admin()

@@ -93,6 +93,7 @@ func (c *three) awaitPage(t *testing.T, path, want string) {
 }
 
 func TestBlockPublish(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	for name, run := range map[string]func(c *three, t *testing.T, ch *channel, q string){
 		"any node": (*three).blockAnyNode, "republish": (*three).blockRepublish,
@@ -249,6 +250,7 @@ func (withoutReadDeadline) SetReadDeadline(time.Time) error { return nil }
 
 // A client that publishes without end is no longer read, learns why, and stays connected.
 func TestBlockedFloodKeepsItsConnection(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	n := startNode(t, nil)
 	url := "amqp://guest:guest@" + n.Addrs()[0]

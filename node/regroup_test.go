@@ -198,6 +198,7 @@ func TestOthersChangeAlong(t *testing.T) {
 // TestRegroupIsCutOff has something happen when a queue is sealed in its group. It goes on in one
 // of the two, and clients settle what they had.
 func TestRegroupIsCutOff(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	errGivenUp := errors.New("given up")
 	for name, c := range map[string]struct {

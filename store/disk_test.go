@@ -77,6 +77,7 @@ func (f *flow) remove(n int) {
 // TestDiskBound lets blocks flow at 50 MB/s, each deleted a second after it was written, and checks
 // that the disk stays below four times the live bytes and 1 GiB, and that it falls after the end.
 func TestDiskBound(t *testing.T) {
+	testwait.Lengthy(t)
 	length, rate, limit := 2*time.Second, int64(200<<20), int64(1<<30)
 	if *long > 0 {
 		length, rate = *long, 50<<20

@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestMemtable writes entries of all sizes: Badger must not take another memtable unless the
 // committer has it do so, and that must not be long before the memtable is full.
 func TestMemtable(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	for _, kind := range []string{"small", "inline", "values", "keys", "one by one"} {
 		t.Run(kind, func(t *testing.T) {

@@ -414,6 +414,7 @@ func TestDamageIsNoTornWrite(t *testing.T) {
 // TestPowerCutWhileMoving cuts the power after each step in which live blocks are moved out of
 // files that are mostly garbage, while nobody waits for a sync.
 func TestPowerCutWhileMoving(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	p := &platter{ends: map[string]int64{}}
 	opt := Options{Dir: t.TempDir(), MinFree: 32 << 20, MaxCommit: 1 << 20, ValueFile: 16 << 20, Slack: 1 << 20, tick: time.Hour,

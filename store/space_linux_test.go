@@ -31,6 +31,7 @@ func smallDisk(t *testing.T, size int64) string {
 // TestDiskFull fills a small file system until puts are refused, frees space by deleting, and fills
 // it again. Writing to a full file system through a memory map would kill the process.
 func TestDiskFull(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	disk := smallDisk(t, 160<<20)
 	opt := Options{Dir: filepath.Join(disk, "store"), MinFree: 32 << 20, ValueFile: 16 << 20, Slack: 1 << 20, tick: 50 * time.Millisecond}

@@ -170,6 +170,7 @@ func TestDelays(t *testing.T) {
 // TestSlotIsDissolvedInSteps has much more become due within a long slot of the wheel than may be
 // in memory.
 func TestSlotIsDissolvedInSteps(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	const slot = 1 << (wheelShift + 2*wheelStep)
 	now := (time.Now().Add(time.Hour).UnixMilli()/slot + 1) * slot

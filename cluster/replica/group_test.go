@@ -126,6 +126,7 @@ func TestConfirmNeedsMajority(t *testing.T) {
 // TestStandAgain has a member lose patience while it reaches nobody. It stands for a new term when
 // it is told to, as it does after an election that it has not won, and the group goes on.
 func TestStandAgain(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	w := newWorld(t, 2, 1<<20, nil)
 	leader, _ := w.leader(nil)

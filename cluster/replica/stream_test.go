@@ -270,6 +270,7 @@ func TestTrimAndDropFreeSegments(t *testing.T) {
 }
 
 func TestIdleStreamLeavesJournal(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	w := newStreamWorld(t, 1, longLog)
 	w.grow(5 << 20 / frameLen)

@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // restore restores a backup, which must give the warning, or none if that is empty.
@@ -28,6 +29,7 @@ func (n *testNode) restore(t *testing.T, warning string, args ...string) {
 
 // The metadata gets what earlier releases accepted, and today's checks refuse.
 func TestBackupHoldsDefinitionsBeyondTheLimits(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	nodes, _ := startNodes(t, "source")
 	source := nodes[0]

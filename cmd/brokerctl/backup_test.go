@@ -131,6 +131,7 @@ func (s *stream) consume(t *testing.T, ch *amqp.Channel) {
 // TestBackupUnderLoad saves a cluster of three nodes while clients use it, destroys it, and
 // restores the backup into another one.
 func TestBackupUnderLoad(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	nodes, stopNodes := startNodes(t, "a1", "a2", "a3")
 	var streams []*stream

@@ -119,6 +119,7 @@ func TestStopAndReset(t *testing.T) {
 }
 
 func TestClusterScript(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	a, b := startOwn(t, "a"), startOwn(t, "b")
 	join := "join_cluster --ram rabbit@" + a.clusterAddress()
@@ -138,6 +139,7 @@ func TestClusterScript(t *testing.T) {
 // TestRestoredClusterLosesNode shows that a restore spreads leaders, and that the tools name a lost
 // node.
 func TestRestoredClusterLosesNode(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	a := startOwn(t, "a")
 	a.script("add_vhost shop")

@@ -187,6 +187,7 @@ func TestStreamsThroughAFollower(t *testing.T) {
 }
 
 func TestBackupOfStreams(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	nodes, _ := startNodes(t, "node1", "node2", "node3")
 	names := []string{"log", "emptied", "unused"}

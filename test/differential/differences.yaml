@@ -913,9 +913,6 @@
     - subject: a clean session
       rabbitmq: has a queue
       brokerd: has none
-    - subject: '`mqtt.message_interceptors`'
-      rabbitmq: can add the publisher's client id to messages
-      brokerd: missing
     - subject: a delayed will
       rabbitmq: waits in a durable queue
       brokerd: needs no queue

@@ -4,9 +4,12 @@ import (
 	"maps"
 	"slices"
 	"testing"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestSeedsCoverAllPairs(t *testing.T) {
+	testwait.Lengthy(t)
 	met := coverage{}
 	for seed := range uint64(3000) {
 		s := newScenario(seed, nil)

@@ -93,6 +93,7 @@ func TestTargetClusterSize(t *testing.T) {
 }
 
 func TestMembersOverHTTP(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	nodes := pair(t)
 	r, two := nodes[0], nodes[1]

@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // Sizes of the benchmark. Both ends of a connection are in this process.
@@ -82,6 +83,7 @@ func BenchmarkScale(b *testing.B) {
 // connections: the work must not grow with their number. Allocations stand for it, as time tells
 // little on a busy machine.
 func TestPagesCostLittle(t *testing.T) {
+	testwait.Lengthy(t)
 	const few, more = 200, 6000
 	r := start(t)
 	r.fill(few)

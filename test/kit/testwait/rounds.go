@@ -12,6 +12,14 @@ import (
 // .ci/run, or benchmarks run.
 func Thorough() bool { return os.Getenv("THOROUGH") != "" || testchecks.Benchmarking() }
 
+// Lengthy skips a test that takes seconds, unless Thorough or the race detector is on, or -run selects
+// tests.
+func Lengthy(t interface{ Skip(...any) }) {
+	if !Thorough() && !raceEnabled && flag.Lookup("test.run").Value.String() == "" {
+		t.Skip("needs THOROUGH=1, -race or -run")
+	}
+}
+
 // Rounds returns how often to repeat a random trial: n if Thorough, or else a quarter, rounded up.
 func Rounds(n int) int {
 	if Thorough() {
