@@ -17,30 +17,25 @@ import (
 	"github.com/brokerd/brokerd/node/datadir"
 )
 
-// Check reports why a node would refuse cfg or the files that it names, and which login backends
-// do not answer. It changes nothing.
+// Check reports why a node would refuse cfg or the files that it names, which login backends do
+// not answer, and which revocation lists have expired. It changes nothing.
 func Check(cfg *config.Config) error {
 	quiet := slog.New(slog.DiscardHandler)
 	problems := append(checkHosts(cfg), datadir.Check(cfg.DataDir), checkDefaults(cfg), checkLogins(cfg, quiet))
 	if cfg.TLSListener() != "" {
-		_, err := new(Node).amqpCertificates(cfg, quiet)
-		problems = append(problems, err)
+		problems = append(problems, checkLists(new(Node).amqpCertificates(cfg, quiet)))
 	}
 	if cfg.WebTLS.Cert != "" {
-		_, err := webCertificates(cfg, quiet)
-		problems = append(problems, err)
+		problems = append(problems, checkLists(webCertificates(cfg, quiet)))
 	}
 	if cfg.Admin.Listen != "" && cfg.Admin.Cert != "" {
-		_, err := adminCertificates(cfg, quiet)
-		problems = append(problems, err)
+		problems = append(problems, checkLists(adminCertificates(cfg, quiet)))
 	}
 	if cfg.HTTP.Listen+cfg.HTTP.TLSListen != "" && cfg.HTTP.Cert != "" {
-		_, err := httpCertificates(cfg, quiet)
-		problems = append(problems, err)
+		problems = append(problems, checkLists(httpCertificates(cfg, quiet)))
 	}
 	if cfg.Metrics.TLSListen != "" {
-		_, err := metricsCertificates(cfg, quiet)
-		problems = append(problems, err)
+		problems = append(problems, checkLists(metricsCertificates(cfg, quiet)))
 	}
 	if cfg.Cluster.Listen == "" {
 		problems = append(problems, checkAlone(&cfg.Cluster))
@@ -55,6 +50,13 @@ func Check(cfg *config.Config) error {
 		}
 	}
 	return errors.Join(problems...)
+}
+
+func checkLists(s *certs.Source, err error) error {
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.ListProblems()...)
 }
 
 // checkHosts reports listen addresses that do not resolve or do not belong to this machine.

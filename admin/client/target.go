@@ -206,7 +206,7 @@ func dialThrough(dial func(context.Context) (net.Conn, error), options []grpc.Di
 func (t Target) tlsConfig() (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.ServerName, InsecureSkipVerify: t.SkipVerify}
 	if t.CA != "" {
-		pem, err := textfile.Read(t.CA)
+		pem, err := textfile.ReadPEM(t.CA)
 		if err != nil {
 			return nil, FileProblem(fmt.Errorf("--tls-ca: %w", err))
 		}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/certs"
+	"github.com/brokerd/brokerd/internal/textfile"
 )
 
 // Bounds of one request to RabbitMQ's management API.
@@ -52,7 +53,7 @@ func (s *spec) management() *management {
 
 // authorities returns the certificates in CA, or nil if it has none.
 func (s *spec) authorities() *x509.CertPool {
-	if pool := x509.NewCertPool(); pool.AppendCertsFromPEM([]byte(s.CA)) {
+	if pool := x509.NewCertPool(); pool.AppendCertsFromPEM(textfile.PEM([]byte(s.CA))) {
 		return pool
 	}
 	return nil

@@ -111,7 +111,7 @@ func (o TLSOptions) load() (loadedFiles, error) {
 	var texts [3][]byte
 	for i, f := range o.files() {
 		var err error
-		if texts[i], err = textfile.Read(f[1]); err != nil {
+		if texts[i], err = textfile.ReadPEM(f[1]); err != nil {
 			return loadedFiles{}, fmt.Errorf("%s: %w", f[0], err)
 		}
 	}

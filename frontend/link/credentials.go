@@ -18,6 +18,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/certs"
+	"github.com/brokerd/brokerd/internal/textfile"
 )
 
 // maxSecret bounds what is read of a file that a URI names, in bytes.
@@ -129,7 +130,11 @@ func (d *Dialer) read(u URI, parameter string, o DialOptions) ([]byte, error) {
 		return nil, fmt.Errorf("%s: %w", parameter, err)
 	}
 	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, maxSecret))
+	data, err := io.ReadAll(io.LimitReader(f, maxSecret))
+	if parameter != "password_file" {
+		data = textfile.PEM(data)
+	}
+	return data, err
 }
 
 func (d *Dialer) login(u URI, o DialOptions) (user, password string, err error) {

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -65,6 +66,7 @@ type Source struct {
 	opts    Options
 	log     *slog.Logger
 	current atomic.Pointer[loaded]
+	revoked atomic.Pointer[revocations]
 
 	mu      sync.Mutex // held by whoever looks at the files
 	checked time.Time
@@ -82,11 +84,10 @@ type loaded struct {
 // contents are the bytes of the files.
 type contents struct {
 	cert, key, ca []byte
-	lists         []listFile
 }
 
 func (c contents) equal(d contents) bool {
-	return bytes.Equal(c.cert, d.cert) && bytes.Equal(c.key, d.key) && bytes.Equal(c.ca, d.ca) && slices.Equal(c.lists, d.lists)
+	return bytes.Equal(c.cert, d.cert) && bytes.Equal(c.key, d.key) && bytes.Equal(c.ca, d.ca)
 }
 
 // Load reads the files for the first time. Its error names the field and the file.
@@ -110,6 +111,10 @@ func Load(o Options) (*Source, error) {
 	l, err := s.parse(c)
 	if err != nil {
 		return nil, err
+	}
+	s.revoked.Store(new(revocations).next(&o))
+	if err := errors.Join(s.revoked.Load().unreadable...); err != nil {
+		return nil, err // there is no good version to go on with
 	}
 	s.checked = o.now()
 	s.use(l)
@@ -136,6 +141,7 @@ func (s *Source) latest() *loaded {
 	if now := s.opts.now(); now.Sub(s.checked) >= checkInterval {
 		s.checked = now
 		s.reload()
+		s.reloadLists()
 	}
 	return s.current.Load()
 }
@@ -193,11 +199,6 @@ func (s *Source) read() (c contents, err error) {
 			return c, fmt.Errorf("%s.%s: %w", s.opts.Field, f.name, err)
 		}
 	}
-	if s.opts.CRL != "" {
-		if c.lists, err = findLists(s.opts.CRL); err != nil {
-			return c, fmt.Errorf("%s.crl: %w", s.opts.Field, err)
-		}
-	}
 	return c, nil
 }
 
@@ -216,7 +217,7 @@ func readFile(path string) ([]byte, error) {
 	if _, err := statFile(path, maxFile); err != nil {
 		return nil, err
 	}
-	return textfile.Read(path)
+	return textfile.ReadPEM(path)
 }
 
 // parse makes a configuration of contents.
@@ -242,16 +243,12 @@ func (s *Source) parse(c contents) (*loaded, error) {
 			return nil, fmt.Errorf("%s.ca: no certificate in %q", o.Field, o.CA)
 		}
 	}
-	lists, err := readLists(o.CRL, c.lists)
-	if err != nil {
-		return nil, fmt.Errorf("%s.crl: %w", o.Field, err)
-	}
-	authorities := certificates(c.ca)
+	authorities, revoked := certificates(c.ca), &s.revoked
 	config.VerifyConnection = func(s tls.ConnectionState) error {
 		err := cmp.Or(checkSuite(config, &s), o.checkChain(s))
 		if o.CRL != "" {
 			for _, chain := range s.VerifiedChains { // it may end at an intermediate of CA
-				err = cmp.Or(err, o.checkRevoked(complete(chain, authorities), lists))
+				err = cmp.Or(err, o.checkRevoked(complete(chain, authorities), revoked.Load().lists))
 			}
 		}
 		return err

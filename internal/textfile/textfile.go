@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"os"
+	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -20,13 +21,27 @@ func Read(name string) ([]byte, error) {
 	return UTF8(data), err
 }
 
+// ReadPEM returns the content of a file as [PEM] does.
+func ReadPEM(name string) ([]byte, error) {
+	data, err := os.ReadFile(name)
+	return PEM(data), err
+}
+
+// PEM prepares data for encoding/pem, which silently skips a block that does not begin a line.
+// Bundles are joined from files that each have their own encoding, and may lack the last newline.
+// Blocks are ASCII, so dropping the zero bytes decodes UTF-16.
+func PEM(data []byte) []byte {
+	text := strings.NewReplacer("\x00", "", string(byteOrderMark), "", "\xff\xfe", "", "\xfe\xff", "").Replace(string(data))
+	return []byte(strings.ReplaceAll(text, "----------BEGIN ", "-----\n-----BEGIN "))
+}
+
 // KeyPair is [tls.LoadX509KeyPair] for files as people save them.
 func KeyPair(certFile, keyFile string) (tls.Certificate, error) {
-	cert, err := Read(certFile)
+	cert, err := ReadPEM(certFile)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	key, err := Read(keyFile)
+	key, err := ReadPEM(keyFile)
 	if err != nil {
 		return tls.Certificate{}, err
 	}

@@ -17,6 +17,8 @@ import (
 	"sync"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"github.com/brokerd/brokerd/internal/textfile"
 )
 
 // The smallest keys that RFC 7518 allows.
@@ -133,7 +135,7 @@ var indentation = regexp.MustCompile(`(?m)^[ \t]+`)
 
 // parsePEM takes only the first block: the rest of a certificate chain must not sign.
 func parsePEM(text []byte) (any, error) {
-	block, _ := pem.Decode(indentation.ReplaceAll(text, nil))
+	block, _ := pem.Decode(indentation.ReplaceAll(textfile.PEM(text), nil))
 	if block == nil {
 		return nil, errors.New("it is neither PEM nor a JSON object")
 	}
