@@ -33,7 +33,17 @@ func (l File) Write(line []byte) (int, error) {
 		return 0, err
 	}
 	n, err := f.Write(line)
+	if err != nil && n > 0 && takeBack(f, n) {
+		n = 0
+	}
 	return n, errors.Join(err, f.Close(), prepared)
+}
+
+// takeBack removes the n bytes of a failed write, which would spoil the next line.
+func takeBack(f *os.File, n int) bool {
+	end, err := f.Seek(0, io.SeekCurrent)
+	info, unknown := f.Stat()
+	return err == nil && unknown == nil && info.Size() == end && f.Truncate(end-int64(n)) == nil
 }
 
 func (l File) archive(i int) string {
