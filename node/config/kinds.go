@@ -180,12 +180,17 @@ func pathPrefix(field func(*Config) *string) kind {
 	return k
 }
 
+// IsOrigin reports whether a list of origins accepts item.
+func IsOrigin(item string) bool {
+	u, err := url.Parse(item)
+	return item == "*" || err == nil && u.Scheme != "" && u.Host != "" && u.Scheme+"://"+u.Host == item
+}
+
 // origins are schemes, hosts and ports as browsers send them, or "*" for any.
 func origins(field func(*Config) *[]string) kind {
 	return stringList(field, "a list of origins, such as https://ops.example.com, or `*`, or an empty list", func(_ value, items []string) error {
 		for _, item := range items {
-			u, err := url.Parse(item)
-			if item != "*" && (err != nil || u.Scheme == "" || u.Host == "" || u.Scheme+"://"+u.Host != item) {
+			if !IsOrigin(item) {
 				return fmt.Errorf("%q is not an origin", item)
 			}
 		}

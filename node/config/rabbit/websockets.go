@@ -29,7 +29,7 @@ func (t *translator) webListeners(k ports.Kind) {
 		t.set(s+".listen", "", off)
 	}
 	t.copy(s+".path", urlPath, s+".ws_path")
-	t.origins(s+".allow_origins", s+".allow_origins")
+	t.allowedOrigins(s + ".allow_origins")
 	t.connectionLimit(s)
 	cert := t.take(s + ".ssl.certfile")
 	if t.take(s+".ssl.listener") != nil || cert == nil {
@@ -48,6 +48,27 @@ func (t *translator) webListeners(k ports.Kind) {
 		t.refuse(cert.with(s+".ssl.verify", ""), "WebSocket listeners ask for no certificate until all have the same verify, cacertfile and depth")
 	case former != t.Presets["websocket.tls.cert"].Value:
 		t.note(cert, "serves all WebSocket listeners, which share one certificate here")
+	}
+}
+
+// noOrigin is the origin of no page (RFC 6761). An empty list would allow all.
+const noOrigin = "https://none.invalid"
+
+// allowedOrigins translates a list that keeps all other pages out, so a mistake must not void it.
+func (t *translator) allowedOrigins(key string) {
+	entries := t.takeBelow(key)
+	if e := t.take(key); e.or("none") != "none" {
+		entries = append(entries, e)
+	}
+	var origins []string
+	for _, e := range entries {
+		origin := strings.Trim(e.value, `/"`)
+		if !config.IsOrigin(origin) {
+			origin = noOrigin
+			t.Notes = append(t.Notes, Note{Name: e.key, Text: "allows no page: write an origin, such as https://shop.example.com", Source: e.source, Severe: true})
+		}
+		origins = append(origins, origin)
+		t.set(key, origins, e)
 	}
 }
 

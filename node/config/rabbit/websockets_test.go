@@ -2,6 +2,7 @@ package rabbit
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,6 +24,20 @@ func TestWebListenersDoNotLendTheirAuthorities(t *testing.T) {
 		all, err := g.settings(t)
 		if got := all["websocket.tls.client_certs"]; got != want {
 			t.Errorf("got %q, %v, want %s", got, err, want)
+		}
+	}
+}
+
+func TestMalformedOriginOpensNothing(t *testing.T) {
+	t.Parallel()
+	const key = "web_mqtt.allow_origins"
+	for text, want := range map[string]string{
+		".1 = shop.example": noOrigin, " = https://a": "https://a", ".1 = https://a;" + key + ".2 = https://b/app": "https://a",
+	} {
+		g := conf(key + text)
+		g["RABBITMQ_ENABLED_PLUGINS"] = "ALL"
+		if all, err := g.settings(t); !strings.Contains(all[key], want) || strings.Contains(all[key], "//b") {
+			t.Errorf("%s: got %q, %v, want %s", text, all[key], err, want)
 		}
 	}
 }
