@@ -430,7 +430,7 @@ cluster:
 definitions:
 ## Definitions to import before clients are served: a JSON file as RabbitMQ exports it, or a directory whose *.json files are taken together. A mistake in them stops the start. Of content that was loaded before, only transient, auto-delete and expiring objects are declared again. A new cluster that gets another administrator this way does not keep default_user.
 #  load: ""
-## Where to fetch the definitions, in place of definitions.load. If that fails, only a cluster that is already in use starts.
+## Where to fetch the definitions, in place of definitions.load. If that fails, a cluster that is in use goes on with the last good copy, and a new one does not start.
 #  url: ""
   tls:
 ## PEM file of the authorities that sign the server's certificate; empty for the system's.

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -28,35 +26,30 @@ func (n *Node) provision(ctx context.Context) error {
 			return err
 		}
 	}
-	path := n.cfg.Definitions.Load
 	if n.cfg.Definitions.URL != "" {
-		path = filepath.Join(n.dir.Path(), "fetched-definitions.json")
-		defer os.Remove(path)
-		if err := fetchDefinitions(ctx, n.cfg, path); err != nil && n.unused() {
-			return fmt.Errorf("definitions.url: %w", err)
-		} else if err != nil {
-			n.log.Error("definitions.url cannot be fetched; the cluster keeps the definitions that it has", "cause", err)
-			path = ""
+		if err := n.loadFromURL(ctx); err != nil {
+			return fmt.Errorf("the URL of the definitions: %w", err) // its key differs in rabbitmq.conf
 		}
-	}
-	if err := n.loadDefinitions(ctx, path); err != nil {
-		return err
+	} else if err := n.loadDefinitions(ctx, n.cfg.Definitions.Load); err != nil {
+		return fmt.Errorf("definitions.load: %w", err)
 	}
 	return n.setShovels(ctx)
 }
+
+var definitionsActor = audit.Actor{User: "definitions.load"}
 
 func (n *Node) loadDefinitions(ctx context.Context, path string) error {
 	if path == "" {
 		return nil
 	}
-	ctx = audit.WithActor(ctx, audit.Actor{User: "definitions.load"})
+	ctx = audit.WithActor(ctx, definitionsActor)
 	unused := n.unused()
 	if unused {
 		n.awaitFounders(ctx)
 	}
 	loaded, err := definitions.Load(ctx, n.broker, path)
 	if err != nil {
-		return fmt.Errorf("definitions.load: %w", err)
+		return err
 	}
 	if loaded.Skipped {
 		for _, w := range loaded.Report.Warnings {
@@ -114,7 +107,7 @@ func (n *Node) dropDefaultUser(ctx context.Context, d *definitions.Definitions) 
 	}
 	// Another node that starts with the same definitions may delete the user first.
 	if err := n.broker.DeleteUser(ctx, name); err != nil && !errors.Is(err, meta.ErrNoUser) {
-		return fmt.Errorf("definitions.load: deleting the default user %s: %w", name, err)
+		return fmt.Errorf("deleting the default user %s: %w", name, err)
 	}
 	n.log.Info("default user deleted: the definitions replace it", "user", name)
 	return nil

@@ -7,8 +7,11 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"path/filepath"
 	"time"
 
+	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/node/config"
 )
 
@@ -17,6 +20,43 @@ const (
 	fetchTimeout = time.Minute
 	maxFetched   = 512 << 20
 )
+
+// loadFromURL loads definitions.url and keeps a copy. A cluster in use outlasts a failing server.
+func (n *Node) loadFromURL(ctx context.Context) error {
+	kept := filepath.Join(n.dir.Path(), "fetched-definitions.json")
+	fresh, unused := kept+".new", n.unused()
+	defer os.Remove(fresh)
+	err := fetchDefinitions(ctx, n.cfg, fresh)
+	if err == nil && definitions.DefinesNothing(ctx, fresh) {
+		err = errors.New("the answer defines nothing")
+	}
+	if err == nil {
+		if err = n.loadDefinitions(ctx, fresh); err == nil {
+			return os.Rename(fresh, kept)
+		}
+		mistakes, invalid := errors.AsType[definitions.Errors](err)
+		if !invalid {
+			return err
+		}
+		for i := range mistakes {
+			mistakes[i].Position.File = "the answer"
+		}
+	}
+	// A cluster whose queues are all transient looks unused after a restart.
+	report, noCopy := definitions.Redeclare(audit.WithActor(ctx, definitionsActor), n.broker, kept)
+	switch {
+	case noCopy == nil:
+		n.log.Error("the URL of the definitions fails; the node goes on with their last good copy", "cause", err, "declared_again", report.Counts.Create)
+		for _, w := range report.Warnings {
+			n.log.Warn("definitions", "warning", w.Error())
+		}
+	case unused:
+		return err
+	default:
+		n.log.Error("the URL of the definitions fails; the cluster keeps those that it has", "cause", err, "copy", noCopy)
+	}
+	return nil
+}
 
 // fetchDefinitions downloads definitions.url to a file. Errors omit the URL, which may hold a token.
 func fetchDefinitions(ctx context.Context, cfg *config.Config, path string) error {
@@ -49,5 +89,5 @@ func fetchDefinitions(ctx context.Context, cfg *config.Config, path string) erro
 		return err
 	}
 	_, err = io.Copy(f, http.MaxBytesReader(nil, r.Body, maxFetched))
-	return errors.Join(err, f.Close())
+	return errors.Join(err, f.Sync(), f.Close())
 }

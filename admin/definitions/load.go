@@ -65,6 +65,31 @@ func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) 
 	return &Loaded{Definitions: d, Report: report}, nil
 }
 
+// Redeclare declares only the missing temporary objects of a file that was loaded before. The
+// cluster may have loaded a newer one since.
+func Redeclare(ctx context.Context, b *cluster.Broker, path string) (*Report, error) {
+	files, err := read(path)
+	if err != nil {
+		return nil, err
+	}
+	return reload(ctx, b, files), nil
+}
+
+// DefinesNothing reports whether a file is valid but has no objects, like an error message in JSON.
+func DefinesNothing(ctx context.Context, path string) bool {
+	files, unread := read(path)
+	d, err := parseAll(ctx, files, Parse)
+	if unread != nil || err != nil {
+		return false
+	}
+	for _, items := range d.items {
+		if len(items) > 0 {
+			return false
+		}
+	}
+	return true
+}
+
 type file struct {
 	name string
 	data []byte

@@ -468,7 +468,7 @@ var generalKeys = slices.Concat([]Key{
 		kind: text(func(c *Config) *string { return &c.Definitions.Load }, 0, 4096),
 		Help: "Definitions to import before clients are served: a JSON file as RabbitMQ exports it, or a directory whose *.json files are taken together. A mistake in them stops the start. Of content that was loaded before, only transient, auto-delete and expiring objects are declared again. A new cluster that gets another administrator this way does not keep `default_user`."},
 	secretURL("definitions.url", func(c *Config) *string { return &c.Definitions.URL },
-		"Where to fetch the definitions, in place of `definitions.load`. If that fails, only a cluster that is already in use starts."),
+		"Where to fetch the definitions, in place of `definitions.load`. If that fails, a cluster that is in use goes on with the last good copy, and a new one does not start."),
 }, providerTLSKeys("definitions", func(c *Config) *ProviderTLS { return &c.Definitions.TLS }), []Key{
 	{Name: "definitions.only_users", Default: "false",
 		kind: boolean(func(c *Config) *bool { return &c.Definitions.OnlyUsers }),
