@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -55,6 +56,7 @@ func (svc *diagnosticService) Diagnose(ctx context.Context, r *adminv1.DiagnoseR
 		StreamStats: func(q *meta.Queue, details bool) *adminv1.StreamStats { return streamStats(svc.broker, q, details) },
 		Nodes:       func() []*adminv1.Node { return nodesOf(svc.broker) },
 		Clocks:      func() []doctor.ClockReading { return svc.readClocks(ctx) },
+		Setting:     func(key string) map[string]string { return svc.readSetting(ctx, key) },
 		Traffic:     func() map[string]frontend.Traffic { return svc.sampler.census().traffic },
 	}, wanted, r.GetLocalOnly())
 	out := &adminv1.DiagnoseResponse{}
@@ -123,6 +125,32 @@ func (svc *diagnosticService) CheckHealth(ctx context.Context, r *adminv1.CheckH
 	}
 	out.Ok = len(out.UnreachableNodes) == 0 && !slices.ContainsFunc(out.Checks, func(c *adminv1.HealthCheck) bool { return !c.GetOk() })
 	return out, nil
+}
+
+// readSetting returns the value of a setting by the name of each node that answers.
+func (svc *diagnosticService) readSetting(ctx context.Context, key string) map[string]string {
+	ctx, cancel := context.WithTimeout(ctx, PeerTimeout)
+	defer cancel()
+	values := map[string]string{}
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	for _, n := range nodesOf(svc.broker) {
+		if n.GetState() == adminv1.NodeState_NODE_STATE_UNREACHABLE {
+			continue
+		}
+		all.Go(func() {
+			r, _ := svc.node.GetEnvironment(ctx, &adminv1.GetEnvironmentRequest{Node: n.GetName()}) // Diagnose names the silent nodes
+			mu.Lock()
+			defer mu.Unlock()
+			for _, s := range r.GetSettings() {
+				if s.GetKey() == key {
+					values[n.GetName()] = s.GetValue()
+				}
+			}
+		})
+	}
+	all.Wait()
+	return values
 }
 
 // readClocks reads the clocks of the other nodes.

@@ -151,14 +151,15 @@ func (h host) DataDir() string {
 
 // Certificates implements admin.Host.
 func (h host) Certificates() (list []admin.Certificate) {
-	add := func(section string, leaf *x509.Certificate) {
-		list = append(list, admin.Certificate{Listener: section, Subject: leaf.Subject.String(), Expires: leaf.NotAfter})
+	add := func(section string, leaf *x509.Certificate, lists ...error) {
+		list = append(list, admin.Certificate{Listener: section, Subject: leaf.Subject.String(), Expires: leaf.NotAfter, Lists: lists})
 	}
 	sources := maps.Clone(h.listeners.Load().certs)
 	sources["admin.tls"] = h.adminCerts
 	for _, section := range []string{"amqp.tls", "websocket.tls", "admin.tls", "http.tls", "metrics.tls"} {
 		if source := sources[section]; source != nil {
-			add(section, source.Leaf())
+			lists := source.ListProblems() // it also reloads the certificate
+			add(section, source.Leaf(), lists...)
 		}
 	}
 	if h.links != nil {

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/brokerd/brokerd/internal/release"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -20,6 +21,28 @@ const earlierBehaviour, laterBehaviour = "0.3.0", "0.4.0"
 func behaviourOf(ctx context.Context, conn grpc.ClientConnInterface) (string, error) {
 	s, err := adminv1.NewClusterServiceClient(conn).GetClusterStatus(ctx, &adminv1.GetClusterStatusRequest{})
 	return s.GetUpgrade().GetBehaviour(), err
+}
+
+// follows43 reports whether a node is known to have an amqp.version of 4.3 or later.
+func follows43(ctx context.Context, conn grpc.ClientConnInterface) bool {
+	r, _ := adminv1.NewNodeServiceClient(conn).GetEnvironment(ctx, &adminv1.GetEnvironmentRequest{}) // it serves only a warning
+	for _, s := range r.GetSettings() {
+		if s.GetKey() == "amqp.version" {
+			return release.Rabbit43(s.GetValue())
+		}
+	}
+	return false
+}
+
+// compareVersions warns if the queues will follow another release of RabbitMQ than they did.
+func (r *restoration) compareVersions(ctx context.Context) {
+	const again = "; to keep them as they were, set amqp.version to %s and restore into a new cluster or virtual host"
+	switch was, is := r.backup.Info.Rabbit43, follows43(ctx, r.conn); {
+	case was && !is:
+		r.warn(fmt.Sprintf("the backup follows RabbitMQ 4.3, and this cluster does not: quorum queues lose their 32 priorities, and nacks count for delivery limits"+again, "4.3.0"))
+	case is && !was:
+		r.warn(fmt.Sprintf("this cluster follows RabbitMQ 4.3, and the backup does not: quorum queues get 32 priorities, and nacks count for no delivery limit"+again, "4.2.0"))
+	}
 }
 
 func (r *restoration) namedBehaviour() string {

@@ -89,6 +89,7 @@ func create(ctx context.Context, conn grpc.ClientConnInterface, f *files, o Crea
 		info: Info{Format: formatPlain, ID: now.Format("20060102T150405Z") + "-" + hex.EncodeToString(random), Created: now, VHost: o.VHost}}
 	err := c.settings(ctx, conn)
 	if err == nil {
+		c.info.Rabbit43 = follows43(ctx, conn)
 		c.info.Behaviour, err = behaviourOf(ctx, conn)
 	}
 	if err == nil {

@@ -214,6 +214,7 @@ func (r *restoration) define(ctx context.Context) error {
 			return err
 		}
 	}
+	r.compareVersions(ctx)
 	if err := r.behave(ctx); err != nil {
 		return err
 	}

@@ -3,10 +3,12 @@ package doctor
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/release"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -157,5 +159,18 @@ func (d *diagnosis) links() {
 		d.found(warning, &adminv1.Finding{Object: name, Finding: fmt.Sprintf("the link to node '%s' is cut", name),
 			Evidence: fmt.Sprintf("node '%s' relays the traffic, and the two lose each other if it fails", d.Broker.Cluster().NodeName(via)),
 			Remedy:   "restore the network between the two nodes: check routes and firewalls for the port of cluster.listen"})
+	}
+}
+
+// versions finds nodes that disagree on the switch to RabbitMQ 4.3.
+func (d *diagnosis) versions() {
+	var all []string
+	sides := map[bool]bool{}
+	for node, version := range d.Setting("amqp.version") {
+		all, sides[release.Rabbit43(version)] = append(all, version+" on "+node), true
+	}
+	if slices.Sort(all); len(sides) > 1 {
+		d.found(warning, &adminv1.Finding{Finding: "only some nodes follow RabbitMQ 4.3, so priorities, delivery limits and timeouts depend on the node",
+			Evidence: "amqp.version is " + strings.Join(all, ", "), Remedy: "set amqp.version alike on all nodes, and restart those that change"})
 	}
 }

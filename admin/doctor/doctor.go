@@ -43,6 +43,7 @@ type Node struct {
 	Queues      iter.Seq[*adminv1.Queue] // led here; it may omit empty, idle ones
 	Nodes       func() []*adminv1.Node
 	Clocks      func() []ClockReading              // of the other nodes
+	Setting     func(key string) map[string]string // by the name of each node that answers
 	Traffic     func() map[string]frontend.Traffic // by vhost
 	Migration   func() *adminv1.Migration
 	Links       func(kind adminv1.LinkKind, vhost string) []link.Status
@@ -137,7 +138,7 @@ var checks = []struct {
 	{"store", false, (*diagnosis).store, "a message store that cannot write, or has damaged files"},
 	{"data_directory", false, (*diagnosis).dataDirectory, "an outdated copy of the data directory, and damaged or forked metadata"},
 	{"file_descriptors", false, (*diagnosis).descriptors, "too few file descriptors"},
-	{"certificates", false, (*diagnosis).certificates, "a certificate that has expired, or does within 30 days"},
+	{"certificates", false, (*diagnosis).certificates, "a certificate that has expired, or does within 30 days, and an expired or unreadable revocation list"},
 	{"login_backends", false, (*diagnosis).loginBackends, "a directory, service or token provider that fails or is slow"},
 	{"wrong_passwords", false, (*diagnosis).wrongPasswords, "addresses that are slowed down after wrong passwords"},
 	{"maintenance", false, (*diagnosis).maintenance, "a node that is drained or refuses new clients"},
@@ -163,6 +164,7 @@ var checks = []struct {
 	{"default_user", true, (*diagnosis).defaultUser, "the user guest with its default password and remote access"},
 	{"without_effect", true, (*diagnosis).idle, "a parameter or policy that has an effect only in RabbitMQ"},
 	{"merged_policies", true, (*diagnosis).mergedPolicies, "a virtual host that merges policies where RabbitMQ picks one"},
+	{"amqp_version", true, (*diagnosis).versions, "nodes of which only some follow RabbitMQ 4.3"},
 	{"clock_skew", true, (*diagnosis).clocks, "nodes whose clocks differ"},
 }
 

@@ -75,6 +75,11 @@ func (d *diagnosis) descriptors() {
 
 func (d *diagnosis) certificates() {
 	for _, c := range d.Certificates {
+		for _, err := range c.Lists {
+			d.found(critical, &adminv1.Finding{Object: c.Listener, Evidence: err.Error(),
+				Finding: fmt.Sprintf("a revocation list of %s is unusable, so valid clients may be refused or revoked ones accepted", c.Listener),
+				Remedy:  "replace or remove the file; it is read again without a restart"})
+		}
 		left := time.Until(c.Expires)
 		if left > certNear {
 			continue
@@ -182,4 +187,5 @@ type Certificate struct {
 	Listener string // configuration section
 	Subject  string
 	Expires  time.Time
+	Lists    []error // what is wrong with the listener's revocation lists
 }
