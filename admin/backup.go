@@ -36,6 +36,8 @@ type backupService struct {
 	broker      *cluster.Broker
 	peers       *peers
 	definitions *definitionService
+	queues      *queueService
+	links       *linkService
 }
 
 const (

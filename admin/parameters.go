@@ -3,12 +3,14 @@ package admin
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/frontend/shovel"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -23,7 +25,7 @@ func (svc *parameterService) ListParameters(ctx context.Context, r *adminv1.List
 	sees := c.visible(administrator)
 	match := func(f *filter, m *meta.Parameter) bool {
 		switch {
-		case m.VHost == "" && !c.has(monitoring), m.VHost != "" && (r.GetGlobal() || !sees(m.VHost)):
+		case m.VHost == "" && !c.has(monitoring), m.VHost != "" && (r.GetGlobal() || !sees(m.VHost)), staticShovels(ctx, m) != nil:
 			return false
 		}
 		return f.match(m.Name) && (r.GetComponent() == "" || m.Component == r.GetComponent())
@@ -45,6 +47,14 @@ func globalParameter(ctx context.Context, vhost string, need tag) error {
 	return nil
 }
 
+// staticShovels requires an administrator if any of the parameters is a static shovel.
+func staticShovels(ctx context.Context, parameters ...*meta.Parameter) error {
+	if slices.ContainsFunc(parameters, shovel.IsStatic) {
+		return callerOf(ctx).require(administrator, "a static shovel")
+	}
+	return nil
+}
+
 // mayChangeParameter keeps global parameters, and the limits that bind a tenant, from policymakers.
 func mayChangeParameter(ctx context.Context, vhost, component string) error {
 	if component == cluster.VHostLimitsComponent {
@@ -61,6 +71,9 @@ func (svc *parameterService) GetParameter(ctx context.Context, r *adminv1.GetPar
 	if p == nil {
 		return nil, toStatus(&meta.NameError{Err: meta.ErrNoParameter, VHost: r.GetVhost(), Name: r.GetName()})
 	}
+	if err := staticShovels(ctx, p); err != nil {
+		return nil, err
+	}
 	return &adminv1.GetParameterResponse{Parameter: parameterOf(p)}, nil
 }
 
@@ -73,6 +86,9 @@ func (svc *parameterService) PutParameter(ctx context.Context, r *adminv1.PutPar
 		return nil, err
 	}
 	parameter := meta.Parameter{VHost: p.GetVhost(), Component: p.GetComponent(), Name: p.GetName(), Value: []byte(p.GetValue())}
+	if err := staticShovels(ctx, &parameter, svc.broker.State().Parameter(p.GetVhost(), p.GetComponent(), p.GetName())); err != nil {
+		return nil, err
+	}
 	created, err := svc.broker.PutParameter(actor(ctx), parameter)
 	if err != nil {
 		return nil, toStatus(err)
@@ -83,6 +99,9 @@ func (svc *parameterService) PutParameter(ctx context.Context, r *adminv1.PutPar
 
 func (svc *parameterService) DeleteParameter(ctx context.Context, r *adminv1.DeleteParameterRequest) (*adminv1.DeleteParameterResponse, error) {
 	if err := mayChangeParameter(ctx, r.GetVhost(), r.GetComponent()); err != nil {
+		return nil, err
+	}
+	if err := staticShovels(ctx, svc.broker.State().Parameter(r.GetVhost(), r.GetComponent(), r.GetName())); err != nil {
 		return nil, err
 	}
 	err := svc.broker.DeleteParameter(actor(ctx), r.GetVhost(), r.GetComponent(), r.GetName())

@@ -50,7 +50,7 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	lister := &queueLister{broker: o.Broker, started: sm.started, meter: sm.meter}
 	dep := &departures{broker: o.Broker, amqp: o.AMQP, log: o.Logger, members: &s.member}
 
-	s.backup = backupService{broker: o.Broker, peers: others, definitions: &s.definition}
+	s.backup = backupService{broker: o.Broker, peers: others, definitions: &s.definition, queues: &s.queue, links: &s.link}
 	s.binding = bindingService{broker: o.Broker}
 	s.channel = channelService{broker: o.Broker, amqp: o.AMQP, meter: sm.meter, peers: others}
 	s.cluster = clusterService{broker: o.Broker, peers: others, sampler: sm, departures: dep, join: o.Join}

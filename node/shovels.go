@@ -27,13 +27,28 @@ func configuredShovels(s *meta.State, node string) (list []shovelName) {
 	return list
 }
 
+// staticName returns a name that no dynamic shovel has. A renamed shovel stays so, because its
+// backlog and its parked messages go by the name.
+func staticName(s *meta.State, vhost, name string) string {
+	const suffix = " (static)"
+	for ; ; name += suffix {
+		p := s.Parameter(vhost, shovel.Component, name)
+		if shovel.IsStatic(p) || p == nil && !shovel.IsStatic(s.Parameter(vhost, shovel.Component, name+suffix)) {
+			return name
+		}
+	}
+}
+
 // setShovels stores links.shovels as parameters, and deletes those that only this node had listed.
 func (n *Node) setShovels(ctx context.Context) error {
 	ctx = cluster.WithAuthor(ctx, meta.Author{Administrator: true})
 	listed := []shovelName{}
 	for _, s := range n.cfg.Links.Shovels {
 		p := meta.Parameter{VHost: cmp.Or(s.VHost, n.cfg.DefaultVHost), Component: shovel.Component, Name: s.Name}
-		if err := n.putChanged(ctx, p, s.Definition); err != nil {
+		if p.Name = staticName(n.broker.State(), p.VHost, s.Name); p.Name != s.Name {
+			n.log.Warn("a static shovel is renamed, because a dynamic one had its name", "vhost", p.VHost, "name", p.Name)
+		}
+		if err := n.putChanged(ctx, p, shovel.Static(s.Definition)); err != nil {
 			return fmt.Errorf("links.shovels: %s: %w", s.Name, err)
 		}
 		listed = append(listed, shovelName{p.VHost, p.Name})
@@ -49,7 +64,7 @@ func (n *Node) setShovels(ctx context.Context) error {
 		}
 	}
 	for _, s := range former {
-		if slices.Contains(wanted, s) || state.Parameter(s.VHost, shovel.Component, s.Name) == nil {
+		if slices.Contains(wanted, s) || !shovel.IsStatic(state.Parameter(s.VHost, shovel.Component, s.Name)) {
 			continue
 		}
 		if err := n.broker.DeleteParameter(ctx, s.VHost, shovel.Component, s.Name); err != nil && !errors.Is(err, meta.ErrNoParameter) {

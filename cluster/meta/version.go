@@ -125,6 +125,19 @@ func FeatureOfArgument(name, value string) (f Feature) {
 	return f
 }
 
+// FeatureOfShovel returns the feature that the keys of a shovel's definition need, or 0. An older
+// release does not run a shovel with an unknown key, whatever its value is.
+func FeatureOfShovel(definition []byte) Feature {
+	var keys map[string]json.RawMessage
+	_ = json.Unmarshal(definition, &keys) // no release runs an unreadable one
+	for _, k := range []string{"src-declarations", "dest-declarations", "src-consumer-name", "src-delete-after-duration"} {
+		if keys[k] != nil {
+			return FeatureRabbit43
+		}
+	}
+	return 0
+}
+
 // needs collects the greatest version among the features that a command uses.
 type needs struct{ version uint32 }
 
@@ -238,6 +251,8 @@ func versionOf(c Command) uint32 {
 		n.when(c.Parameter.Enabled(), FeatureJobs)
 		if p := &c.Parameter; p.Component == "vhost-limits" || p.Component == "user-limits" {
 			n.keys(p.Value, true)
+		} else if p.Component == "shovel" && p.Enabled() {
+			n.always(FeatureOfShovel(p.Value))
 		}
 	case AssignJobs, CountMoved:
 		n.always(FeatureJobs)

@@ -19,10 +19,8 @@ func check(links *link.Supervisor, p *meta.Parameter) error {
 	if err != nil {
 		return err
 	}
-	if s.consumerName != "" || s.lifetime > 0 || s.source.declarations != nil || s.destination.declarations != nil {
-		if err := links.Broker.State().Require(meta.FeatureRabbit43); err != nil {
-			return err
-		}
+	if err := links.Broker.State().Require(meta.FeatureOfShovel(p.Value)); err != nil {
+		return err
 	}
 	for _, e := range []*end{&s.source, &s.destination} {
 		if err := s.checkRights(e); err != nil {

@@ -84,7 +84,7 @@ func parse(value []byte, predeclared bool) (*definition, error) {
 	d.overrides = parseOverrides(f, either("dest-", "publish-properties"))
 	d.parseDeleteAfter(f, either("src-", "delete-after"))
 	f.Bool("internal") // these two protect a shovel that a plugin of RabbitMQ has made
-	f.Value("internal_owner")
+	f.Value(ownerKey)
 	for _, key := range cluster.IdleShovelKeys {
 		f.Value(key)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend/link"
@@ -25,7 +26,7 @@ func Register(links *link.Supervisor) {
 		Name: Component,
 		Affected: func(_ *meta.State, c meta.Change) bool {
 			p, ok := c.Entity().(*meta.Parameter)
-			return ok && p.Component == Component
+			return ok && (p.Component == Component || cluster.HoldsRestore(p))
 		},
 		Plan: (&planner{links: links}).plan,
 	})
@@ -39,6 +40,7 @@ type planner struct {
 
 func (pl *planner) plan(state *meta.State) (jobs []link.Job) {
 	known := make(map[*meta.Parameter]link.Job, len(pl.known))
+	_, restoring := cluster.UnfinishedRestores(state)[cluster.UnfinishedRestore{}.Parameter()]
 	for p := range state.Parameters() {
 		if p.Component != Component || p.VHost == "" {
 			continue
@@ -47,7 +49,10 @@ func (pl *planner) plan(state *meta.State) (jobs []link.Job) {
 		if !ok {
 			j = pl.newJob(p)
 		}
-		known[p], jobs = j, append(jobs, j)
+		if known[p] = j; restoring && IsStatic(p) {
+			j.Disabled = cmp.Or(j.Disabled, "it starts when the restore has finished")
+		}
+		jobs = append(jobs, j)
 	}
 	pl.known = known
 	return jobs
@@ -249,6 +254,9 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 	parking := s.links.Parking(link.Key{Kind: Component, VHost: p.VHost, Name: p.Name},
 		s.source.uris, from.URI(), s.source.queueName(), s.source.Exchange)
 	parked := parking.Occupied()
+	if s.complete = !parked && !s.ends.IsZero() && !time.Now().Before(s.ends); s.complete {
+		return nil
+	}
 	if s.deleteAfter != never && !parked {
 		if pump.Limit = s.deleteAfter - s.moved; s.deleteAfter == queueLength {
 			pump.Limit = int64(q.MessageCount)
@@ -295,7 +303,11 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 	err = pump.Run(ctx)
 	moved := stopCounting()
 	s.moved += moved
-	if s.complete = goal > 0 && moved == goal || context.Cause(ctx) == errOutlived; single && err == nil {
+	outlived := context.Cause(ctx) == errOutlived
+	if outlived && parking.Occupied() {
+		return link.ErrAgain // no other link would forward those messages
+	}
+	if s.complete = goal > 0 && moved == goal || outlived; single && err == nil {
 		return link.ErrAgain
 	}
 	return err

@@ -302,3 +302,27 @@ func TestExchangeBacklogOutlivesAnotherQueue(t *testing.T) {
 		s.arrive(own, 3)
 	})
 }
+
+// TestLifetimeWaitsForParkedMessages loses the destination while the shovel ends.
+func TestLifetimeWaitsForParkedMessages(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		s := start(t)
+		s.declare("counts", limited(5))
+		s.publish("", "counts", numbered(1)...)
+		d, _, err := s.ch.Get("counts", false)
+		s.must(err)
+		far := testnet.NewProxy(t, s.Addrs()[0])
+		s.set(keys{"src-uri": "amqp://" + s.Addrs()[0], "src-queue": "counts", "dest-uri": "amqp://" + far.Address(), "src-delete-after-duration": 60})
+		s.await(link.Running, "")
+		time.Sleep(59 * time.Second)
+		far.Stall()
+		s.must(d.Nack(false, true))
+		time.Sleep(2 * time.Second)
+		far.Cut()
+		time.Sleep(10 * time.Second)
+		if parked, p := s.queuesIn(link.ParkingVHost), s.Broker().State().Parameter("/", "shovel", "s"); len(parked) != 1 || p == nil {
+			t.Fatalf("got the parkings %v and the shovel %v, want both", parked, p)
+		}
+	})
+}

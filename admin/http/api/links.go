@@ -123,7 +123,7 @@ func showFederationLink(l *adminv1.Link, only *columns) *object {
 // getShovel shows passwords only to users who may also read the parameter.
 func getShovel(c *call) (any, error) {
 	p := c.state().Parameter(c.params["vhost"], "shovel", c.params["name"])
-	if p == nil || !c.sees(p.VHost) {
+	if p == nil || !c.sees(p.VHost) || !c.seesParameter(p) {
 		return nil, errNotFound
 	}
 	shown := *p
@@ -135,7 +135,7 @@ func getShovel(c *call) (any, error) {
 
 func deleteShovel(c *call) (any, error) {
 	c.params["component"] = "shovel"
-	if _, err := getParameter(c); err != nil {
+	if c.state().Parameter(c.params["vhost"], "shovel", c.params["name"]) == nil {
 		return nil, nil // as in RabbitMQ: a shovel may have deleted itself
 	}
 	return deleteParameter(c)

@@ -8,13 +8,18 @@ import (
 
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/frontend/shovel"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 func listParameters(c *call) (any, error) {
 	component, one := c.params["component"]
-	match := func(p *meta.Parameter) bool { return !one || p.Component == component }
+	match := func(p *meta.Parameter) bool { return (!one || p.Component == component) && c.seesParameter(p) }
 	return answerItems(c, where(inVHosts(c, c.state().ParametersIn), match), showParameter)
+}
+
+func (c *call) seesParameter(p *meta.Parameter) bool {
+	return c.has("administrator") || !shovel.IsStatic(p)
 }
 
 func showParameter(p *meta.Parameter, only *columns) *object {
@@ -28,7 +33,7 @@ func showParameter(p *meta.Parameter, only *columns) *object {
 
 func getParameter(c *call) (any, error) {
 	p := c.state().Parameter(c.params["vhost"], c.params["component"], c.params["name"])
-	if p == nil {
+	if p == nil || !c.seesParameter(p) {
 		return nil, errNotFound
 	}
 	return showParameter(p, nil), nil

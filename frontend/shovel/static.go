@@ -1,0 +1,68 @@
+package shovel
+
+import (
+	"encoding/json"
+	"maps"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/frontend/link"
+)
+
+// A static shovel comes from a node's configuration. Its mark is in the definition, so that it
+// survives an export or a backup. Older releases ignore the key.
+const ownerKey, staticOwner = "internal_owner", "links.shovels"
+
+// Static returns a copy of a definition with the mark of a static shovel.
+func Static(definition map[string]any) map[string]any {
+	marked := map[string]any{}
+	maps.Copy(marked, definition)
+	marked[ownerKey] = staticOwner
+	return marked
+}
+
+// IsStatic reports whether p, which may be nil, is a static shovel. Only administrators may read or
+// change those, because they do not belong to the vhost that holds them.
+func IsStatic(p *meta.Parameter) bool {
+	var keys map[string]any
+	return p != nil && p.Component == Component && json.Unmarshal(p.Value, &keys) == nil && keys[ownerKey] == staticOwner
+}
+
+// StaticQueues returns the queues of state that enabled static shovels declare, by their IDs.
+// Hosts are not compared, because any name may lead to this cluster.
+func StaticQueues(links *link.Supervisor, state *meta.State) map[uint64]*meta.Queue {
+	found := map[uint64]*meta.Queue{}
+	for p := range state.Parameters() {
+		if !IsStatic(p) || !p.Enabled() {
+			continue
+		}
+		s, err := newShovel(links, p)
+		if err != nil {
+			continue // it does not run
+		}
+		for _, e := range []*end{&s.source, &s.destination} {
+			for _, name := range s.declaredQueues(e) {
+				for _, u := range e.uris {
+					if q := state.Queue(links.VHostOf(u), name); q != nil {
+						found[q.ID] = q
+					}
+				}
+			}
+		}
+	}
+	return found
+}
+
+func (s *shovel) declaredQueues(e *end) (names []string) {
+	if e == &s.source && s.private() {
+		names = append(names, s.backlogQueue())
+	} else if !e.predeclared {
+		names = append(names, e.Queue)
+	}
+	for _, m := range e.declarations {
+		if d, ok := m.(*wire.QueueDeclare); ok && !d.Passive {
+			names = append(names, d.Queue)
+		}
+	}
+	return names
+}
