@@ -18,7 +18,7 @@ test:
 	go test ./...
 
 race:
-	.ci/run race
+	.ci/run race racewide
 
 lint:
 	.ci/run format vet staticcheck
@@ -43,7 +43,7 @@ criteria:
 	test/compare/criteria.sh
 
 e2e:
-	.ci/run e2e
+	.ci/run e2e e2elong
 
 # Random features and faults on fake time; see test/simulation/doc.go.
 .PHONY: simulate

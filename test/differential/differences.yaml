@@ -803,8 +803,8 @@
       rabbitmq: can delete shovels and read their passwords
       brokerd: cannot
     - subject: static shovels in `advanced.config`
-      rabbitmq: run
-      brokerd: prevent startup; set them as parameters
+      rabbitmq: run on each node that has them
+      brokerd: become parameters of the default vhost by `links.shovels`, so each runs once in the cluster; their files may be outside `links.secrets_dir`. Only administrators read or change them. If a dynamic shovel has the name, ` (static)` is appended
     - subject: '`federation_status`'
       rabbitmq: Erlang terms, for one node
       brokerd: a table, for the cluster
