@@ -368,6 +368,11 @@ func (i *fsmSnapshot) Persist(to raft.SnapshotSink) error {
 		return errOlder // the entries that this state refers to are gone
 	}
 	st := i.state
+	if st.index > s.meta.Index {
+		// A transfer has applied entries ahead of Raft, and then failed. Under Raft's index, the next
+		// start would apply them twice.
+		return errOlder
+	}
 	st.index, st.term, st.members, st.membersAt = s.meta.Index, s.meta.Term, s.meta.Configuration, s.meta.ConfigurationIndex
 	before := s.to.needed(s.to.cutAt(st))
 	for _, q := range st.queues {
