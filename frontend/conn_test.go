@@ -43,6 +43,7 @@ func TestReconnectWithExclusiveQueue(t *testing.T) {
 func TestHeartbeats(t *testing.T) {
 	t.Parallel()
 	s := startServer(t, Options{})
+	before := time.Now() // the silence begins between this and start
 	c := s.OpenWith(wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: 4096, Heartbeat: 1}, nil)
 	start := time.Now()
 	b := make([]byte, 1024)
@@ -55,7 +56,7 @@ func TestHeartbeats(t *testing.T) {
 			break
 		}
 	}
-	if silent := time.Since(start); silent < 1900*time.Millisecond || silent > 4200*time.Millisecond {
+	if silent := time.Since(start); time.Since(before) < 1900*time.Millisecond || silent > 4200*time.Millisecond {
 		t.Errorf("ended after %v", silent)
 	}
 	if got < 2*wire.FrameOverhead || string(b[:1]) != "\x08" {
