@@ -57,6 +57,9 @@ type Sighting struct {
 // deletionTime is how long a healthy cluster may take to delete a queue that has lost its last use.
 const deletionTime = time.Second
 
+// returnTime is how long an auto-delete queue waits for a consumer whose node it has lost.
+const returnTime = 10 * time.Second
+
 // CheckTemporary requires that a queue exists while it is used, and goes afterwards. It takes the lock.
 func (h *History) CheckTemporary(t *Temporary) {
 	rule, there := string(t.Lifetime), Present
@@ -76,7 +79,8 @@ func (h *History) CheckTemporary(t *Temporary) {
 			}
 		}
 		if idle && last != nil {
-			delayed := h.During(Span{last.Begin.From, s.To}, Losses|Slow|Move|Alarm)
+			delayed := h.During(Span{last.Begin.From, s.To}, Losses|Slow|Move|Alarm) ||
+				t.Lifetime == AutoDelete && h.During(Span{s.From - returnTime, s.To}, Losses|Move)
 			h.Judge(rule+" ends", s.Found == Missing, delayed, "%s is %s on %s in %v, after %v", t.Name, s.Found, s.Node, s.Span, last)
 		}
 	}
