@@ -50,6 +50,8 @@ const (
 	// farSerials is the start and the length of the range in which a queue begins that does not know
 	// its earlier offsets. It ends far below firstTime.
 	farSerials = 1 << 36
+	// foreignDistance is how far from a queue's end an offset must be to count as one from before that.
+	foreignDistance = 1 << 28
 )
 
 func newDeliveredMark(q *Queue) deliveredMark {

@@ -151,6 +151,9 @@ func TestNoOffsetIsReusedWithoutTheMark(t *testing.T) {
 		q := New(o)
 		var first uint64
 		q.call(func() { first = q.backlog.subqueues[0].next })
+		if _, taken, err := q.Claim([]Range{{7, 7}}); err != nil || len(taken) != 1 {
+			t.Errorf("the commit of an old offset would succeed without effect: %v, %v", taken, err)
+		}
 		if q.Stop(); used[first] {
 			t.Errorf("two engines begin at the offset %d", first)
 		}

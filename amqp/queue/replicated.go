@@ -61,9 +61,25 @@ func (q *Queue) Claim(held []Range) (void, taken []Range, err error) {
 			return
 		}
 		_, void = q.backlog.reclaim(held, nil)
-		taken = q.backlog.stillLive(void)
+		for i, r := range void {
+			if q.backlog.foreign(r.Last) {
+				taken = append(taken, r)
+			} else {
+				taken = append(taken, q.backlog.stillLive(void[i:i+1])...)
+			}
+		}
 	})
 	return void, taken, err
+}
+
+// foreign reports whether an offset is from before the queue lost its mark. A rejoin may have restored
+// its message under another.
+func (bl *backlog) foreign(offset uint64) bool {
+	if offset>>subqueueShift >= uint64(len(bl.subqueues)) {
+		return false
+	}
+	next := bl.of(offset).next
+	return max(next, offset)-min(next, offset) > foreignDistance
 }
 
 // stillLive returns the messages of list that are not gone.
