@@ -1,6 +1,10 @@
 package frontend
 
-import "github.com/brokerd/brokerd/amqp/wire"
+import (
+	"strings"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+)
 
 // Currency says whether the node may act on its metadata; see membership.Cluster. Its methods are safe
 // for concurrent use.
@@ -53,3 +57,6 @@ func (c *Conn) staleError(err error) error {
 
 // Unfit is what the clients of an unfit node are told. The cause is for operators only.
 const Unfit = "this node cannot serve clients now, connect to another one"
+
+// IsUnfit reports whether a request has had no effect because the node is behind or unfit.
+func IsUnfit(err error) bool { return err != nil && strings.HasSuffix(err.Error(), " - "+Unfit) }

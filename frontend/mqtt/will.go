@@ -23,6 +23,8 @@ const (
 	// orphanTimeout bounds the wait for the confirm of a lost node's will. Its queues may have lost
 	// their leader with that node.
 	orphanTimeout = time.Minute
+	// unfitPause separates the attempts of a node that is behind or unfit.
+	unfitPause = time.Second
 )
 
 var errGivenUp = wiremqtt.Errorf(wiremqtt.ImplementationError, "the cluster has taken this node for dead, and publishes the will")
@@ -95,18 +97,30 @@ func (c *conn) bequeath() {
 			w.stored.End(false)
 			return
 		case !c.awaitWill(stopping):
-		case w.stored.TakenOver():
+		case !c.publishWill(stopping):
 			w.stored.End(false)
 			return
-		default:
-			ctx, cancel := context.WithTimeout(context.Background(), willTimeout)
-			defer cancel()
-			if err := w.publish(ctx, c.Cluster, c.VHost, c.author(), w.stored.Stored(), c.PublishWill); err != nil {
-				w.warn(c.Log, c.VHost, err)
-			}
 		}
 		w.stored.End(true)
 	})
+}
+
+// publishWill tries until the node is fit to route the will. It returns false if that is left to the store.
+func (c *conn) publishWill(stopping <-chan struct{}) bool {
+	for w := c.will; !w.stored.TakenOver(); {
+		ctx, cancel := context.WithTimeout(context.Background(), willTimeout)
+		err := w.publish(ctx, c.Cluster, c.VHost, c.author(), w.stored.Stored(), c.PublishWill)
+		cancel()
+		unfit := frontend.IsUnfit(err)
+		if unfit && tasks.SleepUnless(stopping, unfitPause) {
+			continue
+		}
+		if err != nil {
+			w.warn(c.Log, c.VHost, err)
+		}
+		return !unfit
+	}
+	return false
 }
 
 // awaitWill waits for the delay of the will. It returns false if the client resumes its session.
@@ -139,7 +153,11 @@ func WillPublisher(s *frontend.Server, b *cluster.Broker, log *slog.Logger) clus
 		a, user, err := b.ActFor(ctx, t.User, vhost, t.Client)
 		if err == nil {
 			err = t.publish(ctx, a, vhost, by, false, func(ctx context.Context, m frontend.Message) error {
-				return s.PublishWill(ctx, a, user, vhost, m)
+				for {
+					if err := s.PublishWill(ctx, a, user, vhost, m); !frontend.IsUnfit(err) || !tasks.Sleep(ctx, unfitPause) {
+						return err
+					}
+				}
 			})
 		}
 		if err != nil {
