@@ -66,7 +66,9 @@ func (c *checker) checkReaders(at map[int64]string) {
 	for _, d := range slices.Concat(c.Deliveries, c.Reread) {
 		want := next[d.By.Client]
 		before, known := at[d.Offset-1]
-		trimmed := d.Offset > want && d.Offset <= first && (c.MaxSize || !known || c.lasted(Span{c.first(before).From, d.From}, c.MaxAge))
+		// Messages go on ageing after the last readers have begun.
+		gone := d.Offset <= first || c.MaxAge > 0 && known && d.From > c.Reread[0].From
+		trimmed := d.Offset > want && gone && (c.MaxSize || !known || c.lasted(Span{c.first(before).From, d.From}, c.MaxAge))
 		if c.counts.count("gap", trimmed); d.Offset > want && !trimmed || d.Offset < want && !d.Resumed {
 			c.report("gap", fmt.Sprintf("%s should have got the offset %d, not %d", d.By.Name, want, d.Offset), d.ID)
 		}
