@@ -46,6 +46,8 @@ const (
 	groupLinger = 13 * time.Second
 	// heapSlack is what a node may keep for each other node, in the buffers of its links and logs.
 	heapSlack = 6 << 20
+	// storeSlack is the buffer that a node's store keeps for its next commit.
+	storeSlack = 5 << 20
 )
 
 // onDemand matches the goroutines of the journal, of wills and of lasting connections. They start with
@@ -65,7 +67,7 @@ func (u usage) exceeds(idle usage, nodes int) error {
 			return fmt.Errorf("%d goroutines run %s, and %d did at the start", u.goroutines[name], name, idle.goroutines[name])
 		}
 	}
-	return unless(u.heap/nodes <= idle.heap/startNodes+(nodes-1)*heapSlack, "%d nodes keep a heap of %d MiB, and %d began with %d MiB", nodes, u.heap>>20, startNodes, idle.heap>>20)
+	return unless(u.heap/nodes <= idle.heap/startNodes+storeSlack+(nodes-1)*heapSlack, "%d nodes keep a heap of %d MiB, and %d began with %d MiB", nodes, u.heap>>20, startNodes, idle.heap>>20)
 }
 
 // awaitRelease requires that nothing is left of the clients, and then of the deleted virtual hosts.
