@@ -11,9 +11,11 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestBoundsOfRequests(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	r := start(t)
 	declare := func(v *adminv1.Value) error {

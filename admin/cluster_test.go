@@ -19,6 +19,7 @@ import (
 
 // Answers are for the whole cluster, whichever node is asked; nodes that do not answer are named.
 func TestWholeCluster(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	a := startClustered(t, "a")
 	st, err := adminv1.NewClusterServiceClient(a.local).ListNodes(context.Background(), &adminv1.ListNodesRequest{})

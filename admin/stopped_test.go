@@ -16,6 +16,7 @@ import (
 // TestStoppedNodes stops a node that leads nothing but an exchange with messages, and then one that
 // leads nothing at all. No answer takes the exchange for a queue, and each says what is missing.
 func TestStoppedNodes(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	ctx := context.Background()
 	a := startClustered(t, "a")

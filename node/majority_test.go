@@ -73,6 +73,7 @@ func TestDrainsTakeTurns(t *testing.T) {
 // TestRemovalOfNeededVoter removes one of the two voters of a queue. That takes force, and then
 // all nodes report the queue, although they reach all members that the metadata names.
 func TestRemovalOfNeededVoter(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		q := newQuorum(t)

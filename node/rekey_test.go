@@ -13,12 +13,14 @@ import (
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testdir"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestSecretAndCertificatesChange changes cluster.secret and switches cluster.tls on and off, by
 // the steps in docs/security.md: node by node, while clients publish by way of those that are up.
 // All nodes must find each other after each restart, and what was confirmed is there in the end.
 func TestSecretAndCertificatesChange(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)

@@ -23,6 +23,7 @@ func TestLeavingNodeHasNoClientListeners(t *testing.T) {
 
 // TestResetAfterFailedJoin fails a join after the cluster has admitted the node.
 func TestResetAfterFailedJoin(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	ctx, log := t.Context(), slog.New(slog.DiscardHandler)
 	first, second := testnode.Config(t.TempDir()), testnode.Config(t.TempDir())

@@ -14,6 +14,7 @@ import (
 // TestStopInDoubt stops a node that cannot learn whether its queue has moved. Local and remote
 // requests to the queue must not stay blocked.
 func TestStopInDoubt(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	a, b, q := startPair(t)
 	here, there := a.queues.get(q.ID).queue, b.Handle(q)

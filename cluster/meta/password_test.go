@@ -6,9 +6,12 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestPasswords(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	hash, algorithm, err := HashPassword("geheim")
 	if err != nil {

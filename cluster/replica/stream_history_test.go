@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/store/journal/disktest"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 var streamRounds = flag.Uint64("stream-rounds", 2, "seeds of TestStreamHistory")
@@ -92,6 +93,7 @@ func (h *streamHistory) check() {
 
 // TestStreamHistory appends and trims while nodes lose their power, their links and their disks.
 func TestStreamHistory(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	for seed := range *streamRounds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

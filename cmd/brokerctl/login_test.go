@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestLogin shows how one gets in over TCP, and what those hear who do not.
@@ -84,6 +85,7 @@ func TestManyQueues(t *testing.T) {
 }
 
 func TestResetLoginCounts(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	const reset, list = "reset_node_auth_attempt_metrics", "list_node_auth_attempt_stats"
 	const none, once = "amqp091\t0\t0\t0", "amqp091\t1\t0\t1"

@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // addMeters leaves a session and two retained messages in a vhost, until the test ends.
@@ -64,6 +65,7 @@ func TestMQTTInBackupAndGoneWithVHost(t *testing.T) {
 }
 
 func TestBackupWarnsOfWaitingQoS2(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	nodes, _ := startNodes(t, "node")
 	n, b := nodes[0], nodes[0].node.Broker()

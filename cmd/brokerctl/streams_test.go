@@ -97,6 +97,7 @@ func TestStreamsManual(t *testing.T) {
 }
 
 func TestStreamsThroughAFollower(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	nodes, _ := startNodes(t, "node1", "node2")
 	leader := newNode(t, "node3", nodes[0].clusterAddress())

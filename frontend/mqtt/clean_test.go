@@ -110,6 +110,7 @@ func TestCleanSessionAndAlternateExchange(t *testing.T) {
 }
 
 func TestCleanSessionThatFallsBehind(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	s := start(t)
 	reliable, publisher := s.dial("reliable", property(mq.ReceiveMaximum, 1)).subscribe(1, "t"), s.dial("p")

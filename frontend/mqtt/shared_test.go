@@ -9,10 +9,12 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // The node of a clean and a persistent member dies while each holds a message.
 func TestSharedQoS2ReachesNoSecondMember(t *testing.T) {
+	testwait.Lengthy(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 3)

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/node/brokertest"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func check(t testing.TB, err error) {
@@ -102,6 +103,7 @@ func TestRestart(t *testing.T) {
 }
 
 func TestCluster(t *testing.T) {
+	testwait.Lengthy(t)
 	leavesNothing(t)
 	file := filepath.Join(t.TempDir(), "definitions.json")
 	check(t, os.WriteFile(file, []byte(`{"queues": [{"vhost": "/", "name": "orders", "arguments": {"x-queue-type": "quorum"}}]}`), 0o600))
