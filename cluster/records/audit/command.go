@@ -91,7 +91,7 @@ func QueuesOf(before *meta.State, vhost string) (list []Entry) {
 }
 
 // Implies reports whether the entry of a request stands for a change that the request has made.
-// Whoever creates a vhost always gets all permissions in it.
+// The user who creates a vhost always gets all permissions in it.
 func (e *Entry) Implies(change Entry) bool {
 	same := e.Object == change.Object && (e.Object != "" || e.Action == change.Action)
 	return e.VHost == change.VHost && (same || e.Action == "PutVHost" && change.Action == "SetPermission")
