@@ -53,8 +53,9 @@ func (c *conn) classify(err error) error {
 	if errors.Is(err, errUnreadable) {
 		return err
 	}
-	if errors.Is(err, frontend.ErrEnding) {
-		return c.Cause()
+	// An interrupted wait returns either of these.
+	if cause := c.Cause(); errors.Is(err, frontend.ErrEnding) || errors.Is(err, cause) {
+		return cause
 	}
 	return c.internal(err)
 }
