@@ -25,7 +25,7 @@ type Selection struct {
 // Merge restores a part of a verified backup of a whole cluster into a cluster that is in use. The
 // messages replace those of a frozen queue, and follow those of any other.
 func (b *Backup) Merge(ctx context.Context, conn grpc.ClientConnInterface, s *Selection, warn func(string)) (Progress, error) {
-	r := &restoration{backup: b, conn: conn, opts: RestoreOptions{Warn: warn}, pace: pacer(ctx, 0)}
+	r := &restoration{backup: b, conn: conn, opts: RestoreOptions{Warn: warn}, pace: pacer(ctx, 0), merged: s}
 	data, err := s.definitions()
 	if err == nil {
 		err = r.load(ctx, &adminv1.ImportDefinitionsRequest{File: definitionsFile, Definitions: data})
@@ -34,6 +34,10 @@ func (b *Backup) Merge(ctx context.Context, conn grpc.ClientConnInterface, s *Se
 		err = r.fillInOrder(ctx, func(q *Queue) bool { return s.Filled[q.ID] })
 	}
 	return r.progress, err
+}
+
+func (s *Selection) declares(vhost, queue string) bool {
+	return s.Queues[meta.Name{VHost: vhost, Name: queue}]
 }
 
 // definitions extracts the selected objects.
@@ -55,7 +59,7 @@ func (s *Selection) definitions() ([]byte, error) {
 	return json.Marshal(map[string]any{
 		"rabbitmq_definition_format": "cluster",
 		"vhosts":                     filter(all.VHosts, func(o object) bool { return s.VHosts[o.Name] }),
-		"queues":                     filter(all.Queues, func(o object) bool { return s.Queues[meta.Name{VHost: o.VHost, Name: o.Name}] }),
+		"queues":                     filter(all.Queues, func(o object) bool { return s.declares(o.VHost, o.Name) }),
 		"exchanges":                  filter(all.Exchanges, func(o object) bool { return s.Exchanges[meta.Name{VHost: o.VHost, Name: o.Name}] }),
 		"bindings": filter(all.Bindings, func(o object) bool {
 			to, queue := meta.Name{VHost: o.VHost, Name: o.Destination}, o.Kind == "queue"

@@ -40,6 +40,8 @@ type restoration struct {
 	progress Progress
 	frozen   bool   // the cluster keeps the queues frozen until FinishRestore
 	people   []byte // definitions of the users, nil if they stay as they are
+	// merged is nil unless the cluster is in use.
+	merged *Selection
 }
 
 // Restore restores a verified backup: first definitions, then messages, and users last, because the
@@ -145,9 +147,9 @@ func (r *restoration) fill(ctx context.Context, wanted func(*Queue) bool) error 
 	})
 }
 
-// pause pauses q if it was saved so.
+// pause pauses q if it was saved so. A cluster in use has the later state of its own queues.
 func (r *restoration) pause(ctx context.Context, q *Queue) error {
-	if !q.Paused {
+	if !q.Paused || r.merged != nil && !r.merged.declares(q.VHost, q.Name) {
 		return nil
 	}
 	vhost := r.request(q).GetVhost()
