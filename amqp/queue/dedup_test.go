@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -110,23 +111,32 @@ func TestRepetitionsAreDropped(t *testing.T) {
 	}
 }
 
-// What was not stored is not known, and its repetitions fare no better.
+// A message whose write is refused gets a nack, as do its repetitions, and is delivered once.
 func TestRepetitionOfFailure(t *testing.T) {
-	l := newScriptLog()
-	q := New(Options{ID: 1, Durable: true, Log: l, Deduplication: byID})
-	first := put(q, marked(1, "a", true), marked(2, "a", true))
-	settled(q)
-	again := put(q, marked(3, "b", false), marked(4, "a", true))
-	settled(q)
-	l.fail = func(*block.Op) error { return errDisk }
-	l.flush(q)
-	l.fail = nil
-	first.confirmed(t, 1, 2)
-	again.confirmed(t, 2)
-	third := put(q, marked(5, "a", true), marked(6, "b", true))
-	l.flush(q)
-	third.confirmed(t)
-	equal(t, "taken", drain(t, q), []uint64{1, 3, 5})
+	synctest.Test(t, func(t *testing.T) {
+		l, s := newScriptLog(), newSink()
+		q := New(Options{ID: 1, Durable: true, Log: l, Deduplication: byID})
+		defer q.Stop()
+		consume(t, q, s)
+		write := func() {
+			time.Sleep(retryDelay)
+			synctest.Wait()
+			l.flush(q)
+			synctest.Wait()
+		}
+		l.fail = refuseKind(block.OpPut, 1)
+		for range 2 * patientWrites {
+			refused := put(q, marked(1, "a", true), marked(2, "a", true))
+			write()
+			refused.confirmed(t, 1, 2)
+		}
+		equal(t, "delivered before the write", s.taken(), nil)
+		l.fail = nil
+		last := put(q, marked(3, "a", true), marked(4, "b", true))
+		write()
+		last.confirmed(t)
+		equal(t, "delivered", s.taken(), []uint64{1, 4})
+	})
 }
 
 // What a full queue refuses is not known, and a repetition needs no room.

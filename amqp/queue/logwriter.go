@@ -18,7 +18,7 @@ type logWriter struct {
 	failures atomic.Int64
 
 	grace        grace
-	refused      *refusedWrites // nil unless the log refuses the broker's own messages
+	refused      *refusedWrites // nil unless the log refuses writes that are repeated
 	deletes      []block.Desc
 	undeleted    []block.Desc // failed deletions; a retry timer runs while there are any
 	dirty        []*memBlock  // blocks whose bitmaps must be written

@@ -12,6 +12,9 @@ import (
 // broker's own messages (waiter.kept) have nobody to do that. So the queue repeats their write, and
 // answers their source only once they are stored or consumed. The source keeps its copy until then,
 // and bounds what it has in flight.
+//
+// The write of a client's message with a deduplication key is repeated too, after the nack. The
+// message stays in the queue, so its key must stay as well, and it is not delivered before both are stored.
 
 // patientWrites is after how many refusals the records of a segment are delivered from memory. Their
 // source frees its space only when it is answered, so consumers may be the only way to make room.
@@ -30,7 +33,12 @@ func (lw *logWriter) refusing() bool { return lw.refused != nil && lw.refused.co
 
 // repeats reports whether a refused write of s must be repeated.
 func (s *segment) repeats() bool {
-	return !s.q.opts.Replicated && !planted.On(planted.ForgetRefusals) && slices.ContainsFunc(s.waiters, func(w waiter) bool { return w.kept })
+	return !s.q.opts.Replicated && !planted.On(planted.ForgetRefusals) && (s.keys != nil || s.holdsUpSource())
+}
+
+// holdsUpSource reports whether another queue keeps records of s until it is answered.
+func (s *segment) holdsUpSource() bool {
+	return slices.ContainsFunc(s.waiters, func(w waiter) bool { return w.kept })
 }
 
 // setAside prepares s for another write after the log has refused op. It returns the waiters to
@@ -80,10 +88,13 @@ func (lw *logWriter) segmentRefused(s *segment) {
 		s.end(s.err)
 		return
 	}
-	if q.due(&lw.unstoredTold) {
-		q.logError("dead letters or due messages could not be stored; their source keeps them, and the write is repeated", b, s.err)
+	if s.keys != nil {
+		s.keys.answer(s.err)
 	}
-	if r.lasting = r.lasting || s.refusals == patientWrites; r.lasting && s.awaited {
+	if q.due(&lw.unstoredTold) {
+		q.logError("messages could not be stored, and the write is repeated", b, s.err)
+	}
+	if r.lasting = r.lasting || s.refusals == patientWrites && s.holdsUpSource(); r.lasting && s.awaited {
 		b.subqueue.written(s)
 	}
 	if r.resting = append(r.resting, s); len(r.resting) == 1 {
