@@ -67,6 +67,10 @@ func (s *Server) publish(call *directCall, access *cluster.Access, user *auth.Id
 		sent = sent[:call.failed-1]
 	}
 	awaitConfirms(call.ctx, done, sent)
+	if call.overdue != nil && len(sent) == 1 && sent[0].Err != nil {
+		sent[0].Err = nil
+		awaitConfirms(call.overdue(), done, sent)
+	}
 
 	t := Traffic{Counts: msgstat.Counts{msgstat.Published: uint64(len(sent))}}
 	for _, r := range sent {
@@ -115,6 +119,8 @@ type directCall struct {
 	exempt bool   // nothing could repeat the messages, so they pass all limits
 	err    error  // why no more messages are published
 	failed uint64 // sequence number of the first message that err has kept back, or 0
+	// overdue may be nil; see Conn.PublishWill.
+	overdue func() context.Context
 }
 
 // passOnce waits for the rates, and publishes k either to all its queues or to none.

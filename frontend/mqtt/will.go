@@ -20,9 +20,8 @@ import (
 const (
 	// willTimeout bounds how long the confirm of a will delays the client's next connection.
 	willTimeout = 3 * time.Second
-	// orphanTimeout bounds the wait for the confirm of a lost node's will. Its queues may have lost
-	// their leader with that node.
-	orphanTimeout = time.Minute
+	// confirmTimeout bounds the whole wait for the confirm of a will, whose queues may lack a leader.
+	confirmTimeout = time.Minute
 	// unfitPause separates the attempts of a node that is behind or unfit.
 	unfitPause = time.Second
 )
@@ -109,7 +108,9 @@ func (c *conn) bequeath() {
 func (c *conn) publishWill(stopping <-chan struct{}) bool {
 	for w := c.will; !w.stored.TakenOver(); {
 		ctx, cancel := context.WithTimeout(context.Background(), willTimeout)
-		err := w.publish(ctx, c.Cluster, c.VHost, c.author(), w.stored.Stored(), c.PublishWill)
+		err := w.publish(ctx, c.Cluster, c.VHost, c.author(), w.stored.Stored(), func(ctx context.Context, m frontend.Message) error {
+			return c.routeWill(ctx, m, stopping)
+		})
 		cancel()
 		unfit := frontend.IsUnfit(err)
 		if unfit && tasks.SleepUnless(stopping, unfitPause) {
@@ -118,9 +119,27 @@ func (c *conn) publishWill(stopping <-chan struct{}) bool {
 		if err != nil {
 			w.warn(c.Log, c.VHost, err)
 		}
-		return !unfit
+		return !unfit && err != context.Canceled
 	}
 	return false
+}
+
+// routeWill waits for the confirm of a will, so that the store keeps its copy until then. When ctx
+// ends first, it admits the client's next connection. It returns context.Canceled if the node stops.
+func (c *conn) routeWill(ctx context.Context, m frontend.Message, stopping <-chan struct{}) error {
+	longer, cancel := context.WithTimeout(context.Background(), confirmTimeout)
+	defer cancel()
+	return c.PublishWill(ctx, m, func() context.Context {
+		c.claimed.Release()
+		go func() {
+			select {
+			case <-stopping:
+				cancel()
+			case <-longer.Done():
+			}
+		}()
+		return longer
+	})
 }
 
 // awaitWill waits for the delay of the will. It returns false if the client resumes its session.
@@ -143,7 +162,7 @@ func (c *conn) awaitWill(stopping <-chan struct{}) bool {
 // no listener for MQTT.
 func WillPublisher(s *frontend.Server, b *cluster.Broker, log *slog.Logger) cluster.WillPublisher {
 	return func(ctx context.Context, vhost string, by mqttstore.Author, data []byte) {
-		ctx, cancel := context.WithTimeout(ctx, orphanTimeout)
+		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 		defer cancel()
 		var t testament
 		if err := json.Unmarshal(data, &t); err != nil {
@@ -195,6 +214,9 @@ func (t *testament) publish(ctx context.Context, a *cluster.Access, vhost string
 	if err := route(ctx, frontend.Message{Exchange: t.Exchange, RoutingKey: string(r.RoutingKey),
 		Properties: r.Properties, Envelope: r.Envelope, Body: r.Body}); err != nil {
 		return err
+	}
+	if len(stored) > 0 { // route may have outlasted ctx
+		return storeError(<-stored)
 	}
 	select {
 	case err := <-stored:
