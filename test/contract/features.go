@@ -60,11 +60,25 @@ func (c *checker) waits() (list []wait) {
 	for _, id := range sorted(c.got) {
 		p, d := c.first(id), c.got[id][0]
 		if p.Outcome == Confirmed && c.direct(p) && !d.Marked && len(c.sent[id]) == 1 {
-			list = append(list, wait{Span{p.To, d.From - travelTime}, p})
+			list = append(list, wait{Span{p.To, c.taken(d) - travelTime}, p})
 		}
 	}
 	slices.SortStableFunc(list, func(a, b wait) int { return cmp.Compare(a.From, b.From) })
 	return list
+}
+
+// taken returns the earliest time at which d can have left its queue. After the end of a lease, a
+// leader on another node sends ahead, and the consumer's node keeps that for up to a second.
+func (c *checker) taken(d *Delivery) time.Duration {
+	first := d.From
+	if c.Lease > 0 {
+		for _, o := range c.Deliveries {
+			if o.By == d.By && d.From <= o.To+c.clockError() {
+				first = min(first, o.From+c.Lease)
+			}
+		}
+	}
+	return max(first, d.From-time.Second)
 }
 
 // checkBacklog requires that the weights of the messages that wait together stay within a limit. A

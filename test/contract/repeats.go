@@ -64,6 +64,7 @@ func (c *checker) checkRepeats() {
 			case c.Type == MQTTShared: // and so it is for another member
 				excused = excused || o.By.To <= d.From || c.troubled(Span{o.From, d.From})
 			}
+			excused = excused || c.mayGetCopy(d.By, false, o) && c.copied(id, d.From) // the copy can overtake the original
 			c.judge("repeat", false, excused, "a message came twice without a mark", id)
 		}
 	}

@@ -98,8 +98,8 @@ func (h *History) CheckTemporary(t *Temporary) {
 	}
 }
 
-// mayLose reports whether a fault may hide a queue from s in spite of u. A node that is cut off, or whose
-// disk hangs, may not know of the queue.
+// mayLose reports whether a fault may hide a queue from s in spite of u. A node that is cut off, is leaving,
+// or whose disk hangs, may not know of the queue.
 // Exclusive and auto-delete queues also go with their node or its clients.
 func (h *History) mayLose(t *Temporary, u *Use, s *Sighting) bool {
 	since := Span{u.Begin.From, s.To}
@@ -109,7 +109,8 @@ func (h *History) mayLose(t *Temporary, u *Use, s *Sighting) bool {
 	case AutoDelete: // it may live on any node
 		return h.Disturbed(since)
 	}
-	return h.During(since, Isolate|Cut, u.Node, s.Node) || h.During(s.Span, Stall, s.Node)
+	return h.During(since, Isolate|Cut, u.Node, s.Node) || h.During(s.Span, Stall, s.Node) ||
+		slices.ContainsFunc(h.Incidents, func(i *Incident) bool { return i.Effect&Stop != 0 && i.strikes(s.Node) && i.Overlaps(s.Span) })
 }
 
 // CheckDelayedJobs requires that each confirmed job has arrived. The caller lists those that had the
