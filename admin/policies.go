@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/internal/units"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -77,7 +78,7 @@ func (svc *policyService) PutPolicy(ctx context.Context, r *adminv1.PutPolicyReq
 		}
 	}
 	policy := meta.Policy{VHost: p.GetVhost(), Name: p.GetName(), Operator: p.GetOperator(),
-		Pattern: p.GetPattern(), ApplyTo: applyTo, Priority: p.GetPriority(), Definition: []byte(p.GetDefinition())}
+		Pattern: p.GetPattern(), ApplyTo: applyTo, Priority: p.GetPriority(), Definition: units.Policy([]byte(p.GetDefinition()))}
 	created, err := svc.broker.PutPolicy(actor(ctx), policy)
 	if err != nil {
 		return nil, toStatus(err)

@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/meta"
 	clusterpolicy "github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/internal/units"
 )
 
 // sections are the parsers of the items of each section (docs/behaviour.md 19.2).
@@ -245,6 +246,9 @@ func (p *parser) operatorPolicy(f *fields, v *value, vhost, name string, given b
 func (p *parser) addPolicy(f *fields, r *policy, hasVHost bool) {
 	if !hasVHost { // as for parameters
 		p.without = append(p.without, r)
+	}
+	if !cluster.Restores(p.ctx) {
+		r.Definition = units.Policy(r.Definition)
 	}
 	err := cluster.CheckPolicy(p.ctx, &r.Policy)
 	p.checked(f, r, err)

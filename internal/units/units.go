@@ -3,6 +3,7 @@ package units
 
 import (
 	"fmt"
+	"math"
 	"regexp"
 	"strconv"
 	"strings"
@@ -48,6 +49,9 @@ func Size(s string) (int64, error) {
 	digits := strings.TrimRight(s, "kKmMgGtTiIbB")
 	n, err := strconv.ParseFloat(strings.TrimSpace(digits), 64)
 	unit, ok := sizes[strings.ToLower(s[len(digits):])]
+	if whole, err := strconv.ParseInt(strings.TrimSpace(digits), 10, 64); err == nil && ok && whole >= 0 && whole <= math.MaxInt64/int64(unit) {
+		return whole * int64(unit), nil // a float64 would round it
+	}
 	if err != nil || !ok || !(n >= 0 && n*unit < 1<<60) {
 		return 0, fmt.Errorf("%q is not a size, such as 512MiB, 2GB or 1073741824", s)
 	}

@@ -24,3 +24,14 @@ func TestUnits(t *testing.T) {
 		map[string]string{"2026-12-30": "2026-12-30 00:00:00", "2026-12-30 08:15": "2026-12-30 08:15:00",
 			"2026-12-30T08:15:01.5+02:00": "2026-12-30 06:15:01", "2026-02-30": "", "30.12.2026": "", "2026": ""})
 }
+
+func TestPolicy(t *testing.T) {
+	cases := map[string]string{
+		`{"max-age": "1w", "history": "1h30m"}`:                                        `{"history":"5400s","max-age":"7D"}`,
+		`{"expires": "1D", "max-length": 9007199254740993, "max-length-bytes": "2GB"}`: `{"expires":86400000,"max-length":9007199254740993,"max-length-bytes":2000000000}`,
+	}
+	for _, same := range []string{`{"max-age": "1M", "history": "24h"}`, `{"dead-letter-exchange": "7d"}`, `{"message-ttl": "0"}`, `{"message-ttl": "1us"}`, `null`, `{`} {
+		cases[same] = same
+	}
+	check(t, func(s string) (string, error) { return string(Policy([]byte(s))), nil }, cases)
+}

@@ -251,7 +251,7 @@ func TestRefused(t *testing.T) {
 		{name: "empty variable", environ: map[string]string{"BROKERD_LOG_FORMAT": ""},
 			want: []string{`log.format (environment BROKERD_LOG_FORMAT): unknown; allowed: text, json`}},
 		{name: "size", file: "amqp: {frame_max: large}", want: []string{
-			`amqp.frame_max = "large" (file FILE): not a size (write bytes, or a whole number with KiB, MiB, GiB or TiB); allowed: 4KiB to 16MiB`}},
+			`amqp.frame_max = "large" (file FILE): not a size (write bytes, or a number with a unit such as MiB or GB); allowed: 4KiB to 16MiB`}},
 		{name: "size too small", file: "amqp: {frame_max: 4095}",
 			want: []string{`amqp.frame_max = "4095" (file FILE): out of range; allowed: 4KiB to 16MiB`}},
 		{name: "size above hard cap", file: "amqp: {max_message_size: 513MiB}",

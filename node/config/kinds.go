@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"net"
 	"net/netip"
 	"net/url"
@@ -340,24 +339,13 @@ var sizeUnits = []struct {
 	bytes  int64
 }{{"TiB", tib}, {"GiB", gib}, {"MiB", mib}, {"KiB", kib}}
 
+// parseSize refuses a fraction without a unit, which is meant as a share and would become 0.
 func parseSize(s string) (int64, error) {
-	digits, unit := s, int64(1)
-	for _, u := range sizeUnits {
-		if n := len(s) - len(u.suffix); n > 0 && strings.EqualFold(s[n:], u.suffix) {
-			digits, unit = strings.TrimSpace(s[:n]), u.bytes
-			break
-		}
-	}
-	n, err := strconv.ParseInt(digits, 10, 64)
-	switch {
-	case errors.Is(err, strconv.ErrRange):
-		return 0, errOutOfRange
-	case err != nil:
+	n, err := units.Size(s)
+	if _, unit, _ := quantity(s); err != nil || unit == "" && strings.Contains(s, ".") {
 		return 0, notSize(s)
-	case n < 0 || n > math.MaxInt64/unit:
-		return 0, errOutOfRange
 	}
-	return n * unit, nil
+	return n, nil
 }
 
 func formatSize(n int64) string {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/brokerd/brokerd/internal/units"
 )
 
 // This file suggests corrections for values that are written as in other programs.
@@ -22,19 +24,16 @@ func quantity(s string) (n float64, unit string, ok bool) {
 	return n, strings.ToLower(strings.TrimSpace(s[end:])), err == nil
 }
 
-// notSize says that s is no size, and which one was probably meant: 4GiB for 4GB.
+// notSize says that s is no size, and which one was probably meant: 8192 for 8192 bytes.
 func notSize(s string) error {
-	n, unit, ok := quantity(s)
-	if ok && (unit == "b" || unit == "byte" || unit == "bytes") {
+	n, unit, ok := quantity(strings.TrimPrefix(s, "-"))
+	if _, err := units.Size("1" + unit); ok && err == nil && !strings.Contains(s, ".") {
+		return errOutOfRange
+	}
+	if ok && (unit == "byte" || unit == "bytes") {
 		return fmt.Errorf("not a size, did you mean %d?", int64(n))
 	}
-	for _, u := range sizeUnits {
-		full := strings.ToLower(u.suffix)
-		if ok && (unit == full || unit == full[:1] || unit == full[:1]+"b") && n*float64(u.bytes) < 1<<60 {
-			return fmt.Errorf("not a size, did you mean %s?", formatSize(int64(n*float64(u.bytes))))
-		}
-	}
-	return errors.New("not a size (write bytes, or a whole number with KiB, MiB, GiB or TiB)")
+	return errors.New("not a size (write bytes, or a number with a unit such as MiB or GB)")
 }
 
 // notMemory replaces the error of resolveMemory with a suggestion, such as 60% for 0.6 or 60.

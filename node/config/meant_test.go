@@ -10,13 +10,11 @@ import (
 // TestMeant shows that what is right in other programs is refused with what it is here.
 func TestMeant(t *testing.T) {
 	for _, test := range []struct{ variable, value, want string }{
-		{"BROKERD_MEMORY_LIMIT", "4GB", "did you mean 4GiB?"},
-		{"BROKERD_MEMORY_LIMIT", "4 gb", "did you mean 4GiB?"},
-		{"BROKERD_MEMORY_LIMIT", "1.5GiB", "did you mean 1536MiB?"},
+		{"BROKERD_STORE_MIN_FREE", "0.5", "not a size"},
 		{"BROKERD_MEMORY_LIMIT", "0.6", "did you mean 60%?"},
 		{"BROKERD_MEMORY_LIMIT", "60", "did you mean 60%?"},
 		{"BROKERD_MEMORY_LIMIT", "1.0", "did you mean 100%?"},
-		{"BROKERD_AMQP_FRAME_MAX", "128k", "did you mean 128KiB?"},
+		{"BROKERD_AMQP_FRAME_MAX", "-128k", "out of range"},
 		{"BROKERD_AMQP_FRAME_MAX", "8192 bytes", "did you mean 8192?"},
 		{"BROKERD_LOG_LEVEL", "warning", "did you mean warn?"},
 		{"BROKERD_LOG_LEVEL", "err", "did you mean error?"},

@@ -95,7 +95,7 @@ refuses to start with an unknown key or variable, or an invalid value.
 - Dots in a key stand for nesting in the file: ` + "`log.level`" + ` is ` + "`level`" + ` under ` + "`log`" + `. The environment
   variable is the key in upper case, with the prefix ` + "`BROKERD_`" + ` and ` + "`_`" + ` for dots:
   ` + "`BROKERD_LOG_LEVEL`" + `.
-- A *size* is a number of bytes, or a whole number with KiB, MiB, GiB or TiB. A *duration* is
+- A *size* is a number of bytes, or has a unit: 2GiB and 2G are binary, 2GB is decimal. A *duration* is
   written as 500ms, 1m30s or 7d. A *list* is a YAML list or a comma-separated string; its flag can
   also be repeated.
 - ` + "`SIGHUP`" + ` reloads the configuration. Keys marked *live* take effect immediately. For other changes,

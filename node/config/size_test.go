@@ -21,6 +21,14 @@ func TestSizesAndDurationsRoundTrip(t *testing.T) {
 	})
 }
 
+func TestSizesTakeTheUnitsOfFlags(t *testing.T) {
+	for text, want := range map[string]int64{"4GB": 4e9, "4 gb": 4e9, "1.5GiB": 1536 * mib, "128k": 128 * kib} {
+		if got, err := parseSize(text); err != nil || got != want {
+			t.Errorf("%s: got %d, %v; want %d", text, got, err, want)
+		}
+	}
+}
+
 // FuzzLoadValue gives arbitrary text to every key; whatever is accepted must be written and
 // accepted again.
 func FuzzLoadValue(f *testing.F) {

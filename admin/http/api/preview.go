@@ -5,6 +5,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/internal/units"
 )
 
 // mostShown bounds the objects listed in a preview or a topology. Totals count all.
@@ -17,7 +18,7 @@ func previewPolicy(c *call) (any, error) {
 		return nil, err
 	}
 	p := &meta.Policy{VHost: asked.GetVhost(), Name: asked.GetName(), Pattern: asked.GetPattern(), ApplyTo: asked.GetApplyTo(), Priority: asked.GetPriority(),
-		Definition: []byte(asked.GetDefinition()), Operator: asked.GetOperator()}
+		Definition: units.Policy([]byte(asked.GetDefinition())), Operator: asked.GetOperator()}
 	if err := policy.Validate(p); err != nil {
 		return nil, bad("%v", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-	"time"
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/internal/units"
@@ -55,36 +54,19 @@ func (c *Call) wantedHeaders() (map[string]*adminv1.Value, error) {
 // and leaves all else for the broker to judge.
 func (c *Call) table(flag string) (map[string]*adminv1.Value, error) {
 	return c.pairs(flag, func(name, _ string, v *adminv1.Value) {
-		text := v.GetStringValue()
-		if text == "" {
-			return
-		}
-		switch strings.TrimPrefix(name, "x-") {
-		case "max-age", "history":
-			v.Kind = &adminv1.Value_StringValue{StringValue: rabbitAge(text)}
-		case "message-ttl", "expires", "consumer-timeout", "ack-lease", "cache-ttl", "delayed-retry-min", "delayed-retry-max":
-			if d, err := units.Duration(text); err == nil && d%time.Millisecond == 0 {
-				v.Kind = &adminv1.Value_IntValue{IntValue: d.Milliseconds()}
-			}
-		case "max-length-bytes", "stream-max-segment-size-bytes":
-			if n, err := units.Size(text); err == nil {
-				v.Kind = &adminv1.Value_IntValue{IntValue: n}
-			}
+		switch converted := units.OfKey(strings.TrimPrefix(name, "x-"), v.GetStringValue()).(type) {
+		case string:
+			v.Kind = &adminv1.Value_StringValue{StringValue: converted}
+		case int64:
+			v.Kind = &adminv1.Value_IntValue{IntValue: converted}
 		}
 	})
 }
 
-var plainAge = regexp.MustCompile(`^[0-9]+[Dhms]$`)
-
 // rabbitAge writes a duration with one of RabbitMQ's units. It returns any other text as it is.
 func rabbitAge(text string) string {
-	const day = 24 * time.Hour
-	switch d, err := units.Duration(text); {
-	case err != nil || plainAge.MatchString(text) || d%time.Second != 0:
-		return text
-	case d%day == 0:
-		return fmt.Sprintf("%dD", d/day)
-	default:
-		return fmt.Sprintf("%ds", d/time.Second)
+	if age, ok := units.OfKey("max-age", text).(string); ok {
+		return age
 	}
+	return text
 }
