@@ -129,8 +129,8 @@ func (s *Source) Config() *tls.Config {
 	}
 }
 
-// Leaf returns the certificate that is being served.
-func (s *Source) Leaf() *x509.Certificate { return s.current.Load().leaf }
+// Leaf returns the certificate that the next client would get.
+func (s *Source) Leaf() *x509.Certificate { return s.latest().leaf }
 
 // latest looks at the files if that was not done lately and nobody else is doing it.
 func (s *Source) latest() *loaded {

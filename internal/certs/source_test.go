@@ -87,10 +87,10 @@ func TestReload(t *testing.T) {
 	expect("n1", 1) // logged once
 	s.put(n2.Key, "key")
 	s.advance(checkInterval)
-	expect("n2", 2)
 	if got := src.Leaf().Subject.CommonName; got != "n2" {
-		t.Errorf("leaf is %s", got)
+		t.Errorf("before a handshake, the leaf is %s", got)
 	}
+	expect("n2", 2)
 	s.put(filepath.Join(s.dir, "made", CAKeyFile), "ca") // a key is no certificate
 	s.advance(checkInterval)
 	expect("n2", 3)
