@@ -84,13 +84,13 @@ func (d *diagnosis) certificates() {
 		if left > certNear {
 			continue
 		}
-		severity, what := warning, "expires soon"
+		severity, what, until := warning, "expires soon", "is good until"
 		if left <= 0 {
-			severity, what = critical, "has expired"
+			severity, what, until = critical, "has expired", "expired at"
 		}
 		d.found(severity, &adminv1.Finding{Object: c.Listener,
 			Finding:  fmt.Sprintf("the certificate of %s %s", c.Listener, what),
-			Evidence: fmt.Sprintf("'%s' is good until %s", c.Subject, c.Expires.UTC().Format(time.RFC3339)),
+			Evidence: fmt.Sprintf("'%s' %s %s", c.Subject, until, c.Expires.UTC().Format(time.RFC3339)),
 			Remedy:   "replace the files; they are read again without a restart"})
 	}
 }
