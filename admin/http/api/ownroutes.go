@@ -16,7 +16,7 @@ var ownRoutes = []route{
 	{"GET", "brokerd/queues/:vhost/:name", inVHost, summarizeQueue, "how a queue does, what is in force there, and what the user may do with it", false},
 	{"GET", "brokerd/exchanges/:vhost/:name", inVHost, summarizeExchange, "the same for an exchange", false},
 	{"GET", "brokerd/queues/:vhost/:name/groups", inVHost, messageGroups, "the largest and the oldest message groups, and who holds them; ?count=10", false},
-	{"GET", "brokerd/queues/:vhost/:name/messages", inVHost, peekMessages, "shows messages and leaves them where they are; ?from=head, tail or an offset&count=10&bytes=65536", false},
+	{"GET", "brokerd/queues/:vhost/:name/messages", inVHost, peekMessages, "shows messages and leaves them where they are; ?from=head, tail or an offset&count=10&bytes=65536&message_id=&correlation_id=&header=NAME=VALUE&contains=", false},
 	{"POST", "brokerd/queues/:vhost/:name/redrive", inVHost, redrive, `sends dead letters back to the queues that they came from: {"count": 100, "dry_run": false, "exchange": null, "original_exchange": false}`, false},
 	{"POST", "brokerd/queues/:vhost/:name/pause", inVHost, pauseQueue, "stops deliveries; consumers stay", false},
 	{"POST", "brokerd/queues/:vhost/:name/resume", inVHost, resumeQueue, "ends the pause", false},

@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -11,7 +12,18 @@ import (
 // peekRequest reads the query of a request for messages.
 func (c *call) peekRequest() (*adminv1.PeekMessagesRequest, error) {
 	r := &adminv1.PeekMessagesRequest{Vhost: c.params["vhost"], Name: c.params["name"], Filter: &adminv1.MessageFilter{
-		BodyContains: c.query.Get("contains"), RoutingKeyRegex: c.query.Get("routing_key"), MessageId: c.query.Get("message_id")}}
+		BodyContains: c.query.Get("contains"), RoutingKeyRegex: c.query.Get("routing_key"), MessageId: c.query.Get("message_id"),
+		CorrelationId: c.query.Get("correlation_id"), Headers: map[string]*adminv1.Value{}}}
+	for _, header := range c.query["header"] {
+		name, text, hasValue := strings.Cut(header, "=")
+		if name == "" || r.Filter.Headers[name] != nil {
+			return nil, bad("header: got %q, want NAME or NAME=VALUE, and each name once", header)
+		}
+		r.Filter.Headers[name] = &adminv1.Value{}
+		if hasValue {
+			r.Filter.Headers[name] = wantedHeader(text)
+		}
+	}
 	switch from := c.query.Get("from"); from {
 	case "", "head":
 		r.From = adminv1.PeekFrom_PEEK_FROM_HEAD
@@ -28,6 +40,17 @@ func (c *call) peekRequest() (*adminv1.PeekMessagesRequest, error) {
 		return nil, err
 	}
 	return r, nil
+}
+
+// wantedHeader returns a filter value that matches text, and the number or boolean that is written so.
+func wantedHeader(text string) *adminv1.Value {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil && strconv.FormatInt(n, 10) == text {
+		return &adminv1.Value{Kind: &adminv1.Value_IntValue{IntValue: n}}
+	}
+	if text == "true" || text == "false" {
+		return &adminv1.Value{Kind: &adminv1.Value_BoolValue{BoolValue: text == "true"}}
+	}
+	return &adminv1.Value{Kind: &adminv1.Value_StringValue{StringValue: text}}
 }
 
 func peekMessages(c *call) (any, error) {
