@@ -5,6 +5,7 @@ import { readFile } from 'node:fs/promises'
 import { after, before, test } from 'node:test'
 import axe from 'axe-core'
 import { chromium } from 'playwright-core'
+import { eventually } from './eventually.js'
 
 const { PAGE, CHROMIUM = '/usr/bin/chromium' } = process.env
 
@@ -12,9 +13,10 @@ let browser, page
 const troubles = []
 before(async () => {
   browser = await chromium.launch({ executablePath: CHROMIUM, args: ['--no-sandbox'] })
-  page = await browser.newPage({ viewport: { width: 1024, height: 900 } })
+  page = await browser.newPage({ viewport: { width: 1366, height: 768 } })
   page.setDefaultTimeout(60_000)
   page.on('pageerror', e => troubles.push(e.message))
+  await page.clock.install()
   await page.goto(PAGE)
   await page.getByLabel('User').fill('guest')
   await page.getByLabel('Password').fill('guest')
@@ -27,7 +29,7 @@ after(async () => {
 })
 
 async function api(method, path, body) {
-  const answer = await fetch(`${PAGE}/api/${path}`, { method, body: JSON.stringify(body), headers: { Authorization: 'Basic ' + btoa('guest:guest') } })
+  const answer = await fetch(`${PAGE}/api/${path}`, { method, body: typeof body === 'string' ? body : JSON.stringify(body), headers: { Authorization: 'Basic ' + btoa('guest:guest') } })
   const text = await answer.text()
   assert.ok(answer.ok, text)
   return text && JSON.parse(text)
@@ -106,4 +108,101 @@ test('the support archive is downloaded', async () => {
   await press('Support archive')
   const [download] = await Promise.all([page.waitForEvent('download'), confirm('Download')])
   assert.match(await readFile(await download.path(), 'latin1'), /^PK[^]*\/cpu\.pprof/)
+})
+
+const longName = i => `com.example.fulfilment.warehouse-events.order-line-reserved.consumer-${i}.retry`
+
+/** refreshed refreshes the page until it passes a check. */
+const refreshed = check => eventually(async () => {
+  await page.getByRole('button', { name: 'Refresh now' }).dispatchEvent('click') // leaves the pointer where it is
+  await check()
+})
+
+test('the menu and 15 queues with long names fit on a laptop', async () => {
+  await api('PUT', 'policies/%2F/dead', { pattern: '^com', definition: { 'dead-letter-exchange': '', 'message-ttl': 86_400_000 } })
+  await Promise.all(Array.from({ length: 15 }, (_, i) => api('PUT', 'queues/%2F/' + longName(i), { durable: true, arguments: { 'x-max-length': 9 } })))
+  await page.goto(`${PAGE}/#/queues?name=example`)
+  const rows = page.locator('.list tbody tr')
+  for (const last of [rows.nth(14), page.locator('.side > a').last()]) {
+    const { y, height } = await last.boundingBox()
+    assert.ok(y + height <= 660, `${last} ends at ${y + height}`) // the browser's bars take the rest
+  }
+  await page.screenshot({ path: '../../dist/page/queues-long-names.png' })
+  assert.equal(await page.locator('.wide').evaluate(e => e.scrollWidth - e.clientWidth), 0)
+  assert.deepEqual(await rows.first().locator('[data-label=Features] .badge').allTextContents(), ['TTL', 'Lim', 'DLX'])
+})
+
+test('neither rows nor buttons move under the pointer', async () => {
+  const names = () => page.locator('a.row').evaluateAll(all => all.map(a => a.title))
+  const order = await names()
+  await page.locator('a.row').first().hover()
+  await publish('amq.default', order[7], 'x')
+  await refreshed(async () => assert.ok((await page.locator('[data-label=Ready]').allTextContents()).includes('1')))
+  assert.deepEqual(await names(), order)
+  await page.mouse.move(0, 0)
+  await eventually(async () => assert.equal((await names())[0], order[7]))
+
+  await page.getByRole('link', { name: order[7] }).click()
+  const places = () => Promise.all(['Purge', 'Delete'].map(name => page.getByRole('button', { name, exact: true }).boundingBox()))
+  const before = await places()
+  await api('DELETE', `queues/%2F/${order[7]}/contents`)
+  await api('POST', `brokerd/queues/%2F/${order[7]}/pause`)
+  await refreshed(async () => assert.ok(await page.getByRole('button', { name: 'Redrive' }).isDisabled() && await page.getByText('Resume deliveries').isVisible()))
+  assert.deepEqual(await places(), before)
+})
+
+test('a frozen page asks for nothing', async () => {
+  await page.getByLabel('Refresh interval').selectOption('Frozen')
+  await page.evaluate(() => {
+    const real = fetch
+    window.requests = 0
+    window.fetch = (...request) => (window.requests++, real(...request))
+  })
+  const requestsInTenMinutes = () => page.clock.fastForward('10:00').then(() => page.evaluate('requests'))
+  assert.equal(await requestsInTenMinutes(), 0)
+  await page.getByLabel('Refresh interval').selectOption('Every 5 s')
+  assert.ok(await requestsInTenMinutes() > 0)
+})
+
+test('one search finds objects and messages', async () => {
+  const find = async text => {
+    await page.getByLabel('Find anything').fill(text)
+    await page.keyboard.press('Enter')
+    await page.getByRole('heading', { name: 'Search for ' + text }).waitFor()
+  }
+  await find('E')
+  await page.getByRole('link', { name: 'later' }).waitFor()
+  const kinds = await page.locator('main h2').allTextContents()
+  for (const kind of ['Queues and streams', 'Exchanges', 'Policies', 'Nodes', 'Users']) assert.ok(kinds.includes(kind), kind)
+  assert.deepEqual(await page.locator('.notice').allTextContents(), [])
+  await eventually(async () => assert.equal((await api('GET', 'queues?page=1&sort=messages_ready&sort_reverse=true')).items.find(q => q.name === 'due').messages_ready, 1))
+  await find('second')
+  await page.getByRole('link', { name: 'due', exact: true }).click()
+  await page.locator('#messages pre').getByText('second').waitFor()
+})
+
+test('messages are found by header, and exported, sent and discarded together', async () => {
+  const large = 'x'.repeat(70_000) // more than a peek returns
+  const id = '9007199254740993' // JavaScript would round it
+  await api('PUT', 'queues/%2F/mixed', { durable: true })
+  for (const [body, customer] of [['p', 7], ['q', 8], ['r', '7'], ['s', 9]]) await publish('amq.default', 'mixed', body, { customer })
+  await api('POST', 'exchanges/%2F/amq.default/publish',
+    `{"routing_key": "mixed", "payload": "${large}", "payload_encoding": "string", "properties": {"headers": {"customer": 7, "id": ${id}}}}`)
+  await page.goto(`${PAGE}/#/queues/%2F/mixed`)
+  await page.getByRole('heading', { name: 'mixed' }).waitFor()
+  await page.getByLabel('With header').fill('customer=7')
+  await press('Get messages')
+  await page.getByLabel('Select all').check()
+  const [download] = await Promise.all([page.waitForEvent('download'), press('Export selected')])
+  const exported = await readFile(await download.path(), 'utf8')
+  assert.deepEqual(JSON.parse(exported).map(m => m.payload), ['p', 'r', large])
+  assert.ok(exported.includes(id))
+  await page.getByLabel('Select message 3').uncheck()
+  await press('Send selected')
+  await page.getByLabel('Target queue').fill('parked')
+  await confirm('Send')
+  await page.getByLabel('Select all').check()
+  await press('Discard selected')
+  await confirm('Discard')
+  assert.deepEqual([await bodies('mixed'), await bodies('parked')], [['q', 's'], ['b', 'p', 'r']])
 })

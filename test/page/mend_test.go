@@ -16,11 +16,12 @@ import (
 )
 
 // TestMending lets a browser pause a queue, change single messages, find a device and download the
-// support archive.
+// support archive. It also checks the layout with long names.
 func TestMending(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	n := testnode.Run(t, node.Start, testnode.Config(t.TempDir(), func(c *config.Config) {
+		c.Node.Name = "rabbit@production-server-0.production-nodes.messaging"
 		c.HTTP.Listen, c.MQTT.Listen = "127.0.0.1:0", []string{"127.0.0.1:0"}
 	}))
 	device, err := testmqtt.Dial(n.ProtocolAddrs("mqtt", false)[0],

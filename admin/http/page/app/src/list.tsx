@@ -19,7 +19,7 @@ export interface Column<T> {
   fixed?: boolean
 }
 
-interface Page<T> {
+export interface Page<T> {
   items: T[]
   filtered_count: number
   total_count: number
@@ -41,6 +41,8 @@ export function List<T>(props: {
   sort?: string
   always?: string[]
   actions?: ComponentChildren
+  /** shortens names, so that each row takes one line */
+  dense?: boolean
   /** text too long for a column, shown below its row */
   note?: (row: T) => ComponentChildren
 }) {
@@ -72,10 +74,13 @@ export function List<T>(props: {
   useEffect(() => {
     if (page > 1 && polled.error instanceof Refusal && polled.error.message.startsWith('Page out of range')) change({ page: undefined }, true)
   }, [polled.error])
+  // Under the pointer, a refresh changes the figures but not the order.
+  const [held, hold] = useState<{ asked: URLSearchParams; keys: string[] }>()
+  const place = (row: T) => (held?.asked === asked && held.keys.indexOf(props.rowKey(row)) + 1) || size + 1
   const by = (c: Column<T>) =>
     change({ sort: c.field, reverse: sort === c.field ? !reverse : c.number, page: undefined })
   return (
-    <div class="list">
+    <div class={props.dense ? 'list dense' : 'list'}>
       <div class="tools">
         <input type="search" aria-label="Filter" placeholder="Filter" value={name} dir="auto" spellcheck={false}
           onInput={e => change({ name: e.currentTarget.value, page: undefined }, true)} />
@@ -117,8 +122,8 @@ export function List<T>(props: {
                   ))}
                 </tr>
               </thead>
-              <tbody>
-                {data.items.map(row => (
+              <tbody onPointerEnter={() => polled.stale || hold({ asked, keys: data.items.map(props.rowKey) })} onPointerLeave={() => hold(undefined)}>
+                {[...data.items].sort((a, b) => place(a) - place(b)).map(row => (
                   <Fragment key={props.rowKey(row)}>
                     <tr>{columns.map(c => <td key={c.field} class={c.number ? 'number' : ''} data-label={c.title}>{c.show(row)}</td>)}</tr>
                     {props.note?.(row) && <tr><td colSpan={columns.length}>{props.note(row)}</td></tr>}

@@ -2,7 +2,9 @@ import { type ComponentChildren, render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { call, onLogout, Refusal } from './api'
 import { finishSignOn, Login, logOut } from './login'
-import { to, useRoute } from './route'
+import { Menu } from './menu'
+import { Refresh } from './refresh'
+import { useRoute } from './route'
 import { type Session, SessionContext, useSession } from './session'
 import './style.css'
 import { explain, Name, Told } from './ui'
@@ -21,6 +23,7 @@ import { PoliciesView } from './views/policies'
 import { QueuesView } from './views/queues'
 import { MQTTView } from './views/mqtt'
 import { QueueView } from './views/queue'
+import { SearchBox, SearchView } from './views/search'
 import { StreamsView } from './views/streams'
 import { TopologyView } from './views/topology'
 import { AuditView, HistoryView } from './views/records'
@@ -63,14 +66,15 @@ function Page({ logOut }: { logOut: () => void }) {
     scrollTo(0, 0)
     document.title = [path.at(-1) || 'Overview', session.cluster || 'brokerd'].join(' – ')
   }, [path.join('/')])
-  const item = (name: string, title: string) => <a href={to([name])} aria-current={here === name ? 'page' : undefined}>{title}</a>
   return (
     <div class={open ? 'page open' : 'page'}>
       <a class="skip" href="#main" onClick={e => { e.preventDefault(); document.querySelector('main')!.focus() }}>Skip the menu</a>
       <header class="top">
         <button type="button" class="toggle" aria-expanded={open} onClick={() => setOpen(!open)}>Menu</button>
         <a class="brand" href="#/overview"><img src="icon.svg" alt="" width="24" height="24" /> <Name none="brokerd">{session.cluster}</Name></a>
+        <SearchBox />
         <span class="grow" />
+        <Refresh />
         {session.vhosts.length > 1 && (
           <select aria-label="Virtual host" value={within} onChange={e => {
             choose(e.currentTarget.value)
@@ -83,34 +87,7 @@ function Page({ logOut }: { logOut: () => void }) {
         <span class="user"><Name>{session.name}</Name></span>
         <button type="button" onClick={logOut}>Log out</button>
       </header>
-      <nav class="side" aria-label="Views">
-        {item('overview', 'Overview')}
-        {item('queues', 'Queues')}
-        {item('streams', 'Streams')}
-        {item('mqtt', 'MQTT')}
-        {item('exchanges', 'Exchanges')}
-        {item('topology', 'Topology')}
-        {item('history', 'History')}
-        {session.administrator && item('trace', 'Trace')}
-        <hr />
-        {item('connections', 'Connections')}
-        {item('channels', 'Channels')}
-        {session.monitor && item('shovels', 'Shovels')}
-        {session.monitor && item('federation', 'Federation')}
-        <hr />
-        {item('policies', 'Policies')}
-        {session.policymaker && item('parameters', 'Parameters')}
-        {session.administrator && item('users', 'Users')}
-        {session.administrator && item('logins', 'Logins')}
-        {session.administrator && item('audit', 'Audit')}
-        {session.administrator && item('vhosts', 'Virtual hosts')}
-        {session.administrator && item('definitions', 'Definitions')}
-        {session.monitor && <hr />}
-        {session.monitor && item('cluster', 'Cluster')}
-        {session.monitor && item('doctor', 'Doctor')}
-        {session.monitor && item('migration', 'Migration')}
-        <small>{session.version}<br /><a href="api/index.html">HTTP API</a> · <a href="metrics">Metrics</a></small>
-      </nav>
+      <Menu here={here} />
       <main tabIndex={-1}>
         <View path={path} vhost={within} key={path.join('/')} />
       </main>
@@ -125,6 +102,7 @@ function View({ path: [view, first, second], vhost }: { path: string[]; vhost: s
     case 'overview': return <OverviewView />
     case 'queues': return second !== undefined ? <QueueView vhost={first} name={second} /> : <QueuesView vhost={vhost} />
     case 'streams': return second !== undefined ? <QueueView vhost={first} name={second} /> : <StreamsView vhost={vhost} />
+    case 'search': return <SearchView vhost={vhost} />
     case 'mqtt': return <MQTTView vhost={vhost} />
     case 'exchanges': return second !== undefined ? <ExchangeView vhost={first} name={second} /> : <ExchangesView vhost={vhost} />
     case 'history': return <HistoryView vhost={vhost} />

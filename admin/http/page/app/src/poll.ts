@@ -1,16 +1,19 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { call, Refusal } from './api'
+import { interval, usual } from './refresh'
 
 export interface Polled<T> {
   data?: T
   error?: Error
+  /** data answers the previous path */
+  stale?: boolean
 }
 
 /**
  * usePoll asks for a path again and again while the page can be seen, and at once when the path changes or something was changed here. null asks
  * for nothing.
  */
-export function usePoll<T>(path: string | null, every = 5000): Polled<T> {
+export function usePoll<T>(path: string | null, every = usual): Polled<T> {
   const [state, set] = useState<{ path: string | null; data?: T; error?: Error }>({ path })
   const latest = useRef(path)
   latest.current = path
@@ -18,9 +21,15 @@ export function usePoll<T>(path: string | null, every = 5000): Polled<T> {
     if (path === null) return
     const end = new AbortController()
     let timer = 0
+    let asked = false
+    const schedule = () => {
+      clearTimeout(timer)
+      if (!end.signal.aborted && every && interval) timer = setTimeout(load, interval > usual ? Math.max(every, interval) : every)
+    }
     const load = async () => {
       clearTimeout(timer)
       if (!document.hidden) {
+        asked = true
         try {
           const data = await call<T>('GET', path, undefined, end.signal)
           if (latest.current === path) set({ path, data })
@@ -29,20 +38,23 @@ export function usePoll<T>(path: string | null, every = 5000): Polled<T> {
           set(old => ({ path, data: old.path === path && !(error instanceof Refusal && error.status === 404) ? old.data : undefined, error: error as Error }))
         }
       }
-      if (!end.signal.aborted && every) timer = setTimeout(load, every)
+      schedule()
     }
-    const seen = () => document.hidden || load()
+    const seen = () => (interval || !asked) && load()
     load()
     document.addEventListener('visibilitychange', seen)
-    addEventListener('changed', seen)
+    addEventListener('changed', load)
+    addEventListener('interval', schedule)
     return () => {
       end.abort()
       clearTimeout(timer)
       document.removeEventListener('visibilitychange', seen)
-      removeEventListener('changed', seen)
+      removeEventListener('changed', load)
+      removeEventListener('interval', schedule)
     }
   }, [path, every])
-  return { data: state.path === path || sameList(state.path, path) ? state.data : undefined, error: state.path === path ? state.error : undefined }
+  const stale = state.path !== path
+  return { data: !stale || sameList(state.path, path) ? state.data : undefined, error: stale ? undefined : state.error, stale }
 }
 
 /** sameList says whether two paths differ in their parameters alone: then what is there stays until the new answer comes. */

@@ -4,7 +4,20 @@ import type { Polled } from './poll'
 
 /** Name shows a name that a user chose: as text, apart from the direction of what stands around it. */
 export function Name({ children, none = '(AMQP default)' }: { children?: string; none?: string }) {
-  return children ? <bdi class="name">{children}</bdi> : <span class="quiet">{none}</span>
+  return children ? <bdi class="name" onPointerEnter={revealCut}>{children}</bdi> : <span class="quiet">{none}</span>
+}
+
+function revealCut({ currentTarget: name }: { currentTarget: HTMLElement }) {
+  if (name.scrollWidth > name.clientWidth) name.title = name.textContent
+  else name.removeAttribute('title')
+}
+
+/** RowLink names a row of a dense list. A long name loses its middle, because related names tend to differ at their end. */
+export function RowLink({ href, name }: { href: string; name: string }) {
+  const [, start, end] = /^([ -~]{12,})([ -~]{14})$/.exec(name) ?? [] // other scripts may join letters, or run from the right
+  return end
+    ? <a class="row" href={href} title={name} aria-label={name}><span class="name">{start}</span><span>{end}</span></a>
+    : <a class="row" href={href}><Name>{name}</Name></a>
 }
 
 export function Tile({ label, children, href }: { label: string; children: ComponentChildren; href?: string }) {
@@ -73,8 +86,8 @@ export function Notice({ kind = 'info', children }: { kind?: 'info' | 'good' | '
   return <div class={'notice ' + kind} role={kind === 'bad' ? 'alert' : undefined}>{children}</div>
 }
 
-export function Badge({ kind = 'info', children }: { kind?: 'info' | 'good' | 'warn' | 'bad'; children: ComponentChildren }) {
-  return <span class={'badge ' + kind}>{children}</span>
+export function Badge({ kind = 'info', title, children }: { title?: string; kind?: 'info' | 'good' | 'warn' | 'bad'; children: ComponentChildren }) {
+  return <span class={'badge ' + kind} title={title}>{children}</span>
 }
 
 /** Bar shows how much of something is used. */

@@ -5,7 +5,7 @@ import { type Column, List } from '../list'
 import { usePoll } from '../poll'
 import { go, to } from '../route'
 import { Arguments, Badge, Card, Dialog, Field, Name, Notice, Tile, tell, useFields, Wait } from '../ui'
-import { NodeLink } from './node'
+import { NodeLink, ShortNode } from './node'
 import { Sessions } from './sessions'
 
 interface Connection {
@@ -62,7 +62,7 @@ const connections: Column<Connection>[] = [
   { title: 'To client', field: 'send_oct_details.rate', number: true, show: c => bytes(c.send_oct_details.rate) + '/s' },
   { title: 'Protocol', field: 'protocol', show: c => c.protocol },
   { title: 'Connected', field: 'connected_at', extra: true, show: c => ago(c.connected_at) },
-  { title: 'Node', field: 'node', show: c => <NodeLink name={c.node} /> },
+  { title: 'Node', field: 'node', show: c => <ShortNode name={c.node} /> },
   { title: 'SSL / TLS', field: 'ssl', extra: true, show: c => (c.ssl ? 'yes' : 'no') },
 ]
 
@@ -78,7 +78,7 @@ const channels: Column<Channel>[] = [
   { title: 'Unroutable (return)', field: 'message_stats.return_unroutable_details.rate', number: true, extra: true, show: c => rate(c.message_stats?.return_unroutable_details?.rate) },
   { title: 'Deliver / get', field: 'message_stats.deliver_get_details.rate', number: true, show: c => rate(c.message_stats?.deliver_get_details?.rate) },
   { title: 'Unconfirmed', field: 'messages_unconfirmed', number: true, extra: true, show: c => count(c.messages_unconfirmed) },
-  { title: 'Node', field: 'node', show: c => <NodeLink name={c.node} /> },
+  { title: 'Node', field: 'node', show: c => <ShortNode name={c.node} /> },
 ]
 
 /** The channels of one connection are all on its node. */
@@ -87,14 +87,14 @@ const ownChannels = channels.filter(c => !c.extra && c.field !== 'node')
 export const ConnectionsView = ({ vhost }: { vhost: string }) => (
   <>
     <h1>Connections</h1>
-    <List name="connections" path={vhost ? path`vhosts/${vhost}/connections` : 'connections'} columns={connections} rowKey={c => c.name} empty="No connections." />
+    <List dense name="connections" path={vhost ? path`vhosts/${vhost}/connections` : 'connections'} columns={connections} rowKey={c => c.name} empty="No connections." />
   </>
 )
 
 export const ChannelsView = ({ vhost }: { vhost: string }) => (
   <>
     <h1>Channels</h1>
-    <List name="channels" path={vhost ? path`vhosts/${vhost}/channels` : 'channels'} columns={channels} rowKey={c => c.name} empty="No channels." />
+    <List dense name="channels" path={vhost ? path`vhosts/${vhost}/channels` : 'channels'} columns={channels} rowKey={c => c.name} empty="No channels." />
   </>
 )
 

@@ -1,5 +1,6 @@
 import { useState } from 'preact/hooks'
 import { accepted, path } from '../api'
+import { save } from '../download'
 import { useSession } from '../session'
 import { Card, Dialog, explain, Field, Name, Notice, Select, useFields } from '../ui'
 
@@ -23,9 +24,7 @@ function Export({ vhost }: { vhost: string }) {
     e.preventDefault()
     setError('')
     try {
-      const href = URL.createObjectURL(await (await accepted('GET', route(v.vhost))).blob())
-      Object.assign(document.createElement('a'), { href, download: v.file }).click()
-      setTimeout(() => URL.revokeObjectURL(href), 60_000)
+      save(v.file, await (await accepted('GET', route(v.vhost))).blob())
     } catch (e) {
       setError(explain(e as Error))
     }

@@ -42,7 +42,7 @@ export function ExchangesView({ vhost }: { vhost: string }) {
   return (
     <>
       <h1>Exchanges</h1>
-      <List name="exchanges" path={vhost ? path`exchanges/${vhost}` : 'exchanges'} columns={vhost ? columns.filter(c => c.field !== 'vhost') : columns}
+      <List dense name="exchanges" path={vhost ? path`exchanges/${vhost}` : 'exchanges'} columns={vhost ? columns.filter(c => c.field !== 'vhost') : columns}
         rowKey={x => x.vhost + '\0' + x.name} empty="No exchanges."
         actions={may('configure').length > 0 && <button type="button" class="primary" onClick={() => declare(true)}>Add a new exchange</button>} />
       {declaring && <DeclareExchange vhost={vhost} close={() => declare(false)} />}

@@ -3,7 +3,7 @@ import { call, path, query } from '../api'
 import { duration, plural } from '../format'
 import type { Message } from '../message'
 import { usePoll } from '../poll'
-import { Badge, Card, Check, Dialog, Field, Name, readJSON, Table, TextArea, tell, useFields, Wait } from '../ui'
+import { Card, Check, Dialog, Field, Name, readJSON, Table, TextArea, tell, useFields, Wait } from '../ui'
 
 /** peekedBytes is how much of a body a peek returns. */
 const peekedBytes = 65536
@@ -13,7 +13,7 @@ export function PauseButton({ vhost, queue, paused }: { vhost: string; queue: st
   const action = paused ? 'Resume' : 'Pause'
   return (
     <>
-      <button type="button" class={paused ? 'primary' : ''} onClick={() => ask(action)}>{action} deliveries</button>
+      <button type="button" class={paused ? 'pause primary' : 'pause'} onClick={() => ask(action)}>{action} deliveries</button>
       {asked && (
         <Dialog title={asked + ' deliveries?'} label={asked} close={() => ask(undefined)}
           send={() => call('POST', path`brokerd/queues/${vhost}/${queue}/${asked.toLowerCase()}`).then(() => tell(`Deliveries ${asked.toLowerCase()}d.`))}>
@@ -24,12 +24,10 @@ export function PauseButton({ vhost, queue, paused }: { vhost: string; queue: st
   )
 }
 
-/** MessageActions deletes, moves or edits one message of a queue, and then says what became of it. */
-export function MessageActions({ vhost, queue, m }: { vhost: string; queue: string; m: Message }) {
+/** MessageActions deletes, moves or edits one message of a queue, and reports what became of it. */
+export function MessageActions({ vhost, queue, m, setFate }: { vhost: string; queue: string; m: Message; setFate: (fate: string) => void }) {
   const [question, ask] = useState<'move' | 'edit' | 'delete'>()
-  const [fate, setFate] = useState('')
   const close = () => ask(undefined)
-  if (fate) return <p role="status"><Badge kind="warn">{fate}</Badge></p>
   if (!m.ref) return null // the leader is of an older release
   const route = path`brokerd/queues/${vhost}/${queue}/messages/${m.ref}`
   return (

@@ -1,36 +1,53 @@
-import { useState } from 'preact/hooks'
-import { call, path, query } from '../api'
+import type { ComponentChildren } from 'preact'
+import { useEffect, useState } from 'preact/hooks'
+import { call, path } from '../api'
 import { ago, bytes, count, plural } from '../format'
-import type { Message } from '../message'
+import { type Found, hasHeader, keyOf, loadedBytes, type Message, peek } from '../message'
+import { useRoute } from '../route'
 import { Arguments, Badge, Card, Check, Dialog, explain, Field, Name, Notice, readJSON, Select, TextArea, tell, useFields } from '../ui'
 import { MessageActions } from './mend'
-
-export interface Found {
-  messages: Message[]
-  examined: number
-  end: boolean
-  next?: string
-}
+import { SelectionActions } from './selection'
 
 /** Messages looks into a queue and leaves it as it is. */
 export function Messages({ vhost, queue, stream }: { vhost: string; queue: string; stream?: boolean }) {
-  const [found, set] = useState<Found>()
+  const wanted = useRoute().query.get('message_id') ?? ''
+  const { values: v, bind } = useFields({ from: 'head', count: '10', message_id: wanted, header: '', contains: '' })
+  const [found, set] = useState<Found & { filter: typeof v }>()
   const [error, setError] = useState('')
-  const { values: v, bind } = useFields({ from: 'head', contains: '' })
-  const look = async (next?: string) => {
+  const [marked, mark] = useState<string[]>([])
+  const [fates, setFates] = useState<Record<string, string>>({})
+  const look = async (before?: typeof found) => {
     setError('')
+    const filter = before?.filter ?? v
     try {
-      const more = await call<Found>('GET', path`brokerd/queues/${vhost}/${queue}/messages` + query({ from: next ?? v.from, count: 10, contains: v.contains }))
-      set(next && found ? { ...more, messages: [...found.messages, ...more.messages] } : more)
+      const more = await peek(vhost, queue, { ...filter, from: before?.next ?? filter.from })
+      // Behind a load balancer, an older node may answer, which ignores this filter.
+      if (filter.header) more.messages = more.messages.filter(m => hasHeader(m, filter.header))
+      set({ ...more, filter, ...(before && { messages: [...before.messages, ...more.messages], examined: before.examined + more.examined }) })
+      if (!before) {
+        mark([])
+        setFates({})
+      }
     } catch (e) {
       setError(explain(e as Error))
     }
   }
+  useEffect(() => {
+    if (wanted) look().then(() => document.getElementById('messages')?.scrollIntoView({ block: 'center' }))
+  }, [])
+  const setFate = (m: Message, fate: string) => setFates(all => ({ ...all, [keyOf(m)]: fate }))
+  const backward = found?.filter.from === 'tail' // a peek continues only forward
+  const present = found?.messages.filter(m => !fates[keyOf(m)]) ?? []
+  const selected = present.filter(m => marked.includes(keyOf(m)))
+  if (backward) selected.reverse()
   return (
     <Card title="Get messages" id="messages">
       <form class="tools" onSubmit={e => { e.preventDefault(); look() }}>
         <Select label="From" options={[['head', 'Head (oldest first)'], ['tail', 'Tail (newest first)']]} {...bind('from')} />
-        <Field label="Payload contains" {...bind('contains')} />
+        <Select label="At most" options={['10', '100', '1000']} {...bind('count')} />
+        <Field label="Message id" size={14} {...bind('message_id')} />
+        <Field label="With header" size={14} placeholder="customer=7" {...bind('header')} />
+        <Field label="Payload contains" size={14} {...bind('contains')} />
         <button class="primary">Get messages</button>
         {!stream && <small>Messages stay in the queue and are not marked as redelivered.</small>}
       </form>
@@ -38,8 +55,27 @@ export function Messages({ vhost, queue, stream }: { vhost: string; queue: strin
       {found && (
         <>
           {found.messages.length === 0 && <p class="empty">{found.examined ? `None of ${plural(found.examined, 'message')} matches.` : 'No ready messages.'}</p>}
-          <ol class="messages">{found.messages.map((m, i) => <li key={m.ref ?? m.offset}><MessageRow m={m} open={i === 0} numbered={stream} vhost={vhost} queue={queue} /></li>)}</ol>
-          {!found.end && found.next !== undefined && <button type="button" onClick={() => look(found.next)}>Show more</button>}
+          {found.messages.length > 0 && (
+            <div class="tools selection">
+              <Check label="Select all" checked={selected.length > 0 && selected.length === present.length} onChange={e => mark(e.currentTarget.checked ? present.map(keyOf) : [])} />
+              <SelectionActions vhost={vhost} queue={queue} stream={stream} messages={selected} setFate={setFate} warn={setError} />
+            </div>
+          )}
+          <ol class="messages">
+            {found.messages.map((m, i) => {
+              const key = keyOf(m)
+              return (
+                <li key={key}>
+                  <input type="checkbox" aria-label={`Select message ${i + 1}`} disabled={!!fates[key]} checked={selected.includes(m)}
+                    onChange={e => mark(e.currentTarget.checked ? [...marked, key] : marked.filter(k => k !== key))} />
+                  <MessageRow m={m} open={i === 0} numbered={stream} fate={fates[key]}>
+                    {!stream && !fates[key] && <MessageActions vhost={vhost} queue={queue} m={m} setFate={fate => setFate(m, fate)} />}
+                  </MessageRow>
+                </li>
+              )
+            })}
+          </ol>
+          {!found.end && (backward ? <small>The queue has older messages.</small> : <button type="button" onClick={() => look(found)}>Show more</button>)}
         </>
       )}
     </Card>
@@ -67,10 +103,10 @@ function pretty(text: string): string {
   })
 }
 
-function MessageRow({ m, open, numbered, vhost, queue }: { m: Message; open: boolean; numbered?: boolean; vhost: string; queue: string }) {
+function MessageRow({ m, open, numbered, fate, children }: { m: Message; open: boolean; numbered?: boolean; fate?: string; children: ComponentChildren }) {
   const { headers, ...properties } = m.properties
   const text = m.text ?? (m.payload_encoding === 'string' ? m.payload : undefined)
-  const shown = m.payload_encoding === 'base64' ? (m.payload.length * 3) / 4 : new TextEncoder().encode(m.payload).length
+  const shown = loadedBytes(m)
   return (
     <details open={open}>
       <summary>
@@ -79,11 +115,12 @@ function MessageRow({ m, open, numbered, vhost, queue }: { m: Message; open: boo
         <span class="quiet">{numbered && `offset ${m.offset} · `}{bytes(m.payload_bytes)}{m.enqueued && ' · ' + ago(m.enqueued)}</span>
         {m.redelivered && <Badge kind="warn">redelivered</Badge>}
         {headers?.['x-death'] !== undefined && <Badge kind="bad">dead letter</Badge>}
+        {fate && <Badge kind="warn">{fate}</Badge>}
         <bdi class="start">{text?.slice(0, 200) ?? '(binary)'}</bdi>
       </summary>
       <pre dir="auto">{text === undefined ? m.payload : pretty(text)}</pre>
       {text === undefined && <small>Encoding: base64.</small>}
-      {m.payload_bytes > Math.ceil(shown) && <small> Only the first {bytes(shown)} are shown.</small>}
+      {m.payload_bytes > shown && <small> Only the first {bytes(shown)} are shown.</small>}
       <dl class="facts">
         <div><dt>Exchange</dt><dd><Name>{m.exchange}</Name></dd></div>
         {m.delivery_count > 0 && <div><dt>Delivery count</dt><dd>{count(m.delivery_count)}</dd></div>}
@@ -92,7 +129,7 @@ function MessageRow({ m, open, numbered, vhost, queue }: { m: Message; open: boo
         <div><dt>Properties</dt><dd><Arguments of={properties} /></dd></div>
         <div><dt>Headers</dt><dd><Arguments of={headers} /></dd></div>
       </dl>
-      {!numbered && <MessageActions vhost={vhost} queue={queue} m={m} />}
+      {children}
     </details>
   )
 }

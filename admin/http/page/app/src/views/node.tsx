@@ -77,6 +77,12 @@ export function NodeLink({ name }: { name: string }) {
   return monitor && name ? <a href={to(['nodes', name])}><Name>{name}</Name></a> : <Name none="–">{name}</Name>
 }
 
+/** ShortNode is a NodeLink for dense lists. It drops the domain, and if need be the start, since replicas differ in their last digits. */
+export function ShortNode({ name = '' }: { name?: string }) {
+  const short = <bdi>{name.replace(/^([^.]*[a-z][^.@]*\d)\.[a-z].*/i, '$1') || '–'}</bdi>
+  return <span class="node" title={name}>{useSession().monitor && name ? <a href={to(['nodes', name])}>{short}</a> : short}</span>
+}
+
 /** role returns the part that a node has in replicating the metadata. */
 export const role = (m: Member) => (m.leader ? 'leader' : m.voter ? 'follower' : 'non-voter')
 

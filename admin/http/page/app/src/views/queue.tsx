@@ -16,6 +16,7 @@ import { type Cluster, NodeLink } from './node'
 import { capacity, flow, type Queue, QueueState } from './queues'
 import { Redrive } from './redrive'
 import { Positions, type StreamDetails, StreamTiles, Trim } from './streams'
+import { Traits } from './traits'
 
 export interface Setting {
   key: string
@@ -50,29 +51,32 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
   const may = summary?.access
   const close = () => ask('')
   const others = cluster?.nodes.filter(n => n.state === 'running' && n.name !== queue.data?.node) ?? []
-  const button = (q: Question, label: string, danger = false) => <button type="button" class={danger ? 'danger' : ''} onClick={() => ask(q)}>{label}</button>
+  const filled = !!queue.data?.messages_ready
+  // The queue's state only disables a button, so that the others keep their places.
+  const button = (q: Question, label: string, enabled = true, danger = false) =>
+    <button type="button" class={danger ? 'danger' : ''} disabled={!enabled} onClick={() => ask(q)}>{label}</button>
   return (
     <>
       <p class="crumbs">{stream ? <a href="#/streams">Streams</a> : <a href="#/queues">Queues</a>} in virtual host <Name>{vhost}</Name></p>
       <h1><Name>{name}</Name></h1>
-      {queue.data && (
+      {queue.data && may && (
         <div class="actions">
-          {may?.write && !down && button('publish', 'Publish message')}
-          {may?.read && !stream && !!queue.data.messages_ready && button('redrive', 'Redrive dead letters')}
-          {policymaker && may?.read && !!queue.data.messages_ready && !stream && button('shovel', 'Move messages')}
-          {administrator && !down && queue.data.type === 'classic' && others.length > 0 && button('move', 'Move')}
-          {administrator && !down && may?.configure && queue.data.type === 'classic' && queue.data.durable && !queue.data.exclusive && !queue.data.auto_delete &&
-            button('convert', 'Convert to quorum')}
-          {may?.configure && <PauseButton vhost={vhost} queue={name} paused={queue.data.paused} />}
-          {may?.read && !down && !stream && button('purge', 'Purge', true)}
-          {may?.configure && !down && stream && button('trim', 'Trim', true)}
-          {may?.configure && button('delete', 'Delete', true)}
+          {may.write && button('publish', 'Publish message', !down)}
+          {may.read && !stream && button('redrive', 'Redrive dead letters', filled)}
+          {policymaker && may.read && !stream && button('shovel', 'Move messages', filled)}
+          {may.configure && <PauseButton vhost={vhost} queue={name} paused={queue.data.paused} />}
+          {may.read && !stream && button('purge', 'Purge', !down, true)}
+          {may.configure && stream && button('trim', 'Trim', !down, true)}
+          {may.configure && button('delete', 'Delete', true, true)}
+          {administrator && queue.data.type === 'classic' && button('move', 'Move', !down && others.length > 0)}
+          {administrator && may.configure && queue.data.type === 'classic' && queue.data.durable && !queue.data.exclusive && !queue.data.auto_delete &&
+            button('convert', 'Convert to quorum', !down)}
         </div>
       )}
       {summary && !summary.stream && (
-        <Notice kind={severity(summary)}>
+        <div class="diagnosis"><Notice kind={severity(summary)}>
           {summary.why !== 'down' && <>Last 30 s: <Growth of={summary} /> · </>}{whyText(summary)} {remedyText(summary)}
-        </Notice>
+        </Notice></div>
       )}
       {summary?.moving_to && <Notice>Moving to <Name>{summary.moving_to}</Name>: {plural(summary.messages_copied ?? 0, 'message')} copied.</Notice>}
       <Wait of={queue}>
@@ -114,7 +118,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
                   <div><dt>State</dt><dd><QueueState of={q} /></dd></div>
                   {q.members ? <Members of={q} /> : <div><dt>Node</dt><dd><NodeLink name={q.node} /></dd></div>}
                   <div><dt>Type</dt><dd>{q.type}</dd></div>
-                  <div><dt>Features</dt><dd><Features of={q} /></dd></div>
+                  <div><dt>Features</dt><dd><Features of={q} /><Traits of={q} /></dd></div>
                   {!!q.consumers && <div><dt>Consumer capacity</dt><dd>{capacity(q)}</dd></div>}
                   <div><dt>Arguments</dt><dd><Arguments of={q.arguments} /></dd></div>
                 </dl>
@@ -237,6 +241,7 @@ function Convert({ q, close }: { q: Queue; close: () => void }) {
     <Dialog title="Convert to quorum queue" label="Convert" close={close}
       send={() => call('POST', path`brokerd/queues/${q.vhost}/${q.name}/convert`, { type: 'quorum' }).then(() => tell('Converting the queue.'))}>
       <p><Name>{q.name}</Name> will be replicated, and stays available while a majority of its members is online. Its {messagesOf(q)} are copied, and clients stay connected.</p>
+      <p>Without a delivery limit or a dead letter exchange, a quorum queue drops a message after 20 failed deliveries.</p>
     </Dialog>
   )
 }

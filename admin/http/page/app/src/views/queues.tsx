@@ -4,9 +4,10 @@ import { bytes, count, elapsed, rate } from '../format'
 import { type Column, List } from '../list'
 import { go, to } from '../route'
 import { useSession } from '../session'
-import { Badge, Check, Dialog, Field, Name, readJSON, Select, TextArea, tell, useFields } from '../ui'
+import { Badge, Check, Dialog, Field, Name, readJSON, RowLink, Select, TextArea, tell, useFields } from '../ui'
 import type { Details } from '../chart'
-import { NodeLink } from './node'
+import { ShortNode } from './node'
+import { Traits } from './traits'
 
 export interface Queue {
   name: string
@@ -48,11 +49,12 @@ export const QueueState = ({ of }: { of: Queue }) =>
   of.state !== 'running' ? <Badge kind="bad">{of.state}</Badge> : of.paused ? <Badge kind="warn">paused</Badge> : <Badge kind="good">running</Badge>
 
 const columns: Column<Queue>[] = [
-  { title: 'Name', field: 'name', show: q => <a href={to(['queues', q.vhost, q.name])}><Name>{q.name}</Name></a> },
+  { title: 'Name', field: 'name', show: q => <RowLink href={to(['queues', q.vhost, q.name])} name={q.name} /> },
   { title: 'Virtual host', field: 'vhost', show: q => <Name>{q.vhost}</Name> },
   { title: 'Type', field: 'type', show: q => q.type },
   { title: 'State', field: 'state', more: ['paused'], show: q => <QueueState of={q} /> },
-  { title: 'Node', field: 'node', show: q => <NodeLink name={q.node} /> },
+  { title: 'Node', field: 'node', show: q => <ShortNode name={q.node} /> },
+  { title: 'Features', field: 'arguments', more: ['effective_policy_definition'], fixed: true, show: q => <Traits of={q} /> },
   { title: 'Ready', field: 'messages_ready', number: true, show: q => count(q.messages_ready) },
   { title: 'Unacked', field: 'messages_unacknowledged', number: true, show: q => count(q.messages_unacknowledged) },
   { title: 'Total', field: 'messages', number: true, extra: true, show: q => count(q.messages) },
@@ -74,7 +76,7 @@ export function QueuesView({ vhost }: { vhost: string }) {
   return (
     <>
       <h1>Queues</h1>
-      <List name="queues" path={vhost ? path`queues/${vhost}` : 'queues'} columns={vhost ? columns.filter(c => c.field !== 'vhost') : columns}
+      <List dense name="queues" path={vhost ? path`queues/${vhost}` : 'queues'} columns={vhost ? columns.filter(c => c.field !== 'vhost') : columns}
         rowKey={q => q.vhost + '\0' + q.name} sort="messages_ready" empty="No queues."
         actions={may('configure').length > 0 && <button type="button" class="primary" onClick={() => declare(true)}>Add a new queue</button>} />
       {declaring && <DeclareQueue vhost={vhost} close={() => declare(false)} />}

@@ -6,6 +6,7 @@ import { usePoll } from '../poll'
 import { go, to, useRoute } from '../route'
 import { useSession } from '../session'
 import { Badge, Card, Field, Name, Notice, Select, Table, useFields, Wait } from '../ui'
+import { type AuditEntry, Sentence } from './sentence'
 
 type Timed<Texts extends string> = { time: number } & Record<Texts, string>
 
@@ -20,7 +21,7 @@ interface History extends Answer {
 }
 
 interface Audit extends Answer {
-  entries: Timed<'action' | 'vhost' | 'object' | 'user' | 'address' | 'protocol' | 'detail' | 'error'>[]
+  entries: AuditEntry[]
 }
 
 /** when shows local time in a form that sorts. */
@@ -120,12 +121,9 @@ export function AuditView({ vhost }: { vhost: string }) {
             {!a.enabled && <Notice>This node keeps no audit trail: <code>audit.retention</code> is 0, or an upgrade from 0.3.0 is not finished.</Notice>}
             {a.entries.length === 0 ? <p class="empty">No entry matches.</p> : (
               <Table rows={[...a.entries].reverse()} columns={[
-                ['Time', e => when(e.time)],
-                ['Action', e => <div>{e.action} {e.error && <Badge kind="bad">failed</Badge>}</div>],
-                ['Object', e => <div style={roomy}><Name none="">{e.object}</Name><Quiet>{e.vhost}</Quiet></div>],
-                ['User', e => <Name none={e.address ? '' : '(the broker)'}>{e.user}</Name>],
-                ['From', e => <div>{e.address}<Quiet>{e.protocol}</Quiet></div>],
-                ['Detail', e => <Quiet>{e.error || e.detail}</Quiet>],
+                ['Time', e => <span class="number">{when(e.time)}</span>],
+                ['What happened', e => <Sentence of={e} />],
+                ['From', e => <>{e.address} <span class="quiet number">{e.protocol}</span></>],
               ]} />
             )}
             {a.truncated && (asked.limit < 10_000

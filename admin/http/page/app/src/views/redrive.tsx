@@ -3,8 +3,7 @@ import { call, path, query } from '../api'
 import { count, exact, plural } from '../format'
 import type { Polled } from '../poll'
 import { Dialog, Field, Name, Select, Table, tell, useFields, Wait } from '../ui'
-import type { Message } from '../message'
-import type { Found } from './messages'
+import type { Found, Message } from '../message'
 
 /** batch is how many messages one request redrives. */
 const batch = 200

@@ -6,7 +6,7 @@ import { usePoll } from '../poll'
 import { to } from '../route'
 import { useSession } from '../session'
 import { Badge, Card, Dialog, explain, Field, Name, Notice, Table, Tile, tell, useFields } from '../ui'
-import { NodeLink } from './node'
+import { ShortNode } from './node'
 import { DeclareQueue, type Queue } from './queues'
 
 /** Stats are missing while a stream has no leader. */
@@ -55,7 +55,7 @@ const columns: Column<Queue & Stats>[] = [
   { title: 'Incoming', field: 'publish_rate', number: true, show: s => rate(s.publish_rate ?? null) },
   { title: 'Consumers', field: 'consumers', number: true, show: s => count(s.consumers) },
   { title: 'Highest lag', field: 'lag', number: true, show: s => count(s.lag) },
-  { title: 'Leader', field: 'node', show: s => <NodeLink name={s.node} /> },
+  { title: 'Leader', field: 'node', show: s => <ShortNode name={s.node} /> },
 ]
 
 export function StreamsView({ vhost }: { vhost: string }) {
@@ -65,7 +65,7 @@ export function StreamsView({ vhost }: { vhost: string }) {
   return (
     <>
       <h1>Streams</h1>
-      <List name="streams" path={vhost ? path`brokerd/streams/${vhost}` : 'brokerd/streams'} columns={columns}
+      <List dense name="streams" path={vhost ? path`brokerd/streams/${vhost}` : 'brokerd/streams'} columns={columns}
         rowKey={s => s.vhost + '\0' + s.name} sort="lag" empty="No streams."
         actions={may('configure').length > 0 && <button type="button" class="primary" onClick={() => declare(true)}>Add a new stream</button>} />
       {supers.length > 0 && (

@@ -1,5 +1,6 @@
 import { useState } from 'preact/hooks'
 import { accepted } from '../api'
+import { save } from '../download'
 import { useSession } from '../session'
 import { Check, Dialog, tell, useFields } from '../ui'
 
@@ -14,9 +15,7 @@ export function Support() {
       {asked && (
         <Dialog title="Support archive" label="Download" close={() => ask(false)} send={async () => {
           const answer = await accepted('POST', 'brokerd/support', { cpu_seconds: v.cpu ? 5 : 0 })
-          const href = URL.createObjectURL(await answer.blob())
-          Object.assign(document.createElement('a'), { href, download: 'brokerd-support.zip' }).click()
-          setTimeout(() => URL.revokeObjectURL(href), 60_000)
+          save('brokerd-support.zip', await answer.blob())
           tell(answer.headers.get('X-Brokerd-Missing') === '0' ? 'The archive is complete.' : 'Some parts are missing. README.txt in the archive lists them.')
         }}>
           <p>One zip file with the status, settings, lists, recent log lines and profiles of all nodes that answer. It holds names and addresses, but no secrets or messages.</p>
