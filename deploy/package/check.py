@@ -1,7 +1,7 @@
 """Types what the documents say, on machines that have nothing but the package, and looks at what the package leaves there. check.sh starts it."""
-import itertools
 import os
 import re
+import shlex
 import shutil
 import sys
 import time
@@ -11,24 +11,25 @@ from machine import make, run
 views, package, repository = sys.argv[1:4]
 
 
-def blocks(document):
-    """Yields the heading and the lines of each block of commands."""
-    heading = ""
+def text_of(document):
     with open(f"{repository}/docs/{document}") as f:
-        lines = f.read().split("\n")
-    for typed, part in itertools.groupby(lines, lambda line: line.startswith("    ")):
-        part = list(part)
+        return f.read()
+
+
+def blocks(document):
+    """Yields the heading, the lines and the promised output of each indented block of commands."""
+    heading = ""
+    for title, typed, output in re.findall(r"(?m)^#+ (.*)|^```(?s:.*?)^```|((?:^    .*\n)+)(?:\n```output\n([^`]*)```)?", text_of(document)):
+        heading = title or heading
         if typed:
-            yield heading, [line[4:] for line in part]
-        else:
-            heading = next((line.lstrip("# ") for line in reversed(part) if line.startswith("#")), heading)
+            yield heading, [line[4:] for line in typed.splitlines()], output.strip()
 
 
 def follow(document, home):
     """Types a document. The first line of a block may say on which machine; else it is the one called home."""
     begin = time.monotonic()
     before = ""
-    for heading, lines in blocks(document):
+    for heading, lines, output in blocks(document):
         if heading != before and heading in accidents:
             accidents[heading]()
         before = heading
@@ -37,6 +38,9 @@ def follow(document, home):
         for name in names:
             print(f"== {document}, {heading}, on {name}", flush=True)
             machines[name].type("\n".join(lines) + "\n")
+            if output:  # the reader is told to repeat a get
+                gets = "".join(line + "\n" for line in lines if "queues get" in line)
+                machines[name].until(f'{gets}[ "$({lines[-1]})" = {shlex.quote(output)} ]', f"the output of {lines[-1]}")
     print(f"== {document} took {time.monotonic() - begin:.0f} s", flush=True)
 
 
@@ -69,7 +73,7 @@ source /usr/share/bash-completion/completions/brokerctl
 ! command -v systemd-analyze || systemd-analyze verify --man=no /usr/lib/systemd/system/brokerd{.service,-backup.service,-backup.timer}""")
 
     print("== upgrade and remove", flush=True)
-    orders = "brokerctl queues peek orders | grep 'a pair of shoes'"
+    kept = "brokerctl queues peek hello | grep 'a pair of shoes'"
     m.type(f"""sed -i 's/^#  level: info/  level: debug/' /etc/brokerd/brokerd.yaml
 before=$(cat /run/brokerd.pid)
 dpkg -i brokerd.deb 2>&1 | tee upgrade
@@ -77,7 +81,7 @@ grep 'the node is drained' upgrade
 [ "$(cat /run/brokerd.pid)" != "$before" ]
 grep '^  level: debug' /etc/brokerd/brokerd.yaml
 until brokerctl health; do sleep 0.2; done
-{orders}
+{kept}
 dpkg -r brokerd
 [ ! -e /usr/bin/brokerd ] && [ ! -e "/proc/$(cat /run/brokerd.pid)/exe" ] && [ -e /etc/brokerd/brokerd.yaml ]
 dpkg -P brokerd
@@ -88,7 +92,7 @@ dpkg -P brokerd
     m.type(f"""{rpm} -i brokerd.amd64.rpm
 systemctl enable --now brokerd
 until brokerctl health; do sleep 0.2; done
-{orders}
+{kept}
 before=$(cat /run/brokerd.pid)
 {rpm} -U --force brokerd.amd64.rpm
 [ "$(cat /run/brokerd.pid)" != "$before" ]
@@ -141,30 +145,63 @@ rabbitmqctl set_user_tags admin administrator
 unpacked/usr/bin/brokerctl perf -u invoices -y 0 -C 1000 --persistent --keep""")
 
 
+def check_recipes(mark):
+    """Checks that no guide has undone an earlier one. mark makes the messages of this round distinct."""
+    print("== the earlier recipes still work", flush=True)
+    m = machines["node1"]
+    m.type(f"""brokerctl queues purge orders --yes
+brokerctl queues publish orders {mark} --persistent --property message_id={mark}
+brokerctl queues publish --exchange later --routing-key remind {mark} --persistent --header x-delay=100
+for _ in 1 2; do brokerctl queues publish payments {mark} --property message_id={mark}; done
+[ "$(brokerctl queues peek payments --columns body | grep -c {mark})" = 1 ]
+brokerctl policies effective orders | grep delayed-retry-min
+brokerctl backup verify /var/backups/brokerd""")
+    m.until(f"brokerctl queues get orders; brokerctl queues peek orders.dead | grep {mark}", "a dead letter")
+    m.until(f"brokerctl queues peek reminders | grep {mark}", "a delayed message")
+    m.until(f"brokerctl messages history --message-id {mark} | grep dead-lettered", "its history")
+    m.until("curl -f --cacert /etc/brokerd/ca.pem -u ops:change-me-too https://broker:15672/api/overview", "a login through the load balancer")
+    for node in ("node1", "node2", "node3"):  # replaced certificates must keep the balancer's name
+        machines[node].type("openssl verify -CAfile /etc/brokerd/ca.pem -verify_hostname broker /etc/brokerd/node.pem")
+    m.until("SSL_CERT_FILE=/etc/brokerd/ca.pem brokerctl perf --uri amqps://ops:change-me-too@broker:5671/ --persistent -c 10 -C 100 --verify",
+            "messages through the load balancer")
+
+
+def checklist():
+    """Returns the guides that the steps of the production checklist link to, in their order."""
+    steps = re.search(r"(?ms)^1\. .*?\n\n", text_of("production.md"))[0]
+    return list(dict.fromkeys(re.findall(r"\]\(([\w-]+\.md)", steps)))
+
+
 # What has happened when somebody turns to a section.
 accidents = {
     "Plan": run_rabbit,
     "A disk is full": fill_disk,
     "Replace a node": upgrade_beside_loss,
     "A majority is permanently lost": lambda: lose("node2", "node4"),
+    "Messages were deleted": lambda: machines["node1"].type("brokerctl queues purge orders --yes"),
 }
 
 # The documents in the order in which they build on each other, and where they are typed if they do not say it.
-documents = {"getting-started.md": "alone", "three-nodes.md": "", "from-rabbitmq.md": "", "durability.md": "", "security.md": "", "upgrading.md": "", "runbook.md": ""}
-documents = {d: documents[d] for d in os.environ.get("DOCS", " ".join(documents)).split()}
-machines = make(views, ["alone", "rabbit", "node1", "node2", "node3", "node4"])
+documents = [(d, "alone") for d in ("getting-started.md", "retries.md")] + [(d, "node1") for d in ("three-nodes.md", "production.md", *checklist())]
+documents = [(d, home) for d, home in documents if d in os.environ.get("DOCS", d).split()]
+machines = make(views, ["alone", "rabbit", "node1", "node2", "node3", "node4", "broker"])
 try:
     for m in machines.values():
         shutil.copy(package, f"{m.root}/root/brokerd.deb")
     for other in ("amd64.rpm", "arm64.tar.gz"):
         shutil.copy(re.sub("amd64.deb$", other, package), f"{machines['alone'].root}/root/brokerd.{other}")
-    for document, home in documents.items():
+    for document, home in documents:
         follow(document, home)
-        if document == "getting-started.md":
+        if (document, home) == ("retries.md", "alone"):
             check_package(machines[home])
             check_arm64(machines[home])
         if document == "from-rabbitmq.md":
             machines["node2"].type("brokerctl queues list --output csv --columns name,type,messages | grep invoices,quorum,1000")
+        if document == "upgrading.md":
+            check_recipes("upgraded")
+        if document == "runbook.md":
+            machines[home].until("brokerctl queues peek orders | grep shoes", "the return of the purged messages")
+            check_recipes("recovered")
     print("== ok")
 except BaseException:
     for m in machines.values():

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Types what the documents say, on machines that are views of this one whose changes are thrown away, in a network of their own. It needs root,
-# python3 and iproute2.
+# python3, iproute2, and the packages that the documents install.
 #   deploy/package/check.sh dist/brokerd_..._linux_amd64.deb
 set -euo pipefail
 package=$(realpath "$1") here=$(dirname "$(realpath "$0")")

@@ -15,13 +15,13 @@ setting() { sed -n "s/^$1=//p" "/usr/lib/systemd/system/$unit.service"; }
 running() { [[ -e /run/$unit.pid && -e /proc/$(cat "/run/$unit.pid")/exe ]]; } # a process that has ended may still have its id, but no program
 start() {
 	running && return
-	file=$(setting EnvironmentFile)
+	file=$(setting EnvironmentFile | head -n 1)
 	set -a
-	eval "$(setting Environment)"
+	eval "export unit $(setting Environment | tr '\n' ' ')"
 	[[ -e ${file#-} ]] && . "${file#-}"
 	set +a
 	[[ $(setting Type) == oneshot ]] && eval "exec $(setting ExecStart)"
-	user=$(setting User)
+	user=$(setting User | grep . || echo root)
 	cd "$(setting WorkingDirectory | grep . || echo /)"
 	ulimit -n "$(setting LimitNOFILE | grep . || echo hard)" 2>/dev/null || ulimit -n hard # where root may not have more
 	setsid setpriv --reuid "$user" --regid "$user" --clear-groups --reset-env $(eval echo "$(setting ExecStart)") >>"/var/log/$unit.log" 2>&1 </dev/null &
@@ -136,7 +136,7 @@ class Machine:
     def log(self):
         """Shows the end of what the services wrote."""
         for file in sorted(os.listdir(f"{self.root}/var/log")):
-            if file in ("brokerd.log", "prometheus.log"):
+            if file in ("brokerd.log", "prometheus.log", "haproxy.log"):
                 with open(f"{self.root}/var/log/{file}") as f:
                     print(f"-- {self.name}: {file}\n" + f.read()[-3000:], file=sys.stderr)
 
