@@ -31,6 +31,7 @@ type activeLog struct {
 	guess    int64    // the last entry ends here or earlier
 	reserved int64    // disk space is allocated up to here
 	ready    int64    // zeros were written up to here
+	dropped  int64    // from where read-ahead was last dropped
 	buf      [4 << 10]byte
 
 	// For a failing disk, see mend.go.
@@ -89,7 +90,7 @@ func (l *activeLog) begin(id uint64) {
 	l.close()
 	l.id, l.next = id, l.path(id+1)
 	l.end, l.guess, l.ready, l.reserved = logHeaderLen, logHeaderLen, 0, 0
-	l.mapping, l.synced = nil, logHeaderLen
+	l.mapping, l.synced, l.dropped = nil, logHeaderLen, 0
 }
 
 func (l *activeLog) close() {
@@ -132,14 +133,18 @@ func (l *activeLog) reserve(n int64) error {
 	return nil
 }
 
-// prepare writes the zeros for a transaction of at most n bytes. Nothing may write to Badger
-// meanwhile.
+// prepare writes the zeros for a transaction of at most n bytes, and for the header that Badger
+// clears behind it. A touch of any page beyond them would start the kernel's read-ahead, which then
+// runs ahead of the writes to the end of the file. Nothing may write to Badger meanwhile.
 func (l *activeLog) prepare(n int64) {
 	l.coming = n
-	if l.guess += n; prefills && l.guess > l.ready {
+	if l.guess += n; prefills && l.guess+maxEntryHeader > l.ready {
 		_ = l.fill(n) // Badger does not depend on it
 	}
 }
+
+// reach returns up to where the transaction in flight may touch the file.
+func (l *activeLog) reach() int64 { return l.end + l.coming + maxEntryHeader }
 
 func (l *activeLog) fill(n int64) error {
 	info, err := l.file.Stat()
@@ -151,16 +156,21 @@ func (l *activeLog) fill(n int64) error {
 	}
 	l.guess = l.end + n
 	at := max(l.ready, roundUp(l.end, pageSize))
-	if at > l.ready {
-		dropReadAhead(l.file, at) // Badger has touched a page that was not prepared
+	// Badger has touched a page that was not prepared, or some reader of the file may have.
+	if at > l.ready || at >= l.dropped+maxFolio {
+		dropReadAhead(l.file, at)
+		l.dropped = at
 	}
 	step := min(max(int64(1)<<bits.Len64(uint64(n))/2, pageSize), int64(len(zeros)))
-	to := roundUp(l.guess, max(step/4, pageSize))
+	// The next commit writes the last folio of this one again, so that is a single page.
+	to, lastPage := roundUp(l.guess+maxEntryHeader, pageSize), l.guess/pageSize*pageSize
 	if n <= smallWrite {
 		to += writesAhead * step
 	}
 	for to = min(to, info.Size()); at < to; at = l.ready {
-		l.ready = min(roundUp(at+1, step), to)
+		if l.ready = min(roundUp(at+1, step), to); at < lastPage {
+			l.ready = min(l.ready, lastPage)
+		}
 		if _, err := l.file.WriteAt(zeros[:l.ready-at], at); err != nil {
 			return err
 		}

@@ -43,3 +43,18 @@ func TestZerosSpareEntries(t *testing.T) {
 		t.Errorf("the file has %d bytes instead of %d", after.Size(), before.Size())
 	}
 }
+
+// TestOnlyPreparedPagesAreTouched ends transactions at all distances from the end of a page.
+func TestOnlyPreparedPagesAreTouched(t *testing.T) {
+	t.Parallel()
+	s, _ := openOnPlatter(t, t.TempDir())
+	l, err := openActiveLog(s.values, valueLogName)
+	must(t, err)
+	defer l.close()
+	for n := int64(smallWrite + 1); n < smallWrite+2*pageSize; n += 7 {
+		l.guess = l.end
+		if l.prepare(n); l.reach() > l.ready {
+			t.Fatalf("%d bytes touch the file up to %d, and zeros end at %d", n, l.reach(), l.ready)
+		}
+	}
+}

@@ -118,7 +118,7 @@ func (c *committer) commitTxn(txn *badger.Txn, keys, values int64) error {
 	defer c.s.writing.Unlock()
 	c.keyLog.prepare(keys)
 	if values > 0 {
-		c.valueLog.prepare(values + maxEntryHeader) // findEnd reads the header that follows
+		c.valueLog.prepare(values)
 	}
 	c.s.touchLog(c.valueLog)
 	c.s.touchLog(c.keyLog)

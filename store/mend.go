@@ -59,7 +59,7 @@ func (s *Store) touchLog(l *activeLog) {
 	if l == nil || l.mapping == nil || l.coming == 0 {
 		return
 	}
-	s.retry(func() error { return l.mapping.touch(l.end, l.end+l.coming+maxEntryHeader) })
+	s.retry(func() error { return l.mapping.touch(l.end, l.reach()) })
 }
 
 // awaitNextMemtable returns when Badger can open the log of its next memtable. After a failure it
