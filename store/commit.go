@@ -33,6 +33,7 @@ type committer struct {
 	dirtyKeys, dirtyValues bool
 	// needKeys says that the next sync must include the memtable's log, see replay.go.
 	needKeys   bool
+	dirtyAcks  bool // the unsynced keys include some that a replay does not restore
 	keysSynced time.Time
 	toReplay   int64 // bytes that a power cut would leave for the replay
 
@@ -251,6 +252,10 @@ func (c *committer) commit() {
 	if !early {
 		c.complete(bytes)
 	}
+	// Acknowledgements stay behind the confirms by about keysLag at most. No confirm waits for that.
+	if needSync && c.s.opt.Sync == SyncAlways && c.dirtyAcks && time.Since(c.keysSynced) >= c.s.opt.keysLag {
+		_ = c.syncNow() // fail has recorded any error
+	}
 }
 
 // putBytes returns the disk space that op and op.With need, ignoring deletions and marks. Before
@@ -310,9 +315,8 @@ func (s *Store) Floor() int64 { return max(s.opt.MinFree, s.opt.MinFree/2+s.comp
 func (s *Store) Room() int64 { return s.FreeBytes() - s.Floor() }
 
 // syncGroup makes the current group durable, with one sync if a replay can restore its keys.
-// Acknowledgements then stay behind the confirms by at most keysLag.
 func (c *committer) syncGroup() error {
-	if c.needKeys || time.Since(c.keysSynced) >= c.s.opt.keysLag {
+	if c.needKeys {
 		return c.syncNow()
 	}
 	return c.syncValues()
@@ -331,7 +335,7 @@ func (c *committer) syncNow() error {
 	if err := c.persist(sync); err != nil {
 		return err
 	}
-	c.dirtyKeys, c.dirtyValues = false, false
+	c.dirtyKeys, c.dirtyValues, c.dirtyAcks = false, false, false
 	c.needKeys, c.keysSynced, c.toReplay = false, time.Now(), 0
 	c.markSynced()
 	return nil
@@ -423,7 +427,9 @@ func (c *committer) write(op *block.Op) error {
 	if !c.needKeys && c.replayable(op) {
 		c.userMeta = userMetaReplay
 		c.toReplay += c.s.valueBytes(op.Desc)
-	} else if !dispensable(op) {
+	} else if dispensable(op) {
+		c.dirtyAcks = true
+	} else {
 		c.needKeys = true
 	}
 	if len(op.With) == 0 {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -54,6 +55,32 @@ func TestSmallCommitSyncsOneFile(t *testing.T) {
 	must(t, do(t, s, put(1, 4, 1, 1, 16)))
 	if p.after = nil; !slices.Equal(synced, []string{".vlog", ".vlog", ".vlog", ".mem"}) {
 		t.Errorf("four commits synced %v", synced)
+	}
+}
+
+func TestConfirmPrecedesSyncOfAcknowledgements(t *testing.T) {
+	t.Parallel()
+	var armed atomic.Bool
+	synced := make(chan struct{})
+	s := openAt(t, Options{Dir: t.TempDir(), tick: time.Hour, keysLag: 1, datasync: func(f *os.File) error {
+		if filepath.Ext(f.Name()) == ".mem" && armed.Swap(false) {
+			select {
+			case synced <- struct{}{}:
+			case <-time.After(testwait.Patience):
+			}
+		}
+		return nil
+	}})
+	defer closeStore(t, s)
+	must(t, do(t, s, put(1, 0, 1, 1, 1024)))
+	armed.Store(true)
+	must(t, do(t, s, put(1, 1, 1, 1, 1024))) // without acknowledgements, no keys are synced
+	s.Submit(&block.Op{Kind: block.OpGone, Queue: 1, Gone: []uint64{1}, Lazy: true})
+	must(t, do(t, s, put(1, 2, 1, 1, 1024)))
+	select {
+	case <-synced:
+	case <-time.After(testwait.Patience):
+		t.Error("the acknowledgement is not synced after the confirm")
 	}
 }
 
