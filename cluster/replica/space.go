@@ -6,10 +6,11 @@ import (
 )
 
 // A member retains applied entries so that lagging members need no transfer. It releases them early
-// in two cases, each member by itself and without a new entry:
+// in three cases, each member by itself and without a new entry:
 //
 //   - Its disk is short.
 //   - The group is at rest, and a transfer would be much smaller than what the log pins.
+//   - They are old, pin a file, and a transfer would be far smaller still.
 //
 // Cutting the log copies its live blocks to the store, which takes space before it frees any. On a
 // short disk a member therefore copies only what is in the journal's oldest file, and only if that
@@ -20,6 +21,8 @@ const (
 	lagTimeouts = 3
 	// restTimeouts is how many Options.Timeout without an entry put a group at rest.
 	restTimeouts = 15
+	// oldTimeouts is how many Options.Timeout make an entry old. Most restarts take less.
+	oldTimeouts = 60
 	// smallCopyShare is the fraction of Options.KeepLog that is worth copying for any file.
 	smallCopyShare = 16
 )
@@ -38,6 +41,7 @@ type logAges struct {
 	recent []logEnd // of the last lagTimeouts, oldest first
 	aged   uint64   // the last entry that is older
 	end    logEnd   // the last entry, and since when the group may be at rest
+	aging  logEnd   // the next entry to become old
 }
 
 // logEnd is the last index of a log at some time.
@@ -72,6 +76,21 @@ func (g *Group) release(a *logAges) bool {
 		return false
 	}
 	g.released.Store(a.aged)
+	return true
+}
+
+// releaseOld is release for a group that never rests. Without it, even a trickle through empty queues
+// would fill the journal up to its limit. The journal reuses the files that this frees.
+func (g *Group) releaseOld(a *logAges) bool {
+	if g.opts.Streams || time.Since(a.aging.at) < oldTimeouts*g.opts.Timeout {
+		return false
+	}
+	old, span := a.aging.index, g.log.Span()
+	a.aging = logEnd{a.end.index, time.Now()}
+	if span == 0 || old+1 < g.log.Before(math.MaxInt64, span-1) || smallCopyShare*g.member.liveBytes() > span {
+		return false
+	}
+	g.released.Store(max(old, g.released.Load()))
 	return true
 }
 

@@ -60,6 +60,24 @@ func TestGroupAtRestGivesSpaceBack(t *testing.T) {
 	})
 }
 
+func TestTrickleKeepsNoOldFiles(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w, left := sparseWorld(t, new(atomic.Int64))
+		w.do(&block.Op{Kind: block.OpDelete, Queue: queueID, Remove: []block.Desc{left[1].Desc}})
+		for i := range uint64(2*oldTimeouts/10 + 1) {
+			w.do(put(100+i, 1, 16))
+			time.Sleep(10 * time.Second)
+		}
+		for _, n := range w.nodes {
+			_, err := n.group.member.load(queueID, left[0].Desc)
+			if s := n.group.Standing(); err != nil || n.group.log.Bytes() > 100<<10 || s.Cut == s.Last {
+				t.Errorf("%s keeps %d bytes in %d entries, want only the recent ones; %v", n.id, n.group.log.Bytes(), s.Last-s.Cut, err)
+			}
+		}
+	})
+}
+
 func TestShortDiskGetsSpaceBackAfterRestart(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
