@@ -33,8 +33,9 @@ const proposeTimeout = 10 * time.Second
 // batches smaller.
 const maxInFlight = 4
 
-// gatherTime is how long a batch in flight holds up the next. Each entry costs every member two
-// syncs, so overlapping them pays only if the disk or the network is slow.
+// gatherTime is how long a batch in flight holds up the leader's next. Each entry costs every member
+// a sync, so overlapping them pays only if the disk or the network is slow. A follower forwards at
+// once, or its commands would wait twice and miss an entry.
 const gatherTime = 10 * time.Millisecond
 
 // While there is no leader, proposals are tried again after pauses from minPause to maxPause, and
@@ -258,7 +259,9 @@ func (g *Group) collect() {
 			case <-g.stop:
 				return
 			}
-			tasks.SleepUnless(answered, gatherTime-time.Since(sent))
+			if g.IsLeader() {
+				tasks.SleepUnless(answered, gatherTime-time.Since(sent))
+			}
 		}
 		select {
 		case slots <- struct{}{}:
