@@ -28,6 +28,11 @@ func (d *deleter) delete(ctx context.Context, actor string, q *meta.Queue, h que
 	if err := d.majority(ctx); err != nil {
 		return 0, err
 	}
+	return d.deleteNow(ctx, actor, q, h, ifUnused, ifEmpty)
+}
+
+// deleteNow is delete without the round trips that look for a majority.
+func (d *deleter) deleteNow(ctx context.Context, actor string, q *meta.Queue, h queue.Handle, ifUnused, ifEmpty bool) (messages int, err error) {
 	unlock := d.finder.engines.lockDelete(q.ID)
 	defer unlock()
 	messages, err = h.PrepareDelete(ifUnused, ifEmpty)

@@ -248,7 +248,11 @@ func (a *Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int,
 	if err := a.checkExclusive(q); err != nil {
 		return 0, err
 	}
-	messages, err = a.broker.deleter.delete(audit.WithActor(a.broker.tasks.Context(), a.actor()), a.user.Name, q, h, ifUnused, ifEmpty)
+	remove := a.broker.deleter.delete
+	if q.Exclusive && a.conn.owns(q) && !ifUnused && !ifEmpty { // a late commit harms nobody: its only user has given it up
+		remove = a.broker.deleter.deleteNow
+	}
+	messages, err = remove(audit.WithActor(a.broker.tasks.Context(), a.actor()), a.user.Name, q, h, ifUnused, ifEmpty)
 	return messages, a.broker.finder.queueError(err, r)
 }
 
