@@ -36,6 +36,11 @@
 // timeout defaults to two seconds, because a node that is short of CPU time may answer late.
 // A member that knows that the leader is gone skips this timeout.
 //
+// # Files
+//
+// The log is in raft-boltdb. While a member runs, its newest entries are in a write-ahead log in
+// front of that, which halves their syncs (tail.go).
+//
 // # Damage
 //
 // [Open] verifies the whole log and the snapshot, and rejects damaged files. Once [SetAside] has

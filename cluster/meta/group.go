@@ -109,6 +109,8 @@ func Open(o Options) (*Group, error) {
 		gone:       make(chan struct{}),
 	}
 	g.fsm.version, g.fsm.onApplied, g.fsm.ledger = o.Version, o.OnApplied, ledger
+	// The entry or snapshot that allows a tail is stored outside it, where older releases meet it.
+	db.tail.allowed = func() bool { return g.State().MayStore(FeatureLogTail) }
 	g.fork = g.newGuard()
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.leaders.init()
@@ -368,7 +370,7 @@ func (g *Group) compact() {
 	defer close(g.compacted)
 	backoff := tasks.Backoff{First: snapshotPause, Last: maxSnapshotPause}
 	var again <-chan time.Time
-	scrub := g.scrubDue()
+	scrub, filled := g.scrubDue(), g.fsm.filled
 	for {
 		select {
 		case <-g.db.suspect:
@@ -378,11 +380,13 @@ func (g *Group) compact() {
 			continue
 		case <-scrub:
 			g.scrub()
-			scrub = g.scrubDue()
+			scrub, filled = g.scrubDue(), g.fsm.filled
 			continue
-		case <-g.fsm.filled:
+		case <-filled:
 			if err := markUsed(g.opts.Dir); err != nil {
 				g.opts.Logger.Warn("metadata directory", "err", err)
+			} else {
+				filled = nil
 			}
 			continue
 		case <-g.fsm.compact:

@@ -57,6 +57,7 @@ type logContent struct {
 	entries map[uint64]uint64 // the entrySum of each index
 	stable  map[string][]byte // without innerDigestKey
 	sum     uint64
+	tail    []*raft.Log // counted only in runs
 }
 
 func (c logContent) empty() bool { return len(c.runs) == 0 && c.stable[fetchedKey] == nil }
@@ -79,7 +80,11 @@ func checkFile(path string) (c logContent, err error) {
 	if err == nil {
 		err = c.read(f, d)
 	}
-	return c, readError(path, err)
+	if err != nil {
+		return c, readError(path, err)
+	}
+	err = c.readTail(path)
+	return c, err
 }
 
 // The buckets of raft-boltdb. The release after 0.2.0 keeps a digest of the stored bytes inside the

@@ -2,6 +2,7 @@ package meta
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -23,7 +24,7 @@ import (
 )
 
 // logStore is Raft's log and stable store. raft-boltdb stores both, and logStore adds checksums
-// (logsum.go). Every change is synced. It is safe for concurrent use.
+// (logsum.go) and a write-ahead log (tail.go). Every change is synced. It is safe for concurrent use.
 type logStore struct {
 	path    string
 	db      atomic.Pointer[raftboltdb.BoltStore]
@@ -37,7 +38,8 @@ type logStore struct {
 	file    *os.File // for reading the id of the last commit, which the library does not tell
 	digests *digestFile
 	digest
-	last   uint64
+	tail   tail
+	last   uint64 // including the tail
 	stable map[string][]byte
 	// entries holds the entrySum of each index. It is written under both locks, so that a read
 	// need not wait for the disk.
@@ -80,6 +82,9 @@ func openLog(path string, c logContent) (*logStore, error) {
 	}
 	s.txid = lastCommit(s.file)
 	s.digests.write(s.digest)
+	if err := s.resumeTail(c.tail); err != nil {
+		return nil, errors.Join(fmt.Errorf("metadata log %s: %w", path, err), s.Close())
+	}
 	return s, nil
 }
 
@@ -126,14 +131,13 @@ func ensureLog(path string) error {
 func (s *logStore) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.closeTail()
 	return errors.Join(s.db.Load().Close(), s.file.Close(), s.digests.close())
 }
 
 // update runs commit, which is one call of the library. If that succeeds, note brings the expected
-// contents up to date. term says that it stores Raft's current term.
+// contents up to date. term says that it stores Raft's current term. mu is held.
 func (s *logStore) update(term bool, commit func(*raftboltdb.BoltStore) error, note func()) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	before := lastCommit(s.file)
 	if before < s.txid {
 		return s.found(errors.New("the last commit is lost"))
@@ -185,11 +189,12 @@ func (s *logStore) FirstIndex() (first uint64, err error) {
 	if damage := s.damage.Load(); damage != nil {
 		return 0, *damage
 	}
+	inTail := s.tail.first()
 	err = s.view(func(db *raftboltdb.BoltStore) (err error) {
 		first, err = db.FirstIndex()
 		return err
 	})
-	return first, err
+	return cmp.Or(first, inTail), err
 }
 
 // cut returns the index before the first entry, or 0 without entries. It answers while the disk
@@ -197,7 +202,7 @@ func (s *logStore) FirstIndex() (first uint64, err error) {
 func (s *logStore) cut() uint64 {
 	s.entriesMu.RLock()
 	defer s.entriesMu.RUnlock()
-	first := uint64(0)
+	first := s.tail.first()
 	for index := range s.entries {
 		if first == 0 || index < first {
 			first = index
@@ -208,6 +213,9 @@ func (s *logStore) cut() uint64 {
 
 // LastIndex implements raft.LogStore.
 func (s *logStore) LastIndex() (last uint64, err error) {
+	if list := s.tail.list(); len(list) > 0 {
+		return list[len(list)-1].Index, nil
+	}
 	err = s.view(func(db *raftboltdb.BoltStore) (err error) {
 		last, err = db.LastIndex()
 		return err
@@ -217,6 +225,9 @@ func (s *logStore) LastIndex() (last uint64, err error) {
 
 // GetLog implements raft.LogStore.
 func (s *logStore) GetLog(index uint64, l *raft.Log) error {
+	if s.tail.get(index, l) {
+		return nil
+	}
 	return s.view(func(db *raftboltdb.BoltStore) error {
 		*l = raft.Log{}
 		err := db.GetLog(index, l)
@@ -249,6 +260,13 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 		own := *l // Raft shares l with its senders
 		own.Extensions, sealed[i] = bigEndian(entrySum(l)), &own
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.append(sealed)
+}
+
+// commitLogs stores entries that have their checksums in the database. mu is held.
+func (s *logStore) commitLogs(sealed []*raft.Log) error {
 	return s.update(false, func(db *raftboltdb.BoltStore) error { return db.StoreLogs(sealed) }, func() {
 		for _, l := range sealed {
 			sum := binary.BigEndian.Uint64(l.Extensions)
@@ -260,6 +278,11 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 
 // DeleteRange implements raft.LogStore.
 func (s *logStore) DeleteRange(from, to uint64) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.fold(); err != nil {
+		return err
+	}
 	return s.update(false, func(db *raftboltdb.BoltStore) error { return db.DeleteRange(from, to) }, func() {
 		for index, sum := range s.entries {
 			if from <= index && index <= to {
@@ -275,6 +298,12 @@ func (s *logStore) DeleteRange(from, to uint64) error {
 
 // Set implements raft.StableStore.
 func (s *logStore) Set(key, value []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.set(key, value)
+}
+
+func (s *logStore) set(key, value []byte) error {
 	return s.update(string(key) == "CurrentTerm", func(db *raftboltdb.BoltStore) error { return db.Set(key, value) }, func() {
 		if old, ok := s.stable[string(key)]; ok {
 			s.sum -= recordSum(key, old)
@@ -309,7 +338,7 @@ func (s *logStore) verify() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c, err := checkFile(s.path)
-	if err == nil && c.sum != s.sum {
+	if err == nil && (c.sum != s.sum || len(c.tail) < len(s.tail.list())) {
 		err = damaged(s.path, "is not as it was written")
 	}
 	if errors.Is(err, ErrDamaged) {
@@ -336,7 +365,9 @@ func (s *logStore) rewrite(snapshot uint64) error {
 	}
 	err = next.StoreLogs(entries)
 	for key, value := range s.stable {
-		err = errors.Join(err, next.Set([]byte(key), value))
+		if key != tailKey {
+			err = errors.Join(err, next.Set([]byte(key), value))
+		}
 	}
 	if err == nil {
 		err = next.install(s.path)
@@ -350,6 +381,8 @@ func (s *logStore) rewrite(snapshot uint64) error {
 	s.file, next.file = next.file, s.file
 	s.digests, next.digests = next.digests, s.digests
 	next.db.Store(s.db.Swap(next.db.Load()))
+	s.tail.drop()
+	delete(s.stable, tailKey)
 	s.damage.Store(nil)
 	return errors.Join(syncDirs(filepath.Dir(s.path)), next.Close()) // next now has the old files
 }

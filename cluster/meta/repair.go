@@ -23,7 +23,7 @@ func SetAside(dir string) error {
 	if err := errors.Join(os.MkdirAll(aside, 0o700), markUsed(dir)); err != nil {
 		return err
 	}
-	for _, from := range []string{logPath(dir), snapshotDir(dir)} {
+	for _, from := range []string{logPath(dir), tailPath(logPath(dir)), snapshotDir(dir)} {
 		if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
