@@ -30,6 +30,7 @@ const (
 	SharedBodies
 	RecordShares
 	ParkedQuota
+	MetadataTail
 	FrozenRestores
 	RabbitKeys
 	ProtectedUsers
@@ -90,6 +91,8 @@ var table = [...]Row{
 		Summary: "A full audit trail or message history drops the records of its largest user or virtual host first."},
 	ParkedQuota: {Name: "parked-quota", Release: meta.Release05, Format: meta.FeatureTenants,
 		Summary: "What a link parks counts for the `max-stored-bytes` of its virtual host, and is deleted with it."},
+	MetadataTail: {Name: "metadata-tail", Release: meta.Release05, Format: meta.FeatureLogTail,
+		Summary: "A declaration, binding or deletion takes one sync on each node instead of two."},
 	FrozenRestores: {Name: "frozen-restores", Release: meta.Release05, Format: meta.FeatureFreezing,
 		Summary: "Queues are frozen until their restore has finished, and an interrupted restore can be run again."},
 	RabbitKeys: {Name: "rabbitmq-keys", Release: meta.Release05,
