@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -57,6 +58,7 @@ type consuming struct {
 	closed  chan struct{} // read has returned
 
 	stopping atomic.Bool
+	workers  sync.WaitGroup // see startWork
 
 	out                   []byte // acknowledgements of the chunk
 	runs                  []sentRun
@@ -202,6 +204,7 @@ func (b *consuming) end() error {
 	if b.c.stream {
 		return b.c.request(ws.Close, ws.OK, "OK")
 	}
+	b.workers.Wait()
 	for _, k := range b.consumers {
 		b.acknowledge(k, k.tag)
 	}
@@ -347,7 +350,9 @@ func (b *consuming) receive(k *consumer) error {
 			return err
 		}
 	}
-	if o := b.run.o; !o.AutoAck && o.MultiAck > 0 && k.tag-k.acknowledged >= uint64(o.MultiAck) {
+	if o := b.run.o; o.Work > 0 {
+		b.startWork(k)
+	} else if !o.AutoAck && o.MultiAck > 0 && k.tag-k.acknowledged >= uint64(o.MultiAck) {
 		if b.acknowledge(k, k.tag); o.Services {
 			return b.flush()
 		}

@@ -70,6 +70,7 @@ func TestBroker(t *testing.T) {
 		}, 10_000},
 		{"headers", func(o *Options) { o.Exchange, o.ExchangeType, o.Queues, o.Count = "perf.h", "headers", 2, 5_000 }, 5_000},
 		{"large", func(o *Options) { o.Size, o.Count, o.Confirm = 300_000, 200, 10 }, 200},
+		{"work", func(o *Options) { o.Work, o.Prefetch, o.Count = time.Millisecond, 20, 500 }, 500},
 		{"services", func(o *Options) { services(o); o.URIs, o.Copies, o.Count = []string{uri, uri}, 5, 20 }, 2_000},
 		{"streams", func(o *Options) { o.Stream, o.Count, o.Queues, o.Consumers = true, 10_000, 2, 3 }, 15_000},
 		{"stream protocol", func(o *Options) {
@@ -119,6 +120,13 @@ func TestBroker(t *testing.T) {
 		o := FindScenario("churn").Options()
 		o.URIs, o.Count, o.Duration = []string{uri}, 3, 0
 		if r, err := Run(t.Context(), o); err != nil || r.Received.Total != 60 {
+			t.Fatalf("%+v, %v", r, err)
+		}
+	})
+	t.Run("work holds the prefetched messages", func(t *testing.T) {
+		o := DefaultOptions()
+		o.URIs, o.Rate, o.Prefetch, o.Work, o.Duration = []string{uri}, 1000, 3, time.Hour, 200*time.Millisecond
+		if r, err := Run(t.Context(), o); err != nil || r.Received.Total > 3 {
 			t.Fatalf("%+v, %v", r, err)
 		}
 	})

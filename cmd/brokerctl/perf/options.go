@@ -101,6 +101,9 @@ type Options struct {
 	MultiAck int
 	// ConsumerDelay is how long a consumer works on each message.
 	ConsumerDelay time.Duration
+	// Work is the mean time before a message is acknowledged, and varies by half of that either way.
+	// Unlike with ConsumerDelay, a consumer works on all its prefetched messages at once.
+	Work time.Duration
 	// ConsumerLag is the age at which consumers take a message, which keeps up a backlog.
 	ConsumerLag time.Duration
 
@@ -233,6 +236,9 @@ func (o *Options) Validate() error {
 	check(!o.Verify || o.Size >= stampLen, "verification needs messages of at least %d bytes", stampLen)
 	check(!o.Verify || o.Consumers > 0, "verification needs consumers")
 	check(!o.Verify || o.Producers > 0 || !o.Predeclared || o.Drain || o.Duration > 0, "verification needs an end: drain or duration")
+	check(o.Work >= 0, "the time of work must not be negative")
+	check(o.Work == 0 || o.Prefetch > 0 && o.MultiAck <= 1 && !o.AutoAck && !o.AMQP10 && len(o.StreamURIs) == 0 && o.Operation == "",
+		"work needs AMQP 0-9-1 and a prefetch count, and excludes auto-ack, multi-ack and scenarios of single operations")
 	check(o.ConsumerLag >= 0, "the consumer lag must not be negative")
 	check(o.ConsumerLag == 0 || o.Channels == 1 && o.Size >= timeLen && o.Operation == "" && o.Count == 0 && !o.Drain && !o.Verify,
 		"a consumer lag needs 1 channel and messages of at least %d bytes, and excludes count, drain, verify and scenarios of single operations", timeLen)

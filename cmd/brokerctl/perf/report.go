@@ -77,6 +77,7 @@ type ReportOptions struct {
 	Operation   Operation `json:"operation,omitempty"`
 	Services    bool      `json:"services,omitempty"`
 	Copies      int       `json:"copies,omitempty"`
+	Work        float64   `json:"work_s,omitempty"`
 	ConsumerLag float64   `json:"consumer_lag_s,omitempty"`
 }
 
@@ -182,7 +183,7 @@ func newReport(o *Options, s summary) *Report {
 			Confirm: o.Confirm, Prefetch: o.Prefetch, MultiAck: o.MultiAck, AutoAck: o.AutoAck, Rate: o.Rate, Count: o.Count,
 			Duration: o.Duration.Seconds(), Warmup: o.Warmup.Seconds(), ConsumerDelay: o.ConsumerDelay.Seconds(), Verify: o.Verify,
 			Operation: o.Operation, Stream: o.Stream, StreamProtocol: len(o.StreamURIs) > 0, AMQP10: o.AMQP10,
-			MQTT: o.usesMQTT(), QoS: o.QoS, Services: o.Services, Copies: o.Copies, ConsumerLag: o.ConsumerLag.Seconds(),
+			MQTT: o.usesMQTT(), QoS: o.QoS, Services: o.Services, Copies: o.Copies, ConsumerLag: o.ConsumerLag.Seconds(), Work: o.Work.Seconds(),
 		},
 		Published:      newFlow(t.published, t.lastPublished-s.start, s.intervals, func(i Interval) float64 { return i.Published }),
 		Confirmed:      newFlow(t.confirmed, t.lastConfirmed-s.start, s.intervals, func(i Interval) float64 { return i.Confirmed }),

@@ -119,6 +119,7 @@ func TestOptionsValidate(t *testing.T) {
 		want   string // part of the error, empty for none
 	}{
 		{"defaults", func(*Options) {}, ""},
+		{"unbounded work", func(o *Options) { o.Work = time.Second }, "a prefetch count"},
 		{"TLS", func(o *Options) { o.URIs = []string{"amqps://h"} }, ""},
 		{"nothing to do", func(o *Options) { o.Producers, o.Consumers = 0, 0 }, "a producer or a consumer"},
 		{"same name twice", func(o *Options) { o.Queues, o.QueuePattern = 2, "q" }, "needs %d"},

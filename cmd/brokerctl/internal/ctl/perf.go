@@ -151,6 +151,7 @@ func addPerfFlags(cmd *cobra.Command, o *perf.Options, f *perfFlags) {
 	s.BoolVarP(&o.AutoAck, "auto-ack", "a", o.AutoAck, "consume without acknowledgements")
 	s.IntVarP(&o.MultiAck, "multi-ack", "A", o.MultiAck, "acknowledge every N messages, 0 for what was read at once")
 	s.Var((*Duration)(&o.ConsumerDelay), "consumer-delay", "time that a consumer works on each message")
+	s.Var((*Duration)(&o.Work), "work", "mean time before each acknowledgement; a consumer works on all its prefetched messages at once")
 	s.Var((*Duration)(&o.ConsumerLag), "consumer-lag", "age at which consumers take a message, which keeps up a backlog")
 
 	s.Var((*Duration)(&o.LineDelay), "line-delay", "have the line to the broker take this long, each way")
