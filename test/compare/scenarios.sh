@@ -4,17 +4,19 @@
 #
 #   test/compare/scenarios.sh [-n|-w] [RUNS [SECONDS [ROW|GROUP...]]]     default: 3 runs of 5 seconds of all
 #
-# Without rows, or with -w, the tables replace all figures of docs/performance.md, docs/performance.svg and README.md. -n only prints them.
+# Without rows, or with -w, the tables replace the results in docs/performance.md and docs/performance.svg. -n only prints them.
 #
 # A row is SCENARIO, SCENARIO:quorum (quorum queues), SCENARIO:cluster (quorum queues on three nodes) or SCENARIO:tls (that with TLS for clients and
 # between nodes). The services and churn always have three nodes, and clients on each. The rows "criteria" and "scale" run the scripts of those names.
 # Groups begin with @, and are listed below.
 #
+# WORK (20ms) is how long the consumers of the services work on a message; with 0 they acknowledge at once.
 # LONG (300) is the length of the one run of services-lag, in seconds. QUEUES are the arguments of scale.sh. PEERS names the further brokers.
 # A run that takes LIMIT seconds (60) too long, with declaring and deleting, breaks off: its broker starts anew, and goes on with the next row.
 # Needs RabbitMQ (see common.sh), openssl 3, /proc, and TMPDIR on a disk that allows direct I/O;
 # nats-server comes as a Go module, and ActiveMQ takes part if Debian's activemq is installed.
 . "$(dirname "$0")/common.sh"
+. test/compare/figures.sh
 declare -A groups=(
 	[@services]=$(echo services{-rate,,-100,-large}{:quorum,} churn services:tls)
 	[@everyday]="confirm confirm-50 confirm-large confirm-window tx rpc get worker connect transient large persistent confirm:cluster confirm-window:cluster"
@@ -140,6 +142,7 @@ scenario() {
 	local at=${port[$2]} time=$seconds scheme=amqp flags p
 	read -ra flags <<<"${variants[$1]:-${1%:*}}"
 	[[ $1 != *:* || $1 == churn:* ]] || flags+=(--queue-arg x-queue-type=quorum)
+	[[ $1 != services* ]] || flags+=(--work "${WORK:-20ms}")
 	[[ -z $tls ]] || scheme=amqps at=$((at + 3))
 	case ${1%:*} in
 	backlog) time=$((4 * seconds)) ;;                    # or until all is published
@@ -195,9 +198,6 @@ measure() {
 	fi
 }
 
-# figure ROW BROKER WHAT: the median of the runs, 0 without any.
-figure() { touch "$work/$1.$2.$3" && median <"$work/$1.$2.$3"; }
-
 # pace ROW: replaces the latencies at full speed by those of one run in which both brokers are offered half of RabbitMQ's rate.
 pace() {
 	local broker each producers=20
@@ -230,26 +230,6 @@ for setup in 1 3 tls; do
 	for broker in "${brokers[@]}"; do stop "$broker"; done
 done
 
-# shown ROW BROKER WHAT [DIVISOR]: a figure for a table. pair is for both brokers.
-shown() { if [[ -s $work/$1.$2.$3 ]]; then rounded "$(figure "$1" "$2" "$3")" "${4:-1}"; else echo -; fi; }
-pair() { echo "$(shown "$1" brokerd "${@:2}") / $(shown "$1" RabbitMQ "${@:2}")"; }
-faster() { rounded "$(figure "$1" brokerd rate)" "$(figure "$1" RabbitMQ rate)"; }
-cheaper() { rounded "$(figure "$1" RabbitMQ cpu)" "$(figure "$1" brokerd cpu)"; }
-
-# spread ROW BROKER: the rate, with half the range of the runs.
-spread() {
-	local middle
-	middle=$(figure "$1" "$2" rate)
-	printf %s "$(shown "$1" "$2" rate)"
-	sort -g "$work/$1.$2.rate" | awk -v m="$middle" 'NR == 1 {low = $1} {high = $1} END {if (NR > 1 && m) printf " ±%.0f%%", 50 * (high - low) / m}'
-	[[ ! -e $work/$1.$2.broken ]] || echo " (failed)"
-}
-
-conditions() {
-	echo "Commit \`$commit\`${rabbit_version:+ and RabbitMQ $rabbit_version} on $(nproc) cores ($(sed -n '/^model name/{s/.*: //p;q}' /proc/cpuinfo)), which also run the load generator."
-	if ((runs > 1)); then echo "Medians of $runs runs of $seconds s."; else echo "One run of $seconds s for each figure."; fi
-}
-
 # section FILE TITLE [COLUMN...]: a table, unless it has no rows.
 section() {
 	[[ -s $work/$1 ]] || return 0
@@ -276,27 +256,11 @@ tables() {
 	done
 	row=(load brokerd RabbitMQ ratio "CPU µs" ratio "disk KB" syncs "p99 ms")
 	conditions
-	section services "Services on three nodes" "${row[@]}"
+	section services "Services on three nodes, with WORK=${WORK:-20ms}" "${row[@]}"
 	section lag "Confirms during $long s with a backlog of $(rounded "$long" 5) s" "${row[@]}" "p99.9 ms"
 	section criteria Targets
 	section scale "Many queues"
 	section single "Uniform loads" "${row[@]}" MiB dd "${further[@]}"
-}
-
-headline() {
-	local name title
-	conditions
-	echo
-	heading "deliveries per second" brokerd RabbitMQ "times less CPU"
-	while read -r name title; do
-		[[ ! -s $work/$name.brokerd.rate ]] || cells "$title" "$(shown "$name" brokerd rate)" "$(shown "$name" RabbitMQ rate)" "$(cheaper "$name")"
-	done <<-END
-		services:quorum three nodes, 50 quorum queues, 1 KiB, 20 publishers await each confirm
-		services-100:quorum three nodes, 50 quorum queues, 1 KiB, 100 confirms outstanding each
-		services three nodes, 50 classic queues, 1 KiB, 20 publishers await each confirm
-		confirm-large one node, one queue, persistent, 100 KiB
-		transient one node, one queue, transient, 16 bytes
-	END
 }
 
 # plot: a bar for each median, of a length by its logarithm: 10 to 10,000,000 messages a second.
@@ -323,21 +287,9 @@ plot() {
 		}'
 }
 
-# fill FILE BEGIN END: replaces the lines between two comments by standard input.
-fill() {
-	cat >"$work/part"
-	awk -v part="$work/part" -v from="<!-- $2 -->" -v to="<!-- $3 -->" '
-		$0 == to { skip = 0 }
-		!skip { print }
-		$0 == from { skip = 1; while ((getline line < part) > 0) print line }
-	' "$1" >"$work/filled"
-	cat "$work/filled" >"$1"
-}
-
 tables | tee "$work/tables"
 if [[ $mode == -w ]]; then
 	plot >docs/performance.svg
 	fill docs/performance.md figures end <"$work/tables"
-	headline | fill README.md headline end
 fi
 exit $status
