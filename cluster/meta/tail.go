@@ -91,11 +91,11 @@ func (s *logStore) tailPayload(logs []*raft.Log) (payload []byte) {
 func (s *logStore) append(logs []*raft.Log) error {
 	t, payload := &s.tail, s.tailPayload(logs)
 	if payload != nil && t.file == nil && t.used == 0 {
-		_ = s.retrier.run(false, func() (err error) { // on a full disk the database may still have room
-			if t.file, err = createTail(tailPath(s.path)); err == nil {
-				t.used = tailLen // it needs a generation
+		_ = s.retrier.run(false, func() error { // for Stalled
+			if f, err := createTail(tailPath(s.path)); err == nil {
+				t.file, t.used = f, tailLen // it needs a generation
 			}
-			return err
+			return nil // without space or a file descriptor, the database may still work
 		})
 	}
 	direct := payload == nil || t.file == nil
