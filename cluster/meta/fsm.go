@@ -53,6 +53,10 @@ type fsm struct {
 	compact         chan struct{} // capacity 1: a snapshot is due
 	filled          chan struct{} // capacity 1: the directory now holds metadata
 
+	// barsOlder says that the stored snapshot is too new for the releases that know no tail. They
+	// refuse it before Raft starts. An entry would stop them only after they had voted and appended.
+	barsOlder atomic.Bool
+
 	uncheckedStates int // see checkedPerState
 }
 
@@ -153,7 +157,8 @@ func (f *fsm) publish(old, new *State, changes []Change) {
 	f.waiters.wake(new.index)
 	tasks.Signal(f.filled)
 	entities := new.NumQueues() + new.NumExchanges() + new.NumBindings()
-	if f.commands >= max(f.limits.commands, entities/2) || f.bytes >= f.limits.bytes {
+	wantsTail := f.commands >= tailAfter && new.MayStore(FeatureLogTail) && !f.barsOlder.Load()
+	if wantsTail || f.commands >= max(f.limits.commands, entities/2) || f.bytes >= f.limits.bytes {
 		tasks.Signal(f.compact)
 	}
 }
@@ -209,6 +214,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		return err
 	}
 	f.commands, f.bytes = 0, 0
+	f.barsOlder.Store(s.MayStore(FeatureLogTail))
 	f.ledger.noteHash(s.index, s.index, s.fullHash())
 	f.publish(nil, s, nil)
 	if f.running.Load() {

@@ -109,8 +109,7 @@ func Open(o Options) (*Group, error) {
 		gone:       make(chan struct{}),
 	}
 	g.fsm.version, g.fsm.onApplied, g.fsm.ledger = o.Version, o.OnApplied, ledger
-	// The entry or snapshot that allows a tail is stored outside it, where older releases meet it.
-	db.tail.allowed = func() bool { return g.State().MayStore(FeatureLogTail) }
+	db.tail.allowed = g.fsm.barsOlder.Load
 	g.fork = g.newGuard()
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.leaders.init()
@@ -395,7 +394,11 @@ func (g *Group) compact() {
 			return
 		}
 		again = nil
+		bars := g.State().MayStore(FeatureLogTail) // the snapshot has this state or a later one
 		err := g.raft.Snapshot().Error()
+		if err == nil && bars {
+			g.fsm.barsOlder.Store(true)
+		}
 		if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			backoff.Reset()
 			continue

@@ -31,6 +31,8 @@ type tail struct {
 
 const (
 	tailKey = "Tail"
+	// tailAfter is how many commands make a tail worth the snapshot that it needs; see fsm.barsOlder.
+	tailAfter = 100
 	// maxTailWrite keeps out the batches that would cause more syncs by folds than they save.
 	maxTailWrite = tailLen / 8
 )

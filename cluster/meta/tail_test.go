@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func openTailed(t *testing.T, path string) *logStore {
@@ -129,8 +131,11 @@ func TestTailWaitsForUpgrade(t *testing.T) {
 	t.Parallel()
 	o := testOptions(t.TempDir())
 	g := open(t, o)
-	propose(t, g, queue("early"))
+	for range tailAfter {
+		propose(t, g, queue("early"))
+	}
 	closing := propose(t, g, SetBehaviour{Release: NewestRelease}).Index
+	testwait.Until(t, "a snapshot", g.db.tail.allowed)
 	propose(t, g, queue("later"))
 	if first := g.db.tail.first(); first != closing+1 {
 		t.Fatalf("the tail begins with entry %d, want the one after %d", first, closing)
@@ -142,6 +147,11 @@ func TestTailWaitsForUpgrade(t *testing.T) {
 	}
 	propose(t, g, queue("last"))
 	o.Dir = filepath.Dir(killed(t, g.db))
+	older := o
+	older.Version = uint32(Release04)
+	if _, err := Open(older); !errors.Is(err, ErrIncompatible) {
+		t.Fatalf("an older release starts with %v", err)
+	}
 	if n := open(t, o).State().NumQueues(); n != 3 {
 		t.Errorf("%d queues after a crash, want 3", n)
 	}
