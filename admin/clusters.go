@@ -50,7 +50,7 @@ func nodeOf(n *membership.NodeStatus) *adminv1.Node {
 	out := &adminv1.Node{
 		Id: n.Name, Name: cmp.Or(text(n.DisplayName), n.Name), Asked: n.Self, Voter: n.Voter, Leader: n.Leader, Address: n.Address, AmqpAddresses: n.AMQP,
 		AdminAddress: n.Admin, Release: n.Release, Runs: n.Incarnation, Queues: uint64(n.Queues), HttpAddress: n.HTTP,
-		Unfit: unfitText(n.Unfit), Zone: n.Zone,
+		Unfit: unfitText(n.Unfit), Zone: n.Zone, Slow: n.Slowness.Resource, SlowReason: n.Slowness.Reason,
 	}
 	switch {
 	case n.Incarnation == 0:

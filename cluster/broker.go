@@ -76,6 +76,8 @@ type Options struct {
 	Formation membership.Formation
 	// Node describes this node to the others, see membership.Cluster.Describe.
 	Node meta.Node
+	// SlowMargin is membership.Options.SlowMargin.
+	SlowMargin time.Duration
 	// NodeTimeout is how long a node may be unreachable before it counts as down; 5 s if 0.
 	NodeTimeout time.Duration
 	// Rejoining freezes the queues of which this node has the only copy (see queue.Settings.Frozen),
@@ -235,7 +237,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 				b.hub.Reached(node)
 			}
 		},
-		Noticed: b.noticed, Proposed: b.auditProposal,
+		Noticed: b.noticed, Proposed: b.auditProposal, SlowMargin: o.SlowMargin,
 	})
 	b.users = auth.NewUsers(b.cluster.State, b.readIndex)
 	b.backends.Append(b.users)

@@ -114,7 +114,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		b.sender.WhenChanged(e.deadLetterSource, to, since, pause, again)
 	}
 	if q.Role() == meta.RoleShared { // a member that is offline has only a binding
-		o.Needed = func() bool { return !b.cluster.Current() || b.State().SharedBySession(q) }
+		o.Needed = func() bool { return b.cluster.Outdated(func() {}) || b.State().SharedBySession(q) }
 	}
 	switch name, _ := q.StoreOf(); q.Role() {
 	case meta.RoleMQTTStore:

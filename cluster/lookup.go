@@ -34,7 +34,7 @@ func (f *finder) catchUp(r resource) error {
 	if err := f.cluster.CatchUp(ctx); err != nil {
 		return wire.Errorf(wire.InternalError, "whether there is %s could not be found out: %v", r, err)
 	}
-	f.cluster.WaitApplied(ctx, f.cluster.State().Index())
+	f.cluster.WaitVisible(ctx)
 	return nil
 }
 
@@ -47,7 +47,7 @@ func (f *finder) waitAllApplied() {
 	}
 	ctx, cancel := context.WithTimeout(f.tasks.Context(), f.timeout)
 	defer cancel()
-	f.cluster.WaitApplied(ctx, f.cluster.State().Index())
+	f.cluster.WaitVisible(ctx)
 }
 
 // queueError is clientError for the errors of a queue, and names its node if that is down. A

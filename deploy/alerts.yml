@@ -20,6 +20,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is unfit to serve: {{ $labels.reason }}"
           description: "The other nodes have taken over, but its classic queues wait for it. brokerctl doctor says what to do."
+      - alert: BrokerdNodeSlow
+        expr: brokerd_slow == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} is slowed by its {{ $labels.resource }}"
+          description: "It lets other nodes lead, but its clients and classic queues are slowed. brokerctl doctor has the figures."
       - alert: BrokerdNoMajority
         expr: brokerd_metadata_has_leader == 0
         for: 1m

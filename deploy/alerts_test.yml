@@ -57,6 +57,20 @@ tests:
       - expr: sum by (instance) (ALERTS{alertstate="firing"})
         eval_time: 6m
         exp_samples: [{labels: '{instance="a"}', value: 1}, {labels: '{instance="c"}', value: 1}]
+  - name: a node is slow for long, and another one for a moment
+    interval: 1m
+    input_series:
+      - {series: 'brokerd_slow{instance="a", resource="disk"}', values: "1x10"}
+      - {series: 'brokerd_slow{instance="b", resource="network"}', values: "_x5 1 1 stale"}
+      - {series: 'brokerd_slow{instance="c"}', values: "0x10"}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: BrokerdNodeSlow
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a, resource: disk}
+            exp_annotations:
+              summary: "a is slowed by its disk"
+              description: "It lets other nodes lead, but its clients and classic queues are slowed. brokerctl doctor has the figures."
   - name: one alarm of three
     interval: 1m
     input_series:

@@ -418,6 +418,8 @@ cluster:
 #  queue_leader_locator: client-local
 ## Time without a sign of life after which a node counts as hung or cut off. Its quorum queues and the metadata then get other leaders, or a third node relays its traffic if only one link is cut. Raft's timeouts follow it. For distant nodes set at least ten round trips, the same on all nodes.
 #  failure_timeout: 1.5s
+## This node counts as slow, and lets others lead, if its disk, network or CPU takes three times as long as theirs plus this margin. On a distant node that is meant to lead, set it above the round trip.
+#  slow_margin: 10ms
 ## How long a node with an empty data directory and cluster.secret or cluster.tls, but without cluster.join and cluster.initial, waits before it founds a cluster. If a cluster looks for a member at its address meanwhile, it joins that instead.
 #  founding_wait: 2s
 ## Time after which a node that cannot be reached counts as down: its exclusive and transient queues are deleted. Until then clients that declare or consume its queues wait for it. It runs from when the node's process has ended, or from when nothing was heard of the node for five seconds, if it hangs or is cut off.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"time"
 
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -26,6 +27,11 @@ func (n *Node) guardDisks() (stop func(context.Context) error) {
 		Report: func(fault error) {
 			if b := n.clustered.Load(); b != nil {
 				b.Cluster().SetUnfit(membership.CauseDisk, fault)
+			}
+		},
+		Wrote: func(device uint64, took time.Duration) {
+			if b := n.clustered.Load(); b != nil {
+				b.Cluster().NoteWrite(device, took)
 			}
 		},
 		Machine: n.cfg.Machine,

@@ -138,6 +138,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	for _, due := range n.broker.WaitingDue {
 		m.Queues.DeadLetters += due
 	}
+	m.SlowResource = n.broker.Cluster().Slowness(n.broker.NodeID()).Resource
 	if u := n.broker.Cluster().Unfit(); u != nil {
 		m.UnfitCause, m.UnfitReason = string(u.Cause), u.Error()
 	}

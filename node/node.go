@@ -188,6 +188,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		Formation:        formation(&cfg.Cluster),
 		Node:             meta.Node{DisplayName: cfg.Node.Name, Release: Release, Zone: cfg.Node.EffectiveZone()},
 		Rejoining:        cfg.Rejoining,
+		SlowMargin:       cfg.Cluster.SlowMargin,
 		NodeTimeout:      cfg.Cluster.NodeTimeout,
 		Balanced:         cfg.Cluster.LeaderLocator == config.Balanced,
 		AutoBalance:      cfg.Cluster.AutoBalance,

@@ -127,6 +127,7 @@ var checks = []struct {
 	{"paused_queues", false, (*diagnosis).flows, "a queue that an operator has paused"},
 	{"waiting_dead_letters", false, (*diagnosis).waitingLetters, "dead letters and due messages that their target queues do not take"},
 	{"unroutable_messages", false, (*diagnosis).unroutable, "messages that reached no queue in the last ten minutes"},
+	{"slow_nodes", true, (*diagnosis).slowNodes, "a node whose disk, network or CPU is clearly slower than that of the others"},
 	{"alarms", false, (*diagnosis).alarms, "a resource alarm in force"},
 	{"quotas", true, (*diagnosis).quotas, "a quota that is reached, or nearly so"},
 	{"held_publishers", false, (*diagnosis).heldPublishers, "connections that wait for a full queue, or whose acknowledgements wait behind their messages"},

@@ -81,6 +81,8 @@ func (c nodeCollector) Collect(to chan<- prometheus.Metric) {
 	}
 	send("brokerd_unfit", "Whether the node serves no clients because of its disk or its metadata; the labels are empty while it is 0.",
 		prometheus.Labels{"cause": s.UnfitCause, "reason": valid(s.UnfitReason)}, gauge, truth(s.UnfitCause != ""))
+	send("brokerd_slow", "Whether the node's disk, network or cpu is clearly slower than that of the others; the label is empty while it is 0.",
+		prometheus.Labels{"resource": s.SlowResource}, gauge, truth(s.SlowResource != ""))
 	if !s.CertificateExpires.IsZero() {
 		send("brokerd_tls_certificate_expiry_timestamp_seconds", "When the certificate of the AMQP listener expires.",
 			nil, gauge, float64(s.CertificateExpires.Unix()))

@@ -66,6 +66,7 @@ type Snapshot struct {
 	Rabbit43                 bool   // see cluster.Broker.Rabbit43
 	Ready                    bool   // the node serves
 	UnfitCause, UnfitReason  string // both empty while the node is fit
+	SlowResource             string // empty unless the node is slow
 
 	Server    frontend.Stats
 	Latencies frontend.Latencies

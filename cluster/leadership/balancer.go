@@ -96,7 +96,7 @@ func (l *Leaders) roster() (nodes []*meta.Node) {
 	}
 	alarms := l.cluster.Alarms()
 	for n := range s.Nodes() {
-		if len(alarms[n.Name]) > 0 {
+		if len(alarms[n.Name]) > 0 || l.cluster.Slow(n.Name) {
 			return nil
 		}
 		if !l.takesQueues(n) {

@@ -21,7 +21,7 @@ func (l *Leaders) Place(balanced bool) meta.Owner {
 	least := -1
 	counting := s.NumQueues() < manyQueues
 	for n := range s.Nodes() {
-		if !l.takesQueues(n) {
+		if !l.takesQueues(n) || l.cluster.Slow(n.Name) {
 			continue
 		}
 		led := 0
@@ -46,7 +46,7 @@ func (l *Leaders) Place(balanced bool) meta.Owner {
 func (l *Leaders) PlaceInTurn(turn int) meta.Owner {
 	var runs []meta.Owner
 	for n := range l.cluster.State().Nodes() {
-		if l.takesQueues(n) {
+		if l.takesQueues(n) && !l.cluster.Slow(n.Name) {
 			runs = append(runs, meta.Owner{Node: n.Name, Incarnation: n.Incarnation})
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/vitals"
 )
 
 // NodeStatus is a node of the cluster as this one sees it.
@@ -22,6 +23,7 @@ type NodeStatus struct {
 	Queues    int        // number of classic queues that it leads
 	Alarms    []string   // its resource alarms
 	Unfit     *Unfitness // nil unless it is this node or has withdrawn; see Cluster.Unfit
+	Slowness  vitals.Verdict
 }
 
 // Nodes returns all nodes of the cluster, by id. It does not block.
@@ -48,6 +50,9 @@ func (c *Cluster) Nodes() []NodeStatus {
 		} else if o := n.others[m.Name]; o != nil {
 			st.Reachable, st.Since, st.Applied, st.Alarms = o.up, o.since, o.applied, append([]string(nil), o.alarms...)
 			st.Unfit = o.unfit
+		}
+		if st.Reachable {
+			st.Slowness = c.Slowness(m.Name)
 		}
 		list = append(list, st)
 	}

@@ -51,6 +51,8 @@ type Options struct {
 	CommitTimeout time.Duration
 	// NodeTimeout is how long a node may be without a link before it is declared down.
 	NodeTimeout time.Duration
+	// SlowMargin is vitals.Judge.Margin. With 0 this node never counts as slow.
+	SlowMargin time.Duration
 	// Removed is called with ErrRemoved, possibly more than once, if the cluster removed this node
 	// during a partition. It must not block, and may be nil.
 	Removed func(error)
@@ -115,6 +117,7 @@ type Cluster struct {
 	current atomic.Pointer[meta.State]
 
 	currency  *currency
+	slowness  *slowness
 	judging   sync.Mutex // guards causes; held while unfit and withdrawn are changed
 	causes    map[Cause]error
 	unfit     atomic.Pointer[Unfitness]
@@ -129,6 +132,7 @@ type Cluster struct {
 func New(o Options) *Cluster {
 	c := &Cluster{opts: o, log: o.Logger, tasks: o.Tasks, network: o.Network, opened: make(chan struct{}), self: o.Node}
 	c.nodes, c.currency, c.causes = newNodes(c), newCurrency(c), map[Cause]error{}
+	c.slowness = newSlowness(c)
 	if o.Meta.ElectionTimeout == 0 {
 		c.opts.Meta.ElectionTimeout = c.ElectionTimeout()
 	}
@@ -173,6 +177,7 @@ func (c *Cluster) Watch() {
 	c.Follow(c.State())
 	if c.network != nil {
 		c.currency.start()
+		c.tasks.Spawn(c.slowness.run)
 		c.tasks.Spawn(c.keepAnnouncingZone)
 		c.tasks.Spawn((&watcher{c}).watch)
 		c.tasks.Spawn(c.nodes.followDetector)

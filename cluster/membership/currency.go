@@ -52,6 +52,7 @@ type currency struct {
 	begun, finished uint64
 	changed         tasks.Broadcast // closed at the next update; nil without a waiter
 	callbacks       []func()        // see Outdated
+	excuse          excuse
 }
 
 // sighting is an index that another node has applied, and when this node learned that.
@@ -82,7 +83,7 @@ func (k *currency) update(edit func()) {
 	}
 	edit()
 	switch {
-	case k.cluster.withdrawn.Load() || k.doubt || k.begun > k.finished:
+	case k.cluster.withdrawn.Load() || k.doubt || k.begun > k.finished || k.excuse.holds():
 		k.until.Store(0)
 	case k.watching:
 		k.until.Store(int64(k.deadline()))
@@ -93,6 +94,7 @@ func (k *currency) update(edit func()) {
 	var due []func()
 	if len(k.callbacks) > 0 && k.current() {
 		due, k.callbacks = k.callbacks, nil
+		k.excuse.turnEnds = k.now() + turnTime
 	}
 	k.mu.Unlock()
 	if due != nil {
@@ -115,9 +117,11 @@ func (k *currency) deadline() time.Duration {
 // maxSightings bounds currency.ahead.
 const maxSightings = 32
 
-// noteReported records that another node has applied index.
-func (k *currency) noteReported(index uint64) {
+// noteReported records that another node has applied index. It returns true if this node excuses
+// itself, and must tell the others.
+func (k *currency) noteReported(index uint64) (excuses bool) {
 	k.update(func() {
+		excuses = k.beginExcuse(index)
 		now, last := k.now(), len(k.ahead)-1
 		switch {
 		case index <= k.applied || last >= 0 && index <= k.ahead[last].index:
@@ -127,6 +131,7 @@ func (k *currency) noteReported(index uint64) {
 			k.ahead = append(k.ahead, sighting{index, now})
 		}
 	})
+	return excuses
 }
 
 // noteApplied records that index has taken effect on this node.
@@ -157,6 +162,7 @@ func (k *currency) await(cancel <-chan struct{}, exempt func() bool) error {
 	for {
 		k.mu.Lock()
 		changed, finished := k.changed.Next(), k.finished
+		k.doubt = k.doubt || k.excuse.holds() && k.begun < needed
 		k.mu.Unlock()
 		if err := k.cluster.withdrawal(); err != nil {
 			return err

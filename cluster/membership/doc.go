@@ -16,10 +16,11 @@
 //
 // Any node can call [Cluster.Propose]; a follower forwards the change to the leader over gRPC.
 // Propose then waits, for at most two seconds, until every reachable running node has applied the
-// change, so that a client can use it on any node at once.
+// change, so that a client can use it on any node at once. A slow node (package cluster/vitals)
+// spares the others that wait, and makes its own clients wait instead.
 //
 // Callers cover the two remaining cases. Before an answer that changes nothing, such as "the queue
-// already exists", they call [Cluster.WaitApplied], because the change behind it may still be in
+// already exists", they call [Cluster.WaitVisible], because the change behind it may still be in
 // flight. Before they answer NOT_FOUND they call [Cluster.CatchUp], because this node may have
 // missed a change. A node without a majority keeps serving its classic queues and the names that it
 // knows, and fails changes after cluster.commit_timeout.
@@ -28,7 +29,8 @@
 //
 // Raft keeps a leader while a majority follows it, even if one node cannot reach it and so can
 // neither make nor receive changes. The leader therefore transfers leadership to a voter that has
-// reached more nodes than itself for one second. It also does so when its disk is nearly full.
+// reached more nodes than itself for one second. It also does so when it is slow, or its disk is
+// nearly full.
 //
 // # Failures
 //

@@ -39,6 +39,8 @@ type inquirer struct {
 	nodes *nodes
 	// stuckAt is the applied index at which the node last withdrew for errStuck.
 	stuckAt uint64
+	// strict is set if the current inquiry began under an excuse.
+	strict bool
 }
 
 // start begins to watch the metadata. Until its links are up, no other node waits for this one.
@@ -68,7 +70,7 @@ func (q *inquirer) run() {
 // look records that the process runs, and reports whether the metadata is in doubt.
 func (q *inquirer) look() (doubt bool) {
 	others := !q.cluster.Alone()
-	q.update(func() { q.looked, q.watching, doubt = q.now(), others, q.doubt })
+	q.update(func() { q.looked, q.watching, doubt = q.now(), others, q.doubt || q.excuseOverdue() })
 	return doubt
 }
 
@@ -77,8 +79,12 @@ func (q *inquirer) inquire() {
 	patience := answerPolls
 	var number uint64
 	q.update(func() {
+		q.strict = q.excuse.holds()
 		if q.returning {
 			patience = returnPolls
+		}
+		if q.excuseEnds() {
+			q.excuse.number.Add(1)
 		}
 		q.begun++
 		q.doubt, number = false, noAnswer+q.begun
@@ -114,7 +120,7 @@ func (q *inquirer) catchUp(number uint64, patience int) bool {
 		moved := n.moved
 		n.mu.Unlock()
 		if !answered {
-			answered, target = n.answered(number, polls >= patience), n.highestApplied()
+			answered, target = n.answered(number, polls >= patience, q.strict && polls < returnPolls), n.highestApplied()
 		}
 		q.mu.Lock()
 		applied := q.applied
@@ -207,12 +213,16 @@ func (n *nodes) answer(node string, number uint64) {
 }
 
 // answered reports whether all nodes that may have answered a change have replied to an inquiry. With
-// giveUp it marks the others as absent, so that later inquiries do not wait for them either.
-func (n *nodes) answered(number uint64, giveUp bool) bool {
+// giveUp it marks the others as absent, so that later inquiries do not wait for them either. With
+// strict it gives up on no node that it hears.
+func (n *nodes) answered(number uint64, giveUp, strict bool) bool {
 	state := n.cluster.State()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for name, o := range n.others {
+		if strict && o.answer != number && o.answers() && mayServe(state, name) {
+			return false
+		}
 		if o.answer == number || o.absent || !o.answers() && !mayServe(state, name) {
 			continue
 		}

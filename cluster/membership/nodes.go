@@ -52,6 +52,8 @@ type other struct {
 	stopped bool
 	// stuck means that waitApplied timed out on the node, and that it has applied nothing since.
 	stuck bool
+	// excuse is its latest Applied.Excuse.
+	excuse uint64
 	// answer is the latest inquiry that it has answered. absent means that one was given up on it,
 	// and that it has reported nothing since.
 	answer uint64
@@ -143,7 +145,7 @@ func (c *Cluster) Linked(node string, up bool) {
 			return false
 		}
 		o.up, o.since, o.stopped = up, time.Now(), stopped
-		o.advance, o.stuck, o.unfit = o.since, false, nil
+		o.advance, o.stuck, o.unfit, o.excuse = o.since, false, nil, 0
 		if !up {
 			o.alarms, o.tight, o.applied, o.unsettled, o.reaches, o.answer = nil, false, 0, 0, nil, 0
 			o.since = o.since.Add(o.grace())
@@ -187,7 +189,8 @@ func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 	n := c.nodes
 	switch {
 	case notice.GetApplied() != nil:
-		a := notice.GetApplied()
+		a, excuses := notice.GetApplied(), false
+		n.noteExcuse(node, a.GetExcuse()) // before the answer to an inquiry that ends it
 		if a.GetAsk() != 0 {
 			n.answer(node, a.GetAsk())
 		} else if a.GetGreets() && c.links != nil {
@@ -198,7 +201,7 @@ func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 			if o == nil {
 				return false
 			}
-			c.currency.noteReported(a.GetIndex())
+			excuses = c.currency.noteReported(a.GetIndex())
 			// Any report of an earlier release must do as its answer.
 			answers := o.answer != n.inquiry && (a.GetAnswer() == n.inquiry || a.GetAnswer() == 0)
 			if o.absent = false; answers {
@@ -215,6 +218,11 @@ func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 		if c.isOpen() {
 			c.meta.Committed(a.GetIndex(), a.GetTerm())
 		}
+		if excuses {
+			n.announce(c.meta.State().Index(), 0)
+		}
+	case notice.GetVitals() != nil:
+		c.slowness.hear(node, notice.GetVitals())
 	case notice.GetAlarms() != nil:
 		short, news := notice.GetAlarms().GetNames(), false
 		n.change(func() bool {

@@ -44,7 +44,7 @@ func agreeWithStuckNode(t *testing.T, commit, longest time.Duration) {
 			}
 			begin := time.Now()
 			ctx, cancel := context.WithTimeout(t.Context(), commit)
-			n.waitApplied(ctx, c.index)
+			n.waitApplied(ctx, c.index, false)
 			cancel()
 			if took := time.Since(begin); took != c.want {
 				t.Errorf("change %d of %s waited %s for the others, want %s", c.index, commit, took, c.want)
@@ -72,8 +72,8 @@ func TestWaitAppliedAcrossALostLink(t *testing.T) {
 			n.others["near"], n.others["far"] = &other{up: true, applied: 2, reaches: []string{"far"}}, &other{}
 			time.AfterFunc(time.Second, func() { cluster.Noticed(c.from, c.notice) })
 			begin := time.Now()
-			n.waitApplied(t.Context(), 2)
-			n.waitApplied(t.Context(), 2)
+			n.waitApplied(t.Context(), 2, false)
+			n.waitApplied(t.Context(), 2, false)
 			if took := time.Since(begin); took != c.want {
 				t.Errorf("with %v from %s, two changes waited %s, want %s", c.notice, c.from, took, c.want)
 			}

@@ -21,7 +21,7 @@ func (n *nodes) announce(index, term uint64) {
 	defer n.announcing.Unlock()
 	for _, name := range up {
 		n.cluster.links.Notify(name, &peerv1.Notice{Applied: &peerv1.Applied{Index: index, Term: term, Unsettled: n.unsettled(),
-			Answer: noAnswer}})
+			Answer: noAnswer, Excuse: n.cluster.currency.excuse.number.Load()}})
 	}
 }
 
@@ -41,6 +41,7 @@ func (n *nodes) sendApplied(node string, a *peerv1.Applied) {
 	n.announcing.Lock()
 	defer n.announcing.Unlock()
 	a.Index, a.Unsettled, a.Answer = n.cluster.meta.State().Index(), n.unsettled(), max(a.Answer, noAnswer)
+	a.Excuse = n.cluster.currency.excuse.number.Load()
 	n.cluster.links.Notify(node, &peerv1.Notice{Applied: a})
 }
 
@@ -141,8 +142,8 @@ func (n *nodes) connected(node string) bool {
 // waitApplied waits until every connected node has applied index, but no longer than waitLimit. A
 // slower node is about to become unreachable, or cannot write to its disk. It is then skipped until
 // it makes progress, so that it does not delay every change. It holds its clients back by then; see
-// currency.
-func (n *nodes) waitApplied(ctx context.Context, index uint64) {
+// currency. A change of the topology does not wait for a node that has excused itself.
+func (n *nodes) waitApplied(ctx context.Context, index uint64, topology bool) {
 	if n.cluster.network == nil {
 		return
 	}
@@ -152,7 +153,8 @@ func (n *nodes) waitApplied(ctx context.Context, index uint64) {
 		n.mu.Lock()
 		late, state := false, n.cluster.State()
 		for name, o := range n.others {
-			late = late || o.applied < index && !o.stuck && n.connected(name) && mayServe(state, name)
+			skipped := o.stuck || topology && excused(o.excuse) && o.answers()
+			late = late || o.applied < index && !skipped && n.connected(name) && mayServe(state, name)
 		}
 		moved := n.moved
 		n.mu.Unlock()

@@ -40,7 +40,7 @@ func (c *Cluster) ProposeAs(ctx context.Context, actor string, change meta.Comma
 	if err != nil {
 		return r, c.nodes.explain(err)
 	}
-	c.nodes.waitApplied(ctx, r.Index) // the client may use the change on another node at once
+	c.nodes.waitApplied(ctx, r.Index, ofTopology(change)) // the client may use the change on another node at once
 	return r, nil
 }
 
@@ -104,7 +104,12 @@ func (c *Cluster) CatchUp(ctx context.Context) error { return c.nodes.explain(c.
 
 // WaitApplied waits until every reachable node has applied the metadata up to index. It gives up on
 // nodes that make no progress.
-func (c *Cluster) WaitApplied(ctx context.Context, index uint64) { c.nodes.waitApplied(ctx, index) }
+func (c *Cluster) WaitApplied(ctx context.Context, index uint64) {
+	c.nodes.waitApplied(ctx, index, false)
+}
+
+// WaitVisible waits until no client of any node can find an older topology than this node has now.
+func (c *Cluster) WaitVisible(ctx context.Context) { c.nodes.waitApplied(ctx, c.State().Index(), true) }
 
 // proposeWithRetry calls propose until the outcome is known or ctx ends.
 func proposeWithRetry(ctx context.Context, log *slog.Logger, propose func() (meta.Result, error)) (meta.Result, error) {

@@ -88,12 +88,13 @@ func (w *watcher) better() string {
 	if heard != "" {
 		return heard
 	}
-	if best := known.better(c.opts.NodeID, members, draining); best != "" || !slices.Contains(n.own, diskAlarm) {
+	full := slices.Contains(n.own, diskAlarm)
+	if best := known.better(c.opts.NodeID, members, draining); best != "" || !full && !c.Slow(c.opts.NodeID) {
 		return best
 	}
 	return known.relief(c.opts.NodeID, members, func(node string) bool {
 		o := n.others[node]
-		return o != nil && !slices.Contains(o.alarms, diskAlarm) && !draining(node)
+		return o != nil && !slices.Contains(o.alarms, diskAlarm) && !draining(node) && (full || !c.Slow(node))
 	})
 }
 
@@ -162,7 +163,7 @@ func (r reach) better(leader string, members []meta.Member, draining func(node s
 	return best
 }
 
-// relief returns a voter to replace a leader whose disk is nearly full, or "". The voter must be
+// relief returns a voter to replace a leader that is slow or short of disk, or "". The voter must be
 // fit and have at least as many links.
 func (r reach) relief(leader string, members []meta.Member, fit func(node string) bool) string {
 	for _, m := range members {
@@ -182,7 +183,7 @@ func (w *watcher) transferLeadership(to string) {
 		c.log.Warn("a node that is in a better position could not take over the metadata, trying again", "node", c.NodeName(to), "error", err)
 		return
 	}
-	c.log.Info("the leadership of the metadata went to a node that reaches more others, or has more room on its disk", "node", c.NodeName(to))
+	c.log.Info("the leadership of the metadata went to a node that reaches more others, is quicker, or has more room on its disk", "node", c.NodeName(to))
 }
 
 // checkStanding calls Options.Removed if the cluster removed this node during a partition.

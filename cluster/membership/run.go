@@ -71,7 +71,7 @@ func (c *Cluster) EndRun(ctx context.Context, wait bool) {
 		return
 	}
 	if wait {
-		c.nodes.waitApplied(ctx, end.Index) // so that the others know why the links go down
+		c.WaitApplied(ctx, end.Index) // so that the others know why the links go down
 	}
 }
 

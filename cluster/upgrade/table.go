@@ -34,6 +34,7 @@ const (
 	FrozenRestores
 	RabbitKeys
 	ProtectedUsers
+	SlowNodes
 	Rabbit43
 	DisconnectedTimeout
 	JournalAlarm
@@ -99,6 +100,8 @@ var table = [...]Row{
 		Summary: "The keys of `rabbitmq.conf` that were ignored apply; each node logs at its start which settings wait. Those for ports, TLS, HTTP, memory and logs, and the two renamed in RabbitMQ 4.3, follow at its next start. From then on, MQTT and STOMP accept passwords whatever `auth_mechanisms` says."},
 	ProtectedUsers: {Name: "protected-users", Release: meta.Release05,
 		Summary: "`/api/users` neither changes nor deletes a user with the tag `protected`."},
+	SlowNodes: {Name: "slow-nodes", Release: meta.Release05,
+		Summary: "A node whose disk, network or CPU is clearly slower than that of the others lets them lead; see `cluster.slow_margin`."},
 	Rabbit43: {Name: "rabbitmq-4.3", Release: meta.Release05, find: (*finder).rabbit43,
 		Summary: "An `amqp.version` of 4.3 or later also selects that release's counting of returns, priorities, consumer timeouts and purges."},
 	DisconnectedTimeout: {Name: "disconnected-timeout", Release: meta.Release05, find: (*finder).disconnectedTimeouts,

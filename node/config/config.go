@@ -285,6 +285,7 @@ type Cluster struct {
 	AutoBalance    bool
 	FoundingWait   time.Duration // for a cluster that looks for a member at this address
 	QueueWait      time.Duration // of a request, for the failed node of its classic queue
+	SlowMargin     time.Duration // 0 if this node never counts as slow
 	NodeTimeout    time.Duration // after which an unreachable node counts as down
 	CommitTimeout  time.Duration // after which a topology change fails
 }

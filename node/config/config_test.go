@@ -75,7 +75,8 @@ func TestDefaults(t *testing.T) {
 		Store:  Store{Sync: SyncAlways, Interval: 100 * time.Millisecond, MinFree: 256 * mib, ScrubInterval: 6 * time.Hour, StallTimeout: 8 * time.Second},
 		Queue:  Queue{ResidentBytes: 32 * mib, DefaultType: Classic, QuorumRequeue: RequeueFront, QuorumPriorities: NoPriorities}, Quorum: QuorumQueues{GroupSize: 3, Settings: groups.Settings{PublishTimeout: 30 * time.Second, ReplaceAfter: 10 * time.Minute, RecoveryWait: 30 * time.Second}},
 		Cluster: Cluster{
-			Listen: "127.0.0.1:7672", LeaderLocator: ClientLocal, FailureTimeout: 1500 * time.Millisecond, FoundingWait: 2 * time.Second, QueueWait: time.Minute, NodeTimeout: 5 * time.Second, CommitTimeout: 5 * time.Second,
+			SlowMargin: 10 * time.Millisecond,
+			Listen:     "127.0.0.1:7672", LeaderLocator: ClientLocal, FailureTimeout: 1500 * time.Millisecond, FoundingWait: 2 * time.Second, QueueWait: time.Minute, NodeTimeout: 5 * time.Second, CommitTimeout: 5 * time.Second,
 		},
 		WebAMQP: web, WebMQTT: web, WebSTOMP: web,
 		STOMP: STOMP{MaxConnections: -1, MaxConnectSize: 100 * kib, User: "guest", Password: "guest", TopicExchange: "amq.topic", NackRequeue: true, FrameMax: 4 * mib, WebFrames: "text"},

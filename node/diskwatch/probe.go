@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/internal/machine"
@@ -22,7 +23,8 @@ var probeText = []byte("brokerd writes this file to see whether the disk works.\
 type prober struct {
 	dirs    []string
 	machine machine.Machine
-	at      atomic.Int32 // index of the directory that run is at, or has failed in
+	wrote   func(device uint64, took time.Duration) // may be nil
+	at      atomic.Int32                            // index of the directory that run is at, or has failed in
 }
 
 func (p *prober) dir() string { return p.dirs[p.at.Load()] }
@@ -30,17 +32,23 @@ func (p *prober) dir() string { return p.dirs[p.at.Load()] }
 // run writes to the first directory of each file system, and stops at the first error.
 func (p *prober) run() error {
 	var seen []uint64
+	var longest time.Duration
 	for i, dir := range p.dirs {
 		p.at.Store(int32(i))
 		info, err := os.Stat(dir)
 		if err == nil && !slices.Contains(seen, device(info)) {
 			seen = append(seen, device(info))
+			began := time.Now()
 			p.machine.AwaitDisk()
 			err = write(filepath.Join(dir, probeName))
+			longest = max(longest, time.Since(began))
 		}
 		if err != nil && !harmless(err) {
 			return err
 		}
+	}
+	if p.wrote != nil && len(seen) > 0 {
+		p.wrote(seen[0], longest)
 	}
 	return nil
 }

@@ -18,7 +18,10 @@ type Options struct {
 	// the disk works. It must not block.
 	Writers func() []Writer
 	// Report is called at least once a second with what is wrong, or nil. It must not block.
-	Report  func(error)
+	Report func(error)
+	// Wrote, if set, gets the longest write of each successful probe, and the number of the first
+	// file system.
+	Wrote   func(device uint64, took time.Duration)
 	Machine machine.Machine
 }
 
@@ -41,7 +44,7 @@ const (
 
 // Run watches the disks until stop is closed. It returns when its last write has ended.
 func Run(o Options, stop <-chan struct{}) {
-	p := &prober{dirs: o.Dirs, machine: o.Machine}
+	p := &prober{dirs: o.Dirs, machine: o.Machine, wrote: o.Wrote}
 	ticker := clock.NewTicker(tick)
 	defer ticker.Stop()
 	var (

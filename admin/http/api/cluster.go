@@ -21,7 +21,8 @@ func getCluster(c *call) (any, error) {
 	for i, n := range r.GetNodes() {
 		nodes[i] = obj("name", n.GetName(), "state", strings.ToLower(strings.TrimPrefix(n.GetState().String(), "NODE_STATE_")), "asked", n.GetAsked(),
 			"voter", n.GetVoter(), "leader", n.GetLeader(), "release", n.GetRelease(), "queues", n.GetQueues(), "address", n.GetAddress(),
-			"amqp_addresses", n.GetAmqpAddresses(), "unfit", n.GetUnfit(), "zone", n.GetZone(), "replicas", n.GetReplicas())
+			"amqp_addresses", n.GetAmqpAddresses(), "unfit", n.GetUnfit(), "zone", n.GetZone(), "replicas", n.GetReplicas(),
+			"slow", n.GetSlow(), "slow_reason", n.GetSlowReason())
 	}
 	zones := make([]*object, len(r.GetZones()))
 	for i, z := range r.GetZones() {

@@ -74,6 +74,10 @@ func (c *call) showNode(m *member, only *columns) *object {
 	o.add("type", "disc")
 	o.add("partitions", []any{})
 	o.add("running", m.status != nil)
+	if m.Slowness.Slow() {
+		o.add("slow", m.Slowness.Resource)
+		o.add("slow_reason", m.Slowness.Reason)
+	}
 	if m.Unfit != nil {
 		o.add("unfit", m.Unfit.Error())
 	}

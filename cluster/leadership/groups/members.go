@@ -185,13 +185,17 @@ func (g *Groups) reconcile(p *group, def *meta.ReplicaGroup, member *replica.Gro
 	if err != nil {
 		g.opts.Logger.Warn("the members of a group of replicated queues could not be changed, trying again", "group", p.id, "error", err)
 	}
+	slow := g.opts.Cluster.Slow(g.node)
+	if slow {
+		g.relieve(p, def, member)
+	}
 	caughtUp := g.caughtUp(p, def.Preferred) && votes(member.Members(), def.Preferred)
 	g.mu.Lock()
 	now := member.Applied()
 	p.applied, p.appliedNext = cmp.Or(p.appliedNext, now), now
 	g.mu.Unlock()
 	// A transfer to a lagging member would stall the group until it has caught up.
-	if done && def.Preferred != g.node && g.stable(def.Preferred) && caughtUp {
+	if done && !slow && def.Preferred != g.node && g.stable(def.Preferred) && caughtUp {
 		if err := g.transfer(p, def.Preferred); err != nil {
 			g.opts.Logger.Warn("a group of replicated queues could not be given back to its node, trying again", "group", p.id, "error", err)
 		}
@@ -243,11 +247,11 @@ func votes(members []replica.Member, node string) bool {
 	return slices.Contains(members, replica.Member{Node: node, Voter: true})
 }
 
-// stable reports whether node has been reachable and in service for settleTime.
+// stable reports whether node has been reachable, in service and not slow for settleTime.
 func (g *Groups) stable(node string) bool {
 	c := g.opts.Cluster
 	n := c.State().Node(node)
-	if n == nil || n.Draining || n.Ended || !c.Reachable(node) {
+	if n == nil || n.Draining || n.Ended || !c.Reachable(node) || c.Slow(node) {
 		g.mu.Lock()
 		delete(g.since, node)
 		g.mu.Unlock()

@@ -122,7 +122,12 @@ type Node struct {
 	// Its zone, empty if it has none.
 	Zone string `protobuf:"bytes,21,opt,name=zone,proto3" json:"zone,omitempty"`
 	// Quorum queues, streams and replicated internal stores of which it is a member.
-	Replicas      uint64 `protobuf:"varint,22,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	Replicas uint64 `protobuf:"varint,22,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	// What makes it clearly slower than the other nodes: "cpu", "disk" or "network". Empty if nothing
+	// does. A slow node leaves its quorum queues, its streams and the metadata to other leaders.
+	Slow string `protobuf:"bytes,23,opt,name=slow,proto3" json:"slow,omitempty"`
+	// The measurements behind slow, for people.
+	SlowReason    string `protobuf:"bytes,24,opt,name=slow_reason,json=slowReason,proto3" json:"slow_reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -267,6 +272,20 @@ func (x *Node) GetReplicas() uint64 {
 		return x.Replicas
 	}
 	return 0
+}
+
+func (x *Node) GetSlow() string {
+	if x != nil {
+		return x.Slow
+	}
+	return ""
+}
+
+func (x *Node) GetSlowReason() string {
+	if x != nil {
+		return x.SlowReason
+	}
+	return ""
 }
 
 // Zone says what stops if the nodes of a zone are lost, in addition to those that are down now.
@@ -1417,7 +1436,7 @@ var File_proto_admin_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1cproto/admin/v1/cluster.proto\x12\x10brokerd.admin.v1\x1a\x1bproto/admin/v1/member.proto\x1a\x1cproto/admin/v1/upgrade.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb6\x03\n" +
+	"\x1cproto/admin/v1/cluster.proto\x12\x10brokerd.admin.v1\x1a\x1bproto/admin/v1/member.proto\x1a\x1cproto/admin/v1/upgrade.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xeb\x03\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
@@ -1435,7 +1454,10 @@ const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\fhttp_address\x18\r \x01(\tR\vhttpAddress\x12\x14\n" +
 	"\x05unfit\x18\x14 \x01(\tR\x05unfit\x12\x12\n" +
 	"\x04zone\x18\x15 \x01(\tR\x04zone\x12\x1a\n" +
-	"\breplicas\x18\x16 \x01(\x04R\breplicas\"\xc3\x01\n" +
+	"\breplicas\x18\x16 \x01(\x04R\breplicas\x12\x12\n" +
+	"\x04slow\x18\x17 \x01(\tR\x04slow\x12\x1f\n" +
+	"\vslow_reason\x18\x18 \x01(\tR\n" +
+	"slowReason\"\xc3\x01\n" +
 	"\x04Zone\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05nodes\x18\x02 \x03(\tR\x05nodes\x12%\n" +

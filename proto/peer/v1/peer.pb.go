@@ -2549,6 +2549,7 @@ type Notice struct {
 	Attached      *Attached              `protobuf:"bytes,8,opt,name=attached,proto3" json:"attached,omitempty"`
 	Level         *Level                 `protobuf:"bytes,9,opt,name=level,proto3" json:"level,omitempty"`
 	Leaderless    *Leaderless            `protobuf:"bytes,14,opt,name=leaderless,proto3" json:"leaderless,omitempty"`
+	Vitals        *Vitals                `protobuf:"bytes,21,opt,name=vitals,proto3" json:"vitals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2660,6 +2661,102 @@ func (x *Notice) GetLeaderless() *Leaderless {
 	return nil
 }
 
+func (x *Notice) GetVitals() *Vitals {
+	if x != nil {
+		return x.Vitals
+	}
+	return nil
+}
+
+// Vitals says how quick the sender is. It is repeated about every second. Times are nanoseconds.
+type Vitals struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// These have an element for each of CPU, disk and network.
+	Delays  []int64  `protobuf:"varint,1,rep,packed,name=delays,proto3" json:"delays,omitempty"`    // recent medians; 0 if unknown
+	Devices []uint64 `protobuf:"fixed64,2,rep,packed,name=devices,proto3" json:"devices,omitempty"` // equal on nodes that share the resource; 0 if unknown
+	// Sent is the time by the sender's own clock. Echo is the receiver's latest sent, plus the time for
+	// which the sender has held it, or 0.
+	Sent int64 `protobuf:"varint,3,opt,name=sent,proto3" json:"sent,omitempty"`
+	Echo int64 `protobuf:"varint,4,opt,name=echo,proto3" json:"echo,omitempty"`
+	// These are set while the sender counts as slow.
+	SlowResource  string `protobuf:"bytes,5,opt,name=slow_resource,json=slowResource,proto3" json:"slow_resource,omitempty"`
+	SlowReason    string `protobuf:"bytes,6,opt,name=slow_reason,json=slowReason,proto3" json:"slow_reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Vitals) Reset() {
+	*x = Vitals{}
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Vitals) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Vitals) ProtoMessage() {}
+
+func (x *Vitals) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Vitals.ProtoReflect.Descriptor instead.
+func (*Vitals) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *Vitals) GetDelays() []int64 {
+	if x != nil {
+		return x.Delays
+	}
+	return nil
+}
+
+func (x *Vitals) GetDevices() []uint64 {
+	if x != nil {
+		return x.Devices
+	}
+	return nil
+}
+
+func (x *Vitals) GetSent() int64 {
+	if x != nil {
+		return x.Sent
+	}
+	return 0
+}
+
+func (x *Vitals) GetEcho() int64 {
+	if x != nil {
+		return x.Echo
+	}
+	return 0
+}
+
+func (x *Vitals) GetSlowResource() string {
+	if x != nil {
+		return x.SlowResource
+	}
+	return ""
+}
+
+func (x *Vitals) GetSlowReason() string {
+	if x != nil {
+		return x.SlowReason
+	}
+	return ""
+}
+
 // Leaderless reports that the sender is a member of a replica group and knows no leader. It is
 // repeated every second. Earlier releases ignore it.
 type Leaderless struct {
@@ -2672,7 +2769,7 @@ type Leaderless struct {
 
 func (x *Leaderless) Reset() {
 	*x = Leaderless{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2684,7 +2781,7 @@ func (x *Leaderless) String() string {
 func (*Leaderless) ProtoMessage() {}
 
 func (x *Leaderless) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2697,7 +2794,7 @@ func (x *Leaderless) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leaderless.ProtoReflect.Descriptor instead.
 func (*Leaderless) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Leaderless) GetGroup() uint64 {
@@ -2724,7 +2821,7 @@ type Quotas struct {
 
 func (x *Quotas) Reset() {
 	*x = Quotas{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2736,7 +2833,7 @@ func (x *Quotas) String() string {
 func (*Quotas) ProtoMessage() {}
 
 func (x *Quotas) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2749,7 +2846,7 @@ func (x *Quotas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quotas.ProtoReflect.Descriptor instead.
 func (*Quotas) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Quotas) GetUses() []*QuotaUse {
@@ -2773,7 +2870,7 @@ type QuotaUse struct {
 
 func (x *QuotaUse) Reset() {
 	*x = QuotaUse{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2785,7 +2882,7 @@ func (x *QuotaUse) String() string {
 func (*QuotaUse) ProtoMessage() {}
 
 func (x *QuotaUse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2798,7 +2895,7 @@ func (x *QuotaUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaUse.ProtoReflect.Descriptor instead.
 func (*QuotaUse) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *QuotaUse) GetUser() bool {
@@ -2848,7 +2945,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2860,7 +2957,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2873,7 +2970,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Level) GetGroup() uint64 {
@@ -2911,7 +3008,7 @@ type Leads struct {
 
 func (x *Leads) Reset() {
 	*x = Leads{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2923,7 +3020,7 @@ func (x *Leads) String() string {
 func (*Leads) ProtoMessage() {}
 
 func (x *Leads) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2936,7 +3033,7 @@ func (x *Leads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leads.ProtoReflect.Descriptor instead.
 func (*Leads) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Leads) GetGroup() uint64 {
@@ -2978,7 +3075,7 @@ type Attached struct {
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2990,7 +3087,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3003,7 +3100,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Attached) GetGroup() uint64 {
@@ -3030,7 +3127,7 @@ type Reach struct {
 
 func (x *Reach) Reset() {
 	*x = Reach{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3042,7 +3139,7 @@ func (x *Reach) String() string {
 func (*Reach) ProtoMessage() {}
 
 func (x *Reach) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3055,7 +3152,7 @@ func (x *Reach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reach.ProtoReflect.Descriptor instead.
 func (*Reach) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{33}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Reach) GetNodes() []string {
@@ -3078,7 +3175,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3090,7 +3187,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3103,7 +3200,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{34}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Usage) GetVhosts() []*Tally {
@@ -3139,7 +3236,7 @@ type Tally struct {
 
 func (x *Tally) Reset() {
 	*x = Tally{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3151,7 +3248,7 @@ func (x *Tally) String() string {
 func (*Tally) ProtoMessage() {}
 
 func (x *Tally) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3164,7 +3261,7 @@ func (x *Tally) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tally.ProtoReflect.Descriptor instead.
 func (*Tally) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{35}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Tally) GetName() []byte {
@@ -3203,14 +3300,17 @@ type Applied struct {
 	// number as answer, but only if it waits for the sender before it answers further changes.
 	Ask uint64 `protobuf:"varint,10,opt,name=ask,proto3" json:"ask,omitempty"`
 	// Answer is 1 in a notice that is no such reply, and 0 from releases without inquiries.
-	Answer        uint64 `protobuf:"varint,11,opt,name=answer,proto3" json:"answer,omitempty"`
+	Answer uint64 `protobuf:"varint,11,opt,name=answer,proto3" json:"answer,omitempty"`
+	// Excuse is odd while clients' changes need not wait for the sender, because it inquires before it
+	// acts. It rises with each switch, and is 0 until the first one of a process.
+	Excuse        uint64 `protobuf:"varint,12,opt,name=excuse,proto3" json:"excuse,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Applied) Reset() {
 	*x = Applied{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3222,7 +3322,7 @@ func (x *Applied) String() string {
 func (*Applied) ProtoMessage() {}
 
 func (x *Applied) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3235,7 +3335,7 @@ func (x *Applied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Applied.ProtoReflect.Descriptor instead.
 func (*Applied) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{36}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Applied) GetIndex() uint64 {
@@ -3280,6 +3380,13 @@ func (x *Applied) GetAnswer() uint64 {
 	return 0
 }
 
+func (x *Applied) GetExcuse() uint64 {
+	if x != nil {
+		return x.Excuse
+	}
+	return 0
+}
+
 // Alarms is the full list of alarms raised on the sender.
 type Alarms struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3292,7 +3399,7 @@ type Alarms struct {
 
 func (x *Alarms) Reset() {
 	*x = Alarms{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[37]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3304,7 +3411,7 @@ func (x *Alarms) String() string {
 func (*Alarms) ProtoMessage() {}
 
 func (x *Alarms) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[37]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3317,7 +3424,7 @@ func (x *Alarms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarms.ProtoReflect.Descriptor instead.
 func (*Alarms) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{37}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Alarms) GetNames() []string {
@@ -3348,7 +3455,7 @@ type DirectReply struct {
 
 func (x *DirectReply) Reset() {
 	*x = DirectReply{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[38]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3360,7 +3467,7 @@ func (x *DirectReply) String() string {
 func (*DirectReply) ProtoMessage() {}
 
 func (x *DirectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[38]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3373,7 +3480,7 @@ func (x *DirectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectReply.ProtoReflect.Descriptor instead.
 func (*DirectReply) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{38}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DirectReply) GetVhost() []byte {
@@ -3602,7 +3709,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\tunsettled\x18\x02 \x03(\x04R\tunsettled\"1\n" +
 	"\x05Chunk\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\x04R\x05total\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"\x94\x04\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\xc5\x04\n" +
 	"\x06Notice\x12/\n" +
 	"\x06alarms\x18\x01 \x01(\v2\x17.brokerd.peer.v1.AlarmsR\x06alarms\x122\n" +
 	"\x05reply\x18\x02 \x01(\v2\x1c.brokerd.peer.v1.DirectReplyR\x05reply\x12\x14\n" +
@@ -3616,7 +3723,16 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x05level\x18\t \x01(\v2\x16.brokerd.peer.v1.LevelR\x05level\x12;\n" +
 	"\n" +
 	"leaderless\x18\x0e \x01(\v2\x1b.brokerd.peer.v1.LeaderlessR\n" +
-	"leaderless\":\n" +
+	"leaderless\x12/\n" +
+	"\x06vitals\x18\x15 \x01(\v2\x17.brokerd.peer.v1.VitalsR\x06vitals\"\xa8\x01\n" +
+	"\x06Vitals\x12\x16\n" +
+	"\x06delays\x18\x01 \x03(\x03R\x06delays\x12\x18\n" +
+	"\adevices\x18\x02 \x03(\x06R\adevices\x12\x12\n" +
+	"\x04sent\x18\x03 \x01(\x03R\x04sent\x12\x12\n" +
+	"\x04echo\x18\x04 \x01(\x03R\x04echo\x12#\n" +
+	"\rslow_resource\x18\x05 \x01(\tR\fslowResource\x12\x1f\n" +
+	"\vslow_reason\x18\x06 \x01(\tR\n" +
+	"slowReason\":\n" +
 	"\n" +
 	"Leaderless\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x16\n" +
@@ -3650,7 +3766,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x05Tally\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12 \n" +
 	"\vconnections\x18\x02 \x01(\rR\vconnections\x12\x1a\n" +
-	"\bchannels\x18\x03 \x01(\rR\bchannels\"\x93\x01\n" +
+	"\bchannels\x18\x03 \x01(\rR\bchannels\"\xab\x01\n" +
 	"\aApplied\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1c\n" +
@@ -3658,7 +3774,8 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x06greets\x18\x04 \x01(\bR\x06greets\x12\x10\n" +
 	"\x03ask\x18\n" +
 	" \x01(\x04R\x03ask\x12\x16\n" +
-	"\x06answer\x18\v \x01(\x04R\x06answer\"=\n" +
+	"\x06answer\x18\v \x01(\x04R\x06answer\x12\x16\n" +
+	"\x06excuse\x18\f \x01(\x04R\x06excuse\"=\n" +
 	"\x06Alarms\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1d\n" +
 	"\n" +
@@ -3739,7 +3856,7 @@ func file_proto_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_proto_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_proto_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_proto_peer_v1_peer_proto_goTypes = []any{
 	(Outcome)(0),                 // 0: brokerd.peer.v1.Outcome
 	(Method)(0),                  // 1: brokerd.peer.v1.Method
@@ -3773,18 +3890,19 @@ var file_proto_peer_v1_peer_proto_goTypes = []any{
 	(*Succeeded)(nil),            // 29: brokerd.peer.v1.Succeeded
 	(*Chunk)(nil),                // 30: brokerd.peer.v1.Chunk
 	(*Notice)(nil),               // 31: brokerd.peer.v1.Notice
-	(*Leaderless)(nil),           // 32: brokerd.peer.v1.Leaderless
-	(*Quotas)(nil),               // 33: brokerd.peer.v1.Quotas
-	(*QuotaUse)(nil),             // 34: brokerd.peer.v1.QuotaUse
-	(*Level)(nil),                // 35: brokerd.peer.v1.Level
-	(*Leads)(nil),                // 36: brokerd.peer.v1.Leads
-	(*Attached)(nil),             // 37: brokerd.peer.v1.Attached
-	(*Reach)(nil),                // 38: brokerd.peer.v1.Reach
-	(*Usage)(nil),                // 39: brokerd.peer.v1.Usage
-	(*Tally)(nil),                // 40: brokerd.peer.v1.Tally
-	(*Applied)(nil),              // 41: brokerd.peer.v1.Applied
-	(*Alarms)(nil),               // 42: brokerd.peer.v1.Alarms
-	(*DirectReply)(nil),          // 43: brokerd.peer.v1.DirectReply
+	(*Vitals)(nil),               // 32: brokerd.peer.v1.Vitals
+	(*Leaderless)(nil),           // 33: brokerd.peer.v1.Leaderless
+	(*Quotas)(nil),               // 34: brokerd.peer.v1.Quotas
+	(*QuotaUse)(nil),             // 35: brokerd.peer.v1.QuotaUse
+	(*Level)(nil),                // 36: brokerd.peer.v1.Level
+	(*Leads)(nil),                // 37: brokerd.peer.v1.Leads
+	(*Attached)(nil),             // 38: brokerd.peer.v1.Attached
+	(*Reach)(nil),                // 39: brokerd.peer.v1.Reach
+	(*Usage)(nil),                // 40: brokerd.peer.v1.Usage
+	(*Tally)(nil),                // 41: brokerd.peer.v1.Tally
+	(*Applied)(nil),              // 42: brokerd.peer.v1.Applied
+	(*Alarms)(nil),               // 43: brokerd.peer.v1.Alarms
+	(*DirectReply)(nil),          // 44: brokerd.peer.v1.DirectReply
 }
 var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	9,  // 0: brokerd.peer.v1.LinkRequest.operations:type_name -> brokerd.peer.v1.Operation
@@ -3820,28 +3938,29 @@ var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	4,  // 30: brokerd.peer.v1.Reply.failure:type_name -> brokerd.peer.v1.Failure
 	23, // 31: brokerd.peer.v1.Reply.piece:type_name -> brokerd.peer.v1.Deliver
 	22, // 32: brokerd.peer.v1.Reply.status:type_name -> brokerd.peer.v1.Status
-	42, // 33: brokerd.peer.v1.Notice.alarms:type_name -> brokerd.peer.v1.Alarms
-	43, // 34: brokerd.peer.v1.Notice.reply:type_name -> brokerd.peer.v1.DirectReply
-	41, // 35: brokerd.peer.v1.Notice.applied:type_name -> brokerd.peer.v1.Applied
-	39, // 36: brokerd.peer.v1.Notice.usage:type_name -> brokerd.peer.v1.Usage
-	33, // 37: brokerd.peer.v1.Notice.quotas:type_name -> brokerd.peer.v1.Quotas
-	38, // 38: brokerd.peer.v1.Notice.reach:type_name -> brokerd.peer.v1.Reach
-	36, // 39: brokerd.peer.v1.Notice.leads:type_name -> brokerd.peer.v1.Leads
-	37, // 40: brokerd.peer.v1.Notice.attached:type_name -> brokerd.peer.v1.Attached
-	35, // 41: brokerd.peer.v1.Notice.level:type_name -> brokerd.peer.v1.Level
-	32, // 42: brokerd.peer.v1.Notice.leaderless:type_name -> brokerd.peer.v1.Leaderless
-	34, // 43: brokerd.peer.v1.Quotas.uses:type_name -> brokerd.peer.v1.QuotaUse
-	40, // 44: brokerd.peer.v1.Usage.vhosts:type_name -> brokerd.peer.v1.Tally
-	40, // 45: brokerd.peer.v1.Usage.users:type_name -> brokerd.peer.v1.Tally
-	7,  // 46: brokerd.peer.v1.Queues.Link:input_type -> brokerd.peer.v1.LinkRequest
-	5,  // 47: brokerd.peer.v1.ReplyService.FindConsumer:input_type -> brokerd.peer.v1.FindConsumerRequest
-	8,  // 48: brokerd.peer.v1.Queues.Link:output_type -> brokerd.peer.v1.LinkResponse
-	6,  // 49: brokerd.peer.v1.ReplyService.FindConsumer:output_type -> brokerd.peer.v1.FindConsumerResponse
-	48, // [48:50] is the sub-list for method output_type
-	46, // [46:48] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	43, // 33: brokerd.peer.v1.Notice.alarms:type_name -> brokerd.peer.v1.Alarms
+	44, // 34: brokerd.peer.v1.Notice.reply:type_name -> brokerd.peer.v1.DirectReply
+	42, // 35: brokerd.peer.v1.Notice.applied:type_name -> brokerd.peer.v1.Applied
+	40, // 36: brokerd.peer.v1.Notice.usage:type_name -> brokerd.peer.v1.Usage
+	34, // 37: brokerd.peer.v1.Notice.quotas:type_name -> brokerd.peer.v1.Quotas
+	39, // 38: brokerd.peer.v1.Notice.reach:type_name -> brokerd.peer.v1.Reach
+	37, // 39: brokerd.peer.v1.Notice.leads:type_name -> brokerd.peer.v1.Leads
+	38, // 40: brokerd.peer.v1.Notice.attached:type_name -> brokerd.peer.v1.Attached
+	36, // 41: brokerd.peer.v1.Notice.level:type_name -> brokerd.peer.v1.Level
+	33, // 42: brokerd.peer.v1.Notice.leaderless:type_name -> brokerd.peer.v1.Leaderless
+	32, // 43: brokerd.peer.v1.Notice.vitals:type_name -> brokerd.peer.v1.Vitals
+	35, // 44: brokerd.peer.v1.Quotas.uses:type_name -> brokerd.peer.v1.QuotaUse
+	41, // 45: brokerd.peer.v1.Usage.vhosts:type_name -> brokerd.peer.v1.Tally
+	41, // 46: brokerd.peer.v1.Usage.users:type_name -> brokerd.peer.v1.Tally
+	7,  // 47: brokerd.peer.v1.Queues.Link:input_type -> brokerd.peer.v1.LinkRequest
+	5,  // 48: brokerd.peer.v1.ReplyService.FindConsumer:input_type -> brokerd.peer.v1.FindConsumerRequest
+	8,  // 49: brokerd.peer.v1.Queues.Link:output_type -> brokerd.peer.v1.LinkResponse
+	6,  // 50: brokerd.peer.v1.ReplyService.FindConsumer:output_type -> brokerd.peer.v1.FindConsumerResponse
+	49, // [49:51] is the sub-list for method output_type
+	47, // [47:49] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_proto_peer_v1_peer_proto_init() }
@@ -3855,7 +3974,7 @@ func file_proto_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_peer_v1_peer_proto_rawDesc), len(file_proto_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   39,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

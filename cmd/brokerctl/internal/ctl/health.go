@@ -87,6 +87,9 @@ func StatusObject(s *adminv1.GetNodeStatusResponse) output.Object {
 		{Name: "messages", Value: messagesOf(s)},
 		{Name: "since the start", Value: fmt.Sprintf("%d published, %d delivered, %d acknowledged, %d unroutable", m.GetPublished(), m.GetDelivered()+m.GetGot(), m.GetAcknowledged(), m.GetReturned()+m.GetDropped())},
 	}
+	if n.GetSlow() != "" {
+		o = append(o, output.Member{Name: "slow", Value: n.GetSlowReason()})
+	}
 	if n.GetUnfit() != "" {
 		o = append(o, output.Member{Name: "unfit", Value: n.GetUnfit()})
 	}

@@ -34,6 +34,7 @@ var nodeColumns = output.Columns[*adminv1.Node]{
 	{Name: "unfit", Get: func(n *adminv1.Node) any { return n.GetUnfit() }, Extra: true},
 	{Name: "zone", Get: func(n *adminv1.Node) any { return n.GetZone() }, Extra: true},
 	{Name: "replicas", Get: func(n *adminv1.Node) any { return n.GetReplicas() }, Extra: true},
+	{Name: "slow", Get: func(n *adminv1.Node) any { return n.GetSlow() }, Extra: true},
 }
 
 func (c *Call) Nodes() adminv1.NodeServiceClient { return adminv1.NewNodeServiceClient(c.conn) }

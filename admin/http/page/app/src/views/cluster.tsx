@@ -11,7 +11,10 @@ const kinds: Record<string, 'good' | 'warn' | 'bad'> = { running: 'good', draini
 export const NoLeader = () => <Notice kind="bad">The cluster has no leader: nothing can be declared or changed until a majority of nodes is online.</Notice>
 
 export const Unfit = ({ nodes }: { nodes: Member[] }) => (
-  <>{nodes.filter(n => n.unfit).map(n => <Notice kind="bad" key={n.name}>Node <NodeLink name={n.name} /> is unfit to serve: {n.unfit}.</Notice>)}</>
+  <>
+    {nodes.filter(n => n.unfit).map(n => <Notice kind="bad" key={n.name}>Node <NodeLink name={n.name} /> is unfit to serve: {n.unfit}.</Notice>)}
+    {nodes.filter(n => n.slow_reason).map(n => <Notice kind="warn" key={n.name}>Node <NodeLink name={n.name} /> is slow, and lets others lead: {n.slow_reason}.</Notice>)}
+  </>
 )
 
 export function UnfinishedUpgrade({ upgrade: u }: Pick<Cluster, 'upgrade'>) {

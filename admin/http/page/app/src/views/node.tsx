@@ -18,6 +18,7 @@ export interface Member {
   amqp_addresses: string[] | null
   /** Why it serves no clients although its process runs; empty if it is fit. */
   unfit: string
+  slow_reason?: string
   replicas: number
 }
 
@@ -46,6 +47,7 @@ interface Node {
   name: string
   running: boolean
   unfit?: string
+  slow_reason?: string
   being_drained?: boolean
   mem_used: number
   mem_limit: number
@@ -119,6 +121,7 @@ export function NodeView({ name }: { name: string }) {
       <Wait of={node}>
         {n => (
           <>
+            {n.slow_reason && <Notice kind="warn">This node is slow, and lets others lead: {n.slow_reason}.</Notice>}
             {n.unfit && <Notice kind="bad">This node is unfit to serve: {n.unfit}.</Notice>}
             {!n.running && !n.unfit && <Notice kind="bad">This node is not running, or unreachable. The <a href="#/overview">overview</a> lists the queues that are down.</Notice>}
             {n.mem_alarm && <Notice kind="bad">Memory alarm: publishers are blocked on all nodes.</Notice>}
