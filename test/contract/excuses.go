@@ -313,6 +313,10 @@ func (c *checker) outlived(d *Delivery, by time.Duration) bool {
 	if d.By.Protocol == AMQP10 && c.doubts(heldSettlement, "").touch(Span{d.To, d.To}) {
 		heard = c.storedBy(d.To)
 	}
+	// "Its own clients wait until it has caught up." The verdict outlasts its cause.
+	if c.During(Span{d.To - 30*time.Second, d.To}, Sicken, d.By.Node) {
+		heard += lateTime
+	}
 	return min(heard, by)-d.From >= c.Lease-c.clockError()
 }
 

@@ -24,6 +24,7 @@ const (
 	Cut                         // the link between two nodes is down
 	Reset                       // the connections between two nodes break once
 	Slow                        // a disk or a link is slow
+	Sicken                      // the node may count as slow, and then holds its clients back
 	Alarm                       // the node blocks publishers
 
 	Move        // a queue gets another leader
