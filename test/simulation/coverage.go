@@ -38,6 +38,9 @@ func (c coverage) add(s scenario, done []event) {
 
 // successive reports whether two events always follow each other.
 func successive(a, b part) bool {
+	if sicknesses.has(a, b) {
+		return eventParts.has(a) && eventParts.has(b) && !lasting.has(a, b)
+	}
 	return slices.ContainsFunc(append([]parts{shortages}, tracks...), func(track parts) bool { return track.has(a) && track.has(b) })
 }
 

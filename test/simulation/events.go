@@ -40,7 +40,7 @@ var (
 	// The events of a track follow each other, and overlap with those of other tracks.
 	tracks = []parts{operations, nodeFaults, slices.Concat(linkFaults, parts{clockJump})}
 
-	eventParts = slices.Concat(slices.Concat(tracks...), placements, shortages, workloadParts, parts{pauseQueues, shortLogs})
+	eventParts = slices.Concat(slices.Concat(tracks...), placements, shortages, sicknesses, workloadParts, parts{pauseQueues, shortLogs})
 )
 
 // effects says what each event does to the cluster, and so what it excuses. The others excuse nothing.
@@ -48,7 +48,8 @@ var effects = map[part]contract.Effect{
 	kill: contract.Crash, killAll: contract.Crash, damage: contract.PowerCut,
 	powerCut: contract.Crash | contract.PowerCut, blackout: contract.Crash | contract.PowerCut,
 	restart: contract.Stop, leave: contract.Stop | contract.Drain, join: contract.Slow, drain: contract.Drain,
-	slowDisk: contract.Slow, slowLink: contract.Slow, hungDisk: contract.Stall,
+	slowDisk: contract.Slow | contract.Sicken, slowLink: contract.Slow, hungDisk: contract.Stall,
+	sickDisk: contract.Slow | contract.Sicken, sickNetwork: contract.Slow | contract.Sicken,
 	isolate: contract.Isolate, cutLink: contract.Cut, resetLink: contract.Reset,
 	move: contract.Move, zones: contract.Move, autoBalance: contract.Move, rebalance: contract.Move,
 	convert: contract.Convert, policyChange: contract.Reconfigure, clockJump: contract.ClockJump,

@@ -13,4 +13,7 @@ var rules = map[string]string{
 	"leak":      "Consumers, goroutines and memory go with their clients and virtual hosts.",
 	"process":   "Nodes stop and start without an error.",
 	"crash":     "No node panics, breaks an invariant, logs an internal error, or stops fake time.",
+
+	"fast confirm": "A sick node does not slow the confirms of quorum queues on other nodes.",
+	"fast declare": "A sick node does not slow declarations on other nodes.",
 }

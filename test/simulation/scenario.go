@@ -29,6 +29,8 @@ type scenario struct {
 	Paging  bool // queues keep few messages in memory
 	// Hidden names a feature of a lane that the checker expects, but the broker is not told of.
 	Hidden map[string]part `json:",omitempty"`
+	// IgnoreSickness keeps nodes from counting as slow.
+	IgnoreSickness bool `json:",omitempty"`
 }
 
 // An event is a fault or an operation.
@@ -76,7 +78,8 @@ func newScenario(seed uint64, focus parts) scenario {
 			at += length + upTo(rng, 6*time.Second)
 		}
 	}
-	s.Events = slices.Concat(s.Events, s.placementEvents(focus), s.pauseEvents(focus), s.shortageEvents(focus), s.lastingEvents(focus))
+	s.Events = slices.Concat(s.Events, s.placementEvents(focus), s.pauseEvents(focus), s.shortageEvents(focus), s.lastingEvents(focus),
+		s.sicknessEvents(focus))
 	return s
 }
 

@@ -57,6 +57,7 @@ func (w *world) configure(c *config.Config) {
 	w.configureLogs(c)
 	w.configurePlacement(c)
 	w.configureRecords(c)
+	w.configureSickness(c)
 	if w.Paging {
 		c.Queue.ResidentBytes = 256 << 10
 	}
@@ -90,6 +91,7 @@ func (w *world) run(t *testing.T) {
 	w.playEvents()
 	endFaults()
 	w.await("health", w.healthy)
+	w.playSickness()
 	w.awaitProgress(w.Now())
 	endPublishing()
 	w.awaitAnswers()
