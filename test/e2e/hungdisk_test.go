@@ -295,9 +295,10 @@ func TestBadDiskAlone(t *testing.T) {
 
 // TestSlowDisk stalls the disk of the leader again and again, for longer than Raft's timeouts but not
 // for store.stall_timeout. A busy machine may cause an election, but not each stall.
+// The node would otherwise hand over of its own accord, so it is set never to count as slow.
 func TestSlowDisk(t *testing.T) {
 	t.Parallel()
-	g := startDiskGroup(t, 3, "", func(*diskGroup) {})
+	g := startDiskGroup(t, 3, "", func(g *diskGroup) { g.victim.set("cluster.slow_margin", "0") })
 	other := g.nodes[2]
 	g.leadMetadata(g.victim)
 	term := func(m *member, label string) int {
