@@ -3,6 +3,7 @@ package handle
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +22,8 @@ type consumer struct {
 	// former is the attachment to an earlier leader that may have deliveries in flight, or nil; see
 	// linger. It is written with mu held.
 	former atomic.Pointer[attachment]
+	// key and received are the results of Resumption.
+	key, received atomic.Uint64
 
 	mu        sync.Mutex
 	served    bool        // has received a delivery
@@ -138,6 +141,9 @@ func (a *attachment) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	c.served = true
 	if c.client.NoAck && !c.gone {
 		defer c.mu.Unlock()
+		for i := range pieces {
+			c.received.Add(uint64(pieces[i].Count))
+		}
 		c.client.Receiver.Deliver(c.client, pieces)
 		return
 	}
@@ -159,6 +165,13 @@ func (a *attachment) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 		}
 	}
 	c.client.Receiver.Deliver(c.client, pieces)
+}
+
+// Resumption identifies a no-ack consumer to a leader on another node, and says how many messages it
+// has received. The leader repeats those that a lost link had in flight.
+func (a *attachment) Resumption() (key, received uint64) {
+	a.of.key.CompareAndSwap(0, rand.Uint64()|1)
+	return a.of.key.Load(), a.of.received.Load()
 }
 
 // giveBack returns deliveries that the client must not see. It bypasses the handle, which may still

@@ -28,6 +28,7 @@
 //   - Deliveries without the flag reach a consumer in queue order.
 //   - A message returned unseen ([queue.Return]) counts as never delivered, unless a client may
 //     have seen a later message by then.
+//   - No-ack deliveries in flight follow on the next link, if the engine is the same (transit.go).
 //
 // A proxy differs from an engine in three ways. A Publication must not have a Source, because no
 // transaction spans nodes. A Consumer can be passed to Consume only once. Blocking calls time out

@@ -377,6 +377,9 @@ func (h *remoteQueue) consumer(id uint64, c *queue.Consumer) *peerv1.Consumer {
 	m := &peerv1.Consumer{Id: id, Tag: c.Tag, NoAck: c.NoAck, Exclusive: c.Exclusive, Priority: c.Priority,
 		Prefetch: uint32(min(max(c.Prefetch, 0), math.MaxInt32)), SharedPrefetch: c.Shared.Limit(),
 		Metered: c.Metered, Reading: encodeReading(c.Stream)}
+	if r, ok := c.Receiver.(resumer); ok && c.NoAck && c.Stream == nil {
+		m.Key, m.Received = r.Resumption()
+	}
 	if c.Returning && !h.isProtocol1() {
 		m.Returning, m.Held, m.Served = true, appendRanges(nil, c.Held), c.Served
 	}

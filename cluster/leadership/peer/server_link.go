@@ -90,6 +90,7 @@ func (s *serverLink) giveBack() {
 	}
 	for _, sub := range subs {
 		sub.end()
+		sub.leaveRemainder()
 	}
 	for _, list := range gets {
 		for _, f := range list {

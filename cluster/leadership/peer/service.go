@@ -41,13 +41,18 @@ type ServiceOptions struct {
 	LinkTimeout time.Duration
 	// AwaitTimeout bounds Await. The default of 8 seconds leaves time to elect a metadata leader.
 	AwaitTimeout time.Duration
+	// ReturnTimeout is how long the no-ack deliveries that a lost link had in flight wait for their
+	// consumer. OnUnreceived, which may be nil, is then told how many of a queue were given up.
+	ReturnTimeout time.Duration
+	OnUnreceived  func(queue uint64, messages int)
 }
 
 const defaultAwaitTimeout = 8 * time.Second // less than defaultCallTimeout
 
 // Service serves the links of other nodes.
 type Service struct {
-	opts ServiceOptions
+	opts       ServiceOptions
+	remainders remainders
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -70,6 +75,7 @@ func NewService(o ServiceOptions) *Service {
 	o.LinkTimeout = cmp.Or(o.LinkTimeout, defaultLinkTimeout)
 	o.AwaitTimeout = cmp.Or(o.AwaitTimeout, defaultAwaitTimeout)
 	v := &Service{opts: o, links: make(map[string]*serverLink)}
+	v.remainders.byKey = make(map[uint64]*remainder)
 	v.ctx, v.cancel = context.WithCancel(context.Background())
 	return v
 }
@@ -87,6 +93,7 @@ func (v *Service) Stop() {
 func (v *Service) Close() {
 	v.Stop()
 	v.work.Wait()
+	v.remainders.close()
 }
 
 // Left forgets the unsettled gets from engine e after its queue has moved. The other nodes claim

@@ -23,6 +23,7 @@ type subscription struct {
 	// inFlight is the total of the link that bytes counts towards.
 	inFlight *atomic.Int64
 	transit  *stream.Transit // nil unless it reads a stream
+	key      uint64          // see resumer; 0 if its deliveries are not kept
 
 	throttled bool // listed in eventOutbox.throttled; guarded by eventOutbox.mu
 
@@ -41,6 +42,9 @@ type subscription struct {
 	ended     bool        // accepts no more deliveries
 	out       offsets.Set // delivered and not settled
 	recall    func()      // ends the recall in flight, nil if there is none
+
+	unreceived unreceived
+	remainder  *remainder // must be sent before any other delivery; may be nil
 }
 
 var _ queue.ActivityReceiver = (*subscription)(nil)
@@ -72,6 +76,7 @@ func (s *serverLink) consume(h queue.Handle, m *peerv1.Consumer) (void []uint64,
 		return nil, err
 	}
 	sub.addHeld()
+	sub.sendRemainder()
 	return appendRanges(nil, sub.c.Void), sub.attached()
 }
 
@@ -109,6 +114,9 @@ func newSubscription(s *serverLink, h queue.Handle, m *peerv1.Consumer) *subscri
 	if m.Metered {
 		sub.c.Credit = sub.unusedCredit
 	}
+	if m.Key != 0 {
+		sub.key, sub.unreceived.before, sub.remainder = m.Key, m.Received, s.svc.remainders.get(m.Key, h)
+	}
 	sub.shared.Set(m.SharedPrefetch)
 	return sub
 }
@@ -134,7 +142,7 @@ func (b *subscription) room() int {
 	if b.inFlight.Load() > busyLinkBytes {
 		limit = smallWindow
 	}
-	if b.paused || b.ended || b.bytes >= limit {
+	if b.paused || b.ended || b.remainder != nil || b.bytes >= limit {
 		return 0
 	}
 	room := windowMessages - b.messages
@@ -169,7 +177,16 @@ func (b *subscription) Unreserve(_ *queue.Consumer, n int) {
 func (b *subscription) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	n, bytes := 0, 0
+	b.reserved -= b.send(pieces)
+	b.answerPause()
+}
+
+// send passes pieces to the link, and returns the number of their messages. mu is held.
+func (b *subscription) send(pieces []queue.Piece) (n int) {
+	if b.key != 0 {
+		b.unreceived.pieces = append(b.unreceived.pieces, pieces...)
+	}
+	bytes := 0
 	for i := range pieces {
 		p := &pieces[i]
 		n += p.Count
@@ -178,13 +195,12 @@ func (b *subscription) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 			b.out.Add(queue.Range{First: p.First, Last: p.First + uint64(p.Count) - 1})
 		}
 	}
-	b.reserved -= n
 	b.messages += n
 	b.sent += int64(n)
 	b.bytes += int64(bytes)
 	b.inFlight.Add(int64(bytes))
 	b.s.out.deliver(b, pieces, bytes)
-	b.answerPause()
+	return n
 }
 
 // Flush implements queue.Receiver.
@@ -233,6 +249,7 @@ func (b *subscription) credit(messages int, bytes int64) {
 		b.transit.Passed(messages)
 	}
 	b.mu.Lock()
+	b.unreceived.drop(messages)
 	bytes = min(bytes, b.bytes)
 	b.messages = max(b.messages-messages, 0)
 	b.bytes -= bytes

@@ -1597,8 +1597,12 @@ type Consumer struct {
 	SharedPrefetch uint32   `protobuf:"varint,12,opt,name=shared_prefetch,json=sharedPrefetch,proto3" json:"shared_prefetch,omitempty"` // global prefetch limit of its channel, 0 for none
 	Reading        []byte   `protobuf:"bytes,13,opt,name=reading,proto3" json:"reading,omitempty"`                                      // options of a consumer of a stream, which package amqp/stream encodes
 	Metered        bool     `protobuf:"varint,14,opt,name=metered,proto3" json:"metered,omitempty"`                                     // it gets only what SIGNAL_KIND_LIMIT allows
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Key identifies a consumer with no_ack across links, and received counts its messages so far. The
+	// leader first repeats those that an earlier link has lost. 0 asks for no such repetition.
+	Key           uint64 `protobuf:"fixed64,15,opt,name=key,proto3" json:"key,omitempty"`
+	Received      uint64 `protobuf:"varint,16,opt,name=received,proto3" json:"received,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Consumer) Reset() {
@@ -1727,6 +1731,20 @@ func (x *Consumer) GetMetered() bool {
 		return x.Metered
 	}
 	return false
+}
+
+func (x *Consumer) GetKey() uint64 {
+	if x != nil {
+		return x.Key
+	}
+	return 0
+}
+
+func (x *Consumer) GetReceived() uint64 {
+	if x != nil {
+		return x.Received
+	}
+	return 0
 }
 
 // Signal is a request without a Reply.
@@ -3629,7 +3647,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\tunsettled\x18\f \x03(\x04R\tunsettled\x12\x14\n" +
 	"\x05reign\x18\r \x01(\x04R\x05reign\x12\x18\n" +
 	"\arequest\x18\x0e \x01(\fR\arequest\x12%\n" +
-	"\x0erequest_before\x18\x0f \x01(\bR\rrequestBefore\"\x8b\x03\n" +
+	"\x0erequest_before\x18\x0f \x01(\bR\rrequestBefore\"\xb9\x03\n" +
 	"\bConsumer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12\x15\n" +
@@ -3645,7 +3663,9 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x06served\x18\v \x01(\bR\x06served\x12'\n" +
 	"\x0fshared_prefetch\x18\f \x01(\rR\x0esharedPrefetch\x12\x18\n" +
 	"\areading\x18\r \x01(\fR\areading\x12\x18\n" +
-	"\ametered\x18\x0e \x01(\bR\ametered\"\xc2\x01\n" +
+	"\ametered\x18\x0e \x01(\bR\ametered\x12\x10\n" +
+	"\x03key\x18\x0f \x01(\x06R\x03key\x12\x1a\n" +
+	"\breceived\x18\x10 \x01(\x04R\breceived\"\xc2\x01\n" +
 	"\x06Signal\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.brokerd.peer.v1.SignalKindR\x04kind\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\x04R\x05queue\x12\x1a\n" +
