@@ -37,6 +37,7 @@ const (
 	SlowNodes
 	Rabbit43
 	DisconnectedTimeout
+	SilenceTimeout
 	JournalAlarm
 )
 
@@ -106,6 +107,8 @@ var table = [...]Row{
 		Summary: "An `amqp.version` of 4.3 or later also selects that release's counting of returns, priorities, consumer timeouts and purges."},
 	DisconnectedTimeout: {Name: "disconnected-timeout", Release: meta.Release05, find: (*finder).disconnectedTimeouts,
 		Summary: "`consumer-disconnected-timeout` keeps the deliveries of a consumer whose node is unreachable."},
+	SilenceTimeout: {Name: "silence-timeout", Release: meta.Release05, Setting: "cluster.silence_timeout",
+		Summary: "A node that hangs or is cut off keeps its classic queues and their consumers for a minute. Nacks, and the wills of its MQTT clients, come that much later."},
 	JournalAlarm: {Name: "journal-alarm", Release: meta.Release05,
 		Summary: "With quorum queues, streams or an audit trail, a `store.min_free` below 128 MiB counts as 128 MiB."},
 }
