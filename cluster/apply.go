@@ -68,6 +68,9 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 	for _, c := range changes {
 		switch e := c.Entity().(type) {
 		case *meta.Queue:
+			if c.Deleted() {
+				ending = append(ending, b.dispossessed(e, new)...)
+			}
 			if was, ok := c.Before.(*meta.Queue); ok && !c.Deleted() && (was.Leader != e.Leader || was.Generation != e.Generation) {
 				b.leaders.Change(was, e, new.Index())
 			} else {
@@ -150,6 +153,7 @@ func (b *Broker) replace(s *meta.State) (ending []revocation) {
 	b.cluster.Follow(s)
 	for q := range before.QueuesWithRecords() {
 		if s.QueueByID(q.ID) == nil {
+			ending = append(ending, b.dispossessed(q, s)...)
 			b.applyQueue(q, true)
 		}
 	}

@@ -31,6 +31,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/cluster/upgrade"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
@@ -80,6 +81,11 @@ type Options struct {
 	SlowMargin time.Duration
 	// NodeTimeout is how long a node may be unreachable before it counts as down; 5 s if 0.
 	NodeTimeout time.Duration
+	// SilenceTimeout is how long a node that hangs or is cut off is awaited; 0 for not at all.
+	SilenceTimeout time.Duration
+	// FixedPublishTimeout and Budget are as in leadership.Options.
+	FixedPublishTimeout bool
+	Budget              *budget.Budget
 	// Rejoining freezes the queues of which this node has the only copy (see queue.Settings.Frozen),
 	// and keeps queues from being moved or converted here.
 	Rejoining bool
@@ -147,6 +153,7 @@ type Broker struct {
 	engines  engines
 	finder   finder
 	deleter  deleter
+	replies  heldReplies
 	users    *auth.Users
 	backends auth.Chain
 	watches  auth.Watches
@@ -229,7 +236,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.cluster = membership.New(membership.Options{
 		NodeID: o.NodeID, Meta: o.Meta, Tasks: b.tasks, Network: o.Network, Formation: o.Formation, Node: o.Node,
 		RosterFile: o.RosterFile, ReplicaMark: mark, Needed: o.Host.Needed, StampFile: o.StampFile, Writes: b.writes,
-		LastRun: o.LastRun, NoteRun: o.NoteRun, CommitTimeout: o.CommitTimeout, NodeTimeout: o.NodeTimeout,
+		LastRun: o.LastRun, NoteRun: o.NoteRun, CommitTimeout: o.CommitTimeout, NodeTimeout: o.NodeTimeout, SilenceTimeout: b.silenceTimeout,
 		Withdrawn: o.Host.Withdrawn, Removed: o.Host.Removed, Alarmed: o.Host.Alarmed, NamesActors: func() bool { return b.events.Listening() }, Logger: o.Logger,
 		Linked: func(node string, up bool) {
 			b.usage.linked(node, up)
@@ -245,6 +252,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.leaders = leadership.New(leadership.Options{
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardDeadLetters,
 		Host: o.Host, CallTimeout: o.CallTimeout, CommitTimeout: o.CommitTimeout, Logger: o.Logger, MaxAge: b.maxAge,
+		Budget: o.Budget, FixedPublishTimeout: o.FixedPublishTimeout, ReturnTimeout: o.SilenceTimeout + membership.ReturnTime,
 		NoMoves: o.Rejoining, Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, Groups: o.Groups, Machine: o.Machine,
 	})
 	b.engines = engines{b.leaders}

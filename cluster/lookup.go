@@ -73,14 +73,22 @@ func (f *finder) queueError(err error, r resource) error {
 	}
 	down := wire.Errorf(wire.NotFound, "home node '%s' of %s%s is down or inaccessible", f.cluster.NodeName(q.Leader), durable, r)
 	if q.Durable && q.Leader != f.cluster.NodeID() && !f.cluster.Stopped(q.Leader) {
-		return LeaderAway{down}
+		return LeaderAway{error: down}
+	}
+	if !q.Durable && f.cluster.Awaited(q.Leader, f.timeout) { // the deletion takes a commit
+		return LeaderAway{error: down, Bounded: true}
 	}
 	return down
 }
 
 // LeaderAway wraps the error for a queue that may soon be back: a durable classic queue whose node
 // has failed, or a replicated one whose members all run, and may still be reading their logs.
-type LeaderAway struct{ error }
+type LeaderAway struct {
+	error
+	// Bounded marks a transient queue on a silent node. It will be back or deleted in time, so the
+	// caller needs no limit of its own.
+	Bounded bool
+}
 
 func (e LeaderAway) Unwrap() error { return e.error }
 

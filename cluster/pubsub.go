@@ -27,7 +27,7 @@ func (b *Broker) newHub() *pubsub.Hub {
 	if n == nil {
 		return pubsub.New(o)
 	}
-	o.Dial, o.Silent = n.DialFeed, n.Silent
+	o.Dial, o.Silent, o.Awaits = n.DialFeed, n.Silent, b.cluster.Awaits
 	o.Peers = func() (ids []string) {
 		for m := range b.State().Nodes() {
 			if m.Name != b.opts.NodeID {

@@ -34,6 +34,9 @@ func (a *Access) DeclareQueue(s QueueSpec) (QueueInfo, error) {
 	if err := a.check(auth.Configure, r); err != nil {
 		return QueueInfo{}, err
 	}
+	if s.Exclusive {
+		a.takeName(r)
+	}
 	a.awaitHome(r)
 	return a.inspect(r, func() (queue.Handle, bool, error) {
 		q, h, made, err := a.ensureQueue(r, &s, generated)

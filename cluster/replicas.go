@@ -140,7 +140,7 @@ func (f *finder) errLeaderless(q *meta.Queue, r resource) error {
 	}
 	text := fmt.Sprintf("%s %s has no leader at the moment", q.StorageType(), r)
 	if len(missing) == 0 {
-		return LeaderAway{wire.Errorf(wire.InternalError, "%s", text)}
+		return LeaderAway{error: wire.Errorf(wire.InternalError, "%s", text)}
 	}
 	return wire.Errorf(wire.InternalError, "%s; members that cannot be reached: %s", text, strings.Join(missing, ", "))
 }

@@ -11,11 +11,12 @@ import (
 )
 
 // SendReply sends a message to a direct reply-to consumer on another node, and reports whether that
-// node is reachable. It does not block.
+// node is reachable or awaited. It does not block.
 func (b *Broker) SendReply(node, vhost string, name, record, tail []byte) bool {
-	return b.cluster.Reachable(node) && b.cluster.Notify(node, &peerv1.Notice{Reply: &peerv1.DirectReply{
+	notice := &peerv1.Notice{Reply: &peerv1.DirectReply{
 		Vhost: []byte(vhost), Name: name, Record: bytes.Clone(record), Tail: tail,
-	}})
+	}}
+	return b.holdReply(node, notice) || b.cluster.Reachable(node) && b.cluster.Notify(node, notice)
 }
 
 // replyServer answers other nodes about consumers of direct replies.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/routing"
@@ -24,6 +25,7 @@ type Stats struct {
 	ClassicDiscards, QuorumDiscards *queue.DiscardCounts
 	// Subscribers are the clean MQTT sessions.
 	Subscribers pubsub.Stats
+	Losses      leadership.Losses
 }
 
 // stats holds the counters behind Stats.
@@ -36,7 +38,7 @@ func (b *Broker) Stats() Stats {
 	f := Stats{QueuesCreated: b.stats.created.Load(), QueuesDeleted: b.stats.deleted.Load()}
 	f.DeadLettered, f.QuorumDeadLettered, f.AtLeastOnce = b.sender.DeadLetterCounts()
 	f.ClassicDiscards, f.QuorumDiscards = b.sender.Discards(false), b.sender.Discards(true)
-	f.Subscribers = b.hub.Stats()
+	f.Subscribers, f.Losses = b.hub.Stats(), b.leaders.Losses()
 	return f
 }
 

@@ -13,15 +13,17 @@ import (
 // confirms orders a publisher's confirms. Batches complete in any order and on any goroutine. They
 // are confirmed in publish order, so that one confirm can cover several.
 type confirms struct {
-	out   *transport.Outbox
-	to    Confirmer
-	stats *stats
+	out     *transport.Outbox
+	to      Confirmer
+	stats   *stats
+	outages Outages // nil unless to is an Overtaker
 
 	mu      sync.Mutex
 	batches []awaited // batches[off:] are not confirmed yet
 	off     int
 	stopped bool
-	// confirmed is the last publish sequence number that was answered.
+	polling bool // a call of poll is due
+	// confirmed counts the messages that were answered.
 	confirmed uint64
 	// runs covers the messages after confirmed, in order. The last run stays when it is used up, so
 	// that a publisher with one exchange allocates nothing.
@@ -88,7 +90,11 @@ func (f *confirms) queueAnswers(b *queue.Batch) (flush bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	b.Completed = true
-	if f.stopped || f.batches[f.off].Batch != b {
+	if f.stopped {
+		return false
+	}
+	if f.batches[f.off].Batch != b {
+		f.overtake(b)
 		return false
 	}
 	f.out.Lock()
@@ -116,14 +122,22 @@ func (f *confirms) queueAnswers(b *queue.Batch) (flush bool) {
 func (f *confirms) answer() {
 	first, last, singly := f.batches[f.off].First, uint64(0), f.batches[f.off].singly
 	var refused []uint64
-	for more := true; more; more = !singly && f.off < len(f.batches) && f.batches[f.off].Completed && !f.batches[f.off].singly {
+	for more := true; more; more = !singly && f.off < len(f.batches) && f.batches[f.off].joins(last) {
 		b := &f.batches[f.off]
 		refused = append(refused, b.Refused()...)
 		last = b.Last
 		*b = awaited{}
 		f.off++
 	}
-	f.confirmed = last
+	f.to.Confirm(first, last, f.count(first, last, refused), singly)
+}
+
+// joins reports whether one confirm can cover b and the messages up to last.
+func (b awaited) joins(last uint64) bool { return b.Completed && !b.singly && b.First == last+1 }
+
+// count records the answer to the messages [first, last], and returns refused in order. mu is held.
+func (f *confirms) count(first, last uint64, refused []uint64) []uint64 {
+	f.confirmed += last - first + 1
 	if len(refused) > 0 {
 		slices.Sort(refused)
 		refused = slices.Compact(refused)
@@ -131,7 +145,7 @@ func (f *confirms) answer() {
 	}
 	f.stats.confirms.add(msgstat.Confirmed, last-first+1-uint64(len(refused)))
 	f.attribute(first, last, refused)
-	f.to.Confirm(first, last, refused, singly)
+	return refused
 }
 
 // stop drops all outstanding and future confirms.

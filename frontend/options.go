@@ -45,6 +45,8 @@ type Options struct {
 	KeepExpired bool
 	// QueueWait is how long a request waits for a classic queue whose node has failed; see Conn.Retry.
 	QueueWait time.Duration
+	// Outages may be nil.
+	Outages Outages
 	// Explicit names the changed behaviours that apply before the cluster adopts them.
 	Explicit upgrade.Explicit
 	// Rabbit43 is cluster.Broker.Rabbit43. Nil means false.

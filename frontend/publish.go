@@ -53,7 +53,9 @@ type Publisher struct {
 	// of it, so one lookup of the routing state and the clock serves the whole chunk.
 	vhost *routing.VHost // nil: not looked up
 	now   int64          // Unix milliseconds; 0: not looked up
-	chunk uint64         // counts calls of Push
+	// outage is looked up with vhost. For delayed, see changesPace.
+	outage, delayed bool
+	chunk           uint64 // counts calls of Push
 
 	unreported publishCounts    // not yet added to the server's stats
 	attributed publishCounts    // the part of unreported that was added to exchanges
@@ -223,6 +225,7 @@ func (p *Publisher) accept() error {
 			return wire.Errorf(wire.ConnectionForced, "vhost '%s' is deleted", p.c.VHost)
 		}
 		p.LoadQuotas()
+		p.outage = p.confirms.inOutage()
 	}
 	if p.c.asks && !p.asking && p.mustAsk() {
 		return p.acceptAfterAsking()
@@ -290,7 +293,7 @@ func (p *Publisher) accept() error {
 	}
 	// undecided ones may be returned later
 	returned := r.unheard && r.parsed.Mandatory || r.undecided
-	if returned && p.mode == ModeConfirm && p.first < p.seq {
+	if (p.outage && p.changesPace() || returned) && p.mode == ModeConfirm && p.first < p.seq {
 		// Push the earlier messages first, so that their confirms can precede the return.
 		p.seq--
 		p.singly = true
@@ -402,6 +405,9 @@ func (p *Publisher) SelectConfirm() {
 		p.flush(false)
 		p.mode = ModeConfirm
 		p.confirms = &confirms{out: p.c.Out, to: p.confirmer, stats: p.c.stats}
+		if _, ok := p.confirmer.(Overtaker); ok {
+			p.confirms.outages = p.c.opts.Outages
+		}
 		p.complete = p.confirms.complete
 	}
 }

@@ -27,9 +27,9 @@ func (c *Conn) Retry(f func() error) error {
 		err = f()
 	}
 	for ; ; err = f() {
-		_, failed := errors.AsType[cluster.LeaderAway](err)
-		if !failed || time.Since(began) >= c.opts.QueueWait || !c.opts.Explicit.Has(upgrade.QueueWait, c.Metadata()) ||
-			c.releasing() && c.Cause() == nil {
+		away, failed := errors.AsType[cluster.LeaderAway](err)
+		waits := away.Bounded || failed && time.Since(began) < c.opts.QueueWait && c.opts.Explicit.Has(upgrade.QueueWait, c.Metadata())
+		if !waits || c.releasing() && c.Cause() == nil {
 			return err
 		}
 		if !tasks.SleepUnless(c.interrupt, homePause) { // clients reconnect after this cause, but not after the queue's error

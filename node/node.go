@@ -51,6 +51,7 @@ type Node struct {
 	cfg     *config.Config                // what it was started with
 	live    atomic.Pointer[config.Config] // with what was changed since, see Adjust
 	began   time.Time
+	input   *budget.Budget // shared by the broker and the server
 	log     *slog.Logger
 	given   *slog.Logger // by the caller of Start
 	dir     *datadir.Dir
@@ -180,6 +181,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	pprof.SetGoroutineLabels(metadataLabels)
 	replicas := cfg.Quorum.Settings
 	replicas.ScrubInterval = cfg.Store.ScrubInterval
+	n.input = budget.New(cfg.Memory.Limit, budget.Patience)
 	stopPings := n.answerPings()
 	n.broker, err = cluster.Open(ctx, cluster.Options{
 		NodeID:           n.dir.NodeID(),
@@ -190,10 +192,13 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		Rejoining:        cfg.Rejoining,
 		SlowMargin:       cfg.Cluster.SlowMargin,
 		NodeTimeout:      cfg.Cluster.NodeTimeout,
+		SilenceTimeout:   cfg.Cluster.SilenceTimeout,
+		Budget:           n.input,
 		Balanced:         cfg.Cluster.LeaderLocator == config.Balanced,
 		AutoBalance:      cfg.Cluster.AutoBalance,
 		DefaultQueueType: string(cfg.Queue.DefaultType), GroupSize: cfg.Quorum.GroupSize, MaxRetainedBytes: cfg.MQTT.MaxRetainedBytes,
-		MQTTMemory: n.mqttMemory, Topics: convert.TopicRules{ByKey: cfg.MQTT.MatchKeys, Sparkplug: cfg.MQTT.Sparkplug},
+		FixedPublishTimeout: cfg.IsExplicit("quorum.publish_timeout"),
+		MQTTMemory:          n.mqttMemory, Topics: convert.TopicRules{ByKey: cfg.MQTT.MatchKeys, Sparkplug: cfg.MQTT.Sparkplug},
 		Explicit:       upgrade.ExplicitOf(cfg.IsExplicit),
 		StrictPolicies: cfg.Queue.StrictPolicies,
 		RequeueToBack:  cfg.Queue.QuorumRequeue == config.RequeueBack,
@@ -244,6 +249,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		return nil, err
 	}
 	o := serverOptions(cfg)
+	o.Budget, o.Outages = n.input, n.broker.Cluster()
 	o.Rules = n.clientRules
 	o.Rabbit43 = n.broker.Rabbit43
 	o.NodeID, o.History, o.Audit = n.dir.NodeID(), n.broker.History(), n.broker.Audit()
@@ -313,7 +319,6 @@ func serverOptions(cfg *config.Config) frontend.Options {
 		Machine:          cfg.Machine,
 		SpareDescriptors: socket.Spare(),
 		MaxMessageSize:   a.MaxMessageSize,
-		Budget:           budget.New(cfg.Memory.Limit, budget.Patience),
 		OutboxBytes:      int(a.OutboxBytes),
 		InflightBytes:    int(a.InflightBytes),
 		PublisherShare:   a.PublisherShare,

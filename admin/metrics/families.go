@@ -108,6 +108,7 @@ func families(s *Snapshot) []family {
 		list = append(list, family{"", "rabbitmq_global_consumers", prometheus.Labels{"protocol": protocol}, gauge,
 			"Consumers on the connections to this node.", float64(p.Consumers)})
 	}
+	list = append(list, lossFamilies(s.Broker.Losses)...)
 	list = append(list, subscriberFamilies(s.Broker.Subscribers)...)
 	return slices.Concat(list, linkFamilies(s), messageFamilies(&s.Server), deadLetterFamilies(s), channelFamilies(s),
 		loginFamilies("http", s.HTTPLoginsAccepted, s.HTTPLoginsRefused), migrationFamilies(s), heldFamilies(s),

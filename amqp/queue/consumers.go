@@ -20,6 +20,8 @@ type consumers struct {
 	used   bool                     // the queue has had a consumer
 	// awaitsReturn is set while consumers of an unreachable node may still re-attach.
 	awaitsReturn bool
+	// missing is set if such a consumer was lost since the last one re-attached.
+	missing bool
 	// outranked is set while active receives nothing because a consumer of higher priority waits.
 	outranked bool
 }
@@ -63,7 +65,7 @@ func (cs *consumers) attach(c *Consumer, unacked int) {
 		c.engine.Store(cs.q)
 	}
 	cs.list = append(cs.list, c)
-	cs.used = true
+	cs.used, cs.missing = true, cs.missing && !c.Returning
 	if cs.q.state != stateIncoming { // too late to keep the active role
 		c.Served = false
 	}
@@ -151,19 +153,30 @@ func (cs *consumers) checkUnused() {
 	}
 }
 
-// returnTime is how long an auto-delete queue waits for lost consumers. Their nodes try to
-// re-attach them for the same time.
+// returnTime is how long an auto-delete queue waits for lost consumers, unless a node is silent.
 var returnTime = 10 * time.Second
 
-// awaitReturn postpones the automatic deletion of the queue by returnTime.
+// awaitReturn postpones the automatic deletion of the queue by returnTime, and to the end of an outage.
 func (cs *consumers) awaitReturn() {
 	q := cs.q
+	cs.missing = cs.used || q.inOutage() // an elected leader does not know of earlier consumers
 	if cs.awaitsReturn || !cs.used || !q.opts.AutoDelete {
 		return
 	}
 	cs.awaitsReturn = true
-	q.after(returnTime, func() {
-		cs.awaitsReturn = false
-		cs.checkUnused()
-	})
+	q.after(returnTime, cs.endWait)
 }
+
+func (cs *consumers) endWait() {
+	if cs.awaitsReturn = cs.cutOff(); cs.awaitsReturn {
+		cs.q.after(retryDelay, cs.endWait)
+	}
+	cs.checkUnused()
+}
+
+// cutOff reports whether a consumer may be waiting on a silent node.
+func (cs *consumers) cutOff() bool {
+	return cs.missing && cs.q.inOutage()
+}
+
+func (q *Queue) inOutage() bool { return q.opts.InOutage != nil && q.opts.InOutage() }

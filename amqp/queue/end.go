@@ -23,7 +23,11 @@ func (q *Queue) PrepareExpiry() (n int, err error) {
 // conditions say what a queue must be for a deletion.
 type conditions struct{ unused, empty, expired bool }
 
+// AskedToDelete reports whether a deletion of this engine was ever attempted.
+func (q *Queue) AskedToDelete() bool { return q.asked.Load() }
+
 func (q *Queue) prepare(c conditions) (n int, err error) {
+	q.asked.Store(true)
 	var owed debt
 	for began := time.Now(); ; time.Sleep(lettersPause) {
 		if n, ready, err := q.prepareDelete(c, &owed, time.Since(began) < quietTime); ready {

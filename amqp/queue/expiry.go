@@ -362,7 +362,7 @@ func (it *idleTimer) restart() {
 	t = q.after(time.Duration(q.set.Expires)*time.Millisecond, func() {
 		switch {
 		case it.timer != t || q.state != stateOpen || len(q.consumers.list) > 0:
-		case q.deadLetters.pending(): // deleting the queue would lose them
+		case q.deadLetters.pending(), q.consumers.cutOff(): // deleting the queue would lose them
 			t.Reset(retryDelay)
 		default:
 			it.timer, it.expired = nil, true

@@ -70,9 +70,9 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 	}
 	if !l.follow(u, func() {}) {
 		if grace := l.cluster.Grace(u.def.Leader); grace > 0 {
-			lose([]*usedQueue{u}, grace)
+			l.lose([]*usedQueue{u}, grace)
 		} else {
-			u.Abandon(u.Lose(nil))
+			l.await(u.def.Leader, map[*usedQueue]uint64{u: u.Lose(nil)})
 		}
 	}
 	return u
@@ -142,24 +142,6 @@ func (u *usedQueue) lead(h handle.Leader, attached func()) {
 	})
 }
 
-// lose tells handles that their leader is unreachable, and abandons those that are still waiting
-// after lossTime plus grace.
-func lose(list []*usedQueue, grace time.Duration) {
-	turns := make([]uint64, len(list))
-	for i, u := range list {
-		turns[i] = u.Lose(nil)
-	}
-	if len(list) > 0 {
-		time.AfterFunc(lossTime+grace, func() {
-			for i, u := range list {
-				if turns[i] != 0 {
-					u.Abandon(turns[i])
-				}
-			}
-		})
-	}
-}
-
 // linked updates the handles of node's classic queues when its link is up or lost. It does not
 // block.
 func (l *Leaders) linked(node string, up bool) {
@@ -176,7 +158,7 @@ func (l *Leaders) linked(node string, up bool) {
 			lost = append(lost, u)
 		}
 	}
-	lose(lost, l.cluster.Grace(node))
+	l.lose(lost, l.cluster.Grace(node))
 }
 
 // forget removes and returns the handle of a deleted queue, or nil if it has none.

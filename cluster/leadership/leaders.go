@@ -16,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
@@ -71,6 +72,12 @@ type Options struct {
 	NoMoves bool
 	// CallTimeout is as in handle.Options.
 	CallTimeout time.Duration
+	// Budget is as in handle.Options.
+	Budget *budget.Budget
+	// FixedPublishTimeout keeps an outage from extending Groups.PublishTimeout.
+	FixedPublishTimeout bool
+	// ReturnTimeout is as in peer.ServiceOptions.
+	ReturnTimeout time.Duration
 	// Effect is write-locked while a metadata change is applied. Leaders read-locks it to call
 	// NewEngine for a quorum queue.
 	Effect *sync.RWMutex
@@ -100,6 +107,8 @@ type Leaders struct {
 	// its engine resumes.
 	converted sync.Map
 
+	refused, unreceived lossCounter // see Losses
+
 	// recovered is closed when Recover has finished.
 	recovered chan struct{}
 	// stopping is set before the first engine stops.
@@ -121,6 +130,8 @@ func New(o Options) *Leaders {
 	l.handles = handles{all: make(map[uint64]*usedQueue), opts: handle.Options{PublishTimeout: o.Groups.PublishTimeout, ForwardDeadLetters: o.ForwardDeadLetters, Waits: l.tasks.Context(),
 		CallTimeout: o.CallTimeout, Logger: o.Logger}}
 	l.handles.opts.Recounts = func() bool { return o.Cluster.State().Knows(meta.FeatureRecounts) }
+	l.handles.opts.Budget, l.handles.opts.Patience = o.Budget, l.patience
+	l.handles.opts.OnRefused = l.counting(&l.refused, "published messages were dropped or nacked: their queue cannot be reached")
 	l.handles.opts.SetDefaults()
 	l.arrivals = arrivals{cluster: o.Cluster, store: o.Store, byQueue: make(map[uint64]*arrival)}
 	if l.network == nil {
@@ -135,6 +146,9 @@ func New(o Options) *Leaders {
 		Applied:  func() uint64 { return l.cluster.State().Index() },
 		OnNotice: l.noticed,
 		Logger:   l.log,
+
+		ReturnTimeout: o.ReturnTimeout,
+		OnUnreceived:  l.counting(&l.unreceived, "deliveries with automatic acknowledgement may be lost: their consumer has not returned"),
 	})
 	l.links = peer.NewLinks(peer.Options{
 		Node:   l.cluster.NodeID(),

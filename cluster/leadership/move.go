@@ -420,7 +420,7 @@ func (l *Leaders) Change(was, q *meta.Queue, index uint64) {
 	case u == nil:
 		attached()
 	case !l.follow(u, attached):
-		lose([]*usedQueue{u}, 0)
+		l.lose([]*usedQueue{u}, 0)
 		time.AfterFunc(lossTime, attached)
 	}
 }
@@ -461,7 +461,7 @@ func (l *Leaders) leave(e *ledQueue, u *usedQueue, q *meta.Queue, index uint64, 
 	defer l.handles.leaderOrder.Unlock()
 	u.Restore(handoffState)
 	if !l.follow(u, attached) {
-		lose([]*usedQueue{u}, 0)
+		l.lose([]*usedQueue{u}, 0)
 		time.AfterFunc(lossTime, attached)
 	}
 }

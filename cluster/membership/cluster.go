@@ -53,6 +53,8 @@ type Options struct {
 	NodeTimeout time.Duration
 	// SlowMargin is vitals.Judge.Margin. With 0 this node never counts as slow.
 	SlowMargin time.Duration
+	// SilenceTimeout returns how long a silent node is awaited. It must take no lock, and may be nil.
+	SilenceTimeout func() time.Duration
 	// Removed is called with ErrRemoved, possibly more than once, if the cluster removed this node
 	// during a partition. It must not block, and may be nil.
 	Removed func(error)
@@ -97,6 +99,7 @@ type Cluster struct {
 	network *network.Network // nil for a standalone node
 	links   Links            // nil without network; set by Open
 	nodes   *nodes
+	outages outages
 	id      atomic.Pointer[string]     // of the cluster
 	owner   atomic.Pointer[meta.Owner] // this run of this node
 	missed  uint64                     // see Missed; set by Open

@@ -80,6 +80,7 @@ func (k *currency) update(edit func()) {
 	k.mu.Lock()
 	if k.watching && k.now() >= k.deadline() { // before edit can remove the evidence
 		k.doubt = true
+		k.cluster.notePause(k.now() - k.looked)
 	}
 	edit()
 	switch {

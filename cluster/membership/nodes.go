@@ -68,6 +68,7 @@ type other struct {
 	// times out.
 	silent   bool
 	linkEnds time.Time
+	outage   outage
 }
 
 func newNodes(c *Cluster) *nodes {
@@ -151,6 +152,7 @@ func (c *Cluster) Linked(node string, up bool) {
 			o.since = o.since.Add(o.grace())
 		}
 		n.reviewContact()
+		n.reviewOutages()
 		return true
 	})
 	name := c.NodeName(node)

@@ -97,6 +97,7 @@ func (n *nodes) followDetector() {
 				}
 			}
 			n.reviewContact()
+			n.reviewOutages()
 			return len(verdicts) > 0
 		})
 		if len(verdicts) > 0 {

@@ -61,6 +61,7 @@ func (w *watcher) watch() {
 		// take all other nodes for lost.
 		if !c.meta.IsLeader() || c.Withdrawn() {
 			leading = time.Time{}
+			c.outages.overdue.Store(nil)
 			surpassed.lasts(false, 0)
 			abandoned.lasts(false, 0)
 			continue
@@ -76,7 +77,7 @@ func (w *watcher) watch() {
 			leading = time.Now()
 		}
 		w.removeNeverJoined(w.neverJoined(leading))
-		for _, run := range w.down(leading) {
+		for _, run := range c.giveUp(w.down(leading)) {
 			if !c.meta.IsLeader() { // the proposal would reach the next leader, once the links are back
 				break
 			}

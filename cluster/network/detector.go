@@ -56,6 +56,7 @@ type watched struct {
 	address string // where its beats come from; "" while none do
 	report  report // its latest; nil while address is ""
 	silent  bool   // see Network.Silent
+	pulse   Pulse
 	route   *route // never nil
 }
 
@@ -163,8 +164,15 @@ func (n *Network) listen(ctx context.Context, w *watched) {
 		case err == nil:
 			err = n.receiveBeats(ctx, w, c)
 			n.detector.update(func() bool {
-				w.address, w.report, w.silent = "", nil, os.IsTimeout(err)
+				if w.address, w.report, w.silent = "", nil, os.IsTimeout(err); w.silent {
+					w.pulse = PulseMissing
+				}
 				return true
+			})
+		case vacant(err):
+			n.detector.update(func() (changed bool) {
+				changed, w.pulse = w.pulse != PulseEnded, PulseEnded
+				return changed
 			})
 		case errors.Is(err, ErrNotReady):
 			pause = time.After(refusedPause)
@@ -196,7 +204,7 @@ func (n *Network) receiveBeats(ctx context.Context, w *watched, c *conn) error {
 			return err
 		}
 		n.detector.update(func() bool {
-			w.address, w.report = c.RemoteAddr().String(), r
+			w.address, w.report, w.pulse = c.RemoteAddr().String(), r, PulseNormal
 			return true
 		})
 	}

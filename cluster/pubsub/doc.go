@@ -21,8 +21,9 @@
 // accepted them. A starting node waits for the feeds of the running ones before it routes.
 //
 // An outlet outlives its connection by five seconds, so a feed that reconnects in time misses
-// nothing. Afterwards the outlet drops its filters and confirms what it holds. A feed that
-// reconnects later ends the reliable subscribers that may have missed a message.
+// nothing. Afterwards the outlet confirms what it holds, and ends unless the node is only silent
+// (linger.go). A feed that finds its outlet gone ends the reliable subscribers that may have missed
+// a message.
 //
 // # Client ids
 //

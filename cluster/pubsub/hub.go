@@ -39,6 +39,8 @@ type Options struct {
 	Dial func(ctx context.Context, node string) (net.Conn, error)
 	// Silent reports whether a node hangs or is cut off.
 	Silent func(node string) bool
+	// Awaits reports whether such a node may still return. It may be nil.
+	Awaits func(node string) bool
 }
 
 // Hub holds one node's claims and subscribers, and the filters of the other nodes. It is safe for

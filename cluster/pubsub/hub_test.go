@@ -146,6 +146,30 @@ func TestLongCutEndsReliableSubscribers(t *testing.T) {
 	})
 }
 
+func TestAwaitedNodeMissesNothingThatFits(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.a.opts.Awaits, r.a.dispatcher.ceiling = r.a.opts.Silent, 6*keptOverhead
+		c := r.b.subscribe(true, "t")
+		cut := func(bodies ...string) {
+			r.isolate("b")
+			for _, body := range bodies {
+				s := r.a.publish("t", 1, body)
+				if pass(2 * outletGrace); !s.done() {
+					r.Fatal("the publisher still waits for the silent node")
+				}
+			}
+			r.isolate("")
+			pass(2 * time.Second)
+		}
+		cut("a", "b")
+		c.expect("a", "b")
+		cut("c", "d", "e", "f")
+		if got, err := c.take(); got != nil || !errors.Is(err, ErrMissed) {
+			r.Errorf("got %q and the end %v", got, err)
+		}
+	})
+}
+
 func TestRestartedNodeKnowsTheFilters(t *testing.T) {
 	withRig(t, func(r *rig) {
 		early := r.b.subscribe(true, "t")

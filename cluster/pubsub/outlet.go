@@ -37,6 +37,8 @@ type outlet struct {
 	blocks     map[uint64]outgoing // by number; not accepted yet
 	bytes      int                 // of blocks
 	sent, last uint64              // the blocks after sent, up to last, wait for the writer
+	room       int                 // bytes that it may still keep while it lingers; negative for good after a gap
+	lingers    bool                // see linger
 }
 
 type outgoing struct {
@@ -91,7 +93,7 @@ func (h *Hub) openOutlet(node string, l *link, hello *peerv1.FeedHello) (_ *outl
 	defer h.mu.Unlock()
 	o := h.outlets[node]
 	if o != nil {
-		if o.link.cut(); o.id != hello.Outlet {
+		if o.link.cut(); o.id != hello.Outlet || !o.resume() {
 			done, o = o.drop(), nil
 		}
 	}
@@ -116,15 +118,7 @@ func (o *outlet) expire(l *link) {
 	if len(o.branches) == 0 { // no subscriber is left to wait for
 		grace = 0
 	}
-	time.AfterFunc(grace, func() {
-		var done []*queue.Publication
-		h.mu.Lock()
-		if o.link == l {
-			done = o.drop()
-		}
-		h.mu.Unlock()
-		confirm(done...)
-	})
+	time.AfterFunc(grace, func() { o.linger(l, time.Time{}) })
 }
 
 // drop removes the outlet and its filters, and returns what the caller must confirm. Hub.mu is held.
@@ -220,7 +214,12 @@ func (o *outlet) setFilters(filters []*peerv1.FeedFilter, whole bool) {
 func (o *outlet) publish(x Exchange, p *queue.Publication) {
 	compact(&p.Block)
 	o.mu.Lock()
-	if o.link == nil {
+	if o.link == nil || o.lingers || o.room < 0 {
+		if o.link != nil && o.room >= 0 {
+			o.last++
+			o.bytes += p.Block.Size()
+			o.keep(o.last, outgoing{x, p})
+		}
 		o.mu.Unlock()
 		confirm(p)
 		return

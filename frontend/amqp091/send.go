@@ -144,6 +144,20 @@ func (ch *channel) Confirm(first, last uint64, refused []uint64, singly bool) {
 	})
 }
 
+// ConfirmAhead implements frontend.Overtaker.
+func (ch *channel) ConfirmAhead(first, last uint64, refused []uint64) {
+	ch.conn.Out.AppendOwed(func(b []byte) []byte {
+		for seq := first; seq <= last; seq++ {
+			if _, nack := slices.BinarySearch(refused, seq); nack {
+				b = wire.AppendNack(b, ch.id, seq, false, true)
+			} else {
+				b = wire.AppendAck(b, ch.id, seq, false)
+			}
+		}
+		return b
+	})
+}
+
 // appendConfirms appends the frames that answer all publishes [first, last]: nacks for the refused
 // ones, acks for the others. Everything before first is answered already.
 func appendConfirms(b []byte, channel uint16, first, last uint64, refused []uint64) []byte {

@@ -3,6 +3,7 @@ package amqp10
 import (
 	"bytes"
 	"slices"
+	"sort"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
@@ -196,11 +197,24 @@ func (in *inbound) Return(seq uint64, _ block.Record) {
 
 // Confirm implements frontend.Confirmer.
 func (in *inbound) Confirm(first, last uint64, _ []uint64, _ bool) {
-	for in.answered = last; first <= last; {
-		run, end := in.runs[in.first], last
-		if next := in.first + 1; next < len(in.runs) {
+	if in.first = in.settle(in.first, first, last); in.first > len(in.runs)/2 {
+		in.runs, in.first = slices.Delete(in.runs, 0, in.first), 0
+	}
+}
+
+// ConfirmAhead implements frontend.Overtaker.
+func (in *inbound) ConfirmAhead(first, last uint64, _ []uint64) {
+	in.settle(sort.Search(len(in.runs), func(i int) bool { return in.runs[i].seq > first })-1, first, last)
+}
+
+// settle sends the outcomes of the messages [first, last]. It looks for their runs from the index at
+// on, and returns that of the last.
+func (in *inbound) settle(at int, first, last uint64) int {
+	for in.answered += last - first + 1; first <= last; {
+		run, end := in.runs[at], last
+		if next := at + 1; next < len(in.runs) {
 			if end = min(end, in.runs[next].seq-1); end < first {
-				in.first++
+				at++
 				continue
 			}
 		}
@@ -213,9 +227,7 @@ func (in *inbound) Confirm(first, last uint64, _ []uint64, _ bool) {
 		}
 		first = end + 1
 	}
-	if in.first > len(in.runs)/2 {
-		in.runs, in.first = slices.Delete(in.runs, 0, in.first), 0
-	}
+	return at
 }
 
 // takeOutcome returns the outcome of first, and how far up to last the messages share it.

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -34,14 +35,14 @@ func (s *Supervisor) loop() {
 			woken = true
 		case <-poll:
 		}
-		fenced := s.fence.check(s.life)
-		if !woken && !last.unsettled && fenced == last.fenced && !s.fence.expired() {
+		fenced, overdue := s.fence.check(s.life), s.Broker.Cluster().Overdue()
+		if !woken && !last.unsettled && fenced == last.fenced && slices.Equal(overdue, last.overdue) && !s.fence.expired() {
 			s.fence.renew()
 			continue
 		}
 		begin := time.Now()
 		// The state is read first, so that the plan has the jobs of all its assignments.
-		last = round{state: s.Broker.State(), run: s.Broker.Cluster().Run(), fenced: fenced}
+		last = round{state: s.Broker.State(), run: s.Broker.Cluster().Run(), fenced: fenced, overdue: overdue}
 		last.plan = s.plan()
 		if !s.reconcile(&last) {
 			return
@@ -62,16 +63,22 @@ func holds(s *meta.State, a *meta.Assignment) bool {
 
 // round is one comparison of what should run with what does.
 type round struct {
-	state  *meta.State
-	plan   plan
-	run    meta.Owner
-	fenced bool
+	state   *meta.State
+	plan    plan
+	run     meta.Owner
+	fenced  bool
+	overdue []meta.Owner // see membership.Cluster.Overdue
 
 	load      map[string]int // jobs of each node that can take more
 	mine      map[Key]error  // this node's jobs, with the reason to give each back, or nil
 	changes   []meta.Assignment
 	used      bool // there are jobs or assignments
 	unsettled bool // another round is needed even if the metadata stay the same
+}
+
+// holds also requires that the run is not overdue. Its fence has stopped the job otherwise.
+func (r *round) holds(a *meta.Assignment) bool {
+	return holds(r.state, a) && !slices.Contains(r.overdue, a.Owner)
 }
 
 // reconcile carries out a round. It returns false if the loop is to end.
@@ -122,7 +129,7 @@ func (r *round) examine() {
 	for a := range r.state.Assignments() {
 		r.used = true
 		j := r.plan.runnable(a.JobKey)
-		if !holds(r.state, a) {
+		if !r.holds(a) {
 			if j == nil && r.plan[a.Kind] != nil {
 				r.release(a)
 			}
@@ -168,7 +175,7 @@ func (r *round) assign() {
 	for _, jobs := range r.plan {
 		for key, j := range jobs {
 			old := r.state.Assignment(key)
-			if j.Disabled != "" || holds(r.state, old) {
+			if j.Disabled != "" || r.holds(old) {
 				continue
 			}
 			r.used, r.unsettled = true, true

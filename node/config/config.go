@@ -287,6 +287,7 @@ type Cluster struct {
 	QueueWait      time.Duration // of a request, for the failed node of its classic queue
 	SlowMargin     time.Duration // 0 if this node never counts as slow
 	NodeTimeout    time.Duration // after which an unreachable node counts as down
+	SilenceTimeout time.Duration // likewise for one that hangs or is cut off
 	CommitTimeout  time.Duration // after which a topology change fails
 }
 

@@ -76,7 +76,7 @@ func TestDefaults(t *testing.T) {
 		Queue:  Queue{ResidentBytes: 32 * mib, DefaultType: Classic, QuorumRequeue: RequeueFront, QuorumPriorities: NoPriorities}, Quorum: QuorumQueues{GroupSize: 3, Settings: groups.Settings{PublishTimeout: 30 * time.Second, ReplaceAfter: 10 * time.Minute, RecoveryWait: 30 * time.Second}},
 		Cluster: Cluster{
 			SlowMargin: 10 * time.Millisecond,
-			Listen:     "127.0.0.1:7672", LeaderLocator: ClientLocal, FailureTimeout: 1500 * time.Millisecond, FoundingWait: 2 * time.Second, QueueWait: time.Minute, NodeTimeout: 5 * time.Second, CommitTimeout: 5 * time.Second,
+			Listen:     "127.0.0.1:7672", LeaderLocator: ClientLocal, FailureTimeout: 1500 * time.Millisecond, FoundingWait: 2 * time.Second, QueueWait: time.Minute, SilenceTimeout: time.Minute, NodeTimeout: 5 * time.Second, CommitTimeout: 5 * time.Second,
 		},
 		WebAMQP: web, WebMQTT: web, WebSTOMP: web,
 		STOMP: STOMP{MaxConnections: -1, MaxConnectSize: 100 * kib, User: "guest", Password: "guest", TopicExchange: "amq.topic", NackRequeue: true, FrameMax: 4 * mib, WebFrames: "text"},

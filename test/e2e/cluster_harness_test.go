@@ -104,6 +104,7 @@ func (g *group) add() *member {
 	m.set("cluster.commit_timeout", g.commitTimeout.String())
 	m.set("cluster.node_timeout", "2s")
 	m.set("cluster.queue_wait", "0")
+	m.set("cluster.silence_timeout", "8s")
 	m.set("memory.limit", "512MiB") // so that several nodes do not set off each other's alarms
 	m.set("log.level", "debug")
 	g.nodes = append(g.nodes, m)

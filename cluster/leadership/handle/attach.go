@@ -146,7 +146,7 @@ func (q *Queue) begin(h Leader, turn uint64) *transition {
 	}
 	before := q.leader // nil if it was lost
 	q.lose()
-	q.leader, q.abandoned = h, false
+	q.leader, q.abandoned, q.holding = h, false, false
 	t := &transition{q: q, to: h, turn: q.turn, afterClassic: q.engineID != 0}
 	for _, c := range q.consumers {
 		c.mu.Lock()

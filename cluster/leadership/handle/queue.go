@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
+	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -33,14 +34,24 @@ type Options struct {
 	// Recounts reports whether all leaders know queue.QueryRecount. It must not block. The
 	// default says no.
 	Recounts func() bool
-	Logger   *slog.Logger
+	// Patience returns a time that replaces a shorter PublishTimeout, while a silent node may return.
+	// It must not block, and may be nil.
+	Patience func(replicated bool) time.Duration
+	// Budget bounds the publications that wait after Queue.Hold. It may be nil.
+	Budget *budget.Budget
+	// OnRefused is told of messages that are given up for lack of a leader. It must not block, and may
+	// be nil.
+	OnRefused func(queue uint64, messages int)
+	Logger    *slog.Logger
 
 	made atomic.Uint32 // number of handles created
+	held atomic.Int64  // sum of publication.weight
 }
 
 const (
 	defaultPublishTimeout = 30 * time.Second
 	defaultCallTimeout    = 10 * time.Second
+	defaultMemory         = 1 << 30
 )
 
 // SetDefaults replaces zero values with their defaults.
@@ -49,6 +60,10 @@ func (o *Options) SetDefaults() {
 	o.CallTimeout = cmp.Or(o.CallTimeout, defaultCallTimeout)
 	o.Waits = cmp.Or(o.Waits, context.Background())
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.Budget = cmp.Or(o.Budget, budget.New(defaultMemory, budget.Patience))
+	if o.Patience == nil {
+		o.Patience = func(bool) time.Duration { return 0 }
+	}
 	if o.Recounts == nil {
 		o.Recounts = func() bool { return false }
 	}
@@ -104,6 +119,7 @@ type Queue struct {
 	deadLetters   []*queue.Publication // waiting for Options.ForwardDeadLetters
 	former        uint64               // turn of the previous leader, while its answers count
 	abandoned     bool                 // between Abandon and the next Lead
+	holding       bool                 // likewise for Hold
 	consumerEnded bool                 // the leader has ended a consumer; see renew
 	// prepared is the leader that PrepareDelete has paused, or nil.
 	prepared   Leader
@@ -197,7 +213,7 @@ func (q *Queue) await(ctx context.Context, after uint64) (Leader, uint64, error)
 			defer q.mu.Unlock()
 			return q.leader, q.turn, q.ended
 		}
-		if q.abandoned {
+		if q.abandoned || q.holding {
 			q.mu.Unlock()
 			return nil, 0, queue.ErrUnavailable
 		}

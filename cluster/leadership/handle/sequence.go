@@ -1,6 +1,7 @@
 package handle
 
 import (
+	"bytes"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -36,6 +37,10 @@ type publication struct {
 	// is nil, the answer returns all of it. given is the number of bytes returned so far.
 	holds *attempt
 	given int
+	// weight is its memory if it has waited for a silent node, else 0. advance is what the publisher
+	// gets back before the answer then, or is charged if negative.
+	weight, advance int
+	passed          bool // its sender keeps the messages; see Queue.pass
 }
 
 // attempt is one transmission of a publication to a leader.
@@ -93,7 +98,7 @@ func (q *Queue) publish(p *queue.Publication) {
 		q.mu.Unlock()
 		return
 	}
-	if q.ended != nil || q.abandoned || p.Chain.Broken() {
+	if q.ended != nil || q.abandoned || q.overflows() || p.Chain.Broken() {
 		why := q.ended
 		p.Chain.Break()
 		q.mu.Unlock()
@@ -117,6 +122,10 @@ func (q *Queue) publish(p *queue.Publication) {
 	} else {
 		q.activate()
 		q.watch()
+		if q.holding {
+			own.hold()
+			defer own.settleBudget()
+		}
 	}
 	q.mu.Unlock()
 	if h != nil {
@@ -159,7 +168,7 @@ func (q *Queue) pass(p *queue.Publication) {
 	case h != nil:
 		h.Publish(p)
 	default:
-		(&publication{q: q, client: p, size: p.Block.Size()}).finish(ended)
+		(&publication{q: q, client: p, size: p.Block.Size(), passed: true}).finish(ended)
 	}
 }
 
@@ -244,8 +253,10 @@ func (p *publication) due() int {
 	if p.holds != nil {
 		to = p.holds.back
 	}
-	if !p.answered {
-		to = min(to, 0)
+	if p.advance > 0 {
+		to = p.advance
+	} else if !p.answered {
+		to = min(to, p.advance)
 	}
 	n := to - p.given
 	p.given = to
@@ -282,7 +293,7 @@ func (a *attempt) complete(b *queue.Batch) {
 	q.change.Wake()
 	q.mu.Unlock()
 	if final {
-		p.refuse()
+		p.nack()
 		return
 	}
 	if b.Inline() && p.client.Batch != nil {
@@ -332,13 +343,22 @@ func (p *publication) answer(refused []uint64) {
 			c.Flow.Done(n)
 		}
 	}
+	p.release()
 	block.PutArena(p.block.Records)
 	p.buffer.Done()
 	p.block.Records, p.block.Tail = nil, nil
 }
 
-// refuse nacks all messages of p.
+// refuse gives up p, which no leader has answered.
 func (p *publication) refuse() {
+	if tell := p.q.opts.OnRefused; tell != nil && !p.passed {
+		tell(p.q.id, p.client.Block.Count)
+	}
+	p.nack()
+}
+
+// nack answers that no message of p was accepted.
+func (p *publication) nack() {
 	c := p.client
 	if c.Batch == nil {
 		p.answer(nil)
@@ -355,8 +375,8 @@ func (p *publication) refuse() {
 // finish answers a publication that is not in the sender sequence. why is Queue.ended, which is nil
 // if the queue merely has no leader.
 func (p *publication) finish(why error) {
-	if why == queue.ErrGone {
-		p.answer(nil) // messages to a deleted queue are confirmed
+	if why == queue.ErrGone && p.weight == 0 {
+		p.answer(nil) // messages to a deleted queue are confirmed, unless it has gone with its node
 	} else {
 		p.refuse()
 	}
@@ -387,7 +407,11 @@ func (q *Queue) send(h Leader, all bool) {
 			continue
 		}
 		b := p.block
-		b.Records = append(block.GetArena(len(b.Records)), b.Records...)
+		if p.weight > 0 { // there may be too many for an arena each
+			b.Records = bytes.Clone(b.Records)
+		} else {
+			b.Records = append(block.GetArena(len(b.Records)), b.Records...)
+		}
 		b.Arrive(clock.Now())
 		list = append(list, p.attempt(b, q.senderSequence.missing(i)))
 	}
@@ -439,7 +463,7 @@ func (q *Queue) watch() {
 		since, waits = s.open[s.off].since, true
 	}
 	if waits {
-		s.timer = time.AfterFunc(time.Until(since.Add(q.opts.PublishTimeout)), q.refuseLate)
+		s.timer = time.AfterFunc(q.nextCheck(since), q.refuseLate)
 	}
 }
 
@@ -470,7 +494,7 @@ func (q *Queue) refuseLate() {
 		return
 	}
 	var late []*publication
-	for _, p := range s.overdue(q.opts.PublishTimeout) {
+	for _, p := range s.overdue(q.timeout()) {
 		if !p.answered {
 			p.answered, p.holds = true, nil
 			s.arrived(p)
@@ -480,7 +504,7 @@ func (q *Queue) refuseLate() {
 	s.trim()
 	var unsettled []settlement
 	if !q.open {
-		unsettled = q.settled.giveUp(q.opts.PublishTimeout)
+		unsettled = q.settled.giveUp(q.timeout())
 	}
 	q.change.Wake()
 	q.watch()

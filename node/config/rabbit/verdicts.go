@@ -106,13 +106,14 @@ var verdicts = []struct {
 	{meaningless, "", sections(`cluster_formation.(node_type|discovery_retry_\w+|internal_lock_retries|lock_retry_\w+|registration|randomized_startup_delay_range)`),
 		"nodes agree on a founder without locks, and all keep the metadata on disk"},
 	{meaningless, "", sections(`cluster_formation.node_cleanup`), "only an operator removes a node"},
+	{meaningless, "", sections(`(kernel.)?net_ticktime`), "cluster.silence_timeout says how long a silent node is awaited"},
 	{meaningless, "", sections(`cluster_partition_handling`), "only a majority of nodes goes on"},
 	{meaningless, "", sections(`quorum_queue.continuous_membership_reconciliation`),
 		"queues regain their replicas by themselves; see quorum.replace_after"},
 	{meaningless, "", sections(`mirroring_\w+`), "classic queues are not mirrored"},
 
 	// The rest.
-	{meaningless, "", sections(`num_\w*acceptors hipe_compile kernel.(net_\w+|inet_default_\w+|inet_dist_(listen|connect)_options|inetrc) net_ticktime
+	{meaningless, "", sections(`num_\w*acceptors hipe_compile kernel.(net_\w+|inet_default_\w+|inet_dist_(listen|connect)_options|inetrc)
 		erlang mnesia\w* raft ra aten metadata_store background_gc_\w+ queue_index_\w+ (msg|message)_store_\w+ credit_flow_\w+
 		delegate_count vm_memory_(calculation_strategy|high_watermark_paging_ratio) memory_monitor_interval tcp_listen_options
 		reverse_dns_lookups (permit_)?deprecated_features classic_queue.default_version classic_queue_default_version

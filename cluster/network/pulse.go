@@ -1,0 +1,38 @@
+package network
+
+import (
+	"errors"
+	"slices"
+	"syscall"
+)
+
+// Pulse is what the direct connection for a node's beats shows.
+type Pulse uint8
+
+const (
+	// PulseNormal means that beats arrive, or that their connection was closed or never made.
+	PulseNormal Pulse = iota
+	// PulseMissing means that they have stopped without a sign that the process has ended. Unlike
+	// Silent, it lasts while the node answers through a relay.
+	PulseMissing
+	// PulseEnded means that the node's machine answers, and that the node does not run there.
+	PulseEnded
+)
+
+// Pulse returns the pulse of a watched node. Changed announces a new one.
+func (n *Network) Pulse(node string) Pulse {
+	n.detector.mu.Lock()
+	defer n.detector.mu.Unlock()
+	if w := n.detector.nodes[node]; w != nil {
+		return w.pulse
+	}
+	return PulseNormal
+}
+
+// vacant reports whether an error of dialVia shows that the node runs at none of its addresses.
+func vacant(err error) bool {
+	attempts, ok := err.(interface{ Unwrap() []error })
+	return ok && !slices.ContainsFunc(attempts.Unwrap(), func(err error) bool {
+		return !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, ErrWrongNode)
+	})
+}
