@@ -109,6 +109,20 @@ func TestRules(t *testing.T) {
 		{"not purged", "removed", Traits{Type: Quorum}, func(s *sample) { s.strike(Purge, "own", 10) }},
 		{"nacked for another node", "interrupted", Traits{Type: Quorum}, func(s *sample) { s.Publishes[0].Outcome = Refused; s.strike(Crash, "other", 9) }},
 		{"nacked by a node that stops", "", Traits{Type: Quorum}, func(s *sample) { s.Publishes[0].Outcome = Refused; s.strike(Stop, "own", 9) }},
+		{"nacked for a dead node", "", Traits{Type: Classic}, func(s *sample) { s.Publishes[0].Outcome = Refused; s.strike(Crash, "other", 9) }},
+		{"nacked for a silent node", "interrupted", Traits{Type: Classic}, func(s *sample) { s.Publishes[0].Outcome = Refused; s.strike(Isolate, "other", 9) }},
+		{"nacked in a long silence", "", Traits{Type: Classic}, func(s *sample) {
+			s.strike(Isolate, "other", 9)
+			s.Publishes[0].Outcome, s.Incidents[0].To = Refused, 2*time.Minute
+		}},
+		{"cancelled for a silent node", "interrupted", Traits{Type: Classic}, func(s *sample) {
+			s.consumer.To, s.consumer.Err = 21*time.Second, ErrCancelled
+			s.strike(Isolate, "other", 20)
+		}},
+		{"lost on a silent link", "lost", Traits{Type: Classic}, func(s *sample) {
+			s.Deliveries, s.consumer.AutoAck, s.consumer.To = s.Deliveries[:1], true, time.Minute
+			s.strike(Cut, "own", 9)
+		}},
 		{"old ack lost", "again", Traits{Type: Quorum}, func(s *sample) { s.repeat(true); s.killAt(20) }},
 		{"all marked", "marked", Traits{Type: Quorum}, func(s *sample) { s.Deliveries[0].Marked, s.Deliveries[1].Marked = true, true }},
 		{"group held twice", "shared", Traits{Type: Quorum, Groups: true}, func(s *sample) { s.Deliveries[0].To = time.Minute }},

@@ -22,8 +22,9 @@ func (c *checker) checkInterruptions() {
 		if p.Outcome == Open {
 			continue
 		}
-		gaveUp[p.By] = gaveUp[p.By] || c.lasted(p.Span, publishTimeout) && c.doubts(noLeader, "").touch(p.Span)
-		c.judge("interrupted", p.Outcome != Refused, full || gaveUp[p.By] || c.mayInterrupt(p.By, p.Span), "a message was refused without cause", p.ID)
+		gaveUp[p.By] = gaveUp[p.By] || c.lasted(p.Span, publishTimeout) && c.doubts(noLeader, "").touch(p.Span) && !c.mustOutlast(p.By, p.Span)
+		excused := full || gaveUp[p.By] || c.mayInterrupt(p.By, p.Span) && !c.mustOutlast(p.By, p.Span)
+		c.judge("interrupted", p.Outcome != Refused, excused, "a message was refused without cause", p.ID)
 	}
 	for _, conn := range c.Connections {
 		if conn.Err == nil {
@@ -36,6 +37,7 @@ func (c *checker) checkInterruptions() {
 		excused := full && conn.Prefetch == 0 || c.mayInterrupt(conn, last) || c.Deleted(c.Name, last) ||
 			leaderless && c.doubts(noLeader, "").touch(Span{conn.To, conn.To}) ||
 			strings.Contains(text, "partial tx completion") && c.troubled(last) // others may have got what it held
+		excused = excused && !(errors.Is(conn.Err, ErrCancelled) && c.mustOutlast(conn, last))
 		c.judge("interrupted", false, excused, "a connection ended without cause\n  "+conn.String())
 		if errors.Is(conn.Err, ErrDeclare) && strings.Contains(text, "NOT_FOUND") && excused {
 			c.judge("interrupted", conn.To-conn.From >= homeWait, c.During(conn.Span, Stop|Wipe) || c.Deleted(c.Name, conn.Span),

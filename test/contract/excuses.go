@@ -86,7 +86,7 @@ var excuses = []struct {
 }{
 	// "Its clients must reconnect. Quorum queues pause briefly, and keep their consumers on other nodes."
 	{sentAway, ends, clientNode, allQueues, end, noticeTime},
-	// "Publishes to its classic queues and unreplicated exchange stores are nacked."
+	// "Publishes to its classic queues and unreplicated exchange stores are nacked." For a silent node, see mustOutlast.
 	{sentAway, Losses, queueNode, classicQueues, end, noticeTime},
 	{sentAway, Losses, clientNode, classicQueues, end, noticeTime},
 

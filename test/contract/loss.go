@@ -59,7 +59,9 @@ func (c *checker) mayNotReturn(id string) bool {
 // lostInFlight reports whether a delivery that needs no acknowledgement may have been lost during s.
 func (c *checker) lostInFlight(s Span) bool {
 	return slices.ContainsFunc(c.automatic, func(conn *Connection) bool {
-		return conn.To+lateTime >= s.From && (conn.Err != nil || c.doubts(staleDelivery, "").touch(Span{max(conn.From, s.From), conn.To}))
+		open := Span{max(conn.From, s.From), conn.To}
+		kept := c.keepsInFlight(open) && !c.troubled(Span{conn.To, conn.To})
+		return conn.To+lateTime >= s.From && (conn.Err != nil || c.doubts(staleDelivery, "").touch(open) && !kept)
 	})
 }
 

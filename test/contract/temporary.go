@@ -75,7 +75,7 @@ func (h *History) CheckTemporary(t *Temporary) {
 				last = u
 			}
 			if u.Err == nil && u.Begin.To <= s.From && s.To < u.End.From {
-				h.Judge(rule, s.Found == there, h.mayLose(t, u, s), "%s is %s on %s in %v, during %v", t.Name, s.Found, s.Node, s.Span, u)
+				h.Judge(rule, s.Found == there, h.mayLose(t, u, s) && !h.outlasts(t, u, s), "%s is %s on %s in %v, during %v", t.Name, s.Found, s.Node, s.Span, u)
 			}
 		}
 		if idle && last != nil {

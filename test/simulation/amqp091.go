@@ -2,7 +2,6 @@ package simulation
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"time"
 
@@ -116,8 +115,6 @@ func (s *subscription) openQueue() (channel, error) {
 	return ch, cmp.Or(err, ch.Qos(s.record.Prefetch, 0, false))
 }
 
-var errCancelled = errors.New("the broker has cancelled the consumer")
-
 func (s *subscription) receive091() error {
 	ch, err := s.openQueue()
 	if err != nil {
@@ -139,7 +136,7 @@ func (s *subscription) receive091() error {
 			return ch.TxCommit()
 		})
 	}
-	return cmp.Or(ch.failure(), errCancelled)
+	return cmp.Or(ch.failure(), contract.ErrCancelled)
 }
 
 // autoTime is how long a consumer without acknowledgements stays at most.
@@ -165,7 +162,7 @@ func (s *subscription) receiveAuto() error {
 		s.Locked(func() { d.To, d.Outcome = d.From, contract.Acked })
 	}
 	if leave.Stop() {
-		return cmp.Or(ch.failure(), errCancelled)
+		return cmp.Or(ch.failure(), contract.ErrCancelled)
 	}
 	return cmp.Or(ch.failure(), errLeft)
 }

@@ -154,7 +154,7 @@ func (v *visitor) collect(queue string, into *[]*contract.Delivery, decide func(
 						return err
 					}
 				}
-				return errCancelled
+				return contract.ErrCancelled
 			})
 		})
 	})
