@@ -25,10 +25,9 @@ var (
 	longest  = flag.Duration("longest", 12*time.Second, "length of the longest fault, up to 40s; RabbitMQ gives up on a node after 45s")
 )
 
-// TestBadDays shows that brokerd keeps through a fault whatever RabbitMQ keeps, apart from
-// outages.yaml.
+// TestBadDays shows that brokerd keeps through a fault whatever RabbitMQ keeps.
 func TestBadDays(t *testing.T) {
-	dir, known := programDir(t), readYAML[outages](t, outagesFile)
+	dir := programDir(t)
 	program, rabbit := filepath.Join(dir, "rabbitmq-server"), rabbitSite(t)
 	testmust.Succeed(t, testproc.Build(t.Context(), "brokerd", program, "-tags", testproc.Checked))
 	sites := [2]*site{rabbit, brokerdSite(t, newLogins(dir), program)}
@@ -38,7 +37,7 @@ func TestBadDays(t *testing.T) {
 		t.Run(fmt.Sprint("day=", seed), func(t *testing.T) {
 			t.Logf("%s of node %d for %v", d.name, d.victim, d.length)
 			logs := sites[1].watchLogs()
-			if broken = d.live(t, sites, known); broken != nil || t.Failed() {
+			if broken = d.live(t, sites); broken != nil || t.Failed() {
 				t.Logf("the logs of brokerd:\n%s", logs())
 			}
 		})
@@ -77,7 +76,7 @@ func together[T any](items []T, f func(int, T)) error {
 }
 
 // live runs the day on RabbitMQ and brokerd, and compares them. An error leaves the sites unusable.
-func (d *day) live(t *testing.T, sites [2]*site, known outages) error {
+func (d *day) live(t *testing.T, sites [2]*site) error {
 	ctx, cancel := context.WithTimeout(t.Context(), d.length+3*slowStart)
 	defer cancel()
 	var all [2][]*clients
@@ -106,7 +105,7 @@ func (d *day) live(t *testing.T, sites [2]*site, known outages) error {
 	}); err != nil {
 		return err
 	}
-	if err := d.compare(t, all, lengths[1], known); err != nil {
+	if err := d.compare(t, all, lengths[1]); err != nil {
 		return err
 	}
 	cancel()
@@ -152,8 +151,8 @@ func (d *day) strike(t *testing.T, s *site, all []*clients) time.Duration {
 
 // compare first takes stock of RabbitMQ, and then gives brokerd time to show the same. A slow
 // machine can therefore shorten the list of RabbitMQ, but not that of brokerd.
-func (d *day) compare(t *testing.T, all [2][]*clients, length time.Duration, known outages) error {
-	models, verdicts := make([]assets, len(d.plans)), make([]verdict, len(d.plans))
+func (d *day) compare(t *testing.T, all [2][]*clients, length time.Duration) error {
+	models, lost := make([]assets, len(d.plans)), make([][]string, len(d.plans))
 	if err := together(d.plans, func(i int, p *plan) {
 		rabbit, brokerd := all[0][i], all[1][i]
 		if !poll(func() bool { _, complete := rabbit.kept(); return complete }) {
@@ -163,26 +162,23 @@ func (d *day) compare(t *testing.T, all [2][]*clients, length time.Duration, kno
 		poll(func() bool {
 			kept, complete := brokerd.kept()
 			brokerd.describe(models[i])
-			verdicts[i] = known.judge(d.name, length, models[i], kept)
-			return complete && verdicts[i].lost == nil
+			lost[i] = losses(models[i], kept)
+			return complete && lost[i] == nil
 		})
 	}); err != nil {
 		return err
 	}
-	counts, excused := map[string]int{}, make([]int, len(known))
+	counts := map[string]int{}
 	for i, p := range d.plans {
 		for a := range models[i] {
 			counts[a.what]++
 		}
-		for row, n := range verdicts[i].excused {
-			excused[row] += n
-		}
-		if lost := verdicts[i].lost; lost != nil {
+		if lost[i] != nil {
 			t.Errorf("%s: after %v, RabbitMQ has kept and brokerd has lost:\n%s\nqueues: %+v\npublishers: %+v",
-				p.vhost, length.Round(time.Second/10), strings.Join(lost, "\n"), p.queues, p.publishers)
+				p.vhost, length.Round(time.Second/10), strings.Join(lost[i], "\n"), p.queues, p.publishers)
 		}
 	}
-	t.Logf("RabbitMQ has kept %v; the rows of %s excuse %v", counts, outagesFile, excused)
+	t.Logf("RabbitMQ has kept %v", counts)
 	for _, what := range []string{"connection", "queue", "binding", "message"} {
 		if counts[what] == 0 {
 			t.Errorf("RabbitMQ has kept no %s, so the day shows nothing", what)

@@ -30,7 +30,7 @@
 // AMQP 0-9-1 on all nodes, which work before, during and after it.
 //
 // Whatever RabbitMQ has kept in the end, brokerd must have kept: connections, queues, bindings,
-// consumers and messages, confirmed or not. It may keep more. outages.yaml lists the exceptions.
+// consumers and messages, confirmed or not. It may keep more.
 //
 // # The last release as an oracle
 //

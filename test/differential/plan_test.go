@@ -117,7 +117,8 @@ func (m plannedMessage) reaches(q plannedQueue) bool {
 	return m.key == q.name || m.key == "all" && !q.late
 }
 
-// traits returns those of outages.yaml that apply to a queue and its consumer.
+// traits describes a queue and its consumer. "The node" is the victim. A client is "across" if either
+// it or its queue is on that node, but not both.
 func (p *plan) traits(q plannedQueue) []string {
 	consumes := q.acks != ""
 	return chosen(map[string]bool{"queue on the node": q.home == p.victim, "automatic acks": q.acks == "automatic",
