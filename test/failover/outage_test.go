@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node/config"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -129,7 +131,8 @@ func TestShortOutageLosesNothing(t *testing.T) {
 
 func TestShortOutageInAllProtocols(t *testing.T) {
 	withOutage(t, func(o outage) {
-		ctx := o.Context()
+		ctx, cancel := context.WithTimeout(o.Context(), time.Minute)
+		defer cancel()
 		o.durable(o.far, "far", "classic")
 		o.durable(o.far, "stomp", "classic")
 		o.durable(o.near, "near", "classic")
@@ -240,11 +243,19 @@ func TestShovelLeavesASilentNode(t *testing.T) {
 		o.durable(o.far, "from", "quorum")
 		o.durable(o.near, "to", "classic")
 		time.Sleep(time.Second)
-		must(o.far.Broker().PutParameter(o.Context(), meta.Parameter{VHost: "/", Component: "shovel", Name: "s",
-			Value: []byte(`{"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://", "dest-queue": "to"}`)}))
+		must(o.far.Admin().PutParameter(o.Context(), &adminv1.PutParameterRequest{Parameter: &adminv1.Parameter{Vhost: "/", Component: "shovel", Name: "s",
+			Value: `{"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://", "dest-queue": "to"}`}}))
 		ch := o.channel(o.near)
 		deliveries := autoAck(ch, "to")
-		moved := func() bool { sendTo(ch, "from", "x"); return (<-deliveries).Body != nil }
+		moved := func() bool {
+			sendTo(ch, "from", "x")
+			select {
+			case _, ok := <-deliveries:
+				return ok
+			case <-time.After(20 * time.Second):
+				return false
+			}
+		}
 		o.takes("a message before the outage", 0, 5*time.Second, moved)
 		time.Sleep(time.Second)
 		o.c.Isolate(o.far)
