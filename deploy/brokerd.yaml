@@ -373,7 +373,7 @@ queue:
 quorum:
 ## Number of nodes that have a copy of a new quorum queue or stream that does not say it by x-quorum-initial-group-size or x-initial-cluster-size. If there are fewer nodes, all have one.
 #  group_size: 3
-## How long a message for a quorum queue or stream waits while no majority of its nodes can be reached, until its publisher gets a nack. The commit of a transaction waits as long, and fails then.
+## How long a message for a quorum queue or stream waits while no majority of its nodes can be reached, until its publisher gets a nack. The commit of a transaction waits as long, and fails then. Unless this is set, both wait for cluster.silence_timeout while a node is silent.
 #  publish_timeout: 30s
 ## How long a node with copies of quorum queues or streams cannot be reached until another one gets them, if there is one.
 #  replace_after: 10m
@@ -422,8 +422,10 @@ cluster:
 #  slow_margin: 10ms
 ## How long a node with an empty data directory and cluster.secret or cluster.tls, but without cluster.join and cluster.initial, waits before it founds a cluster. If a cluster looks for a member at its address meanwhile, it joins that instead.
 #  founding_wait: 2s
-## Time after which a node that cannot be reached counts as down: its exclusive and transient queues are deleted. Until then clients that declare or consume its queues wait for it. It runs from when the node's process has ended, or from when nothing was heard of the node for five seconds, if it hangs or is cut off.
+## Time after which a node that cannot be reached counts as down: its exclusive and transient queues are deleted. Until then clients that declare or consume its queues wait for it. It runs from when the node's process has ended, or from when nothing was heard of the node for five seconds, if it hangs or is cut off. See also cluster.silence_timeout.
 #  node_timeout: 5s
+## How long a node that hangs or is cut off is awaited, unless its process is known to have ended. It keeps its queues, their consumers stay, and publishes to them are held. Quorum queues and shovels fail over regardless. Set the same on all nodes.
+#  silence_timeout: 1m
 ## How long a client's request for a durable classic queue waits if the queue's node has crashed or is cut off. It then gets 404. A request waits as long for a quorum queue or stream whose members all run but have no leader yet.
 #  queue_wait: 1m
 ## Time a topology change (a declare, a bind) may take before the client gets an error.
