@@ -148,7 +148,9 @@ func TestLongCutEndsReliableSubscribers(t *testing.T) {
 
 func TestAwaitedNodeMissesNothingThatFits(t *testing.T) {
 	withRig(t, func(r *rig) {
-		r.a.opts.Awaits, r.a.dispatcher.ceiling = r.a.opts.Silent, 6*keptOverhead
+		for _, n := range r.nodes {
+			n.opts.Awaits, n.dispatcher.ceiling = n.opts.Silent, 6*keptOverhead
+		}
 		c := r.b.subscribe(true, "t")
 		cut := func(bodies ...string) {
 			r.isolate("b")
