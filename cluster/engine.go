@@ -106,6 +106,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.DeadLetter = func(l *queue.DeadLetterBatch) { b.deadLetter(e, l) }
 	o.StoresNotes = func() bool { return b.Adopted(upgrade.StoredAnnotations) }
 	o.Outdated, o.InOutage = b.cluster.Outdated, b.cluster.InOutage
+	o.Tenant, o.Shares = q.VHost, func() bool { return b.Adopted(upgrade.MemoryShares) }
 	o.WhenReachable = b.sender.WhenReachable
 	if q.Durable && !q.Exclusive { // any other queue may end before there is room, and lose what waits
 		o.Disks = b.sender

@@ -38,6 +38,8 @@ type Consumer struct {
 	Forbidden error
 	binding   *cluster.BindingSpec // see Subscription
 	started   bool                 // the queue has attached it; guarded by del.mu
+	inLine    bool                 // guarded by outputLine.mu
+	unlisted  atomic.Bool          // it has left del.consumers
 
 	// Message counts for status reports, guarded by del.mu.
 	delivered, unacked uint64
@@ -48,9 +50,8 @@ type Consumer struct {
 func (c *Consumer) Wake() { c.handle.Wake(&c.Consumer) }
 
 // Reserve implements queue.Receiver.
-func (c *Consumer) Reserve(_ *queue.Consumer, n int) int {
-	out := c.del.c.Out
-	if out.Broken() || !out.Admit(c) {
+func (c *Consumer) Reserve(from *queue.Consumer, n int) int {
+	if c.del.c.Out.Broken() || !c.admit(from) {
 		return 0 // a NoAck delivery to a broken connection would be lost
 	}
 	if c.Gate != nil {
@@ -395,9 +396,9 @@ func (d *Deliveries) Get(name string, noAck bool, send func(m Delivery, remainin
 	if d.c.Access.IsStream(h.ID()) {
 		return false, wire.Errorf(wire.NotImplemented, "basic.get not supported by stream queues queue '%s' in vhost '%s'", name, d.c.VHost)
 	}
-	p, remaining, ok, err := h.Get(noAck)
+	p, remaining, ok, err := d.c.get(h, name, noAck)
 	if err != nil {
-		return false, d.c.Cluster.QueueError(err, name)
+		return false, err
 	}
 	stats := d.statsOfGet(h)
 	if !ok {

@@ -99,6 +99,7 @@ func (c *Consumer) report(key string) {
 func (d *Deliveries) unlist(tag string) {
 	if c := d.consumers[tag]; c != nil {
 		delete(d.consumers, tag)
+		c.unlisted.Store(true)
 		c.report("consumer.deleted")
 	}
 }

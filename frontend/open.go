@@ -105,6 +105,9 @@ func (c *Conn) Open(vhost string) error {
 	}
 	access.AuditAs(c)
 	c.Cluster, c.Access, c.VHost = access, access, vhost
+	if c.Socket != nil { // a link bounds its own memory
+		c.Out.CountIn(&c.opts.Budget.Output, vhost, &c.srv.output)
+	}
 	c.Log.Debug("connection open", "user", c.UserName(), "vhost", vhost, "name", c.Name)
 	return nil
 }

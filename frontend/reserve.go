@@ -19,7 +19,12 @@ func (d debtor) Describe() string {
 	return "connection '" + d.title() + "' of user '" + d.user.Name + "'"
 }
 
-func (d debtor) Owner() string { return d.user.Key() }
+func (d debtor) Owner() string {
+	if d.user == nil {
+		return ""
+	}
+	return d.VHost + "\x00" + d.user.Key()
+}
 
 func (d debtor) Excused() bool {
 	return d.Alarmed() || d.committing.Load() > 0 || d.paused.Load() > 0 && !d.Out.Crowded()

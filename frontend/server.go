@@ -40,6 +40,7 @@ type Server struct {
 
 	piles     piles
 	roomGates roomGates
+	output    outputLine
 
 	timeouts timeoutLog
 	reviews  atomic.Int32 // calls of ReviewAckLimits that are not served yet

@@ -115,12 +115,12 @@ func (r *streamReader) release(n int) (wake bool) {
 func (r *streamReader) limited() bool { return !r.c.NoAck && r.c.Prefetch > 0 }
 
 // Reserve implements queue.Receiver.
-func (r *streamReader) Reserve(_ *queue.Consumer, n int) int {
+func (r *streamReader) Reserve(from *queue.Consumer, n int) int {
 	if r.chunks != nil && r.chunks.Load() <= 0 {
 		return 0
 	}
 	if !r.limited() {
-		return r.c.Reserve(nil, n)
+		return r.c.Reserve(from, n)
 	}
 	r.mu.Lock()
 	room := min(n, r.c.Prefetch-r.used)
@@ -130,7 +130,7 @@ func (r *streamReader) Reserve(_ *queue.Consumer, n int) int {
 	if room <= 0 {
 		return 0
 	}
-	granted := r.c.Reserve(nil, room)
+	granted := r.c.Reserve(from, room)
 	if granted < room {
 		r.release(room - granted) // the Consumer wakes the stream
 	}

@@ -45,19 +45,23 @@ func (n *Node) watchResources() {
 	defer tick.Stop()
 	var memory, disk bool
 	var tidy tidier
+	var room headroom
 	var collectAt time.Time
 	raised := ""
 	for tasks.Await(tick.C(), n.stopWatch) {
-		n.memory.Trim()
-		// A blocked node allocates too little to start a collection, so garbage would keep the alarm on.
-		if began := time.Now(); memory && began.After(collectAt) && n.cfg.Machine.Simulator == nil && n.live.Load().Memory.Watermark() > 0 {
+		n.divideMemory(&room)
+		// Garbage must not raise the alarm, or keep it on: a blocked node allocates too little to start
+		// a collection.
+		cfg, used := n.live.Load(), n.memoryUsed()
+		mark := cfg.Memory.Watermark()
+		if began := time.Now(); (memory || used > mark) && began.After(collectAt) && n.cfg.Machine.Simulator == nil && mark > 0 {
 			debug.FreeOSMemory()
 			collectAt = began.Add(max(time.Second, 5*time.Since(began)))
+			used = n.memoryUsed()
 		}
 		n.shortages.Store(&shortages{memory, disk})
-		cfg, used := n.live.Load(), n.memoryUsed()
 		tidy.look(time.Now(), used, n.memory.Resident())
-		memory = short(memory, cfg.Memory.Watermark()-used, cfg.Memory.Watermark())
+		memory = short(memory, mark-used, mark)
 		free, enough := n.store.FreeBytes(), n.diskLimit()
 		disk = short(disk, free-enough, enough)
 		var names []string

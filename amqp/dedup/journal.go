@@ -17,7 +17,7 @@ const (
 	fewEntries  = 64
 	manyEntries = 4096
 	// fewRecords and manyRecords are the numbers of records below fewEntries and manyEntries that
-	// trigger a merge.
+	// trigger a merge. So do manyEntries in small records, because those stay in memory.
 	fewRecords  = 64
 	manyRecords = 128
 )
@@ -70,7 +70,7 @@ type Journal struct {
 type record struct {
 	desc  block.Desc
 	last  uint64 // highest number of its entries
-	value []byte // nil once it has become too large to be merged
+	value []byte // nil once it cannot be merged any more
 }
 
 func (r *record) entries() int { return int(r.desc.Size) / EntryLen }
@@ -102,15 +102,15 @@ func NewJournal(id uint64, w *Window, states []block.State, now int64) *Journal 
 		if w.expired(e.Time, now) {
 			continue
 		}
-		if n, again := w.numbers[e.Key]; again { // it was forgotten, or too old, in between
-			w.entries[n-w.base].Key = Key{}
-		}
 		r := &j.records[e.from]
 		r.last = max(r.last, w.Add(e.Key, e.Time))
 	}
 	slices.SortStableFunc(j.records, func(a, b record) int {
 		return cmp.Compare(a.last, b.last)
 	})
+	for i := range j.below(manyEntries, 0) {
+		j.records[i].value = nil
+	}
 	return j
 }
 
@@ -133,19 +133,24 @@ func (j *Journal) Stored(d block.Desc, entries []byte, last uint64, w *Window) *
 	r := record{desc: d, last: last}
 	if r.entries() < manyEntries {
 		r.value = entries
+	} else {
+		for i := j.below(manyEntries, 0); i < len(j.records); i++ {
+			j.records[i].value = nil // only trailing records are merged
+		}
 	}
 	j.records = append(j.records, r)
-	return j.tidy(w.Oldest())
+	return j.Tidy(w)
 }
 
-// tidy deletes the records whose entries have all left the window, and merges small ones.
-func (j *Journal) tidy(oldest uint64) *block.Op {
-	gone := 0
+// Tidy returns the op of Stored. It deletes the records whose entries have all left w, and merges
+// small ones.
+func (j *Journal) Tidy(w *Window) *block.Op {
+	gone, oldest := 0, w.Oldest()
 	for gone < len(j.records) && j.records[gone].last < oldest {
 		gone++
 	}
 	from, to := j.mergeable(gone)
-	if gone < fewRecords && gone*2 < len(j.records) && from == to {
+	if gone < fewRecords && gone*2 < max(len(j.records), 1) && from == to {
 		return nil
 	}
 	op := &block.Op{Kind: block.OpState, Queue: j.id, Lazy: true}
@@ -176,12 +181,13 @@ func (j *Journal) mergeable(gone int) (from, to int) {
 	if from = j.below(fewEntries, gone); n-from >= fewRecords {
 		return from, n
 	}
-	if from = j.below(manyEntries, gone); n-from < manyRecords {
-		return 0, 0
-	}
+	from = j.below(manyEntries, gone)
 	sum := 0
 	for to = from; to < n && sum < manyEntries; to++ {
 		sum += j.records[to].entries()
+	}
+	if sum < manyEntries && n-from < manyRecords {
+		return 0, 0
 	}
 	return from, to
 }
@@ -189,7 +195,7 @@ func (j *Journal) mergeable(gone int) (from, to int) {
 // below returns the start of the trailing records that have fewer than limit entries.
 func (j *Journal) below(limit, gone int) int {
 	i := len(j.records)
-	for i > gone && j.records[i-1].entries() < limit {
+	for i > gone && j.records[i-1].entries() < limit && j.records[i-1].value != nil {
 		i--
 	}
 	return i

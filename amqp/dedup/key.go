@@ -9,8 +9,7 @@ import (
 
 // Bounds of a window.
 const (
-	// DefaultSize is the default number of messages to remember. A window grows on demand, by at
-	// most about 130 bytes for each.
+	// DefaultSize is the default number of messages to remember. A window grows on demand.
 	DefaultSize = 100_000
 	// MaxSize bounds the number of messages to remember.
 	MaxSize = 10_000_000

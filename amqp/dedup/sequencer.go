@@ -5,6 +5,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/share"
 )
 
 // Sequencer detects the duplicates published to an exchange. It is safe for concurrent use.
@@ -52,6 +53,33 @@ func (g *Sequencer) SettledKeys() [][]byte {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.window.keysBut(g.holders)
+}
+
+// Charge is [Window.Charge].
+func (g *Sequencer) Charge(h share.Holding, perKey int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.window.Charge(h, perKey)
+}
+
+// HasRoom is [Window.HasRoom].
+func (g *Sequencer) HasRoom(n int) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.window.HasRoom(n, clock.Now())
+}
+
+// Expire is [Window.Expire], and deletes the stored keys too.
+func (g *Sequencer) Expire() {
+	var op *block.Op
+	g.mu.Lock()
+	if g.window.Expire(clock.Now()) && g.log != nil && !g.ended {
+		op = g.journal.Tidy(g.window)
+	}
+	g.mu.Unlock()
+	if op != nil {
+		g.log.Submit(op)
+	}
 }
 
 // End stops logging, because the exchange was deleted or its sequencer has moved to another node.

@@ -1,17 +1,16 @@
 package dedup
 
+import "github.com/brokerd/brokerd/internal/share"
+
 // Window holds the most recent keys. Times are Unix milliseconds and should not decrease. It is not
 // safe for concurrent use.
 type Window struct {
 	size    int
 	ttl     int64
 	held    func(place int64) bool // nil unless created by NewHeldWindow
-	numbers map[Key]uint64         // number of each key's current entry
-	// entries[i] has the number base+i. Entries before off are evicted, and entries that numbers
-	// does not refer to are obsolete.
-	entries []Entry
-	off     int
-	base    uint64
+	ring    ring
+	holding share.Holding
+	perKey  int // bytes
 }
 
 // Entry is a key and its arrival time.
@@ -29,7 +28,7 @@ func NewWindow(o Options) *Window {
 	if size <= 0 {
 		size = DefaultSize
 	}
-	return &Window{size: min(size, MaxSize), ttl: o.TTL, numbers: make(map[Key]uint64), base: 1} // number 0 is before all
+	return &Window{size: min(size, MaxSize), ttl: o.TTL, ring: ring{first: 1, next: 1}} // number 0 is before all
 }
 
 // NewHeldWindow returns an empty window that remembers a key only while held reports its message as
@@ -43,56 +42,88 @@ func NewHeldWindow(o Options, held func(place int64) bool) *Window {
 
 // Place sets the queue position of the message with key k.
 func (w *Window) Place(k Key, place int64) {
-	if n, ok := w.numbers[k]; ok {
-		w.entries[n-w.base].Time = place
+	if s := w.ring.find(k); s != nil {
+		s.setTime(place)
 	}
 }
 
 // Known tells whether k is in the window at the time now.
 func (w *Window) Known(k Key, now int64) bool {
-	n, ok := w.numbers[k]
-	return ok && !w.expired(w.entries[n-w.base].Time, now)
+	s := w.ring.find(k)
+	return s != nil && !w.expired(s.entry().Time, now)
 }
 
 // Add puts k, which is not known, into the window and returns the number of its entry. Numbers
 // increase.
 func (w *Window) Add(k Key, now int64) uint64 {
-	n := w.base + uint64(len(w.entries))
-	w.entries = append(w.entries, Entry{k, now})
-	w.numbers[k] = n
-	for w.off < len(w.entries) && (len(w.entries)-w.off > w.size || w.expired(w.entries[w.off].Time, now)) {
-		first := w.entries[w.off].Key
-		if w.numbers[first] == w.base+uint64(w.off) {
-			delete(w.numbers, first)
-		}
-		w.off++
+	r := &w.ring
+	if w.evict(now); r.len() == w.size {
+		r.pop()
+	} else if r.len() == len(r.slots) {
+		w.resize(w.grown(len(r.slots)))
 	}
-	if w.off > 1024 && w.off > len(w.entries)/2 {
-		kept := copy(w.entries, w.entries[w.off:])
-		w.entries = w.entries[:kept]
-		w.base += uint64(w.off)
-		w.off = 0
+	r.push(Entry{k, now})
+	return r.next - 1
+}
+
+func (w *Window) evict(now int64) {
+	for r := &w.ring; r.len() > 0 && w.expired(r.at(r.first).entry().Time, now); {
+		r.pop()
 	}
-	return n
+}
+
+// Expire evicts the oldest keys as far as they have expired, and frees memory that is mostly unused.
+// It reports whether there were any.
+func (w *Window) Expire(now int64) bool {
+	r, first := &w.ring, w.ring.first
+	if w.evict(now); r.len() < len(r.slots)/2 {
+		w.resize(r.len() * 5 / 4)
+	}
+	return r.first != first
+}
+
+func (w *Window) grown(slots int) int { return min(slots+slots/2+16, w.size) }
+
+func (w *Window) resize(slots int) {
+	w.ring.resize(slots)
+	w.holding.Set(int64(slots) * int64(w.perKey))
+}
+
+// Charge moves the window's memory to h, at perKey bytes for each key that it has room for.
+func (w *Window) Charge(h share.Holding, perKey int) {
+	w.holding.Set(0)
+	w.holding, w.perKey = h, perKey
+	w.holding.Set(int64(len(w.ring.slots)) * int64(perKey))
+}
+
+// HasRoom reports whether n more keys keep the tenant of Charge within its share.
+func (w *Window) HasRoom(n int, now int64) bool {
+	w.evict(now)
+	has := len(w.ring.slots)
+	need := has
+	for need < min(w.ring.len()+n, w.size) {
+		need = w.grown(need)
+	}
+	return need == has || w.holding.Fits(int64(need-has/2)*int64(w.perKey)) // the old slots stay for a moment
 }
 
 // Each calls visit for all keys, in the order in which they were added. Some may be too old.
 func (w *Window) Each(visit func(Entry)) {
-	for i := w.off; i < len(w.entries); i++ {
-		if n, ok := w.numbers[w.entries[i].Key]; ok && n == w.base+uint64(i) {
-			visit(w.entries[i])
+	for n := w.ring.first; n < w.ring.next; n++ {
+		if e := w.ring.at(n).entry(); e.Key != (Key{}) {
+			visit(e)
 		}
 	}
 }
 
 // Forget removes k, for example because its message was refused.
-func (w *Window) Forget(k Key) { delete(w.numbers, k) }
+func (w *Window) Forget(k Key) { w.ring.forget(k) }
 
 // Oldest returns the least number that an entry in the window can have.
-func (w *Window) Oldest() uint64 { return w.base + uint64(w.off) }
+func (w *Window) Oldest() uint64 { return w.ring.first }
 
 // Len returns the number of keys, including expired ones that are not evicted yet.
-func (w *Window) Len() int { return len(w.numbers) }
+func (w *Window) Len() int { return w.ring.keys }
 
 // expired reports whether an entry is too old, or its message has left the queue.
 func (w *Window) expired(added, now int64) bool {

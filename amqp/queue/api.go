@@ -315,6 +315,7 @@ type Consumer struct {
 	// Lost is set before Cancel if the consumer's node is unreachable. Such a consumer may return.
 	Lost atomic.Bool
 
+	large    atomic.Bool              // see ExpectLarge
 	activity atomic.Uint32            // see Activity
 	via      atomic.Pointer[Consumer] // see AttachedAs
 	failure  atomic.Pointer[error]    // see Fail

@@ -157,7 +157,7 @@ func (d *deduplicator) filter(q *Queue, p *Publication, now int64, remember bool
 			break
 		}
 		pos += n
-		k, ok := d.keyOf(&rec)
+		k, ok := keyOf(&d.opts, &rec)
 		known := ok && d.window.Known(k, now)
 		if known && (d.restoring || rec.Flags&block.Resent != 0) {
 			d.window.Forget(k) // the last message with a key counts
@@ -222,12 +222,12 @@ func (d *deduplicator) filter(q *Queue, p *Publication, now int64, remember bool
 	return kept.Count > 0
 }
 
-func (d *deduplicator) keyOf(rec *block.Record) (k dedup.Key, ok bool) {
+func keyOf(o *dedup.Options, rec *block.Record) (k dedup.Key, ok bool) {
 	var view wire.PropertyView
 	if err := wire.ScanProperties(rec.Properties, &view); err != nil {
 		return k, false // such a message is never a duplicate
 	}
-	return d.opts.KeyOf(&view)
+	return o.KeyOf(&view)
 }
 
 // repeated delays the confirm of record i of p until the original with the key k is stored.

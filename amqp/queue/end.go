@@ -163,6 +163,7 @@ func (q *Queue) forgetMessages() {
 	for i := range q.pager.held {
 		q.pager.held[i].done(nil)
 	}
+	q.releaseShares()
 	q.pager.held, q.groups = nil, nil
 	q.pager.account(-q.pager.resident)
 	for i, l := range q.backlog.subqueues {
@@ -177,7 +178,9 @@ func (q *Queue) forgetMessages() {
 		q.expiry.alarm.Stop()
 	}
 	q.idle.restart()
-	q.pager.mem.queues.Delete(q)
+	if _, listed := q.pager.mem.queues.LoadAndDelete(q); listed {
+		q.pager.mem.count.Add(-1)
+	}
 }
 
 // Stop ends the engine gracefully and leaves its messages in the log. It submits pending

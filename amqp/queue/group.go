@@ -5,6 +5,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/internal/share"
 )
 
 // groups is the index that a queue with Settings.Groups delivers from. The runner owns it.
@@ -39,7 +40,9 @@ type groups struct {
 	charged   int64 // the part of pager.resident that stands for the index
 	steps     int   // messages that this round has passed without delivering them
 	streak    int   // deliveries since consumers last had to wait for groups, see available
-	woken     bool  // another round is on its way
+	holding   share.Holding
+	polling   bool // the timer for sharePoll is running
+	woken     bool // another round is on its way
 }
 
 // group is the state of one key.
@@ -79,8 +82,12 @@ const (
 
 const (
 	maxSpareGroups = 2048
-	// MinIndexLimit is the bytes that the index of groups may use however small Memory.PerQueue is.
-	MinIndexLimit = 1 << 20
+	// MinIndexLimit is the bytes that the index of groups may use whatever its tenant holds.
+	MinIndexLimit = 16 << 10
+	// minQueueIndex is the bytes that it may use however small Memory.PerQueue is.
+	minQueueIndex = 1 << 20
+	// sharePoll is the interval at which a queue looks whether others have made room for its index.
+	sharePoll = 250 * time.Millisecond
 )
 
 // regroup applies Settings.Groups.
@@ -95,13 +102,14 @@ func (q *Queue) regroup() {
 			b.warm = false
 		}
 		q.pager.account(-old.charged)
+		old.holding.Set(0)
 		q.pager.trim()
 	}
 	if to == nil {
 		return
 	}
 	gs := &groups{Grouping: *to, q: q, keys: newKeyReader(to.By), cursors: make([]cursor, len(q.backlog.subqueues)),
-		owed: map[audience]*laneHeap{}}
+		owed: map[audience]*laneHeap{}, holding: share.Holding{Pool: &q.pager.mem.groups, Tenant: q.opts.Tenant}}
 	q.groups, q.backlog.claimed = gs, true
 	gs.acks.unknown = q.totals[msgstat.Delivered]+q.totals[msgstat.Got] > 0
 	for number, l := range q.backlog.subqueues {
@@ -139,7 +147,24 @@ func (gs *groups) size() int64 {
 }
 
 // full reports whether the cursors must wait until settlements have made the index smaller.
-func (gs *groups) full() bool { return gs.size() >= max(gs.q.pager.mem.PerQueue/2, MinIndexLimit) }
+func (gs *groups) full() bool {
+	return gs.size() >= max(gs.q.pager.mem.PerQueue/2, minQueueIndex) || gs.overShare()
+}
+
+// overShare reports whether the index must not grow because of all that its tenant holds. It then
+// arranges for another round, since the queues that make room do not wake this one.
+func (gs *groups) overShare() bool {
+	size := gs.size()
+	over := size >= MinIndexLimit && !gs.holding.Fits(size-gs.charged&^(shareStep-1)) && gs.q.heedsShares()
+	if over && !gs.polling {
+		gs.polling = true
+		gs.q.after(sharePoll, func() { gs.polling = false })
+	}
+	return over
+}
+
+// shareStep is the unit in which an index is charged to its tenant, in bytes.
+const shareStep = 4 << 10
 
 // add makes an unknown group known.
 func (gs *groups) add(id groupID) (g *group) {
@@ -297,6 +322,7 @@ func (gs *groups) endRound() {
 	if size := gs.size(); size != gs.charged {
 		q.pager.account(size - gs.charged)
 		gs.charged = size
+		gs.holding.Set(size &^ (shareStep - 1))
 	}
 }
 

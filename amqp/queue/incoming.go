@@ -329,6 +329,7 @@ func (q *Queue) placeIncoming(from *incomingBlock) {
 		s.log = &ackedBitmap{acked: b.acked.slice(0, b.count)}
 	}
 	b.subqueue.idx.push(b)
+	q.pager.countLarge(b, 1)
 	q.expiry.watch(b, d.MinDeadline)
 	for _, w := range waiting {
 		q.retries.restore(b, w)

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,7 +19,8 @@ type pager struct {
 	spilling int         // spills in flight
 	pinned   bool        // enforce is dropping messages; disables pageOut
 	unpaged  []*memBlock // blocks to page out when timingWheel.expireDue ends
-	scratch  []byte      // for pack
+	large    int         // live blocks above largeMessage
+	shedding
 
 	loaded int // number of loads started
 	// ending tells the loading goroutines to skip their remaining jobs. loads counts those
@@ -33,6 +35,9 @@ const (
 	aheadBytes  = 1 << 20
 	// maxSpills bounds the spills in flight.
 	maxSpills = 32
+	// maxReading bounds the bytes that a node has begun to read and no runner has received. A block
+	// counts for at most a third.
+	maxReading = 12 << 20
 )
 
 // pageOut reduces the memory of b if the queue is over its share. It frees a stored block. It packs
@@ -46,7 +51,7 @@ func (pg *pager) pageOut(b *memBlock) {
 	if !b.sealed || b.dead || b.inMemory() == 0 || pg.pinned {
 		return
 	}
-	stored, unstored := pg.mem.share()
+	stored, unstored := pg.share()
 	if q.groups != nil {
 		stored, unstored = q.groups.share(b, stored, unstored)
 	}
@@ -72,6 +77,14 @@ func (pg *pager) pageOut(b *memBlock) {
 	}
 }
 
+// share is Memory.share for this queue.
+func (pg *pager) share() (stored, unstored int64) {
+	if pg.forced {
+		return pg.mem.least(), pg.mem.least()
+	}
+	return pg.mem.share()
+}
+
 // packable reports whether b is a fresh, unstored block that packing is likely to shrink by at
 // least a quarter.
 func (b *memBlock) packable() bool {
@@ -80,9 +93,10 @@ func (b *memBlock) packable() bool {
 
 // pack compacts the records of b in memory.
 func (pg *pager) pack(b *memBlock) {
-	pg.scratch = block.Pack(pg.scratch[:0], b.buf)
-	if len(pg.scratch) < b.size*3/4 {
-		b.packed = slices.Clone(pg.scratch)
+	scratch := block.Pack(block.GetArena(block.TargetLen), b.buf)
+	defer block.PutArena(scratch)
+	if len(scratch) < b.size*3/4 {
+		b.packed = slices.Clone(scratch)
 		b.buf = nil
 		pg.account(int64(len(b.packed) - b.size))
 	}
@@ -90,6 +104,9 @@ func (pg *pager) pack(b *memBlock) {
 
 // near reports whether b is the block of the next fresh message or among those read ahead.
 func (l *subqueue) near(b *memBlock) bool {
+	if l.q.pager.forced {
+		return false
+	}
 	if l.q.opts.Delays {
 		return l.q.wheel.near(b)
 	}
@@ -101,6 +118,9 @@ func (l *subqueue) near(b *memBlock) bool {
 	}
 	if b.end() <= l.curOff {
 		return !l.requeued.empty() && l.requeued[0].First >= b.base && l.requeued[0].First < b.end()
+	}
+	if l.cur == nil && !l.q.pager.mem.mayReadAhead(0) { // nobody reads
+		return false
 	}
 	d := l.idx.find(b.base) - l.idx.find(l.curOff)
 	return d >= 0 && d < aheadBlocks && b.size < aheadBytes/2
@@ -124,7 +144,7 @@ func (pg *pager) spillOut(b *memBlock) {
 func (pg *pager) trim() {
 	for _, l := range pg.q.backlog.subqueues {
 		for i := l.idx.len() - 1; i >= 0; i-- {
-			if stored, _ := pg.mem.share(); pg.resident <= stored {
+			if stored, _ := pg.share(); pg.resident <= stored {
 				return
 			}
 			pg.pageOut(l.idx.at(i))
@@ -140,7 +160,9 @@ func (l *subqueue) readAhead(b *memBlock) {
 	i := l.idx.find(b.base)
 	for j := i; j < min(i+aheadBlocks/2, l.idx.len()); j++ {
 		if n := l.idx.at(j); n.missing() {
-			l.startLoad(n, aheadBlocks)
+			if l.q.pager.mem.mayReadAhead(n.size) {
+				l.startLoad(n, aheadBlocks)
+			}
 			return
 		}
 	}
@@ -164,10 +186,14 @@ func (l *subqueue) startLoad(b *memBlock, n int) {
 		if !n.missing() || n != b && n.end() <= l.curOff { // delivered and not settled: the runner does not need it
 			continue
 		}
+		if len(jobs) > 0 && !l.q.pager.mem.mayReadAhead(bytes+n.size) {
+			break
+		}
 		jobs = append(jobs, newLoadJob(n))
 		bytes += n.size
 	}
 	l.loading = true
+	l.q.pager.mem.loading.Add(int64(bytes))
 	l.q.pager.loaded++
 	l.q.pager.loads.Add(1)
 	go l.q.pager.loadAll(jobs)
@@ -178,21 +204,31 @@ func (pg *pager) loadAll(jobs []*loadJob) {
 	q := pg.q
 	defer pg.loads.Done()
 	for i, j := range jobs {
+		size := j.size
+		_ = pg.mem.reads.Acquire(context.Background(), readWeight(size)) // only a context can fail it
 		if !pg.ending.Load() {
 			j.run(q.opts.Log, q.opts.LogID)
 		}
+		j.size = size // an error resets j
 		j.last = i == len(jobs)-1 || j.err != nil
 		q.post(&item{loaded: j})
 		if j.last {
+			for _, skipped := range jobs[i+1:] {
+				pg.mem.loading.Add(-int64(skipped.size))
+			}
 			return
 		}
 	}
 }
 
+func readWeight(size int) int64 { return int64(min(max(size, block.TargetLen), maxReading/3)) }
+
 func (pg *pager) blockLoaded(j *loadJob) {
 	q := pg.q
 	b := j.blk
 	l := b.subqueue
+	pg.mem.loading.Add(-int64(j.size))
+	pg.mem.reads.Release(readWeight(j.size))
 	if q.ended() {
 		l.loading = false
 		return
@@ -214,7 +250,7 @@ func (pg *pager) blockLoaded(j *loadJob) {
 	}
 	if b.buf != nil {
 		pg.account(int64(b.size - len(b.packed)))
-		b.packed = nil
+		b.packed, pg.last = nil, b
 		if b.overdue != nil {
 			q.expiry.deadlines.set(b, 1) // check before the next delivery
 		}

@@ -45,10 +45,12 @@ func (q *Queue) publish(p *Publication) {
 	case p.Origin != nil && !q.origins.takeOnce(p):
 		return
 	}
-	if q.deduplicator != nil && q.refuses(p) && !q.deduplicator.filter(q, p, q.deduplicator.now(), false) {
+	d := q.deduplicator
+	crowded := d != nil && !d.restoring && !d.window.HasRoom(b.Count, d.now())
+	if d != nil && (crowded || q.refuses(p)) && !d.filter(q, p, d.now(), false) {
 		return // duplicates need no room; keys are remembered only in accept
 	}
-	if barred := q.barred(p); barred || q.refuses(p) && q.backlog.full(b.Count, b.Bodies) && !q.has(p) {
+	if barred := q.barred(p) || crowded && q.refusesKeys(p); barred || q.refuses(p) && q.backlog.full(b.Count, b.Bodies) && !q.has(p) {
 		if !barred {
 			q.waits.refused.Store(q.opts.Now())
 		}

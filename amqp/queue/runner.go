@@ -207,6 +207,7 @@ func (q *Queue) afterBatch() {
 	if q.room != nil {
 		q.serveRoom()
 	}
+	q.pager.endRound()
 	q.log.flushReturnedSoon()
 	q.log.flushDeletes()
 	q.pager.releaseHeld()

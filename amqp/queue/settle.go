@@ -272,6 +272,7 @@ func (q *Queue) release(b *memBlock) {
 		q.log.discard(s, !s.cancel())
 	}
 	q.log.dropSpill(b)
+	q.pager.countLarge(b, -1)
 	q.pager.account(-int64(b.inMemory() + rearCost*len(b.places)))
 	b.forget()
 	b.segs, b.open, b.spill, b.acked, b.redelivered, b.failures = nil, nil, nil, nil, nil, nil

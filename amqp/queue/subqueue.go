@@ -145,6 +145,7 @@ func (l *subqueue) place(b *block.Block) (blk *memBlock, first uint32, pos int) 
 	blk.bodies += b.Bodies
 	blk.persistent += uint32(b.Persistent)
 	l.next = blk.end()
+	l.q.pager.countLarge(blk, 1)
 	return blk, first, pos
 }
 

@@ -17,6 +17,8 @@ import (
 const (
 	// holdTime is how long a reader keeps its blocks in memory while its receiver has no room.
 	holdTime = time.Second
+	// A message above 1/heldShare of the memory budget is not kept, but read again.
+	heldShare = 256
 	// retryPause follows a read that has failed.
 	retryPause = 200 * time.Millisecond
 )
@@ -256,12 +258,13 @@ func (r *reader) flush() {
 func (r *reader) deliver(p queue.Piece) (taken int) {
 	s := r.s
 	for p.Count > 0 {
-		if r.blocked {
+		if r.blocked && int64(p.Bytes) <= max(s.opts.Cache.memory.Budget()/heldShare, loadLen) {
 			r.wait(nil, holdTime)
 		}
 		if r.blocked || r.ctx.Err() != nil || r.halted() || p.First < s.first.Load() || block.ArrivedOf(p.Records) < s.horizon() {
 			break
 		}
+		r.c.Expect(p)
 		n := r.c.Receiver.Reserve(r.c, p.Count)
 		if r.blocked = n < p.Count; n == 0 {
 			continue

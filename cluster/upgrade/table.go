@@ -31,6 +31,7 @@ const (
 	RecordShares
 	ParkedQuota
 	MetadataTail
+	MemoryShares
 	FrozenRestores
 	RabbitKeys
 	ProtectedUsers
@@ -95,6 +96,8 @@ var table = [...]Row{
 		Summary: "What a link parks counts for the `max-stored-bytes` of its virtual host, and is deleted with it."},
 	MetadataTail: {Name: "metadata-tail", Release: meta.Release05, Format: meta.FeatureLogTail,
 		Summary: "A declaration, binding or deletion takes one sync on each node instead of two."},
+	MemoryShares: {Name: "memory-shares", Release: meta.Release05,
+		Summary: "A vhost has a share of the memory for deduplication keys, blocked message groups and unread deliveries. Above it, new keys are nacked, and further groups and large deliveries wait."},
 	FrozenRestores: {Name: "frozen-restores", Release: meta.Release05, Format: meta.FeatureFreezing,
 		Summary: "Queues are frozen until their restore has finished, and an interrupted restore can be run again."},
 	RabbitKeys: {Name: "rabbitmq-keys", Release: meta.Release05,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/share"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
@@ -50,6 +51,8 @@ type Outbox struct {
 	idle    chan struct{}
 	web     *WebSocket // nil without one
 	held    []Waker    // to be woken when there is room
+	holding share.Holding
+	freed   Waker // see CountIn
 
 	broken    atomic.Bool
 	lastNanos atomic.Int64 // end of the last write, by clock.Steady
@@ -76,6 +79,18 @@ func newOutbox(nc net.Conn, limit int) *Outbox {
 	o.lastNanos.Store(clock.Steady(time.Now()))
 	return o
 }
+
+// CountIn charges the whole chunks of pending output to a tenant. It wakes freed whenever they have
+// become fewer.
+func (o *Outbox) CountIn(p *share.Pool, tenant string, freed Waker) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.holding.Set(0)
+	o.holding, o.freed = share.Holding{Pool: p, Tenant: tenant}, freed
+}
+
+// recount returns the change of what CountIn charges. mu is held.
+func (o *Outbox) recount() int64 { return o.holding.Set(int64(o.pending &^ (ChunkSize - 1))) }
 
 // Send queues a copy of b. The outbox must not be locked.
 func (o *Outbox) Send(b []byte) {

@@ -64,6 +64,7 @@ func (o *Outbox) gather() {
 
 // begin makes the caller the writer if there is something to write and no writer yet. mu is held.
 func (o *Outbox) begin() bool {
+	o.recount()
 	if o.writing || o.pending == 0 || o.stopped || o.nc == nil {
 		return false
 	}
@@ -185,6 +186,9 @@ func (o *Outbox) Release(n int) {
 	o.writes++
 	if len(o.taken) == 0 {
 		o.owed = o.fresh
+	}
+	if o.recount() < 0 {
+		defer o.freed.Wake()
 	}
 	var wake []Waker
 	if len(o.held) > 0 && o.pending <= o.limit/2 {

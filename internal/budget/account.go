@@ -7,7 +7,7 @@ import (
 
 // Client is the other end of an Account. A timer calls its methods, which must not wait for I/O.
 type Client interface {
-	// Owner names the user. After an eviction, that user's accounts go to the end of the line.
+	// Owner names the tenant. After an eviction, its accounts go to the end of the line.
 	Owner() string
 	// Describe names the client for an operator.
 	Describe() string
@@ -23,8 +23,10 @@ type Account struct {
 	client  Client
 	arrived atomic.Int64 // bytes since idle was last reset
 	total   atomic.Int64 // sum of held; changed under pool.mu
+	named   atomic.Bool  // owner is set
 
 	// pool.mu guards the rest.
+	owner   string
 	held    [InFlight]int64
 	aside   int64
 	counted int64  // its part of pool.used: total without aside
@@ -52,16 +54,35 @@ func (a *Account) Arrived(n int) { a.arrived.Add(int64(n)) }
 // TryReserve reserves n bytes unless it would have to wait.
 func (a *Account) TryReserve(u Use, n int64) bool {
 	p := a.pool
+	a.name(n)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.request(a, u, n)
+}
+
+// name asks for the owner when n more bytes take the account above the allowance for the first time.
+func (a *Account) name(n int64) {
+	p := a.pool
+	if a.named.Load() || a.Total()+n <= p.allowance {
+		return
+	}
+	owner := a.client.Owner()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if a.counted > p.allowance { // by concurrent reservations
+		p.attribute(a.owner, -a.counted)
+		p.attribute(owner, a.counted)
+	}
+	a.owner = owner
+	a.named.Store(true)
 }
 
 // Reserve waits until it has reserved n bytes, or returns false when cancel is closed. The caller
 // must bound what one account reserves in all.
 func (a *Account) Reserve(u Use, n int64, cancel <-chan struct{}) bool {
 	p := a.pool
-	w := &waiter{account: a, use: u, bytes: n, owner: a.client.Owner(), granted: make(chan struct{})}
+	a.name(n)
+	w := &waiter{account: a, use: u, bytes: n, granted: make(chan struct{})}
 	p.mu.Lock()
 	if p.request(a, u, n) {
 		p.mu.Unlock()

@@ -3,6 +3,8 @@ package budget
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/share"
 )
 
 // Use is what memory is held for.
@@ -38,8 +40,12 @@ const (
 	Patience = 5 * time.Second
 )
 
-// Budget is the memory of one node for input.
+// Budget is the memory of one node for input and output.
 type Budget struct {
+	// Output holds what clients have not read yet, by vhost.
+	Output share.Pool
+
+	spare   atomic.Int64 // see SetSpare
 	memory  atomic.Int64
 	used    [uses]atomic.Int64
 	aside   atomic.Int64 // see Account.SetAside
@@ -51,9 +57,9 @@ type Budget struct {
 // New returns the budget of a node whose memory limit is the given number of bytes.
 func New(memory int64, patience time.Duration) *Budget {
 	b := new(Budget)
-	b.memory.Store(memory)
 	b.strangers = pool{budget: b, use: Handshakes, allowance: LoginAllowance, small: 2 * LoginAllowance, patience: patience / 2}
 	b.users = pool{budget: b, use: Arriving, allowance: Allowance, small: 2 << 20, patience: patience}
+	b.SetMemory(memory)
 	return b
 }
 
@@ -63,6 +69,7 @@ func (b *Budget) Memory() int64 { return b.memory.Load() }
 // SetMemory changes the node's memory limit. Reservations above a lower one stay valid.
 func (b *Budget) SetMemory(bytes int64) {
 	b.memory.Store(bytes)
+	b.Output.Resize(bytes / 4)
 	for _, p := range []*pool{&b.strangers, &b.users} {
 		p.mu.Lock()
 		p.serve()

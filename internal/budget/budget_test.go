@@ -101,7 +101,7 @@ func TestOtherUsersWaitForOneEviction(t *testing.T) {
 			go open(b, "stops").Reserve(Arriving, 15*mib, t.Context().Done())
 		}
 		synctest.Wait()
-		if open(b, "other").Reserve(Arriving, 15*mib, nil); time.Since(begin) != Patience {
+		if open(b, "other").Reserve(Arriving, 100*mib, nil); time.Since(begin) != Patience {
 			t.Errorf("waited for %v, want %v", time.Since(begin), Patience)
 		}
 	})

@@ -21,8 +21,9 @@ type Line struct {
 // Lines returns the lines that are not empty: that of the users, and that of the handshakes.
 func (b *Budget) Lines() (lines []Line) {
 	for _, p := range []*pool{&b.users, &b.strangers} {
-		l := Line{Share: b.Share(p.use)}
+		var l Line
 		p.mu.Lock()
+		_, l.Share = p.bounds()
 		for _, w := range p.line {
 			l.Waiting = append(l.Waiting, Claim{w.account.client, w.bytes})
 		}

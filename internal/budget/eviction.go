@@ -57,6 +57,10 @@ func (p *pool) stopped(excused map[*Account]bool) (list []*Account) {
 	p.still++
 	stuck := len(p.line) > 0 && p.still >= checks
 	smallWaits := slices.ContainsFunc(p.line, func(w *waiter) bool { return w.account.counted+w.bytes <= p.small })
+	least := p.used // that the owner of a waiting account holds
+	for _, w := range p.line {
+		least = min(least, p.owners[w.account.owner])
+	}
 	for a, isExcused := range excused {
 		if len(p.line) == 0 {
 			a.turn, a.overdue = 0, false
@@ -72,7 +76,8 @@ func (p *pool) stopped(excused map[*Account]bool) (list []*Account) {
 			continue
 		}
 		a.idle = min(a.idle+1, checks)
-		if stuck && a.idle == checks && !a.evicted && (a.counted > p.small || a == p.finisher || smallWaits) {
+		inTheWay := a == p.finisher || (a.counted > p.small || smallWaits) && p.owners[a.owner] >= least
+		if stuck && a.idle == checks && !a.evicted && inTheWay {
 			a.evicted, list = true, append(list, a)
 		}
 	}
@@ -85,7 +90,7 @@ func (p *pool) demote(owners map[string]bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, w := range p.line {
-		if owners[w.owner] {
+		if owners[w.account.owner] {
 			p.newTicket(w.account)
 		}
 	}

@@ -20,6 +20,7 @@ type pool struct {
 	mu      sync.Mutex
 	used    int64
 	holders map[*Account]struct{} // those above the allowance
+	owners  map[string]int64      // the bytes of the holders
 	line    []*waiter             // by ticket
 	tickets uint64
 	// finisher may exceed the share, and is never nil while the line is not empty. It keeps that
@@ -36,7 +37,6 @@ type waiter struct {
 	account *Account
 	use     Use
 	bytes   int64
-	owner   string
 	granted chan struct{}
 }
 
@@ -58,11 +58,11 @@ func (p *pool) newTicket(a *Account) {
 // after minTurn it goes to the end of the line. A finisher does so only while all that is reserved
 // fits the share, because the next one adds its excess to that.
 func (p *pool) endTurn(a *Account, n int64) {
-	switch {
+	switch _, share := p.bounds(); {
 	case a.turn < minTurn || a.waits > 0:
 	case a != p.finisher:
 		p.newTicket(a)
-	case p.used-n <= p.budget.Share(p.use):
+	case p.used-n <= share:
 		p.finisher = nil
 		p.newTicket(a)
 	default:
@@ -72,14 +72,15 @@ func (p *pool) endTurn(a *Account, n int64) {
 
 // grant reserves n bytes if the rules allow it. first means that no older account waits.
 func (p *pool) grant(a *Account, u Use, n int64, first bool) bool {
-	share, own, all := p.budget.Share(p.use), a.counted+n, p.used+n
+	large, share := p.bounds()
+	own, all := a.counted+n, p.used+n
 	if p.finisher != nil {
 		all -= p.finisher.counted
 	}
 	switch {
 	case a.closed, a == p.finisher, own <= p.allowance:
 	case own <= p.small && all <= share:
-	case first && all <= share/2:
+	case first && all <= large, p.modest(a, n, share-all):
 	case first && p.finisher == nil:
 		p.finisher, p.finisherHad = a, max(a.counted, p.allowance)
 	default:
@@ -95,6 +96,12 @@ func (p *pool) recount(a *Account) {
 	before := a.counted
 	a.counted = max(a.Total()-a.aside, 0)
 	p.used += a.counted - before
+	if a.counted > p.allowance {
+		p.attribute(a.owner, a.counted)
+	}
+	if before > p.allowance {
+		p.attribute(a.owner, -before)
+	}
 	switch was, is := before > p.allowance, a.counted > p.allowance; {
 	case is && !was:
 		if p.holders == nil {
@@ -104,8 +111,10 @@ func (p *pool) recount(a *Account) {
 	case was && !is:
 		delete(p.holders, a)
 	}
-	if f := p.finisher; f != nil && (f.counted <= p.finisherHad || p.used <= p.budget.Share(p.use)/2) {
-		p.finisher = nil
+	if f := p.finisher; f != nil {
+		if large, _ := p.bounds(); f.counted <= p.finisherHad || p.used <= large {
+			p.finisher = nil
+		}
 	}
 }
 

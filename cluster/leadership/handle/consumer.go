@@ -116,10 +116,11 @@ func (a *attachment) end() {
 }
 
 // Reserve implements queue.Receiver.
-func (a *attachment) Reserve(_ *queue.Consumer, n int) int {
+func (a *attachment) Reserve(from *queue.Consumer, n int) int {
 	if !a.accepting() {
 		return 0
 	}
+	a.of.client.ExpectLarge(from.ExpectsLarge())
 	return a.of.client.Receiver.Reserve(a.of.client, n)
 }
 

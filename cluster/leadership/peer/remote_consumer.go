@@ -97,6 +97,7 @@ func (c *remoteConsumer) offer(pieces []queue.Piece, inline bool) {
 	for i := range pieces {
 		n += pieces[i].Count
 	}
+	c.c.Expect(pieces...)
 	granted := c.c.Receiver.Reserve(c.c, n)
 	if granted >= n {
 		c.kept = nil

@@ -27,6 +27,7 @@ func readsPacked(c *queue.Consumer) bool { return c.Stream != nil && c.Stream.Pa
 func (c *remoteConsumer) offerSingly(pieces []queue.Piece, inline bool) {
 	count, bytes := 0, 0
 	for len(pieces) > 0 && !c.blocked {
+		c.c.Expect(pieces[0])
 		granted := c.c.Receiver.Reserve(c.c, pieces[0].Count)
 		if c.blocked = granted < pieces[0].Count; granted <= 0 {
 			break

@@ -1,0 +1,80 @@
+package queue
+
+import (
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/dedup"
+	"github.com/brokerd/brokerd/internal/share"
+)
+
+// Keys cannot be paged out, and forgetting one early would let a duplicate pass. So a queue whose
+// tenant has used up its share of Memory.keys refuses new ones.
+
+// replicatedKeyCost adds the copies in the index of a Raft group. A node has those of its own queues,
+// and of about twice as many that others lead.
+const replicatedKeyCost = dedup.KeyCost + 3*dedup.EntryLen
+
+// keyMemory returns the arguments of Window.Charge.
+func (q *Queue) keyMemory() (_ share.Holding, perKey int) {
+	if perKey = dedup.KeyCost; q.opts.Replicated {
+		perKey = replicatedKeyCost
+	}
+	return share.Holding{Pool: &q.opts.Memory.keys, Tenant: q.opts.Tenant}, perKey
+}
+
+// heedsShares is Options.Shares.
+func (q *Queue) heedsShares() bool { return q.opts.Shares != nil && q.opts.Shares() }
+
+// refusesKeys reports whether p must be refused, given that the window cannot grow. Messages that
+// were confirmed before pass. Any goroutine may call it.
+func (q *Queue) refusesKeys(p *Publication) bool {
+	if p.DeadLetters || p.Block.Count == 0 || p.moved() || !q.heedsShares() || !hasKey(q.opts.Deduplication, &p.Block) {
+		return false
+	}
+	m, now := q.opts.Memory, q.opts.Now()
+	if told := m.keysTold.Load(); now-told >= refusalPause && m.keysTold.CompareAndSwap(told, now) {
+		q.opts.Logger.Warn("messages are refused: the vhost has used up its memory for deduplication keys", "vhost", q.opts.Tenant,
+			"queue", q.opts.Name, "bytes", m.keys.Held(q.opts.Tenant), "remedy", "lower x-cache-size or x-cache-ttl, or raise memory.limit")
+	}
+	return true
+}
+
+func hasKey(o *dedup.Options, b *block.Block) bool {
+	var rec block.Record
+	for pos := 0; pos < len(b.Records); {
+		n, err := block.Parse(b.Records[pos:], b.Tail, &rec)
+		if err != nil {
+			break // the filter reports it
+		}
+		if _, ok := keyOf(o, &rec); ok {
+			return true
+		}
+		pos += n
+	}
+	return false
+}
+
+// expireKeys frees the expired keys of a queue, which may get no more messages to push them out.
+func (q *Queue) expireKeys() {
+	switch d := q.deduplicator; {
+	case q.state != stateOpen || q.set.Frozen:
+	case d == nil:
+		q.forwarder.sequencer.Expire()
+	case d.window.Expire(d.now()) && d.journal != nil:
+		if op := d.journal.Tidy(d.window); op != nil {
+			q.opts.Log.Submit(op)
+		}
+	}
+}
+
+// releaseShares gives back what an ended engine holds of its tenant's shares.
+func (q *Queue) releaseShares() {
+	if q.deduplicator != nil {
+		q.deduplicator.window.Charge(share.Holding{}, 0)
+	}
+	if q.forwarder != nil {
+		q.forwarder.sequencer.Charge(share.Holding{}, 0)
+	}
+	if q.groups != nil {
+		q.groups.holding.Set(0)
+	}
+}

@@ -1,0 +1,118 @@
+package queue
+
+import (
+	"strconv"
+	"testing"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/dedup"
+	"github.com/brokerd/brokerd/test/kit/testwait"
+)
+
+// Each queue has only an open tail, or only blocks that it needs next.
+func TestSmallBacklogsAreShed(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		messages   uint64
+		persistent bool
+	}{{5, true}, {5, false}, {14, true}, {14, false}} {
+		m, logs := NewMemory(1<<20, 0), map[*Queue]*scriptLog{}
+		m.SetLeft(512 << 10)
+		for range 20 {
+			l := newScriptLog()
+			q := newQueue(l, m)
+			for id := range c.messages {
+				publish(q, id, id+1, 10_000, c.persistent)
+			}
+			l.flush(q)
+			logs[q] = l
+		}
+		for range 10 {
+			m.Trim()
+			for q, l := range logs {
+				l.flush(q)
+			}
+		}
+		if m.Resident() > 384<<10 {
+			t.Errorf("%+v: %d bytes stay in memory", c, m.Resident())
+		}
+		for q, l := range logs {
+			s := newSink()
+			consume(t, q, s)
+			l.flush(q)
+			equal(t, "deliveries", s.taken(), span(0, c.messages))
+			q.Drop()
+		}
+		if m.Resident()+m.loading.Load()+m.count.Load() != 0 || !m.reads.TryAcquire(maxReading) {
+			t.Errorf("%+v: left over: %d bytes, %d loading, %d queues", c, m.Resident(), m.loading.Load(), m.count.Load())
+		}
+	}
+}
+
+func queueOfTenant(t *testing.T, m *Memory, tenant string, o Options) *Queue {
+	o.ID, o.Log, o.Memory, o.Tenant, o.Shares = 1, newScriptLog(), m, tenant, func() bool { return tenant != "upgraded" }
+	q := New(o)
+	t.Cleanup(q.Stop)
+	return q
+}
+
+func TestKeysKeepToTheirShare(t *testing.T) {
+	t.Parallel()
+	m := NewMemory(32<<10, 0)
+	open := func(tenant string) *Queue { return queueOfTenant(t, m, tenant, Options{Deduplication: byID}) }
+	greedy, taken := open("greedy"), uint64(0)
+	for ; taken < 2000; taken++ {
+		a := put(greedy, marked(taken, strconv.Itoa(int(taken)), false))
+		if <-a.completed; len(a.batch.Refused()) > 0 {
+			break
+		}
+	}
+	if taken < 500 || m.keys.Used() > m.keys.Size() {
+		t.Fatalf("%d keys take %d bytes", taken, m.keys.Used())
+	}
+	put(greedy, marked(0, "0", false), marked(0, "new", false)).confirmed(t, 2)
+	put(greedy, marked(taken, "", false)).confirmed(t)
+	put(open("modest"), marked(0, "new", false)).confirmed(t)
+
+	var many []*block.Record
+	for i := range 1000 {
+		many = append(many, marked(0, strconv.Itoa(i), false))
+	}
+	exchange := queueOfTenant(t, m, "greedy", Options{Deduplication: byID, Forward: func(_ *dedup.Sequencer, p *Publication, done func()) {
+		p.Answer(nil)
+		done()
+	}})
+	put(exchange, many...).confirmed(t, span(1, 1001)...)
+	upgraded := open("upgraded")
+	put(upgraded, many...).confirmed(t)
+	upgraded.Drop()
+
+	equal(t, "messages", drain(t, greedy), span(0, taken+1))
+	for range keyTrims {
+		m.Trim()
+	}
+	if settled(greedy); m.keys.Used() != m.keys.Held("modest") {
+		t.Errorf("%d bytes are held for messages that have left", m.keys.Used())
+	}
+}
+
+func TestGroupsKeepToTheirShare(t *testing.T) {
+	t.Parallel()
+	m := NewMemory(2<<20, 0)
+	hold := func(tenant string, groups uint64) (*Queue, int) {
+		q := queueOfTenant(t, m, tenant, Options{Settings: byRoutingKey(1)})
+		publishKeyed(q, 0, groups, groups)
+		consume(t, q, newSink())
+		return q, status(t, q).Unacked
+	}
+	first, _ := hold("greedy", 3000)
+	second, got := hold("greedy", 3000)
+	if got == 0 || got == 3000 {
+		t.Errorf("%d groups are served above the share, want some", got)
+	}
+	if _, got := hold("modest", 130); got != 130 {
+		t.Errorf("%d of another tenant's 130 groups are served", got)
+	}
+	first.Drop()
+	testwait.Until(t, "the other groups", func() bool { return second.Counters().Unacked == 3000 })
+}
