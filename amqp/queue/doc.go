@@ -28,7 +28,8 @@
 //
 // When a queue exceeds its share of [Memory], it evicts blocks that are already on disk and reloads
 // them before delivery. Blocks of transient messages are packed smaller in memory ([block.Pack]),
-// and written to the log ("spilled") only when memory is short.
+// and written to the log ("spilled") only when memory is short. Then the largest queues also give
+// up the blocks that they need next (shed.go).
 //
 // The log does not record each delivery. It stores the delivered mark, an upper bound on the serial
 // numbers delivered so far. After a crash every message below the mark has the redelivered flag,

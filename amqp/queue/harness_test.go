@@ -230,7 +230,9 @@ func (l *scriptLog) recovered(clean bool) *block.Recovered {
 		if g := l.gone[d.Base]; len(g) > len(bits) { // failed deliveries
 			bits = append(bits, g[len(bits):]...)
 		}
-		r.Gone[d.Base] = bits
+		if _, stored := l.gone[d.Base]; stored || d.Persistent < d.Count {
+			r.Gone[d.Base] = bits
+		}
 	}
 	for d, v := range l.states {
 		r.States = append(r.States, block.State{Desc: d, Value: v})

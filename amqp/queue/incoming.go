@@ -316,7 +316,7 @@ func (q *Queue) placeIncoming(from *incomingBlock) {
 	d := from.desc
 	b := &memBlock{subqueue: q.backlog.of(d.Base), base: d.Base, count: d.Count, size: int(d.Size), bodies: int64(d.Bodies), sealed: true,
 		persistent: d.Persistent, acked: from.gone, redelivered: from.redelivered}
-	s := &segment{q: q, blk: b, n: d.Count, desc: d, stored: true, state: segmentClaimed}
+	s := &segment{q: q, blk: b, n: d.Count, desc: d, stored: true, state: segmentClaimed, segmentWrite: noWrite}
 	if d.Spill {
 		b.spill = s
 	} else {

@@ -42,6 +42,8 @@ func (q *Queue) checkInvariants() {
 	q.assert(q.parked == nil || q.state.paused() || q.set.Frozen, "only a paused or frozen queue parks items")
 	q.assert(!q.ended() || sums == blockSums{}, "an ended engine holds no messages")
 
+	q.assert(noWrite.op.Owner == nil && noWrite.with == nil && noWrite.waiters == nil, "a stored segment is not written again")
+
 	cs := &q.consumers
 	for i, c := range cs.list {
 		q.assert(c.attached && c.place == i, "a consumer knows its place in the list")

@@ -60,9 +60,8 @@ func (lw *logWriter) segmentDone(s *segment) {
 	switch {
 	case s.err == nil:
 		s.stored = true
-		s.merged = nil
-		s.waiters, s.records, s.with, s.notes = nil, nil, nil, nil
-		s.op = block.Op{}
+		*s.segmentWrite = segmentWrite{} // the log may still point to op
+		s.segmentWrite = noWrite
 	case s.desc.Spill:
 		b.spill = nil
 		if q.due(&lw.unstoredTold) {
@@ -127,7 +126,7 @@ func (lw *logWriter) merge(b *memBlock) {
 	if last.first+last.n < b.count {
 		end = b.position(last.first + last.n)
 	}
-	s := &segment{q: lw.q, blk: b, first: first.first, pos: first.pos, n: n, state: segmentClosed, merged: b.segs}
+	s := &segment{q: lw.q, blk: b, first: first.first, pos: first.pos, n: n, state: segmentClosed, segmentWrite: &segmentWrite{merged: b.segs}}
 	s.records = b.buf[s.pos:end]
 	s.desc = block.Desc{Base: b.base + uint64(s.first), Count: n, Size: uint32(end - s.pos)}
 	for pos := s.pos; pos < end; pos += block.RecordLen(b.buf[pos:]) {
@@ -322,7 +321,7 @@ func (lw *logWriter) submit(blk *memBlock, first uint32, pos int, b *block.Block
 		s.extend(n, uint32(b.Persistent), b.Bodies, b.MinDeadline, blk.buf[s.pos:], w, p) {
 		return s
 	}
-	s := &segment{q: lw.q, blk: blk, first: first, pos: pos, n: n, records: blk.buf[pos:], with: w.source}
+	s := &segment{q: lw.q, blk: blk, first: first, pos: pos, n: n, segmentWrite: &segmentWrite{records: blk.buf[pos:], with: w.source}}
 	s.desc = block.Desc{
 		Base: blk.base + uint64(first), Count: n, Persistent: uint32(b.Persistent),
 		Size: uint32(b.Size()), Bodies: uint32(b.Bodies), MinDeadline: b.MinDeadline,

@@ -70,6 +70,7 @@ func (pg *pager) pageOut(b *memBlock) {
 		}
 		pg.account(-int64(b.inMemory()))
 		b.forget()
+		pg.cold = b
 	case pg.resident > unstored && b.inflight == 0 && b.spill == nil && pg.spilling < maxSpills:
 		pg.spillOut(b)
 	case b.packable():
@@ -128,7 +129,7 @@ func (l *subqueue) near(b *memBlock) bool {
 
 // spillOut writes b to the log only to free its memory.
 func (pg *pager) spillOut(b *memBlock) {
-	s := &segment{q: pg.q, blk: b, n: b.count, state: segmentClosed, records: b.buf}
+	s := &segment{q: pg.q, blk: b, n: b.count, state: segmentClosed, segmentWrite: &segmentWrite{records: b.buf}}
 	if b.packed != nil {
 		s.records = block.Unpack(b.packed, b.size)
 	}

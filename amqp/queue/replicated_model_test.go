@@ -622,7 +622,7 @@ func (w *cluster) refind() {
 	found := map[uint64]bool{}
 	due := map[uint64]int64{} // by offset
 	for _, d := range r.Blocks {
-		for _, word := range r.Gone[d.Base][(d.Count+63)/64:] {
+		for _, word := range r.Gone[d.Base][min(int(d.Count+63)/64, len(r.Gone[d.Base])):] {
 			if t := retryTime(word &^ retryWord); word&retryWord != 0 {
 				due[d.Base+uint64(t.index())] = t.at()
 			}

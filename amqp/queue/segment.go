@@ -13,7 +13,7 @@ import (
 // The log owns op from Submit to Done, and the runner must not touch it. So the growing content is
 // kept in separate fields, which Claim copies into op.
 //
-// mu guards the fields that Claim reads, from state to notes. Apart from state and what setAside
+// mu guards the fields that Claim reads, from state to segmentWrite.notes. Apart from state and what setAside
 // changes, only the runner writes them, so it reads them without the lock. They do not change between
 // Claim and Done.
 type segment struct {
@@ -22,15 +22,9 @@ type segment struct {
 	// repeated is set by the first Done that sets the segment aside. with is complete from then on.
 	repeated bool
 	desc     block.Desc
-	records  []byte
-	waiters  []waiter
-	with     []*block.Op
-	keys     *segmentKeys   // deduplication keys stored with the records, or nil
-	notes    []sequenceNote // sender numbers stored with the records
-	op       block.Op
-	buffer   *block.Buffer // backs op.Tail until Done or end, or nil
+	*segmentWrite
 
-	// The runner owns the remaining fields. Done sets err before it notifies the runner.
+	// The runner owns the remaining fields.
 	q        *Queue
 	blk      *memBlock
 	first    uint32 // index of the first record in blk
@@ -42,10 +36,25 @@ type segment struct {
 	awaited  bool  // deliveries wait for its write, see withheld
 	refusals uint8 // of its write, up to patientWrites
 	log      *ackedBitmap
-	err      error
+}
+
+// segmentWrite is what a segment needs until it is stored. The rest stays in memory as long as its
+// messages wait.
+type segmentWrite struct {
+	records []byte
+	waiters []waiter
+	with    []*block.Op
+	keys    *segmentKeys   // deduplication keys stored with the records, or nil
+	notes   []sequenceNote // sender numbers stored with the records
+	op      block.Op
+	buffer  *block.Buffer // backs op.Tail until Done or end, or nil
+	err     error         // Done sets it before it notifies the runner
 	// merged holds the segments that this one replaces, until it is stored.
 	merged []*segment
 }
+
+// noWrite is shared by all stored segments, and never changes.
+var noWrite = new(segmentWrite)
 
 type segmentState uint8
 

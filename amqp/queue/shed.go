@@ -51,6 +51,7 @@ type shedding struct {
 	trimDue atomic.Bool // set by Memory.Trim
 	forced  bool        // pageOut spares no block
 	last    *memBlock   // loaded in this round, or nil
+	cold    *memBlock   // paged out in this round, or nil
 }
 
 // endRound answers Memory.Trim. Far over the budget, it does not wait for that.
@@ -75,6 +76,10 @@ func (pg *pager) endRound() {
 		pg.sealTails()
 	}
 	pg.forced = false
+	if b := pg.cold; b != nil {
+		pg.cold = nil
+		b.subqueue.join(b)
+	}
 }
 
 // mayShed is false while a search is under way, which may need several blocks at once.

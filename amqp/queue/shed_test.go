@@ -42,6 +42,7 @@ func TestSmallBacklogsAreShed(t *testing.T) {
 			l.flush(q)
 			equal(t, "deliveries", s.taken(), span(0, c.messages))
 			q.Drop()
+			settled(q)
 		}
 		if m.Resident()+m.loading.Load()+m.count.Load() != 0 || !m.reads.TryAcquire(maxReading) {
 			t.Errorf("%+v: left over: %d bytes, %d loading, %d queues", c, m.Resident(), m.loading.Load(), m.count.Load())
@@ -59,7 +60,8 @@ func queueOfTenant(t *testing.T, m *Memory, tenant string, o Options) *Queue {
 func TestKeysKeepToTheirShare(t *testing.T) {
 	t.Parallel()
 	m := NewMemory(32<<10, 0)
-	open := func(tenant string) *Queue { return queueOfTenant(t, m, tenant, Options{Deduplication: byID}) }
+	held := &dedup.Options{Header: "message_id", Held: true}
+	open := func(tenant string) *Queue { return queueOfTenant(t, m, tenant, Options{Deduplication: held}) }
 	greedy, taken := open("greedy"), uint64(0)
 	for ; taken < 2000; taken++ {
 		a := put(greedy, marked(taken, strconv.Itoa(int(taken)), false))
@@ -86,12 +88,13 @@ func TestKeysKeepToTheirShare(t *testing.T) {
 	upgraded := open("upgraded")
 	put(upgraded, many...).confirmed(t)
 	upgraded.Drop()
+	settled(upgraded)
 
 	equal(t, "messages", drain(t, greedy), span(0, taken+1))
 	for range keyTrims {
 		m.Trim()
 	}
-	if settled(greedy); m.keys.Used() != m.keys.Held("modest") {
+	if settled(greedy); m.keys.Held("greedy")+m.keys.Held("upgraded") != 0 {
 		t.Errorf("%d bytes are held for messages that have left", m.keys.Used())
 	}
 }
@@ -115,4 +118,32 @@ func TestGroupsKeepToTheirShare(t *testing.T) {
 	}
 	first.Drop()
 	testwait.Until(t, "the other groups", func() bool { return second.Counters().Unacked == 3000 })
+}
+
+func TestSmallBlocksAreJoined(t *testing.T) {
+	t.Parallel()
+	l, m := newScriptLog(), NewMemory(8<<10, 0)
+	q := newQueue(l, m)
+	for id := range uint64(30) {
+		publish(q, id, id+1, 10_000, true)
+		l.flush(q)
+		m.Trim()
+		l.flush(q)
+	}
+	for _, first := range []uint64{0, 7} {
+		q.call(func() {
+			if n := q.backlog.subqueues[0].idx.len(); n > 8 || q.pager.resident > 0 {
+				t.Errorf("%d blocks, and %d bytes in memory", n, q.pager.resident)
+			}
+		})
+		s := newSink()
+		c := consume(t, q, s)
+		l.flush(q)
+		equal(t, "deliveries", s.taken(), span(first, 30))
+		ack(q, c, first, first+6)
+		q.Stop()
+		l.flush(q)
+		q = New(Options{ID: 1, Durable: true, Log: l, Memory: m, Recovered: l.recovered(true)})
+	}
+	q.Drop()
 }

@@ -412,7 +412,7 @@ func TestSegmentRace(t *testing.T) {
 	for round := range 2000 {
 		q := newQueue(newScriptLog(), nil)
 		blk := &memBlock{buf: make([]byte, 0, 64)}
-		s := &segment{q: q, blk: blk}
+		s := &segment{q: q, blk: blk, segmentWrite: new(segmentWrite)}
 		var answered [3]int
 		wait := func(i int) waiter {
 			b := &Batch{Complete: func(*Batch) { answered[i]++ }}

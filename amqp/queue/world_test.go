@@ -502,7 +502,7 @@ func (w *world) reopen(clean bool) {
 	live := map[uint64]bool{}
 	due, failures := map[uint64]int64{}, map[uint64]uint32{}
 	for _, d := range r.Blocks {
-		for _, word := range r.Gone[d.Base][(d.Count+63)/64:] {
+		for _, word := range r.Gone[d.Base][min(int(d.Count+63)/64, len(r.Gone[d.Base])):] {
 			if t := retryTime(word &^ retryWord); word&retryWord != 0 && t.at() > w.clock.now() {
 				due[d.Base+uint64(t.index())] = t.at()
 			} else if word&retryWord == 0 {

@@ -1,0 +1,46 @@
+package queue
+
+import (
+	"slices"
+
+	"github.com/brokerd/brokerd/amqp/block"
+)
+
+// A paged-out block costs the same memory whatever its size. Tails that were sealed early and
+// recovered segments make small ones, so neighbours are joined. The log does not change.
+
+// joinable reports whether b is small, paged out, and has no state beyond its stored segments.
+func (b *memBlock) joinable() bool {
+	l := b.subqueue
+	return b.size < block.TargetLen*3/4 && b.sealed && !b.dead && b.inMemory() == 0 && b != l.cur && b.base >= l.curOff &&
+		b.persistent == b.count && b.spill == nil && b.inflight == 0 && b.stored() && !b.dirty && !b.returned &&
+		len(b.acked)+len(b.redelivered)+len(b.back)+len(b.reclaimed)+len(b.failures)+len(b.notes)+len(b.lengths)+len(b.timed) == 0 &&
+		b.retries == nil && b.overdue == nil && !slices.ContainsFunc(b.segs, func(s *segment) bool { return s.marked || s.log != nil })
+}
+
+// join moves the segments of b to the block before it, if nothing else can refer to either. The caller
+// must not be iterating over the index.
+func (l *subqueue) join(b *memBlock) {
+	q := l.q
+	if q.state != stateOpen || q.opts.Delays || q.groups != nil || q.transfer.copied != nil || l.loading || len(l.withheld) > 0 || !b.joinable() {
+		return
+	}
+	at := l.idx.find(b.base)
+	if at == 0 {
+		return
+	}
+	to := l.idx.at(at - 1)
+	if to.end() != b.base || len(to.segs)+len(b.segs) > maxSegments || !to.joinable() {
+		return
+	}
+	for _, s := range b.segs {
+		s.blk, s.first, s.pos = to, to.count+s.first, to.size+s.pos
+	}
+	to.segs = append(to.segs, b.segs...)
+	to.count, to.size, to.bodies = to.count+b.count, to.size+b.size, to.bodies+b.bodies
+	to.persistent, to.covered, to.mayExpire = to.count, to.count, to.mayExpire || b.mayExpire
+	q.expiry.watch(to, b.minDeadline)
+	q.expiry.deadlines.set(b, 0)
+	b.dead, b.segs = true, nil
+	l.idx.blocks = slices.Delete(l.idx.blocks, l.idx.off+at, l.idx.off+at+1)
+}
