@@ -46,7 +46,7 @@ func (q *Queue) serveGets() {
 		if !g.until.IsZero() && time.Now().After(g.until) {
 			g.err = ErrUnavailable
 			close(g.done)
-			q.gets = q.gets[1:]
+			q.gets[0], q.gets = nil, q.gets[1:]
 			continue
 		}
 		if q.backlog.readyN > 0 && !q.set.Paused {
@@ -72,7 +72,7 @@ func (q *Queue) serveGets() {
 		}
 		g.remaining = q.backlog.readyN
 		close(g.done)
-		q.gets = q.gets[1:]
+		q.gets[0], q.gets = nil, q.gets[1:]
 	}
 	q.gets = nil
 }

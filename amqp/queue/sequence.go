@@ -91,7 +91,7 @@ func (st *sequences) takeIn(p *Publication) bool {
 		return false
 	}
 	p.numbers = &numbers{senderSequence: s, last: last}
-	if first <= s.high || st.q.set.refuses() || from.Keeps || st.q.set.limited() && p.moved() {
+	if first <= s.high || st.q.set.refuses() || st.q.deduplicator != nil || from.Keeps || st.q.set.limited() && p.moved() {
 		p.numbers.each = make([]uint64, p.Block.Count)
 		for i := range p.numbers.each {
 			p.numbers.each[i] = first + uint64(i)

@@ -147,3 +147,19 @@ func TestSmallBlocksAreJoined(t *testing.T) {
 	}
 	q.Drop()
 }
+
+func TestReplicatedQueueRefusesKeys(t *testing.T) {
+	t.Parallel()
+	q := New(Options{ID: 1, Replicated: true, Log: instantLog{}, Deduplication: byID, Memory: NewMemory(1, 0), Shares: func() bool { return true }})
+	defer q.Stop()
+	q.Begin()
+	for range 2 { // a resend gets the same answer
+		a := &answered{completed: make(chan struct{})}
+		a.batch = &Batch{First: 1, Last: 1, Complete: func(*Batch) { close(a.completed) }}
+		p := &Publication{Batch: a.batch, Origin: &Origin{Publisher: true, Queue: 1, Run: 1, First: 1, Open: 1}}
+		p.Block.Append(marked(1, "id", true))
+		p.Batch.Add()
+		q.Publish(p)
+		a.confirmed(t, 1)
+	}
+}

@@ -25,6 +25,7 @@ func memoryInUse() int64 {
 var (
 	// roomy nodes have memory until somebody takes the ballast aboard.
 	roomy = &nodeSpec{name: "memory", adjust: func(cfg *config.Config) {
+		debug.FreeOSMemory() // as a node does before it raises the alarm
 		cfg.Memory.Limit, cfg.Store.MinFree = memoryInUse()+ballastBytes*3/4, 0
 	}}
 	// crowded nodes want more free disk space than there is.
