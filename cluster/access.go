@@ -38,10 +38,11 @@ type Access struct {
 	client  Client          // see AuditAs; may be nil
 	ctx     context.Context // bounds an administrative operation; nil for a connection
 
-	channels int                        // open channels; guarded by usage.mu
-	revoked  atomic.Pointer[wire.Error] // see Revoked
-	refused  atomic.Uint64              // see refuse
-	events   events.Connection          // describes the connection in events
+	channels  int                        // open channels; guarded by usage.mu
+	consumers int                        // likewise
+	revoked   atomic.Pointer[wire.Error] // see Revoked
+	refused   atomic.Uint64              // see refuse
+	events    events.Connection          // describes the connection in events
 
 	// exclusive is read-locked while an exclusive queue is being declared, so that Close misses
 	// none.

@@ -62,6 +62,9 @@ func (b *Broker) reserveQueue(ctx context.Context, r resource, kind string) (don
 	if !slices.Contains(l.QueueTypes, kind) {
 		return nil, errPrecondition("cannot declare queue '%s': queue type '%s' is disabled", r.name, kind)
 	}
+	if !b.hasObjectRoom(r.vhost) {
+		return nil, errPrecondition("cannot declare queue '%s': "+shareUsedUp, r.name, r.vhost)
+	}
 	inCluster, err := b.newQueues.reserve(ctx, l.Queues, func() int { return b.State().NumQueues() }, func() error {
 		return errPrecondition("cannot declare queue '%s': queue limit in cluster (%d) is reached", r.name, l.Queues)
 	})

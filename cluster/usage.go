@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/quota"
+	"github.com/brokerd/brokerd/internal/share"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -18,6 +19,7 @@ import (
 // Broker.mu is taken before mu.
 type usage struct {
 	cluster *membership.Cluster // carries the reports
+	objects share.Pool          // see Broker.hasObjectRoom
 
 	mu       sync.Mutex
 	accounts map[quota.Owner]*account
@@ -33,7 +35,9 @@ type usage struct {
 type account struct {
 	limits                Limits
 	connections, channels int
-	queues                int // in the current metadata
+	consumers             int           // of a vhost
+	memory                share.Holding // likewise
+	queues                int           // in the current metadata
 	// declaring counts the queues that are being declared in a vhost with MaxQueues. Those that
 	// exist already are counted in queues as well until the declaration returns, so
 	// queues+declaring can be too high for a moment, never too low.
@@ -50,10 +54,12 @@ func newUsage(c *membership.Cluster) *usage {
 func (u *usage) change(of quota.Owner, edit func(*account)) {
 	a := u.accounts[of]
 	if a == nil {
-		a = new(account)
+		a = &account{memory: share.Holding{Pool: &u.objects, Tenant: of.Name}}
 		u.accounts[of] = a
 	}
-	edit(a)
+	if edit(a); !of.User {
+		a.memory.Set(a.clientBytes() + int64(a.queues)*queueCost)
+	}
 	if len(a.limits) == 0 && a.connections == 0 && a.channels == 0 && a.queues == 0 && a.declaring == 0 {
 		delete(u.accounts, of)
 	}
@@ -142,6 +148,9 @@ func (u *usage) connect(a *Access, allowed bool) error {
 	if !allowed {
 		return errNotAllowed("access to vhost '%s' refused for user '%s'", a.vhost, a.user.Name)
 	}
+	if err := u.admitClient(a, "connection"); err != nil {
+		return err
+	}
 	u.open[a] = struct{}{}
 	u.count(a, 1, 0)
 	return nil
@@ -155,6 +164,7 @@ func (u *usage) disconnect(a *Access) {
 		return
 	}
 	delete(u.open, a)
+	u.countConsumers(a, -a.consumers)
 	u.count(a, -1, -a.channels)
 }
 
@@ -173,6 +183,9 @@ func (u *usage) openChannel(a *Access) error {
 	}
 	if n := a.broker.bounds(a.vhost).Channels; n >= 0 && u.channels >= n {
 		return errNotAllowed("number of channels opened on this node has reached the maximum allowed limit of %d", n)
+	}
+	if err := u.admitClient(a, "channel"); err != nil {
+		return err
 	}
 	u.count(a, 0, 1)
 	return nil

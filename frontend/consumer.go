@@ -276,6 +276,10 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 		d.mu.Unlock()
 		return errTagInUse(tag)
 	}
+	if err := d.c.Cluster.CountConsumers(1); err != nil {
+		d.mu.Unlock()
+		return err
+	}
 	c.announced = m.Silent
 	d.unlist(tag)
 	d.consumers[tag] = c

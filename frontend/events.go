@@ -100,6 +100,7 @@ func (d *Deliveries) unlist(tag string) {
 	if c := d.consumers[tag]; c != nil {
 		delete(d.consumers, tag)
 		c.unlisted.Store(true)
+		_ = d.c.Cluster.CountConsumers(-1) // only a start can fail
 		c.report("consumer.deleted")
 	}
 }

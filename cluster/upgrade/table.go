@@ -97,7 +97,7 @@ var table = [...]Row{
 	MetadataTail: {Name: "metadata-tail", Release: meta.Release05, Format: meta.FeatureLogTail,
 		Summary: "A declaration, binding or deletion takes one sync on each node instead of two."},
 	MemoryShares: {Name: "memory-shares", Release: meta.Release05,
-		Summary: "A vhost has a share of the memory for deduplication keys, blocked message groups and unread deliveries. Above it, new keys are nacked, and further groups and large deliveries wait."},
+		Summary: "A vhost has a share of the memory that cannot be paged out. Above it, only that vhost waits or is refused."},
 	FrozenRestores: {Name: "frozen-restores", Release: meta.Release05, Format: meta.FeatureFreezing,
 		Summary: "Queues are frozen until their restore has finished, and an interrupted restore can be run again."},
 	RabbitKeys: {Name: "rabbitmq-keys", Release: meta.Release05,
