@@ -293,9 +293,13 @@ func (c *checker) takenBack(d *Delivery, by time.Duration) bool {
 		return true
 	}
 	unsafe := Span{d.From, min(c.storedBy(held), by)}
+	read := unsafe.To // by its node
+	if !c.RealTime && c.replicated(unsafe.To) && !c.During(unsafe, Alarm) {
+		read = min(read, held+travelTime)
+	}
 	switch {
 	case d.By.To <= held+c.clockError() && (c.RealTime || d.To > by || d.Outcome == Open): // the consumer has left with it
-	case d.By.Err != nil && d.By.To <= unsafe.To+c.clockError(): // or was sent away
+	case d.By.Err != nil && d.By.To <= read+c.clockError(): // or was sent away
 	case c.outlived(d, by), c.doubts(lostDisk, node).touch(Span{d.From, by}), c.doubts(lostSettlement, node).touch(unsafe):
 	default:
 		return false
