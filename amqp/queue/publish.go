@@ -50,13 +50,14 @@ func (q *Queue) publish(p *Publication) {
 	if d != nil && (crowded || q.refuses(p)) && !d.filter(q, p, d.now(), false) {
 		return // duplicates need no room; keys are remembered only in accept
 	}
-	if barred := q.barred(p) || crowded && q.refusesKeys(p); barred || q.refuses(p) && q.backlog.full(b.Count, b.Bodies) && !q.has(p) {
+	noKeys := crowded && q.refusesKeys(p)
+	if barred := q.barred(p); barred || q.refuses(p) && q.backlog.full(b.Count, b.Bodies) && !q.has(p) {
 		if !barred {
 			q.waits.refused.Store(q.opts.Now())
 		}
-		q.admit(p, barred)
-	} else if q.set.limited() && p.moved() {
-		q.admit(p, false)
+		q.admit(p, barred, noKeys)
+	} else if noKeys || q.set.limited() && p.moved() {
+		q.admit(p, false, noKeys)
 	} else {
 		q.accept(p)
 	}

@@ -73,7 +73,7 @@ func TestKeysKeepToTheirShare(t *testing.T) {
 		t.Fatalf("%d keys take %d bytes", taken, m.keys.Used())
 	}
 	put(greedy, marked(0, "0", false), marked(0, "new", false)).confirmed(t, 2)
-	put(greedy, marked(taken, "", false)).confirmed(t)
+	put(greedy, marked(taken, "", false), marked(0, "a", false), marked(0, "b", false), marked(taken+1, "", false)).confirmed(t, 2, 3)
 	put(open("modest"), marked(0, "new", false)).confirmed(t)
 
 	var many []*block.Record
@@ -90,7 +90,7 @@ func TestKeysKeepToTheirShare(t *testing.T) {
 	upgraded.Drop()
 	settled(upgraded)
 
-	equal(t, "messages", drain(t, greedy), span(0, taken+1))
+	equal(t, "messages", drain(t, greedy), span(0, taken+2))
 	for range keyTrims {
 		m.Trim()
 	}
@@ -155,11 +155,13 @@ func TestReplicatedQueueRefusesKeys(t *testing.T) {
 	q.Begin()
 	for range 2 { // a resend gets the same answer
 		a := &answered{completed: make(chan struct{})}
-		a.batch = &Batch{First: 1, Last: 1, Complete: func(*Batch) { close(a.completed) }}
+		a.batch = &Batch{First: 1, Last: 3, Complete: func(*Batch) { close(a.completed) }}
 		p := &Publication{Batch: a.batch, Origin: &Origin{Publisher: true, Queue: 1, Run: 1, First: 1, Open: 1}}
-		p.Block.Append(marked(1, "id", true))
+		for i, key := range []string{"a", "", "b"} {
+			p.Block.Append(marked(uint64(i), key, true))
+		}
 		p.Batch.Add()
 		q.Publish(p)
-		a.confirmed(t, 1)
+		a.confirmed(t, 1, 3)
 	}
 }
