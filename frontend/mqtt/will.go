@@ -20,8 +20,9 @@ import (
 const (
 	// willTimeout bounds how long the confirm of a will delays the client's next connection.
 	willTimeout = 3 * time.Second
-	// confirmTimeout bounds the whole wait for the confirm of a will, whose queues may lack a leader.
-	confirmTimeout = time.Minute
+	// orphanTimeout bounds the wait for the confirm of a lost node's will. Its queues may have lost
+	// their leader with that node.
+	orphanTimeout = time.Minute
 	// unfitPause separates the attempts of a node that is behind or unfit.
 	unfitPause = time.Second
 )
@@ -127,7 +128,7 @@ func (c *conn) publishWill(stopping <-chan struct{}) bool {
 // routeWill waits for the confirm of a will, so that the store keeps its copy until then. When ctx
 // ends first, it admits the client's next connection. It returns context.Canceled if the node stops.
 func (c *conn) routeWill(ctx context.Context, m frontend.Message, stopping <-chan struct{}) error {
-	longer, cancel := context.WithTimeout(context.Background(), confirmTimeout)
+	longer, cancel := context.WithCancel(context.Background()) // a queue without a leader nacks in the end
 	defer cancel()
 	return c.PublishWill(ctx, m, func() context.Context {
 		c.claimed.Release()
@@ -162,7 +163,7 @@ func (c *conn) awaitWill(stopping <-chan struct{}) bool {
 // no listener for MQTT.
 func WillPublisher(s *frontend.Server, b *cluster.Broker, log *slog.Logger) cluster.WillPublisher {
 	return func(ctx context.Context, vhost string, by mqttstore.Author, data []byte) {
-		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+		ctx, cancel := context.WithTimeout(ctx, orphanTimeout)
 		defer cancel()
 		var t testament
 		if err := json.Unmarshal(data, &t); err != nil {

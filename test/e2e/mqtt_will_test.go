@@ -8,6 +8,8 @@ import (
 	"slices"
 	"testing"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -21,13 +23,18 @@ type estate struct {
 	addresses map[*member]string
 }
 
-func startEstate(t *testing.T, nodes int, options ...groupOption) estate {
+func newEstate(t *testing.T, nodes int, options ...groupOption) estate {
 	e := estate{newGroup(t, nodes, append(options, withPatience)...), map[*member]string{}}
 	for _, m := range e.nodes {
 		e.addresses[m] = testnet.FreeAddress(t)
 		m.set("mqtt.listen", e.addresses[m])
 		m.set("http.listen", testnet.FreeAddress(t))
 	}
+	return e
+}
+
+func startEstate(t *testing.T, nodes int, options ...groupOption) estate {
+	e := newEstate(t, nodes, options...)
 	e.start()
 	return e
 }
@@ -206,4 +213,25 @@ func TestMQTTWillsNeedNoMajority(t *testing.T) {
 	e.dial(a, "late", leavingWill)
 	b.start()
 	e.awaitWills(2, a, b)
+}
+
+func TestMQTTWillStaysStoredUntilItsConfirm(t *testing.T) {
+	t.Parallel()
+	e := newEstate(t, 3)
+	for _, m := range e.nodes {
+		m.set("cluster.silence_timeout", "10m")
+	}
+	e.start()
+	a, b, c := e.nodes[0], e.nodes[1], e.nodes[2]
+	device := e.dial(a, "device", leavingWill)
+	e.awaitWills(1, e.nodes...)
+	c.led("heir", nil)
+	c.must(t, func(ch *amqp.Channel) error { return ch.QueueBind("heir", "state.#", "amq.topic", false, nil) })
+	c.pause()
+	testmust.Succeed(t, device.Close())
+	e.dial(a, "device") // it is admitted when the confirm is overdue
+	e.awaitWills(1, a, b)
+	c.resume()
+	e.awaitWills(0, e.nodes...)
+	testwait.Within(t, patience, "the will", func() bool { return slices.Equal(c.takeAll("heir"), []string{"gone"}) })
 }
