@@ -32,6 +32,7 @@ func TestPublishAboveFrameMax(t *testing.T) {
 type excused struct{ budget.Client }
 
 func (excused) Excused() bool { return true }
+func (excused) Owner() string { return "other" }
 
 func TestUnpackingWaitsForMemory(t *testing.T) {
 	t.Parallel()
