@@ -20,7 +20,11 @@ func (b *Broker) silenceTimeout() time.Duration {
 func (a *Access) takeName(r resource) {
 	b := a.broker
 	q := b.State().Queue(r.vhost, r.name)
-	if q == nil || !q.Exclusive || reserved(q.Name) || !b.cluster.Awaits(q.Leader) {
+	if q == nil || !q.Exclusive || reserved(q.Name) || q.Leader == b.opts.NodeID || b.silenceTimeout() == 0 {
+		return
+	}
+	// A node that has started during the silence awaits nobody, but the metadata's leader may.
+	if !b.cluster.Awaits(q.Leader) && !b.cluster.Deserted(q.Leader) {
 		return
 	}
 	exists := func() bool { return b.State().QueueByID(q.ID) != nil }

@@ -280,3 +280,20 @@ func TestOutageEndsEarly(t *testing.T) {
 		o.takes("a nack once the node is known to have ended", 15*time.Second, 17*time.Second, nacked)
 	}, meta.Release04)
 }
+
+func TestNodeThatStartsInAnOutageFreesAName(t *testing.T) {
+	withOutage(t, func(o outage) {
+		declare := func(n *testcluster.Node) error {
+			_, err := o.channel(n).QueueDeclare("mine", false, false, true, false, nil)
+			return err
+		}
+		o.ok(declare(o.far))
+		o.c.Isolate(o.far)
+		time.Sleep(6 * time.Second)
+		o.near.Kill()
+		o.ok(o.near.Start())
+		time.Sleep(10 * time.Second)
+		o.ok(declare(o.near))
+		o.c.Heal()
+	})
+}
