@@ -8,8 +8,6 @@ import (
 	"slices"
 	"testing"
 
-	amqp "github.com/rabbitmq/amqp091-go"
-
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -226,7 +224,7 @@ func TestMQTTWillStaysStoredUntilItsConfirm(t *testing.T) {
 	device := e.dial(a, "device", leavingWill)
 	e.awaitWills(1, e.nodes...)
 	c.led("heir", nil)
-	c.must(t, func(ch *amqp.Channel) error { return ch.QueueBind("heir", "state.#", "amq.topic", false, nil) })
+	testmust.Succeed(t, openChannel(t, c.dial()).QueueBind("heir", "state.#", "amq.topic", false, nil))
 	c.pause()
 	testmust.Succeed(t, device.Close())
 	e.dial(a, "device") // it is admitted when the confirm is overdue
