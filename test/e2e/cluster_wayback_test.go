@@ -201,9 +201,10 @@ func (r *roundTrip) account(when string) {
 
 // install has later starts use a release, without the settings that it does not know.
 func (m *member) install(r release) {
-	if m.proc.Program = r.brokerd; !r.records {
-		m.proc.Env = slices.DeleteFunc(m.proc.Env, func(v string) bool { return strings.Contains(v, "_WAIT=") || strings.Contains(v, "_AUTO_BALANCE=") })
-	}
+	m.proc.Program = r.brokerd
+	m.proc.Env = slices.DeleteFunc(m.proc.Env, func(v string) bool {
+		return strings.Contains(v, "_SILENCE_TIMEOUT=") || !r.records && (strings.Contains(v, "_WAIT=") || strings.Contains(v, "_AUTO_BALANCE="))
+	})
 }
 
 func (u *upgrade) expectWayBack(open bool) {
