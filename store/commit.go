@@ -286,6 +286,8 @@ func (c *committer) complete(bytes int) {
 			r.op.Owner.Done(r.op, r.err)
 		} else if r.err != nil && r.op.Kind == block.OpDelete && c.failed == nil {
 			c.refused.append(r.op)
+		} else if r.err != nil && r.op.Kind == block.OpMark {
+			c.s.markLost.Store(true)
 		}
 	}
 	if cap(c.arena) > 2*c.s.opt.MaxCommit {

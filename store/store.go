@@ -59,6 +59,9 @@ type Store struct {
 	maxBytes   int64
 
 	recovered map[uint64]*block.Recovered
+	// markLost is set when the last delivered mark of a queue was refused. Close then writes no clean
+	// mark, which would say that the stored one is exact.
+	markLost atomic.Bool
 	// crashed is set from an unclean start until Recovered is called. Close writes no clean mark
 	// while it is set, because the queues have not yet learned of the crash.
 	crashed atomic.Bool
@@ -399,7 +402,7 @@ func (s *Store) corrupt(queue, base uint64, err error) {
 
 // Close writes, syncs and completes all submitted ops and waits for running Loads. Later ops and
 // Loads fail with ErrClosed. It marks the directory as cleanly closed, unless the previous run
-// crashed and Recovered was never called.
+// crashed and Recovered was never called, or a last delivered mark was refused.
 //
 // Close waits for the disk space of one table. If ctx ends first, it returns that error and closing
 // continues in the background. It may be called repeatedly.
@@ -431,7 +434,7 @@ func (s *Store) close() {
 	}
 	err := errors.Join(s.mark.close(), s.gate.reset(), s.db.Close())
 	s.unwatch()
-	if err == nil && !s.crashed.Load() {
+	if err == nil && !s.crashed.Load() && !s.markLost.Load() {
 		err = putCleanMark(s.opt.Dir)
 	}
 	if err = errors.Join(err, s.lock.Close()); err != nil {
