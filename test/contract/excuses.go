@@ -66,6 +66,8 @@ const (
 	lateTime = 2 * time.Second
 	// failoverTime is how long a replicated queue may lack a leader after it has lost one.
 	failoverTime = 4 * time.Second
+	// relayTime is how long two nodes take to replace their link by a relay.
+	relayTime = 3 * time.Second
 	// callTime is more than a request waits for a leader.
 	callTime = 15 * time.Second
 	// stallTimeout is the setting store.stall_timeout.
@@ -169,6 +171,9 @@ func (c *checker) doubts(d doubt, node string) windows {
 			if e.plus == lateTime && !c.RealTime {
 				e.plus = 2 * travelTime
 			}
+			if e.doubt == lostSettlement && e.place == clientNode && c.relayed(i) {
+				e.until, e.plus = start, min(relayTime, i.To-i.From+e.plus)
+			}
 			switch w := (Span{i.From, e.until.of(i) + e.plus}); {
 			case e.doubt != d, e.effects&i.Effect == 0:
 			case e.place == twoNodes && len(i.Nodes) > 0:
@@ -187,6 +192,12 @@ func (c *checker) doubts(d doubt, node string) windows {
 	slices.SortFunc(ws, func(a, b Span) int { return cmp.Compare(a.From, b.From) })
 	c.answers[question{d, node}] = ws
 	return ws
+}
+
+// relayed reports whether i is a cut on fake time around which a third node is well, and can relay.
+// The return to the direct link is an incident of its own.
+func (c *checker) relayed(i *Incident) bool {
+	return !c.RealTime && i.Effect == Cut && !c.During(i.Span, Crash|Stop|Stall|Isolate)
 }
 
 // twice returns the times that the windows of two nodes have in common.
