@@ -73,7 +73,7 @@ func TestExamples(t *testing.T) {
 	nodes := startCluster(t)
 	t.Chdir(t.TempDir())
 	t.Setenv("BROKERCTL_CONFIG", filepath.Join(t.TempDir(), "config.yaml"))
-	e := &examples{nodes: nodes}
+	e := &examples{nodes: nodes, temp: filepath.Dir(t.TempDir())}
 	e.prepare(t)
 	turn := 0
 	each(rootCommand("", false), func(cmd *cobra.Command) {
@@ -105,6 +105,7 @@ func TestExamples(t *testing.T) {
 // examples is the cluster that the examples are run against.
 type examples struct {
 	nodes   []*testNode
+	temp    string // parent of the test's directories, whose name ends in a random number
 	fixture string // file that defines what the examples speak of
 	clean   bool   // nothing was changed since reset
 	filled  bool   // there are messages in the queue orders
@@ -533,7 +534,7 @@ func (e *examples) normalize(path, s string) string {
 	case "check_port_listener":
 		s = numberText.ReplaceAllString(s, "PORT")
 	}
-	s = strings.ReplaceAll(s, filepath.Join(os.TempDir(), "TestExamples"), "/tmp/TestExamples")
+	s = strings.ReplaceAll(s, e.temp, "/tmp/TestExamplesID")
 	s = timeText.ReplaceAllString(s, "TIME")
 	s = portText.ReplaceAllString(s, "127.0.0.1:PORT")
 	s = memberText.ReplaceAllString(s, "${1}0")
