@@ -60,6 +60,7 @@ func (l *Leaders) Handle(q *meta.Queue) queue.Handle {
 		return u
 	}
 	u := &usedQueue{handle.New(q.ID, &s.opts), q}
+	u.SetVHost(q.VHost)
 	if q.Role() == meta.RoleDeduplication {
 		u.SetSequencer()
 	} else if q.IsStream() {

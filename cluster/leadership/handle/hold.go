@@ -3,6 +3,7 @@ package handle
 import (
 	"bytes"
 	"math"
+	"sync"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -12,7 +13,8 @@ import (
 // The publications that wait for a silent node take the node's budget for input in flight. Up to half
 // of that share they cost their publishers nothing, so that those go on with other queues. Then they
 // count against their publishers' own budgets, and beyond the share they stop their publishers. New
-// connections could still add more, so beyond twice the share they are refused.
+// connections could still add more, so beyond twice the share they are refused. A vhost that has little
+// waiting is not stopped for the others, and such vhosts have a third share to themselves.
 
 const (
 	// heldOverhead is about how many bytes a publication and its next attempt need beside the messages.
@@ -21,7 +23,33 @@ const (
 	stopCharge = math.MaxInt32
 	// patiencePoll is how often Options.Patience is asked once PublishTimeout has passed.
 	patiencePoll = time.Second
+	// modestPart divides the share, and gives what counts as little for a vhost.
+	modestPart = 8
 )
+
+// heldBytes sums publication.weight.
+type heldBytes struct {
+	mu      sync.Mutex
+	all     int64
+	byVHost map[string]int64
+}
+
+// add returns the new sums of the node and the vhost.
+func (h *heldBytes) add(vhost string, n int) (all, own int64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.byVHost == nil {
+		h.byVHost = make(map[string]int64)
+	}
+	h.all += int64(n)
+	if h.byVHost[vhost] += int64(n); h.byVHost[vhost] == 0 {
+		delete(h.byVHost, vhost)
+	}
+	return h.all, h.byVHost[vhost]
+}
+
+// SetVHost names the owner of the publications that wait. Call it before the handle is used.
+func (q *Queue) SetVHost(name string) { q.vhost = name }
 
 // Hold is the milder form of Abandon, for a leader that may return. Calls fail at once, but consumers
 // stay and publications wait. It returns false if the leader has changed since turn.
@@ -54,10 +82,11 @@ func (p *publication) hold() {
 	p.block.Records, p.client.Block.Records = bytes.Clone(arena), nil
 	block.PutArena(arena)
 	p.weight = heldOverhead + p.size + len(arena) // send copies the records
-	switch held, share := o.held.Add(int64(p.weight)), o.Budget.Share(budget.InFlight); {
+	held, own := o.held.add(p.q.vhost, p.weight)
+	switch share := o.Budget.Share(budget.InFlight); {
 	case held <= share/2:
 		p.advance = p.size
-	case held <= share:
+	case held <= share, own <= share/modestPart:
 		p.advance = p.size - p.weight
 	default:
 		p.advance = -stopCharge
@@ -71,7 +100,7 @@ func (p *publication) counted() int64 { return int64(p.weight - p.size + max(p.a
 // release undoes hold, if that was called.
 func (p *publication) release() {
 	if o := p.q.opts; p.weight > 0 {
-		o.held.Add(-int64(p.weight))
+		o.held.add(p.q.vhost, -p.weight)
 		o.Budget.Count(budget.InFlight, -p.counted())
 	}
 }
@@ -88,7 +117,12 @@ func (p *publication) settleBudget() {
 
 // overflows reports whether a new publication would have to wait, and there is no room. mu is held.
 func (q *Queue) overflows() bool {
-	return q.holding && q.opts.held.Load() > 2*q.opts.Budget.Share(budget.InFlight)
+	if !q.holding {
+		return false
+	}
+	held, own := q.opts.held.add(q.vhost, 0)
+	share := q.opts.Budget.Share(budget.InFlight)
+	return held > 3*share || held > 2*share && own > share/modestPart
 }
 
 // timeout returns how long publications and settlements may wait at present.

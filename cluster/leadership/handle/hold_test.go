@@ -45,7 +45,18 @@ func TestHoldKeepsToTheBudget(t *testing.T) {
 		if used := o.Budget.Used(budget.InFlight); min(free, slowed, stopped, refused) < 400 || used < memory/5 || used > memory/4 {
 			t.Errorf("%d free, %d slowed, %d stopped and %d refused in %d bytes", free, slowed, stopped, refused, used)
 		}
-		if q.Abandon(turn); refused != len(debts) || o.Budget.Used(budget.InFlight) != 0 {
+		modest, before := New(theQueue+1, o), refused
+		modest.SetVHost("modest")
+		its := modest.Lose(nil)
+		modest.Hold(its)
+		var owed debt
+		p := &queue.Publication{Flow: &owed}
+		p.Block.Append(&block.Record{Body: []byte("body")})
+		if modest.Publish(p); refused > before || owed >= memory {
+			t.Errorf("another vhost: %d refused, %d bytes in flight", refused-before, owed)
+		}
+		modest.Abandon(its)
+		if q.Abandon(turn); refused != len(debts)+1 || o.Budget.Used(budget.InFlight) != 0 {
 			t.Errorf("%d of %d are counted, and %d bytes are left", refused, len(debts), o.Budget.Used(budget.InFlight))
 		}
 		for i, d := range debts {

@@ -45,7 +45,7 @@ type Options struct {
 	Logger    *slog.Logger
 
 	made atomic.Uint32 // number of handles created
-	held atomic.Int64  // sum of publication.weight
+	held heldBytes
 }
 
 const (
@@ -90,9 +90,10 @@ type Greeter interface {
 
 // Queue is the handle through which the clients of this node use a queue.
 type Queue struct {
-	id   uint64
-	opts *Options
-	run  uint64 // identifies this handle's sequence of message numbers
+	vhost string
+	id    uint64
+	opts  *Options
+	run   uint64 // identifies this handle's sequence of message numbers
 
 	// local is the engine while this node leads a classic queue. localCalls counts the calls in
 	// flight to it. direct is set while publications go to it unnumbered.
