@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -153,7 +154,8 @@ type Broker struct {
 	engines  engines
 	finder   finder
 	deleter  deleter
-	replies  heldReplies
+	replies  sync.Map // of *replyLine, by node
+	replyRun uint64   // see peerv1.DirectReply.Run
 	users    *auth.Users
 	backends auth.Chain
 	watches  auth.Watches
@@ -240,6 +242,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		Withdrawn: o.Host.Withdrawn, Removed: o.Host.Removed, Alarmed: o.Host.Alarmed, NamesActors: func() bool { return b.events.Listening() }, Logger: o.Logger,
 		Linked: func(node string, up bool) {
 			b.usage.linked(node, up)
+			b.replyLine(node).linked(up)
 			if up {
 				b.hub.Reached(node)
 			}
@@ -248,7 +251,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	})
 	b.users = auth.NewUsers(b.cluster.State, b.readIndex)
 	b.backends.Append(b.users)
-	b.usage = newUsage(b.cluster)
+	b.usage, b.replyRun = newUsage(b.cluster), rand.Uint64()
 	b.leaders = leadership.New(leadership.Options{
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardDeadLetters,
 		Host: o.Host, CallTimeout: o.CallTimeout, CommitTimeout: o.CommitTimeout, Logger: o.Logger, MaxAge: b.maxAge,

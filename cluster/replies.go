@@ -7,16 +7,22 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
 // SendReply sends a message to a direct reply-to consumer on another node, and reports whether that
 // node is reachable or awaited. It does not block.
 func (b *Broker) SendReply(node, vhost string, name, record, tail []byte) bool {
-	notice := &peerv1.Notice{Reply: &peerv1.DirectReply{
-		Vhost: []byte(vhost), Name: name, Record: bytes.Clone(record), Tail: tail,
-	}}
-	return b.holdReply(node, notice) || b.cluster.Reachable(node) && b.cluster.Notify(node, notice)
+	if !b.cluster.Reachable(node) && !b.cluster.Awaits(node) {
+		return false
+	}
+	r := &peerv1.DirectReply{Vhost: []byte(vhost), Name: name, Record: bytes.Clone(record), Tail: tail}
+	if b.silenceTimeout() == 0 || !b.State().Knows(meta.FeatureReceipts) {
+		return b.cluster.Notify(node, &peerv1.Notice{Reply: r})
+	}
+	b.replyLine(node).send(r)
+	return true
 }
 
 // replyServer answers other nodes about consumers of direct replies.
@@ -82,7 +88,10 @@ func (b *Broker) noticed(node string, notice *peerv1.Notice) {
 	case notice.GetQuotas() != nil:
 		b.quotas.Receive(node, notice.GetQuotas())
 	case notice.GetReply() != nil:
-		r := notice.GetReply()
-		b.opts.Host.DeliverReply(string(r.GetVhost()), r.GetName(), r.GetRecord(), r.GetTail())
+		if r := notice.GetReply(); r.Number == 0 || b.replyLine(node).admit(r) {
+			b.opts.Host.DeliverReply(string(r.GetVhost()), r.GetName(), r.GetRecord(), r.GetTail())
+		}
+	case notice.GetReplyReceipt() != nil:
+		b.replyLine(node).arrived(notice.GetReplyReceipt())
 	}
 }

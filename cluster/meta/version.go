@@ -60,6 +60,7 @@ const (
 	FeaturePlacement     Feature = 16 // zones, pins, and rebalancing of replicated queues
 	FeatureRabbit43      Feature = 17 // Queue.StrictPriorities, and the shovel keys of RabbitMQ 4.3
 	FeatureSelectors     Feature = 17 // the exchange type x-jms-topic
+	FeatureReceipts      Feature = 17 // an older node would deliver a repeated direct reply twice
 	FeatureRecounts      Feature = 17 // queue.QueryRecount
 	FeatureReplacements  Feature = 17 // queue.QueryReplace
 	FeatureTenants       Feature = 17 // stored; each tenant has its own records, and owns what it parks

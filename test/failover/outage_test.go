@@ -297,3 +297,59 @@ func TestNodeThatStartsInAnOutageFreesAName(t *testing.T) {
 		o.c.Heal()
 	})
 }
+
+// The first reply arrives without its receipt, the second is in flight, and the third meets no link.
+func TestDirectRepliesOutlastALink(t *testing.T) {
+	withOutage(t, func(o outage) {
+		const replyTo = "amq.rabbitmq.reply-to"
+		o.durable(o.near, "requests", "classic")
+		server, client := o.channel(o.near), o.channel(o.far)
+		replies := autoAck(client, replyTo)
+		o.ok(client.Publish("", "requests", false, false, amqp.Publishing{ReplyTo: replyTo}))
+		request := <-autoAck(server, "requests")
+		reply := func(body string, then time.Duration) {
+			sendTo(server, request.ReplyTo, body)
+			time.Sleep(then)
+		}
+		reply("a", 10*time.Millisecond)
+		o.c.Isolate(o.far)
+		reply("b", 10*time.Second)
+		o.c.Reset(o.near, o.far)
+		reply("c", time.Second)
+		o.c.Heal()
+		reply("d", 15*time.Second)
+		if got := arrived(replies); got != "abcd" {
+			o.Errorf("got %q", got)
+		}
+		o.c.Isolate(o.far)
+		reply("e", 70*time.Second)
+		if l := o.near.Broker().Stats().Losses; l.Publishes != 1 {
+			o.Errorf("losses: %+v, want the last reply", l)
+		}
+	})
+}
+
+func TestGetOutlastsALink(t *testing.T) {
+	withOutage(t, func(o outage) {
+		const delay = 20 * time.Millisecond
+		o.durable(o.far, "far", "classic")
+		ch, got := o.confirming(o.near), ""
+		for _, body := range []string{"a", "b", "c"} {
+			sendTo(ch, "far", body).Wait()
+		}
+		o.c.Slow(o.near, o.far, delay)
+		for i := range 4 {
+			if i == 1 { // while the answer is on its way
+				time.AfterFunc(delay*3/2, func() { o.c.Isolate(o.far) })
+				time.AfterFunc(15*time.Second, o.c.Heal)
+			}
+			d, _, err := ch.Get("far", true)
+			o.ok(err)
+			got += string(d.Body)
+		}
+		time.Sleep(80 * time.Second)
+		if l := o.far.Broker().Stats().Losses; got != "abc" || l.Deliveries != 0 {
+			o.Errorf("got %q; losses: %+v", got, l)
+		}
+	})
+}

@@ -129,7 +129,8 @@ func noticeSize(n *peerv1.Notice) int { return proto.Size(n) }
 // to several nodes.
 func ownNotice(n *peerv1.Notice) *peerv1.Notice {
 	if r := n.Reply; r != nil && len(r.Tail) > chunkBytes {
-		return &peerv1.Notice{Reply: &peerv1.DirectReply{Vhost: r.Vhost, Name: r.Name, Record: r.Record, Tail: r.Tail}}
+		return &peerv1.Notice{Reply: &peerv1.DirectReply{Vhost: r.Vhost, Name: r.Name, Record: r.Record, Tail: r.Tail,
+			Run: r.Run, Number: r.Number}}
 	}
 	return n
 }

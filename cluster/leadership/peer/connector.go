@@ -17,6 +17,7 @@ type connector struct {
 	links   *Links
 	node    string
 	current atomic.Pointer[clientLink] // nil while the link is down
+	tickets tickets
 
 	running bool // guarded by Links.mu
 	ctx     context.Context
@@ -55,6 +56,7 @@ func (k *connector) run(ctx context.Context) {
 		down = false
 		k.links.opts.Logger.Debug("link is up", "node", k.node)
 		k.current.Store(s)
+		k.sendReceipt()
 		k.reportState(true)
 		err = s.serve(ctx)
 		k.reportState(false)

@@ -230,12 +230,19 @@ func (h *remoteQueue) Wake(c *queue.Consumer) {
 
 // Get implements queue.Handle.
 func (h *remoteQueue) Get(noAck bool) (piece queue.Piece, remaining int, ok bool, err error) {
-	s, r, err := h.ask(&peerv1.Call{Method: peerv1.Method_METHOD_GET, NoAck: noAck}, func(s *clientLink, r *peerv1.Reply) {
+	var ticket uint64
+	if noAck && h.on != nil {
+		ticket = h.on.connector.tickets.take(h.id, h.on.framer.born)
+	}
+	s, r, err := h.ask(&peerv1.Call{Method: peerv1.Method_METHOD_GET, NoAck: noAck, Ticket: ticket}, func(s *clientLink, r *peerv1.Reply) {
 		if r.Piece != nil && !noAck { // the caller has timed out
 			s.push(queuedOperation{h: h, settle: &queue.Settlement{Outcome: queue.Return,
 				Ranges: []queue.Range{{First: r.Piece.First, Last: r.Piece.First}}}})
 		}
 	})
+	if ticket != 0 {
+		h.on.connector.returnTicket(ticket, r)
+	}
 	switch {
 	case err != nil:
 		return queue.Piece{}, 0, false, err

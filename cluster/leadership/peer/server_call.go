@@ -120,6 +120,10 @@ func (s *serverLink) call(h queue.Handle, m *peerv1.Call, until time.Time) {
 
 // get fetches a message. The link tracks it until it is settled.
 func (s *serverLink) get(h queue.Handle, m *peerv1.Call, until time.Time) (*peerv1.Deliver, int, error) {
+	key := answerKey{s.node, m.Ticket}
+	if a := s.svc.answers.find(key, h); a != nil {
+		return encodePiece(0, &a.piece), a.remaining, nil
+	}
 	get := h.Get
 	if e, ok := h.(*queue.Queue); ok {
 		get = func(noAck bool) (queue.Piece, int, bool, error) { return e.GetUntil(noAck, until) }
@@ -138,6 +142,8 @@ func (s *serverLink) get(h queue.Handle, m *peerv1.Call, until time.Time) (*peer
 		}
 		s.fetchedOf(m.Queue, h).Add(r)
 		s.mu.Unlock()
+	} else if m.Ticket != 0 {
+		s.svc.keepAnswer(key, &answer{piece: p, remaining: remaining, from: h})
 	}
 	return encodePiece(0, &p), remaining, nil
 }

@@ -187,6 +187,8 @@ func (s *serverLink) operate(o *peerv1.Operation, inline bool) error {
 		s.signal(o.Signal)
 	case o.Chunk != nil:
 		return s.asm.add(o.Chunk)
+	case o.Notice.GetGetReceipt() != nil:
+		s.svc.answers.arrived(s.node, o.Notice.GetReceipt)
 	case o.Notice != nil:
 		if r := o.Notice.Reply; r != nil {
 			var err error

@@ -53,6 +53,7 @@ const defaultAwaitTimeout = 8 * time.Second // less than defaultCallTimeout
 type Service struct {
 	opts       ServiceOptions
 	remainders remainders
+	answers    answers
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -76,6 +77,7 @@ func NewService(o ServiceOptions) *Service {
 	o.AwaitTimeout = cmp.Or(o.AwaitTimeout, defaultAwaitTimeout)
 	v := &Service{opts: o, links: make(map[string]*serverLink)}
 	v.remainders.byKey = make(map[uint64]*remainder)
+	v.answers.byTicket = make(map[answerKey]*answer)
 	v.ctx, v.cancel = context.WithCancel(context.Background())
 	return v
 }

@@ -1439,6 +1439,7 @@ type Call struct {
 	Reign         uint64                 `protobuf:"varint,13,opt,name=reign,proto3" json:"reign,omitempty"`                                      // only the engine of this epoch may answer; 0 if unknown or in protocol 1
 	Request       []byte                 `protobuf:"bytes,14,opt,name=request,proto3" json:"request,omitempty"`                                   // stream
 	RequestBefore bool                   `protobuf:"varint,15,opt,name=request_before,json=requestBefore,proto3" json:"request_before,omitempty"` // the request was sent in the preceding chunks
+	Ticket        uint64                 `protobuf:"varint,25,opt,name=ticket,proto3" json:"ticket,omitempty"`                                    // get with no_ack: the same for a repetition; 0 from earlier releases
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1576,6 +1577,13 @@ func (x *Call) GetRequestBefore() bool {
 		return x.RequestBefore
 	}
 	return false
+}
+
+func (x *Call) GetTicket() uint64 {
+	if x != nil {
+		return x.Ticket
+	}
+	return 0
 }
 
 // Consumer is a basic.consume.
@@ -2568,6 +2576,8 @@ type Notice struct {
 	Level         *Level                 `protobuf:"bytes,9,opt,name=level,proto3" json:"level,omitempty"`
 	Leaderless    *Leaderless            `protobuf:"bytes,14,opt,name=leaderless,proto3" json:"leaderless,omitempty"`
 	Vitals        *Vitals                `protobuf:"bytes,21,opt,name=vitals,proto3" json:"vitals,omitempty"`
+	ReplyReceipt  *ReplyReceipt          `protobuf:"bytes,30,opt,name=reply_receipt,json=replyReceipt,proto3" json:"reply_receipt,omitempty"`
+	GetReceipt    *GetReceipt            `protobuf:"bytes,31,opt,name=get_receipt,json=getReceipt,proto3" json:"get_receipt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2686,6 +2696,126 @@ func (x *Notice) GetVitals() *Vitals {
 	return nil
 }
 
+func (x *Notice) GetReplyReceipt() *ReplyReceipt {
+	if x != nil {
+		return x.ReplyReceipt
+	}
+	return nil
+}
+
+func (x *Notice) GetGetReceipt() *GetReceipt {
+	if x != nil {
+		return x.GetReceipt
+	}
+	return nil
+}
+
+// ReplyReceipt names the last DirectReply that has arrived.
+type ReplyReceipt struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Run           uint64                 `protobuf:"fixed64,1,opt,name=run,proto3" json:"run,omitempty"`
+	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplyReceipt) Reset() {
+	*x = ReplyReceipt{}
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplyReceipt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplyReceipt) ProtoMessage() {}
+
+func (x *ReplyReceipt) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplyReceipt.ProtoReflect.Descriptor instead.
+func (*ReplyReceipt) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ReplyReceipt) GetRun() uint64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
+func (x *ReplyReceipt) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+// GetReceipt says for which tickets the answers have arrived. Earlier releases ignore it.
+type GetReceipt struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Last          uint64                 `protobuf:"varint,1,opt,name=last,proto3" json:"last,omitempty"`
+	Except        []uint64               `protobuf:"varint,2,rep,packed,name=except,proto3" json:"except,omitempty"` // ascending
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetReceipt) Reset() {
+	*x = GetReceipt{}
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetReceipt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetReceipt) ProtoMessage() {}
+
+func (x *GetReceipt) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetReceipt.ProtoReflect.Descriptor instead.
+func (*GetReceipt) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *GetReceipt) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *GetReceipt) GetExcept() []uint64 {
+	if x != nil {
+		return x.Except
+	}
+	return nil
+}
+
 // Vitals says how quick the sender is. It is repeated about every second. Times are nanoseconds.
 type Vitals struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2705,7 +2835,7 @@ type Vitals struct {
 
 func (x *Vitals) Reset() {
 	*x = Vitals{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2717,7 +2847,7 @@ func (x *Vitals) String() string {
 func (*Vitals) ProtoMessage() {}
 
 func (x *Vitals) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2730,7 +2860,7 @@ func (x *Vitals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Vitals.ProtoReflect.Descriptor instead.
 func (*Vitals) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Vitals) GetDelays() []int64 {
@@ -2787,7 +2917,7 @@ type Leaderless struct {
 
 func (x *Leaderless) Reset() {
 	*x = Leaderless{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2799,7 +2929,7 @@ func (x *Leaderless) String() string {
 func (*Leaderless) ProtoMessage() {}
 
 func (x *Leaderless) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2812,7 +2942,7 @@ func (x *Leaderless) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leaderless.ProtoReflect.Descriptor instead.
 func (*Leaderless) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Leaderless) GetGroup() uint64 {
@@ -2839,7 +2969,7 @@ type Quotas struct {
 
 func (x *Quotas) Reset() {
 	*x = Quotas{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2851,7 +2981,7 @@ func (x *Quotas) String() string {
 func (*Quotas) ProtoMessage() {}
 
 func (x *Quotas) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2864,7 +2994,7 @@ func (x *Quotas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quotas.ProtoReflect.Descriptor instead.
 func (*Quotas) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Quotas) GetUses() []*QuotaUse {
@@ -2888,7 +3018,7 @@ type QuotaUse struct {
 
 func (x *QuotaUse) Reset() {
 	*x = QuotaUse{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2900,7 +3030,7 @@ func (x *QuotaUse) String() string {
 func (*QuotaUse) ProtoMessage() {}
 
 func (x *QuotaUse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2913,7 +3043,7 @@ func (x *QuotaUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaUse.ProtoReflect.Descriptor instead.
 func (*QuotaUse) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *QuotaUse) GetUser() bool {
@@ -2963,7 +3093,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2975,7 +3105,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2988,7 +3118,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Level) GetGroup() uint64 {
@@ -3026,7 +3156,7 @@ type Leads struct {
 
 func (x *Leads) Reset() {
 	*x = Leads{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3038,7 +3168,7 @@ func (x *Leads) String() string {
 func (*Leads) ProtoMessage() {}
 
 func (x *Leads) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3051,7 +3181,7 @@ func (x *Leads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leads.ProtoReflect.Descriptor instead.
 func (*Leads) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Leads) GetGroup() uint64 {
@@ -3093,7 +3223,7 @@ type Attached struct {
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3105,7 +3235,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3118,7 +3248,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{33}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Attached) GetGroup() uint64 {
@@ -3145,7 +3275,7 @@ type Reach struct {
 
 func (x *Reach) Reset() {
 	*x = Reach{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3157,7 +3287,7 @@ func (x *Reach) String() string {
 func (*Reach) ProtoMessage() {}
 
 func (x *Reach) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3170,7 +3300,7 @@ func (x *Reach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reach.ProtoReflect.Descriptor instead.
 func (*Reach) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{34}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Reach) GetNodes() []string {
@@ -3193,7 +3323,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3205,7 +3335,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3218,7 +3348,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{35}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Usage) GetVhosts() []*Tally {
@@ -3254,7 +3384,7 @@ type Tally struct {
 
 func (x *Tally) Reset() {
 	*x = Tally{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3266,7 +3396,7 @@ func (x *Tally) String() string {
 func (*Tally) ProtoMessage() {}
 
 func (x *Tally) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3279,7 +3409,7 @@ func (x *Tally) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tally.ProtoReflect.Descriptor instead.
 func (*Tally) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{36}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Tally) GetName() []byte {
@@ -3328,7 +3458,7 @@ type Applied struct {
 
 func (x *Applied) Reset() {
 	*x = Applied{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[37]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3340,7 +3470,7 @@ func (x *Applied) String() string {
 func (*Applied) ProtoMessage() {}
 
 func (x *Applied) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[37]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3353,7 +3483,7 @@ func (x *Applied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Applied.ProtoReflect.Descriptor instead.
 func (*Applied) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{37}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Applied) GetIndex() uint64 {
@@ -3417,7 +3547,7 @@ type Alarms struct {
 
 func (x *Alarms) Reset() {
 	*x = Alarms{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[38]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3429,7 +3559,7 @@ func (x *Alarms) String() string {
 func (*Alarms) ProtoMessage() {}
 
 func (x *Alarms) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[38]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3442,7 +3572,7 @@ func (x *Alarms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarms.ProtoReflect.Descriptor instead.
 func (*Alarms) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{38}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Alarms) GetNames() []string {
@@ -3467,13 +3597,15 @@ type DirectReply struct {
 	Record        []byte                 `protobuf:"bytes,3,opt,name=record,proto3" json:"record,omitempty"`
 	Tail          []byte                 `protobuf:"bytes,4,opt,name=tail,proto3" json:"tail,omitempty"`
 	TailBefore    bool                   `protobuf:"varint,5,opt,name=tail_before,json=tailBefore,proto3" json:"tail_before,omitempty"`
+	Run           uint64                 `protobuf:"fixed64,6,opt,name=run,proto3" json:"run,omitempty"`      // random for each process
+	Number        uint64                 `protobuf:"varint,7,opt,name=number,proto3" json:"number,omitempty"` // within the run; 0 if the sender never repeats it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DirectReply) Reset() {
 	*x = DirectReply{}
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[39]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3485,7 +3617,7 @@ func (x *DirectReply) String() string {
 func (*DirectReply) ProtoMessage() {}
 
 func (x *DirectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_peer_v1_peer_proto_msgTypes[39]
+	mi := &file_proto_peer_v1_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3498,7 +3630,7 @@ func (x *DirectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirectReply.ProtoReflect.Descriptor instead.
 func (*DirectReply) Descriptor() ([]byte, []int) {
-	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{39}
+	return file_proto_peer_v1_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DirectReply) GetVhost() []byte {
@@ -3534,6 +3666,20 @@ func (x *DirectReply) GetTailBefore() bool {
 		return x.TailBefore
 	}
 	return false
+}
+
+func (x *DirectReply) GetRun() uint64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
+func (x *DirectReply) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
 }
 
 var File_proto_peer_v1_peer_proto protoreflect.FileDescriptor
@@ -3630,7 +3776,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x06Credit\x12\x1a\n" +
 	"\bconsumer\x18\x01 \x01(\x04R\bconsumer\x12\x1a\n" +
 	"\bmessages\x18\x02 \x01(\rR\bmessages\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\xee\x03\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\x86\x04\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\x04R\x05queue\x12/\n" +
@@ -3647,7 +3793,8 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\tunsettled\x18\f \x03(\x04R\tunsettled\x12\x14\n" +
 	"\x05reign\x18\r \x01(\x04R\x05reign\x12\x18\n" +
 	"\arequest\x18\x0e \x01(\fR\arequest\x12%\n" +
-	"\x0erequest_before\x18\x0f \x01(\bR\rrequestBefore\"\xb9\x03\n" +
+	"\x0erequest_before\x18\x0f \x01(\bR\rrequestBefore\x12\x16\n" +
+	"\x06ticket\x18\x19 \x01(\x04R\x06ticket\"\xb9\x03\n" +
 	"\bConsumer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12\x15\n" +
@@ -3729,7 +3876,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\tunsettled\x18\x02 \x03(\x04R\tunsettled\"1\n" +
 	"\x05Chunk\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\x04R\x05total\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"\xc5\x04\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\xc7\x05\n" +
 	"\x06Notice\x12/\n" +
 	"\x06alarms\x18\x01 \x01(\v2\x17.brokerd.peer.v1.AlarmsR\x06alarms\x122\n" +
 	"\x05reply\x18\x02 \x01(\v2\x1c.brokerd.peer.v1.DirectReplyR\x05reply\x12\x14\n" +
@@ -3744,7 +3891,17 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"leaderless\x18\x0e \x01(\v2\x1b.brokerd.peer.v1.LeaderlessR\n" +
 	"leaderless\x12/\n" +
-	"\x06vitals\x18\x15 \x01(\v2\x17.brokerd.peer.v1.VitalsR\x06vitals\"\xa8\x01\n" +
+	"\x06vitals\x18\x15 \x01(\v2\x17.brokerd.peer.v1.VitalsR\x06vitals\x12B\n" +
+	"\rreply_receipt\x18\x1e \x01(\v2\x1d.brokerd.peer.v1.ReplyReceiptR\freplyReceipt\x12<\n" +
+	"\vget_receipt\x18\x1f \x01(\v2\x1b.brokerd.peer.v1.GetReceiptR\n" +
+	"getReceipt\"8\n" +
+	"\fReplyReceipt\x12\x10\n" +
+	"\x03run\x18\x01 \x01(\x06R\x03run\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"8\n" +
+	"\n" +
+	"GetReceipt\x12\x12\n" +
+	"\x04last\x18\x01 \x01(\x04R\x04last\x12\x16\n" +
+	"\x06except\x18\x02 \x03(\x04R\x06except\"\xa8\x01\n" +
 	"\x06Vitals\x12\x16\n" +
 	"\x06delays\x18\x01 \x03(\x03R\x06delays\x12\x18\n" +
 	"\adevices\x18\x02 \x03(\x06R\adevices\x12\x12\n" +
@@ -3799,14 +3956,16 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x06Alarms\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1d\n" +
 	"\n" +
-	"tight_disk\x18\x02 \x01(\bR\ttightDisk\"\x84\x01\n" +
+	"tight_disk\x18\x02 \x01(\bR\ttightDisk\"\xae\x01\n" +
 	"\vDirectReply\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x16\n" +
 	"\x06record\x18\x03 \x01(\fR\x06record\x12\x12\n" +
 	"\x04tail\x18\x04 \x01(\fR\x04tail\x12\x1f\n" +
 	"\vtail_before\x18\x05 \x01(\bR\n" +
-	"tailBefore*\x90\x01\n" +
+	"tailBefore\x12\x10\n" +
+	"\x03run\x18\x06 \x01(\x06R\x03run\x12\x16\n" +
+	"\x06number\x18\a \x01(\x04R\x06number*\x90\x01\n" +
 	"\aOutcome\x12\x0f\n" +
 	"\vOUTCOME_ACK\x10\x00\x12\x10\n" +
 	"\fOUTCOME_DROP\x10\x01\x12\x13\n" +
@@ -3876,7 +4035,7 @@ func file_proto_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_proto_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_proto_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_proto_peer_v1_peer_proto_goTypes = []any{
 	(Outcome)(0),                 // 0: brokerd.peer.v1.Outcome
 	(Method)(0),                  // 1: brokerd.peer.v1.Method
@@ -3910,19 +4069,21 @@ var file_proto_peer_v1_peer_proto_goTypes = []any{
 	(*Succeeded)(nil),            // 29: brokerd.peer.v1.Succeeded
 	(*Chunk)(nil),                // 30: brokerd.peer.v1.Chunk
 	(*Notice)(nil),               // 31: brokerd.peer.v1.Notice
-	(*Vitals)(nil),               // 32: brokerd.peer.v1.Vitals
-	(*Leaderless)(nil),           // 33: brokerd.peer.v1.Leaderless
-	(*Quotas)(nil),               // 34: brokerd.peer.v1.Quotas
-	(*QuotaUse)(nil),             // 35: brokerd.peer.v1.QuotaUse
-	(*Level)(nil),                // 36: brokerd.peer.v1.Level
-	(*Leads)(nil),                // 37: brokerd.peer.v1.Leads
-	(*Attached)(nil),             // 38: brokerd.peer.v1.Attached
-	(*Reach)(nil),                // 39: brokerd.peer.v1.Reach
-	(*Usage)(nil),                // 40: brokerd.peer.v1.Usage
-	(*Tally)(nil),                // 41: brokerd.peer.v1.Tally
-	(*Applied)(nil),              // 42: brokerd.peer.v1.Applied
-	(*Alarms)(nil),               // 43: brokerd.peer.v1.Alarms
-	(*DirectReply)(nil),          // 44: brokerd.peer.v1.DirectReply
+	(*ReplyReceipt)(nil),         // 32: brokerd.peer.v1.ReplyReceipt
+	(*GetReceipt)(nil),           // 33: brokerd.peer.v1.GetReceipt
+	(*Vitals)(nil),               // 34: brokerd.peer.v1.Vitals
+	(*Leaderless)(nil),           // 35: brokerd.peer.v1.Leaderless
+	(*Quotas)(nil),               // 36: brokerd.peer.v1.Quotas
+	(*QuotaUse)(nil),             // 37: brokerd.peer.v1.QuotaUse
+	(*Level)(nil),                // 38: brokerd.peer.v1.Level
+	(*Leads)(nil),                // 39: brokerd.peer.v1.Leads
+	(*Attached)(nil),             // 40: brokerd.peer.v1.Attached
+	(*Reach)(nil),                // 41: brokerd.peer.v1.Reach
+	(*Usage)(nil),                // 42: brokerd.peer.v1.Usage
+	(*Tally)(nil),                // 43: brokerd.peer.v1.Tally
+	(*Applied)(nil),              // 44: brokerd.peer.v1.Applied
+	(*Alarms)(nil),               // 45: brokerd.peer.v1.Alarms
+	(*DirectReply)(nil),          // 46: brokerd.peer.v1.DirectReply
 }
 var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	9,  // 0: brokerd.peer.v1.LinkRequest.operations:type_name -> brokerd.peer.v1.Operation
@@ -3958,29 +4119,31 @@ var file_proto_peer_v1_peer_proto_depIdxs = []int32{
 	4,  // 30: brokerd.peer.v1.Reply.failure:type_name -> brokerd.peer.v1.Failure
 	23, // 31: brokerd.peer.v1.Reply.piece:type_name -> brokerd.peer.v1.Deliver
 	22, // 32: brokerd.peer.v1.Reply.status:type_name -> brokerd.peer.v1.Status
-	43, // 33: brokerd.peer.v1.Notice.alarms:type_name -> brokerd.peer.v1.Alarms
-	44, // 34: brokerd.peer.v1.Notice.reply:type_name -> brokerd.peer.v1.DirectReply
-	42, // 35: brokerd.peer.v1.Notice.applied:type_name -> brokerd.peer.v1.Applied
-	40, // 36: brokerd.peer.v1.Notice.usage:type_name -> brokerd.peer.v1.Usage
-	34, // 37: brokerd.peer.v1.Notice.quotas:type_name -> brokerd.peer.v1.Quotas
-	39, // 38: brokerd.peer.v1.Notice.reach:type_name -> brokerd.peer.v1.Reach
-	37, // 39: brokerd.peer.v1.Notice.leads:type_name -> brokerd.peer.v1.Leads
-	38, // 40: brokerd.peer.v1.Notice.attached:type_name -> brokerd.peer.v1.Attached
-	36, // 41: brokerd.peer.v1.Notice.level:type_name -> brokerd.peer.v1.Level
-	33, // 42: brokerd.peer.v1.Notice.leaderless:type_name -> brokerd.peer.v1.Leaderless
-	32, // 43: brokerd.peer.v1.Notice.vitals:type_name -> brokerd.peer.v1.Vitals
-	35, // 44: brokerd.peer.v1.Quotas.uses:type_name -> brokerd.peer.v1.QuotaUse
-	41, // 45: brokerd.peer.v1.Usage.vhosts:type_name -> brokerd.peer.v1.Tally
-	41, // 46: brokerd.peer.v1.Usage.users:type_name -> brokerd.peer.v1.Tally
-	7,  // 47: brokerd.peer.v1.Queues.Link:input_type -> brokerd.peer.v1.LinkRequest
-	5,  // 48: brokerd.peer.v1.ReplyService.FindConsumer:input_type -> brokerd.peer.v1.FindConsumerRequest
-	8,  // 49: brokerd.peer.v1.Queues.Link:output_type -> brokerd.peer.v1.LinkResponse
-	6,  // 50: brokerd.peer.v1.ReplyService.FindConsumer:output_type -> brokerd.peer.v1.FindConsumerResponse
-	49, // [49:51] is the sub-list for method output_type
-	47, // [47:49] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	45, // 33: brokerd.peer.v1.Notice.alarms:type_name -> brokerd.peer.v1.Alarms
+	46, // 34: brokerd.peer.v1.Notice.reply:type_name -> brokerd.peer.v1.DirectReply
+	44, // 35: brokerd.peer.v1.Notice.applied:type_name -> brokerd.peer.v1.Applied
+	42, // 36: brokerd.peer.v1.Notice.usage:type_name -> brokerd.peer.v1.Usage
+	36, // 37: brokerd.peer.v1.Notice.quotas:type_name -> brokerd.peer.v1.Quotas
+	41, // 38: brokerd.peer.v1.Notice.reach:type_name -> brokerd.peer.v1.Reach
+	39, // 39: brokerd.peer.v1.Notice.leads:type_name -> brokerd.peer.v1.Leads
+	40, // 40: brokerd.peer.v1.Notice.attached:type_name -> brokerd.peer.v1.Attached
+	38, // 41: brokerd.peer.v1.Notice.level:type_name -> brokerd.peer.v1.Level
+	35, // 42: brokerd.peer.v1.Notice.leaderless:type_name -> brokerd.peer.v1.Leaderless
+	34, // 43: brokerd.peer.v1.Notice.vitals:type_name -> brokerd.peer.v1.Vitals
+	32, // 44: brokerd.peer.v1.Notice.reply_receipt:type_name -> brokerd.peer.v1.ReplyReceipt
+	33, // 45: brokerd.peer.v1.Notice.get_receipt:type_name -> brokerd.peer.v1.GetReceipt
+	37, // 46: brokerd.peer.v1.Quotas.uses:type_name -> brokerd.peer.v1.QuotaUse
+	43, // 47: brokerd.peer.v1.Usage.vhosts:type_name -> brokerd.peer.v1.Tally
+	43, // 48: brokerd.peer.v1.Usage.users:type_name -> brokerd.peer.v1.Tally
+	7,  // 49: brokerd.peer.v1.Queues.Link:input_type -> brokerd.peer.v1.LinkRequest
+	5,  // 50: brokerd.peer.v1.ReplyService.FindConsumer:input_type -> brokerd.peer.v1.FindConsumerRequest
+	8,  // 51: brokerd.peer.v1.Queues.Link:output_type -> brokerd.peer.v1.LinkResponse
+	6,  // 52: brokerd.peer.v1.ReplyService.FindConsumer:output_type -> brokerd.peer.v1.FindConsumerResponse
+	51, // [51:53] is the sub-list for method output_type
+	49, // [49:51] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_proto_peer_v1_peer_proto_init() }
@@ -3994,7 +4157,7 @@ func file_proto_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_peer_v1_peer_proto_rawDesc), len(file_proto_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   40,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
