@@ -541,7 +541,7 @@ func (e *examples) normalize(path, s string) string {
 	s = measuredText.ReplaceAllString(s, "$1 MS")
 	s = offsetText.ReplaceAllString(s, "     0$1")
 	if restless.MatchString(path) {
-		s = idText.ReplaceAllString(s, "ID")
+		s = idText.ReplaceAllString(s, "0") // like a number, which may have as many digits
 		s = numberText.ReplaceAllString(s, "0")
 		s = unitText.ReplaceAllString(s, "B")
 		s = spaceText.ReplaceAllString(s, " ")
