@@ -10,12 +10,14 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/brokerd/brokerd/cluster"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // Bounds of Logs.
 const (
 	keptLines    = 1000
+	keptLogins   = 250
 	maxAttribute = 2048 // bytes of a value
 	watchBuffer  = 1024 // lines, events or stats that wait for one reader
 )
@@ -23,8 +25,8 @@ const (
 // Logs keeps recent log lines and passes new ones to watchers. It is safe for concurrent use.
 type Logs struct {
 	mu       sync.Mutex
-	lines    []*logLine // a ring once it is full
-	at       int        // where the next one goes
+	lines    []*logLine // oldest first
+	logins   []*logLine // kept apart, so that busy clients do not push out the other lines
 	watchers map[*feed[*adminv1.WatchLogsResponse]]slog.Level
 }
 
@@ -43,11 +45,13 @@ func (l *Logs) Handler(next slog.Handler) slog.Handler { return &logHandler{logs
 func (l *Logs) add(line *logLine) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.lines) < keptLines {
-		l.lines = append(l.lines, line)
-	} else {
-		l.lines[l.at] = line
-		l.at = (l.at + 1) % keptLines
+	kept, most := &l.lines, keptLines
+	if line.line.GetMessage() == cluster.LoginAccepted {
+		kept, most = &l.logins, keptLogins
+	}
+	if *kept = append(*kept, line); len(*kept) > most {
+		(*kept)[0] = nil
+		*kept = (*kept)[1:]
 	}
 	for w, level := range l.watchers {
 		if line.level >= level {
@@ -57,19 +61,24 @@ func (l *Logs) add(line *logLine) {
 }
 
 // watch returns the last n lines at level or above, and subscribes w, if not nil, to later ones.
-func (l *Logs) watch(n int, level slog.Level, w *feed[*adminv1.WatchLogsResponse]) (tail []*logLine) {
+func (l *Logs) watch(n int, level slog.Level, w *feed[*adminv1.WatchLogsResponse]) (tail []*adminv1.WatchLogsResponse) {
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	for i := len(l.lines) - 1; i >= 0 && len(tail) < n; i-- {
-		if line := l.lines[(l.at+i)%len(l.lines)]; line.level >= level {
-			tail = append(tail, line)
-		}
-	}
-	slices.Reverse(tail)
+	all := slices.Concat(l.logins, l.lines)
 	if w != nil {
 		l.watchers[w] = level
 	}
-	return tail
+	l.mu.Unlock()
+	for _, line := range all {
+		if line.level >= level {
+			tail = append(tail, line.line)
+		}
+	}
+	slices.SortStableFunc(tail, earlierLine)
+	return tail[max(0, len(tail)-n):]
+}
+
+func earlierLine(a, b *adminv1.WatchLogsResponse) int {
+	return a.GetTime().AsTime().Compare(b.GetTime().AsTime())
 }
 
 func (l *Logs) unwatch(w *feed[*adminv1.WatchLogsResponse]) {

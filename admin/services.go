@@ -76,7 +76,7 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	s.record = recordService{broker: o.Broker, amqp: o.AMQP, peers: others}
 	s.stream = streamService{broker: o.Broker}
 	s.upgrade = upgradeService{broker: o.Broker, queues: &s.queue, links: &s.link}
-	s.user = userService{broker: o.Broker}
+	s.user = userService{broker: o.Broker, peers: others}
 	s.vhost = vhostService{broker: o.Broker, meter: sm.meter, peers: others, sampler: sm}
 	s.watch = watchService{broker: o.Broker, peers: others, logs: o.Logs, node: &s.node}
 	return s, dep

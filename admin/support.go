@@ -164,10 +164,7 @@ func (svc *diagnosticService) recentLog(ctx context.Context, conn grpc.ClientCon
 		if svc.logs == nil {
 			return nil, notHere("this node keeps no log lines")
 		}
-		for _, l := range svc.logs.watch(keptLines, slog.LevelDebug, nil) {
-			lines = append(lines, l.line)
-		}
-		return lines, nil
+		return svc.logs.watch(keptLines, slog.LevelDebug, nil), nil
 	}
 	stream, err := adminv1.NewWatchServiceClient(conn).WatchLogs(svc.peers.forPeer(ctx),
 		&adminv1.WatchLogsRequest{Level: "debug", Tail: keptLines, NoFollow: true, LocalOnly: true})

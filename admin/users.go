@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -18,6 +19,7 @@ import (
 type userService struct {
 	adminv1.UnsafeUserServiceServer
 	broker *cluster.Broker
+	peers  *peers
 }
 
 func (svc *userService) ListUsers(_ context.Context, r *adminv1.ListUsersRequest) (*adminv1.ListUsersResponse, error) {
@@ -31,12 +33,28 @@ func userOf(u *meta.User) *adminv1.User {
 	return &adminv1.User{Name: text(u.Name), Tags: texts(u.Tags), HasPassword: len(u.PasswordHash) > 0, HashAlgorithm: u.HashAlgorithm}
 }
 
-func (svc *userService) GetUser(_ context.Context, r *adminv1.GetUserRequest) (*adminv1.GetUserResponse, error) {
+func (svc *userService) GetUser(ctx context.Context, r *adminv1.GetUserRequest) (*adminv1.GetUserResponse, error) {
 	u := svc.broker.State().User(r.GetName())
 	if u == nil {
 		return nil, toStatus(&meta.NameError{Err: meta.ErrNoUser, Name: r.GetName()})
 	}
-	return &adminv1.GetUserResponse{User: userOf(u)}, nil
+	out := &adminv1.GetUserResponse{User: userOf(u)}
+	if !r.GetWithLogins() {
+		return out, nil
+	}
+	for _, l := range svc.broker.RecentLogins(u.Name) {
+		out.Logins = append(out.Logins, &adminv1.RecentLogin{Address: text(l.Host), Protocol: l.Protocol, Node: ownName(svc.broker),
+			Count: l.Count, First: timeOf(l.First.UnixMilli()), Last: timeOf(l.Last.UnixMilli())})
+	}
+	if !fromPeer(ctx) {
+		var answers []*adminv1.GetUserResponse
+		answers, out.UnreachableNodes = askPeers(ctx, svc.peers, adminv1.NewUserServiceClient, adminv1.UserServiceClient.GetUser, r)
+		for _, one := range answers {
+			out.Logins = append(out.Logins, one.GetLogins()...)
+		}
+	}
+	slices.SortStableFunc(out.Logins, func(a, b *adminv1.RecentLogin) int { return b.GetLast().AsTime().Compare(a.GetLast().AsTime()) })
+	return out, nil
 }
 
 func (svc *userService) GetCurrentUser(ctx context.Context, _ *adminv1.GetCurrentUserRequest) (*adminv1.GetCurrentUserResponse, error) {

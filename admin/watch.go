@@ -261,7 +261,7 @@ func ratesOf(before, now *adminv1.GetNodeStatusResponse) *adminv1.NodeRates {
 	return out
 }
 
-// WatchLogs sends past lines node by node.
+// WatchLogs sends the past lines of all nodes in order of time, and new ones as they arrive.
 func (svc *watchService) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.ServerStreamingServer[adminv1.WatchLogsResponse]) error {
 	if svc.logs == nil {
 		return notHere("this node keeps no log lines")
@@ -290,13 +290,17 @@ func (svc *watchService) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.Serv
 		f = newFeed[*adminv1.WatchLogsResponse]()
 		defer svc.logs.unwatch(f)
 	}
-	for _, l := range svc.logs.watch(int(r.GetTail()), level, f) {
-		if err := send(l.line); err != nil {
+	past := append(svc.logs.watch(int(r.GetTail()), level, f), svc.pastLogs(ctx, r)...)
+	slices.SortStableFunc(past, earlierLine)
+	sent := make(map[lineID]bool)
+	for _, l := range past {
+		sent[idOfLine(l)] = true
+		if err := send(l); err != nil {
 			return err
 		}
 	}
 	if r.GetNoFollow() {
-		return svc.pastLogs(ctx, r, stream)
+		return nil
 	}
 	if r.GetTail() == 0 {
 		if err := begin(stream); err != nil {
@@ -306,14 +310,27 @@ func (svc *watchService) WatchLogs(r *adminv1.WatchLogsRequest, stream grpc.Serv
 	if !r.GetLocalOnly() {
 		follow(ctx, svc.peers, &others, func(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[adminv1.WatchLogsResponse], error) {
 			return adminv1.NewWatchServiceClient(conn).WatchLogs(ctx, &adminv1.WatchLogsRequest{Level: r.GetLevel(), Tail: r.GetTail(), LocalOnly: true})
-		}, f.put)
+		}, func(l *adminv1.WatchLogsResponse) {
+			if !sent[idOfLine(l)] { // the second tail has what was logged since the first
+				f.put(l)
+			}
+		})
 	}
 	return f.serve(ctx, send)
 }
 
-// pastLogs sends the other nodes' past lines.
-func (svc *watchService) pastLogs(ctx context.Context, r *adminv1.WatchLogsRequest, stream grpc.ServerStreamingServer[adminv1.WatchLogsResponse]) error {
-	if r.GetLocalOnly() {
+type lineID struct {
+	node, message string
+	nanos         int64
+}
+
+func idOfLine(l *adminv1.WatchLogsResponse) lineID {
+	return lineID{l.GetNode(), l.GetMessage(), l.GetTime().AsTime().UnixNano()}
+}
+
+// pastLogs returns the other nodes' past lines.
+func (svc *watchService) pastLogs(ctx context.Context, r *adminv1.WatchLogsRequest) []*adminv1.WatchLogsResponse {
+	if r.GetLocalOnly() || r.GetTail() == 0 {
 		return nil
 	}
 	answers, _ := gather(ctx, svc.peers, func(ctx context.Context, conn grpc.ClientConnInterface) (list []*adminv1.WatchLogsResponse, err error) {
@@ -324,10 +341,5 @@ func (svc *watchService) pastLogs(ctx context.Context, r *adminv1.WatchLogsReque
 		}
 		return list, paging.Each(lines.Recv, func(m *adminv1.WatchLogsResponse) error { list = append(list, m); return nil })
 	})
-	for _, l := range slices.Concat(answers...) {
-		if err := stream.Send(l); err != nil {
-			return err
-		}
-	}
-	return nil
+	return slices.Concat(answers...)
 }

@@ -34,6 +34,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/machine"
+	"github.com/brokerd/brokerd/internal/recent"
 	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
@@ -159,6 +160,7 @@ type Broker struct {
 	users    *auth.Users
 	backends auth.Chain
 	watches  auth.Watches
+	logins   recent.Table[string, []RecentLogin] // by auth.Identity.Key
 	usage    *usage
 	quotas   quotas
 	events   *events.Publisher

@@ -32,8 +32,8 @@ func (b *Broker) AuthenticateExternal(user string, loopback bool) (*auth.Identit
 	return b.Login(b.tasks.Context(), auth.Credentials{Name: user, Verified: true, Loopback: loopback})
 }
 
-// Login is Authenticate for any credentials. It records a refusal, with the address and protocol of
-// the audit.Actor of ctx.
+// Login is Authenticate for any credentials. It records the outcome, with the address and protocol
+// of the audit.Actor of ctx.
 func (b *Broker) Login(ctx context.Context, c auth.Credentials) (*auth.Identity, error) {
 	if err := b.AwaitRights(ctx); err != nil {
 		return nil, fmt.Errorf("%w: %w", auth.ErrLoginDelayed, err)
@@ -44,6 +44,7 @@ func (b *Broker) Login(ctx context.Context, c auth.Credentials) (*auth.Identity,
 	}
 	if err == nil {
 		b.events.Authenticated(id.Name, nil, events.DetailsIn(ctx))
+		b.noteLogin(id, audit.ActorOf(ctx))
 	} else if !errors.Is(err, auth.ErrLoginDelayed) {
 		b.events.Authenticated(c.ShownName(), err, events.DetailsIn(ctx))
 		by := audit.ActorOf(ctx)

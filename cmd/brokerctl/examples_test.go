@@ -66,6 +66,10 @@ var adjusting = regexp.MustCompile(`^(nodes adjust|set_log_level|set_vm_memory_h
 // waiting are the commands whose examples take seconds.
 var waiting = regexp.MustCompile(`_replica$|add.member|rebalance|cluster leave|transfer.leadership`)
 
+// toldEffect matches the effects of a change, which depend on all nodes answering in time. See
+// TestEffects.
+var toldEffect = regexp.MustCompile(`(?m)^brokerctl: ((queue|exchange) '[^']*'|queues and exchanges that change): .*\n`)
+
 // TestExamples runs the examples in the help of every command against a cluster of three nodes, and
 // compares what they print with golden files. The nodes take turns; with THOROUGH, what changes
 // nothing is asked of each.
@@ -152,7 +156,8 @@ func (e *examples) run(t *testing.T, path, line string, turn int) string {
 		if r.code != 0 {
 			text += fmt.Sprintf("exit code %d\n", r.code)
 		}
-		text = e.normalize(path, text)
+		text, _, _ = strings.Cut(text, "\nlogins:\n") // they depend on the earlier examples
+		text = e.normalize(path, toldEffect.ReplaceAllString(text, ""))
 		if answer != "" && text != answer {
 			t.Errorf("%s answers\n%s\nanother node\n%s", n.name, text, answer)
 		}

@@ -9,6 +9,7 @@ package adminv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -332,7 +333,9 @@ func (x *ListUsersResponse) GetTotalSize() uint64 {
 type GetUserRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The user's name.
-	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Ask all nodes for the recent logins.
+	WithLogins    bool `protobuf:"varint,2,opt,name=with_logins,json=withLogins,proto3" json:"with_logins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -374,13 +377,24 @@ func (x *GetUserRequest) GetName() string {
 	return ""
 }
 
+func (x *GetUserRequest) GetWithLogins() bool {
+	if x != nil {
+		return x.WithLogins
+	}
+	return false
+}
+
 // GetUserResponse is a user.
 type GetUserResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The user.
-	User          *User `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	User *User `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	// Latest first. Each node keeps 20 for a user, until it stops.
+	Logins []*RecentLogin `protobuf:"bytes,2,rep,name=logins,proto3" json:"logins,omitempty"`
+	// The nodes whose logins are missing.
+	UnreachableNodes []string `protobuf:"bytes,3,rep,name=unreachable_nodes,json=unreachableNodes,proto3" json:"unreachable_nodes,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GetUserResponse) Reset() {
@@ -420,6 +434,111 @@ func (x *GetUserResponse) GetUser() *User {
 	return nil
 }
 
+func (x *GetUserResponse) GetLogins() []*RecentLogin {
+	if x != nil {
+		return x.Logins
+	}
+	return nil
+}
+
+func (x *GetUserResponse) GetUnreachableNodes() []string {
+	if x != nil {
+		return x.UnreachableNodes
+	}
+	return nil
+}
+
+// RecentLogin counts the accepted logins of a user from one address, by one protocol, at one node.
+type RecentLogin struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without the port.
+	Address string `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	// Such as AMQP 0-9-1, HTTP or gRPC.
+	Protocol string `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	// The name of the node.
+	Node string `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	// For HTTP and gRPC, each request counts.
+	Count uint64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	// When the first was.
+	First *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=first,proto3" json:"first,omitempty"`
+	// When the last was.
+	Last          *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=last,proto3" json:"last,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecentLogin) Reset() {
+	*x = RecentLogin{}
+	mi := &file_proto_admin_v1_user_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecentLogin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecentLogin) ProtoMessage() {}
+
+func (x *RecentLogin) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_user_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecentLogin.ProtoReflect.Descriptor instead.
+func (*RecentLogin) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RecentLogin) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *RecentLogin) GetProtocol() string {
+	if x != nil {
+		return x.Protocol
+	}
+	return ""
+}
+
+func (x *RecentLogin) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *RecentLogin) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *RecentLogin) GetFirst() *timestamppb.Timestamp {
+	if x != nil {
+		return x.First
+	}
+	return nil
+}
+
+func (x *RecentLogin) GetLast() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
 // GetCurrentUserRequest is empty.
 type GetCurrentUserRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -429,7 +548,7 @@ type GetCurrentUserRequest struct {
 
 func (x *GetCurrentUserRequest) Reset() {
 	*x = GetCurrentUserRequest{}
-	mi := &file_proto_admin_v1_user_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -441,7 +560,7 @@ func (x *GetCurrentUserRequest) String() string {
 func (*GetCurrentUserRequest) ProtoMessage() {}
 
 func (x *GetCurrentUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_user_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -454,7 +573,7 @@ func (x *GetCurrentUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCurrentUserRequest.ProtoReflect.Descriptor instead.
 func (*GetCurrentUserRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{7}
 }
 
 // GetCurrentUserResponse is the caller.
@@ -470,7 +589,7 @@ type GetCurrentUserResponse struct {
 
 func (x *GetCurrentUserResponse) Reset() {
 	*x = GetCurrentUserResponse{}
-	mi := &file_proto_admin_v1_user_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -482,7 +601,7 @@ func (x *GetCurrentUserResponse) String() string {
 func (*GetCurrentUserResponse) ProtoMessage() {}
 
 func (x *GetCurrentUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_user_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -495,7 +614,7 @@ func (x *GetCurrentUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCurrentUserResponse.ProtoReflect.Descriptor instead.
 func (*GetCurrentUserResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetCurrentUserResponse) GetUser() *User {
@@ -529,7 +648,7 @@ type PutUserRequest struct {
 
 func (x *PutUserRequest) Reset() {
 	*x = PutUserRequest{}
-	mi := &file_proto_admin_v1_user_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -541,7 +660,7 @@ func (x *PutUserRequest) String() string {
 func (*PutUserRequest) ProtoMessage() {}
 
 func (x *PutUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_user_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -554,7 +673,7 @@ func (x *PutUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutUserRequest.ProtoReflect.Descriptor instead.
 func (*PutUserRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{8}
+	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PutUserRequest) GetName() string {
@@ -596,7 +715,7 @@ type PutUserResponse struct {
 
 func (x *PutUserResponse) Reset() {
 	*x = PutUserResponse{}
-	mi := &file_proto_admin_v1_user_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +727,7 @@ func (x *PutUserResponse) String() string {
 func (*PutUserResponse) ProtoMessage() {}
 
 func (x *PutUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_user_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +740,7 @@ func (x *PutUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutUserResponse.ProtoReflect.Descriptor instead.
 func (*PutUserResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{9}
+	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PutUserResponse) GetCreated() bool {
@@ -642,7 +761,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_proto_admin_v1_user_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -654,7 +773,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_user_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -667,7 +786,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{10}
+	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -686,7 +805,7 @@ type DeleteUserResponse struct {
 
 func (x *DeleteUserResponse) Reset() {
 	*x = DeleteUserResponse{}
-	mi := &file_proto_admin_v1_user_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -698,7 +817,7 @@ func (x *DeleteUserResponse) String() string {
 func (*DeleteUserResponse) ProtoMessage() {}
 
 func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_user_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -711,7 +830,7 @@ func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserResponse.ProtoReflect.Descriptor instead.
 func (*DeleteUserResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{11}
+	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{12}
 }
 
 // SetPasswordRequest says how a user logs in from now on.
@@ -727,7 +846,7 @@ type SetPasswordRequest struct {
 
 func (x *SetPasswordRequest) Reset() {
 	*x = SetPasswordRequest{}
-	mi := &file_proto_admin_v1_user_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -739,7 +858,7 @@ func (x *SetPasswordRequest) String() string {
 func (*SetPasswordRequest) ProtoMessage() {}
 
 func (x *SetPasswordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_user_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -752,7 +871,7 @@ func (x *SetPasswordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasswordRequest.ProtoReflect.Descriptor instead.
 func (*SetPasswordRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{12}
+	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SetPasswordRequest) GetName() string {
@@ -778,7 +897,7 @@ type SetPasswordResponse struct {
 
 func (x *SetPasswordResponse) Reset() {
 	*x = SetPasswordResponse{}
-	mi := &file_proto_admin_v1_user_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -790,7 +909,7 @@ func (x *SetPasswordResponse) String() string {
 func (*SetPasswordResponse) ProtoMessage() {}
 
 func (x *SetPasswordResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_user_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -803,7 +922,7 @@ func (x *SetPasswordResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasswordResponse.ProtoReflect.Descriptor instead.
 func (*SetPasswordResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{13}
+	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{14}
 }
 
 // SetUserTagsRequest says what tags a user has from now on.
@@ -819,7 +938,7 @@ type SetUserTagsRequest struct {
 
 func (x *SetUserTagsRequest) Reset() {
 	*x = SetUserTagsRequest{}
-	mi := &file_proto_admin_v1_user_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -831,7 +950,7 @@ func (x *SetUserTagsRequest) String() string {
 func (*SetUserTagsRequest) ProtoMessage() {}
 
 func (x *SetUserTagsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_user_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -844,7 +963,7 @@ func (x *SetUserTagsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetUserTagsRequest.ProtoReflect.Descriptor instead.
 func (*SetUserTagsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{14}
+	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetUserTagsRequest) GetName() string {
@@ -870,7 +989,7 @@ type SetUserTagsResponse struct {
 
 func (x *SetUserTagsResponse) Reset() {
 	*x = SetUserTagsResponse{}
-	mi := &file_proto_admin_v1_user_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +1001,7 @@ func (x *SetUserTagsResponse) String() string {
 func (*SetUserTagsResponse) ProtoMessage() {}
 
 func (x *SetUserTagsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_user_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +1014,7 @@ func (x *SetUserTagsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetUserTagsResponse.ProtoReflect.Descriptor instead.
 func (*SetUserTagsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{15}
+	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{16}
 }
 
 // CheckPasswordRequest is a name and a password.
@@ -911,7 +1030,7 @@ type CheckPasswordRequest struct {
 
 func (x *CheckPasswordRequest) Reset() {
 	*x = CheckPasswordRequest{}
-	mi := &file_proto_admin_v1_user_proto_msgTypes[16]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1042,7 @@ func (x *CheckPasswordRequest) String() string {
 func (*CheckPasswordRequest) ProtoMessage() {}
 
 func (x *CheckPasswordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_user_proto_msgTypes[16]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1055,7 @@ func (x *CheckPasswordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckPasswordRequest.ProtoReflect.Descriptor instead.
 func (*CheckPasswordRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{16}
+	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CheckPasswordRequest) GetName() string {
@@ -964,7 +1083,7 @@ type CheckPasswordResponse struct {
 
 func (x *CheckPasswordResponse) Reset() {
 	*x = CheckPasswordResponse{}
-	mi := &file_proto_admin_v1_user_proto_msgTypes[17]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1095,7 @@ func (x *CheckPasswordResponse) String() string {
 func (*CheckPasswordResponse) ProtoMessage() {}
 
 func (x *CheckPasswordResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_user_proto_msgTypes[17]
+	mi := &file_proto_admin_v1_user_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1108,7 @@ func (x *CheckPasswordResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckPasswordResponse.ProtoReflect.Descriptor instead.
 func (*CheckPasswordResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{17}
+	return file_proto_admin_v1_user_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CheckPasswordResponse) GetValid() bool {
@@ -1003,7 +1122,7 @@ var File_proto_admin_v1_user_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_user_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/admin/v1/user.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\"x\n" +
+	"\x19proto/admin/v1/user.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\"x\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04tags\x18\x02 \x03(\tR\x04tags\x12!\n" +
@@ -1026,11 +1145,22 @@ const file_proto_admin_v1_user_proto_rawDesc = "" +
 	"\x05users\x18\x01 \x03(\v2\x16.brokerd.admin.v1.UserR\x05users\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1d\n" +
 	"\n" +
-	"total_size\x18\x03 \x01(\x04R\ttotalSize\"$\n" +
+	"total_size\x18\x03 \x01(\x04R\ttotalSize\"E\n" +
 	"\x0eGetUserRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"=\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
+	"\vwith_logins\x18\x02 \x01(\bR\n" +
+	"withLogins\"\xa1\x01\n" +
 	"\x0fGetUserResponse\x12*\n" +
-	"\x04user\x18\x01 \x01(\v2\x16.brokerd.admin.v1.UserR\x04user\"\x17\n" +
+	"\x04user\x18\x01 \x01(\v2\x16.brokerd.admin.v1.UserR\x04user\x125\n" +
+	"\x06logins\x18\x02 \x03(\v2\x1d.brokerd.admin.v1.RecentLoginR\x06logins\x12+\n" +
+	"\x11unreachable_nodes\x18\x03 \x03(\tR\x10unreachableNodes\"\xcf\x01\n" +
+	"\vRecentLogin\x12\x18\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x1a\n" +
+	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x12\n" +
+	"\x04node\x18\x03 \x01(\tR\x04node\x12\x14\n" +
+	"\x05count\x18\x04 \x01(\x04R\x05count\x120\n" +
+	"\x05first\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
+	"\x04last\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\"\x17\n" +
 	"\x15GetCurrentUserRequest\"Z\n" +
 	"\x16GetCurrentUserResponse\x12*\n" +
 	"\x04user\x18\x01 \x01(\v2\x16.brokerd.admin.v1.UserR\x04user\x12\x14\n" +
@@ -1081,7 +1211,7 @@ func file_proto_admin_v1_user_proto_rawDescGZIP() []byte {
 	return file_proto_admin_v1_user_proto_rawDescData
 }
 
-var file_proto_admin_v1_user_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_proto_admin_v1_user_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_proto_admin_v1_user_proto_goTypes = []any{
 	(*User)(nil),                   // 0: brokerd.admin.v1.User
 	(*Secret)(nil),                 // 1: brokerd.admin.v1.Secret
@@ -1089,48 +1219,53 @@ var file_proto_admin_v1_user_proto_goTypes = []any{
 	(*ListUsersResponse)(nil),      // 3: brokerd.admin.v1.ListUsersResponse
 	(*GetUserRequest)(nil),         // 4: brokerd.admin.v1.GetUserRequest
 	(*GetUserResponse)(nil),        // 5: brokerd.admin.v1.GetUserResponse
-	(*GetCurrentUserRequest)(nil),  // 6: brokerd.admin.v1.GetCurrentUserRequest
-	(*GetCurrentUserResponse)(nil), // 7: brokerd.admin.v1.GetCurrentUserResponse
-	(*PutUserRequest)(nil),         // 8: brokerd.admin.v1.PutUserRequest
-	(*PutUserResponse)(nil),        // 9: brokerd.admin.v1.PutUserResponse
-	(*DeleteUserRequest)(nil),      // 10: brokerd.admin.v1.DeleteUserRequest
-	(*DeleteUserResponse)(nil),     // 11: brokerd.admin.v1.DeleteUserResponse
-	(*SetPasswordRequest)(nil),     // 12: brokerd.admin.v1.SetPasswordRequest
-	(*SetPasswordResponse)(nil),    // 13: brokerd.admin.v1.SetPasswordResponse
-	(*SetUserTagsRequest)(nil),     // 14: brokerd.admin.v1.SetUserTagsRequest
-	(*SetUserTagsResponse)(nil),    // 15: brokerd.admin.v1.SetUserTagsResponse
-	(*CheckPasswordRequest)(nil),   // 16: brokerd.admin.v1.CheckPasswordRequest
-	(*CheckPasswordResponse)(nil),  // 17: brokerd.admin.v1.CheckPasswordResponse
-	(PutMode)(0),                   // 18: brokerd.admin.v1.PutMode
+	(*RecentLogin)(nil),            // 6: brokerd.admin.v1.RecentLogin
+	(*GetCurrentUserRequest)(nil),  // 7: brokerd.admin.v1.GetCurrentUserRequest
+	(*GetCurrentUserResponse)(nil), // 8: brokerd.admin.v1.GetCurrentUserResponse
+	(*PutUserRequest)(nil),         // 9: brokerd.admin.v1.PutUserRequest
+	(*PutUserResponse)(nil),        // 10: brokerd.admin.v1.PutUserResponse
+	(*DeleteUserRequest)(nil),      // 11: brokerd.admin.v1.DeleteUserRequest
+	(*DeleteUserResponse)(nil),     // 12: brokerd.admin.v1.DeleteUserResponse
+	(*SetPasswordRequest)(nil),     // 13: brokerd.admin.v1.SetPasswordRequest
+	(*SetPasswordResponse)(nil),    // 14: brokerd.admin.v1.SetPasswordResponse
+	(*SetUserTagsRequest)(nil),     // 15: brokerd.admin.v1.SetUserTagsRequest
+	(*SetUserTagsResponse)(nil),    // 16: brokerd.admin.v1.SetUserTagsResponse
+	(*CheckPasswordRequest)(nil),   // 17: brokerd.admin.v1.CheckPasswordRequest
+	(*CheckPasswordResponse)(nil),  // 18: brokerd.admin.v1.CheckPasswordResponse
+	(*timestamppb.Timestamp)(nil),  // 19: google.protobuf.Timestamp
+	(PutMode)(0),                   // 20: brokerd.admin.v1.PutMode
 }
 var file_proto_admin_v1_user_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.ListUsersResponse.users:type_name -> brokerd.admin.v1.User
 	0,  // 1: brokerd.admin.v1.GetUserResponse.user:type_name -> brokerd.admin.v1.User
-	0,  // 2: brokerd.admin.v1.GetCurrentUserResponse.user:type_name -> brokerd.admin.v1.User
-	1,  // 3: brokerd.admin.v1.PutUserRequest.secret:type_name -> brokerd.admin.v1.Secret
-	18, // 4: brokerd.admin.v1.PutUserRequest.mode:type_name -> brokerd.admin.v1.PutMode
-	1,  // 5: brokerd.admin.v1.SetPasswordRequest.secret:type_name -> brokerd.admin.v1.Secret
-	2,  // 6: brokerd.admin.v1.UserService.ListUsers:input_type -> brokerd.admin.v1.ListUsersRequest
-	4,  // 7: brokerd.admin.v1.UserService.GetUser:input_type -> brokerd.admin.v1.GetUserRequest
-	6,  // 8: brokerd.admin.v1.UserService.GetCurrentUser:input_type -> brokerd.admin.v1.GetCurrentUserRequest
-	8,  // 9: brokerd.admin.v1.UserService.PutUser:input_type -> brokerd.admin.v1.PutUserRequest
-	10, // 10: brokerd.admin.v1.UserService.DeleteUser:input_type -> brokerd.admin.v1.DeleteUserRequest
-	12, // 11: brokerd.admin.v1.UserService.SetPassword:input_type -> brokerd.admin.v1.SetPasswordRequest
-	14, // 12: brokerd.admin.v1.UserService.SetUserTags:input_type -> brokerd.admin.v1.SetUserTagsRequest
-	16, // 13: brokerd.admin.v1.UserService.CheckPassword:input_type -> brokerd.admin.v1.CheckPasswordRequest
-	3,  // 14: brokerd.admin.v1.UserService.ListUsers:output_type -> brokerd.admin.v1.ListUsersResponse
-	5,  // 15: brokerd.admin.v1.UserService.GetUser:output_type -> brokerd.admin.v1.GetUserResponse
-	7,  // 16: brokerd.admin.v1.UserService.GetCurrentUser:output_type -> brokerd.admin.v1.GetCurrentUserResponse
-	9,  // 17: brokerd.admin.v1.UserService.PutUser:output_type -> brokerd.admin.v1.PutUserResponse
-	11, // 18: brokerd.admin.v1.UserService.DeleteUser:output_type -> brokerd.admin.v1.DeleteUserResponse
-	13, // 19: brokerd.admin.v1.UserService.SetPassword:output_type -> brokerd.admin.v1.SetPasswordResponse
-	15, // 20: brokerd.admin.v1.UserService.SetUserTags:output_type -> brokerd.admin.v1.SetUserTagsResponse
-	17, // 21: brokerd.admin.v1.UserService.CheckPassword:output_type -> brokerd.admin.v1.CheckPasswordResponse
-	14, // [14:22] is the sub-list for method output_type
-	6,  // [6:14] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	6,  // 2: brokerd.admin.v1.GetUserResponse.logins:type_name -> brokerd.admin.v1.RecentLogin
+	19, // 3: brokerd.admin.v1.RecentLogin.first:type_name -> google.protobuf.Timestamp
+	19, // 4: brokerd.admin.v1.RecentLogin.last:type_name -> google.protobuf.Timestamp
+	0,  // 5: brokerd.admin.v1.GetCurrentUserResponse.user:type_name -> brokerd.admin.v1.User
+	1,  // 6: brokerd.admin.v1.PutUserRequest.secret:type_name -> brokerd.admin.v1.Secret
+	20, // 7: brokerd.admin.v1.PutUserRequest.mode:type_name -> brokerd.admin.v1.PutMode
+	1,  // 8: brokerd.admin.v1.SetPasswordRequest.secret:type_name -> brokerd.admin.v1.Secret
+	2,  // 9: brokerd.admin.v1.UserService.ListUsers:input_type -> brokerd.admin.v1.ListUsersRequest
+	4,  // 10: brokerd.admin.v1.UserService.GetUser:input_type -> brokerd.admin.v1.GetUserRequest
+	7,  // 11: brokerd.admin.v1.UserService.GetCurrentUser:input_type -> brokerd.admin.v1.GetCurrentUserRequest
+	9,  // 12: brokerd.admin.v1.UserService.PutUser:input_type -> brokerd.admin.v1.PutUserRequest
+	11, // 13: brokerd.admin.v1.UserService.DeleteUser:input_type -> brokerd.admin.v1.DeleteUserRequest
+	13, // 14: brokerd.admin.v1.UserService.SetPassword:input_type -> brokerd.admin.v1.SetPasswordRequest
+	15, // 15: brokerd.admin.v1.UserService.SetUserTags:input_type -> brokerd.admin.v1.SetUserTagsRequest
+	17, // 16: brokerd.admin.v1.UserService.CheckPassword:input_type -> brokerd.admin.v1.CheckPasswordRequest
+	3,  // 17: brokerd.admin.v1.UserService.ListUsers:output_type -> brokerd.admin.v1.ListUsersResponse
+	5,  // 18: brokerd.admin.v1.UserService.GetUser:output_type -> brokerd.admin.v1.GetUserResponse
+	8,  // 19: brokerd.admin.v1.UserService.GetCurrentUser:output_type -> brokerd.admin.v1.GetCurrentUserResponse
+	10, // 20: brokerd.admin.v1.UserService.PutUser:output_type -> brokerd.admin.v1.PutUserResponse
+	12, // 21: brokerd.admin.v1.UserService.DeleteUser:output_type -> brokerd.admin.v1.DeleteUserResponse
+	14, // 22: brokerd.admin.v1.UserService.SetPassword:output_type -> brokerd.admin.v1.SetPasswordResponse
+	16, // 23: brokerd.admin.v1.UserService.SetUserTags:output_type -> brokerd.admin.v1.SetUserTagsResponse
+	18, // 24: brokerd.admin.v1.UserService.CheckPassword:output_type -> brokerd.admin.v1.CheckPasswordResponse
+	17, // [17:25] is the sub-list for method output_type
+	9,  // [9:17] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_user_proto_init() }
@@ -1149,7 +1284,7 @@ func file_proto_admin_v1_user_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_user_proto_rawDesc), len(file_proto_admin_v1_user_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

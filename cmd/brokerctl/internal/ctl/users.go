@@ -40,16 +40,28 @@ var usersList = Verb{
 	},
 }
 
+var loginColumns = output.Columns[*adminv1.RecentLogin]{
+	{Name: "address", Get: func(l *adminv1.RecentLogin) any { return l.GetAddress() }},
+	{Name: "protocol", Get: func(l *adminv1.RecentLogin) any { return l.GetProtocol() }},
+	{Name: "node", Get: func(l *adminv1.RecentLogin) any { return l.GetNode() }},
+	{Name: "count", Get: func(l *adminv1.RecentLogin) any { return l.GetCount() }},
+	{Name: "first", Get: func(l *adminv1.RecentLogin) any { return moment(l.GetFirst()) }},
+	{Name: "last", Get: func(l *adminv1.RecentLogin) any { return moment(l.GetLast()) }},
+}
+
 var usersShow = Verb{
-	Use: "show NAME", Short: "Show a user",
+	Use: "show NAME", Short: "Show a user and the addresses of recent logins",
 	Example: "brokerctl users show guest",
 	Subject: "user", Args: AtMost(1, "one name"), Complete: completeUsers,
 	Run: func(c *Call) error {
-		r, err := c.Users().GetUser(c.Ctx, &adminv1.GetUserRequest{Name: c.name})
+		r, err := c.Users().GetUser(c.Ctx, &adminv1.GetUserRequest{Name: c.name, WithLogins: true})
 		if err != nil {
 			return err
 		}
-		return c.Show(userColumns.Object(r.GetUser()))
+		for _, node := range r.GetUnreachableNodes() {
+			c.Warn("the logins at node %s are missing: it does not answer", node)
+		}
+		return c.Show(append(userColumns.Object(r.GetUser()), output.Member{Name: "logins", Value: loginColumns.Objects(r.GetLogins())}))
 	},
 }
 
