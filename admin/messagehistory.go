@@ -14,8 +14,13 @@ import (
 )
 
 func (svc *recordService) GetMessageHistory(ctx context.Context, r *adminv1.GetMessageHistoryRequest) (*adminv1.GetMessageHistoryResponse, error) {
-	if r.GetMessageId() == "" && r.GetCorrelationId() == "" {
-		return nil, violation("message_id", "want a message id or a correlation id")
+	filter, err := historyFilter(r)
+	if err != nil {
+		return nil, err
+	}
+	named, filtered := r.GetMessageId() != "" || r.GetCorrelationId() != "", filter != history.Filter{}
+	if !named && !filtered {
+		return nil, violation("message_id", "want a message id or a correlation id, or a queue, user, event or time")
 	}
 	if fromPeer(ctx) { // the node that asks does the rest
 		// With older metadata, the name could mean an earlier vhost. After an error that node searches.
@@ -24,7 +29,7 @@ func (svc *recordService) GetMessageHistory(ctx context.Context, r *adminv1.GetM
 		if err := svc.broker.Cluster().CatchUp(brief); err != nil {
 			return nil, recordsStatus(err)
 		}
-		return svc.searchHistory(ctx, r, nil)
+		return svc.searchHistory(ctx, r, filter, nil)
 	}
 	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
@@ -36,14 +41,31 @@ func (svc *recordService) GetMessageHistory(ctx context.Context, r *adminv1.GetM
 		gaps = svc.flushRecords(ctx, "history")
 	}
 	reader := historyReader(callerOf(ctx), access)
-	out := svc.searchAtLeader(ctx, r, reader)
+	var out *adminv1.GetMessageHistoryResponse
+	if !named || !filtered { // an older leader would ignore the filter beside an id
+		out = svc.searchAtLeader(ctx, r, reader)
+	}
 	if out == nil {
-		if out, err = svc.searchHistory(ctx, r, reader); err != nil {
+		if out, err = svc.searchHistory(ctx, r, filter, reader); err != nil {
 			return nil, err
 		}
 	}
 	out.Enabled, out.Gaps = enabled, append(out.Gaps, gaps...)
 	return out, nil
+}
+
+func historyFilter(r *adminv1.GetMessageHistoryRequest) (f history.Filter, err error) {
+	f.Queue, f.User = r.GetQueue(), r.GetUser()
+	if r.GetSince() != nil {
+		f.Since = r.GetSince().AsTime()
+	}
+	if r.GetUntil() != nil {
+		f.Until = r.GetUntil().AsTime()
+	}
+	if f.Kind, err = history.ParseKind(r.GetEvent()); err != nil {
+		return f, violation("event", "%v", err)
+	}
+	return f, nil
 }
 
 func historyReader(c *caller, access *cluster.Access) *history.Reader {
@@ -75,9 +97,9 @@ func (svc *recordService) searchAtLeader(ctx context.Context, r *adminv1.GetMess
 }
 
 // searchHistory searches from this node. A nil reader sees all.
-func (svc *recordService) searchHistory(ctx context.Context, r *adminv1.GetMessageHistoryRequest, reader *history.Reader) (*adminv1.GetMessageHistoryResponse, error) {
+func (svc *recordService) searchHistory(ctx context.Context, r *adminv1.GetMessageHistoryRequest, filter history.Filter, reader *history.Reader) (*adminv1.GetMessageHistoryResponse, error) {
 	found, err := svc.broker.History().Find(ctx, history.Query{VHost: svc.broker.State().VHostIdentity(r.GetVhost()),
-		MessageID: r.GetMessageId(), CorrelationID: r.GetCorrelationId(), Reader: reader})
+		MessageID: r.GetMessageId(), CorrelationID: r.GetCorrelationId(), Reader: reader, Filter: filter})
 	if err != nil {
 		return nil, recordsStatus(err)
 	}

@@ -45,7 +45,7 @@ var ownRoutes = []route{
 	{"GET", "brokerd/mqtt/retained/:vhost", inVHost, listRetained, "retained messages, 100 at a time; ?filter= a topic filter&from= the last answer's next", false},
 	{"DELETE", "brokerd/mqtt/retained/:vhost", inVHost, deleteRetained, "deletes those that ?filter= matches", false},
 
-	{"GET", "brokerd/history/:vhost", inVHost, messageHistory, "what happened to a message, where a policy has the key history; ?message_id= or ?correlation_id=", false},
+	{"GET", "brokerd/history/:vhost", inVHost, messageHistory, "what happened to a message, where a policy has the key history; ?message_id=&correlation_id=&queue=&user=&event=&since=&until=", false},
 	{"GET", "brokerd/audit", administrator, auditTrail, "who changed what, and who was refused; ?vhost=&kind=&user=&object=&limit=100, and since= and until= in Unix milliseconds", false},
 	{"GET", "brokerd/recorders", monitoring, listRecorders, "whether each node keeps up with message history, the audit trail and spans", false},
 

@@ -13,8 +13,12 @@ import (
 func (c *call) records() adminv1.RecordServiceClient { return adminv1.NewRecordServiceClient(c.admin) }
 
 func messageHistory(c *call) (any, error) {
-	r, err := c.records().GetMessageHistory(c.ctx(), &adminv1.GetMessageHistoryRequest{Vhost: c.params["vhost"],
-		MessageId: c.query.Get("message_id"), CorrelationId: c.query.Get("correlation_id")})
+	q := &adminv1.GetMessageHistoryRequest{Vhost: c.params["vhost"], MessageId: c.query.Get("message_id"),
+		CorrelationId: c.query.Get("correlation_id"), Queue: c.query.Get("queue"), User: c.query.Get("user"), Event: c.query.Get("event")}
+	if err := c.readPeriod(&q.Since, &q.Until); err != nil {
+		return nil, err
+	}
+	r, err := c.records().GetMessageHistory(c.ctx(), q)
 	if err != nil {
 		return nil, err
 	}
@@ -27,6 +31,19 @@ func messageHistory(c *call) (any, error) {
 	return obj("events", events, "gaps", showRecordGaps(r.GetGaps()), "truncated", r.GetTruncated(), "enabled", r.GetEnabled()), nil
 }
 
+func (c *call) readPeriod(since, until **timestamppb.Timestamp) error {
+	for name, to := range map[string]**timestamppb.Timestamp{"since": since, "until": until} {
+		if text := c.query.Get(name); text != "" {
+			ms, err := strconv.ParseInt(text, 10, 48)
+			if err != nil {
+				return bad("%s: got %q, want Unix milliseconds", name, text)
+			}
+			*to = timestamppb.New(time.UnixMilli(ms))
+		}
+	}
+	return nil
+}
+
 func auditTrail(c *call) (any, error) {
 	limit, err := strconv.ParseUint(cmp.Or(c.query.Get("limit"), "0"), 10, 32)
 	if err != nil {
@@ -34,14 +51,8 @@ func auditTrail(c *call) (any, error) {
 	}
 	q := &adminv1.GetAuditRequest{Vhost: c.query.Get("vhost"), Kind: c.query.Get("kind"), User: c.query.Get("user"),
 		Object: c.query.Get("object"), Limit: uint32(limit)}
-	for name, to := range map[string]**timestamppb.Timestamp{"since": &q.Since, "until": &q.Until} {
-		if text := c.query.Get(name); text != "" {
-			ms, err := strconv.ParseInt(text, 10, 48)
-			if err != nil {
-				return nil, bad("%s: got %q, want Unix milliseconds", name, text)
-			}
-			*to = timestamppb.New(time.UnixMilli(ms))
-		}
+	if err := c.readPeriod(&q.Since, &q.Until); err != nil {
+		return nil, err
 	}
 	r, err := c.records().GetAudit(c.ctx(), q)
 	if err != nil {

@@ -14,11 +14,12 @@ import (
 // maxHits bounds the memory of a search: the events that each of its two passes keeps.
 const maxHits = 5000
 
-// Query names a vhost and at least one id. With both, both must match.
+// Query selects events of a vhost. All fields that are set must match.
 type Query struct {
 	VHost                    meta.VHostIdentity
 	MessageID, CorrelationID string
 	Reader                   *Reader // nil shows all
+	Filter
 }
 
 func (q *Query) matches(m *Message) bool {
@@ -46,6 +47,7 @@ type hit struct {
 	Event
 	offset uint64
 	placed bool // offset is set
+	clue   bool // it only says which message is at the offset
 }
 
 // search is the state of Find.
@@ -56,35 +58,53 @@ type search struct {
 	found   int                 // events with the id
 	first   time.Time           // of these
 	hits    []hit
+	cutoff  time.Time // if Truncated without an id, the time of the last hit
 }
 
 // Find searches what all nodes have stored.
 func (r *Recorder) Find(ctx context.Context, q Query) (Result, error) {
 	s := &search{Query: q, offsets: map[uint64][]uint64{}}
-	id, intact := []byte(cmp.Or(q.MessageID, q.CorrelationID)), true
-	for _, w := range r.Writers {
-		gaps, err := w.Scan(ctx, tenantOf(q.VHost), time.Time{}, func(_ string, batch []byte) {
-			if bytes.Contains(batch, id) {
-				intact = decode(batch, s.locate) && intact
+	intact := true
+	scan := func(since time.Time, with []byte, visit func(string, *Source, *entry)) (all []records.Gap, _ error) {
+		if !since.IsZero() {
+			since = since.Add(-records.ClockSkew)
+		}
+		for _, w := range r.Writers {
+			gaps, err := w.Scan(ctx, tenantOf(q.VHost), since, func(node string, batch []byte) {
+				if bytes.Contains(batch, with) {
+					intact = decode(batch, func(from *Source, e *entry) { visit(node, from, e) }) && intact
+				}
+			})
+			if all = append(all, gaps...); err != nil {
+				return nil, err
 			}
-		})
-		if s.Gaps = append(s.Gaps, gaps...); err != nil {
-			return Result{}, err
 		}
+		return all, nil
 	}
-	for i := 0; i < len(r.Writers) && s.found > 0; i++ {
-		_, err := r.Writers[i].Scan(ctx, tenantOf(q.VHost), s.first.Add(-records.ClockSkew), func(node string, batch []byte) {
-			intact = decode(batch, func(from *Source, e *entry) { s.collect(node, from, e) }) && intact
-		})
-		if err != nil {
-			return Result{}, err
-		}
+	run := s.byID
+	if q.MessageID == "" && q.CorrelationID == "" {
+		run = s.byFilter
+	}
+	if err := run(scan); err != nil {
+		return Result{}, err
 	}
 	if !intact {
 		s.Gaps = append(s.Gaps, records.Gap{To: time.Now(), Cause: records.Damage})
 	}
 	s.attribute()
 	return s.Result, nil
+}
+
+// scanner visits the entries of the batches since a time that contain the bytes with.
+type scanner func(since time.Time, with []byte, visit func(node string, from *Source, e *entry)) ([]records.Gap, error)
+
+// byID finds the offsets of the wanted messages, and then the events at those offsets.
+func (s *search) byID(scan scanner) (err error) {
+	s.Gaps, err = scan(time.Time{}, []byte(cmp.Or(s.MessageID, s.CorrelationID)), func(_ string, from *Source, e *entry) { s.locate(from, e) })
+	if err == nil && s.found > 0 {
+		_, err = scan(s.first, nil, s.collect)
+	}
+	return err
 }
 
 // wants reports whether e has the id, is not too old, and may be shown.
@@ -129,24 +149,32 @@ func (s *search) keep(node string, from *Source, e *entry, offset uint64) {
 		s.Truncated = true
 		return
 	}
-	h := hit{Event{time.UnixMicro(e.micros), e.kind, node, *from, e.Message}, offset, e.count > 0}
+	s.hits = append(s.hits, newHit(node, from, e, offset))
+}
+
+func newHit(node string, from *Source, e *entry, offset uint64) hit {
+	h := hit{Event: Event{time.UnixMicro(e.micros), e.kind, node, *from, e.Message}, offset: offset, placed: e.count > 0}
 	for _, t := range h.Message.texts() {
 		*t = bytes.Clone(*t)
 	}
-	s.hits = append(s.hits, h)
+	return h
+}
+
+func earlier(a, b hit) int { return a.Time.Compare(b.Time) }
+
+// position is an offset in a queue or, with a holder, its delivery to a client.
+type position struct {
+	queue, offset uint64
+	holder        Client
 }
 
 // attribute finds the message of each event that names only offsets, and keeps the wanted events. A
 // client settles what was last delivered to it, even if the queue has reused the offset since.
 func (s *search) attribute() {
-	slices.SortStableFunc(s.hits, func(a, b hit) int { return a.Time.Compare(b.Time) })
-	type place struct {
-		queue, offset uint64
-		holder        Client
-	}
-	last := map[place]Message{}
+	slices.SortStableFunc(s.hits, earlier)
+	last := map[position]Message{}
 	for _, h := range s.hits {
-		inQueue, atClient := place{queue: h.queueID, offset: h.offset}, place{h.queueID, h.offset, h.Client}
+		inQueue, atClient := position{queue: h.queueID, offset: h.offset}, position{h.queueID, h.offset, h.Client}
 		if m, held := last[atClient]; h.Kind.locates() {
 			last[inQueue], last[atClient] = h.Message, h.Message
 		} else if h.placed && held {
@@ -154,7 +182,7 @@ func (s *search) attribute() {
 		} else if h.placed {
 			h.Message = last[inQueue]
 		}
-		if s.matches(&h.Message) && s.current(&h.Source, h.Time) {
+		if !h.clue && s.matches(&h.Message) && s.current(&h.Source, h.Time) && s.passes(&h.Source, h.Kind, h.Time) {
 			s.Events = append(s.Events, h.Event)
 		}
 	}

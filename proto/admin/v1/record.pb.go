@@ -22,7 +22,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// GetMessageHistoryRequest needs a vhost and at least one id. With both, both must match.
+// GetMessageHistoryRequest needs a vhost and at least one other field. All that are set must match.
 type GetMessageHistoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The virtual host.
@@ -31,6 +31,16 @@ type GetMessageHistoryRequest struct {
 	MessageId string `protobuf:"bytes,2,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
 	// The property correlation-id.
 	CorrelationId string `protobuf:"bytes,3,opt,name=correlation_id,json=correlationId,proto3" json:"correlation_id,omitempty"`
+	// Only events in this queue.
+	Queue string `protobuf:"bytes,4,opt,name=queue,proto3" json:"queue,omitempty"`
+	// Only what this user did.
+	User string `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`
+	// Only this event; see MessageEvent.
+	Event string `protobuf:"bytes,6,opt,name=event,proto3" json:"event,omitempty"`
+	// From this time on.
+	Since *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
+	// Before this time.
+	Until         *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -84,6 +94,41 @@ func (x *GetMessageHistoryRequest) GetCorrelationId() string {
 		return x.CorrelationId
 	}
 	return ""
+}
+
+func (x *GetMessageHistoryRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *GetMessageHistoryRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *GetMessageHistoryRequest) GetEvent() string {
+	if x != nil {
+		return x.Event
+	}
+	return ""
+}
+
+func (x *GetMessageHistoryRequest) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *GetMessageHistoryRequest) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
 }
 
 // GetMessageHistoryResponse has the steps of all messages that match.
@@ -892,12 +937,17 @@ var File_proto_admin_v1_record_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_record_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/admin/v1/record.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"v\n" +
+	"\x1bproto/admin/v1/record.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9a\x02\n" +
 	"\x18GetMessageHistoryRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x1d\n" +
 	"\n" +
 	"message_id\x18\x02 \x01(\tR\tmessageId\x12%\n" +
-	"\x0ecorrelation_id\x18\x03 \x01(\tR\rcorrelationId\"\xbc\x01\n" +
+	"\x0ecorrelation_id\x18\x03 \x01(\tR\rcorrelationId\x12\x14\n" +
+	"\x05queue\x18\x04 \x01(\tR\x05queue\x12\x12\n" +
+	"\x04user\x18\x05 \x01(\tR\x04user\x12\x14\n" +
+	"\x05event\x18\x06 \x01(\tR\x05event\x120\n" +
+	"\x05since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
+	"\x05until\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xbc\x01\n" +
 	"\x19GetMessageHistoryResponse\x126\n" +
 	"\x06events\x18\x01 \x03(\v2\x1e.brokerd.admin.v1.MessageEventR\x06events\x12/\n" +
 	"\x04gaps\x18\x02 \x03(\v2\x1b.brokerd.admin.v1.RecordGapR\x04gaps\x12\x1c\n" +
@@ -999,28 +1049,30 @@ var file_proto_admin_v1_record_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil),     // 10: google.protobuf.Timestamp
 }
 var file_proto_admin_v1_record_proto_depIdxs = []int32{
-	2,  // 0: brokerd.admin.v1.GetMessageHistoryResponse.events:type_name -> brokerd.admin.v1.MessageEvent
-	3,  // 1: brokerd.admin.v1.GetMessageHistoryResponse.gaps:type_name -> brokerd.admin.v1.RecordGap
-	10, // 2: brokerd.admin.v1.MessageEvent.time:type_name -> google.protobuf.Timestamp
-	10, // 3: brokerd.admin.v1.RecordGap.from:type_name -> google.protobuf.Timestamp
-	10, // 4: brokerd.admin.v1.RecordGap.to:type_name -> google.protobuf.Timestamp
-	10, // 5: brokerd.admin.v1.GetAuditRequest.since:type_name -> google.protobuf.Timestamp
-	10, // 6: brokerd.admin.v1.GetAuditRequest.until:type_name -> google.protobuf.Timestamp
-	6,  // 7: brokerd.admin.v1.GetAuditResponse.entries:type_name -> brokerd.admin.v1.AuditEntry
-	3,  // 8: brokerd.admin.v1.GetAuditResponse.gaps:type_name -> brokerd.admin.v1.RecordGap
-	10, // 9: brokerd.admin.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	9,  // 10: brokerd.admin.v1.GetRecordersResponse.recorders:type_name -> brokerd.admin.v1.Recorder
-	0,  // 11: brokerd.admin.v1.RecordService.GetMessageHistory:input_type -> brokerd.admin.v1.GetMessageHistoryRequest
-	4,  // 12: brokerd.admin.v1.RecordService.GetAudit:input_type -> brokerd.admin.v1.GetAuditRequest
-	7,  // 13: brokerd.admin.v1.RecordService.GetRecorders:input_type -> brokerd.admin.v1.GetRecordersRequest
-	1,  // 14: brokerd.admin.v1.RecordService.GetMessageHistory:output_type -> brokerd.admin.v1.GetMessageHistoryResponse
-	5,  // 15: brokerd.admin.v1.RecordService.GetAudit:output_type -> brokerd.admin.v1.GetAuditResponse
-	8,  // 16: brokerd.admin.v1.RecordService.GetRecorders:output_type -> brokerd.admin.v1.GetRecordersResponse
-	14, // [14:17] is the sub-list for method output_type
-	11, // [11:14] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	10, // 0: brokerd.admin.v1.GetMessageHistoryRequest.since:type_name -> google.protobuf.Timestamp
+	10, // 1: brokerd.admin.v1.GetMessageHistoryRequest.until:type_name -> google.protobuf.Timestamp
+	2,  // 2: brokerd.admin.v1.GetMessageHistoryResponse.events:type_name -> brokerd.admin.v1.MessageEvent
+	3,  // 3: brokerd.admin.v1.GetMessageHistoryResponse.gaps:type_name -> brokerd.admin.v1.RecordGap
+	10, // 4: brokerd.admin.v1.MessageEvent.time:type_name -> google.protobuf.Timestamp
+	10, // 5: brokerd.admin.v1.RecordGap.from:type_name -> google.protobuf.Timestamp
+	10, // 6: brokerd.admin.v1.RecordGap.to:type_name -> google.protobuf.Timestamp
+	10, // 7: brokerd.admin.v1.GetAuditRequest.since:type_name -> google.protobuf.Timestamp
+	10, // 8: brokerd.admin.v1.GetAuditRequest.until:type_name -> google.protobuf.Timestamp
+	6,  // 9: brokerd.admin.v1.GetAuditResponse.entries:type_name -> brokerd.admin.v1.AuditEntry
+	3,  // 10: brokerd.admin.v1.GetAuditResponse.gaps:type_name -> brokerd.admin.v1.RecordGap
+	10, // 11: brokerd.admin.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	9,  // 12: brokerd.admin.v1.GetRecordersResponse.recorders:type_name -> brokerd.admin.v1.Recorder
+	0,  // 13: brokerd.admin.v1.RecordService.GetMessageHistory:input_type -> brokerd.admin.v1.GetMessageHistoryRequest
+	4,  // 14: brokerd.admin.v1.RecordService.GetAudit:input_type -> brokerd.admin.v1.GetAuditRequest
+	7,  // 15: brokerd.admin.v1.RecordService.GetRecorders:input_type -> brokerd.admin.v1.GetRecordersRequest
+	1,  // 16: brokerd.admin.v1.RecordService.GetMessageHistory:output_type -> brokerd.admin.v1.GetMessageHistoryResponse
+	5,  // 17: brokerd.admin.v1.RecordService.GetAudit:output_type -> brokerd.admin.v1.GetAuditResponse
+	8,  // 18: brokerd.admin.v1.RecordService.GetRecorders:output_type -> brokerd.admin.v1.GetRecordersResponse
+	16, // [16:19] is the sub-list for method output_type
+	13, // [13:16] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_record_proto_init() }

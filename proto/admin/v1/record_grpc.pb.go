@@ -30,7 +30,7 @@ const (
 //
 // RecordService reads what the cluster has recorded of its past.
 type RecordServiceClient interface {
-	// GetMessageHistory tells what happened to the messages with an id, in the queues and exchanges
+	// GetMessageHistory tells what happened to messages, in the queues and exchanges
 	// that have the policy key history. It leaves out those that the caller may not read.
 	GetMessageHistory(ctx context.Context, in *GetMessageHistoryRequest, opts ...grpc.CallOption) (*GetMessageHistoryResponse, error)
 	// GetAudit returns the latest entries of the audit trail.
@@ -83,7 +83,7 @@ func (c *recordServiceClient) GetRecorders(ctx context.Context, in *GetRecorders
 //
 // RecordService reads what the cluster has recorded of its past.
 type RecordServiceServer interface {
-	// GetMessageHistory tells what happened to the messages with an id, in the queues and exchanges
+	// GetMessageHistory tells what happened to messages, in the queues and exchanges
 	// that have the policy key history. It leaves out those that the caller may not read.
 	GetMessageHistory(context.Context, *GetMessageHistoryRequest) (*GetMessageHistoryResponse, error)
 	// GetAudit returns the latest entries of the audit trail.

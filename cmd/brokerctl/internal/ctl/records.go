@@ -38,14 +38,24 @@ var messagesHistory = Verb{
 	Flags: func(fs *pflag.FlagSet) {
 		fs.String("message-id", "", "only messages with this message id")
 		fs.String("correlation-id", "", "only messages with this correlation id")
+		fs.String("queue", "", "only events in this queue")
+		fs.String("by", "", "only what this user did")
+		fs.String("event", "", "only this event, such as acked, rejected, expired, dropped or purged")
+		periodFlags(fs)
 	},
 	Run: func(c *Call) error { return List(c, historyColumns, c.messageHistory) },
 }
 
 func (c *Call) messageHistory(string) (p Page[*adminv1.MessageEvent], _ error) {
-	q := &adminv1.GetMessageHistoryRequest{Vhost: c.VHost, MessageId: c.Text("message-id"), CorrelationId: c.Text("correlation-id")}
-	if q.MessageId == "" && q.CorrelationId == "" {
-		return p, Usagef("name the message with --message-id or --correlation-id")
+	since, badSince := c.pastTime("since")
+	until, badUntil := c.pastTime("until")
+	if err := cmp.Or(badSince, badUntil); err != nil {
+		return p, err
+	}
+	q := &adminv1.GetMessageHistoryRequest{Vhost: c.VHost, MessageId: c.Text("message-id"), CorrelationId: c.Text("correlation-id"),
+		Queue: c.Text("queue"), User: c.Text("by"), Event: c.Text("event"), Since: since, Until: until}
+	if cmp.Or(q.MessageId, q.CorrelationId, q.Queue, q.User, q.Event) == "" && since == nil && until == nil {
+		return p, Usagef("name the message with --message-id or --correlation-id, or search with --queue, --by, --event or --since")
 	}
 	r, err := c.records().GetMessageHistory(c.Ctx, q)
 	if err != nil {
@@ -98,8 +108,7 @@ var AuditCommand = Verb{
 		fs.String("kind", "", "only this kind: purge, delete, change, refusal, declare, message, session or expiry")
 		fs.String("by", "", "only what this user did")
 		fs.String("object", "", "only objects whose name contains this")
-		fs.String("since", "", "only from this time on: a date, RFC 3339, or an age such as 12h or 7d")
-		fs.String("until", "", "only before this time")
+		periodFlags(fs)
 		fs.Uint64("limit", 100, "most entries to show, up to 10000")
 	},
 	Run: func(c *Call) error { return List(c, auditColumns, c.auditEntries) },
@@ -126,6 +135,11 @@ func (c *Call) auditEntries(string) (p Page[*adminv1.AuditEntry], _ error) {
 	c.warnOfGaps(r.GetGaps())
 	p.Items = r.GetEntries()
 	return p, nil
+}
+
+func periodFlags(fs *pflag.FlagSet) {
+	fs.String("since", "", "only from this time on: a date, RFC 3339, or an age such as 12h or 7d")
+	fs.String("until", "", "only before this time")
 }
 
 // pastTime reads a flag that is a time or an age. It returns nil for an empty one.

@@ -50,16 +50,19 @@ function Search<T extends Answer>({ address, children }: { address: string; chil
   )
 }
 
+const events = ['published', 'unroutable', 'enqueued', 'refused', 'duplicate', 'delivered', 'acked', 'rejected', 'requeued', 'expired', 'dropped', 'dead-lettered', 'purged', 'removed', 'released']
+
 const tones: Record<string, 'good' | 'info' | 'warn'> = { published: 'info', enqueued: 'info', delivered: 'info', released: 'info', acked: 'good', requeued: 'warn' }
 
 export function HistoryView({ vhost }: { vhost: string }) {
   const { vhosts, monitor } = useSession()
   const given = useRoute().query
   const within = given.get('vhost') || vhost || vhosts[0]?.name || ''
-  const ids = { message_id: given.get('message_id') ?? '', correlation_id: given.get('correlation_id') ?? '' }
-  const { values, bind } = useFields({ vhost: within, ...ids })
+  const of = (name: string) => given.get(name) ?? ''
+  const asked = { message_id: of('message_id'), correlation_id: of('correlation_id'), queue: of('queue'), user: of('user'), event: of('event'), since: of('since'), until: of('until') }
+  const { values, bind } = useFields({ vhost: within, ...asked })
   const [round, again] = useState(0)
-  const address = path`brokerd/history/${within}` + query(ids)
+  const address = path`brokerd/history/${within}` + query({ ...asked, since: Date.parse(asked.since) || '', until: Date.parse(asked.until) || '' })
   return (
     <>
       <h1>Message history</h1>
@@ -68,9 +71,14 @@ export function HistoryView({ vhost }: { vhost: string }) {
         <Select label="Virtual host" options={vhosts.map(h => h.name)} {...bind('vhost')} />
         <Field label="Message id" {...bind('message_id')} />
         <Field label="Correlation id" {...bind('correlation_id')} />
-        <button class="primary" disabled={!values.message_id && !values.correlation_id}>Search</button>
+        <Field label="Queue" {...bind('queue')} />
+        <Field label="By user" {...bind('user')} />
+        <Select label="Event" options={[['', 'All'], ...events]} {...bind('event')} />
+        <Field label="Since" type="datetime-local" {...bind('since')} />
+        <Field label="Until" type="datetime-local" {...bind('until')} />
+        <button class="primary" disabled={!query({ ...values, vhost: '' })}>Search</button>
       </form>
-      {(ids.message_id || ids.correlation_id) && (
+      {query(asked) && (
         <Search<History> key={round + address} address={address}>
           {h => (
             <Card title="Events">
