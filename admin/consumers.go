@@ -63,7 +63,9 @@ func (svc *consumerService) ListConsumers(ctx context.Context, r *adminv1.ListCo
 
 func (svc *consumerService) consumerOf(c *frontend.ConsumerStatus) *adminv1.Consumer {
 	var ackTime *float64
+	var settledAgo *uint64
 	if c.AckTime != nil {
+		settledAgo = new(uint64(c.SettledAgo.Milliseconds()))
 		ackTime = new(float64(c.AckTime.Microseconds()) / 1000)
 	}
 	return &adminv1.Consumer{
@@ -72,7 +74,7 @@ func (svc *consumerService) consumerOf(c *frontend.ConsumerStatus) *adminv1.Cons
 		Tag: text(c.Tag), Queue: text(c.Queue), Vhost: text(c.VHost), Connection: text(c.Title), Channel: uint32(c.Channel),
 		Node: ownName(svc.broker), User: text(c.User), AckRequired: !c.NoAck, Exclusive: c.Exclusive, Prefetch: uint32(c.Prefetch),
 		Priority: c.Priority, MessagesUnacknowledged: c.Unacked, MessagesDelivered: c.Delivered, Arguments: fieldsOf(c.Arguments),
-		Activity: activities[c.Activity], ClientName: text(c.ClientName),
+		Activity: activities[c.Activity], ClientName: text(c.ClientName), SettledAgoMs: settledAgo,
 	}
 }
 

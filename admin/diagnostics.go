@@ -13,6 +13,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/doctor"
 	"github.com/brokerd/brokerd/admin/migrate"
+	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/membership"
@@ -36,6 +37,7 @@ type diagnosticService struct {
 	migrations     *migrate.Service
 	links          *linkService
 	node           *nodeService
+	consumers      *consumerService
 	collectCluster func(*collection) // the listings of a support archive
 }
 
@@ -50,10 +52,11 @@ func (svc *diagnosticService) Diagnose(ctx context.Context, r *adminv1.DiagnoseR
 	}
 	name := ownName(svc.broker)
 	list := doctor.Examine(&doctor.Node{
-		Name: name, Started: svc.started, Timeout: PeerTimeout, Broker: svc.broker, AMQP: svc.amqp, Meter: svc.meter,
+		Name: name, Timeout: PeerTimeout, Broker: svc.broker, AMQP: svc.amqp, Meter: svc.meter,
 		Usage: svc.host.Usage(), Certificates: svc.host.Certificates(), Alarms: alarmsOf(svc.broker, name),
 		Queues: svc.lister.ledQueues, Migration: svc.migrations.Live, Links: svc.links.linkStatuses, Link: svc.links.linkOf,
 		StreamStats: func(q *meta.Queue, details bool) *adminv1.StreamStats { return streamStats(svc.broker, q, details) },
+		Consumers:   svc.consumerFinder(ctx),
 		Nodes:       func() []*adminv1.Node { return nodesOf(svc.broker) },
 		Clocks:      func() []doctor.ClockReading { return svc.readClocks(ctx) },
 		Setting:     func(key string) map[string]string { return svc.readSetting(ctx, key) },
@@ -125,6 +128,25 @@ func (svc *diagnosticService) CheckHealth(ctx context.Context, r *adminv1.CheckH
 	}
 	out.Ok = len(out.UnreachableNodes) == 0 && !slices.ContainsFunc(out.Checks, func(c *adminv1.HealthCheck) bool { return !c.GetOk() })
 	return out, nil
+}
+
+// consumerFinder returns doctor.Node.Consumers. It lists each vhost once. All listings share one
+// deadline, because another node may be waiting for the findings.
+func (svc *diagnosticService) consumerFinder(ctx context.Context) func(vhost, queue string) []*adminv1.Consumer {
+	known, deadline := map[string]map[string][]*adminv1.Consumer{}, time.Now().Add(PeerTimeout/2)
+	return func(vhost, queue string) []*adminv1.Consumer {
+		if known[vhost] == nil {
+			ctx, cancel := context.WithDeadline(ctx, deadline)
+			defer cancel()
+			known[vhost] = map[string][]*adminv1.Consumer{}
+			all, _ := paging.All(ctx, paging.Local(svc.consumers.ListConsumers), &adminv1.ListConsumersRequest{Vhost: vhost},
+				(*adminv1.ListConsumersResponse).GetConsumers) // the request is valid
+			for _, c := range all {
+				known[vhost][c.GetQueue()] = append(known[vhost][c.GetQueue()], c)
+			}
+		}
+		return known[vhost][text(queue)]
+	}
 }
 
 // readSetting returns the value of a setting by the name of each node that answers.

@@ -58,7 +58,7 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	s.consumer = consumerService{broker: o.Broker, amqp: o.AMQP, peers: others}
 	s.definition = definitionService{broker: o.Broker, log: o.Logger}
 	s.diagnostic = diagnosticService{broker: o.Broker, amqp: o.AMQP, host: o.Host, started: sm.started, meter: sm.meter, peers: others,
-		sampler: sm, lister: lister, logs: o.Logs, migrations: migrations, links: &s.link, node: &s.node, collectCluster: s.collectCluster}
+		sampler: sm, lister: lister, logs: o.Logs, migrations: migrations, links: &s.link, node: &s.node, consumers: &s.consumer, collectCluster: s.collectCluster}
 	s.exchange = exchangeService{broker: o.Broker, meter: sm.meter, peers: others}
 	s.limit = limitService{broker: o.Broker}
 	s.link = linkService{broker: o.Broker, started: sm.started, peers: others, supervisor: o.Links}

@@ -13,6 +13,7 @@ const (
 // A period ends only with a later event, so a slow or idle consumer keeps its last figure.
 // Deliveries.mu guards it.
 type ackTimes struct {
+	last            time.Duration // when it last settled a delivery
 	began           time.Duration // of current
 	current, before ackPeriod
 }
@@ -27,9 +28,9 @@ func (d *Deliveries) age() time.Duration { return time.Since(d.c.born) }
 
 func (t *ackTimes) period(now time.Duration) *ackPeriod {
 	if passed := now - t.began; passed >= 2*ackWindow {
-		*t = ackTimes{began: now}
+		*t = ackTimes{last: t.last, began: now}
 	} else if passed >= ackWindow {
-		*t = ackTimes{began: now, before: t.current}
+		*t = ackTimes{last: t.last, began: now, before: t.current}
 	}
 	return &t.current
 }
@@ -40,13 +41,14 @@ func (e *delivery) timeSettled(n uint64, now time.Duration) {
 		p := e.consumer.times.period(now)
 		p.held += float64(now-e.sent) * float64(n)
 		p.settled += n
+		e.consumer.times.last = now
 	}
 }
 
-// describe sets AckTime and LosesLeases. It needs the other fields of s.
+// describe sets AckTime, SettledAgo and LosesLeases. It needs the other fields of s.
 func (t *ackTimes) describe(s *ConsumerStatus, now time.Duration) {
 	settled, expired := t.current.settled+t.before.settled, t.current.expired+t.before.expired
-	if settled > 0 {
+	if s.SettledAgo = now - t.last; settled > 0 {
 		s.AckTime = new(time.Duration((t.current.held + t.before.held) / float64(settled)))
 	}
 	s.LosesLeases = s.Prefetch > 0 && s.Expired >= s.Prefetch || 2*expired > settled && now-t.began < 2*ackWindow

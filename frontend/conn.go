@@ -405,6 +405,9 @@ func (c *Conn) logEnd(err error) {
 		log.Warn("client closed the connection without connection.close", "cause", err)
 	default:
 		log.Warn("connection closed", "cause", err)
+		if c.user != nil { // refuseLogin has noted the others that matter
+			c.Failed(err)
+		}
 	}
 }
 

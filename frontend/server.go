@@ -16,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/contain"
+	"github.com/brokerd/brokerd/internal/recent"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
@@ -42,6 +43,7 @@ type Server struct {
 	roomGates roomGates
 	output    outputLine
 
+	failures recent.Table[application, Failures]
 	timeouts timeoutLog
 	reviews  atomic.Int32 // calls of ReviewAckLimits that are not served yet
 

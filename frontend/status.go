@@ -90,6 +90,7 @@ type ConsumerStatus struct {
 	Expired     int            // deliveries whose leases have ended and that it has not settled
 	LosesLeases bool           // most of its leases expire, or Expired uses up its prefetch
 	AckTime     *time.Duration // mean time until it settles a delivery; nil before the first
+	SettledAgo  time.Duration  // since it last settled a delivery, or else since it connected
 	LongestHeld time.Duration  // age of its oldest unsettled delivery
 	Activity    queue.Activity
 	Arguments   wire.Table

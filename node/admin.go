@@ -106,6 +106,7 @@ func (h host) Usage() admin.Usage {
 	if err := h.storeTrouble(); err != nil {
 		u.StoreTrouble, u.StoreRemedy = err.Error(), remedyOf(err)
 	}
+	u.Crashes = h.crashes
 	h.describeDamage(&u)
 	return u
 }

@@ -36,7 +36,7 @@ func finishErase(d *datadir.Dir) error {
 	} else if err != nil {
 		return err
 	}
-	for _, path := range []func(string) string{metadataDir, messagesDir, replicasDir, asideDir, asideReplicas, rosterFile, stampFile, bookFile} {
+	for _, path := range []func(string) string{metadataDir, messagesDir, replicasDir, asideDir, asideReplicas, rosterFile, stampFile, bookFile, startsFile} {
 		if err := os.RemoveAll(path(dir)); err != nil {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"runtime/pprof"
 	"sync"
 	"sync/atomic"
@@ -81,6 +82,8 @@ type Node struct {
 	// configured is cfg without the address of a join. The next Node starts with it.
 	configured *config.Config
 
+	crashes []time.Time // see doctor.Usage
+
 	// keysLost is set during the start if the store has lost blocks of unknown queues, which may
 	// have had no other copy.
 	keysLost bool
@@ -144,6 +147,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	if err := errors.Join(ctx.Err(), prepare(n.dir)); err != nil {
 		return nil, err
 	}
+	n.noteStart()
 	for _, file := range n.dir.Mended() {
 		log.Warn("a damaged file is restored from its copy", "file", file)
 	}
@@ -385,6 +389,9 @@ func (n *Node) takeDown(ctx context.Context, reason string) error {
 	note("closing HTTP", n.closeHTTP(ctx))
 	n.spans.Close(ctx)
 	if n.dir != nil {
+		if len(errs) == 0 { // otherwise the disk may hang
+			_ = os.Remove(startsFile(n.dir.Path())) // at worst the doctor counts one crash more
+		}
 		note("closing the data directory", n.dir.Close())
 	}
 	return errors.Join(errs...)

@@ -41,21 +41,6 @@ func (d *diagnosis) prefetch() {
 	}
 }
 
-func (d *diagnosis) churn() {
-	st := d.AMQP.Stats()
-	hours := time.Since(d.Started).Hours()
-	if hours < 1.0/60 {
-		return
-	}
-	if rate := float64(st.ConnectionsClosed) / hours; rate > churnPerHour {
-		d.found(warning, &adminv1.Finding{
-			Finding:  "clients open and close connections all the time",
-			Evidence: fmt.Sprintf("%.0f connections closed per hour, %d in all", rate, st.ConnectionsClosed),
-			Remedy:   "keep connections and channels open and share them; one connection per process is the rule",
-		})
-	}
-}
-
 // defaultUser finds a guest who can log in remotely with the default password.
 func (d *diagnosis) defaultUser() {
 	u := d.Broker.State().User("guest")
@@ -68,14 +53,14 @@ func (d *diagnosis) defaultUser() {
 	}
 }
 
-// timeoutsShown is how long doctor reports a consumer timeout.
-const timeoutsShown = 24 * time.Hour
+// timeoutsShown is how long doctor reports a consumer timeout after the next would have been due.
+const timeoutsShown = 10 * time.Minute
 
 // consumerTimeouts finds the queues whose consumers on this node have lost their channels.
 func (d *diagnosis) consumerTimeouts() {
 	for _, t := range d.AMQP.TimedOut() {
 		q, ago := d.Broker.State().QueueByID(t.QueueID), time.Since(t.Last)
-		if q == nil || ago > timeoutsShown {
+		if q == nil || ago > t.Timeout+timeoutsShown || d.settings(q).AckLease > 0 {
 			continue
 		}
 		d.found(warning, &adminv1.Finding{Vhost: q.VHost, Object: q.Name,

@@ -31,7 +31,6 @@ const (
 // Node is what the checks see of the node that runs them. What is costly to find out is a function.
 type Node struct {
 	Name         string
-	Started      time.Time
 	Timeout      time.Duration // how long another node waits for the findings
 	Broker       *cluster.Broker
 	AMQP         *frontend.Server
@@ -40,7 +39,8 @@ type Node struct {
 	Certificates []Certificate
 	Alarms       []*adminv1.Alarm
 
-	Queues      iter.Seq[*adminv1.Queue] // led here; it may omit empty, idle ones
+	Queues      iter.Seq[*adminv1.Queue]                      // led here; it may omit empty, idle ones
+	Consumers   func(vhost, queue string) []*adminv1.Consumer // on all nodes that answer
 	Nodes       func() []*adminv1.Node
 	Clocks      func() []ClockReading              // of the other nodes
 	Setting     func(key string) map[string]string // by the name of each node that answers
@@ -58,10 +58,12 @@ type diagnosis struct {
 	troubled func() []*adminv1.Queue
 	wanted   []string // empty: all
 	list     []*adminv1.Finding
+
+	letterSources map[string]map[string]string // by vhost and dead-letter queue; see sparingLetters
 }
 
 func (d *diagnosis) wants(check string) bool {
-	return len(d.wanted) == 0 || slices.Contains(d.wanted, check)
+	return len(d.wanted) == 0 || slices.Contains(d.wanted, check) || check == "hung_consumers" && d.wants("slow_consumers")
 }
 
 // found adds a finding of the current check. Its texts need not be valid UTF-8.
@@ -86,7 +88,7 @@ func Checks() (names []string) {
 func Examine(n *Node, wanted []string, localOnly bool) (findings []*adminv1.Finding) {
 	troubled := sync.OnceValue(n.findTroubled)
 	for _, c := range checks {
-		d := &diagnosis{Node: n, check: c.name, troubled: troubled, wanted: wanted}
+		d := &diagnosis{Node: n, check: c.name, troubled: troubled, wanted: wanted, letterSources: map[string]map[string]string{}}
 		// A node that has closed its links itself would take all other nodes for lost.
 		blind := n.Broker.Cluster().Withdrawn() && (c.name == "nodes" || c.name == "quorum_majority")
 		if !d.wants(c.name) || c.global && localOnly || blind {
@@ -116,11 +118,16 @@ var checks = []struct {
 	{"unlimited_prefetch", false, (*diagnosis).prefetch, "a consumer that acknowledges and has no prefetch limit"},
 	{"hashed_queues", true, (*diagnosis).hashedQueues, "a consistent-hash exchange that message groups could replace"},
 	{"blocked_groups", false, (*diagnosis).blockedGroups, "a message group that is stuck, too busy for one consumer, or holds up other groups"},
-	{"consumer_timeouts", false, (*diagnosis).consumerTimeouts, "channels that the consumer timeout closed in the last day"},
+	{"consumer_timeouts", false, (*diagnosis).consumerTimeouts, "channels that the consumer timeout has closed lately"},
 	{"expired_leases", false, (*diagnosis).expiredLeases, "a consumer that takes longer than its lease"},
 	{"looping_messages", false, (*diagnosis).loops, "a message that is requeued again and again"},
 	{"missing_dead_letter_exchange", true, (*diagnosis).deadLetters, "a queue whose dead-letter exchange does not exist"},
 	{"connection_churn", false, (*diagnosis).churn, "clients that keep opening and closing connections"},
+	{"leaked_channels", false, (*diagnosis).leakedChannels, "a connection with 200 unused channels, or near its limit"},
+	{"leaked_connections", false, (*diagnosis).leakedConnections, "200 unused connections of one user and address"},
+	{"failing_clients", false, (*diagnosis).failingClients, "a client whose requests or logins keep being refused"},
+	{"crashes", false, (*diagnosis).crashes, "a node that has crashed three times, and may again"},
+	{"hung_consumers", false, (*diagnosis).hungConsumers, "a consumer that acknowledges nothing for a minute, and ten times as long as the others take"},
 	{"slow_consumers", false, (*diagnosis).flows, "a queue whose consumers fall behind, or all hang or accept no deliveries"},
 	{"failing_consumers", false, (*diagnosis).flows, "consumers that reject most messages, or requeue all"},
 	{"full_queues", false, (*diagnosis).flows, "a queue that blocks publishers or refuses messages, or has consumers and loses messages to a limit"},

@@ -13,11 +13,11 @@ type verdict struct{ check, finding, remedy string }
 
 var verdicts = map[string]verdict{
 	whyUnused: {"queues_without_consumers", "queue '%s' has messages and no consumer",
-		"start a consumer, or delete the queue and its bindings if nobody needs it"},
+		"start a consumer, or see whether anybody needs the messages (brokerctl queues peek)"},
 	whyPaused: {"paused_queues", "queue '%s' is paused, so it delivers nothing",
 		"resume it when the work is done (brokerctl queues resume)"},
 	whySlow: {"slow_consumers", "the consumers of queue '%s' do not keep up",
-		"add consumers, raise their prefetch, or find out what holds them up (brokerctl consumers list)"},
+		"find out what holds them up (brokerctl consumers list), or add consumers"},
 	whyUnsettled: {"slow_consumers", "the consumers of queue '%s' hold messages and acknowledge nothing",
 		"check whether they hang or forget to acknowledge (brokerctl consumers list)"},
 	whyIdle: {"slow_consumers", "the consumers of queue '%s' accept no deliveries",
@@ -49,8 +49,11 @@ func (d *diagnosis) flows() {
 		}
 		// A few long jobs look like consumers that hang.
 		few := why == whyUnused && ready < manyReady || v.check == "slow_consumers" && ready+q.GetMessagesUnacknowledged() < slowBacklog
-		if few && overflow(q.GetWaits()) == "" {
+		if overflow(q.GetWaits()) == "" && (few || v.check == "slow_consumers" && d.inBatches(q)) {
 			severity = info
+		}
+		if why == whyUnused {
+			v.remedy = d.sparingLetters(q.GetVhost(), q.GetName(), v.remedy)
 		}
 		d.found(severity, &adminv1.Finding{Vhost: q.GetVhost(), Object: q.GetName(),
 			Finding: fmt.Sprintf(v.finding, q.GetName()), Evidence: evidence(q), Remedy: v.remedy})
@@ -108,22 +111,25 @@ func evidence(q *adminv1.Queue) string {
 	return s
 }
 
-// causes names, for a check, the one whose finding about the same queue explains its own. A queue's
+// causes names, for a check, those whose warning about the same queue explains its own. A queue's
 // leader sees an expired lease as a requeue; only the consumer's node knows better.
-var causes = map[string]string{
-	"slow_consumers":    "expired_leases",
-	"failing_consumers": "expired_leases",
-	"looping_messages":  "expired_leases",
-	"held_publishers":   "full_queues",
+var causes = map[string][]string{
+	"slow_consumers":    {"expired_leases", "hung_consumers"},
+	"hung_consumers":    {"expired_leases", "blocked_groups"},
+	"failing_consumers": {"expired_leases"},
+	"looping_messages":  {"expired_leases"},
+	"held_publishers":   {"full_queues"},
 }
 
 // WithoutSymptoms removes the findings that another one explains, which may be another node's.
 func WithoutSymptoms(list []*adminv1.Finding) []*adminv1.Finding {
 	found := make(map[[3]string]bool)
 	for _, f := range list {
-		found[[3]string{f.GetCheck(), f.GetVhost(), f.GetObject()}] = true
+		if f.GetSeverity() >= warning {
+			found[[3]string{f.GetCheck(), f.GetVhost(), f.GetObject()}] = true
+		}
 	}
 	return slices.DeleteFunc(list, func(f *adminv1.Finding) bool {
-		return found[[3]string{causes[f.GetCheck()], f.GetVhost(), f.GetObject()}]
+		return slices.ContainsFunc(causes[f.GetCheck()], func(cause string) bool { return found[[3]string{cause, f.GetVhost(), f.GetObject()}] })
 	})
 }

@@ -177,7 +177,8 @@ type Usage struct {
 	DiskReads, DiskWrites                 int64  // of the store, since the start
 	HTTPLoginsAccepted, HTTPLoginsRefused uint64 // since the start
 
-	Mechanisms []string // the enabled SASL mechanisms
+	Crashes    []time.Time // the starts after a crash since the last graceful shutdown, oldest first
+	Mechanisms []string    // the enabled SASL mechanisms
 	// LogFile is an absolute path, or empty for none.
 	LogFile string
 }

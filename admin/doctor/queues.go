@@ -30,14 +30,14 @@ func (d *diagnosis) queueLimits() {
 			continue
 		}
 		set := d.settings(q)
-		if limits(&set) {
+		if stats, _ := d.Broker.QueueStats(q.ID); limits(&set) || stats.Waits.Delays {
 			continue
 		}
 		d.found(warning, &adminv1.Finding{
 			Vhost: q.VHost, Object: q.Name,
 			Finding:  fmt.Sprintf("queue '%s' has a backlog and no limit", q.Name),
 			Evidence: fmt.Sprintf("%d ready messages, no max-length, max-length-bytes, message-ttl or expires", st.Ready),
-			Remedy:   "set a limit by a policy (brokerctl policies set), with a dead-letter exchange if nothing may be lost",
+			Remedy:   d.sparingLetters(q.VHost, q.Name, "set a limit by a policy (brokerctl policies set), with a dead-letter exchange if nothing may be lost"),
 		})
 	}
 }

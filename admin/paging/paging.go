@@ -32,6 +32,11 @@ type Response interface{ GetNextPageToken() string }
 // Method is a list method of a generated client, such as QueueServiceClient.ListQueues.
 type Method[Q Request, R Response] = func(context.Context, Q, ...grpc.CallOption) (R, error)
 
+// Local makes a Method of a server's list method.
+func Local[Q Request, R Response](list func(context.Context, Q) (R, error)) Method[Q, R] {
+	return func(ctx context.Context, request Q, _ ...grpc.CallOption) (R, error) { return list(ctx, request) }
+}
+
 // At returns a copy of request that asks for size items, starting at token.
 func At[Q Request](request Q, size uint32, token string) Q {
 	request = proto.CloneOf(request)

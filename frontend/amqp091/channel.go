@@ -235,6 +235,8 @@ func (ch *channel) closeWith(e *wire.Error) {
 	log := ch.conn.Log.Warn
 	if e.Code == wire.NotFound && (e.Method == wire.KeyQueueDeclare || e.Method == wire.KeyExchangeDeclare) {
 		log = ch.conn.Log.Info // a passive declare is how clients test for existence
+	} else {
+		ch.conn.Failed(e)
 	}
 	log("channel closed", "channel", ch.id, "user", ch.conn.UserName(), "vhost", ch.conn.VHost,
 		"name", ch.conn.Name, "cause", e)

@@ -135,6 +135,7 @@ func (s *session) end(err error) {
 
 func (s *session) warn(what string, cause error, details ...any) {
 	c := s.conn
+	c.Failed(cause)
 	c.Log.Warn(what, append(details, "channel", s.id, "user", c.UserName(), "vhost", c.VHost, "name", c.Name, "cause", cause)...)
 }
 

@@ -223,6 +223,7 @@ func (c *conn) answer(cause error, encode func([]byte, wiremqtt.Properties) []by
 
 // warn logs the first refusal that leaves the connection open.
 func (c *conn) warn(what string, cause error) {
+	c.Failed(cause)
 	if !c.warned.Swap(true) {
 		c.Log.Warn(what, "user", c.UserName(), "vhost", c.VHost, "name", c.clientID, "cause", cause)
 	}

@@ -60,6 +60,7 @@ func (c *conn) Parse() (need int, _ error) {
 		receipt := c.frame.Get("receipt")
 		if p, ok := errors.AsType[*problem](err); ok && !p.fatal {
 			c.Log.Debug("frame refused", "cause", p)
+			c.Failed(p)
 			c.sendError(p, "receipt-id", receipt)
 			err = c.waitForRoom()
 		}

@@ -81,6 +81,7 @@ func (r request) respond(err error, fields ...any) {
 	code := codeOf(err)
 	if _, plain := err.(ws.Code); err != nil && !plain && code != ws.NoStream {
 		r.warn("stream command refused", err)
+		r.Failed(err)
 	}
 	r.send(r.key|ws.Response, append([]any{r.correlation, code}, fields...)...)
 }

@@ -124,7 +124,9 @@ type Consumer struct {
 	// Age of its oldest unacknowledged delivery, 0 for none.
 	OldestUnacknowledgedMs uint64 `protobuf:"varint,81,opt,name=oldest_unacknowledged_ms,json=oldestUnacknowledgedMs,proto3" json:"oldest_unacknowledged_ms,omitempty"`
 	// Whether most of its leases expire, or expired leases use up its prefetch.
-	LosesLeases   bool `protobuf:"varint,82,opt,name=loses_leases,json=losesLeases,proto3" json:"loses_leases,omitempty"`
+	LosesLeases bool `protobuf:"varint,82,opt,name=loses_leases,json=losesLeases,proto3" json:"loses_leases,omitempty"`
+	// Time since it last settled a delivery; not set before the first, or by older releases.
+	SettledAgoMs  *uint64 `protobuf:"varint,83,opt,name=settled_ago_ms,json=settledAgoMs,proto3,oneof" json:"settled_ago_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -311,6 +313,13 @@ func (x *Consumer) GetLosesLeases() bool {
 		return x.LosesLeases
 	}
 	return false
+}
+
+func (x *Consumer) GetSettledAgoMs() uint64 {
+	if x != nil && x.SettledAgoMs != nil {
+		return *x.SettledAgoMs
+	}
+	return 0
 }
 
 // ListConsumersRequest asks for consumers.
@@ -508,7 +517,7 @@ var File_proto_admin_v1_consumer_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_consumer_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/admin/v1/consumer.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\"\x86\a\n" +
+	"\x1dproto/admin/v1/consumer.proto\x12\x10brokerd.admin.v1\x1a\x1aproto/admin/v1/value.proto\"\xc4\a\n" +
 	"\bConsumer\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\tR\x03tag\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
@@ -537,11 +546,13 @@ const file_proto_admin_v1_consumer_proto_rawDesc = "" +
 	"clientName\x12#\n" +
 	"\vack_time_ms\x18P \x01(\x01H\x00R\tackTimeMs\x88\x01\x01\x128\n" +
 	"\x18oldest_unacknowledged_ms\x18Q \x01(\x04R\x16oldestUnacknowledgedMs\x12!\n" +
-	"\floses_leases\x18R \x01(\bR\vlosesLeases\x1aU\n" +
+	"\floses_leases\x18R \x01(\bR\vlosesLeases\x12)\n" +
+	"\x0esettled_ago_ms\x18S \x01(\x04H\x01R\fsettledAgoMs\x88\x01\x01\x1aU\n" +
 	"\x0eArgumentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01B\x0e\n" +
-	"\f_ack_time_ms\"\xa2\x02\n" +
+	"\f_ack_time_msB\x11\n" +
+	"\x0f_settled_ago_ms\"\xa2\x02\n" +
 	"\x14ListConsumersRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +

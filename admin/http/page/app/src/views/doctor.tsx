@@ -31,6 +31,7 @@ function place(f: Finding): [string, string] | undefined {
     case 'expired_leases':
     case 'consumer_timeouts':
     case 'slow_consumers':
+    case 'hung_consumers':
     case 'blocked_groups':
     case 'looping_messages':
     case 'missing_dead_letter_exchange':
@@ -55,9 +56,13 @@ function place(f: Finding): [string, string] | undefined {
     case 'memory_budget':
     case 'held_publishers':
     case 'connection_churn':
+    case 'leaked_channels':
+    case 'leaked_connections':
+    case 'failing_clients':
       return ['#/connections', 'Open the connections']
     case 'alarms':
     case 'fitness':
+    case 'crashes':
     case 'maintenance':
     case 'nodes':
       return ['#/cluster', 'Open the cluster']

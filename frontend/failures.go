@@ -1,0 +1,58 @@
+package frontend
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/internal/recent"
+)
+
+// failureGap is the time without a failure that ends a series.
+const failureGap = 6 * time.Minute
+
+// Failures is a series of refused requests of one application, on any number of connections.
+type Failures struct {
+	VHost, User, Host string
+	Name, Cause       string // of the last connection and failure
+	Count             int
+	First, Last       time.Time
+}
+
+// application tells clients apart across their connections.
+type application struct{ vhost, user, host, name string }
+
+// Failed notes that a request of the client was refused. It ignores what is not the client's fault,
+// and a locked resource, for which standby instances poll.
+func (c *Conn) Failed(cause error) {
+	e, coded := errors.AsType[*wire.Error](cause)
+	_, network := errors.AsType[net.Error](cause)
+	if c.via == nil || network || errors.Is(cause, ErrSilent) ||
+		coded && (e.Code == wire.ConnectionForced || e.Code == wire.InternalError || e.Code == wire.ResourceLocked || strings.HasSuffix(e.Text, "in exclusive use")) {
+		return
+	}
+	now := time.Now()
+	f := Failures{VHost: fmt.Sprintf("%.255s", c.VHost), User: c.UserName(), Host: recent.Host(c.Peer.String()),
+		Name: fmt.Sprintf("%.100s", c.Name), Cause: fmt.Sprintf("%.300v", cause), Count: 1, First: now, Last: now}
+	stem := f.Name
+	if i := strings.IndexAny(stem, "#0123456789"); i >= 0 { // libraries number their connections
+		stem = stem[:i]
+	}
+	c.srv.failures.Update(application{f.VHost, f.User, f.Host, stem}, func(old Failures) Failures {
+		if now.Sub(old.Last) < failureGap {
+			f.Count, f.First = old.Count+1, old.First
+		}
+		return f
+	})
+}
+
+// Failures returns the last series of each application that has failed.
+func (s *Server) Failures() (list []Failures) {
+	for _, f := range s.failures.All {
+		list = append(list, f)
+	}
+	return list
+}
