@@ -13,8 +13,9 @@ import (
 // definitionService implements adminv1.DefinitionServiceServer.
 type definitionService struct {
 	adminv1.UnsafeDefinitionServiceServer
-	broker *cluster.Broker
-	log    *slog.Logger
+	broker   *cluster.Broker
+	log      *slog.Logger
+	previews *previewService
 }
 
 // maxSteps bounds the steps of a plan that are shown.
@@ -117,11 +118,16 @@ func (svc *definitionService) DiffDefinitions(ctx context.Context, r *adminv1.Di
 	}
 	out := planOf(p, d, r.GetPrune())
 	out.Warnings = appendProblems(out.Warnings, p.TypeWarnings(svc.broker))
-	return &adminv1.DiffDefinitionsResponse{Plan: out}, nil
+	out.Effects, err = svc.previews.effects(ctx, p.Changes(svc.broker.State(), r.GetPrune())...)
+	return &adminv1.DiffDefinitionsResponse{Plan: out}, toStatus(err)
 }
 
 func (svc *definitionService) apply(ctx context.Context, data []byte, file, vhost string, skip bool, o definitions.ApplyOptions) (*adminv1.DefinitionPlan, error) {
 	p, d, err := svc.plan(ctx, data, file, vhost, skip)
+	if err != nil {
+		return nil, toStatus(err)
+	}
+	foreseen, err := svc.previews.effects(ctx, p.Changes(svc.broker.State(), o.Prune)...)
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -131,6 +137,7 @@ func (svc *definitionService) apply(ctx context.Context, data []byte, file, vhos
 		return nil, toStatus(err)
 	}
 	out := planOf(p, d, o.Prune)
+	out.Effects = foreseen
 	var effects []string // they come first: HTTP shows only a few warnings
 	for _, w := range report.Warnings {
 		effects = append(effects, text(w.Error()))

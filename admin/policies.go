@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/units"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -20,6 +21,7 @@ import (
 type policyService struct {
 	adminv1.UnsafePolicyServiceServer
 	broker *cluster.Broker
+	amqp   *frontend.Server
 }
 
 // tableIn decodes stored arguments, which were validated when they were declared.
@@ -59,15 +61,12 @@ func operatorPolicy(ctx context.Context, operator bool) error {
 	return nil
 }
 
-func (svc *policyService) PutPolicy(ctx context.Context, r *adminv1.PutPolicyRequest) (*adminv1.PutPolicyResponse, error) {
-	p := r.GetPolicy()
+// readPolicy converts a policy that the caller wants to change.
+func readPolicy(ctx context.Context, p *adminv1.Policy) (*meta.Policy, error) {
 	if p == nil {
 		return nil, violation("policy", "want a policy")
 	}
 	if err := operatorPolicy(ctx, p.GetOperator()); err != nil {
-		return nil, err
-	}
-	if err := putMode(r.GetMode(), svc.broker.State().Policy(p.GetVhost(), p.GetName(), p.GetOperator()) != nil, "policy", p.GetName()); err != nil {
 		return nil, err
 	}
 	applyTo := p.GetApplyTo()
@@ -77,13 +76,23 @@ func (svc *policyService) PutPolicy(ctx context.Context, r *adminv1.PutPolicyReq
 			applyTo = "queues"
 		}
 	}
-	policy := meta.Policy{VHost: p.GetVhost(), Name: p.GetName(), Operator: p.GetOperator(),
-		Pattern: p.GetPattern(), ApplyTo: applyTo, Priority: p.GetPriority(), Definition: units.Policy([]byte(p.GetDefinition()))}
-	created, err := svc.broker.PutPolicy(actor(ctx), policy)
+	return &meta.Policy{VHost: p.GetVhost(), Name: p.GetName(), Operator: p.GetOperator(),
+		Pattern: p.GetPattern(), ApplyTo: applyTo, Priority: p.GetPriority(), Definition: units.Policy([]byte(p.GetDefinition()))}, nil
+}
+
+func (svc *policyService) PutPolicy(ctx context.Context, r *adminv1.PutPolicyRequest) (*adminv1.PutPolicyResponse, error) {
+	p, err := readPolicy(ctx, r.GetPolicy())
+	if err != nil {
+		return nil, err
+	}
+	if err := putMode(r.GetMode(), svc.broker.State().Policy(p.VHost, p.Name, p.Operator) != nil, "policy", p.Name); err != nil {
+		return nil, err
+	}
+	created, err := svc.broker.PutPolicy(actor(ctx), *p)
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	return &adminv1.PutPolicyResponse{Created: created, Warnings: warningsOf(cluster.IdlePolicy(&policy))}, nil
+	return &adminv1.PutPolicyResponse{Created: created, Warnings: warningsOf(cluster.IdlePolicy(p))}, nil
 }
 
 func (svc *policyService) DeletePolicy(ctx context.Context, r *adminv1.DeletePolicyRequest) (*adminv1.DeletePolicyResponse, error) {
@@ -111,10 +120,33 @@ func (svc *policyService) GetEffectiveSettings(_ context.Context, r *adminv1.Get
 	}
 	settings, effective := svc.broker.EffectiveSettings(q, x)
 	return &adminv1.GetEffectiveSettingsResponse{Settings: settingsOf(settings), Policy: text(effective.Policy),
-		OperatorPolicy: text(effective.OperatorPolicy)}, nil
+		OperatorPolicy: text(effective.OperatorPolicy), Defaults: settingsOf(svc.defaults(q, effective))}, nil
+}
+
+// defaults lists the values that a queue has for keys that nothing sets. q is nil for an exchange.
+func (svc *policyService) defaults(q *meta.Queue, e policy.Effective) (list []cluster.Setting) {
+	if q == nil || q.IsStream() {
+		return nil
+	}
+	set, given := policy.QueueSettings(tableIn(q.Arguments), e)
+	add := func(key string, value any, applies bool) {
+		if applies && given[key].Source == policy.Default {
+			list = append(list, cluster.Setting{Key: key, Value: value})
+		}
+	}
+	quorum := q.Type == meta.TypeQuorum
+	add("consumer-timeout", svc.amqp.ConsumerTimeout().Milliseconds(), set.AckLease == 0 && (quorum || !svc.broker.Rabbit43()))
+	add("dead-letter-strategy", "at-most-once", quorum && set.DeadLetters)
+	add("delayed-retry-max", set.Retry.Max, set.Retry.Min > 0)
+	add("delivery-limit", set.DeliveryLimit, set.DeliveryLimit >= 0)
+	add("dispatch", "round-robin", true)
+	add("group-max-in-flight", 1, set.Groups != nil)
+	add("overflow", "drop-head", true)
+	return list
 }
 
 var origins = map[policy.Source]adminv1.SettingOrigin{
+	policy.Default:        adminv1.SettingOrigin_SETTING_ORIGIN_DEFAULT,
 	policy.Argument:       adminv1.SettingOrigin_SETTING_ORIGIN_ARGUMENT,
 	policy.Policy:         adminv1.SettingOrigin_SETTING_ORIGIN_POLICY,
 	policy.OperatorPolicy: adminv1.SettingOrigin_SETTING_ORIGIN_OPERATOR_POLICY,

@@ -117,6 +117,9 @@ var rules = map[string]rule{
 	prefix + "BindingService/DeclareBinding": {tag: management, free: administrator, change: true},
 	prefix + "BindingService/DeleteBinding":  {tag: management, free: administrator, change: true},
 
+	prefix + "PreviewService/PreviewPolicy":     {tag: policymaker, free: administrator},
+	prefix + "PreviewService/PreviewConversion": {tag: administrator},
+
 	prefix + "PolicyService/ListPolicies":         {tag: management, free: monitoring},
 	prefix + "PolicyService/GetPolicy":            {tag: management, free: monitoring},
 	prefix + "PolicyService/PutPolicy":            {tag: policymaker, free: administrator, change: true},

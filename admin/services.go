@@ -34,6 +34,7 @@ type services struct {
 	parameter  parameterService
 	permission permissionService
 	policy     policyService
+	preview    previewService
 	queue      queueService
 	record     recordService
 	stream     streamService
@@ -56,7 +57,7 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	s.cluster = clusterService{broker: o.Broker, peers: others, sampler: sm, departures: dep, join: o.Join}
 	s.connection = connectionService{broker: o.Broker, amqp: o.AMQP, meter: sm.meter, peers: others}
 	s.consumer = consumerService{broker: o.Broker, amqp: o.AMQP, peers: others}
-	s.definition = definitionService{broker: o.Broker, log: o.Logger}
+	s.definition = definitionService{broker: o.Broker, log: o.Logger, previews: &s.preview}
 	s.diagnostic = diagnosticService{broker: o.Broker, amqp: o.AMQP, host: o.Host, started: sm.started, meter: sm.meter, peers: others,
 		sampler: sm, lister: lister, logs: o.Logs, migrations: migrations, links: &s.link, node: &s.node, consumers: &s.consumer, collectCluster: s.collectCluster}
 	s.exchange = exchangeService{broker: o.Broker, meter: sm.meter, peers: others}
@@ -71,7 +72,8 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 		applyPlugins: o.ApplyPlugins}
 	s.parameter = parameterService{broker: o.Broker}
 	s.permission = permissionService{broker: o.Broker}
-	s.policy = policyService{broker: o.Broker}
+	s.policy = policyService{broker: o.Broker, amqp: o.AMQP}
+	s.preview = previewService{broker: o.Broker, queues: &s.queue}
 	s.queue = queueService{broker: o.Broker, amqp: o.AMQP, meter: sm.meter, index: sm.index, peers: others, lister: lister}
 	s.record = recordService{broker: o.Broker, amqp: o.AMQP, peers: others}
 	s.stream = streamService{broker: o.Broker}
@@ -103,6 +105,7 @@ func (s *services) register(r grpc.ServiceRegistrar) {
 	adminv1.RegisterParameterServiceServer(r, &s.parameter)
 	adminv1.RegisterPermissionServiceServer(r, &s.permission)
 	adminv1.RegisterPolicyServiceServer(r, &s.policy)
+	adminv1.RegisterPreviewServiceServer(r, &s.preview)
 	adminv1.RegisterQueueServiceServer(r, &s.queue)
 	adminv1.RegisterRecordServiceServer(r, &s.record)
 	adminv1.RegisterStreamServiceServer(r, &s.stream)

@@ -16,32 +16,38 @@ import (
 // it. Redeclares with the former type still succeed. Errors: 403, 404, 406 if the queue cannot have
 // that type, 541, and those of leadership.Leaders.Convert.
 func (a *Access) ConvertQueue(ctx context.Context, name, kind string) error {
+	q, args, err := a.CheckConversion(name, kind)
+	switch {
+	case err != nil || q.Type == kind:
+		return err
+	case kind == typeClassic:
+		return a.broker.leaders.Return(ctx, q.VHost, q.Name)
+	}
+	return a.replicate(ctx, resource{kindQueue, CleanName(name), a.vhost}, q, a.broker.groupSize(a.vhost, q.Name, args))
+}
+
+// CheckConversion makes the checks of ConvertQueue. It returns the queue and, if that is to become a
+// quorum queue, its arguments.
+func (a *Access) CheckConversion(name, kind string) (*meta.Queue, wire.Table, error) {
 	r := resource{kindQueue, CleanName(name), a.vhost}
 	if err := a.check(auth.Configure, r); err != nil {
-		return err
+		return nil, nil, err
 	}
 	q, _, err := a.broker.finder.needQueue(r)
 	switch {
-	case err != nil:
-		return err
-	case q.Type == kind:
-		return nil
-	case q.Type == typeQuorum && kind == typeClassic:
-		return a.broker.leaders.Return(ctx, q.VHost, q.Name)
+	case err != nil, q.Type == kind, q.Type == typeQuorum && kind == typeClassic:
+		return q, nil, err
 	case q.Type != typeClassic || kind != typeQuorum:
-		return errPrecondition("%s cannot be converted to type '%s', only classic queues to type 'quorum', and back", r, kind)
+		return nil, nil, errPrecondition("%s cannot be converted to type '%s', only classic queues to type 'quorum', and back", r, kind)
 	}
 	args, err := storedArguments(q.Arguments, r)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	wanted := slices.DeleteFunc(slices.Clone(args), func(f wire.Field) bool { return f.Name == argQueueType })
 	wanted = append(wanted, wire.Field{Name: argQueueType, Value: wire.String(kind)})
-	if err := checkQueueType(r, &QueueSpec{Name: q.Name, Durable: q.Durable, Exclusive: q.Exclusive, AutoDelete: q.AutoDelete,
-		Arguments: wanted}); err != nil {
-		return err
-	}
-	return a.replicate(ctx, r, q, a.broker.groupSize(a.vhost, q.Name, args))
+	return q, args, checkQueueType(r, &QueueSpec{Name: q.Name, Durable: q.Durable, Exclusive: q.Exclusive, AutoDelete: q.AutoDelete,
+		Arguments: wanted})
 }
 
 // replicate moves the unreplicated queue q into a Raft group of the given size. q is r itself or a

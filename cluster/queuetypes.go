@@ -94,7 +94,7 @@ func (b *Broker) needConversion(list []*engine) []*engine {
 		if sets[e.def.VHost] == nil {
 			sets[e.def.VHost] = b.Policies(e.def.VHost)
 		}
-		return typeByPolicy(sets[e.def.VHost], e.def) == e.def.StorageType()
+		return TypeByPolicy(sets[e.def.VHost], e.def) == e.def.StorageType()
 	})
 	size := func(e *engine) int { n := e.queue.Counters(); return n.Ready + n.Unacked + n.Delayed }
 	slices.SortFunc(list, func(x, y *engine) int { return cmp.Or(cmp.Compare(size(x), size(y)), cmp.Compare(x.def.ID, y.def.ID)) })
@@ -106,9 +106,9 @@ func convertible(q *meta.Queue) bool {
 	return q.Durable && !q.Exclusive && !q.AutoDelete && !q.IsStream() && q.Role() != meta.RoleMQTTStore
 }
 
-// typeByPolicy returns the type that q should have. That is its current type if no policy sets one,
+// TypeByPolicy returns the type that q should have. That is its current type if no policy sets one,
 // if q is not convertible, or if another policy would convert it back.
-func typeByPolicy(set *policy.Set, q *meta.Queue) string {
+func TypeByPolicy(set *policy.Set, q *meta.Queue) string {
 	if !convertible(q) {
 		return q.StorageType()
 	}
@@ -136,7 +136,7 @@ func (b *Broker) convertByPolicy(q *meta.Queue) error {
 	if now == nil { // deleted
 		return nil
 	}
-	kind := typeByPolicy(b.Policies(q.VHost), now)
+	kind := TypeByPolicy(b.Policies(q.VHost), now)
 	if kind == now.StorageType() {
 		return nil
 	}

@@ -58,7 +58,7 @@ func TestPoliciesThatDisagree(t *testing.T) {
 	} {
 		must(t, n.putPolicy(meta.Policy{VHost: "/", Name: step.kind, Pattern: "^q$", ApplyTo: step.applyTo,
 			Definition: fmt.Appendf(nil, `{"queue-type":%q}`, step.kind)}))
-		if got := typeByPolicy(n.Policies("/"), classic); got != step.want {
+		if got := TypeByPolicy(n.Policies("/"), classic); got != step.want {
 			t.Errorf("with a policy that wants %s to be %s it becomes %s, want %s", step.applyTo, step.kind, got, step.want)
 		}
 	}

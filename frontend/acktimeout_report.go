@@ -41,3 +41,6 @@ func (s *Server) TimedOut() []TimedOut {
 	defer s.timeouts.mu.Unlock()
 	return slices.Clone(s.timeouts.list)
 }
+
+// ConsumerTimeout returns the timeout for queues that set none, 0 for no limit.
+func (s *Server) ConsumerTimeout() time.Duration { return max(0, s.opts.ConsumerTimeout) }

@@ -67,30 +67,36 @@ var ofVHost = []string{"parameters", "policies", "queues", "exchanges", "binding
 
 // postDefinitions validates before it changes anything. As in RabbitMQ, it ignores conflicts.
 func postDefinitions(c *call) (any, error) {
+	r, _, err := c.planImport(c.params["vhost"])
+	if r == nil || err != nil {
+		return nil, err
+	}
+	done, err := adminv1.NewDefinitionServiceClient(c.admin).ImportDefinitions(c.ctx(), r)
+	c.warn(done.GetPlan().GetWarnings())
+	return nil, err
+}
+
+// planImport reads and checks uploaded definitions. The request is nil if there are none.
+func (c *call) planImport(vhost string) (*adminv1.ImportDefinitionsRequest, *adminv1.DefinitionPlan, error) {
 	file, err := c.upload()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	sections := trim(file)
 	if len(sections) == 0 || string(sections) == "null" {
-		return nil, nil
+		return nil, nil, nil
 	}
 	if sections[0] != '{' || !utf8.Valid(sections) || !json.Valid(sections) {
-		return nil, errNoDefinitions
+		return nil, nil, errNoDefinitions
 	}
-	r := &adminv1.ImportDefinitionsRequest{Definitions: file, Vhost: c.params["vhost"], SkipInvalid: true}
+	r := &adminv1.ImportDefinitionsRequest{Definitions: file, Vhost: vhost, SkipInvalid: true}
 	if r.Vhost != "" {
 		if r.Definitions, err = inOneVHost(c.ctx(), sections); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
-	client := adminv1.NewDefinitionServiceClient(c.admin)
-	if _, err := client.DiffDefinitions(c.ctx(), &adminv1.DiffDefinitionsRequest{Definitions: r.Definitions, Vhost: r.Vhost}); err != nil {
-		return nil, err
-	}
-	done, err := client.ImportDefinitions(c.ctx(), r)
-	c.warn(done.GetPlan().GetWarnings())
-	return nil, err
+	diff, err := adminv1.NewDefinitionServiceClient(c.admin).DiffDefinitions(c.ctx(), &adminv1.DiffDefinitionsRequest{Definitions: r.Definitions, Vhost: r.Vhost})
+	return r, diff.GetPlan(), err
 }
 
 // maxWarnings bounds the bytes of warnings in an answer. Proxies refuse headers beyond 4 KiB.

@@ -52,8 +52,12 @@ var ownRoutes = []route{
 	{"POST", "brokerd/explain/:vhost", inVHost, explainRoute, `where a message would go, and why: {"exchange": "", "routing_key": "", "headers": {}}`, false},
 	{"GET", "brokerd/topology/:vhost", inVHost, getTopology, "bindings with the rates at both ends; ?exchange= or ?queue=: around that one; ?dead_letters=true: and where dead letters go", false},
 	{"POST", "brokerd/trace", administrator, trace, `what happens to messages, one JSON object a line while the request lasts: {"vhost": "/", "queue": "", "exchange": null, "message_id": ""}`, false},
-	{"POST", "brokerd/policies/:vhost/:name/preview", policymaker, previewPolicy, "what a policy would change if it were saved like this", false},
+	{"POST", "brokerd/policies/:vhost/:name/preview", policymaker, previewPolicy, "what a policy would change if it were saved like this; ?effects=true adds lost keys and messages", false},
 	{"POST", "brokerd/operator-policies/:vhost/:name/preview", administrator, previewPolicy, "the same for an operator policy", false},
+	{"POST", "brokerd/policies/:vhost/:name/preview-delete", policymaker, previewPolicyDeletion, "the effects of deleting a policy", false},
+	{"POST", "brokerd/operator-policies/:vhost/:name/preview-delete", administrator, previewPolicyDeletion, "the same for an operator policy", false},
+	{"POST", "brokerd/queues/:vhost/:name/preview-convert", administrator, previewConversion, "the effects of convert, with the same body", false},
+	{"POST", "brokerd/definitions/preview", administrator, previewDefinitions, "the effects of importing the body; ?vhost=", false},
 
 	{"GET", "brokerd/migration", monitoring, getMigration, "the migration from RabbitMQ: what is left, what has moved, who is connected; ?max_queues=", false},
 	{"POST", "brokerd/migration/plan", administrator, planMigration, `what a start would do: {"from": "http://USER:PASSWORD@HOST:15672", "vhosts": [], "quorum": "", "amqp": [], "ca": "", "prefetch": 256}`, false},

@@ -103,6 +103,11 @@ func TestPreview(t *testing.T) {
 			`{"applies_to":1,"changes":1,"items":[{"kind":"queue","name":"a2","policy":"old","new_policy":"old","definition":{"max-length":5},"new_definition":{"max-length":3}}]}`},
 		step{"POST", "/api/brokerd/operator-policies/%2F/new/preview", `{"pattern": "2", "definition": {"max-length": 9}, "apply-to": "queues"}`, 200, `{"applies_to":1,"changes":1,`},
 		step{"POST", "/api/brokerd/policies/%2F/new/preview", `{"pattern": "^a", "definition": {"max-lenght": 7}}`, 400, "max-lenght"},
+		step{"POST", "/api/brokerd/policies/%2F/new/preview?effects=true", `{"pattern": "2", "definition": {"history": "1h"}, "priority": 6}`, 200, `"displaced":["old"]`},
+		step{"POST", "/api/brokerd/policies/%2F/old/preview-delete", "", 200, `"lost_keys":["max-length"]`},
+		step{"POST", "/api/brokerd/operator-policies/%2F/old/preview-delete", "", 404, ""},
+		step{"POST", "/api/brokerd/queues/%2F/b/preview-convert", `{"type": "stream"}`, 400, "only classic queues"},
+		step{"POST", "/api/brokerd/definitions/preview?vhost=/", `{"policies": [{"name": "old", "pattern": "2", "definition": {"max-length": 6}}]}`, 200, "max-length=6 (was 5)"},
 		step{"POST", "/api/brokerd/policies/%2F/new/preview", `{"pattern": "(", "definition": {"max-length": 7}}`, 400, "pattern"},
 		step{"GET", "/api/policies/%2F", "", 200, `"name":"old","pattern":"2","apply-to":"all","definition":{"max-length":5},"priority":5}]`})
 }

@@ -3,9 +3,11 @@ package api
 import (
 	"slices"
 
+	"github.com/brokerd/brokerd/admin/preview"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/internal/units"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // mostShown bounds the objects listed in a preview or a topology. Totals count all.
@@ -24,14 +26,7 @@ func previewPolicy(c *call) (any, error) {
 	}
 	state, vhost := c.state(), p.VHost
 	now := c.policies(vhost)
-	then := policy.Compile(func(yield func(*meta.Policy) bool) {
-		for other := range state.PoliciesIn(vhost) {
-			if (other.Name != p.Name || other.Operator != p.Operator) && !yield(other) {
-				return
-			}
-		}
-		yield(p)
-	}, state.VHost(vhost).MergesPolicies()).Under(c.api.Broker.PolicyRules(state))
+	then := (&preview.Change{VHost: vhost, Put: []*meta.Policy{p}}).Policies(state, c.api.Broker.PolicyRules(state))
 	list, changes, applies := []*object{}, 0, 0
 	compare := func(kind, name string, before, after policy.Effective) {
 		if uses(&after, p) {
@@ -54,7 +49,47 @@ func previewPolicy(c *call) (any, error) {
 	for x := range state.ExchangesIn(vhost) {
 		compare("exchange", x.Name, now.ForExchange(x.Name, x.Type), then.ForExchange(x.Name, x.Type))
 	}
-	return obj("applies_to", applies, "changes", changes, "items", list), nil
+	o := obj("applies_to", applies, "changes", changes, "items", list)
+	if c.query.Get("effects") != "true" {
+		return o, nil
+	}
+	r, err := c.previews().PreviewPolicy(c.ctx(), &adminv1.PreviewPolicyRequest{Policy: asked})
+	return withEffects(o, r.GetEffects()), err
+}
+
+func (c *call) previews() adminv1.PreviewServiceClient {
+	return adminv1.NewPreviewServiceClient(c.admin)
+}
+
+func previewPolicyDeletion(c *call) (any, error) {
+	r, err := c.previews().PreviewPolicy(c.ctx(), &adminv1.PreviewPolicyRequest{Delete: true,
+		Policy: &adminv1.Policy{Vhost: c.params["vhost"], Name: c.params["name"], Operator: c.operator()}})
+	return withEffects(obj(), r.GetEffects()), missing(err)
+}
+
+func previewConversion(c *call) (any, error) {
+	f := c.fields("type")
+	kind := f.text("type")
+	if f.err != nil {
+		return nil, f.err
+	}
+	r, err := c.previews().PreviewConversion(c.ctx(), &adminv1.PreviewConversionRequest{Vhost: c.params["vhost"], Name: c.params["name"], Type: kind})
+	return withEffects(obj(), r.GetEffects()), missing(err)
+}
+
+func previewDefinitions(c *call) (any, error) {
+	_, plan, err := c.planImport(c.query.Get("vhost"))
+	return withEffects(obj("creates", plan.GetCreates(), "updates", plan.GetUpdates()), plan.GetEffects()), err
+}
+
+func withEffects(o *object, all *adminv1.Effects) *object {
+	list := make([]*object, len(all.GetItems()))
+	for i, e := range all.GetItems() {
+		list[i] = obj("vhost", e.GetVhost(), "kind", e.GetKind(), "name", e.GetName(), "displaced", e.GetDisplaced(), "lost_keys", e.GetLostKeys(),
+			"discarded", e.GetDiscarded(), "dead_lettered", e.GetDeadLettered(), "warning", e.GetWarning(), "text", e.GetText())
+	}
+	o.add("effects", obj("changed", all.GetChanged(), "discarded", all.GetDiscarded(), "items", list))
+	return o
 }
 
 // uses reports whether p contributes to e.

@@ -59,7 +59,7 @@ var whoMay = map[string]string{
 		GET parameters, GET parameters/:component, GET parameters/:component/:vhost, GET parameters/:component/:vhost/:name,
 		PUT parameters/:component/:vhost/:name, DELETE parameters/:component/:vhost/:name, DELETE shovels/vhost/:vhost/:name,
 		GET global-parameters, GET global-parameters/:name, PUT global-parameters/:name, DELETE global-parameters/:name,
-		POST brokerd/policies/:vhost/:name/preview`,
+		POST brokerd/policies/:vhost/:name/preview, POST brokerd/policies/:vhost/:name/preview-delete`,
 	"a": `PUT cluster-name, PUT feature-flags/:name/enable, GET deprecated-features, GET deprecated-features/used, POST rebalance/queues, GET brokerd/rebalance,
 		POST brokerd/migration/plan, POST brokerd/migration/start, POST brokerd/migration/finish, POST brokerd/migration/abort, POST brokerd/support,
 		POST brokerd/upgrade/finish, POST brokerd/upgrade/hold,
@@ -76,6 +76,7 @@ var whoMay = map[string]string{
 		DELETE operator-policies/:vhost/:name, PUT vhost-limits/:vhost/:name, DELETE vhost-limits/:vhost/:name, PUT user-limits/:user/:name,
 		DELETE user-limits/:user/:name, POST brokerd/queues/:vhost/:name/move, POST brokerd/queues/:vhost/:name/convert,
 		POST brokerd/exchanges/:vhost/:name/convert, POST brokerd/logins/explain,
+		POST brokerd/operator-policies/:vhost/:name/preview-delete, POST brokerd/queues/:vhost/:name/preview-convert, POST brokerd/definitions/preview,
 		POST brokerd/operator-policies/:vhost/:name/preview, POST brokerd/trace, POST brokerd/nodes/:node/drain, POST brokerd/nodes/:node/resume`,
 }
 

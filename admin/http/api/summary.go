@@ -14,6 +14,12 @@ func summarizeQueue(c *call) (any, error) {
 		return nil, err
 	}
 	o := showAttention(r.GetQueue(), c.diagnoser(c.params["vhost"], c.params["name"])(r.GetQueue()))
+	inForce, err := adminv1.NewPolicyServiceClient(c.admin).GetEffectiveSettings(c.ctx(), &adminv1.GetEffectiveSettingsRequest{Vhost: c.params["vhost"],
+		Target: &adminv1.GetEffectiveSettingsRequest_Queue{Queue: c.params["name"]}})
+	if err != nil {
+		return nil, err
+	}
+	o.add("defaults", showSettings(inForce.GetDefaults()))
 	o.add("settings", showSettings(r.GetSettings()))
 	o.add("access", c.showAccess("queue"))
 	if r.GetQueue().GetStream() != nil {

@@ -182,7 +182,9 @@ type DefinitionPlan struct {
 	// What in the file has no meaning here.
 	Warnings []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// What was left out because it is wrong, and why.
-	Skipped       []string `protobuf:"bytes,8,rep,name=skipped,proto3" json:"skipped,omitempty"`
+	Skipped []string `protobuf:"bytes,8,rep,name=skipped,proto3" json:"skipped,omitempty"`
+	// What the steps do to existing queues and exchanges. Older releases do not set it.
+	Effects       *Effects `protobuf:"bytes,9,opt,name=effects,proto3" json:"effects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,6 +271,13 @@ func (x *DefinitionPlan) GetWarnings() []string {
 func (x *DefinitionPlan) GetSkipped() []string {
 	if x != nil {
 		return x.Skipped
+	}
+	return nil
+}
+
+func (x *DefinitionPlan) GetEffects() *Effects {
+	if x != nil {
+		return x.Effects
 	}
 	return nil
 }
@@ -764,13 +773,13 @@ var File_proto_admin_v1_definition_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_definition_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/admin/v1/definition.proto\x12\x10brokerd.admin.v1\"\x9e\x01\n" +
+	"\x1fproto/admin/v1/definition.proto\x12\x10brokerd.admin.v1\x1a\x1cproto/admin/v1/preview.proto\"\x9e\x01\n" +
 	"\x0eDefinitionStep\x12:\n" +
 	"\x06action\x18\x01 \x01(\x0e2\".brokerd.admin.v1.DefinitionActionR\x06action\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05vhost\x18\x03 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12\x12\n" +
-	"\x04text\x18\x05 \x01(\tR\x04text\"\x88\x02\n" +
+	"\x04text\x18\x05 \x01(\tR\x04text\"\xbd\x02\n" +
 	"\x0eDefinitionPlan\x126\n" +
 	"\x05steps\x18\x01 \x03(\v2 .brokerd.admin.v1.DefinitionStepR\x05steps\x12\x18\n" +
 	"\acreates\x18\x02 \x01(\x04R\acreates\x12\x18\n" +
@@ -779,7 +788,8 @@ const file_proto_admin_v1_definition_proto_rawDesc = "" +
 	"\tunchanged\x18\x05 \x01(\x04R\tunchanged\x12\x1c\n" +
 	"\tconflicts\x18\x06 \x01(\x04R\tconflicts\x12\x1a\n" +
 	"\bwarnings\x18\a \x03(\tR\bwarnings\x12\x18\n" +
-	"\askipped\x18\b \x03(\tR\askipped\"0\n" +
+	"\askipped\x18\b \x03(\tR\askipped\x123\n" +
+	"\aeffects\x18\t \x01(\v2\x19.brokerd.admin.v1.EffectsR\aeffects\"0\n" +
 	"\x18ExportDefinitionsRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\"Y\n" +
 	"\x19ExportDefinitionsResponse\x12 \n" +
@@ -848,26 +858,28 @@ var file_proto_admin_v1_definition_proto_goTypes = []any{
 	(*DiffDefinitionsResponse)(nil),   // 8: brokerd.admin.v1.DiffDefinitionsResponse
 	(*ApplyDefinitionsRequest)(nil),   // 9: brokerd.admin.v1.ApplyDefinitionsRequest
 	(*ApplyDefinitionsResponse)(nil),  // 10: brokerd.admin.v1.ApplyDefinitionsResponse
+	(*Effects)(nil),                   // 11: brokerd.admin.v1.Effects
 }
 var file_proto_admin_v1_definition_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.DefinitionStep.action:type_name -> brokerd.admin.v1.DefinitionAction
 	1,  // 1: brokerd.admin.v1.DefinitionPlan.steps:type_name -> brokerd.admin.v1.DefinitionStep
-	2,  // 2: brokerd.admin.v1.ImportDefinitionsResponse.plan:type_name -> brokerd.admin.v1.DefinitionPlan
-	2,  // 3: brokerd.admin.v1.DiffDefinitionsResponse.plan:type_name -> brokerd.admin.v1.DefinitionPlan
-	2,  // 4: brokerd.admin.v1.ApplyDefinitionsResponse.plan:type_name -> brokerd.admin.v1.DefinitionPlan
-	3,  // 5: brokerd.admin.v1.DefinitionService.ExportDefinitions:input_type -> brokerd.admin.v1.ExportDefinitionsRequest
-	5,  // 6: brokerd.admin.v1.DefinitionService.ImportDefinitions:input_type -> brokerd.admin.v1.ImportDefinitionsRequest
-	7,  // 7: brokerd.admin.v1.DefinitionService.DiffDefinitions:input_type -> brokerd.admin.v1.DiffDefinitionsRequest
-	9,  // 8: brokerd.admin.v1.DefinitionService.ApplyDefinitions:input_type -> brokerd.admin.v1.ApplyDefinitionsRequest
-	4,  // 9: brokerd.admin.v1.DefinitionService.ExportDefinitions:output_type -> brokerd.admin.v1.ExportDefinitionsResponse
-	6,  // 10: brokerd.admin.v1.DefinitionService.ImportDefinitions:output_type -> brokerd.admin.v1.ImportDefinitionsResponse
-	8,  // 11: brokerd.admin.v1.DefinitionService.DiffDefinitions:output_type -> brokerd.admin.v1.DiffDefinitionsResponse
-	10, // 12: brokerd.admin.v1.DefinitionService.ApplyDefinitions:output_type -> brokerd.admin.v1.ApplyDefinitionsResponse
-	9,  // [9:13] is the sub-list for method output_type
-	5,  // [5:9] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	11, // 2: brokerd.admin.v1.DefinitionPlan.effects:type_name -> brokerd.admin.v1.Effects
+	2,  // 3: brokerd.admin.v1.ImportDefinitionsResponse.plan:type_name -> brokerd.admin.v1.DefinitionPlan
+	2,  // 4: brokerd.admin.v1.DiffDefinitionsResponse.plan:type_name -> brokerd.admin.v1.DefinitionPlan
+	2,  // 5: brokerd.admin.v1.ApplyDefinitionsResponse.plan:type_name -> brokerd.admin.v1.DefinitionPlan
+	3,  // 6: brokerd.admin.v1.DefinitionService.ExportDefinitions:input_type -> brokerd.admin.v1.ExportDefinitionsRequest
+	5,  // 7: brokerd.admin.v1.DefinitionService.ImportDefinitions:input_type -> brokerd.admin.v1.ImportDefinitionsRequest
+	7,  // 8: brokerd.admin.v1.DefinitionService.DiffDefinitions:input_type -> brokerd.admin.v1.DiffDefinitionsRequest
+	9,  // 9: brokerd.admin.v1.DefinitionService.ApplyDefinitions:input_type -> brokerd.admin.v1.ApplyDefinitionsRequest
+	4,  // 10: brokerd.admin.v1.DefinitionService.ExportDefinitions:output_type -> brokerd.admin.v1.ExportDefinitionsResponse
+	6,  // 11: brokerd.admin.v1.DefinitionService.ImportDefinitions:output_type -> brokerd.admin.v1.ImportDefinitionsResponse
+	8,  // 12: brokerd.admin.v1.DefinitionService.DiffDefinitions:output_type -> brokerd.admin.v1.DiffDefinitionsResponse
+	10, // 13: brokerd.admin.v1.DefinitionService.ApplyDefinitions:output_type -> brokerd.admin.v1.ApplyDefinitionsResponse
+	10, // [10:14] is the sub-list for method output_type
+	6,  // [6:10] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_definition_proto_init() }
@@ -875,6 +887,7 @@ func file_proto_admin_v1_definition_proto_init() {
 	if File_proto_admin_v1_definition_proto != nil {
 		return
 	}
+	file_proto_admin_v1_preview_proto_init()
 	file_proto_admin_v1_definition_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -33,6 +33,8 @@ const (
 	SettingOrigin_SETTING_ORIGIN_POLICY SettingOrigin = 2
 	// An operator policy.
 	SettingOrigin_SETTING_ORIGIN_OPERATOR_POLICY SettingOrigin = 3
+	// The default of the queue's type or of the node.
+	SettingOrigin_SETTING_ORIGIN_DEFAULT SettingOrigin = 4
 )
 
 // Enum value maps for SettingOrigin.
@@ -42,12 +44,14 @@ var (
 		1: "SETTING_ORIGIN_ARGUMENT",
 		2: "SETTING_ORIGIN_POLICY",
 		3: "SETTING_ORIGIN_OPERATOR_POLICY",
+		4: "SETTING_ORIGIN_DEFAULT",
 	}
 	SettingOrigin_value = map[string]int32{
 		"SETTING_ORIGIN_UNSPECIFIED":     0,
 		"SETTING_ORIGIN_ARGUMENT":        1,
 		"SETTING_ORIGIN_POLICY":          2,
 		"SETTING_ORIGIN_OPERATOR_POLICY": 3,
+		"SETTING_ORIGIN_DEFAULT":         4,
 	}
 )
 
@@ -841,8 +845,10 @@ type GetEffectiveSettingsResponse struct {
 	Policy string `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
 	// The operator policy that matches, empty for none.
 	OperatorPolicy string `protobuf:"bytes,3,opt,name=operator_policy,json=operatorPolicy,proto3" json:"operator_policy,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The values in force for keys that nothing sets, by key.
+	Defaults      []*EffectiveSetting `protobuf:"bytes,4,rep,name=defaults,proto3" json:"defaults,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetEffectiveSettingsResponse) Reset() {
@@ -894,6 +900,13 @@ func (x *GetEffectiveSettingsResponse) GetOperatorPolicy() string {
 		return x.OperatorPolicy
 	}
 	return ""
+}
+
+func (x *GetEffectiveSettingsResponse) GetDefaults() []*EffectiveSetting {
+	if x != nil {
+		return x.Defaults
+	}
+	return nil
 }
 
 var File_proto_admin_v1_policy_proto protoreflect.FileDescriptor
@@ -954,16 +967,18 @@ const file_proto_admin_v1_policy_proto_rawDesc = "" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x16\n" +
 	"\x05queue\x18\x02 \x01(\tH\x00R\x05queue\x12\x1c\n" +
 	"\bexchange\x18\x03 \x01(\tH\x00R\bexchangeB\b\n" +
-	"\x06target\"\x9f\x01\n" +
+	"\x06target\"\xdf\x01\n" +
 	"\x1cGetEffectiveSettingsResponse\x12>\n" +
 	"\bsettings\x18\x01 \x03(\v2\".brokerd.admin.v1.EffectiveSettingR\bsettings\x12\x16\n" +
 	"\x06policy\x18\x02 \x01(\tR\x06policy\x12'\n" +
-	"\x0foperator_policy\x18\x03 \x01(\tR\x0eoperatorPolicy*\x8b\x01\n" +
+	"\x0foperator_policy\x18\x03 \x01(\tR\x0eoperatorPolicy\x12>\n" +
+	"\bdefaults\x18\x04 \x03(\v2\".brokerd.admin.v1.EffectiveSettingR\bdefaults*\xa7\x01\n" +
 	"\rSettingOrigin\x12\x1e\n" +
 	"\x1aSETTING_ORIGIN_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17SETTING_ORIGIN_ARGUMENT\x10\x01\x12\x19\n" +
 	"\x15SETTING_ORIGIN_POLICY\x10\x02\x12\"\n" +
-	"\x1eSETTING_ORIGIN_OPERATOR_POLICY\x10\x032\xf0\x03\n" +
+	"\x1eSETTING_ORIGIN_OPERATOR_POLICY\x10\x03\x12\x1a\n" +
+	"\x16SETTING_ORIGIN_DEFAULT\x10\x042\xf0\x03\n" +
 	"\rPolicyService\x12]\n" +
 	"\fListPolicies\x12%.brokerd.admin.v1.ListPoliciesRequest\x1a&.brokerd.admin.v1.ListPoliciesResponse\x12T\n" +
 	"\tGetPolicy\x12\".brokerd.admin.v1.GetPolicyRequest\x1a#.brokerd.admin.v1.GetPolicyResponse\x12T\n" +
@@ -1008,21 +1023,22 @@ var file_proto_admin_v1_policy_proto_depIdxs = []int32{
 	1,  // 3: brokerd.admin.v1.PutPolicyRequest.policy:type_name -> brokerd.admin.v1.Policy
 	13, // 4: brokerd.admin.v1.PutPolicyRequest.mode:type_name -> brokerd.admin.v1.PutMode
 	2,  // 5: brokerd.admin.v1.GetEffectiveSettingsResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
-	3,  // 6: brokerd.admin.v1.PolicyService.ListPolicies:input_type -> brokerd.admin.v1.ListPoliciesRequest
-	5,  // 7: brokerd.admin.v1.PolicyService.GetPolicy:input_type -> brokerd.admin.v1.GetPolicyRequest
-	7,  // 8: brokerd.admin.v1.PolicyService.PutPolicy:input_type -> brokerd.admin.v1.PutPolicyRequest
-	9,  // 9: brokerd.admin.v1.PolicyService.DeletePolicy:input_type -> brokerd.admin.v1.DeletePolicyRequest
-	11, // 10: brokerd.admin.v1.PolicyService.GetEffectiveSettings:input_type -> brokerd.admin.v1.GetEffectiveSettingsRequest
-	4,  // 11: brokerd.admin.v1.PolicyService.ListPolicies:output_type -> brokerd.admin.v1.ListPoliciesResponse
-	6,  // 12: brokerd.admin.v1.PolicyService.GetPolicy:output_type -> brokerd.admin.v1.GetPolicyResponse
-	8,  // 13: brokerd.admin.v1.PolicyService.PutPolicy:output_type -> brokerd.admin.v1.PutPolicyResponse
-	10, // 14: brokerd.admin.v1.PolicyService.DeletePolicy:output_type -> brokerd.admin.v1.DeletePolicyResponse
-	12, // 15: brokerd.admin.v1.PolicyService.GetEffectiveSettings:output_type -> brokerd.admin.v1.GetEffectiveSettingsResponse
-	11, // [11:16] is the sub-list for method output_type
-	6,  // [6:11] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	2,  // 6: brokerd.admin.v1.GetEffectiveSettingsResponse.defaults:type_name -> brokerd.admin.v1.EffectiveSetting
+	3,  // 7: brokerd.admin.v1.PolicyService.ListPolicies:input_type -> brokerd.admin.v1.ListPoliciesRequest
+	5,  // 8: brokerd.admin.v1.PolicyService.GetPolicy:input_type -> brokerd.admin.v1.GetPolicyRequest
+	7,  // 9: brokerd.admin.v1.PolicyService.PutPolicy:input_type -> brokerd.admin.v1.PutPolicyRequest
+	9,  // 10: brokerd.admin.v1.PolicyService.DeletePolicy:input_type -> brokerd.admin.v1.DeletePolicyRequest
+	11, // 11: brokerd.admin.v1.PolicyService.GetEffectiveSettings:input_type -> brokerd.admin.v1.GetEffectiveSettingsRequest
+	4,  // 12: brokerd.admin.v1.PolicyService.ListPolicies:output_type -> brokerd.admin.v1.ListPoliciesResponse
+	6,  // 13: brokerd.admin.v1.PolicyService.GetPolicy:output_type -> brokerd.admin.v1.GetPolicyResponse
+	8,  // 14: brokerd.admin.v1.PolicyService.PutPolicy:output_type -> brokerd.admin.v1.PutPolicyResponse
+	10, // 15: brokerd.admin.v1.PolicyService.DeletePolicy:output_type -> brokerd.admin.v1.DeletePolicyResponse
+	12, // 16: brokerd.admin.v1.PolicyService.GetEffectiveSettings:output_type -> brokerd.admin.v1.GetEffectiveSettingsResponse
+	12, // [12:17] is the sub-list for method output_type
+	7,  // [7:12] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_policy_proto_init() }

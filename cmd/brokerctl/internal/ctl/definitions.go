@@ -111,8 +111,12 @@ func (c *Call) showPlan(plan *adminv1.DefinitionPlan, done bool) error {
 		if skipping {
 			o = append(o, output.Member{Name: "skipped", Value: plan.GetSkipped()})
 		}
+		if len(plan.GetEffects().GetItems()) > 0 {
+			o = append(o, effectsObject(plan.GetEffects())...)
+		}
 		return c.Show(o)
 	}
+	c.tellEffects(plan.GetEffects(), !done)
 	c.WarnAll(plan.GetWarnings())
 	for _, s := range plan.GetSkipped() {
 		c.Warn("left out: %s", s)
@@ -169,8 +173,16 @@ var definitionsImport = Verb{
 	Flags: func(fs *pflag.FlagSet) {
 		fileFlag(fs)
 		fs.Bool("skip-invalid", false, "import the valid objects and list the invalid ones")
+		dryRunFlag(fs)
 	},
 	Run: withDefinitions(func(c *Call, name string, data []byte) error {
+		if c.Bool("dry-run") {
+			plan, err := c.diffDefinitions(name, data, false)
+			if err != nil {
+				return err
+			}
+			return c.showPlan(plan, false)
+		}
 		plan, err := c.ImportDefinitions(name, data)
 		if err != nil {
 			return err
@@ -238,6 +250,7 @@ var definitionsApply = Verb{
 				return err
 			}
 			if n := plan.GetDeletes(); n > 0 {
+				c.tellEffects(plan.GetEffects(), false)
 				if err := c.confirm("Applying %s deletes %d objects (--dry-run shows them). Apply it", name, n); err != nil {
 					return err
 				}

@@ -82,16 +82,22 @@ var policiesSet = Verb{
 		fs.StringArray("set", nil, "a setting, k=v or k:=JSON, repeatable")
 		fs.String("apply-to", "all", "all, queues, classic_queues, quorum_queues, streams or exchanges")
 		fs.Int32("priority", 0, "the matching policy with the highest priority applies")
+		dryRunFlag(fs)
 	},
 	Run: func(c *Call) error {
 		p, err := c.policy()
 		if err != nil {
 			return err
 		}
+		foreseen, err := c.previews().PreviewPolicy(c.Ctx, &adminv1.PreviewPolicyRequest{Policy: p})
+		if c.Bool("dry-run") {
+			return c.showDryRun(foreseen.GetEffects(), err)
+		}
 		created, err := c.PutPolicy(p)
 		if err != nil {
 			return err
 		}
+		c.tellEffects(foreseen.GetEffects(), false)
 		verb := "replaced"
 		if created {
 			verb = "created"
@@ -160,9 +166,18 @@ var policiesDelete = Verb{
 	Use: "delete NAME", Aliases: []string{"rm", "clear"}, Short: "Delete a policy",
 	Example: "brokerctl policies delete limits --yes",
 	Subject: "policy", Args: AtMost(1, "one name"), Complete: completePolicies,
-	Flags: operatorFlag,
+	Flags: func(fs *pflag.FlagSet) {
+		operatorFlag(fs)
+		dryRunFlag(fs)
+	},
 	Run: func(c *Call) error {
 		operator := c.Bool("operator")
+		foreseen, err := c.previews().PreviewPolicy(c.Ctx, &adminv1.PreviewPolicyRequest{Delete: true,
+			Policy: &adminv1.Policy{Vhost: c.VHost, Name: c.name, Operator: operator}})
+		if c.Bool("dry-run") {
+			return c.showDryRun(foreseen.GetEffects(), err)
+		}
+		c.tellEffects(foreseen.GetEffects(), false)
 		if err := c.confirm("Delete %s %q in virtual host %q", policyNoun(operator), c.name, c.VHost); err != nil {
 			return err
 		}
@@ -196,7 +211,8 @@ var policiesEffective = Verb{
 			return err
 		}
 		return c.Show(output.Object{{Name: "name", Value: c.name}, {Name: "policy", Value: s.GetPolicy()},
-			{Name: "operator_policy", Value: s.GetOperatorPolicy()}, {Name: "settings", Value: effectiveColumns.Objects(s.GetSettings())}})
+			{Name: "operator_policy", Value: s.GetOperatorPolicy()}, {Name: "settings", Value: effectiveColumns.Objects(s.GetSettings())},
+			{Name: "defaults", Value: effectiveColumns[:2].Objects(s.GetDefaults())}})
 	},
 }
 

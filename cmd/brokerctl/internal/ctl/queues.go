@@ -251,15 +251,21 @@ var queuesConvert = Verb{
 	Subject: "queue", Args: AtMost(1, "a name"), Complete: completeQueues,
 	Flags: func(fs *pflag.FlagSet) {
 		fs.String("type", "quorum", "new type: quorum or classic")
+		dryRunFlag(fs)
 	},
 	Run: func(c *Call) error {
 		kind := c.Text("type")
+		foreseen, err := c.previews().PreviewConversion(c.Ctx, &adminv1.PreviewConversionRequest{Vhost: c.VHost, Name: c.name, Type: kind})
+		if c.Bool("dry-run") {
+			return c.showDryRun(foreseen.GetEffects(), err)
+		}
 		stop := c.followMove(c.name)
-		_, err := c.Queues().ConvertQueue(c.Long(), &adminv1.ConvertQueueRequest{Vhost: c.VHost, Name: c.name, Type: kind})
+		_, err = c.Queues().ConvertQueue(c.Long(), &adminv1.ConvertQueueRequest{Vhost: c.VHost, Name: c.name, Type: kind})
 		stop()
 		if err != nil {
 			return err
 		}
+		c.tellEffects(foreseen.GetEffects(), false)
 		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "vhost", Value: c.VHost}, {Name: "type", Value: kind}},
 			"queue %q in virtual host %q is a %s queue now", c.name, c.VHost, kind)
 	},

@@ -1,8 +1,9 @@
 import { useState } from 'preact/hooks'
-import { accepted, path } from '../api'
+import { accepted, path, query } from '../api'
 import { save } from '../download'
 import { useSession } from '../session'
 import { Card, Dialog, explain, Field, Name, Notice, Select, useFields } from '../ui'
+import { DryRun } from './effects'
 
 const route = (vhost: string) => (vhost ? path`definitions/${vhost}` : 'definitions')
 
@@ -75,7 +76,8 @@ function Import({ vhost }: { vhost: string }) {
       {asking && file && (
         <Dialog title="Import these definitions?" label="Import" close={() => ask(false)} send={upload}>
           <p><Name>{file.name}</Name> is merged into {v.vhost ? <>the virtual host <Name>{v.vhost}</Name></> : 'the cluster'}.</p>
-          <p>{v.vhost ? 'Policies' : 'Users, permissions, policies'} and parameters of the same name are overwritten. Existing queues and exchanges stay as they are.</p>
+          <p>{v.vhost ? 'Policies' : 'Users, permissions, policies'} and parameters of the same name are overwritten. Existing queues and exchanges keep their arguments.</p>
+          <DryRun route={'brokerd/definitions/preview' + query({ vhost: v.vhost })} body={file} />
         </Dialog>
       )}
     </Card>

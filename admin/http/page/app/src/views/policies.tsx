@@ -6,6 +6,7 @@ import { usePoll } from '../poll'
 import { go, to, useRoute } from '../route'
 import { useSession } from '../session'
 import { Arguments, Card, Dialog, explain, Field, Name, Notice, readJSON, Select, TextArea, tell, useFields } from '../ui'
+import { DryRun, EffectList, type Effects } from './effects'
 
 interface Policy {
   vhost: string
@@ -66,6 +67,7 @@ function Delete({ kind, policy: p, close }: { kind: Kind; policy: Policy; close:
     <Dialog title="Delete this policy?" label="Delete" danger close={close}
       send={() => call('DELETE', kind + path`/${p.vhost}/${p.name}`).then(() => tell('Policy deleted.'))}>
       <p><Name>{p.name}</Name> will no longer apply to the queues and exchanges that match <code><bdi>{p.pattern}</bdi></code>.</p>
+      <DryRun route={'brokerd/' + kind + path`/${p.vhost}/${p.name}/preview-delete`} />
     </Dialog>
   )
 }
@@ -102,8 +104,7 @@ function OperatorPolicies({ vhost }: { vhost: string }) {
 
 interface Preview {
   applies_to: number
-  changes: number
-  items: { kind: string; name: string; policy: string | null; new_policy: string | null; definition: Record<string, unknown>; new_definition: Record<string, unknown> }[]
+  effects: Effects
 }
 
 /** what operator policies may set, with values to begin with */
@@ -123,7 +124,7 @@ function Edit({ kind, policy, close }: { kind: Kind; policy: Partial<Policy>; cl
     const timer = setTimeout(async () => {
       try {
         if (v.definition.replace(/\s/g, '') === '{}') show(undefined)
-        else show(await call<Preview>('POST', 'brokerd/' + kind + path`/${v.vhost}/${v.name || 'new'}/preview`, body(), end.signal))
+        else show(await call<Preview>('POST', 'brokerd/' + kind + path`/${v.vhost}/${v.name || 'new'}/preview?effects=true`, body(), end.signal))
       } catch (e) {
         if (!end.signal.aborted) show(explain(e as Error))
       }
@@ -152,16 +153,8 @@ function Edit({ kind, policy, close }: { kind: Kind; policy: Partial<Policy>; cl
       <div class="wide preview" aria-live="polite">
         {typeof preview === 'string' ? <Notice kind="warn">{preview}</Notice> : preview && (
           <>
-            <p><strong>It applies to {count(preview.applies_to)}</strong> queues and exchanges, and changes {preview.changes ? count(preview.changes) : 'none'}{preview.changes ? ':' : '.'}</p>
-            <ul>
-              {preview.items.slice(0, 20).map(i => (
-                <li key={i.kind + i.name}>
-                  {i.kind} <a href={to([i.kind + 's', v.vhost, i.name])} target="_blank"><Name>{i.name}</Name></a>
-                  {i.policy && i.policy !== i.new_policy && <span class="quiet"> no longer follows <Name>{i.policy}</Name></span>}
-                </li>
-              ))}
-              {preview.changes > 20 && <li>and {count(preview.changes - 20)} more</li>}
-            </ul>
+            <p><strong>It applies to {count(preview.applies_to)}</strong> queues and exchanges.</p>
+            <EffectList of={preview.effects} />
           </>
         )}
       </div>

@@ -8,6 +8,7 @@ import { useSession } from '../session'
 import { Arguments, Badge, Card, Dialog, Features, Field, Name, Notice, Select, Table, Tile, tell, useFields, Wait } from '../ui'
 import { type Flow, Growth, remedyText, severity, whyText } from '../why'
 import { type Access, Bind, Bindings } from './bindings'
+import { DryRun } from './effects'
 import { type Consumer, Groups } from './groups'
 import { MoveMessages } from './links'
 import { Delayed, PauseButton } from './mend'
@@ -28,6 +29,7 @@ export interface Setting {
 
 type Summary = Flow & {
   settings: Setting[]
+  defaults?: Setting[]
   access: Access
   stream?: StreamDetails
   moving_to?: string | null
@@ -122,7 +124,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
                   {!!q.consumers && <div><dt>Consumer capacity</dt><dd>{capacity(q)}</dd></div>}
                   <div><dt>Arguments</dt><dd><Arguments of={q.arguments} /></dd></div>
                 </dl>
-                {summary && <Settings of={summary.settings} />}
+                {summary && <Settings of={[...summary.settings, ...summary.defaults ?? []]} />}
               </Card>
               {question === 'publish' && <Publish vhost={vhost} exchange="" routingKey={name} close={close} />}
               {question === 'bind' && <Bind vhost={vhost} to={name} close={close} />}
@@ -241,7 +243,7 @@ function Convert({ q, close }: { q: Queue; close: () => void }) {
     <Dialog title="Convert to quorum queue" label="Convert" close={close}
       send={() => call('POST', path`brokerd/queues/${q.vhost}/${q.name}/convert`, { type: 'quorum' }).then(() => tell('Converting the queue.'))}>
       <p><Name>{q.name}</Name> will be replicated, and stays available while a majority of its members is online. Its {messagesOf(q)} are copied, and clients stay connected.</p>
-      <p>Without a delivery limit or a dead letter exchange, a quorum queue drops a message after 20 failed deliveries.</p>
+      <DryRun route={path`brokerd/queues/${q.vhost}/${q.name}/preview-convert`} body={{ type: 'quorum' }} />
     </Dialog>
   )
 }
