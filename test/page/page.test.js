@@ -171,6 +171,7 @@ test('a quorum queue is declared, and one made of a classic queue', async t => {
 
   await page.goto(`${PAGE}/#/queues/%2F/mail.failed`)
   await page.getByRole('button', { name: 'Convert to quorum' }).click()
+  await page.locator('.preview').getByText('becomes a quorum queue').waitFor()
   await page.getByRole('button', { name: 'Convert', exact: true }).click()
   await card(page, 'Details').getByText('leader').waitFor()
 })

@@ -30,6 +30,12 @@ test('history and audit', async t => {
   await row(/spans\s*off/).waitFor()
   await page.screenshot({ path: `${SHOTS}/history.png`, fullPage: true })
 
+  await page.getByLabel('Message id').fill('')
+  await page.getByRole('combobox', { name: 'Event' }).selectOption('requeued')
+  await search()
+  await row('purged').waitFor({ state: 'detached' })
+  await row(/requeued.*<b>7\?/).waitFor()
+
   await page.getByLabel('Find anything').fill('<b>7?')
   await page.keyboard.press('Enter')
   await page.getByRole('link', { name: 'Its history' }).click()
