@@ -52,6 +52,7 @@ func Run(o Options, stop <-chan struct{}) {
 		result  chan error    // nil unless a probe is under way
 		waited  time.Duration // for that probe
 		stalled bool          // a writer was beyond the timeout at the last tick
+		ticks   []time.Time   // the latest, as many as fit the timeout
 	)
 	for {
 		select {
@@ -77,7 +78,10 @@ func Run(o Options, stop <-chan struct{}) {
 			} else if waited += tick; waited >= o.Timeout {
 				v.fail(hanging(p.dir(), o.Timeout))
 			}
-			err := o.faultOfWriters()
+			if ticks = append(ticks, time.Now()); len(ticks) > max(int(o.Timeout/tick), 1) {
+				ticks = ticks[1:]
+			}
+			err := o.faultOfWriters(max(o.Timeout, time.Since(ticks[0])))
 			if err != nil && stalled {
 				v.fail(err)
 			}
@@ -87,12 +91,13 @@ func Run(o Options, stop <-chan struct{}) {
 	}
 }
 
-func (o *Options) faultOfWriters() error {
+// faultOfWriters takes a write for hung after limit, which exceeds the timeout after a pause.
+func (o *Options) faultOfWriters(limit time.Duration) error {
 	for _, w := range o.Writers() {
 		switch {
 		case w.Broken != nil:
 			return failing(w.Dir, w.Broken)
-		case w.Stalled >= o.Timeout:
+		case w.Stalled >= limit:
 			return hanging(w.Dir, o.Timeout)
 		}
 	}

@@ -138,3 +138,26 @@ func TestWriters(t *testing.T) {
 		}
 	}), "12 the disk of journal hangs", "22 <nil>", "32 the disk of store fails")
 }
+
+// TestPauseDuringAWrite stops the watch from second 10 to 30. A write that was under way counts as
+// hung only if it also outlasts the timeout afterwards.
+func TestPauseDuringAWrite(t *testing.T) {
+	for end, hung := range map[time.Duration]bool{34 * time.Second: false, 40 * time.Second: true} {
+		synctest.Test(t, func(t *testing.T) {
+			began, stop, blamed := time.Now(), make(chan struct{}), false
+			time.AfterFunc(end, func() { close(stop) })
+			Run(Options{
+				Dirs: []string{t.TempDir()}, Timeout: 8 * time.Second,
+				Writers: func() []Writer { return []Writer{{Stalled: time.Since(began) - 10*time.Second}} },
+				Report: func(err error) {
+					if blamed = blamed || err != nil; time.Since(began)/time.Second == 10 {
+						time.Sleep(20 * time.Second)
+					}
+				},
+			}, stop)
+			if blamed != hung {
+				t.Errorf("a write until %v: hung is %t, want %t", end, blamed, hung)
+			}
+		})
+	}
+}
