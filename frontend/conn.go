@@ -106,6 +106,7 @@ type Conn struct {
 	past      msgstat.Counts // of closed channels
 	monitor   *time.Timer    // nil when stopped
 	expiry    *time.Timer    // nil unless the login expires
+	checkDue  int64          // of monitor, by clock.Steady; 0 after postponeCheck
 	stall     stall
 	traffic   traffic
 }

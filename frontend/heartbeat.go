@@ -9,6 +9,10 @@ import (
 // idleCheck is the interval at which a connection without heartbeats is checked for a failed write.
 const idleCheck = 30 * time.Second
 
+// catchUp is the delay of a check from which the process counts as paused, and the time that the
+// connection then gets to read what has arrived meanwhile.
+const catchUp = time.Second
+
 // StartMonitor starts watching the connection with the negotiated heartbeat interval, 0 for none.
 // An idle connection gets a heartbeat every half interval. The connection is dropped after two
 // intervals of silence, or when the client has read nothing for Options.StallTimeout, which would
@@ -22,6 +26,7 @@ func (c *Conn) StartMonitor(heartbeat time.Duration) {
 	c.lastRead.Store(clock.Steady(time.Now()))
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.checkDue = clock.Steady(time.Now().Add(tick))
 	c.monitor = time.AfterFunc(tick, func() { c.check(tick) })
 }
 
@@ -41,6 +46,9 @@ func (c *Conn) check(tick time.Duration) {
 		return
 	}
 	now := time.Now()
+	if c.postponeCheck(now) {
+		return
+	}
 	if c.Heartbeat > 0 {
 		if c.paused.Load() > 0 {
 			// the server is not reading, so silence means nothing
@@ -70,8 +78,25 @@ func (c *Conn) check(tick time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.monitor != nil {
+		c.checkDue = clock.Steady(now.Add(tick))
 		c.monitor.Reset(tick)
 	}
+}
+
+// postponeCheck keeps a late check from taking a pause of this process for the client's silence. It
+// never postpones twice in a row, so an overloaded node still drops dead clients.
+func (c *Conn) postponeCheck(now time.Time) bool {
+	c.mu.Lock()
+	late := c.monitor != nil && c.Heartbeat > 0 && c.checkDue != 0 && time.Duration(clock.Steady(now)-c.checkDue) > catchUp
+	if late {
+		c.checkDue = 0
+		c.monitor.Reset(catchUp)
+	}
+	c.mu.Unlock()
+	if late {
+		c.client.SendHeartbeat()
+	}
+	return late
 }
 
 // stall records since when a client has read nothing. Only check uses it.

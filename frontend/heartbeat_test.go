@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"bytes"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -55,6 +56,41 @@ func TestStall(t *testing.T) {
 		})
 		if got != c.want {
 			t.Errorf("%s: %v", c.name, got)
+		}
+	}
+}
+
+// TestPauseIsNotTheClientsSilence runs the checks of a connection as after an hour of SIGSTOP.
+func TestPauseIsNotTheClientsSilence(t *testing.T) {
+	t.Parallel()
+	for _, speaks := range []bool{true, false} {
+		s := startServer(t, Options{})
+		client := s.OpenWith(wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: 131072, Heartbeat: 600}, nil)
+		client.Channel(1)
+		s.mu.Lock()
+		c := slices.Collect(maps.Keys(s.conns))[0]
+		s.mu.Unlock()
+		speak := func() {
+			reads := c.reads.Load()
+			client.Raw(wire.AppendHeartbeat(nil))
+			testwait.Until(t, "the heartbeat is read", func() bool { return c.reads.Load() > reads })
+		}
+		speak() // the reader has finished channel.open
+		c.mu.Lock()
+		c.monitor.Stop()
+		c.monitor = time.NewTimer(time.Hour) // runs no check
+		c.checkDue -= int64(time.Hour)
+		c.mu.Unlock()
+		c.lastRead.Add(-int64(time.Hour))
+
+		if c.check(time.Minute); c.Cause() != nil {
+			t.Fatal("the first check after the pause has dropped the client")
+		}
+		if speaks {
+			speak()
+		}
+		if c.check(time.Minute); (c.Cause() == nil) != speaks {
+			t.Errorf("speaks is %t, and the second check ends with %v", speaks, c.Cause())
 		}
 	}
 }
