@@ -12,6 +12,7 @@
 //	-race-brokerd    build the broker with the race detector
 //	-from            the commits that TestClusterUpgrade upgrades from
 //	-soak            the duration of TestSoak, which is skipped otherwise
+//	-apps            where the applications and Keycloak are installed; their tests are skipped otherwise
 //
 // Client programs in other languages are in test/clients, and .ci/run installs what they need.
 // E2E_PYTHON and E2E_NODE select the interpreters, and NODE_PATH an existing copy of amqplib. A

@@ -1,0 +1,42 @@
+import jakarta.jms.Connection;
+import jakarta.jms.Destination;
+import jakarta.jms.JMSException;
+import jakarta.jms.Session;
+import org.apache.qpid.jms.JmsConnectionFactory;
+import org.apache.qpid.jms.JmsQueue;
+import org.apache.qpid.jms.JmsTopic;
+
+/** Qpid JMS with its failover transport. Argument: the broker's host:port. The queues must exist. */
+public class Jms {
+    public static void main(String[] args) throws JMSException {
+        var factory = new JmsConnectionFactory("guest", "guest", "failover:(amqp://" + args[0] + ")");
+        run("queue", factory.createConnection(), new JmsQueue("jms-queue"), Session.AUTO_ACKNOWLEDGE);
+        run("transaction", factory.createConnection(), new JmsQueue("jms-transaction"), Session.SESSION_TRANSACTED);
+        run("topic", factory.createConnection(), new JmsTopic("news"), Session.AUTO_ACKNOWLEDGE);
+    }
+
+    static void run(String flow, Connection connection, Destination destination, int mode) throws JMSException {
+        connection.setExceptionListener(e -> System.err.println(flow + ": " + e));
+        Session receiving = connection.createSession(mode), sending = connection.createSession(mode);
+        receiving.createConsumer(destination).setMessageListener(message -> {
+            try {
+                System.out.println("done " + message.getBody(String.class));
+                commit(receiving);
+            } catch (JMSException e) {
+                System.err.println(flow + ": " + e);
+            }
+        });
+        connection.start();
+        var producer = sending.createProducer(destination);
+        Flow.start(flow, job -> {
+            producer.send(sending.createTextMessage(job));
+            commit(sending);
+        });
+    }
+
+    static void commit(Session session) throws JMSException {
+        if (session.getTransacted()) {
+            session.commit();
+        }
+    }
+}
