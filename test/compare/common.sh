@@ -129,10 +129,10 @@ start_rabbits() {
 	rabbitmqctl -q await_online_nodes 3 --timeout 60 >&2
 }
 
-# start_nats NAME PORT NODES: the nodes have ports 10 apart, and use the port after each for their links.
+# start_nats NAME PORT NODES [SETTING...]: the nodes have ports 10 apart, and use the port after each for their links.
 start_nats() {
 	local i at links=() nodes=$3
-	printf '%s\n' "max_pending: 1GB" 'write_deadline: "60s"' >"$work/nats.conf" # it would cut off consumers that are slower than publishers
+	printf '%s\n' "max_pending: 1GB" 'write_deadline: "60s"' "${@:4}" >"$work/nats.conf" # it would cut off consumers that are slower than publishers
 	for ((i = 0; i < nodes; i++)); do
 		at=$(($2 + 10 * i))
 		((nodes == 1)) || links=(--cluster_name compare --cluster "nats://127.0.0.1:$((at + 1))"
