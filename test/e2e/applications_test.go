@@ -54,6 +54,9 @@ func TestApplications(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				m.resume()
 				apps.await("the pause of " + m.name)
+				if strings.Contains(m.log(0), "a write has not finished") {
+					t.Errorf("%s has taken its pause for a hung disk, and dropped its clients", m.name)
+				}
 			}
 			apps.logLosses()
 		})
