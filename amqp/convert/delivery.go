@@ -35,19 +35,27 @@ func AppendDelivery(dst []byte, r *block.Record, d *Delivery) ([]byte, Rest) {
 		dst = appendAnnotations(dst, r, &p, &e, d)
 		return append(dst, e.head...), Rest{r.Body[e.cut:], e.foot, e.cut == 0}
 	}
-	typed := string(p.Type) == encodedType
-	encoded := typed && isBody(r.Body)
+	dst, _ = appendSections(dst, r, &p, d)
+	return dst, Rest{Body: r.Body, Opaque: string(p.Type) != encodedType}
+}
+
+// appendSections appends what lies between the header and the body of a record without an envelope.
+// The bare message begins at the index bare.
+func appendSections(dst []byte, r *block.Record, p *wire.PropertyView, d *Delivery) (_ []byte, bare int) {
+	encoded := string(p.Type) == encodedType && isBody(r.Body)
 	if encoded {
 		p.Flags &^= wire.FlagType
 	}
-	dst = appendProperties(appendAnnotations(dst, r, &p, nil, d), &p, r)
+	dst = appendAnnotations(dst, r, p, nil, d)
+	bare = len(dst)
+	dst = appendProperties(dst, p, r)
 	if before := len(dst); len(p.Headers) > 0 {
-		dst = appendMap(wire10.AppendDescriptor(dst, wire10.SectionApplicationProperties), before, &p, inApplicationProperties)
+		dst = appendMap(wire10.AppendDescriptor(dst, wire10.SectionApplicationProperties), before, p, inApplicationProperties)
 	}
 	if !encoded {
 		dst = wire10.AppendDataHead(dst, len(r.Body))
 	}
-	return dst, Rest{Body: r.Body, Opaque: !typed}
+	return dst, bare
 }
 
 const (

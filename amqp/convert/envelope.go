@@ -136,6 +136,11 @@ func DeliveryTime(annotations []byte) int64 {
 // Annotate sets the annotations of an encoded map in r, for readers of every protocol. It replaces
 // the slices of r and does not write to them.
 func Annotate(r *block.Record, annotations []byte) {
+	var view wire.PropertyView
+	if len(r.Envelope) == 0 && !fitHeaders(annotations) && wire.ScanProperties(r.Properties, &view) == nil {
+		b, bare := appendSections(nil, r, &view, nil)
+		r.Envelope = (&envelope{annotations: b[:bare], head: b[bare:]}).append(nil)
+	}
 	r.Envelope = AnnotateEnvelope(r.Envelope, annotations)
 	p, err := wire.ParseProperties(r.Properties)
 	added, ok := ToTable(mapOf(annotations))
@@ -148,6 +153,18 @@ func Annotate(r *block.Record, annotations []byte) {
 	if b := p.Append(nil); len(b) <= MaxHeadersLen && wire.CheckValues(added.Encode()) == nil {
 		r.Properties = b
 	}
+}
+
+// fitHeaders reports whether the values of an encoded map are sure to keep their types as headers.
+func fitHeaders(annotations []byte) bool {
+	for it := mapOf(annotations).Items(); it.Len() > 0; {
+		switch it.Next(); it.Next().Kind() {
+		case wire10.Bool, wire10.Int, wire10.Long, wire10.String:
+		default:
+			return false
+		}
+	}
+	return true
 }
 
 // PlainEnvelope returns the envelope that Wrap leaves out for a body of that size.

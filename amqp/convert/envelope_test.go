@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wire10"
 )
 
@@ -35,4 +36,30 @@ func FuzzWrap(f *testing.F) {
 			t.Fatalf("sent %x, got %x, %v", sent, got, err)
 		}
 	})
+}
+
+func TestAnnotationsKeepTheirTypesWithoutEnvelope(t *testing.T) {
+	p := wire.Properties{MessageID: "id", Headers: wire.Table{}.Set("x-old", wire.Int64(1)).Set("plain", wire.Int64(2))}
+	deliver := func(r *block.Record) (m wire10.Message, bare []byte) {
+		b := AppendAMQP10(nil, r)
+		if err := wire10.ParseMessage(b, &m); err != nil {
+			t.Fatal(err)
+		}
+		return m, b[m.BareStart:]
+	}
+	for _, value := range [][]byte{wire10.AppendStrings(nil, []string{"a", "b"}), wire10.AppendSymbol(nil, "s"),
+		wire10.AppendTimestamp(nil, 1234), wire10.AppendUlong(nil, 7), wire10.AppendLong(nil, 7)} {
+		r := block.Record{Properties: p.Append(nil), Body: []byte("body")}
+		before, want := deliver(&r)
+		b, start := wire10.Begin(nil)
+		Annotate(&r, wire10.EndMap(append(wire10.AppendSymbol(b, "x-new"), value...), start))
+		after, bare := deliver(&r)
+		if got := wire10.AppendValue(nil, after.Annotations.Lookup("x-new")); !bytes.Equal(got, value) {
+			t.Errorf("the annotation is %x, want %x", got, value)
+		}
+		had, has := before.Annotations.Items(), after.Annotations.Items()
+		if !bytes.Equal(bare, want) || after.Annotations.Lookup("x-old").Int() != 1 || has.Len() != had.Len()+2 {
+			t.Errorf("the annotation %x has changed the rest of the message: %x", value, AppendAMQP10(nil, &r))
+		}
+	}
 }
