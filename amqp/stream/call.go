@@ -107,6 +107,9 @@ func (s *Stream) start(name string, from queue.Position) (uint64, error) {
 			from = queue.Position{Kind: queue.AtOffset, Offset: stored + 1}
 		}
 	}
+	if from.Kind == queue.AtFirst {
+		from = queue.Position{Kind: queue.AtOffset, Offset: s.firstToStay()}
+	}
 	return s.resolve(from)
 }
 

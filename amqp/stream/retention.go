@@ -125,6 +125,20 @@ func (s *Stream) oldest(b block.StreamBounds) (uint64, error) {
 	return first, err
 }
 
+// firstToStay returns where the next trim by size will cut, so that a new reader does not begin
+// with messages that go before it has read them. It returns 0 if none is due.
+func (s *Stream) firstToStay() uint64 {
+	s.mu.Lock()
+	last, oversized, keep := s.bounds.LastBlock, s.oversized(), s.settings.MaxBytes
+	s.mu.Unlock()
+	if oversized {
+		if fits, err := s.opts.Log.SeekBytes(s.opts.ID, keep); err == nil { // retain reports an error
+			return min(fits.Offset, last)
+		}
+	}
+	return 0
+}
+
 // trim removes the messages before first, and returns their number.
 func (s *Stream) trim(first uint64) (uint64, error) {
 	before := s.first.Load()

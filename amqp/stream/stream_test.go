@@ -177,6 +177,7 @@ func TestRetentionBySize(t *testing.T) {
 		}
 		slow := w.consume(queue.Reading{From: fromFirst}, 0)
 		w.Configure(Settings{MaxBytes: w.call(Request{}).Stats.Bytes / 2})
+		w.equal("a new reader before the trim", w.all(), "2:c 3:d")
 		pass(time.Second / 2)
 		slow.grant(9)
 		w.equal("half", slow.got(), "2:c 3:d")

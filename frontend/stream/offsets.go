@@ -93,7 +93,7 @@ func (c *conn) storeOffset(f *ws.Frame) {
 
 func (r request) queryOffset(name, stream string) {
 	r.offsets.wait()
-	a, err := r.ask(stream, engine.OpQueryOffset, name)
+	a, err := r.ask(stream, engine.Request{Op: engine.OpQueryOffset, Name: name})
 	if err == nil && !a.Found {
 		err = ws.NoOffset
 	}

@@ -56,7 +56,7 @@ func (r request) parse(f *ws.Frame) func() {
 	case ws.QuerySequence:
 		name, stream := f.Text(), f.Text()
 		return func() {
-			a, err := r.ask(stream, engine.OpSequence, name)
+			a, err := r.ask(stream, engine.Request{Op: engine.OpSequence, Name: name})
 			r.respond(err, a.Offset)
 		}
 	case ws.QueryOffset:
@@ -114,23 +114,23 @@ func codeOf(err error) ws.Code {
 }
 
 // ask puts a question to the leader of a stream that the user may read.
-func (c *conn) ask(stream string, op engine.Op, name string) (engine.Response, error) {
+func (c *conn) ask(stream string, question engine.Request) (engine.Response, error) {
 	s, err := c.Cluster.OpenStream(stream, auth.Read)
 	if err != nil {
 		return engine.Response{}, err
 	}
-	return s.Call(engine.Request{Op: op, Name: name})
+	return s.Call(question)
 }
 
 func (r request) stats(stream string) {
-	a, err := r.ask(stream, engine.OpStats, "")
+	a, err := r.ask(stream, engine.Request{Op: engine.OpResolve, From: queue.Position{Kind: queue.AtFirst}})
 	if err != nil {
 		r.respond(err, uint32(0))
 		return
 	}
 	var first, last, end int64 = -1, -1, -1
-	if s := a.Stats; s.First < s.Next {
-		first, last, end = int64(s.First), int64(s.Last), int64(s.Next-1)
+	if s := a.Stats; a.Offset < s.Next {
+		first, last, end = int64(a.Offset), int64(s.Last), int64(s.Next-1)
 	}
 	r.respond(nil, uint32(4), "first_chunk_id", first, "last_chunk_id", last, "committed_chunk_id", last, "committed_offset", end)
 }

@@ -110,6 +110,9 @@ func (s *subscription) read(from queue.Position) error {
 	if err != nil {
 		return err
 	}
+	if from.Kind == queue.AtOffset { // in this protocol, an offset beyond the end means the end
+		a.Offset = min(a.Offset, a.Stats.Next)
+	}
 	c.mu.Lock()
 	s.Next, s.lastChunk = a.Offset, a.Stats.Last
 	c.mu.Unlock()

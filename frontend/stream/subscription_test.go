@@ -33,7 +33,7 @@ func TestStartPositions(t *testing.T) {
 
 	readers := map[*peer]string{}
 	for from, want := range map[ws.Start]string{
-		first: "0=a", at(-1): "0=a", at(1): "1=b", at(5): "5=f", {Kind: ws.FromLast}: "2=c", {Kind: ws.FromNext}: "4=e",
+		first: "0=a", at(-1): "0=a", at(1): "1=b", at(5): "4=e", {Kind: ws.FromLast}: "2=c", {Kind: ws.FromNext}: "4=e",
 		{Kind: ws.FromTime, Value: 1}: "0=a", {Kind: ws.FromTime, Value: time.Now().Add(time.Hour).UnixMilli()}: "4=e",
 	} {
 		readers[r.reader("s", from, nil)] = want
