@@ -16,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wirestream/client"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/test/kit/protocolsuite"
 	_ "github.com/brokerd/brokerd/test/kit/testcheap"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -200,4 +201,19 @@ func FuzzConnection(f *testing.F) {
 			got = got[min(n, len(got)):] // a reset may cut the last frame
 		}
 	})
+}
+
+func TestNewSecretNeedsTheVHost(t *testing.T) {
+	t.Parallel()
+	r := start(t, Options{})
+	c := r.dial()
+	must(t, r.ClearPermission(t.Context(), "guest", "/"))
+	c.want(ws.VHostRefused, ws.SASLAuthenticate, "PLAIN", []byte("\x00guest\x00guest"))
+	_ = c.closed()
+}
+
+func TestMalformedLoginIsRefusedAtOnce(t *testing.T) {
+	t.Parallel()
+	r := start(t, Options{}, func(o *frontend.Options) { o.LoginDelay = time.Hour })
+	r.dial().want(ws.SASLError, ws.SASLAuthenticate, "PLAIN", []byte("garbage"))
 }

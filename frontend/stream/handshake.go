@@ -128,6 +128,8 @@ func (c *conn) authenticate(f *ws.Frame) error {
 	}
 	code, err := ws.SASLError, c.Login(mechanism, response)
 	switch {
+	case err == nil && c.Cluster != nil && c.CheckVHost() != nil:
+		code, err = ws.VHostRefused, fmt.Errorf("the user has lost access to vhost '%s'", c.VHost)
 	case err == nil:
 		code = ws.OK
 	case errors.Is(err, auth.ErrLoginDelayed) && c.Cluster != nil:
@@ -143,7 +145,7 @@ func (c *conn) authenticate(f *ws.Frame) error {
 	case !slices.Contains(c.Mechanisms(), mechanism):
 		code = ws.MechanismUnsupported
 	}
-	if err != nil {
+	if err != nil && code != ws.SASLError && code != ws.MechanismUnsupported { // these try no secret
 		c.DelayRefusal()
 	}
 	c.send(f.Key|ws.Response, id, code)

@@ -39,14 +39,18 @@ type rig struct {
 	stop   func() error // closes the broker
 }
 
-func start(t testing.TB, o Options) *rig {
+func start(t testing.TB, o Options, edits ...func(*frontend.Options)) *rig {
 	dir, log := testdir.New(t), slog.New(slog.DiscardHandler)
 	b, stop, err := testnode.OpenBroker(dir, log, func(o *cluster.Options) { o.ReplicaDir = filepath.Join(dir, "replicas") })
 	must(t, err)
 	stop = sync.OnceValue(stop)
 	t.Cleanup(func() { must(t, stop()) })
 	r := &rig{Broker: b, t: t, stop: stop}
-	r.server, err = frontend.New(frontend.Options{LoginDelay: time.Millisecond, MaxMessageSize: 512 << 10}, r, log)
+	core := frontend.Options{LoginDelay: time.Millisecond, MaxMessageSize: 512 << 10}
+	for _, edit := range edits {
+		edit(&core)
+	}
+	r.server, err = frontend.New(core, r, log)
 	must(t, err)
 	t.Cleanup(func() { _ = r.server.Shutdown(t.Context(), "end of test") }) // the context is done: no waiting
 	amqp, err := amqp091.New(amqp091.Options{})
