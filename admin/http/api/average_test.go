@@ -28,3 +28,9 @@ func TestAverageRateBetweenSamples(t *testing.T) {
 		}
 	})
 }
+
+func TestAverageRateOfNewObject(t *testing.T) {
+	if got := sampled(span{age: time.Minute, step: time.Minute}, 100, 20, nil, nil).get("avg_rate"); got != 20.0 {
+		t.Errorf("before the first step: %v, want the current rate of 20", got)
+	}
+}

@@ -116,6 +116,7 @@ func sampled(s span, n uint64, rate float64, h histories, of func(*adminv1.Sampl
 	}
 	if len(samples) == 0 {
 		samples, sum = append(samples, obj("sample", n, "timestamp", now.UnixMilli())), float64(n)
+		avgRate = max(rate, 0)
 	}
 	return obj("rate", rate, "samples", samples, "avg_rate", avgRate, "avg", sum/float64(len(samples)))
 }
