@@ -39,6 +39,9 @@ func (n *Node) Adjust(values map[string]string) error {
 		}
 	}
 	n.live.Store(cfg)
+	if cfg.Memory.Watermark() != old.Memory.Watermark() || cfg.Store.MinFree != old.Store.MinFree {
+		n.checkResources() // a script that blocks publishers relies on that in its next step
+	}
 	return nil
 }
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/clock"
-	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Alarms block publishing connections while memory or disk is short (docs/behaviour.md 13).
@@ -48,7 +47,7 @@ func (n *Node) watchResources() {
 	var room headroom
 	var collectAt time.Time
 	raised := ""
-	for tasks.Await(tick.C(), n.stopWatch) {
+	for n.awaitCheck(tick.C()) {
 		n.divideMemory(&room)
 		// Garbage must not raise the alarm, or keep it on: a blocked node allocates too little to start
 		// a collection.
@@ -90,6 +89,27 @@ func (n *Node) watchResources() {
 				"memory_used", used, "memory_limit", cfg.Memory.Watermark(), "disk_free", free, "disk_min_free", enough)
 		}
 		n.broker.Cluster().SetAlarms(names)
+	}
+}
+
+// awaitCheck waits for a tick or for checkResources. It returns false when the node stops.
+func (n *Node) awaitCheck(tick <-chan time.Time) bool {
+	select {
+	case <-tick:
+	case <-n.checkNow:
+	case <-n.stopWatch:
+		return false
+	}
+	return true
+}
+
+// checkResources returns when watchResources has applied the current limits.
+func (n *Node) checkResources() {
+	for range 2 { // it takes the second request after it has served the first
+		select {
+		case n.checkNow <- struct{}{}:
+		case <-n.stopWatch:
+		}
 	}
 }
 

@@ -91,6 +91,7 @@ type Node struct {
 	excluded  atomic.Bool   // the node is no member of its cluster any more
 	adjusting tasks.Mutex   // held to change live or listeners
 	stopWatch chan struct{} // closed when the node is taken down
+	checkNow  chan struct{} // see checkResources
 	watch     sync.WaitGroup
 	stopGuard func(context.Context) error // see guardDisks; may be nil
 }
@@ -269,6 +270,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	}
 	n.serving.Store(n.server)
 	n.publishWills()
+	n.checkNow = make(chan struct{})
 	n.watch.Go(n.watchResources)
 	if err := n.relisten(ctx, n.listen); err != nil {
 		return nil, err
