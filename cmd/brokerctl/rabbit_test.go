@@ -108,6 +108,7 @@ func TestToolNames(t *testing.T) {
 		{"rabbitmqctl -q -n rabbit@node2.example.org --erlang-cookie abc ping", 0, "^Ping succeeded\n$"},
 		{"rabbitmqctl -n rabbit@elsewhere ping", client.ExitNoNode, `there is no node "rabbit@elsewhere" in the cluster; there are node1, node2, node3`},
 		{"rabbitmqctl -q -n rabbit status", 0, `(?m)^RabbitMQ version: 4\.2\.0$`},
+		{"rabbitmqctl status", 0, `(?ms)^ \* rabbitmq_shovel$.*^Interface: \S+, port: \d+, protocol: amqp, purpose: `},
 		{"brokerctl -q -n rabbit status", 0, `(?m)^RabbitMQ version: 4\.2\.0$`},
 		{"brokerctl status --formatter json", 0, `(?s)"name": "node1".*"rabbitmq_version": "4\.2\.0".*"is_under_maintenance": false`},
 		{"brokerctl cluster_status --formatter json", 0, `(?s)"running_nodes": \[\s*"rabbit@node1",\s*"rabbit@node2",\s*"rabbit@node3"\s*\]`},

@@ -57,10 +57,7 @@ func pluginStates(c *ctl.Call) (list []plugin, err error) {
 	}) == nil
 	for _, name := range slices.Sorted(slices.Values(rabbit.BuiltIn)) {
 		section := strings.TrimPrefix(name, "rabbitmq_")
-		closed := slices.Contains(ports.Sections(), section) && !slices.ContainsFunc(status.GetListeners(), func(l *adminv1.Listener) bool {
-			k, _ := ports.Named(l.GetProtocol())
-			return k.Section == section || k.Protocol() == section
-		})
+		closed := lacksListener(name, status)
 		p := plugin{name: name, version: version}
 		if rabbit.InImage() || !up || !closed {
 			p.listed, p.enabled = slices.Contains(listed, name), rabbit.Enabled(listed, name)
@@ -69,6 +66,15 @@ func pluginStates(c *ctl.Call) (list []plugin, err error) {
 		list = append(list, p)
 	}
 	return list, nil
+}
+
+// lacksListener reports whether a plugin stands for a protocol on which the node does not listen.
+func lacksListener(plugin string, status *adminv1.GetNodeStatusResponse) bool {
+	section := strings.TrimPrefix(plugin, "rabbitmq_")
+	return slices.Contains(ports.Sections(), section) && !slices.ContainsFunc(status.GetListeners(), func(l *adminv1.Listener) bool {
+		k, _ := ports.Named(l.GetProtocol())
+		return k.Section == section || k.Protocol() == section
+	})
 }
 
 func listPlugins(c *ctl.Call) error {

@@ -3,12 +3,14 @@ package rabbit
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 
 	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
+	"github.com/brokerd/brokerd/internal/ports"
 	"github.com/brokerd/brokerd/node/config/rabbit"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -26,7 +28,10 @@ func rabbitStatus(c *ctl.Call, w io.Writer, s *adminv1.GetNodeStatusResponse) er
 		if _, err := fmt.Fprintf(w, "%sRabbitMQ version: %s\n", heading, versionOf(c)); err != nil {
 			return ctl.WriteProblem(err)
 		}
-		return c.ShowIn(w, ctl.StatusObject(s))
+		if err := c.ShowIn(w, ctl.StatusObject(s)); err != nil {
+			return err
+		}
+		return showServices(w, s)
 	}
 	n, u, objects := s.GetNode(), s.GetUsage(), s.GetObjects()
 	o := ctl.NodeStatusObject(s)
@@ -52,6 +57,26 @@ func rabbitStatus(c *ctl.Call, w io.Writer, s *adminv1.GetNodeStatusResponse) er
 			{Name: "connection_count", Value: objects.GetConnections()}, {Name: "queue_count", Value: objects.GetQueues()}}},
 		{Name: "active_plugins", Value: rabbit.BuiltIn},
 	}...))
+}
+
+// showServices prints the lines in which scripts look for a plugin or a protocol.
+func showServices(w io.Writer, s *adminv1.GetNodeStatusResponse) error {
+	text := []byte("\nEnabled plugins:\n\n")
+	for _, name := range slices.Sorted(slices.Values(rabbit.BuiltIn)) {
+		if !lacksListener(name, s) {
+			text = fmt.Appendf(text, " * %s\n", name)
+		}
+	}
+	text = append(text, "\nListeners\n\n"...)
+	for _, l := range s.GetListeners() {
+		host, port := ports.Split(l.GetAddress())
+		protocol := strings.Replace(l.GetProtocol(), "amqps", "amqp/ssl", 1)
+		text = fmt.Appendf(text, "Interface: %s, port: %d, protocol: %s, purpose: %s\n", host, port, protocol, purposeOf(l.GetProtocol()))
+	}
+	if _, err := w.Write(text); err != nil {
+		return ctl.WriteProblem(err)
+	}
+	return nil
 }
 
 func listenerObjects(s *adminv1.GetNodeStatusResponse) []output.Object {
