@@ -35,6 +35,8 @@ const (
 	FrozenRestores
 	RabbitKeys
 	ProtectedUsers
+	AMQP10Arguments
+	AMQP10Refusals
 	SlowNodes
 	Rabbit43
 	DisconnectedTimeout
@@ -104,6 +106,10 @@ var table = [...]Row{
 		Summary: "The keys of `rabbitmq.conf` that were ignored apply; each node logs at its start which settings wait. Those for ports, TLS, HTTP, memory and logs, and the two renamed in RabbitMQ 4.3, follow at its next start. From then on, MQTT and STOMP accept passwords whatever `auth_mechanisms` says."},
 	ProtectedUsers: {Name: "protected-users", Release: meta.Release05,
 		Summary: "`/api/users` neither changes nor deletes a user with the tag `protected`."},
+	AMQP10Arguments: {Name: "amqp10-arguments", Release: meta.Release05,
+		Summary: "AMQP 1.0 shows a queue's `arguments` as the HTTP API does, without adding `x-queue-type`."},
+	AMQP10Refusals: {Name: "amqp10-refusals", Release: meta.Release05,
+		Summary: "In AMQP 1.0, a missing permission ends the session of a management request, and detaches a link without a target address."},
 	SlowNodes: {Name: "slow-nodes", Release: meta.Release05,
 		Summary: "A node whose disk, network or CPU is clearly slower than that of the others lets them lead; see `cluster.slow_margin`."},
 	Rabbit43: {Name: "rabbitmq-4.3", Release: meta.Release05, find: (*finder).rabbit43,

@@ -41,17 +41,21 @@ func (c *conn) Handshake() error {
 	if err := c.exchangeHeader(wire10.HeaderAMQP); err != nil {
 		return err
 	}
-	err := c.open(&login)
-	properties := []string{"product", c.opts.Product, "version", c.opts.Version, "platform", c.opts.Release + " " + runtime.Version(),
-		"cluster_name", c.ClusterName(), "node", c.Options().NodeID}
-	if err != nil { // a refusal is a close, which must follow an open
-		properties = []string{"amqp:connection-establishment-failed", "true"}
+	if err := c.open(&login); err != nil {
+		c.refused = true
+		return err
 	}
-	c.send(0, &wire10.Open{ContainerID: c.ClusterName(), FrameMax: c.opts.FrameMax, ChannelMax: c.ChannelMax,
-		IdleTimeout: uint32(c.Heartbeat.Milliseconds()), Offered: wire10.Symbols("LINK_PAIR_V1_0", "ANONYMOUS-RELAY"),
-		Properties: textMap(properties...)})
+	c.send(0, c.greeting())
 	c.opened.Store(true)
-	return err
+	return nil
+}
+
+// greeting returns the server's open, with more names and values of properties.
+func (c *conn) greeting(more ...string) *wire10.Open {
+	return &wire10.Open{ContainerID: c.ClusterName(), FrameMax: c.opts.FrameMax, ChannelMax: c.ChannelMax,
+		IdleTimeout: uint32(c.Heartbeat.Milliseconds()), Offered: wire10.Symbols("LINK_PAIR_V1_0", "ANONYMOUS-RELAY"),
+		Properties: textMap(append(more, "product", c.opts.Product, "version", c.opts.Version,
+			"platform", c.opts.Release+" "+runtime.Version(), "cluster_name", c.ClusterName(), "node", c.Options().NodeID)...)}
 }
 
 // exchangeHeader answers any header with the wanted one (section 2.2).
@@ -199,6 +203,11 @@ func (c *conn) Goodbye(cause error) {
 	case errors.Is(cause, frontend.ErrClosedByClient):
 		c.send(0, &wire10.End{Connection: true})
 		return
+	case c.refused && (own || core):
+		// A close must follow an open. RabbitMQ's Java client reports the cause only if that has a
+		// version, and both arrive together.
+		open := c.greeting("amqp:connection-establishment-failed", "true").Append(nil, 0)
+		c.Out.Send((&wire10.End{Connection: true, Error: translate(cause)}).Append(open, 0))
 	case c.opened.Load() && (own || core):
 		c.send(0, &wire10.End{Connection: true, Error: translate(cause)})
 	case errors.Is(cause, frontend.ErrLoginRefused):

@@ -241,7 +241,7 @@ func (in *inbound) message(b []byte) error {
 		return err
 	}
 	err := in.publish(b)
-	if err == nil || !in.anonymous || in.current.settled || errors.Is(err, frontend.ErrEnding) {
+	if err == nil || !in.anonymous || in.current.settled || errors.Is(err, frontend.ErrEnding) || in.s.conn.forbids(translate(err)) {
 		return err
 	}
 	in.current.tx.doom(err)

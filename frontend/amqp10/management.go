@@ -20,6 +20,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend"
 )
 
@@ -75,7 +76,10 @@ func (in *inbound) manage(m *wire10.Message) (state wire10.State, err error) {
 	if e := translate(c.Retry(func() (err error) {
 		result, err = r.serve(string(field(m.Properties, wire10.To).Bytes()))
 		return err
-	})); e != nil {
+	})); c.forbids(e) {
+		in.s.Fail(e)
+		return state, e
+	} else if e != nil {
 		result = response{cmp.Or(statuses[e.Condition], http.StatusBadRequest), wire10.AppendString(nil, e.Description)}
 		if e.Condition != notFound {
 			in.s.warn("management request refused", e)
@@ -230,7 +234,9 @@ func (r request) declareQueue(s cluster.QueueSpec) (response, error) {
 		return response{}, err
 	}
 	arguments, _ := wire.ParseTable(q.Arguments) // validated before they were stored
-	arguments = arguments.Set("x-queue-type", wire.String(q.Type))
+	if !upgrade.AMQP10Arguments.In(r.Cluster.State()) {
+		arguments = arguments.Set("x-queue-type", wire.String(q.Type))
+	}
 	// An exclusive queue does not record the flag durable. Clients expect back what they have asked
 	// for, which by default is true.
 	pairs := []any{"name", s.Name, "vhost", r.VHost, "type", q.Type, "durable", q.Durable || q.Exclusive && (s.Durable || s.Passive),
@@ -302,6 +308,7 @@ func digest(arguments []byte) string {
 // renewToken logs in again with a new secret. A refusal ends the connection. As in 0-9-1, the
 // secret is not looked at unless it can change the rights.
 func (r request) renewToken() error {
+	defer r.RunOnReader(r.reviewTargets, true)
 	if !r.Renewable() {
 		return nil
 	}

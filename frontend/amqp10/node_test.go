@@ -213,17 +213,21 @@ func badMessages(s site) {
 	s.holds("strict", 1, 0)
 }
 
-func management(s site) {
-	type object = map[string]any
-	session := s.session()
+// manager returns a function that sends a management request.
+func (s site) manager(session *amqp.Session) func(method, path string, body any) (*amqp.Message, error) {
 	out := must(session.NewSender(s.ctx, "/management", &amqp.SenderOptions{Name: "pair"}))
 	in := must(session.NewReceiver(s.ctx, "/management", &amqp.ReceiverOptions{Name: "pair", Credit: 100}))
-	ask := func(method, path string, body any) (*amqp.Message, error) {
+	return func(method, path string, body any) (*amqp.Message, error) {
 		if err := out.Send(s.ctx, &amqp.Message{Value: body, Properties: &amqp.MessageProperties{MessageID: path, Subject: &method, To: &path}}, nil); err != nil {
 			return nil, err
 		}
 		return in.Receive(s.ctx, nil)
 	}
+}
+
+func management(s site) {
+	type object = map[string]any
+	ask := s.manager(s.session())
 	call := func(status, method, path string, body any) any {
 		s.Helper()
 		m := must(ask(method, path, body))

@@ -116,6 +116,14 @@
       why: RabbitMQ 3 replies so
       matches:
         - '^row unknown protocol header: "AMQP\\x03\\x01\\x00\\x00" => "AMQP\\x00\\x00\\t\\x01"$'
+    - subject: the first messages of a connection during an alarm
+      rabbitmq: wait
+      brokerd: are accepted, up to one read
+      why: they are in memory already
+    - subject: largest frame before `connection.tune`
+      rabbitmq: '8192 bytes'
+      brokerd: '64 KiB'
+      why: tokens can be long
     - subject: smallest `frame_max`
       rabbitmq: '8192 bytes'
       brokerd: '4096 bytes'
@@ -478,6 +486,9 @@
     - subject: negative limits
       rabbitmq: stored and shown
       brokerd: mean unlimited, and are not shown
+    - subject: a vhost whose last limit was removed
+      rabbitmq: stays in `/api/vhost-limits`
+      brokerd: is not listed
     - subject: '`user_who_performed_action` of an exchange'
       rabbitmq: the declaring user
       brokerd: the same; `rmq-internal` if an older release has declared it
@@ -702,14 +713,20 @@
       brokerd: both are the first time, in whole seconds
     - subject: a missing permission
       rabbitmq: ends the session
-      brokerd: detaches the link, or gives status 403
+      brokerd: detaches only the link, except for a management request
+    - subject: an alarm
+      rabbitmq: closes the window of every session
+      brokerd: closes it after the session's next message
+    - subject: '`arguments` of a queue that was declared without a type'
+      rabbitmq: gain `x-queue-type`
+      brokerd: stay as declared, as over HTTP
       matches:
-        - '^amqp10 .* status: amqp:unauthorized-access => 403$'
+        - '^amqp10 (GET|PUT) /queues/\S+ as \w+ response\S*\.arguments(: - => \{\}|\.x-queue-type: "classic" => -)$'
     - subject: '`GET` of a queue or of bindings'
       rabbitmq: needs no permission
       brokerd: needs those of a passive declare or a bind
       matches:
-        - '^amqp10 GET /bindings\S* as reader status: 200 => 403$'
+        - '^amqp10 GET /bindings\S* as reader status: 200 => amqp:unauthorized-access$'
     - subject: a wrong token in `PUT /auth/tokens`
       rabbitmq: '204, then the connection ends'
       brokerd: '403, then the connection ends'
@@ -764,11 +781,17 @@
       brokerd: continuous; `x-stream-max-segment-size-bytes` has no effect
       loses: a message of a stream beyond `max-age` or `max-length-bytes`, which RabbitMQ keeps until its segment is removed
       protects: 'a limit: the retention'
-    - subject: filters over 0-9-1
+    - subject: filter values over AMQP
       rabbitmq: let some other messages through
       brokerd: exact
       loses: a message of a stream that does not match the consumer's filter
       protects: 'a limit: the filter'
+    - subject: publishers of the stream protocol during an alarm
+      rabbitmq: ignore a memory alarm; new ones are refused during a disk alarm
+      brokerd: wait during both
+    - subject: a refused vhost
+      rabbitmq: is reported after 3 s
+      brokerd: is reported at once
     - subject: '`if-empty` on deletion'
       rabbitmq: ignored
       brokerd: ignored over AMQP; obeyed by `brokerctl` and the HTTP API
