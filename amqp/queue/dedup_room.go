@@ -68,6 +68,7 @@ func (q *Queue) expireKeys() {
 
 // releaseShares gives back what an ended engine holds of its tenant's shares.
 func (q *Queue) releaseShares() {
+	q.pager.endTurn()
 	if q.deduplicator != nil {
 		q.deduplicator.window.Charge(share.Holding{}, 0)
 	}

@@ -27,6 +27,7 @@ type Memory struct {
 
 	loading atomic.Int64        // bytes of the loads that have started, and that no runner has received
 	reads   *semaphore.Weighted // see maxReading
+	turns   sync.Map            // tenant -> chan struct{}, a semaphore; see reloadTurns
 
 	// keys and groups hold what cannot be paged out: windows of deduplication and indexes of groups.
 	keys, groups share.Pool

@@ -21,6 +21,7 @@ type pager struct {
 	unpaged  []*memBlock // blocks to page out when timingWheel.expireDue ends
 	large    int         // live blocks above largeMessage
 	shedding
+	reloading
 
 	loaded int // number of loads started
 	// ending tells the loading goroutines to skip their remaining jobs. loads counts those
@@ -155,7 +156,7 @@ func (pg *pager) trim() {
 
 // readAhead starts to load the paged-out blocks that follow b.
 func (l *subqueue) readAhead(b *memBlock) {
-	if l.loading {
+	if l.loading || l.q.pager.wary > 0 {
 		return
 	}
 	i := l.idx.find(b.base)
@@ -172,8 +173,11 @@ func (l *subqueue) readAhead(b *memBlock) {
 // load starts to load b and the next few blocks, and stalls the queue.
 func (l *subqueue) load(b *memBlock) {
 	l.q.stalled = true
-	if !l.loading {
-		l.startLoad(b, aheadBlocks)
+	if l.loading {
+		return
+	}
+	if n := l.q.pager.loadable(b); n > 0 {
+		l.startLoad(b, n)
 	}
 }
 

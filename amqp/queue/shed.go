@@ -46,7 +46,7 @@ func (m *Memory) Trim() {
 const keyTrims = 8
 
 // shedding is the part of pager that gives back memory at the end of a round. By then consumers have
-// had the blocks that were loaded for them, so every load leads to a delivery.
+// been offered the blocks that were loaded for them. For those that had no room, see reload.go.
 type shedding struct {
 	trimDue atomic.Bool // set by Memory.Trim
 	forced  bool        // pageOut spares no block
@@ -85,7 +85,7 @@ func (pg *pager) endRound() {
 // mayShed is false while a search is under way, which may need several blocks at once.
 func (pg *pager) mayShed() bool {
 	q := pg.q
-	return q.state == stateOpen && !q.set.Frozen && !q.opts.Delays && (!q.stalled || q.awaitsMark)
+	return q.state == stateOpen && !q.set.Frozen && !q.opts.Delays && (!q.stalled || q.awaitsMark) && !pg.turn.current()
 }
 
 // sealTails pages out the tails if they exceed the queue's share, and returns their bytes.
