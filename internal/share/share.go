@@ -11,10 +11,14 @@ import (
 
 // Pool is safe for concurrent use, and calls no other code. Its zero value has the size 0.
 type Pool struct {
+	// Waiting is where callers count those that wait for their share.
+	Waiting atomic.Int64
+
 	size, used atomic.Int64
 
-	mu   sync.Mutex
-	held map[string]int64 // by tenant; no value is 0
+	mu    sync.Mutex
+	held  map[string]int64 // by tenant; no value is 0
+	parts map[part]int     // references; see Holding.Refer
 }
 
 // Resize sets the size in bytes. What tenants hold above a lower one stays theirs.
@@ -61,6 +65,40 @@ func (h *Holding) Set(bytes int64) int64 {
 	h.bytes = bytes
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	h.add(n)
+	return n
+}
+
+// part is a run of bytes, known by its address.
+type part struct {
+	tenant string
+	at     *byte
+	length int
+}
+
+// Refer adds 1 or -1 to the references to b, which is not empty. The tenant holds b once, however
+// many of its objects refer to it. h must have a Pool.
+func (h *Holding) Refer(b []byte, n int) {
+	p, key := h.Pool, part{h.Tenant, &b[0], len(b)}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.parts == nil {
+		p.parts = make(map[part]int)
+	}
+	had := p.parts[key]
+	if had+n == 0 {
+		delete(p.parts, key)
+	} else {
+		p.parts[key] = had + n
+	}
+	if had == 0 || had+n == 0 {
+		h.add(int64(n * len(b)))
+	}
+}
+
+// add charges n bytes to the tenant. Pool.mu is held.
+func (h *Holding) add(n int64) {
+	p := h.Pool
 	if p.held == nil {
 		p.held = make(map[string]int64)
 	}
@@ -68,5 +106,16 @@ func (h *Holding) Set(bytes int64) int64 {
 		delete(p.held, h.Tenant)
 	}
 	p.used.Add(n)
-	return n
+}
+
+// Large returns the tenants that could not double what they hold, in no order.
+func (p *Pool) Large() (tenants []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for tenant, n := range p.held {
+		if 2*n > 7*(p.Size()-p.Used()-n) {
+			tenants = append(tenants, tenant)
+		}
+	}
+	return tenants
 }
