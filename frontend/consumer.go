@@ -184,6 +184,7 @@ type Deliveries struct {
 	// Only the goroutine that uses the channel changes the rest.
 	prefetch int // limit of future consumers; changed under mu
 	lastGet  queueType
+	hint     *sizeHint // may be nil
 	acks     []ackRun
 	settled  []*queue.Settlement // not pushed to the queues yet
 	tx       bool
@@ -399,6 +400,13 @@ func (d *Deliveries) Get(name string, noAck bool, send func(m Delivery, remainin
 	}
 	if d.c.Access.IsStream(h.ID()) {
 		return false, wire.Errorf(wire.NotImplemented, "basic.get not supported by stream queues queue '%s' in vhost '%s'", name, d.c.VHost)
+	}
+	if noAck {
+		if reserved, err := d.reserveGet(h, name); err != nil {
+			return false, err
+		} else if reserved {
+			defer d.c.srv.output.endGet(d.c.VHost)
+		}
 	}
 	p, remaining, ok, err := d.c.get(h, name, noAck)
 	if err != nil {

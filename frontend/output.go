@@ -29,6 +29,12 @@ type outputLine struct {
 	mu      sync.Mutex
 	waiting []*Consumer // each has inLine set
 	warned  time.Time
+	getting map[string]reservedGets // by vhost; no count is 0
+}
+
+type reservedGets struct {
+	count int64
+	ended tasks.Broadcast
 }
 
 func (c *Conn) heedsShares() bool {
@@ -102,27 +108,106 @@ func (l *outputLine) poll() {
 	}
 }
 
+// OutputWaiting returns the number of consumers and gets that wait for their vhost's share.
+func (s *Server) OutputWaiting() int {
+	s.output.mu.Lock()
+	defer s.output.mu.Unlock()
+	return len(s.output.waiting) + int(s.opts.Budget.Output.Waiting.Load()+s.opts.Budget.Relayed.Waiting.Load())
+}
+
+// pauseGet waits for outputPoll, or for sooner, which may be nil.
+func (c *Conn) pauseGet(sooner <-chan struct{}) error {
+	c.opts.Budget.Output.Waiting.Add(1)
+	defer c.opts.Budget.Output.Waiting.Add(-1)
+	c.Suspend()
+	defer c.Resume()
+	select {
+	case <-sooner:
+	case <-time.After(outputPoll):
+	case <-c.interrupt:
+		return ErrEnding
+	}
+	return nil
+}
+
 // get is h.Get within the vhost's share. The size of a message is unknown before, so a large one goes
-// back until there is room. With noAck it cannot, and the call first waits for any unread output beyond
-// what the vhost's consumers can cause.
+// back until there is room. With noAck it cannot; see reserveGet.
 func (c *Conn) get(h queue.Handle, name string, noAck bool) (_ queue.Piece, remaining int, ok bool, _ error) {
-	pool, large := &c.opts.Budget.Output, false
 	for {
-		for !c.hasOutputRoom() && c.heedsShares() && (large || noAck && pool.Held(c.VHost) > pool.Size()+c.opts.MaxMessageSize) {
-			c.Suspend()
-			goOn := tasks.Await(time.After(outputPoll), c.interrupt)
-			if c.Resume(); !goOn {
-				return queue.Piece{}, 0, false, ErrEnding
-			}
-		}
 		p, remaining, ok, err := h.Get(noAck)
 		if err != nil {
 			return p, 0, false, c.Cluster.QueueError(err, name)
 		}
-		if large = p.Bytes > c.opts.OutboxBytes; !large || noAck || c.hasOutputRoom() || !c.heedsShares() {
+		if p.Bytes <= c.opts.OutboxBytes || noAck || c.hasOutputRoom() || !c.heedsShares() {
 			return p, remaining, ok, nil
 		}
 		p.Buffer.Done()
 		h.Settle(&queue.Settlement{Handle: h, Outcome: queue.Return, Ranges: []queue.Range{{First: p.First, Last: p.First}}})
+		for !c.hasOutputRoom() {
+			if err := c.pauseGet(nil); err != nil {
+				return queue.Piece{}, 0, false, err
+			}
+		}
+	}
+}
+
+// sizeHint is a queue's answer to queue.QueryLarge.
+type sizeHint struct {
+	queue uint64
+	until time.Duration // by Deliveries.age
+	large bool
+}
+
+// reserveGet precedes a get with automatic acknowledgement. It reserves room for the largest possible
+// message, until endGet. Without such room it waits, unless the queue has only small messages.
+func (d *Deliveries) reserveGet(h queue.Handle, name string) (reserved bool, _ error) {
+	for c := d.c; c.heedsShares(); {
+		ended := c.srv.output.beginGet(c)
+		if ended == nil {
+			return true, nil
+		}
+		if k := d.hint; k == nil || k.queue != h.ID() || d.age() >= k.until {
+			a, err := queue.Ask(h, nil, queue.Query{Kind: queue.QueryLarge})
+			if err != nil {
+				return false, c.Cluster.QueueError(err, name)
+			}
+			d.hint = &sizeHint{h.ID(), d.age() + outputPoll, a.More}
+		}
+		if !d.hint.large {
+			break
+		}
+		if err := c.pauseGet(ended); err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+// beginGet makes the reservation of reserveGet, or returns a channel that the vhost's next endGet closes.
+func (l *outputLine) beginGet(c *Conn) (ended <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	g := l.getting[c.VHost]
+	if c.opts.Budget.Output.Fits(c.VHost, g.count*c.opts.MaxMessageSize) {
+		g.count++
+	} else if ended = g.ended.Next(); g.count == 0 {
+		return ended
+	}
+	if l.getting == nil {
+		l.getting = make(map[string]reservedGets)
+	}
+	l.getting[c.VHost] = g
+	return ended
+}
+
+// endGet ends a reservation, after the outbox has counted the message.
+func (l *outputLine) endGet(vhost string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	g := l.getting[vhost]
+	g.count--
+	g.ended.Wake()
+	if l.getting[vhost] = g; g.count == 0 {
+		delete(l.getting, vhost)
 	}
 }

@@ -34,3 +34,23 @@ func TestOnlyLargeDeliveriesWaitForTheShare(t *testing.T) {
 	check(large.Conn.Close())
 	testwait.Until(t, "all is given back", func() bool { return s.Budget().Output.Used() == 0 })
 }
+
+func TestOnlyLargeGetsWaitForTheShare(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, Options{Budget: budget.New(64<<20, time.Hour)})
+	unread := share.Holding{Pool: &s.Budget().Output, Tenant: "/"}
+	unread.Set(16 << 20)
+	get := func(size int) *testfront.Client {
+		c := s.OpenChannel()
+		c.Send(1, &wire.QueueDeclare{Exclusive: true})
+		name := testfront.Expect[*wire.QueueDeclareOk](c, 1).Queue
+		c.Raw(largeMessage(name, make([]byte, size), 100_000))
+		c.Send(1, &wire.BasicGet{Queue: name, NoAck: true})
+		return c
+	}
+	large := get(300_000)
+	testwait.Until(t, "the get waits", func() bool { return s.OutputWaiting() == 1 })
+	testfront.Expect[*wire.BasicGetOk](get(100), 1)
+	unread.Set(0)
+	testfront.Expect[*wire.BasicGetOk](large, 1)
+}

@@ -155,6 +155,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	m.Held, m.HeldBytes = n.server.Held()
 	m.Recorders = n.server.Recorders()
 	m.Input = n.server.Budget().Stats()
+	m.Output.Bytes, m.Output.Waiting = n.input.Output.Used()+n.input.Relayed.Used(), int64(n.server.OutputWaiting())
 	m.Objects = objects{n.broker, n.server, n.admin}
 	m.Logins.Backends, m.Logins.Throttled = n.broker.Backends().Stats()
 	m.Logins.Expired = n.server.ExpiredLogins()

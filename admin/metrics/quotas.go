@@ -35,6 +35,8 @@ func inputFamilies(s *Snapshot) []family {
 		{"brokerd_input_waiting", "", nil, gauge, "Connections and requests that wait for memory.", float64(s.Input.Waiting)},
 		{"brokerd_input_evicted_total", "", nil, counter,
 			"Clients that were closed because they had stopped sending while others waited for their memory.", float64(s.Input.Evicted)},
+		{"brokerd_output_memory_bytes", "", nil, gauge, "Memory of the deliveries that clients have not read.", float64(s.Output.Bytes)},
+		{"brokerd_output_waiting", "", nil, gauge, "Consumers and gets that wait for their vhost's share of memory.", float64(s.Output.Waiting)},
 	}
 	for use, n := range s.Input.Bytes {
 		list = append(list, family{"brokerd_input_memory_bytes", "", prometheus.Labels{"use": use}, gauge, "Memory that input from clients holds, by use.", float64(n)})

@@ -86,6 +86,7 @@ type Snapshot struct {
 	Held      []frontend.HeldConnection
 	HeldBytes int64
 	Input     budget.Stats
+	Output    struct{ Bytes, Waiting int64 }
 
 	Migration *adminv1.Migration // nil unless this node runs one
 

@@ -33,6 +33,8 @@ const (
 	QueryHeld
 	// QueryRoom asks for room: Room -> Granted.
 	QueryRoom QueryKind = 16
+	// QueryLarge asks whether the queue holds a large message (large.go) -> More.
+	QueryLarge QueryKind = 15
 	// QueryStream is stream.Ask: Request -> Response.
 	QueryStream QueryKind = 17
 	// QueryRecount repeats requeues (recount.go): Request -> Response.
@@ -76,6 +78,9 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 	switch r.Kind {
 	case QueryRoom:
 		return q.askRoom(r.Room)
+	case QueryLarge:
+		q.call(func() { a.More = q.pager.large > 0 })
+		return a, nil
 	case QueryAnnotate:
 		return q.queryAnnotate(r)
 	case QueryService, QueryHeld:

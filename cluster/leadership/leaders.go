@@ -16,8 +16,10 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/machine"
+	"github.com/brokerd/brokerd/internal/share"
 	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
@@ -149,6 +151,13 @@ func New(o Options) *Leaders {
 
 		ReturnTimeout: o.ReturnTimeout,
 		OnUnreceived:  l.counting(&l.unreceived, "deliveries with automatic acknowledgement may be lost: their consumer has not returned"),
+		Share: func(id uint64) share.Holding {
+			s := l.cluster.State()
+			if q := s.QueueByID(id); q != nil && o.Budget != nil && upgrade.MemoryShares.In(s) {
+				return share.Holding{Pool: &o.Budget.Relayed, Tenant: s.TenantOf(q)}
+			}
+			return share.Holding{}
+		},
 	})
 	l.links = peer.NewLinks(peer.Options{
 		Node:   l.cluster.NodeID(),

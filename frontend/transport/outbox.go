@@ -37,22 +37,23 @@ type Outbox struct {
 	tls    *tlsBuffer      // below nc when that is TLS, nil otherwise
 	limit  int
 
-	mu      sync.Mutex
-	chunk   []byte    // frames are appended here; nil when there are none
-	from    int       // chunk[:from] is in sealed already
-	sealed  []segment // before the rest of chunk, in order: parts of chunks and shared bodies
-	pending int       // bytes in sealed, in chunk and in the current write
-	owed    int       // the part of pending from AppendOwed
-	fresh   int       // the part of owed that is not in the current write
-	writing bool      // there is a writer
-	written uint64    // bytes that were handed to the socket
-	writes  uint64    // number of writes
-	stopped bool      // Close was called
-	idle    chan struct{}
-	web     *WebSocket // nil without one
-	held    []Waker    // to be woken when there is room
-	holding share.Holding
-	freed   Waker // see CountIn
+	mu       sync.Mutex
+	chunk    []byte    // frames are appended here; nil when there are none
+	from     int       // chunk[:from] is in sealed already
+	sealed   []segment // before the rest of chunk, in order: parts of chunks and shared bodies
+	pending  int       // bytes in sealed, in chunk and in the current write
+	owed     int       // the part of pending from AppendOwed
+	fresh    int       // the part of owed that is not in the current write
+	writing  bool      // there is a writer
+	written  uint64    // bytes that were handed to the socket
+	writes   uint64    // number of writes
+	stopped  bool      // Close was called
+	idle     chan struct{}
+	web      *WebSocket // nil without one
+	held     []Waker    // to be woken when there is room
+	holding  share.Holding
+	referred int   // the part of pending that holding counts by reference
+	freed    Waker // see CountIn
 
 	broken    atomic.Bool
 	lastNanos atomic.Int64 // end of the last write, by clock.Steady
@@ -71,7 +72,8 @@ type segment struct {
 	b     []byte
 	chunk []byte // recycled once b is written; may be nil
 	// buffer is released once b is written. It may be nil.
-	buffer *block.Buffer
+	buffer   *block.Buffer
+	referred bool // see Outbox.referred
 }
 
 func newOutbox(nc net.Conn, limit int) *Outbox {
@@ -81,7 +83,7 @@ func newOutbox(nc net.Conn, limit int) *Outbox {
 }
 
 // CountIn charges the whole chunks of pending output to a tenant. It wakes freed whenever they have
-// become fewer.
+// become fewer. A large body counts once for all outboxes. Call it before the first Share.
 func (o *Outbox) CountIn(p *share.Pool, tenant string, freed Waker) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -90,7 +92,9 @@ func (o *Outbox) CountIn(p *share.Pool, tenant string, freed Waker) {
 }
 
 // recount returns the change of what CountIn charges. mu is held.
-func (o *Outbox) recount() int64 { return o.holding.Set(int64(o.pending &^ (ChunkSize - 1))) }
+func (o *Outbox) recount() int64 {
+	return o.holding.Set(int64((o.pending - o.referred) &^ (ChunkSize - 1)))
+}
 
 // Send queues a copy of b. The outbox must not be locked.
 func (o *Outbox) Send(b []byte) {
@@ -164,7 +168,12 @@ func (o *Outbox) Commit(b []byte) {
 // buffer, which may be nil, once b is written. The outbox must be locked.
 func (o *Outbox) Share(b []byte, buffer *block.Buffer) {
 	o.seal(false)
-	o.sealed = append(o.sealed, segment{b: b, buffer: buffer})
+	referred := len(b) >= ChunkSize/2 && o.holding.Pool != nil
+	if referred {
+		o.holding.Refer(b, 1)
+		o.referred += len(b)
+	}
+	o.sealed = append(o.sealed, segment{b: b, buffer: buffer, referred: referred})
 	o.pending += len(b)
 }
 

@@ -6,6 +6,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/share"
 )
 
 // TestOutboxFlushesWithoutWaiting has a sender write to a client that does not read until the
@@ -116,5 +118,30 @@ func TestOutboxRoom(t *testing.T) {
 		}
 		out.Close(time.Second)
 		_ = nc.Close()
+	}
+}
+
+func TestSharedBodyCountsOnce(t *testing.T) {
+	var pool share.Pool
+	var stalled []*Outbox
+	body := make([]byte, 4*ChunkSize)
+	for range 3 {
+		client, nc := net.Pipe()
+		defer client.Close()
+		out := newOutbox(nc, 1<<20)
+		out.CountIn(&pool, "tenant", make(signal))
+		out.Lock()
+		out.Share(body, nil)
+		out.UnlockAndWrite()
+		stalled = append(stalled, out)
+	}
+	for i, out := range stalled {
+		if got := pool.Held("tenant"); got != int64(len(body)) {
+			t.Errorf("%d outboxes hold %d bytes, want %d", len(stalled)-i, got, len(body))
+		}
+		out.Close(0)
+	}
+	if pool.Used() != 0 {
+		t.Errorf("%d bytes are left", pool.Used())
 	}
 }

@@ -159,35 +159,44 @@ func (o *Outbox) writeTaken(wait bool) {
 	}
 	if n < size {
 		o.taken[0].b = o.taken[0].b[n:]
+		o.release(n, 0)
 	} else {
-		o.recycle()
+		o.release(n, o.recycle())
 	}
-	o.Release(n)
 }
 
-// recycle gives back the chunks and buffers of taken, which is empty then.
-func (o *Outbox) recycle() {
+// recycle gives back the chunks and buffers of taken, which is empty then. It returns their part of
+// Outbox.referred.
+func (o *Outbox) recycle() (referred int) {
 	for _, s := range o.taken {
 		if cap(s.chunk) == ChunkSize {
 			chunks.Put((*[ChunkSize]byte)(s.chunk[:ChunkSize]))
+		}
+		if s.referred {
+			o.holding.Refer(s.b, -1)
+			referred += len(s.b)
 		}
 		s.buffer.Done()
 	}
 	clear(o.taken)
 	o.taken = o.taken[:0]
+	return referred
 }
 
 // Release subtracts n pending bytes, and wakes the waiters once half the limit is free. The outbox
 // must not be locked.
-func (o *Outbox) Release(n int) {
+func (o *Outbox) Release(n int) { o.release(n, 0) }
+
+func (o *Outbox) release(n, referred int) {
 	o.mu.Lock()
 	o.pending -= n
+	o.referred -= referred
 	o.written += uint64(n)
 	o.writes++
 	if len(o.taken) == 0 {
 		o.owed = o.fresh
 	}
-	if o.recount() < 0 {
+	if o.recount() < 0 || referred > 0 {
 		defer o.freed.Wake()
 	}
 	var wake []Waker

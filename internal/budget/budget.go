@@ -44,6 +44,8 @@ const (
 type Budget struct {
 	// Output holds what clients have not read yet, by vhost.
 	Output share.Pool
+	// Relayed holds the large deliveries that other nodes have not passed to their clients yet.
+	Relayed share.Pool
 
 	spare   atomic.Int64 // see SetSpare
 	memory  atomic.Int64
@@ -70,6 +72,7 @@ func (b *Budget) Memory() int64 { return b.memory.Load() }
 func (b *Budget) SetMemory(bytes int64) {
 	b.memory.Store(bytes)
 	b.Output.Resize(bytes / 4)
+	b.Relayed.Resize(bytes / 8)
 	for _, p := range []*pool{&b.strangers, &b.users} {
 		p.mu.Lock()
 		p.serve()

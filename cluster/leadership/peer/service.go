@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/share"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -45,6 +46,8 @@ type ServiceOptions struct {
 	// consumer. OnUnreceived, which may be nil, is then told how many of a queue were given up.
 	ReturnTimeout time.Duration
 	OnUnreceived  func(queue uint64, messages int)
+	// Share returns where the large deliveries of a queue count. It must not block, and may be nil.
+	Share func(queue uint64) share.Holding
 }
 
 const defaultAwaitTimeout = 8 * time.Second // less than defaultCallTimeout
@@ -54,6 +57,7 @@ type Service struct {
 	opts       ServiceOptions
 	remainders remainders
 	answers    answers
+	large      largeLine
 
 	ctx    context.Context
 	cancel context.CancelFunc

@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
 	"github.com/brokerd/brokerd/amqp/stream"
+	"github.com/brokerd/brokerd/internal/share"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -26,6 +27,7 @@ type subscription struct {
 	key      uint64          // see resumer; 0 if its deliveries are not kept
 
 	throttled bool // listed in eventOutbox.throttled; guarded by eventOutbox.mu
+	inLine    bool // guarded by largeLine.mu
 
 	mu        sync.Mutex // only the outbox and recall are called with it held
 	reserved  int        // granted to the queue and not delivered
@@ -42,6 +44,10 @@ type subscription struct {
 	ended     bool        // accepts no more deliveries
 	out       offsets.Set // delivered and not settled
 	recall    func()      // ends the recall in flight, nil if there is none
+
+	holding share.Holding // see large.go
+	charged int64         // the part of bytes that is in holding
+	large   bool          // the last Reserve expected a large message
 
 	unreceived unreceived
 	remainder  *remainder // must be sent before any other delivery; may be nil
@@ -117,6 +123,9 @@ func newSubscription(s *serverLink, h queue.Handle, m *peerv1.Consumer) *subscri
 	if m.Key != 0 {
 		sub.key, sub.unreceived.before, sub.remainder = m.Key, m.Received, s.svc.remainders.get(m.Key, h)
 	}
+	if of := s.svc.opts.Share; of != nil {
+		sub.holding = of(h.ID())
+	}
 	sub.shared.Set(m.SharedPrefetch)
 	return sub
 }
@@ -153,12 +162,12 @@ func (b *subscription) room() int {
 }
 
 // Reserve implements queue.Receiver.
-func (b *subscription) Reserve(_ *queue.Consumer, n int) int {
+func (b *subscription) Reserve(from *queue.Consumer, n int) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	granted := min(n, b.room())
-	if granted > 0 && b.s.out.congested(b) {
-		granted = 0 // the outbox calls unblock
+	if granted > 0 && (b.s.out.congested(b) || !b.admitsLarge(from)) {
+		granted = 0 // either calls unblock
 	}
 	b.blocked = granted < n
 	b.reserved += granted
@@ -199,6 +208,7 @@ func (b *subscription) send(pieces []queue.Piece) (n int) {
 	b.sent += int64(n)
 	b.bytes += int64(bytes)
 	b.inFlight.Add(int64(bytes))
+	b.recharge()
 	b.s.out.deliver(b, pieces, bytes)
 	return n
 }
@@ -240,6 +250,8 @@ func (b *subscription) ActivityChanged(_ *queue.Consumer, now queue.Activity) {
 func (b *subscription) clearInFlight() {
 	b.inFlight.Add(-b.bytes)
 	b.bytes, b.messages = 0, 0
+	b.s.svc.large.forget(b)
+	b.recharge()
 	b.endRecall()
 }
 
@@ -254,6 +266,7 @@ func (b *subscription) credit(messages int, bytes int64) {
 	b.messages = max(b.messages-messages, 0)
 	b.bytes -= bytes
 	b.inFlight.Add(-bytes)
+	b.recharge()
 	b.unblockLocked()
 }
 
