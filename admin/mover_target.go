@@ -127,7 +127,7 @@ func (m *mover) awaitRoom(ctx context.Context, t *target, v *move) error {
 			return ctx.Err()
 		}
 	}
-	if t.closed = t.refusal(v); t.closed != nil && t.BlocksPublishers() && !m.dryRun {
+	if t.closed = t.refusal(v); t.closed != nil && t.BlocksAtLimit() && !m.dryRun {
 		m.blocked = fmt.Errorf("%w: queue '%s' is full", frontend.ErrBlocked, text(t.Def.Name))
 	}
 	return nil

@@ -20,6 +20,7 @@ type routes struct {
 func (r *routes) rebuild(s *meta.State) {
 	r.builder = routing.NewBuilder()
 	r.builder.Node, r.builder.Topics = r.broker.opts.NodeID, r.broker.hub.Rules()
+	r.builder.ShortOfKeys = r.broker.usage.keys.has
 	for v := range s.VHosts() {
 		r.builder.PutVHost(v)
 	}

@@ -45,6 +45,7 @@ func (u *usage) receiveReport(node string, m *peerv1.Usage) {
 	}
 	u.mu.Lock()
 	u.elsewhere[node] = report
+	u.keys.set(node, m.GetShortOfKeys())
 	u.mu.Unlock()
 	if m.GetAsk() {
 		u.sendReport([]string{node}, false)
@@ -61,13 +62,14 @@ func (u *usage) linked(node string, up bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	delete(u.elsewhere, node)
+	u.keys.set(node, nil)
 }
 
 // report returns this node's usage.
 func (u *usage) report() *peerv1.Usage {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	r := new(peerv1.Usage)
+	r := &peerv1.Usage{ShortOfKeys: u.keys.byNode[""]}
 	for of, a := range u.accounts {
 		list := &r.Vhosts
 		if of.User {

@@ -20,6 +20,7 @@ import (
 type usage struct {
 	cluster *membership.Cluster // carries the reports
 	objects share.Pool          // see Broker.hasObjectRoom
+	keys    keyShortage
 
 	mu       sync.Mutex
 	accounts map[quota.Owner]*account

@@ -149,8 +149,14 @@ func (k *parcel) awaitRoom(in *routing.Queue, batch *queue.Batch, weight int) {
 // noteForwarded remembers the targets that block publishers, for a message that reaches them by way
 // of a sequencer or of Divert. Those cannot wait, so the publisher waits afterwards.
 func (p *Publisher) noteForwarded() {
-	for _, q := range p.route.targets {
-		if q.BlocksPublishers() {
+	p.noteBlocking(p.route.sequencer)
+	p.noteBlocking(p.route.targets...)
+}
+
+// noteBlocking adds the queues that block publishers to p.forwarded. It skips nil.
+func (p *Publisher) noteBlocking(queues ...*routing.Queue) {
+	for _, q := range queues {
+		if q != nil && q.BlocksPublishers() {
 			if p.blockable = true; p.forwarded == nil {
 				p.forwarded = make(map[*routing.Queue]bool)
 			}

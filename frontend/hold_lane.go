@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/invariant"
@@ -24,7 +25,7 @@ const (
 	leaderPause = 100 * time.Millisecond
 )
 
-// lane holds a connection's blocks for one queue with the overflow mode block-publish. It lives as
+// lane holds a connection's blocks for one queue that blocks publishers. It lives as
 // long as its goroutine, and holder.mu guards it.
 type lane struct {
 	to     *routing.Queue
@@ -33,13 +34,20 @@ type lane struct {
 	heavy  chan struct{} // tells the goroutine that it may have to shed
 }
 
-func fullReason(q *routing.Queue) string {
-	return fmt.Sprintf("block-publish: queue '%s' in vhost '%s' is full", q.Def.Name, q.Def.VHost)
+func fullReason(q *routing.Queue) string { return holdAt(q).Reason }
+
+// holdAt describes the wait for a queue that grants no room.
+func holdAt(q *routing.Queue) Hold {
+	if !q.BlocksAtLimit() && q.ShortOfKeys() {
+		return Hold{Reason: fmt.Sprintf("vhost '%s' has used up its memory for deduplication keys", q.Def.VHost), Keys: true, Blocked: true}
+	}
+	return Hold{Reason: fmt.Sprintf("block-publish: queue '%s' in vhost '%s' is full", q.Def.Name, q.Def.VHost), Queue: q.Def.Name, Blocked: true}
 }
 
 // enterLane takes b if its queue blocks publishers, or did when earlier blocks began to wait.
 func (h *holder) enterLane(b heldBlock) bool {
-	if b.to.Def == nil {
+	// Later messages would overtake one that waits for a sequencer; see noteForwarded.
+	if b.to.Def == nil || b.Block.Count > 0 && b.to.Def.Role() == meta.RoleDeduplication {
 		return false
 	}
 	h.mu.Lock()

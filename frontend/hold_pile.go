@@ -168,12 +168,12 @@ func (p *Publisher) pileAhead(properties []byte) pile {
 	}
 	targets, _ := vhost.RouteMessage(nil, x, &exchange.Message{Key: p.route.parsed.RoutingKey, Headers: view.Headers,
 		CorrelationID: view.CorrelationID, MessageID: view.MessageID, Timestamp: view.Timestamp, Envelope: p.envelope})
-	for _, q := range targets {
-		if !q.BlocksPublishers() {
+	for _, q := range append(targets, x.Sequencer()) {
+		if q == nil || !q.BlocksPublishers() {
 			continue
 		}
 		if at, _ := c.srv.piles.get(c.VHost, obstacle{queue: q.Def.ID}); at.low != nil && c.Access.CheckPublish(p.route.exchange) == nil {
-			at.hold = Hold{Reason: fullReason(q), Queue: q.Def.Name, Blocked: true}
+			at.hold = holdAt(q)
 			return at
 		}
 	}

@@ -157,6 +157,7 @@ func (c *Conn) alarmOver() {
 type Hold struct {
 	Reason  string // names the quota or the queue
 	Queue   string // the full queue; empty for a quota
+	Keys    bool   // the vhost has no memory for more deduplication keys
 	Blocked bool   // the messages wait for consumers or an operator, not just for their turn
 	// Stuck means that the server has stopped reading although the client holds deliveries, so their
 	// acknowledgements wait too.
@@ -176,7 +177,7 @@ func (c *Conn) heldBy() (held Hold) {
 	}
 	s := h.state()
 	if held = (Hold{Reason: s.wait.Reason, Blocked: s.wait.Blocked}); s.full != nil && !held.Blocked {
-		held = Hold{Reason: fullReason(s.full), Queue: s.full.Def.Name, Blocked: true}
+		held = holdAt(s.full)
 	}
 	held.Stuck = held.Blocked && h.weight.Load() > h.readAhead(s) && c.holds(0, 1)
 	return held
@@ -213,17 +214,12 @@ func (s *Server) Held() (list []HeldConnection, bytes int64) {
 // then takes effect as a whole, so no settlement precedes its messages. It does not wait for a queue
 // whose deliveries it settles, which may be the only way for that queue to get room.
 func (p *Publisher) admitCommit() error {
-	var full map[*routing.Queue]bool
 	for i := range p.held {
-		for _, q := range p.held[i].targets {
-			if q.BlocksPublishers() {
-				if p.blockable = true; full == nil {
-					full = make(map[*routing.Queue]bool)
-				}
-				full[q] = true
-			}
-		}
+		p.noteBlocking(p.held[i].sequencer)
+		p.noteBlocking(p.held[i].targets...)
 	}
+	full := p.forwarded
+	p.forwarded = nil
 	k := p.newParcel()
 	if k == nil {
 		return nil

@@ -18,6 +18,7 @@ var MessagesDir, MetadataDir, ReplicasDir, StampFile = messagesDir, metadataDir,
 func (n *Node) Admin() *admin.Server        { return n.admin }
 func (n *Node) Host() admin.Host            { return host{n} }
 func (n *Node) Log() *slog.Logger           { return n.log }
+func (n *Node) SetQueueMemory(bytes int64)  { n.memory.SetBudget(bytes) }
 func (n *Node) Name() string                { return n.cfg.Node.Name }
 func (n *Node) NotReady() string            { return n.notReady() }
 func (n *Node) Server() *frontend.Server    { return n.server }

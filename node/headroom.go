@@ -33,4 +33,5 @@ func (n *Node) divideMemory(h *headroom) {
 		b.SetSpare(left - n.memory.Resident()/2) // the queues need a moment to make way
 	}
 	n.memory.Trim()
+	n.broker.WatchKeys()
 }

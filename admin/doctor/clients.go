@@ -145,7 +145,7 @@ func (d *diagnosis) heldPublishers() {
 	waiting := make(map[name]int)
 	held, _ := d.AMQP.Held()
 	for _, c := range held {
-		if c.Queue != "" {
+		if c.Queue != "" || c.Keys {
 			waiting[name{c.VHost, c.Queue}]++
 		}
 		if c.Stuck {
@@ -156,6 +156,13 @@ func (d *diagnosis) heldPublishers() {
 		}
 	}
 	for q, n := range waiting {
+		if q.queue == "" {
+			d.found(warning, &adminv1.Finding{Vhost: q.vhost, Object: q.vhost,
+				Finding:  fmt.Sprintf("vhost '%s' has used up its memory for deduplication keys", q.vhost),
+				Evidence: fmt.Sprintf("waiting connections: %d", n),
+				Remedy:   "lower x-cache-size or x-cache-ttl, or raise memory.limit (docs/quotas.md)"})
+			continue
+		}
 		d.found(info, &adminv1.Finding{Vhost: q.vhost, Object: q.queue,
 			Finding:  fmt.Sprintf("queue '%s' is full, or has no leader, and holds back its publishers", q.queue),
 			Evidence: fmt.Sprintf("overflow is block-publish; waiting connections: %d", n),

@@ -22,6 +22,9 @@ type Entry struct {
 // Unplaced is the position of a message that is not enqueued yet. It counts as held.
 const Unplaced = -1
 
+// leastKeys always have room, so that a worker can move messages from a full window to an empty one.
+const leastKeys = 16
+
 // NewWindow returns an empty window.
 func NewWindow(o Options) *Window {
 	size := o.Size
@@ -82,7 +85,7 @@ func (w *Window) Expire(now int64) bool {
 	return r.first != first
 }
 
-func (w *Window) grown(slots int) int { return min(slots+slots/2+16, w.size) }
+func (w *Window) grown(slots int) int { return min(slots+slots/2+leastKeys, w.size) }
 
 func (w *Window) resize(slots int) {
 	w.ring.resize(slots)
@@ -96,15 +99,22 @@ func (w *Window) Charge(h share.Holding, perKey int) {
 	w.holding.Set(int64(len(w.ring.slots)) * int64(perKey))
 }
 
-// HasRoom reports whether n more keys keep the tenant of Charge within its share.
+// HasRoom reports whether n more keys keep the tenant of Charge within its share. Add does not ask, so
+// an eighth more must fit, for keys that are on their way.
 func (w *Window) HasRoom(n int, now int64) bool {
 	w.evict(now)
-	has := len(w.ring.slots)
+	has, keys := len(w.ring.slots), w.ring.len()+n
+	if has == w.size || keys <= leastKeys {
+		return true
+	}
 	need := has
-	for need < min(w.ring.len()+n, w.size) {
+	for need < min(keys+keys/8, w.size) {
 		need = w.grown(need)
 	}
-	return need == has || w.holding.Fits(int64(need-has/2)*int64(w.perKey)) // the old slots stay for a moment
+	if need > has {
+		has /= 2 // the old slots stay for a moment
+	}
+	return w.holding.Fits(int64(need-has) * int64(w.perKey))
 }
 
 // Each calls visit for all keys, in the order in which they were added. Some may be too old.

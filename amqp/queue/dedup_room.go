@@ -1,13 +1,12 @@
 package queue
 
 import (
-	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/dedup"
 	"github.com/brokerd/brokerd/internal/share"
 )
 
 // Keys cannot be paged out, and forgetting one early would let a duplicate pass. So a queue whose
-// tenant has used up its share of Memory.keys refuses new ones.
+// tenant has used up its share of Memory.keys grants no room (room.go), and its publishers wait.
 
 // replicatedKeyCost adds the copies in the index of a Raft group. A node has those of its own queues,
 // and of about twice as many that others lead.
@@ -24,33 +23,28 @@ func (q *Queue) keyMemory() (_ share.Holding, perKey int) {
 // heedsShares is Options.Shares.
 func (q *Queue) heedsShares() bool { return q.opts.Shares != nil && q.opts.Shares() }
 
-// refusesKeys reports whether p must be refused, given that the window cannot grow. Messages that
-// were confirmed before pass. Any goroutine may call it.
-func (q *Queue) refusesKeys(p *Publication) bool {
-	if p.DeadLetters || p.Block.Count == 0 || p.moved() || !q.heedsShares() || !hasKey(q.opts.Deduplication, &p.Block) {
-		return false
+// ShortOfKeys returns the tenants whose publishers must ask deduplicating queues for room. That
+// begins at about half of a share, so that all nodes learn of it in time.
+func (m *Memory) ShortOfKeys() []string { return m.keys.Large() }
+
+// hasKeyRoom reports whether the queue may remember n more keys.
+func (q *Queue) hasKeyRoom(n int) bool {
+	switch d := q.deduplicator; {
+	case q.opts.Deduplication == nil:
+		return true
+	case d != nil:
+		return d.window.HasRoom(n, d.now()) || !q.heedsShares()
 	}
-	m, now := q.opts.Memory, q.opts.Now()
-	if told := m.keysTold.Load(); now-told >= refusalPause && m.keysTold.CompareAndSwap(told, now) {
-		q.opts.Logger.Warn("messages are refused: the vhost has used up its memory for deduplication keys", "vhost", q.opts.Tenant,
-			"queue", q.opts.Name, "bytes", m.keys.Held(q.opts.Tenant), "remedy", "lower x-cache-size or x-cache-ttl, or raise memory.limit")
-	}
-	return true
+	return q.forwarder.sequencer.HasRoom(n) || !q.heedsShares()
 }
 
-func hasKey(o *dedup.Options, b *block.Block) bool {
-	var rec block.Record
-	for pos := 0; pos < len(b.Records); {
-		n, err := block.Parse(b.Records[pos:], b.Tail, &rec)
-		if err != nil {
-			break // the filter reports it
-		}
-		if _, ok := keyOf(o, &rec); ok {
-			return true
-		}
-		pos += n
+// warnOfKeys logs that publishers wait for hasKeyRoom.
+func (q *Queue) warnOfKeys() {
+	m, now := q.opts.Memory, q.opts.Now()
+	if told := m.keysTold.Load(); now-told >= refusalPause && m.keysTold.CompareAndSwap(told, now) {
+		q.opts.Logger.Warn("publishers wait: the vhost has used up its memory for deduplication keys", "vhost", q.opts.Tenant,
+			"queue", q.opts.Name, "bytes", m.keys.Held(q.opts.Tenant), "remedy", "lower x-cache-size or x-cache-ttl, or raise memory.limit")
 	}
-	return false
 }
 
 // expireKeys frees the expired keys of a queue, which may get no more messages to push them out.

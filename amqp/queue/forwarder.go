@@ -117,13 +117,6 @@ func (g *forwarder) release() {
 
 // forward passes p to Options.Forward.
 func (g *forwarder) forward(p *Publication) {
-	if !g.sequencer.HasRoom(p.Block.Count) && g.q.refusesKeys(p) {
-		for i := 0; p.Batch != nil && i < p.Block.Count; i++ {
-			p.Batch.Refuse(p.seq(i))
-		}
-		p.Answer(nil)
-		return
-	}
 	g.inFlight.Add(1)
 	g.q.opts.Forward(g.sequencer, p, g.done)
 }

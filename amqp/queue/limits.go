@@ -105,19 +105,17 @@ func (q *Queue) barred(p *Publication) bool {
 }
 
 // admit accepts the records of p that fit, or none if barred, and refuses the rest. It dispatches
-// in between, so that consumers can make room. With noKeys, no record with a deduplication key fits.
-func (q *Queue) admit(p *Publication, barred, noKeys bool) {
+// in between, so that consumers can make room.
+func (q *Queue) admit(p *Publication, barred bool) {
 	if len(q.expiry.deadlines) > 0 {
 		q.expiry.expire(q.opts.Now() - 1)
 	}
 	b, moved, hasRoom := &p.Block, p.moved(), q.hasRoom
 	if moved {
 		hasRoom = q.hasRoomForMoved
-	} else if noKeys && !q.refuses(p) {
-		hasRoom = func(int, int64) bool { return true }
 	}
 	q.dispatch()
-	if !barred && !noKeys && hasRoom(b.Count, b.Bodies) {
+	if !barred && hasRoom(b.Count, b.Bodies) {
 		q.accept(p)
 		return
 	}
@@ -154,11 +152,7 @@ func (q *Queue) admit(p *Publication, barred, noKeys bool) {
 			acceptKept(i)
 			q.dispatch()
 		}
-		keyed := false
-		if noKeys {
-			_, keyed = keyOf(q.opts.Deduplication, &rec)
-		}
-		if !barred && !keyed && hasRoom(kept.Block.Count+1, kept.Block.Bodies+int64(len(rec.Body))) {
+		if !barred && hasRoom(kept.Block.Count+1, kept.Block.Bodies+int64(len(rec.Body))) {
 			kept.Block.Append(&rec)
 			if p.Batch != nil {
 				kept.Seqs = append(kept.Seqs, p.seq(i))

@@ -31,7 +31,7 @@ type Memory struct {
 
 	// keys and groups hold what cannot be paged out: windows of deduplication and indexes of groups.
 	keys, groups share.Pool
-	keysTold     atomic.Int64 // when a refusal for keys was last logged, in Unix milliseconds
+	keysTold     atomic.Int64 // when a wait for keys was last logged, in Unix milliseconds
 
 	surveying atomic.Int64 // bytes, see surveyBytes
 }

@@ -46,18 +46,16 @@ func (q *Queue) publish(p *Publication) {
 		return
 	}
 	d := q.deduplicator
-	crowded := d != nil && !d.restoring && !d.window.HasRoom(b.Count, d.now())
-	if d != nil && (crowded || q.refuses(p)) && !d.filter(q, p, d.now(), false) {
+	if d != nil && q.refuses(p) && !d.filter(q, p, d.now(), false) {
 		return // duplicates need no room; keys are remembered only in accept
 	}
-	noKeys := crowded && q.refusesKeys(p)
 	if barred := q.barred(p); barred || q.refuses(p) && q.backlog.full(b.Count, b.Bodies) && !q.has(p) {
 		if !barred {
 			q.waits.refused.Store(q.opts.Now())
 		}
-		q.admit(p, barred, noKeys)
-	} else if noKeys || q.set.limited() && p.moved() {
-		q.admit(p, false, noKeys)
+		q.admit(p, barred)
+	} else if q.set.limited() && p.moved() {
+		q.admit(p, false)
 	} else {
 		q.accept(p)
 	}

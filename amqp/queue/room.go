@@ -12,7 +12,8 @@ import (
 // new leader needs no state from the old one. The engine accepts whatever arrives, granted or not,
 // except dead letters that their source can keep.
 
-// RoomRequest asks how many messages a queue with BlockPublish can take. Other queues grant all.
+// RoomRequest asks how many messages a queue with BlockPublish or deduplication can take. Other queues
+// grant all.
 type RoomRequest struct {
 	// Sizes are those of the bodies. Without any, the answer is 1 if the queue is not full, and no
 	// room is set aside.
@@ -64,14 +65,14 @@ func (q *Queue) askRoom(r RoomRequest) (Answer, error) {
 // serveRoom answers requests at the end of a round.
 func (q *Queue) serveRoom() {
 	r, behind := q.room, false
-	if r.granted <= 0 || q.opts.Now() > r.until {
+	if r.granted <= 0 || q.opts.Now() > r.until || q.forwarder != nil { // its arrivals pass the runner by
 		r.granted, r.bytes = 0, 0
 	}
 	r.line = slices.DeleteFunc(r.line, func(c *roomCall) bool {
 		switch {
 		case q.ended():
 			c.err = q.closed()
-		case q.set.Overflow != BlockPublish:
+		case q.set.Overflow != BlockPublish && q.opts.Deduplication == nil:
 			c.granted = max(len(c.Sizes), 1)
 		case q.state == stateOpen && (!behind || c.Worker):
 			if c.granted = q.grant(&c.RoomRequest); c.granted == 0 {
@@ -94,9 +95,17 @@ func (q *Queue) serveRoom() {
 func (q *Queue) grant(c *RoomRequest) (n int) {
 	r := q.room
 	fits := func(size uint32) bool {
+		if !q.hasKeyRoom(r.granted + 1) {
+			if c.Worker && q.opts.Deduplication.Held && q.settledCount() >= q.workerTurn { // its settlement frees a key
+				q.workerTurn = q.settledCount() + 1
+				return true
+			}
+			q.warnOfKeys()
+			return false
+		}
 		// An empty queue takes one message of any size, which would otherwise wait for ever.
 		empty := r.granted+q.backlog.readyN+q.retries.count == 0
-		if !q.backlog.full(r.granted+1, r.bytes+int64(size)) {
+		if q.set.Overflow != BlockPublish || !q.backlog.full(r.granted+1, r.bytes+int64(size)) {
 			return true
 		}
 		over := q.backlog.full(r.granted, r.bytes)

@@ -4,7 +4,6 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/dedup"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -62,39 +61,36 @@ func TestKeysKeepToTheirShare(t *testing.T) {
 	m := NewMemory(32<<10, 0)
 	held := &dedup.Options{Header: "message_id", Held: true}
 	open := func(tenant string) *Queue { return queueOfTenant(t, m, tenant, Options{Deduplication: held}) }
+	room := func(q *Queue, n int, worker bool) int {
+		a, _ := q.Query(nil, Query{Kind: QueryRoom, Room: RoomRequest{Sizes: make([]uint32, n), Worker: worker}})
+		return a.Granted
+	}
 	greedy, taken := open("greedy"), uint64(0)
-	for ; taken < 2000; taken++ {
-		a := put(greedy, marked(taken, strconv.Itoa(int(taken)), false))
-		if <-a.completed; len(a.batch.Refused()) > 0 {
-			break
-		}
+	add := func() {
+		put(greedy, marked(taken, strconv.Itoa(int(taken)), false)).confirmed(t)
+		taken++
 	}
-	if taken < 500 || m.keys.Used() > m.keys.Size() {
-		t.Fatalf("%d keys take %d bytes", taken, m.keys.Used())
+	for taken < 2000 && room(greedy, 1, false) == 1 {
+		add()
 	}
-	put(greedy, marked(0, "0", false), marked(0, "new", false)).confirmed(t, 2)
-	put(greedy, marked(taken, "", false), marked(0, "a", false), marked(0, "b", false), marked(taken+1, "", false)).confirmed(t, 2, 3)
-	put(open("modest"), marked(0, "new", false)).confirmed(t)
+	if taken < 400 || m.keys.Used() > m.keys.Size() || len(m.ShortOfKeys()) != 1 {
+		t.Fatalf("%d keys take %d bytes, and %q must ask", taken, m.keys.Used(), m.ShortOfKeys())
+	}
+	if modest, worker := room(open("modest"), 50, false), room(greedy, 5, true); modest != 50 || worker != 1 {
+		t.Errorf("another tenant has room for %d keys, and a worker for %d; want 50 and 1", modest, worker)
+	}
+	for taken < 1200 { // what arrives without a grant is kept, and earns no further room
+		add()
+	}
+	if full, empty, old := room(greedy, 1, false), room(open("greedy"), 50, false), room(open("upgraded"), 50, false); full != 0 || empty != 16 || old != 50 {
+		t.Errorf("room for %d, %d and %d keys; want 0, 16 and 50", full, empty, old)
+	}
 
-	var many []*block.Record
-	for i := range 1000 {
-		many = append(many, marked(0, strconv.Itoa(i), false))
-	}
-	exchange := queueOfTenant(t, m, "greedy", Options{Deduplication: byID, Forward: func(_ *dedup.Sequencer, p *Publication, done func()) {
-		p.Answer(nil)
-		done()
-	}})
-	put(exchange, many...).confirmed(t, span(1, 1001)...)
-	upgraded := open("upgraded")
-	put(upgraded, many...).confirmed(t)
-	upgraded.Drop()
-	settled(upgraded)
-
-	equal(t, "messages", drain(t, greedy), span(0, taken+2))
+	equal(t, "messages", drain(t, greedy), span(0, taken))
 	for range keyTrims {
 		m.Trim()
 	}
-	if settled(greedy); m.keys.Held("greedy")+m.keys.Held("upgraded") != 0 {
+	if settled(greedy); m.keys.Used() != 0 {
 		t.Errorf("%d bytes are held for messages that have left", m.keys.Used())
 	}
 }
@@ -146,22 +142,4 @@ func TestSmallBlocksAreJoined(t *testing.T) {
 		q = New(Options{ID: 1, Durable: true, Log: l, Memory: m, Recovered: l.recovered(true)})
 	}
 	q.Drop()
-}
-
-func TestReplicatedQueueRefusesKeys(t *testing.T) {
-	t.Parallel()
-	q := New(Options{ID: 1, Replicated: true, Log: instantLog{}, Deduplication: byID, Memory: NewMemory(1, 0), Shares: func() bool { return true }})
-	defer q.Stop()
-	q.Begin()
-	for range 2 { // a resend gets the same answer
-		a := &answered{completed: make(chan struct{})}
-		a.batch = &Batch{First: 1, Last: 3, Complete: func(*Batch) { close(a.completed) }}
-		p := &Publication{Batch: a.batch, Origin: &Origin{Publisher: true, Queue: 1, Run: 1, First: 1, Open: 1}}
-		for i, key := range []string{"a", "", "b"} {
-			p.Block.Append(marked(uint64(i), key, true))
-		}
-		p.Batch.Add()
-		q.Publish(p)
-		a.confirmed(t, 1, 3)
-	}
 }

@@ -32,6 +32,8 @@ type Builder struct {
 	Node string
 	// Topics must be set before the first PutVHost.
 	Topics convert.TopicRules
+	// ShortOfKeys, which may be nil, answers Queue.ShortOfKeys. Set it before the first PutQueue.
+	ShortOfKeys func(vhost string) bool
 
 	vhosts pmap.Strings[*VHost]
 	last   *Snapshot
@@ -287,6 +289,9 @@ func (b *Builder) PutQueue(def *meta.Queue, h queue.Handle) error {
 	}
 	v = b.vhost(def.VHost)
 	q := &Queue{Def: def, Handle: h, local: def.Leader == b.Node}
+	if q.DropsRepetitions() {
+		q.short = b.ShortOfKeys
+	}
 	if old == nil {
 		q.id, q.Inflow = b.newID(), new(Inflow)
 	} else {
@@ -322,7 +327,7 @@ func (b *Builder) putOwn(v *VHost, exchange string, def *meta.Queue, h queue.Han
 	x := b.exchange(b.vhost(def.VHost), exchange)
 	q := &Queue{Def: def, Handle: h, local: def.Leader == b.Node, past: def.Role() == meta.RoleHistory, id: b.newID()}
 	if def.Role() == meta.RoleDeduplication {
-		x.sequencer = q
+		x.sequencer, q.short = q, b.ShortOfKeys
 	} else {
 		q.store = !q.past
 		x.store = q
@@ -330,7 +335,7 @@ func (b *Builder) putOwn(v *VHost, exchange string, def *meta.Queue, h queue.Han
 	return nil
 }
 
-// SetBlocksPublishers changes Queue.BlocksPublishers at once, in all snapshots, if the queue exists.
+// SetBlocksPublishers changes Queue.BlocksAtLimit at once, in all snapshots, if the queue exists.
 func (b *Builder) SetBlocksPublishers(def *meta.Queue, blocks bool) {
 	if v := b.look(def.VHost); v != nil {
 		if q := v.Queue(def.Name); q != nil {

@@ -92,9 +92,10 @@ type Queue struct {
 
 	id    uint64 // see ID
 	local bool
-	store bool        // of an x-delayed-message exchange
-	past  bool        // the history of an x-recent-history exchange
-	holds atomic.Bool // see BlocksPublishers
+	store bool                    // of an x-delayed-message exchange
+	past  bool                    // the history of an x-recent-history exchange
+	holds atomic.Bool             // see BlocksAtLimit
+	short func(vhost string) bool // nil unless it deduplicates
 	in    *binding
 }
 
@@ -115,8 +116,14 @@ func (q *Queue) Delays() bool { return q.store }
 // have no deadline, and counts as unroutable if no other queue receives it.
 func (q *Queue) History() bool { return q.past }
 
-// BlocksPublishers reports whether q has the overflow mode block-publish and a length limit.
-func (q *Queue) BlocksPublishers() bool { return q.holds.Load() }
+// BlocksPublishers reports whether publishers must ask q for room.
+func (q *Queue) BlocksPublishers() bool { return q.BlocksAtLimit() || q.ShortOfKeys() }
+
+// ShortOfKeys reports whether q deduplicates in a vhost that is short of memory for keys.
+func (q *Queue) ShortOfKeys() bool { return q.short != nil && q.short(q.Def.VHost) }
+
+// BlocksAtLimit reports whether q has the overflow mode block-publish and a length limit.
+func (q *Queue) BlocksAtLimit() bool { return q.holds.Load() }
 
 // DropsRepetitions reports whether q might deduplicate messages.
 func (q *Queue) DropsRepetitions() bool {

@@ -3316,7 +3316,9 @@ type Usage struct {
 	Vhosts []*Tally               `protobuf:"bytes,1,rep,name=vhosts,proto3" json:"vhosts,omitempty"`
 	Users  []*Tally               `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`
 	// Ask requests the receiver's usage and alarms, which the sender has forgotten.
-	Ask           bool `protobuf:"varint,3,opt,name=ask,proto3" json:"ask,omitempty"`
+	Ask bool `protobuf:"varint,3,opt,name=ask,proto3" json:"ask,omitempty"`
+	// The publishers of these vhosts must ask deduplicating queues and exchanges for room.
+	ShortOfKeys   [][]byte `protobuf:"bytes,4,rep,name=short_of_keys,json=shortOfKeys,proto3" json:"short_of_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3370,6 +3372,13 @@ func (x *Usage) GetAsk() bool {
 		return x.Ask
 	}
 	return false
+}
+
+func (x *Usage) GetShortOfKeys() [][]byte {
+	if x != nil {
+		return x.ShortOfKeys
+	}
+	return nil
 }
 
 // Tally counts the connections and channels of one vhost or user.
@@ -3935,11 +3944,12 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x14\n" +
 	"\x05reign\x18\x02 \x01(\x04R\x05reign\"\x1d\n" +
 	"\x05Reach\x12\x14\n" +
-	"\x05nodes\x18\x01 \x03(\tR\x05nodes\"w\n" +
+	"\x05nodes\x18\x01 \x03(\tR\x05nodes\"\x9b\x01\n" +
 	"\x05Usage\x12.\n" +
 	"\x06vhosts\x18\x01 \x03(\v2\x16.brokerd.peer.v1.TallyR\x06vhosts\x12,\n" +
 	"\x05users\x18\x02 \x03(\v2\x16.brokerd.peer.v1.TallyR\x05users\x12\x10\n" +
-	"\x03ask\x18\x03 \x01(\bR\x03ask\"Y\n" +
+	"\x03ask\x18\x03 \x01(\bR\x03ask\x12\"\n" +
+	"\rshort_of_keys\x18\x04 \x03(\fR\vshortOfKeys\"Y\n" +
 	"\x05Tally\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12 \n" +
 	"\vconnections\x18\x02 \x01(\rR\vconnections\x12\x1a\n" +
