@@ -114,6 +114,9 @@ func (a *Access) bind(b *meta.Binding, args wire.Table) error {
 		a.broker.finder.waitAllApplied()
 		return nil
 	}
+	if !a.broker.hasObjectRoom(a.vhost) {
+		return errPrecondition("cannot bind '%s': "+shareUsedUp, to.name, a.vhost)
+	}
 	result, err := a.propose(meta.Bind{Binding: *b})
 	if err == nil && result.Created && x.Type == exchange.RecentHistory {
 		err = a.replayHistory(b)

@@ -57,6 +57,9 @@ func (a *Access) DeclareExchange(s ExchangeSpec) error {
 		return err
 	}
 	defer done()
+	if !a.broker.hasObjectRoom(a.vhost) {
+		return errPrecondition("cannot declare exchange '%s': "+shareUsedUp, r.name, a.vhost)
+	}
 	result, err := a.proposeExchange(a.newExchange(&s), s.Arguments)
 	if err != nil {
 		return clientError(err, r)

@@ -39,6 +39,7 @@ type account struct {
 	consumers             int           // of a vhost
 	memory                share.Holding // likewise
 	queues                int           // in the current metadata
+	routes                int64         // bytes of its exchanges and bindings
 	// declaring counts the queues that are being declared in a vhost with MaxQueues. Those that
 	// exist already are counted in queues as well until the declaration returns, so
 	// queues+declaring can be too high for a moment, never too low.
@@ -59,9 +60,9 @@ func (u *usage) change(of quota.Owner, edit func(*account)) {
 		u.accounts[of] = a
 	}
 	if edit(a); !of.User {
-		a.memory.Set(a.clientBytes() + int64(a.queues)*queueCost)
+		a.memory.Set(a.clientBytes() + int64(a.queues)*queueCost + a.routes)
 	}
-	if len(a.limits) == 0 && a.connections == 0 && a.channels == 0 && a.queues == 0 && a.declaring == 0 {
+	if len(a.limits) == 0 && a.connections == 0 && a.channels == 0 && a.queues == 0 && a.routes == 0 && a.declaring == 0 {
 		delete(u.accounts, of)
 	}
 }
@@ -99,6 +100,11 @@ func (u *usage) follow(c meta.Change) {
 				a.queues--
 			}
 		})
+	case *meta.Exchange, *meta.Binding:
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		u.countRoute(c.After, 1)
+		u.countRoute(c.Before, -1)
 	case *meta.Parameter:
 		u.mu.Lock()
 		defer u.mu.Unlock()
@@ -119,15 +125,21 @@ func (u *usage) setLimits(p *meta.Parameter, deleted bool) {
 	})
 }
 
-// rebuild takes limits and queues from a whole state.
+// rebuild takes limits and objects from a whole state.
 func (u *usage) rebuild(s *meta.State) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for of := range u.accounts {
-		u.change(of, func(a *account) { a.limits, a.queues = nil, 0 })
+		u.change(of, func(a *account) { a.limits, a.queues, a.routes = nil, 0, 0 })
 	}
 	for q := range s.Queues() {
 		u.change(quota.Owner{Name: q.VHost}, func(a *account) { a.queues++ })
+	}
+	for x := range s.Exchanges() {
+		u.countRoute(x, 1)
+	}
+	for b := range s.Bindings() {
+		u.countRoute(b, 1)
 	}
 	for p := range s.Parameters() {
 		u.setLimits(p, false)

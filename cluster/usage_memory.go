@@ -1,6 +1,9 @@
 package cluster
 
 import (
+	"strings"
+
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/upgrade"
 )
@@ -14,6 +17,11 @@ const (
 	channelCost    = 2 << 10
 	consumerCost   = 1 << 10
 	queueCost      = 4 << 10
+	exchangeCost   = 1 << 10
+	bindingCost    = 768
+	wordCost       = 160 // of a binding's key, in a topic exchange
+	// textCopies is how often the metadata and the routes hold names and arguments.
+	textCopies = 4
 )
 
 const (
@@ -27,6 +35,21 @@ const shareUsedUp = "vhost '%s' has used up its share of this node's memory"
 
 func (a *account) clientBytes() int64 {
 	return int64(a.connections)*connectionCost + int64(a.channels)*channelCost + int64(a.consumers)*consumerCost
+}
+
+// countRoute adds an exchange or a binding to its vhost n times. mu is held.
+func (u *usage) countRoute(entity meta.Entity, n int) {
+	var vhost string
+	switch e := entity.(type) {
+	case *meta.Exchange:
+		vhost, n = e.VHost, n*(exchangeCost+textCopies*(len(e.Name)+len(e.Arguments)))
+	case *meta.Binding:
+		text := len(e.Source) + len(e.Destination) + len(e.RoutingKey) + len(e.Arguments)
+		vhost, n = e.VHost, n*(bindingCost+wordCost*strings.Count(e.RoutingKey, ".")+textCopies*text)
+	default: // nil
+		return
+	}
+	u.change(quota.Owner{Name: vhost}, func(a *account) { a.routes += int64(n) })
 }
 
 // hasObjectRoom reports whether a vhost is within its share.

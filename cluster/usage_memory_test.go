@@ -16,20 +16,30 @@ func TestObjectsKeepToTheirShare(t *testing.T) {
 		want(t, err, text)
 		return a
 	}
+	idle := n.usage.objects.Held("/")
 	greedy, why := open("/", ""), fmt.Sprintf(shareUsedUp, "/")
+	old := BindingSpec{Source: "amq.topic", Destination: "amq.direct", RoutingKey: "a.b"}
+	must(t, greedy.BindExchange(old))
+	if got := n.usage.objects.Held("/") - idle - connectionCost; got < bindingCost+wordCost {
+		t.Errorf("a binding counts for %d bytes", got)
+	}
 	must(t, greedy.CountConsumers(int(n.Broker.opts.Memory.Budget()*9/10/consumerCost)))
 	want(t, greedy.CountConsumers(1), "NOT_ALLOWED - consumer refused: "+why)
 	want(t, greedy.OpenChannel(), "NOT_ALLOWED - channel refused: "+why)
 	open("/", "NOT_ALLOWED - connection refused: "+why)
 	_, err := greedy.DeclareQueue(QueueSpec{Name: "q", Durable: true})
 	want(t, err, "PRECONDITION_FAILED - cannot declare queue 'q': "+why)
+	want(t, greedy.DeclareExchange(ExchangeSpec{Name: "x", Type: "direct"}), "PRECONDITION_FAILED - cannot declare exchange 'x': "+why)
+	must(t, greedy.BindExchange(old))
+	must(t, greedy.UnbindExchange(old))
+	want(t, greedy.BindExchange(old), "PRECONDITION_FAILED - cannot bind 'amq.direct': "+why)
 
 	modest := open("modest", "")
 	must(t, modest.OpenChannel())
 	_, err = modest.DeclareQueue(QueueSpec{Name: "q", Durable: true})
 	must(t, err)
 	modest.Close()
-	if greedy.Close(); n.usage.objects.Held("/") != 0 {
-		t.Errorf("a closed connection holds %d bytes", n.usage.objects.Held("/"))
+	if greedy.Close(); n.usage.objects.Held("/") != idle {
+		t.Errorf("a closed connection holds %d bytes", n.usage.objects.Held("/")-idle)
 	}
 }
