@@ -40,27 +40,26 @@ func (n *Node) diskLimit() int64 {
 // watchResources raises and ends the alarms until the node stops.
 func (n *Node) watchResources() {
 	n.watch.Go(n.watchSpace)
+	n.watch.Go(n.tidyUp)
 	tick := clock.NewTicker(watchInterval)
 	defer tick.Stop()
 	var memory, disk bool
-	var tidy tidier
 	var room headroom
-	var collectAt time.Time
+	garbage := collector{spawn: n.watch.Go, collect: func() int64 {
+		debug.FreeOSMemory()
+		return memoryInUse()
+	}}
 	raised := ""
 	for n.awaitCheck(tick.C()) {
 		n.divideMemory(&room)
-		// Garbage must not raise the alarm, or keep it on: a blocked node allocates too little to start
-		// a collection.
 		cfg, used := n.live.Load(), n.memoryUsed()
 		mark := cfg.Memory.Watermark()
-		if began := time.Now(); (memory || used > mark) && began.After(collectAt) && n.cfg.Machine.Simulator == nil && mark > 0 {
-			debug.FreeOSMemory()
-			collectAt = began.Add(max(time.Second, 5*time.Since(began)))
-			used = n.memoryUsed()
-		}
 		n.shortages.Store(&shortages{memory, disk})
-		tidy.look(time.Now(), used, n.memory.Resident())
-		memory = short(memory, mark-used, mark)
+		if n.cfg.Machine.Simulator != nil || mark <= 0 {
+			memory = short(memory, mark-used, mark)
+		} else {
+			memory = garbage.alarm(memory, used, mark)
+		}
 		free, enough := n.store.FreeBytes(), n.diskLimit()
 		disk = short(disk, free-enough, enough)
 		var names []string

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 const (
@@ -19,17 +21,21 @@ const (
 // tidier returns memory to the system after a burst. The Go runtime does so only after a
 // collection, and an idle process does not collect for two minutes.
 type tidier struct {
-	next      time.Time
 	besides   int64  // what was in use besides messages after the last collection of ours
 	allocated uint64 // in all, when the node looked last
 }
 
-// look is called now and then with the memory in use, and that of messages, in bytes.
-func (t *tidier) look(now time.Time, used, messages int64) {
-	if now.Before(t.next) {
-		return
+// tidyUp runs a tidier until the node stops.
+func (n *Node) tidyUp() {
+	tick := clock.NewTicker(tidyInterval)
+	defer tick.Stop()
+	for t := new(tidier); tasks.Await(tick.C(), n.stopWatch); {
+		t.look(n.memoryUsed(), n.memory.Resident())
 	}
-	t.next = now.Add(tidyInterval)
+}
+
+// look is called now and then with the memory in use, and that of messages, in bytes.
+func (t *tidier) look(used, messages int64) {
 	block.TrimBuffers()
 	s := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(s)
