@@ -5,6 +5,7 @@ import (
 	"maps"
 	"sync"
 	"time"
+	"unsafe"
 
 	"github.com/brokerd/brokerd/admin/timeline"
 	"github.com/brokerd/brokerd/amqp/msgstat"
@@ -18,8 +19,11 @@ import (
 const (
 	// Interval is the sampling interval, over which rates are computed.
 	Interval = 5 * time.Second
-	// mostSamples bounds all series together, at 224 bytes a sample. More series get shorter.
-	mostSamples = 130_000
+	// mostSamples bounds the capacity of all series together. More series get shorter. The allocator's
+	// rounding and the maps take the rest of 25 MB.
+	mostSamples = 23_000_000 / int(unsafe.Sizeof(Sample{}))
+	// spareSamples is how many samples series.add may append at once.
+	spareSamples = 2
 	// leastSamples is the minimum for each series; rates need that many.
 	leastSamples = 3
 	// ForgetLooks is how long a look is kept without being renewed.
@@ -90,7 +94,7 @@ func (m *Meter) Record(now time.Time, state *meta.State, node Sample, ofVHost fu
 
 func (m *Meter) record(now time.Time, state *meta.State, node Sample, ofVHost func(name string) Sample, observe timeline.Observer) {
 	m.started, m.counted, m.counting = cmp.Or(m.started, now), m.counting, make(map[timeline.Key]bool)
-	most := max(mostSamples/max(len(m.queues)+len(m.vhosts)+len(m.exchanges), 1), leastSamples)
+	most := samplesEach(len(m.queues) + len(m.vhosts) + len(m.exchanges))
 	m.sampleQueues(now, most, observe)
 	for v := range state.VHosts() { // a node may lead queues of a vhost in which it has no clients
 		key := timeline.VHost(v.Identity())
@@ -115,6 +119,9 @@ func (m *Meter) record(now time.Time, state *meta.State, node Sample, ofVHost fu
 	maps.DeleteFunc(m.looks, func(_ lookKey, l *look) bool { return now.Sub(l.at) > ForgetLooks })
 	m.last = now
 }
+
+// samplesEach returns the greatest length of each of n series.
+func samplesEach(n int) int { return max(mostSamples/max(n, 1)-spareSamples, leastSamples) }
 
 // fromZero begins the series of an object that has its first traffic here. Otherwise the sum over
 // all nodes would not be known before now.
@@ -179,6 +186,9 @@ func keep[K comparable](all map[K]series, key K, s series, now time.Time, tiers 
 	}
 	if len(s) > most || len(s)%slack == 0 {
 		s.thin(now, tiers, most)
+	}
+	if cap(s) > most+spareSamples { // append has doubled it
+		s = append(make(series, 0, most+spareSamples), s...)
 	}
 	all[key] = s
 }

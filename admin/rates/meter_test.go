@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 	"time"
+	"unsafe"
 
 	"github.com/brokerd/brokerd/admin/timeline"
 	"github.com/brokerd/brokerd/amqp/msgstat"
@@ -147,4 +148,19 @@ func TestSampleQueues(t *testing.T) {
 	must(err)
 	testwait.Until(t, "the queue to end", func() bool { return b.Gauge(goes) == nil })
 	sampled(stays, use("comes")) // as many as before
+}
+
+func TestSeriesKeepToTheirMemory(t *testing.T) {
+	for _, n := range []int{500, 3000, 10_000} {
+		all, now := map[int]series{}, time.Unix(1000, 0)
+		for i := range uint64(1000) {
+			s, before := all[0], now
+			now = now.Add(Interval)
+			s.add(Sample{at: now, Ready: i}, before)
+			keep(all, 0, s, now, short, samplesEach(n))
+			if bytes := n * cap(all[0]) * int(unsafe.Sizeof(s[0])); bytes > 25e6 {
+				t.Fatalf("%d series take %d bytes", n, bytes)
+			}
+		}
+	}
 }
