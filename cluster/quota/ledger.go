@@ -77,8 +77,10 @@ type quota struct {
 
 	// Ledger.mu guards the rest.
 	own      demand
-	measured bool   // own holds stored bytes, which are reported even if 0
-	seen     demand // of the cluster; a rate is averaged over about a second
+	measured bool    // own holds stored bytes, which are reported even if 0
+	seen     demand  // of the cluster; a rate is averaged over about a second
+	parking  float64 // bytes that MayPark has set aside, last at parkedAt
+	parkedAt time.Time
 }
 
 // account holds the quotas of an owner, nil for those that are not set. It is immutable.
@@ -241,13 +243,24 @@ func (l *Ledger) Tick(nodes int, stored, parked map[string]int64) *peerv1.Quotas
 	return m
 }
 
-// MayPark returns an error if parked messages alone fill a vhost's quota. Its other messages do not
-// count here: a full vhost is one reason to park, and not to park may lose messages at their source.
-func (l *Ledger) MayPark(vhost string) error {
+// MayPark returns an error unless a vhost's quota has room for bytes, which it then sets aside until
+// they are measured. 0 stands for messages that their source would drop. Those are refused only if
+// parked messages alone fill the quota.
+func (l *Ledger) MayPark(vhost string, bytes float64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if q := l.quotas[ID{Owner{Name: vhost}, Stored}]; q != nil && q.seen.weight >= float64(q.limit) {
+	q := l.quotas[ID{Owner{Name: vhost}, Stored}]
+	if q == nil {
+		return nil
+	}
+	if time.Since(q.parkedAt) > reportLife {
+		q.parking = 0
+	}
+	if limit := float64(q.limit); q.seen.weight >= max(limit, 1) || bytes > 0 && q.seen.used+q.parking+bytes > limit {
 		return errors.New(q.reason)
+	}
+	if bytes > 0 {
+		q.parking, q.parkedAt = q.parking+bytes, time.Now()
 	}
 	return nil
 }

@@ -127,11 +127,11 @@ func (s *session) subscription(queue string) link.Subscription {
 // newPump opens the downstream end, and then a source: the parking if it has messages, and otherwise
 // what consume returns. The caller must run the pump.
 func (s *session) newPump(ctx context.Context, sub link.Subscription, consume func(context.Context, link.Subscription) (link.Source, error)) (p link.Pump, err error) {
-	p = link.Pump{Mode: s.ackMode, Reporter: s.reporter, Parking: s.parking.For(s.up, s.ackMode), Reopen: s.down.Sink, Budget: s.budget}
+	p = link.Pump{Mode: s.ackMode, Reporter: s.reporter, Parking: s.parking.For(s.up, s.ackMode, sub.Prefetch), Reopen: s.down.Sink, Budget: s.budget}
 	if p.Sink, err = s.down.Sink(ctx); err != nil {
 		return p, err
 	}
-	switch err = link.AwaitRoom(ctx, p.Sink, s.up, sub.Queue, s.reporter); {
+	switch err = link.AwaitRoom(ctx, &p, s.up, sub.Queue, s.reporter); {
 	case err != nil:
 	case s.parking.Occupied():
 		p.Source, err = s.parking.Source(ctx, s.up, sub)

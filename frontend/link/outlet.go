@@ -86,7 +86,7 @@ func (s *pumping) mustPark() bool {
 // goes on as it would without one.
 func (s *pumping) park(work context.Context) bool {
 	k := s.Parking
-	sink, err := k.sink(work)
+	sink, err := k.sink(work, slices.Concat(s.refused.all(), s.inFlight.all(), s.waiting.all()))
 	if err != nil {
 		k.jobs.log.note("a link cannot park messages that are close to their delivery limit", "queue", k.queue, "error", err)
 		s.parkAfter = time.Now().Add(parkRetry)

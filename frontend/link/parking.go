@@ -1,11 +1,13 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -24,10 +26,14 @@ const ParkingVHost = meta.ParkingVHost
 // parkingPoll is the interval at which a link looks whether it has emptied its parking.
 const parkingPoll = 100 * time.Millisecond
 
+// lastReturn is the least delivery limit that the manual allows for a source.
+const lastReturn = 2
+
 // Parking is a quorum queue of this cluster for messages that a link can neither forward nor give
 // back. RabbitMQ counts every return against a quorum queue's delivery limit, whatever its cause,
 // and tells a consumer the count but not the limit. So a link risks one return. If it is in trouble
-// again with such a message, its Pump moves the whole window here.
+// again with such a message, its Pump moves the whole window here. If that does not fit the
+// vhost's quota, it risks a second return first.
 //
 // A link empties its parking before it consumes from its source again. That keeps the order, and
 // bounds the queue by one window. The queue exists only in between. It belongs to the link's vhost,
@@ -35,6 +41,7 @@ const parkingPoll = 100 * time.Millisecond
 type Parking struct {
 	jobs         *Supervisor
 	vhost, queue string
+	prefetch     uint16 // set by For
 }
 
 // Parking returns the parking of a job that has logged in at reached, one of its uris, to read source.
@@ -47,7 +54,7 @@ func (s *Supervisor) Parking(job Key, uris []URI, reached URI, source ...string)
 	}
 	slices.Sort(hosts)
 	origin := fmt.Sprintf("%q%q%q", slices.Compact(hosts), reached.reader(), source)
-	return &Parking{s, job.VHost, UniqueName(job.Kind+" "+job.Name, job.VHost, origin)}
+	return &Parking{jobs: s, vhost: job.VHost, queue: UniqueName(job.Kind+" "+job.Name, job.VHost, origin)}
 }
 
 // UniqueName returns a name for a queue that begins like title, and differs if any argument does.
@@ -60,11 +67,31 @@ func UniqueName(title string, rest ...string) string {
 func (k *Parking) Occupied() bool { return k.jobs.Broker.State().Queue(ParkingVHost, k.queue) != nil }
 
 // For returns the Pump.Parking for a consumer at from. It is nil where a return costs nothing.
-func (k *Parking) For(from Conn, mode AckMode) *Parking {
+func (k *Parking) For(from Conn, mode AckMode, prefetch uint16) *Parking {
 	if from.URI().Local() || mode == NoAck || k.Occupied() {
 		return nil
 	}
-	return k
+	return &Parking{k.jobs, k.vhost, k.queue, cmp.Or(prefetch, math.MaxUint16)}
+}
+
+// need estimates the bytes of a window from its first messages. It is 0 if one of them has had its
+// last return, because the quota must not cost a message.
+func (k *Parking) need(first []Message) (bytes float64) {
+	for i := range first {
+		if first[i].Failures >= lastReturn {
+			return 0
+		}
+		bytes += float64(first[i].size())
+	}
+	return bytes * max(float64(k.prefetch)/float64(len(first)), 1)
+}
+
+// admit is quota.Ledger.MayPark. k may be nil.
+func (k *Parking) admit(bytes float64) error {
+	if k == nil || !k.jobs.Broker.Adopted(upgrade.ParkedQuota) {
+		return nil
+	}
+	return k.jobs.Broker.Quotas().MayPark(k.vhost, bytes)
 }
 
 func (k *Parking) dial(ctx context.Context) (Conn, error) {
@@ -73,9 +100,9 @@ func (k *Parking) dial(ctx context.Context) (Conn, error) {
 }
 
 // sink declares the queue and returns a sink for it.
-func (k *Parking) sink(ctx context.Context) (Sink, error) {
+func (k *Parking) sink(ctx context.Context, window []Message) (Sink, error) {
 	b := k.jobs.Broker
-	if err := b.Quotas().MayPark(k.vhost); err != nil && b.Adopted(upgrade.ParkedQuota) {
+	if err := k.admit(k.need(window)); err != nil {
 		return nil, err
 	}
 	if b.State().VHost(ParkingVHost) == nil {
@@ -193,15 +220,18 @@ func (p *parked) Backlog(ctx context.Context) (int, error) {
 	return here + there, err
 }
 
-// AwaitRoom waits while sink is blocked, before a link consumes queue at another broker. An alarm of
+// AwaitRoom waits while p.Sink is blocked, before a link consumes queue at another broker. An alarm of
 // this node blocks the parking too, and the consumer timeout would take back window after window.
-func AwaitRoom(ctx context.Context, sink Sink, from Conn, queue string, r *Reporter) error {
+// The same goes for a quota that parked messages have filled.
+func AwaitRoom(ctx context.Context, p *Pump, from Conn, queue string, r *Reporter) error {
 	for !from.URI().Local() {
-		why := sink.Blocked()
-		if why == "" {
+		if why := p.Sink.Blocked(); why != "" {
+			r.block(blocksPublishers + why)
+		} else if err := p.Parking.admit(0); err != nil {
+			r.block("other links have parked too much: " + err.Error())
+		} else {
 			break
 		}
-		r.block(blocksPublishers + why)
 		if n, err := backlog(ctx, from, queue); err == nil {
 			r.SetBacklog(int64(n))
 		}

@@ -271,14 +271,15 @@ func (s *shovel) move(ctx context.Context, r *link.Reporter, from, to link.Conn,
 	if single {
 		s.by091, prefetch, pump.Limit, pump.Mode = false, 1, 1, min(pump.Mode, link.OnPublish)
 	}
+	pump.Parking = parking.For(from, pump.Mode, prefetch)
 	if pump.Sink, err = to.Sink(ctx); err == nil {
-		err = link.AwaitRoom(ctx, pump.Sink, from, q.Queue, r)
+		err = link.AwaitRoom(ctx, &pump, from, q.Queue, r)
 	}
 	if err != nil {
 		return s.blame(&s.destination, err)
 	}
 	subscription := link.Subscription{Queue: q.Queue, Tag: s.consumerName, Prefetch: prefetch, NoAck: pump.Mode == link.NoAck, Arguments: s.consumerArguments, Wary: true}
-	if pump.Parking = parking.For(from, pump.Mode); parked {
+	if parked {
 		pump.Source, err = parking.Source(ctx, from, subscription)
 	} else if pump.Source, err = from.Source(ctx, subscription); s.refusesBacklog(err) {
 		return errNoBacklog

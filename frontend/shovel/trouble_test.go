@@ -170,9 +170,18 @@ func TestParkedMessagesBelongToTheirVHost(t *testing.T) {
 		for _, name := range []string{"first", "second"} {
 			far.declare(name, limited(5))
 			far.publish("", name, amqp.Publishing{Body: make([]byte, 5000)})
-			d, _, err := far.ch.Get(name, false)
-			s.must(err)
-			s.must(d.Nack(false, true))
+			fail := func() {
+				d, _, err := far.ch.Get(name, false)
+				s.must(err)
+				s.must(d.Nack(false, true))
+			}
+			fail()
+			parked := len(s.queuesIn(link.ParkingVHost))
+			if shovel(name, "full"); len(s.queuesIn(link.ParkingVHost)) != parked || s.status().Pending != 1-parked {
+				t.Fatalf("the %s link, which can afford a return, has %+v and %v", name, s.status(), s.queuesIn(link.ParkingVHost))
+			}
+			shovel("from", "full")
+			fail()
 			shovel(name, "full")
 			if used := b.Quotas().All()[0].Used; used/5000 != 1 || len(s.queuesIn(link.ParkingVHost)) != 1 {
 				t.Fatalf("after the %s link, %d bytes count in %v; want one parked message", name, used, s.queuesIn(link.ParkingVHost))
@@ -182,8 +191,14 @@ func TestParkedMessagesBelongToTheirVHost(t *testing.T) {
 		if n, err := s.ch.QueuePurge("to", false); n != 1 {
 			t.Fatalf("%d messages were forwarded (%v), want 1", n, err)
 		}
-		shovel("second", "full")
-		_, err := b.PutVHost(t.Context(), meta.VHost{Name: "other"})
+		s.must(b.SetVHostLimits(t.Context(), "/", cluster.Limits{"max-stored-bytes": 1e7}))
+		far.declare("fits", limited(5))
+		far.publish("", "fits", numbered(1)...)
+		d, _, err := far.ch.Get("fits", false)
+		s.must(err)
+		s.must(d.Nack(false, true))
+		shovel("fits", "full")
+		_, err = b.PutVHost(t.Context(), meta.VHost{Name: "other"})
 		s.must(err)
 		for i, vhost := range []string{"other", "/"} {
 			if s.must(b.DeleteVHost(t.Context(), vhost)); len(s.queuesIn(link.ParkingVHost)) != 1-i {
