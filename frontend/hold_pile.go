@@ -28,6 +28,8 @@ type obstacle struct {
 	queue uint64
 	// rest marks the sum of what else the user has waiting: at full queues, and set aside.
 	rest bool
+	// wills marks the sum of the vhost's wills that wait for quotas.
+	wills bool
 }
 
 // pile describes the messages of all connections at one obstacle.

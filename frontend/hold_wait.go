@@ -253,6 +253,7 @@ func (p *Publisher) admitCommit() error {
 // admitOnce waits until k, which is of a directCall, may be published.
 func (h *holder) admitOnce(k *parcel) error {
 	if h.once.exempt {
+		h.admitWill(k)
 		return nil
 	}
 	for {

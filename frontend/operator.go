@@ -116,11 +116,11 @@ func awaitConfirms(ctx context.Context, done <-chan *queue.Batch, sent []*Receip
 // directCall is a call of Server.publish, which has no connection to hold its messages for it.
 type directCall struct {
 	ctx    context.Context
-	exempt bool   // nothing could repeat the messages, so they pass all limits
+	exempt bool   // nothing could repeat the messages, so no limit refuses them
 	err    error  // why no more messages are published
 	failed uint64 // sequence number of the first message that err has kept back, or 0
-	// overdue may be nil; see Conn.PublishWill.
-	overdue func() context.Context
+	// held and overdue may be nil; see Conn.PublishWill.
+	held, overdue func() context.Context
 }
 
 // passOnce waits for the rates, and publishes k either to all its queues or to none.

@@ -11,6 +11,8 @@ const (
 	reserve = 0.1
 	// spaceSlices is the least number of loads that fill the limit, see Tenant.Slice.
 	spaceSlices = 100
+	// leastOverdraft is how many bytes even a small limit may be overdrawn by.
+	leastOverdraft = 64 << 10
 )
 
 // space enforces the limit on a vhost's stored bytes on this node.
@@ -27,7 +29,9 @@ type space struct {
 	// admitted holds the bytes since the last measurement, and those of the period before, which
 	// the reports of other nodes may still lack.
 	admitted [2]float64
-	changed  tasks.Broadcast // closed when waiting loads should try again; nil if none waits
+	// overdrawn is what Tenant.Overdraw has added since the space was last not full.
+	overdrawn float64
+	changed   tasks.Broadcast // closed when waiting loads should try again; nil if none waits
 }
 
 // take admits a load, or returns a channel to wait on. full distinguishes a reached limit from the
@@ -61,10 +65,29 @@ func (s *space) measured(limit, stored, parked float64, nodes, sources int) {
 	}
 	s.limit, s.stored, s.parked, s.nodes, s.sources = limit, stored, parked, float64(nodes), sources
 	s.admitted = [2]float64{0, s.admitted[0]}
+	if stored < limit {
+		s.overdrawn = 0
+	}
 }
 
 func (s *space) wake() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.changed.Wake()
+}
+
+// Overdraw notes bytes that could not wait for the quotas any longer. It returns the reason of a quota
+// that is now overdrawn on this node by more than its reserve, or "".
+func (t Tenant) Overdraw(bytes uint64) (reason string) {
+	for i := range stages {
+		if q := t.stage(i); q != nil && q.space != nil {
+			s := q.space
+			s.mu.Lock()
+			if s.overdrawn += float64(bytes); s.overdrawn > max(s.limit*reserve/max(s.nodes, 1), leastOverdraft) {
+				reason = q.reason
+			}
+			s.mu.Unlock()
+		}
+	}
+	return reason
 }

@@ -30,6 +30,7 @@ const (
 	SharedBodies
 	RecordShares
 	ParkedQuota
+	WillQuota
 	MetadataTail
 	MemoryShares
 	FrozenRestores
@@ -96,6 +97,8 @@ var table = [...]Row{
 		Summary: "A full audit trail or message history drops the records of its largest user or virtual host first."},
 	ParkedQuota: {Name: "parked-quota", Release: meta.Release05, Format: meta.FeatureTenants,
 		Summary: "What a link parks counts for the `max-stored-bytes` of its virtual host, and is deleted with it."},
+	WillQuota: {Name: "will-quota", Release: meta.Release05,
+		Summary: "MQTT wills wait for the quotas of their user and virtual host."},
 	MetadataTail: {Name: "metadata-tail", Release: meta.Release05, Format: meta.FeatureLogTail,
 		Summary: "A declaration, binding or deletion takes one sync on each node instead of two."},
 	MemoryShares: {Name: "memory-shares", Release: meta.Release05,

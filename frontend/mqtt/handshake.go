@@ -49,6 +49,11 @@ func (c *conn) Handshake() error {
 		}
 	}
 	will := c.newWill(&m.Will)
+	if will != nil {
+		if why := c.RefusesWill(old != nil && !c.cleanStart); why != "" {
+			return wiremqtt.Errorf(wiremqtt.QuotaExceeded, "a connection with a will is refused: %s", why)
+		}
+	}
 	claimed, err := c.claim(func(cleanStart bool) {
 		will.succeed(cleanStart)
 		c.End(errTakenOver)

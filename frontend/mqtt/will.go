@@ -25,6 +25,8 @@ const (
 	orphanTimeout = time.Minute
 	// unfitPause separates the attempts of a node that is behind or unfit.
 	unfitPause = time.Second
+	// quotaPause is how long a will that waits for a quota delays the client's next connection.
+	quotaPause = time.Second
 )
 
 var errGivenUp = wiremqtt.Errorf(wiremqtt.ImplementationError, "the cluster has taken this node for dead, and publishes the will")
@@ -130,8 +132,17 @@ func (c *conn) publishWill(stopping <-chan struct{}) bool {
 func (c *conn) routeWill(ctx context.Context, m frontend.Message, stopping <-chan struct{}) error {
 	longer, cancel := context.WithCancel(context.Background()) // a queue without a leader nacks in the end
 	defer cancel()
+	held := false
 	return c.PublishWill(ctx, m, func() context.Context {
-		c.claimed.Release()
+		held = true
+		return c.will.patience(longer, stopping)
+	}, func() context.Context {
+		if held { // the quota has used up the time for the confirm
+			late := time.AfterFunc(willTimeout, c.claimed.Release)
+			context.AfterFunc(longer, func() { late.Stop() })
+		} else {
+			c.claimed.Release()
+		}
 		go func() {
 			select {
 			case <-stopping:
@@ -141,6 +152,22 @@ func (c *conn) routeWill(ctx context.Context, m frontend.Message, stopping <-cha
 		}()
 		return longer
 	})
+}
+
+// patience ends the wait for a quota when the node stops, or soon after the client has returned: the
+// will must precede its new messages.
+func (w *will) patience(ctx context.Context, stopping <-chan struct{}) context.Context {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		select {
+		case <-w.successor:
+			tasks.Sleep(ctx, quotaPause)
+		case <-stopping:
+		case <-ctx.Done():
+		}
+	}()
+	return ctx
 }
 
 // awaitWill waits for the delay of the will. It returns false if the client resumes its session.
@@ -154,6 +181,7 @@ func (c *conn) awaitWill(stopping <-chan struct{}) bool {
 	case <-time.After(delay):
 	case <-stopping:
 	case cleanStart := <-c.will.successor:
+		c.will.succeed(cleanStart) // for patience
 		return cleanStart
 	}
 	return true
