@@ -3,11 +3,13 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strconv"
 	"strings"
 	"sync"
@@ -108,7 +110,27 @@ func (n tenant) crowd(clients int, slow bool, work func(i int, ch *amqp.Channel)
 		line.slow.Store(slow)
 		all.Go(func() { work(i, ch) })
 	}
-	time.Sleep(2 * time.Second) // for the crowd to take what it can
+}
+
+// metric returns the value of a series, or 0.
+func (n tenant) metric(series string) float64 {
+	defer http.DefaultClient.CloseIdleConnections()
+	answer, err := http.Get("http://" + n.web + "/metrics")
+	testmust.Succeed(n.t, err)
+	defer answer.Body.Close()
+	page, err := io.ReadAll(answer.Body)
+	testmust.Succeed(n.t, err)
+	var value float64
+	_, rest, _ := strings.Cut(string(page), "\n"+series+" ")
+	_, _ = fmt.Sscan(rest, &value) // a missing one stays 0
+	return value
+}
+
+// awaitMetric waits until a series shows the pressure of a greed.
+func (n tenant) awaitMetric(series string, least float64) {
+	n.t.Helper()
+	poll := time.Tick(100 * time.Millisecond)
+	testwait.Until(n.t, fmt.Sprint(series, " at ", least), func() bool { <-poll; return n.metric(series) >= least })
 }
 
 // send publishes count messages to each queue, and returns the number of nacks.
@@ -161,21 +183,64 @@ func (n tenant) untilRefused(clients, connections int, take func(*amqp.Connectio
 	testwait.Until(n.t, "a refusal", func() bool { return refused.Load() || strings.Contains(n.log(0), why) })
 }
 
-const greedyBody = 15 * mib
+const greedyLimit, greedyBody, greedyReaders = 256 * mib, 15 * mib, 24
 
-func slowReaders(kind string, queues int, get bool) func(tenant) {
+// reading says whether clients use basic.get, and automatic acknowledgement.
+type reading struct{ get, auto bool }
+
+func (n tenant) readSlowly(queues []string, how reading) {
+	n.crowd(greedyReaders, true, func(i int, ch *amqp.Channel) {
+		if q := queues[i%len(queues)]; how.get {
+			_, _, _ = ch.Get(q, how.auto)
+		} else if ch.Qos(1, 0, false) == nil {
+			_, _ = ch.Consume(q, "", how.auto, false, false, false, amqp.Table{"x-stream-offset": i})
+		}
+	})
+}
+
+func slowReaders(kind string, queues int, how reading) func(tenant) {
 	return func(n tenant) {
-		const readers = 24
 		names := n.queues(queues, amqp.Table{"x-queue-type": kind})
-		fillEvenly(n.t, n.connect(), names, readers/queues, greedyBody)
-		n.crowd(readers, true, func(i int, ch *amqp.Channel) {
-			if get {
-				_, _, _ = ch.Get(names[i%queues], false)
-			} else if ch.Qos(1, 0, false) == nil {
-				_, _ = ch.Consume(names[i%queues], "", false, false, false, false, amqp.Table{"x-stream-offset": i})
+		fillEvenly(n.t, n.connect(), names, greedyReaders/queues, greedyBody)
+		n.readSlowly(names, how)
+		n.awaitMetric("brokerd_output_memory_bytes", greedyLimit/5)
+		n.awaitMetric("brokerd_output_waiting", greedyReaders/2)
+	}
+}
+
+// slowFanOut has slow readers share one body, which leaves room for their vhost's other messages.
+func slowFanOut(n tenant) {
+	queues, ch := n.queues(greedyReaders+1, nil), openChannel(n.t, n.connect())
+	for _, q := range queues[1:] {
+		testmust.Succeed(n.t, ch.QueueBind(q, "", "amq.fanout", false, nil))
+	}
+	n.readSlowly(queues[1:], reading{auto: true})
+	n.awaitMetric("brokerd_consumers", greedyReaders+1)
+	testmust.Succeed(n.t, ch.Publish("amq.fanout", "", false, false, amqp.Publishing{Body: make([]byte, greedyBody/2)}))
+	for _, q := range queues[1:] {
+		testwait.Until(n.t, "the delivery from "+q, func() bool { return depth(n.t, ch, q) == 0 })
+	}
+	got := collect(n.t, ch, queues[0], "", true, nil)
+	fillEvenly(n.t, n.connect(), queues[:1], 1, greedyBody)
+	testwait.Until(n.t, "a large delivery beside them", func() bool { return got.count() == 1 })
+}
+
+func manyBindings(suffix string, args amqp.Table) func(tenant) {
+	return func(n tenant) {
+		var next atomic.Int64
+		q := n.queues(1, nil)[0]
+		n.untilRefused(64, 1, func(conn *amqp.Connection) error {
+			ch, err := conn.Channel()
+			for i := 0; i < 1000 && err == nil; i++ {
+				err = ch.QueueBind(q, fmt.Sprint(next.Add(1), suffix), "amq.topic", false, args)
 			}
+			return err
 		})
 	}
+}
+
+func traced(i int) amqp.Publishing {
+	return amqp.Publishing{Headers: amqp.Table{"traceparent": fmt.Sprintf("00-%032x-%016x-01", i+1, 1)}}
 }
 
 // greed has a way to ask for more of each resource than the node has.
@@ -185,14 +250,17 @@ var greed = map[string]func(tenant){
 		body := make([]byte, 10_000)
 		n.send(n.queues(800, nil), 45, func(int) amqp.Publishing { return amqp.Publishing{Body: body} })
 	},
-	"slow consumers":           slowReaders("classic", 1, false),
-	"slow consumers of many":   slowReaders("quorum", 24, false),
-	"slow readers of a stream": slowReaders("stream", 1, false),
-	"slow gets":                slowReaders("classic", 1, true),
+	"slow consumers":           slowReaders("classic", 1, reading{}),
+	"slow consumers of many":   slowReaders("quorum", 24, reading{}),
+	"slow readers of a stream": slowReaders("stream", 1, reading{}),
+	"slow gets":                slowReaders("classic", 1, reading{get: true}),
+	"slow automatic gets":      slowReaders("classic", 24, reading{get: true, auto: true}),
+	"slow automatic consumers": slowReaders("classic", 1, reading{auto: true}),
+	"slow readers of one body": slowFanOut,
 	"slow uploads": func(n tenant) {
 		q, body := n.queues(1, nil)[0], make([]byte, greedyBody)
 		n.crowd(24, true, func(_ int, ch *amqp.Channel) { _ = ch.Publish("", q, false, false, amqp.Publishing{Body: body}) })
-		time.Sleep(2 * time.Second) // their first frames
+		n.awaitMetric("brokerd_input_waiting", 12)
 	},
 	"transactions": func(n tenant) {
 		q, body := n.queues(1, nil)[0], make([]byte, 100*kib)
@@ -201,6 +269,7 @@ var greed = map[string]func(tenant){
 				err = ch.Publish("", q, false, false, amqp.Publishing{Body: body})
 			}
 		})
+		n.awaitMetric("brokerd_input_waiting", 10)
 	},
 	"held messages": func(n tenant) {
 		q, body := n.queues(1, amqp.Table{"x-max-length": 1, "x-overflow": "block-publish"})[0], make([]byte, mib)
@@ -208,13 +277,16 @@ var greed = map[string]func(tenant){
 			for ch.Publish("", q, false, false, amqp.Publishing{Body: body}) == nil {
 			}
 		})
+		n.awaitMetric("brokerd_held_bytes", greedyLimit/16)
 	},
 	"deduplication keys": func(n tenant) {
 		queues := n.queues(13, amqp.Table{"x-queue-type": "quorum", "x-max-length": 1,
 			"x-message-deduplication": true, "x-deduplication-header": "message_id", "x-cache-ttl": 3_600_000})
-		if n.send(queues, 100_000, func(i int) amqp.Publishing { return amqp.Publishing{MessageId: strconv.Itoa(i)} }) == 0 {
-			n.t.Error("no key is refused")
-		}
+		n.crowd(len(queues), false, func(q int, ch *amqp.Channel) {
+			for i := 0; i < 100_000 && ch.Publish("", queues[q], false, false, amqp.Publishing{MessageId: strconv.Itoa(i)}) == nil; i++ {
+			}
+		})
+		testwait.Within(n.t, 10*patience, "a wait for keys", func() bool { return strings.Contains(n.log(0), "memory for deduplication keys") })
 	},
 	"blocked groups": func(n tenant) {
 		queues := n.queues(12, amqp.Table{"x-group-by": "correlation-id"})
@@ -224,6 +296,7 @@ var greed = map[string]func(tenant){
 				}
 			}
 		})
+		n.awaitMetric("brokerd_consumers", float64(len(queues)+1))
 		n.send(queues, 110_000, func(i int) amqp.Publishing { return amqp.Publishing{CorrelationId: strconv.Itoa(i / 2)} })
 	},
 	"connections": func(n tenant) {
@@ -256,6 +329,14 @@ var greed = map[string]func(tenant){
 			return err
 		})
 	},
+	"bindings":               manyBindings("", amqp.Table{"text": strings.Repeat("x", 2000)}),
+	"bindings of many words": manyBindings(strings.Repeat(".w", 120), nil),
+	"spans": func(n tenant) {
+		queues := n.queues(1, nil)
+		n.send(queues, 30_000, traced)
+		collect(n.t, openChannel(n.t, n.connect()), queues[0], "", false, nil)
+		n.awaitMetric(`brokerd_records_dropped_total{recorder="spans"}`, 20_000)
+	},
 	"history": func(n tenant) {
 		n.send(declareMany(n.t, n.connect(), "recorded", 1, nil), 150_000, func(i int) amqp.Publishing {
 			return amqp.Publishing{MessageId: fmt.Sprintf("%0100d", i)}
@@ -273,13 +354,21 @@ func TestGreedyTenants(t *testing.T) {
 	if *race {
 		t.Skip("the race detector takes memory and time")
 	}
-	const limit, promptly = 256 * mib, 2 * time.Second
+	const limit, promptly = greedyLimit, 2 * time.Second
+	t.Run("on another node", greedOnAnotherNode)
 	for title, take := range greed {
 		t.Run(title, func(t *testing.T) {
 			operator := tenant{newBroker(t, "--memory-limit", fmt.Sprint(limit)), "guest", testnet.FreeAddress(t)}
 			operator.set("http.listen", operator.web)
 			operator.set("history.max_bytes", "4MiB")
 			operator.set("audit.max_bytes", "2MiB")
+			var spanned atomic.Bool
+			collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				spans, _ := io.ReadAll(r.Body)
+				spanned.CompareAndSwap(false, bytes.Contains(spans, []byte("deliver traced0")))
+			}))
+			defer collector.Close()
+			operator.proc.Env = append(operator.proc.Env, "OTEL_EXPORTER_OTLP_ENDPOINT="+collector.URL, "OTEL_BSP_SCHEDULE_DELAY=50")
 			operator.start()
 			operator.awaitReady()
 			defer watchMemory(operator.broker, limit)(title)
@@ -303,6 +392,9 @@ func TestGreedyTenants(t *testing.T) {
 			}
 			roundTrip("first")
 			testwait.Until(t, "the records", recorded)
+			modest.send(declareMany(t, modest.connect(), "traced", 1, nil), 1, traced)
+			unsettled, _, err := openChannel(t, modest.connect()).Get("traced0", false)
+			testmust.Succeed(t, err)
 
 			take(operator.create("greedy"))
 
@@ -312,6 +404,45 @@ func TestGreedyTenants(t *testing.T) {
 				t.Errorf("the modest tenant waits for more than %v", promptly)
 			}
 			testwait.Until(t, "the records after the greed", recorded)
+			testmust.Succeed(t, unsettled.Ack(false))
+			testwait.Until(t, "the span that was open during the greed", spanned.Load)
+		})
+	}
+}
+
+// greedOnAnotherNode has slow readers whose messages cannot go back to the leader.
+func greedOnAnotherNode(t *testing.T) {
+	for kind, how := range map[string]reading{"classic": {auto: true}, "stream": {}} {
+		t.Run(kind, func(t *testing.T) {
+			g := newGroup(t, 2, withPatience)
+			var at []tenant
+			for i, m := range g.nodes {
+				at = append(at, tenant{m.broker, "guest", testnet.FreeAddress(t)})
+				m.set("http.listen", at[i].web)
+				m.set("memory.limit", fmt.Sprint(greedyLimit))
+				m.set("cluster.node_timeout", patience.String())
+			}
+			g.start()
+			for _, n := range at {
+				n.awaitReady()
+				defer watchMemory(n.broker, greedyLimit)(kind)
+			}
+			far := func(n tenant) tenant { return tenant{at[1].broker, n.name, at[1].web} }
+			greedy, modest := at[0].create("greedy"), at[0].create("modest")
+			args := amqp.Table{"x-queue-type": kind}
+			if kind == "stream" {
+				args["x-initial-cluster-size"] = 1
+			}
+			queues := greedy.queues(1, args)
+			fillEvenly(t, greedy.connect(), queues, greedyReaders, greedyBody)
+			far(greedy).readSlowly(queues, how)
+			at[1].awaitMetric("brokerd_output_memory_bytes", greedyBody)
+			at[0].awaitMetric("brokerd_output_waiting", greedyReaders/2)
+
+			queues = modest.queues(1, nil)
+			got := collect(t, openChannel(t, far(modest).connect()), queues[0], "", true, nil)
+			fillEvenly(t, far(modest).connect(), queues, 3, 3*mib)
+			testwait.Until(t, "the modest tenant's deliveries", func() bool { return got.count() == 3 })
 		})
 	}
 }
