@@ -15,6 +15,10 @@ const (
 	OriginState    = 1 << 63 // what a queue has got from the sender that the other bits identify
 	PublisherState = 1 << 62 // with OriginState: that sender is a node, not a queue
 
+	// BooksState counts what has entered and left a queue. It is the name of a note that no message
+	// can have, so it travels as notes do.
+	BooksState = 2*NoteState - 1
+
 	DeliveredState = ReservedState - 1 // which messages may have been delivered
 	ReservedState  = ^uint64(0)        // not the engine's: the identity of a copied log, or a seal
 )

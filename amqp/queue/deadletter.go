@@ -287,6 +287,7 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 		dl.sendOff(r)
 	}
 	if !q.set.DeadLetters || q.opts.DeadLetter == nil { // the exchange was removed meanwhile
+		q.bookStranded(runs...)
 		dl.deadLettered(runs)
 		return
 	}

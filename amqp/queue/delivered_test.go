@@ -179,7 +179,7 @@ func TestOnlyWhatClientsHadIsRedelivered(t *testing.T) {
 			j.q.call(func() { // as if it had expired
 				l := j.q.backlog.subqueues[0]
 				l.withdraw(l.tail, l.tail.count-1, l.tail.count-1)
-				j.q.settleIn(l.tail, l.tail.count-1, l.tail.count-1)
+				j.q.consumeIn(l.tail, l.tail.count-1, l.tail.count-1)
 			})
 			j.log.flush(j.q)
 		},

@@ -21,6 +21,8 @@
 //   - gone: it was acknowledged, purged or discarded. "Discarded" covers rejected, expired, and
 //     dropped because of a limit.
 //
+// [Books] count the messages that came, and how each has gone.
+//
 // Messages expire wherever they are in the queue, not only at the head. A limit that refuses
 // messages is checked when they arrive. A limit that drops the oldest ones is checked after the
 // consumers were served. A queue that has far more ready messages than its consumers can accept

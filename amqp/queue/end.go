@@ -113,6 +113,7 @@ func (q *Queue) Drop() {
 		q.dismissClients(stateGone, func(*Consumer) bool { return true })
 		q.deadLetters.sendRest()
 		q.observeDeleted()
+		q.bookDeleted()
 		q.log.answerAll(nil) // a deleted queue confirms them (docs/behaviour.md 10.4)
 		if q.opts.Replicated {
 			q.log.deleteSpilled(q.pager.spilled())
@@ -163,6 +164,7 @@ func (q *Queue) forgetMessages() {
 	for i := range q.pager.held {
 		q.pager.held[i].done(nil)
 	}
+	q.books.close()
 	q.releaseShares()
 	q.pager.held, q.groups = nil, nil
 	q.pager.account(-q.pager.resident)
@@ -215,6 +217,7 @@ func (q *Queue) stop(retire bool) {
 		q.log.writeAgain()
 		q.log.deleteAgain()
 		q.log.flushDeletes()
+		q.storeBooks()
 		if op := q.mark.last(); op != nil {
 			q.opts.Log.Submit(op)
 		}
@@ -240,6 +243,7 @@ func (q *Queue) FlushGone() {
 		if !q.ended() && q.opts.Durable {
 			q.log.flushAcked()
 			q.log.flushDeletes()
+			q.storeBooks()
 		}
 	})
 }

@@ -110,6 +110,7 @@ func (q *Queue) purgeThen(stored func(error)) (n int, err error) {
 			stored(nil)
 			return
 		}
+		q.storeBooks()
 		q.log.commit(stored)
 	})
 	return n, err

@@ -433,6 +433,7 @@ func (tr *transfer) describe() *MovedQueue {
 		m.Senders = q.sequences.senders()
 	}
 	q.describeNotes(m.Sequences)
+	q.describeBooks(m.Sequences)
 	switch {
 	case q.deduplicator != nil:
 		m.Keys = q.deduplicator.window.Keys()

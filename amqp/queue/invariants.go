@@ -39,6 +39,7 @@ func (q *Queue) checkInvariants() {
 	held := sums.live - ready - sums.delayed
 	q.assert(0 <= held && held <= q.backlog.unackedN || q.oversettled,
 		"a live message is ready, delayed or unacknowledged")
+	q.assert(q.ended() || q.opts.Delays || q.books.balance() == uint64(sums.live), "the books balance")
 	q.assert(q.parked == nil || q.state.paused() || q.set.Frozen, "only a paused or frozen queue parks items")
 	q.assert(!q.ended() || sums == blockSums{}, "an ended engine holds no messages")
 

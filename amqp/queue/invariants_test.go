@@ -29,6 +29,7 @@ func TestBrokenInvariantsPanic(t *testing.T) {
 		"deadLetters.count":  func(l *subqueue) { l.q.deadLetters.count++ },
 		"pager.resident":     func(l *subqueue) { l.tail.forget() },
 		"a live message":     func(l *subqueue) { l.count(-1) },
+		"the books balance":  func(l *subqueue) { l.q.books.In++ },
 		"only a paused":      func(l *subqueue) { l.q.parked = &item{} },
 		"an ended engine":    func(l *subqueue) { l.q.state = stateGone },
 		"a consumer knows":   func(l *subqueue) { l.q.consumers.list[0].place++ },

@@ -171,6 +171,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 		}
 		letters = append(letters, DeadLetter{slices.Clone(raw), b.Tail})
 	}
+	q.bookRefused(p, len(letters), forwards || barred)
 	forward := forwards && refused > 0
 	if kept.Block.Count > 0 {
 		if !forward { // Source would also remove the refused ones

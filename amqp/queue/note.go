@@ -133,6 +133,10 @@ func (q *Queue) deleteNotes(list []block.Desc) {
 func (q *Queue) recoverNotes(states []block.State) {
 	var stale []block.Desc
 	for _, s := range states {
+		if s.Desc.Base == block.BooksState {
+			q.books.load(s.Value)
+			continue
+		}
 		if !isNote(s.Desc.Base) {
 			continue
 		}

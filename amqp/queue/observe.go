@@ -90,6 +90,7 @@ func (q *Queue) observeDeleted() {
 
 // purgeRun removes the records [lo, hi] of b for a purge.
 func (q *Queue) purgeRun(b *memBlock, lo, hi uint32) {
+	q.book(ExitPurged, run{b, lo, hi})
 	q.observeLive(FatePurged, b.offsets(lo, hi))
 	q.settleIn(b, lo, hi)
 }

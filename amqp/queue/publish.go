@@ -169,6 +169,7 @@ func (q *Queue) append(l *subqueue, p *Publication) {
 	}
 	l.count(n)
 	q.totals[msgstat.Published] += uint64(n)
+	q.bookArrived(n, persistent)
 	if q.backlog.countBytes {
 		q.backlog.readyBytes += bodies
 	}

@@ -210,6 +210,7 @@ func (q *Queue) afterBatch() {
 	q.pager.endRound()
 	q.log.flushReturnedSoon()
 	q.log.flushDeletes()
+	q.storeBooksSoon()
 	q.pager.releaseHeld()
 	q.counters.publish(q)
 	if q.consumers.demand != nil {

@@ -404,6 +404,7 @@ func (l *subqueue) restoreHistory(r Range, past SavedRun) {
 	l.eachLive(r, func(b *memBlock, lo, hi uint32) {
 		if past.Reason != 0 && q.set.DeadLetters {
 			l.unready(b, lo, int(hi-lo+1))
+			q.book(ExitDeadLettered, run{b, lo, hi})
 			q.deadLetters.mark(run{b, lo, hi})
 			q.deadLetters.adopt(b, death{lo, hi, past.Reason, past.Order})
 			q.log.markDirty(b)

@@ -166,6 +166,7 @@ func (dl *deadLetters) keepRefused(letter DeadLetter, batch *Batch) run {
 	i := uint32(first - b.base)
 	l.unready(b, i, 1)
 	r := run{b, i, i}
+	q.book(ExitDeadLettered, r)
 	dl.markDeadLettering(r, deadletter.MaxLen)
 	return r
 }

@@ -26,7 +26,7 @@ func (q *Queue) settle(s *Settlement) {
 		n += k
 		switch s.Outcome {
 		case Ack:
-			q.backlog.of(r.First).eachBlock(r, q.settleIn)
+			q.backlog.of(r.First).eachBlock(r, q.consumeIn)
 		case Drop:
 			q.deadLetters.drop(r, deadletter.Rejected)
 		case Requeue, Release, Cut, Abandon:

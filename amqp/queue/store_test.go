@@ -91,7 +91,7 @@ func TestOnStore(t *testing.T) {
 			if n, err := q.Purge(); n != ready || err != nil {
 				t.Fatalf("purged %d, %v; want %d", n, err, ready)
 			}
-			q.call(func() { q.backlog.subqueues[0].eachBlock(Range{0, q.backlog.subqueues[0].next - 1}, q.settleIn) }) // what is out
+			q.call(func() { q.backlog.subqueues[0].eachBlock(Range{0, q.backlog.subqueues[0].next - 1}, q.consumeIn) }) // what is out
 			want = nil
 		}
 		q.Stop()

@@ -154,7 +154,7 @@ func (dl *deadLetters) reroute() {
 
 // arrived notes that a target has accepted the records [lo, hi] of b.
 func (dl *deadLetters) arrived(b *memBlock, lo, hi uint32) {
-	if len(b.owed) > 0 && dl.q.set.AtLeastOnce {
+	if len(b.owed) > 0 {
 		b.taken.setRange(lo, hi, b.count)
 	}
 	dl.safe(b, lo, hi)
@@ -216,6 +216,7 @@ func (dl *deadLetters) targetGone(s *sender, sent []letterRange) {
 	for _, r := range list {
 		dl.q.backlog.of(r.First).eachBlock(r.Range, func(b *memBlock, lo, hi uint32) {
 			if !dl.q.set.AtLeastOnce {
+				dl.q.bookStranded(run{b, lo, hi})
 				dl.safe(b, lo, hi)
 				return
 			}
@@ -265,6 +266,7 @@ func (dl *deadLetters) purge() int {
 			s.restart(nil)
 		}
 	}
+	dl.q.rebook(ExitPurged, uint64(before-dl.count), nil)
 	return before - dl.count
 }
 
