@@ -3,6 +3,8 @@ package config
 import (
 	"fmt"
 	"strings"
+
+	"github.com/brokerd/brokerd/internal/spelling"
 )
 
 // Error is one problem of a configuration.
@@ -92,7 +94,7 @@ func Nearest(s string, candidates []string) string {
 	best, bestDistance := "", max(len(s)/4, 2)+1
 	for _, candidate := range candidates {
 		c := strings.ToLower(candidate)
-		d := distance(s, c)
+		d := spelling.Distance(s, c)
 		if plain(s) == plain(c) || strings.HasSuffix(c, "."+s) {
 			d = 0
 		}
@@ -105,27 +107,3 @@ func Nearest(s string, candidates []string) string {
 }
 
 func plain(s string) string { return strings.NewReplacer(".", "", "_", "", "-", "").Replace(s) }
-
-// distance counts the insertions, deletions, replacements and swaps of bytes that turn a into b.
-func distance(a, b string) int {
-	before, row := make([]int, len(b)+1), make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		next := make([]int, len(b)+1)
-		next[0] = i
-		for j := 1; j <= len(b); j++ {
-			cost := 1
-			if a[i-1] == b[j-1] {
-				cost = 0
-			}
-			next[j] = min(row[j]+1, next[j-1]+1, row[j-1]+cost)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				next[j] = min(next[j], before[j-2]+1)
-			}
-		}
-		before, row = row, next
-	}
-	return row[len(b)]
-}
