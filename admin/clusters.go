@@ -163,7 +163,7 @@ func (svc *clusterService) RemoveNode(ctx context.Context, r *adminv1.RemoveNode
 	if err := svc.broker.Cluster().RemoveNode(actor(ctx), n.Name, r.GetForce()); err != nil {
 		return nil, toStatus(err)
 	}
-	return &adminv1.RemoveNodeResponse{QueuesLost: uint64(lost), Lost: losses(s, svc.broker.State(), n.Name)}, nil
+	return &adminv1.RemoveNodeResponse{QueuesLost: uint64(lost), Lost: lostWithNode(s, svc.broker.State(), n.Name)}, nil
 }
 
 // TransferLeader runs on the metadata leader.

@@ -35,8 +35,8 @@ func (svc *exchangeService) ConvertExchange(ctx context.Context, r *adminv1.Conv
 // maxLosses bounds RemoveNodeResponse.Lost.
 const maxLosses = 1000
 
-// losses returns what was lost with a node, given the states before and after its removal.
-func losses(before, after *meta.State, node string) (list []*adminv1.Loss) {
+// lostWithNode returns what was lost with a node, given the states before and after its removal.
+func lostWithNode(before, after *meta.State, node string) (list []*adminv1.Loss) {
 	add := func(vhost, name, what string) {
 		if len(list) < maxLosses {
 			list = append(list, &adminv1.Loss{Vhost: text(vhost), Name: text(name), What: what})

@@ -36,6 +36,7 @@ type diagnosticService struct {
 	logs           *Logs // may be nil
 	migrations     *migrate.Service
 	links          *linkService
+	loss           *lossService
 	node           *nodeService
 	consumers      *consumerService
 	collectCluster func(*collection) // the listings of a support archive
@@ -57,6 +58,7 @@ func (svc *diagnosticService) Diagnose(ctx context.Context, r *adminv1.DiagnoseR
 		Queues: svc.lister.ledQueues, Migration: svc.migrations.Live, Links: svc.links.linkStatuses, Link: svc.links.linkOf,
 		StreamStats: func(q *meta.Queue, details bool) *adminv1.StreamStats { return streamStats(svc.broker, q, details) },
 		Consumers:   svc.consumerFinder(ctx),
+		Losses:      func(localOnly bool) []*adminv1.LostMessages { return svc.loss.recent(ctx, localOnly) },
 		Nodes:       func() []*adminv1.Node { return nodesOf(svc.broker) },
 		Clocks:      func() []doctor.ClockReading { return svc.readClocks(ctx) },
 		Setting:     func(key string) map[string]string { return svc.readSetting(ctx, key) },

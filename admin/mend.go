@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/history"
+	"github.com/brokerd/brokerd/cluster/records/losses"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -127,6 +128,8 @@ func (svc *queueService) DeleteMessage(ctx context.Context, r *adminv1.DeleteMes
 		return h.leader.DeleteMessage(svc.peers.forPeer(ctx), r)
 	}
 	return &adminv1.DeleteMessageResponse{}, h.with(r.GetRef(), func(m *queue.Peeked) error {
+		by := operator(ctx)
+		svc.broker.Losses().Blame(h.def, queue.ExitRemoved, losses.Client{User: by.User, Address: by.Connection})
 		return svc.mended(ctx, h, m, history.Removed, "deleted", h.engine.Remove(m.Offset))
 	})
 }

@@ -134,6 +134,9 @@ var rules = map[string]rule{
 	prefix + "LinkService/ListLinks":   {tag: monitoring},
 	prefix + "LinkService/RestartLink": {tag: monitoring, free: administrator, change: true},
 
+	prefix + "LossService/ListLosses": {tag: management, free: monitoring},
+	prefix + "LossService/GetBooks":   {tag: management, free: monitoring},
+
 	prefix + "LimitService/ListVHostLimits":  {tag: management, free: monitoring},
 	prefix + "LimitService/SetVHostLimits":   {tag: administrator, change: true},
 	prefix + "LimitService/ClearVHostLimits": {tag: administrator, change: true},

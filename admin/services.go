@@ -26,6 +26,7 @@ type services struct {
 	exchange   exchangeService
 	limit      limitService
 	link       linkService
+	loss       lossService
 	member     memberService
 	message    messageService
 	migration  migrationService
@@ -59,10 +60,12 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	s.consumer = consumerService{broker: o.Broker, amqp: o.AMQP, peers: others}
 	s.definition = definitionService{broker: o.Broker, log: o.Logger, previews: &s.preview}
 	s.diagnostic = diagnosticService{broker: o.Broker, amqp: o.AMQP, host: o.Host, started: sm.started, meter: sm.meter, peers: others,
-		sampler: sm, lister: lister, logs: o.Logs, migrations: migrations, links: &s.link, node: &s.node, consumers: &s.consumer, collectCluster: s.collectCluster}
+		sampler: sm, lister: lister, logs: o.Logs, migrations: migrations, links: &s.link, node: &s.node, consumers: &s.consumer, loss: &s.loss,
+		collectCluster: s.collectCluster}
 	s.exchange = exchangeService{broker: o.Broker, meter: sm.meter, peers: others}
 	s.limit = limitService{broker: o.Broker}
 	s.link = linkService{broker: o.Broker, started: sm.started, peers: others, supervisor: o.Links}
+	s.loss = lossService{broker: o.Broker, peers: others}
 	s.member = memberService{broker: o.Broker, peers: others}
 	s.message = messageService{broker: o.Broker, amqp: o.AMQP, peers: others}
 	s.migration = migrationService{broker: o.Broker, peers: others, migrations: migrations}
@@ -97,6 +100,7 @@ func (s *services) register(r grpc.ServiceRegistrar) {
 	adminv1.RegisterExchangeServiceServer(r, &s.exchange)
 	adminv1.RegisterLimitServiceServer(r, &s.limit)
 	adminv1.RegisterLinkServiceServer(r, &s.link)
+	adminv1.RegisterLossServiceServer(r, &s.loss)
 	adminv1.RegisterMemberServiceServer(r, &s.member)
 	adminv1.RegisterMessageServiceServer(r, &s.message)
 	adminv1.RegisterMigrationServiceServer(r, &s.migration)

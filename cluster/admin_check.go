@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/internal/redact"
 )
 
@@ -79,6 +80,11 @@ func CheckParameter(ctx context.Context, p *meta.Parameter) error {
 	}
 	if !json.Valid(p.Value) {
 		return argumentError("parameter", "value", redact.Passwords(string(p.Value)), "JSON")
+	}
+	if p.Component == losses.IntentComponent {
+		if _, err := losses.ParseIntent(p.Value); err != nil {
+			return argumentError("parameter", "value", redact.Passwords(string(p.Value)), err.Error())
+		}
 	}
 	if p.Component != VHostLimitsComponent {
 		return nil

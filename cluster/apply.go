@@ -124,6 +124,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 
 func (b *Broker) applyQueue(q *meta.Queue, deleted bool) {
 	if deleted {
+		b.losses.Deleted(q)
 		if b.leaders.Drop(q) && q.Type != meta.TypeStore && !q.HoldsRecords() {
 			b.stats.deleted.Add(1)
 		}

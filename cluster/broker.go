@@ -29,6 +29,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/cluster/records/history"
+	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/cluster/upgrade"
@@ -167,6 +168,7 @@ type Broker struct {
 	records  *records.Store
 	history  *history.Recorder
 	audit    *audit.Trail
+	losses   *losses.Ledger
 	sender   *republish.Sender
 	hub      *pubsub.Hub
 	mqtt     *mqttstore.Client
@@ -256,7 +258,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.usage, b.replyRun = newUsage(b.cluster), rand.Uint64()
 	b.leaders = leadership.New(leadership.Options{
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardDeadLetters,
-		Host: o.Host, CallTimeout: o.CallTimeout, CommitTimeout: o.CommitTimeout, Logger: o.Logger, MaxAge: b.maxAge,
+		Host: o.Host, CallTimeout: o.CallTimeout, CommitTimeout: o.CommitTimeout, Logger: o.Logger, MaxAge: b.maxAge, OnLoss: b.unreachable,
 		Budget: o.Budget, FixedPublishTimeout: o.FixedPublishTimeout, ReturnTimeout: o.SilenceTimeout + membership.ReturnTime,
 		NoMoves: o.Rejoining, Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, Groups: o.Groups, Machine: o.Machine,
 	})
@@ -265,6 +267,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.deleter = deleter{finder: &b.finder, tasks: b.tasks, log: b.log}
 	b.events = b.newEvents()
 	b.openRecords()
+	b.openLosses()
 	b.hub = b.newHub()
 	b.openExchangeFeatures()
 	if o.Network != nil {
@@ -293,6 +296,7 @@ func (b *Broker) open(ctx context.Context) error {
 	b.startHub(ctx)
 	b.start()
 	b.audit.Resume()
+	b.losses.Resume()
 	b.cluster.Watch()
 	if b.opts.Network != nil {
 		b.tasks.Spawn(func() { b.usage.reportChanges(b.tasks.Leaving()) })
@@ -384,6 +388,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	b.running = false
 	b.mu.Unlock()
 	b.leaders.Stop()
+	b.saveLosses()
 	b.hub.Close(others) // after the last dead letter
 	return b.cluster.Close(ctx, others)
 }

@@ -140,6 +140,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	if w := b.opts.Machine.Witness; w != nil {
 		o.Observer = witnessed{w, q, o.Observer}
 	}
+	b.keepBooks(e, &o)
 	e.queue = queue.New(o)
 	if convertible(q) {
 		b.types.led(q.ID)

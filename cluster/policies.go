@@ -199,12 +199,13 @@ func (p *policies) settingsOf(q *meta.Queue) (*policy.Settings, *[2]string) {
 		p.log.Debug("a policy key has no effect on a queue", "vhost", q.VHost, "queue", q.Name, "policy", s.Policy, "key", s.Key,
 			"reason", s.Why)
 	}
-	set, _ := policy.QueueSettings(args, effective)
+	set, origins := policy.QueueSettings(args, effective)
 	set.RequeueToBack, set.Paused = p.requeueToBack, q.Paused
 	p.rules.Adapt(&set, q)
 	if effective.Policy == "" && effective.OperatorPolicy == "" {
 		return p.shared(set), nil // the common case needs no memory for names
 	}
+	set.Origins = origins
 	return p.shared(set), &[2]string{effective.Policy, effective.OperatorPolicy}
 }
 

@@ -256,6 +256,9 @@ func (a *Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int,
 		remove = a.broker.deleter.deleteNow
 	}
 	messages, err = remove(audit.WithActor(a.broker.tasks.Context(), a.actor()), a.user.Name, q, h, ifUnused, ifEmpty)
+	if messages > 0 {
+		a.broker.blame(q, queue.ExitDeleted, a.actor())
+	}
 	return messages, a.broker.finder.queueError(err, r)
 }
 
@@ -271,6 +274,9 @@ func (a *Access) PurgeQueue(name string) (messages int, err error) {
 	}
 	if messages, err = h.Purge(); err == nil || messages > 0 {
 		a.auditPurge(CleanName(name), messages)
+	}
+	if messages > 0 {
+		a.broker.blame(a.State().QueueByID(h.ID()), queue.ExitPurged, a.actor())
 	}
 	return messages, a.QueueError(err, CleanName(name))
 }

@@ -86,7 +86,8 @@ func (b *Broker) finishRecords(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(b.tasks.Staying(), limit)
 	defer cancel()
-	slices.Concat(b.audit.Writers, b.history.Writers).Finish(ctx)
+	b.losses.StoreAll()
+	slices.Concat(b.audit.Writers, b.history.Writers, b.losses.Writers).Finish(ctx)
 }
 
 // roomForRecords implements records.Options.Room.

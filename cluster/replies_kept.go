@@ -16,6 +16,7 @@ const (
 	// at once.
 	maxKeptReplies = 8 << 20
 	replyOverhead  = 512 // bytes
+	maxDoubts      = 1 << 18
 	// replyPoll is the delay of a receipt, and how often kept replies check on their node.
 	replyPoll = 50 * time.Millisecond
 	// relinkTime is how long replies outlast a link to a node that is not awaited.
@@ -31,9 +32,9 @@ type replyLine struct {
 	kept    []*peerv1.DirectReply // numbered up to last
 	bytes   int
 	last    uint64
-	sent    uint64 // the last number that the current link has taken
-	settled uint64 // all up to here have arrived, or are counted as dropped
-	watched bool   // watch runs
+	sent    uint64   // the last number that the current link has taken
+	doubts  [][]byte // the vhosts of the last forgotten replies, which lack a receipt
+	watched bool     // watch runs
 
 	run, seen uint64 // the last reply from the node
 	owed      bool   // a receipt is scheduled
@@ -66,7 +67,7 @@ func (l *replyLine) send(r *peerv1.DirectReply) {
 	for l.flush(); l.bytes > maxKeptReplies; {
 		l.forget(l.forgotten() + 1)
 	}
-	if l.sent < l.forgotten() {
+	if l.sent < l.forgotten() || len(l.doubts) > maxDoubts {
 		l.writeOff()
 	}
 	l.watched = l.watched || l.b.tasks.Spawn(l.watch)
@@ -82,7 +83,7 @@ func (l *replyLine) flush() {
 // forget releases the replies up to a number. mu is held.
 func (l *replyLine) forget(number uint64) {
 	for len(l.kept) > 0 && l.kept[0].Number <= number {
-		l.bytes -= replySize(l.kept[0])
+		l.bytes, l.doubts = l.bytes-replySize(l.kept[0]), append(l.doubts, l.kept[0].Vhost)
 		l.kept[0], l.kept = nil, l.kept[1:]
 	}
 }
@@ -90,10 +91,10 @@ func (l *replyLine) forget(number uint64) {
 // writeOff counts the forgotten replies without a receipt as dropped, and marks all kept ones as
 // unsent. mu is held.
 func (l *replyLine) writeOff() {
-	if l.sent = l.forgotten(); l.settled < l.sent {
-		l.b.leaders.NoteDropped(int(l.sent - l.settled))
-		l.settled = l.sent
+	for _, vhost := range l.doubts {
+		l.b.dropReply(vhost)
 	}
+	l.sent, l.doubts = l.forgotten(), nil
 }
 
 // watch sends the kept replies, or drops them if their node is given up.
@@ -130,7 +131,7 @@ func (l *replyLine) arrived(r *peerv1.ReplyReceipt) {
 	defer l.mu.Unlock()
 	if n := r.GetNumber(); r.GetRun() == l.b.replyRun && n <= l.last {
 		l.forget(n)
-		l.settled, l.sent = max(l.settled, n), max(l.sent, n)
+		l.doubts, l.sent = l.doubts[max(len(l.doubts)-int(l.forgotten()-n), 0):], max(l.sent, n)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/pubsub"
+	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
@@ -26,6 +27,7 @@ type Stats struct {
 	// Subscribers are the clean MQTT sessions.
 	Subscribers pubsub.Stats
 	Losses      leadership.Losses
+	Lost        map[losses.Total]uint64 // see losses.Ledger.Totals
 }
 
 // stats holds the counters behind Stats.
@@ -39,6 +41,7 @@ func (b *Broker) Stats() Stats {
 	f.DeadLettered, f.QuorumDeadLettered, f.AtLeastOnce = b.sender.DeadLetterCounts()
 	f.ClassicDiscards, f.QuorumDiscards = b.sender.Discards(false), b.sender.Discards(true)
 	f.Subscribers, f.Losses = b.hub.Stats(), b.leaders.Losses()
+	f.Lost = b.losses.Totals()
 	return f
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/records/losses"
 )
 
 // Some parameters and policy keys have an effect in RabbitMQ but none here. They are stored so that
@@ -36,7 +37,7 @@ func IdleParameter(p *meta.Parameter) string {
 			}
 		}
 		return ""
-	case "federation-upstream", "federation-upstream-set":
+	case "federation-upstream", "federation-upstream-set", losses.IntentComponent:
 		return ""
 	}
 	return "parameters of the component '" + p.Component + "' do nothing here"

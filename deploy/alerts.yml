@@ -104,6 +104,12 @@ groups:
         annotations:
           summary: "The oldest message of queue {{ $labels.queue }} in {{ $labels.vhost }} has waited {{ $value | humanizeDuration }}"
           description: "The queue has consumers. brokerctl doctor names the cause, and the queue's page shows each consumer's time to ack. Needs the job brokerd-queues."
+      - alert: BrokerdMessagesLost
+        expr: increase(brokerd_messages_lost_total{unexpected="true"}[10m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} has lost messages: {{ $labels.reason }}"
+          description: "brokerctl losses says where and why, and brokerctl losses intend accepts a loss."
       - alert: BrokerdStreamConsumerNearRetention
         expr: |
           brokerd_stream_offset_lag > ignoring (consumer) group_left 0.8 * (brokerd_stream_next_offset - brokerd_stream_first_offset)

@@ -71,6 +71,18 @@ tests:
             exp_annotations:
               summary: "a is slowed by its disk"
               description: "It lets other nodes lead, but its clients and classic queues are slowed. brokerctl doctor has the figures."
+  - name: one unexpected loss among routine ones
+    interval: 1m
+    input_series:
+      - {series: 'brokerd_messages_lost_total{reason="expired", unexpected="true"}', values: "0x3 1x20"}
+      - {series: 'brokerd_messages_lost_total{reason="deleted", unexpected="false"}', values: "0+5x24"}
+    promql_expr_test:
+      - expr: count by (reason) (ALERTS{alertname="BrokerdMessagesLost"})
+        eval_time: 6m
+        exp_samples: [{labels: '{reason="expired"}', value: 1}]
+      - expr: count(ALERTS{alertname="BrokerdMessagesLost"})
+        eval_time: 20m
+        exp_samples: []
   - name: one alarm of three
     interval: 1m
     input_series:

@@ -228,6 +228,7 @@ func (d *Deliveries) push(inline bool) {
 		switch {
 		case s.Outcome != queue.Ack:
 			rejected += n
+			d.noteRejection(s)
 		case s.Consumer != nil && s.Consumer.Stream != nil:
 			d.c.stats.stream.settled.add(msgstat.Acknowledged, n)
 		case d.settlesQuorum(s):

@@ -138,6 +138,7 @@ func (p *Publisher) report() {
 	}
 	p.attribute()
 	p.attributed = publishCounts{}
+	p.reportStrays()
 	s := p.c.stats
 	if !p.active {
 		p.active = true

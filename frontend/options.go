@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/cluster/records/history"
+	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/budget"
@@ -27,7 +28,9 @@ type Options struct {
 	// History, Audit and Spans record what clients do. Each may be nil.
 	History *history.Recorder
 	Audit   *audit.Trail
-	Spans   Spans
+	// Losses, if set, learns of unroutable and rejected messages.
+	Losses *losses.Ledger
+	Spans  Spans
 	// Currency holds clients back while the metadata may be outdated. It may be nil.
 	Currency Currency
 	// AnonymousUser and AnonymousPass are the credentials that SASL ANONYMOUS stands for. Without a

@@ -61,6 +61,7 @@ type Publisher struct {
 	attributed publishCounts    // the part of unreported that was added to exchanges
 	into       *routing.Traffic // counters of the last message's exchange
 	runs       []exchangeRun    // the exchanges of the batch, in confirm mode
+	strays     *strays          // nil until a message is unroutable
 	sizes      sizeRun
 	active     bool // counted in Stats.Publishers
 
@@ -361,10 +362,12 @@ func (p *Publisher) put() {
 		p.awaitReturn()
 	case r.unheard && r.parsed.Mandatory:
 		p.unreported.returned++
+		p.noteStray(true)
 		p.giveBack(p.seq, block.Record{Exchange: r.parsed.Exchange, RoutingKey: r.parsed.RoutingKey,
 			Envelope: p.envelope, Properties: p.props.raw, Body: p.bodyGot})
 	case len(r.targets) == 0:
 		p.unreported.dropped++
+		p.noteStray(false)
 	}
 	if len(r.to) > 0 {
 		p.take()

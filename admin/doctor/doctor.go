@@ -42,9 +42,10 @@ type Node struct {
 	Queues      iter.Seq[*adminv1.Queue]                      // led here; it may omit empty, idle ones
 	Consumers   func(vhost, queue string) []*adminv1.Consumer // on all nodes that answer
 	Nodes       func() []*adminv1.Node
-	Clocks      func() []ClockReading              // of the other nodes
-	Setting     func(key string) map[string]string // by the name of each node that answers
-	Traffic     func() map[string]frontend.Traffic // by vhost
+	Clocks      func() []ClockReading                        // of the other nodes
+	Setting     func(key string) map[string]string           // by the name of each node that answers
+	Traffic     func() map[string]frontend.Traffic           // by vhost
+	Losses      func(localOnly bool) []*adminv1.LostMessages // within LossWindow
 	Migration   func() *adminv1.Migration
 	Links       func(kind adminv1.LinkKind, vhost string) []link.Status
 	Link        func(*link.Status) *adminv1.Link
@@ -133,6 +134,7 @@ var checks = []struct {
 	{"full_queues", false, (*diagnosis).flows, "a queue that blocks publishers or refuses messages, or has consumers and loses messages to a limit"},
 	{"paused_queues", false, (*diagnosis).flows, "a queue that an operator has paused"},
 	{"waiting_dead_letters", false, (*diagnosis).waitingLetters, "dead letters and due messages that their target queues do not take"},
+	{"lost_messages", true, (*diagnosis).lostMessages, "unexpected losses of the last ten minutes, with their cause"},
 	{"unroutable_messages", false, (*diagnosis).unroutable, "messages that reached no queue in the last ten minutes"},
 	{"slow_nodes", true, (*diagnosis).slowNodes, "a node whose disk, network or CPU is clearly slower than that of the others"},
 	{"alarms", false, (*diagnosis).alarms, "a resource alarm in force"},

@@ -11,28 +11,26 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-const (
-	unroutableWindow = 10 * time.Minute
-	namedExchanges   = 5 // in one finding
-)
+const namedExchanges = 5 // in one finding
 
 // unroutable finds vhosts in which clients of this node have lately published messages to no queue.
 func (d *diagnosis) unroutable() {
+	strays := d.latestStrays()
 	for vhost, t := range d.Traffic() {
-		then := countsAt(d.Meter.VHostHistory(vhost), time.Now().Add(-unroutableWindow))
+		then := countsAt(d.Meter.VHostHistory(vhost), time.Now().Add(-LossWindow))
 		dropped := t.Counts[msgstat.Dropped] - min(t.Counts[msgstat.Dropped], then.GetDropped())
 		returned := t.Counts[msgstat.Returned] - min(t.Counts[msgstat.Returned], then.GetReturned())
 		if dropped+returned == 0 {
 			continue
 		}
-		severity := warning
-		if dropped == 0 { // the publishers were told
-			severity = info
+		severity, latest := info, "" // the publishers were told, or the loss is routine or intended
+		if l := strays[vhost]; l != nil {
+			severity, latest = warning, fmt.Sprintf("; the latest in '%s'%s", l.GetName(), lossDetails(l))
 		}
 		d.found(severity, &adminv1.Finding{Vhost: vhost,
 			Finding: "messages are published that reach no queue",
 			Evidence: fmt.Sprintf("%d dropped and %d returned to their publishers in the last %.0f minutes%s",
-				dropped, returned, unroutableWindow.Minutes(), d.leakingExchanges(vhost)),
+				dropped, returned, LossWindow.Minutes(), d.leakingExchanges(vhost)+latest),
 			Remedy: "correct the routing key or the bindings (brokerctl route explain), or give the exchange an alternate exchange"})
 	}
 }

@@ -78,6 +78,8 @@ type Options struct {
 	Budget *budget.Budget
 	// FixedPublishTimeout keeps an outage from extending Groups.PublishTimeout.
 	FixedPublishTimeout bool
+	// OnLoss, if set, is told of the messages of a queue that count for Losses. It must not block.
+	OnLoss func(q *meta.Queue, messages int, cause string)
 	// ReturnTimeout is as in peer.ServiceOptions.
 	ReturnTimeout time.Duration
 	// Effect is write-locked while a metadata change is applied. Leaders read-locks it to call

@@ -84,6 +84,9 @@ func (l *Leaders) counting(c *lossCounter, text string) func(queue uint64, messa
 		if q != nil && q.HoldsRecords() {
 			return
 		}
+		if q != nil && l.opts.OnLoss != nil {
+			l.opts.OnLoss(q, messages, text)
+		}
 		c.total.Add(uint64(messages))
 		c.mu.Lock()
 		defer c.mu.Unlock()

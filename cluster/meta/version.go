@@ -64,6 +64,7 @@ const (
 	FeatureRecounts      Feature = 17 // queue.QueryRecount
 	FeatureReplacements  Feature = 17 // queue.QueryReplace
 	FeatureTenants       Feature = 17 // stored; each tenant has its own records, and owns what it parks
+	FeatureBooks         Feature = 17 // stored; the books of queues, and the records of losses
 	FeatureLogTail       Feature = 17 // stored; an older node would miss the newest entries of its log
 	FeatureFreezing      Feature = 17 // stored; an older node lets the queues of an unfinished restore run
 	FeatureLevels        Feature = 17 // the cluster stores the release whose behaviour it has

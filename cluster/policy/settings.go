@@ -38,6 +38,9 @@ type Settings struct {
 	MaxPriority          uint8 // 0 for no priorities
 	SingleActiveConsumer bool
 
+	// Origins is set for a running queue to which a policy applies.
+	Origins Origins
+
 	groupMaxInFlight int32
 	deduplicates     bool
 	cache            dedup.Options

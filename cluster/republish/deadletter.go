@@ -65,6 +65,7 @@ func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
 		if vhost != nil && x == nil && !from.AtLeastOnce && l.Reason <= deadletter.DeliveryLimit {
 			s.Discards(from.Quorum).Dropped[l.Reason].Add(uint64(len(l.Records)))
 			s.notifyDropped(from, l)
+			l.Lose(len(l.Records), nil)
 		}
 		l.Done()
 		return
@@ -82,6 +83,7 @@ func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
 		d, err := newDeadMessage(from, l.Reason, letter, now)
 		if err != nil {
 			s.opts.Logger.Error("a message could not be dead-lettered", "vhost", from.VHost, "queue", from.Queue, "error", err)
+			l.Lose(1, nil)
 			continue
 		}
 		if to != nil {
@@ -103,6 +105,9 @@ func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
 			}
 			return cycle
 		})
+		if len(targets) == 0 {
+			l.Lose(1, d.keys[0])
+		}
 		s.notifyFollowers(from, l.Reason, &d.was, targets)
 		for _, t := range targets {
 			if !sendLater(t, l, i) {

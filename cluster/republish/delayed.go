@@ -43,6 +43,9 @@ func (s *Sender) RouteDue(vhost, name string, l *queue.DeadLetterBatch) {
 			continue
 		}
 		targets, _ := v.RouteMessage(nil, x, m.forRouting(&r))
+		if len(targets) == 0 {
+			l.Lose(1, r.RoutingKey)
+		}
 		for _, t := range targets {
 			if !sendLater(t, l, i) {
 				out.Add(t, &r, i, len(targets) == 1)

@@ -29,6 +29,7 @@ const (
 	StoredAnnotations
 	SharedBodies
 	RecordShares
+	Books
 	ParkedQuota
 	WillQuota
 	MetadataTail
@@ -95,6 +96,8 @@ var table = [...]Row{
 		Summary: "Quorum queues store a large body once for all that get it."},
 	RecordShares: {Name: "record-shares", Release: meta.Release05, Format: meta.FeatureTenants,
 		Summary: "A full audit trail or message history drops the records of its largest user or virtual host first."},
+	Books: {Name: "books", Release: meta.Release05, Format: meta.FeatureBooks,
+		Summary: "Losses and the books of queues survive restarts and moves, and `lost_messages` of `doctor` is a warning."},
 	ParkedQuota: {Name: "parked-quota", Release: meta.Release05, Format: meta.FeatureTenants,
 		Summary: "What a link parks counts for the `max-stored-bytes` of its virtual host, and is deleted with it."},
 	WillQuota: {Name: "will-quota", Release: meta.Release05,

@@ -60,6 +60,9 @@ var streaming = regexp.MustCompile(`^streams |^(stream_status|list_stream_tracki
 // linked are the commands that need a shovel and a federation link.
 var linked = regexp.MustCompile(`shovel|federation`)
 
+// diagnosing are the commands that would report what earlier examples have lost.
+var diagnosing = regexp.MustCompile(`^(doctor|report)$`)
+
 // adjusting are the commands that change a running node.
 var adjusting = regexp.MustCompile(`^(nodes adjust|set_log_level|set_vm_memory_high_watermark|set_disk_free_limit|suspend_listeners)$`)
 
@@ -123,7 +126,7 @@ func (e *examples) run(t *testing.T, path, line string, turn int) string {
 	filled := !strings.Contains(path, "delete") && !answered && messages.MatchString(path)
 	if !answered { // a fixed answer does not depend on the cluster
 		special := replicated.MatchString(path) || streaming.MatchString(path) || linked.MatchString(path) || strings.HasPrefix(path, "mqtt ") ||
-			strings.HasPrefix(path, "delayed ") || strings.HasPrefix(path, "messages ")
+			strings.HasPrefix(path, "delayed ") || strings.HasPrefix(path, "messages ") || diagnosing.MatchString(path)
 		if !e.clean || !fixed || filled != e.filled || special {
 			e.reset(t, path, filled)
 		}
@@ -267,7 +270,7 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 			n.must(t, "nodes", "resume", other.name)
 		}
 	}
-	if q := n.node.Broker().State().Queue("/", "orders"); q != nil && q.Group != 0 { // an example has converted it
+	if q := n.node.Broker().State().Queue("/", "orders"); q != nil && (q.Group != 0 || path == "queues books") { // examples have converted or used it
 		n.must(t, "queues", "delete", "orders", "--yes")
 	}
 	n.must(t, "definitions", "apply", e.fixture, "--prune", "--yes")
@@ -303,6 +306,10 @@ func (e *examples) reset(t *testing.T, path string, filled bool) {
 	if strings.Contains(path, "vhost") || strings.Contains(path, "trac") || strings.Contains(path, "definitions") {
 		n.must(t, "vhosts", "set", "old", "--protected=false")
 		n.must(t, "vhosts", "set", "/", "--tracing=false", "--description=Default virtual host")
+	}
+	if diagnosing.MatchString(path) {
+		n.must(t, "losses", "intend", "--exchange", "*")
+		n.must(t, "losses", "intend", "--queue", "*")
 	}
 	if linked.MatchString(path) {
 		e.link(t)

@@ -109,7 +109,7 @@ func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 		ctl.PermissionsCommand, ctl.PoliciesCommand, ctl.ParametersCommand, ctl.LimitsCommand, ctl.DefinitionsCommand, ctl.BackupCommand)
 	verbs(groupBroker, ctl.ShovelsCommand, ctl.FederationCommand, ctl.MigrateCommand)
 	verbs(groupCluster, ctl.ClusterCommand, ctl.NodesCommand, ctl.UpgradeCommand, rabbit.StatusCommand(a), ctl.HealthCommand, ctl.DoctorCommand, ctl.SupportCommand)
-	verbs(groupLook, ctl.ConnectionsCommand, ctl.ChannelsCommand, ctl.ConsumersCommand, ctl.TopCommand, ctl.TimelineCommand, ctl.EventsCommand,
+	verbs(groupLook, ctl.ConnectionsCommand, ctl.ChannelsCommand, ctl.ConsumersCommand, ctl.TopCommand, ctl.TimelineCommand, ctl.LossesCommand, ctl.EventsCommand,
 		ctl.LogsCommand, ctl.AuditCommand, ctl.TraceCommand, ctl.RouteCommand)
 	add(groupTools, ctl.PerfCommand(), ctl.CertsCommand(), a.Single(ctl.ConfigCommand), ctl.CompletionCommand())
 	// RabbitMQ's commands are costly to build, so skip them if args select another command.

@@ -12,6 +12,8 @@ var ownRoutes = []route{
 	{"POST", "brokerd/logins/explain", administrator, explainLogin, `each step of a login, and its rights: {"name": "", "secret": "", "vhost": "", "queue": "", "exchange": "", "routing_key": ""}`, false},
 
 	{"GET", "brokerd/attention", management, listAttention, "queues that are down, and those that grow, are stuck or lose messages, worst first, and why", false},
+	{"GET", "brokerd/losses", management, listLosses, "lost messages, and why; ?vhost=&queue= or exchange=&age=86400&step=, in seconds", false},
+	{"GET", "brokerd/queues/:vhost/:name/books", inVHost, getBooks, "what has entered a queue, and how it has left", false},
 	{"GET", "brokerd/timeline", management, getTimeline, "rates and depths of up to seven days; ?vhost=&queue= or exchange=&age=86400&step=1440, in seconds", false},
 	{"GET", "brokerd/queues/:vhost/:name", inVHost, summarizeQueue, "how a queue does, what is in force there, and what the user may do with it", false},
 	{"GET", "brokerd/exchanges/:vhost/:name", inVHost, summarizeExchange, "the same for an exchange", false},

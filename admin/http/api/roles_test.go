@@ -48,7 +48,7 @@ var whoMay = map[string]string{
 		GET stream/connections/:vhost/:connection/publishers, GET stream/consumers, GET stream/consumers/:vhost, GET stream/publishers,
 		GET stream/publishers/:vhost, GET stream/publishers/:vhost/:queue,
 		GET brokerd/session, GET brokerd/queues/:vhost/:name, GET brokerd/exchanges/:vhost/:name, GET brokerd/attention, GET brokerd/timeline, GET brokerd/queues/:vhost/:name/messages,
-		GET brokerd/queues/:vhost/:name/groups,
+		GET brokerd/queues/:vhost/:name/groups, GET brokerd/queues/:vhost/:name/books, GET brokerd/losses,
 		POST brokerd/queues/:vhost/:name/redrive, POST brokerd/explain/:vhost, GET brokerd/topology/:vhost`,
 	"am": `GET nodes, GET nodes/:node, GET nodes/:node/memory, GET nodes/:node/memory/relative, GET auth/attempts/:node, GET auth/attempts/:node/source,
 		GET brokerd/recorders, GET shovels, GET shovels/:vhost, GET shovels/vhost/:vhost/:name, DELETE shovels/vhost/:vhost/:name/restart,

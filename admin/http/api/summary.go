@@ -28,6 +28,9 @@ func summarizeQueue(c *call) (any, error) {
 	if hasStats(r.GetQueue()) {
 		o.add("moving_to", orNull(r.GetQueue().GetMovingTo()))
 		o.add("messages_copied", r.GetQueue().GetMessagesCopied())
+		if books, err := getBooks(c); err == nil { // a stream has none
+			o.add("books", books)
+		}
 	}
 	return o, nil
 }

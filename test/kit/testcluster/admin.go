@@ -30,6 +30,7 @@ type Admin struct {
 	adminv1.ExchangeServiceClient
 	adminv1.LimitServiceClient
 	adminv1.LinkServiceClient
+	adminv1.LossServiceClient
 	adminv1.MQTTServiceClient
 	adminv1.RecordServiceClient
 	adminv1.MemberServiceClient
@@ -55,7 +56,8 @@ func (n *Node) Admin() *Admin {
 		adminv1.NewBackupServiceClient(c), adminv1.NewBindingServiceClient(c), adminv1.NewChannelServiceClient(c),
 		adminv1.NewClusterServiceClient(c), adminv1.NewConnectionServiceClient(c), adminv1.NewConsumerServiceClient(c),
 		adminv1.NewDefinitionServiceClient(c), adminv1.NewDiagnosticServiceClient(c), adminv1.NewExchangeServiceClient(c),
-		adminv1.NewLimitServiceClient(c), adminv1.NewLinkServiceClient(c), adminv1.NewMQTTServiceClient(c), adminv1.NewRecordServiceClient(c),
+		adminv1.NewLimitServiceClient(c), adminv1.NewLinkServiceClient(c), adminv1.NewLossServiceClient(c),
+		adminv1.NewMQTTServiceClient(c), adminv1.NewRecordServiceClient(c),
 		adminv1.NewMemberServiceClient(c), adminv1.NewMessageServiceClient(c), adminv1.NewMigrationServiceClient(c),
 		adminv1.NewNodeServiceClient(c), adminv1.NewParameterServiceClient(c), adminv1.NewPermissionServiceClient(c),
 		adminv1.NewPolicyServiceClient(c), adminv1.NewQueueServiceClient(c), adminv1.NewStreamServiceClient(c),

@@ -42,11 +42,11 @@ func (a *App) verb(v Verb) *cobra.Command {
 	if cmd.Args == nil {
 		cmd.Args = NoArguments
 	}
-	if len(v.Verbs) > 0 {
+	for _, sub := range v.Verbs {
+		cmd.AddCommand(a.verb(sub))
+	}
+	if v.Run == nil {
 		cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
-		for _, sub := range v.Verbs {
-			cmd.AddCommand(a.verb(sub))
-		}
 		return cmd
 	}
 	runner := a.Connected

@@ -13,7 +13,7 @@ import (
 )
 
 var QueuesCommand = noun("queues", "queue", "Queues and the messages in them",
-	queuesList, queuesShow, queuesDeclare, queuesDelete, queuesPurge, queuesMove, queuesConvert,
+	queuesList, queuesShow, queuesBooks, queuesDeclare, queuesDelete, queuesPurge, queuesMove, queuesConvert,
 	queuesMembers, queuesAddMember, queuesRemoveMember, queuesGrow, queuesShrink, queuesTransferLeadership, queuesRecover,
 	queuesGroups, queuesPeek, queuesGet, queuesPublish, queuesRedrive, queuesPause, queuesResume)
 

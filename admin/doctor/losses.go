@@ -1,0 +1,75 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/records/losses"
+	"github.com/brokerd/brokerd/cluster/upgrade"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// LossWindow is how long a loss is a finding.
+const LossWindow = 10 * time.Minute
+
+var lossRemedies = map[string]string{
+	queue.ExitRejected.String():      "read the consumers' logs, and give the queue a dead-letter exchange",
+	queue.ExitDeliveryLimit.String(): "find out why consumers fail, and give the queue a dead-letter exchange",
+	queue.ExitNoTarget.String():      "correct the dead-letter exchange or routing key, or bind a queue there that leads to no cycle",
+	queue.ExitLetterRefused.String(): "make room in the queue, or set dead-letter-strategy to at-least-once at the source",
+	queue.ExitQueueExpired.String():  "raise or remove expires",
+	queue.ExitDamaged.String():       "check the disk, and restore the queue from a backup",
+	losses.Unroutable:                "correct the routing key or the bindings",
+	losses.Unreachable:               "bring the node back, and use quorum queues, publisher confirms and acknowledgements",
+}
+
+// strayed reports whether l belongs to the check unroutable_messages.
+func strayed(l *adminv1.LostMessages) bool {
+	return l.GetReason() == losses.Unroutable && len(l.GetClients()) > 0
+}
+
+// lostMessages reports the unexpected losses of the cluster. None is critical, which would change the
+// exit code.
+func (d *diagnosis) lostMessages() {
+	severity := info
+	if d.Broker.Adopted(upgrade.Books) {
+		severity = warning
+	}
+	for _, l := range d.Losses(false) {
+		if l.GetStatus() != losses.Unexpected.String() || strayed(l) {
+			continue
+		}
+		d.found(severity, &adminv1.Finding{Vhost: l.GetVhost(), Object: l.GetName(),
+			Finding:  fmt.Sprintf("%s '%s' has lost messages: %s", l.GetKind(), l.GetName(), l.GetReason()),
+			Evidence: fmt.Sprintf("%d in the last %.0f minutes%s", l.GetMessages(), LossWindow.Minutes(), lossDetails(l)),
+			Remedy: cmp.Or(lossRemedies[l.GetReason()], "add consumers, raise the limit, or give the queue a dead-letter exchange") +
+				"; or accept the loss (brokerctl losses intend)"})
+	}
+}
+
+func lossDetails(l *adminv1.LostMessages) (s string) {
+	add := func(format, text string) {
+		if text != "" {
+			s += fmt.Sprintf(format, text)
+		}
+	}
+	add("; %s", l.GetCause())
+	add("; keys '%s'", strings.Join(l.GetRoutingKeys(), "', '"))
+	add("; nearest binding '%s'", l.GetNearestBinding())
+	add("; by %s", strings.Join(l.GetClients(), ", "))
+	return s
+}
+
+// latestStrays returns, by vhost, the latest unexpected loss of unroutable messages on this node.
+func (d *diagnosis) latestStrays() map[string]*adminv1.LostMessages {
+	latest := map[string]*adminv1.LostMessages{}
+	for _, l := range d.Losses(true) {
+		if l.GetStatus() == losses.Unexpected.String() && strayed(l) {
+			latest[l.GetVhost()] = cmp.Or(latest[l.GetVhost()], l)
+		}
+	}
+	return latest
+}

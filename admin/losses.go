@@ -1,0 +1,201 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/brokerd/brokerd/admin/doctor"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records"
+	"github.com/brokerd/brokerd/cluster/records/history"
+	"github.com/brokerd/brokerd/cluster/records/losses"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// lossService implements adminv1.LossServiceServer.
+type lossService struct {
+	adminv1.UnsafeLossServiceServer
+	broker *cluster.Broker
+	peers  *peers
+}
+
+const (
+	maxListedLosses = 1000
+	lossReadTime    = 10 * time.Second
+)
+
+func (svc *lossService) GetBooks(ctx context.Context, r *adminv1.GetBooksRequest) (*adminv1.GetBooksResponse, error) {
+	q, err := findQueue(svc.broker, r.GetVhost(), r.GetName())
+	if err = cmp.Or(err, svc.broker.State().RequireNodes(meta.FeatureBooks)); err != nil {
+		return nil, toStatus(err)
+	}
+	if q.IsStream() {
+		return nil, notHere("'%s' is a stream, whose messages stay when they are read", text(q.Name))
+	}
+	engine, conn, err := svc.peers.engineFor(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	if conn != nil {
+		return adminv1.NewLossServiceClient(conn).GetBooks(svc.peers.forPeer(ctx), r)
+	}
+	b, ok := engine.Books()
+	if !ok {
+		return nil, errMoving(q)
+	}
+	out := &adminv1.GetBooksResponse{Since: timestamppb.New(time.UnixMilli(b.Since)), Entered: b.In, Present: b.Present, Left: map[string]uint64{}}
+	for how, n := range b.Left {
+		if n > 0 {
+			out.Left[queue.Exit(how).String()] = n
+		}
+	}
+	return out, nil
+}
+
+func (svc *lossService) ListLosses(ctx context.Context, r *adminv1.ListLossesRequest) (*adminv1.ListLossesResponse, error) {
+	step := time.Duration(r.GetStepSeconds()) * time.Second
+	switch {
+	case r.GetQueue() != "" && r.GetExchange() != "":
+		return nil, violation("exchange", "want a queue or an exchange, not both")
+	case step != 0 && step < time.Minute:
+		return nil, violation("step_seconds", "got %v, want at least a minute", step)
+	case fromPeer(ctx):
+		return &adminv1.ListLossesResponse{Entries: losses.Encode(nil, svc.broker.Losses().Recent(lossQuery(r))...)}, nil
+	}
+	report, gaps := svc.collect(ctx, r, lossReadTime)
+	out := svc.show(ctx, report, step)
+	out.Gaps = gaps
+	return out, nil
+}
+
+// recent implements doctor.Node.Losses.
+func (svc *lossService) recent(ctx context.Context, localOnly bool) []*adminv1.LostMessages {
+	r, report := &adminv1.ListLossesRequest{Since: timestamppb.New(time.Now().Add(-doctor.LossWindow))}, losses.Report{}
+	if localOnly {
+		report.Add(svc.broker.Losses().Recent(lossQuery(r))...)
+	} else {
+		report, _ = svc.collect(ctx, r, PeerTimeout) // other checks report what causes the gaps
+	}
+	return svc.show(ctx, report, 0).Losses
+}
+
+func lossQuery(r *adminv1.ListLossesRequest) losses.Query {
+	q := losses.Query{VHost: r.GetVhost(), Kind: losses.Queue, Name: r.GetQueue(), Since: time.Now().Add(-24 * time.Hour)}
+	if r.GetExchange() != "" {
+		q.Kind, q.Name = losses.Exchange, r.GetExchange()
+	}
+	if r.GetSince() != nil {
+		q.Since = r.GetSince().AsTime()
+	}
+	return q
+}
+
+// collect merges the memory of all nodes with the stored entries, for which it waits up to limit.
+func (svc *lossService) collect(ctx context.Context, r *adminv1.ListLossesRequest, limit time.Duration) (losses.Report, []*adminv1.RecordGap) {
+	type result struct {
+		losses.Report
+		gaps []records.Gap
+		err  error
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	ledger, q, read := svc.broker.Losses(), lossQuery(r), make(chan result, 1)
+	go func() { // a call to a stream without a leader outlasts ctx
+		report, gaps, err := ledger.Stored(ctx, q)
+		read <- result{report, gaps, err}
+	}()
+	answers, silent := askPeers(ctx, svc.peers, adminv1.NewLossServiceClient, adminv1.LossServiceClient.ListLosses, r, grpc.MaxCallRecvMsgSize(maxAnswer))
+	all := result{Report: losses.Report{}, err: records.ErrSlow}
+	select {
+	case all = <-read:
+	case <-ctx.Done():
+		if len(read) > 0 {
+			all = <-read
+		}
+	}
+	all.Add(ledger.Recent(q)...)
+	for _, a := range answers {
+		all.Add(losses.Decode(a.GetEntries())...)
+	}
+	if q.VHost == "" && !callerOf(ctx).has(monitoring) {
+		all.gaps = nil // they may be another tenant's
+	}
+	gaps := gapsOf(all.gaps, "")
+	gap := func(node, reason string) {
+		gaps = append(gaps, &adminv1.RecordGap{To: timestamppb.Now(), Node: node, Reason: text(reason)})
+	}
+	for _, node := range silent {
+		gap(node, "the node does not answer, and may not have stored its latest losses")
+	}
+	if err := cmp.Or(all.err, ledger.Stats().Err); err != nil {
+		gap("", err.Error())
+	} else if !ledger.Stores() {
+		gap("", "a restart forgets losses, because audit.retention is 0 or an upgrade is not finished")
+	}
+	return all.Report, gaps
+}
+
+// show sums up what the caller may see of a report.
+func (svc *lossService) show(ctx context.Context, report losses.Report, step time.Duration) *adminv1.ListLossesResponse {
+	c, speller := callerOf(ctx), losses.Speller{State: svc.broker.State()}
+	entries := report.Judge(speller.State, c.visible(monitoring))
+	sums := losses.Sum(entries)
+	out := &adminv1.ListLossesResponse{Truncated: len(sums) > maxListedLosses, Points: lossPoints(entries, step)}
+	for _, e := range sums[:min(len(sums), maxListedLosses)] {
+		if !c.has(monitoring) {
+			e.Keys, e.Clients = svc.readableKeys(ctx, e), nil
+		}
+		l := &adminv1.LostMessages{Vhost: text(e.VHost.Name), Kind: e.Kind, Name: text(e.Name), Reason: e.Reason, Status: e.Status.String(), Messages: e.Messages,
+			First: timestamppb.New(e.First), Last: timestamppb.New(e.Last), Cause: text(e.Cause), NearestBinding: text(speller.Nearest(e)),
+			RoutingKeys: texts(slices.Clone(e.Keys))}
+		for _, client := range e.Clients {
+			l.Clients = append(l.Clients, text(client.String()))
+		}
+		out.Losses = append(out.Losses, l)
+	}
+	return out
+}
+
+// readableKeys returns the keys of the messages that the caller could have got by a binding.
+func (svc *lossService) readableKeys(ctx context.Context, e *losses.Entry) (keys []string) {
+	if len(e.Keys) == 0 {
+		return nil
+	}
+	access, err := act(ctx, svc.broker, e.VHost.Name)
+	for _, key := range e.Keys {
+		at := history.Place{Exchange: e.Via, RoutingKey: key}
+		if e.Via == losses.DefaultExchange {
+			at = history.Place{Queue: key}
+		}
+		if err == nil && historyReader(callerOf(ctx), access).MayRead(at) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// lossPoints counts each entry for the step of its last loss. The entries are latest first.
+func lossPoints(entries []*losses.Entry, step time.Duration) (points []*adminv1.LossPoint) {
+	for _, e := range slices.Backward(entries) {
+		if step == 0 || e.Messages == 0 {
+			continue
+		}
+		at := e.Last.Unix() - e.Last.Unix()%int64(step/time.Second)
+		if len(points) == 0 || points[len(points)-1].Time.Seconds != at {
+			points = append(points, &adminv1.LossPoint{Time: &timestamppb.Timestamp{Seconds: at}})
+		}
+		if p := points[len(points)-1]; e.Status == losses.Unexpected {
+			p.Unexpected += e.Messages
+		} else {
+			p.Expected += e.Messages
+		}
+	}
+	return points
+}

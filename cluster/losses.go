@@ -1,0 +1,145 @@
+package cluster
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/records/audit"
+	"github.com/brokerd/brokerd/cluster/records/losses"
+	"github.com/brokerd/brokerd/cluster/upgrade"
+)
+
+// Losses returns this node's record of lost messages.
+func (b *Broker) Losses() *losses.Ledger { return b.losses }
+
+func (b *Broker) openLosses() {
+	b.losses = losses.New(losses.Options{Store: b.records, Tasks: b.tasks, State: b.State, MaxAge: b.opts.AuditRetention, MaxBytes: b.opts.AuditBytes,
+		Clustered: func() bool { return len(b.cluster.Nodes()) > 1 },
+		DeadLetters: func(q *meta.Queue) bool {
+			b.mu.RLock()
+			defer b.mu.RUnlock()
+			set, _ := b.policies.settingsOf(q)
+			return set.DeadLetterExchange != nil
+		}})
+}
+
+// saveLosses keeps what a stopping node has lost after finishRecords for its next run.
+func (b *Broker) saveLosses() {
+	ended, cancel := context.WithCancel(context.Background())
+	cancel()
+	b.losses.StoreAll()
+	b.losses.Finish(ended)
+}
+
+// keepBooks makes the engine that o describes store its books and report its losses.
+func (b *Broker) keepBooks(e *engine, o *queue.Options) {
+	if role := e.def.Role(); role.IsStore() && role != meta.RoleDelay {
+		return
+	} else if !role.IsStore() && !e.def.Exclusive {
+		o.StoresBooks = func() bool { return b.Adopted(upgrade.Books) }
+	}
+	var known []lossSource // the runner owns it
+	o.OnLoss = func(how queue.Exit, n uint64, key []byte) {
+		if how == queue.ExitDeleted {
+			if q := b.applying.Load().AnyQueue(e.def.VHost, e.def.Name); q != nil && q.ID == e.def.ID {
+				return // only a copy is dropped, after a move
+			}
+		}
+		set, i := e.settings.Load(), 0
+		for i < len(known) && known[i].how != how {
+			i++
+		}
+		if i == len(known) {
+			known = append(known, lossSource{})
+		}
+		if known[i].set != set {
+			known[i] = lossSource{how, set, explainLoss(b.applying.Load(), e.def, set, how)}
+		}
+		b.losses.Add(known[i].Source, n, key, losses.Client{})
+	}
+}
+
+// lossSource caches a result of explainLoss.
+type lossSource struct {
+	how queue.Exit
+	set *policy.Settings
+	losses.Source
+}
+
+// explainLoss names the settings by which q loses messages, and judges whether that needs attention.
+func explainLoss(s *meta.State, q *meta.Queue, set *policy.Settings, how queue.Exit) losses.Source {
+	from := losses.Source{Place: losses.PlaceOf(s, q), Reason: how.String()}
+	var causes []string
+	cause := func(key string, value any) {
+		origin := set.Origins[key]
+		if origin.Source == policy.Default && bytes.Contains(q.Arguments, []byte("x-"+key)) {
+			origin.Source = policy.Argument
+		}
+		if value != int64(policy.None) {
+			causes = append(causes, fmt.Sprintf("%s=%#v (%s)", key, value, origin))
+		}
+	}
+	leftover := false // the queue's client no longer wants the messages, if it is temporary
+	switch how {
+	case queue.ExitRejected:
+		from.Cause = "no dead-letter exchange"
+	case queue.ExitExpired:
+		if cause("message-ttl", set.MessageTTL); causes == nil {
+			from.Cause, from.Status = "the message's expiration, or an earlier message-ttl", losses.Requested
+		}
+		leftover = true
+	case queue.ExitRefused: // publishers get a nack
+		from.Status = losses.Requested
+		fallthrough
+	case queue.ExitOverflow, queue.ExitLetterRefused:
+		cause("max-length", set.MaxLength)
+		cause("max-length-bytes", set.MaxBytes)
+	case queue.ExitDeliveryLimit:
+		cause("delivery-limit", set.DeliveryLimit)
+	case queue.ExitNoTarget:
+		if from.Cause = "the dead-letter exchange was removed"; q.Role() == meta.RoleDelay {
+			from.Reason, from.Cause, from.Via = losses.Unroutable, "no binding matched after the delay", from.Name
+		} else if x := set.DeadLetterExchange; x != nil {
+			from.Via = cmp.Or(*x, losses.DefaultExchange)
+			if cause("dead-letter-exchange", *x); set.DeadLetterRoutingKey != nil {
+				cause("dead-letter-routing-key", *set.DeadLetterRoutingKey)
+			}
+		}
+	case queue.ExitPurged, queue.ExitRemoved, queue.ExitDeleted:
+		from.Status, leftover = losses.Requested, true
+	case queue.ExitQueueExpired:
+		cause("expires", set.Expires)
+		leftover = true
+	case queue.ExitRestart:
+		from.Cause, from.Status, leftover = "the messages were not persistent", losses.Requested, true
+	case queue.ExitDamaged:
+		from.Cause = "a stored block is unreadable"
+	}
+	if from.Cause = cmp.Or(strings.Join(causes, ", "), from.Cause); leftover && losses.Temporary(q) {
+		from.Status = losses.Routine
+	}
+	return from
+}
+
+// blame names who has made messages leave q.
+func (b *Broker) blame(q *meta.Queue, how queue.Exit, by audit.Actor) {
+	b.losses.Blame(q, how, losses.Client{User: by.User, Address: by.Address, Name: by.Protocol})
+}
+
+// unreachable implements leadership.Options.OnLoss.
+func (b *Broker) unreachable(q *meta.Queue, messages int, cause string) {
+	b.losses.Add(losses.Source{Place: losses.PlaceOf(b.State(), q), Reason: losses.Unreachable, Cause: cause}, uint64(messages), nil, losses.Client{})
+}
+
+// dropReply counts a direct reply for a silent node.
+func (b *Broker) dropReply(vhost []byte) {
+	b.leaders.NoteDropped(1)
+	at := losses.Place{VHost: b.State().VHostIdentity(string(vhost)), Kind: losses.Queue, Name: losses.Temporaries}
+	b.losses.Add(losses.Source{Place: at, Reason: losses.Unreachable, Cause: "direct replies for a silent node"}, 1, nil, losses.Client{})
+}

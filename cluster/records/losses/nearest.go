@@ -1,0 +1,69 @@
+package losses
+
+import (
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/spelling"
+)
+
+// Speller finds the bindings that routing keys have missed. It gives up when it has compared
+// spellerWork pairs of bytes.
+type Speller struct {
+	State *meta.State
+	work  int
+}
+
+const spellerWork, candidateWork = 50_000_000, 200
+
+// Nearest returns the binding key of e.Via that is most like one of e.Keys, or "". For the default
+// exchange it is the name of a queue, if one is similar.
+func (s *Speller) Nearest(e *Entry) (best string) {
+	x, least := s.State.Exchange(e.VHost.Name, e.Via), math.MaxInt
+	try := func(candidate string) (more bool) {
+		for _, key := range e.Keys {
+			like := candidate
+			if x != nil && x.Type == exchange.Topic {
+				like = fill(candidate, key)
+			}
+			s.work += len(key)*len(like) + candidateWork
+			if d := spelling.Distance(key, like); d < least && (x != nil || d <= len(key)/2) {
+				best, least = candidate, d
+			}
+		}
+		return s.work < spellerWork
+	}
+	switch {
+	case len(e.Keys) == 0 || e.Status == Routine && e.Reason != Returned:
+	case e.Via == DefaultExchange:
+		for q := range s.State.QueuesIn(e.VHost.Name) {
+			if !try(q.Name) {
+				return ""
+			}
+		}
+	default:
+		for b := range s.State.BindingsFrom(e.VHost.Name, e.Via) {
+			if !try(b.RoutingKey) {
+				return ""
+			}
+		}
+	}
+	return best
+}
+
+// fill replaces the wildcards of a topic pattern by the words that key has in their places.
+func fill(pattern, key string) string {
+	parts, words := strings.Split(pattern, "."), strings.Split(key, ".")
+	if i := slices.Index(parts, "#"); i >= 0 {
+		parts = slices.Replace(parts, i, i+1, slices.Repeat([]string{"*"}, max(len(words)-len(parts)+1, 0))...)
+	}
+	for i, part := range parts[:min(len(parts), len(words))] {
+		if part == "*" || part == "#" {
+			parts[i] = words[i]
+		}
+	}
+	return strings.Join(parts, ".")
+}

@@ -1,0 +1,112 @@
+package ctl
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+var lossColumns = output.Columns[*adminv1.LostMessages]{
+	{Name: "status", Get: func(l *adminv1.LostMessages) any { return l.GetStatus() }},
+	{Name: "vhost", Get: func(l *adminv1.LostMessages) any { return l.GetVhost() }},
+	{Name: "kind", Get: func(l *adminv1.LostMessages) any { return l.GetKind() }, Extra: true},
+	{Name: "name", Get: func(l *adminv1.LostMessages) any { return l.GetName() }},
+	{Name: "reason", Get: func(l *adminv1.LostMessages) any { return l.GetReason() }},
+	{Name: "messages", Get: func(l *adminv1.LostMessages) any { return l.GetMessages() }},
+	{Name: "first", Get: func(l *adminv1.LostMessages) any { return moment(l.GetFirst()) }, Extra: true},
+	{Name: "last", Get: func(l *adminv1.LostMessages) any { return moment(l.GetLast()) }},
+	{Name: "cause", Get: func(l *adminv1.LostMessages) any { return l.GetCause() }},
+	{Name: "routing_keys", Get: func(l *adminv1.LostMessages) any { return l.GetRoutingKeys() }},
+	{Name: "nearest_binding", Get: func(l *adminv1.LostMessages) any { return l.GetNearestBinding() }},
+	{Name: "clients", Get: func(l *adminv1.LostMessages) any { return l.GetClients() }},
+}
+
+var LossesCommand = Verb{
+	Use: "losses", Short: "Show the messages that reached neither a consumer nor a dead-letter queue, and why",
+	Columns: lossColumns.Names(),
+	Long:    "losses covers all virtual hosts or that of --vhost, and deleted queues too. Only unexpected losses give warnings.",
+	Example: "brokerctl losses --queue audit --since 7d",
+	Flags: func(fs *pflag.FlagSet) {
+		fs.String("since", "24h", "from this time on: a date, RFC 3339, or an age")
+		fs.String("queue", "", "only this queue")
+		fs.String("exchange", "", "only this exchange; amq.default is the default exchange")
+	},
+	Run:   func(c *Call) error { return List(c, lossColumns, c.losses) },
+	Verbs: []Verb{lossesIntend},
+}
+
+func (c *Call) losses(string) (p Page[*adminv1.LostMessages], _ error) {
+	since, err := c.pastTime("since")
+	if err != nil {
+		return p, err
+	}
+	r, err := adminv1.NewLossServiceClient(c.conn).ListLosses(c.Ctx,
+		&adminv1.ListLossesRequest{Vhost: c.ChosenVHost(), Queue: c.Text("queue"), Exchange: c.Text("exchange"), Since: since})
+	if r.GetTruncated() {
+		c.Warn("there are more losses; choose a --vhost or --queue, or a later --since")
+	}
+	c.warnOfGaps(r.GetGaps())
+	p.Items = r.GetLosses()
+	return p, err
+}
+
+var lossesIntend = Verb{
+	Use: "intend", Short: "Mark the losses of a queue or an exchange as intended, so that they give no warning",
+	Example: "brokerctl losses intend --queue 'prices.*' --reason overflow",
+	Flags: func(fs *pflag.FlagSet) {
+		fs.String("queue", "", "the queue; a final * stands for any ending")
+		fs.String("exchange", "", "the exchange, likewise")
+		fs.String("reason", "", "only losses with this reason")
+		fs.Bool("past", false, "only the losses until now")
+		fs.Bool("off", false, "remove the mark that the other flags have set")
+	},
+	Run: func(c *Call) error {
+		if (c.Text("queue") == "") == (c.Text("exchange") == "") {
+			return Usagef("give either --queue or --exchange")
+		}
+		var name []string
+		intent := map[string]any{}
+		for _, flag := range []string{"queue", "exchange", "reason"} {
+			if v := c.Text(flag); v != "" {
+				intent[flag], name = v, append(name, flag+"="+v)
+			}
+		}
+		if c.Bool("past") {
+			intent["until"], name = time.Now().UTC(), append(name, "past")
+		}
+		value, err := json.Marshal(intent)
+		p, did := &adminv1.Parameter{Vhost: c.VHost, Component: "intended-loss", Name: strings.Join(name, ","), Value: string(value)}, "set"
+		if c.Bool("off") {
+			did, err = "removed", c.DeleteParameter(p)
+		} else if err == nil {
+			_, err = c.PutParameter(p)
+		}
+		if err != nil {
+			return err
+		}
+		return c.done(ParameterColumns.Object(p), "%s the mark %q in virtual host %q", did, p.Name, p.Vhost)
+	},
+}
+
+var queuesBooks = Verb{
+	Use: "books NAME", Short: "Show how many messages have entered a queue, how many are there, and how the others have left",
+	Example: "brokerctl queues books orders",
+	Subject: "queue", Args: AtMost(1, "one name"), Complete: completeQueues,
+	Run: func(c *Call) error {
+		return c.showLive(func() (output.Object, error) {
+			r, err := adminv1.NewLossServiceClient(c.conn).GetBooks(c.Ctx, &adminv1.GetBooksRequest{Vhost: c.VHost, Name: c.name})
+			o := output.Object{{Name: "since", Value: moment(r.GetSince())}, {Name: "entered", Value: r.GetEntered()}, {Name: "present", Value: r.GetPresent()}}
+			for _, how := range slices.Sorted(maps.Keys(r.GetLeft())) {
+				o = append(o, output.Member{Name: how, Value: r.GetLeft()[how]})
+			}
+			return o, err
+		})
+	},
+}
