@@ -138,6 +138,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		o.Discards = b.sender.Discards(q.Group != 0)
 	}
 	if w := b.opts.Machine.Witness; w != nil {
+		w.Started(q.VHost, q.Name)
 		o.Observer = witnessed{w, q, o.Observer}
 	}
 	b.keepBooks(e, &o)

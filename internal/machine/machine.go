@@ -27,10 +27,12 @@ type Simulator interface {
 	Memory() int64
 }
 
-// A Witness sees each message that enters a queue. Its method is called concurrently and must not
+// A Witness sees each message that enters a queue. Its methods are called concurrently and must not
 // block. The body is valid during the call.
 type Witness interface {
 	Enqueued(vhost, queue string, body []byte)
+	// Started reports a new engine of a queue.
+	Started(vhost, queue string)
 }
 
 // Machine is what a node runs on. The zero value is the operating system.

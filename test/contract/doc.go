@@ -19,6 +19,7 @@
 //	gap, changed All readers of a stream see the same consecutive offsets.
 //	backup       A restored queue has what the original held throughout the backup.
 //	history      The history of a message agrees with what its clients saw, or shows a gap.
+//	books        The books of a queue balance, and agree with its entries and its listed losses.
 //	interrupted  A nack or a broken connection has a fault or a full queue as its cause.
 //
 // Each feature has an obligation:

@@ -3,6 +3,7 @@ package simulation
 import (
 	"maps"
 	"sync"
+	"time"
 )
 
 // copies counts how often each message enters each queue. A client cannot always tell the second copy
@@ -10,6 +11,8 @@ import (
 type copies struct {
 	mu      sync.Mutex
 	byQueue map[string]map[string]int
+	// By queue: when messages have entered it, and when its engines have started.
+	entries, starts map[string][]time.Time
 }
 
 func (c *copies) Enqueued(vhost, queue string, body []byte) {
@@ -23,6 +26,17 @@ func (c *copies) Enqueued(vhost, queue string, body []byte) {
 		c.byQueue[name] = map[string]int{}
 	}
 	c.byQueue[name][id]++
+	c.entries[name] = append(c.entries[name], time.Now())
+}
+
+func (c *copies) Started(vhost, queue string) {
+	name := vhost + "/" + queue
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.starts == nil {
+		c.entries, c.starts = map[string][]time.Time{}, map[string][]time.Time{}
+	}
+	c.starts[name] = append(c.starts[name], time.Now())
 }
 
 // noteCopies adds the counts to the history, once all clients have ended.

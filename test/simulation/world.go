@@ -117,6 +117,7 @@ func (w *world) run(t *testing.T) {
 	w.await("metadata", w.equalMetadata)
 	w.checkBindings()
 	w.checkRecords()
+	w.checkBooks()
 	if w.plans(fullDisk) {
 		w.checkRestart()
 	}

@@ -1,0 +1,49 @@
+package simulation
+
+import (
+	"cmp"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/contract"
+)
+
+// checkBooks compares the books and losses of each lane with what the run has seen. It asks again
+// after a difference, because a link may still deliver a repetition.
+func (w *world) checkBooks() {
+	for _, l := range w.lanes {
+		if !l.has(queues...) {
+			continue
+		}
+		var b contract.Books
+		err := eventually(func() (err error) {
+			if b, err = w.booksOf(l); err == nil {
+				w.Locked(func() { err = w.AuditBooks(&l.Queue, b) })
+			}
+			return err
+		})
+		w.Judge("books"+given(len(b.Takeovers) > 0, " taken over"), err == nil, false, "queue %s: %v", l.Name, err)
+	}
+}
+
+func (w *world) booksOf(l *lane) (contract.Books, error) {
+	r, noBooks := w.admin().GetBooks(w.call(), &adminv1.GetBooksRequest{Vhost: l.vhost, Name: mainQueue})
+	list, noLosses := w.admin().ListLosses(w.call(), &adminv1.ListLossesRequest{Vhost: l.vhost, Since: &timestamppb.Timestamp{}})
+	b := contract.Books{Entered: r.GetEntered(), Present: r.GetPresent(), Left: r.GetLeft(), Lost: map[string]uint64{}}
+	for _, loss := range list.GetLosses() {
+		b.Unroutable += given(loss.GetName() == topicExchange, loss.GetMessages())
+		b.Lost[loss.GetReason()] += given(loss.GetName() == mainQueue, loss.GetMessages())
+	}
+	sinceStart := func(times []time.Time) (list []time.Duration) {
+		for _, t := range times {
+			list = append(list, t.Sub(w.Start))
+		}
+		return list
+	}
+	w.copies.mu.Lock()
+	defer w.copies.mu.Unlock()
+	b.Entries, b.Takeovers = sinceStart(w.copies.entries[l.Name]), sinceStart(w.copies.starts[l.Name][1:])
+	return b, cmp.Or(noBooks, noLosses)
+}
