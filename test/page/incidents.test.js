@@ -57,7 +57,8 @@ test('page and doctor name the cause of ten incidents, and no other', async t =>
     const all = JSON.stringify(found, null, 1)
     for (const [name, [, check, says]] of Object.entries(queues)) assert.ok(found.some(f => f.object === name && f.check === check && says.test(f.finding)), name + all)
     for (const [check, says] of Object.entries(others)) assert.ok(found.some(f => f.check === check && says.test(f.finding + f.evidence)), check + all)
-    assert.equal(found.length, 10, all)
+    assert.ok(found.some(f => f.check === 'lost_messages' && f.object === 'webhooks'), all)
+    assert.equal(found.filter(f => f.check !== 'lost_messages').length, 10, all)
   })
   await picture(page, 'incidents', false)
   await page.getByRole('link', { name: 'invoices', exact: true }).click()
@@ -74,6 +75,19 @@ test('page and doctor name the cause of ten incidents, and no other', async t =>
   await page.goto(TROUBLED + '/#/doctor')
   await page.getByText(queues.orders[2]).waitFor()
   await picture(page, 'incidents-doctor')
+})
+
+test('a loss is shown until it is accepted', async t => {
+  const page = await visit(t, TROUBLED)
+  await page.locator('.losses .notice', { hasText: /'webhooks' has lost.*guest \(shop\)/ }).getByRole('link').click()
+  await page.getByRole('img', { name: /Messages lost/ }).waitFor()
+  await picture(page, 'losses')
+  await page.getByRole('row', { name: /webhooks.*rejected/ }).getByRole('button').click()
+  await page.getByLabel('Also future losses').check()
+  await page.getByRole('button', { name: 'Mark as intended' }).click()
+  await page.getByRole('row', { name: /webhooks.*rejected.*intended/ }).waitFor()
+  await page.goto(TROUBLED + '/#/queues/%2F/webhooks')
+  await page.getByText(/entered = .* rejected/).waitFor()
 })
 
 // By now this cluster has run for longer than the other needed for all its diagnoses.

@@ -39,7 +39,7 @@ type Point = Record<string, number | undefined> & { timestamp: number }
 /** Subject names a timeline. Without fields it is the whole cluster's. */
 type Subject = { vhost?: string; queue?: string; exchange?: string }
 
-const Shown = createContext<{ age: number; points?: Point[] }>({ age: 0 })
+export const Shown = createContext<{ age: number; points?: Point[] }>({ age: 0 })
 
 /** Charts shows charts beside each other, and the choice of their range. The longer ranges of a subject come from its timeline. */
 export function Charts({ range, choose, subject, children }: { range: number; choose: (n: number) => void; subject?: Subject; children: ComponentChildren }) {

@@ -15,6 +15,7 @@ import { DoctorView } from './views/doctor'
 import { ExchangesView, ExchangeView } from './views/exchanges'
 import { FederationView, ShovelsView } from './views/links'
 import { LoginsView } from './views/logins'
+import { LossesView } from './views/losses'
 import { MigrationView } from './views/migration'
 import { NodeView } from './views/node'
 import { OverviewView } from './views/overview'
@@ -106,6 +107,7 @@ function View({ path: [view, first, second], vhost }: { path: string[]; vhost: s
     case 'mqtt': return <MQTTView vhost={vhost} />
     case 'exchanges': return second !== undefined ? <ExchangeView vhost={first} name={second} /> : <ExchangesView vhost={vhost} />
     case 'history': return <HistoryView vhost={vhost} />
+    case 'losses': return <LossesView vhost={vhost} />
     case 'topology': return <TopologyView vhost={vhost} />
     case 'connections': return first !== undefined ? <ConnectionView name={first} /> : <ConnectionsView vhost={vhost} />
     case 'channels': return <ChannelsView vhost={vhost} />

@@ -8,7 +8,7 @@ const groups: Record<string, Entry[]> = {
   Route: [['queues', 'Queues'], ['streams', 'Streams'], ['exchanges', 'Exchanges'], ['topology', 'Topology']],
   Connect: [['connections', 'Connections'], ['channels', 'Channels'], ['mqtt', 'MQTT'], ['shovels', 'Shovels', 'monitor'],
     ['federation', 'Federation', 'monitor'], ['migration', 'Migration', 'monitor']],
-  Investigate: [['history', 'History'], ['trace', 'Trace', 'administrator'], ['audit', 'Audit', 'administrator'], ['logins', 'Logins', 'administrator']],
+  Investigate: [['losses', 'Losses'], ['history', 'History'], ['trace', 'Trace', 'administrator'], ['audit', 'Audit', 'administrator'], ['logins', 'Logins', 'administrator']],
   Configure: [['policies', 'Policies'], ['parameters', 'Parameters', 'policymaker'], ['users', 'Users', 'administrator'],
     ['vhosts', 'Virtual hosts', 'administrator'], ['definitions', 'Definitions', 'administrator']],
 }

@@ -47,7 +47,8 @@ function place(f: Finding): [string, string] | undefined {
     case 'default_user':
       return ['#/users', 'Open the users']
     case 'unroutable_messages':
-      return ['#/channels', 'Open the channels']
+    case 'lost_messages':
+      return ['#/losses', 'See what was lost']
     case 'migration':
       return ['#/migration', 'Open the migration']
     case 'quotas':

@@ -8,6 +8,7 @@ import { go, to } from '../route'
 import { useSession } from '../session'
 import { Arguments, Badge, Card, Check, Dialog, explain, Features, Field, Name, Notice, readJSON, Select, TextArea, Tile, tell, useFields, Wait } from '../ui'
 import { type Access, Bind, Bindings } from './bindings'
+import { LossBanner } from './losses'
 import { Delayed } from './mend'
 import { Publish } from './messages'
 import { type Setting, Settings } from './queue'
@@ -106,6 +107,7 @@ export function ExchangeView({ vhost, name: shown }: { vhost: string; name: stri
       <Wait of={exchange}>
         {x => (
           <>
+            <LossBanner vhost={vhost} exchange={name || 'amq.default'} />
             <div class="tiles">
               <Tile label="Type">{x.type}</Tile>
               {summary && summary.in !== null && <Tile label="Publish (In)">{rate(summary.in)}</Tile>}

@@ -7,6 +7,7 @@ import { Card, explain, Name, Notice, Table, Tile, Wait } from '../ui'
 import { type Served, Growth, whyText } from '../why'
 import { NoLeader, UnfinishedUpgrade, Unfit } from './cluster'
 import { Stoppages } from './doctor'
+import { LossBanner } from './losses'
 import { type Cluster, NodeLink, Nodes } from './node'
 
 interface Overview {
@@ -32,6 +33,7 @@ export function OverviewView() {
       <h1>Overview</h1>
       {monitor && <Alarms />}
       {monitor && <Stoppages />}
+      <LossBanner />
       {attention.data && <DownQueues of={attention.data} />}
       <Diagnoses of={attention} />
       <Wait of={overview}>

@@ -11,6 +11,7 @@ import { type Access, Bind, Bindings } from './bindings'
 import { DryRun } from './effects'
 import { type Consumer, Groups } from './groups'
 import { MoveMessages } from './links'
+import { Books, LossBanner, type QueueBooks } from './losses'
 import { Delayed, PauseButton } from './mend'
 import { Messages, Publish } from './messages'
 import { type Cluster, NodeLink } from './node'
@@ -28,6 +29,7 @@ export interface Setting {
 }
 
 type Summary = Flow & {
+  books?: QueueBooks
   settings: Setting[]
   defaults?: Setting[]
   access: Access
@@ -80,6 +82,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
           {summary.why !== 'down' && <>Last 30 s: <Growth of={summary} /> · </>}{whyText(summary)} {remedyText(summary)}
         </Notice></div>
       )}
+      <LossBanner vhost={vhost} queue={name} />
       {summary?.moving_to && <Notice>Moving to <Name>{summary.moving_to}</Name>: {plural(summary.messages_copied ?? 0, 'message')} copied.</Notice>}
       <Wait of={queue}>
         {q => {
@@ -113,6 +116,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
                 <Groups vhost={vhost} queue={name} consumers={q.consumer_details} />}
               {may?.read && !down && <Messages key={vhost + '\0' + name} vhost={vhost} queue={name} stream={stream} />}
               <Consumers of={q.consumer_details} />
+              <Books vhost={vhost} queue={name} data={summary?.books} />
               {may?.read && !!q.messages_delayed && <Delayed of="queues" vhost={vhost} name={name} editable />}
               <Bindings vhost={vhost} queue={name} may={may} actions={may?.write && button('bind', 'Bind')} />
               <Card title="Details">
