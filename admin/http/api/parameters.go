@@ -8,6 +8,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/frontend/shovel"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -39,8 +40,8 @@ func getParameter(c *call) (any, error) {
 	return showParameter(p, nil), nil
 }
 
-// components are those of RabbitMQ and its plugins. Other names are refused.
-var components = []string{"vhost-limits", "shovel", "federation", "federation-upstream", "federation-upstream-set"}
+// components are those of RabbitMQ and its plugins, and ours. Other names are refused.
+var components = []string{"vhost-limits", "shovel", "federation", "federation-upstream", "federation-upstream-set", losses.IntentComponent}
 
 func putParameter(c *call) (any, error) {
 	if name := c.params["component"]; !slices.Contains(components, name) {
