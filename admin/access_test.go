@@ -109,6 +109,7 @@ var needs = map[string]string{
 	"LinkService": "monitoring", "LinkService.RestartLink": "monitoring+vhost",
 	"ConnectionService": "management", "ConnectionService.ListConnections": "management+vhost|monitoring",
 	"RecordService": "administrator", "RecordService.GetMessageHistory": "management+vhost", "RecordService.GetRecorders": "monitoring",
+	"UndoService":    "management+vhost",
 	"ChannelService": "management+vhost|monitoring", "ConsumerService": "management+vhost|monitoring",
 	"MessageService": "management+vhost", "MessageService.ExplainRoute": "management+vhost|monitoring", "MessageService.TraceMessages": "administrator",
 	"MQTTService": "management+vhost", "MQTTService.ListMQTTSessions": "management+vhost|monitoring",

@@ -93,7 +93,7 @@ func denied(err error) bool { return status.Code(err) == codes.PermissionDenied 
 // foundNothing reports whether a response says that there was nothing to act on.
 func foundNothing(response any) bool {
 	switch response.(type) {
-	case *adminv1.CloseConnectionsResponse, *adminv1.PurgeQueueResponse, *adminv1.GetMessagesResponse, *adminv1.DeleteRetainedResponse:
+	case *adminv1.CloseConnectionsResponse, *adminv1.PurgeQueueResponse, *adminv1.GetMessagesResponse, *adminv1.DeleteRetainedResponse, *adminv1.EraseKeptResponse:
 		return proto.Size(response.(proto.Message)) == 0
 	}
 	return false
@@ -111,7 +111,7 @@ func auditKind(method string, request any, err error) audit.Kind {
 		return audit.Message
 	case strings.HasPrefix(name, "Declare"), strings.HasPrefix(name, "Create"), name == "DeleteBinding":
 		return audit.Declare
-	case name == "PurgeQueue", name == "TrimStream", name == "DeleteRetained", strings.Contains(name, "Message"):
+	case name == "PurgeQueue", name == "TrimStream", name == "DeleteRetained", strings.Contains(name, "Message"), strings.HasSuffix(name, "Kept"):
 		return audit.Purge
 	case strings.HasPrefix(name, "Delete"):
 		return audit.Delete

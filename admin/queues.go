@@ -226,6 +226,10 @@ func (svc *queueService) DeclareQueue(ctx context.Context, r *adminv1.DeclareQue
 }
 
 func (svc *queueService) DeleteQueue(ctx context.Context, r *adminv1.DeleteQueueRequest) (*adminv1.DeleteQueueResponse, error) {
+	since := keptSince(svc.broker, r.GetVhost(), r.GetName())
+	if r.GetForever() {
+		ctx, since = cluster.Forever(ctx), nil
+	}
 	access, err := act(ctx, svc.broker, r.GetVhost())
 	if err != nil {
 		return nil, err
@@ -238,7 +242,7 @@ func (svc *queueService) DeleteQueue(ctx context.Context, r *adminv1.DeleteQueue
 		return nil, err
 	}
 	n, err := access.DeleteQueue(r.GetName(), r.GetIfUnused(), r.GetIfEmpty())
-	return &adminv1.DeleteQueueResponse{Messages: uint64(n)}, toStatus(err)
+	return &adminv1.DeleteQueueResponse{Messages: uint64(n), KeptSince: since}, toStatus(err)
 }
 
 func (svc *queueService) PurgeQueue(ctx context.Context, r *adminv1.PurgeQueueRequest) (*adminv1.PurgeQueueResponse, error) {
@@ -246,8 +250,15 @@ func (svc *queueService) PurgeQueue(ctx context.Context, r *adminv1.PurgeQueueRe
 	if err != nil {
 		return nil, err
 	}
+	since := keptSince(svc.broker, r.GetVhost(), r.GetName())
+	if since != nil && r.GetForever() {
+		return svc.purgeForever(ctx, access, r)
+	}
 	n, err := access.PurgeQueue(r.GetName())
-	return &adminv1.PurgeQueueResponse{Messages: uint64(n)}, toStatus(err)
+	if n == 0 {
+		since = nil
+	}
+	return &adminv1.PurgeQueueResponse{Messages: uint64(n), KeptSince: since}, toStatus(err)
 }
 
 func (svc *queueService) ConvertQueue(ctx context.Context, r *adminv1.ConvertQueueRequest) (*adminv1.ConvertQueueResponse, error) {

@@ -100,6 +100,10 @@ var rules = map[string]rule{
 	prefix + "QueueService/ReleaseMessage":      {tag: management, free: administrator, change: true},
 	prefix + "QueueService/MoveMessage":         {tag: management, free: administrator, change: true},
 
+	prefix + "UndoService/ListKept":    {tag: management, free: administrator},
+	prefix + "UndoService/RestoreKept": {tag: management, free: administrator, change: true},
+	prefix + "UndoService/EraseKept":   {tag: management, free: administrator, change: true},
+
 	prefix + "StreamService/ReadStream":        {tag: management, free: administrator},
 	prefix + "StreamService/ListSuperStreams":  {tag: management, free: monitoring},
 	prefix + "StreamService/ResetOffset":       {tag: management, free: administrator, change: true},

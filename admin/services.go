@@ -39,6 +39,7 @@ type services struct {
 	queue      queueService
 	record     recordService
 	stream     streamService
+	undo       undoService
 	upgrade    upgradeService
 	user       userService
 	vhost      vhostService
@@ -80,6 +81,7 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	s.queue = queueService{broker: o.Broker, amqp: o.AMQP, meter: sm.meter, index: sm.index, peers: others, lister: lister}
 	s.record = recordService{broker: o.Broker, amqp: o.AMQP, peers: others}
 	s.stream = streamService{broker: o.Broker}
+	s.undo = undoService{broker: o.Broker, peers: others}
 	s.upgrade = upgradeService{broker: o.Broker, queues: &s.queue, links: &s.link}
 	s.user = userService{broker: o.Broker, peers: others}
 	s.vhost = vhostService{broker: o.Broker, meter: sm.meter, peers: others, sampler: sm}
@@ -113,6 +115,7 @@ func (s *services) register(r grpc.ServiceRegistrar) {
 	adminv1.RegisterQueueServiceServer(r, &s.queue)
 	adminv1.RegisterRecordServiceServer(r, &s.record)
 	adminv1.RegisterStreamServiceServer(r, &s.stream)
+	adminv1.RegisterUndoServiceServer(r, &s.undo)
 	adminv1.RegisterUpgradeServiceServer(r, &s.upgrade)
 	adminv1.RegisterUserServiceServer(r, &s.user)
 	adminv1.RegisterVHostServiceServer(r, &s.vhost)

@@ -81,9 +81,14 @@ func CheckParameter(ctx context.Context, p *meta.Parameter) error {
 	if !json.Valid(p.Value) {
 		return argumentError("parameter", "value", redact.Passwords(string(p.Value)), "JSON")
 	}
-	if p.Component == losses.IntentComponent {
+	if p.Component == losses.IntentComponent && !Restores(ctx) {
 		if _, err := losses.ParseIntent(p.Value); err != nil {
 			return argumentError("parameter", "value", redact.Passwords(string(p.Value)), err.Error())
+		}
+	}
+	if p.HoldsUndoDefaults() && !Restores(ctx) {
+		if _, want := policy.ParseUndoDefaults(p.Value); want != nil {
+			return argumentError("parameter", "value", redact.Passwords(string(p.Value)), want.Error())
 		}
 	}
 	if p.Component != VHostLimitsComponent {

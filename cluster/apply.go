@@ -7,6 +7,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/undo"
 )
 
 // apply implements meta.Options.OnApply. It runs on the goroutine that applies the Raft log, before
@@ -76,7 +77,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 			} else {
 				b.applyQueue(e, c.Deleted())
 			}
-			if b.followSettings(new, c); e.HoldsRecords() {
+			if b.followSettings(new, c); e.Hidden() {
 				continue // it has no routes and counts for no limit
 			}
 		case *meta.Parameter:
@@ -125,12 +126,21 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 func (b *Broker) applyQueue(q *meta.Queue, deleted bool) {
 	if deleted {
 		b.losses.Deleted(q)
-		if b.leaders.Drop(q) && q.Type != meta.TypeStore && !q.HoldsRecords() {
+		shelf := b.applying.Load().Shelf(q.ID)
+		shelved := shelf != nil && shelf.Leader == q.Leader && shelf.Group == q.Group && shelf.Generation == q.Generation
+		if e := b.engines.get(q.ID); e != nil && shelved {
+			e.shelved.Store(true)
+		}
+		b.records.Forget(q.ID)
+		if b.leaders.Drop(q, shelved) && q.Type != meta.TypeStore && !q.HoldsRecords() {
 			b.stats.deleted.Add(1)
 		}
 	} else {
 		b.leaders.Start(q)
 		b.dropOrphan(q)
+		if undo.IsBin(q) {
+			b.bins.Watch()
+		}
 	}
 }
 
@@ -153,7 +163,7 @@ func (b *Broker) replace(s *meta.State) (ending []revocation) {
 	}
 	b.cluster.Follow(s)
 	for q := range before.QueuesWithRecords() {
-		if s.QueueByID(q.ID) == nil {
+		if s.QueueByID(q.ID) == nil { // to shelve a shelf changes nothing
 			ending = append(ending, b.dispossessed(q, s)...)
 			b.applyQueue(q, true)
 		}
@@ -164,7 +174,7 @@ func (b *Broker) replace(s *meta.State) (ending []revocation) {
 	for q := range s.QueuesWithRecords() {
 		was := before.QueueByID(q.ID)
 		// The queue may have moved away and back between the two states.
-		if was != nil && (was.Leader != q.Leader || was.Group != 0 && (was.Generation != q.Generation || was.Returns() != q.Returns())) {
+		if was != nil && q.Shelved == nil && (was.Leader != q.Leader || was.Group != 0 && (was.Generation != q.Generation || was.Returns() != q.Returns())) {
 			b.leaders.Change(was, q, s.Index())
 		} else {
 			b.applyQueue(q, false)

@@ -32,6 +32,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/cluster/undo"
 	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/machine"
@@ -126,6 +127,10 @@ type Options struct {
 	// its kinds, and HistoryBytes each stream of message history (512 MiB if 0).
 	AuditRetention           time.Duration
 	AuditBytes, HistoryBytes int64
+	// DefaultUndo is the policy key undo for the queues that have it from nowhere else; 0 for off.
+	DefaultUndo time.Duration
+	// DiskLimit returns the free bytes below which the disk alarm begins. It may be nil.
+	DiskLimit func() int64
 	// Topics says how MQTT topics and routing keys correspond.
 	Topics convert.TopicRules
 	// RosterFile, if set, records the other nodes, so that lost metadata can be fetched from them.
@@ -166,6 +171,7 @@ type Broker struct {
 	quotas   quotas
 	events   *events.Publisher
 	records  *records.Store
+	bins     *undo.Bins
 	history  *history.Recorder
 	audit    *audit.Trail
 	losses   *losses.Ledger
@@ -227,6 +233,9 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b := &Broker{opts: o, log: o.Logger, types: newTypeReview(), routed: make(chan struct{}),
 		tasks: tasks.New(), streamCache: stream.NewCache(o.Memory)}
 	b.policies.log, b.policies.requeueToBack = b.log, b.opts.RequeueToBack
+	if o.DefaultUndo > 0 {
+		b.policies.defaultUndo = fmt.Sprintf("%ds", o.DefaultUndo/time.Second)
+	}
 	if o.Rejoining {
 		b.policies.freezer = freezer{node: o.NodeID, alone: o.Network == nil}
 	}
@@ -259,12 +268,13 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.leaders = leadership.New(leadership.Options{
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardDeadLetters,
 		Host: o.Host, CallTimeout: o.CallTimeout, CommitTimeout: o.CommitTimeout, Logger: o.Logger, MaxAge: b.maxAge, OnLoss: b.unreachable,
-		Budget: o.Budget, FixedPublishTimeout: o.FixedPublishTimeout, ReturnTimeout: o.SilenceTimeout + membership.ReturnTime,
+		Deletion: b.deletionOf,
+		Budget:   o.Budget, FixedPublishTimeout: o.FixedPublishTimeout, ReturnTimeout: o.SilenceTimeout + membership.ReturnTime,
 		NoMoves: o.Rejoining, Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, Groups: o.Groups, Machine: o.Machine,
 	})
 	b.engines = engines{b.leaders}
 	b.finder = finder{cluster: b.cluster, engines: b.engines, tasks: b.tasks, timeout: o.CommitTimeout, effect: &b.mu}
-	b.deleter = deleter{finder: &b.finder, tasks: b.tasks, log: b.log}
+	b.deleter = deleter{finder: &b.finder, tasks: b.tasks, log: b.log, command: b.deletionOf}
 	b.events = b.newEvents()
 	b.openRecords()
 	b.openLosses()
@@ -297,6 +307,7 @@ func (b *Broker) open(ctx context.Context) error {
 	b.start()
 	b.audit.Resume()
 	b.losses.Resume()
+	b.bins.Watch()
 	b.cluster.Watch()
 	if b.opts.Network != nil {
 		b.tasks.Spawn(func() { b.usage.reportChanges(b.tasks.Leaving()) })

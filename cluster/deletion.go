@@ -14,10 +14,11 @@ import (
 
 // deleter deletes queues, so that the node that leads a queue and the metadata agree on it.
 type deleter struct {
-	finder *finder
-	tasks  *tasks.Tasks
-	log    *slog.Logger
-	keeper atomic.Pointer[Keeper]
+	finder  *finder
+	tasks   *tasks.Tasks
+	log     *slog.Logger
+	keeper  atomic.Pointer[Keeper]
+	command func(*meta.Queue) meta.DeleteQueue
 }
 
 // delete deletes q if its engine h finds the conditions met. actor is empty for the broker itself.
@@ -45,7 +46,11 @@ func (d *deleter) deleteNow(ctx context.Context, actor string, q *meta.Queue, h 
 	if err != nil && !leaderless {
 		return 0, err
 	}
-	_, err = d.finder.cluster.ProposeAs(context.WithValue(ctx, messagesKey{}, messages), actor, meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID})
+	command := d.command(q)
+	if ctx.Value(foreverKey{}) != nil {
+		command.Shelve = 0
+	}
+	_, err = d.finder.cluster.ProposeAs(context.WithValue(ctx, messagesKey{}, messages), actor, command)
 	switch {
 	case errors.Is(err, meta.ErrNoQueue): // deleted with its owner or vhost, or concurrently
 		return messages, d.awaitDeleted(q)
@@ -70,7 +75,7 @@ func (d *deleter) condemned(e *engine) {
 	complete := func() {
 		ctx := d.tasks.Staying()
 		for backoff := new(tasks.Backoff); d.finder.engines.get(q.ID) == e; {
-			_, err := d.finder.cluster.ProposeAs(ctx, "", meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID})
+			_, err := d.finder.cluster.ProposeAs(ctx, "", d.command(q))
 			if err == nil || errors.Is(err, meta.ErrNoQueue) || !backoff.Wait(ctx) {
 				return
 			}

@@ -38,6 +38,8 @@ type engine struct {
 	deleting tasks.Mutex
 	// desertions counts how often an auto-delete queue has lost its last consumer.
 	desertions atomic.Uint32
+	// shelved is set once the queue is deleted, if the engine goes on as its shelf.
+	shelved atomic.Bool
 
 	mu sync.Mutex // guards the rest
 	// leaving is not nil while an auto-delete queue without consumers is being deleted; it is
@@ -104,6 +106,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.OnUnused = func() { b.deleter.unused(e) }
 	o.OnExpired = func(h *queue.Queue) { b.deleter.expired(q, h) }
 	o.DeadLetter = func(l *queue.DeadLetterBatch) { b.deadLetter(e, l) }
+	o.Bin = engineBin{b, e}
 	o.StoresNotes = func() bool { return b.Adopted(upgrade.StoredAnnotations) }
 	o.Outdated, o.InOutage = b.cluster.Outdated, b.cluster.InOutage
 	o.Tenant, o.Shares = q.VHost, func() bool { return b.Adopted(upgrade.MemoryShares) }
@@ -126,6 +129,9 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		o.Forward = func(g *dedup.Sequencer, p *queue.Publication, done func()) {
 			b.sender.Forward(q.VHost, name, g, p, done)
 		}
+	case meta.RoleShelf:
+		o.Settings.Frozen, o.DeadLetter = true, nil // nothing may leave before Shelve
+		e.shelved.Store(true)
 	case meta.RoleHistory: // its discards are not counted
 	case meta.RoleDelay:
 		o.Delays = true
@@ -143,6 +149,10 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	}
 	b.keepBooks(e, &o)
 	e.queue = queue.New(o)
+	if q.Shelved != nil {
+		e.queue.Shelve()
+		return e
+	}
 	if convertible(q) {
 		b.types.led(q.ID)
 	}
@@ -170,12 +180,12 @@ func (s engines) get(id uint64) *engine {
 	return e
 }
 
-// all returns every engine on this node, but for the streams of records.
+// all returns every engine on this node, but for the streams of records and the shelves.
 func (s engines) all() (all []*engine) {
 	led := s.leaders.Engines()
 	all = make([]*engine, 0, len(led))
 	for _, e := range led {
-		if e := e.(*engine); !e.def.HoldsRecords() {
+		if e := e.(*engine); !e.def.HoldsRecords() && !e.shelved.Load() {
 			all = append(all, e)
 		}
 	}

@@ -44,7 +44,11 @@ func (a *Access) replayHistory(bind *meta.Binding) error {
 // startup.
 func (b *Broker) deadLetter(e *engine, l *queue.DeadLetterBatch) {
 	<-b.routed
-	b.sender.DeadLetter(e.deadLetterSource(), l)
+	from := e.deadLetterSource()
+	if e.settings.Load().Undo {
+		from.MayRefuse = b.mayRefuse
+	}
+	b.sender.DeadLetter(from, l)
 }
 
 // deadLetterSource returns the queue's current dead-letter settings.

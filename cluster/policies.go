@@ -19,6 +19,7 @@ type policies struct {
 	freezer freezer
 
 	requeueToBack bool         // see Options.RequeueToBack
+	defaultUndo   string       // see Options.DefaultUndo; it never changes
 	rules         policy.Rules // see Broker.followBehaviour
 }
 
@@ -93,6 +94,13 @@ func (p *policies) follow(s *meta.State, changes []meta.Change) map[string]touch
 			step.After, _ = c.After.(*meta.Policy)
 			steps[e.VHost] = append(steps[e.VHost], step)
 		case *meta.Parameter:
+			if e.HoldsUndoDefaults() {
+				for v := range s.VHosts() {
+					if e.VHost == "" || e.VHost == v.Name {
+						note(v.Name, everything)
+					}
+				}
+			}
 			for _, vhost := range p.freezer.follow(s, e) {
 				note(vhost, everything)
 			}
@@ -176,7 +184,7 @@ func (p *policies) currentSettings(s *meta.State, q meta.Queue) (*policy.Setting
 		q.Arguments, q.Paused = now.Arguments, now.Paused
 	}
 	set, names := p.settingsOf(&q)
-	if p.freezer.covers(s, &q) {
+	if set = p.withUndo(s, &q, set); p.freezer.covers(s, &q) {
 		set = new(*set)
 		set.Frozen = true
 	}

@@ -255,7 +255,8 @@ func (a *Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int,
 	if q.Exclusive && a.conn.owns(q) && !ifUnused && !ifEmpty { // a late commit harms nobody: its only user has given it up
 		remove = a.broker.deleter.deleteNow
 	}
-	messages, err = remove(audit.WithActor(a.broker.tasks.Context(), a.actor()), a.user.Name, q, h, ifUnused, ifEmpty)
+	ctx := context.WithValue(a.broker.tasks.Context(), foreverKey{}, a.context().Value(foreverKey{}))
+	messages, err = remove(audit.WithActor(ctx, a.actor()), a.user.Name, q, h, ifUnused, ifEmpty)
 	if messages > 0 {
 		a.broker.blame(q, queue.ExitDeleted, a.actor())
 	}

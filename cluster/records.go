@@ -40,14 +40,16 @@ func (b *Broker) RecordsLeader() string {
 }
 
 func (b *Broker) openRecords() {
-	b.records = records.New(records.Options{NodeID: b.opts.NodeID, NodeName: cmp.Or(b.opts.Node.DisplayName, b.opts.NodeID), Tasks: b.tasks,
+	o := records.Options{NodeID: b.opts.NodeID, NodeName: cmp.Or(b.opts.Node.DisplayName, b.opts.NodeID), Tasks: b.tasks,
 		Dir: b.opts.Meta.Dir, Logger: b.log, State: b.State, Propose: b.cluster.Propose, Room: b.roomForRecords,
 		Handle: func(q *meta.Queue) records.Handle {
 			if h := b.leaders.StreamHandle(q); h != nil && b.reachesMajority(q) {
 				return h
 			}
 			return nil
-		}})
+		}}
+	b.records = records.New(o)
+	b.openBins(o)
 	b.history = history.New(b.records, b.State, b.ownerOf, cmp.Or(b.opts.HistoryBytes, 512<<20))
 	b.audit = audit.New(b.records, b.opts.AuditRetention, b.opts.AuditBytes)
 }
@@ -90,10 +92,13 @@ func (b *Broker) finishRecords(ctx context.Context) {
 	slices.Concat(b.audit.Writers, b.history.Writers, b.losses.Writers).Finish(ctx)
 }
 
+// recordsFloor is the free space that records need. The first may create the journal, which takes
+// several files.
+func (b *Broker) recordsFloor() int64 { return cmp.Or(8*b.opts.Machine.JournalFileSize, 512<<20) }
+
 // roomForRecords implements records.Options.Room.
 func (b *Broker) roomForRecords() error {
-	// The first record may create the journal, which takes several files.
-	floor := cmp.Or(8*b.opts.Machine.JournalFileSize, 512<<20)
+	floor := b.recordsFloor()
 	if free, err := b.opts.Machine.FreeBytes(b.opts.Meta.Dir); err == nil && free < floor {
 		return fmt.Errorf("less than %d MiB of disk are free", floor>>20)
 	}

@@ -24,7 +24,7 @@ func IdleParameter(p *meta.Parameter) string {
 		}
 		return ""
 	}
-	if _, ok := limited(p); ok {
+	if _, ok := limited(p); ok || p.HoldsUndoDefaults() {
 		return ""
 	}
 	switch p.Component {

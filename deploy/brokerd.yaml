@@ -597,6 +597,10 @@ audit:
 ## Disk space for each kind of audit entry. Give all nodes the same.
 #  max_bytes: 16MiB
 
+undo:
+## How long lost messages stay recoverable, unless a policy or brokerctl undo default decides. brokerd dev sets 1h. Give all nodes the same.
+#  default: 0s
+
 history:
 ## Disk space for the message history that policies keep for up to an hour. That of up to a day and longer history each get as much again. Give all nodes the same.
 #  max_bytes: 512MiB

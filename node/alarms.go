@@ -61,6 +61,7 @@ func (n *Node) watchResources() {
 			memory = garbage.alarm(memory, used, mark)
 		}
 		free, enough := n.store.FreeBytes(), n.diskLimit()
+		n.lastDiskLimit.Store(enough)
 		disk = short(disk, free-enough, enough)
 		var names []string
 		if memory {

@@ -154,6 +154,8 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	m.Quotas = n.broker.Quotas().All()
 	m.Held, m.HeldBytes = n.server.Held()
 	m.Recorders = n.server.Recorders()
+	m.Undo.Kept, m.Undo.Restored, m.Undo.Missed = n.broker.Bins().Totals()
+	m.Undo.Bytes = n.broker.BinBytes()
 	m.Input = n.server.Budget().Stats()
 	m.Output.Bytes, m.Output.Waiting = n.input.Output.Used()+n.input.Relayed.Used(), int64(n.server.OutputWaiting())
 	m.Objects = objects{n.broker, n.server, n.admin}

@@ -94,6 +94,8 @@ type Node struct {
 	checkNow  chan struct{} // see checkResources
 	watch     sync.WaitGroup
 	stopGuard func(context.Context) error // see guardDisks; may be nil
+
+	lastDiskLimit atomic.Int64 // of diskLimit, for the broker, which runs before that can be called
 }
 
 // Release names this program and its version to clients; the command sets it before Start.
@@ -234,6 +236,8 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		AuditRetention: cfg.Recording.AuditRetention,
 		AuditBytes:     cfg.Recording.AuditBytes,
 		HistoryBytes:   cfg.Recording.HistoryBytes,
+		DefaultUndo:    cfg.Recording.Undo,
+		DiskLimit:      n.lastDiskLimit.Load,
 		LogExchange:    logExchange,
 		Host:           brokerHost{n},
 		CommitTimeout:  cfg.Cluster.CommitTimeout,

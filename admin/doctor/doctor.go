@@ -143,6 +143,7 @@ var checks = []struct {
 	{"memory", false, (*diagnosis).memory, "memory use close to the limit"},
 	{"memory_budget", false, (*diagnosis).memoryBudget, "clients that wait for memory for their input, and those that hold it"},
 	{"recorders", false, (*diagnosis).recorders, "audit entries, message history or spans that are being lost"},
+	{"undo", false, (*diagnosis).undoGaps, "messages that undo or replay could not keep"},
 	{"fitness", false, (*diagnosis).fitness, "a node that runs but serves no clients"},
 	{"disk", false, (*diagnosis).disk, "free space close to the alarm's limit"},
 	{"store", false, (*diagnosis).store, "a message store that cannot write, or has damaged files"},

@@ -60,6 +60,7 @@ type Objects interface {
 // Snapshot holds the stats of a node at one moment. Sizes are bytes.
 type Snapshot struct {
 	Recorders map[string]records.Stats // by name
+	Undo      Undo
 
 	Node, Cluster, ClusterID string // names, and the cluster's permanent id
 	Release, Compatible      string // own version, and RabbitMQ's that clients are told

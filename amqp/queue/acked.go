@@ -93,7 +93,7 @@ func (o *ackedOp) Done(_ *block.Op, err error) {
 // rewrite schedules another write of the bitmap.
 func (o *ackedOp) rewrite() {
 	o.q.post(&item{fn: func() {
-		if !o.q.ended() {
+		if !o.q.emptied() {
 			o.q.log.markDirty(o.blk)
 		}
 	}})

@@ -138,7 +138,7 @@ func (q *Queue) reportLoss(how Exit, n uint64, key []byte) {
 // consumeIn removes the records [lo, hi] of b, which a consumer is done with.
 func (q *Queue) consumeIn(b *memBlock, lo, hi uint32) {
 	q.book(ExitConsumed, run{b, lo, hi})
-	q.settleIn(b, lo, hi)
+	q.remove(b, lo, hi, KeptAcked)
 }
 
 func (q *Queue) bookDiscarded(reason deadletter.Reason, runs []run) {

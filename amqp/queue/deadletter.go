@@ -14,7 +14,7 @@ import (
 type deadLetters struct {
 	q         *Queue
 	drops     []*drop // waiting to be routed, in order
-	count     int     // sum of memBlock.deadLetteringN
+	count     int     // sum of memBlock.deadLetteringN, less the kept messages
 	bytes     int64   // their body bytes, valid while backlog.countBytes is set
 	inFlight  int     // the part of count that awaits an answer from a target
 	routing   int     // bytes passed to the dead-letter exchange and not yet stored
@@ -30,6 +30,7 @@ type deadLetters struct {
 	drained   chan struct{} // closed when nothing is in flight; nil without a waiter
 	pause     *time.Timer   // set during Queue.PauseTransit
 	transit   Transit
+	orphans   map[uint64]KeptReason // by offset, see orphan
 
 	order    uint64       // of the latest death, see death.order
 	lastDead uint64       // its offset
@@ -131,7 +132,7 @@ const (
 // is a dead-letter exchange they go there, at once if they are in memory and no others wait.
 func (dl *deadLetters) discard(reason deadletter.Reason, runs []run) {
 	dl.q.countDiscarded(reason, runs)
-	if len(runs) == 0 || dl.forget(runs) {
+	if len(runs) == 0 || dl.forget(reason, runs) {
 		return
 	}
 	resident := true
@@ -163,14 +164,14 @@ func (dl *deadLetters) routesOutdated() bool {
 }
 
 // forget deletes the records of runs and returns true if there is no dead-letter exchange.
-func (dl *deadLetters) forget(runs []run) bool {
+func (dl *deadLetters) forget(reason deadletter.Reason, runs []run) bool {
 	q := dl.q
 	if q.set.DeadLetters && q.opts.DeadLetter != nil {
 		return false
 	}
 	for _, r := range runs {
 		if !r.blk.dead {
-			q.settleIn(r.blk, r.lo, r.hi)
+			q.remove(r.blk, r.lo, r.hi, KeptReason(reason))
 		}
 	}
 	return true
@@ -199,7 +200,7 @@ func (dl *deadLetters) expired(b *memBlock, runs []run) {
 	}
 	d.look, b.overdue = nil, nil
 	dl.q.countDiscarded(deadletter.Expired, runs)
-	if dl.forget(runs) {
+	if dl.forget(deadletter.Expired, runs) {
 		return
 	}
 	for _, r := range runs {
@@ -288,6 +289,9 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 	}
 	if !q.set.DeadLetters || q.opts.DeadLetter == nil { // the exchange was removed meanwhile
 		q.bookStranded(runs...)
+		for _, r := range runs {
+			dl.orphan(r, KeptReason(reason))
+		}
 		dl.deadLettered(runs)
 		return
 	}
@@ -475,10 +479,9 @@ func (dl *deadLetters) safe(b *memBlock, lo, hi uint32) {
 
 // waive stops waiting for one target of the records [lo, hi] of b.
 func (dl *deadLetters) waive(b *memBlock, lo, hi uint32) {
-	q := dl.q
 	dl.transit.Left++
 	for i := lo; i <= hi; i++ {
-		if len(b.owed) == 0 {
+		if len(b.owed) == 0 && dl.orphans == nil {
 			b.deadLettering.clearRange(i, hi)
 			b.deadLetteringN -= int(hi - i + 1)
 			dl.tally(b, i, -int(hi-i+1))
@@ -486,8 +489,10 @@ func (dl *deadLetters) waive(b *memBlock, lo, hi uint32) {
 		}
 		switch b.owed[i] {
 		case 0:
-			b.deadLettering.clearRange(i, i)
-			b.deadLetteringN--
+			if !dl.keepOrphan(b, i) {
+				b.deadLettering.clearRange(i, i)
+				b.deadLetteringN--
+			}
 			dl.tally(b, i, -1)
 		case 1:
 			if delete(b.owed, i); len(b.owed) == 0 {
@@ -497,6 +502,12 @@ func (dl *deadLetters) waive(b *memBlock, lo, hi uint32) {
 			b.owed[i]--
 		}
 	}
+	dl.tidy(b)
+}
+
+// tidy follows the end of some dead letters of b.
+func (dl *deadLetters) tidy(b *memBlock) {
+	q := dl.q
 	if b.deadLetteringN == 0 {
 		b.deadLettering, b.owed, b.taken, b.deaths = nil, nil, nil, b.deaths[:0]
 		if b.ackedN == b.count {

@@ -77,7 +77,9 @@ func (dl *deadLetters) find(b *memBlock, words []uint64) {
 		w := words[i]
 		d := death{uint32(w >> retryIndexBits & maxRetryRec), uint32(w & maxRetryRec),
 			deadletter.Reason(w >> (2 * retryIndexBits)), words[i+1] &^ wordKind}
-		if w&wordKind == deathWord && d.lo <= d.hi && d.hi < b.count {
+		// This node may not know the policy with the exchange yet. A redelivery is better than a loss.
+		wanted := dl.q.opts.Settings.DeadLetters || d.reason&keptFlag != 0
+		if wanted && w&wordKind == deathWord && d.lo <= d.hi && d.hi < b.count {
 			dl.adopt(b, d)
 		}
 	}

@@ -49,7 +49,7 @@ func (dl *deadLetters) holdsOlder(order uint64) bool {
 		for i := range l.idx.len() {
 			b := l.idx.at(i)
 			for _, d := range b.deaths {
-				if d.order < order && b.deadLettering.countRange(d.lo, d.hi) > 0 {
+				if d.order < order && b.letters().countRange(d.lo, d.hi) > 0 {
 					return true
 				}
 			}

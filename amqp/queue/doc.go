@@ -88,6 +88,8 @@
 //   - Waiting dead letters postpone the deletion of a queue. An explicit one drops only those whose
 //     target stays unreachable, is at its length limit or is missing (debt.go).
 //
+// With [Settings].Undo, messages that would be lost wait in the same way for a [Bin] (kept.go).
+//
 // # Deduplication and exchanges
 //
 // With Options.Deduplication the queue drops messages whose key, a header value, it has seen. Key

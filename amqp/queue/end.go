@@ -104,16 +104,10 @@ func (q *Queue) unpark() {
 // Drop implements Handle.
 func (q *Queue) Drop() {
 	q.post(&item{fn: func() {
-		if q.ended() {
+		if q.emptied() {
 			return
 		}
-		if q.deadLetters.resume() {
-			q.deadLetters.serveDrops()
-		}
-		q.dismissClients(stateGone, func(*Consumer) bool { return true })
-		q.deadLetters.sendRest()
-		q.observeDeleted()
-		q.bookDeleted()
+		q.endForDeletion(stateGone)
 		q.log.answerAll(nil) // a deleted queue confirms them (docs/behaviour.md 10.4)
 		if q.opts.Replicated {
 			q.log.deleteSpilled(q.pager.spilled())
@@ -123,12 +117,23 @@ func (q *Queue) Drop() {
 	}})
 }
 
+// endForDeletion is what Drop and Shelve share. Both may call it for one queue.
+func (q *Queue) endForDeletion(final state) {
+	if q.deadLetters.resume() {
+		q.deadLetters.serveDrops()
+	}
+	q.dismissClients(final, func(*Consumer) bool { return true })
+	q.deadLetters.sendRest()
+	q.observeDeleted()
+	q.bookDeleted()
+}
+
 // dismissClients enters a final state, answers all waiting calls and detaches the consumers.
 func (q *Queue) dismissClients(final state, tell func(*Consumer) bool) {
 	q.state = final
 	q.transfer.end()
 	q.pager.ending.Store(true)
-	q.log.dropped.Store(true)
+	q.log.dropped.Store(final != stateShelved)
 	q.unpark()
 	q.failGets()
 	q.consumers.detachAll(tell)
@@ -166,7 +171,7 @@ func (q *Queue) forgetMessages() {
 	}
 	q.books.close()
 	q.releaseShares()
-	q.pager.held, q.groups = nil, nil
+	q.pager.held, q.groups, q.kept = nil, nil, nil
 	q.pager.account(-q.pager.resident)
 	for i, l := range q.backlog.subqueues {
 		q.backlog.subqueues[i] = newSubqueue(q, i)
@@ -205,7 +210,7 @@ func (q *Queue) Retire() {
 }
 
 func (q *Queue) stop(retire bool) {
-	if q.ended() {
+	if q.emptied() {
 		return
 	}
 	for q.state == statePrepared || q.state == stateIncoming { // what is parked may prepare once more

@@ -86,9 +86,16 @@ func (q *Queue) failGets() {
 }
 
 // Purge implements Handle.
-func (q *Queue) Purge() (n int, err error) {
+func (q *Queue) Purge() (int, error) { return awaitPurge(q.purgeThen) }
+
+// PurgeForever is Purge without Settings.Undo.
+func (q *Queue) PurgeForever() (int, error) {
+	return awaitPurge(func(stored func(error)) (int, error) { return q.purgeAs(true, stored) })
+}
+
+func awaitPurge(purge func(stored func(error)) (int, error)) (n int, err error) {
 	stored := make(chan error, 1)
-	if n, err = q.purgeThen(func(err error) { stored <- err }); err != nil {
+	if n, err = purge(func(err error) { stored <- err }); err != nil {
 		return n, err
 	}
 	if err = <-stored; err != nil {
@@ -99,13 +106,19 @@ func (q *Queue) Purge() (n int, err error) {
 
 // purgeThen is Purge without the wait. Unless it returns an error, stored is called from any
 // goroutine when the purge is durable or the write has failed.
-func (q *Queue) purgeThen(stored func(error)) (n int, err error) {
+func (q *Queue) purgeThen(stored func(error)) (int, error) { return q.purgeAs(false, stored) }
+
+func (q *Queue) purgeAs(forever bool, stored func(error)) (n int, err error) {
 	q.ask(true, func() {
 		if q.state != stateOpen {
 			err = q.closed()
 			return
 		}
 		q.afterBatch()
+		if forever && q.set.Undo {
+			q.set.Undo = false
+			defer func() { q.set.Undo = true }()
+		}
 		if n = q.backlog.purge() + q.deadLetters.purge(); n == 0 && len(q.log.undeleted) == 0 || !q.opts.Durable {
 			stored(nil)
 			return

@@ -59,6 +59,7 @@ func (q *Queue) StartHandoff() *Handoff { return &Handoff{q: q} }
 // Hold pauses the queue and waits until the targets of its dead letters have stored them. After an
 // error the caller must Abort. Errors include ErrGone, ErrMoving and the cause of ctx.
 func (d *Handoff) Hold(ctx context.Context) error {
+	d.q.awaitKept(ctx)
 	return awaitTargets(func() error { return d.hold(ctx) })
 }
 
@@ -115,7 +116,7 @@ func (tr *transfer) finishHold() {
 	if q.state == stateMoving && len(q.deadLetters.drops) > 0 {
 		q.deadLetters.serveDrops()
 	}
-	if q.state != stateMoving || !q.deadLetters.busy() && q.deadLetters.count == 0 && len(q.deadLetters.drops) == 0 && q.origins.passing == 0 {
+	if q.state != stateMoving || !q.deadLetters.busy() && q.deadLetters.count == 0 && len(q.deadLetters.drops) == 0 && q.origins.passing == 0 && !tr.holdsKept() {
 		tr.end()
 	}
 }
@@ -202,6 +203,9 @@ type MovedSender struct {
 // omits blocks that can still grow. It reads paged-out blocks from the log one at a time. emit owns
 // its argument. Errors: ErrGone, and those of ctx, emit and the log.
 func (d *Handoff) Send(ctx context.Context, emit func(*MovedBlock) error) error {
+	if d.sent == nil {
+		d.q.awaitKept(ctx)
+	}
 	return awaitTargets(func() error { return d.send(ctx, emit) })
 }
 

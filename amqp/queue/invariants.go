@@ -32,7 +32,7 @@ func (q *Queue) checkInvariants() {
 
 	q.assert(ready == q.backlog.readyN, "readyN is the sum of the subqueues")
 	q.assert(sums.delayed == q.retries.count, "retries.count is the sum of the blocks")
-	q.assert(sums.deadLetters == q.deadLetters.count, "deadLetters.count is the sum of the blocks")
+	q.assert(sums.deadLetters == q.deadLetters.count+q.kept.len(), "deadLetters.count is the sum of the blocks")
 	q.assert(sums.resident == q.pager.resident, "pager.resident is the sum of the blocks")
 	// unackedN can be greater: a client may still hold a message that was lost to damage. It is
 	// too low after an acknowledgement from before a restart, which the queue tolerates.
@@ -41,7 +41,7 @@ func (q *Queue) checkInvariants() {
 		"a live message is ready, delayed or unacknowledged")
 	q.assert(q.ended() || q.opts.Delays || q.books.balance() == uint64(sums.live), "the books balance")
 	q.assert(q.parked == nil || q.state.paused() || q.set.Frozen, "only a paused or frozen queue parks items")
-	q.assert(!q.ended() || sums == blockSums{}, "an ended engine holds no messages")
+	q.assert(!q.emptied() || sums == blockSums{}, "an ended engine holds no messages")
 
 	q.assert(noWrite.op.Owner == nil && noWrite.with == nil && noWrite.waiters == nil, "a stored segment is not written again")
 

@@ -51,7 +51,7 @@ func (lw *logWriter) segmentDone(s *segment) {
 	} else if s.awaited && !q.ended() {
 		b.subqueue.written(s)
 	}
-	if b.dead || q.ended() {
+	if b.dead || q.emptied() {
 		return
 	}
 	if b.open == s {
@@ -278,7 +278,7 @@ var retryDelay = time.Second
 // retry schedules another attempt to delete remove.
 func (lw *logWriter) retry(remove []block.Desc) {
 	q := lw.q
-	if q.ended() {
+	if q.emptied() {
 		return
 	}
 	lw.undeleted = append(lw.undeleted, remove...)

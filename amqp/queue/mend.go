@@ -110,7 +110,9 @@ func (q *Queue) Remove(offset uint64) error {
 	stored := make(chan error, 1)
 	if err := q.withWaiting(offset, func(b *memBlock, i uint32) error {
 		q.book(ExitRemoved, run{b, i, i})
-		q.removeWaiting(b, i)
+		b.subqueue.withdraw(b, i, i)
+		q.remove(b, i, i, KeptPurged)
+		b.subqueue.skipGone()
 		q.log.commit(func(err error) { stored <- err })
 		return nil
 	}); err != nil {

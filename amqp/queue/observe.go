@@ -92,5 +92,5 @@ func (q *Queue) observeDeleted() {
 func (q *Queue) purgeRun(b *memBlock, lo, hi uint32) {
 	q.book(ExitPurged, run{b, lo, hi})
 	q.observeLive(FatePurged, b.offsets(lo, hi))
-	q.settleIn(b, lo, hi)
+	q.remove(b, lo, hi, KeptPurged)
 }

@@ -17,10 +17,10 @@ func (q *Queue) publish(p *Publication) {
 	case q.state == stateSteppedDown:
 		p.Answer(ErrUnavailable)
 		return
-	case q.state == stateGone && p.DeadLetters && p.Origin != nil: // their source may reroute them
+	case q.deleted() && p.DeadLetters && p.Origin != nil: // their source may reroute them
 		p.Answer(ErrUnavailable)
 		return
-	case q.state == stateGone || b.Count == 0: // a deleted queue confirms
+	case q.deleted() || b.Count == 0: // a deleted queue confirms
 		p.Answer(nil)
 		return
 	}
@@ -163,6 +163,7 @@ func (q *Queue) append(l *subqueue, p *Publication) {
 		}
 	}
 	q.observeEnqueued(l, b)
+	again := block.FlagsOf(b.Records)&block.Redelivered != 0
 	blk, first, pos := l.place(b)
 	if b.Tail != nil && !q.opts.Replicated {
 		blk.buffer = p.Buffer
@@ -193,6 +194,9 @@ func (q *Queue) append(l *subqueue, p *Publication) {
 		l.withhold(withheld{blk, blk.base + uint64(first), deadline, awaited})
 	} else {
 		q.expiry.watch(blk, deadline)
+	}
+	if again {
+		l.restoreHistory(blk.offsets(first, blk.count-1), SavedRun{Redelivered: true})
 	}
 	if blk.sealed {
 		q.pager.pageOut(blk)

@@ -81,7 +81,7 @@ func (lw *logWriter) segmentRefused(s *segment) {
 		b.open = nil
 	}
 	switch {
-	case b.dead || q.state == stateGone:
+	case b.dead || q.deleted():
 		s.end(nil)
 		return
 	case q.ended():

@@ -327,7 +327,7 @@ func (q *Queue) StepDown() {
 }
 
 func (q *Queue) stepDown() {
-	if q.ended() {
+	if q.emptied() {
 		return
 	}
 	spilled := q.pager.spilled()

@@ -207,6 +207,9 @@ func (q *Queue) afterBatch() {
 	if q.room != nil {
 		q.serveRoom()
 	}
+	if q.kept != nil {
+		q.kept.endRound(q)
+	}
 	q.pager.endRound()
 	q.log.flushReturnedSoon()
 	q.log.flushDeletes()

@@ -276,7 +276,7 @@ func (s *saver) finish(each func(SavedRun)) *Saved {
 					requeued = requeued[1:]
 				}
 				switch {
-				case !b.keeps(i):
+				case !b.keeps(i), s.q.kept.in(b).has(i):
 				case s.damaged(Range{off, off}):
 					saved.Lost++
 				default:
@@ -431,7 +431,7 @@ func (l *subqueue) restoreHistory(r Range, past SavedRun) {
 
 // Deleted reports whether the queue was deleted. A deleted queue confirms and drops publishes.
 func (q *Queue) Deleted() (gone bool) {
-	q.call(func() { gone = q.state == stateGone })
+	q.call(func() { gone = q.deleted() })
 	return gone
 }
 

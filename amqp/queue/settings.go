@@ -32,6 +32,8 @@ type Settings struct {
 	// Frozen lets only a restore change the messages. Publications are parked, and nothing is
 	// delivered, expires, is dropped or goes to the dead-letter exchange.
 	Frozen bool
+	// Undo passes the messages to Options.Bin that would be lost, and Replay the acknowledged ones.
+	Undo, Replay bool
 	// LeastBusy gives the next message to the consumer with the fewest unsettled ones.
 	LeastBusy bool
 	// Session refuses a new exclusive consumer until the deliveries of earlier ones are settled, so

@@ -267,7 +267,7 @@ func (bl *backlog) sumLetters() (n int64) {
 	for _, l := range bl.subqueues {
 		for i := range l.idx.len() {
 			if b := l.idx.at(i); b.deadLetteringN > 0 {
-				b.deadLettering.each(0, b.count-1, func(lo, hi uint32) { n += bodiesOf(b, lo, int(hi-lo+1)) })
+				b.letters().each(0, b.count-1, func(lo, hi uint32) { n += bodiesOf(b, lo, int(hi-lo+1)) })
 			}
 		}
 	}

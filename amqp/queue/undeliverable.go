@@ -175,6 +175,7 @@ func (dl *deadLetters) refused(s *sender, sent []letterRange, indexes []uint64) 
 						s.back = append(s.back, letterRange{Range{offset, offset}, r.reason, number})
 						continue
 					}
+					dl.orphan(run{b, at, at}, KeptReason(r.reason))
 				}
 				dl.arrived(b, at, at)
 			}
@@ -217,6 +218,7 @@ func (dl *deadLetters) targetGone(s *sender, sent []letterRange) {
 		dl.q.backlog.of(r.First).eachBlock(r.Range, func(b *memBlock, lo, hi uint32) {
 			if !dl.q.set.AtLeastOnce {
 				dl.q.bookStranded(run{b, lo, hi})
+				dl.orphan(run{b, lo, hi}, KeptReason(r.reason))
 				dl.safe(b, lo, hi)
 				return
 			}
@@ -275,5 +277,8 @@ func (dl *deadLetters) abandon(r Range) {
 	if dl.q.observed() {
 		dl.q.opts.Observer.Left(FatePurged, r)
 	}
-	dl.q.backlog.of(r.First).eachBlock(r, dl.waive)
+	dl.q.backlog.of(r.First).eachBlock(r, func(b *memBlock, lo, hi uint32) {
+		dl.orphan(run{b, lo, hi}, KeptPurged)
+		dl.waive(b, lo, hi)
+	})
 }

@@ -113,23 +113,25 @@ func (l *Leaders) begin(e *ledQueue) {
 }
 
 // Drop ends the engine and handle of a deleted queue and deletes its messages. It reports whether
-// this node led the queue, and does not block.
-func (l *Leaders) Drop(q *meta.Queue) (led bool) {
+// this node led the queue, and does not block. If the queue is shelved, its engine stays for that.
+func (l *Leaders) Drop(q *meta.Queue, shelved bool) (led bool) {
 	id, r := q.ID, &l.queues
 	if q.Group != 0 {
 		led = l.replicas.Leader(q.Group) == l.cluster.NodeID()
-		l.replicas.Drop(q)
+		l.replicas.Drop(q, shelved)
 	}
 	r.mu.Lock()
 	e, f := r.led[id], r.leaving[id]
 	if q.Group != 0 {
 		e = nil // the group ends the engine
-	} else {
+	} else if !shelved {
 		delete(r.led, id)
 	}
 	delete(r.leaving, id)
 	r.mu.Unlock()
-	if e != nil {
+	if e != nil && shelved {
+		e.queue.Shelve()
+	} else if e != nil {
 		e.queue.Drop()
 	}
 	if f != nil {

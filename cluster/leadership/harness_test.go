@@ -138,7 +138,8 @@ func makeNode(t *testing.T, name string, join ...string) *testNode {
 			o.ID, o.Name, o.Durable, o.Logger = q.ID, q.Name, q.Durable, log
 			return testEngine{queue.New(o)}
 		},
-		Settled: func(context.Context, uint64) {},
+		Settled:  func(context.Context, uint64) {},
+		Deletion: func(q *meta.Queue) meta.DeleteQueue { return meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID} },
 	})
 	t.Cleanup(n.stop)
 	return n
@@ -167,7 +168,7 @@ func (n *testNode) apply(_, s *meta.State, changes []meta.Change) {
 				if was, ok := c.Before.(*meta.Queue); ok && !c.Deleted() && (was.Leader != q.Leader || was.Generation != q.Generation) {
 					n.Change(was, q, s.Index())
 				} else if c.Deleted() {
-					n.Drop(q)
+					n.Drop(q, false)
 				} else {
 					n.Start(q)
 				}

@@ -35,7 +35,7 @@ func (r *registry) check(s *meta.State, node string) int {
 	defer r.mu.RUnlock()
 	classic := 0
 	for id, e := range r.led {
-		q := s.QueueByID(id)
+		q := s.QueueOrShelf(id)
 		if e.def.Group == 0 {
 			classic++
 			assert(q != nil && q.Leader == node, id, "only the leader runs a classic engine")

@@ -66,6 +66,8 @@ type Options struct {
 	Settled func(ctx context.Context, queue uint64)
 	// ForwardDeadLetters is as in handle.Options. May be nil.
 	ForwardDeadLetters func(to queue.Handle, p *queue.Publication)
+	// Deletion is as in groups.Options.
+	Deletion func(*meta.Queue) meta.DeleteQueue
 	// MaxAge is as in peer.Options.
 	MaxAge func(stream uint64) (millis int64, ok bool)
 	// CommitTimeout bounds a change of the metadata.
@@ -218,10 +220,10 @@ func (l *Leaders) Recover(s *meta.State) (led int) {
 		if known, ok := groups.Known(s, id); ok {
 			return known
 		}
-		q := s.QueueByID(logs.queueOf(id))
+		q := s.QueueOrShelf(logs.queueOf(id))
 		return q != nil && q.Leader == l.cluster.NodeID() && logs.of(q.ID) == id
 	})
-	for q := range s.AllQueues() {
+	for q := range s.QueuesWithRecords() {
 		if q.Leader == l.cluster.NodeID() {
 			log := logs.of(q.ID)
 			found := recovered[log]

@@ -13,7 +13,7 @@ func (l *Leaders) newReplicas() *groups.Groups {
 		Cluster: l.cluster, Tasks: l.tasks, Links: l.links, Dir: l.opts.ReplicaDir, Mark: l.opts.ReplicaMark,
 		Store: l.opts.Store, Stored: l.opts.Store.Recovered,
 		Start: l.startReplicated, End: l.endReplicated, AwaitClients: l.awaitConverted, CallTimeout: l.handles.opts.CallTimeout,
-		Settings: l.opts.Groups, Machine: l.opts.Machine,
+		Settings: l.opts.Groups, Machine: l.opts.Machine, Deletion: l.opts.Deletion,
 		Logger: l.log,
 	})
 }
@@ -22,7 +22,7 @@ func (l *Leaders) newReplicas() *groups.Groups {
 func (l *Leaders) startReplicated(id, group uint64, r *replica.LeaderLog, o queue.Options) groups.Engine {
 	l.opts.Effect.RLock()
 	defer l.opts.Effect.RUnlock()
-	q := l.cluster.State().QueueByID(id)
+	q := l.cluster.State().QueueOrShelf(id)
 	if q == nil || q.Group != group {
 		return nil
 	}

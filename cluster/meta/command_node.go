@@ -182,10 +182,10 @@ func (c RemoveNode) apply(t *txn) (Result, error) {
 			inherited = append(inherited, q)
 			continue
 		}
-		if q.Durable && q.Owner.Node != c.Node && !q.HoldsRecords() {
+		if q.Durable && q.Owner.Node != c.Node && !q.Hidden() {
 			durable++
 		}
-		if c.KeepExchanges && q.Type == TypeStore && q.Role() != RoleMQTTStore && q.Durable && successor != "" {
+		if c.KeepExchanges && q.Type == TypeStore && q.Role() != RoleMQTTStore && !q.Hidden() && q.Durable && successor != "" {
 			inherited = append(inherited, q)
 		} else {
 			led = append(led, q)

@@ -31,6 +31,8 @@ type DeclareQueue struct{ Queue Queue }
 type DeleteQueue struct {
 	VHost, Name string
 	ID          uint64
+	// Shelve, if not 0, leaves a shelf. It is for how many milliseconds the deletion can be undone.
+	Shelve int64
 }
 
 // Bind creates a binding unless it exists. Errors: ErrNoVHost, ErrNoExchange or ErrNoQueue, in a
@@ -131,7 +133,11 @@ func (c DeleteQueue) apply(t *txn) (Result, error) {
 	if !ok || q.ID != c.ID {
 		return Result{}, &NameError{Err: ErrNoQueue, VHost: c.VHost, Name: c.Name}
 	}
-	t.drop(q)
+	if c.Shelve != 0 {
+		t.shelve(q, c.Shelve)
+	} else {
+		t.drop(q)
+	}
 	return Result{}, nil
 }
 

@@ -89,7 +89,7 @@ func (q *Queue) encode() *metav1.Queue {
 		Exclusive: q.Exclusive, Arguments: q.Arguments, Leader: q.Leader, Owner: q.Owner.encode(), Connection: q.Connection,
 		Group: q.Group, Attempt: q.Attempt, Generation: q.Generation, TwoPriorities: q.TwoPriorities,
 		PinnedLeader: q.PinnedLeader, PinnedMembers: q.PinnedMembers, Paused: q.Paused,
-		StrictPriorities: q.StrictPriorities, Creator: []byte(q.Creator),
+		StrictPriorities: q.StrictPriorities, Creator: []byte(q.Creator), Shelved: q.Shelved.encode(),
 	}
 }
 
@@ -99,7 +99,7 @@ func decodeQueue(m *metav1.Queue) *Queue {
 		AutoDelete: m.GetAutoDelete(), Exclusive: m.GetExclusive(), Arguments: m.GetArguments(), Leader: m.GetLeader(),
 		Owner: decodeOwner(m.GetOwner()), Connection: m.GetConnection(), Group: m.GetGroup(), Attempt: m.GetAttempt(),
 		Generation: m.GetGeneration(), TwoPriorities: m.GetTwoPriorities(), PinnedLeader: m.GetPinnedLeader(), PinnedMembers: m.GetPinnedMembers(),
-		Paused: m.GetPaused(), StrictPriorities: m.GetStrictPriorities(), Creator: string(m.GetCreator()),
+		Paused: m.GetPaused(), StrictPriorities: m.GetStrictPriorities(), Creator: string(m.GetCreator()), Shelved: decodeShelved(m.GetShelved()),
 	}
 }
 

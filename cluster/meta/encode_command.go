@@ -67,7 +67,7 @@ func (c DeclareQueue) encode() *metav1.Command {
 
 func (c DeleteQueue) encode() *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_DeleteQueue{DeleteQueue: &metav1.DeleteQueue{
-		Vhost: []byte(c.VHost), Name: []byte(c.Name), Id: c.ID,
+		Vhost: []byte(c.VHost), Name: []byte(c.Name), Id: c.ID, Shelve: c.Shelve,
 	}}}
 }
 
@@ -215,7 +215,7 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 		return SetQueueArguments{ID: q.ID, Arguments: q.Arguments}, nil
 	case *metav1.Command_DeleteQueue:
 		c := k.DeleteQueue
-		return DeleteQueue{VHost: string(c.GetVhost()), Name: string(c.GetName()), ID: c.GetId()}, nil
+		return DeleteQueue{VHost: string(c.GetVhost()), Name: string(c.GetName()), ID: c.GetId(), Shelve: c.GetShelve()}, nil
 	case *metav1.Command_Bind:
 		return Bind{*decodeBinding(k.Bind)}, nil
 	case *metav1.Command_Unbind:

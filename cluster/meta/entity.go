@@ -145,6 +145,8 @@ type Queue struct {
 	Owner Owner
 	// Connection identifies the owning connection of an exclusive queue within Owner, 0 for none.
 	Connection uint64
+	// Shelved is nil unless this is the shelf of a deleted queue.
+	Shelved *Shelved
 }
 
 // returnShift is the bit of Queue.Attempt at which the count of completed returns starts.

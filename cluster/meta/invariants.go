@@ -61,8 +61,8 @@ func (s *State) check() int {
 func (s *State) checkQueues() (owned int) {
 	led, stores, grouped := map[string]int{}, map[string]int{}, map[string]int{}
 	for q := range s.QueuesWithRecords() {
-		s.assert(q.ID <= s.lastQueue && s.QueueByID(q.ID) == q, "a queue is found by an id of its own", q)
-		s.assert(q.HoldsRecords() || s.VHost(q.VHost) != nil, "a queue is in a vhost", q)
+		s.assert(q.ID <= s.lastQueue && s.QueueOrShelf(q.ID) == q, "a queue is found by an id of its own", q)
+		s.assert(q.Hidden() || s.VHost(q.VHost) != nil, "a queue is in a vhost", q)
 		if q.Group != 0 {
 			g := s.ReplicaGroup(q.Group)
 			s.assert(q.Leader == "", "a queue has a leader or a group, not both", q)
@@ -76,7 +76,7 @@ func (s *State) checkQueues() (owned int) {
 			owned++
 		}
 	}
-	s.assert(s.queuesByID.Len() == s.queues.Len(), "queuesByID has no other queues", nil)
+	s.assert(s.queuesByID.Len()+len(slices.Collect(s.Shelves())) == s.queues.Len(), "queuesByID has no other queues", nil)
 	same := func(counts sorted.Tree[int], want map[string]int) bool {
 		return maps.Equal(maps.Collect(sorted.From(counts, nil)), want)
 	}

@@ -62,7 +62,9 @@ func (t *txn) dropRecords(group uint64) {
 func (s *State) RecordStream(name string) *Queue { return get(s.queues, "", name) }
 
 // RecordStreams yields all streams of records.
-func (s *State) RecordStreams() iter.Seq[*Queue] { return sorted.Under(s.queues, key("")) }
+func (s *State) RecordStreams() iter.Seq[*Queue] {
+	return except(sorted.Under(s.queues, key("")), func(q *Queue) bool { return q.Shelved != nil })
+}
 
 // RecordGroup returns the group of the streams of records, or nil if there is none.
 func (s *State) RecordGroup() *ReplicaGroup {
@@ -72,7 +74,7 @@ func (s *State) RecordGroup() *ReplicaGroup {
 	return nil
 }
 
-// QueuesWithRecords is AllQueues with the streams of records.
+// QueuesWithRecords is AllQueues with the streams of records and the shelves.
 func (s *State) QueuesWithRecords() iter.Seq[*Queue] { return sorted.Under(s.queues, nil) }
 
 // GroupsWithRecords is ReplicaGroups with the RecordGroup.

@@ -14,6 +14,7 @@ const (
 	RoleDelay              // the store of a delayed exchange
 	RoleHistory            // the store of a recent-history exchange, with its arguments
 	RoleDeduplication      // the sequencer of a deduplicating exchange, with its arguments
+	RoleShelf              // see Shelved
 )
 
 // IsStore reports whether the queue holds state of the broker, which clients do not see.
@@ -44,9 +45,11 @@ func (q *Queue) SessionOf() (clientID string) {
 	return ""
 }
 
-// Role returns what q is for. It reads only Name and Type.
+// Role returns what q is for. It reads only Name, Type and Shelved.
 func (q *Queue) Role() Role {
 	switch store := q.Type == TypeStore; {
+	case q.Shelved != nil:
+		return RoleShelf
 	case store && q.Name == MQTTStore:
 		return RoleMQTTStore
 	case store && strings.HasPrefix(q.Name, sequencerPrefix):

@@ -19,7 +19,7 @@ type State struct {
 	topicPermissions sorted.Tree[*TopicPermission] // vhost, user, exchange
 	exchanges        sorted.Tree[*Exchange]        // vhost, name
 	queues           sorted.Tree[*Queue]           // vhost, name
-	queuesByID       sorted.Tree[*Queue]           // id; the same values as in queues
+	queuesByID       sorted.Tree[*Queue]           // id; the values of queues, but no shelves
 	bindings         sorted.Tree[*Binding]         // vhost, source, kind, destination, routing key, digest
 	bindingsTo       sorted.Tree[*Binding]         // vhost, kind, destination, source, routing key, digest; same values
 	owned            sorted.Tree[Entity]           // queues and exchanges with an Owner, see ownedKey
@@ -133,7 +133,7 @@ func (s *State) Queue(vhost, name string) *Queue {
 
 // AnyQueue is Queue, but finds the stores of exchanges, too.
 func (s *State) AnyQueue(vhost, name string) *Queue {
-	if q := get(s.queues, vhost, name); q != nil && !q.HoldsRecords() {
+	if q := get(s.queues, vhost, name); q != nil && !q.Hidden() {
 		return q
 	}
 	return nil
@@ -159,7 +159,7 @@ func (s *State) SameQueues(as *State) bool { return s.queues == as.queues }
 
 // AllQueues yields all queues, with the stores of exchanges.
 func (s *State) AllQueues() iter.Seq[*Queue] {
-	return except(sorted.Under(s.queues, nil), (*Queue).HoldsRecords)
+	return except(sorted.Under(s.queues, nil), (*Queue).Hidden)
 }
 
 // visible leaves out the stores of exchanges and the streams of records.
@@ -170,9 +170,9 @@ func visible(all iter.Seq[*Queue]) iter.Seq[*Queue] {
 // NumQueues returns the number of queues in all vhosts, with the stores of exchanges.
 func (s *State) NumQueues() int {
 	if g := s.RecordGroup(); g != nil {
-		return s.queues.Len() - s.QueuesInGroup(g.ID)
+		return s.queuesByID.Len() - s.QueuesInGroup(g.ID)
 	}
-	return s.queues.Len()
+	return s.queuesByID.Len()
 }
 
 // Binding returns the stored binding with the identity of b, or nil if there is none.

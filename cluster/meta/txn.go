@@ -133,7 +133,9 @@ func removeUnder[T Entity](t *txn, m *sorted.Txn[T], prefix []byte) {
 
 func (t *txn) putQueue(q *Queue) {
 	put(t, t.queues, q)
-	t.queuesByID.Insert(idKey(nil, q.ID), q)
+	if q.Shelved == nil {
+		t.queuesByID.Insert(idKey(nil, q.ID), q)
+	}
 	t.count(q, 1)
 	if q.Owner != (Owner{}) {
 		t.owned.Insert(q.ownedKey(), q)
@@ -326,6 +328,7 @@ func (t *txn) dropVHost(name string) {
 	removeUnder(t, t.policies, in)
 	removeUnder(t, t.parameters, in)
 	t.dropParked(name)
+	t.dropShelves(name)
 	remove(t, t.vhosts, in)
 }
 

@@ -65,6 +65,7 @@ const (
 	FeatureReplacements  Feature = 17 // queue.QueryReplace
 	FeatureTenants       Feature = 17 // stored; each tenant has its own records, and owns what it parks
 	FeatureBooks         Feature = 17 // stored; the books of queues, and the records of losses
+	FeatureUndo          Feature = 17 // stored; shelves, and the policy keys undo and replay
 	FeatureLogTail       Feature = 17 // stored; an older node would miss the newest entries of its log
 	FeatureFreezing      Feature = 17 // stored; an older node lets the queues of an unfinished restore run
 	FeatureLevels        Feature = 17 // the cluster stores the release whose behaviour it has
@@ -85,6 +86,8 @@ var gatedKeys = []struct {
 	{feature: FeatureQuotas, limit: "max-publish-bytes-rate"},
 	{feature: FeatureQuotas, limit: "max-stored-bytes"},
 	{feature: FeatureRecords, policy: "history"},
+	{feature: FeatureUndo, policy: "undo"},
+	{feature: FeatureUndo, policy: "replay"},
 }
 
 // Require returns ErrTooNew unless a user may ask for f, which stores something: all registered nodes
@@ -217,6 +220,8 @@ func versionOf(c Command) uint32 {
 		n.when(c.Queue.Role() == RoleMQTTStore, FeatureMQTT)
 		n.when(c.Queue.HoldsRecords(), FeatureRecords)
 		n.when(c.Queue.RetainsNothing(), FeatureWills)
+	case DeleteQueue:
+		n.when(c.Shelve != 0, FeatureUndo)
 	case SetQueueArguments:
 		n.always(FeatureMQTT)
 		n.arguments(c.Arguments)
@@ -252,6 +257,7 @@ func versionOf(c Command) uint32 {
 		n.keys(c.Policy.Definition, false)
 	case PutParameter:
 		n.when(c.Parameter.Enabled(), FeatureJobs)
+		n.when(c.Parameter.HoldsUndoDefaults(), FeatureUndo)
 		if p := &c.Parameter; p.Component == "vhost-limits" || p.Component == "user-limits" {
 			n.keys(p.Value, true)
 		} else if p.Component == "shovel" && p.Enabled() {

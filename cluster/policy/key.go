@@ -157,6 +157,10 @@ var known = []key{
 	{"federation-upstream-pattern", "", classic | quorum | exchange, 0, policyFirst, expression, nil},
 	{"federation-upstream-set", "", classic | quorum | exchange, 0, policyFirst, notEmpty, nil},
 	{"history", "", all, forOperators, operatorFirst, historyAge, nil},
+	{KeyUndo, "", classic | quorum, forOperators, operatorFirst, keptAge,
+		func(s *Settings, v value) { s.UndoAge = v.text }},
+	{KeyReplay, "", classic | quorum, forOperators, operatorFirst, keptAge,
+		func(s *Settings, v value) { s.ReplayAge = v.text }},
 	{"queue-type", "", classic | quorum | exchange, forOperators, operatorFirst, oneOf("", typeClassic, typeQuorum), nil},
 }
 

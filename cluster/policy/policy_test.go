@@ -55,7 +55,7 @@ func TestKeys(t *testing.T) {
 		}
 	}
 	want := []string{"delivery-limit", "expires", "history", "max-in-memory-bytes", "max-in-memory-length", "max-length", "max-length-bytes",
-		"message-ttl", "overflow", "queue-type", "queue-version", "target-group-size"}
+		"message-ttl", "overflow", "queue-type", "queue-version", "replay", "target-group-size", "undo"}
 	if !slices.Equal(mine, want) {
 		t.Errorf("operator policies may have %v, want %v", mine, want)
 	}
@@ -92,6 +92,8 @@ func TestValues(t *testing.T) {
 		{"queue-leader-locator", []string{`"client-local"`, `"balanced"`, `"random"`, `"least-leaders"`, `"min-masters"`},
 			append(texts, `"here"`)},
 		{"target-group-size", []string{`1`}, append(numbers, `0`)},
+		{"undo", []string{`"1h"`, `"off"`}, append(texts, `"0s"`, `"31D"`)},
+		{"replay", []string{`"30D"`, `"off"`}, append(texts, `"on"`)},
 		{"history", []string{`"1h"`, `"30D"`}, append(texts, `"0s"`, `"31D"`, `"1"`)},
 		{"max-age", []string{`"7D"`, `"1Y"`, `"10M"`, `"3h"`, `"09m"`, `"5s"`}, append(texts, `"0D"`, `"7"`, `"7d"`, `"D"`, `""`)},
 		{"stream-max-segment-size-bytes", []string{`0`, `3000000000`}, append(numbers, `-1`, `3000000001`)},

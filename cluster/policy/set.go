@@ -116,8 +116,9 @@ func compile(p *meta.Policy) (c *compiled, problems []error) {
 	for _, s := range settings {
 		c.keys |= 1 << s.key
 		c.unfit |= skippedByRabbitMQ[keys[s.key].name]
-		if t := keys[s.key].targets; t&queues != 0 {
-			c.foreign |= queues &^ t
+		// Adding undo to a policy must not take that policy from streams.
+		if k := &keys[s.key]; k.targets&queues != 0 && k.name != KeyUndo && k.name != KeyReplay {
+			c.foreign |= queues &^ k.targets
 		}
 	}
 	return c, problems

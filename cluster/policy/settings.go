@@ -31,6 +31,8 @@ type Settings struct {
 	AckLease        int32 // 0 for none
 	ConsumerTimeout int64 // 0 for no limit; or None
 
+	UndoAge, ReplayAge string // such as "1D" or "off"; empty if not set
+
 	// These are the settings of streams only. Zero means not set.
 	MaxAge             string // such as "7D"
 	InitialClusterSize int64

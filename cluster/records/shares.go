@@ -98,7 +98,7 @@ func (w *Writer) balance(ctx context.Context) error {
 	}
 	orphaned, sizes := w.orphans(s), make([]int64, len(shares))
 	for i, q := range shares {
-		a, err := w.store.call(ctx, q, stream.Request{Op: stream.OpStats})
+		a, err := w.store.Call(ctx, q, stream.Request{Op: stream.OpStats})
 		if err != nil {
 			return err
 		}
@@ -116,7 +116,7 @@ func (w *Writer) balance(ctx context.Context) error {
 	keep := level(sizes, w.opts.MaxBytes)
 	for i, q := range shares {
 		if sizes[i] > keep {
-			if _, err := w.store.call(ctx, q, stream.Request{Op: stream.OpShrink, Name: trimMark, Offset: uint64(keep)}); err != nil {
+			if _, err := w.store.Call(ctx, q, stream.Request{Op: stream.OpShrink, Name: trimMark, Offset: uint64(keep)}); err != nil {
 				return err
 			}
 		}
@@ -153,6 +153,6 @@ func (w *Writer) trimmed(ctx context.Context, q *meta.Queue, stats stream.Stats)
 	if stats.First == 0 || stats.Bytes > w.opts.MaxBytes-2*maxBatch {
 		return stats.First > 0, nil
 	}
-	a, err := w.store.call(ctx, q, stream.Request{Op: stream.OpQueryOffset, Name: trimMark})
+	a, err := w.store.Call(ctx, q, stream.Request{Op: stream.OpQueryOffset, Name: trimMark})
 	return a.Found && a.Offset+1 >= stats.First, err
 }

@@ -37,7 +37,8 @@ type Stream struct {
 	MaxBytes int64
 }
 
-func (s Stream) arguments() []byte {
+// Arguments returns the encoded limits.
+func (s Stream) Arguments() []byte {
 	return wire.Table{
 		{Name: "x-max-age", Value: wire.String(fmt.Sprintf("%ds", max(int64(s.MaxAge/time.Second), 1)))},
 		{Name: "x-max-length-bytes", Value: wire.Int64(s.MaxBytes)},
@@ -100,9 +101,9 @@ func (s *Store) ensure(ctx context.Context, to Stream) (*meta.Queue, error) {
 	switch {
 	case err != nil:
 	case q == nil:
-		r, err = s.opts.Propose(ctx, meta.DeclareRecords(to.Name, to.arguments(), s.opts.NodeID))
-	case !bytes.Equal(q.Arguments, to.arguments()):
-		r, err = s.opts.Propose(ctx, meta.SetQueueArguments{ID: q.ID, Arguments: to.arguments()})
+		r, err = s.opts.Propose(ctx, meta.DeclareRecords(to.Name, to.Arguments(), s.opts.NodeID))
+	case !bytes.Equal(q.Arguments, to.Arguments()):
+		r, err = s.opts.Propose(ctx, meta.SetQueueArguments{ID: q.ID, Arguments: to.Arguments()})
 	}
 	if err == nil {
 		s.limited.Store(to, nil)
@@ -135,24 +136,43 @@ func (s *Store) Append(ctx context.Context, to Stream, parts ...[]byte) error {
 	if err != nil {
 		return err
 	}
+	return s.Publish(ctx, q, Publication(parts...))
+}
+
+// Publication returns one record with a copy of the parts.
+func Publication(parts ...[]byte) *queue.Publication {
+	p := new(queue.Publication)
+	p.Block.Append(&block.Record{Flags: block.Persistent, Arrived: time.Now().UnixMilli(), Properties: []byte{0, 0}, Body: slices.Concat(parts...)})
+	return p
+}
+
+// Publish passes publications without a Batch to a stream, and waits until all are committed.
+func (s *Store) Publish(ctx context.Context, q *meta.Queue, list ...*queue.Publication) error {
 	h := s.opts.Handle(q)
 	if h == nil || !s.awaitEngine(ctx, q.ID, h) {
 		return ErrUnavailable
 	}
-	done := make(chan struct{})
-	batch := &queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}
-	batch.Add()
-	p := &queue.Publication{Batch: batch}
-	p.Block.Append(&block.Record{Flags: block.Persistent, Arrived: time.Now().UnixMilli(), Properties: []byte{0, 0}, Body: slices.Concat(parts...)})
-	h.Publish(p)
-	if !tasks.Await(done, ctx.Done()) {
-		return ctx.Err()
+	done := make(chan *queue.Batch, len(list))
+	for _, p := range list {
+		p.Batch = &queue.Batch{First: 1, Last: uint64(p.Block.Count), Complete: func(b *queue.Batch) { done <- b }}
+		p.Batch.Add()
+		h.Publish(p)
 	}
-	if len(batch.Refused()) > 0 || s.opts.State().Deleted(q.ID) { // a deleted stream confirms and drops
-		return ErrUnavailable
+	for range list {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case b := <-done:
+			if len(b.Refused()) > 0 || b.Lost() || b.Unstored() || s.opts.State().Deleted(q.ID) { // a deleted stream confirms and drops
+				return ErrUnavailable
+			}
+		}
 	}
 	return nil
 }
+
+// Forget frees what the Store remembers of a deleted stream.
+func (s *Store) Forget(id uint64) { s.started.Delete(id) }
 
 // Read calls visit with the records that were stored from since until the call, oldest first, while
 // it returns true. data is valid during the call. A missing stream is empty, and damaged records are
@@ -162,8 +182,8 @@ func (s *Store) Read(ctx context.Context, name string, since time.Time, visit fu
 	return err
 }
 
-// call asks the leader of a stream. One that has been deleted answers like an empty one.
-func (s *Store) call(ctx context.Context, q *meta.Queue, r stream.Request) (stream.Response, error) {
+// Call asks the leader of a stream. One that has been deleted answers like an empty one.
+func (s *Store) Call(ctx context.Context, q *meta.Queue, r stream.Request) (stream.Response, error) {
 	h := s.opts.Handle(q)
 	a, err := stream.Response{}, cmp.Or(ctx.Err(), ErrUnavailable)
 	if h != nil && ctx.Err() == nil {
@@ -184,7 +204,7 @@ func (s *Store) read(ctx context.Context, name string, since time.Time, visit fu
 		return stats, false, nil
 	}
 	for from := (queue.Position{Kind: queue.AtTime, Time: since.UnixMilli()}); ctx.Err() == nil; {
-		a, err := s.call(ctx, q, stream.Request{Op: stream.OpRead, From: from, Packed: true})
+		a, err := s.Call(ctx, q, stream.Request{Op: stream.OpRead, From: from, Packed: true})
 		if a.Damage != nil && a.Damage.Next > from.Offset {
 			a.Offset, damaged = a.Damage.Next, true
 		} else if err != nil {

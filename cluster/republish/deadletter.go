@@ -19,6 +19,9 @@ type Source struct {
 	AtLeastOnce  bool // its effective dead-letter strategy is at-least-once
 	// Exchange and RoutingKey are its dead-letter exchange and routing key, nil if not set.
 	Exchange, RoutingKey *string
+	// MayRefuse is set if the queue must learn which dead letters a full target refuses. It reports
+	// whether a queue on this node may do so.
+	MayRefuse func(id uint64) bool
 }
 
 // DeadLetterCounts returns how many messages were sent to dead-letter exchanges, by reason. all
@@ -57,9 +60,9 @@ func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
 	}
 	samples, waited := l.Unrouted()
 	if vhost == nil || l.To == 0 && (x == nil || present.routesAny(from, samples)) {
-		if vhost != nil && from.Exchange != nil {
-			for i := range l.Records {
-				l.KeepUnrouted(i, present)
+		for i := range l.Records {
+			if vhost != nil && (from.Exchange == nil || !l.KeepUnrouted(i, present)) {
+				l.Undelivered(i)
 			}
 		}
 		if vhost != nil && x == nil && !from.AtLeastOnce && l.Reason <= deadletter.DeliveryLimit {
@@ -109,8 +112,11 @@ func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
 			l.Lose(1, d.keys[0])
 		}
 		s.notifyFollowers(from, l.Reason, &d.was, targets)
+		if len(targets) == 0 {
+			l.Undelivered(i)
+		}
 		for _, t := range targets {
-			if !sendLater(t, l, i) {
+			if !sendLater(t, l, i) && (from.MayRefuse == nil || !from.MayRefuse(t.Def.ID) || !l.SendLater(t.Def.ID, i)) {
 				out.Add(t, &d.record, i, only)
 			}
 		}

@@ -71,6 +71,14 @@ func (m *message) renew(r *block.Record, now int64) {
 	}
 }
 
+// Renew makes r a record that enters a queue at now, in Unix milliseconds.
+func Renew(r *block.Record, now int64) error {
+	var m message
+	err := m.scan(r.Properties)
+	m.renew(r, now)
+	return err
+}
+
 // deadline returns when the expiration property ends for a message enqueued at now, or 0 for never.
 // Times are Unix milliseconds.
 func (m *message) deadline(now int64) int64 {

@@ -265,7 +265,7 @@ func (d *dev) start(ctx context.Context, program string, i int, up func()) error
 	cmd := exec.CommandContext(ctx, program, d.arguments(i)...)
 	// With their own process groups, the nodes receive Ctrl-C only through this process.
 	cmd.SysProcAttr = childAttributes()
-	cmd.Env = append(os.Environ(), d.settings...)
+	cmd.Env = slices.Concat([]string{"BROKERD_UNDO_DEFAULT=1h"}, os.Environ(), d.settings) // the last value wins
 	cmd.Cancel = func() error { return stopChild(cmd.Process) }
 	cmd.WaitDelay = devGrace
 	log, err := cmd.StderrPipe()

@@ -6,6 +6,7 @@ import "time"
 type Recording struct {
 	AuditRetention           time.Duration // 0 for no audit trail
 	AuditBytes, HistoryBytes int64
+	Undo                     time.Duration // 0 for off
 }
 
 var recordingKeys = []Key{
@@ -15,6 +16,9 @@ var recordingKeys = []Key{
 	{Name: "audit.max_bytes", Default: "16MiB",
 		kind: size(func(c *Config) *int64 { return &c.Recording.AuditBytes }, 2*mib, gib, ""),
 		Help: "Disk space for each kind of audit entry, and twice that for losses. Give all nodes the same."},
+	{Name: "undo.default", Default: "0s",
+		kind: duration(func(c *Config) *time.Duration { return &c.Recording.Undo }, time.Second, time.Second, 720*time.Hour, "off"),
+		Help: "How long lost messages stay recoverable, unless a policy or `brokerctl undo default` decides. `brokerd dev` sets 1h. Give all nodes the same."},
 	{Name: "history.max_bytes", Default: "512MiB",
 		kind: size(func(c *Config) *int64 { return &c.Recording.HistoryBytes }, 2*mib, tib, ""),
 		Help: "Disk space for the message history that policies keep for up to an hour. That of up to a day and longer history each get as much again. Give all nodes the same."},

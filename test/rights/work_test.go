@@ -47,6 +47,7 @@ var table = map[string]work{
 	"ListBackup":      {tag | password, rpc("BackupService/ListBackup", nil)},
 	"SaveQueue":       {tag | password, rpc("BackupService/SaveQueue", nil)},
 	"RestoreQueue":    {tag, rpc("BackupService/RestoreQueue", nil)},
+	"RestoreKept":     {tag, rpc("UndoService/RestoreKept", nil)},
 	"RebalanceQueues": {tag, rpc("ClusterService/RebalanceQueues", nil)},
 	"DrainNode":       {tag, rpc("NodeService/DrainNode", nil)},
 

@@ -33,6 +33,11 @@ var ownRoutes = []route{
 	{"POST", "brokerd/exchanges/:vhost/:name/convert", administrator, convertExchange, `{"type": "quorum"}: copies of its delayed messages, history and deduplication keys`, false},
 	{"POST", "brokerd/queues/:vhost/:name/convert", administrator, convertQueue, `{"type": "quorum"}: with its messages, while clients use it; a long one goes on after the answer`, false},
 
+	{"GET", "brokerd/undo/:vhost", inVHost, listKept, "the messages and deleted queues that can be brought back", false},
+	{"GET", "brokerd/undo/:vhost/:name", inVHost, listKept, "the same for one queue", false},
+	{"POST", "brokerd/undo/:vhost/:name", inVHost, restoreKept, `brings them back: {"reasons": [], "since": null, "until": null, "key": "", "headers": {}, "contains": "", "to": "", "dry_run": false}; times in Unix milliseconds`, false},
+	{"DELETE", "brokerd/undo/:vhost/:name", inVHost, eraseKept, "erases them; a purge or deletion with ?forever=true keeps none", false},
+
 	{"GET", "brokerd/streams", management, listStreams, "streams with their offsets, size, retention and lag", false},
 	{"GET", "brokerd/streams/:vhost", inVHost, listStreams, "the same in one virtual host", false},
 	{"POST", "brokerd/streams/:vhost/:name/trim", inVHost, trimStream, `deletes the oldest messages: {"before": "7D", "dry_run": false}; also an offset or a time`, false},

@@ -280,13 +280,15 @@ func putQueue(c *call) (any, error) {
 }
 
 func deleteQueue(c *call) (any, error) {
-	_, err := adminv1.NewQueueServiceClient(c.admin).DeleteQueue(c.ctx(), &adminv1.DeleteQueueRequest{Vhost: c.params["vhost"], Name: c.params["name"],
-		IfUnused: c.query.Get("if-unused") == "true", IfEmpty: c.query.Get("if-empty") == "true"})
+	r, err := adminv1.NewQueueServiceClient(c.admin).DeleteQueue(c.ctx(), &adminv1.DeleteQueueRequest{Vhost: c.params["vhost"], Name: c.params["name"],
+		IfUnused: c.query.Get("if-unused") == "true", IfEmpty: c.query.Get("if-empty") == "true", Forever: c.forever()})
+	c.offerUndo(r.GetKeptSince())
 	return nil, err
 }
 
 func purgeQueue(c *call) (any, error) {
-	_, err := adminv1.NewQueueServiceClient(c.admin).PurgeQueue(c.ctx(), &adminv1.PurgeQueueRequest{Vhost: c.params["vhost"], Name: c.params["name"]})
+	r, err := adminv1.NewQueueServiceClient(c.admin).PurgeQueue(c.ctx(), &adminv1.PurgeQueueRequest{Vhost: c.params["vhost"], Name: c.params["name"], Forever: c.forever()})
+	c.offerUndo(r.GetKeptSince())
 	return nil, err
 }
 

@@ -57,6 +57,8 @@ type Options struct {
 	// in the group. End unregisters the engine. Both may block while a metadata change is applied.
 	Start func(id, group uint64, r *replica.LeaderLog, o queue.Options) Engine
 	End   func(id uint64, e Engine)
+	// Deletion returns the command that deletes a queue.
+	Deletion func(*meta.Queue) meta.DeleteQueue
 	// AwaitClients returns a function that waits until the clients of a queue have re-attached, if
 	// the queue has just entered its group. Otherwise it returns nil.
 	AwaitClients func(id uint64) func()
@@ -271,11 +273,14 @@ func (g *Groups) Led(q *meta.Queue) queue.Handle {
 }
 
 // Drop ends the engine of a deleted queue and removes its messages. The caller drops its handle.
-func (g *Groups) Drop(q *meta.Queue) {
+// A shelved queue keeps both.
+func (g *Groups) Drop(q *meta.Queue, shelved bool) {
 	g.mu.Lock()
 	delete(g.queues, q.ID)
 	g.mu.Unlock()
-	if t := g.ledGroupOf(q.Group); t != nil {
+	if t := g.ledGroupOf(q.Group); t != nil && shelved {
+		g.opts.Tasks.Spawn(func() { t.shelve(q.ID) })
+	} else if t != nil {
 		g.opts.Tasks.Spawn(func() { t.drop(q.ID) })
 	}
 }

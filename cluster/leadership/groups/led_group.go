@@ -202,7 +202,7 @@ func (t *ledGroup) engine(id uint64) Engine {
 	if e := t.engines[id]; e != nil {
 		return e.Engine
 	}
-	if t.over || t.sealed(id) || !t.current && t.outdated() {
+	if t.over || t.sealed(id) && !t.shelved(id) || !t.current && t.outdated() {
 		return nil
 	}
 	e := &engine{log: engineLog{LeaderLog: t.leaderLog}}
@@ -248,7 +248,7 @@ func (t *ledGroup) startAll() {
 	s := g.opts.Cluster.State()
 	for _, id := range known {
 		switch q := s.QueueByID(id); {
-		case id == departures:
+		case id == departures, t.shelved(id):
 		case q == nil:
 			t.leaderLog.DropQueue(id)
 		case t.sealed(id):
@@ -269,6 +269,19 @@ func (t *ledGroup) startKnown(ctx context.Context) {
 		if q.Group == t.group.id && ctx.Err() == nil {
 			t.engine(q.ID)
 		}
+	}
+}
+
+// shelved reports whether the group has the shelf of a deleted queue. No seal applies to that.
+func (t *ledGroup) shelved(id uint64) bool {
+	q := t.groups.opts.Cluster.State().Shelf(id)
+	return q != nil && q.Group == t.group.id
+}
+
+// shelve lets the engine of a deleted queue go on as its shelf.
+func (t *ledGroup) shelve(id uint64) {
+	if e, ok := t.engine(id).(*queue.Queue); ok {
+		e.Shelve()
 	}
 }
 

@@ -73,9 +73,13 @@ func (t *ledGroup) resolve(id uint64) {
 		end = meta.RegroupQueue{ID: id, From: t.group.id, To: t.group.id, Generation: generation}
 	}
 	if q := t.groups.opts.Cluster.State().QueueByID(id); q != nil && t.condemned(id) {
-		end = meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: id}
+		end = t.groups.opts.Deletion(q)
 	}
 	if t.has(id) && !t.decide(end) {
+		return
+	}
+	if t.shelved(id) {
+		t.shelve(id)
 		return
 	}
 	if !t.has(id) {
@@ -167,7 +171,7 @@ func (t *ledGroup) noteDeparture() {
 func (t *ledGroup) release(id uint64) {
 	t.releasing.Lock()
 	defer t.releasing.Unlock()
-	if !t.sealed(id) || t.has(id) {
+	if !t.sealed(id) || t.has(id) || t.shelved(id) {
 		return
 	}
 	t.noteDeparture()

@@ -26,7 +26,7 @@ func Replicated(id uint64) bool { return id&replicatedLog != 0 }
 // valid.
 func Known(s *meta.State, id uint64) (known, ok bool) {
 	_, queue, ok := splitStoreID(id)
-	return ok && s.QueueByID(queue) != nil, ok
+	return ok && s.QueueOrShelf(queue) != nil, ok
 }
 
 // nodeStore is a group's view of the node's store. It translates queue ids to store ids.

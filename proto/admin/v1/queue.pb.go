@@ -1379,7 +1379,9 @@ type DeleteQueueRequest struct {
 	// Only if it has no consumers.
 	IfUnused bool `protobuf:"varint,3,opt,name=if_unused,json=ifUnused,proto3" json:"if_unused,omitempty"`
 	// Only if it has no ready messages.
-	IfEmpty       bool `protobuf:"varint,4,opt,name=if_empty,json=ifEmpty,proto3" json:"if_empty,omitempty"`
+	IfEmpty bool `protobuf:"varint,4,opt,name=if_empty,json=ifEmpty,proto3" json:"if_empty,omitempty"`
+	// Keep nothing of it, whatever the policy key undo says.
+	Forever       bool `protobuf:"varint,8,opt,name=forever,proto3" json:"forever,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1442,11 +1444,20 @@ func (x *DeleteQueueRequest) GetIfEmpty() bool {
 	return false
 }
 
+func (x *DeleteQueueRequest) GetForever() bool {
+	if x != nil {
+		return x.Forever
+	}
+	return false
+}
+
 // DeleteQueueResponse says what went with it.
 type DeleteQueueResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Ready messages that went with it.
-	Messages      uint64 `protobuf:"varint,1,opt,name=messages,proto3" json:"messages,omitempty"`
+	Messages uint64 `protobuf:"varint,1,opt,name=messages,proto3" json:"messages,omitempty"`
+	// Set if the policy key undo keeps them: the value of RestoreKeptRequest.since that undoes this.
+	KeptSince     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=kept_since,json=keptSince,proto3" json:"kept_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1488,13 +1499,22 @@ func (x *DeleteQueueResponse) GetMessages() uint64 {
 	return 0
 }
 
+func (x *DeleteQueueResponse) GetKeptSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.KeptSince
+	}
+	return nil
+}
+
 // PurgeQueueRequest names a queue.
 type PurgeQueueRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Virtual host that it is in.
 	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	// Its name.
-	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Keep none of them, whatever the policy key undo says. It needs the configure permission too.
+	Forever       bool `protobuf:"varint,6,opt,name=forever,proto3" json:"forever,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1543,11 +1563,20 @@ func (x *PurgeQueueRequest) GetName() string {
 	return ""
 }
 
+func (x *PurgeQueueRequest) GetForever() bool {
+	if x != nil {
+		return x.Forever
+	}
+	return false
+}
+
 // PurgeQueueResponse says what was removed.
 type PurgeQueueResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Ready messages that were removed.
-	Messages      uint64 `protobuf:"varint,1,opt,name=messages,proto3" json:"messages,omitempty"`
+	Messages uint64 `protobuf:"varint,1,opt,name=messages,proto3" json:"messages,omitempty"`
+	// Set if the policy key undo keeps them: the value of RestoreKeptRequest.since that undoes this.
+	KeptSince     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=kept_since,json=keptSince,proto3" json:"kept_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1587,6 +1616,13 @@ func (x *PurgeQueueResponse) GetMessages() uint64 {
 		return x.Messages
 	}
 	return 0
+}
+
+func (x *PurgeQueueResponse) GetKeptSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.KeptSince
+	}
+	return nil
 }
 
 // MoveQueueRequest names a queue and a node.
@@ -2815,19 +2851,25 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x13DeclareQueueRequest\x12-\n" +
 	"\x05queue\x18\x01 \x01(\v2\x17.brokerd.admin.v1.QueueR\x05queue\"0\n" +
 	"\x14DeclareQueueResponse\x12\x18\n" +
-	"\acreated\x18\x01 \x01(\bR\acreated\"v\n" +
+	"\acreated\x18\x01 \x01(\bR\acreated\"\x90\x01\n" +
 	"\x12DeleteQueueRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
 	"\tif_unused\x18\x03 \x01(\bR\bifUnused\x12\x19\n" +
-	"\bif_empty\x18\x04 \x01(\bR\aifEmpty\"1\n" +
+	"\bif_empty\x18\x04 \x01(\bR\aifEmpty\x12\x18\n" +
+	"\aforever\x18\b \x01(\bR\aforever\"l\n" +
 	"\x13DeleteQueueResponse\x12\x1a\n" +
-	"\bmessages\x18\x01 \x01(\x04R\bmessages\"=\n" +
+	"\bmessages\x18\x01 \x01(\x04R\bmessages\x129\n" +
+	"\n" +
+	"kept_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\tkeptSince\"W\n" +
 	"\x11PurgeQueueRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"0\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
+	"\aforever\x18\x06 \x01(\bR\aforever\"k\n" +
 	"\x12PurgeQueueResponse\x12\x1a\n" +
-	"\bmessages\x18\x01 \x01(\x04R\bmessages\"P\n" +
+	"\bmessages\x18\x01 \x01(\x04R\bmessages\x129\n" +
+	"\n" +
+	"kept_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\tkeptSince\"P\n" +
 	"\x10MoveQueueRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3040,58 +3082,60 @@ var file_proto_admin_v1_queue_proto_depIdxs = []int32{
 	39, // 13: brokerd.admin.v1.GetQueueResponse.settings:type_name -> brokerd.admin.v1.EffectiveSetting
 	40, // 14: brokerd.admin.v1.GetQueueResponse.history:type_name -> brokerd.admin.v1.Sample
 	3,  // 15: brokerd.admin.v1.DeclareQueueRequest.queue:type_name -> brokerd.admin.v1.Queue
-	1,  // 16: brokerd.admin.v1.PeekMessagesRequest.from:type_name -> brokerd.admin.v1.PeekFrom
-	41, // 17: brokerd.admin.v1.PeekMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	42, // 18: brokerd.admin.v1.PeekMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
-	24, // 19: brokerd.admin.v1.GetMessageGroupsResponse.largest:type_name -> brokerd.admin.v1.MessageGroup
-	24, // 20: brokerd.admin.v1.GetMessageGroupsResponse.oldest:type_name -> brokerd.admin.v1.MessageGroup
-	2,  // 21: brokerd.admin.v1.GetMessagesRequest.ack_mode:type_name -> brokerd.admin.v1.AckMode
-	42, // 22: brokerd.admin.v1.GetMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
-	41, // 23: brokerd.admin.v1.RedriveMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
-	34, // 24: brokerd.admin.v1.CountPublishersResponse.publishers:type_name -> brokerd.admin.v1.CountPublishersResponse.PublishersEntry
-	43, // 25: brokerd.admin.v1.Queue.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
-	43, // 26: brokerd.admin.v1.Queue.PolicyDefinitionEntry.value:type_name -> brokerd.admin.v1.Value
-	6,  // 27: brokerd.admin.v1.QueueService.ListQueues:input_type -> brokerd.admin.v1.ListQueuesRequest
-	8,  // 28: brokerd.admin.v1.QueueService.GetQueue:input_type -> brokerd.admin.v1.GetQueueRequest
-	29, // 29: brokerd.admin.v1.QueueService.CountPublishers:input_type -> brokerd.admin.v1.CountPublishersRequest
-	10, // 30: brokerd.admin.v1.QueueService.DeclareQueue:input_type -> brokerd.admin.v1.DeclareQueueRequest
-	12, // 31: brokerd.admin.v1.QueueService.DeleteQueue:input_type -> brokerd.admin.v1.DeleteQueueRequest
-	14, // 32: brokerd.admin.v1.QueueService.PurgeQueue:input_type -> brokerd.admin.v1.PurgeQueueRequest
-	16, // 33: brokerd.admin.v1.QueueService.MoveQueue:input_type -> brokerd.admin.v1.MoveQueueRequest
-	18, // 34: brokerd.admin.v1.QueueService.ConvertQueue:input_type -> brokerd.admin.v1.ConvertQueueRequest
-	20, // 35: brokerd.admin.v1.QueueService.PeekMessages:input_type -> brokerd.admin.v1.PeekMessagesRequest
-	22, // 36: brokerd.admin.v1.QueueService.GetMessageGroups:input_type -> brokerd.admin.v1.GetMessageGroupsRequest
-	25, // 37: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
-	27, // 38: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
-	44, // 39: brokerd.admin.v1.QueueService.PauseQueue:input_type -> brokerd.admin.v1.PauseQueueRequest
-	45, // 40: brokerd.admin.v1.QueueService.ResumeQueue:input_type -> brokerd.admin.v1.ResumeQueueRequest
-	46, // 41: brokerd.admin.v1.QueueService.ListDelayedMessages:input_type -> brokerd.admin.v1.ListDelayedMessagesRequest
-	47, // 42: brokerd.admin.v1.QueueService.DeleteMessage:input_type -> brokerd.admin.v1.DeleteMessageRequest
-	48, // 43: brokerd.admin.v1.QueueService.ReleaseMessage:input_type -> brokerd.admin.v1.ReleaseMessageRequest
-	49, // 44: brokerd.admin.v1.QueueService.MoveMessage:input_type -> brokerd.admin.v1.MoveMessageRequest
-	7,  // 45: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
-	9,  // 46: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
-	30, // 47: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
-	11, // 48: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
-	13, // 49: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
-	15, // 50: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
-	17, // 51: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
-	19, // 52: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
-	21, // 53: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
-	23, // 54: brokerd.admin.v1.QueueService.GetMessageGroups:output_type -> brokerd.admin.v1.GetMessageGroupsResponse
-	26, // 55: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
-	28, // 56: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
-	50, // 57: brokerd.admin.v1.QueueService.PauseQueue:output_type -> brokerd.admin.v1.PauseQueueResponse
-	51, // 58: brokerd.admin.v1.QueueService.ResumeQueue:output_type -> brokerd.admin.v1.ResumeQueueResponse
-	52, // 59: brokerd.admin.v1.QueueService.ListDelayedMessages:output_type -> brokerd.admin.v1.ListDelayedMessagesResponse
-	53, // 60: brokerd.admin.v1.QueueService.DeleteMessage:output_type -> brokerd.admin.v1.DeleteMessageResponse
-	54, // 61: brokerd.admin.v1.QueueService.ReleaseMessage:output_type -> brokerd.admin.v1.ReleaseMessageResponse
-	55, // 62: brokerd.admin.v1.QueueService.MoveMessage:output_type -> brokerd.admin.v1.MoveMessageResponse
-	45, // [45:63] is the sub-list for method output_type
-	27, // [27:45] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	35, // 16: brokerd.admin.v1.DeleteQueueResponse.kept_since:type_name -> google.protobuf.Timestamp
+	35, // 17: brokerd.admin.v1.PurgeQueueResponse.kept_since:type_name -> google.protobuf.Timestamp
+	1,  // 18: brokerd.admin.v1.PeekMessagesRequest.from:type_name -> brokerd.admin.v1.PeekFrom
+	41, // 19: brokerd.admin.v1.PeekMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	42, // 20: brokerd.admin.v1.PeekMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
+	24, // 21: brokerd.admin.v1.GetMessageGroupsResponse.largest:type_name -> brokerd.admin.v1.MessageGroup
+	24, // 22: brokerd.admin.v1.GetMessageGroupsResponse.oldest:type_name -> brokerd.admin.v1.MessageGroup
+	2,  // 23: brokerd.admin.v1.GetMessagesRequest.ack_mode:type_name -> brokerd.admin.v1.AckMode
+	42, // 24: brokerd.admin.v1.GetMessagesResponse.messages:type_name -> brokerd.admin.v1.Message
+	41, // 25: brokerd.admin.v1.RedriveMessagesRequest.filter:type_name -> brokerd.admin.v1.MessageFilter
+	34, // 26: brokerd.admin.v1.CountPublishersResponse.publishers:type_name -> brokerd.admin.v1.CountPublishersResponse.PublishersEntry
+	43, // 27: brokerd.admin.v1.Queue.ArgumentsEntry.value:type_name -> brokerd.admin.v1.Value
+	43, // 28: brokerd.admin.v1.Queue.PolicyDefinitionEntry.value:type_name -> brokerd.admin.v1.Value
+	6,  // 29: brokerd.admin.v1.QueueService.ListQueues:input_type -> brokerd.admin.v1.ListQueuesRequest
+	8,  // 30: brokerd.admin.v1.QueueService.GetQueue:input_type -> brokerd.admin.v1.GetQueueRequest
+	29, // 31: brokerd.admin.v1.QueueService.CountPublishers:input_type -> brokerd.admin.v1.CountPublishersRequest
+	10, // 32: brokerd.admin.v1.QueueService.DeclareQueue:input_type -> brokerd.admin.v1.DeclareQueueRequest
+	12, // 33: brokerd.admin.v1.QueueService.DeleteQueue:input_type -> brokerd.admin.v1.DeleteQueueRequest
+	14, // 34: brokerd.admin.v1.QueueService.PurgeQueue:input_type -> brokerd.admin.v1.PurgeQueueRequest
+	16, // 35: brokerd.admin.v1.QueueService.MoveQueue:input_type -> brokerd.admin.v1.MoveQueueRequest
+	18, // 36: brokerd.admin.v1.QueueService.ConvertQueue:input_type -> brokerd.admin.v1.ConvertQueueRequest
+	20, // 37: brokerd.admin.v1.QueueService.PeekMessages:input_type -> brokerd.admin.v1.PeekMessagesRequest
+	22, // 38: brokerd.admin.v1.QueueService.GetMessageGroups:input_type -> brokerd.admin.v1.GetMessageGroupsRequest
+	25, // 39: brokerd.admin.v1.QueueService.GetMessages:input_type -> brokerd.admin.v1.GetMessagesRequest
+	27, // 40: brokerd.admin.v1.QueueService.RedriveMessages:input_type -> brokerd.admin.v1.RedriveMessagesRequest
+	44, // 41: brokerd.admin.v1.QueueService.PauseQueue:input_type -> brokerd.admin.v1.PauseQueueRequest
+	45, // 42: brokerd.admin.v1.QueueService.ResumeQueue:input_type -> brokerd.admin.v1.ResumeQueueRequest
+	46, // 43: brokerd.admin.v1.QueueService.ListDelayedMessages:input_type -> brokerd.admin.v1.ListDelayedMessagesRequest
+	47, // 44: brokerd.admin.v1.QueueService.DeleteMessage:input_type -> brokerd.admin.v1.DeleteMessageRequest
+	48, // 45: brokerd.admin.v1.QueueService.ReleaseMessage:input_type -> brokerd.admin.v1.ReleaseMessageRequest
+	49, // 46: brokerd.admin.v1.QueueService.MoveMessage:input_type -> brokerd.admin.v1.MoveMessageRequest
+	7,  // 47: brokerd.admin.v1.QueueService.ListQueues:output_type -> brokerd.admin.v1.ListQueuesResponse
+	9,  // 48: brokerd.admin.v1.QueueService.GetQueue:output_type -> brokerd.admin.v1.GetQueueResponse
+	30, // 49: brokerd.admin.v1.QueueService.CountPublishers:output_type -> brokerd.admin.v1.CountPublishersResponse
+	11, // 50: brokerd.admin.v1.QueueService.DeclareQueue:output_type -> brokerd.admin.v1.DeclareQueueResponse
+	13, // 51: brokerd.admin.v1.QueueService.DeleteQueue:output_type -> brokerd.admin.v1.DeleteQueueResponse
+	15, // 52: brokerd.admin.v1.QueueService.PurgeQueue:output_type -> brokerd.admin.v1.PurgeQueueResponse
+	17, // 53: brokerd.admin.v1.QueueService.MoveQueue:output_type -> brokerd.admin.v1.MoveQueueResponse
+	19, // 54: brokerd.admin.v1.QueueService.ConvertQueue:output_type -> brokerd.admin.v1.ConvertQueueResponse
+	21, // 55: brokerd.admin.v1.QueueService.PeekMessages:output_type -> brokerd.admin.v1.PeekMessagesResponse
+	23, // 56: brokerd.admin.v1.QueueService.GetMessageGroups:output_type -> brokerd.admin.v1.GetMessageGroupsResponse
+	26, // 57: brokerd.admin.v1.QueueService.GetMessages:output_type -> brokerd.admin.v1.GetMessagesResponse
+	28, // 58: brokerd.admin.v1.QueueService.RedriveMessages:output_type -> brokerd.admin.v1.RedriveMessagesResponse
+	50, // 59: brokerd.admin.v1.QueueService.PauseQueue:output_type -> brokerd.admin.v1.PauseQueueResponse
+	51, // 60: brokerd.admin.v1.QueueService.ResumeQueue:output_type -> brokerd.admin.v1.ResumeQueueResponse
+	52, // 61: brokerd.admin.v1.QueueService.ListDelayedMessages:output_type -> brokerd.admin.v1.ListDelayedMessagesResponse
+	53, // 62: brokerd.admin.v1.QueueService.DeleteMessage:output_type -> brokerd.admin.v1.DeleteMessageResponse
+	54, // 63: brokerd.admin.v1.QueueService.ReleaseMessage:output_type -> brokerd.admin.v1.ReleaseMessageResponse
+	55, // 64: brokerd.admin.v1.QueueService.MoveMessage:output_type -> brokerd.admin.v1.MoveMessageResponse
+	47, // [47:65] is the sub-list for method output_type
+	29, // [29:47] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_queue_proto_init() }

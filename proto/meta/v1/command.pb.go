@@ -1291,6 +1291,7 @@ type DeleteQueue struct {
 	Vhost         []byte                 `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Id            uint64                 `protobuf:"varint,3,opt,name=id,proto3" json:"id,omitempty"`
+	Shelve        int64                  `protobuf:"varint,7,opt,name=shelve,proto3" json:"shelve,omitempty"` // Shelved.age, or 0 to leave no shelf. Since version 17
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1342,6 +1343,13 @@ func (x *DeleteQueue) GetName() []byte {
 func (x *DeleteQueue) GetId() uint64 {
 	if x != nil {
 		return x.Id
+	}
+	return 0
+}
+
+func (x *DeleteQueue) GetShelve() int64 {
+	if x != nil {
+		return x.Shelve
 	}
 	return 0
 }
@@ -2369,11 +2377,12 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x0eDeleteExchange\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x1b\n" +
-	"\tif_unused\x18\x03 \x01(\bR\bifUnused\"G\n" +
+	"\tif_unused\x18\x03 \x01(\bR\bifUnused\"_\n" +
 	"\vDeleteQueue\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\x04R\x02id\"T\n" +
+	"\x02id\x18\x03 \x01(\x04R\x02id\x12\x16\n" +
+	"\x06shelve\x18\a \x01(\x03R\x06shelve\"T\n" +
 	"\fDeletePolicy\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x1a\n" +

@@ -592,15 +592,16 @@ type Queue struct {
 	Connection uint64                 `protobuf:"varint,11,opt,name=connection,proto3" json:"connection,omitempty"`
 	// The replica group that stores the queue and elects its leader, or 0 for a queue with a single
 	// copy. Since version 5.
-	Group            uint64 `protobuf:"varint,12,opt,name=group,proto3" json:"group,omitempty"`
-	Attempt          uint64 `protobuf:"varint,13,opt,name=attempt,proto3" json:"attempt,omitempty"`                                           // counts attempts to take it out of its group. Since version 7
-	Generation       uint64 `protobuf:"varint,14,opt,name=generation,proto3" json:"generation,omitempty"`                                     // incremented by each RegroupQueue. Since version 10
-	TwoPriorities    bool   `protobuf:"varint,15,opt,name=two_priorities,json=twoPriorities,proto3" json:"two_priorities,omitempty"`          // fixed at the declaration. Since version 11
-	PinnedLeader     string `protobuf:"bytes,16,opt,name=pinned_leader,json=pinnedLeader,proto3" json:"pinned_leader,omitempty"`              // the node that an operator chose. Since version 16
-	PinnedMembers    bool   `protobuf:"varint,17,opt,name=pinned_members,json=pinnedMembers,proto3" json:"pinned_members,omitempty"`          // an operator chose them. Since version 16
-	Paused           bool   `protobuf:"varint,18,opt,name=paused,proto3" json:"paused,omitempty"`                                             // it delivers nothing. Since version 16
-	StrictPriorities bool   `protobuf:"varint,19,opt,name=strict_priorities,json=strictPriorities,proto3" json:"strict_priorities,omitempty"` // fixed at the declaration. Since version 17
-	Creator          []byte `protobuf:"bytes,20,opt,name=creator,proto3" json:"creator,omitempty"`                                            // the user who declared it. Only shown, so older releases may drop it
+	Group            uint64   `protobuf:"varint,12,opt,name=group,proto3" json:"group,omitempty"`
+	Attempt          uint64   `protobuf:"varint,13,opt,name=attempt,proto3" json:"attempt,omitempty"`                                           // counts attempts to take it out of its group. Since version 7
+	Generation       uint64   `protobuf:"varint,14,opt,name=generation,proto3" json:"generation,omitempty"`                                     // incremented by each RegroupQueue. Since version 10
+	TwoPriorities    bool     `protobuf:"varint,15,opt,name=two_priorities,json=twoPriorities,proto3" json:"two_priorities,omitempty"`          // fixed at the declaration. Since version 11
+	PinnedLeader     string   `protobuf:"bytes,16,opt,name=pinned_leader,json=pinnedLeader,proto3" json:"pinned_leader,omitempty"`              // the node that an operator chose. Since version 16
+	PinnedMembers    bool     `protobuf:"varint,17,opt,name=pinned_members,json=pinnedMembers,proto3" json:"pinned_members,omitempty"`          // an operator chose them. Since version 16
+	Paused           bool     `protobuf:"varint,18,opt,name=paused,proto3" json:"paused,omitempty"`                                             // it delivers nothing. Since version 16
+	StrictPriorities bool     `protobuf:"varint,19,opt,name=strict_priorities,json=strictPriorities,proto3" json:"strict_priorities,omitempty"` // fixed at the declaration. Since version 17
+	Creator          []byte   `protobuf:"bytes,20,opt,name=creator,proto3" json:"creator,omitempty"`                                            // the user who declared it. Only shown, so older releases may drop it
+	Shelved          *Shelved `protobuf:"bytes,24,opt,name=shelved,proto3" json:"shelved,omitempty"`                                            // set for a shelf. Since version 17
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -775,6 +776,82 @@ func (x *Queue) GetCreator() []byte {
 	return nil
 }
 
+func (x *Queue) GetShelved() *Shelved {
+	if x != nil {
+		return x.Shelved
+	}
+	return nil
+}
+
+// Shelved describes a deleted queue whose messages are still stored.
+type Shelved struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vhost         []byte                 `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Bindings      []*Binding             `protobuf:"bytes,3,rep,name=bindings,proto3" json:"bindings,omitempty"`
+	Age           int64                  `protobuf:"varint,4,opt,name=age,proto3" json:"age,omitempty"` // milliseconds for which the deletion can be undone
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Shelved) Reset() {
+	*x = Shelved{}
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Shelved) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Shelved) ProtoMessage() {}
+
+func (x *Shelved) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Shelved.ProtoReflect.Descriptor instead.
+func (*Shelved) Descriptor() ([]byte, []int) {
+	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Shelved) GetVhost() []byte {
+	if x != nil {
+		return x.Vhost
+	}
+	return nil
+}
+
+func (x *Shelved) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *Shelved) GetBindings() []*Binding {
+	if x != nil {
+		return x.Bindings
+	}
+	return nil
+}
+
+func (x *Shelved) GetAge() int64 {
+	if x != nil {
+		return x.Age
+	}
+	return 0
+}
+
 // ReplicaGroup is a Raft group that replicates a set of quorum queues. Since version 5.
 type ReplicaGroup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -790,7 +867,7 @@ type ReplicaGroup struct {
 
 func (x *ReplicaGroup) Reset() {
 	*x = ReplicaGroup{}
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[7]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +879,7 @@ func (x *ReplicaGroup) String() string {
 func (*ReplicaGroup) ProtoMessage() {}
 
 func (x *ReplicaGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[7]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +892,7 @@ func (x *ReplicaGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaGroup.ProtoReflect.Descriptor instead.
 func (*ReplicaGroup) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{7}
+	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReplicaGroup) GetId() uint64 {
@@ -874,7 +951,7 @@ type Binding struct {
 
 func (x *Binding) Reset() {
 	*x = Binding{}
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[8]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -886,7 +963,7 @@ func (x *Binding) String() string {
 func (*Binding) ProtoMessage() {}
 
 func (x *Binding) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[8]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -899,7 +976,7 @@ func (x *Binding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Binding.ProtoReflect.Descriptor instead.
 func (*Binding) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{8}
+	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Binding) GetVhost() []byte {
@@ -959,7 +1036,7 @@ type Policy struct {
 
 func (x *Policy) Reset() {
 	*x = Policy{}
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[9]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1048,7 @@ func (x *Policy) String() string {
 func (*Policy) ProtoMessage() {}
 
 func (x *Policy) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[9]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1061,7 @@ func (x *Policy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policy.ProtoReflect.Descriptor instead.
 func (*Policy) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{9}
+	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Policy) GetVhost() []byte {
@@ -1053,7 +1130,7 @@ type Parameter struct {
 
 func (x *Parameter) Reset() {
 	*x = Parameter{}
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[10]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1065,7 +1142,7 @@ func (x *Parameter) String() string {
 func (*Parameter) ProtoMessage() {}
 
 func (x *Parameter) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[10]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1078,7 +1155,7 @@ func (x *Parameter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parameter.ProtoReflect.Descriptor instead.
 func (*Parameter) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{10}
+	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Parameter) GetVhost() []byte {
@@ -1151,7 +1228,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[11]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1163,7 +1240,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[11]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1176,7 +1253,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{11}
+	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Assignment) GetKind() string {
@@ -1236,7 +1313,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[12]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1248,7 +1325,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[12]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1261,7 +1338,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{12}
+	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Node) GetName() string {
@@ -1368,7 +1445,7 @@ type Migration struct {
 
 func (x *Migration) Reset() {
 	*x = Migration{}
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[13]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1380,7 +1457,7 @@ func (x *Migration) String() string {
 func (*Migration) ProtoMessage() {}
 
 func (x *Migration) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_entity_proto_msgTypes[13]
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1393,7 +1470,7 @@ func (x *Migration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Migration.ProtoReflect.Descriptor instead.
 func (*Migration) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{13}
+	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Migration) GetRevision() uint64 {
@@ -1473,7 +1550,7 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x05guard\x18\n" +
 	" \x01(\tR\x05guard\x12\x14\n" +
 	"\x05group\x18\v \x01(\x04R\x05group\x12\x18\n" +
-	"\acreator\x18\f \x01(\fR\acreator\"\xd4\x04\n" +
+	"\acreator\x18\f \x01(\fR\acreator\"\x88\x05\n" +
 	"\x05Queue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\fR\x05vhost\x12\x12\n" +
@@ -1500,7 +1577,13 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\x0epinned_members\x18\x11 \x01(\bR\rpinnedMembers\x12\x16\n" +
 	"\x06paused\x18\x12 \x01(\bR\x06paused\x12+\n" +
 	"\x11strict_priorities\x18\x13 \x01(\bR\x10strictPriorities\x12\x18\n" +
-	"\acreator\x18\x14 \x01(\fR\acreator\"\xa0\x01\n" +
+	"\acreator\x18\x14 \x01(\fR\acreator\x122\n" +
+	"\ashelved\x18\x18 \x01(\v2\x18.brokerd.meta.v1.ShelvedR\ashelved\"{\n" +
+	"\aShelved\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\fR\x04name\x124\n" +
+	"\bbindings\x18\x03 \x03(\v2\x18.brokerd.meta.v1.BindingR\bbindings\x12\x10\n" +
+	"\x03age\x18\x04 \x01(\x03R\x03age\"\xa0\x01\n" +
 	"\fReplicaGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x1c\n" +
@@ -1579,7 +1662,7 @@ func file_proto_meta_v1_entity_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_meta_v1_entity_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_meta_v1_entity_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_proto_meta_v1_entity_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_proto_meta_v1_entity_proto_goTypes = []any{
 	(DestinationKind)(0),    // 0: brokerd.meta.v1.DestinationKind
 	(*VHost)(nil),           // 1: brokerd.meta.v1.VHost
@@ -1589,24 +1672,27 @@ var file_proto_meta_v1_entity_proto_goTypes = []any{
 	(*Owner)(nil),           // 5: brokerd.meta.v1.Owner
 	(*Exchange)(nil),        // 6: brokerd.meta.v1.Exchange
 	(*Queue)(nil),           // 7: brokerd.meta.v1.Queue
-	(*ReplicaGroup)(nil),    // 8: brokerd.meta.v1.ReplicaGroup
-	(*Binding)(nil),         // 9: brokerd.meta.v1.Binding
-	(*Policy)(nil),          // 10: brokerd.meta.v1.Policy
-	(*Parameter)(nil),       // 11: brokerd.meta.v1.Parameter
-	(*Assignment)(nil),      // 12: brokerd.meta.v1.Assignment
-	(*Node)(nil),            // 13: brokerd.meta.v1.Node
-	(*Migration)(nil),       // 14: brokerd.meta.v1.Migration
+	(*Shelved)(nil),         // 8: brokerd.meta.v1.Shelved
+	(*ReplicaGroup)(nil),    // 9: brokerd.meta.v1.ReplicaGroup
+	(*Binding)(nil),         // 10: brokerd.meta.v1.Binding
+	(*Policy)(nil),          // 11: brokerd.meta.v1.Policy
+	(*Parameter)(nil),       // 12: brokerd.meta.v1.Parameter
+	(*Assignment)(nil),      // 13: brokerd.meta.v1.Assignment
+	(*Node)(nil),            // 14: brokerd.meta.v1.Node
+	(*Migration)(nil),       // 15: brokerd.meta.v1.Migration
 }
 var file_proto_meta_v1_entity_proto_depIdxs = []int32{
-	5, // 0: brokerd.meta.v1.Exchange.owner:type_name -> brokerd.meta.v1.Owner
-	5, // 1: brokerd.meta.v1.Queue.owner:type_name -> brokerd.meta.v1.Owner
-	0, // 2: brokerd.meta.v1.Binding.destination_kind:type_name -> brokerd.meta.v1.DestinationKind
-	5, // 3: brokerd.meta.v1.Assignment.owner:type_name -> brokerd.meta.v1.Owner
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	5,  // 0: brokerd.meta.v1.Exchange.owner:type_name -> brokerd.meta.v1.Owner
+	5,  // 1: brokerd.meta.v1.Queue.owner:type_name -> brokerd.meta.v1.Owner
+	8,  // 2: brokerd.meta.v1.Queue.shelved:type_name -> brokerd.meta.v1.Shelved
+	10, // 3: brokerd.meta.v1.Shelved.bindings:type_name -> brokerd.meta.v1.Binding
+	0,  // 4: brokerd.meta.v1.Binding.destination_kind:type_name -> brokerd.meta.v1.DestinationKind
+	5,  // 5: brokerd.meta.v1.Assignment.owner:type_name -> brokerd.meta.v1.Owner
+	6,  // [6:6] is the sub-list for method output_type
+	6,  // [6:6] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_entity_proto_init() }
@@ -1620,7 +1706,7 @@ func file_proto_meta_v1_entity_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_meta_v1_entity_proto_rawDesc), len(file_proto_meta_v1_entity_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -42,6 +42,7 @@ type Admin struct {
 	adminv1.PolicyServiceClient
 	adminv1.QueueServiceClient
 	adminv1.StreamServiceClient
+	adminv1.UndoServiceClient
 	adminv1.UpgradeServiceClient
 	adminv1.UserServiceClient
 	adminv1.VHostServiceClient
@@ -60,7 +61,7 @@ func (n *Node) Admin() *Admin {
 		adminv1.NewMQTTServiceClient(c), adminv1.NewRecordServiceClient(c),
 		adminv1.NewMemberServiceClient(c), adminv1.NewMessageServiceClient(c), adminv1.NewMigrationServiceClient(c),
 		adminv1.NewNodeServiceClient(c), adminv1.NewParameterServiceClient(c), adminv1.NewPermissionServiceClient(c),
-		adminv1.NewPolicyServiceClient(c), adminv1.NewQueueServiceClient(c), adminv1.NewStreamServiceClient(c),
+		adminv1.NewPolicyServiceClient(c), adminv1.NewQueueServiceClient(c), adminv1.NewStreamServiceClient(c), adminv1.NewUndoServiceClient(c),
 		adminv1.NewUpgradeServiceClient(c), adminv1.NewUserServiceClient(c), adminv1.NewVHostServiceClient(c), adminv1.NewWatchServiceClient(c),
 	}
 }

@@ -1,0 +1,28 @@
+package doctor
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/undo"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// undoWindow is how long a gap stays a finding, and how long messages may wait for their bin.
+const undoWindow = 5 * time.Minute
+
+// undoGaps finds queues whose mistakes cannot be undone as their settings promise.
+func (d *diagnosis) undoGaps() {
+	for _, g := range d.Broker.Bins().Gaps() {
+		if time.Since(g.Last) < undoWindow {
+			d.found(warning, &adminv1.Finding{Vhost: g.VHost.Name, Object: g.Queue,
+				Finding:  fmt.Sprintf("messages that left queue '%s' cannot be brought back", g.Queue),
+				Evidence: fmt.Sprintf("%d messages: %s", g.Messages, g.Cause), Remedy: "give them more room, or shorten undo and replay"})
+		}
+	}
+	for _, e := range d.Broker.Bins().Waiting(func(undo.Name) bool { return true }, time.Now().Add(-undoWindow)) {
+		d.found(warning, &adminv1.Finding{Vhost: e.VHost.Name, Object: e.Queue,
+			Finding:  fmt.Sprintf("messages that left queue '%s' are not stored for undo yet", e.Queue),
+			Evidence: fmt.Sprintf("%d messages (%s) have waited for over %v", e.Messages, e.Reason, undoWindow), Remedy: "start the nodes that are down"})
+	}
+}

@@ -1,0 +1,72 @@
+package api
+
+import (
+	"net/http"
+	"strconv"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/brokerd/brokerd/admin/paging"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+func (c *call) undo() adminv1.UndoServiceClient { return adminv1.NewUndoServiceClient(c.admin) }
+
+func (c *call) forever() bool { return c.query.Get("forever") == "true" }
+
+// offerUndo tells the value of since that undoes a purge or deletion. It uses a header, because
+// RabbitMQ's answers have no body.
+func (c *call) offerUndo(since *timestamppb.Timestamp) {
+	if since != nil {
+		c.w.Header().Set("X-Brokerd-Kept-Since", strconv.FormatInt(since.AsTime().UnixMilli(), 10))
+	}
+}
+
+func listKept(c *call) (any, error) {
+	r, err := c.undo().ListKept(c.ctx(), &adminv1.ListKeptRequest{Vhost: c.params["vhost"], Name: c.params["name"]})
+	kept, gaps := []*object{}, []*object{}
+	for _, k := range r.GetKept() {
+		o := obj("queue", k.GetQueue(), "reason", k.GetReason(), "messages", k.GetMessages(), "waiting", k.GetWaiting(), "bytes", k.GetBytes())
+		if kept = append(kept, o); k.GetFirst() != nil {
+			o.add("first", k.GetFirst().AsTime().UnixMilli())
+			o.add("last", k.GetLast().AsTime().UnixMilli())
+			o.add("expires", k.GetExpires().AsTime().UnixMilli())
+		}
+	}
+	for _, g := range r.GetGaps() {
+		gaps = append(gaps, obj("queue", g.GetQueue(), "cause", g.GetCause(), "messages", g.GetMessages(), "last", g.GetLast().AsTime().UnixMilli()))
+	}
+	return obj("kept", kept, "gaps", gaps, "unreachable_nodes", append([]string{}, r.GetUnreachableNodes()...)), err
+}
+
+// restoreTime replaces the server's limit for an answer.
+const restoreTime = time.Hour
+
+func restoreKept(c *call) (any, error) {
+	f := c.fields()
+	r := &adminv1.RestoreKeptRequest{Vhost: c.params["vhost"], Name: c.params["name"], Reasons: f.tags("reasons"), To: f.text("to"), DryRun: f.flag("dry_run"),
+		Filter: &adminv1.MessageFilter{Headers: f.table("headers"), RoutingKeyRegex: f.text("key"), BodyContains: f.text("contains")}}
+	for name, to := range map[string]**timestamppb.Timestamp{"since": &r.Since, "until": &r.Until} {
+		if f.values[name] != nil {
+			*to = timestamppb.New(time.UnixMilli(f.number(name)))
+		}
+	}
+	if f.err != nil {
+		return nil, f.err
+	}
+	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(restoreTime)) // else only the answer is lost
+	progress, err := c.undo().RestoreKept(c.ctx(), r)
+	if err != nil {
+		return nil, err
+	}
+	var last *adminv1.RestoreKeptResponse
+	err = paging.Each(progress.Recv, func(p *adminv1.RestoreKeptResponse) error { last = p; return nil })
+	return obj("restored", last.GetRestored(), "declared", last.GetDeclared(), "bindings", last.GetBindings(),
+		"warnings", append([]string{}, last.GetWarnings()...)), err
+}
+
+func eraseKept(c *call) (any, error) {
+	_, err := c.undo().EraseKept(c.ctx(), &adminv1.EraseKeptRequest{Vhost: c.params["vhost"], Name: c.params["name"]})
+	return nil, err
+}

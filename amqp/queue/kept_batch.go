@@ -1,0 +1,218 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/deadletter"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+// The bin takes one batch at a time. The log stores which messages it has, and that the previous
+// batch is gone, before the bin sees it. So the next engine begins with the same batch, which the bin
+// can recognize, and the bin never gets a message that the queue may still deliver.
+
+// keptBatchBytes bounds the blocks of a batch. The last one may exceed it.
+const keptBatchBytes = 2 << 20
+
+// KeptBatch is kept messages with one reason, by offset.
+type KeptBatch struct {
+	Reason  KeptReason
+	Pieces  []Piece // read-only, and without a Buffer
+	Damaged int     // further messages, which cannot be read
+	More    bool    // the queue has a backlog of them
+
+	lot *lot
+}
+
+// keptBlock is the part of a batch that is in one block.
+type keptBlock struct {
+	base      uint64
+	buf, tail []byte
+	job       *loadJob // nil if the block is in memory
+	runs      []run
+}
+
+// NextKept returns the same batch until ReleaseKept. Without a batch, the caller's work is over:
+// shelved then says that the queue is ready for Drop. After an error it may try again.
+func (q *Queue) NextKept(ctx context.Context) (batch *KeptBatch, shelved bool, err error) {
+	for attempt := 1; ; attempt++ {
+		var blocks []keptBlock
+		stored := make(chan error, 1)
+		q.call(func() {
+			if q.kept.len() == 0 {
+				q.kept, batch, shelved = nil, nil, q.state == stateShelved
+				return
+			}
+			batch = q.cutBatch()
+			if blocks = q.blocksOf(batch.lot); slices.ContainsFunc(blocks, func(b keptBlock) bool { return len(b.runs[0].blk.segs) > 0 }) {
+				q.log.commit(func(err error) { stored <- err })
+			} else {
+				stored <- nil
+			}
+		})
+		if batch == nil {
+			return nil, shelved, nil
+		}
+		var damage error
+		for i := 0; i < len(blocks) && err == nil; i++ {
+			if j := blocks[i].job; j != nil {
+				j.run(q.opts.Log, q.opts.LogID)
+				blocks[i].buf, damage, err = j.buf, cmp.Or(damage, j.damage), j.err
+			}
+			batch.add(&blocks[i])
+		}
+		select {
+		case failed := <-stored:
+			err = cmp.Or(err, failed)
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+		if err != nil || damage == nil || attempt == readAttempts { // else a block may only have been merged
+			return batch, false, err
+		}
+	}
+}
+
+// cutBatch makes the first lot a batch.
+func (q *Queue) cutBatch() *KeptBatch {
+	k := q.kept
+	from := k.lots[0]
+	if !from.closed {
+		slices.SortFunc(from.ranges, byFirst)
+		var joined []Range
+		for _, r := range from.ranges {
+			joined = appendRange(joined, r)
+		}
+		from.ranges, from.closed = joined, true
+	}
+	if from.batch {
+		return &KeptBatch{Reason: from.reason, lot: from}
+	}
+	cut := &lot{reason: from.reason, since: from.since, closed: true, batch: true}
+	var last *memBlock
+	for size := 0; len(from.ranges) > 0 && size < keptBatchBytes; {
+		r := &from.ranges[0]
+		idx := &q.backlog.of(r.First).idx
+		b := idx.at(idx.find(r.First))
+		part := run{b, uint32(r.First - b.base), uint32(min(r.Last, b.end()-1) - b.base)}
+		q.deadLetters.noteDeath(part, keptFlag|batchFlag|deadletter.Reason(cut.reason))
+		if cut.ranges = appendRange(cut.ranges, b.offsets(part.lo, part.hi)); b != last {
+			last, size = b, size+b.size
+		}
+		if r.First = b.end(); r.First > r.Last {
+			from.ranges = from.ranges[1:]
+		}
+	}
+	if k.lots[0] = cut; len(from.ranges) > 0 {
+		k.lots = slices.Insert(k.lots, 1, from)
+	}
+	return &KeptBatch{Reason: cut.reason, More: len(from.ranges) > 0, lot: cut}
+}
+
+func (q *Queue) blocksOf(l *lot) (list []keptBlock) {
+	for _, r := range l.ranges {
+		q.backlog.of(r.First).eachBlock(r, func(b *memBlock, lo, hi uint32) {
+			switch n := len(list); {
+			case n > 0 && list[n-1].base == b.base:
+			case b.resident(): // buf is append-only, so it can be shared
+				list = append(list, keptBlock{base: b.base, buf: b.buf, tail: b.keepTail()})
+			default:
+				list = append(list, keptBlock{base: b.base, job: newLoadJob(b)})
+			}
+			last := &list[len(list)-1]
+			last.runs = append(last.runs, run{b, lo, hi})
+		})
+	}
+	return list
+}
+
+// add appends the readable records of b.
+func (batch *KeptBatch) add(b *keptBlock) {
+	var lost bitset
+	if b.job != nil {
+		for _, r := range b.job.lost {
+			lost.setRange(r[0], r[1], b.job.count)
+		}
+	}
+	at, pos := uint32(0), 0
+	for _, r := range b.runs {
+		if batch.Damaged += int(lost.countRange(r.lo, r.hi)); b.buf == nil {
+			continue
+		}
+		lost.eachOther(r.lo, r.hi, func(lo, hi uint32) {
+			for ; at < lo; at++ {
+				pos += block.RecordLen(b.buf[pos:])
+			}
+			batch.Pieces = append(batch.Pieces, Piece{Records: b.buf[pos:], Tail: b.tail, First: b.base + uint64(lo), Count: int(hi - lo + 1)})
+		})
+	}
+}
+
+// ReleaseKept removes a batch that the bin has stored.
+func (q *Queue) ReleaseKept(batch *KeptBatch) {
+	q.call(func() {
+		if q.kept.len() > 0 && q.kept.lots[0] == batch.lot {
+			q.releaseLot()
+		}
+	})
+}
+
+// DropKept gives up all kept messages, and returns their number.
+func (q *Queue) DropKept() (n int) {
+	q.call(func() { n = q.dropKept() })
+	return n
+}
+
+// KeptBefore counts the kept messages that left up to t, and some later ones, by reason.
+func (q *Queue) KeptBefore(t time.Time) (counts [KeptAcked + 1]uint64) {
+	q.call(func() {
+		for i := 0; q.kept != nil && i < len(q.kept.lots); i++ {
+			if l := q.kept.lots[i]; !l.since.After(t) {
+				for _, r := range l.ranges {
+					counts[l.reason] += r.Last - r.First + 1
+				}
+			}
+		}
+	})
+	return counts
+}
+
+// A move does not carry kept messages. It waits for the bin while the clients go on, as long as that
+// makes progress. Once they are paused, the bin has keptHoldTime for the rest.
+const keptHoldTime = time.Second
+
+// awaitKept is the first of these waits.
+func (q *Queue) awaitKept(ctx context.Context) {
+	if !q.hasKept.Load() {
+		return
+	}
+	began := time.Now()
+	left := q.KeptBefore(began)
+	for progress := began; slices.Max(left[:]) > 0 && time.Since(progress) < quietTime && tasks.Sleep(ctx, lettersPause); {
+		now := q.KeptBefore(began)
+		for why := range now {
+			if now[why] < left[why] {
+				progress = time.Now()
+			}
+		}
+		left = now
+	}
+}
+
+// holdsKept is the second one. It reports whether the paused queue must wait further.
+func (tr *transfer) holdsKept() bool {
+	q, hold := tr.q, tr.drained
+	if q.kept.len() > 0 && q.kept.hold != hold {
+		q.kept.hold = hold
+		q.after(keptHoldTime, func() {
+			if tr.drained == hold && q.kept.len() > 0 {
+				q.opts.Bin.Missed(q.dropKept())
+			}
+		})
+	}
+	return q.kept.len() > 0
+}

@@ -1,0 +1,170 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/quota"
+	"github.com/brokerd/brokerd/cluster/records"
+	"github.com/brokerd/brokerd/cluster/undo"
+)
+
+// Bins returns what the policy keys undo and replay have kept.
+func (b *Broker) Bins() *undo.Bins { return b.bins }
+
+func (b *Broker) openBins(o records.Options) {
+	o.Room = func() error {
+		if b.diskShortage(1) > 0 || b.cluster.DiskAlarm() {
+			return errors.New("a disk is short of space")
+		}
+		return nil
+	}
+	b.bins = undo.New(b.records, undo.Options{Options: o, Allowances: b.unusedQuotas,
+		Shortage: func() int64 { return b.diskShortage(2) },
+		Leads:    func() bool { return b.RecordsLeader() == b.opts.NodeID }})
+}
+
+// diskShortage returns the bytes that this node lacks to be some margins away from its disk alarm,
+// and from the end of its audit trail. Old messages give way a margin before new ones are refused.
+func (b *Broker) diskShortage(margins int64) int64 {
+	free, err := b.opts.Machine.FreeBytes(b.opts.Meta.Dir)
+	if err != nil {
+		return 0
+	}
+	floor := b.recordsFloor()
+	if b.opts.DiskLimit != nil {
+		floor = max(floor, b.opts.DiskLimit())
+	}
+	return floor + margins*min(floor/2, 1<<30) - free
+}
+
+// unusedQuotas implements undo.Options.Allowances.
+func (b *Broker) unusedQuotas() map[string]int64 {
+	unused := map[string]int64{}
+	for _, s := range b.quotas.All() {
+		if s.Kind == quota.Stored {
+			unused[s.Name] = max(s.Limit-s.Used, 0)
+		}
+	}
+	return unused
+}
+
+// BinBytes returns the size of the bins that this node leads.
+func (b *Broker) BinBytes() (n int64) {
+	for q := range b.State().RecordStreams() {
+		if e := b.StreamEngine(q.ID); e != nil && undo.IsBin(q) {
+			n += e.Contents().ReadyBytes
+		}
+	}
+	return n
+}
+
+// mayKeep reports whether undo and replay apply to q. They leave out what is meant to be temporary.
+func mayKeep(q *meta.Queue) bool {
+	return q.Role() == meta.RoleOrdinary && !q.IsStream() && !q.Exclusive && !q.AutoDelete && !reserved(q.Name)
+}
+
+// withUndo completes the settings of q by the defaults of its vhost, the cluster and the node.
+func (p *policies) withUndo(s *meta.State, q *meta.Queue, set *policy.Settings) *policy.Settings {
+	if !mayKeep(q) || !s.MayStore(meta.FeatureUndo) {
+		return set
+	}
+	undoAge, replayAge := set.UndoAge, set.ReplayAge
+	for _, from := range [...]*meta.Parameter{s.Parameter(q.VHost, meta.UndoDefaults, meta.UndoDefaults), s.Parameter("", "", meta.UndoDefaults)} {
+		if from != nil {
+			defaults, _ := policy.ParseUndoDefaults(from.Value) // an invalid one is from an earlier release, and has no effect
+			undoAge, replayAge = cmp.Or(undoAge, defaults[policy.KeyUndo]), cmp.Or(replayAge, defaults[policy.KeyReplay])
+		}
+	}
+	if undoAge = cmp.Or(undoAge, p.defaultUndo); undoAge == "" && replayAge == "" {
+		return set
+	}
+	with := *set
+	with.UndoAge, with.ReplayAge, with.Undo, with.Replay = undoAge, replayAge, ageOf(undoAge) > 0, ageOf(replayAge) > 0
+	return &with
+}
+
+func ageOf(text string) time.Duration {
+	ms, _ := policy.ParseAge(text) // 0 for off
+	return time.Duration(ms) * time.Millisecond
+}
+
+// SettingsOf returns the settings with which q runs, wherever it is led. They are read-only.
+func (b *Broker) SettingsOf(q *meta.Queue) *policy.Settings {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	set, _ := b.policies.currentSettings(b.State(), *q)
+	return set
+}
+
+// undoDefaults returns the values of undo and replay that q, which may be nil, has from no policy.
+func (b *Broker) undoDefaults(q *meta.Queue, e policy.Effective) (list []Setting) {
+	if q == nil {
+		return nil
+	}
+	set := b.policies.withUndo(b.State(), q, new(policy.Settings))
+	for key, age := range map[string]string{policy.KeyUndo: set.UndoAge, policy.KeyReplay: set.ReplayAge} {
+		if _, overruled := e.Get(key); age != "" && !overruled {
+			list = append(list, Setting{Key: key, Value: age})
+		}
+	}
+	return list
+}
+
+type foreverKey struct{}
+
+// Forever returns a context in which Access.DeleteQueue keeps nothing.
+func Forever(ctx context.Context) context.Context { return context.WithValue(ctx, foreverKey{}, true) }
+
+// deletionOf returns the command that deletes q, and leaves a shelf if undo applies.
+func (b *Broker) deletionOf(q *meta.Queue) meta.DeleteQueue {
+	c := meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID}
+	if mayKeep(q) {
+		if set := b.SettingsOf(q); set.Undo && !set.Frozen {
+			c.Shelve = ageOf(set.UndoAge).Milliseconds()
+		}
+	}
+	return c
+}
+
+// engineBin is the queue.Bin of an engine.
+type engineBin struct {
+	broker *Broker
+	engine *engine
+}
+
+func (e engineBin) name() undo.Name {
+	vhost, name := e.engine.def.VHost, e.engine.def.Name
+	if was := e.engine.def.Shelved; was != nil {
+		vhost, name = was.VHost, was.Name
+	}
+	identity := e.broker.applying.Load().VHostIdentity(vhost)
+	if !identity.Owns(e.engine.def.ID) { // the queue is of an earlier vhost, and about to end
+		identity.ID = e.engine.def.ID
+	}
+	return undo.Name{VHost: identity, Queue: name}
+}
+
+func (e engineBin) Collect(q *queue.Queue) {
+	if !e.broker.opts.Rejoining {
+		e.broker.bins.Collect(e.name(), e, q)
+	}
+}
+
+func (e engineBin) Missed(messages int) { e.broker.bins.Missed(e.name(), messages) }
+
+func (e engineBin) Ages() (undo, replay time.Duration) {
+	set := e.engine.settings.Load()
+	return ageOf(set.UndoAge), ageOf(set.ReplayAge)
+}
+
+// mayRefuse implements republish.Source.MayRefuse.
+func (b *Broker) mayRefuse(id uint64) bool {
+	e := b.engines.get(id)
+	return e != nil && e.settings.Load().Overflow != queue.DropHead
+}

@@ -1,0 +1,225 @@
+package undo
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+// Name identifies the queues that have had one name in a vhost.
+type Name struct {
+	VHost meta.VHostIdentity
+	Queue string
+}
+
+// Reasons are the names of the values of queue.KeptReason, in their order.
+var Reasons = []string{"rejected", "expired", "maxlen", "delivery_limit", "purged", Deleted, Acknowledged}
+
+// The reasons that get special treatment.
+const Deleted, Acknowledged = "deleted", "acknowledged"
+
+// The kinds of stream that hold no messages.
+const definitions, restored = "definitions", "restored"
+
+// Options connect Bins to their node. All fields must be set.
+type Options struct {
+	records.Options // Room tells whether more may be stored
+	// Shortage returns how many bytes the bins must free on this node's disk.
+	Shortage func() int64
+	// Allowances returns the bytes that the queues leave unused, for each vhost with a quota.
+	Allowances func() map[string]int64
+	// Leads reports whether this node leads the streams of records.
+	Leads func() bool
+}
+
+// Bins is a node's access to all bins.
+type Bins struct {
+	opts  Options
+	store *records.Store
+	turns chan struct{} // a semaphore for the batches in memory
+
+	collecting sync.Map    // each *collection that runs
+	restoring  sync.Map    // each Name that this node is restoring
+	watching   atomic.Bool // watch runs
+
+	kept, restored, missed atomic.Uint64
+
+	mu   sync.Mutex
+	gaps []Gap // the latest last; guarded by mu
+}
+
+// maxBatches is how many queues of a node copy a batch at once.
+const maxBatches = 8
+
+// New returns Bins. It creates and starts nothing.
+func New(store *records.Store, o Options) *Bins {
+	return &Bins{opts: o, store: store, turns: make(chan struct{}, maxBatches)}
+}
+
+// Totals returns how many messages this node has stored, has restored, and has had to give up early.
+func (b *Bins) Totals() (kept, restored, missed uint64) {
+	return b.kept.Load(), b.restored.Load(), b.missed.Load()
+}
+
+// bin is a stream that belongs to a Name.
+type bin struct {
+	Name
+	kind string // one of Reasons, definitions or restored
+	def  *meta.Queue
+}
+
+const prefix = "undo/"
+
+// IsBin reports whether q is one of the streams of this package.
+func IsBin(q *meta.Queue) bool { return q.HoldsRecords() && strings.HasPrefix(q.Name, prefix) }
+
+func (n Name) stream(kind string) string {
+	return fmt.Sprintf("%s%s/%d/%d/%s%s", prefix, kind, n.VHost.ID, len(n.VHost.Name), n.VHost.Name, n.Queue)
+}
+
+// binsIn returns the bins that match, oldest first.
+func binsIn(s *meta.State, match func(Name) bool) (list []bin) {
+	for q := range s.RecordStreams() {
+		if parts := strings.SplitN(q.Name, "/", 5); IsBin(q) {
+			id, _ := strconv.ParseUint(parts[2], 10, 64) // Name.stream has written both numbers
+			cut, _ := strconv.Atoi(parts[3])
+			if n := (Name{meta.VHostIdentity{Name: parts[4][:cut], ID: id}, parts[4][cut:]}); match(n) {
+				list = append(list, bin{n, parts[1], q})
+			}
+		}
+	}
+	slices.SortFunc(list, func(x, y bin) int { return cmp.Compare(x.def.ID, y.def.ID) })
+	return list
+}
+
+func (n Name) is(other Name) bool { return n == other }
+
+func (v bin) holdsMessages() bool { return v.kind != definitions && v.kind != restored }
+
+// Shelves returns the deleted queues with the name that still have messages for the bins.
+func (n Name) Shelves(s *meta.State) (list []*meta.Queue) {
+	for q := range s.Shelves() {
+		if q.Shelved.VHost == n.VHost.Name && q.Shelved.Name == n.Queue {
+			list = append(list, q)
+		}
+	}
+	return list
+}
+
+// fallbackAge is for messages that were kept under a policy that has been removed since.
+const fallbackAge = time.Hour
+
+// ensure creates a bin or changes its age. An age of 0 is unknown.
+func (b *Bins) ensure(ctx context.Context, n Name, kind string, age time.Duration) (*meta.Queue, error) {
+	to := records.Stream{Name: n.stream(kind), MaxAge: cmp.Or(age, fallbackAge), MaxBytes: 1 << 62}
+	q := b.opts.State().RecordStream(to.Name)
+	if q == nil {
+		r, err := b.opts.Propose(ctx, meta.DeclareRecords(to.Name, to.Arguments(), b.opts.NodeID))
+		return r.Queue, err
+	}
+	if age != 0 && !bytes.Equal(q.Arguments, to.Arguments()) {
+		_, err := b.opts.Propose(ctx, meta.SetQueueArguments{ID: q.ID, Arguments: to.Arguments()})
+		return q, err
+	}
+	return q, nil
+}
+
+// note appends one record to a stream that holds no messages.
+func (b *Bins) note(ctx context.Context, n Name, kind string, age time.Duration, data []byte) error {
+	q, err := b.ensure(ctx, n, kind, age)
+	if err != nil {
+		return err
+	}
+	return b.store.Publish(ctx, q, records.Publication(data))
+}
+
+// drop deletes a bin or a shelf.
+func (b *Bins) drop(ctx context.Context, q *meta.Queue) error {
+	if _, err := b.opts.Propose(ctx, meta.DeleteQueue{Name: q.Name, ID: q.ID}); !errors.Is(err, meta.ErrNoQueue) {
+		return err
+	}
+	return nil
+}
+
+// Erase deletes the bins of a name.
+func (b *Bins) Erase(ctx context.Context, n Name) (err error) {
+	for _, v := range binsIn(b.opts.State(), n.is) {
+		err = cmp.Or(err, b.drop(ctx, v.def))
+	}
+	return err
+}
+
+// locate returns the extent of a bin, and in Offset its first message from a time on.
+func (b *Bins) locate(ctx context.Context, v bin, t time.Time) (stream.Response, error) {
+	return b.store.Call(ctx, v.def, stream.Request{Op: stream.OpResolve, From: queue.Position{Kind: queue.AtTime, Time: t.UnixMilli()}})
+}
+
+// Gap counts the messages of a name that were given up before their age, for one cause.
+type Gap struct {
+	Name
+	Cause    string
+	Messages uint64
+	Last     time.Time
+}
+
+// A node remembers maxGaps gaps for gapAge.
+const maxGaps, gapAge = 1000, 24 * time.Hour
+
+// miss records a gap, and logs it unless it continues one.
+func (b *Bins) miss(n Name, messages int, cause string) {
+	if messages == 0 {
+		return
+	}
+	b.missed.Add(uint64(messages))
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	g, level := Gap{Name: n, Cause: cause}, slog.LevelWarn
+	if i := slices.IndexFunc(b.gaps, func(g Gap) bool { return g.Name == n && g.Cause == cause }); i >= 0 {
+		g = b.gaps[i]
+		b.gaps = slices.Delete(b.gaps, i, i+1)
+	}
+	if time.Since(g.Last) < time.Minute {
+		level = slog.LevelDebug
+	}
+	g.Messages, g.Last = g.Messages+uint64(messages), time.Now()
+	b.gaps = append(b.gaps[max(len(b.gaps)+1-maxGaps, 0):], g)
+	b.opts.Logger.Log(context.Background(), level, "messages that left a queue cannot be brought back",
+		"vhost", n.VHost.Name, "queue", n.Queue, "messages", messages, "cause", cause)
+}
+
+// Gaps returns what this node has given up lately.
+func (b *Bins) Gaps() []Gap {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.gaps = slices.DeleteFunc(b.gaps, func(g Gap) bool { return time.Since(g.Last) > gapAge || !b.opts.State().HasVHost(g.VHost) })
+	return slices.Clone(b.gaps)
+}
+
+// stepTime bounds each step that waits for other nodes.
+const stepTime = 30 * time.Second
+
+// persist repeats step until it succeeds or ctx ends, and returns its last error.
+func persist(ctx context.Context, step func(context.Context) error) error {
+	for backoff := (tasks.Backoff{Last: time.Second}); ; {
+		limited, cancel := context.WithTimeout(ctx, stepTime)
+		err := step(limited)
+		if cancel(); err == nil || !backoff.Wait(ctx) {
+			return err
+		}
+	}
+}

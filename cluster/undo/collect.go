@@ -1,0 +1,162 @@
+package undo
+
+import (
+	"context"
+	"errors"
+	"math/bits"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+const (
+	// gatherTime lets single departures grow to a batch. It also gives batches with different reasons
+	// different times, by which a restore orders them.
+	gatherTime = 100 * time.Millisecond
+	// patience is how long a queue holds its kept messages while the bins take none.
+	patience = time.Hour
+)
+
+// Source describes a queue to its collection.
+type Source interface {
+	// Ages returns its current values of undo and replay, or 0.
+	Ages() (undo, replay time.Duration)
+}
+
+// collection copies the kept messages of one engine. One goroutine runs it.
+type collection struct {
+	*Bins
+	name   Name
+	source Source
+	engine *queue.Queue
+
+	more, done, shelved bool // see queue.Queue.NextKept
+}
+
+// Collect implements queue.Bin for the engine of a queue with a name.
+func (b *Bins) Collect(n Name, s Source, engine *queue.Queue) {
+	c := &collection{Bins: b, name: n, source: s, engine: engine}
+	b.collecting.Store(c, nil)
+	b.opts.Tasks.Spawn(func() { // if the node is stopping, the next engine finds them in the log
+		defer b.collecting.Delete(c)
+		c.run(b.opts.Tasks.Staying())
+	})
+}
+
+// Missed implements queue.Bin in the same way.
+func (b *Bins) Missed(n Name, messages int) {
+	b.miss(n, messages, "the queue moved before they were stored")
+}
+
+func (c *collection) run(ctx context.Context) {
+	for !c.done && ctx.Err() == nil && (c.more || tasks.Sleep(ctx, gatherTime)) {
+		limited, cancel := context.WithTimeout(ctx, patience)
+		err := persist(limited, c.copyBatch)
+		if cancel(); err != nil && ctx.Err() == nil {
+			c.miss(c.name, c.engine.DropKept(), "they could not be stored for an hour")
+		}
+	}
+	if c.shelved {
+		_ = persist(ctx, c.clearShelf) // it fails only if the node stops, and the next engine repeats it
+	}
+}
+
+// copyBatch stores and releases the next batch.
+func (c *collection) copyBatch(ctx context.Context) error {
+	if c.opts.Room() != nil {
+		c.miss(c.name, c.engine.DropKept(), diskShort)
+	}
+	select {
+	case c.turns <- struct{}{}:
+		defer func() { <-c.turns }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	batch, shelved, err := c.engine.NextKept(ctx)
+	if c.done, c.shelved = batch == nil, shelved; c.done || err != nil {
+		return err
+	}
+	age, replay := c.source.Ages()
+	if shelf := c.opts.State().Shelf(c.engine.ID()); batch.Reason == queue.KeptAcked {
+		age = replay
+	} else if shelf != nil {
+		age = time.Duration(shelf.Shelved.Age) * time.Millisecond
+	}
+	to, err := c.ensure(ctx, c.name, Reasons[batch.Reason-1], age)
+	if err != nil {
+		return err
+	}
+	list, messages := publications(c.engine.ID(), batch)
+	if err := c.store.Publish(ctx, to, list...); err != nil {
+		return err
+	}
+	c.engine.ReleaseKept(batch)
+	c.kept.Add(messages)
+	c.miss(c.name, batch.Damaged, "they were damaged")
+	c.more = batch.More
+	return nil
+}
+
+// publications numbers the messages of a batch, in a run that depends on all of them. A bin thus
+// takes the same batch only once, also from the queue's next engine, and any other in full.
+func publications(from uint64, batch *queue.KeptBatch) (list []*queue.Publication, messages uint64) {
+	var run uint64
+	mix := func(n uint64) { run = bits.RotateLeft64((run^n)*0x9e3779b97f4a7c15, 29) }
+	var p *queue.Publication
+	for i := range batch.Pieces {
+		for offset, r := range batch.Pieces[i].All {
+			if len(r.Properties) == 0 { // a filler, which the queue has put in the place of a damaged record
+				batch.Damaged++
+				continue
+			}
+			if messages++; p == nil || !p.Block.Fits(&r) {
+				p = &queue.Publication{DeadLetters: true, Origin: &queue.Origin{Queue: from, First: messages, Open: 1}}
+				p.Block.Records = block.GetArena(min(len(batch.Pieces[i].Records)*(len(batch.Pieces)-i), block.TargetLen))
+				list = append(list, p)
+			}
+			p.Block.Append(&r)
+			mix(offset)
+			mix(uint64(r.Arrived)) // a restart can reuse an offset
+		}
+	}
+	for _, p := range list {
+		p.Origin.Run = run | 1
+	}
+	return list, messages
+}
+
+// clearShelf stores the definition of a deleted queue whose messages are in the bins, and ends it.
+func (c *collection) clearShelf(ctx context.Context) error {
+	s := c.opts.State()
+	shelf := s.Shelf(c.engine.ID())
+	if !s.Deleted(c.engine.ID()) {
+		return errors.New("the deletion is still taking effect")
+	} else if shelf == nil {
+		return nil
+	}
+	data, err := meta.MarshalQueue(shelf)
+	if err == nil && c.opts.Room() == nil {
+		err = c.note(ctx, c.name, definitions, time.Duration(shelf.Shelved.Age)*time.Millisecond, data)
+	}
+	if err != nil {
+		return err
+	}
+	return c.drop(ctx, shelf)
+}
+
+// Waiting returns what has left the matching queues of this node up to t, and is not in a bin yet.
+func (b *Bins) Waiting(match func(Name) bool, t time.Time) (list []Entry) {
+	for key := range b.collecting.Range {
+		if c := key.(*collection); match(c.name) {
+			for why, n := range c.engine.KeptBefore(t) {
+				if n > 0 {
+					list = append(list, Entry{Name: c.name, Reason: Reasons[why-1], Messages: n})
+				}
+			}
+		}
+	}
+	return list
+}

@@ -1,0 +1,173 @@
+package undo
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
+)
+
+// ErrBusy means that this node is restoring the same name already.
+var ErrBusy = errors.New("another restore of this queue is running")
+
+// Selection chooses kept messages.
+type Selection struct {
+	Reasons      []string
+	Since, Until time.Time // inclusive; zero for no bound
+	Match        func(*block.Record) bool
+}
+
+// Deliver passes a batch to a queue, and may change the records. It returns which of them the queue
+// has confirmed, also with an error. The others stay in their bin.
+type Deliver func([]block.Record) (confirmed []bool, _ error)
+
+// A batch ends at about one of these sizes.
+const batchBytes, batchMessages = 4 << 20, 4096
+
+// cursor reads one bin, up to where it ended when the restore began.
+type cursor struct {
+	bin
+	page      []byte // encoded records from next on
+	runs      []stream.Run
+	next, end uint64
+	done      []queue.Range // restored earlier
+	gapless   bool          // all before next has been restored, so that the bin can be trimmed
+}
+
+// Restore passes the selected messages to deliver, in the order in which they were stored. It records
+// what each call has confirmed before the next, so an interruption repeats at most one batch.
+func (b *Bins) Restore(ctx context.Context, n Name, s Selection, deliver Deliver) error {
+	if _, busy := b.restoring.LoadOrStore(n, nil); busy {
+		return ErrBusy
+	}
+	defer b.restoring.Delete(n)
+	cursors, err := b.open(ctx, n, s)
+	for err == nil {
+		for _, c := range cursors {
+			err = cmp.Or(err, b.fill(ctx, c))
+		}
+		if cursors = slices.DeleteFunc(cursors, func(c *cursor) bool { return c.next >= c.end }); err != nil || len(cursors) == 0 {
+			break
+		}
+		slices.SortStableFunc(cursors, func(x, y *cursor) int { return cmp.Compare(block.ArrivedOf(x.page), block.ArrivedOf(y.page)) })
+		until := int64(math.MaxInt64)
+		if len(cursors) > 1 {
+			until = block.ArrivedOf(cursors[1].page)
+		}
+		err = b.restoreBatch(ctx, cursors[0], until, s, deliver)
+	}
+	return err
+}
+
+func (b *Bins) open(ctx context.Context, n Name, s Selection) (list []*cursor, _ error) {
+	for _, v := range binsIn(b.opts.State(), n.is) {
+		if !slices.Contains(s.Reasons, v.kind) {
+			continue
+		}
+		a, err := b.locate(ctx, v, s.Since)
+		c := &cursor{bin: v, next: a.Offset, end: a.Stats.Next, gapless: a.Offset == a.Stats.First}
+		if err == nil && !s.Until.IsZero() {
+			a, err = b.locate(ctx, v, s.Until.Add(time.Millisecond))
+			c.end = a.Offset
+		}
+		if err == nil {
+			c.done, err = b.restoredIn(ctx, v)
+		}
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, c)
+	}
+	return list, nil
+}
+
+// fill reads until c has a page or is at its end.
+func (b *Bins) fill(ctx context.Context, c *cursor) error {
+	for len(c.page) == 0 && c.next < c.end {
+		if len(c.runs) > 0 {
+			c.page, c.next, c.runs = c.runs[0].Records, c.runs[0].First, c.runs[1:]
+			continue
+		}
+		a, err := b.store.Call(ctx, c.def, stream.Request{Op: stream.OpRead, From: queue.Position{Kind: queue.AtOffset, Offset: c.next}, Packed: true})
+		switch d := a.Damage; {
+		case d != nil && d.Next > c.next && (d.Everywhere || !d.Repairable):
+			b.miss(c.Name, int(d.Next-c.next), "they were damaged")
+			c.next = d.Next
+		case err != nil:
+			return err
+		case len(a.Runs) == 0: // the rest has been erased
+			c.next = c.end
+		}
+		c.runs = a.Runs
+	}
+	return nil
+}
+
+// restoreBatch delivers the next messages of c that were stored up to a time.
+func (b *Bins) restoreBatch(ctx context.Context, c *cursor, until int64, s Selection, deliver Deliver) error {
+	var batch []block.Record
+	var offsets []uint64
+	var r block.Record
+	for size := 0; c.next < c.end && block.ArrivedOf(c.page) <= until && size < batchBytes && len(batch) < batchMessages; {
+		n, err := block.Parse(c.page, nil, &r)
+		if err != nil {
+			return err
+		}
+		for len(c.done) > 0 && c.done[0].Last < c.next {
+			c.done = c.done[1:]
+		}
+		switch {
+		case len(c.done) > 0 && c.done[0].First <= c.next:
+		case s.Match(&r):
+			batch, offsets = append(batch, r), append(offsets, c.next)
+		default:
+			c.gapless = false
+		}
+		c.page, c.next, size = c.page[n:], c.next+1, size+n
+		if err := b.fill(ctx, c); err != nil {
+			return err
+		}
+	}
+	confirmed, err := deliver(batch)
+	var done []queue.Range
+	for i, offset := range offsets {
+		switch n := len(done); {
+		case i >= len(confirmed) || !confirmed[i]:
+			c.gapless = false
+		case n > 0 && done[n-1].Last+1 == offset:
+			done[n-1].Last++
+		default:
+			done = append(done, queue.Range{First: offset, Last: offset})
+		}
+	}
+	return cmp.Or(b.settle(c, done), err, ctx.Err())
+}
+
+// settle keeps restored messages from being restored again, even if the caller has left.
+func (b *Bins) settle(c *cursor, done []queue.Range) error {
+	if len(done) == 0 {
+		return nil
+	}
+	for _, r := range done {
+		b.restored.Add(r.Last - r.First + 1)
+	}
+	ctx, cancel := context.WithTimeout(b.opts.Tasks.Staying(), stepTime)
+	defer cancel()
+	if err := persist(ctx, func(ctx context.Context) error {
+		if !c.gapless {
+			return b.noteRestored(ctx, c.bin, done)
+		}
+		_, err := b.store.Call(ctx, c.def, stream.Request{Op: stream.OpTrim, From: queue.Position{Kind: queue.AtOffset, Offset: c.next}})
+		return err
+	}); err != nil {
+		return fmt.Errorf("the last batch is restored, but another run may repeat it: %w", err)
+	}
+	return nil
+}

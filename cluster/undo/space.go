@@ -1,0 +1,156 @@
+package undo
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+const diskShort = "a disk was short of space"
+
+const (
+	tick = time.Second
+	// quotaTicks is how long a vhost must be over its quota. The queues are measured with a delay, so
+	// messages that have just left count twice at first.
+	quotaTicks = 3
+	tidyTicks  = 30
+	// maxDeleted bounds the deleted queues of a vhost that have bins.
+	maxDeleted = 1000
+)
+
+func anyName(Name) bool { return true }
+
+// Watch has the bins looked after for as long as there are any. Call it when there may be a new one.
+// It does not block.
+func (b *Bins) Watch() {
+	if b.watching.CompareAndSwap(false, true) {
+		b.opts.Tasks.Spawn(b.watch)
+	}
+}
+
+// watch ignores errors, because a later round repeats what has failed.
+func (b *Bins) watch() {
+	over := map[string]int{} // ticks for which each vhost has been over its quota
+	var seen *meta.State
+	var all []bin
+	for round := 1; tasks.Sleep(b.opts.Tasks.Staying(), tick); round++ {
+		s := b.opts.State()
+		if seen == nil || !s.SameQueues(seen) {
+			seen, all = s, binsIn(s, anyName)
+		}
+		if len(all) == 0 {
+			if b.watching.Store(false); !b.opts.State().SameQueues(s) {
+				b.Watch()
+			}
+			return
+		}
+		ctx, cancel := context.WithTimeout(b.opts.Tasks.Staying(), stepTime)
+		if need := b.opts.Shortage(); need > 0 && slices.Contains(s.RecordGroup().Members, b.opts.NodeID) {
+			list, _ := b.weigh(ctx, all)
+			b.free(ctx, list, need, diskShort)
+		}
+		if b.opts.Leads() {
+			if over = b.enforceQuotas(ctx, all, over); round%tidyTicks == 0 {
+				b.tidy(ctx, all)
+			}
+		}
+		cancel()
+	}
+}
+
+// weighed is a bin that is not empty.
+type weighed struct {
+	bin
+	stream.Stats
+}
+
+// weigh returns the bins with messages in the order in which they give way: those of the largest
+// vhost first, and in it acknowledged messages, then routine losses, and purges and deletions last.
+func (b *Bins) weigh(ctx context.Context, all []bin) (list []weighed, bytes map[string]int64) {
+	bytes = map[string]int64{}
+	for _, v := range all {
+		if a, err := b.store.Call(ctx, v.def, stream.Request{Op: stream.OpStats}); err == nil && v.holdsMessages() && a.Stats.First < a.Stats.Next {
+			list = append(list, weighed{v, a.Stats})
+			bytes[v.VHost.Name] += a.Stats.Bytes
+		}
+	}
+	worth := map[string]int{Acknowledged: -1, "purged": 1, Deleted: 1}
+	slices.SortFunc(list, func(x, y weighed) int {
+		return cmp.Or(cmp.Compare(bytes[y.VHost.Name], bytes[x.VHost.Name]), cmp.Compare(worth[x.kind], worth[y.kind]), cmp.Compare(x.FirstTime, y.FirstTime))
+	})
+	return list, bytes
+}
+
+// free erases about need bytes from the fronts of the bins.
+func (b *Bins) free(ctx context.Context, list []weighed, need int64, cause string) {
+	for _, v := range list {
+		if need <= 0 {
+			return
+		}
+		r := stream.Request{Op: stream.OpShrink, Name: "freed", Offset: uint64(v.Bytes - need)}
+		if need >= v.Bytes || v.First >= v.Last { // OpShrink spares the last block
+			r = stream.Request{Op: stream.OpTrim, From: queue.Position{Kind: queue.AtOffset, Offset: v.Next}}
+		}
+		if a, err := b.store.Call(ctx, v.def, r); err == nil {
+			b.miss(v.Name, int(max(a.Stats.First, v.First)-v.First), cause)
+		}
+		need -= v.Bytes
+	}
+}
+
+// enforceQuotas keeps the bins of each vhost within what its queues leave of max-stored-bytes.
+func (b *Bins) enforceQuotas(ctx context.Context, all []bin, before map[string]int) (over map[string]int) {
+	over = map[string]int{}
+	for vhost, allowed := range b.opts.Allowances() {
+		own := b.opts.State().VHostIdentity(vhost)
+		list, bytes := b.weigh(ctx, slices.DeleteFunc(slices.Clone(all), func(v bin) bool { return v.VHost != own }))
+		if bytes[vhost] <= allowed {
+			continue
+		}
+		if over[vhost] = before[vhost] + 1; over[vhost] >= quotaTicks {
+			b.free(ctx, list, bytes[vhost]-allowed, "the vhost reached its max-stored-bytes")
+		}
+	}
+	return over
+}
+
+// tidy deletes the bins of deleted vhosts, and those of deleted queues once they are empty or too
+// many. An empty bin of a queue that exists stays, because a batch may be on its way.
+func (b *Bins) tidy(ctx context.Context, all []bin) {
+	unused := func(n Name) bool {
+		s := b.opts.State()
+		return !s.HasVHost(n.VHost) || s.Queue(n.VHost.Name, n.Queue) == nil && len(n.Shelves(s)) == 0
+	}
+	byName, deleted := map[Name][]bin{}, map[meta.VHostIdentity]int{}
+	for _, v := range all {
+		byName[v.Name] = append(byName[v.Name], v)
+	}
+	for _, v := range slices.Backward(all) {
+		own := byName[v.Name]
+		if delete(byName, v.Name); own == nil || !unused(v.Name) {
+			continue
+		}
+		needed := b.opts.State().HasVHost(v.VHost) && slices.ContainsFunc(own, func(v bin) bool {
+			a, err := b.locate(ctx, v, time.Time{})
+			return v.kind != restored && (err != nil || a.Offset < a.Stats.Next)
+		})
+		if needed {
+			if deleted[v.VHost]++; deleted[v.VHost] <= maxDeleted {
+				continue
+			}
+			list, bytes := b.weigh(ctx, own)
+			b.free(ctx, list, bytes[v.VHost.Name], "the vhost has too many deleted queues")
+		}
+		for _, v := range own {
+			if !unused(v.Name) || b.drop(ctx, v.def) != nil {
+				break
+			}
+		}
+	}
+}

@@ -1,0 +1,127 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/quota"
+	"github.com/brokerd/brokerd/cluster/republish"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+// Revive declares the queue that a shelf was, unless the name is in use, and adds its bindings. It
+// counts the new ones, and describes those that fail.
+func (a *Access) Revive(shelf *meta.Queue) (declared bool, bound uint32, failed []string, _ error) {
+	was := shelf.Shelved
+	if declared = a.State().Queue(a.vhost, was.Name) == nil; declared {
+		args, err := wire.ParseTable(shelf.Arguments)
+		if kind := shelf.StorageType(); declaredType(args) != kind { // it has been converted
+			args = args.Set(argQueueType, wire.String(kind))
+		}
+		if err == nil {
+			_, err = a.DeclareQueue(QueueSpec{Name: was.Name, Durable: shelf.Durable, Arguments: args, Classic: true, Restored: true})
+		}
+		if err != nil {
+			return false, 0, nil, err
+		}
+	}
+	for _, b := range was.Bindings {
+		if a.State().Binding(b) != nil {
+			continue
+		}
+		args, _ := wire.ParseTable(b.Arguments) // checked when it was bound
+		if err := a.BindQueue(BindingSpec{Source: b.Source, Destination: was.Name, RoutingKey: b.RoutingKey, Arguments: args}); err != nil {
+			failed = append(failed, fmt.Sprintf("the binding from exchange '%s' with key '%s' is missing: %v", b.Source, b.RoutingKey, err))
+		} else {
+			bound++
+		}
+	}
+	return declared, bound, failed, nil
+}
+
+// putBackTime bounds the wait of PutBack for its confirms. The caller's leaving does not end it,
+// because the messages would then be restored twice.
+const putBackTime = time.Minute
+
+// PutBack is an undo.Deliver for q. The messages are unchanged, but marked as redelivered, and their
+// TTLs start anew. Deduplication lets them pass, and a full queue refuses them.
+func (a *Access) PutBack(q *meta.Queue, list []block.Record) (confirmed []bool, err error) {
+	h, done := a.Handle(q), make(chan struct{})
+	batch := &queue.Batch{Last: uint64(len(list)), Complete: func(*queue.Batch) { close(done) }}
+	batch.Add()
+	h.Touch()
+	var client quota.Client
+	for err == nil && len(confirmed) < len(list) && len(batch.Refused()) == 0 {
+		p := &queue.Publication{Batch: batch}
+		if err = packKept(p, list, len(confirmed), a.Quotas().Slice()); err == nil {
+			err = a.admitKept(&client, &p.Block)
+		}
+		if err == nil {
+			confirmed = append(confirmed, slices.Repeat([]bool{true}, p.Block.Count)...)
+			batch.Add()
+			h.Publish(p)
+		}
+	}
+	batch.Done()
+	if !tasks.Await(done, time.After(putBackTime)) || batch.Unstored() {
+		return nil, a.QueueError(queue.ErrUnavailable, q.Name)
+	}
+	if _, gone := h.Status(); gone == queue.ErrGone { // a deleted queue confirms
+		return nil, a.QueueError(gone, q.Name)
+	}
+	for _, i := range batch.Refused() {
+		if i < uint64(len(confirmed)) {
+			confirmed[i] = false
+		}
+	}
+	switch {
+	case batch.Lost():
+		err = a.QueueError(queue.ErrUnavailable, q.Name)
+	case len(batch.Refused()) > 0:
+		err = errPrecondition("queue '%s' has refused messages, which stay kept: if it is full, raise its limit or let it drain, and restore again", q.Name)
+	}
+	return confirmed, err
+}
+
+// packKept gives p the records of list from an index on, as far as they fit.
+func packKept(p *queue.Publication, list []block.Record, from int, most quota.Slice) error {
+	b, now := &p.Block, time.Now().UnixMilli()
+	if len(list[from].Body) < block.LargeBody {
+		b.Records = block.GetArena(block.TargetLen)
+	}
+	for i := from; i < len(list) && b.Fits(&list[i]) && (most.Bytes == 0 || b.Count < int(most.Messages) && b.Size() < int(most.Bytes)); i++ {
+		r := &list[i]
+		if err := republish.Renew(r, now); err != nil {
+			return err
+		}
+		if r.Flags |= block.Resent | block.Redelivered; len(r.Body) >= block.LargeBody {
+			r.Body = slices.Clone(r.Body) // or the queue would hold on to all that was read with it
+		}
+		b.Append(r)
+		p.Seqs = append(p.Seqs, uint64(i))
+	}
+	return nil
+}
+
+// admitKept waits for the rates of a's quotas. It fails where a publisher would be blocked.
+func (a *Access) admitKept(client *quota.Client, b *block.Block) error {
+	var load quota.Load
+	defer load.Withdraw()
+	load.Cost[quota.Messages], load.Cost[quota.Bytes], load.Cost[quota.Stored] = uint64(b.Count), uint64(b.Bodies), uint64(b.Size())
+	for a.context().Err() == nil {
+		w := client.Admit(a.Quotas(), &load, func() bool { return false })
+		if w.Blocked || len(a.broker.cluster.Alarms()) > 0 {
+			return errPrecondition("publishers are blocked (%s), so the other messages stay kept", cmp.Or(w.Reason, "resource alarm"))
+		} else if w.Over == nil {
+			break
+		}
+		tasks.Await(w.Over, time.After(quota.Interval))
+	}
+	return a.context().Err()
+}
