@@ -41,7 +41,8 @@ type restoration struct {
 	frozen   bool   // the cluster keeps the queues frozen until FinishRestore
 	people   []byte // definitions of the users, nil if they stay as they are
 	// merged is nil unless the cluster is in use.
-	merged *Selection
+	merged  *Selection
+	queueAs string // the name for the only queue of RestoreQueue
 }
 
 // Restore restores a verified backup: first definitions, then messages, and users last, because the
@@ -331,7 +332,7 @@ func (r *restoration) request(q *Queue) *adminv1.RestoreQueueRequest {
 	if r.opts.VHost != "" {
 		vhost = r.opts.As
 	}
-	return &adminv1.RestoreQueueRequest{Vhost: vhost, Name: q.Name, Moment: timestamppb.New(q.Moment)}
+	return &adminv1.RestoreQueueRequest{Vhost: vhost, Name: cmp.Or(r.queueAs, q.Name), Moment: timestamppb.New(q.Moment)}
 }
 
 // open opens a stream to a queue. It first probes with empty ones until the queue has a leader.

@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"google.golang.org/grpc"
 
 	"github.com/brokerd/brokerd/admin/backup"
 	"github.com/brokerd/brokerd/admin/client"
@@ -230,7 +232,7 @@ var backupVerify = Verb{
 }
 
 var backupRestore = Verb{
-	Use: "restore DIR", Short: "Restore a backup into an empty cluster, or one virtual host under a new name",
+	Use: "restore DIR", Short: "Restore a backup into an empty cluster, or one virtual host or queue into a running one",
 	Long: "restore verifies a backup, and then restores definitions and messages into a cluster without queues. With --vhost it restores that\n" +
 		"virtual host alone, under the name --as, into a cluster that is in use; set its permissions afterwards. TTLs and delays\n" +
 		"resume where they were at the backup. If DIR holds several backups (create --keep), it takes the latest.\n" +
@@ -238,7 +240,8 @@ var backupRestore = Verb{
 	Example: "brokerctl backup restore /var/backups/monday\nbrokerctl backup restore /var/backups/monday --vhost shop --as shop-monday",
 	Args:    AtMost(1, "one directory"),
 	Flags: func(fs *pflag.FlagSet) {
-		fs.String("as", "", "new name of the virtual host (default: its name in the backup)")
+		fs.String("as", "", "new name of the virtual host, or of the queue (default: its name in the backup)")
+		fs.String("queue", "", "append the saved messages of this queue alone, and declare it if it is missing")
 		fs.String("behaviour", "", "release whose behaviour the cluster gets, such as 0.3.0 (default: that of the backup)")
 		rateFlag(fs)
 	},
@@ -253,12 +256,21 @@ var backupRestore = Verb{
 		if err != nil {
 			return err
 		}
+		restore := b.Restore
+		if c.Changed("queue") {
+			if o.VHost = cmp.Or(o.VHost, b.Info.VHost, c.VHost); o.Behaviour != "" {
+				return Usagef("--behaviour cannot be combined with --queue")
+			}
+			restore = func(ctx context.Context, conn grpc.ClientConnInterface, o backup.RestoreOptions) (backup.Progress, error) {
+				return b.RestoreQueue(ctx, conn, c.Text("queue"), o)
+			}
+		}
 		if o.As != "" && o.VHost == "" && b.Info.VHost == "" {
 			return Usagef("--as renames one virtual host: say which with --vhost")
 		}
 		ctx, cancel := c.longBounds()
 		defer cancel()
-		p, err := b.Restore(ctx, c.conn, o)
+		p, err := restore(ctx, c.conn, o)
 		clear()
 		if err != nil {
 			return err
