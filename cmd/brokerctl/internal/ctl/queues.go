@@ -178,13 +178,17 @@ var queuesDelete = Verb{
 	Flags: func(fs *pflag.FlagSet) {
 		fs.Bool("if-unused", false, "only if it has no consumers")
 		fs.Bool("if-empty", false, "only if it holds no ready messages")
+		foreverFlag(fs)
 	},
 	Question: "Delete queue %[1]q in virtual host %[2]q with its messages",
 	Run: func(c *Call) error {
-		messages, err := c.DeleteQueue(c.name, c.Bool("if-unused"), c.Bool("if-empty"))
+		r, err := c.Queues().DeleteQueue(c.Ctx, &adminv1.DeleteQueueRequest{Vhost: c.VHost, Name: c.name, IfUnused: c.Bool("if-unused"),
+			IfEmpty: c.Bool("if-empty"), Forever: c.Bool("forever")})
 		if err != nil {
 			return err
 		}
+		messages := r.GetMessages()
+		defer c.offerUndo("deleted", r.GetKeptSince())
 		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "vhost", Value: c.VHost}, {Name: "messages", Value: messages}},
 			"deleted queue %q in virtual host %q with %d messages", c.name, c.VHost, messages)
 	},
@@ -200,11 +204,14 @@ var queuesPurge = Verb{
 	Example: "brokerctl queues purge orders --yes",
 	Subject: "queue", Args: AtMost(1, "one name"), Complete: completeQueues,
 	Question: "Remove all ready messages of queue %[1]q in virtual host %[2]q",
+	Flags:    foreverFlag,
 	Run: func(c *Call) error {
-		messages, err := c.PurgeQueue(c.name)
+		r, err := c.Queues().PurgeQueue(c.Ctx, &adminv1.PurgeQueueRequest{Vhost: c.VHost, Name: c.name, Forever: c.Bool("forever")})
 		if err != nil {
 			return err
 		}
+		messages := r.GetMessages()
+		defer c.offerUndo("purged", r.GetKeptSince())
 		return c.done(output.Object{{Name: "name", Value: c.name}, {Name: "vhost", Value: c.VHost}, {Name: "messages", Value: messages}},
 			"removed %d messages of queue %q in virtual host %q", messages, c.name, c.VHost)
 	},

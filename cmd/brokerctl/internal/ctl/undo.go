@@ -1,0 +1,163 @@
+package ctl
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/brokerd/brokerd/admin/client/output"
+	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/cluster/meta"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+var UndoCommand = noun("undo", "", "Bring back messages that were purged, dropped or acknowledged, and deleted queues",
+	undoList, undoRestore, undoErase, undoDefault)
+
+func (c *Call) undo() adminv1.UndoServiceClient { return adminv1.NewUndoServiceClient(c.conn) }
+
+var keptColumns = output.Columns[*adminv1.Kept]{
+	{Name: "queue", Get: func(k *adminv1.Kept) any { return k.GetQueue() }},
+	{Name: "reason", Get: func(k *adminv1.Kept) any { return k.GetReason() }},
+	{Name: "messages", Get: func(k *adminv1.Kept) any { return k.GetMessages() }},
+	{Name: "first", Get: func(k *adminv1.Kept) any { return moment(k.GetFirst()) }},
+	{Name: "last", Get: func(k *adminv1.Kept) any { return moment(k.GetLast()) }},
+	{Name: "expires", Get: func(k *adminv1.Kept) any { return moment(k.GetExpires()) }},
+	{Name: "bytes", Get: func(k *adminv1.Kept) any { return k.GetBytes() }, Extra: true},
+	{Name: "waiting", Get: func(k *adminv1.Kept) any { return k.GetWaiting() }, Extra: true},
+}
+
+var undoList = Verb{
+	Use: "list [QUEUE]", Aliases: []string{"ls"}, Short: "List what can be brought back in a virtual host",
+	Columns: keptColumns.Names(), Example: "brokerctl undo list",
+	Subject: "queue", Optional: true, Args: AtMost(1, "one name"), Complete: completeQueues,
+	Run: func(c *Call) error {
+		return List(c, keptColumns, func(string) (p Page[*adminv1.Kept], _ error) {
+			r, err := c.undo().ListKept(c.Ctx, &adminv1.ListKeptRequest{Vhost: c.VHost, Name: c.name})
+			for _, g := range r.GetGaps() {
+				c.Warn("%d messages of queue %q cannot be brought back: %s", g.GetMessages(), g.GetQueue(), g.GetCause())
+			}
+			for _, node := range r.GetUnreachableNodes() {
+				c.Warn("node %s does not answer, and may have more", node)
+			}
+			p.Items = r.GetKept()
+			return p, err
+		})
+	},
+}
+
+var undoRestore = Verb{
+	Use: "restore QUEUE", Short: "Append kept messages to their queue, and bring it back if it was deleted",
+	Example: "brokerctl undo restore orders\nbrokerctl undo restore orders --reason acknowledged --since 1h --dry-run",
+	Subject: "queue", Args: AtMost(1, "one name"), Complete: completeQueues,
+	Flags: func(fs *pflag.FlagSet) {
+		fs.String("reason", "", "only these reasons of undo list, separated by commas (all but acknowledged)")
+		fs.String("since", "", "only what left from this time on: a date, RFC 3339, or an age such as 10m")
+		fs.String("until", "", "only what left up to this time")
+		fs.String("to", "", "append them to this queue instead")
+		fs.Bool("dry-run", false, "only count them")
+		messageFilterFlags(fs, true)
+	},
+	Run: runUndoRestore,
+}
+
+func runUndoRestore(c *Call) error {
+	filter, badFilter := c.messageFilter()
+	since, badSince := c.pastTime("since")
+	until, badUntil := c.pastTime("until")
+	if err := cmp.Or(c.refuseEmptyFilters(), badFilter, badSince, badUntil); err != nil {
+		return err
+	}
+	r := &adminv1.RestoreKeptRequest{Vhost: c.VHost, Name: c.name, Since: since, Until: until, Filter: filter, To: c.Text("to"), DryRun: c.Bool("dry-run")}
+	if c.Changed("reason") {
+		r.Reasons = strings.Split(c.Text("reason"), ",")
+	}
+	ctx, cancel := c.bounds()
+	defer cancel()
+	stream, err := c.undo().RestoreKept(ctx, r)
+	if err != nil {
+		return err
+	}
+	var last *adminv1.RestoreKeptResponse
+	stop := c.working("restoring")
+	err = paging.Each(stream.Recv, func(step *adminv1.RestoreKeptResponse) error { last = step; return nil })
+	stop()
+	for _, w := range last.GetWarnings() {
+		c.Warn("%s", w)
+	}
+	text := fmt.Sprintf("%d messages to queue %q", last.GetRestored(), cmp.Or(r.To, c.name))
+	if last.GetDeclared() {
+		text += ", and the queue itself"
+	}
+	if last.GetBindings() > 0 {
+		text += fmt.Sprintf(", with %d bindings", last.GetBindings())
+	}
+	if r.DryRun {
+		text = "would restore " + text
+	} else if text = "restored " + text; err != nil && last.GetRestored() > 0 {
+		c.Warn("%s before the failure", text)
+	}
+	if err != nil {
+		return err
+	}
+	return c.done(output.Object{{Name: "restored", Value: last.GetRestored()}, {Name: "declared", Value: last.GetDeclared()},
+		{Name: "bindings", Value: last.GetBindings()}, {Name: "dry_run", Value: r.DryRun}}, "%s", text)
+}
+
+var undoErase = Verb{
+	Use: "erase QUEUE", Short: "Erase all that is kept of a queue",
+	Example: "brokerctl undo erase orders --yes",
+	Subject: "queue", Args: AtMost(1, "one name"), Complete: completeQueues,
+	Question: "Erase the kept messages of queue %[1]q in virtual host %[2]q",
+	Run: func(c *Call) error {
+		ctx, cancel := c.longBounds()
+		defer cancel()
+		r, err := c.undo().EraseKept(ctx, &adminv1.EraseKeptRequest{Vhost: c.VHost, Name: c.name})
+		if err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "messages", Value: r.GetMessages()}}, "erased %d kept messages of queue %q", r.GetMessages(), c.name)
+	},
+}
+
+var undoDefault = Verb{
+	Use: "default AGE", Short: "Set how long lost messages are kept where no policy says so: in the cluster, or in --vhost",
+	Example: "brokerctl undo default 1D\nbrokerctl undo default off --vhost /",
+	Args:    AtMost(1, "one age"),
+	Flags:   func(fs *pflag.FlagSet) { fs.String("replay", "", "also keep acknowledged messages, for this long") },
+	Run: func(c *Call) error {
+		if len(c.Args) == 0 {
+			return Usagef("give an age such as 1D, or off")
+		}
+		ages := map[string]string{"undo": rabbitAge(c.Args[0])}
+		if c.Changed("replay") {
+			ages["replay"] = rabbitAge(c.Text("replay"))
+		}
+		value, _ := json.Marshal(ages) // strings always encode
+		p, where := &adminv1.Parameter{Vhost: c.ChosenVHost(), Name: meta.UndoDefaults, Value: string(value)}, "the cluster"
+		if p.Vhost != "" {
+			p.Component, where = meta.UndoDefaults, fmt.Sprintf("virtual host %q", p.Vhost)
+		}
+		if _, err := adminv1.NewParameterServiceClient(c.conn).PutParameter(c.Ctx, &adminv1.PutParameterRequest{Parameter: p}); err != nil {
+			return err
+		}
+		return c.done(output.Object{{Name: "vhost", Value: p.Vhost}, {Name: "undo", Value: ages["undo"]}, {Name: "replay", Value: ages["replay"]}},
+			"set the defaults of %s to %s", where, value)
+	},
+}
+
+func foreverFlag(fs *pflag.FlagSet) { fs.Bool("forever", false, "keep nothing for undo restore") }
+
+// offerUndo tells how to undo a purge or a deletion, if that is possible.
+func (c *Call) offerUndo(reason string, since *timestamppb.Timestamp) {
+	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
+	if since != nil && c.Format == output.Table {
+		c.Warn("to take this back: brokerctl undo restore --name=%s --vhost=%s --reason %s --since %s",
+			quote(c.name), quote(c.VHost), reason, since.AsTime().Truncate(time.Millisecond).Format(time.RFC3339Nano))
+	}
+}

@@ -1,0 +1,49 @@
+package main
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// The commands that bring a queue back: from what undo has kept, and from a backup.
+func TestBringBack(t *testing.T) {
+	nodes, _ := startNodes(t, "alone")
+	n, saved := nodes[0], filepath.Join(t.TempDir(), "saved")
+	run := func(line string, code int, want string) string {
+		t.Helper()
+		r := runWith("", n.here(strings.Fields(line))...)
+		if min(r.code, 1) != code || !strings.Contains(r.out+r.errs, want) {
+			t.Fatalf("%s: exit code %d, want %q in\n%s%s", line, r.code, want, r.out, r.errs)
+		}
+		return r.errs
+	}
+	run("undo default 31D", 1, "up to 30D")
+	run("undo default 1d", 0, "the cluster")
+	run("queues declare orders", 0, "")
+	if err := n.channel(t, "/").QueueBind("orders", "new", "amq.direct", false, nil); err != nil {
+		t.Fatal(err)
+	}
+	run("policies effective orders", 0, "1D")
+	run("definitions export", 0, "undo-defaults")
+	run("queues publish orders socks --persistent", 0, "")
+	run("backup create "+saved, 0, "")
+
+	for _, mistake := range []string{"purge", "delete"} {
+		_, offer, _ := strings.Cut(run("queues "+mistake+" orders --yes", 0, "to take this back"), "back: brokerctl ")
+		run(strings.ReplaceAll(offer, "'", ""), 0, "restored 1 messages")
+	}
+	run("undo restore orders --reason lost", 1, "delivery_limit")
+	run("audit --kind purge", 0, "RestoreKept")
+
+	run("undo default off --vhost /", 0, "virtual host")
+	run("queues delete orders --yes", 0, "")
+	run("undo restore orders", 1, "no queue")
+	run("backup restore "+saved+" --queue other", 1, "has no queue")
+	run("backup restore "+saved+" --queue orders", 0, "1 queues with 1 messages")
+	run("bindings list", 0, "amq.direct")
+	run("backup restore "+saved+" --queue orders --as copy", 0, "")
+	run("backup restore "+saved+" --queue orders --as copy", 0, "")
+	run("queues peek orders", 0, "socks")
+	run("queues purge copy --yes", 0, "removed 2 messages")
+}
