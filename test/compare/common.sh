@@ -33,7 +33,9 @@ start_node() {
 # start_cluster DIR NAME PORT: three nodes of the brokerd in DIR; clients use PORT and the two after it. Those for HTTP are 10,000 higher, and have to
 # stay below 32768: from there on Linux gives ports to outgoing connections.
 start_cluster() {
-	"$1/brokerd" dev --dir "$work/$2" --port-offset $(($3 - 5672)) >"$work/$2.log" 2>&1 &
+	local plain=() # as in production; earlier releases lack the setting
+	! grep -q BROKERD_UNDO_DEFAULT "$1/brokerd" || plain=(BROKERD_UNDO_DEFAULT=0s)
+	env "${plain[@]}" "$1/brokerd" dev --dir "$work/$2" --port-offset $(($3 - 5672)) >"$work/$2.log" 2>&1 &
 	pids+=($!)
 }
 
