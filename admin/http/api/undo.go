@@ -45,8 +45,11 @@ const restoreTime = time.Hour
 
 func restoreKept(c *call) (any, error) {
 	f := c.fields()
-	r := &adminv1.RestoreKeptRequest{Vhost: c.params["vhost"], Name: c.params["name"], Reasons: f.tags("reasons"), To: f.text("to"), DryRun: f.flag("dry_run"),
+	r := &adminv1.RestoreKeptRequest{Vhost: c.params["vhost"], Name: c.params["name"], To: f.text("to"), DryRun: f.flag("dry_run"),
 		Filter: &adminv1.MessageFilter{Headers: f.table("headers"), RoutingKeyRegex: f.text("key"), BodyContains: f.text("contains")}}
+	if f.values["reasons"] != nil {
+		r.Reasons = f.tags("reasons")
+	}
 	for name, to := range map[string]**timestamppb.Timestamp{"since": &r.Since, "until": &r.Until} {
 		if f.values[name] != nil {
 			*to = timestamppb.New(time.UnixMilli(f.number(name)))
