@@ -16,13 +16,14 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testnode"
 )
 
-// TestRecords lets a client requeue and purge a message, and a browser find out who that was.
+// TestRecords lets a client requeue and purge a message, and a browser find out who that was
+// and undo it.
 func TestRecords(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	n := testnode.Run(t, node.Start, testnode.Config(t.TempDir(), func(c *config.Config) { c.HTTP.Listen = "127.0.0.1:0" }))
 	b := &broker{t: t, url: "http://" + n.HTTPAddr()}
-	b.put("policies/%2F/history", map[string]any{"pattern": "", "definition": map[string]any{"history": "1h"}})
+	b.put("policies/%2F/history", map[string]any{"pattern": "", "definition": map[string]any{"history": "1h", "undo": "1h"}})
 	b.put("queues/%2F/invoices", map[string]any{"durable": true})
 	conn, err := amqp.Dial("amqp://guest:guest@" + n.Addrs()[0])
 	must(t, err)

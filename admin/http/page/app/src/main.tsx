@@ -8,6 +8,7 @@ import { useRoute } from './route'
 import { type Session, SessionContext, useSession } from './session'
 import './style.css'
 import { explain, Name, Told } from './ui'
+import { UndoOffer } from './views/undo'
 import { ChannelsView, ConnectionsView, ConnectionView } from './views/clients'
 import { ClusterView } from './views/cluster'
 import { DefinitionsView } from './views/definitions'
@@ -93,6 +94,7 @@ function Page({ logOut }: { logOut: () => void }) {
         <View path={path} vhost={within} key={path.join('/')} />
       </main>
       <Told />
+      <UndoOffer />
     </div>
   )
 }

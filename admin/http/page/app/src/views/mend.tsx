@@ -37,7 +37,7 @@ export function MessageActions({ vhost, queue, m, setFate }: { vhost: string; qu
       <button type="button" class="danger" onClick={() => ask('delete')}>Discard</button>
       {question === 'delete' ? (
         <Dialog title="Discard this message?" label="Discard" danger close={close} send={() => call('DELETE', route).then(() => setFate('discarded'))}>
-          <p>It will be deleted permanently, and not dead-lettered.</p>
+          <p>It will be deleted, and not dead-lettered.</p>
         </Dialog>
       ) : question && <Resend route={route} queue={queue} m={m} edit={question === 'edit'} close={close} sent={to => setFate('sent to ' + to)} />}
     </div>

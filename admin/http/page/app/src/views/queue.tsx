@@ -5,7 +5,7 @@ import { bytes, count, elapsed, exact, plural, rate } from '../format'
 import { usePoll } from '../poll'
 import { go, to } from '../route'
 import { useSession } from '../session'
-import { Arguments, Badge, Card, Dialog, Features, Field, Name, Notice, Select, Table, Tile, tell, useFields, Wait } from '../ui'
+import { Arguments, Badge, Card, Check, Dialog, Features, Field, Name, Notice, Select, Table, Tile, tell, useFields, Wait } from '../ui'
 import { type Flow, Growth, remedyText, severity, whyText } from '../why'
 import { type Access, Bind, Bindings } from './bindings'
 import { DryRun } from './effects'
@@ -19,6 +19,7 @@ import { capacity, flow, type Queue, QueueState } from './queues'
 import { Redrive } from './redrive'
 import { Positions, type StreamDetails, StreamTiles, Trim } from './streams'
 import { Traits } from './traits'
+import { Kept, keptFor, remove } from './undo'
 
 export interface Setting {
   key: string
@@ -53,6 +54,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
   const down = queue.data?.state === 'down'
   const stream = queue.data?.type === 'stream'
   const may = summary?.access
+  const undo = queue.data?.exclusive || queue.data?.auto_delete ? undefined : keptFor('undo', summary?.settings)
   const close = () => ask('')
   const others = cluster?.nodes.filter(n => n.state === 'running' && n.name !== queue.data?.node) ?? []
   const filled = !!queue.data?.messages_ready
@@ -115,6 +117,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
               {may?.read && !down && summary?.settings.some(s => s.key === 'group-by' && !s.ignored) &&
                 <Groups vhost={vhost} queue={name} consumers={q.consumer_details} />}
               {may?.read && !down && <Messages key={vhost + '\0' + name} vhost={vhost} queue={name} stream={stream} />}
+              {may?.read && (undo || keptFor('replay', summary?.settings)) && <Kept vhost={vhost} queue={name} />}
               <Consumers of={q.consumer_details} />
               <Books vhost={vhost} queue={name} data={summary?.books} />
               {may?.read && !!q.messages_delayed && <Delayed of="queues" vhost={vhost} name={name} editable />}
@@ -132,14 +135,9 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
               </Card>
               {question === 'publish' && <Publish vhost={vhost} exchange="" routingKey={name} close={close} />}
               {question === 'bind' && <Bind vhost={vhost} to={name} close={close} />}
-              {question === 'purge' && (
-                <Dialog title="Purge this queue?" label={'Purge ' + (q.messages_ready === undefined ? 'messages' : plural(q.messages_ready, 'message'))} danger close={close}
-                  send={() => call('DELETE', path`queues/${vhost}/${name}/contents`).then(() => tell('Queue purged.'))}>
-                  <p>All {q.messages_ready !== undefined && exact(q.messages_ready)} messages that are ready in <Name>{name}</Name> will be deleted permanently. Unacked messages stay.</p>
-                </Dialog>
-              )}
+              {question === 'purge' && <Purge q={q} undo={undo} close={close} />}
               {question === 'trim' && <Trim vhost={vhost} name={name} close={close} />}
-              {question === 'delete' && <DeleteQueue q={q} close={close} />}
+              {question === 'delete' && <DeleteQueue q={q} undo={undo} close={close} />}
               {question === 'move' && <Move q={q} nodes={others.map(n => n.name)} close={close} />}
               {question === 'convert' && <Convert q={q} close={close} />}
               {question === 'shovel' && <MoveMessages vhost={vhost} queue={name} ready={q.messages_ready ?? 0} close={close} />}
@@ -148,6 +146,7 @@ export function QueueView({ vhost, name }: { vhost: string; name: string }) {
           )
         }}
       </Wait>
+      {queue.error && !queue.data && <Kept vhost={vhost} queue={name} />}
     </>
   )
 }
@@ -195,17 +194,33 @@ function Consumers({ of }: { of: Consumer[] }) {
   )
 }
 
-function DeleteQueue({ q, close }: { q: Queue; close: () => void }) {
-  const { values: v, bind } = useFields({ name: '' })
+/** Removal has in undo how long the queue's messages stay recoverable. */
+interface Removal { q: Queue; undo?: string; close: () => void }
+
+const foreverLabel = (undo: string) => `Erase forever; otherwise this can be undone for ${undo}`
+
+function Purge({ q, undo, close }: Removal) {
+  const { values: v, bind } = useFields({ forever: false })
+  return (
+    <Dialog title="Purge this queue?" label={'Purge ' + (q.messages_ready === undefined ? 'messages' : plural(q.messages_ready, 'message'))} danger close={close}
+      send={() => remove(path`queues/${q.vhost}/${q.name}/contents` + query(v), { vhost: q.vhost, queue: q.name, reason: 'purged' })}>
+      <p>All {q.messages_ready !== undefined && exact(q.messages_ready)} messages that are ready in <Name>{q.name}</Name> will be deleted{!undo && ' permanently'}. Unacked messages stay.</p>
+      {undo && <Check label={foreverLabel(undo)} {...bind('forever')} />}
+    </Dialog>
+  )
+}
+
+function DeleteQueue({ q, undo, close }: Removal) {
+  const { values: v, bind } = useFields({ name: '', forever: false })
   return (
     <Dialog title="Delete this queue?" label="Delete" danger close={close} send={async () => {
       if (q.messages !== 0 && v.name !== q.name) throw new Error('The name does not match.')
-      await call('DELETE', path`queues/${q.vhost}/${q.name}` + query({ 'if-empty': q.messages === 0 }))
-      tell('Queue deleted.')
+      await remove(path`queues/${q.vhost}/${q.name}` + query({ 'if-empty': q.messages === 0, forever: v.forever }), { vhost: q.vhost, queue: q.name, reason: 'deleted' })
       go('#/queues')
     }}>
       <p><Name>{q.name}</Name> will be deleted with its bindings{q.messages !== 0 && <> and <strong>{messagesOf(q)}</strong></>}{!!q.consumers && <>, and {plural(q.consumers, 'consumer')} will be cancelled</>}.</p>
       {q.messages !== 0 && <Field label="Type the name to confirm" {...bind('name')} />}
+      {undo && <Check label={foreverLabel(undo)} {...bind('forever')} />}
     </Dialog>
   )
 }

@@ -65,7 +65,7 @@ export function SelectionActions({ vhost, queue, stream, messages, setFate, warn
       )}
       {question === 'delete' && (
         <Dialog title={`Discard ${these}?`} label="Discard" danger close={close} send={each(route => call('DELETE', route).then(() => 'discarded'))}>
-          <p>They will be deleted permanently, and not dead-lettered.</p>
+          <p>They will be deleted, and not dead-lettered.</p>
         </Dialog>
       )}
     </>

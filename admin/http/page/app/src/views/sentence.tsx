@@ -6,6 +6,7 @@ export type AuditEntry = { time: number } & Record<'action' | 'vhost' | 'object'
 const phrases: Record<string, string> = {
   Login: 'log in', DeclareBinding: 'bind', DeleteBinding: 'unbind', PublishMessage: 'publish a message to', GetMessages: 'get messages from',
   RedriveMessages: 'redrive messages from', DeleteMessage: 'delete a message of', MoveMessage: 'move a message from', ReleaseMessage: 'release a message of',
+  RestoreKept: 'restore messages of', EraseKept: 'erase the kept messages of',
   SetPermission: 'set the permissions of', ClearPermission: 'clear the permissions of', SetPassword: 'set the password of', SetUserTags: 'set the tags of',
   SetTopicPermission: 'set the topic permissions of', ClearTopicPermission: 'clear the topic permissions of', DeleteRetained: 'delete retained messages',
   SetUserLimits: 'set the limits of', ClearUserLimits: 'clear the limits of', ChangeMembers: 'change the members of',
