@@ -177,7 +177,7 @@ func TestParkedMessagesBelongToTheirVHost(t *testing.T) {
 			}
 			fail()
 			parked := len(s.queuesIn(link.ParkingVHost))
-			if shovel(name, "full"); len(s.queuesIn(link.ParkingVHost)) != parked || s.status().Pending != 1-parked {
+			if shovel(name, "full"); len(s.queuesIn(link.ParkingVHost)) != parked || s.status().Pending != int64(1-parked) {
 				t.Fatalf("the %s link, which can afford a return, has %+v and %v", name, s.status(), s.queuesIn(link.ParkingVHost))
 			}
 			shovel("from", "full")
