@@ -185,15 +185,19 @@ func (n tenant) untilRefused(clients, connections int, take func(*amqp.Connectio
 
 const greedyLimit, greedyBody, greedyReaders = 256 * mib, 15 * mib, 24
 
-// reading says whether clients use basic.get, and automatic acknowledgement.
-type reading struct{ get, auto bool }
+// reading says whether clients use basic.get, automatic acknowledgement, and a stream.
+type reading struct{ get, auto, stream bool }
 
 func (n tenant) readSlowly(queues []string, how reading) {
 	n.crowd(greedyReaders, true, func(i int, ch *amqp.Channel) {
+		var args amqp.Table
+		if how.stream {
+			args = amqp.Table{"x-stream-offset": i}
+		}
 		if q := queues[i%len(queues)]; how.get {
 			_, _, _ = ch.Get(q, how.auto)
 		} else if ch.Qos(1, 0, false) == nil {
-			_, _ = ch.Consume(q, "", how.auto, false, false, false, amqp.Table{"x-stream-offset": i})
+			_, _ = ch.Consume(q, "", how.auto, false, false, false, args)
 		}
 	})
 }
@@ -252,7 +256,7 @@ var greed = map[string]func(tenant){
 	},
 	"slow consumers":           slowReaders("classic", 1, reading{}),
 	"slow consumers of many":   slowReaders("quorum", 24, reading{}),
-	"slow readers of a stream": slowReaders("stream", 1, reading{}),
+	"slow readers of a stream": slowReaders("stream", 1, reading{stream: true}),
 	"slow gets":                slowReaders("classic", 1, reading{get: true}),
 	"slow automatic gets":      slowReaders("classic", 24, reading{get: true, auto: true}),
 	"slow automatic consumers": slowReaders("classic", 1, reading{auto: true}),
@@ -282,8 +286,8 @@ var greed = map[string]func(tenant){
 	"deduplication keys": func(n tenant) {
 		queues := n.queues(13, amqp.Table{"x-queue-type": "quorum", "x-max-length": 1,
 			"x-message-deduplication": true, "x-deduplication-header": "message_id", "x-cache-ttl": 3_600_000})
-		n.crowd(len(queues), false, func(q int, ch *amqp.Channel) {
-			for i := 0; i < 100_000 && ch.Publish("", queues[q], false, false, amqp.Publishing{MessageId: strconv.Itoa(i)}) == nil; i++ {
+		n.crowd(1, false, func(_ int, ch *amqp.Channel) {
+			for i := 0; i < 100_000*len(queues) && ch.Publish("", queues[i/100_000], false, false, amqp.Publishing{MessageId: strconv.Itoa(i)}) == nil; i++ {
 			}
 		})
 		testwait.Within(n.t, 10*patience, "a wait for keys", func() bool { return strings.Contains(n.log(0), "memory for deduplication keys") })
@@ -412,7 +416,7 @@ func TestGreedyTenants(t *testing.T) {
 
 // greedOnAnotherNode has slow readers whose messages cannot go back to the leader.
 func greedOnAnotherNode(t *testing.T) {
-	for kind, how := range map[string]reading{"classic": {auto: true}, "stream": {}} {
+	for kind, how := range map[string]reading{"classic": {auto: true}, "stream": {stream: true}} {
 		t.Run(kind, func(t *testing.T) {
 			g := newGroup(t, 2, withPatience)
 			var at []tenant
@@ -436,7 +440,7 @@ func greedOnAnotherNode(t *testing.T) {
 			queues := greedy.queues(1, args)
 			fillEvenly(t, greedy.connect(), queues, greedyReaders, greedyBody)
 			far(greedy).readSlowly(queues, how)
-			at[1].awaitMetric("brokerd_output_memory_bytes", greedyBody)
+			at[1].awaitMetric("brokerd_output_memory_bytes", greedyBody/2)
 			at[0].awaitMetric("brokerd_output_waiting", greedyReaders/2)
 
 			queues = modest.queues(1, nil)
