@@ -13,7 +13,7 @@
 // rule. Copy that scenario to testdata with the fix.
 //
 // It may also choose short logs, shortages of memory and disk, and workloads that run beside the
-// lanes: temporary queues, retained messages, wills and redrives. See workloads.go. In the end one
+// lanes: temporary queues, retained messages, wills, redrives and undo. See workloads.go. In the end one
 // node may turn sick, and the others must stay fast (sickness.go).
 //
 // Package contract has the rules for the lanes and workloads.

@@ -94,6 +94,14 @@ func TestHiddenFeatures(t *testing.T) {
 			}
 		})
 	}
+	t.Run(string(undone), func(t *testing.T) {
+		t.Parallel()
+		s := proofScenario(parts{transient}, false)
+		s.Events, s.Hidden[string(undone)] = []event{{Part: undone}}, undone
+		if r := simulate(t, s, ""); !slices.ContainsFunc(r.Violations, func(v contract.Violation) bool { return v.Rule == "undo" }) {
+			t.Errorf("hiding undo does not break its rule, but %.200v", r.Violations)
+		}
+	})
 	t.Run("none hidden", func(t *testing.T) {
 		t.Parallel()
 		if r := simulate(t, proofScenario(sorted(proofs), false), ""); len(r.Violations) > 0 {

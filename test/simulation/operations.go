@@ -44,7 +44,7 @@ func (w *world) operate(e event) {
 		var all sync.WaitGroup
 		for _, q := range r.GetQueues() {
 			if change := w.changeOf(e.Part, n.Admin(), q, rng); change != nil {
-				if temporaries.has(part(q.GetVhost())) {
+				if p := part(q.GetVhost()); temporaries.has(p) || p == undone {
 					try := change
 					change = func() error { _ = try(); return nil } // the queue may go, or belong to a connection
 				}

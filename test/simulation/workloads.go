@@ -31,11 +31,12 @@ const (
 	retainedMessages part = "retained-messages"
 	wills            part = "wills"
 	redrive          part = "redrive"
+	undone           part = "undo"
 )
 
 var (
 	temporaries   = parts{exclusiveQueues, autoDeleteQueues, expiringQueues}
-	workloadParts = append(parts{retainedMessages, wills, redrive}, temporaries...)
+	workloadParts = append(parts{retainedMessages, wills, redrive, undone}, temporaries...)
 )
 
 // lastingEvents returns the workloads and short logs in focus, or random ones if nothing is.
@@ -55,7 +56,7 @@ func (s scenario) lastingEvents(focus parts) (events []event) {
 func (w *world) addWorkloads(d definitions) {
 	makers := map[part]func(part) workload{
 		exclusiveQueues: w.contendedQueue, autoDeleteQueues: w.contendedQueue, expiringQueues: w.delayedJobs,
-		retainedMessages: w.retainedTopics, wills: w.mortalDevices, redrive: w.redrivenJobs,
+		retainedMessages: w.retainedTopics, wills: w.mortalDevices, redrive: w.redrivenJobs, undone: w.undoneMistakes,
 	}
 	for _, p := range workloadParts {
 		if w.plans(p) {

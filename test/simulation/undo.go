@@ -1,0 +1,104 @@
+package simulation
+
+import (
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/cluster/undo"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/contract"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+)
+
+// bungler is an operator who destroys the messages of a queue, and brings them back.
+type bungler struct {
+	*visitor
+	contract.Undone
+	absence *contract.Span // that the next restore ends, or nil
+}
+
+// undoneMistakes has a bungler work on a queue while a publisher fills it.
+func (w *world) undoneMistakes(p part) workload {
+	b, jobs := &bungler{visitor: w.newVisitor(p, "operator")}, new(contract.Redriven)
+	return workload{
+		define: func(d definitions) {
+			d.queue(b.vhost, mainQueue, topicExchange, object{"x-queue-type": pick(b.rng, queues...)})
+			if w.Hidden[b.vhost] != p {
+				d.add("policies", b.vhost, "undo", object{"pattern": "", "apply-to": "queues", "definition": object{"undo": "30D", "replay": "30D"}})
+			}
+		},
+		start: func() {
+			sender := w.newVisitor(p, "sender")
+			w.senders.Go(func() {
+				sender.roam(w.publishing, func(n *testcluster.Node) error {
+					return sender.connect(n, func(c visit) error { return sender.sendJobs(c, jobs) })
+				})
+			})
+			w.senders.Go(func() {
+				for pause(w.publishing, upTo(b.rng, 3*time.Second)) {
+					if b.bungle(); b.absence != nil || b.rng.IntN(2) == 0 {
+						pause(w.publishing, upTo(b.rng, 300*time.Millisecond))
+						_ = b.restore() // it has been judged
+					}
+				}
+			})
+		},
+		finish: func() {
+			time.Sleep(restTime) // a mistake whose call has failed may still take effect
+			w.await("undo", b.restore)
+			r, _ := w.admin().GetMessages(w.call(), &adminv1.GetMessagesRequest{Vhost: b.vhost, Name: mainQueue, Count: 10_000,
+				AckMode: adminv1.AckMode_ACK_MODE_ACKNOWLEDGE}) // the rules report what is missing
+			for _, m := range r.GetMessages() {
+				b.Undone.Deliveries = append(b.Undone.Deliveries, &contract.Delivery{ID: string(m.GetBody())})
+			}
+		},
+		check: func() {
+			b.Undone.Publishes, b.Gaps = jobs.Publishes, strings.Contains(w.cluster.Log(), "cannot be brought back")
+			w.CheckUndone(&b.Undone)
+		},
+	}
+}
+
+// bungle makes one mistake. The rules hold whether or not it succeeds.
+func (b *bungler) bungle() {
+	admin := pick(b.rng, b.members()...).Admin()
+	switch choice := b.rng.IntN(6); {
+	case choice < 2:
+		_, _ = admin.PurgeQueue(b.call(), &adminv1.PurgeQueueRequest{Vhost: b.vhost, Name: mainQueue})
+	case choice < 5:
+		_, _ = admin.GetMessages(b.call(), &adminv1.GetMessagesRequest{Vhost: b.vhost, Name: mainQueue, Count: 5,
+			AckMode: pick(b.rng, adminv1.AckMode_ACK_MODE_ACKNOWLEDGE, adminv1.AckMode_ACK_MODE_REJECT)})
+	case b.absence == nil:
+		absence := new(b.Begin())
+		b.Absences = append(b.Absences, absence)
+		if _, err := admin.DeleteQueue(b.call(), &adminv1.DeleteQueueRequest{Vhost: b.vhost, Name: mainQueue, IfUnused: b.rng.IntN(2) == 0}); err == nil {
+			b.absence = absence // else the queue may go at any later time
+		}
+	}
+}
+
+// restore brings everything back through a random node. Only another event may make it fail.
+func (b *bungler) restore() error {
+	n, from := pick(b.rng, b.members()...), b.Now()
+	var last *adminv1.RestoreKeptResponse
+	steps, err := n.Admin().RestoreKept(b.call(), &adminv1.RestoreKeptRequest{Vhost: b.vhost, Name: mainQueue, Reasons: undo.Reasons})
+	if err == nil {
+		err = paging.Each(steps.Recv, func(r *adminv1.RestoreKeptResponse) error { last = r; return nil })
+	}
+	if b.Failed = b.Failed || err != nil; status.Code(err) == codes.NotFound && strings.Contains(err.Error(), "no queue") {
+		return nil // it is gone for good, and the rules ask for its messages
+	}
+	if err == nil && len(last.GetWarnings()) == 0 && b.absence != nil {
+		b.absence.To, b.absence = b.Now(), nil
+	}
+	var excused bool
+	b.Locked(func() {
+		excused = b.During(contract.Span{From: from, To: b.Now()}, contract.Losses|contract.Alarm) || status.Code(err) == codes.Aborted
+	})
+	b.Judge("operation", err == nil, excused, "undo restore through %s from %v to %v: %v", n.Name, from, b.Now(), err)
+	return err
+}
