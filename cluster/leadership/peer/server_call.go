@@ -38,8 +38,14 @@ func (s *serverLink) begin(m *peerv1.Call) {
 		h = s.target(m.Queue, m.Reign != 0)
 	}
 	until := time.Now().Add(s.svc.opts.AwaitTimeout) // the caller's timeout is a little longer
+	wait, leave := func() {}, func() {}
+	if m.Method == peerv1.Method_METHOD_CONSUME {
+		wait, leave = s.enterConsume(m)
+	}
 	s.svc.work.Go(func() {
 		defer s.calls.Add(-1)
+		defer leave()
+		wait()
 		if h == nil && !cancel {
 			h = s.await(m)
 		}

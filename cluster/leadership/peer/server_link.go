@@ -42,6 +42,9 @@ type serverLink struct {
 	subs     map[uint64]*subscription
 	gets     map[uint64][]*fetched // by queue
 	prepared map[uint64]queue.Handle
+	// These are closed when a consume call has ended, by consumer, and when all abandoned consumers
+	// have, by queue.
+	consuming, abandoning map[uint64]chan struct{}
 }
 
 // fetched holds the unsettled gets and claims from one engine. A queue that has moved away and back
@@ -53,7 +56,8 @@ type fetched struct {
 
 func newServerLink(v *Service, node string, version uint32, framer *framer) *serverLink {
 	s := &serverLink{svc: v, node: node, protocol: version, framer: framer, over: make(chan struct{}),
-		subs: make(map[uint64]*subscription), gets: make(map[uint64][]*fetched), prepared: make(map[uint64]queue.Handle)}
+		subs: make(map[uint64]*subscription), gets: make(map[uint64][]*fetched), prepared: make(map[uint64]queue.Handle),
+		consuming: make(map[uint64]chan struct{}), abandoning: make(map[uint64]chan struct{})}
 	s.ctx, s.stop = context.WithCancel(v.ctx)
 	s.out = newEventOutbox(s)
 	return s
@@ -314,13 +318,7 @@ func (s *serverLink) signal(m *peerv1.Signal) {
 			h.Resume()
 		}
 	case peerv1.SignalKind_SIGNAL_KIND_ABANDON:
-		s.mu.Lock()
-		sub := s.subs[m.Consumer]
-		delete(s.subs, m.Consumer)
-		s.mu.Unlock()
-		if sub != nil {
-			s.svc.work.Go(sub.end)
-		}
+		s.abandon(m)
 	default:
 		if sub := s.sub(m.Consumer); sub != nil {
 			sub.signal(m)
