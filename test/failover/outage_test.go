@@ -326,6 +326,9 @@ func TestDirectRepliesOutlastALink(t *testing.T) {
 		if l := o.near.Broker().Stats().Losses; l.Publishes != 1 {
 			o.Errorf("losses: %+v, want the last reply", l)
 		}
+		if l := must(o.near.Admin().ListLosses(o.Context(), &adminv1.ListLossesRequest{})).GetLosses(); len(l) != 1 || l[0].GetReason() != "unreachable" {
+			o.Errorf("listed losses: %v", l)
+		}
 	})
 }
 

@@ -127,6 +127,17 @@ func (v *victim) kept() string {
 	return strings.Join(parts, ", ")
 }
 
+// lost describes the queue's losses.
+func (v *victim) lost() (all string) {
+	for _, l := range must(v.n.Admin().ListLosses(v.t.Context(), &adminv1.ListLossesRequest{Vhost: "/", Queue: v.name})).GetLosses() {
+		all += fmt.Sprint(l.GetMessages(), " ", l.GetReason())
+	}
+	return all
+}
+
+var lossOfMistake = map[string]string{"purge": "6 purged", "delete": "6 deleted", "unused": "6 deleted", "ttl": "6 expired", "limit": "6 overflow",
+	"target": "6 dead-letter-unroutable"}
+
 var mistakes = []struct {
 	name, reason string
 	make         func(*victim)
@@ -175,6 +186,9 @@ func TestMistakesAreUndone(t *testing.T) {
 			for i := 0; i < len(victims) && first == 0; i++ {
 				victims[i].soon("6 "+mistakes[i%len(mistakes)].reason, victims[i].kept)
 			}
+			if first == 0 {
+				time.Sleep(11 * time.Second) // a crash forgets the latest losses
+			}
 		}
 		home.Kill()
 		testmust.Succeed(t, home.Start())
@@ -184,6 +198,9 @@ func TestMistakesAreUndone(t *testing.T) {
 			m := mistakes[i%len(mistakes)]
 			v.n, v.ch = other, ch
 			v.soon("6 "+m.reason, v.kept)
+			if strings.HasPrefix(v.name, "early") {
+				v.soon(lossOfMistake[m.name], v.lost)
+			}
 			v.policy(`{"replay": "off"}`) // replaces the wrong one
 			r := &adminv1.RestoreKeptRequest{}
 			if m.reason == undo.Acknowledged {
