@@ -592,9 +592,9 @@ stamp:
 #  mqtt_client_id: never
 
 audit:
-## How long brokerctl audit shows an entry. Give all nodes the same.
+## How long brokerctl audit and losses show an entry. Give all nodes the same.
 #  retention: 2160h
-## Disk space for each kind of audit entry. Give all nodes the same.
+## Disk space for each kind of audit entry, and twice that for losses. Give all nodes the same.
 #  max_bytes: 16MiB
 
 undo:

@@ -252,7 +252,7 @@ func TestAutoDeleteCascade(t *testing.T) {
 	}{
 		"one of two unbound":  {[]Command{Unbind{toQueue("c", "q", "1")}}, "abcd"},
 		"both unbound":        {[]Command{Unbind{toQueue("c", "q", "1")}, Unbind{toQueue("c", "q", "2")}}, "d"},
-		"queue deleted":       {[]Command{DeleteQueue{"/", "q", 1}}, "d"},
+		"queue deleted":       {[]Command{DeleteQueue{"/", "q", 1, 0}}, "d"},
 		"middle deleted":      {[]Command{DeleteExchange{VHost: "/", Name: "b"}}, "cd"},
 		"unbound destination": {[]Command{Unbind{toExchange("amq.topic", "d")}}, "abcd"},
 		"never bound stays":   {[]Command{DeleteExchange{VHost: "/", Name: "a"}}, "bcd"},

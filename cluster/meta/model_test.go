@@ -492,7 +492,7 @@ func genCommand(t *rapid.T, lastQueue uint64) Command {
 		}
 		return DeclareQueue{d}
 	case 16:
-		return DeleteQueue{vhost(), q(), rapid.Uint64Range(1, max(1, lastQueue)).Draw(t, "id")}
+		return DeleteQueue{vhost(), q(), rapid.Uint64Range(1, max(1, lastQueue)).Draw(t, "id"), 0}
 	case 17, 18, 19, 20:
 		return Bind{binding()}
 	case 21:
