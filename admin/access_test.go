@@ -98,6 +98,8 @@ var needs = map[string]string{
 	"UserService": "administrator", "UserService.GetCurrentUser": "management",
 	"PermissionService": "administrator",
 	"ExchangeService":   "management+vhost", "ExchangeService.ListExchanges": "management+vhost|monitoring", "ExchangeService.GetExchange": "management+vhost|monitoring",
+	"LossService": "management+vhost|monitoring",
+
 	"QueueService": "management+vhost", "QueueService.ListQueues": "management+vhost|monitoring", "QueueService.GetQueue": "management+vhost|monitoring",
 	"QueueService.MoveQueue": "administrator", "QueueService.ConvertQueue": "administrator", "ExchangeService.ConvertExchange": "administrator",
 	"QueueService.CountPublishers": "monitoring",

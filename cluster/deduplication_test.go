@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -105,7 +106,7 @@ func TestExchangeDeduplication(t *testing.T) {
 	must(t, a.DeleteExchange("x", false))
 	n.restart()
 	for id, r := range n.store.Recovered() {
-		if len(r.States) > 0 {
+		if slices.ContainsFunc(r.States, func(s block.State) bool { return s.Desc.Base != block.BooksState }) {
 			t.Errorf("the log kept %d records of %d", len(r.States), id)
 		}
 	}

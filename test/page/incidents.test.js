@@ -53,7 +53,7 @@ test('page and doctor name the cause of ten incidents, and no other', async t =>
     assert.equal(rows.length, Object.keys(queues).length, rows.join('\n'))
     for (const [name, [says]] of Object.entries(queues)) assert.match(rows.find(r => r.startsWith(name)) ?? name, says)
     for (const says of [...Object.values(others), /'uploads' is full.*holds back its publishers/]) assert.match(notices, says)
-    const found = await findings(TROUBLED, 'single_copy', 'unbounded_queues') // true of these queues, but no incident
+    const found = await findings(TROUBLED, 'single_copy', 'unbounded_queues', 'failing_clients') // true, but no further incident
     const all = JSON.stringify(found, null, 1)
     for (const [name, [, check, says]] of Object.entries(queues)) assert.ok(found.some(f => f.object === name && f.check === check && says.test(f.finding)), name + all)
     for (const [check, says] of Object.entries(others)) assert.ok(found.some(f => f.check === check && says.test(f.finding + f.evidence)), check + all)

@@ -259,6 +259,7 @@ test('users and virtual hosts are limited, and others by operator policies', asy
   await card(page, 'Operator policies').getByRole('cell', { name: 'bounds' }).waitFor()
   await look(page, 'policies')
   await card(page, 'Operator policies').getByRole('button', { name: 'Delete' }).click()
+  await dialog.locator('.preview').filter({ hasNotText: 'Checking what' }).waitFor()
   await dialog.getByRole('button', { name: 'Delete' }).click()
   await card(page, 'Operator policies').getByRole('cell', { name: 'bounds' }).waitFor({ state: 'detached' })
 })
@@ -345,6 +346,7 @@ test('definitions are exported and imported, and parameters set', async t => {
   const upload = async text => {
     await page.getByLabel('Definitions file').setInputFiles({ name: 'mine.json', mimeType: 'application/json', buffer: Buffer.from(text) })
     await page.getByRole('button', { name: 'Upload broker definitions' }).click()
+    await dialog.locator('.preview').filter({ hasNotText: 'Checking what' }).waitFor()
     await dialog.getByRole('button', { name: 'Import' }).click()
   }
   await upload('{"bindings": [{"vhost": "/", "source": "missing", "destination": "reports", "destination_type": "queue"}]}')

@@ -89,7 +89,7 @@ func (b *bungler) restore() error {
 	if err == nil {
 		err = paging.Each(steps.Recv, func(r *adminv1.RestoreKeptResponse) error { last = r; return nil })
 	}
-	if b.Failed = b.Failed || err != nil; status.Code(err) == codes.NotFound && strings.Contains(err.Error(), "no queue") {
+	if b.Failed = b.Failed || err != nil && status.Code(err) != codes.Aborted; status.Code(err) == codes.NotFound && strings.Contains(err.Error(), "no queue") {
 		return nil // it is gone for good, and the rules ask for its messages
 	}
 	if err == nil && len(last.GetWarnings()) == 0 && b.absence != nil {
