@@ -273,3 +273,19 @@ func TestLettersThatAreRefused(t *testing.T) {
 	target.Stop()
 	gone()
 }
+
+// Another node repeats a purge that has failed, and must not report success.
+func TestRepeatedPurgeOfPartOfABlockFails(t *testing.T) {
+	q := New(Options{ID: 1, Durable: true, Log: &quickLog{fail: refuseKind(block.OpGone, 0)}})
+	defer q.Stop()
+	publish(q, 1, 4, 16, true)
+	if _, _, ok, err := q.Get(false); !ok {
+		t.Fatalf("no message: %v", err)
+	}
+	for _, want := range []int{2, 0} {
+		settled(q)
+		if n, err := q.Purge(); n != want || !errors.Is(err, errNotWritten) {
+			t.Errorf("purged %d, %v; want %d and that the log still has some", n, err, want)
+		}
+	}
+}

@@ -119,7 +119,8 @@ func (q *Queue) purgeAs(forever bool, stored func(error)) (n int, err error) {
 			q.set.Undo = false
 			defer func() { q.set.Undo = true }()
 		}
-		if n = q.backlog.purge() + q.deadLetters.purge(); n == 0 && len(q.log.undeleted) == 0 || !q.opts.Durable {
+		// After a failed write, this may repeat a purge that is still not stored.
+		if n = q.backlog.purge() + q.deadLetters.purge(); n == 0 && len(q.log.undeleted) == 0 && q.log.failures.Load() == 0 || !q.opts.Durable {
 			stored(nil)
 			return
 		}
