@@ -52,12 +52,15 @@ func (svc *undoService) RestoreKept(r *adminv1.RestoreKeptRequest, out grpc.Serv
 	return recordsStatus(cmp.Or(err, u.tell(0))) // tells the counts after a failure too
 }
 
+// reasonOfLoss translates the reasons that have other names in the list of losses.
+var reasonOfLoss = map[string]string{"overflow": "maxlen", "delivery-limit": "delivery_limit", "removed": "purged", "queue-expired": undo.Deleted}
+
 func selectionOf(r *adminv1.RestoreKeptRequest) (undo.Selection, error) {
 	f, err := newMessageFilter(r.GetFilter())
 	s := undo.Selection{Reasons: r.GetReasons(), Since: timeOrZero(r.GetSince()), Until: timeOrZero(r.GetUntil()),
 		Match: func(m *block.Record) bool { return f.match(m.RoutingKey, m.Properties, m.Body) }}
-	for _, reason := range s.Reasons {
-		if !slices.Contains(undo.Reasons, reason) {
+	for i, reason := range s.Reasons {
+		if s.Reasons[i] = cmp.Or(reasonOfLoss[reason], reason); !slices.Contains(undo.Reasons, s.Reasons[i]) {
 			err = violation("reasons", "got %q, want some of %s", reason, strings.Join(undo.Reasons, ", "))
 		}
 	}
@@ -159,7 +162,11 @@ func (u *undoing) target() (*meta.Queue, error) {
 			return nil, err
 		}
 	}
-	if set := u.broker.SettingsOf(q); set.MessageTTL >= 0 && (set.Undo || set.DeadLetters) {
+	set := u.broker.SettingsOf(q)
+	if set.Expires > 0 {
+		u.warn("queue '%s' is deleted again when it is unused for %d ms", u.to, set.Expires)
+	}
+	if set.MessageTTL >= 0 && (set.Undo || set.DeadLetters) {
 		u.warn("queue '%s' has a message TTL of %d ms, after which they expire again", u.to, set.MessageTTL)
 	} else if set.MessageTTL >= 0 {
 		return nil, status.Errorf(codes.FailedPrecondition, "queue '%s' would destroy them after its message TTL of %d ms: remove that, or set undo for it",

@@ -286,7 +286,7 @@ func (r *restoration) queue(ctx context.Context, q *Queue) error {
 		return fmt.Errorf("it has taken %d messages of %d", answer.GetMessages(), q.Messages)
 	}
 	if answer.GetOverLimit() {
-		r.warn(fmt.Sprintf("queue '%s' in vhost '%s' holds more than its limit, because unacknowledged messages are ready again; "+
+		r.warn(fmt.Sprintf("queue '%s' in vhost '%s' holds more than its limit; "+
 			"it drops the oldest if it restarts or moves before they are consumed", q.Name, q.VHost))
 	}
 	return nil

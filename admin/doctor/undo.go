@@ -13,6 +13,15 @@ const undoWindow = 5 * time.Minute
 
 // undoGaps finds queues whose mistakes cannot be undone as their settings promise.
 func (d *diagnosis) undoGaps() {
+	if d.Broker.Bins().Short() {
+		for q := range d.Broker.State().Queues() {
+			if set := d.Broker.SettingsOf(q); set.Undo || set.Replay {
+				d.found(warning, &adminv1.Finding{Object: d.Name, Finding: "a mistake cannot be undone now",
+					Evidence: "a disk has less than 1 GiB free, or is near its alarm", Remedy: "free disk space (docs/undo.md)"})
+				break
+			}
+		}
+	}
 	for _, g := range d.Broker.Bins().Gaps() {
 		if time.Since(g.Last) < undoWindow {
 			d.found(warning, &adminv1.Finding{Vhost: g.VHost.Name, Object: g.Queue,

@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
+
+const shelfTime, shelfPoll = 30 * time.Second, 100 * time.Millisecond
 
 // Leave drains this node, removes it from the cluster, and returns how many queues were moved. The
 // node stays in service if queues remain that another node could take. If no node could, it stays
@@ -34,6 +38,10 @@ func (l *Leaders) Leave(ctx context.Context, force bool) (moved int, err error) 
 		return 0, fmt.Errorf("%w; node %s leads %s and stays in the cluster", l.whyNoSuccessor(), n.DisplayName, durable.Text("durable queue"))
 	}
 	drained := l.Drain(ctx)
+	// A shelf does not move, but ends by itself. Forget refuses to destroy one that takes longer.
+	for began := time.Now(); l.cluster.State().ShelvesOn(n.Name) > 0 && time.Since(began) < shelfTime && ctx.Err() == nil; {
+		tasks.Sleep(ctx, shelfPoll)
+	}
 	err = l.cluster.Meta().ReadIndex(ctx) // a node may have come back
 	left, durable := l.movable()
 	moved = max(led.Queues-left.Queues, 0)
@@ -47,7 +55,7 @@ func (l *Leaders) Leave(ctx context.Context, force bool) (moved int, err error) 
 			"or delete them before if they may be lost", drained, n.DisplayName)
 	default:
 		if err = l.replicas.Vacate(ctx); err == nil || force {
-			err = l.cluster.Forget(ctx, n, force && !left.Empty())
+			err = l.cluster.Forget(ctx, n, force && (!left.Empty() || l.cluster.State().ShelvesOn(n.Name) > 0))
 		}
 	}
 	if err != nil && l.cluster.State().Node(n.Name) != nil {

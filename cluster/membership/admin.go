@@ -103,6 +103,7 @@ func (c *Cluster) neededOf(node string) (needed Holdings) {
 			needed.Add(q)
 		}
 	}
+	needed.Queues += s.ShelvesOn(node)
 	return needed
 }
 

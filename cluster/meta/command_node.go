@@ -182,7 +182,7 @@ func (c RemoveNode) apply(t *txn) (Result, error) {
 			inherited = append(inherited, q)
 			continue
 		}
-		if q.Durable && q.Owner.Node != c.Node && !q.Hidden() {
+		if q.Durable && q.Owner.Node != c.Node && !q.HoldsRecords() {
 			durable++
 		}
 		if c.KeepExchanges && q.Type == TypeStore && q.Role() != RoleMQTTStore && !q.Hidden() && q.Durable && successor != "" {

@@ -52,7 +52,7 @@ func (t *txn) declareRecords(q *Queue) (Result, error) {
 // dropRecords deletes the streams of records that are in a group.
 func (t *txn) dropRecords(group uint64) {
 	for _, q := range under(t.queues, key("")) {
-		if q.Group == group {
+		if q.Group == group && q.HoldsRecords() {
 			t.drop(q)
 		}
 	}

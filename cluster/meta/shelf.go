@@ -62,6 +62,16 @@ func (s *State) Shelves() iter.Seq[*Queue] {
 	return except(sorted.Under(s.queues, key("")), (*Queue).HoldsRecords)
 }
 
+// ShelvesOn counts the durable shelves of which a node has the only copy.
+func (s *State) ShelvesOn(node string) (n int) {
+	for q := range s.Shelves() {
+		if q.Durable && s.OnlyOn(q, node) {
+			n++
+		}
+	}
+	return n
+}
+
 // QueueOrShelf is QueueByID for the code that stores messages.
 func (s *State) QueueOrShelf(id uint64) *Queue { return cmp.Or(s.QueueByID(id), s.Shelf(id)) }
 

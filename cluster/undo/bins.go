@@ -56,6 +56,7 @@ type Bins struct {
 	collecting sync.Map    // each *collection that runs
 	restoring  sync.Map    // each Name that this node is restoring
 	watching   atomic.Bool // watch runs
+	wanted     atomic.Bool // Watch was called meanwhile, perhaps before the state had its bin
 
 	kept, restored, missed atomic.Uint64
 

@@ -33,7 +33,8 @@ type collection struct {
 	source Source
 	engine *queue.Queue
 
-	more, done, shelved bool // see queue.Queue.NextKept
+	more, done, shelved bool      // see queue.Queue.NextKept
+	emptied             time.Time // when the shelf had no more messages
 }
 
 // Collect implements queue.Bin for the engine of a queue with a name.
@@ -60,13 +61,17 @@ func (c *collection) run(ctx context.Context) {
 		}
 	}
 	if c.shelved {
+		c.emptied = time.Now()
 		_ = persist(ctx, c.clearShelf) // it fails only if the node stops, and the next engine repeats it
 	}
 }
 
 // copyBatch stores and releases the next batch.
 func (c *collection) copyBatch(ctx context.Context) error {
-	if c.opts.Room() != nil {
+	if err := c.opts.Room(); err != nil {
+		if q := c.opts.State().QueueOrShelf(c.engine.ID()); q != nil && q.Group == 0 && c.opts.Shortage() <= 0 {
+			return err // they take no space on the disk that is short
+		}
 		c.miss(c.name, c.engine.DropKept(), diskShort)
 	}
 	select {
@@ -138,7 +143,9 @@ func (c *collection) clearShelf(ctx context.Context) error {
 		return nil
 	}
 	data, err := meta.MarshalQueue(shelf)
-	if err == nil && c.opts.Room() == nil {
+	if short := c.opts.Room(); short != nil && time.Since(c.emptied) < patience {
+		return short
+	} else if err == nil && short == nil {
 		err = c.note(ctx, c.name, definitions, time.Duration(shelf.Shelved.Age)*time.Millisecond, data)
 	}
 	if err != nil {

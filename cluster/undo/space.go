@@ -29,10 +29,14 @@ func anyName(Name) bool { return true }
 // Watch has the bins looked after for as long as there are any. Call it when there may be a new one.
 // It does not block.
 func (b *Bins) Watch() {
-	if b.watching.CompareAndSwap(false, true) {
+	if b.wanted.Store(true); b.watching.CompareAndSwap(false, true) {
+		b.wanted.Store(false)
 		b.opts.Tasks.Spawn(b.watch)
 	}
 }
+
+// Short reports whether this node knows of a disk for whose sake kept messages are erased.
+func (b *Bins) Short() bool { return b.opts.Shortage() > 0 || b.opts.Room() != nil }
 
 // watch ignores errors, because a later round repeats what has failed.
 func (b *Bins) watch() {
@@ -45,7 +49,7 @@ func (b *Bins) watch() {
 			seen, all = s, binsIn(s, anyName)
 		}
 		if len(all) == 0 {
-			if b.watching.Store(false); !b.opts.State().SameQueues(s) {
+			if b.watching.Store(false); b.wanted.Swap(false) || !b.opts.State().SameQueues(s) {
 				b.Watch()
 			}
 			return

@@ -2,6 +2,7 @@ package failover
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httputil"
@@ -296,7 +297,7 @@ func TestKeptMessagesGiveWay(t *testing.T) {
 		v.purge()
 		v.soon("1 missed, 3 missed", v.kept)
 		findings := must(n.Admin().Diagnose(t.Context(), &adminv1.DiagnoseRequest{})).String()
-		if n.Broker().Cluster().DiskAlarm() || !strings.Contains(findings, "cannot be brought back") {
+		if n.Broker().Cluster().DiskAlarm() || !strings.Contains(findings, "cannot be brought back") || !strings.Contains(findings, "cannot be undone now") {
 			t.Errorf("want no alarm, and a finding: %s", findings)
 		}
 
@@ -351,5 +352,36 @@ func TestKeptMessagesNeedRights(t *testing.T) {
 			}
 		}
 		v.expect(0)
+	})
+}
+
+// Another node's disk alarm keeps both shelves from ending.
+func TestShelvesOutlastADiskAlarm(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 3)
+		home, full := c.Nodes[0], c.Nodes[1]
+		b := home.Broker()
+		keepByDefault(t, home, `{"undo": "1D"}`)
+		classic, quorum := newVictim(t, c, home, "classic", "classic", 2), newVictim(t, c, home, "quorum", "quorum", 0)
+		group := b.State().Queue("/", quorum.name).Group
+		full.FillDisk(int64(must(full.Admin().GetNodeStatus(t.Context(), &adminv1.GetNodeStatusRequest{})).GetUsage().GetDiskMinFreeBytes()) - 1)
+		classic.soon("true", func() string { return fmt.Sprint(b.Cluster().DiskAlarm()) })
+		for _, v := range []*victim{classic, quorum} {
+			if r := must(home.Admin().DeleteQueue(t.Context(), &adminv1.DeleteQueueRequest{Vhost: "/", Name: v.name})); r.GetKeptSince() != nil {
+				t.Errorf("%s: undo is offered during the alarm", v.name)
+			}
+		}
+		time.Sleep(3 * time.Second)
+		must(b.Cluster().Propose(t.Context(), meta.DropReplicaGroup{ID: group})) // as after a regrouping
+		if _, err := b.Cluster().Propose(t.Context(), meta.RemoveNode{Node: b.NodeID()}); !errors.Is(err, meta.ErrNodeInUse) {
+			t.Fatalf("removing the node of a shelf: %v", err)
+		}
+		full.MendDisk()
+		for _, v := range []*victim{classic, quorum} {
+			if r := must(v.restore(&adminv1.RestoreKeptRequest{})); !r.GetDeclared() || r.GetBindings() != 1 {
+				t.Errorf("%s: %v", v.name, r)
+			}
+		}
+		classic.expect(0, 1)
 	})
 }
