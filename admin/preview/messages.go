@@ -2,6 +2,7 @@ package preview
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -54,9 +55,32 @@ func (c *comparison) atOnce(e *effect, q *meta.Queue, was, will *policy.Settings
 	case c.keepsLetters(will):
 		e.DeadLettered = n
 		e.say(true, "dead-letters %s%d of %d messages", about, n, f.GetMessagesReady())
+		c.atTargets(e, will)
 	default:
 		e.Discarded = n
 		e.say(true, "discards %s%d of %d messages", about, n, f.GetMessagesReady())
+	}
+}
+
+// atTargets names the dead-letter queues that have no room for the dead letters of e.
+func (c *comparison) atTargets(e *effect, from *policy.Settings) {
+	route, _ := cluster.LetterRouteOf(from)
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(route.Queues(c.state, c.after, c.VHost)))) {
+		q := c.state.Queue(c.VHost, name)
+		if q == nil {
+			continue
+		}
+		set := &resolve(policy.QueueSettings, q.Arguments, c.after.ForQueue(name, q.Type)).set
+		if set.Overflow != queue.DropHead && from.AtLeastOnce || set.Overflow == queue.BlockPublish {
+			continue // they wait at their source
+		}
+		if over := int64(c.figures()[q.ID].GetMessagesReady()+e.DeadLettered) - set.MaxLength; set.MaxLength >= 0 && over > 0 {
+			if e.say(true, "up to %d exceed the max-length of queue '%s'", over, name); !set.DeadLetters {
+				e.Discarded = max(e.Discarded, uint64(over))
+			}
+		} else if set.MaxBytes >= 0 {
+			e.say(true, "they may exceed the max-length-bytes of queue '%s'", name)
+		}
 	}
 }
 

@@ -33,6 +33,7 @@ func TestEffects(t *testing.T) {
 		{"policies set p ^orders$ --set max-length=1 --set overflow=reject-publish --dry-run", "discarded: 0"},
 		{"policies set p ^orders$ --set expires=1h --dry-run", "deleted with 10 messages"},
 		{"policies set p ^orders$ --set max-length=1 --dry-run" + letters + "daed", "discards 9 of 10 messages; its dead letters reach no queue"},
+		{"policies set p ^(orders|dead)$ --set max-length=3 --dry-run" + letters + "dead", "up to 4 exceed the max-length of queue 'dead'"},
 		{"policies set retry ^orders$" + letters + "dead", "stderr: end"},
 		{"policies set weak ^orders$ --priority=-1 --set history=1h --dry-run", "ignores policy 'weak', because 'retry' comes first"},
 		{"policies delete retry --dry-run", `no longer follows policy 'retry'; loses dead-letter-exchange="", dead-letter-routing-key="dead"`},
