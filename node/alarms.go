@@ -49,17 +49,18 @@ func (n *Node) watchResources() {
 		debug.FreeOSMemory()
 		return memoryInUse()
 	}}
-	raised := ""
+	raised, lastMark := "", n.live.Load().Memory.Watermark()
 	for n.awaitCheck(tick.C()) {
 		n.divideMemory(&room)
 		cfg, used := n.live.Load(), n.memoryUsed()
 		mark := cfg.Memory.Watermark()
 		n.shortages.Store(&shortages{memory, disk})
-		if n.cfg.Machine.Simulator != nil || mark <= 0 {
+		if n.cfg.Machine.Simulator != nil || mark <= 0 || mark != lastMark { // an adjusted limit applies at once
 			memory = short(memory, mark-used, mark)
 		} else {
 			memory = garbage.alarm(memory, used, mark)
 		}
+		lastMark = mark
 		free, enough := n.store.FreeBytes(), n.diskLimit()
 		n.lastDiskLimit.Store(enough)
 		disk = short(disk, free-enough, enough)
