@@ -4,7 +4,8 @@ import { ago, duration, exact, plural } from '../format'
 import { usePoll } from '../poll'
 import { go, to } from '../route'
 import { Card, Dialog, explain, Field, Name, Notice, Table, tell, useFields } from '../ui'
-import type { Setting } from './queue'
+
+type Setting = { key: string; value: unknown; ignored?: string }
 
 /** keptFor returns the age that a queue has for the key undo or replay, unless that is off. */
 export const keptFor = (key: string, settings?: Setting[]) =>
