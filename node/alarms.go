@@ -49,14 +49,16 @@ func (n *Node) watchResources() {
 		debug.FreeOSMemory()
 		return memoryInUse()
 	}}
-	raised, lastMark := "", n.live.Load().Memory.Watermark()
+	raised, lastMark := "", int64(0)
 	for n.awaitCheck(tick.C()) {
 		n.divideMemory(&room)
 		cfg, used := n.live.Load(), n.memoryUsed()
 		mark := cfg.Memory.Watermark()
 		n.shortages.Store(&shortages{memory, disk})
-		if n.cfg.Machine.Simulator != nil || mark <= 0 || mark != lastMark { // an adjusted limit applies at once
+		if n.cfg.Machine.Simulator != nil || mark <= 0 {
 			memory = short(memory, mark-used, mark)
+		} else if mark != lastMark { // a new limit applies in this round
+			memory = short(memory, mark-used, mark) && short(memory, mark-garbage.collect(), mark)
 		} else {
 			memory = garbage.alarm(memory, used, mark)
 		}

@@ -1,0 +1,3 @@
+package losses
+
+import _ "github.com/brokerd/brokerd/test/kit/testchecks"
