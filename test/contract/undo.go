@@ -21,8 +21,8 @@ func (h *History) CheckUndone(u *Undone) {
 	for _, p := range u.Publishes {
 		life := Span{p.From, Never}
 		absent := slices.ContainsFunc(u.Absences, func(a *Span) bool {
-			// A node that is cut off learns late of the queue's return. One that leaves takes its shelves along.
-			return p.Overlaps(*a) || h.Disturbed(*a) && Span{p.From - 15*time.Second, p.To}.Overlaps(*a) || life.Overlaps(*a) && h.During(*a, Drain)
+			// A node that is cut off learns late of the queue's return.
+			return p.Overlaps(*a) || h.Disturbed(*a) && Span{p.From - 15*time.Second, p.To}.Overlaps(*a)
 		})
 		if p.Outcome == Confirmed {
 			excused := absent || h.During(life, Wipe|Refill) || u.Gaps && h.During(life, Losses|Alarm|Slow|Sicken|Move|Convert)
