@@ -4,6 +4,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -72,20 +74,12 @@ func TestCollectionLetsCompactionRun(t *testing.T) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	collection.Go(func() { _, _ = (&reclaim{s: s}).collectOne(nil) })
-	free := func(m interface {
-		TryLock() bool
-		Unlock()
-	}) bool {
-		ok := m.TryLock()
-		if ok {
-			m.Unlock()
-		}
-		return ok
+	waits, stacks := regexp.MustCompile(`Mutex\)\.Lock.*\n.*\n.*collectOne.*\n.*\n.*`+t.Name()), make([]byte, 8<<20)
+	testwait.Until(t, "the collection to begin", func() bool { return waits.Match(stacks[:runtime.Stack(stacks, true)]) })
+	if !s.compactor.running.TryLock() {
+		t.Fatal("the collection keeps compactions out while it waits")
 	}
-	testwait.Until(t, "the collection to begin", func() bool { return !free(&s.files) })
-	if !free(&s.compactor.running) {
-		t.Error("the collection keeps compactions out while it waits")
-	}
+	s.compactor.running.Unlock()
 }
 
 // TestFloorFollowsTables requires that the store tells at which free space it refuses puts. The

@@ -42,8 +42,7 @@ func (p *pager) start(s *Store, stop <-chan struct{}) {
 // releasePages removes value-log pages from the resident set. The data stay in the page cache.
 //
 // No mapping may disappear meanwhile. Badger remaps only the newest file, which is skipped. It
-// unmaps a file during garbage collection or when the last iterator closes; both hold s.files for
-// reading. Close waits for the pager first.
+// unmaps a file during garbage collection, which holds s.files. Close waits for the pager first.
 func (s *Store) releasePages() {
 	s.files.Lock()
 	defer s.files.Unlock()

@@ -226,8 +226,6 @@ func (s *Store) vacate(name string) (ok bool, err error) {
 // that were vacated. From any other it would copy live entries, and remove it without a sync.
 func (r *reclaim) collectOne(vacated []string) (ok bool, err error) {
 	s := r.s
-	s.files.RLock()
-	defer s.files.RUnlock()
 	s.writing.Lock() // before the compactor's lock: the commit may be waiting for a compaction
 	defer s.writing.Unlock()
 	if !s.compactor.running.TryLock() { // it changes the counts, and may be waiting for space
@@ -238,6 +236,14 @@ func (r *reclaim) collectOne(vacated []string) (ok bool, err error) {
 	if err != nil || slices.ContainsFunc(dead, func(name string) bool { return !slices.Contains(vacated, name) }) {
 		return false, err
 	}
+	// Badger leaves the removal to the last open iterator. A read of a damaged value opens one while
+	// it has locked the file, and would wait for itself. So none may be open.
+	if !s.files.TryLock() {
+		return false, nil
+	}
+	defer s.files.Unlock()
+	s.reading.Lock()
+	defer s.reading.Unlock()
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil { // tmpfs needs space even to read a hole

@@ -67,9 +67,12 @@ type Store struct {
 	crashed atomic.Bool
 	live    atomic.Int64 // bytes of stored blocks in the value log
 
-	// files is held for reading while an iterator or a collection may remove value-log files, and
-	// for writing while pages of their memory maps are released.
-	files   sync.RWMutex
+	// files is held for reading during a scan, and for writing while a value-log file is removed or
+	// pages of their memory maps are released.
+	files sync.RWMutex
+	// reading is held for reading while one key is looked up, and for writing during a collection. No
+	// other lock is taken under it.
+	reading sync.RWMutex
 	janitor janitor
 	pager   pager
 
@@ -343,6 +346,8 @@ var errNotStored = fmt.Errorf("%w: not stored", block.ErrCorrupt)
 // readKey appends the value of key to buf. A collection may move the value, and remove its file,
 // between the look-up of the pointer and the use of it; then the next look-up finds the new place.
 func (s *Store) readKey(buf, key []byte) ([]byte, error) {
+	s.reading.RLock()
+	defer s.reading.RUnlock()
 	var err error
 	for range 3 {
 		txn := s.db.NewTransactionAt(math.MaxUint64, false)
@@ -374,6 +379,8 @@ func (s *Store) readKey(buf, key []byte) ([]byte, error) {
 // deleted reports whether d has a tombstone, as when a deletion races with a Load. Compaction
 // removes the tombstone later.
 func (s *Store) deleted(queue uint64, d block.Desc) bool {
+	s.reading.RLock()
+	defer s.reading.RUnlock()
 	txn := s.db.NewTransactionAt(math.MaxUint64, false)
 	defer txn.Discard()
 	it := txn.NewKeyIterator(appendBlockKey(nil, s.epoch, queue, d), badger.IteratorOptions{AllVersions: true})
