@@ -92,7 +92,7 @@ test('delayed messages are counted, released and cancelled', async () => {
   }
   await page.getByText('1 delayed message in all').waitFor()
   await look('delayed', '#delayed')
-  assert.deepEqual(await bodies('due'), ['second'])
+  await eventually(async () => assert.deepEqual(await bodies('due'), ['second']))
 })
 
 test('a clean MQTT client is found', async () => {
@@ -172,8 +172,7 @@ test('one search finds objects and messages', async () => {
   }
   await find('E')
   await page.getByRole('link', { name: 'later' }).waitFor()
-  const kinds = await page.locator('main h2').allTextContents()
-  for (const kind of ['Queues and streams', 'Exchanges', 'Policies', 'Nodes', 'Users']) assert.ok(kinds.includes(kind), kind)
+  for (const kind of ['Queues and streams', 'Exchanges', 'Policies', 'Nodes', 'Users']) await page.locator('main h2').getByText(kind, { exact: true }).waitFor()
   assert.deepEqual(await page.locator('.notice').allTextContents(), [])
   await eventually(async () => assert.equal((await api('GET', 'queues?page=1&sort=messages_ready&sort_reverse=true')).items.find(q => q.name === 'due').messages_ready, 1))
   await find('second')

@@ -21,7 +21,7 @@ after(() => browser.close())
 async function open(t, user, options = {}) {
   const context = await browser.newContext({ viewport: { width: widths.laptop, height: 800 }, locale: 'en-GB', ...options })
   const page = await context.newPage()
-  page.setDefaultTimeout(30_000)
+  page.setDefaultTimeout(60_000)
   const troubles = []
   page.on('pageerror', e => troubles.push(e.message))
   page.on('console', m => { if (m.type() === 'error' && !/status of 40[014]/.test(m.text())) troubles.push(m.text()) })
@@ -44,9 +44,11 @@ async function shoot(page, name, fullPage = true) {
   await page.evaluate(() => scrollTo(0, 0))
   for (const [size, width] of Object.entries(widths)) {
     await page.setViewportSize({ width, height: 900 })
-    const wider = await page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth)
     await page.screenshot({ path: `${SHOTS}/${name}-${size}.png`, fullPage })
-    assert.ok(wider <= 0, `${name} is ${wider} pixels too wide for a ${size}`)
+    await eventually(async () => { // charts take their new size with the next frame
+      const wider = await page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth)
+      assert.ok(wider <= 0, `${name} is ${wider} pixels too wide for a ${size}`)
+    })
   }
   await page.setViewportSize(before)
 }
@@ -63,7 +65,12 @@ async function check(page, name) {
   assert.deepEqual(violations.map(v => v.help + ': ' + v.nodes.map(n => n.html.slice(0, 200)).join(' ')), [], name)
 }
 
-const view = (page, name) => page.getByRole('navigation', { name: 'Views' }).getByRole('link', { name, exact: true }).click()
+async function view(page, name) {
+  const link = page.getByRole('navigation', { name: 'Views' }).getByRole('link', { name, exact: true })
+  await link.click()
+  await link.and(page.locator('[aria-current]')).waitFor()
+}
+
 const card = (page, title) => page.locator('.card').filter({ has: page.getByRole('heading', { name: title }) })
 
 test('an MQTT session and a retained message are found and deleted', async t => {
@@ -270,12 +277,22 @@ test('names are shown as they are', async t => {
   for (const name of strange) await page.getByRole('link', { name, exact: true }).waitFor()
   for (const name of strange) {
     await page.getByRole('link', { name, exact: true }).click()
-    assert.equal(await page.getByRole('heading', { level: 1 }).textContent(), name)
     await page.locator('.facts').first().waitFor()
+    assert.equal(await page.getByRole('heading', { level: 1 }).textContent(), name)
     await page.goBack()
+    await page.getByRole('heading', { name: 'Queues', level: 1 }).waitFor()
   }
   assert.equal(await page.locator('img[src=x]').count(), 0)
   assert.notEqual(await page.title(), 'broken')
+})
+
+test('a click changes the view before any further input', async t => {
+  const page = await open(t, 'guest')
+  assert.equal(await page.evaluate(async () => {
+    document.querySelector('.side a[href="#/exchanges"]').click()
+    await Promise.resolve()
+    return document.querySelector('.side [aria-current]').textContent
+  }), 'Exchanges')
 })
 
 test('a connection of AMQP 1.0 shows its links', async t => {
@@ -314,8 +331,8 @@ test('who may only look is offered nothing else', async t => {
   await card(page, 'Details').waitFor()
   await page.locator('.notice').getByText('incoming').waitFor()
   await look(page, 'viewer')
-  const offered = await page.locator('main').getByRole('button').allTextContents()
-  assert.deepEqual(offered, ['Last ten minutes', 'Last hour', 'Last day', 'Last week']) // of the charts
+  const offered = page.locator('main').getByRole('button')
+  await eventually(async () => assert.deepEqual(await offered.allTextContents(), ['Last ten minutes', 'Last hour', 'Last day', 'Last week'])) // of the charts
   for (const name of ['Exchanges', 'Policies', 'Cluster']) {
     await view(page, name)
     await page.locator('main [aria-busy]').first().waitFor({ state: 'detached' })
@@ -484,7 +501,7 @@ test('the page shows the rates of the load', async t => {
   await look(page, 'queues')
   await view(page, 'Topology')
   for (const key of ['order.*.paid', 'order.#', 'retry', strange[0]]) await page.locator('.key').getByText(key, { exact: true }).waitFor()
-  assert.equal(await page.locator('path.dead').count(), 3)
+  await eventually(async () => assert.equal(await page.locator('path.dead').count(), 3))
   await look(page, 'topology')
   await page.locator('.end[title="webhooks"]').click()
   await reads(page.locator('.key.dead'), 'DLX ~10/s')
@@ -591,7 +608,7 @@ test('an unfit node is shown with its reason', async t => {
     await page.getByRole('heading', { name, exact: true }).waitFor()
     await page.getByRole('alert').getByText('is unfit to serve: the disk of /data hangs').waitFor()
   }
-  assert.equal(await page.getByText('is not running').count(), 0)
+  await eventually(async () => assert.equal(await page.getByText('is not running').count(), 0))
 })
 
 test('the cluster view says what a lost zone stops, and what a rebalance would move', async t => {

@@ -1,6 +1,6 @@
 // Which view is open stands behind the # of the address, so that it can be kept, sent and gone back to.
 
-import { useEffect, useState } from 'preact/hooks'
+import { useLayoutEffect, useState } from 'preact/hooks'
 
 export interface Route {
   path: string[]
@@ -29,15 +29,16 @@ export function to(path: string[], query: Record<string, string | number | boole
 export function go(address: string, replace = false) {
   if (replace) history.replaceState(null, '', address)
   else history.pushState(null, '', address)
-  dispatchEvent(new HashChangeEvent('hashchange'))
+  dispatchEvent(new PopStateEvent('popstate'))
 }
 
+/** useRoute follows popstate, which comes with the click. By the time of hashchange, the old view could have taken input. */
 export function useRoute(): Route {
   const [route, set] = useState(read)
-  useEffect(() => {
+  useLayoutEffect(() => {
     const change = () => set(read())
-    addEventListener('hashchange', change)
-    return () => removeEventListener('hashchange', change)
+    addEventListener('popstate', change)
+    return () => removeEventListener('popstate', change)
   }, [])
   return route
 }
