@@ -14,10 +14,11 @@ import (
 )
 
 func (svc *recordService) GetMessageHistory(ctx context.Context, r *adminv1.GetMessageHistoryRequest) (*adminv1.GetMessageHistoryResponse, error) {
-	filter, err := historyFilter(r)
+	kind, err := history.ParseKind(r.GetEvent())
 	if err != nil {
-		return nil, err
+		return nil, violation("event", "%v", err)
 	}
+	filter := history.Filter{Queue: r.GetQueue(), User: r.GetUser(), Kind: kind, Since: timeOrZero(r.GetSince()), Until: timeOrZero(r.GetUntil())}
 	named, filtered := r.GetMessageId() != "" || r.GetCorrelationId() != "", filter != history.Filter{}
 	if !named && !filtered {
 		return nil, violation("message_id", "want a message id or a correlation id, or a queue, user, event or time")
@@ -52,20 +53,6 @@ func (svc *recordService) GetMessageHistory(ctx context.Context, r *adminv1.GetM
 	}
 	out.Enabled, out.Gaps = enabled, append(out.Gaps, gaps...)
 	return out, nil
-}
-
-func historyFilter(r *adminv1.GetMessageHistoryRequest) (f history.Filter, err error) {
-	f.Queue, f.User = r.GetQueue(), r.GetUser()
-	if r.GetSince() != nil {
-		f.Since = r.GetSince().AsTime()
-	}
-	if r.GetUntil() != nil {
-		f.Until = r.GetUntil().AsTime()
-	}
-	if f.Kind, err = history.ParseKind(r.GetEvent()); err != nil {
-		return f, violation("event", "%v", err)
-	}
-	return f, nil
 }
 
 func historyReader(c *caller, access *cluster.Access) *history.Reader {
