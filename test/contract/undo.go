@@ -10,10 +10,17 @@ import (
 type Undone struct {
 	Publishes  []*Publish
 	Deliveries []*Delivery
-	Absences   []*Span // in which the queue or its binding may have been missing
-	Gaps       bool    // a node has reported messages that it could not keep
-	Failed     bool    // a restore was interrupted
+	Absences   []*Span         // in which the queue or its binding may have been missing
+	Gaps       bool            // a node has reported messages that it could not keep
+	Failures   []time.Duration // when restores were interrupted
 }
+
+const (
+	// restoreLinger is how long a restore may take new messages after its caller has seen it fail.
+	restoreLinger = time.Second
+	// maxCopies is the greatest bound on the copies of a message that still counts as a check.
+	maxCopies = 4
+)
 
 // CheckUndone requires that each confirmed message is back, and only once. It takes the lock.
 func (h *History) CheckUndone(u *Undone) {
@@ -28,6 +35,12 @@ func (h *History) CheckUndone(u *Undone) {
 			excused := absent || h.During(life, Wipe|Refill) || u.Gaps && h.During(life, Losses|Alarm|Slow|Sicken|Move|Convert)
 			h.Judge("undo", len(got[p.ID]) > 0, excused, "a confirmed message was not brought back: %v", p)
 		}
-		h.Judge("undo", len(got[p.ID]) <= 1, u.Failed || h.During(life, Wipe|Refill), "a message was brought back %d times: %v", len(got[p.ID]), p)
+		most := 1 // each interrupted restore may repeat all copies once
+		for _, at := range u.Failures {
+			if p.From <= at+restoreLinger && most <= maxCopies {
+				most *= 2
+			}
+		}
+		h.Judge("undo", len(got[p.ID]) <= most, most > maxCopies || h.During(life, Wipe|Refill), "a message was brought back %d times: %v", len(got[p.ID]), p)
 	}
 }

@@ -88,8 +88,11 @@ func (b *bungler) restore() error {
 	steps, err := n.Admin().RestoreKept(b.call(), &adminv1.RestoreKeptRequest{Vhost: b.vhost, Name: mainQueue, Reasons: undo.Reasons})
 	if err == nil {
 		err = paging.Each(steps.Recv, func(r *adminv1.RestoreKeptResponse) error { last = r; return nil })
+		if code := status.Code(err); code != codes.OK && code != codes.Aborted { // else nothing is in doubt
+			b.Failures = append(b.Failures, b.Now())
+		}
 	}
-	if b.Failed = b.Failed || err != nil && status.Code(err) != codes.Aborted; status.Code(err) == codes.NotFound && strings.Contains(err.Error(), "no queue") {
+	if status.Code(err) == codes.NotFound && strings.Contains(err.Error(), "no queue") {
 		return nil // it is gone for good, and the rules ask for its messages
 	}
 	if err == nil && len(last.GetWarnings()) == 0 && b.absence != nil {
