@@ -1,9 +1,14 @@
 package main
 
 import (
+	"context"
+	"io"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
 // The commands that bring a queue back: from what undo has kept, and from a backup.
@@ -46,4 +51,32 @@ func TestBringBack(t *testing.T) {
 	run("backup restore "+saved+" --queue orders --as copy", 0, "")
 	run("queues peek orders", 0, "socks")
 	run("queues purge copy --yes", 0, "removed 2 messages")
+}
+
+// interrupter ends a command when that prints a text.
+type interrupter struct {
+	text   string
+	cancel func()
+}
+
+func (w interrupter) Write(b []byte) (int, error) {
+	if strings.Contains(string(b), w.text) {
+		w.cancel()
+	}
+	return len(b), nil
+}
+
+func TestUndoSaysWhatItWaitsFor(t *testing.T) {
+	full := testcluster.StartOne(t, func(cfg *config.Config) { cfg.Store.MinFree = 1 << 50 })
+	n := &testNode{dir: full.Config.DataDir}
+	for _, line := range []string{"undo default 1D", "queues declare orders", "queues delete orders --yes"} {
+		n.must(t, strings.Fields(line)...)
+	}
+	for _, line := range []string{"undo erase orders --yes", "undo restore orders"} {
+		ctx, cancel := context.WithCancel(t.Context())
+		errs := interrupter{"waiting for the deleted queue", cancel}
+		if run(ctx, append([]string{"brokerctl"}, n.here(strings.Fields(line))...), strings.NewReader(""), io.Discard, errs); ctx.Err() == nil {
+			t.Errorf("%s has not said %q", line, errs.text)
+		}
+	}
 }

@@ -2,9 +2,11 @@ package ctl
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -84,8 +86,13 @@ func runUndoRestore(c *Call) error {
 		return err
 	}
 	var last *adminv1.RestoreKeptResponse
-	stop := c.working("restoring")
-	err = paging.Each(stream.Recv, func(step *adminv1.RestoreKeptResponse) error { last = step; return nil })
+	var restored atomic.Uint64
+	stop := c.undoProgress("restoring", &restored)
+	err = paging.Each(stream.Recv, func(step *adminv1.RestoreKeptResponse) error {
+		last = step
+		restored.Store(step.GetRestored())
+		return nil
+	})
 	stop()
 	for _, w := range last.GetWarnings() {
 		c.Warn("%s", w)
@@ -109,6 +116,43 @@ func runUndoRestore(c *Call) error {
 		{Name: "bindings", Value: last.GetBindings()}, {Name: "dry_run", Value: r.DryRun}}, "%s", text)
 }
 
+// undoProgress says every logPause how far a command is, or what it waits for, until stop is called.
+func (c *Call) undoProgress(what string, done *atomic.Uint64) (stop func()) {
+	ctx, cancel := context.WithCancel(c.Ctx)
+	end := (&progress{c: c, logged: true}).during(func(int) {
+		text := fmt.Sprintf("%d messages so far", done.Load())
+		if done.Load() == 0 {
+			text = cmp.Or(c.undoObstacles(ctx), text)
+		}
+		if ctx.Err() == nil {
+			c.Warn("%s: %s", what, text)
+		}
+	})
+	return func() { cancel(); end() }
+}
+
+// undoObstacles describes what keeps a restore or an erasure from beginning.
+func (c *Call) undoObstacles(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, 2*logPause)
+	defer cancel()
+	r, err := c.undo().ListKept(ctx, &adminv1.ListKeptRequest{Vhost: c.VHost, Name: c.name})
+	if err != nil {
+		return "waiting for the nodes that keep the messages"
+	}
+	var list []string
+	for _, k := range r.GetKept() {
+		if k.GetWaiting() > 0 {
+			list = append(list, fmt.Sprintf("waiting for %d messages (%s) to be stored", k.GetWaiting(), k.GetReason()))
+		} else if k.GetFirst() == nil {
+			list = append(list, "waiting for the deleted queue to be stored")
+		}
+	}
+	for _, node := range r.GetUnreachableNodes() {
+		list = append(list, fmt.Sprintf("node %s does not answer", node))
+	}
+	return strings.Join(list, "; ")
+}
+
 var undoErase = Verb{
 	Use: "erase QUEUE", Short: "Erase all that is kept of a queue",
 	Example: "brokerctl undo erase orders --yes",
@@ -117,8 +161,9 @@ var undoErase = Verb{
 	Run: func(c *Call) error {
 		ctx, cancel := c.longBounds()
 		defer cancel()
+		stop := c.undoProgress("erasing", new(atomic.Uint64))
 		r, err := c.undo().EraseKept(ctx, &adminv1.EraseKeptRequest{Vhost: c.VHost, Name: c.name})
-		if err != nil {
+		if stop(); err != nil {
 			return err
 		}
 		return c.done(output.Object{{Name: "messages", Value: r.GetMessages()}}, "erased %d kept messages of queue %q", r.GetMessages(), c.name)
