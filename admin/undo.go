@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -102,6 +103,10 @@ func (svc *undoService) waiting(ctx context.Context, n undo.Name, least time.Dur
 // binPatience is how long awaitBins goes on without progress.
 const binPatience = 30 * time.Second
 
+// errNotHandedOver means that a queue runs, but cannot store what it keeps. Commands go on without that.
+var errNotHandedOver = status.Error(codes.Unavailable,
+	"the latest messages that left the queue are left out, because they cannot be stored: repeat this when all nodes are up and have disk space")
+
 // awaitBins waits until the bins have all that has left the queues of a name so far. It returns the
 // gaps. tell gets the number of messages that remain.
 func (svc *undoService) awaitBins(ctx context.Context, access *cluster.Access, n undo.Name, tell func(uint64) error) ([]*adminv1.KeptGap, error) {
@@ -112,12 +117,13 @@ func (svc *undoService) awaitBins(ctx context.Context, access *cluster.Access, n
 		}
 	}
 	began, backoff := time.Now(), tasks.Backoff{Last: 250 * time.Millisecond}
+	var unheard bool
 	for before, progress := uint64(0), began; time.Since(progress) < binPatience; {
 		found, left := svc.waiting(ctx, n, time.Since(began), false), uint64(0)
 		for _, k := range found.Kept {
 			left += k.Waiting
 		}
-		unheard := q != nil && slices.Contains(found.UnreachableNodes, svc.broker.Cluster().NodeName(svc.broker.Leaders().LeaderOf(q)))
+		unheard = q != nil && slices.Contains(found.UnreachableNodes, svc.broker.Cluster().NodeName(svc.broker.Leaders().LeaderOf(q)))
 		if left == 0 && !unheard && len(n.Shelves(access.State())) == 0 {
 			return found.Gaps, nil
 		}
@@ -127,6 +133,9 @@ func (svc *undoService) awaitBins(ctx context.Context, access *cluster.Access, n
 		if err := tell(left); err != nil || !backoff.Wait(ctx) {
 			return nil, cmp.Or(err, ctx.Err())
 		}
+	}
+	if !unheard {
+		return nil, errNotHandedOver
 	}
 	return nil, status.Errorf(codes.Unavailable, "queue '%s' has not handed over all messages that left it: try again when its nodes are up", text(n.Queue))
 }
@@ -141,7 +150,7 @@ func (svc *undoService) EraseKept(ctx context.Context, r *adminv1.EraseKeptReque
 	if err = access.CheckQueue(auth.Configure, name.Queue); err == nil {
 		_, err = svc.awaitBins(ctx, access, name, func(uint64) error { return nil })
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, errNotHandedOver) {
 		return nil, toStatus(err)
 	}
 	list, _ := svc.broker.Bins().List(ctx, keptUnder(name)) // what cannot be counted can still be erased
@@ -149,7 +158,7 @@ func (svc *undoService) EraseKept(ctx context.Context, r *adminv1.EraseKeptReque
 	for _, e := range list {
 		out.Messages += e.Messages
 	}
-	return out, toStatus(svc.broker.Bins().Erase(ctx, name))
+	return out, cmp.Or(toStatus(svc.broker.Bins().Erase(ctx, name)), err)
 }
 
 // keptSince returns the time from which a restore finds what leaves a queue now, or nil if nothing

@@ -18,6 +18,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/cluster/undo"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -48,19 +49,18 @@ func (svc *undoService) RestoreKept(r *adminv1.RestoreKeptRequest, out grpc.Serv
 	}
 	if err = u.run(out.Context()); errors.Is(err, undo.ErrBusy) {
 		return status.Error(codes.Aborted, err.Error())
+	} else if errors.Is(err, undo.ErrOvertaken) {
+		err = status.Error(codes.FailedPrecondition, err.Error())
 	}
 	return recordsStatus(cmp.Or(err, u.tell(0))) // tells the counts after a failure too
 }
-
-// reasonOfLoss translates the reasons that have other names in the list of losses.
-var reasonOfLoss = map[string]string{"overflow": "maxlen", "delivery-limit": "delivery_limit", "removed": "purged", "queue-expired": undo.Deleted}
 
 func selectionOf(r *adminv1.RestoreKeptRequest) (undo.Selection, error) {
 	f, err := newMessageFilter(r.GetFilter())
 	s := undo.Selection{Reasons: r.GetReasons(), Since: timeOrZero(r.GetSince()), Until: timeOrZero(r.GetUntil()),
 		Match: func(m *block.Record) bool { return f.match(m.RoutingKey, m.Properties, m.Body) }}
 	for i, reason := range s.Reasons {
-		if s.Reasons[i] = cmp.Or(reasonOfLoss[reason], reason); !slices.Contains(undo.Reasons, s.Reasons[i]) {
+		if s.Reasons[i] = losses.KeptAs(reason); !slices.Contains(undo.Reasons, s.Reasons[i]) {
 			err = violation("reasons", "got %q, want some of %s", reason, strings.Join(undo.Reasons, ", "))
 		}
 	}
@@ -95,16 +95,20 @@ func (u *undoing) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	gaps, err := u.awaitBins(ctx, u.access, u.name, u.tell)
-	if err != nil {
-		return err
+	gaps, incomplete := u.awaitBins(ctx, u.access, u.name, u.tell)
+	if incomplete != nil && !errors.Is(incomplete, errNotHandedOver) {
+		return incomplete
 	}
 	for _, g := range gaps {
 		if !g.GetLast().AsTime().Before(u.Since) {
 			u.warn("%d messages of this queue cannot be brought back: %s", g.GetMessages(), g.GetCause())
 		}
 	}
-	err = u.broker.Bins().Restore(ctx, u.name, u.Selection, func(list []block.Record) (confirmed []bool, err error) {
+	restore := u.broker.Bins().Restore
+	if u.dryRun {
+		restore = u.broker.Bins().Preview
+	}
+	err = restore(ctx, u.name, u.Selection, func(list []block.Record) (confirmed []bool, err error) {
 		if err = u.check(); u.dryRun {
 			u.totals.Restored += uint64(len(list))
 		} else if err == nil {
@@ -117,7 +121,7 @@ func (u *undoing) run(ctx context.Context) error {
 		}
 		return confirmed, cmp.Or(err, u.tell(0))
 	})
-	if err == nil && revived && !u.access.State().Deleted(q.ID) {
+	if err = cmp.Or(err, incomplete); err == nil && revived && !u.access.State().Deleted(q.ID) {
 		err = u.broker.Bins().ForgetDefinitions(ctx, u.name)
 	}
 	return err

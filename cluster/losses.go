@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"path/filepath"
 	"strings"
 
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -20,6 +21,7 @@ func (b *Broker) Losses() *losses.Ledger { return b.losses }
 
 func (b *Broker) openLosses() {
 	b.losses = losses.New(losses.Options{Store: b.records, Tasks: b.tasks, State: b.State, MaxAge: b.opts.AuditRetention, MaxBytes: b.opts.AuditBytes,
+		File:      filepath.Join(b.opts.Meta.Dir, "losses.latest"),
 		Clustered: func() bool { return len(b.cluster.Nodes()) > 1 },
 		DeadLetters: func(q *meta.Queue) bool {
 			b.mu.RLock()

@@ -3,7 +3,8 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -11,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/records"
+	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/cluster/undo"
 )
 
@@ -18,29 +20,26 @@ import (
 func (b *Broker) Bins() *undo.Bins { return b.bins }
 
 func (b *Broker) openBins(o records.Options) {
-	o.Room = func() error {
-		if b.diskShortage(1) > 0 || b.cluster.DiskAlarm() {
-			return errors.New("a disk is short of space")
-		}
-		return nil
-	}
-	b.bins = undo.New(b.records, undo.Options{Options: o, Allowances: b.unusedQuotas,
-		Shortage: func() int64 { return b.diskShortage(2) },
-		Leads:    func() bool { return b.RecordsLeader() == b.opts.NodeID }})
+	b.bins = undo.New(b.records, undo.Options{Options: o, Allowances: b.unusedQuotas, Disk: b.measureDisk, CatchUp: b.cluster.CatchUp,
+		DiskAlarm: func(node string) bool { return slices.Contains(b.cluster.Alarms()[node], "disk") },
+		Leads:     func() bool { return b.RecordsLeader() == b.opts.NodeID },
+		OnRestored: func(n undo.Name, reason string, stored time.Time, messages uint64) {
+			if reason != undo.Acknowledged {
+				b.losses.Restored(losses.Place{VHost: n.VHost, Kind: losses.Queue, Name: n.Queue}, reason, stored, messages)
+			}
+		}})
 }
 
-// diskShortage returns the bytes that this node lacks to be some margins away from its disk alarm,
-// and from the end of its audit trail. Old messages give way a margin before new ones are refused.
-func (b *Broker) diskShortage(margins int64) int64 {
-	free, err := b.opts.Machine.FreeBytes(b.opts.Meta.Dir)
-	if err != nil {
-		return 0
+// measureDisk implements undo.Options.Disk. A disk that cannot be measured has room.
+func (b *Broker) measureDisk() undo.Disk {
+	d := undo.Disk{Free: math.MaxInt64, Floor: b.recordsFloor()}
+	if free, err := b.opts.Machine.FreeBytes(b.opts.Meta.Dir); err == nil {
+		d.Free = free
 	}
-	floor := b.recordsFloor()
 	if b.opts.DiskLimit != nil {
-		floor = max(floor, b.opts.DiskLimit())
+		d.Alarm = b.opts.DiskLimit()
 	}
-	return floor + margins*min(floor/2, 1<<30) - free
+	return d
 }
 
 // unusedQuotas implements undo.Options.Allowances.

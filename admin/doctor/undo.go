@@ -17,7 +17,7 @@ func (d *diagnosis) undoGaps() {
 		for q := range d.Broker.State().Queues() {
 			if set := d.Broker.SettingsOf(q); set.Undo || set.Replay {
 				d.found(warning, &adminv1.Finding{Object: d.Name, Finding: "a mistake cannot be undone now",
-					Evidence: "a disk has less than 1 GiB free, or is near its alarm", Remedy: "free disk space (docs/undo.md)"})
+					Evidence: "a disk has less than 768 MiB free, or is near its alarm", Remedy: "free disk space (docs/undo.md)"})
 				break
 			}
 		}
@@ -32,6 +32,6 @@ func (d *diagnosis) undoGaps() {
 	for _, e := range d.Broker.Bins().Waiting(func(undo.Name) bool { return true }, time.Now().Add(-undoWindow)) {
 		d.found(warning, &adminv1.Finding{Vhost: e.VHost.Name, Object: e.Queue,
 			Finding:  fmt.Sprintf("messages that left queue '%s' are not stored for undo yet", e.Queue),
-			Evidence: fmt.Sprintf("%d messages (%s) have waited for over %v", e.Messages, e.Reason, undoWindow), Remedy: "start the nodes that are down"})
+			Evidence: fmt.Sprintf("%d messages (%s) have waited for over %v", e.Messages, e.Reason, undoWindow), Remedy: "start the nodes that are down, or free disk space"})
 	}
 }

@@ -167,6 +167,18 @@ func (q *Queue) DropKept() (n int) {
 	return n
 }
 
+// KeptBytes returns the size of the blocks that have kept messages.
+func (q *Queue) KeptBytes() (n int64) {
+	q.call(func() {
+		if q.kept != nil {
+			for b := range q.kept.blocks {
+				n += int64(b.size)
+			}
+		}
+	})
+	return n
+}
+
 // KeptBefore counts the kept messages that left up to t, and some later ones, by reason.
 func (q *Queue) KeptBefore(t time.Time) (counts [KeptAcked + 1]uint64) {
 	q.call(func() {

@@ -65,6 +65,17 @@ func (s *Stream) serve(r Request) (a Response, err error) {
 		}
 	case OpShrink:
 		err = s.shrink(r.Name, int64(r.Offset))
+	case OpSwapOffset:
+		err = s.commit(func() error {
+			if n := s.offsets.byName[r.Name]; n != nil {
+				a.Offset = n.Value
+			}
+			if a.Offset != r.From.Offset {
+				return nil
+			}
+			a.Offset = r.Offset
+			return s.storeOffset(r.Name, r.Offset, false)
+		})
 	case OpRead:
 		a.Runs, a.Offset, err = s.read(r)
 	case OpRestore:

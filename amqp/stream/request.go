@@ -52,6 +52,9 @@ const (
 	// OpShrink removes the oldest blocks, but not the last, until at most Offset bytes are left. It
 	// stores the last removed offset under Name.
 	OpShrink
+	// OpSwapOffset stores Offset under Name if the stored offset is From.Offset. A missing one counts
+	// as 0. -> Offset, the one that is stored afterwards.
+	OpSwapOffset
 )
 
 // Request is the argument of Caller.Call.

@@ -46,7 +46,7 @@ func TestFullBacklogDropsFromItsLargestLane(t *testing.T) {
 
 func TestLevel(t *testing.T) {
 	for want, sizes := range map[int64][]int64{math.MaxInt64: {90, 10}, 89: {500, 1, 10}, 45: {60, 10, 500}, 25: {30, 30, 30, 30}} {
-		if got := level(sizes, 100); got != want {
+		if got := Level(sizes, 100); got != want {
 			t.Errorf("%v: got %d, want %d", sizes, got, want)
 		}
 	}

@@ -7,3 +7,10 @@ func (w *Writer) Pending(visit func(entries []byte)) {
 		visit(r.Entries)
 	}
 }
+
+// Idle reports whether all entries so far are stored or dropped.
+func (w *Writer) Idle() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.waiting.lanes)+len(w.sealed) == 0
+}

@@ -113,7 +113,7 @@ func (w *Writer) balance(ctx context.Context) error {
 			return err
 		}
 	}
-	keep := level(sizes, w.opts.MaxBytes)
+	keep := Level(sizes, w.opts.MaxBytes)
 	for i, q := range shares {
 		if sizes[i] > keep {
 			if _, err := w.store.Call(ctx, q, stream.Request{Op: stream.OpShrink, Name: trimMark, Offset: uint64(keep)}); err != nil {
@@ -137,8 +137,8 @@ func (w *Writer) orphans(s *meta.State) func(*meta.Queue) bool {
 	return func(q *meta.Queue) bool { return strings.Contains(q.Name, ownInfix) && !owned[q.Name] }
 }
 
-// level returns the greatest bound on each size with which their sum is within limit.
-func level(sizes []int64, limit int64) int64 {
+// Level returns the greatest bound on each size with which their sum is within limit.
+func Level(sizes []int64, limit int64) int64 {
 	for i, size := range slices.Sorted(slices.Values(sizes)) {
 		if equal := limit / int64(len(sizes)-i); size > equal {
 			return equal

@@ -38,9 +38,15 @@ const definitions, restored = "definitions", "restored"
 
 // Options connect Bins to their node. All fields must be set.
 type Options struct {
-	records.Options // Room tells whether more may be stored
-	// Shortage returns how many bytes the bins must free on this node's disk.
-	Shortage func() int64
+	records.Options // without Room
+	// Disk measures this node's disk.
+	Disk func() Disk
+	// DiskAlarm reports whether the node with an id has one.
+	DiskAlarm func(node string) bool
+	// CatchUp waits until State has all that is committed.
+	CatchUp func(context.Context) error
+	// OnRestored is told of restored messages, with the time at which their bin had stored them.
+	OnRestored func(n Name, reason string, stored time.Time, messages uint64)
 	// Allowances returns the bytes that the queues leave unused, for each vhost with a quota.
 	Allowances func() map[string]int64
 	// Leads reports whether this node leads the streams of records.
@@ -54,7 +60,6 @@ type Bins struct {
 	turns chan struct{} // a semaphore for the batches in memory
 
 	collecting sync.Map    // each *collection that runs
-	restoring  sync.Map    // each Name that this node is restoring
 	watching   atomic.Bool // watch runs
 	wanted     atomic.Bool // Watch was called meanwhile, perhaps before the state had its bin
 

@@ -68,11 +68,10 @@ func (c *collection) run(ctx context.Context) {
 
 // copyBatch stores and releases the next batch.
 func (c *collection) copyBatch(ctx context.Context) error {
-	if err := c.opts.Room(); err != nil {
-		if q := c.opts.State().QueueOrShelf(c.engine.ID()); q != nil && q.Group == 0 && c.opts.Shortage() <= 0 {
-			return err // they take no space on the disk that is short
-		}
+	if short := c.Short(); short && c.burdens() {
 		c.miss(c.name, c.engine.DropKept(), diskShort)
+	} else if short && c.engine.KeptBytes() > 0 {
+		return errNoRoom
 	}
 	select {
 	case c.turns <- struct{}{}:
@@ -143,9 +142,9 @@ func (c *collection) clearShelf(ctx context.Context) error {
 		return nil
 	}
 	data, err := meta.MarshalQueue(shelf)
-	if short := c.opts.Room(); short != nil && time.Since(c.emptied) < patience {
-		return short
-	} else if err == nil && short == nil {
+	if short := c.Short(); short && time.Since(c.emptied) < patience {
+		return errNoRoom
+	} else if err == nil && !short {
 		err = c.note(ctx, c.name, definitions, time.Duration(shelf.Shelved.Age)*time.Millisecond, data)
 	}
 	if err != nil {

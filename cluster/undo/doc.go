@@ -7,8 +7,8 @@
 // the definitions of its deleted queues, and the offsets that were restored out of turn.
 //
 // The leader of a queue copies its kept messages to the bins (collect.go). A deleted queue lives on
-// as a shelf (meta.Shelved) until that is done. Any node can restore them (restore.go). The bins give
-// way when a disk or a vhost's quota runs short (space.go).
+// as a shelf (meta.Shelved) until that is done. Any node can restore them (restore.go), one at a
+// time (claim.go). The bins give way when a disk or a vhost's quota runs short (space.go).
 //
 // The package checks no rights. All methods of Bins are safe for concurrent use.
 package undo

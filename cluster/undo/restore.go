@@ -3,8 +3,8 @@ package undo
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -13,9 +13,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
 )
-
-// ErrBusy means that this node is restoring the same name already.
-var ErrBusy = errors.New("another restore of this queue is running")
 
 // Selection chooses kept messages.
 type Selection struct {
@@ -43,12 +40,45 @@ type cursor struct {
 
 // Restore passes the selected messages to deliver, in the order in which they were stored. It records
 // what each call has confirmed before the next, so an interruption repeats at most one batch.
+// Only one call for a name runs in the cluster at a time.
 func (b *Bins) Restore(ctx context.Context, n Name, s Selection, deliver Deliver) error {
-	if _, busy := b.restoring.LoadOrStore(n, nil); busy {
-		return ErrBusy
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	cursors, err := b.open(ctx, n, s) // first, to leave out what another restore brings back and the queue loses again
+	all := binsIn(b.opts.State(), n.is)
+	oldest := slices.IndexFunc(all, bin.holdsMessages)
+	if len(cursors) == 0 || oldest < 0 {
+		return err
 	}
-	defer b.restoring.Delete(n)
+	claim, err := b.claim(ctx, all[oldest].def)
+	if err != nil {
+		return err
+	}
+	defer claim.release()
+	if err := b.opts.CatchUp(ctx); err != nil { // the last holder may have created the stream of restored offsets
+		return err
+	}
+	return b.merge(ctx, cursors, s, func(list []block.Record) ([]bool, error) {
+		if err := claim.renew(ctx); err != nil {
+			return nil, err
+		}
+		return deliver(list)
+	})
+}
+
+// Preview is Restore for a deliver that confirms nothing. It may run beside a restore.
+func (b *Bins) Preview(ctx context.Context, n Name, s Selection, deliver Deliver) error {
 	cursors, err := b.open(ctx, n, s)
+	return cmp.Or(err, b.merge(ctx, cursors, s, deliver))
+}
+
+// merge delivers the messages of all cursors by their times.
+func (b *Bins) merge(ctx context.Context, cursors []*cursor, s Selection, deliver Deliver) (err error) {
+	for _, c := range cursors {
+		if c.done, err = b.restoredIn(ctx, c.bin); err != nil {
+			return err
+		}
+	}
 	for err == nil {
 		for _, c := range cursors {
 			err = cmp.Or(err, b.fill(ctx, c))
@@ -67,6 +97,9 @@ func (b *Bins) Restore(ctx context.Context, n Name, s Selection, deliver Deliver
 }
 
 func (b *Bins) open(ctx context.Context, n Name, s Selection) (list []*cursor, _ error) {
+	if err := b.opts.CatchUp(ctx); err != nil { // another node may just have created a bin
+		return nil, err
+	}
 	for _, v := range binsIn(b.opts.State(), n.is) {
 		if !slices.Contains(s.Reasons, v.kind) {
 			continue
@@ -76,9 +109,6 @@ func (b *Bins) open(ctx context.Context, n Name, s Selection) (list []*cursor, _
 		if err == nil && !s.Until.IsZero() {
 			a, err = b.locate(ctx, v, s.Until.Add(time.Millisecond))
 			c.end = a.Offset
-		}
-		if err == nil {
-			c.done, err = b.restoredIn(ctx, v)
 		}
 		if err != nil {
 			return nil, err
@@ -114,6 +144,7 @@ func (b *Bins) fill(ctx context.Context, c *cursor) error {
 func (b *Bins) restoreBatch(ctx context.Context, c *cursor, until int64, s Selection, deliver Deliver) error {
 	var batch []block.Record
 	var offsets []uint64
+	var times []int64
 	var r block.Record
 	for size := 0; c.next < c.end && block.ArrivedOf(c.page) <= until && size < batchBytes && len(batch) < batchMessages; {
 		n, err := block.Parse(c.page, nil, &r)
@@ -126,7 +157,7 @@ func (b *Bins) restoreBatch(ctx context.Context, c *cursor, until int64, s Selec
 		switch {
 		case len(c.done) > 0 && c.done[0].First <= c.next:
 		case s.Match(&r):
-			batch, offsets = append(batch, r), append(offsets, c.next)
+			batch, offsets, times = append(batch, r), append(offsets, c.next), append(times, r.Arrived)
 		default:
 			c.gapless = false
 		}
@@ -137,15 +168,21 @@ func (b *Bins) restoreBatch(ctx context.Context, c *cursor, until int64, s Selec
 	}
 	confirmed, err := deliver(batch)
 	var done []queue.Range
+	byTime := map[int64]uint64{}
 	for i, offset := range offsets {
 		switch n := len(done); {
 		case i >= len(confirmed) || !confirmed[i]:
 			c.gapless = false
+			continue
 		case n > 0 && done[n-1].Last+1 == offset:
 			done[n-1].Last++
 		default:
 			done = append(done, queue.Range{First: offset, Last: offset})
 		}
+		byTime[times[i]]++
+	}
+	for _, t := range slices.Sorted(maps.Keys(byTime)) {
+		b.opts.OnRestored(c.Name, c.kind, time.UnixMilli(t), byTime[t])
 	}
 	return cmp.Or(b.settle(c, done), err, ctx.Err())
 }

@@ -12,8 +12,6 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-const diskShort = "a disk was short of space"
-
 const (
 	tick = time.Second
 	// quotaTicks is how long a vhost must be over its quota. The queues are measured with a delay, so
@@ -35,14 +33,12 @@ func (b *Bins) Watch() {
 	}
 }
 
-// Short reports whether this node knows of a disk for whose sake kept messages are erased.
-func (b *Bins) Short() bool { return b.opts.Shortage() > 0 || b.opts.Room() != nil }
-
 // watch ignores errors, because a later round repeats what has failed.
 func (b *Bins) watch() {
 	over := map[string]int{} // ticks for which each vhost has been over its quota
 	var seen *meta.State
 	var all []bin
+	var totals []int64
 	for round := 1; tasks.Sleep(b.opts.Tasks.Staying(), tick); round++ {
 		s := b.opts.State()
 		if seen == nil || !s.SameQueues(seen) {
@@ -55,10 +51,7 @@ func (b *Bins) watch() {
 			return
 		}
 		ctx, cancel := context.WithTimeout(b.opts.Tasks.Staying(), stepTime)
-		if need := b.opts.Shortage(); need > 0 && slices.Contains(s.RecordGroup().Members, b.opts.NodeID) {
-			list, _ := b.weigh(ctx, all)
-			b.free(ctx, list, need, diskShort)
-		}
+		totals = b.relieve(ctx, all, totals)
 		if b.opts.Leads() {
 			if over = b.enforceQuotas(ctx, all, over); round%tidyTicks == 0 {
 				b.tidy(ctx, all)
@@ -74,8 +67,8 @@ type weighed struct {
 	stream.Stats
 }
 
-// weigh returns the bins with messages in the order in which they give way: those of the largest
-// vhost first, and in it acknowledged messages, then routine losses, and purges and deletions last.
+// weigh returns the bins with messages in the order in which those of a vhost give way: acknowledged
+// messages, then routine losses, and purges and deletions last.
 func (b *Bins) weigh(ctx context.Context, all []bin) (list []weighed, bytes map[string]int64) {
 	bytes = map[string]int64{}
 	for _, v := range all {
@@ -86,7 +79,7 @@ func (b *Bins) weigh(ctx context.Context, all []bin) (list []weighed, bytes map[
 	}
 	worth := map[string]int{Acknowledged: -1, "purged": 1, Deleted: 1}
 	slices.SortFunc(list, func(x, y weighed) int {
-		return cmp.Or(cmp.Compare(bytes[y.VHost.Name], bytes[x.VHost.Name]), cmp.Compare(worth[x.kind], worth[y.kind]), cmp.Compare(x.FirstTime, y.FirstTime))
+		return cmp.Or(cmp.Compare(worth[x.kind], worth[y.kind]), cmp.Compare(x.FirstTime, y.FirstTime))
 	})
 	return list, bytes
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -136,6 +137,18 @@ func (v *victim) lost() (all string) {
 	return all
 }
 
+// warnings names the queues of whose losses the doctor warns.
+func (v *victim) warnings() (all string) {
+	for _, f := range must(v.n.Admin().Diagnose(v.t.Context(), &adminv1.DiagnoseRequest{Checks: []string{"lost_messages"}})).GetFindings() {
+		all += f.GetObject()
+	}
+	return all
+}
+
+func diskAlarmAt(t *testing.T, n *testcluster.Node) int64 {
+	return int64(must(n.Admin().GetNodeStatus(t.Context(), &adminv1.GetNodeStatusRequest{})).GetUsage().GetDiskMinFreeBytes())
+}
+
 var lossOfMistake = map[string]string{"purge": "6 purged", "delete": "6 deleted", "unused": "6 deleted", "ttl": "6 expired", "limit": "6 overflow",
 	"target": "6 dead-letter-unroutable"}
 
@@ -187,10 +200,8 @@ func TestMistakesAreUndone(t *testing.T) {
 			for i := 0; i < len(victims) && first == 0; i++ {
 				victims[i].soon("6 "+mistakes[i%len(mistakes)].reason, victims[i].kept)
 			}
-			if first == 0 {
-				time.Sleep(11 * time.Second) // a crash forgets the latest losses
-			}
 		}
+		time.Sleep(20 * time.Millisecond) // of fake time; less than the bins or the list of losses wait
 		home.Kill()
 		testmust.Succeed(t, home.Start())
 		c.AwaitLinks()
@@ -199,7 +210,11 @@ func TestMistakesAreUndone(t *testing.T) {
 			m := mistakes[i%len(mistakes)]
 			v.n, v.ch = other, ch
 			v.soon("6 "+m.reason, v.kept)
-			if strings.HasPrefix(v.name, "early") {
+			// What the queue drops by itself need not be durable yet. The next engine drops and counts it again.
+			again := strings.HasPrefix(v.name, "late") && slices.Contains([]string{"ttl", "limit", "target"}, m.name)
+			if again {
+				v.soon(strings.TrimPrefix(lossOfMistake[m.name], "6"), func() string { return regexp.MustCompile(`^([6-9]|1[0-2])`).ReplaceAllString(v.lost(), "") })
+			} else {
 				v.soon(lossOfMistake[m.name], v.lost)
 			}
 			v.policy(`{"replay": "off"}`) // replaces the wrong one
@@ -212,6 +227,9 @@ func TestMistakesAreUndone(t *testing.T) {
 			}
 			v.expect(0, 1, 2, 3, 4, 5)
 			v.soon("", v.kept)
+			if !again && strings.Contains(v.warnings(), v.name) {
+				t.Errorf("%s: the doctor still warns", v.name)
+			}
 			s := other.Broker().State()
 			if !strings.Contains(v.name, s.Queue("/", v.name).Type) || len(slices.Collect(s.BindingsTo("/", meta.ToQueue, v.name))) != 1 {
 				t.Errorf("%s has lost its type or its binding", v.name)
@@ -292,8 +310,7 @@ func TestKeptMessagesGiveWay(t *testing.T) {
 		v.publish(0, 1) // is not blocked
 		v.soon("2 purged, 1 missed", v.kept)
 
-		alarm := int64(must(n.Admin().GetNodeStatus(t.Context(), &adminv1.GetNodeStatusRequest{})).GetUsage().GetDiskMinFreeBytes())
-		n.FillDisk(alarm * 5 / 4)
+		n.FillDisk(diskAlarmAt(t, n) * 5 / 4)
 		v.purge()
 		v.soon("1 missed, 3 missed", v.kept)
 		findings := must(n.Admin().Diagnose(t.Context(), &adminv1.DiagnoseRequest{})).String()
@@ -364,7 +381,7 @@ func TestShelvesOutlastADiskAlarm(t *testing.T) {
 		keepByDefault(t, home, `{"undo": "1D"}`)
 		classic, quorum := newVictim(t, c, home, "classic", "classic", 2), newVictim(t, c, home, "quorum", "quorum", 0)
 		group := b.State().Queue("/", quorum.name).Group
-		full.FillDisk(int64(must(full.Admin().GetNodeStatus(t.Context(), &adminv1.GetNodeStatusRequest{})).GetUsage().GetDiskMinFreeBytes()) - 1)
+		full.FillDisk(diskAlarmAt(t, full) - 1)
 		classic.soon("true", func() string { return fmt.Sprint(b.Cluster().DiskAlarm()) })
 		for _, v := range []*victim{classic, quorum} {
 			if r := must(home.Admin().DeleteQueue(t.Context(), &adminv1.DeleteQueueRequest{Vhost: "/", Name: v.name})); r.GetKeptSince() != nil {

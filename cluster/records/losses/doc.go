@@ -4,6 +4,7 @@
 // one [Entry]. It keeps the latest entries in memory, and stores each a few times while it grows. A
 // [Report] merges the stored entries with those in the memory of all nodes, and takes the greatest
 // version of each. So a reader waits for no write, and a node that is down misses only its last seconds.
+// It finds those in a file when it starts again (latest.go).
 //
 // Each virtual host has an equal share of the memory and of the streams. Routine losses have streams
 // of their own, so that they push out no others.

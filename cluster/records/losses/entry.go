@@ -35,10 +35,11 @@ const (
 	Requested         // by a command, or by the publisher
 	Intended          // see Intent; never stored
 	Routine           // healthy applications cause it
+	Restored          // by undo; see Ledger.Restored
 )
 
 func (s Status) String() string {
-	return [...]string{"unexpected", "requested", "intended", "routine"}[min(s, Routine)]
+	return [...]string{"unexpected", "requested", "intended", "routine", "restored"}[min(s, Restored)]
 }
 
 // The kinds of places, and the names that are not an object's own.

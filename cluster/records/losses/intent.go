@@ -49,8 +49,8 @@ type intents struct {
 }
 
 func (all *intents) statusOf(e *Entry) Status {
-	if e.Status == Routine {
-		return Routine
+	if e.Status >= Routine {
+		return e.Status
 	}
 	list, known := all.byVHost[e.VHost.Name]
 	if !known {

@@ -19,8 +19,9 @@ import (
 const (
 	// entrySpan is how long an entry grows.
 	entrySpan = time.Minute
-	// A new or doubled entry is stored at the next tick, and any other change after storePause.
-	tick, storePause = 250 * time.Millisecond, 10 * time.Second
+	// A new or doubled entry is stored at the next tick, and so is one that has stopped growing, up
+	// to maxBursts times. Any other change is stored after storePause.
+	tick, storePause, maxBursts = 250 * time.Millisecond, 10 * time.Second, 4
 	// maxEntries bounds the open entries of a node, and its closed ones. No share is below minShare.
 	maxEntries, minShare = 4096, 8
 	maxName              = 128 // bytes of Client.Name
@@ -31,6 +32,7 @@ type Options struct {
 	Store *records.Store
 	Tasks *tasks.Tasks
 	State func() *meta.State
+	File  string // see latest.go
 	// With a MaxAge of 0, nothing is stored.
 	MaxAge   time.Duration
 	MaxBytes int64
@@ -44,12 +46,15 @@ type Options struct {
 type Ledger struct {
 	records.Writers // none, or one for most entries and one for routine ones
 
-	opts Options
-	gone goneQueues
+	opts  Options
+	gone  goneQueues
+	burst chan struct{} // ends a pause of run
 
 	mu       sync.Mutex // guards the rest
 	shares   map[owner]*share
 	changed  []*row
+	latest   map[*row]bool // what belongs in Options.File; at most maxEntries
+	unsaved  bool          // the file differs from latest
 	totals   map[Total]uint64
 	running  bool
 	closedAt time.Time // see closeOld
@@ -72,6 +77,7 @@ type row struct {
 	changed  bool   // it is in Ledger.changed
 	stored   uint64 // Messages at storedAt
 	storedAt time.Time
+	bursts   int // see maxBursts
 }
 
 // Total names a counter of Ledger.Totals.
@@ -82,7 +88,7 @@ type Total struct {
 
 // New returns a Ledger with the entries that the node's previous run could not store.
 func New(o Options) *Ledger {
-	l := &Ledger{opts: o, shares: map[owner]*share{}, totals: map[Total]uint64{}}
+	l := &Ledger{opts: o, shares: map[owner]*share{}, totals: map[Total]uint64{}, latest: map[*row]bool{}, burst: make(chan struct{}, 1)}
 	if o.MaxAge == 0 {
 		return l
 	}
@@ -97,6 +103,7 @@ func New(o Options) *Ledger {
 		})
 		l.Writers = append(l.Writers, w)
 	}
+	l.load()
 	return l
 }
 
@@ -117,6 +124,7 @@ func (l *Ledger) Add(from Source, n uint64, key []byte, by Client) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := l.rowOf(from, now)
+	burst := now.Sub(r.Last) > tick
 	r.Messages, r.Last = r.Messages+n, now
 	if key != nil && r.Via != "" && len(r.Keys) < Samples && !slices.ContainsFunc(r.Keys, func(k string) bool { return k == string(key) }) {
 		r.Keys = sample(r.Keys, string(key))
@@ -126,6 +134,19 @@ func (l *Ledger) Add(from Source, n uint64, key []byte, by Client) {
 		r.Clients = sample(r.Clients, by)
 	} else if n == 0 {
 		return
+	}
+	l.touch(r, burst)
+}
+
+// touch has a changed row saved and stored. burst says that it was at rest before. mu is held.
+func (l *Ledger) touch(r *row, burst bool) {
+	if r.Status != Routine {
+		if l.unsaved = true; !r.changed && len(l.latest) < maxEntries {
+			l.latest[r] = true
+		}
+		if burst {
+			tasks.Signal(l.burst)
+		}
 	}
 	if !r.changed {
 		r.changed, l.changed = true, append(l.changed, r)
@@ -195,12 +216,26 @@ func (l *Ledger) closeOld(now time.Time) {
 	}
 }
 
-// run stores changes until none waits.
+// run saves and stores changes until none waits.
 func (l *Ledger) run() {
-	for more := true; more && tasks.Sleep(l.opts.Tasks.Staying(), tick); {
-		l.store(false)
+	ctx, pause, due := l.opts.Tasks.Staying(), tick, time.Now().Add(tick)
+	for more := true; more; {
+		select {
+		case <-l.burst:
+			pause = savePause
+		case <-time.After(min(pause, time.Until(due))):
+			pause = min(2*pause, tick)
+		case <-ctx.Done():
+			return
+		}
+		if time.Until(due) <= 0 {
+			l.forgetStored()
+			l.store(false)
+			due = time.Now().Add(tick)
+		}
+		tasks.Sleep(ctx, time.Duration(l.save())*saveRest)
 		l.mu.Lock()
-		more = len(l.changed) > 0
+		more = len(l.changed)+len(l.latest) > 0
 		l.running = more
 		l.mu.Unlock()
 	}
@@ -214,9 +249,11 @@ func (l *Ledger) store(all bool) {
 	marks := intents{state: state}
 	for _, r := range l.takeDue(state, all) {
 		total := Total{r.Reason, marks.statusOf(&r.Entry) == Unexpected}
-		l.mu.Lock()
-		l.totals[total] += r.Messages - r.stored
-		l.mu.Unlock()
+		if r.Status != Restored {
+			l.mu.Lock()
+			l.totals[total] += r.Messages - r.stored
+			l.mu.Unlock()
+		}
 		if !l.Stores() || !state.HasVHost(r.VHost) || l.harmless(state, &r.Entry) {
 			continue
 		}
@@ -244,7 +281,10 @@ func (l *Ledger) takeDue(s *meta.State, all bool) (due []row) {
 	maps.DeleteFunc(l.shares, func(o owner, _ *share) bool { return !s.HasVHost(o.vhost) })
 	l.changed = slices.DeleteFunc(l.changed, func(r *row) bool {
 		if !all && r.Messages < 2*r.stored && now.Sub(r.storedAt).Abs() < storePause {
-			return false
+			if r.Status == Routine || r.bursts == maxBursts || now.Sub(r.Last) < tick {
+				return false
+			}
+			r.bursts++
 		}
 		due = append(due, *r)
 		r.changed, r.stored, r.storedAt = false, r.Messages, now

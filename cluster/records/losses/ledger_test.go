@@ -84,3 +84,17 @@ func BenchmarkAdd(b *testing.B) {
 		l.Add(from, 1, nil, Client{})
 	}
 }
+
+func TestACreditCoversOnlyEarlierLossesOfItsReason(t *testing.T) {
+	entry := func(minute int64, reason string, n uint64, s Status) *Entry {
+		return &Entry{Source: Source{Reason: reason, Status: s}, Messages: n, First: time.Unix(60*minute, 0), Last: time.Unix(60*minute, 0)}
+	}
+	var got []Status
+	for _, e := range setOff([]*Entry{entry(5, "overflow", 1, Unexpected), entry(4, "maxlen", 5, Restored),
+		entry(3, "expired", 1, Unexpected), entry(2, "overflow", 3, Unexpected), entry(1, "overflow", 3, Unexpected)}) {
+		got = append(got, e.Status)
+	}
+	if want := "[unexpected unexpected restored unexpected]"; fmt.Sprint(got) != want {
+		t.Errorf("got %v, want %s", got, want)
+	}
+}

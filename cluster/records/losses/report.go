@@ -18,7 +18,11 @@ type Query struct {
 }
 
 func (q *Query) matches(e *Entry) bool {
-	return (q.VHost == "" || e.VHost.Name == q.VHost) && (q.Name == "" || e.Kind == q.Kind && e.Name == q.Name) && !e.Last.Before(q.Since)
+	since := q.Since
+	if e.Status == Restored { // it may be for the first messages of an entry that matches
+		since = since.Add(-entrySpan - creditSkew)
+	}
+	return (q.VHost == "" || e.VHost.Name == q.VHost) && (q.Name == "" || e.Kind == q.Kind && e.Name == q.Name) && !e.Last.Before(since)
 }
 
 // Report holds the latest version of each entry, by ID.
@@ -48,7 +52,8 @@ func (l *Ledger) Stored(ctx context.Context, q Query) (r Report, gaps []records.
 	return r, gaps, nil
 }
 
-// Judge returns the entries of the existing vhosts that sees accepts, with intents applied, latest first.
+// Judge returns the entries of the existing vhosts that sees accepts, with intents and credits
+// applied, latest first.
 func (r Report) Judge(s *meta.State, sees func(vhost string) bool) (list []*Entry) {
 	marks := intents{state: s}
 	for _, e := range r {
@@ -57,7 +62,7 @@ func (r Report) Judge(s *meta.State, sees func(vhost string) bool) (list []*Entr
 		}
 	}
 	slices.SortFunc(list, latestFirst)
-	return list
+	return setOff(list)
 }
 
 func latestFirst(a, b *Entry) int {

@@ -197,7 +197,7 @@ type LostMessages struct {
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// Such as expired, overflow, purged or unroutable.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// unexpected, requested, intended or routine. Only the first gives warnings.
+	// unexpected, requested, intended, routine or restored. Only the first gives warnings.
 	Status string `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
 	// How many.
 	Messages uint64 `protobuf:"varint,6,opt,name=messages,proto3" json:"messages,omitempty"`

@@ -1,0 +1,98 @@
+package undo
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/brokerd/brokerd/cluster/records"
+)
+
+const diskShort = "a disk was short of space"
+
+var errNoRoom = errors.New("a disk is short of space")
+
+// Disk describes a node's disk, in bytes. As it fills, kept messages give way in three steps: large
+// vhosts lose their oldest (tight), the bins take no more (full), and all may be erased (critical).
+type Disk struct {
+	Free  int64
+	Alarm int64 // the free space at which publishers are blocked
+	Floor int64 // the free space at which the audit trail ends
+}
+
+// lacks returns the bytes that are missing to be some margins above a limit.
+func (d Disk) lacks(limit, margins int64) int64 {
+	return max(limit+margins*min(limit/2, 1<<30)-d.Free, 0)
+}
+
+func (d Disk) tight() int64    { return d.lacks(max(d.Alarm, d.Floor), 2) }
+func (d Disk) full() bool      { return d.lacks(max(d.Alarm, d.Floor), 1) > 0 }
+func (d Disk) critical() int64 { return d.lacks(d.Alarm, 1) }
+
+// spared is what a vhost may keep until the disk is critical.
+func (d Disk) spared() int64 { return d.Floor / 8 }
+
+// share returns the bytes that each vhost may keep. sizes has what they keep now, and used is the
+// space that this takes on the disk.
+func (d Disk) share(sizes []int64, used int64) int64 {
+	share := max(records.Level(sizes, used-d.tight()), d.spared())
+	if d.critical() > 0 && d.Free+used >= d.Alarm { // else the alarm would stay all the same
+		share = min(share, records.Level(sizes, max(used-d.critical(), 0)))
+	}
+	return share
+}
+
+// holders returns the nodes whose disks have the bins, or may get them.
+func (b *Bins) holders() (nodes []string) {
+	s := b.opts.State()
+	if g := s.RecordGroup(); g != nil {
+		return g.Members
+	}
+	for n := range s.Nodes() {
+		nodes = append(nodes, n.Name)
+	}
+	return nodes
+}
+
+// Short reports whether the bins take nothing from this node, because one of their disks is full.
+func (b *Bins) Short() bool {
+	return slices.ContainsFunc(b.holders(), func(node string) bool {
+		return b.opts.DiskAlarm(node) || node == b.opts.NodeID && b.opts.Disk().full()
+	})
+}
+
+// reclaimTicks is how long a disk may take to show the space of erased messages as free.
+const reclaimTicks = 5
+
+// relieve erases what this node's disk needs, from the largest vhosts. It takes and returns the
+// sizes of all bins in the last ticks, so that one shortage is not paid for several times.
+func (b *Bins) relieve(ctx context.Context, all []bin, totals []int64) []int64 {
+	if b.opts.Disk().tight() == 0 || !slices.Contains(b.holders(), b.opts.NodeID) {
+		return nil
+	}
+	list, bytes := b.weigh(ctx, all)
+	var total int64
+	for _, n := range bytes {
+		total += n
+	}
+	totals = append(totals[max(len(totals)-reclaimTicks, 0):], total)
+	share := b.opts.Disk().share(slices.Collect(maps.Values(bytes)), slices.Max(totals))
+	for vhost, n := range bytes {
+		if n > share {
+			b.free(ctx, slices.DeleteFunc(slices.Clone(list), func(v weighed) bool { return v.VHost.Name != vhost }), n-share, diskShort)
+		}
+	}
+	return totals
+}
+
+// burdens reports whether the messages that wait for the bins take space that a disk needs.
+func (c *collection) burdens() bool {
+	s, d := c.opts.State(), c.opts.Disk()
+	if q := s.QueueOrShelf(c.engine.ID()); q != nil {
+		if g := s.ReplicaGroup(q.Group); g != nil && slices.ContainsFunc(g.Members, c.opts.DiskAlarm) {
+			return true
+		}
+	}
+	return d.critical() > 0 || d.full() && c.engine.KeptBytes() > d.spared()
+}
