@@ -45,7 +45,7 @@ func messageOf(r *block.Record, offset uint64, lane uint8, redelivered bool, fai
 		Exchange: text(string(r.Exchange)), RoutingKey: text(string(r.RoutingKey)), Properties: propertiesOf(r.Properties),
 		Body: append([]byte(nil), r.Body[:min(len(r.Body), limit)]...), BodySize: uint64(len(r.Body)), Redelivered: redelivered,
 		Offset: offset, Priority: uint32(lane), Enqueued: timeOf(r.Arrived), Expires: timeOf(r.Deadline),
-		DeliveryCount: failures + uint32(r.DeliveryCount),
+		DeliveryCount: failures,
 	}
 }
 

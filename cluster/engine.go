@@ -108,6 +108,9 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.DeadLetter = func(l *queue.DeadLetterBatch) { b.deadLetter(e, l) }
 	o.Bin = engineBin{b, e}
 	o.StoresNotes = func() bool { return b.Adopted(upgrade.StoredAnnotations) }
+	if q.Group != 0 {
+		o.CountsLetters = func() bool { return b.Adopted(upgrade.LetterCounts) }
+	}
 	o.Outdated, o.InOutage = b.cluster.Outdated, b.cluster.InOutage
 	o.Tenant, o.Shares = q.VHost, func() bool { return b.Adopted(upgrade.MemoryShares) }
 	o.WhenReachable = b.sender.WhenReachable

@@ -56,6 +56,9 @@ type Conn struct {
 	// Paced is set in the handshake by a protocol that tells its client to pause during an alarm.
 	// The reader then goes on.
 	Paced bool
+	// Streaming is set in NewClient by a protocol that publishes only to streams; see
+	// Server.BlockedMildly.
+	Streaming bool
 	// AllowExternal is set before Login by a protocol that has its own setting for logins by
 	// certificate. Options.Mechanisms then need not list EXTERNAL.
 	AllowExternal bool
@@ -223,7 +226,7 @@ func (c *Conn) read() error {
 		c.reportRead()
 		if c.blockDue.Load() {
 			c.In.Park() // the wait may be long
-			c.waitForAlarm()
+			c.waitForAlarm(0)
 		}
 		c.awaitHeld()
 		c.paceReads(unread)
@@ -348,27 +351,38 @@ func (c *Conn) End(cause error) {
 // Interrupted reports whether End was called.
 func (c *Conn) Interrupted() bool { return tasks.Closed(c.interrupt) }
 
+// alarm returns the alarm that blocks the connection's publishers, or nil.
+func (c *Conn) alarm() *alarm {
+	if c.Streaming {
+		return c.srv.severe.Load()
+	}
+	return c.srv.alarm.Load()
+}
+
 // published makes the reader stop after this chunk if an alarm is raised.
 func (c *Conn) published() {
-	if c.srv.alarm.Load() != nil && !c.Paced {
+	if c.Alarmed() && !c.Paced {
 		c.StopForAlarm()
 	}
 }
 
 // waitForAlarm stops reading until the alarm is over. The rest of the read chunk was handled, so at
-// most one buffer of messages gets in after an alarm.
-func (c *Conn) waitForAlarm() {
+// most one buffer of messages gets in after an alarm. frame is the size of the next frame, or 0.
+func (c *Conn) waitForAlarm(frame int) {
 	c.blockDue.Store(false)
-	alarm := c.srv.alarm.Load()
-	if alarm == nil {
+	a := c.alarm()
+	if frame > mildFrame {
+		a = c.srv.alarm.Load()
+	}
+	if a == nil {
 		return
 	}
-	c.client.Blocked(alarm.reason)
-	c.Log.Info("publishing connection blocked", "reason", alarm.reason)
+	c.client.Blocked(a.reason)
+	c.Log.Info("publishing connection blocked", "reason", a.reason)
 	c.blocked.Store(true)
 	c.Suspend()
 	select {
-	case <-alarm.cleared:
+	case <-a.cleared:
 		c.alarmOver()
 	case <-c.interrupt:
 	}

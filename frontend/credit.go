@@ -178,7 +178,7 @@ func (d *Deliveries) OpenReplies(g Gate) (name string, stop func()) {
 }
 
 // Alarmed reports whether publishers must pause; see Conn.Paced.
-func (c *Conn) Alarmed() bool { return c.srv.alarm.Load() != nil }
+func (c *Conn) Alarmed() bool { return c.alarm() != nil }
 
 // AfterAlarm shows the connection as blocked until the alarm is over, and then makes the reader
 // call f. Any goroutine may call it while the connection is served. Client.Release must call End.

@@ -117,7 +117,7 @@ func (l *Local) Do(f func(*Conn) error) error {
 // get the next sequence numbers, which start at 1. It does not wait for confirms, but blocks during
 // an alarm and while too much is in flight. A refused message does not end the connection.
 func (l *Local) Publish(messages ...Message) (n int, err error) {
-	l.c.waitForAlarm() // without mu: acknowledgements may be what ends the alarm
+	l.c.waitForAlarm(0) // without mu: acknowledgements may be what ends the alarm
 	l.c.awaitHeld()
 	err = l.Do(func(*Conn) error {
 		defer l.ch.Flush(false)

@@ -26,8 +26,9 @@ func (d debtor) Owner() string {
 	return d.VHost + "\x00" + d.user.Key()
 }
 
+// Excused holds in a mild alarm too, because a frame above mildFrame waits for its end.
 func (d debtor) Excused() bool {
-	return d.Alarmed() || d.committing.Load() > 0 || d.paused.Load() > 0 && !d.Out.Crowded()
+	return d.srv.alarm.Load() != nil || d.committing.Load() > 0 || d.paused.Load() > 0 && !d.Out.Crowded()
 }
 
 func (d debtor) Evict() {
@@ -70,6 +71,10 @@ func (c *Conn) Trusts(size int64) bool {
 	return has <= 2*transport.LargeInput || has+size <= c.opts.Budget.Share(budget.Arriving)/2
 }
 
+// mildFrame is the largest frame that is read during a mild alarm, in bytes. A much larger one could
+// take the whole margin of that alarm at once.
+const mildFrame = 2 << 20
+
 // reserveFrame reserves the read buffer for an incomplete frame of need bytes. It returns the room
 // for the next read, which is less until enough has arrived to keep a buffer for.
 func (c *Conn) reserveFrame(need int) (room int, err error) {
@@ -87,7 +92,7 @@ func (c *Conn) reserveFrame(need int) (room int, err error) {
 	case have <= transport.MaxParked:
 		return min(need, transport.LargeInput), nil
 	case c.frame <= transport.LargeInput && size > transport.LargeInput && !c.Paced:
-		c.waitForAlarm() // a frame that has its memory is read to its end, since only that frees it
+		c.waitForAlarm(need) // a frame that has its memory is read to its end, since only that frees it
 	}
 	if c.Reserve(budget.Arriving, int64(size-c.frame), func() { c.In.Shrink(c.frame) }) != nil {
 		return 0, c.Cause()

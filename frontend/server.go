@@ -27,6 +27,7 @@ type Server struct {
 	broker  Broker
 	log     *slog.Logger
 	alarm   atomic.Pointer[alarm] // nil: none
+	severe  atomic.Pointer[alarm] // like alarm, but nil after BlockedMildly
 	unwatch func()                // ends the probes of contain
 	replies *replies
 	tracers atomic.Pointer[[]*Tracer] // nil if none; replaced, never changed in place
@@ -254,27 +255,38 @@ func (s *Server) forceClose(e *wire.Error, match func(*Conn) bool) int {
 // Blocked raises an alarm or changes its reason, such as "low on memory", which must not be empty.
 // The server stops reading from each connection that publishes, and tells it the reason. Other
 // connections are not affected.
-func (s *Server) Blocked(reason string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	next := &alarm{reason: reason}
-	if old := s.alarm.Load(); old != nil {
-		next.cleared = old.cleared
-	} else {
-		next.cleared = make(chan struct{})
-		s.log.Warn("publishers are blocked", "reason", reason)
-	}
-	s.alarm.Store(next)
-}
+func (s *Server) Blocked(reason string) { s.setAlarms(reason, reason) }
+
+// BlockedMildly is Blocked, but spares the connections with Conn.Streaming.
+func (s *Server) BlockedMildly(reason string) { s.setAlarms(reason, "") }
 
 // Unblocked ends the alarm.
-func (s *Server) Unblocked() {
+func (s *Server) Unblocked() { s.setAlarms("", "") }
+
+func (s *Server) setAlarms(reason, severe string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if old := s.alarm.Swap(nil); old != nil {
-		close(old.cleared)
+	setAlarm(&s.severe, severe)
+	if was := setAlarm(&s.alarm, reason); !was && reason != "" {
+		s.log.Warn("publishers are blocked", "reason", reason)
+	} else if was && reason == "" {
 		s.log.Info("publishers are not blocked any more")
 	}
+}
+
+// setAlarm raises a, or ends it if the reason is empty. It reports whether a was raised before.
+func setAlarm(a *atomic.Pointer[alarm], reason string) bool {
+	old := a.Load()
+	switch {
+	case reason != "" && old == nil:
+		a.Store(&alarm{reason, make(chan struct{})})
+	case reason != "":
+		a.Store(&alarm{reason, old.cleared})
+	case old != nil:
+		a.Store(nil)
+		close(old.cleared)
+	}
+	return old != nil
 }
 
 // Connection describes an open connection.

@@ -43,7 +43,7 @@ func (n *Node) watchResources() {
 	n.watch.Go(n.tidyUp)
 	tick := clock.NewTicker(watchInterval)
 	defer tick.Stop()
-	var memory, disk bool
+	var memory, disk, severe, wasMild bool
 	var room headroom
 	garbage := collector{spawn: n.watch.Go, collect: func() int64 {
 		debug.FreeOSMemory()
@@ -74,7 +74,13 @@ func (n *Node) watchResources() {
 			names = append(names, "disk")
 		}
 		reason := strings.Join(names, " & ")
-		if reason == raised {
+		// A mild alarm spares the stream protocol, because streams do not keep their messages in memory.
+		if severe = severe && memory; memory {
+			ceiling := cfg.Memory.Ceiling()
+			severe = short(severe, ceiling-used, ceiling)
+		}
+		mild := memory && !disk && !severe && n.broker.Adopted(upgrade.MildAlarms)
+		if reason == raised && mild == wasMild {
 			continue
 		}
 		for _, source := range []string{"memory", "disk"} {
@@ -84,14 +90,18 @@ func (n *Node) watchResources() {
 				n.broker.Notify("alarm.cleared", "source", source)
 			}
 		}
-		raised = reason
+		raised, wasMild = reason, mild
 		if reason == "" {
 			n.log.Info("resource alarm over", "memory_used", used, "disk_free", free)
 		} else {
 			n.log.Warn("resource alarm: publishing connections are blocked on all nodes", "short_of", reason,
-				"memory_used", used, "memory_limit", cfg.Memory.Watermark(), "disk_free", free, "disk_min_free", enough)
+				"memory_used", used, "memory_limit", cfg.Memory.Watermark(), "disk_free", free, "disk_min_free", enough, "streams_continue", mild)
 		}
-		n.broker.Cluster().SetAlarms(names)
+		if mild {
+			n.broker.Cluster().SetMildAlarm()
+		} else {
+			n.broker.Cluster().SetAlarms(names)
+		}
 	}
 }
 

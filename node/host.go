@@ -61,7 +61,11 @@ func (n brokerHost) Alarmed(names []string) {
 	}
 	// Clients see RabbitMQ's text, "low on memory & disk".
 	names = slices.SortedFunc(slices.Values(names), func(a, b string) int { return strings.Compare(b, a) })
-	s.Blocked("low on " + strings.Join(names, " & "))
+	if reason := "low on " + strings.Join(names, " & "); n.broker.Cluster().AlarmsAreMild() {
+		s.BlockedMildly(reason)
+	} else {
+		s.Blocked(reason)
+	}
 }
 
 // Withdrawn closes all connections. The clients are better served by another node, and

@@ -16,6 +16,15 @@ type Delivery struct {
 	Offset      uint64 // in the stream
 }
 
+// count returns the delivery-count of r. As in RabbitMQ, a dead letter has that of the queue that it
+// left, until a delivery from its present queue fails.
+func (d *Delivery) count(r *block.Record) uint32 {
+	if d.Failures > 0 || d.FromStream {
+		return d.Failures
+	}
+	return uint32(r.DeliveryCount)
+}
+
 // Rest is the end of an encoded message: two slices of its record.
 type Rest struct {
 	Body, Foot []byte
@@ -30,7 +39,7 @@ func AppendDelivery(dst []byte, r *block.Record, d *Delivery) ([]byte, Rest) {
 	if wire.ScanProperties(r.Properties, &p) != nil { // validated at publish; the body still counts
 		p = wire.PropertyView{}
 	}
-	dst = appendHeader(dst, &p, d)
+	dst = appendHeader(dst, r, &p, d)
 	if e := (envelope{}); e.parse(r) {
 		dst = appendAnnotations(dst, r, &p, &e, d)
 		return append(dst, e.head...), Rest{r.Body[e.cut:], e.foot, e.cut == 0}

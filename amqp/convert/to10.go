@@ -27,7 +27,7 @@ func isBody(b []byte) bool {
 	return wire10.ParseMessage(b, &m) == nil && len(m.Body) == len(b)
 }
 
-func appendHeader(b []byte, p *wire.PropertyView, d *Delivery) []byte {
+func appendHeader(b []byte, r *block.Record, p *wire.PropertyView, d *Delivery) []byte {
 	if d == nil && !p.Has(wire.FlagDeliveryMode|wire.FlagPriority|wire.FlagExpiration) {
 		return b
 	}
@@ -46,7 +46,7 @@ func appendHeader(b []byte, p *wire.PropertyView, d *Delivery) []byte {
 	}
 	if d != nil {
 		first := !d.Redelivered && (len(p.Headers) == 0 || !hasField(p.Headers, []byte(headerDeath)))
-		b = wire10.AppendUint(wire10.AppendBool(b, first), d.Failures)
+		b = wire10.AppendUint(wire10.AppendBool(b, first), d.count(r))
 	}
 	return wire10.EndFields(b, start)
 }

@@ -1,6 +1,11 @@
 package queue
 
-import "github.com/brokerd/brokerd/amqp/convert"
+import (
+	"math"
+
+	"github.com/brokerd/brokerd/amqp/convert"
+	"github.com/brokerd/brokerd/amqp/deadletter"
+)
 
 // attempts counts the deliveries of a message that ended in a requeue.
 type attempts struct {
@@ -39,6 +44,18 @@ func (q *Queue) deliveryCount(a attempts, metered bool) (n uint32) {
 		n = uint32(max(0, int64(n)+int64(a.correction)))
 	}
 	return n
+}
+
+// letterCount returns DeadLetter.Failures. A rejection is one more failed delivery.
+func (q *Queue) letterCount(a attempts, reason deadletter.Reason) uint16 {
+	if q.opts.CountsLetters == nil || !q.opts.CountsLetters() {
+		return 0
+	}
+	n := uint64(q.deliveryCount(a, true))
+	if reason == deadletter.Rejected {
+		n++
+	}
+	return uint16(min(n, math.MaxUint16))
 }
 
 // countAnnotations returns the counts that a message carries beside Piece.Failures, or nil.

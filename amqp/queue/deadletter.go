@@ -89,7 +89,10 @@ func (l *DeadLetterBatch) Source(indexes []int) (ops []*block.Op) {
 }
 
 // DeadLetter is one encoded record; see block.Parse. Its bytes stay valid and unchanged.
-type DeadLetter struct{ Record, Tail []byte }
+type DeadLetter struct {
+	Record, Tail []byte
+	Failures     uint16 // deliveries that failed in this queue; see Options.CountsLetters
+}
 
 // run is the records [lo, hi] of a block.
 type run struct {
@@ -299,7 +302,7 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 	for _, r := range runs {
 		pos := r.blk.position(r.lo)
 		for i := r.lo; i <= r.hi; i++ {
-			letter := r.blk.letter(i, pos)
+			letter := r.blk.letter(i, pos, reason)
 			size += len(letter.Record) + len(letter.Tail)
 			l.Records = append(l.Records, letter)
 			l.at = append(l.at, run{r.blk, i, i})
@@ -389,13 +392,13 @@ func (dl *deadLetters) routed(l *DeadLetterBatch, runs []run, done bool) {
 }
 
 // letter returns record i of b, which is in memory at pos.
-func (b *memBlock) letter(i uint32, pos int) DeadLetter {
+func (b *memBlock) letter(i uint32, pos int, reason deadletter.Reason) DeadLetter {
 	end := min(pos+block.RecordLen(b.buf[pos:]), len(b.buf))
-	n := b.notes[i]
-	if q := b.subqueue.q; q.set.CountsApart {
+	q, n := b.subqueue.q, b.notes[i]
+	if q.set.CountsApart {
 		n = n.with(q.countAnnotations(b.attemptsOf(i), true))
 	}
-	return DeadLetter{n.apply(b.buf[pos:end:end], b.tail), b.keepTail()}
+	return DeadLetter{n.apply(b.buf[pos:end:end], b.tail), b.keepTail(), q.letterCount(b.attemptsOf(i), reason)}
 }
 
 // removal returns the ops that record runs as gone in the log. All runs are in one block.

@@ -169,7 +169,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 		} else if !passedOn {
 			q.origins.refuse(p, i)
 		}
-		letters = append(letters, DeadLetter{slices.Clone(raw), b.Tail})
+		letters = append(letters, DeadLetter{Record: slices.Clone(raw), Tail: b.Tail})
 	}
 	q.bookRefused(p, len(letters), forwards || barred)
 	forward := forwards && refused > 0

@@ -299,7 +299,7 @@ func (dl *deadLetters) pack(s *sender, room func(n, bytes int) bool) *DeadLetter
 		r := *w
 		pos := b.position(uint32(w.First - b.base))
 		for w.First <= w.Last && w.First < b.end() && fits(len(l.Records), bytes) {
-			letter := b.letter(uint32(w.First-b.base), pos)
+			letter := b.letter(uint32(w.First-b.base), pos, w.reason)
 			l.Records = append(l.Records, letter)
 			bytes += len(letter.Record) + len(letter.Tail)
 			pos += block.RecordLen(b.buf[pos:])

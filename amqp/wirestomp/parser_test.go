@@ -77,7 +77,7 @@ func FuzzParser(f *testing.F) {
 		if _, complete, _ := p.Next([]byte(input)); !complete {
 			return
 		}
-		encoded, err := AppendProperties(nil, &p.Frame)
+		encoded, err := AppendProperties(nil, &p.Frame, true)
 		if err != nil {
 			return
 		}
@@ -112,7 +112,7 @@ func BenchmarkSendToMessage(b *testing.B) {
 	var encoded, headers []byte
 	for b.ReportAllocs(); b.Loop(); {
 		_, _, _ = p.Next(frame)
-		encoded, _ = AppendProperties(encoded[:0], &p.Frame)
+		encoded, _ = AppendProperties(encoded[:0], &p.Frame, true)
 		headers = AppendHeaders(headers[:0], V12, encoded, "")
 	}
 }

@@ -35,8 +35,8 @@ func first(flags wire.PropertyFlag) (wire.PropertyFlag, string) {
 }
 
 // AppendProperties appends the headers of a SEND frame as AMQP 0-9-1 properties. It fails for a
-// header that they cannot hold.
-func AppendProperties(b []byte, f *Frame) (_ []byte, err error) {
+// header that they cannot hold. It keeps content-length only if withLength is set.
+func AppendProperties(b []byte, f *Frame, withLength bool) (_ []byte, err error) {
 	flags := wire.FlagHeaders
 	for i := range f.Headers {
 		flags |= flagOf(f.Headers[i].Name)
@@ -51,7 +51,7 @@ func AppendProperties(b []byte, f *Frame) (_ []byte, err error) {
 		var n uint64
 		switch value := f.Get(name); flag {
 		case wire.FlagHeaders:
-			b, err = appendTable(b, f.Headers)
+			b, err = appendTable(b, f.Headers, withLength)
 		case wire.FlagDeliveryMode:
 			b = append(b, 2)
 		case wire.FlagPriority:
@@ -70,11 +70,11 @@ func AppendProperties(b []byte, f *Frame) (_ []byte, err error) {
 	return b, err
 }
 
-func appendTable(b []byte, headers []Header) ([]byte, error) {
+func appendTable(b []byte, headers []Header, withLength bool) ([]byte, error) {
 	b = append(b, 0, 0, 0, 0)
 	start := len(b)
 	for _, h := range headers {
-		if string(h.Name) == "destination" || string(h.Name) == "content-length" || flagOf(h.Name) != 0 {
+		if string(h.Name) == "destination" || string(h.Name) == "content-length" && !withLength || flagOf(h.Name) != 0 {
 			continue
 		}
 		if len(h.Name) > math.MaxUint8 {

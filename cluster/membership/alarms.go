@@ -7,10 +7,28 @@ import (
 )
 
 // SetAlarms sets this node's resource alarms ("memory", "disk") and broadcasts them.
-func (c *Cluster) SetAlarms(names []string) {
+func (c *Cluster) SetAlarms(names []string) { c.setAlarms(names, false) }
+
+// SetMildAlarm is SetAlarms for a memory alarm that leaves room for publishers of the stream protocol.
+func (c *Cluster) SetMildAlarm() { c.setAlarms([]string{"memory"}, true) }
+
+// AlarmsAreMild reports whether no node has another alarm than that of SetMildAlarm.
+func (c *Cluster) AlarmsAreMild() bool {
 	n := c.nodes
 	n.mu.Lock()
-	n.own = slices.Clone(names)
+	defer n.mu.Unlock()
+	for _, o := range n.others {
+		if len(o.alarms) > 0 && !o.mild {
+			return false
+		}
+	}
+	return len(n.own) == 0 || n.mild
+}
+
+func (c *Cluster) setAlarms(names []string, mild bool) {
+	n := c.nodes
+	n.mu.Lock()
+	n.own, n.mild = slices.Clone(names), mild
 	n.mu.Unlock()
 	n.sendAlarms(n.reached()...)
 	n.reportAlarms()
@@ -40,10 +58,10 @@ func (n *nodes) sendAlarms(to ...string) {
 	n.telling.Lock()
 	defer n.telling.Unlock()
 	n.mu.Lock()
-	own, tight := slices.Clone(n.own), n.tight
+	own, mild, tight := slices.Clone(n.own), n.mild, n.tight
 	n.mu.Unlock()
 	for _, name := range to {
-		n.cluster.links.Notify(name, &peerv1.Notice{Alarms: &peerv1.Alarms{Names: own, TightDisk: tight}})
+		n.cluster.links.Notify(name, &peerv1.Notice{Alarms: &peerv1.Alarms{Names: own, Mild: mild, TightDisk: tight}})
 	}
 }
 

@@ -25,6 +25,7 @@ type nodes struct {
 	// moved is closed and replaced to wake waiters after a change.
 	moved chan struct{}
 	own   []string // alarms of this node
+	mild  bool     // see SetMildAlarm
 	tight bool     // see SetTightDisk
 	// inquiry is the number of this node's latest inquiry. answering counts the nodes that answered
 	// at the last reviewContact.
@@ -61,6 +62,7 @@ type other struct {
 	// unsettled is the index of the node's oldest unfinished BeginAttach, or 0.
 	unsettled uint64
 	alarms    []string
+	mild      bool
 	tight     bool
 	reaches   []string   // the bidirectional peers that it last reported
 	unfit     *Unfitness // why it has closed its link, if it has said so
@@ -230,7 +232,7 @@ func (c *Cluster) Noticed(node string, notice *peerv1.Notice) {
 		n.change(func() bool {
 			if o := n.others[node]; o != nil {
 				news = !slices.Equal(o.alarms, short)
-				o.alarms, o.tight = short, notice.GetAlarms().GetTightDisk()
+				o.alarms, o.mild, o.tight = short, notice.GetAlarms().GetMild(), notice.GetAlarms().GetTightDisk()
 			}
 			return false
 		})

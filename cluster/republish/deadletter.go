@@ -1,6 +1,7 @@
 package republish
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -222,7 +223,7 @@ func newDeadMessage(from Source, reason deadletter.Reason, letter queue.DeadLett
 		// name that no exchange can have.
 		r.Exchange = []byte(*from.Exchange)[:min(len(*from.Exchange), block.MaxNameLen)]
 	}
-	r.RoutingKey, r.DeliveryCount, r.Flags = keys[0], 0, r.Flags.Died()
+	r.RoutingKey, r.DeliveryCount, r.Flags = keys[0], cmp.Or(letter.Failures, r.DeliveryCount), r.Flags.Died()
 	d.record, d.keys, d.headers = r, keys, m.view.Headers
 	return d, nil
 }

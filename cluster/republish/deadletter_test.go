@@ -84,7 +84,7 @@ func TestDeadLetter(t *testing.T) {
 		p, err := wire.ParseProperties(m.Properties)
 		must(t, err)
 		_, died := p.Headers.Get("x-death")
-		if string(m.Exchange) != "dlx" || string(m.RoutingKey) != "k" || m.Deadline != 0 || m.DeliveryCount != 0 || m.Flags != block.Persistent.Died() || !died {
+		if string(m.Exchange) != "dlx" || string(m.RoutingKey) != "k" || m.Deadline != 0 || m.DeliveryCount != 2 || m.Flags != block.Persistent.Died() || !died {
 			t.Errorf("dead letter %d is %+v with headers %v", i, m, p.Headers)
 		}
 	}

@@ -39,6 +39,9 @@ const (
 	ProtectedUsers
 	AMQP10Arguments
 	AMQP10Refusals
+	LetterCounts
+	ConvertedHeaders
+	MildAlarms
 	SlowNodes
 	Rabbit43
 	DisconnectedTimeout
@@ -116,6 +119,12 @@ var table = [...]Row{
 		Summary: "AMQP 1.0 shows a queue's `arguments` as the HTTP API does, without adding `x-queue-type`."},
 	AMQP10Refusals: {Name: "amqp10-refusals", Release: meta.Release05,
 		Summary: "In AMQP 1.0, a missing permission ends the session of a management request, and detaches a link without a target address."},
+	LetterCounts: {Name: "dead-letter-counts", Release: meta.Release05,
+		Summary: "In AMQP 1.0, a dead letter from a quorum queue keeps its `delivery-count`."},
+	ConvertedHeaders: {Name: "converted-headers", Release: meta.Release05,
+		Summary: "Binary values from AMQP 1.0 or a stream reach 0-9-1 as strings. STOMP's `content-length` reaches other protocols."},
+	MildAlarms: {Name: "stream-memory-alarm", Release: meta.Release05,
+		Summary: "Publishers of the stream protocol continue during a memory alarm, up to 110% of `memory.limit`."},
 	SlowNodes: {Name: "slow-nodes", Release: meta.Release05,
 		Summary: "A node whose disk, network or CPU is clearly slower than that of the others lets them lead; see `cluster.slow_margin`."},
 	Rabbit43: {Name: "rabbitmq-4.3", Release: meta.Release05, find: (*finder).rabbit43,

@@ -57,10 +57,14 @@ func (ch *channel) Send(to *frontend.Consumer, firstTag uint64, p *queue.Piece) 
 			invariant.Broken("deliveries are not sent", err) // the queue has checked them
 			return
 		}
+		retypes := (to.Stream != nil || from10(&r)) && hasHeaders(&r)
 		if p.Failures > 0 {
 			c.count(&r, deliveryCountHeader, uint64(p.Failures))
 		} else if to.Stream != nil {
 			c.count(&r, streamOffsetHeader, p.First+uint64(i))
+		}
+		if retypes {
+			c.retype(&r)
 		}
 		b := c.Out.Room(len(to.Tag) + len(r.Exchange) + len(r.RoutingKey) + 32)
 		c.Out.Commit(wire.AppendDeliver(b, ch.id, to.Tag, firstTag+uint64(i), p.Redelivered, r.Exchange, r.RoutingKey))
@@ -79,6 +83,9 @@ func (ch *channel) sendGot(m frontend.Delivery, remaining int) {
 	})
 	if m.Failures > 0 {
 		c.count(&m.Record, deliveryCountHeader, uint64(m.Failures))
+	}
+	if from10(&m.Record) {
+		c.retype(&m.Record)
 	}
 	c.appendContent(ch.id, m.Properties, m.Body, m.Buffer)
 }

@@ -241,7 +241,11 @@ func (in *inbound) message(b []byte) error {
 		return err
 	}
 	err := in.publish(b)
-	if err == nil || !in.anonymous || in.current.settled || errors.Is(err, frontend.ErrEnding) || in.s.conn.forbids(translate(err)) {
+	if err == nil || in.current.settled || errors.Is(err, frontend.ErrEnding) {
+		return err
+	}
+	// A body that is too large has still kept to the link's max-message-size, so the link stays.
+	if e := translate(err); e.Condition != messageTooLarge && (!in.anonymous || in.s.conn.forbids(e)) {
 		return err
 	}
 	in.current.tx.doom(err)

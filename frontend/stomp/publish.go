@@ -5,6 +5,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wirestomp"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend"
 )
 
@@ -79,7 +80,7 @@ func (c *conn) translate() (m message, _ error) {
 			}
 		}
 	}
-	if c.properties, err = wirestomp.AppendProperties(c.properties[:0], f); err != nil {
+	if c.properties, err = wirestomp.AppendProperties(c.properties[:0], f, upgrade.ConvertedHeaders.In(c.Metadata())); err != nil {
 		return m, invalidHeader(err)
 	}
 	return message{d.exchange, d.key, c.properties, f.Body, f.Get("receipt")}, nil

@@ -59,6 +59,7 @@ func (*Protocol) Names() *frontend.Names { return &names }
 
 // NewClient implements frontend.Protocol.
 func (p *Protocol) NewClient(c *frontend.Conn) frontend.Client {
+	c.Streaming = true
 	return &conn{Conn: c, protocol: p, deliverVersion: 1,
 		publishers: make(map[uint8]*publisher), subscriptions: make(map[uint8]*subscription)}
 }

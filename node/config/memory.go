@@ -87,6 +87,16 @@ func (m Memory) Watermark() int64 {
 	return m.Limit
 }
 
+// Ceiling returns the bytes in use above which a memory alarm also blocks publishers of the stream
+// protocol. It is a tenth above the limit, but at most halfway to all the memory there is.
+func (m Memory) Ceiling() int64 {
+	margin := m.Limit / 10
+	if total, err := m.total(); err == nil {
+		margin = min(margin, max(0, total-m.Limit)/2)
+	}
+	return m.Limit + margin
+}
+
 // lowerWatermark sets a memory.limit below the range of its kind: 0, or less than 1%. It reports
 // whether s is one. Below minMemory the limit blocks publishers and leaves Memory.Limit alone,
 // because consumers and the Go runtime still need their memory.

@@ -53,3 +53,11 @@ func FuzzLoadValue(f *testing.F) {
 		}
 	})
 }
+
+func TestCeilingStaysBelowAllMemory(t *testing.T) {
+	for limit, want := range map[int64]int64{600: 660, 900: 950, 1000: 1000, 2000: 2000} {
+		if got := (Memory{Limit: limit, Total: 1000}).Ceiling(); got != want {
+			t.Errorf("the ceiling of %d is %d, want %d", limit, got, want)
+		}
+	}
+}

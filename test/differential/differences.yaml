@@ -216,12 +216,12 @@
       matches:
         - '^(amqp10|stream) \w+ from \S*\.:x-basic-headers\.\S*: - =>'
         - '^amqp091 stream from \S*\.Headers\.(table\.k|array\[\d\]): - =>'
-    - subject: a binary value of 1.0, or one in a stream
-      rabbitmq: becomes a string in 0-9-1
-      brokerd: stays a byte array
+    - subject: a binary value of 1.0, or one in a stream, after a shovel or federation link
+      rabbitmq: is a string
+      brokerd: may still be binary
       why: the type is kept
       matches:
-        - '^(amqp091|amqp10) \w+ from \S*bytes: "raw" => bytes"raw"$'
+        - '^(amqp091|amqp10) classic from \S*bytes: "raw" => bytes"raw"$'
     - subject: a binary or long id of 1.0 after a shovel over 0-9-1
       rabbitmq: stays in `x-message-id` or `x-correlation-id`
       brokerd: is the property again
@@ -714,6 +714,9 @@
     - subject: a missing permission
       rabbitmq: ends the session
       brokerd: detaches only the link, except for a management request
+    - subject: a body up to 1 MiB above the size limit
+      rabbitmq: exceeds `max-message-size`, so clients refuse it
+      brokerd: is `rejected`, because `max-message-size` has room for the other sections
     - subject: an alarm
       rabbitmq: closes the window of every session
       brokerd: closes it after the session's next message
@@ -738,11 +741,11 @@
       matches:
         - '^amqp10 PUT /exchanges/amq\.mine .*value0: '
     - subject: '`delivery-count` of a quorum queue'
-      rabbitmq: leaves out the requeues of other protocols; a dead letter keeps the count, plus one if it was rejected
-      brokerd: counts those requeues; a dead letter starts at 0
+      rabbitmq: leaves out the requeues of other protocols
+      brokerd: counts them, also in a dead letter
       matches:
-        - '^amqp10 quorum from \S*\]\.delivery-count: (-|uint\(\d+\)) => its failures and the requeues of other protocols$'
-        - '^amqp10 classic from \S*\]\.delivery-count: uint\(\d+\) after a quorum queue => (-|its failures)$'
+        - '^amqp10 (quorum|classic) from \S*\]\.delivery-count: (-|uint\(\d+\)( after a quorum queue)?) => its failures and the requeues of other protocols$'
+        - '^amqp10 classic from \S*\]\.delivery-count: uint\(\d+\) after a quorum queue => its failures$'
 
 - name: stomp
   page: stomp.md
@@ -757,10 +760,6 @@
       brokerd: 'only `durable:false` does'
     - rabbitmq: backslash escapes also apply in CONNECT and in version 1.0
       brokerd: they do not, as the specification says
-    - rabbitmq: '`content-length` reaches AMQP consumers as a header'
-      brokerd: it does not
-      matches:
-        - '^\w+ \w+ from stomp\S*\w\.content-length: "\d+" => -$'
     - rabbitmq: a connection stays open after a failed CONNECT
       brokerd: it is closed
 
@@ -788,7 +787,7 @@
       protects: 'a limit: the filter'
     - subject: publishers of the stream protocol during an alarm
       rabbitmq: ignore a memory alarm; new ones are refused during a disk alarm
-      brokerd: wait during both
+      brokerd: wait above 110% of `memory.limit`, and during a disk alarm
     - subject: a refused vhost
       rabbitmq: is reported after 3 s
       brokerd: is reported at once

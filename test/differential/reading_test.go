@@ -96,21 +96,19 @@ func (g *generator) take(q queue, r reader, count int, outcomes ...string) {
 func (s *side) explainCounts(q queue, protocol string, r reading, list []received) {
 	for i, m := range list {
 		key := q.name + label.FindString(m.body)
-		failures, others := 0, 0
-		for _, requeue := range s.requeues[key] {
-			if requeue == "amqp10 fail" || requeue == "amqp10 abandon" {
-				failures++
-			} else if !strings.HasPrefix(requeue, "amqp10") {
-				others++
-			}
-		}
+		failures, others := s.countRequeues(key)
 		annotations, _ := m.fields["annotations"].(object)
 		died, _ := annotations[":x-last-death-queue"].(string)
+		counted := q.kind == "quorum"
+		if failures == 0 && (others == 0 || !counted) && strings.Contains(died, "-quorum") { // it has the count of that queue
+			failures, others = s.countRequeues(died + label.FindString(m.body))
+			failures, counted = failures+either(annotations[":x-last-death-reason"] == "rejected", 1, 0), true
+		}
 		switch count, _ := m.fields["delivery-count"].(verbatim); {
 		case count == "":
-		case q.kind == "quorum" && others > 0 && count == verbatim(fmt.Sprintf("uint(%d)", failures+others)):
+		case counted && others > 0 && count == verbatim(fmt.Sprintf("uint(%d)", failures+others)):
 			m.fields["delivery-count"] = verbatim("its failures and the requeues of other protocols")
-		case q.kind == "classic" && count == verbatim(fmt.Sprintf("uint(%d)", failures)):
+		case q.kind == "classic" && !counted && count == verbatim(fmt.Sprintf("uint(%d)", failures)):
 			m.fields["delivery-count"] = verbatim("its failures")
 		case q.kind == "classic" && strings.Contains(died, "-quorum"):
 			m.fields["delivery-count"] = count + " after a quorum queue"
@@ -119,6 +117,18 @@ func (s *side) explainCounts(q queue, protocol string, r reading, list []receive
 			s.requeues[key] = append(s.requeues[key], protocol+" "+outcome)
 		}
 	}
+}
+
+// countRequeues returns the failed deliveries of AMQP 1.0, and the requeues of other protocols.
+func (s *side) countRequeues(key string) (failures, others int) {
+	for _, requeue := range s.requeues[key] {
+		if requeue == "amqp10 fail" || requeue == "amqp10 abandon" {
+			failures++
+		} else if !strings.HasPrefix(requeue, "amqp10") {
+			others++
+		}
+	}
+	return failures, others
 }
 
 // mark publishes a marker, and returns a reading that ends with it.

@@ -156,6 +156,7 @@ func TestRowsAreNarrow(t *testing.T) {
 		{"amqp10 PUT /auth/tokens as anonymous status", "204", "403"},
 		{"amqp10 classic from amqp091[0].delivery-count", "", "uint(2)"},
 		{"amqp10 classic from amqp091[0].delivery-count", "uint(1)", ""},
+		{"amqp10 classic from amqp091[0].delivery-count", "uint(1) after a quorum queue", ""},
 		{"amqp10 quorum from amqp091[0].delivery-count", "uint(1)", "uint(7)"},
 		{`counter rabbitmq_global_messages_confirmed_total[protocol="amqp10"]`, "4", "3"},
 		{"http classic from amqp10[0].properties", "[]", ""},

@@ -3549,7 +3549,9 @@ type Alarms struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Names []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
 	// The sender's disk has no room for messages that the broker moves by itself.
-	TightDisk     bool `protobuf:"varint,2,opt,name=tight_disk,json=tightDisk,proto3" json:"tight_disk,omitempty"`
+	TightDisk bool `protobuf:"varint,2,opt,name=tight_disk,json=tightDisk,proto3" json:"tight_disk,omitempty"`
+	// The sender's only alarm is for memory, and leaves room for publishers of the stream protocol.
+	Mild          bool `protobuf:"varint,3,opt,name=mild,proto3" json:"mild,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3594,6 +3596,13 @@ func (x *Alarms) GetNames() []string {
 func (x *Alarms) GetTightDisk() bool {
 	if x != nil {
 		return x.TightDisk
+	}
+	return false
+}
+
+func (x *Alarms) GetMild() bool {
+	if x != nil {
+		return x.Mild
 	}
 	return false
 }
@@ -3962,11 +3971,12 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x03ask\x18\n" +
 	" \x01(\x04R\x03ask\x12\x16\n" +
 	"\x06answer\x18\v \x01(\x04R\x06answer\x12\x16\n" +
-	"\x06excuse\x18\f \x01(\x04R\x06excuse\"=\n" +
+	"\x06excuse\x18\f \x01(\x04R\x06excuse\"Q\n" +
 	"\x06Alarms\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1d\n" +
 	"\n" +
-	"tight_disk\x18\x02 \x01(\bR\ttightDisk\"\xae\x01\n" +
+	"tight_disk\x18\x02 \x01(\bR\ttightDisk\x12\x12\n" +
+	"\x04mild\x18\x03 \x01(\bR\x04mild\"\xae\x01\n" +
 	"\vDirectReply\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\fR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x16\n" +
