@@ -27,6 +27,7 @@ import (
 
 // TestKeycloak runs a node with the settings of docs/oauth.md against Keycloak.
 func TestKeycloak(t *testing.T) {
+	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path="+appFile(t, "no-bus")) // Keycloak and Chromium would use the machine's
 	k, mqtt, streams := startKeycloak(t), testnet.FreeAddress(t), testnet.FreeAddress(t)
 	b := newLoginBroker(t, "auth.oauth2.key_refresh=10s", "auth.timeout=30s", "mqtt.listen="+mqtt, "stream.listen="+streams)
 	local := strings.NewReplacer("https://id.example.com", k.url, "https://mq.example.com", "http://"+b.http)

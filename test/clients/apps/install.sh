@@ -23,4 +23,5 @@ mvn -B -q -f spring package -Dgroups=nothing
 
 mvn -B -q "$dependency:copy" "-Dartifact=org.keycloak:keycloak-quarkus-dist:$keycloak:tar.gz" -DoutputDirectory=.
 tar -xzf keycloak-*.tar.gz --one-top-level=keycloak --strip-components=1
-JAVA_OPTS=-Xmx1g keycloak/bin/kc.sh build --db=dev-mem
+# Keycloak would look for SSSD on the machine's D-Bus.
+DBUS_SYSTEM_BUS_ADDRESS=unix:path=$PWD/no-bus JAVA_OPTS=-Xmx1g keycloak/bin/kc.sh build --db=dev-mem
