@@ -1,4 +1,4 @@
-# What perftest.sh and baselines.sh share: they fetch other projects' programs, and then run them
+# What perftest.sh, streamperftest.sh and baselines.sh share: they run other projects' programs
 # in a network namespace that has only loopback. Each defines "prepare" before it sources this file.
 # shellcheck shell=bash disable=SC2034,SC2154 # the scripts and common.sh use and set the variables
 . test/compare/figures.sh
@@ -17,6 +17,21 @@ fetch_jars() {
 
 # jar_version NAME ARTIFACT: the version in that class path.
 jar_version() { sed "s|.*/$2/\([^/]*\)/.*|\1|" "$work/$1.jars"; }
+
+# measure_both [PORT]: calls the script's "measure" for its loads, on brokerd and then on RabbitMQ.
+# It waits for PORT as well as for AMQP's.
+measure_both() {
+	for broker in brokerd RabbitMQ; do
+		if [[ $broker == brokerd ]]; then start_node "$work" node 5672; else start_rabbit node 5672; fi
+		wait_for 5672 "$@"
+		for run in $(seq "$runs"); do
+			for i in "${!loads[@]}"; do measure "$i" "$broker" "$run"; done
+		done
+		[[ $broker == brokerd ]] || rabbit_version=$(rabbitmqctl -q version)
+		end "${pids[@]}"
+		rm -rf "$work"/node*
+	done
+}
 
 # publish MARK: prints the script's table, and with -w puts it into the manual.
 publish() {

@@ -38,16 +38,7 @@ counted() {
 		END {exit !found}' "$1"
 }
 
-for broker in brokerd RabbitMQ; do
-	if [[ $broker == brokerd ]]; then start_node "$work" node 5672; else start_rabbit node 5672; fi
-	wait_for 5672
-	for run in $(seq "$runs"); do
-		for i in "${!loads[@]}"; do measure "$i" "$broker" "$run"; done
-	done
-	[[ $broker == brokerd ]] || rabbit_version=$(rabbitmqctl -q version)
-	end "${pids[@]}"
-	rm -rf "$work"/node*
-done
+measure_both
 
 table() {
 	conditions && echo
