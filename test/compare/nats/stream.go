@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -19,7 +20,11 @@ func (l *load) open() (jetstream.JetStream, error) {
 	if err != nil {
 		return nil, err
 	}
-	return jetstream.New(c, jetstream.WithPublishAsyncMaxPending(l.window))
+	options := []jetstream.JetStreamOpt{jetstream.WithPublishAsyncMaxPending(l.window)}
+	if l.consumers == 0 { // a refused message would count in the rate
+		options = append(options, jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, _ *nats.Msg, err error) { log.Fatal(err) }))
+	}
+	return jetstream.New(c, options...)
 }
 
 // connectStream makes stream i, without the messages of an earlier run. A cluster that has just
