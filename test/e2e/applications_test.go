@@ -58,6 +58,9 @@ func TestApplications(t *testing.T) {
 					t.Errorf("%s has taken its pause for a hung disk, and dropped its clients", m.name)
 				}
 			}
+			if queueType == "quorum" && strings.Contains(apps.flows["Qpid JMS/queue"].process.Log(0), "detach-forced") {
+				t.Error("a JMS consumer of a quorum queue was detached")
+			}
 			apps.logLosses()
 		})
 	}

@@ -16,22 +16,36 @@ public class Jms {
     }
 
     static void run(String flow, Connection connection, Destination destination, int mode) throws JMSException {
-        connection.setExceptionListener(e -> System.err.println(flow + ": " + e));
         Session receiving = connection.createSession(mode), sending = connection.createSession(mode);
-        receiving.createConsumer(destination).setMessageListener(message -> {
-            try {
-                System.out.println("done " + message.getBody(String.class));
-                commit(receiving);
-            } catch (JMSException e) {
-                System.err.println(flow + ": " + e);
+        connection.setExceptionListener(e -> {
+            System.err.println(flow + ": " + e);
+            // The node of a classic queue has crashed. The failover transport restores only connections.
+            if (e.toString().contains("amqp:link:detach-forced")) {
+                consume(flow, receiving, destination);
             }
         });
+        consume(flow, receiving, destination);
         connection.start();
         var producer = sending.createProducer(destination);
         Flow.start(flow, job -> {
             producer.send(sending.createTextMessage(job));
             commit(sending);
         });
+    }
+
+    static void consume(String flow, Session session, Destination destination) {
+        try {
+            session.createConsumer(destination).setMessageListener(message -> {
+                try {
+                    System.out.println("done " + message.getBody(String.class));
+                    commit(session);
+                } catch (JMSException e) {
+                    System.err.println(flow + ": " + e);
+                }
+            });
+        } catch (JMSException e) {
+            throw new IllegalStateException(e);
+        }
     }
 
     static void commit(Session session) throws JMSException {
