@@ -116,9 +116,10 @@ func (hs *horizons) retreat() {
 	}
 	moved := false
 	for i := range hs.of {
-		if h := &hs.of[i]; h.far() && hs.q.opts.Now()-h.raised >= horizonRest {
+		if h := &hs.of[i]; hs.far(i) && hs.q.opts.Now()-h.raised >= horizonRest {
 			h.window, moved = minHorizonWindow, true
-			h.stored, h.ordered = h.seen+h.window, h.seen+h.window
+			h.stored = hs.reached(i) + h.window
+			h.ordered = h.stored
 		}
 	}
 	if moved {
@@ -127,12 +128,18 @@ func (hs *horizons) retreat() {
 	hs.watch()
 }
 
-func (h *horizon) far() bool { return h.stored > h.seen+2*minHorizonWindow }
+// reached returns where the deliveries of subqueue i continue. A horizon never moves back beyond
+// that, or a consumer that seldom has room would need a new commit at each try, and miss its turn.
+func (hs *horizons) reached(i int) uint64 {
+	return max(hs.of[i].seen, hs.q.backlog.subqueues[i].curOff&serialMask)
+}
+
+func (hs *horizons) far(i int) bool { return hs.of[i].stored > hs.reached(i)+2*minHorizonWindow }
 
 // watch schedules retreat if a horizon is far ahead.
 func (hs *horizons) watch() {
 	for i := range hs.of {
-		if !hs.timing && hs.of[i].far() {
+		if !hs.timing && hs.far(i) {
 			hs.timing = true
 			hs.q.after(horizonRest*time.Millisecond, hs.retreat)
 		}

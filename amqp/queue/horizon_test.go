@@ -131,6 +131,26 @@ func TestRetreatAppliesAtOnce(t *testing.T) {
 	})
 }
 
+// On a busy connection, a consumer's room may be gone by the time its first horizon is committed.
+func TestRetreatSparesTheFirstMessages(t *testing.T) {
+	withLed(t, func(d *led) {
+		d.add(50, 0)
+		s := &sink{room: 1000}
+		c := consume(d.t, d.q, s)
+		settled(d.q)
+		s.Reserve(c, 1000)
+		d.log.flush(d.q)
+		if d.rest(); len(s.got) != 0 {
+			d.t.Fatalf("%d deliveries without room", len(s.got))
+		}
+		s.Unreserve(c, 1000)
+		d.q.Wake(c)
+		if settled(d.q); len(s.got) != minHorizonWindow {
+			d.t.Errorf("%d deliveries without another commit, want %d", len(s.got), minHorizonWindow)
+		}
+	})
+}
+
 func TestHorizonsNeedFewCommits(t *testing.T) {
 	withLed(t, func(d *led) {
 		marks := 0

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -85,6 +86,8 @@ func fillEvenly(t *testing.T, conn *amqp.Connection, queues []string, each, leng
 func drainEvenly(t *testing.T, all *sync.WaitGroup, conn *amqp.Connection, queues []string, each, length int) {
 	ch := openChannel(t, conn)
 	testmust.Succeed(t, ch.Qos(max(4, 500/(len(queues)+1)), 0, false))
+	began, waiting := time.Now(), new(atomic.Int64)
+	waiting.Store(int64(len(queues)))
 	for _, q := range queues {
 		deliveries, err := ch.Consume(q, "", false, false, false, true, nil)
 		testmust.Succeed(t, err)
@@ -94,6 +97,9 @@ func drainEvenly(t *testing.T, all *sync.WaitGroup, conn *amqp.Connection, queue
 				select {
 				case d = <-deliveries:
 				case <-time.After(10 * patience):
+				}
+				if next == 0 && waiting.Add(-1) == 0 {
+					t.Logf("%d queues took %v until each had delivered", len(queues), time.Since(began).Round(time.Second))
 				}
 				if len(d.Body) != length || int(binary.BigEndian.Uint32(d.Body)) > next || d.Ack(false) != nil {
 					t.Errorf("%s: %d bytes that begin with %.4x, want message %d", q, len(d.Body), d.Body, next)
