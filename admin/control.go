@@ -67,9 +67,9 @@ func (s *Server) Leave(ctx context.Context) error {
 	return err
 }
 
-// Standby is the admin API of a stopped node. It serves on the socket only: without metadata no
+// Stopped is the admin API of a stopped node. It serves on the socket only: without metadata no
 // login can be checked. The fields must not change after Listen.
-type Standby struct {
+type Stopped struct {
 	Nodes   []*adminv1.Node // as of the stop
 	Reason  string          // why it does not run, unless a command stopped it
 	Machine machine.Machine
@@ -81,7 +81,7 @@ type Standby struct {
 }
 
 // Listen serves on the socket in the data directory until Release.
-func (s *Standby) Listen(dataDir string) (err error) {
+func (s *Stopped) Listen(dataDir string) (err error) {
 	if s.listener, err = listenLocal(s.Machine, dataDir); err != nil {
 		return err
 	}
@@ -91,11 +91,11 @@ func (s *Standby) Listen(dataDir string) (err error) {
 }
 
 // Release is like Server.Release.
-func (s *Standby) Release() (flush func()) {
+func (s *Stopped) Release() (flush func()) {
 	return retire([]*grpc.Server{s.server}, []net.Listener{s.listener})
 }
 
-func (s *Standby) handle(_ any, stream grpc.ServerStream) error {
+func (s *Stopped) handle(_ any, stream grpc.ServerStream) error {
 	switch method, _ := grpc.MethodFromServerStream(stream); method {
 	case adminv1.ClusterService_ListNodes_FullMethodName:
 		return serveUnary(stream, s.listNodes)
@@ -119,7 +119,7 @@ func serveUnary[In, Out any](stream grpc.ServerStream, method func(context.Conte
 	return stream.SendMsg(out)
 }
 
-func (s *Standby) listNodes(context.Context, *adminv1.ListNodesRequest) (*adminv1.ListNodesResponse, error) {
+func (s *Stopped) listNodes(context.Context, *adminv1.ListNodesRequest) (*adminv1.ListNodesResponse, error) {
 	out := &adminv1.ListNodesResponse{TotalSize: uint64(len(s.Nodes))}
 	for _, n := range s.Nodes {
 		n = proto.CloneOf(n)
@@ -134,7 +134,7 @@ func (s *Standby) listNodes(context.Context, *adminv1.ListNodesRequest) (*adminv
 	return out, nil
 }
 
-func (s *Standby) joinCluster(ctx context.Context, r *adminv1.JoinClusterRequest) (*adminv1.JoinClusterResponse, error) {
+func (s *Stopped) joinCluster(ctx context.Context, r *adminv1.JoinClusterRequest) (*adminv1.JoinClusterResponse, error) {
 	if _, _, err := net.SplitHostPort(r.GetAddress()); err != nil {
 		return nil, violation("address", "want the cluster address (host:port) of a member")
 	}
@@ -142,7 +142,7 @@ func (s *Standby) joinCluster(ctx context.Context, r *adminv1.JoinClusterRequest
 	return &adminv1.JoinClusterResponse{Members: members}, staysStopped(err)
 }
 
-func (s *Standby) controlNode(ctx context.Context, r *adminv1.ControlNodeRequest) (*adminv1.ControlNodeResponse, error) {
+func (s *Stopped) controlNode(ctx context.Context, r *adminv1.ControlNodeRequest) (*adminv1.ControlNodeResponse, error) {
 	if a := r.GetAction(); a == adminv1.NodeAction_NODE_ACTION_APPLY_PLUGINS || a == adminv1.NodeAction_NODE_ACTION_ANNOUNCE_STOP {
 		return nil, status.Error(codes.Unavailable, "the node is not running")
 	}

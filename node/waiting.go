@@ -22,7 +22,7 @@ func (n *Node) answerPings() (stop func()) {
 		return func() {}
 	}
 	waiting := errors.New("it waits for a majority of its cluster, and then starts by itself")
-	standby := &admin.Standby{
+	stopped := &admin.Stopped{
 		Nodes:   []*adminv1.Node{{Id: n.dir.NodeID(), Name: n.cfg.Node.Name, Asked: true}},
 		Reason:  "the node is not running yet: " + waiting.Error(),
 		Machine: n.cfg.Machine,
@@ -35,12 +35,12 @@ func (n *Node) answerPings() (stop func()) {
 		if !tasks.SleepUnless(done, pingAfter) {
 			return
 		}
-		if err := standby.Listen(n.dir.Path()); err != nil {
+		if err := stopped.Listen(n.dir.Path()); err != nil {
 			n.log.Warn("ping is not answered until the node has started", "error", err)
 			return
 		}
 		<-done
-		standby.Release()()
+		stopped.Release()()
 	})
 	return func() {
 		close(done)

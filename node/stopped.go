@@ -14,9 +14,9 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// standby is a stopped node whose process lives on. To clients and other nodes it is down. It keeps
+// stoppedNode is a stopped node whose process lives on. To clients and other nodes it is down. It keeps
 // the data directory locked and takes orders on the admin socket. The caller of run owns it.
-type standby struct {
+type stoppedNode struct {
 	cfg     *config.Config
 	log     *slog.Logger
 	members []*adminv1.Node // as of the stop, this node included
@@ -24,9 +24,9 @@ type standby struct {
 }
 
 // stop takes the node down, and notes what later orders need to know.
-func (n *Node) stop(ctx context.Context) *standby {
+func (n *Node) stop(ctx context.Context) *stoppedNode {
 	n.dismissClients(ctx, "shutdown") // so that no message comes after the count
-	s := &standby{cfg: n.configured, log: n.given, members: n.admin.Nodes()}
+	s := &stoppedNode{cfg: n.configured, log: n.given, members: n.admin.Nodes()}
 	if len(s.members) == 1 {
 		s.backlog = n.backlog()
 	}
@@ -50,7 +50,7 @@ func (n *Node) backlog() string {
 }
 
 // run answers o, the order to stop, and carries out further ones until a node runs again.
-func (s *standby) run(ctx context.Context, o *Order) (*Node, error) {
+func (s *stoppedNode) run(ctx context.Context, o *Order) (*Node, error) {
 	var failure error // of o
 	for {
 		next, flush, err := s.await(ctx, o, failure)
@@ -82,11 +82,11 @@ func (s *standby) run(ctx context.Context, o *Order) (*Node, error) {
 
 // await returns the next order, with the directory and the socket released. It answers the last
 // order only once the socket is open, so that the next command of a script finds it.
-func (s *standby) await(ctx context.Context, last *Order, failure error) (_ *Order, flush func(), err error) {
+func (s *stoppedNode) await(ctx context.Context, last *Order, failure error) (_ *Order, flush func(), err error) {
 	closed := make(chan struct{})
 	defer close(closed)
 	in := inbox{make(chan *Order), closed}
-	api := &admin.Standby{Nodes: s.members, Machine: s.cfg.Machine, Control: in.control, Join: in.join}
+	api := &admin.Stopped{Nodes: s.members, Machine: s.cfg.Machine, Control: in.control, Join: in.join}
 	dir, err := datadir.Open(s.cfg.DataDir)
 	if err == nil {
 		defer dir.Close()
@@ -107,7 +107,7 @@ func (s *standby) await(ctx context.Context, last *Order, failure error) (_ *Ord
 
 // join starts the node as a member of another cluster. As in RabbitMQ, the cluster's definitions
 // replace its own. Only a reset deletes messages.
-func (s *standby) join(ctx context.Context, address string) (*Node, error) {
+func (s *stoppedNode) join(ctx context.Context, address string) (*Node, error) {
 	switch {
 	case s.cfg.Cluster.Listen == "":
 		return nil, errors.New("it has no listener for other nodes: set cluster.listen")
@@ -122,7 +122,7 @@ func (s *standby) join(ctx context.Context, address string) (*Node, error) {
 }
 
 // reset takes the node out of its cluster, unless forced, and deletes its data.
-func (s *standby) reset(ctx context.Context, force bool) error {
+func (s *stoppedNode) reset(ctx context.Context, force bool) error {
 	if !force && (len(s.members) > 1 || admitted(s.cfg.DataDir)) {
 		if err := s.leave(ctx); err != nil {
 			return fmt.Errorf("it cannot leave its cluster, so nothing is deleted (force_reset does not ask the cluster): %w", err)
@@ -138,7 +138,7 @@ func (s *standby) reset(ctx context.Context, force bool) error {
 }
 
 // leave runs the node without clients, so that it can hand over its queues and its votes.
-func (s *standby) leave(ctx context.Context) error {
+func (s *stoppedNode) leave(ctx context.Context) error {
 	cfg := *s.cfg
 	cfg.ShutOut()
 	starting, cancel := context.WithTimeout(ctx, joinPatience)

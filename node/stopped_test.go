@@ -15,7 +15,7 @@ func TestLeavingNodeHasNoClientListeners(t *testing.T) {
 	cfg := testnode.Config(t.TempDir())
 	cfg.AMQP.Listen, cfg.AMQP.TLS.Listen = []string{invalid}, []string{invalid}
 	cfg.HTTP.Listen, cfg.HTTP.TLSListen, cfg.Metrics.Listen, cfg.Admin.Listen = invalid, invalid, invalid, invalid
-	s := &standby{cfg: cfg, log: slog.New(slog.DiscardHandler)}
+	s := &stoppedNode{cfg: cfg, log: slog.New(slog.DiscardHandler)}
 	if err := s.leave(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func TestResetAfterFailedJoin(t *testing.T) {
 	}
 	defer n.end(ctx, "shutdown")
 
-	s := &standby{cfg: second, log: log}
+	s := &stoppedNode{cfg: second, log: log}
 	if _, err := s.join(ctx, first.Cluster.Listen); err == nil || len(n.memberIDs()) != 2 {
 		t.Fatalf("join: %v with members %v, want an error and two members", err, n.memberIDs())
 	}
