@@ -41,14 +41,15 @@ type segment struct {
 // segmentWrite is what a segment needs until it is stored. The rest stays in memory as long as its
 // messages wait.
 type segmentWrite struct {
-	records []byte
-	waiters []waiter
-	with    []*block.Op
-	keys    *segmentKeys   // deduplication keys stored with the records, or nil
-	notes   []sequenceNote // sender numbers stored with the records
-	op      block.Op
-	buffer  *block.Buffer // backs op.Tail until Done or end, or nil
-	err     error         // Done sets it before it notifies the runner
+	records   []byte
+	waiters   []waiter
+	with      []*block.Op
+	keys      *segmentKeys   // deduplication keys stored with the records, or nil
+	notes     []sequenceNote // sender numbers stored with the records
+	op        block.Op
+	buffer    *block.Buffer // backs op.Tail until Done or end, or nil
+	err       error         // Done sets it before it notifies the runner
+	completed item          // notifies the runner without an allocation
 	// merged holds the segments that this one replaces, until it is stored.
 	merged []*segment
 }
@@ -166,7 +167,8 @@ func (s *segment) Done(op *block.Op, err error) {
 	s.err = err
 	// Push before confirming, so that the runner knows of the commit before the publisher's next
 	// request.
-	s.q.in.push(&item{seg: s})
+	s.completed.seg = s
+	s.q.in.push(&s.completed)
 	for i := range waiters {
 		waiters[i].done(err)
 	}
