@@ -55,6 +55,13 @@ func (g *Sequencer) SettledKeys() [][]byte {
 	return g.window.keysBut(g.holders)
 }
 
+// From is [Window.From], but stops at the first key of an open claim.
+func (g *Sequencer) From(n uint64, visit func(Entry) bool) (next uint64, size int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.window.From(n, func(e Entry) bool { return g.holders[e.Key] == nil && visit(e) })
+}
+
 // Charge is [Window.Charge].
 func (g *Sequencer) Charge(h share.Holding, perKey int) {
 	g.mu.Lock()

@@ -119,11 +119,18 @@ func (w *Window) HasRoom(n int, now int64) bool {
 
 // Each calls visit for all keys, in the order in which they were added. Some may be too old.
 func (w *Window) Each(visit func(Entry)) {
-	for n := w.ring.first; n < w.ring.next; n++ {
-		if e := w.ring.at(n).entry(); e.Key != (Key{}) {
-			visit(e)
+	w.From(0, func(e Entry) bool { visit(e); return true })
+}
+
+// From is Each from the entry with a number on, until visit declines one. It returns the number at
+// which to continue, and how many keys the window can hold.
+func (w *Window) From(n uint64, visit func(Entry) bool) (next uint64, size int) {
+	for n = max(n, w.ring.first); n < w.ring.next; n++ {
+		if e := w.ring.at(n).entry(); e.Key != (Key{}) && !visit(e) {
+			break
 		}
 	}
+	return n, w.size
 }
 
 // Forget removes k, for example because its message was refused.

@@ -195,6 +195,9 @@ func (q *Queue) bookRefused(p *Publication, n int, kept bool) {
 
 // bookDeleted reports what goes with the queue.
 func (q *Queue) bookDeleted() {
+	if q.set.Duty == Copy { // its source reports that
+		return
+	}
 	how := ExitDeleted
 	if q.idle.expired {
 		how = ExitQueueExpired

@@ -27,6 +27,7 @@ type deadLetters struct {
 	outdated  bool          // see Options.Outdated
 	updated   func()        // its argument, which is allocated once
 	draining  bool          // nothing more is sent, see drain
+	resting   bool          // nothing more is routed or sent under this Duty
 	drained   chan struct{} // closed when nothing is in flight; nil without a waiter
 	pause     *time.Timer   // set during Queue.PauseTransit
 	transit   Transit
@@ -152,7 +153,7 @@ func (dl *deadLetters) discard(reason deadletter.Reason, runs []run) {
 
 // mayRoute reports whether more records may be passed to the dead-letter exchange now.
 func (dl *deadLetters) mayRoute() bool {
-	return dl.routing < maxRouting && dl.pause == nil && (!dl.q.set.DeadLetters || !dl.stale && !dl.routesOutdated())
+	return dl.routing < maxRouting && dl.pause == nil && !dl.resting && (!dl.q.set.DeadLetters || !dl.stale && !dl.routesOutdated())
 }
 
 // routesOutdated asks Options.Outdated, unless it has yet to call back.
@@ -482,6 +483,7 @@ func (dl *deadLetters) safe(b *memBlock, lo, hi uint32) {
 
 // waive stops waiting for one target of the records [lo, hi] of b.
 func (dl *deadLetters) waive(b *memBlock, lo, hi uint32) {
+	b.touch()
 	dl.transit.Left++
 	for i := lo; i <= hi; i++ {
 		if len(b.owed) == 0 && dl.orphans == nil {

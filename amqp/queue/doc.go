@@ -90,6 +90,12 @@
 //
 // With [Settings].Undo, messages that would be lost wait in the same way for a [Bin] (kept.go).
 //
+// # Standby clusters
+//
+// A [Feed] reports a queue's changes to its copy in another cluster, which is a queue with the [Duty]
+// Copy. Both have a message at the same offset. The source raises its mark before it reports an offset,
+// so that none is given twice.
+//
 // # Deduplication and exchanges
 //
 // With Options.Deduplication the queue drops messages whose key, a header value, it has seen. Key

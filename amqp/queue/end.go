@@ -131,6 +131,7 @@ func (q *Queue) endForDeletion(final state) {
 // dismissClients enters a final state, answers all waiting calls and detaches the consumers.
 func (q *Queue) dismissClients(final state, tell func(*Consumer) bool) {
 	q.state = final
+	q.feed.stir()
 	q.transfer.end()
 	q.pager.ending.Store(true)
 	q.log.dropped.Store(final != stateShelved)
@@ -230,6 +231,7 @@ func (q *Queue) stop(retire bool) {
 	if retire {
 		q.log.deleteSpilled(q.pager.spilled())
 	}
+	q.feed.stir()
 	q.state = stateStopped
 	if q.opts.Replicated {
 		q.state = stateSteppedDown // what waits goes to the next engine

@@ -351,8 +351,11 @@ func (d *Handoff) states(b *memBlock) *MovedBlock {
 	return m
 }
 
-// touch tells a handoff that has sent b that the state of a record changes.
+// touch tells a handoff or a feed that has sent b that the state of a record changes.
 func (b *memBlock) touch() {
+	if f := b.subqueue.q.feed; f != nil {
+		f.touch(b)
+	}
 	if d := b.sent; d != nil {
 		if b.sent = nil; !d.over {
 			d.changed = append(d.changed, b)

@@ -92,11 +92,18 @@ func (m *deliveredMark) least() uint64 {
 // It is called before a block is deleted, because the mark does not cover messages that were never
 // delivered. Replicas identify blocks by offset, and so does the state of dead letters in flight.
 func (m *deliveredMark) reserveOffsets(end uint64) {
-	if !m.q.opts.Replicated || end <= transientReach {
+	if m.q.opts.Replicated {
+		m.reserve(end)
+	}
+}
+
+// reserve is reserveOffsets for any queue.
+func (m *deliveredMark) reserve(end uint64) {
+	if end <= transientReach {
 		return
 	}
 	if m.floor = max(m.floor, end-transientReach); m.floor > m.ordered {
-		m.order(m.floor + minMarkWindow)
+		m.order(max(m.floor, m.restored) + minMarkWindow)
 	}
 }
 

@@ -168,6 +168,9 @@ func (q *Queue) append(l *subqueue, p *Publication) {
 	if b.Tail != nil && !q.opts.Replicated {
 		blk.buffer = p.Buffer
 	}
+	if q.feed != nil {
+		q.feed.arrived(blk, first, pos)
+	}
 	l.count(n)
 	q.totals[msgstat.Published] += uint64(n)
 	q.bookArrived(n, persistent)

@@ -283,6 +283,7 @@ func (rt *retries) restore(b *memBlock, word uint64) bool {
 		return false
 	}
 	b.reclaimed.setRange(i, i, b.count)
+	b.back.clearRange(i, i)
 	rt.add(b, t)
 	return true
 }

@@ -140,5 +140,8 @@ func (r *room) arrived(p *Publication) {
 
 // refuses reports whether the queue refuses the messages of p when it is full.
 func (q *Queue) refuses(p *Publication) bool {
+	if q.set.Duty == Halted && p.Origin.resends() { // no consumer makes room, and the standby needs them
+		return false
+	}
 	return q.set.refuses() || q.set.Overflow == BlockPublish && q.inOrder(p)
 }

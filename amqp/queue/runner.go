@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/internal/invariant"
+	"github.com/brokerd/brokerd/internal/planted"
 )
 
 func (q *Queue) post(it *item) {
@@ -159,7 +160,7 @@ func (q *Queue) afterBatch() {
 	if q.forwarder != nil {
 		q.forwarder.openOrClose()
 	}
-	if q.state == stateOpen && q.set.Frozen {
+	if q.state == stateOpen && q.set.Frozen && !planted.On(planted.LiveCopy) {
 		q.serveGets()
 	} else if q.state == stateOpen {
 		if len(q.retries.blocks) > 0 {
@@ -198,8 +199,11 @@ func (q *Queue) afterBatch() {
 			q.groups.endRound()
 		}
 	}
-	if len(q.deadLetters.senders) > 0 && !q.ended() && !q.set.Frozen {
+	if len(q.deadLetters.senders) > 0 && !q.ended() && !q.set.parks() && !q.deadLetters.resting {
 		q.deadLetters.serveSenders()
+	}
+	if q.set.Duty == Halted && q.deadLetters.inFlight == 0 {
+		q.deadLetters.resting = true
 	}
 	if q.transfer.drained != nil {
 		q.transfer.finishHold()
@@ -233,7 +237,7 @@ func (q *Queue) handleAll(it *item) {
 
 func (q *Queue) handle(it *item) {
 	if q.state.paused() && (it.pub != nil && !q.transfer.admits(it.pub) || it.settle != nil && !q.returns(it.settle) || it.waits) ||
-		q.set.Frozen && it.pub != nil && !q.ended() {
+		q.set.parks() && it.pub != nil && !q.ended() {
 		it.next = q.parked
 		q.parked = it
 		return

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
@@ -174,11 +173,7 @@ func (j *savedJob) read(q *Queue) (*SavedBlock, error) {
 	if j.err != nil || j.buf == nil {
 		return nil, j.err
 	}
-	pos := 0
-	for range j.from - j.base {
-		pos += block.RecordLen(j.buf[pos:])
-	}
-	return &SavedBlock{Base: j.from, Count: j.count - uint32(j.from-j.base), Records: j.buf[pos:]}, nil
+	return &SavedBlock{Base: j.from, Count: j.count - uint32(j.from-j.base), Records: skipRecords(j.buf, j.from-j.base)}, nil
 }
 
 // take advances past the block of j and records its damaged messages.
@@ -244,7 +239,7 @@ func (s *saver) finish(each func(SavedRun)) *Saved {
 	var run SavedRun
 	open := false
 	add := func(r SavedRun) {
-		if open && run.Last+1 == r.First && run.past() == r.past() {
+		if open && run.continues(r) {
 			run.Last = r.Last
 			return
 		}
@@ -255,67 +250,19 @@ func (s *saver) finish(each func(SavedRun)) *Saved {
 	}
 	for i, l := range s.q.backlog.subqueues {
 		saved.Next = append(saved.Next, max(s.next[i], l.next))
-		requeued := slices.Collect(l.eachRequeued)
-		slices.SortFunc(requeued, byFirst)
-		for n := range l.idx.len() {
-			b := l.idx.at(n)
-			if b.dead {
-				continue
+		l.eachPresent(l.all(), saved.Moment, func(r SavedRun) {
+			saved.Lost += r.Last - r.First + 1
+			for _, sound := range subtract([]Range{{r.First, r.Last}}, s.lost) {
+				r.First, r.Last = sound.First, sound.Last
+				saved.Lost -= r.Last - r.First + 1
+				add(r)
 			}
-			for len(requeued) > 0 && requeued[0].Last < b.base {
-				requeued = requeued[1:]
-			}
-			if again, same := l.uniform(b, requeued); same && !s.damaged(Range{b.base, b.end() - 1}) {
-				add(SavedRun{First: b.base, Last: b.end() - 1, Redelivered: again})
-				continue
-			}
-			withheld := b.withheld(saved.Moment)
-			for i := range b.count {
-				off := b.base + uint64(i)
-				for len(requeued) > 0 && requeued[0].Last < off {
-					requeued = requeued[1:]
-				}
-				switch {
-				case !b.keeps(i), s.q.kept.in(b).has(i):
-				case s.damaged(Range{off, off}):
-					saved.Lost++
-				default:
-					held := off < l.curOff && (len(requeued) == 0 || requeued[0].First > off)
-					var r SavedRun
-					if withheld != nil {
-						r = withheld[i]
-					}
-					r.First, r.Last, r.Redelivered = off, off, held || s.q.wasDelivered(b, i)
-					r.Failures, r.Returns = b.failures[i].failed, b.failures[i].free
-					add(r)
-				}
-			}
-		}
+		})
 	}
 	if open {
 		each(run)
 	}
 	return saved
-}
-
-// uniform reports whether all records of b are live and in the same state, and if so whether they
-// were delivered. requeued lists the requeued ranges from b on.
-func (l *subqueue) uniform(b *memBlock, requeued []Range) (redelivered, same bool) {
-	if b.ackedN > 0 || len(b.failures) > 0 || len(b.redelivered) > 0 || len(requeued) > 0 && requeued[0].First < b.end() {
-		return false, false
-	}
-	found := l.q.mark.redelivered
-	if b.base < l.curOff {
-		return true, b.end() <= l.curOff // unacknowledged
-	}
-	if b.base&serialMask < found {
-		return true, b.end()&serialMask <= found
-	}
-	return false, true
-}
-
-func (s *saver) damaged(r Range) bool {
-	return slices.ContainsFunc(s.lost, func(l Range) bool { return l.First <= r.Last && r.First <= l.Last })
 }
 
 // BeginRestore empties a frozen queue, which holds only what an earlier attempt has restored. Restore
@@ -352,30 +299,34 @@ func (q *Queue) Restore(p *Publication, run SavedRun, keysFollow bool) {
 			p.Answer(ErrGone)
 			return
 		}
-		if q.opts.Replicated {
-			keepAll(&p.Block)
-		}
-		var before []uint64
-		for _, l := range q.backlog.subqueues {
-			before = append(before, l.next)
-		}
-		switch d := q.deduplicator; {
-		case d == nil:
-			q.accept(p)
-		case keysFollow && !d.opts.Held:
-			q.acceptUnique(p)
-		default:
-			d.restoring = true
-			q.accept(p)
-			d.restoring = false
-		}
-		for i, l := range q.backlog.subqueues {
-			if run.past() != (SavedRun{}) && i < len(before) && l.next > before[i] {
-				l.restoreHistory(Range{before[i], l.next - 1}, run)
-			}
-		}
-		q.backlog.surplus = q.backlog.beyondLimits()
+		q.restore(p, run, keysFollow)
 	}})
+}
+
+func (q *Queue) restore(p *Publication, run SavedRun, keysFollow bool) {
+	if q.opts.Replicated {
+		keepAll(&p.Block)
+	}
+	var before []uint64
+	for _, l := range q.backlog.subqueues {
+		before = append(before, l.next)
+	}
+	switch d := q.deduplicator; {
+	case d == nil:
+		q.accept(p)
+	case keysFollow && !d.opts.Held:
+		q.acceptUnique(p)
+	default:
+		d.restoring = true
+		q.accept(p)
+		d.restoring = false
+	}
+	for i, l := range q.backlog.subqueues {
+		if run.past() != (SavedRun{}) && i < len(before) && l.next > before[i] {
+			l.restoreHistory(Range{before[i], l.next - 1}, run)
+		}
+	}
+	q.backlog.surplus = q.backlog.beyondLimits()
 }
 
 // OverLimit reports whether a restore has left more in a DropHead queue than its limits allow. The

@@ -94,3 +94,14 @@ func (k *restoredKeys) Done(op *block.Op, err error) {
 	}
 	k.done <- err
 }
+
+// eachKey is dedup.Window.From for the keys that savedKeys returns. It runs on the runner.
+func (q *Queue) eachKey(from uint64, visit func(dedup.Entry) bool) (next uint64, size int) {
+	switch d := q.deduplicator; {
+	case q.forwarder != nil:
+		return q.forwarder.sequencer.From(from, visit)
+	case d != nil && !d.opts.Held:
+		return d.window.From(from, visit)
+	}
+	return 0, 0
+}

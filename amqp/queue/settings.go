@@ -32,6 +32,7 @@ type Settings struct {
 	// Frozen lets only a restore change the messages. Publications are parked, and nothing is
 	// delivered, expires, is dropped or goes to the dead-letter exchange.
 	Frozen bool
+	Duty   Duty
 	// Undo passes the messages to Options.Bin that would be lost, and Replay the acknowledged ones.
 	Undo, Replay bool
 	// LeastBusy gives the next message to the consumer with the fewest unsettled ones.
@@ -87,27 +88,32 @@ func (q *Queue) Configure(s Settings) {
 		if q.ended() {
 			return
 		}
-		thaws := q.set.Frozen && !s.Frozen
-		if q.configure(s); thaws {
+		parked := q.set.parks()
+		if q.configure(s); parked && !q.set.parks() {
 			q.unpark()
 		}
 	}})
 }
 
 func (q *Queue) configure(s Settings) {
-	counted, leastBusy := q.backlog.countBytes, q.set.LeastBusy
-	if s.Frozen {
+	counted, leastBusy, duty := q.backlog.countBytes, q.set.LeastBusy, q.set.Duty
+	if s.Duty == Copy {
+		s.Groups = nil
+	}
+	if s.Frozen = s.Frozen || s.Duty >= Halted; s.Frozen {
 		s.Paused, s.Expires = true, None
 	}
 	q.set = s
 	if leastBusy != s.LeastBusy {
 		q.consumers.reorder()
 	}
-	q.regroup()
 	q.backlog.countBytes = s.MaxBytes >= 0
 	if counted != q.backlog.countBytes {
 		q.backlog.countReadyBytes()
 	}
-	q.deadLetters.tryNow()
+	if q.deadLetters.tryNow(); duty != s.Duty {
+		q.changeDuty(duty)
+	}
+	q.regroup()
 	q.idle.restart()
 }

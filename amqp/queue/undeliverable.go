@@ -240,7 +240,7 @@ func (dl *deadLetters) stuck() bool {
 			return true
 		}
 	}
-	return len(dl.unrouted) > 0 || (dl.stale || dl.outdated) && dl.count > 0
+	return len(dl.unrouted) > 0 || (dl.stale || dl.outdated || dl.resting) && dl.count > 0
 }
 
 // purge implements Settings.PurgesLetters, and returns how many dead letters it has removed. Those

@@ -63,6 +63,7 @@ type Engine struct {
 	relay      relay
 	tombstones tombstones
 	wills      wills
+	feed       *Feed // nil unless a standby follows
 	stats      Stats
 	sweeper    *time.Timer
 	swept      time.Time
@@ -217,6 +218,9 @@ func (e *Engine) write(w *Write) Refusal {
 
 // save writes a session and accepts messages, atomically.
 func (e *Engine) save(id uint64, s *session, messages []Message) {
+	if e.feed != nil {
+		e.feed.sessions = true
+	}
 	op := e.values.put(&s.place, appendBytes(appendNumbers([]byte{tagSession}, id, s.owner, s.number), s.state))
 	if len(messages) > 0 {
 		op = e.accept(messages, op)

@@ -122,6 +122,7 @@ func (e *Engine) retain(topic string, record []byte, c change) Refusal {
 		return refusal
 	}
 	e.opts.Log.Submit(e.values.put(&p, value))
+	e.feed.touch(topic)
 	r := e.index(p, value[1:])
 	r.uncommitted.Store(&value)
 	e.intake.retained = append(e.intake.retained, r)
@@ -130,6 +131,7 @@ func (e *Engine) retain(topic string, record []byte, c change) Refusal {
 
 func (e *Engine) forget(topic string) {
 	if r, ok := e.retained.Delete(keyOf(topic)); ok {
+		e.feed.touch(topic)
 		e.bury(topic, r.change)
 		e.values.remove(r.parts())
 		e.stats.Retained--

@@ -39,3 +39,14 @@ const (
 	ExpireInUse    Fault = "expire_in_use"   // a declare does not stop an expiry that has begun
 	ForgetRefusals Fault = "forget_refusals" // nobody writes a dead letter again that a full disk has refused
 )
+
+// Faults of a standby cluster. The simulation finds them.
+const (
+	NoCut         Fault = "no_cut"         // a round counts as complete although queues lag
+	NoPins        Fault = "no_pins"        // arrivals during a round are left out
+	SwitchEarly   Fault = "switch_early"   // a switchover has no last rounds
+	KeepFeeds     Fault = "keep_feeds"     // the primary never forgets a dead standby
+	LiveCopy      Fault = "live_copy"      // the standby's messages expire
+	TrustSource   Fault = "trust_source"   // the standby follows another cluster, or one that went back
+	RescueNothing Fault = "rescue_nothing" // a rescue only counts the messages
+)

@@ -1,0 +1,268 @@
+package queue
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/dedup"
+)
+
+// A queue with the duty Copy stores the messages of its source at their original offsets, in its
+// ordinary log. So it moves, fails over and recovers like any other queue.
+
+// copying is the state of a copy since Holding.
+type copying struct {
+	ticket  uint64 // of the next update
+	covered uint64 // this engine has ordered a mark for all lower serial numbers
+}
+
+// Holding describes a copy, and returns the ticket for its next Apply. Earlier tickets become void.
+// The result counts once that Apply has succeeded. Errors include ErrUnavailable.
+func (q *Queue) Holding() (h *Holding, ticket uint64, err error) {
+	h, err = &Holding{Probes: map[uint64]uint64{}}, ErrUnavailable
+	q.call(func() {
+		if q.set.Duty != Copy || q.inFlight() {
+			return
+		} else if q.log.refusing() {
+			err = errDiskRefuses
+			return
+		}
+		q.copy, ticket, err = cmp.Or(q.copy, new(copying)), rand.Uint64(), nil
+		q.copy.ticket = ticket
+		for _, l := range q.backlog.subqueues {
+			before := len(h.Present)
+			l.eachPresent(l.all(), 0, func(r SavedRun) { h.Present = appendRange(h.Present, Range{r.First, r.Last}) })
+			if len(h.Present) > before {
+				h.Probes[h.Present[len(h.Present)-1].Last] = 0
+			}
+			if l.rewind(); l.idx.len() > 0 {
+				h.Ends = append(h.Ends, l.next)
+			}
+		}
+		q.eachKey(0, func(e dedup.Entry) bool { h.KeyTime = e.Time; return true })
+	})
+	for offset := range h.Probes {
+		h.Probes[offset] = q.fingerprint(offset)
+	}
+	return h, ticket, err
+}
+
+// rewind takes back the offsets that recovery has skipped, because the source may use them.
+func (l *subqueue) rewind() {
+	end := l.all().First
+	if n := l.idx.len(); n > 0 {
+		end = l.idx.at(n - 1).end()
+	}
+	if l.next = end; l.q.opts.Replicated {
+		l.committed = min(l.committed, end)
+	}
+	l.curOff, l.seen, l.cur = min(l.curOff, end), min(l.seen, end), nil
+	l.mergeRear()
+	l.requeued = subtract(l.requeued, []Range{{end, l.all().Last}}) // sorted, and so a heap
+}
+
+// skipTo makes offset that of the next record.
+func (l *subqueue) skipTo(offset uint64) {
+	if offset == l.next {
+		return
+	}
+	if l.tail != nil {
+		l.seal()
+	}
+	if l.committed == l.next {
+		l.committed = offset
+	}
+	if l.next = offset; l.idx.len() == 0 {
+		l.curOff, l.cur = offset, nil
+	}
+}
+
+// Apply changes a copy by u, without its Keys. It passes the number of present messages to done, from
+// any goroutine, when all is durable. The next ticket is higher by one. Errors include ErrUnavailable.
+func (q *Queue) Apply(ticket uint64, u *Update, done func(present int, err error)) {
+	var present int
+	var failed error // the runner sets both before it counts batch down
+	batch := &Batch{Complete: func(b *Batch) { done(present, cmp.Or(failed, b.failure())) }}
+	list, err := publicationsOf(u.Blocks, batch)
+	q.post(&item{fn: func() {
+		if q.state != stateOpen || q.copy == nil || q.copy.ticket != ticket {
+			err = ErrUnavailable
+		}
+		if err != nil {
+			done(0, err)
+			return
+		}
+		q.copy.ticket++
+		batch.Add()
+		q.coverCopy(u)
+		failed = q.appendCopies(list)
+		q.applyStates(u)
+		for _, r := range u.Gone {
+			q.removeCopies(r)
+		}
+		q.commitWithMark(func(err error) {
+			if q.log.refusing() {
+				err = errDiskRefuses
+			}
+			present, failed = q.backlog.readyN+q.retries.count+q.deadLetters.count, cmp.Or(failed, err)
+			batch.Done()
+		})
+	}})
+}
+
+// failure returns ErrUnavailable unless all messages of a completed batch are stored.
+func (b *Batch) failure() error {
+	if b.Lost() || b.Unstored() || len(b.Refused()) > 0 {
+		return ErrUnavailable
+	}
+	return nil
+}
+
+// placed is a publication with the offset of its first record at the source.
+type placed struct {
+	*Publication
+	base uint64
+}
+
+// publicationsOf checks and copies records. All become persistent: a restart must leave no hole.
+func publicationsOf(blocks []SavedBlock, batch *Batch) (list []placed, _ error) {
+	var last placed
+	for _, b := range blocks {
+		for i, rest := uint64(0), b.Records; i < uint64(b.Count); i, rest = i+1, skipRecords(rest, 1) {
+			var r block.Record
+			if _, err := block.Parse(rest, b.Tail, &r); err != nil {
+				return nil, err
+			}
+			if r.Flags |= block.Persistent; last.Publication == nil || last.base+uint64(last.Block.Count) != b.Base+i ||
+				!last.Block.Fits(&r) || (block.FlagsOf(last.Block.Records)^r.Flags)&block.Redelivered != 0 {
+				last = placed{&Publication{Batch: batch, DeadLetters: true}, b.Base + i}
+				list = append(list, last)
+			}
+			last.Block.Append(&r)
+		}
+	}
+	return list, nil
+}
+
+// coverCopy raises the mark above all that the source has. An engine that recovers the copy after a
+// promotion then flags all messages as redelivered, and reuses no offset of the source.
+func (q *Queue) coverCopy(u *Update) {
+	m := &q.mark
+	if u.End <= q.copy.covered && !m.refused || u.End <= m.ordered && len(u.Blocks)+q.backlog.readyN+q.retries.count == 0 {
+		return
+	}
+	q.copy.covered = max(u.End+minMarkWindow, q.copy.covered)
+	for i := 0; m.horizons != nil && i < len(m.horizons.of); i++ {
+		m.horizons.of[i].seen = q.copy.covered
+	}
+	m.order(max(q.copy.covered, m.ordered+1)) // another mark voids the note
+}
+
+func (q *Queue) appendCopies(list []placed) error {
+	for _, p := range list {
+		if !q.backlog.spans(Range{p.base, p.base + uint64(p.Block.Count)}) || p.base < q.backlog.of(p.base).next {
+			return ErrDiverged
+		}
+		if d := q.deduplicator; d != nil && d.opts.Held {
+			d.restoring = true
+			d.filter(q, p.Publication, d.now(), true)
+			d.restoring = false
+		}
+		l := q.backlog.of(p.base)
+		l.skipTo(p.base)
+		p.Batch.Add()
+		q.append(l, p.Publication)
+	}
+	return nil
+}
+
+func (q *Queue) applyStates(u *Update) {
+	if u.Whole {
+		q.mark.redelivered = 0
+		for _, l := range q.backlog.subqueues {
+			l.eachBlock(l.all(), func(b *memBlock, _, _ uint32) { b.redelivered = nil })
+		}
+	}
+	for offset, annotations := range u.Notes {
+		if r := (Range{offset, offset}); q.backlog.spans(r) {
+			q.annotate(r, annotations)
+		}
+	}
+	for _, s := range u.States {
+		if r := (Range{s.First, s.Last}); q.backlog.spans(r) {
+			q.backlog.of(r.First).eachBlock(r, q.retries.resumeIn)
+			q.backlog.of(r.First).restoreHistory(r, s)
+		}
+	}
+	q.deadLetters.found = nil // takeOver finds them again
+}
+
+func (q *Queue) removeCopies(r Range) {
+	if !q.backlog.spans(r) {
+		return
+	}
+	l := q.backlog.of(r.First)
+	l.eachLive(r, func(b *memBlock, lo, hi uint32) {
+		l.withdraw(b, lo, hi)
+		q.book(ExitConsumed, run{b, lo, hi})
+		q.settleIn(b, lo, hi)
+	})
+	l.eachBlock(r, func(b *memBlock, lo, hi uint32) {
+		slices.Clone(b.letters()).each(lo, hi, func(lo, hi uint32) { q.deadLetters.waive(b, lo, hi) })
+	})
+	l.skipGone()
+}
+
+// Adopt appends the messages of u to a queue that serves, as Restore does. They are flagged as
+// redelivered. It calls done, from any goroutine, when they are durable. Errors include ErrUnavailable.
+func (q *Queue) Adopt(u *Update, done func(error)) {
+	batch := &Batch{Complete: func(b *Batch) { // a deleted queue confirms, but commitWithMark fails
+		q.post(&item{fn: func() { q.commitWithMark(func(err error) { done(cmp.Or(err, b.failure())) }) }})
+	}}
+	blocks, pasts := u.byState()
+	lists := make([][]placed, len(blocks))
+	for i := range blocks {
+		var err error
+		if lists[i], err = publicationsOf(blocks[i:i+1], batch); err != nil {
+			done(err)
+			return
+		}
+	}
+	q.post(&item{fn: func() {
+		if q.state != stateOpen || q.set.Frozen {
+			done(ErrUnavailable)
+			return
+		}
+		batch.Add()
+		for i, list := range lists {
+			pasts[i].Redelivered = true
+			for _, p := range list {
+				batch.Add()
+				q.restore(p.Publication, pasts[i], false)
+			}
+		}
+		q.deadLetters.routeFound()
+		batch.Done()
+	}})
+}
+
+// byState cuts the blocks of u where the state changes, and returns the state of each piece.
+func (u *Update) byState() (blocks []SavedBlock, pasts []SavedRun) {
+	states := slices.SortedFunc(slices.Values(u.States), func(a, b SavedRun) int { return cmp.Compare(a.Last, b.Last) })
+	for _, b := range u.Blocks {
+		for b.Count > 0 {
+			n, past := uint64(b.Count), SavedRun{}
+			i, _ := slices.BinarySearchFunc(states, b.Base, func(s SavedRun, at uint64) int { return cmp.Compare(s.Last, at) })
+			if i < len(states) && states[i].First <= b.Base {
+				n, past = min(n, states[i].Last-b.Base+1), states[i]
+			} else if i < len(states) {
+				n = min(n, states[i].First-b.Base)
+			}
+			blocks, pasts = append(blocks, SavedBlock{b.Base, uint32(n), b.Records, b.Tail}), append(pasts, past)
+			b.Base, b.Count, b.Records = b.Base+n, b.Count-uint32(n), skipRecords(b.Records, n)
+		}
+	}
+	return blocks, pasts
+}

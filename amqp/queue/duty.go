@@ -1,0 +1,86 @@
+package queue
+
+import (
+	"cmp"
+
+	"github.com/brokerd/brokerd/amqp/deadletter"
+)
+
+// Duty is what the role of its cluster asks of a queue.
+type Duty uint8
+
+const (
+	// Serving is the ordinary duty.
+	Serving Duty = iota
+	// Inherited is Serving after a forced promotion. A copy flags all its messages as redelivered when it
+	// gets this duty, because the source's consumers may have seen any.
+	Inherited
+	// Halted is like Settings.Frozen, but accepts the publications and finishes the dead letters that
+	// are in flight.
+	Halted
+	// Copy implies Settings.Frozen. Only Apply changes the messages.
+	Copy
+)
+
+// parks reports whether publications must wait for other settings.
+func (s *Settings) parks() bool { return s.Frozen && s.Duty != Halted }
+
+// inFlight reports whether the queue waits for a client, or for the target of dead letters.
+func (q *Queue) inFlight() bool {
+	return q.state != stateOpen || q.backlog.unackedN > 0 || q.deadLetters.busy()
+}
+
+// changeDuty follows a change of Settings.Duty.
+func (q *Queue) changeDuty(was Duty) {
+	q.deadLetters.resting = q.set.Duty == Copy
+	if q.set.Duty == Copy {
+		q.deadLetters.forgetTargets()
+	} else if was == Copy {
+		q.takeOver()
+	}
+}
+
+// forgetTargets leaves only the deaths of the dead letters, none of which may be in flight.
+func (dl *deadLetters) forgetTargets() {
+	dl.senders, dl.drops, dl.orphans = nil, nil, nil
+	for _, l := range dl.q.backlog.subqueues {
+		l.eachBlock(l.all(), func(b *memBlock, _, _ uint32) {
+			if b.overdue != nil {
+				dl.q.expiry.watch(b, 1)
+			}
+			b.overdue, b.owed, b.taken = nil, nil, nil
+		})
+	}
+}
+
+// takeOver does for a copy what recovery does for a stored queue.
+func (q *Queue) takeOver() {
+	m, dl := &q.mark, &q.deadLetters
+	if q.copy = nil; q.set.Duty == Inherited {
+		m.redelivered = q.backlog.end()
+	}
+	m.floor = max(m.floor, m.ordered)
+	next := max(q.backlog.end(), m.ordered+transientReach)
+	for _, l := range q.backlog.subqueues {
+		l.found, l.begin = l.next, l.all().First+next
+		l.skipTo(l.begin)
+		l.eachBlock(l.all(), func(b *memBlock, lo, hi uint32) {
+			if b.deadLetteringN == 0 {
+				return
+			}
+			b.letters().each(lo, hi, func(lo, hi uint32) {
+				b.eachPresent(lo, hi, 0, func(r SavedRun) { // a due message of the wheel has no death
+					d := death{uint32(r.First - b.base), uint32(r.Last - b.base), cmp.Or(r.Reason, deadletter.Expired), r.Order}
+					dl.found = append(dl.found, foundDeath{b, d})
+				})
+			})
+		})
+	}
+	dl.routeFound()
+	if m.horizons != nil {
+		for i, h := range newHorizons(q).of {
+			m.horizons.of[i].seen = h.seen
+		}
+	}
+	q.backlog.surplus = q.backlog.beyondLimits() // what was unacknowledged is ready here
+}

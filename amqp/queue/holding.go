@@ -1,0 +1,96 @@
+package queue
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/brokerd/brokerd/amqp/block"
+)
+
+// Holding says what a copy has of its source. The zero value stands for an empty copy.
+type Holding struct {
+	Present []Range
+	// Ends has an offset for each subqueue with blocks. The copy can take no lower one.
+	Ends []uint64
+	// Probes has the Fingerprint of each subqueue's last message, by offset. They reveal a source that
+	// has given offsets again because its disk went back.
+	Probes map[uint64]uint64
+	// KeyTime is the arrival of the latest deduplication key.
+	KeyTime int64
+}
+
+// Reach has, by subqueue, an offset above all that a copy has received.
+type Reach map[uint8]uint64
+
+// Extend makes r include the offsets before end.
+func (r Reach) Extend(end uint64) {
+	r[uint8(end>>subqueueShift)] = max(r[uint8(end>>subqueueShift)], end)
+}
+
+// Ranges returns the offsets within r.
+func (r Reach) Ranges() (list []Range) {
+	for _, end := range r {
+		list = append(list, Range{end &^ serialMask, end - 1})
+	}
+	return list
+}
+
+// Split divides list into the offsets within r and those beyond.
+func (r Reach) Split(list []Range) (within, beyond []Range) {
+	list = Union(list)
+	beyond = subtract(list, r.Ranges())
+	return subtract(list, beyond), beyond
+}
+
+// Union sorts list in place, and joins the ranges that overlap or touch.
+func Union(list []Range) (joined []Range) {
+	slices.SortFunc(list, byFirst)
+	for _, r := range list {
+		if n := len(joined); n > 0 && r.First <= joined[n-1].Last+1 {
+			joined[n-1].Last = max(joined[n-1].Last, r.Last)
+		} else {
+			joined = append(joined, r)
+		}
+	}
+	return joined
+}
+
+// Fingerprint hashes the parts of an encoded record that no copy changes. It is 0 for a damaged one.
+func Fingerprint(record, tail []byte) uint64 {
+	var r block.Record
+	if _, err := block.Parse(record, tail, &r); err != nil {
+		return 0
+	}
+	return xxhash.Sum64(r.Body) ^ uint64(r.Arrived)
+}
+
+// fingerprint returns the Fingerprint of a message, or 0 if it is gone or cannot be read.
+func (q *Queue) fingerprint(offset uint64) uint64 {
+	var found keptBlock
+	q.callIfAlive(func() {
+		if r := (Range{offset, offset}); q.backlog.spans(r) && len(q.backlog.stillLive([]Range{r})) > 0 {
+			found = q.blocksOf(&lot{ranges: []Range{r}})[0]
+		}
+	})
+	if j := found.job; j != nil {
+		if j.run(q.opts.Log, q.opts.LogID); cmp.Or(j.err, j.damage) == nil {
+			found.buf = j.buf
+		}
+	}
+	if found.buf == nil {
+		return 0
+	}
+	return Fingerprint(skipRecords(found.buf, offset-found.base), found.tail)
+}
+
+// matches reports whether no probe contradicts the queue.
+func (q *Queue) matches(h *Holding) bool {
+	for offset, want := range h.Probes {
+		if got := q.fingerprint(offset); got != 0 && want != 0 && got != want {
+			return false
+		}
+	}
+	return true
+}
