@@ -53,7 +53,7 @@ type Access struct {
 
 // Open admits a connection to a vhost and counts it against limits until Close. id must be non-zero
 // and unique in this run of the node. It returns 530 if the vhost does not exist, a connection
-// limit is reached, or user may not use the vhost.
+// limit is reached, or user may not use the vhost, and 320 if the cluster does not serve.
 func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, error) {
 	a := &Access{
 		broker: b,
@@ -70,7 +70,9 @@ func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, er
 	// With the lock held, a concurrent deletion of the vhost is either visible here or revokes a.
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if b.State().VHost(vhost) == nil {
+	if s := b.State(); !s.Serves() {
+		return nil, wire.Errorf(wire.ConnectionForced, "%s", s.Refusal())
+	} else if s.VHost(vhost) == nil {
 		return nil, errNotAllowed("vhost %s not found", vhost)
 	}
 	a.vhostID = b.State().VHostIdentity(vhost).ID

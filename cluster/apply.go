@@ -106,6 +106,9 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 		b.policies.reconfigure(new, b.engines.all(), vhost, matters)
 		b.routes.applyPolicies(new, vhost, matters)
 	}
+	if dutyIn(old) != dutyIn(new) {
+		ending, newRules = append(ending, b.dismissed(new)...), true
+	}
 	if newRules {
 		b.policies.compileAll(new)
 		b.followHistory(new)
@@ -183,7 +186,7 @@ func (b *Broker) replace(s *meta.State) (ending []revocation) {
 	b.leaders.Review(s)
 	b.reconfigureAll(s)
 	b.rebuild(s)
-	return ending
+	return append(ending, b.dismissed(s)...)
 }
 
 // reconfigureAll applies the compiled policies to all engines.

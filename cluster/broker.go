@@ -454,7 +454,7 @@ func (b *Broker) givenName() string {
 func (b *Broker) ClusterID() string { return b.cluster.ID() }
 
 // LastingName is ClusterName with a default that is unique and does not change with the nodes.
-func (b *Broker) LastingName() string { return cmp.Or(b.givenName(), "brokerd-"+b.ClusterID()) }
+func (b *Broker) LastingName() string { return cmp.Or(b.givenName(), "brokerd-"+b.LastingID()) }
 
 // Cluster returns this node's view of the membership.
 func (b *Broker) Cluster() *membership.Cluster { return b.cluster }

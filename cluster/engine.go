@@ -103,10 +103,15 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.MaxPriority, o.TwoPriorities, o.SingleActive = set.MaxPriority, q.TwoPriorities, set.SingleActiveConsumer
 	o.StrictPriorities = q.StrictPriorities
 	o.Settings, o.Deduplication = engineSettings(q, set), set.Deduplication()
-	o.OnUnused = func() { b.deleter.unused(e) }
+	o.OnUnused = func() {
+		if b.serves() || !q.Durable { // else its consumers come back at the new primary
+			b.deleter.unused(e)
+		}
+	}
 	o.OnExpired = func(h *queue.Queue) { b.deleter.expired(q, h) }
 	o.DeadLetter = func(l *queue.DeadLetterBatch) { b.deadLetter(e, l) }
 	o.Bin = engineBin{b, e}
+	o.Lenient = func() bool { return !b.serves() } // the broker itself closes the consumers
 	o.StoresNotes = func() bool { return b.Adopted(upgrade.StoredAnnotations) }
 	if q.Group != 0 {
 		o.CountsLetters = func() bool { return b.Adopted(upgrade.LetterCounts) }
@@ -140,7 +145,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		o.Delays = true
 		o.DeadLetter = func(l *queue.DeadLetterBatch) { b.sender.RouteDue(q.VHost, name, l) }
 	case meta.RoleSession: // on an older node, each reconnect of the client would count
-		o.Lenient = func() bool { return !b.State().Knows(meta.FeatureSessionLimits) }
+		o.Lenient = func() bool { return !b.serves() || !b.State().Knows(meta.FeatureSessionLimits) }
 		fallthrough
 	default:
 		o.Observer = b.history.Observer(q)

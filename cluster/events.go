@@ -18,6 +18,7 @@ func (b *Broker) newEvents() *events.Publisher {
 		VHost:         b.opts.Meta.DefaultVHost,
 		Routes:        b.routing.Load,
 		LeadsMetadata: func() bool { return b.cluster.Meta().IsLeader() },
+		Muted:         func() bool { return !b.serves() },
 		Spawn:         b.tasks.Spawn,
 		QueueType:     rabbitTypeName,
 		Locate: func(q *meta.Queue) (string, []string) {

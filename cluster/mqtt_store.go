@@ -115,6 +115,9 @@ func (b *Broker) newMQTTEngine(q *meta.Queue, o *queue.Options) *mqttstore.Engin
 		Routes: routes, Spawn: b.tasks.Spawn, Logger: b.log.With("vhost", q.VHost),
 		Nodes: willNodes{b}, Budget: &b.mqttBudget,
 		PublishWill: func(ctx context.Context, by mqttstore.Author, data []byte) bool {
+			if !b.serves() { // it would be outdated by the time that a standby serves
+				return b.State().Pairing().Role == meta.Standby
+			}
 			publish := b.wills.publisher.Load()
 			if publish == nil || b.tasks.Staying().Err() != nil {
 				return false

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
@@ -187,6 +188,11 @@ func (p *policies) currentSettings(s *meta.State, q meta.Queue) (*policy.Setting
 	if set = p.withUndo(s, &q, set); p.freezer.covers(s, &q) {
 		set = new(*set)
 		set.Frozen = true
+	}
+	if duty := dutyIn(s); duty != queue.Serving && !q.Hidden() {
+		with := *set
+		with.Duty = duty
+		set = &with
 	}
 	return set, names
 }

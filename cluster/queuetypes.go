@@ -63,7 +63,7 @@ func (b *Broker) reviewed() (list []*engine) {
 	b.mu.Lock() // wait until the change that triggered the review is fully applied
 	s := b.State()
 	b.mu.Unlock()
-	if !namesType(s) {
+	if !namesType(s) || !s.Serves() { // a standby takes the types of its primary
 		return nil
 	}
 	if all {
@@ -140,12 +140,17 @@ func (b *Broker) convertByPolicy(q *meta.Queue) error {
 	if kind == now.StorageType() {
 		return nil
 	}
+	return b.Convert(ctx, now, kind)
+}
+
+// Convert gives a queue, or the store of an exchange, the type quorum or classic.
+func (b *Broker) Convert(ctx context.Context, q *meta.Queue, kind string) error {
 	a, err := b.Act(ctx, nil, q.VHost)
 	if err != nil {
 		return nil // the vhost is deleted
 	}
-	if now.Type == meta.TypeStore {
-		return a.convertStore(ctx, now, kind)
+	if q.Type == meta.TypeStore {
+		return a.convertStore(ctx, q, kind)
 	}
 	return a.ConvertQueue(ctx, q.Name, kind)
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"github.com/brokerd/brokerd/amqp/dedup"
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -11,6 +12,9 @@ import (
 // streamSettings translates settings for the engine of a stream. A limit of 0 bytes keeps as little
 // as possible.
 func streamSettings(s *policy.Settings) stream.Settings {
+	if s.Duty >= queue.Halted {
+		return stream.Settings{Paused: true, Frozen: s.Frozen || s.Duty == queue.Copy}
+	}
 	set := stream.Settings{Paused: s.Paused, Frozen: s.Frozen}
 	set.MaxAge, _ = policy.ParseAge(s.MaxAge) // 0 if it is not set
 	if s.MaxBytes != policy.None {
@@ -25,7 +29,7 @@ func (b *Broker) maxAge(id uint64) (millis int64, ok bool) {
 		return 0, false
 	}
 	defer b.mu.RUnlock()
-	if q := b.State().QueueByID(id); q != nil {
+	if q := b.State().QueueByID(id); q != nil && (q.Hidden() || b.serves()) {
 		set, _ := b.policies.settingsOf(q)
 		millis = streamSettings(set).MaxAge
 	}

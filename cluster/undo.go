@@ -63,14 +63,14 @@ func (b *Broker) BinBytes() (n int64) {
 	return n
 }
 
-// mayKeep reports whether undo and replay apply to q. They leave out what is meant to be temporary.
-func mayKeep(q *meta.Queue) bool {
+// MayKeep reports whether undo and replay apply to q. They leave out what is meant to be temporary.
+func MayKeep(q *meta.Queue) bool {
 	return q.Role() == meta.RoleOrdinary && !q.IsStream() && !q.Exclusive && !q.AutoDelete && !reserved(q.Name)
 }
 
 // withUndo completes the settings of q by the defaults of its vhost, the cluster and the node.
 func (p *policies) withUndo(s *meta.State, q *meta.Queue, set *policy.Settings) *policy.Settings {
-	if !mayKeep(q) || !s.MayStore(meta.FeatureUndo) {
+	if !MayKeep(q) || !s.MayStore(meta.FeatureUndo) {
 		return set
 	}
 	undoAge, replayAge := set.UndoAge, set.ReplayAge
@@ -123,7 +123,7 @@ func Forever(ctx context.Context) context.Context { return context.WithValue(ctx
 // deletionOf returns the command that deletes q, and leaves a shelf if undo applies.
 func (b *Broker) deletionOf(q *meta.Queue) meta.DeleteQueue {
 	c := meta.DeleteQueue{VHost: q.VHost, Name: q.Name, ID: q.ID}
-	if mayKeep(q) {
+	if MayKeep(q) {
 		if set := b.SettingsOf(q); set.Undo && !set.Frozen {
 			c.Shelve = ageOf(set.UndoAge).Milliseconds()
 		}

@@ -33,6 +33,8 @@ type Options struct {
 	VHost string
 	// Routes returns the current routes.
 	Routes func() *routing.Snapshot
+	// Muted, if set, reports whether no queue may get events or lines of the log.
+	Muted func() bool
 	// LeadsMetadata reports whether this node leads the metadata, and so publishes its changes.
 	LeadsMetadata func() bool
 	// Spawn runs a task in a goroutine. It returns false if the broker is closing.
@@ -97,7 +99,7 @@ func (p *Publisher) VHost() string { return p.opts.VHost }
 // bindings.
 func (p *Publisher) boundExchange(name string) (*routing.VHost, *routing.Exchange) {
 	if v := p.opts.Routes().VHost(p.opts.VHost); v != nil {
-		if x := v.Exchange(name); x != nil && x.Bindings() > 0 {
+		if x := v.Exchange(name); x != nil && x.Bindings() > 0 && (p.opts.Muted == nil || !p.opts.Muted()) {
 			return v, x
 		}
 	}

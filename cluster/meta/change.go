@@ -1,7 +1,7 @@
 package meta
 
 // Entity is an object in the state: *VHost, *User, *Permission, *TopicPermission, *Exchange,
-// *Queue, *Binding, *Policy, *Parameter, *Migration, *Node, *Assignment or *ReplicaGroup.
+// *Queue, *Binding, *Policy, *Parameter, *Migration, *Pairing, *Node, *Assignment or *ReplicaGroup.
 type Entity interface {
 	key() []byte // in the State's tree of its type
 }

@@ -253,6 +253,11 @@ func decodeCommand(m *metav1.Command) (Command, error) {
 			Noted: k.ConvertQueue.GetNoted(), Store: k.ConvertQueue.GetStore()}, nil
 	case *metav1.Command_UpdateMigration:
 		return UpdateMigration(*decodeMigration(k.UpdateMigration)), nil
+	case *metav1.Command_UpdatePairing:
+		return UpdatePairing(*decodePairing(k.UpdatePairing)), nil
+	case *metav1.Command_WhilePaired:
+		c, err := decodeCommand(k.WhilePaired.GetCommand())
+		return WhilePaired{k.WhilePaired.GetRevision(), c}, err
 	case *metav1.Command_KeepExchanges:
 		return KeepExchanges{Node: k.KeepExchanges.GetNode()}, nil
 	case *metav1.Command_ReturnQueue:

@@ -47,14 +47,45 @@ func (w *snapshotWriter) record(r *metav1.SnapshotRecord) {
 }
 
 // writeAll writes the entities of one kind in their order.
-func writeAll[T any](w *snapshotWriter, all iter.Seq[T], record func(T) *metav1.SnapshotRecord) {
+func writeAll[T Entity](w *snapshotWriter, all iter.Seq[T]) {
 	for e := range all {
 		if w.err != nil {
 			return
 		}
-		w.record(record(e))
+		w.record(recordOf(e))
 		w.entities++
 	}
+}
+
+func recordOf(entity Entity) *metav1.SnapshotRecord {
+	r := new(metav1.SnapshotRecord)
+	switch e := entity.(type) {
+	case *VHost:
+		r.Kind = &metav1.SnapshotRecord_Vhost{Vhost: e.encode()}
+	case *User:
+		r.Kind = &metav1.SnapshotRecord_User{User: e.encode()}
+	case *Permission:
+		r.Kind = &metav1.SnapshotRecord_Permission{Permission: e.encode()}
+	case *TopicPermission:
+		r.Kind = &metav1.SnapshotRecord_TopicPermission{TopicPermission: e.encode()}
+	case *Exchange:
+		r.Kind = &metav1.SnapshotRecord_Exchange{Exchange: e.encode()}
+	case *Queue:
+		r.Kind = &metav1.SnapshotRecord_Queue{Queue: e.encode()}
+	case *Binding:
+		r.Kind = &metav1.SnapshotRecord_Binding{Binding: e.encode()}
+	case *Policy:
+		r.Kind = &metav1.SnapshotRecord_Policy{Policy: e.encode()}
+	case *Parameter:
+		r.Kind = &metav1.SnapshotRecord_Parameter{Parameter: e.encode()}
+	case *Node:
+		r.Kind = &metav1.SnapshotRecord_Node{Node: e.encode()}
+	case *ReplicaGroup:
+		r.Kind = &metav1.SnapshotRecord_ReplicaGroup{ReplicaGroup: e.encode()}
+	case *Assignment:
+		r.Kind = &metav1.SnapshotRecord_Assignment{Assignment: e.encode()}
+	}
+	return r
 }
 
 func writeSnapshot(to io.Writer, s *State) error {
@@ -62,43 +93,20 @@ func writeSnapshot(to io.Writer, s *State) error {
 	w.record(&metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Header{Header: &metav1.SnapshotHeader{
 		Version: s.version, Index: s.index, LastQueueId: s.lastQueue, Initialized: s.initialized, ClusterId: s.clusterID,
 		LastGroupId: s.lastGroup, Migration: s.migration.encode(), Behaviour: uint32(s.behaviour), ClosedBy: s.closedBy,
+		Pairing: s.pairing.encode(),
 	}}})
-	writeAll(w, s.VHosts(), func(e *VHost) *metav1.SnapshotRecord {
-		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Vhost{Vhost: e.encode()}}
-	})
-	writeAll(w, s.Users(), func(e *User) *metav1.SnapshotRecord {
-		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_User{User: e.encode()}}
-	})
-	writeAll(w, s.Permissions(), func(e *Permission) *metav1.SnapshotRecord {
-		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Permission{Permission: e.encode()}}
-	})
-	writeAll(w, s.TopicPermissions(), func(e *TopicPermission) *metav1.SnapshotRecord {
-		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_TopicPermission{TopicPermission: e.encode()}}
-	})
-	writeAll(w, s.Exchanges(), func(e *Exchange) *metav1.SnapshotRecord {
-		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Exchange{Exchange: e.encode()}}
-	})
-	writeAll(w, s.QueuesWithRecords(), func(e *Queue) *metav1.SnapshotRecord {
-		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Queue{Queue: e.encode()}}
-	})
-	writeAll(w, s.Bindings(), func(e *Binding) *metav1.SnapshotRecord {
-		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Binding{Binding: e.encode()}}
-	})
-	writeAll(w, s.Policies(), func(e *Policy) *metav1.SnapshotRecord {
-		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Policy{Policy: e.encode()}}
-	})
-	writeAll(w, s.Parameters(), func(e *Parameter) *metav1.SnapshotRecord {
-		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Parameter{Parameter: e.encode()}}
-	})
-	writeAll(w, s.Nodes(), func(e *Node) *metav1.SnapshotRecord {
-		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Node{Node: e.encode()}}
-	})
-	writeAll(w, s.GroupsWithRecords(), func(e *ReplicaGroup) *metav1.SnapshotRecord {
-		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_ReplicaGroup{ReplicaGroup: e.encode()}}
-	})
-	writeAll(w, s.Assignments(), func(e *Assignment) *metav1.SnapshotRecord {
-		return &metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Assignment{Assignment: e.encode()}}
-	})
+	writeAll(w, s.VHosts())
+	writeAll(w, s.Users())
+	writeAll(w, s.Permissions())
+	writeAll(w, s.TopicPermissions())
+	writeAll(w, s.Exchanges())
+	writeAll(w, s.QueuesWithRecords())
+	writeAll(w, s.Bindings())
+	writeAll(w, s.Policies())
+	writeAll(w, s.Parameters())
+	writeAll(w, s.Nodes())
+	writeAll(w, s.GroupsWithRecords())
+	writeAll(w, s.Assignments())
 	w.record(&metav1.SnapshotRecord{Kind: &metav1.SnapshotRecord_Trailer{
 		Trailer: &metav1.SnapshotTrailer{Entities: w.entities},
 	}})
@@ -132,7 +140,7 @@ func readSnapshot(from io.Reader, version uint32) (*State, error) {
 	t.version, t.clusterID = header.GetVersion(), header.GetClusterId()
 	t.lastQueue, t.lastGroup, t.initialized = header.GetLastQueueId(), header.GetLastGroupId(), header.GetInitialized()
 	t.behaviour, t.closedBy = Release(header.GetBehaviour()), header.GetClosedBy()
-	t.migration = decodeMigration(header.GetMigration())
+	t.migration, t.pairing = decodeMigration(header.GetMigration()), decodePairing(header.GetPairing())
 	for n := uint64(0); ; n++ {
 		if m, err = next(); err != nil {
 			return nil, err

@@ -48,6 +48,7 @@ type scalars struct {
 	closedBy  string  // see ClosedBy
 
 	migration *Migration // nil if there has been none
+	pairing   *Pairing   // likewise
 }
 
 func newState() *State { return &State{scalars: scalars{version: 1}} }

@@ -68,6 +68,7 @@ const (
 	FeatureUndo          Feature = 17 // stored; shelves, and the policy keys undo and replay
 	FeatureLogTail       Feature = 17 // stored; an older node would miss the newest entries of its log
 	FeatureFreezing      Feature = 17 // stored; an older node lets the queues of an unfinished restore run
+	FeaturePairs         Feature = 17 // stored; Pairing
 	FeatureLevels        Feature = 17 // the cluster stores the release whose behaviour it has
 )
 
@@ -265,6 +266,10 @@ func versionOf(c Command) uint32 {
 		}
 	case AssignJobs, CountMoved:
 		n.always(FeatureJobs)
+	case UpdatePairing:
+		n.always(FeaturePairs)
+	case WhilePaired:
+		n.always(max(FeaturePairs, versionOf(c.Command)))
 	case UpdateMigration:
 		n.always(FeatureMigrations)
 	case PutUser:

@@ -20,6 +20,8 @@ type Kind struct {
 	// Plan returns the jobs that s asks for. It must give the same result on every node. Calls do
 	// not overlap.
 	Plan func(s *meta.State) []Job
+	// AnyRole lets the jobs run in a cluster that does not serve, such as a standby.
+	AnyRole bool
 }
 
 // Job is work that runs on one node of the cluster at a time.

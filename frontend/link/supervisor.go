@@ -124,7 +124,7 @@ func (s *Supervisor) follow(state *meta.State, changes []meta.Change) {
 		return node && s.looping || assignment
 	})
 	for _, k := range s.kinds {
-		if changes == nil || slices.ContainsFunc(changes, func(c meta.Change) bool { return k.Affected(state, c) }) {
+		if changes == nil || slices.ContainsFunc(changes, func(c meta.Change) bool { return c.ChangesPairing() || k.Affected(state, c) }) {
 			k.stale, matters = true, true
 		}
 	}
@@ -165,8 +165,11 @@ func (s *Supervisor) plan() plan {
 		s.mu.Unlock()
 		if stale {
 			k.jobs = make(map[Key]*Job)
-			for _, j := range k.Plan(s.Broker.State()) {
-				j.Kind = k.Name
+			state := s.Broker.State()
+			for _, j := range k.Plan(state) {
+				if j.Kind = k.Name; !state.Serves() && !k.AnyRole {
+					j.Disabled = state.Refusal()
+				}
 				k.jobs[j.Key] = &j
 			}
 		}

@@ -23,7 +23,7 @@ func (d *definition) private() bool { return d.source.hasExchange && d.source.Qu
 // failure of the shovel deletes its backlog.
 func (s *shovel) backlogQueue() string {
 	p := s.parameter
-	return link.UniqueName("shovel: "+p.Name, s.links.Broker.Cluster().ID(), p.VHost, s.source.Exchange, s.source.Key)
+	return link.UniqueName("shovel: "+p.Name, s.links.Broker.LastingID(), p.VHost, s.source.Exchange, s.source.Key)
 }
 
 // declarePrivate declares the backlog queue, or else one that ends with the connection. The former

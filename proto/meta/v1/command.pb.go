@@ -123,6 +123,8 @@ type Command struct {
 	//	*Command_PinQueues
 	//	*Command_PauseQueue
 	//	*Command_SetBehaviour
+	//	*Command_UpdatePairing
+	//	*Command_WhilePaired
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
 	// Actor is the user for whom the command was proposed, for events. It has no effect on the state,
 	// so a node that does not know it may ignore it.
@@ -555,6 +557,24 @@ func (x *Command) GetSetBehaviour() *SetBehaviour {
 	return nil
 }
 
+func (x *Command) GetUpdatePairing() *Pairing {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_UpdatePairing); ok {
+			return x.UpdatePairing
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetWhilePaired() *WhilePaired {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_WhilePaired); ok {
+			return x.WhilePaired
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetActor() []byte {
 	if x != nil {
 		return x.Actor
@@ -749,6 +769,14 @@ type Command_SetBehaviour struct {
 	SetBehaviour *SetBehaviour `protobuf:"bytes,80,opt,name=set_behaviour,json=setBehaviour,proto3,oneof"`
 }
 
+type Command_UpdatePairing struct {
+	UpdatePairing *Pairing `protobuf:"bytes,81,opt,name=update_pairing,json=updatePairing,proto3,oneof"`
+}
+
+type Command_WhilePaired struct {
+	WhilePaired *WhilePaired `protobuf:"bytes,82,opt,name=while_paired,json=whilePaired,proto3,oneof"`
+}
+
 func (*Command_Initialize) isCommand_Kind() {}
 
 func (*Command_PutVhost) isCommand_Kind() {}
@@ -835,6 +863,63 @@ func (*Command_PauseQueue) isCommand_Kind() {}
 
 func (*Command_SetBehaviour) isCommand_Kind() {}
 
+func (*Command_UpdatePairing) isCommand_Kind() {}
+
+func (*Command_WhilePaired) isCommand_Kind() {}
+
+// WhilePaired applies a command only if the pairing has this revision.
+type WhilePaired struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Command       *Command               `protobuf:"bytes,2,opt,name=command,proto3" json:"command,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WhilePaired) Reset() {
+	*x = WhilePaired{}
+	mi := &file_proto_meta_v1_command_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WhilePaired) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WhilePaired) ProtoMessage() {}
+
+func (x *WhilePaired) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_meta_v1_command_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WhilePaired.ProtoReflect.Descriptor instead.
+func (*WhilePaired) Descriptor() ([]byte, []int) {
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *WhilePaired) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *WhilePaired) GetCommand() *Command {
+	if x != nil {
+		return x.Command
+	}
+	return nil
+}
+
 // SetBehaviour chooses the release whose behaviour the cluster has.
 type SetBehaviour struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -846,7 +931,7 @@ type SetBehaviour struct {
 
 func (x *SetBehaviour) Reset() {
 	*x = SetBehaviour{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[2]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -858,7 +943,7 @@ func (x *SetBehaviour) String() string {
 func (*SetBehaviour) ProtoMessage() {}
 
 func (x *SetBehaviour) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[2]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +956,7 @@ func (x *SetBehaviour) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBehaviour.ProtoReflect.Descriptor instead.
 func (*SetBehaviour) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{2}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *SetBehaviour) GetRelease() uint32 {
@@ -900,7 +985,7 @@ type PinQueues struct {
 
 func (x *PinQueues) Reset() {
 	*x = PinQueues{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[3]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -912,7 +997,7 @@ func (x *PinQueues) String() string {
 func (*PinQueues) ProtoMessage() {}
 
 func (x *PinQueues) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[3]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -925,7 +1010,7 @@ func (x *PinQueues) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinQueues.ProtoReflect.Descriptor instead.
 func (*PinQueues) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{3}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PinQueues) GetIds() []uint64 {
@@ -962,7 +1047,7 @@ type Initialize struct {
 
 func (x *Initialize) Reset() {
 	*x = Initialize{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[4]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1059,7 @@ func (x *Initialize) String() string {
 func (*Initialize) ProtoMessage() {}
 
 func (x *Initialize) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[4]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1072,7 @@ func (x *Initialize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initialize.ProtoReflect.Descriptor instead.
 func (*Initialize) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{4}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Initialize) GetVhost() *VHost {
@@ -1027,7 +1112,7 @@ type DeleteVHost struct {
 
 func (x *DeleteVHost) Reset() {
 	*x = DeleteVHost{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[5]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1039,7 +1124,7 @@ func (x *DeleteVHost) String() string {
 func (*DeleteVHost) ProtoMessage() {}
 
 func (x *DeleteVHost) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[5]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1052,7 +1137,7 @@ func (x *DeleteVHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteVHost.ProtoReflect.Descriptor instead.
 func (*DeleteVHost) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{5}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DeleteVHost) GetName() []byte {
@@ -1071,7 +1156,7 @@ type DeleteUser struct {
 
 func (x *DeleteUser) Reset() {
 	*x = DeleteUser{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[6]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1083,7 +1168,7 @@ func (x *DeleteUser) String() string {
 func (*DeleteUser) ProtoMessage() {}
 
 func (x *DeleteUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[6]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1096,7 +1181,7 @@ func (x *DeleteUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUser.ProtoReflect.Descriptor instead.
 func (*DeleteUser) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{6}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeleteUser) GetName() []byte {
@@ -1116,7 +1201,7 @@ type ClearPermission struct {
 
 func (x *ClearPermission) Reset() {
 	*x = ClearPermission{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[7]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1213,7 @@ func (x *ClearPermission) String() string {
 func (*ClearPermission) ProtoMessage() {}
 
 func (x *ClearPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[7]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1226,7 @@ func (x *ClearPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearPermission.ProtoReflect.Descriptor instead.
 func (*ClearPermission) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{7}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ClearPermission) GetUser() []byte {
@@ -1170,7 +1255,7 @@ type ClearTopicPermission struct {
 
 func (x *ClearTopicPermission) Reset() {
 	*x = ClearTopicPermission{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[8]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1182,7 +1267,7 @@ func (x *ClearTopicPermission) String() string {
 func (*ClearTopicPermission) ProtoMessage() {}
 
 func (x *ClearTopicPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[8]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1195,7 +1280,7 @@ func (x *ClearTopicPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearTopicPermission.ProtoReflect.Descriptor instead.
 func (*ClearTopicPermission) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClearTopicPermission) GetUser() []byte {
@@ -1237,7 +1322,7 @@ type DeleteExchange struct {
 
 func (x *DeleteExchange) Reset() {
 	*x = DeleteExchange{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[9]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1334,7 @@ func (x *DeleteExchange) String() string {
 func (*DeleteExchange) ProtoMessage() {}
 
 func (x *DeleteExchange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[9]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1347,7 @@ func (x *DeleteExchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExchange.ProtoReflect.Descriptor instead.
 func (*DeleteExchange) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeleteExchange) GetVhost() []byte {
@@ -1298,7 +1383,7 @@ type DeleteQueue struct {
 
 func (x *DeleteQueue) Reset() {
 	*x = DeleteQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[10]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1310,7 +1395,7 @@ func (x *DeleteQueue) String() string {
 func (*DeleteQueue) ProtoMessage() {}
 
 func (x *DeleteQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[10]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1323,7 +1408,7 @@ func (x *DeleteQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQueue.ProtoReflect.Descriptor instead.
 func (*DeleteQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DeleteQueue) GetVhost() []byte {
@@ -1365,7 +1450,7 @@ type DeletePolicy struct {
 
 func (x *DeletePolicy) Reset() {
 	*x = DeletePolicy{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1462,7 @@ func (x *DeletePolicy) String() string {
 func (*DeletePolicy) ProtoMessage() {}
 
 func (x *DeletePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[11]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1475,7 @@ func (x *DeletePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePolicy.ProtoReflect.Descriptor instead.
 func (*DeletePolicy) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeletePolicy) GetVhost() []byte {
@@ -1425,7 +1510,7 @@ type DeleteParameter struct {
 
 func (x *DeleteParameter) Reset() {
 	*x = DeleteParameter{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1437,7 +1522,7 @@ func (x *DeleteParameter) String() string {
 func (*DeleteParameter) ProtoMessage() {}
 
 func (x *DeleteParameter) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[12]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1450,7 +1535,7 @@ func (x *DeleteParameter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteParameter.ProtoReflect.Descriptor instead.
 func (*DeleteParameter) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteParameter) GetVhost() []byte {
@@ -1483,7 +1568,7 @@ type AssignJobs struct {
 
 func (x *AssignJobs) Reset() {
 	*x = AssignJobs{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1580,7 @@ func (x *AssignJobs) String() string {
 func (*AssignJobs) ProtoMessage() {}
 
 func (x *AssignJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[13]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1593,7 @@ func (x *AssignJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignJobs.ProtoReflect.Descriptor instead.
 func (*AssignJobs) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AssignJobs) GetAssignments() []*Assignment {
@@ -1528,7 +1613,7 @@ type StartNode struct {
 
 func (x *StartNode) Reset() {
 	*x = StartNode{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1540,7 +1625,7 @@ func (x *StartNode) String() string {
 func (*StartNode) ProtoMessage() {}
 
 func (x *StartNode) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[14]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1553,7 +1638,7 @@ func (x *StartNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartNode.ProtoReflect.Descriptor instead.
 func (*StartNode) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StartNode) GetName() string {
@@ -1580,7 +1665,7 @@ type EndOwner struct {
 
 func (x *EndOwner) Reset() {
 	*x = EndOwner{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1592,7 +1677,7 @@ func (x *EndOwner) String() string {
 func (*EndOwner) ProtoMessage() {}
 
 func (x *EndOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[15]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1605,7 +1690,7 @@ func (x *EndOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndOwner.ProtoReflect.Descriptor instead.
 func (*EndOwner) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *EndOwner) GetOwner() *Owner {
@@ -1632,7 +1717,7 @@ type SetDraining struct {
 
 func (x *SetDraining) Reset() {
 	*x = SetDraining{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1644,7 +1729,7 @@ func (x *SetDraining) String() string {
 func (*SetDraining) ProtoMessage() {}
 
 func (x *SetDraining) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[16]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1657,7 +1742,7 @@ func (x *SetDraining) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDraining.ProtoReflect.Descriptor instead.
 func (*SetDraining) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SetDraining) GetNode() string {
@@ -1685,7 +1770,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1697,7 +1782,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[17]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1710,7 +1795,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RemoveNode) GetNode() string {
@@ -1747,7 +1832,7 @@ type MoveQueue struct {
 
 func (x *MoveQueue) Reset() {
 	*x = MoveQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1759,7 +1844,7 @@ func (x *MoveQueue) String() string {
 func (*MoveQueue) ProtoMessage() {}
 
 func (x *MoveQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[18]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1772,7 +1857,7 @@ func (x *MoveQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveQueue.ProtoReflect.Descriptor instead.
 func (*MoveQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MoveQueue) GetId() uint64 {
@@ -1826,7 +1911,7 @@ type ConvertQueue struct {
 
 func (x *ConvertQueue) Reset() {
 	*x = ConvertQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1838,7 +1923,7 @@ func (x *ConvertQueue) String() string {
 func (*ConvertQueue) ProtoMessage() {}
 
 func (x *ConvertQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[19]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1851,7 +1936,7 @@ func (x *ConvertQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConvertQueue.ProtoReflect.Descriptor instead.
 func (*ConvertQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ConvertQueue) GetId() uint64 {
@@ -1917,7 +2002,7 @@ type ReturnQueue struct {
 
 func (x *ReturnQueue) Reset() {
 	*x = ReturnQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +2014,7 @@ func (x *ReturnQueue) String() string {
 func (*ReturnQueue) ProtoMessage() {}
 
 func (x *ReturnQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[20]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +2027,7 @@ func (x *ReturnQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnQueue.ProtoReflect.Descriptor instead.
 func (*ReturnQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReturnQueue) GetId() uint64 {
@@ -1995,7 +2080,7 @@ type RegroupQueue struct {
 
 func (x *RegroupQueue) Reset() {
 	*x = RegroupQueue{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2007,7 +2092,7 @@ func (x *RegroupQueue) String() string {
 func (*RegroupQueue) ProtoMessage() {}
 
 func (x *RegroupQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[21]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2020,7 +2105,7 @@ func (x *RegroupQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegroupQueue.ProtoReflect.Descriptor instead.
 func (*RegroupQueue) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RegroupQueue) GetId() uint64 {
@@ -2069,7 +2154,7 @@ type KeepExchanges struct {
 
 func (x *KeepExchanges) Reset() {
 	*x = KeepExchanges{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2081,7 +2166,7 @@ func (x *KeepExchanges) String() string {
 func (*KeepExchanges) ProtoMessage() {}
 
 func (x *KeepExchanges) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[22]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2094,7 +2179,7 @@ func (x *KeepExchanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepExchanges.ProtoReflect.Descriptor instead.
 func (*KeepExchanges) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *KeepExchanges) GetNode() string {
@@ -2114,7 +2199,7 @@ type SettlePolicies struct {
 
 func (x *SettlePolicies) Reset() {
 	*x = SettlePolicies{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[23]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2126,7 +2211,7 @@ func (x *SettlePolicies) String() string {
 func (*SettlePolicies) ProtoMessage() {}
 
 func (x *SettlePolicies) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[23]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2139,7 +2224,7 @@ func (x *SettlePolicies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettlePolicies.ProtoReflect.Descriptor instead.
 func (*SettlePolicies) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SettlePolicies) GetVhost() []byte {
@@ -2169,7 +2254,7 @@ type ChangeReplicaGroup struct {
 
 func (x *ChangeReplicaGroup) Reset() {
 	*x = ChangeReplicaGroup{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[24]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2181,7 +2266,7 @@ func (x *ChangeReplicaGroup) String() string {
 func (*ChangeReplicaGroup) ProtoMessage() {}
 
 func (x *ChangeReplicaGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[24]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2194,7 +2279,7 @@ func (x *ChangeReplicaGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicaGroup.ProtoReflect.Descriptor instead.
 func (*ChangeReplicaGroup) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChangeReplicaGroup) GetId() uint64 {
@@ -2241,7 +2326,7 @@ type EnsureClusterID struct {
 
 func (x *EnsureClusterID) Reset() {
 	*x = EnsureClusterID{}
-	mi := &file_proto_meta_v1_command_proto_msgTypes[25]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2253,7 +2338,7 @@ func (x *EnsureClusterID) String() string {
 func (*EnsureClusterID) ProtoMessage() {}
 
 func (x *EnsureClusterID) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_meta_v1_command_proto_msgTypes[25]
+	mi := &file_proto_meta_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2266,7 +2351,7 @@ func (x *EnsureClusterID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureClusterID.ProtoReflect.Descriptor instead.
 func (*EnsureClusterID) Descriptor() ([]byte, []int) {
-	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_proto_meta_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *EnsureClusterID) GetId() string {
@@ -2283,7 +2368,7 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"\x1bproto/meta/v1/command.proto\x12\x0fbrokerd.meta.v1\x1a\x1aproto/meta/v1/entity.proto\"W\n" +
 	"\x05Batch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x124\n" +
-	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\x8b\x17\n" +
+	"\bcommands\x18\x02 \x03(\v2\x18.brokerd.meta.v1.CommandR\bcommands\"\x91\x18\n" +
 	"\aCommand\x12=\n" +
 	"\n" +
 	"initialize\x18\x01 \x01(\v2\x1b.brokerd.meta.v1.InitializeH\x00R\n" +
@@ -2339,9 +2424,14 @@ const file_proto_meta_v1_command_proto_rawDesc = "" +
 	"pin_queues\x18G \x01(\v2\x1a.brokerd.meta.v1.PinQueuesH\x00R\tpinQueues\x129\n" +
 	"\vpause_queue\x18H \x01(\v2\x16.brokerd.meta.v1.QueueH\x00R\n" +
 	"pauseQueue\x12D\n" +
-	"\rset_behaviour\x18P \x01(\v2\x1d.brokerd.meta.v1.SetBehaviourH\x00R\fsetBehaviour\x12\x14\n" +
+	"\rset_behaviour\x18P \x01(\v2\x1d.brokerd.meta.v1.SetBehaviourH\x00R\fsetBehaviour\x12A\n" +
+	"\x0eupdate_pairing\x18Q \x01(\v2\x18.brokerd.meta.v1.PairingH\x00R\rupdatePairing\x12A\n" +
+	"\fwhile_paired\x18R \x01(\v2\x1c.brokerd.meta.v1.WhilePairedH\x00R\vwhilePaired\x12\x14\n" +
 	"\x05actor\x18d \x01(\fR\x05actorB\x06\n" +
-	"\x04kind\">\n" +
+	"\x04kind\"]\n" +
+	"\vWhilePaired\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x122\n" +
+	"\acommand\x18\x02 \x01(\v2\x18.brokerd.meta.v1.CommandR\acommand\">\n" +
 	"\fSetBehaviour\x12\x18\n" +
 	"\arelease\x18\x01 \x01(\rR\arelease\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\"p\n" +
@@ -2464,103 +2554,108 @@ func file_proto_meta_v1_command_proto_rawDescGZIP() []byte {
 	return file_proto_meta_v1_command_proto_rawDescData
 }
 
-var file_proto_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_proto_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_proto_meta_v1_command_proto_goTypes = []any{
 	(*Batch)(nil),                // 0: brokerd.meta.v1.Batch
 	(*Command)(nil),              // 1: brokerd.meta.v1.Command
-	(*SetBehaviour)(nil),         // 2: brokerd.meta.v1.SetBehaviour
-	(*PinQueues)(nil),            // 3: brokerd.meta.v1.PinQueues
-	(*Initialize)(nil),           // 4: brokerd.meta.v1.Initialize
-	(*DeleteVHost)(nil),          // 5: brokerd.meta.v1.DeleteVHost
-	(*DeleteUser)(nil),           // 6: brokerd.meta.v1.DeleteUser
-	(*ClearPermission)(nil),      // 7: brokerd.meta.v1.ClearPermission
-	(*ClearTopicPermission)(nil), // 8: brokerd.meta.v1.ClearTopicPermission
-	(*DeleteExchange)(nil),       // 9: brokerd.meta.v1.DeleteExchange
-	(*DeleteQueue)(nil),          // 10: brokerd.meta.v1.DeleteQueue
-	(*DeletePolicy)(nil),         // 11: brokerd.meta.v1.DeletePolicy
-	(*DeleteParameter)(nil),      // 12: brokerd.meta.v1.DeleteParameter
-	(*AssignJobs)(nil),           // 13: brokerd.meta.v1.AssignJobs
-	(*StartNode)(nil),            // 14: brokerd.meta.v1.StartNode
-	(*EndOwner)(nil),             // 15: brokerd.meta.v1.EndOwner
-	(*SetDraining)(nil),          // 16: brokerd.meta.v1.SetDraining
-	(*RemoveNode)(nil),           // 17: brokerd.meta.v1.RemoveNode
-	(*MoveQueue)(nil),            // 18: brokerd.meta.v1.MoveQueue
-	(*ConvertQueue)(nil),         // 19: brokerd.meta.v1.ConvertQueue
-	(*ReturnQueue)(nil),          // 20: brokerd.meta.v1.ReturnQueue
-	(*RegroupQueue)(nil),         // 21: brokerd.meta.v1.RegroupQueue
-	(*KeepExchanges)(nil),        // 22: brokerd.meta.v1.KeepExchanges
-	(*SettlePolicies)(nil),       // 23: brokerd.meta.v1.SettlePolicies
-	(*ChangeReplicaGroup)(nil),   // 24: brokerd.meta.v1.ChangeReplicaGroup
-	(*EnsureClusterID)(nil),      // 25: brokerd.meta.v1.EnsureClusterID
-	(*VHost)(nil),                // 26: brokerd.meta.v1.VHost
-	(*User)(nil),                 // 27: brokerd.meta.v1.User
-	(*Permission)(nil),           // 28: brokerd.meta.v1.Permission
-	(*TopicPermission)(nil),      // 29: brokerd.meta.v1.TopicPermission
-	(*Exchange)(nil),             // 30: brokerd.meta.v1.Exchange
-	(*Queue)(nil),                // 31: brokerd.meta.v1.Queue
-	(*Binding)(nil),              // 32: brokerd.meta.v1.Binding
-	(*Policy)(nil),               // 33: brokerd.meta.v1.Policy
-	(*Parameter)(nil),            // 34: brokerd.meta.v1.Parameter
-	(*Node)(nil),                 // 35: brokerd.meta.v1.Node
-	(*ReplicaGroup)(nil),         // 36: brokerd.meta.v1.ReplicaGroup
-	(*Migration)(nil),            // 37: brokerd.meta.v1.Migration
-	(*Assignment)(nil),           // 38: brokerd.meta.v1.Assignment
-	(*Owner)(nil),                // 39: brokerd.meta.v1.Owner
+	(*WhilePaired)(nil),          // 2: brokerd.meta.v1.WhilePaired
+	(*SetBehaviour)(nil),         // 3: brokerd.meta.v1.SetBehaviour
+	(*PinQueues)(nil),            // 4: brokerd.meta.v1.PinQueues
+	(*Initialize)(nil),           // 5: brokerd.meta.v1.Initialize
+	(*DeleteVHost)(nil),          // 6: brokerd.meta.v1.DeleteVHost
+	(*DeleteUser)(nil),           // 7: brokerd.meta.v1.DeleteUser
+	(*ClearPermission)(nil),      // 8: brokerd.meta.v1.ClearPermission
+	(*ClearTopicPermission)(nil), // 9: brokerd.meta.v1.ClearTopicPermission
+	(*DeleteExchange)(nil),       // 10: brokerd.meta.v1.DeleteExchange
+	(*DeleteQueue)(nil),          // 11: brokerd.meta.v1.DeleteQueue
+	(*DeletePolicy)(nil),         // 12: brokerd.meta.v1.DeletePolicy
+	(*DeleteParameter)(nil),      // 13: brokerd.meta.v1.DeleteParameter
+	(*AssignJobs)(nil),           // 14: brokerd.meta.v1.AssignJobs
+	(*StartNode)(nil),            // 15: brokerd.meta.v1.StartNode
+	(*EndOwner)(nil),             // 16: brokerd.meta.v1.EndOwner
+	(*SetDraining)(nil),          // 17: brokerd.meta.v1.SetDraining
+	(*RemoveNode)(nil),           // 18: brokerd.meta.v1.RemoveNode
+	(*MoveQueue)(nil),            // 19: brokerd.meta.v1.MoveQueue
+	(*ConvertQueue)(nil),         // 20: brokerd.meta.v1.ConvertQueue
+	(*ReturnQueue)(nil),          // 21: brokerd.meta.v1.ReturnQueue
+	(*RegroupQueue)(nil),         // 22: brokerd.meta.v1.RegroupQueue
+	(*KeepExchanges)(nil),        // 23: brokerd.meta.v1.KeepExchanges
+	(*SettlePolicies)(nil),       // 24: brokerd.meta.v1.SettlePolicies
+	(*ChangeReplicaGroup)(nil),   // 25: brokerd.meta.v1.ChangeReplicaGroup
+	(*EnsureClusterID)(nil),      // 26: brokerd.meta.v1.EnsureClusterID
+	(*VHost)(nil),                // 27: brokerd.meta.v1.VHost
+	(*User)(nil),                 // 28: brokerd.meta.v1.User
+	(*Permission)(nil),           // 29: brokerd.meta.v1.Permission
+	(*TopicPermission)(nil),      // 30: brokerd.meta.v1.TopicPermission
+	(*Exchange)(nil),             // 31: brokerd.meta.v1.Exchange
+	(*Queue)(nil),                // 32: brokerd.meta.v1.Queue
+	(*Binding)(nil),              // 33: brokerd.meta.v1.Binding
+	(*Policy)(nil),               // 34: brokerd.meta.v1.Policy
+	(*Parameter)(nil),            // 35: brokerd.meta.v1.Parameter
+	(*Node)(nil),                 // 36: brokerd.meta.v1.Node
+	(*ReplicaGroup)(nil),         // 37: brokerd.meta.v1.ReplicaGroup
+	(*Migration)(nil),            // 38: brokerd.meta.v1.Migration
+	(*Pairing)(nil),              // 39: brokerd.meta.v1.Pairing
+	(*Assignment)(nil),           // 40: brokerd.meta.v1.Assignment
+	(*Owner)(nil),                // 41: brokerd.meta.v1.Owner
 }
 var file_proto_meta_v1_command_proto_depIdxs = []int32{
 	1,  // 0: brokerd.meta.v1.Batch.commands:type_name -> brokerd.meta.v1.Command
-	4,  // 1: brokerd.meta.v1.Command.initialize:type_name -> brokerd.meta.v1.Initialize
-	26, // 2: brokerd.meta.v1.Command.put_vhost:type_name -> brokerd.meta.v1.VHost
-	5,  // 3: brokerd.meta.v1.Command.delete_vhost:type_name -> brokerd.meta.v1.DeleteVHost
-	27, // 4: brokerd.meta.v1.Command.put_user:type_name -> brokerd.meta.v1.User
-	6,  // 5: brokerd.meta.v1.Command.delete_user:type_name -> brokerd.meta.v1.DeleteUser
-	28, // 6: brokerd.meta.v1.Command.set_permission:type_name -> brokerd.meta.v1.Permission
-	7,  // 7: brokerd.meta.v1.Command.clear_permission:type_name -> brokerd.meta.v1.ClearPermission
-	29, // 8: brokerd.meta.v1.Command.set_topic_permission:type_name -> brokerd.meta.v1.TopicPermission
-	8,  // 9: brokerd.meta.v1.Command.clear_topic_permission:type_name -> brokerd.meta.v1.ClearTopicPermission
-	30, // 10: brokerd.meta.v1.Command.declare_exchange:type_name -> brokerd.meta.v1.Exchange
-	9,  // 11: brokerd.meta.v1.Command.delete_exchange:type_name -> brokerd.meta.v1.DeleteExchange
-	31, // 12: brokerd.meta.v1.Command.declare_queue:type_name -> brokerd.meta.v1.Queue
-	10, // 13: brokerd.meta.v1.Command.delete_queue:type_name -> brokerd.meta.v1.DeleteQueue
-	32, // 14: brokerd.meta.v1.Command.bind:type_name -> brokerd.meta.v1.Binding
-	32, // 15: brokerd.meta.v1.Command.unbind:type_name -> brokerd.meta.v1.Binding
-	33, // 16: brokerd.meta.v1.Command.put_policy:type_name -> brokerd.meta.v1.Policy
-	11, // 17: brokerd.meta.v1.Command.delete_policy:type_name -> brokerd.meta.v1.DeletePolicy
-	34, // 18: brokerd.meta.v1.Command.put_parameter:type_name -> brokerd.meta.v1.Parameter
-	12, // 19: brokerd.meta.v1.Command.delete_parameter:type_name -> brokerd.meta.v1.DeleteParameter
-	14, // 20: brokerd.meta.v1.Command.start_node:type_name -> brokerd.meta.v1.StartNode
-	15, // 21: brokerd.meta.v1.Command.end_owner:type_name -> brokerd.meta.v1.EndOwner
-	35, // 22: brokerd.meta.v1.Command.put_node:type_name -> brokerd.meta.v1.Node
-	16, // 23: brokerd.meta.v1.Command.set_draining:type_name -> brokerd.meta.v1.SetDraining
-	17, // 24: brokerd.meta.v1.Command.remove_node:type_name -> brokerd.meta.v1.RemoveNode
-	18, // 25: brokerd.meta.v1.Command.move_queue:type_name -> brokerd.meta.v1.MoveQueue
-	25, // 26: brokerd.meta.v1.Command.ensure_cluster_id:type_name -> brokerd.meta.v1.EnsureClusterID
-	23, // 27: brokerd.meta.v1.Command.settle_policies:type_name -> brokerd.meta.v1.SettlePolicies
-	36, // 28: brokerd.meta.v1.Command.declare_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
-	24, // 29: brokerd.meta.v1.Command.change_replica_group:type_name -> brokerd.meta.v1.ChangeReplicaGroup
-	19, // 30: brokerd.meta.v1.Command.convert_queue:type_name -> brokerd.meta.v1.ConvertQueue
-	20, // 31: brokerd.meta.v1.Command.return_queue:type_name -> brokerd.meta.v1.ReturnQueue
-	22, // 32: brokerd.meta.v1.Command.keep_exchanges:type_name -> brokerd.meta.v1.KeepExchanges
-	21, // 33: brokerd.meta.v1.Command.regroup_queue:type_name -> brokerd.meta.v1.RegroupQueue
-	36, // 34: brokerd.meta.v1.Command.declare_exact_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
-	13, // 35: brokerd.meta.v1.Command.assign_jobs:type_name -> brokerd.meta.v1.AssignJobs
-	34, // 36: brokerd.meta.v1.Command.count_moved:type_name -> brokerd.meta.v1.Parameter
-	37, // 37: brokerd.meta.v1.Command.update_migration:type_name -> brokerd.meta.v1.Migration
-	31, // 38: brokerd.meta.v1.Command.set_queue_arguments:type_name -> brokerd.meta.v1.Queue
-	35, // 39: brokerd.meta.v1.Command.set_zone:type_name -> brokerd.meta.v1.Node
-	3,  // 40: brokerd.meta.v1.Command.pin_queues:type_name -> brokerd.meta.v1.PinQueues
-	31, // 41: brokerd.meta.v1.Command.pause_queue:type_name -> brokerd.meta.v1.Queue
-	2,  // 42: brokerd.meta.v1.Command.set_behaviour:type_name -> brokerd.meta.v1.SetBehaviour
-	26, // 43: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
-	27, // 44: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
-	28, // 45: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
-	38, // 46: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
-	39, // 47: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
-	48, // [48:48] is the sub-list for method output_type
-	48, // [48:48] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	5,  // 1: brokerd.meta.v1.Command.initialize:type_name -> brokerd.meta.v1.Initialize
+	27, // 2: brokerd.meta.v1.Command.put_vhost:type_name -> brokerd.meta.v1.VHost
+	6,  // 3: brokerd.meta.v1.Command.delete_vhost:type_name -> brokerd.meta.v1.DeleteVHost
+	28, // 4: brokerd.meta.v1.Command.put_user:type_name -> brokerd.meta.v1.User
+	7,  // 5: brokerd.meta.v1.Command.delete_user:type_name -> brokerd.meta.v1.DeleteUser
+	29, // 6: brokerd.meta.v1.Command.set_permission:type_name -> brokerd.meta.v1.Permission
+	8,  // 7: brokerd.meta.v1.Command.clear_permission:type_name -> brokerd.meta.v1.ClearPermission
+	30, // 8: brokerd.meta.v1.Command.set_topic_permission:type_name -> brokerd.meta.v1.TopicPermission
+	9,  // 9: brokerd.meta.v1.Command.clear_topic_permission:type_name -> brokerd.meta.v1.ClearTopicPermission
+	31, // 10: brokerd.meta.v1.Command.declare_exchange:type_name -> brokerd.meta.v1.Exchange
+	10, // 11: brokerd.meta.v1.Command.delete_exchange:type_name -> brokerd.meta.v1.DeleteExchange
+	32, // 12: brokerd.meta.v1.Command.declare_queue:type_name -> brokerd.meta.v1.Queue
+	11, // 13: brokerd.meta.v1.Command.delete_queue:type_name -> brokerd.meta.v1.DeleteQueue
+	33, // 14: brokerd.meta.v1.Command.bind:type_name -> brokerd.meta.v1.Binding
+	33, // 15: brokerd.meta.v1.Command.unbind:type_name -> brokerd.meta.v1.Binding
+	34, // 16: brokerd.meta.v1.Command.put_policy:type_name -> brokerd.meta.v1.Policy
+	12, // 17: brokerd.meta.v1.Command.delete_policy:type_name -> brokerd.meta.v1.DeletePolicy
+	35, // 18: brokerd.meta.v1.Command.put_parameter:type_name -> brokerd.meta.v1.Parameter
+	13, // 19: brokerd.meta.v1.Command.delete_parameter:type_name -> brokerd.meta.v1.DeleteParameter
+	15, // 20: brokerd.meta.v1.Command.start_node:type_name -> brokerd.meta.v1.StartNode
+	16, // 21: brokerd.meta.v1.Command.end_owner:type_name -> brokerd.meta.v1.EndOwner
+	36, // 22: brokerd.meta.v1.Command.put_node:type_name -> brokerd.meta.v1.Node
+	17, // 23: brokerd.meta.v1.Command.set_draining:type_name -> brokerd.meta.v1.SetDraining
+	18, // 24: brokerd.meta.v1.Command.remove_node:type_name -> brokerd.meta.v1.RemoveNode
+	19, // 25: brokerd.meta.v1.Command.move_queue:type_name -> brokerd.meta.v1.MoveQueue
+	26, // 26: brokerd.meta.v1.Command.ensure_cluster_id:type_name -> brokerd.meta.v1.EnsureClusterID
+	24, // 27: brokerd.meta.v1.Command.settle_policies:type_name -> brokerd.meta.v1.SettlePolicies
+	37, // 28: brokerd.meta.v1.Command.declare_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
+	25, // 29: brokerd.meta.v1.Command.change_replica_group:type_name -> brokerd.meta.v1.ChangeReplicaGroup
+	20, // 30: brokerd.meta.v1.Command.convert_queue:type_name -> brokerd.meta.v1.ConvertQueue
+	21, // 31: brokerd.meta.v1.Command.return_queue:type_name -> brokerd.meta.v1.ReturnQueue
+	23, // 32: brokerd.meta.v1.Command.keep_exchanges:type_name -> brokerd.meta.v1.KeepExchanges
+	22, // 33: brokerd.meta.v1.Command.regroup_queue:type_name -> brokerd.meta.v1.RegroupQueue
+	37, // 34: brokerd.meta.v1.Command.declare_exact_replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
+	14, // 35: brokerd.meta.v1.Command.assign_jobs:type_name -> brokerd.meta.v1.AssignJobs
+	35, // 36: brokerd.meta.v1.Command.count_moved:type_name -> brokerd.meta.v1.Parameter
+	38, // 37: brokerd.meta.v1.Command.update_migration:type_name -> brokerd.meta.v1.Migration
+	32, // 38: brokerd.meta.v1.Command.set_queue_arguments:type_name -> brokerd.meta.v1.Queue
+	36, // 39: brokerd.meta.v1.Command.set_zone:type_name -> brokerd.meta.v1.Node
+	4,  // 40: brokerd.meta.v1.Command.pin_queues:type_name -> brokerd.meta.v1.PinQueues
+	32, // 41: brokerd.meta.v1.Command.pause_queue:type_name -> brokerd.meta.v1.Queue
+	3,  // 42: brokerd.meta.v1.Command.set_behaviour:type_name -> brokerd.meta.v1.SetBehaviour
+	39, // 43: brokerd.meta.v1.Command.update_pairing:type_name -> brokerd.meta.v1.Pairing
+	2,  // 44: brokerd.meta.v1.Command.while_paired:type_name -> brokerd.meta.v1.WhilePaired
+	1,  // 45: brokerd.meta.v1.WhilePaired.command:type_name -> brokerd.meta.v1.Command
+	27, // 46: brokerd.meta.v1.Initialize.vhost:type_name -> brokerd.meta.v1.VHost
+	28, // 47: brokerd.meta.v1.Initialize.user:type_name -> brokerd.meta.v1.User
+	29, // 48: brokerd.meta.v1.Initialize.permission:type_name -> brokerd.meta.v1.Permission
+	40, // 49: brokerd.meta.v1.AssignJobs.assignments:type_name -> brokerd.meta.v1.Assignment
+	41, // 50: brokerd.meta.v1.EndOwner.owner:type_name -> brokerd.meta.v1.Owner
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_command_proto_init() }
@@ -2613,15 +2708,17 @@ func file_proto_meta_v1_command_proto_init() {
 		(*Command_PinQueues)(nil),
 		(*Command_PauseQueue)(nil),
 		(*Command_SetBehaviour)(nil),
+		(*Command_UpdatePairing)(nil),
+		(*Command_WhilePaired)(nil),
 	}
-	file_proto_meta_v1_command_proto_msgTypes[3].OneofWrappers = []any{}
+	file_proto_meta_v1_command_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_meta_v1_command_proto_rawDesc), len(file_proto_meta_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

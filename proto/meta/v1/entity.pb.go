@@ -1501,6 +1501,90 @@ func (x *Migration) GetProgress() []byte {
 	return nil
 }
 
+type Pairing struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Role          uint32                 `protobuf:"varint,2,opt,name=role,proto3" json:"role,omitempty"`
+	Forced        bool                   `protobuf:"varint,3,opt,name=forced,proto3" json:"forced,omitempty"`
+	Founder       string                 `protobuf:"bytes,4,opt,name=founder,proto3" json:"founder,omitempty"`
+	Spec          []byte                 `protobuf:"bytes,5,opt,name=spec,proto3" json:"spec,omitempty"`
+	Progress      []byte                 `protobuf:"bytes,6,opt,name=progress,proto3" json:"progress,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Pairing) Reset() {
+	*x = Pairing{}
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Pairing) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Pairing) ProtoMessage() {}
+
+func (x *Pairing) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_meta_v1_entity_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Pairing.ProtoReflect.Descriptor instead.
+func (*Pairing) Descriptor() ([]byte, []int) {
+	return file_proto_meta_v1_entity_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Pairing) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Pairing) GetRole() uint32 {
+	if x != nil {
+		return x.Role
+	}
+	return 0
+}
+
+func (x *Pairing) GetForced() bool {
+	if x != nil {
+		return x.Forced
+	}
+	return false
+}
+
+func (x *Pairing) GetFounder() string {
+	if x != nil {
+		return x.Founder
+	}
+	return ""
+}
+
+func (x *Pairing) GetSpec() []byte {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+func (x *Pairing) GetProgress() []byte {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
 var File_proto_meta_v1_entity_proto protoreflect.FileDescriptor
 
 const file_proto_meta_v1_entity_proto_rawDesc = "" +
@@ -1644,7 +1728,14 @@ const file_proto_meta_v1_entity_proto_rawDesc = "" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12\x12\n" +
 	"\x04seen\x18\x03 \x01(\fR\x04seen\x12\x1a\n" +
-	"\bprogress\x18\x04 \x01(\fR\bprogress*L\n" +
+	"\bprogress\x18\x04 \x01(\fR\bprogress\"\x9b\x01\n" +
+	"\aPairing\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +
+	"\x04role\x18\x02 \x01(\rR\x04role\x12\x16\n" +
+	"\x06forced\x18\x03 \x01(\bR\x06forced\x12\x18\n" +
+	"\afounder\x18\x04 \x01(\tR\afounder\x12\x12\n" +
+	"\x04spec\x18\x05 \x01(\fR\x04spec\x12\x1a\n" +
+	"\bprogress\x18\x06 \x01(\fR\bprogress*L\n" +
 	"\x0fDestinationKind\x12\x1a\n" +
 	"\x16DESTINATION_KIND_QUEUE\x10\x00\x12\x1d\n" +
 	"\x19DESTINATION_KIND_EXCHANGE\x10\x01B1Z/github.com/brokerd/brokerd/proto/meta/v1;metav1b\x06proto3"
@@ -1662,7 +1753,7 @@ func file_proto_meta_v1_entity_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_meta_v1_entity_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_meta_v1_entity_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_proto_meta_v1_entity_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_proto_meta_v1_entity_proto_goTypes = []any{
 	(DestinationKind)(0),    // 0: brokerd.meta.v1.DestinationKind
 	(*VHost)(nil),           // 1: brokerd.meta.v1.VHost
@@ -1680,6 +1771,7 @@ var file_proto_meta_v1_entity_proto_goTypes = []any{
 	(*Assignment)(nil),      // 13: brokerd.meta.v1.Assignment
 	(*Node)(nil),            // 14: brokerd.meta.v1.Node
 	(*Migration)(nil),       // 15: brokerd.meta.v1.Migration
+	(*Pairing)(nil),         // 16: brokerd.meta.v1.Pairing
 }
 var file_proto_meta_v1_entity_proto_depIdxs = []int32{
 	5,  // 0: brokerd.meta.v1.Exchange.owner:type_name -> brokerd.meta.v1.Owner
@@ -1706,7 +1798,7 @@ func file_proto_meta_v1_entity_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_meta_v1_entity_proto_rawDesc), len(file_proto_meta_v1_entity_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -308,6 +308,7 @@ type SnapshotHeader struct {
 	Migration     *Migration             `protobuf:"bytes,17,opt,name=migration,proto3" json:"migration,omitempty"`                          // since version 12
 	Behaviour     uint32                 `protobuf:"varint,18,opt,name=behaviour,proto3" json:"behaviour,omitempty"`                         // since version 17; see SetBehaviour
 	ClosedBy      string                 `protobuf:"bytes,19,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"`            // since version 17; the change that older releases cannot read
+	Pairing       *Pairing               `protobuf:"bytes,20,opt,name=pairing,proto3" json:"pairing,omitempty"`                              // since version 17
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -405,6 +406,13 @@ func (x *SnapshotHeader) GetClosedBy() string {
 	return ""
 }
 
+func (x *SnapshotHeader) GetPairing() *Pairing {
+	if x != nil {
+		return x.Pairing
+	}
+	return nil
+}
+
 type SnapshotTrailer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Entities      uint64                 `protobuf:"varint,1,opt,name=entities,proto3" json:"entities,omitempty"` // number of records between header and trailer
@@ -474,7 +482,7 @@ const file_proto_meta_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"assignment\x18\x0e \x01(\v2\x1b.brokerd.meta.v1.AssignmentH\x00R\n" +
 	"assignmentB\x06\n" +
-	"\x04kind\"\xbe\x02\n" +
+	"\x04kind\"\xf2\x02\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\"\n" +
@@ -485,7 +493,8 @@ const file_proto_meta_v1_snapshot_proto_rawDesc = "" +
 	"\rlast_group_id\x18\x06 \x01(\x04R\vlastGroupId\x128\n" +
 	"\tmigration\x18\x11 \x01(\v2\x1a.brokerd.meta.v1.MigrationR\tmigration\x12\x1c\n" +
 	"\tbehaviour\x18\x12 \x01(\rR\tbehaviour\x12\x1b\n" +
-	"\tclosed_by\x18\x13 \x01(\tR\bclosedBy\"-\n" +
+	"\tclosed_by\x18\x13 \x01(\tR\bclosedBy\x122\n" +
+	"\apairing\x18\x14 \x01(\v2\x18.brokerd.meta.v1.PairingR\apairing\"-\n" +
 	"\x0fSnapshotTrailer\x12\x1a\n" +
 	"\bentities\x18\x01 \x01(\x04R\bentitiesB1Z/github.com/brokerd/brokerd/proto/meta/v1;metav1b\x06proto3"
 
@@ -519,6 +528,7 @@ var file_proto_meta_v1_snapshot_proto_goTypes = []any{
 	(*ReplicaGroup)(nil),    // 13: brokerd.meta.v1.ReplicaGroup
 	(*Assignment)(nil),      // 14: brokerd.meta.v1.Assignment
 	(*Migration)(nil),       // 15: brokerd.meta.v1.Migration
+	(*Pairing)(nil),         // 16: brokerd.meta.v1.Pairing
 }
 var file_proto_meta_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: brokerd.meta.v1.SnapshotRecord.header:type_name -> brokerd.meta.v1.SnapshotHeader
@@ -536,11 +546,12 @@ var file_proto_meta_v1_snapshot_proto_depIdxs = []int32{
 	13, // 12: brokerd.meta.v1.SnapshotRecord.replica_group:type_name -> brokerd.meta.v1.ReplicaGroup
 	14, // 13: brokerd.meta.v1.SnapshotRecord.assignment:type_name -> brokerd.meta.v1.Assignment
 	15, // 14: brokerd.meta.v1.SnapshotHeader.migration:type_name -> brokerd.meta.v1.Migration
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	16, // 15: brokerd.meta.v1.SnapshotHeader.pairing:type_name -> brokerd.meta.v1.Pairing
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_proto_meta_v1_snapshot_proto_init() }

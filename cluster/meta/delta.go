@@ -1,0 +1,152 @@
+package meta
+
+import (
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/brokerd/brokerd/internal/sorted"
+	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
+)
+
+// Delta is the difference between the portable entities of two states. A standby rebuilds its
+// primary's definitions from such differences.
+type Delta struct {
+	Base, Index  uint64   // of the two states; Base is 0 for an empty one
+	Removed, Put [][]byte // records as in a snapshot
+	LastID       uint64
+	Behaviour    Release
+}
+
+// LastID returns the greatest ID that a queue or vhost has had.
+func (s *State) LastID() uint64 { return s.lastQueue }
+
+// Portable reports whether a definition of s outlives a restart, and has a meaning in another cluster.
+func (s *State) Portable(entity Entity) bool {
+	switch e := entity.(type) {
+	case *Queue:
+		return e != nil && e.Durable && !e.Exclusive && !e.Hidden()
+	case *Exchange:
+		return e != nil && e.Durable
+	case *Binding:
+		var to Entity = s.Queue(e.VHost, e.Destination)
+		if e.DestinationKind == ToExchange {
+			to = s.Exchange(e.VHost, e.Destination)
+		}
+		return s.Portable(to) && s.Portable(s.Exchange(e.VHost, e.Source))
+	case *Parameter:
+		return e.VHost != "" || e.Component != holdComponent && (e.Component != "" || !strings.HasPrefix(e.Name, "internal"))
+	}
+	return true
+}
+
+// Lacking returns the portable definitions of s for which same is false. Its second argument is the
+// entity of other with the same name, or nil. It is not asked about entities that the states share.
+// Each entity comes after those that it needs.
+func (s *State) Lacking(other *State, same func(own, its Entity) bool) (list []Entity) {
+	visit := func(own, its Entity) {
+		if own != its && s.Portable(own) && !same(own, its) {
+			list = append(list, own)
+		}
+	}
+	eachPair(s.vhosts, other.vhosts, visit)
+	eachPair(s.users, other.users, visit)
+	eachPair(s.permissions, other.permissions, visit)
+	eachPair(s.topicPermissions, other.topicPermissions, visit)
+	eachPair(s.policies, other.policies, visit)
+	eachPair(s.parameters, other.parameters, visit)
+	eachPair(s.exchanges, other.exchanges, visit)
+	eachPair(s.queues, other.queues, visit)
+	eachPair(s.bindings, other.bindings, visit)
+	return list
+}
+
+func eachPair[T Entity](own, other sorted.Tree[T], visit func(own, its Entity)) {
+	if own == other {
+		return
+	}
+	var key []byte
+	for k, e := range sorted.From(own, nil) {
+		key = append(key[:0], k...)
+		if its, ok := other.Get(key); ok {
+			visit(e, its)
+		} else {
+			visit(e, nil)
+		}
+	}
+}
+
+// SameDefinitions reports, in constant time, whether no definition has changed between two states.
+func (s *State) SameDefinitions(as *State) bool {
+	return as != nil && s.vhosts == as.vhosts && s.users == as.users && s.permissions == as.permissions &&
+		s.topicPermissions == as.topicPermissions && s.policies == as.policies && s.parameters == as.parameters &&
+		s.exchanges == as.exchanges && s.queues == as.queues && s.bindings == as.bindings && s.behaviour == as.behaviour
+}
+
+// Since returns what has changed since old, which may be nil.
+func (s *State) Since(old *State) *Delta {
+	if old == nil {
+		old = newState()
+	}
+	encode := func(from, other *State) (list [][]byte) {
+		for _, e := range from.Lacking(other, func(_, _ Entity) bool { return false }) {
+			data, _ := proto.Marshal(recordOf(e)) // it has come through the log in this form
+			list = append(list, data)
+		}
+		return list
+	}
+	return &Delta{old.index, s.index, encode(old, s), encode(s, old), s.lastQueue, s.Behaviour()}
+}
+
+// Apply returns the state that d leads to. base is the result of the previous Delta, or nil.
+func (d *Delta) Apply(base *State) (*State, error) {
+	if d.Base == 0 {
+		base = newState()
+	}
+	t, removed := newTxn(base), newTxn(newState())
+	if err := removed.restoreAll(d.Removed); err != nil {
+		return nil, err
+	}
+	for _, c := range removed.changes {
+		t.take(c.After)
+	}
+	t.lastQueue, t.behaviour = d.LastID, d.Behaviour
+	err := t.restoreAll(d.Put)
+	return t.commit(d.Index), err
+}
+
+func (t *txn) restoreAll(records [][]byte) error {
+	for _, data := range records {
+		m := new(metav1.SnapshotRecord)
+		if err := proto.Unmarshal(data, m); err != nil {
+			return err
+		} else if err := t.restore(m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// take removes one definition, without cascades.
+func (t *txn) take(entity Entity) {
+	switch e := entity.(type) {
+	case *VHost:
+		t.vhosts.Delete(e.key())
+	case *User:
+		t.users.Delete(e.key())
+	case *Permission:
+		t.permissions.Delete(e.key())
+	case *TopicPermission:
+		t.topicPermissions.Delete(e.key())
+	case *Policy:
+		t.policies.Delete(e.key())
+	case *Parameter:
+		t.parameters.Delete(e.key())
+	case *Exchange:
+		t.takeExchange(e)
+	case *Queue:
+		t.takeQueue(e)
+	case *Binding:
+		t.takeBinding(e)
+	}
+}

@@ -1,0 +1,98 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/amqp/stream"
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/mqttstore"
+)
+
+// dutyIn returns what the cluster's role asks of its queues.
+func dutyIn(s *meta.State) queue.Duty {
+	switch p := s.Pairing(); {
+	case p.Role == meta.Standby || p.Role == meta.Promoting:
+		return queue.Copy
+	case !s.Serves():
+		return queue.Halted
+	case p.Forced:
+		return queue.Inherited
+	}
+	return queue.Serving
+}
+
+// serves is meta.State.Serves, and changes before the engines and connections do. It does not block.
+func (b *Broker) serves() bool {
+	s := b.applying.Load()
+	return s == nil || s.Serves()
+}
+
+// dismissed revokes all connections if the cluster does not serve. mu is held.
+func (b *Broker) dismissed(s *meta.State) []revocation {
+	if s.Serves() {
+		return nil
+	}
+	return []revocation{b.usage.revoke(s.Refusal(), func(*Access) bool { return true })}
+}
+
+// Connections counts the open connections of this node, those of links included.
+func (b *Broker) Connections() int {
+	return len(b.usage.connections(func(*Access) bool { return true }))
+}
+
+// LastingID is ClusterID, but the same in both clusters of a pair.
+func (b *Broker) LastingID() string { return cmp.Or(b.State().Pairing().Founder, b.ClusterID()) }
+
+// Engine is a queue that this node leads. It has either Queue or Stream.
+type Engine struct {
+	Def    *meta.Queue // as it was at the start of the engine
+	Queue  *queue.Queue
+	Stream *stream.Stream
+	MQTT   *mqttstore.Engine // of a meta.MQTTStore
+}
+
+// Engine starts the engine of a queue if needed. It returns nil unless this node leads the queue.
+func (b *Broker) Engine(id uint64) *Engine {
+	if q := b.State().QueueByID(id); q != nil && q.Group != 0 {
+		b.leaders.Replicas().Led(q)
+	}
+	if e := b.engines.get(id); e != nil && !e.shelved.Load() {
+		return &Engine{e.def, e.queue, e.stream, e.mqtt}
+	}
+	return nil
+}
+
+// DeclareLike declares a durable queue as another cluster has it, whatever the limits and defaults of
+// this one are. For the store of an exchange it declares x. propose commits the declaration.
+func (b *Broker) DeclareLike(ctx context.Context, like *meta.Queue, x *meta.Exchange, propose func(meta.Command) error) error {
+	a, err := b.Act(ctx, nil, like.VHost)
+	if err != nil {
+		return err
+	}
+	q := meta.Queue{VHost: like.VHost, Name: like.Name, Type: like.Type, Durable: true, AutoDelete: like.AutoDelete, Arguments: like.Arguments,
+		Creator: like.Creator, TwoPriorities: like.TwoPriorities, StrictPriorities: like.StrictPriorities, Paused: like.Paused}
+	leader := b.leaders.PlaceInTurn(int(uint16(like.ID))).Node
+	declare := func() (meta.Result, error) {
+		if x == nil {
+			return meta.Result{}, propose(meta.DeclareQueue{Queue: q})
+		}
+		own := *x
+		for _, node := range []*string{&own.Leader, &own.Sequencer} {
+			if *node != "" {
+				*node = leader
+			}
+		}
+		return meta.Result{}, propose(meta.DeclareExchange{Exchange: own, Group: q.Group})
+	}
+	if like.Group == 0 {
+		q.Leader = leader
+		_, err = declare()
+		return err
+	}
+	args, _ := wire.ParseTable(q.Arguments) // unreadable arguments have no effect
+	_, err = a.proposeReplicated(&q.Group, b.placementOf(&q, args, leader), declare)
+	return err
+}
