@@ -51,11 +51,14 @@ func (s *Server) check(c *caller, method string, request any) error {
 	if err := checkDecoded(request); err != nil {
 		return err
 	}
+	state := s.opts.Broker.State()
+	if request != nil && !state.Serves() && needsServing(method) {
+		return notHere("%s", state.Refusal())
+	}
 	vhost, named := vhostOf(request)
 	if !named {
 		return nil
 	}
-	state := s.opts.Broker.State()
 	if err := c.requireVHost(r, vhost); err != nil {
 		return err
 	}
@@ -100,6 +103,7 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 	if err != nil {
 		return nil, err
 	}
+	defer s.holdSwitchover(info.FullMethod)()
 	call := s.watch(ctx, c, info.FullMethod)
 	defer call.stop()
 	call.note(request)
@@ -141,6 +145,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	defer checked.stop()
 	result := make(chan error, 1)
 	go func() {
+		defer s.holdSwitchover(info.FullMethod)()
 		begin := time.Now()
 		err := guard(func() error { return handler(srv, checked) })
 		if err = cmp.Or(checked.lost(), toStatus(err)); !checked.refused {
@@ -229,7 +234,7 @@ const maxDescribed = 256 << 10
 // hidden fields are not logged: secrets, message and file contents, and settings, which may hold
 // secrets. The node itself logs the settings that it changes.
 var hidden = map[protoreflect.Name]bool{"secret": true, "password": true, "body": true, "definitions": true, "properties": true, "settings": true,
-	"blocks": true, "keys": true, "migration": true, "set_headers": true}
+	"blocks": true, "keys": true, "migration": true, "set_headers": true, "url": true, "ca": true}
 
 // describe formats a request for the log.
 func describe(request any, failed bool) string {

@@ -53,6 +53,14 @@ var rules = map[string]rule{
 	prefix + "MigrationService/GetMigration":   {tag: monitoring},
 	prefix + "MigrationService/EndMigration":   {tag: administrator, change: true},
 
+	prefix + "StandbyService/GetStandby":     {tag: monitoring},
+	prefix + "StandbyService/FollowPrimary":  {tag: administrator, change: true, whole: true},
+	prefix + "StandbyService/SwitchOver":     {tag: administrator, change: true},
+	prefix + "StandbyService/PromoteStandby": {tag: administrator, change: true},
+	prefix + "StandbyService/RescueMessages": {tag: administrator, change: true},
+	prefix + "StandbyService/DetachStandby":  {tag: administrator, change: true},
+	prefix + "StandbyService/Replicate":      {tag: administrator},
+
 	prefix + "VHostService/ListVHosts":  {tag: management},
 	prefix + "VHostService/GetVHost":    {tag: management},
 	prefix + "VHostService/PutVHost":    {tag: administrator, change: true},

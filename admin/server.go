@@ -25,6 +25,7 @@ import (
 	"github.com/brokerd/brokerd/admin/migrate"
 	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/admin/socket"
+	"github.com/brokerd/brokerd/admin/standby"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/link"
@@ -35,10 +36,11 @@ import (
 
 // Options configure a Server.
 type Options struct {
-	Broker *cluster.Broker  // must not be nil
-	AMQP   *frontend.Server // must not be nil
-	Host   Host             // must not be nil
-	Links  *link.Supervisor // runs shovels, federation links and migrations
+	Broker  *cluster.Broker  // must not be nil
+	AMQP    *frontend.Server // must not be nil
+	Host    Host             // must not be nil
+	Links   *link.Supervisor // runs shovels, federation links and migrations
+	Standby *standby.Service // made by New if nil
 	// Peers returns connections to the other nodes' PeerServices, by ID. It may be nil.
 	Peers func() map[string]grpc.ClientConnInterface
 	// Join joins the cluster of the node at address, and returns the IDs of all members. It
@@ -97,6 +99,9 @@ func New(o Options) (*Server, error) {
 		return nil, errors.New("admin: a server needs a broker, an AMQP server and a host")
 	}
 	o.Logger = cmp.Or(o.Logger, slog.Default())
+	if o.Standby == nil {
+		o.Standby = standby.New(&link.Dialer{Broker: o.Broker, Machine: o.Machine}, o.Peers, o.Logger)
+	}
 	s := &Server{opts: o, log: o.Logger, streams: make(chan struct{}, maxStreams),
 		health: health.NewServer(), done: make(chan struct{})}
 	s.life, s.release = context.WithCancel(context.Background())

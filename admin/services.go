@@ -38,6 +38,7 @@ type services struct {
 	preview    previewService
 	queue      queueService
 	record     recordService
+	standby    standbyService
 	stream     streamService
 	undo       undoService
 	upgrade    upgradeService
@@ -80,6 +81,7 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	s.preview = previewService{broker: o.Broker, queues: &s.queue}
 	s.queue = queueService{broker: o.Broker, amqp: o.AMQP, meter: sm.meter, index: sm.index, peers: others, lister: lister}
 	s.record = recordService{broker: o.Broker, amqp: o.AMQP, peers: others}
+	s.standby = standbyService{pair: o.Standby}
 	s.stream = streamService{broker: o.Broker}
 	s.undo = undoService{broker: o.Broker, peers: others}
 	s.upgrade = upgradeService{broker: o.Broker, queues: &s.queue, links: &s.link}
@@ -114,6 +116,7 @@ func (s *services) register(r grpc.ServiceRegistrar) {
 	adminv1.RegisterPreviewServiceServer(r, &s.preview)
 	adminv1.RegisterQueueServiceServer(r, &s.queue)
 	adminv1.RegisterRecordServiceServer(r, &s.record)
+	adminv1.RegisterStandbyServiceServer(r, &s.standby)
 	adminv1.RegisterStreamServiceServer(r, &s.stream)
 	adminv1.RegisterUndoServiceServer(r, &s.undo)
 	adminv1.RegisterUpgradeServiceServer(r, &s.upgrade)

@@ -21,7 +21,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	var err error
 	if n.admin, err = admin.New(admin.Options{
 		Broker: n.broker, AMQP: n.server, Host: host{n}, Peers: n.peers, Join: n.join, Control: n.inbox.control, Logs: n.logs, Logger: n.log,
-		Links: n.jobs, Plugins: rabbit.BuiltIn, ApplyPlugins: n.applyPlugins, Machine: n.cfg.Machine,
+		Links: n.jobs, Standby: n.standby, Plugins: rabbit.BuiltIn, ApplyPlugins: n.applyPlugins, Machine: n.cfg.Machine,
 	}); err != nil {
 		return err
 	}

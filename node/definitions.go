@@ -18,7 +18,7 @@ import (
 // provision creates what the configuration asks for. An error stops the start, or valid clients
 // would fail.
 func (n *Node) provision(ctx context.Context) error {
-	if n.cfg.Rejoining {
+	if n.cfg.Rejoining || !n.broker.State().Serves() {
 		return nil
 	}
 	if n.broker.Cluster().Run().Incarnation == 1 && n.unused() && n.broker.State().VHost(n.cfg.DefaultVHost) != nil {

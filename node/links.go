@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/brokerd/brokerd/admin/standby"
 	"github.com/brokerd/brokerd/frontend/federation"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/shovel"
@@ -23,6 +24,8 @@ func (n *Node) openLinks() {
 	n.jobs = link.NewSupervisor(d, n.cfg.Cluster.NodeTimeout, n.log)
 	shovel.Register(n.jobs)
 	federation.Register(n.jobs)
+	n.standby = standby.New(&n.jobs.Dialer, n.peers, n.log)
+	n.jobs.Register(n.standby.Kind())
 }
 
 // Links returns the supervisor of this node's shovels and other links.

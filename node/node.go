@@ -21,6 +21,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/admin/http/api"
+	"github.com/brokerd/brokerd/admin/standby"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
@@ -60,6 +61,7 @@ type Node struct {
 	links   *network.Network // to other nodes, nil for a node that stays alone
 	broker  *cluster.Broker
 	jobs    *link.Supervisor
+	standby *standby.Service
 	server  *frontend.Server
 	memory  *queue.Memory
 	spans   *spans.Tracer // nil without a collector
@@ -251,6 +253,9 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	n.watchDisk()
 	n.watch.Go(n.followStage)
 	n.openLinks()
+	if !cfg.Rejoining {
+		n.standby.Greet(ctx) // a primary that has been replaced must admit no client
+	}
 	if err := n.openLogins(); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,28 @@
+// Package standby keeps a copy of one cluster, the primary, in another, the standby, and swaps their
+// roles. The admin API calls its [Service] on any node. Each cluster's metadata holds its role
+// (meta.Pairing), from which package cluster derives whether clients are admitted and queues run.
+//
+// # Rounds
+//
+// One node of the standby runs the follower. About once a second it asks any node of the primary for a
+// round: the changes of the definitions, and of each queue. A round is a cut, so that it cannot miss
+// a message that moves from one queue to another:
+//
+//  1. Each node reads its changed queues, and from then on collects all that arrives (queue.Feed).
+//  2. The asked node notes the time, and reads the definitions.
+//  3. Each node shows that it still leads its queues, and returns what it has collected.
+//
+// If every queue was read to its end, and the standby has stored all additions, the round is complete.
+// The follower then stores its time. Only after that does it remove the messages that the previous
+// complete round had. So the standby always has all that was present at the stored time.
+//
+// The primary stores nothing for a round. When either side loses track of a queue, the follower sends
+// what the copy holds, and the source answers with the difference.
+//
+// # Roles
+//
+// Every request and answer has the sender's role and generation. A primary that learns of a higher
+// generation stops serving. In a switchover the primary yields, two rounds find nothing left, the
+// primary becomes a standby of the next generation, and only then the standby becomes its primary. A
+// forced promotion skips a generation, and so wins over a switchover that it overtakes.
+package standby

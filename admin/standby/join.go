@@ -1,0 +1,178 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// Follow makes this cluster a standby, and returns warnings.
+func (s *Service) Follow(ctx context.Context, r *adminv1.FollowPrimaryRequest) (warnings []string, _ error) {
+	p, err := s.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	at, errURL := p.Endpoint.with(r)
+	own, errOwn := parseAddresses("own_addresses", r.GetOwnAddresses())
+	if err := cmp.Or(errURL, errOwn, upgraded(s.broker.State(), "this cluster")); err != nil {
+		return nil, err
+	}
+	other := &partner{s: s, at: at}
+	defer other.close()
+	a, err := other.ask(ctx, &request{Op: opGreet})
+	if err != nil {
+		return nil, err
+	}
+	p, other.cluster = s.pair(), a.From.Cluster
+	if p.Endpoint = at; p.Role == meta.Superseded && p.Partner == other.cluster { // a rescue may need a new password
+		if err := s.become(ctx, p, p.Role); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.mayFollow(p, other.cluster, r.GetDiscard()); err != nil {
+		return nil, err
+	}
+	if own != nil {
+		p.Own = own
+	}
+	back := at
+	if back.Addresses = p.Own; p.Own == nil {
+		back.Addresses = announced(s.broker.State())
+	}
+	if back.exposed() && !at.exposed() && !r.GetInsecure() {
+		return nil, invalid("the primary would call this cluster unencrypted: use grpcs://, or allow it with --insecure")
+	}
+	if a, err = other.ask(ctx, &request{Op: opPair, Endpoint: back, Called: at.Addresses}); err != nil {
+		return nil, err
+	}
+	if a.Warning != "" {
+		warnings = append(warnings, a.Warning)
+	}
+	if p.Role == meta.Unpaired {
+		warnings = append(warnings, "the primary's users and permissions replace those of this cluster")
+	}
+	return warnings, s.edit(ctx, p, func(now *pair) meta.PairRole {
+		if now.Role != meta.Standby || r.GetDiscard() {
+			now.progress = progress{}
+		}
+		now.Founder, now.Forced, now.Report.Error = a.Founder, false, ""
+		now.spec = spec{Partner: other.cluster, Generation: a.From.Generation, Endpoint: at, Own: p.Own, Since: now.Since}
+		return meta.Standby
+	})
+}
+
+func upgraded(s *meta.State, who string) error {
+	if !s.MayStore(meta.FeaturePairs) {
+		return refusef("%s has not finished its upgrade to %s: run brokerctl upgrade finish there", who, meta.Release05)
+	}
+	return nil
+}
+
+// mayFollow refuses to follow the cluster with an ID if that could erase something.
+func (s *Service) mayFollow(p *pair, primary string, discard bool) error {
+	switch {
+	case primary == s.broker.ClusterID():
+		return refusef("%s is this cluster itself, or a copy of its disks", p.Endpoint)
+	case p.Role == meta.Unpaired:
+		if e := contents(s.broker.State()); e != nil {
+			return refusef("this cluster is not empty: it has %s. Only a new cluster can become a standby", describe(e))
+		}
+	case p.Role != meta.Standby && p.Role != meta.Superseded:
+		return refusef("this cluster is the primary: to swap the roles, run standby switchover on its standby")
+	case discard:
+	case primary != p.Partner:
+		return refusef("%s is another cluster than the one that this cluster is paired with: --discard gives up all that it holds", p.Endpoint)
+	case p.Pending:
+		return refusef("this cluster may hold messages that its successor lacks: run standby rescue first, or give them up with --discard")
+	}
+	return nil
+}
+
+// contents returns a definition that a new cluster does not have, or nil.
+func contents(s *meta.State) meta.Entity {
+	for q := range s.AllQueues() {
+		return q
+	}
+	vhosts := 0
+	for _, entity := range s.Lacking(new(meta.State), same) {
+		switch e := entity.(type) {
+		case *meta.VHost:
+			if vhosts++; vhosts > 1 {
+				return e
+			}
+		case *meta.Exchange:
+			if !builtIn(e) {
+				return e
+			}
+		case *meta.Policy:
+			if !e.Operator { // the configuration may ask for one
+				return e
+			}
+		case *meta.Parameter:
+			if e.Enabled() {
+				return e
+			}
+		case *meta.Binding:
+			return e
+		}
+	}
+	return nil
+}
+
+// accept makes this cluster the primary of the one that asks.
+func (s *Service) accept(ctx context.Context, p *pair, r *request, a *reply) error {
+	if err := cmp.Or(upgraded(s.broker.State(), "it"), readable(s.broker.State(), &r.From)); err != nil {
+		return err
+	} else if p.Role > meta.Yielding {
+		return refusef("it is not the primary")
+	} else if p.Role != meta.Unpaired && p.Partner != r.From.Cluster {
+		return refusef("it has the standby %s already: run standby detach there first", p.Endpoint)
+	}
+	p.Partner, p.Endpoint, p.Generation, p.Deadline = r.From.Cluster, r.Endpoint, max(p.Generation, r.From.Generation, 1), time.Time{}
+	p.Founder, p.Own, a.Founder = s.broker.LastingID(), r.Called, s.broker.LastingID()
+	if err := s.probe(ctx, r.Endpoint); err != nil {
+		a.Warning = fmt.Sprintf("the primary cannot reach this cluster at %s (%s), which it needs after a switchover or a promotion: "+
+			"check admin.listen, and repeat this command with --advertise", r.Endpoint, textOf(err))
+	}
+	return s.become(ctx, p, meta.Primary)
+}
+
+// readable refuses a standby that may not understand the formats of s.
+func readable(s *meta.State, standby *greeting) error {
+	if standby.Version < uint32(s.OldestReader()) {
+		return refusef("the standby's release is too old: upgrade it to %s or later", s.OldestReader())
+	}
+	return nil
+}
+
+// probe checks an endpoint without a login.
+func (s *Service) probe(ctx context.Context, at endpoint) error {
+	conn, err := at.dial(s.dialer, 0)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	defer cancel()
+	_, err = healthv1.NewHealthClient(conn).Check(ctx, new(healthv1.HealthCheckRequest))
+	return err
+}
+
+// Detach makes a primary forget the other cluster.
+func (s *Service) Detach(ctx context.Context) error {
+	s.Greet(ctx)
+	p, err := s.current(ctx)
+	if err != nil || p.Role == meta.Unpaired {
+		return err
+	} else if p.Role > meta.Yielding {
+		return refusef("only a primary can detach: run it there, or make this cluster one with standby promote --force")
+	}
+	p.spec, p.progress = spec{Replaced: p.Replaced, Generation: p.Generation}, progress{}
+	return s.become(ctx, p, meta.Unpaired)
+}

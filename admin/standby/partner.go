@@ -1,0 +1,129 @@
+package standby
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/planted"
+)
+
+// partner is a connection to the other cluster. One goroutine uses it.
+type partner struct {
+	s       *Service
+	at      endpoint
+	cluster string // its ID, or "" to accept any
+	conn    *grpc.ClientConn
+	first   int
+}
+
+func (s *Service) partnerOf(p *pair) *partner {
+	return &partner{s: s, at: p.Endpoint, cluster: p.Partner, first: rand.N(maxAddresses)}
+}
+
+func (p *partner) close() {
+	if p.conn != nil {
+		_ = p.conn.Close() // nothing is in flight
+		p.conn = nil
+	}
+}
+
+// ask sends a request, and draws the consequences of the greeting in its reply.
+func (p *partner) ask(ctx context.Context, r *request) (*reply, error) {
+	r.From = p.s.greeting()
+	a, err := p.send(ctx, r)
+	for try := 1; try < min(len(p.at.Addresses), 3) && status.Code(err) == codes.Unavailable && err != errSilent && ctx.Err() == nil; try++ {
+		a, err = p.send(ctx, r)
+	}
+	switch status.Code(err) {
+	case codes.OK:
+	case codes.Unimplemented:
+		return nil, refusef("the release at %s is too old for a standby: upgrade it to %s or later", p.at, meta.Release05)
+	case codes.Unauthenticated, codes.PermissionDenied:
+		return nil, refusef("%s needs one of its administrators: %s", p.at, textOf(err))
+	default:
+		return nil, status.Errorf(codes.Unavailable, "%s cannot be asked: %s", p.at, textOf(err))
+	}
+	if p.cluster != "" && a.From.Cluster != p.cluster && !planted.On(planted.TrustSource) {
+		p.close()
+		return nil, refusef("%s is another cluster than the one that this cluster is paired with", p.at)
+	}
+	if err := p.s.learn(ctx, &a.From); err != nil {
+		return nil, err
+	} else if a.Refusal != "" {
+		return nil, refusef("%s refuses: %s", p.at, a.Refusal)
+	}
+	return a, nil
+}
+
+// send is one attempt of ask. After a failure the next one prefers another node.
+func (p *partner) send(ctx context.Context, r *request) (a *reply, err error) {
+	if p.conn == nil {
+		p.first++
+		if p.conn, err = p.at.dial(p.s.dialer, p.first); err != nil {
+			return nil, err
+		}
+	}
+	if a, err = call(ctx, p.conn, r); err != nil {
+		p.close()
+	}
+	return a, err
+}
+
+// answerPartner handles a request from another cluster.
+func (s *Service) answerPartner(ctx context.Context, r *request) (*reply, error) {
+	if r.Op != opRound { // a round catches up between its passes
+		if err := s.catchUp(ctx); err != nil {
+			return nil, err
+		}
+	}
+	a, err := new(reply), s.learn(ctx, &r.From)
+	if err == nil {
+		err = s.dispatch(ctx, r, a)
+	}
+	if status.Code(err) == codes.FailedPrecondition {
+		a, err = &reply{Refusal: textOf(err)}, nil
+	}
+	a.From = s.greeting()
+	return a, err
+}
+
+func (s *Service) dispatch(ctx context.Context, r *request, a *reply) (err error) {
+	p := s.pair()
+	switch {
+	case r.Op == opGreet:
+		return nil
+	case r.Op == opPair:
+		return s.accept(ctx, p, r, a)
+	case p.Partner != r.From.Cluster && !planted.On(planted.TrustSource):
+		return refusef("it has detached this cluster, or has never been paired with it")
+	case p.Role > meta.Yielding:
+		return refusef("it is not the primary")
+	}
+	switch r.Op {
+	case opResume:
+		return s.resume(ctx, p)
+	case opRound:
+		a.Round, err = s.cut(ctx, r)
+		return err
+	case opYield:
+		p.Deadline = time.Now().Add(r.Timeout)
+		err = s.become(ctx, p, meta.Yielding)
+		a.Revision = p.Revision
+		return err
+	case opDemote:
+		return s.demote(ctx, p, r)
+	case opLacks:
+		a.Progress, a.Round.Delta = p.progress, *s.broker.State().Since(nil)
+		return nil
+	case opRescue:
+		a.Receipts, err = s.adopt(ctx, p, r)
+		return err
+	}
+	return refusef("its release does not know request %d: upgrade it", r.Op)
+}

@@ -1,0 +1,147 @@
+package standby
+
+import (
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/mqttstore"
+)
+
+// op selects what a request does. The comments name its fields and, after the arrow, those of the
+// reply. Releases exchange these numbers, and the names of all fields that a request or reply reaches.
+type op uint8
+
+// The requests between clusters.
+const (
+	opGreet  op = iota
+	opPair      // Endpoint, Called -> Founder, Warning
+	opResume    // ends a switchover that has failed
+	opRound     // Round -> Round
+	opYield     // Timeout -> Revision
+	opDemote    // Revision, Progress
+	opLacks     // -> Progress as of the promotion, Round.Delta
+	opRescue    // Queues, Parcels -> Receipts
+)
+
+// The requests between the nodes of one cluster.
+const (
+	opBegin  op = iota + 32 // Round
+	opRelay                 // Round
+	opFinish                // Round -> Part
+	opHold                  // Revision, Parcels -> Receipts
+	opApply                 // likewise
+	opAdopt                 // likewise
+)
+
+type request struct {
+	Op       op
+	From     greeting
+	Endpoint endpoint // of the sender
+	Called   []string // the receiver's addresses, as the sender knows them
+	Timeout  time.Duration
+	Revision uint64 // of the receiver's meta.Pairing
+	Progress progress
+	Round    roundRequest
+	Queues   map[uint64]*meta.Queue
+	Parcels  map[uint64]*parcel
+}
+
+type reply struct {
+	From     greeting
+	Refusal  string
+	Founder  string
+	Warning  string
+	Revision uint64
+	Progress progress
+	Round    roundReply
+	Part     part
+	Receipts map[uint64]*receipt
+}
+
+// greeting is what a cluster tells the other one about itself.
+type greeting struct {
+	Cluster           string
+	Partner, Replaced string // see spec
+	Role              meta.PairRole
+	Generation        uint64
+	Version           uint32 // of the commands that all its nodes know
+	Rescued           bool
+	Report            report
+}
+
+// roundRequest asks for a round. Queues go by their IDs at the source.
+type roundRequest struct {
+	Token, Number uint64         // a reader's random number, and the count of its rounds
+	Index         uint64         // of the definitions that it has
+	Seen          meta.StateHash // a state that the source must have had
+	Known         uint64         // see progress; with Index, later queues are opened unasked
+	Open          map[uint64]*holding
+	Close         []uint64
+	Budget        int    // bytes
+	Halted        uint64 // if not 0, the revision of the pairing under which the source must be at rest
+	Rest          bool   // only what the holdings lack is wanted, for a rescue
+}
+
+type roundReply struct {
+	At    time.Time
+	Delta meta.Delta
+	Hash  meta.StateHash
+	Parts map[string]*part // by node ID
+}
+
+// part is one node's share of a round.
+type part struct {
+	Failure string // the node has not taken part
+	Fresh   bool   // it has none of the earlier feeds
+	Busy    string // why it is not at rest
+	Updates map[uint64]*update
+}
+
+// holding is what a copy has. One of the fields is set, or none for an empty copy.
+type holding struct {
+	Queue   queue.Holding
+	Stream  streamHolding
+	Digests []uint64 // of an MQTT store
+}
+
+// update is what a round has found in one queue.
+type update struct {
+	Opened   *place // of the engine, if the feed is new
+	Diverged bool   // the holding does not match, and there is no feed
+	Failure  string // the feed has ended
+	Lag      string // why something is missing
+	Busy     bool
+	Content  content
+}
+
+// content holds the changes of a queue. At most one field is set.
+type content struct {
+	Queue  *queue.Update
+	Stream *streamUpdate
+	Store  *mqttstore.Update
+}
+
+// place changes when a queue gets another log.
+type place struct {
+	Leader                     string
+	Group, Generation, Returns uint64
+}
+
+func placeOf(q *meta.Queue) place { return place{q.Leader, q.Group, q.Generation, q.Returns()} }
+
+// parcel is work for the leader of a queue that receives messages.
+type parcel struct {
+	Ticket  uint64 // see queue.Queue.Holding
+	Content content
+	// Keys and Names refer to messages, and must not arrive before them.
+	Keys  []byte
+	Names map[name]value
+}
+
+type receipt struct {
+	Failure string
+	Holding holding
+	Ticket  uint64 // for the next parcel
+	Empty   bool   // the queue has no message
+}

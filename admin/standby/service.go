@@ -1,0 +1,153 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/frontend/link"
+	"github.com/brokerd/brokerd/internal/tasks"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+const (
+	greetPause = 5 * time.Second
+	greetTime  = 2 * time.Second
+	// freshTime is how long a primary goes by its last contact with the standby.
+	freshTime = 30 * time.Second
+)
+
+// Service is a node's part in a pair of clusters. It is safe for concurrent use, and has no goroutine
+// in a cluster without a pair.
+type Service struct {
+	// Changing counts the running calls of the admin API that only a serving cluster accepts. A
+	// switchover waits for them.
+	Changing atomic.Int32
+
+	broker *cluster.Broker
+	dialer *link.Dialer
+	peers  func() map[string]grpc.ClientConnInterface
+	log    *slog.Logger
+
+	heard     atomic.Pointer[dated[greeting]]
+	unreached atomic.Pointer[dated[error]] // the outcome of this node's last greeting
+
+	sent    atomic.Pointer[meta.State] // the definitions of the last round that this node has cut
+	mu      tasks.Mutex                // held for a pass
+	session *session                   // nil while nobody asks for rounds
+}
+
+type dated[T any] struct {
+	value T
+	at    time.Time
+}
+
+// New returns the service of d.Broker. peers returns connections to the other nodes, by ID.
+func New(d *link.Dialer, peers func() map[string]grpc.ClientConnInterface, log *slog.Logger) *Service {
+	return &Service{broker: d.Broker, dialer: d, peers: peers, log: log}
+}
+
+// Kind returns the job that does the work of the cluster's role, on one node.
+func (s *Service) Kind() link.Kind {
+	return link.Kind{Name: "standby", AnyRole: true,
+		Affected: func(*meta.State, meta.Change) bool { return false }, // a new pairing affects all kinds
+		Plan: func(state *meta.State) []link.Job {
+			if p := state.Pairing(); p.Role != meta.Unpaired {
+				return []link.Job{{Key: link.Key{Name: "pair"}, Revision: roleNames[p.Role] + string(p.Spec), Run: s.run}}
+			}
+			return nil
+		}}
+}
+
+// run works until the role or the spec changes.
+func (s *Service) run(ctx context.Context, _ *link.Reporter) error {
+	other := s.partnerOf(s.pair())
+	defer other.close()
+	for pause := time.Duration(0); tasks.Sleep(ctx, pause); {
+		var err error
+		p := s.pair()
+		switch pause = roundPause; {
+		case p.Role == meta.Standby:
+			err = s.follow(ctx, other)
+		case p.Role == meta.Promoting:
+			err = s.finishPromotion(ctx, p)
+		case p.Role == meta.Yielding && time.Now().After(p.Deadline):
+			err = s.resume(ctx, p)
+		case p.Role == meta.Yielding:
+		case p.Pending || time.Since(p.Since) > greetPause: // a new standby does not have the user yet
+			s.greet(ctx, other, silence)
+			pause = greetPause
+		}
+		if err != nil {
+			s.log.Debug("the work of the cluster's role starts over", "error", err)
+		}
+	}
+	return nil
+}
+
+func (s *Service) greet(ctx context.Context, other *partner, limit time.Duration) {
+	bounded, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if _, err := other.ask(bounded, &request{Op: opGreet}); ctx.Err() == nil {
+		s.unreached.Store(&dated[error]{err, time.Now()})
+	}
+}
+
+// Greet asks the other cluster briefly for its role. A primary so learns of its successor.
+func (s *Service) Greet(ctx context.Context) {
+	if p := s.pair(); p.Role == meta.Primary || p.Role == meta.Yielding {
+		other := s.partnerOf(p)
+		defer other.close()
+		s.greet(ctx, other, greetTime)
+	}
+}
+
+func (s *Service) hear(g *greeting) { s.heard.Store(&dated[greeting]{*g, time.Now()}) }
+
+// Status describes the pair by what this node knows. It does not block.
+func (s *Service) Status() *adminv1.Standby {
+	p := s.pair()
+	if p.Role == meta.Unpaired {
+		return new(adminv1.Standby)
+	}
+	out := &adminv1.Standby{Role: adminv1.StandbyRole(p.Role), Generation: p.Generation, Partner: p.Endpoint.String(), RescuePending: p.Pending}
+	heard := s.heard.Load()
+	if heard == nil || heard.value.Cluster != p.Partner || heard.value.Generation != p.Generation {
+		heard = &dated[greeting]{at: p.Since}
+	}
+	r := p.Report
+	if out.PartnerRole = adminv1.StandbyRole(heard.value.Role); p.Role <= meta.Yielding {
+		r, out.MissingSince = heard.value.Report, timestampOf(p.Report.Until)
+		if u := s.unreached.Load(); u != nil && u.value != nil && time.Since(u.at) < 2*greetPause && u.at.Sub(p.Since) > greetPause {
+			r.Error = cmp.Or(r.Error, textOf(u.value))
+		} else if heard.value.Role == meta.Superseded {
+			r.Error = "the former primary does not follow yet"
+		} else if time.Since(heard.at) > freshTime {
+			r.Error = "the standby has not been heard from"
+		}
+	}
+	out.CompleteUntil, out.Error, out.LaggingCount = timestampOf(r.Until), r.Error, uint32(r.Count)
+	if r.Until.IsZero() {
+		r.Until = p.Since
+	}
+	out.Lag = durationpb.New(max(time.Since(r.Until), 0))
+	for _, l := range r.Lagging {
+		out.Lagging = append(out.Lagging, &adminv1.LaggingQueue{Vhost: l.VHost, Name: l.Name, Reason: l.Reason})
+	}
+	return out
+}
+
+func timestampOf(t time.Time) *timestamppb.Timestamp {
+	if t.IsZero() {
+		return nil
+	}
+	return timestamppb.New(t)
+}

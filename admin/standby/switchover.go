@@ -1,0 +1,178 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/planted"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+const (
+	switchTime, maxSwitchTime = 30 * time.Second, time.Hour
+	pollPause                 = 50 * time.Millisecond
+)
+
+var errUnpaired = refusef("this cluster has no primary and no standby: see brokerctl standby follow")
+
+// SwitchOver makes this standby the primary. It reports whether it was not before.
+func (s *Service) SwitchOver(ctx context.Context, timeout time.Duration) (changed bool, _ error) {
+	if timeout < 0 || timeout > maxSwitchTime {
+		return false, invalid("timeout: want at most an hour")
+	}
+	s.Greet(ctx)
+	p, err := s.current(ctx)
+	switch {
+	case err != nil || p.Role == meta.Primary:
+		return false, err
+	case p.Role == meta.Unpaired:
+		return false, errUnpaired
+	case p.Role != meta.Standby:
+		return false, refusef("this cluster is %s, and a switchover runs on a standby", roleNames[p.Role])
+	case time.Now().After(p.Deadline):
+		p.Deadline = time.Now().Add(cmp.Or(timeout, switchTime))
+		if err := s.edit(ctx, p, func(now *pair) meta.PairRole { now.Deadline, now.Failure = p.Deadline, ""; return now.Role }); err != nil {
+			return false, err
+		}
+	}
+	for p = s.pair(); p.Role != meta.Primary; p = s.pair() {
+		if time.Since(p.Deadline) > passTime {
+			return false, status.Errorf(codes.Aborted, "the switchover has not finished, and can be repeated: %s",
+				cmp.Or(p.Failure, p.Report.Error, "the time is over"))
+		} else if !tasks.Sleep(ctx, pollPause) {
+			return false, ctx.Err()
+		}
+	}
+	s.broker.Cluster().WaitApplied(ctx, s.broker.State().Index())
+	return true, nil
+}
+
+// switchOver is the follower's part. It stops the primary only once everything else is in place.
+func (f *follower) switchOver(ctx context.Context) error {
+	ctx, cancel := context.WithDeadline(ctx, f.pair.Deadline)
+	defer cancel()
+	if err := f.settle(ctx, 1); err != nil {
+		return err
+	}
+	yielded, err := f.ask(ctx, &request{Op: opYield, Timeout: time.Until(f.pair.Deadline)})
+	if err != nil {
+		return err
+	}
+	// New feeds compare all queues, and restore the exact states that a copy's restart has lost. The
+	// second round finds what was on its way between two nodes during the first.
+	f.restart()
+	if f.halted = yielded.Revision; !planted.On(planted.SwitchEarly) {
+		if err := f.settle(ctx, 2); err != nil {
+			return err
+		}
+	}
+	own := f.s.broker.State()
+	_, err = f.ask(ctx, &request{Op: opDemote, Revision: yielded.Revision, Progress: progress{Report: report{Until: f.pair.Report.Until},
+		Known: own.LastID(), CutKnown: own.LastID(), Seen: f.s.broker.Meta().Hash(own.Index())}})
+	return err // learn has promoted this cluster
+}
+
+// settle runs rounds until so many in a row find no obstacle.
+func (f *follower) settle(ctx context.Context, rounds int) error {
+	for clear, last := 0, ""; clear < rounds; clear++ {
+		r, err := f.round(ctx)
+		if err != nil && last != "" && time.Until(f.pair.Deadline) < pollPause {
+			return errors.New(last)
+		} else if err != nil {
+			return err
+		}
+		if why := f.obstacle(r); why != "" {
+			if clear, last = -1, why; !r.changed {
+				tasks.Sleep(ctx, 2*pollPause)
+			}
+		}
+	}
+	return nil
+}
+
+func (f *follower) obstacle(r *round) string {
+	switch {
+	case len(f.silent) > 0:
+		return "it needs all nodes of the primary: " + slices.Min(slices.Collect(maps.Values(f.silent)))
+	case len(r.lagging) > 0:
+		return f.laggards(r)[0].String()
+	case len(f.unconverted()) > 0:
+		return "a queue is being converted"
+	case f.halted != 0 && (r.changed || !f.defined()):
+		return cmp.Or(r.busy, "the primary still changes")
+	}
+	return r.busy
+}
+
+// resume lets a primary that has yielded serve again.
+func (s *Service) resume(ctx context.Context, p *pair) error {
+	if p.Role != meta.Yielding {
+		return nil
+	}
+	p.Deadline = time.Time{}
+	return s.become(ctx, p, meta.Primary)
+}
+
+// demote makes a primary a standby, if it has not served since the last rounds.
+func (s *Service) demote(ctx context.Context, p *pair, r *request) error {
+	if p.Role != meta.Yielding || p.Revision != r.Revision {
+		return refusef("it has ended the switchover")
+	}
+	p.Generation, p.Deadline, p.Forced, p.Replaced, p.progress = p.Generation+1, time.Time{}, false, "", r.Progress
+	p.CutOwn = s.broker.State().LastID()
+	return s.become(ctx, p, meta.Standby)
+}
+
+// Promote makes this cluster the primary, whatever the other one does. It reports whether it was not before.
+func (s *Service) Promote(ctx context.Context, force bool) (changed bool, _ error) {
+	p, err := s.current(ctx)
+	switch {
+	case err != nil || p.Role == meta.Primary:
+		return false, err
+	case p.Role == meta.Unpaired:
+		return false, errUnpaired
+	case !force:
+		return false, refusef("a promotion can lose the latest messages: use standby switchover if the primary runs, and otherwise --force")
+	case p.Role == meta.Yielding:
+		return false, s.resume(ctx, p)
+	case p.Role != meta.Promoting:
+		err = s.edit(ctx, p, func(p *pair) meta.PairRole {
+			p.Generation, p.Deadline, p.Forced, p.Replaced = p.Generation+2, time.Time{}, true, p.Partner
+			if p.progress = (progress{Report: report{Until: p.Report.Until}, Known: p.Known, Pending: true}); p.Role == meta.Superseded {
+				return meta.Primary
+			}
+			return meta.Promoting
+		})
+	}
+	for err == nil && s.broker.State().Pairing().Role == meta.Promoting {
+		tasks.Sleep(ctx, pollPause)
+		err = ctx.Err()
+	}
+	s.broker.Cluster().WaitApplied(ctx, s.broker.State().Index())
+	return err == nil, err
+}
+
+// finishPromotion notes what the copies hold, so that a rescue need not repeat it, and lets them serve.
+func (s *Service) finishPromotion(ctx context.Context, p *pair) error {
+	state, parcels, held := s.broker.State(), map[uint64]*parcel{}, map[meta.Name]*holding{}
+	for q := range state.AllQueues() {
+		parcels[q.ID] = new(parcel)
+	}
+	for id, r := range s.deliver(ctx, opHold, p.Revision, parcels) {
+		if r.Failure == "" {
+			held[nameOf(state.QueueByID(id))] = &r.Holding
+		}
+	}
+	if p.Held = encodeHeld(held); ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return s.become(ctx, p, meta.Primary)
+}
