@@ -10,6 +10,8 @@
 //	-long            use the full sizes and durations
 //	-rounds, -seed   the number of kills in TestKill, and the seed of all random choices
 //	-race-brokerd    build the broker with the race detector
+//	-brokerd         test this program instead of building one
+//	-standby         run TestStandbyFigures; -standby-rate and -standby-idle change its load
 //	-from            the commits that TestClusterUpgrade upgrades from
 //	-soak            the duration of TestSoak, which is skipped otherwise
 //	-apps            where the applications and Keycloak are installed; their tests are skipped otherwise

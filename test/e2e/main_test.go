@@ -24,6 +24,8 @@ var (
 	seed   = flag.Uint64("seed", 0, "seed of all random choices, 0 for a new one")
 	from   = flag.String("from", releases, "commits that TestClusterUpgrade upgrades from (a,b); TestClusterWayBack takes the last")
 	race   = flag.Bool("race-brokerd", false, "build brokerd with the race detector; memory and time limits are then not checked")
+
+	prebuilt = flag.String("brokerd", "", "absolute path of a brokerd to test instead of building one")
 )
 
 // executable is the brokerd under test. Its directory can be entered by every user, since
@@ -48,18 +50,20 @@ func TestMain(m *testing.M) {
 		*seed = uint64(time.Now().UnixNano())
 	}
 	os.Exit(func() int {
-		var flags []string
-		if *race {
-			flags = append(flags, "-race")
+		if executable = *prebuilt; executable == "" {
+			var flags []string
+			if *race {
+				flags = append(flags, "-race")
+			}
+			flags = append(flags, "-tags", testproc.Checked)
+			file, remove, err := testproc.BuildShared(context.Background(), "brokerd", flags...)
+			if err != nil {
+				fmt.Fprintln(os.Stderr, err)
+				return 1
+			}
+			defer remove()
+			executable = file
 		}
-		flags = append(flags, "-tags", testproc.Checked)
-		file, remove, err := testproc.BuildShared(context.Background(), "brokerd", flags...)
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		defer remove()
-		executable = file
 		code := m.Run()
 		rabbit.Close()
 		if code == 0 {

@@ -1,9 +1,12 @@
 package testnet
 
 import (
+	"bytes"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/brokerd/brokerd/test/kit/memnet"
 )
@@ -15,6 +18,8 @@ type Proxy struct {
 
 	listener net.Listener
 	work     sync.WaitGroup
+
+	passed, delay, rate atomic.Int64 // see Passed, Delay and Throttle
 
 	mu      sync.Mutex
 	conns   map[net.Conn]struct{} // both ends of what is passed on
@@ -79,6 +84,12 @@ func (p *Proxy) pass(from, to net.Conn) {
 		delete(p.conns, from)
 		p.mu.Unlock()
 	}()
+	write := to.Write
+	if delay := time.Duration(p.delay.Load()); delay > 0 {
+		var flush func()
+		write, flush = delayed(to, delay)
+		defer flush()
+	}
 	b := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(b)
@@ -89,7 +100,11 @@ func (p *Proxy) pass(from, to net.Conn) {
 			<-stalled
 		}
 		if n > 0 {
-			if _, err := to.Write(b[:n]); err != nil {
+			if rate := p.rate.Load(); rate > 0 {
+				time.Sleep(time.Duration(n) * time.Second / time.Duration(rate))
+			}
+			p.passed.Add(int64(n))
+			if _, err := write(b[:n]); err != nil {
 				return
 			}
 		}
@@ -98,6 +113,39 @@ func (p *Proxy) pass(from, to net.Conn) {
 		}
 	}
 }
+
+// delayed returns a function whose writes reach c after a delay, with many of them in flight. flush
+// waits for the last one. A write that fails closes c.
+func delayed(c net.Conn, delay time.Duration) (write func([]byte) (int, error), flush func()) {
+	type piece struct {
+		data []byte
+		due  time.Time
+	}
+	inFlight := make(chan piece, 256)
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		for p := range inFlight {
+			time.Sleep(time.Until(p.due))
+			if _, err := c.Write(p.data); err != nil {
+				_ = c.Close()
+			}
+		}
+	})
+	write = func(b []byte) (int, error) {
+		inFlight <- piece{bytes.Clone(b), time.Now().Add(delay)}
+		return len(b), nil
+	}
+	return write, func() { close(inFlight); writer.Wait() }
+}
+
+// Passed returns the bytes passed on so far, in both directions.
+func (p *Proxy) Passed() int64 { return p.passed.Load() }
+
+// Delay adds latency to each direction of later connections.
+func (p *Proxy) Delay(d time.Duration) { p.delay.Store(int64(d)) }
+
+// Throttle limits each direction of each connection to so many bytes a second. 0 ends that.
+func (p *Proxy) Throttle(rate int64) { p.rate.Store(rate) }
 
 // Drop closes all connections, and takes new ones. It ends a stall.
 func (p *Proxy) Drop() {
