@@ -118,6 +118,7 @@ var needs = map[string]string{
 	"StreamService": "management+vhost", "StreamService.ListSuperStreams": "management+vhost|monitoring",
 	"MigrationService": "administrator", "MigrationService.GetMigration": "monitoring",
 	"MemberService": "administrator", "MemberService.ListMembers": "management+vhost|monitoring",
+	"StandbyService": "administrator", "StandbyService.GetStandby": "monitoring",
 	"UpgradeService": "administrator", "UpgradeService.PlanUpgrade": "monitoring",
 	"BackupService": "administrator", "DefinitionService": "administrator", "DiagnosticService": "monitoring",
 	"WatchService": "monitoring", "WatchService.WatchLogs": "administrator",
