@@ -52,7 +52,7 @@ func (s *Server) check(c *caller, method string, request any) error {
 		return err
 	}
 	state := s.opts.Broker.State()
-	if request != nil && !state.Serves() && needsServing(method) {
+	if request != nil && !state.Serves() && needsServing(method) && !(c.local && s.opts.Broker.Rejoining()) {
 		return notHere("%s", state.Refusal())
 	}
 	vhost, named := vhostOf(request)

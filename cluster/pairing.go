@@ -38,6 +38,9 @@ func (b *Broker) dismissed(s *meta.State) []revocation {
 	return []revocation{b.usage.revoke(s.Refusal(), func(*Access) bool { return true })}
 }
 
+// Rejoining returns Options.Rejoining.
+func (b *Broker) Rejoining() bool { return b.opts.Rejoining }
+
 // Connections counts the open connections of this node, those of links included.
 func (b *Broker) Connections() int {
 	return len(b.usage.connections(func(*Access) bool { return true }))
@@ -52,6 +55,8 @@ type Engine struct {
 	Queue  *queue.Queue
 	Stream *stream.Stream
 	MQTT   *mqttstore.Engine // of a meta.MQTTStore
+	Frozen bool              // a restore has yet to fill it
+	Older  bool              // it has no other replica, and this node has started from an older copy of its disk
 }
 
 // Engine starts the engine of a queue if needed. It returns nil unless this node leads the queue.
@@ -60,7 +65,8 @@ func (b *Broker) Engine(id uint64) *Engine {
 		b.leaders.Replicas().Led(q)
 	}
 	if e := b.engines.get(id); e != nil && !e.shelved.Load() {
-		return &Engine{e.def, e.queue, e.stream, e.mqtt}
+		older := (b.cluster.Missed() > 0 || b.cluster.RolledBack() != nil) && b.State().OnlyOn(e.def, b.opts.NodeID)
+		return &Engine{e.def, e.queue, e.stream, e.mqtt, e.settings.Load().Frozen, older}
 	}
 	return nil
 }

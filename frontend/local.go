@@ -20,6 +20,9 @@ import (
 // and count for that protocol.
 var localNames = Names{Label: "amqp091", Title: "Direct 0-9-1", Term: "{'Direct',{0,9,1}}"}
 
+// Direct reports whether c is a client inside the node, such as a link.
+func (c Connection) Direct() bool { return c.Protocol == &localNames }
+
 // Message is a message that is published from inside the node.
 type Message struct {
 	Exchange, RoutingKey string // at most 255 bytes each

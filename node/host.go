@@ -4,8 +4,10 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 )
 
@@ -13,8 +15,14 @@ import (
 type brokerHost struct{ *Node }
 
 func (n brokerHost) CloseConnections(match func(id uint64, vhost, user string) bool, reason string) {
-	if s := n.serving.Load(); s != nil {
-		s.CloseConnections(reason, func(c frontend.Connection) bool { return match(c.ID, c.VHost, c.User) })
+	s, all := n.serving.Load(), func(c frontend.Connection) bool { return match(c.ID, c.VHost, c.User) }
+	switch {
+	case s == nil:
+	case reason == meta.SwitchingOver: // links need their connections to stop without repeating messages
+		s.CloseConnections(reason, func(c frontend.Connection) bool { return all(c) && !c.Direct() })
+		time.AfterFunc(maxGoodbye, func() { s.CloseConnections(reason, all) })
+	default:
+		s.CloseConnections(reason, all)
 	}
 }
 

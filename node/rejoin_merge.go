@@ -134,6 +134,10 @@ func (n *Node) restoreFormer(ctx context.Context, conn *grpc.ClientConn, b *back
 	if err := cmp.Or(n.broker.Meta().ReadIndex(ctx), n.leadOwnGroups(ctx)); err != nil {
 		return err
 	}
+	if role := n.broker.State().Pairing().Role; role == meta.Standby || role == meta.Promoting {
+		tell("The cluster is a standby, and copies the messages from its primary again.")
+		return nil
+	}
 	f := newFork(was, n.broker.State(), func(h meta.StateHash) (never bool) {
 		if err == nil {
 			never, err = n.broker.Cluster().NeverHad(ctx, h)

@@ -275,3 +275,9 @@ func (s *Service) commit(ctx context.Context, u meta.UpdateMigration) error {
 	}
 	return err
 }
+
+// Active reports whether a migration has begun and not ended.
+func Active(s *meta.State) bool {
+	sp := specIn(s)
+	return sp.active()
+}

@@ -41,16 +41,24 @@ func (f *follower) define(ctx context.Context, r *round) error {
 	}
 	f.matched = [2]*meta.State{own, f.defs} // each change below calls for another look
 	obsolete := f.obsolete(own)
+	lost := slices.ContainsFunc(obsolete, func(e meta.Entity) bool { // its messages may have moved to a queue that lags
+		q, _ := e.(*meta.Queue)
+		_, vhost := e.(*meta.VHost)
+		return vhost || own.Portable(q) && q.ID <= p.CutOwn && !f.empty[q.ID]
+	})
 	for _, q := range r.diverged {
 		if r.lagging[q.ID] = "its copy has other messages: keep them with standby promote --force, or run standby follow --discard"; !q.IsStream() {
 			f.s.log.Warn("a queue is copied again, because one of the clusters has lost writes", "vhost", q.VHost, "queue", q.Name)
 			if c := own.AnyQueue(q.VHost, q.Name); c != nil {
 				obsolete, r.lagging[q.ID] = append(obsolete, c), "it is copied again"
 			}
-			p.forgetCut()
-			if err := f.s.store(ctx, p); err != nil {
-				return err
-			}
+			lost = true
+		}
+	}
+	if lost {
+		p.forgetCut()
+		if err := f.s.store(ctx, p); err != nil {
+			return err
 		}
 	}
 	if err := inStages(obsolete, func(e meta.Entity) error { return f.remove(ctx, e) }); err != nil {
@@ -77,7 +85,7 @@ func (f *follower) define(ctx context.Context, r *round) error {
 	return inStages(rest, func(e meta.Entity) error { return f.remove(ctx, e) })
 }
 
-// obsolete returns what the primary has deleted and declared again, and a former primary's transient objects.
+// obsolete returns what the primary has deleted and declared again, and what only a former primary has.
 func (f *follower) obsolete(own *meta.State) []meta.Entity {
 	known := f.pair.Known
 	list := own.Lacking(f.defs, func(own, its meta.Entity) bool {
@@ -95,6 +103,9 @@ func (f *follower) obsolete(own *meta.State) []meta.Entity {
 		if !own.Portable(q) {
 			list = append(list, q)
 		}
+	}
+	for name := range cluster.UnfinishedRestores(own) {
+		list = append(list, own.Parameter("", "", name))
 	}
 	for x := range own.Exchanges() {
 		if !own.Portable(x) {

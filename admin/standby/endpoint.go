@@ -64,11 +64,11 @@ func (e endpoint) with(r *adminv1.FollowPrimaryRequest) (_ endpoint, err error) 
 			return e, invalid("ca: want certificates in PEM, of at most 512 KiB")
 		}
 	}
-	text := strings.TrimSuffix(strings.TrimSpace(r.GetUrl()), "/")
+	text := strings.TrimSpace(r.GetUrl())
 	if text == "" && len(e.Addresses) > 0 {
 		return e, nil
 	}
-	scheme, rest, _ := strings.Cut(text, "://")
+	scheme, rest, _ := strings.Cut(strings.TrimSuffix(text, "/"), "://")
 	at := strings.LastIndex(rest, "@")
 	if e.Plain = strings.EqualFold(scheme, "grpc"); !e.Plain && !strings.EqualFold(scheme, "grpcs") || at < 1 {
 		return e, invalid("url: want " + urlForm + ", with the primary's admin listeners")

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/dedup"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -44,7 +45,8 @@ type follower struct {
 // replica is what the follower knows of a copy that has a feed.
 type replica struct {
 	home
-	ticket uint64
+	ticket   uint64
+	doubtful bool // see queue.Holding; until the first messages arrive
 	// cut covers the messages of the last complete round, and reach also those that came since.
 	cut, reach queue.Reach
 	// The rest waits for a complete round.
@@ -176,7 +178,7 @@ func (f *follower) hold(ctx context.Context, list []*meta.Queue, failures map[ui
 		for _, end := range r.Holding.Queue.Ends {
 			c.cut.Extend(end)
 		}
-		c.ticket, f.copies[q.ID], held[q.ID] = r.Ticket, c, &r.Holding
+		c.ticket, c.doubtful, f.copies[q.ID], held[q.ID] = r.Ticket, r.Holding.Queue.Doubtful, c, &r.Holding
 	}
 	return held
 }
@@ -235,6 +237,11 @@ func (f *follower) add(ctx context.Context, r *round) {
 			return nil
 		}
 		if q := u.Content.Queue; q != nil {
+			if c.doubtful && len(q.Blocks) > 0 {
+				if c.doubtful = false; block.ArrivedOf(q.Blocks[0].Records) < f.pair.Report.Until.UnixMilli() {
+					f.pair.forgetCut()
+				}
+			}
 			for _, b := range q.Blocks {
 				if c.reach == nil {
 					c.reach = maps.Clone(c.cut)
@@ -302,7 +309,7 @@ func (f *follower) conclude(ctx context.Context, r *round) error {
 			return p
 		})
 	}
-	return f.prune(ctx, complete)
+	return f.prune(ctx, complete || p.Report.Until.IsZero())
 }
 
 // forgetCut notes that the standby no longer has all of a complete round.

@@ -1,9 +1,12 @@
 package standby
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
@@ -22,6 +25,9 @@ func (s *Service) Follow(ctx context.Context, r *adminv1.FollowPrimaryRequest) (
 	own, errOwn := parseAddresses("own_addresses", r.GetOwnAddresses())
 	if err := cmp.Or(errURL, errOwn, upgraded(s.broker.State(), "this cluster")); err != nil {
 		return nil, err
+	}
+	if strings.TrimSpace(r.GetUrl())+r.GetPassword() == "" && (!bytes.Equal(at.CA, p.Endpoint.CA) || own != nil && !slices.Equal(own, p.Own)) {
+		return nil, invalid("password: other authorities or addresses need it again") // or they would learn the stored one
 	}
 	other := &partner{s: s, at: at}
 	defer other.close()
@@ -51,6 +57,9 @@ func (s *Service) Follow(ctx context.Context, r *adminv1.FollowPrimaryRequest) (
 	if a, err = other.ask(ctx, &request{Op: opPair, Endpoint: back, Called: at.Addresses}); err != nil {
 		return nil, err
 	}
+	if err := s.mayFollow(p, other.cluster, r.GetDiscard()); err != nil { // clients have gone on meanwhile
+		return nil, err
+	}
 	if a.Warning != "" {
 		warnings = append(warnings, a.Warning)
 	}
@@ -62,7 +71,7 @@ func (s *Service) Follow(ctx context.Context, r *adminv1.FollowPrimaryRequest) (
 			now.progress = progress{}
 		}
 		now.Founder, now.Forced, now.Report.Error = a.Founder, false, ""
-		now.spec = spec{Partner: other.cluster, Generation: a.From.Generation, Endpoint: at, Own: p.Own, Since: now.Since}
+		now.spec = spec{Self: p.Self, Partner: other.cluster, Generation: a.From.Generation, Endpoint: at, Own: p.Own, Since: now.Since}
 		return meta.Standby
 	})
 }
@@ -77,7 +86,7 @@ func upgraded(s *meta.State, who string) error {
 // mayFollow refuses to follow the cluster with an ID if that could erase something.
 func (s *Service) mayFollow(p *pair, primary string, discard bool) error {
 	switch {
-	case primary == s.broker.ClusterID():
+	case primary == p.Self:
 		return refusef("%s is this cluster itself, or a copy of its disks", p.Endpoint)
 	case p.Role == meta.Unpaired:
 		if e := contents(s.broker.State()); e != nil {
@@ -173,6 +182,6 @@ func (s *Service) Detach(ctx context.Context) error {
 	} else if p.Role > meta.Yielding {
 		return refusef("only a primary can detach: run it there, or make this cluster one with standby promote --force")
 	}
-	p.spec, p.progress = spec{Replaced: p.Replaced, Generation: p.Generation}, progress{}
+	p.spec, p.progress = spec{Self: p.Self, Replaced: p.Replaced, Generation: p.Generation}, progress{}
 	return s.become(ctx, p, meta.Unpaired)
 }

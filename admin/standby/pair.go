@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 )
 
 // pair is a decoded meta.Pairing.
@@ -22,14 +23,15 @@ type pair struct {
 
 // spec is the part of a pair that commands change. It is stored as JSON.
 type spec struct {
-	Partner    string // the ID of the other cluster
-	Replaced   string // that of the cluster which a forced promotion has replaced; it outlasts the pair
-	Generation uint64
-	Endpoint   endpoint
-	Own        []string  // this cluster's addresses, if an operator has named them
-	Since      time.Time // of the role
-	Deadline   time.Time // of the switchover in progress
-	Failure    string    // of the last switchover
+	// Self and Partner are the IDs that both clusters had when they were paired. A recovery changes an ID.
+	Self, Partner string
+	Replaced      string // that of the cluster which a forced promotion has replaced; it outlasts the pair
+	Generation    uint64
+	Endpoint      endpoint
+	Own           []string  // this cluster's addresses, if an operator has named them
+	Since         time.Time // of the role
+	Deadline      time.Time // of the switchover in progress
+	Failure       string    // of the last switchover
 }
 
 // progress is the part of a pair that rounds change. It is stored as JSON.
@@ -67,6 +69,7 @@ var errChanged = status.Error(codes.Aborted, "another command has changed the pa
 func (s *Service) pair() *pair {
 	p := &pair{Pairing: s.broker.State().Pairing()}
 	_, _ = json.Unmarshal(p.Spec, &p.spec), json.Unmarshal(p.Progress, &p.progress) // both are empty at first
+	p.Self = cmp.Or(p.Self, s.broker.ClusterID())
 	return p
 }
 
@@ -96,6 +99,7 @@ func (s *Service) become(ctx context.Context, p *pair, role meta.PairRole) (err 
 	}
 	if p.Revision++; changes {
 		s.log.Warn("the cluster has a new role", "role", roleNames[role], "generation", p.Generation)
+		s.broker.Audit().Add(audit.ActorOf(ctx).Sign(audit.Entry{Kind: audit.Change, Action: "ChangeRole", Object: roleNames[role], Detail: p.Endpoint.String()}))
 	}
 	return nil
 }
@@ -154,7 +158,7 @@ func (s *Service) update(ctx context.Context, p *pair, c meta.UpdatePairing) (er
 
 func (s *Service) greeting() greeting {
 	p := s.pair()
-	g := greeting{Cluster: s.broker.ClusterID(), Partner: p.Partner, Replaced: p.Replaced, Role: p.Role, Generation: p.Generation,
+	g := greeting{Cluster: p.Self, Partner: p.Partner, Replaced: p.Replaced, Role: p.Role, Generation: p.Generation,
 		Version: meta.CommandVersion, Rescued: p.Role == meta.Standby || p.Role == meta.Superseded && !p.Pending, Report: p.Report}
 	for n := range s.broker.State().Nodes() {
 		g.Version = min(g.Version, cmp.Or(n.CommandVersion, g.Version))
@@ -164,8 +168,8 @@ func (s *Service) greeting() greeting {
 
 // learn draws the consequences of another cluster's greeting.
 func (s *Service) learn(ctx context.Context, g *greeting) error {
-	p, self := s.pair(), s.broker.ClusterID()
-	if p.Role == meta.Unpaired || g.Cluster != p.Partner || g.Partner != self && g.Replaced != self {
+	p := s.pair()
+	if p.Role == meta.Unpaired || g.Cluster != p.Partner || g.Partner != p.Self && g.Replaced != p.Self {
 		return nil
 	}
 	s.hear(g)

@@ -3,7 +3,6 @@ package standby
 import (
 	"context"
 	"math/rand/v2"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -93,6 +92,8 @@ func (s *Service) answerPartner(ctx context.Context, r *request) (*reply, error)
 	return a, err
 }
 
+const detachedText = "it has detached this cluster, or has never been paired with it"
+
 func (s *Service) dispatch(ctx context.Context, r *request, a *reply) (err error) {
 	p := s.pair()
 	switch {
@@ -101,7 +102,7 @@ func (s *Service) dispatch(ctx context.Context, r *request, a *reply) (err error
 	case r.Op == opPair:
 		return s.accept(ctx, p, r, a)
 	case p.Partner != r.From.Cluster && !planted.On(planted.TrustSource):
-		return refusef("it has detached this cluster, or has never been paired with it")
+		return refusef(detachedText)
 	case p.Role > meta.Yielding:
 		return refusef("it is not the primary")
 	}
@@ -112,8 +113,7 @@ func (s *Service) dispatch(ctx context.Context, r *request, a *reply) (err error
 		a.Round, err = s.cut(ctx, r)
 		return err
 	case opYield:
-		p.Deadline = time.Now().Add(r.Timeout)
-		err = s.become(ctx, p, meta.Yielding)
+		err = s.yield(ctx, p, r.Timeout)
 		a.Revision = p.Revision
 		return err
 	case opDemote:

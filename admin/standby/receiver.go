@@ -92,6 +92,7 @@ func hold(ctx context.Context, e *cluster.Engine, _ *parcel, r *receipt) (err er
 	default:
 		var h *queue.Holding
 		h, r.Ticket, err = e.Queue.Holding()
+		h.Doubtful = h.Doubtful || e.Older
 		r.Holding.Queue = *h
 	}
 	return err

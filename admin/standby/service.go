@@ -77,11 +77,11 @@ func (s *Service) run(ctx context.Context, _ *link.Reporter) error {
 		switch pause = roundPause; {
 		case p.Role == meta.Standby:
 			err = s.follow(ctx, other)
-		case p.Role == meta.Promoting:
+		case p.Role == meta.Promoting && time.Since(p.Since) > passTime: // the command was interrupted
 			err = s.finishPromotion(ctx, p)
 		case p.Role == meta.Yielding && time.Now().After(p.Deadline):
 			err = s.resume(ctx, p)
-		case p.Role == meta.Yielding:
+		case p.Role == meta.Yielding || p.Role == meta.Promoting:
 		case p.Pending || time.Since(p.Since) > greetPause: // a new standby does not have the user yet
 			s.greet(ctx, other, silence)
 			pause = greetPause

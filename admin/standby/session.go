@@ -25,6 +25,7 @@ const (
 	readers = 4
 	// relayTime is how long a round waits for QoS 2 messages to reach their queues.
 	relayTime = time.Second / 2
+	relayLag  = "QoS 2 messages wait for a queue that is full or cannot be reached"
 	// lateTime is too short for a new queue to deliver messages and to lose its books in a failover.
 	lateTime = time.Second / 4
 )
@@ -46,7 +47,9 @@ type session struct {
 
 // pass is this node's part in a pass of a round.
 func (s *Service) pass(ctx context.Context, r *request, out *part) error {
-	if !s.mu.TryLock() {
+	if s.broker.Rejoining() {
+		return errors.New("it is rejoining")
+	} else if !s.mu.TryLock() {
 		return errors.New("it still reads for an earlier round")
 	}
 	defer s.mu.Unlock()
@@ -192,7 +195,7 @@ func (n *session) awaitRelays(ctx context.Context) {
 	for _, src := range n.filter(func(src *source) bool { return src.MQTT != nil }) {
 		for accepted := src.MQTT.Stats().Accepted; src.MQTT.Stats().Relayed < accepted; {
 			if !tasks.Sleep(ctx, 5*time.Millisecond) {
-				src.update.Lag = "QoS 2 messages wait for a queue that is full or cannot be reached"
+				src.update.Lag = relayLag
 				break
 			}
 		}

@@ -3,6 +3,7 @@ package standby
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
@@ -76,6 +77,8 @@ func (src *source) open(pins *queue.Pins, rest bool) (err error) {
 	h := src.holding
 	src.holding, src.update.Opened = nil, new(placeOf(src.Def))
 	switch {
+	case src.Frozen && !rest:
+		return errors.New("it is being restored")
 	case src.Stream != nil:
 		src.stream, err = openStream(src.Stream, &h.Stream, rest)
 	case src.MQTT != nil:
@@ -83,7 +86,7 @@ func (src *source) open(pins *queue.Pins, rest bool) (err error) {
 	case rest:
 		src.queue, err = src.Queue.OpenRest(&h.Queue, pins)
 	default:
-		src.queue, err = src.Queue.OpenFeed(&h.Queue, pins)
+		src.queue, err = src.Queue.OpenFeed(&h.Queue, pins, src.Older)
 	}
 	if src.update.Diverged = err == queue.ErrDiverged; src.update.Diverged {
 		return nil

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/brokerd/brokerd/admin/migrate"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -99,6 +101,8 @@ func (f *follower) settle(ctx context.Context, rounds int) error {
 }
 
 func (f *follower) obstacle(r *round) string {
+	// A halted queue takes such messages whatever its limit.
+	maps.DeleteFunc(r.lagging, func(_ uint64, why string) bool { return why == relayLag && f.halted == 0 })
 	switch {
 	case len(f.silent) > 0:
 		return "it needs all nodes of the primary: " + slices.Min(slices.Collect(maps.Values(f.silent)))
@@ -110,6 +114,17 @@ func (f *follower) obstacle(r *round) string {
 		return cmp.Or(r.busy, "the primary still changes")
 	}
 	return r.busy
+}
+
+// yield stops a primary for a time, unless it has work that no standby can continue.
+func (s *Service) yield(ctx context.Context, p *pair, timeout time.Duration) error {
+	if state := s.broker.State(); len(cluster.UnfinishedRestores(state)) > 0 {
+		return refusef("it has an unfinished restore")
+	} else if migrate.Active(state) {
+		return refusef("it is migrating from RabbitMQ")
+	}
+	p.Deadline = time.Now().Add(timeout)
+	return s.become(ctx, p, meta.Yielding)
 }
 
 // resume lets a primary that has yielded serve again.
@@ -129,50 +144,4 @@ func (s *Service) demote(ctx context.Context, p *pair, r *request) error {
 	p.Generation, p.Deadline, p.Forced, p.Replaced, p.progress = p.Generation+1, time.Time{}, false, "", r.Progress
 	p.CutOwn = s.broker.State().LastID()
 	return s.become(ctx, p, meta.Standby)
-}
-
-// Promote makes this cluster the primary, whatever the other one does. It reports whether it was not before.
-func (s *Service) Promote(ctx context.Context, force bool) (changed bool, _ error) {
-	p, err := s.current(ctx)
-	switch {
-	case err != nil || p.Role == meta.Primary:
-		return false, err
-	case p.Role == meta.Unpaired:
-		return false, errUnpaired
-	case !force:
-		return false, refusef("a promotion can lose the latest messages: use standby switchover if the primary runs, and otherwise --force")
-	case p.Role == meta.Yielding:
-		return false, s.resume(ctx, p)
-	case p.Role != meta.Promoting:
-		err = s.edit(ctx, p, func(p *pair) meta.PairRole {
-			p.Generation, p.Deadline, p.Forced, p.Replaced = p.Generation+2, time.Time{}, true, p.Partner
-			if p.progress = (progress{Report: report{Until: p.Report.Until}, Known: p.Known, Pending: true}); p.Role == meta.Superseded {
-				return meta.Primary
-			}
-			return meta.Promoting
-		})
-	}
-	for err == nil && s.broker.State().Pairing().Role == meta.Promoting {
-		tasks.Sleep(ctx, pollPause)
-		err = ctx.Err()
-	}
-	s.broker.Cluster().WaitApplied(ctx, s.broker.State().Index())
-	return err == nil, err
-}
-
-// finishPromotion notes what the copies hold, so that a rescue need not repeat it, and lets them serve.
-func (s *Service) finishPromotion(ctx context.Context, p *pair) error {
-	state, parcels, held := s.broker.State(), map[uint64]*parcel{}, map[meta.Name]*holding{}
-	for q := range state.AllQueues() {
-		parcels[q.ID] = new(parcel)
-	}
-	for id, r := range s.deliver(ctx, opHold, p.Revision, parcels) {
-		if r.Failure == "" {
-			held[nameOf(state.QueueByID(id))] = &r.Holding
-		}
-	}
-	if p.Held = encodeHeld(held); ctx.Err() != nil {
-		return ctx.Err()
-	}
-	return s.become(ctx, p, meta.Primary)
 }

@@ -30,7 +30,7 @@ func (q *Queue) Holding() (h *Holding, ticket uint64, err error) {
 			return
 		}
 		q.copy, ticket, err = cmp.Or(q.copy, new(copying)), rand.Uint64(), nil
-		q.copy.ticket = ticket
+		q.copy.ticket, h.Doubtful = ticket, q.mark.missing && q.copy.covered == 0
 		for _, l := range q.backlog.subqueues {
 			before := len(h.Present)
 			l.eachPresent(l.all(), 0, func(r SavedRun) { h.Present = appendRange(h.Present, Range{r.First, r.Last}) })

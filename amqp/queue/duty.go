@@ -59,7 +59,7 @@ func (q *Queue) takeOver() {
 	if q.copy = nil; q.set.Duty == Inherited {
 		m.redelivered = q.backlog.end()
 	}
-	m.floor = max(m.floor, m.ordered)
+	m.floor, m.missing = max(m.floor, m.ordered), false
 	next := max(q.backlog.end(), m.ordered+transientReach)
 	for _, l := range q.backlog.subqueues {
 		l.found, l.begin = l.next, l.all().First+next

@@ -3,6 +3,7 @@ package queue
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/dedup"
@@ -80,8 +81,9 @@ const (
 // ErrDiverged means that a copy cannot follow its source by appending and removing.
 var ErrDiverged = errors.New("the copy does not match its source")
 
-// OpenFeed replaces the queue's feed by one for a copy that has h. Errors include ErrDiverged.
-func (q *Queue) OpenFeed(h *Holding, pins *Pins) (*Feed, error) {
+// OpenFeed replaces the queue's feed by one for a copy that has h. older says that this engine may have
+// started from an earlier state of its log. Errors include ErrDiverged.
+func (q *Queue) OpenFeed(h *Holding, pins *Pins, older bool) (*Feed, error) {
 	if !q.matches(h) {
 		return nil, ErrDiverged
 	}
@@ -90,6 +92,11 @@ func (q *Queue) OpenFeed(h *Holding, pins *Pins) (*Feed, error) {
 		for _, end := range h.Ends {
 			r := Range{end &^ serialMask, end - 1}
 			if !q.backlog.spans(r) || end > q.backlog.of(end).next {
+				return ErrDiverged
+			}
+			// What recovery has not found may have been lost, and must not pass for acknowledged.
+			l := q.backlog.of(end)
+			if (older || q.mark.missing) && slices.ContainsFunc(h.Present, func(r Range) bool { return r.Last >= l.found && r.First < l.begin }) {
 				return ErrDiverged
 			}
 			f.next[end>>subqueueShift], present = end, append(present, f.describe(r)...)
@@ -302,7 +309,9 @@ func (f *Feed) Finish(done func(*Update, error)) {
 			done(&u, nil)
 		default:
 			u.Gone = Union(u.Gone)
-			q.mark.reserve(u.End)
+			if q.mark.reserve(u.End); len(u.Blocks) > 0 && !q.opts.Replicated && q.mark.ordered == implicitMark {
+				q.mark.order(implicitMark + 1) // see deliveredMark.missing
+			}
 			q.commitWithMark(func(err error) { done(&u, err) })
 		}
 	}})

@@ -19,6 +19,8 @@ type Holding struct {
 	Probes map[uint64]uint64
 	// KeyTime is the arrival of the latest deduplication key.
 	KeyTime int64
+	// Doubtful says that the copy may have lost messages with its store.
+	Doubtful bool
 }
 
 // Reach has, by subqueue, an offset above all that a copy has received.

@@ -27,6 +27,7 @@ type deliveredMark struct {
 	pending bool   // a write is in flight, or a failed one waits for its retry
 	asked   int64  // time of the last raise, Unix milliseconds
 	refused bool   // the last write failed
+	missing bool   // recovery has found neither a mark nor a message, as after the loss of the store
 	// Recovered messages with a serial number below redelivered have the redelivered flag.
 	redelivered uint64
 	refusalTold int64 // when a failed write was last reported, Unix milliseconds
@@ -75,7 +76,7 @@ func (m *deliveredMark) recover(r *block.Recovered, found uint64) (next uint64) 
 	next = max(found, max(r.Mark, implicitMark)+transientReach)
 	if o := &m.q.opts; found == 0 && (o.Settings.Frozen || r.Mark == 0 && !r.Clean && !o.Replicated) {
 		// The mark may be lost with the queue's data, while other nodes hold deliveries.
-		next = max(next, farSerials+rand.Uint64N(farSerials))
+		next, m.missing = max(next, farSerials+rand.Uint64N(farSerials)), true
 	}
 	return next
 }

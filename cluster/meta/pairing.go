@@ -44,11 +44,14 @@ func (s *scalars) Pairing() Pairing {
 // Serves reports whether the cluster's role admits clients.
 func (s *State) Serves() bool { return s.pairing == nil || s.pairing.Role <= Primary }
 
+// SwitchingOver is the Refusal of a cluster that yields.
+const SwitchingOver = "this cluster is switching over to its standby"
+
 // Refusal says why a cluster that does not serve refuses clients and changes.
 func (s *State) Refusal() string {
 	switch s.Pairing().Role {
 	case Yielding:
-		return "this cluster is switching over to its standby"
+		return SwitchingOver
 	case Superseded:
 		return "this cluster's standby has been promoted, and is the primary now"
 	}

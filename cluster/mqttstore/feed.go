@@ -49,10 +49,16 @@ func (e *Engine) OpenFeed(digests []uint64) *Feed {
 	return e.feed
 }
 
+// maxDeleted bounds the deleted topics that a feed remembers. Beyond it, the copy is compared anew.
+const maxDeleted = 10_000
+
 // touch notes the change of a retained message. f may be nil.
 func (f *Feed) touch(topic string) {
-	if f != nil {
-		f.topics[topic] = struct{}{}
+	if f == nil {
+		return
+	}
+	if f.topics[topic] = struct{}{}; len(f.topics) > f.e.stats.Retained+maxDeleted {
+		f.e.feed, f.topics = nil, nil
 	}
 }
 

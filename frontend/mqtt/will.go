@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttsession"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/frontend"
@@ -110,6 +111,9 @@ func (c *conn) bequeath() {
 // publishWill tries until the node is fit to route the will. It returns false if that is left to the store.
 func (c *conn) publishWill(stopping <-chan struct{}) bool {
 	for w := c.will; !w.stored.TakenOver(); {
+		if c.Metadata().Pairing().Role > meta.Yielding { // the client has gone on at the new primary
+			return true
+		}
 		ctx, cancel := context.WithTimeout(context.Background(), willTimeout)
 		err := w.publish(ctx, c.Cluster, c.VHost, c.author(), w.stored.Stored(), func(ctx context.Context, m frontend.Message) error {
 			return c.routeWill(ctx, m, stopping)
