@@ -108,7 +108,7 @@ func rootCommand(tool string, completing bool, args ...string) *cobra.Command {
 	verbs(groupBroker, ctl.QueuesCommand, ctl.MessagesCommand, ctl.DelayedCommand, ctl.StreamsCommand, ctl.MQTTCommand, ctl.ExchangesCommand, ctl.BindingsCommand, ctl.VHostsCommand, ctl.UsersCommand, ctl.AuthCommand,
 		ctl.PermissionsCommand, ctl.PoliciesCommand, ctl.ParametersCommand, ctl.LimitsCommand, ctl.DefinitionsCommand, ctl.BackupCommand, ctl.UndoCommand)
 	verbs(groupBroker, ctl.ShovelsCommand, ctl.FederationCommand, ctl.MigrateCommand)
-	verbs(groupCluster, ctl.ClusterCommand, ctl.NodesCommand, ctl.UpgradeCommand, rabbit.StatusCommand(a), ctl.HealthCommand, ctl.DoctorCommand, ctl.SupportCommand)
+	verbs(groupCluster, ctl.ClusterCommand, ctl.NodesCommand, ctl.UpgradeCommand, ctl.StandbyCommand, rabbit.StatusCommand(a), ctl.HealthCommand, ctl.DoctorCommand, ctl.SupportCommand)
 	verbs(groupLook, ctl.ConnectionsCommand, ctl.ChannelsCommand, ctl.ConsumersCommand, ctl.TopCommand, ctl.TimelineCommand, ctl.LossesCommand, ctl.EventsCommand,
 		ctl.LogsCommand, ctl.AuditCommand, ctl.TraceCommand, ctl.RouteCommand)
 	add(groupTools, ctl.PerfCommand(), ctl.CertsCommand(), a.Single(ctl.ConfigCommand), ctl.CompletionCommand())

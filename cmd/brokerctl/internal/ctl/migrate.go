@@ -208,7 +208,7 @@ func (c *Call) awaitEnd(abort bool) error {
 		ending, ended = adminv1.MigrationPhase_MIGRATION_PHASE_ABORTING, adminv1.MigrationPhase_MIGRATION_PHASE_ABORTED
 		remaining = (*adminv1.Migration).GetHere
 	}
-	wait := time.Duration(*c.Cmd.Flags().Lookup("wait").Value.(*Duration))
+	wait := c.duration("wait")
 	ctx, cancel := c.bounds()
 	defer cancel()
 	bar := c.progress("moving messages")
