@@ -20,6 +20,9 @@ earlier = parser.parse_args().earlier
 CHART = pathlib.Path(__file__).resolve().parent.parent / "helm/brokerd"
 SERVICE = "brokerd.shop.svc"
 SECRETS = "password=secret,clusterSecret=0123456789abcdef0123456789abcdef"
+PAIR = "brokerd-pair.shop.svc", "brokerd-west-pair.shop.svc"
+PAIRED = "tls.secretName=tls,standby.enabled=true,standby.service.type=NodePort"
+STANDBY = f"{PAIRED},standby.primary={PAIR[0]},standby.advertise={PAIR[1]}"
 TEMPLATE = "helm", "template", "brokerd", CHART, "--set"
 UPGRADE = "helm", "upgrade", "brokerd", CHART, "--reuse-values", "--set"
 WAIT = "--wait", "--timeout=9m"
@@ -51,8 +54,12 @@ def check_templates():
     for values in "password=p", "clusterSecret=s":
         refused("existingSecret", *TEMPLATE, values)
     refused("s3://", *TEMPLATE, SECRETS + ",backup.enabled=true,backup.s3.url=bucket")
+    for text, values in {"tls.secretName": "tls.secretName=", "standby.enabled": "standby.enabled=false", "standby.advertise": "standby.advertise=",
+                         "must be empty": "definitions=x"}.items():
+        refused(text, *TEMPLATE, f"{SECRETS},{STANDBY},{values}")
     for values, want in {
         "service.type=NodePort": "amqp",
+        STANDBY: "amqp amqps http admin",
         "config.http.insecure=true": "amqp http",
         "stream.enabled=true,stomp.enabled=true,web_amqp.enabled=true,web_mqtt.enabled=true": "amqp stream stomp web-amqp web-mqtt",
         "stream.enabled=true,mqtt.enabled=true,web_stomp.enabled=true,tls.secretName=tls": "amqp amqps stream streams mqtt mqtts web-stomp web-stomps http",
@@ -114,6 +121,32 @@ def scale(before, after):
     assert pods["brokerd-0"] is first, "scaling restarts the pods that stay"
 
 
+def check_standby():
+    """A second release follows under load, and is upgraded in both roles. Then the first takes over again."""
+    def deploy(values):
+        old = set(pods)
+        run("helm", "upgrade", "--install", "brokerd-west", CHART, *WAIT, "--set", f"{STANDBY},image.tag=new,replicas=1,existingSecret=west,{values}")
+        until("a new job succeeds", lambda: any("-follow-" in name and name not in old and p.process.poll() == 0 for name, p in list(pods.items())))
+
+    def expect(pod, role):
+        assert pods[pod].ctl("standby", "status", "--max-lag=5s", "--wait=5m", "--columns=role").split() == ["role:", role]
+        assert pods[pod].probe("readinessProbe")
+
+    run(*UPGRADE, PAIRED, *WAIT)
+    api(f"{CORE}/secrets", {"metadata": {"name": "west"}, "stringData": first_secret | {"cluster-secret": "fedcba9876543210" * 2}})
+    for key in "first", "second":  # a toleration changes both the nodes' pods and the job
+        deploy(f"tolerations[0].key={key}")
+        expect("brokerd-west-0", "standby")
+    pods["brokerd-west-0"].ctl("standby", "switchover", "--max-outage=3m")
+    deploy("tolerations[0].key=third")
+    expect("brokerd-west-0", "primary")
+    expect("brokerd-0", "standby")
+    pods["brokerd-0"].ctl("standby", "switchover", "--max-outage=3m")
+    pods["brokerd-0"].ctl("standby", "detach", "--yes")
+    run("helm", "uninstall", "brokerd-west")
+    settled(3)
+
+
 step("templates and the control plane")
 store, templates = Store(), background(check_templates)
 controlplane.start()
@@ -123,7 +156,7 @@ background(kubelet.serve)
 for tag, directory in {"new": None, **({"old": earlier / "bin"} if earlier else {})}.items():
     image = kubelet.images[f"brokerd:{tag}"] = TOP / tag
     run("install", "-D", "--target-directory", image, *(shutil.which(program, path=directory) for program in ("brokerd", "brokerctl")))
-tls = dict(zip(["ca.crt", "tls.crt", "tls.key"], certificate(SERVICE, "brokerd-admin.shop.svc")))
+tls = dict(zip(["ca.crt", "tls.crt", "tls.key"], certificate(SERVICE, "brokerd-admin.shop.svc", "brokerd-west-admin.shop.svc", *PAIR)))
 for name, data in {"tls": {key: path.read_text() for key, path in tls.items()}, "keys": KEYS, "store": {"ca.crt": store.ca.read_text()}}.items():
     api(f"{CORE}/secrets", {"metadata": {"name": name}, "stringData": data})
 api("/apis/scheduling.k8s.io/v1/priorityclasses", {"metadata": {"name": "high"}, "value": 1000})
@@ -158,6 +191,9 @@ back_up("to-volume")
 store.ready()
 run(*UPGRADE, f"backup.s3.url=s3://backups/shop,backup.s3.endpoint={store.for_pods()},backup.s3.existingSecret=keys,backup.s3.caSecret=store")
 back_up("to-bucket")
+
+step("a standby, a switchover, and back")
+check_standby()
 
 if earlier:
     step("from 3 to 5, two restart at once, and back to 3")

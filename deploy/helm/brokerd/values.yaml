@@ -91,3 +91,18 @@ backup:
     region: ""
     existingSecret: "" # with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
     caSecret: "" # with ca.crt, for an endpoint with a private authority
+
+# A pair of clusters at two sites (docs/standby.md).
+standby:
+  # For both: the service NAME-pair offers the admin API to the other site, on port 8672. It needs
+  # tls.secretName, with a certificate for the name by which that site reaches the service.
+  enabled: false
+  service:
+    type: LoadBalancer
+    annotations: {}
+    sourceRanges: [] # the other site's networks
+  # For the standby: HOST[:PORT] of the primary's service. A job makes this cluster follow it, unless
+  # it has a role already. user and password must be the primary's. Clear this after a detach.
+  primary: ""
+  advertise: "" # HOST[:PORT] of this cluster's service
+  caSecret: "" # with the authorities of both sites in ca.crt, if they differ

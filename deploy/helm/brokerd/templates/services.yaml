@@ -35,7 +35,7 @@ spec:
   selector: {{- include "brokerd.selector" . | nindent 4 }}
   ports:
     - {name: http, port: 15672, targetPort: http}
-    {{- if (.Values.backup).enabled }}
+    {{- if or (.Values.backup).enabled (.Values.standby).enabled }}
     - {name: admin, port: 8672, targetPort: admin}
     {{- end }}
 ---

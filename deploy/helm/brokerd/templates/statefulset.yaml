@@ -82,7 +82,7 @@ spec:
             {{- if .Values.definitions }}
             - {name: BROKERD_DEFINITIONS_LOAD, value: /etc/brokerd/definitions.json}
             {{- end }}
-            {{- if (.Values.backup).enabled }}
+            {{- if or (.Values.backup).enabled (.Values.standby).enabled }}
             - {name: BROKERD_ADMIN_LISTEN, value: ":8672"}
             - {name: BROKERD_ADMIN_INSECURE, value: {{ empty $tls | quote }}}
             {{- end }}
@@ -108,7 +108,7 @@ spec:
             {{- end }}
             - {name: http, containerPort: 15672}
             - {name: cluster, containerPort: 7672}
-            {{- if (.Values.backup).enabled }}
+            {{- if or (.Values.backup).enabled (.Values.standby).enabled }}
             - {name: admin, containerPort: 8672}
             {{- end }}
           startupProbe:
@@ -122,7 +122,7 @@ spec:
             periodSeconds: 10
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /health/ready, port: http, scheme: {{ $scheme }}}
+            httpGet: {path: "/health/ready?standby=ok", port: http, scheme: {{ $scheme }}}
             timeoutSeconds: 4
             periodSeconds: 5
           lifecycle:
