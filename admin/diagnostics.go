@@ -39,6 +39,7 @@ type diagnosticService struct {
 	loss           *lossService
 	node           *nodeService
 	consumers      *consumerService
+	standby        *standbyService
 	collectCluster func(*collection) // the listings of a support archive
 }
 
@@ -54,7 +55,7 @@ func (svc *diagnosticService) Diagnose(ctx context.Context, r *adminv1.DiagnoseR
 	name := ownName(svc.broker)
 	list := doctor.Examine(&doctor.Node{
 		Name: name, Timeout: PeerTimeout, Broker: svc.broker, AMQP: svc.amqp, Meter: svc.meter,
-		Usage: svc.host.Usage(), Certificates: svc.host.Certificates(), Alarms: alarmsOf(svc.broker, name),
+		Usage: svc.host.Usage(), Certificates: svc.host.Certificates(), Alarms: alarmsOf(svc.broker, name), Standby: svc.standby.pair.Status(),
 		Queues: svc.lister.ledQueues, Migration: svc.migrations.Live, Links: svc.links.linkStatuses, Link: svc.links.linkOf,
 		StreamStats: func(q *meta.Queue, details bool) *adminv1.StreamStats { return streamStats(svc.broker, q, details) },
 		Consumers:   svc.consumerFinder(ctx),

@@ -105,7 +105,7 @@ func TestSupportArchive(t *testing.T) {
 		d.plantSecrets()
 		want := map[string]string{"cluster/queues.json": `"own"`, "cluster/parameters.json": d.Nodes[0].AMQP(), "cluster/connections.json": "device",
 			"cluster/policies.json": `\"u\"`, "nodes/n1/log.txt": "refused", "nodes/n3/log.txt": "PutParameter", "nodes/n1/settings.json": "cluster.secret",
-			"nodes/n1/status.json": `"n1"`, "nodes/n1/goroutine.pprof": "brokerd", "nodes/n3/heap.pprof": "inuse_space"}
+			"cluster/standby.json": "standby", "nodes/n1/status.json": `"n1"`, "nodes/n1/goroutine.pprof": "brokerd", "nodes/n3/heap.pprof": "inuse_space"}
 		if files := check([]byte(d.ask("guest", "POST brokerd/support", "", 200)), want); strings.Contains(files["README.txt"], "Missing") {
 			t.Error(files["README.txt"])
 		}

@@ -89,6 +89,7 @@ groups:
             and delta(rabbitmq_queue_messages_ready[15m]) > 0
             unless brokerd_stream_bytes
             unless brokerd_queue_waits_by_design == 1
+            unless on (instance) brokerd_standby_role{role!="primary"}
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -150,3 +151,17 @@ groups:
         annotations:
           summary: "The {{ $labels.kind }} link {{ $labels.name }} in {{ $labels.vhost }} is connected and moves nothing"
           description: "Its destination does not confirm, or its source does not deliver. Check both queues, then restart it with brokerctl shovels restart or brokerctl federation restart."
+      - alert: BrokerdStandbyBehind
+        expr: max without (instance, pod) (brokerd_standby_lag_seconds unless brokerd_standby_rescue_pending == 1) > 60
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The standby is {{ $value | humanizeDuration }} behind"
+          description: "A promotion would lack the messages of that time. brokerctl standby status names the error and the queues that lag."
+      - alert: BrokerdStandbyRescuePending
+        expr: max without (instance, pod) (brokerd_standby_rescue_pending) == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A former primary may hold messages that its successor lacks"
+          description: "Run brokerctl standby rescue there, and then brokerctl standby follow. If it is gone for good, run brokerctl standby detach on the successor."

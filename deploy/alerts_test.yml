@@ -198,3 +198,25 @@ tests:
         exp_samples:
           - {labels: '{alertname="BrokerdLinkDown", name="down"}', value: 1}
           - {labels: '{alertname="BrokerdLinkStalled", name="stalled"}', value: 1}
+  - name: pairs of clusters
+    interval: 1m
+    input_series:
+      - {series: 'brokerd_standby_lag_seconds{namespace="fine", instance="a"}', values: "2x40"}
+      - {series: 'brokerd_standby_rescue_pending{namespace="fine", instance="a"}', values: "0x40"}
+      - {series: 'brokerd_standby_role{namespace="fine", instance="a", role="standby"}', values: "1x40"}
+      - {series: 'rabbitmq_queue_messages_ready{namespace="fine", instance="a", queue="q"}', values: "2000+100x40"}
+      - {series: 'rabbitmq_queue_consumers{namespace="fine", instance="a", queue="q"}', values: "0x40"}
+      - {series: 'brokerd_standby_lag_seconds{namespace="behind", instance="b"}', values: "0+60x40"}
+      - {series: 'brokerd_standby_lag_seconds{namespace="behind", instance="c"}', values: "0+60x40"}
+      - {series: 'brokerd_standby_lag_seconds{namespace="promoted", instance="d"}', values: "0+60x40"}
+      - {series: 'brokerd_standby_rescue_pending{namespace="promoted", instance="d"}', values: "1x40"}
+      - {series: 'brokerd_standby_role{namespace="promoted", instance="d", role="primary"}', values: "1x40"}
+      - {series: 'rabbitmq_queue_messages_ready{namespace="promoted", instance="d", queue="q"}', values: "2000+100x40"}
+      - {series: 'rabbitmq_queue_consumers{namespace="promoted", instance="d", queue="q"}', values: "0x40"}
+    promql_expr_test:
+      - expr: sum by (alertname, namespace) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="BrokerdStandbyBehind", namespace="behind"}', value: 1}
+          - {labels: '{alertname="BrokerdStandbyRescuePending", namespace="promoted"}', value: 1}
+          - {labels: '{alertname="BrokerdQueueWithoutConsumers", namespace="promoted"}', value: 1}

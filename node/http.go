@@ -42,7 +42,7 @@ type shortages struct{ memory, disk bool }
 func (n *Node) openAPI() {
 	c := n.cfg
 	n.api.Store(api.New(api.Options{Broker: n.broker, AMQP: n.server, Admin: n.admin, Host: host{n}, Product: c.AMQP.Product, Version: c.AMQP.Version,
-		NotReady: n.notReady, TargetSize: c.Cluster.ExpectedSize(), PathPrefix: c.HTTP.PathPrefix, NodeTags: c.Node.Tags,
+		NotReady: n.probe, TargetSize: c.Cluster.ExpectedSize(), PathPrefix: c.HTTP.PathPrefix, NodeTags: c.Node.Tags,
 		HidePasswords: c.OAuth2.HTTPPasswords != "allow", OnlyTokens: c.OAuth2.HTTPPasswords == "refuse",
 		SessionLife: c.HTTP.SessionTimeout, MaxBody: c.HTTP.MaxBody, Origins: c.HTTP.Origins, Insecure: c.HTTP.Insecure, Secret: c.Cluster.Secret, Logger: n.log}))
 }
@@ -96,6 +96,16 @@ func (n *Node) notReady() string {
 	return ""
 }
 
+// probe is notReady for health checks. A load balancer must also avoid a cluster that does not
+// serve. A rolling restart must not wait for that, and asks with ?standby=ok.
+func (n *Node) probe(r *nethttp.Request) string {
+	reason := n.notReady()
+	if reason == "" && !n.broker.State().Serves() && r.URL.Query().Get("standby") != "ok" {
+		return "the cluster is not the primary of its pair"
+	}
+	return reason
+}
+
 func (n *Node) administrator(ctx context.Context, given auth.Credentials) (_ context.Context, stop func(), _ error) {
 	if n.phase.Load() != phaseServing {
 		return nil, nil, errors.New("the node does not serve, so that logins cannot be checked")
@@ -132,7 +142,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 		Exchanges: s.NumExchanges(), Bindings: s.NumBindings(), ClusterQueues: s.NumQueues(), UpgradeUnfinished: s.Behaviour() != meta.NewestRelease,
 		MetadataLeads: group.IsLeader(), MetadataHasLeader: group.Leader() != "", RelayedLinks: len(n.broker.Cluster().Relays()),
 		MemoryUsed: memoryInUse(), MemoryLimit: n.live.Load().Memory.Watermark(),
-		MessageMemory: n.memory.Resident(), MessageBudget: n.memory.Budget(), Migration: n.admin.Migration(),
+		MessageMemory: n.memory.Resident(), MessageBudget: n.memory.Budget(), Migration: n.admin.Migration(), Standby: n.admin.Standby(),
 		DiskMinFree: n.diskLimit(), FewFiles: socket.Scarce(socket.Spare()),
 	}
 	for _, due := range n.broker.WaitingDue {

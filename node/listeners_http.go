@@ -73,7 +73,7 @@ func (n *Node) listenHTTP(ctx context.Context, cfg *config.Config, open *listene
 		API:            nethttp.HandlerFunc(n.serveAPI),
 		Machine:        cfg.Machine,
 		Insecure:       cfg.HTTP.Insecure,
-		NotReady:       n.notReady,
+		NotReady:       n.probe,
 		Administrator:  n.administrator,
 		Logger:         n.log,
 		MaxConnections: cfg.HTTP.MaxConnections,

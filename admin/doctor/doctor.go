@@ -38,6 +38,7 @@ type Node struct {
 	Usage        Usage
 	Certificates []Certificate
 	Alarms       []*adminv1.Alarm
+	Standby      *adminv1.Standby
 
 	Queues      iter.Seq[*adminv1.Queue]                      // led here; it may omit empty, idle ones
 	Consumers   func(vhost, queue string) []*adminv1.Consumer // on all nodes that answer
@@ -92,7 +93,8 @@ func Examine(n *Node, wanted []string, localOnly bool) (findings []*adminv1.Find
 		d := &diagnosis{Node: n, check: c.name, troubled: troubled, wanted: wanted, letterSources: map[string]map[string]string{}}
 		// A node that has closed its links itself would take all other nodes for lost.
 		blind := n.Broker.Cluster().Withdrawn() && (c.name == "nodes" || c.name == "quorum_majority")
-		if !d.wants(c.name) || c.global && localOnly || blind {
+		moot := !n.Broker.State().Serves() && slices.Contains(servingChecks, c.name)
+		if !d.wants(c.name) || c.global && localOnly || blind || moot {
 			continue
 		}
 		c.run(d)
@@ -155,6 +157,7 @@ var checks = []struct {
 	{"maintenance", false, (*diagnosis).maintenance, "a node that is drained or refuses new clients"},
 	{"restore", true, (*diagnosis).restores, "an unfinished restore, whose queues are frozen"},
 	{"migration", false, (*diagnosis).migration, "an unfinished migration from RabbitMQ, and its problems"},
+	{"standby", true, (*diagnosis).standby, "a standby that fails or is 30 s behind, and what is left to do after a promotion"},
 	{"upgrade", true, (*diagnosis).unfinishedUpgrade, "a cluster that keeps the behaviour of an earlier release"},
 	{"nodes", true, (*diagnosis).reachable, "a node that is down, and metadata without a leader"},
 	{"links", false, (*diagnosis).links, "two nodes that reach each other only through a third"},

@@ -31,6 +31,7 @@ const (
 	// These have no consumer by design.
 	whyOffline = "offline_session" // of an MQTT client
 	whyDelays  = "retry_queue"     // see queue.Waits
+	WhyStandby = "standby"         // its cluster does not serve
 )
 
 // TrendOf returns the trend of a queue. If an older release leads it, the rates stand in.

@@ -48,8 +48,8 @@ type Options struct {
 	Machine machine.Machine
 	// Metrics and PerObject serve /metrics and the paths below it.
 	Metrics, PerObject nethttp.Handler
-	// NotReady says why the node does not serve clients, "" if it does.
-	NotReady func() string
+	// NotReady tells a probe why the node does not serve clients, "" if it does.
+	NotReady func(*nethttp.Request) string
 	// API serves /api and /cli.
 	API nethttp.Handler
 	// Insecure serves the management page to other machines without TLS.
@@ -163,7 +163,7 @@ func (s *Server) handler() nethttp.Handler {
 	mux.Handle("GET /metrics", s.opts.Metrics)
 	mux.Handle("GET /metrics/{endpoint}", s.opts.PerObject)
 	mux.HandleFunc("GET /health/live", func(w nethttp.ResponseWriter, _ *nethttp.Request) { answerHealth(w, "") })
-	mux.HandleFunc("GET /health/ready", func(w nethttp.ResponseWriter, _ *nethttp.Request) { answerHealth(w, s.opts.NotReady()) })
+	mux.HandleFunc("GET /health/ready", func(w nethttp.ResponseWriter, r *nethttp.Request) { answerHealth(w, s.opts.NotReady(r)) })
 	for _, path := range page.Paths() {
 		mux.Handle("GET "+path, s.private(page.Handler()))
 	}

@@ -40,7 +40,7 @@ func start(t *testing.T) *running {
 		Metrics:   text("metrics"),
 		PerObject: text("per object"),
 		API:       text("api"),
-		NotReady: func() string {
+		NotReady: func(*nethttp.Request) string {
 			if p := r.reason.Load(); p != nil {
 				return *p
 			}

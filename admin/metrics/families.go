@@ -34,7 +34,7 @@ const (
 // families returns the table of all metrics of a node except histograms and info metrics.
 func families(s *Snapshot) []family {
 	list := []family{
-		{"brokerd_ready", "", nil, gauge, "Whether the node serves clients.", truth(s.Ready)},
+		{"brokerd_ready", "", nil, gauge, "Whether the node serves clients, or would as part of a primary.", truth(s.Ready)},
 		{"brokerd_uptime_seconds", "rabbitmq_erlang_uptime_seconds", nil, gauge, "Time since the node was started.", s.Uptime.Seconds()},
 		{"brokerd_cluster_links_relayed", "", nil, gauge, "Nodes that this one reaches only through another, because the link is cut.",
 			float64(s.RelayedLinks)},
@@ -111,7 +111,7 @@ func families(s *Snapshot) []family {
 	list = append(list, lossFamilies(s.Broker.Losses)...)
 	list = append(list, subscriberFamilies(s.Broker.Subscribers)...)
 	return slices.Concat(list, linkFamilies(s), messageFamilies(&s.Server), deadLetterFamilies(s), channelFamilies(s),
-		loginFamilies("http", s.HTTPLoginsAccepted, s.HTTPLoginsRefused), migrationFamilies(s), heldFamilies(s),
+		loginFamilies("http", s.HTTPLoginsAccepted, s.HTTPLoginsRefused), migrationFamilies(s), standbyFamilies(s.Standby), heldFamilies(s),
 		contentFamilies(s), quorumFamilies(s), placementFamilies(s), streamFamilies(s), mqttFamilies(s), undoFamilies(s.Undo), metadataFamilies(s), resourceFamilies(s))
 }
 

@@ -28,6 +28,7 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/transport"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/store"
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
@@ -62,7 +63,7 @@ func world(n int) Source {
 				ClassicDiscards: new(queue.DiscardCounts), QuorumDiscards: new(queue.DiscardCounts)},
 			Store: store.Stats{Free: 1 << 30}, Queues: Sum(queues()), CertificateExpires: time.Unix(2e9, 0),
 			Quorum:          groups.Stats{Groups: 3, Led: 1, Lag: groups.Lag{Entries: 7, Time: 1500 * time.Millisecond}, Standing: replica.Standing{Committed: 40}},
-			WithoutMajority: 2, Objects: onlyQueues{led: queues()},
+			WithoutMajority: 2, Objects: onlyQueues{led: queues()}, Standby: &adminv1.Standby{Role: adminv1.StandbyRole_STANDBY_ROLE_PRIMARY},
 			Links: []link.Status{{Key: link.Key{Kind: "shovel", VHost: "/", Name: "s"}, Here: true, State: link.Running}},
 		}
 	}}

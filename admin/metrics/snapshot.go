@@ -90,6 +90,7 @@ type Snapshot struct {
 	Output    struct{ Bytes, Waiting int64 }
 
 	Migration *adminv1.Migration // nil unless this node runs one
+	Standby   *adminv1.Standby
 
 	Quorum          groups.Stats
 	WithoutMajority int // quorum queues of the cluster, as this node sees it

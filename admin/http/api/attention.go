@@ -66,6 +66,9 @@ func (c *call) diagnoser(vhost, queue string) func(*adminv1.Queue) string {
 		return queues
 	})
 	return func(q *adminv1.Queue) string {
+		if !c.state().Serves() && doctor.Why(q, false) != doctor.WhyDown {
+			return doctor.WhyStandby
+		}
 		suspect := q.GetConsumers() > 0 && (q.GetTrend().GetRedelivered() > 0 || doctor.Why(q, false) != "")
 		return doctor.Why(q, suspect && losing()[[2]string{q.GetVhost(), q.GetName()}])
 	}

@@ -129,7 +129,7 @@ func probe(check handler) handler {
 // checkInService fails when /health/ready does. An alarm is no reason: these checks serve as
 // readiness probes, and consumers must be able to connect in order to end it.
 func checkInService(c *call) (any, error) {
-	if reason := c.api.NotReady(); reason != "" {
+	if reason := c.api.NotReady(c.r); reason != "" {
 		return failed(reason)
 	}
 	return healthy(), nil
@@ -145,7 +145,7 @@ func checkConnectionLimit(c *call) (any, error) {
 
 // checkReady fails if a new client would be refused.
 func checkReady(c *call) (any, error) {
-	if reason := c.api.NotReady(); reason != "" {
+	if reason := c.api.NotReady(c.r); reason != "" {
 		return failed(reason)
 	}
 	if spoken := c.protocols(); !slices.Contains(spoken, "amqp") && !slices.Contains(spoken, "amqp/ssl") {

@@ -73,6 +73,7 @@ var ownRoutes = []route{
 	{"POST", "brokerd/migration/abort", administrator, abortMigration, `begins to move messages back; the same body, or {"force": true}`, false},
 
 	{"GET", "brokerd/cluster", monitoring, getCluster, "nodes, zones and alarms", false},
+	{"GET", "brokerd/standby", monitoring, getStandby, "the cluster's role, and how far the standby is; times in Unix milliseconds", false},
 	{"GET", "brokerd/upgrade", monitoring, planUpgrade, "what finishing the upgrade would change, and whether the way back is open", false},
 	{"POST", "brokerd/upgrade/finish", administrator, finishUpgrade, `adopts the behaviour of this release: {"force": false}`, false},
 	{"POST", "brokerd/upgrade/hold", administrator, holdUpgrade, `refuses features that would close the way back: {"off": false}`, false},

@@ -55,7 +55,7 @@ var whoMay = map[string]string{
 		GET brokerd/recorders, GET shovels, GET shovels/:vhost, GET shovels/vhost/:vhost/:name, DELETE shovels/vhost/:vhost/:name/restart,
 		GET federation-links, GET federation-links/:vhost, GET federation-links/state/down, GET federation-links/:vhost/state/down,
 		DELETE federation-links/vhost/:vhost/:name/:node/restart,
-		GET brokerd/cluster, GET brokerd/doctor, GET brokerd/migration, GET brokerd/upgrade`,
+		GET brokerd/cluster, GET brokerd/doctor, GET brokerd/migration, GET brokerd/standby, GET brokerd/upgrade`,
 	"ap": `GET policies/:vhost/:name, PUT policies/:vhost/:name, DELETE policies/:vhost/:name,
 		GET parameters, GET parameters/:component, GET parameters/:component/:vhost, GET parameters/:component/:vhost/:name,
 		PUT parameters/:component/:vhost/:name, DELETE parameters/:component/:vhost/:name, DELETE shovels/vhost/:vhost/:name,

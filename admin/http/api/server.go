@@ -25,8 +25,8 @@ type Options struct {
 	AMQP   *frontend.Server // must not be nil
 	Admin  *admin.Server    // must not be nil
 	Host   admin.Host       // must not be nil
-	// NotReady says why the node does not serve clients, "" if it does. It must not be nil.
-	NotReady func() string
+	// NotReady tells a probe why the node does not serve clients, "" if it does. It must not be nil.
+	NotReady func(*nethttp.Request) string
 	// TargetSize is the number of nodes that the health check expects to be running.
 	TargetSize int
 	// NodeTags are the labels of this node, each as KEY=VALUE.

@@ -200,5 +200,5 @@ func getSession(c *call) (any, error) {
 		vhosts = append(vhosts, obj("name", v, "configure", may(auth.Configure), "write", may(auth.Write), "read", may(auth.Read)))
 	}
 	return obj("name", c.user.Name, "tags", c.user.Tags, "vhosts", vhosts, "cluster", c.api.Broker.ClusterName(), "node", c.ownName(),
-		"version", c.api.Host.Usage().Release, "exchange_types", exchangeTypes()), nil
+		"version", c.api.Host.Usage().Release, "exchange_types", exchangeTypes(), "cluster_role", roleName(c.api.Admin.Standby().GetRole(), "none")), nil
 }

@@ -26,6 +26,7 @@ import { QueuesView } from './views/queues'
 import { MQTTView } from './views/mqtt'
 import { QueueView } from './views/queue'
 import { SearchBox, SearchView } from './views/search'
+import { RoleBanner } from './views/standby'
 import { StreamsView } from './views/streams'
 import { TopologyView } from './views/topology'
 import { AuditView, HistoryView } from './views/records'
@@ -91,6 +92,7 @@ function Page({ logOut }: { logOut: () => void }) {
       </header>
       <Menu here={here} />
       <main tabIndex={-1}>
+        <RoleBanner />
         <View path={path} vhost={within} key={path.join('/')} />
       </main>
       <Told />

@@ -5,7 +5,7 @@ export interface Served {
   vhost: string
   name: string
   why: 'no_consumers' | 'rejected' | 'requeued' | 'not_acknowledged' | 'idle_consumers' | 'too_slow' | 'full' | ''
-    | 'paused' | 'leases_expire' | 'stuck_group' | 'busy_group' | 'blocks_publishers' | 'refuses_messages' | 'dead_letters_wait' | 'offline_session' | 'retry_queue'
+    | 'paused' | 'leases_expire' | 'stuck_group' | 'busy_group' | 'blocks_publishers' | 'refuses_messages' | 'dead_letters_wait' | 'offline_session' | 'retry_queue' | 'standby'
   growth: number
   in: number
   out: number
@@ -35,7 +35,7 @@ const some = (n: number) => (n < 0.1 ? 'less than 0.1/s' : rate(n))
 /** severity returns the kind of notice that a diagnosis deserves. */
 export function severity(q: Flow) {
   if (q.why === 'down') return 'bad'
-  if (isIdle(q) || q.why === 'offline_session' || q.why === 'retry_queue') return 'info'
+  if (isIdle(q) || q.why === 'offline_session' || q.why === 'retry_queue' || q.why === 'standby') return 'info'
   if (q.why === '') return direction(q) > 0 ? 'info' : 'good'
   return direction(q) > 0 ? 'bad' : 'warn'
 }
@@ -43,6 +43,7 @@ export function severity(q: Flow) {
 /** whyText states the diagnosis and the figures behind it. */
 export function whyText(q: Flow): string {
   if (q.why === 'down') return 'This queue is down: its node is not running, or it has lost its quorum.'
+  if (q.why === 'standby') return 'Nothing is delivered until this cluster is the primary.'
   if (isIdle(q)) return `Idle: no messages, ${plural(q.consumers, 'consumer')}.`
   const parts = [`incoming ${rate(q.in)}`]
   if (q.out) parts.push(`consumed ${some(q.out)}`)
@@ -95,6 +96,7 @@ const remedies: Record<Flow['why'], string> = {
   dead_letters_wait: 'Bind a queue to the dead letter exchange, make room in that queue, or start its node.',
   offline_session: '',
   retry_queue: '',
+  standby: '',
 }
 
 /** remedyText says what helps. */

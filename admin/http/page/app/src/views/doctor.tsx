@@ -51,6 +51,8 @@ function place(f: Finding): [string, string] | undefined {
       return ['#/losses', 'See what was lost']
     case 'migration':
       return ['#/migration', 'Open the migration']
+    case 'standby':
+      return ['#/overview', 'Open the overview']
     case 'quotas':
       return f.vhost ? ['#/vhosts', 'Open the virtual hosts'] : [to(['users', f.object]), 'Open the user']
     case 'unlimited_prefetch':

@@ -9,6 +9,7 @@ import { NoLeader, UnfinishedUpgrade, Unfit } from './cluster'
 import { Stoppages } from './doctor'
 import { LossBanner } from './losses'
 import { type Cluster, NodeLink, Nodes } from './node'
+import { StandbyPanel } from './standby'
 
 interface Overview {
   object_totals: Record<string, number>
@@ -34,6 +35,7 @@ export function OverviewView() {
       {monitor && <Alarms />}
       {monitor && <Stoppages />}
       <LossBanner />
+      {monitor && <StandbyPanel />}
       {attention.data && <DownQueues of={attention.data} />}
       <Diagnoses of={attention} />
       <Wait of={overview}>

@@ -1,0 +1,71 @@
+package doctor
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+// standbyLag is how far a standby may be behind without a finding. A failover takes less.
+const standbyLag = 30 * time.Second
+
+// servingChecks apply only to a cluster that serves. A standby has no consumers, running links or
+// transient exchanges, and its backlogs are the primary's concern.
+var servingChecks = []string{"unbounded_queues", "queues_without_consumers", "paused_queues", "looping_messages", "waiting_dead_letters",
+	"full_queues", "missing_dead_letter_exchange", "stream_lag", "mqtt_store", "stuck_links", "disabled_links"}
+
+func (d *diagnosis) standby() {
+	s := d.Standby
+	found := func(severity adminv1.Severity, finding, evidence, remedy string) {
+		d.found(severity, &adminv1.Finding{Object: s.GetPartner(), Finding: finding, Evidence: evidence, Remedy: remedy})
+	}
+	switch role := s.GetRole(); {
+	case role == 0:
+	case role == adminv1.StandbyRole_STANDBY_ROLE_SUPERSEDED && s.GetRescuePending():
+		found(critical, "this cluster is superseded, and may hold messages that its successor lacks", "its standby was promoted by force",
+			"run brokerctl standby rescue here, and then brokerctl standby follow")
+	case role == adminv1.StandbyRole_STANDBY_ROLE_SUPERSEDED:
+		found(warning, "this cluster is superseded, and does not follow its successor", "its messages have been rescued", "run brokerctl standby follow here")
+	case role == adminv1.StandbyRole_STANDBY_ROLE_YIELDING:
+		found(warning, "this cluster has stopped serving for a switchover", progressOf(s), "wait: it serves again if the switchover does not finish in time")
+	case role == adminv1.StandbyRole_STANDBY_ROLE_PROMOTING:
+		found(critical, "the promotion of this cluster is unfinished", progressOf(s), "start the nodes that are down, and repeat brokerctl standby promote --force")
+	case s.GetRescuePending():
+		evidence := "the copy was incomplete at the promotion, so any message may be missing"
+		if since := s.GetMissingSince(); since != nil {
+			evidence = fmt.Sprintf("messages confirmed from %s on may be missing", since.AsTime().Format(time.RFC3339))
+		}
+		found(warning, "the former primary's messages have not been rescued", evidence,
+			"run brokerctl standby rescue there, and then brokerctl standby follow; if it is gone for good, run brokerctl standby detach here")
+	case s.GetPartnerRole() == adminv1.StandbyRole_STANDBY_ROLE_SUPERSEDED:
+		found(warning, "the former primary does not follow this cluster", "it is superseded", "run brokerctl standby follow there")
+	case s.GetError() != "":
+		found(warning, "the standby does not follow", progressOf(s),
+			"check the other cluster and the network; after a change of the password or the addresses, repeat brokerctl standby follow on the standby")
+	case s.GetLag().AsDuration() > standbyLag:
+		found(warning, "the standby is behind", progressOf(s), "run brokerctl doctor on both clusters, and check the bandwidth between them")
+	case s.GetCompleteUntil() == nil:
+		found(info, "the standby is being filled", progressOf(s), "wait for it (brokerctl standby status --max-lag 5s --wait 1h)")
+	}
+}
+
+// progressOf says how far the standby is, and what holds it back.
+func progressOf(s *adminv1.Standby) string {
+	parts := []string{"no complete copy is known"}
+	if until := s.GetCompleteUntil(); until != nil {
+		parts[0] = fmt.Sprintf("the copy is complete until %s, %v ago", until.AsTime().Format(time.RFC3339), s.GetLag().AsDuration().Round(time.Second))
+	}
+	if s.GetError() != "" {
+		parts = append(parts, s.GetError())
+	}
+	named := s.GetLagging()[:min(len(s.GetLagging()), 3)]
+	for _, q := range named {
+		parts = append(parts, fmt.Sprintf("'%s' in vhost '%s' lags: %s", q.GetName(), q.GetVhost(), q.GetReason()))
+	}
+	if more := int(s.GetLaggingCount()) - len(named); more > 0 {
+		parts = append(parts, fmt.Sprintf("%d more queues lag", more))
+	}
+	return strings.Join(parts, "; ")
+}

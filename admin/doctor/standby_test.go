@@ -1,0 +1,49 @@
+package doctor
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"testing"
+
+	"google.golang.org/protobuf/encoding/prototext"
+
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+func TestStandbyFindings(t *testing.T) {
+	const copied = " complete_until {seconds: 60} "
+	for status, want := range map[string]string{
+		"UNSPECIFIED":                           "^$",
+		"PRIMARY" + copied + "lag {seconds: 2}": "^$",
+		"STANDBY" + copied + "lag {seconds: 2}": "^$",
+		"STANDBY lag {seconds: 2}":              "INFO.*being filled",
+		"PRIMARY lag {seconds: 31}":             "WARNING.*behind.*no complete copy",
+		"STANDBY" + copied + "error: 'refused'": "WARNING.*does not follow.*refused",
+		"STANDBY" + copied + "lag {seconds: 31} lagging {name: 'q' reason: 'down'} lagging_count: 3": "WARNING.*00:01:00Z, 31s ago; 'q'.*down; 2 more",
+		"PRIMARY rescue_pending: true":                             "WARNING.*any message.*standby rescue there",
+		"PRIMARY rescue_pending: true missing_since {seconds: 60}": "WARNING.*00:01:00Z on",
+		"PRIMARY partner_role: STANDBY_ROLE_SUPERSEDED":            "WARNING.*follow there",
+		"SUPERSEDED rescue_pending: true":                          "CRITICAL.*rescue here",
+		"SUPERSEDED":                                               "WARNING.*follow here",
+		"YIELDING":                                                 "WARNING.*switchover",
+		"PROMOTING":                                                "CRITICAL.*promote --force",
+	} {
+		d, got := &diagnosis{Node: &Node{Standby: new(adminv1.Standby)}}, ""
+		if err := prototext.Unmarshal([]byte("role: STANDBY_ROLE_"+status), d.Standby); err != nil {
+			t.Fatal(err)
+		}
+		d.standby()
+		for _, f := range d.list {
+			got += fmt.Sprintln(f.Severity, f.Finding, f.Evidence, f.Remedy)
+		}
+		if !regexp.MustCompile(want).MatchString(got) {
+			t.Errorf("%s: got %q, want %q", status, got, want)
+		}
+	}
+	for _, name := range servingChecks {
+		if !slices.Contains(Checks(), name) {
+			t.Errorf("there is no check %s", name)
+		}
+	}
+}

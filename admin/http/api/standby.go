@@ -1,0 +1,34 @@
+package api
+
+import (
+	"strings"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+)
+
+func roleName(r adminv1.StandbyRole, unspecified string) string {
+	if r == 0 {
+		return unspecified
+	}
+	return strings.ToLower(strings.TrimPrefix(r.String(), "STANDBY_ROLE_"))
+}
+
+func getStandby(c *call) (any, error) {
+	r, err := adminv1.NewStandbyServiceClient(c.admin).GetStandby(c.ctx(), &adminv1.GetStandbyRequest{})
+	s, lagging := r.GetStandby(), []*object{}
+	for _, q := range s.GetLagging() {
+		lagging = append(lagging, obj("vhost", q.GetVhost(), "name", q.GetName(), "reason", q.GetReason()))
+	}
+	instant := func(t *timestamppb.Timestamp) any {
+		if t == nil {
+			return nil
+		}
+		return t.AsTime().UnixMilli()
+	}
+	return obj("role", roleName(s.GetRole(), "none"), "generation", s.GetGeneration(), "partner", s.GetPartner(),
+		"partner_role", roleName(s.GetPartnerRole(), "unknown"), "complete_until", instant(s.GetCompleteUntil()),
+		"lag_seconds", s.GetLag().AsDuration().Seconds(), "error", s.GetError(), "rescue_pending", s.GetRescuePending(),
+		"missing_since", instant(s.GetMissingSince()), "lagging_count", s.GetLaggingCount(), "lagging", lagging), err
+}
