@@ -32,6 +32,7 @@ func startSites(t *testing.T) (east, west site, dir string) {
 		t.Fatal(r.errs)
 	}
 	listen := func(c *config.Config) {
+		c.HTTP.Listen = testnet.FreeAddress(t)
 		c.Admin.Listen, c.Admin.Cert, c.Admin.Key = testnet.FreeAddress(t), filepath.Join(dir, "node.pem"), filepath.Join(dir, "node-key.pem")
 	}
 	return site{testcluster.StartOne(t, listen), t}, site{testcluster.StartOne(t, listen), t}, dir
@@ -107,7 +108,7 @@ func TestStandbyCommands(t *testing.T) {
 	east.expect("exchanges declare passing --type fanout --durable=false", 0, "")
 	east.expect("queues declare orders --argument x-dead-letter-exchange=passing", 0, "")
 	east.expect("queues publish orders socks --persistent", 0, "")
-	east.expect(`parameters set --component shovel mover {"src-uri":"amqp://","src-queue":"a","dest-uri":"amqp://","dest-queue":"b"}`, 0, "")
+	east.expect(`parameters set shovel mover {"src-uri":"amqp://","src-queue":"a","dest-uri":"amqp://","dest-queue":"b"}`, 0, "")
 	west.expect(follow+" --if-unpaired", 0, "follows grpcs://guest@")
 	west.expect("standby status --max-lag 1h --wait 1m", 0, "complete_until: +2")
 	west.expect("standby status --max-lag 0s", 1, "behind")

@@ -22,7 +22,7 @@ func TestStandby(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	listen := func(c *config.Config) { c.Admin.Listen = testnet.FreeAddress(t) }
-	east, west := testcluster.Start(t, 3, listen).Nodes, testcluster.StartOne(t, listen)
+	east, west := testcluster.Start(t, 3, listen).Nodes, testcluster.Start(t, 1, listen).Nodes[0]
 	(&broker{t, "http://" + east[2].HTTP()}).put("queues/%2F/orders", map[string]any{"durable": true, "node": east[2].Name})
 	(&broker{t, "http://" + east[0].HTTP()}).put("users/clerk", map[string]any{"password": "clerk", "tags": "management"})
 	conn, err := (&client.Target{DataDir: west.Config.DataDir}).Dial()

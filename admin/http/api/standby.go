@@ -15,9 +15,9 @@ func roleName(r adminv1.StandbyRole, unspecified string) string {
 	return strings.ToLower(strings.TrimPrefix(r.String(), "STANDBY_ROLE_"))
 }
 
+// getStandby does not ask the other cluster, because pages poll it.
 func getStandby(c *call) (any, error) {
-	r, err := adminv1.NewStandbyServiceClient(c.admin).GetStandby(c.ctx(), &adminv1.GetStandbyRequest{})
-	s, lagging := r.GetStandby(), []*object{}
+	s, lagging := c.api.Admin.Standby(), []*object{}
 	for _, q := range s.GetLagging() {
 		lagging = append(lagging, obj("vhost", q.GetVhost(), "name", q.GetName(), "reason", q.GetReason()))
 	}
@@ -30,5 +30,5 @@ func getStandby(c *call) (any, error) {
 	return obj("role", roleName(s.GetRole(), "none"), "generation", s.GetGeneration(), "partner", s.GetPartner(),
 		"partner_role", roleName(s.GetPartnerRole(), "unknown"), "complete_until", instant(s.GetCompleteUntil()),
 		"lag_seconds", s.GetLag().AsDuration().Seconds(), "error", s.GetError(), "rescue_pending", s.GetRescuePending(),
-		"missing_since", instant(s.GetMissingSince()), "lagging_count", s.GetLaggingCount(), "lagging", lagging), err
+		"missing_since", instant(s.GetMissingSince()), "lagging_count", s.GetLaggingCount(), "lagging", lagging), nil
 }

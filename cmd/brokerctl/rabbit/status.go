@@ -28,7 +28,7 @@ func rabbitStatus(c *ctl.Call, w io.Writer, s *adminv1.GetNodeStatusResponse) er
 		if _, err := fmt.Fprintf(w, "%sRabbitMQ version: %s\n", heading, versionOf(c)); err != nil {
 			return ctl.WriteProblem(err)
 		}
-		if err := c.ShowIn(w, c.WithRole(ctl.StatusObject(s))); err != nil {
+		if err := c.ShowIn(w, ctl.StatusObject(s)); err != nil {
 			return err
 		}
 		return showServices(w, s)

@@ -47,7 +47,7 @@ export function StandbyPanel() {
         <div><dt>This cluster</dt><dd>{s.role}</dd></div>
         <div><dt>Other cluster</dt><dd><Name>{s.partner}</Name>{s.partner_role !== 'unknown' && `, last seen as ${s.partner_role}`}</dd></div>
         {copying && <div><dt>Complete until</dt><dd>{s.complete_until ? when(s.complete_until) : 'no complete copy is known'}</dd></div>}
-        {copying && s.complete_until && <div><dt>Lag</dt><dd><Badge kind={s.error || s.lag_seconds > longLag ? 'warn' : 'good'}>{elapsed(s.lag_seconds * 1000)}</Badge></dd></div>}
+        {copying && s.complete_until && <div><dt>Lag</dt><dd><Badge kind={s.error || s.lagging_count || s.lag_seconds > longLag ? 'warn' : 'good'}>{elapsed(s.lag_seconds * 1000)}</Badge></dd></div>}
       </dl>
       {s.lagging.length > 0 && (
         <Table rows={s.lagging} columns={[
