@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/migrate"
 	"github.com/brokerd/brokerd/admin/rates"
+	"github.com/brokerd/brokerd/admin/standby"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/link"
@@ -22,7 +23,7 @@ func TestServicesGetTheirDependencies(t *testing.T) {
 	t.Parallel()
 	all, dep := newServices(Options{
 		Broker: new(cluster.Broker), AMQP: new(frontend.Server), Host: struct{ Host }{}, Links: new(link.Supervisor),
-		Logs: new(Logs), Logger: slog.Default(),
+		Logs: new(Logs), Standby: new(standby.Service), Logger: slog.Default(),
 		Peers:        func() map[string]grpc.ClientConnInterface { return nil },
 		Join:         func(context.Context, string) ([]string, error) { return nil, nil },
 		Control:      func(context.Context, adminv1.NodeAction) error { return nil },
