@@ -59,6 +59,9 @@ func (h *History) CheckAlarms(probes []AlarmProbe) {
 // it or the node that is short.
 func (h *History) unheard(alarm *Incident, s Span, node string) bool {
 	return slices.ContainsFunc(h.Incidents, func(i *Incident) bool {
+		if i.Effect&Switch != 0 && i.Overlaps(alarm.Felt()) { // the alarm may be the other cluster's
+			return true
+		}
 		return i.Effect&Losses != 0 && i.Effect&Alarm == 0 && s.Overlaps(Span{i.From, i.To + 2*AlarmTime}) &&
 			(i.strikes(node) || slices.ContainsFunc(alarm.Nodes, i.strikes))
 	})

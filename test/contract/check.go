@@ -65,6 +65,10 @@ func newChecker(h *History, q *Queue) *checker {
 func (h *History) Check() {
 	h.checkQueues(func(c *checker) {
 		c.checkArrivals()
+		if h.Promotion != nil {
+			c.checkAcrossPromotion()
+			return
+		}
 		c.checkReadBack()
 		c.checkInterruptions()
 		c.checkDeliveries()
@@ -72,7 +76,11 @@ func (h *History) Check() {
 }
 
 // CheckAborted applies the rules that hold at any moment, unless Check has run.
-func (h *History) CheckAborted() { h.checkQueues((*checker).checkDeliveries) }
+func (h *History) CheckAborted() {
+	if h.Promotion == nil {
+		h.checkQueues((*checker).checkDeliveries)
+	}
+}
 
 func (h *History) checkQueues(rules func(*checker)) {
 	h.Lock()
@@ -96,6 +104,10 @@ func (c *checker) conclude() {
 }
 
 func (c *checker) checkArrivals() {
+	if c.Promotion != nil {
+		c.checkRescued()
+		return
+	}
 	c.checkLosses()
 	c.checkLeases()
 }

@@ -39,7 +39,10 @@ func (h *History) CheckRetained(t *Topic) {
 	for _, r := range t.Reads {
 		possible := []*Change{{}}
 		for _, c := range t.Changes {
-			if c.Confirmed && c.To < r.From {
+			// After a forced promotion each site has changes that the other lacks.
+			apart := h.Promotion.MayLack(c.Node, c.To) && h.Promotion.Succeeds(r.Node, r.From) ||
+				h.Promotion.Succeeds(c.Node, c.From) && !h.Promotion.Succeeds(r.Node, r.From)
+			if c.Confirmed && c.To < r.From && !apart {
 				possible = nil
 			}
 			if c.From <= r.To {

@@ -37,6 +37,11 @@
 //	removed      What was ready at a purge or a deletion never comes.
 //	paused       A paused queue delivers nothing.
 //
+// A forced [Promotion] forks the history. These rules then replace those of loss, order and repeats:
+//
+//	promoted     The successor has what was confirmed and unsettled at the instant that it states.
+//	rescued      After the rescue no confirmed message is missing.
+//
 // # Excuses
 //
 // The table in excuses.go says what an incident excuses, for the clients of which node, for which

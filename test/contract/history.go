@@ -42,7 +42,8 @@ type History struct {
 	sync.Mutex
 	Queues     []*Queue
 	Incidents  []*Incident
-	Backup     Span // of the last backup
+	Backup     Span       // of the last backup
+	Promotion  *Promotion // nil unless one was forced
 	Violations []Violation
 	Tally      Tally
 	checked    bool

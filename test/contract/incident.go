@@ -34,6 +34,7 @@ const (
 	Delete      // a client deletes a queue
 	Absent      // a queue or its binding may be missing
 	ClockJump   // the wall clock of all nodes is set
+	Switch      // another cluster may take over the clients
 
 	// Losses can end a node, or a connection between nodes.
 	Losses = Crash | Stop | Wipe | Drain | Stall | Suspend | Isolate | Cut | Reset

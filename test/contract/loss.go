@@ -11,6 +11,10 @@ func settledAs(list []*Delivery, o Outcome) bool {
 	return slices.ContainsFunc(list, func(d *Delivery) bool { return d.Outcome == o })
 }
 
+func (c *checker) consumed(id string) bool {
+	return settledAs(c.got[id], Acked) || settledAs(c.dead[id], Acked) || !c.settles() && c.got[id] != nil
+}
+
 // checkLosses accounts for every confirmed message.
 func (c *checker) checkLosses() {
 	trimmed, reread := c.trimmedUnread(), ByID(c.Reread)
@@ -19,7 +23,7 @@ func (c *checker) checkLosses() {
 		if p == nil {
 			continue
 		}
-		arrived := settledAs(c.got[id], Acked) || settledAs(c.dead[id], Acked) || !c.settles() && c.got[id] != nil || reread[id] != nil
+		arrived := c.consumed(id) || reread[id] != nil
 		excused := c.mayVanish(p)
 		if !arrived && !excused && trimmed > 0 {
 			excused, trimmed = true, trimmed-1

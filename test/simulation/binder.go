@@ -29,14 +29,13 @@ func (w *world) changeBindings() {
 		probes = append(probes, c)
 		all.Go(func() { w.probeRoutes(n, c) })
 	}
-	w.bindings = map[string]bool{}
 	for rng := w.random(binderVHost); pause(w.publishing, upTo(rng, 2*time.Second)); {
 		p, n := probe{fmt.Sprint(w.Now()), rng.IntN(2) == 0}, pick(rng, w.members()...)
 		all.Go(func() { // a node without a majority takes long to refuse
 			if w.changeBinding(n, p) != nil {
 				return
 			}
-			w.Locked(func() { w.bindings[p.key] = p.bound })
+			w.Locked(func() { w.bindings = append(w.bindings, bindingChange{p, n.Name, w.Now()}) })
 			for _, c := range probes {
 				select {
 				case c <- p:
@@ -50,6 +49,12 @@ func (w *world) changeBindings() {
 type probe struct {
 	key   string
 	bound bool
+}
+
+type bindingChange struct {
+	probe
+	node     string
+	answered time.Duration
 }
 
 func (w *world) changeBinding(n *testcluster.Node, p probe) error {
@@ -102,7 +107,7 @@ func (w *world) probeRoute(n *testcluster.Node, ch channel, returns chan amqp.Re
 	if !routed {
 		<-returns
 	}
-	if w.Locked(func() { cutOff = w.during(contract.Span{From: from, To: from}, isolate, cutLink) }); routed != p.bound && !cutOff {
+	if w.Locked(func() { cutOff = w.during(contract.Span{From: from, To: from}, isolate, cutLink, promotion) }); routed != p.bound && !cutOff {
 		w.Violate("stale", "%s at %v: key %s is bound: %t, but routed: %t", n.Name, from, p.key, p.bound, routed)
 	}
 	return nil
@@ -112,9 +117,9 @@ func (w *world) probeRoute(n *testcluster.Node, ch channel, returns chan amqp.Re
 func (w *world) checkBindings() {
 	r, err := w.admin().ListBindings(w.call(), &adminv1.ListBindingsRequest{Vhost: binderVHost, PageSize: 1000})
 	w.require("metadata", err)
-	for key, want := range w.bindings {
-		if want != slices.ContainsFunc(r.GetBindings(), func(b *adminv1.Binding) bool { return b.GetRoutingKey() == key }) {
-			w.Violate("metadata", "the last change of the binding %s is lost", key)
+	for _, c := range w.bindings {
+		if !w.Promotion.MayLack(c.node, c.answered) && c.bound != slices.ContainsFunc(r.GetBindings(), func(b *adminv1.Binding) bool { return b.GetRoutingKey() == c.key }) {
+			w.Violate("metadata", "the last change of the binding %s is lost", c.key)
 		}
 	}
 }

@@ -16,6 +16,7 @@ type consumer struct {
 	vhost, queue string
 	into         *[]*contract.Delivery
 	next         int64 // the offset at which it resumes in a stream
+	failedOver   bool  // it has connected to a site that was promoted by force
 
 	// The state of an MQTT session.
 	subscribed atomic.Bool
@@ -50,6 +51,9 @@ func (c *consumer) run() {
 		s := &subscription{c, nc, record, make(chan heldDelivery, maxPrefetch), nil}
 		c.Locked(func() {
 			record.Prefetch, record.Aside = 1+c.rng.IntN(maxPrefetch), c.queue == letterQueue || c.vhost != c.lane.vhost
+			if !c.failedOver && c.Promotion.Succeeds(record.Node, record.From) { // offsets and packet ids are given again
+				c.failedOver, c.next, c.unreleased = true, 0, map[uint16]bool{}
+			}
 		})
 		receive := map[part]func() error{
 			consume091: s.receive091, consumeTx: s.receive091, consumeAuto: s.receiveAuto,

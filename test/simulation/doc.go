@@ -16,6 +16,9 @@
 // lanes: temporary queues, retained messages, wills, redrives and undo. See workloads.go. In the end one
 // node may turn sick, and the others must stay fast (sickness.go).
 //
+// "-with standby" adds a second cluster that follows the first, faults of it and between the two,
+// switchovers and forced promotions. standby.go lists these parts; other seeds have none of them.
+//
 // Package contract has the rules for the lanes and workloads.
 // rules_test.go lists those for the rest of the cluster.
 //

@@ -54,6 +54,7 @@ var effects = map[part]contract.Effect{
 	move: contract.Move, zones: contract.Move, autoBalance: contract.Move, rebalance: contract.Move,
 	convert: contract.Convert, policyChange: contract.Reconfigure, clockJump: contract.ClockJump,
 	memoryAlarm: contract.Alarm, diskAlarm: contract.Alarm, fullDisk: contract.Alarm | contract.Stall,
+	switchover: contract.Drain | contract.Move | contract.Switch, promotion: contract.Crash | contract.Move | contract.Switch,
 	rejoin: contract.Stop | contract.PowerCut | contract.Refill,
 }
 

@@ -15,7 +15,7 @@ import (
 func (w *world) playEvents() {
 	start := time.Now()
 	var all sync.WaitGroup
-	for _, track := range append([]parts{{rebalance}, {pauseQueues}, shortages}, tracks...) {
+	for _, track := range append([]parts{{rebalance}, {pauseQueues}, shortages, commands, farFaults, siteFaults}, tracks...) {
 		all.Go(func() {
 			for _, e := range w.Events {
 				if track.has(e.Part) {
@@ -30,11 +30,11 @@ func (w *world) playEvents() {
 }
 
 // claim returns up to count members that no other event starts or stops until release is called.
-func (w *world) claim(first, count int) (nodes []*testcluster.Node, release func()) {
+func (w *world) claim(s *site, first, count int) (nodes []*testcluster.Node, release func()) {
 	w.Lock()
 	defer w.Unlock()
-	for i := range w.nodes {
-		if n := w.nodes[(first+i)%len(w.nodes)]; !w.claimed[n] && len(nodes) < count {
+	for i := range s.nodes {
+		if n := s.nodes[(first+i)%len(s.nodes)]; !w.claimed[n] && len(nodes) < count {
 			nodes, w.claimed[n] = append(nodes, n), true
 		}
 	}
@@ -46,14 +46,39 @@ func (w *world) claim(first, count int) (nodes []*testcluster.Node, release func
 }
 
 func (w *world) play(e event) {
-	if operations.has(e.Part) || e.Part == rebalance || e.Part == pauseQueues {
+	switch {
+	case operations.has(e.Part), e.Part == rebalance, e.Part == pauseQueues:
 		w.operate(e)
-		return
+	case commands.has(e.Part):
+		w.pair.command(e)
+	case siteFaults.has(e.Part):
+		w.pair.disturbSites(e)
+	case farFaults.has(e.Part):
+		e.Part = e.Part[len(farPrefix):]
+		w.disturb(&w.pair.far, e)
+	default:
+		w.disturb(&w.site, e)
 	}
-	nodes := w.members()
+}
+
+// strike records a fault of a site while f runs. It excuses nothing while the site has no clients.
+func (w *world) strike(s *site, i contract.Incident, f func() error) error {
+	i.Span = w.Begin()
+	w.Locked(func() {
+		if w.Incidents = append(w.Incidents, &i); s != w.primary {
+			i.Effect, s.unfelt = 0, append(s.unfelt, &i)
+		}
+	})
+	err := f()
+	w.Locked(func() { i.To, i.Err = w.Now(), err })
+	return err
+}
+
+func (w *world) disturb(s *site, e event) {
+	nodes := w.nodesOf(s)
 	if shortages.has(e.Part) {
 		n := w.shortNode(e, nodes)
-		_ = w.Record(incident(e.Part, n), func() error { w.runShort(e, n); return nil })
+		_ = w.strike(s, incident(e.Part, n), func() error { w.runShort(e, n); return nil })
 		return
 	}
 	if !nodeFaults.has(e.Part) {
@@ -62,7 +87,7 @@ func (w *world) play(e event) {
 		if e.Part == isolate {
 			struck = struck[:1]
 		}
-		_ = w.Record(incident(e.Part, struck...), func() error { w.disturbLinks(e, a, b); return nil })
+		_ = w.strike(s, incident(e.Part, struck...), func() error { w.disturbLinks(s, e, a, b); return nil })
 		return
 	}
 	if e.Part == rejoin {
@@ -72,12 +97,12 @@ func (w *world) play(e event) {
 	if e.Part == killAll || e.Part == blackout || e.Part == damage {
 		count = len(nodes)
 	}
-	victims, release := w.claim(e.Node, count)
+	victims, release := w.claim(s, e.Node, count)
 	defer release()
 	var all sync.WaitGroup
 	for i, n := range victims {
 		all.Go(func() {
-			if err := w.Record(incident(e.Part, n), func() error { return w.disturbNode(e, n, i) }); err != nil {
+			if err := w.strike(s, incident(e.Part, n), func() error { return w.disturbNode(s, e, n, i) }); err != nil {
 				w.Violate("process", "%s of %s: %v", e.Part, n.Name, err)
 			}
 		})
@@ -85,12 +110,12 @@ func (w *world) play(e event) {
 	all.Wait()
 }
 
-func (w *world) disturbLinks(e event, a, b *testcluster.Node) {
-	defer w.healLinks()
+func (w *world) disturbLinks(s *site, e event, a, b *testcluster.Node) {
+	defer w.healLinks(s)
 	switch rng := w.random(e); e.Part {
 	case isolate:
-		w.cluster.Isolate(a)
-		w.outage(e, a, 0)
+		s.cluster.Isolate(a)
+		w.outage(s, e, a, 0)
 		return
 	case cutLink:
 		w.cluster.Cut(a, b)
@@ -105,9 +130,9 @@ func (w *world) disturbLinks(e event, a, b *testcluster.Node) {
 	time.Sleep(e.For)
 }
 
-func (w *world) healLinks() {
-	w.cluster.Heal()
-	nodes := w.members()
+func (w *world) healLinks(s *site) {
+	s.cluster.EachLink(s.cluster, s.cluster.HealLink)
+	nodes := w.nodesOf(s)
 	for i, a := range nodes {
 		for _, b := range nodes[:i] {
 			w.cluster.Slow(a, b, w.Latency)
@@ -121,7 +146,7 @@ func (w *world) mendDisk(n *testcluster.Node) { n.SlowDisk(w.Latency) }
 // stallTime is how long a disk hangs until its node must have noticed.
 const stallTime = 10 * time.Second
 
-func (w *world) disturbNode(e event, n *testcluster.Node, rank int) error {
+func (w *world) disturbNode(s *site, e event, n *testcluster.Node, rank int) error {
 	switch e.Part {
 	case damage:
 		return w.damage(e, n, rank)
@@ -134,7 +159,7 @@ func (w *world) disturbNode(e event, n *testcluster.Node, rank int) error {
 		return nil
 	case hungDisk:
 		n.HangDisk()
-		w.outage(e, n, stallTime)
+		w.outage(s, e, n, stallTime)
 		w.mendDisk(n)
 		return nil
 	case kill, killAll:
@@ -147,16 +172,16 @@ func (w *world) disturbNode(e event, n *testcluster.Node, rank int) error {
 			return fmt.Errorf("stop: %w", err)
 		}
 	}
-	w.outage(e, n, 0)
+	w.outage(s, e, n, 0)
 	return n.Start()
 }
 
 // outage waits for the length of e. After the given time, no member may report a healthy cluster.
-func (w *world) outage(e event, victim *testcluster.Node, unnoticed time.Duration) {
+func (w *world) outage(s *site, e event, victim *testcluster.Node, unnoticed time.Duration) {
 	ctx, cancel := context.WithTimeout(w.serving, e.For)
 	defer cancel()
-	if rng := w.random(e); pause(ctx, unnoticed+upTo(rng, max(e.For-unnoticed, time.Second))) {
-		asked := pick(rng, without(w.members(), victim)...)
+	if rng := w.random(e); len(w.nodesOf(s)) > 1 && pause(ctx, unnoticed+upTo(rng, max(e.For-unnoticed, time.Second))) {
+		asked := pick(rng, without(w.nodesOf(s), victim)...)
 		r, _ := asked.Admin().CheckHealth(ctx, &adminv1.CheckHealthRequest{})
 		var bridged bool // an isolated node may have left, or a new one may relay its traffic
 		w.Locked(func() {

@@ -21,9 +21,13 @@ func (j *janitor) run() {
 			_ = j.remove(contract.Purge, &j.lane.Queue, func(ch channel) error { return failure(ch.QueuePurge(mainQueue, false)) })
 			continue
 		}
-		if err := j.Record(contract.Incident{Name: "absence", Effect: contract.Absent, Queue: j.lane.second.Name}, j.replace); err != nil {
-			j.Violate("stuck", "%s: %v", j.name, err)
-		}
+		j.renew()
+	}
+}
+
+func (j *janitor) renew() {
+	if err := j.Record(contract.Incident{Name: "absence", Effect: contract.Absent, Queue: j.lane.second.Name}, j.replace); err != nil {
+		j.Violate("stuck", "%s: %v", j.name, err)
 	}
 }
 

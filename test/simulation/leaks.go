@@ -70,8 +70,8 @@ func (u usage) exceeds(idle usage, nodes int) error {
 	return unless(u.heap/nodes <= idle.heap/startNodes+storeSlack+(nodes-1)*heapSlack, "%d nodes keep a heap of %d MiB, and %d began with %d MiB", nodes, u.heap>>20, startNodes, idle.heap>>20)
 }
 
-// awaitRelease requires that nothing is left of the clients, and then of the deleted virtual hosts.
-func (w *world) awaitRelease(idle usage) {
+// deleteAll requires that nothing is left of the clients, and then of the deleted virtual hosts.
+func (w *world) deleteAll() {
 	w.await("leak", func() error {
 		r, err := w.admin().ListQueues(w.call(), &adminv1.ListQueuesRequest{})
 		for _, q := range r.GetQueues() {
@@ -101,6 +101,11 @@ func (w *world) awaitRelease(idle usage) {
 			return cmp.Or(err, unless(held == 0, "%s has no virtual host, but %v %v", n.Name, o, r.GetUsage()))
 		})
 	}
+}
+
+// awaitRelease requires that an emptied cluster holds no more than a new one.
+func (w *world) awaitRelease(idle usage) {
+	w.deleteAll()
 	time.Sleep(groupLinger)
 	w.await("leak", func() error { return cmp.Or(w.dropRecords(), measure().exceeds(idle, len(w.members()))) })
 }

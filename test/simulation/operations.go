@@ -30,7 +30,7 @@ func (w *world) operate(e event) {
 		i.Queue, i.Detail = queue, "through "+n.Name
 		err := w.Record(i, f)
 		w.Locked(func() {
-			excused = excused || w.during(contract.Span{From: from, To: w.Now()}, slices.Concat(nodeFaults, linkFaults, parts{diskAlarm, fullDisk})...)
+			excused = excused || w.during(contract.Span{From: from, To: w.Now()}, slices.Concat(nodeFaults, linkFaults, parts{diskAlarm, fullDisk, switchover, promotion})...)
 		})
 		w.Locked(func() { excused = excused || w.contested(e.Part, contract.Span{From: from, To: w.Now()}) })
 		w.Locked(func() { excused = excused || w.Deleted(queue, contract.Span{From: from, To: w.Now()}) })
@@ -73,11 +73,13 @@ func (w *world) operate(e event) {
 	case backUp:
 		attempt("", func() error { return w.backUp(n) })
 	case drain:
-		attempt("", func() error { return w.drain(n, e.For) })
+		if len(nodes) > 1 {
+			attempt("", func() error { return w.drain(n, e.For) })
+		}
 	case join:
 		w.join()
 	case leave:
-		if len(nodes) == startNodes {
+		if len(w.nodesOf(&w.site)) == startNodes {
 			w.join()
 		}
 		w.leave(e)
@@ -148,7 +150,7 @@ func (w *world) drain(n *testcluster.Node, length time.Duration) error {
 const maxNodes = 5
 
 func (w *world) join() {
-	if len(w.members()) == maxNodes {
+	if len(w.nodesOf(&w.site)) == maxNodes {
 		return
 	}
 	if err := w.Record(incident(join), func() error {
@@ -166,17 +168,18 @@ func (w *world) join() {
 // leave repeats the request until the node is gone. The first node stays, because remote links know
 // only the addresses of the founders.
 func (w *world) leave(e event) {
-	claimed, release := w.claim(e.Node, 1)
+	claimed, release := w.claim(&w.site, e.Node, 1)
 	defer release()
-	if len(claimed) == 0 || claimed[0] == w.members()[0] {
+	nodes := w.nodesOf(&w.site)
+	if len(claimed) == 0 || claimed[0] == nodes[0] {
 		return
 	}
 	n := claimed[0]
 	if err := w.Record(incident(leave, n), func() error {
 		err := eventually(func() error {
 			err := failure(n.Admin().LeaveCluster(w.call(), &adminv1.LeaveClusterRequest{}))
-			r, _ := w.admin().ListNodes(w.call(), &adminv1.ListNodesRequest{})
-			return unless(err == nil || len(r.GetNodes()) == len(w.members())-1, "%w", err)
+			r, _ := nodes[0].Admin().ListNodes(w.call(), &adminv1.ListNodesRequest{})
+			return unless(err == nil || len(r.GetNodes()) == len(nodes)-1, "%w", err)
 		})
 		w.Locked(func() { w.nodes = without(w.nodes, n) })
 		return cmp.Or(err, n.Stop())

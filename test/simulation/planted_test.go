@@ -37,6 +37,14 @@ func TestFindsPlanted(t *testing.T) {
 		planted.ForgetVote:       {parts{quorum, kill}, []string{"forgotten"}},
 		planted.DropAcknowledged: {parts{stream, largeBodies, lull, kill}, []string{"forgotten"}},
 		planted.TermBack:         {parts{quorum, kill, move}, []string{"crash"}},
+
+		planted.NoCut:         {parts{promotion, classic, kill}, []string{"promoted", "token"}},
+		planted.NoPins:        {parts{promotion, lull}, []string{"promoted", "token"}},
+		planted.SwitchEarly:   {parts{switchover}, []string{"lost", "again", "vault"}},
+		planted.KeepFeeds:     {parts{deadStandby}, []string{"feeds"}},
+		planted.LiveCopy:      {parts{deadStandby}, []string{"still"}},
+		planted.TrustSource:   {parts{rolledBack}, []string{"still"}},
+		planted.RescueNothing: {parts{promotion}, []string{"rescued", "vault"}},
 	} {
 		t.Run(string(fault), func(t *testing.T) {
 			t.Parallel()

@@ -11,10 +11,13 @@ import (
 	"github.com/brokerd/brokerd/admin/backup"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/contract"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
-func (w *world) healthy() error {
-	for _, n := range w.members() {
+func (w *world) healthy() error { return w.healthOf(w.members()) }
+
+func (w *world) healthOf(nodes []*testcluster.Node) error {
+	for _, n := range nodes {
 		r, err := n.Admin().CheckHealth(w.call(), &adminv1.CheckHealthRequest{})
 		if !r.GetOk() {
 			return fmt.Errorf("%s: %v, unreachable %v: %v", n.Name, slices.DeleteFunc(r.GetChecks(), (*adminv1.HealthCheck).GetOk), r.GetUnreachableNodes(), err)
@@ -70,7 +73,7 @@ func (w *world) backlog() error {
 	var list []string
 	for _, q := range r.GetQueues() {
 		counts := [...]uint64{q.GetMessagesReady(), q.GetMessagesUnacknowledged(), q.GetMessagesDelayed(), q.GetMessagesDlx()}
-		if slices.Max(counts[:]) > 0 && part(q.GetType()) != stream && q.GetVhost() != binderVHost {
+		if slices.Max(counts[:]) > 0 && part(q.GetType()) != stream && q.GetVhost() != binderVHost && q.GetName() != vaultQueue {
 			list = append(list, fmt.Sprintf("%s/%s (%s on %s, %d consumers) has %v", q.GetVhost(), q.GetName(), q.GetType(), q.GetLeader(), q.GetConsumers(), counts))
 		}
 	}
@@ -99,6 +102,9 @@ const restoredSuffix = "-restored"
 
 // readBack reads each stream once more, and each queue of the last backup.
 func (w *world) readBack() {
+	if w.Promotion != nil { // the readers have begun anew
+		return
+	}
 	for _, l := range w.lanes {
 		if l.has(stream) {
 			w.consume(l, consumeStream, "last-reader", l.vhost, mainQueue, &l.Reread)
@@ -123,9 +129,11 @@ func (w *world) readBack() {
 	w.awaitArrival(w.Unread)
 }
 
-func (w *world) equalMetadata() error {
+func (w *world) equalMetadata() error { return w.equalDefinitions(w.members()) }
+
+func (w *world) equalDefinitions(nodes []*testcluster.Node) error {
 	var first []byte
-	for i, n := range w.members() {
+	for i, n := range nodes {
 		r, err := n.Admin().ExportDefinitions(w.call(), &adminv1.ExportDefinitionsRequest{})
 		if i == 0 {
 			first = r.GetDefinitions()

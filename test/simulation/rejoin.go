@@ -18,7 +18,7 @@ const rejoin part = "rejoin"
 // awaitEarlierRejoin waits until a node that has rejoined before e has its replicas back.
 func (w *world) awaitEarlierRejoin(e event) {
 	if slices.ContainsFunc(w.Events, func(o event) bool { return o.Part == rejoin && o.At < e.At }) {
-		if err := eventually(w.healthy); err != nil {
+		if err := eventually(func() error { return w.healthOf(w.nodesOf(&w.site)) }); err != nil {
 			w.Violate("health", "after a rejoin: %v", err)
 		}
 	}

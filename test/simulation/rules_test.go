@@ -16,4 +16,15 @@ var rules = map[string]string{
 
 	"fast confirm": "A sick node does not slow the confirms of quorum queues on other nodes.",
 	"fast declare": "A sick node does not slow declarations on other nodes.",
+
+	"command":      "A command of the pair succeeds if it is repeated, and at once if nothing disturbs it.",
+	"one primary":  "Only a forced promotion makes two primaries, and only until they can reach each other.",
+	"resumes":      "After a failed switchover one of the clusters serves again.",
+	"refuses":      "A standby refuses clients.",
+	"catches up":   "After the faults the standby has the primary's definitions and messages.",
+	"copied again": "A queue is copied anew only after a rejoin.",
+	"token":        "A message that goes from queue to queue is always in one of them.",
+	"vault":        "A queue without consumers keeps each message through all changes of the primary.",
+	"still":        "A standby that hears nothing, or hears a wrong source, keeps all that it has.",
+	"feeds":        "The primary's queues feed a standby while it follows, and forget a dead one.",
 }

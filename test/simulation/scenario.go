@@ -29,6 +29,9 @@ type scenario struct {
 	Paging  bool // queues keep few messages in memory
 	// Hidden names a feature of a lane that the checker expects, but the broker is not told of.
 	Hidden map[string]part `json:",omitempty"`
+	// FarNodes is the size of the second cluster, and Distance the latency to it.
+	FarNodes int           `json:",omitempty"`
+	Distance time.Duration `json:",omitempty"`
 	// IgnoreSickness keeps nodes from counting as slow.
 	IgnoreSickness bool `json:",omitempty"`
 }
@@ -56,6 +59,9 @@ func upTo(rng *rand.Rand, d time.Duration) time.Duration {
 // newScenario returns the scenario of a seed. Each lane has the features in focus, and a track with
 // events in focus has only those.
 func newScenario(seed uint64, focus parts) scenario {
+	if focus.has(standbyParts...) {
+		return standbyScenario(seed, focus)
+	}
 	s := scenario{Seed: seed, Lanes: map[string]parts{}}
 	rng := s.random()
 	s.Latency, s.Paging = pick[time.Duration](rng, 0, 2, 10)*time.Millisecond, rng.IntN(2) == 0
@@ -72,8 +78,7 @@ func newScenario(seed uint64, focus parts) scenario {
 			if i := slices.IndexFunc(s.Events, func(e event) bool { return e.At > at }); i >= 0 && rng.IntN(3) == 0 {
 				at = s.Events[i].At + upTo(rng, 300*time.Millisecond) // in the middle of an operation or a failover
 			}
-			// The lengths lie on both sides of the timeouts for a leader, a node and a disk.
-			length := pick(rng, 0, 0, 2*time.Second, 5*time.Second, 11*time.Second) + upTo(rng, pick(rng, 100*time.Millisecond, 3*time.Second))
+			length := faultLength(rng)
 			s.Events = append(s.Events, event{pick(rng, track...), at, length, rng.IntN(60)})
 			at += length + upTo(rng, 6*time.Second)
 		}
@@ -81,6 +86,11 @@ func newScenario(seed uint64, focus parts) scenario {
 	s.Events = slices.Concat(s.Events, s.placementEvents(focus), s.pauseEvents(focus), s.shortageEvents(focus), s.lastingEvents(focus),
 		s.sicknessEvents(focus))
 	return s
+}
+
+// faultLength lies on either side of the timeouts for a leader, a node and a disk.
+func faultLength(rng *rand.Rand) time.Duration {
+	return pick(rng, 0, 0, 2*time.Second, 5*time.Second, 11*time.Second) + upTo(rng, pick(rng, 100*time.Millisecond, 3*time.Second))
 }
 
 func randomLane(rng *rand.Rand, l parts) parts {
@@ -117,6 +127,9 @@ func (s scenario) String() string {
 		fmt.Fprintf(&b, "%s at %v for %v; ", e.Part, e.At, e.For)
 	}
 	fmt.Fprintf(&b, "latency %v, paging %t", s.Latency, s.Paging)
+	if s.FarNodes > 0 {
+		fmt.Fprintf(&b, ", a standby of %d at %v", s.FarNodes, s.Distance)
+	}
 	return b.String()
 }
 
@@ -128,7 +141,7 @@ func (s scenario) removals() []func(*scenario) bool {
 		all = append(all, func(s *scenario) bool { delete(s.Lanes, name); return true })
 	}
 	for _, e := range slices.Backward(s.Events) {
-		all = append(all, func(s *scenario) bool { s.Events = without(s.Events, e); return true })
+		all = append(all, func(s *scenario) bool { s.Events = without(s.Events, e); return e.Part != standby })
 	}
 	for _, name := range sorted(s.Lanes) {
 		for _, p := range s.Lanes[name] {

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -66,7 +67,7 @@ func (w *world) runShort(e event, n *testcluster.Node) {
 	case fullDisk: // the store still deletes, or not even that
 		n.FillDisk(pick[int64](rng, 40, 0) << 20)
 	}
-	if e.For > contract.AlarmTime+probeTime {
+	if e.For > contract.AlarmTime+probeTime && slices.Contains(w.members(), n) {
 		w.senders.Go(func() { w.probeAlarm(e, resource) })
 	}
 	time.Sleep(e.For)

@@ -66,7 +66,7 @@ func (w *world) sicken(e event, sick *testcluster.Node, others []*testcluster.No
 	}); err != nil {
 		return err
 	}
-	defer w.healLinks()
+	defer w.healLinks(&w.site)
 	defer w.mendDisk(sick)
 	if e.Part == sickDisk {
 		sick.SlowDisk(sickDelay)

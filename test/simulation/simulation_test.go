@@ -37,7 +37,8 @@ var focus parts
 func init() {
 	flag.Func("with", "a feature or event that all scenarios must have; may be repeated", func(name string) error {
 		focus = append(focus, part(name))
-		return unless(allParts.has(part(name)) && focus.possible(), "want parts that can meet, out of %v", allParts)
+		known := slices.Concat(allParts, standbyParts)
+		return unless(known.has(part(name)) && focus.possible(), "want parts that can meet, out of %v", known)
 	})
 }
 
@@ -99,8 +100,8 @@ func TestReplay(t *testing.T) {
 		}
 		save(historyFile, []byte(w.History.String()))
 		if w.cluster != nil {
-			r.Transfers = transfersIn(w.cluster.Log())
-			save(logFile, []byte(w.cluster.Log()))
+			r.Transfers = transfersIn(w.log())
+			save(logFile, []byte(w.log()))
 		}
 		save(resultFile, toJSON(r))
 	}()
@@ -146,6 +147,7 @@ func TestSeeds(t *testing.T) {
 	met, passed, messages := coverage{}, 0, 0
 	var tally contract.Tally
 	var snapshots transfers
+	had := map[part]int{}
 	var all errgroup.Group
 	all.SetLimit(runtime.GOMAXPROCS(0))
 	for _, seed := range list {
@@ -160,6 +162,11 @@ func TestSeeds(t *testing.T) {
 			defer mu.Unlock()
 			met.add(s, r.Done)
 			tally.Add(r.Tally)
+			for _, p := range slices.Concat(commands, recoveries, endings) {
+				if (scenario{Events: r.Done}).plans(p) {
+					had[p]++
+				}
+			}
 			snapshots.add(r.Transfers)
 			passed, messages = passed+1, messages+r.Confirmed
 			return nil
@@ -167,10 +174,25 @@ func TestSeeds(t *testing.T) {
 	}
 	_ = all.Wait() // the runs report to t
 	t.Logf("\n%v%v", tally, snapshots)
+	if len(had) > 0 {
+		t.Logf("passed seeds with each step of a pair: %v", had)
+	}
 	if *seeds > 0 {
 		table, pairs, possible := met.table()
 		t.Logf("%s%d of %d seeds from %d passed, with %d confirmed messages; %d of %d possible pairs have met",
 			table, passed, len(list), list[0], messages, pairs, possible)
+	}
+}
+
+func TestStandby(t *testing.T) {
+	for _, p := range (parts{switchover, promotion}) {
+		t.Run(string(p), func(t *testing.T) {
+			t.Parallel()
+			s, dir := newScenario(1, parts{p}), filepath.Join(*failures, string(p))
+			if r := simulate(t, s, dir); len(r.Violations) > 0 {
+				explain(t, s, r.Violations[0], dir)
+			}
+		})
 	}
 }
 

@@ -22,6 +22,8 @@ type workload struct {
 	finish func()
 	// check applies its rules, once all clients have ended.
 	check func()
+	// promoted, which may be nil, applies its rules between a forced promotion and the rescue.
+	promoted func()
 }
 
 const (
@@ -57,8 +59,9 @@ func (w *world) addWorkloads(d definitions) {
 	makers := map[part]func(part) workload{
 		exclusiveQueues: w.contendedQueue, autoDeleteQueues: w.contendedQueue, expiringQueues: w.delayedJobs,
 		retainedMessages: w.retainedTopics, wills: w.mortalDevices, redrive: w.redrivenJobs, undone: w.undoneMistakes,
+		tokenRing: w.circlingTokens, storedOffsets: w.offsetKeeper,
 	}
-	for _, p := range workloadParts {
+	for _, p := range append(parts{tokenRing, storedOffsets}, workloadParts...) {
 		if w.plans(p) {
 			l := makers[p](p)
 			if d.vhost(string(p)); l.define != nil {
@@ -114,7 +117,7 @@ func (v *visitor) connect(n *testcluster.Node, f func(visit) error) error {
 	if err != nil {
 		return err
 	}
-	return f(visit{ch, s, &contract.Connection{Name: v.name, Node: n.Name}})
+	return f(visit{ch, s, &contract.Connection{Span: v.Begin(), Name: v.name, Node: n.Name}})
 }
 
 // send publishes a persistent message on a channel in confirm mode, and waits for the answer.

@@ -25,31 +25,54 @@ type world struct {
 	scenario
 	contract.History
 	t         *testing.T
-	cluster   *testcluster.Cluster
+	site            // the first cluster, and the only one without a standby
+	pair      *pair // nil without a standby
 	lanes     []*lane
 	workloads []workload
 	copies    copies
+	loaded    time.Duration // when all clients had started
 
 	// These end in this order: with the last event, the last publish, and the last client.
 	faulty, publishing, serving context.Context
 	senders, receivers          sync.WaitGroup
 
 	// The history's lock guards these.
-	nodes       []*testcluster.Node // the members
+	primary     *site // to which clients connect
 	claimed     map[*testcluster.Node]bool
 	lullEnd     time.Duration
 	alarmProbes []contract.AlarmProbe
 
 	backup   *backup.Backup  // the last one; the operator owns it
-	bindings map[string]bool // whether a key must be bound or unbound
+	bindings []bindingChange // those that were answered
 }
 
+// A site is a cluster. The history's lock guards its lists.
+type site struct {
+	cluster *testcluster.Cluster
+	nodes   []*testcluster.Node  // the members
+	unfelt  []*contract.Incident // its faults since it last had the clients
+}
+
+// members returns the nodes to which clients connect.
 func (w *world) members() (nodes []*testcluster.Node) {
-	w.Locked(func() { nodes = w.nodes })
+	w.Locked(func() { nodes = w.primary.nodes })
+	return nodes
+}
+
+func (w *world) nodesOf(s *site) (nodes []*testcluster.Node) {
+	w.Locked(func() { nodes = s.nodes })
 	return nodes
 }
 
 func (w *world) admin() *testcluster.Admin { return w.members()[0].Admin() }
+
+// log returns what the nodes of all sites have logged.
+func (w *world) log() string {
+	if w.pair == nil {
+		return w.cluster.Log()
+	}
+	return w.cluster.Log() + w.pair.far.cluster.Log()
+}
 
 func (w *world) configure(c *config.Config) {
 	c.Store.Sync = config.Default().Store.Sync
@@ -58,6 +81,9 @@ func (w *world) configure(c *config.Config) {
 	w.configurePlacement(c)
 	w.configureRecords(c)
 	w.configureSickness(c)
+	if w.plans(standby) {
+		testcluster.ListenForAdmins(c)
+	}
 	if w.Paging {
 		c.Queue.ResidentBytes = 256 << 10
 	}
@@ -67,7 +93,7 @@ func (w *world) configure(c *config.Config) {
 func (w *world) run(t *testing.T) {
 	w.t, w.Start, w.claimed = t, time.Now(), map[*testcluster.Node]bool{}
 	w.cluster = testcluster.Start(t, startNodes, w.configure)
-	w.nodes = slices.Clone(w.cluster.Nodes)
+	w.nodes, w.primary = slices.Clone(w.cluster.Nodes), &w.site
 	var endFaults, endPublishing, endClients func()
 	w.serving, endClients = context.WithCancel(t.Context())
 	w.publishing, endPublishing = context.WithCancel(w.serving)
@@ -77,6 +103,9 @@ func (w *world) run(t *testing.T) {
 	defer endClients()
 
 	idle := measure()
+	if w.plans(standby) {
+		w.startPair()
+	}
 	w.define()
 	w.grow()
 	w.startLanes()
@@ -84,13 +113,17 @@ func (w *world) run(t *testing.T) {
 	for _, l := range w.workloads {
 		l.start()
 	}
-	w.healLinks()
+	w.healLinks(&w.site)
 	for _, n := range w.nodes {
 		w.mendDisk(n)
 	}
+	w.loaded = w.Now()
 	w.playEvents()
 	endFaults()
 	w.await("health", w.healthy)
+	if w.pair != nil {
+		w.pair.recover()
+	}
 	w.playSickness()
 	w.awaitProgress(w.Now())
 	endPublishing()
@@ -116,6 +149,10 @@ func (w *world) run(t *testing.T) {
 	}
 	w.await("metadata", w.equalMetadata)
 	w.checkBindings()
+	if w.pair != nil { // records and books stay with their cluster
+		w.pair.finish()
+		return
+	}
 	w.checkRecords()
 	w.checkBooks()
 	if w.plans(fullDisk) {
@@ -172,6 +209,11 @@ func (w *world) define() {
 	var addresses []string
 	for _, n := range w.nodes {
 		addresses = append(addresses, n.AMQP())
+	}
+	if w.plans(switchover) {
+		for _, n := range w.pair.far.nodes {
+			addresses = append(addresses, n.AMQP())
+		}
 	}
 	for _, name := range sorted(w.Lanes) {
 		w.addLane(name, d, addresses)

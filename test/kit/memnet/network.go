@@ -130,12 +130,29 @@ func (n *Network) Heal() {
 	defer n.mu.Unlock()
 	clear(n.walled)
 	for _, r := range n.routes {
-		if r.healed != nil {
-			close(r.healed)
-		}
-		*r = route{}
+		r.heal()
 	}
 	for c := range n.conns {
 		c.wake()
 	}
+}
+
+// HealRoute ends a Cut and a Slow between two hosts.
+func (n *Network) HealRoute(a, b netip.Addr) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	r := n.route(a, b)
+	r.heal()
+	for c := range n.conns {
+		if c.route == r {
+			c.wake()
+		}
+	}
+}
+
+func (r *route) heal() {
+	if r.healed != nil {
+		close(r.healed)
+	}
+	*r = route{}
 }

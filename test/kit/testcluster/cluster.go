@@ -190,6 +190,20 @@ func (c *Cluster) Firewall(n *Node) { c.simulated().Firewall(n.Config.Cluster.Li
 // Heal ends all faults of the network, which the clusters of one Run share.
 func (c *Cluster) Heal() { c.simulated().Heal() }
 
+// HealLink ends a Cut and a Slow between two nodes.
+func (c *Cluster) HealLink(a, b *Node) { c.simulated().HealRoute(a.host, b.host) }
+
+// EachLink calls f with each node of c and each other node of to, which may be c.
+func (c *Cluster) EachLink(to *Cluster, f func(a, b *Node)) {
+	for _, a := range c.nodes() {
+		for _, b := range to.nodes() {
+			if a != b {
+				f(a, b)
+			}
+		}
+	}
+}
+
 // JumpClock shifts the system clock by which messages are stamped and expire, until the test ends.
 // The process has one such clock, so JumpClock panics in a parallel test.
 func (c *Cluster) JumpClock(d time.Duration) {

@@ -10,6 +10,14 @@ import (
 	"syscall"
 )
 
+// CopyData returns a copy of the data directory of a node that is down.
+func (n *Node) CopyData() (dir string, err error) {
+	if dir, err = os.MkdirTemp(n.c.dir, "copy"); err != nil {
+		return "", err
+	}
+	return dir, copyDir(dir, n.Config.DataDir)
+}
+
 // copyDir copies the content of a directory into an empty one.
 func copyDir(to, from string) error {
 	return fs.WalkDir(os.DirFS(from), ".", func(name string, e fs.DirEntry, err error) error {

@@ -30,6 +30,7 @@ const (
 	stompPort
 	streamPort
 	httpPort
+	adminPort
 )
 
 // Node is a machine with a data directory, on which a broker may run.
@@ -72,6 +73,11 @@ func (c *Cluster) New(edit ...func(*config.Config)) *Node {
 	n.Name, n.Config = cfg.Node.Name, cfg
 	c.Nodes = append(c.Nodes, n)
 	return n
+}
+
+// ListenForAdmins is an edit that gives a node inside Run an admin listener on TCP.
+func ListenForAdmins(c *config.Config) {
+	c.Admin.Listen = netip.AddrPortFrom(netip.MustParseAddrPort(c.Cluster.Listen).Addr(), adminPort).String()
 }
 
 // AMQP returns the address for both versions of AMQP. All addresses outlast restarts.

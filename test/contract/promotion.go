@@ -1,0 +1,89 @@
+package contract
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// A Promotion is the forced promotion of a standby. The methods of a nil one report false.
+type Promotion struct {
+	Span           // from the first request until the former primary has stopped serving
+	Nodes []string // of the successor
+	// Complete is the instant that the successor has stated, or 0.
+	Complete time.Duration
+}
+
+// Succeeds reports whether a client of that node saw the successor's data at that time.
+func (p *Promotion) Succeeds(node string, at time.Duration) bool {
+	return p != nil && (at > p.To || at >= p.From && slices.Contains(p.Nodes, node))
+}
+
+// MayLack reports whether the successor may lack what a node has confirmed at that time.
+func (p *Promotion) MayLack(node string, at time.Duration) bool {
+	return p != nil && at >= p.Complete && !p.Succeeds(node, at)
+}
+
+// Inherits reports whether the successor's consumers have got all that the promotion promises.
+func (h *History) Inherits(q *Queue) bool { return !h.breaks(q, (*checker).checkPromoted) }
+
+// CheckPromoted judges the promotion before any rescue. It takes the lock.
+func (h *History) CheckPromoted() {
+	h.Lock()
+	defer h.Unlock()
+	for _, q := range h.Queues {
+		c := newChecker(h, q)
+		c.checkPromoted()
+		c.conclude()
+	}
+}
+
+func (c *checker) bySuccessor(d *Delivery) bool { return c.Promotion.Succeeds(d.By.Node, d.By.From) }
+
+// checkPromoted counts only the messages that the successor must deliver.
+func (c *checker) checkPromoted() {
+	settled := func(d *Delivery) bool {
+		if d.By.AutoAck { // the queue has let go of it before
+			return d.From <= c.Promotion.Complete+travelTime
+		} else if d.By.Protocol == MQTT { // with QoS 2 it may acknowledge on a later connection
+			return d.From <= c.Promotion.Complete
+		}
+		return c.Type != Stream && d.Outcome == Acked && d.To <= c.Promotion.Complete
+	}
+	what := fmt.Sprint("the successor lacks a message, but is complete until ", c.Promotion.Complete)
+	for _, id := range sorted(c.sent) {
+		p, seen := c.confirm(id), slices.Concat(c.got[id], c.dead[id])
+		if p != nil && p.To < c.Promotion.Complete && c.Type != MQTTClean && !slices.ContainsFunc(seen, settled) {
+			c.judge("promoted", slices.ContainsFunc(seen, c.bySuccessor), c.trims() || c.mayVanish(p), what, id)
+		}
+	}
+}
+
+// checkRescued accounts for every confirmed message. A stream must have it on the successor.
+func (c *checker) checkRescued() {
+	for _, id := range sorted(c.sent) {
+		p := c.confirm(id)
+		if p == nil {
+			continue
+		}
+		rule, arrived := "lost", c.consumed(id)
+		if c.Promotion.MayLack(p.By.Node, p.To) {
+			rule = "rescued"
+		}
+		if c.Type == Stream {
+			arrived = slices.ContainsFunc(c.got[id], c.bySuccessor)
+		}
+		c.judge(rule, arrived, c.trims() || c.mayVanish(p), "a confirmed message is gone", id)
+	}
+}
+
+// checkAcrossPromotion applies the rules that hold although messages come twice and in another order.
+func (c *checker) checkAcrossPromotion() {
+	c.checkProperties()
+	c.checkDelays()
+	for _, d := range c.Deliveries {
+		if p := c.first(d.ID); c.settles() && c.bySuccessor(d) && !c.bySuccessor(c.got[d.ID][0]) {
+			c.judge("repeat", d.Marked, !c.direct(p) || len(c.sent[d.ID]) > 1, "the successor has repeated a message without a mark", d.ID)
+		}
+	}
+}

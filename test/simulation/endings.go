@@ -1,0 +1,154 @@
+package simulation
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"strings"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+)
+
+// finish compares the sites once all clients have left, and plays the scenario's ending.
+func (p *pair) finish() {
+	p.awaitMirror()
+	_, again, found := strings.Cut(p.log(), "a queue is copied again")
+	p.Judge("copied again", !found, p.plans(rejoin), "%.200s", again)
+	for kind, play := range map[part]func() error{deadStandby: p.loseStandby, wrongSource: p.replaceSource, rolledBack: p.rollBack} {
+		if p.plans(kind) {
+			p.require("process", p.Record(incident(kind), play))
+			return
+		}
+	}
+	p.deleteAll()
+	p.awaitMirror()
+}
+
+// holdings counts the messages of each durable queue of a site. Retention goes on, so it leaves
+// out the streams that have one.
+func (p *pair) holdings(s *site) (map[string]uint64, error) {
+	r, err := p.nodesOf(s)[0].Admin().ListQueues(p.call(), &adminv1.ListQueuesRequest{})
+	sum := map[string]uint64{}
+	for _, q := range r.GetQueues() {
+		if q.GetDurable() && !q.GetExclusive() && !p.Lanes[q.GetVhost()].has(retention) {
+			sum[q.GetVhost()+"/"+q.GetName()] = q.GetMessagesReady() + q.GetMessagesUnacknowledged() + q.GetMessagesDelayed() + q.GetMessagesDlx()
+		}
+	}
+	return sum, err
+}
+
+// awaitMirror waits until the standby has what the primary has, and returns that.
+func (p *pair) awaitMirror() (copied map[string]uint64) {
+	primary, other := p.sites()
+	p.require("catches up", p.awaitCopy(p.Now()))
+	p.await("catches up", func() (err error) {
+		want, unknown := p.holdings(primary)
+		copied, err = p.holdings(other)
+		return cmp.Or(err, unknown, unless(maps.Equal(copied, want), "the standby has %v, and the primary %v", copied, want))
+	})
+	return copied
+}
+
+// keepsakeTTL runs out while the standby is on its own.
+const keepsakeTTL = 12 * time.Second
+
+// leaveKeepsake gives the standby a new queue with a message that will expire. The function that it
+// returns requires that the standby is unchanged.
+func (p *pair) leaveKeepsake() (check func()) {
+	const name = "keepsake"
+	d := definitions{}
+	d.queue("/", name, topicExchange, object{"x-queue-type": pick(p.random(name), queues...), "x-message-ttl": keepsakeTTL.Milliseconds()})
+	p.load(d)
+	c, err := p.cluster.DialAMQP(p.members()[0].URL())
+	p.require("setup", err)
+	ch, err := c.Channel()
+	p.require("setup", err)
+	p.require("setup", errors.Join(ch.Tx(), ch.Publish("", name, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent}), ch.TxCommit(), c.Close()))
+	before := p.awaitMirror()
+	return func() {
+		_, other := p.sites()
+		after, err := p.holdings(other)
+		p.Judge("still", maps.Equal(before, after), false, "the standby had %v, and has %v: %v", before, after, err)
+	}
+}
+
+// feeding returns the queues of the primary that keep something for a standby.
+func (p *pair) feeding() (names []string) {
+	for _, n := range p.members() {
+		for q := range n.Broker().State().AllQueues() {
+			if e := n.Broker().QueueEngine(q.ID); e != nil && e.Feeding() {
+				names = append(names, q.VHost+"/"+q.Name)
+			}
+		}
+	}
+	return names
+}
+
+// forgetTime is how long a primary may remember a standby that does not ask.
+const forgetTime = time.Minute + time.Second
+
+func (p *pair) loseStandby() error {
+	check := p.leaveKeepsake()
+	p.Judge("feeds", len(p.feeding()) > 0, false, "no queue feeds the standby")
+	heal := p.cut(nil)
+	time.Sleep(forgetTime)
+	p.Judge("feeds", len(p.feeding()) == 0, false, "%v still feed a dead standby", p.feeding())
+	check()
+	heal()
+	p.awaitMirror()
+	return nil
+}
+
+// killPrimary returns the nodes that it has ended.
+func (p *pair) killPrimary() []*testcluster.Node {
+	for _, n := range p.members() {
+		n.Kill()
+	}
+	return p.members()
+}
+
+func (p *pair) replaceSource() error {
+	defer p.leaveKeepsake()()
+	founder := p.killPrimary()[0]
+	founder.Config.DataDir = p.t.TempDir()
+	if err := founder.Start(); err != nil {
+		return err
+	}
+	time.Sleep(keepsakeTTL)
+	_, other := p.sites()
+	p.Judge("still", p.follow(p.nodesOf(other)[0]) != nil, false, "the standby has agreed to follow another cluster")
+	time.Sleep(restTime)
+	return founder.Stop()
+}
+
+func (p *pair) rollBack() (err error) {
+	old := map[*testcluster.Node]string{}
+	for _, n := range p.killPrimary() {
+		if old[n], err = n.CopyData(); err != nil {
+			return err
+		}
+	}
+	if err := p.cluster.StartAll(p.members()...); err != nil {
+		return err
+	}
+	p.settle()
+	defer p.leaveKeepsake()()
+	for _, n := range p.killPrimary() {
+		n.Config.DataDir = old[n]
+	}
+	if err := p.cluster.StartAll(p.members()...); err != nil {
+		return err
+	}
+	// It goes on, so that its log soon is as long as it was.
+	for i := range keepsakeTTL / time.Second {
+		d := definitions{}
+		d.bind(binderVHost, binderExchange, i.String(), "queue", mainQueue)
+		p.load(d)
+		time.Sleep(time.Second)
+	}
+	return nil
+}
