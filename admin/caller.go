@@ -171,6 +171,10 @@ func (s *Server) identify(ctx context.Context) (*caller, error) {
 		return nil, err
 	}
 	given.Address, given.Loopback, given.Repeatable = c.from(), socket.IsLoopback(p.Addr), true
+	// A login may wait for the cluster, under a lock that gRPC needs in order to stop.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.running, cancel)()
 	u, err := s.opts.Broker.Login(audit.WithActor(ctx, c.actor()), given)
 	if err != nil {
 		s.log.Warn("admin login refused", "address", c.address, "error", err)

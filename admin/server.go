@@ -87,7 +87,8 @@ type Server struct {
 	addr      net.Addr // of TCP
 	closed    bool
 	serving   sync.WaitGroup
-	done      chan struct{} // closed with the server
+	running   context.Context // ends with the server
+	stop      context.CancelFunc
 	// life bounds streams; Release ends it.
 	life    context.Context
 	release context.CancelFunc
@@ -103,14 +104,15 @@ func New(o Options) (*Server, error) {
 		o.Standby = standby.New(&link.Dialer{Broker: o.Broker, Machine: o.Machine}, o.Peers, o.Logger)
 	}
 	s := &Server{opts: o, log: o.Logger, streams: make(chan struct{}, maxStreams),
-		health: health.NewServer(), done: make(chan struct{})}
+		health: health.NewServer()}
+	s.running, s.stop = context.WithCancel(context.Background())
 	s.life, s.release = context.WithCancel(context.Background())
 	s.openMigrations()
 	s.sampler = &sampler{broker: o.Broker, amqp: o.AMQP, host: o.Host, log: o.Logger, started: time.Now(),
 		meter: rates.NewMeter(o.Broker, o.Broker.NodeID()), index: &queueIndex{broker: o.Broker}, wanted: make(chan struct{}, 1)}
 	s.services, s.departures = newServices(o, s.sampler, s.migrations)
-	s.serving.Go(func() { s.sampler.keepTimeline(s.done) })
-	s.serving.Go(func() { s.sampler.measure(s.done) })
+	s.serving.Go(func() { s.sampler.keepTimeline(s.running.Done()) })
+	s.serving.Go(func() { s.sampler.measure(s.running.Done()) })
 	s.methods = newMethodTable(s.services)
 	return s, nil
 }
@@ -222,7 +224,7 @@ func (s *Server) end() (servers []*grpc.Server, listeners []net.Listener, first 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if first = !s.closed; first {
-		close(s.done)
+		s.stop()
 	}
 	s.closed = true
 	s.health.Shutdown()
