@@ -4,6 +4,7 @@ import (
 	"flag"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/brokerd/brokerd/internal/planted"
 )
@@ -37,27 +38,50 @@ func TestFindsPlanted(t *testing.T) {
 		planted.ForgetVote:       {parts{quorum, kill}, []string{"forgotten"}},
 		planted.DropAcknowledged: {parts{stream, largeBodies, lull, kill}, []string{"forgotten"}},
 		planted.TermBack:         {parts{quorum, kill, move}, []string{"crash"}},
-
-		planted.NoCut:         {parts{promotion, classic, kill}, []string{"promoted", "token"}},
-		planted.NoPins:        {parts{promotion, lull}, []string{"promoted", "token"}},
-		planted.SwitchEarly:   {parts{switchover}, []string{"lost", "again", "vault"}},
-		planted.KeepFeeds:     {parts{deadStandby}, []string{"feeds"}},
-		planted.LiveCopy:      {parts{deadStandby}, []string{"still"}},
-		planted.TrustSource:   {parts{rolledBack}, []string{"still"}},
-		planted.RescueNothing: {parts{promotion}, []string{"rescued", "vault"}},
 	} {
-		t.Run(string(fault), func(t *testing.T) {
-			t.Parallel()
-			for seed := range uint64(plantedSeeds) {
-				r := simulate(t, newScenario(seed+1, c.focus), "", planted.Variable+"="+string(fault))
-				if len(r.Violations) > 0 {
-					t.Logf("seed %d: %.300s", seed+1, r.Violations[0])
-				}
-				if slices.ContainsFunc(c.rules, r.breaks) {
-					return
-				}
-			}
-			t.Errorf("%d seeds broke none of the rules %v", plantedSeeds, c.rules)
+		find(t, fault, c.rules, func(seed uint64) scenario { return newScenario(seed, c.focus) })
+	}
+}
+
+// TestFindsPlantedInStandby gives each fault the events that it needs, and random lanes.
+func TestFindsPlantedInStandby(t *testing.T) {
+	if !*planting {
+		t.Skip("needs -planted")
+	}
+	const at = 7 * time.Second
+	promote := event{Part: promotion, At: at}
+	for fault, c := range map[planted.Fault]struct {
+		events []event
+		rule   string
+	}{
+		planted.NoCut:         {[]event{{Part: farPrefix + memoryAlarm, At: calmStart, For: at}, promote}, "promoted"},
+		planted.NoPins:        {[]event{{Part: slowLink, At: calmStart, For: at}, promote}, "promoted"},
+		planted.SwitchEarly:   {[]event{{Part: switchover, At: at}}, "lost"},
+		planted.KeepFeeds:     {[]event{{Part: deadStandby}}, "feeds"},
+		planted.LiveCopy:      {[]event{{Part: deadStandby}}, "still"},
+		planted.TrustSource:   {[]event{{Part: rolledBack}}, "still"},
+		planted.RescueNothing: {[]event{promote}, "rescued"},
+	} {
+		find(t, fault, []string{c.rule}, func(seed uint64) scenario {
+			return scenario{Seed: seed, Lanes: newScenario(seed, parts{promotion, classic}).Lanes, FarNodes: 1, Distance: 40 * time.Millisecond,
+				Events: append([]event{{Part: standby}}, c.events...)}
 		})
 	}
+}
+
+// find runs scenarios with a fault until one breaks any of the rules.
+func find(t *testing.T, fault planted.Fault, rules []string, scenarioOf func(seed uint64) scenario) {
+	t.Run(string(fault), func(t *testing.T) {
+		t.Parallel()
+		for seed := range uint64(plantedSeeds) {
+			r := simulate(t, scenarioOf(seed+1), "", planted.Variable+"="+string(fault))
+			if len(r.Violations) > 0 {
+				t.Logf("seed %d: %.300s", seed+1, r.Violations[0])
+			}
+			if slices.ContainsFunc(rules, r.breaks) {
+				return
+			}
+		}
+		t.Errorf("%d seeds broke none of the rules %v", plantedSeeds, rules)
+	})
 }
