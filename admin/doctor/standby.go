@@ -43,7 +43,7 @@ func (d *diagnosis) standby() {
 		found(warning, "the former primary does not follow this cluster", "it is superseded", "run brokerctl standby follow there")
 	case s.GetError() != "":
 		found(warning, "the standby does not follow", progressOf(s),
-			"check the other cluster and the network; after a change of the password or the addresses, repeat brokerctl standby follow on the standby")
+			"run brokerctl doctor on both clusters, and check the network in both directions; after a change of the password or the addresses, repeat brokerctl standby follow on the standby")
 	case s.GetLag().AsDuration() > standbyLag:
 		found(warning, "the standby is behind", progressOf(s), "run brokerctl doctor on both clusters, and check the bandwidth between them")
 	case s.GetCompleteUntil() == nil:

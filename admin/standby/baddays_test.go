@@ -23,6 +23,10 @@ import (
 func (s *site) restart() {
 	s.t.Helper()
 	s.must(s.Nodes[0].Start())
+	s.reconnect()
+}
+
+func (s *site) reconnect() {
 	s.admin = s.Nodes[0].Admin()
 	s.pair = adminv1.NewStandbyServiceClient(s.admin)
 }
@@ -174,8 +178,66 @@ func TestStandbyWithFullDiskCatchesUp(t *testing.T) {
 
 func TestStoredPasswordIsNotRedirected(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		a, b := startPair(t)
-		_, err := b.pair.FollowPrimary(b.ctx, &adminv1.FollowPrimaryRequest{OwnAddresses: a.addresses()})
+		_, b := startPair(t)
+		_, err := b.pair.FollowPrimary(b.ctx, &adminv1.FollowPrimaryRequest{OwnAddresses: []string{"127.0.0.1:1"}})
 		b.refused("other addresses without the password", codes.InvalidArgument, err)
+	})
+}
+
+func TestRescueDisplacesAndRepeatsNothing(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startSource(t, 1), startSite(t, 3)
+		a.declare("q", "quorum", nil)
+		a.declare("ring", "quorum", amqp.Table{"x-max-length": 3})
+		a.put("q", "copied")
+		b.follow(a)
+		between(a, b, (*testnet.Proxy).Cut)
+		a.put("ring", "east1", "east2", "east3")
+		a.define(`{"vhosts": [{"name": "new"}], "queues": [{"vhost": "new", "name": "q", "durable": true}],
+			"permissions": [{"vhost": "new", "user": "guest", "configure": ".*", "write": ".*", "read": ".*"}]}`)
+		a.ok(a.admin.PublishMessage(a.ctx, &adminv1.PublishMessageRequest{Vhost: "new", RoutingKey: "q"}))
+		for _, n := range b.Nodes {
+			n.Kill()
+		}
+		b.must(b.StartAll(b.Nodes...))
+		b.reconnect()
+		b.promote() // before the copies have leaders
+		b.put("ring", "west1", "west2")
+		between(a, b, (*testnet.Proxy).Mend)
+		a.awaitRole(superseded)
+		a.refused("promotion beside its successor", codes.FailedPrecondition, errorOf(a.pair.PromoteStandby(a.ctx, &adminv1.PromoteStandbyRequest{Force: true})))
+		a.refused("rescue into a full queue", codes.Aborted, errorOf(a.pair.RescueMessages(a.ctx, &adminv1.RescueMessagesRequest{})))
+		b.expect("ring", "west1", "west2", "east1")
+		a.rescue()
+		b.expect("ring", "east2", "east3")
+		b.expect("q", "copied")
+		b.ok(b.admin.GetQueue(b.ctx, &adminv1.GetQueueRequest{Vhost: "new", Name: "q"}))
+	})
+}
+
+func TestSwitchoverNeedsTheWayBack(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		b.proxies[0].Cut()
+		_, err := b.pair.SwitchOver(b.ctx, &adminv1.SwitchOverRequest{Timeout: durationpb.New(10 * time.Second)})
+		b.refused("switchover", codes.Aborted, err)
+		a.expect("q", "old")
+	})
+}
+
+func TestSwitchoverLeavesFullDisk(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		a.declare("c", "classic", nil)
+		a.put("c", "consumed", "left")
+		b.awaitCopy()
+		a.Nodes[0].FillDisk(0)
+		time.Sleep(5 * time.Second)
+		a.must(a.get("c").Ack(false))
+		b.await("the refused write", func(st *adminv1.Standby) bool { return st.GetLaggingCount() > 0 })
+		b.ok(b.pair.SwitchOver(b.ctx, &adminv1.SwitchOverRequest{}))
+		b.expect("c", "left")
+		a.Nodes[0].MendDisk()
+		a.awaitCopy()
 	})
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/internal/socket"
+	"github.com/brokerd/brokerd/internal/textfile"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -60,7 +61,7 @@ func invalid(text string) error { return status.Error(codes.InvalidArgument, tex
 // with returns e with what r sets.
 func (e endpoint) with(r *adminv1.FollowPrimaryRequest) (_ endpoint, err error) {
 	if e.Password = cmp.Or(r.GetPassword(), e.Password); len(r.GetCa()) > 0 {
-		if e.CA = r.GetCa(); len(e.CA) > maxCA || !x509.NewCertPool().AppendCertsFromPEM(e.CA) {
+		if e.CA = textfile.PEM(r.GetCa()); len(e.CA) > maxCA || !x509.NewCertPool().AppendCertsFromPEM(e.CA) {
 			return e, invalid("ca: want certificates in PEM, of at most 512 KiB")
 		}
 	}
@@ -80,7 +81,7 @@ func (e endpoint) with(r *adminv1.FollowPrimaryRequest) (_ endpoint, err error) 
 	if e.Password = cmp.Or(password, r.GetPassword()); err != nil { // a stored one must not go to another host
 		return e, invalid("url: write % in the user or password as %25")
 	} else if e.User == "" || e.Password == "" {
-		return e, invalid("url: the user or the password is missing")
+		return e, invalid("the user or the password is empty")
 	}
 	if e.Addresses, err = parseAddresses("url", strings.Split(rest[at+1:], ",")); err == nil && e.exposed() && !r.GetInsecure() {
 		err = invalid("url: the password and all messages would travel unencrypted: use grpcs://, or allow it with --insecure")

@@ -123,7 +123,7 @@ func (s *Service) runFollower(ctx context.Context, other *partner) error {
 
 // round runs one, and applies it.
 func (f *follower) round(ctx context.Context) (*round, error) {
-	ask := roundRequest{Seen: f.pair.Seen, Known: f.pair.Known, Halted: f.halted, Budget: roundBytes}
+	ask := roundRequest{Seen: f.pair.Seen, Known: f.pair.Known, Halted: f.halted, Urgent: !f.pair.Deadline.IsZero(), Budget: roundBytes}
 	alarm := f.s.alarm()
 	if alarm != "" {
 		ask.Budget = 0

@@ -51,6 +51,9 @@ func (s *Service) Follow(ctx context.Context, r *adminv1.FollowPrimaryRequest) (
 	if back.Addresses = p.Own; p.Own == nil {
 		back.Addresses = announced(s.broker.State())
 	}
+	if slices.ContainsFunc(own, func(a string) bool { return slices.Contains(at.Addresses, a) }) {
+		return nil, invalid("own_addresses: want those of this cluster, not the primary's")
+	}
 	if back.exposed() && !at.exposed() && !r.GetInsecure() {
 		return nil, invalid("the primary would call this cluster unencrypted: use grpcs://, or allow it with --insecure")
 	}
@@ -147,7 +150,7 @@ func (s *Service) accept(ctx context.Context, p *pair, r *request, a *reply) err
 	p.Founder, p.Own, a.Founder = s.broker.LastingID(), r.Called, s.broker.LastingID()
 	if err := s.probe(ctx, r.Endpoint); err != nil {
 		a.Warning = fmt.Sprintf("the primary cannot reach this cluster at %s (%s), which it needs after a switchover or a promotion: "+
-			"check admin.listen, and repeat this command with --advertise", r.Endpoint, textOf(err))
+			"check admin.listen, and repeat this command with --advertise and both sites in --primary-ca", r.Endpoint, textOf(err))
 	}
 	return s.become(ctx, p, meta.Primary)
 }

@@ -3,6 +3,7 @@ package standby
 import (
 	"context"
 	"math/rand/v2"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -39,14 +40,16 @@ func (p *partner) ask(ctx context.Context, r *request) (*reply, error) {
 	for try := 1; try < min(len(p.at.Addresses), 3) && status.Code(err) == codes.Unavailable && err != errSilent && ctx.Err() == nil; try++ {
 		a, err = p.send(ctx, r)
 	}
-	switch status.Code(err) {
-	case codes.OK:
-	case codes.Unimplemented:
+	switch code, text := status.Code(err), textOf(err); {
+	case err == nil:
+	case code == codes.Unimplemented, strings.HasPrefix(text, "nobody may use"): // how a node refuses an unknown method
 		return nil, refusef("the release at %s is too old for a standby: upgrade it to %s or later", p.at, meta.Release05)
-	case codes.Unauthenticated, codes.PermissionDenied:
-		return nil, refusef("%s needs one of its administrators: %s", p.at, textOf(err))
+	case code == codes.Unauthenticated, code == codes.PermissionDenied:
+		return nil, refusef("%s needs one of its administrators: %s", p.at, text)
+	case strings.Contains(text, "ALPN"), strings.Contains(text, "server preface"):
+		return nil, status.Errorf(codes.Unavailable, "%s does not answer as an admin listener (port %s by default; grpcs:// if it has TLS): %s", p.at, defaultPort, text)
 	default:
-		return nil, status.Errorf(codes.Unavailable, "%s cannot be asked: %s", p.at, textOf(err))
+		return nil, status.Errorf(codes.Unavailable, "%s cannot be asked: %s", p.at, text)
 	}
 	if p.cluster != "" && a.From.Cluster != p.cluster && !planted.On(planted.TrustSource) {
 		p.close()

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // Promote makes this cluster the primary, whatever the other one does. It reports whether it was not before.
@@ -23,11 +25,12 @@ func (s *Service) Promote(ctx context.Context, force bool) (changed bool, _ erro
 	case p.Role == meta.Yielding:
 		return false, s.resume(ctx, p)
 	case p.Role != meta.Promoting:
-		detached := s.detached(ctx, p)
-		if detached {
-			if err := s.disableLinks(ctx); err != nil {
-				return false, err
-			}
+		var detached bool
+		if detached, err = s.mayPromote(ctx, p); detached {
+			err = s.disableLinks(ctx)
+		}
+		if err != nil {
+			return false, err
 		}
 		err = s.edit(ctx, p, func(p *pair) meta.PairRole {
 			if detached {
@@ -49,14 +52,22 @@ func (s *Service) Promote(ctx context.Context, force bool) (changed bool, _ erro
 	return err == nil, err
 }
 
-// detached reports whether the primary has forgotten this cluster, and so goes on after its promotion.
-func (s *Service) detached(ctx context.Context, p *pair) bool {
-	ctx, cancel := context.WithTimeout(ctx, greetTime/2)
+// mayPromote refuses to stop a running primary for a cluster that is known to lack its messages.
+// detached means that the primary has forgotten this cluster, and so goes on after its promotion.
+func (s *Service) mayPromote(ctx context.Context, p *pair) (detached bool, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, greetTime)
 	defer cancel()
 	other := s.partnerOf(p)
 	defer other.close()
-	a, err := other.send(ctx, &request{Op: opGreet})
-	return err == nil && a.From.Cluster == p.Partner && a.From.Partner != p.Self || err != nil && strings.HasSuffix(p.Report.Error, detachedText)
+	switch a, err := other.send(ctx, &request{Op: opGreet}); {
+	case err != nil || a.From.Cluster != p.Partner:
+		return strings.HasSuffix(p.Report.Error, detachedText), nil
+	case a.From.Partner != p.Self:
+		return true, nil
+	case a.From.Role == meta.Primary && s.pair().Report.Until.IsZero():
+		return false, refusef("%s is serving, and this cluster has no complete copy of it: stop that cluster first if this one is to replace it", p.Endpoint)
+	}
+	return false, nil
 }
 
 // disableLinks keeps shovels and federation from taking the messages that are meant for the primary.
@@ -70,29 +81,40 @@ func (s *Service) disableLinks(ctx context.Context) error {
 	})
 }
 
+// leadersTime is how long a promotion waits for the leaders of copies, as after a restart.
+const leadersTime = 10 * time.Second
+
 // finishPromotion notes what the copies hold, so that a rescue need not repeat it, and lets them serve.
 func (s *Service) finishPromotion(ctx context.Context, p *pair) error {
-	state, parcels, held := s.broker.State(), map[uint64]*parcel{}, map[meta.Name]*holding{}
-	for q := range state.AllQueues() {
-		parcels[q.ID] = new(parcel)
-	}
-	receipts := s.deliver(ctx, opHold, p.Revision, parcels)
-	clear(parcels)
-	for id, r := range receipts {
-		if r.Failure != "" {
-			continue
-		}
-		if held[nameOf(state.QueueByID(id))] = &r.Holding; len(r.Holding.Queue.Present) > 0 { // some may be uncommitted
-			parcels[id] = &parcel{Ticket: r.Ticket, Content: content{Queue: new(queue.Update)}}
-		}
-	}
-	for id, r := range s.deliver(ctx, opApply, p.Revision, parcels) {
-		if r.Failure != "" {
-			delete(held, nameOf(state.QueueByID(id)))
-		}
+	bounded, cancel := context.WithTimeout(ctx, leadersTime)
+	defer cancel()
+	held := map[meta.Name]*holding{}
+	for rest := slices.Collect(s.broker.State().AllQueues()); len(rest) > 0 && tasks.Sleep(bounded, pollPause); {
+		s.survey(bounded, p, rest, held)
+		rest = slices.DeleteFunc(rest, func(q *meta.Queue) bool { return held[nameOf(q)] != nil || homeOf(s.broker.State(), q).ended })
 	}
 	if p.Held = encodeHeld(held); ctx.Err() != nil {
 		return ctx.Err()
 	}
 	return s.become(ctx, p, meta.Primary)
+}
+
+// survey adds the durable holdings of copies to held.
+func (s *Service) survey(ctx context.Context, p *pair, list []*meta.Queue, held map[meta.Name]*holding) {
+	all, filled := map[uint64]*parcel{}, map[uint64]*parcel{}
+	for _, q := range list {
+		all[q.ID] = new(parcel)
+	}
+	receipts := s.deliver(ctx, opHold, p.Revision, all)
+	for id, r := range receipts {
+		if len(r.Holding.Queue.Present) > 0 { // some may be uncommitted
+			filled[id] = &parcel{Ticket: r.Ticket, Content: content{Queue: new(queue.Update)}}
+		}
+	}
+	committed := s.deliver(ctx, opApply, p.Revision, filled)
+	for _, q := range list {
+		if cmp.Or(committed[q.ID], receipts[q.ID]).Failure == "" {
+			held[nameOf(q)] = &receipts[q.ID].Holding
+		}
+	}
 }

@@ -80,6 +80,7 @@ type roundRequest struct {
 	Close         []uint64
 	Budget        int    // bytes
 	Halted        uint64 // if not 0, the revision of the pairing under which the source must be at rest
+	Urgent        bool   // for a switchover; see queue.Feed.Finish
 	Rest          bool   // only what the holdings lack is wanted, for a rescue
 }
 
@@ -143,5 +144,6 @@ type receipt struct {
 	Failure string
 	Holding holding
 	Ticket  uint64 // for the next parcel
+	Taken   uint64 // by opAdopt: so many of the first messages
 	Empty   bool   // the queue has no message
 }

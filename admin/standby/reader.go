@@ -105,7 +105,7 @@ func (rd *reader) read(ctx context.Context, ask roundRequest) (*round, error) {
 		}
 		r.lagging[q.ID] = "it waits to be compared"
 		if why := cmp.Or(rd.silent[q.Leader], failures[q.ID]); why != "" || ask.Open[q.ID] != nil {
-			r.lagging[q.ID] = "it cannot be read: " + cmp.Or(why, errLeaderless.Error())
+			r.lagging[q.ID] = "its source cannot be read: " + cmp.Or(why, errLeaderless.Error())
 		}
 	}
 	// A queue's former leader may have fed it too, and Close goes to all nodes.

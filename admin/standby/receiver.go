@@ -141,7 +141,8 @@ func apply(ctx context.Context, e *cluster.Engine, p *parcel, r *receipt) error 
 }
 
 // adopt appends rescued messages.
-func adopt(ctx context.Context, e *cluster.Engine, p *parcel, _ *receipt) error {
+func adopt(ctx context.Context, e *cluster.Engine, p *parcel, r *receipt) (err error) {
+	r.Taken = p.Content.count()
 	switch c := p.Content; {
 	case planted.On(planted.RescueNothing):
 	case !c.fits(e):
@@ -152,7 +153,7 @@ func adopt(ctx context.Context, e *cluster.Engine, p *parcel, _ *receipt) error 
 		e.MQTT.Adopt(c.Store)
 		return commitStore(ctx, e)
 	case c.Queue != nil:
-		return awaitDone(ctx, func(done func(error)) { e.Queue.Adopt(c.Queue, done) })
+		r.Taken, err = await(ctx, func(done func(uint64, error)) { e.Queue.Adopt(c.Queue, done) })
 	}
-	return nil
+	return err
 }

@@ -7,7 +7,6 @@ import (
 	"encoding/gob"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -108,7 +107,7 @@ func (rs *rescuer) run(ctx context.Context) error {
 		out, err := rs.s.cut(ctx, r)
 		return &reply{Round: out}, err
 	}
-	for quiet, progressed := 0, time.Now(); quiet < 2; quiet++ {
+	for quiet, progressed, fed := 0, time.Now(), 0; quiet < 2; quiet++ {
 		before := rs.messages
 		r, err := rs.round(ctx)
 		if err != nil {
@@ -118,8 +117,8 @@ func (rs *rescuer) run(ctx context.Context) error {
 		if len(r.lagging) > 0 {
 			why = rs.laggards(r)[0].String()
 		}
-		if rs.messages > before || slices.ContainsFunc(slices.Collect(maps.Values(r.updates)), func(u *update) bool { return u.Opened != nil }) {
-			quiet, progressed = -1, time.Now()
+		if rs.messages > before || len(rs.feeds) > fed {
+			quiet, progressed, fed = -1, time.Now(), max(fed, len(rs.feeds))
 		} else if why != "" {
 			if quiet = -1; time.Since(progressed) > stallTime || !tasks.Sleep(ctx, 4*pollPause) {
 				return status.Errorf(codes.Aborted, "the rescue has handed over %d messages, and must be repeated for the rest: %s", rs.messages, why)
@@ -157,8 +156,11 @@ func (rs *rescuer) round(ctx context.Context) (*round, error) {
 			rs.drop(r, id, "the new primary cannot take its messages: "+why)
 			continue
 		}
-		n := nameOf(send.Queues[id])
-		rs.held[n], rs.messages = cmp.Or(rs.held[n], new(holding)).with(p.Content), rs.messages+p.Content.count()
+		n, taken := nameOf(send.Queues[id]), a.Receipts[id].Taken
+		if taken < p.Content.count() {
+			rs.drop(r, id, "it is full on the new primary: raise its limit or let it drain, or give up the rest with standby follow --discard")
+		}
+		rs.held[n], rs.messages = cmp.Or(rs.held[n], new(holding)).with(p.Content, taken), rs.messages+taken
 	}
 	rs.pair.Held = encodeHeld(rs.held)
 	return r, rs.s.store(ctx, rs.pair)
@@ -181,14 +183,17 @@ func (c content) count() (n uint64) {
 	return n
 }
 
-// with returns h and all up to the end of c. A repeated retained message has no effect.
-func (h holding) with(c content) *holding {
+// with returns h and the first n messages of c. A repeated retained message has no effect.
+func (h holding) with(c content, n uint64) *holding {
 	if c.Stream != nil {
 		h.Stream = streamHolding{Next: c.Stream.Next}
 	} else if c.Queue != nil {
 		sent := queue.Reach{}
 		for _, b := range c.Queue.Blocks {
-			sent.Extend(b.Base + uint64(b.Count))
+			if k := min(n, uint64(b.Count)); k > 0 {
+				sent.Extend(b.Base + k)
+				n -= k
+			}
 		}
 		h.Queue.Present = queue.Union(append(sent.Ranges(), h.Queue.Present...))
 	}
@@ -206,7 +211,7 @@ func (s *Service) adopt(ctx context.Context, p *pair, r *request) (map[uint64]*r
 		if exchange, store := q.StoreOf(); store {
 			err = fmt.Errorf("declare the exchange '%s' with its bindings there", exchange)
 		} else if homeOf(s.broker.State(), q).id == 0 {
-			err = s.broker.DeclareLike(ctx, q, nil, func(c meta.Command) error { _, err := s.broker.Cluster().Propose(ctx, c); return err })
+			err = s.declareMissing(ctx, q)
 		}
 		if own := homeOf(s.broker.State(), q).id; own != 0 {
 			parcels[own], sources[own] = r.Parcels[id], id
@@ -218,4 +223,15 @@ func (s *Service) adopt(ctx context.Context, p *pair, r *request) (map[uint64]*r
 		receipts[sources[own]] = done
 	}
 	return receipts, nil
+}
+
+// declareMissing declares a queue, and its vhost if need be. Nobody has permissions in that.
+func (s *Service) declareMissing(ctx context.Context, q *meta.Queue) error {
+	propose := func(c meta.Command) error { _, err := s.broker.Cluster().Propose(ctx, c); return err }
+	if s.broker.State().VHost(q.VHost) == nil {
+		if err := propose(meta.PutVHost{VHost: meta.VHost{Name: q.VHost}}); err != nil {
+			return err
+		}
+	}
+	return s.broker.DeclareLike(ctx, q, nil, propose)
 }

@@ -77,7 +77,7 @@ func (s *Service) run(ctx context.Context, _ *link.Reporter) error {
 		switch pause = roundPause; {
 		case p.Role == meta.Standby:
 			err = s.follow(ctx, other)
-		case p.Role == meta.Promoting && time.Since(p.Since) > passTime: // the command was interrupted
+		case p.Role == meta.Promoting && time.Since(p.Since) > leadersTime+passTime: // the command was interrupted
 			err = s.finishPromotion(ctx, p)
 		case p.Role == meta.Yielding && time.Now().After(p.Deadline):
 			err = s.resume(ctx, p)

@@ -213,7 +213,7 @@ func (n *session) finish(ctx context.Context, ask *roundRequest, out *part) erro
 	var deposed map[epoch]error
 	var verifying sync.WaitGroup
 	verifying.Go(func() { deposed = n.verify(ctx) })
-	err := each(changed, -1, func(src *source) error { src.finishQueue(ctx); return nil })
+	err := each(changed, -1, func(src *source) error { src.finishQueue(ctx, ask.Urgent || ask.Rest); return nil })
 	verifying.Wait()
 	for _, src := range n.sources {
 		src.fail(deposed[src.epoch()])
@@ -231,6 +231,9 @@ func (n *session) finish(ctx context.Context, ask *roundRequest, out *part) erro
 	n.fresh, n.began = false, time.Time{}
 	for id, src := range n.sources {
 		u := src.take(ask.Halted != 0)
+		if u.Failure != "" {
+			u.Failure = fmt.Sprintf("node '%s': %s", n.broker.Cluster().NodeName(n.broker.NodeID()), u.Failure)
+		}
 		if u != (update{}) {
 			out.Updates[id] = new(u)
 		}

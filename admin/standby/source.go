@@ -109,8 +109,8 @@ func (src *source) begin(pins *queue.Pins, rest bool, limit int) (n int) {
 	return n
 }
 
-func (src *source) finishQueue(ctx context.Context) {
-	u, err := await(ctx, src.queue.Finish)
+func (src *source) finishQueue(ctx context.Context, urgent bool) {
+	u, err := await(ctx, func(done func(*queue.Update, error)) { src.queue.Finish(urgent, done) })
 	if src.fail(err); err != nil {
 		return
 	}

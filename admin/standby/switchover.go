@@ -47,7 +47,7 @@ func (s *Service) SwitchOver(ctx context.Context, timeout time.Duration) (change
 	}
 	for p = s.pair(); p.Role != meta.Primary; p = s.pair() {
 		if time.Since(p.Deadline) > passTime {
-			return false, status.Errorf(codes.Aborted, "the switchover has not finished, and can be repeated: %s",
+			return false, status.Errorf(codes.Aborted, "the switchover has not finished, and can be repeated (a lost primary needs standby promote): %s",
 				cmp.Or(p.Failure, p.Report.Error, "the time is over"))
 		} else if !tasks.Sleep(ctx, pollPause) {
 			return false, ctx.Err()
@@ -124,6 +124,11 @@ func (s *Service) yield(ctx context.Context, p *pair, timeout time.Duration) err
 		return refusef("it is migrating from RabbitMQ")
 	}
 	p.Deadline = time.Now().Add(timeout)
+	other := s.partnerOf(p)
+	defer other.close()
+	if _, err := other.ask(ctx, &request{Op: opGreet}); err != nil {
+		return refusef("it could not follow afterwards (repeat standby follow with --advertise and --primary-ca): %s", textOf(err))
+	}
 	return s.become(ctx, p, meta.Yielding)
 }
 

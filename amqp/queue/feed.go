@@ -296,7 +296,10 @@ func (f *Feed) gatherKeys(n *int, limit int) (more bool) {
 
 // Finish passes the update to done, once the log has all that it tells. So a crash brings back no
 // message that the copy has removed or passed over. The runner calls done.
-func (f *Feed) Finish(done func(*Update, error)) {
+//
+// An urgent update does not fail because the disk of a classic queue is full, which is a reason for a
+// switchover. If the source then crashes, the copy may diverge.
+func (f *Feed) Finish(urgent bool, done func(*Update, error)) {
 	q := f.q
 	q.post(&item{fn: func() {
 		u := f.update
@@ -312,7 +315,12 @@ func (f *Feed) Finish(done func(*Update, error)) {
 			if q.mark.reserve(u.End); len(u.Blocks) > 0 && !q.opts.Replicated && q.mark.ordered == implicitMark {
 				q.mark.order(implicitMark + 1) // see deliveredMark.missing
 			}
-			q.commitWithMark(func(err error) { done(&u, err) })
+			q.commitWithMark(func(err error) {
+				if urgent && !q.opts.Replicated && !q.ended() {
+					err = nil
+				}
+				done(&u, err)
+			})
 		}
 	}})
 }

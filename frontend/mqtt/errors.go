@@ -38,7 +38,7 @@ func reasonOf(err error) wiremqtt.Reason {
 		return wiremqtt.MaximumConnectTime
 	case errors.Is(err, frontend.ErrLoginRefused):
 		return wiremqtt.BadCredentials
-	case !ok, e.Code == wire.InternalError:
+	case !ok, e.Code == wire.InternalError, e.Code == wire.ConnectionForced && strings.Contains(e.Text, "this cluster"): // see meta.State.Refusal
 		return wiremqtt.ServerUnavailable
 	case e.Code == wire.ConnectionForced && strings.Contains(e.Text, "broker forced connection closure"):
 		return wiremqtt.ServerShuttingDown

@@ -114,6 +114,8 @@ func runStandbyFollow(c *Call) (err error) {
 	if file := c.Text("primary-ca"); file != "" {
 		if request.Ca, err = c.ReadFile(file, maxAuthorities); err != nil {
 			return err
+		} else if len(request.Ca) == 0 {
+			return client.Problemf(client.ExitData, "--primary-ca: %s is empty", file)
 		}
 	}
 	if request.Password, err = c.primaryPassword(request.Url); err != nil {
