@@ -140,12 +140,12 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	ctx, cancel := context.WithCancel(ss.Context())
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
-	checked := &checkedStream{ServerStream: ss, server: s}
+	checked := &checkedStream{ServerStream: ss, server: s, release: func() {}}
 	checked.runningCall = s.watch(c.audited(ctx, info.FullMethod, func() any { return checked.request }), c, info.FullMethod)
 	defer checked.stop()
 	result := make(chan error, 1)
 	go func() {
-		defer s.holdSwitchover(info.FullMethod)()
+		defer func() { checked.release() }()
 		begin := time.Now()
 		err := guard(func() error { return handler(srv, checked) })
 		if err = cmp.Or(checked.lost(), toStatus(err)); !checked.refused {
@@ -163,7 +163,8 @@ type checkedStream struct {
 	*runningCall
 	server  *Server
 	request any
-	refused bool // authorize has recorded the end of the call
+	refused bool   // authorize has recorded the end of the call
+	release func() // see holdSwitchover
 }
 
 func (c *checkedStream) Context() context.Context { return c.ctx }
@@ -186,7 +187,7 @@ func (c *checkedStream) RecvMsg(m any) error {
 		return err
 	}
 	if c.request == nil { // only the first request names the object
-		c.request = m
+		c.request, c.release = m, c.server.holdSwitchover(c.method)
 		c.note(m)
 	}
 	err := c.server.authorize(c.caller, c.method, m)

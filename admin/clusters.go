@@ -98,6 +98,7 @@ func (svc *clusterService) GetClusterStatus(ctx context.Context, _ *adminv1.GetC
 		ClusterName: text(svc.broker.ClusterName()), ClusterId: svc.broker.Cluster().ID(), Leader: svc.broker.Meta().Leader(),
 		MetadataIndex: svc.broker.State().Index(), Nodes: nodesOf(svc.broker), Objects: svc.sampler.objects(),
 		Alarms: clusterAlarms(svc.broker), Time: timestamppb.Now(), Quorum: quorumCounts(svc.broker), Upgrade: upgradeStatus(svc.broker.State()),
+		ClusterRole: adminv1.StandbyRole(svc.broker.State().Pairing().Role),
 	}
 	for _, z := range svc.broker.ZoneLosses() {
 		zone := &adminv1.Zone{Name: z.Zone, Nodes: z.Nodes, StopsMetadata: z.Metadata, StopsReplicated: uint64(z.Replicated), StopsClassic: uint64(z.Classic)}

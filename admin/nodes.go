@@ -76,7 +76,7 @@ func (svc *nodeService) nodeStatus() *adminv1.GetNodeStatusResponse {
 		Time: timestamppb.Now(), Churn: churnOf(&st, svc.broker.Stats(), &u), Quorum: quorumCounts(svc.broker),
 	}
 	out.Objects.Queues, out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx = all.queues, all.ready, all.unacked, all.deadLetters
-	out.MessagesDelayed = all.delayed
+	out.MessagesDelayed, out.ClusterRole = all.delayed, adminv1.StandbyRole(svc.broker.State().Pairing().Role)
 	out.Usage.QuorumMessageMemoryBytes = all.quorumMemory
 	out.Usage.InputMemoryBytes = svc.amqp.Budget().Stats().Bytes
 	out.Usage.StackBytes, out.Usage.UnusedHeapBytes = memoryuse.Runtime()

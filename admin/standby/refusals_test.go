@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -137,5 +138,16 @@ func TestPasswordChangesAndIsNeverShown(t *testing.T) {
 		b.takeOver(a)
 		a.awaitCopy()
 		hidden()
+	})
+}
+
+func TestCallWithoutRequestHoldsUpNoSwitchover(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		call, err := a.admin.NewStream(a.ctx, &grpc.StreamDesc{ServerStreams: true}, adminv1.QueueService_RedriveMessages_FullMethodName)
+		a.must(err)
+		b.takeOver(a)
+		a.must(call.SendMsg(&adminv1.RedriveMessagesRequest{Vhost: "/", Name: "q"}))
+		a.refused("the late request", codes.FailedPrecondition, call.RecvMsg(new(adminv1.RedriveMessagesResponse)))
 	})
 }

@@ -149,9 +149,9 @@ func StatusCommand(a *ctl.App) ctl.Verb {
 					return rabbitStatus(c, w, s)
 				}
 				if c.Format != output.Table || len(c.Columns) > 0 {
-					return c.ShowIn(w, c.WithRole(ctl.NodeStatusObject(s)))
+					return c.ShowIn(w, ctl.WithRole(ctl.NodeStatusObject(s), s.GetClusterRole()))
 				}
-				return c.ShowIn(w, c.WithRole(ctl.StatusObject(s)))
+				return c.ShowIn(w, ctl.WithRole(ctl.StatusObject(s), s.GetClusterRole()))
 			})
 		},
 	}

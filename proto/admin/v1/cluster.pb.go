@@ -442,7 +442,9 @@ type GetClusterStatusResponse struct {
 	// The zones of the nodes, by name.
 	Zones []*Zone `protobuf:"bytes,11,rep,name=zones,proto3" json:"zones,omitempty"`
 	// How far the last upgrade is.
-	Upgrade       *UpgradeStatus `protobuf:"bytes,12,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
+	Upgrade *UpgradeStatus `protobuf:"bytes,12,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
+	// The cluster's role, if it has a standby or a primary.
+	ClusterRole   StandbyRole `protobuf:"varint,13,opt,name=cluster_role,json=clusterRole,proto3,enum=brokerd.admin.v1.StandbyRole" json:"cluster_role,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -559,6 +561,13 @@ func (x *GetClusterStatusResponse) GetUpgrade() *UpgradeStatus {
 		return x.Upgrade
 	}
 	return nil
+}
+
+func (x *GetClusterStatusResponse) GetClusterRole() StandbyRole {
+	if x != nil {
+		return x.ClusterRole
+	}
+	return StandbyRole_STANDBY_ROLE_UNSPECIFIED
 }
 
 // Alarm is a shortage that blocks publishers.
@@ -1436,7 +1445,7 @@ var File_proto_admin_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1cproto/admin/v1/cluster.proto\x12\x10brokerd.admin.v1\x1a\x1bproto/admin/v1/member.proto\x1a\x1cproto/admin/v1/upgrade.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xeb\x03\n" +
+	"\x1cproto/admin/v1/cluster.proto\x12\x10brokerd.admin.v1\x1a\x1bproto/admin/v1/member.proto\x1a\x1cproto/admin/v1/standby.proto\x1a\x1cproto/admin/v1/upgrade.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xeb\x03\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
@@ -1465,7 +1474,7 @@ const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\x10stops_replicated\x18\x04 \x01(\x04R\x0fstopsReplicated\x12#\n" +
 	"\rstops_classic\x18\x05 \x01(\x04R\fstopsClassic\x12\x1a\n" +
 	"\bexamples\x18\x06 \x03(\tR\bexamples\"\x19\n" +
-	"\x17GetClusterStatusRequest\"\xb2\x04\n" +
+	"\x17GetClusterStatusRequest\"\xf4\x04\n" +
 	"\x18GetClusterStatusResponse\x12!\n" +
 	"\fcluster_name\x18\x01 \x01(\tR\vclusterName\x12\x1d\n" +
 	"\n" +
@@ -1480,7 +1489,8 @@ const file_proto_admin_v1_cluster_proto_rawDesc = "" +
 	"\x06quorum\x18\n" +
 	" \x01(\v2\x1e.brokerd.admin.v1.QuorumCountsR\x06quorum\x12,\n" +
 	"\x05zones\x18\v \x03(\v2\x16.brokerd.admin.v1.ZoneR\x05zones\x129\n" +
-	"\aupgrade\x18\f \x01(\v2\x1f.brokerd.admin.v1.UpgradeStatusR\aupgrade\"K\n" +
+	"\aupgrade\x18\f \x01(\v2\x1f.brokerd.admin.v1.UpgradeStatusR\aupgrade\x12@\n" +
+	"\fcluster_role\x18\r \x01(\x0e2\x1d.brokerd.admin.v1.StandbyRoleR\vclusterRole\"K\n" +
 	"\x05Alarm\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\bresource\x18\x02 \x01(\tR\bresource\x12\x12\n" +
@@ -1596,6 +1606,7 @@ var file_proto_admin_v1_cluster_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil),    // 20: google.protobuf.Timestamp
 	(*QuorumCounts)(nil),             // 21: brokerd.admin.v1.QuorumCounts
 	(*UpgradeStatus)(nil),            // 22: brokerd.admin.v1.UpgradeStatus
+	(StandbyRole)(0),                 // 23: brokerd.admin.v1.StandbyRole
 }
 var file_proto_admin_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Node.state:type_name -> brokerd.admin.v1.NodeState
@@ -1606,27 +1617,28 @@ var file_proto_admin_v1_cluster_proto_depIdxs = []int32{
 	21, // 5: brokerd.admin.v1.GetClusterStatusResponse.quorum:type_name -> brokerd.admin.v1.QuorumCounts
 	2,  // 6: brokerd.admin.v1.GetClusterStatusResponse.zones:type_name -> brokerd.admin.v1.Zone
 	22, // 7: brokerd.admin.v1.GetClusterStatusResponse.upgrade:type_name -> brokerd.admin.v1.UpgradeStatus
-	1,  // 8: brokerd.admin.v1.ListNodesResponse.nodes:type_name -> brokerd.admin.v1.Node
-	14, // 9: brokerd.admin.v1.RemoveNodeResponse.lost:type_name -> brokerd.admin.v1.Loss
-	3,  // 10: brokerd.admin.v1.ClusterService.GetClusterStatus:input_type -> brokerd.admin.v1.GetClusterStatusRequest
-	6,  // 11: brokerd.admin.v1.ClusterService.ListNodes:input_type -> brokerd.admin.v1.ListNodesRequest
-	8,  // 12: brokerd.admin.v1.ClusterService.JoinCluster:input_type -> brokerd.admin.v1.JoinClusterRequest
-	10, // 13: brokerd.admin.v1.ClusterService.LeaveCluster:input_type -> brokerd.admin.v1.LeaveClusterRequest
-	12, // 14: brokerd.admin.v1.ClusterService.RemoveNode:input_type -> brokerd.admin.v1.RemoveNodeRequest
-	15, // 15: brokerd.admin.v1.ClusterService.TransferLeader:input_type -> brokerd.admin.v1.TransferLeaderRequest
-	17, // 16: brokerd.admin.v1.ClusterService.RebalanceQueues:input_type -> brokerd.admin.v1.RebalanceQueuesRequest
-	4,  // 17: brokerd.admin.v1.ClusterService.GetClusterStatus:output_type -> brokerd.admin.v1.GetClusterStatusResponse
-	7,  // 18: brokerd.admin.v1.ClusterService.ListNodes:output_type -> brokerd.admin.v1.ListNodesResponse
-	9,  // 19: brokerd.admin.v1.ClusterService.JoinCluster:output_type -> brokerd.admin.v1.JoinClusterResponse
-	11, // 20: brokerd.admin.v1.ClusterService.LeaveCluster:output_type -> brokerd.admin.v1.LeaveClusterResponse
-	13, // 21: brokerd.admin.v1.ClusterService.RemoveNode:output_type -> brokerd.admin.v1.RemoveNodeResponse
-	16, // 22: brokerd.admin.v1.ClusterService.TransferLeader:output_type -> brokerd.admin.v1.TransferLeaderResponse
-	18, // 23: brokerd.admin.v1.ClusterService.RebalanceQueues:output_type -> brokerd.admin.v1.RebalanceQueuesResponse
-	17, // [17:24] is the sub-list for method output_type
-	10, // [10:17] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	23, // 8: brokerd.admin.v1.GetClusterStatusResponse.cluster_role:type_name -> brokerd.admin.v1.StandbyRole
+	1,  // 9: brokerd.admin.v1.ListNodesResponse.nodes:type_name -> brokerd.admin.v1.Node
+	14, // 10: brokerd.admin.v1.RemoveNodeResponse.lost:type_name -> brokerd.admin.v1.Loss
+	3,  // 11: brokerd.admin.v1.ClusterService.GetClusterStatus:input_type -> brokerd.admin.v1.GetClusterStatusRequest
+	6,  // 12: brokerd.admin.v1.ClusterService.ListNodes:input_type -> brokerd.admin.v1.ListNodesRequest
+	8,  // 13: brokerd.admin.v1.ClusterService.JoinCluster:input_type -> brokerd.admin.v1.JoinClusterRequest
+	10, // 14: brokerd.admin.v1.ClusterService.LeaveCluster:input_type -> brokerd.admin.v1.LeaveClusterRequest
+	12, // 15: brokerd.admin.v1.ClusterService.RemoveNode:input_type -> brokerd.admin.v1.RemoveNodeRequest
+	15, // 16: brokerd.admin.v1.ClusterService.TransferLeader:input_type -> brokerd.admin.v1.TransferLeaderRequest
+	17, // 17: brokerd.admin.v1.ClusterService.RebalanceQueues:input_type -> brokerd.admin.v1.RebalanceQueuesRequest
+	4,  // 18: brokerd.admin.v1.ClusterService.GetClusterStatus:output_type -> brokerd.admin.v1.GetClusterStatusResponse
+	7,  // 19: brokerd.admin.v1.ClusterService.ListNodes:output_type -> brokerd.admin.v1.ListNodesResponse
+	9,  // 20: brokerd.admin.v1.ClusterService.JoinCluster:output_type -> brokerd.admin.v1.JoinClusterResponse
+	11, // 21: brokerd.admin.v1.ClusterService.LeaveCluster:output_type -> brokerd.admin.v1.LeaveClusterResponse
+	13, // 22: brokerd.admin.v1.ClusterService.RemoveNode:output_type -> brokerd.admin.v1.RemoveNodeResponse
+	16, // 23: brokerd.admin.v1.ClusterService.TransferLeader:output_type -> brokerd.admin.v1.TransferLeaderResponse
+	18, // 24: brokerd.admin.v1.ClusterService.RebalanceQueues:output_type -> brokerd.admin.v1.RebalanceQueuesResponse
+	18, // [18:25] is the sub-list for method output_type
+	11, // [11:18] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_cluster_proto_init() }
@@ -1635,6 +1647,7 @@ func file_proto_admin_v1_cluster_proto_init() {
 		return
 	}
 	file_proto_admin_v1_member_proto_init()
+	file_proto_admin_v1_standby_proto_init()
 	file_proto_admin_v1_upgrade_proto_init()
 	file_proto_admin_v1_value_proto_init()
 	type x struct{}

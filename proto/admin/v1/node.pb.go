@@ -208,6 +208,8 @@ type GetNodeStatusResponse struct {
 	AuthMechanisms []string `protobuf:"bytes,26,rep,name=auth_mechanisms,json=authMechanisms,proto3" json:"auth_mechanisms,omitempty"`
 	// Absolute path of its log file. Empty if it has none.
 	LogFile string `protobuf:"bytes,27,opt,name=log_file,json=logFile,proto3" json:"log_file,omitempty"`
+	// The cluster's role, if it has a standby or a primary.
+	ClusterRole StandbyRole `protobuf:"varint,28,opt,name=cluster_role,json=clusterRole,proto3,enum=brokerd.admin.v1.StandbyRole" json:"cluster_role,omitempty"`
 	// A stop hook is waiting until the cluster can do without the node.
 	StopAnnounced bool `protobuf:"varint,30,opt,name=stop_announced,json=stopAnnounced,proto3" json:"stop_announced,omitempty"`
 	// With the history: what to add to the histories of all nodes for those that are lost.
@@ -433,6 +435,13 @@ func (x *GetNodeStatusResponse) GetLogFile() string {
 		return x.LogFile
 	}
 	return ""
+}
+
+func (x *GetNodeStatusResponse) GetClusterRole() StandbyRole {
+	if x != nil {
+		return x.ClusterRole
+	}
+	return StandbyRole_STANDBY_ROLE_UNSPECIFIED
 }
 
 func (x *GetNodeStatusResponse) GetStopAnnounced() bool {
@@ -1481,10 +1490,10 @@ var File_proto_admin_v1_node_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/admin/v1/node.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1cproto/admin/v1/cluster.proto\x1a\x1aproto/admin/v1/login.proto\x1a\x1bproto/admin/v1/member.proto\"M\n" +
+	"\x19proto/admin/v1/node.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1cproto/admin/v1/cluster.proto\x1a\x1aproto/admin/v1/login.proto\x1a\x1bproto/admin/v1/member.proto\x1a\x1cproto/admin/v1/standby.proto\"M\n" +
 	"\x14GetNodeStatusRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12!\n" +
-	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"\xc7\v\n" +
+	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"\x89\f\n" +
 	"\x15GetNodeStatusResponse\x12*\n" +
 	"\x04node\x18\x01 \x01(\v2\x16.brokerd.admin.v1.NodeR\x04node\x121\n" +
 	"\x06uptime\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06uptime\x124\n" +
@@ -1514,7 +1523,8 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\x06logins\x18\x18 \x03(\v2\x1d.brokerd.admin.v1.LoginCountsR\x06logins\x12^\n" +
 	"\rmessage_sizes\x18\x19 \x03(\v29.brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntryR\fmessageSizes\x12'\n" +
 	"\x0fauth_mechanisms\x18\x1a \x03(\tR\x0eauthMechanisms\x12\x19\n" +
-	"\blog_file\x18\x1b \x01(\tR\alogFile\x12%\n" +
+	"\blog_file\x18\x1b \x01(\tR\alogFile\x12@\n" +
+	"\fcluster_role\x18\x1c \x01(\x0e2\x1d.brokerd.admin.v1.StandbyRoleR\vclusterRole\x12%\n" +
 	"\x0estop_announced\x18\x1e \x01(\bR\rstopAnnounced\x12@\n" +
 	"\x0elost_histories\x18P \x03(\v2\x19.brokerd.admin.v1.HistoryR\rlostHistories\x1a?\n" +
 	"\x11MessageSizesEntry\x12\x10\n" +
@@ -1667,11 +1677,12 @@ var file_proto_admin_v1_node_proto_goTypes = []any{
 	(*MessageRates)(nil),            // 30: brokerd.admin.v1.MessageRates
 	(*Sample)(nil),                  // 31: brokerd.admin.v1.Sample
 	(*QuorumCounts)(nil),            // 32: brokerd.admin.v1.QuorumCounts
-	(*History)(nil),                 // 33: brokerd.admin.v1.History
-	(*ExplainLoginRequest)(nil),     // 34: brokerd.admin.v1.ExplainLoginRequest
-	(*ClearLoginCacheRequest)(nil),  // 35: brokerd.admin.v1.ClearLoginCacheRequest
-	(*ExplainLoginResponse)(nil),    // 36: brokerd.admin.v1.ExplainLoginResponse
-	(*ClearLoginCacheResponse)(nil), // 37: brokerd.admin.v1.ClearLoginCacheResponse
+	(StandbyRole)(0),                // 33: brokerd.admin.v1.StandbyRole
+	(*History)(nil),                 // 34: brokerd.admin.v1.History
+	(*ExplainLoginRequest)(nil),     // 35: brokerd.admin.v1.ExplainLoginRequest
+	(*ClearLoginCacheRequest)(nil),  // 36: brokerd.admin.v1.ClearLoginCacheRequest
+	(*ExplainLoginResponse)(nil),    // 37: brokerd.admin.v1.ExplainLoginResponse
+	(*ClearLoginCacheResponse)(nil), // 38: brokerd.admin.v1.ClearLoginCacheResponse
 }
 var file_proto_admin_v1_node_proto_depIdxs = []int32{
 	23, // 0: brokerd.admin.v1.GetNodeStatusResponse.node:type_name -> brokerd.admin.v1.Node
@@ -1690,37 +1701,38 @@ var file_proto_admin_v1_node_proto_depIdxs = []int32{
 	32, // 13: brokerd.admin.v1.GetNodeStatusResponse.quorum:type_name -> brokerd.admin.v1.QuorumCounts
 	5,  // 14: brokerd.admin.v1.GetNodeStatusResponse.logins:type_name -> brokerd.admin.v1.LoginCounts
 	20, // 15: brokerd.admin.v1.GetNodeStatusResponse.message_sizes:type_name -> brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntry
-	33, // 16: brokerd.admin.v1.GetNodeStatusResponse.lost_histories:type_name -> brokerd.admin.v1.History
-	25, // 17: brokerd.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	21, // 18: brokerd.admin.v1.NodeUsage.input_memory_bytes:type_name -> brokerd.admin.v1.NodeUsage.InputMemoryBytesEntry
-	24, // 19: brokerd.admin.v1.DrainNodeRequest.wait:type_name -> google.protobuf.Duration
-	15, // 20: brokerd.admin.v1.GetEnvironmentResponse.settings:type_name -> brokerd.admin.v1.Setting
-	22, // 21: brokerd.admin.v1.AdjustNodeRequest.settings:type_name -> brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
-	15, // 22: brokerd.admin.v1.AdjustNodeResponse.settings:type_name -> brokerd.admin.v1.Setting
-	0,  // 23: brokerd.admin.v1.ControlNodeRequest.action:type_name -> brokerd.admin.v1.NodeAction
-	1,  // 24: brokerd.admin.v1.NodeService.GetNodeStatus:input_type -> brokerd.admin.v1.GetNodeStatusRequest
-	7,  // 25: brokerd.admin.v1.NodeService.DrainNode:input_type -> brokerd.admin.v1.DrainNodeRequest
-	9,  // 26: brokerd.admin.v1.NodeService.ResumeNode:input_type -> brokerd.admin.v1.ResumeNodeRequest
-	11, // 27: brokerd.admin.v1.NodeService.ResetLogins:input_type -> brokerd.admin.v1.ResetLoginsRequest
-	34, // 28: brokerd.admin.v1.NodeService.ExplainLogin:input_type -> brokerd.admin.v1.ExplainLoginRequest
-	35, // 29: brokerd.admin.v1.NodeService.ClearLoginCache:input_type -> brokerd.admin.v1.ClearLoginCacheRequest
-	13, // 30: brokerd.admin.v1.NodeService.GetEnvironment:input_type -> brokerd.admin.v1.GetEnvironmentRequest
-	16, // 31: brokerd.admin.v1.NodeService.AdjustNode:input_type -> brokerd.admin.v1.AdjustNodeRequest
-	18, // 32: brokerd.admin.v1.NodeService.ControlNode:input_type -> brokerd.admin.v1.ControlNodeRequest
-	2,  // 33: brokerd.admin.v1.NodeService.GetNodeStatus:output_type -> brokerd.admin.v1.GetNodeStatusResponse
-	8,  // 34: brokerd.admin.v1.NodeService.DrainNode:output_type -> brokerd.admin.v1.DrainNodeResponse
-	10, // 35: brokerd.admin.v1.NodeService.ResumeNode:output_type -> brokerd.admin.v1.ResumeNodeResponse
-	12, // 36: brokerd.admin.v1.NodeService.ResetLogins:output_type -> brokerd.admin.v1.ResetLoginsResponse
-	36, // 37: brokerd.admin.v1.NodeService.ExplainLogin:output_type -> brokerd.admin.v1.ExplainLoginResponse
-	37, // 38: brokerd.admin.v1.NodeService.ClearLoginCache:output_type -> brokerd.admin.v1.ClearLoginCacheResponse
-	14, // 39: brokerd.admin.v1.NodeService.GetEnvironment:output_type -> brokerd.admin.v1.GetEnvironmentResponse
-	17, // 40: brokerd.admin.v1.NodeService.AdjustNode:output_type -> brokerd.admin.v1.AdjustNodeResponse
-	19, // 41: brokerd.admin.v1.NodeService.ControlNode:output_type -> brokerd.admin.v1.ControlNodeResponse
-	33, // [33:42] is the sub-list for method output_type
-	24, // [24:33] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	33, // 16: brokerd.admin.v1.GetNodeStatusResponse.cluster_role:type_name -> brokerd.admin.v1.StandbyRole
+	34, // 17: brokerd.admin.v1.GetNodeStatusResponse.lost_histories:type_name -> brokerd.admin.v1.History
+	25, // 18: brokerd.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	21, // 19: brokerd.admin.v1.NodeUsage.input_memory_bytes:type_name -> brokerd.admin.v1.NodeUsage.InputMemoryBytesEntry
+	24, // 20: brokerd.admin.v1.DrainNodeRequest.wait:type_name -> google.protobuf.Duration
+	15, // 21: brokerd.admin.v1.GetEnvironmentResponse.settings:type_name -> brokerd.admin.v1.Setting
+	22, // 22: brokerd.admin.v1.AdjustNodeRequest.settings:type_name -> brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
+	15, // 23: brokerd.admin.v1.AdjustNodeResponse.settings:type_name -> brokerd.admin.v1.Setting
+	0,  // 24: brokerd.admin.v1.ControlNodeRequest.action:type_name -> brokerd.admin.v1.NodeAction
+	1,  // 25: brokerd.admin.v1.NodeService.GetNodeStatus:input_type -> brokerd.admin.v1.GetNodeStatusRequest
+	7,  // 26: brokerd.admin.v1.NodeService.DrainNode:input_type -> brokerd.admin.v1.DrainNodeRequest
+	9,  // 27: brokerd.admin.v1.NodeService.ResumeNode:input_type -> brokerd.admin.v1.ResumeNodeRequest
+	11, // 28: brokerd.admin.v1.NodeService.ResetLogins:input_type -> brokerd.admin.v1.ResetLoginsRequest
+	35, // 29: brokerd.admin.v1.NodeService.ExplainLogin:input_type -> brokerd.admin.v1.ExplainLoginRequest
+	36, // 30: brokerd.admin.v1.NodeService.ClearLoginCache:input_type -> brokerd.admin.v1.ClearLoginCacheRequest
+	13, // 31: brokerd.admin.v1.NodeService.GetEnvironment:input_type -> brokerd.admin.v1.GetEnvironmentRequest
+	16, // 32: brokerd.admin.v1.NodeService.AdjustNode:input_type -> brokerd.admin.v1.AdjustNodeRequest
+	18, // 33: brokerd.admin.v1.NodeService.ControlNode:input_type -> brokerd.admin.v1.ControlNodeRequest
+	2,  // 34: brokerd.admin.v1.NodeService.GetNodeStatus:output_type -> brokerd.admin.v1.GetNodeStatusResponse
+	8,  // 35: brokerd.admin.v1.NodeService.DrainNode:output_type -> brokerd.admin.v1.DrainNodeResponse
+	10, // 36: brokerd.admin.v1.NodeService.ResumeNode:output_type -> brokerd.admin.v1.ResumeNodeResponse
+	12, // 37: brokerd.admin.v1.NodeService.ResetLogins:output_type -> brokerd.admin.v1.ResetLoginsResponse
+	37, // 38: brokerd.admin.v1.NodeService.ExplainLogin:output_type -> brokerd.admin.v1.ExplainLoginResponse
+	38, // 39: brokerd.admin.v1.NodeService.ClearLoginCache:output_type -> brokerd.admin.v1.ClearLoginCacheResponse
+	14, // 40: brokerd.admin.v1.NodeService.GetEnvironment:output_type -> brokerd.admin.v1.GetEnvironmentResponse
+	17, // 41: brokerd.admin.v1.NodeService.AdjustNode:output_type -> brokerd.admin.v1.AdjustNodeResponse
+	19, // 42: brokerd.admin.v1.NodeService.ControlNode:output_type -> brokerd.admin.v1.ControlNodeResponse
+	34, // [34:43] is the sub-list for method output_type
+	25, // [25:34] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_node_proto_init() }
@@ -1732,6 +1744,7 @@ func file_proto_admin_v1_node_proto_init() {
 	file_proto_admin_v1_cluster_proto_init()
 	file_proto_admin_v1_login_proto_init()
 	file_proto_admin_v1_member_proto_init()
+	file_proto_admin_v1_standby_proto_init()
 	file_proto_admin_v1_node_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -55,11 +55,8 @@ var clusterStatus = Verb{
 	Run: func(c *Call) error {
 		return c.showLive(func() (output.Object, error) {
 			s, err := c.Cluster().GetClusterStatus(c.Ctx, &adminv1.GetClusterStatusRequest{})
-			if err != nil {
-				return nil, err
-			}
 			c.WarnUnreachable(s.GetUnreachableNodes())
-			return c.WithRole(ClusterObject(s, c.Format)), nil
+			return WithRole(ClusterObject(s, c.Format), s.GetClusterRole()), err
 		})
 	},
 }

@@ -40,9 +40,9 @@ func roleOf(s *adminv1.Standby) string {
 }
 
 // WithRole adds the cluster's role to a status, if it has one.
-func (c *Call) WithRole(o output.Object) output.Object {
-	if s, _ := c.pair(); s.GetRole() != 0 { // an earlier release lacks the request
-		return append(o, output.Member{Name: "cluster_role", Value: roleOf(s)})
+func WithRole(o output.Object, role adminv1.StandbyRole) output.Object {
+	if role != 0 {
+		return append(o, output.Member{Name: "cluster_role", Value: Enum(role.String(), "STANDBY_ROLE_")})
 	}
 	return o
 }
