@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // The commands that bring a queue back: from what undo has kept, and from a backup.
@@ -68,6 +69,7 @@ func (w interrupter) Write(b []byte) (int, error) {
 
 func TestUndoSaysWhatItWaitsFor(t *testing.T) {
 	full := testcluster.StartOne(t, func(cfg *config.Config) { cfg.Store.MinFree = 1 << 50 })
+	testwait.Until(t, "the disk alarm", full.Broker().Cluster().DiskAlarm)
 	n := &testNode{dir: full.Config.DataDir}
 	for _, line := range []string{"undo default 1D", "queues declare orders", "queues delete orders --yes"} {
 		n.must(t, strings.Fields(line)...)
