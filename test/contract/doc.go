@@ -16,6 +16,7 @@
 //	marked       A quorum queue marks few messages that no consumer had.
 //	shared       A message or a group is with one consumer at a time.
 //	again        An acknowledged or rejected message stays away. A commit makes that final.
+//	switched     So does a switchover, up to the moment at which the primary stops.
 //	gap, changed All readers of a stream see the same consecutive offsets.
 //	backup       A restored queue has what the original held throughout the backup.
 //	history      The history of a message agrees with what its clients saw, or shows a gap.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"maps"
+	"regexp"
 	"strings"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 
 // finish compares the sites once all clients have left, and plays the scenario's ending.
 func (p *pair) finish() {
+	p.checkHalts()
 	p.awaitMirror()
 	_, again, found := strings.Cut(p.log(), "a queue is copied again")
 	p.Judge("copied again", !found, p.plans(rejoin), "%.200s", again)
@@ -26,6 +28,20 @@ func (p *pair) finish() {
 	}
 	p.deleteAll()
 	p.awaitMirror()
+}
+
+var yielded = regexp.MustCompile(`time=(\S+) .* role=yielding`)
+
+// checkHalts judges the last acknowledgements before each time that a primary has stopped for a
+// switchover. Other nodes may have stopped some round trips before the one that logs it.
+func (p *pair) checkHalts() {
+	halts := yielded.FindAllStringSubmatch(p.log(), -1)
+	p.require("setup", unless(len(halts) > 0 || !p.plans(switchover), "no primary has logged that it yields"))
+	for _, m := range halts {
+		at, err := time.Parse(time.RFC3339, m[1])
+		p.require("setup", err)
+		p.CheckHalt(at.Sub(p.Start) - 5*time.Millisecond - 6*p.Latency)
+	}
 }
 
 // holdings counts the messages of each durable queue of a site. Retention goes on, so it leaves

@@ -56,7 +56,7 @@ func TestFindsPlantedInStandby(t *testing.T) {
 	}{
 		planted.NoCut:         {[]event{{Part: farPrefix + memoryAlarm, At: calmStart, For: at}, promote}, "promoted"},
 		planted.NoPins:        {[]event{{Part: slowLink, At: calmStart, For: at}, promote}, "promoted"},
-		planted.SwitchEarly:   {[]event{{Part: switchover, At: at}}, "lost"},
+		planted.SwitchEarly:   {[]event{{Part: switchover, At: at}}, "switched"},
 		planted.KeepFeeds:     {[]event{{Part: deadStandby}}, "feeds"},
 		planted.LiveCopy:      {[]event{{Part: deadStandby}}, "still"},
 		planted.TrustSource:   {[]event{{Part: rolledBack}}, "still"},
@@ -69,7 +69,7 @@ func TestFindsPlantedInStandby(t *testing.T) {
 	}
 }
 
-// find runs scenarios with a fault until one breaks any of the rules.
+// find runs scenarios with a fault until one breaks any of the rules, and none without the fault.
 func find(t *testing.T, fault planted.Fault, rules []string, scenarioOf func(seed uint64) scenario) {
 	t.Run(string(fault), func(t *testing.T) {
 		t.Parallel()
@@ -78,7 +78,7 @@ func find(t *testing.T, fault planted.Fault, rules []string, scenarioOf func(see
 			if len(r.Violations) > 0 {
 				t.Logf("seed %d: %.300s", seed+1, r.Violations[0])
 			}
-			if slices.ContainsFunc(rules, r.breaks) {
+			if slices.ContainsFunc(rules, r.breaks) && len(simulate(t, scenarioOf(seed+1), "").Violations) == 0 {
 				return
 			}
 		}
