@@ -43,7 +43,13 @@ func (b *Broker) Rejoining() bool { return b.opts.Rejoining }
 
 // Connections counts the open connections of this node, those of links included.
 func (b *Broker) Connections() int {
-	return len(b.usage.connections(func(*Access) bool { return true }))
+	return len(b.usage.connections(func(*Access) bool { return true })) + int(b.usage.lingering.Load())
+}
+
+// Linger counts a closing connection among Broker.Connections until its last messages have left.
+func (a *Access) Linger() (done func()) {
+	a.broker.usage.lingering.Add(1)
+	return func() { a.broker.usage.lingering.Add(-1) }
 }
 
 // LastingID is ClusterID, but the same in both clusters of a pair.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -18,6 +19,8 @@ import (
 // Users are keyed by auth.Identity.Key. Other nodes' counts come from their reports, see tally.go.
 // Broker.mu is taken before mu.
 type usage struct {
+	lingering atomic.Int32 // see Access.Linger
+
 	cluster *membership.Cluster // carries the reports
 	objects share.Pool          // see Broker.hasObjectRoom
 	keys    keyShortage

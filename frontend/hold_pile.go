@@ -237,7 +237,14 @@ func (h *holder) hurry(cause error) {
 func (h *holder) drain() {
 	h.hurry(h.c.Cause()) // the holder may be younger than the cause
 	defer time.AfterFunc(h.c.opts.CloseTimeout, h.detach).Stop()
-	h.c.Outlast(h.linger)
+	done := func() {}
+	if h.c.Cluster != nil {
+		done = h.c.Cluster.Linger()
+	}
+	h.c.Outlast(func(stopping <-chan struct{}) {
+		defer done()
+		h.linger(stopping)
+	})
 	<-h.detached
 	h.telling.Lock()
 	h.mute = true
@@ -250,13 +257,15 @@ func (h *holder) drain() {
 }
 
 // linger lasts while a connection that has ended has messages. They pass all limits if the node
-// stops or is drained, or if they are too small for awaitPile and the whole share is used up.
+// stops or is drained, if the cluster stops serving, or if they are too small for awaitPile and the
+// whole share is used up.
 func (h *holder) linger(stopping <-chan struct{}) {
 	srv := h.c.srv
 	srv.opts.Budget.Count(budget.Held, closedWeight)
 	defer srv.opts.Budget.Count(budget.Held, -closedWeight)
 	detached := h.detached
-	for s := h.state(); h.weight.Load() > 0 && !h.isForced() && !srv.Refusing(); s = h.state() {
+	serving := func() bool { return !srv.Refusing() && (h.c.Cluster == nil || h.c.Cluster.State().Serves()) }
+	for s := h.state(); h.weight.Load() > 0 && !h.isForced() && serving(); s = h.state() {
 		at := h.c.atQuotas()
 		if s.lane != 0 {
 			at = obstacle{queue: s.lane}
