@@ -153,7 +153,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	}
 	if w := b.opts.Machine.Witness; w != nil {
 		w.Started(q.VHost, q.Name)
-		o.Observer = witnessed{w, q, o.Observer}
+		o.Observer = witnessed{b, w, q, o.Observer}
 	}
 	b.keepBooks(e, &o)
 	e.queue = queue.New(o)

@@ -8,6 +8,7 @@ import (
 
 // witnessed adds a test's witness to the observer of a queue, which may be nil.
 type witnessed struct {
+	broker   *Broker
 	witness  machine.Witness
 	def      *meta.Queue
 	observer queue.Observer
@@ -19,7 +20,9 @@ func (w witnessed) Active() bool { return true }
 
 func (w witnessed) Enqueued(p queue.Piece) {
 	for _, r := range p.All {
-		w.witness.Enqueued(w.def.VHost, w.def.Name, r.Body)
+		if s := w.broker.applying.Load(); s == nil || dutyIn(s) != queue.Copy {
+			w.witness.Enqueued(w.def.VHost, w.def.Name, r.Body)
+		}
 	}
 	if w.observed() {
 		w.observer.Enqueued(p)
