@@ -172,7 +172,9 @@ func (s *subscription) get091() error {
 	for settled := make(chan error, 1); err == nil; {
 		var m amqp.Delivery
 		var ok bool
-		if m, ok, err = ch.Get(s.queue, false); !ok {
+		if m, ok, err = ch.Get(s.queue, false); err != nil {
+			return err
+		} else if !ok {
 			pause(s.socket.ctx, 300*time.Millisecond)
 			continue
 		}

@@ -205,7 +205,8 @@ func (w *world) load(d definitions) {
 func (w *world) define() {
 	d := definitions{"users": {{"name": user, "password": user, "tags": ""}}}
 	d.vhost(binderVHost)
-	d.queue(binderVHost, mainQueue, topicExchange, object{"x-queue-type": quorum, "x-max-length": 1})
+	// A rescue stops at a full queue.
+	d.queue(binderVHost, mainQueue, topicExchange, object{"x-queue-type": quorum, "x-max-length": 1 + given(w.plans(promotion), 10_000)})
 	var addresses []string
 	for _, n := range w.nodes {
 		addresses = append(addresses, n.AMQP())
