@@ -51,14 +51,14 @@ func (s *Server) check(c *caller, method string, request any) error {
 	if err := checkDecoded(request); err != nil {
 		return err
 	}
-	state := s.opts.Broker.State()
-	if request != nil && !state.Serves() && needsServing(method) && !(c.local && s.opts.Broker.Rejoining()) {
-		return notHere("%s", state.Refusal())
+	if err := s.refusal(c); err != nil && request != nil && needsServing(method) {
+		return err
 	}
 	vhost, named := vhostOf(request)
 	if !named {
 		return nil
 	}
+	state := s.opts.Broker.State()
 	if err := c.requireVHost(r, vhost); err != nil {
 		return err
 	}
@@ -103,7 +103,8 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 	if err != nil {
 		return nil, err
 	}
-	defer s.holdSwitchover(info.FullMethod)()
+	ctx, release := s.holdSwitchover(ctx, c, info.FullMethod)
+	defer release()
 	call := s.watch(ctx, c, info.FullMethod)
 	defer call.stop()
 	call.note(request)
@@ -140,12 +141,13 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	ctx, cancel := context.WithCancel(ss.Context())
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
-	checked := &checkedStream{ServerStream: ss, server: s, release: func() {}}
+	ctx, release := s.holdSwitchover(ctx, c, info.FullMethod)
+	checked := &checkedStream{ServerStream: ss, server: s}
 	checked.runningCall = s.watch(c.audited(ctx, info.FullMethod, func() any { return checked.request }), c, info.FullMethod)
 	defer checked.stop()
 	result := make(chan error, 1)
 	go func() {
-		defer func() { checked.release() }()
+		defer release()
 		begin := time.Now()
 		err := guard(func() error { return handler(srv, checked) })
 		if err = cmp.Or(checked.lost(), toStatus(err)); !checked.refused {
@@ -163,8 +165,7 @@ type checkedStream struct {
 	*runningCall
 	server  *Server
 	request any
-	refused bool   // authorize has recorded the end of the call
-	release func() // see holdSwitchover
+	refused bool // authorize has recorded the end of the call
 }
 
 func (c *checkedStream) Context() context.Context { return c.ctx }
@@ -187,7 +188,7 @@ func (c *checkedStream) RecvMsg(m any) error {
 		return err
 	}
 	if c.request == nil { // only the first request names the object
-		c.request, c.release = m, c.server.holdSwitchover(c.method)
+		c.request = m
 		c.note(m)
 	}
 	err := c.server.authorize(c.caller, c.method, m)

@@ -67,7 +67,7 @@ func (call *runningCall) lost() error {
 		return errExpired
 	case errors.Is(cause, auth.ErrLoginRefused):
 		return status.Error(codes.Unauthenticated, auth.Cause(cause))
-	case status.Code(cause) == codes.PermissionDenied:
+	case status.Code(cause) == codes.PermissionDenied, status.Code(cause) == codes.FailedPrecondition: // see holdSwitchover
 		return cause
 	}
 	return nil

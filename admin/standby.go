@@ -4,8 +4,10 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/brokerd/brokerd/admin/standby"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -27,13 +29,35 @@ func needsServing(method string) bool {
 	return rules[method].change && !slices.ContainsFunc(ownAffairs, func(own string) bool { return strings.HasPrefix(method[len(prefix):], own) })
 }
 
-// holdSwitchover makes a switchover wait for a call. It must precede the check of the cluster's role.
-func (s *Server) holdSwitchover(method string) (release func()) {
+// refusal returns an error if the cluster's role forbids c such changes.
+func (s *Server) refusal(c *caller) error {
+	state := s.opts.Broker.State()
+	if state.Serves() || c.local && s.opts.Broker.Rejoining() {
+		return nil
+	}
+	return notHere("%s", state.Refusal())
+}
+
+// holdSwitchover makes a switchover wait for a call, and so must precede the check of the cluster's
+// role. The result ends with the refusal, because a slow redrive would outlast the switchover.
+func (s *Server) holdSwitchover(ctx context.Context, c *caller, method string) (_ context.Context, release func()) {
 	if !needsServing(method) {
-		return func() {}
+		return ctx, func() {}
 	}
 	s.opts.Standby.Changing.Add(1)
-	return func() { s.opts.Standby.Changing.Add(-1) }
+	ctx, cancel := context.WithCancelCause(ctx)
+	lasting := time.AfterFunc(time.Second, func() {
+		for !rules[method].whole && tasks.Sleep(ctx, time.Second/4) {
+			if err := s.refusal(c); err != nil {
+				cancel(err)
+			}
+		}
+	})
+	return ctx, func() {
+		lasting.Stop()
+		cancel(nil)
+		s.opts.Standby.Changing.Add(-1)
+	}
 }
 
 func (svc *standbyService) GetStandby(ctx context.Context, _ *adminv1.GetStandbyRequest) (*adminv1.GetStandbyResponse, error) {

@@ -147,7 +147,46 @@ func TestCallWithoutRequestHoldsUpNoSwitchover(t *testing.T) {
 		call, err := a.admin.NewStream(a.ctx, &grpc.StreamDesc{ServerStreams: true}, adminv1.QueueService_RedriveMessages_FullMethodName)
 		a.must(err)
 		b.takeOver(a)
-		a.must(call.SendMsg(&adminv1.RedriveMessagesRequest{Vhost: "/", Name: "q"}))
-		a.refused("the late request", codes.FailedPrecondition, call.RecvMsg(new(adminv1.RedriveMessagesResponse)))
+		a.refused("the call", codes.FailedPrecondition, call.RecvMsg(new(adminv1.RedriveMessagesResponse)))
+	})
+}
+
+func TestSlowRedriveHoldsUpNoSwitchover(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		a.declare("target", "quorum", nil)
+		a.must(a.channel().QueueBind("target", "", "amq.fanout", false, nil))
+		for range 199 {
+			a.put("q", "more")
+		}
+		call, err := a.admin.RedriveMessages(a.ctx, &adminv1.RedriveMessagesRequest{Vhost: "/", Name: "q", Rate: 1, Exchange: new("amq.fanout")})
+		a.must(err)
+		time.Sleep(3 * time.Second)
+		b.takeOver(a)
+		for err == nil {
+			_, err = call.Recv()
+		}
+		a.refused("the redrive", codes.FailedPrecondition, err)
+		a.equal("some were redriven", b.queue("target").GetMessagesReady() > 0, true)
+		a.equal("messages", b.queue("q").GetMessagesReady()+b.queue("target").GetMessagesReady(), uint64(200))
+	})
+}
+
+func TestPublishAtQuotaHoldsUpNoSwitchover(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		a.define(`{"parameters": [{"vhost": "/", "component": "vhost-limits", "name": "limits", "value": {"max-publish-bytes-rate": 1}}]}`)
+		confirmed := make(chan uint64, 1)
+		go func() {
+			n := uint64(0)
+			for errorOf(a.admin.PublishMessage(a.ctx, &adminv1.PublishMessageRequest{Vhost: "/", RoutingKey: "q", Body: make([]byte, 1000)})) == nil {
+				n++
+			}
+			confirmed <- n
+		}()
+		time.Sleep(3 * time.Second)
+		a.equal("ended publishers", len(confirmed), 0)
+		b.takeOver(a)
+		a.equal("messages", b.queue("q").GetMessagesReady(), 1+<-confirmed)
 	})
 }

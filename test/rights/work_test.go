@@ -46,6 +46,7 @@ var table = map[string]work{
 	// These would soon end by themselves, so the client withholds its request.
 	"ListBackup":      {tag | password, rpc("BackupService/ListBackup", nil)},
 	"SaveQueue":       {tag | password, rpc("BackupService/SaveQueue", nil)},
+	"Replicate":       {tag | password, rpc("StandbyService/Replicate", nil)},
 	"RestoreQueue":    {tag, rpc("BackupService/RestoreQueue", nil)},
 	"RestoreKept":     {tag, rpc("UndoService/RestoreKept", nil)},
 	"RebalanceQueues": {tag, rpc("ClusterService/RebalanceQueues", nil)},
