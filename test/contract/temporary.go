@@ -60,6 +60,9 @@ const deletionTime = time.Second
 // returnTime is how long an auto-delete queue waits for a consumer whose node it has lost.
 const returnTime = 10 * time.Second
 
+// handBackTime is how long after its return a node leads its queues again, which restarts their expiry.
+const handBackTime = 30 * time.Second
+
 // CheckTemporary requires that a queue exists while it is used, and goes afterwards. It takes the lock.
 func (h *History) CheckTemporary(t *Temporary) {
 	rule, there := string(t.Lifetime), Present
@@ -80,6 +83,7 @@ func (h *History) CheckTemporary(t *Temporary) {
 		}
 		if idle && last != nil {
 			delayed := h.During(Span{last.Begin.From, s.To}, Losses|Slow|Move|Alarm) ||
+				t.Lifetime == Expiring && h.During(Span{last.Begin.From - handBackTime, s.To - handBackTime}, Losses) ||
 				t.Lifetime == AutoDelete && h.During(Span{s.From - returnTime, s.To}, Losses|Move)
 			h.Judge(rule+" ends", s.Found == Missing, delayed, "%s is %s on %s in %v, after %v", t.Name, s.Found, s.Node, s.Span, last)
 		}
