@@ -78,13 +78,12 @@ func TestStreamsManual(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodes, _ := startNodes(t, "node1", "node2", "node3")
-	dir := filepath.Join(t.TempDir(), "monday")
 	steps := regexp.MustCompile("(?m)^    brokerctl (.*)\n(?:\n```output\n([^`]*)```)?").FindAllStringSubmatch(string(manual), -1)
 	if len(steps) < 10 {
 		t.Fatalf("found only %d commands", len(steps))
 	}
 	for i, step := range steps {
-		args, err := split(strings.Replace(step[1], "monday", "'"+dir+"'", 1))
+		args, err := split(step[1])
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -35,7 +35,8 @@ func TestLDAPManual(t *testing.T) {
 	manual := strings.ReplaceAll(string(prepared(os.ReadFile("../../docs/logins.md"))), "ldap.example.org", line.Address())
 	blocks := regexp.MustCompile("(?s)```(?:sh|output)\n(.*?)```").FindAllStringSubmatch(manual, -1)
 	cd := "cd '" + dir + "'\n"
-	b.prints(cd+"cp '"+s.CA+"' ca.pem; LDAP_PASSWORD="+testldap.AdminPassword+"\n"+blocks[0][1]+blocks[1][1], "configuration is valid")
+	entries := prepared(filepath.Abs("../../examples/ldap/people.ldif"))
+	b.prints(cd+"cp '"+entries+"' .; cp '"+s.CA+"' ca.pem; LDAP_PASSWORD="+testldap.AdminPassword+"\n"+blocks[0][1]+blocks[1][1], "configuration is valid")
 	b.start()
 	b.prints(blocks[2][1], blocks[3][1])
 	b.prints("brokerctl auth explain ann -o json", `"accepted": true`)

@@ -2,6 +2,10 @@
 // fake time, so the counts do not depend on the speed or the load of the machine. Each test fails
 // if its heuristic saves less than a tenth; off.sh prints the counts with and without it.
 //
+// The counts for read pacing and spare followers are the best case, because code takes no fake time.
+// A node that is short of CPU forms batches by itself, and gains little or nothing. A group has no
+// spare follower while the follower with the lowest node id is clearly the slower one.
+//
 // No test is parallel, because the counts of file writes are those of the whole process.
 package heuristics
 
