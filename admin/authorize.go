@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -94,6 +95,16 @@ func admitted(ctx context.Context) (*caller, error) {
 	return c, nil
 }
 
+// awaitCurrent makes a call on the socket wait for current metadata, as other calls do in their login.
+// The socket is also the way to examine and repair a node that cannot catch up. So the services for
+// that do not wait, and the others go on if the wait fails.
+func (s *Server) awaitCurrent(ctx context.Context, c *caller, method string) {
+	service, _, _ := strings.Cut(strings.TrimPrefix(method, prefix), "/")
+	if c.local && !slices.Contains([]string{"ClusterService", "NodeService", "DiagnosticService", "WatchService"}, service) {
+		_ = s.opts.Broker.AwaitRights(ctx)
+	}
+}
+
 // unary intercepts unary calls.
 func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	if open[info.FullMethod] {
@@ -103,6 +114,7 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 	if err != nil {
 		return nil, err
 	}
+	s.awaitCurrent(ctx, c, info.FullMethod)
 	ctx, release := s.holdSwitchover(ctx, c, info.FullMethod)
 	defer release()
 	call := s.watch(ctx, c, info.FullMethod)
@@ -141,6 +153,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	ctx, cancel := context.WithCancel(ss.Context())
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
+	s.awaitCurrent(ctx, c, info.FullMethod)
 	ctx, release := s.holdSwitchover(ctx, c, info.FullMethod)
 	checked := &checkedStream{ServerStream: ss, server: s}
 	checked.runningCall = s.watch(c.audited(ctx, info.FullMethod, func() any { return checked.request }), c, info.FullMethod)

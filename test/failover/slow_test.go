@@ -83,6 +83,16 @@ func (w ward) checkRoutes() {
 	}
 }
 
+// checkSocket requires that the sick node's admin socket knows a queue as soon as it is declared.
+func (w ward) checkSocket() {
+	for i := range 3 {
+		q := must(w.onWell.QueueDeclare(fmt.Sprint("new", i), true, false, false, false, nil))
+		if _, err := w.sick.Admin().GetQueue(w.Context(), &adminv1.GetQueueRequest{Vhost: "/", Name: q.Name}); err != nil {
+			w.Errorf("the sick node lacks a declared queue: %v", err)
+		}
+	}
+}
+
 // checkDeadLetters requires that a dead letter of the sick node takes a new route while changes go on.
 func (w ward) checkDeadLetters() {
 	must(w.onSick.QueueDeclare("dying", true, false, false, false, amqp.Table{"x-message-ttl": 0, "x-dead-letter-exchange": "amq.fanout"}))
@@ -123,6 +133,7 @@ func TestSlowNode(t *testing.T) {
 					t.Errorf("the doctor finds %v", found)
 				}
 				w.checkRoutes()
+				w.checkSocket()
 				w.checkDeadLetters()
 				w.Heal()
 				w.sick.MendDisk()
