@@ -5,6 +5,9 @@ package store
 import (
 	"maps"
 	"path/filepath"
+	"regexp"
+	"runtime"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -15,10 +18,21 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
+// working matches the stack of a goroutine of the store or of Badger that is not waiting.
+var working = regexp.MustCompile(`(?m)^goroutine \d+ \[(runn|syscall|preempted|GC).*\n(.+\n)*?.*/(store|badger/v4)[./]`)
+
+// runsAlone reports whether the caller is the only such goroutine.
+func runsAlone() bool {
+	stacks := make([]byte, 1<<20)
+	return len(working.FindAll(stacks[:runtime.Stack(stacks, true)], 2)) == 1
+}
+
 // TestDiskFailsAtAnyMoment has a real file system refuse writes, right before each kind of write
 // through a memory map. The store must say so, go on when the disk works again, and lose nothing.
+//
+// The failure begins while no other goroutine is between touching a page and writing to it. That
+// would end the process, which test/chaos covers. The cases are not parallel, for runsAlone.
 func TestDiskFailsAtAnyMoment(t *testing.T) {
-	t.Parallel()
 	all := maps.Clone(moments)
 	for name, size := range map[string]int{"key of a small block": 16, "value of a small block": 1024} {
 		c := all["value log grows"]
@@ -27,11 +41,16 @@ func TestDiskFailsAtAnyMoment(t *testing.T) {
 	}
 	for name, c := range all {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			disk := testdisk.New(t)
 			var armed, failed atomic.Bool
+			var failing sync.Mutex // keeps others from beginning a write
 			reach := func(name string) {
+				failing.Lock()
+				defer failing.Unlock()
 				if c.moment(name) && armed.CompareAndSwap(true, false) {
+					for !runsAlone() && t.Context().Err() == nil {
+						time.Sleep(time.Millisecond)
+					}
 					if err := disk.Fail(); err != nil {
 						t.Error(err)
 					}
