@@ -45,3 +45,5 @@
         - '^(amqp10|stream) \w+ from mqtt.*\.reply-to: - => "/exchanges/'
         - '^stomp .*\.reply-to: "/reply-queue//.*" => "/'
         - '^stomp .*\.(x-)?bytes: - => "raw"$'
+    - why: This release names a new quorum queue's leader only if the election has ended in time, on either cluster.
+      matches: ['^amqp10 PUT /queues/\S+ as guest response\.value0\.leader: ("\*" => -|- => "\*")$']
