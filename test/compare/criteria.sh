@@ -63,7 +63,7 @@ judge "p99 from publisher to consumer at that rate, ms" 1000 under 10
 measure received rate_avg scenario transient
 judge "transient messages a second" 1 "at least" 1000000
 measure confirmed rate_avg scenario persistent --consumers 0
-judge "persistent messages synced and confirmed a second" 1 "at least" 100000
+judge "persistent messages synced and confirmed a second, without a consumer" 1 "at least" 100000
 
 # Confirms come in order, so the confirmed messages are there if as many arrive without a gap.
 restart loss

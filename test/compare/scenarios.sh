@@ -258,6 +258,9 @@ tables() {
 	conditions
 	section services "Services on three nodes, with WORK=${WORK:-20ms}" "${row[@]}"
 	section lag "Confirms during $long s with a backlog of $(rounded "$long" 5) s" "${row[@]}" "p99.9 ms"
+	if [[ -s $work/criteria && " ${names[*]} " == *" transient "* ]]; then # the same load gets one figure
+		sed -i "/^| transient /s/|[^|]*/| see \`transient\` /3" "$work/criteria"
+	fi
 	section criteria Targets
 	section scale "Many queues"
 	section single "Uniform loads" "${row[@]}" MiB dd "${further[@]}"
