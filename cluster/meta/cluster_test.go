@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -309,8 +310,13 @@ func TestProposeOnAnyMember(t *testing.T) {
 	}
 }
 
+// It runs on fake time, so that a busy machine causes no election.
 func TestReadIndexSeesWhatWasAcknowledged(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, readsSeeWhatWasAcknowledged)
+}
+
+func readsSeeWhatWasAcknowledged(t *testing.T) {
 	net := newCluster(t, 3)
 	groups := net.running()
 	for i := range 100 {
