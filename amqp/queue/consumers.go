@@ -8,7 +8,8 @@ import (
 
 // consumers holds the consumers of a queue and the order in which they are served.
 type consumers struct {
-	muted  int // calls of Quiesce that hold deliveries back
+	quiesced int // calls of Quiesce that have not resumed
+
 	q      *Queue
 	list   []*Consumer
 	ready  ready                    // those that can accept messages

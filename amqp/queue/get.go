@@ -50,6 +50,9 @@ func (q *Queue) serveGets() {
 			continue
 		}
 		if q.backlog.readyN > 0 && !q.set.Paused {
+			if g.noAck && q.consumers.quiesced > 0 {
+				return // retried on resume, or with the next leader
+			}
 			c := Consumer{NoAck: g.noAck, Tracked: true}
 			q.stalled = false
 			if q.takeFor(&c, nil, 1) == 0 {

@@ -2,10 +2,12 @@ package queue
 
 import (
 	"bytes"
+	"errors"
 	"log/slog"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -174,4 +176,37 @@ func TestQuiesceHoldsBackUnacknowledgedDeliveries(t *testing.T) {
 	equal(t, "delivered during the handover", s.taken(), nil)
 	resume()
 	testwait.Until(t, "the deliveries after a failed handover", func() bool { return len(s.taken()) == 3 })
+}
+
+func TestQuiesceHoldsBackLaterRequests(t *testing.T) {
+	for _, stepsDown := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			q, s := New(Options{ID: 1, Log: newScriptLog()}), newSink()
+			defer q.Stop()
+			publish(q, 0, 3, 16, false)
+			resume := Quiesce(q)
+			defer resume()
+			answer := make(chan error, 1)
+			go func() {
+				_, _, _, err := q.Get(true)
+				answer <- err
+			}()
+			synctest.Wait()
+			if err := q.Consume(&Consumer{NoAck: true, Receiver: s}); err != nil {
+				t.Fatal(err)
+			}
+			if synctest.Wait(); len(answer) > 0 || len(s.taken()) > 0 {
+				t.Fatalf("%d gets and %d deliveries during the handover, want none", len(answer), len(s.taken()))
+			}
+			var want error
+			if stepsDown {
+				q.StepDown()
+				want = ErrUnavailable // the handle asks the next leader
+			}
+			resume()
+			if err := <-answer; !errors.Is(err, want) {
+				t.Errorf("the get ends with %v, want %v", err, want)
+			}
+		})
+	}
 }

@@ -9,7 +9,7 @@ import (
 // Quiesce prepares replicated engines for a planned change of leader. It pauses those that pass
 // messages on for an exchange, and waits up to drainTime until the targets have answered what is in
 // flight. Otherwise the next leader could pass those messages on again. For the same reason, a queue
-// delivers nothing more if one of its consumers does not acknowledge.
+// delivers nothing more if one of its consumers does not acknowledge, and such a get waits.
 //
 // The caller must call resume, which has no effect on engines that have ended by then.
 func Quiesce(engines ...*Queue) (resume func()) {
@@ -37,13 +37,16 @@ func Quiesce(engines ...*Queue) (resume func()) {
 	pause(func(q *Queue) bool { return q.opts.Delays })
 	for _, q := range engines {
 		q.callIfAlive(func() {
-			if cs := &q.consumers; slices.ContainsFunc(cs.list, func(c *Consumer) bool { return c.NoAck }) {
-				cs.muted++
-				context.AfterFunc(paused, func() { q.post(&item{fn: func() { cs.muted-- }}) })
-			}
+			q.consumers.quiesced++
+			context.AfterFunc(paused, func() { q.post(&item{fn: func() { q.consumers.quiesced-- }}) })
 		})
 	}
 	return resume
+}
+
+// muted reports whether Quiesce holds deliveries back.
+func (cs *consumers) muted() bool {
+	return cs.quiesced > 0 && slices.ContainsFunc(cs.list, func(c *Consumer) bool { return c.NoAck })
 }
 
 // StopSending prepares classic engines for a shutdown. They send no more numbered dead letters, and

@@ -2,7 +2,9 @@ package queue
 
 // The disk alarm blocks only clients. The broker's own moves go on under it, because they free as
 // much as they write, though later. They wait when a disk is tight, that is, close to refusing writes.
-// Dead letters and due messages then stay with their sender, as for an unreachable target.
+// Dead letters and due messages then stay with their sender, as for an unreachable target. Small
+// blocks are not merged, and delayed messages are not sorted again. If a merge or a page-out is refused,
+// the old blocks, or the messages in memory, remain.
 
 // Disks tells a queue where disk space is tight. Its methods must not block.
 type Disks interface {
