@@ -135,7 +135,7 @@ type result struct {
 // runWith runs a command line as it is.
 func runWith(stdin string, args ...string) result {
 	var out, errs bytes.Buffer
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute) // a large restore is slow under -race
 	defer cancel()
 	code := run(ctx, append([]string{"brokerctl"}, args...), strings.NewReader(stdin), &out, &errs)
 	return result{out.String(), errs.String(), code}
