@@ -97,3 +97,14 @@ func TestVersionsAgree(t *testing.T) {
 		t.Errorf("the changelog begins with %q, want %s", first, release.Version)
 	}
 }
+
+// Figures from different commits or machines cannot be compared.
+func TestFiguresHaveOneOrigin(t *testing.T) {
+	t.Parallel()
+	text := fileText(t, "README.md") + fileText(t, "docs/performance.md")
+	for _, origin := range []string{"`[0-9a-f]{8,}`", `\d+ cores \(.*\)`} {
+		if found := slices.Compact(regexp.MustCompile(origin).FindAllString(text, -1)); len(found) != 1 {
+			t.Errorf("the figures name %q, want one", found)
+		}
+	}
+}
