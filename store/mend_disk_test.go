@@ -49,7 +49,7 @@ func TestDiskFailsAtAnyMoment(t *testing.T) {
 				defer failing.Unlock()
 				if c.moment(name) && armed.CompareAndSwap(true, false) {
 					for !runsAlone() && t.Context().Err() == nil {
-						time.Sleep(time.Millisecond)
+						time.Sleep(time.Millisecond) // not testwait, because this is not the test's goroutine
 					}
 					if err := disk.Fail(); err != nil {
 						t.Error(err)

@@ -23,7 +23,7 @@ func TestGetsDuringHandovers(t *testing.T) {
 		for i := range byte(messages) {
 			testmust.Succeed(t, ch.Publish("", "q", false, false, amqp.Publishing{Body: []byte{i}}))
 		}
-		time.Sleep(5 * time.Second)
+		time.Sleep(5 * time.Second) // fake time, in which all members catch up
 		for i, n := range c.Nodes {
 			c.Slow(n, c.Nodes[(i+1)%3], 5*time.Millisecond)
 		}
@@ -39,7 +39,7 @@ func TestGetsDuringHandovers(t *testing.T) {
 			if d, ok, err := ch.Get("q", true); !ok || d.Body[0] != i {
 				t.Fatalf("get %d returns %v, %v", i, d.Body, err)
 			}
-			time.Sleep(10 * time.Millisecond)
+			time.Sleep(10 * time.Millisecond) // spreads the gets over all handovers
 		}
 		if len(moved) < 3 {
 			t.Errorf("%d handovers during the gets, want 3", len(moved))
