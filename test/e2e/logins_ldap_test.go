@@ -38,7 +38,17 @@ func TestLDAPManual(t *testing.T) {
 	entries := prepared(filepath.Abs("../../examples/ldap/people.ldif"))
 	b.prints(cd+"cp '"+entries+"' .; cp '"+s.CA+"' ca.pem; LDAP_PASSWORD="+testldap.AdminPassword+"\n"+blocks[0][1]+blocks[1][1], "configuration is valid")
 	b.start()
-	b.prints(blocks[2][1], blocks[3][1])
+	steps := "ldap      server ldaps://" + line.Address() + `
+ldap      (uid=ann) finds 'uid=ann,ou=people,dc=example,dc=org'
+ldap      bind as 'uid=ann,ou=people,dc=example,dc=org' succeeded
+ldap      member of 'cn=shop,ou=groups,dc=example,dc=org'
+ldap      member of 'cn=staff,ou=groups,dc=example,dc=org'
+ldap      rule 1, for 'cn=staff,ou=groups,dc=example,dc=org', applies
+ldap      rule 2, for 'cn=shop,ou=groups,dc=example,dc=org', applies
+ldap      accepted user 'ann'
+
+`
+	b.prints(blocks[2][1], steps+blocks[3][1])
 	b.prints("brokerctl auth explain ann -o json", `"accepted": true`)
 	b.prints("brokerctl auth explain bob || echo exit $?", "finds 0 entries", "unknown user", "exit 77")
 	b.prints(cd+"sed s/cn=staff/cn=stuff/ brokerd.yaml > wrong.yaml; brokerd config check --config wrong.yaml || true", "cn=stuff", "no such entry")
