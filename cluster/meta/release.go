@@ -25,11 +25,12 @@ const (
 	Release03 Release = 13
 	Release04 Release = 16
 	Release05 Release = 17
+	Release06 Release = 18
 
 	NewestRelease Release = CommandVersion
 )
 
-var releaseNames = map[Release]string{Release03: "0.3.0", Release04: "0.4.0", Release05: "0.5.0"}
+var releaseNames = map[Release]string{Release03: "0.3.0", Release04: "0.4.0", Release05: "0.5.0", Release06: "0.6.0"}
 
 // String returns a name such as "0.4.0".
 func (r Release) String() string { return releaseNames[r] }

@@ -6,6 +6,8 @@
 # matches   regular expressions for the lines of TestOracle that the fix explains
 # omits     what the generator leaves out, because the release refuses, loses or reorders messages there
 
+- name: 1581d0b4
+
 - name: 362dbb5c
 
 - name: 1c9494aa
