@@ -57,6 +57,7 @@ type pipe struct {
 type packet struct {
 	data []byte
 	due  time.Time
+	lost *loss // what has kept it from arriving, or nil
 }
 
 func newPipe(mu *sync.Mutex) *pipe {
@@ -122,7 +123,7 @@ func (c *conn) Read(b []byte) (n int, err error) {
 		if err := c.check("read", &p.reader); err != nil {
 			return 0, err
 		}
-		for n < len(b) && len(p.packets) > 0 && c.arrived(p.packets[0].due) {
+		for n < len(b) && len(p.packets) > 0 && c.arrived(p.packets[0].due) && !p.packets[0].lost.lasts() {
 			first := &p.packets[0]
 			copied := copy(b[n:], first.data)
 			if n, first.data = n+copied, first.data[copied:]; len(first.data) == 0 {
@@ -160,7 +161,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			return n, opError("write", c.remote, syscall.EPIPE)
 		}
 		if fits := min(len(b)-n, p.window-p.size); fits > 0 {
-			p.packets = append(p.packets, packet{bytes.Clone(b[n : n+fits]), c.due()})
+			p.packets = append(p.packets, packet{bytes.Clone(b[n : n+fits]), c.due(), c.lose(fits)})
 			p.size, n = p.size+fits, n+fits
 			p.reader.wakeAt(p.packets[0].due)
 		}

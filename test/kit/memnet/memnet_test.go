@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -39,13 +40,35 @@ func (p pair) dials(want error) {
 	}
 }
 
+func (p pair) writes(texts ...string) {
+	p.Helper()
+	for _, text := range texts {
+		_, err := io.WriteString(p.client, text)
+		testmust.Succeed(p.T, err)
+	}
+}
+
 func TestConnection(t *testing.T) {
+	large := strings.Repeat("x", MaxSmall+1)
 	for name, test := range map[string]func(pair){
 		"close":    func(p pair) { _ = p.client.Close(); p.reads("hello", nil, 0) },
 		"deadline": func(p pair) { p.reads("hello", os.ErrDeadlineExceeded, 60) },
 		"kill":     func(p pair) { p.a.Kill(); p.reads("hello", syscall.ECONNRESET, 0); p.dials(syscall.ECONNREFUSED) },
 		"reset":    func(p pair) { p.Reset(p.a.host, p.b.host); p.reads("", syscall.ECONNRESET, 0); p.dials(nil) },
 		"long cut": func(p pair) { p.Cut(p.a.host, p.b.host); p.reads("", syscall.ETIMEDOUT, 5) },
+		"long loss of large packets": func(p pair) {
+			p.LoseLarge(p.a.host, p.b.host)
+			p.dials(nil)
+			p.writes(" small", large, "behind")
+			p.reads("hello small", syscall.ECONNRESET, 5)
+		},
+		"short loss of large packets": func(p pair) {
+			p.LoseLarge(p.a.host, p.b.host)
+			p.writes(large, "behind")
+			_ = p.client.Close()
+			time.AfterFunc(3*time.Second, p.Heal)
+			p.reads("hello"+large+"behind", nil, 3)
+		},
 		"short cut": func(p pair) {
 			p.Cut(p.a.host, p.b.host)
 			time.AfterFunc(3*time.Second, p.Heal)

@@ -28,6 +28,7 @@ type Network struct {
 type route struct {
 	delay  time.Duration
 	healed chan struct{} // nil unless the route is cut
+	loss   *loss         // nil unless it loses large packets
 }
 
 // New returns a network without faults.
@@ -124,7 +125,7 @@ func (n *Network) Firewall(address string) {
 	}
 }
 
-// Heal ends every Cut, Slow and Firewall.
+// Heal ends every Cut, Slow, LoseLarge and Firewall.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -137,7 +138,7 @@ func (n *Network) Heal() {
 	}
 }
 
-// HealRoute ends a Cut and a Slow between two hosts.
+// HealRoute ends a Cut, a Slow and a LoseLarge between two hosts.
 func (n *Network) HealRoute(a, b netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -153,6 +154,9 @@ func (n *Network) HealRoute(a, b netip.Addr) {
 func (r *route) heal() {
 	if r.healed != nil {
 		close(r.healed)
+	}
+	if r.loss != nil {
+		r.loss.over = true
 	}
 	*r = route{}
 }

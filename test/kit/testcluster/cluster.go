@@ -181,6 +181,21 @@ func (c *Cluster) Isolate(n *Node) {
 // Slow delays each direction between two nodes, until Heal.
 func (c *Cluster) Slow(a, b *Node, delay time.Duration) { c.simulated().Slow(a.host, b.host, delay) }
 
+// LoseLarge drops the large packets between a node and the other nodes that the cluster has now, as
+// a wrong MTU does, until Heal. Heartbeats and handshakes pass.
+func (c *Cluster) LoseLarge(n *Node) {
+	for _, other := range c.nodes() {
+		c.LoseLargeBetween(n, other)
+	}
+}
+
+// LoseLargeBetween is LoseLarge for one link.
+func (c *Cluster) LoseLargeBetween(a, b *Node) {
+	if a != b {
+		c.simulated().LoseLarge(a.host, b.host)
+	}
+}
+
 // Reset breaks the connections between two nodes. They can connect again at once.
 func (c *Cluster) Reset(a, b *Node) { c.simulated().Reset(a.host, b.host) }
 
@@ -190,7 +205,7 @@ func (c *Cluster) Firewall(n *Node) { c.simulated().Firewall(n.Config.Cluster.Li
 // Heal ends all faults of the network, which the clusters of one Run share.
 func (c *Cluster) Heal() { c.simulated().Heal() }
 
-// HealLink ends a Cut and a Slow between two nodes.
+// HealLink ends a Cut, a Slow and a LoseLarge between two nodes.
 func (c *Cluster) HealLink(a, b *Node) { c.simulated().HealRoute(a.host, b.host) }
 
 // EachLink calls f with each node of c and each other node of to, which may be c.
