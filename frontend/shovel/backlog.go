@@ -10,11 +10,7 @@ import (
 	"github.com/brokerd/brokerd/frontend/link"
 )
 
-const (
-	// backlogExpiry ends the queue of a shovel that was deleted while it could not reach its source.
-	backlogExpiry = time.Hour
-	leaveTimeout  = 5 * time.Second
-)
+const leaveTimeout = 5 * time.Second
 
 // private reports whether the shovel needs a queue of its own for the messages of an exchange.
 func (d *definition) private() bool { return d.source.hasExchange && d.source.Queue == "" }
@@ -27,24 +23,16 @@ func (s *shovel) backlogQueue() string {
 }
 
 // declarePrivate declares the backlog queue, or else one that ends with the connection. The former
-// is a quorum queue, so that the shovel goes on when a node of its source is lost.
+// is a quorum queue, so that the shovel goes on when a node of its source is lost. It never expires,
+// because the source cannot tell a deleted shovel from one that is out of reach.
 func (s *shovel) declarePrivate(ctx context.Context, c link.Conn) (*wire.QueueDeclareOk, error) {
 	if s.exclusive {
 		answer, err := c.Call(ctx, &wire.QueueDeclare{Exclusive: true})
 		q, _ := answer.(*wire.QueueDeclareOk)
 		return q, err
 	}
-	return link.EnsureQueue(ctx, c, wire.QueueDeclare{Queue: s.backlogQueue(), Durable: true, Arguments: s.backlogArguments(c)})
-}
-
-// backlogArguments lets the queue expire only where the declare of each attempt counts as a use. At
-// RabbitMQ it does not, so a quorum queue would go while the shovel waits for its destination.
-func (d *definition) backlogArguments(c link.Conn) wire.Table {
 	arguments := wire.Table{}.Set("x-queue-type", wire.String("quorum"))
-	if !link.IsBrokerd(c) {
-		return arguments
-	}
-	return arguments.Set("x-expires", wire.Int64((backlogExpiry + 2*max(d.retryDelay, 0)).Milliseconds()))
+	return link.EnsureQueue(ctx, c, wire.QueueDeclare{Queue: s.backlogQueue(), Durable: true, Arguments: arguments})
 }
 
 // unbindBacklog keeps a backlog queue that the shovel does not read from filling.
@@ -77,15 +65,20 @@ func (s *shovel) leave() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
-	// After a failure the queue expires, or stays at a broker other than brokerd.
-	if c, err := s.links.Dial(ctx, s.source.uris, s.dialOptions(&s.source)); err == nil {
+	source := s.source.uris[0]
+	c, err := s.links.Dial(ctx, s.source.uris, s.dialOptions(&s.source))
+	if err == nil {
 		defer c.Close()
+		source = c.URI()
 		if p == nil {
-			_, _ = c.Call(ctx, &wire.QueueDelete{Queue: s.backlogQueue()})
-		} else if err := s.retireBacklog(ctx, c); err != nil && !link.HasCode(err, wire.NotFound) {
-			s.links.Warn("a changed shovel leaves its former queue at the source", "vhost", p.VHost, "name", p.Name,
-				"source", c.URI().String(), "queue", s.backlogQueue(), "reason", err)
+			_, err = c.Call(ctx, &wire.QueueDelete{Queue: s.backlogQueue()})
+		} else {
+			err = s.retireBacklog(ctx, c)
 		}
+	}
+	if err != nil && !link.HasCode(err, wire.NotFound) {
+		s.links.Warn("a deleted or changed shovel leaves its former queue at the source", "vhost", s.parameter.VHost,
+			"name", s.parameter.Name, "source", source.String(), "queue", s.backlogQueue(), "reason", err)
 	}
 }
 

@@ -257,6 +257,11 @@ func TestExchangeBacklogOutlivesRestarts(t *testing.T) {
 
 		k["src-exchange-key"] = "new"
 		old := s.queuesIn("/")
+		for _, q := range old {
+			if ms := s.Broker().SettingsOf(q).Expires; ms >= 0 {
+				t.Errorf("queue %q would not outlive an outage of %d ms", q.Name, ms)
+			}
+		}
 		s.set(k)
 		s.await(link.Running, "")
 		if now := s.queuesIn("/"); len(now) != 3 || slices.EqualFunc(now, old, func(a, b *meta.Queue) bool { return a.Name == b.Name }) {
