@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/losses"
+	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/undo"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -83,7 +85,9 @@ func (u *undoing) tell(waiting uint64) error {
 }
 
 func (u *undoing) warn(format string, args ...any) {
-	u.totals.Warnings = append(u.totals.Warnings, text(fmt.Sprintf(format, args...)))
+	if warning := text(fmt.Sprintf(format, args...)); !slices.Contains(u.totals.Warnings, warning) {
+		u.totals.Warnings = append(u.totals.Warnings, warning)
+	}
 }
 
 func (u *undoing) run(ctx context.Context) error {
@@ -109,11 +113,7 @@ func (u *undoing) run(ctx context.Context) error {
 		restore = u.broker.Bins().Preview
 	}
 	err = restore(ctx, u.name, u.Selection, func(list []block.Record) (confirmed []bool, err error) {
-		if err = u.check(); u.dryRun {
-			u.totals.Restored += uint64(len(list))
-		} else if err == nil {
-			confirmed, err = u.access.PutBack(q, list)
-		}
+		confirmed, err = u.putBack(ctx, q, list)
 		for _, ok := range confirmed {
 			if ok {
 				u.totals.Restored++
@@ -125,6 +125,69 @@ func (u *undoing) run(ctx context.Context) error {
 		err = u.broker.Bins().ForgetDefinitions(ctx, u.name)
 	}
 	return err
+}
+
+// putBack is the undo.Deliver of the call. The bins forget what it confirms, so no timer of q may
+// destroy that.
+func (u *undoing) putBack(ctx context.Context, q *meta.Queue, list []block.Record) (confirmed []bool, err error) {
+	if err := u.check(); err != nil {
+		return nil, err
+	}
+	var expire bool
+	if q != nil && len(list) > 0 {
+		if expire, err = u.disarm(ctx, q, list); err != nil {
+			return nil, err
+		}
+	}
+	if u.dryRun {
+		u.totals.Restored += uint64(len(list))
+		return nil, nil
+	}
+	return u.access.PutBack(q, list, expire)
+}
+
+// soon is the longest expiration of which a restore warns, if the message is then kept again.
+const soon = time.Hour
+
+// disarm makes sure that list outlives the timers of q. It reports whether the messages may expire by
+// their own property.
+func (u *undoing) disarm(ctx context.Context, q *meta.Queue, list []block.Record) (expire bool, _ error) {
+	set := u.broker.SettingsOf(q)
+	shortest, timed := shortestExpiration(list)
+	expire = set.Undo || set.DeadLetters // a queue that delays by expiry must pass them on
+	switch {
+	case timed && !expire:
+		u.warn("some messages have an expiration, which does not apply this time: queue '%s' has no undo, and would destroy them", u.to)
+	case timed && shortest <= soon.Milliseconds():
+		u.warn("some messages expire again within an hour, by their own expiration")
+	}
+	// A dead-letter exchange is no protection, because it may lead nowhere.
+	atRisk := !set.Undo && ((timed && expire) || set.MessageTTL >= 0 || set.Expires >= 0)
+	switch {
+	case !atRisk:
+		return expire, nil
+	case !cluster.MayKeep(q) || set.UndoAge != "":
+		return false, status.Errorf(codes.FailedPrecondition,
+			"they could expire in queue '%s', or with it, and undo is off for that queue: restore to another one", text(u.to))
+	}
+	age := u.name.Age(u.access.State())
+	u.warn("queue '%s' has undo for the next %v, so that they are kept again if they expire", u.to, age)
+	if u.dryRun {
+		return expire, nil
+	}
+	return expire, u.broker.UndoGuards().Protect(ctx, q, age)
+}
+
+// shortestExpiration returns the least expiration property in list, in milliseconds, if there is one.
+func shortestExpiration(list []block.Record) (shortest int64, found bool) {
+	const arrival = 1 // a deadline of 0 means none
+	shortest = math.MaxInt64
+	for _, r := range list {
+		if republish.Renew(&r, arrival) == nil && r.Deadline != 0 {
+			shortest, found = min(shortest, r.Deadline-arrival), true
+		}
+	}
+	return shortest, found
 }
 
 // revive brings back a deleted queue, or its bindings if a client has declared it again. complete

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -162,12 +163,23 @@ func (b *Broker) ClearTopicPermissions(ctx context.Context, user, vhost string) 
 
 // PutPolicy creates or replaces a policy or operator policy. See CheckPolicy for errors.
 func (b *Broker) PutPolicy(ctx context.Context, p meta.Policy) (created bool, err error) {
-	return b.put(ctx, meta.PutPolicy{Policy: p}, CheckPolicy(ctx, &p))
+	if err := CheckPolicy(ctx, &p); err != nil {
+		return false, err
+	}
+	change := SettingsChange{VHost: p.VHost, Policies: []policy.Step{{After: &p}}}
+	err = b.guards.Around(ctx, func(ctx context.Context) (err error) {
+		created, err = b.put(ctx, meta.PutPolicy{Policy: p})
+		return err
+	}, change)
+	return created, err
 }
 
 // DeletePolicy deletes a policy, or an operator policy.
 func (b *Broker) DeletePolicy(ctx context.Context, vhost, name string, operator bool) error {
-	return b.commit(ctx, meta.DeletePolicy{VHost: vhost, Name: name, Operator: operator})
+	change := SettingsChange{VHost: vhost, Policies: []policy.Step{{Before: &meta.Policy{Name: name, Operator: operator}}}}
+	return b.guards.Around(ctx, func(ctx context.Context) error {
+		return b.commit(ctx, meta.DeletePolicy{VHost: vhost, Name: name, Operator: operator})
+	}, change)
 }
 
 func (b *Broker) needUser(name string) error {

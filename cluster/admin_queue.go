@@ -179,7 +179,7 @@ func (b *Broker) EffectiveSettings(q *meta.Queue, x *meta.Exchange) (list []Sett
 		}
 		list = append(list, set)
 	}
-	list = append(list, b.undoDefaults(q, effective)...)
+	list = b.addUndoSettings(list, q)
 	for _, k := range effective.Skipped {
 		source := policy.Policy
 		if k.Operator {

@@ -82,6 +82,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 			}
 		case *meta.Parameter:
 			b.followQuotas(new, e)
+			b.guards.follow(new, e)
 		case *meta.ReplicaGroup:
 			groups = true
 		case *meta.Node:
@@ -202,6 +203,7 @@ func (b *Broker) rebuild(s *meta.State) {
 	b.users.Reset(s)
 	b.usage.rebuild(s)
 	b.rebuildQuotas(s)
+	b.guards.watch(s)
 	b.routes.rebuild(s)
 	b.routes.publish()
 	b.events.RoutesChanged()

@@ -54,6 +54,8 @@ type Options struct {
 	Store leadership.Log
 	// ReplicaDir holds the logs of quorum queues. The default is a subdirectory of Meta.Dir.
 	ReplicaDir string
+	// DiscardFile, if it exists, lets the start go on despite leadership.ErrOldMetadata.
+	DiscardFile string
 	// NoteRun, if not nil, stores the number of a new run with the node's data before the run
 	// begins. LastRun is the number last stored, or 0 if unknown. They reveal a data directory that
 	// is an old copy.
@@ -172,6 +174,7 @@ type Broker struct {
 	events   *events.Publisher
 	records  *records.Store
 	bins     *undo.Bins
+	guards   UndoGuards
 	history  *history.Recorder
 	audit    *audit.Trail
 	losses   *losses.Ledger
@@ -304,7 +307,9 @@ func (b *Broker) open(ctx context.Context) error {
 		return fmt.Errorf("cluster: taking node %s back into service: %w", b.opts.NodeID, err)
 	}
 	b.startHub(ctx)
-	b.start()
+	if err := b.start(); err != nil {
+		return err
+	}
 	b.audit.Resume()
 	b.losses.Resume()
 	b.bins.Watch()
@@ -328,7 +333,7 @@ func (b *Broker) open(ctx context.Context) error {
 }
 
 // start builds engines and routes from the current state.
-func (b *Broker) start() {
+func (b *Broker) start() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := b.State()
@@ -336,7 +341,10 @@ func (b *Broker) start() {
 	if b.followHistory(s); b.cluster.Run().Incarnation > 1 {
 		b.history.Restarted()
 	}
-	led := b.leaders.Recover(s)
+	led, err := b.leaders.Recover(s, b.opts.DiscardFile)
+	if err != nil {
+		return err
+	}
 	b.rebuild(s)
 	close(b.routed)
 	b.running = true
@@ -348,6 +356,7 @@ func (b *Broker) start() {
 				"node", b.opts.NodeID, "missed_runs", missed, "queues", len(queues), "names", queues[:min(len(queues), maxNamed)])
 		}
 	}
+	return nil
 }
 
 // writes implements membership.Options.Writes.

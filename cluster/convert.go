@@ -17,13 +17,16 @@ import (
 // that type, 541, and those of leadership.Leaders.Convert.
 func (a *Access) ConvertQueue(ctx context.Context, name, kind string) error {
 	q, args, err := a.CheckConversion(name, kind)
-	switch {
-	case err != nil || q.Type == kind:
+	if err != nil || q.Type == kind {
 		return err
-	case kind == typeClassic:
-		return a.broker.leaders.Return(ctx, q.VHost, q.Name)
 	}
-	return a.replicate(ctx, resource{kindQueue, CleanName(name), a.vhost}, q, a.broker.groupSize(a.vhost, q.Name, args))
+	change := SettingsChange{VHost: q.VHost, Types: map[string]string{q.Name: kind}}
+	return a.broker.guards.Around(ctx, func(ctx context.Context) error {
+		if kind == typeClassic {
+			return a.broker.leaders.Return(ctx, q.VHost, q.Name)
+		}
+		return a.replicate(ctx, resource{kindQueue, CleanName(name), a.vhost}, q, a.broker.groupSize(a.vhost, q.Name, args))
+	}, change)
 }
 
 // CheckConversion makes the checks of ConvertQueue. It returns the queue and, if that is to become a

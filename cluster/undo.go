@@ -20,6 +20,7 @@ import (
 func (b *Broker) Bins() *undo.Bins { return b.bins }
 
 func (b *Broker) openBins(o records.Options) {
+	b.guards.broker = b
 	b.bins = undo.New(b.records, undo.Options{Options: o, Allowances: b.unusedQuotas, Disk: b.measureDisk, CatchUp: b.cluster.CatchUp,
 		DiskAlarm: func(node string) bool { return slices.Contains(b.cluster.Alarms()[node], "disk") },
 		Leads:     func() bool { return b.RecordsLeader() == b.opts.NodeID },
@@ -68,11 +69,21 @@ func MayKeep(q *meta.Queue) bool {
 	return q.Role() == meta.RoleOrdinary && !q.IsStream() && !q.Exclusive && !q.AutoDelete && !reserved(q.Name)
 }
 
-// withUndo completes the settings of q by the defaults of its vhost, the cluster and the node.
+// withUndo completes the settings of q by the defaults and by its guard.
 func (p *policies) withUndo(s *meta.State, q *meta.Queue, set *policy.Settings) *policy.Settings {
 	if !MayKeep(q) || !s.MayStore(meta.FeatureUndo) {
 		return set
 	}
+	set = p.withUndoDefaults(s, q, set)
+	if guard := s.UndoGuard(q); guard != nil && ageOf(guard.Age) > ageOf(set.UndoAge) {
+		set = new(*set)
+		set.UndoAge, set.Undo = guard.Age, true
+	}
+	return set
+}
+
+// withUndoDefaults completes the settings of q by the defaults of its vhost, the cluster and the node.
+func (p *policies) withUndoDefaults(s *meta.State, q *meta.Queue, set *policy.Settings) *policy.Settings {
 	undoAge, replayAge := set.UndoAge, set.ReplayAge
 	for _, from := range [...]*meta.Parameter{s.Parameter(q.VHost, meta.UndoDefaults, meta.UndoDefaults), s.Parameter("", "", meta.UndoDefaults)} {
 		if from != nil {
@@ -101,16 +112,21 @@ func (b *Broker) SettingsOf(q *meta.Queue) *policy.Settings {
 	return set
 }
 
-// undoDefaults returns the values of undo and replay that q, which may be nil, has from no policy.
-func (b *Broker) undoDefaults(q *meta.Queue, e policy.Effective) (list []Setting) {
+// addUndoSettings adds the values of undo and replay that q, which may be nil, has from no policy.
+func (b *Broker) addUndoSettings(list []Setting, q *meta.Queue) []Setting {
 	if q == nil {
-		return nil
+		return list
 	}
-	set := b.policies.withUndo(b.State(), q, new(policy.Settings))
+	set := b.SettingsOf(q)
 	for key, age := range map[string]string{policy.KeyUndo: set.UndoAge, policy.KeyReplay: set.ReplayAge} {
-		if _, overruled := e.Get(key); age != "" && !overruled {
-			list = append(list, Setting{Key: key, Value: age})
+		i := slices.IndexFunc(list, func(s Setting) bool { return s.Key == key && s.Origin.Policy != "" })
+		if age == "" || (i >= 0 && list[i].Value == age) {
+			continue
 		}
+		if i >= 0 {
+			list[i].Ignored = "the former value still protects what a change discards"
+		}
+		list = append(list, Setting{Key: key, Value: age})
 	}
 	return list
 }
@@ -154,8 +170,6 @@ func (e engineBin) Collect(q *queue.Queue) {
 		e.broker.bins.Collect(e.name(), e, q)
 	}
 }
-
-func (e engineBin) Missed(messages int) { e.broker.bins.Missed(e.name(), messages) }
 
 func (e engineBin) Ages() (undo, replay time.Duration) {
 	set := e.engine.settings.Load()

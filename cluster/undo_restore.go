@@ -50,8 +50,9 @@ func (a *Access) Revive(shelf *meta.Queue) (declared bool, bound uint32, failed 
 const putBackTime = time.Minute
 
 // PutBack is an undo.Deliver for q. The messages are unchanged, but marked as redelivered, and their
-// TTLs start anew. Deduplication lets them pass, and a full queue refuses them.
-func (a *Access) PutBack(q *meta.Queue, list []block.Record) (confirmed []bool, err error) {
+// TTLs start anew. Unless expire is set, their own expiration has no effect in q. Deduplication lets
+// them pass, and a full queue refuses them.
+func (a *Access) PutBack(q *meta.Queue, list []block.Record, expire bool) (confirmed []bool, err error) {
 	h, done := a.Handle(q), make(chan struct{})
 	batch := &queue.Batch{Last: uint64(len(list)), Complete: func(*queue.Batch) { close(done) }}
 	batch.Add()
@@ -59,7 +60,7 @@ func (a *Access) PutBack(q *meta.Queue, list []block.Record) (confirmed []bool, 
 	var client quota.Client
 	for err == nil && len(confirmed) < len(list) && len(batch.Refused()) == 0 {
 		p := &queue.Publication{Batch: batch}
-		if err = packKept(p, list, len(confirmed), a.Quotas().Slice()); err == nil {
+		if err = packKept(p, list, len(confirmed), a.Quotas().Slice(), expire); err == nil {
 			err = a.admitKept(&client, &p.Block)
 		}
 		if err == nil {
@@ -90,7 +91,7 @@ func (a *Access) PutBack(q *meta.Queue, list []block.Record) (confirmed []bool, 
 }
 
 // packKept gives p the records of list from an index on, as far as they fit.
-func packKept(p *queue.Publication, list []block.Record, from int, most quota.Slice) error {
+func packKept(p *queue.Publication, list []block.Record, from int, most quota.Slice, expire bool) error {
 	b, now := &p.Block, time.Now().UnixMilli()
 	if len(list[from].Body) < block.LargeBody {
 		b.Records = block.GetArena(block.TargetLen)
@@ -99,6 +100,9 @@ func packKept(p *queue.Publication, list []block.Record, from int, most quota.Sl
 		r := &list[i]
 		if err := republish.Renew(r, now); err != nil {
 			return err
+		}
+		if !expire {
+			r.Deadline = 0
 		}
 		if r.Flags |= block.Resent | block.Redelivered; len(r.Body) >= block.LargeBody {
 			r.Body = slices.Clone(r.Body) // or the queue would hold on to all that was read with it

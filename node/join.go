@@ -87,6 +87,9 @@ func messagesDir(dir string) string { return filepath.Join(dir, "messages") }
 func rosterFile(dir string) string  { return filepath.Join(dir, "members.json") }
 func stampFile(dir string) string   { return filepath.Join(dir, "stamps.json") }
 
+// discardFile is cluster.Options.DiscardFile.
+func discardFile(dir string) string { return filepath.Join(dir, "discard-unknown-queues") }
+
 // replicasDir holds the logs of replicated queues.
 func replicasDir(dir string) string { return filepath.Join(dir, "replicas") }
 
@@ -152,6 +155,8 @@ func settleMetadata(d *datadir.Dir) error {
 			return err
 		}
 		_ = os.Remove(replicasDir(dir)) // if it is empty
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	if err := os.RemoveAll(metadataDir(dir)); err != nil {
 		return err

@@ -224,6 +224,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		},
 		Store:          n.store,
 		ReplicaDir:     replicasDir(n.dir.Path()),
+		DiscardFile:    discardFile(n.dir.Path()),
 		RosterFile:     rosterFile(n.dir.Path()),
 		StampFile:      stampFile(n.dir.Path()),
 		StoreWrites:    func() uint64 { return uint64(n.store.Stats().Commits) },

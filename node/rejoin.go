@@ -48,11 +48,13 @@ func unservedMark(dir string) string { return filepath.Join(dir, "rejoining") }
 // checkRejoined refuses a start that would serve queues without their messages. Otherwise it removes
 // unservedMark.
 func checkRejoined(dir string) error {
-	if _, err := os.Stat(rejoinDir(dir)); err != nil {
-		if _, err := os.Stat(unservedMark(dir)); err != nil {
+	if _, err := os.Stat(rejoinDir(dir)); errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(unservedMark(dir)); errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
 		return errors.Join(os.Remove(unservedMark(dir)), durable.SyncDir(dir))
+	} else if err != nil {
+		return err
 	}
 	return fmt.Errorf("a rejoin is unfinished: run 'brokerd rejoin --yes' again, or move %s away to start without the messages in it", rejoinDir(dir))
 }
@@ -130,6 +132,9 @@ func saveFormer(ctx context.Context, cfg *config.Config, saved string, log *slog
 		return was, err
 	}
 	if err := copyParts(ctx, former, scratch, messagesDir, replicasDir); err != nil {
+		return was, err
+	}
+	if err := os.WriteFile(discardFile(scratch), nil, 0o640); err != nil { // the original keeps them
 		return was, err
 	}
 	alone := *cfg

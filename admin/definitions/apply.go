@@ -91,7 +91,11 @@ func Apply(ctx context.Context, b *cluster.Broker, plan Plan, o ApplyOptions) (*
 			a.total++
 		}
 	}
-	err := a.run(ctx, plan)
+	var changes []cluster.SettingsChange
+	if !o.DryRun {
+		changes = plan.settingsChanges(b.State(), o.Prune)
+	}
+	err := b.UndoGuards().Around(ctx, func(ctx context.Context) error { return a.run(ctx, plan) }, changes...)
 	a.report.Took = time.Since(start)
 	return a.report, err
 }

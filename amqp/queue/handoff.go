@@ -59,7 +59,9 @@ func (q *Queue) StartHandoff() *Handoff { return &Handoff{q: q} }
 // Hold pauses the queue and waits until the targets of its dead letters have stored them. After an
 // error the caller must Abort. Errors include ErrGone, ErrMoving and the cause of ctx.
 func (d *Handoff) Hold(ctx context.Context) error {
-	d.q.awaitKept(ctx)
+	if err := d.q.awaitKept(ctx); err != nil {
+		return err
+	}
 	return awaitTargets(func() error { return d.hold(ctx) })
 }
 
@@ -106,6 +108,9 @@ func (d *Handoff) hold(ctx context.Context) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-limit.C:
+		if q.KeptBytes() > 0 {
+			return errKept
+		}
 		return fmt.Errorf("its dead letters were not taken by their targets within %v", quietTime)
 	}
 }
@@ -116,7 +121,7 @@ func (tr *transfer) finishHold() {
 	if q.state == stateMoving && len(q.deadLetters.drops) > 0 {
 		q.deadLetters.serveDrops()
 	}
-	if q.state != stateMoving || !q.deadLetters.busy() && q.deadLetters.count == 0 && len(q.deadLetters.drops) == 0 && q.origins.passing == 0 && !tr.holdsKept() {
+	if q.state != stateMoving || !q.deadLetters.busy() && q.deadLetters.count == 0 && len(q.deadLetters.drops) == 0 && q.origins.passing == 0 && q.kept.len() == 0 {
 		tr.end()
 	}
 }
@@ -204,7 +209,9 @@ type MovedSender struct {
 // its argument. Errors: ErrGone, and those of ctx, emit and the log.
 func (d *Handoff) Send(ctx context.Context, emit func(*MovedBlock) error) error {
 	if d.sent == nil {
-		d.q.awaitKept(ctx)
+		if err := d.q.awaitKept(ctx); err != nil {
+			return err
+		}
 	}
 	return awaitTargets(func() error { return d.send(ctx, emit) })
 }

@@ -36,8 +36,6 @@ const keptFlag, batchFlag deadletter.Reason = 1 << 6, 1 << 7
 type Bin interface {
 	// Collect starts a goroutine that calls NextKept until that returns no batch.
 	Collect(*Queue)
-	// Missed reports messages that a move of the queue could not wait for.
-	Missed(messages int)
 }
 
 // keeping holds the kept messages of a queue. It exists from Bin.Collect until NextKept finds it empty.
@@ -45,8 +43,7 @@ type keeping struct {
 	lots   []*lot // in the order in which the bin gets them
 	blocks map[*memBlock]bitset
 	count  int
-	spent  []*memBlock   // lost their last live message in this round
-	hold   chan struct{} // the transfer.drained for which keptHoldTime runs
+	spent  []*memBlock // lost their last live message in this round
 }
 
 // lot is kept messages with one reason.
@@ -181,15 +178,6 @@ func (q *Queue) releaseLot() {
 	}
 	k.lots = slices.Delete(k.lots, 0, 1)
 	q.log.flushAcked() // with the deletions, so that a crash leaves the whole batch or nothing
-}
-
-// dropKept gives up all kept messages, and returns their number.
-func (q *Queue) dropKept() int {
-	n := q.kept.len()
-	for q.kept.len() > 0 {
-		q.releaseLot()
-	}
-	return n
 }
 
 // Undelivered says that Records[i] reaches no queue, so that the bin gets it. Call it only during

@@ -3,6 +3,7 @@ package queue
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -163,7 +164,12 @@ func (q *Queue) ReleaseKept(batch *KeptBatch) {
 
 // DropKept gives up all kept messages, and returns their number.
 func (q *Queue) DropKept() (n int) {
-	q.call(func() { n = q.dropKept() })
+	q.call(func() {
+		n = q.kept.len()
+		for q.kept.len() > 0 {
+			q.releaseLot()
+		}
+	})
 	return n
 }
 
@@ -193,18 +199,24 @@ func (q *Queue) KeptBefore(t time.Time) (counts [KeptAcked + 1]uint64) {
 	return counts
 }
 
-// A move does not carry kept messages. It waits for the bin while the clients go on, as long as that
-// makes progress. Once they are paused, the bin has keptHoldTime for the rest.
-const keptHoldTime = time.Second
+// errKept means that the queue cannot move, because a move does not carry kept messages.
+var errKept = errors.New("the messages that undo keeps for it cannot be stored now: that needs a majority of the nodes, and disk space")
 
-// awaitKept is the first of these waits.
-func (q *Queue) awaitKept(ctx context.Context) {
+// awaitKept waits until the bin has what is kept so far, while the clients go on. It fails with errKept
+// once that makes no progress.
+func (q *Queue) awaitKept(ctx context.Context) error {
 	if !q.hasKept.Load() {
-		return
+		return nil
 	}
 	began := time.Now()
 	left := q.KeptBefore(began)
-	for progress := began; slices.Max(left[:]) > 0 && time.Since(progress) < quietTime && tasks.Sleep(ctx, lettersPause); {
+	for progress := began; slices.Max(left[:]) > 0; {
+		if time.Since(progress) >= quietTime {
+			return errKept
+		}
+		if !tasks.Sleep(ctx, lettersPause) {
+			return context.Cause(ctx)
+		}
 		now := q.KeptBefore(began)
 		for why := range now {
 			if now[why] < left[why] {
@@ -213,18 +225,5 @@ func (q *Queue) awaitKept(ctx context.Context) {
 		}
 		left = now
 	}
-}
-
-// holdsKept is the second one. It reports whether the paused queue must wait further.
-func (tr *transfer) holdsKept() bool {
-	q, hold := tr.q, tr.drained
-	if q.kept.len() > 0 && q.kept.hold != hold {
-		q.kept.hold = hold
-		q.after(keptHoldTime, func() {
-			if tr.drained == hold && q.kept.len() > 0 {
-				q.opts.Bin.Missed(q.dropKept())
-			}
-		})
-	}
-	return q.kept.len() > 0
+	return nil
 }

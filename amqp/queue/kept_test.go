@@ -13,7 +13,6 @@ import (
 type idleBin struct{}
 
 func (idleBin) Collect(*Queue) {}
-func (idleBin) Missed(int)     {}
 
 // keepingQueue is a queue with undo and replay, through several engines.
 type keepingQueue struct {

@@ -209,16 +209,19 @@ func (l links) Close() {
 
 // Recover starts the engines of the classic queues that this node leads in s, with their stored
 // messages, and returns their number. It also opens the groups. Options.NewEngine must be ready for
-// use.
-func (l *Leaders) Recover(s *meta.State) (led int) {
+// use. Errors: ErrOldMetadata, unless the file consent exists.
+func (l *Leaders) Recover(s *meta.State, consent string) (led int, _ error) {
 	l.handles.opts.Node, l.handles.opts.Run = numberOf(l.cluster.NodeID()), l.cluster.Run().Incarnation
-	// The metadata is authoritative. Any other queue in the log was deleted while this node was
-	// down, or its deletion was interrupted.
 	recovered := l.opts.Store.Recovered()
 	logs := l.arrivals.identify(recovered)
+	if err := checkKnown(s, recovered, logs, consent); err != nil {
+		return 0, err
+	}
+	// Any other queue in the log was deleted while this node was down, or its deletion was interrupted.
 	l.opts.Store.DropUnknown(func(id uint64) bool {
-		if known, ok := groups.Known(s, id); ok {
-			return known
+		if queue, ok := groups.QueueOf(id); ok {
+			// The queue may be moving into the group, whose log decides which data is valid.
+			return s.QueueOrShelf(queue) != nil
 		}
 		q := s.QueueOrShelf(logs.queueOf(id))
 		return q != nil && q.Leader == l.cluster.NodeID() && logs.of(q.ID) == id
@@ -236,7 +239,7 @@ func (l *Leaders) Recover(s *meta.State) (led int) {
 	}
 	l.replicas.Open(s)
 	close(l.recovered)
-	return led
+	return led, nil
 }
 
 // CancelWaits aborts all waits for other nodes and for the metadata, for a forced shutdown. It does

@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/cluster/undo"
 )
 
 // MayJoin checks whether this single node may try to join the cluster of the node at address.
@@ -57,6 +58,9 @@ func (c *Cluster) Unoccupied() error {
 	for q := range s.Queues() {
 		found.add("queue", q.Name, !q.Exclusive)
 	}
+	for _, n := range undo.Names(s) {
+		found.add("undo bin", n.Queue, true)
+	}
 	for x := range s.Exchanges() {
 		found.add("exchange", x.Name, !strings.HasPrefix(x.Name, ownPrefix))
 	}
@@ -64,7 +68,7 @@ func (c *Cluster) Unoccupied() error {
 		found.add("policy", p.Name, true)
 	}
 	for p := range s.Parameters() {
-		found.add("parameter", p.Name, true)
+		found.add("parameter", p.Name, p.UndoGuard() == nil)
 	}
 	for x := range s.Bindings() {
 		q := s.Queue(x.VHost, x.Destination)

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"maps"
 	"sync"
 
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -17,7 +18,7 @@ type Live struct {
 	known map[policyID]*compiled
 	set   *Set // nil if it must be rebuilt
 
-	everBlocked bool
+	everBlocked, everSetUndo bool
 }
 
 // policyID tells the policies of a vhost apart.
@@ -52,6 +53,7 @@ func (l *Live) Change(steps []Step) (changed *Set, problems []error) {
 			c, wrong := compile(s.After)
 			l.known[idOf(s.After)] = c
 			l.everBlocked = l.everBlocked || s.After.BlocksPublishers()
+			l.everSetUndo = l.everSetUndo || c.setsUndo()
 			changed.add(c)
 			problems = append(problems, wrong...)
 		}
@@ -97,4 +99,22 @@ func (l *Live) EverBlocked() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.everBlocked
+}
+
+// EverSetUndo reports whether any policy, present or past, has had KeyUndo.
+func (l *Live) EverSetUndo() bool {
+	if l == nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.everSetUndo
+}
+
+// Clone returns a copy that changes independently of l.
+func (l *Live) Clone() *Live {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return &Live{Rules: l.Rules, merge: l.merge, known: maps.Clone(l.known), set: l.set,
+		everBlocked: l.everBlocked, everSetUndo: l.everSetUndo}
 }

@@ -3,6 +3,8 @@ package policy
 import (
 	"encoding/json"
 	"fmt"
+	"reflect"
+	"slices"
 )
 
 // The keys that keep messages which have left a queue.
@@ -29,4 +31,31 @@ func ParseUndoDefaults(object []byte) (defaults map[string]string, _ error) {
 		return nil, fmt.Errorf("a JSON object with %s and %s, each %s", KeyUndo, KeyReplay, keptAges)
 	}
 	return defaults, nil
+}
+
+func (c *compiled) setsUndo() bool {
+	return slices.ContainsFunc(c.settings, func(s setting) bool { return keys[s.key].name == KeyUndo })
+}
+
+// MayLoseMore reports whether a queue may discard a message under s that it keeps, or passes on,
+// under old.
+func (s *Settings) MayLoseMore(old *Settings) bool {
+	for _, limit := range [][2]int64{
+		{s.MessageTTL, old.MessageTTL},
+		{s.Expires, old.Expires},
+		{s.MaxLength, old.MaxLength},
+		{s.MaxBytes, old.MaxBytes},
+		{s.DeliveryLimit, old.DeliveryLimit},
+	} {
+		if now, was := limit[0], limit[1]; now >= 0 && (was < 0 || now < was) {
+			return true
+		}
+	}
+	limited := s.MaxLength >= 0 || s.MaxBytes >= 0
+	if limited && s.Overflow != old.Overflow {
+		return true
+	}
+	sameRoute := reflect.DeepEqual(s.DeadLetterExchange, old.DeadLetterExchange) &&
+		reflect.DeepEqual(s.DeadLetterRoutingKey, old.DeadLetterRoutingKey)
+	return (old.DeadLetters && !sameRoute) || (old.AtLeastOnce && !s.AtLeastOnce)
 }

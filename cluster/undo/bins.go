@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -127,8 +128,9 @@ func (n Name) Shelves(s *meta.State) (list []*meta.Queue) {
 	return list
 }
 
-// fallbackAge is for messages that were kept under a policy that has been removed since.
-const fallbackAge = time.Hour
+// fallbackAge is for messages that an earlier engine kept under a policy that has been removed since.
+// It is the longest that the policy can have asked for.
+const fallbackAge = policy.MaxHistory
 
 // ensure creates a bin or changes its age. An age of 0 is unknown.
 func (b *Bins) ensure(ctx context.Context, n Name, kind string, age time.Duration) (*meta.Queue, error) {
@@ -160,6 +162,36 @@ func (b *Bins) drop(ctx context.Context, q *meta.Queue) error {
 		return err
 	}
 	return nil
+}
+
+// Age returns how long the bins of a name keep a message at most.
+func (n Name) Age(s *meta.State) (age time.Duration) {
+	for _, v := range binsIn(s, n.is) {
+		if v.holdsMessages() {
+			age = max(age, v.age())
+		}
+	}
+	return age
+}
+
+// Names returns the names that have a bin for messages, or a shelf.
+func Names(s *meta.State) (list []Name) {
+	seen := map[Name]bool{}
+	add := func(n Name) {
+		if !seen[n] && s.HasVHost(n.VHost) {
+			seen[n] = true
+			list = append(list, n)
+		}
+	}
+	for _, v := range binsIn(s, anyName) {
+		if v.holdsMessages() {
+			add(v.Name)
+		}
+	}
+	for q := range s.Shelves() {
+		add(Name{s.VHostIdentity(q.Shelved.VHost), q.Shelved.Name})
+	}
+	return list
 }
 
 // Erase deletes the bins of a name.

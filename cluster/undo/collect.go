@@ -1,6 +1,7 @@
 package undo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/bits"
@@ -16,7 +17,7 @@ const (
 	// gatherTime lets single departures grow to a batch. It also gives batches with different reasons
 	// different times, by which a restore orders them.
 	gatherTime = 100 * time.Millisecond
-	// patience is how long a queue holds its kept messages while the bins take none.
+	// patience is how long the definition of a deleted queue waits for disk space.
 	patience = time.Hour
 )
 
@@ -33,6 +34,8 @@ type collection struct {
 	source Source
 	engine *queue.Queue
 
+	undoAge, replayAge time.Duration // the last that were set; 0 if unknown
+
 	more, done, shelved bool      // see queue.Queue.NextKept
 	emptied             time.Time // when the shelf had no more messages
 }
@@ -40,6 +43,7 @@ type collection struct {
 // Collect implements queue.Bin for the engine of a queue with a name.
 func (b *Bins) Collect(n Name, s Source, engine *queue.Queue) {
 	c := &collection{Bins: b, name: n, source: s, engine: engine}
+	c.noteAges()
 	b.collecting.Store(c, nil)
 	b.opts.Tasks.Spawn(func() { // if the node is stopping, the next engine finds them in the log
 		defer b.collecting.Delete(c)
@@ -47,18 +51,15 @@ func (b *Bins) Collect(n Name, s Source, engine *queue.Queue) {
 	})
 }
 
-// Missed implements queue.Bin in the same way.
-func (b *Bins) Missed(n Name, messages int) {
-	b.miss(n, messages, "the queue moved before they were stored")
+// noteAges follows the queue's settings. Messages that wait keep their age when a key is removed.
+func (c *collection) noteAges() {
+	undo, replay := c.source.Ages()
+	c.undoAge, c.replayAge = cmp.Or(undo, c.undoAge), cmp.Or(replay, c.replayAge)
 }
 
 func (c *collection) run(ctx context.Context) {
 	for !c.done && ctx.Err() == nil && (c.more || tasks.Sleep(ctx, gatherTime)) {
-		limited, cancel := context.WithTimeout(ctx, patience)
-		err := persist(limited, c.copyBatch)
-		if cancel(); err != nil && ctx.Err() == nil {
-			c.miss(c.name, c.engine.DropKept(), "they could not be stored for an hour")
-		}
+		_ = persist(ctx, c.copyOrGiveWay) // as below
 	}
 	if c.shelved {
 		c.emptied = time.Now()
@@ -66,11 +67,19 @@ func (c *collection) run(ctx context.Context) {
 	}
 }
 
+// copyOrGiveWay is copyBatch. While that fails, the queue holds its kept messages for any time, unless
+// they take space that a disk needs.
+func (c *collection) copyOrGiveWay(ctx context.Context) error {
+	err := c.copyBatch(ctx)
+	if err != nil && !errors.Is(err, context.Canceled) && c.burdens() {
+		c.miss(c.name, c.engine.DropKept(), diskShort)
+	}
+	return err
+}
+
 // copyBatch stores and releases the next batch.
 func (c *collection) copyBatch(ctx context.Context) error {
-	if short := c.Short(); short && c.burdens() {
-		c.miss(c.name, c.engine.DropKept(), diskShort)
-	} else if short && c.engine.KeptBytes() > 0 {
+	if c.Short() && c.engine.KeptBytes() > 0 {
 		return errNoRoom
 	}
 	select {
@@ -83,9 +92,10 @@ func (c *collection) copyBatch(ctx context.Context) error {
 	if c.done, c.shelved = batch == nil, shelved; c.done || err != nil {
 		return err
 	}
-	age, replay := c.source.Ages()
+	c.noteAges()
+	age := c.undoAge
 	if shelf := c.opts.State().Shelf(c.engine.ID()); batch.Reason == queue.KeptAcked {
-		age = replay
+		age = c.replayAge
 	} else if shelf != nil {
 		age = time.Duration(shelf.Shelved.Age) * time.Millisecond
 	}

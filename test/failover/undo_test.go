@@ -209,6 +209,9 @@ func TestMistakesAreUndone(t *testing.T) {
 		for i, v := range victims {
 			m := mistakes[i%len(mistakes)]
 			v.n, v.ch = other, ch
+			if m.reason != undo.Deleted { // the bins may have a leader before the queue has
+				must(ch.QueueDeclarePassive(v.name, true, false, false, false, nil))
+			}
 			v.soon("6 "+m.reason, v.kept)
 			// What the queue drops by itself need not be durable yet. The next engine drops and counts it again.
 			again := strings.HasPrefix(v.name, "late") && slices.Contains([]string{"ttl", "limit", "target"}, m.name)
@@ -267,6 +270,7 @@ func TestRestoreSelects(t *testing.T) {
 		must(v.restore(&adminv1.RestoreKeptRequest{Since: between, Filter: &adminv1.MessageFilter{RoutingKeyRegex: "[179]"}}))
 		v.expect(7, 9)
 		v.soon("6 purged, 2 rejected", v.kept)
+		v.policy(`{"undo": "off"}`) // by itself, or it would outlast the next change
 		for _, wrong := range []string{`{"message-ttl": 1}`, `{"max-length": 1}`} {
 			v.policy(wrong)
 			if got, err := v.restore(&adminv1.RestoreKeptRequest{}); err == nil {

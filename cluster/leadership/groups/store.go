@@ -2,7 +2,6 @@ package groups
 
 import (
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // The node's store holds a quorum queue under an id made of the top bit, the group id and the queue
@@ -21,12 +20,10 @@ func splitStoreID(id uint64) (group, queue uint64, ok bool) {
 // Replicated reports whether a store id belongs to a group.
 func Replicated(id uint64) bool { return id&replicatedLog != 0 }
 
-// Known reports whether the store id belongs to a queue in s. ok is false if it is not a group's
-// id. The group is not compared: the queue may be moving into it, and its log decides which data is
-// valid.
-func Known(s *meta.State, id uint64) (known, ok bool) {
-	_, queue, ok := splitStoreID(id)
-	return ok && s.QueueOrShelf(queue) != nil, ok
+// QueueOf returns the queue to which a store id belongs. ok is false if it is not a group's id.
+func QueueOf(id uint64) (queue uint64, ok bool) {
+	_, queue, ok = splitStoreID(id)
+	return queue, ok
 }
 
 // nodeStore is a group's view of the node's store. It translates queue ids to store ids.
