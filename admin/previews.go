@@ -2,9 +2,12 @@ package admin
 
 import (
 	"context"
+	"sync/atomic"
+	"time"
 
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/admin/preview"
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -15,6 +18,7 @@ type previewService struct {
 	adminv1.UnsafePreviewServiceServer
 	broker *cluster.Broker
 	queues *queueService
+	losses *lossService
 }
 
 func (svc *previewService) PreviewPolicy(ctx context.Context, r *adminv1.PreviewPolicyRequest) (*adminv1.PreviewPolicyResponse, error) {
@@ -53,18 +57,45 @@ func (svc *previewService) PreviewConversion(ctx context.Context, r *adminv1.Pre
 	return &adminv1.PreviewConversionResponse{Effects: effects}, toStatus(err)
 }
 
-// effects waits for silent nodes only twice, however many vhosts change.
 func (svc *previewService) effects(ctx context.Context, changes ...*preview.Change) (*adminv1.Effects, error) {
-	brief, cancel := context.WithTimeout(ctx, 2*PeerTimeout)
-	defer cancel()
-	s := svc.broker.State()
-	return preview.Cluster{State: s, Rules: svc.broker.PolicyRules(s), Queues: func(vhost string) map[uint64]*adminv1.Queue {
-		all, _ := paging.All(brief, paging.Local(svc.queues.ListQueues), &adminv1.ListQueuesRequest{Vhost: vhost, CountBytes: true},
-			(*adminv1.ListQueuesResponse).GetQueues) // a missing queue is reported as down
-		byID := make(map[uint64]*adminv1.Queue, len(all))
-		for _, q := range all {
-			byID[q.GetId()] = q
+	return svc.cluster().Effects(ctx, changes...)
+}
+
+// cluster returns the cluster for one request. That waits for silent nodes only twice, however many
+// vhosts change.
+func (svc *previewService) cluster() preview.Cluster {
+	var waited atomic.Int64
+	ask := func(ctx context.Context, question func(context.Context)) {
+		ctx, cancel := context.WithTimeout(ctx, 2*PeerTimeout-time.Duration(waited.Load()))
+		defer cancel()
+		begin := time.Now()
+		question(ctx)
+		if took := time.Since(begin); took >= PeerTimeout/2 || ctx.Err() != nil {
+			waited.Add(int64(took))
 		}
-		return byID
-	}}.Effects(ctx, changes...)
+	}
+	c := preview.Of(svc.broker, func(ctx context.Context, vhost string) (all map[uint64]*adminv1.Queue) {
+		ask(ctx, func(ctx context.Context) { all = svc.figures(ctx, vhost) })
+		return all
+	})
+	c.DeadLettered = func(ctx context.Context, q *meta.Queue) (may bool) {
+		ask(ctx, func(ctx context.Context) {
+			books, err := svc.losses.GetBooks(ctx, &adminv1.GetBooksRequest{Vhost: q.VHost, Name: q.Name})
+			left := books.GetLeft()
+			may = err != nil || left[queue.ExitDeadLettered.String()]+left[queue.ExitUnrecorded.String()] > 0
+		})
+		return may
+	}
+	return c
+}
+
+// figures implements preview.Figures.
+func (svc *previewService) figures(ctx context.Context, vhost string) map[uint64]*adminv1.Queue {
+	all, _ := paging.All(ctx, paging.Local(svc.queues.ListQueues), &adminv1.ListQueuesRequest{Vhost: vhost, CountBytes: true},
+		(*adminv1.ListQueuesResponse).GetQueues) // a missing queue is reported as down
+	byID := make(map[uint64]*adminv1.Queue, len(all))
+	for _, q := range all {
+		byID[q.GetId()] = q
+	}
+	return byID
 }

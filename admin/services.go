@@ -78,13 +78,13 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	s.parameter = parameterService{broker: o.Broker}
 	s.permission = permissionService{broker: o.Broker}
 	s.policy = policyService{broker: o.Broker, amqp: o.AMQP}
-	s.preview = previewService{broker: o.Broker, queues: &s.queue}
+	s.preview = previewService{broker: o.Broker, queues: &s.queue, losses: &s.loss}
 	s.queue = queueService{broker: o.Broker, amqp: o.AMQP, meter: sm.meter, index: sm.index, peers: others, lister: lister}
 	s.record = recordService{broker: o.Broker, amqp: o.AMQP, peers: others}
 	s.standby = standbyService{pair: o.Standby}
 	s.stream = streamService{broker: o.Broker}
 	s.undo = undoService{broker: o.Broker, peers: others}
-	s.upgrade = upgradeService{broker: o.Broker, queues: &s.queue, links: &s.link}
+	s.upgrade = upgradeService{broker: o.Broker, previews: &s.preview, queues: &s.queue, links: &s.link}
 	s.user = userService{broker: o.Broker, peers: others}
 	s.vhost = vhostService{broker: o.Broker, meter: sm.meter, peers: others, sampler: sm}
 	s.watch = watchService{broker: o.Broker, peers: others, logs: o.Logs, node: &s.node}

@@ -5,9 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
+	"github.com/brokerd/brokerd/admin/preview"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/upgrade"
@@ -23,6 +25,8 @@ type upgradeService struct {
 	broker *cluster.Broker
 	queues *queueService
 	links  *linkService
+
+	previews *previewService
 }
 
 func upgradeStatus(s *meta.State) *adminv1.UpgradeStatus {
@@ -44,7 +48,6 @@ func upgradeStatus(s *meta.State) *adminv1.UpgradeStatus {
 func (svc *upgradeService) PlanUpgrade(ctx context.Context, _ *adminv1.PlanUpgradeRequest) (*adminv1.PlanUpgradeResponse, error) {
 	survey := svc.broker.SurveyUpgrade()
 	shovels := sync.OnceValue(func() map[string]*adminv1.Link { return svc.shovels(ctx) })
-	survey.Backlog = func(q *meta.Queue) (upgrade.Backlog, bool) { return svc.backlog(ctx, q.VHost, q.Name) }
 	survey.ShovelBacklog = func(p *meta.Parameter) (uint64, bool) {
 		return svc.shovelBacklog(ctx, p, shovels()[keyOf(p.VHost, p.Name)])
 	}
@@ -58,10 +61,10 @@ func (svc *upgradeService) PlanUpgrade(ctx context.Context, _ *adminv1.PlanUpgra
 		for _, e := range survey.Effects(c) {
 			out.Effects = append(out.Effects, &adminv1.UpgradeEffect{Change: row.Name, Vhost: text(e.VHost), Kind: e.Kind, Name: text(e.Name),
 				Effect: text(e.Text), Discards: e.Discards, Uncounted: e.Uncounted})
-			if out.Discards += e.Discards; e.Uncounted {
-				out.Uncounted++
-			}
 		}
+	}
+	if err := svc.countDiscards(ctx, survey, out); err != nil {
+		return nil, toStatus(err)
 	}
 	slices.SortStableFunc(out.Effects, func(a, b *adminv1.UpgradeEffect) int { return cmp.Compare(risk(b), risk(a)) })
 	out.TotalEffects, out.Effects = uint64(len(out.Effects)), out.Effects[:min(len(out.Effects), maxEffects)]
@@ -75,14 +78,49 @@ func risk(e *adminv1.UpgradeEffect) uint64 {
 	return e.GetDiscards()
 }
 
-// backlog implements upgrade.Survey.Backlog.
-func (svc *upgradeService) backlog(ctx context.Context, vhost, name string) (upgrade.Backlog, bool) {
-	r, err := svc.queues.GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: vhost, Name: name})
+// countDiscards adds what the new rules for policies discard, and sums up. All changes come at once,
+// so a queue's figure goes to the first effect that names it.
+func (svc *upgradeService) countDiscards(ctx context.Context, survey *upgrade.Survey, plan *adminv1.PlanUpgradeResponse) error {
+	first := map[string]*adminv1.UpgradeEffect{}
+	for _, e := range slices.Backward(plan.Effects) {
+		if e.Kind == "queue" {
+			first[keyOf(e.Vhost, e.Name)] = e
+		}
+	}
+	now := svc.previews.cluster()
+	for v := range survey.State.VHosts() {
+		if survey.Policies == survey.NewPolicies {
+			break
+		}
+		losses, err := now.Losses(ctx, &preview.Change{VHost: v.Name, Rules: &survey.NewPolicies})
+		if err != nil {
+			return err
+		}
+		for _, name := range slices.Sorted(maps.Keys(losses)) {
+			loss, e := losses[name], first[keyOf(text(v.Name), text(name))]
+			if e == nil { // only the target of its dead letters changes
+				e = &adminv1.UpgradeEffect{Vhost: text(v.Name), Kind: "queue", Name: text(name), Effect: text(loss.Text)}
+				plan.Effects = append(plan.Effects, e)
+			}
+			e.Discards += loss.Discarded
+			e.Uncounted = e.Uncounted || loss.Uncounted
+		}
+	}
+	for _, e := range plan.Effects {
+		plan.Discards += e.Discards
+		if e.Uncounted {
+			plan.Uncounted++
+		}
+	}
+	return nil
+}
+
+// backlog counts the messages of a queue. ok is false if it is down or missing.
+func (svc *upgradeService) backlog(ctx context.Context, vhost, name string) (messages uint64, ok bool) {
+	r, _ := svc.queues.GetQueue(ctx, &adminv1.GetQueueRequest{Vhost: vhost, Name: name}) // then there is no state
 	q := r.GetQueue()
-	return upgrade.Backlog{Messages: q.GetMessagesReady() + q.GetMessagesUnacknowledged() + q.GetMessagesDelayed(),
-		Bytes:       max(q.GetMessageBytesReady()+q.GetMessageBytesUnacknowledged(), q.GetStream().GetBytes()),
-		DeadLetters: q.GetMessagesDlx(), Consumers: q.GetConsumers(),
-	}, err == nil && q.GetState() == adminv1.QueueState_QUEUE_STATE_RUNNING
+	messages = q.GetMessagesReady() + q.GetMessagesUnacknowledged() + q.GetMessagesDelayed()
+	return messages, q.GetState() == adminv1.QueueState_QUEUE_STATE_RUNNING
 }
 
 // shovels returns the shovels by keyOf their vhost and name. One that is missing stays uncounted.
@@ -110,8 +148,8 @@ func (svc *upgradeService) shovelBacklog(ctx context.Context, p *meta.Parameter,
 	if json.Unmarshal(p.Value, &keys) != nil || keys.Queue == "" { // its queue ends with its connection
 		return l.GetBacklog(), l != nil
 	}
-	b, here := svc.backlog(ctx, p.VHost, keys.Queue)
-	return max(b.Messages, l.GetBacklog()), here || l.GetState() == adminv1.LinkState_LINK_STATE_RUNNING
+	messages, here := svc.backlog(ctx, p.VHost, keys.Queue)
+	return max(messages, l.GetBacklog()), here || l.GetState() == adminv1.LinkState_LINK_STATE_RUNNING
 }
 
 func (svc *upgradeService) FinishUpgrade(ctx context.Context, r *adminv1.FinishUpgradeRequest) (*adminv1.FinishUpgradeResponse, error) {

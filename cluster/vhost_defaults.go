@@ -21,10 +21,34 @@ func defaultLimits(d *policy.VHostDefault) Limits {
 // CheckVHostDefault checks what d.Check cannot.
 func CheckVHostDefault(d *policy.VHostDefault) error { return CheckVHostLimits(defaultLimits(d)) }
 
+// defaultsOf returns the VHostDefaults that match a vhost.
+func (o *Options) defaultsOf(vhost string) (list []policy.VHostDefault) {
+	if o.VHostDefaults == nil || vhost == o.OwnVHost {
+		return nil
+	}
+	for _, d := range o.VHostDefaults() {
+		if m, invalid := pcre.Compile(d.VHosts); invalid == nil && m.MatchString(vhost) {
+			list = append(list, d)
+		}
+	}
+	return list
+}
+
+// DefaultPolicies returns the policies that SeedVHost would give a new vhost.
+func (b *Broker) DefaultPolicies(vhost string) (list []*meta.Policy) {
+	for _, d := range b.opts.defaultsOf(vhost) {
+		if d.Policy != "" {
+			list = append(list, d.PolicyIn(vhost))
+		}
+	}
+	return list
+}
+
 // SeedVHost applies Options.VHostDefaults to a new vhost. A restored one gets none, because a length
 // limit would discard what the backup holds.
 func (b *Broker) SeedVHost(ctx context.Context, name string) (err error) {
-	if b.opts.VHostDefaults == nil || name == b.opts.OwnVHost || Restores(ctx) {
+	defaults := b.opts.defaultsOf(name)
+	if len(defaults) == 0 || Restores(ctx) {
 		return nil
 	}
 	if _, restored := UnfinishedRestores(b.State())[UnfinishedRestore{VHost: name}.Parameter()]; restored {
@@ -33,10 +57,7 @@ func (b *Broker) SeedVHost(ctx context.Context, name string) (err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.opts.CommitTimeout) // the vhost stays if its creator leaves
 	defer cancel()
 	limited := b.VHostLimits(name) != nil
-	for _, d := range b.opts.VHostDefaults() {
-		if m, invalid := pcre.Compile(d.VHosts); invalid != nil || !m.MatchString(name) {
-			continue
-		}
+	for _, d := range defaults {
 		if len(d.Limits) > 0 && !limited {
 			limited, err = true, errors.Join(err, b.SetVHostLimits(ctx, name, defaultLimits(&d)))
 		}

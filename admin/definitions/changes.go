@@ -7,27 +7,32 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// Changes returns, for each vhost of s, the steps that affect its existing queues and exchanges.
+// Changes returns, for each vhost, the steps that change its policies or its topology.
 func (p Plan) Changes(s *meta.State, prune bool) (list []*preview.Change) {
-	byVHost := map[string]*preview.Change{}
+	byVHost, defaultTypes := map[string]*preview.Change{}, map[string]string{}
 	in := func(vhost string) *preview.Change {
 		if byVHost[vhost] == nil {
-			byVHost[vhost] = &preview.Change{VHost: vhost, Deleted: map[string]bool{}}
+			byVHost[vhost] = &preview.Change{VHost: vhost}
 			list = append(list, byVHost[vhost])
 		}
 		return byVHost[vhost]
 	}
 	for _, step := range p {
 		deletes := step.Action == Delete
-		if step.Action == Unchanged || step.Action == Conflict || deletes && !prune {
+		if step.Action == Unchanged || step.Action == Conflict || (deletes && !prune) {
 			continue
+		}
+		topology := func() *preview.Topology {
+			if deletes {
+				return &in(step.VHost).Deletes
+			}
+			return &in(step.VHost).Creates
 		}
 		switch i := step.item.(type) {
 		case *vhost:
+			defaultTypes[i.Name] = i.DefaultQueueType
 			if deletes {
-				for q := range s.QueuesIn(i.Name) {
-					in(i.Name).Deleted[q.Name] = true
-				}
+				in(i.Name).Deletes = preview.Topology{Exchanges: slices.Collect(s.ExchangesIn(i.Name)), Queues: slices.Collect(s.QueuesIn(i.Name))}
 			} else if i.given[mergePolicies] {
 				in(i.Name).Merge = new(i.MergesPolicies())
 			}
@@ -37,16 +42,19 @@ func (p Plan) Changes(s *meta.State, prune bool) (list []*preview.Change) {
 			} else {
 				c.Put = append(c.Put, &i.Policy)
 			}
+		case *exchange:
+			t := topology()
+			t.Exchanges = append(t.Exchanges, &i.Exchange)
 		case *queue:
-			if deletes {
-				in(i.VHost).Deleted[i.Name] = true
+			t, q := topology(), i.Queue
+			if !deletes && !i.typed && q.Durable && !q.AutoDelete {
+				q.Type = defaultTypes[q.VHost]
 			}
-		}
-		if step.Action == Create && (step.Kind == Queues || step.Kind == Bindings) {
-			in(step.VHost).Adds = true
+			t.Queues = append(t.Queues, &q)
+		case *binding:
+			t := topology()
+			t.Bindings = append(t.Bindings, &i.Binding)
 		}
 	}
-	return slices.DeleteFunc(list, func(c *preview.Change) bool {
-		return s.VHost(c.VHost) == nil || len(c.Put)+len(c.Drop)+len(c.Deleted) == 0 && c.Merge == nil
-	})
+	return list
 }

@@ -1,103 +1,119 @@
-// Package preview works out what a change of policies, definitions or a queue's type does to the
-// existing queues and exchanges. It resolves their settings before and after by the broker's own
-// rules, and changes nothing. The admin services call it.
 package preview
 
 import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/policy"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 // maxItems bounds the effects that are listed.
 const maxItems = 1000
 
-// Change is a change within one virtual host.
-type Change struct {
-	VHost     string
-	Put, Drop []*meta.Policy
-	Merge     *bool             // whether all matching policies will apply; nil keeps that
-	Types     map[string]string // for a conversion, which changes nothing else: the new type by queue
-	Deleted   map[string]bool   // queues
-	Adds      bool              // it creates queues or bindings, which dead letters may then reach
-}
-
-// Policies returns the policies of the vhost after the change.
-func (c *Change) Policies(s *meta.State, rules policy.Rules) *policy.Set {
-	type id struct {
-		name     string
-		operator bool
-	}
-	all := map[id]*meta.Policy{}
-	for _, p := range append(slices.Collect(s.PoliciesIn(c.VHost)), c.Put...) {
-		all[id{p.Name, p.Operator}] = p
-	}
-	for _, p := range c.Drop {
-		delete(all, id{p.Name, p.Operator})
-	}
-	v := s.VHost(c.VHost)
-	return policy.Compile(maps.Values(all), *cmp.Or(c.Merge, new(v != nil && v.MergesPolicies()))).Under(rules)
-}
+// Figures returns the figures of a vhost's queues by id, with their bytes. A missing queue is down.
+type Figures func(ctx context.Context, vhost string) map[uint64]*adminv1.Queue
 
 // Cluster is what a preview sees.
 type Cluster struct {
-	State *meta.State
-	Rules policy.Rules
-	// Queues returns the figures of a vhost's queues by id. It is called only if messages are at stake.
-	Queues func(vhost string) map[uint64]*adminv1.Queue
+	// DeadLettered reports whether a queue may ever have sent dead letters. If it is nil, all may.
+	DeadLettered func(context.Context, *meta.Queue) bool
+
+	broker  *cluster.Broker
+	state   *meta.State
+	figures Figures
+}
+
+// Of returns the cluster of b as it is now. figures is called only if messages are at stake. If it is
+// nil, all queues count as down.
+func Of(b *cluster.Broker, figures Figures) Cluster {
+	return Cluster{broker: b, state: b.State(), figures: figures}
 }
 
 // Effects returns what the changes do. It fails only if ctx ends.
 func (c Cluster) Effects(ctx context.Context, changes ...*Change) (*adminv1.Effects, error) {
-	out, unknown := &adminv1.Effects{}, 0
+	out := &adminv1.Effects{}
 	add := func(e *effect) {
 		if e.changed {
 			out.Changed++
 		}
-		if e.unknown {
-			unknown++
+		if e.Uncounted {
+			out.Uncounted++
 		}
-		if out.Discarded += e.Discarded; len(e.says) > 0 {
-			e.Text = strings.Join(e.says, "; ")
-			for _, s := range []*string{&e.Vhost, &e.Name, &e.Text} {
-				*s = strings.ToValidUTF8(*s, "\uFFFD")
-			}
-			if out.Items = append(out.Items, e.Effect); len(out.Items) == 4*maxItems {
-				out.Items = worst(out.Items)
-			}
+		out.UpTo = out.UpTo || e.UpTo
+		e.Text = strings.Join(slices.Concat(e.says, e.costs, e.risks), "; ")
+		if e.Text == "" {
+			return
+		}
+		e.Warning = e.Warning || len(e.costs)+len(e.risks) > 0
+		for _, s := range []*string{&e.Vhost, &e.Name, &e.Text} {
+			*s = strings.ToValidUTF8(*s, "\uFFFD")
+		}
+		out.Items = append(out.Items, e.Effect)
+		if len(out.Items) == 4*maxItems {
+			out.Items = worst(out.Items)
 		}
 	}
 	for _, change := range changes {
-		v := c.compare(change)
-		for q := range c.State.QueuesIn(v.VHost) {
-			if ctx.Err() == nil && (v.Types == nil || v.Types[q.Name] != "") {
-				add(v.queue(q))
-			}
-		}
-		for x := range c.State.ExchangesIn(v.VHost) {
-			if ctx.Err() == nil && v.Types == nil {
-				add(v.exchange(x))
-			}
-		}
+		out.Discarded += c.compare(ctx, change).run(add)
 	}
 	out.Items = worst(out.Items)
-	out.Summary = fmt.Sprintf("queues and exchanges that change: %d; messages discarded: %d", out.Changed, out.Discarded)
-	if unknown > 0 {
-		out.Summary += fmt.Sprintf("; queues that are down and may discard more: %d", unknown)
-	}
+	out.Summary = summary(out)
 	return out, ctx.Err()
 }
 
+// Loss is what a change costs one queue, and the queues that get its dead letters.
+type Loss struct {
+	Discarded uint64 // of the messages that are there now
+	UpTo      bool   // Discarded is an upper bound
+	Uncounted bool   // an unknown number may be discarded as well
+	Later     bool   // the queue gets a new way to lose messages
+	Text      string
+}
+
+// Losses returns all queues that a change may cost messages, by name. It fails only if ctx ends.
+func (c Cluster) Losses(ctx context.Context, change *Change) (map[string]Loss, error) {
+	all := map[string]Loss{}
+	c.compare(ctx, change).run(func(e *effect) {
+		if e.Kind == "queue" && (e.Discarded > 0 || e.Uncounted || len(e.risks) > 0) {
+			all[e.Name] = Loss{Discarded: e.Discarded, UpTo: e.UpTo, Uncounted: e.Uncounted, Later: len(e.risks) > 0,
+				Text: strings.Join(slices.Concat(e.costs, e.risks), "; ")}
+		}
+	})
+	return all, ctx.Err()
+}
+
+func summary(all *adminv1.Effects) string {
+	discarded := figure(all.Discarded, all.UpTo)
+	if all.Uncounted > 0 {
+		rest := ""
+		if all.Discarded > 0 {
+			rest = ", and " + discarded + " more"
+		}
+		discarded = fmt.Sprintf("up to all in the %d that cannot be counted%s", all.Uncounted, rest)
+	}
+	return fmt.Sprintf("queues and exchanges that change: %d; messages discarded: %s", all.Changed, discarded)
+}
+
+func figure(n uint64, upTo bool) string {
+	if upTo {
+		return fmt.Sprint("up to ", n)
+	}
+	return fmt.Sprint(n)
+}
+
+// worst sorts effects, and keeps maxItems.
 func worst(list []*adminv1.Effect) []*adminv1.Effect {
+	lost := func(e *adminv1.Effect) uint64 {
+		if e.Uncounted {
+			return countless
+		}
+		return e.Discarded
+	}
 	weight := func(e *adminv1.Effect) int {
 		if !e.Warning {
 			return -1
@@ -105,24 +121,8 @@ func worst(list []*adminv1.Effect) []*adminv1.Effect {
 		return len(e.LostKeys)
 	}
 	slices.SortStableFunc(list, func(a, b *adminv1.Effect) int {
-		return cmp.Or(cmp.Compare(b.Discarded, a.Discarded), cmp.Compare(b.DeadLettered, a.DeadLettered), weight(b)-weight(a))
+		return cmp.Or(cmp.Compare(lost(b), lost(a)), cmp.Compare(b.DeadLettered, a.DeadLettered), weight(b)-weight(a),
+			strings.Compare(a.Vhost, b.Vhost), strings.Compare(b.Kind, a.Kind), strings.Compare(a.Name, b.Name))
 	})
 	return list[:min(len(list), maxItems)]
-}
-
-// comparison is a virtual host before and after a change.
-type comparison struct {
-	*Change
-	state         *meta.State
-	before, after *policy.Set
-	offered       *policy.Set // only the policies that are put
-	figures       func() map[uint64]*adminv1.Queue
-	arrives       map[cluster.LetterRoute]bool // caches keepsLetters
-}
-
-func (c Cluster) compare(change *Change) *comparison {
-	return &comparison{Change: change, state: c.State, arrives: map[cluster.LetterRoute]bool{},
-		before: policy.Of(c.State, change.VHost).Under(c.Rules), after: change.Policies(c.State, c.Rules),
-		offered: policy.Compile(slices.Values(change.Put), false).Under(c.Rules),
-		figures: sync.OnceValue(func() map[uint64]*adminv1.Queue { return c.Queues(change.VHost) })}
 }

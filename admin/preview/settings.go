@@ -1,7 +1,6 @@
 package preview
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,9 +16,18 @@ import (
 // effect is an Effect that is being worked out.
 type effect struct {
 	*adminv1.Effect
-	says    []string
+	says    []string // how its settings change
+	costs   []string // what happens to its present messages
+	risks   []string // new ways to lose messages
 	changed bool
-	unknown bool // the queue may discard messages, and does not say how many it has
+}
+
+func (e *effect) cost(format string, args ...any) {
+	e.costs = append(e.costs, fmt.Sprintf(format, args...))
+}
+
+func (e *effect) risk(format string, args ...any) {
+	e.risks = append(e.risks, fmt.Sprintf(format, args...))
 }
 
 func (e *effect) say(warning bool, format string, args ...any) {
@@ -47,6 +55,16 @@ func resolve(by func(wire.Table, policy.Effective) (policy.Settings, policy.Orig
 	return s
 }
 
+func resolveQueue(q *meta.Queue, set *policy.Set, rules policy.Rules) *side {
+	s := resolve(policy.QueueSettings, q.Arguments, set.ForQueue(q.Name, q.Type))
+	rules.Adapt(&s.set, q)
+	return s
+}
+
+func resolveExchange(x *meta.Exchange, set *policy.Set) *side {
+	return resolve(policy.ExchangeSettings, x.Arguments, set.ForExchange(x.Name, x.Type))
+}
+
 // follows reports whether a policy applies, also beside others in a vhost that merges them.
 func (s *side) follows(o policy.Origin) bool {
 	return slices.Contains(leading(s.Effective), o) || slices.ContainsFunc(s.Values, func(v policy.Value) bool { return v.Origin == o })
@@ -56,39 +74,50 @@ func leading(e policy.Effective) []policy.Origin {
 	return []policy.Origin{{Source: policy.Policy, Policy: e.Policy}, {Source: policy.OperatorPolicy, Policy: e.OperatorPolicy}}
 }
 
-func (c *comparison) exchange(x *meta.Exchange) *effect {
-	e := &effect{Effect: &adminv1.Effect{Vhost: x.VHost, Kind: "exchange", Name: x.Name}}
-	was := resolve(policy.ExchangeSettings, x.Arguments, c.before.ForExchange(x.Name, x.Type))
-	will := resolve(policy.ExchangeSettings, x.Arguments, c.after.ForExchange(x.Name, x.Type))
-	if offered := c.offered.ForExchange(x.Name, x.Type); len(was.Values)+len(will.Values)+len(offered.Values) > 0 {
-		e.compare(was, will, offered)
+// exchanges reports the effects on exchanges, and notes whether they change routes.
+func (c *comparison) exchanges(report func(*effect)) {
+	if c.policySteps()+len(c.Deletes.Exchanges) == 0 {
+		return
 	}
-	return e
+	deleted := map[string]bool{}
+	for _, x := range c.Deletes.Exchanges {
+		deleted[x.Name] = true
+	}
+	delays := func(store *meta.Queue) bool { return store.Role() == meta.RoleDelay }
+	for x := range c.state.ExchangesIn(c.VHost) {
+		if c.ctx.Err() != nil {
+			return
+		}
+		e := &effect{Effect: &adminv1.Effect{Vhost: x.VHost, Kind: "exchange", Name: x.Name}}
+		was, will, offered := resolveExchange(x, c.before), resolveExchange(x, c.after), c.offered.ForExchange(x.Name, x.Type)
+		switch {
+		case deleted[x.Name] && slices.ContainsFunc(c.state.Stores(x), delays):
+			e.changed, e.Uncounted = true, true
+			e.cost("is deleted with all messages that it delays, which are not counted")
+		case len(was.Values)+len(will.Values)+len(offered.Values) > 0:
+			e.compare(was, will, offered)
+			c.reroutes = c.reroutes || len(e.says) > 0
+		}
+		report(e)
+	}
 }
 
-func (c *comparison) queue(q *meta.Queue) *effect {
-	e := &effect{Effect: &adminv1.Effect{Vhost: q.VHost, Kind: "queue", Name: q.Name}}
-	if c.Deleted[q.Name] {
+// queue describes the new settings of b.
+func (c *comparison) queue(b *backlog) *effect {
+	e := &effect{Effect: &adminv1.Effect{Vhost: b.VHost, Kind: "queue", Name: b.Name}}
+	if b.deleted {
 		e.changed = true
 		e.say(false, "is deleted")
-		if e.Discarded = held(c.figuresOf(e, q)); e.Discarded > 0 {
-			e.say(true, "discards %d messages", e.Discarded)
-		}
 		return e
 	}
-	next := *q
-	if next.Type = cmp.Or(c.Types[q.Name], cluster.TypeByPolicy(c.after, q)); next.Type != q.Type {
-		e.say(false, "becomes a %s queue", next.Type)
-		if cluster.TypeByPolicy(c.after, &next) != next.Type {
+	if b.next.Type != b.Type {
+		e.say(false, "becomes a %s queue", b.next.Type)
+		if cluster.TypeByPolicy(c.after, b.next) != b.next.Type {
 			e.say(true, "the policy key queue-type will convert it back")
 		}
 	}
-	was := resolve(policy.QueueSettings, q.Arguments, c.before.ForQueue(q.Name, q.Type))
-	will := resolve(policy.QueueSettings, q.Arguments, c.after.ForQueue(q.Name, next.Type))
-	if e.compare(was, will, c.offered.ForQueue(q.Name, next.Type)); e.changed {
-		c.atOnce(e, q, &was.set, &will.set)
-		c.later(e, q, &was.set, &will.set)
-	}
+	e.compare(b.was, b.will, c.offered.ForQueue(b.Name, b.next.Type))
+	c.risks(e, b)
 	return e
 }
 

@@ -351,6 +351,15 @@ var predeclared = []Exchange{
 	{Name: "amq.topic", Type: "topic", Durable: true},
 }
 
+// Predeclared returns the exchanges with which a vhost begins.
+func Predeclared(vhost string) (list []*Exchange) {
+	for _, x := range predeclared {
+		x.VHost = vhost
+		list = append(list, &x)
+	}
+	return list
+}
+
 // putVHost stores a vhost; a new one gets its pre-declared exchanges.
 func (t *txn) putVHost(v *VHost) (created bool) {
 	if old, ok := find(t.vhosts, v.Name); v.Policies != PoliciesUnsettled {
@@ -364,9 +373,8 @@ func (t *txn) putVHost(v *VHost) (created bool) {
 	if !put(t, t.vhosts, v) {
 		return false
 	}
-	for _, x := range predeclared {
-		x.VHost = v.Name
-		t.putExchange(&x)
+	for _, x := range Predeclared(v.Name) {
+		t.putExchange(x)
 	}
 	return true
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
@@ -44,11 +43,7 @@ func (f *finder) compareQueue(q *meta.Queue, before, after policy.Effective) {
 	if text == "" {
 		return
 	}
-	e := f.add(q.VHost, "queue", q.Name, text)
-	if huge := (Backlog{Messages: 1 << 62, Bytes: 1 << 62}); discards(&was, &will, huge) > 0 || was.AtLeastOnce {
-		b, ok := f.Backlog(q)
-		e.Discards, e.Uncounted = discards(&was, &will, b), !ok
-	}
+	f.add(q.VHost, "queue", q.Name, text)
 }
 
 func (f *finder) rabbit43() {
@@ -99,31 +94,4 @@ func differences(before, after map[string]any) string {
 		}
 	}
 	return strings.Join(list, ", ")
-}
-
-// discards bounds the messages of b that the settings will would give up, and was would keep. The
-// ages and sizes of single messages are unknown, so a limit on those may take all.
-func discards(was, will *policy.Settings, b Backlog) (n uint64) {
-	tighter := func(old, new int64) bool { return new != policy.None && (old == policy.None || new < old) }
-	drops := func(old, new int64) bool {
-		if was.Overflow != queue.DropHead {
-			old = policy.None
-		}
-		return will.Overflow == queue.DropHead && tighter(old, new)
-	}
-	oldAge, _ := policy.ParseAge(was.MaxAge) // 0 if it is not set
-	newAge, _ := policy.ParseAge(will.MaxAge)
-	switch {
-	case tighter(was.MessageTTL, will.MessageTTL), newAge != 0 && (oldAge == 0 || newAge < oldAge),
-		tighter(was.Expires, will.Expires) && b.Consumers == 0,
-		was.DeadLetters && !will.DeadLetters && will.MessageTTL != policy.None,
-		drops(was.MaxBytes, will.MaxBytes) && b.Bytes > uint64(will.MaxBytes):
-		n = b.Messages
-	case drops(was.MaxLength, will.MaxLength):
-		n = b.Messages - min(b.Messages, uint64(will.MaxLength))
-	}
-	if was.AtLeastOnce && !will.AtLeastOnce {
-		n += b.DeadLetters
-	}
-	return n
 }

@@ -17,17 +17,8 @@ type Survey struct {
 	Policies, NewPolicies policy.Rules
 	// Sparkplug is the setting mqtt.sparkplug.
 	Sparkplug bool
-	// Backlog counts the messages of a queue. ok is false if it is down.
-	Backlog func(*meta.Queue) (b Backlog, ok bool)
 	// ShovelBacklog counts what a shovel has yet to take from its source. ok is false if that is unknown.
 	ShovelBacklog func(*meta.Parameter) (messages uint64, ok bool)
-}
-
-// Backlog is the content of a queue.
-type Backlog struct {
-	Messages, Bytes uint64 // ready, delayed or unacknowledged
-	DeadLetters     uint64 // held for their targets
-	Consumers       uint64
 }
 
 // Effect is what a change does to one object.

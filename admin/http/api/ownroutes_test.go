@@ -105,6 +105,7 @@ func TestPreview(t *testing.T) {
 		step{"POST", "/api/brokerd/policies/%2F/new/preview", `{"pattern": "^a", "definition": {"max-lenght": 7}}`, 400, "max-lenght"},
 		step{"POST", "/api/brokerd/policies/%2F/new/preview?effects=true", `{"pattern": "2", "definition": {"history": "1h"}, "priority": 6}`, 200, `"displaced":["old"]`},
 		step{"POST", "/api/brokerd/policies/%2F/old/preview-delete", "", 200, `"lost_keys":["max-length"]`},
+		step{"POST", "/api/brokerd/policies/%2F/old/preview-delete", "", 200, `"up_to":false,"uncounted":false}],"up_to":false,"uncounted":0}`},
 		step{"POST", "/api/brokerd/operator-policies/%2F/old/preview-delete", "", 404, ""},
 		step{"POST", "/api/brokerd/queues/%2F/b/preview-convert", `{"type": "stream"}`, 400, "only classic queues"},
 		step{"POST", "/api/brokerd/definitions/preview?vhost=/", `{"policies": [{"name": "old", "pattern": "2", "definition": {"max-length": 6}}]}`, 200, "max-length=6 (was 5)"},

@@ -86,9 +86,11 @@ func withEffects(o *object, all *adminv1.Effects) *object {
 	list := make([]*object, len(all.GetItems()))
 	for i, e := range all.GetItems() {
 		list[i] = obj("vhost", e.GetVhost(), "kind", e.GetKind(), "name", e.GetName(), "displaced", e.GetDisplaced(), "lost_keys", e.GetLostKeys(),
-			"discarded", e.GetDiscarded(), "dead_lettered", e.GetDeadLettered(), "warning", e.GetWarning(), "text", e.GetText())
+			"discarded", e.GetDiscarded(), "dead_lettered", e.GetDeadLettered(), "warning", e.GetWarning(), "text", e.GetText(),
+			"up_to", e.GetUpTo(), "uncounted", e.GetUncounted())
 	}
-	o.add("effects", obj("changed", all.GetChanged(), "discarded", all.GetDiscarded(), "items", list))
+	o.add("effects", obj("changed", all.GetChanged(), "discarded", all.GetDiscarded(), "items", list,
+		"up_to", all.GetUpTo(), "uncounted", all.GetUncounted()))
 	return o
 }
 

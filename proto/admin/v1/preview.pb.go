@@ -239,10 +239,14 @@ type Effects struct {
 	Items []*Effect `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
 	// Queues and exchanges that change, listed or not.
 	Changed uint64 `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
-	// Messages that all of them discard.
+	// Messages that all of them discard. It is less than their sum if their bounds overlap.
 	Discarded uint64 `protobuf:"varint,3,opt,name=discarded,proto3" json:"discarded,omitempty"`
 	// The totals in words.
-	Summary       string `protobuf:"bytes,4,opt,name=summary,proto3" json:"summary,omitempty"`
+	Summary string `protobuf:"bytes,4,opt,name=summary,proto3" json:"summary,omitempty"`
+	// Whether discarded is an upper bound.
+	UpTo bool `protobuf:"varint,5,opt,name=up_to,json=upTo,proto3" json:"up_to,omitempty"`
+	// Queues and exchanges that may discard messages which are not in that figure.
+	Uncounted     uint64 `protobuf:"varint,6,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -305,6 +309,20 @@ func (x *Effects) GetSummary() string {
 	return ""
 }
 
+func (x *Effects) GetUpTo() bool {
+	if x != nil {
+		return x.UpTo
+	}
+	return false
+}
+
+func (x *Effects) GetUncounted() uint64 {
+	if x != nil {
+		return x.Uncounted
+	}
+	return 0
+}
+
 // Effect is what a change does to one queue or exchange.
 type Effect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -318,14 +336,18 @@ type Effect struct {
 	Displaced []string `protobuf:"bytes,4,rep,name=displaced,proto3" json:"displaced,omitempty"`
 	// The keys that are no longer set.
 	LostKeys []string `protobuf:"bytes,5,rep,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`
-	// Messages that are discarded at once. It is an estimate for a limit of bytes or age.
+	// Present messages that are discarded, here or in the queues that get its dead letters.
 	Discarded uint64 `protobuf:"varint,6,opt,name=discarded,proto3" json:"discarded,omitempty"`
-	// Likewise for those that go to a dead-letter queue.
+	// The most messages that it sends to dead-letter queues.
 	DeadLettered uint64 `protobuf:"varint,7,opt,name=dead_lettered,json=deadLettered,proto3" json:"dead_lettered,omitempty"`
 	// Whether it loses a setting or messages, or ignores the new policy.
 	Warning bool `protobuf:"varint,8,opt,name=warning,proto3" json:"warning,omitempty"`
 	// All of that in words, which may change.
-	Text          string `protobuf:"bytes,9,opt,name=text,proto3" json:"text,omitempty"`
+	Text string `protobuf:"bytes,9,opt,name=text,proto3" json:"text,omitempty"`
+	// Whether discarded is an upper bound.
+	UpTo bool `protobuf:"varint,10,opt,name=up_to,json=upTo,proto3" json:"up_to,omitempty"`
+	// Whether it may also discard messages that cannot be counted, such as those of a queue that is down.
+	Uncounted     bool `protobuf:"varint,11,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -423,6 +445,20 @@ func (x *Effect) GetText() string {
 	return ""
 }
 
+func (x *Effect) GetUpTo() bool {
+	if x != nil {
+		return x.UpTo
+	}
+	return false
+}
+
+func (x *Effect) GetUncounted() bool {
+	if x != nil {
+		return x.Uncounted
+	}
+	return false
+}
+
 var File_proto_admin_v1_preview_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_preview_proto_rawDesc = "" +
@@ -438,12 +474,14 @@ const file_proto_admin_v1_preview_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x03 \x01(\tR\x04type\"P\n" +
 	"\x19PreviewConversionResponse\x123\n" +
-	"\aeffects\x18\x01 \x01(\v2\x19.brokerd.admin.v1.EffectsR\aeffects\"\x8b\x01\n" +
+	"\aeffects\x18\x01 \x01(\v2\x19.brokerd.admin.v1.EffectsR\aeffects\"\xbe\x01\n" +
 	"\aEffects\x12.\n" +
 	"\x05items\x18\x01 \x03(\v2\x18.brokerd.admin.v1.EffectR\x05items\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\x04R\achanged\x12\x1c\n" +
 	"\tdiscarded\x18\x03 \x01(\x04R\tdiscarded\x12\x18\n" +
-	"\asummary\x18\x04 \x01(\tR\asummary\"\xf2\x01\n" +
+	"\asummary\x18\x04 \x01(\tR\asummary\x12\x13\n" +
+	"\x05up_to\x18\x05 \x01(\bR\x04upTo\x12\x1c\n" +
+	"\tuncounted\x18\x06 \x01(\x04R\tuncounted\"\xa5\x02\n" +
 	"\x06Effect\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -453,7 +491,10 @@ const file_proto_admin_v1_preview_proto_rawDesc = "" +
 	"\tdiscarded\x18\x06 \x01(\x04R\tdiscarded\x12#\n" +
 	"\rdead_lettered\x18\a \x01(\x04R\fdeadLettered\x12\x18\n" +
 	"\awarning\x18\b \x01(\bR\awarning\x12\x12\n" +
-	"\x04text\x18\t \x01(\tR\x04text2\xe0\x01\n" +
+	"\x04text\x18\t \x01(\tR\x04text\x12\x13\n" +
+	"\x05up_to\x18\n" +
+	" \x01(\bR\x04upTo\x12\x1c\n" +
+	"\tuncounted\x18\v \x01(\bR\tuncounted2\xe0\x01\n" +
 	"\x0ePreviewService\x12`\n" +
 	"\rPreviewPolicy\x12&.brokerd.admin.v1.PreviewPolicyRequest\x1a'.brokerd.admin.v1.PreviewPolicyResponse\x12l\n" +
 	"\x11PreviewConversion\x12*.brokerd.admin.v1.PreviewConversionRequest\x1a+.brokerd.admin.v1.PreviewConversionResponseB3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"

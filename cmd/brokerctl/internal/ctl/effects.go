@@ -21,6 +21,8 @@ var effectColumns = output.Columns[*adminv1.Effect]{
 	{Name: "dead_lettered", Get: func(e *adminv1.Effect) any { return e.GetDeadLettered() }},
 	{Name: "warning", Get: func(e *adminv1.Effect) any { return e.GetWarning() }},
 	{Name: "text", Get: func(e *adminv1.Effect) any { return e.GetText() }},
+	{Name: "up_to", Get: func(e *adminv1.Effect) any { return e.GetUpTo() }},
+	{Name: "uncounted", Get: func(e *adminv1.Effect) any { return e.GetUncounted() }},
 }
 
 func (c *Call) previews() adminv1.PreviewServiceClient {
@@ -29,7 +31,8 @@ func (c *Call) previews() adminv1.PreviewServiceClient {
 
 func effectsObject(all *adminv1.Effects) output.Object {
 	return output.Object{{Name: "changed", Value: all.GetChanged()}, {Name: "discarded", Value: all.GetDiscarded()},
-		{Name: "effects", Value: effectColumns.Objects(all.GetItems())}}
+		{Name: "effects", Value: effectColumns.Objects(all.GetItems())},
+		{Name: "up_to", Value: all.GetUpTo()}, {Name: "uncounted", Value: all.GetUncounted()}}
 }
 
 func (c *Call) effectLine(e *adminv1.Effect) string {

@@ -8,6 +8,10 @@ import { Badge, explain, Name, Notice } from '../ui'
 export interface Effects {
   changed: number
   discarded: number
+  /** Whether discarded is an upper bound. */
+  up_to: boolean
+  /** Queues and exchanges that may discard more. */
+  uncounted: number
   items: { vhost: string; kind: string; name: string; warning: boolean; text: string }[]
 }
 
@@ -18,7 +22,8 @@ export function EffectList({ of }: { of: Effects }) {
   if (!of.items.length) return <p>No existing queue or exchange changes.</p>
   return (
     <>
-      {of.discarded > 0 && <Notice kind="warn">This discards {plural(of.discarded, 'message')}.</Notice>}
+      {of.discarded > 0 && <Notice kind="warn">This discards {of.up_to && 'up to '}{plural(of.discarded, 'message')}.</Notice>}
+      {of.uncounted > 0 && <Notice kind="warn">This may discard messages that cannot be counted now.</Notice>}
       <ul>
         {of.items.slice(0, shown).map((e, i) => (
           <li key={i}>

@@ -1,0 +1,79 @@
+package preview
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
+)
+
+// Change is a change within one virtual host, which need not exist yet. Merge and Rules take effect
+// first, then Put in any order, and then Drop in any order.
+type Change struct {
+	VHost     string
+	Merge     *bool         // whether all matching policies will apply; nil keeps that
+	Rules     *policy.Rules // those after an upgrade; nil keeps them
+	Put, Drop []*meta.Policy
+	// A new queue without a type gets the default one.
+	Creates, Deletes Topology
+	Types            map[string]string // conversions: the new type by queue
+	Moved            map[string]Moved  // by queue
+}
+
+// Topology is a part of a virtual host.
+type Topology struct {
+	Exchanges []*meta.Exchange
+	Queues    []*meta.Queue
+	Bindings  []*meta.Binding
+}
+
+func (t *Topology) empty() bool { return len(t.Exchanges)+len(t.Queues)+len(t.Bindings) == 0 }
+
+// Moved describes messages at another broker, which a queue gets after the rest of the change.
+type Moved struct {
+	Under           policy.Settings // in force at that broker
+	Messages, Bytes uint64
+	Uncounted       bool // that broker gave no figures
+}
+
+// Policies returns the policies of the vhost after the change. rules are those in force.
+func (c *Change) Policies(s *meta.State, rules policy.Rules) *policy.Set {
+	return c.compile(s, rules, slices.Concat(slices.Collect(s.PoliciesIn(c.VHost)), c.Put), c.Drop)
+}
+
+// compile compiles the policies of put that are not in drop. Of two with one name, the later wins.
+func (c *Change) compile(s *meta.State, rules policy.Rules, put, drop []*meta.Policy) *policy.Set {
+	all := byOrigin(put)
+	for _, p := range drop {
+		delete(all, originOf(p))
+	}
+	v := s.VHost(c.VHost)
+	merge := cmp.Or(c.Merge, new(v != nil && v.MergesPolicies()))
+	return policy.Compile(maps.Values(all), *merge).Under(*cmp.Or(c.Rules, &rules))
+}
+
+// policySteps counts the steps that change which policies apply.
+func (c *Change) policySteps() int {
+	n := len(c.Put) + len(c.Drop)
+	if c.Merge != nil || c.Rules != nil {
+		n++
+	}
+	return n
+}
+
+func originOf(p *meta.Policy) policy.Origin {
+	if p.Operator {
+		return policy.Origin{Source: policy.OperatorPolicy, Policy: p.Name}
+	}
+	return policy.Origin{Source: policy.Policy, Policy: p.Name}
+}
+
+func byOrigin(list []*meta.Policy) map[policy.Origin]*meta.Policy {
+	all := make(map[policy.Origin]*meta.Policy, len(list))
+	for _, p := range list {
+		all[originOf(p)] = p
+	}
+	return all
+}

@@ -1,0 +1,13 @@
+// Package preview works out what a change does to queues and exchanges, and how many of their
+// messages it discards. Policies, imports, conversions, upgrades and migrations all ask it. It
+// resolves settings by package policy, routes by package routing, and changes nothing.
+//
+// It reads the figures of queues, but no messages. So a count is exact only if it depends neither on
+// the keys, headers, sizes and past of single messages, nor on consumers, nor on timing. Otherwise it
+// is an upper bound. Timing matters because no change is atomic: each queue learns of a policy on its
+// own, and an import takes many steps. A preview therefore considers every stage that a queue can
+// pass through (stages.go), and every route that can exist meanwhile (routes.go). It then follows the
+// messages that each queue gives up (backlog.go) to their end (flow.go).
+//
+// A [Cluster] is safe for concurrent use.
+package preview

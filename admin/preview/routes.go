@@ -1,0 +1,158 @@
+package preview
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/routing"
+)
+
+// route is where a queue sends its dead letters. The zero value discards them.
+type route struct {
+	set, keyed    bool // without a key, each message keeps its own
+	exchange, key string
+}
+
+func routeOf(s *policy.Settings) route {
+	if s.DeadLetterExchange == nil {
+		return route{}
+	}
+	r := route{set: true, exchange: *s.DeadLetterExchange}
+	if key := s.DeadLetterRoutingKey; key != nil {
+		r.keyed, r.key = true, (*key)[:min(len(*key), block.MaxNameLen)]
+	}
+	return r
+}
+
+// reach is where the dead letters of a route go.
+type reach struct {
+	routing.Reach
+	targets []string // all queues that may get them, sorted
+}
+
+// router finds the reach of routes in one period.
+type router func(route) *reach
+
+// routes has a router for each period of a change. during includes the other two.
+type routes struct{ before, during, after router }
+
+// newRoutes compiles the bindings only when they are first needed.
+func (c *comparison) newRoutes() routes {
+	with := func(creates, deletes Topology) func() *routing.Builder {
+		return sync.OnceValue(func() *routing.Builder { return c.build(creates, deletes) })
+	}
+	before := with(Topology{}, Topology{})
+	least, most, after := before, before, before
+	if !c.Creates.empty() {
+		most = with(c.Creates, Topology{})
+		after = most
+	}
+	if !c.Deletes.empty() {
+		least, after = with(Topology{}, c.Deletes), with(c.Creates, c.Deletes)
+	}
+	only := func(set *policy.Set) func(string) []policyStage {
+		return func(string) []policyStage { return []policyStage{{set: set}} }
+	}
+	return routes{
+		before: c.newRouter(before, before, only(c.before)),
+		during: c.newRouter(least, most, c.policyStages),
+		after:  c.newRouter(after, after, only(c.after)),
+	}
+}
+
+func (c *comparison) newRouter(least, most func() *routing.Builder, stages func(name string) []policyStage) router {
+	known, everyQueue := map[route]*reach{{}: {}}, sync.OnceValue(c.queueNames)
+	return func(r route) *reach {
+		if known[r] != nil {
+			return known[r]
+		}
+		f := routing.Forecast{VHost: c.VHost, Least: least(), Most: most(),
+			Alternates: func(x *routing.Exchange) ([]string, bool) { return alternates(x.Def, stages(x.Def.Name)) }}
+		var key *string
+		if r.keyed {
+			key = &r.key
+		}
+		found := &reach{Reach: f.Route(r.exchange, key)}
+		found.targets = slices.Sorted(maps.Keys(found.Queues))
+		if found.AnyQueue {
+			found.targets = everyQueue()
+		}
+		known[r] = found
+		return found
+	}
+}
+
+// alternates implements routing.Forecast.Alternates.
+func alternates(x *meta.Exchange, stages []policyStage) (names []string, steady bool) {
+	always := true
+	for _, s := range stages {
+		switch name := resolveExchange(x, s.set).set.AlternateExchange; {
+		case name == nil:
+			always = false
+		case !slices.Contains(names, *name):
+			names = append(names, *name)
+		}
+	}
+	return names, always && len(names) == 1
+}
+
+// build compiles the vhost with some additions and deletions. It ignores the builder's errors, since
+// what that refuses routes nothing in the broker either.
+func (c *comparison) build(creates, deletes Topology) *routing.Builder {
+	b, live := routing.NewBuilder(), c.broker.Routes(c.VHost)
+	b.PutVHost(&meta.VHost{Name: c.VHost})
+	for _, x := range append(slices.Collect(c.state.ExchangesIn(c.VHost)), creates.Exchanges...) {
+		_ = b.PutExchange(x)
+		b.SetTap(c.VHost, x.Name, live.Tap(x.Name))
+	}
+	for _, q := range append(slices.Collect(c.state.QueuesIn(c.VHost)), creates.Queues...) {
+		_ = b.PutQueue(q, nil)
+	}
+	for _, bind := range append(slices.Collect(c.state.BindingsIn(c.VHost)), creates.Bindings...) {
+		_ = b.PutBinding(*bind)
+	}
+	whole := b.Commit().VHost(c.VHost)
+	for _, bind := range deletes.Bindings {
+		b.DeleteBinding(*bind)
+	}
+	for _, q := range deletes.Queues {
+		b.DeleteQueue(c.VHost, q.Name)
+	}
+	for _, x := range deletes.Exchanges {
+		b.DeleteExchange(c.VHost, x.Name)
+	}
+	// An auto-delete exchange goes with its last binding, and then diverts nothing any more.
+	for again := !deletes.empty(); again; {
+		again = false
+		for x := range b.Commit().VHost(c.VHost).EachExchange {
+			if x.Def.AutoDelete && x.Bindings() == 0 && whole.Exchange(x.Def.Name).Bindings() > 0 {
+				b.DeleteExchange(c.VHost, x.Def.Name)
+				again = true
+			}
+		}
+	}
+	return b
+}
+
+// LetterSources maps each queue of a vhost to which bindings or keys lead dead letters to one queue
+// that sends them.
+func (c Cluster) LetterSources(vhost string) map[string]string {
+	v := c.compare(context.Background(), &Change{VHost: vhost}) // nothing below waits
+	sources, seen := map[string]string{}, map[route]bool{}
+	for q := range c.state.QueuesIn(vhost) {
+		r := routeOf(&resolveQueue(q, v.before, v.rules).set)
+		if seen[r] {
+			continue
+		}
+		seen[r] = true
+		for target := range v.routes.before(r).Queues {
+			sources[target] = q.Name
+		}
+	}
+	return sources
+}
