@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -140,19 +141,23 @@ func TestBackupCarriesBehaviour(t *testing.T) {
 
 func TestBackupWithoutBehaviourLosesNothing(t *testing.T) {
 	t.Parallel()
-	shovel := func(c *three, _ *channel) {
-		orPanic(c.Nodes[0].Admin().PutParameter(c.t.Context(), &adminv1.PutParameterRequest{Parameter: &adminv1.Parameter{Vhost: "/", Component: "shovel",
-			Name: "s", Value: `{"src-uri": "amqp://", "src-exchange": "amq.fanout", "dest-uri": "amqp://", "dest-exchange": "amq.direct"}`}}))
-		time.Sleep(5 * time.Second)
+	shovel := func(source string) func(*three, *channel) {
+		return func(c *three, _ *channel) {
+			orPanic(c.Nodes[0].Admin().PutParameter(c.t.Context(), &adminv1.PutParameterRequest{Parameter: &adminv1.Parameter{Vhost: "/", Component: "shovel",
+				Name: "s", Value: `{"src-uri": "` + source + `", "src-exchange": "amq.fanout", "dest-uri": "amqp://", "dest-exchange": "amq.direct"}`}}))
+			time.Sleep(5 * time.Second)
+		}
 	}
 	for name, test := range map[string]struct {
 		from, want meta.Release
 		furnish    func(*three, *channel)
+		keeps      bool // the shovel is told to keep what is unroutable
 	}{
-		"plain":           {meta.Release03, meta.Release04, func(_ *three, ch *channel) { ch.declare("orders", nil) }},
-		"policies":        {meta.Release03, meta.Release03, (*three).fillUnderTwoPolicies},
-		"shovel of 0.3.0": {meta.Release03, meta.Release03, shovel},
-		"shovel of 0.4.0": {meta.Release04, meta.Release04, shovel},
+		"plain":                                {meta.Release03, meta.Release04, func(_ *three, ch *channel) { ch.declare("orders", nil) }, false},
+		"policies":                             {meta.Release03, meta.Release03, (*three).fillUnderTwoPolicies, false},
+		"shovel of 0.3.0":                      {meta.Release03, meta.Release04, shovel("amqp://"), true},
+		"shovel of 0.4.0":                      {meta.Release04, meta.Release04, shovel("amqp://"), false},
+		"shovel of 0.4.0 without a queue here": {meta.Release04, meta.Release04, shovel("amqp:///elsewhere"), true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			upgraded(t, test.from, 1, func(c *three, t *testing.T) {
@@ -166,6 +171,10 @@ func TestBackupWithoutBehaviourLosesNothing(t *testing.T) {
 				orPanic(b.Restore(t.Context(), n.Admin(), backup.RestoreOptions{}))
 				if got := n.Broker().State().Behaviour(); got != test.want {
 					t.Errorf("the restored cluster has the behaviour of %s, want %s", got, test.want)
+				}
+				p := n.Broker().State().Parameter("/", "shovel", "s")
+				if keeps := p != nil && strings.Contains(string(p.Value), `"dest-unroutable":"keep"`); keeps != test.keeps {
+					t.Errorf("the shovel keeps unroutable messages: %v, want %v", keeps, test.keeps)
 				}
 			})
 		})

@@ -4,18 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 
 	"google.golang.org/grpc"
 
 	"github.com/brokerd/brokerd/internal/release"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
-
-// A backup that names no behaviour has one of these two, and its files do not say which. Its restore
-// begins with the earlier one. While the queues are still frozen, it takes the later one unless that
-// could cost messages.
-const earlierBehaviour, laterBehaviour = "0.3.0", "0.4.0"
 
 // behaviourOf returns the release whose behaviour a cluster has, or "" if the node is too old to say.
 func behaviourOf(ctx context.Context, conn grpc.ClientConnInterface) (string, error) {
@@ -74,47 +68,4 @@ func (r *restoration) setBehaviour(ctx context.Context, release string) error {
 		return fmt.Errorf("the cluster cannot take the behaviour of release %s: %w", release, err)
 	}
 	return nil
-}
-
-// chooseBehaviour decides for a backup that names none, once its frozen queues are filled.
-func (r *restoration) chooseBehaviour(ctx context.Context) error {
-	if !r.frozen || r.opts.VHost != "" || r.namedBehaviour() != "" {
-		return nil
-	}
-	plan, err := adminv1.NewUpgradeServiceClient(r.conn).PlanUpgrade(ctx, &adminv1.PlanUpgradeRequest{})
-	later := false // only that release gives a shovel a durable queue
-	if err := cmp.Or(err, r.backup.Queues(func(q *Queue) error {
-		later = later || strings.HasPrefix(q.Name, "shovel: ")
-		return nil
-	})); err != nil {
-		return err
-	}
-	const unnamed = "the backup does not name its release, so the cluster gets the behaviour of "
-	if e := endangered(plan.GetEffects()); e != nil && !later {
-		r.warn(fmt.Sprintf("%s%s: a later one could cost %s '%s' in vhost '%s' messages; see brokerctl upgrade plan",
-			unnamed, earlierBehaviour, e.GetKind(), e.GetName(), e.GetVhost()))
-		return nil
-	}
-	r.warn(unnamed + laterBehaviour + "; --behaviour chooses another")
-	return r.setBehaviour(ctx, laterBehaviour)
-}
-
-// endangered returns an object that speaks for earlierBehaviour, or nil. Policies decide first,
-// because they act at once, and either behaviour may be the one that applies a limit.
-func endangered(effects []*adminv1.UpgradeEffect) (route *adminv1.UpgradeEffect) {
-	policies := false
-	for _, e := range effects {
-		switch {
-		case e.GetKind() == "queue" && (e.GetDiscards() > 0 || e.GetUncounted()):
-			return e
-		case e.GetChange() == "strict-policies":
-			policies = true
-		case e.GetChange() == "shovel-unroutable", e.GetChange() == "sparkplug-keys":
-			route = e
-		}
-	}
-	if policies {
-		return nil
-	}
-	return route
 }

@@ -200,6 +200,9 @@ func (r *restoration) define(ctx context.Context) error {
 		if data, r.people, err = withoutUsers(data); err != nil {
 			return err
 		}
+		if data, err = r.guardShovels(data); err != nil {
+			return err
+		}
 	} else {
 		v := r.backup.Info.vhost()
 		if r.backup.Info.VHost == "" {
