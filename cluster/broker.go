@@ -267,7 +267,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	})
 	b.users = auth.NewUsers(b.cluster.State, b.readIndex)
 	b.backends.Append(b.users)
-	b.usage, b.replyRun = newUsage(b.cluster), rand.Uint64()
+	b.usage, b.replyRun = newUsage(b.cluster, &o.Memory.Objects), rand.Uint64()
 	b.leaders = leadership.New(leadership.Options{
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardDeadLetters,
 		Host: o.Host, CallTimeout: o.CallTimeout, CommitTimeout: o.CommitTimeout, Logger: o.Logger, MaxAge: b.maxAge, OnLoss: b.unreachable,

@@ -22,7 +22,7 @@ type usage struct {
 	lingering atomic.Int32 // see Access.Linger
 
 	cluster *membership.Cluster // carries the reports
-	objects share.Pool          // see Broker.hasObjectRoom
+	objects *share.Pool         // see Broker.hasObjectRoom
 	keys    keyShortage
 
 	mu       sync.Mutex
@@ -50,8 +50,8 @@ type account struct {
 	settled   tasks.Broadcast // closed when declaring decreases; nil without waiters
 }
 
-func newUsage(c *membership.Cluster) *usage {
-	return &usage{cluster: c, accounts: make(map[quota.Owner]*account), open: make(map[*Access]struct{}),
+func newUsage(c *membership.Cluster, objects *share.Pool) *usage {
+	return &usage{cluster: c, objects: objects, accounts: make(map[quota.Owner]*account), open: make(map[*Access]struct{}),
 		elsewhere: make(map[string]tallies), changed: make(chan struct{}, 1)}
 }
 
@@ -59,7 +59,7 @@ func newUsage(c *membership.Cluster) *usage {
 func (u *usage) change(of quota.Owner, edit func(*account)) {
 	a := u.accounts[of]
 	if a == nil {
-		a = &account{memory: share.Holding{Pool: &u.objects, Tenant: of.Name}}
+		a = &account{memory: share.Holding{Pool: u.objects, Tenant: of.Name}}
 		u.accounts[of] = a
 	}
 	if edit(a); !of.User {

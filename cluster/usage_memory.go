@@ -6,10 +6,11 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/upgrade"
+	"github.com/brokerd/brokerd/internal/share"
 )
 
 // Idle objects take memory that nothing frees, so one vhost with enough of them would keep the alarm
-// on for all. Each vhost has a share for them.
+// on for all. Each vhost has a share for them, which applies while memory is short.
 
 // The bytes that an idle object takes, roughly.
 const (
@@ -24,12 +25,8 @@ const (
 	textCopies = 4
 )
 
-const (
-	// minObjectMemory is the least size of usage.objects, which is otherwise half of the memory limit.
-	minObjectMemory = 32 << 20
-	// The clients of a vhost may always take 1/clientReserve of it, if only to delete its queues.
-	clientReserve = 32
-)
+// The clients of a vhost may always take 1/clientReserve of usage.objects, if only to delete its queues.
+const clientReserve = 32
 
 const shareUsedUp = "vhost '%s' has used up its share of this node's memory"
 
@@ -54,10 +51,11 @@ func (u *usage) countRoute(entity meta.Entity, n int) {
 
 // hasObjectRoom reports whether a vhost is within its share.
 func (b *Broker) hasObjectRoom(vhost string) bool {
-	p := &b.usage.objects
-	p.Resize(max(b.opts.Memory.Budget(), minObjectMemory))
-	return p.Fits(vhost, 0) || vhost == b.opts.OwnVHost || !b.Adopted(upgrade.MemoryShares)
+	return b.usage.objects.Fits(vhost, 0) || vhost == b.opts.OwnVHost || !b.Adopted(upgrade.MemoryShares)
 }
+
+// Pools returns the memory of this node in which each vhost has a share.
+func (b *Broker) Pools() []share.Named { return b.opts.Memory.Pools() }
 
 // admitClient returns 530 if a's vhost may have no further connection, channel or consumer. mu is held.
 func (u *usage) admitClient(a *Access, what string) error {

@@ -43,3 +43,32 @@ func TestObjectsKeepToTheirShare(t *testing.T) {
 		t.Errorf("a closed connection holds %d bytes", n.usage.objects.Held("/")-idle)
 	}
 }
+
+func TestShareRefusesOnlyWhileMemoryIsShort(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	n.addVHost("modest")
+	large, err := n.Open(n.identity("guest"), "/", 1)
+	must(t, err)
+	defer large.Close()
+	modest, err := n.Open(n.identity("guest"), "modest", 2)
+	must(t, err)
+	defer modest.Close()
+	pool, refused := n.usage.objects, "NOT_ALLOWED - channel refused: "+fmt.Sprintf(shareUsedUp, "/")
+	wholePool := int(pool.Size() / consumerCost)
+
+	pool.Lend(3 * pool.Size())
+	must(t, large.CountConsumers(2*wholePool))
+	must(t, large.OpenChannel())
+
+	pool.Lend(0)
+	want(t, large.OpenChannel(), refused)
+	must(t, modest.DeclareExchange(ExchangeSpec{Name: "x", Type: "direct"}))
+	must(t, large.CountConsumers(-wholePool))
+	pool.Lend(-1)
+	want(t, large.OpenChannel(), refused) // what it gives back is not lent again
+
+	pool.Lend(channelCost)
+	must(t, large.OpenChannel())
+	want(t, large.OpenChannel(), refused) // a loan ends with the memory that was measured
+}

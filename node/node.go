@@ -252,6 +252,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	}
 	pprof.SetGoroutineLabels(context.Background())
 	n.watchDisk()
+	n.lendMemory()
 	n.watch.Go(n.followStage)
 	n.openLinks()
 	if !cfg.Rejoining {

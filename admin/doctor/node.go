@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -21,6 +22,22 @@ func (d *diagnosis) memory() {
 	if u.MemoryLimit > 0 && float64(u.Memory) > memoryShare*float64(u.MemoryLimit) {
 		d.found(warning, &adminv1.Finding{Finding: "memory is nearly used up",
 			Evidence: fmt.Sprintf("%d of %d bytes", u.Memory, u.MemoryLimit), Remedy: "consume messages, or raise memory.limit"})
+	}
+	if d.Broker.Adopted(upgrade.MemoryShares) {
+		d.shares()
+	}
+}
+
+func (d *diagnosis) shares() {
+	for _, p := range d.Broker.Pools() {
+		for _, vhost := range p.Large() {
+			if !p.Fits(vhost, 0) {
+				d.found(warning, &adminv1.Finding{Vhost: vhost, Object: vhost,
+					Finding:  fmt.Sprintf("memory is short, and vhost '%s' has used up its share for %s", vhost, p.Holds),
+					Evidence: fmt.Sprintf("they count for %d bytes; further ones wait or are refused", p.Held(vhost)),
+					Remedy:   "reduce their number, or raise memory.limit"})
+			}
+		}
 	}
 }
 

@@ -31,7 +31,9 @@ type Memory struct {
 
 	// keys and groups hold what cannot be paged out: windows of deduplication and indexes of groups.
 	keys, groups share.Pool
-	keysTold     atomic.Int64 // when a wait for keys was last logged, in Unix milliseconds
+	// Objects is the like for idle clients, queues and routes. The broker charges it.
+	Objects  share.Pool
+	keysTold atomic.Int64 // when a wait for keys was last logged, in Unix milliseconds
 
 	surveying atomic.Int64 // bytes, see surveyBytes
 }
@@ -61,6 +63,19 @@ func (m *Memory) SetBudget(bytes int64) {
 	m.budget.Store(bytes)
 	m.keys.Resize(bytes)
 	m.groups.Resize(bytes / 4)
+	m.Objects.Resize(max(bytes, minObjects))
+}
+
+// minObjects is the least size of Memory.Objects.
+const minObjects = 32 << 20
+
+// Pools returns the memory that cannot be paged out, by what it holds.
+func (m *Memory) Pools() []share.Named {
+	return []share.Named{
+		{Pool: &m.Objects, Holds: "clients, queues, exchanges and bindings"},
+		{Pool: &m.keys, Holds: "deduplication keys"},
+		{Pool: &m.groups, Holds: "blocked message groups"},
+	}
 }
 
 // SetLeft tells the queues how many bytes the rest of the node leaves them. They keep to that as far

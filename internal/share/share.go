@@ -2,6 +2,7 @@
 //
 // A tenant may hold seven eighths of what the others leave of a [Pool]. One tenant alone can thus
 // use most of it, and the next one still finds room, although nobody knows their number in advance.
+// While the node has memory to spare, it lends that to the pool, and no share applies.
 package share
 
 import (
@@ -15,14 +16,34 @@ type Pool struct {
 	Waiting atomic.Int64
 
 	size, used atomic.Int64
+	loan       atomic.Int64 // bytes beyond size; see Lend
 
 	mu    sync.Mutex
 	held  map[string]int64 // by tenant; no value is 0
 	parts map[part]int     // references; see Holding.Refer
 }
 
+// Named is a Pool with words for an operator.
+type Named struct {
+	*Pool
+	Holds string // a plural, such as "deduplication keys"
+}
+
 // Resize sets the size in bytes. What tenants hold above a lower one stays theirs.
 func (p *Pool) Resize(bytes int64) { p.size.Store(bytes) }
+
+// Lend lets any tenant take the free bytes, which were measured just now, whatever its share. If
+// there are none, the pool keeps as much of the loan as is in use, so that its last eighth remains for
+// the tenants that hold little. Calls must not overlap.
+func (p *Pool) Lend(free int64) {
+	loan := p.Used() - (p.Size() - p.Size()/8)
+	if free > 0 {
+		loan += free
+	} else {
+		loan = min(loan, p.loan.Load())
+	}
+	p.loan.Store(max(loan, 0))
+}
 
 // Size returns the value of Resize.
 func (p *Pool) Size() int64 { return p.size.Load() }
@@ -40,9 +61,9 @@ func (p *Pool) Held(tenant string) int64 {
 // Fits reports whether the tenant may take n more bytes. It reserves nothing, and takes no lock
 // while an eighth of the pool is free.
 func (p *Pool) Fits(tenant string, n int64) bool {
-	used := p.Used() + n
-	most := 7 * max(p.Size()-used, 0)
-	return used <= most || p.Held(tenant)+n <= most
+	size := p.Size()
+	left := max(size+p.loan.Load()-p.Used()-n, 0)
+	return left > size/8 || p.Held(tenant)+n <= 7*left
 }
 
 // Holding is what one object of a tenant holds. Without a Pool it has no bound. Calls of Set must
@@ -108,7 +129,7 @@ func (h *Holding) add(n int64) {
 	p.used.Add(n)
 }
 
-// Large returns the tenants that could not double what they hold, in no order.
+// Large returns the tenants that could not double what they hold without a loan, in no order.
 func (p *Pool) Large() (tenants []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
