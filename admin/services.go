@@ -84,7 +84,7 @@ func newServices(o Options, sm *sampler, migrations *migrate.Service) (*services
 	s.standby = standbyService{pair: o.Standby}
 	s.stream = streamService{broker: o.Broker}
 	s.undo = undoService{broker: o.Broker, peers: others}
-	s.upgrade = upgradeService{broker: o.Broker, previews: &s.preview, queues: &s.queue, links: &s.link}
+	s.upgrade = upgradeService{broker: o.Broker, previews: &s.preview, queues: &s.queue, links: &s.link, pair: o.Standby}
 	s.user = userService{broker: o.Broker, peers: others}
 	s.vhost = vhostService{broker: o.Broker, meter: sm.meter, peers: others, sampler: sm}
 	s.watch = watchService{broker: o.Broker, peers: others, logs: o.Logs, node: &s.node}

@@ -10,9 +10,11 @@ import (
 	"sync"
 
 	"github.com/brokerd/brokerd/admin/preview"
+	"github.com/brokerd/brokerd/admin/standby"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/upgrade"
+	"github.com/brokerd/brokerd/frontend/link"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -27,15 +29,15 @@ type upgradeService struct {
 	links  *linkService
 
 	previews *previewService
+	pair     *standby.Service
 }
 
 func upgradeStatus(s *meta.State) *adminv1.UpgradeStatus {
 	out := &adminv1.UpgradeStatus{Behaviour: s.Behaviour().String(), Newest: meta.NewestRelease.String(), Held: s.Held()}
 	if r := s.OldestReader(); r < meta.NewestRelease {
 		out.WayBack = r.String()
-	} else {
-		out.ClosedBy = text(s.ClosedBy())
 	}
+	out.ClosedBy = text(s.ClosedBy())
 	for n := range s.Nodes() {
 		if n.CommandVersion != 0 && n.CommandVersion < meta.CommandVersion {
 			out.OlderNodes = append(out.OlderNodes, text(n.DisplayName))
@@ -47,6 +49,7 @@ func upgradeStatus(s *meta.State) *adminv1.UpgradeStatus {
 
 func (svc *upgradeService) PlanUpgrade(ctx context.Context, _ *adminv1.PlanUpgradeRequest) (*adminv1.PlanUpgradeResponse, error) {
 	survey := svc.broker.SurveyUpgrade()
+	survey.Orphans = link.Orphans(ctx, svc.broker)
 	shovels := sync.OnceValue(func() map[string]*adminv1.Link { return svc.shovels(ctx) })
 	survey.ShovelBacklog = func(p *meta.Parameter) (uint64, bool) {
 		return svc.shovelBacklog(ctx, p, shovels()[keyOf(p.VHost, p.Name)])
@@ -159,13 +162,21 @@ func (svc *upgradeService) FinishUpgrade(ctx context.Context, r *adminv1.FinishU
 		return nil, err
 	case len(plan.Status.OlderNodes) > 0:
 		return nil, notHere("the nodes %q run an earlier release: upgrade or remove them first", plan.Status.OlderNodes)
+	case svc.broker.State().Pairing().Role == meta.Standby && plan.Status.Behaviour != plan.Status.Newest:
+		return nil, notHere("a standby has the behaviour of its primary: run brokerctl upgrade finish there")
 	case r.GetForce():
+	case svc.pair.StandbyIsOlder(ctx):
+		return nil, notHere("the standby runs an earlier release, and could not follow any more: upgrade it first, or add --force")
 	case plan.Discards > 0:
 		return nil, notHere("finishing would discard up to %d messages: see brokerctl upgrade plan, or add --force", plan.Discards)
 	case plan.Uncounted > 0:
 		return nil, notHere("finishing may discard messages that cannot be counted now: see brokerctl upgrade plan, or add --force")
 	}
-	if ctx = actor(ctx); plan.Status.Held {
+	ctx = actor(ctx)
+	if err := link.DisableOrphans(ctx, svc.broker); err != nil {
+		return nil, toStatus(err)
+	}
+	if plan.Status.Held {
 		err = svc.broker.HoldUpgrade(ctx, false)
 	}
 	if err == nil {

@@ -108,6 +108,8 @@ type Options struct {
 	RequeueToBack bool
 	// Explicit names the changed behaviours that apply before the cluster adopts them.
 	Explicit upgrade.Explicit
+	// WaitingSettings is upgrade.Survey.Settings. It may be nil.
+	WaitingSettings func(upgrade.Change) []upgrade.Setting
 	// StrictPolicies is policy.Rules.Strict.
 	StrictPolicies bool
 	// TwoPriorities sets meta.Queue.TwoPriorities for the quorum queues without x-max-priority that
@@ -255,7 +257,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		NodeID: o.NodeID, Meta: o.Meta, Tasks: b.tasks, Network: o.Network, Formation: o.Formation, Node: o.Node,
 		RosterFile: o.RosterFile, ReplicaMark: mark, Needed: o.Host.Needed, StampFile: o.StampFile, Writes: b.writes,
 		LastRun: o.LastRun, NoteRun: o.NoteRun, CommitTimeout: o.CommitTimeout, NodeTimeout: o.NodeTimeout, SilenceTimeout: b.silenceTimeout,
-		Withdrawn: o.Host.Withdrawn, Removed: o.Host.Removed, Alarmed: o.Host.Alarmed, NamesActors: func() bool { return b.events.Listening() }, Logger: o.Logger,
+		Withdrawn: o.Host.Withdrawn, Removed: o.Host.Removed, Alarmed: o.Host.Alarmed, LoggedActor: b.loggedActor, Logger: o.Logger,
 		Linked: func(node string, up bool) {
 			b.usage.linked(node, up)
 			b.replyLine(node).linked(up)

@@ -1,12 +1,14 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/cluster/upgrade"
 )
 
@@ -20,7 +22,7 @@ func (b *Broker) Rabbit43() bool { return b.opts.Rabbit43 && b.Adopted(upgrade.R
 func (b *Broker) PolicyRules(s *meta.State) policy.Rules {
 	return policy.Rules{Strict: b.opts.StrictPolicies && b.opts.Explicit.Has(upgrade.StrictPolicies, s),
 		SessionsByPrefix: !upgrade.SessionPolicies.In(s), Rabbit43: b.opts.Rabbit43 && upgrade.Rabbit43.In(s),
-		IgnoresDisconnects: !upgrade.DisconnectedTimeout.In(s)}
+		IgnoresDisconnects: !upgrade.DisconnectedTimeout.In(s), CountsDelayedNacks: !upgrade.DelayedNacks.In(s)}
 }
 
 func (b *Broker) topicRules(s *meta.State) convert.TopicRules {
@@ -42,11 +44,11 @@ func (b *Broker) followBehaviour(s *meta.State) (changed bool) {
 	return changed
 }
 
-// SurveyUpgrade returns a Survey that still lacks its functions.
+// SurveyUpgrade returns a Survey that still lacks the functions that ask about backlogs and links.
 func (b *Broker) SurveyUpgrade() *upgrade.Survey {
 	s := b.State()
 	return &upgrade.Survey{State: s, Policies: b.PolicyRules(s), NewPolicies: policy.Rules{Strict: b.opts.StrictPolicies, Rabbit43: b.opts.Rabbit43},
-		Sparkplug: b.opts.Topics.Sparkplug}
+		Topics: b.opts.Topics, Settings: b.opts.WaitingSettings, Pools: b.Pools()}
 }
 
 // SetBehaviour commits a meta.SetBehaviour. Errors: meta.ErrTooNew.
@@ -60,4 +62,16 @@ func (b *Broker) HoldUpgrade(ctx context.Context, on bool) error {
 		return err
 	}
 	return nil
+}
+
+// loggedActor implements membership.Options.LoggedActor. Only events and meta.State.ClosedBy need a
+// name. The latter takes that of the audit trail, which also knows callers without a login.
+func (b *Broker) loggedActor(ctx context.Context, actor string, c meta.Command) string {
+	if s := b.State(); s != nil && s.WouldClose(c) {
+		return cmp.Or(actor, audit.ActorOf(ctx).User)
+	}
+	if actor != "" && b.events.Listening() {
+		return actor
+	}
+	return ""
 }

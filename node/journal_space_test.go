@@ -29,6 +29,7 @@ func TestDiskAlarmGuardsAndShrinksJournal(t *testing.T) {
 		if got := n.Node().Host().Usage().DiskMin; got != 64<<20 {
 			t.Errorf("before the upgrade is finished, publishers are blocked below %d, want 64 MiB", got)
 		}
+		(&three{c, t}).planNames("journal-alarm", "store.min_free")
 		testmust.Succeed(t, n.FinishUpgrade(false))
 		if got, want := n.Node().Host().Usage().DiskMin, 64<<20+file; got != want {
 			t.Errorf("publishers are blocked below %d, and the journal stops growing below %d", got, want)

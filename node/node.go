@@ -208,7 +208,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		DefaultQueueType: string(cfg.Queue.DefaultType), GroupSize: cfg.Quorum.GroupSize, MaxRetainedBytes: cfg.MQTT.MaxRetainedBytes,
 		FixedPublishTimeout: cfg.IsExplicit("quorum.publish_timeout"),
 		MQTTMemory:          n.mqttMemory, Topics: convert.TopicRules{ByKey: cfg.MQTT.MatchKeys, Sparkplug: cfg.MQTT.Sparkplug},
-		Explicit:       upgrade.ExplicitOf(cfg.IsExplicit),
+		Explicit: upgrade.ExplicitOf(cfg.IsExplicit), WaitingSettings: n.waitingSettings,
 		StrictPolicies: cfg.Queue.StrictPolicies,
 		RequeueToBack:  cfg.Queue.QuorumRequeue == config.RequeueBack,
 		TwoPriorities:  cfg.Queue.QuorumPriorities == config.TwoPriorities,

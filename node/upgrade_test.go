@@ -9,10 +9,12 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testmust"
 )
 
 // upgraded runs a test on a cluster that has come from an earlier release, with RabbitMQ's policies.
@@ -27,6 +29,22 @@ func upgraded(t *testing.T, from meta.Release, nodes int, test func(*three, *tes
 
 func (c *three) upgradePlan() *adminv1.PlanUpgradeResponse {
 	return orPanic(c.Nodes[0].Admin().PlanUpgrade(c.t.Context(), &adminv1.PlanUpgradeRequest{}))
+}
+
+func (c *three) effectsOf(change string) []*adminv1.UpgradeEffect {
+	return slices.DeleteFunc(c.upgradePlan().GetEffects(), func(e *adminv1.UpgradeEffect) bool { return e.GetChange() != change })
+}
+
+// planNames fails unless the plan names exactly these objects for a change.
+func (c *three) planNames(change string, want ...string) {
+	c.t.Helper()
+	var got []string
+	for _, e := range c.effectsOf(change) {
+		got = append(got, e.GetName())
+	}
+	if !slices.Equal(got, want) {
+		c.t.Errorf("for %s the plan names %q, want %q", change, got, want)
+	}
 }
 
 func (c *three) failsWith(err error, want string) {
@@ -57,9 +75,11 @@ func TestFinishDiscardsOnlyByForce(t *testing.T) {
 			t.Fatalf("%d of 30 messages before the upgrade is finished", n)
 		}
 		const want = "delivery-limit: 50 -> 20, max-length: none -> 10, policy: p0 -> p1"
-		if e := c.upgradePlan().GetEffects(); len(e) != 1 || e[0].GetName() != "orders" || e[0].GetDiscards() != 20 || e[0].GetEffect() != want {
+		if e := c.effectsOf("strict-policies"); len(e) != 1 || e[0].GetName() != "orders" || e[0].GetDiscards() != 20 || e[0].GetEffect() != want {
 			t.Errorf("effects %v, want 20 discards by %q", e, want)
 		}
+		c.planNames("placement", "node.zone", "cluster.auto_balance")
+		c.planNames("tls-depth")
 		c.failsWith(c.Nodes[0].FinishUpgrade(false), "up to 20 messages")
 		findings := func() int {
 			return len(orPanic(c.Nodes[0].Admin().Diagnose(t.Context(), &adminv1.DiagnoseRequest{Checks: []string{"upgrade"}})).GetFindings())
@@ -82,7 +102,7 @@ func TestFinishDiscardsOnlyByForce(t *testing.T) {
 }
 
 func TestBrokerLeavesTheWayBackOpen(t *testing.T) {
-	for _, from := range []meta.Release{meta.Release03, meta.Release04} {
+	for _, from := range []meta.Release{meta.Release03, meta.Release04, meta.Release05} {
 		t.Run(from.String(), func(t *testing.T) {
 			upgraded(t, from, 2, func(c *three, t *testing.T) {
 				ch, admin := c.channel(t, 1), c.Nodes[0].Admin()
@@ -95,10 +115,10 @@ func TestBrokerLeavesTheWayBackOpen(t *testing.T) {
 				orPanic(admin.PutVHost(t.Context(), &adminv1.PutVHostRequest{Vhost: &adminv1.VHost{Name: "v"}}))
 				orPanic(admin.DeleteVHost(t.Context(), &adminv1.DeleteVHostRequest{Name: "v"}))
 				time.Sleep(150 * time.Second)
-				if s := c.upgradePlan().GetStatus(); s.GetWayBack() != from.String() || s.GetBehaviour() != from.String() {
+				if s := c.upgradePlan().GetStatus(); s.GetWayBack() != from.String() || s.GetBehaviour() != from.String() || s.GetClosedBy() != "" {
 					t.Errorf("status %v", s)
 				}
-				if records := c.node(0).Broker().State().RecordGroup() != nil; records != (from == meta.Release04) {
+				if records := c.node(0).Broker().State().RecordGroup() != nil; records != (from >= meta.Release04) {
 					t.Errorf("records are kept: %v", records)
 				}
 			})
@@ -119,14 +139,16 @@ func TestFeatureClosesTheWayBackUnlessHeld(t *testing.T) {
 		c.stop(0)
 		c.start(0)
 		n, p := ready(c.dial(t, 0), "orders"), c.upgradePlan()
-		if s := p.GetStatus(); n != 30 || s.GetWayBack() != "" || s.GetBehaviour() != "0.3.0" || !strings.HasPrefix(s.GetClosedBy(), "the pause of a queue") {
+		if s := p.GetStatus(); n != 30 || s.GetWayBack() != "0.5.0" || s.GetBehaviour() != "0.3.0" ||
+			!strings.HasPrefix(s.GetClosedBy(), `the pause of a queue by "local administrator"`) {
 			t.Errorf("%d of 30 messages, and status %v", n, s)
 		}
-		if slices.ContainsFunc(p.GetChanges(), (*adminv1.UpgradeChange).GetNewFormat) {
+		if slices.ContainsFunc(p.GetChanges(), func(c *adminv1.UpgradeChange) bool { return c.GetNewFormat() && c.GetRelease() <= "0.5.0" }) {
 			t.Errorf("formats still wait: %v", p.GetChanges())
 		}
+		orPanic(admin.FinishUpgrade(t.Context(), &adminv1.FinishUpgradeRequest{Force: true}))
 		_, err = admin.HoldUpgrade(t.Context(), &adminv1.HoldUpgradeRequest{})
-		c.failsWith(err, "closed by the pause")
+		c.failsWith(err, "closed by upgrade finish")
 	})
 }
 
@@ -209,6 +231,119 @@ func TestChangesWaitForFinish(t *testing.T) {
 					t.Errorf("%s is %v, though the upgrade is finished: %v", p.change, !finished, finished)
 				}
 			}
+		}
+	})
+}
+
+func TestClosedByNamesTheClient(t *testing.T) {
+	upgraded(t, meta.Release04, 2, func(c *three, t *testing.T) {
+		c.channel(t, 1).exchange("selectors", "x-jms-topic", nil)
+		if got := c.upgradePlan().GetStatus().GetClosedBy(); !strings.Contains(got, `by "guest"`) {
+			t.Errorf("closed by %q, want the user guest", got)
+		}
+	})
+}
+
+// restartAfter restarts the only node as if it had last run a release.
+func (c *three) restartAfter(r meta.Release) {
+	n := *c.node(0).Broker().State().Node(c.id(0))
+	n.CommandVersion = uint32(r)
+	c.commit(meta.PutNode{Node: n})
+	c.stop(0)
+	c.start(0)
+}
+
+// shovelBy sets a shovel with its own logins, from the queue with the name of its author.
+func (c *three) shovelBy(author string) {
+	c.channel(c.t, 0).declare(author, nil)
+	for _, user := range []string{author, "app"} {
+		orPanic(c.Nodes[0].Admin().PutUser(c.t.Context(), &adminv1.PutUserRequest{Name: user, Tags: []string{"policymaker"},
+			Secret: &adminv1.Secret{Secret: &adminv1.Secret_Password{Password: "secret"}}}))
+		c.commit(meta.SetPermission{Permission: meta.Permission{User: user, VHost: "/", Configure: ".*", Write: ".*", Read: ".*"}})
+	}
+	const uri = "amqp://app:secret@/%2F"
+	orPanic(c.node(0).Broker().PutParameter(cluster.WithAuthor(c.t.Context(), meta.Author{Name: author}), meta.Parameter{VHost: "/", Component: "shovel",
+		Name: author, Value: fmt.Appendf(nil, `{"src-uri": %q, "src-queue": %q, "dest-uri": %[1]q, "dest-queue": "away", "reconnect-delay": 0}`, uri, author)}))
+}
+
+// shovels reports whether the shovel of shovelBy takes a message.
+func (c *three) shovels(author string) bool {
+	time.Sleep(10 * time.Second)
+	ch := c.channel(c.t, 0)
+	ch.send("", author, nil, "order")
+	time.Sleep(time.Second)
+	return orPanic(ch.QueuePurge(author, false)) == 0
+}
+
+// nacksAreFree reports whether a message outlasts more delayed nacks than the default limit allows.
+func (c *three) nacksAreFree() bool {
+	ch := c.channel(c.t, 0)
+	ch.declare("retries", amqp.Table{"x-queue-type": "quorum", "x-delayed-retry-type": "all", "x-delayed-retry-min": 10, "x-delayed-retry-max": 10})
+	ch.send("", "retries", nil, "m")
+	for range 21 {
+		d, _, err := ch.Get("retries", false)
+		ch.must(err)
+		ch.must(d.Nack(false, true))
+		time.Sleep(300 * time.Millisecond)
+	}
+	return orPanic(ch.QueuePurge("retries", false)) == 1
+}
+
+func TestUpgradeStartsNoStoppedLink(t *testing.T) {
+	upgraded(t, meta.Release04, 1, func(c *three, t *testing.T) {
+		c.shovelBy("gone")
+		c.shovelBy("staying")
+		c.commit(meta.DeleteUser{Name: "gone"})
+		if c.shovels("gone") || !c.shovels("staying") {
+			t.Error("before the finish, only the shovel with an author must run")
+		}
+		c.planNames("link-authors", "gone")
+		testmust.Succeed(t, c.Nodes[0].FinishUpgrade(false))
+		c.commit(meta.DeleteUser{Name: "staying"})
+		if !c.shovels("staying") {
+			t.Error("after the finish, a shovel still stops with its author")
+		}
+		c.restartAfter(meta.NewestRelease)
+		if c.shovels("gone") {
+			t.Error("the finish has started a stopped shovel")
+		}
+	})
+}
+
+func TestDelayedNacksCountUntilFinish(t *testing.T) {
+	upgraded(t, meta.Release04, 1, func(c *three, t *testing.T) {
+		before := c.nacksAreFree()
+		c.planNames("delayed-nacks", "retries")
+		testmust.Succeed(t, c.Nodes[0].FinishUpgrade(false))
+		if after := c.nacksAreFree(); before || !after {
+			t.Errorf("nacks are free before the finish: %v, and after it: %v", before, after)
+		}
+	})
+}
+
+// 0.5.0 makes two changes whatever the behaviour is, and only 0.4.0 stops such a link.
+func TestClusterKeepsWhatItsLastReleaseDid(t *testing.T) {
+	upgraded(t, meta.Release03, 1, func(c *three, t *testing.T) {
+		c.shovelBy("gone")
+		c.commit(meta.DeleteUser{Name: "gone"})
+		for _, step := range []struct {
+			last        meta.Release
+			link, nacks bool
+		}{
+			{meta.Release03, true, false},
+			{meta.Release04, false, false},
+			{meta.Release05, true, true},
+			{meta.NewestRelease, true, true},
+			{meta.Release04, false, false},
+			{meta.NewestRelease, false, false},
+		} {
+			c.restartAfter(step.last)
+			if link, nacks := c.shovels("gone"), c.nacksAreFree(); link != step.link || nacks != step.nacks {
+				t.Errorf("the link runs: %v, nacks are free: %v; want %+v", link, nacks, step)
+			}
+		}
+		if got := c.node(0).Broker().State().OldestReader(); got != meta.Release04 {
+			t.Errorf("the way back leads only to %s", got)
 		}
 	})
 }

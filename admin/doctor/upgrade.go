@@ -16,6 +16,9 @@ func (d *diagnosis) unfinishedUpgrade() {
 	evidence := "the way back was closed by " + s.ClosedBy()
 	if r := s.OldestReader(); r < meta.NewestRelease {
 		evidence = fmt.Sprintf("the way back to %s is open", r)
+		if by := s.ClosedBy(); by != "" {
+			evidence += "; that to earlier releases was closed by " + by
+		}
 	}
 	d.found(info, &adminv1.Finding{Evidence: evidence, Remedy: "read brokerctl upgrade plan, and then run brokerctl upgrade finish",
 		Finding: fmt.Sprintf("the upgrade to %s is not finished: the cluster behaves like %s", meta.NewestRelease, s.Behaviour())})

@@ -155,6 +155,17 @@ func (s *Service) accept(ctx context.Context, p *pair, r *request, a *reply) err
 	return s.become(ctx, p, meta.Primary)
 }
 
+// StandbyIsOlder reports whether this cluster is known to have a standby that could not read the
+// formats of this release.
+func (s *Service) StandbyIsOlder(ctx context.Context) bool {
+	s.Greet(ctx)
+	heard := s.heard.Load()
+	if heard == nil || heard.value.Cluster != s.pair().Partner {
+		return false
+	}
+	return heard.value.Role == meta.Standby && heard.value.Version < meta.CommandVersion
+}
+
 // readable refuses a standby that may not understand the formats of s.
 func readable(s *meta.State, standby *greeting) error {
 	if standby.Version < uint32(s.OldestReader()) {

@@ -70,9 +70,9 @@ type Options struct {
 	// Noticed receives the notices that this package does not handle. It must not block, and may be
 	// nil.
 	Noticed func(node string, notice *peerv1.Notice)
-	// NamesActors reports whether changes should record the user who made them. If it is nil they
-	// do not.
-	NamesActors func() bool
+	// LoggedActor returns the name that the log records with a change by actor, or "". If it is nil
+	// the log records none.
+	LoggedActor func(ctx context.Context, actor string, c meta.Command) string
 	// Proposed, if set, learns the outcome of each attempt to commit a change. It must not block.
 	Proposed func(ctx context.Context, actor string, before *meta.State, c meta.Command, r meta.Result, err error)
 	Logger   *slog.Logger
@@ -158,6 +158,11 @@ func (c *Cluster) Open(ctx context.Context, links Links) error {
 	c.links = links
 	if err := c.openMeta(ctx); err != nil {
 		return err
+	}
+	if note := c.meta.State().NoteRan05(); note != nil {
+		if _, err := c.ProposeWithRetry(ctx, "last release of the cluster", note); err != nil && !errors.Is(err, meta.ErrNoParameter) {
+			return fmt.Errorf("cluster: storing its last release: %w", err)
+		}
 	}
 	if first := c.meta.State().FirstBehaviour(); first != nil {
 		// ErrTooNew: a founder with an older release has registered meanwhile, or the upgrade is on hold.

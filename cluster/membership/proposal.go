@@ -47,8 +47,8 @@ func (c *Cluster) ProposeAs(ctx context.Context, actor string, change meta.Comma
 // attempt proposes a change once.
 func (c *Cluster) attempt(ctx context.Context, actor string, change meta.Command) (meta.Result, error) {
 	before, named := c.State(), ""
-	if actor != "" && c.opts.NamesActors != nil && c.opts.NamesActors() {
-		named = actor
+	if c.opts.LoggedActor != nil {
+		named = c.opts.LoggedActor(ctx, actor, change)
 	}
 	r, err := c.meta.ProposeAs(ctx, named, change)
 	if c.opts.Proposed != nil {

@@ -35,7 +35,7 @@ func (s *State) Portable(entity Entity) bool {
 		}
 		return s.Portable(to) && s.Portable(s.Exchange(e.VHost, e.Source))
 	case *Parameter:
-		return e.VHost != "" || e.Component != holdComponent && (e.Component != "" || !strings.HasPrefix(e.Name, "internal"))
+		return e.VHost != "" || e.Component != upgradeComponent && (e.Component != "" || !strings.HasPrefix(e.Name, "internal"))
 	}
 	return true
 }

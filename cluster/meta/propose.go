@@ -51,6 +51,7 @@ type proposal struct {
 	data      []byte          // encoded Command
 	version   uint32          // lowest command version that can apply it
 	forwarded bool            // it came from another member, and is not forwarded again
+	closing   bool            // it may close the way back; the collector sets it
 	done      chan outcome    // capacity 1
 
 	// claimed is set once: by the collector before it sends the command, or by the proposer on
@@ -270,6 +271,7 @@ func (g *Group) collect() {
 		}
 		var b batch
 		for p := first; p != nil; p = g.waiting() {
+			p.closing = g.State().closes(p.version)
 			if b.full(p) {
 				held = p
 				break
@@ -304,8 +306,14 @@ type batch struct {
 
 func (b *batch) full(p *proposal) bool {
 	n := len(b.proposals)
-	return n == maxBatchCommands || (n > 0 && b.bytes+len(p.data) > maxBatchBytes)
+	if n == 0 {
+		return false
+	}
+	return n == maxBatchCommands || b.bytes+len(p.data) > maxBatchBytes || p.closing || b.closing()
 }
+
+// closing reports whether b is a proposal that needs Group.rehearse.
+func (b *batch) closing() bool { return len(b.proposals) == 1 && b.proposals[0].closing }
 
 func (b *batch) add(p *proposal) {
 	b.proposals = append(b.proposals, p)
@@ -335,6 +343,13 @@ func (b *batch) fail(o outcome) {
 // when the batch is answered.
 func (g *Group) dispatch(b batch, release func()) {
 	if t := g.term.Load(); t != nil {
+		if b.closing() {
+			if o, settled := g.rehearse(t, b.proposals[0]); settled {
+				b.proposals[0].done <- o
+				release()
+				return
+			}
+		}
 		s := g.State()
 		b.keep(func(p *proposal) outcome {
 			if !p.claim() {

@@ -66,15 +66,23 @@ func (s *scalars) Behaviour() Release {
 }
 
 // ClosedBy describes the change since which releases before OldestReader refuse the metadata. It is
-// empty before FeatureLevels.
-func (s *State) ClosedBy() string { return s.closedBy }
+// empty while the cluster can go back to the earlier release whose behaviour it has.
+func (s *State) ClosedBy() string {
+	if r := s.OldestReader(); r < NewestRelease && r == s.Behaviour() {
+		return ""
+	}
+	return s.closedBy
+}
 
 // Upgraded reports whether s has another behaviour than old, or allows other formats.
 func (s *State) Upgraded(old *State) bool {
-	return s.behaviour != old.behaviour || s.version != old.version && s.version > uint32(Release03)
+	formats := s.version != old.version && s.version > uint32(Release03)
+	origin := s.parameters != old.parameters && s.Ran05() != old.Ran05()
+	return s.behaviour != old.behaviour || formats || origin
 }
 
-// SetBehaviour sets State.Behaviour, and allows all formats of this release. Cause is for ClosedBy.
+// SetBehaviour sets State.Behaviour, and allows all formats of that release, and at least those of
+// FeatureLevels. Cause is for ClosedBy.
 type SetBehaviour struct {
 	Release Release
 	Cause   string
@@ -96,16 +104,41 @@ type markRelease04 struct{ PinQueues }
 // start erases the evidence: a cluster in which no node has run is new, and one whose nodes have all
 // run 0.4.0 has that behaviour even if it has used none of its commands. s must be up to date.
 func (s *State) FirstBehaviour() Command {
-	oldest, ran := uint32(CommandVersion), false
-	for n := range s.Nodes() {
-		oldest, ran = min(oldest, n.CommandVersion), ran || n.Incarnation > 0
-	}
+	oldest, ran := s.oldestNode()
 	switch {
 	case s.version >= uint32(Release04):
-	case oldest == CommandVersion && !ran:
-		return SetBehaviour{NewestRelease, "the creation of the cluster"}
-	case oldest == uint32(Release04):
+	case oldest >= Release05 && !ran:
+		return SetBehaviour{oldest, "the creation of the cluster"}
+	case oldest == Release04:
 		return markRelease04{}
+	}
+	return nil
+}
+
+// oldestNode returns the oldest release among this node and the registered ones, and whether any of
+// those has run.
+func (s *State) oldestNode() (oldest Release, ran bool) {
+	oldest = NewestRelease
+	for n := range s.Nodes() {
+		oldest = min(oldest, Release(n.CommandVersion))
+		ran = ran || n.Incarnation > 0
+	}
+	return oldest, ran
+}
+
+// Ran05 reports whether the cluster has come from nodes of 0.5.0 without finishing that upgrade. That
+// release makes some of its changes at once, and such a cluster keeps them.
+func (s *State) Ran05() bool { return s.Parameter("", upgradeComponent, ran05Name) != nil }
+
+// NoteRan05 returns the command that brings Ran05 up to date, or nil. Like FirstBehaviour, it must
+// precede the registration. It fails with ErrNoParameter if another node was faster.
+func (s *State) NoteRan05() Command {
+	switch oldest, ran := s.oldestNode(); {
+	case !ran || s.Behaviour() >= Release05:
+	case oldest == Release05 && !s.Ran05():
+		return setFlag(ran05Name, true)
+	case oldest < Release05 && s.Ran05(): // it has gone back since
+		return setFlag(ran05Name, false)
 	}
 	return nil
 }
@@ -125,7 +158,13 @@ func (s *scalars) closes(version uint32) bool {
 	return version > s.version && Release(version) > s.OldestReader()
 }
 
-// raise takes note of the version of an entry, before its commands are applied.
+// WouldClose reports whether c, if it succeeds, makes another release refuse the metadata.
+func (s *State) WouldClose(c Command) bool {
+	return s.version < CommandVersion && s.closes(versionOf(c))
+}
+
+// raise takes note of the version of an entry, before its commands are applied. It cannot depend on
+// their outcome, because an older release stops at the entry itself; see Group.rehearse.
 func (t *txn) raise(version uint32, l *raft.Log, commands []actedCommand) {
 	if version >= FeatureLevels && t.closes(version) {
 		t.behaviour = t.Behaviour()
@@ -139,11 +178,14 @@ func (t *txn) raise(version uint32, l *raft.Log, commands []actedCommand) {
 	t.version = max(t.version, version)
 }
 
-// describe names a command that has closed the way back.
+// describe names a command that has closed the way back. The text is state, so it must stay the same
+// for the entries that an earlier release applies.
 func (c actedCommand) describe() (text string) {
 	switch c := c.Command.(type) {
 	case SetBehaviour:
 		text = c.Cause
+	case WhilePaired:
+		text = "a change at the primary"
 	case PauseQueue:
 		text = "the pause of a queue"
 	case PutPolicy:
@@ -155,16 +197,19 @@ func (c actedCommand) describe() (text string) {
 	return text
 }
 
-// A hold is a parameter, so that earlier releases keep it. Definitions do not include it.
-const holdComponent, holdName = "upgrade", "hold"
+// The flags of an upgrade are parameters, so that earlier releases keep them. Definitions do not
+// include them.
+const upgradeComponent, holdName, ran05Name = "upgrade", "hold", "ran-0.5.0"
 
-// Hold returns the command that sets State.Held. Ending no hold fails with ErrNoParameter.
-func Hold(on bool) Command {
+func setFlag(name string, on bool) Command {
 	if on {
-		return PutParameter{Parameter{Component: holdComponent, Name: holdName, Value: []byte("true")}}
+		return PutParameter{Parameter{Component: upgradeComponent, Name: name, Value: []byte("true")}}
 	}
-	return DeleteParameter{Component: holdComponent, Name: holdName}
+	return DeleteParameter{Component: upgradeComponent, Name: name}
 }
 
+// Hold returns the command that sets State.Held. Ending no hold fails with ErrNoParameter.
+func Hold(on bool) Command { return setFlag(holdName, on) }
+
 // Held reports whether Require refuses the features that would close the way back.
-func (s *State) Held() bool { return s.Parameter("", holdComponent, holdName) != nil }
+func (s *State) Held() bool { return s.Parameter("", upgradeComponent, holdName) != nil }

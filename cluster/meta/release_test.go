@@ -15,6 +15,8 @@ func TestFirstBehaviour(t *testing.T) {
 		"new":                          {nil, false, NewestRelease},
 		"new, and a node joined early": {[]uint32{CommandVersion}, false, NewestRelease},
 		"founded by 0.4.0":             {[]uint32{16}, false, Release04},
+		"founded by 0.5.0":             {[]uint32{17}, false, Release05},
+		"0.5.0, unfinished from 0.3.0": {[]uint32{17}, true, Release03},
 		"0.1.0":                        {[]uint32{3}, true, Release03},
 		"0.3.0":                        {[]uint32{13, 13}, true, Release03},
 		"halfway from 0.3.0 to 0.4.0":  {[]uint32{13, 16}, true, Release03},
@@ -49,4 +51,15 @@ func TestFirstBehaviour(t *testing.T) {
 func TestSnapshotKeepsAnOlderBehaviour(t *testing.T) {
 	t.Parallel()
 	testEnabling(t, FeatureLevels-1, SetBehaviour{Release: Release04}, func(s *State) bool { return s.Behaviour() == Release04 })
+}
+
+func TestBehaviourNeedsOnlyItsOwnRelease(t *testing.T) {
+	t.Parallel()
+	for r, want := range map[Release]uint32{Release03: 17, Release04: 17, Release05: 17, Release06: 18} {
+		for _, c := range []Command{SetBehaviour{Release: r}, WhilePaired{Command: SetBehaviour{Release: r}}} {
+			if got := versionOf(c); got != want {
+				t.Errorf("%+v has version %d, want %d", c, got, want)
+			}
+		}
+	}
 }

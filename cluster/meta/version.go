@@ -241,7 +241,7 @@ func versionOf(c Command) uint32 {
 		n.when(c.Exchange.Type == "x-federation-upstream", FeatureJobs)
 		n.when(c.Exchange.routesAs("x-jms-topic"), FeatureSelectors)
 	case SetBehaviour:
-		n.always(CommandVersion)
+		n.always(max(FeatureLevels, Feature(c.Release)))
 	case SetZone, PinQueues, markRelease04:
 		n.always(FeaturePlacement)
 	case PauseQueue:

@@ -28,6 +28,8 @@ type Rules struct {
 	Rabbit43 bool
 	// IgnoresDisconnects leaves consumer-disconnected-timeout without effect.
 	IgnoresDisconnects bool
+	// CountsDelayedNacks lets a nack that a retry delays use up the default delivery limit.
+	CountsDelayedNacks bool
 }
 
 // Under returns a copy of s with other rules.

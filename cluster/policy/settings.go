@@ -86,6 +86,9 @@ func (r Rules) Adapt(s *Settings, q *meta.Queue) {
 	if r.IgnoresDisconnects {
 		s.AwaitsLost = 0
 	}
+	if r.CountsDelayedNacks && s.Retry.Returned {
+		s.ReturnsAreFree = false
+	}
 	if r.Rabbit43 && q.Type == typeQuorum && q.Role() == meta.RoleOrdinary {
 		s.ReturnsAreFree, s.CountsApart, s.PurgesLetters = true, true, true
 		s.RequeueToBack = s.RequeueToBack && s.DeliveryLimit == None

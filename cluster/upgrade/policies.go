@@ -46,28 +46,6 @@ func (f *finder) compareQueue(q *meta.Queue, before, after policy.Effective) {
 	f.add(q.VHost, "queue", q.Name, text)
 }
 
-func (f *finder) rabbit43() {
-	f.queuesWith("no longer counts a nack for its delivery limit; set amqp.version to 4.2.0 to keep that", func(s *policy.Settings) bool { return s.CountsApart })
-}
-
-func (f *finder) disconnectedTimeouts() {
-	f.queuesWith("waits for consumers whose node is unreachable", func(s *policy.Settings) bool { return s.AwaitsLost > 0 })
-}
-
-// queuesWith reports the queues whose settings will match after the upgrade.
-func (f *finder) queuesWith(text string, match func(*policy.Settings) bool) {
-	for v := range f.State.VHosts() {
-		policies := policy.Of(f.State, v.Name).Under(f.NewPolicies)
-		for q := range f.State.QueuesIn(v.Name) {
-			args, _ := wire.ParseTable(q.Arguments) // unreadable arguments have no effect
-			set, _ := policy.QueueSettings(args, policies.ForQueue(q.Name, q.Type))
-			if f.NewPolicies.Adapt(&set, q); match(&set) {
-				f.add(q.VHost, "queue", q.Name, text)
-			}
-		}
-	}
-}
-
 // keysOf returns the names and keys of a queue's policies, with the default delivery limit.
 func keysOf(e *policy.Effective, s *policy.Settings) map[string]any {
 	keys := e.Definition()

@@ -6,17 +6,25 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/internal/share"
 )
 
 // Survey is what a plan needs to know of a cluster.
 type Survey struct {
 	State *meta.State
+	// Topics are the settings mqtt.match_routing_keys and mqtt.sparkplug.
+	Topics convert.TopicRules
+	// Settings, if set, returns the settings of this node that a change gives another effect.
+	Settings func(Change) []Setting
+	// Pools is the memory of this node in which each vhost has a share.
+	Pools []share.Named
+	// Orphans are the links that LinkAuthors would start.
+	Orphans []Orphan
 	// Policies are the rules in force, and NewPolicies those after the upgrade.
 	Policies, NewPolicies policy.Rules
-	// Sparkplug is the setting mqtt.sparkplug.
-	Sparkplug bool
 	// ShovelBacklog counts what a shovel has yet to take from its source. ok is false if that is unknown.
 	ShovelBacklog func(*meta.Parameter) (messages uint64, ok bool)
 }
@@ -28,9 +36,18 @@ type Effect struct {
 	Uncounted               bool   // it may discard an unknown number
 }
 
+// Setting is what a change does to one setting of a node.
+type Setting struct{ Key, Text string }
+
+// Orphan is a shovel or upstream that has stopped because its author has lost a right.
+type Orphan struct {
+	*meta.Parameter
+	Why error
+}
+
 // Effects returns what adopting c would do to stored objects.
 func (s *Survey) Effects(c Change) []Effect {
-	f := finder{Survey: s}
+	f := finder{Survey: s, change: c}
 	if find := table[c].find; find != nil {
 		find(&f)
 	}
@@ -39,13 +56,29 @@ func (s *Survey) Effects(c Change) []Effect {
 
 type finder struct {
 	*Survey
-	found []Effect
+	change Change
+	found  []Effect
 }
 
 // add returns the new Effect, which is valid until the next call.
 func (f *finder) add(vhost, kind, name, text string) *Effect {
 	f.found = append(f.found, Effect{VHost: vhost, Kind: kind, Name: name, Text: text})
 	return &f.found[len(f.found)-1]
+}
+
+func (f *finder) settings() {
+	if f.Settings == nil {
+		return
+	}
+	for _, s := range f.Settings(f.change) {
+		f.add("", "setting", s.Key, s.Text)
+	}
+}
+
+func (f *finder) orphans() {
+	for _, o := range f.Orphans {
+		f.add(o.VHost, o.Component, o.Name, fmt.Sprintf("has stopped (%v), and stays disabled until you enable it", o.Why))
+	}
 }
 
 // shovelsWithout returns the shovels from an exchange that do not set a key.
@@ -77,7 +110,7 @@ func (f *finder) exclusiveShovels() {
 var sparkplugVersion = regexp.MustCompile(`sp[AB]v\d+(\\?\.|\[\.\])`)
 
 func (f *finder) sparkplugKeys() {
-	if !f.Sparkplug {
+	if !f.Topics.Sparkplug {
 		return
 	}
 	for b := range f.State.Bindings() {

@@ -28,6 +28,8 @@ const (
 	StoredWills
 	StoredAnnotations
 	SharedBodies
+	LinkAuthors
+	DelayedNacks
 	RecordShares
 	Books
 	ParkedQuota
@@ -58,8 +60,12 @@ type Row struct {
 	Setting string
 	// Format is set if the change waits only to keep the way back open.
 	Format meta.Feature
-	// find reports the stored objects that the change affects. It is nil if there are none to name.
+	// find reports the stored objects that the change affects.
 	find func(*finder)
+	// NoObjects is a sentence on why there can be none. A row has either this or find.
+	NoObjects string
+	// already, if set, reports whether a cluster with an earlier behaviour has the change anyway.
+	already func(*meta.State) bool
 }
 
 var table = [...]Row{
@@ -73,67 +79,81 @@ var table = [...]Row{
 		Summary: "A shovel from an exchange keeps its backlog in a quorum queue, not in an exclusive one that is lost with its connection."},
 	SparkplugKeys: {Name: "sparkplug-keys", Release: meta.Release04, Setting: "mqtt.sparkplug", find: (*finder).sparkplugKeys,
 		Summary: "With `mqtt.sparkplug` in `rabbitmq.conf`, routing keys begin with `spBv1___0` instead of `spBv1.0`."},
-	MQTTKeyMatching: {Name: "mqtt-key-matching", Release: meta.Release04, Setting: "mqtt.match_routing_keys",
+	MQTTKeyMatching: {Name: "mqtt-key-matching", Release: meta.Release04, Setting: "mqtt.match_routing_keys", find: (*finder).mqttSessions,
 		Summary: "In RabbitMQ mode, `.` and `*` in MQTT filters match between MQTT clients as they do in routing keys."},
 	SharedQoS2: {Name: "shared-qos2", Release: meta.Release04, find: (*finder).sharedSubscriptions,
 		Summary: "Shared subscriptions of persistent MQTT sessions are granted QoS 2, whose messages never pass to another member."},
 	MQTTStoreLimit: {Name: "mqtt-store-limit", Release: meta.Release04, Setting: "mqtt.max_store_memory", find: (*finder).mqttStores,
 		Summary: "The retained messages of all virtual hosts together may take a quarter of `memory.limit`."},
-	RedriveToQueue: {Name: "redrive-to-queue", Release: meta.Release04,
+	RedriveToQueue: {Name: "redrive-to-queue", Release: meta.Release04, find: (*finder).redrives,
 		Summary: "A redrive sends a dead letter only to the queue that it came from, not through its original exchange."},
-	QueueWait: {Name: "queue-wait", Release: meta.Release04, Setting: "cluster.queue_wait",
+	QueueWait: {Name: "queue-wait", Release: meta.Release04, Setting: "cluster.queue_wait", find: (*finder).awaitedQueues,
 		Summary: "A request for a classic queue whose node has crashed waits for a minute before it gets 404."},
-	ChainDepth: {Name: "tls-depth", Release: meta.Release04, Setting: "amqp.tls.max_intermediates",
+	ChainDepth: {Name: "tls-depth", Release: meta.Release04, Setting: "amqp.tls.max_intermediates", find: (*finder).settings,
 		Summary: "`ssl_options.depth` in `rabbitmq.conf` limits the certificate chains of clients."},
 	EventHeaders: {Name: "event-headers", Release: meta.Release04, find: (*finder).eventBindings,
 		Summary: "In events, `node` is a name instead of an ID, and `definition` and `value` are tables instead of JSON."},
 	Records: {Name: "records", Release: meta.Release04, Format: meta.FeatureRecords,
-		Summary: "The audit trail and a week of rates are stored, and a new virtual host inherits no rates from one of the same name."},
-	Placement: {Name: "placement", Release: meta.Release04, Format: meta.FeaturePlacement,
+		NoObjects: "It only adds records of the broker's own.",
+		Summary:   "The audit trail and a week of rates are stored, and a new virtual host inherits no rates from one of the same name."},
+	Placement: {Name: "placement", Release: meta.Release04, Format: meta.FeaturePlacement, find: (*finder).settings,
 		Summary: "Zones and automatic balancing take effect, a move pins its queue, and `cluster rebalance` moves replicas."},
 	StoredWills: {Name: "stored-wills", Release: meta.Release04, Format: meta.FeatureWills,
-		Summary: "The wills of a crashed node's MQTT clients are published."},
+		NoObjects: "A will belongs to a connection.",
+		Summary:   "The wills of a crashed node's MQTT clients are published."},
 	StoredAnnotations: {Name: "stored-annotations", Release: meta.Release04, Format: meta.FeatureAnnotations,
-		Summary: "The annotations and counts of AMQP 1.0's `modified` survive a restart or failover."},
+		NoObjects: "It concerns only what consumers settle later.",
+		Summary:   "The annotations and counts of AMQP 1.0's `modified` survive a restart or failover."},
 	SharedBodies: {Name: "shared-bodies", Release: meta.Release04, Format: meta.FeatureSharedBodies,
-		Summary: "Quorum queues store a large body once for all that get it."},
-	RecordShares: {Name: "record-shares", Release: meta.Release05, Format: meta.FeatureTenants,
+		NoObjects: "Only the form of new messages on disk changes.",
+		Summary:   "Quorum queues store a large body once for all that get it."},
+	LinkAuthors: {Name: "link-authors", Release: meta.Release05, find: (*finder).orphans,
+		already: func(s *meta.State) bool { return s.Behaviour() < meta.Release04 || s.Ran05() }, // only 0.4.0 stops them
+		Summary: "A link whose URIs all log in by themselves goes on when its author loses a right. `finish` disables those that have stopped for that reason."},
+	DelayedNacks: {Name: "delayed-nacks", Release: meta.Release05, find: (*finder).delayedNacks, already: (*meta.State).Ran05,
+		Summary: "A nack that a delayed retry holds back does not count for the default delivery limit of a quorum queue."},
+	RecordShares: {Name: "record-shares", Release: meta.Release05, Format: meta.FeatureTenants, find: (*finder).histories,
 		Summary: "A full audit trail or message history drops the records of its largest user or virtual host first."},
 	Books: {Name: "books", Release: meta.Release05, Format: meta.FeatureBooks,
-		Summary: "Losses and the books of queues survive restarts and moves, and `lost_messages` of `doctor` is a warning."},
-	ParkedQuota: {Name: "parked-quota", Release: meta.Release05, Format: meta.FeatureTenants,
+		NoObjects: "It only keeps counts for longer.",
+		Summary:   "Losses and the books of queues survive restarts and moves, and `lost_messages` of `doctor` is a warning."},
+	ParkedQuota: {Name: "parked-quota", Release: meta.Release05, Format: meta.FeatureTenants, find: (*finder).parked,
 		Summary: "What a link parks counts for the `max-stored-bytes` of its virtual host, and is deleted with it."},
-	WillQuota: {Name: "will-quota", Release: meta.Release05,
+	WillQuota: {Name: "will-quota", Release: meta.Release05, find: (*finder).quotas,
 		Summary: "MQTT wills wait for the quotas of their user and virtual host."},
 	MetadataTail: {Name: "metadata-tail", Release: meta.Release05, Format: meta.FeatureLogTail,
-		Summary: "A declaration, binding or deletion takes one sync on each node instead of two."},
-	MemoryShares: {Name: "memory-shares", Release: meta.Release05,
-		Summary: "A vhost has a share of the memory that cannot be paged out. Above it, only that vhost waits or is refused."},
+		NoObjects: "Only the form of the metadata log changes.",
+		Summary:   "A declaration, binding or deletion takes one sync on each node instead of two."},
+	MemoryShares: {Name: "memory-shares", Release: meta.Release05, find: (*finder).largeTenants,
+		Summary: "A vhost has a share of the memory that cannot be paged out. Above it, while memory is short, only that vhost waits or is refused."},
 	FrozenRestores: {Name: "frozen-restores", Release: meta.Release05, Format: meta.FeatureFreezing,
-		Summary: "Queues are frozen until their restore has finished, and an interrupted restore can be run again."},
-	RabbitKeys: {Name: "rabbitmq-keys", Release: meta.Release05,
+		NoObjects: "It concerns only later restores.",
+		Summary:   "Queues are frozen until their restore has finished, and an interrupted restore can be run again."},
+	RabbitKeys: {Name: "rabbitmq-keys", Release: meta.Release05, find: (*finder).settings,
 		Summary: "The keys of `rabbitmq.conf` that were ignored apply; each node logs at its start which settings wait. Those for ports, TLS, HTTP, memory and logs, and the two renamed in RabbitMQ 4.3, follow at its next start. From then on, MQTT and STOMP accept passwords whatever `auth_mechanisms` says."},
-	ProtectedUsers: {Name: "protected-users", Release: meta.Release05,
+	ProtectedUsers: {Name: "protected-users", Release: meta.Release05, find: (*finder).protectedUsers,
 		Summary: "`/api/users` neither changes nor deletes a user with the tag `protected`."},
-	AMQP10Arguments: {Name: "amqp10-arguments", Release: meta.Release05,
+	AMQP10Arguments: {Name: "amqp10-arguments", Release: meta.Release05, find: (*finder).untypedQueues,
 		Summary: "AMQP 1.0 shows a queue's `arguments` as the HTTP API does, without adding `x-queue-type`."},
 	AMQP10Refusals: {Name: "amqp10-refusals", Release: meta.Release05,
-		Summary: "In AMQP 1.0, a missing permission ends the session of a management request, and detaches a link without a target address."},
-	LetterCounts: {Name: "dead-letter-counts", Release: meta.Release05,
+		NoObjects: "It concerns only requests that are refused already.",
+		Summary:   "In AMQP 1.0, a missing permission ends the session of a management request, and detaches a link without a target address."},
+	LetterCounts: {Name: "dead-letter-counts", Release: meta.Release05, find: (*finder).letterCounts,
 		Summary: "In AMQP 1.0, a dead letter from a quorum queue keeps its `delivery-count`."},
 	ConvertedHeaders: {Name: "converted-headers", Release: meta.Release05,
-		Summary: "Binary values from AMQP 1.0 or a stream reach 0-9-1 as strings. STOMP's `content-length` reaches other protocols."},
-	MildAlarms: {Name: "stream-memory-alarm", Release: meta.Release05,
+		NoObjects: "It depends on the protocols by which each message is published and consumed.",
+		Summary:   "Binary values from AMQP 1.0 or a stream reach 0-9-1 as strings. STOMP's `content-length` reaches other protocols."},
+	MildAlarms: {Name: "stream-memory-alarm", Release: meta.Release05, find: (*finder).streams,
 		Summary: "Publishers of the stream protocol continue during a memory alarm, up to 110% of `memory.limit`."},
-	SlowNodes: {Name: "slow-nodes", Release: meta.Release05,
+	SlowNodes: {Name: "slow-nodes", Release: meta.Release05, find: (*finder).settings,
 		Summary: "A node whose disk, network or CPU is clearly slower than that of the others lets them lead; see `cluster.slow_margin`."},
 	Rabbit43: {Name: "rabbitmq-4.3", Release: meta.Release05, find: (*finder).rabbit43,
 		Summary: "An `amqp.version` of 4.3 or later also selects that release's counting of returns, priorities, consumer timeouts and purges."},
 	DisconnectedTimeout: {Name: "disconnected-timeout", Release: meta.Release05, find: (*finder).disconnectedTimeouts,
 		Summary: "`consumer-disconnected-timeout` keeps the deliveries of a consumer whose node is unreachable."},
-	SilenceTimeout: {Name: "silence-timeout", Release: meta.Release05, Setting: "cluster.silence_timeout",
+	SilenceTimeout: {Name: "silence-timeout", Release: meta.Release05, Setting: "cluster.silence_timeout", find: (*finder).silentQueues,
 		Summary: "A node that hangs or is cut off keeps its classic queues and their consumers for a minute. Nacks, and the wills of its MQTT clients, come that much later."},
-	JournalAlarm: {Name: "journal-alarm", Release: meta.Release05,
+	JournalAlarm: {Name: "journal-alarm", Release: meta.Release05, find: (*finder).settings,
 		Summary: "With quorum queues, streams or an audit trail, a `store.min_free` below 128 MiB counts as 128 MiB."},
 }
 
@@ -148,12 +168,13 @@ func All() iter.Seq2[Change, *Row] {
 	}
 }
 
-// In reports whether a cluster has adopted c. It takes constant time.
+// In reports whether a cluster has adopted c. It never blocks.
 func (c Change) In(s *meta.State) bool {
-	if f := table[c].Format; f != 0 {
-		return s.MayStore(f)
+	row := &table[c]
+	if row.Format != 0 {
+		return s.MayStore(row.Format)
 	}
-	return s.Behaviour() >= table[c].Release
+	return s.Behaviour() >= row.Release || (row.already != nil && row.already(s))
 }
 
 // Explicit is the set of changes whose settings the operator has set on a node.

@@ -20,7 +20,11 @@ func TestManualListsChanges(t *testing.T) {
 		} else if row.Format != 0 {
 			also = "closing the way back"
 		}
-		text += fmt.Sprintf("| `%s` | %s | %s | %s |\n", row.Name, row.Release, row.Summary, also)
+		summary := row.Summary
+		if row.NoObjects != "" {
+			summary += " *" + row.NoObjects + "*"
+		}
+		text += fmt.Sprintf("| `%s` | %s | %s | %s |\n", row.Name, row.Release, summary, also)
 	}
 	testdoc.Part(t, "../../docs/upgrading.md", "changes", text)
 }

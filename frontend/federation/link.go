@@ -61,7 +61,8 @@ func shorten(name string) string {
 func (l *baseLink) job(revision any, run func(context.Context, *session) error) link.Job {
 	u := l.upstream
 	return link.Job{
-		Key: l.key, Author: link.ActingAuthor(u.Author, u.uris), Details: l.Details, Disabled: u.whyDisabled(), RetryDelay: u.reconnectDelay,
+		Key: l.key, Details: l.Details, Disabled: u.whyDisabled(), RetryDelay: u.reconnectDelay,
+		Author: u.Author, OwnLogins: link.OwnLogins(u.Author, u.uris),
 		Revision: fmt.Sprintf("%s %v %q %v", u.Value, u.Author, l.Policy, revision),
 		Event:    "federation.link", About: []string{"id", l.ID, "type", l.Type, l.Type, l.Name, "upstream_" + l.Type, l.Source, "upstream", l.Upstream},
 		Run: func(ctx context.Context, r *link.Reporter) error { return l.connect(ctx, r, run) },

@@ -71,15 +71,14 @@ func (d *Dialer) Identity(ctx context.Context, u URI, o DialOptions) (*auth.Iden
 	return id, err
 }
 
-// ActingAuthor returns a if a connection to one of the URIs would act as a. It returns no author if
-// each URI logs in by itself: the link then has the rights of those logins, whatever becomes of a.
-func ActingAuthor(a meta.Author, uris []URI) meta.Author {
+// OwnLogins reports whether each URI logs in by itself, so that no connection acts as the author a.
+func OwnLogins(a meta.Author, uris []URI) bool {
 	for _, u := range uris {
 		if password, _ := u.login.Password(); u.Local() && (u.login == nil || password == "" && u.login.Username() == a.Name) {
-			return a
+			return false
 		}
 	}
-	return meta.Author{}
+	return true
 }
 
 // locate returns the directory to which the author is confined, and the name within it of the file

@@ -29,9 +29,10 @@ type Job struct {
 	Key
 	// Revision stands for the job's definition. The job restarts when it changes. It is never shown.
 	Revision string
-	// Author, if set, is the user whose rights the job uses. See ActingAuthor and
-	// cluster.Broker.WhileAuthor.
+	// Author, if set, is the user who has defined the job. See cluster.Broker.WhileAuthor.
 	Author meta.Author
+	// OwnLogins says that the job uses no right of Author. See upgrade.LinkAuthors.
+	OwnLogins bool
 	// Disabled, if not empty, says why the job does not run and how to start it.
 	Disabled string
 	// Near is the id of the node that should get the job if it is up, or empty.

@@ -8,11 +8,16 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend"
 )
 
-// attempt calls j.Run for as long as the job's author could set it again.
+// attempt calls j.Run for as long as the job's author could set it again, or need not.
 func (j *Job) attempt(ctx context.Context, b *cluster.Broker, r *Reporter) (err error) {
+	if j.outlivesAuthor(b) {
+		err = j.Run(ctx, r)
+		return cmp.Or(context.Cause(ctx), err)
+	}
 	ctx, stop, err := b.WhileAuthor(ctx, j.Author, j.VHost)
 	if err != nil {
 		return err
@@ -21,7 +26,14 @@ func (j *Job) attempt(ctx context.Context, b *cluster.Broker, r *Reporter) (err 
 	if ctx.Err() == nil {
 		err = j.Run(ctx, r)
 	}
+	if ctx.Err() != nil && j.outlivesAuthor(b) { // the upgrade was finished meanwhile
+		return ErrAgain
+	}
 	return cmp.Or(context.Cause(ctx), err)
+}
+
+func (j *Job) outlivesAuthor(b *cluster.Broker) bool {
+	return j.OwnLogins && b.Adopted(upgrade.LinkAuthors)
 }
 
 // bindings are those that a local connection has made. The link reads their exchanges through

@@ -8,7 +8,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-func TestActingAuthor(t *testing.T) {
+func TestOwnLogins(t *testing.T) {
 	t.Parallel()
 	for list, want := range map[string]string{
 		"amqp://":                          "pat",
@@ -27,8 +27,8 @@ func TestActingAuthor(t *testing.T) {
 			}
 			uris = append(uris, u)
 		}
-		if got := ActingAuthor(meta.Author{Name: "pat"}, uris).Name; got != want {
-			t.Errorf("%s acts as %q, want %q", list, got, want)
+		if got := OwnLogins(meta.Author{Name: "pat"}, uris); got != (want == "") {
+			t.Errorf("%s logs in by itself: %v, but it acts as %q", list, got, want)
 		}
 	}
 }

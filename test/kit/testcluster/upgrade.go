@@ -26,9 +26,12 @@ func UpgradedFrom(t testing.TB, r meta.Release) func(*config.Config) {
 		g, err := meta.Open(meta.Options{Dir: filepath.Join(c.DataDir, "metadata"), NodeID: dir.NodeID(), Bootstrap: true, Version: uint32(r),
 			Logger: slog.New(slog.DiscardHandler)})
 		if err == nil {
+			if r >= meta.Release05 {
+				_, err = g.Propose(t.Context(), meta.SetBehaviour{Release: r, Cause: "the creation of the cluster"})
+			}
 			_, registered := g.Propose(t.Context(), meta.PutNode{Node: meta.Node{Name: dir.NodeID(), CommandVersion: uint32(r)}})
 			_, started := g.Propose(t.Context(), meta.StartNode{Node: dir.NodeID()})
-			err = errors.Join(registered, started, g.Shutdown(t.Context()))
+			err = errors.Join(err, registered, started, g.Shutdown(t.Context()))
 		}
 		if err := errors.Join(err, dir.Close()); err != nil {
 			t.Fatal(err)

@@ -1,0 +1,47 @@
+package node
+
+import (
+	"fmt"
+
+	"github.com/brokerd/brokerd/cluster/upgrade"
+	"github.com/brokerd/brokerd/node/config"
+)
+
+// waitingSettings implements upgrade.Survey.Settings.
+func (n *Node) waitingSettings(c upgrade.Change) (list []upgrade.Setting) {
+	cfg := n.live.Load()
+	add := func(waits bool, key, text string) {
+		if waits {
+			list = append(list, upgrade.Setting{Key: key, Text: text})
+		}
+	}
+	switch c {
+	case upgrade.RabbitKeys:
+		return stagedSettings(cfg.Stages)
+	case upgrade.ChainDepth:
+		most := cfg.AMQP.TLS.MaxIntermediates
+		add(most >= 0, "amqp.tls.max_intermediates", fmt.Sprintf("refuses clients with more than %d intermediate certificates", most))
+	case upgrade.Placement:
+		add(cfg.Node.EffectiveZone() != "", "node.zone", "begins to count for the placement of replicas")
+		add(cfg.Cluster.AutoBalance, "cluster.auto_balance", "begins to move queues")
+	case upgrade.SlowNodes:
+		clustered := len(n.broker.Meta().Voters()) > 1
+		add(clustered && cfg.Cluster.SlowMargin > 0, "cluster.slow_margin", "begins to move leaders away from a slow node")
+	case upgrade.JournalAlarm:
+		now, then := n.diskLimit(), n.broker.Leaders().Replicas().Floor()
+		add(now > 0 && then > now, "store.min_free", fmt.Sprintf("blocks publishers below %d MiB instead of %d; %d MiB are free",
+			then>>20, now>>20, n.store.FreeBytes()>>20))
+	}
+	return list
+}
+
+// stagedSettings leaves out the values, because a plan needs only the tag monitoring.
+func stagedSettings(s *config.Stages) (list []upgrade.Setting) {
+	if s == nil {
+		return nil
+	}
+	for _, c := range config.Diff(s.Before, s.After) {
+		list = append(list, upgrade.Setting{Key: c.Key, Text: "takes its value from " + s.After.Source(c.Key).String()})
+	}
+	return list
+}
