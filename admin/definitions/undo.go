@@ -16,7 +16,10 @@ func (p Plan) settingsChanges(s *meta.State, prune bool) (list []cluster.Setting
 		return ok && item.HoldsUndoDefaults() && step.Action != Unchanged && (prune || step.Action != Delete)
 	})
 	for _, c := range p.Changes(s, prune) {
-		change := cluster.SettingsChange{VHost: c.VHost, Merge: c.Merge, Deleted: c.Deleted, Defaults: defaults}
+		change := cluster.SettingsChange{VHost: c.VHost, Merge: c.Merge, Deleted: map[string]bool{}, Defaults: defaults}
+		for _, q := range c.Deletes.Queues {
+			change.Deleted[q.Name] = true
+		}
 		for _, put := range c.Put {
 			change.Policies = append(change.Policies, rules.Step{After: put})
 		}
