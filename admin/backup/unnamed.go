@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -102,11 +101,7 @@ func (r *restoration) chooseBehaviour(ctx context.Context) error {
 func endangered(plan *adminv1.PlanUpgradeResponse) (route *adminv1.UpgradeEffect) {
 	policies := false
 	for _, e := range plan.GetEffects() {
-		ofLater := func(c *adminv1.UpgradeChange) bool {
-			return c.GetName() == e.GetChange() && c.GetRelease() == laterBehaviour
-		}
 		switch {
-		case !slices.ContainsFunc(plan.GetChanges(), ofLater):
 		case e.GetKind() == "queue" && (e.GetDiscards() > 0 || e.GetUncounted()):
 			return e
 		case e.GetChange() == "strict-policies":
