@@ -281,7 +281,7 @@ func (svc *backupService) RestoreQueue(stream grpc.ClientStreamingServer[adminv1
 	}
 	answer := &adminv1.RestoreQueueResponse{}
 	if len(first.GetKeys()) > 0 {
-		answer.Keys, err = restoreKeys(engine, first, stream.Recv)
+		answer.Keys, err = svc.restoreKeys(engine, first, stream.Recv)
 	} else {
 		answer.Messages, err = svc.restoreQueue(ctx, engine, first, stream.Recv)
 		answer.OverLimit = engine.OverLimit()
@@ -342,7 +342,7 @@ func (svc *backupService) restoreQueue(ctx context.Context, engine *queue.Queue,
 	receive func() (*adminv1.RestoreQueueRequest, error)) (uint64, error) {
 	defer keepUsed(engine)()
 	done := make(chan struct{})
-	r := &restoring{engine: engine, shift: ageOf(first), keysFollow: first.GetKeysFollow(),
+	r := &restoring{engine: engine, shift: svc.ageOf(first), keysFollow: first.GetKeysFollow(),
 		parts: requestReader{next: first, receive: receive}, flow: restoreFlow{freed: make(chan struct{}, 1)}}
 	// Like a transaction, the restore counts as one message in the batch, and fails as a whole.
 	r.batch = queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}

@@ -181,10 +181,11 @@ func (svc *diagnosticService) readSetting(ctx context.Context, key string) map[s
 // readClocks reads the clocks of the other nodes.
 func (svc *diagnosticService) readClocks(ctx context.Context) []doctor.ClockReading {
 	readings, _ := gather(ctx, svc.peers, func(ctx context.Context, conn grpc.ClientConnInterface) (doctor.ClockReading, error) {
-		sent := time.Now()
+		began, sent := time.Now(), svc.broker.Cluster().Clock().Time()
 		st, err := adminv1.NewNodeServiceClient(conn).GetNodeStatus(ctx, &adminv1.GetNodeStatusRequest{})
-		took := time.Since(sent)
-		return doctor.ClockReading{Node: st.GetNode().GetName(), Sent: sent, Took: took, There: st.GetTime().AsTime()}, err
+		took := time.Since(began)
+		return doctor.ClockReading{Node: st.GetNode().GetName(), Sent: sent, Took: took, There: st.GetTime().AsTime(),
+			SystemSkew: st.GetClockSkew().AsDuration()}, err
 	})
 	return readings
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"slices"
-	"time"
 
 	"github.com/brokerd/brokerd/amqp/dedup"
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -12,17 +11,18 @@ import (
 )
 
 // ageOf returns the milliseconds since the content of a restore was saved.
-func ageOf(first *adminv1.RestoreQueueRequest) int64 {
+func (svc *backupService) ageOf(first *adminv1.RestoreQueueRequest) int64 {
 	if m := first.GetMoment(); m != nil {
-		return time.Since(m.AsTime()).Milliseconds()
+		return svc.broker.Cluster().Clock().Time().Sub(m.AsTime()).Milliseconds()
 	}
 	return 0
 }
 
 // restoreKeys is RestoreQueue for deduplication keys. It returns how many the queue has taken.
-func restoreKeys(engine *queue.Queue, first *adminv1.RestoreQueueRequest, receive func() (*adminv1.RestoreQueueRequest, error)) (taken uint64, err error) {
+func (svc *backupService) restoreKeys(engine *queue.Queue, first *adminv1.RestoreQueueRequest,
+	receive func() (*adminv1.RestoreQueueRequest, error)) (taken uint64, err error) {
 	defer keepUsed(engine)()
-	shift := ageOf(first)
+	shift := svc.ageOf(first)
 	for part := first; err == nil; part, err = receive() {
 		if n := len(part.GetKeys()); n%dedup.EntryLen != 0 {
 			return 0, violation("keys", "got %d bytes, want a multiple of %d", n, dedup.EntryLen)

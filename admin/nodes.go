@@ -73,7 +73,8 @@ func (svc *nodeService) nodeStatus() *adminv1.GetNodeStatusResponse {
 		Uptime: durationpb.New(time.Since(svc.started)), Started: timestamppb.New(svc.started),
 		Platform: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH, Pid: int64(os.Getpid()), DataDir: svc.host.DataDir(),
 		Usage: usageOf(&u), Objects: svc.sampler.objects(), Messages: rates.Message(st.Messages), ReceivedBytes: st.BytesRead, SentBytes: st.BytesWritten,
-		Time: timestamppb.Now(), Churn: churnOf(&st, svc.broker.Stats(), &u), Quorum: quorumCounts(svc.broker),
+		Time: timestamppb.New(svc.broker.Cluster().Clock().Time()), ClockSkew: durationpb.New(svc.broker.Cluster().Clock().Skew()),
+		Churn: churnOf(&st, svc.broker.Stats(), &u), Quorum: quorumCounts(svc.broker),
 	}
 	out.Objects.Queues, out.MessagesReady, out.MessagesUnacknowledged, out.MessagesDlx = all.queues, all.ready, all.unacked, all.deadLetters
 	out.MessagesDelayed, out.ClusterRole = all.delayed, adminv1.StandbyRole(svc.broker.State().Pairing().Role)

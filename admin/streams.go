@@ -118,7 +118,7 @@ func parsePosition(s string, now time.Time) (p queue.Position, back uint64, ok b
 // resolve returns the offset of the position in a request's field. It refuses an offset beyond the
 // end: a mistyped one would trim all messages, or make a consumer skip future ones.
 func (s *openedStream) resolve(field, position string) (uint64, stream.Stats, error) {
-	p, back, ok := parsePosition(position, time.Now())
+	p, back, ok := parsePosition(position, s.access.Clock().Time())
 	if !ok {
 		return 0, stream.Stats{}, violation(field,
 			"got %.40q, want first, last, next, an offset, -N, a time such as 2026-01-31T12:00:00Z, or an age such as 12h or 7D", position)

@@ -165,7 +165,7 @@ func (svc *undoService) EraseKept(ctx context.Context, r *adminv1.EraseKeptReque
 // is kept. Bins store with a delay, which makes up for clocks that differ a little.
 func keptSince(b *cluster.Broker, vhost, name string) *timestamppb.Timestamp {
 	if q := b.State().Queue(vhost, name); q != nil && b.SettingsOf(q).Undo {
-		return timestamppb.Now()
+		return timestamppb.New(b.Cluster().Clock().Time())
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -233,3 +234,6 @@ func (a *Access) declareOwned(propose func() (meta.Result, error)) (meta.Result,
 // HidesKeys reports whether all nodes can read stored messages with hidden (BCC) routing keys. It
 // does not block.
 func (a *Access) HidesKeys() bool { return a.broker.State().HidesKeys() }
+
+// Clock returns the time by which messages are stamped and expire.
+func (a *Access) Clock() *clock.Clock { return a.broker.cluster.Clock() }

@@ -245,7 +245,6 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		b.policies.freezer = freezer{node: o.NodeID, alone: o.Network == nil}
 	}
 	b.routes = routes{broker: b, taps: map[pubsub.Exchange]routing.Tap{}}
-	b.mqtt = mqttstore.NewClient(mqttStores{b})
 	b.mqttBudget.Limit, b.mqttBudget.Stored = o.MQTTMemory, b.mqttStored
 	o.Meta.NodeID = o.NodeID
 	o.Meta.OnApply = b.apply
@@ -267,6 +266,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		},
 		Noticed: b.noticed, Proposed: b.auditProposal, SlowMargin: o.SlowMargin,
 	})
+	b.mqtt = mqttstore.NewClient(mqttStores{b}, b.cluster.Clock())
 	b.users = auth.NewUsers(b.cluster.State, b.readIndex)
 	b.backends.Append(b.users)
 	b.usage, b.replyRun = newUsage(b.cluster, &o.Memory.Objects), rand.Uint64()

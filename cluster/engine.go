@@ -92,10 +92,11 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	if b.running && q.Type != meta.TypeStore && !q.HoldsRecords() {
 		b.stats.created.Add(1)
 	}
+	o.Clock = b.cluster.Clock()
 	o.OnCondemned = func() { b.deleter.condemned(e) }
 	if q.IsStream() {
 		e.stream = stream.New(stream.Options{ID: q.ID, Name: q.Name, Epoch: o.Epoch, Log: o.Log.(block.StreamLog), Lead: o.Lead,
-			Cache: b.streamCache, Settings: streamSettings(set), Logger: b.messageLog(), OnCondemned: o.OnCondemned})
+			Clock: o.Clock, Cache: b.streamCache, Settings: streamSettings(set), Logger: b.messageLog(), OnCondemned: o.OnCondemned})
 		return e
 	}
 	o.ID, o.Name, o.Durable, o.AutoDelete = q.ID, q.Name, q.Durable, q.AutoDelete

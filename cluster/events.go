@@ -15,6 +15,7 @@ import (
 // newEvents creates this node's event publisher.
 func (b *Broker) newEvents() *events.Publisher {
 	return events.New(events.Options{
+		Clock:         b.cluster.Clock(),
 		VHost:         b.opts.Meta.DefaultVHost,
 		Routes:        b.routing.Load,
 		LeadsMetadata: func() bool { return b.cluster.Meta().IsLeader() },

@@ -12,6 +12,7 @@ import (
 // openExchangeFeatures sets up dead-lettering, delays, recent history and deduplication.
 func (b *Broker) openExchangeFeatures() {
 	b.sender = republish.NewSender(republish.Options{
+		Clock:      b.cluster.Clock(),
 		Logger:     b.messageLog(),
 		Routes:     b.firstRoutes,
 		State:      b.State,

@@ -112,6 +112,7 @@ func (s mqttStores) Prepare(vhost string, use mqttstore.Use) (queue.Handle, erro
 func (b *Broker) newMQTTEngine(q *meta.Queue, o *queue.Options) *mqttstore.Engine {
 	routes := func() *routing.VHost { return b.routing.Load().VHost(q.VHost) }
 	return mqttstore.New(mqttstore.Options{ID: q.ID, Log: o.Log.(mqttstore.Log), States: o.Recovered.States, Limit: b.opts.MaxRetainedBytes,
+		Clock:  o.Clock,
 		Routes: routes, Spawn: b.tasks.Spawn, Logger: b.log.With("vhost", q.VHost),
 		Nodes: willNodes{b}, Budget: &b.mqttBudget,
 		PublishWill: func(ctx context.Context, by mqttstore.Author, data []byte) bool {

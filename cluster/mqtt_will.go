@@ -292,7 +292,7 @@ func (a *Access) Testator() Testator {
 // that right until it expires.
 func (b *Broker) ActFor(ctx context.Context, t Testator, vhost, clientID string) (a *Access, user *auth.Identity, err error) {
 	user = &auth.Identity{Name: t.Name, Realm: t.Realm, Grants: allGrants{}}
-	if !t.Expires.IsZero() && time.Now().After(t.Expires) {
+	if !t.Expires.IsZero() && b.cluster.Clock().Time().After(t.Expires) {
 		return nil, nil, errAccessRefused("the credentials have expired")
 	}
 	if t.Backend == auth.Internal {

@@ -22,7 +22,7 @@ func (b *Broker) SecondKey(of *meta.Binding) string {
 
 func (b *Broker) newHub() *pubsub.Hub {
 	n := b.opts.Network
-	o := pubsub.Options{Node: b.opts.NodeID, NodeName: b.cluster.NodeName, SetTap: b.setTap, Logger: b.log,
+	o := pubsub.Options{Node: b.opts.NodeID, NodeName: b.cluster.NodeName, SetTap: b.setTap, Logger: b.log, Clock: b.cluster.Clock(),
 		Memory: b.opts.Memory.Budget()}
 	if n == nil {
 		return pubsub.New(o)

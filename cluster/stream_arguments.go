@@ -22,7 +22,7 @@ const (
 var streamOnlyArguments = []string{argStreamOffset, argStreamFilter, argStreamUnfiltered}
 
 // CheckStreamArguments is CheckConsumeArguments for a stream. tag is empty if the client gave none.
-func CheckStreamArguments(name, vhost, tag string, args wire.Table) (ConsumeArguments, error) {
+func CheckStreamArguments(name, vhost, tag string, args wire.Table, now *clock.Clock) (ConsumeArguments, error) {
 	c, err := CheckConsumeArguments(name, vhost, slices.DeleteFunc(slices.Clone(args), func(f wire.Field) bool {
 		return slices.Contains(streamOnlyArguments, f.Name)
 	}))
@@ -31,7 +31,7 @@ func CheckStreamArguments(name, vhost, tag string, args wire.Table) (ConsumeArgu
 	}
 	c.Reading = new(queue.Reading)
 	for _, f := range args {
-		if want := setReading(c.Reading, f, tag); want != "" {
+		if want := setReading(c.Reading, f, tag, now); want != "" {
 			return c, errPrecondition("invalid arg '%s' for %s: expected %s", f.Name, resource{kindQueue, CleanName(name), vhost}, want)
 		}
 	}
@@ -39,7 +39,7 @@ func CheckStreamArguments(name, vhost, tag string, args wire.Table) (ConsumeArgu
 }
 
 // setReading applies one argument to r. If that is invalid, it returns what was expected.
-func setReading(r *queue.Reading, f wire.Field, tag string) (want string) {
+func setReading(r *queue.Reading, f wire.Field, tag string, now *clock.Clock) (want string) {
 	switch v := f.Value; f.Name {
 	case argAckLease:
 		if v.ByValue().Int != 0 {
@@ -47,7 +47,7 @@ func setReading(r *queue.Reading, f wire.Field, tag string) (want string) {
 		}
 	case argStreamOffset:
 		var ok bool
-		if r.From, ok = positionOf(v); !ok {
+		if r.From, ok = positionOf(v, now); !ok {
 			return "first, last, next, an offset, a timestamp, or an interval such as 1h"
 		}
 	case argStreamFilter:
@@ -80,7 +80,7 @@ func setReading(r *queue.Reading, f wire.Field, tag string) (want string) {
 var namedPositions = map[string]queue.PositionKind{"first": queue.AtFirst, "last": queue.AtLast, "next": queue.AtNext}
 
 // positionOf parses x-stream-offset.
-func positionOf(v wire.Value) (p queue.Position, ok bool) {
+func positionOf(v wire.Value, now *clock.Clock) (p queue.Position, ok bool) {
 	switch v = v.ByValue(); v.Kind {
 	case wire.KindTimestamp:
 		return queue.Position{Kind: queue.AtTime, Time: min(max(v.Int, 0), math.MaxInt64/1000) * 1000}, true
@@ -89,7 +89,7 @@ func positionOf(v wire.Value) (p queue.Position, ok bool) {
 			return p, true
 		}
 		age, ok := policy.ParseAge(v.Str)
-		return queue.Position{Kind: queue.AtTime, Time: clock.Now() - age}, ok
+		return queue.Position{Kind: queue.AtTime, Time: now.Ago(age)}, ok
 	}
 	return queue.Position{Kind: queue.AtOffset, Offset: uint64(max(v.Int, 0))}, v.IsInteger()
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
-	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -92,7 +91,7 @@ func (g *UndoGuards) plan(c SettingsChange) (begin, end []meta.Command) {
 			next = after.withUndoDefaults(s, q, next)
 		}
 		if age := before.withUndo(s, q, was).UndoAge; ageOf(age) > ageOf(next.UndoAge) {
-			begin = append(begin, guardOf(q, age).Put())
+			begin = append(begin, g.guardOf(q, age).Put())
 		}
 	}
 	return begin, end
@@ -139,13 +138,14 @@ func (g *UndoGuards) resolvers(c SettingsChange) (s *meta.State, before, after *
 	return s, resolver(live), resolver(next)
 }
 
-func guardOf(q *meta.Queue, age string) meta.UndoGuard {
-	return meta.UndoGuard{VHost: q.VHost, Queue: q.Name, Age: age, Until: clock.Now() + ageOf(age).Milliseconds()}
+func (g *UndoGuards) guardOf(q *meta.Queue, age string) meta.UndoGuard {
+	now := g.broker.cluster.Clock().Now()
+	return meta.UndoGuard{VHost: q.VHost, Queue: q.Name, Age: age, Until: now + ageOf(age).Milliseconds()}
 }
 
 // Protect turns undo on for a queue that is about to get kept messages, for as long as those are kept.
 func (g *UndoGuards) Protect(ctx context.Context, q *meta.Queue, age time.Duration) error {
-	return g.propose(ctx, []meta.Command{guardOf(q, fmt.Sprintf("%ds", age/time.Second)).Put()})
+	return g.propose(ctx, []meta.Command{g.guardOf(q, fmt.Sprintf("%ds", age/time.Second)).Put()})
 }
 
 // guardsInFlight is about how many guards share a sync.
@@ -206,7 +206,8 @@ func (g *UndoGuards) sweep() {
 func (g *UndoGuards) over() (end []meta.Command) {
 	s := g.broker.State()
 	for guard := range s.UndoGuards() {
-		if guard.Until < clock.Now() || s.Queue(guard.VHost, guard.Queue) == nil {
+		began := guard.Until - ageOf(guard.Age).Milliseconds()
+		if g.broker.cluster.Clock().Left(began, guard.Until) < 0 || s.Queue(guard.VHost, guard.Queue) == nil {
 			end = append(end, guard.Delete())
 		}
 	}

@@ -60,7 +60,7 @@ func (a *Access) PutBack(q *meta.Queue, list []block.Record, expire bool) (confi
 	var client quota.Client
 	for err == nil && len(confirmed) < len(list) && len(batch.Refused()) == 0 {
 		p := &queue.Publication{Batch: batch}
-		if err = packKept(p, list, len(confirmed), a.Quotas().Slice(), expire); err == nil {
+		if err = a.packKept(p, list, len(confirmed), a.Quotas().Slice(), expire); err == nil {
 			err = a.admitKept(&client, &p.Block)
 		}
 		if err == nil {
@@ -91,8 +91,8 @@ func (a *Access) PutBack(q *meta.Queue, list []block.Record, expire bool) (confi
 }
 
 // packKept gives p the records of list from an index on, as far as they fit.
-func packKept(p *queue.Publication, list []block.Record, from int, most quota.Slice, expire bool) error {
-	b, now := &p.Block, time.Now().UnixMilli()
+func (a *Access) packKept(p *queue.Publication, list []block.Record, from int, most quota.Slice, expire bool) error {
+	b, now := &p.Block, a.Clock().Now()
 	if len(list[from].Body) < block.LargeBody {
 		b.Records = block.GetArena(block.TargetLen)
 	}

@@ -437,3 +437,6 @@ func (c *Conn) UserName() string {
 func isReset(err error) bool {
 	return errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
+
+// Clock returns the time by which messages are stamped and expire.
+func (c *Conn) Clock() *clock.Clock { return c.opts.Clock }

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
-
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // TestDelayedExchange publishes through an x-delayed-message exchange as clients do, in confirm
@@ -80,50 +78,5 @@ func TestDelayedExchange(t *testing.T) {
 		}
 	case <-time.After(30 * time.Second):
 		t.Error("the message without a delay is not returned")
-	}
-}
-
-// TestClockSetBack publishes messages with a delay and with a time to live, before and after the
-// machine's clock is set back by a day.
-func TestClockSetBack(t *testing.T) {
-	s := startServer(t, Options{})
-	conn, err := amqp.Dial("amqp://guest:guest@" + s.Addr)
-	check(err)
-	defer conn.Close()
-	ch, err := conn.Channel()
-	check(err)
-	check(ch.ExchangeDeclare("server.clock", "x-delayed-message", false, false, false, false, amqp.Table{"x-delayed-type": "fanout"}))
-	defer func() { check(ch.ExchangeDelete("server.clock", false, false)) }()
-	late, err := ch.QueueDeclare("", false, false, true, false, nil)
-	check(err)
-	check(ch.QueueBind(late.Name, "", "server.clock", false, nil))
-	short, err := ch.QueueDeclare("", false, false, true, false, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": late.Name})
-	check(err)
-	check(ch.Confirm(false))
-	deliveries, err := ch.Consume(late.Name, "", true, true, false, false, nil)
-	check(err)
-	send := func() {
-		for _, m := range []struct {
-			exchange, key string
-			p             amqp.Publishing
-		}{
-			{"server.clock", "", amqp.Publishing{Headers: amqp.Table{"x-delay": int32(200)}}},
-			{"", short.Name, amqp.Publishing{Expiration: "200"}},
-		} {
-			c, err := ch.PublishWithDeferredConfirm(m.exchange, m.key, true, false, m.p)
-			check(err)
-			c.Wait()
-		}
-	}
-	send()
-	clock.Turn(-24 * time.Hour)
-	defer clock.Turn(24 * time.Hour)
-	send()
-	for i := range 4 {
-		select {
-		case <-deliveries:
-		case <-time.After(30 * time.Second):
-			t.Fatalf("%d of 4 messages were in time", i)
-		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/invariant"
 )
 
@@ -65,7 +64,7 @@ func (c *Conn) copies(v *routing.VHost, s *tracedMessage) (list []tracedCopy) {
 		return nil
 	}
 	rec := block.Record{
-		Arrived:    clock.Now(),
+		Arrived:    c.Clock().Now(),
 		Exchange:   []byte(traceExchange),
 		RoutingKey: key,
 		Properties: (&wire.Properties{Headers: headers}).Append(nil),

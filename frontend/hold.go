@@ -12,7 +12,6 @@ import (
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/budget"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 const (
@@ -283,7 +282,7 @@ func (h *holder) send(b heldBlock) {
 		b.Answer(nil)
 		return
 	}
-	b.Block.Arrive(clock.Now())
+	b.Block.Arrive(h.c.Clock().Now())
 	h.c.flow.add(b.Block.Size())
 	b.to.Handle.Publish(b.Publication)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/budget"
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/machine"
 )
 
@@ -67,6 +68,8 @@ type Options struct {
 	Rules func() Rules
 	// Machine opens the sockets.
 	Machine machine.Machine
+	// Clock is the time of the node. Nil means the system clock.
+	Clock *clock.Clock
 	// SpareDescriptors is the number of file descriptors reserved for the rest of the process. A
 	// connection that would use one is closed at once.
 	SpareDescriptors int

@@ -4,7 +4,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // CountPacked counts n messages of the next packed record, which take size bytes together.
@@ -32,7 +31,7 @@ func (p *Publisher) PublishPacked(to queue.Handle, r block.Record, chain *queue.
 	p.seq, p.gathered, p.bodies = batch.Last, 0, 0
 
 	pub := &queue.Publication{Batch: batch, Seqs: []uint64{batch.First}, Flow: &p.c.flow, Chain: chain}
-	r.Arrived = clock.Now()
+	r.Arrived = p.c.Clock().Now()
 	size := r.Len()
 	if len(r.Body) >= block.LargeBody {
 		pub.Buffer = block.NewBuffer(len(r.Body))

@@ -6,7 +6,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // pendingBlock is a block that is being filled for a queue.
@@ -69,7 +68,7 @@ func (p *Publisher) Divert(f func(block.Record, []*routing.Queue)) { p.divert = 
 func (p *Publisher) take() {
 	r := &p.route
 	if p.now == 0 {
-		p.now = clock.Now()
+		p.now = p.c.Clock().Now()
 	}
 	rec := block.Record{
 		Arrived:    p.now,

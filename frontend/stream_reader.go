@@ -43,7 +43,7 @@ func (d *Deliveries) consumeArguments(name string, h queue.Handle, m *Subscripti
 	case d.shared.Limit() > 0:
 		return args, wire.Errorf(wire.NotImplemented, "queue '%s' in vhost '%s' does not support global qos", name, vhost)
 	}
-	return cluster.CheckStreamArguments(name, vhost, m.Tag, m.Arguments)
+	return cluster.CheckStreamArguments(name, vhost, m.Tag, m.Arguments, d.c.Clock())
 }
 
 func newStreamReader(c *Consumer, chunks *atomic.Int64) *streamReader {

@@ -266,11 +266,12 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	}
 	o := serverOptions(cfg)
 	o.Budget, o.Outages = n.input, n.broker.Cluster()
+	o.Clock = n.broker.Cluster().Clock()
 	o.Rules = n.clientRules
 	o.Rabbit43 = n.broker.Rabbit43
 	o.NodeID, o.History, o.Audit = n.dir.NodeID(), n.broker.History(), n.broker.Audit()
 	o.Losses = n.broker.Losses()
-	if n.spans = spans.New(ctx, cfg.Node.Name, Release, n.broker.State, log); n.spans != nil {
+	if n.spans = spans.New(ctx, cfg.Node.Name, Release, n.broker.State, o.Clock, log); n.spans != nil {
 		o.Spans = n.spans
 	}
 	if links != nil {

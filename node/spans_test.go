@@ -156,7 +156,7 @@ func TestSpansOfAModestTenant(t *testing.T) {
 	t.Setenv("OTEL_BSP_MAX_QUEUE_SIZE", "10001")
 	t.Setenv("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", "-1")
 	var log strings.Builder
-	tracer := spans.New(t.Context(), "n", "1", c.node(0).Broker().State, slog.New(slog.NewTextHandler(&log, nil)))
+	tracer := spans.New(t.Context(), "n", "1", c.node(0).Broker().State, nil, slog.New(slog.NewTextHandler(&log, nil)))
 	defer tracer.Close(t.Context())
 	if got := log.String(); strings.Contains(got, "s3cret") || !strings.Contains(got, "malformed") || !strings.Contains(got, "BATCH_SIZE") {
 		t.Errorf("the log has %q, want two warnings without the token", got)

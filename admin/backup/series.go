@@ -56,10 +56,17 @@ func (s *Series) Newest() Folder {
 }
 
 // Sweep deletes abandoned backups, as far as it can. A younger unfinished one may be in progress.
-func (s *Series) Sweep(now time.Time) (failures error) {
+// So one that looks abandoned at now must also be so by a second clock.
+func (s *Series) Sweep(now time.Time, second func() (time.Time, error)) (failures error) {
 	for _, name := range s.unfinished {
 		last, err := s.folder.Sub(name).Modified()
-		if errors.Is(err, fs.ErrNotExist) || err == nil && now.Sub(last) >= abandonedAfter {
+		abandoned := errors.Is(err, fs.ErrNotExist)
+		if err == nil && now.Sub(last) >= abandonedAfter {
+			var then time.Time
+			then, err = second()
+			abandoned = err == nil && then.Sub(last) >= abandonedAfter
+		}
+		if abandoned {
 			err = s.folder.Sub(name).Remove(sumsFile)
 		}
 		failures = errors.Join(failures, err)

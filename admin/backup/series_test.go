@@ -47,7 +47,7 @@ func TestSeriesGoesPastWhatStays(t *testing.T) {
 		"20200103T000000Z/locked", "20200104T000000Z/"+queuesFile)
 	s, err := OpenSeries(retaining{dir})
 	testmust.Succeed(t, err)
-	swept := s.Sweep(time.Now())
+	swept := s.Sweep(time.Now(), rightClock)
 	_, err = CreateIn(t.Context(), threeQueues(t), s.Next(time.Date(2020, 1, 3, 0, 0, 0, 0, time.UTC)), CreateOptions{})
 	testmust.Succeed(t, err)
 	pruned := s.Prune(1)
@@ -113,4 +113,18 @@ func TestOvertakenBackupFails(t *testing.T) {
 	if err == nil {
 		t.Error("a backup whose files were deleted counts as saved")
 	}
+}
+
+func rightClock() (time.Time, error) { return time.Now(), nil }
+
+func TestClockAheadSweepsNoBackupInProgress(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, "20200101T000000Z", queuesFile)
+	testmust.Succeed(t, os.Mkdir(filepath.Dir(file), 0o700))
+	testmust.Succeed(t, os.WriteFile(file, nil, 0o600))
+	s, err := OpenSeries(Dir(dir))
+	testmust.Succeed(t, err)
+	testmust.Succeed(t, s.Sweep(time.Now().Add(2*abandonedAfter), rightClock))
+	_, err = os.Stat(file)
+	testmust.Succeed(t, err)
 }

@@ -122,12 +122,14 @@ func (d *diagnosis) missing(n *adminv1.Node) (severity adminv1.Severity, evidenc
 	return critical, "it leads " + led.Text("queue") + ", not available until it is back"
 }
 
-// ClockReading is one measurement of another node's clock.
+// ClockReading is one measurement of the clock by which another node expires messages.
 type ClockReading struct {
 	Node  string
 	Sent  time.Time // by the local clock
 	Took  time.Duration
 	There time.Time // by the remote clock
+	// SystemSkew is how far the system clock of that node is ahead of There.
+	SystemSkew time.Duration
 }
 
 // skew returns the least offset of the remote clock, which was read during the round trip.
@@ -142,9 +144,26 @@ func (r *ClockReading) skew() time.Duration {
 	return 0
 }
 
-// clocks compares the clocks of the nodes with this one.
+// systemClock reports a node that does not go by its system clock.
+func (d *diagnosis) systemClock(node string, skew time.Duration) {
+	if skew.Abs() <= skewLimit {
+		return
+	}
+	side := "ahead of"
+	if skew < 0 {
+		side = "behind"
+	}
+	d.found(warning, &adminv1.Finding{Object: node,
+		Finding:  fmt.Sprintf("the system clock of node '%s' does not show the cluster's time", node),
+		Evidence: fmt.Sprintf("%v %s the time by which messages expire", skew.Abs().Round(time.Second), side),
+		Remedy:   "keep the clocks of all nodes in time (NTP); the cluster follows a majority of them after a minute"})
+}
+
+// clocks compares the time that each node uses with its system clock, and with the time of this node.
 func (d *diagnosis) clocks() {
+	d.systemClock(d.Name, d.Broker.Cluster().Clock().Skew())
 	for _, r := range d.Clocks() {
+		d.systemClock(r.Node, r.SystemSkew)
 		if skew := r.skew(); skew.Abs() > skewLimit {
 			d.found(warning, &adminv1.Finding{Object: r.Node, Finding: fmt.Sprintf("the clock of node '%s' is not that of node '%s'", r.Node, d.Name),
 				Evidence: fmt.Sprintf("at least %v apart", skew.Round(time.Millisecond)), Remedy: "keep the clocks of all nodes in time (NTP): expiry and times in logs depend on them"})

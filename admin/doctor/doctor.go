@@ -179,7 +179,7 @@ var checks = []struct {
 	{"without_effect", true, (*diagnosis).idle, "a parameter or policy that has an effect only in RabbitMQ"},
 	{"merged_policies", true, (*diagnosis).mergedPolicies, "a virtual host that merges policies where RabbitMQ picks one"},
 	{"amqp_version", true, (*diagnosis).versions, "nodes of which only some follow RabbitMQ 4.3"},
-	{"clock_skew", true, (*diagnosis).clocks, "nodes whose clocks differ"},
+	{"clock_skew", true, (*diagnosis).clocks, "nodes whose time differs from that of other nodes, or from their system clock"},
 }
 
 const (

@@ -3,6 +3,7 @@ package metrics
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -36,6 +37,7 @@ func families(s *Snapshot) []family {
 	list := []family{
 		{"brokerd_ready", "", nil, gauge, "Whether the node serves clients, or would as part of a primary.", truth(s.Ready)},
 		{"brokerd_uptime_seconds", "rabbitmq_erlang_uptime_seconds", nil, gauge, "Time since the node was started.", s.Uptime.Seconds()},
+		{"brokerd_clock_skew_seconds", "", nil, gauge, "How far the system clock is ahead of the time by which messages expire.", s.ClockSkew.Round(time.Millisecond).Seconds()},
 		{"brokerd_cluster_links_relayed", "", nil, gauge, "Nodes that this one reaches only through another, because the link is cut.",
 			float64(s.RelayedLinks)},
 		{"brokerd_unreachable_nodes", "rabbitmq_unreachable_cluster_peers_count", nil, gauge, "Nodes of the cluster that this node cannot reach.",

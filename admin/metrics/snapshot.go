@@ -73,6 +73,7 @@ type Snapshot struct {
 	Latencies frontend.Latencies
 	Protocols map[string]frontend.ProtocolStats // by label
 	Uptime    time.Duration
+	ClockSkew time.Duration // see clock.Clock.Skew
 	Broker    cluster.Stats
 	MQTT      cluster.MQTTStats
 	Store     store.Stats

@@ -15,9 +15,10 @@ import (
 // is confirmed last. After a crash, confirmed messages are therefore still known, and lost ones can
 // be published again. A duplicate of an unsettled message waits for that message's outcome.
 type Sequencer struct {
-	opts Options
-	log  block.Log // nil: keys are kept in memory only
-	all  bool      // see KeepAll
+	opts  Options
+	clock *clock.Clock
+	log   block.Log // nil: keys are kept in memory only
+	all   bool      // see KeepAll
 
 	mu      sync.Mutex // guards the rest, and the claims
 	window  *Window
@@ -28,9 +29,9 @@ type Sequencer struct {
 
 // NewSequencer returns the sequencer of an exchange. If log is not nil, keys are stored there under
 // id. states are the keys recovered from it.
-func NewSequencer(o Options, log block.Log, id uint64, states []block.State) *Sequencer {
-	g := &Sequencer{opts: o, log: log, window: NewWindow(o), holders: make(map[Key]*Claim)}
-	g.journal = NewJournal(id, g.window, states, clock.Now())
+func NewSequencer(o Options, log block.Log, id uint64, states []block.State, c *clock.Clock) *Sequencer {
+	g := &Sequencer{opts: o, clock: c, log: log, window: NewWindow(o), holders: make(map[Key]*Claim)}
+	g.journal = NewJournal(id, g.window, states, g.clock.Now())
 	return g
 }
 
@@ -73,14 +74,14 @@ func (g *Sequencer) Charge(h share.Holding, perKey int) {
 func (g *Sequencer) HasRoom(n int) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.window.HasRoom(n, clock.Now())
+	return g.window.HasRoom(n, g.clock.Now())
 }
 
 // Expire is [Window.Expire], and deletes the stored keys too.
 func (g *Sequencer) Expire() {
 	var op *block.Op
 	g.mu.Lock()
-	if g.window.Expire(clock.Now()) && g.log != nil && !g.ended {
+	if g.window.Expire(g.clock.Now()) && g.log != nil && !g.ended {
 		op = g.journal.Tidy(g.window)
 	}
 	g.mu.Unlock()

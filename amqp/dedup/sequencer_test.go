@@ -30,7 +30,7 @@ func none(uint64) bool { return false }
 
 func TestSequencer(t *testing.T) {
 	l := &heldLog{}
-	g := NewSequencer(Options{}, l, 1<<63, nil)
+	g := NewSequencer(Options{}, l, 1<<63, nil, nil)
 	take := func(c *Claim, n int, seq uint64, persistent bool) (holder *Claim, fresh bool) {
 		return c.Take(key(n), 1, seq, persistent)
 	}

@@ -85,9 +85,9 @@ func (c *counters) publish(q *Queue) {
 	}
 	switch watch, waits := c.saturated.Load(), q.waitsForConsumers(); {
 	case waits && watch&1 == 0:
-		c.saturated.Store((watch>>1-q.opts.Now())<<1 | 1)
+		c.saturated.Store((watch>>1-q.opts.steady())<<1 | 1)
 	case !waits && watch&1 == 1:
-		c.saturated.Store((watch>>1 + q.opts.Now()) << 1)
+		c.saturated.Store((watch>>1 + q.opts.steady()) << 1)
 	}
 }
 
@@ -102,7 +102,7 @@ func (q *Queue) waitsForConsumers() bool {
 func (q *Queue) Saturated() int64 {
 	watch := q.counters.saturated.Load()
 	if watch&1 == 1 {
-		return watch>>1 + q.opts.Now()
+		return watch>>1 + q.opts.steady()
 	}
 	return watch >> 1
 }

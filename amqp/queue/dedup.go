@@ -6,7 +6,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/dedup"
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // deduplicator drops messages whose key the queue has already seen. The runner owns it.
@@ -61,7 +60,7 @@ type segmentKeys struct {
 // newDeduplicator must be called after the queue has recovered its messages.
 func newDeduplicator(q *Queue) *deduplicator {
 	o := &q.opts
-	d := &deduplicator{opts: *o.Deduplication, now: clock.Now}
+	d := &deduplicator{opts: *o.Deduplication, now: o.Clock.Now}
 	if d.opts.Held {
 		d.window = dedup.NewHeldWindow(d.opts, q.backlog.holds)
 		q.backlog.skip(o.states())

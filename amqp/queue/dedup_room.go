@@ -40,7 +40,7 @@ func (q *Queue) hasKeyRoom(n int) bool {
 
 // warnOfKeys logs that publishers wait for hasKeyRoom.
 func (q *Queue) warnOfKeys() {
-	m, now := q.opts.Memory, q.opts.Now()
+	m, now := q.opts.Memory, q.opts.steady()
 	if told := m.keysTold.Load(); now-told >= refusalPause && m.keysTold.CompareAndSwap(told, now) {
 		q.opts.Logger.Warn("publishers wait: the vhost has used up its memory for deduplication keys", "vhost", q.opts.Tenant,
 			"queue", q.opts.Name, "bytes", m.keys.Held(q.opts.Tenant), "remedy", "lower x-cache-size or x-cache-ttl, or raise memory.limit")

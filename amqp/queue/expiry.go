@@ -16,6 +16,7 @@ type expiry struct {
 	deadlines deadlines
 	alarm     *time.Timer // for the next deadline
 	alarmAt   int64
+	stepped   int64 // Clock.Stepped when the lists memBlock.timed were made
 }
 
 // idleTimer reports a queue that has had no consumer, declaration or basic.get for
@@ -135,7 +136,7 @@ func (ex *expiry) expire(limit int64) {
 		q.wheel.expireDue(limit)
 		return
 	}
-	for len(ex.deadlines) > 0 && ex.deadlines[0].minDeadline <= limit {
+	for len(ex.deadlines) > 0 && ex.deadlines[0].minDeadline <= limit && ex.deadlines[0].minDeadline <= q.opts.Now() {
 		b := ex.deadlines[0]
 		if b.resident() {
 			if b.overdue != nil { // its reserved position is for all records that are due
@@ -154,6 +155,26 @@ func (ex *expiry) expire(limit int64) {
 	}
 }
 
+// deadlineOf returns when a record expires, or 0. The heap may have its stored deadline instead,
+// which is never later.
+func (ex *expiry) deadlineOf(record []byte) int64 {
+	return ex.q.opts.Clock.Deadline(block.ArrivedOf(record), block.DeadlineOf(record))
+}
+
+// followClock forgets the results of deadlineOf after a step of the clock.
+func (ex *expiry) followClock() {
+	stepped := ex.q.opts.Clock.Stepped()
+	if stepped == ex.stepped {
+		return
+	}
+	ex.stepped = stepped
+	for _, l := range ex.q.backlog.subqueues {
+		for i := range l.idx.len() {
+			l.idx.at(i).timed = nil
+		}
+	}
+}
+
 // timed is a record that expires.
 type timed struct {
 	deadline int64
@@ -167,8 +188,8 @@ func (b *memBlock) findTimed() {
 	for i := uint32(0); i < b.count; i++ {
 		r := b.buf[pos:]
 		pos += block.RecordLen(r)
-		if d := block.DeadlineOf(r); d != 0 && !b.acked.has(i) && b.subqueue.isReady(b, i) {
-			if d == block.ArrivedOf(r) {
+		if d := b.subqueue.q.expiry.deadlineOf(r); d != 0 && !b.acked.has(i) && b.subqueue.isReady(b, i) {
+			if block.DeadlineOf(r) == block.ArrivedOf(r) {
 				b.immediate = true
 			}
 			b.timed = append(b.timed, timed{d, i})
@@ -181,9 +202,11 @@ func (b *memBlock) findTimed() {
 // checked when they are requeued.
 func (ex *expiry) expireIn(b *memBlock, limit int64) {
 	q, l := ex.q, b.subqueue
+	ex.followClock()
 	if b.timed == nil {
 		b.findTimed()
 	}
+	limit = min(limit, q.opts.Now()) // the clock may have stepped back
 	var due []uint32
 	var later []timed
 	n := 0
@@ -268,7 +291,7 @@ func (ex *expiry) expireReturned(r Range) {
 		}
 		now := q.opts.Now()
 		for i := lo; i <= hi; i++ {
-			if d := block.DeadlineOf(b.buf[b.position(i):]); d != 0 && d <= now {
+			if d := ex.deadlineOf(b.buf[b.position(i):]); d != 0 && d <= now && d <= q.opts.Now() {
 				runs = append(runs, run{b, i, i})
 			}
 		}

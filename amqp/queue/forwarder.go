@@ -63,9 +63,9 @@ func (g *forwarder) follows(p *Publication) bool {
 func newForwarder(q *Queue) *forwarder {
 	o := &q.opts
 	if !o.Durable {
-		return &forwarder{q: q, sequencer: dedup.NewSequencer(*o.Deduplication, nil, o.LogID, o.states())}
+		return &forwarder{q: q, sequencer: dedup.NewSequencer(*o.Deduplication, nil, o.LogID, o.states(), o.Clock)}
 	}
-	s := dedup.NewSequencer(*o.Deduplication, o.Log, o.LogID, o.states())
+	s := dedup.NewSequencer(*o.Deduplication, o.Log, o.LogID, o.states(), o.Clock)
 	if o.Replicated {
 		s.KeepAll()
 	}

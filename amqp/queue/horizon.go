@@ -98,7 +98,7 @@ func (hs *horizons) advance(h *horizon, end uint64) bool {
 	if h.covers(end) {
 		return false
 	}
-	switch lasted := hs.q.opts.Now() - h.raised; {
+	switch lasted := hs.q.opts.steady() - h.raised; {
 	case h.stored < h.ordered, lasted < horizonPace, lasted < horizonRest && end > h.stored:
 		h.window = min(h.window*2, maxMarkWindow)
 	case lasted > 4*horizonPace:
@@ -116,7 +116,7 @@ func (hs *horizons) retreat() {
 	}
 	moved := false
 	for i := range hs.of {
-		if h := &hs.of[i]; hs.far(i) && hs.q.opts.Now()-h.raised >= horizonRest {
+		if h := &hs.of[i]; hs.far(i) && hs.q.opts.steady()-h.raised >= horizonRest {
 			h.window, moved = minHorizonWindow, true
 			h.stored = hs.reached(i) + h.window
 			h.ordered = h.stored
@@ -182,7 +182,7 @@ func (o *horizonOp) Done(op *block.Op, err error) {
 		for _, r := range o.below {
 			h := &hs.of[r.First>>subqueueShift]
 			if end := min(r.Last&serialMask+1, h.ordered); end > h.stored {
-				h.stored, h.raised = end, q.opts.Now()
+				h.stored, h.raised = end, q.opts.steady()
 			}
 		}
 		hs.watch()

@@ -2,9 +2,9 @@ package queue
 
 import (
 	"math/rand/v2"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // deliveredMark maintains a stored upper bound on the serial numbers delivered. A crash forgets
@@ -21,13 +21,13 @@ import (
 type deliveredMark struct {
 	q       *Queue
 	stored  uint64
-	ordered uint64 // highest mark submitted to the log
-	floor   uint64 // lowest mark that prevents the reuse of offsets, see reserveOffsets
-	window  uint64 // how far the next mark is ahead of the deliveries
-	pending bool   // a write is in flight, or a failed one waits for its retry
-	asked   int64  // time of the last raise, Unix milliseconds
-	refused bool   // the last write failed
-	missing bool   // recovery has found neither a mark nor a message, as after the loss of the store
+	ordered uint64    // highest mark submitted to the log
+	floor   uint64    // lowest mark that prevents the reuse of offsets, see reserveOffsets
+	window  uint64    // how far the next mark is ahead of the deliveries
+	pending bool      // a write is in flight, or a failed one waits for its retry
+	asked   time.Time // of the last raise
+	refused bool      // the last write failed
+	missing bool      // recovery has found neither a mark nor a message, as after the loss of the store
 	// Recovered messages with a serial number below redelivered have the redelivered flag.
 	redelivered uint64
 	refusalTold int64 // when a failed write was last reported, Unix milliseconds
@@ -126,8 +126,8 @@ func (m *deliveredMark) deliverable(offset uint64, wanted int, persistent bool) 
 
 // raise asks the log for a mark above serial.
 func (m *deliveredMark) raise(serial uint64) {
-	now := clock.Now()
-	if now-m.asked < 1000 {
+	now := time.Now()
+	if now.Sub(m.asked) < time.Second {
 		m.window = min(m.window*2, maxMarkWindow)
 	} else {
 		m.window = max(m.window/2, minMarkWindow)

@@ -65,7 +65,7 @@ func (q *Queue) askRoom(r RoomRequest) (Answer, error) {
 // serveRoom answers requests at the end of a round.
 func (q *Queue) serveRoom() {
 	r, behind := q.room, false
-	if r.granted <= 0 || q.opts.Now() > r.until || q.forwarder != nil { // its arrivals pass the runner by
+	if r.granted <= 0 || q.opts.steady() > r.until || q.forwarder != nil { // its arrivals pass the runner by
 		r.granted, r.bytes = 0, 0
 	}
 	r.line = slices.DeleteFunc(r.line, func(c *roomCall) bool {
@@ -122,7 +122,7 @@ func (q *Queue) grant(c *RoomRequest) (n int) {
 		r.granted, r.bytes = r.granted+1, r.bytes+int64(c.Sizes[n])
 	}
 	if n > 0 {
-		r.until = q.opts.Now() + grantLife
+		r.until = q.opts.steady() + grantLife
 	}
 	return n
 }

@@ -3,7 +3,6 @@ package queue
 import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/dedup"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // savedKeys returns Saved.Keys and Saved.HasKeys. It runs on the runner.
@@ -21,7 +20,7 @@ func (q *Queue) savedKeys() ([][]byte, bool) {
 // are durable. Their messages must be durable before. It returns the number of keys that the queue
 // has taken, which is 0 if it keeps none apart from its messages.
 func (q *Queue) RestoreKeys(entries []byte, shift int64) (n int, _ error) {
-	now := clock.Now()
+	now := q.opts.Clock.Now()
 	each := func(visit func(dedup.Entry)) {
 		dedup.EachEntry(entries, func(e dedup.Entry) {
 			n++

@@ -294,7 +294,7 @@ func (s *Stream) restoreNames(offsets, publishers []Named) error {
 			return err
 		}
 		n, _ := s.publisher([]byte(p.Name))
-		n.Value, n.Time = max(n.Value, p.Value), s.opts.Now()
+		n.Value, n.Time = max(n.Value, p.Value), s.opts.Clock.Now()
 		s.opts.Log.Submit(n.op(s.opts.ID))
 	}
 	return nil

@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wire10"
+	"github.com/brokerd/brokerd/internal/clock"
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
@@ -191,7 +192,9 @@ func newWorld(t *testing.T) *world {
 
 // lead starts an engine whose clock is off by skew.
 func (w *world) lead(skew time.Duration) {
-	w.Stream = New(Options{ID: 1, Name: "s", Log: w.log, Cache: NewCache(w.memory), Now: func() int64 { return time.Now().Add(skew).UnixMilli() }})
+	system := new(clock.System)
+	system.Turn(skew)
+	w.Stream = New(Options{ID: 1, Name: "s", Log: w.log, Cache: NewCache(w.memory), Clock: clock.New(system)})
 }
 
 // failover commits n of the held ops without the engine's knowledge, and starts the next engine.

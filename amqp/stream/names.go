@@ -113,7 +113,7 @@ func (s *Stream) storeOffset(name string, offset uint64, lazy bool) error {
 	if n == nil {
 		n = s.offsets.add(name)
 	}
-	n.Value, n.Time = offset, s.opts.Now()
+	n.Value, n.Time = offset, s.opts.Clock.Now()
 	s.unsaved[n] = struct{}{}
 	if !lazy {
 		s.saveOffsets()

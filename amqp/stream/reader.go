@@ -158,7 +158,7 @@ func (r *reader) run() {
 	s.mu.Lock()
 	if delete(s.readers, r.c); !r.opts.Join {
 		if s.consumers--; s.consumers == 0 {
-			s.meter.unused.Store(s.opts.Now())
+			s.meter.unused.Store(s.opts.Clock.Now())
 		}
 	}
 	if s.leave(r); invariant.Checking {

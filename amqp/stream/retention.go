@@ -30,7 +30,7 @@ const (
 // retention is the timer that trims the stream.
 type retention struct {
 	timer   *time.Timer // nil if no run is planned
-	due     int64
+	due     time.Time
 	running bool
 	failed  bool // the last run
 }
@@ -56,7 +56,7 @@ func (s *Stream) Configure(set Settings) {
 // horizon returns the earliest time of arrival that is not too old.
 func (s *Stream) horizon() int64 {
 	if age := s.maxAge.Load(); age > 0 {
-		return s.opts.Now() - age
+		return s.opts.Clock.Ago(age)
 	}
 	return math.MinInt64
 }
@@ -72,15 +72,17 @@ func (s *Stream) planRetention() {
 	if !s.begun || s.ended != nil || r.running || s.bounds.First == s.bounds.Next || s.settings.MaxAge <= 0 && !s.oversized() {
 		return
 	}
-	now, pause := s.opts.Now(), int64(minTrimPause)
+	pause := int64(minTrimPause)
 	if r.failed {
 		pause = maxTrimPause
 	} else if !s.oversized() {
-		pause = max(pause, min(s.settings.MaxAge-max(now-s.bounds.FirstTime, 0), maxTrimPause)+1)
+		left := min(s.bounds.FirstTime, s.opts.Clock.Now()) - s.opts.Clock.Ago(s.settings.MaxAge)
+		pause = max(pause, min(left, s.settings.MaxAge, maxTrimPause)+1)
 	}
-	if r.timer == nil || now+pause < r.due {
+	wait := time.Duration(pause) * time.Millisecond
+	if r.timer == nil || wait < time.Until(r.due)-time.Millisecond {
 		stopTimer(&r.timer)
-		r.timer, r.due = time.AfterFunc(time.Duration(pause)*time.Millisecond, s.retain), now+pause
+		r.timer, r.due = time.AfterFunc(wait, s.retain), time.Now().Add(wait)
 	}
 }
 

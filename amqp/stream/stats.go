@@ -100,7 +100,7 @@ func (s *Stream) LastActive() int64 {
 	if s.meter.events() == s.meter.sampled.Load() {
 		return s.meter.active.Load()
 	}
-	return s.opts.Now()
+	return s.opts.Clock.Now()
 }
 
 // UnusedSince returns when the last consumer left, or 0.

@@ -24,7 +24,7 @@ type Options struct {
 	Lead     queue.Lead // may be nil
 	Cache    *Cache     // shared by the streams of a node; nil for one of its own
 	Settings Settings
-	Now      func() int64 // Unix milliseconds; nil means clock.Now
+	Clock    *clock.Clock // nil means the system clock
 	Logger   *slog.Logger
 
 	OnCondemned func() // see queue.Options
@@ -81,9 +81,6 @@ var (
 
 // New makes an engine from what the log has committed. It serves publishers and readers at once.
 func New(o Options) *Stream {
-	if o.Now == nil {
-		o.Now = clock.Now
-	}
 	if o.Cache == nil {
 		o.Cache = NewCache(nil)
 	}

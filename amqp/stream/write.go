@@ -77,7 +77,7 @@ func (s *Stream) publish(p *queue.Publication) error {
 		}
 		a.records, a.states = a.records[lenOf(a.records, repeated):], []*block.Op{state}
 	}
-	now := max(s.time, s.opts.Now())
+	now := max(s.time, s.opts.Clock.Now())
 	s.prepare(&a, now)
 	switch {
 	case a.offsets == 0: // duplicates are confirmed once their originals are committed

@@ -13,7 +13,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // LogExchange is the topic exchange to which a [Log] publishes. The routing key is the level.
@@ -132,7 +131,7 @@ func (l *Log) send(line logLine) {
 		key = "warning"
 	}
 	r := block.Record{
-		Arrived:    clock.Now(),
+		Arrived:    l.publisher.Load().opts.Clock.Now(),
 		Exchange:   []byte(LogExchange),
 		RoutingKey: []byte(key),
 		Properties: properties.Append(nil),

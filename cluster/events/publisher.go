@@ -52,6 +52,8 @@ type Options struct {
 	OldHeaders func() bool
 	LeaderID   func(*meta.Queue) string
 	Logger     *slog.Logger
+	// Clock is the time of the node. Nil means the system clock.
+	Clock *clock.Clock
 }
 
 // Publisher publishes to the event exchange and to subscribers. It keeps and builds no events while
@@ -208,7 +210,7 @@ func (p *Publisher) send(at time.Time, key string, headers wire.Table) {
 	properties := wire.Properties{Headers: headers, DeliveryMode: 2, Timestamp: uint64(at.Unix())}
 	r := block.Record{
 		Flags:      block.Persistent,
-		Arrived:    clock.Now(),
+		Arrived:    p.opts.Clock.Now(),
 		Exchange:   []byte(Exchange),
 		RoutingKey: []byte(key),
 		Properties: properties.Append(nil),

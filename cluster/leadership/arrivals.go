@@ -20,7 +20,6 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
-	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/invariant"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
@@ -288,7 +287,7 @@ func (m *moveService) Receive(stream grpc.ClientStreamingServer[peerv1.ReceiveRe
 	if a == nil {
 		return status.Error(codes.Aborted, errGivenUp.Error())
 	}
-	last, err := receivePart(stream, a, ahead(begin, time.UnixMilli(clock.Now())))
+	last, err := receivePart(stream, a, ahead(begin, l.cluster.Clock().Time()))
 	if !l.arrivals.finish(begin.GetQueue(), a, err == nil, last) {
 		if err == nil {
 			err = errGivenUp

@@ -138,6 +138,7 @@ func New(o Options) *Leaders {
 	l.handles.opts.Recounts = func() bool { return o.Cluster.State().Knows(meta.FeatureRecounts) }
 	l.handles.opts.Budget, l.handles.opts.Patience = o.Budget, l.patience
 	l.handles.opts.OnRefused = l.counting(&l.refused, "published messages were dropped or nacked: their queue cannot be reached")
+	l.handles.opts.Clock = o.Cluster.Clock()
 	l.handles.opts.SetDefaults()
 	l.arrivals = arrivals{cluster: o.Cluster, store: o.Store, byQueue: make(map[uint64]*arrival)}
 	if l.network == nil {
@@ -145,6 +146,7 @@ func New(o Options) *Leaders {
 		return l
 	}
 	l.service = peer.NewService(peer.ServiceOptions{
+		Clock:    l.cluster.Clock(),
 		Queue:    l.Led,
 		Await:    l.AwaitLed,
 		Handle:   l.handleOf,
@@ -164,6 +166,7 @@ func New(o Options) *Leaders {
 		},
 	})
 	l.links = peer.NewLinks(peer.Options{
+		Clock:  l.cluster.Clock(),
 		Node:   l.cluster.NodeID(),
 		Dial:   l.network.Dial,
 		MaxAge: o.MaxAge,

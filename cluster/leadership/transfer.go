@@ -16,7 +16,6 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
@@ -99,7 +98,7 @@ func (t *transfer) sendPart(ctx context.Context, last bool, timer *time.Timer) e
 		return nil
 	}
 	begin := &peerv1.Begin{Queue: t.queue.ID, Run: t.run, Durable: t.queue.Durable, Arrival: t.name, Further: t.parts > 0,
-		Now: clock.Now()}
+		Now: t.leaders.cluster.Clock().Now()}
 	t.parts++
 	if err := put(&peerv1.ReceiveRequest{Begin: begin}); err != nil {
 		return err

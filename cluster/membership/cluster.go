@@ -13,6 +13,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
@@ -100,6 +101,7 @@ type Cluster struct {
 	links   Links            // nil without network; set by Open
 	nodes   *nodes
 	outages outages
+	clock   *clock.Clock
 	id      atomic.Pointer[string]     // of the cluster
 	owner   atomic.Pointer[meta.Owner] // this run of this node
 	missed  uint64                     // see Missed; set by Open
@@ -136,6 +138,7 @@ func New(o Options) *Cluster {
 	c := &Cluster{opts: o, log: o.Logger, tasks: o.Tasks, network: o.Network, opened: make(chan struct{}), self: o.Node}
 	c.nodes, c.currency, c.causes = newNodes(c), newCurrency(c), map[Cause]error{}
 	c.slowness = newSlowness(c)
+	c.clock = clock.New(o.Meta.Machine.SystemClock)
 	if o.Meta.ElectionTimeout == 0 {
 		c.opts.Meta.ElectionTimeout = c.ElectionTimeout()
 	}
@@ -173,6 +176,11 @@ func (c *Cluster) Open(ctx context.Context, links Links) error {
 	if err := c.register(ctx); err != nil {
 		return err
 	}
+	keeper := &timekeeper{cluster: c}
+	if err := keeper.begin(ctx); err != nil {
+		return err
+	}
+	c.tasks.Spawn(keeper.run)
 	c.announceZone(ctx) // before the node can get replicas; Watch retries
 	if err := c.beginRun(ctx, 0); err != nil {
 		return fmt.Errorf("cluster: starting node %s: %w", c.opts.NodeID, err)

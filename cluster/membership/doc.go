@@ -54,6 +54,10 @@
 // metadata may fork. Nodes therefore compare hashes of it ([Cluster.Forks]), and one that differs
 // from the majority is unfit.
 //
+// # Time
+//
+// The nodes agree on the time by which messages expire ([Cluster.Clock], timekeeper.go).
+//
 // # Concurrency
 //
 // A Cluster is safe for concurrent use. [Cluster.Follow], [Cluster.Ended], [Cluster.Linked] and

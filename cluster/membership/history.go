@@ -73,7 +73,7 @@ func newHistory(c *Cluster) *history {
 	if c.network == nil || c.opts.StampFile == "" {
 		return nil
 	}
-	h := &history{cluster: c, stamps: loadStamps(c.opts.StampFile), asked: make(chan struct{}), peers: map[string]*witness{}}
+	h := &history{cluster: c, stamps: loadStamps(c.opts.StampFile, c.clock), asked: make(chan struct{}), peers: map[string]*witness{}}
 	peerv1.RegisterHistoryServiceServer(c.network.Server(), h)
 	return h
 }

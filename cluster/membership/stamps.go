@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"time"
 
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
@@ -38,6 +38,7 @@ func (r stampRecord) sealed() stampRecord {
 // stamps holds a stampRecord. It is safe for concurrent use.
 type stamps struct {
 	file  string
+	clock *clock.Clock
 	found stampRecord // at the start, without Peers
 
 	saving sync.Mutex // held by save
@@ -48,8 +49,8 @@ type stamps struct {
 	floor  uint64 // the greatest stamp of this node that another one has named
 }
 
-func loadStamps(file string) *stamps {
-	s := &stamps{file: file}
+func loadStamps(file string, c *clock.Clock) *stamps {
+	s := &stamps{file: file, clock: c}
 	text, _ := os.ReadFile(file) // without it nothing is known, which raises no alarm
 	// The file is overwritten in place, so the end of a longer record may follow.
 	if json.NewDecoder(bytes.NewReader(text)).Decode(&s.now) != nil || s.now.sealed().Checksum != s.now.Checksum || s.now.Peers == nil {
@@ -112,7 +113,7 @@ func (s *stamps) save(advance bool) error {
 	s.mu.Lock()
 	first := s.synced == 0
 	if advance {
-		now := time.Now()
+		now := s.clock.Time()
 		// A process starts from the clock, and then counts more slowly than that. It thus passes all
 		// stamps of a lost past, so that a node that was away does not report that past once more.
 		if first {

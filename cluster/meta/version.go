@@ -70,6 +70,7 @@ const (
 	FeatureFreezing      Feature = 17 // stored; an older node lets the queues of an unfinished restore run
 	FeaturePairs         Feature = 17 // stored; Pairing
 	FeatureLevels        Feature = 17 // the cluster stores the release whose behaviour it has
+	FeatureClocks        Feature = 18 // nodes ask each other for the time
 )
 
 // gatedKeys are the queue arguments, policy keys and limits that need a feature: with the given

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/clock"
 )
 
 const (
@@ -35,6 +36,7 @@ type Stores interface {
 // unknown.
 type Client struct {
 	stores Stores
+	clock  *clock.Clock
 
 	mu    sync.Mutex
 	room  sync.Cond        // a lane has shrunk
@@ -49,8 +51,8 @@ type lane struct {
 }
 
 // NewClient returns a Client.
-func NewClient(s Stores) *Client {
-	c := &Client{stores: s, lanes: map[string]*lane{}}
+func NewClient(s Stores, now *clock.Clock) *Client {
+	c := &Client{stores: s, clock: now, lanes: map[string]*lane{}}
 	c.room.L = &c.mu
 	return c
 }
@@ -197,10 +199,10 @@ func (c *Client) enqueue(vhost string, o op, done func(result, error)) (queued b
 // run sends one request at a time until the lane of a vhost is empty.
 func (c *Client) run(vhost string) {
 	for next := c.take(vhost); len(next.ops) > 0; next = c.take(vhost) {
-		results, err := c.ask(vhost, timed(next.ops, true))
+		results, err := c.ask(vhost, c.timed(next.ops, true))
 		if i := slices.IndexFunc(results, func(r result) bool { return r.Refusal == errAgain }); i >= 0 {
 			var rest []result
-			rest, err = c.ask(vhost, timed(next.ops[i:], false))
+			rest, err = c.ask(vhost, c.timed(next.ops[i:], false))
 			results = append(results[:i], rest...)
 		}
 		for i, done := range next.done {

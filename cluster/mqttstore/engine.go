@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/sorted"
 )
 
@@ -27,7 +28,7 @@ type Log interface {
 	State(queue, name uint64) string
 }
 
-// Options configure an Engine. All fields but Limit and States must be set.
+// Options configure an Engine. All fields but Limit, States and Clock must be set.
 type Options struct {
 	ID     uint64 // of the store's queue
 	Log    Log
@@ -46,6 +47,8 @@ type Options struct {
 	// Spawn runs a task in a goroutine, unless the node is stopping.
 	Spawn  func(task func()) bool
 	Logger *slog.Logger
+	// Clock is the time of the node. Nil means the system clock.
+	Clock *clock.Clock
 }
 
 // Engine is a store on its leader. It implements queue.Service. Its memory includes uncommitted
@@ -109,7 +112,7 @@ func (e *Engine) load(p place, value []byte) {
 	case tagBatch:
 		close(e.enqueue(p, f).committed)
 	case tagTombstone:
-		e.tombstones.add(p, f)
+		e.tombstones.add(p, f, e.opts.Clock.Time())
 	case tagWill:
 		e.loadWill(p, f)
 	case tagCounter:
@@ -231,7 +234,7 @@ func (e *Engine) save(id uint64, s *session, messages []Message) {
 // sweep removes expired messages and the state of deleted sessions.
 func (e *Engine) sweep() {
 	e.swept = time.Now()
-	e.expire(e.swept.UnixMilli())
+	e.expire()
 	for id, s := range e.sessions {
 		if e.opts.Deleted(id) {
 			e.values.remove(s.parts())

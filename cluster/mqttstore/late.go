@@ -23,8 +23,8 @@ func (c change) appendTo(value []byte) []byte {
 }
 
 // change reads what appendTo has written. An earlier leader's clock may have been ahead.
-func (f *fields) change() change {
-	return change{Author{f.number(), f.number()}, min(int64(f.number()), time.Now().UnixNano())}
+func (f *fields) change(now time.Time) change {
+	return change{Author{f.number(), f.number()}, min(int64(f.number()), now.UnixNano())}
 }
 
 func (e *Engine) lastChange(topic string) change {
@@ -42,7 +42,7 @@ func (e *Engine) retainUnlessLate(o *op) Refusal {
 	if o.IfOwned && e.owned(o.By) == nil || e.superseded(o.Topic, o.By) {
 		return ErrClaimed
 	}
-	now := time.Now()
+	now := e.opts.Clock.Time()
 	this, last := change{o.By, now.Add(-o.Waited).UnixNano()}, e.lastChange(o.Topic)
 	switch {
 	case last.by.Client == o.By.Client: // a client's own ops are in order
@@ -55,12 +55,12 @@ func (e *Engine) retainUnlessLate(o *op) Refusal {
 }
 
 // timed returns a copy of ops for sending now. The leader doubts only a first attempt.
-func timed(ops []op, first bool) []op {
+func (c *Client) timed(ops []op, first bool) []op {
 	ops, now := append([]op(nil), ops...), time.Now()
 	for i := range ops {
 		if o := &ops[i]; o.Kind == opRetain {
 			if o.Waited = now.Sub(o.received); first {
-				o.Received = o.received.UnixNano()
+				o.Received = c.clock.Time().Add(-o.Waited).UnixNano()
 			}
 		}
 	}

@@ -39,7 +39,7 @@ func TestLateMessageYieldsToOthers(t *testing.T) {
 			l, x := new(recorder), record("x")
 			e := lead(t, l, nil)
 			way := &distant{leader: func() *Engine { return e }, clock: clock, open: make(chan struct{})}
-			node := NewClient(way)
+			node := NewClient(way, nil)
 			send := func(topic string, record []byte) {
 				node.Retain("/", topic, record, Author{1, 1}, func(err error) {
 					if err != nil {

@@ -30,6 +30,7 @@ type retained struct {
 	place
 	change
 	topic       string
+	arrived     int64
 	deadline    int64
 	uncommitted atomic.Pointer[[]byte] // the value
 	// lent is the start of a copy of a large value, which subscribers share while one holds it.
@@ -59,14 +60,14 @@ const maxAhead = time.Minute
 
 // supersedes reports whether a is a later connection of b's client. A node that was cut off passes
 // on its requests and wills after their clients have gone on elsewhere.
-func (a Author) supersedes(b Author) bool {
-	return a.Client == b.Client && a.Connection > b.Connection && time.Until(time.Unix(0, int64(a.Connection))) < maxAhead
+func (e *Engine) supersedes(a, b Author) bool {
+	return a.Client == b.Client && a.Connection > b.Connection && time.Unix(0, int64(a.Connection)).Sub(e.opts.Clock.Time()) < maxAhead
 }
 
 func (r *retained) cost() int64 { return int64(r.size + entryOverhead) }
 
-func (r *retained) expired(now int64) bool {
-	return r.deadline != 0 && r.deadline <= now
+func (e *Engine) expired(r *retained) bool {
+	return r.deadline != 0 && e.opts.Clock.Left(r.arrived, r.deadline) <= 0
 }
 
 // keyOf ends each level of a topic with a zero byte, which no topic contains. The topics below a
@@ -75,7 +76,9 @@ func keyOf(topic string) []byte { return []byte(strings.ReplaceAll(topic, "/", "
 
 // index adds a stored message, or replaces that of its topic.
 func (e *Engine) index(p place, f fields) *retained {
-	r := &retained{place: p, topic: string(f.bytes()), deadline: block.DeadlineOf(f.bytes()), change: f.change()}
+	topic, record := f.bytes(), f.bytes()
+	r := &retained{place: p, topic: string(topic), change: f.change(e.opts.Clock.Time()),
+		arrived: block.ArrivedOf(record), deadline: block.DeadlineOf(record)}
 	if old, replaced := e.retained.Insert(keyOf(r.topic), r); replaced {
 		e.stats.RetainedBytes -= old.cost()
 	} else {
@@ -89,7 +92,7 @@ func (e *Engine) index(p place, f fields) *retained {
 func (e *Engine) superseded(topic string, by Author) bool {
 	old, ok := e.retained.Get(keyOf(topic))
 	t := e.tombstones.find(topic, by.Client)
-	return ok && old.by.supersedes(by) || t != nil && t.by.supersedes(by)
+	return ok && e.supersedes(old.by, by) || t != nil && e.supersedes(t.by, by)
 }
 
 func (e *Engine) retain(topic string, record []byte, c change) Refusal {
@@ -139,10 +142,10 @@ func (e *Engine) forget(topic string) {
 	}
 }
 
-func (e *Engine) expire(now int64) {
+func (e *Engine) expire() {
 	var topics []string
 	for r := range sorted.Under(e.retained.Tree, nil) {
-		if r.expired(now) {
+		if e.expired(r) {
 			topics = append(topics, r.topic)
 		}
 	}
@@ -158,7 +161,7 @@ func (e *Engine) match(filter, from string, budget *int) (p Page, _ Refusal) {
 	if filter != "" {
 		levels = bytes.Split([]byte(filter), []byte("/"))
 	}
-	now, floor := time.Now().UnixMilli(), max(*budget-pageLen, 0)
+	floor := max(*budget-pageLen, 0)
 	var key []byte
 	for next := keyOf(from); next != nil; {
 		rest := sorted.From(e.retained.Tree, next)
@@ -173,7 +176,7 @@ func (e *Engine) match(filter, from string, budget *int) (p Page, _ Refusal) {
 			if next = skip(levels, key); next != nil {
 				break
 			}
-			if r.expired(now) {
+			if e.expired(r) {
 				continue
 			}
 			record := e.record(r)

@@ -46,7 +46,7 @@ type taking struct {
 }
 
 func (e *Engine) take(t *Take) (out Taken, _ Refusal) {
-	s, now := cmp.Or(e.sessions[t.Queue], new(session)), time.Now()
+	s, now := cmp.Or(e.sessions[t.Queue], new(session)), e.opts.Clock.Time()
 	over := func(k taking) bool { return k.until < uint64(now.Unix()) }
 	var all []taking // oldest first
 	at := map[uint64]int{}

@@ -1,6 +1,9 @@
 package mqttstore
 
-import "container/list"
+import (
+	"container/list"
+	"time"
+)
 
 // A retained message keeps out older ones, which a node that was cut off may pass on late. When the
 // message is deleted, tombstones take over: one for its publisher and one for the deleting client
@@ -42,8 +45,8 @@ func (t *tombstones) find(topic string, client uint64) *tombstone {
 }
 
 // add takes a stored tombstone, in the place of any other for its topic and client.
-func (t *tombstones) add(p place, f fields) {
-	s := &tombstone{place: p, topic: string(f.bytes()), change: f.change()}
+func (t *tombstones) add(p place, f fields, now time.Time) {
+	s := &tombstone{place: p, topic: string(f.bytes()), change: f.change(now)}
 	if old := t.find(s.topic, s.by.Client); old != nil {
 		t.remove(old)
 	}
@@ -68,7 +71,7 @@ func (e *Engine) bury(topic string, c change) {
 	t := &e.tombstones
 	var p place
 	if old := t.find(topic, c.by.Client); old != nil {
-		if old.by.supersedes(c.by) || old.by == c.by && old.at >= c.at {
+		if e.supersedes(old.by, c.by) || old.by == c.by && old.at >= c.at {
 			return
 		}
 		p = old.place
@@ -79,7 +82,7 @@ func (e *Engine) bury(topic string, c change) {
 		limit = min(limit, t.bytes)
 	}
 	e.opts.Log.Submit(e.values.put(&p, value))
-	for t.add(p, value[1:]); t.bytes > limit; {
+	for t.add(p, value[1:], e.opts.Clock.Time()); t.bytes > limit; {
 		e.dropTombstone(t.all.Front().Value.(*tombstone))
 	}
 }

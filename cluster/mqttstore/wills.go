@@ -164,11 +164,11 @@ func (e *Engine) refuseWill(reason Refusal) Refusal {
 // succeed applies a new connection to the wills of its client's earlier ones. It reports whether
 // the engine is publishing one of them.
 func (e *Engine) succeed(by Author, resumes bool) (pending bool) {
-	now := time.Now().UnixMilli()
+	now := e.opts.Clock.Now()
 	for _, w := range slices.Clone(e.wills.byClient[by.Client]) {
 		ended, _ := e.opts.Nodes.Ended(w.run, w.listed)
 		switch {
-		case w.by == by || !ended && w.by.supersedes(by):
+		case w.by == by || !ended && e.supersedes(w.by, by):
 			continue
 		case w.taken:
 		case resumes && w.delay > 0 && !w.succeeded && (w.due == 0 || w.due > now):
@@ -202,7 +202,7 @@ func (e *Engine) owned(by Author) *will {
 // delayWill begins the delay of a will, which may be nil, unless it has begun.
 func (e *Engine) delayWill(w *will, delay time.Duration) {
 	if w != nil && w.due == 0 {
-		w.delay, w.due = delay, time.Now().Add(delay).UnixMilli()
+		w.delay, w.due = delay, e.opts.Clock.Now()+delay.Milliseconds()
 		e.saveWill(w)
 	}
 }
@@ -224,7 +224,7 @@ func (e *Engine) watchWills() bool {
 			orphans = append(orphans, w)
 		}
 	}
-	now := time.Now().UnixMilli()
+	now := e.opts.Clock.Now()
 	for _, w := range orphans {
 		if w.succeeded || w.delay == 0 || w.due != 0 && w.due <= now {
 			e.takeWill(w)

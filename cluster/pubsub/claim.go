@@ -37,7 +37,7 @@ type Claim struct {
 func (h *Hub) Claim(vhost, client string, cleanStart bool, evict func(cleanStart bool), cancel <-chan struct{}) (*Claim, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.clock = max(h.clock+1, uint64(time.Now().UnixNano()))
+	h.clock = max(h.clock+1, uint64(h.opts.Clock.Time().UnixNano()))
 	c := &Claim{hub: h, id: clientID{vhost, client}, stamp: h.clock, cleanStart: cleanStart}
 	h.evictBefore(c.id, c.stamp, h.opts.Node, cleanStart)
 	h.claims[c.id] = append(h.claims[c.id], c)

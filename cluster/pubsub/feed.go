@@ -10,7 +10,6 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
@@ -210,7 +209,7 @@ func encodeFilter(x Exchange, filter string, removed bool) *peerv1.FeedFilter {
 func (f *feed) deliver(b *peerv1.FeedBlock, accept func(*queue.Batch), inline bool) error {
 	f.received = b.Number
 	var r block.Record
-	for at, now := 0, clock.Now(); at < len(b.Records); {
+	for at, now := 0, f.hub.opts.Clock.Now(); at < len(b.Records); {
 		n, err := block.Parse(b.Records[at:], b.Tail, &r)
 		if err != nil {
 			return err

@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
@@ -41,6 +42,8 @@ type Options struct {
 	Silent func(node string) bool
 	// Awaits reports whether such a node may still return. It may be nil.
 	Awaits func(node string) bool
+	// Clock is the time of the node. Nil means the system clock.
+	Clock *clock.Clock
 }
 
 // Hub holds one node's claims and subscribers, and the filters of the other nodes. It is safe for

@@ -10,7 +10,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // Source describes the queue that dead-letters messages.
@@ -78,7 +77,7 @@ func (s *Sender) DeadLetter(from Source, l *queue.DeadLetterBatch) {
 	if !known {
 		return
 	}
-	out, now := s.Outgoing(l), time.Now()
+	out, now := s.Outgoing(l), s.opts.Clock.Time()
 	var targets []*routing.Queue
 	kept := 0
 	former, changed := waited.(routes)
@@ -211,7 +210,7 @@ func newDeadMessage(from Source, reason deadletter.Reason, letter queue.DeadLett
 	if err := m.scan(properties); err != nil {
 		return d, err
 	}
-	m.renew(&r, clock.Now()) // no deadline: Letter has removed the expiration
+	m.renew(&r, now.UnixMilli()) // no deadline: Letter has removed the expiration
 	if from.RoutingKey == nil {
 		keys = r.AppendHiddenKeys(keys)
 	} else {

@@ -7,7 +7,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // RouteDue routes the messages of the delayed exchange name that have become due. The exchange's
@@ -24,7 +23,7 @@ func (s *Sender) RouteDue(vhost, name string, l *queue.DeadLetterBatch) {
 		return
 	}
 	x := v.Exchange(name)
-	now := clock.Now()
+	now := s.opts.Clock.Now()
 	out := s.Outgoing(l)
 	for i, letter := range l.Records {
 		var r block.Record

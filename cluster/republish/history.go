@@ -9,7 +9,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -38,7 +37,7 @@ func (s *Sender) Replay(ctx context.Context, bind *meta.Binding) error {
 	}
 	done := make(chan struct{})
 	out := &Outgoing{Batch: &queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}}
-	now := clock.Now()
+	now := s.opts.Clock.Now()
 	for _, piece := range pieces {
 		for rest := piece.Records; piece.Count > 0; piece.Count-- {
 			var r block.Record

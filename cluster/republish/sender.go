@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -34,6 +35,8 @@ type Options struct {
 	Spawn func(task func()) bool
 	// Leaving is closed when the broker begins to close.
 	Leaving <-chan struct{}
+	// Clock is the time of the node. Nil means the system clock.
+	Clock *clock.Clock
 }
 
 // Sender routes messages that the broker holds and publishes them to queues on any node.

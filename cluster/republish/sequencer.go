@@ -7,14 +7,13 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/invariant"
 )
 
 // Forward routes p through the exchange name, without the duplicates that seen detects, and calls
 // done when all targets have answered. The exchange's sequencer queue calls it. It does not block.
 func (s *Sender) Forward(vhost, name string, seen *dedup.Sequencer, p *queue.Publication, done func()) {
-	f := &forwarding{seen: seen, pub: p, claim: seen.Claim(), now: clock.Now()}
+	f := &forwarding{seen: seen, pub: p, claim: seen.Claim(), now: s.opts.Clock.Now()}
 	f.out.Batch = &queue.Batch{Last: uint64(max(p.Block.Count, 1) - 1), Complete: func(*queue.Batch) { f.settle(done) }}
 	if f.vhost = s.opts.Routes().VHost(vhost); f.vhost != nil {
 		f.exchange = f.vhost.Exchange(name)

@@ -28,7 +28,7 @@ func TestRepetitionWaits(t *testing.T) {
 	must(t, builder.PutQueue(&meta.Queue{VHost: "/", Name: "q", ID: 1}, target))
 	must(t, builder.PutBinding(meta.Binding{VHost: "/", Source: "x", Destination: "q"}))
 	s := NewSender(Options{Routes: builder.Commit})
-	seen := dedup.NewSequencer(dedup.Options{Header: "message_id"}, nil, 0, nil)
+	seen := dedup.NewSequencer(dedup.Options{Header: "message_id"}, nil, 0, nil, nil)
 	done := 0
 	publish := func(ids ...string) *queue.Batch {
 		batch := &queue.Batch{First: 1, Last: uint64(len(ids)), Complete: func(b *queue.Batch) { b.Completed = true }}
@@ -69,7 +69,7 @@ func TestDeletedExchange(t *testing.T) {
 	batch.Add()
 	p := &queue.Publication{Batch: batch}
 	p.Block.Append(&block.Record{Properties: (&wire.Properties{}).Append(nil)})
-	s.Forward("/", "x", dedup.NewSequencer(dedup.Options{Header: "message_id"}, nil, 0, nil), p, func() { done = true })
+	s.Forward("/", "x", dedup.NewSequencer(dedup.Options{Header: "message_id"}, nil, 0, nil, nil), p, func() { done = true })
 	if !done || !batch.Completed || len(batch.Refused()) > 0 {
 		t.Errorf("done: %t, answered: %t, refused: %v", done, batch.Completed, batch.Refused())
 	}
@@ -86,7 +86,7 @@ func TestBlindCopies(t *testing.T) {
 	bcc := wire.Field{Name: "BCC", Value: wire.ArrayValue(wire.String("blind"))}
 	p := &queue.Publication{}
 	p.Block.Append(&block.Record{Envelope: []byte("e"), RoutingKey: []byte("k"), Properties: (&wire.Properties{Headers: wire.Table{bcc}}).Append(nil)})
-	s.Forward("/", "x", dedup.NewSequencer(dedup.Options{Header: "message_id"}, nil, 0, nil), p, func() {})
+	s.Forward("/", "x", dedup.NewSequencer(dedup.Options{Header: "message_id"}, nil, 0, nil, nil), p, func() {})
 	if len(target.got) != 1 {
 		t.Fatalf("%d publications, want 1", len(target.got))
 	}

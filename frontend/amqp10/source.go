@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire10"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // The distribution modes of a source.
@@ -79,7 +80,7 @@ func (o *outbound) openQueue(a *wire10.Attach, f *filters) error {
 			return failure(notImplemented, "stream '%s' keeps its messages, so its distribution-mode is copy", name)
 		}
 		source.DistributionMode = modeCopy
-		err = f.read(name, c.VHost, &sub)
+		err = f.read(name, c.VHost, &sub, c.Clock())
 	case len(f.arguments) > 0:
 		return failure(notImplemented, "queue '%s' is not a stream, so it has no offsets or filter values", name)
 	case source.DistributionMode == modeCopy && from.queue:
@@ -188,9 +189,9 @@ func parseFilters(set wire10.Value) (f filters, err error) {
 }
 
 // read makes sub a subscription to a stream.
-func (f *filters) read(name, vhost string, sub *frontend.Subscription) error {
+func (f *filters) read(name, vhost string, sub *frontend.Subscription, now *clock.Clock) error {
 	sub.Arguments = append(sub.Arguments, f.arguments...)
-	args, err := cluster.CheckStreamArguments(name, vhost, sub.Tag, sub.Arguments)
+	args, err := cluster.CheckStreamArguments(name, vhost, sub.Tag, sub.Arguments, now)
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/frontend/transport"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // Any goroutine may call the methods in this file. Unless noted, the outbox must be locked.
@@ -71,7 +70,7 @@ func (c *conn) send(m *convert.MQTTMessage, d delivery, buffer *block.Buffer) bo
 	var scratch [32]byte
 	more, expired := append(wiremqtt.Properties(scratch[:0]), d.identifiers...), false
 	if m.Deadline != 0 {
-		left := m.Deadline - max(clock.Now(), m.Arrived)
+		left := min(c.Clock().Left(m.Arrived, m.Deadline), m.Deadline-m.Arrived)
 		// An interval of 0 means "to those who are waiting", and their clock may have ticked.
 		expired = left < 0 && !d.dup && (m.Deadline != m.Arrived || left < -1000)
 		more = more.AddNumber(wiremqtt.MessageExpiry, uint32(max(left+999, 0)/1000))

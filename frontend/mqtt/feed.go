@@ -10,7 +10,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/frontend"
-	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -300,7 +299,7 @@ func (f *feed) send(m *flight) bool {
 		f.kept.received(m)
 	case !sent && m.stage == stageReady:
 		u := unsent{m.tags, queue.Drop}
-		if r.Deadline != 0 && r.Deadline < clock.Now() {
+		if r.Deadline != 0 && f.conn.Clock().Left(r.Arrived, r.Deadline) < 0 {
 			u.outcome = queue.Release
 		} else if r.Flags.Deaths() == math.MaxInt { // its dead letters lead back here
 			u.outcome = queue.Ack

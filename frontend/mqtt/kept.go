@@ -17,7 +17,6 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttsession"
 	"github.com/brokerd/brokerd/frontend"
-	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -193,7 +192,7 @@ func (k *kept) subscribe(list []*subscription) {
 	}
 	k.conn.Out.Lock()
 	defer k.conn.Out.UnlockForFlush()
-	k.newerUntil = clock.Now() + attachTime.Milliseconds()
+	k.newerUntil = k.conn.Clock().Now() + attachTime.Milliseconds()
 }
 
 // add stores a subscription. It binds before it unbinds, so that a change loses no message.
@@ -253,7 +252,8 @@ func (k *kept) keepRetained(s *subscription, records []block.Record) error {
 		for ; len(records) > 0; records = records[1:] {
 			r := records[0]
 			r.Exchange = fmt.Appendf(nil, retainedFormat, s.options.QoS(), s.id, r.Arrived)
-			if r.Arrived = clock.Now(); !b.Fits(&r) {
+			r.Arrived, r.Deadline = k.conn.Clock().Now(), k.conn.Clock().Deadline(r.Arrived, r.Deadline)
+			if !b.Fits(&r) {
 				break
 			}
 			var m convert.MQTTMessage

@@ -9,7 +9,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/frontend"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // publisher takes the messages of a client. All of them pass one frontend.Publisher, which keeps
@@ -162,7 +161,7 @@ func (p *publisher) convert(m *wiremqtt.Message) {
 		p.Reroute() // different topics can have the same routing key
 	}
 	if r.Exchange = p.conn.protocol.exchange; stored {
-		r.Arrived = clock.Now()
+		r.Arrived = p.conn.Clock().Now()
 	}
 	p.encoded = p.conn.vhost().PublishingRules().FromMQTT(p.encoded[:0], m, p.conn.origin, r)
 	last.Topic, last.Properties = append(last.Topic[:0], m.Topic...), append(last.Properties[:0], m.Properties...)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // A stray is a message in a queue of MQTT that none of its filters matches. An application has sent
@@ -25,7 +24,7 @@ type ended struct {
 func (k *kept) noteEnd(s *subscription) {
 	k.conn.Out.Lock()
 	defer k.conn.Out.UnlockForFlush()
-	k.ended = append(k.ended[max(0, len(k.ended)+1-maxEnded):], ended{s, clock.Now()})
+	k.ended = append(k.ended[max(0, len(k.ended)+1-maxEnded):], ended{s, k.conn.Clock().Now()})
 }
 
 // wantsStray reports whether a stray is for the client. The outbox is locked.

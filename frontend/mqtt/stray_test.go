@@ -9,7 +9,6 @@ import (
 
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/mqttsession"
-	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -89,8 +88,8 @@ func TestUnsentMessagesAreDeadLettered(t *testing.T) {
 	p.publish(message("other", "fills the window", 1))
 	id := c.expect("other", "fills the window", 1).ID
 	p.publish(withNumber(message("t", "", 1), mq.MessageExpiry, 1))
-	deadline := clock.Now() + time.Second.Milliseconds()
-	testwait.Until(t, "the expiry", func() bool { return clock.Now() > deadline })
+	deadline := time.Now().UnixMilli() + time.Second.Milliseconds()
+	testwait.Until(t, "the expiry", func() bool { return time.Now().UnixMilli() > deadline })
 	c.ack(mq.TypePuback, id)
 	letter("expired")
 }

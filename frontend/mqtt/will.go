@@ -14,7 +14,6 @@ import (
 	"github.com/brokerd/brokerd/cluster/mqttsession"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/frontend"
-	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -228,7 +227,7 @@ func (t *testament) publish(ctx context.Context, a *cluster.Access, vhost string
 	if err := mqttsession.Of(a).CheckMQTTWill(t.Exchange, t.Topic); err != nil {
 		return err
 	}
-	r := block.Record{Arrived: clock.Now(), Exchange: []byte(t.Exchange)}
+	r := block.Record{Arrived: a.Clock().Now(), Exchange: []byte(t.Exchange)}
 	a.PublishingRules().FromMQTT(nil, &wiremqtt.Message{Topic: t.Topic, Properties: t.Properties, Payload: t.Payload, QoS: t.QoS, Retain: t.Retain}, by.Client, &r)
 	stored := make(chan error, 1)
 	if !t.Retain {

@@ -45,7 +45,7 @@ type publisher struct {
 	unwatch  func() bool
 	pack     *pack // nil between reads
 	entries  int   // bounds the next record
-	lastRead int64 // Unix milliseconds
+	lastRead int64 // milliseconds, by clock.Steady
 
 	// The stream confirms as a duplicate each id up to the highest of a reference, so nothing of a
 	// named publisher may be stored after a refusal. chain, which is nil without a reference, ensures
@@ -223,8 +223,8 @@ func (p *publisher) begin() error {
 	if err := c.Cluster.CheckStream(p.Stream, auth.Write); err != nil {
 		return err
 	}
-	now := clock.Now()
-	if now-p.lastRead > burstPause {
+	now := time.Duration(clock.Steady(time.Now())).Milliseconds()
+	if p.lastRead == 0 || now-p.lastRead > burstPause {
 		p.entries = firstEntries
 	}
 	p.lastRead = now

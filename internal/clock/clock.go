@@ -1,60 +1,144 @@
-// Package clock provides the time at which messages arrive, expire and become due. These stamps are
-// Unix time, because they are stored and sent to other nodes. But the system clock can be set back,
-// and that must not extend a time to live.
-//
-// [Now] therefore never goes backwards. It advances with the monotonic clock, and follows forward
-// jumps of the system clock (after a suspend or a correction), because stored deadlines refer to
-// that clock. After the system clock is set back, Now stays ahead of it until it is set forward
-// again or the process restarts.
-//
-// The functions are safe for concurrent use.
 package clock
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 )
 
-// Now returns the time in Unix milliseconds. No later call returns less.
-func Now() int64 {
-	now := time.Now()
-	return system.at(now.UnixNano()+turned.Load(), Steady(now)) / int64(time.Millisecond)
-}
-
-// Steady returns the monotonic nanoseconds from process start to now, which must come from
-// time.Now. Use it for durations only.
-func Steady(now time.Time) int64 { return int64(now.Sub(start)) }
-
-// Turn shifts the system clock by d, as this package sees it. It is for tests.
-func Turn(d time.Duration) { turned.Add(int64(d)) }
-
-// Reset forgets every Turn, and whatever fake time has shown. It is for tests.
-func Reset() {
-	turned.Store(0)
-	system.lead.Store(0)
-}
-
-var (
-	start  = time.Now()
-	turned atomic.Int64
-	system forwards
+const (
+	// maxAdjustment is the largest change of the time that counts as drift, and not as a step.
+	maxAdjustment = 2 * Tolerance
+	// maxSkips is how many steps forward a Clock remembers.
+	maxSkips = 16
 )
 
-// forwards combines a wall clock and a monotonic clock into one that never goes backwards. It is
-// safe for concurrent use.
-type forwards struct {
-	lead atomic.Int64 // maximum of wall minus monotonic time so far
+// Clock is the time of one node. For code that runs without a node, a nil Clock reads the system
+// clock, and cannot be set.
+type Clock struct {
+	system  *System
+	base    time.Time
+	setting atomic.Pointer[setting]
+	dispute dispute
 }
 
-// at returns the time when the two clocks show wall and steady. All are nanoseconds.
-func (f *forwards) at(wall, steady int64) int64 {
-	for {
-		lead := f.lead.Load()
-		if wall-steady <= lead {
-			return steady + lead
-		}
-		if f.lead.CompareAndSwap(lead, wall-steady) {
-			return wall
+// setting maps monotonic time to Unix time. It is immutable.
+type setting struct {
+	offset  time.Duration // Unix time minus the monotonic time since Clock.base
+	floor   time.Duration // the Unix time stands still here after an adjustment backwards
+	stepped time.Duration // the sum of all steps
+	skips   []Skip        // ascending, disjoint, and in the past
+	begun   bool          // see Clock.Begin
+}
+
+// Skip is a period that a Clock has left out by a step forward, in Unix milliseconds.
+type Skip struct{ From, To int64 }
+
+// New returns a Clock that starts at the time of system.
+func New(system *System) *Clock {
+	c := &Clock{system: system, base: time.Now()}
+	c.setting.Store(&setting{offset: system.offset(c.base)})
+	return c
+}
+
+// unset is the setting of a nil Clock.
+var unset setting
+
+// read returns the Unix time, and the setting that has given it.
+func (c *Clock) read() (time.Duration, *setting) {
+	if c == nil {
+		return time.Duration(time.Now().UnixNano()), &unset
+	}
+	s := c.setting.Load()
+	return max(time.Since(c.base)+s.offset, s.floor), s
+}
+
+func (c *Clock) current() *setting {
+	if c == nil {
+		return &unset
+	}
+	return c.setting.Load()
+}
+
+// Now returns the time in Unix milliseconds. It goes backwards only by a step of Review.
+func (c *Clock) Now() int64 {
+	now, _ := c.read()
+	return now.Milliseconds()
+}
+
+// Time is Now as a time.Time, without a monotonic reading.
+func (c *Clock) Time() time.Time {
+	now, _ := c.read()
+	return time.Unix(0, int64(now))
+}
+
+// Stepped returns the sum of all steps in milliseconds. Now minus that measures durations.
+func (c *Clock) Stepped() int64 { return c.current().stepped.Milliseconds() }
+
+// Skew returns how far the system clock is ahead of c, which must not be nil.
+func (c *Clock) Skew() time.Duration { return c.system.offset(c.base) - c.current().offset }
+
+// Deadline returns when a message with these stamps expires: at its deadline, plus the time that was
+// skipped since it arrived. All are Unix milliseconds, and a deadline of 0 means none. A step may
+// fall between two calls, so the result has passed only if Now says so both before and after.
+func (c *Clock) Deadline(arrived, deadline int64) int64 {
+	if deadline == 0 {
+		return 0
+	}
+	return c.current().deadline(arrived, deadline)
+}
+
+// Left returns the milliseconds until the Deadline of a message that has one.
+func (c *Clock) Left(arrived, deadline int64) int64 {
+	now, set := c.read()
+	return set.deadline(arrived, deadline) - now.Milliseconds()
+}
+
+func (set *setting) deadline(arrived, deadline int64) int64 {
+	for _, s := range set.skips {
+		deadline += max(s.To-max(s.From, arrived), 0)
+	}
+	return deadline
+}
+
+// Ago returns the earliest stamp that is at most age old, without skipped time. Both are milliseconds.
+func (c *Clock) Ago(age int64) int64 {
+	now, set := c.read()
+	then := now.Milliseconds() - age
+	for _, s := range slices.Backward(set.skips) {
+		if then <= s.To {
+			then -= s.To - s.From
 		}
 	}
+	return then
+}
+
+// set changes the offset. It returns the change if that is a step, or else 0.
+func (c *Clock) set(offset time.Duration) time.Duration {
+	now, old := c.read()
+	next, step := *old, offset-old.offset
+	next.offset, next.floor = offset, 0
+	switch {
+	case step.Abs() <= maxAdjustment:
+		next.floor, step = now, 0
+	case step > 0:
+		kept := old.skips[max(len(old.skips)+1-maxSkips, 0):]
+		next.skips = append(slices.Clone(kept), Skip{now.Milliseconds(), (now + step).Milliseconds()})
+	default:
+		next.skips = shortened(old.skips, -step.Milliseconds())
+	}
+	next.stepped += step
+	c.setting.Store(&next)
+	return step
+}
+
+// shortened takes a step back off the latest skips, since that time will pass after all.
+func shortened(skips []Skip, by int64) []Skip {
+	for i, s := range slices.Backward(skips) {
+		if by < s.To-s.From {
+			return append(slices.Clone(skips[:i]), Skip{s.From, s.To - by})
+		}
+		by -= s.To - s.From
+	}
+	return nil
 }

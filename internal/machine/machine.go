@@ -10,6 +10,7 @@ import (
 	"context"
 	"net"
 
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
@@ -39,6 +40,8 @@ type Witness interface {
 type Machine struct {
 	Simulator Simulator // nil for none
 	Witness   Witness   // likewise
+	// SystemClock is nil for the real one.
+	SystemClock *clock.System
 	// JournalFileSize is the length of new journal files, or zero for the default. They are filled with
 	// zeros, which is costly where one process starts hundreds of nodes.
 	JournalFileSize int64

@@ -36,6 +36,7 @@ const (
 
 // Faults that a release has had. The simulation finds them with seeds that have no focus.
 const (
+	StickyClock    Fault = "sticky_clock"    // a node keeps the latest time that its system clock has shown
 	ExpireInUse    Fault = "expire_in_use"   // a declare does not stop an expiry that has begun
 	ForgetRefusals Fault = "forget_refusals" // nobody writes a dead letter again that a full disk has refused
 )

@@ -48,6 +48,7 @@ const (
 type Tracer struct {
 	tracer  trace.Tracer // nil if the variables are wrong
 	state   func() *meta.State
+	clock   *clock.Clock
 	batcher batcher
 
 	mu     sync.Mutex
@@ -70,9 +71,9 @@ type heldSpan struct {
 
 // New returns nil unless the environment names an OTLP endpoint. Wrong variables do not keep a node
 // from starting, since they may be meant for other programs: Stats reports them.
-func New(ctx context.Context, node, release string, state func() *meta.State, log *slog.Logger) *Tracer {
+func New(ctx context.Context, node, release string, state func() *meta.State, now *clock.Clock, log *slog.Logger) *Tracer {
 	exporter, err := newExporter(ctx, log)
-	t := &Tracer{state: state, held: shares[heldSpan]{limit: maxOpen}, open: map[delivery]*list.Element{}}
+	t := &Tracer{state: state, clock: now, held: shares[heldSpan]{limit: maxOpen}, open: map[delivery]*list.Element{}}
 	if err != nil {
 		log.Warn("no spans are sent", "error", err)
 		t.batcher.failure.Store(&err)
@@ -134,7 +135,7 @@ func (t *Tracer) Delivered(to frontend.Holder, vhost, queueName string, noAck bo
 				trace.WithAttributes(text("messaging.operation.name", operation)))
 			return span
 		}
-		now, waited := time.Now(), time.Duration(max(clock.Now()-m.Arrived, 0))*time.Millisecond
+		now, waited := time.Now(), time.Duration(max(t.clock.Now()-m.Arrived, 0))*time.Millisecond
 		t.batcher.end(who, start("wait", now.Add(-waited)), trace.WithTimestamp(now))
 		span := start("deliver", now)
 		span.SetAttributes(text("messaging.client.id", to.Connection), text("messaging.destination.subscription.name", to.Consumer))

@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
 	"github.com/brokerd/brokerd/internal/budget"
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -46,6 +47,8 @@ type Options struct {
 
 	made atomic.Uint32 // number of handles created
 	held heldBytes
+	// Clock is the time of the node. Nil means the system clock.
+	Clock *clock.Clock
 }
 
 const (

@@ -6,7 +6,6 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // senderSequence holds this node's unanswered publications to a queue. Queue.mu guards it.
@@ -412,7 +411,7 @@ func (q *Queue) send(h Leader, all bool) {
 		} else {
 			b.Records = append(block.GetArena(len(b.Records)), b.Records...)
 		}
-		b.Arrive(clock.Now())
+		b.Arrive(q.opts.Clock.Now())
 		list = append(list, p.attempt(b, q.senderSequence.missing(i)))
 	}
 	q.mu.Unlock()

@@ -11,7 +11,6 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
-	"github.com/brokerd/brokerd/internal/clock"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -163,7 +162,7 @@ func (s *serverLink) operate(o *peerv1.Operation, inline bool) error {
 		if err != nil {
 			return err
 		}
-		b, err := blockOf(m.Records, tail, int(m.Count), clock.Now())
+		b, err := blockOf(m.Records, tail, int(m.Count), s.svc.opts.Clock.Now())
 		if err != nil {
 			return fmt.Errorf("publication for queue %d: %w", m.Queue, err)
 		}

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
-	"github.com/brokerd/brokerd/internal/clock"
 )
 
 // ageRefresh is how long a consumer uses the max-age of its stream before it asks again.
@@ -28,7 +27,7 @@ func (c *remoteConsumer) dropOld() {
 			c.age = streamAge{millis, time.Now()}
 		}
 	}
-	for horizon := clock.Now() - c.age.millis; c.age.millis > 0 && len(c.kept) > 0; {
+	for horizon := c.h.links.opts.Clock.Ago(c.age.millis); c.age.millis > 0 && len(c.kept) > 0; {
 		old := c.kept[0]
 		if len(old.Records) < block.PrefixLen || block.ArrivedOf(old.Records) >= horizon {
 			return

@@ -184,8 +184,10 @@ type GetNodeStatusResponse struct {
 	ReceivedBytes uint64 `protobuf:"varint,14,opt,name=received_bytes,json=receivedBytes,proto3" json:"received_bytes,omitempty"`
 	// Bytes written to clients since it started.
 	SentBytes uint64 `protobuf:"varint,15,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`
-	// The clock of the node.
+	// The time by which the node stamps and expires messages.
 	Time *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=time,proto3" json:"time,omitempty"`
+	// How far its system clock is ahead of that. Absent from a node of an older release.
+	ClockSkew *durationpb.Duration `protobuf:"bytes,35,opt,name=clock_skew,json=clockSkew,proto3" json:"clock_skew,omitempty"`
 	// Certificates that its listeners show.
 	Certificates []*Certificate `protobuf:"bytes,17,rep,name=certificates,proto3" json:"certificates,omitempty"`
 	// Dead letters of these queues that wait to be sent to queues of other nodes.
@@ -356,6 +358,13 @@ func (x *GetNodeStatusResponse) GetSentBytes() uint64 {
 func (x *GetNodeStatusResponse) GetTime() *timestamppb.Timestamp {
 	if x != nil {
 		return x.Time
+	}
+	return nil
+}
+
+func (x *GetNodeStatusResponse) GetClockSkew() *durationpb.Duration {
+	if x != nil {
+		return x.ClockSkew
 	}
 	return nil
 }
@@ -1493,7 +1502,7 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\x19proto/admin/v1/node.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1cproto/admin/v1/cluster.proto\x1a\x1aproto/admin/v1/login.proto\x1a\x1bproto/admin/v1/member.proto\x1a\x1cproto/admin/v1/standby.proto\"M\n" +
 	"\x14GetNodeStatusRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12!\n" +
-	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"\x89\f\n" +
+	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"\xc3\f\n" +
 	"\x15GetNodeStatusResponse\x12*\n" +
 	"\x04node\x18\x01 \x01(\v2\x16.brokerd.admin.v1.NodeR\x04node\x121\n" +
 	"\x06uptime\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06uptime\x124\n" +
@@ -1512,7 +1521,9 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\x0ereceived_bytes\x18\x0e \x01(\x04R\rreceivedBytes\x12\x1d\n" +
 	"\n" +
 	"sent_bytes\x18\x0f \x01(\x04R\tsentBytes\x12.\n" +
-	"\x04time\x18\x10 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12A\n" +
+	"\x04time\x18\x10 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x128\n" +
+	"\n" +
+	"clock_skew\x18# \x01(\v2\x19.google.protobuf.DurationR\tclockSkew\x12A\n" +
 	"\fcertificates\x18\x11 \x03(\v2\x1d.brokerd.admin.v1.CertificateR\fcertificates\x12!\n" +
 	"\fmessages_dlx\x18\x12 \x01(\x04R\vmessagesDlx\x12-\n" +
 	"\x05churn\x18\x13 \x01(\v2\x17.brokerd.admin.v1.ChurnR\x05churn\x124\n" +
@@ -1694,45 +1705,46 @@ var file_proto_admin_v1_node_proto_depIdxs = []int32{
 	28, // 6: brokerd.admin.v1.GetNodeStatusResponse.alarms:type_name -> brokerd.admin.v1.Alarm
 	6,  // 7: brokerd.admin.v1.GetNodeStatusResponse.listeners:type_name -> brokerd.admin.v1.Listener
 	25, // 8: brokerd.admin.v1.GetNodeStatusResponse.time:type_name -> google.protobuf.Timestamp
-	3,  // 9: brokerd.admin.v1.GetNodeStatusResponse.certificates:type_name -> brokerd.admin.v1.Certificate
-	29, // 10: brokerd.admin.v1.GetNodeStatusResponse.churn:type_name -> brokerd.admin.v1.Churn
-	30, // 11: brokerd.admin.v1.GetNodeStatusResponse.rates:type_name -> brokerd.admin.v1.MessageRates
-	31, // 12: brokerd.admin.v1.GetNodeStatusResponse.history:type_name -> brokerd.admin.v1.Sample
-	32, // 13: brokerd.admin.v1.GetNodeStatusResponse.quorum:type_name -> brokerd.admin.v1.QuorumCounts
-	5,  // 14: brokerd.admin.v1.GetNodeStatusResponse.logins:type_name -> brokerd.admin.v1.LoginCounts
-	20, // 15: brokerd.admin.v1.GetNodeStatusResponse.message_sizes:type_name -> brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntry
-	33, // 16: brokerd.admin.v1.GetNodeStatusResponse.cluster_role:type_name -> brokerd.admin.v1.StandbyRole
-	34, // 17: brokerd.admin.v1.GetNodeStatusResponse.lost_histories:type_name -> brokerd.admin.v1.History
-	25, // 18: brokerd.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	21, // 19: brokerd.admin.v1.NodeUsage.input_memory_bytes:type_name -> brokerd.admin.v1.NodeUsage.InputMemoryBytesEntry
-	24, // 20: brokerd.admin.v1.DrainNodeRequest.wait:type_name -> google.protobuf.Duration
-	15, // 21: brokerd.admin.v1.GetEnvironmentResponse.settings:type_name -> brokerd.admin.v1.Setting
-	22, // 22: brokerd.admin.v1.AdjustNodeRequest.settings:type_name -> brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
-	15, // 23: brokerd.admin.v1.AdjustNodeResponse.settings:type_name -> brokerd.admin.v1.Setting
-	0,  // 24: brokerd.admin.v1.ControlNodeRequest.action:type_name -> brokerd.admin.v1.NodeAction
-	1,  // 25: brokerd.admin.v1.NodeService.GetNodeStatus:input_type -> brokerd.admin.v1.GetNodeStatusRequest
-	7,  // 26: brokerd.admin.v1.NodeService.DrainNode:input_type -> brokerd.admin.v1.DrainNodeRequest
-	9,  // 27: brokerd.admin.v1.NodeService.ResumeNode:input_type -> brokerd.admin.v1.ResumeNodeRequest
-	11, // 28: brokerd.admin.v1.NodeService.ResetLogins:input_type -> brokerd.admin.v1.ResetLoginsRequest
-	35, // 29: brokerd.admin.v1.NodeService.ExplainLogin:input_type -> brokerd.admin.v1.ExplainLoginRequest
-	36, // 30: brokerd.admin.v1.NodeService.ClearLoginCache:input_type -> brokerd.admin.v1.ClearLoginCacheRequest
-	13, // 31: brokerd.admin.v1.NodeService.GetEnvironment:input_type -> brokerd.admin.v1.GetEnvironmentRequest
-	16, // 32: brokerd.admin.v1.NodeService.AdjustNode:input_type -> brokerd.admin.v1.AdjustNodeRequest
-	18, // 33: brokerd.admin.v1.NodeService.ControlNode:input_type -> brokerd.admin.v1.ControlNodeRequest
-	2,  // 34: brokerd.admin.v1.NodeService.GetNodeStatus:output_type -> brokerd.admin.v1.GetNodeStatusResponse
-	8,  // 35: brokerd.admin.v1.NodeService.DrainNode:output_type -> brokerd.admin.v1.DrainNodeResponse
-	10, // 36: brokerd.admin.v1.NodeService.ResumeNode:output_type -> brokerd.admin.v1.ResumeNodeResponse
-	12, // 37: brokerd.admin.v1.NodeService.ResetLogins:output_type -> brokerd.admin.v1.ResetLoginsResponse
-	37, // 38: brokerd.admin.v1.NodeService.ExplainLogin:output_type -> brokerd.admin.v1.ExplainLoginResponse
-	38, // 39: brokerd.admin.v1.NodeService.ClearLoginCache:output_type -> brokerd.admin.v1.ClearLoginCacheResponse
-	14, // 40: brokerd.admin.v1.NodeService.GetEnvironment:output_type -> brokerd.admin.v1.GetEnvironmentResponse
-	17, // 41: brokerd.admin.v1.NodeService.AdjustNode:output_type -> brokerd.admin.v1.AdjustNodeResponse
-	19, // 42: brokerd.admin.v1.NodeService.ControlNode:output_type -> brokerd.admin.v1.ControlNodeResponse
-	34, // [34:43] is the sub-list for method output_type
-	25, // [25:34] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	24, // 9: brokerd.admin.v1.GetNodeStatusResponse.clock_skew:type_name -> google.protobuf.Duration
+	3,  // 10: brokerd.admin.v1.GetNodeStatusResponse.certificates:type_name -> brokerd.admin.v1.Certificate
+	29, // 11: brokerd.admin.v1.GetNodeStatusResponse.churn:type_name -> brokerd.admin.v1.Churn
+	30, // 12: brokerd.admin.v1.GetNodeStatusResponse.rates:type_name -> brokerd.admin.v1.MessageRates
+	31, // 13: brokerd.admin.v1.GetNodeStatusResponse.history:type_name -> brokerd.admin.v1.Sample
+	32, // 14: brokerd.admin.v1.GetNodeStatusResponse.quorum:type_name -> brokerd.admin.v1.QuorumCounts
+	5,  // 15: brokerd.admin.v1.GetNodeStatusResponse.logins:type_name -> brokerd.admin.v1.LoginCounts
+	20, // 16: brokerd.admin.v1.GetNodeStatusResponse.message_sizes:type_name -> brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntry
+	33, // 17: brokerd.admin.v1.GetNodeStatusResponse.cluster_role:type_name -> brokerd.admin.v1.StandbyRole
+	34, // 18: brokerd.admin.v1.GetNodeStatusResponse.lost_histories:type_name -> brokerd.admin.v1.History
+	25, // 19: brokerd.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	21, // 20: brokerd.admin.v1.NodeUsage.input_memory_bytes:type_name -> brokerd.admin.v1.NodeUsage.InputMemoryBytesEntry
+	24, // 21: brokerd.admin.v1.DrainNodeRequest.wait:type_name -> google.protobuf.Duration
+	15, // 22: brokerd.admin.v1.GetEnvironmentResponse.settings:type_name -> brokerd.admin.v1.Setting
+	22, // 23: brokerd.admin.v1.AdjustNodeRequest.settings:type_name -> brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
+	15, // 24: brokerd.admin.v1.AdjustNodeResponse.settings:type_name -> brokerd.admin.v1.Setting
+	0,  // 25: brokerd.admin.v1.ControlNodeRequest.action:type_name -> brokerd.admin.v1.NodeAction
+	1,  // 26: brokerd.admin.v1.NodeService.GetNodeStatus:input_type -> brokerd.admin.v1.GetNodeStatusRequest
+	7,  // 27: brokerd.admin.v1.NodeService.DrainNode:input_type -> brokerd.admin.v1.DrainNodeRequest
+	9,  // 28: brokerd.admin.v1.NodeService.ResumeNode:input_type -> brokerd.admin.v1.ResumeNodeRequest
+	11, // 29: brokerd.admin.v1.NodeService.ResetLogins:input_type -> brokerd.admin.v1.ResetLoginsRequest
+	35, // 30: brokerd.admin.v1.NodeService.ExplainLogin:input_type -> brokerd.admin.v1.ExplainLoginRequest
+	36, // 31: brokerd.admin.v1.NodeService.ClearLoginCache:input_type -> brokerd.admin.v1.ClearLoginCacheRequest
+	13, // 32: brokerd.admin.v1.NodeService.GetEnvironment:input_type -> brokerd.admin.v1.GetEnvironmentRequest
+	16, // 33: brokerd.admin.v1.NodeService.AdjustNode:input_type -> brokerd.admin.v1.AdjustNodeRequest
+	18, // 34: brokerd.admin.v1.NodeService.ControlNode:input_type -> brokerd.admin.v1.ControlNodeRequest
+	2,  // 35: brokerd.admin.v1.NodeService.GetNodeStatus:output_type -> brokerd.admin.v1.GetNodeStatusResponse
+	8,  // 36: brokerd.admin.v1.NodeService.DrainNode:output_type -> brokerd.admin.v1.DrainNodeResponse
+	10, // 37: brokerd.admin.v1.NodeService.ResumeNode:output_type -> brokerd.admin.v1.ResumeNodeResponse
+	12, // 38: brokerd.admin.v1.NodeService.ResetLogins:output_type -> brokerd.admin.v1.ResetLoginsResponse
+	37, // 39: brokerd.admin.v1.NodeService.ExplainLogin:output_type -> brokerd.admin.v1.ExplainLoginResponse
+	38, // 40: brokerd.admin.v1.NodeService.ClearLoginCache:output_type -> brokerd.admin.v1.ClearLoginCacheResponse
+	14, // 41: brokerd.admin.v1.NodeService.GetEnvironment:output_type -> brokerd.admin.v1.GetEnvironmentResponse
+	17, // 42: brokerd.admin.v1.NodeService.AdjustNode:output_type -> brokerd.admin.v1.AdjustNodeResponse
+	19, // 43: brokerd.admin.v1.NodeService.ControlNode:output_type -> brokerd.admin.v1.ControlNodeResponse
+	35, // [35:44] is the sub-list for method output_type
+	26, // [26:35] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_node_proto_init() }

@@ -502,6 +502,164 @@ func (x *StandingResponse) GetIndex() uint64 {
 	return 0
 }
 
+type ClockRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClockRequest) Reset() {
+	*x = ClockRequest{}
+	mi := &file_proto_peer_v1_membership_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClockRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClockRequest) ProtoMessage() {}
+
+func (x *ClockRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_membership_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClockRequest.ProtoReflect.Descriptor instead.
+func (*ClockRequest) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_membership_proto_rawDescGZIP(), []int{9}
+}
+
+type ClockResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node's system clock, and the time by which it stamps messages, in Unix nanoseconds.
+	System        int64        `protobuf:"varint,1,opt,name=system,proto3" json:"system,omitempty"`
+	Used          int64        `protobuf:"varint,2,opt,name=used,proto3" json:"used,omitempty"`
+	Begun         bool         `protobuf:"varint,3,opt,name=begun,proto3" json:"begun,omitempty"` // false while the node starts and does not know the time
+	Skips         []*ClockSkip `protobuf:"bytes,4,rep,name=skips,proto3" json:"skips,omitempty"`  // ascending
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClockResponse) Reset() {
+	*x = ClockResponse{}
+	mi := &file_proto_peer_v1_membership_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClockResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClockResponse) ProtoMessage() {}
+
+func (x *ClockResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_membership_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClockResponse.ProtoReflect.Descriptor instead.
+func (*ClockResponse) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_membership_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ClockResponse) GetSystem() int64 {
+	if x != nil {
+		return x.System
+	}
+	return 0
+}
+
+func (x *ClockResponse) GetUsed() int64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
+func (x *ClockResponse) GetBegun() bool {
+	if x != nil {
+		return x.Begun
+	}
+	return false
+}
+
+func (x *ClockResponse) GetSkips() []*ClockSkip {
+	if x != nil {
+		return x.Skips
+	}
+	return nil
+}
+
+// ClockSkip is a period that the node's time has left out, in Unix milliseconds.
+type ClockSkip struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          int64                  `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	To            int64                  `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClockSkip) Reset() {
+	*x = ClockSkip{}
+	mi := &file_proto_peer_v1_membership_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClockSkip) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClockSkip) ProtoMessage() {}
+
+func (x *ClockSkip) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_peer_v1_membership_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClockSkip.ProtoReflect.Descriptor instead.
+func (*ClockSkip) Descriptor() ([]byte, []int) {
+	return file_proto_peer_v1_membership_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ClockSkip) GetFrom() int64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *ClockSkip) GetTo() int64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
 var File_proto_peer_v1_membership_proto protoreflect.FileDescriptor
 
 const file_proto_peer_v1_membership_proto_rawDesc = "" +
@@ -535,12 +693,22 @@ const file_proto_peer_v1_membership_proto_rawDesc = "" +
 	"\x06member\x18\x01 \x01(\bR\x06member\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index2\xc5\x02\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\x0e\n" +
+	"\fClockRequest\"\x83\x01\n" +
+	"\rClockResponse\x12\x16\n" +
+	"\x06system\x18\x01 \x01(\x03R\x06system\x12\x12\n" +
+	"\x04used\x18\x02 \x01(\x03R\x04used\x12\x14\n" +
+	"\x05begun\x18\x03 \x01(\bR\x05begun\x120\n" +
+	"\x05skips\x18\x04 \x03(\v2\x1a.brokerd.peer.v1.ClockSkipR\x05skips\"/\n" +
+	"\tClockSkip\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x03R\x04from\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\x03R\x02to2\x8d\x03\n" +
 	"\x11MembershipService\x12L\n" +
 	"\aForward\x12\x1f.brokerd.peer.v1.ForwardRequest\x1a .brokerd.peer.v1.ForwardResponse\x12C\n" +
 	"\x04Join\x12\x1c.brokerd.peer.v1.JoinRequest\x1a\x1d.brokerd.peer.v1.JoinResponse\x12O\n" +
 	"\bStanding\x12 .brokerd.peer.v1.StandingRequest\x1a!.brokerd.peer.v1.StandingResponse\x12L\n" +
-	"\aFitness\x12\x1f.brokerd.peer.v1.FitnessRequest\x1a .brokerd.peer.v1.FitnessResponseB1Z/github.com/brokerd/brokerd/proto/peer/v1;peerv1b\x06proto3"
+	"\aFitness\x12\x1f.brokerd.peer.v1.FitnessRequest\x1a .brokerd.peer.v1.FitnessResponse\x12F\n" +
+	"\x05Clock\x12\x1d.brokerd.peer.v1.ClockRequest\x1a\x1e.brokerd.peer.v1.ClockResponseB1Z/github.com/brokerd/brokerd/proto/peer/v1;peerv1b\x06proto3"
 
 var (
 	file_proto_peer_v1_membership_proto_rawDescOnce sync.Once
@@ -554,7 +722,7 @@ func file_proto_peer_v1_membership_proto_rawDescGZIP() []byte {
 	return file_proto_peer_v1_membership_proto_rawDescData
 }
 
-var file_proto_peer_v1_membership_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_proto_peer_v1_membership_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_proto_peer_v1_membership_proto_goTypes = []any{
 	(*ForwardRequest)(nil),   // 0: brokerd.peer.v1.ForwardRequest
 	(*ForwardResponse)(nil),  // 1: brokerd.peer.v1.ForwardResponse
@@ -565,22 +733,28 @@ var file_proto_peer_v1_membership_proto_goTypes = []any{
 	(*FitnessResponse)(nil),  // 6: brokerd.peer.v1.FitnessResponse
 	(*StandingRequest)(nil),  // 7: brokerd.peer.v1.StandingRequest
 	(*StandingResponse)(nil), // 8: brokerd.peer.v1.StandingResponse
+	(*ClockRequest)(nil),     // 9: brokerd.peer.v1.ClockRequest
+	(*ClockResponse)(nil),    // 10: brokerd.peer.v1.ClockResponse
+	(*ClockSkip)(nil),        // 11: brokerd.peer.v1.ClockSkip
 }
 var file_proto_peer_v1_membership_proto_depIdxs = []int32{
-	4, // 0: brokerd.peer.v1.JoinResponse.members:type_name -> brokerd.peer.v1.Peer
-	0, // 1: brokerd.peer.v1.MembershipService.Forward:input_type -> brokerd.peer.v1.ForwardRequest
-	2, // 2: brokerd.peer.v1.MembershipService.Join:input_type -> brokerd.peer.v1.JoinRequest
-	7, // 3: brokerd.peer.v1.MembershipService.Standing:input_type -> brokerd.peer.v1.StandingRequest
-	5, // 4: brokerd.peer.v1.MembershipService.Fitness:input_type -> brokerd.peer.v1.FitnessRequest
-	1, // 5: brokerd.peer.v1.MembershipService.Forward:output_type -> brokerd.peer.v1.ForwardResponse
-	3, // 6: brokerd.peer.v1.MembershipService.Join:output_type -> brokerd.peer.v1.JoinResponse
-	8, // 7: brokerd.peer.v1.MembershipService.Standing:output_type -> brokerd.peer.v1.StandingResponse
-	6, // 8: brokerd.peer.v1.MembershipService.Fitness:output_type -> brokerd.peer.v1.FitnessResponse
-	5, // [5:9] is the sub-list for method output_type
-	1, // [1:5] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	4,  // 0: brokerd.peer.v1.JoinResponse.members:type_name -> brokerd.peer.v1.Peer
+	11, // 1: brokerd.peer.v1.ClockResponse.skips:type_name -> brokerd.peer.v1.ClockSkip
+	0,  // 2: brokerd.peer.v1.MembershipService.Forward:input_type -> brokerd.peer.v1.ForwardRequest
+	2,  // 3: brokerd.peer.v1.MembershipService.Join:input_type -> brokerd.peer.v1.JoinRequest
+	7,  // 4: brokerd.peer.v1.MembershipService.Standing:input_type -> brokerd.peer.v1.StandingRequest
+	5,  // 5: brokerd.peer.v1.MembershipService.Fitness:input_type -> brokerd.peer.v1.FitnessRequest
+	9,  // 6: brokerd.peer.v1.MembershipService.Clock:input_type -> brokerd.peer.v1.ClockRequest
+	1,  // 7: brokerd.peer.v1.MembershipService.Forward:output_type -> brokerd.peer.v1.ForwardResponse
+	3,  // 8: brokerd.peer.v1.MembershipService.Join:output_type -> brokerd.peer.v1.JoinResponse
+	8,  // 9: brokerd.peer.v1.MembershipService.Standing:output_type -> brokerd.peer.v1.StandingResponse
+	6,  // 10: brokerd.peer.v1.MembershipService.Fitness:output_type -> brokerd.peer.v1.FitnessResponse
+	10, // 11: brokerd.peer.v1.MembershipService.Clock:output_type -> brokerd.peer.v1.ClockResponse
+	7,  // [7:12] is the sub-list for method output_type
+	2,  // [2:7] is the sub-list for method input_type
+	2,  // [2:2] is the sub-list for extension type_name
+	2,  // [2:2] is the sub-list for extension extendee
+	0,  // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_proto_peer_v1_membership_proto_init() }
@@ -594,7 +768,7 @@ func file_proto_peer_v1_membership_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_peer_v1_membership_proto_rawDesc), len(file_proto_peer_v1_membership_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ const (
 	MembershipService_Join_FullMethodName     = "/brokerd.peer.v1.MembershipService/Join"
 	MembershipService_Standing_FullMethodName = "/brokerd.peer.v1.MembershipService/Standing"
 	MembershipService_Fitness_FullMethodName  = "/brokerd.peer.v1.MembershipService/Fitness"
+	MembershipService_Clock_FullMethodName    = "/brokerd.peer.v1.MembershipService/Clock"
 )
 
 // MembershipServiceClient is the client API for MembershipService service.
@@ -39,6 +40,8 @@ type MembershipServiceClient interface {
 	Standing(ctx context.Context, in *StandingRequest, opts ...grpc.CallOption) (*StandingResponse, error)
 	// Fitness reports why the called node has closed its links. Earlier releases lack it.
 	Fitness(ctx context.Context, in *FitnessRequest, opts ...grpc.CallOption) (*FitnessResponse, error)
+	// Clock reads the clocks of the called node. It needs FeatureClocks.
+	Clock(ctx context.Context, in *ClockRequest, opts ...grpc.CallOption) (*ClockResponse, error)
 }
 
 type membershipServiceClient struct {
@@ -89,6 +92,16 @@ func (c *membershipServiceClient) Fitness(ctx context.Context, in *FitnessReques
 	return out, nil
 }
 
+func (c *membershipServiceClient) Clock(ctx context.Context, in *ClockRequest, opts ...grpc.CallOption) (*ClockResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClockResponse)
+	err := c.cc.Invoke(ctx, MembershipService_Clock_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MembershipServiceServer is the server API for MembershipService service.
 // All implementations must embed UnimplementedMembershipServiceServer
 // for forward compatibility.
@@ -103,6 +116,8 @@ type MembershipServiceServer interface {
 	Standing(context.Context, *StandingRequest) (*StandingResponse, error)
 	// Fitness reports why the called node has closed its links. Earlier releases lack it.
 	Fitness(context.Context, *FitnessRequest) (*FitnessResponse, error)
+	// Clock reads the clocks of the called node. It needs FeatureClocks.
+	Clock(context.Context, *ClockRequest) (*ClockResponse, error)
 	mustEmbedUnimplementedMembershipServiceServer()
 }
 
@@ -124,6 +139,9 @@ func (UnimplementedMembershipServiceServer) Standing(context.Context, *StandingR
 }
 func (UnimplementedMembershipServiceServer) Fitness(context.Context, *FitnessRequest) (*FitnessResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Fitness not implemented")
+}
+func (UnimplementedMembershipServiceServer) Clock(context.Context, *ClockRequest) (*ClockResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Clock not implemented")
 }
 func (UnimplementedMembershipServiceServer) mustEmbedUnimplementedMembershipServiceServer() {}
 func (UnimplementedMembershipServiceServer) testEmbeddedByValue()                           {}
@@ -218,6 +236,24 @@ func _MembershipService_Fitness_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MembershipService_Clock_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClockRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MembershipServiceServer).Clock(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MembershipService_Clock_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MembershipServiceServer).Clock(ctx, req.(*ClockRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // MembershipService_ServiceDesc is the grpc.ServiceDesc for MembershipService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -240,6 +276,10 @@ var MembershipService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Fitness",
 			Handler:    _MembershipService_Fitness_Handler,
+		},
+		{
+			MethodName: "Clock",
+			Handler:    _MembershipService_Clock_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -23,12 +23,10 @@ import (
 	"net/http"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/memnet"
 	"github.com/brokerd/brokerd/test/kit/testdir"
@@ -49,9 +47,9 @@ type Cluster struct {
 	edit      []func(*config.Config)
 	dir       string
 	log       log
-	jumped    atomic.Bool
 	processes sync.WaitGroup // including killed ones that are still unwinding
-	mu        sync.Mutex     // guards Nodes
+	mu        sync.Mutex     // guards Nodes and jumped
+	jumped    time.Duration
 }
 
 // Start starts a cluster and waits until its nodes reach each other. They serve all protocols to
@@ -95,9 +93,7 @@ func (c *Cluster) close() {
 			}
 		})
 	}
-	if c.processes.Wait(); c.jumped.Load() {
-		clock.Reset()
-	}
+	c.processes.Wait()
 	if c.log.check(c.t); c.t.Failed() {
 		c.t.Logf("log of the nodes:\n%s", report)
 	}
@@ -219,13 +215,14 @@ func (c *Cluster) EachLink(to *Cluster, f func(a, b *Node)) {
 	}
 }
 
-// JumpClock shifts the system clock by which messages are stamped and expire, until the test ends.
-// The process has one such clock, so JumpClock panics in a parallel test.
+// JumpClock shifts the system clocks of all nodes, including later ones; see Node.JumpClock.
 func (c *Cluster) JumpClock(d time.Duration) {
-	if !c.jumped.Swap(true) {
-		c.t.Setenv("TESTCLUSTER_CLOCK", "turned") // for its check that no other test runs
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.jumped += d
+	for _, n := range c.Nodes {
+		n.JumpClock(d)
 	}
-	clock.Turn(d)
 }
 
 // Log returns what all nodes have logged.

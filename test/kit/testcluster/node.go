@@ -14,6 +14,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/memnet"
@@ -43,6 +44,7 @@ type Node struct {
 	host     netip.Addr
 	disk     disk
 	promises promises
+	clock    clock.System
 	ballast  atomic.Int64
 	process  atomic.Pointer[process] // nil while the node is down
 	failure  atomic.Pointer[error]
@@ -56,6 +58,8 @@ func (c *Cluster) New(edit ...func(*config.Config)) *Node {
 	address := func(uint16) string { return testnet.FreeAddress(c.t) }
 	name := fmt.Sprint("n", len(c.Nodes)+1)
 	cfg := testnode.Config(filepath.Join(c.dir, name))
+	cfg.Machine.SystemClock = &n.clock
+	n.JumpClock(c.jumped)
 	if c.network != nil {
 		n.host = c.network.NewHost()
 		address = func(port uint16) string { return netip.AddrPortFrom(n.host, port).String() }
@@ -211,6 +215,10 @@ func (n *Node) SeedDisk(seed uint64) {
 	defer n.disk.mu.Unlock()
 	n.disk.seed = seed
 }
+
+// JumpClock shifts the node's system clock, also over restarts. Only package clock sees that: the
+// results of time.Now stay as they are.
+func (n *Node) JumpClock(d time.Duration) { n.clock.Turn(d) }
 
 // UseMemory sets how many bytes the node seems to use besides its messages, which is 0 at first.
 // Enough of them raise the memory alarm.

@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/admin/backup"
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 var BackupCommand = noun("backup", "", "Save and restore definitions and messages", backupCreate, backupVerify, backupRestore)
@@ -125,7 +126,7 @@ func (c *Call) addBackup(folder backup.Folder, o backup.CreateOptions, keep int)
 			o.Since = nil
 		}
 	}
-	if err := series.Sweep(time.Now()); err != nil {
+	if err := c.sweepBackups(series); err != nil {
 		c.Warn("the remains of an unfinished backup stay: %v", err)
 	}
 	if err := c.saveBackup(series.Next(time.Now()), o); err != nil {
@@ -135,6 +136,15 @@ func (c *Call) addBackup(folder backup.Folder, o backup.CreateOptions, keep int)
 		return fmt.Errorf("the backup is saved, but an old one stays: %w", err)
 	}
 	return nil
+}
+
+// sweepBackups deletes the unfinished backups that are abandoned by the cluster's time and by that of
+// this machine. One clock that is ahead must not delete a backup in progress.
+func (c *Call) sweepBackups(series *backup.Series) error {
+	return series.Sweep(time.Now(), func() (time.Time, error) {
+		status, err := c.Nodes().GetNodeStatus(c.Ctx, &adminv1.GetNodeStatusRequest{})
+		return status.GetTime().AsTime(), err
+	})
 }
 
 // saveBackup writes a backup to a folder, or to standard output if that is nil.
