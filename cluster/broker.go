@@ -305,6 +305,9 @@ func (b *Broker) open(ctx context.Context) error {
 	if err := b.cluster.Open(ctx, b.leaders.Links()); err != nil {
 		return err
 	}
+	if err := b.records.Unread(); err != nil {
+		return err
+	}
 	if err := b.leaders.EndDraining(ctx); err != nil {
 		return fmt.Errorf("cluster: taking node %s back into service: %w", b.opts.NodeID, err)
 	}

@@ -22,10 +22,10 @@ const lostMessages = "the disk has lost messages of classic queues, and the log 
 // remedyOf says what to do about what keeps the node from storing messages.
 func remedyOf(trouble error) string {
 	switch {
-	case groups.Remedy(trouble) != "":
-		return groups.Remedy(trouble)
 	case broken(trouble) != nil:
 		return "a write has failed: look at the disk, then restart the node"
+	case groups.Remedy(trouble) != "":
+		return groups.Remedy(trouble)
 	}
 	return "remove the cause; the log says when the store is well again"
 }

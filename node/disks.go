@@ -3,15 +3,33 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"path/filepath"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/node/diskwatch"
 	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/store/journal"
 )
+
+// awaitDisk repeats a start for as long as it fails on the disk.
+func awaitDisk(ctx context.Context, log *slog.Logger, start func() (*Node, error)) (*Node, error) {
+	for backoff := (tasks.Backoff{First: time.Second}); ; {
+		n, err := start()
+		// A store that is broken keeps its directory locked until the process ends.
+		if !diskread.OfDisk(err) || broken(err) != nil {
+			return n, err
+		}
+		log.Error("the node cannot start while its disk fails, and tries again", "error", err, "remedy", diskread.Remedy)
+		if !backoff.Wait(ctx) {
+			return nil, fmt.Errorf("%w: %w", ctx.Err(), err)
+		}
+	}
+}
 
 // guardDisks makes the node unfit while one of its disks hangs or fails. That includes the start and
 // the shutdown, during which it may lead as well. The store is open.

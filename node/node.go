@@ -103,12 +103,15 @@ type Node struct {
 // Release names this program and its version to clients; the command sets it before Start.
 var Release = "brokerd"
 
-// Start starts a node, which runs until Shutdown. ctx bounds only the start.
+// Start starts a node, which runs until Shutdown. It waits for a disk that fails. ctx bounds only the
+// start.
 func Start(ctx context.Context, cfg *config.Config, log *slog.Logger) (*Node, error) {
-	if err := cmp.Or(checkDefaults(cfg), checkRejoined(cfg.DataDir)); err != nil {
-		return nil, err
-	}
-	return start(ctx, cfg, log, settleMetadata)
+	return awaitDisk(ctx, log, func() (*Node, error) {
+		if err := cmp.Or(checkDefaults(cfg), checkRejoined(cfg.DataDir)); err != nil {
+			return nil, err
+		}
+		return start(ctx, cfg, log, settleMetadata)
+	})
 }
 
 // start opens a node and starts its links.

@@ -10,7 +10,7 @@ func TestSmallCommitsAllocateNothing(t *testing.T) {
 	s, _ := openOnPlatter(t, t.TempDir())
 	names, err := numbered(s.values, ".vlog")
 	must(t, err)
-	lengths := map[int]bool{} // up to the first hole
+	lengths := map[int]bool{} // up to the hole at the end
 	for base := range uint64(100) {
 		must(t, do(t, s, put(1, base, 1, 1, 1024)))
 		must(t, withFile(names[0], func(b []byte) error { lengths[len(b)] = true; return nil }))

@@ -42,9 +42,6 @@ const (
 
 // Formats of the log lines whose failure the store reports itself.
 const (
-	// Load reports an unreadable value with its queue and offset. It is no trouble for other blocks.
-	lineUnreadable        = "Unable to read: Key: %v, Version : %v, meta: %v, userMeta: %v Error: %v"
-	lineUnreadableVersion = "Key: %v, Version : %v, meta: %v, userMeta: %v valuePointer: %+v"
 	// The compactor reports a failed compaction, once for a series.
 	lineCompactionFailed = "[Compactor: %d] LOG Compact FAILED with error: %+v: %+v"
 	lineFlattenFailed    = "While running doCompact with %+v. Error: %v\n"
@@ -77,11 +74,7 @@ func (b badgerLog) Warningf(format string, args ...any) {
 
 func (b badgerLog) Errorf(format string, args ...any) {
 	s, line := b.observe(format), trimLine(format, args)
-	switch format {
-	case lineUnreadable, lineUnreadableVersion:
-		s.opt.Logger.Debug("badger: " + line)
-		return
-	case lineNotDeleted:
+	if format == lineNotDeleted {
 		s.compactor.leftovers.Store(fmt.Sprint(args[0]), nil)
 	}
 	s.opt.Logger.Error("badger: " + line)
@@ -211,7 +204,7 @@ func (s *Store) beforeMap(name string, length int64) {
 // afterMap notes a new map, and returns when Badger's first writes to it cannot fault (mend.go).
 // Badger maps a log either in Open, or while the committer waits for its transaction.
 func (s *Store) afterMap(m *mapping) {
-	touch := func(n int64) { s.retry(func() error { return m.touch(0, n) }) }
+	touch := func(n int64) { s.retry(func() error { return s.faultError(m.touch(0, n)) }) }
 	switch ext, length := filepath.Ext(m.name), int64(len(m.data)); {
 	case ext == ".sst" && fileID(m.name) > s.lastOldTable:
 		touch(length)

@@ -129,7 +129,6 @@ func TestHooksAgainstRepeatedReports(t *testing.T) {
 	if _, err := h.Load(1, h.stored[0].Desc); !errors.Is(err, block.ErrCorrupt) {
 		t.Errorf("loading a damaged block: %v", err)
 	}
-	h.awaitLines(lineUnreadable, lineUnreadableVersion)
 	closeStore(t, h.Store)
 	if text := log.String(); strings.Contains(text, "badger:") || !strings.Contains(text, "compacting") || !strings.Contains(text, "block is damaged") {
 		t.Errorf("the log is:\n%s", text)

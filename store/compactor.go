@@ -68,6 +68,9 @@ func (c *compactor) compact(s *Store) error {
 	if levels[0].NumTables == 0 || s.FreeBytes() < min(2*tables, s.opt.MinFree/4) {
 		return nil
 	}
+	if err := s.cacheTables(); err != nil {
+		return err
+	}
 	if err := s.gate.reset(); err != nil {
 		return err
 	}

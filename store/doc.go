@@ -15,8 +15,9 @@
 //
 // The store refuses new blocks below a minimum of free space. reserve.go explains how it survives a
 // disk that fills anyway, reclaim.go how space is freed, and repair.go how damaged files are
-// handled. badger_hooks.go has all that depends on Badger's log lines and call stacks. On Linux the
-// first Open also wraps unix.Mmap for the whole process; importing the package changes nothing.
+// handled. badger_hooks.go has all that depends on Badger's log lines and call stacks, and
+// badger_fields.go the private fields that it reads. On Linux the first Open also wraps unix.Mmap for
+// the whole process; importing the package changes nothing.
 //
 // # Concurrency
 //

@@ -1,14 +1,12 @@
 package store
 
 import (
+	"bytes"
 	"encoding/binary"
-	"errors"
-	"fmt"
 	"hash/crc32"
-	"io/fs"
 	"math"
-	"path/filepath"
-	"runtime/debug"
+
+	"github.com/brokerd/brokerd/internal/diskread"
 )
 
 // Badger's log files, the value log and the logs of memtables, are a header and a row of entries:
@@ -119,6 +117,9 @@ func scanLog(b []byte, f func(e logEntry)) (end int, holes []hole) {
 // key.
 func nextCandidate(b []byte, at int) int {
 	for ; at+logEntryMin <= len(b); at++ {
+		for at%blankRun == 0 && bytes.HasPrefix(b[at:], zeros[:blankRun+logEntryMin]) {
+			at += blankRun
+		}
 		// The lengths take at least three bytes; a key length up to 127 takes one, and a longer one
 		// belongs to padding.
 		if n := b[at+2]; n <= 8 || n >= 0x80 {
@@ -134,6 +135,9 @@ func nextCandidate(b []byte, at int) int {
 	return len(b)
 }
 
+// blankRun is how many zeros a scan skips at once. A file system without holes has megabytes of them.
+const blankRun = 1 << 10
+
 const logEntryMin = 2 + 3 + 9 + crc32.Size
 
 // appendLogEntry appends e with the given meta byte.
@@ -144,22 +148,25 @@ func appendLogEntry(buf []byte, e logEntry, meta byte) []byte {
 	return binary.BigEndian.AppendUint32(buf, crc32.Checksum(buf[at:], castagnoli))
 }
 
-// withFile maps a file up to its first hole and calls f with the content, if the file exists. An
-// I/O fault is returned as an error.
-func withFile(name string, f func(b []byte) error) (err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+// withFile calls f with the content of a file, if that exists. Zeros at its end may be left out.
+func withFile(name string, f func(b []byte) error) error {
 	b, unmap, err := mapFile(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
 	if err != nil {
-		return err
+		return ignoreMissing(err)
 	}
 	defer unmap()
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("reading %s: %v", filepath.Base(name), p)
-		}
-	}()
-	return f(b)
+	return diskread.Mapped(name, func() error { return f(b) })
+}
+
+// pointer is the place of an entry in the value log.
+type pointer struct {
+	file     uint32
+	from, to int64
+}
+
+// parsePointer reads pointerLen bytes: file 4 | length 4 | offset 4.
+func parsePointer(b []byte) pointer {
+	native := binary.NativeEndian
+	from := int64(native.Uint32(b[8:]))
+	return pointer{native.Uint32(b), from, from + int64(native.Uint32(b[4:]))}
 }

@@ -59,7 +59,7 @@ func (s *Store) touchLog(l *activeLog) {
 	if l == nil || l.mapping == nil || l.coming == 0 {
 		return
 	}
-	s.retry(func() error { return l.mapping.touch(l.end, l.reach()) })
+	s.retry(func() error { return s.faultError(l.mapping.touch(l.end, l.reach())) })
 }
 
 // awaitNextMemtable returns when Badger can open the log of its next memtable. After a failure it
@@ -89,7 +89,7 @@ func (s *Store) touchDiscards() {
 		for used > 0 && b[used-1] == 0 {
 			used--
 		}
-		return m.touch(0, int64(used)+pageSize)
+		return s.faultError(m.touch(0, int64(used)+pageSize))
 	})
 }
 

@@ -3,13 +3,14 @@ package store
 import (
 	"errors"
 	"fmt"
-	"math"
+	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -87,8 +88,11 @@ func (s *Store) inspect(name string) (in inspection, err error) {
 	err = withFile(name, func(b []byte) error {
 		var err error
 		end, holes := scanLog(b, func(e logEntry) {
-			v, lookErr := s.versionOf(e.key)
-			if err = errors.Join(err, lookErr); v != e.version {
+			var version uint64
+			if err == nil {
+				version, err = s.versionOf(e.key)
+			}
+			if err != nil || version != e.version {
 				return
 			}
 			in.live = append(in.live, moved{slices.Clone(e.key), e.version, len(e.value)})
@@ -98,6 +102,32 @@ func (s *Store) inspect(name string) (in inspection, err error) {
 		in.dead = err == nil && len(in.live) == 0 && len(holes) == 0 && end == len(b) && end > logHeaderLen
 		return err
 	})
+	if diskread.OfDisk(err) {
+		return s.inspectByKeys(name)
+	}
+	return in, err
+}
+
+// inspectByKeys is inspect for a file that cannot be read, so that a bad sector among garbage keeps
+// no space from returning. It visits all keys.
+func (s *Store) inspectByKeys(name string) (in inspection, err error) {
+	info, err := os.Stat(name)
+	if err != nil {
+		return in, err
+	}
+	id := fileID(name)
+	err = s.eachKey(nil, nil, func(item *badger.Item) error {
+		stored, isPointer := storedValue(item)
+		if !isPointer {
+			return nil
+		}
+		if p := parsePointer(stored); uint64(p.file) == id {
+			in.live = append(in.live, moved{item.KeyCopy(nil), item.Version(), int(p.to - p.from)})
+			in.size += p.to - p.from
+		}
+		return nil
+	})
+	in.end, in.dead = info.Size(), err == nil && len(in.live) == 0
 	return in, err
 }
 
@@ -113,7 +143,7 @@ func (m *mover) empty(s *Store, name string, budget int64) (bytes int64, err err
 		if err := s.forceSync(); err != nil {
 			return 0, err
 		}
-		return 0, punch(name, logHeaderLen, in.end)
+		return 0, s.hollow(name)
 	case float64(in.size) > moveRatio*float64(in.end) || in.size > budget:
 		return 0, nil
 	}
@@ -143,17 +173,18 @@ func (s *Store) moveEntries(live []moved) (bytes int64, err error) {
 }
 
 // versionOf returns the version of the value that key has, 0 if it has none.
-func (s *Store) versionOf(key []byte) (uint64, error) {
-	txn := s.db.NewTransactionAt(math.MaxUint64, false)
-	defer txn.Discard()
-	item, err := txn.Get(key)
+func (s *Store) versionOf(key []byte) (version uint64, err error) {
+	err = s.view(func(txn *badger.Txn) error {
+		item, err := txn.Get(key)
+		if err == nil {
+			version = item.Version()
+		}
+		return err
+	})
 	if errors.Is(err, badger.ErrKeyNotFound) {
 		return 0, nil
 	}
-	if err != nil {
-		return 0, err
-	}
-	return item.Version(), nil
+	return version, err
 }
 
 // move rewrites the entries of op that were not deleted or replaced meanwhile. The committer is the

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -32,36 +33,69 @@ func lockDir(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// mapFile maps a file for reading, up to its first hole: Badger's newest files are mostly holes.
+// mapFile maps a file for reading. It leaves out most of a hole at the end, which is most of Badger's
+// newest files. Any run of zeros may be a hole (lseek(2)), even the checksum that ends the last entry.
+//
+// Holes are anonymous memory, because tmpfs takes space for a hole that is read through a map. The
+// maps are private, so that releasePages leaves them alone.
 func mapFile(name string) (b []byte, unmap func(), err error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer f.Close()
-	size, err := unix.Seek(int(f.Fd()), 0, unix.SEEK_HOLE)
-	if err == unix.ENXIO || err == nil && size == 0 {
-		return nil, func() {}, nil
+	info, err := f.Stat()
+	if err != nil || info.Size() == 0 {
+		return nil, func() {}, err
 	}
+	all, err := unix.Mmap(-1, 0, int(info.Size()), unix.PROT_READ, unix.MAP_PRIVATE|unix.MAP_ANON)
 	if err != nil {
-		return nil, nil, fmt.Errorf("looking for the end of %s: %w", name, err)
+		return nil, nil, &os.PathError{Op: "mapping", Path: name, Err: err}
 	}
-	b, err = unix.Mmap(int(f.Fd()), 0, int(size), unix.PROT_READ, unix.MAP_SHARED)
+	unmap = func() { _ = unix.Munmap(all) }
+	end, err := mapData(int(f.Fd()), all)
 	if err != nil {
-		return nil, nil, fmt.Errorf("mapping %s: %w", name, err)
+		unmap()
+		return nil, nil, &os.PathError{Op: "mapping", Path: name, Err: err}
 	}
-	return b, func() { _ = unix.Munmap(b) }, nil
+	return all[:min(end+pageSize, info.Size())], unmap, nil
 }
 
-// punch deallocates a range of a file, which then reads as zeros.
-func punch(name string, from, to int64) error {
-	f, err := os.OpenFile(name, os.O_RDWR, 0)
-	if err != nil {
-		return err
+// mapData maps the parts of a file that are no holes to their places in b, and returns where the
+// last one ends.
+func mapData(fd int, b []byte) (end int64, err error) {
+	for size := int64(len(b)); end < size; {
+		from, to, err := nextData(fd, end, size)
+		if err != nil || from >= size {
+			return end, err
+		}
+		from = from / pageSize * pageSize
+		end = min(roundUp(max(to, from+1), pageSize), size)
+		const flags = unix.MAP_PRIVATE | unix.MAP_FIXED
+		if _, err := unix.MmapPtr(fd, from, unsafe.Pointer(&b[from]), uintptr(end-from), unix.PROT_READ, flags); err != nil {
+			return 0, err
+		}
 	}
-	defer f.Close()
-	return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, from, to-from)
+	return end, nil
 }
+
+// nextData returns the first range from at on that is no hole. It begins at size if there is none.
+func nextData(fd int, at, size int64) (from, to int64, err error) {
+	from, err = unix.Seek(fd, at, unix.SEEK_DATA)
+	if err == nil {
+		to, err = unix.Seek(fd, from, unix.SEEK_HOLE)
+	}
+	switch err {
+	case unix.ENXIO:
+		return size, size, nil
+	case unix.EINVAL, unix.EOPNOTSUPP: // the file system does not tell
+		return at, size, nil
+	}
+	return from, to, err
+}
+
+// truncatesMapped says that a file can be truncated while it is mapped.
+const truncatesMapped = true
 
 // prefills says that writes and memory maps share one page cache, see activeLog.
 const prefills = true

@@ -20,8 +20,7 @@ func mapFile(name string) (b []byte, unmap func(), err error) {
 	return b, func() {}, err
 }
 
-// punch is only known on Linux. Elsewhere the space comes back when Badger removes the file.
-func punch(string, int64, int64) error { return nil }
+const truncatesMapped = false
 
 // allocate is only known on Linux.
 func allocate(*os.File, int64, int64) error { return nil }

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -151,9 +151,6 @@ func (s *Store) deadRatio() float64 { return 1 - 64/float64(s.opt.ValueFile) }
 // that it holds up do not notice.
 func (r *reclaim) collect() (n int, err error) {
 	s := r.s
-	if s.faults.any.Load() {
-		return 0, errHeld
-	}
 	dead, err := s.countedDead()
 	if err != nil {
 		return 0, err
@@ -168,6 +165,12 @@ func (r *reclaim) collect() (n int, err error) {
 		} else if ok {
 			vacated = append(vacated, name)
 		}
+	}
+	if len(vacated) == 0 {
+		return 0, nil
+	}
+	if err := s.cacheTables(); err != nil {
+		return 0, err
 	}
 	for range vacated { // Badger chooses their order
 		ok, err := r.collectOne(vacated)
@@ -217,9 +220,27 @@ func (s *Store) vacate(name string) (ok bool, err error) {
 		return false, err
 	}
 	if err = s.forceSync(); err == nil && in.end > logHeaderLen {
-		err = punch(name, logHeaderLen, in.end)
+		err = s.hollow(name)
 	}
 	return err == nil, err
+}
+
+// hollow frees the space of a value-log file without live entries, which then reads as zeros behind
+// its header. Every file system can truncate, while many cannot punch holes. The file gets its
+// length back, because Badger has mapped all of it.
+func (s *Store) hollow(name string) error {
+	if !truncatesMapped {
+		return nil // the space returns when Badger removes the file
+	}
+	info, err := os.Stat(name)
+	if err != nil {
+		return err
+	}
+	if err := os.Truncate(name, logHeaderLen); err != nil {
+		return spaceError(err)
+	}
+	s.retry(func() error { return ignoreMissing(os.Truncate(name, info.Size())) })
+	return nil
 }
 
 // collectOne has Badger remove the file with the most garbage, if it can only choose one of those
@@ -236,21 +257,17 @@ func (r *reclaim) collectOne(vacated []string) (ok bool, err error) {
 	if err != nil || slices.ContainsFunc(dead, func(name string) bool { return !slices.Contains(vacated, name) }) {
 		return false, err
 	}
-	// Badger leaves the removal to the last open iterator. A read of a damaged value opens one while
-	// it has locked the file, and would wait for itself. So none may be open.
+	// Badger would leave the removal to the last open iterator, which does not wait for readers. So
+	// none may be open.
 	if !s.files.TryLock() {
 		return false, nil
 	}
 	defer s.files.Unlock()
 	s.reading.Lock()
 	defer s.reading.Unlock()
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if p := recover(); p != nil { // tmpfs needs space even to read a hole
-			err = fmt.Errorf("collecting the value log: %v", p)
-		}
-	}()
-	err = s.db.RunValueLogGC(s.deadRatio())
+	s.valueFiles.byID.Clear()
+	err = diskread.Guard(s.values, func() error { return s.db.RunValueLogGC(s.deadRatio()) })
+	err = s.faultError(err) // tmpfs needs space even to read a hole
 	if errors.Is(err, badger.ErrNoRewrite) || errors.Is(err, badger.ErrRejected) {
 		return false, nil
 	}

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/diskread"
 )
 
 // recover reads all keys and fills s.recovered, s.live and c.gone. It returns the obsolete keys:
@@ -56,15 +56,17 @@ func (s *Store) recover(c *committer, clean bool) (void [][]byte, err error) {
 			void = append(void, it.KeyCopy(nil))
 			return nil
 		}
-		return it.Value(func(v []byte) error {
-			bits := make([]uint64, len(v)/8)
-			for i := range bits {
-				bits[i] = binary.LittleEndian.Uint64(v[8*i:])
-			}
-			r.Gone[base] = bits
-			c.gone[blockID{queue, base}] = struct{}{}
-			return nil
-		})
+		v, err := s.appendValue(nil, it)
+		if diskread.Failed(err) { // a damaged bitmap is empty, so its messages are redelivered
+			return err
+		}
+		bits := make([]uint64, len(v)/8)
+		for i := range bits {
+			bits[i] = binary.LittleEndian.Uint64(v[8*i:])
+		}
+		r.Gone[base] = bits
+		c.gone[blockID{queue, base}] = struct{}{}
+		return nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("reading settled records: %w", err)
@@ -74,12 +76,11 @@ func (s *Store) recover(c *committer, clean bool) (void [][]byte, err error) {
 		if len(key) != 9 {
 			return nil
 		}
-		return it.Value(func(v []byte) error {
-			if len(v) == 8 {
-				get(binary.BigEndian.Uint64(key[1:])).Mark = binary.LittleEndian.Uint64(v)
-			}
-			return nil
-		})
+		v, err := s.appendValue(nil, it)
+		if len(v) == 8 {
+			get(binary.BigEndian.Uint64(key[1:])).Mark = binary.LittleEndian.Uint64(v)
+		}
+		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("reading marks: %w", err)
@@ -91,8 +92,11 @@ func (s *Store) recover(c *committer, clean bool) (void [][]byte, err error) {
 	void = append(void, invalid...)
 	for queue, r := range s.recovered {
 		for _, d := range r.Blocks {
-			if d.Persistent < d.Count {
-				s.voidTransient(r, queue, d)
+			if d.Persistent >= d.Count {
+				continue
+			}
+			if err := s.voidTransient(r, queue, d); diskread.Failed(err) {
+				return nil, err
 			}
 		}
 	}
@@ -146,10 +150,10 @@ func hasBlock(r *block.Recovered, base uint64) bool {
 // voidTransient marks the transient records of a mixed block as settled. This is the only case in
 // which start-up reads a value. A damaged one is reported and keeps its place: the queue meets it
 // again when it loads the block.
-func (s *Store) voidTransient(r *block.Recovered, queue uint64, d block.Desc) {
+func (s *Store) voidTransient(r *block.Recovered, queue uint64, d block.Desc) error {
 	records, err := s.Load(queue, d)
 	if err != nil {
-		return
+		return err
 	}
 	bits := r.Gone[d.Base]
 	for len(bits) < (int(d.Count)+63)/64 {
@@ -162,6 +166,7 @@ func (s *Store) voidTransient(r *block.Recovered, queue uint64, d block.Desc) {
 		records = records[block.RecordLen(records):]
 	}
 	r.Gone[d.Base] = bits
+	return nil
 }
 
 // eachKey calls f for every item whose key begins with prefix, from the key from on if it is not
@@ -170,22 +175,22 @@ func (s *Store) eachKey(prefix, from []byte, f func(*badger.Item) error) error {
 	// Closing the last iterator removes value-log files that were collected meanwhile.
 	s.files.RLock()
 	defer s.files.RUnlock()
-	txn := s.db.NewTransactionAt(math.MaxUint64, false)
-	defer txn.Discard()
 	opt := badger.DefaultIteratorOptions
 	opt.PrefetchValues = false
 	opt.Prefix = prefix
-	it := txn.NewIterator(opt)
-	defer it.Close()
 	if from == nil {
 		from = prefix
 	}
-	for it.Seek(from); it.ValidForPrefix(prefix); it.Next() {
-		if err := f(it.Item()); err != nil {
-			return err
+	return s.view(func(txn *badger.Txn) error {
+		it := txn.NewIterator(opt)
+		defer it.Close()
+		for it.Seek(from); it.ValidForPrefix(prefix); it.Next() {
+			if err := f(it.Item()); err != nil {
+				return err
+			}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // Recovered returns the state that Open found for each queue with stored data, by queue ID. The

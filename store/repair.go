@@ -11,6 +11,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
@@ -27,6 +28,8 @@ import (
 //	table         it is set aside, and what it listed is restored from the value log (salvage). Small blocks, which were
 //	              in the table itself, are lost, and blocks may be restored that were consumed before.
 //	MANIFEST      it is written anew with all tables that are there.
+//
+// A file that cannot be read is not damaged (package diskread). Open then fails, and leaves it as it is.
 
 // damage collects the findings of the checks in Open.
 type damage struct {
@@ -63,6 +66,9 @@ func (s *Store) openBadger(d *damage) (db *badger.DB, err error) {
 			return nil, err
 		}
 	}
+	if err := removeCleanMark(s.opt.Dir); err != nil {
+		return nil, err
+	}
 	if err := s.gate.reset(); err != nil {
 		return nil, err
 	}
@@ -73,13 +79,18 @@ func (s *Store) openBadger(d *damage) (db *badger.DB, err error) {
 		}
 	}
 	defer func() {
-		if p := recover(); p != nil {
+		p := recover()
+		if p == nil {
+			return
+		}
+		err = diskread.Retyped(fmt.Errorf("%v", p))
+		if !diskread.Failed(err) {
 			err = fmt.Errorf("%w: %v; %s", ErrBeyondRepair, p, damageRemedy)
 		}
 	}()
 	db, err = openManaged(s.badgerOptions())
 	if err != nil {
-		return nil, errors.New(strings.Join(strings.Fields(err.Error()), " "))
+		return nil, diskread.Retyped(errors.New(strings.Join(strings.Fields(err.Error()), " ")))
 	}
 	return db, nil
 }
@@ -102,12 +113,32 @@ func (s *Store) repairKeys(d *damage) error {
 	if _, err := os.Stat(name); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	kr, err := badger.OpenKeyRegistry(badger.KeyRegistryOptions{Dir: s.opt.Dir, ReadOnly: true})
-	if err == nil {
+	err := parseReadable(name, func() error {
+		kr, err := badger.OpenKeyRegistry(badger.KeyRegistryOptions{Dir: s.opt.Dir, ReadOnly: true})
+		if err != nil {
+			return err
+		}
 		return kr.Close()
+	})
+	if err == nil || diskread.Failed(err) {
+		return err
 	}
 	s.damaged(d, "key registry is damaged, made anew; nothing is lost", name, "error", err)
 	return os.Remove(name)
+}
+
+// parseReadable calls one of Badger's parsers, which report some read errors as wrong content. Its
+// error counts only if it recurs, each time right after the store has read the whole file.
+func parseReadable(name string, parse func() error) (err error) {
+	for range 2 {
+		if err := diskread.Copy(io.Discard, name); err != nil {
+			return err
+		}
+		if err = parse(); err == nil {
+			return nil
+		}
+	}
+	return diskread.Retyped(err)
 }
 
 // repairLogs repairs the logs of memtables and the value log.
@@ -154,7 +185,7 @@ func (s *Store) repairHeader(d *damage, name string) error {
 	}
 	defer f.Close()
 	var header [logHeaderLen]byte
-	n, err := f.ReadAt(header[:], 0)
+	n, err := diskread.Reader{File: f}.ReadAt(header[:], 0)
 	switch {
 	case err != nil && err != io.EOF:
 		return err
@@ -212,6 +243,9 @@ func (s *Store) guardValues(d *damage, name string) error {
 // tables may overlap.
 func (s *Store) repairTables(d *damage) error {
 	levels, torn, err := s.readManifest()
+	if diskread.Failed(err) {
+		return err
+	}
 	rewrite := err != nil
 	if err != nil {
 		s.damaged(d, "MANIFEST is damaged, made anew", badger.ManifestFilename, "error", err)
@@ -229,9 +263,9 @@ func (s *Store) repairTables(d *damage) error {
 		case err == nil:
 			versions[id] = version
 			continue
-		case !isDamage(err):
+		case diskread.Failed(err):
 			return err
-		case listed || rewrite || torn:
+		case listed || rewrite || torn || levels == nil:
 			s.lostKeys(d, "table is damaged and set aside; blocks are restored from the value log", name, "error", err)
 			if err = s.beginSalvage(d, 0); err == nil {
 				err = os.Rename(name, name+".damaged")

@@ -4,6 +4,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
@@ -114,9 +115,11 @@ func (s *Store) versionBefore(name string, mems []string) (version uint64, err e
 	}
 	tables, err := s.tableFiles()
 	for _, table := range tables {
-		if v, err := checkTable(table); err == nil { // repairTables deals with the others
-			version = max(version, v)
+		v, err := checkTable(table)
+		if diskread.Failed(err) { // repairTables deals with damage
+			return 0, err
 		}
+		version = max(version, v)
 	}
 	return version, err
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"path/filepath"
 	"slices"
 
@@ -73,14 +72,16 @@ func (c *committer) setAnchor() error {
 
 // readAnchor returns the version and file number of the anchor, or badger.ErrKeyNotFound.
 func (s *Store) readAnchor() (version, file uint64, err error) {
-	txn := s.db.NewTransactionAt(math.MaxUint64, false)
-	defer txn.Discard()
-	item, err := txn.Get(anchorKey)
-	if err != nil {
-		return 0, 0, err
-	}
-	v, err := item.ValueCopy(nil)
-	return item.Version(), parseAnchor(v).file, err
+	err = s.view(func(txn *badger.Txn) error {
+		item, err := txn.Get(anchorKey)
+		if err != nil {
+			return err
+		}
+		v, err := s.appendValue(nil, item)
+		version, file = item.Version(), parseAnchor(v).file
+		return err
+	})
+	return version, file, err
 }
 
 // replay writes the marked entries that follow the anchor again. The caller syncs them.
@@ -92,7 +93,9 @@ func (c *committer) replay() error {
 	if err != nil {
 		return err
 	}
-	n, err := c.restore(first, func(e logEntry) bool { return e.userMeta == userMetaReplay && e.version > after })
+	n, err := c.restore(first, func(e logEntry) (bool, error) {
+		return e.userMeta == userMetaReplay && e.version > after, nil
+	})
 	if err != nil || n == 0 {
 		return err
 	}
@@ -107,7 +110,7 @@ func (c *committer) replay() error {
 
 // restore writes the entries that pick accepts again, from value-log file number first on, and
 // returns how many they were.
-func (c *committer) restore(first uint64, pick func(logEntry) bool) (n int, err error) {
+func (c *committer) restore(first uint64, pick func(logEntry) (bool, error)) (n int, err error) {
 	names, err := numbered(c.s.values, ".vlog")
 	if err != nil {
 		return 0, err
@@ -116,7 +119,11 @@ func (c *committer) restore(first uint64, pick func(logEntry) bool) (n int, err 
 	for _, name := range names {
 		if err := withFile(name, func(b []byte) (err error) {
 			scanLog(b, func(e logEntry) {
-				if err != nil || !pick(e) {
+				picked := false
+				if err == nil {
+					picked, err = pick(e)
+				}
+				if err != nil || !picked {
 					return
 				}
 				if _, err = c.space(); err == nil {

@@ -6,6 +6,8 @@ import (
 	"os"
 	"syscall"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/diskread"
 )
 
 // Full disks
@@ -22,6 +24,9 @@ import (
 //
 // beforeMap is in badger_hooks.go. A compaction that cannot even create a table is stopped by the
 // gate (gate.go).
+//
+// Allocation is no guarantee. Some file systems have none, and one that copies on write needs new
+// space whenever a page changes. There the touch of each page (mend.go) finds the disk full.
 
 const (
 	// maxFolio is the largest unit of the page cache. A write through a memory map needs disk space
@@ -36,7 +41,7 @@ const (
 // retry calls f until it succeeds, also while the store closes.
 func (s *Store) retry(f func() error) {
 	for err := f(); err != nil; err = f() {
-		s.reportTrouble(err)
+		s.reportTrouble(spaceError(err))
 		time.Sleep(roomPause)
 	}
 }
@@ -65,8 +70,19 @@ func allocateFile(name string, n int64) error {
 
 // spaceError makes the error of a full file system an ErrNoSpace.
 func spaceError(err error) error {
-	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+	full := errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+	if full && !errors.Is(err, ErrNoSpace) {
 		return fmt.Errorf("%w: %w", ErrNoSpace, err)
+	}
+	return err
+}
+
+// faultError makes a fault in a memory map an ErrNoSpace if the disk is full. The signal carries no
+// cause.
+func (s *Store) faultError(err error) error {
+	fault := errors.Is(err, errUnwritable) || diskread.OfDisk(err)
+	if fault && s.FreeBytes() < s.opt.MinFree/4 {
+		return fmt.Errorf("%w: %v", ErrNoSpace, err)
 	}
 	return err
 }

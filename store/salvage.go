@@ -2,12 +2,10 @@ package store
 
 import (
 	"encoding/binary"
-	"math"
 	"os"
 	"path/filepath"
 
-	"github.com/dgraph-io/badger/v4"
-
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
@@ -18,7 +16,7 @@ const salvageName = "SALVAGE"
 
 // resumeSalvage notes in d that the last start left a salvage unfinished, if it did.
 func (s *Store) resumeSalvage(d *damage) error {
-	b, err := os.ReadFile(filepath.Join(s.opt.Dir, salvageName))
+	b, err := diskread.File(filepath.Join(s.opt.Dir, salvageName))
 	if d.index = err == nil; len(b) == 8 {
 		d.after = binary.BigEndian.Uint64(b)
 	}
@@ -46,8 +44,12 @@ func (s *Store) endSalvage() error {
 // away. They are redelivered, which is better than losing messages.
 func (c *committer) salvage(after uint64) error {
 	s := c.s
-	restored, err := c.restore(0, func(e logEntry) bool {
-		return e.version > after && (e.key[0] == prefixBlock || e.key[0] == prefixPart) && !s.knows(e.key)
+	restored, err := c.restore(0, func(e logEntry) (bool, error) {
+		if e.version <= after || (e.key[0] != prefixBlock && e.key[0] != prefixPart) {
+			return false, nil
+		}
+		known, _, err := s.trace(e.key)
+		return !known, err
 	})
 	if err != nil {
 		return err
@@ -57,16 +59,4 @@ func (c *committer) salvage(after uint64) error {
 	}
 	s.opt.Logger.Warn("store: restored blocks whose keys were lost; some may have been consumed before", "blocks", restored)
 	return s.endSalvage()
-}
-
-// knows tells whether any version of key is in the tree.
-func (s *Store) knows(key []byte) bool {
-	txn := s.db.NewTransactionAt(math.MaxUint64, false)
-	defer txn.Discard()
-	opt := badger.DefaultIteratorOptions
-	opt.PrefetchValues, opt.AllVersions = false, true
-	it := txn.NewKeyIterator(key, opt)
-	defer it.Close()
-	it.Seek(key)
-	return it.Valid()
 }

@@ -1,16 +1,14 @@
 package store
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"io/fs"
 	"slices"
-	"syscall"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/table"
 
-	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -33,6 +31,7 @@ func (s *Store) Scrub(ctx context.Context) error {
 	}
 	// Newer blocks are left to the next pass, so that this one ends while a backlog grows.
 	newest := s.version.Load()
+	var unread error
 	for from, more := []byte{prefixBlock}, true; more; {
 		var keys [][]byte
 		seen := 0
@@ -50,13 +49,17 @@ func (s *Store) Scrub(ctx context.Context) error {
 			return err
 		}
 		for _, key := range keys {
-			if err := s.scrubBlock(spend, key); err != nil {
+			if err := s.scrubBlock(spend, key); diskread.Failed(err) {
+				unread = err // the other blocks may be readable
+			} else if err != nil {
 				return err
 			}
 		}
 	}
-	s.stats.scrubs.Add(1)
-	return nil
+	if unread == nil {
+		s.stats.scrubs.Add(1)
+	}
+	return unread
 }
 
 func (s *Store) scrubBlock(spend func(bytes int) error, key []byte) error {
@@ -70,12 +73,16 @@ func (s *Store) scrubBlock(spend func(bytes int) error, key []byte) error {
 	if damage == nil {
 		_, damage = check(queue, d, value)
 	}
+	if diskread.Failed(damage) {
+		s.reread(func() error {
+			_, err := s.read(queue, d)
+			return err
+		})
+		return cmp.Or(spend(scrubMinBytes), damage)
+	}
 	if damage != nil && !s.mendedSince(mends) {
 		if version, err := s.versionOf(key); err != nil || version == 0 { // deleted meanwhile
 			return err
-		}
-		if !errors.Is(damage, block.ErrCorrupt) {
-			s.reportTrouble(damage)
 		}
 		s.corrupt(queue, d.Base, damage)
 	}
@@ -83,13 +90,17 @@ func (s *Store) scrubBlock(spend func(bytes int) error, key []byte) error {
 }
 
 func (s *Store) scrubTables(spend func(bytes int) error) (sound bool, err error) {
+	if err := s.cacheTables(); err != nil {
+		s.reread(s.cacheTables)
+		return false, err
+	}
 	for _, t := range s.db.Tables() {
 		name := table.NewFilename(t.ID, s.opt.Dir)
 		_, err := checkTable(name)
+		if diskread.Failed(err) {
+			return false, err
+		}
 		if err != nil && slices.ContainsFunc(s.db.Tables(), func(now badger.TableInfo) bool { return now.ID == t.ID }) {
-			if !isDamage(err) {
-				return false, err
-			}
 			if !s.stats.badTable.Swap(true) {
 				s.damaged(new(damage), "table is damaged; a restart of the node repairs it", name, "error", err)
 			}
@@ -102,9 +113,17 @@ func (s *Store) scrubTables(spend func(bytes int) error) (sound bool, err error)
 	return true, nil
 }
 
-// isDamage reports whether err is about the content of a file, and not about permissions or a lack
-// of resources.
-func isDamage(err error) bool {
-	var errno syscall.Errno
-	return !errors.As(err, &errno) || errno == syscall.EIO || errors.Is(err, fs.ErrNotExist)
+// reread has the janitor repeat a read that has failed, and so report trouble until it succeeds. One
+// such read at a time is enough for that.
+func (s *Store) reread(read task) {
+	if s.rereading.Swap(true) {
+		return
+	}
+	s.janitor.add(func() error {
+		if err := read(); diskread.Failed(err) {
+			return err
+		}
+		s.rereading.Store(false)
+		return nil
+	})
 }

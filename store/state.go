@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"runtime/debug"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -70,7 +69,7 @@ func (s *Store) recoverStates(c *committer, get func(queue uint64) *block.Recove
 		return nil, err
 	}
 	for _, f := range all {
-		v, err := s.readState(f.key)
+		v, err := s.readKey(nil, f.key)
 		if err == nil && (len(v) != crc32.Size+int(f.desc.Size) ||
 			crc32.Checksum(v[crc32.Size:], castagnoli) != binary.LittleEndian.Uint32(v)) {
 			err = fmt.Errorf("%w: state of %d bytes is damaged", block.ErrCorrupt, f.desc.Size)
@@ -89,15 +88,4 @@ func (s *Store) recoverStates(c *committer, get func(queue uint64) *block.Recove
 		r.States = append(r.States, block.State{Desc: f.desc, Value: v[crc32.Size:]})
 	}
 	return void, nil
-}
-
-// readState is readKey for bytes that may be damaged, see read.
-func (s *Store) readState(key []byte) (v []byte, err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: reading: %v", block.ErrCorrupt, p)
-		}
-	}()
-	return s.readKey(nil, key)
 }

@@ -5,17 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"math"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -31,8 +29,6 @@ var (
 	ErrBroken = errors.New("store is no longer writable, and the node must be restarted")
 )
 
-var errNoValue = fmt.Errorf("%w: the value cannot be read", block.ErrCorrupt)
-
 // filePerm is the mode of files that the store writes beside Badger, before the umask.
 const filePerm = 0o666
 
@@ -45,6 +41,7 @@ type Store struct {
 	db       *badger.DB
 	lock     *os.File
 	values   string // directory of the value log
+	tables   string // stands for any table in an error
 	epoch    uint64 // distinguishes the spilled blocks of this run
 	in       intake
 	version  atomic.Uint64 // of the last transaction
@@ -71,7 +68,7 @@ type Store struct {
 	// pages of their memory maps are released.
 	files sync.RWMutex
 	// reading is held for reading while one key is looked up, and for writing during a collection. No
-	// other lock is taken under it.
+	// other lock of the store is taken under it.
 	reading sync.RWMutex
 	janitor janitor
 	pager   pager
@@ -93,7 +90,10 @@ type Store struct {
 	// under a reader.
 	loading sync.RWMutex
 
-	faults   faults
+	valueFiles valueFiles
+	reported   reportedBlocks
+	rereading  atomic.Bool // the janitor repeats a read of Scrub that has failed
+
 	stats    counters
 	closed   atomic.Bool
 	stop     chan struct{}         // ends the committer
@@ -109,7 +109,7 @@ type Store struct {
 // Open opens or creates the store in opt.Dir and recovers the state of the queues.
 //
 // It repairs damaged files as far as possible. Losses are logged, and reported to Options.OnCorrupt
-// if the block is known.
+// if the block is known. A file that cannot be read fails it, and it may then be repeated.
 func Open(opt Options) (*Store, error) {
 	if err := opt.Validate(); err != nil {
 		return nil, err
@@ -118,6 +118,7 @@ func Open(opt Options) (*Store, error) {
 	s := &Store{
 		opt:     opt,
 		values:  filepath.Join(opt.Dir, "values"),
+		tables:  filepath.Join(opt.Dir, "*.sst"),
 		in:      intake{wake: make(chan struct{}, 1)},
 		stop:    make(chan struct{}),
 		stopped: make(chan struct{}),
@@ -150,7 +151,7 @@ func (s *Store) open() (err error) {
 			s.unwatch()
 		}
 	}()
-	clean, err := takeCleanMark(s.opt.Dir)
+	clean, err := hasCleanMark(s.opt.Dir)
 	damage := damage{clean: clean}
 	if err == nil {
 		s.db, err = s.openBadger(&damage)
@@ -170,12 +171,17 @@ func (s *Store) open() (err error) {
 	s.compactor.start(s)
 	s.janitor.init()
 	s.pager.start(s, s.janitor.stop)
-	c, void, err := s.start(clean && !damage.found, damage)
+	clean = clean && !damage.found && !damage.index
+	c, void, err := s.start(clean, damage)
 	if err != nil {
 		close(s.janitor.stop)
 		<-s.pager.stopped
 		s.compactor.end()
-		return errors.Join(err, s.mark.close(), s.db.Close(), s.lock.Close())
+		closing := errors.Join(s.mark.close(), s.db.Close())
+		if closing == nil && clean { // no queue has run, so the next start need not redeliver anything
+			closing = putCleanMark(s.opt.Dir)
+		}
+		return errors.Join(err, closing, s.lock.Close())
 	}
 	go func() {
 		defer close(s.stopped)
@@ -259,154 +265,6 @@ func (s *Store) refuse() {
 	}
 }
 
-// Load reads the records of a stored block. The caller owns the result.
-//
-// The error wraps block.ErrCorrupt if the bytes are damaged or missing. That is logged and
-// reported, unless the block was deleted, or is replicated and has no key. Other errors but
-// ErrClosed are temporary I/O faults, and the caller should retry.
-func (s *Store) Load(queue uint64, d block.Desc) ([]byte, error) {
-	s.loading.RLock()
-	defer s.loading.RUnlock()
-	if s.drained.Load() {
-		return nil, ErrClosed
-	}
-	mends := s.mends.Load()
-	value, err := s.read(queue, d)
-	var records []byte
-	if err == nil {
-		records, err = check(queue, d, value)
-	}
-	if err != nil && s.mendedSince(mends) {
-		return nil, fmt.Errorf("store: queue %d, offset %d: %w", queue, d.Base, errMending)
-	}
-	if errors.Is(err, errFault) && s.faults.shouldRetry(blockID{queue, d.Base}) {
-		s.reportTrouble(err)
-		return nil, fmt.Errorf("store: queue %d, offset %d: %w", queue, d.Base, err)
-	}
-	if err == nil {
-		s.faults.forget(blockID{queue, d.Base})
-		s.stats.loads.Add(1)
-		s.pager.touch(len(value))
-		return records, nil
-	}
-	if !errors.Is(err, block.ErrCorrupt) {
-		err = fmt.Errorf("%w: %w", block.ErrCorrupt, err)
-	}
-	err = fmt.Errorf("store: queue %d, offset %d: %w", queue, d.Base, err)
-	if errors.Is(err, errNotStored) && s.opt.Replicated(queue) {
-		return nil, err // only its owner knows whether it was deleted before a restart
-	}
-	if !s.deleted(queue, d) {
-		s.corrupt(queue, d.Base, err)
-	}
-	return nil, err
-}
-
-// check compares a value with its description and returns the records in it.
-func check(queue uint64, d block.Desc, value []byte) ([]byte, error) {
-	h, records, err := block.ParseStored(value)
-	if err != nil {
-		return nil, err
-	}
-	if h.Queue != queue || h.Base != d.Base || h.Count != d.Count || h.Len != d.Size {
-		return nil, fmt.Errorf("%w: block of queue %d, offset %d, %d records, %d bytes; want %d records, %d bytes",
-			block.ErrCorrupt, h.Queue, h.Base, h.Count, h.Len, d.Count, d.Size)
-	}
-	return records, nil
-}
-
-// read returns a copy of the value of d, all its parts together.
-//
-// Badger reads from a memory map and trusts what it finds there: a damaged length makes it panic,
-// and a page that the disk cannot deliver raises a fault. Both are turned into errors.
-func (s *Store) read(queue uint64, d block.Desc) (value []byte, err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if p := recover(); p != nil {
-			err = s.faults.errorOf(p)
-		}
-	}()
-	key := appendBlockKey(make([]byte, 0, maxKeyLen), s.epoch, queue, d)
-	parts := partsOf(d)
-	value = make([]byte, 0, storedLen(d))
-	for i := 0; i < parts; i++ {
-		k := key
-		if i > 0 {
-			k = appendPartKey(nil, key, i)
-		}
-		if value, err = s.readKey(value, k); err != nil {
-			return nil, err
-		}
-	}
-	return value, nil
-}
-
-var errNotStored = fmt.Errorf("%w: not stored", block.ErrCorrupt)
-
-// readKey appends the value of key to buf. A collection may move the value, and remove its file,
-// between the look-up of the pointer and the use of it; then the next look-up finds the new place.
-func (s *Store) readKey(buf, key []byte) ([]byte, error) {
-	s.reading.RLock()
-	defer s.reading.RUnlock()
-	var err error
-	for range 3 {
-		txn := s.db.NewTransactionAt(math.MaxUint64, false)
-		var item *badger.Item
-		if item, err = txn.Get(key); err != nil {
-			txn.Discard()
-			if errors.Is(err, badger.ErrKeyNotFound) {
-				return nil, errNotStored
-			}
-			return nil, err
-		}
-		n := len(buf)
-		err = item.Value(func(v []byte) error {
-			if len(v) == 0 {
-				return errNoValue // Badger logs that it cannot read, and hands out nothing
-			}
-			buf = append(buf, v...)
-			return nil
-		})
-		txn.Discard()
-		if err == nil {
-			return buf, nil
-		}
-		buf = buf[:n]
-	}
-	return nil, err
-}
-
-// deleted reports whether d has a tombstone, as when a deletion races with a Load. Compaction
-// removes the tombstone later.
-func (s *Store) deleted(queue uint64, d block.Desc) bool {
-	s.reading.RLock()
-	defer s.reading.RUnlock()
-	txn := s.db.NewTransactionAt(math.MaxUint64, false)
-	defer txn.Discard()
-	it := txn.NewKeyIterator(appendBlockKey(nil, s.epoch, queue, d), badger.IteratorOptions{AllVersions: true})
-	defer it.Close()
-	it.Rewind()
-	return it.Valid() && it.Item().IsDeletedOrExpired()
-}
-
-// corrupt logs and reports a damaged block, once.
-func (s *Store) corrupt(queue, base uint64, err error) {
-	if !s.faults.first(blockID{queue, base}) {
-		return
-	}
-	s.note(err)
-	if s.opt.Replicated(queue) {
-		s.stats.corruptCopies.Add(1)
-		s.opt.Logger.Warn("stored copy of a replicated block is damaged", "queue", queue, "offset", base, "error", err)
-	} else {
-		s.stats.corrupt.Add(1)
-		s.opt.Logger.Error("stored block is damaged", "queue", queue, "offset", base, "error", err)
-	}
-	if s.opt.OnCorrupt != nil {
-		s.opt.OnCorrupt(queue, base, err)
-	}
-}
-
 // Close writes, syncs and completes all submitted ops and waits for running Loads. Later ops and
 // Loads fail with ErrClosed. It marks the directory as cleanly closed, unless the previous run
 // crashed and Recovered was never called, or a last delivered mark was refused.
@@ -454,20 +312,16 @@ const cleanName = "CLEAN"
 
 var cleanText = []byte("brokerd store, closed in order\n")
 
-// takeCleanMark tells whether the mark is there, and removes it durably.
-func takeCleanMark(dir string) (bool, error) {
-	name := filepath.Join(dir, cleanName)
-	text, err := os.ReadFile(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
+func hasCleanMark(dir string) (bool, error) {
+	text, err := diskread.File(filepath.Join(dir, cleanName))
+	return bytes.Equal(text, cleanText), ignoreMissing(err)
+}
+
+func removeCleanMark(dir string) error {
+	if err := os.Remove(filepath.Join(dir, cleanName)); err != nil {
+		return ignoreMissing(err)
 	}
-	if err != nil {
-		return false, err
-	}
-	if err := os.Remove(name); err != nil {
-		return false, err
-	}
-	return bytes.Equal(text, cleanText), durable.SyncDir(dir)
+	return durable.SyncDir(dir)
 }
 
 func putCleanMark(dir string) error {

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/brokerd/brokerd/internal/diskread"
 )
 
 // A memtable log that has lost its end looks like one to which less was written. The file SYNCED
@@ -41,7 +43,7 @@ func sealed(b []byte) bool {
 // readSyncMark notes the mark in d, if it is intact and of this format. Badger is not open yet.
 func (s *Store) readSyncMark(d *damage) error {
 	be := binary.BigEndian
-	b, err := os.ReadFile(filepath.Join(s.opt.Dir, syncedName))
+	b, err := diskread.File(filepath.Join(s.opt.Dir, syncedName))
 	if err != nil || len(b) < syncedLen || be.Uint16(b) != formatVersion || !sealed(b[:syncedLen]) {
 		return ignoreMissing(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"os"
 	"path/filepath"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/dgraph-io/badger/v4/y"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
@@ -27,7 +29,7 @@ func checkTable(name string) (version uint64, err error) {
 			err = fmt.Errorf("damaged table: %v", p)
 		}
 	}()
-	b, err := os.ReadFile(name)
+	b, err := diskread.File(name)
 	if err != nil {
 		return 0, err
 	}
@@ -86,7 +88,7 @@ func cutChecksum(b []byte) (content []byte, sum *pb.Checksum, err error) {
 }
 
 // readManifest returns the level of each table in the MANIFEST, nil if there is none. torn says
-// that its end is missing. err says that it is damaged.
+// that its end is missing. err says that it is damaged or cannot be read.
 func (s *Store) readManifest() (levels map[uint64]uint8, torn bool, err error) {
 	f, err := os.Open(filepath.Join(s.opt.Dir, badger.ManifestFilename))
 	if errors.Is(err, os.ErrNotExist) {
@@ -100,7 +102,14 @@ func (s *Store) readManifest() (levels map[uint64]uint8, torn bool, err error) {
 	if err != nil {
 		return nil, false, err
 	}
-	m, end, err := badger.ReplayManifestFile(f, formatVersion, s.badgerOptions())
+	var m badger.Manifest
+	var end int64
+	err = parseReadable(f.Name(), func() (err error) {
+		if _, err = f.Seek(0, io.SeekStart); err == nil {
+			m, end, err = badger.ReplayManifestFile(f, formatVersion, s.badgerOptions())
+		}
+		return err
+	})
 	if err != nil {
 		return nil, false, err
 	}
@@ -114,9 +123,9 @@ func (s *Store) readManifest() (levels map[uint64]uint8, torn bool, err error) {
 // manifestVersion returns an error if the MANIFEST is one of another version of the store or of
 // Badger.
 func (s *Store) manifestVersion() error {
-	b, err := os.ReadFile(filepath.Join(s.opt.Dir, badger.ManifestFilename))
+	b, err := diskread.File(filepath.Join(s.opt.Dir, badger.ManifestFilename))
 	if err != nil || len(b) < 8 || string(b[:4]) != "Bdgr" {
-		return nil
+		return ignoreMissing(err)
 	}
 	own, theirs := binary.BigEndian.Uint16(b[4:]), binary.BigEndian.Uint16(b[6:])
 	if own != formatVersion || theirs != manifestFormat {
@@ -161,4 +170,19 @@ func (s *Store) tableFiles() (map[uint64]string, error) {
 		}
 	}
 	return files, nil
+}
+
+// cacheTables reads all tables into the page cache. It precedes the calls in which Badger reads them
+// on its own goroutines or under its locks, where the process would not survive a fault.
+func (s *Store) cacheTables() error {
+	files, err := s.tableFiles()
+	if err != nil {
+		return err
+	}
+	for _, name := range files {
+		if err := ignoreMissing(diskread.Copy(io.Discard, name)); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"os"
 	"slices"
@@ -75,12 +74,11 @@ func (e logEntry) hasValue(id uint64, values []byte) bool {
 	if e.meta&metaPointer == 0 || len(e.value) != pointerLen {
 		return true
 	}
-	// file 4 | length 4 | offset 4
-	file, at := uint64(binary.NativeEndian.Uint32(e.value)), int64(binary.NativeEndian.Uint32(e.value[8:]))
-	if file != id {
-		return file < id
+	p := parsePointer(e.value)
+	if uint64(p.file) != id {
+		return uint64(p.file) < id
 	}
-	v, sound, _ := parseLogEntry(values[min(at, int64(len(values))):])
+	v, sound, _ := parseLogEntry(values[min(p.from, int64(len(values))):])
 	return sound && v.version == e.version && slices.Equal(v.key, e.key)
 }
 

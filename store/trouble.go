@@ -44,8 +44,8 @@ func (s *Store) clearTrouble() {
 	}
 }
 
-// Trouble returns the error that keeps the store from writing or reclaiming space, or nil. It wraps
-// ErrBroken if only a restart helps.
+// Trouble returns the error that keeps the store from reading, writing or reclaiming space, or nil.
+// It wraps ErrBroken if only a restart helps.
 func (s *Store) Trouble() error {
 	if err := s.broken.Load(); err != nil {
 		return *err

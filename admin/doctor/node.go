@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/upgrade"
+	"github.com/brokerd/brokerd/internal/diskread"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -62,7 +63,9 @@ func (d *diagnosis) store() {
 
 // dataDirectory finds an outdated copy of the data directory, and damaged metadata.
 func (d *diagnosis) dataDirectory() {
-	if _, err := d.Broker.Cluster().MetadataDamage(); err != nil {
+	if _, err := d.Broker.Cluster().MetadataDamage(); diskread.Failed(err) {
+		d.found(critical, &adminv1.Finding{Finding: "the files of the metadata cannot be read", Evidence: err.Error(), Remedy: diskread.Remedy})
+	} else if err != nil {
 		d.found(critical, &adminv1.Finding{Finding: "the files of the metadata are damaged, and not yet written anew",
 			Evidence: err.Error(), Remedy: "check the disk; take a backup before a node that is alone stops"})
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -23,7 +24,14 @@ import (
 func (c *Cluster) openMeta(ctx context.Context) error {
 	o := &c.opts
 	mo := o.Meta
-	hasRun := c.recallRoster() || o.LastRun > 0
+	member, err := c.recallRoster()
+	if err == nil && c.history != nil {
+		err = c.history.stamps.unread
+	}
+	if err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
+	hasRun := member || o.LastRun > 0
 	empty, err := meta.Empty(mo.Dir)
 	if err != nil && !errors.Is(err, meta.ErrDamaged) {
 		return fmt.Errorf("cluster: metadata: %w", err)
@@ -183,7 +191,7 @@ func (c *Cluster) recallCluster(empty bool) error {
 		c.id.Store(&r.Cluster)
 		return nil
 	}
-	id, err := os.ReadFile(clusterFile(c.opts.Meta.Dir))
+	id, err := diskread.File(clusterFile(c.opts.Meta.Dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

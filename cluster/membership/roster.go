@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
@@ -29,7 +30,7 @@ func (r roster) sealed() roster {
 }
 
 func readRoster(file string) (r roster, err error) {
-	text, err := os.ReadFile(file)
+	text, err := diskread.File(file)
 	if err == nil && (json.Unmarshal(text, &r) != nil || r.sealed().Checksum != r.Checksum) {
 		return roster{}, fmt.Errorf("%s has a wrong checksum", file)
 	}
@@ -43,14 +44,17 @@ func HasPeers(file string) bool {
 }
 
 // recallRoster reads the roster, and reports whether it shows that the node may have had peers.
-func (c *Cluster) recallRoster() (member bool) {
+func (c *Cluster) recallRoster() (member bool, err error) {
 	r, err := readRoster(c.opts.RosterFile)
+	if diskread.OfDisk(err) {
+		return false, err
+	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		c.log.Warn("the list of members is damaged, and will be written anew", "error", err)
-		return true
+		return true, nil
 	}
 	c.recalled, c.rosterSum = r, r.Checksum
-	return len(r.Peers) > 0
+	return len(r.Peers) > 0, nil
 }
 
 // peers returns the ids of the other nodes. Without a roster the address book stands in.

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
@@ -37,9 +38,10 @@ func (r stampRecord) sealed() stampRecord {
 
 // stamps holds a stampRecord. It is safe for concurrent use.
 type stamps struct {
-	file  string
-	clock *clock.Clock
-	found stampRecord // at the start, without Peers
+	file   string
+	clock  *clock.Clock
+	found  stampRecord // at the start, without Peers
+	unread error       // why the file could not be read; the node must then not start
 
 	saving sync.Mutex // held by save
 	mu     sync.Mutex // guards the rest; never held during I/O
@@ -51,7 +53,10 @@ type stamps struct {
 
 func loadStamps(file string, c *clock.Clock) *stamps {
 	s := &stamps{file: file, clock: c}
-	text, _ := os.ReadFile(file) // without it nothing is known, which raises no alarm
+	text, err := diskread.File(file) // without it nothing is known, which raises no alarm
+	if diskread.OfDisk(err) {
+		s.unread = err
+	}
 	// The file is overwritten in place, so the end of a longer record may follow.
 	if json.NewDecoder(bytes.NewReader(text)).Decode(&s.now) != nil || s.now.sealed().Checksum != s.now.Checksum || s.now.Peers == nil {
 		s.now = stampRecord{Peers: map[string]uint64{}}
@@ -108,6 +113,9 @@ func (s *stamps) remember(node string, stamp, since uint64) (before uint64) {
 // save writes the record if it has changed. If advance is set, it increases this node's stamp and
 // syncs the file. The stamps of other nodes need no sync: forgetting one raises no alarm.
 func (s *stamps) save(advance bool) error {
+	if s.unread != nil {
+		return s.unread
+	}
 	s.saving.Lock()
 	defer s.saving.Unlock()
 	s.mu.Lock()

@@ -8,6 +8,8 @@ import (
 	"hash/fnv"
 	"io"
 	"os"
+
+	"github.com/brokerd/brokerd/internal/diskread"
 )
 
 // bbolt trusts its pages: a damaged one makes it loop, or panic on a goroutine of its own. If the
@@ -67,14 +69,18 @@ func intactMeta(m []byte) bool {
 }
 
 // lastCommit returns the id of the commit on which bbolt builds the next one, 0 if there is none.
-func lastCommit(file io.ReaderAt) (txid uint64) {
+func lastCommit(file io.ReaderAt) (txid uint64, err error) {
 	m, pageSize := make([]byte, boltMetaLen), int64(os.Getpagesize())
 	for id := range int64(2) {
-		if _, err := file.ReadAt(m, id*pageSize+boltHeader); err == nil && intactMeta(m) {
+		_, err := file.ReadAt(m, id*pageSize+boltHeader)
+		if diskread.Failed(err) {
+			return 0, err
+		}
+		if err == nil && intactMeta(m) {
 			pageSize, txid = int64(native.Uint32(m[8:])), max(txid, native.Uint64(m[48:]))
 		}
 	}
-	return txid
+	return txid, nil
 }
 
 func (f *boltFile) read(id, length uint64) ([]byte, error) {

@@ -79,6 +79,11 @@ func (f *fsm) failure() error {
 
 func (f *fsm) fail(err error) {
 	f.log.Error("metadata cannot be applied; this node must be upgraded", "err", err)
+	f.stop(err)
+}
+
+// stop ends the applying of entries for good.
+func (f *fsm) stop(err error) {
 	if f.broken.CompareAndSwap(nil, &err) {
 		close(f.stopped)
 	}

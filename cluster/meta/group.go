@@ -19,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/internal/raftfork"
 	"github.com/brokerd/brokerd/internal/raftpulse"
+	"github.com/brokerd/brokerd/internal/raftread"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -131,7 +132,7 @@ func Open(o Options) (*Group, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	if err := g.ready(ctx); err != nil {
-		return nil, errors.Join(err, g.Shutdown(context.Background()))
+		return nil, errors.Join(g.db.explain(err), g.Shutdown(context.Background()))
 	}
 	// The directory of a joining node stays unmarked until it receives metadata.
 	if g.raft.LastIndex() > 0 {
@@ -171,10 +172,11 @@ func (g *Group) startRaft() error {
 		}
 	}
 	g.fsm.limits = compactionOn(g.opts.Machine)
-	r, err := raft.NewRaft(config, g.fsm, notifyingLog{g.db, g.commits, g.opts.Machine}, g.fence.Stable(), g.snapshots, g.commits)
+	log := patientLog{notifyingLog{g.db, g.commits, g.opts.Machine}, g}
+	r, err := raftread.New(config, g.fsm, log, g.fence.Stable(), g.snapshots, g.commits)
 	g.fsm.running.Store(err == nil)
 	if err != nil {
-		return fmt.Errorf("start of the metadata group: %w", errors.Join(err, g.fsm.restoreErr))
+		return fmt.Errorf("start of the metadata group: %w", errors.Join(g.db.explain(err), g.fsm.restoreErr))
 	}
 	g.raft, g.pulse = r, raftpulse.New(r)
 	return nil

@@ -9,9 +9,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/diskread"
 )
 
 // A member verifies all its files before it uses them. It must not serve damaged metadata, because
@@ -71,12 +72,15 @@ func checkFile(path string) (c logContent, err error) {
 		return c, readError(path, err)
 	}
 	defer file.Close()
-	d := readDigest(path)
+	d, err := readDigest(path)
+	if err != nil {
+		return c, err
+	}
 	info, err := file.Stat()
 	if err != nil || info.Size() == 0 {
 		return c, err
 	}
-	f, err := openBoltFile(file, info.Size())
+	f, err := openBoltFile(diskread.Reader{File: file}, info.Size())
 	if err == nil {
 		err = c.read(f, d)
 	}
@@ -170,6 +174,9 @@ func checkDir(dir string) (c logContent, empty bool, err error) {
 	}
 	empty = c.empty() && snapshot.index == 0
 	_, unused := os.Stat(filepath.Join(dir, usedMark))
+	if diskread.Failed(unused) {
+		return c, false, unused
+	}
 	if empty && unused == nil || !empty && len(c.stable) == 0 {
 		return c, false, damaged(logPath(dir), "is missing or holds nothing")
 	}
@@ -199,10 +206,9 @@ func openFiles(o Options) (*logStore, *snapshotStore, error) {
 
 func damaged(path, how string) error { return fmt.Errorf("%w: %s: %s", ErrDamaged, path, how) }
 
-// readError wraps ErrDamaged, unless err is nil, or about permissions or a lack of resources.
+// readError wraps ErrDamaged, unless err is nil or the file could not be read.
 func readError(path string, err error) error {
-	var errno syscall.Errno
-	if err == nil || errors.As(err, &errno) && errno != syscall.EIO && !errors.Is(err, fs.ErrNotExist) {
+	if err == nil || diskread.Failed(err) {
 		return err
 	}
 	return damaged(path, err.Error())

@@ -2,11 +2,13 @@ package meta
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"sync/atomic"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/raftfork"
 )
 
@@ -44,23 +46,30 @@ func openLedger(dir string, log raftfork.Log) (*ledger, error) {
 		return nil, fmt.Errorf("metadata directory: %w", err)
 	}
 	l := &ledger{file: file}
-	l.recalled = raftfork.Recall(l.read(0), log)
+	applied, err := l.read(0)
+	if err == nil {
+		l.recalled, err = raftfork.Recall(applied, log)
+	}
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
 	l.latest.Store(new(l.hashAt(l.recalled.Index)))
 	return l, nil
 }
 
 // read returns nil for a slot that is empty or damaged.
-func (l *ledger) read(at int64) []byte {
+func (l *ledger) read(at int64) ([]byte, error) {
 	b := make([]byte, slotLen)
-	if _, err := l.file.ReadAt(b, at); err != nil {
-		return nil
+	if _, err := (diskread.Reader{File: l.file}).ReadAt(b, at); diskread.Failed(err) {
+		return nil, err
 	}
 	b, _ = unseal(b)
-	return b
+	return b, nil
 }
 
 func (l *ledger) hashAt(index uint64) StateHash {
-	if b := l.read(slotOf(index)); b != nil && index > 0 && binary.BigEndian.Uint64(b) == index {
+	b, _ := l.read(slotOf(index)) // an error only prevents a comparison
+	if b != nil && index > 0 && binary.BigEndian.Uint64(b) == index {
 		return StateHash{index, binary.BigEndian.Uint64(b[8:])}
 	}
 	return StateHash{}

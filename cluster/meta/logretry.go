@@ -1,13 +1,18 @@
 package meta
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/diskread"
+	"github.com/brokerd/brokerd/internal/raftread"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -16,8 +21,9 @@ import (
 // failed is visible although it may not be durable. Every commit is idempotent.
 type retrier struct {
 	// quit ends the retries when it is closed. There are none before it is set.
-	quit  atomic.Pointer[chan struct{}]
-	since atomic.Int64 // clock.Steady at the start of the current commit, or 0
+	quit    atomic.Pointer[chan struct{}]
+	since   atomic.Int64 // clock.Steady at the start of the current commit, or 0
+	reading atomic.Int64 // likewise for the read that patientLog repeats
 	// gaveUp is the error at which quit has ended the retries. It fails all later commits.
 	// logStore.mu guards it.
 	gaveUp error
@@ -53,10 +59,36 @@ func (r *retrier) run(term bool, commit func() error) error {
 // errTermDropped is kept from Raft.
 var errTermDropped = errors.New("the term is not stored")
 
-// Stalled returns how long the current write of the log has been waiting for a disk that hangs or
-// fails, 0 if there is none. It does not block.
+// patientLog does for the entries that Raft is about to apply what retrier does for commits.
+type patientLog struct {
+	notifyingLog
+	g *Group
+}
+
+// GetLog implements raft.LogStore.
+func (l patientLog) GetLog(index uint64, to *raft.Log) error {
+	err := l.logStore.GetLog(index, to)
+	if !diskread.Failed(err) || !raftread.Applying() {
+		return err
+	}
+	l.retrier.reading.Store(clock.Steady(time.Now()))
+	defer l.retrier.reading.Store(0)
+	for diskread.Failed(err) {
+		if !tasks.SleepUnless(l.g.stop, retryPause) {
+			l.g.fsm.stop(err)
+			*to = raft.Log{Index: index, Type: raft.LogNoop}
+			return nil
+		}
+		err = l.logStore.GetLog(index, to)
+	}
+	return err
+}
+
+// Stalled returns how long Raft has been waiting for a disk that hangs or fails, 0 if it is not. It
+// does not block.
 func (g *Group) Stalled() time.Duration {
-	if since := g.db.retrier.since.Load(); since != 0 {
+	r := &g.db.retrier
+	if since := cmp.Or(r.reading.Load(), r.since.Load()); since != 0 {
 		return time.Duration(clock.Steady(time.Now()) - since)
 	}
 	return 0

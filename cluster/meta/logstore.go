@@ -10,7 +10,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -28,14 +28,17 @@ import (
 type logStore struct {
 	path    string
 	db      atomic.Pointer[raftboltdb.BoltStore]
-	damage  atomic.Pointer[error] // found while the store is open, and not yet repaired
-	suspect chan struct{}         // capacity 1: a read has met damage
+	file    atomic.Pointer[os.File] // for reading the id of the last commit, which the library does not tell
+	readErr atomic.Pointer[error]   // of the last read that has failed
+	damage  atomic.Pointer[error]   // found while the store is open, and not yet repaired
+	suspect chan struct{}           // capacity 1: a read has failed or met damage
 	retrier retrier
+	// unreadableSince is when the scrub began to fail on the disk, or zero. The scrub owns it.
+	unreadableSince time.Time
 
 	// mu is held while the file is written or verified. The fields below describe the file's
 	// expected contents, so that it can be rewritten.
 	mu      sync.Mutex
-	file    *os.File // for reading the id of the last commit, which the library does not tell
 	digests *digestFile
 	digest
 	tail   tail
@@ -70,7 +73,12 @@ func openLog(path string, c logContent) (*logStore, error) {
 		s.last = c.runs[n-1].last
 	}
 	s.db.Store(db)
-	if s.file, err = os.Open(path); err == nil {
+	file, err := os.Open(path)
+	if err == nil {
+		s.file.Store(file)
+		s.txid, err = lastCommit(file)
+	}
+	if err == nil {
 		s.digests.file, err = os.OpenFile(digestPath(path), os.O_CREATE|os.O_WRONLY, 0o600)
 	}
 	if err == nil { // a power cut loses even a synced file unless its directory is synced
@@ -80,7 +88,6 @@ func openLog(path string, c logContent) (*logStore, error) {
 		_ = s.Close() // some of it is not open
 		return nil, fmt.Errorf("metadata log %s: %w", path, err)
 	}
-	s.txid = lastCommit(s.file)
 	s.digests.write(s.digest)
 	if err := s.resumeTail(c.tail); err != nil {
 		return nil, errors.Join(fmt.Errorf("metadata log %s: %w", path, err), s.Close())
@@ -132,19 +139,25 @@ func (s *logStore) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closeTail()
-	return errors.Join(s.db.Load().Close(), s.file.Close(), s.digests.close())
+	return errors.Join(s.db.Load().Close(), s.file.Load().Close(), s.digests.close())
 }
 
 // update runs commit, which is one call of the library. If that succeeds, note brings the expected
 // contents up to date. term says that it stores Raft's current term. mu is held.
 func (s *logStore) update(term bool, commit func(*raftboltdb.BoltStore) error, note func()) error {
-	before := lastCommit(s.file)
-	if before < s.txid {
-		return s.found(errors.New("the last commit is lost"))
+	before, err := lastCommit(s.file.Load())
+	if err == nil && before < s.txid {
+		return s.found(errCommitLost)
 	}
-	err := s.retrier.run(term, func() error {
-		before = lastCommit(s.file) // a failed attempt may have counted
-		return commit(s.db.Load())
+	err = s.retrier.run(term, func() (err error) {
+		before, err = lastCommit(s.file.Load()) // a failed attempt may have counted
+		if err != nil {
+			return err
+		}
+		if before < s.txid {
+			return s.found(errCommitLost)
+		}
+		return diskread.Guard(s.path, func() error { return commit(s.db.Load()) })
 	})
 	if errors.Is(err, errTermDropped) {
 		return nil
@@ -159,25 +172,50 @@ func (s *logStore) update(term bool, commit func(*raftboltdb.BoltStore) error, n
 	return nil
 }
 
+var errCommitLost = errors.New("the last commit is lost")
+
+// suspects asks for a scrub after a read has returned err.
+func (s *logStore) suspects(err error) {
+	if diskread.Failed(err) {
+		s.readErr.Store(&err)
+	}
+	tasks.Signal(s.suspect)
+}
+
+// explain adds the last read error to a failure of the start. Raft drops the causes of some.
+func (s *logStore) explain(err error) error {
+	if cause := s.readErr.Load(); cause != nil && !diskread.OfDisk(err) {
+		return fmt.Errorf("%w: %w", err, *cause)
+	}
+	return err
+}
+
 // found returns the error for damage that Raft has met, and asks for a repair.
 func (s *logStore) found(cause error) error {
 	tasks.Signal(s.suspect)
 	return damaged(s.path, cause.Error())
 }
 
-// view reads the entries. Damaged pages make bbolt panic or fault.
+// view reads the entries. Damaged pages make bbolt panic. A fault may come from the disk or from a
+// damaged page number, so the scrub decides.
 func (s *logStore) view(read func(*raftboltdb.BoltStore) error) error {
 	for {
 		db := s.db.Load()
 		err := func() (err error) {
-			defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 			defer func() {
 				if p := recover(); p != nil {
 					err = s.found(fmt.Errorf("%v", p))
 				}
 			}()
-			return read(db)
+			// This caches the meta pages. bbolt would keep its locks after a fault in those.
+			if _, err := lastCommit(s.file.Load()); err != nil {
+				return err
+			}
+			return diskread.Mapped(s.path, func() error { return read(db) })
 		}()
+		if diskread.Failed(err) {
+			s.suspects(err)
+		}
 		if err == nil || db == s.db.Load() { // else rewrite has replaced it
 			return err
 		}
@@ -378,7 +416,7 @@ func (s *logStore) rewrite(snapshot uint64) error {
 	s.entriesMu.Lock()
 	s.digest, s.entries = next.digest, next.entries
 	s.entriesMu.Unlock()
-	s.file, next.file = next.file, s.file
+	next.file.Store(s.file.Swap(next.file.Load()))
 	s.digests, next.digests = next.digests, s.digests
 	next.db.Store(s.db.Swap(next.db.Load()))
 	s.tail.drop()

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/diskread"
 )
 
 // raft-boltdb has no checksums, so logStore adds two kinds, both of which earlier releases ignore.
@@ -36,10 +38,13 @@ func decodeDigest(b []byte) (d digest, ok bool) {
 }
 
 // readDigest returns the digest of a log, or the zero value if it has no intact one.
-func readDigest(log string) digest {
-	b, _ := os.ReadFile(digestPath(log)) // the log is usable without
+func readDigest(log string) (digest, error) {
+	b, err := diskread.File(digestPath(log))
+	if diskread.OfDisk(err) { // otherwise the log is usable without
+		return digest{}, err
+	}
 	d, _ := decodeDigest(b)
-	return d
+	return d, nil
 }
 
 // digestDelay is how long a digest may stay unsynced. It survives the death of the process at once.

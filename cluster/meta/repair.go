@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/raftfence"
 )
 
@@ -55,8 +56,8 @@ func (g *Group) Stopped() <-chan struct{} { return g.fsm.stopped }
 // Failure is nil until Stopped is closed.
 func (g *Group) Failure() error { return g.fsm.failure() }
 
-// Damage returns how often the running member has found its files damaged, and the damage that it
-// could not repair yet.
+// Damage returns how often the running member has found its files damaged, and the damage or read
+// error that remains.
 func (g *Group) Damage() (found int64, left error) {
 	if p := g.damage.Load(); p != nil {
 		left = *p
@@ -84,6 +85,14 @@ func (g *Group) scrub() {
 	logErr := g.db.verify()
 	snapshot, snapshotErr := g.snapshots.verify()
 	found := errors.Join(logErr, snapshotErr)
+	if diskread.OfDisk(found) && !errors.Is(found, ErrDamaged) {
+		g.outlast(found, logErr)
+		return
+	}
+	if !g.db.unreadableSince.IsZero() {
+		g.db.unreadableSince = time.Time{}
+		g.damage.Store(nil)
+	}
 	if found == nil {
 		g.db.damage.Store(nil)
 		g.damage.Store(nil)
@@ -107,6 +116,27 @@ func (g *Group) scrub() {
 	}
 	g.damage.Store(nil)
 	g.opts.Logger.Info("the files of the metadata are repaired")
+}
+
+// outlast reports files that the scrub cannot read, which makes it try again soon. If that lasts, it
+// writes them anew from memory. logErr is the part of found that concerns the log.
+func (g *Group) outlast(found, logErr error) {
+	g.damage.Store(&found)
+	if g.db.unreadableSince.IsZero() {
+		g.db.unreadableSince = time.Now()
+		g.opts.Logger.Error("the files of the metadata cannot be read, trying again", "error", found, "remedy", diskread.Remedy)
+	}
+	if time.Since(g.db.unreadableSince) < diskread.Patience {
+		return
+	}
+	g.db.unreadableSince = time.Now()
+	if logErr != nil {
+		g.db.damage.Store(&logErr)
+	}
+	g.opts.Logger.Warn("the files of the metadata stay unreadable, and are written anew")
+	if err := g.rewrite(); err != nil {
+		g.opts.Logger.Warn("the files of the metadata could not be written anew, trying again", "error", err)
+	}
 }
 
 func (g *Group) rewrite() error {

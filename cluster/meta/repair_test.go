@@ -55,7 +55,7 @@ func TestNoSilentDamage(t *testing.T) {
 	want, err := checkFile(path)
 	content, err2 := os.ReadFile(path)
 	noError(t, err, err2)
-	d := readDigest(path)
+	d, _ := readDigest(path)
 	for at := range content[:len(bytes.TrimRight(content, "\x00"))] {
 		for bit := 0; bit < 8 && at%os.Getpagesize() < 300; bit++ {
 			if testing.Short() && bit != at%8 {

@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/brokerd/brokerd/internal/tasks"
+	"github.com/brokerd/brokerd/internal/diskread"
 )
 
 // Raft keeps a snapshot in a directory named term-index-time. Its meta.json has the members, and a
@@ -78,7 +78,7 @@ func checkSnapshot(dir string, recorded []byte) (newest snapshotName, record []b
 
 // sumSnapshot compares a snapshot with its meta.json, and returns the checksum of that.
 func sumSnapshot(path string, name snapshotName) (uint32, error) {
-	text, err := os.ReadFile(filepath.Join(path, "meta.json"))
+	text, err := diskread.File(filepath.Join(path, "meta.json"))
 	if err != nil {
 		return 0, err
 	}
@@ -89,13 +89,8 @@ func sumSnapshot(path string, name snapshotName) (uint32, error) {
 	if json.Unmarshal(text, &m) != nil || m.ID != name.String() || m.Term != name.term || m.Index != name.index {
 		return 0, errors.New("meta.json is not as it was written")
 	}
-	state, err := os.Open(filepath.Join(path, "state.bin"))
-	if err != nil {
-		return 0, err
-	}
-	defer state.Close()
 	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
-	if _, err := io.Copy(sum, state); err != nil {
+	if err := diskread.Copy(sum, filepath.Join(path, "state.bin")); err != nil {
 		return 0, err
 	}
 	if !slices.Equal(sum.Sum(nil), m.CRC) {
@@ -141,7 +136,7 @@ func (s recordedSink) Close() error { return s.close() }
 // a damaged configuration.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if _, err := s.verify(); err != nil {
-		tasks.Signal(s.log.suspect)
+		s.log.suspects(err)
 		return nil, nil, err
 	}
 	return s.SnapshotStore.Open(id)

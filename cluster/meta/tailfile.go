@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/diskread"
 )
 
 // The file of a tail (tail.go) has a fixed length, and consists of sectors:
@@ -104,7 +106,7 @@ func (c *logContent) readTail(path string) error {
 	if len(generation) == 0 {
 		return nil
 	}
-	b, err := os.ReadFile(tailPath(path))
+	b, err := diskread.File(tailPath(path))
 	if err == nil {
 		c.tail, err = parseTail(b, generation)
 	}

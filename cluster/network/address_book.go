@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
@@ -61,7 +62,7 @@ func openAddressBook(self, file string, log *slog.Logger) (*addressBook, error) 
 	if file == "" {
 		return b, nil
 	}
-	content, err := os.ReadFile(file)
+	content, err := diskread.File(file)
 	if errors.Is(err, os.ErrNotExist) {
 		return b, nil
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -56,16 +57,29 @@ func (w *Writer) forgetSaved() {
 	}
 }
 
+// ReadLeftover reads a file with records of the node's previous run. Only the start calls it.
+func (s *Store) ReadLeftover(name string) ([]byte, error) {
+	data, err := diskread.File(name)
+	if diskread.OfDisk(err) {
+		s.unread = err
+	}
+	return data, err
+}
+
+// Unread returns the error if the disk has failed a ReadLeftover. The node must then not start,
+// because it would overwrite that file.
+func (s *Store) Unread() error { return s.unread }
+
 // load takes over the spool of the node's previous run.
 func (w *Writer) load() {
 	var list []*record
-	data, err := os.ReadFile(w.spoolFile())
+	data, err := w.store.ReadLeftover(w.spoolFile())
 	if err == nil {
 		err = json.Unmarshal(data, &list)
 	}
 	if err == nil && len(list) > 0 && !slices.Contains(list, nil) {
 		w.sealed, w.spool.last = list, list[len(list)-1]
-	} else if !errors.Is(err, fs.ErrNotExist) {
+	} else if !errors.Is(err, fs.ErrNotExist) && !diskread.OfDisk(err) {
 		w.store.opts.Logger.Warn("the last records of the previous run are lost", "file", w.spoolFile(), "error", err)
 	}
 }

@@ -73,6 +73,7 @@ type Store struct {
 	// nodes with different settings do not take turns.
 	limited sync.Map
 	started sync.Map // ids of the streams whose engines have answered
+	unread  error    // see Unread
 }
 
 // New returns a Store. It creates and starts nothing.

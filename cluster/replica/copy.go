@@ -28,8 +28,8 @@ type copied struct {
 // index before. It records their new locations in s and in the member's state. Streams go to their
 // segments instead.
 //
-// It copies the oldest first, and takes about half of the room at most. It returns the first entry
-// that s may still refer to.
+// It copies the oldest first, and takes about half of the room at most. It stops at a block that it
+// cannot read now. It returns the first entry that s may still refer to.
 func (m *member) copyOld(s *state, before uint64, room func() int64) (uint64, error) {
 	w := newStoreWriter(m.store)
 	m.pressure.credit.Store(0)
@@ -48,7 +48,12 @@ func (m *member) copyOld(s *state, before uint64, room func() int64) (uint64, er
 			before = b.first
 			break
 		}
-		done = append(done, m.copyBlock(w, b.queue, b.storedBlock)...)
+		runs, whole := m.copyBlock(w, b.queue, b.storedBlock)
+		done = append(done, runs...)
+		if !whole {
+			before = b.first
+			break
+		}
 	}
 	if err := w.sync(); err != nil {
 		return 0, errors.Join(err, w.undo())
@@ -84,8 +89,9 @@ func (s *state) inLog(before uint64) (list []loggedBlock) {
 }
 
 // copyBlock copies the records of b that are in the log. It modifies b, which must not be shared.
-// This member gives up records that it cannot read, because damage must not block compaction.
-func (m *member) copyBlock(w *storeWriter, queue uint64, b *storedBlock) (done []copied) {
+// This member gives up damaged records, because they must not block compaction. If it cannot read
+// some for the moment, they stay in the log, and whole is false.
+func (m *member) copyBlock(w *storeWriter, queue uint64, b *storedBlock) (done []copied, whole bool) {
 	var pieces []piece
 	base := b.desc.Base
 	for i := 0; i < len(b.pieces); {
@@ -102,6 +108,10 @@ func (m *member) copyBlock(w *storeWriter, queue uint64, b *storedBlock) (done [
 			c.from = append(c.from, b.pieces[i])
 		}
 		records, err := m.read(queue, base, c.from)
+		if errors.Is(err, errTransient) {
+			b.pieces = slices.Concat(pieces, c.from, b.pieces[i:])
+			return done, false
+		}
 		if err == nil {
 			w.hurry = m.pressure.copied(len(records))
 			w.put(queue, storeDesc(base, c.to.count, c.to.size), records)
@@ -114,7 +124,7 @@ func (m *member) copyBlock(w *storeWriter, queue uint64, b *storedBlock) (done [
 		base += uint64(c.to.count)
 	}
 	b.pieces = pieces
-	return done
+	return done, true
 }
 
 // replace records the new locations in the member's state. It returns the copies of blocks that

@@ -57,12 +57,15 @@
 // # Damage
 //
 // A member that may have lost the end of its log neither leads nor votes for a candidate that may
-// lack those entries, until it has caught up (package internal/raftfence). A member that cannot
-// read a block gives up leadership, and refetches the group's data once the leader has verified its
+// lack those entries, until it has caught up (package internal/raftfence). A member with a
+// damaged block gives up leadership, and refetches the group's data once the leader has verified its
 // own. A member that cannot decode an entry stops ([ErrHalted]). A member whose node runs on an
 // older copy of its data counts as one that has lost the end of its log. If nobody knew that in
 // time, a member may have applied entries that its leader lacks. It then keeps its copy, and
 // refuses that leader (package internal/raftfork).
+//
+// A read error is no damage. The member keeps its data, repeats the read, and replaces only what
+// stays unreadable and another member has verified (unreadable.go).
 //
 // # Concurrency
 //

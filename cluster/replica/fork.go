@@ -9,16 +9,20 @@ import (
 // keyApplied holds a recent applied entry: Raft forgets at a restart what was committed.
 var keyApplied = []byte("Applied")
 
-func (g *Group) newGuard() *raftfork.Guard {
+func (g *Group) newGuard() (*raftfork.Guard, error) {
 	o := &g.opts
 	recorded, _ := g.log.Get(keyApplied) // there may be none
-	return raftfork.New(raftfork.Options{Log: g.log, Recalled: raftfork.Recall(recorded, g.log), Timeout: o.Timeout,
+	recalled, err := raftfork.Recall(recorded, g.log)
+	if err != nil {
+		return nil, err
+	}
+	return raftfork.New(raftfork.Options{Log: g.log, Recalled: recalled, Timeout: o.Timeout,
 		Logger: o.Logger.With("group", o.ID),
 		Applied: func() raftfork.Position {
 			g.member.mu.RLock()
 			defer g.member.mu.RUnlock()
 			return raftfork.Position{Index: g.member.state.index, Term: g.member.state.term}
-		}})
+		}}), nil
 }
 
 // recordApplied keeps keyApplied up to date, with at most one write per tick. A member that is alone

@@ -15,10 +15,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/internal/raftfork"
 	"github.com/brokerd/brokerd/internal/raftpulse"
+	"github.com/brokerd/brokerd/internal/raftread"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/segment"
@@ -79,16 +81,18 @@ type Options struct {
 	// again. Neither may block; both may be nil.
 	OnDamage      func()
 	OnReplaceable func(*Group)
-	// OnUnsynced is called once, when a sync of segments has failed and the member has halted. The
-	// owner closes it and opens it again, which rewrites those blocks from the log. It must not
-	// block, and may be nil.
-	OnUnsynced func(*Group)
+	// OnReopen is called once, when the member has halted because it could not sync its segments or
+	// read an entry to apply. The owner closes it and opens it again, which replays the log. It must
+	// not block, and may be nil.
+	OnReopen func(*Group)
 	// SharesBodies reports whether all members understand entries in which queues share a body. It
 	// is called when two could, and must not block. Nil means that they do.
 	SharesBodies func() bool
 	// commitTimeout is how often a leader resends the commit index to followers that are caught up;
 	// the default is 1 s.
 	commitTimeout time.Duration
+	// readPatience is diskread.Patience; tests shorten it.
+	readPatience time.Duration
 	// Now is the clock, in Unix milliseconds; nil for the system's.
 	Now    func() int64
 	Logger *slog.Logger
@@ -99,6 +103,7 @@ func (o *Options) setDefaults() {
 	o.SegmentSize = cmp.Or(o.SegmentSize, 32<<20)
 	o.Timeout = cmp.Or(o.Timeout, 2*time.Second)
 	o.commitTimeout = cmp.Or(o.commitTimeout, time.Second)
+	o.readPatience = cmp.Or(o.readPatience, diskread.Patience)
 	if o.Peers == nil {
 		var ids []string
 		for _, m := range o.Members {
@@ -118,8 +123,8 @@ func (o *Options) setDefaults() {
 	if o.OnReplaceable == nil {
 		o.OnReplaceable = func(*Group) {}
 	}
-	if o.OnUnsynced == nil {
-		o.OnUnsynced = func(*Group) {}
+	if o.OnReopen == nil {
+		o.OnReopen = func(*Group) {}
 	}
 	if o.SharesBodies == nil {
 		o.SharesBodies = func() bool { return true }
@@ -196,6 +201,7 @@ func Open(o Options) (*Group, error) {
 	g.background.Go(g.push)
 	g.background.Go(g.compact)
 	g.background.Go(g.recordApplied)
+	g.background.Go(g.watchReads)
 	if o.Streams {
 		g.background.Go(g.member.streams.run)
 		g.background.Go(g.member.streams.repair)
@@ -253,6 +259,8 @@ func (g *Group) open() error {
 	}
 	o.Journal.KeepReserve() // for acknowledgements, purges and trims
 	g.member = &member{log: g.log, store: o.Store, room: o.Room, logger: o.Logger, state: state}
+	g.member.reads.wake = make(chan struct{}, 1)
+	g.member.reopen = sync.OnceFunc(func() { o.OnReopen(g) })
 	g.member.pressure.tooLong = func() bool { return g.log.Span() >= spanPressed*o.KeepLog/4 }
 	snapshots.member, snapshots.cutAt, g.snapshots = g.member, g.cutAt, snapshots
 	if err := g.member.sweep(o.Stored); err != nil {
@@ -273,11 +281,13 @@ func (g *Group) open() error {
 		}
 	}
 	g.fence, err = raftfence.New(raftfence.Options{Node: o.Node, Store: g.log, Transport: o.Transport, Peers: o.Peers, Patience: o.RecoveryWait,
-		Verified: g.scrubber.recentlyVerified, Logger: o.Logger.With("group", o.ID)})
+		Verified: g.intact, Logger: o.Logger.With("group", o.ID)})
 	if err != nil {
 		return err
 	}
-	g.fork = g.newGuard()
+	if g.fork, err = g.newGuard(); err != nil {
+		return err
+	}
 	g.log.SkipCommands(state.index + 1)
 	g.transport = newTransport(o.Transport, g.unfit, g.admit, g.member.ahead.durable, g.full)
 	g.transport.fork = g.fork
@@ -285,7 +295,7 @@ func (g *Group) open() error {
 		g.transport.followers = &followers{members: g.transport.Members, failed: g.full}
 	}
 	config.PreVoteDisabled = !g.transport.CanPreVote()
-	g.raft, err = raft.NewRaft(config, g.member, &raftLog{g.log, snapshots, g.transport.Leads}, g.fence.Stable(), snapshots, g.transport)
+	g.raft, err = raftread.New(config, g.member, &raftLog{g.log, snapshots, g.transport.Leads}, g.fence.Stable(), snapshots, g.transport)
 	g.fork.Start(g.raft)
 	if err != nil {
 		return errors.Join(err, g.transport.Close())

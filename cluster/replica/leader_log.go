@@ -141,6 +141,7 @@ func (r *LeaderLog) Load(queue uint64, d block.Desc) ([]byte, error) {
 	if errors.Is(err, block.ErrCorrupt) && r.g.member.find(queue, d) != nil && r.g.hasOthers() {
 		// On block.ErrCorrupt the engine would delete the messages on all members. Hide that error,
 		// and let a member with an intact copy lead.
+		r.g.noteDamage(err)
 		go r.g.yield(err)
 		return nil, fmt.Errorf("this member cannot read what it has, and hands over the lead: %v", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store/journal"
@@ -22,9 +23,11 @@ import (
 // one goroutine, while others read concurrently.
 type member struct {
 	closing atomic.Bool // aborts copies and snapshot transfers
-	halted  sharedError // wraps ErrHalted, or the error of a write that was sent ahead
-	// damaged, once set, is called when a block or entry cannot be read.
+	halted  sharedError // wraps ErrHalted, or the error of a read or write
+	// damaged, once set, is called when a block or entry is damaged.
 	damaged atomic.Pointer[func(error)]
+	reads   readWatch
+	reopen  func() // calls Options.OnReopen, once
 
 	log     *journal.Log
 	store   block.Log    // the node's message store
@@ -231,7 +234,7 @@ func (m *member) replayLog() *state {
 	return s
 }
 
-// errTransient marks a read from the node's store that may succeed on retry.
+// errTransient marks a read that may succeed on retry.
 var errTransient = errors.New("cannot be read for the moment")
 
 // load reads the records of a block. The error wraps block.ErrCorrupt if the block is missing or
@@ -275,25 +278,40 @@ func (m *member) read(queue, base uint64, pieces []piece) ([]byte, error) {
 func (m *member) readInto(records []byte, queue, base uint64, pieces []piece) error {
 	at := 0
 	for _, p := range pieces {
-		b := records[at : at+int(p.size)]
-		if p.bytes != nil {
-			copy(b, p.bytes)
-		} else if p.index == 0 {
-			stored, err := m.store.Load(queue, storeDesc(base, p.count, p.size))
-			if err != nil && !errors.Is(err, block.ErrCorrupt) {
-				return fmt.Errorf("%w: %w", errTransient, err)
-			}
-			if err != nil {
-				return err
-			}
-			copy(b, stored)
-		} else if err := m.log.ReadData(p.index, p.pos, b); err != nil {
+		if err := m.readPiece(records[at:at+int(p.size)], queue, base, p); err != nil {
+			m.watchPiece(err, queue, base, p)
 			return err
-		} else if crc32.Checksum(b, castagnoli) != p.crc {
-			return fmt.Errorf("entry %d is damaged at %d", p.index, p.pos)
 		}
 		at += int(p.size)
 		base += uint64(p.count)
 	}
 	return nil
+}
+
+func (m *member) watchPiece(err error, queue, base uint64, p piece) {
+	m.reads.note(err, func() error { return m.readPiece(make([]byte, p.size), queue, base, p) }, nil)
+}
+
+// readPiece fills b. The error wraps errTransient unless the piece is missing or damaged.
+func (m *member) readPiece(b []byte, queue, base uint64, p piece) error {
+	if p.bytes != nil {
+		copy(b, p.bytes)
+		return nil
+	}
+	if p.index == 0 {
+		stored, err := m.store.Load(queue, storeDesc(base, p.count, p.size))
+		if err != nil && !errors.Is(err, block.ErrCorrupt) {
+			return fmt.Errorf("%w: %w", errTransient, err)
+		}
+		copy(b, stored)
+		return err
+	}
+	err := m.log.ReadData(p.index, p.pos, b)
+	if diskread.Failed(err) {
+		return fmt.Errorf("%w: %w", errTransient, err)
+	}
+	if err == nil && crc32.Checksum(b, castagnoli) != p.crc {
+		return fmt.Errorf("entry %d is damaged at %d", p.index, p.pos)
+	}
+	return err
 }

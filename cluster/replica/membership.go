@@ -192,7 +192,6 @@ func (g *Group) yieldSoon(why error) {
 // yield transfers leadership because this member cannot read its data. Only one attempt runs at a
 // time; the next failed read starts another.
 func (g *Group) yield(why error) {
-	g.noteDamage(why)
 	if !g.yielding.CompareAndSwap(false, true) {
 		return
 	}

@@ -6,6 +6,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/diskread"
+	"github.com/brokerd/brokerd/internal/raftread"
 	"github.com/brokerd/brokerd/store/journal"
 )
 
@@ -35,7 +37,24 @@ func (l *raftLog) GetLog(index uint64, to *raft.Log) error {
 	if errors.Is(err, journal.ErrDamaged) {
 		l.snapshots.member.report(err)
 	}
+	if diskread.Failed(err) {
+		return l.unreadable(index, to, err)
+	}
 	return err
+}
+
+// unreadable returns the result of GetLog after a read error. A member that cannot apply an entry
+// starts anew. If it waited instead, it could stay a leader that commits nothing.
+func (l *raftLog) unreadable(index uint64, to *raft.Log, err error) error {
+	m := l.snapshots.member
+	if !raftread.Applying() {
+		m.reads.note(err, func() error { return m.log.GetLog(index, new(raft.Log)) }, nil)
+		return err
+	}
+	m.halted.set(err)
+	m.reopen()
+	*to = raft.Log{Index: index, Type: raft.LogNoop}
+	return nil
 }
 
 // StoreLogs implements raft.LogStore.

@@ -46,8 +46,8 @@ func Distrust(j *journal.Journal, stale bool, groups ...uint64) error {
 
 var keyTerm = []byte("CurrentTerm")
 
-// errBadSnapshot means that the snapshot on which the log builds is missing or unreadable.
-var errBadSnapshot = fmt.Errorf("%w: its snapshot is missing or cannot be read", journal.ErrDamaged)
+// errBadSnapshot means that the snapshot on which the log builds is missing or damaged.
+var errBadSnapshot = fmt.Errorf("%w: its snapshot is missing or has wrong bytes", journal.ErrDamaged)
 
 // restore reads the member's snapshot. If no snapshot matches the log, the member discards its data
 // and fetches a new copy, unless it is the only member.
@@ -124,7 +124,7 @@ func (g *Group) Discard() error {
 // Fault returns why this member's copy is unusable, or nil. Errors: ErrHalted,
 // raftfork.ErrForked, those of raftfence.Fence.Err, *block.DamageError, and read and write errors.
 func (g *Group) Fault() error {
-	err := cmp.Or(g.member.halted.get(), g.fork.Err(), g.fence.Err(), g.scrubber.damage.get())
+	err := cmp.Or(g.member.halted.get(), g.fork.Err(), g.fence.Err(), g.scrubber.damage.get(), g.member.reads.err())
 	if err == nil && g.opts.Streams {
 		return g.member.streams.fault()
 	}

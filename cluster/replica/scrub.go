@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -22,7 +23,7 @@ const (
 // scrubber is the state of Group.scrub.
 type scrubber struct {
 	wake     chan struct{} // capacity 1: requests a pass without pacing
-	damage   sharedError   // the last read error; nil after a clean pass
+	damage   sharedError   // the last damage found; nil after a clean pass
 	resave   atomic.Bool   // Group.compact must replace a damaged snapshot file
 	verified atomic.Pointer[time.Time]
 }
@@ -43,6 +44,9 @@ func (s *scrubber) recentlyVerified() bool {
 	s.hurry()
 	return false
 }
+
+// intact reports whether other members may rely on this copy when they drop their own.
+func (g *Group) intact() bool { return g.member.reads.err() == nil && g.scrubber.recentlyVerified() }
 
 // sharedError is an error that is safe for concurrent use.
 type sharedError struct{ p atomic.Pointer[error] }
@@ -97,10 +101,16 @@ func (g *Group) scrub(due bool) {
 // verify makes one pass, and reports whether the member is damaged.
 func (g *Group) verify(urgent bool) bool {
 	s, m, pace := &g.scrubber, g.member, Pace(g.stop)
-	if _, err := g.snapshots.load(); errors.Is(err, errBadSnapshot) {
+	load := func() error {
+		_, err := g.snapshots.load()
+		return err
+	}
+	if err := load(); errors.Is(err, errBadSnapshot) {
 		g.noteDamage(err)
 		s.resave.Store(true)
 		return true
+	} else if diskread.OfDisk(err) {
+		m.reads.note(err, load, func() { s.resave.Store(true) })
 	}
 	for _, queue := range g.Queues() {
 		for _, d := range m.recovered(queue).Blocks {
@@ -132,7 +142,7 @@ func (m *member) verify(queue uint64, d block.Desc) error {
 	return nil
 }
 
-// noteDamage records a read error. The first one is logged and triggers a pass.
+// noteDamage records damage. The first is logged and triggers a pass.
 func (g *Group) noteDamage(why error) {
 	if old := g.scrubber.damage.p.Swap(&why); old == nil || *old == nil {
 		g.opts.Logger.Error("this node's copy of a group of quorum queues is damaged", "group", g.opts.ID, "error", why)
@@ -150,15 +160,21 @@ func (g *Group) repair() {
 		return
 	}
 	for began := time.Now(); time.Since(began) < verifiedFor && tasks.SleepUnless(g.stop, repairEvery); {
-		leader := g.Leader()
-		for _, m := range g.Members() {
-			switch {
-			case m.Node == g.opts.Node || !m.Voter:
-			case leader == m.Node && g.verified(m.Node):
-				g.opts.OnReplaceable(g)
-			case leader == g.opts.Node && g.verified(m.Node) && g.Transfer(m.Node) == nil:
-				leader = ""
-			}
+		g.seekReplacement()
+	}
+}
+
+// seekReplacement hands the lead to a member that has verified its copy. If such a member leads, it
+// tells the owner that this copy can be replaced.
+func (g *Group) seekReplacement() {
+	leader := g.Leader()
+	for _, m := range g.Members() {
+		switch {
+		case m.Node == g.opts.Node || !m.Voter:
+		case leader == m.Node && g.verified(m.Node):
+			g.opts.OnReplaceable(g)
+		case leader == g.opts.Node && g.verified(m.Node) && g.Transfer(m.Node) == nil:
+			leader = ""
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store/journal"
@@ -97,14 +98,14 @@ func openSnapshots(disk journal.Disk, group uint64, keep int64) (*snapshots, *st
 		return s, newState(), nil
 	}
 	s.name = names[len(names)-1]
+	state, err := s.read(s.name)
+	if err != nil {
+		return nil, nil, err
+	}
 	for _, n := range names[:len(names)-1] { // left over from a crash
 		if err := disk.Remove(n); err != nil {
 			return nil, nil, err
 		}
-	}
-	state, err := s.read(s.name)
-	if err != nil {
-		return nil, nil, err
 	}
 	s.setLast(state)
 	return s, state, nil
@@ -125,10 +126,10 @@ func (s *snapshots) read(name string) (st *state, err error) {
 		return nil, err
 	}
 	b := make([]byte, size)
-	if _, err = f.ReadAt(b, 0); err == nil || err == io.EOF {
-		st, err = decodeState(b)
+	if _, err := f.ReadAt(b, 0); diskread.Failed(err) {
+		return nil, err
 	}
-	if err != nil {
+	if st, err = decodeState(b); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", errBadSnapshot, name, err)
 	}
 	return st, nil

@@ -154,7 +154,7 @@ func (s *streamStore) reclaim() (more bool, err error) {
 	})
 }
 
-// flush writes the blocks that are in the tails now. A block that the log cannot return becomes a
+// flush writes the blocks that are in the tails now. A block that is damaged in the log becomes a
 // gap. writing is held.
 func (s *streamStore) flush() error {
 	held := s.held.Load()
@@ -163,8 +163,11 @@ func (s *streamStore) flush() error {
 			if s.m.closing.Load() {
 				return errClosing
 			}
-			f := s.m.readTail(st.id, st.tail, flushBytes)
-			if len(f.Data) == 0 {
+			f, err := s.m.readTail(st.id, st.tail, flushBytes)
+			if errors.Is(err, errTransient) {
+				return err
+			}
+			if err != nil {
 				f.Range = st.tail[0].Range
 				s.noteDamage(st.id, f.Range)
 			} else if err := s.write(st.id, f); err != nil {
@@ -194,8 +197,8 @@ func (s *streamStore) write(id segment.ID, f segment.Frames) error {
 }
 
 // readTail returns the first block of tail, and more up to limit bytes. It stops at a block that it
-// cannot read.
-func (m *member) readTail(id segment.ID, tail []tailBlock, limit int64) segment.Frames {
+// cannot read, and fails if that is the first.
+func (m *member) readTail(id segment.ID, tail []tailBlock, limit int64) (segment.Frames, error) {
 	from, n := tail[0].From, 1
 	for n < len(tail) && tail[n].To.Position-from.Position <= limit {
 		n++
@@ -204,8 +207,12 @@ func (m *member) readTail(id segment.ID, tail []tailBlock, limit int64) segment.
 	read := segment.Range{From: from, To: from}
 	for _, b := range tail[:n] {
 		frame := data[read.Bytes():][:b.Bytes()]
-		if m.readInto(frame[segment.HeaderLen:], id.Queue, 0, b.pieces) != nil {
-			break
+		if err := m.readInto(frame[segment.HeaderLen:], id.Queue, 0, b.pieces); err != nil {
+			if read.Bytes() > 0 {
+				break
+			}
+			buffer.Done()
+			return segment.Frames{}, err
 		}
 		crc := b.pieces[0].crc
 		if len(b.pieces) > 1 {
@@ -214,7 +221,7 @@ func (m *member) readTail(id segment.ID, tail []tailBlock, limit int64) segment.
 		id.PutHeader(frame, b.Range, crc)
 		read.To = b.To
 	}
-	return segment.Frames{Range: read, Data: data[:read.Bytes()], Buffer: buffer}
+	return segment.Frames{Range: read, Data: data[:read.Bytes()], Buffer: buffer}, nil
 }
 
 // secure prepares an earlier copy of the state for saving. Afterwards each of its blocks is durable
@@ -241,7 +248,7 @@ func (s *streamStore) sync() error {
 	err := s.segments.Sync()
 	if errors.Is(err, segment.ErrSync) && s.m.halted.get() == nil { // member.copying is held
 		s.m.halted.set(err)
-		s.g.opts.OnUnsynced(s.g)
+		s.m.reopen()
 	}
 	return err
 }

@@ -2,10 +2,12 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 	"path/filepath"
 	"sort"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/store/segment"
 )
 
@@ -74,10 +76,16 @@ func (m *member) view(queue uint64) streamState {
 	return streamState{}
 }
 
-// read is readLocal with the other members as a fallback. If none has the block either, the error
-// is a *block.DamageError.
+// read is readLocal with the other members as a fallback. If the block is damaged here and none has
+// it either, the error is a *block.DamageError.
 func (s *streamStore) read(queue uint64, t segment.Target, limit int64) (segment.Frames, streamState, error) {
 	f, st, err := s.readLocal(queue, t, limit)
+	if diskread.Failed(err) {
+		if f, err = s.fetch(request{st.id, st.Range, t, limit}); err != nil {
+			err = fmt.Errorf("a file of the stream %w", errTransient) // clients see this error
+		}
+		return f, st, err
+	}
 	if d, ok := errors.AsType[*segment.Damage](err); ok {
 		if f, err = s.fetch(request{st.id, d.Range, t, limit}); err != nil {
 			everywhere := !errors.Is(err, errUnanswered)
@@ -109,8 +117,8 @@ func (s *streamStore) readLocal(queue uint64, t segment.Target, limit int64) (se
 		valid := st.flushed()
 		if valid.Bytes() == 0 || t.After(valid.To) {
 			tail := st.tail[sort.Search(len(st.tail), func(i int) bool { return !t.After(st.tail[i].To) }):]
-			if f := s.m.readTail(st.id, tail, limit); len(f.Data) > 0 {
-				return f, st, nil
+			if f, err := s.m.readTail(st.id, tail, limit); err == nil || errors.Is(err, errTransient) {
+				return f, st, err
 			}
 			if now := s.m.view(queue); now.id == st.id && now.flushed().To.Position <= tail[0].From.Position {
 				return segment.Frames{}, st, &segment.Damage{Range: tail[0].Range} // the next flush records it
@@ -122,6 +130,9 @@ func (s *streamStore) readLocal(queue uint64, t segment.Target, limit int64) (se
 			return segment.Frames{}, st, &segment.Damage{Range: valid}
 		}
 		f, err := s.segments.Read(st.id, valid, t, limit)
+		if file, ok := errors.AsType[*segment.Unreadable](err); ok {
+			s.watchFile(st.id, t, limit, file)
+		}
 		if d, ok := errors.AsType[*segment.Damage](err); ok {
 			if now := s.m.view(queue); now.id != st.id || now.From.Position > d.From.Position {
 				continue // trimmed meanwhile

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftfence"
@@ -19,7 +20,9 @@ import (
 // adopt saves and installs the leader's state, which comes without blocks. What this member lacks
 // of each stream becomes a gap. member.copying and member.applying are held.
 func (s *streamStore) adopt(next *state) error {
-	s.applyCommitted(next)
+	if err := s.applyCommitted(next); err != nil {
+		return err
+	}
 	s.report(invariant.Remembered, s.g.Applied())
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -72,17 +75,23 @@ func (s *streamStore) reclaimAll() (err error) {
 
 // applyCommitted applies the entries of this member's log that next includes. The log is about to
 // be deleted, and this member may be part of the only majority that stored their blocks.
-func (s *streamStore) applyCommitted(next *state) {
+func (s *streamStore) applyCommitted(next *state) error {
 	var l raft.Log
-	for index := s.g.Applied() + 1; !planted.On(planted.DropAcknowledged) && s.m.log.GetLog(index, &l) == nil; index++ {
+	for index := s.g.Applied() + 1; !planted.On(planted.DropAcknowledged); index++ {
+		if err := s.m.log.GetLog(index, &l); diskread.Failed(err) {
+			return err
+		} else if err != nil {
+			break
+		}
 		if l.Type == raft.LogNoop || l.Type == raft.LogBarrier {
 			continue
 		}
 		if !next.includes(&l) {
-			return
+			break
 		}
 		s.m.applyEntries([]*raft.Log{&l})
 	}
+	return nil
 }
 
 // lack summarizes the gaps of a member.
@@ -175,6 +184,8 @@ func (s *streamStore) recheck() {
 				f, err := s.segments.Read(st.id, g.Range, atOffset(g.From.Offset), flushBytes)
 				if d, ok := errors.AsType[*segment.Damage](err); ok {
 					f.Range = d.Range
+				} else if diskread.Failed(err) && !s.g.hasOthers() && tasks.SleepUnless(s.g.stop, repairEvery) {
+					continue // nobody else can fill the gap
 				} else if err != nil || s.fill(st.id, f) != nil {
 					break
 				}

@@ -1,10 +1,13 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
+	"strconv"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/raftfence"
 )
 
@@ -26,8 +29,12 @@ func (g *Group) takeOver() error {
 	// The next entry replaces the log, but the snapshot still refers to records in it.
 	if last < g.member.state.index {
 		st := g.member.state.clone()
-		if _, err := g.member.copyOld(st, last+1, anyRoom); err != nil {
+		needed, err := g.member.copyOld(st, last+1, anyRoom)
+		if err != nil {
 			return err
+		}
+		if needed <= last {
+			return cmp.Or(g.member.reads.err(), errTransient)
 		}
 		if err := g.snapshots.save(st); err != nil {
 			return err
@@ -49,10 +56,14 @@ func (g *Group) takeOver() error {
 	return raftfence.Lower(g.log)
 }
 
-// LastTerm returns the term of this member's last entry, or 0 if the entry cannot be read.
+// LastTerm returns the term of this member's last entry, or 0 if the entry is damaged.
 func (g *Group) LastTerm() uint64 {
 	var l raft.Log
-	if err := (&raftLog{Log: g.log, snapshots: g.snapshots}).GetLog(g.raft.LastIndex(), &l); err != nil {
+	err := (&raftLog{Log: g.log, snapshots: g.snapshots}).GetLog(g.raft.LastIndex(), &l)
+	if diskread.Failed(err) { // with 0, a recovery would prefer a member that has less
+		l.Term, err = strconv.ParseUint(g.raft.Stats()["last_log_term"], 10, 64)
+	}
+	if err != nil {
 		return 0
 	}
 	return l.Term

@@ -78,7 +78,7 @@ func (o *outgoing) Read(b []byte) (int, error) {
 		o.blocks = o.blocks[1:]
 		o.rest = make([]byte, blockHead+int(next.desc.Size))
 		records, err := o.m.read(next.queue, next.desc.Base, next.pieces)
-		if err != nil && !o.deleted(next) { // damage must not spread
+		if errors.Is(err, errTransient) || (err != nil && !o.deleted(next)) { // damage must not spread
 			o.m.report(err)
 			return 0, err
 		}
@@ -93,7 +93,7 @@ func (o *outgoing) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// deleted reports whether a later entry deletes an unreadable block. The member may have applied
+// deleted reports whether a later entry deletes a missing block. The member may have applied
 // that entry before a restart, and may need this transfer to commit it again.
 func (o *outgoing) deleted(b queueBlock) bool {
 	if !o.m.uses(b) {

@@ -170,7 +170,7 @@ type node struct {
 	takesOver   bool        // Options.Alone
 	sources     []string    // Options.Sources
 	replaceable atomic.Bool // Options.OnReplaceable was called
-	unsynced    atomic.Bool // OnUnsynced was called
+	unsynced    atomic.Bool // OnReopen was called
 }
 
 // world is a group of three nodes.
@@ -184,6 +184,7 @@ type world struct {
 	alarm         atomic.Bool                               // Options.DiskAlarm
 	streams       bool                                      // Options.Streams
 	distrust      bool                                      // members are fenced after a power cut, as in a node
+	readPatience  time.Duration                             // Options.readPatience of nodes that start
 	commitTimeout time.Duration                             // Options.commitTimeout of nodes that start
 	line          func(*raft.InmemTransport) raft.Transport // what they have instead of their transport; nil: that
 	caller        *raft.InmemTransport                      // of the test
@@ -233,8 +234,8 @@ func (w *world) start(n *node) {
 		line = w.line(n.trans)
 	}
 	group, err := Open(Options{ID: 1, Node: n.id, Members: members, Transport: line, commitTimeout: w.commitTimeout, Journal: n.journal, Snapshots: n.disk.Dir("snapshots"),
-		Streams: w.streams, Segments: n.segments, SegmentSize: testSegment, OnUnsynced: func(*Group) { n.unsynced.Store(true) },
-		Room: w.room, DiskAlarm: w.alarm.Load,
+		Streams: w.streams, Segments: n.segments, SegmentSize: testSegment, OnReopen: func(*Group) { n.unsynced.Store(true) },
+		readPatience: w.readPatience, Room: w.room, DiskAlarm: w.alarm.Load,
 		Alone: n.takesOver, Sources: n.sources, RecoveryWait: time.Second, OnReplaceable: func(*Group) { n.replaceable.Store(true) },
 		Store: n.store, Stored: stored, KeepLog: w.keep, Timeout: time.Second, Logger: logger, OnLead: func(r *LeaderLog) {
 			if w.onLead != nil {

@@ -28,7 +28,7 @@ func rootCommand() *cobra.Command {
 	}
 	config.AddFlags(root.PersistentFlags())
 	root.SetFlagErrorFunc(flagError)
-	root.AddCommand(configCommand(), devCommand(), recoverCommand(), rejoinCommand(), versionCommand())
+	root.AddCommand(configCommand(), devCommand(), recoverCommand(), rejoinCommand(), salvageCommand(), versionCommand())
 	if rabbitMode {
 		asRabbitServer(root)
 	}

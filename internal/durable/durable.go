@@ -4,6 +4,8 @@ package durable
 
 import (
 	"errors"
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 )
@@ -43,4 +45,36 @@ func SyncDir(dir string) error {
 		return err
 	}
 	return errors.Join(SyncOpenDir(d), d.Close())
+}
+
+// Keep gives a file a second name that ends in suffix, so that its content outlasts its removal or
+// replacement. It never replaces what an earlier call has kept. Without hard links it copies.
+func Keep(name, suffix string) (kept string, err error) {
+	kept = name + suffix
+	for n := 2; ; n++ {
+		if _, err := os.Lstat(kept); errors.Is(err, fs.ErrNotExist) {
+			break
+		} else if err != nil {
+			return "", err
+		}
+		if sameFile(name, kept) {
+			return kept, SyncDir(filepath.Dir(name))
+		}
+		kept = fmt.Sprintf("%s.%d%s", name, n, suffix)
+	}
+	unlinked := os.Link(name, kept)
+	if unlinked == nil {
+		return kept, SyncDir(filepath.Dir(name))
+	}
+	content, err := os.ReadFile(name)
+	if err != nil {
+		return "", errors.Join(unlinked, err)
+	}
+	return kept, Replace(kept, content, 0o600)
+}
+
+func sameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }

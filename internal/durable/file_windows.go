@@ -18,3 +18,6 @@ func OpenFile(name string, flag int, perm os.FileMode) (*os.File, error) {
 	defer root.Close()
 	return root.OpenFile(filepath.Base(name), flag, perm)
 }
+
+// CopyOwner does nothing, because a new file inherits the rights of its directory.
+func CopyOwner(*os.File, os.FileInfo) error { return nil }

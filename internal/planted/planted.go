@@ -19,6 +19,9 @@ const (
 	ForgetIDs     Fault = "forget_ids"     // an MQTT session resumes without its packet ids
 )
 
+// ReadErrorIsDamage makes a read that fails count as proof of damage. The simulation finds it.
+const ReadErrorIsDamage Fault = "read_error_is_damage"
+
 // NewestBehaviour makes an upgrade change the behaviour at once. test/differential finds it.
 const NewestBehaviour Fault = "newest_behaviour"
 

@@ -32,6 +32,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/diskread"
 )
 
 // ErrForked means that a member has committed entries that the leader of its group lacks.
@@ -51,17 +53,22 @@ type Log interface {
 }
 
 // Recall decodes the position that a member had applied before it was restarted. It returns the
-// zero value unless log still has that entry: a member that has lost it has nothing to protect.
-func Recall(encoded []byte, log Log) Position {
+// zero value unless log still has that entry: a member that has lost it has nothing to protect. It
+// fails if the entry cannot be read now.
+func Recall(encoded []byte, log Log) (Position, error) {
 	if len(encoded) != 16 {
-		return Position{}
+		return Position{}, nil
 	}
 	p := Position{binary.BigEndian.Uint64(encoded), binary.BigEndian.Uint64(encoded[8:])}
 	var entry raft.Log
-	if log.GetLog(p.Index, &entry) != nil || entry.Term != p.Term {
-		return Position{}
+	err := log.GetLog(p.Index, &entry)
+	if diskread.Failed(err) {
+		return Position{}, err
 	}
-	return p
+	if err != nil || entry.Term != p.Term {
+		return Position{}, nil
+	}
+	return p, nil
 }
 
 // Options configure a Guard.

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
@@ -41,16 +42,17 @@ var (
 
 // Error says in one line why a data directory was refused.
 type Error struct {
-	Path string
-	Kind error // one of the errors above
-	text string
+	Path  string
+	Kind  error // one of the errors above
+	text  string
+	cause error // from the file system; may be nil
 }
 
 // Error returns one line that names the directory.
 func (e *Error) Error() string { return fmt.Sprintf("data directory %s %s", e.Path, e.text) }
 
-// Unwrap returns Kind.
-func (e *Error) Unwrap() error { return e.Kind }
+// Unwrap returns Kind, with the error of the file system if there is one.
+func (e *Error) Unwrap() error { return errors.Join(e.Kind, e.cause) }
 
 // Dir is an open data directory.
 type Dir struct {
@@ -130,11 +132,11 @@ func makeDir(path string) error {
 	info, err := os.Stat(path)
 	switch {
 	case err == nil && !info.IsDir():
-		return &Error{path, ErrNotDir, "is not a directory"}
+		return &Error{Path: path, Kind: ErrNotDir, text: "is not a directory"}
 	case err == nil:
 		return nil
 	case errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, os.ErrNotExist): // Windows has one code for both
-		return &Error{path, ErrNotDir, "is below something that is not a directory"}
+		return &Error{Path: path, Kind: ErrNotDir, text: "is below something that is not a directory"}
 	case !errors.Is(err, os.ErrNotExist):
 		return unusable(path, "cannot be opened", err)
 	}
@@ -194,7 +196,13 @@ func readMarker(path string) (*marker, error) {
 	if err == nil && (m == nil || m.Checksum != 0) {
 		return m, nil
 	}
-	b, _ := os.ReadFile(filepath.Join(path, markerCopy)) // without a copy the original decides
+	if diskread.OfDisk(err) {
+		return nil, err
+	}
+	b, unread := diskread.File(filepath.Join(path, markerCopy)) // without a copy the original decides
+	if diskread.OfDisk(unread) {
+		return nil, unusable(path, "is not readable", unread)
+	}
 	if spare, err := parseMarker(path, b); err == nil && spare.Checksum != 0 {
 		return spare, nil
 	}
@@ -203,14 +211,14 @@ func readMarker(path string) (*marker, error) {
 
 func readOriginal(path string) (*marker, error) {
 	file := filepath.Join(path, markerName)
-	b, err := os.ReadFile(file)
+	b, err := diskread.File(file)
 	if errors.Is(err, os.ErrNotExist) {
 		err := checkEmpty(path)
 		if err == nil {
 			return nil, nil
 		}
 		// A concurrent first start may have written its marker since we looked for it.
-		if b, err2 := os.ReadFile(file); err2 == nil {
+		if b, err2 := diskread.File(file); err2 == nil {
 			return parseMarker(path, b)
 		}
 		return nil, err
@@ -224,16 +232,16 @@ func readOriginal(path string) (*marker, error) {
 func parseMarker(path string, b []byte) (*marker, error) {
 	var m marker
 	if err := json.Unmarshal(b, &m); err != nil || m.Format < 1 {
-		return nil, &Error{path, ErrMarker, fmt.Sprintf("is damaged: %s cannot be understood", markerName)}
+		return nil, &Error{Path: path, Kind: ErrMarker, text: fmt.Sprintf("is damaged: %s cannot be understood", markerName)}
 	}
 	if m.Format > format {
-		return nil, &Error{path, ErrMarker, fmt.Sprintf("was written by a newer brokerd (format %d, this one reads %d)", m.Format, format)}
+		return nil, &Error{Path: path, Kind: ErrMarker, text: fmt.Sprintf("was written by a newer brokerd (format %d, this one reads %d)", m.Format, format)}
 	}
 	if id, err := hex.DecodeString(m.NodeID); err != nil || len(id) != 16 {
-		return nil, &Error{path, ErrMarker, fmt.Sprintf("is damaged: %s has no valid node_id", markerName)}
+		return nil, &Error{Path: path, Kind: ErrMarker, text: fmt.Sprintf("is damaged: %s has no valid node_id", markerName)}
 	}
 	if m.Checksum != 0 && m.Checksum != m.sealed().Checksum {
-		return nil, &Error{path, ErrMarker, fmt.Sprintf("is damaged: %s has a wrong checksum", markerName)}
+		return nil, &Error{Path: path, Kind: ErrMarker, text: fmt.Sprintf("is damaged: %s has a wrong checksum", markerName)}
 	}
 	return &m, nil
 }
@@ -246,7 +254,7 @@ func checkEmpty(path string) error {
 	}
 	for _, entry := range entries {
 		if name := entry.Name(); name != lockName && name != markerTemp && !stray(name) {
-			return &Error{path, ErrForeign, fmt.Sprintf("is not brokerd's: it holds %s and no %s", entry.Name(), markerName)}
+			return &Error{Path: path, Kind: ErrForeign, text: fmt.Sprintf("is not brokerd's: it holds %s and no %s", entry.Name(), markerName)}
 		}
 	}
 	return nil
@@ -261,7 +269,11 @@ func (d *Dir) writeMarker(m marker) error {
 	b = append(b, '\n')
 	for _, name := range []string{markerName, markerCopy} {
 		file := filepath.Join(d.path, name)
-		if found, err := os.ReadFile(file); err == nil && bytes.Equal(found, b) {
+		found, err := diskread.File(file)
+		if diskread.OfDisk(err) {
+			return err
+		}
+		if bytes.Equal(found, b) {
 			continue
 		}
 		if m.Checksum != 0 {
@@ -274,23 +286,15 @@ func (d *Dir) writeMarker(m marker) error {
 	return nil
 }
 
-// lockFile takes the lock, which the kernel releases at exit, and returns the recorded run.
+// lockFile takes the lock, notes this process as its holder, and returns the recorded run.
 func lockFile(path string) (f *os.File, run uint64, err error) {
-	f, err = os.OpenFile(filepath.Join(path, lockName), os.O_CREATE|os.O_RDWR, 0o640)
-	if err != nil {
-		return nil, 0, unusable(path, "is not writable", err)
+	if f, err = takeLock(path); err != nil {
+		return nil, 0, err
 	}
-	err = tryLock(f)
-	if errors.Is(err, errLocked) {
-		pid, _ := readHolder(f)
-		err = &Error{path, ErrInUse, "is in use by " + pid}
-	} else if err != nil {
-		err = unusable(path, "cannot be locked", err)
-	} else {
-		_, run = readHolder(f)
-		if err = writeHolder(f, run); err != nil {
-			err = unusable(path, "is not writable", err)
-		}
+	if _, run, err = readHolder(f); err != nil {
+		err = unusable(path, "is not readable", err)
+	} else if err = writeHolder(f, run); err != nil {
+		err = unusable(path, "is not writable", err)
 	}
 	if err != nil {
 		_ = f.Close() // the reason to give up is err
@@ -299,11 +303,28 @@ func lockFile(path string) (f *os.File, run uint64, err error) {
 	return f, run, nil
 }
 
+// takeLock takes the lock, which the kernel releases at exit.
+func takeLock(path string) (*os.File, error) {
+	f, err := os.OpenFile(filepath.Join(path, lockName), os.O_CREATE|os.O_RDWR, 0o640)
+	if err != nil {
+		return nil, unusable(path, "is not writable", err)
+	}
+	if err = tryLock(f); err == nil {
+		return f, nil
+	}
+	defer f.Close()
+	if errors.Is(err, errLocked) {
+		holder, _, _ := readHolder(f) // its name is a courtesy
+		return nil, &Error{Path: path, Kind: ErrInUse, text: "is in use by " + holder}
+	}
+	return nil, unusable(path, "cannot be locked", err)
+}
+
 // The lock file holds the last owner's process ID and run number. Older releases drop the run.
 
 // readHolder returns the process and run in the lock file, which may not be written yet.
-func readHolder(f *os.File) (process string, run uint64) {
-	b, _ := io.ReadAll(io.LimitReader(f, 64)) // what cannot be read is not known
+func readHolder(f *os.File) (process string, run uint64, unread error) {
+	b, unread := io.ReadAll(io.NewSectionReader(diskread.Reader{File: f}, 0, 64))
 	first, second, _ := bytes.Cut(b, []byte("\n"))
 	line, _, _ := bytes.Cut(second, []byte("\n"))
 	run, _ = strconv.ParseUint(string(line), 10, 64)
@@ -312,32 +333,33 @@ func readHolder(f *os.File) (process string, run uint64) {
 	}
 	pid, err := strconv.Atoi(string(bytes.TrimSpace(first)))
 	if err != nil {
-		return "another process", run
+		return "another process", run, unread
 	}
-	return fmt.Sprintf("process %d", pid), run
+	return fmt.Sprintf("process %d", pid), run, unread
 }
 
 // runLines has the run, and its complement as a check, which earlier releases do not write.
 func runLines(run uint64) string { return fmt.Sprintf("%d\n%x\n", run, ^run) }
 
 func writeHolder(f *os.File, run uint64) error {
-	if err := f.Truncate(0); err != nil {
-		return err
-	}
 	text := strconv.Itoa(os.Getpid()) + "\n"
 	if run > 0 {
 		text += runLines(run)
 	}
-	_, err := f.WriteAt([]byte(text), 0)
-	return err
+	// The write comes first, so that the run stays if a full disk refuses it.
+	if _, err := f.WriteAt([]byte(text), 0); err != nil {
+		return err
+	}
+	return f.Truncate(int64(len(text)))
 }
 
 func unusable(path, text string, err error) *Error {
+	cause := err
 	var pathErr *os.PathError
 	if errors.As(err, &pathErr) {
 		err = pathErr.Err
 	}
-	return &Error{path, ErrUnusable, fmt.Sprintf("%s: %s", text, err)}
+	return &Error{Path: path, Kind: ErrUnusable, text: fmt.Sprintf("%s: %s", text, err), cause: cause}
 }
 
 // Check reports why Open would refuse the content of path. It ignores locks and access errors, and
@@ -348,7 +370,7 @@ func Check(path string) error {
 		return nil // Open makes it, or says why not
 	}
 	if !info.IsDir() {
-		return &Error{path, ErrNotDir, "is not a directory"}
+		return &Error{Path: path, Kind: ErrNotDir, text: "is not a directory"}
 	}
 	if _, err := readMarker(path); err != nil && !errors.Is(err, ErrUnusable) {
 		return err

@@ -28,7 +28,7 @@
 // only once a second, so it may lag after a power cut. Open treats a bad record as a torn last
 // write only if no later write follows it and the witness does not cover it. Anything else is
 // damage: Open keeps the records before it, and [Journal.Loss] reports the loss. [Journal.Scrub]
-// finds damage while the journal is open.
+// finds damage while the journal is open. A read error is no damage (package diskread).
 //
 // After a failed write or sync the writer repeats both until they succeed, because the kernel may
 // have dropped the pages. Callers wait. Open repeats the last write, in case it is only in the page

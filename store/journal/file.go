@@ -68,7 +68,7 @@ func header(id [idLen]byte) []byte {
 func (f *file) journalID() (id [idLen]byte, err error) {
 	b := make([]byte, fileHead)
 	if _, err := f.f.ReadAt(b, 0); err != nil && err != io.EOF {
-		return id, err
+		return id, readError(f.name, err)
 	}
 	if !bytes.Equal(b, header([idLen]byte(b[8:]))) {
 		return id, fmt.Errorf("%w: the header of %s", ErrDamaged, f.name)

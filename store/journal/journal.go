@@ -46,8 +46,8 @@ type Options struct {
 	// not seen that run is Lost.
 	LastRun uint64
 	// BeforeCut is called with the name of each file that Open replaces or removes because of
-	// damage.
-	BeforeCut func(name string)
+	// damage. Its error fails Open, and the file stays.
+	BeforeCut func(name string) error
 	// Logger is slog.Default() by default.
 	Logger *slog.Logger
 }
@@ -56,7 +56,7 @@ func (o *Options) setDefaults() error {
 	o.FileSize = cmp.Or(o.FileSize, 64<<20)
 	o.Cache = cmp.Or(o.Cache, 4<<20)
 	if o.BeforeCut == nil {
-		o.BeforeCut = func(string) {}
+		o.BeforeCut = func(string) error { return nil }
 	}
 	o.Logger = cmp.Or(o.Logger, slog.Default())
 	if o.Disk == nil || o.FileSize < 4<<10 || o.FileSize > 1<<30 || o.Cache < 0 {
@@ -127,7 +127,8 @@ func (j *Journal) Stalled() time.Duration {
 func (j *Journal) StopWaiting() { j.left.Do(func() { close(j.leaving) }) }
 
 // Open opens the journal on opt.Disk, and makes a new one if there are no files. It cuts a damaged
-// journal back to its intact beginning, so the caller must look at [Journal.Loss].
+// journal back to its intact beginning, so the caller must look at [Journal.Loss]. A file that
+// cannot be read fails it, and it may then be repeated.
 func Open(opt Options) (*Journal, error) {
 	if err := opt.setDefaults(); err != nil {
 		return nil, fmt.Errorf("journal: %w", err)
@@ -139,7 +140,7 @@ func Open(opt Options) (*Journal, error) {
 		return nil, fmt.Errorf("journal: %w", err)
 	}
 	w, err := recoverFiles(j, v)
-	if isDamage(err) {
+	if errors.Is(err, ErrDamaged) {
 		opt.Logger.Error("the journal is damaged", "error", err)
 		if err = salvage(&opt, &v); err == nil {
 			w, err = recoverFiles(j, v)

@@ -164,7 +164,7 @@ func (l *Log) read(index uint64, to *raft.Log) error {
 	}, func(p place) error {
 		b := make([]byte, p.size)
 		if _, err := p.file.f.ReadAt(b, int64(p.at)); err != nil {
-			return fmt.Errorf("%w: %w", ErrDamaged, err)
+			return readError(p.file.name, err)
 		}
 		if r, _, valid := l.j.codec.parse(b); valid && (r.kind == kindEntry || r.kind == kindCopy) {
 			if group, e, ok := parseEntry(r.body); ok && group == l.group && e.Index == index {

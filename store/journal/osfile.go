@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"unsafe"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
@@ -51,7 +52,9 @@ func newOSFile(f *os.File, size int64) *osFile {
 	return o
 }
 
-func (o *osFile) ReadAt(b []byte, at int64) (int, error) { return o.f.ReadAt(b, at) }
+func (o *osFile) ReadAt(b []byte, at int64) (int, error) {
+	return diskread.Reader{File: o.f}.ReadAt(b, at)
+}
 
 func (o *osFile) WriteAt(b []byte, at int64) (int, error) {
 	if o.direct != nil {

@@ -246,7 +246,7 @@ type scanner struct {
 	f     *file
 	pos   int64  // position of the next record
 	last  record // the previous record, without its body
-	err   error  // an I/O error
+	err   error  // of a read; nothing is read after it
 
 	buf []byte // file content starting at position at
 	at  int64
@@ -258,7 +258,7 @@ func newScanner(c codec, f *file) *scanner { return &scanner{codec: c, f: f, pos
 // call.
 func (s *scanner) peek(pos int64, n int) []byte {
 	n = int(min(int64(n), s.f.size-pos))
-	if n <= 0 {
+	if n <= 0 || s.err != nil {
 		return nil
 	}
 	if pos < s.at || pos+int64(n) > s.at+int64(len(s.buf)) {
@@ -266,7 +266,7 @@ func (s *scanner) peek(pos int64, n int) []byte {
 		s.buf = slices.Grow(s.buf[:0], size)[:size]
 		s.at = pos
 		if _, err := s.f.f.ReadAt(s.buf, pos); err != nil {
-			s.err = fmt.Errorf("reading %s: %w", s.f.name, err)
+			s.err = readError(s.f.name, err)
 			return nil
 		}
 	}
@@ -333,5 +333,5 @@ func (s *scanner) rest(highest *uint64) error {
 		}
 		*highest = max(*highest, r.write)
 	}
-	return nil
+	return s.err
 }

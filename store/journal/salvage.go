@@ -3,12 +3,19 @@ package journal
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
-	"syscall"
+
+	"github.com/brokerd/brokerd/internal/diskread"
 )
 
-// isDamage reports whether err means that bytes are gone. A bad sector reads as EIO.
-func isDamage(err error) bool { return errors.Is(err, ErrDamaged) || errors.Is(err, syscall.EIO) }
+// readError returns the error for a read of bytes that a file must have.
+func readError(name string, err error) error {
+	if diskread.Failed(err) {
+		return fmt.Errorf("reading %s: %w", name, err)
+	}
+	return fmt.Errorf("%w: reading %s: %w", ErrDamaged, name, err)
+}
 
 // intact is the part of a file from its checkpoint up to the first damage.
 type intact struct {
@@ -31,7 +38,7 @@ func inspect(c codec, f *file) (intact, error) {
 			in.needed = le.Uint64(r.body)
 		}
 	}
-	if isDamage(s.err) {
+	if errors.Is(s.err, ErrDamaged) {
 		return in, nil
 	}
 	return in, s.err
@@ -59,7 +66,9 @@ func salvage(o *Options, v *witness) error {
 		}
 		files = append(files, f)
 		if v.ID == [idLen]byte{} {
-			v.ID, _ = f.journalID() // zero if the header is damaged
+			if v.ID, err = f.journalID(); diskread.Failed(err) { // it stays zero if the header is damaged
+				return err
+			}
 		}
 	}
 	chain, err := intactChain(newCodec(v.ID), files, v.Oldest)
@@ -81,7 +90,9 @@ func salvage(o *Options, v *witness) error {
 	}
 	for _, f := range files { // first, to make room
 		if !slices.ContainsFunc(chain, func(in intact) bool { return in.file == f }) {
-			o.BeforeCut(f.name)
+			if err := o.BeforeCut(f.name); err != nil {
+				return err
+			}
 			if err := errors.Join(f.f.Close(), o.Disk.Remove(f.name)); err != nil {
 				return err
 			}
@@ -89,8 +100,10 @@ func salvage(o *Options, v *witness) error {
 	}
 	for i, in := range chain {
 		if i < len(chain)-1 {
-			if in.check(v.ID, o.FileSize) == nil {
+			if err := in.check(v.ID, o.FileSize); err == nil {
 				continue
+			} else if diskread.Failed(err) {
+				return err
 			}
 			in.end += int64(endLen)
 		}
@@ -127,7 +140,9 @@ func (in intact) rewrite(o *Options, id [idLen]byte) error {
 	if _, err := in.f.ReadAt(b[fileHead:min(in.end, in.size)], fileHead); err != nil {
 		return err
 	}
-	o.BeforeCut(in.name)
+	if err := o.BeforeCut(in.name); err != nil {
+		return err
+	}
 	if err := in.f.Close(); err != nil {
 		return err
 	}

@@ -1,15 +1,19 @@
 package journal
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/brokerd/brokerd/internal/diskread"
 )
 
 // Scrub verifies the files in use and returns how many it newly found damaged. It calls pace with
 // the length of each record, and skips the rest of a file if pace returns false.
 //
 // The journal retires a damaged file by itself. It starts a new file and inflates [Log.Span], so
-// that the owners of all logs truncate or move their older entries.
+// that the owners of all logs truncate or move their older entries. It does the same with a file that
+// it cannot read, which would fail the next start. That gives up no entry.
 func (j *Journal) Scrub(pace func(bytes int) bool) (damaged int, err error) {
 	var files []file
 	var id [idLen]byte
@@ -26,14 +30,19 @@ func (j *Journal) Scrub(pace func(bytes int) bool) (damaged int, err error) {
 			upTo = end
 		}
 		why := j.verify(f, id, upTo, pace)
-		if !isDamage(why) {
+		proven := errors.Is(why, ErrDamaged)
+		if !proven && !diskread.OfDisk(why) {
 			continue
 		}
 		err = j.call(func(w *writer) {
 			// A file that is no longer in use may have been overwritten while it was read.
 			if at := slices.IndexFunc(w.files, func(now *file) bool { return now.number == f.number && !now.damaged }); at >= 0 {
-				j.opt.Logger.Error("the journal is damaged, and replaces the file", "error", why)
-				damaged++
+				if proven {
+					j.opt.Logger.Error("the journal is damaged, and replaces the file", "error", why)
+					damaged++
+				} else {
+					j.opt.Logger.Error("a file of the journal cannot be read, and stays until no log needs it", "error", why)
+				}
 				w.retire(w.files[at])
 			}
 		})

@@ -4,10 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
-	"io"
 	"io/fs"
-	"syscall"
 	"time"
+
+	"github.com/brokerd/brokerd/internal/diskread"
 )
 
 // Loss says whether the journal still has everything that it has reported as durable. A greater
@@ -73,7 +73,7 @@ func readWitness(o *Options) (v witness, err error) {
 	if err == nil {
 		defer f.Close()
 		b := make([]byte, witnessLen)
-		if _, err := f.ReadAt(b, 0); err != nil && err != io.EOF && !errors.Is(err, syscall.EIO) {
+		if _, err := f.ReadAt(b, 0); diskread.Failed(err) {
 			return v, err
 		}
 		n, err := binary.Decode(b, binary.LittleEndian, &v)

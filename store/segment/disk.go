@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 )
 
@@ -102,3 +103,7 @@ func unlessMissing(err error) error {
 type osFile struct{ *os.File }
 
 func (f osFile) Sync() error { return durable.SyncData(f.File) }
+
+func (f osFile) ReadAt(b []byte, at int64) (int, error) {
+	return diskread.Reader{File: f.File}.ReadAt(b, at)
+}

@@ -2,18 +2,26 @@ package segment
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"io"
-	"syscall"
+
+	"github.com/brokerd/brokerd/internal/diskread"
 )
 
-// Damage is the error for a range that cannot be read.
+// Damage is the error for a range whose bytes are wrong or missing.
 type Damage struct{ Range }
 
 func (d *Damage) Error() string {
 	return fmt.Sprintf("offsets %d to %d cannot be read", d.From.Offset, d.To.Offset-1)
 }
+
+// Unreadable is the error for a file that cannot be read now.
+type Unreadable struct {
+	From, To int64 // the positions that the file is for
+	Err      error
+}
+
+func (u *Unreadable) Error() string { return u.Err.Error() }
+func (u *Unreadable) Unwrap() error { return u.Err }
 
 // hint is the offset at which a read has ended. Store.hints saves a sequential reader the search.
 type hint struct {
@@ -25,7 +33,7 @@ const maxHints = 1024
 
 // Read returns the frame that t selects, or the first if t lies before valid, and those after it up
 // to about limit bytes. All of valid must have been written, and t must not lie after it. The error
-// is a *Damage if the selected frame is damaged or missing; other errors may be transient.
+// is a *Damage if the selected frame is damaged or missing, and else an *Unreadable.
 func (s *Store) Read(id ID, valid Range, t Target, limit int64) (Frames, error) {
 	r := s.newReader(id, valid)
 	defer r.close()
@@ -49,13 +57,13 @@ func (s *Store) Read(id ID, valid Range, t Target, limit int64) (Frames, error) 
 }
 
 // Indexed reports whether the index slots of a written range are intact. Writing the range again
-// restores them.
+// restores them. Slots that cannot be read do not count.
 func (s *Store) Indexed(id ID, written Range) bool {
 	r := s.newReader(id, written)
 	defer r.close()
 	for i := written.From.Position / s.stride; i < written.To.Position/s.stride; i++ {
 		if _, ok := r.slot(i); !ok {
-			return false
+			return r.err != nil
 		}
 	}
 	return true
@@ -101,8 +109,9 @@ func (r *reader) readFile(number int64, b []byte, at int64) {
 	if r.file != nil && r.err == nil {
 		n, err = r.file.ReadAt(b, at)
 	}
-	if clear(b[n:]); unlessMissing(err) != nil && err != io.EOF && !errors.Is(err, syscall.EIO) {
-		r.err = err
+	clear(b[n:])
+	if diskread.Failed(err) {
+		r.err = &Unreadable{From: number * r.size, To: (number + 1) * r.size, Err: err}
 	}
 }
 

@@ -100,6 +100,10 @@ func (s *Store) Write(id ID, f Frames) error {
 	return nil
 }
 
+// Remove deletes the file that holds a position, so that Write makes a new one. The caller has a
+// verified copy of its frames. A write in place would have to read the sectors that it changes.
+func (s *Store) Remove(id ID, position int64) error { return s.disk.Remove(s.name(id, position)) }
+
 func (s *Store) writeFile(name string, at int64, data, index []byte) error {
 	f, err := s.disk.Open(name, true)
 	if err != nil {

@@ -230,7 +230,7 @@ func TestTransientAndFinalErrors(t *testing.T) {
 	disk := &memory{files: map[string][]byte{}}
 	s := newSample(t, disk)
 	disk.failOpen = syscall.EMFILE
-	if _, err := s.Read(testID, s.valid, Target{}, 0); err != syscall.EMFILE || s.Sync() != syscall.EMFILE {
+	if _, err := s.Read(testID, s.valid, Target{}, 0); !errors.Is(err, syscall.EMFILE) || s.Sync() != syscall.EMFILE {
 		t.Errorf("without file descriptors: %v, %v", err, s.Sync())
 	}
 	disk.failOpen = nil

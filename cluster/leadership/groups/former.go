@@ -7,6 +7,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -14,7 +15,7 @@ import (
 // Raft has removed the member, it counts towards the majority and may hold entries that the others
 // lack.
 func (g *Groups) openFormer() {
-	if _, err := os.Stat(g.opts.Dir); err != nil {
+	if _, err := os.Stat(g.opts.Dir); err != nil && !diskread.OfDisk(err) {
 		return // this node has never been a member of a group
 	}
 	for backoff := new(tasks.Backoff); g.opts.Cluster.Meta().ReadIndex(g.opts.Tasks.Staying()) != nil || !g.findFormer(); {

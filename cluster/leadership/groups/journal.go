@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/store/journal"
 )
@@ -71,7 +71,7 @@ const markFormat = "%d %x\n"
 // lastRun returns journal.Options.LastRun. A journal that is gone is not replaced if it had the
 // only copy of a queue: the directory may only have been moved. Only a restart looks for it again.
 func (g *Groups) lastRun(s *meta.State) (run uint64, err error) {
-	mark, err := os.ReadFile(g.opts.Mark)
+	mark, err := diskread.File(g.opts.Mark)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
@@ -114,10 +114,12 @@ func (g *Groups) distrust(s *meta.State, j *journal.Journal) error {
 }
 
 // keepDamaged preserves, under another name, a file that the journal is about to cut.
-func (g *Groups) keepDamaged(name string) {
-	path := filepath.Join(g.opts.Dir, name)
-	err := os.Link(path, path+".damaged")
-	g.opts.Logger.Warn("a file of the damaged journal is set aside, as no other node has all its queues", "file", path+".damaged", "error", err)
+func (g *Groups) keepDamaged(name string) error {
+	kept, err := durable.Keep(filepath.Join(g.opts.Dir, name), ".damaged")
+	if err == nil {
+		g.opts.Logger.Warn("a file of the damaged journal is set aside, as no other node has all its queues", "file", kept)
+	}
+	return err
 }
 
 // alone reports whether node is the only node of the cluster.

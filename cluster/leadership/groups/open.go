@@ -141,7 +141,7 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 		OnReplaceable: func(m *replica.Group) {
 			g.opts.Tasks.Spawn(func() { g.replace(p, m) })
 		},
-		OnUnsynced: func(m *replica.Group) {
+		OnReopen: func(m *replica.Group) {
 			g.opts.Tasks.Spawn(func() { g.reopen(p, m) })
 		},
 		OnLead: func(r *replica.LeaderLog) {

@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/replica"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/internal/raftfork"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -29,6 +30,8 @@ func Remedy(err error) string {
 		return fmt.Sprintf("%s; if no copy has them, read from offset %d on, or trim the stream there (brokerctl streams trim); check the disk", first, damage.Next)
 	case errors.Is(err, segment.ErrSync):
 		return "check the disk: the node writes the segments again when it works"
+	case diskread.OfDisk(err) && !errors.Is(err, journal.ErrBroken):
+		return diskread.Remedy
 	case errors.Is(err, raftfork.ErrForked):
 		return membership.RejoinRemedy
 	case errors.Is(err, replica.ErrHalted):
@@ -92,6 +95,7 @@ func (g *Groups) discard(p *group, member *replica.Group) bool {
 	if !g.detach(p, member) {
 		return false
 	}
+	tasks.Signal(g.suspect) // the journal must not keep a file that cannot be read
 	g.opts.Logger.Warn("this node drops its damaged copy of a group of quorum queues, and fetches the leader's", "group", p.id)
 	if err := errors.Join(member.Close(), member.Discard()); err != nil {
 		g.opts.Logger.Warn("a damaged copy could not be deleted", "group", p.id, "error", err)
@@ -99,10 +103,10 @@ func (g *Groups) discard(p *group, member *replica.Group) bool {
 	return true
 }
 
-// reopenPause is how long a member stays halted after a failed sync of its segments.
+// reopenPause is how long a member stays halted after a failure of its disk.
 const reopenPause = time.Second
 
-// reopen restarts a member whose segments could not be synced, which writes them again.
+// reopen restarts a member that its disk has halted, which repeats the reads and writes.
 func (g *Groups) reopen(p *group, member *replica.Group) {
 	if !tasks.Sleep(g.opts.Tasks.Staying(), reopenPause) {
 		return
@@ -111,7 +115,7 @@ func (g *Groups) reopen(p *group, member *replica.Group) {
 	g.opening.Lock()
 	ours := def != nil && g.detach(p, member)
 	if ours {
-		g.opts.Logger.Error("the segments of streams are written again", "group", p.id, "error", errors.Join(member.Fault(), member.Close()))
+		g.opts.Logger.Error("a member of replicated queues starts anew after a failure of the disk", "group", p.id, "error", errors.Join(member.Fault(), member.Close()))
 	}
 	g.opening.Unlock()
 	if ours {

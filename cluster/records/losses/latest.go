@@ -21,7 +21,7 @@ const (
 
 // load takes over the file of the node's previous run.
 func (l *Ledger) load() {
-	data, _ := os.ReadFile(l.opts.File) // usually there is none
+	data, _ := l.opts.Store.ReadLeftover(l.opts.File) // usually there is none
 	for _, e := range Decode(data) {
 		r, s := &row{Entry: e, changed: true, stored: e.Messages}, l.shareOf(&e.Source)
 		s.closed, l.changed, l.latest[r] = append(s.closed, r), append(l.changed, r), true

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/brokerd/brokerd/store/journal"
 )
@@ -31,6 +32,7 @@ type Disk struct {
 type content struct {
 	data, durable []byte
 	dirty         [][2]int // ranges of data that were written since the last sync
+	unreadable    bool
 }
 
 // ErrOff is returned for changes after Off.
@@ -125,7 +127,7 @@ func (d *Disk) Kill() *Disk {
 	next := New()
 	next.cuts = d.cuts
 	for name, c := range d.files {
-		next.files[name] = &content{slices.Clone(c.data), slices.Clone(c.durable), slices.Clone(c.dirty)}
+		next.files[name] = &content{slices.Clone(c.data), slices.Clone(c.durable), slices.Clone(c.dirty), c.unreadable}
 	}
 	return next
 }
@@ -136,6 +138,18 @@ func (d *Disk) Truncate(name string, size int) {
 	defer d.mu.Unlock()
 	c := d.files[name]
 	c.data, c.durable, c.dirty = c.data[:size], c.durable[:size], nil
+}
+
+// FailReads sets whether reads fail for the existing files whose names begin with prefix. A file that
+// replaces one of them can be read.
+func (d *Disk) FailReads(prefix string, fail bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for name, c := range d.files {
+		if strings.HasPrefix(name, prefix) {
+			c.unreadable = fail
+		}
+	}
 }
 
 // Off makes all further changes fail, as if the machine had lost power.
@@ -182,7 +196,7 @@ func (d *Disk) Open(name string) (journal.File, error) {
 	if d.files[name] == nil {
 		return nil, fs.ErrNotExist
 	}
-	return &file{d, d.files[name]}, nil
+	return &file{d, d.files[name], name}, nil
 }
 
 // Create implements journal.Disk.
@@ -203,7 +217,7 @@ func (d *Disk) Create(name string, head []byte, size int64) (journal.File, error
 	copy(c.data, head)
 	copy(c.durable, head)
 	d.files[name] = c
-	return &file{d, c}, nil
+	return &file{d, c, name}, nil
 }
 
 // Remove implements journal.Disk.
@@ -219,13 +233,17 @@ func (d *Disk) Remove(name string) error {
 }
 
 type file struct {
-	d *Disk
-	c *content
+	d    *Disk
+	c    *content
+	name string
 }
 
 func (f *file) ReadAt(b []byte, at int64) (int, error) {
 	f.d.mu.Lock()
 	defer f.d.mu.Unlock()
+	if f.c.unreadable {
+		return 0, &fs.PathError{Op: "read", Path: f.name, Err: syscall.EIO}
+	}
 	if at >= int64(len(f.c.data)) {
 		return 0, io.EOF
 	}

@@ -12,10 +12,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/segment"
 )
@@ -29,12 +31,13 @@ const (
 
 // disk is the speed and the page cache of a node's disk. The files are real.
 type disk struct {
-	mu      sync.Mutex
-	delay   time.Duration
-	changed chan struct{} // closed when delay changes; may be nil
-	boots   uint64
-	seed    uint64 // of what power cuts undo
-	free    *int64 // nil unless the disk is filled
+	mu         sync.Mutex
+	delay      time.Duration
+	changed    chan struct{} // closed when delay changes; may be nil
+	boots      uint64
+	seed       uint64                                 // of what power cuts undo
+	unreadable atomic.Pointer[func(name string) bool] // see Node.FailReads
+	free       *int64                                 // nil unless the disk is filled
 	// durable has the synced content of each sector that was written since, by the file's path in
 	// the data directory and by position.
 	durable map[string]map[int64][]byte
@@ -64,6 +67,12 @@ func (p *process) FreeBytes() int64 {
 		return math.MaxInt64
 	}
 	return *d.free
+}
+
+// failsRead is for diskread.Inject. A killed process can read, so that it can end.
+func (p *process) failsRead(r diskread.Read) bool {
+	fails := p.n.disk.unreadable.Load()
+	return fails != nil && p.alive() && (*fails == nil || (*fails)(r.Name))
 }
 
 // await waits for one write, or until exited is closed.
@@ -129,7 +138,7 @@ type readerWriterAt interface {
 func (c cached) write(f readerWriterAt, b []byte, at int64) (int, error) {
 	from := at / sector * sector
 	old := make([]byte, (at+int64(len(b))+sector-1)/sector*sector-from)
-	if _, err := f.ReadAt(old, from); err != nil && err != io.EOF {
+	if err := c.readOld(f, old, from); err != nil && err != io.EOF {
 		return 0, err
 	}
 	c.change(func(files map[string]map[int64][]byte) {
@@ -143,6 +152,20 @@ func (c cached) write(f readerWriterAt, b []byte, at int64) (int, error) {
 		}
 	})
 	return f.WriteAt(b, at)
+}
+
+// readOld reads what a write is about to replace. Node.FailReads does not concern that.
+func (c cached) readOld(f io.ReaderAt, b []byte, at int64) error {
+	if _, err := f.ReadAt(b, at); !diskread.Failed(err) {
+		return err
+	}
+	raw, err := os.Open(filepath.Join(c.p.cfg.DataDir, c.name))
+	if err != nil {
+		return err
+	}
+	defer raw.Close()
+	_, err = raw.ReadAt(b, at)
+	return err
 }
 
 func (c cached) sync() error {

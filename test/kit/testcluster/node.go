@@ -203,8 +203,13 @@ func (n *Node) FillDisk(free int64) {
 	n.disk.setFree(&free)
 }
 
-// MendDisk ends FillDisk, SlowDisk and HangDisk, also for the writes that are waiting.
+// FailReads makes reads of the files that match return EIO until MendDisk, even over restarts. match
+// gets paths within the data directory; nil matches all. A Start waits for the files that it needs.
+func (n *Node) FailReads(match func(name string) bool) { n.disk.unreadable.Store(&match) }
+
+// MendDisk ends FailReads, FillDisk, SlowDisk and HangDisk, also for the writes that are waiting.
 func (n *Node) MendDisk() {
+	n.disk.unreadable.Store(nil)
 	n.disk.setFree(nil)
 	n.disk.setDelay(0)
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/memnet"
@@ -90,6 +91,7 @@ func (n *Node) spawn() (err error) {
 
 // run runs the node until it ends or ctx does. It returns the error of the shutdown.
 func (p *process) run(ctx context.Context, started chan<- struct{}) error {
+	defer diskread.Inject(p.cfg.DataDir, p.failsRead)()
 	starting, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	n, err := node.Start(starting, &p.cfg, p.logger())

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package diskread
+
+const uncached = 0
