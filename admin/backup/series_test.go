@@ -118,13 +118,11 @@ func TestOvertakenBackupFails(t *testing.T) {
 func rightClock() (time.Time, error) { return time.Now(), nil }
 
 func TestClockAheadSweepsNoBackupInProgress(t *testing.T) {
-	dir := t.TempDir()
-	file := filepath.Join(dir, "20200101T000000Z", queuesFile)
-	testmust.Succeed(t, os.Mkdir(filepath.Dir(file), 0o700))
-	testmust.Succeed(t, os.WriteFile(file, nil, 0o600))
-	s, err := OpenSeries(Dir(dir))
+	const file = "20200101T000000Z/" + messagesDir + "/first"
+	dir := withFiles(t, file)
+	s, err := OpenSeries(dir)
 	testmust.Succeed(t, err)
 	testmust.Succeed(t, s.Sweep(time.Now().Add(2*abandonedAfter), rightClock))
-	_, err = os.Stat(file)
+	_, err = os.Stat(dir.path(file))
 	testmust.Succeed(t, err)
 }
