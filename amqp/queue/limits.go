@@ -234,6 +234,9 @@ func (q *Queue) enforceSoon() {
 
 // enforce discards messages from the head until the queue is within its limits.
 func (q *Queue) enforce() {
+	if len(q.backlog.estimated) > 0 && !q.backlog.measure() {
+		return
+	}
 	if s := &q.backlog.surplus; *s != (surplus{}) {
 		over := q.backlog.beyondLimits()
 		*s = surplus{min(s.n, over.n), min(s.bytes, over.bytes)}

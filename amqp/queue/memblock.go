@@ -35,6 +35,8 @@ type memBlock struct {
 	dead    bool
 	warm    bool  // see warmBlocks
 	rereads uint8 // see maxRereads
+	// estimated means that the block is in backlog.estimated.
+	estimated bool
 
 	acked       bitset // gone records: acknowledged, discarded or lost; ackedN counts them
 	ackedN      uint32

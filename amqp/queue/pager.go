@@ -256,6 +256,9 @@ func (pg *pager) blockLoaded(j *loadJob) {
 	if b.buf != nil {
 		pg.account(int64(b.size - len(b.packed)))
 		b.packed, pg.last = nil, b
+		if b.estimated {
+			b.noteLengths()
+		}
 		if b.overdue != nil {
 			q.expiry.deadlines.set(b, 1) // check before the next delivery
 		}

@@ -17,6 +17,7 @@ type backlog struct {
 	// set.
 	countBytes bool
 	readyBytes int64
+	estimated  []*memBlock // whose part of readyBytes may be wrong, see measure
 	surplus    surplus
 	restorer   *Batch // the only restore that may add messages, if not nil; see BeginRestore
 	withheld   int    // total length of subqueue.withheld
@@ -76,14 +77,14 @@ func (bl *backlog) of(offset uint64) *subqueue { return bl.subqueues[offset>>sub
 func (l *subqueue) addReady(b *memBlock, lo uint32, k int) {
 	l.count(k)
 	if l.q.backlog.countBytes {
-		l.q.backlog.readyBytes += bodiesOf(b, lo, k)
+		l.q.backlog.readyBytes += l.q.backlog.readyBodies(b, lo, k)
 	}
 }
 
 func (l *subqueue) unready(b *memBlock, lo uint32, k int) {
 	l.count(-k)
 	if l.q.backlog.countBytes {
-		l.q.backlog.readyBytes -= bodiesOf(b, lo, k)
+		l.q.backlog.readyBytes -= l.q.backlog.readyBodies(b, lo, k)
 		if l.q.backlog.readyN == 0 {
 			l.q.backlog.readyBytes = 0 // reset the error of estimates
 		}
@@ -277,7 +278,7 @@ func (bl *backlog) sumLetters() (n int64) {
 // sumReady adds up the bodies of ready messages.
 func (bl *backlog) sumReady() (n int64) {
 	for _, l := range bl.subqueues {
-		l.eachReady(func(b *memBlock, lo, hi uint32) { n += bodiesOf(b, lo, int(hi-lo+1)) })
+		l.eachReady(func(b *memBlock, lo, hi uint32) { n += bl.readyBodies(b, lo, int(hi-lo+1)) })
 	}
 	return n
 }
