@@ -34,7 +34,6 @@ func TestRandomPreviews(t *testing.T) {
 				w := &previewWorld{three: &three{testcluster.Start(t, nodes), t}, Rand: rand.New(rand.NewPCG(uint64(seed), 0))}
 				w.build()
 				for _, change := range []func() plannedChange{w.setPolicy, w.convert, w.setPolicy, w.deletePolicy, w.importFile, w.convert} {
-					w.fill()
 					tally[w.check(change())]++
 				}
 			})
@@ -106,7 +105,7 @@ func (w *previewWorld) addRoute(keys jsonObject) {
 }
 
 func (w *previewWorld) addQueue() {
-	keys, args := w.limits(35), jsonObject{}
+	keys, args := w.limits(30), jsonObject{}
 	if w.chance(40) {
 		w.addRoute(keys)
 	}
@@ -206,8 +205,15 @@ func (w *previewWorld) previews() adminv1.PreviewServiceClient {
 	return adminv1.NewPreviewServiceClient(w.admin())
 }
 
+// prepare sets a policy that the next change needs to have an effect.
+func (w *previewWorld) prepare(p *adminv1.Policy) {
+	w.tell("prepare", p)
+	orPanic(w.admin().PutPolicy(w.t.Context(), &adminv1.PutPolicyRequest{Policy: p}))
+}
+
 func (w *previewWorld) setPolicy() plannedChange {
 	p, ctx := w.policy(fmt.Sprint("p", w.IntN(4)), w.chance(25)), w.t.Context()
+	w.fill()
 	w.tell("set", p)
 	return plannedChange{"policy", orPanic(w.previews().PreviewPolicy(ctx, &adminv1.PreviewPolicyRequest{Policy: p})).Effects,
 		func() { orPanic(w.admin().PutPolicy(ctx, &adminv1.PutPolicyRequest{Policy: p})) }}
@@ -217,6 +223,16 @@ func (w *previewWorld) deletePolicy() plannedChange {
 	all, ctx := slices.Collect(w.node(0).Broker().State().Policies()), w.t.Context()
 	old := all[w.IntN(len(all))]
 	p := &adminv1.Policy{Vhost: "/", Name: old.Name, Operator: old.Operator}
+	if w.chance(60) { // one that shields queues from the others
+		p = &adminv1.Policy{Vhost: "/", Name: "shield", Operator: old.Operator, Priority: 9, Pattern: old.Pattern, Definition: `{"max-length": 99}`}
+		if !p.Operator && w.chance(50) {
+			keys := jsonObject{"dead-letter-strategy": "at-least-once", "overflow": "reject-publish"}
+			w.addRoute(keys)
+			p.Definition, p.ApplyTo = string(orPanic(json.Marshal(keys))), "quorum_queues"
+		}
+		w.prepare(p)
+	}
+	w.fill()
 	w.tell("delete", p)
 	return plannedChange{"deletion", orPanic(w.previews().PreviewPolicy(ctx, &adminv1.PreviewPolicyRequest{Policy: p, Delete: true})).Effects,
 		func() {
@@ -229,15 +245,25 @@ func (w *previewWorld) convert() plannedChange {
 	if w.node(0).Broker().State().Queue("/", name).Type == kind {
 		kind = "classic"
 	}
+	if w.chance(80) { // a policy that waits for the new type
+		p := w.policy("typed", w.chance(25))
+		p.Pattern, p.ApplyTo, p.Priority = name, kind+"_queues", 2
+		w.prepare(p)
+	}
+	w.fill()
 	w.tell("convert", name, kind)
 	r := &adminv1.PreviewConversionRequest{Vhost: "/", Name: name, Type: kind}
-	return plannedChange{"conversion", orPanic(w.previews().PreviewConversion(ctx, r)).Effects,
-		func() {
-			orPanic(w.admin().ConvertQueue(ctx, &adminv1.ConvertQueueRequest{Vhost: "/", Name: name, Type: kind}))
-		}}
+	effects := orPanic(w.previews().PreviewConversion(ctx, r)).Effects
+	return plannedChange{"conversion", effects, func() {
+		_, err := w.admin().ConvertQueue(ctx, &adminv1.ConvertQueueRequest{Vhost: "/", Name: name, Type: kind})
+		if err != nil && !strings.Contains(effects.String(), "cannot be converted") {
+			w.t.Error(err)
+		}
+	}}
 }
 
 func (w *previewWorld) importFile() plannedChange {
+	w.fill()
 	for _, add := range []func(){w.addQueue, w.addExchange, w.addBinding, w.addBinding} {
 		if w.chance(40) {
 			add()

@@ -27,7 +27,8 @@ type letters struct {
 	forked bool // each message that has left the source may have become several
 }
 
-// maxWork bounds the queues that one flow visits, since the number of paths can grow exponentially.
+// maxWork bounds the queues that a flow visits, and those that a router remembers. The number of
+// paths can grow exponentially. Beyond it, bounds get wider.
 const maxWork = 1_000_000
 
 // flow follows dead letters from queue to queue, in bulk. It charges each loss to the source that has
@@ -106,6 +107,7 @@ func (f *flow) send(from *backlog, under []stage, l letters) (lost toll) {
 		mayMiss = f.mayMiss(from, r, l.kept) || mayMiss
 		l.exact = l.exact && !r.Tapped
 	}
+	f.work += len(targets)
 	slices.Sort(targets)
 	targets = slices.DeleteFunc(slices.Compact(targets), func(name string) bool { return name == from.Name })
 	if len(targets) == 0 && mayMiss {
@@ -127,8 +129,11 @@ func (f *flow) send(from *backlog, under []stage, l letters) (lost toll) {
 
 // mayMiss reports whether a dead letter may be dropped for want of a target.
 func (f *flow) mayMiss(from *backlog, r *reach, kept bool) bool {
-	circles := false
+	unrouted, circles := !r.OneOf && !kept, false
 	for _, name := range r.targets {
+		if !r.Queues[name] && (unrouted || circles) {
+			continue // its past would change nothing, and costs a call
+		}
 		if f.mayHaveDiedIn(f.backlog(name), from) {
 			circles = true
 		} else if r.Queues[name] {
@@ -137,9 +142,9 @@ func (f *flow) mayMiss(from *backlog, r *reach, kept bool) bool {
 	}
 	switch {
 	case r == f.router(route{}):
-	case !r.OneOf && !kept && f.routes.after(routeOf(&from.will.set)).OneOf:
+	case unrouted && f.routes.after(routeOf(&from.will.set)).OneOf:
 		f.source.blame("the dead letters of queue '%s' may leave before their route is complete", from.Name)
-	case !r.OneOf && !kept:
+	case unrouted:
 		f.source.blame("the dead letters of queue '%s' may reach no queue", from.Name)
 	case circles:
 		f.source.blame("the dead letters of queue '%s' may go in a circle", from.Name)
@@ -169,7 +174,6 @@ func (f *flow) mayHaveDiedIn(b, holder *backlog) bool {
 
 // arrive adds dead letters to b, and follows what that pushes out.
 func (f *flow) arrive(b *backlog, l letters) toll {
-	f.work++
 	switch {
 	case b.draining && l.forked: // each lap of the circle may push out more
 		return f.flood(b)

@@ -33,7 +33,11 @@ func routeOf(s *policy.Settings) route {
 type reach struct {
 	routing.Reach
 	targets []string // all queues that may get them, sorted
+	vague   bool     // it was not worked out, see maxWork
 }
+
+// differs reports whether dead letters may go to other queues under r than under s.
+func (r *reach) differs(s *reach) bool { return r.vague || s.vague || !maps.Equal(r.Queues, s.Queues) }
 
 // router finds the reach of routes in one period.
 type router func(route) *reach
@@ -67,9 +71,14 @@ func (c *comparison) newRoutes() routes {
 
 func (c *comparison) newRouter(least, most func() *routing.Builder, stages func(name string) []policyStage) router {
 	known, everyQueue := map[route]*reach{{}: {}}, sync.OnceValue(c.queueNames)
+	anywhere := sync.OnceValue(func() *reach { return &reach{routing.Reach{AnyQueue: true}, everyQueue(), true} })
+	work := 0
 	return func(r route) *reach {
 		if known[r] != nil {
 			return known[r]
+		}
+		if work > maxWork {
+			return anywhere()
 		}
 		f := routing.Forecast{VHost: c.VHost, Least: least(), Most: most(),
 			Alternates: func(x *routing.Exchange) ([]string, bool) { return alternates(x.Def, stages(x.Def.Name)) }}
@@ -83,6 +92,7 @@ func (c *comparison) newRouter(least, most func() *routing.Builder, stages func(
 			found.targets = everyQueue()
 		}
 		known[r] = found
+		work += len(found.Queues)
 		return found
 	}
 }

@@ -115,6 +115,9 @@ func (c *comparison) queue(b *backlog) *effect {
 		if cluster.TypeByPolicy(c.after, b.next) != b.next.Type {
 			e.say(true, "the policy key queue-type will convert it back")
 		}
+		if b.was.set.AtLeastOnce && b.content().letters.n > 0 {
+			e.say(true, "cannot be converted while %d dead letters wait for their queues", b.content().letters.n)
+		}
 	}
 	e.compare(b.was, b.will, c.offered.ForQueue(b.Name, b.next.Type))
 	c.risks(e, b)

@@ -2,7 +2,6 @@ package preview
 
 import (
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -89,7 +88,7 @@ func (c *comparison) rerouted(b *backlog, was, will route) bool {
 	if was != will || b.moved || !c.reroutes {
 		return was != will
 	}
-	return !maps.Equal(c.routes.before(was).Queues, c.routes.after(will).Queues)
+	return c.routes.before(was).differs(c.routes.after(will))
 }
 
 // releases reports whether the change affects the dead letters that b keeps for the route r.
@@ -97,7 +96,7 @@ func (c *comparison) releases(b *backlog, r route) bool {
 	during := c.routes.during(r)
 	switch {
 	case b.ever(func(l limits) bool { return !l.keeps || l.route != r }):
-	case c.reroutes && !maps.Equal(c.routes.before(r).Queues, during.Queues):
+	case c.reroutes && c.routes.before(r).differs(during):
 	case during.AnyQueue: // too many targets to look at for each queue
 		return b.content().letters.n > 0
 	default:

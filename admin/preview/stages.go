@@ -51,6 +51,9 @@ type interim struct {
 	known          map[string][]policyStage // by the policies that match
 }
 
+// maxKnown bounds interim.known. Names come in order, so those that share policies are mostly adjacent.
+const maxKnown = 64
+
 func (c *comparison) newInterim() *interim {
 	return &interim{c: c, old: byOrigin(slices.Collect(c.state.PoliciesIn(c.VHost))),
 		put: byOrigin(c.Put), drop: byOrigin(c.Drop), known: map[string][]policyStage{}}
@@ -65,6 +68,9 @@ func (m *interim) stages(name string) []policyStage {
 	}
 	key := fmt.Sprintf("%q", matching)
 	if _, ok := m.known[key]; !ok {
+		if len(m.known) == maxKnown {
+			clear(m.known)
+		}
 		m.known[key] = m.combine(pick(m.old, matching), pick(m.put, matching), pick(m.drop, matching))
 	}
 	return m.known[key]
