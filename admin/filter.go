@@ -63,7 +63,8 @@ func (f *messageFilter) match(routingKey, properties, body []byte) bool {
 }
 
 // headerMatches lets a number or a boolean match its text too, because an operator rarely knows
-// which a publisher has sent. Text matches a fraction, which has several spellings.
+// which a publisher has sent. Text matches a fraction, which has several spellings. A code such as
+// "07" matches its integer, which is what brokerctl 0.4.0 has published for it.
 func headerMatches(got, want *adminv1.Value) bool {
 	var plain any
 	switch k := want.GetKind().(type) {
@@ -77,6 +78,10 @@ func headerMatches(got, want *adminv1.Value) bool {
 		if fraction, ok := got.GetKind().(*adminv1.Value_DoubleValue); ok {
 			f, err := strconv.ParseFloat(k.StringValue, 64)
 			return err == nil && f == fraction.DoubleValue
+		}
+		if integer, ok := got.GetKind().(*adminv1.Value_IntValue); ok {
+			n, err := strconv.ParseInt(k.StringValue, 10, 64)
+			return err == nil && n == integer.IntValue && k.StringValue != strconv.FormatInt(n, 10)
 		}
 	}
 	return proto.Equal(got, want) || plain != nil && got.GetStringValue() == fmt.Sprint(plain)

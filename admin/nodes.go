@@ -19,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/admin/rates"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/memoryuse"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -51,6 +52,7 @@ func (svc *nodeService) GetNodeStatus(ctx context.Context, r *adminv1.GetNodeSta
 	if r.GetWithHistory() {
 		out.LostHistories = svc.meter.LostHistories()
 	}
+	out.CommandLinesAdopted = new(svc.broker.Adopted(upgrade.CommandLines))
 	out.StopAnnounced = svc.stopAnnounced()
 	out.MessageSizes = sizesOf(svc.amqp.Sizes())
 	return out, nil

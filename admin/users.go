@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -59,17 +60,20 @@ func (svc *userService) GetUser(ctx context.Context, r *adminv1.GetUserRequest) 
 
 func (svc *userService) GetCurrentUser(ctx context.Context, _ *adminv1.GetCurrentUserRequest) (*adminv1.GetCurrentUserResponse, error) {
 	c := callerOf(ctx)
-	if c.local || c.node != "" {
-		return &adminv1.GetCurrentUserResponse{User: &adminv1.User{Tags: []string{string(administrator)}}, Local: true}, nil
+	out := &adminv1.GetCurrentUserResponse{CommandLinesAdopted: new(svc.broker.Adopted(upgrade.CommandLines))}
+	switch {
+	case c.local || c.node != "":
+		out.User, out.Local = &adminv1.User{Tags: []string{string(administrator)}}, true
+	case c.user.External():
+		out.User = &adminv1.User{Name: text(c.user.Name), Tags: texts(c.user.Tags)}
+	default:
+		u := c.user.Stored()
+		if u == nil {
+			return nil, status.Errorf(codes.Unauthenticated, "user '%s' was deleted", c.user.Name)
+		}
+		out.User = userOf(u)
 	}
-	if c.user.External() {
-		return &adminv1.GetCurrentUserResponse{User: &adminv1.User{Name: text(c.user.Name), Tags: texts(c.user.Tags)}}, nil
-	}
-	u := c.user.Stored()
-	if u == nil {
-		return nil, status.Errorf(codes.Unauthenticated, "user '%s' was deleted", c.user.Name)
-	}
-	return &adminv1.GetCurrentUserResponse{User: userOf(u)}, nil
+	return out, nil
 }
 
 func secretOf(s *adminv1.Secret) (out cluster.Secret, err error) {

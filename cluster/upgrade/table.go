@@ -39,6 +39,7 @@ const (
 	FrozenRestores
 	RabbitKeys
 	ProtectedUsers
+	CommandLines
 	AMQP10Arguments
 	AMQP10Refusals
 	LetterCounts
@@ -133,6 +134,8 @@ var table = [...]Row{
 		Summary: "The keys of `rabbitmq.conf` that were ignored apply; each node logs at its start which settings wait. Those for ports, TLS, HTTP, memory and logs, and the two renamed in RabbitMQ 4.3, follow at its next start. From then on, MQTT and STOMP accept passwords whatever `auth_mechanisms` says."},
 	ProtectedUsers: {Name: "protected-users", Release: meta.Release05, find: (*finder).protectedUsers,
 		Summary: "`/api/users` neither changes nor deletes a user with the tag `protected`."},
+	CommandLines: {Name: "command-lines", Release: meta.Release05, find: (*finder).numericBindings, already: (*meta.State).Ran05,
+		Summary: "`brokerctl` takes a header such as `07` as text, converts units in arguments without `x-`, refuses repeated filters and empty ones in changes, and has `slow` as column 17 of a node's status. Four lists of RabbitMQ's tools get RabbitMQ's JSON."},
 	AMQP10Arguments: {Name: "amqp10-arguments", Release: meta.Release05, find: (*finder).untypedQueues,
 		Summary: "AMQP 1.0 shows a queue's `arguments` as the HTTP API does, without adding `x-queue-type`."},
 	AMQP10Refusals: {Name: "amqp10-refusals", Release: meta.Release05,

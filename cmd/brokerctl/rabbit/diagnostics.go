@@ -26,10 +26,9 @@ import (
 func rabbitDiagnostics(a *ctl.App) []*cobra.Command {
 	return []*cobra.Command{
 		ofNode(a, "listeners", "nodes show", "Asking the node for its listeners ...", func(c *ctl.Call, s *adminv1.GetNodeStatusResponse) error {
-			if rabbitJSON(c) {
+			return showReshaped(c, listenerColumns, s.GetListeners(), func() error {
 				return showResult(c, "listeners", listenerObjects(s))
-			}
-			return rabbitList(c, listenerColumns, listenerColumns.Names(), ctl.OnePage(s.GetListeners()), "")
+			})
 		}),
 		versionOfTool(a),
 		checkPortListener(a),
@@ -37,10 +36,9 @@ func rabbitDiagnostics(a *ctl.App) []*cobra.Command {
 		messageSizeStats(a),
 		ofNode(a, "list_node_auth_attempt_stats", "logins since the start or the last reset", "Listing authentication attempts ...",
 			func(c *ctl.Call, s *adminv1.GetNodeStatusResponse) error {
-				if rabbitJSON(c) {
+				return showReshaped(c, loginColumns, s.GetLogins(), func() error {
 					return showResult(c, "attempts", loginColumns.Objects(s.GetLogins()))
-				}
-				return rabbitList(c, loginColumns, loginColumns.Names(), ctl.OnePage(s.GetLogins()), "")
+				})
 			}),
 		change(a, "reset_node_auth_attempt_metrics", "count the node's logins from 0 again", "brokerctl reset_node_auth_attempt_metrics",
 			"Resetting the counts of authentication attempts ...", nil, func(c *ctl.Call) error {
@@ -259,14 +257,13 @@ var shareColumns = output.Columns[share]{
 }
 
 func showShares(c *ctl.Call, shares []share) error {
-	if !rabbitJSON(c) {
-		return rabbitList(c, shareColumns, shareColumns.Names(), ctl.OnePage(shares), "")
-	}
-	var o output.Object
-	for _, s := range shares {
-		o = append(o, output.Member{Name: s.category, Value: shareColumns[1:].Object(s)})
-	}
-	return c.Show(o)
+	return showReshaped(c, shareColumns, shares, func() error {
+		var o output.Object
+		for _, s := range shares {
+			o = append(o, output.Member{Name: s.category, Value: shareColumns[1:].Object(s)})
+		}
+		return c.Show(o)
+	})
 }
 
 var flagColumns = withUnknown(output.Columns[string]{

@@ -17,6 +17,21 @@ import (
 // brokerctl has another.
 func rabbitJSON(c *ctl.Call) bool { return c.Tool != "" && c.Format == output.JSON }
 
+// showReshaped prints a list, or with rabbitJSON the object that RabbitMQ's tools have for it. Scripts
+// for 0.4.0 expect the list there too.
+func showReshaped[T any](c *ctl.Call, columns output.Columns[T], rows []T, showObject func() error) error {
+	if rabbitJSON(c) {
+		old, err := c.Like04()
+		if err != nil {
+			return err
+		}
+		if !old {
+			return showObject()
+		}
+	}
+	return rabbitList(c, columns, columns.Names(), ctl.OnePage(rows), "")
+}
+
 // nodeName returns RabbitMQ's name for the node that the command is about, or "" if none answers.
 func nodeName(c *ctl.Call) string {
 	if c.Node != "" {

@@ -93,8 +93,19 @@ func listPlugins(c *ctl.Call) error {
 	found = slices.DeleteFunc(found, func(p plugin) bool {
 		return !pattern.MatchString(p.name) || c.Bool("implicitly-enabled") && !p.enabled || c.Bool("enabled") && !c.Bool("implicitly-enabled") && !p.listed
 	})
+	asObject := c.Text("formatter") == "json"
+	if asObject && status == "running" {
+		err := withNode(c, func(c *ctl.Call) error {
+			old, err := c.Like04() // its scripts expect a list
+			asObject = !old
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
 	switch {
-	case c.Text("formatter") == "json":
+	case asObject:
 		return c.Show(output.Object{{Name: "status", Value: status}, {Name: "format", Value: "normal"}, {Name: "plugins", Value: pluginColumns.Objects(found)}})
 	case c.Bool("minimal"):
 		c.NoHeaders, c.Columns, c.Args = true, []string{"name"}, nil

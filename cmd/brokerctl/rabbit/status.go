@@ -41,7 +41,7 @@ func rabbitStatus(c *ctl.Call, w io.Writer, s *adminv1.GetNodeStatusResponse) er
 		}
 	}
 	system, _, _ := strings.Cut(s.GetPlatform()[strings.LastIndexByte(s.GetPlatform(), ' ')+1:], "/")
-	return c.ShowIn(w, append(o, output.Object{
+	return c.ShowNodeStatus(w, append(o, output.Object{
 		{Name: "rabbitmq_version", Value: versionOf(c)},
 		{Name: "product_name", Value: "brokerd"},
 		{Name: "product_version", Value: strings.TrimPrefix(n.GetRelease(), "brokerd ")},
@@ -149,7 +149,7 @@ func StatusCommand(a *ctl.App) ctl.Verb {
 					return rabbitStatus(c, w, s)
 				}
 				if c.Format != output.Table || len(c.Columns) > 0 {
-					return c.ShowIn(w, ctl.WithRole(ctl.NodeStatusObject(s), s.GetClusterRole()))
+					return c.ShowNodeStatus(w, ctl.WithRole(ctl.NodeStatusObject(s), s.GetClusterRole()))
 				}
 				return c.ShowIn(w, ctl.WithRole(ctl.StatusObject(s), s.GetClusterRole()))
 			})

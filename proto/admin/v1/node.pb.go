@@ -212,6 +212,8 @@ type GetNodeStatusResponse struct {
 	LogFile string `protobuf:"bytes,27,opt,name=log_file,json=logFile,proto3" json:"log_file,omitempty"`
 	// The cluster's role, if it has a standby or a primary.
 	ClusterRole StandbyRole `protobuf:"varint,28,opt,name=cluster_role,json=clusterRole,proto3,enum=brokerd.admin.v1.StandbyRole" json:"cluster_role,omitempty"`
+	// Whether the cluster has adopted the change command-lines. Not set before 0.6.0.
+	CommandLinesAdopted *bool `protobuf:"varint,29,opt,name=command_lines_adopted,json=commandLinesAdopted,proto3,oneof" json:"command_lines_adopted,omitempty"`
 	// A stop hook is waiting until the cluster can do without the node.
 	StopAnnounced bool `protobuf:"varint,30,opt,name=stop_announced,json=stopAnnounced,proto3" json:"stop_announced,omitempty"`
 	// With the history: what to add to the histories of all nodes for those that are lost.
@@ -451,6 +453,13 @@ func (x *GetNodeStatusResponse) GetClusterRole() StandbyRole {
 		return x.ClusterRole
 	}
 	return StandbyRole_STANDBY_ROLE_UNSPECIFIED
+}
+
+func (x *GetNodeStatusResponse) GetCommandLinesAdopted() bool {
+	if x != nil && x.CommandLinesAdopted != nil {
+		return *x.CommandLinesAdopted
+	}
+	return false
 }
 
 func (x *GetNodeStatusResponse) GetStopAnnounced() bool {
@@ -1502,7 +1511,7 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\x19proto/admin/v1/node.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1cproto/admin/v1/cluster.proto\x1a\x1aproto/admin/v1/login.proto\x1a\x1bproto/admin/v1/member.proto\x1a\x1cproto/admin/v1/standby.proto\"M\n" +
 	"\x14GetNodeStatusRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12!\n" +
-	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"\xc3\f\n" +
+	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"\x96\r\n" +
 	"\x15GetNodeStatusResponse\x12*\n" +
 	"\x04node\x18\x01 \x01(\v2\x16.brokerd.admin.v1.NodeR\x04node\x121\n" +
 	"\x06uptime\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06uptime\x124\n" +
@@ -1535,12 +1544,14 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\rmessage_sizes\x18\x19 \x03(\v29.brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntryR\fmessageSizes\x12'\n" +
 	"\x0fauth_mechanisms\x18\x1a \x03(\tR\x0eauthMechanisms\x12\x19\n" +
 	"\blog_file\x18\x1b \x01(\tR\alogFile\x12@\n" +
-	"\fcluster_role\x18\x1c \x01(\x0e2\x1d.brokerd.admin.v1.StandbyRoleR\vclusterRole\x12%\n" +
+	"\fcluster_role\x18\x1c \x01(\x0e2\x1d.brokerd.admin.v1.StandbyRoleR\vclusterRole\x127\n" +
+	"\x15command_lines_adopted\x18\x1d \x01(\bH\x00R\x13commandLinesAdopted\x88\x01\x01\x12%\n" +
 	"\x0estop_announced\x18\x1e \x01(\bR\rstopAnnounced\x12@\n" +
 	"\x0elost_histories\x18P \x03(\v2\x19.brokerd.admin.v1.HistoryR\rlostHistories\x1a?\n" +
 	"\x11MessageSizesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"y\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x18\n" +
+	"\x16_command_lines_adopted\"y\n" +
 	"\vCertificate\x12\x1a\n" +
 	"\blistener\x18\x01 \x01(\tR\blistener\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x124\n" +
@@ -1757,6 +1768,7 @@ func file_proto_admin_v1_node_proto_init() {
 	file_proto_admin_v1_login_proto_init()
 	file_proto_admin_v1_member_proto_init()
 	file_proto_admin_v1_standby_proto_init()
+	file_proto_admin_v1_node_proto_msgTypes[1].OneofWrappers = []any{}
 	file_proto_admin_v1_node_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -287,6 +287,8 @@ type Call struct {
 	Out    io.Writer
 	Format output.Format
 	Node   string // the target of rabbitmqctl's --node, empty for the connected node
+
+	dialect dialect // see learnDialect
 }
 
 // runFunc is the type of cobra.Command.RunE.

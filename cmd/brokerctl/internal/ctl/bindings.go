@@ -88,7 +88,7 @@ func (c *Call) binding() (*adminv1.Binding, error) {
 	if b.DestinationType, err = readDestinationType(c.Text("destination-type")); err != nil {
 		return nil, err
 	}
-	b.Arguments, err = c.pairs("argument", keepCode) // they are compared with headers
+	b.Arguments, err = c.headers("argument")
 	return b, err
 }
 

@@ -61,7 +61,7 @@ func (a *App) verb(v Verb) *cobra.Command {
 	if v.Flags != nil {
 		v.Flags(cmd.Flags())
 	}
-	refuseRepeats(cmd.Flags())
+	noteRepeats(cmd.Flags())
 	cmd.ValidArgsFunction = cobra.NoFileCompletions
 	if v.Complete != nil {
 		cmd.ValidArgsFunction = firstArgument(a.completion(runner, v.Complete))
@@ -71,11 +71,8 @@ func (a *App) verb(v Verb) *cobra.Command {
 
 // execute reads the name of v's subject, and runs v.
 func (v Verb) execute(c *Call) (err error) {
-	// A list changes nothing, and RabbitMQ's tools take an empty pattern for all.
-	if (len(v.Columns) == 0 || v.Changes) && !v.Offline && c.Tool == "" {
-		if err := c.refuseEmptyFilters(); err != nil {
-			return err
-		}
+	if err := c.checkFilters(v); err != nil {
+		return err
 	}
 	if v.Subject != "" {
 		if c.name, err = c.flagOrArgument("name"); err != nil {

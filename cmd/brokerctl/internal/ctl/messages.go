@@ -330,7 +330,7 @@ func (c *Call) ReadFile(file string, most int64) ([]byte, error) {
 func (c *Call) properties() (*adminv1.Properties, error) {
 	p := &adminv1.Properties{}
 	var err error
-	if p.Headers, err = c.headers(); err != nil {
+	if p.Headers, err = c.headers("header"); err != nil {
 		return nil, err
 	}
 	if c.Bool("persistent") {

@@ -129,7 +129,7 @@ var messagesEdit = Verb{
 		if r.Body, err = c.body(); err != nil {
 			return err
 		}
-		if r.SetHeaders, err = c.headers(); err != nil {
+		if r.SetHeaders, err = c.headers("header"); err != nil {
 			return err
 		}
 		if r.Body == nil && len(r.SetHeaders) == 0 {

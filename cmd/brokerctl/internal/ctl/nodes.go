@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -81,6 +82,23 @@ func NodeStatusObject(s *adminv1.GetNodeStatusResponse) output.Object {
 	}...)
 }
 
+// ShowNodeStatus prints an object that begins with a NodeStatusObject. 0.5.0 put the column slow in
+// the middle of that, where it would shift the columns that a script for 0.4.0 counts.
+func (c *Call) ShowNodeStatus(w io.Writer, o output.Object) error {
+	if c.Format != output.CSV || len(c.Columns) > 0 {
+		return c.ShowIn(w, o)
+	}
+	old, err := c.Like04()
+	if err != nil {
+		return err
+	}
+	if old {
+		i := slices.IndexFunc(o, func(m output.Member) bool { return m.Name == "slow" })
+		o = slices.Concat(o[:i], o[i+1:], o[i:i+1])
+	}
+	return c.ShowIn(w, o)
+}
+
 var certificateColumns = output.Columns[*adminv1.Certificate]{
 	{Name: "listener", Get: func(x *adminv1.Certificate) any { return x.GetListener() }},
 	{Name: "subject", Get: func(x *adminv1.Certificate) any { return x.GetSubject() }},
@@ -92,9 +110,12 @@ var nodesShow = Verb{
 	Example: "brokerctl nodes show\nbrokerctl nodes show --output json",
 	Subject: "node", Optional: true, Args: AtMost(1, "one node"), Complete: CompleteNodes,
 	Run: func(c *Call) error {
-		return c.showLive(func() (output.Object, error) {
+		return c.Repeat(func(w io.Writer) error {
 			s, err := c.NodeStatus(c.name)
-			return NodeStatusObject(s), err
+			if err != nil {
+				return err
+			}
+			return c.ShowNodeStatus(w, NodeStatusObject(s))
 		})
 	},
 }
@@ -244,7 +265,11 @@ var endpointColumns = output.Columns[*adminv1.Listener]{
 
 // NodeStatus returns the status of a node; "" stands for the one that brokerctl is connected to.
 func (c *Call) NodeStatus(node string) (*adminv1.GetNodeStatusResponse, error) {
-	return c.Nodes().GetNodeStatus(c.Ctx, &adminv1.GetNodeStatusRequest{Node: node})
+	s, err := c.Nodes().GetNodeStatus(c.Ctx, &adminv1.GetNodeStatusRequest{Node: node})
+	if err == nil && c.dialect == dialectUnknown {
+		c.dialect = dialectOf(s.CommandLinesAdopted) // a request for it would wait on a node without a majority
+	}
+	return s, err
 }
 
 func (c *Call) Members() ([]*adminv1.Node, error) {

@@ -25,7 +25,7 @@ var routeExplain = Verb{
 		if len(c.Args) != 2 {
 			return Usagef("name the exchange and the routing key: %s EXCHANGE KEY ('' for the default exchange or no key)", c.Cmd.CommandPath())
 		}
-		headers, err := c.headers()
+		headers, err := c.headers("header")
 		if err != nil {
 			return err
 		}

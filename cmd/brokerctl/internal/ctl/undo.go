@@ -72,11 +72,11 @@ func runUndoRestore(c *Call) error {
 	filter, badFilter := c.messageFilter()
 	since, badSince := c.pastTime("since")
 	until, badUntil := c.pastTime("until")
-	if err := cmp.Or(c.refuseEmptyFilters(), badFilter, badSince, badUntil); err != nil {
+	if err := cmp.Or(badFilter, badSince, badUntil); err != nil {
 		return err
 	}
 	r := &adminv1.RestoreKeptRequest{Vhost: c.VHost, Name: c.name, Since: since, Until: until, Filter: filter, To: c.Text("to"), DryRun: c.Bool("dry-run")}
-	if c.Changed("reason") {
+	if c.Text("reason") != "" {
 		r.Reasons = strings.Split(c.Text("reason"), ",")
 	}
 	ctx, cancel := c.bounds()
