@@ -120,3 +120,21 @@ func cpuTime() time.Duration {
 }
 
 func mb(n int64) string { return fmt.Sprintf("%d MB", n>>20) }
+
+// BenchmarkLoad reads a cached block from the value log.
+func BenchmarkLoad(b *testing.B) {
+	for _, size := range []int{1 << 10, 64 << 10} {
+		b.Run(fmt.Sprint(size), func(b *testing.B) {
+			s := openAt(b, Options{Dir: b.TempDir()})
+			defer closeStore(b, s)
+			op := put(1, 0, 1, 1, size)
+			must(b, do(b, s, op))
+			b.ReportAllocs()
+			for b.Loop() {
+				if _, err := s.Load(1, op.Desc); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}

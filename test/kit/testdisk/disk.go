@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -38,6 +39,7 @@ const Roomy = 8 << 30
 type Disk struct {
 	Path  string // the mount point
 	image string
+	kind  string
 	thaw  func() error // nil unless frozen
 }
 
@@ -57,10 +59,24 @@ func Usable() error {
 // fails it in CI. A test must thaw the disk before it waits for a process that uses it.
 func New(t testing.TB) *Disk {
 	t.Helper()
-	if err := Usable(); err != nil && os.Getenv("CI") == "" {
+	return NewOf(t, "ext4", Roomy)
+}
+
+// formatOptions has the arguments of mkfs for each kind of file system.
+var formatOptions = map[string][]string{
+	"ext4": {"-O", "has_journal", "-N", "16384", "-J", "size=16", "-E", "lazy_journal_init=1"},
+	"ext2": {"-b", "4096"},
+}
+
+// NewOf is New for any kind of file system that the kernel and mkfs know. Only ext4 supports all of
+// the faults.
+func NewOf(t testing.TB, kind string, size int64) *Disk {
+	t.Helper()
+	_, missing := exec.LookPath("mkfs." + kind)
+	if err := errors.Join(Usable(), missing); err != nil && os.Getenv("CI") == "" {
 		t.Skip(err)
 	}
-	d, err := Make(filepath.Join(t.TempDir(), "disk"), Roomy)
+	d, err := format(filepath.Join(t.TempDir(), "disk"), kind, size)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,8 +89,10 @@ func New(t testing.TB) *Disk {
 }
 
 // Make creates the directory path and an image of size bytes beside it, and mounts the image there.
-func Make(path string, size int64) (*Disk, error) {
-	d := &Disk{Path: path, image: path + ".img"}
+func Make(path string, size int64) (*Disk, error) { return format(path, "ext4", size) }
+
+func format(path, kind string, size int64) (*Disk, error) {
+	d := &Disk{Path: path, kind: kind, image: path + ".img"}
 	f, err := os.OpenFile(d.image, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
@@ -82,7 +100,7 @@ func Make(path string, size int64) (*Disk, error) {
 	if err := errors.Join(f.Truncate(size), f.Close(), os.Mkdir(path, 0o750)); err != nil {
 		return nil, err
 	}
-	if err := run("mkfs.ext4", "-q", "-O", "has_journal", "-N", "16384", "-J", "size=16", "-E", "lazy_journal_init=1", d.image); err != nil {
+	if err := run("mkfs."+kind, slices.Concat(formatOptions[kind], []string{"-q", d.image})...); err != nil {
 		return nil, err
 	}
 	return d, d.mount()
@@ -95,7 +113,13 @@ func run(program string, args ...string) error {
 	return nil
 }
 
-func (d *Disk) mount() error { return run("mount", "-o", "loop,noinit_itable", d.image, d.Path) }
+func (d *Disk) mount() error {
+	options := "loop"
+	if d.kind == "ext4" {
+		options += ",noinit_itable"
+	}
+	return run("mount", "-o", options, d.image, d.Path)
+}
 
 // open opens a file or directory, and fails unless that is in the disk's image.
 func (d *Disk) open(path string) (*os.File, error) {
@@ -117,6 +141,9 @@ var errForeign = errors.New("not on the test's own file system")
 
 // owns fails unless the device is a loop device for the disk's image.
 func (d *Disk) owns(device uint64) error {
+	if d.kind == "btrfs" {
+		device = d.source(device)
+	}
 	name, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/loop/backing_file", unix.Major(device), unix.Minor(device)))
 	backing, backingErr := os.Stat(strings.TrimSpace(string(name)))
 	image, imageErr := os.Stat(d.image)
@@ -124,6 +151,18 @@ func (d *Disk) owns(device uint64) error {
 		return errForeign
 	}
 	return nil
+}
+
+// source returns the device behind the disk's mount if that has the given number, and else 0. btrfs
+// gives its files a number that belongs to no device.
+func (d *Disk) source(number uint64) uint64 {
+	var root, device unix.Stat_t
+	name, err := exec.Command("findmnt", "--noheadings", "--output", "SOURCE", "--mountpoint", d.Path).Output()
+	err = errors.Join(err, unix.Stat(d.Path, &root), unix.Stat(strings.TrimSpace(string(name)), &device))
+	if err != nil || root.Dev != number {
+		return 0
+	}
+	return device.Rdev
 }
 
 func (d *Disk) ioctl(request uint, value int) error {

@@ -1,0 +1,120 @@
+//go:build linux && chaos
+
+package store
+
+import (
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/durable"
+	"github.com/brokerd/brokerd/test/kit/testdisk"
+	"github.com/brokerd/brokerd/test/kit/testwait"
+)
+
+// fileSystems are those that the manual names, with the sizes of their disks. ext2 cannot allocate
+// ahead, and btrfs copies on write.
+var fileSystems = map[string]int64{"ext4": 128 << 20, "ext2": 96 << 20, "xfs": 320 << 20, "btrfs": 320 << 20}
+
+// fillUp writes a file until the disk has no page left, and returns its name.
+func fillUp(t *testing.T, disk string) string {
+	f, err := os.Create(filepath.Join(disk, "hog"))
+	if err != nil {
+		t.Error(err) // this is not the test's goroutine
+		return ""
+	}
+	defer f.Close()
+	size := int64(0)
+	for range 2 { // a sync may free what was reserved
+		for n := int64(16 << 20); n >= pageSize; n /= 2 {
+			for unix.Fallocate(int(f.Fd()), 0, size, n) == nil {
+				size += n
+			}
+		}
+		for _, n := range []int64{int64(len(zeros)), pageSize} {
+			for _, err := f.WriteAt(zeros[:n], size); err == nil; _, err = f.WriteAt(zeros[:n], size) {
+				size += n
+			}
+		}
+		_ = f.Sync() // it may lack room too
+	}
+	return f.Name()
+}
+
+// TestFileSystemsFill is TestDiskFillsAtAnyMoment on real file systems. Where the write still fits,
+// the next commit must notice. A full disk must never look like a failing one.
+func TestFileSystemsFill(t *testing.T) {
+	all := maps.Clone(moments)
+	rewrite := all["value log grows"]
+	rewrite.size = 1024
+	all["synced page changes"] = rewrite
+	for kind, size := range fileSystems {
+		disk := testdisk.NewOf(t, kind, size)
+		for name, c := range all {
+			t.Run(kind+"/"+name, func(t *testing.T) {
+				var armed atomic.Bool
+				var filling sync.Mutex // keeps others from beginning a write
+				hog := make(chan string, 1)
+				reach := func(name string) {
+					filling.Lock()
+					defer filling.Unlock()
+					if c.moment(name) && armed.CompareAndSwap(true, false) {
+						hog <- fillUp(t, disk.Path)
+					}
+				}
+				s := openAt(t, Options{Dir: filepath.Join(disk.Path, name), MinFree: 32 << 20, ValueFile: 16 << 20, MemTable: 512 << 10,
+					tick: 10 * time.Millisecond, onMap: reach})
+				stored := []*block.Op{put(1, 0, 1, 1, 1024)}
+				must(t, do(t, s, stored[0]))
+				armed.Store(true)
+				written := writeAndFlush(s, c.size, reach)
+				testwait.Until(t, "the disk does not fill", func() bool { return len(hog) > 0 })
+				s.Submit(put(3, 0, 1, 1, 16))
+				testwait.Until(t, "the store does not notice", func() bool { return s.Trouble() != nil })
+				if err := s.Trouble(); !errors.Is(err, ErrNoSpace) {
+					t.Errorf("the trouble is %v", err)
+				}
+				if kind == "ext4" || kind == "xfs" { // elsewhere Badger may wait for room with its tree locked
+					mustLoad(t, s, stored[0])
+				}
+				must(t, os.Remove(<-hog))
+				awaitRoom(t, disk.Path, 34<<20)
+				checkGoesOn(t, s, append(stored, <-written...))
+				must(t, os.RemoveAll(s.opt.Dir))
+			})
+		}
+	}
+}
+
+// awaitRoom waits for the space of a removed file, which XFS and btrfs free later.
+func awaitRoom(t *testing.T, disk string, bytes int64) {
+	root, err := os.Open(disk)
+	must(t, err)
+	defer root.Close()
+	testwait.Until(t, "the space does not return", func() bool {
+		_ = unix.Syncfs(int(root.Fd())) // it may report the writes that had no room
+		free, _ := durable.FreeBytes(disk)
+		return free >= bytes
+	})
+}
+
+func TestFileSystemsGetSpaceBack(t *testing.T) {
+	for kind, size := range fileSystems {
+		t.Run(kind, func(t *testing.T) {
+			dir := filepath.Join(testdisk.NewOf(t, kind, size).Path, "store")
+			s := openAt(t, Options{Dir: dir, MinFree: 32 << 20, ValueFile: 16 << 20, Slack: 1 << 20, tick: 10 * time.Millisecond})
+			fillValueFile(t, s, 0)
+			s.DropQueue(2)
+			testwait.Until(t, "the file stays", func() bool { return s.Stats().GCRuns > 0 })
+			checkGoesOn(t, s, nil)
+		})
+	}
+}
