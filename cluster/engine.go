@@ -96,7 +96,8 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.OnCondemned = func() { b.deleter.condemned(e) }
 	if q.IsStream() {
 		e.stream = stream.New(stream.Options{ID: q.ID, Name: q.Name, Epoch: o.Epoch, Log: o.Log.(block.StreamLog), Lead: o.Lead,
-			Clock: o.Clock, Cache: b.streamCache, Settings: streamSettings(set), Logger: b.messageLog(), OnCondemned: o.OnCondemned})
+			Clock: o.Clock, Cache: b.streamCache, Settings: streamSettings(set), Logger: b.messageLog(), OnCondemned: o.OnCondemned,
+			InOutage: b.cluster.InOutage})
 		return e
 	}
 	o.ID, o.Name, o.Durable, o.AutoDelete = q.ID, q.Name, q.Durable, q.AutoDelete
@@ -117,7 +118,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	if q.Group != 0 {
 		o.CountsLetters = func() bool { return b.Adopted(upgrade.LetterCounts) }
 	}
-	o.Outdated, o.InOutage = b.cluster.Outdated, b.cluster.InOutage
+	o.Outdated, o.InOutage, o.Withdrawn = b.cluster.Outdated, b.cluster.InOutage, b.cluster.Withdrawn
 	o.Tenant, o.Shares = q.VHost, func() bool { return b.Adopted(upgrade.MemoryShares) }
 	o.WhenReachable = b.sender.WhenReachable
 	if q.Durable && !q.Exclusive { // any other queue may end before there is room, and lose what waits

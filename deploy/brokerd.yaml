@@ -349,7 +349,7 @@ store:
 #  min_free: 256MiB
 ## Pause between slow background passes that verify the stored messages and metadata, so that damage is found before the data is needed.
 #  scrub_interval: 6h
-## Time after which a disk that does not finish a write counts as hung. A node whose disk hangs or fails is not ready, and leaves its clients and all that it leads to the other nodes until the disk works again.
+## Time after which a disk that does not finish a write counts as hung. A node whose disk hangs or fails is not ready, and leaves its clients, quorum queues and streams to the other nodes until the disk works again.
 #  stall_timeout: 8s
 
 memory:
@@ -424,7 +424,7 @@ cluster:
 #  founding_wait: 2s
 ## Time after which a node that cannot be reached counts as down: its exclusive and transient queues are deleted. Until then clients that declare or consume its queues wait for it. It runs from when the node's process has ended, or from when nothing was heard of the node for five seconds, if it hangs or is cut off. See also cluster.silence_timeout.
 #  node_timeout: 5s
-## How long a node that hangs or is cut off is awaited, unless its process is known to have ended. It keeps its queues, their consumers stay, and publishes to them are held. Quorum queues and shovels fail over regardless. Set the same on all nodes.
+## How long a node that hangs, is cut off or is unfit is awaited, unless its process is known to have ended. It keeps its queues, their consumers stay, and publishes to them are held. Classic queues on other nodes keep its consumers. Quorum queues and shovels fail over regardless. Set the same on all nodes.
 #  silence_timeout: 1m
 ## How long a client's request for a durable classic queue waits if the queue's node has crashed or is cut off. It then gets 404. A request waits as long for a quorum queue or stream whose members all run but have no leader yet.
 #  queue_wait: 1m

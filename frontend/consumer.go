@@ -265,7 +265,7 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	c.relay = (m.Relay || relay.Equal(wire.Bool(true))) && args.Reading == nil
 	c.every = d.limitOf(ackTimeoutKey{h, c}).interval()
 	c.Consumer = queue.Consumer{Tag: tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: args.Priority, Prefetch: d.prefetch, Receiver: c,
-		Shared: &d.shared, Patient: m.Patient, Stream: args.Reading}
+		Shared: &d.shared, Patient: m.Patient, FailsOver: m.Relay, Stream: args.Reading}
 	if c.Gate = m.Gate; c.Gate != nil {
 		c.Metered, c.Credit = true, c.Gate.Credit
 	}

@@ -303,6 +303,8 @@ type Consumer struct {
 	// they must not be settled.
 	Returning  bool
 	Held, Void []Range
+	// Succeeds, if set, is what the queue has kept for a returning consumer that is Tracked.
+	Succeeds *Succession
 	// Served marks a returning consumer that was eligible for messages, so that a single active
 	// consumer stays active.
 	Served bool
@@ -312,6 +314,9 @@ type Consumer struct {
 	// Patient means that the client does not support cancellation by the server. The consumer then
 	// waits until the queue is available again, see cluster/leadership/handle.
 	Patient bool
+	// FailsOver means that another node takes over the client's work if its node is out of reach, so
+	// the queue must not keep its deliveries.
+	FailsOver bool
 	// Lost is set before Cancel if the consumer's node is unreachable. Such a consumer may return.
 	Lost atomic.Bool
 

@@ -19,10 +19,9 @@ type consumers struct {
 	demand *Demand                  // the first watcher, if any
 	joined uint64                   // number of consumers ever attached
 	used   bool                     // the queue has had a consumer
-	// awaitsReturn is set while consumers of an unreachable node may still re-attach.
-	awaitsReturn bool
-	// missing is set if such a consumer was lost since the last one re-attached.
-	missing bool
+	// missing counts the detached consumers that may still return, while the timer wait is set.
+	missing int32
+	wait    *time.Timer
 	// outranked is set while active receives nothing because a consumer of higher priority waits.
 	outranked bool
 }
@@ -38,16 +37,22 @@ func (q *Queue) Consume(c *Consumer) (err error) {
 			err = ErrUnavailable
 			return
 		}
-		if len(q.consumers.list) > 0 && (c.Exclusive || q.consumers.list[0].Exclusive) ||
-			c.Exclusive && (q.opts.SingleActive || q.set.Session && !c.Returning && q.backlog.unackedN > 0) {
+		former := c.former()
+		if former == nil && q.consumers.excludes(c) {
 			err = ErrExclusiveUse
 			return
 		}
 		unacked := 0
 		if c.Returning {
 			unacked, c.Void = q.backlog.reclaim(c.Held, c)
+			unacked += q.consumers.inherit(c)
+			c.Succeeds = nil // or each consumer would keep all its predecessors in memory
 		}
-		q.consumers.attach(c, unacked)
+		if former != nil {
+			q.consumers.replace(former, c, unacked)
+		} else {
+			q.consumers.attach(c, unacked)
+		}
 		if unacked > 0 && !c.Tracked {
 			c.had = subtract(c.Held, c.Void)
 		}
@@ -56,19 +61,40 @@ func (q *Queue) Consume(c *Consumer) (err error) {
 	return err
 }
 
+// excludes reports whether exclusive use forbids attaching c.
+func (cs *consumers) excludes(c *Consumer) bool {
+	q := cs.q
+	if len(cs.list) > 0 {
+		return c.Exclusive || cs.list[0].Exclusive
+	}
+	sessionBusy := q.set.Session && !c.Returning && q.backlog.unackedN > 0
+	return c.Exclusive && (q.opts.SingleActive || sessionBusy)
+}
+
+// seat initializes the state of c, which is at that place in the list.
+func (cs *consumers) seat(c *Consumer, place int, joined uint64, unacked int) {
+	c.joined, c.load = joined, 0
+	_, c.remote = c.Receiver.(RemoteReceiver)
+	c.attached, c.unacked, c.blocked, c.waiting, c.place = true, unacked, false, false, place
+	c.had, c.hadLive = nil, 0
+	if !c.Tracked {
+		c.engine.Store(cs.q)
+	}
+	if cs.q.state != stateIncoming { // too late to keep the active role
+		c.Served = false
+	}
+}
+
 // attach adds a consumer with the given number of unsettled deliveries.
 func (cs *consumers) attach(c *Consumer, unacked int) {
 	cs.joined++
-	c.joined, c.load = cs.joined, 0
-	_, c.remote = c.Receiver.(RemoteReceiver)
-	c.attached, c.unacked, c.blocked, c.waiting, c.place = true, unacked, false, false, len(cs.list)
-	if c.had, c.hadLive = nil, 0; !c.Tracked {
-		c.engine.Store(cs.q)
-	}
+	cs.seat(c, len(cs.list), cs.joined, unacked)
 	cs.list = append(cs.list, c)
-	cs.used, cs.missing = true, cs.missing && !c.Returning
-	if cs.q.state != stateIncoming { // too late to keep the active role
-		c.Served = false
+	cs.used = true
+	if c.Exclusive { // it has taken over, as when a client resumes its session on another node
+		cs.missing = 0
+	} else if c.Returning && cs.missing > 0 {
+		cs.missing--
 	}
 	switch {
 	case cs.q.opts.SingleActive:
@@ -111,73 +137,45 @@ func (cs *consumers) reorder() {
 }
 
 // Cancel implements Handle.
-func (q *Queue) Cancel(c *Consumer) {
-	q.call(func() {
-		if !c.attached {
-			return
+func (q *Queue) Cancel(c *Consumer) { q.call(func() { q.consumers.cancel(c) }) }
+
+func (cs *consumers) cancel(c *Consumer) {
+	if !c.attached {
+		return
+	}
+	c.attached = false
+	cs.holder.CompareAndSwap(c, nil)
+	cs.ready.remove(c)
+	last := len(cs.list) - 1
+	moved := cs.list[last]
+	cs.list[c.place], moved.place = moved, c.place
+	cs.list = slices.Delete(cs.list, last, last+1)
+	if len(cs.list) == 0 {
+		cs.list, cs.ready = nil, ready{}
+		cs.q.idle.restart()
+	}
+	if cs.active == c {
+		cs.replaceActive(c)
+	} else if cs.outranked {
+		cs.review()
+	}
+	if c.Lost.Load() || cs.q.withdrawn() {
+		cs.awaitReturn(1)
+	}
+	if c.unacked > 0 && !c.Tracked {
+		if cs.left == nil {
+			cs.left = make(map[*Consumer]struct{})
 		}
-		c.attached = false
-		q.consumers.holder.CompareAndSwap(c, nil)
-		q.consumers.ready.remove(c)
-		last := len(q.consumers.list) - 1
-		moved := q.consumers.list[last]
-		q.consumers.list[c.place], moved.place = moved, c.place
-		q.consumers.list = slices.Delete(q.consumers.list, last, last+1)
-		if len(q.consumers.list) == 0 {
-			q.consumers.list, q.consumers.ready = nil, ready{}
-			q.idle.restart()
-		}
-		if q.consumers.active == c {
-			q.consumers.replaceActive(c)
-		} else if q.consumers.outranked {
-			q.consumers.review()
-		}
-		if c.Lost.Load() {
-			q.consumers.awaitReturn()
-		}
-		if c.unacked > 0 && !c.Tracked {
-			if q.consumers.left == nil {
-				q.consumers.left = make(map[*Consumer]struct{})
-			}
-			q.consumers.left[c] = struct{}{}
-		}
-		q.consumers.checkUnused()
-	})
+		cs.left[c] = struct{}{}
+	}
+	cs.checkUnused()
 }
 
 // checkUnused reports an auto-delete queue that has lost its last consumer.
 func (cs *consumers) checkUnused() {
 	q := cs.q
-	if len(cs.list) == 0 && cs.used && !cs.awaitsReturn && q.opts.AutoDelete && q.state == stateOpen && q.opts.OnUnused != nil &&
+	if len(cs.list) == 0 && cs.used && cs.wait == nil && q.opts.AutoDelete && q.state == stateOpen && q.opts.OnUnused != nil &&
 		!q.deadLetters.pending() { // otherwise checked again when they are sent
 		q.opts.OnUnused()
 	}
 }
-
-// returnTime is how long an auto-delete queue waits for lost consumers, unless a node is silent.
-var returnTime = 10 * time.Second
-
-// awaitReturn postpones the automatic deletion of the queue by returnTime, and to the end of an outage.
-func (cs *consumers) awaitReturn() {
-	q := cs.q
-	cs.missing = cs.used || q.inOutage() // an elected leader does not know of earlier consumers
-	if cs.awaitsReturn || !cs.used || !q.opts.AutoDelete {
-		return
-	}
-	cs.awaitsReturn = true
-	q.after(returnTime, cs.endWait)
-}
-
-func (cs *consumers) endWait() {
-	if cs.awaitsReturn = cs.cutOff(); cs.awaitsReturn {
-		cs.q.after(retryDelay, cs.endWait)
-	}
-	cs.checkUnused()
-}
-
-// cutOff reports whether a consumer may be waiting on a silent node.
-func (cs *consumers) cutOff() bool {
-	return cs.missing && cs.q.inOutage()
-}
-
-func (q *Queue) inOutage() bool { return q.opts.InOutage != nil && q.opts.InOutage() }

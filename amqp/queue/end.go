@@ -45,7 +45,7 @@ func (q *Queue) prepareDelete(c conditions, owed *debt, patient bool) (n int, re
 		switch {
 		case q.state != stateOpen:
 			err = q.closed()
-		case c.unused && (len(q.consumers.list) > 0 || q.opts.Needed != nil && q.opts.Needed()),
+		case c.unused && (q.consumers.inUse() || q.opts.Needed != nil && q.opts.Needed()),
 			c.expired && (!q.idle.expired || q.deadLetters.pending()):
 			err = ErrInUse
 		case c.empty && (q.backlog.readyN+q.retries.count > 0 || q.deadLetters.stuck()):

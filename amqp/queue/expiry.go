@@ -387,6 +387,9 @@ func (it *idleTimer) restart() {
 		case it.timer != t || q.state != stateOpen || len(q.consumers.list) > 0:
 		case q.deadLetters.pending(), q.consumers.cutOff(): // deleting the queue would lose them
 			t.Reset(retryDelay)
+		case q.withdrawn(): // no client could use the queue
+			q.consumers.awaitReturn(untold)
+			t.Reset(retryDelay)
 		default:
 			it.timer, it.expired = nil, true
 			q.opts.OnExpired(q)

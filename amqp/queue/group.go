@@ -232,6 +232,19 @@ func (gs *groups) settled(s *Settlement) {
 	}
 }
 
+// passOn gives the groups that a consumer holds by the messages of r to its successor. gs may be nil.
+func (gs *groups) passOn(r Range, from, to *Consumer) {
+	if gs == nil || from == nil {
+		return
+	}
+	for offset := r.First; offset <= r.Last; offset++ {
+		if g := gs.holds.get(offset).group; g != nil && g.holder == from {
+			g.holder = to
+			gs.schedule(g)
+		}
+	}
+}
+
 // note adds c to changed. gs may be nil.
 func (gs *groups) note(c change) {
 	if gs == nil || planted.On(planted.ForgetHolders) && c.claimed {

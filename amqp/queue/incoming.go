@@ -358,9 +358,7 @@ func (q *Queue) Begin() {
 			return
 		}
 		q.noteUnsure(q.allBack)
-		if len(q.consumers.list) == 0 { // the consumers of an auto-delete queue may still return
-			q.consumers.awaitReturn()
-		}
+		q.consumers.awaitFormer()
 		q.reopen()
 	}})
 }

@@ -17,7 +17,8 @@ func (q *Queue) publish(p *Publication) {
 	case q.state == stateSteppedDown:
 		p.Answer(ErrUnavailable)
 		return
-	case q.deleted() && p.DeadLetters && p.Origin != nil: // their source may reroute them
+	case q.deleted() && p.Origin != nil:
+		// The sender decides: it may reroute dead letters, and knows whether a publisher has waited.
 		p.Answer(ErrUnavailable)
 		return
 	case q.deleted() || b.Count == 0: // a deleted queue confirms

@@ -15,16 +15,20 @@ func (q *Queue) queryRecount(r *enginev1.RecountRequest) (_ Answer, err error) {
 		case q.state != stateOpen && q.state != stateIncoming:
 			err = ErrUnavailable
 		default:
-			for _, v := range r.GetRequeues() {
-				for _, live := range q.backlog.stillLive([]Range{{v.First, v.Last}}) {
-					for offset := live.First; offset <= live.Last; offset++ {
-						q.recount(offset, v)
-					}
-				}
-			}
+			q.recountAll(r.GetRequeues())
 		}
 	})
 	return Answer{Response: &enginev1.RecountResponse{}}, err
+}
+
+func (q *Queue) recountAll(requeues []*enginev1.Requeue) {
+	for _, v := range requeues {
+		for _, live := range q.backlog.stillLive([]Range{{v.First, v.Last}}) {
+			for offset := live.First; offset <= live.Last; offset++ {
+				q.recount(offset, v)
+			}
+		}
+	}
 }
 
 // recount applies v to one message.

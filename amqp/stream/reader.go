@@ -108,6 +108,7 @@ func (s *Stream) Cancel(c *queue.Consumer) {
 	r := s.readers[c]
 	if r != nil {
 		r.cancelled = true
+		s.missing = s.missing || c.Lost.Load()
 	}
 	s.mu.Unlock()
 	if r != nil {

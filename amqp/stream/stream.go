@@ -27,7 +27,8 @@ type Options struct {
 	Clock    *clock.Clock // nil means the system clock
 	Logger   *slog.Logger
 
-	OnCondemned func() // see queue.Options
+	OnCondemned func()      // see queue.Options
+	InOutage    func() bool // likewise
 }
 
 // Stream is the engine of a stream that this node leads.
@@ -65,7 +66,8 @@ type Stream struct {
 	saveTimer           *time.Timer
 
 	readers   map[*queue.Consumer]*reader
-	consumers int // the readers that receive messages
+	consumers int  // the readers that receive messages
+	missing   bool // a consumer was lost with its link, or may not have found this engine
 	groups    map[string]*group
 	condemned bool // a deletion if unused is final, so no consumer may attach
 	damage    damage
@@ -114,6 +116,7 @@ func (s *Stream) Begin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.begun = true
+	s.missing = s.missing || s.inOutage()
 	for _, g := range s.groups {
 		s.elect(g)
 	}
@@ -165,7 +168,7 @@ func (s *Stream) Status() (queue.Status, error) {
 func (s *Stream) PrepareDelete(ifUnused, _ bool) (int, error) {
 	var sealed <-chan error
 	err := s.locked(func() error {
-		if ifUnused && s.consumers > 0 {
+		if ifUnused && s.inUse() {
 			return queue.ErrInUse
 		}
 		if ifUnused {
@@ -178,6 +181,13 @@ func (s *Stream) PrepareDelete(ifUnused, _ bool) (int, error) {
 	}
 	return 0, err
 }
+
+// inUse reports whether the stream has a consumer, or may have one on an awaited node. mu is held.
+func (s *Stream) inUse() bool {
+	return s.consumers > 0 || ((s.missing || !s.begun) && s.inOutage())
+}
+
+func (s *Stream) inOutage() bool { return s.opts.InOutage != nil && s.opts.InOutage() }
 
 // Resume implements queue.Handle.
 func (s *Stream) Resume() {}

@@ -54,9 +54,9 @@ func (s *Stream) unpark() {
 }
 
 // refuse answers a publication that is not known to be stored. A deleted stream confirms, as a
-// queue does, except for dead letters that their source may reroute.
+// queue does, unless the messages are numbered: their sender then decides.
 func refuse(p *queue.Publication, why error) {
-	if why == queue.ErrGone && (!p.DeadLetters || p.Origin == nil) {
+	if why == queue.ErrGone && p.Origin == nil {
 		p.Answer(nil)
 	} else {
 		p.Answer(queue.ErrUnavailable)

@@ -155,6 +155,7 @@ func New(o Options) *Leaders {
 		OnNotice: l.noticed,
 		Logger:   l.log,
 
+		Outages:       l.cluster,
 		ReturnTimeout: o.ReturnTimeout,
 		OnUnreceived:  l.counting(&l.unreceived, "deliveries with automatic acknowledgement may be lost: their consumer has not returned"),
 		Share: func(id uint64) share.Holding {

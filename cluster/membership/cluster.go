@@ -54,7 +54,7 @@ type Options struct {
 	NodeTimeout time.Duration
 	// SlowMargin is vitals.Judge.Margin. With 0 this node never counts as slow.
 	SlowMargin time.Duration
-	// SilenceTimeout returns how long a silent node is awaited. It must take no lock, and may be nil.
+	// SilenceTimeout returns how long an absent node is awaited. It must take no lock, and may be nil.
 	SilenceTimeout func() time.Duration
 	// Removed is called with ErrRemoved, possibly more than once, if the cluster removed this node
 	// during a partition. It must not block, and may be nil.

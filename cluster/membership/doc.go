@@ -43,7 +43,8 @@
 //     Package cluster/leadership decides what that means for publishers and consumers.
 //  2. After a further cluster.node_timeout (five seconds by default) the metadata leader declares
 //     the node down. That ends its run and deletes its exclusive and transient queues. A new leader
-//     restarts this timer. A silent node gets cluster.silence_timeout instead (outage.go).
+//     restarts this timer. Unless its process is known to have ended, the node gets
+//     cluster.silence_timeout instead (outage.go).
 //  3. A node that was only partitioned learns of this when it reconnects. It closes the connections
 //     that owned exclusive queues, and starts a new run.
 //

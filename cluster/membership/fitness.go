@@ -6,9 +6,9 @@ import (
 )
 
 // A node that is unfit takes no part in its cluster until the cause is gone. It closes its links and
-// its Raft connections, which needs no disk. The other nodes therefore treat it as crashed: they
-// elect new leaders at once, and after NodeTimeout declare it down, which moves its shovels and
-// federation links. It serves no client and routes nothing; see currency.
+// its Raft connections, which needs no disk. The other nodes therefore elect new leaders at once, and
+// take over its shovels and federation links after NodeTimeout. For its classic queues it is awaited
+// like any absent node (outage.go). It serves no client and routes nothing; see currency.
 //
 // A node that is alone can miss no change and has no successor, so it only reports the cause.
 

@@ -108,7 +108,11 @@ func (c *Cluster) Follow(s *meta.State) {
 				}
 			}
 			if n.others[m.Name] == nil {
-				n.others[m.Name] = &other{since: time.Now()}
+				o := &other{since: time.Now()}
+				if !mayServe(s, m.Name) {
+					o.outage.since = o.since // without a limit: there is no run to wait for
+				}
+				n.others[m.Name] = o
 				connect = append(connect, m.Name)
 			}
 		}
@@ -118,6 +122,7 @@ func (c *Cluster) Follow(s *meta.State) {
 				disconnect = append(disconnect, name)
 			}
 		}
+		n.reviewOutages()
 		return len(connect)+len(disconnect) > 0
 	})
 	c.network.Watch(all)

@@ -9,18 +9,40 @@ import (
 	"github.com/brokerd/brokerd/cluster/network"
 )
 
-// A node whose beats stop without a sign that its process has ended is awaited: its run goes on, and
-// the clients of its classic queues wait. That ends when its link is back, when its machine refuses
-// connections, or after Options.SilenceTimeout. Elections do not wait for it.
+// This file alone decides whether a node is awaited. That is so for every node that does not answer,
+// whether it hangs, is cut off, has withdrawn, or has not been heard since this one started. Its run
+// goes on, the clients of its classic queues wait, and classic queues wait for its clients.
+//
+// The wait ends when the node answers, after Options.SilenceTimeout, or on evidence that its process
+// has ended: it has said so, its machine refuses connections, or its machine has closed the connection
+// for its beats and takes no new one. Elections do not wait for any of this.
 
 // ReturnTime is how long a node that is heard again gets to restore its links, and then its clients.
 const ReturnTime = 10 * time.Second
 
 // outage is the wait for one node. nodes.mu guards it.
 type outage struct {
-	limit time.Time // of the current outage; zero if there is none
-	until time.Time // end of the wait, at most limit
+	since time.Time // when the node last answered; zero while it does
+	limit time.Time // of the current outage
+	until time.Time // end of the wait, at most limit; zero if there is none to speak of
 	back  time.Time // when the node last returned in time
+}
+
+// returned records that the node answers. An absence shorter than brief leaves no trace.
+func (w *outage) returned(now time.Time, brief time.Duration) {
+	if now.Before(w.until) && now.Sub(w.since) >= brief {
+		w.back = now
+	}
+	*w = outage{back: w.back}
+}
+
+// end stops the wait for good. The node's next process may send beats before it answers.
+func (w *outage) end(now time.Time, brief time.Duration) {
+	w.limit = earlier(w.until, now)
+	if w.limit.Sub(w.since) < brief {
+		w.limit = time.Time{}
+	}
+	w.until = w.limit
 }
 
 // outages is what can be read of all of them without a lock.
@@ -38,7 +60,7 @@ func ahead(p *atomic.Pointer[time.Time]) bool {
 
 func earlier(a, b time.Time) time.Time { return slices.MinFunc([]time.Time{a, b}, time.Time.Compare) }
 
-// SilenceTimeout returns how long a silent node is awaited, 0 for not at all.
+// SilenceTimeout returns how long an absent node is awaited, 0 for not at all.
 func (c *Cluster) SilenceTimeout() time.Duration {
 	if c.opts.SilenceTimeout == nil {
 		return 0
@@ -55,25 +77,35 @@ func (n *nodes) reviewOutages() {
 	var last time.Time
 	for node, o := range n.others {
 		w := &o.outage
-		switch pulse := c.network.Pulse(node); {
-		case o.answers():
-			if now.Before(w.until) {
-				w.back = now
-			}
-			w.limit, w.until = time.Time{}, time.Time{}
-		case pulse == network.PulseEnded || o.stopped:
-			w.until = earlier(w.until, now)
-		case pulse == network.PulseMissing:
-			if w.limit.IsZero() {
-				w.limit = now.Add(c.SilenceTimeout() - c.FailureTimeout())
-			}
-			w.until = w.limit
-		default:
-			w.until = earlier(w.until, now.Add(ReturnTime))
-		}
+		c.reviewOutage(o, c.network.Pulse(node), now)
 		last = slices.MaxFunc([]time.Time{last, w.until, w.back.Add(ReturnTime)}, time.Time.Compare)
 	}
 	c.outages.until.Store(&last)
+}
+
+// reviewOutage updates the wait for one node. nodes.mu is held.
+func (c *Cluster) reviewOutage(o *other, pulse network.Pulse, now time.Time) {
+	w, brief := &o.outage, c.FailureTimeout()
+	if o.answers() {
+		w.returned(now, brief)
+		return
+	}
+	if w.since.IsZero() {
+		w.since = now
+		if o.silent || pulse == network.PulseMissing {
+			w.since = now.Add(-c.FailureTimeout())
+		}
+		w.limit = w.since.Add(c.SilenceTimeout())
+		w.until = w.limit
+	}
+	switch {
+	case o.stopped || pulse == network.PulseEnded:
+		w.end(now, brief)
+	case pulse == network.PulseClosed: // time for two attempts to connect
+		w.until = earlier(w.until, now.Add(c.FailureTimeout()/2))
+	default:
+		w.until = w.limit
+	}
 }
 
 // notePause records that this process has not run for some time. If the others have found it silent,
@@ -94,6 +126,24 @@ func (c *Cluster) Awaits(node string) bool { return c.Awaited(node, 0) }
 func (c *Cluster) Awaited(node string, within time.Duration) bool {
 	c.nodes.mu.Lock()
 	defer c.nodes.mu.Unlock()
+	return c.awaited(node, within)
+}
+
+// KeepsClients reports whether queues are to wait for the clients of a node whose link to this one has
+// ended. The node answers or is awaited, and has not said that it has disconnected them.
+func (c *Cluster) KeepsClients(node string) bool {
+	c.nodes.mu.Lock()
+	defer c.nodes.mu.Unlock()
+	o := c.nodes.others[node]
+	if o == nil || c.SilenceTimeout() == 0 {
+		return false
+	}
+	dismissed := o.unfit != nil && o.unfit.Cause != CauseBehind // a node that merely lags keeps them
+	return !dismissed && (o.answers() || c.awaited(node, 0))
+}
+
+// awaited is Awaited with nodes.mu held.
+func (c *Cluster) awaited(node string, within time.Duration) bool {
 	o := c.nodes.others[node]
 	switch {
 	case o == nil || o.stopped || c.SilenceTimeout() == 0:

@@ -166,6 +166,8 @@ func (n *Network) listen(ctx context.Context, w *watched) {
 			n.detector.update(func() bool {
 				if w.address, w.report, w.silent = "", nil, os.IsTimeout(err); w.silent {
 					w.pulse = PulseMissing
+				} else if w.pulse == PulseNormal {
+					w.pulse = PulseClosed
 				}
 				return true
 			})

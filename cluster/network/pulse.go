@@ -10,8 +10,11 @@ import (
 type Pulse uint8
 
 const (
-	// PulseNormal means that beats arrive, or that their connection was closed or never made.
+	// PulseNormal means that beats arrive, or that their connection was never made.
 	PulseNormal Pulse = iota
+	// PulseClosed means that their connection was closed, as it is when a process ends, and that there
+	// is no new one yet.
+	PulseClosed
 	// PulseMissing means that they have stopped without a sign that the process has ended. Unlike
 	// Silent, it lasts while the node answers through a relay.
 	PulseMissing

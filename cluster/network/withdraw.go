@@ -5,8 +5,8 @@ import "errors"
 // ErrWithdrawn is the error of a dial that Withdraw forbids.
 var ErrWithdrawn = errors.New("this node has withdrawn from the cluster")
 
-// Withdraw cuts this node off from all Raft groups and byte streams, or ends that. To the other
-// nodes, of any release, it then looks like one whose process has ended, so they take over what it
+// Withdraw cuts this node off from all Raft groups and byte streams, or ends that. The other
+// nodes, of any release, lose their links to it, so they take over the Raft groups that it
 // leads. It still sends beats and relays, and gRPC still works, so that they can ask it why.
 // Withdraw waits for no disk and for no other node.
 func (n *Network) Withdraw(withdrawn bool) {

@@ -365,7 +365,7 @@ var generalKeys = slices.Concat([]Key{
 		Help: "Pause between slow background passes that verify the stored messages and metadata, so that damage is found before the data is needed."},
 	{Name: "store.stall_timeout", Default: "8s",
 		kind: duration(func(c *Config) *time.Duration { return &c.Store.StallTimeout }, 0, 2*time.Second, time.Hour, "off"),
-		Help: "Time after which a disk that does not finish a write counts as hung. A node whose disk hangs or fails is not ready, and leaves its clients and all that it leads to the other nodes until the disk works again."},
+		Help: "Time after which a disk that does not finish a write counts as hung. A node whose disk hangs or fails is not ready, and leaves its clients, quorum queues and streams to the other nodes until the disk works again."},
 
 	{Name: "memory.total", Default: "0", // before memory.limit, which depends on it
 		kind: size(func(c *Config) *int64 { return &c.Memory.Total }, minMemory, 1024*tib, "that of the machine or container"),
@@ -463,7 +463,7 @@ var generalKeys = slices.Concat([]Key{
 		Help: "Time after which a node that cannot be reached counts as down: its exclusive and transient queues are deleted. Until then clients that declare or consume its queues wait for it. It runs from when the node's process has ended, or from when nothing was heard of the node for five seconds, if it hangs or is cut off. See also `cluster.silence_timeout`."},
 	{Name: "cluster.silence_timeout", Default: "1m",
 		kind: duration(func(c *Config) *time.Duration { return &c.Cluster.SilenceTimeout }, 0, time.Second, time.Hour, "no longer than `cluster.node_timeout`"),
-		Help: "How long a node that hangs or is cut off is awaited, unless its process is known to have ended. It keeps its queues, their consumers stay, and publishes to them are held. Quorum queues and shovels fail over regardless. Set the same on all nodes."},
+		Help: "How long a node that hangs, is cut off or is unfit is awaited, unless its process is known to have ended. It keeps its queues, their consumers stay, and publishes to them are held. Classic queues on other nodes keep its consumers. Quorum queues and shovels fail over regardless. Set the same on all nodes."},
 	{Name: "cluster.queue_wait", Default: "1m",
 		kind: duration(func(c *Config) *time.Duration { return &c.Cluster.QueueWait }, 0, 100*time.Millisecond, time.Hour, "no longer than `cluster.node_timeout`"),
 		Help: "How long a client's request for a durable classic queue waits if the queue's node has crashed or is cut off. It then gets 404. A request waits as long for a quorum queue or stream whose members all run but have no leader yet."},

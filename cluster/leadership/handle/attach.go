@@ -31,6 +31,9 @@ type transition struct {
 	// afterClassic is set if the previous leader ran a classic queue. Such a leader answers every
 	// request, and its answers determine what must be resent.
 	afterClassic bool
+	// afterLoss is set if that leader was lost. It may have kept this node's deliveries, and takes the
+	// claim as the sign that all are named. So the claim is sent even if it is empty.
+	afterLoss bool
 	// adopted are the consumers that the previous leader passes on itself; see legacyLeader. noAck
 	// are the no-ack consumers, whose deliveries in flight have already left the queue.
 	adopted, noAck []*attachment
@@ -109,6 +112,7 @@ func (q *Queue) Lose(h Leader) (turn uint64) {
 		return 0
 	}
 	q.lose()
+	q.senderSequence.noteWait()
 	q.watch()
 	return q.turn
 }
@@ -148,6 +152,7 @@ func (q *Queue) begin(h Leader, turn uint64) *transition {
 	q.lose()
 	q.leader, q.abandoned, q.holding = h, false, false
 	t := &transition{q: q, to: h, turn: q.turn, afterClassic: q.engineID != 0}
+	t.afterLoss = t.afterClassic && before == nil && isRemote(h)
 	for _, c := range q.consumers {
 		c.mu.Lock()
 		switch a := c.current.Load(); {
@@ -278,7 +283,7 @@ func (t *transition) attach() (over bool) {
 	if len(t.waiting) > 0 {
 		return false
 	}
-	if !t.claimed && len(t.claims) > 0 {
+	if !t.claimed && (len(t.claims) > 0 || t.afterLoss) {
 		var err error
 		if t.void, t.taken, err = t.to.Claim(t.claims); err != nil {
 			return false

@@ -10,7 +10,7 @@ import (
 	"github.com/brokerd/brokerd/internal/budget"
 )
 
-// The publications that wait for a silent node take the node's budget for input in flight. Up to half
+// The publications that wait for an absent node take the node's budget for input in flight. Up to half
 // of that share they cost their publishers nothing, so that those go on with other queues. Then they
 // count against their publishers' own budgets, and beyond the share they stop their publishers. New
 // connections could still add more, so beyond twice the share they are refused. A vhost that has little
@@ -23,6 +23,8 @@ const (
 	stopCharge = math.MaxInt32
 	// patiencePoll is how often Options.Patience is asked once PublishTimeout has passed.
 	patiencePoll = time.Second
+	// stuckTime is how long an answer may take during an outage before its publication has waited.
+	stuckTime = time.Second
 	// modestPart divides the share, and gives what counts as little for a vhost.
 	modestPart = 8
 )
@@ -128,6 +130,11 @@ func (q *Queue) overflows() bool {
 // timeout returns how long publications and settlements may wait at present.
 func (q *Queue) timeout() time.Duration {
 	return max(q.opts.PublishTimeout, q.opts.Patience(q.replicated.Load()))
+}
+
+// stuck reports whether p may be waiting in a link to an awaited node that has not timed out yet.
+func (p *publication) stuck() bool {
+	return time.Since(p.since) > stuckTime && p.q.opts.Patience(false) > 0
 }
 
 // nextCheck returns when to look again at a request that has waited since then.

@@ -35,7 +35,7 @@ type Options struct {
 	// Recounts reports whether all leaders know queue.QueryRecount. It must not block. The
 	// default says no.
 	Recounts func() bool
-	// Patience returns a time that replaces a shorter PublishTimeout, while a silent node may return.
+	// Patience returns a time that replaces a shorter PublishTimeout, while an absent node may return.
 	// It must not block, and may be nil.
 	Patience func(replicated bool) time.Duration
 	// Budget bounds the publications that wait after Queue.Hold. It may be nil.
@@ -74,7 +74,7 @@ func (o *Options) SetDefaults() {
 
 // Leader is a queue's engine, or a proxy for an engine on another node. It is valid for one epoch
 // (one period of leadership) and one link (one connection between the nodes). When either ends, its
-// unsettled deliveries return to the queue and Lead must be called with a new Leader, even for the
+// unsettled deliveries must be claimed anew and Lead must be called with a new Leader, even for the
 // same node.
 type Leader interface {
 	queue.Handle
@@ -422,13 +422,17 @@ func (q *Queue) end(why error) {
 	late := q.late
 	q.yielded, q.late = false, nil
 	q.change.Wake()
-	waiting := q.senderSequence.takeAll()
+	waiting, waited := q.senderSequence.takeAll(), q.senderSequence.waited
 	consumers := q.consumers
 	q.consumers = nil
 	settled := q.settled.takeAll()
 	q.mu.Unlock()
 	for _, p := range waiting {
-		p.finish(why)
+		if p.first <= waited || p.stuck() { // it is not known that the queue ever had it
+			p.refuse()
+		} else {
+			p.finish(why)
+		}
 	}
 	for _, s := range settled {
 		s.end(why)

@@ -22,6 +22,10 @@ type countingLink struct {
 	attached []*queue.Consumer
 }
 
+func (*countingLink) Claim([]queue.Range) (void, taken []queue.Range, err error) {
+	return nil, nil, nil
+}
+
 func (l *countingLink) Greet() (uint64, error) { return 1, nil }
 
 func (l *countingLink) Consume(c *queue.Consumer) error {

@@ -11,6 +11,7 @@ import (
 // senderSequence holds this node's unanswered publications to a queue. Queue.mu guards it.
 type senderSequence struct {
 	last     uint64         // number of the last message
+	waited   uint64         // the messages up to this number have been without a leader
 	open     []*publication // open[off:] is sorted by number; its first is unanswered
 	off      int
 	inFlight int           // publications sent to a leader and not answered
@@ -119,6 +120,9 @@ func (q *Queue) publish(p *queue.Publication) {
 		a = own.attempt(p.Block, s.missing(len(s.open)-1))
 		a.pub.Inline = p.Inline && isRemote(h)
 	} else {
+		if q.leader == nil {
+			s.noteWait()
+		}
 		q.activate()
 		q.watch()
 		if q.holding {
@@ -170,6 +174,9 @@ func (q *Queue) pass(p *queue.Publication) {
 		(&publication{q: q, client: p, size: p.Block.Size(), passed: true}).finish(ended)
 	}
 }
+
+// noteWait records that the unanswered publications have no leader. Queue.mu is held.
+func (s *senderSequence) noteWait() { s.waited = s.last }
 
 // missing returns how many numbers directly before open[i] the leader must not wait for. They were
 // refused or already answered, possibly by the previous leader, since answers arrive out of order.
@@ -374,8 +381,8 @@ func (p *publication) nack() {
 // finish answers a publication that is not in the sender sequence. why is Queue.ended, which is nil
 // if the queue merely has no leader.
 func (p *publication) finish(why error) {
-	if why == queue.ErrGone && p.weight == 0 {
-		p.answer(nil) // messages to a deleted queue are confirmed, unless it has gone with its node
+	if why == queue.ErrGone {
+		p.answer(nil) // as if the messages had arrived just before the deletion
 	} else {
 		p.refuse()
 	}

@@ -17,11 +17,12 @@
 // answer, or is refused if the link is lost first, even though the engine may have accepted it. A
 // delivery can be settled (acked, rejected or requeued) only over the link that carried it.
 //
-// When a link is lost, the leader cannot know which deliveries the consumers saw. It requeues all
-// unsettled ones at their old positions and marks them redelivered. A consumer that reconnects can
-// reclaim those that no other consumer has received. The client side delivers nothing from a lost
-// link after it has called Receiver.Cancelled, and Get returns no message that the leader has
-// requeued. Across lost links and leader changes:
+// When a link is lost, the leader cannot know which deliveries the consumers saw. A classic queue
+// keeps the consumers and their deliveries while their node is awaited (absence.go). Otherwise the
+// leader requeues all unsettled ones at their old positions and marks them redelivered. A consumer
+// that reconnects can then reclaim those that no other consumer has received. The client side
+// delivers nothing from a lost link after it has called Receiver.Cancelled, and Get returns no
+// message that the leader has requeued. Across lost links and leader changes:
 //
 //   - At most one delivery of a message lacks the redelivered flag. It need not arrive first,
 //     because it may still be in flight while another consumer gets the redelivery.

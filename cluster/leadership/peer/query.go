@@ -2,6 +2,7 @@ package peer
 
 import (
 	"github.com/brokerd/brokerd/amqp/queue"
+	enginev1 "github.com/brokerd/brokerd/proto/engine/v1"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
 )
 
@@ -51,7 +52,7 @@ func (s *serverLink) query(h queue.Handle, f form, m *peerv1.Call) (*peerv1.Deli
 	} else if r.Kind == queue.QueryPending {
 		return nil, queue.ErrUnavailable
 	}
-	a, err := queue.Ask(h, c, r)
+	a, err := s.ask(h, c, r)
 	if err != nil {
 		return nil, err
 	}
@@ -62,6 +63,14 @@ func (s *serverLink) query(h queue.Handle, f form, m *peerv1.Call) (*peerv1.Deli
 	}
 	answer, err := f.encode(a, a.Response)
 	return &peerv1.Deliver{Tail: answer}, err
+}
+
+// ask passes a query to the queue, unless it has to wait for the end of an absence.
+func (s *serverLink) ask(h queue.Handle, c *queue.Consumer, r queue.Query) (queue.Answer, error) {
+	if again, ok := r.Request.(*enginev1.RecountRequest); ok && s.postpone(h, again.GetRequeues()) {
+		return queue.Answer{Response: &enginev1.RecountResponse{}}, nil
+	}
+	return queue.Ask(h, c, r)
 }
 
 // tellLimit passes the credit of a metered consumer to the leader. It counts from the first

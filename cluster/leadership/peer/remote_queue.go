@@ -57,8 +57,8 @@ func (h *remoteQueue) Publish(p *queue.Publication) {
 	}
 }
 
-// Settle implements queue.Handle. It fails once the link is lost, because the leader requeues the
-// deliveries then.
+// Settle implements queue.Handle. It fails once the link is lost, because the deliveries must be
+// claimed over the next one.
 func (h *remoteQueue) Settle(v *queue.Settlement) {
 	s := h.on
 	if s != nil && v.Inline {
@@ -383,7 +383,7 @@ func (s *clientLink) drop(h *remoteQueue) {
 func (h *remoteQueue) consumer(id uint64, c *queue.Consumer) *peerv1.Consumer {
 	m := &peerv1.Consumer{Id: id, Tag: c.Tag, NoAck: c.NoAck, Exclusive: c.Exclusive, Priority: c.Priority,
 		Prefetch: uint32(min(max(c.Prefetch, 0), math.MaxInt32)), SharedPrefetch: c.Shared.Limit(),
-		Metered: c.Metered, Reading: encodeReading(c.Stream)}
+		Metered: c.Metered, FailsOver: c.FailsOver, Reading: encodeReading(c.Stream)}
 	if r, ok := c.Receiver.(resumer); ok && c.NoAck && c.Stream == nil {
 		m.Key, m.Received = r.Resumption()
 	}

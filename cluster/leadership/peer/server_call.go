@@ -208,7 +208,11 @@ func (s *serverLink) claim(h queue.Handle, m *peerv1.Call, r *peerv1.Reply) erro
 	if !ok {
 		return queue.ErrUnavailable
 	}
-	if r.Reign, r.Lineage = q.Epoch(), q.EngineID(); len(m.Unsettled) == 0 {
+	r.Reign, r.Lineage = q.Epoch(), q.EngineID()
+	if m.Reign != 0 { // otherwise it is the greeting, which precedes the consumers
+		s.endAbsence(h, rangesOf(m.Unsettled))
+	}
+	if len(m.Unsettled) == 0 {
 		return nil
 	}
 	ranges := s.unclaimed(h, m.Queue, rangesOf(m.Unsettled))
@@ -232,7 +236,7 @@ func (s *serverLink) claim(h queue.Handle, m *peerv1.Call, r *peerv1.Reply) erro
 }
 
 // unclaimed returns the parts of ranges that this link does not hold yet. It holds the rest if an
-// earlier claim succeeded after the caller had timed out.
+// earlier claim succeeded after the caller had timed out, or if they were kept during an absence.
 func (s *serverLink) unclaimed(h queue.Handle, id uint64, ranges []queue.Range) []queue.Range {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -18,6 +18,7 @@ import (
 type serverLink struct {
 	svc      *Service
 	node     string
+	absentee *absentee // shared by all links of node
 	protocol uint32
 	framer   *framer
 	out      *eventOutbox
@@ -54,7 +55,7 @@ type fetched struct {
 }
 
 func newServerLink(v *Service, node string, version uint32, framer *framer) *serverLink {
-	s := &serverLink{svc: v, node: node, protocol: version, framer: framer, over: make(chan struct{}),
+	s := &serverLink{svc: v, node: node, absentee: v.absentee(node), protocol: version, framer: framer, over: make(chan struct{}),
 		subs: make(map[uint64]*subscription), gets: make(map[uint64][]*fetched), prepared: make(map[uint64]queue.Handle),
 		consuming: make(map[uint64]chan struct{}), abandoning: make(map[uint64]chan struct{})}
 	s.ctx, s.stop = context.WithCancel(v.ctx)
@@ -62,8 +63,7 @@ func newServerLink(v *Service, node string, version uint32, framer *framer) *ser
 	return s
 }
 
-// serve runs the link until the connection breaks or stop is called. It then requeues the unsettled
-// deliveries.
+// serve runs the link until the connection breaks or stop is called. It then calls giveBack.
 func (s *serverLink) serve() error {
 	defer s.stop()
 	s.out.push(outgoing{event: &peerv1.Event{Welcome: &peerv1.Welcome{Protocol: s.protocol}}})
@@ -82,7 +82,8 @@ func (s *serverLink) serve() error {
 	return err
 }
 
-// giveBack aborts prepared deletions, cancels consumers and requeues unsettled deliveries.
+// giveBack aborts prepared deletions. It cancels consumers and requeues unsettled deliveries, unless
+// their queue waits for the node (absence.go).
 func (s *serverLink) giveBack() {
 	s.mu.Lock()
 	subs, gets, prepared := s.subs, s.gets, s.prepared
@@ -91,14 +92,22 @@ func (s *serverLink) giveBack() {
 	for _, h := range prepared {
 		h.Resume()
 	}
-	for _, sub := range subs {
-		sub.end()
-		sub.leaveRemainder()
-	}
+	byQueue := make(map[queue.Handle]leftovers)
 	for _, list := range gets {
 		for _, f := range list {
-			f.h.Settle(&queue.Settlement{Handle: f.h, Outcome: queue.Cut, Ranges: f.set.Take()})
+			byQueue[f.h] = leftovers{gets: f.set.Take()}
 		}
+	}
+	for _, sub := range subs {
+		l := byQueue[sub.h]
+		l.subs = append(l.subs, sub)
+		byQueue[sub.h] = l
+	}
+	for h, l := range byQueue {
+		s.absentee.keep(h, l).giveBack(h)
+	}
+	for _, sub := range subs {
+		sub.leaveRemainder()
 	}
 }
 

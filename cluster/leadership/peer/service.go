@@ -43,14 +43,26 @@ type ServiceOptions struct {
 	LinkTimeout time.Duration
 	// AwaitTimeout bounds Await. The default of 8 seconds leaves time to elect a metadata leader.
 	AwaitTimeout time.Duration
-	// ReturnTimeout is how long the no-ack deliveries that a lost link had in flight wait for their
-	// consumer. OnUnreceived, which may be nil, is then told how many of a queue were given up.
+	// Outages decides how long classic queues wait for the clients of a lost link. If it is nil, they
+	// do not wait.
+	Outages Outages
+	// ReturnTimeout bounds that wait. It is also how long the no-ack deliveries that a lost link had in
+	// flight wait for their consumer. OnUnreceived, which may be nil, is then told how many of a queue
+	// were given up.
 	ReturnTimeout time.Duration
 	OnUnreceived  func(queue uint64, messages int)
 	// Share returns where the large deliveries of a queue count. It must not block, and may be nil.
 	Share func(queue uint64) share.Holding
 	// Clock is the time of the node. Nil means the system clock.
 	Clock *clock.Clock
+}
+
+// Outages tells what has become of other nodes. *membership.Cluster implements it.
+type Outages interface {
+	// Awaits reports whether a node does not answer, but may return.
+	Awaits(node string) bool
+	// KeepsClients reports whether a node may still have the clients that it had.
+	KeepsClients(node string) bool
 }
 
 const defaultAwaitTimeout = 8 * time.Second // less than defaultCallTimeout
@@ -65,10 +77,11 @@ type Service struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 
-	mu     sync.Mutex
-	links  map[string]*serverLink // by node
-	closed bool
-	work   sync.WaitGroup // counts links and their goroutines
+	mu        sync.Mutex
+	links     map[string]*serverLink // by node
+	absentees map[string]*absentee   // likewise
+	closed    bool
+	work      sync.WaitGroup // counts links and their goroutines
 }
 
 // NewService returns a Service.
@@ -82,7 +95,7 @@ func NewService(o ServiceOptions) *Service {
 	}
 	o.LinkTimeout = cmp.Or(o.LinkTimeout, defaultLinkTimeout)
 	o.AwaitTimeout = cmp.Or(o.AwaitTimeout, defaultAwaitTimeout)
-	v := &Service{opts: o, links: make(map[string]*serverLink)}
+	v := &Service{opts: o, links: make(map[string]*serverLink), absentees: make(map[string]*absentee)}
 	v.remainders.byKey = make(map[uint64]*remainder)
 	v.answers.byTicket = make(map[answerKey]*answer)
 	v.ctx, v.cancel = context.WithCancel(context.Background())
@@ -120,6 +133,16 @@ func (v *Service) Left(id uint64, e *queue.Queue) {
 		}
 		s.mu.Unlock()
 	}
+}
+
+// absentee returns the absentee of a node, creating it if needed.
+func (v *Service) absentee(node string) *absentee {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.absentees[node] == nil {
+		v.absentees[node] = &absentee{svc: v, node: node, queues: make(map[*queue.Queue]*absence)}
+	}
+	return v.absentees[node]
 }
 
 // Serves reports whether node has a link to this one.
@@ -175,9 +198,10 @@ var (
 )
 
 // begin registers a new link and adds it to work. It stops the node's previous link and waits until
-// that link's deliveries are requeued.
+// that link's deliveries can be claimed.
 func (v *Service) begin(node string, version uint32, framer *framer) (*serverLink, error) {
 	s := newServerLink(v, node, version, framer)
+	s.absentee.linking()
 	v.mu.Lock()
 	if v.closed {
 		v.mu.Unlock()

@@ -15,7 +15,7 @@ var _ queue.RemoteReceiver = (*subscription)(nil)
 func (b *subscription) Recall(done func()) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.ended || b.recall != nil {
+	if b.ended || b.suspended || b.recall != nil {
 		return false
 	}
 	b.recall = done

@@ -38,6 +38,8 @@ type subscription struct {
 	blocked   bool  // the queue waits for Wake
 	paused    bool
 	pausedDue bool        // Paused must be sent once reserved is zero
+	begun     bool        // attach has succeeded
+	suspended bool        // takes no deliveries during an absence
 	unwanted  bool        // cancel has started
 	detached  bool        // cancel is done; remove it when out is empty
 	gone      bool        // the engine has ended
@@ -70,31 +72,48 @@ func (s *serverLink) consume(h queue.Handle, m *peerv1.Consumer) (void []uint64,
 	if sub.c.Returning = m.Returning; m.Returning {
 		sub.c.Held, sub.c.Served = rangesOf(m.Held), m.Served
 	}
-	s.mu.Lock()
-	if s.ended || s.subs[m.Id] != nil {
-		s.mu.Unlock()
-		return nil, errEnded
+	succeeded := false
+	if m.Returning {
+		succeeded = s.reattach(h, func(a *absence) bool {
+			err = a.succeed(sub)
+			return a.empty()
+		})
+	} else {
+		s.endAbsence(h, nil) // a node attaches new consumers only after the old ones
 	}
-	s.subs[m.Id] = sub
-	s.mu.Unlock()
-	if err := h.Consume(&sub.c); err != nil {
-		s.remove(sub)
+	if !succeeded {
+		err = sub.attach(sub.c.Held)
+	}
+	if err != nil {
 		return nil, err
 	}
-	sub.addHeld()
-	sub.sendRemainder()
 	return appendRanges(nil, sub.c.Void), sub.attached()
 }
 
-// addHeld tracks the deliveries that a returning consumer still holds. It does not remove the void
-// ones from out, because they may have been redelivered to it already.
-func (b *subscription) addHeld() {
-	held := without(b.c.Held, b.c.Void)
+// attach registers b with its link and its queue. held are the deliveries that its client has.
+func (b *subscription) attach(held []queue.Range) error {
+	s := b.s
+	s.mu.Lock()
+	if s.ended || s.subs[b.id] != nil {
+		s.mu.Unlock()
+		return errEnded
+	}
+	s.subs[b.id] = b
+	s.mu.Unlock()
+	if err := b.h.Consume(&b.c); err != nil {
+		s.remove(b)
+		return err
+	}
+	b.sendRemainder()
+	// The void ones are not removed from out, because they may have been redelivered to b already.
+	held = without(held, b.c.Void)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, r := range held {
 		b.out.Add(r)
 	}
+	b.begun = true
+	return nil
 }
 
 // attached checks, after a successful Consume, whether the consumer or the queue ended meanwhile.
@@ -116,7 +135,7 @@ func newSubscription(s *serverLink, h queue.Handle, m *peerv1.Consumer) *subscri
 	_, own := h.(claimer) // otherwise h is a handle, which must track the deliveries
 	sub := &subscription{s: s, h: h, id: m.Id, inFlight: &s.inFlight}
 	sub.c = queue.Consumer{Tag: m.Tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: m.Priority, Prefetch: int(m.Prefetch),
-		Receiver: sub, Tracked: own, Shared: &sub.shared, Metered: m.Metered}
+		Receiver: sub, Tracked: own, Shared: &sub.shared, Metered: m.Metered, FailsOver: m.FailsOver}
 	if m.Metered {
 		sub.c.Credit = sub.unusedCredit
 	}
@@ -134,6 +153,9 @@ func newSubscription(s *serverLink, h queue.Handle, m *peerv1.Consumer) *subscri
 func (b *subscription) unusedCredit() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.suspended {
+		return 0
+	}
 	return int(min(max(b.limit-b.sent, 0), math.MaxInt32))
 }
 
@@ -151,7 +173,7 @@ func (b *subscription) room() int {
 	if b.inFlight.Load() > busyLinkBytes {
 		limit = smallWindow
 	}
-	if b.paused || b.ended || b.remainder != nil || b.bytes >= limit {
+	if b.paused || b.suspended || b.ended || b.remainder != nil || b.bytes >= limit {
 		return 0
 	}
 	room := windowMessages - b.messages
@@ -349,6 +371,37 @@ func (b *subscription) cancel(lost bool) {
 	}
 }
 
+// suspend stops the deliveries to a consumer whose link has ended, and reports whether its queue can
+// wait for it.
+func (b *subscription) suspend() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.suspended = true
+	return b.begun && !b.ended && !b.c.FailsOver
+}
+
+// resume lets the queue deliver to a consumer that has returned.
+func (b *subscription) resume() {
+	b.mu.Lock()
+	b.suspended = false
+	b.unblockLocked()
+}
+
+// wanted reports whether the client has not cancelled the consumer.
+func (b *subscription) wanted() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return !b.unwanted
+}
+
+// takeUnsettled removes and returns the unsettled deliveries. No further one may be in progress.
+func (b *subscription) takeUnsettled() []queue.Range {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.clearInFlight()
+	return b.out.Take()
+}
+
 // end detaches the consumer as lost and requeues its unsettled deliveries. It is idempotent.
 func (b *subscription) end() {
 	b.mu.Lock()
@@ -356,11 +409,7 @@ func (b *subscription) end() {
 	b.mu.Unlock()
 	b.c.Lost.Store(true)
 	b.h.Cancel(&b.c)
-	b.mu.Lock()
-	b.clearInFlight()
-	ranges := b.out.Take()
-	b.mu.Unlock()
-	if len(ranges) > 0 {
+	if ranges := b.takeUnsettled(); len(ranges) > 0 {
 		b.h.Settle(&queue.Settlement{Handle: b.h, Consumer: &b.c, Outcome: queue.Cut, Ranges: ranges})
 	}
 }

@@ -88,7 +88,7 @@ func (rs *remainders) close() {
 	clear(rs.byKey)
 }
 
-// leaveRemainder keeps the unreceived deliveries for the consumer's next link. b has ended.
+// leaveRemainder keeps the unreceived deliveries for the consumer's next link. Its link has ended.
 func (b *subscription) leaveRemainder() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -108,7 +108,8 @@ const (
 	Method_METHOD_ADOPT   Method = 8
 	Method_METHOD_SUCCEED Method = 9 // protocol 1: a consumer replaces the one that was offered a Shortcut
 	// Reclaims deliveries that clients fetched or settled under an earlier leader or link. Without an
-	// epoch, it waits until the called node leads the queue.
+	// epoch, it waits until the called node leads the queue. With one, it also says that the caller has
+	// re-attached all its consumers.
 	Method_METHOD_CLAIM   Method = 10
 	Method_METHOD_STREAM  Method = 11 // a request to a stream, which package amqp/stream encodes
 	Method_METHOD_QUERY   Method = 12 // a queue.Query in request, for consumer unless that is 0
@@ -918,7 +919,7 @@ func (x *Hello) GetNode() string {
 }
 
 // Welcome is the first event on a link. By then the unsettled deliveries of the caller's earlier
-// links have been requeued.
+// links can be claimed.
 type Welcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Protocol      uint32                 `protobuf:"varint,1,opt,name=protocol,proto3" json:"protocol,omitempty"` // the negotiated version
@@ -1609,6 +1610,7 @@ type Consumer struct {
 	// leader first repeats those that an earlier link has lost. 0 asks for no such repetition.
 	Key           uint64 `protobuf:"fixed64,15,opt,name=key,proto3" json:"key,omitempty"`
 	Received      uint64 `protobuf:"varint,16,opt,name=received,proto3" json:"received,omitempty"`
+	FailsOver     bool   `protobuf:"varint,17,opt,name=fails_over,json=failsOver,proto3" json:"fails_over,omitempty"` // the queue need not wait for it after a lost link; older nodes never wait
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1753,6 +1755,13 @@ func (x *Consumer) GetReceived() uint64 {
 		return x.Received
 	}
 	return 0
+}
+
+func (x *Consumer) GetFailsOver() bool {
+	if x != nil {
+		return x.FailsOver
+	}
+	return false
 }
 
 // Signal is a request without a Reply.
@@ -3812,7 +3821,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\x05reign\x18\r \x01(\x04R\x05reign\x12\x18\n" +
 	"\arequest\x18\x0e \x01(\fR\arequest\x12%\n" +
 	"\x0erequest_before\x18\x0f \x01(\bR\rrequestBefore\x12\x16\n" +
-	"\x06ticket\x18\x19 \x01(\x04R\x06ticket\"\xb9\x03\n" +
+	"\x06ticket\x18\x19 \x01(\x04R\x06ticket\"\xd8\x03\n" +
 	"\bConsumer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03tag\x18\x02 \x01(\tR\x03tag\x12\x15\n" +
@@ -3830,7 +3839,9 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\areading\x18\r \x01(\fR\areading\x12\x18\n" +
 	"\ametered\x18\x0e \x01(\bR\ametered\x12\x10\n" +
 	"\x03key\x18\x0f \x01(\x06R\x03key\x12\x1a\n" +
-	"\breceived\x18\x10 \x01(\x04R\breceived\"\xc2\x01\n" +
+	"\breceived\x18\x10 \x01(\x04R\breceived\x12\x1d\n" +
+	"\n" +
+	"fails_over\x18\x11 \x01(\bR\tfailsOver\"\xc2\x01\n" +
 	"\x06Signal\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.brokerd.peer.v1.SignalKindR\x04kind\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\x04R\x05queue\x12\x1a\n" +

@@ -43,7 +43,7 @@ const (
 // four-byte big-endian integer.
 type QueuesClient interface {
 	// Link carries the caller's queue operations and their results. Both directions are ordered per
-	// queue. When the link ends, its unsettled deliveries are requeued.
+	// queue. When the link ends, its unsettled deliveries are requeued, or kept for the next one.
 	Link(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LinkRequest, LinkResponse], error)
 }
 
@@ -78,7 +78,7 @@ type Queues_LinkClient = grpc.BidiStreamingClient[LinkRequest, LinkResponse]
 // four-byte big-endian integer.
 type QueuesServer interface {
 	// Link carries the caller's queue operations and their results. Both directions are ordered per
-	// queue. When the link ends, its unsettled deliveries are requeued.
+	// queue. When the link ends, its unsettled deliveries are requeued, or kept for the next one.
 	Link(grpc.BidiStreamingServer[LinkRequest, LinkResponse]) error
 	mustEmbedUnimplementedQueuesServer()
 }
