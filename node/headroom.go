@@ -60,9 +60,7 @@ func (n *Node) lendMemory() {
 			return // the same bytes must not be lent twice
 		}
 		lastCycle, lastLimit = h.cycles, limit
-		for _, p := range n.memory.Pools() {
-			p.Lend(left)
-		}
+		n.memory.Lend(left)
 	}
 	lend()
 	n.watch.Go(func() {

@@ -34,7 +34,7 @@ func (d *diagnosis) shares() {
 		for _, vhost := range p.Large() {
 			if !p.Fits(vhost, 0) {
 				d.found(warning, &adminv1.Finding{Vhost: vhost, Object: vhost,
-					Finding:  fmt.Sprintf("memory is short, and vhost '%s' has used up its share for %s", vhost, p.Holds),
+					Finding:  fmt.Sprintf("vhost '%s' has used up its share of the memory for %s", vhost, p.Holds),
 					Evidence: fmt.Sprintf("they count for %d bytes; further ones wait or are refused", p.Held(vhost)),
 					Remedy:   "reduce their number, or raise memory.limit"})
 			}

@@ -69,6 +69,13 @@ func (m *Memory) SetBudget(bytes int64) {
 // minObjects is the least size of Memory.Objects.
 const minObjects = 32 << 20
 
+// Lend is share.Pool.Lend for the pools whose shares refuse or block clients. That of the groups
+// only delays deliveries, and with a loan one tenant's blocked groups raise the alarm for all.
+func (m *Memory) Lend(free int64) {
+	m.Objects.Lend(free)
+	m.keys.Lend(free)
+}
+
 // Pools returns the memory that cannot be paged out, by what it holds.
 func (m *Memory) Pools() []share.Named {
 	return []share.Named{

@@ -18,9 +18,9 @@ func (f *finder) largeTenants() {
 			if vhost == meta.ParkingVHost {
 				continue
 			}
-			when := "at once, because memory is short"
+			when := "at once"
 			if p.Fits(vhost, 0) {
-				when = "above its share, while memory is short"
+				when = "once it has used up its share"
 			}
 			f.add(vhost, "vhost", vhost, fmt.Sprintf("its %s count for %d of %d MiB on this node; further ones wait or are refused %s",
 				p.Holds, p.Held(vhost)>>20, p.Size()>>20, when))

@@ -2,7 +2,7 @@
 //
 // A tenant may hold seven eighths of what the others leave of a [Pool]. One tenant alone can thus
 // use most of it, and the next one still finds room, although nobody knows their number in advance.
-// While the node has memory to spare, it lends that to the pool, and no share applies.
+// While the node has memory to spare, it may lend that to a pool, and no share applies.
 package share
 
 import (

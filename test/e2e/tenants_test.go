@@ -10,6 +10,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -235,7 +237,7 @@ func manyBindings(suffix string, args amqp.Table) func(tenant) {
 		q := n.queues(1, nil)[0]
 		n.untilRefused(64, 1, func(conn *amqp.Connection) error {
 			ch, err := conn.Channel()
-			for i := 0; i < 1000 && err == nil; i++ {
+			for i := 0; i < 3000 && err == nil; i++ {
 				err = ch.QueueBind(q, fmt.Sprint(next.Add(1), suffix), "amq.topic", false, args)
 			}
 			return err
@@ -284,7 +286,7 @@ var greed = map[string]func(tenant){
 		n.awaitMetric("brokerd_held_bytes", greedyLimit/16)
 	},
 	"deduplication keys": func(n tenant) {
-		queues := n.queues(13, amqp.Table{"x-queue-type": "quorum", "x-max-length": 1,
+		queues := n.queues(40, amqp.Table{"x-queue-type": "quorum", "x-max-length": 1,
 			"x-message-deduplication": true, "x-deduplication-header": "message_id", "x-cache-ttl": 3_600_000})
 		n.crowd(1, false, func(_ int, ch *amqp.Channel) {
 			for i := 0; i < 100_000*len(queues) && ch.Publish("", queues[i/100_000], false, false, amqp.Publishing{MessageId: strconv.Itoa(i)}) == nil; i++ {
@@ -304,10 +306,10 @@ var greed = map[string]func(tenant){
 		n.send(queues, 110_000, func(i int) amqp.Publishing { return amqp.Publishing{CorrelationId: strconv.Itoa(i / 2)} })
 	},
 	"connections": func(n tenant) {
-		n.untilRefused(1, 12_000, func(*amqp.Connection) error { return nil })
+		n.untilRefused(1, 19_000, func(*amqp.Connection) error { return nil })
 	},
 	"channels": func(n tenant) {
-		n.untilRefused(8, 20, func(conn *amqp.Connection) (err error) {
+		n.untilRefused(8, 60, func(conn *amqp.Connection) (err error) {
 			for i := 0; i < 1000 && err == nil; i++ {
 				_, err = conn.Channel()
 			}
@@ -316,7 +318,7 @@ var greed = map[string]func(tenant){
 	},
 	"consumers": func(n tenant) {
 		q := n.queues(1, nil)[0]
-		n.untilRefused(1, 300, func(conn *amqp.Connection) error {
+		n.untilRefused(1, 900, func(conn *amqp.Connection) error {
 			ch, err := conn.Channel()
 			for i := 1; i <= 1000 && err == nil; i++ {
 				_, err = ch.Consume(q, "", false, false, false, i < 1000, nil)
@@ -327,7 +329,7 @@ var greed = map[string]func(tenant){
 	"queues": func(n tenant) {
 		n.untilRefused(64, 1, func(conn *amqp.Connection) error {
 			ch, err := conn.Channel()
-			for i := 0; i < 2000 && err == nil; i++ {
+			for i := 0; i < 6000 && err == nil; i++ {
 				_, err = ch.QueueDeclare("", true, false, false, false, nil)
 			}
 			return err
@@ -412,6 +414,25 @@ func TestGreedyTenants(t *testing.T) {
 			testwait.Until(t, "the span that was open during the greed", spanned.Load)
 		})
 	}
+}
+
+// TestLargeTenantUsesFreeMemory takes a vhost beyond its share, by the import at the start.
+func TestLargeTenantUsesFreeMemory(t *testing.T) {
+	if *race {
+		t.Skip("the race detector takes memory and time")
+	}
+	t.Parallel()
+	bindings := make([]string, 4000) // the words of their keys count for more than half of the limit
+	for i := range bindings {
+		bindings[i] = fmt.Sprintf(`{"vhost": "/", "source": "amq.direct", "destination": "amq.fanout", "destination_type": "exchange", "routing_key": "%d%s"}`,
+			i, strings.Repeat(".w", 100))
+	}
+	file := filepath.Join(t.TempDir(), "definitions.json")
+	testmust.Succeed(t, os.WriteFile(file, []byte(`{"bindings": [`+strings.Join(bindings, ",")+`]}`), 0o600))
+	b := newBroker(t, "--memory-limit", "128MiB")
+	b.set("definitions.load", file)
+	b.start()
+	declareMany(t, b.dial(), "reply", 1, nil)
 }
 
 // greedOnAnotherNode has slow readers whose messages cannot go back to the leader.
