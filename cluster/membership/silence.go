@@ -70,6 +70,14 @@ func (c *Cluster) Relays() map[string]string {
 	return c.network.Relays()
 }
 
+// Choked returns the nodes to which the direct link carries heartbeats but no data.
+func (c *Cluster) Choked() []string {
+	if c.network == nil {
+		return nil
+	}
+	return c.network.Choked()
+}
+
 // watchMembers points the failure detector at the Raft members. A starting node has no state yet,
 // and may need a relay to get one.
 func (c *Cluster) watchMembers() {

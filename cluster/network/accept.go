@@ -144,7 +144,7 @@ func (n *Network) admit(k kind) code {
 	switch {
 	case len(n.conns) >= maxConns, n.barred(k):
 		return codeBusy
-	case k == kindProbe, k == kindGRPC, k == kindRaft && n.members[0] != nil, k == kindGroup, k == kindAppend, k == kindBeats, k == kindRelay,
+	case k == kindProbe, k == kindGRPC, k == kindRaft && n.members[0] != nil, k == kindGroup, k == kindAppend, k == kindBeats, k == kindEcho, k == kindRelay,
 		k == kindStream && n.onStream != nil, k == kindFeed && n.onFeed != nil, k == kindTool && n.onTool != nil && !n.insecure:
 		return codeOK
 	}
@@ -167,6 +167,9 @@ func (n *Network) deliver(c *conn, k kind) error {
 		return nil
 	case kindBeats:
 		n.serveConn(c, n.sendBeats)
+		return nil
+	case kindEcho:
+		n.serveConn(c, returnEchoes)
 		return nil
 	case kindRelay:
 		n.serveConn(c, n.relay)

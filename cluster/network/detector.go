@@ -36,7 +36,7 @@ const (
 	refusedPause = time.Minute
 )
 
-// report says, for each node that the sender watches, whether its beats arrive there.
+// report says, for each node that the sender watches, whether it is heard there.
 type report map[string]bool
 
 // detector is the state of the failure detector.
@@ -56,9 +56,13 @@ type watched struct {
 	address string // where its beats come from; "" while none do
 	report  report // its latest; nil while address is ""
 	silent  bool   // see Network.Silent
+	choked  bool   // see echo.go
 	pulse   Pulse
 	route   *route // never nil
 }
+
+// heard reports whether the node's beats arrive over a link that carries data too.
+func (w *watched) heard() bool { return w.address != "" && !w.choked }
 
 // update calls edit under the lock, and wakes all waiters if it returns true.
 func (d *detector) update(edit func() bool) {
@@ -90,16 +94,16 @@ func (d *detector) report() report {
 	defer d.mu.Unlock()
 	r := report{}
 	for node, w := range d.nodes {
-		r[node] = w.address != ""
+		r[node] = w.heard()
 	}
 	return r
 }
 
-// address returns where the beats of a node come from, "" if none arrive.
+// address returns where the beats of a node come from, "" unless it is heard.
 func (d *detector) address(node string) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if w := d.nodes[node]; w != nil {
+	if w := d.nodes[node]; w != nil && w.heard() {
 		return w.address
 	}
 	return ""
@@ -110,12 +114,12 @@ func (n *Network) FailureTimeout() time.Duration { return n.options.FailureTimeo
 
 // Silent reports whether the beats of a watched node have stopped for the failure timeout, and no
 // handshake with it has succeeded since: it hangs or is cut off. A node whose process ends is not
-// silent, because its connections are closed.
+// silent, because its connections are closed. One behind a choked link is, unless it has a relay.
 func (n *Network) Silent(node string) bool {
 	n.detector.mu.Lock()
 	defer n.detector.mu.Unlock()
 	w := n.detector.nodes[node]
-	return w != nil && w.silent
+	return w != nil && (w.silent || (w.choked && w.route.via == ""))
 }
 
 // Changed returns a channel that is closed when the answer of Silent or Relays may have changed.
@@ -174,6 +178,7 @@ func (n *Network) listen(ctx context.Context, w *watched) {
 		case vacant(err):
 			n.detector.update(func() (changed bool) {
 				changed, w.pulse = w.pulse != PulseEnded, PulseEnded
+				w.choked = false
 				return changed
 			})
 		case errors.Is(err, ErrNotReady):
@@ -187,7 +192,7 @@ func (n *Network) listen(ctx context.Context, w *watched) {
 	}
 }
 
-// receiveBeats reads beats from c until they stop, and closes it.
+// receiveBeats reads beats from c until they stop, and closes it. Meanwhile it gauges the link.
 func (n *Network) receiveBeats(ctx context.Context, w *watched, c *conn) error {
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { _ = c.kill() })() // the read fails then
@@ -195,6 +200,11 @@ func (n *Network) receiveBeats(ctx context.Context, w *watched, c *conn) error {
 	if _, err := c.Write(binary.BigEndian.AppendUint64(nil, uint64(timeout/beatsPerTimeout))); err != nil {
 		return err
 	}
+	var gauging sync.WaitGroup
+	defer gauging.Wait()
+	beating, stop := context.WithCancel(ctx)
+	defer stop()
+	gauging.Go(func() { n.gauge(beating, w) })
 	lines := bufio.NewScanner(beatReader{c, timeout})
 	lines.Buffer(nil, maxReport)
 	for lines.Scan() {

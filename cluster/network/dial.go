@@ -178,6 +178,9 @@ func (n *Network) dialRoute(ctx context.Context, node string, k kind, r *route) 
 	if err := r.ctx.Err(); err != nil { // reroute may have missed c
 		return nil, errors.Join(err, closeQuietly(c))
 	}
+	if n.avoids(node, k, r.via) { // and so may setChoked
+		return nil, errors.Join(ErrChoked, closeQuietly(c))
+	}
 	return c, nil
 }
 
@@ -185,6 +188,9 @@ func (n *Network) dialRoute(ctx context.Context, node string, k kind, r *route) 
 func (n *Network) dialVia(ctx context.Context, node string, k kind, via string) (*conn, error) {
 	if node == n.options.Node {
 		return nil, fmt.Errorf("%w: %s is this node", ErrSelf, node)
+	}
+	if n.avoids(node, k, via) {
+		return nil, ErrChoked
 	}
 	addresses := n.book.addresses(node)
 	if len(addresses) == 0 {

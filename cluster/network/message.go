@@ -55,11 +55,13 @@ const (
 	kindFeed   kind = 8  // see DialFeed
 	kindAppend kind = 9  // a Raft pipeline; starts with the group id
 	kindTool   kind = 10 // see DialAsTool
+	kindEcho   kind = 11 // tests whether large packets pass
 )
 
 var kindNames = map[kind]string{
 	kindProbe: "probe", kindRaft: "raft", kindGRPC: "grpc", kindStream: "stream",
 	kindGroup: "group", kindBeats: "beats", kindRelay: "relay", kindFeed: "feed", kindAppend: "append", kindTool: "tool",
+	kindEcho: "echo",
 }
 
 func (k kind) String() string {

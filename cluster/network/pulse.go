@@ -15,8 +15,8 @@ const (
 	// PulseClosed means that their connection was closed, as it is when a process ends, and that there
 	// is no new one yet.
 	PulseClosed
-	// PulseMissing means that they have stopped without a sign that the process has ended. Unlike
-	// Silent, it lasts while the node answers through a relay.
+	// PulseMissing means that they have stopped without a sign that the process has ended, or that
+	// the link is choked. Unlike Silent, it lasts while the node answers through a relay.
 	PulseMissing
 	// PulseEnded means that the node's machine answers, and that the node does not run there.
 	PulseEnded
@@ -26,10 +26,14 @@ const (
 func (n *Network) Pulse(node string) Pulse {
 	n.detector.mu.Lock()
 	defer n.detector.mu.Unlock()
-	if w := n.detector.nodes[node]; w != nil {
-		return w.pulse
+	w := n.detector.nodes[node]
+	switch {
+	case w == nil:
+		return PulseNormal
+	case w.choked:
+		return PulseMissing
 	}
-	return PulseNormal
+	return w.pulse
 }
 
 // vacant reports whether an error of dialVia shows that the node runs at none of its addresses.

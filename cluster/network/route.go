@@ -41,7 +41,7 @@ func (d *detector) paths(self string, w *watched) (direct bool, relays []string)
 	defer d.mu.Unlock()
 	linked := func(w *watched) bool {
 		hears, watches := w.report[self]
-		return w.address != "" && (hears || !watches)
+		return w.heard() && (hears || !watches)
 	}
 	for node, third := range d.nodes {
 		if third != w && linked(third) && third.report[w.node] {
