@@ -39,6 +39,7 @@ type diagnosticService struct {
 	loss           *lossService
 	node           *nodeService
 	consumers      *consumerService
+	members        *memberService
 	standby        *standbyService
 	collectCluster func(*collection) // the listings of a support archive
 }
@@ -64,6 +65,8 @@ func (svc *diagnosticService) Diagnose(ctx context.Context, r *adminv1.DiagnoseR
 		Clocks:      func() []doctor.ClockReading { return svc.readClocks(ctx) },
 		Setting:     func(key string) map[string]string { return svc.readSetting(ctx, key) },
 		Traffic:     func() map[string]frontend.Traffic { return svc.sampler.census().traffic },
+
+		MissingCopies: func() []doctor.MissingCopies { return svc.members.missingCopies(ctx) },
 	}, wanted, r.GetLocalOnly())
 	out := &adminv1.DiagnoseResponse{}
 	if !r.GetLocalOnly() {
@@ -128,9 +131,26 @@ func (svc *diagnosticService) CheckHealth(ctx context.Context, r *adminv1.CheckH
 				out.Checks = append(out.Checks, &adminv1.HealthCheck{Name: "fitness", Reason: n.GetUnfit(), Node: n.GetName()})
 			}
 		}
+		if reason := svc.choked(); reason != "" {
+			add("links", reason)
+		}
+		// Not a local check: those serve load balancers, and a node serves clients while it copies.
+		if len(out.UnreachableNodes) == 0 {
+			add("replicas", svc.members.incomplete(ctx))
+		}
 	}
 	out.Ok = len(out.UnreachableNodes) == 0 && !slices.ContainsFunc(out.Checks, func(c *adminv1.HealthCheck) bool { return !c.GetOk() })
 	return out, nil
+}
+
+// choked names the nodes that are silent because their links carry no data, or returns "".
+func (svc *diagnosticService) choked() string {
+	c := svc.broker.Cluster()
+	nodes := slices.DeleteFunc(c.Choked(), func(node string) bool { return !c.Silent(node) })
+	if len(nodes) == 0 {
+		return ""
+	}
+	return "the network to " + strings.Join(c.NodeNames(nodes), ", ") + " carries heartbeats but no data: check the MTU"
 }
 
 // consumerFinder returns doctor.Node.Consumers. It lists each vhost once. All listings share one

@@ -1,15 +1,15 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
-	"sync"
 	"time"
 
+	"github.com/brokerd/brokerd/admin/doctor"
 	"github.com/brokerd/brokerd/admin/majority"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
@@ -58,38 +58,24 @@ func (s *Server) Irremovable(ctx context.Context, node string) string {
 	return s.departures.needOf(ctx, node, majority.Remove).reason
 }
 
-// needOf asks the members of all groups with queues whether they can do without a node.
+// needOf asks the members of all groups whether they can do without a node.
 func (dep *departures) needOf(ctx context.Context, node string, way majority.Way) (n need) {
 	s, d := dep.broker.State(), majority.Departure{Node: dep.broker.Cluster().NodeName(node), Way: way, Nodes: nodesOf(dep.broker)}
-	var samples []*meta.Queue // one for each group: older releases find a group by a queue
-	for q := range s.AllQueues() {
-		if q.Group != 0 && !slices.ContainsFunc(samples, func(o *meta.Queue) bool { return o.Group == q.Group }) {
-			samples = append(samples, q)
-		}
-	}
-	found := make([]*majority.Shortfall, len(samples))
-	var asked sync.WaitGroup
-	for i, q := range samples {
-		asked.Go(func() {
-			if err := guard(func() error {
-				if r, err := dep.members.ListMembers(ctx, &adminv1.ListMembersRequest{Vhost: text(q.VHost), Name: text(q.Name), Group: q.Group}); err == nil {
-					found[i] = d.Group(r.GetMembers())
-				} // else the group was deleted meanwhile
-				return nil
-			}); err != nil {
-				found[i] = &majority.Shortfall{Reason: err.Error(), Lasting: true}
-			}
-		})
-	}
-	asked.Wait()
 	queues := 0
-	for i, q := range samples {
-		if short := found[i]; short != nil {
-			queues += s.QueuesInGroup(q.Group)
-			n.groups, n.passing = append(n.groups, q.Group), n.passing || !short.Lasting
-			n.reason = fmt.Sprintf("%d quorum queues would have no majority, such as '%s' in vhost '%s' (%s)",
-				queues, text(q.Name), text(q.VHost), short.Reason)
+	for _, g := range dep.members.survey(ctx, s) {
+		short, lacks := g.shortfall(s, d)
+		if short == nil {
+			continue
 		}
+		grows := way != majority.Remove && len(s.DueMembers(g.def)) > len(g.def.Members)
+		n.groups, n.passing = append(n.groups, g.def.ID), n.passing || !short.Lasting || grows
+		if g.sample.Hidden() {
+			n.reason = cmp.Or(n.reason, fmt.Sprintf("%s would have no %s (%s)", doctor.ContentsOf(s, g.def.ID), lacks, short.Reason))
+			continue
+		}
+		queues += s.QueuesInGroup(g.def.ID)
+		n.reason = fmt.Sprintf("%d quorum queues would have no majority, such as '%s' in vhost '%s' (%s)",
+			queues, text(g.sample.Name), text(g.sample.VHost), short.Reason)
 	}
 	// A removal is a change of the metadata, which fails by itself without a majority.
 	if short := d.Metadata(); short != nil && way != majority.Remove {
@@ -97,6 +83,21 @@ func (dep *departures) needOf(ctx context.Context, node string, way majority.Way
 		n.reason = fmt.Sprintf("the metadata of the cluster would have no majority (%s)", short.Reason)
 	}
 	return n
+}
+
+// shortfall returns nil if a group can bear a departure, and else also what it would lack. Messages
+// need a majority. Other records wait on their nodes while they have none, and need only a copy.
+func (g *surveyed) shortfall(s *meta.State, d majority.Departure) (short *majority.Shortfall, lacks string) {
+	if g.err != nil {
+		return &majority.Shortfall{Reason: g.err.Error(), Lasting: true}, "majority"
+	}
+	if s.HoldsMessages(g.def.ID) {
+		short = d.Group(g.members)
+	}
+	if short == nil && meta.IsRecordGroup(g.def.ID) {
+		return d.LastCopy(g.members), "whole copy"
+	}
+	return short, "majority"
 }
 
 // awaitSpared calls look until it finds that a node can be spared, for as long as wait. Errors: a

@@ -22,35 +22,39 @@ func (svc *memberService) RecoverQueues(ctx context.Context, r *adminv1.RecoverQ
 	}
 	out := &adminv1.RecoverQueuesResponse{}
 	s := svc.broker.State()
-	one := map[uint64]*meta.Queue{} // of each group
-	for q := range s.AllQueues() {
-		if q.Group != 0 && one[q.Group] == nil {
-			one[q.Group] = q
+	for _, g := range svc.survey(ctx, s) {
+		if g.err != nil {
+			return nil, g.err
 		}
-	}
-	for g := range s.ReplicaGroups() {
-		if one[g.ID] == nil {
-			continue
-		}
-		found, err := svc.ListMembers(ctx, &adminv1.ListMembersRequest{Vhost: one[g.ID].VHost, Name: one[g.ID].Name})
-		if err != nil {
-			return nil, err
-		}
-		voters, fenced := svc.votersOf(found)
+		voters, fenced := svc.votersOf(g.members)
 		lost, forever := groups.Lost(s, voters, fenced...)
 		leads := func(m *adminv1.Member) bool { return m.GetRole() == adminv1.MemberRole_MEMBER_ROLE_LEADER }
-		if !forever || slices.ContainsFunc(found.GetMembers(), leads) {
+		if slices.ContainsFunc(g.members, leads) {
 			continue
 		}
-		item := &adminv1.RecoveredGroup{Group: g.ID, Queues: found.GetQueues(), Node: latestMember(found.GetMembers()), Lost: uint32(lost)}
-		silent := svc.silentMember(found.GetMembers())
+		item := &adminv1.RecoveredGroup{Group: g.def.ID, Node: latestMember(g.members), Lost: uint32(lost)}
+		records := meta.IsRecordGroup(g.def.ID)
+		if !records {
+			item.Queues = uint64(s.QueuesInGroup(g.def.ID))
+		}
+		silent := svc.silentMember(g.members)
 		switch {
+		case records && svc.nothingLeft(g):
+			if !r.GetDryRun() { // the next record creates a new group
+				if _, err := svc.broker.Cluster().Propose(ctx, meta.DropReplicaGroup{ID: g.def.ID}); err != nil {
+					item.Error = text(err.Error())
+				}
+			}
+		case !forever:
+			continue
+		case records && len(groups.Remaining(s, voters)) == 1: // that voter goes on by itself
+			continue
 		case item.Node == "":
 			item.Error = "no member is left"
 		case silent != "":
 			item.Error = fmt.Sprintf("node %s does not answer and may have later messages: start it, or remove it from the cluster if it is lost", silent)
 		case !r.GetDryRun():
-			if err := svc.recoverOn(ctx, item.Node, g.ID); err != nil {
+			if err := svc.recoverOn(ctx, item.Node, g.def.ID); err != nil {
 				item.Error = text(err.Error())
 			}
 		}
@@ -59,12 +63,25 @@ func (svc *memberService) RecoverQueues(ctx context.Context, r *adminv1.RecoverQ
 	return out, nil
 }
 
+// nothingLeft reports whether all members of a group say that they have no log. All nodes must be
+// reachable, because a former member may still have one.
+func (svc *memberService) nothingLeft(g *surveyed) bool {
+	for n := range svc.broker.State().Nodes() {
+		if !svc.broker.Cluster().Reachable(n.Name) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(g.members, func(m *adminv1.Member) bool {
+		return m.GetRole() == adminv1.MemberRole_MEMBER_ROLE_UNSPECIFIED || m.GetLastIndex() > 0
+	})
+}
+
 // votersOf returns the ids of the members that have a vote, and of those that are fenced. The ids
 // of nodes that were removed are their names.
-func (svc *memberService) votersOf(r *adminv1.ListMembersResponse) (ids, fenced []string) {
+func (svc *memberService) votersOf(members []*adminv1.Member) (ids, fenced []string) {
 	// The voters are unknown if all logs are gone.
-	known := slices.ContainsFunc(r.GetMembers(), (*adminv1.Member).GetVoter)
-	for _, m := range r.GetMembers() {
+	known := slices.ContainsFunc(members, (*adminv1.Member).GetVoter)
+	for _, m := range members {
 		if known && !m.GetVoter() {
 			continue
 		}

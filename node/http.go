@@ -97,11 +97,15 @@ func (n *Node) notReady() string {
 }
 
 // probe is notReady for health checks. A load balancer must also avoid a cluster that does not
-// serve. A rolling restart must not wait for that, and asks with ?standby=ok.
+// serve. A rolling restart must not wait for that, and asks with ?standby=ok. It must wait for a
+// node that has returned without its data, and asks with ?replicas=whole.
 func (n *Node) probe(r *nethttp.Request) string {
 	reason := n.notReady()
 	if reason == "" && !n.broker.State().Serves() && r.URL.Query().Get("standby") != "ok" {
 		return "the cluster is not the primary of its pair"
+	}
+	if reason == "" && r.URL.Query().Get("replicas") == "whole" && n.broker.Leaders().Replicas().Arriving() > 0 {
+		return "the node is still copying its replicas"
 	}
 	return reason
 }
@@ -142,7 +146,8 @@ func (n *Node) snapshot() *metrics.Snapshot {
 		Queues:    metrics.Sum(n.broker.LedQueues()), Quorum: n.broker.Leaders().Replicas().Stats(), WithoutMajority: n.broker.WithoutMajority(),
 		Exchanges: s.NumExchanges(), Bindings: s.NumBindings(), ClusterQueues: s.NumQueues(), UpgradeUnfinished: s.Behaviour() != meta.NewestRelease,
 		MetadataLeads: group.IsLeader(), MetadataHasLeader: group.Leader() != "", RelayedLinks: len(n.broker.Cluster().Relays()),
-		MemoryUsed: memoryInUse(), MemoryLimit: n.live.Load().Memory.Watermark(),
+		ChokedLinks: len(n.broker.Cluster().Choked()),
+		MemoryUsed:  memoryInUse(), MemoryLimit: n.live.Load().Memory.Watermark(),
 		MessageMemory: n.memory.Resident(), MessageBudget: n.memory.Budget(), Migration: n.admin.Migration(), Standby: n.admin.Standby(),
 		DiskMinFree: n.diskLimit(), FewFiles: socket.Scarce(socket.Spare()),
 	}

@@ -85,6 +85,9 @@ func (d *diagnosis) copiesOn(node string) (clauses string) {
 	if streams > 0 {
 		clauses += "; it is a member of " + (&membership.Holdings{Queues: streams}).Text("stream")
 	}
+	if def := s.RecordGroup(); def != nil && s.HoldsMessages(def.ID) && slices.Contains(def.Members, node) {
+		clauses += "; it has a copy of the messages that undo keeps"
+	}
 	return clauses
 }
 
@@ -171,9 +174,18 @@ func (d *diagnosis) clocks() {
 	}
 }
 
-// links reports the nodes that this one reaches only through a relay.
+// links reports the nodes that this one reaches only through a relay, and choked links.
 func (d *diagnosis) links() {
+	choked := d.Broker.Cluster().Choked()
+	for _, name := range d.Broker.Cluster().NodeNames(choked) {
+		d.found(warning, &adminv1.Finding{Object: name, Finding: fmt.Sprintf("the link to node '%s' carries heartbeats but no data", name),
+			Evidence: "large packets do not pass, so the link counts as cut",
+			Remedy:   "check the MTU of the interfaces and tunnels between the two nodes; the link returns by itself"})
+	}
 	for node, via := range d.Broker.Cluster().Relays() {
+		if slices.Contains(choked, node) {
+			continue
+		}
 		name := d.Broker.Cluster().NodeName(node)
 		d.found(warning, &adminv1.Finding{Object: name, Finding: fmt.Sprintf("the link to node '%s' is cut", name),
 			Evidence: fmt.Sprintf("node '%s' relays the traffic, and the two lose each other if it fails", d.Broker.Cluster().NodeName(via)),

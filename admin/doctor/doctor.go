@@ -51,6 +51,8 @@ type Node struct {
 	Links       func(kind adminv1.LinkKind, vhost string) []link.Status
 	Link        func(*link.Status) *adminv1.Link
 	StreamStats func(q *meta.Queue, details bool) *adminv1.StreamStats
+
+	MissingCopies func() []MissingCopies
 }
 
 // diagnosis collects findings of one node.
@@ -92,7 +94,7 @@ func Examine(n *Node, wanted []string, localOnly bool) (findings []*adminv1.Find
 	for _, c := range checks {
 		d := &diagnosis{Node: n, check: c.name, troubled: troubled, wanted: wanted, letterSources: map[string]map[string]string{}}
 		// A node that has closed its links itself would take all other nodes for lost.
-		blind := n.Broker.Cluster().Withdrawn() && (c.name == "nodes" || c.name == "quorum_majority")
+		blind := n.Broker.Cluster().Withdrawn() && (c.name == "nodes" || c.name == "quorum_majority" || c.name == "missing_copies")
 		moot := !n.Broker.State().Serves() && slices.Contains(servingChecks, c.name)
 		if !d.wants(c.name) || c.global && localOnly || blind || moot {
 			continue
@@ -160,8 +162,9 @@ var checks = []struct {
 	{"standby", true, (*diagnosis).standby, "a standby that fails or is 30 s behind, and what is left to do after a promotion"},
 	{"upgrade", true, (*diagnosis).unfinishedUpgrade, "a cluster that keeps the behaviour of an earlier release"},
 	{"nodes", true, (*diagnosis).reachable, "a node that is down, and metadata without a leader"},
-	{"links", false, (*diagnosis).links, "two nodes that reach each other only through a third"},
-	{"quorum_majority", true, (*diagnosis).quorumMajority, "quorum queues or streams without a majority or a leader"},
+	{"links", false, (*diagnosis).links, "two nodes that reach each other only through a third, or whose link carries heartbeats but no data"},
+	{"quorum_majority", true, (*diagnosis).quorumMajority, "quorum queues, streams or records without a majority or a leader"},
+	{"missing_copies", true, (*diagnosis).missingCopies, "quorum queues, streams, records or messages kept by undo with fewer whole copies than they should have"},
 	{"quorum_lag", false, (*diagnosis).quorumLag, "a replica that is behind its leader"},
 	{"quorum_repair", false, (*diagnosis).quorumRepair, "a replica that is damaged, forked or under repair"},
 	{"quorum_copies", true, (*diagnosis).quorumCopies, "an even number of replicas"},

@@ -119,6 +119,7 @@ var causes = map[string][]string{
 	"failing_consumers": {"expired_leases"},
 	"looping_messages":  {"expired_leases"},
 	"held_publishers":   {"full_queues"},
+	"missing_copies":    {"quorum_majority", "quorum_repair"},
 }
 
 // WithoutSymptoms removes the findings that another one explains, which may be another node's.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/raftfork"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -21,13 +22,13 @@ const lagLong = 10 * time.Second
 // quorumMajority finds stalled groups.
 func (d *diagnosis) quorumMajority() {
 	s := d.Broker.State()
-	for def := range s.ReplicaGroups() {
+	for def := range s.GroupsWithRecords() {
 		n, q := s.QueuesInGroup(def.ID), d.Broker.Leaders().Replicas().Quorum(def)
 		if n == 0 || !q.Stalled() {
 			continue
 		}
 		f := &adminv1.Finding{Object: fmt.Sprintf("group %d", def.ID),
-			Finding:  fmt.Sprintf("%s have no majority of their members, so they stand still", contentsOf(s, def.ID)),
+			Finding:  fmt.Sprintf("%s have no majority of their members, so they stand still", ContentsOf(s, def.ID)),
 			Evidence: fmt.Sprintf("%d of %d members can be reached", len(q.Voters)-len(q.Missing), len(q.Voters)),
 			Remedy:   "start the nodes that are down, or restore their network"}
 		if len(q.Missing) > 0 {
@@ -37,10 +38,17 @@ func (d *diagnosis) quorumMajority() {
 			f.Evidence = fmt.Sprintf("%d of %d members with a vote were removed from the cluster", lost, len(q.Voters))
 			f.Remedy = "go on with the copies that are left (brokerctl queues recover)"
 		} else if q.Majority() {
-			f.Finding = fmt.Sprintf("%s have no leader, so they stand still", contentsOf(s, def.ID))
+			f.Finding = fmt.Sprintf("%s have no leader, so they stand still", ContentsOf(s, def.ID))
 			f.Remedy = "start the nodes that are down; brokerctl queues members and the logs show which members do not vote"
+			if meta.IsRecordGroup(def.ID) {
+				f.Remedy = "start the nodes that are down; if their data is lost, go on with what is left (brokerctl queues recover)"
+			}
 		}
-		d.found(critical, f)
+		severity := critical
+		if !s.HoldsMessages(def.ID) {
+			severity = warning
+		}
+		d.found(severity, f)
 	}
 }
 
@@ -55,7 +63,7 @@ func (d *diagnosis) quorumLag() {
 			}
 			node := d.Broker.Cluster().NodeName(m.Node)
 			d.found(warning, &adminv1.Finding{Object: node,
-				Finding:  fmt.Sprintf("node '%s' is behind with its copies of %s", node, contentsOf(s, def.ID)),
+				Finding:  fmt.Sprintf("node '%s' is behind with its copies of %s", node, ContentsOf(s, def.ID)),
 				Evidence: fmt.Sprintf("%d entries of group %d are missing, the first for %v", m.Lag.Entries, def.ID, m.Lag.Time.Round(time.Second)),
 				Remedy:   "look at its disk and its network; brokerctl queues members shows how it gets on"})
 		}
@@ -71,7 +79,7 @@ func (d *diagnosis) quorumCopies() {
 			continue
 		}
 		d.found(info, &adminv1.Finding{Object: fmt.Sprintf("group %d", def.ID),
-			Finding:  fmt.Sprintf("%s have an even number of copies, which survive no more failures than one copy less", contentsOf(s, def.ID)),
+			Finding:  fmt.Sprintf("%s have an even number of copies, which survive no more failures than one copy less", ContentsOf(s, def.ID)),
 			Evidence: fmt.Sprintf("members are %s", strings.Join(d.Broker.Cluster().NodeNames(def.Members), ", ")),
 			Remedy:   "give them a copy on another node (brokerctl queues grow NODE --even)"})
 	}
@@ -94,7 +102,7 @@ func (d *diagnosis) quorumRepair() {
 	for _, id := range slices.Sorted(maps.Keys(faults)) {
 		if errors.Is(faults[id], raftfork.ErrForked) {
 			d.found(critical, &adminv1.Finding{Object: fmt.Sprintf("group %d", id),
-				Finding:  fmt.Sprintf("this node's copy of %s has confirmed messages that the other members lack", contentsOf(d.Broker.State(), id)),
+				Finding:  fmt.Sprintf("this node's copy of %s has confirmed messages that the other members lack", ContentsOf(d.Broker.State(), id)),
 				Evidence: faults[id].Error(), Remedy: groups.Remedy(faults[id])})
 			continue
 		}
@@ -103,7 +111,7 @@ func (d *diagnosis) quorumRepair() {
 			continue
 		}
 		d.found(warning, &adminv1.Finding{Object: fmt.Sprintf("group %d", id),
-			Finding:  fmt.Sprintf("this node's copy of %s does not count until it is repaired", contentsOf(d.Broker.State(), id)),
+			Finding:  fmt.Sprintf("this node's copy of %s does not count until it is repaired", ContentsOf(d.Broker.State(), id)),
 			Evidence: faults[id].Error(),
 			Remedy:   "start the other members if they are down, and keep them up: the node repairs its copy from theirs"})
 	}

@@ -77,8 +77,11 @@ func nearRetention(s *adminv1.StreamStats) bool {
 		maxAge > 0 && float64(age) >= retentionNear*float64(maxAge)
 }
 
-// contentsOf names the queues of a Raft group in a finding, such as "3 streams".
-func contentsOf(s *meta.State, group uint64) string {
+// ContentsOf names the queues of a Raft group in a finding, such as "3 streams".
+func ContentsOf(s *meta.State, group uint64) string {
+	if meta.IsRecordGroup(group) {
+		return s.DescribeRecords()
+	}
 	noun := "quorum queues"
 	if g := s.ReplicaGroup(group); g != nil && g.Streams {
 		noun = "streams"

@@ -40,6 +40,7 @@ func families(s *Snapshot) []family {
 		{"brokerd_clock_skew_seconds", "", nil, gauge, "How far the system clock is ahead of the time by which messages expire.", s.ClockSkew.Round(time.Millisecond).Seconds()},
 		{"brokerd_cluster_links_relayed", "", nil, gauge, "Nodes that this one reaches only through another, because the link is cut.",
 			float64(s.RelayedLinks)},
+		{"brokerd_cluster_links_choked", "", nil, gauge, "Nodes to which the link carries heartbeats but no data.", float64(s.ChokedLinks)},
 		{"brokerd_unreachable_nodes", "rabbitmq_unreachable_cluster_peers_count", nil, gauge, "Nodes of the cluster that this node cannot reach.",
 			float64(s.UnreachableNodes)},
 		{"brokerd_metadata_has_leader", "", nil, gauge, "Whether the metadata group has a leader, as far as this node knows.",

@@ -102,6 +102,7 @@ type Snapshot struct {
 	Links []link.Status // shovels and federation links of the cluster
 
 	RelayedLinks int // nodes that this one reaches only through another
+	ChokedLinks  int // nodes to which the link carries heartbeats but no data
 
 	UpgradeUnfinished                                 bool
 	VHosts, Users, Exchanges, Bindings, ClusterQueues int   // of the cluster

@@ -168,7 +168,7 @@ func (c *Cluster) awaitVote(ctx context.Context) {
 		return
 	}
 	for {
-		if !c.meta.AwaitsVote() {
+		if !c.meta.AwaitsVote(c.opts.NodeID) {
 			return
 		}
 		if !tasks.Sleep(ctx, tasks.FirstPause) {

@@ -308,3 +308,8 @@ func (s *State) ReplicaMembers(preferred string, size int, members ...string) []
 	}
 	return complete(slices.Clone(members), size, slices.Collect(s.Nodes()), slices.Collect(s.ReplicaGroups()), preferred)
 }
+
+// DueMembers returns the members of g, and those that it is about to get because it is below its size.
+func (s *State) DueMembers(g *ReplicaGroup) []string {
+	return s.ReplicaMembers(g.Preferred, g.Size, g.Members...)
+}

@@ -184,10 +184,10 @@ func (g *Group) suffrage(servers []raft.Server) (voters, others []string) {
 	return voters, others
 }
 
-// AwaitsVote reports whether this node has no vote yet, and the group has too few voters without it.
-func (g *Group) AwaitsVote() bool {
+// AwaitsVote reports whether a node has no vote yet, and the group has too few voters without it.
+func (g *Group) AwaitsVote(id string) bool {
 	voters := g.Voters()
-	return !slices.Contains(voters, g.opts.NodeID) && len(g.State().Zones().Voters(voters, []string{g.opts.NodeID}, MaxVoters)) > len(voters)
+	return !slices.Contains(voters, id) && len(g.State().Zones().Voters(voters, []string{id}, MaxVoters)) > len(voters)
 }
 
 // changeVoter takes one step towards the voters that placement.Zones.Voters chooses among the members

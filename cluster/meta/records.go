@@ -2,13 +2,14 @@ package meta
 
 import (
 	"iter"
+	"strings"
 
 	"github.com/brokerd/brokerd/internal/sorted"
 )
 
 // The broker keeps its own records in streams that belong to no vhost and share one replica group.
-// They are expendable, so State hides both from all but the code that runs them: nothing can list
-// them, count them or wait for them by accident.
+// State hides both, so that no listing or count of queues shows them. Code that decides whether data
+// is safe must use QueuesWithRecords and GroupsWithRecords.
 
 // The group's id is from a range of its own, at the end of the 23 bits that the store allows.
 const (
@@ -72,6 +73,30 @@ func (s *State) RecordGroup() *ReplicaGroup {
 		return g
 	}
 	return nil
+}
+
+// BinPrefix begins the names of the streams of records in which undo keeps messages.
+const BinPrefix = "undo/"
+
+// HoldsMessages reports whether a replica group has a queue, a stream, a shelf or a bin of undo.
+func (s *State) HoldsMessages(group uint64) bool {
+	if !IsRecordGroup(group) {
+		return s.QueuesInGroup(group) > 0
+	}
+	for q := range s.RecordStreams() {
+		if strings.HasPrefix(q.Name, BinPrefix) {
+			return true
+		}
+	}
+	return false
+}
+
+// DescribeRecords names, for operators, what the RecordGroup holds.
+func (s *State) DescribeRecords() string {
+	if g := s.RecordGroup(); g != nil && s.HoldsMessages(g.ID) {
+		return "the messages that undo keeps, the audit trail and the other records"
+	}
+	return "the audit trail and the other records"
 }
 
 // QueuesWithRecords is AllQueues with the streams of records and the shelves.

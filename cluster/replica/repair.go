@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -50,7 +51,7 @@ var keyTerm = []byte("CurrentTerm")
 var errBadSnapshot = fmt.Errorf("%w: its snapshot is missing or has wrong bytes", journal.ErrDamaged)
 
 // restore reads the member's snapshot. If no snapshot matches the log, the member discards its data
-// and fetches a new copy, unless it is the only member.
+// and fetches a new copy, provided that another member shows one.
 func (g *Group) restore() (*snapshots, *state, error) {
 	o := &g.opts
 	// a new member, or a crash interrupted Forget
@@ -70,7 +71,7 @@ func (g *Group) restore() (*snapshots, *state, error) {
 			return nil, nil, failure
 		}
 	}
-	if !errors.Is(err, errBadSnapshot) || len(o.Peers()) < 2 {
+	if !errors.Is(err, errBadSnapshot) || !g.copyElsewhere() {
 		return snapshots, state, err
 	}
 	o.Logger.Error("this node's copy of a group of quorum queues is damaged, and is fetched again", "group", o.ID, "error", err)
@@ -82,6 +83,14 @@ func (g *Group) restore() (*snapshots, *state, error) {
 		return nil, nil, err
 	}
 	return openSnapshots(o.Snapshots, o.ID, o.KeepLog)
+}
+
+// copyElsewhere reports whether another member answers that it has a copy. The list of members does
+// not prove that: they may be new, or have lost their snapshots too.
+func (g *Group) copyElsewhere() bool {
+	return slices.ContainsFunc(g.opts.Peers(), func(node string) bool {
+		return node != g.opts.Node && raftfence.HasCopy(g.opts.Transport, node)
+	})
 }
 
 // readSnapshot is openSnapshots, and checks that the log continues the snapshot.

@@ -143,6 +143,22 @@ func TestDamagedSnapshotIsReplaced(t *testing.T) {
 	}
 }
 
+func TestNoCopyIsDroppedForSilentMembers(t *testing.T) {
+	w := stored(t, put(0, 3, 1000))
+	n := w.nodes[0]
+	must(t, n.group.Close())
+	o := n.group.opts
+	o.Snapshots, o.Stored = n.disk.Dir("elsewhere"), n.store.recover()
+	_, o.Transport = raft.NewInmemTransport(raft.ServerAddress(n.id))
+	g, err := Open(o)
+	if err == nil {
+		must(t, g.Close())
+	}
+	if !errors.Is(err, errBadSnapshot) || len(n.store.recover()) == 0 {
+		t.Errorf("got %v and %d stored queues, want a refusal that keeps the blocks", err, len(n.store.recover()))
+	}
+}
+
 func TestUnknownOpStopsMember(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 23, 1<<20, nil)

@@ -227,6 +227,9 @@ func (w *world) start(n *node) {
 	var members []raft.Server
 	for _, o := range w.nodes {
 		members = append(members, raft.Server{ID: raft.ServerID(o.id), Address: raft.ServerAddress(o.id)})
+		if o != n && o.group != nil && !o.alone { // Open may ask for their copies
+			n.trans.Connect(o.trans.LocalAddr(), o.trans)
+		}
 	}
 	stored := n.store.recover()
 	var line raft.Transport = n.trans

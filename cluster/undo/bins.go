@@ -90,7 +90,7 @@ type bin struct {
 	def  *meta.Queue
 }
 
-const prefix = "undo/"
+const prefix = meta.BinPrefix
 
 // IsBin reports whether q is one of the streams of this package.
 func IsBin(q *meta.Queue) bool { return q.HoldsRecords() && strings.HasPrefix(q.Name, prefix) }

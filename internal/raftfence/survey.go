@@ -64,12 +64,12 @@ func (f *Fence) answer(question string) (any, error) {
 	return &raft.RequestVoteResponse{RPCHeader: header, Peers: b}, err
 }
 
-func (f *Fence) ask(node, question string) (r report, err error) {
+func askMember(t raft.Transport, node, question string) (r report, err error) {
 	id, address := raft.ServerID(node), raft.ServerAddress(node)
 	request := raft.RequestVoteRequest{RPCHeader: header}
 	request.Addr = []byte(question)
 	var answer raft.RequestVoteResponse
-	if err := f.opts.Transport.RequestVote(id, address, &request, &answer); err != nil {
+	if err := t.RequestVote(id, address, &request, &answer); err != nil {
 		return r, err
 	}
 	if len(answer.Peers) > 0 {
@@ -79,14 +79,20 @@ func (f *Fence) ask(node, question string) (r report, err error) {
 	// A release without fences names its last index when it refuses entries. Its current term is
 	// an upper bound for the term of that entry.
 	var refusal raft.AppendEntriesResponse
-	err = f.opts.Transport.AppendEntries(id, address, &raft.AppendEntriesRequest{RPCHeader: header}, &refusal)
+	err = t.AppendEntries(id, address, &raft.AppendEntriesRequest{RPCHeader: header}, &refusal)
 	return report{Term: refusal.Term, End: position{refusal.Term, refusal.LastLog}}, err
 }
 
 // Verified asks another member whether it has just read all its data and found no damage.
 func (f *Fence) Verified(node string) bool {
-	r, err := f.ask(node, askVerified)
+	r, err := askMember(f.opts.Transport, node, askVerified)
 	return err == nil && r.Verified
+}
+
+// HasCopy asks another member whether it is a voter with a log. It needs no running Raft on this node.
+func HasCopy(t raft.Transport, node string) bool {
+	r, err := askMember(t, node, askReport)
+	return err == nil && r.End.Index > 1 && slices.Contains(r.Voters, node) // a founder writes entry 1 itself
 }
 
 // RaisedAt asks a member whether its fence is raised. It is false for one that does not answer.
@@ -94,7 +100,7 @@ func (f *Fence) RaisedAt(node string) bool {
 	if node == f.opts.Node {
 		return f.Raised()
 	}
-	r, err := f.ask(node, askReport)
+	r, err := askMember(f.opts.Transport, node, askReport)
 	return err == nil && (&record{Cause: r.Cause, Pledged: r.Pledged}).raised()
 }
 
@@ -114,7 +120,7 @@ func (f *Fence) survey(r *raft.Raft, peers []string, stop <-chan struct{}) map[s
 			}
 			asked = append(asked, node)
 			go func() {
-				got, err := f.ask(node, askReport)
+				got, err := askMember(f.opts.Transport, node, askReport)
 				select {
 				case answers <- answer{node, got, err}:
 				case <-stop:

@@ -73,6 +73,7 @@ type Groups struct {
 	node string
 
 	trouble atomic.Pointer[error] // error of the last attempt to open a group, or nil
+	arrived atomic.Bool           // see Arriving
 
 	// atStart is the state passed to Open, kept until the journal is open. Groups created later
 	// cannot have lost data.
@@ -99,9 +100,6 @@ type Groups struct {
 	// away records since when each member has been unreachable. Only watch uses it, on the metadata
 	// leader.
 	away map[string]time.Time
-	// hopeful is when the group of records last had a leader or a reason to lack one. Only watch
-	// uses it.
-	hopeful time.Time
 }
 
 // usedQueue is a quorum queue that has a handle on this node.
@@ -114,7 +112,7 @@ type usedQueue struct {
 // New returns Groups with no open members. Call Open to start them.
 func New(o Options) *Groups {
 	g := &Groups{opts: o, node: o.Cluster.NodeID(), groups: map[uint64]*group{}, queues: map[uint64]usedQueue{},
-		suspect: make(chan struct{}, 1), since: map[string]time.Time{}, away: map[string]time.Time{}, hopeful: time.Now()}
+		suspect: make(chan struct{}, 1), since: map[string]time.Time{}, away: map[string]time.Time{}}
 	o.Cluster.OnSilent(g.startFailover)
 	return g
 }

@@ -99,7 +99,7 @@ func (g *Groups) distrust(s *meta.State, j *journal.Journal) error {
 		g.damages.Add(1)
 	}
 	if alone(s, g.node) && !hasOnlyCopy(s, g.node) { // nothing depends on it
-		if err := g.forgetDamagedRecords(s, j); err != nil {
+		if err := g.renewDamagedRecords(s, j); err != nil {
 			return err
 		}
 		return j.ClearLoss()
@@ -132,10 +132,10 @@ func alone(s *meta.State, node string) bool {
 	return true
 }
 
-// hasOnlyCopy reports whether node is the only member of some quorum queue.
+// hasOnlyCopy reports whether node is the only member of a group with messages.
 func hasOnlyCopy(s *meta.State, node string) bool {
-	for q := range s.AllQueues() {
-		if def := s.ReplicaGroup(q.Group); def != nil && slices.Equal(def.Members, []string{node}) {
+	for def := range s.GroupsWithRecords() {
+		if s.HoldsMessages(def.ID) && slices.Equal(def.Members, []string{node}) {
 			return true
 		}
 	}

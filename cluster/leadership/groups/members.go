@@ -83,9 +83,6 @@ func (g *Groups) GiveAway(ctx context.Context) {
 	}
 }
 
-// vacateTime is how long Vacate waits for a caller without a deadline.
-const vacateTime = time.Minute
-
 // Patience returns how long to keep trying so that the caller still receives the reason for a
 // refusal: four fifths of the time until ctx's deadline, or usual if it has none.
 func Patience(ctx context.Context, usual time.Duration) time.Duration {
@@ -93,46 +90,6 @@ func Patience(ctx context.Context, usual time.Duration) time.Duration {
 		return time.Until(deadline) / 5 * 4
 	}
 	return usual
-}
-
-// Vacate replaces this node in its groups before it leaves the cluster. It waits until the node is
-// no longer a voter, and returns a Refusal if that takes too long. The group of records gets only
-// vacateRecordsTime, and causes no refusal.
-func (g *Groups) Vacate(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, Patience(ctx, vacateTime))
-	defer cancel()
-	for recordsUntil := time.Now().Add(min(vacateRecordsTime, Patience(ctx, 0)/2)); ; {
-		s, left, records := g.opts.Cluster.State(), 0, false
-		for _, p := range g.own() {
-			def := s.ReplicaGroup(p.id)
-			// Skip deleted groups, and those of which this node holds the only copy.
-			if def == nil || len(def.Members) < 2 && slices.Contains(def.Members, g.node) {
-				continue
-			}
-			if slices.Contains(def.Members, g.node) {
-				rest := slices.DeleteFunc(slices.Clone(def.Members), func(m string) bool { return m == g.node })
-				_, err := g.opts.Cluster.Meta().Propose(ctx, meta.ChangeReplicaGroup{ID: def.ID, From: def.Members,
-					Members: s.ReplicaMembers(g.node, def.Size, rest...)}) // skips draining nodes
-				if err != nil {
-					g.opts.Logger.Warn("no other node could take the place of this one in a group yet", "group", def.ID, "error", err)
-				}
-			}
-			switch member := g.member(p.id); {
-			case member == nil || !votes(member.Members(), g.node):
-			case meta.IsRecordGroup(p.id):
-				records = time.Until(recordsUntil) > watchEvery
-			default:
-				left++
-			}
-		}
-		if left == 0 && !records {
-			return nil
-		}
-		if !tasks.Sleep(ctx, watchEvery) {
-			return tryLater("%d groups of quorum queues count on %s until their new members have caught up",
-				left, g.opts.Cluster.NodeName(g.node))
-		}
-	}
 }
 
 // ReplaceDrained replaces a drained member of a group with a spare node, so that this node can be

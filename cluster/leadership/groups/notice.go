@@ -26,6 +26,7 @@ func (g *Groups) Linked(node string, up bool) {
 		if p.ledGroup != nil {
 			p.ledGroup.attached(node) // stop waiting for it
 		}
+		delete(p.appliedBy, node) // it may return without its data
 	}
 	g.mu.Unlock()
 	for s, h := range lost {

@@ -3,25 +3,17 @@ package groups
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
 	"log/slog"
 	"os"
 	"slices"
-	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/store/journal"
 )
-
-// Operators do not see the group of the broker's records, and it keeps no node from leaving.
-// It therefore repairs itself.
-
-// vacateRecordsTime is how long a node that leaves waits for its replacement in that group.
-const vacateRecordsTime = 15 * time.Second
-
-// hopelessTime is how long that group may lack a leader for no visible reason before it is given up.
-const hopelessTime = 5 * time.Minute
 
 // ownForUsers is own without the group of records.
 func (g *Groups) ownForUsers() []*group {
@@ -68,40 +60,42 @@ func (g *Groups) noteTrouble(id uint64, err *error) {
 	}
 }
 
-// reviveRecords repairs a group of records that cannot elect a leader. A sole surviving voter goes
-// on with its copy. In other cases the group is deleted, and the next record creates a new one.
+// reviveRecords lets the group of records go on with this node's copy if no other voter is left in
+// the cluster. In any other case there is a choice between copies, which is the operator's.
 func (g *Groups) reviveRecords(s *meta.State) {
 	def := s.RecordGroup()
-	var q Quorum
-	if def != nil {
-		q = g.Quorum(def)
-	}
-	left := slices.DeleteFunc(slices.Clone(q.Voters), func(v string) bool { return s.Node(v) == nil })
-	j := g.written.Load()
-	if !q.Leaderless || len(g.unreachable(left)) > 0 || j != nil && j.Trouble() != nil || g.opts.Cluster.DiskAlarm() {
-		g.hopeful = time.Now()
+	if def == nil {
 		return
 	}
-	if member := g.member(def.ID); member != nil && slices.Equal(left, []string{g.node}) &&
-		(len(q.Voters) > 1 || errors.Is(member.Fault(), raftfence.ErrMajorityLost)) {
-		g.opts.Tasks.Spawn(func() { _ = g.Recover(g.opts.Tasks.Staying(), def.ID) }) // the next round tries again
+	q, member := g.Quorum(def), g.member(def.ID)
+	if !q.Leaderless || member == nil || !slices.Equal(Remaining(s, q.Voters), []string{g.node}) {
+		return
 	}
-	if time.Since(g.hopeful) >= hopelessTime && g.opts.Cluster.Meta().IsLeader() {
-		ctx, cancel := context.WithTimeout(g.opts.Tasks.Staying(), watchEvery)
-		defer cancel()
-		if _, err := g.opts.Cluster.Meta().Propose(ctx, meta.DropReplicaGroup{ID: def.ID}); err == nil {
-			g.opts.Logger.Warn("the stored audit trail, message history and rates are lost, and start anew", "group", def.ID)
-		}
+	if g.written.Load().Trouble() != nil || g.opts.Cluster.DiskAlarm() {
+		return
+	}
+	if len(q.Voters) > 1 || errors.Is(member.Fault(), raftfence.ErrMajorityLost) {
+		g.opts.Tasks.Spawn(func() { _ = g.Recover(g.opts.Tasks.Staying(), def.ID) }) // the next round tries again
 	}
 }
 
-// forgetDamagedRecords deletes a single node's records if its journal has lost entries, because the
-// segments would no longer match the log.
-func (g *Groups) forgetDamagedRecords(s *meta.State, j *journal.Journal) error {
+// Remaining returns those of nodes that were not removed from the cluster.
+func Remaining(s *meta.State, nodes []string) []string {
+	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return s.Node(node) == nil })
+}
+
+// renewDamagedRecords lets a single node's records start anew if its journal has lost entries, because
+// the segments would no longer match the log. It sets those aside. The records must hold no messages.
+func (g *Groups) renewDamagedRecords(s *meta.State, j *journal.Journal) error {
 	def := s.RecordGroup()
 	if def == nil || j.Loss() != journal.Lost {
 		return nil
 	}
-	g.opts.Logger.Warn("the stored audit trail, message history and rates are damaged, and start anew", "group", def.ID)
-	return errors.Join(replica.Forget(j, g.disk, def.ID), os.RemoveAll(string(g.segments(def.ID))))
+	dir := string(g.segments(def.ID))
+	aside := fmt.Sprintf("%s.%d.damaged", dir, j.Run())
+	if err := os.Rename(dir, aside); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	g.opts.Logger.Warn("the stored audit trail, message history and rates are damaged, and start anew", "group", def.ID, "set_aside", aside)
+	return replica.Forget(j, g.disk, def.ID)
 }

@@ -96,7 +96,7 @@ func (g *Groups) Take(ctx context.Context, q *meta.Queue, group uint64, surrende
 		if !t.decide(meta.RegroupQueue{ID: q.ID, From: q.Group, To: group, Generation: q.Generation, Attempt: q.Attempt}) {
 			return ErrNotLed // the next leader resolves the attempt
 		}
-		if t.has(q.ID) {
+		if t.has(q.ID) || t.shelved(q.ID) {
 			return nil
 		}
 		err = tryLater("something else was done to the queue meanwhile, or it took too long")

@@ -40,8 +40,9 @@ func Remedy(err error) string {
 		return "no copy is known to be whole: go on with the best one (brokerctl queues recover), which loses what was written after " +
 			"its damage, or delete the queues and restore them (brokerctl backup restore)"
 	case errors.Is(err, journal.ErrDamaged):
-		return "some quorum queues have no other member: if the directory replicas was moved, stop the node and put it back; else delete " +
-			"those queues, restart the node, and restore them (brokerctl backup restore)"
+		return "no other member shows a copy of some queues: start those that are down; " +
+			"if the directory replicas was moved, stop the node and put it back; else delete " +
+			"those queues, erase what undo keeps (brokerctl undo erase), restart the node, and restore them (brokerctl backup restore)"
 	}
 	return ""
 }

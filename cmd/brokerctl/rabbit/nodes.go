@@ -89,12 +89,13 @@ func healthy(c *ctl.Call, local bool) error {
 		return err
 	}
 	if local && c.Node != "" {
-		r.Ok = true
 		r.Checks = slices.DeleteFunc(r.Checks, func(h *adminv1.HealthCheck) bool { return h.GetNode() != c.Node })
 		r.UnreachableNodes = slices.DeleteFunc(r.UnreachableNodes, func(n string) bool { return n != c.Node })
 	}
+	// RabbitMQ's checks pass while replicas are copied.
+	r.Ok, r.Checks = true, slices.DeleteFunc(r.Checks, func(h *adminv1.HealthCheck) bool { return h.GetName() == "replicas" })
 	if slices.Contains(despiteAlarms, c.Cmd.Name()) {
-		r.Ok, r.Checks = true, slices.DeleteFunc(r.Checks, func(h *adminv1.HealthCheck) bool { return h.GetName() == "alarms" })
+		r.Checks = slices.DeleteFunc(r.Checks, func(h *adminv1.HealthCheck) bool { return h.GetName() == "alarms" })
 	}
 	return ctl.Unhealthy(r)
 }

@@ -122,7 +122,7 @@ spec:
             periodSeconds: 10
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: "/health/ready?standby=ok", port: http, scheme: {{ $scheme }}}
+            httpGet: {path: "/health/ready?standby=ok&replicas=whole", port: http, scheme: {{ $scheme }}}
             timeoutSeconds: 4
             periodSeconds: 5
           lifecycle:
