@@ -61,7 +61,8 @@ func (svc *memberService) missingCopies(ctx context.Context) (list []doctor.Miss
 		s := svc.broker.State()
 		for _, g := range svc.survey(ctx, s) {
 			whole, flaws := majority.Copies(g.members)
-			if wanted := len(s.DueMembers(g.def)); whole < wanted && wanted > 1 {
+			wanted := len(s.DueMembers(g.def))
+			if wanted > 1 && (whole < wanted || slices.ContainsFunc(g.members, deadVote)) {
 				list = append(list, doctor.MissingCopies{Group: g.def.ID, Whole: whole, Wanted: wanted,
 					Flaws: cmp.Or(flaws, "the new members are not chosen yet")})
 			}
@@ -71,6 +72,9 @@ func (svc *memberService) missingCopies(ctx context.Context) (list []doctor.Miss
 		}
 	}
 }
+
+// deadVote reports whether a lost member that has been replaced still enlarges the majority.
+func deadVote(m *adminv1.Member) bool { return m.GetVoter() && m.GetLeaving() && !m.GetOnline() }
 
 // incomplete says what lacks a voter that it is to have, or "" if nothing does.
 func (svc *memberService) incomplete(ctx context.Context) string {

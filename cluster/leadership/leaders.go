@@ -218,7 +218,7 @@ func (l *Leaders) Recover(s *meta.State, consent string) (led int, _ error) {
 	l.handles.opts.Node, l.handles.opts.Run = numberOf(l.cluster.NodeID()), l.cluster.Run().Incarnation
 	recovered := l.opts.Store.Recovered()
 	logs := l.arrivals.identify(recovered)
-	if err := checkKnown(s, recovered, logs, consent); err != nil {
+	if err := l.checkKnown(s, recovered, logs, consent); err != nil {
 		return 0, err
 	}
 	// Any other queue in the log was deleted while this node was down, or its deletion was interrupted.

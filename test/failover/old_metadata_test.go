@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -13,6 +14,12 @@ import (
 
 // A copy of a running node's files can have metadata from before a queue, and that queue's messages.
 func TestOldMetadataDeletesNoMessages(t *testing.T) {
+	for _, kind := range []string{"classic", "quorum"} {
+		t.Run(kind, func(t *testing.T) { testOldMetadata(t, kind) })
+	}
+}
+
+func testOldMetadata(t *testing.T, kind string) {
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 1)
 		n := c.Nodes[0]
@@ -32,7 +39,8 @@ func TestOldMetadataDeletesNoMessages(t *testing.T) {
 			}
 		}
 		testmust.Succeed(t, n.Start())
-		newVictim(t, c, n, "late", "classic", 6)
+		newVictim(t, c, n, "late", kind, 6)
+		time.Sleep(2 * time.Second)
 
 		swap()
 		if err := n.Start(); !strings.Contains(fmt.Sprint(err), "the metadata is older than the messages") {
@@ -49,6 +57,9 @@ func TestOldMetadataDeletesNoMessages(t *testing.T) {
 		expect("early", 2)
 		if _, err := os.Stat(consent); err == nil {
 			t.Error("the operator's consent would count for later starts too")
+		}
+		if id := must(n.Broker().Leaders().Replicas().NewestQueue()); id != 0 {
+			t.Errorf("the replicas still name queue %d, which would stop the next start", id)
 		}
 	})
 }

@@ -49,7 +49,7 @@ func (g *Groups) openJournal(quiet bool) error {
 		return err
 	}
 	if err = g.distrust(s, j); err == nil {
-		err = durable.Replace(g.opts.Mark, fmt.Appendf(nil, markFormat, j.Run(), ^j.Run()), 0o600)
+		err = durable.Replace(g.opts.Mark, formatMark(j.Run()), 0o600)
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("groups: %w", err), j.Close())
@@ -62,11 +62,23 @@ func (g *Groups) openJournal(quiet bool) error {
 	context.AfterFunc(g.opts.Tasks.Context(), g.stopWaiting)
 	g.opts.Tasks.Spawn(func() { g.scrubJournal(j) })
 	g.opts.Tasks.Spawn(func() { g.shrinkJournal(j) })
+	g.opts.Tasks.Spawn(g.recordNewestQueue)
 	return nil
 }
 
-// markFormat is the content of the mark: the run, and its complement as a check.
+// markFormat is the content of a mark: a number, and its complement as a check.
 const markFormat = "%d %x\n"
+
+func formatMark(n uint64) []byte { return fmt.Appendf(nil, markFormat, n, ^n) }
+
+// parseMark returns 0 for a damaged mark.
+func parseMark(text []byte) uint64 {
+	var n, check uint64
+	if _, err := fmt.Sscanf(string(text), markFormat, &n, &check); err != nil || check != ^n {
+		return 0
+	}
+	return n
+}
 
 // lastRun returns journal.Options.LastRun. A journal that is gone is not replaced if it had the
 // only copy of a queue: the directory may only have been moved. Only a restart looks for it again.
@@ -79,10 +91,7 @@ func (g *Groups) lastRun(s *meta.State) (run uint64, err error) {
 	if err := errors.Join(err, err2); err != nil {
 		return 0, fmt.Errorf("groups: %w", err)
 	}
-	var check uint64
-	if _, err := fmt.Sscanf(string(mark), markFormat, &run, &check); err != nil || check != ^run {
-		run = 0
-	}
+	run = parseMark(mark)
 	switch {
 	case there:
 		return run, nil
