@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/migrate"
 	"github.com/brokerd/brokerd/admin/paging"
+	"github.com/brokerd/brokerd/admin/preview"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend/link"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -39,7 +40,9 @@ func (s *Server) openMigrations() {
 func (s *Server) Migration() *adminv1.Migration { return s.migrations.Live() }
 
 // migrationHost implements migrate.Host.
-type migrationHost struct{ conn grpc.ClientConnInterface }
+type migrationHost struct{ conn *inProcess }
+
+func (h migrationHost) Preview() preview.Cluster { return h.conn.server.services.preview.cluster() }
 
 func (h migrationHost) Queues(ctx context.Context, countBytes bool) ([]*adminv1.Queue, error) {
 	return paging.All(ctx, adminv1.NewQueueServiceClient(h.conn).ListQueues, &adminv1.ListQueuesRequest{CountBytes: countBytes},

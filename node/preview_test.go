@@ -143,7 +143,7 @@ func TestPreviewOfNewSettings(t *testing.T) {
 			{"quorum", none, `"expires": 9`, 207, 200, true},
 			{"quorum", `"delivery-limit": -1`, none, 0, 0, true},
 			{"quorum", `"dead-letter-strategy": "at-least-once", ` + rejecting + `, ` + letters, letters, 7, 0, true},
-			{"stream", `"max-age": "2D"`, `"max-age": "1D"`, 200, 200, false},
+			{"stream", `"max-age": "2D"`, `"max-age": "1D"`, 200, 200, true},
 			{"stream", `"max-age": "1D"`, `"max-age": "2D"`, 0, 0, false},
 		} {
 			with := func(keys string) []*meta.Policy {

@@ -8,6 +8,13 @@
 // supervisor of package link run one job in the cluster. Every change of the spec restarts that
 // job, so one run knows only one phase.
 //
+// # Settings
+//
+// The same definitions can give a queue other settings here. Each survey therefore works out what
+// RabbitMQ applies (survey_policies.go), to compare it with what applies here (compare.go). A start,
+// and the job for new objects, add policies that close the gap (override.go). A queue whose remaining
+// difference may discard messages is not moved until the operator accepts that (hold.go).
+//
 // # The job
 //
 // A runner surveys both brokers every few seconds: RabbitMQ through its management API, and this

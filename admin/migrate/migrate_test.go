@@ -145,7 +145,8 @@ func TestPlanNamesWhatIsLeftOut(t *testing.T) {
 	api := scripted(t, map[string]string{"definitions": string(file), "queues": queues, "nodes": `[{"enabled_plugins":["rabbitmq_auth_backend_ldap","lacks"]}]`,
 		"connections": `[{"name":"a","vhost":"v","user":"ann"},{"name":"b","vhost":"v","user":"guest"}]`,
 		"overview":    `{"listeners":[{"protocol":"amqp","port":1},{"protocol":"stomp/ssl"},{"protocol":"mqtt"},{"protocol":"http/web-mqtt"},{"protocol":"xmpp","port":2}]}`})
-	s := &Service{broker: openBroker(t), plugins: []string{"rabbitmq_auth_backend_ldap"}}
+	s := newService(t)
+	s.plugins = []string{"rabbitmq_auth_backend_ldap"}
 	p, err := s.plan(membership.WithActor(t.Context(), "guest"), &spec{From: api.base, Quorum: quorumMirrored}, api)
 	if err != nil {
 		t.Fatal(err)

@@ -152,6 +152,11 @@ func (r *runner) mirror(ctx context.Context) bool {
 			}
 		}
 	}
+	for n := range r.surveys[here].queues {
+		if !r.seen.fromRabbit(object{name: n}) {
+			m.next[nativeID(n)] = false
+		}
+	}
 	for _, from := range sides {
 		for n := range r.surveys[from].exchanges {
 			if _, old := m.next[exchangeID(n)]; !old && r.spec.chosen(n.VHost) && mirrored(n.Name) {
@@ -159,6 +164,9 @@ func (r *runner) mirror(ctx context.Context) bool {
 			}
 		}
 		m.copyQueues(ctx, from)
+		if from == there {
+			m.copySettings(ctx) // before bindings bring messages
+		}
 		m.copyBindings(ctx, from)
 	}
 	r.seen, r.failures, r.orphans = m.next, m.failures, m.orphans
@@ -251,6 +259,9 @@ func (m *mirroring) needed(ctx context.Context, at side, n name, q *queueInfo) b
 }
 
 func (m *mirroring) copyQueue(ctx context.Context, to side, n name, q *queueInfo) {
+	if _, old := m.next[queueID(n)]; !old && to == there {
+		m.next[nativeID(n)] = false
+	}
 	declare := q.QueueDeclare
 	if to == there && q.kind == meta.TypeQuorum && m.broker.QueueTypeIn(n.VHost) == q.kind {
 		// The type is this cluster's default. RabbitMQ would refuse applications that omit it.

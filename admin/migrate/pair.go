@@ -47,6 +47,7 @@ type pairState struct {
 	caughtUp [2]bool       // all messages of the stream are copied
 	expiring bool          // the first messages wait to expire and be dead-lettered
 	stopped  bool          // by a panic, for the rest of the run
+	withheld string        // why the messages stay at RabbitMQ, or ""; see hold.go
 
 	// A stream has a goroutine for each side. Other pairs have one, at index 0.
 	working  [2]bool
@@ -83,6 +84,9 @@ func (p *pair) update(queues [2]*queueInfo) {
 }
 
 func (s *pairState) complete() bool { return s.queues[there] != nil && s.queues[here] != nil }
+
+// releases reports whether messages may leave a side.
+func (s *pairState) releases(from side) bool { return from == here || s.withheld == "" }
 
 // own returns the number of the migration's consumers at one side.
 func (s *pairState) own(at side) (n int64) {
@@ -142,7 +146,9 @@ func (p *pair) wake(ctx context.Context) {
 	switch {
 	case !s.complete():
 	case s.queues[there].stream():
-		p.spawn(ctx, there, func() (bool, error) { return false, p.copyStream(ctx, there) })
+		if s.releases(there) {
+			p.spawn(ctx, there, func() (bool, error) { return false, p.copyStream(ctx, there) })
+		}
 		if sp.Phase == aborting || p.r.surveys[there].hasClients(p.VHost) {
 			p.spawn(ctx, here, func() (bool, error) { return false, p.copyStream(ctx, here) })
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/release"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -33,6 +34,8 @@ type plan struct {
 	convert   []name        // queues that become quorum queues
 	mirroring map[name]bool // the policies that mirror queues
 	plugins   []string      // enabled on RabbitMQ's nodes
+	// overrides replace the obsolete ones of earlier starts.
+	overrides, obsolete []*meta.Policy
 	// entries holds the imported entries by section, to name them in place of their index.
 	entries map[string][]entry
 }
@@ -88,6 +91,10 @@ func (s *Service) plan(ctx context.Context, sp *spec, api *management) (_ *plan,
 	p.reviewVersion(s.broker.Rabbit43())
 	p.reviewExchanges()
 	p.reviewQueues()
+	sp.Holds = s.broker.Adopted(upgrade.MigrationHolds)
+	if err := p.reviewSettings(ctx, s.outlook()); err != nil {
+		return nil, err
+	}
 	p.reviewLogins(s.broker)
 	r := s.newRunner(sp)
 	r.surveys = [2]*survey{there: p.there, here: {}}

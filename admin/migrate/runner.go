@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -47,6 +48,10 @@ type runner struct {
 	seen     seen
 	failures map[objectID]failure
 	orphans  map[name]bool // stand-ins whose original was missing
+	reviewed struct {      // what the holds rest on
+		there *survey
+		here  *meta.State
+	}
 
 	// quietSince is when the surveys began to show no obstacle and quietMoved as the total moved.
 	quietSince time.Time
@@ -104,6 +109,9 @@ func (r *runner) work(ctx context.Context, api *management) bool {
 				r.match()
 			}
 			pause = min(max(tick, 2*surveyShare*time.Since(begin)), maxPause/surveyShare)
+		}
+		if r.reviewHolds(ctx) != nil {
+			break
 		}
 		for _, p := range r.pairs {
 			p.wake(ctx)

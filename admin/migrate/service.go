@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/admin/preview"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -25,10 +26,11 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// Host lists the objects of the whole cluster.
+// Host lists the objects of the whole cluster, and predicts what changes do to them.
 type Host interface {
 	Queues(ctx context.Context, countBytes bool) ([]*adminv1.Queue, error)
 	Connections(ctx context.Context) (list []*adminv1.Connection, unreachable []string, err error)
+	Preview() preview.Cluster
 }
 
 // Service is one node's part in migrations.
@@ -170,16 +172,36 @@ func (s *Service) prepare(ctx context.Context, p *plan, api *management, inUse l
 		}
 		c.Close()
 	}
-	options := definitions.ApplyOptions{Spread: true, Actor: membership.ActorOf(ctx)}
-	if _, err := definitions.Apply(cluster.HoldBack(ctx), s.broker, p.steps, options); err != nil {
+	return s.carryOut(ctx, p)
+}
+
+// carryOut changes the definitions here. The overrides come as early as they can and the obsolete ones
+// go last, because a policy discards messages as soon as it applies.
+func (s *Service) carryOut(ctx context.Context, p *plan) error {
+	apply := func(vhosts bool) error {
+		steps := slices.DeleteFunc(slices.Clone(p.steps), func(step definitions.Step) bool { return (step.Kind == definitions.VHosts) != vhosts })
+		options := definitions.ApplyOptions{Spread: true, Actor: membership.ActorOf(ctx)}
+		_, err := definitions.Apply(cluster.HoldBack(ctx), s.broker, steps, options)
 		return err
 	}
-	group, ctx := errgroup.WithContext(ctx)
+	if err := apply(true); err != nil {
+		return err
+	}
+	if err := s.putPolicies(ctx, p.overrides); err != nil {
+		return err
+	}
+	if err := apply(false); err != nil {
+		return err
+	}
+	group, converting := errgroup.WithContext(ctx)
 	group.SetLimit(conversions)
 	for _, n := range p.convert {
-		group.Go(func() error { return s.makeQuorum(ctx, n) })
+		group.Go(func() error { return s.makeQuorum(converting, n) })
 	}
-	return group.Wait()
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	return s.deletePolicies(ctx, p.obsolete)
 }
 
 // conversions bounds the queues that are converted at a time.
@@ -255,6 +277,11 @@ func (s *Service) End(ctx context.Context, r *adminv1.EndMigrationRequest) (warn
 		sp.Phase = finishing
 	}
 	sp.RestartDelays, sp.IgnoreIdleClients, sp.OnlyChosen = r.GetRestartDelays(), r.GetIgnoreIdleClients(), r.GetOnlyChosen()
+	if r.GetAcceptDifferences() && !r.GetAbort() {
+		if err := s.acceptPresent(ctx, sp); err != nil {
+			return nil, err
+		}
+	}
 	update := sp.update()
 	if slices.Equal(update.Spec, s.broker.State().Migration().Spec) {
 		return nil, nil

@@ -59,6 +59,11 @@ type spec struct {
 	Quorum   string
 	Prefetch int
 
+	// Holds is set only when no node would ignore it; see hold.go.
+	Holds    bool       `json:",omitempty"`
+	Accepted []objectID `json:",omitempty"` // sorted; see differenceID
+	accepts  bool       // the start accepts the differences that it finds
+
 	// See adminv1.EndMigrationRequest.
 	RestartDelays, IgnoreIdleClients, OnlyChosen bool
 }
@@ -112,7 +117,7 @@ func parseOptions(o *adminv1.MigrationOptions) (*spec, error) {
 		Phase: running, Login: login{u.User.Username(), password}, AMQP: o.GetAmqp(), CA: o.GetCa(),
 		From:   u.Scheme + "://" + u.Host + strings.TrimSuffix(strings.TrimRight(u.EscapedPath(), "/"), "/api"),
 		VHosts: slices.Compact(slices.Sorted(slices.Values(o.GetVhosts()))), Quorum: o.GetQuorum(),
-		Prefetch: int(cmp.Or(o.GetPrefetch(), defaultPrefetch)),
+		Prefetch: int(cmp.Or(o.GetPrefetch(), defaultPrefetch)), accepts: o.GetAcceptDifferences(),
 	}
 	for _, text := range s.AMQP {
 		if u, err := link.ParseURI(text); err != nil || u.Local() || strings.Contains(text, "@") {

@@ -155,7 +155,10 @@ func (r *runner) problem(n name, s *pairState) string {
 	if !s.complete() {
 		return r.failures[queueID(n)].text
 	}
-	return ""
+	if r.spec.Phase == aborting { // a hold is no obstacle to that
+		return ""
+	}
+	return s.withheld
 }
 
 // expiring reports whether messages are left to expire at the broker that is being left.

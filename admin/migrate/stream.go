@@ -154,6 +154,10 @@ func (p *pair) copyStream(stop context.Context, from side) error {
 		if stop.Err() != nil {
 			return nil
 		}
+		if now := p.look(); !now.releases(from) {
+			p.change(func(s *pairState) { s.caughtUp[from] = false })
+			return nil
+		}
 		p.change(func(s *pairState) { s.caughtUp[from] = err == nil && len(batch) == 0 })
 		if err == nil && len(batch) > 0 && from == there && native10(p.r.spec.Version) {
 			err = p.rereadStream(ctx, s.queues[there], batch)

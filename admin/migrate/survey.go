@@ -49,6 +49,10 @@ type survey struct {
 	down          []string                   // nodes whose clients are unknown
 	cluster       string                     // RabbitMQ's cluster ID, if it reports one
 	node, version string                     // of the node of RabbitMQ that has answered
+
+	// Only a survey of RabbitMQ has these.
+	rules     rulebook
+	originals map[string]map[object]*original // by vhost
 }
 
 type binding struct {

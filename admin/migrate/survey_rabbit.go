@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/policy"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -39,6 +39,7 @@ type declaration struct {
 	Durable    bool
 	AutoDelete bool `json:"auto_delete"`
 	Arguments  arguments
+	assignment
 }
 
 // survey reads all vhosts of RabbitMQ. It reads the clients before the queues, so that the counts
@@ -53,11 +54,15 @@ func (m *management) survey(ctx context.Context) (v *survey, err error) {
 
 func (m *management) surveyNode(ctx context.Context) (*survey, error) {
 	v := &survey{queues: make(map[name]*queueInfo), exchanges: make(map[name]*wire.ExchangeDeclare), delayed: make(map[name]int64)}
-	for _, read := range []func(context.Context, *survey) error{m.readClients, m.readBindings, m.readExchanges, m.readQueues, m.readConsumers, m.readCluster} {
+	v.rules.live, v.rules.sampled = make(map[object]assignment), make(map[object]assignment)
+	for _, read := range []func(context.Context, *survey) error{
+		m.readClients, m.readBindings, m.readExchanges, m.readQueues, m.readConsumers, m.readPolicies, m.readCluster,
+	} {
 		if err := read(ctx, v); err != nil {
 			return nil, err
 		}
 	}
+	v.resolveAll()
 	aliasStandIns(v.queues)
 	return v, nil
 }
@@ -81,11 +86,15 @@ func (m *management) readCluster(ctx context.Context, v *survey) error {
 	var nodes []struct {
 		Name    string
 		Running maybe[bool]
+		Plugins maybe[[]string] `json:"enabled_plugins"`
 	}
-	err := m.statistics(ctx, "nodes?columns=name,running", &nodes)
+	err := m.statistics(ctx, "nodes?columns=name,running,enabled_plugins", &nodes)
 	for _, n := range nodes {
 		if n.Running.known && !n.Running.value {
 			v.down = append(v.down, n.Name)
+		}
+		if slices.Contains(n.Plugins.value, "rabbitmq_message_deduplication") {
+			v.rules.Deduplicates = true
 		}
 	}
 	return err
@@ -96,17 +105,15 @@ func (m *management) readQueues(ctx context.Context, v *survey) error {
 		declaration
 		Exclusive           maybe[bool]
 		Members, Online     maybe[[]string]
-		Policy, State, Node maybe[string]
-		Limit               maybe[int64] `json:"delivery_limit"`
+		State, Node         maybe[string]
 		Messages, Consumers maybe[int64]
 		Ready               maybe[int64]            `json:"messages_ready"`
 		Unacked             maybe[int64]            `json:"messages_unacknowledged"`
 		Bytes               maybe[int64]            `json:"message_bytes_ready"`
-		Settings            arguments               `json:"effective_policy_definition"`
 		Stats               maybe[map[string]int64] `json:"message_stats"`
 	}
 	if err := m.get(ctx, "queues?columns=vhost,name,type,durable,auto_delete,exclusive,arguments,messages,messages_ready,consumers,"+
-		"message_bytes_ready,effective_policy_definition,message_stats.get_empty", &sampled); err != nil {
+		"message_bytes_ready,policy,operator_policy,message_stats.get_empty", &sampled); err != nil {
 		return err
 	}
 	if err := m.get(ctx, liveQueues, &live); err != nil {
@@ -128,14 +135,15 @@ func (m *management) readQueues(ctx context.Context, v *survey) error {
 		if q.stream() {
 			q.messages, q.counted, q.hearsay = row.Messages.value, row.Messages.known, true
 		}
-		if q.configure(settingsOf(q.Arguments, row.Settings)); q.kind != meta.TypeQuorum {
-			q.deliveryLimit = policy.None
-		}
+		v.rules.sampled[object{name: row.name}] = row.assignment
 		sampledCounts[row.name] = [2]int64{row.Messages.value, row.Ready.value}
 		v.queues[row.name] = q
 	}
 	for _, row := range live {
 		q := v.queues[row.name]
+		if row.Policy.known || row.Effective != nil || !unavailable[row.State.value] {
+			v.rules.live[object{name: row.name}] = row.assignment
+		}
 		if q.replicas = row.Online.value; q.stream() {
 			continue
 		}
@@ -143,9 +151,6 @@ func (m *management) readQueues(ctx context.Context, v *survey) error {
 		q.down = minority || unavailable[row.State.value]
 		q.counted = row.Messages.known && !q.down
 		q.policy, q.messages, q.ready, q.unacked = row.Policy.value, row.Messages.value, row.Ready.value, row.Unacked.value
-		if row.Limit.known {
-			q.deliveryLimit = row.Limit.value
-		}
 		if q.kind == meta.TypeQuorum && !native10(v.version) && row.Node.value != v.node { // 3.x knows only its own leaders' counts
 			q.hearsay, q.messages, q.ready = true, max(q.messages, sampledCounts[row.name][0]), max(q.ready, sampledCounts[row.name][1])
 		}
@@ -155,18 +160,6 @@ func (m *management) readQueues(ctx context.Context, v *survey) error {
 
 // unavailable are the states in which a queue's counts mean nothing.
 var unavailable = map[string]bool{"down": true, "crashed": true, "stopped": true, "minority": true}
-
-// settingsOf combines a queue's arguments with what RabbitMQ's policies set for it.
-func settingsOf(args wire.Table, byPolicy arguments) policy.Settings {
-	all := append(wire.Table(nil), args...)
-	for _, f := range byPolicy {
-		if own, ok := args.Get("x-" + f.Name); !ok || f.Value.Int < own.Int {
-			all = all.Set("x-"+f.Name, f.Value)
-		}
-	}
-	settings, _ := policy.QueueSettings(all, policy.Effective{})
-	return settings
-}
 
 func (m *management) readExchanges(ctx context.Context, v *survey) error {
 	var rows []struct {
@@ -178,6 +171,7 @@ func (m *management) readExchanges(ctx context.Context, v *survey) error {
 	for _, x := range rows {
 		v.exchanges[x.name] = &wire.ExchangeDeclare{Exchange: x.Name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete,
 			Internal: x.Internal, Arguments: wire.Table(x.Arguments)}
+		v.rules.live[object{x.name, true}] = x.assignment
 		if x.Type == exchange.Delayed {
 			v.delayed[x.name] = x.Delayed.value
 		}

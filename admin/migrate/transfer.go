@@ -54,6 +54,8 @@ func (p *pair) assess(ctx context.Context) (s situation, err error) {
 		s.consumers[at] = max(0, s.counts[at].consumers-s.own(at))
 	}
 	s.course, s.move = s.choose(p.r.spec, s.consumers)
+	// A held queue is still counted, which keeps it from expiring while its consumers wait here.
+	s.move = s.move && s.releases(s.from)
 	return s, nil
 }
 
@@ -274,6 +276,9 @@ func (t *transfer) forward(wait, ctx context.Context) (received int, err error) 
 // admit waits until the destination takes some of n messages, and returns how many. They may be
 // larger than expected, and publishers may have used the room.
 func (t *transfer) admit(ctx context.Context, n int) (int, error) {
+	if s := t.look(); !s.releases(t.from) { // the hold has begun since the last review
+		return 0, errors.New(s.withheld)
+	}
 	to := t.from.other()
 	for q := t.look().queues[to]; q != nil && q.limited(); q = t.look().queues[to] {
 		now, err := t.r.pool.count(ctx, t.lane(to), q)

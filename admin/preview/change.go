@@ -36,6 +36,7 @@ type Moved struct {
 	Under           policy.Settings // in force at that broker
 	Messages, Bytes uint64
 	Uncounted       bool // that broker gave no figures
+	Rerouted        bool // the same dead-letter exchange leads elsewhere at that broker
 }
 
 // Policies returns the policies of the vhost after the change. rules are those in force.

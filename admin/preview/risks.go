@@ -38,6 +38,9 @@ func (c *comparison) risks(e *effect, b *backlog) {
 	if limitsOf(will).shrinks(limitsOf(was)) {
 		givesUp("its oldest messages when it is full")
 	}
+	if tighter(limitsOf(was).age, limitsOf(will).age) {
+		e.risk("will discard messages that are older than %s", will.MaxAge)
+	}
 	if was.AtLeastOnce && !will.AtLeastOnce && route.set {
 		e.risk("will discard the dead letters that no queue takes")
 	}

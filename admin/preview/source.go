@@ -38,9 +38,8 @@ func (s *source) blame(format string, args ...any) {
 func (c *comparison) sourceOf(b *backlog, e *effect) *source {
 	was, will := limitsOf(&b.was.set), limitsOf(&b.will.set)
 	shrinks := b.ever(func(l limits) bool { return l.shrinks(was) })
-	if b.moved { // they come when the change is complete, and may have to share the room
-		shared := func() bool { return b.content().n > c.Moved[b.Name].Messages }
-		shrinks = will.shrinks(was) || (b.ever(limits.drops) && shared())
+	if b.moved { // they come when the change is complete, and wait for room
+		shrinks = will.shrinks(was)
 	}
 	expires := c.expiresOtherwise(b, was, will)
 	ages := b.ever(func(l limits) bool { return tighter(was.age, l.age) })
@@ -86,7 +85,7 @@ func (c *comparison) expiresOtherwise(b *backlog, was, will limits) bool {
 // rerouted reports whether the dead letters of b end up elsewhere after the change.
 func (c *comparison) rerouted(b *backlog, was, will route) bool {
 	if was != will || b.moved || !c.reroutes {
-		return was != will
+		return was != will || c.Moved[b.Name].Rerouted
 	}
 	return c.routes.before(was).differs(c.routes.after(will))
 }
@@ -105,9 +104,10 @@ func (c *comparison) releases(b *backlog, r route) bool {
 	return true
 }
 
-// newlyExpires reports whether b is unused, and will be deleted for that sooner than before.
+// newlyExpires reports whether b is unused, and will be deleted for that sooner than before. Moved
+// messages may outstay the consumers that ask for them.
 func (b *backlog) newlyExpires() bool {
-	return tighter(b.was.set.Expires, b.will.set.Expires) && b.content().figures.GetConsumers() == 0
+	return tighter(b.was.set.Expires, b.will.set.Expires) && (b.moved || b.content().figures.GetConsumers() == 0)
 }
 
 // newlyDeduplicates reports whether b may drop moved messages that their old queue has kept.

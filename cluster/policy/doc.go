@@ -17,5 +17,7 @@
 // operator policy and argument follows RabbitMQ key by key, except that overflow has one rule for
 // all queue types.
 //
+// For a migration, [RabbitMQ] resolves settings as that broker does, and [InForce] compares them.
+//
 // The package does no I/O and starts no goroutines. A Set is immutable and safe for concurrent use.
 package policy

@@ -113,17 +113,22 @@ func resolve(args wire.Table, e *Effective, on target) (Settings, Origins) {
 		if k.set == nil {
 			continue
 		}
-		set, found := e.Get(k.name)
-		v, from := value{set.Number, set.Text}, set.Origin
-		if arg, ok := k.fromArgument(args, on); ok && (!found || k.argumentWins(on, arg, v, from.Source)) {
-			v, from, found = arg, Origin{Source: Argument}, true
-		}
-		if found {
+		if v, from, found := k.winner(args, e, on); found {
 			k.set(&s, v)
 			origins[cmp.Or(k.name, k.argument)] = from
 		}
 	}
 	return s, origins
+}
+
+// winner returns the value of k that applies, if the arguments or the policies have one.
+func (k *key) winner(args wire.Table, e *Effective, on target) (v value, from Origin, found bool) {
+	set, found := e.Get(k.name)
+	v = value{set.Number, set.Text}
+	if arg, ok := k.fromArgument(args, on); ok && (!found || k.argumentWins(on, arg, v, set.Origin.Source)) {
+		return arg, Origin{Source: Argument}, true
+	}
+	return v, set.Origin, found
 }
 
 // argumentWins reports whether an argument wins over the value that policies give.

@@ -50,6 +50,7 @@ const (
 	DisconnectedTimeout
 	SilenceTimeout
 	JournalAlarm
+	MigrationHolds
 )
 
 // Row describes a Change.
@@ -158,6 +159,9 @@ var table = [...]Row{
 		Summary: "A node that hangs or is cut off keeps its classic queues and their consumers for a minute. Nacks, and the wills of its MQTT clients, come that much later."},
 	JournalAlarm: {Name: "journal-alarm", Release: meta.Release05, find: (*finder).settings,
 		Summary: "With quorum queues, streams or an audit trail, a `store.min_free` below 128 MiB counts as 128 MiB."},
+	MigrationHolds: {Name: "migration-holds", Release: meta.Release06,
+		NoObjects: "It applies from the next start of a migration, and leaves a running one as it is.",
+		Summary:   "A migration leaves messages at RabbitMQ that the settings here may discard, until it gets `--accept-differences`."},
 }
 
 // All yields the changes, oldest first. The rows must not be written to.

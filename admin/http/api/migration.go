@@ -43,13 +43,19 @@ func showMigration(m *adminv1.Migration) *object {
 }
 
 func showPlan(p *adminv1.MigrationPlan) *object {
+	var differences []*object
+	for _, d := range p.GetDifferences() {
+		differences = append(differences, obj("vhost", d.GetVhost(), "kind", d.GetKind(), "name", d.GetName(), "text", d.GetText(),
+			"loss", d.GetLoss(), "discarded", d.GetDiscarded(), "held", d.GetHeld()))
+	}
 	return obj("source", showMigration(p.GetSource()), "bytes", p.GetBytes(), "definitions", p.GetDefinitions(), "left_out", p.GetLeftOut(),
-		"notes", p.GetNotes())
+		"notes", p.GetNotes(), "differences", differences)
 }
 
 func (c *call) migrationOptions() (*adminv1.MigrationOptions, error) {
 	f := c.fields("from")
-	o := &adminv1.MigrationOptions{From: f.text("from"), Ca: f.text("ca"), Quorum: f.text("quorum")}
+	o := &adminv1.MigrationOptions{From: f.text("from"), Ca: f.text("ca"), Quorum: f.text("quorum"),
+		AcceptDifferences: f.flag("accept_differences")}
 	if f.has("amqp") {
 		o.Amqp = f.tags("amqp")
 	}
@@ -86,7 +92,7 @@ func abortMigration(c *call) (any, error)  { return c.endMigration(true) }
 func (c *call) endMigration(abort bool) (any, error) {
 	f := c.fields()
 	request := &adminv1.EndMigrationRequest{Abort: abort, Force: f.flag("force"), RestartDelays: f.flag("restart_delays"),
-		IgnoreIdleClients: f.flag("ignore_idle_clients"), OnlyChosen: f.flag("only_chosen")}
+		IgnoreIdleClients: f.flag("ignore_idle_clients"), OnlyChosen: f.flag("only_chosen"), AcceptDifferences: f.flag("accept_differences")}
 	if f.err != nil {
 		return nil, f.err
 	}

@@ -101,9 +101,11 @@ type MigrationOptions struct {
 	// Which durable classic queues become quorum queues: "all", "mirrored", or empty for none.
 	Quorum string `protobuf:"bytes,5,opt,name=quorum,proto3" json:"quorum,omitempty"`
 	// Most messages of one queue that are on their way; 0 means 256, at most 10000.
-	Prefetch      uint32 `protobuf:"varint,6,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Prefetch uint32 `protobuf:"varint,6,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
+	// Accept the differences that the plan names, and move the messages that they may discard.
+	AcceptDifferences bool `protobuf:"varint,7,opt,name=accept_differences,json=acceptDifferences,proto3" json:"accept_differences,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *MigrationOptions) Reset() {
@@ -176,6 +178,13 @@ func (x *MigrationOptions) GetPrefetch() uint32 {
 		return x.Prefetch
 	}
 	return 0
+}
+
+func (x *MigrationOptions) GetAcceptDifferences() bool {
+	if x != nil {
+		return x.AcceptDifferences
+	}
+	return false
 }
 
 // Migration is the state of a migration.
@@ -616,7 +625,9 @@ type MigrationPlan struct {
 	// What does not carry over, and why.
 	LeftOut []string `protobuf:"bytes,4,rep,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
 	// What changes or needs attention.
-	Notes         []string `protobuf:"bytes,5,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []string `protobuf:"bytes,5,rep,name=notes,proto3" json:"notes,omitempty"`
+	// Each queue and exchange whose settings here will differ from those at RabbitMQ.
+	Differences   []*MigrationDifference `protobuf:"bytes,6,rep,name=differences,proto3" json:"differences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -686,6 +697,113 @@ func (x *MigrationPlan) GetNotes() []string {
 	return nil
 }
 
+func (x *MigrationPlan) GetDifferences() []*MigrationDifference {
+	if x != nil {
+		return x.Differences
+	}
+	return nil
+}
+
+// MigrationDifference is a queue or exchange that cannot keep the settings that it has at RabbitMQ.
+type MigrationDifference struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its virtual host.
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// One of queue and exchange.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Its name.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The settings that differ, with their values at both brokers.
+	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	// How the queue may lose moved messages that RabbitMQ would keep; empty if it cannot.
+	Loss string `protobuf:"bytes,5,opt,name=loss,proto3" json:"loss,omitempty"`
+	// The most of its counted messages that it discards without an act of a consumer.
+	Discarded uint64 `protobuf:"varint,6,opt,name=discarded,proto3" json:"discarded,omitempty"`
+	// Its messages stay at RabbitMQ until the difference is accepted or removed.
+	Held          bool `protobuf:"varint,7,opt,name=held,proto3" json:"held,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MigrationDifference) Reset() {
+	*x = MigrationDifference{}
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MigrationDifference) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MigrationDifference) ProtoMessage() {}
+
+func (x *MigrationDifference) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MigrationDifference.ProtoReflect.Descriptor instead.
+func (*MigrationDifference) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *MigrationDifference) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *MigrationDifference) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *MigrationDifference) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MigrationDifference) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *MigrationDifference) GetLoss() string {
+	if x != nil {
+		return x.Loss
+	}
+	return ""
+}
+
+func (x *MigrationDifference) GetDiscarded() uint64 {
+	if x != nil {
+		return x.Discarded
+	}
+	return 0
+}
+
+func (x *MigrationDifference) GetHeld() bool {
+	if x != nil {
+		return x.Held
+	}
+	return false
+}
+
 // PlanMigrationRequest asks for a plan.
 type PlanMigrationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -697,7 +815,7 @@ type PlanMigrationRequest struct {
 
 func (x *PlanMigrationRequest) Reset() {
 	*x = PlanMigrationRequest{}
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -709,7 +827,7 @@ func (x *PlanMigrationRequest) String() string {
 func (*PlanMigrationRequest) ProtoMessage() {}
 
 func (x *PlanMigrationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -722,7 +840,7 @@ func (x *PlanMigrationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMigrationRequest.ProtoReflect.Descriptor instead.
 func (*PlanMigrationRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{5}
+	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PlanMigrationRequest) GetMigration() *MigrationOptions {
@@ -743,7 +861,7 @@ type PlanMigrationResponse struct {
 
 func (x *PlanMigrationResponse) Reset() {
 	*x = PlanMigrationResponse{}
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -755,7 +873,7 @@ func (x *PlanMigrationResponse) String() string {
 func (*PlanMigrationResponse) ProtoMessage() {}
 
 func (x *PlanMigrationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -768,7 +886,7 @@ func (x *PlanMigrationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMigrationResponse.ProtoReflect.Descriptor instead.
 func (*PlanMigrationResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PlanMigrationResponse) GetPlan() *MigrationPlan {
@@ -789,7 +907,7 @@ type StartMigrationRequest struct {
 
 func (x *StartMigrationRequest) Reset() {
 	*x = StartMigrationRequest{}
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +919,7 @@ func (x *StartMigrationRequest) String() string {
 func (*StartMigrationRequest) ProtoMessage() {}
 
 func (x *StartMigrationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +932,7 @@ func (x *StartMigrationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartMigrationRequest.ProtoReflect.Descriptor instead.
 func (*StartMigrationRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StartMigrationRequest) GetMigration() *MigrationOptions {
@@ -835,7 +953,7 @@ type StartMigrationResponse struct {
 
 func (x *StartMigrationResponse) Reset() {
 	*x = StartMigrationResponse{}
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -847,7 +965,7 @@ func (x *StartMigrationResponse) String() string {
 func (*StartMigrationResponse) ProtoMessage() {}
 
 func (x *StartMigrationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -860,7 +978,7 @@ func (x *StartMigrationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartMigrationResponse.ProtoReflect.Descriptor instead.
 func (*StartMigrationResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{8}
+	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StartMigrationResponse) GetPlan() *MigrationPlan {
@@ -883,7 +1001,7 @@ type GetMigrationRequest struct {
 
 func (x *GetMigrationRequest) Reset() {
 	*x = GetMigrationRequest{}
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -895,7 +1013,7 @@ func (x *GetMigrationRequest) String() string {
 func (*GetMigrationRequest) ProtoMessage() {}
 
 func (x *GetMigrationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -908,7 +1026,7 @@ func (x *GetMigrationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMigrationRequest.ProtoReflect.Descriptor instead.
 func (*GetMigrationRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{9}
+	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetMigrationRequest) GetMaxQueues() uint32 {
@@ -936,7 +1054,7 @@ type GetMigrationResponse struct {
 
 func (x *GetMigrationResponse) Reset() {
 	*x = GetMigrationResponse{}
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -948,7 +1066,7 @@ func (x *GetMigrationResponse) String() string {
 func (*GetMigrationResponse) ProtoMessage() {}
 
 func (x *GetMigrationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -961,7 +1079,7 @@ func (x *GetMigrationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMigrationResponse.ProtoReflect.Descriptor instead.
 func (*GetMigrationResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{10}
+	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetMigrationResponse) GetMigration() *Migration {
@@ -983,14 +1101,16 @@ type EndMigrationRequest struct {
 	// Do not wait for clients that have not published, and drain the queues that they consume.
 	IgnoreIdleClients bool `protobuf:"varint,4,opt,name=ignore_idle_clients,json=ignoreIdleClients,proto3" json:"ignore_idle_clients,omitempty"`
 	// Do not wait for RabbitMQ's virtual hosts that were not chosen.
-	OnlyChosen    bool `protobuf:"varint,5,opt,name=only_chosen,json=onlyChosen,proto3" json:"only_chosen,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OnlyChosen bool `protobuf:"varint,5,opt,name=only_chosen,json=onlyChosen,proto3" json:"only_chosen,omitempty"`
+	// Without abort: accept the present differences in settings, and move the messages that they may discard.
+	AcceptDifferences bool `protobuf:"varint,6,opt,name=accept_differences,json=acceptDifferences,proto3" json:"accept_differences,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *EndMigrationRequest) Reset() {
 	*x = EndMigrationRequest{}
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1002,7 +1122,7 @@ func (x *EndMigrationRequest) String() string {
 func (*EndMigrationRequest) ProtoMessage() {}
 
 func (x *EndMigrationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1015,7 +1135,7 @@ func (x *EndMigrationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndMigrationRequest.ProtoReflect.Descriptor instead.
 func (*EndMigrationRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{11}
+	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EndMigrationRequest) GetAbort() bool {
@@ -1053,6 +1173,13 @@ func (x *EndMigrationRequest) GetOnlyChosen() bool {
 	return false
 }
 
+func (x *EndMigrationRequest) GetAcceptDifferences() bool {
+	if x != nil {
+		return x.AcceptDifferences
+	}
+	return false
+}
+
 // EndMigrationResponse confirms the request.
 type EndMigrationResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1064,7 +1191,7 @@ type EndMigrationResponse struct {
 
 func (x *EndMigrationResponse) Reset() {
 	*x = EndMigrationResponse{}
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1076,7 +1203,7 @@ func (x *EndMigrationResponse) String() string {
 func (*EndMigrationResponse) ProtoMessage() {}
 
 func (x *EndMigrationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_migration_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_migration_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1089,7 +1216,7 @@ func (x *EndMigrationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndMigrationResponse.ProtoReflect.Descriptor instead.
 func (*EndMigrationResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{12}
+	return file_proto_admin_v1_migration_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *EndMigrationResponse) GetWarnings() []string {
@@ -1103,14 +1230,15 @@ var File_proto_admin_v1_migration_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_migration_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/admin/v1/migration.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x96\x01\n" +
+	"\x1eproto/admin/v1/migration.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc5\x01\n" +
 	"\x10MigrationOptions\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x12\n" +
 	"\x04amqp\x18\x02 \x03(\tR\x04amqp\x12\x0e\n" +
 	"\x02ca\x18\x03 \x01(\tR\x02ca\x12\x16\n" +
 	"\x06vhosts\x18\x04 \x03(\tR\x06vhosts\x12\x16\n" +
 	"\x06quorum\x18\x05 \x01(\tR\x06quorum\x12\x1a\n" +
-	"\bprefetch\x18\x06 \x01(\rR\bprefetch\"\xba\x04\n" +
+	"\bprefetch\x18\x06 \x01(\rR\bprefetch\x12-\n" +
+	"\x12accept_differences\x18\a \x01(\bR\x11acceptDifferences\"\xba\x04\n" +
 	"\tMigration\x126\n" +
 	"\x05phase\x18\x01 \x01(\x0e2 .brokerd.admin.v1.MigrationPhaseR\x05phase\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x18\n" +
@@ -1151,16 +1279,25 @@ const file_proto_admin_v1_migration_proto_rawDesc = "" +
 	"\x04user\x18\x03 \x01(\tR\x04user\x12\x16\n" +
 	"\x06client\x18\x04 \x01(\tR\x06client\x12\x1a\n" +
 	"\bprotocol\x18\x05 \x01(\tR\bprotocol\x12\x12\n" +
-	"\x04role\x18\x06 \x01(\tR\x04role\"\x9f\x02\n" +
+	"\x04role\x18\x06 \x01(\tR\x04role\"\xe8\x02\n" +
 	"\rMigrationPlan\x123\n" +
 	"\x06source\x18\x01 \x01(\v2\x1b.brokerd.admin.v1.MigrationR\x06source\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12R\n" +
 	"\vdefinitions\x18\x03 \x03(\v20.brokerd.admin.v1.MigrationPlan.DefinitionsEntryR\vdefinitions\x12\x19\n" +
 	"\bleft_out\x18\x04 \x03(\tR\aleftOut\x12\x14\n" +
-	"\x05notes\x18\x05 \x03(\tR\x05notes\x1a>\n" +
+	"\x05notes\x18\x05 \x03(\tR\x05notes\x12G\n" +
+	"\vdifferences\x18\x06 \x03(\v2%.brokerd.admin.v1.MigrationDifferenceR\vdifferences\x1a>\n" +
 	"\x10DefinitionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"X\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xad\x01\n" +
+	"\x13MigrationDifference\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\x12\x12\n" +
+	"\x04loss\x18\x05 \x01(\tR\x04loss\x12\x1c\n" +
+	"\tdiscarded\x18\x06 \x01(\x04R\tdiscarded\x12\x12\n" +
+	"\x04held\x18\a \x01(\bR\x04held\"X\n" +
 	"\x14PlanMigrationRequest\x12@\n" +
 	"\tmigration\x18\x01 \x01(\v2\".brokerd.admin.v1.MigrationOptionsR\tmigration\"L\n" +
 	"\x15PlanMigrationResponse\x123\n" +
@@ -1175,14 +1312,15 @@ const file_proto_admin_v1_migration_proto_rawDesc = "" +
 	"\n" +
 	"local_only\x18\x02 \x01(\bR\tlocalOnly\"Q\n" +
 	"\x14GetMigrationResponse\x129\n" +
-	"\tmigration\x18\x01 \x01(\v2\x1b.brokerd.admin.v1.MigrationR\tmigration\"\xb9\x01\n" +
+	"\tmigration\x18\x01 \x01(\v2\x1b.brokerd.admin.v1.MigrationR\tmigration\"\xe8\x01\n" +
 	"\x13EndMigrationRequest\x12\x14\n" +
 	"\x05abort\x18\x01 \x01(\bR\x05abort\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12%\n" +
 	"\x0erestart_delays\x18\x03 \x01(\bR\rrestartDelays\x12.\n" +
 	"\x13ignore_idle_clients\x18\x04 \x01(\bR\x11ignoreIdleClients\x12\x1f\n" +
 	"\vonly_chosen\x18\x05 \x01(\bR\n" +
-	"onlyChosen\"2\n" +
+	"onlyChosen\x12-\n" +
+	"\x12accept_differences\x18\x06 \x01(\bR\x11acceptDifferences\"2\n" +
 	"\x14EndMigrationResponse\x12\x1a\n" +
 	"\bwarnings\x18\x01 \x03(\tR\bwarnings*\xc6\x01\n" +
 	"\x0eMigrationPhase\x12\x1f\n" +
@@ -1211,7 +1349,7 @@ func file_proto_admin_v1_migration_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_migration_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_admin_v1_migration_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_proto_admin_v1_migration_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_proto_admin_v1_migration_proto_goTypes = []any{
 	(MigrationPhase)(0),            // 0: brokerd.admin.v1.MigrationPhase
 	(*MigrationOptions)(nil),       // 1: brokerd.admin.v1.MigrationOptions
@@ -1219,42 +1357,44 @@ var file_proto_admin_v1_migration_proto_goTypes = []any{
 	(*MigrationQueue)(nil),         // 3: brokerd.admin.v1.MigrationQueue
 	(*MigrationClient)(nil),        // 4: brokerd.admin.v1.MigrationClient
 	(*MigrationPlan)(nil),          // 5: brokerd.admin.v1.MigrationPlan
-	(*PlanMigrationRequest)(nil),   // 6: brokerd.admin.v1.PlanMigrationRequest
-	(*PlanMigrationResponse)(nil),  // 7: brokerd.admin.v1.PlanMigrationResponse
-	(*StartMigrationRequest)(nil),  // 8: brokerd.admin.v1.StartMigrationRequest
-	(*StartMigrationResponse)(nil), // 9: brokerd.admin.v1.StartMigrationResponse
-	(*GetMigrationRequest)(nil),    // 10: brokerd.admin.v1.GetMigrationRequest
-	(*GetMigrationResponse)(nil),   // 11: brokerd.admin.v1.GetMigrationResponse
-	(*EndMigrationRequest)(nil),    // 12: brokerd.admin.v1.EndMigrationRequest
-	(*EndMigrationResponse)(nil),   // 13: brokerd.admin.v1.EndMigrationResponse
-	nil,                            // 14: brokerd.admin.v1.MigrationPlan.DefinitionsEntry
-	(*timestamppb.Timestamp)(nil),  // 15: google.protobuf.Timestamp
+	(*MigrationDifference)(nil),    // 6: brokerd.admin.v1.MigrationDifference
+	(*PlanMigrationRequest)(nil),   // 7: brokerd.admin.v1.PlanMigrationRequest
+	(*PlanMigrationResponse)(nil),  // 8: brokerd.admin.v1.PlanMigrationResponse
+	(*StartMigrationRequest)(nil),  // 9: brokerd.admin.v1.StartMigrationRequest
+	(*StartMigrationResponse)(nil), // 10: brokerd.admin.v1.StartMigrationResponse
+	(*GetMigrationRequest)(nil),    // 11: brokerd.admin.v1.GetMigrationRequest
+	(*GetMigrationResponse)(nil),   // 12: brokerd.admin.v1.GetMigrationResponse
+	(*EndMigrationRequest)(nil),    // 13: brokerd.admin.v1.EndMigrationRequest
+	(*EndMigrationResponse)(nil),   // 14: brokerd.admin.v1.EndMigrationResponse
+	nil,                            // 15: brokerd.admin.v1.MigrationPlan.DefinitionsEntry
+	(*timestamppb.Timestamp)(nil),  // 16: google.protobuf.Timestamp
 }
 var file_proto_admin_v1_migration_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Migration.phase:type_name -> brokerd.admin.v1.MigrationPhase
-	15, // 1: brokerd.admin.v1.Migration.surveyed:type_name -> google.protobuf.Timestamp
+	16, // 1: brokerd.admin.v1.Migration.surveyed:type_name -> google.protobuf.Timestamp
 	3,  // 2: brokerd.admin.v1.Migration.queues:type_name -> brokerd.admin.v1.MigrationQueue
 	4,  // 3: brokerd.admin.v1.Migration.clients:type_name -> brokerd.admin.v1.MigrationClient
 	2,  // 4: brokerd.admin.v1.MigrationPlan.source:type_name -> brokerd.admin.v1.Migration
-	14, // 5: brokerd.admin.v1.MigrationPlan.definitions:type_name -> brokerd.admin.v1.MigrationPlan.DefinitionsEntry
-	1,  // 6: brokerd.admin.v1.PlanMigrationRequest.migration:type_name -> brokerd.admin.v1.MigrationOptions
-	5,  // 7: brokerd.admin.v1.PlanMigrationResponse.plan:type_name -> brokerd.admin.v1.MigrationPlan
-	1,  // 8: brokerd.admin.v1.StartMigrationRequest.migration:type_name -> brokerd.admin.v1.MigrationOptions
-	5,  // 9: brokerd.admin.v1.StartMigrationResponse.plan:type_name -> brokerd.admin.v1.MigrationPlan
-	2,  // 10: brokerd.admin.v1.GetMigrationResponse.migration:type_name -> brokerd.admin.v1.Migration
-	6,  // 11: brokerd.admin.v1.MigrationService.PlanMigration:input_type -> brokerd.admin.v1.PlanMigrationRequest
-	8,  // 12: brokerd.admin.v1.MigrationService.StartMigration:input_type -> brokerd.admin.v1.StartMigrationRequest
-	10, // 13: brokerd.admin.v1.MigrationService.GetMigration:input_type -> brokerd.admin.v1.GetMigrationRequest
-	12, // 14: brokerd.admin.v1.MigrationService.EndMigration:input_type -> brokerd.admin.v1.EndMigrationRequest
-	7,  // 15: brokerd.admin.v1.MigrationService.PlanMigration:output_type -> brokerd.admin.v1.PlanMigrationResponse
-	9,  // 16: brokerd.admin.v1.MigrationService.StartMigration:output_type -> brokerd.admin.v1.StartMigrationResponse
-	11, // 17: brokerd.admin.v1.MigrationService.GetMigration:output_type -> brokerd.admin.v1.GetMigrationResponse
-	13, // 18: brokerd.admin.v1.MigrationService.EndMigration:output_type -> brokerd.admin.v1.EndMigrationResponse
-	15, // [15:19] is the sub-list for method output_type
-	11, // [11:15] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	15, // 5: brokerd.admin.v1.MigrationPlan.definitions:type_name -> brokerd.admin.v1.MigrationPlan.DefinitionsEntry
+	6,  // 6: brokerd.admin.v1.MigrationPlan.differences:type_name -> brokerd.admin.v1.MigrationDifference
+	1,  // 7: brokerd.admin.v1.PlanMigrationRequest.migration:type_name -> brokerd.admin.v1.MigrationOptions
+	5,  // 8: brokerd.admin.v1.PlanMigrationResponse.plan:type_name -> brokerd.admin.v1.MigrationPlan
+	1,  // 9: brokerd.admin.v1.StartMigrationRequest.migration:type_name -> brokerd.admin.v1.MigrationOptions
+	5,  // 10: brokerd.admin.v1.StartMigrationResponse.plan:type_name -> brokerd.admin.v1.MigrationPlan
+	2,  // 11: brokerd.admin.v1.GetMigrationResponse.migration:type_name -> brokerd.admin.v1.Migration
+	7,  // 12: brokerd.admin.v1.MigrationService.PlanMigration:input_type -> brokerd.admin.v1.PlanMigrationRequest
+	9,  // 13: brokerd.admin.v1.MigrationService.StartMigration:input_type -> brokerd.admin.v1.StartMigrationRequest
+	11, // 14: brokerd.admin.v1.MigrationService.GetMigration:input_type -> brokerd.admin.v1.GetMigrationRequest
+	13, // 15: brokerd.admin.v1.MigrationService.EndMigration:input_type -> brokerd.admin.v1.EndMigrationRequest
+	8,  // 16: brokerd.admin.v1.MigrationService.PlanMigration:output_type -> brokerd.admin.v1.PlanMigrationResponse
+	10, // 17: brokerd.admin.v1.MigrationService.StartMigration:output_type -> brokerd.admin.v1.StartMigrationResponse
+	12, // 18: brokerd.admin.v1.MigrationService.GetMigration:output_type -> brokerd.admin.v1.GetMigrationResponse
+	14, // 19: brokerd.admin.v1.MigrationService.EndMigration:output_type -> brokerd.admin.v1.EndMigrationResponse
+	16, // [16:20] is the sub-list for method output_type
+	12, // [12:16] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_migration_proto_init() }
@@ -1268,7 +1408,7 @@ func file_proto_admin_v1_migration_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_migration_proto_rawDesc), len(file_proto_admin_v1_migration_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

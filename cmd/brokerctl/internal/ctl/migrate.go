@@ -39,10 +39,16 @@ func sourceFlags(fs *pflag.FlagSet) {
 	fs.StringSlice("vhosts", nil, "virtual hosts to migrate, a,b,c (default: --vhost if given, or all)")
 	fs.String("quorum", "", "make quorum queues of durable classic queues: all or mirrored")
 	fs.Uint64("prefetch", 0, "maximum messages in flight per queue, which a crash may repeat (default: 256)")
+	acceptDifferencesFlag(fs)
+}
+
+func acceptDifferencesFlag(fs *pflag.FlagSet) {
+	fs.Bool("accept-differences", false, "also move the messages of queues whose settings here may discard what RabbitMQ keeps")
 }
 
 func (c *Call) migrationOptions() (_ *adminv1.MigrationOptions, err error) {
 	o := &adminv1.MigrationOptions{Amqp: c.list("amqp"), Quorum: c.Text("quorum"), Prefetch: uint32(min(c.Number("prefetch"), math.MaxUint32))}
+	o.AcceptDifferences = c.Bool("accept-differences")
 	if o.Vhosts, _ = c.Cmd.Flags().GetStringSlice("vhosts"); c.Changed("vhost") {
 		o.Vhosts = append(o.Vhosts, c.VHost)
 	}
@@ -76,7 +82,8 @@ func (c *Call) migrationOptions() (_ *adminv1.MigrationOptions, err error) {
 
 var migratePlan = Verb{
 	Use: "plan", Short: "Report what a migration would do, and change nothing",
-	Long:    "plan reports what carries over from RabbitMQ, what does not, which clients are connected, and how much there is to move.",
+	Long: "plan reports what carries over from RabbitMQ, what does not, which settings will differ, which clients are\n" +
+		"connected, and how much there is to move.",
 	Example: "brokerctl migrate plan --from http://admin@rabbit:15672",
 	Flags:   sourceFlags,
 	Run: func(c *Call) error {
@@ -161,6 +168,7 @@ var migrateFinish = Verb{
 	Flags: func(fs *pflag.FlagSet) {
 		endFlags(fs)
 		fs.Bool("only-chosen", false, "do not wait for the virtual hosts that start did not choose")
+		acceptDifferencesFlag(fs)
 	},
 	Run: func(c *Call) error { return c.endMigration(false) },
 }
@@ -182,7 +190,8 @@ func (c *Call) endMigration(abort bool) error {
 		return err
 	}
 	r, err := c.migrations().EndMigration(c.Long(), &adminv1.EndMigrationRequest{Abort: abort, Force: c.Bool("force"),
-		RestartDelays: c.Bool("restart-delays"), IgnoreIdleClients: c.Bool("ignore-idle-clients"), OnlyChosen: c.Bool("only-chosen")})
+		RestartDelays: c.Bool("restart-delays"), IgnoreIdleClients: c.Bool("ignore-idle-clients"), OnlyChosen: c.Bool("only-chosen"),
+		AcceptDifferences: c.Bool("accept-differences")})
 	if err != nil {
 		return err
 	}

@@ -38,6 +38,16 @@ var migrationClientColumns = output.Columns[*adminv1.MigrationClient]{
 	{Name: "role", Get: func(k *adminv1.MigrationClient) any { return k.GetRole() }},
 }
 
+var migrationDifferenceColumns = output.Columns[*adminv1.MigrationDifference]{
+	{Name: "vhost", Get: func(d *adminv1.MigrationDifference) any { return d.GetVhost() }},
+	{Name: "kind", Get: func(d *adminv1.MigrationDifference) any { return d.GetKind() }},
+	{Name: "name", Get: func(d *adminv1.MigrationDifference) any { return d.GetName() }},
+	{Name: "text", Get: func(d *adminv1.MigrationDifference) any { return d.GetText() }},
+	{Name: "loss", Get: func(d *adminv1.MigrationDifference) any { return d.GetLoss() }},
+	{Name: "discarded", Get: func(d *adminv1.MigrationDifference) any { return d.GetDiscarded() }},
+	{Name: "held", Get: func(d *adminv1.MigrationDifference) any { return d.GetHeld() }},
+}
+
 func migrationPhase(m *adminv1.Migration) string {
 	if m.GetPhase() == 0 {
 		return "none"
@@ -83,6 +93,19 @@ func (p *prose) clients(m *adminv1.Migration) {
 	p.list(fmt.Sprintf("Clients connected to RabbitMQ (%d)", m.GetClientCount()), items)
 }
 
+func (p *prose) differences(list []*adminv1.MigrationDifference) {
+	byHeld := make(map[bool][]string)
+	for _, d := range list {
+		item := fmt.Sprintf("%s '%s' in vhost '%s': %s", d.GetKind(), d.GetName(), d.GetVhost(), d.GetText())
+		if d.GetLoss() != "" {
+			item += "; " + d.GetLoss()
+		}
+		byHeld[d.GetHeld()] = append(byHeld[d.GetHeld()], item)
+	}
+	p.list("Settings that differ", byHeld[false])
+	p.list("Settings that differ, so the messages stay at RabbitMQ until start or finish gets --accept-differences", byHeld[true])
+}
+
 func (p *prose) print(w io.Writer) error {
 	_, err := io.WriteString(w, p.String())
 	return WriteProblem(err)
@@ -98,7 +121,8 @@ func (c *Call) showMigrationPlan(plan *adminv1.MigrationPlan, last string) error
 	}
 	if c.Format != output.Table {
 		return c.Show(output.Object{{Name: "definitions", Value: definitions}, {Name: "left_out", Value: plan.GetLeftOut()},
-			{Name: "notes", Value: plan.GetNotes()}, {Name: "bytes", Value: plan.GetBytes()}, {Name: "source", Value: migrationObject(m)}})
+			{Name: "notes", Value: plan.GetNotes()}, {Name: "bytes", Value: plan.GetBytes()}, {Name: "source", Value: migrationObject(m)},
+			{Name: "differences", Value: migrationDifferenceColumns.Objects(plan.GetDifferences())}})
 	}
 	left, queues := make(map[string]uint64), make(map[string]int)
 	for _, q := range m.GetQueues() {
@@ -113,6 +137,7 @@ func (c *Call) showMigrationPlan(plan *adminv1.MigrationPlan, last string) error
 	p.list(fmt.Sprintf("Carries over from RabbitMQ %s at %s", m.GetVersion(), m.GetFrom()), counts)
 	p.list("Does not carry over", plan.GetLeftOut())
 	p.list("Notes", plan.GetNotes())
+	p.differences(plan.GetDifferences())
 	p.clients(m)
 	p.list(fmt.Sprintf("To move (about %.1f MB, without streams)", float64(plan.GetBytes())/1e6), amounts)
 	p.line("%s", last)

@@ -110,7 +110,7 @@ function Status({ of: m }: { of: Migration }) {
 }
 
 function End({ how, close }: { how: Ending; close: () => void }) {
-  const { values, bind } = useFields({ restart_delays: false, ignore_idle_clients: false, only_chosen: false })
+  const { values, bind } = useFields({ restart_delays: false, ignore_idle_clients: false, only_chosen: false, accept_differences: false })
   const label = how === 'finish' ? 'Finish' : 'Abort'
   return (
     <Dialog title={label + ' the migration'} label={label} danger={how === 'abort'} close={close} send={() => call('POST', 'brokerd/migration/' + how, values)}>
@@ -118,6 +118,7 @@ function End({ how, close }: { how: Ending; close: () => void }) {
       <Check label="Also move messages in retry queues; their delays start over" {...bind('restart_delays')} />
       <Check label="Do not wait for clients that have not published" {...bind('ignore_idle_clients')} />
       {how === 'finish' && <Check label="Do not wait for virtual hosts that were not chosen" {...bind('only_chosen')} />}
+      {how === 'finish' && <Check label="Also move messages that the settings here may discard" {...bind('accept_differences')} />}
     </Dialog>
   )
 }

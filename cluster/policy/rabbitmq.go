@@ -1,0 +1,109 @@
+package policy
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/internal/release"
+)
+
+// RabbitMQ is a server from which queues are migrated. Its API reports policies and arguments, but
+// not their result, so its methods hold the rules that differ from those of this package.
+type RabbitMQ struct {
+	Version      string // an unknown one counts as 4.2
+	Deduplicates bool   // it has the plugin rabbitmq_message_deduplication
+}
+
+func (r RabbitMQ) before(major, minor int) bool {
+	a, b := release.Series(cmp.Or(r.Version, "4.2"))
+	return a < major || (a == major && b < minor)
+}
+
+// Resolve returns the settings of a queue or exchange at r. e holds what r's policies give to it.
+func (r RabbitMQ) Resolve(args wire.Table, e Effective) (Settings, InForce) {
+	// Only the winner of each key is passed on, so the rules here have nothing left to choose.
+	var winners wire.Table
+	rest := Effective{Type: e.Type, on: cmp.Or(e.on, classic)}
+	for _, k := range known {
+		k.rule = r.ruleOf(&k, rest.on)
+		v, from, found := k.winner(args, &e, rest.on)
+		switch {
+		case !found && k.name == "delivery-limit" && r.before(4, 0):
+			winners = winners.Set(k.argument, wire.Int64(None))
+		case !found || r.ignores(&k, v, rest.on):
+		case from.Source == Argument:
+			arg, _ := args.Get(k.argument)
+			winners = winners.Set(k.argument, arg)
+		default:
+			rest.Values = append(rest.Values, newValue(&k, v, from))
+		}
+	}
+	slices.SortFunc(rest.Values, func(a, b Value) int { return strings.Compare(a.Key, b.Key) })
+	s, _ := QueueSettings(winners, rest)
+	return s, InForceOf(winners, rest)
+}
+
+func (r RabbitMQ) ruleOf(k *key, on target) rule {
+	switch {
+	case k.name == "overflow" && on == classic:
+		return argumentFirst
+	case k.name == "overflow", k.name == "expires" && on == quorum && r.before(4, 0):
+		return policyFirst
+	}
+	return k.rule
+}
+
+// ignores reports whether r stores a value without acting on it.
+func (r RabbitMQ) ignores(k *key, v value, on target) bool {
+	switch k.argument {
+	case "x-ack-lease", "x-group-by", "x-group-max-in-flight", "x-dispatch", "x-cache-size", "x-cache-ttl", "x-deduplication-header":
+		return true
+	case "x-message-deduplication":
+		return !r.Deduplicates || on != classic
+	case "x-max-priority":
+		return on != classic
+	case "x-overflow":
+		return on == quorum && v.text == "reject-publish-dlx"
+	case "x-consumer-timeout":
+		return r.before(3, 12)
+	case "x-consumer-disconnected-timeout", "x-delayed-retry-type", "x-delayed-retry-min", "x-delayed-retry-max":
+		return on != quorum || r.before(4, 3)
+	}
+	return false
+}
+
+// Choose returns the name of the policy or operator policy of s that r applies to a queue, or "". It
+// serves where r reports no choice, or only an earlier one, which then decides a tie.
+func (r RabbitMQ) Choose(s *Set, operator bool, queue, queueType, earlier string) string {
+	policies, on := &s.users, targetOf(queueType)
+	if operator {
+		policies = &s.operators
+	}
+	var best *compiled
+	for _, p := range policies.match(nil, on, queue) {
+		switch {
+		case slices.ContainsFunc(p.settings, func(s setting) bool { return r.skips(keys[s.key].name, on) }):
+		case best == nil, p.name == earlier && p.priority == best.priority:
+			best = p
+		}
+	}
+	if best == nil {
+		return ""
+	}
+	return best.name
+}
+
+// skips reports whether a key keeps r from applying a policy to a type of queue.
+func (r RabbitMQ) skips(key string, on target) bool {
+	if on == classic && r.before(3, 11) {
+		switch key {
+		case "max-in-memory-length", "max-in-memory-bytes":
+			return false
+		case "queue-leader-locator":
+			return true
+		}
+	}
+	return skippedByRabbitMQ[key]&on != 0
+}
