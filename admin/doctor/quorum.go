@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/raftfork"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -104,6 +105,12 @@ func (d *diagnosis) quorumRepair() {
 			d.found(critical, &adminv1.Finding{Object: fmt.Sprintf("group %d", id),
 				Finding:  fmt.Sprintf("this node's copy of %s has confirmed messages that the other members lack", ContentsOf(d.Broker.State(), id)),
 				Evidence: faults[id].Error(), Remedy: groups.Remedy(faults[id])})
+			continue
+		}
+		if diskread.OfDisk(faults[id]) {
+			d.found(warning, &adminv1.Finding{Object: fmt.Sprintf("group %d", id),
+				Finding:  fmt.Sprintf("the disk fails under this node's copy of %s", contentsOf(d.Broker.State(), id)),
+				Evidence: faults[id].Error(), Remedy: cmp.Or(groups.Remedy(faults[id]), "check the disk")})
 			continue
 		}
 		if def := d.Broker.State().ReplicaGroup(id); def != nil && def.Streams {
