@@ -109,7 +109,7 @@ func (d *diagnosis) quorumRepair() {
 		}
 		if diskread.OfDisk(faults[id]) {
 			d.found(warning, &adminv1.Finding{Object: fmt.Sprintf("group %d", id),
-				Finding:  fmt.Sprintf("the disk fails under this node's copy of %s", contentsOf(d.Broker.State(), id)),
+				Finding:  fmt.Sprintf("the disk fails under this node's copy of %s", ContentsOf(d.Broker.State(), id)),
 				Evidence: faults[id].Error(), Remedy: cmp.Or(groups.Remedy(faults[id]), "check the disk")})
 			continue
 		}
