@@ -10,6 +10,7 @@
 //
 //	lost         A confirmed message is consumed, dead-lettered, or dropped as its queue allows.
 //	dropped      A dead letter has a reason that applies to it.
+//	kept         A queue without consumers has each confirmed message after a passing fault.
 //	foreign      A delivered message was published with that body, and not rolled back.
 //	order        The messages of a connection keep their order, within a priority and a group.
 //	repeat       Only the first delivery of a message lacks the mark of a repetition.

@@ -176,6 +176,7 @@ func (c *checker) doubts(d doubt, node string) windows {
 			}
 			switch w := (Span{i.From, e.until.of(i) + e.plus}); {
 			case e.doubt != d, e.effects&i.Effect == 0:
+			case d == lostMemory && i.Effect&Passing != 0:
 			case e.place == twoNodes && len(i.Nodes) > 0:
 				away[i.Nodes[0]] = append(away[i.Nodes[0]], w)
 			case node == "":
@@ -254,6 +255,10 @@ func (c *checker) clockError() time.Duration {
 
 // lasted reports whether a broker's clock can have measured d in s.
 func (c *checker) lasted(s Span, d time.Duration) bool {
+	// A node that starts with a wrong clock learns the time over the network, which delays it.
+	if c.During(s, WrongClock) && c.During(Span{0, s.To}, Crash|Stop) {
+		d -= travelTime
+	}
 	return s.To-s.From >= d-c.clockError() || c.jumped <= s.To
 }
 

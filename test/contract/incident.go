@@ -35,6 +35,8 @@ const (
 	Absent      // a queue or its binding may be missing
 	ClockJump   // the wall clock of all nodes is set
 	Switch      // another cluster may take over the clients
+	WrongClock  // the wall clock of the node is wrong
+	Passing     // the other effects end within cluster.silence_timeout, so the node keeps all that it has
 
 	// Losses can end a node, or a connection between nodes.
 	Losses = Crash | Stop | Wipe | Drain | Stall | Suspend | Isolate | Cut | Reset

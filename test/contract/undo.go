@@ -32,7 +32,7 @@ func (h *History) CheckUndone(u *Undone) {
 			return p.Overlaps(*a) || h.Disturbed(*a) && Span{p.From - 15*time.Second, p.To}.Overlaps(*a)
 		})
 		if p.Outcome == Confirmed {
-			excused := absent || h.During(life, Wipe|Refill) || u.Gaps && h.During(life, Losses|Alarm|Slow|Sicken|Move|Convert)
+			excused := absent || h.During(life, Wipe|Refill) || u.Gaps && h.During(life, Losses|Alarm|Slow|Sicken)
 			h.Judge("undo", len(got[p.ID]) > 0, excused, "a confirmed message was not brought back: %v", p)
 		}
 		most := 1 // each interrupted restore may repeat all copies once

@@ -107,7 +107,9 @@ func (w *world) probeRoute(n *testcluster.Node, ch channel, returns chan amqp.Re
 	if !routed {
 		<-returns
 	}
-	if w.Locked(func() { cutOff = w.during(contract.Span{From: from, To: from}, isolate, cutLink, promotion) }); routed != p.bound && !cutOff {
+	if w.Locked(func() {
+		cutOff = w.during(contract.Span{From: from, To: from}, isolate, cutLink, networkStall, largeLoss, promotion)
+	}); routed != p.bound && !cutOff {
 		w.Violate("stale", "%s at %v: key %s is bound: %t, but routed: %t", n.Name, from, p.key, p.bound, routed)
 	}
 	return nil

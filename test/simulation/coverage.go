@@ -36,12 +36,15 @@ func (c coverage) add(s scenario, done []event) {
 	}
 }
 
-// successive reports whether two events always follow each other.
+// successive reports whether two events always follow or exclude each other.
 func successive(a, b part) bool {
+	if displaces(a, b) || displaces(b, a) {
+		return true
+	}
 	if sicknesses.has(a, b) {
 		return eventParts.has(a) && eventParts.has(b) && !lasting.has(a, b)
 	}
-	return slices.ContainsFunc(append([]parts{shortages}, tracks...), func(track parts) bool { return track.has(a) && track.has(b) })
+	return slices.ContainsFunc(append([]parts{shortages, hindrances}, tracks...), func(track parts) bool { return track.has(a) && track.has(b) })
 }
 
 // table returns a matrix of all pairs, and counts those that have met and those that can.

@@ -16,6 +16,10 @@
 // lanes: temporary queues, retained messages, wills, redrives and undo. See workloads.go. In the end one
 // node may turn sick, and the others must stay fast (sickness.go).
 //
+// About half of the seeds have a passing fault of 1 to 50 s on one node: read errors, a stalled disk or
+// network, the loss of large packets, or a wrong clock (passing.go). Afterwards nothing confirmed may be
+// missing, and no node may need a restart.
+//
 // "-with standby" adds a second cluster that follows the first, faults of it and between the two,
 // switchovers and forced promotions. standby.go lists these parts; other seeds have none of them.
 //
@@ -25,6 +29,6 @@
 // To add a feature, give it a part, say what it needs, and set it up in lane.go. It needs an
 // obligation in package contract, and a proof in hidden_test.go that a broker without it fails.
 //
-// Real sockets, signals and file systems are left to package chaos. All nodes share one wall clock,
-// and a power cut spares the files of Badger and bbolt.
+// Real sockets, signals and file systems are left to package chaos. Only package clock sees a wrong
+// system clock, and a power cut spares the files of Badger and bbolt.
 package simulation

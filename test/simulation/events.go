@@ -40,7 +40,7 @@ var (
 	// The events of a track follow each other, and overlap with those of other tracks.
 	tracks = []parts{operations, nodeFaults, slices.Concat(linkFaults, parts{clockJump})}
 
-	eventParts = slices.Concat(slices.Concat(tracks...), placements, shortages, sicknesses, workloadParts, parts{pauseQueues, shortLogs})
+	eventParts = slices.Concat(slices.Concat(tracks...), placements, shortages, passingFaults, sicknesses, workloadParts, parts{pauseQueues, shortLogs})
 )
 
 // effects says what each event does to the cluster, and so what it excuses. The others excuse nothing.
@@ -55,7 +55,10 @@ var effects = map[part]contract.Effect{
 	convert: contract.Convert, policyChange: contract.Reconfigure, clockJump: contract.ClockJump,
 	memoryAlarm: contract.Alarm, diskAlarm: contract.Alarm, fullDisk: contract.Alarm | contract.Stall,
 	switchover: contract.Drain | contract.Move | contract.Switch, promotion: contract.Crash | contract.Move | contract.Switch,
-	rejoin: contract.Stop | contract.PowerCut | contract.Refill,
+	rejoin:     contract.Stop | contract.PowerCut | contract.Refill,
+	readErrors: contract.Stall | contract.Passing, diskStall: contract.Stall | contract.Passing,
+	networkStall: contract.Isolate | contract.Passing, largeLoss: contract.Isolate | contract.Passing,
+	wrongClock: contract.WrongClock,
 }
 
 // incident returns the record of an event that strikes the given nodes, or else all.

@@ -15,7 +15,7 @@ import (
 func (w *world) playEvents() {
 	start := time.Now()
 	var all sync.WaitGroup
-	for _, track := range append([]parts{{rebalance}, {pauseQueues}, shortages, commands, farFaults, siteFaults}, tracks...) {
+	for _, track := range append([]parts{{rebalance}, {pauseQueues}, {wrongClock}, hindrances, shortages, commands, farFaults, siteFaults}, tracks...) {
 		all.Go(func() {
 			for _, e := range w.Events {
 				if track.has(e.Part) {
@@ -49,6 +49,8 @@ func (w *world) play(e event) {
 	switch {
 	case operations.has(e.Part), e.Part == rebalance, e.Part == pauseQueues:
 		w.operate(e)
+	case passingFaults.has(e.Part):
+		w.playPassing(e)
 	case commands.has(e.Part):
 		w.pair.command(e)
 	case siteFaults.has(e.Part):
@@ -125,7 +127,11 @@ func (w *world) disturbLinks(s *site, e event, a, b *testcluster.Node) {
 	case slowLink:
 		w.cluster.Slow(a, b, upTo(rng, 150*time.Millisecond))
 	case clockJump:
-		w.cluster.JumpClock(pick(rng, -time.Hour, -3*time.Second, 3*time.Second, 20*time.Minute))
+		jump := pick(rng, -time.Hour, -3*time.Second, 3*time.Second, 20*time.Minute)
+		w.cluster.JumpClock(jump)
+		if jump < -patience { // if it lasted, stored messages would become due only after the run
+			defer w.cluster.JumpClock(-jump)
+		}
 	}
 	time.Sleep(e.For)
 }

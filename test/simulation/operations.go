@@ -30,7 +30,7 @@ func (w *world) operate(e event) {
 		i.Queue, i.Detail = queue, "through "+n.Name
 		err := w.Record(i, f)
 		w.Locked(func() {
-			excused = excused || w.during(contract.Span{From: from, To: w.Now()}, slices.Concat(nodeFaults, linkFaults, parts{diskAlarm, fullDisk, switchover, promotion})...)
+			excused = excused || w.during(contract.Span{From: from, To: w.Now()}, slices.Concat(nodeFaults, linkFaults, hindrances, parts{diskAlarm, fullDisk, switchover, promotion})...)
 		})
 		w.Locked(func() { excused = excused || w.contested(e.Part, contract.Span{From: from, To: w.Now()}) })
 		w.Locked(func() { excused = excused || w.Deleted(queue, contract.Span{From: from, To: w.Now()}) })

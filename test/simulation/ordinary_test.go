@@ -49,8 +49,10 @@ func TestFindsPlantedWithoutFocus(t *testing.T) {
 		needs parts
 		rules []string
 	}{
-		planted.ExpireInUse:    {parts{expiringQueues}, []string{"delayed job"}},
-		planted.ForgetRefusals: {parts{fullDisk, redrive}, []string{"stuck", "returned", "lost", "redrive"}},
+		planted.StickyClock:       {parts{wrongClock}, []string{"kept"}},
+		planted.ReadErrorIsDamage: {parts{readErrors}, []string{"kept", "lost"}},
+		planted.ExpireInUse:       {parts{expiringQueues}, []string{"delayed job"}},
+		planted.ForgetRefusals:    {parts{fullDisk, redrive}, []string{"stuck", "returned", "lost", "redrive"}},
 	} {
 		t.Run(string(fault), func(t *testing.T) {
 			t.Parallel()

@@ -62,6 +62,11 @@ func newScenario(seed uint64, focus parts) scenario {
 	if focus.has(standbyParts...) {
 		return standbyScenario(seed, focus)
 	}
+	return baseScenario(seed, focus).withPassingFaults(focus)
+}
+
+// baseScenario is newScenario without a standby and without passing faults.
+func baseScenario(seed uint64, focus parts) scenario {
 	s := scenario{Seed: seed, Lanes: map[string]parts{}}
 	rng := s.random()
 	s.Latency, s.Paging = pick[time.Duration](rng, 0, 2, 10)*time.Millisecond, rng.IntN(2) == 0

@@ -55,7 +55,7 @@ var (
 
 // standbyScenario adds a standby to the ordinary scenario of a seed.
 func standbyScenario(seed uint64, focus parts) scenario {
-	s := newScenario(seed, focus.among(allParts))
+	s := baseScenario(seed, focus.among(allParts))
 	rng := s.random(standby)
 	s.FarNodes, s.Distance = pick(rng, 1, startNodes), pick[time.Duration](rng, 1, 10, 40, 40)*time.Millisecond
 	add := func(p part, at time.Duration) {

@@ -59,9 +59,9 @@ func (w *world) addWorkloads(d definitions) {
 	makers := map[part]func(part) workload{
 		exclusiveQueues: w.contendedQueue, autoDeleteQueues: w.contendedQueue, expiringQueues: w.delayedJobs,
 		retainedMessages: w.retainedTopics, wills: w.mortalDevices, redrive: w.redrivenJobs, undone: w.undoneMistakes,
-		tokenRing: w.circlingTokens, storedOffsets: w.offsetKeeper,
+		tokenRing: w.circlingTokens, storedOffsets: w.offsetKeeper, keepsakes: w.keptMessages,
 	}
-	for _, p := range append(parts{tokenRing, storedOffsets}, workloadParts...) {
+	for _, p := range append(parts{tokenRing, storedOffsets, keepsakes}, workloadParts...) {
 		if w.plans(p) {
 			l := makers[p](p)
 			if d.vhost(string(p)); l.define != nil {
@@ -77,7 +77,8 @@ type visitor struct {
 	*world
 	vhost, name string
 	rng         *rand.Rand
-	count       int // of the ids that it has made
+	count       int        // of the ids that it has made
+	arguments   amqp.Table // of its consumers
 }
 
 func (w *world) newVisitor(p part, role ...any) *visitor {
@@ -138,7 +139,7 @@ func (v *visitor) collect(queue string, into *[]*contract.Delivery, decide func(
 				if err := c.Qos(maxPrefetch, 0, false); err != nil {
 					return err
 				}
-				deliveries, err := c.Consume(queue, "", false, false, false, false, nil)
+				deliveries, err := c.Consume(queue, "", false, false, false, false, v.arguments)
 				if err != nil {
 					return err
 				}
