@@ -54,6 +54,7 @@ func TestWrongClockExpiresNothingEarly(t *testing.T) {
 		c.stop(0)
 		time.Sleep(15 * time.Second) // other leaders apply the limits
 		c.start(0)
+		c.AwaitLinks()
 	}
 	onThree(t, "corrected", func(c *three, t *testing.T) {
 		for _, d := range []time.Duration{clockError, -clockError} {

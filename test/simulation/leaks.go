@@ -50,9 +50,9 @@ const (
 	storeSlack = 5 << 20
 )
 
-// onDemand matches the goroutines of the journal, of wills and of lasting connections. They start with
-// the first use, and stay.
-var onDemand = regexp.MustCompile(`NetworkTransport|/network\.|/memnet\.|/pubsub\.|/journal\.|openJournal|admin\.\(\*intake\)|\.runContext\.`)
+// onDemand matches the goroutines of the journal and its mark, of wills and of lasting connections.
+// They start with the first use, and stay.
+var onDemand = regexp.MustCompile(`NetworkTransport|/network\.|/memnet\.|/pubsub\.|/journal\.|openJournal|recordNewestQueue|admin\.\(\*intake\)|\.runContext\.`)
 
 // exceeds returns an error if a cluster of so many nodes holds more than the new one did, apart
 // from what it opens on demand for each pair of nodes.
