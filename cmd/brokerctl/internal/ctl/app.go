@@ -17,6 +17,8 @@ import (
 	"github.com/spf13/viper"
 	"golang.org/x/term"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/admin/client/output"
@@ -341,14 +343,21 @@ type longWork struct{}
 
 func (c *Call) Long() context.Context { return context.WithValue(c.Ctx, longWork{}, true) }
 
-// Invoke implements grpc.ClientConnInterface.
+// Invoke implements grpc.ClientConnInterface. A method that the node lacks fails with Unimplemented,
+// so that callers can fall back to what an older release knows.
 func (t timedConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	if t.timeout != 0 || ctx.Value(longWork{}) == nil {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, cmp.Or(t.timeout, defaultTimeout))
 		defer cancel()
 	}
-	return t.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
+	err := t.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
+	if status.Code(err) == codes.PermissionDenied {
+		if lacks, _ := lacksMethod(ctx, t.ClientConnInterface, method); lacks { // in doubt the refusal stands
+			return status.Errorf(codes.Unimplemented, "unknown method %s", method)
+		}
+	}
+	return err
 }
 
 // nameFlag adds --name, which stands for the first argument.

@@ -5,8 +5,11 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strings"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	reflectionv1 "google.golang.org/grpc/reflection/grpc_reflection_v1"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
@@ -51,34 +54,36 @@ func (c *Call) learnDialect() error {
 		return err
 	}
 	c.dialect = dialectOf(me.CommandLinesAdopted)
-	if c.dialect == dialectUnknown {
-		c.dialect, err = c.dialectOfOlderNode()
+	if c.dialect != dialectUnknown {
+		return nil
+	}
+	// An older node gets the dialect of its own brokerctl. 0.5.0 is the first that plans upgrades.
+	ctx, cancel := context.WithTimeout(c.Ctx, cmp.Or(time.Duration(c.Timeout), defaultTimeout))
+	defer cancel()
+	old, err := lacksMethod(ctx, c.conn, adminv1.UpgradeService_PlanUpgrade_FullMethodName)
+	if old {
+		c.dialect = dialectOldNode
+	} else if err == nil {
+		c.dialect = dialectCurrent
 	}
 	return err
 }
 
-// dialectOfOlderNode returns the dialect of the brokerctl that came with the node. 0.5.0 is the first
-// release with the UpgradeService. A call of it would not tell, because a node refuses an unknown
-// method like a forbidden one, and audits that.
-func (c *Call) dialectOfOlderNode() (dialect, error) {
-	ctx, cancel := context.WithTimeout(c.Ctx, cmp.Or(time.Duration(c.Timeout), defaultTimeout))
+// lacksMethod reports whether the node's release is too old for a method. A call would not tell,
+// because a node refuses an unknown method like a forbidden one.
+func lacksMethod(ctx context.Context, conn grpc.ClientConnInterface, method string) (bool, error) {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := reflectionv1.NewServerReflectionClient(c.conn).ServerReflectionInfo(ctx)
+	stream, err := reflectionv1.NewServerReflectionClient(conn).ServerReflectionInfo(ctx)
 	if err != nil {
-		return dialectUnknown, err
+		return false, err
 	}
-	err = stream.Send(&reflectionv1.ServerReflectionRequest{MessageRequest: &reflectionv1.ServerReflectionRequest_ListServices{}})
+	symbol := strings.ReplaceAll(strings.TrimPrefix(method, "/"), "/", ".")
+	err = stream.Send(&reflectionv1.ServerReflectionRequest{
+		MessageRequest: &reflectionv1.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: symbol}})
 	if err != nil && !errors.Is(err, io.EOF) { // after EOF, Recv has the reason
-		return dialectUnknown, err
+		return false, err
 	}
 	r, err := stream.Recv()
-	if err != nil {
-		return dialectUnknown, err
-	}
-	for _, service := range r.GetListServicesResponse().GetService() {
-		if service.GetName() == adminv1.UpgradeService_ServiceDesc.ServiceName {
-			return dialectCurrent, nil
-		}
-	}
-	return dialectOldNode, nil
+	return codes.Code(r.GetErrorResponse().GetErrorCode()) == codes.NotFound, err
 }
