@@ -90,14 +90,18 @@ func (c cluster) restart(t *testing.T, program string) {
 				return status == http.StatusOK
 			})
 		}))
-		n.Signal(syscall.SIGTERM)
-		_, err := n.Wait(patience)
-		testmust.Succeed(t, err)
-		offset := len(n.Log(0))
-		n.Program = program
-		testmust.Succeed(t, n.Start())
-		n.awaitReady(t, offset)
+		n.restart(t, program)
 	}
+}
+
+func (n node) restart(t *testing.T, program string) {
+	n.Signal(syscall.SIGTERM)
+	_, err := n.Wait(patience)
+	testmust.Succeed(t, err)
+	offset := len(n.Log(0))
+	n.Program = program
+	testmust.Succeed(t, n.Start())
+	n.awaitReady(t, offset)
 }
 
 func (s *side) describe(queue string) *adminv1.Queue {

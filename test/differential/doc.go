@@ -41,4 +41,8 @@
 // TestOracle runs the random programs on two clusters of a release. Halfway, the nodes of one
 // cluster restart with the same release, and those of the other with this code. All programs share
 // that restart. A difference fails unless fixes.yaml lists it, with its entry in the changelog.
+//
+// It also runs the command lines of commands.txt with the release, and then on an upgraded node, on a
+// new one, and with this brokerctl on a node of the release. Exit codes, JSON and CSV must be the same,
+// apart from new fields and appended columns. -run TestOracle/commands runs only that.
 package differential

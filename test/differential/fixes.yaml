@@ -5,10 +5,39 @@
 # why       in its place, for a released fix that the changelog does not name
 # matches   regular expressions for the lines of TestOracle that the fix explains
 # omits     what the generator leaves out, because the release refuses, loses or reorders messages there
+#
+# The lines about commands.txt begin with upgraded, new or ahead. A change that waits for upgrade finish
+# must match only new.
 
 - name: 1581d0b4
+  rows:
+    - subject: accepts an empty filter or `--vhost` again
+      matches: ['^\w+ \w+ `(status|cluster status|definitions export|backup create|users show|list_users|queues peek|.* --dry-run) .*=` status: 64 => 0$']
+    - subject: also matches the number that 0.4.0 stored
+      matches: ['`queues peek july --header zone=-01 .*: list of 0 => list of 1$']
 
 - name: 362dbb5c
+  rows:
+    - subject: With `--formatter json`, RabbitMQ's tools printed prose or nothing for many commands, and other shapes
+      matches:
+        - '^\w+ json `rabbitmq\S+ (server_version|tls_versions|eval \S+)` out: .* => object$'
+        - '^new json `rabbitmq\S+ (listeners|memory_breakdown|list_node_auth_attempt_stats|list shovel)` out.* => (object|-)$'
+    - subject: '`--header zip=01235` stays text'
+      matches:
+        - '^new .*\.(month|phone|zip|hour): \d+ => "[0+]\d+"$'
+        - '^new \w+ `definitions .* => .*"\+4930\\"'
+        - '^new \w+ `rabbitmqctl list_bindings` \S+arguments.* => .*("07|"longstr")'
+        - '^new \w+ `(definitions export|streams|queues list).*` out(\[0\])?\.(message_)?bytes(_ready)?: \d+ => \d+$'
+    - subject: '`--argument`, `--set` and `limits set` take durations and sizes'
+      matches: ['^new .*: "1h" => 3600000$', '^new .*"1w\b.* => .*"7D\b']
+    - subject: refuses a repeated filter, an empty filter or `--vhost` in a command that changes something
+      matches:
+        - '^new \w+ `(connections close .*|permissions topic clear .*|queues (purge|redrive) \w+ --\w+)=` status: \d+ => 64$'
+        - '^new .* --(name|prefix) \w+ --(name|prefix) \w+` status: 0 => 64$'
+    - subject: the field `slow` of nodes
+      matches: ['^new csv `(status|nodes show|rabbitmqctl status)` column (1[7-9]|[2-5]\d): "\w+" => "\w+"$']
+    - subject: the disk alarm of a node with a journal begins at 128 MiB or more
+      matches: ['^new .*\.disk_(min_free|free_limit): \d+ => 134217728$']
 
 - name: 1c9494aa
   rows:

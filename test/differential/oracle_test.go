@@ -29,12 +29,29 @@ var incidental = table{{Rows: []row{{Matches: []*regexp.Regexp{
 	regexp.MustCompile(`properties_key: ".*~[\w-]{6}" => ".*~[\w-]{6}"$`),
 }}}}}
 
-// TestOracle shows that an upgrade changes nothing for a program, apart from fixes.yaml.
+// TestOracle shows that an upgrade changes nothing for a program or a script, apart from fixes.yaml.
 func TestOracle(t *testing.T) {
-	reports := compareReleases(t, cmp.Or(*from, readTable(t, fixesFile)[0].Name), "")
-	for _, seed := range slices.Sorted(maps.Keys(reports)) {
-		t.Errorf("seed %d differs (! PATH: RELEASE => UPGRADED) %s", seed, reports[seed])
-	}
+	commit := cmp.Or(*from, readTable(t, fixesFile)[0].Name)
+	old, current := install(t, "-C", testproc.Checkout(t, commit)), install(t, "-tags", testproc.Checked)
+	t.Run("programs", func(t *testing.T) {
+		reports := compareReleases(t, commit, old.server, current.server, "")
+		for _, seed := range slices.Sorted(maps.Keys(reports)) {
+			t.Errorf("seed %d differs (! PATH: RELEASE => UPGRADED) %s", seed, reports[seed])
+		}
+	})
+	t.Run("commands", func(t *testing.T) { compareCommands(t, commit, old, current) })
+}
+
+// install builds both programs with the given flags.
+func install(t *testing.T, flags ...string) installation {
+	return installation{build(t, "brokerd", "rabbitmq-server", flags...), build(t, "brokerctl", "brokerctl", flags...)}
+}
+
+// build returns the path of a command that it has built under a name.
+func build(t *testing.T, command, name string, flags ...string) string {
+	file := filepath.Join(programDir(t), name)
+	testmust.Succeed(t, testproc.Build(t.Context(), command, file, flags...))
+	return file
 }
 
 // TestOracleFindsSwitchedPolicy upgrades 0.3.0 to a build that ignores the stored behaviour.
@@ -43,7 +60,10 @@ func TestOracleFindsSwitchedPolicy(t *testing.T) {
 		t.Skip("needs -plant")
 	}
 	line := regexp.MustCompile(`messages under the policies .* by (\S+)" => .* by (\S+)"`)
-	for _, report := range compareReleases(t, "1c9494aa", planted.NewestBehaviour) {
+	const commit = "1c9494aa"
+	old := build(t, "brokerd", "rabbitmq-server", "-C", testproc.Checkout(t, commit))
+	faulty := build(t, "brokerd", "rabbitmq-server", "-tags", testproc.Checked+",planted")
+	for _, report := range compareReleases(t, commit, old, faulty, planted.NewestBehaviour) {
 		if m := line.FindStringSubmatch(report); m != nil && m[1] != m[2] {
 			t.Log("found:", m[0])
 			return
@@ -55,15 +75,8 @@ func TestOracleFindsSwitchedPolicy(t *testing.T) {
 // compareReleases runs the first half of all programs on two clusters of a release, restarts one
 // with that release and the other with this code, and runs the second halves. It returns the
 // reports of the programs that differ, by seed.
-func compareReleases(t *testing.T, commit string, fault planted.Fault) map[uint64]string {
-	fixes, dir, tags := fixesSince(t, commit), programDir(t), testproc.Checked
-	if fault != "" {
-		tags += ",planted"
-	}
-	old, current := filepath.Join(dir, "old", "rabbitmq-server"), filepath.Join(dir, "rabbitmq-server")
-	testmust.Succeed(t, testproc.Build(t.Context(), "brokerd", old, "-C", testproc.Checkout(t, commit)))
-	testmust.Succeed(t, testproc.Build(t.Context(), "brokerd", current, "-tags", tags))
-	l := newLogins(dir)
+func compareReleases(t *testing.T, commit, old, current string, fault planted.Fault) map[uint64]string {
+	fixes, l := fixesSince(t, commit), newLogins(t.TempDir())
 	oracle, upgraded := startCluster(t, l, old), startCluster(t, l, old, planted.Variable+"="+string(fault))
 
 	games := make([]*game, *seeds)
