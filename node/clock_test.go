@@ -55,6 +55,7 @@ func TestWrongClockExpiresNothingEarly(t *testing.T) {
 		time.Sleep(15 * time.Second) // other leaders apply the limits
 		c.start(0)
 		c.AwaitLinks()
+		time.Sleep(2 * time.Second) // beyond the pause before gRPC redials the node
 	}
 	onThree(t, "corrected", func(c *three, t *testing.T) {
 		for _, d := range []time.Duration{clockError, -clockError} {
