@@ -46,6 +46,15 @@ func (s *Store) DropUnknown(known func(queue uint64) bool) {
 	}
 }
 
+// Erase is DropUnknown for one queue whose id may be used again. It returns when the deletion is synced.
+func (s *Store) Erase(queue uint64) error {
+	delete(s.recovered, queue)
+	if err := s.sweepQueue(queue); err != nil {
+		return err
+	}
+	return s.forceSync()
+}
+
 // sweepQueue deletes all keys of a queue.
 func (s *Store) sweepQueue(queue uint64) error {
 	spill := binary.BigEndian.AppendUint64([]byte{prefixSpill}, s.epoch)

@@ -32,6 +32,8 @@ type Log interface {
 	// DropUnknown deletes, in the background, the recovered queues for which known returns false.
 	// It is called once, before the queues are used.
 	DropUnknown(known func(queue uint64) bool)
+	// Erase deletes one recovered queue at once, so that its id can be used again.
+	Erase(queue uint64) error
 }
 
 // Engine is the caller's wrapper around a running queue; see Options.NewEngine.
