@@ -38,6 +38,7 @@ func upgradeStatus(s *meta.State) *adminv1.UpgradeStatus {
 		out.WayBack = r.String()
 	}
 	out.ClosedBy = text(s.ClosedBy())
+	out.LacksEarlyChanges = s.Behaviour() < meta.Release05 && !s.Ran05()
 	for n := range s.Nodes() {
 		if n.CommandVersion != 0 && n.CommandVersion < meta.CommandVersion {
 			out.OlderNodes = append(out.OlderNodes, text(n.DisplayName))
@@ -206,6 +207,11 @@ func (svc *upgradeService) RestoreBehaviour(ctx context.Context, r *adminv1.Rest
 	for q := range s.Queues() {
 		if !q.Exclusive && (!restores || !svc.broker.Frozen(q)) {
 			return nil, notHere("the cluster has queues, which keep the behaviour of release %s", s.Behaviour())
+		}
+	}
+	if r.GetEarlyChanges() && release < meta.Release05 { // first, because a repeated restore stops at an equal behaviour
+		if _, err := svc.broker.Cluster().Propose(actor(ctx), meta.SetRan05()); err != nil {
+			return nil, toStatus(err)
 		}
 	}
 	return &adminv1.RestoreBehaviourResponse{}, toStatus(svc.broker.SetBehaviour(actor(ctx), release, "the restore of a backup"))

@@ -139,6 +139,25 @@ func TestBackupCarriesBehaviour(t *testing.T) {
 	})
 }
 
+func TestBackupKeepsWhatTheLastReleaseDid(t *testing.T) {
+	t.Parallel()
+	for last, want := range map[meta.Release]bool{meta.Release04: false, meta.Release05: true} {
+		t.Run(last.String(), func(t *testing.T) {
+			upgraded(t, meta.Release04, 1, func(c *three, t *testing.T) {
+				c.restartAfter(last)
+				dir := t.TempDir()
+				orPanic(backup.Create(t.Context(), c.Nodes[0].Admin(), dir, backup.CreateOptions{}))
+				c.Nodes[0].Kill()
+				n := testcluster.Start(t, 1).Nodes[0]
+				orPanic(orPanic(backup.Open(dir)).Restore(t.Context(), n.Admin(), backup.RestoreOptions{}))
+				if s := n.Broker().State(); s.Behaviour() != meta.Release04 || s.Ran05() != want {
+					t.Errorf("got the behaviour of %s, with the early changes of 0.5.0: %v; want %v", s.Behaviour(), s.Ran05(), want)
+				}
+			})
+		})
+	}
+}
+
 func TestBackupWithoutBehaviourLosesNothing(t *testing.T) {
 	t.Parallel()
 	shovel := func(source string) func(*three, *channel) {

@@ -51,6 +51,8 @@ type Info struct {
 	Lost     uint64    `json:"lost,omitempty"` // messages damaged in the cluster
 	// Behaviour is the release whose behaviour the cluster had, if it could tell.
 	Behaviour string `json:"behaviour,omitempty"`
+	// LacksEarlyChanges is as in adminv1.UpgradeStatus. It has a meaning only with a Behaviour.
+	LacksEarlyChanges bool `json:"lacks_early_changes,omitempty"`
 	// Rabbit43 says that the amqp.version of the node that was asked was 4.3 or later.
 	Rabbit43 bool `json:"rabbitmq_4_3,omitempty"`
 }

@@ -11,10 +11,10 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// behaviourOf returns the release whose behaviour a cluster has, or "" if the node is too old to say.
-func behaviourOf(ctx context.Context, conn grpc.ClientConnInterface) (string, error) {
+// upgradeOf returns the behaviour that a cluster has, or nil if the node is too old to say.
+func upgradeOf(ctx context.Context, conn grpc.ClientConnInterface) (*adminv1.UpgradeStatus, error) {
 	s, err := adminv1.NewClusterServiceClient(conn).GetClusterStatus(ctx, &adminv1.GetClusterStatusRequest{})
-	return s.GetUpgrade().GetBehaviour(), err
+	return s.GetUpgrade(), err
 }
 
 // follows43 reports whether a node is known to have an amqp.version of 4.3 or later.
@@ -47,8 +47,8 @@ func (r *restoration) namedBehaviour() string {
 // what they meant. A single vhost cannot change the cluster that it joins, and neither can a backup
 // without a behaviour change a cluster whose upgrade is unfinished.
 func (r *restoration) behave(ctx context.Context) error {
-	have, err := behaviourOf(ctx, r.conn)
-	want := r.namedBehaviour()
+	status, err := upgradeOf(ctx, r.conn)
+	have, want := status.GetBehaviour(), r.namedBehaviour()
 	switch {
 	case err != nil || have == "" || want == have:
 		return err
@@ -64,7 +64,9 @@ func (r *restoration) behave(ctx context.Context) error {
 }
 
 func (r *restoration) setBehaviour(ctx context.Context, release string) error {
-	if _, err := adminv1.NewUpgradeServiceClient(r.conn).RestoreBehaviour(ctx, &adminv1.RestoreBehaviourRequest{Behaviour: release}); err != nil {
+	info := r.backup.Info
+	request := &adminv1.RestoreBehaviourRequest{Behaviour: release, EarlyChanges: info.Behaviour == release && !info.LacksEarlyChanges}
+	if _, err := adminv1.NewUpgradeServiceClient(r.conn).RestoreBehaviour(ctx, request); err != nil {
 		return fmt.Errorf("the cluster cannot take the behaviour of release %s: %w", release, err)
 	}
 	return nil

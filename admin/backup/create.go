@@ -90,7 +90,9 @@ func create(ctx context.Context, conn grpc.ClientConnInterface, f *files, o Crea
 	err := c.settings(ctx, conn)
 	if err == nil {
 		c.info.Rabbit43 = follows43(ctx, conn)
-		c.info.Behaviour, err = behaviourOf(ctx, conn)
+		var status *adminv1.UpgradeStatus
+		status, err = upgradeOf(ctx, conn)
+		c.info.Behaviour, c.info.LacksEarlyChanges = status.GetBehaviour(), status.GetLacksEarlyChanges()
 	}
 	if err == nil {
 		err = c.run(ctx)

@@ -130,13 +130,16 @@ func (s *State) oldestNode() (oldest Release, ran bool) {
 // release makes some of its changes at once, and such a cluster keeps them.
 func (s *State) Ran05() bool { return s.Parameter("", upgradeComponent, ran05Name) != nil }
 
+// SetRan05 returns the command that sets Ran05.
+func SetRan05() Command { return setFlag(ran05Name, true) }
+
 // NoteRan05 returns the command that brings Ran05 up to date, or nil. Like FirstBehaviour, it must
 // precede the registration. It fails with ErrNoParameter if another node was faster.
 func (s *State) NoteRan05() Command {
 	switch oldest, ran := s.oldestNode(); {
 	case !ran || s.Behaviour() >= Release05:
 	case oldest == Release05 && !s.Ran05():
-		return setFlag(ran05Name, true)
+		return SetRan05()
 	case oldest < Release05 && s.Ran05(): // it has gone back since
 		return setFlag(ran05Name, false)
 	}

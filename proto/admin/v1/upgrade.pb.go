@@ -35,9 +35,11 @@ type UpgradeStatus struct {
 	// Whether features that would close it are refused.
 	Held bool `protobuf:"varint,5,opt,name=held,proto3" json:"held,omitempty"`
 	// Names of the nodes that run an earlier release.
-	OlderNodes    []string `protobuf:"bytes,6,rep,name=older_nodes,json=olderNodes,proto3" json:"older_nodes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OlderNodes []string `protobuf:"bytes,6,rep,name=older_nodes,json=olderNodes,proto3" json:"older_nodes,omitempty"`
+	// Whether the cluster lacks even the changes that nodes of 0.5.0 make before an upgrade is finished.
+	LacksEarlyChanges bool `protobuf:"varint,7,opt,name=lacks_early_changes,json=lacksEarlyChanges,proto3" json:"lacks_early_changes,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *UpgradeStatus) Reset() {
@@ -110,6 +112,13 @@ func (x *UpgradeStatus) GetOlderNodes() []string {
 		return x.OlderNodes
 	}
 	return nil
+}
+
+func (x *UpgradeStatus) GetLacksEarlyChanges() bool {
+	if x != nil {
+		return x.LacksEarlyChanges
+	}
+	return false
 }
 
 // UpgradeChange is a behaviour that the cluster has not adopted yet.
@@ -610,7 +619,9 @@ func (x *HoldUpgradeResponse) GetStatus() *UpgradeStatus {
 type RestoreBehaviourRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The release.
-	Behaviour     string `protobuf:"bytes,1,opt,name=behaviour,proto3" json:"behaviour,omitempty"`
+	Behaviour string `protobuf:"bytes,1,opt,name=behaviour,proto3" json:"behaviour,omitempty"`
+	// Add the changes that nodes of 0.5.0 make before an upgrade is finished.
+	EarlyChanges  bool `protobuf:"varint,2,opt,name=early_changes,json=earlyChanges,proto3" json:"early_changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -650,6 +661,13 @@ func (x *RestoreBehaviourRequest) GetBehaviour() string {
 		return x.Behaviour
 	}
 	return ""
+}
+
+func (x *RestoreBehaviourRequest) GetEarlyChanges() bool {
+	if x != nil {
+		return x.EarlyChanges
+	}
+	return false
 }
 
 // RestoreBehaviourResponse has no fields.
@@ -693,7 +711,7 @@ var File_proto_admin_v1_upgrade_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_upgrade_proto_rawDesc = "" +
 	"\n" +
-	"\x1cproto/admin/v1/upgrade.proto\x12\x10brokerd.admin.v1\"\xb2\x01\n" +
+	"\x1cproto/admin/v1/upgrade.proto\x12\x10brokerd.admin.v1\"\xe2\x01\n" +
 	"\rUpgradeStatus\x12\x1c\n" +
 	"\tbehaviour\x18\x01 \x01(\tR\tbehaviour\x12\x16\n" +
 	"\x06newest\x18\x02 \x01(\tR\x06newest\x12\x19\n" +
@@ -701,7 +719,8 @@ const file_proto_admin_v1_upgrade_proto_rawDesc = "" +
 	"\tclosed_by\x18\x04 \x01(\tR\bclosedBy\x12\x12\n" +
 	"\x04held\x18\x05 \x01(\bR\x04held\x12\x1f\n" +
 	"\volder_nodes\x18\x06 \x03(\tR\n" +
-	"olderNodes\"\x90\x01\n" +
+	"olderNodes\x12.\n" +
+	"\x13lacks_early_changes\x18\a \x01(\bR\x11lacksEarlyChanges\"\x90\x01\n" +
 	"\rUpgradeChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\arelease\x18\x02 \x01(\tR\arelease\x12\x18\n" +
@@ -732,9 +751,10 @@ const file_proto_admin_v1_upgrade_proto_rawDesc = "" +
 	"\x12HoldUpgradeRequest\x12\x10\n" +
 	"\x03off\x18\x01 \x01(\bR\x03off\"N\n" +
 	"\x13HoldUpgradeResponse\x127\n" +
-	"\x06status\x18\x01 \x01(\v2\x1f.brokerd.admin.v1.UpgradeStatusR\x06status\"7\n" +
+	"\x06status\x18\x01 \x01(\v2\x1f.brokerd.admin.v1.UpgradeStatusR\x06status\"\\\n" +
 	"\x17RestoreBehaviourRequest\x12\x1c\n" +
-	"\tbehaviour\x18\x01 \x01(\tR\tbehaviour\"\x1a\n" +
+	"\tbehaviour\x18\x01 \x01(\tR\tbehaviour\x12#\n" +
+	"\rearly_changes\x18\x02 \x01(\bR\fearlyChanges\"\x1a\n" +
 	"\x18RestoreBehaviourResponse2\x95\x03\n" +
 	"\x0eUpgradeService\x12Z\n" +
 	"\vPlanUpgrade\x12$.brokerd.admin.v1.PlanUpgradeRequest\x1a%.brokerd.admin.v1.PlanUpgradeResponse\x12`\n" +
