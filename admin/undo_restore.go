@@ -35,6 +35,8 @@ type undoing struct {
 	dryRun bool
 	out    grpc.ServerStreamingServer[adminv1.RestoreKeptResponse]
 	totals adminv1.RestoreKeptResponse
+
+	protected bool // this call has given the target undo
 }
 
 // RestoreKept runs on the node that is asked, which knows the caller's rights.
@@ -162,16 +164,18 @@ func (u *undoing) disarm(ctx context.Context, q *meta.Queue, list []block.Record
 		u.warn("some messages expire again within an hour, by their own expiration")
 	}
 	// A dead-letter exchange is no protection, because it may lead nowhere.
-	atRisk := !set.Undo && ((timed && expire) || set.MessageTTL >= 0 || set.Expires >= 0)
+	timers := (timed && expire) || set.MessageTTL >= 0 || set.Expires >= 0
+	guarded := u.access.State().UndoGuard(q) != nil // its undo may be about to end
 	switch {
-	case !atRisk:
+	case !timers || u.protected || (set.Undo && !guarded):
 		return expire, nil
-	case !cluster.MayKeep(q) || set.UndoAge != "":
+	case !cluster.MayKeep(q) || (!set.Undo && set.UndoAge != ""):
 		return false, status.Errorf(codes.FailedPrecondition,
 			"they could expire in queue '%s', or with it, and undo is off for that queue: restore to another one", text(u.to))
 	}
 	age := u.name.Age(u.access.State())
 	u.warn("queue '%s' has undo for the next %v, so that they are kept again if they expire", u.to, age)
+	u.protected = true
 	if u.dryRun {
 		return expire, nil
 	}

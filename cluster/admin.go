@@ -51,7 +51,17 @@ func (b *Broker) PutVHost(ctx context.Context, v meta.VHost) (created bool, err 
 		return false, err
 	}
 	defer done()
-	created, err = b.put(ctx, meta.PutVHost{VHost: v}, CheckVHost(&v))
+	if err := CheckVHost(&v); err != nil {
+		return false, err
+	}
+	var changes []SettingsChange
+	if v.Policies != meta.PoliciesUnsettled {
+		changes = append(changes, SettingsChange{VHost: v.Name, Merge: new(v.MergesPolicies())})
+	}
+	err = b.guards.Around(ctx, func(ctx context.Context) (err error) {
+		created, err = b.put(ctx, meta.PutVHost{VHost: v})
+		return err
+	}, changes...)
 	if err == nil && v.Name == b.events.VHost() {
 		b.declareEventExchanges(ctx)
 	}

@@ -145,6 +145,9 @@ func (g *UndoGuards) guardOf(q *meta.Queue, age string) meta.UndoGuard {
 
 // Protect turns undo on for a queue that is about to get kept messages, for as long as those are kept.
 func (g *UndoGuards) Protect(ctx context.Context, q *meta.Queue, age time.Duration) error {
+	if former := g.broker.State().UndoGuard(q); former != nil {
+		age = max(age, ageOf(former.Age))
+	}
 	return g.propose(ctx, []meta.Command{g.guardOf(q, fmt.Sprintf("%ds", age/time.Second)).Put()})
 }
 

@@ -105,10 +105,11 @@ func (cs *consumers) awaitReturn(n int32) {
 		cs.wait.Stop()
 	}
 	var wait *time.Timer
+	var lockedOut lockout
 	wait = cs.q.after(returnTime, func() {
 		switch {
 		case cs.wait != wait:
-		case cs.cutOff() && !cs.q.ended():
+		case (lockedOut.lasts(cs.q) || cs.cutOff()) && !cs.q.ended():
 			wait.Reset(retryDelay)
 		default:
 			cs.wait, cs.missing = nil, 0
@@ -138,3 +139,14 @@ func (cs *consumers) cutOff() bool { return cs.missing > 0 && cs.q.inOutage() }
 func (q *Queue) inOutage() bool { return q.opts.InOutage != nil && q.opts.InOutage() }
 
 func (q *Queue) withdrawn() bool { return q.opts.Withdrawn != nil && q.opts.Withdrawn() }
+
+// lockout tells a timer that polls it whether clients have been kept from the queue.
+type lockout struct{ seen time.Time }
+
+// lasts reports whether the node is withdrawn, or was at a call within returnTime.
+func (c *lockout) lasts(q *Queue) bool {
+	if q.withdrawn() {
+		c.seen = time.Now()
+	}
+	return time.Since(c.seen) < returnTime
+}

@@ -382,13 +382,13 @@ func (it *idleTimer) restart() {
 		return
 	}
 	var t *time.Timer
+	var lockedOut lockout
 	t = q.after(time.Duration(q.set.Expires)*time.Millisecond, func() {
 		switch {
 		case it.timer != t || q.state != stateOpen || len(q.consumers.list) > 0:
-		case q.deadLetters.pending(), q.consumers.cutOff(): // deleting the queue would lose them
+		case lockedOut.lasts(q): // no client could use the queue
 			t.Reset(retryDelay)
-		case q.withdrawn(): // no client could use the queue
-			q.consumers.awaitReturn(untold)
+		case q.deadLetters.pending(), q.consumers.cutOff(): // deleting the queue would lose them
 			t.Reset(retryDelay)
 		default:
 			it.timer, it.expired = nil, true

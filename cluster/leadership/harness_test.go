@@ -151,9 +151,10 @@ func startNode(t *testing.T, name string, join ...string) *testNode {
 	n := makeNode(t, name, join...)
 	must(t, n.cluster.Open(t.Context(), n.Links()))
 	n.mu.Lock()
-	n.Recover(n.cluster.State())
+	_, err := n.Recover(n.cluster.State(), "")
 	n.running = true
 	n.mu.Unlock()
+	must(t, err)
 	n.cluster.Watch()
 	return n
 }

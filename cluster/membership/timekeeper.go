@@ -89,7 +89,7 @@ func (k *timekeeper) logSkew() {
 func (k *timekeeper) poll(ctx context.Context, timeout time.Duration) clock.Poll {
 	c := k.cluster
 	if c.network == nil || !c.meta.State().Knows(meta.FeatureClocks) {
-		return clock.Poll{Voters: 1, Votes: true}
+		return clock.Poll{Voters: 1, Votes: true, Unasked: c.network != nil}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -129,6 +129,9 @@ func (g *Group) outlast(found, logErr error) {
 	if time.Since(g.db.unreadableSince) < diskread.Patience {
 		return
 	}
+	if g.db.retrier.reading.Load() != 0 { // Raft waits for an entry, and can take no snapshot
+		return
+	}
 	g.db.unreadableSince = time.Now()
 	if logErr != nil {
 		g.db.damage.Store(&logErr)

@@ -170,6 +170,15 @@ func TestDelayIsNoSkew(t *testing.T) {
 	})
 }
 
+func TestCorrectionAmongOlderNodesDoesNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		one := nodes{wrongBy(-time.Hour)}
+		one.turn(time.Hour)
+		one[0].Review(Poll{Voters: 1, Votes: true, Unasked: true})
+		one.expect(t, "after the correction", 0)
+	})
+}
+
 func TestAdjustmentDoesNotGoBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := threeRight()

@@ -43,6 +43,9 @@ type Poll struct {
 	Voters   int       // how many there are
 	Votes    bool      // this node is one of them
 	Readings []Reading // of the others that have answered
+	// Unasked says that other nodes judge the stamps of this one, but cannot be asked. A stamp that is
+	// behind would expire early there, so a step forward does not wait.
+	Unasked bool
 }
 
 // Below, each clock is represented by its offset; see setting.offset.
@@ -154,7 +157,7 @@ func (c *Clock) Review(p Poll) (step time.Duration) {
 	switch other := c.latestUsed(p, b.admit); {
 	case other != nil && (!b.admit(offset) || other.offset > offset+Tolerance):
 		offset = other.offset
-	case b.admit(offset):
+	case b.admit(offset), p.Unasked && b.earliest > offset:
 	case earlier.since.IsZero() || !b.admit(earlier.offset):
 		c.dispute = dispute{b.closest(offset), time.Now()}
 		return 0

@@ -308,3 +308,24 @@ func TestWaitingPublishToADeletedQueueIsNacked(t *testing.T) {
 		}
 	})
 }
+
+func TestLongStallProvesNoDurableQueueUnused(t *testing.T) {
+	withOutage(t, func(o outage) {
+		home := o.confirming(o.far)
+		temporary := map[string]amqp.Table{"auto-delete": nil, "expiring": {"x-expires": 20_000}}
+		for name, arguments := range temporary {
+			must(home.QueueDeclare(name, true, name == "auto-delete", false, false, arguments))
+			sendTo(home, name, "a").Wait()
+			o.worker(o.far, name)
+		}
+		o.stall()
+		time.Sleep(80 * time.Second)
+		o.far.MendDisk()
+		time.Sleep(8 * time.Second)
+		for name := range temporary {
+			if o.near.Broker().State().Queue("/", name) == nil {
+				o.Errorf("%s is deleted before its client could return", name)
+			}
+		}
+	})
+}

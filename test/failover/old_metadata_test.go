@@ -61,5 +61,7 @@ func testOldMetadata(t *testing.T, kind string) {
 		if id := must(n.Broker().Leaders().Replicas().NewestQueue()); id != 0 {
 			t.Errorf("the replicas still name queue %d, which would stop the next start", id)
 		}
+		testmust.Succeed(t, n.Stop())
+		testmust.Succeed(t, n.Start())
 	})
 }

@@ -79,6 +79,32 @@ func TestNoChangeEndsItsOwnUndo(t *testing.T) {
 	})
 }
 
+func TestEndOfMergingKeepsUndo(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 1)
+		v := newVictim(t, c, c.Nodes[0], "orders", "classic", 0)
+		must(v.n.Broker().PutVHost(t.Context(), meta.VHost{Name: "/", Policies: meta.PoliciesMerged}))
+		v.policy(`{"undo": "1D", "dead-letter-exchange": "amq.fanout"}`)
+		v.rival(1, "queues", `{"message-ttl": 0}`)
+		must(v.n.Broker().PutVHost(t.Context(), meta.VHost{Name: "/", Policies: meta.PoliciesFirst}))
+		v.publish(0, 6)
+		v.soon("6 expired", v.kept)
+	})
+}
+
+func TestRestoreRenewsFormerUndo(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 1)
+		v, to := newVictim(t, c, c.Nodes[0], "orders", "classic", 6), newVictim(t, c, c.Nodes[0], "other", "classic", 0)
+		v.policy(`{"undo": "1D"}`)
+		v.purge()
+		to.policy(`{"undo": "10s"}`)
+		to.policy(`{"message-ttl": 45000}`)
+		must(v.restore(&adminv1.RestoreKeptRequest{To: to.name}))
+		to.soon("6 expired", to.kept)
+	})
+}
+
 func TestFormerUndoEnds(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 1)
