@@ -104,7 +104,7 @@ func (n *Node) probe(r *nethttp.Request) string {
 	if reason == "" && !n.broker.State().Serves() && r.URL.Query().Get("standby") != "ok" {
 		return "the cluster is not the primary of its pair"
 	}
-	if reason == "" && r.URL.Query().Get("replicas") == "whole" && n.broker.Leaders().Replicas().Arriving() > 0 {
+	if reason == "" && r.URL.Query().Get("replicas") == "whole" && n.broker.Leaders().Replicas().Arriving() {
 		return "the node is still copying its replicas"
 	}
 	return reason

@@ -79,6 +79,31 @@ func TestWipedNodeIsHealthyOnlyAsAVoter(t *testing.T) {
 	})
 }
 
+func TestOnlyALastingStallEndsAnArrival(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 3)
+		newVictim(t, c, c.Nodes[0], "orders", "quorum", 6)
+		n := c.Nodes[2]
+		n.Kill()
+		n.Config.DataDir = t.TempDir()
+		startWithoutReplicas(t, n)
+		expect := func(after time.Duration, want bool) {
+			t.Helper()
+			time.Sleep(after) // of fake time
+			if got := n.Broker().Leaders().Replicas().Arriving(); got != want {
+				t.Errorf("the node waits for its replicas: %v, want %v", got, want)
+			}
+		}
+		c.Isolate(n)
+		expect(10*time.Second, true)
+		expect(35*time.Second, false)
+		c.Heal()
+		c.AwaitLinks()
+		expect(10*time.Second, true)
+	})
+}
+
 func TestLeaveWaitsForCopiesOfKeptMessages(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {

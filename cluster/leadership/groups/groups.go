@@ -72,8 +72,9 @@ type Groups struct {
 	opts Options
 	node string
 
-	trouble atomic.Pointer[error] // error of the last attempt to open a group, or nil
-	arrived atomic.Bool           // see Arriving
+	trouble        atomic.Pointer[error]     // error of the last attempt to open a group, or nil
+	arrived        atomic.Bool               // see Arriving
+	arrivalStalled atomic.Pointer[time.Time] // since when Arriving has found only stalled groups
 
 	// atStart is the state passed to Open, kept until the journal is open. Groups created later
 	// cannot have lost data.
