@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -48,15 +49,18 @@ func unservedMark(dir string) string { return filepath.Join(dir, "rejoining") }
 // checkRejoined refuses a start that would serve queues without their messages. Otherwise it removes
 // unservedMark.
 func checkRejoined(dir string) error {
-	if _, err := os.Stat(rejoinDir(dir)); errors.Is(err, fs.ErrNotExist) {
-		if _, err := os.Stat(unservedMark(dir)); errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
-		return errors.Join(os.Remove(unservedMark(dir)), durable.SyncDir(dir))
-	} else if err != nil {
+	switch _, err := os.Stat(rejoinDir(dir)); {
+	case err == nil:
+		return fmt.Errorf("a rejoin is unfinished: run 'brokerd rejoin --yes' again, or move %s away to start without the messages in it", rejoinDir(dir))
+	case errors.Is(err, syscall.ENOTDIR), errors.Is(err, fs.ErrPermission):
+		return nil // opening the data directory fails too, with a better message
+	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
-	return fmt.Errorf("a rejoin is unfinished: run 'brokerd rejoin --yes' again, or move %s away to start without the messages in it", rejoinDir(dir))
+	if _, err := os.Stat(unservedMark(dir)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return errors.Join(os.Remove(unservedMark(dir)), durable.SyncDir(dir))
 }
 
 // Rejoined is the result of Rejoin.
