@@ -57,7 +57,7 @@ type Sighting struct {
 // deletionTime is how long a healthy cluster may take to delete a queue that has lost its last use.
 const deletionTime = time.Second
 
-// returnTime is how long an auto-delete queue waits for a consumer whose node it has lost.
+// returnTime is how long an auto-delete or expiring queue waits for the clients of a node that is back.
 const returnTime = 10 * time.Second
 
 // handBackTime is how long after its return a node leads its queues again, which restarts their expiry.
@@ -84,6 +84,7 @@ func (h *History) CheckTemporary(t *Temporary) {
 		if idle && last != nil {
 			delayed := h.During(Span{last.Begin.From, s.To}, Losses|Slow|Move|Alarm) ||
 				t.Lifetime == Expiring && h.During(Span{last.Begin.From - handBackTime, s.To - handBackTime}, Losses) ||
+				t.Lifetime == Expiring && h.During(Span{s.From - returnTime, s.To}, Stall) ||
 				t.Lifetime == AutoDelete && h.During(Span{s.From - returnTime, s.To}, Losses|Move)
 			h.Judge(rule+" ends", s.Found == Missing, delayed, "%s is %s on %s in %v, after %v", t.Name, s.Found, s.Node, s.Span, last)
 		}
