@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"unsafe"
 
 	"github.com/dgraph-io/badger/v4"
@@ -78,7 +79,12 @@ func (b badgerLog) Errorf(format string, args ...any) {
 		s.compactor.leftovers.Store(fmt.Sprint(args[0]), nil)
 	}
 	s.opt.Logger.Error("badger: " + line)
-	s.reportTrouble(errors.New(line))
+	err := errors.New(line)
+	// Badger keeps only the text of a cause.
+	if strings.Contains(line, syscall.ENOSPC.Error()) || strings.Contains(line, syscall.EDQUOT.Error()) {
+		err = fmt.Errorf("%w: %w", ErrNoSpace, err)
+	}
+	s.reportTrouble(err)
 }
 
 // observe passes a line to Options.onLog, and returns the store.
