@@ -34,7 +34,7 @@ func TestSettingsAtRabbitMQ(t *testing.T) {
 	}
 }
 
-// A new argument is brokerd's own until somebody says otherwise.
+// A new argument counts as a brokerd extension by default.
 func TestRabbitMQIgnoresLateArguments(t *testing.T) {
 	t.Parallel()
 	for _, k := range known {
