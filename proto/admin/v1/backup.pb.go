@@ -85,9 +85,11 @@ type ListBackupResponse struct {
 	// Further queues, in the order in which they are best saved: what may pass messages on comes before what gets them.
 	Queues []*BackupQueue `protobuf:"bytes,2,rep,name=queues,proto3" json:"queues,omitempty"`
 	// What the backup cannot hold as it is.
-	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Digest of the file that the setting definitions.load has imported last, if any. Only for a whole cluster.
+	LoadedDefinitions string `protobuf:"bytes,4,opt,name=loaded_definitions,json=loadedDefinitions,proto3" json:"loaded_definitions,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListBackupResponse) Reset() {
@@ -141,6 +143,13 @@ func (x *ListBackupResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *ListBackupResponse) GetLoadedDefinitions() string {
+	if x != nil {
+		return x.LoadedDefinitions
+	}
+	return ""
+}
+
 // BackupQueue is a queue with messages that a backup holds.
 type BackupQueue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -152,6 +161,8 @@ type BackupQueue struct {
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// It may pass messages on to other queues. These come together in the list.
 	PassesOn bool `protobuf:"varint,4,opt,name=passes_on,json=passesOn,proto3" json:"passes_on,omitempty"`
+	// Seconds for which undo keeps its messages although its settings no longer ask for that; 0 for none.
+	UndoGuardSeconds uint32 `protobuf:"varint,5,opt,name=undo_guard_seconds,json=undoGuardSeconds,proto3" json:"undo_guard_seconds,omitempty"`
 	// Whether its deliveries are paused.
 	Paused        bool `protobuf:"varint,60,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -214,6 +225,13 @@ func (x *BackupQueue) GetPassesOn() bool {
 		return x.PassesOn
 	}
 	return false
+}
+
+func (x *BackupQueue) GetUndoGuardSeconds() uint32 {
+	if x != nil {
+		return x.UndoGuardSeconds
+	}
+	return 0
 }
 
 func (x *BackupQueue) GetPaused() bool {
@@ -320,7 +338,11 @@ type SaveQueueResponse struct {
 	// package admin/backup.
 	Held []byte `protobuf:"bytes,5,opt,name=held,proto3" json:"held,omitempty"`
 	// The next deduplication keys, see the package admin/backup.
-	Keys          []byte `protobuf:"bytes,6,opt,name=keys,proto3" json:"keys,omitempty"`
+	Keys []byte `protobuf:"bytes,6,opt,name=keys,proto3" json:"keys,omitempty"`
+	// The next annotations that consumers of AMQP 1.0 have added to messages: encoded maps, by offset.
+	Annotations map[uint64][]byte `protobuf:"bytes,7,rep,name=annotations,proto3" json:"annotations,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The next part of what says where the delivery count of AMQP 1.0 differs, see the package admin/backup.
+	Corrections   []byte `protobuf:"bytes,8,opt,name=corrections,proto3" json:"corrections,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -393,6 +415,20 @@ func (x *SaveQueueResponse) GetHeld() []byte {
 func (x *SaveQueueResponse) GetKeys() []byte {
 	if x != nil {
 		return x.Keys
+	}
+	return nil
+}
+
+func (x *SaveQueueResponse) GetAnnotations() map[uint64][]byte {
+	if x != nil {
+		return x.Annotations
+	}
+	return nil
+}
+
+func (x *SaveQueueResponse) GetCorrections() []byte {
+	if x != nil {
+		return x.Corrections
 	}
 	return nil
 }
@@ -826,9 +862,11 @@ type RestoreQueueRequest struct {
 	// Do not remember the deduplication keys of these messages, because a further call restores the keys. In the first part only.
 	KeysFollow bool `protobuf:"varint,7,opt,name=keys_follow,json=keysFollow,proto3" json:"keys_follow,omitempty"`
 	// Whole deduplication keys as SaveQueue gives them. A call whose first part has keys restores nothing else.
-	Keys          []byte `protobuf:"bytes,8,opt,name=keys,proto3" json:"keys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Keys []byte `protobuf:"bytes,8,opt,name=keys,proto3" json:"keys,omitempty"`
+	// As in BackupQueue, in the first part only. The guard begins anew.
+	UndoGuardSeconds uint32 `protobuf:"varint,9,opt,name=undo_guard_seconds,json=undoGuardSeconds,proto3" json:"undo_guard_seconds,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RestoreQueueRequest) Reset() {
@@ -917,6 +955,13 @@ func (x *RestoreQueueRequest) GetKeys() []byte {
 	return nil
 }
 
+func (x *RestoreQueueRequest) GetUndoGuardSeconds() uint32 {
+	if x != nil {
+		return x.UndoGuardSeconds
+	}
+	return 0
+}
+
 // RestoredPast is what messages have behind them.
 type RestoredPast struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -931,7 +976,9 @@ type RestoredPast struct {
 	// Dead letters go to their targets by this number, and in the queue's order where it is equal.
 	DeathOrder uint64 `protobuf:"varint,5,opt,name=death_order,json=deathOrder,proto3" json:"death_order,omitempty"`
 	// Further requeues of each, which count for x-delivery-count and for no limit.
-	Returns       uint32 `protobuf:"varint,6,opt,name=returns,proto3" json:"returns,omitempty"`
+	Returns uint32 `protobuf:"varint,6,opt,name=returns,proto3" json:"returns,omitempty"`
+	// The delivery count of AMQP 1.0, minus failures and returns.
+	Correction    int32 `protobuf:"zigzag32,7,opt,name=correction,proto3" json:"correction,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1004,6 +1051,13 @@ func (x *RestoredPast) GetDeathOrder() uint64 {
 func (x *RestoredPast) GetReturns() uint32 {
 	if x != nil {
 		return x.Returns
+	}
+	return 0
+}
+
+func (x *RestoredPast) GetCorrection() int32 {
+	if x != nil {
+		return x.Correction
 	}
 	return 0
 }
@@ -1179,9 +1233,11 @@ type FinishRestoreRequest struct {
 	// As in BeginRestoreRequest.
 	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
 	// Users and permissions in RabbitMQ's JSON, if any. They come with the last call because they may change the caller's password.
-	Definitions   []byte `protobuf:"bytes,2,opt,name=definitions,proto3" json:"definitions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Definitions []byte `protobuf:"bytes,2,opt,name=definitions,proto3" json:"definitions,omitempty"`
+	// As in ListBackupResponse. A cluster that has imported a file itself ignores it.
+	LoadedDefinitions string `protobuf:"bytes,3,opt,name=loaded_definitions,json=loadedDefinitions,proto3" json:"loaded_definitions,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *FinishRestoreRequest) Reset() {
@@ -1226,6 +1282,13 @@ func (x *FinishRestoreRequest) GetDefinitions() []byte {
 		return x.Definitions
 	}
 	return nil
+}
+
+func (x *FinishRestoreRequest) GetLoadedDefinitions() string {
+	if x != nil {
+		return x.LoadedDefinitions
+	}
+	return ""
 }
 
 // FinishRestoreResponse says what was done.
@@ -1281,30 +1344,37 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x1bproto/admin/v1/backup.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"N\n" +
 	"\x11ListBackupRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12#\n" +
-	"\rexchange_keys\x18\x02 \x01(\bR\fexchangeKeys\"\x89\x01\n" +
+	"\rexchange_keys\x18\x02 \x01(\bR\fexchangeKeys\"\xb8\x01\n" +
 	"\x12ListBackupResponse\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x125\n" +
 	"\x06queues\x18\x02 \x03(\v2\x1d.brokerd.admin.v1.BackupQueueR\x06queues\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"|\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12-\n" +
+	"\x12loaded_definitions\x18\x04 \x01(\tR\x11loadedDefinitions\"\xaa\x01\n" +
 	"\vBackupQueue\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05vhost\x18\x02 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12\x1b\n" +
-	"\tpasses_on\x18\x04 \x01(\bR\bpassesOn\x12\x16\n" +
+	"\tpasses_on\x18\x04 \x01(\bR\bpassesOn\x12,\n" +
+	"\x12undo_guard_seconds\x18\x05 \x01(\rR\x10undoGuardSeconds\x12\x16\n" +
 	"\x06paused\x18< \x01(\bR\x06paused\"~\n" +
 	"\x10SaveQueueRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04from\x18\x02 \x03(\x04R\x04from\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\tR\x05epoch\x12\x18\n" +
 	"\astreams\x18\x04 \x01(\bR\astreams\x12\x16\n" +
-	"\x06engine\x18\x05 \x01(\x04R\x06engine\"\xb1\x01\n" +
+	"\x06engine\x18\x05 \x01(\x04R\x06engine\"\xeb\x02\n" +
 	"\x11SaveQueueResponse\x12\x16\n" +
 	"\x06blocks\x18\x01 \x01(\fR\x06blocks\x12\x18\n" +
 	"\apresent\x18\x02 \x01(\fR\apresent\x12.\n" +
 	"\x03end\x18\x03 \x01(\v2\x1c.brokerd.admin.v1.SavedQueueR\x03end\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\x04R\x04size\x12\x12\n" +
 	"\x04held\x18\x05 \x01(\fR\x04held\x12\x12\n" +
-	"\x04keys\x18\x06 \x01(\fR\x04keys\"\xbb\x02\n" +
+	"\x04keys\x18\x06 \x01(\fR\x04keys\x12V\n" +
+	"\vannotations\x18\a \x03(\v24.brokerd.admin.v1.SaveQueueResponse.AnnotationsEntryR\vannotations\x12 \n" +
+	"\vcorrections\x18\b \x01(\fR\vcorrections\x1a>\n" +
+	"\x10AnnotationsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xbb\x02\n" +
 	"\n" +
 	"SavedQueue\x122\n" +
 	"\x06moment\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06moment\x12\x1a\n" +
@@ -1336,7 +1406,7 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\tsequences\x18\x04 \x03(\v2\x1b.brokerd.admin.v1.SavedNameR\tsequences\"5\n" +
 	"\tSavedName\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value\"\xab\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value\"\xd9\x02\n" +
 	"\x13RestoreQueueRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1346,7 +1416,8 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x06stream\x18\x06 \x01(\v2\x1d.brokerd.admin.v1.SavedStreamR\x06stream\x12\x1f\n" +
 	"\vkeys_follow\x18\a \x01(\bR\n" +
 	"keysFollow\x12\x12\n" +
-	"\x04keys\x18\b \x01(\fR\x04keys\"\xd0\x01\n" +
+	"\x04keys\x18\b \x01(\fR\x04keys\x12,\n" +
+	"\x12undo_guard_seconds\x18\t \x01(\rR\x10undoGuardSeconds\"\xf0\x01\n" +
 	"\fRestoredPast\x12 \n" +
 	"\vredelivered\x18\x01 \x01(\bR\vredelivered\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\rR\bfailures\x12$\n" +
@@ -1354,7 +1425,10 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\fdeath_reason\x18\x04 \x01(\rR\vdeathReason\x12\x1f\n" +
 	"\vdeath_order\x18\x05 \x01(\x04R\n" +
 	"deathOrder\x12\x18\n" +
-	"\areturns\x18\x06 \x01(\rR\areturns\"e\n" +
+	"\areturns\x18\x06 \x01(\rR\areturns\x12\x1e\n" +
+	"\n" +
+	"correction\x18\a \x01(\x11R\n" +
+	"correction\"e\n" +
 	"\x14RestoreQueueResponse\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x1d\n" +
@@ -1364,10 +1438,11 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\"2\n" +
 	"\x14BeginRestoreResponse\x12\x1a\n" +
-	"\brepeated\x18\x01 \x01(\bR\brepeated\"N\n" +
+	"\brepeated\x18\x01 \x01(\bR\brepeated\"}\n" +
 	"\x14FinishRestoreRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12 \n" +
-	"\vdefinitions\x18\x02 \x01(\fR\vdefinitions\"3\n" +
+	"\vdefinitions\x18\x02 \x01(\fR\vdefinitions\x12-\n" +
+	"\x12loaded_definitions\x18\x03 \x01(\tR\x11loadedDefinitions\"3\n" +
 	"\x15FinishRestoreResponse\x12\x1a\n" +
 	"\bwarnings\x18\x01 \x03(\tR\bwarnings2\xc3\x04\n" +
 	"\rBackupService\x12Y\n" +
@@ -1391,7 +1466,7 @@ func file_proto_admin_v1_backup_proto_rawDescGZIP() []byte {
 	return file_proto_admin_v1_backup_proto_rawDescData
 }
 
-var file_proto_admin_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_proto_admin_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_proto_admin_v1_backup_proto_goTypes = []any{
 	(*ListBackupRequest)(nil),     // 0: brokerd.admin.v1.ListBackupRequest
 	(*ListBackupResponse)(nil),    // 1: brokerd.admin.v1.ListBackupResponse
@@ -1411,39 +1486,41 @@ var file_proto_admin_v1_backup_proto_goTypes = []any{
 	(*BeginRestoreResponse)(nil),  // 15: brokerd.admin.v1.BeginRestoreResponse
 	(*FinishRestoreRequest)(nil),  // 16: brokerd.admin.v1.FinishRestoreRequest
 	(*FinishRestoreResponse)(nil), // 17: brokerd.admin.v1.FinishRestoreResponse
-	nil,                           // 18: brokerd.admin.v1.CheckTransitResponse.QueuesEntry
-	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
+	nil,                           // 18: brokerd.admin.v1.SaveQueueResponse.AnnotationsEntry
+	nil,                           // 19: brokerd.admin.v1.CheckTransitResponse.QueuesEntry
+	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
 }
 var file_proto_admin_v1_backup_proto_depIdxs = []int32{
 	2,  // 0: brokerd.admin.v1.ListBackupResponse.queues:type_name -> brokerd.admin.v1.BackupQueue
 	5,  // 1: brokerd.admin.v1.SaveQueueResponse.end:type_name -> brokerd.admin.v1.SavedQueue
-	19, // 2: brokerd.admin.v1.SavedQueue.moment:type_name -> google.protobuf.Timestamp
-	9,  // 3: brokerd.admin.v1.SavedQueue.stream:type_name -> brokerd.admin.v1.SavedStream
-	6,  // 4: brokerd.admin.v1.SavedQueue.transit:type_name -> brokerd.admin.v1.Transit
-	18, // 5: brokerd.admin.v1.CheckTransitResponse.queues:type_name -> brokerd.admin.v1.CheckTransitResponse.QueuesEntry
-	10, // 6: brokerd.admin.v1.SavedStream.offsets:type_name -> brokerd.admin.v1.SavedName
-	10, // 7: brokerd.admin.v1.SavedStream.sequences:type_name -> brokerd.admin.v1.SavedName
-	12, // 8: brokerd.admin.v1.RestoreQueueRequest.past:type_name -> brokerd.admin.v1.RestoredPast
-	19, // 9: brokerd.admin.v1.RestoreQueueRequest.moment:type_name -> google.protobuf.Timestamp
-	9,  // 10: brokerd.admin.v1.RestoreQueueRequest.stream:type_name -> brokerd.admin.v1.SavedStream
-	6,  // 11: brokerd.admin.v1.CheckTransitResponse.QueuesEntry.value:type_name -> brokerd.admin.v1.Transit
-	0,  // 12: brokerd.admin.v1.BackupService.ListBackup:input_type -> brokerd.admin.v1.ListBackupRequest
-	3,  // 13: brokerd.admin.v1.BackupService.SaveQueue:input_type -> brokerd.admin.v1.SaveQueueRequest
-	7,  // 14: brokerd.admin.v1.BackupService.CheckTransit:input_type -> brokerd.admin.v1.CheckTransitRequest
-	11, // 15: brokerd.admin.v1.BackupService.RestoreQueue:input_type -> brokerd.admin.v1.RestoreQueueRequest
-	14, // 16: brokerd.admin.v1.BackupService.BeginRestore:input_type -> brokerd.admin.v1.BeginRestoreRequest
-	16, // 17: brokerd.admin.v1.BackupService.FinishRestore:input_type -> brokerd.admin.v1.FinishRestoreRequest
-	1,  // 18: brokerd.admin.v1.BackupService.ListBackup:output_type -> brokerd.admin.v1.ListBackupResponse
-	4,  // 19: brokerd.admin.v1.BackupService.SaveQueue:output_type -> brokerd.admin.v1.SaveQueueResponse
-	8,  // 20: brokerd.admin.v1.BackupService.CheckTransit:output_type -> brokerd.admin.v1.CheckTransitResponse
-	13, // 21: brokerd.admin.v1.BackupService.RestoreQueue:output_type -> brokerd.admin.v1.RestoreQueueResponse
-	15, // 22: brokerd.admin.v1.BackupService.BeginRestore:output_type -> brokerd.admin.v1.BeginRestoreResponse
-	17, // 23: brokerd.admin.v1.BackupService.FinishRestore:output_type -> brokerd.admin.v1.FinishRestoreResponse
-	18, // [18:24] is the sub-list for method output_type
-	12, // [12:18] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	18, // 2: brokerd.admin.v1.SaveQueueResponse.annotations:type_name -> brokerd.admin.v1.SaveQueueResponse.AnnotationsEntry
+	20, // 3: brokerd.admin.v1.SavedQueue.moment:type_name -> google.protobuf.Timestamp
+	9,  // 4: brokerd.admin.v1.SavedQueue.stream:type_name -> brokerd.admin.v1.SavedStream
+	6,  // 5: brokerd.admin.v1.SavedQueue.transit:type_name -> brokerd.admin.v1.Transit
+	19, // 6: brokerd.admin.v1.CheckTransitResponse.queues:type_name -> brokerd.admin.v1.CheckTransitResponse.QueuesEntry
+	10, // 7: brokerd.admin.v1.SavedStream.offsets:type_name -> brokerd.admin.v1.SavedName
+	10, // 8: brokerd.admin.v1.SavedStream.sequences:type_name -> brokerd.admin.v1.SavedName
+	12, // 9: brokerd.admin.v1.RestoreQueueRequest.past:type_name -> brokerd.admin.v1.RestoredPast
+	20, // 10: brokerd.admin.v1.RestoreQueueRequest.moment:type_name -> google.protobuf.Timestamp
+	9,  // 11: brokerd.admin.v1.RestoreQueueRequest.stream:type_name -> brokerd.admin.v1.SavedStream
+	6,  // 12: brokerd.admin.v1.CheckTransitResponse.QueuesEntry.value:type_name -> brokerd.admin.v1.Transit
+	0,  // 13: brokerd.admin.v1.BackupService.ListBackup:input_type -> brokerd.admin.v1.ListBackupRequest
+	3,  // 14: brokerd.admin.v1.BackupService.SaveQueue:input_type -> brokerd.admin.v1.SaveQueueRequest
+	7,  // 15: brokerd.admin.v1.BackupService.CheckTransit:input_type -> brokerd.admin.v1.CheckTransitRequest
+	11, // 16: brokerd.admin.v1.BackupService.RestoreQueue:input_type -> brokerd.admin.v1.RestoreQueueRequest
+	14, // 17: brokerd.admin.v1.BackupService.BeginRestore:input_type -> brokerd.admin.v1.BeginRestoreRequest
+	16, // 18: brokerd.admin.v1.BackupService.FinishRestore:input_type -> brokerd.admin.v1.FinishRestoreRequest
+	1,  // 19: brokerd.admin.v1.BackupService.ListBackup:output_type -> brokerd.admin.v1.ListBackupResponse
+	4,  // 20: brokerd.admin.v1.BackupService.SaveQueue:output_type -> brokerd.admin.v1.SaveQueueResponse
+	8,  // 21: brokerd.admin.v1.BackupService.CheckTransit:output_type -> brokerd.admin.v1.CheckTransitResponse
+	13, // 22: brokerd.admin.v1.BackupService.RestoreQueue:output_type -> brokerd.admin.v1.RestoreQueueResponse
+	15, // 23: brokerd.admin.v1.BackupService.BeginRestore:output_type -> brokerd.admin.v1.BeginRestoreResponse
+	17, // 24: brokerd.admin.v1.BackupService.FinishRestore:output_type -> brokerd.admin.v1.FinishRestoreResponse
+	19, // [19:25] is the sub-list for method output_type
+	13, // [13:19] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_backup_proto_init() }
@@ -1457,7 +1534,7 @@ func file_proto_admin_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_backup_proto_rawDesc), len(file_proto_admin_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
