@@ -106,7 +106,7 @@ type Secret struct {
 	//	*Secret_PasswordHash
 	Secret isSecret_Secret `protobuf_oneof:"secret"`
 	// With password_hash: rabbit_password_hashing_sha256 (which empty stands for), rabbit_password_hashing_sha512 or brokerd_argon2id. With
-	// password: how it is hashed, brokerd_argon2id if this is empty; RabbitMQ understands the two others, which are weaker.
+	// password: how it is hashed, by auth.password_hash if this is empty; RabbitMQ understands the first two, which are weaker.
 	HashAlgorithm string `protobuf:"bytes,3,opt,name=hash_algorithm,json=hashAlgorithm,proto3" json:"hash_algorithm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
