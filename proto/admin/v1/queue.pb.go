@@ -672,7 +672,9 @@ type QueueWaits struct {
 	// Whether a message was refused for lack of room in that time.
 	Refusing bool `protobuf:"varint,5,opt,name=refusing,proto3" json:"refusing,omitempty"`
 	// Whether it is a retry queue: messages expire to a dead-letter exchange, and its leader has seen no consumer.
-	Delays        bool `protobuf:"varint,6,opt,name=delays,proto3" json:"delays,omitempty"`
+	Delays bool `protobuf:"varint,6,opt,name=delays,proto3" json:"delays,omitempty"`
+	// Whether max-delivery-rate has held a message back in the last 10 seconds.
+	RateLimited   bool `protobuf:"varint,7,opt,name=rate_limited,json=rateLimited,proto3" json:"rate_limited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -745,6 +747,13 @@ func (x *QueueWaits) GetRefusing() bool {
 func (x *QueueWaits) GetDelays() bool {
 	if x != nil {
 		return x.Delays
+	}
+	return false
+}
+
+func (x *QueueWaits) GetRateLimited() bool {
+	if x != nil {
+		return x.RateLimited
 	}
 	return false
 }
@@ -2779,7 +2788,7 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\x1aE\n" +
 	"\x17MessagesByPriorityEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xca\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xed\x01\n" +
 	"\n" +
 	"QueueWaits\x12 \n" +
 	"\toldest_ms\x18\x01 \x01(\x04H\x00R\boldestMs\x88\x01\x01\x12\x1f\n" +
@@ -2788,7 +2797,8 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\theld_back\x18\x03 \x01(\x04R\bheldBack\x12\x1a\n" +
 	"\bblocking\x18\x04 \x01(\bR\bblocking\x12\x1a\n" +
 	"\brefusing\x18\x05 \x01(\bR\brefusing\x12\x16\n" +
-	"\x06delays\x18\x06 \x01(\bR\x06delaysB\f\n" +
+	"\x06delays\x18\x06 \x01(\bR\x06delays\x12!\n" +
+	"\frate_limited\x18\a \x01(\bR\vrateLimitedB\f\n" +
 	"\n" +
 	"_oldest_ms\"\xd7\x02\n" +
 	"\n" +
