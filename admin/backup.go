@@ -284,7 +284,7 @@ func (svc *backupService) RestoreQueue(stream grpc.ClientStreamingServer[adminv1
 		answer.Keys, err = svc.restoreKeys(engine, first, stream.Recv)
 	} else {
 		answer.Messages, err = svc.restoreQueue(ctx, engine, first, stream.Recv)
-		answer.OverLimit = engine.OverLimit()
+		answer.OverLimit = engine.Restorer().OverLimit()
 	}
 	if engine.Deleted() || svc.broker.State().QueueByID(q.ID) == nil {
 		return status.Errorf(codes.NotFound, "queue '%s' in vhost '%s' was deleted meanwhile", first.GetName(), first.GetVhost())
@@ -347,9 +347,9 @@ func (svc *backupService) restoreQueue(ctx context.Context, engine *queue.Queue,
 	// Like a transaction, the restore counts as one message in the batch, and fails as a whole.
 	r.batch = queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}
 	r.batch.Add()
-	engine.BeginRestore(&r.batch)
+	engine.Restorer().Begin(&r.batch)
 	end := sync.OnceFunc(func() {
-		engine.EndRestore(func(err error) {
+		engine.Restorer().End(func(err error) {
 			if err != nil {
 				r.batch.SetUnstored()
 			}
@@ -447,7 +447,7 @@ func (r *restoring) publish(ctx context.Context, p *queue.Publication) error {
 	r.count += uint64(p.Block.Count)
 	p.Batch, p.Flow = &r.batch, &r.flow
 	r.batch.Add()
-	r.engine.Restore(p, r.parts.past, r.keysFollow)
+	r.engine.Restorer().Add(p, r.parts.past, r.keysFollow)
 	return nil
 }
 

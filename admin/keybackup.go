@@ -28,7 +28,7 @@ func (svc *backupService) restoreKeys(engine *queue.Queue, first *adminv1.Restor
 			return 0, violation("keys", "got %d bytes, want a multiple of %d", n, dedup.EntryLen)
 		}
 		for piece := range slices.Chunk(part.GetKeys(), dedup.KeysPerPiece*dedup.EntryLen) {
-			n, err := engine.RestoreKeys(piece, shift)
+			n, err := engine.Restorer().AddKeys(piece, shift)
 			if err != nil {
 				return 0, err
 			}

@@ -107,7 +107,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 		b.policies.reconfigure(new, b.engines.all(), vhost, matters)
 		b.routes.applyPolicies(new, vhost, matters)
 	}
-	if dutyIn(old) != dutyIn(new) {
+	if standbyRoleIn(old) != standbyRoleIn(new) {
 		ending, newRules = append(ending, b.dismissed(new)...), true
 	}
 	if newRules {

@@ -93,10 +93,10 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		b.stats.created.Add(1)
 	}
 	o.Clock = b.cluster.Clock()
-	o.OnCondemned = func() { b.deleter.condemned(e) }
+	o.Events.OnCondemned = func() { b.deleter.condemned(e) }
 	if q.IsStream() {
 		e.stream = stream.New(stream.Options{ID: q.ID, Name: q.Name, Epoch: o.Epoch, Log: o.Log.(block.StreamLog), Lead: o.Lead,
-			Clock: o.Clock, Cache: b.streamCache, Settings: streamSettings(set), Logger: b.messageLog(), OnCondemned: o.OnCondemned,
+			Clock: o.Clock, Cache: b.streamCache, Settings: streamSettings(set), Logger: b.messageLog(), OnCondemned: o.Events.OnCondemned,
 			InOutage: b.cluster.InOutage})
 		return e
 	}
@@ -105,30 +105,30 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.MaxPriority, o.TwoPriorities, o.SingleActive = set.MaxPriority, q.TwoPriorities, set.SingleActiveConsumer
 	o.StrictPriorities = q.StrictPriorities
 	o.Settings, o.Deduplication = engineSettings(q, set), set.Deduplication()
-	o.OnUnused = func() {
+	o.Events.OnUnused = func() {
 		if b.serves() || !q.Durable { // else its consumers come back at the new primary
 			b.deleter.unused(e)
 		}
 	}
-	o.OnExpired = func(h *queue.Queue) { b.deleter.expired(q, h) }
-	o.DeadLetter = func(l *queue.DeadLetterBatch) { b.deadLetter(e, l) }
+	o.Events.OnExpired = func(h *queue.Queue) { b.deleter.expired(q, h) }
+	o.Router.DeadLetter = func(l *queue.DeadLetterBatch) { b.deadLetter(e, l) }
 	o.Bin = engineBin{b, e}
-	o.Lenient = func() bool { return !b.serves() } // the broker itself closes the consumers
-	o.StoresNotes = func() bool { return b.Adopted(upgrade.StoredAnnotations) }
+	o.Host.Lenient = func() bool { return !b.serves() } // the broker itself closes the consumers
+	o.Features.StoresAnnotations = func() bool { return b.Adopted(upgrade.StoredAnnotations) }
 	if q.Group != 0 {
-		o.CountsLetters = func() bool { return b.Adopted(upgrade.LetterCounts) }
+		o.Features.CountsLetters = func() bool { return b.Adopted(upgrade.LetterCounts) }
 	}
-	o.Outdated, o.InOutage, o.Withdrawn = b.cluster.Outdated, b.cluster.InOutage, b.cluster.Withdrawn
-	o.Tenant, o.Shares = q.VHost, func() bool { return b.Adopted(upgrade.MemoryShares) }
-	o.WhenReachable = b.sender.WhenReachable
+	o.Router.Outdated, o.Host.InOutage, o.Host.Withdrawn = b.cluster.Outdated, b.cluster.InOutage, b.cluster.Withdrawn
+	o.Tenant, o.Features.Shares = q.VHost, func() bool { return b.Adopted(upgrade.MemoryShares) }
+	o.Router.WhenReachable = b.sender.WhenReachable
 	if q.Durable && !q.Exclusive { // any other queue may end before there is room, and lose what waits
 		o.Disks = b.sender
 	}
-	o.WhenChanged = func(to uint64, since any, pause time.Duration, again func(any)) {
+	o.Router.WhenChanged = func(to uint64, since any, pause time.Duration, again func(any)) {
 		b.sender.WhenChanged(e.deadLetterSource, to, since, pause, again)
 	}
 	if q.Role() == meta.RoleShared { // a member that is offline has only a binding
-		o.Needed = func() bool { return b.cluster.Outdated(func() {}) || b.State().SharedBySession(q) }
+		o.Host.Needed = func() bool { return b.cluster.Outdated(func() {}) || b.State().SharedBySession(q) }
 	}
 	switch name, _ := q.StoreOf(); q.Role() {
 	case meta.RoleMQTTStore:
@@ -136,18 +136,18 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		o.Service = e.mqtt
 	case meta.RoleDeduplication:
 		o.Deduplication = exchangeDeduplication(q.Arguments)
-		o.Forward = func(g *dedup.Sequencer, p *queue.Publication, done func()) {
+		o.Router.Forward = func(g *dedup.Sequencer, p *queue.Publication, done func()) {
 			b.sender.Forward(q.VHost, name, g, p, done)
 		}
 	case meta.RoleShelf:
-		o.Settings.Frozen, o.DeadLetter = true, nil // nothing may leave before Shelve
+		o.Settings.Frozen, o.Router.DeadLetter = true, nil // nothing may leave before Shelve
 		e.shelved.Store(true)
 	case meta.RoleHistory: // its discards are not counted
 	case meta.RoleDelay:
 		o.Delays = true
-		o.DeadLetter = func(l *queue.DeadLetterBatch) { b.sender.RouteDue(q.VHost, name, l) }
+		o.Router.DeadLetter = func(l *queue.DeadLetterBatch) { b.sender.RouteDue(q.VHost, name, l) }
 	case meta.RoleSession: // on an older node, each reconnect of the client would count
-		o.Lenient = func() bool { return !b.serves() || !b.State().Knows(meta.FeatureSessionLimits) }
+		o.Host.Lenient = func() bool { return !b.serves() || !b.State().Knows(meta.FeatureSessionLimits) }
 		fallthrough
 	default:
 		o.Observer = b.history.Observer(q)

@@ -44,10 +44,10 @@ func (b *Broker) keepBooks(e *engine, o *queue.Options) {
 	if role := e.def.Role(); role.IsStore() && role != meta.RoleDelay {
 		return
 	} else if !role.IsStore() && !e.def.Exclusive {
-		o.StoresBooks = func() bool { return b.Adopted(upgrade.Books) }
+		o.Features.StoresBooks = func() bool { return b.Adopted(upgrade.Books) }
 	}
 	var known []lossSource // the runner owns it
-	o.OnLoss = func(how queue.Exit, n uint64, key []byte) {
+	o.Events.OnLoss = func(how queue.Exit, n uint64, key []byte) {
 		if how == queue.ExitDeleted {
 			if q := b.applying.Load().AnyQueue(e.def.VHost, e.def.Name); q != nil && q.ID == e.def.ID {
 				return // only a copy is dropped, after a move

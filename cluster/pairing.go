@@ -11,8 +11,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 )
 
-// dutyIn returns what the cluster's role asks of its queues.
-func dutyIn(s *meta.State) queue.Duty {
+// standbyRoleIn returns what the cluster's role asks of its queues.
+func standbyRoleIn(s *meta.State) queue.StandbyRole {
 	switch p := s.Pairing(); {
 	case p.Role == meta.Standby || p.Role == meta.Promoting:
 		return queue.Copy

@@ -189,9 +189,9 @@ func (p *policies) currentSettings(s *meta.State, q meta.Queue) (*policy.Setting
 		set = new(*set)
 		set.Frozen = true
 	}
-	if duty := dutyIn(s); duty != queue.Serving && !q.Hidden() {
+	if role := standbyRoleIn(s); role != queue.Serving && !q.Hidden() {
 		with := *set
-		with.Duty = duty
+		with.Role = role
 		set = &with
 	}
 	return set, names

@@ -12,8 +12,8 @@ import (
 // streamSettings translates settings for the engine of a stream. A limit of 0 bytes keeps as little
 // as possible.
 func streamSettings(s *policy.Settings) stream.Settings {
-	if s.Duty >= queue.Halted {
-		return stream.Settings{Paused: true, Frozen: s.Frozen || s.Duty == queue.Copy}
+	if s.Role >= queue.Halted {
+		return stream.Settings{Paused: true, Frozen: s.Frozen || s.Role == queue.Copy}
 	}
 	set := stream.Settings{Paused: s.Paused, Frozen: s.Frozen}
 	set.MaxAge, _ = policy.ParseAge(s.MaxAge) // 0 if it is not set

@@ -20,7 +20,7 @@ func (w witnessed) Active() bool { return true }
 
 func (w witnessed) Enqueued(p queue.Piece) {
 	for _, r := range p.All {
-		if s := w.broker.applying.Load(); s == nil || dutyIn(s) != queue.Copy {
+		if s := w.broker.applying.Load(); s == nil || standbyRoleIn(s) != queue.Copy {
 			w.witness.Enqueued(w.def.VHost, w.def.Name, r.Body)
 		}
 	}

@@ -46,7 +46,7 @@ type follower struct {
 type replica struct {
 	home
 	ticket   uint64
-	doubtful bool // see queue.Holding; until the first messages arrive
+	doubtful bool // see queue.CopyInventory; until the first messages arrive
 	// cut covers the messages of the last complete round, and reach also those that came since.
 	cut, reach queue.Reach
 	// The rest waits for a complete round.

@@ -101,7 +101,7 @@ type part struct {
 
 // holding is what a copy has. One of the fields is set, or none for an empty copy.
 type holding struct {
-	Queue   queue.Holding
+	Queue   queue.CopyInventory
 	Stream  streamHolding
 	Digests []uint64 // of an MQTT store
 }
@@ -133,7 +133,7 @@ func placeOf(q *meta.Queue) place { return place{q.Leader, q.Group, q.Generation
 
 // parcel is work for the leader of a queue that receives messages.
 type parcel struct {
-	Ticket  uint64 // see queue.Queue.Holding
+	Ticket  uint64 // see queue.StandbyCopy.Inventory
 	Content content
 	// Keys and Names refer to messages, and must not arrive before them.
 	Keys  []byte

@@ -90,8 +90,8 @@ func hold(ctx context.Context, e *cluster.Engine, _ *parcel, r *receipt) (err er
 		r.Holding.Digests = e.MQTT.BeginCopy()
 		err = commitStore(ctx, e)
 	default:
-		var h *queue.Holding
-		h, r.Ticket, err = e.Queue.Holding()
+		var h *queue.CopyInventory
+		h, r.Ticket, err = e.Queue.StandbyCopy().Inventory()
 		h.Doubtful = h.Doubtful || e.Older
 		r.Holding.Queue = *h
 	}
@@ -126,14 +126,14 @@ func apply(ctx context.Context, e *cluster.Engine, p *parcel, r *receipt) error 
 		e.MQTT.Apply(c.Store)
 		return commitStore(ctx, e)
 	case c.Queue != nil:
-		n, err := await(ctx, func(done func(int, error)) { e.Queue.Apply(p.Ticket, c.Queue, done) })
+		n, err := await(ctx, func(done func(int, error)) { e.Queue.StandbyCopy().Apply(p.Ticket, c.Queue, done) })
 		r.Ticket, r.Empty = p.Ticket+1, n == 0
 		return err
 	case e.Stream != nil:
 		return applyNames(e.Stream, p.Names)
 	}
 	for keys := range slices.Chunk(p.Keys, dedup.KeysPerPiece*dedup.EntryLen) {
-		if _, err := e.Queue.RestoreKeys(keys, 0); err != nil {
+		if _, err := e.Queue.Restorer().AddKeys(keys, 0); err != nil {
 			return err
 		}
 	}
@@ -153,7 +153,7 @@ func adopt(ctx context.Context, e *cluster.Engine, p *parcel, r *receipt) (err e
 		e.MQTT.Adopt(c.Store)
 		return commitStore(ctx, e)
 	case c.Queue != nil:
-		r.Taken, err = await(ctx, func(done func(uint64, error)) { e.Queue.Adopt(c.Queue, done) })
+		r.Taken, err = await(ctx, func(done func(uint64, error)) { e.Queue.Restorer().Adopt(c.Queue, done) })
 	}
 	return err
 }

@@ -84,9 +84,9 @@ func (src *source) open(pins *queue.Pins, rest bool) (err error) {
 	case src.MQTT != nil:
 		src.store = src.MQTT.OpenFeed(h.Digests)
 	case rest:
-		src.queue, err = src.Queue.OpenRest(&h.Queue, pins)
+		src.queue, err = src.Queue.StandbySource().OpenRest(&h.Queue, pins)
 	default:
-		src.queue, err = src.Queue.OpenFeed(&h.Queue, pins, src.Older)
+		src.queue, err = src.Queue.StandbySource().OpenFeed(&h.Queue, pins, src.Older)
 	}
 	if src.update.Diverged = err == queue.ErrDiverged; src.update.Diverged {
 		return nil

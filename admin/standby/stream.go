@@ -64,7 +64,7 @@ func namesOf(a *stream.Response) map[name]value {
 	return all
 }
 
-// openStream is queue.Queue.OpenFeed, or with rest OpenRest.
+// openStream is queue.StandbySource.OpenFeed, or with rest OpenRest.
 func openStream(s *stream.Stream, h *streamHolding, rest bool) (*streamFeed, error) {
 	f := &streamFeed{s: s, packed: !rest, has: *h}
 	if probe := lastOf(s, h.Next); h.Next > s.Describe().Offset || probe != 0 && h.Probe != 0 && probe != h.Probe {

@@ -136,9 +136,9 @@ func (cs *consumers) inUse() bool { return len(cs.list) > 0 || cs.cutOff() }
 // cutOff reports whether a consumer may be waiting on a node that is awaited.
 func (cs *consumers) cutOff() bool { return cs.missing > 0 && cs.q.inOutage() }
 
-func (q *Queue) inOutage() bool { return q.opts.InOutage != nil && q.opts.InOutage() }
+func (q *Queue) inOutage() bool { return q.opts.Host.InOutage != nil && q.opts.Host.InOutage() }
 
-func (q *Queue) withdrawn() bool { return q.opts.Withdrawn != nil && q.opts.Withdrawn() }
+func (q *Queue) withdrawn() bool { return q.opts.Host.Withdrawn != nil && q.opts.Host.Withdrawn() }
 
 // lockout tells a timer that polls it whether clients have been kept from the queue.
 type lockout struct{ seen time.Time }

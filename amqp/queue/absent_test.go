@@ -17,7 +17,7 @@ func TestLostConsumersCountAsUse(t *testing.T) {
 		"all return":         {lost: 2, returning: 2},
 		"another takes over": {lost: 1, exclusive: true},
 	} {
-		q := New(Options{ID: 1, Log: newScriptLog(), InOutage: func() bool { return true }})
+		q := New(Options{ID: 1, Log: newScriptLog(), Host: Host{InOutage: func() bool { return true }}})
 		visit := func(c *Consumer, lost bool) {
 			c.Receiver = newSink()
 			if err := q.Consume(c); err != nil {

@@ -16,7 +16,7 @@ func (cs *consumers) outranks(a, b *Consumer) bool {
 func (cs *consumers) enlist(c *Consumer) {
 	a := cs.active
 	// A consumer that was active under the previous leader stays active.
-	if a == nil || a.unacked == 0 && (c.unacked > 0 || c.Served && !a.Served || c.Returning && c.Tag == a.Tag && cs.q.awaits(a)) {
+	if a == nil || a.unacked == 0 && (c.unacked > 0 || c.Served && !a.Served || c.Returning && c.Tag == a.Tag && cs.q.waitsForLostConsumer(a)) {
 		cs.activate(c)
 		cs.review()
 		return
@@ -73,7 +73,7 @@ var handoverTime = 100 * time.Millisecond
 // replaceActive replaces c, the active consumer, which was cancelled.
 func (cs *consumers) replaceActive(c *Consumer) {
 	wait := handoverTime
-	if cs.q.awaits(c) {
+	if cs.q.waitsForLostConsumer(c) {
 		wait = time.Duration(cs.q.set.AwaitsLost) * time.Millisecond
 	}
 	if c.unacked == 0 || wait == 0 {

@@ -7,10 +7,11 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// Adopt appends the messages of u to a queue that serves, as Restore does, and flags them as
+// Adopt appends the messages of u to a queue that serves, as Add does, and flags them as
 // redelivered. It stops at the first that would make the queue drop another. The runner passes their
 // number to done when they are durable. Errors include ErrUnavailable.
-func (q *Queue) Adopt(u *Update, done func(taken uint64, err error)) {
+func (rs *Restorer) Adopt(u *Update, done func(taken uint64, err error)) {
+	q := rs.q
 	if _, err := publicationsOf(u.Blocks, nil); err != nil {
 		done(0, err)
 		return
@@ -28,12 +29,12 @@ func (q *Queue) Adopt(u *Update, done func(taken uint64, err error)) {
 		batch.Add()
 		for i, b := range blocks {
 			if pasts[i].Redelivered = true; pasts[i].Reason == 0 || !q.set.DeadLetters {
-				b.Count = q.fitting(b)
+				b.Count = rs.fitting(b)
 			}
 			list, _ := publicationsOf([]SavedBlock{b}, batch) // checked above
 			for _, p := range list {
 				batch.Add()
-				q.restore(p.Publication, pasts[i], false)
+				rs.add(p.Publication, pasts[i], false)
 			}
 			if taken += uint64(b.Count); b.Count < blocks[i].Count {
 				break
@@ -45,9 +46,9 @@ func (q *Queue) Adopt(u *Update, done func(taken uint64, err error)) {
 }
 
 // fitting returns how many records of b the queue can take without dropping its head.
-func (q *Queue) fitting(b SavedBlock) (n uint32) {
+func (rs *Restorer) fitting(b SavedBlock) (n uint32) {
 	for bytes := int64(0); n < b.Count; n, b.Records = n+1, skipRecords(b.Records, 1) {
-		if bytes += int64(block.BodyLenOf(b.Records)); q.set.Overflow == DropHead && q.backlog.full(int(n+1), bytes) {
+		if bytes += int64(block.BodyLenOf(b.Records)); rs.q.set.Overflow == DropHead && rs.q.backlog.full(int(n+1), bytes) {
 			break
 		}
 	}

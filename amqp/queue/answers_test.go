@@ -50,7 +50,7 @@ func TestNoTimeRequeued(t *testing.T) {
 		set.DeadLetters = letters
 		var dead []*DeadLetterBatch
 		q := New(Options{ID: 1, Log: newScriptLog(), Settings: set, Now: func() int64 { return 1000 },
-			DeadLetter: func(l *DeadLetterBatch) { dead = append(dead, l); l.Done() }})
+			Router: Router{DeadLetter: func(l *DeadLetterBatch) { dead = append(dead, l); l.Done() }}})
 		s := newSink()
 		c := consume(t, q, s)
 		p := &Publication{}

@@ -48,7 +48,7 @@ func (q *Queue) deliveryCount(a attempts, metered bool) (n uint32) {
 
 // letterCount returns DeadLetter.Failures. A rejection is one more failed delivery.
 func (q *Queue) letterCount(a attempts, reason deadletter.Reason) uint16 {
-	if q.opts.CountsLetters == nil || !q.opts.CountsLetters() {
+	if q.opts.Features.CountsLetters == nil || !q.opts.Features.CountsLetters() {
 		return 0
 	}
 	n := uint64(q.deliveryCount(a, true))

@@ -11,7 +11,7 @@ import (
 // long returns a queue for a backlog of which little may be in memory.
 func long(l *scriptLog, s Settings, deadLetter func(*DeadLetterBatch)) *Queue {
 	s.MessageTTL, s.Expires, s.DeliveryLimit, s.DeadLetters = None, None, None, deadLetter != nil
-	return New(Options{ID: 1, Durable: true, Log: l, Memory: NewMemory(1<<20, 64<<10), Settings: s, DeadLetter: deadLetter})
+	return New(Options{ID: 1, Durable: true, Log: l, Memory: NewMemory(1<<20, 64<<10), Settings: s, Router: Router{DeadLetter: deadLetter}})
 }
 
 // TestDeadLettersGoInSteps has a long backlog die at once. What is in flight to the dead-letter

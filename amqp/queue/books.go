@@ -76,8 +76,9 @@ func (s *sums) balance() uint64 {
 
 // books is the runner's state for Books.
 type books struct {
+	q *Queue
 	sums
-	timer   *time.Timer // set while storeBooks is scheduled
+	timer   *time.Timer // set while store is scheduled
 	changed bool
 	refused atomic.Bool // the last write has failed
 }
@@ -102,14 +103,14 @@ func (bl *backlog) present() (n uint64) {
 	return n
 }
 
-func (q *Queue) bookArrived(n, persistent int) {
-	q.books.In += uint64(n)
-	q.books.Transient += uint64(n - persistent)
-	q.books.changed = true
+func (k *books) arrived(n, persistent int) {
+	k.In += uint64(n)
+	k.Transient += uint64(n - persistent)
+	k.changed = true
 }
 
-// book counts the live messages of runs, which are about to leave.
-func (q *Queue) book(how Exit, runs ...run) {
+// leave counts the live messages of runs, which are about to leave.
+func (k *books) leave(how Exit, runs ...run) {
 	n := uint64(0)
 	for _, r := range runs {
 		if r.blk.ackedN == 0 {
@@ -118,47 +119,41 @@ func (q *Queue) book(how Exit, runs ...run) {
 			n += uint64(r.hi - r.lo + 1 - r.blk.acked.countRange(r.lo, r.hi))
 		}
 	}
-	q.bookCount(how, n, nil)
+	k.count(how, n, nil)
 }
 
-func (q *Queue) bookCount(how Exit, n uint64, key []byte) {
+func (k *books) count(how Exit, n uint64, key []byte) {
 	if n > 0 && how < bookedExits {
-		q.books.Left[how] += n
-		q.books.changed = true
+		k.Left[how] += n
+		k.changed = true
 	}
-	q.reportLoss(how, n, key)
+	k.reportLoss(how, n, key)
 }
 
-func (q *Queue) reportLoss(how Exit, n uint64, key []byte) {
-	if how >= ExitRejected && n > 0 && q.opts.OnLoss != nil {
-		q.opts.OnLoss(how, n, key)
+func (k *books) reportLoss(how Exit, n uint64, key []byte) {
+	if how >= ExitRejected && n > 0 && k.q.opts.Events.OnLoss != nil {
+		k.q.opts.Events.OnLoss(how, n, key)
 	}
 }
 
-// consumeIn removes the records [lo, hi] of b, which a consumer is done with.
-func (q *Queue) consumeIn(b *memBlock, lo, hi uint32) {
-	q.book(ExitConsumed, run{b, lo, hi})
-	q.remove(b, lo, hi, KeptAcked)
-}
-
-func (q *Queue) bookDiscarded(reason deadletter.Reason, runs []run) {
-	if q.set.DeadLetters {
-		q.book(ExitDeadLettered, runs...)
+func (k *books) discarded(reason deadletter.Reason, runs []run) {
+	if k.q.set.DeadLetters {
+		k.leave(ExitDeadLettered, runs...)
 	} else {
-		q.book(ExitRejected+Exit(reason-deadletter.Rejected), runs...)
+		k.leave(ExitRejected+Exit(reason-deadletter.Rejected), runs...)
 	}
 }
 
 // rebook corrects the exit of n dead letters. After a crash, some may not be booked as such.
-func (q *Queue) rebook(how Exit, n uint64, key []byte) {
-	booked := min(n, q.books.Left[ExitDeadLettered])
-	q.books.Left[ExitDeadLettered] -= booked
-	q.bookCount(how, booked, key)
-	q.reportLoss(how, n-booked, key)
+func (k *books) rebook(how Exit, n uint64, key []byte) {
+	booked := min(n, k.Left[ExitDeadLettered])
+	k.Left[ExitDeadLettered] -= booked
+	k.count(how, booked, key)
+	k.reportLoss(how, n-booked, key)
 }
 
-// bookStranded books the dead letters of runs that have lost their only target.
-func (q *Queue) bookStranded(runs ...run) {
+// stranded books the dead letters of runs that have lost their only target.
+func (k *books) stranded(runs ...run) {
 	n := uint64(0)
 	for _, r := range runs {
 		for i := r.lo; i <= r.hi; i++ {
@@ -167,50 +162,51 @@ func (q *Queue) bookStranded(runs ...run) {
 			}
 		}
 	}
-	q.rebook(ExitNoTarget, n, nil)
+	k.rebook(ExitNoTarget, n, nil)
 }
 
 // Lose reports that n of the records reach no queue. key is the routing key of one, or nil. Call it
-// only during Options.DeadLetter.
+// only during Router.DeadLetter.
 func (l *DeadLetterBatch) Lose(n int, key []byte) {
 	switch {
 	case l.queue == nil:
 	case l.refused:
-		l.queue.reportLoss(ExitNoTarget, uint64(n), key)
+		l.queue.books.reportLoss(ExitNoTarget, uint64(n), key)
 	default:
-		l.queue.rebook(ExitNoTarget, uint64(n), key)
+		l.queue.books.rebook(ExitNoTarget, uint64(n), key)
 	}
 }
 
-// bookRefused reports n messages of p that found no room, unless their sender keeps them.
-func (q *Queue) bookRefused(p *Publication, n int, kept bool) {
+// turnedAway reports n messages of p that found no room, unless their sender keeps them.
+func (k *books) turnedAway(p *Publication, n int, kept bool) {
 	switch {
 	case kept:
 	case p.DeadLetters:
-		q.reportLoss(ExitLetterRefused, uint64(n), nil)
+		k.reportLoss(ExitLetterRefused, uint64(n), nil)
 	default:
-		q.reportLoss(ExitRefused, uint64(n), nil)
+		k.reportLoss(ExitRefused, uint64(n), nil)
 	}
 }
 
-// bookDeleted reports what goes with the queue.
-func (q *Queue) bookDeleted() {
-	if q.set.Duty == Copy { // its source reports that
+// deleted reports what goes with the queue.
+func (k *books) deleted() {
+	q := k.q
+	if q.set.Role == Copy { // its source reports that
 		return
 	}
 	how := ExitDeleted
 	if q.idle.expired {
 		how = ExitQueueExpired
 	}
-	q.reportLoss(how, q.backlog.present()+uint64(q.deadLetters.waiting()), nil)
+	k.reportLoss(how, q.backlog.present()+uint64(q.deadLetters.waiting()), nil)
 }
 
 // load takes over stored sums. Unreadable ones start again from zero.
 func (k *books) load(value []byte) { _, _ = binary.Decode(value, binary.LittleEndian, &k.sums) }
 
-// openBooks balances the loaded sums with the messages of a new engine.
-func (q *Queue) openBooks() {
-	k := &q.books
+// open balances the loaded sums with the messages of a new engine.
+func (k *books) open() {
+	q := k.q
 	if k.Since == 0 {
 		k.Since = q.opts.Now()
 	}
@@ -224,12 +220,14 @@ func (q *Queue) openBooks() {
 	} else if q.opts.Incoming == nil {
 		transient, k.Transient = min(missing, k.Transient), 0
 	}
-	q.bookCount(ExitRestart, transient, nil)
-	q.bookCount(ExitUnrecorded, missing-transient, nil)
-	q.storeBooksSoon()
+	k.count(ExitRestart, transient, nil)
+	k.count(ExitUnrecorded, missing-transient, nil)
+	k.storeSoon()
 }
 
-func (q *Queue) storesBooks() bool { return q.opts.StoresBooks != nil && q.opts.StoresBooks() }
+func (k *books) storable() bool {
+	return k.q.opts.Features.StoresBooks != nil && k.q.opts.Features.StoresBooks()
+}
 
 func (k *books) encode() []byte {
 	k.Transient = min(k.Transient, k.balance())
@@ -237,31 +235,31 @@ func (k *books) encode() []byte {
 	return value
 }
 
-// describeBooks adds the sums to the states of a handoff.
-func (q *Queue) describeBooks(states map[uint64][]byte) {
-	if q.storesBooks() {
-		states[block.BooksState] = q.books.encode()
+// describe adds the sums to the states of a handoff.
+func (k *books) describe(states map[uint64][]byte) {
+	if k.storable() {
+		states[block.BooksState] = k.encode()
 	}
 }
 
-// storeBooksSoon schedules storeBooks after a change.
-func (q *Queue) storeBooksSoon() {
-	k := &q.books
-	if k.timer != nil || !k.changed || !q.opts.Durable || q.state != stateOpen || !q.storesBooks() {
+// storeSoon schedules store after a change.
+func (k *books) storeSoon() {
+	q := k.q
+	if k.timer != nil || !k.changed || !q.opts.Durable || q.state != stateOpen || !k.storable() {
 		return
 	}
 	delay := min(booksDelay+time.Duration(q.pager.mem.count.Load())*booksDelayEach, maxBooksDelay)
 	k.timer = q.after(delay, func() {
 		if k.timer = nil; q.state == stateOpen && !q.tight(q.opts.ID) { // a refused write is an alarm
-			q.storeBooks()
+			k.store()
 		}
 	})
 }
 
-// storeBooks submits changed sums, behind the removals that they count.
-func (q *Queue) storeBooks() {
-	k := &q.books
-	if !k.changed && !k.refused.Load() || !q.opts.Durable || !q.storesBooks() {
+// store submits changed sums, behind the removals that they count.
+func (k *books) store() {
+	q := k.q
+	if !k.changed && !k.refused.Load() || !q.opts.Durable || !k.storable() {
 		return
 	}
 	k.changed = false

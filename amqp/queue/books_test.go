@@ -11,8 +11,8 @@ func newBookedJourney(t *testing.T) (*journey, *[Exits]uint64) {
 	j, lost := newJourney(t, 0), new([Exits]uint64)
 	j.q.Stop()
 	j.log = newScriptLog()
-	j.opts.Log, j.opts.StoresBooks = j.log, func() bool { return true }
-	j.opts.OnLoss = func(how Exit, n uint64, _ []byte) { lost[how] += n }
+	j.opts.Log, j.opts.Features.StoresBooks = j.log, func() bool { return true }
+	j.opts.Events.OnLoss = func(how Exit, n uint64, _ []byte) { lost[how] += n }
 	j.q = New(j.opts)
 	t.Cleanup(func() { j.q.Drop() })
 	return j, lost

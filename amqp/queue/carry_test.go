@@ -151,7 +151,7 @@ func TestMoveWithEverything(t *testing.T) {
 			}
 			use(4)
 		}
-		if err := d.Hold(t.Context()); err != nil {
+		if err := d.Pause(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if err := finish(d, a); err != nil {

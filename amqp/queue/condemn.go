@@ -50,10 +50,10 @@ func (q *Queue) condemn() <-chan error {
 	q.state = stateCondemned
 	q.after(condemnedWait, q.turnAway)
 	if q.opts.Replicated {
-		return SealForDeletion(q.opts.Log, q.opts.LogID, q.opts.OnCondemned)
+		return SealForDeletion(q.opts.Log, q.opts.LogID, q.opts.Events.OnCondemned)
 	}
-	if q.opts.OnCondemned != nil {
-		q.opts.OnCondemned()
+	if q.opts.Events.OnCondemned != nil {
+		q.opts.Events.OnCondemned()
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ func TestUseOvertakesExpiry(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			settings, expired := NoSettings, make(chan *Queue, 1)
 			settings.Expires = 1000
-			q := New(Options{ID: 1, Log: newScriptLog(), Settings: settings, OnExpired: func(q *Queue) { expired <- q }})
+			q := New(Options{ID: 1, Log: newScriptLog(), Settings: settings, Events: Events{OnExpired: func(q *Queue) { expired <- q }}})
 			defer q.Stop()
 			use(t, <-expired)
 			if _, err := q.PrepareExpiry(); !errors.Is(err, ErrInUse) {

@@ -174,8 +174,8 @@ func (cs *consumers) cancel(c *Consumer) {
 // checkUnused reports an auto-delete queue that has lost its last consumer.
 func (cs *consumers) checkUnused() {
 	q := cs.q
-	if len(cs.list) == 0 && cs.used && cs.wait == nil && q.opts.AutoDelete && q.state == stateOpen && q.opts.OnUnused != nil &&
+	if len(cs.list) == 0 && cs.used && cs.wait == nil && q.opts.AutoDelete && q.state == stateOpen && q.opts.Events.OnUnused != nil &&
 		!q.deadLetters.pending() { // otherwise checked again when they are sent
-		q.opts.OnUnused()
+		q.opts.Events.OnUnused()
 	}
 }

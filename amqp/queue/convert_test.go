@@ -14,10 +14,10 @@ func convertQueue(t *testing.T, q *Queue, replicated bool) (*Queue, *epochLog) {
 	log := newEpochLog()
 	a := NewIncomingQueue(log, 1, true, nil)
 	if replicated {
-		a.KeepAll(true)
+		a.StoreTransient(true)
 	}
 	d := q.StartHandoff()
-	if err := d.Hold(t.Context()); err != nil {
+	if err := d.Pause(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	end := keepCommitting(log)

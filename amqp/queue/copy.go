@@ -9,28 +9,36 @@ import (
 	"github.com/brokerd/brokerd/amqp/dedup"
 )
 
-// A queue with the duty Copy stores the messages of its source at their original offsets, in its
+// A queue with the role Copy stores the messages of its source at their original offsets, in its
 // ordinary log. So it moves, fails over and recovers like any other queue.
 
-// copying is the state of a copy since Holding.
-type copying struct {
-	ticket  uint64 // of the next update
-	covered uint64 // this engine has ordered a mark for all lower serial numbers
+// StandbyCopy is the side of a queue that follows a source in another cluster. Its exported methods
+// are safe for concurrent use. The runner owns its fields.
+type StandbyCopy struct {
+	q         *Queue
+	following bool   // from Inventory until the queue leaves the role Copy
+	ticket    uint64 // of the next update
+	covered   uint64 // this engine has ordered a mark for all lower serial numbers
 }
 
-// Holding describes a copy, and returns the ticket for its next Apply. Earlier tickets become void.
+// StandbyCopy returns the side of the queue that takes updates while it has the role Copy.
+func (q *Queue) StandbyCopy() *StandbyCopy { return &q.copy }
+
+// Inventory describes a copy, and returns the ticket for its next Apply. Earlier tickets become void.
 // The result counts once that Apply has succeeded. Errors include ErrUnavailable.
-func (q *Queue) Holding() (h *Holding, ticket uint64, err error) {
-	h, err = &Holding{Probes: map[uint64]uint64{}}, ErrUnavailable
+func (c *StandbyCopy) Inventory() (h *CopyInventory, ticket uint64, err error) {
+	q := c.q
+	h, err = &CopyInventory{Probes: map[uint64]uint64{}}, ErrUnavailable
 	q.call(func() {
-		if q.set.Duty != Copy || q.inFlight() {
+		if q.set.Role != Copy || q.inFlight() {
 			return
 		} else if q.log.refusing() {
 			err = errDiskRefuses
 			return
 		}
-		q.copy, ticket, err = cmp.Or(q.copy, new(copying)), rand.Uint64(), nil
-		q.copy.ticket, h.Doubtful = ticket, q.mark.missing && q.copy.covered == 0
+		ticket, err = rand.Uint64(), nil
+		c.following, c.ticket = true, ticket
+		h.Doubtful = q.mark.missing && c.covered == 0
 		for _, l := range q.backlog.subqueues {
 			before := len(h.Present)
 			l.eachPresent(l.all(), 0, func(r SavedRun) { h.Present = appendRange(h.Present, Range{r.First, r.Last}) })
@@ -81,26 +89,27 @@ func (l *subqueue) skipTo(offset uint64) {
 
 // Apply changes a copy by u, without its Keys. It passes the number of present messages to done, from
 // any goroutine, when all is durable. The next ticket is higher by one. Errors include ErrUnavailable.
-func (q *Queue) Apply(ticket uint64, u *Update, done func(present int, err error)) {
+func (c *StandbyCopy) Apply(ticket uint64, u *Update, done func(present int, err error)) {
+	q := c.q
 	var present int
 	var failed error // the runner sets both before it counts batch down
 	batch := &Batch{Complete: func(b *Batch) { done(present, cmp.Or(failed, b.failure())) }}
 	list, err := publicationsOf(u.Blocks, batch)
 	q.post(&item{fn: func() {
-		if q.state != stateOpen || q.copy == nil || q.copy.ticket != ticket {
+		if q.state != stateOpen || !c.following || c.ticket != ticket {
 			err = ErrUnavailable
 		}
 		if err != nil {
 			done(0, err)
 			return
 		}
-		q.copy.ticket++
+		c.ticket++
 		batch.Add()
-		q.coverCopy(u)
-		failed = q.appendCopies(list)
-		q.applyStates(u)
+		c.cover(u)
+		failed = c.append(list)
+		c.applyStates(u)
 		for _, r := range u.Gone {
-			q.removeCopies(r)
+			c.remove(r)
 		}
 		q.commitWithMark(func(err error) {
 			if q.log.refusing() {
@@ -146,21 +155,22 @@ func publicationsOf(blocks []SavedBlock, batch *Batch) (list []placed, _ error) 
 	return list, nil
 }
 
-// coverCopy raises the mark above all that the source has. An engine that recovers the copy after a
+// cover raises the mark above all that the source has. An engine that recovers the copy after a
 // promotion then flags all messages as redelivered, and reuses no offset of the source.
-func (q *Queue) coverCopy(u *Update) {
-	m := &q.mark
-	if u.End <= q.copy.covered && !m.refused || u.End <= m.ordered && len(u.Blocks)+q.backlog.readyN+q.retries.count == 0 {
+func (c *StandbyCopy) cover(u *Update) {
+	m := &c.q.mark
+	if u.End <= c.covered && !m.refused || u.End <= m.ordered && len(u.Blocks)+c.q.backlog.readyN+c.q.retries.count == 0 {
 		return
 	}
-	q.copy.covered = max(u.End+minMarkWindow, q.copy.covered)
+	c.covered = max(u.End+minMarkWindow, c.covered)
 	for i := 0; m.horizons != nil && i < len(m.horizons.of); i++ {
-		m.horizons.of[i].seen = q.copy.covered
+		m.horizons.of[i].seen = c.covered
 	}
-	m.order(max(q.copy.covered, m.ordered+1)) // another mark voids the note
+	m.order(max(c.covered, m.ordered+1)) // another mark voids the note
 }
 
-func (q *Queue) appendCopies(list []placed) error {
+func (c *StandbyCopy) append(list []placed) error {
+	q := c.q
 	for _, p := range list {
 		if !q.backlog.spans(Range{p.base, p.base + uint64(p.Block.Count)}) || p.base < q.backlog.of(p.base).next {
 			return ErrDiverged
@@ -178,7 +188,8 @@ func (q *Queue) appendCopies(list []placed) error {
 	return nil
 }
 
-func (q *Queue) applyStates(u *Update) {
+func (c *StandbyCopy) applyStates(u *Update) {
+	q := c.q
 	if u.Whole {
 		q.mark.redelivered = 0
 		for _, l := range q.backlog.subqueues {
@@ -187,7 +198,7 @@ func (q *Queue) applyStates(u *Update) {
 	}
 	for offset, annotations := range u.Notes {
 		if r := (Range{offset, offset}); q.backlog.spans(r) {
-			q.annotate(r, annotations)
+			q.annotator.add(r, annotations)
 		}
 	}
 	for _, s := range u.States {
@@ -199,14 +210,15 @@ func (q *Queue) applyStates(u *Update) {
 	q.deadLetters.found = nil // takeOver finds them again
 }
 
-func (q *Queue) removeCopies(r Range) {
+func (c *StandbyCopy) remove(r Range) {
+	q := c.q
 	if !q.backlog.spans(r) {
 		return
 	}
 	l := q.backlog.of(r.First)
 	l.eachLive(r, func(b *memBlock, lo, hi uint32) {
 		l.withdraw(b, lo, hi)
-		q.book(ExitConsumed, run{b, lo, hi})
+		q.books.leave(ExitConsumed, run{b, lo, hi})
 		q.settleIn(b, lo, hi)
 	})
 	l.eachBlock(r, func(b *memBlock, lo, hi uint32) {

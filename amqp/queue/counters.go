@@ -47,7 +47,7 @@ func (q *Queue) countDiscarded(reason deadletter.Reason, runs []run) {
 		q.observeDiscarded(reason, r)
 	}
 	q.totals[kind] += uint64(n)
-	q.bookDiscarded(reason, runs)
+	q.books.discarded(reason, runs)
 	q.countDropped(reason, n)
 }
 

@@ -23,11 +23,11 @@ type deadLetters struct {
 	samples   []Sample // of unrouted
 	routes    any      // the routes under which the first of unrouted matched no queue
 	rerouting backoff
-	stale     bool          // see Options.WhenCurrent
-	outdated  bool          // see Options.Outdated
+	stale     bool          // see Router.WhenCurrent
+	outdated  bool          // see Router.Outdated
 	updated   func()        // its argument, which is allocated once
 	draining  bool          // nothing more is sent, see drain
-	resting   bool          // nothing more is routed or sent under this Duty
+	resting   bool          // nothing more is routed or sent under this StandbyRole
 	drained   chan struct{} // closed when nothing is in flight; nil without a waiter
 	pause     *time.Timer   // set during Queue.PauseTransit
 	transit   Transit
@@ -69,7 +69,7 @@ type DeadLetterBatch struct {
 
 // Source returns the ops that remove the records with these ascending indexes from the queue's log.
 // They belong in the Publication to the records' only target. Call it only during
-// Options.DeadLetter.
+// Router.DeadLetter.
 func (l *DeadLetterBatch) Source(indexes []int) (ops []*block.Op) {
 	if l.queue == nil || l.refused || l.Apart() {
 		return nil
@@ -92,7 +92,7 @@ func (l *DeadLetterBatch) Source(indexes []int) (ops []*block.Op) {
 // DeadLetter is one encoded record; see block.Parse. Its bytes stay valid and unchanged.
 type DeadLetter struct {
 	Record, Tail []byte
-	Failures     uint16 // deliveries that failed in this queue; see Options.CountsLetters
+	Failures     uint16 // deliveries that failed in this queue; see Features.CountsLetters
 }
 
 // run is the records [lo, hi] of a block.
@@ -156,13 +156,13 @@ func (dl *deadLetters) mayRoute() bool {
 	return dl.routing < maxRouting && dl.pause == nil && !dl.resting && (!dl.q.set.DeadLetters || !dl.stale && !dl.routesOutdated())
 }
 
-// routesOutdated asks Options.Outdated, unless it has yet to call back.
+// routesOutdated asks Router.Outdated, unless it has yet to call back.
 func (dl *deadLetters) routesOutdated() bool {
-	if q := dl.q; !dl.outdated && q.opts.Outdated != nil {
+	if q := dl.q; !dl.outdated && q.opts.Router.Outdated != nil {
 		if dl.updated == nil {
 			dl.updated = func() { q.post(&item{fn: func() { dl.outdated = false }}) }
 		}
-		dl.outdated = q.opts.Outdated(dl.updated)
+		dl.outdated = q.opts.Router.Outdated(dl.updated)
 	}
 	return dl.outdated
 }
@@ -170,12 +170,12 @@ func (dl *deadLetters) routesOutdated() bool {
 // forget deletes the records of runs and returns true if there is no dead-letter exchange.
 func (dl *deadLetters) forget(reason deadletter.Reason, runs []run) bool {
 	q := dl.q
-	if q.set.DeadLetters && q.opts.DeadLetter != nil {
+	if q.set.DeadLetters && q.opts.Router.DeadLetter != nil {
 		return false
 	}
 	for _, r := range runs {
 		if !r.blk.dead {
-			q.remove(r.blk, r.lo, r.hi, KeptReason(reason))
+			q.undo.remove(r.blk, r.lo, r.hi, KeptReason(reason))
 		}
 	}
 	return true
@@ -291,8 +291,8 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 	for _, r := range runs {
 		dl.sendOff(r)
 	}
-	if !q.set.DeadLetters || q.opts.DeadLetter == nil { // the exchange was removed meanwhile
-		q.bookStranded(runs...)
+	if !q.set.DeadLetters || q.opts.Router.DeadLetter == nil { // the exchange was removed meanwhile
+		q.books.stranded(runs...)
 		for _, r := range runs {
 			dl.orphan(r, KeptReason(reason))
 		}
@@ -330,7 +330,7 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 			}
 		})
 	}
-	q.opts.DeadLetter(l)
+	q.opts.Router.DeadLetter(l)
 	done := early.Swap(true)
 	if done {
 		dl.routing -= size
@@ -395,7 +395,7 @@ func (dl *deadLetters) routed(l *DeadLetterBatch, runs []run, done bool) {
 // letter returns record i of b, which is in memory at pos.
 func (b *memBlock) letter(i uint32, pos int, reason deadletter.Reason) DeadLetter {
 	end := min(pos+block.RecordLen(b.buf[pos:]), len(b.buf))
-	q, n := b.subqueue.q, b.notes[i]
+	q, n := b.subqueue.q, b.annotations[i]
 	if q.set.CountsApart {
 		n = n.with(q.countAnnotations(b.attemptsOf(i), true))
 	}

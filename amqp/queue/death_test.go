@@ -32,7 +32,7 @@ func (h *stuckQueue) start() {
 	h.q = h.office.queue(h.log.scriptLog, func(o *Options) {
 		o.Replicated, o.Log, o.Recovered = h.replicated, h.log, h.log.recovered(false)
 		o.Settings.DeliveryLimit = 0
-		o.DeadLetter = func(l *DeadLetterBatch) {
+		o.Router.DeadLetter = func(l *DeadLetterBatch) {
 			for _, r := range l.Records {
 				h.reasons[ids(Piece{Records: r.Record, Tail: r.Tail, Count: 1})[0]] = l.Reason
 			}
@@ -116,7 +116,7 @@ func TestHeldLettersStayDead(t *testing.T) {
 		h.crash()
 		h.crash()
 		d := h.q.StartHandoff()
-		if err := d.Hold(t.Context()); err != errLetters {
+		if err := d.Pause(t.Context()); err != errLetters {
 			t.Errorf("move: %v, want %v", err, errLetters)
 		}
 		d.Abort()
@@ -132,7 +132,7 @@ func TestLettersPassedOnAreNotCovered(t *testing.T) {
 		var passed *DeadLetterBatch
 		set := NoSettings
 		set.MaxLength, set.Overflow, set.DeadLetters = 0, RejectPublishDLX, true
-		q := New(Options{ID: lineTo, Durable: true, Log: log, Settings: set, DeadLetter: func(l *DeadLetterBatch) { passed = l }})
+		q := New(Options{ID: lineTo, Durable: true, Log: log, Settings: set, Router: Router{DeadLetter: func(l *DeadLetterBatch) { passed = l }}})
 		sendLetters(q, 1, 2)
 		q.Configure(NoSettings)
 		sendLetters(q, 3)
@@ -163,7 +163,7 @@ func TestLettersPassedOnSurviveTheLeader(t *testing.T) {
 	for ops := range 4 {
 		o := &fullOffice{room: 100}
 		full := func(opts *Options) {
-			opts.DeadLetter, opts.Settings = o.deadLetter, NoSettings
+			opts.Router.DeadLetter, opts.Settings = o.deadLetter, NoSettings
 			opts.Settings.MaxBytes, opts.Settings.Overflow, opts.Settings.DeadLetters = 100, RejectPublishDLX, true
 		}
 		send := func(q *Queue) {
@@ -206,9 +206,9 @@ func TestHeldLettersAreRestored(t *testing.T) {
 				p := &Publication{Batch: &Batch{First: 1, Last: 1}}
 				p.Block.Append(rec(idOf(record), 16, true))
 				p.Batch.Add()
-				restored.q.Restore(p, run, false)
+				restored.q.Restorer().Add(p, run, false)
 			})
-			restored.q.EndRestore(func(error) {})
+			restored.q.Restorer().End(func(error) {})
 			restored.log.flush(restored.q)
 			for range crashes {
 				restored.crash()
@@ -233,9 +233,9 @@ func TestRetryDelayIsRestored(t *testing.T) {
 		p := &Publication{Batch: &Batch{First: 1, Last: 1}}
 		p.Block.Append(rec(1, 16, true))
 		p.Batch.Add()
-		q.Restore(p, SavedRun{Redelivered: true, Failures: 1, RetryDelay: 20_000}, false)
+		q.Restorer().Add(p, SavedRun{Redelivered: true, Failures: 1, RetryDelay: 20_000}, false)
 		publish(q, 2, 3, 16, true)
-		q.EndRestore(func(error) {})
+		q.Restorer().End(func(error) {})
 		log.flush(q)
 		for range failovers {
 			q, log = failover(q, log, 0, retrying)

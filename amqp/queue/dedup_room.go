@@ -20,8 +20,8 @@ func (q *Queue) keyMemory() (_ share.Holding, perKey int) {
 	return share.Holding{Pool: &q.opts.Memory.keys, Tenant: q.opts.Tenant}, perKey
 }
 
-// heedsShares is Options.Shares.
-func (q *Queue) heedsShares() bool { return q.opts.Shares != nil && q.opts.Shares() }
+// heedsShares is Features.Shares.
+func (q *Queue) heedsShares() bool { return q.opts.Features.Shares != nil && q.opts.Features.Shares() }
 
 // ShortOfKeys returns the tenants whose publishers must ask deduplicating queues for room. That
 // begins at about half of a share, so that all nodes learn of it in time.

@@ -46,7 +46,7 @@ func (j *journey) restore(redelivered bool) {
 	p := &Publication{Batch: &Batch{First: 1, Last: 1}}
 	p.Batch.Add()
 	p.Block.Append(rec(j.last, 16, true))
-	j.q.Restore(p, SavedRun{Redelivered: redelivered}, false)
+	j.q.Restorer().Add(p, SavedRun{Redelivered: redelivered}, false)
 	j.had[j.last] = redelivered
 	j.log.flush(j.q)
 }
@@ -100,9 +100,9 @@ func (j *journey) convertQueue(noted bool) {
 	log := newEpochLog()
 	end := keepCommitting(log)
 	a := NewIncomingQueue(log, 1, true, nil)
-	a.KeepAll(noted)
+	a.StoreTransient(noted)
 	d := j.q.StartHandoff()
-	if err := d.Hold(j.t.Context()); err != nil {
+	if err := d.Pause(j.t.Context()); err != nil {
 		j.t.Fatal(err)
 	}
 	if err := finish(d, a); err != nil {

@@ -86,13 +86,13 @@
 //   - They wait while the disk of their target is tight (space.go), and a target repeats a write
 //     that its log has refused (refused.go).
 //   - Waiting dead letters postpone the deletion of a queue. An explicit one drops only those whose
-//     target stays unreachable, is at its length limit or is missing (debt.go).
+//     target stays unreachable, is at its length limit or is missing (deadletter_pending.go).
 //
 // With [Settings].Undo, messages that would be lost wait in the same way for a [Bin] (kept.go).
 //
 // # Standby clusters
 //
-// A [Feed] reports a queue's changes to its copy in another cluster, which is a queue with the [Duty]
+// A [Feed] reports a queue's changes to its copy in another cluster, which is a queue with the [StandbyRole]
 // Copy. Both have a message at the same offset. The source raises its mark before it reports an offset,
 // so that none is given twice.
 //

@@ -9,13 +9,13 @@ import (
 // lettersPause is how often PrepareDelete polls for dead letters that are not stored yet.
 const lettersPause = 10 * time.Millisecond
 
-// PrepareDelete implements Handle. It waits up to quietTime for dead letters, see debt.
+// PrepareDelete implements Handle. It waits up to quietTime for dead letters, see pendingDeadLetters.
 func (q *Queue) PrepareDelete(ifUnused, ifEmpty bool) (n int, err error) {
 	return q.prepare(conditions{unused: ifUnused, empty: ifEmpty})
 }
 
 // PrepareExpiry is PrepareDelete on the condition that the queue was not used since it called
-// Options.OnExpired.
+// Events.OnExpired.
 func (q *Queue) PrepareExpiry() (n int, err error) {
 	return q.prepare(conditions{unused: true, expired: !planted.On(planted.ExpireInUse)})
 }
@@ -28,7 +28,7 @@ func (q *Queue) AskedToDelete() bool { return q.asked.Load() }
 
 func (q *Queue) prepare(c conditions) (n int, err error) {
 	q.asked.Store(true)
-	var owed debt
+	var owed pendingDeadLetters
 	for began := time.Now(); ; time.Sleep(lettersPause) {
 		if n, ready, err := q.prepareDelete(c, &owed, time.Since(began) < quietTime); ready {
 			return n + owed.purged, err
@@ -37,7 +37,7 @@ func (q *Queue) prepare(c conditions) (n int, err error) {
 }
 
 // prepareDelete is one attempt of PrepareDelete. ready is false if the caller must try again.
-func (q *Queue) prepareDelete(c conditions, owed *debt, patient bool) (n int, ready bool, err error) {
+func (q *Queue) prepareDelete(c conditions, owed *pendingDeadLetters, patient bool) (n int, ready bool, err error) {
 	var sealed <-chan error
 	q.ask(true, func() {
 		q.afterBatch()
@@ -45,7 +45,7 @@ func (q *Queue) prepareDelete(c conditions, owed *debt, patient bool) (n int, re
 		switch {
 		case q.state != stateOpen:
 			err = q.closed()
-		case c.unused && (q.consumers.inUse() || q.opts.Needed != nil && q.opts.Needed()),
+		case c.unused && (q.consumers.inUse() || q.opts.Host.Needed != nil && q.opts.Host.Needed()),
 			c.expired && (!q.idle.expired || q.deadLetters.pending()):
 			err = ErrInUse
 		case c.empty && (q.backlog.readyN+q.retries.count > 0 || q.deadLetters.stuck()):
@@ -125,13 +125,13 @@ func (q *Queue) endForDeletion(final state) {
 	q.dismissClients(final, func(*Consumer) bool { return true })
 	q.deadLetters.sendRest()
 	q.observeDeleted()
-	q.bookDeleted()
+	q.books.deleted()
 }
 
 // dismissClients enters a final state, answers all waiting calls and detaches the consumers.
 func (q *Queue) dismissClients(final state, tell func(*Consumer) bool) {
 	q.state = final
-	q.feed.stir()
+	q.source.feed.stir()
 	q.transfer.end()
 	q.pager.ending.Store(true)
 	q.log.dropped.Store(final != stateShelved)
@@ -172,7 +172,8 @@ func (q *Queue) forgetMessages() {
 	}
 	q.books.close()
 	q.releaseShares()
-	q.pager.held, q.groups, q.kept = nil, nil, nil
+	q.pager.held, q.groups = nil, nil
+	q.undo.reset()
 	q.pager.account(-q.pager.resident)
 	for i, l := range q.backlog.subqueues {
 		q.backlog.subqueues[i] = newSubqueue(q, i)
@@ -223,7 +224,7 @@ func (q *Queue) stop(retire bool) {
 		q.log.writeAgain()
 		q.log.deleteAgain()
 		q.log.flushDeletes()
-		q.storeBooks()
+		q.books.store()
 		if op := q.mark.last(); op != nil {
 			q.opts.Log.Submit(op)
 		}
@@ -231,7 +232,7 @@ func (q *Queue) stop(retire bool) {
 	if retire {
 		q.log.deleteSpilled(q.pager.spilled())
 	}
-	q.feed.stir()
+	q.source.feed.stir()
 	q.state = stateStopped
 	if q.opts.Replicated {
 		q.state = stateSteppedDown // what waits goes to the next engine
@@ -250,7 +251,7 @@ func (q *Queue) FlushGone() {
 		if !q.ended() && q.opts.Durable {
 			q.log.flushAcked()
 			q.log.flushDeletes()
-			q.storeBooks()
+			q.books.store()
 		}
 	})
 }

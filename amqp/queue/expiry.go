@@ -378,7 +378,7 @@ func (it *idleTimer) restart() {
 		it.timer.Stop()
 		it.timer = nil
 	}
-	if q.set.Expires < 0 || len(q.consumers.list) > 0 || q.opts.OnExpired == nil || q.ended() {
+	if q.set.Expires < 0 || len(q.consumers.list) > 0 || q.opts.Events.OnExpired == nil || q.ended() {
 		return
 	}
 	var t *time.Timer
@@ -392,7 +392,7 @@ func (it *idleTimer) restart() {
 			t.Reset(retryDelay)
 		default:
 			it.timer, it.expired = nil, true
-			q.opts.OnExpired(q)
+			q.opts.Events.OnExpired(q)
 		}
 	})
 	it.timer = t

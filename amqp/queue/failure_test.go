@@ -232,8 +232,8 @@ func TestLettersThatAreRefused(t *testing.T) {
 	full := set
 	full.MaxLength, full.Overflow = 1, RejectPublishDLX
 	var refused *DeadLetterBatch
-	target := New(Options{ID: targetID, Durable: true, Log: l, Settings: full, DeadLetter: func(x *DeadLetterBatch) { refused = x }})
-	source := New(Options{ID: sourceID, Durable: true, Log: l, Settings: set, DeadLetter: func(x *DeadLetterBatch) {
+	target := New(Options{ID: targetID, Durable: true, Log: l, Settings: full, Router: Router{DeadLetter: func(x *DeadLetterBatch) { refused = x }}})
+	source := New(Options{ID: sourceID, Durable: true, Log: l, Settings: set, Router: Router{DeadLetter: func(x *DeadLetterBatch) {
 		p := &Publication{Batch: &Batch{First: 1, Last: 2, Complete: func(*Batch) { x.Done() }}, DeadLetters: true, Source: x.Source([]int{0, 1})}
 		for _, letter := range x.Records {
 			var r block.Record
@@ -244,7 +244,7 @@ func TestLettersThatAreRefused(t *testing.T) {
 		}
 		p.Batch.Add()
 		target.Publish(p)
-	}})
+	}}})
 	gone := func() bitset { // in the log of the source
 		for range 3 {
 			settled(source)

@@ -44,7 +44,7 @@ type Update struct {
 	Notes  map[uint64][]byte
 	Gone   []Range
 	End    uint64 // no engine of the source gives a lower serial number again
-	// Keys are for RestoreKeys. The queue remembers at most Window keys.
+	// Keys are for Restorer.AddKeys. The queue remembers at most Window keys.
 	Keys   []byte
 	Window int
 	Behind bool // it lacks some of the present messages
@@ -81,13 +81,24 @@ const (
 // ErrDiverged means that a copy cannot follow its source by appending and removing.
 var ErrDiverged = errors.New("the copy does not match its source")
 
+// StandbySource is the side of a queue that a copy in another cluster follows. Its exported methods
+// are safe for concurrent use.
+type StandbySource struct {
+	q    *Queue
+	feed *Feed // nil unless a standby follows; the runner owns it
+}
+
+// StandbySource returns the side of the queue that reports its changes.
+func (q *Queue) StandbySource() *StandbySource { return &q.source }
+
 // OpenFeed replaces the queue's feed by one for a copy that has h. older says that this engine may have
 // started from an earlier state of its log. Errors include ErrDiverged.
-func (q *Queue) OpenFeed(h *Holding, pins *Pins, older bool) (*Feed, error) {
-	if !q.matches(h) {
+func (s *StandbySource) OpenFeed(h *CopyInventory, pins *Pins, older bool) (*Feed, error) {
+	q := s.q
+	if !s.matches(h) {
 		return nil, ErrDiverged
 	}
-	return q.openFeed(pins, func(f *Feed) error {
+	return s.open(pins, func(f *Feed) error {
 		var present []Range
 		for _, end := range h.Ends {
 			r := Range{end &^ serialMask, end - 1}
@@ -110,23 +121,23 @@ func (q *Queue) OpenFeed(h *Holding, pins *Pins, older bool) (*Feed, error) {
 }
 
 // OpenRest is OpenFeed for a reader that only wants the blocks that h lacks.
-func (q *Queue) OpenRest(h *Holding, pins *Pins) (*Feed, error) {
-	if !q.matches(h) {
-		h = new(Holding)
+func (s *StandbySource) OpenRest(h *CopyInventory, pins *Pins) (*Feed, error) {
+	if !s.matches(h) {
+		h = new(CopyInventory)
 	}
-	return q.openFeed(pins, func(f *Feed) error { f.skip = h.Present; return nil })
+	return s.open(pins, func(f *Feed) error { f.skip = h.Present; return nil })
 }
 
-func (q *Queue) openFeed(pins *Pins, prepare func(*Feed) error) (*Feed, error) {
-	f, err := &Feed{q: q, pins: pins, unread: true, update: Update{Whole: true}}, ErrUnavailable
+func (s *StandbySource) open(pins *Pins, prepare func(*Feed) error) (*Feed, error) {
+	f, err := &Feed{q: s.q, pins: pins, unread: true, update: Update{Whole: true}}, ErrUnavailable
 	f.dirty.Store(true)
-	q.callIfAlive(func() {
-		for _, l := range q.backlog.subqueues {
+	s.q.callIfAlive(func() {
+		for _, l := range s.q.backlog.subqueues {
 			f.next = append(f.next, l.all().First)
 		}
 		if err = prepare(f); err == nil {
-			q.feed.stir()
-			q.feed = f
+			s.feed.stir()
+			s.feed = f
 		}
 	})
 	if err != nil {
@@ -138,15 +149,15 @@ func (q *Queue) openFeed(pins *Pins, prepare func(*Feed) error) (*Feed, error) {
 // Close detaches f. It does not block.
 func (f *Feed) Close() {
 	f.q.post(&item{fn: func() {
-		if f.q.feed == f {
-			f.q.feed = nil
+		if f.q.source.feed == f {
+			f.q.source.feed = nil
 		}
 	}})
 }
 
 // Feeding reports whether the queue has a Feed.
-func (q *Queue) Feeding() (has bool) {
-	q.callIfAlive(func() { has = q.feed != nil })
+func (s *StandbySource) Feeding() (has bool) {
+	s.q.callIfAlive(func() { has = s.feed != nil })
 	return has
 }
 
@@ -191,19 +202,19 @@ func (f *Feed) describe(r Range) (present []Range) {
 				u.States = appendSaved(u.States, s)
 			}
 		})
-		for i, n := range b.notes {
+		for i, n := range b.annotations {
 			if u.Notes == nil {
 				u.Notes = map[uint64][]byte{}
 			}
 			if !b.acked.has(i) {
-				u.Notes[b.base+uint64(i)] = n.annotations
+				u.Notes[b.base+uint64(i)] = n.encoded
 			}
 		}
 	})
 	return present
 }
 
-func (f *Feed) usable() bool { return f.q.feed == f && !f.q.ended() && f.q.state != stateMoving }
+func (f *Feed) usable() bool { return f.q.source.feed == f && !f.q.ended() && f.q.state != stateMoving }
 
 // Read collects about limit bytes at most, and returns their number. If behind is set, another call
 // collects more.
@@ -340,10 +351,3 @@ func (q *Queue) commitWithMark(done func(error)) {
 }
 
 var errDiskRefuses = errors.New("its disk refuses writes")
-
-// Verify calls done, from any goroutine, when the log of a replicated queue has committed another
-// entry. That shows that its whole group had no other leader before the call.
-func (q *Queue) Verify(done func(error)) {
-	q.opts.Lead.ProposeNoop()
-	q.log.after(done)
-}

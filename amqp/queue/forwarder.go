@@ -7,7 +7,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/dedup"
 )
 
-// A queue with Options.Forward stores no messages. It filters the publishes of a deduplicating
+// A queue with Router.Forward stores no messages. It filters the publishes of a deduplicating
 // exchange and forwards the new ones. It is a queue so that it has one leader, one order, and state
 // that moves between nodes.
 
@@ -80,7 +80,7 @@ func (g *forwarder) publish(p *Publication) {
 	}
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	if outdated := g.q.opts.Outdated; outdated != nil && g.open.Load() && outdated(func() {}) {
+	if outdated := g.q.opts.Router.Outdated; outdated != nil && g.open.Load() && outdated(func() {}) {
 		g.open.Store(false)
 	}
 	if g.open.Load() {
@@ -115,10 +115,10 @@ func (g *forwarder) release() {
 	}
 }
 
-// forward passes p to Options.Forward.
+// forward passes p to Router.Forward.
 func (g *forwarder) forward(p *Publication) {
 	g.inFlight.Add(1)
-	g.q.opts.Forward(g.sequencer, p, g.done)
+	g.q.opts.Router.Forward(g.sequencer, p, g.done)
 }
 
 // done notes that a publication is answered.

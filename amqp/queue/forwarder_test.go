@@ -56,7 +56,7 @@ func publishNumber(q *Queue, n uint64) *Batch {
 // TestForwarder has a queue that only passes on be paused, go on, and move, with what it knows.
 func TestForwarder(t *testing.T) {
 	s := &passer{}
-	o := Options{ID: 1, Log: newScriptLog(), Deduplication: &dedup.Options{}, Forward: s.pass}
+	o := Options{ID: 1, Log: newScriptLog(), Deduplication: &dedup.Options{}, Router: Router{Forward: s.pass}}
 	q := New(o)
 	has := func(s *passer, want ...uint64) {
 		t.Helper()
@@ -67,7 +67,7 @@ func TestForwarder(t *testing.T) {
 	d := q.StartHandoff()
 	short, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	if err := d.Hold(short); !errors.Is(err, context.DeadlineExceeded) {
+	if err := d.Pause(short); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("held before the first message was settled: %v", err)
 	}
 	publishNumber(q, 2)
@@ -81,7 +81,7 @@ func TestForwarder(t *testing.T) {
 
 	d = q.StartHandoff()
 	held := make(chan error, 1)
-	go func() { held <- d.Hold(t.Context()) }()
+	go func() { held <- d.Pause(t.Context()) }()
 	testwait.Until(t, "hold", func() bool { s.answer(); return len(held) == 1 })
 	if err := <-held; err != nil {
 		t.Fatal(err)
@@ -97,7 +97,7 @@ func TestForwarder(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := &passer{}
-	o.Forward, o.Incoming, o.LogID = other.pass, a, a.LogID()
+	o.Router.Forward, o.Incoming, o.LogID = other.pass, a, a.LogID()
 	next := New(o)
 	publishNumber(next, 5)
 	has(other)
@@ -129,14 +129,14 @@ func TestForwarderWaitsForRoutes(t *testing.T) {
 		return waiting
 	}
 	s := &passer{}
-	q := New(Options{ID: 1, Log: newScriptLog(), Deduplication: &dedup.Options{}, Forward: s.pass, Outdated: func(ready func()) bool {
+	q := New(Options{ID: 1, Log: newScriptLog(), Deduplication: &dedup.Options{}, Router: Router{Forward: s.pass, Outdated: func(ready func()) bool {
 		mu.Lock()
 		defer mu.Unlock()
 		if outdated {
 			waiting = append(waiting, ready)
 		}
 		return outdated
-	}})
+	}}})
 	publishNumber(q, 1)
 	q.call(func() {})
 	if got := s.numbers(); len(got) > 0 {

@@ -127,7 +127,7 @@ func (q *Queue) purgeAs(forever bool, stored func(error)) (n int, err error) {
 			stored(nil)
 			return
 		}
-		q.storeBooks()
+		q.books.store()
 		q.log.commit(stored)
 	})
 	return n, err

@@ -73,7 +73,7 @@ func newGroupWorld(t *rapid.T, kind string) *groupWorld {
 	set.Retry, set.MaxLength = Retry{Failed: true, Min: groupRetry, Max: groupRetry}, pick[int64](t, "length", None, None, 12)
 	w.opts = Options{ID: 1, Durable: kind != "transient", Replicated: kind == "replicated", Settings: set, Now: w.clock.now,
 		MaxPriority: pick[uint8](t, "priorities", 0, 0, 1), SingleActive: pick(t, "single", false, false, false, true),
-		Memory: NewMemory(pick[int64](t, "memory", 0, 1), 0), DeadLetter: w.discarded}
+		Memory: NewMemory(pick[int64](t, "memory", 0, 1), 0), Router: Router{DeadLetter: w.discarded}}
 	w.opts.Memory.floor = 1
 	if w.opts.Replicated {
 		w.raft = newEpochLog()

@@ -13,7 +13,7 @@ import (
 // transfer is the queue's side of a Handoff.
 type transfer struct {
 	q *Queue
-	// drained is closed when the paused queue has no dead letters left. It is nil unless Hold
+	// drained is closed when the paused queue has no dead letters left. It is nil unless Pause
 	// waits.
 	drained chan struct{}
 	copied  *Handoff // the handoff that is copying the running queue, or nil
@@ -22,7 +22,7 @@ type transfer struct {
 // Handoff moves a queue to another engine, usually on another node:
 //
 //  1. Send copies the messages while the queue runs. Further calls copy what has changed since.
-//  2. Hold pauses the queue. A last Send and Rest copy the remainder, and the receiver stores it.
+//  2. Pause pauses the queue. A last Send and Rest copy the remainder, and the receiver stores it.
 //  3. If the cluster commits the move, Complete ends the engine. Otherwise Abort resumes it.
 //
 // A Handoff must end with Abort or Complete. It is not safe for concurrent use.
@@ -53,13 +53,13 @@ var quietTime = 5 * time.Second
 // errLetters means that the queue cannot move while it holds undeliverable dead letters.
 var errLetters = errors.New("its dead letters wait for queues that cannot be reached, or take none")
 
-// StartHandoff begins a move. The queue keeps running until Hold.
+// StartHandoff begins a move. The queue keeps running until Pause.
 func (q *Queue) StartHandoff() *Handoff { return &Handoff{q: q} }
 
-// Hold pauses the queue and waits until the targets of its dead letters have stored them. After an
+// Pause pauses the queue and waits until the targets of its dead letters have stored them. After an
 // error the caller must Abort. Errors include ErrGone, ErrMoving and the cause of ctx.
-func (d *Handoff) Hold(ctx context.Context) error {
-	if err := d.q.awaitKept(ctx); err != nil {
+func (d *Handoff) Pause(ctx context.Context) error {
+	if err := d.q.undo.await(ctx); err != nil {
 		return err
 	}
 	return awaitTargets(func() error { return d.hold(ctx) })
@@ -108,7 +108,7 @@ func (d *Handoff) hold(ctx context.Context) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-limit.C:
-		if q.KeptBytes() > 0 {
+		if q.undo.Bytes() > 0 {
 			return errKept
 		}
 		return fmt.Errorf("its dead letters were not taken by their targets within %v", quietTime)
@@ -121,12 +121,12 @@ func (tr *transfer) finishHold() {
 	if q.state == stateMoving && len(q.deadLetters.drops) > 0 {
 		q.deadLetters.serveDrops()
 	}
-	if q.state != stateMoving || !q.deadLetters.busy() && q.deadLetters.count == 0 && len(q.deadLetters.drops) == 0 && q.origins.passing == 0 && q.kept.len() == 0 {
+	if q.state != stateMoving || !q.deadLetters.busy() && q.deadLetters.count == 0 && len(q.deadLetters.drops) == 0 && q.origins.passing == 0 && q.undo.count == 0 {
 		tr.end()
 	}
 }
 
-// admits reports whether the paused queue accepts p. It accepts dead letters while Hold waits, or a
+// admits reports whether the paused queue accepts p. It accepts dead letters while Pause waits, or a
 // cycle of moving queues would deadlock.
 func (tr *transfer) admits(p *Publication) bool {
 	return p.DeadLetters && tr.q.state == stateMoving && tr.drained != nil
@@ -145,7 +145,7 @@ func (d *Handoff) Abort() {
 	}})
 }
 
-// end releases a waiting Hold.
+// end releases a waiting Pause.
 func (tr *transfer) end() {
 	if tr.drained != nil {
 		close(tr.drained)
@@ -192,7 +192,7 @@ type MovedQueue struct {
 	Keys [][]byte
 	// Senders lists the nodes and queues that send numbered messages to the queue.
 	Senders []MovedSender
-	// Sequences holds the encoded sender sequences (convert.go) and notes (note.go) by state name.
+	// Sequences holds the encoded sender sequences (convert.go) and annotations by state name.
 	Sequences map[uint64][]byte
 }
 
@@ -204,12 +204,12 @@ type MovedSender struct {
 	Refused    []Range // numbers refused because the queue was full
 }
 
-// Send passes to emit the blocks that are new or have changed since the last Send. Before Hold it
+// Send passes to emit the blocks that are new or have changed since the last Send. Before Pause it
 // omits blocks that can still grow. It reads paged-out blocks from the log one at a time. emit owns
 // its argument. Errors: ErrGone, and those of ctx, emit and the log.
 func (d *Handoff) Send(ctx context.Context, emit func(*MovedBlock) error) error {
 	if d.sent == nil {
-		if err := d.q.awaitKept(ctx); err != nil {
+		if err := d.q.undo.await(ctx); err != nil {
 			return err
 		}
 	}
@@ -299,7 +299,7 @@ func (d *Handoff) whole(b *memBlock) *MovedBlock {
 	return m
 }
 
-// Rest returns the state of the queue apart from its blocks. Call it after Hold.
+// Rest returns the state of the queue apart from its blocks. Call it after Pause.
 func (d *Handoff) Rest() (m *MovedQueue, err error) {
 	err = d.onRunner(func() { m = d.q.transfer.describe() })
 	return m, err
@@ -360,7 +360,7 @@ func (d *Handoff) states(b *memBlock) *MovedBlock {
 
 // touch tells a handoff or a feed that has sent b that the state of a record changes.
 func (b *memBlock) touch() {
-	if f := b.subqueue.q.feed; f != nil {
+	if f := b.subqueue.q.source.feed; f != nil {
 		f.touch(b)
 	}
 	if d := b.sent; d != nil {
@@ -446,8 +446,8 @@ func (tr *transfer) describe() *MovedQueue {
 	if m.Sequences = q.sequences.states(); q.opts.Replicated {
 		m.Senders = q.sequences.senders()
 	}
-	q.describeNotes(m.Sequences)
-	q.describeBooks(m.Sequences)
+	q.annotator.describe(m.Sequences)
+	q.books.describe(m.Sequences)
 	switch {
 	case q.deduplicator != nil:
 		m.Keys = q.deduplicator.window.Keys()

@@ -48,7 +48,7 @@ func keepCommitting(log interface {
 func carry(d *Handoff, durable bool) (*IncomingQueue, *scriptLog, error) {
 	a, log, end := elsewhere(durable)
 	defer end()
-	err := d.Hold(context.Background())
+	err := d.Pause(context.Background())
 	if err == nil {
 		err = finish(d, a)
 	}
@@ -92,7 +92,7 @@ func (w *world) doMove(t *rapid.T) {
 		}
 		w.disturb(t)
 	}
-	if err := d.Hold(t.Context()); err != nil {
+	if err := d.Pause(t.Context()); err != nil {
 		t.Fatalf("hold: %v", err)
 	}
 	// The new leader delivers what is ready, and maybe what is published, before it hears of a
@@ -179,7 +179,7 @@ func TestHandoffs(t *testing.T) {
 // TestHandoffWaitsForDeadLetters does not move a queue whose dead letters are not safe.
 func TestHandoffWaitsForDeadLetters(t *testing.T) {
 	var letters *DeadLetterBatch
-	o := Options{ID: 1, Log: newScriptLog(), DeadLetter: func(l *DeadLetterBatch) { letters = l }, Settings: NoSettings}
+	o := Options{ID: 1, Log: newScriptLog(), Router: Router{DeadLetter: func(l *DeadLetterBatch) { letters = l }}, Settings: NoSettings}
 	o.Settings.DeadLetters = true
 	q := New(o)
 	publish(q, 1, 3, 16, false)
@@ -192,7 +192,7 @@ func TestHandoffWaitsForDeadLetters(t *testing.T) {
 	defer func(d time.Duration) { quietTime = d }(quietTime)
 	quietTime = time.Millisecond
 	d := q.StartHandoff()
-	if err := d.Hold(t.Context()); err == nil {
+	if err := d.Pause(t.Context()); err == nil {
 		t.Fatal("departed with a dead letter under way")
 	}
 	d.Abort()
@@ -202,7 +202,7 @@ func TestHandoffWaitsForDeadLetters(t *testing.T) {
 	letters.Done()
 	quietTime = time.Minute
 	d = q.StartHandoff()
-	if err := d.Hold(t.Context()); err != nil {
+	if err := d.Pause(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	d.Abort()
@@ -216,12 +216,12 @@ func TestHandoffWaitsForDeadLetters(t *testing.T) {
 func TestHandoffWithDeadLettersToItself(t *testing.T) {
 	log := newScriptLog()
 	var q *Queue
-	o := Options{ID: 1, Log: log, Settings: NoSettings, DeadLetter: func(l *DeadLetterBatch) {
+	o := Options{ID: 1, Log: log, Settings: NoSettings, Router: Router{DeadLetter: func(l *DeadLetterBatch) {
 		p := &Publication{DeadLetters: true, Batch: &Batch{First: 1, Last: 1, Complete: func(*Batch) { l.Done() }}}
 		p.Block.Append(rec(2, 16, false))
 		p.Batch.Add()
 		q.Publish(p)
-	}}
+	}}}
 	o.Settings.DeadLetters = true
 	q = New(o)
 	publish(q, 1, 2, 16, false)
@@ -235,7 +235,7 @@ func TestHandoffWithDeadLettersToItself(t *testing.T) {
 	q.Settle(&Settlement{Outcome: Drop, Ranges: []Range{{p.First, p.First}}})
 	d := q.StartHandoff()
 	held := make(chan error)
-	go func() { held <- d.Hold(t.Context()) }()
+	go func() { held <- d.Pause(t.Context()) }()
 	for it := q.in.items.Newest(); it == nil || !it.waits; it = q.in.items.Newest() {
 		runtime.Gosched()
 	}
@@ -272,7 +272,7 @@ func TestStopWhileMoving(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := q.StartHandoff().Hold(t.Context()); err != nil {
+	if err := q.StartHandoff().Pause(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	b = publish(q, 2, 3, 16, true)
@@ -382,7 +382,7 @@ func TestHoldIsShort(t *testing.T) {
 			q.Settle(&Settlement{Outcome: []Outcome{Ack, Requeue}[i%2], Ranges: []Range{{p.First, p.First}}})
 		}
 		publish(q, backlog+1, backlog+2, size, false)
-		if err := d.Hold(t.Context()); err != nil {
+		if err := d.Pause(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		bytes = 0

@@ -145,10 +145,10 @@ func TestKeyIsFreeWhileItsMessageIsRejected(t *testing.T) {
 	set := NoSettings
 	set.DeadLetters = true
 	letters := 0
-	q := New(Options{ID: 1, Log: newScriptLog(), Deduplication: whileHeld, Settings: set, DeadLetter: func(l *DeadLetterBatch) {
+	q := New(Options{ID: 1, Log: newScriptLog(), Deduplication: whileHeld, Settings: set, Router: Router{DeadLetter: func(l *DeadLetterBatch) {
 		letters += len(l.Records)
 		l.Done()
-	}})
+	}}})
 	put(q, marked(1, "a", false), marked(2, "b", false)).confirmed(t)
 	p, _, ok, err := q.Get(false)
 	if !ok || err != nil {

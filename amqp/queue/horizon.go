@@ -43,7 +43,7 @@ const (
 
 // newHorizons starts from the recovered mark. It returns nil for a queue that needs none.
 func newHorizons(q *Queue) *horizons {
-	if o := &q.opts; !o.Replicated || o.Delays || o.Forward != nil || o.Service != nil {
+	if o := &q.opts; !o.Replicated || o.Delays || o.Router.Forward != nil || o.Service != nil {
 		return nil
 	}
 	hs := &horizons{q: q}

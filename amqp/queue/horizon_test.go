@@ -215,7 +215,7 @@ func TestLengthLimitWaitsForHorizon(t *testing.T) {
 // The next leader may not know the policy with the dead-letter exchange yet.
 func TestWaitingDeadLetterStaysFlagged(t *testing.T) {
 	withLed(t, func(d *led) {
-		d.q.call(func() { d.q.set.DeadLetters, d.q.opts.DeadLetter = true, func(*DeadLetterBatch) {} })
+		d.q.call(func() { d.q.set.DeadLetters, d.q.opts.Router.DeadLetter = true, func(*DeadLetterBatch) {} })
 		d.add(1, 0)
 		offset := d.take(1, 1).offsets[0]
 		d.q.Settle(&Settlement{Outcome: Drop, Ranges: []Range{{offset, offset}}})

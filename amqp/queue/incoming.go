@@ -17,8 +17,8 @@ type IncomingQueue struct {
 	log     block.Log
 	id      uint64 // in the log
 	durable bool
-	// everything and noted are set by KeepAll.
-	everything, noted bool
+	// everything and listsDelivered are set by StoreTransient.
+	everything, listsDelivered bool
 
 	blocks [256][]*incomingBlock // by subqueue and offset
 	moved  MovedQueue
@@ -54,10 +54,12 @@ func NewIncomingQueue(log block.Log, id uint64, durable bool, identity []byte) *
 	return a
 }
 
-// KeepAll prepares for a replicated queue, whose log also keeps transient messages. noted means
+// StoreTransient prepares for a replicated queue, whose log also keeps transient messages. listsDelivered means
 // that all possible leaders understand block.DeliveredState. Without it, deliveries of one priority can
-// flag messages of another as redelivered. Call KeepAll before Put.
-func (a *IncomingQueue) KeepAll(noted bool) { a.everything, a.noted = true, noted }
+// flag messages of another as redelivered. Call StoreTransient before Put.
+func (a *IncomingQueue) StoreTransient(listsDelivered bool) {
+	a.everything, a.listsDelivered = true, listsDelivered
+}
 
 // incomingOp owns an op of an IncomingQueue.
 type incomingOp struct {
@@ -217,7 +219,7 @@ func (a *IncomingQueue) Finish(m *MovedQueue) error {
 		}
 	} else if a.durable {
 		for name, value := range m.Sequences {
-			if isNote(name) {
+			if isAnnotations(name) {
 				a.submit(&block.Op{Kind: block.OpState, Desc: block.Desc{Base: name, Size: uint32(len(value))}, Records: value})
 			}
 		}
@@ -247,7 +249,7 @@ func (a *IncomingQueue) lowestMark(m *MovedQueue) *block.Op {
 			mark = max(mark, next-transientReach)
 		}
 	}
-	if a.noted && len(m.Had) <= maxNoted {
+	if a.listsDelivered && len(m.Had) <= maxNoted {
 		return markWithNote(a.id, mark, m.Had, block.Desc{})
 	}
 	return &block.Op{Kind: block.OpMark, Mark: max(mark, highest(m.Had))}
@@ -297,7 +299,7 @@ func (q *Queue) takeIncoming(a *IncomingQueue) {
 	for name, value := range m.Sequences {
 		state := []block.State{{Desc: block.Desc{Base: name, Size: uint32(len(value))}, Value: value}}
 		q.sequences.recover(state)
-		q.recoverNotes(state)
+		q.annotator.recover(state)
 	}
 	q.mark.redelivered, q.mark.stored, q.consumers.used = m.Redelivered, m.Mark, m.Used
 	if m.EngineID != 0 {

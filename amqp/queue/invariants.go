@@ -32,7 +32,7 @@ func (q *Queue) checkInvariants() {
 
 	q.assert(ready == q.backlog.readyN, "readyN is the sum of the subqueues")
 	q.assert(sums.delayed == q.retries.count, "retries.count is the sum of the blocks")
-	q.assert(sums.deadLetters == q.deadLetters.count+q.kept.len(), "deadLetters.count is the sum of the blocks")
+	q.assert(sums.deadLetters == q.deadLetters.count+q.undo.count, "deadLetters.count is the sum of the blocks")
 	q.assert(sums.resident == q.pager.resident, "pager.resident is the sum of the blocks")
 	// unackedN can be greater: a client may still hold a message that was lost to damage. It is
 	// too low after an acknowledgement from before a restart, which the queue tolerates.

@@ -14,7 +14,7 @@ func (b *memBlock) joinable() bool {
 	l := b.subqueue
 	return b.size < block.TargetLen*3/4 && b.sealed && !b.dead && b.inMemory() == 0 && b != l.cur && b.base >= l.curOff &&
 		b.persistent == b.count && b.spill == nil && b.inflight == 0 && b.stored() && !b.dirty && !b.returned &&
-		len(b.acked)+len(b.redelivered)+len(b.back)+len(b.reclaimed)+len(b.failures)+len(b.notes)+len(b.lengths)+len(b.timed) == 0 &&
+		len(b.acked)+len(b.redelivered)+len(b.back)+len(b.reclaimed)+len(b.failures)+len(b.annotations)+len(b.lengths)+len(b.timed) == 0 &&
 		b.retries == nil && b.overdue == nil && !slices.ContainsFunc(b.segs, func(s *segment) bool { return s.marked || s.log != nil })
 }
 

@@ -3,6 +3,7 @@ package queue
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/deadletter"
@@ -34,17 +35,25 @@ const keptFlag, batchFlag deadletter.Reason = 1 << 6, 1 << 7
 
 // Bin takes the kept messages of one queue. The runner calls it, so it must not block.
 type Bin interface {
-	// Collect starts a goroutine that calls NextKept until that returns no batch.
+	// Collect starts a goroutine that calls UndoBuffer.Next until that returns no batch.
 	Collect(*Queue)
 }
 
-// keeping holds the kept messages of a queue. It exists from Bin.Collect until NextKept finds it empty.
-type keeping struct {
-	lots   []*lot // in the order in which the bin gets them
-	blocks map[*memBlock]bitset
+// UndoBuffer holds the kept messages of a queue until its Bin has them. The exported methods are for
+// the bin, and safe for concurrent use.
+type UndoBuffer struct {
+	q    *Queue
+	used atomic.Bool // the bin has collected at some time
+
+	// The runner owns the remaining fields.
+	lots   []*lot               // in the order in which the bin gets them
+	blocks map[*memBlock]bitset // not nil from Bin.Collect until Next finds nothing
 	count  int
 	spent  []*memBlock // lost their last live message in this round
 }
+
+// Undo returns the queue's undo buffer.
+func (q *Queue) Undo() *UndoBuffer { return &q.undo }
 
 // lot is kept messages with one reason.
 type lot struct {
@@ -52,28 +61,15 @@ type lot struct {
 	ranges []Range
 	since  time.Time // when the first one left
 	closed bool      // ranges is sorted, and takes no more
-	batch  bool      // NextKept returns it as a whole
+	batch  bool      // Next returns it as a whole
 }
 
-// len returns the number of kept messages. k may be nil.
-func (k *keeping) len() int {
-	if k == nil {
-		return 0
-	}
-	return k.count
-}
-
-// in returns the kept records of b. k may be nil.
-func (k *keeping) in(b *memBlock) bitset {
-	if k == nil {
-		return nil
-	}
-	return k.blocks[b]
-}
+// in returns the kept records of b.
+func (u *UndoBuffer) in(b *memBlock) bitset { return u.blocks[b] }
 
 // letters returns the records of b that wait for the targets of a dead-letter exchange.
 func (b *memBlock) letters() bitset {
-	kept := b.subqueue.q.kept.in(b)
+	kept := b.subqueue.q.undo.in(b)
 	if kept == nil {
 		return b.deadLettering
 	}
@@ -85,7 +81,8 @@ func (b *memBlock) letters() bitset {
 }
 
 // keeps reports whether messages that leave for a reason go to the bin.
-func (q *Queue) keeps(why KeptReason) bool {
+func (u *UndoBuffer) keeps(why KeptReason) bool {
+	q := u.q
 	if why == KeptAcked {
 		return q.set.Replay && q.opts.Bin != nil
 	}
@@ -93,59 +90,64 @@ func (q *Queue) keeps(why KeptReason) bool {
 }
 
 // remove is settleIn for messages that the queue may have to keep.
-func (q *Queue) remove(b *memBlock, lo, hi uint32, why KeptReason) {
-	if q.keeps(why) {
-		b.acked.eachOther(lo, hi, func(lo, hi uint32) { q.keep(run{b, lo, hi}, why) })
+func (u *UndoBuffer) remove(b *memBlock, lo, hi uint32, why KeptReason) {
+	if u.keeps(why) {
+		b.acked.eachOther(lo, hi, func(lo, hi uint32) { u.keep(run{b, lo, hi}, why) })
 	} else {
-		q.settleIn(b, lo, hi)
+		u.q.settleIn(b, lo, hi)
 	}
 }
 
 // keep takes records that no longer count as ready, unacknowledged or dead letters.
-func (q *Queue) keep(r run, why KeptReason) {
-	q.addKept(r, why, false)
-	q.deadLetters.noteDeath(r, keptFlag|deadletter.Reason(why))
+func (u *UndoBuffer) keep(r run, why KeptReason) {
+	u.add(r, why, false)
+	u.q.deadLetters.noteDeath(r, keptFlag|deadletter.Reason(why))
 }
 
-func (q *Queue) startKeeping() *keeping {
-	if q.kept == nil {
-		q.kept = &keeping{blocks: map[*memBlock]bitset{}}
-		q.hasKept.Store(true)
-		q.opts.Bin.Collect(q)
+// callBin makes sure that the bin is collecting.
+func (u *UndoBuffer) callBin() {
+	if u.blocks == nil {
+		u.blocks = map[*memBlock]bitset{}
+		u.used.Store(true)
+		u.q.opts.Bin.Collect(u.q)
 	}
-	return q.kept
 }
 
-// addKept is keep without a write to the log.
-func (q *Queue) addKept(r run, why KeptReason, batch bool) {
-	k, b := q.startKeeping(), r.blk
+// reset forgets all kept messages. The next one calls the bin again.
+func (u *UndoBuffer) reset() { u.lots, u.blocks, u.count, u.spent = nil, nil, 0, nil }
+
+// add is keep without a write to the log.
+func (u *UndoBuffer) add(r run, why KeptReason, batch bool) {
+	u.callBin()
+	b := r.blk
 	b.touch()
 	b.ackedN += b.acked.setRange(r.lo, r.hi, b.count)
 	b.deadLetteringN += int(b.deadLettering.setRange(r.lo, r.hi, b.count))
-	set := k.blocks[b]
-	k.count += int(set.setRange(r.lo, r.hi, b.count))
-	if k.blocks[b] = set; b.live() == 0 && b.sealed {
-		k.spent = append(k.spent, b)
+	set := u.blocks[b]
+	u.count += int(set.setRange(r.lo, r.hi, b.count))
+	u.blocks[b] = set
+	if b.live() == 0 && b.sealed {
+		u.spent = append(u.spent, b)
 	}
-	i := slices.IndexFunc(k.lots, func(l *lot) bool { return l.reason == why && l.batch == batch && !l.closed })
+	i := slices.IndexFunc(u.lots, func(l *lot) bool { return l.reason == why && l.batch == batch && !l.closed })
 	if i < 0 {
-		i, k.lots = len(k.lots), append(k.lots, &lot{reason: why, since: time.Now(), batch: batch})
+		i, u.lots = len(u.lots), append(u.lots, &lot{reason: why, since: time.Now(), batch: batch})
 	}
-	k.lots[i].ranges = appendRange(k.lots[i].ranges, b.offsets(r.lo, r.hi))
+	u.lots[i].ranges = appendRange(u.lots[i].ranges, b.offsets(r.lo, r.hi))
 }
 
 // endRound pages out the blocks that only the bin needs.
-func (k *keeping) endRound(q *Queue) {
-	for _, b := range k.spent {
-		q.expiry.deadlines.set(b, 0)
-		q.pager.pageOut(b)
+func (u *UndoBuffer) endRound() {
+	for _, b := range u.spent {
+		u.q.expiry.deadlines.set(b, 0)
+		u.q.pager.pageOut(b)
 	}
-	k.spent = nil
+	u.spent = nil
 }
 
-// recoverKept takes the kept messages out of deadLetters.found, the last batch first.
-func (q *Queue) recoverKept() {
-	dl := &q.deadLetters
+// recover takes the kept messages out of deadLetters.found, the last batch first.
+func (u *UndoBuffer) recover() {
+	dl := &u.q.deadLetters
 	slices.SortStableFunc(dl.found, func(a, b foundDeath) int {
 		return cmp.Or(cmp.Compare(b.reason&batchFlag, a.reason&batchFlag), cmp.Compare(a.order, b.order))
 	})
@@ -155,7 +157,7 @@ func (q *Queue) recoverKept() {
 		}
 		d.blk.acked.eachOther(d.lo, d.hi, func(lo, hi uint32) {
 			d.blk.subqueue.withdraw(d.blk, lo, hi)
-			q.addKept(run{d.blk, lo, hi}, KeptReason(d.reason&^(keptFlag|batchFlag)), d.reason&batchFlag != 0)
+			u.add(run{d.blk, lo, hi}, KeptReason(d.reason&^(keptFlag|batchFlag)), d.reason&batchFlag != 0)
 		})
 		d.blk.subqueue.skipGone()
 		return true
@@ -163,25 +165,25 @@ func (q *Queue) recoverKept() {
 }
 
 // releaseLot removes the first lot from the log.
-func (q *Queue) releaseLot() {
-	k := q.kept
-	for _, r := range k.lots[0].ranges {
-		q.backlog.of(r.First).eachBlock(r, func(b *memBlock, lo, hi uint32) {
-			if k.blocks[b].clearRange(lo, hi); k.blocks[b].countRange(0, b.count-1) == 0 {
-				delete(k.blocks, b)
+func (u *UndoBuffer) releaseLot() {
+	for _, r := range u.lots[0].ranges {
+		u.q.backlog.of(r.First).eachBlock(r, func(b *memBlock, lo, hi uint32) {
+			u.blocks[b].clearRange(lo, hi)
+			if u.blocks[b].countRange(0, b.count-1) == 0 {
+				delete(u.blocks, b)
 			}
-			k.count -= int(hi - lo + 1)
+			u.count -= int(hi - lo + 1)
 			b.deadLettering.clearRange(lo, hi)
 			b.deadLetteringN -= int(hi - lo + 1)
-			q.deadLetters.tidy(b)
+			u.q.deadLetters.tidy(b)
 		})
 	}
-	k.lots = slices.Delete(k.lots, 0, 1)
-	q.log.flushAcked() // with the deletions, so that a crash leaves the whole batch or nothing
+	u.lots = slices.Delete(u.lots, 0, 1)
+	u.q.log.flushAcked() // with the deletions, so that a crash leaves the whole batch or nothing
 }
 
 // Undelivered says that Records[i] reaches no queue, so that the bin gets it. Call it only during
-// Options.DeadLetter and before Done.
+// Router.DeadLetter and before Done.
 func (l *DeadLetterBatch) Undelivered(i int) {
 	if l.queue != nil && !l.refused && l.To == 0 {
 		l.queue.deadLetters.orphan(l.at[i], KeptReason(l.Reason))
@@ -190,7 +192,7 @@ func (l *DeadLetterBatch) Undelivered(i int) {
 
 // orphan has dead letters kept once no target is awaited for them any more.
 func (dl *deadLetters) orphan(r run, why KeptReason) {
-	for i := r.lo; i <= r.hi && dl.q.keeps(why); i++ {
+	for i := r.lo; i <= r.hi && dl.q.undo.keeps(why); i++ {
 		if dl.orphans == nil {
 			dl.orphans = map[uint64]KeptReason{}
 		}
@@ -205,7 +207,7 @@ func (dl *deadLetters) keepOrphan(b *memBlock, i uint32) bool {
 		if delete(dl.orphans, b.base+uint64(i)); len(dl.orphans) == 0 {
 			dl.orphans = nil
 		}
-		dl.q.keep(run{b, i, i}, why)
+		dl.q.undo.keep(run{b, i, i}, why)
 	}
 	return ok
 }
@@ -218,14 +220,14 @@ func (q *Queue) Shelve() {
 			return
 		}
 		q.endForDeletion(stateShelved)
-		q.startKeeping()
+		q.undo.callBin()
 		for _, l := range q.backlog.subqueues {
 			for i := range l.idx.len() {
 				b := l.idx.at(i)
 				if b.dead {
 					continue
 				}
-				keep := func(lo, hi uint32) { q.keep(run{b, lo, hi}, KeptDeleted) }
+				keep := func(lo, hi uint32) { q.undo.keep(run{b, lo, hi}, KeptDeleted) }
 				q.retries.release(b)
 				b.letters().each(0, b.count-1, keep)
 				b.acked.eachOther(0, b.count-1, keep)

@@ -37,18 +37,20 @@ type keptBlock struct {
 	runs      []run
 }
 
-// NextKept returns the same batch until ReleaseKept. Without a batch, the caller's work is over:
+// Next returns the same batch until Release. Without a batch, the caller's work is over:
 // shelved then says that the queue is ready for Drop. After an error it may try again.
-func (q *Queue) NextKept(ctx context.Context) (batch *KeptBatch, shelved bool, err error) {
+func (u *UndoBuffer) Next(ctx context.Context) (batch *KeptBatch, shelved bool, err error) {
+	q := u.q
 	for attempt := 1; ; attempt++ {
 		var blocks []keptBlock
 		stored := make(chan error, 1)
 		q.call(func() {
-			if q.kept.len() == 0 {
-				q.kept, batch, shelved = nil, nil, q.state == stateShelved
+			if u.count == 0 {
+				u.reset()
+				batch, shelved = nil, q.state == stateShelved
 				return
 			}
-			batch = q.cutBatch()
+			batch = u.cutBatch()
 			if blocks = q.blocksOf(batch.lot); slices.ContainsFunc(blocks, func(b keptBlock) bool { return len(b.runs[0].blk.segs) > 0 }) {
 				q.log.commit(func(err error) { stored <- err })
 			} else {
@@ -79,9 +81,8 @@ func (q *Queue) NextKept(ctx context.Context) (batch *KeptBatch, shelved bool, e
 }
 
 // cutBatch makes the first lot a batch.
-func (q *Queue) cutBatch() *KeptBatch {
-	k := q.kept
-	from := k.lots[0]
+func (u *UndoBuffer) cutBatch() *KeptBatch {
+	from := u.lots[0]
 	if !from.closed {
 		slices.SortFunc(from.ranges, byFirst)
 		var joined []Range
@@ -97,10 +98,10 @@ func (q *Queue) cutBatch() *KeptBatch {
 	var last *memBlock
 	for size := 0; len(from.ranges) > 0 && size < keptBatchBytes; {
 		r := &from.ranges[0]
-		idx := &q.backlog.of(r.First).idx
+		idx := &u.q.backlog.of(r.First).idx
 		b := idx.at(idx.find(r.First))
 		part := run{b, uint32(r.First - b.base), uint32(min(r.Last, b.end()-1) - b.base)}
-		q.deadLetters.noteDeath(part, keptFlag|batchFlag|deadletter.Reason(cut.reason))
+		u.q.deadLetters.noteDeath(part, keptFlag|batchFlag|deadletter.Reason(cut.reason))
 		if cut.ranges = appendRange(cut.ranges, b.offsets(part.lo, part.hi)); b != last {
 			last, size = b, size+b.size
 		}
@@ -108,8 +109,8 @@ func (q *Queue) cutBatch() *KeptBatch {
 			from.ranges = from.ranges[1:]
 		}
 	}
-	if k.lots[0] = cut; len(from.ranges) > 0 {
-		k.lots = slices.Insert(k.lots, 1, from)
+	if u.lots[0] = cut; len(from.ranges) > 0 {
+		u.lots = slices.Insert(u.lots, 1, from)
 	}
 	return &KeptBatch{Reason: cut.reason, More: len(from.ranges) > 0, lot: cut}
 }
@@ -153,43 +154,41 @@ func (batch *KeptBatch) add(b *keptBlock) {
 	}
 }
 
-// ReleaseKept removes a batch that the bin has stored.
-func (q *Queue) ReleaseKept(batch *KeptBatch) {
-	q.call(func() {
-		if q.kept.len() > 0 && q.kept.lots[0] == batch.lot {
-			q.releaseLot()
+// Release removes a batch that the bin has stored.
+func (u *UndoBuffer) Release(batch *KeptBatch) {
+	u.q.call(func() {
+		if u.count > 0 && u.lots[0] == batch.lot {
+			u.releaseLot()
 		}
 	})
 }
 
-// DropKept gives up all kept messages, and returns their number.
-func (q *Queue) DropKept() (n int) {
-	q.call(func() {
-		n = q.kept.len()
-		for q.kept.len() > 0 {
-			q.releaseLot()
-		}
-	})
-	return n
-}
-
-// KeptBytes returns the size of the blocks that have kept messages.
-func (q *Queue) KeptBytes() (n int64) {
-	q.call(func() {
-		if q.kept != nil {
-			for b := range q.kept.blocks {
-				n += int64(b.size)
-			}
+// Drop gives up all kept messages, and returns their number.
+func (u *UndoBuffer) Drop() (n int) {
+	u.q.call(func() {
+		n = u.count
+		for u.count > 0 {
+			u.releaseLot()
 		}
 	})
 	return n
 }
 
-// KeptBefore counts the kept messages that left up to t, and some later ones, by reason.
-func (q *Queue) KeptBefore(t time.Time) (counts [KeptAcked + 1]uint64) {
-	q.call(func() {
-		for i := 0; q.kept != nil && i < len(q.kept.lots); i++ {
-			if l := q.kept.lots[i]; !l.since.After(t) {
+// Bytes returns the size of the blocks that have kept messages.
+func (u *UndoBuffer) Bytes() (n int64) {
+	u.q.call(func() {
+		for b := range u.blocks {
+			n += int64(b.size)
+		}
+	})
+	return n
+}
+
+// CountBefore counts the kept messages that left up to t, and some later ones, by reason.
+func (u *UndoBuffer) CountBefore(t time.Time) (counts [KeptAcked + 1]uint64) {
+	u.q.call(func() {
+		for i := 0; i < len(u.lots); i++ {
+			if l := u.lots[i]; !l.since.After(t) {
 				for _, r := range l.ranges {
 					counts[l.reason] += r.Last - r.First + 1
 				}
@@ -202,14 +201,14 @@ func (q *Queue) KeptBefore(t time.Time) (counts [KeptAcked + 1]uint64) {
 // errKept means that the queue cannot move, because a move does not carry kept messages.
 var errKept = errors.New("the messages that undo keeps for it cannot be stored now: that needs a majority of the nodes, and disk space")
 
-// awaitKept waits until the bin has what is kept so far, while the clients go on. It fails with errKept
+// await waits until the bin has what is kept so far, while the clients go on. It fails with errKept
 // once that makes no progress.
-func (q *Queue) awaitKept(ctx context.Context) error {
-	if !q.hasKept.Load() {
+func (u *UndoBuffer) await(ctx context.Context) error {
+	if !u.used.Load() {
 		return nil
 	}
 	began := time.Now()
-	left := q.KeptBefore(began)
+	left := u.CountBefore(began)
 	for progress := began; slices.Max(left[:]) > 0; {
 		if time.Since(progress) >= quietTime {
 			return errKept
@@ -217,7 +216,7 @@ func (q *Queue) awaitKept(ctx context.Context) error {
 		if !tasks.Sleep(ctx, lettersPause) {
 			return context.Cause(ctx)
 		}
-		now := q.KeptBefore(began)
+		now := u.CountBefore(began)
 		for why := range now {
 			if now[why] < left[why] {
 				progress = time.Now()

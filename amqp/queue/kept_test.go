@@ -26,7 +26,7 @@ type keepingQueue struct {
 func (h *keepingQueue) start() {
 	o := Options{ID: 1, Durable: true, Replicated: h.replicated, Log: h.log, Recovered: h.log.recovered(false), Bin: idleBin{}, Settings: NoSettings}
 	o.Settings.Undo, o.Settings.Replay = true, true
-	o.OnLoss = func(how Exit, n uint64, _ []byte) { h.lost[how] += n }
+	o.Events.OnLoss = func(how Exit, n uint64, _ []byte) { h.lost[how] += n }
 	h.Queue = New(o)
 	h.Begin()
 	h.log.flush(h.Queue)
@@ -57,7 +57,7 @@ func (h *keepingQueue) next(why KeptReason) (batch *KeptBatch, got []uint64) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		batch, _, err = h.NextKept(h.t.Context())
+		batch, _, err = h.Undo().Next(h.t.Context())
 	}()
 	for ; !tasks.Closed(done); runtime.Gosched() {
 		h.log.flush(h.Queue)
@@ -97,7 +97,7 @@ func TestKeptBatchSurvivesCrashes(t *testing.T) {
 			if all = append(all, got...); batches == 0 && len(got) != 5 || len(got) > 110 {
 				t.Errorf("batch %d has %d messages", batches, len(got))
 			}
-			h.ReleaseKept(batch)
+			h.Undo().Release(batch)
 		}
 		equal(t, "kept", all, span(0, 205))
 		if h.crash(); len(h.log.recovered(false).Blocks) > 0 || h.lost != [Exits]uint64{ExitPurged: 205} {
@@ -119,15 +119,15 @@ func TestShelfKeepsEverything(t *testing.T) {
 			t.Errorf("a backup has %d messages, want the 3 unacknowledged: %v", saved, err)
 		}
 		h.Shelve()
-		if _, err := h.Status(); err != ErrGone || h.KeptBefore(time.Now()) != [...]uint64{KeptPurged: 2, KeptDeleted: 3, KeptAcked: 1} {
-			t.Errorf("the shelf answers %v, and keeps %v", err, h.KeptBefore(time.Now()))
+		if _, err := h.Status(); err != ErrGone || h.Undo().CountBefore(time.Now()) != [...]uint64{KeptPurged: 2, KeptDeleted: 3, KeptAcked: 1} {
+			t.Errorf("the shelf answers %v, and keeps %v", err, h.Undo().CountBefore(time.Now()))
 		}
 		for i, why := range []KeptReason{KeptPurged, KeptAcked, KeptDeleted} {
 			batch, got := h.next(why)
 			equal(t, "kept", got, [][]uint64{{0, 1}, {3}, {2, 4, 5}}[i])
-			h.ReleaseKept(batch)
+			h.Undo().Release(batch)
 		}
-		if _, shelved, _ := h.NextKept(t.Context()); !shelved {
+		if _, shelved, _ := h.Undo().Next(t.Context()); !shelved {
 			t.Error("the empty shelf is not ready to be dropped")
 		}
 		if h.Drop(); !h.Deleted() || h.lost != [Exits]uint64{ExitPurged: 2, ExitDeleted: 3} {

@@ -85,7 +85,7 @@ func (s *Settings) refuses() bool {
 
 // forwardsRefused reports whether what the queue refuses goes to its dead-letter exchange.
 func (q *Queue) forwardsRefused() bool {
-	return q.set.Overflow == RejectPublishDLX && q.set.DeadLetters && q.opts.DeadLetter != nil
+	return q.set.Overflow == RejectPublishDLX && q.set.DeadLetters && q.opts.Router.DeadLetter != nil
 }
 
 // inOrder reports whether p holds dead letters that are resent if refused, see Origin.Keeps.
@@ -171,7 +171,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 		}
 		letters = append(letters, DeadLetter{Record: slices.Clone(raw), Tail: b.Tail})
 	}
-	q.bookRefused(p, len(letters), forwards || barred)
+	q.books.turnedAway(p, len(letters), forwards || barred)
 	forward := forwards && refused > 0
 	if kept.Block.Count > 0 {
 		if !forward { // Source would also remove the refused ones
@@ -206,7 +206,7 @@ func (q *Queue) forwardRefused(p *Publication, letters []DeadLetter) {
 			batch.Done()
 		}
 	}
-	q.opts.DeadLetter(l)
+	q.opts.Router.DeadLetter(l)
 	q.deadLetters.waitRefused(l)
 }
 

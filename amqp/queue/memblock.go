@@ -47,8 +47,8 @@ type memBlock struct {
 	// places holds the records that were requeued to the back, until their turn comes. Each is also
 	// in failures.
 	places map[uint32]rearPlace
-	// notes is nil unless consumers of AMQP 1.0 have annotated records.
-	notes map[uint32]note
+	// annotations is nil unless consumers of AMQP 1.0 have annotated records.
+	annotations map[uint32]annotations
 
 	// retries holds the delayed records, or nil.
 	retries *blockRetries

@@ -109,9 +109,9 @@ func (q *Queue) withWaiting(offset uint64, change func(b *memBlock, i uint32) er
 func (q *Queue) Remove(offset uint64) error {
 	stored := make(chan error, 1)
 	if err := q.withWaiting(offset, func(b *memBlock, i uint32) error {
-		q.book(ExitRemoved, run{b, i, i})
+		q.books.leave(ExitRemoved, run{b, i, i})
 		b.subqueue.withdraw(b, i, i)
-		q.remove(b, i, i, KeptPurged)
+		q.undo.remove(b, i, i, KeptPurged)
 		b.subqueue.skipGone()
 		q.log.commit(func(err error) { stored <- err })
 		return nil

@@ -253,7 +253,7 @@ func (w *moves) options(i int) Options {
 	o := Options{ID: []uint64{sourceID, targetID}[i], LogID: w.ids[i], Durable: true, Log: w.log, Memory: w.mem, MaxPriority: w.priority,
 		Now: w.clock.Load}
 	if i == 0 {
-		o.Settings, o.SingleActive, o.DeadLetter = w.set, w.single, w.deadLetter
+		o.Settings, o.SingleActive, o.Router.DeadLetter = w.set, w.single, w.deadLetter
 	}
 	return o
 }
@@ -278,7 +278,7 @@ func (w *moves) doTransfer(t *rapid.T) {
 		rapid.SampledFrom([]func(*rapid.T){w.doPublish, w.doSettle, w.doSettle, w.doAdvance}).Draw(t, "meanwhile")(t)
 		w.rest()
 	}
-	if err := d.Hold(t.Context()); err != nil {
+	if err := d.Pause(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := finish(d, a); err != nil {

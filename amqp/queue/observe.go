@@ -90,7 +90,7 @@ func (q *Queue) observeDeleted() {
 
 // purgeRun removes the records [lo, hi] of b for a purge.
 func (q *Queue) purgeRun(b *memBlock, lo, hi uint32) {
-	q.book(ExitPurged, run{b, lo, hi})
+	q.books.leave(ExitPurged, run{b, lo, hi})
 	q.observeLive(FatePurged, b.offsets(lo, hi))
-	q.remove(b, lo, hi, KeptPurged)
+	q.undo.remove(b, lo, hi, KeptPurged)
 }

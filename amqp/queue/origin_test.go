@@ -168,7 +168,7 @@ func TestLettersArriveOnce(t *testing.T) {
 					defer func() { n.target.Stop() }()
 					source := newScriptLog()
 					o := newPostOffice()
-					q := o.queue(source, func(o *Options) { o.DeadLetter, o.WhenReachable = n.deadLetter, n.reach })
+					q := o.queue(source, func(o *Options) { o.Router.DeadLetter, o.Router.WhenReachable = n.deadLetter, n.reach })
 					defer q.Stop()
 					publish(q, 0, count, 16, true)
 					source.flush(q)
@@ -219,7 +219,7 @@ func TestLetterBetweenLost(t *testing.T) {
 	n := &line{t: t, target: New(Options{ID: lineTo, Durable: true, Log: log})}
 	defer n.target.Stop()
 	q := newPostOffice().queue(source, func(o *Options) {
-		o.DeadLetter, o.WhenReachable, o.Settings.MaxLength = n.deadLetter, n.reach, -1
+		o.Router.DeadLetter, o.Router.WhenReachable, o.Settings.MaxLength = n.deadLetter, n.reach, -1
 	})
 	defer q.Stop()
 	s := newSink()

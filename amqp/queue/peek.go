@@ -95,18 +95,18 @@ func (q *Queue) peek(from PeekFrom, n int, view viewer) (list []Peeked, next *ui
 
 // peekView describes the ready messages of one block, for use outside the runner.
 type peekView struct {
-	base     uint64
-	priority uint8
-	count    uint32
-	buf      []byte // nil: job has to be run
-	tail     []byte
-	job      *loadJob    // of a block that is not in memory
-	lost     [][2]uint32 // pairs of first and last index
-	ready    []Range     // of indexes, in order
-	again    bitset      // delivered before
-	failures map[uint32]uint32
-	notes    map[uint32]note
-	due      map[uint32]int64 // retry times, if the view is of delayed messages
+	base        uint64
+	priority    uint8
+	count       uint32
+	buf         []byte // nil: job has to be run
+	tail        []byte
+	job         *loadJob    // of a block that is not in memory
+	lost        [][2]uint32 // pairs of first and last index
+	ready       []Range     // of indexes, in order
+	again       bitset      // delivered before
+	failures    map[uint32]uint32
+	annotations map[uint32]annotations
+	due         map[uint32]int64 // retry times, if the view is of delayed messages
 	// after is the offset at which to continue after this block, or nil at the end.
 	after *uint64
 }
@@ -265,7 +265,7 @@ func (v *peekView) describe(b *memBlock) {
 			}
 		}
 	}
-	v.notes = maps.Clone(b.notes)
+	v.annotations = maps.Clone(b.annotations)
 	v.refer(b)
 }
 
@@ -314,7 +314,7 @@ func (v *peekView) each(order PeekOrder, visit func(Peeked) bool) *uint64 {
 		if int(i) >= len(positions) {
 			return true
 		}
-		if _, err := block.Parse(v.notes[uint32(i)].apply(v.buf[positions[i]:], v.tail), v.tail, &m.Record); err != nil {
+		if _, err := block.Parse(v.annotations[uint32(i)].apply(v.buf[positions[i]:], v.tail), v.tail, &m.Record); err != nil {
 			return true // damaged; reported when it is delivered
 		}
 		return visit(m)

@@ -16,7 +16,7 @@ func (b *memBlock) eachPresent(lo, hi uint32, now int64, fn func(SavedRun)) {
 		}
 	}
 	var runs []SavedRun
-	withheld, kept := b.withheld(now), q.kept.in(b)
+	withheld, kept := b.withheld(now), q.undo.in(b)
 	for i := lo; i <= hi; i++ {
 		if !b.keeps(i) || kept.has(i) {
 			continue

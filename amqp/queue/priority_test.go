@@ -145,7 +145,7 @@ func TestTwoPrioritiesBackup(t *testing.T) {
 			p := &Publication{Batch: &Batch{}}
 			p.Block.Records, p.Block.Count = slices.Clone(b.Records), int(b.Count)
 			p.Batch.Add()
-			to.Restore(p, SavedRun{}, false)
+			to.Restorer().Add(p, SavedRun{}, false)
 			return nil
 		}, func(SavedRun) {})
 		if err != nil {

@@ -169,12 +169,12 @@ func (q *Queue) append(l *subqueue, p *Publication) {
 	if b.Tail != nil && !q.opts.Replicated {
 		blk.buffer = p.Buffer
 	}
-	if q.feed != nil {
-		q.feed.arrived(blk, first, pos)
+	if q.source.feed != nil {
+		q.source.feed.arrived(blk, first, pos)
 	}
 	l.count(n)
 	q.totals[msgstat.Published] += uint64(n)
-	q.bookArrived(n, persistent)
+	q.books.arrived(n, persistent)
 	if q.backlog.countBytes {
 		q.backlog.readyBytes += bodies
 	}

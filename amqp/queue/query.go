@@ -82,7 +82,7 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 		q.call(func() { a.More = q.pager.large > 0 })
 		return a, nil
 	case QueryAnnotate:
-		return q.queryAnnotate(r)
+		return q.annotator.query(r)
 	case QueryService, QueryHeld:
 		return q.queryCommitted(r)
 	case QueryRecount:

@@ -476,7 +476,7 @@ func TestLostConsumers(t *testing.T) {
 	unused := make(chan struct{}, 1)
 	consume := func(patience time.Duration) (*Queue, *Consumer) {
 		returnTime = patience
-		q := New(Options{ID: 1, Log: newScriptLog(), AutoDelete: true, OnUnused: func() { unused <- struct{}{} }})
+		q := New(Options{ID: 1, Log: newScriptLog(), AutoDelete: true, Events: Events{OnUnused: func() { unused <- struct{}{} }}})
 		c := consume(t, q, newSink())
 		return q, c
 	}
@@ -524,7 +524,7 @@ func TestExpiresAtOnce(t *testing.T) {
 	settings.Expires = 1
 	for id := range uint64(200) {
 		expired := make(chan *Queue, 1)
-		q := New(Options{ID: id + 1, Log: newScriptLog(), Settings: settings, OnExpired: func(q *Queue) { expired <- q }})
+		q := New(Options{ID: id + 1, Log: newScriptLog(), Settings: settings, Events: Events{OnExpired: func(q *Queue) { expired <- q }}})
 		if got := <-expired; got != q {
 			t.Fatalf("queue %p expired instead of %p", got, q)
 		}

@@ -24,9 +24,9 @@ func Quiesce(engines ...*Queue) (resume func()) {
 			}
 			held, done := context.WithCancel(ctx)
 			quiet.Go(func() { <-held.Done() })
-			go func() { // Hold outlasts ctx if the queue is already paused
+			go func() { // Pause outlasts ctx if the queue is already paused
 				d := q.StartHandoff()
-				_ = d.Hold(ctx) // on an error the leader changes as it does after a crash
+				_ = d.Pause(ctx) // on an error the leader changes as it does after a crash
 				done()
 				context.AfterFunc(paused, d.Abort)
 			}()

@@ -22,7 +22,7 @@ func newFullDisk(t *testing.T) *fullDisk {
 	set := NoSettings
 	set.DeadLetters = true
 	d.target = New(Options{ID: targetID, Durable: true, Log: d.log})
-	d.source = New(Options{ID: sourceID, Durable: true, Log: d.log, Settings: set, DeadLetter: func(x *DeadLetterBatch) {
+	d.source = New(Options{ID: sourceID, Durable: true, Log: d.log, Settings: set, Router: Router{DeadLetter: func(x *DeadLetterBatch) {
 		p := &Publication{DeadLetters: true, Source: x.Source([]int{0}), Batch: &Batch{First: 1, Last: 1, Complete: func(b *Batch) {
 			if !b.Unstored() {
 				x.Done()
@@ -35,7 +35,7 @@ func newFullDisk(t *testing.T) *fullDisk {
 		p.Block.Append(&r)
 		p.Batch.Add()
 		d.target.Publish(p)
-	}})
+	}}})
 	t.Cleanup(d.source.Stop)
 	t.Cleanup(d.target.Stop)
 	d.consumer = consume(t, d.source, newSink())
@@ -206,7 +206,7 @@ func TestUnstoredDeadLetterIsSentAgain(t *testing.T) {
 			log, o := newScriptLog(), newPostOffice(7)
 			var first sync.Once
 			q := o.queue(log, func(opts *Options) {
-				opts.DeadLetter = func(l *DeadLetterBatch) {
+				opts.Router.DeadLetter = func(l *DeadLetterBatch) {
 					answer := o.deadLetter
 					if numbered == (l.To != 0) {
 						first.Do(func() { answer = func(l *DeadLetterBatch) { l.Failed(false) } })
@@ -237,9 +237,9 @@ func TestRefusedNoteIsWrittenAgain(t *testing.T) {
 		publish(q, 0, 1, 16, true)
 		log.fail = refuseKind(block.OpState, 0)
 		q.call(func() {
-			b, n := q.backlog.of(0).tail, note{annotations: []byte("note")}
-			q.storeNote(b, 0, &n)
-			q.setNote(b, 0, n)
+			b, n := q.backlog.of(0).tail, annotations{encoded: []byte("note")}
+			q.annotator.store(b, 0, &n)
+			q.annotator.set(b, 0, n)
 		})
 		log.flush(q)
 		log.heal()

@@ -145,7 +145,7 @@ func (q *Queue) endReplacement(id uint64) {
 func (q *Queue) removeReplaced(offsets, asked []uint64) (remaining []uint64) {
 	for _, offset := range offsets {
 		if b, i := q.waiting(offset); b != nil {
-			q.book(ExitConsumed, run{b, i, i})
+			q.books.leave(ExitConsumed, run{b, i, i})
 			q.removeWaiting(b, i)
 			q.totals[msgstat.Acknowledged]++
 		}

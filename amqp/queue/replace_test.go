@@ -64,7 +64,7 @@ func TestMovedMessagesDisplaceNothing(t *testing.T) {
 		for _, limits := range [][2]int64{{3, None}, {None, 50}} {
 			l := newEpochLog()
 			q := leading(l, func(o *Options) {
-				o.Settings, o.DeadLetter = NoSettings, func(*DeadLetterBatch) { t.Error("a message was dead-lettered") }
+				o.Settings, o.Router.DeadLetter = NoSettings, func(*DeadLetterBatch) { t.Error("a message was dead-lettered") }
 				o.Settings.Overflow, o.Settings.MaxLength, o.Settings.MaxBytes, o.Settings.DeadLetters = overflow, limits[0], limits[1], true
 			})
 			q.Begin()

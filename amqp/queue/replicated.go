@@ -15,7 +15,7 @@ func (q *Queue) Epoch() uint64 { return q.opts.Epoch }
 
 // EngineID identifies the queue's memory of sender numbers. A handoff keeps the ID and a restart
 // changes it. An unanswered publication can safely be resent to an engine with the same ID. It is 0
-// for a replicated queue, whose log holds the numbers. With Options.Forward resends are not
+// for a replicated queue, whose log holds the numbers. With Router.Forward resends are not
 // detected, so every call returns a new ID.
 func (q *Queue) EngineID() uint64 {
 	if q.forwarder != nil {
@@ -308,8 +308,8 @@ func (q *Queue) verifyLeadership() {
 	})
 }
 
-// keepAll flags all records of b as persistent. Their delivery-mode property is unchanged.
-func keepAll(b *block.Block) {
+// makePersistent flags all records of b as persistent. Their delivery-mode property is unchanged.
+func makePersistent(b *block.Block) {
 	for pos := 0; pos < len(b.Records); pos += block.RecordLen(b.Records[pos:]) {
 		block.SetPersistent(b.Records[pos:])
 	}
@@ -353,4 +353,11 @@ func (pg *pager) spilled() (list []block.Desc) {
 		}
 	}
 	return list
+}
+
+// Verify calls done, from any goroutine, when the log of a replicated queue has committed another
+// entry. That shows that its whole group had no other leader before the call.
+func (q *Queue) Verify(done func(error)) {
+	q.opts.Lead.ProposeNoop()
+	q.log.after(done)
 }

@@ -503,7 +503,7 @@ func TestExpiryWaitsForTheLog(t *testing.T) {
 		o.Now = func() int64 { return now }
 		o.Settings = NoSettings
 		o.Settings.DeadLetters = true
-		o.DeadLetter = func(b *DeadLetterBatch) {
+		o.Router.DeadLetter = func(b *DeadLetterBatch) {
 			for _, r := range b.Records {
 				letters = append(letters, ids(Piece{Records: r.Record, Tail: r.Tail, Count: 1})...)
 			}
@@ -603,7 +603,7 @@ func TestLettersForSeveralKeepTheirNumbers(t *testing.T) {
 	o := func(o *Options) {
 		o.Settings = NoSettings
 		o.Settings.DeadLetters = true
-		o.DeadLetter, o.WhenReachable = office.deadLetter, office.reach
+		o.Router.DeadLetter, o.Router.WhenReachable = office.deadLetter, office.reach
 	}
 	l := newEpochLog()
 	q := leading(l, o)
@@ -649,7 +649,7 @@ func TestLettersSurviveTheirLeader(t *testing.T) {
 	o := func(o *Options) {
 		o.Settings = NoSettings
 		o.Settings.DeadLetters = true
-		o.DeadLetter, o.WhenReachable = office.deadLetter, office.reach
+		o.Router.DeadLetter, o.Router.WhenReachable = office.deadLetter, office.reach
 	}
 	l := newEpochLog()
 	q := leading(l, o)
@@ -713,7 +713,7 @@ func TestOffsetsAreUsedOnce(t *testing.T) {
 			letters = 0
 		}
 		o := func(o *Options) {
-			o.Settings, o.DeadLetter, o.WhenReachable = set, office.deadLetter, office.reach
+			o.Settings, o.Router.DeadLetter, o.Router.WhenReachable = set, office.deadLetter, office.reach
 			if c.unmarked {
 				o.Recovered.Mark = implicitMark
 			}
@@ -852,8 +852,8 @@ func TestRefusedLettersWaitForRoutes(t *testing.T) {
 	q := leading(l, func(o *Options) {
 		o.Settings = NoSettings
 		o.Settings.MaxLength, o.Settings.Overflow, o.Settings.DeadLetters = 1, RejectPublishDLX, true
-		o.Outdated = func(f func()) bool { return ready.CompareAndSwap(nil, &f) }
-		o.DeadLetter = func(b *DeadLetterBatch) {
+		o.Router.Outdated = func(f func()) bool { return ready.CompareAndSwap(nil, &f) }
+		o.Router.DeadLetter = func(b *DeadLetterBatch) {
 			routed.Add(int32(len(b.Records)))
 			b.Done()
 		}
@@ -878,8 +878,8 @@ func TestDeadLettersWaitForRoutes(t *testing.T) {
 	stale := func(o *Options) {
 		o.Settings = NoSettings
 		o.Settings.MaxLength, o.Settings.DeadLetters = 0, true
-		o.WhenCurrent = func(f func()) { ready = f }
-		o.DeadLetter = func(b *DeadLetterBatch) {
+		o.Router.WhenCurrent = func(f func()) { ready = f }
+		o.Router.DeadLetter = func(b *DeadLetterBatch) {
 			if calls.Add(1); b.To == 0 {
 				b.SendLater(2, 0)
 				b.Done()

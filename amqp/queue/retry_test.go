@@ -196,7 +196,7 @@ func TestRetryExpires(t *testing.T) {
 	var letters []string
 	q, _ := retrying(t, clock, Retry{Failed: true, Min: 1000, Max: 1000}, func(o *Options) {
 		o.Settings.MessageTTL, o.Settings.DeadLetters = 300, true
-		o.DeadLetter = func(l *DeadLetterBatch) {
+		o.Router.DeadLetter = func(l *DeadLetterBatch) {
 			for range l.Records {
 				letters = append(letters, l.Reason.String())
 			}
@@ -352,8 +352,8 @@ func TestRetryConverted(t *testing.T) {
 	end()
 	d := q.StartHandoff()
 	a, there, end := elsewhere(true)
-	a.KeepAll(true)
-	err := d.Hold(t.Context())
+	a.StoreTransient(true)
+	err := d.Pause(t.Context())
 	if err == nil {
 		err = finish(d, a)
 	}

@@ -140,7 +140,7 @@ func (r *room) arrived(p *Publication) {
 
 // refuses reports whether the queue refuses the messages of p when it is full.
 func (q *Queue) refuses(p *Publication) bool {
-	if q.set.Duty == Halted && p.Origin.resends() { // no consumer makes room, and the standby needs them
+	if q.set.Role == Halted && p.Origin.resends() { // no consumer makes room, and the standby needs them
 		return false
 	}
 	return q.set.refuses() || q.set.Overflow == BlockPublish && q.inOrder(p)

@@ -202,7 +202,7 @@ func (q *Queue) afterBatch() {
 	if len(q.deadLetters.senders) > 0 && !q.ended() && !q.set.parks() && !q.deadLetters.resting {
 		q.deadLetters.serveSenders()
 	}
-	if q.set.Duty == Halted && q.deadLetters.inFlight == 0 {
+	if q.set.Role == Halted && q.deadLetters.inFlight == 0 {
 		q.deadLetters.resting = true
 	}
 	if q.transfer.drained != nil {
@@ -211,13 +211,13 @@ func (q *Queue) afterBatch() {
 	if q.room != nil {
 		q.serveRoom()
 	}
-	if q.kept != nil {
-		q.kept.endRound(q)
+	if q.undo.spent != nil {
+		q.undo.endRound()
 	}
 	q.pager.endRound()
 	q.log.flushReturnedSoon()
 	q.log.flushDeletes()
-	q.storeBooksSoon()
+	q.books.storeSoon()
 	q.pager.releaseHeld()
 	q.counters.publish(q)
 	if q.consumers.demand != nil {

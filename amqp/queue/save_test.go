@@ -148,7 +148,7 @@ func TestSaveAndRestore(t *testing.T) {
 			p := &Publication{Batch: &Batch{}}
 			p.Batch.Add()
 			p.Block.Append(&m)
-			copied.Restore(p, run, false)
+			copied.Restorer().Add(p, run, false)
 		})
 		for _, p := range out { // a backup has them as if their consumers were gone
 			q.Settle(&Settlement{Outcome: Requeue, Ranges: []Range{{p.First, p.First}}})
@@ -289,7 +289,7 @@ func TestRestoreRepetitions(t *testing.T) {
 					m.Priority = uint8(next % 2)
 					p.Block.Append(m)
 				}
-				q.Restore(p, SavedRun{}, false)
+				q.Restorer().Add(p, SavedRun{}, false)
 			}
 			restore("a", "b", "a", "a", "")
 			restore("a", "b")
@@ -329,7 +329,7 @@ func TestRestoredMessagesSurviveTheLeader(t *testing.T) {
 		p := &Publication{Batch: &Batch{First: 1, Last: 1}}
 		p.Batch.Add()
 		p.Block.Append(rec(id, 16, id%2 == 0))
-		q.Restore(p, SavedRun{}, false)
+		q.Restorer().Add(p, SavedRun{}, false)
 	}
 	l.flush(q)
 	q, l = failover(q, l, 0, nil)

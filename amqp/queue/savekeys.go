@@ -16,10 +16,11 @@ func (q *Queue) savedKeys() ([][]byte, bool) {
 	return nil, false
 }
 
-// RestoreKeys adds keys of Saved.Keys that were saved shift milliseconds ago, and returns when they
+// AddKeys adds keys of Saved.Keys that were saved shift milliseconds ago, and returns when they
 // are durable. Their messages must be durable before. It returns the number of keys that the queue
 // has taken, which is 0 if it keeps none apart from its messages.
-func (q *Queue) RestoreKeys(entries []byte, shift int64) (n int, _ error) {
+func (rs *Restorer) AddKeys(entries []byte, shift int64) (n int, _ error) {
+	q := rs.q
 	now := q.opts.Clock.Now()
 	each := func(visit func(dedup.Entry)) {
 		dedup.EachEntry(entries, func(e dedup.Entry) {

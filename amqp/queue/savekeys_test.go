@@ -14,7 +14,7 @@ func TestRestoredKeysResumeTheirTTL(t *testing.T) {
 	defer q.Stop()
 	saved := time.Now().UnixMilli() - 24*hour
 	young, old := dedup.Entry{Key: dedup.Key{1}, Time: saved - hour}, dedup.Entry{Key: dedup.Key{2}, Time: saved - 3*hour}
-	if n, err := q.RestoreKeys(dedup.AppendEntry(dedup.AppendEntry(nil, old), young), 24*hour); n != 2 || err != nil {
+	if n, err := q.Restorer().AddKeys(dedup.AppendEntry(dedup.AppendEntry(nil, old), young), 24*hour); n != 2 || err != nil {
 		t.Fatalf("%d keys, %v", n, err)
 	}
 	var known [3]bool

@@ -75,9 +75,9 @@ func (r *letterRange) continues(offset uint64, reason deadletter.Reason, number 
 	return r.Last+1 == offset && r.reason == reason && r.number+(r.Last-r.First)+1 == number
 }
 
-// SendLater defers Records[i] for the queue to. Options.DeadLetter is called for it again, with To
+// SendLater defers Records[i] for the queue to. Router.DeadLetter is called for it again, with To
 // set, when it can be sent. SendLater returns false if no queue holds the record, and the caller
-// must then send it. Call it only during Options.DeadLetter and before Done.
+// must then send it. Call it only during Router.DeadLetter and before Done.
 func (l *DeadLetterBatch) SendLater(to uint64, i int) bool {
 	if l.queue == nil {
 		return false
@@ -97,7 +97,7 @@ func (l *DeadLetterBatch) SendLater(to uint64, i int) bool {
 }
 
 // InLine reports whether earlier dead letters for the queue to are waiting or in flight, or
-// whether new ones must wait for disk space. Call it only during Options.DeadLetter and before Done.
+// whether new ones must wait for disk space. Call it only during Router.DeadLetter and before Done.
 func (l *DeadLetterBatch) InLine(to uint64) bool {
 	return l.queue != nil && (l.queue.deadLetters.senders[to] != nil || l.queue.tight(to))
 }
@@ -166,7 +166,7 @@ func (dl *deadLetters) keepRefused(letter DeadLetter, batch *Batch) run {
 	i := uint32(first - b.base)
 	l.unready(b, i, 1)
 	r := run{b, i, i}
-	q.book(ExitDeadLettered, r)
+	q.books.leave(ExitDeadLettered, r)
 	dl.markDeadLettering(r, deadletter.MaxLen)
 	return r
 }
@@ -413,9 +413,9 @@ func (dl *deadLetters) answered(s *sender, sent []letterRange, o letterOutcome, 
 	slices.SortFunc(s.back, byNumber)
 	s.waiting, s.back = append(s.back, s.waiting...), nil
 	again := func() { q.post(&item{fn: func() { s.away = false }}) }
-	if q.opts.WhenReachable == nil {
+	if q.opts.Router.WhenReachable == nil {
 		time.AfterFunc(retryDelay, again)
 		return
 	}
-	q.opts.WhenReachable(s.to, again)
+	q.opts.Router.WhenReachable(s.to, again)
 }

@@ -28,7 +28,7 @@ type inFlightOp struct {
 func (dl *deadLetters) send(s *sender, l *DeadLetterBatch) {
 	q := dl.q
 	if !q.opts.Replicated {
-		q.opts.DeadLetter(l)
+		q.opts.Router.DeadLetter(l)
 		return
 	}
 	q.log.deleteAgain()
@@ -49,7 +49,7 @@ func (p *inFlightOp) Done(_ *block.Op, err error) {
 	}
 	p.q.post(&item{fn: func() {
 		if p.q.state != stateSteppedDown {
-			p.q.opts.DeadLetter(p.l)
+			p.q.opts.Router.DeadLetter(p.l)
 		}
 	}})
 }
@@ -128,7 +128,7 @@ func decodeInFlight(b []byte) (run, through uint64, list []letterRange, ok bool)
 func (dl *deadLetters) recover(states []block.State) {
 	q := dl.q
 	for _, v := range states {
-		if !isInFlightState(v) || q.opts.DeadLetter == nil {
+		if !isInFlightState(v) || q.opts.Router.DeadLetter == nil {
 			continue
 		}
 		series, through, list, ok := decodeInFlight(v.Value)

@@ -96,7 +96,7 @@ func (o *postOffice) up(to uint64) {
 
 // queue returns a queue that gives up every message at once.
 func (o *postOffice) queue(log block.Log, change func(*Options)) *Queue {
-	opts := Options{ID: 1, Durable: true, Log: log, Memory: NewMemory(1<<20, 256<<10), DeadLetter: o.deadLetter, WhenReachable: o.reach, Settings: NoSettings}
+	opts := Options{ID: 1, Durable: true, Log: log, Memory: NewMemory(1<<20, 256<<10), Router: Router{DeadLetter: o.deadLetter, WhenReachable: o.reach}, Settings: NoSettings}
 	opts.Settings.MaxLength, opts.Settings.DeadLetters = 0, true
 	if change != nil {
 		change(&opts)
@@ -201,8 +201,8 @@ func TestLettersOutliveUse(t *testing.T) {
 	unused, expired := make(chan struct{}, 1), make(chan struct{}, 1)
 	q := o.queue(newScriptLog(), func(opts *Options) {
 		opts.AutoDelete = true
-		opts.OnUnused = func() { unused <- struct{}{} }
-		opts.OnExpired = func(*Queue) { expired <- struct{}{} }
+		opts.Events.OnUnused = func() { unused <- struct{}{} }
+		opts.Events.OnExpired = func(*Queue) { expired <- struct{}{} }
 	})
 	c := consume(t, q, &sink{})
 	set := q.opts.Settings
@@ -270,7 +270,7 @@ func TestLettersLostOnDisk(t *testing.T) {
 		return o.down[7]
 	}
 	q := o.queue(log, func(opts *Options) {
-		opts.DeadLetter = func(l *DeadLetterBatch) {
+		opts.Router.DeadLetter = func(l *DeadLetterBatch) {
 			if l.To == 0 || down() {
 				o.deadLetter(l)
 				return

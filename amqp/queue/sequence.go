@@ -76,7 +76,7 @@ type numbers struct {
 // left.
 func (st *sequences) takeIn(p *Publication) bool {
 	p.Source = nil // those ops belong to another log; the source waits for Batch
-	keepAll(&p.Block)
+	makePersistent(&p.Block)
 	from := p.Origin
 	if from == nil {
 		return true

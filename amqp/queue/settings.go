@@ -10,7 +10,7 @@ type Settings struct {
 	MaxLength   int64 // limit on ready messages, or None
 	MaxBytes    int64 // limit on the body bytes of ready messages, or None
 	Overflow    Overflow
-	DeadLetters bool // discarded messages go to Options.DeadLetter
+	DeadLetters bool // discarded messages go to Router.DeadLetter
 	// AtLeastOnce keeps dead letters, and counts them for the limits, until all their targets have
 	// accepted them. Overflow must be RejectPublish or BlockPublish.
 	AtLeastOnce   bool
@@ -32,7 +32,7 @@ type Settings struct {
 	// Frozen lets only a restore change the messages. Publications are parked, and nothing is
 	// delivered, expires, is dropped or goes to the dead-letter exchange.
 	Frozen bool
-	Duty   Duty
+	Role   StandbyRole
 	// Undo passes the messages to Options.Bin that would be lost, and Replay the acknowledged ones.
 	Undo, Replay bool
 	// LeastBusy gives the next message to the consumer with the fewest unsettled ones.
@@ -96,11 +96,11 @@ func (q *Queue) Configure(s Settings) {
 }
 
 func (q *Queue) configure(s Settings) {
-	counted, leastBusy, duty := q.backlog.countBytes, q.set.LeastBusy, q.set.Duty
-	if s.Duty == Copy {
+	counted, leastBusy, role := q.backlog.countBytes, q.set.LeastBusy, q.set.Role
+	if s.Role == Copy {
 		s.Groups = nil
 	}
-	if s.Frozen = s.Frozen || s.Duty >= Halted; s.Frozen {
+	if s.Frozen = s.Frozen || s.Role >= Halted; s.Frozen {
 		s.Paused, s.Expires = true, None
 	}
 	q.set = s
@@ -111,8 +111,8 @@ func (q *Queue) configure(s Settings) {
 	if counted != q.backlog.countBytes {
 		q.backlog.countReadyBytes()
 	}
-	if q.deadLetters.tryNow(); duty != s.Duty {
-		q.changeDuty(duty)
+	if q.deadLetters.tryNow(); role != s.Role {
+		q.changeRole(role)
 	}
 	q.regroup()
 	q.idle.restart()

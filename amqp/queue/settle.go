@@ -34,7 +34,7 @@ func (q *Queue) settle(s *Settlement) {
 			if s.Consumer != nil && s.Consumer.Metered {
 				q.correctCount(r, s.Outcome)
 			}
-			if s.Outcome == Cut && q.awaits(s.Consumer) && !q.opts.SingleActive {
+			if s.Outcome == Cut && q.waitsForLostConsumer(s.Consumer) && !q.opts.SingleActive {
 				q.setAside(r)
 			} else {
 				q.requeue(r, true, s.Outcome)
@@ -64,7 +64,7 @@ func (q *Queue) settle(s *Settlement) {
 			delete(q.consumers.left, c)
 		}
 		q.consumers.makeReady(c)
-		if c == q.consumers.active && (!c.attached || q.consumers.outranked) && c.unacked == 0 && !q.awaits(c) {
+		if c == q.consumers.active && (!c.attached || q.consumers.outranked) && c.unacked == 0 && !q.waitsForLostConsumer(c) {
 			q.consumers.promote()
 		}
 	}
@@ -132,7 +132,7 @@ func (q *Queue) requeue(r Range, again bool, how Outcome) {
 			b.touch()
 			b.redelivered.setRange(lo, hi, b.count)
 		}
-		if (q.set.fails(how) || q.set.Retry.delays(how) || b.notes != nil && how.byClient()) && !q.lenient() {
+		if (q.set.fails(how) || q.set.Retry.delays(how) || b.annotations != nil && how.byClient()) && !q.lenient() {
 			exhausted = append(exhausted, q.countFailures(b, lo, hi, how)...)
 		} else {
 			if q.opts.Replicated && how.byClient() {
@@ -149,7 +149,7 @@ func (q *Queue) requeue(r Range, again bool, how Outcome) {
 	}
 }
 
-func (q *Queue) lenient() bool { return q.opts.Lenient != nil && q.opts.Lenient() }
+func (q *Queue) lenient() bool { return q.opts.Host.Lenient != nil && q.opts.Host.Lenient() }
 
 // countFailures counts an attempt of each record and requeues or delays it. It returns the
 // records that exceed the delivery limit instead.
@@ -184,8 +184,8 @@ func (q *Queue) countFailures(b *memBlock, lo, hi uint32, how Outcome) (exhauste
 	return exhausted
 }
 
-// awaits reports whether Settings.AwaitsLost applies to c, which may be nil.
-func (q *Queue) awaits(c *Consumer) bool {
+// waitsForLostConsumer reports whether Settings.AwaitsLost applies to c, which may be nil.
+func (q *Queue) waitsForLostConsumer(c *Consumer) bool {
 	return q.set.AwaitsLost > 0 && c != nil && !c.attached && c.Lost.Load()
 }
 
@@ -278,6 +278,12 @@ func (q *Queue) release(b *memBlock) {
 	b.segs, b.open, b.spill, b.acked, b.redelivered, b.failures = nil, nil, nil, nil, nil, nil
 	b.back, b.reclaimed, b.deadLettering, b.owed, b.taken, b.timed = nil, nil, nil, nil, nil, nil
 	b.deaths, b.places = nil, nil
-	q.dropNotes(b)
+	q.annotator.drop(b)
 	b.subqueue.idx.released()
+}
+
+// consumeIn removes the records [lo, hi] of b, which a consumer is done with.
+func (q *Queue) consumeIn(b *memBlock, lo, hi uint32) {
+	q.books.leave(ExitConsumed, run{b, lo, hi})
+	q.undo.remove(b, lo, hi, KeptAcked)
 }

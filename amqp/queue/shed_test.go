@@ -50,7 +50,7 @@ func TestSmallBacklogsAreShed(t *testing.T) {
 }
 
 func queueOfTenant(t *testing.T, m *Memory, tenant string, o Options) *Queue {
-	o.ID, o.Log, o.Memory, o.Tenant, o.Shares = 1, newScriptLog(), m, tenant, func() bool { return tenant != "upgraded" }
+	o.ID, o.Log, o.Memory, o.Tenant, o.Features.Shares = 1, newScriptLog(), m, tenant, func() bool { return tenant != "upgraded" }
 	q := New(o)
 	t.Cleanup(q.Stop)
 	return q

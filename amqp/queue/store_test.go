@@ -130,7 +130,7 @@ func TestPeekMoved(t *testing.T) {
 	q := New(Options{ID: 1, Log: s, Durable: true})
 	publish(q, 1, 4, 16, true)
 	d := q.StartHandoff()
-	if err := d.Hold(t.Context()); err != nil {
+	if err := d.Pause(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	a := NewIncomingQueue(s, 99, true, nil)

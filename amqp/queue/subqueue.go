@@ -19,10 +19,9 @@ type backlog struct {
 	readyBytes int64
 	estimated  []*memBlock // whose part of readyBytes may be wrong, see measure
 	surplus    surplus
-	restorer   *Batch // the only restore that may add messages, if not nil; see BeginRestore
-	withheld   int    // total length of subqueue.withheld
-	claimed    bool   // a client has claimed messages, see memBlock.reclaimed
-	cycle      uint8  // turns used of the current cycle, with Options.TwoPriorities
+	withheld   int   // total length of subqueue.withheld
+	claimed    bool  // a client has claimed messages, see memBlock.reclaimed
+	cycle      uint8 // turns used of the current cycle, with Options.TwoPriorities
 }
 
 // subqueue holds the messages of one priority in order. A queue without priorities has only

@@ -11,7 +11,7 @@ import (
 )
 
 // With Settings.AtLeastOnce a queue keeps the dead letters that their target refuses or that match
-// no queue. They stay in its blocks and count for its limits. Options.WhenChanged triggers the
+// no queue. They stay in its blocks and count for its limits. Router.WhenChanged triggers the
 // retries.
 //
 // After a refusal the target is sent one message, and twice as many after each success. So a target
@@ -33,7 +33,7 @@ type backoff struct {
 	waits bool
 	turn  uint64 // identifies the wait, so that a cancelled one cannot end a later one
 	pause tasks.Backoff
-	seen  any // see Options.WhenChanged
+	seen  any // see Router.WhenChanged
 }
 
 // tryLater starts a wait for the queue to, or for new routes if to is 0. At its end the runner
@@ -54,11 +54,11 @@ func (dl *deadLetters) tryLater(a *backoff, to uint64, extra time.Duration, retr
 			}
 		}})
 	}
-	if q.opts.WhenChanged == nil {
+	if q.opts.Router.WhenChanged == nil {
 		time.AfterFunc(pause, func() { again(nil) })
 		return
 	}
-	q.opts.WhenChanged(to, a.seen, pause, again)
+	q.opts.Router.WhenChanged(to, a.seen, pause, again)
 }
 
 // tryNow ends all backoffs after a change of settings.
@@ -77,8 +77,8 @@ func (a *backoff) cut() { *a = backoff{turn: a.turn + 1} }
 func (a *backoff) helped() { a.pause, a.seen = tasks.Backoff{}, nil }
 
 // KeepUnrouted reports that Records[i] matches no queue under routes. It returns true if the queue
-// keeps the record and will pass it to Options.DeadLetter again. Call it only during
-// Options.DeadLetter and before Done.
+// keeps the record and will pass it to Router.DeadLetter again. Call it only during
+// Router.DeadLetter and before Done.
 func (l *DeadLetterBatch) KeepUnrouted(i int, routes any) bool {
 	if !l.mayStay() {
 		return false
@@ -115,7 +115,7 @@ type Sample struct {
 // overtaking them with KeepUnrouted. samples holds the first one for each of up to maxSamples
 // routing keys. If any has a route by now, all of l must wait. routes is what the oldest one failed
 // to match. A record that also matches nothing under routes must wait. Call it only during
-// Options.DeadLetter and before Done.
+// Router.DeadLetter and before Done.
 func (l *DeadLetterBatch) Unrouted() (samples []Sample, routes any) {
 	if !l.mayStay() {
 		return nil, nil
@@ -217,7 +217,7 @@ func (dl *deadLetters) targetGone(s *sender, sent []letterRange) {
 	for _, r := range list {
 		dl.q.backlog.of(r.First).eachBlock(r.Range, func(b *memBlock, lo, hi uint32) {
 			if !dl.q.set.AtLeastOnce {
-				dl.q.bookStranded(run{b, lo, hi})
+				dl.q.books.stranded(run{b, lo, hi})
 				dl.orphan(run{b, lo, hi}, KeptReason(r.reason))
 				dl.safe(b, lo, hi)
 				return
@@ -268,7 +268,7 @@ func (dl *deadLetters) purge() int {
 			s.restart(nil)
 		}
 	}
-	dl.q.rebook(ExitPurged, uint64(before-dl.count), nil)
+	dl.q.books.rebook(ExitPurged, uint64(before-dl.count), nil)
 	return before - dl.count
 }
 

@@ -42,8 +42,9 @@ func (o *fullOffice) deadLetter(l *DeadLetterBatch) {
 
 // queue returns a queue that keeps its dead letters, and gives up what is rejected.
 func (o *fullOffice) queue(log *scriptLog, change func(*Options)) *Queue {
-	opts := Options{ID: 1, Durable: true, Log: log, Memory: NewMemory(1<<20, 256<<10), DeadLetter: o.deadLetter, Settings: NoSettings,
-		WhenChanged: func(to uint64, _ any, _ time.Duration, again func(any)) { o.waits, o.again = to, again }}
+	opts := Options{ID: 1, Durable: true, Log: log, Memory: NewMemory(1<<20, 256<<10), Settings: NoSettings,
+		Router: Router{DeadLetter: o.deadLetter,
+			WhenChanged: func(to uint64, _ any, _ time.Duration, again func(any)) { o.waits, o.again = to, again }}}
 	opts.Settings.Overflow, opts.Settings.DeadLetters, opts.Settings.AtLeastOnce = RejectPublish, true, true
 	if change != nil {
 		change(&opts)
@@ -270,7 +271,7 @@ func TestPurgeOfLetters(t *testing.T) {
 		slow := state == "in flight"
 		q := o.queue(log, func(opts *Options) {
 			opts.Settings.PurgesLetters = state != "kept"
-			opts.DeadLetter = func(l *DeadLetterBatch) {
+			opts.Router.DeadLetter = func(l *DeadLetterBatch) {
 				if slow && l.To != 0 {
 					unanswered = append(unanswered, l)
 				} else {

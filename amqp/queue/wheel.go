@@ -347,7 +347,7 @@ func (tw *timingWheel) moveOn(b *memBlock, moving []dueRecord, now int64) {
 			continue
 		}
 		if q.opts.Replicated {
-			keepAll(&p.Block) // records from before a conversion may be transient
+			makePersistent(&p.Block) // records from before a conversion may be transient
 		}
 		q.append(subs[k], p)
 	}

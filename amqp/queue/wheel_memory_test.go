@@ -25,7 +25,7 @@ func TestOverdueBacklogStaysOnDisk(t *testing.T) {
 			log := newScriptLog()
 			o := Options{ID: 1, Durable: true, Delays: true, Log: log, Memory: NewMemory(1<<20, 0), Now: now.Load, Settings: NoSettings}
 			o.Settings.DeadLetters = true
-			o.DeadLetter = func(l *DeadLetterBatch) {
+			o.Router.DeadLetter = func(l *DeadLetterBatch) {
 				peak = max(peak, l.queue.pager.resident)
 				for _, r := range l.Records {
 					got = append(got, ids(Piece{Records: r.Record, Count: 1})...)

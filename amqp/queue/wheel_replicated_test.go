@@ -84,7 +84,7 @@ func delaying(now *atomic.Int64, due *[]uint64) func(*Options) {
 	return func(o *Options) {
 		o.Delays, o.Now, o.Settings = true, now.Load, NoSettings
 		o.Settings.DeadLetters = true
-		o.DeadLetter = func(l *DeadLetterBatch) {
+		o.Router.DeadLetter = func(l *DeadLetterBatch) {
 			for _, letter := range l.Records {
 				var r block.Record
 				if _, err := block.Parse(letter.Record, letter.Tail, &r); err == nil {

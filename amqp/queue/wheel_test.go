@@ -58,8 +58,8 @@ type delays struct {
 func (d *delays) open(r *block.Recovered) {
 	d.q = New(Options{
 		ID: 1, Name: "delays", Durable: true, Delays: true, Log: d.log, Memory: d.memory, Recovered: r,
-		Settings:   Settings{MessageTTL: None, Expires: None, MaxLength: None, MaxBytes: None, DeliveryLimit: None, DeadLetters: true},
-		DeadLetter: d.due,
+		Settings: Settings{MessageTTL: None, Expires: None, MaxLength: None, MaxBytes: None, DeliveryLimit: None, DeadLetters: true},
+		Router:   Router{DeadLetter: d.due},
 	})
 }
 
@@ -209,12 +209,12 @@ func TestDelaysAreDue(t *testing.T) {
 	came := make(chan int64, 100)
 	q := New(Options{ID: 1, Delays: true, Log: newScriptLog(),
 		Settings: Settings{MessageTTL: None, Expires: None, MaxLength: None, MaxBytes: None, DeliveryLimit: None, DeadLetters: true},
-		DeadLetter: func(l *DeadLetterBatch) {
+		Router: Router{DeadLetter: func(l *DeadLetterBatch) {
 			for _, letter := range l.Records {
 				came <- time.Now().UnixMilli() - block.DeadlineOf(letter.Record)
 			}
 			l.Done()
-		}})
+		}}})
 	defer q.Stop()
 	now := time.Now().UnixMilli()
 	for _, delay := range []int64{50, 0, 20, 100, -now} {
@@ -283,8 +283,8 @@ func TestDueWithoutRoom(t *testing.T) {
 	came := make(chan struct{})
 	l, m := newScriptLog(), NewMemory(0, 0)
 	q := New(Options{ID: 1, Durable: true, Delays: true, Log: l, Memory: m, Now: clock,
-		Settings:   Settings{MessageTTL: None, Expires: None, MaxLength: None, MaxBytes: None, DeliveryLimit: None, DeadLetters: true},
-		DeadLetter: func(l *DeadLetterBatch) { l.Done(); close(came) }})
+		Settings: Settings{MessageTTL: None, Expires: None, MaxLength: None, MaxBytes: None, DeliveryLimit: None, DeadLetters: true},
+		Router:   Router{DeadLetter: func(l *DeadLetterBatch) { l.Done(); close(came) }}})
 	defer q.Drop()
 	for _, persistent := range []bool{true, false} { // the other one cannot leave memory
 		r := rec(1, 10, persistent)

@@ -97,7 +97,7 @@ func (l *Leaders) runConversion(ctx context.Context, e *ledQueue, q *meta.Queue,
 	r.DropQueue(q.ID) // garbage from an earlier attempt
 	to := queue.NewIncomingQueue(r, q.ID, true, nil)
 	noted := l.cluster.State().Knows(meta.FeatureNotes)
-	to.KeepAll(noted)
+	to.StoreTransient(noted)
 	d := e.queue.StartHandoff()
 	index, err := e.copyInto(ctx, d, to, func() { e.handoff.Store(d) }, func() (uint64, error) {
 		run := l.cluster.Run()
@@ -145,7 +145,7 @@ func (e *ledQueue) copyInto(ctx context.Context, d *queue.Handoff, to *queue.Inc
 	if _, err := groups.CopyRounds(send); err != nil {
 		return 0, err
 	}
-	if err := d.Hold(ctx); err != nil {
+	if err := d.Pause(ctx); err != nil {
 		return 0, err
 	}
 	paused()

@@ -307,7 +307,7 @@ func (l *Leaders) runMove(ctx context.Context, e *ledQueue, q *meta.Queue, to st
 
 // handOver pauses the queue, sends the last part and commits the new leader.
 func (l *Leaders) handOver(ctx context.Context, e *ledQueue, t *transfer) (index uint64, err error) {
-	if err := t.handoff.Hold(ctx); err != nil {
+	if err := t.handoff.Pause(ctx); err != nil {
 		return 0, err
 	}
 	e.handoff.Store(t.handoff)
@@ -436,7 +436,7 @@ func (l *Leaders) leave(e *ledQueue, u *usedQueue, q *meta.Queue, index uint64, 
 		l.log.Error("a queue was given to another node without its messages, which are dropped", "vhost", q.VHost, "queue", q.Name,
 			"to", l.cluster.NodeName(q.Leader))
 		d = e.queue.StartHandoff()
-		if err := d.Hold(l.tasks.Staying()); err != nil {
+		if err := d.Pause(l.tasks.Staying()); err != nil {
 			d.Abort()
 		}
 	}

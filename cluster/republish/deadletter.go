@@ -157,7 +157,7 @@ func (r routes) routesAny(from Source, samples []queue.Sample) bool {
 	})
 }
 
-// WhenChanged implements queue.Options.WhenChanged for the queue that from describes. After pause,
+// WhenChanged implements queue.Router.WhenChanged for the queue that from describes. After pause,
 // it polls the target queue to, or the routes if to is 0, and calls again once what it observes
 // differs from since. A target queue is retried after fullPause in any case.
 func (s *Sender) WhenChanged(from func() Source, to uint64, since any, pause time.Duration, again func(seen any)) {

@@ -181,25 +181,25 @@ func TestLaterKeepsOrder(t *testing.T) {
 	set := queue.NoSettings
 	set.MaxLength, set.DeadLetters = 0, true
 	q := queue.New(queue.Options{ID: 1, Log: noLog{}, Settings: set,
-		WhenReachable: func(_ uint64, fn func()) { again = fn },
-		DeadLetter: func(l *queue.DeadLetterBatch) {
-			if l.To != 0 && !to.Load().Local() {
-				l.Failed(true)
-				return
-			}
-			for i, letter := range l.Records {
-				var r block.Record
-				_, err := block.Parse(letter.Record, letter.Tail, &r)
-				must(t, err)
-				switch {
-				case l.To != 0:
-					got = append(got, string(r.Body))
-				case !sendLater(to.Load(), l, i):
-					got, direct = append(got, string(r.Body)), append(direct, string(r.Body))
+		Router: queue.Router{WhenReachable: func(_ uint64, fn func()) { again = fn },
+			DeadLetter: func(l *queue.DeadLetterBatch) {
+				if l.To != 0 && !to.Load().Local() {
+					l.Failed(true)
+					return
 				}
-			}
-			l.Done()
-		},
+				for i, letter := range l.Records {
+					var r block.Record
+					_, err := block.Parse(letter.Record, letter.Tail, &r)
+					must(t, err)
+					switch {
+					case l.To != 0:
+						got = append(got, string(r.Body))
+					case !sendLater(to.Load(), l, i):
+						got, direct = append(got, string(r.Body)), append(direct, string(r.Body))
+					}
+				}
+				l.Done()
+			}},
 	})
 	defer q.Stop()
 	publish := func(body string) queue.Status {

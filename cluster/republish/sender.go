@@ -81,7 +81,7 @@ func (s *Sender) fixedTarget(vhost *routing.VHost, l *queue.DeadLetterBatch) (to
 	return to, true
 }
 
-// WhenReachable implements queue.Options.WhenReachable. It calls again once the leader of the queue
+// WhenReachable implements queue.Router.WhenReachable. It calls again once the leader of the queue
 // id is reachable or the queue is deleted.
 func (s *Sender) WhenReachable(id uint64, again func()) {
 	s.poll(tasks.FirstPause, func() bool {

@@ -36,7 +36,7 @@ type collection struct {
 
 	undoAge, replayAge time.Duration // the last that were set; 0 if unknown
 
-	more, done, shelved bool      // see queue.Queue.NextKept
+	more, done, shelved bool      // see queue.UndoBuffer.Next
 	emptied             time.Time // when the shelf had no more messages
 }
 
@@ -72,14 +72,14 @@ func (c *collection) run(ctx context.Context) {
 func (c *collection) copyOrGiveWay(ctx context.Context) error {
 	err := c.copyBatch(ctx)
 	if err != nil && !errors.Is(err, context.Canceled) && c.burdens() {
-		c.miss(c.name, c.engine.DropKept(), diskShort)
+		c.miss(c.name, c.engine.Undo().Drop(), diskShort)
 	}
 	return err
 }
 
 // copyBatch stores and releases the next batch.
 func (c *collection) copyBatch(ctx context.Context) error {
-	if c.Short() && c.engine.KeptBytes() > 0 {
+	if c.Short() && c.engine.Undo().Bytes() > 0 {
 		return errNoRoom
 	}
 	select {
@@ -88,7 +88,7 @@ func (c *collection) copyBatch(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	batch, shelved, err := c.engine.NextKept(ctx)
+	batch, shelved, err := c.engine.Undo().Next(ctx)
 	if c.done, c.shelved = batch == nil, shelved; c.done || err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (c *collection) copyBatch(ctx context.Context) error {
 	if err := c.store.Publish(ctx, to, list...); err != nil {
 		return err
 	}
-	c.engine.ReleaseKept(batch)
+	c.engine.Undo().Release(batch)
 	c.kept.Add(messages)
 	c.miss(c.name, batch.Damaged, "they were damaged")
 	c.more = batch.More
@@ -167,7 +167,7 @@ func (c *collection) clearShelf(ctx context.Context) error {
 func (b *Bins) Waiting(match func(Name) bool, t time.Time) (list []Entry) {
 	for key := range b.collecting.Range {
 		if c := key.(*collection); match(c.name) {
-			for why, n := range c.engine.KeptBefore(t) {
+			for why, n := range c.engine.Undo().CountBefore(t) {
 				if n > 0 {
 					list = append(list, Entry{Name: c.name, Reason: Reasons[why-1], Messages: n})
 				}

@@ -94,5 +94,5 @@ func (c *collection) burdens() bool {
 			return true
 		}
 	}
-	return d.critical() > 0 || d.full() && c.engine.KeptBytes() > d.spared()
+	return d.critical() > 0 || d.full() && c.engine.Undo().Bytes() > d.spared()
 }

@@ -96,7 +96,7 @@ func (p *pair) leaveKeepsake() (check func()) {
 func (p *pair) feeding() (names []string) {
 	for _, n := range p.members() {
 		for q := range n.Broker().State().AllQueues() {
-			if e := n.Broker().QueueEngine(q.ID); e != nil && e.Feeding() {
+			if e := n.Broker().QueueEngine(q.ID); e != nil && e.StandbySource().Feeding() {
 				names = append(names, q.VHost+"/"+q.Name)
 			}
 		}

@@ -208,7 +208,7 @@ func (t *ledGroup) engine(id uint64) Engine {
 	e := &engine{log: engineLog{LeaderLog: t.leaderLog}}
 	o := queue.Options{Log: &e.log}
 	if !t.current {
-		o.WhenCurrent = func(ready func()) { t.waiting = append(t.waiting, ready) }
+		o.Router.WhenCurrent = func(ready func()) { t.waiting = append(t.waiting, ready) }
 	}
 	if e.Engine = t.groups.opts.Start(id, t.group.id, t.leaderLog, o); e.Engine == nil {
 		return nil

@@ -102,7 +102,7 @@ func (m *moving) move(to *node) {
 			m.t.Error(err)
 		}
 	}
-	must(d.Hold(context.Background()))
+	must(d.Pause(context.Background()))
 	m.ids++
 	a := queue.NewIncomingQueue(m.store, m.ids, true, nil)
 	must(d.Send(context.Background(), a.Put))

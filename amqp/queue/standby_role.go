@@ -6,14 +6,14 @@ import (
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
-// Duty is what the role of its cluster asks of a queue.
-type Duty uint8
+// StandbyRole is what the role of its cluster asks of a queue.
+type StandbyRole uint8
 
 const (
-	// Serving is the ordinary duty.
-	Serving Duty = iota
+	// Serving is the ordinary role.
+	Serving StandbyRole = iota
 	// Inherited is Serving after a forced promotion. A copy flags all its messages as redelivered when it
-	// gets this duty, because the source's consumers may have seen any.
+	// gets this role, because the source's consumers may have seen any.
 	Inherited
 	// Halted is like Settings.Frozen, but accepts the publications and finishes the dead letters that
 	// are in flight.
@@ -23,20 +23,20 @@ const (
 )
 
 // parks reports whether publications must wait for other settings.
-func (s *Settings) parks() bool { return s.Frozen && s.Duty != Halted }
+func (s *Settings) parks() bool { return s.Frozen && s.Role != Halted }
 
 // inFlight reports whether the queue waits for a client, or for the target of dead letters.
 func (q *Queue) inFlight() bool {
 	return q.state != stateOpen || q.backlog.unackedN > 0 || q.deadLetters.busy()
 }
 
-// changeDuty follows a change of Settings.Duty.
-func (q *Queue) changeDuty(was Duty) {
-	q.deadLetters.resting = q.set.Duty == Copy
-	if q.set.Duty == Copy {
+// changeRole follows a change of Settings.Role.
+func (q *Queue) changeRole(was StandbyRole) {
+	q.deadLetters.resting = q.set.Role == Copy
+	if q.set.Role == Copy {
 		q.deadLetters.forgetTargets()
 	} else if was == Copy {
-		q.takeOver()
+		q.copy.takeOver()
 	}
 }
 
@@ -54,9 +54,11 @@ func (dl *deadLetters) forgetTargets() {
 }
 
 // takeOver does for a copy what recovery does for a stored queue.
-func (q *Queue) takeOver() {
+func (c *StandbyCopy) takeOver() {
+	q := c.q
 	m, dl := &q.mark, &q.deadLetters
-	if q.copy = nil; q.set.Duty == Inherited {
+	c.following, c.covered = false, 0
+	if q.set.Role == Inherited {
 		m.redelivered = q.backlog.end()
 	}
 	m.floor, m.missing = max(m.floor, m.ordered), false

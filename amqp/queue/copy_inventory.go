@@ -9,8 +9,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// Holding says what a copy has of its source. The zero value stands for an empty copy.
-type Holding struct {
+// CopyInventory says what a copy has of its source. The zero value stands for an empty copy.
+type CopyInventory struct {
 	Present []Range
 	// Ends has an offset for each subqueue with blocks. The copy can take no lower one.
 	Ends []uint64
@@ -88,9 +88,9 @@ func (q *Queue) fingerprint(offset uint64) uint64 {
 }
 
 // matches reports whether no probe contradicts the queue.
-func (q *Queue) matches(h *Holding) bool {
+func (s *StandbySource) matches(h *CopyInventory) bool {
 	for offset, want := range h.Probes {
-		if got := q.fingerprint(offset); got != 0 && want != 0 && got != want {
+		if got := s.q.fingerprint(offset); got != 0 && want != 0 && got != want {
 			return false
 		}
 	}

@@ -2,9 +2,9 @@ package queue
 
 import "math"
 
-// debt is the dead letters that the deletion of a queue waits for: those that died before it. To
+// pendingDeadLetters is the dead letters that the deletion of a queue waits for: those that died before it. To
 // clients they have left the queue, but its log may have their only copy.
-type debt struct {
+type pendingDeadLetters struct {
 	// before is above their death.order. It is 0 until all of them are routed.
 	before uint64
 	purged int // messages that were deleted early, to make room
@@ -12,7 +12,7 @@ type debt struct {
 
 // settle decides one attempt at a deletion whose conditions hold. The deletion may proceed if done is
 // set and there is no error. Without patient, done is always set.
-func (d *debt) settle(q *Queue, c conditions, patient bool) (done bool, err error) {
+func (d *pendingDeadLetters) settle(q *Queue, c conditions, patient bool) (done bool, err error) {
 	dl := &q.deadLetters
 	if d.before == 0 && len(dl.drops) == 0 {
 		dl.order++

@@ -41,7 +41,7 @@ func (j *journey) modify(key string, how Outcome) Piece {
 
 func (j *journey) expectNoNotes() {
 	for d := range j.log.states {
-		if isNote(d.Base) {
+		if isAnnotations(d.Base) {
 			j.t.Errorf("the log has the note %x", d.Base)
 		}
 	}
@@ -93,7 +93,7 @@ func TestNoteWithoutMessageIsDeleted(t *testing.T) {
 
 func TestNotesStayInMemoryBesideOlderNodes(t *testing.T) {
 	j := newJourney(t, 0)
-	j.opts.StoresNotes = func() bool { return false }
+	j.opts.Features.StoresAnnotations = func() bool { return false }
 	j.stop()
 	j.add(1)
 	if j.modify("x-a", Requeue); !bytes.Contains(j.modify("x-b", Requeue).Records, []byte("x-a")) {
