@@ -17,14 +17,6 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// Routes returns all routes, each as its method and path.
-func Routes() (list []string) {
-	for _, r := range routes {
-		list = append(list, r.method+" "+r.path)
-	}
-	return list
-}
-
 func TestSegments(t *testing.T) {
 	for path, want := range map[string][]string{
 		"/api/queues/%2F/a%2Fb": {"api", "queues", "/", "a/b"}, "/api/queues/": {"api", "queues"}, "/api//x": {"api", "", "x"},

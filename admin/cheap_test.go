@@ -1,0 +1,3 @@
+package admin
+
+import _ "github.com/brokerd/brokerd/test/kit/testcheap"

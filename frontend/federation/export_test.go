@@ -1,3 +1,0 @@
-package federation
-
-const RepeatInterval = repeatInterval

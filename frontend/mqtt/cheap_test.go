@@ -1,0 +1,3 @@
+package mqtt
+
+import _ "github.com/brokerd/brokerd/test/kit/testcheap"

@@ -1,0 +1,243 @@
+package management
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/node"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testmqtt"
+	"github.com/brokerd/brokerd/test/kit/testnet"
+)
+
+// restart starts the first node, which the test has stopped.
+func (s *site) restart() {
+	s.t.Helper()
+	s.must(s.Nodes[0].Start())
+	s.reconnect()
+}
+
+func (s *site) reconnect() {
+	s.admin = s.Nodes[0].Admin()
+	s.pair = adminv1.NewStandbyServiceClient(s.admin)
+}
+
+func (s *site) rescue() { s.ok(s.pair.RescueMessages(s.ctx, &adminv1.RescueMessagesRequest{})) }
+
+func (s *site) rejoinAll() {
+	s.t.Helper()
+	for _, n := range s.Nodes[1:] {
+		s.must(n.Stop())
+		cfg, log := n.Offline()
+		s.ok(node.Rejoin(s.ctx, cfg, log, func(string) {}))
+		s.must(n.Start())
+		time.Sleep(20 * time.Second) // it gets its replicas back
+	}
+}
+
+func TestLostStoreOfPrimaryLeavesMessagesInUndo(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		a.declare("c", "classic", nil)
+		a.put("c", "only copy")
+		b.awaitCopy()
+		a.must(a.Nodes[0].Stop())
+		a.must(os.RemoveAll(filepath.Join(a.Nodes[0].Config.DataDir, "messages")))
+		a.restart()
+		b.awaitCopy()
+		b.takeOver(a)
+		progress, err := adminv1.NewUndoServiceClient(b.admin).RestoreKept(b.ctx, &adminv1.RestoreKeptRequest{Vhost: "/", Name: "c"})
+		for err == nil {
+			_, err = progress.Recv()
+		}
+		t.Log("the restore ends with", err)
+		b.expect("c", "only copy")
+	})
+}
+
+func TestRecoveredPrimaryIsFencedAndRescued(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startSource(t, 3), startSite(t, 1)
+		a.declare("c", "classic", nil)
+		b.follow(a)
+		between(a, b, (*testnet.Proxy).Cut)
+		a.put("c", "stranded")
+		for _, n := range a.Nodes {
+			n.Kill()
+		}
+		b.promote()
+		a.ok(node.Recover(a.Nodes[0].Offline()))
+		between(a, b, (*testnet.Proxy).Mend)
+		a.restart()
+		a.admits(false)
+		a.rescue()
+		b.expect("c", "stranded")
+	})
+}
+
+func TestRejoinInClustersThatDoNotServe(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startSource(t, 3), startSite(t, 3)
+		queues := []string{"c1", "c2", "c3"}
+		for _, q := range queues {
+			a.declare(q, "classic", amqp.Table{"x-queue-leader-locator": "balanced"})
+			a.put(q, "copied")
+		}
+		b.follow(a)
+		b.rejoinAll()
+		b.awaitCopy()
+		between(a, b, (*testnet.Proxy).Cut)
+		b.promote()
+		for _, q := range queues {
+			b.expect(q, "copied")
+			a.expect(q, "copied")
+			a.put(q, "stranded")
+		}
+		between(a, b, (*testnet.Proxy).Mend)
+		a.awaitRole(superseded)
+		a.rejoinAll()
+		a.rescue()
+		for _, q := range queues {
+			b.expect(q, "stranded")
+		}
+	})
+}
+
+func TestDetachedStandbyRunsNoLink(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		far := startSite(t, 1)
+		far.declare("out", "classic", nil)
+		a.ok(a.admin.PutParameter(a.ctx, &adminv1.PutParameterRequest{Parameter: &adminv1.Parameter{Vhost: "/", Component: "shovel", Name: "in",
+			Value: `{"src-uri": "amqp://guest:guest@` + far.Nodes[0].AMQP() + `", "src-queue": "out", "dest-uri": "amqp://", "dest-queue": "q"}`}}))
+		b.awaitCopy()
+		a.ok(a.pair.DetachStandby(a.ctx, &adminv1.DetachStandbyRequest{}))
+		b.promote()
+		time.Sleep(10 * time.Second)
+		far.equal("consumers", far.queue("out").GetConsumers(), 1)
+	})
+}
+
+func TestSwitchoverWaitsForRestore(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		a.must(a.Nodes[0].Broker().Freeze(a.ctx, cluster.UnfinishedRestore{Source: "a backup"}))
+		_, err := b.pair.SwitchOver(b.ctx, &adminv1.SwitchOverRequest{Timeout: durationpb.New(3 * time.Second)})
+		if b.refused("switchover", codes.Aborted, err); err != nil && !strings.Contains(err.Error(), "restore") {
+			t.Errorf("got %v, want the restore as the cause", err)
+		}
+		a.expect("q", "old")
+	})
+}
+
+func TestSwitchoverTakesQoS2ForFullQueue(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		a.declare("full", "quorum", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+		a.must(a.channel().QueueBind("full", "t", "amq.topic", false, nil))
+		a.put("full", "first")
+		a.device("sender", func(c *testmqtt.Client) {
+			m := wiremqtt.Publish{ID: 1, Message: wiremqtt.Message{Topic: []byte("t"), Payload: []byte("waits"), QoS: 2}}
+			a.must(c.Send(m.Append(nil, c.Version)))
+			a.ok(c.Await(wiremqtt.TypePubrec))
+		})
+		b.await("the waiting message", func(st *adminv1.Standby) bool { return strings.Contains(st.String(), "QoS 2") })
+		b.takeOver(a)
+		b.expect("full", "first", "waits")
+	})
+}
+
+func TestStandbyWithFullDiskCatchesUp(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		b.Nodes[0].FillDisk(10 << 20)
+		b.awaitError()
+		a.expect("q", "old")
+		a.put("q", "new")
+		time.Sleep(10 * time.Second)
+		if st := b.status(); st.GetLaggingCount() != 1 || st.GetCompleteUntil() == nil || !strings.Contains(st.GetError(), "disk") {
+			t.Errorf("status %v, want the disk, the queue and the earlier instant", st)
+		}
+		time.Sleep(time.Minute)
+		b.equal("the instant is given up", b.status().GetCompleteUntil() == nil, true)
+		b.Nodes[0].MendDisk()
+		b.awaitCopy()
+		b.promote()
+		b.expect("q", "new")
+	})
+}
+
+func TestStoredPasswordIsNotRedirected(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		_, b := startPair(t)
+		_, err := b.pair.FollowPrimary(b.ctx, &adminv1.FollowPrimaryRequest{OwnAddresses: []string{"127.0.0.1:1"}})
+		b.refused("other addresses without the password", codes.InvalidArgument, err)
+	})
+}
+
+func TestRescueDisplacesAndRepeatsNothing(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startSource(t, 1), startSite(t, 3)
+		a.declare("q", "quorum", nil)
+		a.declare("ring", "quorum", amqp.Table{"x-max-length": 3})
+		a.put("q", "copied")
+		b.follow(a)
+		between(a, b, (*testnet.Proxy).Cut)
+		a.put("ring", "east1", "east2", "east3")
+		a.define(`{"vhosts": [{"name": "new"}], "queues": [{"vhost": "new", "name": "q", "durable": true}],
+			"permissions": [{"vhost": "new", "user": "guest", "configure": ".*", "write": ".*", "read": ".*"}]}`)
+		a.ok(a.admin.PublishMessage(a.ctx, &adminv1.PublishMessageRequest{Vhost: "new", RoutingKey: "q"}))
+		for _, n := range b.Nodes {
+			n.Kill()
+		}
+		b.must(b.StartAll(b.Nodes...))
+		b.reconnect()
+		b.promote() // before the copies have leaders
+		b.put("ring", "west1", "west2")
+		between(a, b, (*testnet.Proxy).Mend)
+		a.awaitRole(superseded)
+		a.refused("promotion beside its successor", codes.FailedPrecondition, errorOf(a.pair.PromoteStandby(a.ctx, &adminv1.PromoteStandbyRequest{Force: true})))
+		a.refused("rescue into a full queue", codes.Aborted, errorOf(a.pair.RescueMessages(a.ctx, &adminv1.RescueMessagesRequest{})))
+		b.expect("ring", "west1", "west2", "east1")
+		a.rescue()
+		b.expect("ring", "east2", "east3")
+		b.expect("q", "copied")
+		b.ok(b.admin.GetQueue(b.ctx, &adminv1.GetQueueRequest{Vhost: "new", Name: "q"}))
+	})
+}
+
+func TestSwitchoverNeedsTheWayBack(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		b.proxies[0].Cut()
+		_, err := b.pair.SwitchOver(b.ctx, &adminv1.SwitchOverRequest{Timeout: durationpb.New(10 * time.Second)})
+		b.refused("switchover", codes.Aborted, err)
+		a.expect("q", "old")
+	})
+}
+
+func TestSwitchoverLeavesFullDisk(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		a.declare("c", "classic", nil)
+		a.put("c", "consumed", "left")
+		b.awaitCopy()
+		a.Nodes[0].FillDisk(0)
+		time.Sleep(5 * time.Second)
+		a.must(a.get("c").Ack(false))
+		b.await("the refused write", func(st *adminv1.Standby) bool { return st.GetLaggingCount() > 0 })
+		b.ok(b.pair.SwitchOver(b.ctx, &adminv1.SwitchOverRequest{}))
+		b.expect("c", "left")
+		a.Nodes[0].MendDisk()
+		a.awaitCopy()
+	})
+}

@@ -1,0 +1,96 @@
+package management
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+// withoutCopy checks that the standby catches up after an event with a small part of a backlog's bytes.
+func withoutCopy(a, b *site, backlog int64, event string, f func()) {
+	a.t.Helper()
+	if n := traffic(a, b, func() { f(); a.awaitCopy(); b.awaitCopy() }); n > backlog/10 {
+		a.t.Errorf("%s cost %d bytes, with a backlog of %d", event, n, backlog)
+	}
+	a.equal(event+" has a queue copied again", strings.Contains(a.Log()+b.Log(), "a queue is copied again"), false)
+}
+
+func TestBacklogIsCopiedOnce(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		const backlog = 30 << 20
+		a, b := startSource(t, 1), startSite(t, 1)
+		bodies := []string{noise(0, 5<<20)} // more than a gRPC message holds by default
+		for i := range 160 {
+			bodies = append(bodies, noise(1+i, 32<<10))
+		}
+		for _, kind := range []string{"classic", "quorum", "stream"} {
+			a.declare(kind, kind, nil)
+			a.put(kind, bodies...)
+		}
+		if n := traffic(a, b, func() { b.follow(a) }); n < backlog || n > backlog*5/4 {
+			t.Errorf("the first copy cost %d bytes, want about %d", n, backlog)
+		}
+		withoutCopy(a, b, backlog, "a restart of the primary", func() { a.must(a.Nodes[0].Stop()); a.must(a.StartAll()) })
+		withoutCopy(a, b, backlog, "a restart of the standby", func() { b.must(b.Nodes[0].Stop()); b.must(b.StartAll()) })
+		withoutCopy(a, b, backlog, "a switchover", func() { b.takeOver(a) })
+		for _, kind := range queueTypes {
+			b.expect(kind, bodies...)
+		}
+		b.equal("the end of the stream", b.queue("stream").GetStream().GetNextOffset(), len(bodies))
+	})
+}
+
+func TestCrashesCopyNothingAgain(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		const backlog = 4 << 20
+		a, b := startSource(t, 3), startSite(t, 3)
+		bodies := []string{noise(0, backlog/4), noise(1, backlog/4)}
+		for _, kind := range queueTypes {
+			a.declare(kind, kind, nil)
+			a.put(kind, bodies...)
+		}
+		b.follow(a)
+		for i, s := range []*site{a, b} {
+			for _, n := range s.Nodes {
+				event := fmt.Sprintf("a crash of %s in cluster %d", n.Name, i)
+				bodies = append(bodies, event)
+				withoutCopy(a, b, backlog, event, func() {
+					n.Kill()
+					time.Sleep(5 * time.Second) // for the failover
+					s.must(n.Start())
+					s.AwaitLinks()
+					for _, kind := range queueTypes {
+						a.put(kind, event)
+					}
+				})
+			}
+		}
+		b.takeOver(a)
+		for _, kind := range queueTypes {
+			b.expect(kind, bodies...)
+		}
+	})
+}
+
+func TestIdleQueuesCauseNoTraffic(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		const queues, rounds = 150, 20
+		a, b := startPair(t)
+		idle := func() int64 {
+			b.awaitCopy()
+			time.Sleep(5 * time.Second)
+			return traffic(a, b, func() { time.Sleep(rounds * time.Second) })
+		}
+		few := idle()
+		for i := range queues {
+			name := fmt.Sprint("idle-", i)
+			a.declare(name, []string{"classic", "quorum", "stream"}[i%3], nil)
+			a.put(name, "m")
+		}
+		// The periods may differ by a round, but not by a byte for each queue and round.
+		if many := idle(); few == 0 || many >= few+few/rounds+queues*rounds {
+			t.Errorf("%d idle seconds cost %d bytes with one queue, and %d with %d more", rounds, few, many, queues)
+		}
+	})
+}

@@ -1,0 +1,40 @@
+package management
+
+import (
+	"testing"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+)
+
+// runs makes the site's node pass for one of a release.
+func (s *site) runs(r meta.Release) {
+	b := s.Nodes[0].Broker()
+	n := *b.State().Node(b.NodeID())
+	n.CommandVersion = uint32(r)
+	s.ok(b.Meta().Propose(s.ctx, meta.PutNode{Node: n}))
+}
+
+func TestUpgradeOfAPair(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		from := testcluster.UpgradedFrom(t, meta.Release05)
+		a, b := startSource(t, 1, from), startSite(t, 1, from)
+		state := b.Nodes[0].Broker().State
+		a.must(a.Nodes[0].Broker().SetBehaviour(a.ctx, meta.Release04, "a restore"))
+		b.runs(meta.Release05)
+		b.follow(a)
+		b.equal("the standby's behaviour", state().Behaviour(), meta.Release04)
+		b.equal("its way back", state().OldestReader(), meta.Release05)
+		a.refused("a finish that leaves the standby behind", codes.FailedPrecondition, a.Nodes[0].FinishUpgrade(false))
+
+		b.runs(meta.NewestRelease)
+		b.awaitCopy()
+		b.refused("a finish on the standby", codes.FailedPrecondition, b.Nodes[0].FinishUpgrade(false))
+		a.must(a.Nodes[0].FinishUpgrade(false))
+		b.awaitCopy()
+		b.equal("the standby's behaviour", state().Behaviour(), meta.NewestRelease)
+		b.must(b.Nodes[0].FinishUpgrade(false))
+	})
+}
