@@ -33,8 +33,8 @@ func (svc *recordService) GetAudit(ctx context.Context, r *adminv1.GetAuditReque
 	if r.GetLimit() > maxAudit {
 		return nil, violation("limit", "got %d, want at most %d", r.GetLimit(), maxAudit)
 	}
-	out := &adminv1.GetAuditResponse{Gaps: svc.flushRecords(ctx, "audit"), Enabled: svc.broker.Audit().Stats().Enabled}
-	found, err := svc.broker.Audit().Find(ctx, q)
+	out := &adminv1.GetAuditResponse{Gaps: svc.flushRecords(ctx, "audit"), Enabled: svc.broker.Records().Audit().Stats().Enabled}
+	found, err := svc.broker.Records().Audit().Find(ctx, q)
 	if err != nil {
 		return nil, recordsStatus(err)
 	}
@@ -85,7 +85,7 @@ func (s *Server) audit(kind audit.Kind, c *caller, method string, request, respo
 	}
 	e := c.actor().Sign(entryOf(method, request))
 	e.Kind, e.Detail, e.Error, e.Idle = kind, detail, status.Convert(err).Message(), err != nil || foundNothing(response)
-	s.opts.Broker.Audit().Add(e)
+	s.opts.Broker.Records().Audit().Add(e)
 }
 
 func denied(err error) bool { return status.Code(err) == codes.PermissionDenied }

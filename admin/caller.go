@@ -167,7 +167,7 @@ func (s *Server) identify(ctx context.Context) (*caller, error) {
 	given, err := credentialsOf(ctx, p)
 	if err != nil {
 		s.log.Warn("admin login refused", "address", c.address, "error", err)
-		s.opts.Broker.Audit().Refused("", c.address, "gRPC", err)
+		s.opts.Broker.Records().Audit().Refused("", c.address, "gRPC", err)
 		return nil, err
 	}
 	given.Address, given.Loopback, given.Repeatable = c.from(), socket.IsLoopback(p.Addr), true
@@ -183,7 +183,7 @@ func (s *Server) identify(ctx context.Context) (*caller, error) {
 	c.user = *u
 	if !c.has(anyTag) {
 		err := fmt.Errorf("user '%s' has none of the tags %s", c.user.Name, anyTag)
-		s.opts.Broker.Audit().Refused(c.user.Name, c.address, "gRPC", err)
+		s.opts.Broker.Records().Audit().Refused(c.user.Name, c.address, "gRPC", err)
 		return nil, status.Error(codes.PermissionDenied, err.Error())
 	}
 	return c, nil

@@ -51,12 +51,12 @@ func (svc *limitService) SetVHostLimits(ctx context.Context, r *adminv1.SetVHost
 	if len(l.GetLimits()) == 0 {
 		return nil, violation("limits.limits", "want at least one of %s", cluster.LimitNames(cluster.VHostLimitsComponent))
 	}
-	err := svc.broker.SetVHostLimits(actor(ctx), l.GetVhost(), edited(svc.broker.VHostLimits(l.GetVhost()), l.GetLimits()))
+	err := svc.broker.Admin().SetVHostLimits(actor(ctx), l.GetVhost(), edited(svc.broker.VHostLimits(l.GetVhost()), l.GetLimits()))
 	return &adminv1.SetVHostLimitsResponse{}, toStatus(err)
 }
 
 func (svc *limitService) ClearVHostLimits(ctx context.Context, r *adminv1.ClearVHostLimitsRequest) (*adminv1.ClearVHostLimitsResponse, error) {
-	return &adminv1.ClearVHostLimitsResponse{}, toStatus(svc.broker.SetVHostLimits(actor(ctx), r.GetVhost(), nil))
+	return &adminv1.ClearVHostLimitsResponse{}, toStatus(svc.broker.Admin().SetVHostLimits(actor(ctx), r.GetVhost(), nil))
 }
 
 // ListUserLimits shows only the caller's own limits, unless it has the tag monitoring.
@@ -78,7 +78,7 @@ func (svc *limitService) SetUserLimits(ctx context.Context, r *adminv1.SetUserLi
 	if len(l.GetLimits()) == 0 {
 		return nil, violation("limits.limits", "want at least one of %s", cluster.LimitNames(cluster.UserLimitsComponent))
 	}
-	err := svc.broker.SetUserLimits(actor(ctx), l.GetUser(), edited(svc.broker.UserLimits(l.GetUser()), l.GetLimits()))
+	err := svc.broker.Admin().SetUserLimits(actor(ctx), l.GetUser(), edited(svc.broker.UserLimits(l.GetUser()), l.GetLimits()))
 	return &adminv1.SetUserLimitsResponse{}, toStatus(err)
 }
 
@@ -86,7 +86,7 @@ func (svc *limitService) ClearUserLimits(ctx context.Context, r *adminv1.ClearUs
 	if svc.broker.State().User(r.GetUser()) == nil {
 		return nil, toStatus(&meta.NameError{Err: meta.ErrNoUser, Name: r.GetUser()})
 	}
-	return &adminv1.ClearUserLimitsResponse{}, toStatus(svc.broker.SetUserLimits(actor(ctx), r.GetUser(), nil))
+	return &adminv1.ClearUserLimitsResponse{}, toStatus(svc.broker.Admin().SetUserLimits(actor(ctx), r.GetUser(), nil))
 }
 
 func (svc *limitService) quotaUsage(o quota.Owner) map[string]*adminv1.QuotaUsage {

@@ -67,7 +67,7 @@ func (svc *lossService) ListLosses(ctx context.Context, r *adminv1.ListLossesReq
 	case step != 0 && step < time.Minute:
 		return nil, violation("step_seconds", "got %v, want at least a minute", step)
 	case fromPeer(ctx):
-		return &adminv1.ListLossesResponse{Entries: losses.Encode(nil, svc.broker.Losses().Recent(lossQuery(r))...)}, nil
+		return &adminv1.ListLossesResponse{Entries: losses.Encode(nil, svc.broker.Records().Losses().Recent(lossQuery(r))...)}, nil
 	}
 	report, gaps := svc.collect(ctx, r, lossReadTime)
 	out := svc.show(ctx, report, step)
@@ -79,7 +79,7 @@ func (svc *lossService) ListLosses(ctx context.Context, r *adminv1.ListLossesReq
 func (svc *lossService) recent(ctx context.Context, localOnly bool) []*adminv1.LostMessages {
 	r, report := &adminv1.ListLossesRequest{Since: timestamppb.New(time.Now().Add(-doctor.LossWindow))}, losses.Report{}
 	if localOnly {
-		report.Add(svc.broker.Losses().Recent(lossQuery(r))...)
+		report.Add(svc.broker.Records().Losses().Recent(lossQuery(r))...)
 	} else {
 		report, _ = svc.collect(ctx, r, PeerTimeout) // other checks report what causes the gaps
 	}
@@ -106,7 +106,7 @@ func (svc *lossService) collect(ctx context.Context, r *adminv1.ListLossesReques
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	ledger, q, read := svc.broker.Losses(), lossQuery(r), make(chan result, 1)
+	ledger, q, read := svc.broker.Records().Losses(), lossQuery(r), make(chan result, 1)
 	go func() { // a call to a stream without a leader outlasts ctx
 		report, gaps, err := ledger.Stored(ctx, q)
 		read <- result{report, gaps, err}

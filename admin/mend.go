@@ -129,7 +129,7 @@ func (svc *queueService) DeleteMessage(ctx context.Context, r *adminv1.DeleteMes
 	}
 	return &adminv1.DeleteMessageResponse{}, h.with(r.GetRef(), func(m *queue.Peeked) error {
 		by := operator(ctx)
-		svc.broker.Losses().Blame(h.def, queue.ExitRemoved, losses.Client{User: by.User, Address: by.Connection})
+		svc.broker.Records().Losses().Blame(h.def, queue.ExitRemoved, losses.Client{User: by.User, Address: by.Connection})
 		return svc.mended(ctx, h, m, history.Removed, "deleted", h.engine.Remove(m.Offset))
 	})
 }
@@ -195,7 +195,7 @@ func (svc *queueService) MoveMessage(ctx context.Context, r *adminv1.MoveMessage
 // mended records the caller's change of m unless it has failed with err, which it returns.
 func (svc *queueService) mended(ctx context.Context, h holder, m *queue.Peeked, kind history.Kind, detail string, err error) error {
 	if err == nil {
-		svc.broker.History().Changed(operator(ctx), h.def, kind, detail, m.Record.Properties)
+		svc.broker.Records().History().Changed(operator(ctx), h.def, kind, detail, m.Record.Properties)
 	}
 	return err
 }

@@ -37,7 +37,7 @@ func (svc *recordService) GetMessageHistory(ctx context.Context, r *adminv1.GetM
 		return nil, err
 	}
 	var gaps []*adminv1.RecordGap
-	enabled := svc.broker.History().OnIn(r.GetVhost())
+	enabled := svc.broker.Records().History().OnIn(r.GetVhost())
 	if enabled {
 		gaps = svc.flushRecords(ctx, "history")
 	}
@@ -70,7 +70,7 @@ func historyReader(c *caller, access *cluster.Access) *history.Reader {
 // searchAtLeader searches where the records are. That node does not know the reader's rights, so the
 // result is nil unless the reader may see all of it.
 func (svc *recordService) searchAtLeader(ctx context.Context, r *adminv1.GetMessageHistoryRequest, reader *history.Reader) *adminv1.GetMessageHistoryResponse {
-	conn, _ := svc.peers.find(svc.broker.RecordsLeader())
+	conn, _ := svc.peers.find(svc.broker.Records().Leader())
 	if conn == nil || !reader.Administrator {
 		return nil
 	}
@@ -85,7 +85,7 @@ func (svc *recordService) searchAtLeader(ctx context.Context, r *adminv1.GetMess
 
 // searchHistory searches from this node. A nil reader sees all.
 func (svc *recordService) searchHistory(ctx context.Context, r *adminv1.GetMessageHistoryRequest, filter history.Filter, reader *history.Reader) (*adminv1.GetMessageHistoryResponse, error) {
-	found, err := svc.broker.History().Find(ctx, history.Query{VHost: svc.broker.State().VHostIdentity(r.GetVhost()),
+	found, err := svc.broker.Records().History().Find(ctx, history.Query{VHost: svc.broker.State().VHostIdentity(r.GetVhost()),
 		MessageID: r.GetMessageId(), CorrelationID: r.GetCorrelationId(), Reader: reader, Filter: filter})
 	if err != nil {
 		return nil, recordsStatus(err)

@@ -111,7 +111,7 @@ func (m *mover) flush(ctx context.Context) error {
 					len(confirmed), text(m.from.Name), err)
 			}
 			for _, v := range confirmed {
-				m.service.broker.History().Changed(by, m.from, history.Removed, m.detail, v.original.Record.Properties)
+				m.service.broker.Records().History().Changed(by, m.from, history.Removed, m.detail, v.original.Record.Properties)
 			}
 			return nil
 		})

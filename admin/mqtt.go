@@ -96,7 +96,7 @@ func storeStatus(err error) error {
 // eachRetained visits matching messages from a topic on, until visit returns false.
 func eachRetained(ctx context.Context, broker *cluster.Broker, vhost, filter, from string, visit func(mqttstore.Retained, *block.Record) bool) error {
 	for more := true; more && ctx.Err() == nil; more = from != "" {
-		p, err := broker.MQTTStore().Page(vhost, filter, from)
+		p, err := broker.MQTT().Store().Page(vhost, filter, from)
 		if from = p.Next; err != nil {
 			return storeStatus(err)
 		}
@@ -122,7 +122,7 @@ func (svc *mqttService) ListRetained(ctx context.Context, r *adminv1.ListRetaine
 	if err != nil {
 		return nil, err
 	}
-	s, err := svc.broker.MQTTStore().Stats(r.GetVhost())
+	s, err := svc.broker.MQTT().Store().Stats(r.GetVhost())
 	if err != nil {
 		return nil, storeStatus(err)
 	}
@@ -165,5 +165,5 @@ func (svc *mqttService) DeleteRetained(ctx context.Context, r *adminv1.DeleteRet
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.DeleteRetainedResponse{Messages: uint64(len(list))}, storeStatus(svc.broker.MQTTStore().RetainAll(r.GetVhost(), list))
+	return &adminv1.DeleteRetainedResponse{Messages: uint64(len(list))}, storeStatus(svc.broker.MQTT().Store().RetainAll(r.GetVhost(), list))
 }

@@ -30,10 +30,10 @@ func (svc *backupService) awaitRelays(ctx context.Context, queues []*meta.Queue)
 		if q.Role() != meta.RoleMQTTStore {
 			continue
 		}
-		s, err := svc.broker.MQTTStore().Stats(q.VHost)
+		s, err := svc.broker.MQTT().Store().Stats(q.VHost)
 		accepted := s.Accepted
 		for began := time.Now(); err == nil && s.Relayed < accepted && time.Since(began) < relayWait && tasks.Sleep(ctx, tasks.FirstPause); {
-			s, err = svc.broker.MQTTStore().Stats(q.VHost)
+			s, err = svc.broker.MQTT().Store().Stats(q.VHost)
 		}
 		if err == nil && s.Relayed < accepted {
 			err = fmt.Errorf("%d wait for queues that are full or cannot be reached", s.Waiting)
@@ -89,7 +89,7 @@ func (svc *backupService) restoreRetained(ctx context.Context, parts *requestRea
 			}
 			list, records = append(list, mqttstore.Retained{Topic: topic, Record: records[:n]}), records[n:]
 		}
-		if err := svc.broker.MQTTStore().RetainAll(vhost, list); err != nil {
+		if err := svc.broker.MQTT().Store().RetainAll(vhost, list); err != nil {
 			return storeStatus(err)
 		}
 	}

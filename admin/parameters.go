@@ -91,11 +91,11 @@ func (svc *parameterService) PutParameter(ctx context.Context, r *adminv1.PutPar
 	if err := staticShovels(ctx, &parameter, svc.broker.State().Parameter(p.GetVhost(), p.GetComponent(), p.GetName())); err != nil {
 		return nil, err
 	}
-	created, err := svc.broker.PutParameter(actor(ctx), parameter)
+	created, err := svc.broker.Admin().PutParameter(actor(ctx), parameter)
 	if err != nil {
 		return nil, toStatus(err)
 	}
-	warning := cmp.Or(cluster.IdleParameter(&parameter), svc.broker.DisabledWarning(&parameter))
+	warning := cmp.Or(cluster.IdleParameter(&parameter), svc.broker.Authors().DisabledWarning(&parameter))
 	return &adminv1.PutParameterResponse{Created: created, Warnings: warningsOf(warning)}, nil
 }
 
@@ -106,7 +106,7 @@ func (svc *parameterService) DeleteParameter(ctx context.Context, r *adminv1.Del
 	if err := staticShovels(ctx, svc.broker.State().Parameter(r.GetVhost(), r.GetComponent(), r.GetName())); err != nil {
 		return nil, err
 	}
-	err := svc.broker.DeleteParameter(actor(ctx), r.GetVhost(), r.GetComponent(), r.GetName())
+	err := svc.broker.Admin().DeleteParameter(actor(ctx), r.GetVhost(), r.GetComponent(), r.GetName())
 	return &adminv1.DeleteParameterResponse{}, toStatus(err)
 }
 

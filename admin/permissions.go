@@ -33,13 +33,13 @@ func (svc *permissionService) SetPermission(ctx context.Context, r *adminv1.SetP
 	if p == nil {
 		return nil, violation("permission", "want a permission")
 	}
-	created, err := svc.broker.SetPermission(actor(ctx), meta.Permission{User: p.GetUser(), VHost: p.GetVhost(),
+	created, err := svc.broker.Admin().SetPermission(actor(ctx), meta.Permission{User: p.GetUser(), VHost: p.GetVhost(),
 		Configure: p.GetConfigure(), Write: p.GetWrite(), Read: p.GetRead()})
 	return &adminv1.SetPermissionResponse{Created: created}, toStatus(err)
 }
 
 func (svc *permissionService) ClearPermission(ctx context.Context, r *adminv1.ClearPermissionRequest) (*adminv1.ClearPermissionResponse, error) {
-	return &adminv1.ClearPermissionResponse{}, toStatus(svc.broker.ClearPermission(actor(ctx), r.GetUser(), r.GetVhost()))
+	return &adminv1.ClearPermissionResponse{}, toStatus(svc.broker.Admin().ClearPermission(actor(ctx), r.GetUser(), r.GetVhost()))
 }
 
 func (svc *permissionService) ListTopicPermissions(_ context.Context, r *adminv1.ListTopicPermissionsRequest) (*adminv1.ListTopicPermissionsResponse, error) {
@@ -61,7 +61,7 @@ func (svc *permissionService) SetTopicPermission(ctx context.Context, r *adminv1
 	if p == nil {
 		return nil, violation("permission", "want a topic permission")
 	}
-	created, err := svc.broker.SetTopicPermission(actor(ctx), meta.TopicPermission{User: p.GetUser(), VHost: p.GetVhost(),
+	created, err := svc.broker.Admin().SetTopicPermission(actor(ctx), meta.TopicPermission{User: p.GetUser(), VHost: p.GetVhost(),
 		Exchange: p.GetExchange(), Write: p.GetWrite(), Read: p.GetRead()})
 	return &adminv1.SetTopicPermissionResponse{Created: created}, toStatus(err)
 }
@@ -69,9 +69,9 @@ func (svc *permissionService) SetTopicPermission(ctx context.Context, r *adminv1
 func (svc *permissionService) ClearTopicPermission(ctx context.Context, r *adminv1.ClearTopicPermissionRequest) (*adminv1.ClearTopicPermissionResponse, error) {
 	var err error
 	if r.GetExchange() == "" {
-		err = svc.broker.ClearTopicPermissions(actor(ctx), r.GetUser(), r.GetVhost())
+		err = svc.broker.Admin().ClearTopicPermissions(actor(ctx), r.GetUser(), r.GetVhost())
 	} else {
-		err = svc.broker.ClearTopicPermission(actor(ctx), r.GetUser(), r.GetVhost(), r.GetExchange())
+		err = svc.broker.Admin().ClearTopicPermission(actor(ctx), r.GetUser(), r.GetVhost(), r.GetExchange())
 	}
 	return &adminv1.ClearTopicPermissionResponse{}, toStatus(err)
 }

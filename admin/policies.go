@@ -88,7 +88,7 @@ func (svc *policyService) PutPolicy(ctx context.Context, r *adminv1.PutPolicyReq
 	if err := putMode(r.GetMode(), svc.broker.State().Policy(p.VHost, p.Name, p.Operator) != nil, "policy", p.Name); err != nil {
 		return nil, err
 	}
-	created, err := svc.broker.PutPolicy(actor(ctx), *p)
+	created, err := svc.broker.Admin().PutPolicy(actor(ctx), *p)
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -99,7 +99,7 @@ func (svc *policyService) DeletePolicy(ctx context.Context, r *adminv1.DeletePol
 	if err := operatorPolicy(ctx, r.GetOperator()); err != nil {
 		return nil, err
 	}
-	return &adminv1.DeletePolicyResponse{}, toStatus(svc.broker.DeletePolicy(actor(ctx), r.GetVhost(), r.GetName(), r.GetOperator()))
+	return &adminv1.DeletePolicyResponse{}, toStatus(svc.broker.Admin().DeletePolicy(actor(ctx), r.GetVhost(), r.GetName(), r.GetOperator()))
 }
 
 func (svc *policyService) GetEffectiveSettings(_ context.Context, r *adminv1.GetEffectiveSettingsRequest) (*adminv1.GetEffectiveSettingsResponse, error) {

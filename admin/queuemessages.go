@@ -191,7 +191,7 @@ func (svc *queueService) GetMessages(ctx context.Context, r *adminv1.GetMessages
 	outcome := queue.Release
 	defer func() {
 		for _, offsets := range taken {
-			svc.broker.History().Offsets(operator(ctx), h.ID(), offsets, history.KindOf(outcome), "")
+			svc.broker.Records().History().Offsets(operator(ctx), h.ID(), offsets, history.KindOf(outcome), "")
 		}
 		settle(ctx, h, outcome, taken)
 	}()
@@ -204,7 +204,7 @@ func (svc *queueService) GetMessages(ctx context.Context, r *adminv1.GetMessages
 		if !ok {
 			break
 		}
-		svc.broker.History().Delivered(operator(ctx), h.ID(), false, p)
+		svc.broker.Records().History().Delivered(operator(ctx), h.ID(), false, p)
 		taken = append(taken, queue.Range{First: p.First, Last: p.First})
 		var rec block.Record
 		if _, err := block.Parse(p.Records, p.Tail, &rec); err != nil {

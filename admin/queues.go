@@ -229,7 +229,7 @@ func (svc *queueService) DeleteQueue(ctx context.Context, r *adminv1.DeleteQueue
 	since := keptSince(svc.broker, r.GetVhost(), r.GetName())
 	if r.GetForever() {
 		ctx, since = cluster.Forever(ctx), nil
-	} else if svc.broker.Bins().Short() {
+	} else if svc.broker.Undo().Bins().Short() {
 		since = nil
 	}
 	access, err := act(ctx, svc.broker, r.GetVhost())
@@ -257,7 +257,7 @@ func (svc *queueService) PurgeQueue(ctx context.Context, r *adminv1.PurgeQueueRe
 		return svc.purgeForever(ctx, access, r)
 	}
 	n, err := access.PurgeQueue(r.GetName())
-	if n == 0 || svc.broker.Bins().Short() {
+	if n == 0 || svc.broker.Undo().Bins().Short() {
 		since = nil
 	}
 	return &adminv1.PurgeQueueResponse{Messages: uint64(n), KeptSince: since}, toStatus(err)

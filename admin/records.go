@@ -35,7 +35,7 @@ const flushRounds = 8
 func (svc *recordService) GetRecorders(ctx context.Context, r *adminv1.GetRecordersRequest) (*adminv1.GetRecordersResponse, error) {
 	limited, cancel := context.WithTimeout(ctx, flushTime)
 	defer cancel()
-	unflushed := map[string]records.Writers{"history": svc.broker.History().Writers, "audit": svc.broker.Audit().Writers}[r.GetFlush()].Flush(limited)
+	unflushed := map[string]records.Writers{"history": svc.broker.Records().History().Writers, "audit": svc.broker.Records().Audit().Writers}[r.GetFlush()].Flush(limited)
 	out := &adminv1.GetRecordersResponse{}
 	for name, s := range svc.amqp.Recorders() {
 		one := &adminv1.Recorder{Node: ownName(svc.broker), Name: name, Enabled: s.Enabled, Written: s.Written, Dropped: s.Dropped}

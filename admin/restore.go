@@ -40,11 +40,11 @@ func (svc *backupService) BeginRestore(ctx context.Context, r *adminv1.BeginRest
 	if err != nil {
 		return nil, err
 	}
-	if err := svc.broker.Freeze(actor(ctx), restore); err != nil {
+	if err := svc.broker.Admin().Freeze(actor(ctx), restore); err != nil {
 		return nil, toStatus(err)
 	}
 	if err := svc.dropStaticQueues(ctx, restore); err != nil {
-		return nil, cmp.Or(toStatus(svc.broker.Thaw(context.WithoutCancel(actor(ctx)), restore)), err)
+		return nil, cmp.Or(toStatus(svc.broker.Admin().Thaw(context.WithoutCancel(actor(ctx)), restore)), err)
 	}
 	return &adminv1.BeginRestoreResponse{}, nil
 }
@@ -84,7 +84,7 @@ func (svc *backupService) dropStaticQueues(ctx context.Context, r cluster.Unfini
 	r = cluster.UnfinishedRestores(s)[r.Parameter()]
 	for id, q := range svc.staticQueues(s) {
 		for id <= r.After && svc.broker.State().Queue(q.VHost, q.Name) != nil {
-			_, err := svc.broker.DeleteQueue(actor(ctx), q.VHost, q.Name, true, true)
+			_, err := svc.broker.Admin().DeleteQueue(actor(ctx), q.VHost, q.Name, true, true)
 			if err == nil {
 				break
 			}
@@ -106,5 +106,5 @@ func (svc *backupService) FinishRestore(ctx context.Context, r *adminv1.FinishRe
 		out.Warnings = imported.GetPlan().GetWarnings()
 	}
 	// The import may have ended the caller's rights.
-	return out, toStatus(svc.broker.Thaw(context.WithoutCancel(actor(ctx)), cluster.UnfinishedRestore{VHost: r.GetVhost()}))
+	return out, toStatus(svc.broker.Admin().Thaw(context.WithoutCancel(actor(ctx)), cluster.UnfinishedRestore{VHost: r.GetVhost()}))
 }

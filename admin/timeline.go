@@ -34,7 +34,7 @@ const (
 func (sm *sampler) keepTimeline(end <-chan struct{}) {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { <-end; cancel() }()
-	recorder, store := sm.meter.Recorder, sm.broker.Records()
+	recorder, store := sm.meter.Recorder, sm.broker.Records().Store()
 	save := func(ctx context.Context, limit time.Duration) {
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
@@ -86,10 +86,10 @@ func (svc *diagnosticService) GetTimeline(ctx context.Context, r *adminv1.GetTim
 	}
 	ctx, cancel := context.WithTimeout(ctx, timelineReadTime)
 	defer cancel()
-	if err := svc.broker.Records().Read(ctx, timelineStream.Name, now.Add(-age-step), func(record []byte) bool { chart.Add(record); return true }); err != nil {
+	if err := svc.broker.Records().Store().Read(ctx, timelineStream.Name, now.Add(-age-step), func(record []byte) bool { chart.Add(record); return true }); err != nil {
 		out.Problem = text(err.Error())
 	}
-	if err := svc.broker.Records().Allowed(); err != nil {
+	if err := svc.broker.Records().Store().Allowed(); err != nil {
 		out.Problem = text(err.Error())
 	}
 	for _, record := range unsaved {

@@ -44,7 +44,7 @@ func (svc *undoService) ListKept(ctx context.Context, r *adminv1.ListKeptRequest
 	}
 	var stored []undo.Entry
 	if !r.GetLocalOnly() {
-		if stored, err = svc.broker.Bins().List(ctx, keptUnder(name)); err != nil {
+		if stored, err = svc.broker.Undo().Bins().List(ctx, keptUnder(name)); err != nil {
 			return nil, recordsStatus(err)
 		}
 	}
@@ -81,10 +81,10 @@ func sumKept(parts []*adminv1.Kept) (list []*adminv1.Kept) {
 // waiting asks the nodes for their gaps, and for the messages that have waited for a bin since least.
 func (svc *undoService) waiting(ctx context.Context, n undo.Name, least time.Duration, localOnly bool) *adminv1.ListKeptResponse {
 	out := &adminv1.ListKeptResponse{}
-	for _, e := range svc.broker.Bins().Waiting(keptUnder(n), time.Now().Add(-least)) {
+	for _, e := range svc.broker.Undo().Bins().Waiting(keptUnder(n), time.Now().Add(-least)) {
 		out.Kept = append(out.Kept, &adminv1.Kept{Queue: text(e.Queue), Reason: e.Reason, Messages: e.Messages, Waiting: e.Messages})
 	}
-	for _, g := range svc.broker.Bins().Gaps() {
+	for _, g := range svc.broker.Undo().Bins().Gaps() {
 		if keptUnder(n)(g.Name) {
 			out.Gaps = append(out.Gaps, &adminv1.KeptGap{Queue: text(g.Queue), Cause: g.Cause, Messages: g.Messages, Last: timestamppb.New(g.Last)})
 		}
@@ -153,12 +153,12 @@ func (svc *undoService) EraseKept(ctx context.Context, r *adminv1.EraseKeptReque
 	if err != nil && !errors.Is(err, errNotHandedOver) {
 		return nil, toStatus(err)
 	}
-	list, _ := svc.broker.Bins().List(ctx, keptUnder(name)) // what cannot be counted can still be erased
+	list, _ := svc.broker.Undo().Bins().List(ctx, keptUnder(name)) // what cannot be counted can still be erased
 	out := &adminv1.EraseKeptResponse{}
 	for _, e := range list {
 		out.Messages += e.Messages
 	}
-	return out, cmp.Or(toStatus(svc.broker.Bins().Erase(ctx, name)), err)
+	return out, cmp.Or(toStatus(svc.broker.Undo().Bins().Erase(ctx, name)), err)
 }
 
 // keptSince returns the time from which a restore finds what leaves a queue now, or nil if nothing

@@ -110,9 +110,9 @@ func (u *undoing) run(ctx context.Context) error {
 			u.warn("%d messages of this queue cannot be brought back: %s", g.GetMessages(), g.GetCause())
 		}
 	}
-	restore := u.broker.Bins().Restore
+	restore := u.broker.Undo().Bins().Restore
 	if u.dryRun {
-		restore = u.broker.Bins().Preview
+		restore = u.broker.Undo().Bins().Preview
 	}
 	err = restore(ctx, u.name, u.Selection, func(list []block.Record) (confirmed []bool, err error) {
 		confirmed, err = u.putBack(ctx, q, list)
@@ -124,7 +124,7 @@ func (u *undoing) run(ctx context.Context) error {
 		return confirmed, cmp.Or(err, u.tell(0))
 	})
 	if err = cmp.Or(err, incomplete); err == nil && revived && !u.access.State().Deleted(q.ID) {
-		err = u.broker.Bins().ForgetDefinitions(ctx, u.name)
+		err = u.broker.Undo().Bins().ForgetDefinitions(ctx, u.name)
 	}
 	return err
 }
@@ -179,7 +179,7 @@ func (u *undoing) disarm(ctx context.Context, q *meta.Queue, list []block.Record
 	if u.dryRun {
 		return expire, nil
 	}
-	return expire, u.broker.UndoGuards().Protect(ctx, q, age)
+	return expire, u.broker.Undo().Guards().Protect(ctx, q, age)
 }
 
 // shortestExpiration returns the least expiration property in list, in milliseconds, if there is one.
@@ -203,7 +203,7 @@ func (u *undoing) revive(ctx context.Context) (complete bool, _ error) {
 	} else if missing {
 		since = time.Time{}
 	}
-	shelf, err := u.broker.Bins().Definition(ctx, u.name, since)
+	shelf, err := u.broker.Undo().Bins().Definition(ctx, u.name, since)
 	if shelf == nil || u.dryRun {
 		u.totals.Declared = missing && shelf != nil
 		return false, err

@@ -178,12 +178,12 @@ func (svc *upgradeService) FinishUpgrade(ctx context.Context, r *adminv1.FinishU
 		return nil, toStatus(err)
 	}
 	if plan.Status.Held {
-		err = svc.broker.HoldUpgrade(ctx, false)
+		err = svc.broker.Admin().HoldUpgrade(ctx, false)
 	}
 	if err == nil {
-		err = svc.broker.SetBehaviour(ctx, meta.NewestRelease, "upgrade finish")
+		err = svc.broker.Admin().SetBehaviour(ctx, meta.NewestRelease, "upgrade finish")
 	}
-	if err != nil && plan.Status.Held && svc.broker.HoldUpgrade(context.WithoutCancel(ctx), true) != nil {
+	if err != nil && plan.Status.Held && svc.broker.Admin().HoldUpgrade(context.WithoutCancel(ctx), true) != nil {
 		err = fmt.Errorf("%w; the hold may have ended", err)
 	}
 	return &adminv1.FinishUpgradeResponse{Status: upgradeStatus(svc.broker.State())}, toStatus(err)
@@ -193,7 +193,7 @@ func (svc *upgradeService) HoldUpgrade(ctx context.Context, r *adminv1.HoldUpgra
 	if s := upgradeStatus(svc.broker.State()); s.WayBack == "" && !r.GetOff() {
 		return nil, notHere("there is no way back to hold open: it was closed by %s", s.ClosedBy)
 	}
-	err := svc.broker.HoldUpgrade(actor(ctx), !r.GetOff())
+	err := svc.broker.Admin().HoldUpgrade(actor(ctx), !r.GetOff())
 	return &adminv1.HoldUpgradeResponse{Status: upgradeStatus(svc.broker.State())}, toStatus(err)
 }
 
@@ -214,5 +214,5 @@ func (svc *upgradeService) RestoreBehaviour(ctx context.Context, r *adminv1.Rest
 			return nil, toStatus(err)
 		}
 	}
-	return &adminv1.RestoreBehaviourResponse{}, toStatus(svc.broker.SetBehaviour(actor(ctx), release, "the restore of a backup"))
+	return &adminv1.RestoreBehaviourResponse{}, toStatus(svc.broker.Admin().SetBehaviour(actor(ctx), release, "the restore of a backup"))
 }

@@ -100,7 +100,7 @@ func (svc *userService) PutUser(ctx context.Context, r *adminv1.PutUserRequest) 
 	if err := putMode(r.GetMode(), svc.broker.State().User(r.GetName()) != nil, "user", r.GetName()); err != nil {
 		return nil, err
 	}
-	created, err := svc.broker.PutUser(actor(ctx), r.GetName(), secret, r.GetTags())
+	created, err := svc.broker.Admin().PutUser(actor(ctx), r.GetName(), secret, r.GetTags())
 	return &adminv1.PutUserResponse{Created: created}, toStatus(err)
 }
 
@@ -108,7 +108,7 @@ func (svc *userService) DeleteUser(ctx context.Context, r *adminv1.DeleteUserReq
 	if c := callerOf(ctx); c.user.Name != "" && c.user.Key() == r.GetName() {
 		return nil, notHere("user '%s' cannot delete himself", c.user.Name)
 	}
-	return &adminv1.DeleteUserResponse{}, toStatus(svc.broker.DeleteUser(actor(ctx), r.GetName()))
+	return &adminv1.DeleteUserResponse{}, toStatus(svc.broker.Admin().DeleteUser(actor(ctx), r.GetName()))
 }
 
 func (svc *userService) SetPassword(ctx context.Context, r *adminv1.SetPasswordRequest) (*adminv1.SetPasswordResponse, error) {
@@ -116,11 +116,11 @@ func (svc *userService) SetPassword(ctx context.Context, r *adminv1.SetPasswordR
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.SetPasswordResponse{}, toStatus(svc.broker.SetUserSecret(actor(ctx), r.GetName(), secret))
+	return &adminv1.SetPasswordResponse{}, toStatus(svc.broker.Admin().SetUserSecret(actor(ctx), r.GetName(), secret))
 }
 
 func (svc *userService) SetUserTags(ctx context.Context, r *adminv1.SetUserTagsRequest) (*adminv1.SetUserTagsResponse, error) {
-	return &adminv1.SetUserTagsResponse{}, toStatus(svc.broker.SetUserTags(actor(ctx), r.GetName(), r.GetTags()))
+	return &adminv1.SetUserTagsResponse{}, toStatus(svc.broker.Admin().SetUserTags(actor(ctx), r.GetName(), r.GetTags()))
 }
 
 func (svc *userService) CheckPassword(ctx context.Context, r *adminv1.CheckPasswordRequest) (*adminv1.CheckPasswordResponse, error) {

@@ -118,7 +118,7 @@ func (svc *vhostService) PutVHost(ctx context.Context, r *adminv1.PutVHostReques
 	if err := putMode(r.GetMode(), svc.broker.State().VHost(v.GetName()) != nil, "vhost", v.GetName()); err != nil {
 		return nil, err
 	}
-	created, err := svc.broker.PutVHost(actor(ctx), meta.VHost{
+	created, err := svc.broker.Admin().PutVHost(actor(ctx), meta.VHost{
 		Name: v.GetName(), Description: v.GetDescription(), Tags: v.GetTags(), DefaultQueueType: v.GetDefaultQueueType(),
 		Tracing: v.GetTracing(), Protected: v.GetProtected(), Policies: policyChoice(v.MergePolicies),
 	})
@@ -126,13 +126,13 @@ func (svc *vhostService) PutVHost(ctx context.Context, r *adminv1.PutVHostReques
 		return nil, toStatus(err)
 	}
 	if c := callerOf(ctx); created && c.user.Stored() != nil {
-		_, err = svc.broker.SetPermission(actor(ctx), meta.Permission{User: c.user.Name, VHost: v.GetName(), Configure: ".*", Write: ".*", Read: ".*"})
+		_, err = svc.broker.Admin().SetPermission(actor(ctx), meta.Permission{User: c.user.Name, VHost: v.GetName(), Configure: ".*", Write: ".*", Read: ".*"})
 	}
 	return &adminv1.PutVHostResponse{Created: created}, toStatus(err)
 }
 
 func (svc *vhostService) DeleteVHost(ctx context.Context, r *adminv1.DeleteVHostRequest) (*adminv1.DeleteVHostResponse, error) {
-	return &adminv1.DeleteVHostResponse{}, toStatus(svc.broker.DeleteVHost(actor(ctx), r.GetName()))
+	return &adminv1.DeleteVHostResponse{}, toStatus(svc.broker.Admin().DeleteVHost(actor(ctx), r.GetName()))
 }
 
 // inVHost yields what is in one vhost, or in all.

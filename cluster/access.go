@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/events"
+	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/cluster/routing"
@@ -237,3 +238,28 @@ func (a *Access) HidesKeys() bool { return a.broker.State().HidesKeys() }
 
 // Clock returns the time by which messages are stamped and expire.
 func (a *Access) Clock() *clock.Clock { return a.broker.cluster.Clock() }
+
+// VHostID returns the meta.VHost.ID of the vhost that a was made for, or 0 if a is nil.
+func (a *Access) VHostID() uint64 {
+	if a == nil {
+		return 0
+	}
+	return a.vhostID
+}
+
+// Act returns an Access without a connection, for one administrative operation bounded by ctx. A
+// nil user may do everything, under the name of ctx's actor. The Access counts against no limit and
+// need not be closed. Errors: *meta.NameError if the vhost does not exist, 403 if user may not use
+// it.
+func (b *Broker) Act(ctx context.Context, user *auth.Identity, vhost string) (*Access, error) {
+	if err := needVHost(b.State(), vhost); err != nil {
+		return nil, err
+	}
+	if user == nil {
+		user = auth.Identity{Name: membership.ActorOf(ctx)}.Elevate()
+	}
+	if !user.AllowsVHost(vhost) {
+		return nil, errVHostRefused(user, vhost)
+	}
+	return &Access{broker: b, user: user, vhost: vhost, vhostID: b.State().VHostIdentity(vhost).ID, conn: connection{broker: b}, ctx: ctx}, nil
+}

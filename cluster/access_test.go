@@ -165,6 +165,6 @@ func TestCheckUserID(t *testing.T) {
 	want(t, a.CheckUserID([]byte("other")),
 		"PRECONDITION_FAILED - user_id property set to 'other' but authenticated user was 'guest'")
 	// Tags count at once, and administrator is not enough.
-	must(t, n.SetUserTags(t.Context(), "guest", []string{"administrator", "impersonator"}))
+	must(t, n.Admin().SetUserTags(t.Context(), "guest", []string{"administrator", "impersonator"}))
 	want(t, a.CheckUserID([]byte("other")), "")
 }

@@ -23,18 +23,18 @@ func secret(password string) Secret {
 // addUser makes a user with all permissions on /.
 func (n *testNode) addUser(name string) {
 	n.t.Helper()
-	_, err := n.PutUser(n.t.Context(), name, secret("p"), nil)
+	_, err := n.Admin().PutUser(n.t.Context(), name, secret("p"), nil)
 	must(n.t, err)
-	_, err = n.SetPermission(n.t.Context(), meta.Permission{User: name, VHost: "/", Configure: ".*", Write: ".*", Read: ".*"})
+	_, err = n.Admin().SetPermission(n.t.Context(), meta.Permission{User: name, VHost: "/", Configure: ".*", Write: ".*", Read: ".*"})
 	must(n.t, err)
 }
 
 // addVHost makes a vhost in which guest may do everything.
 func (n *testNode) addVHost(name string) {
 	n.t.Helper()
-	_, err := n.PutVHost(n.t.Context(), meta.VHost{Name: name})
+	_, err := n.Admin().PutVHost(n.t.Context(), meta.VHost{Name: name})
 	must(n.t, err)
-	_, err = n.SetPermission(n.t.Context(), meta.Permission{User: "guest", VHost: name, Configure: ".*", Write: ".*", Read: ".*"})
+	_, err = n.Admin().SetPermission(n.t.Context(), meta.Permission{User: "guest", VHost: name, Configure: ".*", Write: ".*", Read: ".*"})
 	must(n.t, err)
 }
 
@@ -43,12 +43,15 @@ func TestArguments(t *testing.T) {
 	n := startNode(t)
 	ctx := t.Context()
 	n.addUser("u")
-	putVHost := func(v meta.VHost) error { _, err := n.PutVHost(ctx, v); return err }
-	putUser := func(name string, s Secret, tags ...string) error { _, err := n.PutUser(ctx, name, s, tags); return err }
-	permit := func(p meta.Permission) error { _, err := n.SetPermission(ctx, p); return err }
-	permitTopic := func(p meta.TopicPermission) error { _, err := n.SetTopicPermission(ctx, p); return err }
-	putPolicy := func(p meta.Policy) error { _, err := n.PutPolicy(ctx, p); return err }
-	putParameter := func(p meta.Parameter) error { _, err := n.PutParameter(ctx, p); return err }
+	putVHost := func(v meta.VHost) error { _, err := n.Admin().PutVHost(ctx, v); return err }
+	putUser := func(name string, s Secret, tags ...string) error {
+		_, err := n.Admin().PutUser(ctx, name, s, tags)
+		return err
+	}
+	permit := func(p meta.Permission) error { _, err := n.Admin().SetPermission(ctx, p); return err }
+	permitTopic := func(p meta.TopicPermission) error { _, err := n.Admin().SetTopicPermission(ctx, p); return err }
+	putPolicy := func(p meta.Policy) error { _, err := n.Admin().PutPolicy(ctx, p); return err }
+	putParameter := func(p meta.Parameter) error { _, err := n.Admin().PutParameter(ctx, p); return err }
 	long := strings.Repeat("x", 256)
 	for _, c := range []struct {
 		name string
@@ -78,27 +81,27 @@ func TestArguments(t *testing.T) {
 			`user: hashing_algorithm: got "rabbit_password_hashing_md5", want rabbit_password_hashing_sha256*`},
 		{"long password", putUser("x", Secret{Password: strings.Repeat("x", 5000)}), "user: password: want at most 4096 bytes"},
 		{"user tag", putUser("x", secret("p"), "a b"), `user: tags: got "a b", want*`},
-		{"secret of nobody", n.SetUserSecret(ctx, "nobody", secret("p")), `no such user: "nobody"`},
-		{"tags of nobody", n.SetUserTags(ctx, "nobody", nil), `no such user: "nobody"`},
-		{"delete nobody", n.DeleteUser(ctx, "nobody"), `no such user: "nobody"`},
-		{"delete no vhost", n.DeleteVHost(ctx, "nowhere"), `no such vhost: "nowhere"`},
+		{"secret of nobody", n.Admin().SetUserSecret(ctx, "nobody", secret("p")), `no such user: "nobody"`},
+		{"tags of nobody", n.Admin().SetUserTags(ctx, "nobody", nil), `no such user: "nobody"`},
+		{"delete nobody", n.Admin().DeleteUser(ctx, "nobody"), `no such user: "nobody"`},
+		{"delete no vhost", n.Admin().DeleteVHost(ctx, "nowhere"), `no such vhost: "nowhere"`},
 		{"permission", permit(meta.Permission{User: "u", VHost: "/", Write: "("}), `permission: write: got "(", want a regular expression*`},
 		{"PCRE", permit(meta.Permission{User: "u", VHost: "/", Read: "(?=a"}), `permission: read: got "(?=a", want a regular*`},
 		{"permission of nobody", permit(meta.Permission{User: "nobody", VHost: "/"}), `no such user: "nobody"`},
-		{"clear permission", n.ClearPermission(ctx, "u", "nowhere"), `no such vhost: "nowhere"`},
+		{"clear permission", n.Admin().ClearPermission(ctx, "u", "nowhere"), `no such vhost: "nowhere"`},
 		{"topic permission", permitTopic(meta.TopicPermission{User: "u", VHost: "/", Exchange: "x", Write: "^{username}-{vhost}$"}), ""},
 		{"topic expression", permitTopic(meta.TopicPermission{User: "u", VHost: "/", Exchange: "x", Read: "["}),
 			`topic permission: read: got "[", want*`},
 		{"topic exchange", permitTopic(meta.TopicPermission{User: "u", VHost: "/"}), `topic permission: exchange: got "", want*`},
-		{"clear topic permission", n.ClearTopicPermission(ctx, "nobody", "/", "x"), `no such user: "nobody"`},
-		{"clear topic permissions", n.ClearTopicPermissions(ctx, "u", "/"), ""},
+		{"clear topic permission", n.Admin().ClearTopicPermission(ctx, "nobody", "/", "x"), `no such user: "nobody"`},
+		{"clear topic permissions", n.Admin().ClearTopicPermissions(ctx, "u", "/"), ""},
 		{"policy", putPolicy(meta.Policy{VHost: "/", Name: "p", Pattern: ".*", ApplyTo: "queues", Definition: []byte(`{"max-length": 1}`)}), ""},
 		{"policy key", putPolicy(meta.Policy{VHost: "/", Name: "p", Pattern: ".*", ApplyTo: "queues", Definition: []byte(`{"max-length": "x"}`)}),
 			`policy: max-length: got "x", want*`},
 		{"policy pattern", putPolicy(meta.Policy{VHost: "/", Name: "p", Pattern: "(", ApplyTo: "queues", Definition: []byte(`{"max-length": 1}`)}),
 			"policy: pattern: got*"},
-		{"no policy", n.DeletePolicy(ctx, "/", "p", true), `no such policy: "p" in vhost "/"`},
-		{"delete policy", n.DeletePolicy(ctx, "/", "p", false), ""},
+		{"no policy", n.Admin().DeletePolicy(ctx, "/", "p", true), `no such policy: "p" in vhost "/"`},
+		{"delete policy", n.Admin().DeletePolicy(ctx, "/", "p", false), ""},
 		{"parameter", putParameter(meta.Parameter{VHost: "/", Component: "c", Name: "n", Value: []byte(`1`)}), ""},
 		{"global parameter", putParameter(meta.Parameter{Name: "cluster_name", Value: []byte(`"x"`)}), ""},
 		{"name of the cluster", func() error {
@@ -107,8 +110,8 @@ func TestArguments(t *testing.T) {
 			}
 			return nil
 		}(), ""},
-		{"delete parameter", n.DeleteParameter(ctx, "/", "c", "n"), ""},
-		{"no parameter", n.DeleteParameter(ctx, "/", "c", "n"), `no such parameter: "n" in vhost "/"`},
+		{"delete parameter", n.Admin().DeleteParameter(ctx, "/", "c", "n"), ""},
+		{"no parameter", n.Admin().DeleteParameter(ctx, "/", "c", "n"), `no such parameter: "n" in vhost "/"`},
 		{"no JSON", putParameter(meta.Parameter{VHost: "/", Component: "c", Name: "n", Value: []byte(`{`)}),
 			`parameter: value: got "{", want JSON`},
 		{"policy as parameter", putParameter(meta.Parameter{VHost: "/", Component: "operator_policy", Name: "n", Value: []byte(`{}`)}),
@@ -118,10 +121,10 @@ func TestArguments(t *testing.T) {
 			`vhost-limits: limit: got "max-x", want one of max-connections, max-queues, max-publish-rate, max-publish-bytes-rate, max-stored-bytes`},
 		{"no number", putParameter(meta.Parameter{VHost: "/", Component: "vhost-limits", Name: "limits", Value: []byte(`{"max-queues": "1"}`)}),
 			`parameter: value: got "{\"max-queues\": \"1\"}", want a JSON object of integers`},
-		{"user limit", n.SetUserLimits(ctx, "u", Limits{MaxQueues: 1}),
+		{"user limit", n.Admin().SetUserLimits(ctx, "u", Limits{MaxQueues: 1}),
 			`user-limits: limit: got "max-queues", want one of max-connections, max-channels, max-publish-rate, max-publish-bytes-rate`},
-		{"limit of nobody", n.SetUserLimits(ctx, "nobody", Limits{MaxChannels: 1}), `no such user: "nobody"`},
-		{"limit of nowhere", n.SetVHostLimits(ctx, "nowhere", Limits{MaxQueues: 1}), `no such vhost: "nowhere"`},
+		{"limit of nobody", n.Admin().SetUserLimits(ctx, "nobody", Limits{MaxChannels: 1}), `no such user: "nobody"`},
+		{"limit of nowhere", n.Admin().SetVHostLimits(ctx, "nowhere", Limits{MaxQueues: 1}), `no such vhost: "nowhere"`},
 	} {
 		got := ""
 		if c.err != nil {
@@ -152,8 +155,8 @@ func TestDeleteVHostEndsConnections(t *testing.T) {
 	other := n.connect()
 	_, err = a.DeclareQueue(QueueSpec{Name: "q", Durable: true})
 	must(t, err)
-	must(t, n.SetVHostLimits(t.Context(), "v", Limits{MaxQueues: 7}))
-	must(t, n.DeleteVHost(t.Context(), "v"))
+	must(t, n.Admin().SetVHostLimits(t.Context(), "v", Limits{MaxQueues: 7}))
+	must(t, n.Admin().DeleteVHost(t.Context(), "v"))
 	if !slices.Equal(n.closing, []string{"vhost 'v' is deleted"}) {
 		t.Errorf("connections closed for %q", n.closing)
 	}
@@ -176,7 +179,7 @@ func TestDeleteVHostEndsConnections(t *testing.T) {
 		t.Errorf("usage of the new vhost: %+v", got)
 	}
 	n.propose(meta.PutVHost{VHost: meta.VHost{Name: "v", Protected: true}})
-	if err := n.DeleteVHost(t.Context(), "v"); !errors.Is(err, meta.ErrVHostProtected) {
+	if err := n.Admin().DeleteVHost(t.Context(), "v"); !errors.Is(err, meta.ErrVHostProtected) {
 		t.Errorf("deleting a protected vhost: %v", err)
 	}
 }
@@ -185,9 +188,9 @@ func TestDeleteUserEndsConnections(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.addUser("u")
-	must(t, n.SetUserLimits(t.Context(), "u", Limits{MaxChannels: 3}))
+	must(t, n.Admin().SetUserLimits(t.Context(), "u", Limits{MaxChannels: 3}))
 	a := n.connectAs("u")
-	must(t, n.DeleteUser(t.Context(), "u"))
+	must(t, n.Admin().DeleteUser(t.Context(), "u"))
 	if !slices.Equal(n.closing, []string{"user 'u' is deleted"}) {
 		t.Errorf("connections closed for %q", n.closing)
 	}
@@ -219,30 +222,30 @@ func TestSecrets(t *testing.T) {
 			t.Errorf("%s: %q is accepted", what, wrong)
 		}
 	}
-	created, err := n.PutUser(ctx, "u", Secret{Password: "eins"}, []string{"monitoring"})
+	created, err := n.Admin().PutUser(ctx, "u", Secret{Password: "eins"}, []string{"monitoring"})
 	if err != nil || !created {
 		t.Fatal(created, err)
 	}
 	check("password", "eins", "zwei")
-	must(t, n.SetUserSecret(ctx, "u", secret("zwei")))
+	must(t, n.Admin().SetUserSecret(ctx, "u", secret("zwei")))
 	check("imported hash", "zwei", "eins")
-	must(t, n.SetUserSecret(ctx, "u", Secret{}))
+	must(t, n.Admin().SetUserSecret(ctx, "u", Secret{}))
 	check("no password", "", "zwei")
 	check("no password", "", "")
-	must(t, n.SetUserSecret(ctx, "u", Secret{Password: "eins"}))
+	must(t, n.Admin().SetUserSecret(ctx, "u", Secret{Password: "eins"}))
 	check("the first one again", "eins", "zwei")
-	must(t, n.SetUserSecret(ctx, "u", Secret{Password: "zwei", Algorithm: meta.HashSHA256}))
+	must(t, n.Admin().SetUserSecret(ctx, "u", Secret{Password: "zwei", Algorithm: meta.HashSHA256}))
 	check("for RabbitMQ", "zwei", "eins")
 	if u := n.State().User("u"); u.HashAlgorithm != meta.HashSHA256 || len(u.PasswordHash) != saltLen+sha256.Size {
 		t.Errorf("%d bytes of %s", len(u.PasswordHash), u.HashAlgorithm)
 	}
-	must(t, n.SetUserSecret(ctx, "u", Secret{Password: "eins"}))
+	must(t, n.Admin().SetUserSecret(ctx, "u", Secret{Password: "eins"}))
 	if tags := n.State().User("u").Tags; !slices.Equal(tags, []string{"monitoring"}) {
 		t.Errorf("tags: %q", tags)
 	}
-	must(t, n.SetUserTags(ctx, "u", nil))
+	must(t, n.Admin().SetUserTags(ctx, "u", nil))
 	check("other tags", "eins", "zwei")
-	if created, err := n.PutUser(ctx, "u", secret("drei"), nil); err != nil || created {
+	if created, err := n.Admin().PutUser(ctx, "u", secret("drei"), nil); err != nil || created {
 		t.Error(created, err)
 	}
 	check("put again", "drei", "eins")
@@ -253,7 +256,7 @@ func TestActor(t *testing.T) {
 	n := startNode(t)
 	listen := n.listen("#")
 	ctx := membership.WithActor(context.Background(), "op")
-	_, err := n.PutVHost(ctx, meta.VHost{Name: "w"})
+	_, err := n.Admin().PutVHost(ctx, meta.VHost{Name: "w"})
 	must(t, err)
 	listen.expect("vhost.created", "name", "w", "user_who_performed_action", "op")
 }

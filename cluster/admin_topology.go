@@ -12,13 +12,13 @@ import (
 // would succeed.
 
 // DeclareExchange declares an exchange. It returns 406 if one exists with other properties.
-func (b *Broker) DeclareExchange(ctx context.Context, vhost string, s ExchangeSpec) (created bool, err error) {
-	a, err := b.Act(ctx, nil, vhost)
+func (ad *Admin) DeclareExchange(ctx context.Context, vhost string, s ExchangeSpec) (created bool, err error) {
+	a, err := ad.broker.Act(ctx, nil, vhost)
 	if err != nil {
 		return false, err
 	}
 	s.Passive = false
-	existed := b.State().Exchange(vhost, CleanName(s.Name)) != nil
+	existed := ad.broker.State().Exchange(vhost, CleanName(s.Name)) != nil
 	if err := a.DeclareExchange(s); err != nil {
 		return false, err
 	}
@@ -26,12 +26,12 @@ func (b *Broker) DeclareExchange(ctx context.Context, vhost string, s ExchangeSp
 }
 
 // DeleteExchange deletes an exchange with its bindings.
-func (b *Broker) DeleteExchange(ctx context.Context, vhost, name string, ifUnused bool) error {
-	a, err := b.Act(ctx, nil, vhost)
+func (ad *Admin) DeleteExchange(ctx context.Context, vhost, name string, ifUnused bool) error {
+	a, err := ad.broker.Act(ctx, nil, vhost)
 	if err != nil {
 		return err
 	}
-	if b.State().Exchange(vhost, CleanName(name)) == nil {
+	if ad.broker.State().Exchange(vhost, CleanName(name)) == nil {
 		return &meta.NameError{Err: meta.ErrNoExchange, VHost: vhost, Name: name}
 	}
 	return a.DeleteExchange(name, ifUnused)
@@ -40,8 +40,8 @@ func (b *Broker) DeleteExchange(ctx context.Context, vhost, name string, ifUnuse
 // DeclareQueue declares a queue. It returns 406 if one exists with other properties, or 405 if that
 // one is exclusive. Asking for an exclusive queue is 406, since only a connection can own one. A
 // non-durable queue is deleted when its leader stops.
-func (b *Broker) DeclareQueue(ctx context.Context, vhost string, s QueueSpec) (info QueueInfo, created bool, err error) {
-	a, err := b.Act(ctx, nil, vhost)
+func (ad *Admin) DeclareQueue(ctx context.Context, vhost string, s QueueSpec) (info QueueInfo, created bool, err error) {
+	a, err := ad.broker.Act(ctx, nil, vhost)
 	if err != nil {
 		return QueueInfo{}, false, err
 	}
@@ -50,26 +50,26 @@ func (b *Broker) DeclareQueue(ctx context.Context, vhost string, s QueueSpec) (i
 			resource{kindQueue, s.Name, vhost})
 	}
 	s.Passive = false
-	existed := b.State().Queue(vhost, CleanName(s.Name)) != nil
+	existed := ad.broker.State().Queue(vhost, CleanName(s.Name)) != nil
 	info, err = a.DeclareQueue(s)
 	return info, err == nil && !existed, err
 }
 
 // DeleteQueue deletes a queue and returns the number of ready messages it held.
-func (b *Broker) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, ifEmpty bool) (messages int, err error) {
-	a, err := b.Act(ctx, nil, vhost)
+func (ad *Admin) DeleteQueue(ctx context.Context, vhost, name string, ifUnused, ifEmpty bool) (messages int, err error) {
+	a, err := ad.broker.Act(ctx, nil, vhost)
 	if err != nil {
 		return 0, err
 	}
-	if b.State().Queue(vhost, CleanName(name)) == nil {
+	if ad.broker.State().Queue(vhost, CleanName(name)) == nil {
 		return 0, &meta.NameError{Err: meta.ErrNoQueue, VHost: vhost, Name: name}
 	}
 	return a.DeleteQueue(name, ifUnused, ifEmpty)
 }
 
 // Bind creates a binding unless it exists.
-func (b *Broker) Bind(ctx context.Context, binding meta.Binding) (created bool, err error) {
-	a, err := b.Act(ctx, nil, binding.VHost)
+func (ad *Admin) Bind(ctx context.Context, binding meta.Binding) (created bool, err error) {
+	a, err := ad.broker.Act(ctx, nil, binding.VHost)
 	if err != nil {
 		return false, err
 	}
@@ -77,7 +77,7 @@ func (b *Broker) Bind(ctx context.Context, binding meta.Binding) (created bool, 
 	if err != nil {
 		return false, err
 	}
-	existed := b.State().Binding(&binding) != nil
+	existed := ad.broker.State().Binding(&binding) != nil
 	if err := a.bind(&binding, args); err != nil {
 		return false, err
 	}
@@ -86,12 +86,12 @@ func (b *Broker) Bind(ctx context.Context, binding meta.Binding) (created bool, 
 
 // Unbind deletes a binding if it exists. Arguments are compared in their stored form, ignoring
 // field order, so a binding taken from State matches exactly itself.
-func (b *Broker) Unbind(ctx context.Context, binding meta.Binding) (deleted bool, err error) {
-	a, err := b.Act(ctx, nil, binding.VHost)
+func (ad *Admin) Unbind(ctx context.Context, binding meta.Binding) (deleted bool, err error) {
+	a, err := ad.broker.Act(ctx, nil, binding.VHost)
 	if err != nil {
 		return false, err
 	}
-	existed := b.State().Binding(&binding) != nil
+	existed := ad.broker.State().Binding(&binding) != nil
 	if err := a.unbind(&binding); err != nil {
 		return false, err
 	}

@@ -15,13 +15,13 @@ func TestAdministratorTopology(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	ctx := membership.WithActor(t.Context(), "nobody")
-	_, err := n.PutVHost(ctx, meta.VHost{Name: "v"})
+	_, err := n.Admin().PutVHost(ctx, meta.VHost{Name: "v"})
 	must(t, err)
 	queue := func(s QueueSpec) (created bool, err error) {
-		_, created, err = n.DeclareQueue(ctx, "v", s)
+		_, created, err = n.Admin().DeclareQueue(ctx, "v", s)
 		return created, err
 	}
-	exchange := func(s ExchangeSpec) (bool, error) { return n.DeclareExchange(ctx, "v", s) }
+	exchange := func(s ExchangeSpec) (bool, error) { return n.Admin().DeclareExchange(ctx, "v", s) }
 	b := meta.Binding{VHost: "v", Source: "x", Destination: "q", RoutingKey: "k"}
 	for _, c := range []struct {
 		name string
@@ -41,28 +41,28 @@ func TestAdministratorTopology(t *testing.T) {
 		{"exchange again", func() (bool, error) { return exchange(ExchangeSpec{Name: "x", Type: "topic", Durable: true}) }, false, ""},
 		{"other exchange", func() (bool, error) { return exchange(ExchangeSpec{Name: "x", Type: "fanout", Durable: true}) }, false,
 			"406 PRECONDITION_FAILED - inequivalent arg 'type' for exchange 'x' in vhost 'v': received 'fanout' but current is 'topic'"},
-		{"bind", func() (bool, error) { return n.Bind(ctx, b) }, true, ""},
-		{"bind again", func() (bool, error) { return n.Bind(ctx, b) }, false, ""},
+		{"bind", func() (bool, error) { return n.Admin().Bind(ctx, b) }, true, ""},
+		{"bind again", func() (bool, error) { return n.Admin().Bind(ctx, b) }, false, ""},
 		{"bind nothing", func() (bool, error) {
-			return n.Bind(ctx, meta.Binding{VHost: "v", Source: "x", Destination: "none"})
+			return n.Admin().Bind(ctx, meta.Binding{VHost: "v", Source: "x", Destination: "none"})
 		}, false, "404 NOT_FOUND - no queue 'none' in vhost 'v'"},
-		{"bind the default exchange", func() (bool, error) { return n.Bind(ctx, meta.Binding{VHost: "v", Destination: "q"}) }, false,
+		{"bind the default exchange", func() (bool, error) { return n.Admin().Bind(ctx, meta.Binding{VHost: "v", Destination: "q"}) }, false,
 			"403 ACCESS_REFUSED - operation not permitted on the default exchange"},
-		{"delete in use", func() (bool, error) { return false, n.DeleteExchange(ctx, "v", "x", true) }, false,
+		{"delete in use", func() (bool, error) { return false, n.Admin().DeleteExchange(ctx, "v", "x", true) }, false,
 			"406 PRECONDITION_FAILED - exchange 'x' in vhost 'v' in use"},
-		{"unbind", func() (bool, error) { return n.Unbind(ctx, b) }, true, ""},
-		{"unbind again", func() (bool, error) { return n.Unbind(ctx, b) }, false, ""},
+		{"unbind", func() (bool, error) { return n.Admin().Unbind(ctx, b) }, true, ""},
+		{"unbind again", func() (bool, error) { return n.Admin().Unbind(ctx, b) }, false, ""},
 		{"purge", func() (bool, error) {
 			a, err := n.Act(ctx, nil, "v")
 			must(t, err)
 			_, err = a.PurgeQueue("q")
 			return false, err
 		}, false, ""},
-		{"delete exchange", func() (bool, error) { return false, n.DeleteExchange(ctx, "v", "x", false) }, false, ""},
-		{"delete no exchange", func() (bool, error) { return false, n.DeleteExchange(ctx, "v", "x", false) }, false, `no such exchange: "x" in vhost "v"`},
-		{"delete queue", func() (bool, error) { _, err := n.DeleteQueue(ctx, "v", "q", true, true); return false, err }, false, ""},
-		{"delete no queue", func() (bool, error) { _, err := n.DeleteQueue(ctx, "v", "q", false, false); return false, err }, false, `no such queue: "q" in vhost "v"`},
-		{"no vhost", func() (bool, error) { return n.Bind(ctx, meta.Binding{VHost: "none"}) }, false, `no such vhost: "none"`},
+		{"delete exchange", func() (bool, error) { return false, n.Admin().DeleteExchange(ctx, "v", "x", false) }, false, ""},
+		{"delete no exchange", func() (bool, error) { return false, n.Admin().DeleteExchange(ctx, "v", "x", false) }, false, `no such exchange: "x" in vhost "v"`},
+		{"delete queue", func() (bool, error) { _, err := n.Admin().DeleteQueue(ctx, "v", "q", true, true); return false, err }, false, ""},
+		{"delete no queue", func() (bool, error) { _, err := n.Admin().DeleteQueue(ctx, "v", "q", false, false); return false, err }, false, `no such queue: "q" in vhost "v"`},
+		{"no vhost", func() (bool, error) { return n.Admin().Bind(ctx, meta.Binding{VHost: "none"}) }, false, `no such vhost: "none"`},
 	} {
 		done, err := c.do()
 		got := ""

@@ -62,8 +62,8 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 	if len(affected) > 0 {
 		b.types.policiesChanged()
 	}
-	if len(affected) > 0 && b.history.On() || slices.ContainsFunc(changes, concernsHistory) {
-		b.followHistory(new)
+	if len(affected) > 0 && b.records.history.On() || slices.ContainsFunc(changes, concernsHistory) {
+		b.records.followHistory(new, &b.policies, b.sender)
 	}
 	members := false
 	for _, c := range changes {
@@ -81,8 +81,8 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 				continue // it has no routes and counts for no limit
 			}
 		case *meta.Parameter:
-			b.followQuotas(new, e)
-			b.guards.follow(new, e)
+			b.quotas.follow(new, e)
+			b.undo.guards.follow(new, e)
 		case *meta.ReplicaGroup:
 			groups = true
 		case *meta.Node:
@@ -112,7 +112,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 	}
 	if newRules {
 		b.policies.compileAll(new)
-		b.followHistory(new)
+		b.records.followHistory(new, &b.policies, b.sender)
 		b.types.policiesChanged()
 		b.reconfigureAll(new)
 		b.routes.rebuild(new)
@@ -129,13 +129,13 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 
 func (b *Broker) applyQueue(q *meta.Queue, deleted bool) {
 	if deleted {
-		b.losses.Deleted(q)
+		b.records.losses.Deleted(q)
 		shelf := b.applying.Load().Shelf(q.ID)
 		shelved := shelf != nil && shelf.Leader == q.Leader && shelf.Group == q.Group && shelf.Generation == q.Generation
 		if e := b.engines.get(q.ID); e != nil && shelved {
 			e.shelved.Store(true)
 		}
-		b.records.Forget(q.ID)
+		b.records.store.Forget(q.ID)
 		if b.leaders.Drop(q, shelved) && q.Type != meta.TypeStore && !q.HoldsRecords() {
 			b.stats.deleted.Add(1)
 		}
@@ -143,7 +143,7 @@ func (b *Broker) applyQueue(q *meta.Queue, deleted bool) {
 		b.leaders.Start(q)
 		b.dropOrphan(q)
 		if undo.IsBin(q) {
-			b.bins.Watch()
+			b.undo.bins.Watch()
 		}
 	}
 }
@@ -173,7 +173,7 @@ func (b *Broker) replace(s *meta.State) (ending []revocation) {
 		}
 	}
 	b.policies.compileAll(s)
-	b.followHistory(s)
+	b.records.followHistory(s, &b.policies, b.sender)
 	b.types.policiesChanged()
 	for q := range s.QueuesWithRecords() {
 		was := before.QueueByID(q.ID)
@@ -202,8 +202,8 @@ func (b *Broker) reconfigureAll(s *meta.State) {
 func (b *Broker) rebuild(s *meta.State) {
 	b.users.Reset(s)
 	b.usage.rebuild(s)
-	b.rebuildQuotas(s)
-	b.guards.watch(s)
+	b.quotas.rebuild(s)
+	b.undo.guards.watch(s)
 	b.routes.rebuild(s)
 	b.routes.publish()
 	b.events.RoutesChanged()
@@ -244,3 +244,7 @@ func (u *usage) revokeOwners() revocation {
 	return u.revoke("the cluster took this node for dead and deleted exclusive queues",
 		func(a *Access) bool { return a.owning.Load() })
 }
+
+// OnChange sets the function that is called after each new state has taken effect. changes is nil
+// if the state was replaced as a whole. f must not block or keep changes.
+func (b *Broker) OnChange(f func(s *meta.State, changes []meta.Change)) { b.onChange.Store(&f) }

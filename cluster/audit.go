@@ -38,13 +38,13 @@ type (
 )
 
 // auditProposal implements membership.Options.Proposed. Every change passes it, whatever its way in.
-func (b *Broker) auditProposal(ctx context.Context, user string, before *meta.State, c meta.Command, r meta.Result, err error) {
+func (rs *Records) auditProposal(ctx context.Context, user string, before *meta.State, c meta.Command, r meta.Result, err error) {
 	by := audit.ActorOf(ctx)
 	by.User = cmp.Or(by.User, user)
 	// The broker repeats its own proposals until it knows the outcome.
 	uncertain := by.User != "" && !errors.Is(err, meta.ErrNoLeader) &&
 		(errors.Is(err, meta.ErrLeadershipLost) || errors.Is(err, meta.ErrTimeout) || errors.Is(err, context.Canceled))
-	if err != nil && !uncertain || before == nil || b.opts.AuditRetention == 0 && by.Address == "" {
+	if err != nil && !uncertain || before == nil || rs.opts.AuditRetention == 0 && by.Address == "" {
 		return
 	}
 	e := audit.Describe(before, c, r.Created || uncertain)
@@ -60,17 +60,17 @@ func (b *Broker) auditProposal(ctx context.Context, user string, before *meta.St
 	if why, ok := ctx.Value(unusedKey{}).(string); ok {
 		e.Kind, e.Detail = audit.Expiry, why+", "+e.Detail
 	}
-	b.auditChange(by, e)
+	rs.auditChange(by, e)
 	if v, ok := c.(meta.DeleteVHost); ok && !uncertain {
 		for _, e := range audit.QueuesOf(before, v.Name) {
-			b.audit.Add(by.Sign(e))
+			rs.audit.Add(by.Sign(e))
 		}
 	}
 }
 
 // auditChange records a change, unless the entry of its request says the same. It also logs a
 // client's change that destroys messages.
-func (b *Broker) auditChange(by audit.Actor, e audit.Entry) {
+func (rs *Records) auditChange(by audit.Actor, e audit.Entry) {
 	if by.Request != nil {
 		r := by.Request()
 		if r.Implies(e) {
@@ -78,10 +78,10 @@ func (b *Broker) auditChange(by audit.Actor, e audit.Entry) {
 		}
 		e.Detail = strings.TrimPrefix(e.Detail+", by "+r.Action, ", ")
 	} else if by.Address != "" && (e.Kind == audit.Purge || e.Kind == audit.Delete) && e.Error == "" {
-		b.log.Info("client change", "user", by.User, "address", by.Address, "protocol", by.Protocol, "action", e.Action,
+		rs.log.Info("client change", "user", by.User, "address", by.Address, "protocol", by.Protocol, "action", e.Action,
 			"vhost", e.VHost, "name", e.Object, "detail", e.Detail)
 	}
-	b.audit.Add(by.Sign(e))
+	rs.audit.Add(by.Sign(e))
 }
 
 // auditPurge records a purge. One that removes nothing durable must not push out those that do.
@@ -90,14 +90,14 @@ func (a *Access) auditPurge(name string, messages int) {
 	if q := a.State().Queue(a.vhost, name); messages == 0 || q != nil && !q.Durable {
 		e.Kind = audit.Message
 	}
-	a.broker.auditChange(a.actor(), e)
+	a.broker.records.auditChange(a.actor(), e)
 }
 
 // refuse returns 403 for a missing permission, and records it unless it repeats the client's last
 // refusal. The admin API records refused requests instead, because it also asks in order to filter.
 func (a *Access) refuse(op auth.Operation, name, text string) error {
 	if id := maphash.String(nameSeed, name) ^ maphash.Comparable(nameSeed, op); a.client != nil && a.refused.Swap(id) != id {
-		a.broker.audit.Add(a.actor().Sign(audit.Entry{Kind: audit.Refusal, Action: "Access", VHost: a.vhost, Object: name, Error: text}))
+		a.broker.records.audit.Add(a.actor().Sign(audit.Entry{Kind: audit.Refusal, Action: "Access", VHost: a.vhost, Object: name, Error: text}))
 	}
 	return errAccessRefused(text)
 }

@@ -91,15 +91,15 @@ func (b *Broker) reserveExchange(r resource) (done func(), _ error) {
 	return done, err
 }
 
-func (b *Broker) reserveVHost(ctx context.Context, name string) (done func(), _ error) {
-	limit := b.bounds(name).VHosts
+func (ad *Admin) reserveVHost(ctx context.Context, name string) (done func(), _ error) {
+	limit := ad.broker.bounds(name).VHosts
 	count := func() int {
-		return len(slices.DeleteFunc(slices.Collect(b.State().VHosts()), func(v *meta.VHost) bool { return v.Name == b.opts.OwnVHost }))
+		return len(slices.DeleteFunc(slices.Collect(ad.broker.State().VHosts()), func(v *meta.VHost) bool { return v.Name == ad.broker.opts.OwnVHost }))
 	}
-	done, err := b.newVHosts.reserve(ctx, limit, count, func() error {
+	done, err := ad.newVHosts.reserve(ctx, limit, count, func() error {
 		return errPrecondition("cannot create vhost '%s': vhost limit of %d is reached", name, limit)
 	})
-	if err != nil && b.State().VHost(name) != nil {
+	if err != nil && ad.broker.State().VHost(name) != nil {
 		return func() {}, nil
 	}
 	return done, err

@@ -22,17 +22,11 @@ import (
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/pubsub"
-	"github.com/brokerd/brokerd/cluster/records"
-	"github.com/brokerd/brokerd/cluster/records/audit"
-	"github.com/brokerd/brokerd/cluster/records/history"
-	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/cluster/republish"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/cluster/undo"
 	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/machine"
@@ -156,13 +150,17 @@ type Options struct {
 
 // Broker is this node's part of the cluster. All methods are safe for concurrent use.
 type Broker struct {
-	newVHosts, newQueues, newExchanges creations
+	core
 
-	opts     Options
-	log      *slog.Logger
-	cluster  *membership.Cluster
-	leaders  *leadership.Leaders
-	engines  engines
+	// Each of these parts owns its state and its operations.
+	admin   Admin
+	authors Authors
+	records Records
+	undo    Undo
+	mqtt    MQTT
+
+	newQueues, newExchanges creations
+
 	finder   finder
 	deleter  deleter
 	replies  sync.Map // of *replyLine, by node
@@ -174,25 +172,13 @@ type Broker struct {
 	usage    *usage
 	quotas   quotas
 	events   *events.Publisher
-	records  *records.Store
-	bins     *undo.Bins
-	guards   UndoGuards
-	history  *history.Recorder
-	audit    *audit.Trail
-	losses   *losses.Ledger
 	sender   *republish.Sender
-	hub      *pubsub.Hub
-	mqtt     *mqttstore.Client
-	wills    wills
-	admin    nameLocks
 	stats    stats
 	owners   sync.Map // IDs of the open connections that may own exclusive queues
 	turns    queue.Turns
-	checks   sync.Map // by component; see CheckParameters
 	onChange atomic.Pointer[func(*meta.State, []meta.Change)]
 
 	streamCache *stream.Cache // shared by the streams that this node leads
-	mqttBudget  mqttstore.Budget
 
 	// mu is held while a new state is applied. Readers hold it to see a state and engines that
 	// match.
@@ -202,18 +188,9 @@ type Broker struct {
 	policies policies
 	routes   routes
 	types    *typeReview
-	// unfollowLetters is set, under mu, while the history follows dead letters.
-	unfollowLetters func()
 
-	applying atomic.Pointer[meta.State] // the state being applied, or else the current one
-	routing  routing.Table
 	// routed is closed once routing shows the state that the node started with.
 	routed chan struct{}
-
-	// tasks owns the background goroutines.
-	tasks *tasks.Tasks
-
-	knowsSparkplug atomic.Bool // spares each message a look at all nodes
 }
 
 // Open starts this node's broker. It opens the metadata, begins a new run, which drops what earlier
@@ -235,8 +212,12 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		o.Memory = queue.NewMemory(0, 0)
 	}
 	o.ReplicaDir = cmp.Or(o.ReplicaDir, filepath.Join(o.Meta.Dir, "replicas"))
-	b := &Broker{opts: o, log: o.Logger, types: newTypeReview(), routed: make(chan struct{}),
-		tasks: tasks.New(), streamCache: stream.NewCache(o.Memory)}
+	b := &Broker{
+		core:        core{opts: o, log: o.Logger, tasks: tasks.New()},
+		types:       newTypeReview(),
+		routed:      make(chan struct{}),
+		streamCache: stream.NewCache(o.Memory),
+	}
 	b.policies.log, b.policies.requeueToBack = b.log, b.opts.RequeueToBack
 	if o.DefaultUndo > 0 {
 		b.policies.defaultUndo = fmt.Sprintf("%ds", o.DefaultUndo/time.Second)
@@ -245,7 +226,6 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 		b.policies.freezer = freezer{node: o.NodeID, alone: o.Network == nil}
 	}
 	b.routes = routes{broker: b, taps: map[pubsub.Exchange]routing.Tap{}}
-	b.mqttBudget.Limit, b.mqttBudget.Stored = o.MQTTMemory, b.mqttStored
 	o.Meta.NodeID = o.NodeID
 	o.Meta.OnApply = b.apply
 	o.Meta.ScrubInterval = o.Groups.ScrubInterval
@@ -261,18 +241,17 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 			b.usage.linked(node, up)
 			b.replyLine(node).linked(up)
 			if up {
-				b.hub.Reached(node)
+				b.mqtt.hub.Reached(node)
 			}
 		},
-		Noticed: b.noticed, Proposed: b.auditProposal, SlowMargin: o.SlowMargin,
+		Noticed: b.noticed, Proposed: b.records.auditProposal, SlowMargin: o.SlowMargin,
 	})
-	b.mqtt = mqttstore.NewClient(mqttStores{b}, b.cluster.Clock())
 	b.users = auth.NewUsers(b.cluster.State, b.readIndex)
 	b.backends.Append(b.users)
 	b.usage, b.replyRun = newUsage(b.cluster, &o.Memory.Objects), rand.Uint64()
 	b.leaders = leadership.New(leadership.Options{
 		Cluster: b.cluster, Tasks: b.tasks, Store: o.Store, NewEngine: b.newEngine, Settled: b.deleter.settled, ForwardDeadLetters: b.forwardDeadLetters,
-		Host: o.Host, CallTimeout: o.CallTimeout, CommitTimeout: o.CommitTimeout, Logger: o.Logger, MaxAge: b.maxAge, OnLoss: b.unreachable,
+		Host: o.Host, CallTimeout: o.CallTimeout, CommitTimeout: o.CommitTimeout, Logger: o.Logger, MaxAge: b.maxAge, OnLoss: b.records.unreachable,
 		Deletion: b.deletionOf,
 		Budget:   o.Budget, FixedPublishTimeout: o.FixedPublishTimeout, ReturnTimeout: o.SilenceTimeout + membership.ReturnTime,
 		NoMoves: o.Rejoining, Effect: &b.mu, ReplicaDir: o.ReplicaDir, ReplicaMark: mark, Groups: o.Groups, Machine: o.Machine,
@@ -281,9 +260,7 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	b.finder = finder{cluster: b.cluster, engines: b.engines, tasks: b.tasks, timeout: o.CommitTimeout, effect: &b.mu}
 	b.deleter = deleter{finder: &b.finder, tasks: b.tasks, log: b.log, command: b.deletionOf}
 	b.events = b.newEvents()
-	b.openRecords()
-	b.openLosses()
-	b.hub = b.newHub()
+	b.openParts()
 	b.openExchangeFeatures()
 	if o.Network != nil {
 		peerv1.RegisterReplyServiceServer(o.Network.Server(), &replyServer{broker: b})
@@ -293,11 +270,28 @@ func Open(ctx context.Context, o Options) (*Broker, error) {
 	}
 	if err := b.open(ctx); err != nil {
 		b.tasks.Cancel()
-		b.hub.Close(ctx)
+		b.mqtt.hub.Close(ctx)
 		ctx := context.WithoutCancel(ctx)
 		return nil, errors.Join(err, b.cluster.Close(ctx, ctx))
 	}
 	return b, nil
+}
+
+// openParts gives each part what it needs. It fills them in place, because the membership and the
+// leaders already hold some of their methods.
+func (b *Broker) openParts() {
+	b.admin = Admin{broker: b}
+	b.authors = Authors{cluster: b.cluster, users: b.users, backends: &b.backends, watches: &b.watches}
+	b.quotas = quotas{core: &b.core, usage: b.usage}
+
+	b.records = Records{core: &b.core}
+	b.records.open(b.ownerOf, b.hasDeadLetterExchange)
+
+	b.undo = Undo{core: &b.core, quotas: &b.quotas.Ledger, guards: UndoGuards{broker: b}}
+	b.undo.open(&b.records)
+
+	b.mqtt = MQTT{core: &b.core, users: b.users, act: b.Act, serves: b.serves}
+	b.mqtt.open(b.routes.setTap)
 }
 
 // open joins the cluster and starts the engines and background tasks.
@@ -305,19 +299,19 @@ func (b *Broker) open(ctx context.Context) error {
 	if err := b.cluster.Open(ctx, b.leaders.Links()); err != nil {
 		return err
 	}
-	if err := b.records.Unread(); err != nil {
+	if err := b.records.store.Unread(); err != nil {
 		return err
 	}
 	if err := b.leaders.EndDraining(ctx); err != nil {
 		return fmt.Errorf("cluster: taking node %s back into service: %w", b.opts.NodeID, err)
 	}
-	b.startHub(ctx)
+	b.mqtt.startHub(ctx)
 	if err := b.start(); err != nil {
 		return err
 	}
-	b.audit.Resume()
-	b.losses.Resume()
-	b.bins.Watch()
+	b.records.audit.Resume()
+	b.records.losses.Resume()
+	b.undo.bins.Watch()
 	b.cluster.Watch()
 	if b.opts.Network != nil {
 		b.tasks.Spawn(func() { b.usage.reportChanges(b.tasks.Leaving()) })
@@ -343,8 +337,9 @@ func (b *Broker) start() error {
 	defer b.mu.Unlock()
 	s := b.State()
 	b.policies.compileAll(s)
-	if b.followHistory(s); b.cluster.Run().Incarnation > 1 {
-		b.history.Restarted()
+	b.records.followHistory(s, &b.policies, b.sender)
+	if b.cluster.Run().Incarnation > 1 {
+		b.records.history.Restarted()
 	}
 	led, err := b.leaders.Recover(s, b.opts.DiscardFile)
 	if err != nil {
@@ -399,7 +394,7 @@ func (b *Broker) CancelWaits() {
 // which the caller closes afterwards. The server must have closed its connections. ctx bounds the
 // wait for the metadata.
 func (b *Broker) Close(ctx context.Context) error {
-	b.finishRecords(ctx)
+	b.records.finish(ctx)
 	if !b.tasks.Refuse() {
 		return nil // it was called before
 	}
@@ -413,8 +408,8 @@ func (b *Broker) Close(ctx context.Context) error {
 	b.running = false
 	b.mu.Unlock()
 	b.leaders.Stop()
-	b.saveLosses()
-	b.hub.Close(others) // after the last dead letter
+	b.records.saveLosses()
+	b.mqtt.hub.Close(others) // after the last dead letter
 	return b.cluster.Close(ctx, others)
 }
 
@@ -469,6 +464,21 @@ func (b *Broker) ClusterID() string { return b.cluster.ID() }
 
 // LastingName is ClusterName with a default that is unique and does not change with the nodes.
 func (b *Broker) LastingName() string { return cmp.Or(b.givenName(), "brokerd-"+b.LastingID()) }
+
+// Admin returns the operations by which operators change definitions.
+func (b *Broker) Admin() *Admin { return &b.admin }
+
+// Authors returns the part that gives shovels and upstreams their rights.
+func (b *Broker) Authors() *Authors { return &b.authors }
+
+// Records returns the audit trail, the history of messages and the ledger of losses.
+func (b *Broker) Records() *Records { return &b.records }
+
+// Undo returns the part that serves the policy keys undo and replay.
+func (b *Broker) Undo() *Undo { return &b.undo }
+
+// MQTT returns MQTT's hub, stores and wills.
+func (b *Broker) MQTT() *MQTT { return &b.mqtt }
 
 // Cluster returns this node's view of the membership.
 func (b *Broker) Cluster() *membership.Cluster { return b.cluster }

@@ -21,7 +21,7 @@ func (a *Access) ConvertQueue(ctx context.Context, name, kind string) error {
 		return err
 	}
 	change := SettingsChange{VHost: q.VHost, Types: map[string]string{q.Name: kind}}
-	return a.broker.guards.Around(ctx, func(ctx context.Context) error {
+	return a.broker.undo.guards.Around(ctx, func(ctx context.Context) error {
 		if kind == typeClassic {
 			return a.broker.leaders.Return(ctx, q.VHost, q.Name)
 		}

@@ -112,7 +112,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	}
 	o.Events.OnExpired = func(h *queue.Queue) { b.deleter.expired(q, h) }
 	o.Router.DeadLetter = func(l *queue.DeadLetterBatch) { b.deadLetter(e, l) }
-	o.Bin = engineBin{b, e}
+	o.Bin = engineBin{&b.undo, e}
 	o.Host.Lenient = func() bool { return !b.serves() } // the broker itself closes the consumers
 	o.Features.StoresAnnotations = func() bool { return b.Adopted(upgrade.StoredAnnotations) }
 	if q.Group != 0 {
@@ -132,7 +132,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	}
 	switch name, _ := q.StoreOf(); q.Role() {
 	case meta.RoleMQTTStore:
-		e.mqtt = b.newMQTTEngine(q, &o)
+		e.mqtt = b.mqtt.newEngine(q, &o)
 		o.Service = e.mqtt
 	case meta.RoleDeduplication:
 		o.Deduplication = exchangeDeduplication(q.Arguments)
@@ -150,14 +150,14 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		o.Host.Lenient = func() bool { return !b.serves() || !b.State().Knows(meta.FeatureSessionLimits) }
 		fallthrough
 	default:
-		o.Observer = b.history.Observer(q)
+		o.Observer = b.records.history.Observer(q)
 		o.Discards = b.sender.Discards(q.Group != 0)
 	}
 	if w := b.opts.Machine.Witness; w != nil {
 		w.Started(q.VHost, q.Name)
 		o.Observer = witnessed{b, w, q, o.Observer}
 	}
-	b.keepBooks(e, &o)
+	b.records.keepBooks(e, &o)
 	e.queue = queue.New(o)
 	if q.Shelved != nil {
 		e.queue.Shelve()

@@ -77,3 +77,9 @@ func (b *Broker) forwardDeadLetters(to queue.Handle, p *queue.Publication) {
 		p.Flow.Done(p.Block.Size())
 	}
 }
+
+// mayRefuse implements republish.Source.MayRefuse.
+func (b *Broker) mayRefuse(id uint64) bool {
+	e := b.engines.get(id)
+	return e != nil && e.settings.Load().Overflow != queue.DropHead
+}

@@ -73,15 +73,15 @@ func UnfinishedRestores(s *meta.State) map[string]UnfinishedRestore {
 
 // Freeze stores r, unless an earlier attempt has. The caller checks that the cluster may store
 // meta.FeatureFreezing.
-func (b *Broker) Freeze(ctx context.Context, r UnfinishedRestore) error {
-	if UnfinishedRestores(b.State())[r.Parameter()].Source == r.Source {
+func (ad *Admin) Freeze(ctx context.Context, r UnfinishedRestore) error {
+	if UnfinishedRestores(ad.broker.State())[r.Parameter()].Source == r.Source {
 		return nil
 	}
 	// A queue that a client declares during the commit may have taken messages.
-	for first := true; first || r.After != r.lastCovered(b.State()); first = false {
-		r.After = r.lastCovered(b.State())
+	for first := true; first || r.After != r.lastCovered(ad.broker.State()); first = false {
+		r.After = r.lastCovered(ad.broker.State())
 		value, err := json.Marshal(r)
-		if err := b.commit(ctx, meta.PutParameter{Parameter: meta.Parameter{Name: r.Parameter(), Value: value}}, err); err != nil {
+		if err := ad.commit(ctx, meta.PutParameter{Parameter: meta.Parameter{Name: r.Parameter(), Value: value}}, err); err != nil {
 			return err
 		}
 	}
@@ -89,11 +89,11 @@ func (b *Broker) Freeze(ctx context.Context, r UnfinishedRestore) error {
 }
 
 // Thaw ends the restore with the VHost and Node of r, if there is one.
-func (b *Broker) Thaw(ctx context.Context, r UnfinishedRestore) error {
-	if b.State().Parameter("", "", r.Parameter()) == nil {
+func (ad *Admin) Thaw(ctx context.Context, r UnfinishedRestore) error {
+	if ad.broker.State().Parameter("", "", r.Parameter()) == nil {
 		return nil
 	}
-	return b.DeleteParameter(ctx, "", "", r.Parameter())
+	return ad.DeleteParameter(ctx, "", "", r.Parameter())
 }
 
 // Frozen reports whether a restore, or Options.Rejoining, freezes q.

@@ -18,8 +18,8 @@ func TestConnectionLimits(t *testing.T) {
 	n.addUser("u")
 	n.addUser("w")
 	n.propose(meta.PutUser{User: meta.User{Name: "x"}}) // without permission
-	must(t, n.SetVHostLimits(ctx, "/", Limits{MaxConnections: 2, MaxQueues: -1}))
-	must(t, n.SetUserLimits(ctx, "u", Limits{MaxConnections: 1}))
+	must(t, n.Admin().SetVHostLimits(ctx, "/", Limits{MaxConnections: 2, MaxQueues: -1}))
+	must(t, n.Admin().SetUserLimits(ctx, "u", Limits{MaxConnections: 1}))
 	open := func(user, vhost, text string) *Access {
 		t.Helper()
 		n.conns++
@@ -41,10 +41,10 @@ func TestConnectionLimits(t *testing.T) {
 	a.Close()
 	open("x", "/", "NOT_ALLOWED - access to vhost '/' refused for user 'x'")
 	a = open("u", "/", "")
-	must(t, n.SetUserLimits(ctx, "u", Limits{MaxConnections: -1}))
-	must(t, n.SetVHostLimits(ctx, "/", Limits{MaxConnections: 0}))
+	must(t, n.Admin().SetUserLimits(ctx, "u", Limits{MaxConnections: -1}))
+	must(t, n.Admin().SetVHostLimits(ctx, "/", Limits{MaxConnections: 0}))
 	open("w", "/", ofVHost("w", 0))
-	must(t, n.SetVHostLimits(ctx, "/", nil))
+	must(t, n.Admin().SetVHostLimits(ctx, "/", nil))
 	c := open("u", "/", "")
 	if got := userUsage(n.Broker, "u"); got != (Usage{Connections: 2}) {
 		t.Errorf("usage: %+v", got)
@@ -65,7 +65,7 @@ func TestChannelLimit(t *testing.T) {
 	must(t, a.OpenChannel())
 	must(t, a.OpenChannel())
 	const text = "NOT_ALLOWED - number of channels opened for user 'u' has reached the maximum allowed user limit of %d"
-	must(t, n.SetUserLimits(t.Context(), "u", Limits{MaxChannels: 2})) // counts at once on open connections
+	must(t, n.Admin().SetUserLimits(t.Context(), "u", Limits{MaxChannels: 2})) // counts at once on open connections
 	want(t, b.OpenChannel(), fmt.Sprintf(text, 2))
 	a.CloseChannel()
 	want(t, b.OpenChannel(), "")
@@ -97,7 +97,7 @@ func TestQueueLimit(t *testing.T) {
 		return fmt.Sprintf("PRECONDITION_FAILED - cannot declare queue '%s': queue limit in vhost '/' (%d) is reached", name, limit)
 	}
 	declare("a", "")
-	must(t, n.SetVHostLimits(t.Context(), "/", Limits{MaxQueues: 2}))
+	must(t, n.Admin().SetVHostLimits(t.Context(), "/", Limits{MaxQueues: 2}))
 	declare("b", "")
 	declare("c", full("c", 2))
 	declare("b", "") // exists
@@ -107,9 +107,9 @@ func TestQueueLimit(t *testing.T) {
 	n.restart()
 	a = n.connect()
 	declare("d", full("d", 2))
-	must(t, n.SetVHostLimits(t.Context(), "/", Limits{MaxQueues: 0}))
+	must(t, n.Admin().SetVHostLimits(t.Context(), "/", Limits{MaxQueues: 0}))
 	declare("d", full("d", 0))
-	must(t, n.SetVHostLimits(t.Context(), "/", Limits{MaxQueues: -1}))
+	must(t, n.Admin().SetVHostLimits(t.Context(), "/", Limits{MaxQueues: -1}))
 	declare("d", "")
 	if got := n.VHostUsage("/").Queues; got != 3 {
 		t.Errorf("%d queues", got)
@@ -122,7 +122,7 @@ func TestQueueLimitIsExact(t *testing.T) {
 	n := startNode(t)
 	a := n.connect()
 	const limit, clients = 20, 60
-	must(t, n.SetVHostLimits(t.Context(), "/", Limits{MaxQueues: limit}))
+	must(t, n.Admin().SetVHostLimits(t.Context(), "/", Limits{MaxQueues: limit}))
 	var made atomic.Int32
 	var all sync.WaitGroup
 	for i := range clients {

@@ -48,7 +48,7 @@ func (b *Broker) Login(ctx context.Context, c auth.Credentials) (*auth.Identity,
 	} else if !errors.Is(err, auth.ErrLoginDelayed) {
 		b.events.Authenticated(c.ShownName(), err, events.DetailsIn(ctx))
 		by := audit.ActorOf(ctx)
-		b.audit.Refused(c.ShownName(), by.Address, by.Protocol, err)
+		b.records.audit.Refused(c.ShownName(), by.Address, by.Protocol, err)
 	}
 	return id, err
 }

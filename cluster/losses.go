@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path/filepath"
 	"strings"
 
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -17,39 +16,27 @@ import (
 )
 
 // Losses returns this node's record of lost messages.
-func (b *Broker) Losses() *losses.Ledger { return b.losses }
+func (rs *Records) Losses() *losses.Ledger { return rs.losses }
 
-func (b *Broker) openLosses() {
-	b.losses = losses.New(losses.Options{Store: b.records, Tasks: b.tasks, State: b.State, MaxAge: b.opts.AuditRetention, MaxBytes: b.opts.AuditBytes,
-		File:      filepath.Join(b.opts.Meta.Dir, "losses.latest"),
-		Clustered: func() bool { return len(b.cluster.Nodes()) > 1 },
-		DeadLetters: func(q *meta.Queue) bool {
-			b.mu.RLock()
-			defer b.mu.RUnlock()
-			set, _ := b.policies.settingsOf(q)
-			return set.DeadLetterExchange != nil
-		}})
-}
-
-// saveLosses keeps what a stopping node has lost after finishRecords for its next run.
-func (b *Broker) saveLosses() {
+// saveLosses keeps what a stopping node has lost after finish for its next run.
+func (rs *Records) saveLosses() {
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	b.losses.StoreAll()
-	b.losses.Finish(ended)
+	rs.losses.StoreAll()
+	rs.losses.Finish(ended)
 }
 
 // keepBooks makes the engine that o describes store its books and report its losses.
-func (b *Broker) keepBooks(e *engine, o *queue.Options) {
+func (rs *Records) keepBooks(e *engine, o *queue.Options) {
 	if role := e.def.Role(); role.IsStore() && role != meta.RoleDelay {
 		return
 	} else if !role.IsStore() && !e.def.Exclusive {
-		o.Features.StoresBooks = func() bool { return b.Adopted(upgrade.Books) }
+		o.Features.StoresBooks = func() bool { return rs.opts.Explicit.Has(upgrade.Books, rs.cluster.State()) }
 	}
 	var known []lossSource // the runner owns it
 	o.Events.OnLoss = func(how queue.Exit, n uint64, key []byte) {
 		if how == queue.ExitDeleted {
-			if q := b.applying.Load().AnyQueue(e.def.VHost, e.def.Name); q != nil && q.ID == e.def.ID {
+			if q := rs.applying.Load().AnyQueue(e.def.VHost, e.def.Name); q != nil && q.ID == e.def.ID {
 				return // only a copy is dropped, after a move
 			}
 		}
@@ -61,9 +48,9 @@ func (b *Broker) keepBooks(e *engine, o *queue.Options) {
 			known = append(known, lossSource{})
 		}
 		if known[i].set != set {
-			known[i] = lossSource{how, set, explainLoss(b.applying.Load(), e.def, set, how)}
+			known[i] = lossSource{how, set, explainLoss(rs.applying.Load(), e.def, set, how)}
 		}
-		b.losses.Add(known[i].Source, n, key, losses.Client{})
+		rs.losses.Add(known[i].Source, n, key, losses.Client{})
 	}
 }
 
@@ -130,18 +117,18 @@ func explainLoss(s *meta.State, q *meta.Queue, set *policy.Settings, how queue.E
 }
 
 // blame names who has made messages leave q.
-func (b *Broker) blame(q *meta.Queue, how queue.Exit, by audit.Actor) {
-	b.losses.Blame(q, how, losses.Client{User: by.User, Address: by.Address, Name: by.Protocol})
+func (rs *Records) blame(q *meta.Queue, how queue.Exit, by audit.Actor) {
+	rs.losses.Blame(q, how, losses.Client{User: by.User, Address: by.Address, Name: by.Protocol})
 }
 
 // unreachable implements leadership.Options.OnLoss.
-func (b *Broker) unreachable(q *meta.Queue, messages int, cause string) {
-	b.losses.Add(losses.Source{Place: losses.PlaceOf(b.State(), q), Reason: losses.Unreachable, Cause: cause}, uint64(messages), nil, losses.Client{})
+func (rs *Records) unreachable(q *meta.Queue, messages int, cause string) {
+	rs.losses.Add(losses.Source{Place: losses.PlaceOf(rs.cluster.State(), q), Reason: losses.Unreachable, Cause: cause}, uint64(messages), nil, losses.Client{})
 }
 
 // dropReply counts a direct reply for a silent node.
-func (b *Broker) dropReply(vhost []byte) {
-	b.leaders.NoteDropped(1)
-	at := losses.Place{VHost: b.State().VHostIdentity(string(vhost)), Kind: losses.Queue, Name: losses.Temporaries}
-	b.losses.Add(losses.Source{Place: at, Reason: losses.Unreachable, Cause: "direct replies for a silent node"}, 1, nil, losses.Client{})
+func (rs *Records) dropReply(vhost []byte) {
+	rs.leaders.NoteDropped(1)
+	at := losses.Place{VHost: rs.cluster.State().VHostIdentity(string(vhost)), Kind: losses.Queue, Name: losses.Temporaries}
+	rs.losses.Add(losses.Source{Place: at, Reason: losses.Unreachable, Cause: "direct replies for a silent node"}, 1, nil, losses.Client{})
 }

@@ -8,36 +8,35 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/cluster/upgrade"
 )
 
-// MQTTStore returns this node's client of the vhosts' stores. It checks no permission.
-func (b *Broker) MQTTStore() *mqttstore.Client { return b.mqtt }
+// Store returns this node's client of the vhosts' stores. It checks no permission.
+func (mq *MQTT) Store() *mqttstore.Client { return mq.store }
 
-// MQTTStore is Broker.MQTTStore. It may be used after Close.
-func (a *Access) MQTTStore() *mqttstore.Client { return a.broker.mqtt }
+// MQTTStore is MQTT.Store. It may be used after Close.
+func (a *Access) MQTTStore() *mqttstore.Client { return a.broker.mqtt.store }
 
-// MQTTStores yields the vhosts and stats of the stores that this node leads.
-func (b *Broker) MQTTStores(yield func(string, mqttstore.Stats) bool) {
-	s := b.State()
+// Stores yields the vhosts and stats of the stores that this node leads.
+func (mq *MQTT) Stores(yield func(string, mqttstore.Stats) bool) {
+	s := mq.cluster.State()
 	for v := range s.VHosts() {
 		if q := s.AnyQueue(v.Name, meta.MQTTStore); q != nil {
-			if e := b.engines.get(q.ID); e != nil && !yield(v.Name, e.mqtt.Stats()) {
+			if e := mq.engines.get(q.ID); e != nil && !yield(v.Name, e.mqtt.Stats()) {
 				return
 			}
 		}
 	}
 }
 
-// MQTTMemory returns the bytes of the stores of which this node has a copy, and their limit.
-func (b *Broker) MQTTMemory() (used, limit int64) { return b.mqttBudget.Used(), b.mqttBudget.Limit() }
+// Memory returns the bytes of the stores of which this node has a copy, and their limit.
+func (mq *MQTT) Memory() (used, limit int64) { return mq.budget.Used(), mq.budget.Limit() }
 
-// mqttStored implements mqttstore.Budget.Stored.
-func (b *Broker) mqttStored() (count int, bytes int64) {
-	s := b.State()
+// stored implements mqttstore.Budget.Stored.
+func (mq *MQTT) stored() (count int, bytes int64) {
+	s := mq.cluster.State()
 	for v := range s.VHosts() {
 		if q := s.AnyQueue(v.Name, meta.MQTTStore); q != nil {
-			n, size := b.leaders.Replicas().StateSize(q.Group, q.ID)
+			n, size := mq.leaders.Replicas().StateSize(q.Group, q.ID)
 			count, bytes = count+n, bytes+size
 		}
 	}
@@ -48,14 +47,14 @@ func (b *Broker) mqttStored() (count int, bytes int64) {
 type MQTTStats struct {
 	mqttstore.Stats
 	Sessions int
-	Memory   int64 // see MQTTMemory
+	Memory   int64 // see MQTT.Memory
 }
 
-// MQTTStats visits all engines of this node.
-func (b *Broker) MQTTStats() (sum MQTTStats) {
-	state := b.State()
-	sum.Memory, _ = b.MQTTMemory()
-	for _, e := range b.engines.all() {
+// Stats visits all engines of this node.
+func (mq *MQTT) Stats() (sum MQTTStats) {
+	state := mq.cluster.State()
+	sum.Memory, _ = mq.Memory()
+	for _, e := range mq.engines.all() {
 		if e.mqtt != nil {
 			s := e.mqtt.Stats()
 			sum.Retained, sum.RetainedBytes, sum.Waiting = sum.Retained+s.Retained, sum.RetainedBytes+s.RetainedBytes, sum.Waiting+s.Waiting
@@ -69,35 +68,35 @@ func (b *Broker) MQTTStats() (sum MQTTStats) {
 }
 
 // mqttStores implements mqttstore.Stores.
-type mqttStores struct{ broker *Broker }
+type mqttStores struct{ mqtt *MQTT }
 
-func (s mqttStores) Spawn(task func()) bool { return s.broker.tasks.Spawn(task) }
+func (s mqttStores) Spawn(task func()) bool { return s.mqtt.tasks.Spawn(task) }
 
 func (s mqttStores) Find(vhost string) queue.Handle {
-	if q := s.broker.State().AnyQueue(vhost, meta.MQTTStore); q != nil {
-		return s.broker.engines.handle(q)
+	if q := s.mqtt.cluster.State().AnyQueue(vhost, meta.MQTTStore); q != nil {
+		return s.mqtt.engines.handle(q)
 	}
 	return nil
 }
 
 func (s mqttStores) Retains(vhost string) bool {
-	q := s.broker.State().AnyQueue(vhost, meta.MQTTStore)
+	q := s.mqtt.cluster.State().AnyQueue(vhost, meta.MQTTStore)
 	return q != nil && !q.RetainsNothing()
 }
 
 func (s mqttStores) Prepare(vhost string, use mqttstore.Use) (queue.Handle, error) {
-	b := s.broker
-	a, err := b.Act(b.tasks.Staying(), nil, vhost)
+	mq := s.mqtt
+	a, err := mq.act(mq.tasks.Staying(), nil, vhost)
 	if err != nil {
 		return nil, err
 	}
-	r := meta.Result{Queue: b.State().AnyQueue(vhost, meta.MQTTStore)}
+	r := meta.Result{Queue: mq.cluster.State().AnyQueue(vhost, meta.MQTTStore)}
 	if r.Queue == nil {
 		q := meta.Queue{VHost: vhost, Name: meta.MQTTStore, Type: meta.TypeStore, Durable: true}
-		if use == mqttstore.ForWills && b.Adopted(upgrade.StoredWills) {
+		if use == mqttstore.ForWills && mq.wills.areStored() {
 			q.Arguments = wire.Table{{Name: "x-retains", Value: wire.Bool(false)}}.Encode()
 		}
-		r, err = a.proposeReplicated(&q.Group, placement{leader: b.leaders.Place(false).Node, size: min(b.opts.GroupSize, MaxGroupSize)},
+		r, err = a.proposeReplicated(&q.Group, placement{leader: mq.leaders.Place(false).Node, size: min(mq.opts.GroupSize, MaxGroupSize)},
 			func() (meta.Result, error) { return a.propose(meta.DeclareQueue{Queue: q}) })
 	}
 	if err == nil && use == mqttstore.ForRetained && r.Queue.RetainsNothing() {
@@ -106,29 +105,29 @@ func (s mqttStores) Prepare(vhost string, use mqttstore.Use) (queue.Handle, erro
 	if err != nil {
 		return nil, err
 	}
-	return b.engines.handle(r.Queue), nil
+	return mq.engines.handle(r.Queue), nil
 }
 
-func (b *Broker) newMQTTEngine(q *meta.Queue, o *queue.Options) *mqttstore.Engine {
-	routes := func() *routing.VHost { return b.routing.Load().VHost(q.VHost) }
-	return mqttstore.New(mqttstore.Options{ID: q.ID, Log: o.Log.(mqttstore.Log), States: o.Recovered.States, Limit: b.opts.MaxRetainedBytes,
+func (mq *MQTT) newEngine(q *meta.Queue, o *queue.Options) *mqttstore.Engine {
+	routes := func() *routing.VHost { return mq.routing.Load().VHost(q.VHost) }
+	return mqttstore.New(mqttstore.Options{ID: q.ID, Log: o.Log.(mqttstore.Log), States: o.Recovered.States, Limit: mq.opts.MaxRetainedBytes,
 		Clock:  o.Clock,
-		Routes: routes, Spawn: b.tasks.Spawn, Logger: b.log.With("vhost", q.VHost),
-		Nodes: willNodes{b}, Budget: &b.mqttBudget,
+		Routes: routes, Spawn: mq.tasks.Spawn, Logger: mq.log.With("vhost", q.VHost),
+		Nodes: willNodes{mq.cluster}, Budget: &mq.budget,
 		PublishWill: func(ctx context.Context, by mqttstore.Author, data []byte) bool {
-			if !b.serves() { // it would be outdated by the time that a standby serves
-				return b.State().Pairing().Role == meta.Standby
+			if !mq.serves() { // it would be outdated by the time that a standby serves
+				return mq.cluster.State().Pairing().Role == meta.Standby
 			}
-			publish := b.wills.publisher.Load()
-			if publish == nil || b.tasks.Staying().Err() != nil {
+			publish := mq.wills.publisher.Load()
+			if publish == nil || mq.tasks.Staying().Err() != nil {
 				return false
 			}
 			(*publish)(ctx, q.VHost, by, data)
-			return b.tasks.Staying().Err() == nil // a node that stops refuses messages
+			return mq.tasks.Staying().Err() == nil // a node that stops refuses messages
 		},
-		Deleted: func(id uint64) bool { return b.State().Deleted(id) },
+		Deleted: func(id uint64) bool { return mq.cluster.State().Deleted(id) },
 		Target: func(id uint64) *routing.Queue {
-			def, v := b.State().QueueByID(id), routes()
+			def, v := mq.cluster.State().QueueByID(id), routes()
 			if def == nil || v == nil {
 				return nil
 			}

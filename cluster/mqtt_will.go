@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttstore"
 	"github.com/brokerd/brokerd/cluster/upgrade"
@@ -26,6 +27,8 @@ type WillPublisher func(ctx context.Context, vhost string, by mqttstore.Author, 
 
 // wills is a node's state for the wills of MQTT clients.
 type wills struct {
+	*core
+	store     *mqttstore.Client
 	publisher atomic.Pointer[WillPublisher]
 
 	mu   sync.Mutex
@@ -35,13 +38,13 @@ type wills struct {
 }
 
 // PublishWillsBy sets the function for the stores that this node leads. Their wills wait until then.
-func (b *Broker) PublishWillsBy(p WillPublisher) { b.wills.publisher.Store(&p) }
+func (mq *MQTT) PublishWillsBy(p WillPublisher) { mq.wills.publisher.Store(&p) }
 
 // willNodes implements mqttstore.Nodes.
-type willNodes struct{ broker *Broker }
+type willNodes struct{ cluster *membership.Cluster }
 
 func (s willNodes) Ended(run meta.Owner, listed uint64) (ended, known bool) {
-	state := s.broker.State()
+	state := s.cluster.State()
 	n := state.Node(run.Node)
 	if n == nil {
 		removed := state.Index() >= listed // or else its join is yet to be applied here
@@ -51,11 +54,11 @@ func (s willNodes) Ended(run meta.Owner, listed uint64) (ended, known bool) {
 }
 
 func (s willNodes) Reachable(node string) bool {
-	return s.broker.cluster.Reachable(node) && !s.broker.cluster.Silent(node)
+	return s.cluster.Reachable(node) && !s.cluster.Silent(node)
 }
 
 func (s willNodes) AllReachable() bool {
-	for n := range s.broker.State().Nodes() {
+	for n := range s.cluster.State().Nodes() {
 		if !s.Reachable(n.Name) {
 			return false
 		}
@@ -63,66 +66,70 @@ func (s willNodes) AllReachable() bool {
 	return true
 }
 
+// areStored reports whether the cluster keeps copies of wills in the stores.
+func (ws *wills) areStored() bool {
+	return ws.opts.Explicit.Has(upgrade.StoredWills, ws.cluster.State())
+}
+
 // runContext returns a context that is cancelled when the cluster ends a run of this node.
-func (b *Broker) runContext(run meta.Owner) context.Context {
-	s := &b.wills
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.runs[run] == nil {
+func (ws *wills) runContext(run meta.Owner) context.Context {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if ws.runs[run] == nil {
 		ctx, cancel := context.WithCancel(context.Background())
-		s.runs = map[meta.Owner]context.Context{run: ctx}
-		b.tasks.Spawn(func() {
-			for tasks.Sleep(b.tasks.Staying(), runPoll) {
-				if ended, _ := (willNodes{b}).Ended(run, 0); ended {
+		ws.runs = map[meta.Owner]context.Context{run: ctx}
+		ws.tasks.Spawn(func() {
+			for tasks.Sleep(ws.tasks.Staying(), runPoll) {
+				if ended, _ := (willNodes{ws.cluster}).Ended(run, 0); ended {
 					cancel()
 					return
 				}
 			}
 		})
 	}
-	return s.runs[run]
+	return ws.runs[run]
 }
 
 // reachesStore reports whether the vhost's store has a majority or, if there is none, can be declared.
 // Silent nodes do not count, although their links last for some seconds more.
-func (b *Broker) reachesStore(vhost string) bool {
-	s := b.State()
+func (ws *wills) reachesStore(vhost string) bool {
+	s := ws.cluster.State()
 	q := s.AnyQueue(vhost, meta.MQTTStore)
 	if q == nil {
-		return b.Meta().Leader() != ""
+		return ws.cluster.Meta().Leader() != ""
 	}
 	def := s.ReplicaGroup(q.Group)
 	if def == nil {
 		return false
 	}
-	quorum := b.leaders.Replicas().Quorum(def)
-	quorum.Missing = slices.DeleteFunc(slices.Clone(quorum.Voters), willNodes{b}.Reachable)
+	quorum := ws.leaders.Replicas().Quorum(def)
+	quorum.Missing = slices.DeleteFunc(slices.Clone(quorum.Voters), willNodes{ws.cluster}.Reachable)
 	return quorum.Majority()
 }
 
 // awaitStore waits for done, but not if the vhost's store lacks a majority, and for willPatience at
 // most. It reports whether done is closed.
-func (b *Broker) awaitStore(vhost string, done <-chan struct{}) bool {
+func (ws *wills) awaitStore(vhost string, done <-chan struct{}) bool {
 	patience := willPatience
-	if !b.reachesStore(vhost) {
+	if !ws.reachesStore(vhost) {
 		patience = 0
 	}
 	return !tasks.SleepUnless(done, patience)
 }
 
 // withStore runs task in the background, and is otherwise awaitStore.
-func (b *Broker) withStore(vhost string, task func()) bool {
+func (ws *wills) withStore(vhost string, task func()) bool {
 	done := make(chan struct{})
-	return b.tasks.Spawn(func() {
+	return ws.tasks.Spawn(func() {
 		defer close(done)
 		task()
-	}) && b.awaitStore(vhost, done)
+	}) && ws.awaitStore(vhost, done)
 }
 
-// awaitEarlierWills returns when the store is not publishing a will of by's client.
-func (b *Broker) awaitEarlierWills(vhost string, by mqttstore.Author, resumes bool) {
+// awaitEarlier returns when the store is not publishing a will of by's client.
+func (ws *wills) awaitEarlier(vhost string, by mqttstore.Author, resumes bool) {
 	for began := time.Now(); time.Since(began) < willPatience; {
-		if pending, _ := b.mqtt.Succeed(vhost, by, resumes); !pending || !tasks.Sleep(b.tasks.Staying(), tasks.FirstPause) {
+		if pending, _ := ws.store.Succeed(vhost, by, resumes); !pending || !tasks.Sleep(ws.tasks.Staying(), tasks.FirstPause) {
 			return
 		}
 	}
@@ -132,17 +139,17 @@ func (b *Broker) awaitEarlierWills(vhost string, by mqttstore.Author, resumes bo
 // of that client. A delayed will is dropped if the client resumes its session. Others are published
 // before the call returns, within willPatience. hadSession means that there was a persistent one.
 func (a *Access) SucceedWills(by mqttstore.Author, hadSession, resumes bool) {
-	b := a.broker
-	if s := b.State(); s.AnyQueue(a.vhost, meta.MQTTStore) != nil && upgrade.StoredWills.In(s) &&
-		(hadSession || !(willNodes{b}).AllReachable() && b.reachesStore(a.vhost)) {
-		b.withStore(a.vhost, func() { b.awaitEarlierWills(a.vhost, by, resumes) })
+	ws := &a.broker.mqtt.wills
+	if s := ws.cluster.State(); s.AnyQueue(a.vhost, meta.MQTTStore) != nil && upgrade.StoredWills.In(s) &&
+		(hadSession || !(willNodes{ws.cluster}).AllReachable() && ws.reachesStore(a.vhost)) {
+		ws.withStore(a.vhost, func() { ws.awaitEarlier(a.vhost, by, resumes) })
 	}
 }
 
 // StoredWill is the copy of a will in the MQTT store. Its methods may be called on nil, and after
 // the Access is closed. They wait for willPatience at most, and not without a majority.
 type StoredWill struct {
-	broker *Broker
+	wills  *wills
 	vhost  string
 	by     mqttstore.Author
 	cancel context.CancelFunc // stops the attempts to store it
@@ -159,31 +166,31 @@ type StoredWill struct {
 // before an upgrade is finished, it goes on trying in the background. lost is called if the cluster
 // takes this node for dead, and therefore publishes the will.
 func (a *Access) KeepWill(by mqttstore.Author, will mqttstore.Will, lost func()) *StoredWill {
-	b := a.broker
-	ctx, cancel := context.WithCancel(b.tasks.Staying())
-	w := &StoredWill{broker: b, vhost: a.vhost, by: by, cancel: cancel, done: make(chan struct{})}
-	if !b.tasks.Spawn(func() { w.keep(ctx, will, lost) }) {
+	ws := &a.broker.mqtt.wills
+	ctx, cancel := context.WithCancel(ws.tasks.Staying())
+	w := &StoredWill{wills: ws, vhost: a.vhost, by: by, cancel: cancel, done: make(chan struct{})}
+	if !ws.tasks.Spawn(func() { w.keep(ctx, will, lost) }) {
 		close(w.done)
 	}
-	if b.Adopted(upgrade.StoredWills) {
-		b.awaitStore(a.vhost, w.done)
+	if ws.areStored() {
+		ws.awaitStore(a.vhost, w.done)
 	}
 	return w
 }
 
 func (w *StoredWill) keep(ctx context.Context, will mqttstore.Will, lost func()) {
 	defer close(w.done)
-	b := w.broker
+	ws := w.wills
 	for backoff := new(tasks.Backoff); ctx.Err() == nil; {
-		if b.Adopted(upgrade.StoredWills) && b.reachesStore(w.vhost) { // what is not sent needs no revoking
-			w.tried, will.Run, will.Listed = true, b.cluster.Run(), b.State().Index()
-			pending, err := b.mqtt.KeepWill(w.vhost, w.by, will)
+		if ws.areStored() && ws.reachesStore(w.vhost) { // what is not sent needs no revoking
+			w.tried, will.Run, will.Listed = true, ws.cluster.Run(), ws.cluster.State().Index()
+			pending, err := ws.store.KeepWill(w.vhost, w.by, will)
 			if err == nil {
-				w.run, w.unwatch = will.Run, context.AfterFunc(b.runContext(will.Run), lost)
+				w.run, w.unwatch = will.Run, context.AfterFunc(ws.runContext(will.Run), lost)
 				w.store.Store(w.currentStore())
 			}
 			if pending || err == mqttstore.ErrWillsFull {
-				b.awaitEarlierWills(w.vhost, w.by, will.Resumes)
+				ws.awaitEarlier(w.vhost, w.by, will.Resumes)
 			}
 			if err == nil || err == mqttstore.ErrWillsFull {
 				return
@@ -194,7 +201,7 @@ func (w *StoredWill) keep(ctx context.Context, will mqttstore.Will, lost func())
 }
 
 func (w *StoredWill) currentStore() uint64 {
-	if q := w.broker.State().AnyQueue(w.vhost, meta.MQTTStore); q != nil {
+	if q := w.wills.cluster.State().AnyQueue(w.vhost, meta.MQTTStore); q != nil {
 		return q.ID
 	}
 	return 0
@@ -209,7 +216,7 @@ func (w *StoredWill) Stored() bool {
 func (w *StoredWill) Delay(d time.Duration) {
 	if w.Stored() {
 		// After an error the delay only begins later, and only if this node is lost.
-		w.broker.tasks.Spawn(func() { _ = w.broker.mqtt.DelayWill(w.vhost, w.by, d) })
+		w.wills.tasks.Spawn(func() { _ = w.wills.store.DelayWill(w.vhost, w.by, d) })
 	}
 }
 
@@ -218,11 +225,11 @@ func (w *StoredWill) TakenOver() bool {
 	if !w.Stored() {
 		return false
 	}
-	if ended, _ := (willNodes{w.broker}).Ended(w.run, 0); ended {
+	if ended, _ := (willNodes{w.wills.cluster}).Ended(w.run, 0); ended {
 		return true
 	}
 	var err error
-	return w.broker.withStore(w.vhost, func() { err = w.broker.mqtt.CheckWill(w.vhost, w.by) }) && err == mqttstore.ErrClaimed
+	return w.wills.withStore(w.vhost, func() { err = w.wills.store.CheckWill(w.vhost, w.by) }) && err == mqttstore.ErrClaimed
 }
 
 // End stops the attempts to store the will. With revoke it deletes the will, if need be in the
@@ -231,34 +238,34 @@ func (w *StoredWill) End(revoke bool) {
 	if w == nil {
 		return
 	}
-	b := w.broker
+	ws := w.wills
 	w.cancel()
-	b.withStore(w.vhost, func() {
+	ws.withStore(w.vhost, func() {
 		if <-w.done; w.unwatch != nil {
 			w.unwatch()
 		}
-		if revoke && w.tried && b.mqtt.RevokeWills(w.vhost, w.by) != nil {
-			b.wills.revokeLater(b.tasks, b.mqtt.RevokeWills, w.vhost, w.by)
+		if revoke && w.tried && ws.store.RevokeWills(w.vhost, w.by) != nil {
+			ws.revokeLater(ws.tasks, ws.store.RevokeWills, w.vhost, w.by)
 		}
 	})
 }
 
 // revokeLater repeats revoke until it succeeds or the node stops. The wills of a vhost share the calls.
-func (s *wills) revokeLater(t *tasks.Tasks, revoke func(string, ...mqttstore.Author) error, vhost string, by mqttstore.Author) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.unrevoked == nil {
-		s.unrevoked = map[string][]mqttstore.Author{}
+func (ws *wills) revokeLater(t *tasks.Tasks, revoke func(string, ...mqttstore.Author) error, vhost string, by mqttstore.Author) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if ws.unrevoked == nil {
+		ws.unrevoked = map[string][]mqttstore.Author{}
 	}
-	if s.unrevoked[vhost] = append(s.unrevoked[vhost], by); len(s.unrevoked[vhost]) > 1 {
+	if ws.unrevoked[vhost] = append(ws.unrevoked[vhost], by); len(ws.unrevoked[vhost]) > 1 {
 		return
 	}
 	t.Spawn(func() {
 		for backoff := new(tasks.Backoff); backoff.Wait(t.Staying()); {
-			s.mu.Lock()
-			list := s.unrevoked[vhost]
-			s.mu.Unlock()
-			if revoke(vhost, list...) == nil && s.revoked(vhost, len(list)) {
+			ws.mu.Lock()
+			list := ws.unrevoked[vhost]
+			ws.mu.Unlock()
+			if revoke(vhost, list...) == nil && ws.revoked(vhost, len(list)) {
 				return
 			}
 		}
@@ -266,13 +273,13 @@ func (s *wills) revokeLater(t *tasks.Tasks, revoke func(string, ...mqttstore.Aut
 }
 
 // revoked forgets the first n unrevoked wills of a vhost, and reports whether none is left.
-func (s *wills) revoked(vhost string, n int) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.unrevoked[vhost] = s.unrevoked[vhost][n:]; len(s.unrevoked[vhost]) > 0 {
+func (ws *wills) revoked(vhost string, n int) bool {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if ws.unrevoked[vhost] = ws.unrevoked[vhost][n:]; len(ws.unrevoked[vhost]) > 0 {
 		return false
 	}
-	delete(s.unrevoked, vhost)
+	delete(ws.unrevoked, vhost)
 	return true
 }
 
@@ -290,17 +297,17 @@ func (a *Access) Testator() Testator {
 // ActFor returns an Access for publishing a will whose client was allowed to when it connected. An
 // internal user has its current rights. Other backends would need the secret, so their users keep
 // that right until it expires.
-func (b *Broker) ActFor(ctx context.Context, t Testator, vhost, clientID string) (a *Access, user *auth.Identity, err error) {
+func (mq *MQTT) ActFor(ctx context.Context, t Testator, vhost, clientID string) (a *Access, user *auth.Identity, err error) {
 	user = &auth.Identity{Name: t.Name, Realm: t.Realm, Grants: allGrants{}}
-	if !t.Expires.IsZero() && b.cluster.Clock().Time().After(t.Expires) {
+	if !t.Expires.IsZero() && mq.cluster.Clock().Time().After(t.Expires) {
 		return nil, nil, errAccessRefused("the credentials have expired")
 	}
 	if t.Backend == auth.Internal {
-		if user, err = b.users.Login(ctx, auth.Credentials{Name: t.Name, Verified: true, VHost: vhost, ClientID: clientID}); err != nil {
+		if user, err = mq.users.Login(ctx, auth.Credentials{Name: t.Name, Verified: true, VHost: vhost, ClientID: clientID}); err != nil {
 			return nil, nil, err
 		}
 	}
 	user.Backend = t.Backend
-	a, err = b.Act(ctx, user, vhost)
+	a, err = mq.act(ctx, user, vhost)
 	return a, user, err
 }

@@ -14,7 +14,7 @@ import (
 func TestNodeWhoseJoinIsNotAppliedKeepsItsWills(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
-	nodes, run, applied := willNodes{n.Broker}, meta.Owner{Node: "other", Incarnation: 1}, n.State().Index()
+	nodes, run, applied := willNodes{n.cluster}, meta.Owner{Node: "other", Incarnation: 1}, n.State().Index()
 	if ended, known := nodes.Ended(run, applied+1000); ended || known {
 		t.Errorf("before the join: ended %v, known %v", ended, known)
 	}
@@ -59,11 +59,11 @@ func TestDeletionAloneSparesSubscribersTheStore(t *testing.T) {
 	n := startNode(t)
 	retain := func(connection uint64, record []byte) error {
 		done := make(chan error, 1)
-		n.mqtt.Retain("/", "topic", record, mqttstore.Author{Client: 1, Connection: connection}, func(err error) { done <- err })
+		n.mqtt.store.Retain("/", "topic", record, mqttstore.Author{Client: 1, Connection: connection}, func(err error) { done <- err })
 		return <-done
 	}
 	want(t, retain(2, nil), "")
-	if (mqttStores{n.Broker}).Retains("/") {
+	if (mqttStores{&n.mqtt}).Retains("/") {
 		t.Error("subscribers ask a store that has only had a deletion")
 	}
 	if err := retain(1, block.AppendRecord(nil, &block.Record{Body: []byte("late")})); err != mqttstore.ErrClaimed {

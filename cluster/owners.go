@@ -17,3 +17,11 @@ func (b *Broker) dropOrphan(q *meta.Queue) {
 		b.tasks.Spawn(func() { b.endOwner(q.Owner, q.Connection) })
 	}
 }
+
+// ownerOf returns the key of the user whose connection to this node owns q, or "".
+func (b *Broker) ownerOf(q *meta.Queue) string {
+	if user, ok := b.owners.Load(q.Connection); ok && q.Owner.Node == b.opts.NodeID {
+		return user.(string)
+	}
+	return ""
+}

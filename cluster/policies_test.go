@@ -20,7 +20,7 @@ func putPolicies(t *testing.T, put func(meta.Policy) error, vhost string, polici
 }
 
 func (n *testNode) putPolicy(p meta.Policy) error {
-	_, err := n.PutPolicy(context.Background(), p)
+	_, err := n.Admin().PutPolicy(context.Background(), p)
 	return err
 }
 
@@ -54,25 +54,25 @@ func TestOnePolicyApplies(t *testing.T) {
 	ctx := context.Background()
 	putPolicies(t, n.putPolicy, "/", catchAll, auditPolicy)
 	for _, q := range []string{"audit", "other"} {
-		_, _, err := n.DeclareQueue(ctx, "/", QueueSpec{Name: q, Durable: true})
+		_, _, err := n.Admin().DeclareQueue(ctx, "/", QueueSpec{Name: q, Durable: true})
 		must(t, err)
 	}
 	n.wantLimit("/", "audit", -1, "audit")
 	n.wantLimit("/", "other", 10, "small")
 	// An operator policy goes with it.
-	_, err := n.PutPolicy(ctx, meta.Policy{VHost: "/", Name: "cap", Operator: true, Pattern: "", ApplyTo: "queues", Definition: []byte(`{"max-length":100}`)})
+	_, err := n.Admin().PutPolicy(ctx, meta.Policy{VHost: "/", Name: "cap", Operator: true, Pattern: "", ApplyTo: "queues", Definition: []byte(`{"max-length":100}`)})
 	must(t, err)
 	n.wantLimit("/", "audit", 100, "audit")
 	n.wantLimit("/", "other", 10, "small")
 	// Who wants them merged says so, which stays when other properties change.
-	_, err = n.PutVHost(ctx, meta.VHost{Name: "/", Policies: meta.PoliciesMerged})
+	_, err = n.Admin().PutVHost(ctx, meta.VHost{Name: "/", Policies: meta.PoliciesMerged})
 	must(t, err)
 	n.wantLimit("/", "audit", 10, "audit")
-	_, err = n.PutVHost(ctx, meta.VHost{Name: "/", Description: "mine"})
+	_, err = n.Admin().PutVHost(ctx, meta.VHost{Name: "/", Description: "mine"})
 	must(t, err)
 	n.restart()
 	n.wantLimit("/", "audit", 10, "audit")
-	_, err = n.PutVHost(ctx, meta.VHost{Name: "/", Policies: meta.PoliciesFirst})
+	_, err = n.Admin().PutVHost(ctx, meta.VHost{Name: "/", Policies: meta.PoliciesFirst})
 	must(t, err)
 	n.wantLimit("/", "audit", 100, "audit")
 }
@@ -102,10 +102,10 @@ func TestPoliciesAfterUpgrade(t *testing.T) {
 			t.Errorf("vhost %q has %d, want it merged: %v", vhost, v.Policies, merges)
 		}
 	}
-	_, _, err = n.DeclareQueue(ctx, "overlapping", QueueSpec{Name: "audit", Durable: true})
+	_, _, err = n.Admin().DeclareQueue(ctx, "overlapping", QueueSpec{Name: "audit", Durable: true})
 	must(t, err)
 	n.wantLimit("overlapping", "audit", 10, "audit")
-	_, err = n.PutVHost(ctx, meta.VHost{Name: "new"})
+	_, err = n.Admin().PutVHost(ctx, meta.VHost{Name: "new"})
 	must(t, err)
 	if n.State().VHost("new").MergesPolicies() {
 		t.Error("a new vhost merges policies")
@@ -125,15 +125,15 @@ func TestPoliciesInMixedClusters(t *testing.T) {
 	n.start()
 	t.Cleanup(n.stop)
 	putPolicies(t, n.putPolicy, "/", catchAll, auditPolicy)
-	_, _, err = n.DeclareQueue(ctx, "/", QueueSpec{Name: "audit", Durable: true})
+	_, _, err = n.Admin().DeclareQueue(ctx, "/", QueueSpec{Name: "audit", Durable: true})
 	must(t, err)
 	n.wantLimit("/", "audit", 10, "audit")
-	_, err = n.PutVHost(ctx, meta.VHost{Name: "v"})
+	_, err = n.Admin().PutVHost(ctx, meta.VHost{Name: "v"})
 	must(t, err)
 	if !n.State().VHost("v").MergesPolicies() {
 		t.Error("a new vhost does not merge policies, which the old node does")
 	}
-	if _, err = n.PutVHost(ctx, meta.VHost{Name: "v", Policies: meta.PoliciesFirst}); err == nil {
+	if _, err = n.Admin().PutVHost(ctx, meta.VHost{Name: "v", Policies: meta.PoliciesFirst}); err == nil {
 		t.Error("the old node was told what it does not know")
 	}
 	// The old node is upgraded.
@@ -152,7 +152,7 @@ func TestManyPolicies(t *testing.T) {
 	n := startNode(t)
 	ctx := context.Background()
 	for _, q := range []string{"team1.orders", "team2.orders"} {
-		_, _, err := n.DeclareQueue(ctx, "/", QueueSpec{Name: q, Durable: true})
+		_, _, err := n.Admin().DeclareQueue(ctx, "/", QueueSpec{Name: q, Durable: true})
 		must(t, err)
 	}
 	var group errgroup.Group
@@ -166,7 +166,7 @@ func TestManyPolicies(t *testing.T) {
 	must(t, group.Wait())
 	n.wantLimit("/", "team1.orders", 1, "p1")
 	n.wantLimit("/", "team2.orders", 2, "p2")
-	must(t, n.DeletePolicy(ctx, "/", "p2", false))
+	must(t, n.Admin().DeletePolicy(ctx, "/", "p2", false))
 	n.wantLimit("/", "team1.orders", 1, "p1")
 	n.wantLimit("/", "team2.orders", -1, "")
 }

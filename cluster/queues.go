@@ -120,7 +120,7 @@ func (a *Access) ensureQueue(r resource, s *QueueSpec, generated bool) (q *meta.
 		return nil, nil, false, err
 	}
 	if h = a.broker.engines.handle(q); made && q.IsStream() {
-		awaitElection(h, func() bool { return a.broker.reachesMajority(q) })
+		awaitElection(h, func() bool { return reachesMajority(&a.broker.core, q) })
 	}
 	return q, h, made, nil
 }
@@ -258,7 +258,7 @@ func (a *Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int,
 	ctx := context.WithValue(a.broker.tasks.Context(), foreverKey{}, a.context().Value(foreverKey{}))
 	messages, err = remove(audit.WithActor(ctx, a.actor()), a.user.Name, q, h, ifUnused, ifEmpty)
 	if messages > 0 {
-		a.broker.blame(q, queue.ExitDeleted, a.actor())
+		a.broker.records.blame(q, queue.ExitDeleted, a.actor())
 	}
 	return messages, a.broker.finder.queueError(err, r)
 }
@@ -277,7 +277,7 @@ func (a *Access) PurgeQueue(name string) (messages int, err error) {
 		a.auditPurge(CleanName(name), messages)
 	}
 	if messages > 0 {
-		a.broker.blame(a.State().QueueByID(h.ID()), queue.ExitPurged, a.actor())
+		a.broker.records.blame(a.State().QueueByID(h.ID()), queue.ExitPurged, a.actor())
 	}
 	return messages, a.QueueError(err, CleanName(name))
 }

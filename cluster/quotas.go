@@ -13,8 +13,11 @@ import (
 
 // quotas connects the ledger with the metadata, the engines and the other nodes.
 type quotas struct {
+	*core
+	usage *usage // carries the reports
+
 	quota.Ledger
-	ticking atomic.Bool // tickQuotas runs
+	ticking atomic.Bool // tick runs
 }
 
 // Quotas returns this node's view of the cluster's quotas.
@@ -25,7 +28,7 @@ func (a *Access) Quotas() quota.Tenant {
 	if b := a.broker; a.external() {
 		limit := b.opts.ExternalLimits.quota
 		if max(limit(quota.Messages), limit(quota.Bytes)) >= 0 && b.quotas.Lend(a.owner(), limit) {
-			b.ensureQuotaTicks()
+			b.quotas.ensureTicks()
 		}
 	}
 	if l := &a.broker.quotas; l.Active() {
@@ -42,65 +45,65 @@ func (l Limits) quota(k quota.Kind) int64 {
 	return -1
 }
 
-// followQuotas takes the quotas from s, if p is where limits are stored. Broker.mu is held.
-func (b *Broker) followQuotas(s *meta.State, p *meta.Parameter) {
+// follow takes the quotas from s, if p is where limits are stored. Broker.mu is held.
+func (qs *quotas) follow(s *meta.State, p *meta.Parameter) {
 	of, ok := limited(p)
 	if !ok {
 		return
 	}
 	limits := storedLimits(s.Parameter(p.VHost, p.Component, p.Name))
-	b.quotas.Set(of, limits.quota)
-	b.ensureQuotaTicks()
+	qs.Set(of, limits.quota)
+	qs.ensureTicks()
 }
 
-// rebuildQuotas takes all quotas from s, which replaces the current state. Broker.mu is held.
-func (b *Broker) rebuildQuotas(s *meta.State) {
-	for _, from := range []*meta.State{b.State(), s} {
+// rebuild takes all quotas from s, which replaces the current state. Broker.mu is held.
+func (qs *quotas) rebuild(s *meta.State) {
+	for _, from := range []*meta.State{qs.cluster.State(), s} {
 		for p := range from.Parameters() {
-			b.followQuotas(s, p)
+			qs.follow(s, p)
 		}
 	}
 }
 
-func (b *Broker) ensureQuotaTicks() {
-	if b.quotas.Active() && b.quotas.ticking.CompareAndSwap(false, true) {
-		b.tasks.Spawn(b.tickQuotas)
+func (qs *quotas) ensureTicks() {
+	if qs.Active() && qs.ticking.CompareAndSwap(false, true) {
+		qs.tasks.Spawn(qs.tick)
 	}
 }
 
-// tickQuotas measures, divides and reports while there are quotas.
-func (b *Broker) tickQuotas() {
+// tick measures, divides and reports while there are quotas.
+func (qs *quotas) tick() {
 	var scale queue.Scale
 	var due time.Time // of the next measurement
-	for reported := false; b.quotas.Active(); {
+	for reported := false; qs.Active(); {
 		var stored, parked map[string]int64
 		if begin := time.Now(); !begin.Before(due) {
-			stored, parked = b.measureStored(&scale)
+			stored, parked = qs.measureStored(&scale)
 			due = begin.Add(min(10*time.Since(begin), time.Second)) // less often with very many queues
 		}
-		others := b.cluster.Reached()
-		report := b.quotas.Tick(1+len(others), stored, parked)
+		others := qs.cluster.Reached()
+		report := qs.Tick(1+len(others), stored, parked)
 		if reported || len(report.Uses) > 0 {
-			b.usage.notify(others, &peerv1.Notice{Quotas: report})
+			qs.usage.notify(others, &peerv1.Notice{Quotas: report})
 		}
 		reported = len(report.Uses) > 0
-		if !tasks.Sleep(b.tasks.Staying(), quota.Interval) {
+		if !tasks.Sleep(qs.tasks.Staying(), quota.Interval) {
 			return
 		}
 	}
-	b.quotas.ticking.Store(false)
-	b.ensureQuotaTicks() // a quota may have been set since the last look
+	qs.ticking.Store(false)
+	qs.ensureTicks() // a quota may have been set since the last look
 }
 
 // measureStored returns the bytes in the queues that this node leads, for the vhosts that limit them.
 // These include what their links have parked.
-func (b *Broker) measureStored(scale *queue.Scale) (stored, parked map[string]int64) {
-	stored, parked = b.quotas.ToMeasure(), map[string]int64{}
+func (qs *quotas) measureStored(scale *queue.Scale) (stored, parked map[string]int64) {
+	stored, parked = qs.ToMeasure(), map[string]int64{}
 	var queues []*queue.Queue
 	var defs []*meta.Queue
-	s := b.State()
+	s := qs.cluster.State()
 	if len(stored) > 0 {
-		for _, e := range b.engines.all() {
+		for _, e := range qs.engines.all() {
 			if _, limited := stored[e.def.VHost]; limited && e.stream != nil {
 				stored[e.def.VHost] += e.stream.Contents().ReadyBytes
 			} else if limited || e.def.VHost == meta.ParkingVHost && e.stream == nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -12,64 +13,88 @@ import (
 	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/cluster/records/history"
+	"github.com/brokerd/brokerd/cluster/records/losses"
+	"github.com/brokerd/brokerd/cluster/republish"
 )
 
-// Records returns the streams in which the broker keeps its own records.
-func (b *Broker) Records() *records.Store { return b.records }
+// Records is what a node writes down for operators: the audit trail, the history of messages and
+// the ledger of losses. All three live in the streams of one store. It is safe for concurrent use.
+type Records struct {
+	*core
 
-// History returns the history of messages.
-func (b *Broker) History() *history.Recorder { return b.history }
+	store   *records.Store
+	history *history.Recorder
+	audit   *audit.Trail
+	losses  *losses.Ledger
 
-// Audit returns the audit trail.
-func (b *Broker) Audit() *audit.Trail { return b.audit }
-
-// VHostID returns the meta.VHost.ID of the vhost that a was made for, or 0 if a is nil.
-func (a *Access) VHostID() uint64 {
-	if a == nil {
-		return 0
-	}
-	return a.vhostID
+	// unfollowLetters is set while the history follows dead letters. Broker.mu guards it.
+	unfollowLetters func()
 }
 
-// RecordsLeader returns the id of the node that leads the streams of records, or "".
-func (b *Broker) RecordsLeader() string {
-	if g := b.State().RecordGroup(); g != nil {
-		return b.leaders.Replicas().Leader(g.ID)
-	}
-	return ""
+// open creates the store and its writers. ownerOf returns the user who owns an exclusive queue, and
+// deadLetters reports whether a queue has a dead-letter exchange.
+func (rs *Records) open(ownerOf func(*meta.Queue) string, deadLetters func(*meta.Queue) bool) {
+	o := &rs.opts
+	rs.store = records.New(rs.storeOptions())
+	rs.history = history.New(rs.store, rs.cluster.State, ownerOf, cmp.Or(o.HistoryBytes, 512<<20))
+	rs.audit = audit.New(rs.store, o.AuditRetention, o.AuditBytes)
+	rs.losses = losses.New(losses.Options{
+		Store:       rs.store,
+		Tasks:       rs.tasks,
+		State:       rs.cluster.State,
+		MaxAge:      o.AuditRetention,
+		MaxBytes:    o.AuditBytes,
+		File:        filepath.Join(o.Meta.Dir, "losses.latest"),
+		Clustered:   func() bool { return len(rs.cluster.Nodes()) > 1 },
+		DeadLetters: deadLetters,
+	})
 }
 
-func (b *Broker) openRecords() {
-	o := records.Options{NodeID: b.opts.NodeID, NodeName: cmp.Or(b.opts.Node.DisplayName, b.opts.NodeID), Tasks: b.tasks,
-		Dir: b.opts.Meta.Dir, Logger: b.log, State: b.State, Propose: b.cluster.Propose, Room: b.roomForRecords,
+func (rs *Records) storeOptions() records.Options {
+	return records.Options{
+		NodeID:   rs.opts.NodeID,
+		NodeName: cmp.Or(rs.opts.Node.DisplayName, rs.opts.NodeID),
+		Tasks:    rs.tasks,
+		Dir:      rs.opts.Meta.Dir,
+		Logger:   rs.log,
+		State:    rs.cluster.State,
+		Propose:  rs.cluster.Propose,
+		Room:     rs.room,
 		Handle: func(q *meta.Queue) records.Handle {
-			if h := b.leaders.StreamHandle(q); h != nil && b.reachesMajority(q) {
+			if h := rs.leaders.StreamHandle(q); h != nil && reachesMajority(rs.core, q) {
 				return h
 			}
 			return nil
-		}}
-	b.records = records.New(o)
-	b.openBins(o)
-	b.history = history.New(b.records, b.State, b.ownerOf, cmp.Or(b.opts.HistoryBytes, 512<<20))
-	b.audit = audit.New(b.records, b.opts.AuditRetention, b.opts.AuditBytes)
+		},
+	}
 }
 
-// ownerOf returns the key of the user whose connection to this node owns q, or "".
-func (b *Broker) ownerOf(q *meta.Queue) string {
-	if user, ok := b.owners.Load(q.Connection); ok && q.Owner.Node == b.opts.NodeID {
-		return user.(string)
+// Store returns the streams that hold the records.
+func (rs *Records) Store() *records.Store { return rs.store }
+
+// History returns the history of messages.
+func (rs *Records) History() *history.Recorder { return rs.history }
+
+// Audit returns the audit trail.
+func (rs *Records) Audit() *audit.Trail { return rs.audit }
+
+// Leader returns the id of the node that leads the streams of records, or "".
+func (rs *Records) Leader() string {
+	if g := rs.cluster.State().RecordGroup(); g != nil {
+		return rs.leaders.Replicas().Leader(g.ID)
 	}
 	return ""
 }
 
-// followHistory applies the compiled policies of s to the history of messages. mu is held.
-func (b *Broker) followHistory(s *meta.State) {
-	switch b.history.Follow(s, b.policies.byVHost); {
-	case b.history.On() && b.unfollowLetters == nil:
-		b.unfollowLetters = b.sender.Follow(b.history.DeadLettered)
-	case !b.history.On() && b.unfollowLetters != nil:
-		b.unfollowLetters()
-		b.unfollowLetters = nil
+// followHistory applies the compiled policies of s to the history of messages. Broker.mu is held.
+func (rs *Records) followHistory(s *meta.State, compiled *policies, letters *republish.Sender) {
+	rs.history.Follow(s, compiled.byVHost)
+	switch {
+	case rs.history.On() && rs.unfollowLetters == nil:
+		rs.unfollowLetters = letters.Follow(rs.history.DeadLettered)
+	case !rs.history.On() && rs.unfollowLetters != nil:
+		rs.unfollowLetters()
+		rs.unfollowLetters = nil
 	}
 }
 
@@ -81,28 +106,28 @@ func concernsHistory(c meta.Change) bool {
 // finishTime is how long a stopping node tries to store its last records.
 const finishTime = time.Second
 
-func (b *Broker) finishRecords(ctx context.Context) {
+func (rs *Records) finish(ctx context.Context) {
 	limit := finishTime
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/5)
 	}
-	ctx, cancel := context.WithTimeout(b.tasks.Staying(), limit)
+	ctx, cancel := context.WithTimeout(rs.tasks.Staying(), limit)
 	defer cancel()
-	b.losses.StoreAll()
-	slices.Concat(b.audit.Writers, b.history.Writers, b.losses.Writers).Finish(ctx)
+	rs.losses.StoreAll()
+	slices.Concat(rs.audit.Writers, rs.history.Writers, rs.losses.Writers).Finish(ctx)
 }
 
 // recordsFloor is the free space that records need. The first may create the journal, which takes
 // several files.
-func (b *Broker) recordsFloor() int64 { return cmp.Or(8*b.opts.Machine.JournalFileSize, 512<<20) }
+func (o *Options) recordsFloor() int64 { return cmp.Or(8*o.Machine.JournalFileSize, 512<<20) }
 
-// roomForRecords implements records.Options.Room.
-func (b *Broker) roomForRecords() error {
-	floor := b.recordsFloor()
-	if free, err := b.opts.Machine.FreeBytes(b.opts.Meta.Dir); err == nil && free < floor {
+// room implements records.Options.Room.
+func (rs *Records) room() error {
+	floor := rs.opts.recordsFloor()
+	if free, err := rs.opts.Machine.FreeBytes(rs.opts.Meta.Dir); err == nil && free < floor {
 		return fmt.Errorf("less than %d MiB of disk are free", floor>>20)
 	}
-	if b.cluster.DiskAlarm() {
+	if rs.cluster.DiskAlarm() {
 		return errors.New("a node has a disk alarm")
 	}
 	return nil

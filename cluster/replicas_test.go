@@ -61,7 +61,7 @@ func TestDeclareQuorumQueue(t *testing.T) {
 	if got := len(collect(n.State().ReplicaGroups())); got != 4 {
 		t.Errorf("%d groups for four sizes", got)
 	}
-	_, err = n.PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: "size", Pattern: "^p", ApplyTo: "quorum_queues", Definition: []byte(`{"target-group-size":5}`)})
+	_, err = n.Admin().PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: "size", Pattern: "^p", ApplyTo: "quorum_queues", Definition: []byte(`{"target-group-size":5}`)})
 	must(t, err)
 	_, err = a.DeclareQueue(quorumSpec("p"))
 	must(t, err)
@@ -125,7 +125,7 @@ func TestDefaultQueueType(t *testing.T) {
 	must(t, err)
 	vhost := *n.State().VHost("/")
 	vhost.DefaultQueueType = "quorum"
-	_, err = n.PutVHost(t.Context(), vhost)
+	_, err = n.Admin().PutVHost(t.Context(), vhost)
 	must(t, err)
 	for _, c := range []struct {
 		s    QueueSpec
@@ -153,7 +153,7 @@ func TestDefaultQueueType(t *testing.T) {
 	must(t, err)
 	_, err = a.DeclareQueue(quorumSpec("before"))
 	want(t, err, "PRECONDITION_FAILED - inequivalent arg 'x-queue-type' for queue 'before' in vhost '/': received 'quorum' but current is 'classic'")
-	if _, err := n.PutVHost(t.Context(), meta.VHost{Name: "v", DefaultQueueType: "lazy"}); err == nil ||
+	if _, err := n.Admin().PutVHost(t.Context(), meta.VHost{Name: "v", DefaultQueueType: "lazy"}); err == nil ||
 		err.Error() != `vhost: default_queue_type: got "lazy", want classic, quorum or stream` {
 		t.Errorf("default type lazy: %v", err)
 	}

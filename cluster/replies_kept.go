@@ -92,7 +92,7 @@ func (l *replyLine) forget(number uint64) {
 // unsent. mu is held.
 func (l *replyLine) writeOff() {
 	for _, vhost := range l.doubts {
-		l.b.dropReply(vhost)
+		l.b.records.dropReply(vhost)
 	}
 	l.sent, l.doubts = l.forgotten(), nil
 }

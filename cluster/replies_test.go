@@ -23,7 +23,7 @@ func (f replyService) FindConsumer(_ context.Context, m *peerv1.FindConsumerRequ
 // TestFindReplies asks nodes of several releases for consumers of direct replies, of which the
 // second is not there.
 func TestFindReplies(t *testing.T) {
-	node := &replyServer{broker: &Broker{opts: Options{Host: replyHost{}}}}
+	node := &replyServer{broker: &Broker{core: core{opts: Options{Host: replyHost{}}}}}
 	questions := 0
 	ask := func(m *peerv1.FindConsumerRequest) (*peerv1.FindConsumerResponse, error) {
 		questions++

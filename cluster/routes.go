@@ -19,7 +19,7 @@ type routes struct {
 // rebuild compiles a whole state from scratch.
 func (r *routes) rebuild(s *meta.State) {
 	r.builder = routing.NewBuilder()
-	r.builder.Node, r.builder.Topics = r.broker.opts.NodeID, r.broker.hub.Rules()
+	r.builder.Node, r.builder.Topics = r.broker.opts.NodeID, r.broker.mqtt.hub.Rules()
 	r.builder.ShortOfKeys = r.broker.usage.keys.has
 	for v := range s.VHosts() {
 		r.builder.PutVHost(v)
@@ -120,4 +120,43 @@ func (r *routes) note(err error) {
 	if err != nil {
 		r.broker.log.Error("routing state is incomplete", "error", err)
 	}
+}
+
+// Routes returns the current routing state of a vhost, or nil if there is no such vhost.
+func (b *Broker) Routes(vhost string) *routing.VHost { return b.routing.Load().VHost(vhost) }
+
+// SecondKey is routing.VHost.SecondKey, for a binding of the current state.
+func (b *Broker) SecondKey(of *meta.Binding) string {
+	b.mu.RLock() // the routes may be following that state
+	defer b.mu.RUnlock()
+	return b.routing.Load().VHost(of.VHost).SecondKey(of)
+}
+
+// setTap implements pubsub.Options.SetTap.
+func (r *routes) setTap(x pubsub.Exchange, t routing.Tap) {
+	r.broker.mu.Lock()
+	defer r.broker.mu.Unlock()
+	if r.taps[x] = t; t == nil {
+		delete(r.taps, x)
+	}
+	if r.broker.running {
+		r.builder.SetTap(x.VHost, x.Name, t)
+		r.publish()
+	}
+}
+
+// Tap returns the subscriptions of clean MQTT sessions to an exchange, on all nodes, or nil.
+func (b *Broker) Tap(vhost, exchange string) routing.Tap {
+	return b.routing.Load().VHost(vhost).Tap(exchange)
+}
+
+// TapBindings returns the subscriptions of the clean MQTT sessions of a vhost as bindings.
+func (b *Broker) TapBindings(vhost string) (list []*meta.Binding) {
+	if v := b.routing.Load().VHost(vhost); v != nil {
+		v.EachExchange(func(x *routing.Exchange) bool {
+			list = append(list, x.TapBindings()...)
+			return true
+		})
+	}
+	return list
 }

@@ -75,3 +75,19 @@ func (a *Access) AckLimits(queueID uint64) (timeout int64, lease int32) {
 	set, _ := b.policies.settingsOf(q)
 	return set.ConsumerTimeout, set.AckLease
 }
+
+// SettingsOf returns the settings with which q runs, wherever it is led. They are read-only.
+func (b *Broker) SettingsOf(q *meta.Queue) *policy.Settings {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	set, _ := b.policies.currentSettings(b.State(), *q)
+	return set
+}
+
+// hasDeadLetterExchange reports whether an argument or a policy gives q a dead-letter exchange.
+func (b *Broker) hasDeadLetterExchange(q *meta.Queue) bool {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	set, _ := b.policies.settingsOf(q)
+	return set.DeadLetterExchange != nil
+}

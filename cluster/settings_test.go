@@ -22,7 +22,7 @@ func TestPoliciesAreLive(t *testing.T) {
 	must(t, a.BindQueue(BindingSpec{Source: "ae", Destination: "other"}))
 
 	ctx := context.Background()
-	_, err = n.PutPolicy(ctx, meta.Policy{VHost: "/", Name: "p", Pattern: "^p", ApplyTo: "all",
+	_, err = n.Admin().PutPolicy(ctx, meta.Policy{VHost: "/", Name: "p", Pattern: "^p", ApplyTo: "all",
 		Definition: []byte(`{"max-length":3,"message-ttl":60000,"alternate-exchange":"ae"}`)})
 	must(t, err)
 	set := n.engines.all()
@@ -46,7 +46,7 @@ func TestPoliciesAreLive(t *testing.T) {
 	if got := routed(); got != 1 {
 		t.Errorf("routed to %d queues through the policy's alternate exchange, want 1", got)
 	}
-	must(t, n.DeletePolicy(ctx, "/", "p", false))
+	must(t, n.Admin().DeletePolicy(ctx, "/", "p", false))
 	if got := routed(); got != 0 {
 		t.Errorf("routed to %d queues without the policy, want 0", got)
 	}

@@ -40,8 +40,8 @@ func (b *Broker) Stats() Stats {
 	f := Stats{QueuesCreated: b.stats.created.Load(), QueuesDeleted: b.stats.deleted.Load()}
 	f.DeadLettered, f.QuorumDeadLettered, f.AtLeastOnce = b.sender.DeadLetterCounts()
 	f.ClassicDiscards, f.QuorumDiscards = b.sender.Discards(false), b.sender.Discards(true)
-	f.Subscribers, f.Losses = b.hub.Stats(), b.leaders.Losses()
-	f.Lost = b.losses.Totals()
+	f.Subscribers, f.Losses = b.mqtt.hub.Stats(), b.leaders.Losses()
+	f.Lost = b.records.losses.Totals()
 	return f
 }
 

@@ -117,12 +117,6 @@ func awaitElection(h queue.Handle, possible func() bool) {
 	}
 }
 
-// reachesMajority reports whether this node reaches most voters of the group of q.
-func (b *Broker) reachesMajority(q *meta.Queue) bool {
-	def := b.State().ReplicaGroup(q.Group)
-	return def != nil && b.leaders.Replicas().Quorum(def).Majority()
-}
-
 // checkCreatable checks the name of a new stream or super stream, and the permission to create it.
 func (a *Access) checkCreatable(r resource) error {
 	if err := checkResourceName(r); err != nil {
@@ -141,4 +135,10 @@ func (a *Access) DeleteStream(name string) error {
 		return err
 	}
 	return a.Discard(s.Def, false)
+}
+
+// reachesMajority reports whether this node reaches most voters of the group of q.
+func reachesMajority(c *core, q *meta.Queue) bool {
+	def := c.cluster.State().ReplicaGroup(q.Group)
+	return def != nil && c.leaders.Replicas().Quorum(def).Majority()
 }

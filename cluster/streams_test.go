@@ -114,7 +114,7 @@ func TestStreamPolicies(t *testing.T) {
 		}
 	}
 
-	_, err := n.PutVHost(t.Context(), meta.VHost{Name: "/", DefaultQueueType: typeStream})
+	_, err := n.Admin().PutVHost(t.Context(), meta.VHost{Name: "/", DefaultQueueType: typeStream})
 	must(t, err)
 	for kind, durable := range map[string]bool{typeStream: true, typeClassic: false} {
 		for range 2 {
@@ -134,7 +134,7 @@ func TestStreamsWaitForUpgrade(t *testing.T) {
 	n.propose(meta.PutNode{Node: meta.Node{Name: "n2", DisplayName: "old", CommandVersion: 11}})
 	_, plain := a.CreateStream("s", nil)
 	_, super := a.CreateSuperStream("x", []Partition{{"x-0", "0"}}, nil)
-	_, byDefault := n.PutVHost(t.Context(), meta.VHost{Name: "v", DefaultQueueType: typeStream})
+	_, byDefault := n.Admin().PutVHost(t.Context(), meta.VHost{Name: "v", DefaultQueueType: typeStream})
 	for _, err := range []error{plain, super, byDefault} {
 		if err == nil || !strings.Contains(err.Error(), `node "old" has version 11`) {
 			t.Errorf("got %v, want a refusal that names the node", err)

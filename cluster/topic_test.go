@@ -17,7 +17,7 @@ func TestTopicPermissions(t *testing.T) {
 	must(t, err)
 	set := func(exchange, write, read string) {
 		t.Helper()
-		_, err := n.SetTopicPermission(ctx, meta.TopicPermission{User: "a.b", VHost: "/", Exchange: exchange, Write: write, Read: read})
+		_, err := n.Admin().SetTopicPermission(ctx, meta.TopicPermission{User: "a.b", VHost: "/", Exchange: exchange, Write: write, Read: read})
 		must(t, err)
 	}
 	refused := func(op, key, exchange string) string {
@@ -66,9 +66,9 @@ func TestTopicPermissions(t *testing.T) {
 	a = n.connectAs("a.b")
 	set("amq.topic", "^k", "")
 	write("amq.topic", "x", refused("write", "x", "amq.topic"))
-	must(t, n.ClearTopicPermission(ctx, "a.b", "/", "amq.topic"))
+	must(t, n.Admin().ClearTopicPermission(ctx, "a.b", "/", "amq.topic"))
 	write("amq.topic", "x", "")
-	must(t, n.ClearTopicPermissions(ctx, "a.b", "/"))
+	must(t, n.Admin().ClearTopicPermissions(ctx, "a.b", "/"))
 	if n.identity("a.b").RestrictsTopics() {
 		t.Error("topic permissions are still counted")
 	}

@@ -11,42 +11,61 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/quota"
-	"github.com/brokerd/brokerd/cluster/records"
 	"github.com/brokerd/brokerd/cluster/records/losses"
 	"github.com/brokerd/brokerd/cluster/undo"
 )
 
-// Bins returns what the policy keys undo and replay have kept.
-func (b *Broker) Bins() *undo.Bins { return b.bins }
+// Undo is a node's part of the policy keys undo and replay. Its bins keep the messages that leave
+// queues, and its guards keep undo on while a change of settings discards messages. It is safe for
+// concurrent use.
+type Undo struct {
+	*core
+	quotas *quota.Ledger
 
-func (b *Broker) openBins(o records.Options) {
-	b.guards.broker = b
-	b.bins = undo.New(b.records, undo.Options{Options: o, Allowances: b.unusedQuotas, Disk: b.measureDisk, CatchUp: b.cluster.CatchUp,
-		DiskAlarm: func(node string) bool { return slices.Contains(b.cluster.Alarms()[node], "disk") },
-		Leads:     func() bool { return b.RecordsLeader() == b.opts.NodeID },
-		OnRestored: func(n undo.Name, reason string, stored time.Time, messages uint64) {
-			if reason != undo.Acknowledged {
-				b.losses.Restored(losses.Place{VHost: n.VHost, Kind: losses.Queue, Name: n.Queue}, reason, stored, messages)
-			}
-		}})
+	bins   *undo.Bins
+	guards UndoGuards
 }
 
+// open creates the bins, which are streams in the store of rs.
+func (u *Undo) open(rs *Records) {
+	u.bins = undo.New(rs.store, undo.Options{
+		Options:    rs.storeOptions(),
+		Allowances: u.unusedQuotas,
+		Disk:       u.measureDisk,
+		CatchUp:    u.cluster.CatchUp,
+		DiskAlarm:  func(node string) bool { return slices.Contains(u.cluster.Alarms()[node], "disk") },
+		Leads:      func() bool { return rs.Leader() == u.opts.NodeID },
+		OnRestored: func(n undo.Name, reason string, stored time.Time, messages uint64) {
+			if reason != undo.Acknowledged {
+				at := losses.Place{VHost: n.VHost, Kind: losses.Queue, Name: n.Queue}
+				rs.losses.Restored(at, reason, stored, messages)
+			}
+		},
+	})
+}
+
+// Guards returns the guards of all queues.
+func (u *Undo) Guards() *UndoGuards { return &u.guards }
+
+// Bins returns what the policy keys undo and replay have kept.
+func (u *Undo) Bins() *undo.Bins { return u.bins }
+
 // measureDisk implements undo.Options.Disk. A disk that cannot be measured has room.
-func (b *Broker) measureDisk() undo.Disk {
-	d := undo.Disk{Free: math.MaxInt64, Floor: b.recordsFloor()}
-	if free, err := b.opts.Machine.FreeBytes(b.opts.Meta.Dir); err == nil {
+func (u *Undo) measureDisk() undo.Disk {
+	d := undo.Disk{Free: math.MaxInt64, Floor: u.opts.recordsFloor()}
+	if free, err := u.opts.Machine.FreeBytes(u.opts.Meta.Dir); err == nil {
 		d.Free = free
 	}
-	if b.opts.DiskLimit != nil {
-		d.Alarm = b.opts.DiskLimit()
+	if u.opts.DiskLimit != nil {
+		d.Alarm = u.opts.DiskLimit()
 	}
 	return d
 }
 
 // unusedQuotas implements undo.Options.Allowances.
-func (b *Broker) unusedQuotas() map[string]int64 {
+func (u *Undo) unusedQuotas() map[string]int64 {
 	unused := map[string]int64{}
-	for _, s := range b.quotas.All() {
+	for _, s := range u.quotas.All() {
 		if s.Kind == quota.Stored {
 			unused[s.Name] = max(s.Limit-s.Used, 0)
 		}
@@ -55,10 +74,10 @@ func (b *Broker) unusedQuotas() map[string]int64 {
 }
 
 // BinBytes returns the size of the bins that this node leads.
-func (b *Broker) BinBytes() (n int64) {
-	for q := range b.State().RecordStreams() {
-		if e := b.StreamEngine(q.ID); e != nil && undo.IsBin(q) {
-			n += e.Contents().ReadyBytes
+func (u *Undo) BinBytes() (n int64) {
+	for q := range u.cluster.State().RecordStreams() {
+		if e := u.engines.get(q.ID); e != nil && e.stream != nil && undo.IsBin(q) {
+			n += e.stream.Contents().ReadyBytes
 		}
 	}
 	return n
@@ -104,20 +123,8 @@ func ageOf(text string) time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// SettingsOf returns the settings with which q runs, wherever it is led. They are read-only.
-func (b *Broker) SettingsOf(q *meta.Queue) *policy.Settings {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	set, _ := b.policies.currentSettings(b.State(), *q)
-	return set
-}
-
-// addUndoSettings adds the values of undo and replay that q, which may be nil, has from no policy.
-func (b *Broker) addUndoSettings(list []Setting, q *meta.Queue) []Setting {
-	if q == nil {
-		return list
-	}
-	set := b.SettingsOf(q)
+// addUndoSettings adds the values of undo and replay that a queue has from no policy.
+func addUndoSettings(list []Setting, set *policy.Settings) []Setting {
 	for key, age := range map[string]string{policy.KeyUndo: set.UndoAge, policy.KeyReplay: set.ReplayAge} {
 		i := slices.IndexFunc(list, func(s Setting) bool { return s.Key == key && s.Origin.Policy != "" })
 		if age == "" || (i >= 0 && list[i].Value == age) {
@@ -149,7 +156,7 @@ func (b *Broker) deletionOf(q *meta.Queue) meta.DeleteQueue {
 
 // engineBin is the queue.Bin of an engine.
 type engineBin struct {
-	broker *Broker
+	undo   *Undo
 	engine *engine
 }
 
@@ -158,7 +165,7 @@ func (e engineBin) name() undo.Name {
 	if was := e.engine.def.Shelved; was != nil {
 		vhost, name = was.VHost, was.Name
 	}
-	identity := e.broker.applying.Load().VHostIdentity(vhost)
+	identity := e.undo.applying.Load().VHostIdentity(vhost)
 	if !identity.Owns(e.engine.def.ID) { // the queue is of an earlier vhost, and about to end
 		identity.ID = e.engine.def.ID
 	}
@@ -166,18 +173,12 @@ func (e engineBin) name() undo.Name {
 }
 
 func (e engineBin) Collect(q *queue.Queue) {
-	if !e.broker.opts.Rejoining {
-		e.broker.bins.Collect(e.name(), e, q)
+	if !e.undo.opts.Rejoining {
+		e.undo.bins.Collect(e.name(), e, q)
 	}
 }
 
 func (e engineBin) Ages() (undo, replay time.Duration) {
 	set := e.engine.settings.Load()
 	return ageOf(set.UndoAge), ageOf(set.ReplayAge)
-}
-
-// mayRefuse implements republish.Source.MayRefuse.
-func (b *Broker) mayRefuse(id uint64) bool {
-	e := b.engines.get(id)
-	return e != nil && e.settings.Load().Overflow != queue.DropHead
 }

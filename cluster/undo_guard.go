@@ -27,9 +27,6 @@ type UndoGuards struct {
 	sweeping sync.Once
 }
 
-// UndoGuards returns the guards of all queues.
-func (b *Broker) UndoGuards() *UndoGuards { return &b.guards }
-
 // SettingsChange is a change of what decides the settings of a vhost's queues.
 type SettingsChange struct {
 	VHost    string

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/records/audit"
@@ -25,17 +24,12 @@ func (b *Broker) PolicyRules(s *meta.State) policy.Rules {
 		IgnoresDisconnects: !upgrade.DisconnectedTimeout.In(s), CountsDelayedNacks: !upgrade.DelayedNacks.In(s)}
 }
 
-func (b *Broker) topicRules(s *meta.State) convert.TopicRules {
-	set, has := b.opts.Topics, b.opts.Explicit.Has
-	return convert.TopicRules{ByKey: set.ByKey && has(upgrade.MQTTKeyMatching, s), Sparkplug: set.Sparkplug && has(upgrade.SparkplugKeys, s)}
-}
-
 // followBehaviour sets the rules that depend on the behaviour of s, and reports whether they have
 // changed. mu is held.
 func (b *Broker) followBehaviour(s *meta.State) (changed bool) {
-	if rules := b.topicRules(s); rules != b.hub.Rules() {
-		b.hub.SetRules(rules)
-		b.tasks.Spawn(b.hub.Reindex) // it takes mu
+	if rules := b.mqtt.topicRules(s); rules != b.mqtt.hub.Rules() {
+		b.mqtt.hub.SetRules(rules)
+		b.tasks.Spawn(b.mqtt.hub.Reindex) // it takes mu
 		changed = true
 	}
 	if rules := b.PolicyRules(s); rules != b.policies.rules {
@@ -52,13 +46,13 @@ func (b *Broker) SurveyUpgrade() *upgrade.Survey {
 }
 
 // SetBehaviour commits a meta.SetBehaviour. Errors: meta.ErrTooNew.
-func (b *Broker) SetBehaviour(ctx context.Context, r meta.Release, cause string) error {
-	return b.commit(ctx, meta.SetBehaviour{Release: r, Cause: cause})
+func (ad *Admin) SetBehaviour(ctx context.Context, r meta.Release, cause string) error {
+	return ad.commit(ctx, meta.SetBehaviour{Release: r, Cause: cause})
 }
 
 // HoldUpgrade sets meta.State.Held.
-func (b *Broker) HoldUpgrade(ctx context.Context, on bool) error {
-	if err := b.commit(ctx, meta.Hold(on)); !errors.Is(err, meta.ErrNoParameter) {
+func (ad *Admin) HoldUpgrade(ctx context.Context, on bool) error {
+	if err := ad.commit(ctx, meta.Hold(on)); !errors.Is(err, meta.ErrNoParameter) {
 		return err
 	}
 	return nil

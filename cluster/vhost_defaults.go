@@ -35,8 +35,8 @@ func (o *Options) defaultsOf(vhost string) (list []policy.VHostDefault) {
 }
 
 // DefaultPolicies returns the policies that SeedVHost would give a new vhost.
-func (b *Broker) DefaultPolicies(vhost string) (list []*meta.Policy) {
-	for _, d := range b.opts.defaultsOf(vhost) {
+func (ad *Admin) DefaultPolicies(vhost string) (list []*meta.Policy) {
+	for _, d := range ad.broker.opts.defaultsOf(vhost) {
 		if d.Policy != "" {
 			list = append(list, d.PolicyIn(vhost))
 		}
@@ -46,23 +46,23 @@ func (b *Broker) DefaultPolicies(vhost string) (list []*meta.Policy) {
 
 // SeedVHost applies Options.VHostDefaults to a new vhost. A restored one gets none, because a length
 // limit would discard what the backup holds.
-func (b *Broker) SeedVHost(ctx context.Context, name string) (err error) {
-	defaults := b.opts.defaultsOf(name)
+func (ad *Admin) SeedVHost(ctx context.Context, name string) (err error) {
+	defaults := ad.broker.opts.defaultsOf(name)
 	if len(defaults) == 0 || Restores(ctx) {
 		return nil
 	}
-	if _, restored := UnfinishedRestores(b.State())[UnfinishedRestore{VHost: name}.Parameter()]; restored {
+	if _, restored := UnfinishedRestores(ad.broker.State())[UnfinishedRestore{VHost: name}.Parameter()]; restored {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.opts.CommitTimeout) // the vhost stays if its creator leaves
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ad.broker.opts.CommitTimeout) // the vhost stays if its creator leaves
 	defer cancel()
-	limited := b.VHostLimits(name) != nil
+	limited := ad.broker.VHostLimits(name) != nil
 	for _, d := range defaults {
 		if len(d.Limits) > 0 && !limited {
-			limited, err = true, errors.Join(err, b.SetVHostLimits(ctx, name, defaultLimits(&d)))
+			limited, err = true, errors.Join(err, ad.SetVHostLimits(ctx, name, defaultLimits(&d)))
 		}
 		if d.Policy != "" {
-			err = errors.Join(err, b.commit(ctx, meta.PutPolicy{Policy: *d.PolicyIn(name)}))
+			err = errors.Join(err, ad.commit(ctx, meta.PutPolicy{Policy: *d.PolicyIn(name)}))
 		}
 	}
 	if err != nil {

@@ -17,12 +17,12 @@ import (
 func newUser(t *testing.T, name string) {
 	t.Helper()
 	ctx := context.Background()
-	_, err := node.PutUser(ctx, name, cluster.Secret{Password: name}, nil)
+	_, err := node.Admin().PutUser(ctx, name, cluster.Secret{Password: name}, nil)
 	check(err)
-	_, err = node.SetPermission(ctx, meta.Permission{User: name, VHost: "/", Configure: ".*", Write: ".*", Read: ".*"})
+	_, err = node.Admin().SetPermission(ctx, meta.Permission{User: name, VHost: "/", Configure: ".*", Write: ".*", Read: ".*"})
 	check(err)
 	t.Cleanup(func() {
-		if err := node.DeleteUser(ctx, name); err != nil && !strings.Contains(err.Error(), "no such user") {
+		if err := node.Admin().DeleteUser(ctx, name); err != nil && !strings.Contains(err.Error(), "no such user") {
 			t.Error(err)
 		}
 	})
@@ -45,7 +45,7 @@ func (s *testServer) openAs(user string) *testfront.Client {
 
 func TestUserChannelLimit(t *testing.T) {
 	newUser(t, "few")
-	check(node.SetUserLimits(t.Context(), "few", cluster.Limits{cluster.MaxChannels: 2}))
+	check(node.Admin().SetUserLimits(t.Context(), "few", cluster.Limits{cluster.MaxChannels: 2}))
 	s := startServer(t, Options{})
 	c := s.openAs("few")
 	testfront.Expect[*wire.ConnectionOpenOk](c, 0)
@@ -76,7 +76,7 @@ func TestUserChannelLimit(t *testing.T) {
 
 func TestTopicPermission(t *testing.T) {
 	newUser(t, "topical")
-	_, err := node.SetTopicPermission(t.Context(), meta.TopicPermission{User: "topical", VHost: "/", Exchange: "amq.topic",
+	_, err := node.Admin().SetTopicPermission(t.Context(), meta.TopicPermission{User: "topical", VHost: "/", Exchange: "amq.topic",
 		Write: "^mine", Read: ".*"})
 	check(err)
 	s := startServer(t, Options{})
@@ -105,7 +105,7 @@ func TestTopicPermission(t *testing.T) {
 	c.Channel(1)
 	c.Raw(testfront.Publish(1, "amq.topic", "mine", "x"))
 	c.Sync(1)
-	_, err = node.SetTopicPermission(t.Context(), meta.TopicPermission{User: "topical", VHost: "/", Exchange: "amq.topic", Read: ".*"})
+	_, err = node.Admin().SetTopicPermission(t.Context(), meta.TopicPermission{User: "topical", VHost: "/", Exchange: "amq.topic", Read: ".*"})
 	check(err)
 	c.Raw(testfront.Publish(1, "amq.topic", "mine", "x"))
 	c.ExpectClose(1, strings.Replace(refused, "yours", "mine", 1), wire.KeyBasicPublish)
@@ -116,7 +116,7 @@ type revokingBroker struct{ Broker }
 
 func (b revokingBroker) Open(u *auth.Identity, vhost string, id uint64) (*cluster.Access, error) {
 	a, err := b.Broker.Open(u, vhost, id)
-	check(node.DeleteUser(context.Background(), u.Name))
+	check(node.Admin().DeleteUser(context.Background(), u.Name))
 	return a, err
 }
 

@@ -185,10 +185,10 @@ func TestConsumerTimeoutSources(t *testing.T) {
 			}
 			cl.Content(1)
 			if c.policy != "" {
-				_, err := node.PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: q, Pattern: "^" + q + "$", ApplyTo: "queues",
+				_, err := node.Admin().PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: q, Pattern: "^" + q + "$", ApplyTo: "queues",
 					Definition: []byte(c.policy)})
 				check(err)
-				defer func() { check(node.DeletePolicy(context.Background(), "/", q, false)) }()
+				defer func() { check(node.Admin().DeletePolicy(context.Background(), "/", q, false)) }()
 			}
 			if c.want == 0 { // another consumer tells when the node's time is over
 				cl.Channel(2)

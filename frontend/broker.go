@@ -8,7 +8,6 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
@@ -29,8 +28,8 @@ type Broker interface {
 	// ClusterName and ClusterID are announced in the server properties.
 	ClusterName() string
 	ClusterID() string
-	// Hub is the registry of client ids and of subscribers without a queue.
-	Hub() *pubsub.Hub
+	// MQTT has the registry of client ids and of subscribers without a queue.
+	MQTT() *cluster.MQTT
 	// EnableEnvelopes allows records with envelopes in the cluster. It fails with meta.ErrTooNew
 	// while a node could not read them.
 	EnableEnvelopes(ctx context.Context) error

@@ -83,22 +83,22 @@ type Conn struct {
 	pacer    readPacer
 
 	// These are safe for concurrent use.
-	flow         flow
-	rights       rights
-	holder       atomic.Pointer[holder] // nil until a quota or a queue may hold messages back
-	titled       atomic.Pointer[string] // caches title
-	operator     *history.Client        // see Message.Operator
-	gave         atomic.Int64           // messages without confirms that were pushed to their first queue since takeTurn last ran
-	backlog      atomic.Int64           // see CountBacklog
-	committing   atomic.Int32           // transactions whose queues have not answered
-	openChannels atomic.Int32
-	lastRead     atomic.Int64  // by clock.Steady
-	received     atomic.Uint64 // bytes
-	reads        atomic.Uint64
-	paused       atomic.Int32  // calls of Suspend without their Resume
-	blocked      atomic.Bool   // the reader waits for the end of an alarm
-	blockDue     atomic.Bool   // the client has published during an alarm
-	interrupt    chan struct{} // closed when cause is set
+	flow          flow
+	rights        rights
+	publishBuffer atomic.Pointer[publishBuffer] // nil until a quota or a queue may hold messages back
+	titled        atomic.Pointer[string]        // caches title
+	operator      *history.Client               // see Message.Operator
+	gave          atomic.Int64                  // messages without confirms that were pushed to their first queue since takeTurn last ran
+	backlog       atomic.Int64                  // see CountBacklog
+	committing    atomic.Int32                  // transactions whose queues have not answered
+	openChannels  atomic.Int32
+	lastRead      atomic.Int64  // by clock.Steady
+	received      atomic.Uint64 // bytes
+	reads         atomic.Uint64
+	paused        atomic.Int32  // calls of Suspend without their Resume
+	blocked       atomic.Bool   // the reader waits for the end of an alarm
+	blockDue      atomic.Bool   // the client has published during an alarm
+	interrupt     chan struct{} // closed when cause is set
 
 	mu        sync.Mutex     // guards the rest; never held while taking Deliveries.mu
 	isOpen    bool           // the handshake is complete
@@ -194,7 +194,7 @@ func (c *Conn) finish(cause error) {
 	c.mu.Lock()
 	c.stopExpiry()
 	c.mu.Unlock()
-	if h := c.holder.Load(); h != nil {
+	if h := c.publishBuffer.Load(); h != nil {
 		h.drain()
 	}
 	if c.Access != nil {
@@ -335,7 +335,7 @@ func (c *Conn) abort() {
 // End makes the reader end the connection and pass cause to Client.Goodbye. The first cause wins.
 // Any goroutine may call it; it never blocks.
 func (c *Conn) End(cause error) {
-	if h := c.holder.Load(); h != nil {
+	if h := c.publishBuffer.Load(); h != nil {
 		defer h.hurry(cause)
 	}
 	c.mu.Lock()

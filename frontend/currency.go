@@ -36,7 +36,7 @@ func (p *Publisher) awaitRoutes() error {
 		return nil
 	}
 	var cancel <-chan struct{} = c.interrupt
-	if h := c.holder.Load(); h != nil && h.once != nil {
+	if h := c.publishBuffer.Load(); h != nil && h.once != nil {
 		cancel = h.once.ctx.Done()
 	}
 	p.suspend()

@@ -28,12 +28,12 @@ func (s *testServer) openIn(vhost string) *testfront.Client {
 func TestFirehose(t *testing.T) {
 	ctx := context.Background()
 	setTracing := func(on bool) {
-		_, err := node.PutVHost(ctx, meta.VHost{Name: "traced", Tracing: on})
+		_, err := node.Admin().PutVHost(ctx, meta.VHost{Name: "traced", Tracing: on})
 		check(err)
 	}
 	setTracing(false)
-	t.Cleanup(func() { check(node.DeleteVHost(ctx, "traced")) })
-	_, err := node.SetPermission(ctx, meta.Permission{User: "guest", VHost: "traced", Configure: ".*", Write: ".*", Read: ".*"})
+	t.Cleanup(func() { check(node.Admin().DeleteVHost(ctx, "traced")) })
+	_, err := node.Admin().SetPermission(ctx, meta.Permission{User: "guest", VHost: "traced", Configure: ".*", Write: ".*", Read: ".*"})
 	check(err)
 	s := startServer(t, Options{NodeID: "node-1"})
 	c, watcher := s.openIn("traced"), s.openIn("traced")

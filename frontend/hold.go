@@ -21,10 +21,10 @@ const (
 	parcelOverhead = 256
 )
 
-// holder keeps a connection's messages while a quota or a full queue holds them back. They pass the
+// publishBuffer keeps a connection's messages while a quota or a full queue holds them back. They pass the
 // quotas in one line, and then wait in a lane if their queue blocks publishers. A connection gets a
-// holder when it first meets either, and a goroutine runs only while something waits.
-type holder struct {
+// publishBuffer when it first meets either, and a goroutine runs only while something waits.
+type publishBuffer struct {
 	c      *Conn
 	weight atomic.Int64  // bytes of memory in line and lanes; changed under mu
 	forced chan struct{} // closed when all messages must go to their queues at once
@@ -57,7 +57,7 @@ type holder struct {
 	mute    bool       // the client is gone
 }
 
-// heldBy is a publisher's part of holder.weight.
+// heldBy is a publisher's part of publishBuffer.weight.
 type heldBy struct {
 	weight int
 	resume func() // see Publisher.HeldBack
@@ -81,19 +81,19 @@ type heldBlock struct {
 	to     *routing.Queue
 	from   *Publisher
 	weight int
-	shed   int // the part of weight that takes no memory; see holder.shed
+	shed   int // the part of weight that takes no memory; see publishBuffer.shed
 }
 
-// holding returns the connection's holder, which it creates if needed.
-func (c *Conn) holding() *holder {
-	if c.holder.Load() == nil {
-		h := &holder{c: c, forced: make(chan struct{}), lanes: make(map[uint64]*lane), owners: make(map[*Publisher]heldBy)}
+// ensurePublishBuffer returns the connection's publishBuffer, which it creates if needed.
+func (c *Conn) ensurePublishBuffer() *publishBuffer {
+	if c.publishBuffer.Load() == nil {
+		h := &publishBuffer{c: c, forced: make(chan struct{}), lanes: make(map[uint64]*lane), owners: make(map[*Publisher]heldBy)}
 		h.force = sync.OnceFunc(func() { close(h.forced) })
 		h.detached = make(chan struct{})
 		h.detach = sync.OnceFunc(func() { close(h.detached) })
-		c.holder.CompareAndSwap(nil, h)
+		c.publishBuffer.CompareAndSwap(nil, h)
 	}
-	return c.holder.Load()
+	return c.publishBuffer.Load()
 }
 
 // LoadQuotas looks up the quotas for the next messages. Finish does so itself. A caller of
@@ -111,7 +111,7 @@ func (p *Publisher) newParcel() *parcel {
 	if p.gathered == 0 && len(p.pending) == 0 {
 		return nil
 	}
-	if h := p.c.holder.Load(); p.slice.Messages == 0 && !p.blockable && (h == nil || h.weight.Load() == 0) {
+	if h := p.c.publishBuffer.Load(); p.slice.Messages == 0 && !p.blockable && (h == nil || h.weight.Load() == 0) {
 		return nil
 	}
 	k := &parcel{from: p, weight: parcelOverhead}
@@ -126,7 +126,7 @@ func (k *parcel) add(to *routing.Queue, pub *queue.Publication) bool {
 		return false
 	}
 	b := &pub.Block
-	if arena := b.Records; k.from.c.holding().weight.Load() > 0 && len(arena) < cap(arena)/2 { // it will probably wait
+	if arena := b.Records; k.from.c.ensurePublishBuffer().weight.Load() > 0 && len(arena) < cap(arena)/2 { // it will probably wait
 		b.Records = bytes.Clone(arena)
 		block.PutArena(arena)
 	}
@@ -167,7 +167,7 @@ func (p *Publisher) noteBlocking(queues ...*routing.Queue) {
 // submit passes k on as far as it can go without waiting. batch, which may be nil, completes no
 // sooner than k has passed the quotas.
 func (k *parcel) submit(batch *queue.Batch) {
-	p, h := k.from, k.from.c.holding()
+	p, h := k.from, k.from.c.ensurePublishBuffer()
 	for q := range p.forwarded {
 		k.awaitRoom(q, batch, p.bytes)
 	}
@@ -206,7 +206,7 @@ func (k *parcel) submit(batch *queue.Batch) {
 }
 
 // advance passes on the first parcel of the line, or returns what it waits for. order is held.
-func (h *holder) advance() (w quota.Wait) {
+func (h *publishBuffer) advance() (w quota.Wait) {
 	k := h.line[0]
 	if h.isForced() {
 		k.Withdraw()
@@ -245,7 +245,7 @@ func (h *holder) advance() (w quota.Wait) {
 }
 
 // serve works off the line.
-func (h *holder) serve() {
+func (h *publishBuffer) serve() {
 	again := time.NewTicker(recheck)
 	defer again.Stop()
 	for {
@@ -267,7 +267,7 @@ func (h *holder) serve() {
 	}
 }
 
-func (h *holder) isForced() bool {
+func (h *publishBuffer) isForced() bool {
 	select {
 	case <-h.forced:
 		return true
@@ -277,7 +277,7 @@ func (h *holder) isForced() bool {
 }
 
 // send publishes b.
-func (h *holder) send(b heldBlock) {
+func (h *publishBuffer) send(b heldBlock) {
 	if b.Block.Count == 0 {
 		b.Answer(nil)
 		return
@@ -288,7 +288,7 @@ func (h *holder) send(b heldBlock) {
 }
 
 // account changes the weight that is held for p.
-func (h *holder) account(p *Publisher, weight int) {
+func (h *publishBuffer) account(p *Publisher, weight int) {
 	h.c.opts.Budget.Count(budget.Held, int64(weight))
 	h.mu.Lock()
 	h.weight.Add(int64(weight))
@@ -306,7 +306,7 @@ func (h *holder) account(p *Publisher, weight int) {
 }
 
 // signal wakes the goroutines that wait for progress. mu is held.
-func (h *holder) signal() {
+func (h *publishBuffer) signal() {
 	if h.progress != nil {
 		close(h.progress)
 		h.progress = nil
@@ -317,7 +317,7 @@ func (h *holder) signal() {
 // is called once none does, on any goroutine; it must not block. A protocol with credit withholds it
 // meanwhile. The outbox may be locked.
 func (p *Publisher) HeldBack(resume func()) bool {
-	h := p.c.holder.Load()
+	h := p.c.publishBuffer.Load()
 	if h == nil {
 		return false
 	}

@@ -26,7 +26,7 @@ const (
 )
 
 // lane holds a connection's blocks for one queue that blocks publishers. It lives as
-// long as its goroutine, and holder.mu guards it.
+// long as its goroutine, and publishBuffer.mu guards it.
 type lane struct {
 	to     *routing.Queue
 	blocks []heldBlock   // only the goroutine removes or changes them
@@ -45,7 +45,7 @@ func holdAt(q *routing.Queue) Hold {
 }
 
 // enterLane takes b if its queue blocks publishers, or did when earlier blocks began to wait.
-func (h *holder) enterLane(b heldBlock) bool {
+func (h *publishBuffer) enterLane(b heldBlock) bool {
 	// Later messages would overtake one that waits for a sequencer; see noteForwarded.
 	if b.to.Def == nil || b.Block.Count > 0 && b.to.Def.Role() == meta.RoleDeduplication {
 		return false
@@ -72,15 +72,15 @@ func (h *holder) enterLane(b heldBlock) bool {
 
 // mustShed reports whether the connection holds more than any may, while the others hold twice the
 // node's share.
-func (h *holder) mustShed() bool {
+func (h *publishBuffer) mustShed() bool {
 	return h.weight.Load() > slowedAhead && h.c.srv.held()-h.memory() >= 2*h.c.opts.Budget.Share(budget.Held)
 }
 
 // memory returns the part of the weight that is not shed.
-func (h *holder) memory() int64 { return h.weight.Load() - h.shedWeight.Load() }
+func (h *publishBuffer) memory() int64 { return h.weight.Load() - h.shedWeight.Load() }
 
 // countShed takes n bytes of the weight out of the node's budget or, if negative, puts them back.
-func (h *holder) countShed(n int) {
+func (h *publishBuffer) countShed(n int) {
 	h.shedWeight.Add(int64(n))
 	h.c.opts.Budget.Count(budget.Held, -int64(n))
 }
@@ -88,7 +88,7 @@ func (h *holder) countShed(n int) {
 // shed bounds what consumers hold at full queues. Their messages cannot stay in the sockets, where
 // they would hide the acknowledgements that make room. So they enter the queue, which can page them
 // out. Blocks without messages keep their places and weights, and the publisher waits as before.
-func (h *holder) shed(l *lane, n int) {
+func (h *publishBuffer) shed(l *lane, n int) {
 	for i := range n {
 		h.mu.Lock()
 		b := l.blocks[i]
@@ -108,7 +108,7 @@ func (h *holder) shed(l *lane, n int) {
 }
 
 // setFull ends the wait of awaitLanes for l. mu is held.
-func (h *holder) setFull(l *lane) {
+func (h *publishBuffer) setFull(l *lane) {
 	if !l.full {
 		l.full = true
 		h.asking--
@@ -117,7 +117,7 @@ func (h *holder) setFull(l *lane) {
 }
 
 // serveLane asks for room and fills it, until the lane is empty.
-func (h *holder) serveLane(l *lane) {
+func (h *publishBuffer) serveLane(l *lane) {
 	for most := maxRequest; ; {
 		h.mu.Lock()
 		blocks, full := l.blocks, l.full
@@ -162,7 +162,7 @@ func (h *holder) serveLane(l *lane) {
 
 // askRoom returns for how many messages a queue has room. A queue without a leader has none.
 // giveUp, which may be nil, ends the wait for a turn.
-func (h *holder) askRoom(q *routing.Queue, r queue.RoomRequest, giveUp <-chan struct{}) int {
+func (h *publishBuffer) askRoom(q *routing.Queue, r queue.RoomRequest, giveUp <-chan struct{}) int {
 	all, gates := max(len(r.Sizes), 1), &h.c.srv.roomGates
 	key := gateKey{q.Def.ID, r.Worker}
 	if r.Wait {

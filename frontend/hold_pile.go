@@ -84,18 +84,20 @@ func (ps *piles) get(vhost string, at obstacle) (_ pile, some bool) {
 
 func (c *Conn) atQuotas() obstacle { return obstacle{user: c.user.Key()} }
 
-func (h *holder) pileUp(at obstacle, weight int) { h.c.srv.piles.add(h.c.VHost, at, weight, Hold{}) }
+func (h *publishBuffer) pileUp(at obstacle, weight int) {
+	h.c.srv.piles.add(h.c.VHost, at, weight, Hold{})
+}
 
 func (c *Conn) atRest() obstacle { return obstacle{user: c.user.Key(), rest: true} }
 
-func (h *holder) pileAtQueue(q *routing.Queue, weight int) {
+func (h *publishBuffer) pileAtQueue(q *routing.Queue, weight int) {
 	h.pileUp(obstacle{queue: q.Def.ID}, weight)
 	h.pileUp(h.c.atRest(), weight)
 }
 
 // setAside counts the connection's reservations as held until back is called. They would otherwise
 // keep the messages of other tenants from arriving.
-func (h *holder) setAside() (back func()) {
+func (h *publishBuffer) setAside() (back func()) {
 	if h.c.Account.Total() <= budget.Allowance {
 		return func() {}
 	}
@@ -191,7 +193,7 @@ func (p *Publisher) awaitPiles(properties []byte) error {
 	p.waiting()
 	p.c.Suspend()
 	defer p.c.Resume()
-	defer p.c.holding().setAside()()
+	defer p.c.ensurePublishBuffer().setAside()()
 	return p.c.awaitPile(func() pile { return p.pileAhead(properties) })
 }
 
@@ -202,7 +204,7 @@ func (c *Conn) awaitPile(ahead func() pile) error {
 	if at.low == nil {
 		return nil
 	}
-	h := c.holding()
+	h := c.ensurePublishBuffer()
 	defer c.Account.SetAside()()
 	defer h.tell(byQueue, "")
 	defer h.behind.Store(nil)
@@ -224,7 +226,7 @@ func (c *Conn) awaitPile(ahead func() pile) error {
 
 // hurry ends the wait of drain if cause leaves no time for it. The messages of a Local pass all
 // limits then, so that those of its successor do not overtake them.
-func (h *holder) hurry(cause error) {
+func (h *publishBuffer) hurry(cause error) {
 	if _, local := h.c.client.(localClient); local {
 		h.force()
 	} else if e, ok := errors.AsType[*wire.Error](cause); cause == errAborted || ok && e.Code == wire.ConnectionForced {
@@ -234,8 +236,8 @@ func (h *holder) hurry(cause error) {
 
 // drain waits, for Options.CloseTimeout at most, until the messages of a connection that has ended
 // are with their queues. The rest go on waiting without it.
-func (h *holder) drain() {
-	h.hurry(h.c.Cause()) // the holder may be younger than the cause
+func (h *publishBuffer) drain() {
+	h.hurry(h.c.Cause()) // the publishBuffer may be younger than the cause
 	defer time.AfterFunc(h.c.opts.CloseTimeout, h.detach).Stop()
 	done := func() {}
 	if h.c.Cluster != nil {
@@ -259,7 +261,7 @@ func (h *holder) drain() {
 // linger lasts while a connection that has ended has messages. They pass all limits if the node
 // stops or is drained, if the cluster stops serving, or if they are too small for awaitPile and the
 // whole share is used up.
-func (h *holder) linger(stopping <-chan struct{}) {
+func (h *publishBuffer) linger(stopping <-chan struct{}) {
 	srv := h.c.srv
 	srv.opts.Budget.Count(budget.Held, closedWeight)
 	defer srv.opts.Budget.Count(budget.Held, -closedWeight)

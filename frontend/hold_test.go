@@ -28,8 +28,8 @@ func forEachObstacle(t *testing.T, run func(t *testing.T, v *heldVHost, cause st
 				Budget: budget.New(32<<20, time.Hour)}), name: "held"}
 			_, err := node.Cluster().Propose(t.Context(), meta.PutVHost{VHost: meta.VHost{Name: v.name}})
 			check(err)
-			defer func() { check(node.DeleteVHost(t.Context(), v.name)) }()
-			_, err = node.SetPermission(t.Context(), meta.Permission{User: "guest", VHost: v.name, Configure: ".*", Write: ".*", Read: ".*"})
+			defer func() { check(node.Admin().DeleteVHost(t.Context(), v.name)) }()
+			_, err = node.Admin().SetPermission(t.Context(), meta.Permission{User: "guest", VHost: v.name, Configure: ".*", Write: ".*", Read: ".*"})
 			check(err)
 			_, v.watch = v.connect()
 			_, err = v.watch.QueueDeclare("q", true, false, false, false, nil)
@@ -45,8 +45,8 @@ func forEachObstacle(t *testing.T, run func(t *testing.T, v *heldVHost, cause st
 				set("1")
 				v.release = func() { set("1000") }
 			} else {
-				check(node.SetVHostLimits(t.Context(), v.name, cluster.Limits{cluster.Limit(cause): 0}))
-				v.release = func() { check(node.SetVHostLimits(t.Context(), v.name, nil)) }
+				check(node.Admin().SetVHostLimits(t.Context(), v.name, cluster.Limits{cluster.Limit(cause): 0}))
+				v.release = func() { check(node.Admin().SetVHostLimits(t.Context(), v.name, nil)) }
 			}
 			run(t, v, cause)
 		})

@@ -17,13 +17,13 @@ import (
 )
 
 // The reader goes on while messages are held, because the acknowledgements that end the wait may lie
-// behind them. These bound the held bytes; see holder.readAhead.
+// behind them. These bound the held bytes; see publishBuffer.readAhead.
 const (
 	slowedAhead  = transport.SmallInput // of any connection
 	blockedAhead = 1 << 20              // of one whose wait has no known end
 )
 
-// holdState is a snapshot of a holder.
+// holdState is a snapshot of a publishBuffer.
 type holdState struct {
 	wait     quota.Wait
 	full     *routing.Queue // one of the full queues, or nil
@@ -32,7 +32,7 @@ type holdState struct {
 	progress <-chan struct{}
 }
 
-func (h *holder) state() holdState {
+func (h *publishBuffer) state() holdState {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.progress == nil {
@@ -52,7 +52,7 @@ func (h *holder) state() holdState {
 
 // readAhead returns the weight above which the reader stops. Half of the node's share is kept for
 // connections that consume.
-func (h *holder) readAhead(s holdState) int64 {
+func (h *publishBuffer) readAhead(s holdState) int64 {
 	switch {
 	case h.c.srv.held() < h.c.opts.Budget.Share(budget.Held) && h.c.consumes():
 		return int64(max(h.c.opts.InflightBytes, slowedAhead))
@@ -64,7 +64,7 @@ func (h *holder) readAhead(s holdState) int64 {
 
 // awaitHeld stops the reader between two reads while too much is held. It goes on serving RunOnReader.
 func (c *Conn) awaitHeld() {
-	if h := c.holder.Load(); h != nil && h.weight.Load() > slowedAhead {
+	if h := c.publishBuffer.Load(); h != nil && h.weight.Load() > slowedAhead {
 		h.awaitWeight(func(s holdState) int64 {
 			_ = c.attend() // the error also interrupts the wait
 			return h.readAhead(s)
@@ -74,7 +74,7 @@ func (c *Conn) awaitHeld() {
 
 // awaitWeight waits until the weight is within the limit, or the connection ends. A full queue
 // concerns the whole connection only now, so only now does the client hear of it.
-func (h *holder) awaitWeight(limit func(holdState) int64) {
+func (h *publishBuffer) awaitWeight(limit func(holdState) int64) {
 	h.c.Suspend()
 	defer h.c.Resume()
 	defer h.tell(byQueue, "")
@@ -98,7 +98,7 @@ func (h *holder) awaitWeight(limit func(holdState) int64) {
 
 // awaitLanes lets messages reach queues that are not full before the client's next request. It also
 // bounds what a single read can add to the weight, by fanning out.
-func (h *holder) awaitLanes(p *Publisher) {
+func (h *publishBuffer) awaitLanes(p *Publisher) {
 	s, most := h.state(), 2*int64(max(h.c.opts.InflightBytes, blockedAhead))
 	if !s.asking && h.weight.Load() <= most {
 		return
@@ -122,14 +122,14 @@ func (h *holder) awaitLanes(p *Publisher) {
 	}
 }
 
-// Indexes into holder.blocks.
+// Indexes into publishBuffer.blocks.
 const (
 	byQuota = iota
 	byQueue
 )
 
 // tell records a reason why the connection is blocked, or with "" its end, and informs the client.
-func (h *holder) tell(by int, reason string) {
+func (h *publishBuffer) tell(by int, reason string) {
 	h.telling.Lock()
 	defer h.telling.Unlock()
 	was := cmp.Or(h.blocks[:]...)
@@ -145,7 +145,7 @@ func (h *holder) tell(by int, reason string) {
 func (c *Conn) alarmOver() {
 	c.blocked.Store(false)
 	reason := ""
-	if h := c.holder.Load(); h != nil {
+	if h := c.publishBuffer.Load(); h != nil {
 		h.telling.Lock()
 		defer h.telling.Unlock()
 		reason = cmp.Or(h.blocks[:]...)
@@ -165,7 +165,7 @@ type Hold struct {
 }
 
 func (c *Conn) heldBy() (held Hold) {
-	h := c.holder.Load()
+	h := c.publishBuffer.Load()
 	if h == nil {
 		return held
 	}
@@ -197,7 +197,7 @@ func (s *Server) Held() (list []HeldConnection, bytes int64) {
 	var holding []*Conn
 	s.mu.Lock()
 	for c := range s.conns {
-		if c.holder.Load() != nil && c.ready() {
+		if c.publishBuffer.Load() != nil && c.ready() {
 			holding = append(holding, c)
 		}
 	}
@@ -239,7 +239,7 @@ func (p *Publisher) admitCommit() error {
 	k.submit(batch)
 	p.suspend()
 	defer p.c.Resume()
-	defer p.c.holding().setAside()()
+	defer p.c.ensurePublishBuffer().setAside()()
 	select {
 	case <-admitted:
 	case <-p.c.interrupt:
@@ -251,7 +251,7 @@ func (p *Publisher) admitCommit() error {
 }
 
 // admitOnce waits until k, which is of a directCall, may be published.
-func (h *holder) admitOnce(k *parcel) error {
+func (h *publishBuffer) admitOnce(k *parcel) error {
 	if h.once.exempt {
 		h.admitWill(k)
 		return nil

@@ -42,7 +42,7 @@ func (s *Server) publish(call *directCall, access *cluster.Access, user *auth.Id
 	}
 	l := s.newLocal(user, s.nextID.Add(1), "admin", "admin")
 	l.c.VHost, l.c.Cluster, l.c.Access, l.c.operator = vhost, access, access, list[0].Operator
-	l.c.holding().once = call
+	l.c.ensurePublishBuffer().once = call
 	p := l.c.newChannel(1, localClient{Local: l}).NewPublisher(noAnswers{})
 	defer p.Close()
 	p.SelectConfirm()
@@ -124,7 +124,7 @@ type directCall struct {
 }
 
 // passOnce waits for the rates, and publishes k either to all its queues or to none.
-func (h *holder) passOnce(k *parcel) {
+func (h *publishBuffer) passOnce(k *parcel) {
 	call := h.once
 	if call.err == nil {
 		call.err = h.admitOnce(k)

@@ -7,7 +7,7 @@ import (
 )
 
 // Hub returns the node's registry of client ids and of subscribers without a queue.
-func (c *Conn) Hub() *pubsub.Hub { return c.srv.broker.Hub() }
+func (c *Conn) Hub() *pubsub.Hub { return c.srv.broker.MQTT().Hub() }
 
 // CountDirect counts deliveries that come from no queue, and their acknowledgements. They appear
 // among those of classic queues. Any goroutine may call it.

@@ -9,7 +9,7 @@ func (p *Publisher) flush(inline bool) {
 	if p.mode == ModeTx {
 		return
 	}
-	if h := p.c.holder.Load(); h != nil && h.weight.Load() > 0 {
+	if h := p.c.publishBuffer.Load(); h != nil && h.weight.Load() > 0 {
 		h.awaitLanes(p)
 	}
 	if p.c.flow.full() {

@@ -41,7 +41,7 @@ func (s *Server) publishWill(call *directCall, access *cluster.Access, user *aut
 }
 
 // admitWill waits until the will in k has passed the quotas, or can wait no longer.
-func (h *holder) admitWill(k *parcel) {
+func (h *publishBuffer) admitWill(k *parcel) {
 	c := h.c
 	if h.once.held == nil || !upgrade.WillQuota.In(c.Metadata()) {
 		return

@@ -224,7 +224,7 @@ func (c *three) policies(t *testing.T) {
 	a.declare("ruled.dead", nil)
 	set := func(definition string) {
 		t.Helper()
-		_, err := c.node(2).Broker().PutPolicy(t.Context(), meta.Policy{
+		_, err := c.node(2).Broker().Admin().PutPolicy(t.Context(), meta.Policy{
 			VHost: "/", Name: "rule", Pattern: "^ruled$", ApplyTo: "queues", Definition: []byte(definition)})
 		b.must(err)
 	}
@@ -250,7 +250,7 @@ func (c *three) policies(t *testing.T) {
 	set(`{"message-ttl": 1}`)
 	b.send("", "ruled", nil, "short-lived")
 	has(3) // those that were there before do not get a deadline
-	b.must(c.node(1).Broker().DeletePolicy(t.Context(), "/", "rule", false))
+	b.must(c.node(1).Broker().Admin().DeletePolicy(t.Context(), "/", "rule", false))
 	b.send("", "ruled", nil, "7", "8")
 	has(5)
 }
@@ -289,7 +289,7 @@ func (c *three) exclusive(t *testing.T) {
 func (c *three) firehose(t *testing.T) {
 	set := func(on bool) {
 		t.Helper()
-		if _, err := c.node(0).Broker().PutVHost(t.Context(), meta.VHost{Name: "/", Tracing: on}); err != nil {
+		if _, err := c.node(0).Broker().Admin().PutVHost(t.Context(), meta.VHost{Name: "/", Tracing: on}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -327,9 +327,9 @@ func (c *three) limits(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	must(boss.PutVHost(t.Context(), meta.VHost{Name: "small"}))
-	must(boss.PutUser(t.Context(), "few", cluster.Secret{Password: "pw"}, nil))
-	must(boss.SetPermission(t.Context(), meta.Permission{User: "few", VHost: "small", Configure: ".*", Write: ".*", Read: ".*"}))
+	must(boss.Admin().PutVHost(t.Context(), meta.VHost{Name: "small"}))
+	must(boss.Admin().PutUser(t.Context(), "few", cluster.Secret{Password: "pw"}, nil))
+	must(boss.Admin().SetPermission(t.Context(), meta.Permission{User: "few", VHost: "small", Configure: ".*", Write: ".*", Read: ".*"}))
 	dial := func(i int) (*amqp.Connection, error) {
 		conn, err := c.DialAMQP("amqp://few:pw@" + c.node(i).Addrs()[0] + "/small")
 		if err == nil {
@@ -351,17 +351,17 @@ func (c *three) limits(t *testing.T) {
 		return conn
 	}
 	a, b := taken(0, true), taken(1, true)
-	must(true, boss.SetVHostLimits(t.Context(), "small", cluster.Limits{cluster.MaxConnections: 2}))
+	must(true, boss.Admin().SetVHostLimits(t.Context(), "small", cluster.Limits{cluster.MaxConnections: 2}))
 	for i := range 3 {
 		taken(i, false)
 	}
 	must(true, a.Close())
 	taken(2, true)
-	must(true, boss.SetVHostLimits(t.Context(), "small", cluster.Limits{cluster.MaxConnections: -1}))
-	must(true, boss.SetUserLimits(t.Context(), "few", cluster.Limits{cluster.MaxConnections: 2}))
+	must(true, boss.Admin().SetVHostLimits(t.Context(), "small", cluster.Limits{cluster.MaxConnections: -1}))
+	must(true, boss.Admin().SetUserLimits(t.Context(), "few", cluster.Limits{cluster.MaxConnections: 2}))
 	taken(0, false)
-	must(true, boss.SetUserLimits(t.Context(), "few", cluster.Limits{cluster.MaxConnections: -1}))
-	must(true, boss.SetUserLimits(t.Context(), "few", cluster.Limits{cluster.MaxChannels: 1}))
+	must(true, boss.Admin().SetUserLimits(t.Context(), "few", cluster.Limits{cluster.MaxConnections: -1}))
+	must(true, boss.Admin().SetUserLimits(t.Context(), "few", cluster.Limits{cluster.MaxChannels: 1}))
 	_, err := b.Channel()
 	must(true, err)
 	testwait.Until(t, "refusal of a channel of another node", func() bool {
@@ -396,7 +396,7 @@ func (c *three) events(t *testing.T) {
 		ch.declare(name, nil)
 		_, err := ch.QueueDelete(name, false, false, false)
 		ch.must(err)
-		_, err = c.node(i).Broker().PutVHost(membership.WithActor(t.Context(), fmt.Sprint("boss", i)), meta.VHost{Name: name})
+		_, err = c.node(i).Broker().Admin().PutVHost(membership.WithActor(t.Context(), fmt.Sprint("boss", i)), meta.VHost{Name: name})
 		ch.must(err)
 		want = append(want, "queue.created "+name+" guest", "queue.deleted "+name+" guest", fmt.Sprint("vhost.created ", name, " boss", i))
 	}

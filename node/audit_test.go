@@ -83,11 +83,11 @@ func TestAuditTrail(t *testing.T) {
 		// A flood meets a disk that stands still, and then exceeds the size limit.
 		n.HangDisk()
 		for range 3000 {
-			n.Broker().Audit().Refused("flood", "somewhere", "MQTT", errors.New(strings.Repeat("x", 2000)))
+			n.Broker().Records().Audit().Refused("flood", "somewhere", "MQTT", errors.New(strings.Repeat("x", 2000)))
 		}
 		n.MendDisk()
 		time.Sleep(time.Second)
-		n.Broker().Audit().Refused("last", "somewhere", "MQTT", errors.New("no"))
+		n.Broker().Records().Audit().Refused("last", "somewhere", "MQTT", errors.New("no"))
 		r := find(&adminv1.GetAuditRequest{Kind: "refusal", Limit: 1}, "Login  by last MQTT")
 		if gaps := fmt.Sprint(r.Gaps); !r.Truncated || !strings.Contains(gaps, "were dropped") || !strings.Contains(gaps, "size limit") {
 			t.Errorf("after a flood: %v", r)

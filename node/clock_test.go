@@ -31,7 +31,7 @@ func (c *three) storePerishables(t *testing.T) {
 	b, stored := c.Nodes[0].Broker(), make(chan error, 1)
 	now := b.Cluster().Clock().Now()
 	record := block.AppendRecord(nil, &block.Record{Arrived: now, Deadline: now + ttl, Properties: []byte{0, 0}, Body: []byte("fresh")})
-	b.MQTTStore().Retain("/", "topic", record, mqttstore.Author{}, func(err error) { stored <- err })
+	b.MQTT().Store().Retain("/", "topic", record, mqttstore.Author{}, func(err error) { stored <- err })
 	ch.must(<-stored)
 }
 

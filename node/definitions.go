@@ -22,7 +22,7 @@ func (n *Node) provision(ctx context.Context) error {
 		return nil
 	}
 	if n.broker.Cluster().Run().Incarnation == 1 && n.unused() && n.broker.State().VHost(n.cfg.DefaultVHost) != nil {
-		if err := n.broker.SeedVHost(ctx, n.cfg.DefaultVHost); err != nil {
+		if err := n.broker.Admin().SeedVHost(ctx, n.cfg.DefaultVHost); err != nil {
 			return err
 		}
 	}
@@ -106,7 +106,7 @@ func (n *Node) dropDefaultUser(ctx context.Context, d *definitions.Definitions) 
 		return nil
 	}
 	// Another node that starts with the same definitions may delete the user first.
-	if err := n.broker.DeleteUser(ctx, name); err != nil && !errors.Is(err, meta.ErrNoUser) {
+	if err := n.broker.Admin().DeleteUser(ctx, name); err != nil && !errors.Is(err, meta.ErrNoUser) {
 		return fmt.Errorf("deleting the default user %s: %w", name, err)
 	}
 	n.log.Info("default user deleted: the definitions replace it", "user", name)

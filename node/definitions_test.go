@@ -68,7 +68,7 @@ func TestLoadDefinitions(t *testing.T) {
 	if s.User("guest") != nil {
 		t.Error("the default user is there beside another administrator")
 	}
-	if _, err := n.Broker().DeleteQueue(t.Context(), "/", "q", false, false); err != nil {
+	if _, err := n.Broker().Admin().DeleteQueue(t.Context(), "/", "q", false, false); err != nil {
 		t.Fatal(err)
 	}
 	stop(n)

@@ -126,7 +126,7 @@ func (n *Node) administrator(ctx context.Context, given auth.Credentials) (_ con
 	})
 	if err := context.Cause(ctx); err != nil {
 		stop()
-		n.broker.Audit().Refused(u.Name, given.Address.String(), "HTTP", err)
+		n.broker.Records().Audit().Refused(u.Name, given.Address.String(), "HTTP", err)
 		return nil, nil, err
 	}
 	return ctx, stop, nil
@@ -141,7 +141,7 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	m := &metrics.Snapshot{
 		Node: n.cfg.Node.Name, Cluster: n.broker.ClusterName(), ClusterID: n.broker.Cluster().ID(),
 		Release: Release, Compatible: n.cfg.AMQP.Version, Rabbit43: n.broker.Rabbit43(), Ready: n.notReady() == "",
-		Server: n.server.Stats(), Latencies: n.server.Latencies(), Protocols: n.server.ProtocolStats(), Uptime: time.Since(n.began), Broker: n.broker.Stats(), MQTT: n.broker.MQTTStats(), Store: n.store.Stats(),
+		Server: n.server.Stats(), Latencies: n.server.Latencies(), Protocols: n.server.ProtocolStats(), Uptime: time.Since(n.began), Broker: n.broker.Stats(), MQTT: n.broker.MQTT().Stats(), Store: n.store.Stats(),
 		ClockSkew: n.broker.Cluster().Clock().Skew(),
 		Queues:    metrics.Sum(n.broker.LedQueues()), Quorum: n.broker.Leaders().Replicas().Stats(), WithoutMajority: n.broker.WithoutMajority(),
 		Exchanges: s.NumExchanges(), Bindings: s.NumBindings(), ClusterQueues: s.NumQueues(), UpgradeUnfinished: s.Behaviour() != meta.NewestRelease,
@@ -170,8 +170,8 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	m.Quotas = n.broker.Quotas().All()
 	m.Held, m.HeldBytes = n.server.Held()
 	m.Recorders = n.server.Recorders()
-	m.Undo.Kept, m.Undo.Restored, m.Undo.Missed = n.broker.Bins().Totals()
-	m.Undo.Bytes = n.broker.BinBytes()
+	m.Undo.Kept, m.Undo.Restored, m.Undo.Missed = n.broker.Undo().Bins().Totals()
+	m.Undo.Bytes = n.broker.Undo().BinBytes()
 	m.Input = n.server.Budget().Stats()
 	m.Output.Bytes, m.Output.Waiting = n.input.Output.Used()+n.input.Relayed.Used(), int64(n.server.OutputWaiting())
 	m.Objects = objects{n.broker, n.server, n.admin}

@@ -104,7 +104,7 @@ func TestHTTP(t *testing.T) {
 			t.Errorf("no line %q", line)
 		}
 	}
-	if _, err := n.Broker().PutUser(t.Context(), "plain", cluster.Secret{Password: "plain"}, []string{"monitoring"}); err != nil {
+	if _, err := n.Broker().Admin().PutUser(t.Context(), "plain", cluster.Secret{Password: "plain"}, []string{"monitoring"}); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {

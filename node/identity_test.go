@@ -84,10 +84,10 @@ func startNamesakes(t *testing.T) (c namesakes) {
 		return b.Cluster().Reachable(c[1].Broker().NodeID()) && c[1].Broker().Cluster().Reachable(b.NodeID())
 	})
 	secret := cluster.Secret{Password: storedPassword, Algorithm: meta.HashSHA256}
-	orPanic(b.PutUser(ctx, "admin", secret, []string{"administrator", "impersonator"}))
-	orPanic(b.PutVHost(ctx, meta.VHost{Name: "private"}))
+	orPanic(b.Admin().PutUser(ctx, "admin", secret, []string{"administrator", "impersonator"}))
+	orPanic(b.Admin().PutVHost(ctx, meta.VHost{Name: "private"}))
 	for _, vhost := range []string{"/", "private"} {
-		orPanic(b.SetPermission(ctx, meta.Permission{User: "admin", VHost: vhost, Configure: ".*", Write: ".*", Read: ".*"}))
+		orPanic(b.Admin().SetPermission(ctx, meta.Permission{User: "admin", VHost: vhost, Configure: ".*", Write: ".*", Read: ".*"}))
 	}
 	conn := orPanic(c.connect(t, 1, storedPassword, ""))
 	orPanic(orPanic(conn.Channel()).QueueDeclare("secret", true, false, false, false, nil))
@@ -274,10 +274,10 @@ func (c namesakes) testConsumers(t *testing.T) {
 
 func (c namesakes) testDeletion(t *testing.T) {
 	stored := orPanic(c.connect(t, 0, storedPassword, ""))
-	testmust.Succeed(t, c[0].Broker().SetUserLimits(t.Context(), "admin", cluster.Limits{cluster.MaxConnections: 0}))
+	testmust.Succeed(t, c[0].Broker().Admin().SetUserLimits(t.Context(), "admin", cluster.Limits{cluster.MaxConnections: 0}))
 	foreign, err := c.connect(t, 0, foreignPassword, "")
 	testmust.Succeed(t, err)
-	testmust.Succeed(t, c[0].Broker().DeleteUser(t.Context(), "admin"))
+	testmust.Succeed(t, c[0].Broker().Admin().DeleteUser(t.Context(), "admin"))
 	testwait.Until(t, "the deleted user's connection is closed", stored.IsClosed)
 	if _, err := foreign.Channel(); err != nil {
 		t.Errorf("the other backend's connection: %v", err)

@@ -61,10 +61,10 @@ func TestJoinTwice(t *testing.T) {
 			t.Fatal(err)
 		}
 		quorum := cluster.QueueSpec{Name: "q", Durable: true, Arguments: wire.Table{{Name: "x-queue-type", Value: wire.String("quorum")}}}
-		if _, _, err := n.Broker().DeclareQueue(t.Context(), "/", quorum); err != nil {
+		if _, _, err := n.Broker().Admin().DeclareQueue(t.Context(), "/", quorum); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.Broker().DeleteQueue(t.Context(), "/", "q", false, false); err != nil {
+		if _, err := n.Broker().Admin().DeleteQueue(t.Context(), "/", "q", false, false); err != nil {
 			t.Fatal(err)
 		}
 		ch := c.channel(t, 0)

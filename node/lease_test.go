@@ -36,7 +36,7 @@ func takeJob(t *testing.T, from <-chan amqp.Delivery, body string) amqp.Delivery
 }
 
 func (c *three) leaseAll(t *testing.T) {
-	orPanic(c.node(1).Broker().PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: "leases", Pattern: ".*", ApplyTo: "all",
+	orPanic(c.node(1).Broker().Admin().PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: "leases", Pattern: ".*", ApplyTo: "all",
 		Definition: []byte(`{"ack-lease":20}`)}))
 }
 
@@ -110,7 +110,7 @@ func TestLeaseExtensionPassesAQuota(t *testing.T) {
 		ch.declare("q", amqp.Table{"x-ack-lease": 600_000})
 		ch.send("", "q", nil, "job")
 		d := takeJob(t, ch.worker("q", nil), "job")
-		ch.must(c.node(0).Broker().SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxPublishRate: 0}))
+		ch.must(c.node(0).Broker().Admin().SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxPublishRate: 0}))
 		testwait.Until(t, "the quota blocks", func() bool { return errors.Is(c.publishAsOperator(t, "none"), frontend.ErrBlocked) })
 		returns := ch.NotifyReturn(make(chan amqp.Return, 1))
 		confirm := orPanic(ch.PublishWithDeferredConfirm("amq.lease", fmt.Sprint(d.DeliveryTag), true, false, amqp.Publishing{}))

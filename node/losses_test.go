@@ -125,7 +125,7 @@ func TestLossesWarnOnceUpgradedUnlessIntended(t *testing.T) {
 		ch.send("", "pirces", nil, "3")
 		c.settlesAt(c.lossWarnings, "lost_messages prices", "unroutable_messages")
 		intend := func(value string) error {
-			_, err := c.node(0).Broker().PutParameter(t.Context(), meta.Parameter{VHost: "/", Component: "intended-loss", Name: "mark", Value: []byte(value)})
+			_, err := c.node(0).Broker().Admin().PutParameter(t.Context(), meta.Parameter{VHost: "/", Component: "intended-loss", Name: "mark", Value: []byte(value)})
 			return err
 		}
 		c.failsWith(intend(`{"queue": "prices", "reason": "overflown"}`), "one of the reasons")
@@ -163,7 +163,7 @@ func TestHealthyApplicationsGiveNoWarningOfLosses(t *testing.T) {
 		c.settlesAt(c.lossesAt(c.Nodes[0].Admin()), "(temporary) deleted 1 routine", "replies deleted 1 routine",
 			"amq.default unroutable 3 routine replies whose requester has left guest")
 		c.settlesAt(c.lossWarnings)
-		c.node(0).Broker().Losses().StoreAll()
+		c.node(0).Broker().Records().Losses().StoreAll()
 		for total, n := range c.node(0).Broker().Stats().Lost {
 			if total.Unexpected {
 				t.Errorf("the metrics have %d of %v", n, total)

@@ -161,7 +161,7 @@ func TestMessageHistory(t *testing.T) {
 		c.wantStory("a", long...)
 		down := fmt.Sprint(c.story(2, "a").GetGaps())
 		c.start(0)
-		testwait.Until(t, "the node to store its records", func() bool { return c.node(0).Broker().History().Flush(t.Context()) == nil })
+		testwait.Until(t, "the node to store its records", func() bool { return c.node(0).Broker().Records().History().Flush(t.Context()) == nil })
 		if back := fmt.Sprint(c.story(0, "a").GetGaps()); !strings.Contains(down, "does not answer") || !strings.Contains(back, "restarted") {
 			t.Errorf("gaps while a node is down: %s\nand afterwards: %s", down, back)
 		}
@@ -173,7 +173,7 @@ func BenchmarkHistorySearch(b *testing.B) {
 	c := &three{testcluster.Start(b, 3), b}
 	c.keepHistory("", "1h")
 	c.channel(b, 0).declare("orders", nil)
-	q, r := c.state().Queue("/", "orders"), c.node(0).Broker().History()
+	q, r := c.state().Queue("/", "orders"), c.node(0).Broker().Records().History()
 	engine, targets, who := r.Observer(q), []*routing.Queue{{Def: q}}, history.Client{User: "shop", Connection: "somewhere"}
 	id := func(i uint64) string { return fmt.Sprintf("%016x-%019d", (i+1)*0x9e3779b97f4a7c15, i) }
 	for i := range uint64(10_000_000 / 4) {

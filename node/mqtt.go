@@ -36,5 +36,5 @@ func (n *Node) mqttMemory() int64 {
 
 // publishWills lets the node publish the wills that lost nodes have left in the stores that it leads.
 func (n *Node) publishWills() {
-	n.broker.PublishWillsBy(mqtt.WillPublisher(n.server, n.broker, n.log))
+	n.broker.MQTT().PublishWillsBy(mqtt.WillPublisher(n.server, n.broker, n.log))
 }

@@ -272,8 +272,8 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	o.Clock = n.broker.Cluster().Clock()
 	o.Rules = n.clientRules
 	o.Rabbit43 = n.broker.Rabbit43
-	o.NodeID, o.History, o.Audit = n.dir.NodeID(), n.broker.History(), n.broker.Audit()
-	o.Losses = n.broker.Losses()
+	o.NodeID, o.History, o.Audit = n.dir.NodeID(), n.broker.Records().History(), n.broker.Records().Audit()
+	o.Losses = n.broker.Records().Losses()
 	if n.spans = spans.New(ctx, cfg.Node.Name, Release, n.broker.State, o.Clock, log); n.spans != nil {
 		o.Spans = n.spans
 	}

@@ -285,7 +285,7 @@ func TestStoredBytesQuota(t *testing.T) {
 		conn := c.dial(t, 1)
 		notices, ch := conn.NotifyBlocked(make(chan amqp.Blocking, 100)), newChannel(t, conn)
 		ch.declare("results", nil)
-		ch.must(b.SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxStoredBytes: 60_000}))
+		ch.must(b.Admin().SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxStoredBytes: 60_000}))
 		testwait.Until(t, "all types are counted, and each once", func() bool { return b.Quotas().Of(quota.Owner{Name: "/"})[0].Used/10_000 == 12 })
 		confirmed := ch.offer("", "results", "a", 3)
 		const reason = "max-stored-bytes (60000) of vhost '/' is reached"
@@ -307,7 +307,7 @@ func TestStoredBytesQuota(t *testing.T) {
 		}
 
 		orPanic(b.Cluster().Propose(t.Context(), meta.PutVHost{VHost: meta.VHost{Name: "other"}}))
-		orPanic(b.SetPermission(t.Context(), meta.Permission{User: "guest", VHost: "other", Configure: ".*", Write: ".*", Read: ".*"}))
+		orPanic(b.Admin().SetPermission(t.Context(), meta.Permission{User: "guest", VHost: "other", Configure: ".*", Write: ".*", Read: ".*"}))
 		other := newChannel(t, dial(t, "amqp://guest:guest@"+c.addr(1)+"/other", amqp.Config{}))
 		other.declare("q", nil)
 		other.send("", "q", nil, "another tenant goes on")
@@ -327,17 +327,17 @@ func TestUserRateReachesAllNodes(t *testing.T) {
 		c := newThree(t)
 		ch, b := c.channel(t, 0), c.node(2).Broker()
 		ch.declare("q", nil)
-		ch.must(b.SetUserLimits(t.Context(), "guest", cluster.Limits{cluster.MaxPublishRate: 2}))
+		ch.must(b.Admin().SetUserLimits(t.Context(), "guest", cluster.Limits{cluster.MaxPublishRate: 2}))
 		c.stop(1)
 		c.start(1)
 		c.AwaitLinks()
 		confirmed := c.channel(t, 1).offer("", "q", "a", 200)
 		testwait.Until(t, "another node sees the demand", func() bool { return b.Quotas().All()[0].Reached })
-		ch.must(b.SetUserLimits(t.Context(), "guest", cluster.Limits{cluster.MaxPublishRate: 5000}))
+		ch.must(b.Admin().SetUserLimits(t.Context(), "guest", cluster.Limits{cluster.MaxPublishRate: 5000}))
 		confirmed()
 		ch.workOff("q", 200, nil)
 		ch.must(c.publishAsOperator(t, "q"))
-		if ch.must(b.DeleteUser(t.Context(), "guest")); b.Quotas().Active() {
+		if ch.must(b.Admin().DeleteUser(t.Context(), "guest")); b.Quotas().Active() {
 			t.Error("the quota has outlived its user")
 		}
 	})
@@ -373,7 +373,7 @@ func TestShovelWaitsForFullQueue(t *testing.T) {
 		ch.declare("in", nil)
 		ch.declare("out", blocking("quorum", 5))
 		ch.offer("", "in", "a", 30)()
-		orPanic(n.Broker().PutParameter(cluster.WithAuthor(t.Context(), meta.Author{Name: "guest"}), meta.Parameter{VHost: "/", Component: "shovel", Name: "s",
+		orPanic(n.Broker().Admin().PutParameter(cluster.WithAuthor(t.Context(), meta.Author{Name: "guest"}), meta.Parameter{VHost: "/", Component: "shovel", Name: "s",
 			Value: []byte(`{"src-uri": "amqp://", "src-queue": "in", "dest-uri": "amqp://", "dest-queue": "out"}`)}))
 		testwait.Until(t, "the shovel is blocked", func() bool {
 			_, body := get(t, n, "/api/shovels", "guest", "guest")

@@ -19,7 +19,7 @@ var diary = records.Stream{Name: "diary", MaxAge: time.Hour, MaxBytes: 1 << 20}
 // appendAndRead stores a record by way of n, and checks all that the stream then holds.
 func appendAndRead(t *testing.T, n *testcluster.Node, record, want string) {
 	t.Helper()
-	store := n.Broker().Records()
+	store := n.Broker().Records().Store()
 	testwait.Until(t, "record "+record, func() bool { return store.Append(t.Context(), diary, []byte(record)) == nil })
 	var got []string
 	err := store.Read(t.Context(), diary.Name, time.Time{}, func(b []byte) bool { got = append(got, string(b)); return true })

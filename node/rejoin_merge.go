@@ -161,7 +161,7 @@ func (n *Node) restoreFormer(ctx context.Context, conn *grpc.ClientConn, b *back
 		restore.Queues[q.VHost][q.Name] = true
 	}
 	if len(s.Queues) > 0 && upgrade.FrozenRestores.In(f.now) {
-		if err := n.broker.Freeze(ctx, restore); err != nil {
+		if err := n.broker.Admin().Freeze(ctx, restore); err != nil {
 			return err
 		}
 	}
@@ -173,5 +173,5 @@ func (n *Node) restoreFormer(ctx context.Context, conn *grpc.ClientConn, b *back
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	return n.broker.Thaw(ctx, restore)
+	return n.broker.Admin().Thaw(ctx, restore)
 }

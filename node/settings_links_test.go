@@ -13,7 +13,7 @@ import (
 )
 
 func (c *three) putShovelAs(by meta.Author, name, fields string) error {
-	return failure(c.node(0).Broker().PutParameter(cluster.WithAuthor(c.t.Context(), by), meta.Parameter{VHost: "/", Component: "shovel", Name: name,
+	return failure(c.node(0).Broker().Admin().PutParameter(cluster.WithAuthor(c.t.Context(), by), meta.Parameter{VHost: "/", Component: "shovel", Name: name,
 		Value: fmt.Appendf(nil, `{"src-queue": %q, "dest-uri": "amqp://", "dest-queue": "out", %s}`, name, fields)}))
 }
 

@@ -200,13 +200,13 @@ func TestIgnoredKeysWaitForTheUpgrade(t *testing.T) {
 	}
 	testcluster.Run(t, func(t *testing.T) {
 		c := &three{testcluster.Start(t, 1, stage, testcluster.UpgradedFrom(t, meta.Release04)), t}
-		orPanic(c.node(0).Broker().PutVHost(t.Context(), meta.VHost{Name: "a"}))
+		orPanic(c.node(0).Broker().Admin().PutVHost(t.Context(), meta.VHost{Name: "a"}))
 		if time.Sleep(2 * time.Second); node.Staged(&after) == &after || !strings.Contains(c.Log(), "limits.vhosts") {
 			t.Error("a restart would apply the keys, or the log does not name them")
 		}
 		c.planNames("rabbitmq-keys", "limits.vhosts")
 		testmust.Succeed(t, c.Nodes[0].FinishUpgrade(false))
-		c.failsWith(failure(c.node(0).Broker().PutVHost(t.Context(), meta.VHost{Name: "b"})), "vhost limit")
+		c.failsWith(failure(c.node(0).Broker().Admin().PutVHost(t.Context(), meta.VHost{Name: "b"})), "vhost limit")
 		if c.stop(0); node.Staged(&after) != &after {
 			t.Error("a restart would not apply the keys")
 		}

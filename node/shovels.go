@@ -67,7 +67,7 @@ func (n *Node) setShovels(ctx context.Context) error {
 		if slices.Contains(wanted, s) || !shovel.IsStatic(state.Parameter(s.VHost, shovel.Component, s.Name)) {
 			continue
 		}
-		if err := n.broker.DeleteParameter(ctx, s.VHost, shovel.Component, s.Name); err != nil && !errors.Is(err, meta.ErrNoParameter) {
+		if err := n.broker.Admin().DeleteParameter(ctx, s.VHost, shovel.Component, s.Name); err != nil && !errors.Is(err, meta.ErrNoParameter) {
 			return fmt.Errorf("links.shovels: deleting %s: %w", s.Name, err)
 		}
 	}
@@ -80,7 +80,7 @@ func (n *Node) putChanged(ctx context.Context, p meta.Parameter, value any) (err
 		return err
 	}
 	if old := n.broker.State().Parameter(p.VHost, p.Component, p.Name); old == nil || !old.Enabled() || !bytes.Equal(old.Value, p.Value) {
-		_, err = n.broker.PutParameter(ctx, p)
+		_, err = n.broker.Admin().PutParameter(ctx, p)
 	}
 	return err
 }

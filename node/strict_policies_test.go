@@ -33,7 +33,7 @@ func TestPolicyThatRabbitMQSkipsDiscardsNothing(t *testing.T) {
 			} {
 				name := fmt.Sprint("q", i)
 				for k, definition := range row.policies {
-					orPanic(c.Nodes[0].Broker().PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: fmt.Sprint(name, k), Pattern: name,
+					orPanic(c.Nodes[0].Broker().Admin().PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: fmt.Sprint(name, k), Pattern: name,
 						ApplyTo: "queues", Priority: int32(-k), Operator: row.operator, Definition: []byte(definition)}))
 				}
 				ch.declare(name, amqp.Table{"x-queue-type": row.kind})

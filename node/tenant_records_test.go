@@ -60,18 +60,18 @@ func TestLargestTenantLosesRecordsFirst(t *testing.T) {
 		c.keepHistory("q", "1h")
 		c.useVHost(1, time.Second)
 		b := c.node(1).Broker()
-		b.Audit().Add(audit.Entry{Kind: audit.Change, Action: "Grant", Object: "first", User: "ann"})
+		b.Records().Audit().Add(audit.Entry{Kind: audit.Change, Action: "Grant", Object: "first", User: "ann"})
 		long := strings.Repeat("x", 1000)
 		for _, name := range []string{"ann", "pat"} {
 			c.commit(meta.PutVHost{VHost: meta.VHost{Name: name}})
 			c.commit(meta.PutPolicy{Policy: meta.Policy{VHost: name, Name: "h", Definition: []byte(`{"history":"1h"}`)}})
 			for range 1500 {
-				b.Audit().Add(audit.Entry{Kind: audit.Change, User: name, Detail: long, Idle: name == "ann"})
-				b.History().Published(history.Client{}, b.State().VHostIdentity(name), "x", history.Message{ID: []byte(long)}, nil, false)
+				b.Records().Audit().Add(audit.Entry{Kind: audit.Change, User: name, Detail: long, Idle: name == "ann"})
+				b.Records().History().Published(history.Client{}, b.State().VHostIdentity(name), "x", history.Message{ID: []byte(long)}, nil, false)
 			}
 			time.Sleep(5 * time.Second)
 		}
-		for _, w := range append(b.History().Writers[:1:1], b.Audit().Writers[slices.Index(audit.Kinds, audit.Change)]) {
+		for _, w := range append(b.Records().History().Writers[:1:1], b.Records().Audit().Writers[slices.Index(audit.Kinds, audit.Change)]) {
 			stored := 0
 			gaps := orPanic(w.Scan(t.Context(), "", time.Time{}, func(_ string, entries []byte) { stored += len(entries) }))
 			if stored < smallRecords*8/10 || stored > smallRecords*11/10 || !strings.Contains(fmt.Sprint(gaps), "size limit") {
@@ -104,7 +104,7 @@ func TestSharesAreBounded(t *testing.T) {
 	withSmallRecords(t, 1, func(c *three, t *testing.T) {
 		const users = 300
 		for i := range users {
-			c.node(0).Broker().Audit().Add(audit.Entry{Kind: audit.Session, User: fmt.Sprint(i)})
+			c.node(0).Broker().Records().Audit().Add(audit.Entry{Kind: audit.Session, User: fmt.Sprint(i)})
 		}
 		r := orPanic(c.Nodes[0].Admin().GetAudit(t.Context(), &adminv1.GetAuditRequest{Limit: 1000}))
 		if len(r.GetEntries()) != users || c.shares("audit") > 160 {
@@ -171,7 +171,7 @@ func TestHistoryShowsOnlyWhatOneMayRead(t *testing.T) {
 		ch.declare("mine", nil)
 		ch.declare("mine.again", nil)
 		for range 5001 {
-			b.History().Published(history.Client{}, b.State().VHostIdentity("/"), "amq.direct", history.Message{ID: []byte("/mine")}, nil, false)
+			b.Records().History().Published(history.Client{}, b.State().VHostIdentity("/"), "amq.direct", history.Message{ID: []byte("/mine")}, nil, false)
 		}
 		time.Sleep(time.Second)
 		events := map[string]int{"/mine": 2, "/mine.own": 2, "/mine.private": 0, "/mine.ended": 0, "/mine.again": 0, "amq.topic/mine": 1, "amq.topic/other": 0}
@@ -201,7 +201,7 @@ func TestMoveObeysQuotaThroughAnyNode(t *testing.T) {
 		ch := c.channel(t, 0)
 		ch.declare("q", nil)
 		ch.send("", "q", nil, "a")
-		testmust.Succeed(t, c.node(0).Broker().SetUserLimits(t.Context(), "guest", cluster.Limits{"max-publish-rate": 0}))
+		testmust.Succeed(t, c.node(0).Broker().Admin().SetUserLimits(t.Context(), "guest", cluster.Limits{"max-publish-rate": 0}))
 		ref := orPanic(c.Nodes[0].Admin().PeekMessages(t.Context(), &adminv1.PeekMessagesRequest{Vhost: "/", Name: "q"})).GetMessages()[0].GetRef()
 		for i := range c.Nodes {
 			if code, text := request(t, c.node(i), "POST", "/api/brokerd/queues/%2F/q/messages/"+ref+"/move", `{"queue":"q"}`, "guest", "guest"); !strings.Contains(text, "max-publish-rate (0) of user 'guest'") {

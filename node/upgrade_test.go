@@ -210,7 +210,7 @@ func TestChangesWaitForFinish(t *testing.T) {
 				return orPanic(ch.QueuePurge("mqtt-subscription-jobs", false)) == 0
 			}},
 			{"mqtt-store-limit", func() bool {
-				_, limit := c.node(0).Broker().MQTTMemory()
+				_, limit := c.node(0).Broker().MQTT().Memory()
 				return limit > 0
 			}},
 			{"queue-wait", func() bool {
@@ -262,7 +262,7 @@ func (c *three) shovelBy(author string) {
 		c.commit(meta.SetPermission{Permission: meta.Permission{User: user, VHost: "/", Configure: ".*", Write: ".*", Read: ".*"}})
 	}
 	const uri = "amqp://app:secret@/%2F"
-	orPanic(c.node(0).Broker().PutParameter(cluster.WithAuthor(c.t.Context(), meta.Author{Name: author}), meta.Parameter{VHost: "/", Component: "shovel",
+	orPanic(c.node(0).Broker().Admin().PutParameter(cluster.WithAuthor(c.t.Context(), meta.Author{Name: author}), meta.Parameter{VHost: "/", Component: "shovel",
 		Name: author, Value: fmt.Appendf(nil, `{"src-uri": %q, "src-queue": %q, "dest-uri": %[1]q, "dest-queue": "away", "reconnect-delay": 0}`, uri, author)}))
 }
 

@@ -25,7 +25,7 @@ func (c *three) useVHost(n int, pause time.Duration) {
 
 // recreateVHost leaves no time for a sample.
 func (c *three) recreateVHost() {
-	testmust.Succeed(c.t, c.node(0).Broker().DeleteVHost(c.t.Context(), "/"))
+	testmust.Succeed(c.t, c.node(0).Broker().Admin().DeleteVHost(c.t.Context(), "/"))
 	c.createVHost()
 }
 

@@ -65,7 +65,7 @@ const lowerLimits Kind = "lower limits"
 
 func (a *application) phaseOf(step *Step) Kind {
 	switch p, ok := step.item.(*parameter); {
-	case ok && a.b.Authored(p.Component):
+	case ok && a.b.Authors().Authored(p.Component):
 		return links
 	case ok && step.Action != Delete && lowersLimit(a.before, &p.Parameter):
 		return lowerLimits
@@ -95,7 +95,7 @@ func Apply(ctx context.Context, b *cluster.Broker, plan Plan, o ApplyOptions) (*
 	if !o.DryRun {
 		changes = plan.settingsChanges(b.State(), o.Prune)
 	}
-	err := b.UndoGuards().Around(ctx, func(ctx context.Context) error { return a.run(ctx, plan) }, changes...)
+	err := b.Undo().Guards().Around(ctx, func(ctx context.Context) error { return a.run(ctx, plan) }, changes...)
 	a.report.Took = time.Since(start)
 	return a.report, err
 }
@@ -218,28 +218,28 @@ func (a *application) step(ctx context.Context, step *Step) error {
 func (a *application) put(ctx context.Context, step *Step) (err error) {
 	switch i := step.item.(type) {
 	case *vhost:
-		_, err = a.b.PutVHost(ctx, i.VHost)
+		_, err = a.b.Admin().PutVHost(ctx, i.VHost)
 	case *user:
 		err = a.putUser(ctx, step, i)
 	case *permission:
-		_, err = a.b.SetPermission(ctx, i.Permission)
+		_, err = a.b.Admin().SetPermission(ctx, i.Permission)
 	case *topicPermission:
-		_, err = a.b.SetTopicPermission(ctx, i.TopicPermission)
+		_, err = a.b.Admin().SetTopicPermission(ctx, i.TopicPermission)
 	case *parameter:
 		err = a.putParameter(ctx, i)
 	case *policy:
-		_, err = a.b.PutPolicy(ctx, i.Policy)
+		_, err = a.b.Admin().PutPolicy(ctx, i.Policy)
 	case *exchange:
-		_, err = a.b.DeclareExchange(ctx, i.VHost, *i.spec())
+		_, err = a.b.Admin().DeclareExchange(ctx, i.VHost, *i.spec())
 	case *queue:
 		spec := *i.spec()
 		spec.Restored = cluster.Restores(ctx)
 		if a.o.Spread {
 			spec.Turn = 1 + int(i.index)
 		}
-		_, _, err = a.b.DeclareQueue(ctx, i.VHost, spec)
+		_, _, err = a.b.Admin().DeclareQueue(ctx, i.VHost, spec)
 	case *binding:
-		_, err = a.b.Bind(ctx, i.Binding)
+		_, err = a.b.Admin().Bind(ctx, i.Binding)
 	}
 	return err
 }
@@ -250,16 +250,16 @@ func (a *application) putUser(ctx context.Context, step *Step, u *user) error {
 		return step.Action == Create || slices.ContainsFunc(step.Changes, func(c FieldChange) bool { return c.Field == field })
 	}
 	if changes(secretField) {
-		if _, err := a.b.PutUser(ctx, u.Name, u.secret(), u.Tags); err != nil {
+		if _, err := a.b.Admin().PutUser(ctx, u.Name, u.secret(), u.Tags); err != nil {
 			return err
 		}
 	} else if changes("tags") {
-		if err := a.b.SetUserTags(ctx, u.Name, u.Tags); err != nil {
+		if err := a.b.Admin().SetUserTags(ctx, u.Name, u.Tags); err != nil {
 			return err
 		}
 	}
 	if changes(limitsField) && (step.Action != Create || len(u.limits) > 0) {
-		return a.b.SetUserLimits(ctx, u.Name, u.limits)
+		return a.b.Admin().SetUserLimits(ctx, u.Name, u.limits)
 	}
 	return nil
 }
@@ -268,23 +268,23 @@ func (a *application) putUser(ctx context.Context, step *Step, u *user) error {
 func (a *application) delete(ctx context.Context, i item) (err error) {
 	switch i := i.(type) {
 	case *vhost:
-		err = a.b.DeleteVHost(ctx, i.Name)
+		err = a.b.Admin().DeleteVHost(ctx, i.Name)
 	case *user:
-		err = a.b.DeleteUser(ctx, i.Name)
+		err = a.b.Admin().DeleteUser(ctx, i.Name)
 	case *permission:
-		err = a.b.ClearPermission(ctx, i.User, i.VHost)
+		err = a.b.Admin().ClearPermission(ctx, i.User, i.VHost)
 	case *topicPermission:
-		err = a.b.ClearTopicPermission(ctx, i.User, i.VHost, i.Exchange)
+		err = a.b.Admin().ClearTopicPermission(ctx, i.User, i.VHost, i.Exchange)
 	case *parameter:
-		err = a.b.DeleteParameter(ctx, i.VHost, i.Component, i.Name)
+		err = a.b.Admin().DeleteParameter(ctx, i.VHost, i.Component, i.Name)
 	case *policy:
-		err = a.b.DeletePolicy(ctx, i.VHost, i.Name, i.Operator)
+		err = a.b.Admin().DeletePolicy(ctx, i.VHost, i.Name, i.Operator)
 	case *exchange:
-		err = a.b.DeleteExchange(ctx, i.VHost, i.Name, false)
+		err = a.b.Admin().DeleteExchange(ctx, i.VHost, i.Name, false)
 	case *queue:
-		_, err = a.b.DeleteQueue(ctx, i.VHost, i.Name, false, false)
+		_, err = a.b.Admin().DeleteQueue(ctx, i.VHost, i.Name, false, false)
 	case *binding:
-		_, err = a.b.Unbind(ctx, i.Binding)
+		_, err = a.b.Admin().Unbind(ctx, i.Binding)
 	}
 	for _, gone := range []error{meta.ErrNoVHost, meta.ErrNoUser, meta.ErrNoPolicy, meta.ErrNoParameter, meta.ErrNoExchange, meta.ErrNoQueue} {
 		if errors.Is(err, gone) {

@@ -113,10 +113,10 @@ func TestRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_, err := b.PutVHost(ctx, meta.VHost{Name: "safe", Protected: true})
+	_, err := b.Admin().PutVHost(ctx, meta.VHost{Name: "safe", Protected: true})
 	must(err)
-	must(b.SetVHostLimits(ctx, "safe", cluster.Limits{cluster.MaxQueues: 2}))
-	_, _, err = b.DeclareQueue(ctx, "safe", cluster.QueueSpec{Name: "old", Durable: true})
+	must(b.Admin().SetVHostLimits(ctx, "safe", cluster.Limits{cluster.MaxQueues: 2}))
+	_, _, err = b.Admin().DeclareQueue(ctx, "safe", cluster.QueueSpec{Name: "old", Durable: true})
 	must(err)
 	before := b.State()
 	queue := func(name string) string {
@@ -172,7 +172,7 @@ func TestLimitComesLast(t *testing.T) {
 	if _, err := apply(t, b, file, ApplyOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := b.DeclareQueue(t.Context(), "/", cluster.QueueSpec{Name: "c", Durable: true}); b.State().NumQueues() != 2 || err == nil {
+	if _, _, err := b.Admin().DeclareQueue(t.Context(), "/", cluster.QueueSpec{Name: "c", Durable: true}); b.State().NumQueues() != 2 || err == nil {
 		t.Errorf("%d queues, want 2, and no third one: %v", b.State().NumQueues(), err)
 	}
 	wantNoDiff(t, b, mustParse(t, []byte(file), "f.json"))

@@ -50,7 +50,7 @@ func (p Plan) CheckLinks(ctx context.Context, b *cluster.Broker) (valid Plan, wr
 	for _, step := range p {
 		if i, ok := step.item.(*parameter); ok && i.restriction == (restriction{}) && (step.Action == Create || step.Action == Update) {
 			checked := i.Parameter
-			if err := b.Authorize(ctx, &checked); err != nil {
+			if err := b.Authors().Authorize(ctx, &checked); err != nil {
 				wrong = append(wrong, refusal(i.where(), i.path(), err))
 				continue
 			}
@@ -67,13 +67,13 @@ func (a *application) putParameter(ctx context.Context, i *parameter) error {
 	} else if i.author != "" {
 		ctx = cluster.WithAuthor(ctx, meta.Author{Name: i.author})
 	}
-	_, err := a.b.PutParameter(ctx, i.Parameter)
+	_, err := a.b.Admin().PutParameter(ctx, i.Parameter)
 	why := ""
 	if _, invalid := errors.AsType[*cluster.ArgumentError](err); invalid && (a.o.KeepInvalidLinks || i.author != "") {
 		why = err.Error() + "; "
-		_, err = a.b.PutParameter(cluster.HoldBack(ctx), i.Parameter)
+		_, err = a.b.Admin().PutParameter(cluster.HoldBack(ctx), i.Parameter)
 	}
-	if disabled := a.b.DisabledWarning(&i.Parameter); err == nil && disabled != "" {
+	if disabled := a.b.Authors().DisabledWarning(&i.Parameter); err == nil && disabled != "" {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		a.report.Warnings = append(a.report.Warnings, &Problem{Position: i.where().position(), Field: i.path(), Text: why + disabled})

@@ -59,7 +59,7 @@ func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) 
 		return nil, err
 	}
 	value := fmt.Appendf(nil, `{"sha256":%q}`, digest)
-	if _, err := b.PutParameter(ctx, meta.Parameter{Name: loadedParameter, Value: value}); err != nil {
+	if _, err := b.Admin().PutParameter(ctx, meta.Parameter{Name: loadedParameter, Value: value}); err != nil {
 		return nil, fmt.Errorf("noting that definitions were loaded: %w", err)
 	}
 	return &Loaded{Definitions: d, Report: report}, nil

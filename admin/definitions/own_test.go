@@ -14,11 +14,11 @@ func TestOwnVHost(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
 	for _, v := range []meta.VHost{{Name: "shop", Description: "what we sell", Tags: []string{"eu"}, DefaultQueueType: "quorum"}, {Name: "copy", Tracing: true}} {
-		if _, err := b.PutVHost(t.Context(), v); err != nil {
+		if _, err := b.Admin().PutVHost(t.Context(), v); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := b.PutParameter(t.Context(), meta.Parameter{VHost: "shop", Component: "vhost-limits", Name: "limits", Value: []byte(`{"max-queues":7}`)}); err != nil {
+	if _, err := b.Admin().PutParameter(t.Context(), meta.Parameter{VHost: "shop", Component: "vhost-limits", Name: "limits", Value: []byte(`{"max-queues":7}`)}); err != nil {
 		t.Fatal(err)
 	}
 	file := export(b, "shop")

@@ -122,7 +122,7 @@ func TestRabbitMQVHost(t *testing.T) {
 	if _, err := Diff(b.State(), d); err == nil || !strings.Contains(err.Error(), "there is no such vhost") {
 		t.Errorf("into a vhost that does not exist: %v", err)
 	}
-	if _, err := b.PutVHost(t.Context(), meta.VHost{Name: "target"}); err != nil {
+	if _, err := b.Admin().PutVHost(t.Context(), meta.VHost{Name: "target"}); err != nil {
 		t.Fatal(err)
 	}
 	before := b.State()
@@ -211,7 +211,7 @@ func TestHashesForRabbitMQ(t *testing.T) {
 	b := startBroker(t)
 	put := func(name string, s cluster.Secret) {
 		t.Helper()
-		if _, err := b.PutUser(t.Context(), name, s, nil); err != nil {
+		if _, err := b.Admin().PutUser(t.Context(), name, s, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

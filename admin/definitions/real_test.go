@@ -135,7 +135,7 @@ func TestFilesOfPeople(t *testing.T) {
 func TestSkipInvalid(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
-	if err := b.SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxQueues: 3}); err != nil {
+	if err := b.Admin().SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxQueues: 3}); err != nil {
 		t.Fatal(err)
 	}
 	d, err := ParseValid(t.Context(), []byte(`{"vhosts": [{"name": "/"}, {"name": "v", "limits": {"max-x": 1}}, 7],

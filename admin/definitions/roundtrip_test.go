@@ -73,11 +73,11 @@ func (w *world) make(ctx context.Context) {
 		v := meta.VHost{Name: w.name("v", i), Description: rapid.String().Draw(t, "description"),
 			Tags:             rapid.SliceOfNDistinct(rapid.StringMatching(`[a-z]{1,3}`), 0, 2, rapid.ID[string]).Draw(t, "tags"),
 			DefaultQueueType: rapid.SampledFrom([]string{"", "classic"}).Draw(t, "type"), Tracing: rapid.Bool().Draw(t, "tracing")}
-		_, err := b.PutVHost(ctx, v)
+		_, err := b.Admin().PutVHost(ctx, v)
 		w.must(err)
 		w.vhosts = append(w.vhosts, v.Name)
 		if rapid.Bool().Draw(t, "limited") {
-			w.must(b.SetVHostLimits(ctx, v.Name, cluster.Limits{cluster.MaxQueues: rapid.Int64Range(50, 90).Draw(t, "limit")}))
+			w.must(b.Admin().SetVHostLimits(ctx, v.Name, cluster.Limits{cluster.MaxQueues: rapid.Int64Range(50, 90).Draw(t, "limit")}))
 		}
 	}
 	for i := range rapid.IntRange(0, 2).Draw(t, "users") {
@@ -92,27 +92,27 @@ func (w *world) make(ctx context.Context) {
 				Hash: []byte("$argon2id$v=19$m=19456,t=2,p=1$c2FsdHNhbHRzYWx0c2FsdA$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA")}
 		}
 		name := w.name("u", i)
-		_, err := b.PutUser(ctx, name, s, rapid.SampledFrom([][]string{nil, {"management"}, {"monitoring", "policymaker"}}).Draw(t, "tags"))
+		_, err := b.Admin().PutUser(ctx, name, s, rapid.SampledFrom([][]string{nil, {"management"}, {"monitoring", "policymaker"}}).Draw(t, "tags"))
 		w.must(err)
 		w.users = append(w.users, name)
 		if rapid.Bool().Draw(t, "limited") {
-			w.must(b.SetUserLimits(ctx, name, cluster.Limits{cluster.MaxChannels: rapid.Int64Range(-1, 9).Draw(t, "limit")}))
+			w.must(b.Admin().SetUserLimits(ctx, name, cluster.Limits{cluster.MaxChannels: rapid.Int64Range(-1, 9).Draw(t, "limit")}))
 		}
 		expr := rapid.SampledFrom([]string{"", ".*", `^a\.`})
-		_, err = b.SetPermission(ctx, meta.Permission{User: name, VHost: w.of(w.vhosts), Configure: expr.Draw(t, "c"), Write: expr.Draw(t, "w"), Read: expr.Draw(t, "r")})
+		_, err = b.Admin().SetPermission(ctx, meta.Permission{User: name, VHost: w.of(w.vhosts), Configure: expr.Draw(t, "c"), Write: expr.Draw(t, "w"), Read: expr.Draw(t, "r")})
 		w.must(err)
-		_, err = b.SetTopicPermission(ctx, meta.TopicPermission{User: name, VHost: w.of(w.vhosts), Exchange: "x", Write: expr.Draw(t, "w"), Read: expr.Draw(t, "r")})
+		_, err = b.Admin().SetTopicPermission(ctx, meta.TopicPermission{User: name, VHost: w.of(w.vhosts), Exchange: "x", Write: expr.Draw(t, "w"), Read: expr.Draw(t, "r")})
 		w.must(err)
 	}
 	for i := range rapid.IntRange(0, 2).Draw(t, "policies") {
-		_, err := b.PutPolicy(ctx, meta.Policy{VHost: w.of(w.vhosts), Name: w.name("p", i), Operator: rapid.Bool().Draw(t, "operator"),
+		_, err := b.Admin().PutPolicy(ctx, meta.Policy{VHost: w.of(w.vhosts), Name: w.name("p", i), Operator: rapid.Bool().Draw(t, "operator"),
 			Pattern: "^q", ApplyTo: rapid.SampledFrom([]string{"", "all", "queues", "classic_queues"}).Draw(t, "to"),
 			Priority: rapid.Int32().Draw(t, "priority"), Definition: []byte(`{ "max-length": 7, "expires": 60000 }`)})
 		w.must(err)
 		value := []byte(`{"b": [1, 2.0, null], "a": "x"}`)
-		_, err = b.PutParameter(ctx, meta.Parameter{Name: w.name("g", i), Value: value})
+		_, err = b.Admin().PutParameter(ctx, meta.Parameter{Name: w.name("g", i), Value: value})
 		w.must(err)
-		_, err = b.PutParameter(ctx, meta.Parameter{VHost: w.of(w.vhosts), Component: "shovel", Name: w.name("n", i), Value: value})
+		_, err = b.Admin().PutParameter(ctx, meta.Parameter{VHost: w.of(w.vhosts), Component: "shovel", Name: w.name("n", i), Value: value})
 		w.must(err)
 	}
 	w.topology(ctx)
@@ -122,14 +122,14 @@ func (w *world) topology(ctx context.Context) {
 	t, b := w.t, w.b
 	for i := range rapid.IntRange(0, 4).Draw(t, "queues") {
 		q := meta.Queue{VHost: w.of(w.vhosts), Name: w.name("q", i)}
-		_, _, err := b.DeclareQueue(ctx, q.VHost, cluster.QueueSpec{Name: q.Name, Durable: rapid.Bool().Draw(t, "durable"),
+		_, _, err := b.Admin().DeclareQueue(ctx, q.VHost, cluster.QueueSpec{Name: q.Name, Durable: rapid.Bool().Draw(t, "durable"),
 			AutoDelete: rapid.Bool().Draw(t, "auto"), Arguments: arguments(2).Draw(t, "arguments")})
 		w.must(err)
 		w.queues = append(w.queues, q)
 	}
 	for i := range rapid.IntRange(0, 4).Draw(t, "exchanges") {
 		x := meta.Exchange{VHost: w.of(w.vhosts), Name: w.name("x", i), Type: rapid.SampledFrom([]string{"direct", "fanout", "topic", "headers"}).Draw(t, "type")}
-		_, err := b.DeclareExchange(ctx, x.VHost, cluster.ExchangeSpec{Name: x.Name, Type: x.Type, Durable: rapid.Bool().Draw(t, "durable"),
+		_, err := b.Admin().DeclareExchange(ctx, x.VHost, cluster.ExchangeSpec{Name: x.Name, Type: x.Type, Durable: rapid.Bool().Draw(t, "durable"),
 			Internal: rapid.Bool().Draw(t, "internal"), Arguments: arguments(1).Draw(t, "arguments")})
 		w.must(err)
 		w.xs = append(w.xs, x)
@@ -141,12 +141,12 @@ func (w *world) topology(ctx context.Context) {
 		q := rapid.SampledFrom(w.queues).Draw(t, "queue")
 		bind := meta.Binding{VHost: q.VHost, Source: "amq.topic", Destination: q.Name, RoutingKey: rapid.StringN(0, 10, 60).Draw(t, "key"),
 			Arguments: arguments(1).Draw(t, "arguments").Encode()}
-		_, err := b.Bind(ctx, bind)
+		_, err := b.Admin().Bind(ctx, bind)
 		w.must(err)
 		for _, x := range w.xs {
 			if x.VHost == q.VHost {
 				bind.Destination, bind.DestinationKind = x.Name, meta.ToExchange
-				_, err := b.Bind(ctx, bind)
+				_, err := b.Admin().Bind(ctx, bind)
 				w.must(err)
 			}
 		}
@@ -200,15 +200,15 @@ func TestWholeNumbers(t *testing.T) {
 	x := cluster.ExchangeSpec{Name: "x", Type: "direct", Arguments: wire.Table{{Name: "x-cache-size", Value: wire.Double(100)}}}
 	declare := func(b *cluster.Broker) {
 		t.Helper()
-		if _, _, err := b.DeclareQueue(t.Context(), "/", q); err != nil {
+		if _, _, err := b.Admin().DeclareQueue(t.Context(), "/", q); err != nil {
 			t.Error(err)
 		}
-		if _, err := b.DeclareExchange(t.Context(), "/", x); err != nil {
+		if _, err := b.Admin().DeclareExchange(t.Context(), "/", x); err != nil {
 			t.Error(err)
 		}
 	}
 	declare(a)
-	if _, err := a.PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: "p", Definition: []byte(`{"max-length":1e3,"expires":60000.0}`)}); err != nil {
+	if _, err := a.Admin().PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: "p", Definition: []byte(`{"max-length":1e3,"expires":60000.0}`)}); err != nil {
 		t.Fatal(err)
 	}
 	out := export(a, "")
@@ -238,7 +238,7 @@ func TestLossy(t *testing.T) {
 	b := startBroker(t)
 	declare := func(name string, args wire.Table) {
 		t.Helper()
-		if _, _, err := b.DeclareQueue(t.Context(), "/", cluster.QueueSpec{Name: name, Durable: true, Arguments: args}); err != nil {
+		if _, _, err := b.Admin().DeclareQueue(t.Context(), "/", cluster.QueueSpec{Name: name, Durable: true, Arguments: args}); err != nil {
 			t.Fatal(err)
 		}
 	}

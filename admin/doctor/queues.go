@@ -124,12 +124,12 @@ const relayStuck = 30 * time.Second
 
 // mqttStores checks the stores of this node.
 func (d *diagnosis) mqttStores() {
-	if used, limit := d.Broker.MQTTMemory(); limit > 0 && used >= limit/10*9 {
+	if used, limit := d.Broker.MQTT().Memory(); limit > 0 && used >= limit/10*9 {
 		d.found(warning, &adminv1.Finding{Finding: "the MQTT stores are at or near their share of the node's memory",
 			Evidence: fmt.Sprintf("retained messages, wills and waiting messages of all vhosts take %d of %d bytes", used, limit),
 			Remedy:   "delete retained messages (brokerctl mqtt retained delete), or raise memory.limit or mqtt.max_store_memory"})
 	}
-	for vhost, s := range d.Broker.MQTTStores {
+	for vhost, s := range d.Broker.MQTT().Stores {
 		found := func(finding, evidence, remedy string) {
 			d.found(warning, &adminv1.Finding{Vhost: vhost, Object: vhost,
 				Finding: fmt.Sprintf("in vhost '%s', %s", vhost, finding), Evidence: evidence, Remedy: remedy})

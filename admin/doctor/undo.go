@@ -13,7 +13,7 @@ const undoWindow = 5 * time.Minute
 
 // undoGaps finds queues whose mistakes cannot be undone as their settings promise.
 func (d *diagnosis) undoGaps() {
-	if d.Broker.Bins().Short() {
+	if d.Broker.Undo().Bins().Short() {
 		for q := range d.Broker.State().Queues() {
 			if set := d.Broker.SettingsOf(q); set.Undo || set.Replay {
 				d.found(warning, &adminv1.Finding{Object: d.Name, Finding: "a mistake cannot be undone now",
@@ -22,14 +22,14 @@ func (d *diagnosis) undoGaps() {
 			}
 		}
 	}
-	for _, g := range d.Broker.Bins().Gaps() {
+	for _, g := range d.Broker.Undo().Bins().Gaps() {
 		if time.Since(g.Last) < undoWindow {
 			d.found(warning, &adminv1.Finding{Vhost: g.VHost.Name, Object: g.Queue,
 				Finding:  fmt.Sprintf("messages that left queue '%s' cannot be brought back", g.Queue),
 				Evidence: fmt.Sprintf("%d messages: %s", g.Messages, g.Cause), Remedy: "give them more room, or shorten undo and replay"})
 		}
 	}
-	for _, e := range d.Broker.Bins().Waiting(func(undo.Name) bool { return true }, time.Now().Add(-undoWindow)) {
+	for _, e := range d.Broker.Undo().Bins().Waiting(func(undo.Name) bool { return true }, time.Now().Add(-undoWindow)) {
 		d.found(warning, &adminv1.Finding{Vhost: e.VHost.Name, Object: e.Queue,
 			Finding:  fmt.Sprintf("messages that left queue '%s' are not stored for undo yet", e.Queue),
 			Evidence: fmt.Sprintf("%d messages (%s) have waited for over %v", e.Messages, e.Reason, undoWindow), Remedy: "start the nodes that are down, or free disk space"})

@@ -51,7 +51,7 @@ type outlook struct {
 }
 
 func (s *Service) outlook() outlook {
-	return outlook{s.broker.State(), s.host.Preview(), s.broker.DefaultPolicies}
+	return outlook{s.broker.State(), s.host.Preview(), s.broker.Admin().DefaultPolicies}
 }
 
 // comparison sets a vhost of RabbitMQ beside the same vhost here, as it is after a change.

@@ -65,7 +65,7 @@ func (r *runner) override(ctx context.Context, vhost string, objects map[object]
 
 func (s *Service) putPolicies(ctx context.Context, list []*meta.Policy) error {
 	for _, p := range list {
-		if _, err := s.broker.PutPolicy(ctx, *p); err != nil {
+		if _, err := s.broker.Admin().PutPolicy(ctx, *p); err != nil {
 			return err
 		}
 	}
@@ -74,7 +74,7 @@ func (s *Service) putPolicies(ctx context.Context, list []*meta.Policy) error {
 
 func (s *Service) deletePolicies(ctx context.Context, list []*meta.Policy) error {
 	for _, p := range list {
-		if err := s.broker.DeletePolicy(ctx, p.VHost, p.Name, p.Operator); err != nil && !errors.Is(err, meta.ErrNoPolicy) {
+		if err := s.broker.Admin().DeletePolicy(ctx, p.VHost, p.Name, p.Operator); err != nil && !errors.Is(err, meta.ErrNoPolicy) {
 			return err
 		}
 	}

@@ -81,7 +81,7 @@ func wantInForce(t *testing.T, s *Service, name, kind string, want policy.InForc
 
 func setPolicy(t *testing.T, s *Service, pattern, definition string) {
 	t.Helper()
-	_, err := s.broker.PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: "own", Pattern: pattern, Priority: 9, Definition: []byte(definition)})
+	_, err := s.broker.Admin().PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: "own", Pattern: pattern, Priority: 9, Definition: []byte(definition)})
 	testmust.Succeed(t, err)
 }
 
@@ -205,12 +205,12 @@ func TestOverridesOfShortLivedQueuesDoNotPileUp(t *testing.T) {
 	s := newService(t)
 	r := s.newRunner(importFrom(t, s, rabbit3(t, map[string][]string{"policies": {skippedPolicy}, "queues": {`"name":"remains"`}})).spec)
 	for _, queue := range []string{"r1", "r2", "r3"} {
-		_, _, err := s.broker.DeclareQueue(t.Context(), "/", cluster.QueueSpec{Name: queue, Durable: true})
+		_, _, err := s.broker.Admin().DeclareQueue(t.Context(), "/", cluster.QueueSpec{Name: queue, Durable: true})
 		testmust.Succeed(t, err)
 		testmust.Succeed(t, r.survey(t.Context(), rabbit3(t, map[string][]string{"policies": {skippedPolicy}, "queues": {`"name":"` + queue + `"`}})))
 		testmust.Succeed(t, r.override(t.Context(), "/", map[object]bool{{name: name{"/", queue}}: true}))
 		wantInForce(t, s, queue, meta.TypeClassic, nil)
-		_, err = s.broker.DeleteQueue(t.Context(), "/", queue, false, false)
+		_, err = s.broker.Admin().DeleteQueue(t.Context(), "/", queue, false, false)
 		testmust.Succeed(t, err)
 	}
 	wantInForce(t, s, "remains", meta.TypeClassic, nil)

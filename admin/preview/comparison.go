@@ -33,7 +33,7 @@ func (c Cluster) compare(ctx context.Context, change *Change) *comparison {
 	v := &comparison{Cluster: c, Change: *change, ctx: ctx, rules: c.broker.PolicyRules(c.state),
 		created: map[string]*meta.Queue{}, deleted: map[string]*meta.Queue{}, backlogs: map[string]*backlog{}}
 	if c.state.VHost(v.VHost) == nil {
-		v.Put = append(c.broker.DefaultPolicies(v.VHost), v.Put...)
+		v.Put = append(c.broker.Admin().DefaultPolicies(v.VHost), v.Put...)
 		v.Creates.Exchanges = append(meta.Predeclared(v.VHost), v.Creates.Exchanges...)
 	}
 	v.before = policy.Of(c.state, v.VHost).Under(v.rules)

@@ -122,7 +122,7 @@ func TestSampleQueues(t *testing.T) {
 	must(err)
 	defer func() { must(b.Close(ctx)) }()
 	declare := func(name string) uint64 {
-		_, _, err := b.DeclareQueue(ctx, "/", cluster.QueueSpec{Name: name})
+		_, _, err := b.Admin().DeclareQueue(ctx, "/", cluster.QueueSpec{Name: name})
 		must(err)
 		return b.State().Queue("/", name).ID
 	}
@@ -144,7 +144,7 @@ func TestSampleQueues(t *testing.T) {
 	declare("idle")
 	stays, goes := use("stays"), use("goes")
 	sampled(stays, goes)
-	_, err = b.DeleteQueue(ctx, "/", "goes", false, false)
+	_, err = b.Admin().DeleteQueue(ctx, "/", "goes", false, false)
 	must(err)
 	testwait.Until(t, "the queue to end", func() bool { return b.Gauge(goes) == nil })
 	sampled(stays, use("comes")) // as many as before

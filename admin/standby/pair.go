@@ -99,7 +99,7 @@ func (s *Service) become(ctx context.Context, p *pair, role meta.PairRole) (err 
 	}
 	if p.Revision++; changes {
 		s.log.Warn("the cluster has a new role", "role", roleNames[role], "generation", p.Generation)
-		s.broker.Audit().Add(audit.ActorOf(ctx).Sign(audit.Entry{Kind: audit.Change, Action: "ChangeRole", Object: roleNames[role], Detail: p.Endpoint.String()}))
+		s.broker.Records().Audit().Add(audit.ActorOf(ctx).Sign(audit.Entry{Kind: audit.Change, Action: "ChangeRole", Object: roleNames[role], Detail: p.Endpoint.String()}))
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func (l *Leaders) await(node string, turns map[*usedQueue]uint64) {
 		}
 		return
 	}
-	if maps.DeleteFunc(turns, func(u *usedQueue, turn uint64) bool { return !u.Hold(turn) }); len(turns) > 0 {
+	if maps.DeleteFunc(turns, func(u *usedQueue, turn uint64) bool { return !u.AwaitLeader(turn) }); len(turns) > 0 {
 		time.AfterFunc(outagePoll, func() { l.await(node, turns) })
 	}
 }

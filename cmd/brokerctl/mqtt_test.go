@@ -31,7 +31,7 @@ func (n *testNode) addMeters(t *testing.T, vhost string) {
 	for _, topic := range []string{"meters/7/status", "meters/8/status"} {
 		r := block.Record{Exchange: []byte("amq.topic")}
 		new(convert.TopicRules).FromMQTT(nil, &wiremqtt.Message{Topic: []byte(topic), Payload: []byte("online"), QoS: 1, Retain: true}, 1, &r)
-		testmust.Succeed(t, b.MQTTStore().RetainAll(vhost, []mqttstore.Retained{{Topic: topic, Record: block.AppendRecord(nil, &r)}}))
+		testmust.Succeed(t, b.MQTT().Store().RetainAll(vhost, []mqttstore.Retained{{Topic: topic, Record: block.AppendRecord(nil, &r)}}))
 	}
 	store := b.State().AnyQueue(vhost, meta.MQTTStore)
 	t.Cleanup(func() { // it may be gone with its vhost
@@ -69,14 +69,14 @@ func TestBackupWarnsOfWaitingQoS2(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startNodes(t, "node")
 	n, b := nodes[0], nodes[0].node.Broker()
-	_, err := b.PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: "full", Pattern: ".*", Definition: []byte(`{"max-length":0,"overflow":"reject-publish"}`)})
+	_, err := b.Admin().PutPolicy(t.Context(), meta.Policy{VHost: "/", Name: "full", Pattern: ".*", Definition: []byte(`{"max-length":0,"overflow":"reject-publish"}`)})
 	testmust.Succeed(t, err)
 	n.addMeters(t, "/")
 	id := mqttsession.Find(b.State(), "/", "meter-7").Queue().ID
-	_, err = b.MQTTStore().Claim("/", id, 1)
+	_, err = b.MQTT().Store().Claim("/", id, 1)
 	testmust.Succeed(t, err)
 	m := mqttstore.Message{Record: block.AppendRecord(nil, &block.Record{Properties: []byte{0, 0}}), Targets: []uint64{id}}
-	testmust.Succeed(t, b.MQTTStore().Write("/", mqttstore.Write{Session: id, Owner: 1, Number: 1, Messages: []mqttstore.Message{m}}))
+	testmust.Succeed(t, b.MQTT().Store().Write("/", mqttstore.Write{Session: id, Owner: 1, Number: 1, Messages: []mqttstore.Message{m}}))
 	r := runWith("", n.here([]string{"backup", "create", filepath.Join(testdir.New(t), "backup")})...)
 	if r.code != 0 || !strings.Contains(r.errs, "QoS 2 of vhost '/': 1 wait") {
 		t.Errorf("got exit code %d and %q, want a warning", r.code, r.errs)

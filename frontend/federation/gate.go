@@ -100,7 +100,7 @@ func (g *gate) replace(ctx context.Context, other *gate) error {
 func (g *gate) follow(ctx context.Context) error {
 	repeat := time.Tick(repeatInterval)
 	for {
-		changed, retapped := g.link.jobs.Changed(), g.link.jobs.Broker.Hub().Retapped()
+		changed, retapped := g.link.jobs.Changed(), g.link.jobs.Broker.MQTT().Hub().Retapped()
 		cost, err := g.mirror(ctx)
 		if err != nil {
 			return err

@@ -52,7 +52,7 @@ func (d *Dialer) Check(uris []URI, o DialOptions) error {
 // author.
 func (d *Dialer) Identity(ctx context.Context, u URI, o DialOptions) (*auth.Identity, error) {
 	if u.login == nil {
-		return d.Broker.IdentityOf(ctx, o.Author)
+		return d.Broker.Authors().IdentityOf(ctx, o.Author)
 	}
 	user, password, err := d.login(u, o)
 	if err != nil {
@@ -62,7 +62,7 @@ func (d *Dialer) Identity(ctx context.Context, u URI, o DialOptions) (*auth.Iden
 		return d.Broker.AuthenticateExternal(user, true)
 	}
 	if password == "" && o.Author.Name == user {
-		return d.Broker.IdentityOf(ctx, o.Author) // the chain might find a namesake
+		return d.Broker.Authors().IdentityOf(ctx, o.Author) // the chain might find a namesake
 	}
 	id, err := d.Broker.Authenticate(user, password, o.Author.Administrator)
 	if errors.Is(err, auth.ErrLoginRefused) {

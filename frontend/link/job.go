@@ -29,7 +29,7 @@ type Job struct {
 	Key
 	// Revision stands for the job's definition. The job restarts when it changes. It is never shown.
 	Revision string
-	// Author, if set, is the user who has defined the job. See cluster.Broker.WhileAuthor.
+	// Author, if set, is the user who has defined the job. See cluster.Authors.While.
 	Author meta.Author
 	// OwnLogins says that the job uses no right of Author. See upgrade.LinkAuthors.
 	OwnLogins bool

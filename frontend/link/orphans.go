@@ -33,7 +33,7 @@ func Orphans(ctx context.Context, b *cluster.Broker) (list []upgrade.Orphan) {
 // authorsLoss returns why the author of p, if it has one, could not set it again.
 func authorsLoss(ctx context.Context, b *cluster.Broker, p *meta.Parameter) error {
 	// The end of ctx must not pass for a lost right.
-	ctx, stop, err := b.WhileAuthor(context.WithoutCancel(ctx), p.Author, p.VHost)
+	ctx, stop, err := b.Authors().While(context.WithoutCancel(ctx), p.Author, p.VHost)
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func authorsLoss(ctx context.Context, b *cluster.Broker, p *meta.Parameter) erro
 // DisableOrphans keeps the Orphans stopped until an operator enables them.
 func DisableOrphans(ctx context.Context, b *cluster.Broker) error {
 	for _, o := range Orphans(ctx, b) {
-		if _, err := b.PutParameter(cluster.HoldBack(ctx), *o.Parameter); err != nil {
+		if _, err := b.Admin().PutParameter(cluster.HoldBack(ctx), *o.Parameter); err != nil {
 			return fmt.Errorf("disabling %s '%s' in vhost '%s': %w", o.Component, o.Name, o.VHost, err)
 		}
 	}

@@ -106,7 +106,7 @@ func (k *Parking) sink(ctx context.Context, window []Message) (Sink, error) {
 		return nil, err
 	}
 	if b.State().VHost(ParkingVHost) == nil {
-		if _, err := b.PutVHost(ctx, meta.VHost{Name: ParkingVHost, Description: "Messages that shovels and federation links have yet to forward"}); err != nil {
+		if _, err := b.Admin().PutVHost(ctx, meta.VHost{Name: ParkingVHost, Description: "Messages that shovels and federation links have yet to forward"}); err != nil {
 			return nil, err
 		}
 	}
@@ -124,7 +124,7 @@ func (k *Parking) sink(ctx context.Context, window []Message) (Sink, error) {
 				Set(meta.ParkedFor, wire.String(k.vhost))})
 	}
 	if err == nil && b.State().VHost(k.vhost) == nil { // its deletion came before the queue
-		_, err = b.DeleteQueue(context.WithoutCancel(ctx), ParkingVHost, k.queue, false, true)
+		_, err = b.Admin().DeleteQueue(context.WithoutCancel(ctx), ParkingVHost, k.queue, false, true)
 		err = errors.Join(ErrRemoved, err)
 	}
 	if err != nil {

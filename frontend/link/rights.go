@@ -18,7 +18,7 @@ func (j *Job) attempt(ctx context.Context, b *cluster.Broker, r *Reporter) (err 
 		err = j.Run(ctx, r)
 		return cmp.Or(context.Cause(ctx), err)
 	}
-	ctx, stop, err := b.WhileAuthor(ctx, j.Author, j.VHost)
+	ctx, stop, err := b.Authors().While(ctx, j.Author, j.VHost)
 	if err != nil {
 		return err
 	}

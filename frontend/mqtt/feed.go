@@ -26,10 +26,10 @@ const (
 // feed turns the deliveries of queues into PUBLISH packets, and acknowledgements into settlements.
 // It serves persistent sessions and shared subscriptions, and implements frontend.Owner.
 type feed struct {
-	conn    *conn
-	channel *frontend.Channel
-	kept    *kept              // nil in a clean session
-	sources map[string]*source // by queue name; the reader owns it
+	conn       *conn
+	channel    *frontend.Channel
+	persistent *persistentSession // nil in a clean session
+	sources    map[string]*source // by queue name; the reader owns it
 
 	settling tasks.Mutex // serializes the channel's settlements; taken before the outbox's lock
 
@@ -165,7 +165,7 @@ func (f *feed) Send(c *frontend.Consumer, firstTag uint64, p *queue.Piece) {
 		tags[i] = firstTag + i
 		*m = flight{from: c.Gate.(*source), offset: p.First + i, tags: tags[i : i+1 : i+1],
 			record: rest[:n], tail: p.Tail, buffer: p.Buffer, delivery: delivery{dup: p.Redelivered}}
-		if rest = rest[n:]; !m.from.own || f.kept.arrived(m) {
+		if rest = rest[n:]; !m.from.own || f.persistent.arrived(m) {
 			f.line, f.bytes = append(f.line, m), f.bytes+n+len(p.Tail)
 		}
 	}
@@ -229,7 +229,7 @@ func (f *feed) match(m *flight) bool {
 	if s := m.from.shared; s != nil {
 		d.add(s, &message)
 		wanted = f.conn.covers(s, &r) || !f.conn.overreaches(s, &r)
-	} else if d, wanted = f.kept.match(&r, &message); !m.from.own {
+	} else if d, wanted = f.persistent.match(&r, &message); !m.from.own {
 		d.qos = 0
 	}
 	switch {
@@ -259,7 +259,7 @@ func (f *feed) match(m *flight) bool {
 	}
 	if d.qos == 2 && m.id == 0 {
 		m.stage = stageUnsaved
-		f.kept.due(taskSave)
+		f.persistent.due(taskSave)
 	}
 	d.identifiers = slices.Clone(d.identifiers)
 	m.delivery = d
@@ -296,7 +296,7 @@ func (f *feed) send(m *flight) bool {
 	case sent && m.qos > 0:
 		m.stage = stageSent
 	case m.qos == 2 && m.dup: // the client may still hold the packet id
-		f.kept.received(m)
+		f.persistent.received(m)
 	case !sent && m.stage == stageReady:
 		u := unsent{m.tags, queue.Drop}
 		if r.Deadline != 0 && f.conn.Clock().Left(r.Arrived, r.Deadline) < 0 {
@@ -328,8 +328,8 @@ func (f *feed) finish(m *flight) {
 	}
 	delete(f.flights, m.id)
 	if m.from.own {
-		delete(f.kept.byOffset, m.offset)
-		f.kept.outdated = f.kept.outdated || m.qos == 2
+		delete(f.persistent.byOffset, m.offset)
+		f.persistent.outdated = f.persistent.outdated || m.qos == 2
 	}
 }
 
@@ -345,7 +345,7 @@ func (f *feed) acknowledged(a wiremqtt.Ack) error {
 			f.conn.ack(wiremqtt.TypePubrel, a.ID, wiremqtt.PacketIDNotFound)
 		}
 	case receipt && m.qos == 2 && m.stage == stageSent:
-		f.kept.received(m)
+		f.persistent.received(m)
 	case receipt && m.stage == stageReleased:
 		f.settle(m)
 		f.conn.ack(wiremqtt.TypePubrel, a.ID, wiremqtt.Success)

@@ -22,7 +22,7 @@ const (
 // join makes the client a consumer of a shared subscription's queue.
 func (f *feed) join(s *subscription) (err error) {
 	c, name := f.conn, mqttsession.SharedQueue(s.group, s.filter)
-	if s.options.QoS() == 2 && (f.kept == nil || !upgrade.SharedQoS2.In(c.Metadata())) {
+	if s.options.QoS() == 2 && (f.persistent == nil || !upgrade.SharedQoS2.In(c.Metadata())) {
 		s.options--
 	}
 	if old := f.sources[name]; old != nil {

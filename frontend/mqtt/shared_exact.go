@@ -45,7 +45,7 @@ func (f *feed) take() {
 		return
 	}
 	from, size := f.line[0].from, 0
-	t := mqttstore.Take{Queue: from.handle.ID(), Token: rand.Uint32(), To: f.kept.handle.ID()}
+	t := mqttstore.Take{Queue: from.handle.ID(), Token: rand.Uint32(), To: f.persistent.handle.ID()}
 	var list []*flight
 	for _, m := range f.line[:f.matched] {
 		if m.stage != stageUntaken || m.from != from || size > maxUnsaved {

@@ -11,7 +11,7 @@ import (
 // A stray is a message in a queue of MQTT that none of its filters matches. An application has sent
 // it there, by the default exchange or a binding of its own, unless a subscription explains it.
 
-// maxEnded bounds kept.ended. The standard allows the delivery of what a subscription has left.
+// maxEnded bounds persistentSession.ended. The standard allows the delivery of what a subscription has left.
 const maxEnded = 64
 
 // ended is a subscription that the client has given up at a time, in Unix milliseconds.
@@ -21,14 +21,14 @@ type ended struct {
 }
 
 // noteEnd has the messages dropped that wait for s alone. The outbox must not be locked.
-func (k *kept) noteEnd(s *subscription) {
+func (k *persistentSession) noteEnd(s *subscription) {
 	k.conn.Out.Lock()
 	defer k.conn.Out.UnlockForFlush()
 	k.ended = append(k.ended[max(0, len(k.ended)+1-maxEnded):], ended{s, k.conn.Clock().Now()})
 }
 
 // wantsStray reports whether a stray is for the client. The outbox is locked.
-func (k *kept) wantsStray(r *block.Record) bool {
+func (k *persistentSession) wantsStray(r *block.Record) bool {
 	c := k.conn
 	return !slices.ContainsFunc(c.subscriptions, func(s *subscription) bool { return s.group == "" && c.overreaches(s, r) }) &&
 		!slices.ContainsFunc(k.ended, func(s ended) bool {

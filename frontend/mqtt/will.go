@@ -201,7 +201,7 @@ func WillPublisher(s *frontend.Server, b *cluster.Broker, log *slog.Logger) clus
 			t.warn(log, vhost, err)
 			return
 		}
-		a, user, err := b.ActFor(ctx, t.User, vhost, t.Client)
+		a, user, err := b.MQTT().ActFor(ctx, t.User, vhost, t.Client)
 		if err == nil {
 			err = t.publish(ctx, a, vhost, by, false, func(ctx context.Context, m frontend.Message) error {
 				for {

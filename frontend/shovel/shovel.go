@@ -21,7 +21,7 @@ const Component = "shovel"
 
 // Register makes the broker of links check shovels, and links run them.
 func Register(links *link.Supervisor) {
-	links.Broker.CheckParameters(Component, func(p *meta.Parameter) error { return check(links, p) })
+	links.Broker.Authors().CheckParameters(Component, func(p *meta.Parameter) error { return check(links, p) })
 	links.Register(link.Kind{
 		Name: Component,
 		Affected: func(_ *meta.State, c meta.Change) bool {
@@ -123,7 +123,7 @@ func (s *shovel) run(ctx context.Context, r *link.Reporter) error {
 		return nil
 	}
 	// A shovel that completes while it stops must go too, or its next node would start it over.
-	err := b.DeleteParameter(context.WithoutCancel(ctx), p.VHost, p.Component, p.Name)
+	err := b.Admin().DeleteParameter(context.WithoutCancel(ctx), p.VHost, p.Component, p.Name)
 	if errors.Is(err, meta.ErrNoParameter) {
 		return nil
 	}

@@ -78,10 +78,10 @@ func TestLoginsAndPermissions(t *testing.T) {
 			t.Errorf("got %v, want %v", err, want)
 		}
 	}
-	_, err := r.PutUser(t.Context(), "u", cluster.Secret{Password: "u"}, nil)
+	_, err := r.Admin().PutUser(t.Context(), "u", cluster.Secret{Password: "u"}, nil)
 	must(t, err)
 	allow := func(pattern string) {
-		_, err := r.SetPermission(t.Context(), meta.Permission{User: "u", VHost: "/", Configure: pattern, Write: pattern, Read: pattern})
+		_, err := r.Admin().SetPermission(t.Context(), meta.Permission{User: "u", VHost: "/", Configure: pattern, Write: pattern, Read: pattern})
 		must(t, err)
 	}
 	allow("^s$") // no exchange is needed
@@ -207,7 +207,7 @@ func TestNewSecretNeedsTheVHost(t *testing.T) {
 	t.Parallel()
 	r := start(t, Options{})
 	c := r.dial()
-	must(t, r.ClearPermission(t.Context(), "guest", "/"))
+	must(t, r.Admin().ClearPermission(t.Context(), "guest", "/"))
 	c.want(ws.VHostRefused, ws.SASLAuthenticate, "PLAIN", []byte("\x00guest\x00guest"))
 	_ = c.closed()
 }

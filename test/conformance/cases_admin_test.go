@@ -84,16 +84,18 @@ var permissionCases = []conformanceCase{
 		b> basic.get queue=mine
 		b< basic.get-empty`},
 	{id: "S15.8a", about: "the queue limit of a vhost", prepare: func(t testing.TB, b *cluster.Broker) {
-		if err := b.SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxQueues: 0}); err != nil {
+		if err := b.Admin().SetVHostLimits(t.Context(), "/", cluster.Limits{cluster.MaxQueues: 0}); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { restore(t, b.SetVHostLimits(background(t), "/", cluster.Limits{cluster.MaxQueues: -1})) })
+		t.Cleanup(func() {
+			restore(t, b.Admin().SetVHostLimits(background(t), "/", cluster.Limits{cluster.MaxQueues: -1}))
+		})
 	}, script: `
 		> queue.declare queue=q exclusive
 		< channel.close 406 PRECONDITION_FAILED - cannot declare queue 'q': queue limit in vhost '/' (0) is reached (50,10)`},
 	{id: "S15.8b", about: "the connection limit of a user", prepare: func(t testing.TB, b *cluster.Broker) {
 		user(".*", ".*", ".*")(t, b)
-		if err := b.SetUserLimits(t.Context(), "conf", cluster.Limits{cluster.MaxConnections: 0}); err != nil {
+		if err := b.Admin().SetUserLimits(t.Context(), "conf", cluster.Limits{cluster.MaxConnections: 0}); err != nil {
 			t.Fatal(err)
 		}
 	}, script: `
@@ -101,7 +103,7 @@ var permissionCases = []conformanceCase{
 		b0< connection.close 530 NOT_ALLOWED - connection refused for user 'conf': user connection limit (0) is reached (10,40)`},
 	{id: "S9.5", about: "an impersonator may set any user_id", prepare: func(t testing.TB, b *cluster.Broker) {
 		user(".*", ".*", ".*")(t, b)
-		if err := b.SetUserTags(t.Context(), "conf", []string{"impersonator"}); err != nil {
+		if err := b.Admin().SetUserTags(t.Context(), "conf", []string{"impersonator"}); err != nil {
 			t.Fatal(err)
 		}
 	}, script: `
@@ -134,11 +136,11 @@ func denied(id, about, request, what, method string) conformanceCase {
 // user makes the user conf for one case. Empty patterns all together are no entry for the vhost.
 func user(configure, write, read string) func(testing.TB, *cluster.Broker) {
 	return func(t testing.TB, b *cluster.Broker) {
-		if _, err := b.PutUser(t.Context(), "conf", cluster.Secret{Password: "secret"}, nil); err != nil {
+		if _, err := b.Admin().PutUser(t.Context(), "conf", cluster.Secret{Password: "secret"}, nil); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {
-			if err := b.DeleteUser(background(t), "conf"); !errors.Is(err, meta.ErrNoUser) {
+			if err := b.Admin().DeleteUser(background(t), "conf"); !errors.Is(err, meta.ErrNoUser) {
 				restore(t, err)
 			}
 		})
@@ -146,7 +148,7 @@ func user(configure, write, read string) func(testing.TB, *cluster.Broker) {
 			return
 		}
 		p := meta.Permission{User: "conf", VHost: "/", Configure: configure, Write: write, Read: read}
-		if _, err := b.SetPermission(t.Context(), p); err != nil {
+		if _, err := b.Admin().SetPermission(t.Context(), p); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -156,7 +158,7 @@ func user(configure, write, read string) func(testing.TB, *cluster.Broker) {
 func userLimit(k cluster.Limit, n int64) func(testing.TB, *cluster.Broker) {
 	return func(t testing.TB, b *cluster.Broker) {
 		user(".*", ".*", ".*")(t, b)
-		if err := b.SetUserLimits(t.Context(), "conf", cluster.Limits{k: n}); err != nil {
+		if err := b.Admin().SetUserLimits(t.Context(), "conf", cluster.Limits{k: n}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -165,20 +167,20 @@ func userLimit(k cluster.Limit, n int64) func(testing.TB, *cluster.Broker) {
 // vhostLimit sets a limit of the vhost / for one case.
 func vhostLimit(k cluster.Limit, n int64) func(testing.TB, *cluster.Broker) {
 	return func(t testing.TB, b *cluster.Broker) {
-		if err := b.SetVHostLimits(t.Context(), "/", cluster.Limits{k: n}); err != nil {
+		if err := b.Admin().SetVHostLimits(t.Context(), "/", cluster.Limits{k: n}); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { restore(t, b.SetVHostLimits(background(t), "/", cluster.Limits{k: -1})) })
+		t.Cleanup(func() { restore(t, b.Admin().SetVHostLimits(background(t), "/", cluster.Limits{k: -1})) })
 	}
 }
 
 // putVHost makes a vhost in which the default user may do everything. The case deletes it.
 func putVHost(name string) func(testing.TB, *cluster.Broker) {
 	return func(t testing.TB, b *cluster.Broker) {
-		if _, err := b.PutVHost(t.Context(), meta.VHost{Name: name}); err != nil {
+		if _, err := b.Admin().PutVHost(t.Context(), meta.VHost{Name: name}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := b.SetPermission(t.Context(), meta.Permission{User: "guest", VHost: name, Configure: ".*", Write: ".*", Read: ".*"}); err != nil {
+		if _, err := b.Admin().SetPermission(t.Context(), meta.Permission{User: "guest", VHost: name, Configure: ".*", Write: ".*", Read: ".*"}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -189,7 +191,7 @@ func topicPermission(write, read string) func(testing.TB, *cluster.Broker) {
 	return func(t testing.TB, b *cluster.Broker) {
 		user(".*", ".*", ".*")(t, b)
 		p := meta.TopicPermission{User: "conf", VHost: "/", Exchange: "amq.topic", Write: write, Read: read}
-		if _, err := b.SetTopicPermission(t.Context(), p); err != nil {
+		if _, err := b.Admin().SetTopicPermission(t.Context(), p); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -203,10 +205,10 @@ func policy(name, pattern, definition string) func(testing.TB, *cluster.Broker) 
 }
 
 func putPolicy(t testing.TB, b *cluster.Broker, p meta.Policy) {
-	if _, err := b.PutPolicy(t.Context(), p); err != nil {
+	if _, err := b.Admin().PutPolicy(t.Context(), p); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { restore(t, b.DeletePolicy(background(t), p.VHost, p.Name, p.Operator)) })
+	t.Cleanup(func() { restore(t, b.Admin().DeletePolicy(background(t), p.VHost, p.Name, p.Operator)) })
 }
 
 // background is a context for cleaning up, when the test's own has ended.

@@ -278,11 +278,11 @@ var declareCases = []conformanceCase{
 // defaultType gives queues of the vhost / another type unless they say one, for one case.
 func defaultType(kind string) func(testing.TB, *cluster.Broker) {
 	return func(t testing.TB, b *cluster.Broker) {
-		if _, err := b.PutVHost(t.Context(), meta.VHost{Name: "/", DefaultQueueType: kind}); err != nil {
+		if _, err := b.Admin().PutVHost(t.Context(), meta.VHost{Name: "/", DefaultQueueType: kind}); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {
-			_, err := b.PutVHost(background(t), meta.VHost{Name: "/"})
+			_, err := b.Admin().PutVHost(background(t), meta.VHost{Name: "/"})
 			restore(t, err)
 		})
 	}

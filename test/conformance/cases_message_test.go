@@ -436,7 +436,7 @@ var consumeCases = []conformanceCase{
 	denied("S15.1f", "unbinding needs write on the queue", "queue.unbind queue=theirs exchange=amq.direct", "write access to queue 'theirs'", "50,50"),
 	denied("S15.1g", "binding exchanges needs write on the destination", "exchange.bind destination=amq.direct source=amq.fanout", "write access to exchange 'amq.direct'", "40,30"),
 	{id: "S15.2k", about: "a permission that is taken away counts at once", prepare: user(".*", ".*", ".*"), do: map[string]func(*run) error{"revoke": func(r *run) error {
-		return fmtError("permission", r.target.broker.ClearPermission(background(r.t), "conf", "/"))
+		return fmtError("permission", r.target.broker.Admin().ClearPermission(background(r.t), "conf", "/"))
 	}}, script: `
 		> queue.declare queue=q
 		< queue.declare-ok queue=q

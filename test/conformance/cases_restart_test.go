@@ -172,7 +172,7 @@ var limitCases = []conformanceCase{
 	{id: "S1.17", about: "a user is deleted under its connection", prepare: user(".*", ".*", ".*"), do: map[string]func(*run) error{
 		"delete": func(r *run) error {
 			b := r.target.broker
-			return fmtError("deleting the user", b.DeleteUser(background(r.t), "conf"))
+			return fmtError("deleting the user", b.Admin().DeleteUser(background(r.t), "conf"))
 		},
 	}, script: `
 		connect b user=conf password=secret
@@ -181,7 +181,7 @@ var limitCases = []conformanceCase{
 		b0< connection.close 320 CONNECTION_FORCED - user 'conf' is deleted (0,0)`},
 	{id: "R418", about: "a vhost is deleted under its connection", prepare: putVHost("xv"), do: map[string]func(*run) error{
 		"delete": func(r *run) error {
-			return fmtError("deleting the vhost", r.target.broker.DeleteVHost(background(r.t), "xv"))
+			return fmtError("deleting the vhost", r.target.broker.Admin().DeleteVHost(background(r.t), "xv"))
 		},
 	}, script: `
 		connect b vhost=xv

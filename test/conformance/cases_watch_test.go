@@ -10,7 +10,7 @@ import (
 // traced turns tracing on in the default vhost for one case.
 func traced(t testing.TB, b *cluster.Broker) {
 	set := func(on bool) {
-		if _, err := b.PutVHost(background(t), meta.VHost{Name: "/", Tracing: on}); err != nil {
+		if _, err := b.Admin().PutVHost(background(t), meta.VHost{Name: "/", Tracing: on}); err != nil {
 			t.Errorf("tracing %t: %v", on, err)
 		}
 	}

@@ -44,7 +44,7 @@ func TestRestartKeepsRoutes(t *testing.T) {
 		}
 		must(ch.Consume("auto", "", true, false, false, false, nil))
 		must(ch.QueueDelete("deleted", false, false, false))
-		testmust.Succeed(t, n.Broker().DeleteVHost(t.Context(), "deleted"))
+		testmust.Succeed(t, n.Broker().Admin().DeleteVHost(t.Context(), "deleted"))
 		testmust.Succeed(t, n.Stop())
 		testmust.Succeed(t, n.Start())
 

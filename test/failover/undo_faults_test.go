@@ -56,7 +56,7 @@ func TestOnlyASilentRestoreIsOvertaken(t *testing.T) {
 		v.soon("4 purged, 2 rejected", v.kept)
 		b, batches := c.Nodes[1].Broker(), 0
 		all := undo.Selection{Reasons: undo.Reasons, Match: func(*block.Record) bool { return true }}
-		err := b.Bins().Restore(t.Context(), undo.Name{VHost: b.State().VHostIdentity("/"), Queue: v.name}, all, func([]block.Record) ([]bool, error) {
+		err := b.Undo().Bins().Restore(t.Context(), undo.Name{VHost: b.State().VHostIdentity("/"), Queue: v.name}, all, func([]block.Record) ([]bool, error) {
 			batches++
 			time.Sleep(15 * time.Second)
 			if _, err := v.restore(&adminv1.RestoreKeptRequest{}); status.Code(err) != codes.Aborted {
@@ -157,7 +157,7 @@ func TestLeaveWaitsForKeptMessages(t *testing.T) {
 	withUndo(t, 3, func(t *testing.T, c *testcluster.Cluster, v *victim) {
 		home, full := v.n, c.Nodes[1]
 		full.FillDisk(diskAlarmAt(t, full) - 1)
-		v.soon("true", func() string { return fmt.Sprint(home.Broker().Bins().Short()) })
+		v.soon("true", func() string { return fmt.Sprint(home.Broker().Undo().Bins().Short()) })
 		must(v.ch.QueueDelete(v.name, false, false, false))
 		if _, err := home.Admin().LeaveCluster(t.Context(), &adminv1.LeaveClusterRequest{}); status.Code(err) != codes.FailedPrecondition {
 			t.Fatalf("leaving with the only copy: %v", err)
@@ -176,7 +176,7 @@ func TestEraseWorksDuringADiskAlarm(t *testing.T) {
 		v.settle(2, adminv1.AckMode_ACK_MODE_REJECT)
 		v.soon("2 rejected", v.kept)
 		c.Nodes[1].FillDisk(diskAlarmAt(t, v.n) - 1e6)
-		v.soon("true", func() string { return fmt.Sprint(v.n.Broker().Bins().Short()) })
+		v.soon("true", func() string { return fmt.Sprint(v.n.Broker().Undo().Bins().Short()) })
 		v.purge()
 		if _, err := v.n.Admin().EraseKept(t.Context(), &adminv1.EraseKeptRequest{Vhost: "/", Name: v.name}); !strings.Contains(fmt.Sprint(err), "left out") {
 			t.Errorf("got %v, want to hear of the waiting messages", err)

@@ -18,7 +18,7 @@ import (
 
 // rival sets a second policy for the queue.
 func (v *victim) rival(priority int32, applyTo, definition string) {
-	must(v.n.Broker().PutPolicy(v.t.Context(), meta.Policy{VHost: "/", Name: v.name + " rival", Pattern: "^" + v.name + "$",
+	must(v.n.Broker().Admin().PutPolicy(v.t.Context(), meta.Policy{VHost: "/", Name: v.name + " rival", Pattern: "^" + v.name + "$",
 		Priority: priority, ApplyTo: applyTo, Definition: []byte(definition)}))
 }
 
@@ -39,7 +39,7 @@ func TestNoChangeEndsItsOwnUndo(t *testing.T) {
 		{"expires", "6 deleted", func(v *victim) { v.policy(`{"expires": 1000}`) }},
 		{"uncovered", "6 maxlen", func(v *victim) {
 			v.rival(-1, "queues", `{"max-length": 0}`)
-			testmust.Succeed(v.t, v.n.Broker().DeletePolicy(v.t.Context(), "/", v.name, false))
+			testmust.Succeed(v.t, v.n.Broker().Admin().DeletePolicy(v.t.Context(), "/", v.name, false))
 		}},
 		{"imported", "6 maxlen", func(v *victim) {
 			file := `{"policies": [{"name": "Q", "pattern": "^none$", "definition": {"undo": "1D"}},
@@ -83,10 +83,10 @@ func TestEndOfMergingKeepsUndo(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 1)
 		v := newVictim(t, c, c.Nodes[0], "orders", "classic", 0)
-		must(v.n.Broker().PutVHost(t.Context(), meta.VHost{Name: "/", Policies: meta.PoliciesMerged}))
+		must(v.n.Broker().Admin().PutVHost(t.Context(), meta.VHost{Name: "/", Policies: meta.PoliciesMerged}))
 		v.policy(`{"undo": "1D", "dead-letter-exchange": "amq.fanout"}`)
 		v.rival(1, "queues", `{"message-ttl": 0}`)
-		must(v.n.Broker().PutVHost(t.Context(), meta.VHost{Name: "/", Policies: meta.PoliciesFirst}))
+		must(v.n.Broker().Admin().PutVHost(t.Context(), meta.VHost{Name: "/", Policies: meta.PoliciesFirst}))
 		v.publish(0, 6)
 		v.soon("6 expired", v.kept)
 	})
@@ -172,7 +172,7 @@ func TestNoMoveDropsKeptMessages(t *testing.T) {
 	withUndo(t, 3, func(t *testing.T, c *testcluster.Cluster, v *victim) {
 		full := c.Nodes[1]
 		full.FillDisk(diskAlarmAt(t, full) - 1)
-		v.soon("true", func() string { return fmt.Sprint(v.n.Broker().Bins().Short()) })
+		v.soon("true", func() string { return fmt.Sprint(v.n.Broker().Undo().Bins().Short()) })
 		v.purge()
 		move := &adminv1.MoveQueueRequest{Vhost: "/", Name: v.name, Node: c.Nodes[2].Name}
 		if _, err := v.n.Admin().MoveQueue(t.Context(), move); !strings.Contains(fmt.Sprint(err), "undo keeps") {
@@ -188,7 +188,7 @@ func TestNoJoinDropsKeptMessages(t *testing.T) {
 	withUndo(t, 1, func(t *testing.T, _ *testcluster.Cluster, v *victim) {
 		b := v.n.Broker()
 		must(v.ch.QueueDelete(v.name, false, false, false))
-		testmust.Succeed(t, b.DeleteParameter(t.Context(), "", "", meta.UndoDefaults))
+		testmust.Succeed(t, b.Admin().DeleteParameter(t.Context(), "", "", meta.UndoDefaults))
 		v.soon("6 deleted", v.kept)
 		if err := b.Cluster().Unoccupied(); !strings.Contains(fmt.Sprint(err), v.name) {
 			t.Errorf("got %v, want a refusal that names the deleted queue", err)

@@ -43,7 +43,7 @@ func newVictim(t *testing.T, c *testcluster.Cluster, n *testcluster.Node, name, 
 }
 
 func keepByDefault(t *testing.T, n *testcluster.Node, ages string) {
-	must(n.Broker().PutParameter(t.Context(), meta.Parameter{Name: meta.UndoDefaults, Value: []byte(ages)}))
+	must(n.Broker().Admin().PutParameter(t.Context(), meta.Parameter{Name: meta.UndoDefaults, Value: []byte(ages)}))
 }
 
 // precious returns message i. The third has a block of its own.
@@ -68,7 +68,7 @@ func (v *victim) publish(from, to int) {
 }
 
 func (v *victim) policy(definition string) {
-	must(v.n.Broker().PutPolicy(v.t.Context(), meta.Policy{VHost: "/", Name: v.name, Pattern: "^" + v.name + "$", ApplyTo: "queues", Definition: []byte(definition)}))
+	must(v.n.Broker().Admin().PutPolicy(v.t.Context(), meta.Policy{VHost: "/", Name: v.name, Pattern: "^" + v.name + "$", ApplyTo: "queues", Definition: []byte(definition)}))
 }
 
 func (v *victim) purge() { must(v.ch.QueuePurge(v.name, false)) }
@@ -310,7 +310,7 @@ func TestKeptMessagesGiveWay(t *testing.T) {
 		v.publish(2, 3)
 		v.settle(1, adminv1.AckMode_ACK_MODE_ACKNOWLEDGE)
 		v.soon("1 acknowledged, 2 purged", v.kept)
-		testmust.Succeed(t, n.Broker().SetVHostLimits(t.Context(), "/", cluster.Limits{"max-stored-bytes": 10_000}))
+		testmust.Succeed(t, n.Broker().Admin().SetVHostLimits(t.Context(), "/", cluster.Limits{"max-stored-bytes": 10_000}))
 		v.publish(0, 1) // is not blocked
 		v.soon("2 purged, 1 missed", v.kept)
 

@@ -98,7 +98,7 @@ func TestWholeCluster(t *testing.T) {
 	}
 	// A queue that another node leads is looked into there.
 	queues := adminv1.NewQueueServiceClient(a.local)
-	_, err = a.node.Broker().PutPolicy(ctx, meta.Policy{VHost: "/", Name: "spread", Pattern: "^far", Definition: []byte(`{"queue-leader-locator":"balanced"}`)})
+	_, err = a.node.Broker().Admin().PutPolicy(ctx, meta.Policy{VHost: "/", Name: "spread", Pattern: "^far", Definition: []byte(`{"queue-leader-locator":"balanced"}`)})
 	must(t, err)
 	for _, name := range []string{"far2", "far3", "far"} { // the node that is named counts
 		_, err = queues.DeclareQueue(ctx, &adminv1.DeclareQueueRequest{Queue: &adminv1.Queue{Vhost: "/", Name: name, Durable: true, Leader: "b"}})

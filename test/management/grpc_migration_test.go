@@ -43,7 +43,7 @@ func TestMigrationOverTLS(t *testing.T) {
 
 	_, err = migrations.StartMigration(ctx, &adminv1.StartMigrationRequest{Migration: &adminv1.MigrationOptions{From: from, Ca: string(ca)}})
 	must(t, err)
-	_, _, err = r.node.Broker().DeclareQueue(ctx, "/", cluster.QueueSpec{Name: "new", Durable: true})
+	_, _, err = r.node.Broker().Admin().DeclareQueue(ctx, "/", cluster.QueueSpec{Name: "new", Durable: true})
 	must(t, err)
 	testwait.Until(t, "the queue is copied", func() bool { return old.node.Broker().State().Queue("/", "new") != nil })
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}

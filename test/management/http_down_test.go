@@ -20,7 +20,7 @@ func TestQueueOfStoppedNode(t *testing.T) {
 		})
 		r.expect(step{"PUT", "/api/queues/%2F/near", `{"durable": true}`, 201, ""})
 		r.publish("amq.default", "near", "1", "x")
-		_, _, err := two.Broker().DeclareQueue(t.Context(), "/", cluster.QueueSpec{Name: "far", Durable: true, Here: true})
+		_, _, err := two.Broker().Admin().DeclareQueue(t.Context(), "/", cluster.QueueSpec{Name: "far", Durable: true, Here: true})
 		if err != nil {
 			t.Fatal(err)
 		}

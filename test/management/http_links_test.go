@@ -30,7 +30,7 @@ func TestLinkStatus(t *testing.T) {
 		}
 	}
 	for _, component := range []string{"shovel", "federation-upstream"} {
-		_, err := r.node.Broker().PutParameter(cluster.HoldBack(t.Context()), meta.Parameter{VHost: "/", Component: component, Name: "old",
+		_, err := r.node.Broker().Admin().PutParameter(cluster.HoldBack(t.Context()), meta.Parameter{VHost: "/", Component: component, Name: "old",
 			Value: []byte(`{"src-uri": ` + refused + `, "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b"}`)})
 		testmust.Succeed(t, err)
 	}

@@ -130,7 +130,7 @@ func TestDetachedStandbyRunsNoLink(t *testing.T) {
 func TestSwitchoverWaitsForRestore(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
-		a.must(a.Nodes[0].Broker().Freeze(a.ctx, cluster.UnfinishedRestore{Source: "a backup"}))
+		a.must(a.Nodes[0].Broker().Admin().Freeze(a.ctx, cluster.UnfinishedRestore{Source: "a backup"}))
 		_, err := b.pair.SwitchOver(b.ctx, &adminv1.SwitchOverRequest{Timeout: durationpb.New(3 * time.Second)})
 		if b.refused("switchover", codes.Aborted, err); err != nil && !strings.Contains(err.Error(), "restore") {
 			t.Errorf("got %v, want the restore as the cause", err)

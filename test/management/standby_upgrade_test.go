@@ -22,7 +22,7 @@ func TestUpgradeOfAPair(t *testing.T) {
 		from := testcluster.UpgradedFrom(t, meta.Release05)
 		a, b := startSource(t, 1, from), startSite(t, 1, from)
 		state := b.Nodes[0].Broker().State
-		a.must(a.Nodes[0].Broker().SetBehaviour(a.ctx, meta.Release04, "a restore"))
+		a.must(a.Nodes[0].Broker().Admin().SetBehaviour(a.ctx, meta.Release04, "a restore"))
 		b.runs(meta.Release05)
 		b.follow(a)
 		b.equal("the standby's behaviour", state().Behaviour(), meta.Release04)

@@ -87,8 +87,8 @@ func refusedLinks(s amqp10Site) {
 		_, err := c.Attach(a)
 		s.fails(err, want)
 	}
-	must(s.Broker().PutUser(s.ctx, "idle", cluster.Secret{Password: "idle"}, nil))
-	must(s.Broker().SetPermission(s.ctx, meta.Permission{User: "idle", VHost: "/", Configure: "^$", Write: "^$", Read: "^$"}))
+	must(s.Broker().Admin().PutUser(s.ctx, "idle", cluster.Secret{Password: "idle"}, nil))
+	must(s.Broker().Admin().SetPermission(s.ctx, meta.Permission{User: "idle", VHost: "/", Configure: "^$", Write: "^$", Read: "^$"}))
 	c = must(test10.Dial(s.Addrs()[0], "idle"))
 	defer c.Close()
 	for _, a := range []wire10.Attach{to(plain), to("new"), from(plain), from("/topic/#"),

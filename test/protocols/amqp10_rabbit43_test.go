@@ -223,7 +223,7 @@ func TestVersionWaitsForTheUpgrade(t *testing.T) {
 		s.put("q", 1, 9)
 		s.ok(s.get("q", "1 - -").Nack(false, true))
 		d := s.get("q", "1 - 1")
-		s.ok(s.Broker().HoldUpgrade(s.ctx, true))
+		s.ok(s.Broker().Admin().HoldUpgrade(s.ctx, true))
 		s.fails(s.channel().ExchangeDeclare("selectors", "x-jms-topic", true, false, false, false, nil), "on hold")
 		s.ok(s.host.FinishUpgrade(false))
 		s.ok(d.Nack(false, true))

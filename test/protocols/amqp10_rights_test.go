@@ -14,7 +14,7 @@ import (
 )
 
 func (s amqp10Site) permit(pattern string) {
-	must(s.Broker().SetPermission(s.ctx, meta.Permission{User: "guest", VHost: "/", Configure: pattern, Write: pattern, Read: pattern}))
+	must(s.Broker().Admin().SetPermission(s.ctx, meta.Permission{User: "guest", VHost: "/", Configure: pattern, Write: pattern, Read: pattern}))
 }
 
 func TestAnswersChangeWithTheUpgrade(t *testing.T) {
@@ -67,7 +67,7 @@ func TestTokenReviewsTargets(t *testing.T) {
 func TestRefusedOpenHasTheVersion(t *testing.T) {
 	t.Parallel()
 	s := startAMQP10(t)
-	s.ok(s.Broker().ClearPermission(s.ctx, "guest", "/"))
+	s.ok(s.Broker().Admin().ClearPermission(s.ctx, "guest", "/"))
 	c := test10.Client{Conn: must(net.Dial("tcp", s.Addrs()[0])), Out: test10.Handshake("guest")}
 	defer c.Close()
 	var open wire10.Open

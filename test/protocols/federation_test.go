@@ -292,7 +292,7 @@ func TestLinksThatMustNotRun(t *testing.T) {
 		b := startFederated(t)
 		s := b.site("v")
 		s.Queue("fedq", "classic", "k")
-		_, err := b.Broker().PutParameter(cluster.HoldBack(t.Context()),
+		_, err := b.Broker().Admin().PutParameter(cluster.HoldBack(t.Context()),
 			meta.Parameter{VHost: "v", Component: "federation-upstream", Name: "old", Value: []byte(`{"uri": "amqp://"}`)})
 		testmust.Succeed(t, err)
 		s.Federate("federation-upstream", "old")
@@ -309,7 +309,7 @@ func TestLinksThatMustNotRun(t *testing.T) {
 func TestInvalidParameters(t *testing.T) {
 	t.Parallel()
 	b := startFederated(t).Broker()
-	_, err := b.PutVHost(t.Context(), meta.VHost{Name: "closed"})
+	_, err := b.Admin().PutVHost(t.Context(), meta.VHost{Name: "closed"})
 	testmust.Succeed(t, err)
 	for _, c := range []struct{ suffix, value, want string }{
 		{"", `{}`, "uri"},
@@ -324,7 +324,7 @@ func TestInvalidParameters(t *testing.T) {
 		{"-set", `[{"exchange": "x"}]`, "name of an upstream"},
 		{"-set", `[{"upstream": "u", "uri": "amqp:///closed"}]`, "uri"},
 	} {
-		_, err := b.PutParameter(cluster.WithAuthor(t.Context(), meta.Author{Name: "guest"}),
+		_, err := b.Admin().PutParameter(cluster.WithAuthor(t.Context(), meta.Author{Name: "guest"}),
 			meta.Parameter{VHost: "/", Component: "federation-upstream" + c.suffix, Name: "n", Value: []byte(c.value)})
 		if _, ok := errors.AsType[*cluster.ArgumentError](err); !ok || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v, want a refusal with %q", c.value, err, c.want)

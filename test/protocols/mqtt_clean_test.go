@@ -122,7 +122,7 @@ func TestCleanSessionThatFallsBehind(t *testing.T) {
 		s.equal("answer", publisher.publish(m), mq.Success)
 	}
 	s.fails(reliable.end(), mq.QuotaExceeded, "too slowly")
-	if stats := s.Broker().Hub().Stats(); stats.Dropped == 0 || stats.Ended != 1 || stats.Bytes > 18<<20 {
+	if stats := s.Broker().MQTT().Hub().Stats(); stats.Dropped == 0 || stats.Ended != 1 || stats.Bytes > 18<<20 {
 		t.Errorf("got %+v, want dropped messages, one ended subscriber and one full backlog", stats)
 	}
 }

@@ -30,12 +30,12 @@ func TestLoginsAndVHosts(t *testing.T) {
 		c.AMQP.TLS.Cert, c.AMQP.TLS.Key, c.AMQP.TLS.CA, c.AMQP.TLS.ClientCerts = made.Nodes[0].Cert, made.Nodes[0].Key, made.CA, config.ClientCertsRequire
 		c.MQTT.TLSListen, c.MQTT.CertificateLogin, c.MQTT.ClientIDFrom = []string{"127.0.0.1:0"}, true, "cn"
 	})
-	must(s.Broker().PutVHost(t.Context(), meta.VHost{Name: "a:b"}))
-	must(s.Broker().SetPermission(t.Context(), meta.Permission{User: "guest", VHost: "a:b", Write: ".*", Read: ".*"}))
+	must(s.Broker().Admin().PutVHost(t.Context(), meta.VHost{Name: "a:b"}))
+	must(s.Broker().Admin().SetPermission(t.Context(), meta.Permission{User: "guest", VHost: "a:b", Write: ".*", Read: ".*"}))
 	s.dial("", credentials("a:b:guest", "guest")).subscribe(0, "probe")
 	mapped := func(c mqttClient) bool { return c.publish(message("probe", "", 1)) == mq.Success }
 	set := func(name, value string) {
-		must(s.Broker().PutParameter(t.Context(), meta.Parameter{Name: name, Value: []byte(value)}))
+		must(s.Broker().Admin().PutParameter(t.Context(), meta.Parameter{Name: name, Value: []byte(value)}))
 	}
 	s.equal("anonymous", mapped(s.dial("", credentials("", ""))), false)
 	_, err := s.try("", credentials("guest", "wrong"), version(mq.V311))
@@ -55,7 +55,7 @@ func TestLoginsAndVHosts(t *testing.T) {
 		c, err := testmqtt.Connect(nc, mq.Connect{Version: mq.V5, CleanStart: true, ClientID: []byte(id)})
 		return mqttClient{c, s}, err
 	}
-	must(s.Broker().PutUser(t.Context(), "guest", cluster.Secret{Password: "no longer the anonymous one"}, nil))
+	must(s.Broker().Admin().PutUser(t.Context(), "guest", cluster.Secret{Password: "no longer the anonymous one"}, nil))
 	s.equal("by certificate", mapped(must(certified("guest"))), false)
 	set(cluster.MQTTCertificateVHosts, fmt.Sprintf(`{%q: "a:b"}`, secure.Certificates[0].Leaf.Subject))
 	s.equal("by its subject", mapped(must(certified("guest"))), true)
@@ -74,10 +74,10 @@ func TestTopicPermissions(t *testing.T) {
 		})
 		_, err := s.try("", credentials("", ""))
 		s.fails(err, mq.BadCredentials, "required")
-		must(s.Broker().PutUser(t.Context(), "watcher", cluster.Secret{Password: "watcher"}, nil))
-		must(s.Broker().SetPermission(t.Context(), meta.Permission{User: "watcher", VHost: "/", Read: ".*"}))
+		must(s.Broker().Admin().PutUser(t.Context(), "watcher", cluster.Secret{Password: "watcher"}, nil))
+		must(s.Broker().Admin().SetPermission(t.Context(), meta.Permission{User: "watcher", VHost: "/", Read: ".*"}))
 		watcher, former := s.dial("", credentials("watcher", "watcher")).subscribe(0, "#"), s.dial("").subscribe(0, "#")
-		must(s.Broker().SetTopicPermission(t.Context(), meta.TopicPermission{User: "guest", VHost: "/", Exchange: "amq.topic",
+		must(s.Broker().Admin().SetTopicPermission(t.Context(), meta.TopicPermission{User: "guest", VHost: "/", Exchange: "amq.topic",
 			Write: `^{client_id}\.x*$`, Read: `^{client_id}\.`}))
 		s.fails(former.end(), mq.NotAuthorized, "read access to topic")
 		for _, m := range []mq.Message{message("b/x", "no", 1), withRetain(message("b/x", "no", 2)), message("a/"+strings.Repeat("x", 300)+"y", "no", 1)} {
@@ -103,7 +103,7 @@ func TestTopicPermissions(t *testing.T) {
 func TestLongFilterNeedsThePermissionOfItsBinding(t *testing.T) {
 	t.Parallel()
 	s, long := startMQTT(t), strings.Repeat("x", 300)
-	must(s.Broker().SetTopicPermission(t.Context(), meta.TopicPermission{User: "guest", VHost: "/", Exchange: "amq.topic", Read: "^own"}))
+	must(s.Broker().Admin().SetTopicPermission(t.Context(), meta.TopicPermission{User: "guest", VHost: "/", Exchange: "amq.topic", Read: "^own"}))
 	c := s.dial("c", resuming).subscribe(1, "own/"+long)
 	s.fails(c.Subscribe(1, "own"+long), mq.NotAuthorized, "topic '#'")
 }
@@ -112,7 +112,7 @@ func TestLongFilterNeedsThePermissionOfItsBinding(t *testing.T) {
 func TestTopicPermissionsWithoutTheExchange(t *testing.T) {
 	t.Parallel()
 	s := startMQTT(t, func(c *config.Config) { c.MQTT.Exchange = "devices" })
-	must(s.Broker().SetTopicPermission(t.Context(), meta.TopicPermission{User: "guest", VHost: "/", Exchange: "devices", Write: "^own$", Read: "^own$"}))
+	must(s.Broker().Admin().SetTopicPermission(t.Context(), meta.TopicPermission{User: "guest", VHost: "/", Exchange: "devices", Write: "^own$", Read: "^own$"}))
 	c := s.dial("").subscribe(0, "own")
 	s.fails(c.Subscribe(0, "#"), mq.NotAuthorized, "read access to topic")
 	c.send(1, withRetain(message("other", "x", 1)))
@@ -122,13 +122,13 @@ func TestTopicPermissionsWithoutTheExchange(t *testing.T) {
 func TestRefusedClientTakesNothingOver(t *testing.T) {
 	t.Parallel()
 	s := startMQTT(t)
-	must(s.Broker().PutUser(t.Context(), "other", cluster.Secret{Password: "other"}, nil))
+	must(s.Broker().Admin().PutUser(t.Context(), "other", cluster.Secret{Password: "other"}, nil))
 	kept, clean := s.dial("kept", resuming), s.dial("clean")
 	for _, try := range []struct {
 		id, configure string
 		option        option
 	}{{"kept", "", resuming}, {"kept", "", version(mq.V5)}, {"kept", ".*", resuming}, {"clean", "", resuming}} {
-		must(s.Broker().SetPermission(t.Context(), meta.Permission{User: "other", VHost: "/", Configure: try.configure}))
+		must(s.Broker().Admin().SetPermission(t.Context(), meta.Permission{User: "other", VHost: "/", Configure: try.configure}))
 		_, err := s.try(try.id, credentials("other", "other"), try.option)
 		s.fails(err, mq.NotAuthorized, "mqtt-subscription-")
 		kept.ping()

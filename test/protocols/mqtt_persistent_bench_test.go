@@ -83,7 +83,7 @@ func TestRetainedCost(t *testing.T) {
 		}
 		t.Logf("round %d: %v, at most %v for %d messages", round, time.Since(began), longest, window)
 	}
-	t.Logf("%d MiB counted, %d MiB of heap on three nodes", all[0].Broker().MQTTStats().RetainedBytes>>20, (liveBytes()-before)>>20)
+	t.Logf("%d MiB counted, %d MiB of heap on three nodes", all[0].Broker().MQTT().Stats().RetainedBytes>>20, (liveBytes()-before)>>20)
 	began := time.Now()
 	all[0].stop()
 	all[1].dial("c").subscribe(0, "t/0").take("t/0", payload, 0)

@@ -20,7 +20,7 @@ import (
 )
 
 func (s mqttSite) policy(pattern, definition string) {
-	must(s.Broker().PutPolicy(s.Context(), meta.Policy{VHost: "/", Name: "p", Pattern: pattern, Definition: []byte(definition)}))
+	must(s.Broker().Admin().PutPolicy(s.Context(), meta.Policy{VHost: "/", Name: "p", Pattern: pattern, Definition: []byte(definition)}))
 }
 
 func TestQoS2WaitsForRoomInAFullQueue(t *testing.T) {
@@ -53,7 +53,7 @@ func TestQoS2WaitsForRoomInAFullQueue(t *testing.T) {
 				}
 			}
 		}
-		if stats := must(all[1].Broker().MQTTStore().Stats("/")); stats.Accepted != n || stats.Relayed > 2 {
+		if stats := must(all[1].Broker().MQTT().Store().Stats("/")); stats.Accepted != n || stats.Relayed > 2 {
 			t.Fatalf("the store has let go of messages: %+v", stats)
 		}
 		var clients []mqttClient
@@ -95,7 +95,7 @@ func TestQueueTTLCountsFromTheSubscription(t *testing.T) {
 		s.policy(".*", `{"message-ttl":3600000}`)
 		r := block.Record{Exchange: []byte("amq.topic"), Arrived: time.Now().Add(-24 * time.Hour).UnixMilli()}
 		new(convert.TopicRules).FromMQTT(nil, &m, 1, &r)
-		s.ok(s.Broker().MQTTStore().RetainAll("/", []mqttstore.Retained{{Topic: "t", Record: block.AppendRecord(nil, &r)}}))
+		s.ok(s.Broker().MQTT().Store().RetainAll("/", []mqttstore.Retained{{Topic: "t", Record: block.AppendRecord(nil, &r)}}))
 		c := s.dial("c", resuming).subscribe(1, "t")
 		c.send(0, message("t", "live", 0))
 		c.take("t", "of yesterday", 1)
@@ -116,9 +116,9 @@ func TestSessionGetsWhatIsSentToItsQueue(t *testing.T) {
 func TestResumingNeedsTheTopicPermissions(t *testing.T) {
 	t.Parallel()
 	s := startMQTT(t)
-	must(s.Broker().PutUser(t.Context(), "other", cluster.Secret{Password: "other"}, nil))
-	must(s.Broker().SetPermission(t.Context(), meta.Permission{User: "other", VHost: "/", Configure: ".*", Write: ".*", Read: ".*"}))
-	must(s.Broker().SetTopicPermission(t.Context(), meta.TopicPermission{User: "other", VHost: "/", Exchange: "amq.topic", Read: "^public"}))
+	must(s.Broker().Admin().PutUser(t.Context(), "other", cluster.Secret{Password: "other"}, nil))
+	must(s.Broker().Admin().SetPermission(t.Context(), meta.Permission{User: "other", VHost: "/", Configure: ".*", Write: ".*", Read: ".*"}))
+	must(s.Broker().Admin().SetTopicPermission(t.Context(), meta.TopicPermission{User: "other", VHost: "/", Exchange: "amq.topic", Read: "^public"}))
 	c := s.dial("c", resuming).subscribe(1, "private/#")
 	_, err := s.try("c", credentials("other", "other"), func(m *mq.Connect) { m.CleanStart = false })
 	s.fails(err, mq.NotAuthorized, "private")

@@ -165,7 +165,7 @@ func TestQoS2ReachesEveryQueueType(t *testing.T) {
 		p.send(id, message("t", strings.Repeat("x", 300_000), 2))
 		p.await(mq.TypePubrec, id)
 	}
-	testwait.Until(t, "an empty store", func() bool { return s.Broker().MQTTStats().Waiting == 0 })
+	testwait.Until(t, "an empty store", func() bool { return s.Broker().MQTT().Stats().Waiting == 0 })
 	for _, kind := range kinds {
 		s.equal(kind, must(s.admin().DeclareQueue(cluster.QueueSpec{Name: kind, Passive: true})).Messages, 2)
 	}

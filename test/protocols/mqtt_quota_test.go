@@ -22,7 +22,7 @@ func TestQuotaHoldsAnswersAndWills(t *testing.T) {
 		await := func(n int) {
 			testwait.Until(t, "messages in the queue", func() bool { return must(s.admin().DeclareQueue(spec)).Messages == n })
 		}
-		s.ok(s.Broker().SetVHostLimits(s.Context(), "/", cluster.Limits{cluster.MaxStoredBytes: 0}))
+		s.ok(s.Broker().Admin().SetVHostLimits(s.Context(), "/", cluster.Limits{cluster.MaxStoredBytes: 0}))
 		clean, kept := s.dial("clean"), s.dial("kept", resuming)
 		clean.send(1, message("t", "x", 1))
 		kept.send(1, message("t", "x", 2))
@@ -32,13 +32,13 @@ func TestQuotaHoldsAnswersAndWills(t *testing.T) {
 		await(1)
 		clean.ping() // fails if an answer comes first
 		kept.ping()
-		s.ok(s.Broker().SetVHostLimits(s.Context(), "/", nil))
+		s.ok(s.Broker().Admin().SetVHostLimits(s.Context(), "/", nil))
 		clean.await(mq.TypePuback, 1)
 		kept.await(mq.TypePubrec, 1)
 		await(3)
 
 		// A returning client pushes its will through, until that has overdrawn the quota.
-		s.ok(s.Broker().SetVHostLimits(s.Context(), "/", cluster.Limits{cluster.MaxStoredBytes: 0}))
+		s.ok(s.Broker().Admin().SetVHostLimits(s.Context(), "/", cluster.Limits{cluster.MaxStoredBytes: 0}))
 		heavy := func(m *mq.Connect) { m.Will = message("t", strings.Repeat("x", 40_000), 1) }
 		for i := range 3 {
 			s.ok(s.dial("flapping", heavy).Close())
@@ -48,7 +48,7 @@ func TestQuotaHoldsAnswersAndWills(t *testing.T) {
 		_, err := s.try("flapping", heavy)
 		s.equal("a further will is refused", err != nil, true)
 		s.dial("without a will")
-		s.ok(s.Broker().SetVHostLimits(s.Context(), "/", nil))
+		s.ok(s.Broker().Admin().SetVHostLimits(s.Context(), "/", nil))
 		await(6)
 		s.dial("flapping", heavy)
 	})

@@ -47,7 +47,7 @@ func TestRetainedLimit(t *testing.T) {
 	old := s.dial("old", version(mq.V311))
 	old.send(1, retained("b", large, 1))
 	_ = old.end()
-	s.equal("refused", s.Broker().MQTTStats().Refused, 3)
+	s.equal("refused", s.Broker().MQTT().Stats().Refused, 3)
 }
 
 func TestReadingRetainedCostsNoRaftEntry(t *testing.T) {
@@ -80,7 +80,7 @@ func TestRetainedIsStoredBeforeItIsRouted(t *testing.T) {
 	s.ok(p.Send(burst))
 	for _, m := range list {
 		c.take(string(m.Topic), string(m.Payload), 0)
-		if s.Broker().MQTTStats().Retained == 0 && time.Since(began) < time.Second { // a slow store is overtaken
+		if s.Broker().MQTT().Stats().Retained == 0 && time.Since(began) < time.Second { // a slow store is overtaken
 			t.Fatal("the message is not in the store")
 		}
 	}

@@ -15,7 +15,7 @@ func (s mqttSite) store() *meta.Queue { return s.Broker().State().AnyQueue("/", 
 func (s mqttSite) awaitWills(n int) {
 	s.Helper()
 	testwait.Until(s.T, fmt.Sprint(n, " stored wills"), func() bool {
-		stats, err := s.Broker().MQTTStore().Stats("/")
+		stats, err := s.Broker().MQTT().Store().Stats("/")
 		return err == nil && stats.Wills == n
 	})
 }
@@ -49,7 +49,7 @@ func TestWillsAreStoredAfterTheUpgrade(t *testing.T) {
 
 		s.stop()
 		s = s.restarted()
-		s.equal("wills after a graceful stop", must(s.Broker().MQTTStore().Stats("/")).WillsPublished, 0)
+		s.equal("wills after a graceful stop", must(s.Broker().MQTT().Store().Stats("/")).WillsPublished, 0)
 		s.awaitWills(0)
 	})
 }

@@ -71,7 +71,7 @@ func TestAuthorsRights(t *testing.T) {
 	s.must(s.setAs(s.addUser("pat", ".*"), nil))
 	s.await(link.Blocked, "user_id property set to 'guest' but authenticated user was 'pat'")
 	s.holds("to", 1)
-	s.must(s.Broker().DeleteUser(t.Context(), "pat"))
+	s.must(s.Broker().Admin().DeleteUser(t.Context(), "pat"))
 	s.await(link.Failed, "'pat'")
 	s.set(nil)
 	s.holds("to", 2)

@@ -85,7 +85,7 @@ func (s *shovelSite) setAs(author meta.Author, changes keys) error {
 	maps.Copy(definition, changes)
 	value, err := json.Marshal(definition)
 	s.must(err)
-	_, err = s.Broker().PutParameter(cluster.WithAuthor(s.t.Context(), author),
+	_, err = s.Broker().Admin().PutParameter(cluster.WithAuthor(s.t.Context(), author),
 		meta.Parameter{VHost: "/", Component: shovel.Component, Name: "s", Value: value})
 	return err
 }
@@ -166,9 +166,9 @@ func (s *shovelSite) holds(queue string, n int) {
 
 // addUser adds a user with the password hunter2, and rights in / on the names that match.
 func (s *shovelSite) addUser(name, pattern string) meta.Author {
-	_, err := s.Broker().PutUser(s.t.Context(), name, cluster.Secret{Password: "hunter2"}, []string{"policymaker"})
+	_, err := s.Broker().Admin().PutUser(s.t.Context(), name, cluster.Secret{Password: "hunter2"}, []string{"policymaker"})
 	s.must(err)
-	_, err = s.Broker().SetPermission(s.t.Context(), meta.Permission{User: name, VHost: "/", Configure: pattern, Write: pattern, Read: pattern})
+	_, err = s.Broker().Admin().SetPermission(s.t.Context(), meta.Permission{User: name, VHost: "/", Configure: pattern, Write: pattern, Read: pattern})
 	s.must(err)
 	return meta.Author{Name: name}
 }

@@ -162,7 +162,7 @@ func TestParkedMessagesBelongToTheirVHost(t *testing.T) {
 		s, far := startShovelSite(t), startShovelSite(t)
 		b := s.Broker()
 		s.declare("full", refusesAll)
-		s.must(b.SetVHostLimits(t.Context(), "/", cluster.Limits{"max-stored-bytes": 1000}))
+		s.must(b.Admin().SetVHostLimits(t.Context(), "/", cluster.Limits{"max-stored-bytes": 1000}))
 		shovel := func(from, to string) {
 			s.set(keys{"src-uri": "amqp://" + far.Addrs()[0], "src-queue": from, "dest-queue": to})
 			time.Sleep(10 * time.Second)
@@ -191,17 +191,17 @@ func TestParkedMessagesBelongToTheirVHost(t *testing.T) {
 		if n, err := s.ch.QueuePurge("to", false); n != 1 {
 			t.Fatalf("%d messages were forwarded (%v), want 1", n, err)
 		}
-		s.must(b.SetVHostLimits(t.Context(), "/", cluster.Limits{"max-stored-bytes": 1e7}))
+		s.must(b.Admin().SetVHostLimits(t.Context(), "/", cluster.Limits{"max-stored-bytes": 1e7}))
 		far.declare("fits", limited(5))
 		far.publish("", "fits", numbered(1)...)
 		d, _, err := far.ch.Get("fits", false)
 		s.must(err)
 		s.must(d.Nack(false, true))
 		shovel("fits", "full")
-		_, err = b.PutVHost(t.Context(), meta.VHost{Name: "other"})
+		_, err = b.Admin().PutVHost(t.Context(), meta.VHost{Name: "other"})
 		s.must(err)
 		for i, vhost := range []string{"other", "/"} {
-			if s.must(b.DeleteVHost(t.Context(), vhost)); len(s.queuesIn(link.ParkingVHost)) != 1-i {
+			if s.must(b.Admin().DeleteVHost(t.Context(), vhost)); len(s.queuesIn(link.ParkingVHost)) != 1-i {
 				t.Errorf("the deletion of vhost %s leaves %v", vhost, s.queuesIn(link.ParkingVHost))
 			}
 		}
@@ -267,7 +267,7 @@ func TestExchangeBacklogOutlivesRestarts(t *testing.T) {
 		if now := s.queuesIn("/"); len(now) != 3 || slices.EqualFunc(now, old, func(a, b *meta.Queue) bool { return a.Name == b.Name }) {
 			t.Errorf("queues %v, want the shovel's replaced", now)
 		}
-		s.must(s.Broker().DeleteParameter(t.Context(), "/", "shovel", "s"))
+		s.must(s.Broker().Admin().DeleteParameter(t.Context(), "/", "shovel", "s"))
 		testwait.Until(t, "the queue is deleted", func() bool { return len(s.queuesIn("/")) == 2 })
 	})
 }
@@ -280,7 +280,7 @@ func TestExchangeWithFewRights(t *testing.T) {
 		for _, configure := range []string{generated, ".*"} {
 			s := startShovelSite(t)
 			author := s.addUser("pat", generated)
-			_, err := s.Broker().SetPermission(t.Context(), meta.Permission{User: "pat", VHost: "/", Configure: configure, Write: ".*", Read: generated})
+			_, err := s.Broker().Admin().SetPermission(t.Context(), meta.Permission{User: "pat", VHost: "/", Configure: configure, Write: ".*", Read: generated})
 			s.must(err)
 			s.must(s.setAs(author, fromTopic(keys{"reconnect-delay": 0})))
 			s.await(link.Running, "")

@@ -10,7 +10,7 @@ import (
 func TestNoNameEscapesTheDeliveryLimit(t *testing.T) {
 	run(t, 1, func(t *testing.T, s *site) {
 		const limit, tries = 2, 6
-		must(s.broker.PutPolicy(s.ctx, meta.Policy{VHost: "/", Name: "cap", Operator: true, Definition: []byte(`{"delivery-limit": 2}`)}))
+		must(s.broker.Admin().PutPolicy(s.ctx, meta.Policy{VHost: "/", Name: "cap", Operator: true, Definition: []byte(`{"delivery-limit": 2}`)}))
 		conn := must(s.DialAMQP(s.node.URL()))
 		deliveries := func(rest, kind string) (n int) {
 			name := s.declare(meta.SessionPrefix+kind+rest, kind)

@@ -40,7 +40,7 @@ func TestLongCallEndsWithItsRight(t *testing.T) {
 		if time.Sleep(moment); !moves() {
 			t.Fatalf("the move has ended early: %v", err)
 		}
-		runs(func() { _ = s.broker.SetUserTags(s.ctx, operator, nil) })
+		runs(func() { _ = s.broker.Admin().SetUserTags(s.ctx, operator, nil) })
 		if time.Sleep(time.Second); moves() {
 			t.Error("the move goes on")
 		} else if status.Code(err) != codes.PermissionDenied {
@@ -65,7 +65,7 @@ func TestDemotedAdministratorNeedsPermissions(t *testing.T) {
 		reads := tail(operator)(s, "s")
 		time.Sleep(moment)
 		before := reads()
-		check(s.broker.SetUserTags(s.ctx, operator, []string{"management"}))
+		check(s.broker.Admin().SetUserTags(s.ctx, operator, []string{"management"}))
 		if time.Sleep(time.Second); !before || reads() {
 			t.Errorf("reads before: %v, and afterwards: %v", before, reads())
 		}
@@ -84,7 +84,7 @@ func TestLaggingNodeShowsNothingToADeletedUser(t *testing.T) {
 		})
 		time.Sleep(3 * time.Second) // until all nodes vote
 		s.node.HangDisk()
-		check(s.broker.DeleteUser(s.ctx, operator))
+		check(s.broker.Admin().DeleteUser(s.ctx, operator))
 		deleted := time.Now()
 		if time.Sleep(20 * time.Second); watches() {
 			t.Error("the call goes on")
@@ -113,7 +113,7 @@ func TestShovelResumesWithItsRight(t *testing.T) {
 	run(t, 1, func(t *testing.T, s *site) {
 		moves := table["shovel from a queue"].start(s, "q")
 		for _, tags := range [][]string{{tenant}, nil, {tenant}} {
-			check(s.broker.SetUserTags(s.ctx, tenant, tags))
+			check(s.broker.Admin().SetUserTags(s.ctx, tenant, tags))
 			if time.Sleep(10 * time.Second); moves() != (tags != nil) {
 				t.Fatalf("with the tags %v, the shovel moves: %v", tags, tags == nil)
 			}
@@ -126,14 +126,14 @@ func TestShovelResumesWithItsRight(t *testing.T) {
 
 func TestDoctorNamesTheLinksOfFormerAdministrators(t *testing.T) {
 	run(t, 1, func(t *testing.T, s *site) {
-		check(s.broker.SetUserTags(s.ctx, tenant, []string{operator}))
+		check(s.broker.Admin().SetUserTags(s.ctx, tenant, []string{operator}))
 		moves := table["shovel from a queue"].start(s, "q")
 		named := func() bool {
 			return slices.ContainsFunc(must(s.node.Admin().Diagnose(s.ctx, new(adminv1.DiagnoseRequest))).GetFindings(),
 				func(f *adminv1.Finding) bool { return f.GetCheck() == "orphaned_links" })
 		}
 		before := named()
-		check(s.broker.DeleteUser(s.ctx, tenant))
+		check(s.broker.Admin().DeleteUser(s.ctx, tenant))
 		if time.Sleep(time.Second); before || !named() || !moves() {
 			t.Errorf("named before: %v, and afterwards: %v; moves: %v", before, named(), moves())
 		}
@@ -142,7 +142,7 @@ func TestDoctorNamesTheLinksOfFormerAdministrators(t *testing.T) {
 
 func TestAdministratorsLinkEndsWithTheUserThatItNames(t *testing.T) {
 	run(t, 1, func(t *testing.T, s *site) {
-		check(s.broker.SetUserTags(s.ctx, tenant, []string{operator}))
+		check(s.broker.Admin().SetUserTags(s.ctx, tenant, []string{operator}))
 		links := []probe{s.shovel("q", s.tenantURI(), `"src-queue": "`+s.queue("q")+`"`, s.remoteURI()), s.federate("x", "amqp://"+tenant+"@")}
 		expect := func(want bool) {
 			time.Sleep(time.Second)
@@ -153,7 +153,7 @@ func TestAdministratorsLinkEndsWithTheUserThatItNames(t *testing.T) {
 			}
 		}
 		expect(true)
-		check(s.broker.DeleteUser(s.ctx, tenant))
+		check(s.broker.Admin().DeleteUser(s.ctx, tenant))
 		expect(false)
 	})
 }
@@ -216,7 +216,7 @@ func TestStreamRoutesNeedAPermission(t *testing.T) {
 		must(s.access.CreateSuperStream("x", []cluster.Partition{{Stream: "x-0", Key: "0"}}, nil))
 		c := must(s.streams(tenant, streamclient.Options{}))
 		for pattern, want := range map[string]error{"^x$": nil, "^x-0$": nil, "^y$": ws.AccessRefused} {
-			must(s.broker.SetPermission(s.ctx, meta.Permission{User: tenant, VHost: "/", Write: pattern}))
+			must(s.broker.Admin().SetPermission(s.ctx, meta.Permission{User: tenant, VHost: "/", Write: pattern}))
 			got := [...]error{c.Do(ws.Partitions, "x"), c.Do(ws.Route, "0", "x"), c.Do(ws.Partitions, "missing")}
 			if want := [...]error{want, want, ws.AccessRefused}; got != want {
 				t.Errorf("with %s: got %v, want %v", pattern, got, want)
@@ -254,7 +254,7 @@ func publishUserIDs(t *testing.T, foreign ws.Code, changes ...func(*config.Confi
 		expect(tenant, ws.OK)
 		expect("", ws.OK)
 		expect("guest", foreign)
-		check(s.broker.SetUserTags(s.ctx, tenant, []string{"impersonator"}))
+		check(s.broker.Admin().SetUserTags(s.ctx, tenant, []string{"impersonator"}))
 		expect("guest", ws.OK)
 	})
 }

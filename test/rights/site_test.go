@@ -87,12 +87,12 @@ func start(t *testing.T, nodes int, from backend, changes ...func(*config.Config
 	s.guest, s.access = must(must(c.DialAMQP(c.Nodes[0].URL())).Channel()), must(s.broker.Act(s.ctx, nil, "/"))
 	s.admin = must(grpc.NewClient("passthrough:///"+s.node.Config.Admin.Listen, grpc.WithContextDialer(c.Dial), grpc.WithTransportCredentials(insecure.NewCredentials())))
 	t.Cleanup(func() { _ = s.admin.Close() })
-	must(s.broker.PutUser(s.ctx, "far", cluster.Secret{Password: "far"}, nil))
+	must(s.broker.Admin().PutUser(s.ctx, "far", cluster.Secret{Password: "far"}, nil))
 	permit(".*", ".*")(s, "far")
 	for _, user := range []string{operator, tenant} {
 		switch s.secrets[user] = user; from {
 		case stored:
-			must(s.broker.PutUser(s.ctx, user, cluster.Secret{Password: user}, []string{user}))
+			must(s.broker.Admin().PutUser(s.ctx, user, cluster.Secret{Password: user}, []string{user}))
 			permit(".*", ".*")(s, user)
 		case token:
 			s.secrets[user] = testtoken.First.Token(testtoken.Claims{"sub": user, "exp": s.expiry, "scope": "configure:*/* read:*/*/* write:*/*/* tag:" + user})

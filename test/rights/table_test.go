@@ -43,22 +43,24 @@ type way struct {
 
 func permit(write, read string) func(*site, string) {
 	return func(s *site, user string) {
-		must(s.broker.SetPermission(s.ctx, meta.Permission{User: user, VHost: "/", Configure: ".*", Write: write, Read: read}))
+		must(s.broker.Admin().SetPermission(s.ctx, meta.Permission{User: user, VHost: "/", Configure: ".*", Write: write, Read: read}))
 	}
 }
 
 func permitTopics(write, read string) func(*site, string) {
 	return func(s *site, user string) {
-		must(s.broker.SetTopicPermission(s.ctx, meta.TopicPermission{User: user, VHost: "/", Exchange: topics, Write: write, Read: read}))
+		must(s.broker.Admin().SetTopicPermission(s.ctx, meta.TopicPermission{User: user, VHost: "/", Exchange: topics, Write: write, Read: read}))
 	}
 }
 
 var ways = map[string]way{
-	"harmless change":         {stored, 0, permit(".+", ".+")},
-	"user deleted":            {stored, everything, func(s *site, u string) { check(s.broker.DeleteUser(s.ctx, u)) }},
-	"password changed":        {stored, password, func(s *site, u string) { check(s.broker.SetUserSecret(s.ctx, u, cluster.Secret{Password: "new"})) }},
-	"tag removed":             {stored, tag | authorship, func(s *site, u string) { check(s.broker.SetUserTags(s.ctx, u, nil)) }},
-	"permission cleared":      {stored, permissions | authorship, func(s *site, u string) { check(s.broker.ClearPermission(s.ctx, u, "/")) }},
+	"harmless change": {stored, 0, permit(".+", ".+")},
+	"user deleted":    {stored, everything, func(s *site, u string) { check(s.broker.Admin().DeleteUser(s.ctx, u)) }},
+	"password changed": {stored, password, func(s *site, u string) {
+		check(s.broker.Admin().SetUserSecret(s.ctx, u, cluster.Secret{Password: "new"}))
+	}},
+	"tag removed":             {stored, tag | authorship, func(s *site, u string) { check(s.broker.Admin().SetUserTags(s.ctx, u, nil)) }},
+	"permission cleared":      {stored, permissions | authorship, func(s *site, u string) { check(s.broker.Admin().ClearPermission(s.ctx, u, "/")) }},
 	"queues unreadable":       {stored, readQueue, permit(".*", "^"+topics+"$")},
 	"exchange unreadable":     {stored, readExchange, permit(".*", "^(?!"+topics+"$)")},
 	"write removed":           {stored, write, permit("", ".*")},

@@ -335,6 +335,6 @@ func (s *site) federate(name, uri string) probe {
 	check(s.guest.ExchangeDeclare(name, "topic", true, false, false, false, nil))
 	check(s.guest.QueueBind(out, name, name, false, nil))
 	check(s.putParameter("federation-upstream", name, fmt.Sprintf(`{"uri": %q, "exchange": %q}`, uri, topics)))
-	must(s.broker.PutPolicy(s.ctx, meta.Policy{VHost: "/", Name: name, Pattern: "^" + name + "$", Definition: fmt.Appendf(nil, `{"federation-upstream": %q}`, name)}))
+	must(s.broker.Admin().PutPolicy(s.ctx, meta.Policy{VHost: "/", Name: name, Pattern: "^" + name + "$", Definition: fmt.Appendf(nil, `{"federation-upstream": %q}`, name)}))
 	return s.fills(out, func() { s.publish(name) })
 }

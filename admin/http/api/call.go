@@ -243,13 +243,13 @@ func (c *call) loginContext() context.Context {
 
 // audit records what does not pass the admin API.
 func (c *call) audit(e audit.Entry) {
-	c.api.Broker.Audit().Add(audit.Actor{User: c.user.Name, Address: c.r.RemoteAddr, Protocol: "HTTP"}.Sign(e))
+	c.api.Broker.Records().Audit().Add(audit.Actor{User: c.user.Name, Address: c.r.RemoteAddr, Protocol: "HTTP"}.Sign(e))
 }
 
 // refuseLogin is loginFailed for a login that has not reached the broker.
 func (c *call) refuseLogin(name string, cause error) error {
 	if errors.Is(cause, auth.ErrLoginRefused) {
-		c.api.Broker.Audit().Refused(name, c.r.RemoteAddr, "HTTP", cause)
+		c.api.Broker.Records().Audit().Refused(name, c.r.RemoteAddr, "HTTP", cause)
 	}
 	return c.loginFailed(name, cause)
 }

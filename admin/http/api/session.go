@@ -160,7 +160,7 @@ func (c *call) openSession(s externalSession, until time.Time) (any, error) {
 		return nil, err
 	}
 	if err := c.requireTag(); err != nil {
-		c.api.Broker.Audit().Refused(c.user.Name, c.r.RemoteAddr, "HTTP", err)
+		c.api.Broker.Records().Audit().Refused(c.user.Name, c.r.RemoteAddr, "HTTP", err)
 		return nil, err
 	}
 	switch u := c.user.Stored(); {

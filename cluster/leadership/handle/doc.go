@@ -42,7 +42,7 @@
 //
 // [Queue.Abandon] stops waiting for a classic queue whose node is down. Publishers get a nack and
 // consumers are cancelled. Consumers whose clients do not support cancel notifications stay, and
-// resume when the queue is back. While the node is awaited, [Queue.Hold] keeps all consumers,
+// resume when the queue is back. While the node is awaited, [Queue.AwaitLeader] keeps all consumers,
 // and holds publications within the memory budget (hold.go). If the queue is deleted, those that
 // have waited for a leader get a nack.
 //

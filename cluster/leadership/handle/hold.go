@@ -53,9 +53,9 @@ func (h *heldBytes) add(vhost string, n int) (all, own int64) {
 // SetVHost names the owner of the publications that wait. Call it before the handle is used.
 func (q *Queue) SetVHost(name string) { q.vhost = name }
 
-// Hold is the milder form of Abandon, for a leader that may return. Calls fail at once, but consumers
+// AwaitLeader is the milder form of Abandon, for a leader that may return. Calls fail at once, but consumers
 // stay and publications wait. It returns false if the leader has changed since turn.
-func (q *Queue) Hold(turn uint64) bool {
+func (q *Queue) AwaitLeader(turn uint64) bool {
 	q.mu.Lock()
 	current := q.turn == turn && q.ended == nil && !q.yielded && !q.abandoned
 	if !current || q.holding {

@@ -25,7 +25,7 @@ func TestHoldKeepsToTheBudget(t *testing.T) {
 		o.SetDefaults()
 		q := New(theQueue, o)
 		turn := q.Lose(nil)
-		q.Hold(turn)
+		q.AwaitLeader(turn)
 		debts := make([]debt, memory/heldOverhead/2)
 		var free, slowed, stopped int
 		for i := range debts {
@@ -48,7 +48,7 @@ func TestHoldKeepsToTheBudget(t *testing.T) {
 		modest, before := New(theQueue+1, o), refused
 		modest.SetVHost("modest")
 		its := modest.Lose(nil)
-		modest.Hold(its)
+		modest.AwaitLeader(its)
 		var owed debt
 		p := &queue.Publication{Flow: &owed}
 		p.Block.Append(&block.Record{Body: []byte("body")})

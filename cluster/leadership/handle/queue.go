@@ -38,7 +38,7 @@ type Options struct {
 	// Patience returns a time that replaces a shorter PublishTimeout, while an absent node may return.
 	// It must not block, and may be nil.
 	Patience func(replicated bool) time.Duration
-	// Budget bounds the publications that wait after Queue.Hold. It may be nil.
+	// Budget bounds the publications that wait after Queue.AwaitLeader. It may be nil.
 	Budget *budget.Budget
 	// OnRefused is told of messages that are given up for lack of a leader. It must not block, and may
 	// be nil.
@@ -123,7 +123,7 @@ type Queue struct {
 	deadLetters   []*queue.Publication // waiting for Options.ForwardDeadLetters
 	former        uint64               // turn of the previous leader, while its answers count
 	abandoned     bool                 // between Abandon and the next Lead
-	holding       bool                 // likewise for Hold
+	holding       bool                 // likewise for AwaitLeader
 	consumerEnded bool                 // the leader has ended a consumer; see renew
 	// prepared is the leader that PrepareDelete has paused, or nil.
 	prepared   Leader

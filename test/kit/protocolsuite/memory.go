@@ -98,7 +98,7 @@ func stoppedHalfway(n *Node, d Driver, queue string) {
 
 func memoryAtQuota(n *Node, d Driver, queue string) {
 	n.addUser("limited", ".*")
-	limit := func(l cluster.Limits) { n.must(n.Broker.SetUserLimits(n.t.Context(), "limited", l)) }
+	limit := func(l cluster.Limits) { n.must(n.Broker.Admin().SetUserLimits(n.t.Context(), "limited", l)) }
 	limit(cluster.Limits{cluster.MaxPublishRate: 0})
 	heldMemory(n, d, "limited", queue, queue, func() { limit(nil) })
 }

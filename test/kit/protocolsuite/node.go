@@ -190,9 +190,9 @@ func (n *Node) ready(queue string) int {
 
 // addUser adds a user who may read everything and write to what matches the pattern.
 func (n *Node) addUser(name, write string) {
-	_, err := n.Broker.PutUser(n.t.Context(), name, cluster.Secret{Password: name}, nil)
+	_, err := n.Broker.Admin().PutUser(n.t.Context(), name, cluster.Secret{Password: name}, nil)
 	n.must(err)
-	_, err = n.Broker.SetPermission(n.t.Context(), meta.Permission{User: name, VHost: "/", Configure: ".*", Write: write, Read: ".*"})
+	_, err = n.Broker.Admin().SetPermission(n.t.Context(), meta.Permission{User: name, VHost: "/", Configure: ".*", Write: write, Read: ".*"})
 	n.must(err)
 }
 

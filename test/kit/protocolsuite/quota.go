@@ -28,12 +28,12 @@ func quotas(n *Node, d Driver, queue string) {
 	p := n.dial(d, "guest")
 	for _, limit := range []cluster.Limit{cluster.MaxPublishRate, cluster.MaxPublishBytesRate, cluster.MaxStoredBytes} {
 		before, begin := n.ready(queue), time.Now()
-		n.must(n.Broker.SetVHostLimits(n.t.Context(), "/", cluster.Limits{limit: 1}))
+		n.must(n.Broker.Admin().SetVHostLimits(n.t.Context(), "/", cluster.Limits{limit: 1}))
 		done := n.publishHeld(p, queue, count, string(limit))
 		if got := n.ready(queue) - before; got > 2+int(time.Since(begin).Seconds()) {
 			n.t.Errorf("%d messages passed a %s of 1", got, limit)
 		}
-		n.must(n.Broker.SetVHostLimits(n.t.Context(), "/", nil))
+		n.must(n.Broker.Admin().SetVHostLimits(n.t.Context(), "/", nil))
 		n.must(<-done)
 	}
 	n.expect(n.consumer(d, queue, 0), small, 3*count)

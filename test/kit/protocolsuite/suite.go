@@ -159,10 +159,10 @@ func user(n *Node, d Driver, queue string) {
 	c := n.dial(d, "reader")
 	n.must(c.Consume(queue, 0))
 	n.refused(n.dial(d, "reader").Publish(queue, small, 1), "refused for user 'reader'")
-	n.must(n.Broker.SetUserLimits(n.t.Context(), "reader", cluster.Limits{cluster.MaxConnections: 1}))
+	n.must(n.Broker.Admin().SetUserLimits(n.t.Context(), "reader", cluster.Limits{cluster.MaxConnections: 1}))
 	_, err := d.Dial(n, "reader")
 	n.refused(err, "connection limit")
-	n.must(n.Broker.DeleteUser(n.t.Context(), "reader"))
+	n.must(n.Broker.Admin().DeleteUser(n.t.Context(), "reader"))
 	_, err = c.Receive()
 	n.refused(err, "user 'reader' is deleted")
 }

@@ -77,7 +77,7 @@ func encrypted(n *Node, d Driver, queue string) {
 	}
 	n.must(n.dial(d, "guest").Publish("nowhere", small, 1)) // a password goes before the certificate
 	n.refused(n.dial(d, byCertificate).Publish(queue, small, 1), "refused for user 'holder'")
-	n.must(n.Broker.DeleteUser(n.t.Context(), "holder"))
+	n.must(n.Broker.Admin().DeleteUser(n.t.Context(), "holder"))
 	_, err = c.Receive()
 	n.refused(err, "user 'holder' is deleted")
 }

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"cmp"
-	"context"
 	"iter"
 	"slices"
 	"strings"
@@ -10,28 +9,9 @@ import (
 	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
-	"github.com/brokerd/brokerd/cluster/auth"
-	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 )
-
-// Act returns an Access without a connection, for one administrative operation bounded by ctx. A
-// nil user may do everything, under the name of ctx's actor. The Access counts against no limit and
-// need not be closed. Errors: *meta.NameError if the vhost does not exist, 403 if user may not use
-// it.
-func (b *Broker) Act(ctx context.Context, user *auth.Identity, vhost string) (*Access, error) {
-	if err := b.needVHost(vhost); err != nil {
-		return nil, err
-	}
-	if user == nil {
-		user = auth.Identity{Name: membership.ActorOf(ctx)}.Elevate()
-	}
-	if !user.AllowsVHost(vhost) {
-		return nil, errVHostRefused(user, vhost)
-	}
-	return &Access{broker: b, user: user, vhost: vhost, vhostID: b.State().VHostIdentity(vhost).ID, conn: connection{broker: b}, ctx: ctx}, nil
-}
 
 // Inspect finds a queue that a's user may read. engine is as for QueueEngine. Errors: 403, 404, 405.
 func (a *Access) Inspect(name string) (q *meta.Queue, engine *queue.Queue, err error) {
@@ -179,7 +159,9 @@ func (b *Broker) EffectiveSettings(q *meta.Queue, x *meta.Exchange) (list []Sett
 		}
 		list = append(list, set)
 	}
-	list = b.addUndoSettings(list, q)
+	if q != nil {
+		list = addUndoSettings(list, b.SettingsOf(q))
+	}
 	for _, k := range effective.Skipped {
 		source := policy.Policy
 		if k.Operator {

@@ -75,7 +75,7 @@ type exact struct {
 
 // encode returns the stored state: varints, first pairs of a flight's packet id and offset, then 0,
 // then the client's packet ids.
-func (k *kept) encode() (b []byte) {
+func (k *persistentSession) encode() (b []byte) {
 	for id, m := range k.flights {
 		if m.qos == 2 {
 			b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(id)), m.offset)
@@ -89,7 +89,7 @@ func (k *kept) encode() (b []byte) {
 }
 
 // load claims the session in the store and restores its state.
-func (k *kept) load(own *source) error {
+func (k *persistentSession) load(own *source) error {
 	c := k.conn
 	k.write = mqttstore.Write{Session: k.handle.ID(), Owner: rand.Uint64() | 1}
 	b, err := c.vhost().MQTTStore().Claim(c.VHost, k.write.Session, k.write.Owner)
@@ -114,7 +114,7 @@ func (k *kept) load(own *source) error {
 	return storeError(err)
 }
 
-func (k *kept) receive(id uint16, r *block.Record, retain bool) error {
+func (k *persistentSession) receive(id uint16, r *block.Record, retain bool) error {
 	c, answer := k.conn, wiremqtt.Ack{Type: wiremqtt.TypePubrec, ID: id}
 	var unretained error
 	if retain && !k.unreleased[id] { // only the reader changes the map
@@ -150,7 +150,7 @@ func (k *kept) receive(id uint16, r *block.Record, retain bool) error {
 }
 
 // route checks, counts and routes a message, and leaves the result in routed.
-func (k *kept) route(r *block.Record) error {
+func (k *persistentSession) route(r *block.Record) error {
 	if k.router == nil {
 		router := &publisher{Publisher: k.channel.NewPublisher(nil), conn: k.conn}
 		k.conn.Out.Lock()
@@ -177,7 +177,7 @@ func (k *kept) route(r *block.Record) error {
 // passSequenced publishes the message for a deduplicating exchange, and reports whether all queues
 // have taken it. The store cannot pass it on: repeating it for a queue that is full would repeat it
 // for all others.
-func (k *kept) passSequenced() wiremqtt.Reason {
+func (k *persistentSession) passSequenced() wiremqtt.Reason {
 	part, taken := k.sequenced.Parts[0], make(chan bool, 1)
 	k.sequenced = republish.Outgoing{}
 	batch := &queue.Batch{First: 1, Last: 1, Complete: func(b *queue.Batch) { taken <- len(b.Refused()) == 0 }}
@@ -199,13 +199,13 @@ func (k *kept) passSequenced() wiremqtt.Reason {
 
 // retain waits for conn.retain. That must precede the commit of the packet id, after which a
 // repeated PUBLISH has no effect.
-func (k *kept) retain(r *block.Record) error {
+func (k *persistentSession) retain(r *block.Record) error {
 	k.conn.pause()
 	defer k.conn.Resume()
 	return <-k.conn.retain(r)
 }
 
-func (k *kept) release(id uint16) error {
+func (k *persistentSession) release(id uint16) error {
 	answer := wiremqtt.Ack{Type: wiremqtt.TypePubcomp, ID: id}
 	k.conn.Out.Lock()
 	if !k.unreleased[id] {
@@ -216,7 +216,7 @@ func (k *kept) release(id uint16) error {
 }
 
 // answer sends a after the next commit. It unlocks the outbox, and waits if too much is unsaved.
-func (k *kept) answer(a wiremqtt.Ack) error {
+func (k *persistentSession) answer(a wiremqtt.Ack) error {
 	c := k.conn
 	k.answers = append(k.answers, a)
 	if k.unsaved += packetCost; k.unsaved < maxUnsaved {
@@ -237,7 +237,7 @@ func (k *kept) answer(a wiremqtt.Ack) error {
 	}
 }
 
-func (k *kept) flush() {
+func (k *persistentSession) flush() {
 	if k.router != nil {
 		k.router.Push(false)
 	}
@@ -251,7 +251,7 @@ func (k *kept) flush() {
 
 // arrived registers a delivery of the session's queue, and reports whether it must be sent. The
 // queue repeats its deliveries after it has lost touch with this node. The outbox is locked.
-func (k *kept) arrived(m *flight) bool {
+func (k *persistentSession) arrived(m *flight) bool {
 	switch first := k.byOffset[m.offset]; {
 	case first == nil:
 	case first.stage == stageAbsent:
@@ -267,21 +267,21 @@ func (k *kept) arrived(m *flight) bool {
 }
 
 // received handles the client's PUBREC. The outbox is locked.
-func (k *kept) received(m *flight) {
+func (k *persistentSession) received(m *flight) {
 	m.stage = stageReceived
 	k.settle(m)
 	k.due(taskCheck)
 }
 
 // due gives the worker a task. The outbox is locked.
-func (k *kept) due(t task) {
+func (k *persistentSession) due(t task) {
 	if k.tasks |= t; !k.working && k.running {
 		k.working = true
 		k.worker.Go(func() { k.conn.Guard(k.work) })
 	}
 }
 
-func (k *kept) work() {
+func (k *persistentSession) work() {
 	for {
 		k.conn.Out.Lock()
 		t := k.tasks
@@ -305,7 +305,7 @@ func (k *kept) work() {
 }
 
 // save commits the state and the new messages, and sends the packets that waited for that.
-func (k *kept) save() error {
+func (k *persistentSession) save() error {
 	c := k.conn
 	k.write.Number++
 	c.Out.Lock()
@@ -343,14 +343,14 @@ func (k *kept) save() error {
 }
 
 // saveAgain has the answers sent that a quota or a full queue has held back.
-func (k *kept) saveAgain() {
+func (k *persistentSession) saveAgain() {
 	k.conn.Out.Lock()
 	defer k.conn.Out.UnlockForFlush()
 	k.due(taskSave)
 }
 
 // inStage returns the flights in some stages, oldest first. The outbox is locked.
-func (k *kept) inStage(stages ...stage) (list []*flight) {
+func (k *persistentSession) inStage(stages ...stage) (list []*flight) {
 	for _, m := range k.flights {
 		if slices.Contains(stages, m.stage) {
 			list = append(list, m)
@@ -361,7 +361,7 @@ func (k *kept) inStage(stages ...stage) (list []*flight) {
 }
 
 // check sends PUBREL for the messages that have left the queue for good.
-func (k *kept) check() error {
+func (k *persistentSession) check() error {
 	c := k.conn
 	c.Out.Lock()
 	list := k.inStage(stageAbsent, stageReceived)
@@ -398,7 +398,7 @@ func (k *kept) check() error {
 }
 
 // drain waits for the worker, and spares the next connection needless PUBRELs. It follows stop.
-func (k *kept) drain() {
+func (k *persistentSession) drain() {
 	k.worker.Wait()
 	k.conn.Out.Lock()
 	save := k.outdated && !k.working

@@ -29,8 +29,8 @@ const (
 	firstExpiry = time.Minute
 )
 
-// kept is a persistent session: a queue, its bindings, and the state of QoS 2 in the vhost's store.
-type kept struct {
+// persistentSession is a queue, its bindings, and the state of QoS 2 in the vhost's store.
+type persistentSession struct {
 	*feed
 	exact
 	name          string
@@ -70,11 +70,11 @@ func openSession(c *conn) (_ session, present bool, _ error) {
 	if err := c.mayResume(old); err != nil {
 		return nil, false, err
 	}
-	k := &kept{connectExpiry: c.expiry, bindings: map[string][]cluster.BindingSpec{}, byOffset: map[uint64]*flight{}}
+	k := &persistentSession{connectExpiry: c.expiry, bindings: map[string][]cluster.BindingSpec{}, byOffset: map[uint64]*flight{}}
 	if k.feed, err = newFeed(c); err != nil {
 		return nil, false, err
 	}
-	k.feed.kept = k
+	k.feed.persistent = k
 	if present, err = k.open(old); err != nil {
 		k.feed.close()
 		return nil, false, err
@@ -104,10 +104,12 @@ func (c *conn) mayResume(old *mqttsession.Session) error {
 func (c *conn) subscribesBy(b cluster.BindingSpec) bool { return b.Source == c.protocol.opts.Exchange }
 
 // expiry returns that of the queue, for which 0 would mean never.
-func (k *kept) expiry() time.Duration { return time.Duration(max(k.conn.expiry, 1)) * time.Second }
+func (k *persistentSession) expiry() time.Duration {
+	return time.Duration(max(k.conn.expiry, 1)) * time.Second
+}
 
 // open attaches the connection to its queue. old may be nil.
-func (k *kept) open(old *mqttsession.Session) (present bool, _ error) {
+func (k *persistentSession) open(old *mqttsession.Session) (present bool, _ error) {
 	v := k.conn.vhost()
 	q, err := v.DeclareMQTTSession(k.conn.clientID, max(k.expiry(), firstExpiry))
 	if err != nil {
@@ -140,7 +142,7 @@ func (k *kept) open(old *mqttsession.Session) (present bool, _ error) {
 }
 
 // resume restores the subscriptions. Those of an imported queue for QoS 0 move to the main queue.
-func (k *kept) resume(old *mqttsession.Session) error {
+func (k *persistentSession) resume(old *mqttsession.Session) error {
 	c := k.conn
 	var all subscriptions
 	for stored, b := range old.Subscriptions {
@@ -176,7 +178,7 @@ func (k *kept) resume(old *mqttsession.Session) error {
 }
 
 // start sends the due PUBRELs first, because their messages are older than those in the queue.
-func (k *kept) start() error {
+func (k *persistentSession) start() error {
 	err := k.check()
 	if err == nil {
 		k.feed.start()
@@ -184,7 +186,7 @@ func (k *kept) start() error {
 	return err
 }
 
-func (k *kept) subscribe(list []*subscription) {
+func (k *persistentSession) subscribe(list []*subscription) {
 	for _, s := range list {
 		if s.err = k.add(s); s.err != nil && s.group != "" && !s.existed {
 			k.leave(s)
@@ -196,7 +198,7 @@ func (k *kept) subscribe(list []*subscription) {
 }
 
 // add stores a subscription. It binds before it unbinds, so that a change loses no message.
-func (k *kept) add(s *subscription) error {
+func (k *persistentSession) add(s *subscription) error {
 	if s.group != "" {
 		if err := k.join(s); err != nil {
 			return err
@@ -212,7 +214,7 @@ func (k *kept) add(s *subscription) error {
 	return err
 }
 
-func (k *kept) unbind(s *subscription) error {
+func (k *persistentSession) unbind(s *subscription) error {
 	for _, b := range k.bindings[s.text] {
 		if err := k.conn.vhost().SetMQTTBinding(b, false); err != nil {
 			return err
@@ -222,7 +224,7 @@ func (k *kept) unbind(s *subscription) error {
 	return nil
 }
 
-func (k *kept) unsubscribe(list []*subscription) error {
+func (k *persistentSession) unsubscribe(list []*subscription) error {
 	for _, s := range list {
 		if err := k.unbind(s); err != nil {
 			return err
@@ -243,10 +245,10 @@ const (
 	retainedFormat = retainedPrefix + "%d.%d.%d"
 )
 
-// maxNewer bounds kept.newer.
+// maxNewer bounds persistentSession.newer.
 const maxNewer = 1024
 
-func (k *kept) keepRetained(s *subscription, records []block.Record) error {
+func (k *persistentSession) keepRetained(s *subscription, records []block.Record) error {
 	for len(records) > 0 {
 		var b block.Block
 		for ; len(records) > 0; records = records[1:] {
@@ -281,7 +283,7 @@ func (k *kept) keepRetained(s *subscription, records []block.Record) error {
 }
 
 // match is conn.match for a message from the session's queues.
-func (k *kept) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wanted bool) {
+func (k *persistentSession) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wanted bool) {
 	switch {
 	case bytes.HasPrefix(r.Exchange, []byte(retainedPrefix)):
 		var s subscription
@@ -312,7 +314,7 @@ func (k *kept) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wante
 	return d, wanted
 }
 
-func (k *kept) close() {
+func (k *persistentSession) close() {
 	c := k.conn
 	k.stop()
 	k.drain()

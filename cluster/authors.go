@@ -6,14 +6,24 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/cluster/routing"
 )
 
-// Shovels and upstreams are parameters that the cluster acts on with the rights of their author.
-// The packages that run them are above this one, and register their checks here.
+// Authors decides with whose rights shovels and upstreams run. They are parameters that the cluster
+// acts on for their author. The packages that run them are above this one, and register their
+// checks here. It is safe for concurrent use.
+type Authors struct {
+	cluster  *membership.Cluster
+	users    *auth.Users
+	backends *auth.Chain
+	watches  *auth.Watches
+
+	checks sync.Map // by component; see CheckParameters
+}
 
 type (
 	authorKey   struct{}
@@ -35,21 +45,21 @@ func HoldBack(ctx context.Context) context.Context {
 // CheckParameters makes PutParameter record the author of a component's parameters, and refuse
 // those for which check returns an error, which should be an *ArgumentError. check may clear the
 // author, to have the parameter stored disabled.
-func (b *Broker) CheckParameters(component string, check func(*meta.Parameter) error) {
-	b.checks.Store(component, check)
+func (au *Authors) CheckParameters(component string, check func(*meta.Parameter) error) {
+	au.checks.Store(component, check)
 }
 
 // Authored reports whether the parameters of a component act only if they are enabled.
-func (b *Broker) Authored(component string) bool {
-	_, ok := b.checks.Load(component)
+func (au *Authors) Authored(component string) bool {
+	_, ok := au.checks.Load(component)
 	return ok
 }
 
 // Authorize checks p as PutParameter does for the author of ctx, and sets p.Author and p.Revision.
 // While a node of an earlier release is in the cluster, p stays disabled.
-func (b *Broker) Authorize(ctx context.Context, p *meta.Parameter) error {
+func (au *Authors) Authorize(ctx context.Context, p *meta.Parameter) error {
 	p.Author, p.Revision, p.Moved = meta.Author{}, 0, 0
-	check, ok := b.checks.Load(p.Component)
+	check, ok := au.checks.Load(p.Component)
 	if !ok || p.VHost == "" || ctx.Value(holdBackKey{}) != nil {
 		return nil
 	}
@@ -57,7 +67,7 @@ func (b *Broker) Authorize(ctx context.Context, p *meta.Parameter) error {
 		return nil
 	}
 	err := check.(func(*meta.Parameter) error)(p)
-	if err != nil || b.State().Require(meta.FeatureJobs) != nil {
+	if err != nil || au.cluster.State().Require(meta.FeatureJobs) != nil {
 		p.Author = meta.Author{}
 	}
 	if p.Enabled() {
@@ -69,42 +79,42 @@ func (b *Broker) Authorize(ctx context.Context, p *meta.Parameter) error {
 // IdentityOf returns the identity under which the cluster acts for an author. That of an
 // administrator may do everything and keep any user-id. Other authors have their current
 // permissions in their own backend, which must know them without a secret.
-func (b *Broker) IdentityOf(ctx context.Context, a meta.Author) (*auth.Identity, error) {
+func (au *Authors) IdentityOf(ctx context.Context, a meta.Author) (*auth.Identity, error) {
 	if a.Administrator {
 		// "none" is what RabbitMQ lists as the user of such connections.
 		return &auth.Identity{Name: "none", Backend: linkBackend, Tags: []string{impersonator}, Grants: allGrants{}}, nil
 	}
 	if !auth.IsStoredKey(a.Name) {
-		id, err := b.backends.Recall(ctx, a.Name)
+		id, err := au.backends.Recall(ctx, a.Name)
 		if errors.Is(err, auth.ErrLoginRefused) {
 			err = fmt.Errorf("%w; name a user and a password in the URI", err)
 		}
 		return id, err
 	}
-	id, err := b.users.Login(ctx, auth.Credentials{Name: a.Name, Verified: true})
+	id, err := au.users.Login(ctx, auth.Credentials{Name: a.Name, Verified: true})
 	if err == nil {
 		id.Backend = auth.Internal
 	}
 	return id, err
 }
 
-// WhileAuthor is auth.Watches.While for the right to set a link in vhost. It watches only stored
+// While is auth.Watches.While for the right to set a link in vhost. It watches only stored
 // users. The links of administrators belong to the cluster, and other backends may tell a user's
 // tags only during a login.
-func (b *Broker) WhileAuthor(ctx context.Context, a meta.Author, vhost string) (_ context.Context, stop func(), _ error) {
+func (au *Authors) While(ctx context.Context, a meta.Author, vhost string) (_ context.Context, stop func(), _ error) {
 	if a.Administrator || a.Name == "" || !auth.IsStoredKey(a.Name) {
 		return ctx, func() {}, nil
 	}
-	id, err := b.IdentityOf(ctx, a)
+	id, err := au.IdentityOf(ctx, a)
 	if err != nil {
 		return nil, nil, fmt.Errorf("its author: %s", auth.Cause(err))
 	}
-	ctx, stop = b.watches.While(ctx, id, func(now *auth.Identity) error {
+	ctx, stop = au.watches.While(ctx, id, func(now *auth.Identity) error {
 		switch {
 		case slices.Contains(now.Tags, "administrator"):
 		case !now.AllowsVHost(vhost):
 			return fmt.Errorf("its author '%s' has no access to vhost '%s'", a.Name, vhost)
-		case !slices.Contains(now.Tags, "policymaker") && !b.backends.LendsTags():
+		case !slices.Contains(now.Tags, "policymaker") && !au.backends.LendsTags():
 			return fmt.Errorf("its author '%s' lacks the tag policymaker", a.Name)
 		}
 		return nil
@@ -123,14 +133,10 @@ func (allGrants) Allows(auth.Operation, auth.Resource) bool              { retur
 func (allGrants) AllowsSome(auth.Operation, string) bool                 { return true }
 func (allGrants) AllowsTopic(auth.Operation, auth.Resource, []byte) bool { return true }
 
-// OnChange sets the function that is called after each new state has taken effect. changes is nil
-// if the state was replaced as a whole. f must not block or keep changes.
-func (b *Broker) OnChange(f func(s *meta.State, changes []meta.Change)) { b.onChange.Store(&f) }
-
 // DisabledWarning returns a warning if p is stored as a disabled shovel or upstream, or "".
-func (b *Broker) DisabledWarning(p *meta.Parameter) string {
-	s := b.State()
-	if p = s.Parameter(p.VHost, p.Component, p.Name); p == nil || p.Enabled() || !b.Authored(p.Component) {
+func (au *Authors) DisabledWarning(p *meta.Parameter) string {
+	s := au.cluster.State()
+	if p = s.Parameter(p.VHost, p.Component, p.Name); p == nil || p.Enabled() || !au.Authored(p.Component) {
 		return ""
 	}
 	warning := fmt.Sprintf("%s '%s' in vhost '%s' is stored disabled; its status says how to start it", p.Component, p.Name, p.VHost)
@@ -139,6 +145,3 @@ func (b *Broker) DisabledWarning(p *meta.Parameter) string {
 	}
 	return warning
 }
-
-// Routes returns the current routing state of a vhost, or nil if there is no such vhost.
-func (b *Broker) Routes(vhost string) *routing.VHost { return b.routing.Load().VHost(vhost) }
