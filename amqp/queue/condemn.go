@@ -78,6 +78,6 @@ func (q *Queue) turnAway() {
 	for _, it := range slices.Backward(calls) {
 		it.fn()
 	}
-	q.failGets()
+	q.gets.fail()
 	q.after(condemnedWait, q.turnAway)
 }

@@ -44,7 +44,7 @@ func (q *Queue) countDiscarded(reason deadletter.Reason, runs []run) {
 	}
 	for _, r := range runs {
 		n += int(r.hi - r.lo + 1)
-		q.observeDiscarded(reason, r)
+		q.fates.discarded(reason, r)
 	}
 	q.totals[kind] += uint64(n)
 	q.books.discarded(reason, runs)
@@ -61,7 +61,7 @@ func (q *Queue) countDropped(reason deadletter.Reason, n int) {
 // publish updates c on the runner. It skips unchanged values, because a store would invalidate the
 // readers' cache line.
 func (c *counters) publish(q *Queue) {
-	q.waits.publish(q)
+	q.waits.publish()
 	set(&c.ready, int64(q.backlog.readyN))
 	set(&c.unacked, int64(q.backlog.unackedN))
 	set(&c.delayed, int64(q.retries.count))
@@ -131,7 +131,7 @@ func (q *Queue) Totals() (t msgstat.Counts) {
 // Sample reports whether Totals has grown since the previous call. If so it records now, in Unix
 // milliseconds, for LastActive. It also refreshes Waits. Calls must not overlap.
 func (q *Queue) Sample(now int64) (changed bool) {
-	q.requestSurvey()
+	q.waits.requestSurvey()
 	sum := q.counters.sum()
 	if sum == q.counters.sampled.Load() {
 		return false
@@ -189,7 +189,7 @@ func (q *Queue) Contents() (c Contents) {
 	}
 	q.callIfAlive(func() {
 		c = q.contents()
-		q.survey(false)
+		q.waits.survey(false)
 	})
 	return c
 }

@@ -170,7 +170,7 @@ func (d *deduplicator) filter(q *Queue, p *Publication, now int64, remember bool
 					numbers = slices.Clone(p.numbers.each[:i])
 				}
 			}
-			q.observeDeclined(FateDuplicate, &rec)
+			q.fates.declined(FateDuplicate, &rec)
 			d.repeated(p, i, k, fresh)
 			continue
 		}

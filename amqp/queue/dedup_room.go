@@ -27,8 +27,9 @@ func (q *Queue) heedsShares() bool { return q.opts.Features.Shares != nil && q.o
 // begins at about half of a share, so that all nodes learn of it in time.
 func (m *Memory) ShortOfKeys() []string { return m.keys.Large() }
 
-// hasKeyRoom reports whether the queue may remember n more keys.
-func (q *Queue) hasKeyRoom(n int) bool {
+// fitsKeys reports whether the queue may remember n more keys.
+func (r *room) fitsKeys(n int) bool {
+	q := r.q
 	switch d := q.deduplicator; {
 	case q.opts.Deduplication == nil:
 		return true
@@ -38,8 +39,9 @@ func (q *Queue) hasKeyRoom(n int) bool {
 	return q.forwarder.sequencer.HasRoom(n) || !q.heedsShares()
 }
 
-// warnOfKeys logs that publishers wait for hasKeyRoom.
-func (q *Queue) warnOfKeys() {
+// warnOfKeys logs that publishers wait for fitsKeys.
+func (r *room) warnOfKeys() {
+	q := r.q
 	m, now := q.opts.Memory, q.opts.steady()
 	if told := m.keysTold.Load(); now-told >= refusalPause && m.keysTold.CompareAndSwap(told, now) {
 		q.opts.Logger.Warn("publishers wait: the vhost has used up its memory for deduplication keys", "vhost", q.opts.Tenant,

@@ -124,7 +124,7 @@ func (q *Queue) endForDeletion(final state) {
 	}
 	q.dismissClients(final, func(*Consumer) bool { return true })
 	q.deadLetters.sendRest()
-	q.observeDeleted()
+	q.fates.deleted()
 	q.books.deleted()
 }
 
@@ -136,7 +136,7 @@ func (q *Queue) dismissClients(final state, tell func(*Consumer) bool) {
 	q.pager.ending.Store(true)
 	q.log.dropped.Store(final != stateShelved)
 	q.unpark()
-	q.failGets()
+	q.gets.fail()
 	q.consumers.detachAll(tell)
 }
 
@@ -237,7 +237,7 @@ func (q *Queue) stop(retire bool) {
 	if q.opts.Replicated {
 		q.state = stateSteppedDown // what waits goes to the next engine
 	}
-	q.failGets() // with the error of that state
+	q.gets.fail() // with the error of that state
 	q.pager.ending.Store(true)
 	q.consumers.detachAll(func(*Consumer) bool { return retire })
 	q.forgetMessages()

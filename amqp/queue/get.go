@@ -1,11 +1,17 @@
 package queue
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/msgstat"
 )
+
+// gets holds the calls of basic.get that cannot be answered yet. The runner owns it.
+type gets struct {
+	q         *Queue
+	line      []*getCall  // oldest first; they wait for a block to be loaded, for the mark or for a recall
+	recalling *time.Timer // ends the recall in flight, nil if there is none
+}
 
 // getCall is a basic.get that waits for its turn.
 type getCall struct {
@@ -19,7 +25,7 @@ type getCall struct {
 	// asked is set once the call waits for earlier publishes to commit, and current once they have.
 	// Only a queue that withholds messages or has groups uses them.
 	asked, current bool
-	recalled       bool // see Queue.recall
+	recalled       bool // see gets.recall
 }
 
 // Get implements Handle.
@@ -31,22 +37,24 @@ func (q *Queue) GetUntil(noAck bool, until time.Time) (Piece, int, bool, error) 
 	g := &getCall{noAck: noAck, until: until, done: make(chan struct{})}
 	q.postInline(&item{fn: func() {
 		q.idle.restart()
-		q.gets = append(q.gets, g)
+		q.gets.line = append(q.gets.line, g)
 		if q.ended() {
-			q.failGets()
+			q.gets.fail()
 		}
 	}})
 	<-g.done
 	return g.piece, g.remaining, g.ok, g.err
 }
 
-func (q *Queue) serveGets() {
-	for len(q.gets) > 0 {
-		g := q.gets[0]
+// serve answers calls in order, up to the first that must wait.
+func (gt *gets) serve() {
+	q := gt.q
+	for len(gt.line) > 0 {
+		g := gt.line[0]
 		if !g.until.IsZero() && time.Now().After(g.until) {
 			g.err = ErrUnavailable
 			close(g.done)
-			q.gets[0], q.gets = nil, q.gets[1:]
+			gt.line[0], gt.line = nil, gt.line[1:]
 			continue
 		}
 		if q.backlog.readyN > 0 && !q.set.Paused {
@@ -60,7 +68,7 @@ func (q *Queue) serveGets() {
 					return // retried when the stall ends
 				}
 				if !g.current && (q.groups.awaitsAcks() || q.withholds()) {
-					q.awaitCommit(g)
+					gt.awaitCommit(g)
 					return
 				}
 			} else {
@@ -68,67 +76,38 @@ func (q *Queue) serveGets() {
 			}
 		}
 		if !g.ok {
-			if !q.set.Paused && q.recall(g) {
+			if !q.set.Paused && gt.recall(g) {
 				return
 			}
 			q.totals[msgstat.GotNothing]++
 		}
 		g.remaining = q.backlog.readyN
 		close(g.done)
-		q.gets[0], q.gets = nil, q.gets[1:]
+		gt.line[0], gt.line = nil, gt.line[1:]
 	}
-	q.gets = nil
+	gt.line = nil
 }
 
-func (q *Queue) failGets() {
-	for _, g := range q.gets {
-		g.err = q.closed()
+// fail answers all calls with the error of the current state.
+func (gt *gets) fail() {
+	for _, g := range gt.line {
+		g.err = gt.q.closed()
 		close(g.done)
 	}
-	q.gets = nil
+	gt.line = nil
 }
 
-// Purge implements Handle.
-func (q *Queue) Purge() (int, error) { return awaitPurge(q.purgeThen) }
-
-// PurgeForever is Purge without Settings.Undo.
-func (q *Queue) PurgeForever() (int, error) {
-	return awaitPurge(func(stored func(error)) (int, error) { return q.purgeAs(true, stored) })
-}
-
-func awaitPurge(purge func(stored func(error)) (int, error)) (n int, err error) {
-	stored := make(chan error, 1)
-	if n, err = purge(func(err error) { stored <- err }); err != nil {
-		return n, err
+// awaitCommit delays g until all earlier publishes are committed.
+func (gt *gets) awaitCommit(g *getCall) {
+	if g.asked {
+		return
 	}
-	if err = <-stored; err != nil {
-		err = fmt.Errorf("%d messages are purged, but a restart may bring them back: %w", n, err)
-	}
-	return n, err
+	g.asked = true
+	current := func(error) { gt.q.post(&item{fn: func() { g.current = true }}) }
+	gt.q.log.after(current)
 }
 
-// purgeThen is Purge without the wait. Unless it returns an error, stored is called from any
-// goroutine when the purge is durable or the write has failed.
-func (q *Queue) purgeThen(stored func(error)) (int, error) { return q.purgeAs(false, stored) }
-
-func (q *Queue) purgeAs(forever bool, stored func(error)) (n int, err error) {
-	q.ask(true, func() {
-		if q.state != stateOpen {
-			err = q.closed()
-			return
-		}
-		q.afterBatch()
-		if forever && q.set.Undo {
-			q.set.Undo = false
-			defer func() { q.set.Undo = true }()
-		}
-		// After a failed write, this may repeat a purge that is still not stored.
-		if n = q.backlog.purge() + q.deadLetters.purge(); n == 0 && len(q.log.undeleted) == 0 && q.log.failures.Load() == 0 || !q.opts.Durable {
-			stored(nil)
-			return
-		}
-		q.books.store()
-		q.log.commit(stored)
-	})
-	return n, err
+// recalled reports whether the first call waits for the messages of a recall.
+func (gt *gets) recalled() bool {
+	return len(gt.line) > 0 && (gt.line[0].recalled || gt.recalling != nil)
 }

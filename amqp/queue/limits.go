@@ -159,7 +159,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 			}
 			continue
 		}
-		q.observeDeclined(FateRefused, &rec)
+		q.fates.declined(FateRefused, &rec)
 		refused, barred = refused+n, moved || q.inOrder(p) || p.Origin.resends() && !forwards
 		if p.Batch != nil && !passedOn {
 			p.Batch.Refuse(p.seq(i))
@@ -244,7 +244,7 @@ func (q *Queue) enforce() {
 	if !q.set.limited() || q.set.Overflow != DropHead || !q.backlog.full(0, 0) || len(q.deadLetters.drops) > 0 { // those go first
 		return
 	}
-	if len(q.replacing) > 0 {
+	if len(q.replacements.byID) > 0 {
 		return
 	}
 	if q.backlog.withheld > 0 {
@@ -281,4 +281,12 @@ func (q *Queue) enforce() {
 			return
 		}
 	}
+}
+
+// refuses reports whether the queue refuses the messages of p when it is full.
+func (q *Queue) refuses(p *Publication) bool {
+	if q.set.Role == Halted && p.Origin.resends() { // no consumer makes room, and the standby needs them
+		return false
+	}
+	return q.set.refuses() || q.set.Overflow == BlockPublish && q.inOrder(p)
 }

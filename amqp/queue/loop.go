@@ -15,9 +15,9 @@ type suspect struct {
 // A consumer is just holding it then.
 const suspectPatience = 100
 
-// watchLoop notes that the records [lo, hi] of b were requeued.
-func (q *Queue) watchLoop(b *memBlock, lo, hi uint32) {
-	s := &q.suspect
+// watch notes that the records [lo, hi] of b were requeued.
+func (s *suspect) watch(b *memBlock, lo, hi uint32) {
+	q := b.subqueue.q
 	if s.blk == b && lo <= s.index && s.index <= hi {
 		s.requeues, s.misses = max(s.requeues, s.requeues+1), 0
 		return

@@ -13,7 +13,7 @@ type memBlock struct {
 	count    uint32
 	size     int   // bytes of all records, tail included
 	bodies   int64 // bytes of all bodies
-	// arrived is the arrival of a record near the first live one, or 0. See Queue.survey.
+	// arrived is the arrival of a record near the first live one, or 0. See waits.survey.
 	arrived int64
 
 	buf  []byte // records; nil when paged out

@@ -71,10 +71,8 @@ func (q *Queue) Find(offset uint64) (*Peeked, error) {
 
 // waiting locates a ready or delayed message that is not reserved. The block is nil for any other.
 func (q *Queue) waiting(offset uint64) (*memBlock, uint32) {
-	for _, v := range q.replacing {
-		if v.offsets[offset] {
-			return nil, 0
-		}
+	if q.replacements.reserves(offset) {
+		return nil, 0
 	}
 	if q.backlog.has(offset) {
 		if b, i := q.backlog.locate(offset); b.subqueue.isReady(b, i) {
@@ -82,12 +80,6 @@ func (q *Queue) waiting(offset uint64) (*memBlock, uint32) {
 		}
 	}
 	return nil, 0
-}
-
-func (q *Queue) removeWaiting(b *memBlock, i uint32) {
-	b.subqueue.withdraw(b, i, i)
-	q.settleIn(b, i, i)
-	b.subqueue.skipGone()
 }
 
 // withWaiting calls change on the runner for a message that waiting finds.

@@ -51,46 +51,42 @@ func (p *Piece) All(yield func(uint64, block.Record) bool) {
 	}
 }
 
-func (q *Queue) observed() bool { return q.opts.Observer != nil && q.opts.Observer.Active() }
+// fates tells Options.Observer what becomes of messages. Only the runner uses it.
+type fates struct{ q *Queue }
 
-// observeEnqueued reports the records that are about to be appended to l.
-func (q *Queue) observeEnqueued(l *subqueue, b *block.Block) {
-	if q.observed() {
-		q.opts.Observer.Enqueued(Piece{Records: b.Records, Tail: b.Tail, First: l.next, Count: b.Count})
+func (f *fates) observed() bool { return f.q.opts.Observer != nil && f.q.opts.Observer.Active() }
+
+// enqueued reports the records that are about to be appended to l.
+func (f *fates) enqueued(l *subqueue, b *block.Block) {
+	if f.observed() {
+		f.q.opts.Observer.Enqueued(Piece{Records: b.Records, Tail: b.Tail, First: l.next, Count: b.Count})
 	}
 }
 
-func (q *Queue) observeDeclined(why Fate, r *block.Record) {
-	if q.observed() {
-		q.opts.Observer.Declined(why, r.Properties)
+func (f *fates) declined(why Fate, r *block.Record) {
+	if f.observed() {
+		f.q.opts.Observer.Declined(why, r.Properties)
 	}
 }
 
-func (q *Queue) observeDiscarded(reason deadletter.Reason, r run) {
-	if q.observed() && (reason != deadletter.Rejected || !q.set.DeadLetters) {
-		q.opts.Observer.Left(Fate(reason), r.blk.offsets(r.lo, r.hi))
+func (f *fates) discarded(reason deadletter.Reason, r run) {
+	if f.observed() && (reason != deadletter.Rejected || !f.q.set.DeadLetters) {
+		f.q.opts.Observer.Left(Fate(reason), r.blk.offsets(r.lo, r.hi))
 	}
 }
 
-// observeLive reports the messages of r that are not gone yet.
-func (q *Queue) observeLive(why Fate, r Range) {
-	if q.observed() {
-		q.backlog.of(r.First).eachLive(r, func(b *memBlock, lo, hi uint32) { q.opts.Observer.Left(why, b.offsets(lo, hi)) })
+// left reports the messages of r that are not gone yet.
+func (f *fates) left(why Fate, r Range) {
+	if f.observed() {
+		f.q.backlog.of(r.First).eachLive(r, func(b *memBlock, lo, hi uint32) { f.q.opts.Observer.Left(why, b.offsets(lo, hi)) })
 	}
 }
 
-// observeDeleted reports all messages of a queue that is being deleted.
-func (q *Queue) observeDeleted() {
-	for _, l := range q.backlog.subqueues {
+// deleted reports all messages of a queue that is being deleted.
+func (f *fates) deleted() {
+	for _, l := range f.q.backlog.subqueues {
 		if l.idx.len() > 0 {
-			q.observeLive(FateDeleted, Range{l.idx.at(0).base, l.next - 1})
+			f.left(FateDeleted, Range{l.idx.at(0).base, l.next - 1})
 		}
 	}
-}
-
-// purgeRun removes the records [lo, hi] of b for a purge.
-func (q *Queue) purgeRun(b *memBlock, lo, hi uint32) {
-	q.books.leave(ExitPurged, run{b, lo, hi})
-	q.observeLive(FatePurged, b.offsets(lo, hi))
-	q.undo.remove(b, lo, hi, KeptPurged)
 }

@@ -308,7 +308,7 @@ func (l *subqueue) lose(b *memBlock, lo, hi uint32) {
 		b.retries.waits.each(lo, hi, func(lo, hi uint32) { l.q.retries.end(b, lo, hi) })
 	}
 	l.q.books.leave(ExitDamaged, run{b, lo, hi})
-	l.q.observeLive(FateDamaged, b.offsets(lo, hi))
+	l.q.fates.left(FateDamaged, b.offsets(lo, hi))
 	l.q.settleIn(b, lo, hi)
 	l.q.backlog.countReadyBytes()
 }

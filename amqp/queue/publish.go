@@ -32,7 +32,7 @@ func (q *Queue) publish(p *Publication) {
 	if p.DeadLetters {
 		q.deadLetters.transit.Arrived++
 	}
-	if q.room != nil {
+	if q.room.inUse() {
 		q.room.arrived(p)
 	}
 	if p.Flow != nil {
@@ -163,7 +163,7 @@ func (q *Queue) append(l *subqueue, p *Publication) {
 			l.seal() // refused messages must stay out of the log, see keepRefused
 		}
 	}
-	q.observeEnqueued(l, b)
+	q.fates.enqueued(l, b)
 	again := block.FlagsOf(b.Records)&block.Redelivered != 0
 	blk, first, pos := l.place(b)
 	if b.Tail != nil && !q.opts.Replicated {

@@ -77,7 +77,7 @@ func Ask(h Handle, c *Consumer, r Query) (Answer, error) {
 func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 	switch r.Kind {
 	case QueryRoom:
-		return q.askRoom(r.Room)
+		return q.room.ask(r.Room)
 	case QueryLarge:
 		q.call(func() { a.More = q.pager.large > 0 })
 		return a, nil
@@ -88,7 +88,7 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 	case QueryRecount:
 		return q.queryRecount(r.Request.(*enginev1.RecountRequest))
 	case QueryReplace:
-		return q.queryReplace(r.Request.(*enginev1.ReplaceRequest))
+		return q.replacements.query(r.Request.(*enginev1.ReplaceRequest))
 	}
 	var durable chan struct{} // closed when the log has the withheld messages, and the acknowledgements that block groups
 	answer := func() {

@@ -48,7 +48,7 @@ func TestGetWithTheMessage(t *testing.T) {
 		p := &Publication{Block: block.Block{Records: block.GetArena(64)}}
 		p.Block.Append(&block.Record{Arrived: 1000, Deadline: 1000, RoutingKey: []byte("k"), Body: []byte("x")})
 		q.publish(p)
-		q.gets = append(q.gets, g)
+		q.gets.line = append(q.gets.line, g)
 	})
 	testwait.Returned(t, "get", func() { <-g.done })
 	if g.ok || g.err != nil {
@@ -318,7 +318,7 @@ func TestPreparedHoldsStill(t *testing.T) {
 		testwait.Until(t, "calls", func() bool {
 			waiting := 0
 			q.call(func() {
-				waiting = len(q.gets)
+				waiting = len(q.gets.line)
 				for it := q.parked; it != nil; it = it.next {
 					waiting++
 				}

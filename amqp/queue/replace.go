@@ -20,6 +20,22 @@ import (
 // another leader, unless a consumer has got them.
 const ReplaceTime = 5 * time.Second
 
+// replacements holds the reservations of a queue. The runner owns it.
+type replacements struct {
+	q    *Queue
+	byID map[uint64]*replacement
+}
+
+// reserves reports whether some reservation has the message at offset.
+func (rp *replacements) reserves(offset uint64) bool {
+	for _, v := range rp.byID {
+		if v.offsets[offset] {
+			return true
+		}
+	}
+	return false
+}
+
 // replacement is a reservation.
 type replacement struct {
 	offsets   map[uint64]bool
@@ -39,11 +55,13 @@ func (p *Peeked) Checksum() (sum uint32) {
 // Fingerprint tells the message from another one that has its offset after a restart.
 func (p *Peeked) Fingerprint() uint64 { return uint64(p.Record.Arrived)<<32 | uint64(p.Checksum()) }
 
-// queryReplace answers QueryReplace.
-func (q *Queue) queryReplace(r *enginev1.ReplaceRequest) (_ Answer, err error) {
+// query answers QueryReplace.
+func (rp *replacements) query(r *enginev1.ReplaceRequest) (_ Answer, err error) {
+	q := rp.q
 	reserved, committed := false, make(chan error, 1)
 	q.ask(true, func() {
-		if reserved = r.End && q.replacing[r.Id] != nil; !q.ended() && slices.ContainsFunc(r.Offsets, q.backlog.awaitsCommit) {
+		reserved = r.End && rp.byID[r.Id] != nil
+		if !q.ended() && slices.ContainsFunc(r.Offsets, q.backlog.awaitsCommit) {
 			q.log.after(func(err error) { committed <- err })
 		} else {
 			committed <- nil
@@ -51,23 +69,24 @@ func (q *Queue) queryReplace(r *enginev1.ReplaceRequest) (_ Answer, err error) {
 	})
 	offsets := r.Offsets
 	if err = <-committed; err == nil && !reserved {
-		offsets, err = q.recognize(r)
+		offsets, err = rp.recognize(r)
 	}
 	if err != nil && !errors.Is(err, ErrGone) { // the queue may only have moved
 		return Answer{}, err
 	}
 	out, done := &enginev1.ReplaceResponse{}, make(chan error, 1)
 	q.ask(true, func() {
-		switch q.endReplacement(r.Id); {
+		rp.end(r.Id)
+		switch {
 		case q.ended():
 			done <- q.closed()
 		case q.deadLetters.draining:
 			done <- ErrUnavailable
 		case r.End:
-			out.Offsets = q.removeReplaced(offsets, r.Offsets)
+			out.Offsets = rp.remove(offsets, r.Offsets)
 			q.log.commit(func(err error) { done <- err })
 		default:
-			out.Offsets = q.beginReplacement(offsets, r)
+			out.Offsets = rp.begin(offsets, r)
 			done <- nil
 		}
 	})
@@ -88,7 +107,7 @@ func (bl *backlog) has(offset uint64) bool {
 }
 
 // recognize returns the offsets of r at which messages with their fingerprints wait.
-func (q *Queue) recognize(r *enginev1.ReplaceRequest) (found []uint64, _ error) {
+func (rp *replacements) recognize(r *enginev1.ReplaceRequest) (found []uint64, _ error) {
 	want := make(map[uint64]uint64, len(r.Offsets))
 	for i := range min(len(r.Offsets), len(r.Fingerprints)) {
 		want[r.Offsets[i]] = r.Fingerprints[i]
@@ -96,7 +115,7 @@ func (q *Queue) recognize(r *enginev1.ReplaceRequest) (found []uint64, _ error) 
 	place := func(offset uint64) uint64 { return offset ^ ^uint64(serialMask) } // in PeekForward
 	for _, view := range []viewer{(*subqueue).viewDelayed, (*subqueue).view} {
 		for rest := r.Offsets; len(rest) > 0; {
-			list, next, err := q.peek(PeekFrom{At: &rest[0]}, len(rest), view)
+			list, next, err := rp.q.peek(PeekFrom{At: &rest[0]}, len(rest), view)
 			if err != nil {
 				return nil, err
 			}
@@ -113,40 +132,43 @@ func (q *Queue) recognize(r *enginev1.ReplaceRequest) (found []uint64, _ error) 
 	return found, nil
 }
 
-// beginReplacement reserves and returns those of offsets that still wait.
-func (q *Queue) beginReplacement(offsets []uint64, r *enginev1.ReplaceRequest) (reserved []uint64) {
+// begin reserves and returns those of offsets that still wait.
+func (rp *replacements) begin(offsets []uint64, r *enginev1.ReplaceRequest) (reserved []uint64) {
 	v := &replacement{offsets: make(map[uint64]bool, len(offsets)), returning: surplus{r.Returning, r.ReturningBytes}}
 	for _, offset := range offsets {
-		if b, _ := q.waiting(offset); b != nil {
+		if b, _ := rp.q.waiting(offset); b != nil {
 			v.offsets[offset], reserved = true, append(reserved, offset)
 		}
 	}
 	if len(reserved) < len(r.Offsets) { // the missing ones make no room
 		v.returning = surplus{}
 	}
-	if q.replacing == nil {
-		q.replacing = map[uint64]*replacement{}
+	if rp.byID == nil {
+		rp.byID = map[uint64]*replacement{}
 	}
 	id := r.Id
-	q.replacing[id], v.timer = v, q.after(ReplaceTime, func() { q.endReplacement(id) })
-	q.verifying++
+	rp.byID[id], v.timer = v, rp.q.after(ReplaceTime, func() { rp.end(id) })
+	rp.q.verifying++
 	return reserved
 }
 
-func (q *Queue) endReplacement(id uint64) {
-	if v := q.replacing[id]; v != nil {
+func (rp *replacements) end(id uint64) {
+	if v := rp.byID[id]; v != nil {
 		v.timer.Stop()
-		delete(q.replacing, id)
-		q.verifying--
+		delete(rp.byID, id)
+		rp.q.verifying--
 	}
 }
 
-// removeReplaced removes the waiting messages among offsets, and returns what remains of asked.
-func (q *Queue) removeReplaced(offsets, asked []uint64) (remaining []uint64) {
+// remove removes the waiting messages among offsets, and returns what remains of asked.
+func (rp *replacements) remove(offsets, asked []uint64) (remaining []uint64) {
+	q := rp.q
 	for _, offset := range offsets {
 		if b, i := q.waiting(offset); b != nil {
 			q.books.leave(ExitConsumed, run{b, i, i})
-			q.removeWaiting(b, i)
+			b.subqueue.withdraw(b, i, i)
+			q.settleIn(b, i, i)
+			b.subqueue.skipGone()
 			q.totals[msgstat.Acknowledged]++
 		}
 	}
@@ -166,7 +188,7 @@ func (q *Queue) hasRoomForMoved(n int, bytes int64) bool {
 	if q.set.Overflow == DropHead {
 		n, bytes = n+q.retries.count, bytes+q.retries.bytes
 	}
-	for _, v := range q.replacing {
+	for _, v := range q.replacements.byID {
 		n, bytes = n-int(v.returning.n), bytes-v.returning.bytes
 	}
 	return !q.backlog.full(n, bytes)

@@ -30,7 +30,7 @@ func newEngineID() uint64 { return rand.Uint64() | 1 }
 // claim those below the delivered mark.
 func (q *Queue) pauseForClients() {
 	if q.opts.Lead != nil {
-		q.pauses = q.opts.Lead.Pauses()
+		q.lead.pauses = q.opts.Lead.Pauses()
 	}
 	for _, l := range q.backlog.subqueues {
 		l.committed = l.next
@@ -264,16 +264,6 @@ func (bl *backlog) deliverable() bool {
 	return false
 }
 
-// awaitCommit delays g until all earlier publishes are committed.
-func (q *Queue) awaitCommit(g *getCall) {
-	if g.asked {
-		return
-	}
-	g.asked = true
-	current := func(error) { q.post(&item{fn: func() { g.current = true }}) }
-	q.log.after(current)
-}
-
 // Lead lets an engine verify that its node is still the Raft leader. Its methods do not block.
 type Lead interface {
 	// ProposeNoop proposes a no-op entry, which only the current leader can commit.
@@ -283,19 +273,27 @@ type Lead interface {
 	Pauses() uint32
 }
 
-// verifyAfterPause calls verifyLeadership if the process was suspended. Another leader may have
+// leadCheck keeps an engine from delivering while it has a reason to doubt that it still leads. The
+// runner owns it.
+type leadCheck struct {
+	q      *Queue
+	pauses uint32 // last result of Lead.Pauses
+}
+
+// verifyAfterPause calls verify if the process was suspended. Another leader may have
 // delivered the ready messages meanwhile.
-func (q *Queue) verifyAfterPause() {
-	if n := q.opts.Lead.Pauses(); n != q.pauses {
-		q.pauses = n
-		q.verifyLeadership()
+func (lc *leadCheck) verifyAfterPause() {
+	if n := lc.q.opts.Lead.Pauses(); n != lc.pauses {
+		lc.pauses = n
+		lc.verify()
 	}
 }
 
-// verifyLeadership stops deliveries until the log commits another entry. An unreachable node may
+// verify stops deliveries until the log commits another entry. An unreachable node may
 // follow a new leader, where its clients may have acknowledged the messages that were just requeued
 // here.
-func (q *Queue) verifyLeadership() {
+func (lc *leadCheck) verify() {
+	q := lc.q
 	if q.opts.Lead == nil {
 		return
 	}

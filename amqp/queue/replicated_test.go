@@ -165,7 +165,7 @@ func TestGetWaitsForWhatWasPublishedBefore(t *testing.T) {
 	go get()
 	testwait.Until(t, "the call", func() bool {
 		var n int
-		q.call(func() { n = len(q.gets) })
+		q.call(func() { n = len(q.gets.line) })
 		return n > 0
 	})
 	select {
@@ -194,7 +194,7 @@ func TestWaitingGetGoesToNextEngine(t *testing.T) {
 		got := make(chan error, 1)
 		go func() { _, _, _, err := q.Get(false); got <- err }()
 		testwait.Until(t, "the call", func() (waits bool) {
-			q.call(func() { waits = len(q.gets) > 0 })
+			q.call(func() { waits = len(q.gets.line) > 0 })
 			return waits
 		})
 		end(q)

@@ -32,13 +32,18 @@ const (
 	grantLife = 2000
 )
 
-// room exists while a queue has requests that wait, or room that is set aside.
+// room holds the requests that wait, and the room that is set aside. The runner owns it.
 type room struct {
+	q       *Queue
 	line    []*roomCall
 	granted int   // messages that have not arrived yet
 	bytes   int64 // of their bodies
 	until   int64 // Unix milliseconds
+	// workerTurn is the value of settledCount from which a worker may enter an overfull queue.
+	workerTurn uint64
 }
+
+func (r *room) inUse() bool { return len(r.line) > 0 || r.granted > 0 }
 
 type roomCall struct {
 	RoomRequest
@@ -47,24 +52,23 @@ type roomCall struct {
 	done    chan struct{}
 }
 
-func (q *Queue) askRoom(r RoomRequest) (Answer, error) {
-	c := &roomCall{RoomRequest: r, done: make(chan struct{})}
-	q.post(&item{waits: true, fn: func() {
-		if q.room == nil {
-			q.room = new(room)
-		}
-		q.room.line = append(q.room.line, c)
+// ask answers QueryRoom. Any goroutine may call it.
+func (r *room) ask(request RoomRequest) (Answer, error) {
+	c := &roomCall{RoomRequest: request, done: make(chan struct{})}
+	r.q.post(&item{waits: true, fn: func() {
+		r.line = append(r.line, c)
 	}})
-	if r.Wait {
-		defer q.after(roomWait, func() { c.Wait = false }).Stop()
+	if request.Wait {
+		defer r.q.after(roomWait, func() { c.Wait = false }).Stop()
 	}
 	<-c.done
 	return Answer{Granted: c.granted}, c.err
 }
 
-// serveRoom answers requests at the end of a round.
-func (q *Queue) serveRoom() {
-	r, behind := q.room, false
+// serve answers requests at the end of a round.
+func (r *room) serve() {
+	q := r.q
+	behind := false
 	if r.granted <= 0 || q.opts.steady() > r.until || q.forwarder != nil { // its arrivals pass the runner by
 		r.granted, r.bytes = 0, 0
 	}
@@ -75,7 +79,7 @@ func (q *Queue) serveRoom() {
 		case q.set.Overflow != BlockPublish && q.opts.Deduplication == nil:
 			c.granted = max(len(c.Sizes), 1)
 		case q.state == stateOpen && (!behind || c.Worker):
-			if c.granted = q.grant(&c.RoomRequest); c.granted == 0 {
+			if c.granted = r.grant(&c.RoomRequest); c.granted == 0 {
 				q.waits.blocked.Store(q.opts.Now())
 			}
 		}
@@ -87,20 +91,20 @@ func (q *Queue) serveRoom() {
 		return true
 	})
 	if len(r.line) == 0 && r.granted == 0 {
-		q.room = nil
+		r.line = nil
 	}
 }
 
 // grant sets aside room for as many messages as fit.
-func (q *Queue) grant(c *RoomRequest) (n int) {
-	r := q.room
+func (r *room) grant(c *RoomRequest) (n int) {
+	q := r.q
 	fits := func(size uint32) bool {
-		if !q.hasKeyRoom(r.granted + 1) {
-			if c.Worker && q.opts.Deduplication.Held && q.settledCount() >= q.workerTurn { // its settlement frees a key
-				q.workerTurn = q.settledCount() + 1
+		if !r.fitsKeys(r.granted + 1) {
+			if c.Worker && q.opts.Deduplication.Held && r.settledCount() >= r.workerTurn { // its settlement frees a key
+				r.workerTurn = r.settledCount() + 1
 				return true
 			}
-			q.warnOfKeys()
+			r.warnOfKeys()
 			return false
 		}
 		// An empty queue takes one message of any size, which would otherwise wait for ever.
@@ -109,8 +113,8 @@ func (q *Queue) grant(c *RoomRequest) (n int) {
 			return true
 		}
 		over := q.backlog.full(r.granted, r.bytes)
-		if c.Worker && (!over || q.settledCount() >= q.workerTurn) {
-			q.workerTurn = q.settledCount() + 1
+		if c.Worker && (!over || r.settledCount() >= r.workerTurn) {
+			r.workerTurn = r.settledCount() + 1
 			return true
 		}
 		return empty && !over
@@ -127,8 +131,8 @@ func (q *Queue) grant(c *RoomRequest) (n int) {
 	return n
 }
 
-func (q *Queue) settledCount() uint64 {
-	return q.totals[msgstat.Acknowledged] + q.totals[msgstat.GivenUp]
+func (r *room) settledCount() uint64 {
+	return r.q.totals[msgstat.Acknowledged] + r.q.totals[msgstat.GivenUp]
 }
 
 // arrived uses up the room that was set aside for p.
@@ -136,12 +140,4 @@ func (r *room) arrived(p *Publication) {
 	if !p.DeadLetters {
 		r.granted, r.bytes = max(r.granted-p.Block.Count, 0), max(r.bytes-p.Block.Bodies, 0)
 	}
-}
-
-// refuses reports whether the queue refuses the messages of p when it is full.
-func (q *Queue) refuses(p *Publication) bool {
-	if q.set.Role == Halted && p.Origin.resends() { // no consumer makes room, and the standby needs them
-		return false
-	}
-	return q.set.refuses() || q.set.Overflow == BlockPublish && q.inOrder(p)
 }

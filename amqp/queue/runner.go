@@ -161,7 +161,7 @@ func (q *Queue) afterBatch() {
 		q.forwarder.openOrClose()
 	}
 	if q.state == stateOpen && q.set.Frozen && !planted.On(planted.LiveCopy) {
-		q.serveGets()
+		q.gets.serve()
 	} else if q.state == stateOpen {
 		if len(q.retries.blocks) > 0 {
 			q.retries.serve(q.opts.Now())
@@ -171,8 +171,8 @@ func (q *Queue) afterBatch() {
 			// first.
 			q.expiry.expire(q.opts.Now() - 1)
 		}
-		if len(q.gets) > 0 && (q.gets[0].recalled || q.recalling != nil) {
-			q.serveGets() // before recalled messages go to the next consumer
+		if q.gets.recalled() {
+			q.gets.serve() // before recalled messages go to the next consumer
 		}
 		q.dispatch()
 		q.behind = q.lagging()
@@ -189,7 +189,7 @@ func (q *Queue) afterBatch() {
 		} else if len(q.retries.blocks) > 0 {
 			q.expiry.arm(q.opts.Now())
 		}
-		q.serveGets() // after expiry, because a message with a TTL of 0 is for consumers only
+		q.gets.serve() // after expiry, because a message with a TTL of 0 is for consumers only
 		if len(q.deadLetters.drops) > 0 {
 			if q.deadLetters.serveDrops(); len(q.deadLetters.drops) == 0 {
 				q.enforceSoon() // enforce waits while drops is not empty
@@ -208,8 +208,8 @@ func (q *Queue) afterBatch() {
 	if q.transfer.drained != nil {
 		q.transfer.finishHold()
 	}
-	if q.room != nil {
-		q.serveRoom()
+	if q.room.inUse() {
+		q.room.serve()
 	}
 	if q.undo.spent != nil {
 		q.undo.endRound()

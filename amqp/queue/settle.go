@@ -47,7 +47,7 @@ func (q *Queue) settle(s *Settlement) {
 	case Return:
 		q.takeBack(s.Ranges)
 	case Cut:
-		q.verifyLeadership()
+		q.lead.verify()
 	}
 	if q.groups != nil {
 		q.groups.settled(s)
@@ -141,7 +141,7 @@ func (q *Queue) requeue(r Range, again bool, how Outcome) {
 			l.pushRequeued(b, lo, hi)
 		}
 		if how.byClient() {
-			q.watchLoop(b, lo, hi)
+			q.suspect.watch(b, lo, hi)
 		}
 	})
 	for _, r := range exhausted {

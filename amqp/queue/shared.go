@@ -74,17 +74,18 @@ const recallTime = time.Second
 
 // recall reports whether g, which has found no message, has to wait for a recall. One is in flight
 // at a time, and counts for all calls that were waiting when it began.
-func (q *Queue) recall(g *getCall) bool {
-	if q.recalling != nil || g.recalled || q.backlog.unackedN == 0 {
-		return q.recalling != nil
+func (gt *gets) recall(g *getCall) bool {
+	q := gt.q
+	if gt.recalling != nil || g.recalled || q.backlog.unackedN == 0 {
+		return gt.recalling != nil
 	}
-	for _, g := range q.gets {
+	for _, g := range gt.line {
 		g.recalled = true
 	}
 	var timer *time.Timer
 	end := func() {
-		if timer.Stop(); q.recalling == timer {
-			q.recalling = nil
+		if timer.Stop(); gt.recalling == timer {
+			gt.recalling = nil
 		}
 	}
 	open := 0
@@ -102,7 +103,7 @@ func (q *Queue) recall(g *getCall) bool {
 	}
 	if open > 0 {
 		timer = q.after(recallTime, end)
-		q.recalling = timer
+		gt.recalling = timer
 	}
 	return open > 0
 }

@@ -274,7 +274,7 @@ func (dl *deadLetters) purge() int {
 
 // abandon gives up one target of purged dead letters.
 func (dl *deadLetters) abandon(r Range) {
-	if dl.q.observed() {
+	if dl.q.fates.observed() {
 		dl.q.opts.Observer.Left(FatePurged, r)
 	}
 	dl.q.backlog.of(r.First).eachBlock(r, func(b *memBlock, lo, hi uint32) {

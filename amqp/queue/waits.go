@@ -38,6 +38,8 @@ const (
 // waits is the state behind Waits. Deliveries read the clock once a round. The oldest message is
 // looked up only for monitoring.
 type waits struct {
+	q *Queue
+
 	now, sum int64  // of this round, or 0; the runner owns them
 	read     uint64 // the offset after the last one given to readArrival; likewise
 
@@ -63,11 +65,10 @@ func (c *counters) surveyState() surveyState {
 	return surveyState{c.sum(), c.ready.Load() + c.unacked.Load() + c.delayed.Load()}
 }
 
-// countWait adds the waits of the first k records, which are being delivered.
-func (q *Queue) countWait(records []byte, k int) {
-	w := &q.waits
+// count adds the waits of the first k records, which are being delivered.
+func (w *waits) count(records []byte, k int) {
 	if w.now == 0 {
-		w.now = q.opts.Now()
+		w.now = w.q.opts.Now()
 	}
 	for ; ; k, records = k-1, records[block.RecordLen(records):] {
 		wait := max(w.now-block.ArrivedOf(records), 0)
@@ -80,7 +81,8 @@ func (q *Queue) countWait(records []byte, k int) {
 }
 
 // publish ends a round.
-func (w *waits) publish(q *Queue) {
+func (w *waits) publish() {
+	q := w.q
 	if w.sum > 0 {
 		w.total.Add(w.sum)
 	}
@@ -113,8 +115,8 @@ func (q *Queue) Waits() Waits {
 }
 
 // requestSurvey wakes the runner if the last survey is out of date. It does not wait.
-func (q *Queue) requestSurvey() {
-	w := &q.waits
+func (w *waits) requestSurvey() {
+	q := w.q
 	switch s, state := w.last.Load(), q.counters.surveyState(); {
 	case state.messages == 0:
 		if s != nil {
@@ -124,7 +126,7 @@ func (q *Queue) requestSurvey() {
 	case (s == nil || s.state != state || s.guessed) && !w.surveying.Swap(true):
 		q.post(&item{fn: func() {
 			if w.surveying.Store(false); !q.ended() {
-				q.survey(true)
+				w.survey(true)
 			}
 		}})
 	}
@@ -145,8 +147,9 @@ func (l *subqueue) head() (b *memBlock, i uint32) {
 
 // survey finds the oldest message, on the runner. For a block that is not in memory it guesses
 // memBlock.arrived. With mayLoad, it reads that block if the same message stays the oldest.
-func (q *Queue) survey(mayLoad bool) {
-	now, last := q.opts.Now(), cmp.Or(q.waits.last.Load(), &survey{})
+func (w *waits) survey(mayLoad bool) {
+	q := w.q
+	now, last := q.opts.Now(), cmp.Or(w.last.Load(), &survey{})
 	s := &survey{state: q.counters.surveyState(), at: now, since: now}
 	var oldest *memBlock
 	for _, l := range q.backlog.subqueues {
@@ -162,40 +165,40 @@ func (q *Queue) survey(mayLoad bool) {
 		}
 	}
 	if oldest == nil {
-		q.waits.last.Store(nil)
+		w.last.Store(nil)
 		return
 	}
 	if q.groups != nil {
 		s.heldBack = min(q.groups.listed, q.backlog.readyN)
 	}
-	s.guessed = !oldest.resident() && q.waits.read != s.offset+1
+	s.guessed = !oldest.resident() && w.read != s.offset+1
 	if last.at != 0 && last.offset == s.offset {
 		if s.since = last.since; s.guessed && mayLoad && q.state == stateOpen {
-			q.readArrival(oldest, s.offset)
+			w.readArrival(oldest, s.offset)
 		}
 	}
-	q.waits.last.Store(s)
+	w.last.Store(s)
 }
 
 // readArrival sets b.arrived to the arrival of a message, without keeping its block in memory. A
 // block that cannot be read is not tried again.
-func (q *Queue) readArrival(b *memBlock, offset uint64) {
-	loading, cost := &q.pager.mem.surveying, int64(max(b.size, block.TargetLen))
+func (w *waits) readArrival(b *memBlock, offset uint64) {
+	loading, cost := &w.q.pager.mem.surveying, int64(max(b.size, block.TargetLen))
 	if n := loading.Add(cost); n > surveyBytes && n > cost {
 		loading.Add(-cost)
 		return
 	}
-	q.waits.read = offset + 1
+	w.read = offset + 1
 	v := &peekView{count: b.count, job: newLoadJob(b), ready: []Range{{offset - b.base, offset - b.base}}}
 	go func() {
 		defer loading.Add(-cost)
-		if v.load(q) != nil {
+		if v.load(w.q) != nil {
 			return
 		}
 		v.each(PeekForward, func(m Peeked) bool {
-			return q.callIfAlive(func() {
+			return w.q.callIfAlive(func() {
 				b.arrived = m.Record.Arrived
-				q.survey(false)
+				w.survey(false)
 			})
 		})
 	}()
