@@ -37,7 +37,7 @@ func KeepAbsent(q *Queue, unsettled func() []Range) (kept bool) {
 func ReleaseAbsent(q *Queue, unclaimed []Range, requeues []*enginev1.Requeue, gone []*Consumer) {
 	q.callIfAlive(func() {
 		q.handle(&item{settle: &Settlement{Outcome: Cut, Ranges: unclaimed}})
-		if q.state == stateOpen || q.state == stateIncoming {
+		if q.may(requeue) {
 			q.recountAll(requeues)
 		}
 		for _, c := range gone {
@@ -109,7 +109,7 @@ func (cs *consumers) awaitReturn(n int32) {
 	wait = cs.q.after(returnTime, func() {
 		switch {
 		case cs.wait != wait:
-		case (lockedOut.lasts(cs.q) || cs.cutOff()) && !cs.q.ended():
+		case (lockedOut.lasts(cs.q) || cs.cutOff()) && !cs.q.life.ended():
 			wait.Reset(retryDelay)
 		default:
 			cs.wait, cs.missing = nil, 0

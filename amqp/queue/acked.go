@@ -93,7 +93,7 @@ func (o *ackedOp) Done(_ *block.Op, err error) {
 // rewrite schedules another write of the bitmap.
 func (o *ackedOp) rewrite() {
 	o.q.post(&item{fn: func() {
-		if !o.q.emptied() {
+		if !o.q.life.emptied() {
 			o.q.log.markDirty(o.blk)
 		}
 	}})
@@ -123,7 +123,7 @@ func (lw *logWriter) flushReturnedSoon() {
 	default:
 		lw.returning = true
 		lw.q.after(returnPause, func() {
-			if lw.returning = false; !lw.q.ended() {
+			if lw.returning = false; !lw.q.life.ended() {
 				lw.flushReturned()
 			}
 		})

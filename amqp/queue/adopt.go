@@ -22,7 +22,7 @@ func (rs *Restorer) Adopt(u *Update, done func(taken uint64, err error)) {
 	}}
 	blocks, pasts := u.byState()
 	q.post(&item{fn: func() {
-		if q.state != stateOpen || q.set.Frozen {
+		if !q.may(adopt) {
 			done(0, ErrUnavailable)
 			return
 		}

@@ -53,8 +53,8 @@ func (an *annotator) query(r Query) (a Answer, err error) {
 	q := an.q
 	stored := make(chan error, 1)
 	q.ask(true, func() {
-		if q.ended() {
-			stored <- q.closed()
+		if q.life.ended() {
+			stored <- q.life.refusal()
 		} else if a.Full = !an.add(r.Range, r.Annotations); q.opts.Replicated {
 			q.log.after(func(err error) { stored <- err })
 		} else {
@@ -113,7 +113,7 @@ func (o annotationsOp) Done(op *block.Op, err error) {
 	}
 	again := *op
 	o.q.after(retryDelay, func() {
-		if !o.q.ended() && bytes.Equal(o.b.annotations[o.i].encoded, again.Records) {
+		if !o.q.life.ended() && bytes.Equal(o.b.annotations[o.i].encoded, again.Records) {
 			o.q.opts.Log.Submit(&again)
 		}
 	})

@@ -191,7 +191,7 @@ func (k *books) turnedAway(p *Publication, n int, kept bool) {
 // deleted reports what goes with the queue.
 func (k *books) deleted() {
 	q := k.q
-	if q.set.Role == Copy { // its source reports that
+	if q.life.isCopy() { // its source reports that
 		return
 	}
 	how := ExitDeleted
@@ -245,12 +245,13 @@ func (k *books) describe(states map[uint64][]byte) {
 // storeSoon schedules store after a change.
 func (k *books) storeSoon() {
 	q := k.q
-	if k.timer != nil || !k.changed || !q.opts.Durable || q.state != stateOpen || !k.storable() {
+	if k.timer != nil || !k.changed || !q.opts.Durable || !q.may(operate) || !k.storable() {
 		return
 	}
 	delay := min(booksDelay+time.Duration(q.pager.mem.count.Load())*booksDelayEach, maxBooksDelay)
 	k.timer = q.after(delay, func() {
-		if k.timer = nil; q.state == stateOpen && !q.tight(q.opts.ID) { // a refused write is an alarm
+		k.timer = nil
+		if q.may(operate) && !q.tight(q.opts.ID) { // a refused write is an alarm
 			k.store()
 		}
 	})
@@ -259,7 +260,7 @@ func (k *books) storeSoon() {
 // store submits changed sums, behind the removals that they count.
 func (k *books) store() {
 	q := k.q
-	if !k.changed && !k.refused.Load() || !q.opts.Durable || !k.storable() {
+	if (!k.changed && !k.refused.Load()) || !q.opts.Durable || !k.storable() {
 		return
 	}
 	k.changed = false

@@ -47,7 +47,7 @@ func (s *sealing) Done(_ *block.Op, err error) {
 // condemn pauses the queue for good. It returns the result of SealForDeletion, or nil if the queue
 // is not replicated.
 func (q *Queue) condemn() <-chan error {
-	q.state = stateCondemned
+	q.life.becomeCondemned()
 	q.after(condemnedWait, q.turnAway)
 	if q.opts.Replicated {
 		return SealForDeletion(q.opts.Log, q.opts.LogID, q.opts.Events.OnCondemned)
@@ -64,7 +64,7 @@ const condemnedWait = time.Second
 
 // turnAway answers the calls that wait at a condemned queue. Publications and settlements stay.
 func (q *Queue) turnAway() {
-	if q.state != stateCondemned {
+	if !q.life.is(stateCondemned) {
 		return
 	}
 	var calls []*item

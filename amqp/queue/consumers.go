@@ -8,8 +8,6 @@ import (
 
 // consumers holds the consumers of a queue and the order in which they are served.
 type consumers struct {
-	quiesced int // calls of Quiesce that have not resumed
-
 	q      *Queue
 	list   []*Consumer
 	ready  ready                    // those that can accept messages
@@ -29,11 +27,11 @@ type consumers struct {
 // Consume implements Handle.
 func (q *Queue) Consume(c *Consumer) (err error) {
 	q.ask(!c.Returning, func() {
-		if q.ended() || q.state == stateCondemned || q.state != stateOpen && !c.Returning {
-			err = q.closed()
+		if q.life.ended() || q.life.is(stateCondemned) || (!q.may(operate) && !c.Returning) {
+			err = q.life.refusal()
 			return
 		}
-		if q.state == stateMoving { // the requeue of its deliveries may still be parked
+		if q.life.is(stateMoving) { // the requeue of its deliveries may still be parked
 			err = ErrUnavailable
 			return
 		}
@@ -80,7 +78,7 @@ func (cs *consumers) seat(c *Consumer, place int, joined uint64, unacked int) {
 	if !c.Tracked {
 		c.engine.Store(cs.q)
 	}
-	if cs.q.state != stateIncoming { // too late to keep the active role
+	if !cs.q.life.is(stateIncoming) { // too late to keep the active role
 		c.Served = false
 	}
 }
@@ -174,8 +172,11 @@ func (cs *consumers) cancel(c *Consumer) {
 // checkUnused reports an auto-delete queue that has lost its last consumer.
 func (cs *consumers) checkUnused() {
 	q := cs.q
-	if len(cs.list) == 0 && cs.used && cs.wait == nil && q.opts.AutoDelete && q.state == stateOpen && q.opts.Events.OnUnused != nil &&
-		!q.deadLetters.pending() { // otherwise checked again when they are sent
+	if !q.opts.AutoDelete || q.opts.Events.OnUnused == nil || !q.may(operate) {
+		return
+	}
+	deserted := len(cs.list) == 0 && cs.used && cs.wait == nil
+	if deserted && !q.deadLetters.pending() { // otherwise checked again when they are sent
 		q.opts.Events.OnUnused()
 	}
 }

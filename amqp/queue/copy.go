@@ -30,7 +30,7 @@ func (c *StandbyCopy) Inventory() (h *CopyInventory, ticket uint64, err error) {
 	q := c.q
 	h, err = &CopyInventory{Probes: map[uint64]uint64{}}, ErrUnavailable
 	q.call(func() {
-		if q.set.Role != Copy || q.inFlight() {
+		if !q.life.isCopy() || q.inFlight() {
 			return
 		} else if q.log.refusing() {
 			err = errDiskRefuses
@@ -96,7 +96,7 @@ func (c *StandbyCopy) Apply(ticket uint64, u *Update, done func(present int, err
 	batch := &Batch{Complete: func(b *Batch) { done(present, cmp.Or(failed, b.failure())) }}
 	list, err := publicationsOf(u.Blocks, batch)
 	q.post(&item{fn: func() {
-		if q.state != stateOpen || !c.following || c.ticket != ticket {
+		if !q.may(operate) || !c.following || c.ticket != ticket {
 			err = ErrUnavailable
 		}
 		if err != nil {

@@ -93,7 +93,7 @@ func (c *counters) publish(q *Queue) {
 
 // waitsForConsumers reports whether dispatch has left messages only because no consumer has room.
 func (q *Queue) waitsForConsumers() bool {
-	return q.backlog.readyN > 0 && len(q.consumers.list) > 0 && !q.stalled && !q.set.Paused &&
+	return q.backlog.readyN > 0 && len(q.consumers.list) > 0 && !q.stalled && q.may(expectConsumers) &&
 		(!q.withholds() || q.backlog.deliverable()) && (q.groups == nil || q.consumers.ready.empty())
 }
 
@@ -213,7 +213,7 @@ func (q *Queue) LastContents() (Status, Contents) {
 	last := cmp.Or(c.summary.Load(), &summary{})
 	if (last.status != now || last.events != c.sum()) && !c.summarizing.Swap(true) {
 		q.post(&item{fn: func() {
-			if !q.ended() {
+			if !q.life.ended() {
 				c.publish(q)
 				c.summary.Store(&summary{q.Counters(), c.sum(), q.contents()})
 			}

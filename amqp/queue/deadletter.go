@@ -23,13 +23,10 @@ type deadLetters struct {
 	samples   []Sample // of unrouted
 	routes    any      // the routes under which the first of unrouted matched no queue
 	rerouting backoff
-	stale     bool          // see Router.WhenCurrent
 	outdated  bool          // see Router.Outdated
 	updated   func()        // its argument, which is allocated once
-	draining  bool          // nothing more is sent, see drain
-	resting   bool          // nothing more is routed or sent under this StandbyRole
 	drained   chan struct{} // closed when nothing is in flight; nil without a waiter
-	pause     *time.Timer   // set during Queue.PauseTransit
+	pause     *time.Timer   // ends Queue.PauseTransit; nil outside of it
 	transit   Transit
 	orphans   map[uint64]KeptReason // by offset, see orphan
 
@@ -153,8 +150,14 @@ func (dl *deadLetters) discard(reason deadletter.Reason, runs []run) {
 
 // mayRoute reports whether more records may be passed to the dead-letter exchange now.
 func (dl *deadLetters) mayRoute() bool {
-	return dl.routing < maxRouting && dl.pause == nil && !dl.resting && (!dl.q.set.DeadLetters || !dl.stale && !dl.routesOutdated())
+	if dl.routing >= maxRouting || !dl.q.may(deadLetter) {
+		return false
+	}
+	return !dl.q.set.DeadLetters || dl.routesCurrent()
 }
+
+// routesCurrent reports whether the Router would find all targets now.
+func (dl *deadLetters) routesCurrent() bool { return dl.q.may(trustRoutes) && !dl.routesOutdated() }
 
 // routesOutdated asks Router.Outdated, unless it has yet to call back.
 func (dl *deadLetters) routesOutdated() bool {
@@ -340,7 +343,7 @@ func (dl *deadLetters) route(reason deadletter.Reason, runs []run) {
 
 // routeAgain takes back records in flight that a target has failed to store for good.
 func (dl *deadLetters) routeAgain(reason deadletter.Reason, runs []run) {
-	if dl.q.ended() {
+	if dl.q.life.ended() {
 		return
 	}
 	for _, r := range runs {
@@ -459,7 +462,7 @@ func (dl *deadLetters) sendOff(r run) {
 
 // deadLettered is called when all targets of the records, except deferred ones, have stored them.
 func (dl *deadLetters) deadLettered(runs []run) {
-	over := dl.q.ended()
+	over := dl.q.life.ended()
 	for _, r := range runs {
 		n := int(r.hi - r.lo + 1)
 		dl.inFlight -= n
@@ -549,7 +552,8 @@ func (dl *deadLetters) drain() {
 	q := dl.q
 	drained := make(chan struct{})
 	q.post(&item{fn: func() {
-		if dl.draining = true; !dl.busy() || q.ended() {
+		q.life.suspend(draining)
+		if !dl.busy() || q.life.ended() {
 			close(drained)
 			return
 		}

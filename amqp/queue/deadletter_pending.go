@@ -27,7 +27,7 @@ func (d *pendingDeadLetters) settle(q *Queue, c conditions, patient bool) (done 
 	switch {
 	case dl.cramped():
 		if c == (conditions{}) {
-			d.purged += q.backlog.purge()
+			d.purged += q.backlog.purge(undoable)
 		}
 	case dl.stuck(): // for an unknown time, so the queue must remain deletable
 		return !patient || d.before != 0 && !dl.unreachable(), nil

@@ -327,7 +327,7 @@ func (d *deduplicator) segmentDone(q *Queue, s *segment) {
 		return
 	}
 	op := d.journal.Stored(block.Desc{Base: keys.record, Size: uint32(len(keys.entries))}, keys.entries, keys.last, d.window)
-	if op != nil && !q.ended() {
+	if op != nil && !q.life.ended() {
 		q.opts.Log.Submit(op)
 	}
 }

@@ -52,7 +52,7 @@ func (r *room) warnOfKeys() {
 // expireKeys frees the expired keys of a queue, which may get no more messages to push them out.
 func (q *Queue) expireKeys() {
 	switch d := q.deduplicator; {
-	case q.state != stateOpen || q.set.Frozen:
+	case !q.may(expire):
 	case d == nil:
 		q.forwarder.sequencer.Expire()
 	case d.window.Expire(d.now()) && d.journal != nil:

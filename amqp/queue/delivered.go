@@ -132,7 +132,7 @@ func (m *deliveredMark) last() *block.Op {
 	q := m.q
 	q.noteUnsure(false)
 	exact, used := q.backlog.deliveredTo()
-	if !used || q.set.Role == Copy { // see StandbyCopy.cover
+	if !used || q.life.isCopy() { // see StandbyCopy.cover
 		return nil
 	}
 	mark := max(exact, m.floor)

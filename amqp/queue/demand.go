@@ -61,12 +61,12 @@ func (cs *consumers) reportDemand() {
 	for d := cs.demand; d != nil; d = d.next {
 		// Messages that only wait for their commit do not end the demand.
 		was := d.wanted.Load()
-		wanted := room && !cs.q.set.Paused && (was || cs.q.backlog.readyN == 0)
-		if wanted == was && !cs.q.ended() {
+		wanted := room && cs.q.may(expectConsumers) && (was || cs.q.backlog.readyN == 0)
+		if wanted == was && !cs.q.life.ended() {
 			continue
 		}
 		d.wanted.Store(wanted)
-		d.gone.Store(cs.q.ended())
+		d.gone.Store(cs.q.life.ended())
 		tasks.Signal(d.changed)
 	}
 }

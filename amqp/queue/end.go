@@ -43,8 +43,8 @@ func (q *Queue) prepareDelete(c conditions, owed *pendingDeadLetters, patient bo
 		q.afterBatch()
 		ready = true
 		switch {
-		case q.state != stateOpen:
-			err = q.closed()
+		case !q.may(operate):
+			err = q.life.refusal()
 		case c.unused && (q.consumers.inUse() || q.opts.Host.Needed != nil && q.opts.Host.Needed()),
 			c.expired && (!q.idle.expired || q.deadLetters.pending()):
 			err = ErrInUse
@@ -58,7 +58,8 @@ func (q *Queue) prepareDelete(c conditions, owed *pendingDeadLetters, patient bo
 		case c != conditions{}:
 			n, sealed = q.backlog.readyN, q.condemn()
 		default:
-			n, q.state = q.backlog.readyN, statePrepared
+			n = q.backlog.readyN
+			q.life.becomePrepared()
 		}
 	})
 	if sealed != nil {
@@ -70,7 +71,7 @@ func (q *Queue) prepareDelete(c conditions, owed *pendingDeadLetters, patient bo
 // Resume implements Handle.
 func (q *Queue) Resume() {
 	q.post(&item{fn: func() {
-		if q.state == statePrepared {
+		if q.life.is(statePrepared) {
 			q.reopen()
 		}
 	}})
@@ -78,33 +79,21 @@ func (q *Queue) Resume() {
 
 // reopen resumes a paused queue.
 func (q *Queue) reopen() {
-	q.state = stateOpen
+	q.life.becomeOpen()
 	q.idle.restart() // the timer may have fired during the pause
 	q.unpark()
 	if len(q.log.dirty) > 0 {
 		q.log.tick()
 	}
-	if q.state == stateOpen {
+	if q.may(operate) {
 		q.consumers.checkUnused()
 	}
-}
-
-// unpark handles the items that arrived while the queue was paused.
-func (q *Queue) unpark() {
-	var first *item
-	for it := q.parked; it != nil; {
-		next := it.next
-		it.next = first
-		first, it = it, next
-	}
-	q.parked = nil
-	q.handleAll(first)
 }
 
 // Drop implements Handle.
 func (q *Queue) Drop() {
 	q.post(&item{fn: func() {
-		if q.emptied() {
+		if q.life.emptied() {
 			return
 		}
 		q.endForDeletion(stateGone)
@@ -130,7 +119,7 @@ func (q *Queue) endForDeletion(final state) {
 
 // dismissClients enters a final state, answers all waiting calls and detaches the consumers.
 func (q *Queue) dismissClients(final state, tell func(*Consumer) bool) {
-	q.state = final
+	q.life.becomeEnded(final)
 	q.source.feed.stir()
 	q.transfer.end()
 	q.pager.ending.Store(true)
@@ -212,11 +201,11 @@ func (q *Queue) Retire() {
 }
 
 func (q *Queue) stop(retire bool) {
-	if q.emptied() {
+	if q.life.emptied() {
 		return
 	}
-	for q.state == statePrepared || q.state == stateIncoming { // what is parked may prepare once more
-		q.state = stateOpen
+	for q.life.is(statePrepared) || q.life.is(stateIncoming) { // what is parked may prepare once more
+		q.life.becomeOpen()
 		q.unpark()
 	}
 	if q.opts.Durable {
@@ -233,9 +222,10 @@ func (q *Queue) stop(retire bool) {
 		q.log.deleteSpilled(q.pager.spilled())
 	}
 	q.source.feed.stir()
-	q.state = stateStopped
 	if q.opts.Replicated {
-		q.state = stateSteppedDown // what waits goes to the next engine
+		q.life.becomeEnded(stateSteppedDown) // what waits goes to the next engine
+	} else {
+		q.life.becomeEnded(stateStopped)
 	}
 	q.gets.fail() // with the error of that state
 	q.pager.ending.Store(true)
@@ -248,7 +238,7 @@ func (q *Queue) stop(retire bool) {
 // FlushGone submits the acknowledgements and deletions that the queue is still batching.
 func (q *Queue) FlushGone() {
 	q.call(func() {
-		if !q.ended() && q.opts.Durable {
+		if !q.life.ended() && q.opts.Durable {
 			q.log.flushAcked()
 			q.log.flushDeletes()
 			q.books.store()

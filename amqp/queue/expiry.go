@@ -317,7 +317,7 @@ const maxAlarm = 1 << 30
 // next returns the next deadline for which a timer is needed, 0 if there is none.
 func (ex *expiry) next(now int64) int64 {
 	q := ex.q
-	if len(ex.deadlines) == 0 || q.deadLetters.draining {
+	if len(ex.deadlines) == 0 || !q.may(releaseDue) {
 		return 0
 	}
 	first := ex.deadlines[0]
@@ -372,20 +372,21 @@ func (it *idleTimer) verify() bool {
 // restart restarts the timer, or stops it if the queue is in use.
 func (it *idleTimer) restart() {
 	q := it.q
-	it.expires.Store(q.set.Expires >= 0)
+	expires := q.set.Expires >= 0 && q.may(expireUnused)
+	it.expires.Store(expires)
 	it.expired = false
 	if it.timer != nil {
 		it.timer.Stop()
 		it.timer = nil
 	}
-	if q.set.Expires < 0 || len(q.consumers.list) > 0 || q.opts.Events.OnExpired == nil || q.ended() {
+	if !expires || len(q.consumers.list) > 0 || q.opts.Events.OnExpired == nil || q.life.ended() {
 		return
 	}
 	var t *time.Timer
 	var lockedOut lockout
 	t = q.after(time.Duration(q.set.Expires)*time.Millisecond, func() {
 		switch {
-		case it.timer != t || q.state != stateOpen || len(q.consumers.list) > 0:
+		case it.timer != t || !q.may(operate) || len(q.consumers.list) > 0:
 		case lockedOut.lasts(q): // no client could use the queue
 			t.Reset(retryDelay)
 		case q.deadLetters.pending(), q.consumers.cutOff(): // deleting the queue would lose them

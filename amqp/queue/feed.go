@@ -214,7 +214,9 @@ func (f *Feed) describe(r Range) (present []Range) {
 	return present
 }
 
-func (f *Feed) usable() bool { return f.q.source.feed == f && !f.q.ended() && f.q.state != stateMoving }
+func (f *Feed) usable() bool {
+	return f.q.source.feed == f && !f.q.life.ended() && !f.q.life.is(stateMoving)
+}
 
 // Read collects about limit bytes at most, and returns their number. If behind is set, another call
 // collects more.
@@ -315,7 +317,7 @@ func (f *Feed) Finish(urgent bool, done func(*Update, error)) {
 	q.post(&item{fn: func() {
 		u := f.update
 		f.update = Update{}
-		u.End, u.Busy = q.backlog.end(), !q.deadLetters.resting || q.inFlight()
+		u.End, u.Busy = q.backlog.end(), !q.life.rests() || q.inFlight()
 		switch {
 		case !f.usable():
 			done(nil, ErrUnavailable)
@@ -327,7 +329,7 @@ func (f *Feed) Finish(urgent bool, done func(*Update, error)) {
 				q.mark.order(implicitMark + 1) // see deliveredMark.missing
 			}
 			q.commitWithMark(func(err error) {
-				if urgent && !q.opts.Replicated && !q.ended() {
+				if urgent && !q.opts.Replicated && !q.life.ended() {
 					err = nil
 				}
 				done(&u, err)
@@ -340,7 +342,7 @@ func (f *Feed) Finish(urgent bool, done func(*Update, error)) {
 func (q *Queue) commitWithMark(done func(error)) {
 	q.log.commit(func(err error) {
 		q.post(&item{fn: func() {
-			if err == nil && q.ended() { // it has withdrawn its writes
+			if err == nil && q.life.ended() { // it has withdrawn its writes
 				err = ErrUnavailable
 			} else if err == nil && q.mark.refused {
 				err = errDiskRefuses

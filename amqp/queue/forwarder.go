@@ -102,12 +102,12 @@ func (g *forwarder) take(p *Publication) {
 // release forwards what is held if the routes are current, and answers it if the queue has ended.
 func (g *forwarder) release() {
 	q, held := g.q, g.held
-	if len(held) == 0 || !q.ended() && q.deadLetters.routesOutdated() {
+	if len(held) == 0 || !q.life.ended() && q.deadLetters.routesOutdated() {
 		return
 	}
 	g.held = nil
 	for _, p := range held {
-		if q.ended() {
+		if q.life.ended() {
 			q.publish(p)
 		} else {
 			g.forward(p)
@@ -138,7 +138,7 @@ func (g *forwarder) busy() bool {
 func (g *forwarder) openOrClose() {
 	q := g.q
 	g.release()
-	wanted := q.state == stateOpen && len(g.held) == 0
+	wanted := q.may(operate) && len(g.held) == 0
 	if g.open.Load() == wanted {
 		return
 	}

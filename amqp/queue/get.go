@@ -38,7 +38,7 @@ func (q *Queue) GetUntil(noAck bool, until time.Time) (Piece, int, bool, error) 
 	q.postInline(&item{fn: func() {
 		q.idle.restart()
 		q.gets.line = append(q.gets.line, g)
-		if q.ended() {
+		if q.life.ended() {
 			q.gets.fail()
 		}
 	}})
@@ -57,8 +57,8 @@ func (gt *gets) serve() {
 			gt.line[0], gt.line = nil, gt.line[1:]
 			continue
 		}
-		if q.backlog.readyN > 0 && !q.set.Paused {
-			if g.noAck && q.consumers.quiesced > 0 {
+		if q.backlog.readyN > 0 && q.may(deliver) {
+			if g.noAck && !q.may(deliverNoAck) {
 				return // retried on resume, or with the next leader
 			}
 			c := Consumer{NoAck: g.noAck, Tracked: true}
@@ -76,7 +76,7 @@ func (gt *gets) serve() {
 			}
 		}
 		if !g.ok {
-			if !q.set.Paused && gt.recall(g) {
+			if q.may(deliver) && gt.recall(g) {
 				return
 			}
 			q.totals[msgstat.GotNothing]++
@@ -91,7 +91,7 @@ func (gt *gets) serve() {
 // fail answers all calls with the error of the current state.
 func (gt *gets) fail() {
 	for _, g := range gt.line {
-		g.err = gt.q.closed()
+		g.err = gt.q.life.refusal()
 		close(g.done)
 	}
 	gt.line = nil

@@ -93,6 +93,9 @@ const (
 // regroup applies Settings.Groups.
 func (q *Queue) regroup() {
 	to := q.set.Groups
+	if !q.may(indexGroups) {
+		to = nil
+	}
 	if q.groups != nil && to != nil && q.groups.Grouping == *to {
 		return
 	}
@@ -273,13 +276,13 @@ func (gs *groups) catchUp() bool {
 	gs.changed = nil
 	if gs.acks.unknown && q.opts.Durable && gs.MaxInFlight == 1 {
 		gs.acks.unknown = false
-		q.verifying++
-		gs.whenDurable(func() { q.verifying-- })
+		q.life.suspend(verifying)
+		gs.whenDurable(func() { q.life.resume(verifying) })
 	}
-	if q.verifying > 0 {
+	if !q.may(pickNext) {
 		q.stalled, q.awaitsMark = true, true
 	}
-	return q.verifying == 0
+	return q.may(pickNext)
 }
 
 // review enters the present state of the first message of c. It returns false if the key must be

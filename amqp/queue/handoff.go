@@ -34,7 +34,7 @@ type Handoff struct {
 
 	// The runner owns the remaining fields.
 
-	held, over bool
+	paused, over bool
 	// sent holds the end offset of the last block sent, by subqueue.
 	sent []uint64
 	// changed lists the blocks whose state has changed since they were sent.
@@ -62,7 +62,7 @@ func (d *Handoff) Pause(ctx context.Context) error {
 	if err := d.q.undo.await(ctx); err != nil {
 		return err
 	}
-	return awaitTargets(func() error { return d.hold(ctx) })
+	return awaitTargets(func() error { return d.tryPause(ctx) })
 }
 
 // awaitTargets repeats f for a moment while it fails with errLetters: a target that is itself moving
@@ -75,24 +75,25 @@ func awaitTargets(f func() error) error {
 	}
 }
 
-func (d *Handoff) hold(ctx context.Context) error {
+func (d *Handoff) tryPause(ctx context.Context) error {
 	q := d.q
 	var quiet chan struct{}
 	var err error
 	q.ask(true, func() {
 		switch {
-		case q.state == stateOpen && q.deadLetters.stuck(): // do not pause clients in vain
+		case q.may(operate) && q.deadLetters.stuck(): // do not pause clients in vain
 			err = errLetters
 			return
-		case q.state == stateOpen:
-		case q.ended():
-			err = q.closed()
+		case q.may(operate):
+		case q.life.ended():
+			err = q.life.refusal()
 			return
 		default:
 			err = ErrMoving
 			return
 		}
-		q.state, d.held = stateMoving, true
+		q.life.becomeMoving()
+		d.paused = true
 		q.transfer.endCopy()
 		quiet = make(chan struct{})
 		q.transfer.drained = quiet
@@ -115,13 +116,18 @@ func (d *Handoff) hold(ctx context.Context) error {
 	}
 }
 
-// finishHold is afterBatch for a queue that waits for its dead letters.
-func (tr *transfer) finishHold() {
-	q := tr.q
-	if q.state == stateMoving && len(q.deadLetters.drops) > 0 {
-		q.deadLetters.serveDrops()
+// finishPause is afterBatch for a queue that waits for its dead letters.
+func (tr *transfer) finishPause() {
+	q, dl := tr.q, &tr.q.deadLetters
+	if !q.life.is(stateMoving) {
+		tr.end()
+		return
 	}
-	if q.state != stateMoving || !q.deadLetters.busy() && q.deadLetters.count == 0 && len(q.deadLetters.drops) == 0 && q.origins.passing == 0 && q.undo.count == 0 {
+	if len(dl.drops) > 0 {
+		dl.serveDrops()
+	}
+	lettersGone := !dl.busy() && dl.count == 0 && len(dl.drops) == 0
+	if lettersGone && q.origins.passing == 0 && q.undo.count == 0 {
 		tr.end()
 	}
 }
@@ -129,7 +135,7 @@ func (tr *transfer) finishHold() {
 // admits reports whether the paused queue accepts p. It accepts dead letters while Pause waits, or a
 // cycle of moving queues would deadlock.
 func (tr *transfer) admits(p *Publication) bool {
-	return p.DeadLetters && tr.q.state == stateMoving && tr.drained != nil
+	return p.DeadLetters && tr.q.may(acceptLetters) && tr.drained != nil
 }
 
 // Abort ends the handoff and resumes the queue.
@@ -138,7 +144,7 @@ func (d *Handoff) Abort() {
 	q.post(&item{fn: func() {
 		d.over, d.changed = true, nil
 		q.transfer.endCopy()
-		if d.held && q.state == stateMoving {
+		if d.paused && q.life.is(stateMoving) {
 			q.transfer.end()
 			q.reopen()
 		}
@@ -226,7 +232,7 @@ func (d *Handoff) send(ctx context.Context, emit func(*MovedBlock) error) error 
 			stays = errLetters
 			return
 		}
-		if !d.held {
+		if !d.paused {
 			q.transfer.copied = d
 			d.copying.Store(true)
 		} else if q.opts.Replicated {
@@ -309,7 +315,7 @@ func (d *Handoff) Rest() (m *MovedQueue, err error) {
 func (d *Handoff) onRunner(fn func()) error {
 	err := ErrGone
 	d.q.call(func() {
-		if !d.q.ended() {
+		if !d.q.life.ended() {
 			err = nil
 			d.repay(d.fresh)
 			d.fresh = 0
@@ -327,7 +333,7 @@ func (d *Handoff) unsent() (blocks []*memBlock) {
 		}
 		for at := l.idx.find(d.sent[i]); at < l.idx.len(); at++ {
 			b := l.idx.at(at)
-			if !b.sealed && !d.held {
+			if !b.sealed && !d.paused {
 				break
 			}
 			blocks = append(blocks, b)
@@ -481,7 +487,7 @@ func (l *subqueue) returned() []Range {
 func (d *Handoff) Complete() (e *HandoffState) {
 	q := d.q
 	q.call(func() {
-		if q.state != stateMoving {
+		if !q.life.is(stateMoving) {
 			return
 		}
 		e = q.consumers.handoffState()

@@ -48,7 +48,7 @@ func TestKeyIsFreeOnceItsMessageLeft(t *testing.T) {
 		{"ack", settle(Ack), false},
 		{"reject", settle(Drop), false},
 		{"requeue", settle(Requeue), true},
-		{"purge", func(_ *testing.T, q *Queue, _ func(int64)) { q.call(func() { q.backlog.purge() }) }, false},
+		{"purge", func(_ *testing.T, q *Queue, _ func(int64)) { q.call(func() { q.backlog.purge(undoable) }) }, false},
 		{"time", func(_ *testing.T, _ *Queue, now func(int64)) { now(1001) }, false},
 		{"limit", func(_ *testing.T, q *Queue, _ func(int64)) { q.Configure(full); settled(q); q.Configure(NoSettings) }, false},
 	} {
@@ -96,7 +96,7 @@ func TestHeldKeysAfterRestart(t *testing.T) {
 			if again(t, q, l, true) {
 				t.Fatal("a repetition was taken after a restart")
 			}
-			q.call(func() { q.backlog.purge() })
+			q.call(func() { q.backlog.purge(undoable) })
 			q = restart(q)
 			put(q, marked(2, "b", true), marked(3, "c", true))
 			q = restart(q)

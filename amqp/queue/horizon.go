@@ -72,7 +72,7 @@ func (hs *horizons) deliverable(offset uint64, wanted int) uint64 {
 // horizon shares their commit, so that it delays no delivery.
 func (hs *horizons) anticipate(l *subqueue) {
 	h, from := &hs.of[l.number()], max(l.committed, l.curOff)
-	if h.covers(l.next&serialMask) || hs.q.backlog.deliverable() || hs.q.set.Paused {
+	if h.covers(l.next&serialMask) || hs.q.backlog.deliverable() || !hs.q.may(expectConsumers) {
 		return
 	}
 	wanted := hs.q.consumers.ready.credit(int(min(l.next-from, maxHorizonDemand)), maxCredit)
@@ -111,7 +111,7 @@ func (hs *horizons) advance(h *horizon, end uint64) bool {
 // retreat takes back the windows that deliveries have stopped using. A lower horizon applies before
 // the log has it, so the committed one covers all deliveries either way.
 func (hs *horizons) retreat() {
-	if hs.timing = false; hs.q.ended() || hs.writes > 0 {
+	if hs.timing = false; hs.q.life.ended() || hs.writes > 0 {
 		return
 	}
 	moved := false

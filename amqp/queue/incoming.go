@@ -305,7 +305,7 @@ func (q *Queue) takeIncoming(a *IncomingQueue) {
 	if m.EngineID != 0 {
 		q.engineID = m.EngineID
 	}
-	q.state = stateIncoming
+	q.life.becomeIncoming()
 	q.unsure = q.backlog.unsettled()
 	for _, r := range q.unsure { // ready at the old position until a client claims it
 		l := q.backlog.of(r.First)
@@ -356,7 +356,7 @@ func (q *Queue) AllBack() { q.post(&item{fn: func() { q.allBack = true }}) }
 // Begin resumes a new engine that was paused for its clients to re-attach. It does not wait.
 func (q *Queue) Begin() {
 	q.post(&item{fn: func() {
-		if q.state != stateIncoming {
+		if !q.life.is(stateIncoming) {
 			return
 		}
 		q.noteUnsure(q.allBack)

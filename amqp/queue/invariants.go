@@ -39,9 +39,10 @@ func (q *Queue) checkInvariants() {
 	held := sums.live - ready - sums.delayed
 	q.assert(0 <= held && held <= q.backlog.unackedN || q.oversettled,
 		"a live message is ready, delayed or unacknowledged")
-	q.assert(q.ended() || q.opts.Delays || q.books.balance() == uint64(sums.live), "the books balance")
-	q.assert(q.parked == nil || q.state.paused() || q.set.Frozen, "only a paused or frozen queue parks items")
-	q.assert(!q.emptied() || sums == blockSums{}, "an ended engine holds no messages")
+	q.assert(q.life.ended() || q.opts.Delays || q.books.balance() == uint64(sums.live), "the books balance")
+	q.assert(q.life.allowed == q.life.permissions(), "only transitions change the lifecycle")
+	q.assert(q.parked == nil || (!q.life.ended() && !q.may(accept)), "only a paused or frozen queue parks items")
+	q.assert(!q.life.emptied() || sums == blockSums{}, "an ended engine holds no messages")
 
 	q.assert(noWrite.op.Owner == nil && noWrite.with == nil && noWrite.waiters == nil, "a stored segment is not written again")
 

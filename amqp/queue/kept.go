@@ -86,7 +86,7 @@ func (u *UndoBuffer) keeps(why KeptReason) bool {
 	if why == KeptAcked {
 		return q.set.Replay && q.opts.Bin != nil
 	}
-	return q.set.Undo && q.opts.Bin != nil && !q.set.Frozen
+	return q.set.Undo && q.opts.Bin != nil && q.may(keepForUndo)
 }
 
 // remove is settleIn for messages that the queue may have to keep.
@@ -216,7 +216,7 @@ func (dl *deadLetters) keepOrphan(b *memBlock, i uint32) bool {
 // has them.
 func (q *Queue) Shelve() {
 	q.post(&item{fn: func() {
-		if q.ended() {
+		if q.life.ended() {
 			return
 		}
 		q.endForDeletion(stateShelved)

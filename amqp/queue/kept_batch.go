@@ -47,7 +47,7 @@ func (u *UndoBuffer) Next(ctx context.Context) (batch *KeptBatch, shelved bool, 
 		q.call(func() {
 			if u.count == 0 {
 				u.reset()
-				batch, shelved = nil, q.state == stateShelved
+				batch, shelved = nil, q.life.is(stateShelved)
 				return
 			}
 			batch = u.cutBatch()

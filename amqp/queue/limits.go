@@ -67,7 +67,7 @@ func (q *Queue) leaving() (n int, bytes int64) {
 	if q.backlog.withheld > 0 {
 		n = max(n, q.consumers.ready.credit(q.backlog.uncommitted(), maxCredit))
 	}
-	if q.set.Paused || n == 0 {
+	if !q.may(expectConsumers) || n == 0 {
 		return 0, 0
 	}
 	if n < ready {
@@ -221,8 +221,12 @@ func (p *Publication) seq(i int) uint64 {
 // dropsSoon reports whether a replicated queue is over its limit and will drop messages after the
 // next commit.
 func (q *Queue) dropsSoon() bool {
-	return q.opts.Replicated && q.state == stateOpen && q.set.limited() && q.set.Overflow == DropHead && q.backlog.full(0, 0) &&
-		(q.awaitsMark || slices.ContainsFunc(q.backlog.subqueues, func(l *subqueue) bool { return l.committed < l.next }))
+	if !q.opts.Replicated || !q.may(operate) {
+		return false
+	}
+	over := q.set.limited() && q.set.Overflow == DropHead && q.backlog.full(0, 0)
+	uncommitted := func(l *subqueue) bool { return l.committed < l.next }
+	return over && (q.awaitsMark || slices.ContainsFunc(q.backlog.subqueues, uncommitted))
 }
 
 // enforceSoon is enforce, unless consumers are about to make room.
@@ -244,7 +248,7 @@ func (q *Queue) enforce() {
 	if !q.set.limited() || q.set.Overflow != DropHead || !q.backlog.full(0, 0) || len(q.deadLetters.drops) > 0 { // those go first
 		return
 	}
-	if len(q.replacements.byID) > 0 {
+	if !q.may(dropHead) {
 		return
 	}
 	if q.backlog.withheld > 0 {
@@ -285,8 +289,8 @@ func (q *Queue) enforce() {
 
 // refuses reports whether the queue refuses the messages of p when it is full.
 func (q *Queue) refuses(p *Publication) bool {
-	if q.set.Role == Halted && p.Origin.resends() { // no consumer makes room, and the standby needs them
+	if !q.may(refuseResent) && p.Origin.resends() {
 		return false
 	}
-	return q.set.refuses() || q.set.Overflow == BlockPublish && q.inOrder(p)
+	return q.set.refuses() || (q.set.Overflow == BlockPublish && q.inOrder(p))
 }

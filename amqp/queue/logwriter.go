@@ -48,10 +48,10 @@ func (lw *logWriter) segmentDone(s *segment) {
 	}
 	if q.opts.Replicated && !s.desc.Spill {
 		q.committed(s)
-	} else if s.awaited && !q.ended() {
+	} else if s.awaited && !q.life.ended() {
 		b.subqueue.written(s)
 	}
-	if b.dead || q.emptied() {
+	if b.dead || q.life.emptied() {
 		return
 	}
 	if b.open == s {
@@ -278,7 +278,7 @@ var retryDelay = time.Second
 // retry schedules another attempt to delete remove.
 func (lw *logWriter) retry(remove []block.Desc) {
 	q := lw.q
-	if q.emptied() {
+	if q.life.emptied() {
 		return
 	}
 	lw.undeleted = append(lw.undeleted, remove...)
@@ -306,7 +306,7 @@ func (lw *logWriter) tick() {
 	lw.ticking = true
 	q.after(ackedDelay, func() {
 		lw.ticking = false
-		if q.state == stateOpen {
+		if q.may(operate) {
 			lw.flushAcked()
 		}
 	})

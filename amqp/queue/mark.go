@@ -154,7 +154,7 @@ func (m *deliveredMark) cover(offset uint64) {
 	if m.horizons != nil {
 		m.horizons.see(offset)
 		m.horizons.deliverable(offset, 1)
-	} else if !m.pending && m.restored > 0 && m.restored >= m.stored && !m.q.ended() {
+	} else if !m.pending && m.restored > 0 && m.restored >= m.stored && !m.q.life.ended() {
 		m.raise(m.restored)
 	}
 }
@@ -181,7 +181,7 @@ func (o *markOp) Done(_ *block.Op, err error) {
 		return // the epoch has ended, and deliveries with it
 	}
 	q.post(&item{fn: func() {
-		if q.ended() {
+		if q.life.ended() {
 			return
 		}
 		q.mark.refused, q.mark.ordered = true, q.mark.stored

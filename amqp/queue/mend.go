@@ -86,7 +86,7 @@ func (q *Queue) waiting(offset uint64) (*memBlock, uint32) {
 func (q *Queue) withWaiting(offset uint64, change func(b *memBlock, i uint32) error) error {
 	err := ErrNotWaiting
 	q.ask(true, func() {
-		if q.state != stateOpen || q.deadLetters.draining {
+		if !q.may(edit) {
 			err = ErrUnavailable
 		} else if b, i := q.waiting(offset); b != nil {
 			err = change(b, i)

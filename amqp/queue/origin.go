@@ -227,11 +227,11 @@ func (r *duplicate) Done(_ *block.Op, err error) { r.q.post(&item{fn: func() { r
 func (r *duplicate) answer(err error) {
 	unsure := r.kept && (err != nil || r.o.receipts.postpones())
 	switch {
-	case unsure && r.q.ended():
+	case unsure && r.q.life.ended():
 		err = ErrUnavailable
 	case unsure:
 		r.q.after(retryDelay, func() {
-			if r.q.ended() {
+			if r.q.life.ended() {
 				r.done(ErrUnavailable)
 			} else {
 				r.await()
@@ -303,7 +303,7 @@ func (og *origins) noteAfter(p *Publication) {
 		q.post(&item{fn: func() {
 			og.passing--
 			n.o.passages = slices.DeleteFunc(n.o.passages, func(p *passage) bool { return p == way })
-			if q.ended() {
+			if q.life.ended() {
 				for _, r := range way.duplicates {
 					r.done(ErrUnavailable)
 				}

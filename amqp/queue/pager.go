@@ -234,7 +234,7 @@ func (pg *pager) blockLoaded(j *loadJob) {
 	l := b.subqueue
 	pg.mem.loading.Add(-int64(j.size))
 	pg.mem.reads.Release(readWeight(j.size))
-	if q.ended() {
+	if q.life.ended() {
 		l.loading = false
 		return
 	}

@@ -9,19 +9,19 @@ import (
 func (q *Queue) publish(p *Publication) {
 	b := &p.Block
 	switch {
-	case q.state == stateStopped && p.DeadLetters:
+	case q.life.is(stateStopped) && p.DeadLetters:
 		return // their source keeps them
-	case q.state == stateStopped:
+	case q.life.is(stateStopped):
 		p.Answer(ErrGone)
 		return
-	case q.state == stateSteppedDown:
+	case q.life.is(stateSteppedDown):
 		p.Answer(ErrUnavailable)
 		return
-	case q.deleted() && p.Origin != nil:
+	case q.life.deleted() && p.Origin != nil:
 		// The sender decides: it may reroute dead letters, and knows whether a publisher has waited.
 		p.Answer(ErrUnavailable)
 		return
-	case q.deleted() || b.Count == 0: // a deleted queue confirms
+	case q.life.deleted() || b.Count == 0: // a deleted queue confirms
 		p.Answer(nil)
 		return
 	}

@@ -2,12 +2,20 @@ package queue
 
 import "fmt"
 
+// purgeMode says whether Settings.Undo applies to a purge.
+type purgeMode uint8
+
+const (
+	undoable purgeMode = iota
+	forever
+)
+
 // Purge implements Handle.
 func (q *Queue) Purge() (int, error) { return awaitPurge(q.purgeThen) }
 
 // PurgeForever is Purge without Settings.Undo.
 func (q *Queue) PurgeForever() (int, error) {
-	return awaitPurge(func(stored func(error)) (int, error) { return q.purgeAs(true, stored) })
+	return awaitPurge(func(stored func(error)) (int, error) { return q.purgeAs(forever, stored) })
 }
 
 func awaitPurge(purge func(stored func(error)) (int, error)) (n int, err error) {
@@ -23,21 +31,19 @@ func awaitPurge(purge func(stored func(error)) (int, error)) (n int, err error) 
 
 // purgeThen is Purge without the wait. Unless it returns an error, stored is called from any
 // goroutine when the purge is durable or the write has failed.
-func (q *Queue) purgeThen(stored func(error)) (int, error) { return q.purgeAs(false, stored) }
+func (q *Queue) purgeThen(stored func(error)) (int, error) { return q.purgeAs(undoable, stored) }
 
-func (q *Queue) purgeAs(forever bool, stored func(error)) (n int, err error) {
+func (q *Queue) purgeAs(mode purgeMode, stored func(error)) (n int, err error) {
 	q.ask(true, func() {
-		if q.state != stateOpen {
-			err = q.closed()
+		if !q.may(operate) {
+			err = q.life.refusal()
 			return
 		}
 		q.afterBatch()
-		if forever && q.set.Undo {
-			q.set.Undo = false
-			defer func() { q.set.Undo = true }()
-		}
+		n = q.backlog.purge(mode) + q.deadLetters.purge(mode)
 		// After a failed write, this may repeat a purge that is still not stored.
-		if n = q.backlog.purge() + q.deadLetters.purge(); n == 0 && len(q.log.undeleted) == 0 && q.log.failures.Load() == 0 || !q.opts.Durable {
+		unchanged := n == 0 && len(q.log.undeleted) == 0 && q.log.failures.Load() == 0
+		if unchanged || !q.opts.Durable {
 			stored(nil)
 			return
 		}
@@ -48,8 +54,12 @@ func (q *Queue) purgeAs(forever bool, stored func(error)) (n int, err error) {
 }
 
 // purgeRun removes the records [lo, hi] of b for a purge.
-func (q *Queue) purgeRun(b *memBlock, lo, hi uint32) {
+func (q *Queue) purgeRun(b *memBlock, lo, hi uint32, mode purgeMode) {
 	q.books.leave(ExitPurged, run{b, lo, hi})
 	q.fates.left(FatePurged, b.offsets(lo, hi))
-	q.undo.remove(b, lo, hi, KeptPurged)
+	if mode == forever {
+		q.settleIn(b, lo, hi)
+	} else {
+		q.undo.remove(b, lo, hi, KeptPurged)
+	}
 }

@@ -93,9 +93,9 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 	var durable chan struct{} // closed when the log has the withheld messages, and the acknowledgements that block groups
 	answer := func() {
 		switch cs := &q.consumers; {
-		case q.ended():
-			err = q.closed()
-		case r.Kind == QueryPending && !q.set.Paused:
+		case q.life.ended():
+			err = q.life.refusal()
+		case r.Kind == QueryPending && q.may(expectConsumers):
 			q.afterBatch()
 			a.More = q.backlog.readyN > 0 && (!q.withholds() || q.backlog.deliverable()) &&
 				(cs.active == nil || cs.active == c && !cs.outranked)
@@ -118,7 +118,7 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 	}
 	list, next, err := q.Peek(r.From, r.Limit)
 	if errors.Is(err, ErrGone) { // the queue may only have moved
-		q.call(func() { err = q.closed() })
+		q.call(func() { err = q.life.refusal() })
 	}
 	return Answer{Messages: list, More: next != nil}, err
 }

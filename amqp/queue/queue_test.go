@@ -180,7 +180,7 @@ func TestStopWaitsForLoads(t *testing.T) {
 	stopped := make(chan struct{})
 	go func() { q.Stop(); close(stopped) }()
 	for state := stateOpen; state != stateStopped; runtime.Gosched() {
-		q.call(func() { state = q.state })
+		q.call(func() { state = q.life.state })
 	}
 	select {
 	case <-stopped:

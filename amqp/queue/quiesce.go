@@ -37,8 +37,8 @@ func Quiesce(engines ...*Queue) (resume func()) {
 	pause(func(q *Queue) bool { return q.opts.Delays })
 	for _, q := range engines {
 		q.callIfAlive(func() {
-			q.consumers.quiesced++
-			context.AfterFunc(paused, func() { q.post(&item{fn: func() { q.consumers.quiesced-- }}) })
+			q.life.suspend(quiescing)
+			context.AfterFunc(paused, func() { q.post(&item{fn: func() { q.life.resume(quiescing) }}) })
 		})
 	}
 	return resume
@@ -46,7 +46,7 @@ func Quiesce(engines ...*Queue) (resume func()) {
 
 // muted reports whether Quiesce holds deliveries back.
 func (cs *consumers) muted() bool {
-	return cs.quiesced > 0 && slices.ContainsFunc(cs.list, func(c *Consumer) bool { return c.NoAck })
+	return !cs.q.may(deliverNoAck) && slices.ContainsFunc(cs.list, func(c *Consumer) bool { return c.NoAck })
 }
 
 // StopSending prepares classic engines for a shutdown. They send no more numbered dead letters, and

@@ -10,9 +10,9 @@ import enginev1 "github.com/brokerd/brokerd/proto/engine/v1"
 func (q *Queue) queryRecount(r *enginev1.RecountRequest) (_ Answer, err error) {
 	q.call(func() {
 		switch {
-		case q.ended():
-			err = q.closed()
-		case q.state != stateOpen && q.state != stateIncoming:
+		case q.life.ended():
+			err = q.life.refusal()
+		case !q.may(requeue):
 			err = ErrUnavailable
 		default:
 			q.recountAll(r.GetRequeues())

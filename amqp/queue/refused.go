@@ -81,10 +81,10 @@ func (lw *logWriter) segmentRefused(s *segment) {
 		b.open = nil
 	}
 	switch {
-	case b.dead || q.deleted():
+	case b.dead || q.life.deleted():
 		s.end(nil)
 		return
-	case q.ended():
+	case q.life.ended():
 		s.end(s.err)
 		return
 	}
@@ -115,7 +115,7 @@ func (lw *logWriter) writeAgain() {
 	r.resting = nil
 	slices.SortFunc(list, func(a, b *segment) int { return cmp.Compare(a.desc.Base, b.desc.Base) })
 	for _, s := range list {
-		if !lw.q.ended() && !s.Withdrawn() {
+		if !lw.q.life.ended() && !s.Withdrawn() {
 			s.op.Due = 0
 			s.submit(block.OpPut, nil)
 		}
@@ -143,7 +143,7 @@ func (lw *logWriter) withdrawRefused(s *segment, err error) {
 	}
 	if s.awaited {
 		q.post(&item{fn: func() { // the caller may be iterating over the subqueue
-			if !q.ended() {
+			if !q.life.ended() {
 				s.blk.subqueue.written(s)
 			}
 		}})

@@ -61,7 +61,7 @@ func (rp *replacements) query(r *enginev1.ReplaceRequest) (_ Answer, err error) 
 	reserved, committed := false, make(chan error, 1)
 	q.ask(true, func() {
 		reserved = r.End && rp.byID[r.Id] != nil
-		if !q.ended() && slices.ContainsFunc(r.Offsets, q.backlog.awaitsCommit) {
+		if !q.life.ended() && slices.ContainsFunc(r.Offsets, q.backlog.awaitsCommit) {
 			q.log.after(func(err error) { committed <- err })
 		} else {
 			committed <- nil
@@ -78,9 +78,9 @@ func (rp *replacements) query(r *enginev1.ReplaceRequest) (_ Answer, err error) 
 	q.ask(true, func() {
 		rp.end(r.Id)
 		switch {
-		case q.ended():
-			done <- q.closed()
-		case q.deadLetters.draining:
+		case q.life.ended():
+			done <- q.life.refusal()
+		case !q.may(edit):
 			done <- ErrUnavailable
 		case r.End:
 			out.Offsets = rp.remove(offsets, r.Offsets)
@@ -148,7 +148,7 @@ func (rp *replacements) begin(offsets []uint64, r *enginev1.ReplaceRequest) (res
 	}
 	id := r.Id
 	rp.byID[id], v.timer = v, rp.q.after(ReplaceTime, func() { rp.end(id) })
-	rp.q.verifying++
+	rp.q.life.suspend(replacing)
 	return reserved
 }
 
@@ -156,7 +156,7 @@ func (rp *replacements) end(id uint64) {
 	if v := rp.byID[id]; v != nil {
 		v.timer.Stop()
 		delete(rp.byID, id)
-		rp.q.verifying--
+		rp.q.life.resume(replacing)
 	}
 }
 

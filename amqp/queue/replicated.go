@@ -35,13 +35,7 @@ func (q *Queue) pauseForClients() {
 	for _, l := range q.backlog.subqueues {
 		l.committed = l.next
 	}
-	q.state = stateIncoming
-}
-
-// returns reports whether s is a requeue that arrives before Begin. It is not parked, because a
-// node whose connection failed again may claim the same messages once more.
-func (q *Queue) returns(s *Settlement) bool {
-	return q.state == stateIncoming && s.Outcome.Requeues()
+	q.life.becomeIncoming()
 }
 
 // Claim makes messages unacknowledged again that clients received by Get from an earlier engine or
@@ -52,11 +46,11 @@ func (q *Queue) returns(s *Settlement) bool {
 // ErrGone, ErrUnavailable.
 func (q *Queue) Claim(held []Range) (void, taken []Range, err error) {
 	q.call(func() {
-		if q.ended() {
-			err = q.closed()
+		if q.life.ended() {
+			err = q.life.refusal()
 			return
 		}
-		if q.state == stateMoving { // see Consume
+		if q.life.is(stateMoving) { // see Consume
 			err = ErrUnavailable
 			return
 		}
@@ -297,11 +291,11 @@ func (lc *leadCheck) verify() {
 	if q.opts.Lead == nil {
 		return
 	}
-	q.verifying++
+	q.life.suspend(verifying)
 	q.opts.Lead.ProposeNoop()
 	q.log.after(func(err error) {
 		if err == nil { // otherwise the epoch has ended
-			q.post(&item{fn: func() { q.verifying-- }})
+			q.post(&item{fn: func() { q.life.resume(verifying) }})
 		}
 	})
 }
@@ -325,7 +319,7 @@ func (q *Queue) StepDown() {
 }
 
 func (q *Queue) stepDown() {
-	if q.emptied() {
+	if q.life.emptied() {
 		return
 	}
 	spilled := q.pager.spilled()

@@ -15,11 +15,12 @@ func (q *Queue) Restorer() *Restorer { return &q.restorer }
 func (rs *Restorer) Begin(b *Batch) {
 	q := rs.q
 	q.post(&item{waits: true, fn: func() {
-		if rs.only = nil; q.ended() || !q.set.Frozen {
+		rs.only = nil
+		if !q.may(beginRestore) {
 			return
 		}
 		rs.only = b
-		q.backlog.purge()
+		q.backlog.purge(undoable)
 		dl := &q.deadLetters
 		dl.routeFound()
 		for _, d := range dl.drops {
@@ -38,7 +39,7 @@ func (rs *Restorer) Begin(b *Batch) {
 func (rs *Restorer) Add(p *Publication, run SavedRun, keysFollow bool) {
 	q := rs.q
 	q.post(&item{waits: true, fn: func() {
-		if q.ended() || q.forwarder != nil {
+		if q.life.ended() || q.forwarder != nil {
 			q.publish(p)
 			return
 		}
@@ -89,8 +90,8 @@ func (rs *Restorer) OverLimit() (over bool) {
 func (rs *Restorer) End(done func(error)) {
 	q := rs.q
 	q.post(&item{waits: true, fn: func() {
-		if q.ended() {
-			done(q.closed())
+		if q.life.ended() {
+			done(q.life.refusal())
 			return
 		}
 		q.deadLetters.routeFound()

@@ -240,12 +240,12 @@ func (rt *retries) release(b *memBlock) {
 }
 
 // purge removes all delayed messages and returns their number.
-func (rt *retries) purge() int {
+func (rt *retries) purge(mode purgeMode) int {
 	n := rt.count
 	for _, r := range slices.Clone(rt.blocks) {
 		r.waits.each(0, r.blk.count-1, func(lo, hi uint32) {
 			rt.end(r.blk, lo, hi)
-			rt.q.purgeRun(r.blk, lo, hi)
+			rt.q.purgeRun(r.blk, lo, hi, mode)
 		})
 	}
 	return n

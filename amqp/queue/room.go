@@ -74,11 +74,11 @@ func (r *room) serve() {
 	}
 	r.line = slices.DeleteFunc(r.line, func(c *roomCall) bool {
 		switch {
-		case q.ended():
-			c.err = q.closed()
+		case q.life.ended():
+			c.err = q.life.refusal()
 		case q.set.Overflow != BlockPublish && q.opts.Deduplication == nil:
 			c.granted = max(len(c.Sizes), 1)
-		case q.state == stateOpen && (!behind || c.Worker):
+		case q.may(operate) && (!behind || c.Worker):
 			if c.granted = r.grant(&c.RoomRequest); c.granted == 0 {
 				q.waits.blocked.Store(q.opts.Now())
 			}

@@ -68,7 +68,7 @@ func (q *Queue) ask(waits bool, fn func()) {
 // engine has ended.
 func (q *Queue) callIfAlive(fn func()) (ok bool) {
 	q.call(func() {
-		if ok = !q.ended(); ok {
+		if ok = !q.life.ended(); ok {
 			fn()
 		}
 	})
@@ -160,53 +160,20 @@ func (q *Queue) afterBatch() {
 	if q.forwarder != nil {
 		q.forwarder.openOrClose()
 	}
-	if q.state == stateOpen && q.set.Frozen && !planted.On(planted.LiveCopy) {
-		q.gets.serve()
-	} else if q.state == stateOpen {
-		if len(q.retries.blocks) > 0 {
-			q.retries.serve(q.opts.Now())
-		}
-		if len(q.expiry.deadlines) > 0 {
-			// Expire before delivering. Messages that are due in this millisecond are offered
-			// first.
-			q.expiry.expire(q.opts.Now() - 1)
-		}
-		if q.gets.recalled() {
-			q.gets.serve() // before recalled messages go to the next consumer
-		}
-		q.dispatch()
-		q.behind = q.lagging()
-		q.enforceSoon()
-		if len(q.expiry.deadlines) > 0 {
-			for _, l := range q.backlog.subqueues {
-				if !q.awaitsMark {
-					l.offered = min(l.next, l.committed)
-				}
-			}
-			now := q.opts.Now()
-			q.expiry.expire(now)
-			q.expiry.arm(now)
-		} else if len(q.retries.blocks) > 0 {
-			q.expiry.arm(q.opts.Now())
-		}
-		q.gets.serve() // after expiry, because a message with a TTL of 0 is for consumers only
-		if len(q.deadLetters.drops) > 0 {
-			if q.deadLetters.serveDrops(); len(q.deadLetters.drops) == 0 {
-				q.enforceSoon() // enforce waits while drops is not empty
-			}
-		}
-		if q.groups != nil {
-			q.groups.endRound()
-		}
+	switch {
+	case q.may(expire), q.may(operate) && planted.On(planted.LiveCopy):
+		q.advance()
+	case q.may(operate):
+		q.gets.serve() // they find nothing
 	}
-	if len(q.deadLetters.senders) > 0 && !q.ended() && !q.set.parks() && !q.deadLetters.resting {
+	if len(q.deadLetters.senders) > 0 && q.may(tendSenders) {
 		q.deadLetters.serveSenders()
 	}
-	if q.set.Role == Halted && q.deadLetters.inFlight == 0 {
-		q.deadLetters.resting = true
+	if q.life.halting() && q.deadLetters.inFlight == 0 {
+		q.life.rest()
 	}
 	if q.transfer.drained != nil {
-		q.transfer.finishHold()
+		q.transfer.finishPause()
 	}
 	if q.room.inUse() {
 		q.room.serve()
@@ -225,6 +192,46 @@ func (q *Queue) afterBatch() {
 	}
 }
 
+// advance is the part of a round in which messages leave: to clients, by expiry, or for a limit.
+func (q *Queue) advance() {
+	if len(q.retries.blocks) > 0 {
+		q.retries.serve(q.opts.Now())
+	}
+	if len(q.expiry.deadlines) > 0 {
+		// Expire before delivering. Messages that are due in this millisecond are offered
+		// first.
+		q.expiry.expire(q.opts.Now() - 1)
+	}
+	if q.gets.recalled() {
+		q.gets.serve() // before recalled messages go to the next consumer
+	}
+	q.dispatch()
+	q.behind = q.lagging()
+	q.enforceSoon()
+	if len(q.expiry.deadlines) > 0 {
+		for _, l := range q.backlog.subqueues {
+			if !q.awaitsMark {
+				l.offered = min(l.next, l.committed)
+			}
+		}
+		now := q.opts.Now()
+		q.expiry.expire(now)
+		q.expiry.arm(now)
+	} else if len(q.retries.blocks) > 0 {
+		q.expiry.arm(q.opts.Now())
+	}
+	q.gets.serve() // after expiry, because a message with a TTL of 0 is for consumers only
+	if len(q.deadLetters.drops) > 0 {
+		q.deadLetters.serveDrops()
+		if len(q.deadLetters.drops) == 0 {
+			q.enforceSoon() // enforce waits while drops is not empty
+		}
+	}
+	if q.groups != nil {
+		q.groups.endRound()
+	}
+}
+
 // handleAll handles a list of items in order.
 func (q *Queue) handleAll(it *item) {
 	for it != nil {
@@ -236,8 +243,7 @@ func (q *Queue) handleAll(it *item) {
 }
 
 func (q *Queue) handle(it *item) {
-	if q.state.paused() && (it.pub != nil && !q.transfer.admits(it.pub) || it.settle != nil && !q.returns(it.settle) || it.waits) ||
-		q.set.parks() && it.pub != nil && !q.ended() {
+	if !q.may(accept|settle|requeue|operate) && q.mustPark(it) { // the first test is the fast path
 		it.next = q.parked
 		q.parked = it
 		return

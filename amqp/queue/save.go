@@ -267,7 +267,7 @@ func (s *saver) finish(each func(SavedRun)) *Saved {
 
 // Deleted reports whether the queue was deleted. A deleted queue confirms and drops publishes.
 func (q *Queue) Deleted() (gone bool) {
-	q.call(func() { gone = q.deleted() })
+	q.call(func() { gone = q.life.deleted() })
 	return gone
 }
 

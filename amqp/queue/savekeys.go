@@ -31,8 +31,8 @@ func (rs *Restorer) AddKeys(entries []byte, shift int64) (n int, _ error) {
 	done := make(chan error, 1)
 	q.call(func() {
 		switch d := q.deduplicator; {
-		case q.ended():
-			done <- q.closed()
+		case q.life.ended():
+			done <- q.life.refusal()
 		case q.forwarder != nil:
 			c := q.forwarder.sequencer.Claim()
 			each(func(e dedup.Entry) { c.Take(e.Key, e.Time, 0, true) })
@@ -85,7 +85,7 @@ func (k *restoredKeys) Done(op *block.Op, err error) {
 	q, desc := k.q, op.Desc
 	if err == nil {
 		q.post(&item{fn: func() {
-			if d := q.deduplicator; !q.ended() {
+			if d := q.deduplicator; !q.life.ended() {
 				if tidy := d.journal.Stored(desc, k.entries, k.last, d.window); tidy != nil {
 					q.opts.Log.Submit(tidy)
 				}

@@ -27,7 +27,7 @@ func (s *Scale) Weigh(queues []*Queue) []int64 {
 			asked.Add(1)
 			q.post(&item{fn: func() {
 				defer asked.Done()
-				if !q.ended() {
+				if !q.life.ended() {
 					w.bytes = q.backlog.storedBytes()
 				}
 			}})

@@ -250,7 +250,7 @@ func (s *segment) end(err error) bool {
 	if s.refusals > 0 {
 		s.q.log.withdrawRefused(s, err)
 	}
-	if len(s.waiters) == 1 && s.n == 1 && s.waiters[0].batch != nil && s.q.state == stateOpen && !crowded() {
+	if len(s.waiters) == 1 && s.n == 1 && s.waiters[0].batch != nil && s.q.may(operate) && !crowded() {
 		s.waiters[0].batch.SetInline()
 	}
 	for i := range s.waiters {

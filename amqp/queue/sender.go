@@ -174,7 +174,7 @@ func (dl *deadLetters) keepRefused(letter DeadLetter, batch *Batch) run {
 // holdRefused makes refused messages of p wait with the other dead letters, if the routes are not
 // current or earlier ones wait.
 func (dl *deadLetters) holdRefused(p *Publication, letters []DeadLetter) bool {
-	if len(dl.drops) == 0 && !dl.stale && !dl.routesOutdated() {
+	if len(dl.drops) == 0 && dl.routesCurrent() {
 		return false
 	}
 	var batch *Batch
@@ -215,7 +215,7 @@ func (b *memBlock) owe(i, n uint32) {
 func (dl *deadLetters) serveSenders() {
 	q := dl.q
 	for _, s := range dl.senders {
-		for !s.held() && !dl.draining && !dl.stale && dl.pause == nil && s.room(0, 0) && dl.hasSpace(s) {
+		for !s.held() && q.may(sendDeferred) && s.room(0, 0) && dl.hasSpace(s) {
 			l := dl.pack(s, s.room)
 			if l == nil {
 				break // the end of the load wakes the runner
@@ -369,7 +369,7 @@ const (
 // answered handles the outcome of a batch. refused holds the indexes that the target refused.
 func (dl *deadLetters) answered(s *sender, sent []letterRange, o letterOutcome, refused []uint64) {
 	q := dl.q
-	if q.ended() {
+	if q.life.ended() {
 		return
 	}
 	if s.purged && o != lettersSafe {
@@ -378,7 +378,7 @@ func (dl *deadLetters) answered(s *sender, sent []letterRange, o letterOutcome, 
 	switch s.purged = s.purged && s.inFlight > 0; o {
 	case lettersPurged:
 		for _, r := range sent {
-			dl.abandon(r.Range)
+			dl.abandon(r.Range, undoable)
 		}
 	case lettersSafe:
 		for _, r := range sent {

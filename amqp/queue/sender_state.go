@@ -48,7 +48,7 @@ func (p *inFlightOp) Done(_ *block.Op, err error) {
 		return // the next leader sends it
 	}
 	p.q.post(&item{fn: func() {
-		if p.q.state != stateSteppedDown {
+		if !p.q.life.is(stateSteppedDown) {
 			p.q.opts.Router.DeadLetter(p.l)
 		}
 	}})

@@ -17,8 +17,8 @@ func (q *Queue) queryCommitted(r Query) (a Answer, _ error) {
 	done := make(chan error, 1)
 	q.ask(true, func() {
 		switch {
-		case q.ended():
-			done <- q.closed()
+		case q.life.ended():
+			done <- q.life.refusal()
 			return
 		case r.Kind == QueryHeld:
 			a.Offsets = slices.DeleteFunc(slices.Clone(r.Offsets), func(offset uint64) bool {

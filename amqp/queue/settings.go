@@ -3,7 +3,8 @@ package queue
 // None stands for a limit or a time that is not set.
 const None = -1
 
-// Settings come from a queue's arguments and policies. They can change while it runs.
+// Settings come from a queue's arguments and policies. They can change while it runs. The
+// engine never rewrites them: lifecycle.go says what Paused, Frozen and Role take away.
 type Settings struct {
 	MessageTTL  int64 // milliseconds that a message may wait, or None
 	Expires     int64 // milliseconds that the queue may be unused, or None
@@ -85,11 +86,12 @@ const (
 // (docs/behaviour.md 6.5). Lower limits take effect at once.
 func (q *Queue) Configure(s Settings) {
 	q.post(&item{fn: func() {
-		if q.ended() {
+		if q.life.ended() {
 			return
 		}
-		parked := q.set.parks()
-		if q.configure(s); parked && !q.set.parks() {
+		accepted := q.may(acceptLetters) // the first permission that a parked publication can gain
+		q.configure(s)
+		if !accepted && q.may(acceptLetters) {
 			q.unpark()
 		}
 	}})
@@ -97,13 +99,8 @@ func (q *Queue) Configure(s Settings) {
 
 func (q *Queue) configure(s Settings) {
 	counted, leastBusy, role := q.backlog.countBytes, q.set.LeastBusy, q.set.Role
-	if s.Role == Copy {
-		s.Groups = nil
-	}
-	if s.Frozen = s.Frozen || s.Role >= Halted; s.Frozen {
-		s.Paused, s.Expires = true, None
-	}
 	q.set = s
+	q.life.configure(&s)
 	if leastBusy != s.LeastBusy {
 		q.consumers.reorder()
 	}
@@ -111,8 +108,9 @@ func (q *Queue) configure(s Settings) {
 	if counted != q.backlog.countBytes {
 		q.backlog.countReadyBytes()
 	}
-	if q.deadLetters.tryNow(); role != s.Role {
-		q.changeRole(role)
+	q.deadLetters.tryNow()
+	if role != s.Role {
+		q.copy.changeRole(role)
 	}
 	q.regroup()
 	q.idle.restart()

@@ -11,8 +11,8 @@ import (
 
 // settle applies a channel's settlement.
 func (q *Queue) settle(s *Settlement) {
-	if q.state != stateOpen && !q.returns(s) {
-		if s.Failed != nil && (q.state == stateStopped || q.state == stateSteppedDown) { // the next start brings the messages back
+	if !q.may(s.needs()) {
+		if s.Failed != nil && q.life.ended() && !q.life.deleted() { // the next start brings the messages back
 			s.Failed(ErrUnavailable)
 		}
 		if s.Done != nil {

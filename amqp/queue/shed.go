@@ -85,7 +85,7 @@ func (pg *pager) endRound() {
 // mayShed is false while a search is under way, which may need several blocks at once.
 func (pg *pager) mayShed() bool {
 	q := pg.q
-	return q.state == stateOpen && (!q.set.Frozen || q.set.Role >= Halted) && !q.opts.Delays && (!q.stalled || q.awaitsMark) && !pg.turn.current()
+	return q.may(shed) && !q.opts.Delays && (!q.stalled || q.awaitsMark) && !pg.turn.current()
 }
 
 // sealTails pages out the tails if they exceed the queue's share, and returns their bytes.

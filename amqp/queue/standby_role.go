@@ -22,21 +22,17 @@ const (
 	Copy
 )
 
-// parks reports whether publications must wait for other settings.
-func (s *Settings) parks() bool { return s.Frozen && s.Role != Halted }
-
 // inFlight reports whether the queue waits for a client, or for the target of dead letters.
 func (q *Queue) inFlight() bool {
-	return q.state != stateOpen || q.backlog.unackedN > 0 || q.deadLetters.busy()
+	return !q.may(operate) || q.backlog.unackedN > 0 || q.deadLetters.busy()
 }
 
 // changeRole follows a change of Settings.Role.
-func (q *Queue) changeRole(was StandbyRole) {
-	q.deadLetters.resting = q.set.Role == Copy
-	if q.set.Role == Copy {
-		q.deadLetters.forgetTargets()
+func (c *StandbyCopy) changeRole(was StandbyRole) {
+	if c.q.life.isCopy() {
+		c.q.deadLetters.forgetTargets()
 	} else if was == Copy {
-		q.copy.takeOver()
+		c.takeOver()
 	}
 }
 

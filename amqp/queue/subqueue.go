@@ -217,41 +217,42 @@ func (l *subqueue) eachLive(r Range, fn func(b *memBlock, lo, hi uint32)) {
 }
 
 // purge removes all ready messages.
-func (l *subqueue) purge() {
+func (l *subqueue) purge(mode purgeMode) {
+	purgeIn := func(b *memBlock, lo, hi uint32) { l.purgeIn(b, lo, hi, mode) }
 	l.mergeRear()
 	for !l.requeued.empty() {
-		l.eachBlock(l.requeued.pop(), l.purgeIn)
+		l.eachBlock(l.requeued.pop(), purgeIn)
 	}
 	if l.curOff < l.next {
-		l.eachBlock(Range{l.curOff, l.next - 1}, l.purgeIn)
+		l.eachBlock(Range{l.curOff, l.next - 1}, purgeIn)
 		l.curOff, l.cur = l.next, nil
 	}
 	l.count(-l.ready)
 }
 
 // purgeIn removes the records within [lo, hi] of b that are not reclaimed.
-func (l *subqueue) purgeIn(b *memBlock, lo, hi uint32) {
+func (l *subqueue) purgeIn(b *memBlock, lo, hi uint32, mode purgeMode) {
 	if b.reclaimed == nil {
-		l.q.purgeRun(b, lo, hi)
+		l.q.purgeRun(b, lo, hi, mode)
 		return
 	}
 	reclaimed := slices.Clone(b.reclaimed)
 	b.reclaimed.clearRange(lo, hi)
 	reclaimed.eachOther(lo, hi, func(lo, hi uint32) {
 		if !b.dead {
-			l.q.purgeRun(b, lo, hi)
+			l.q.purgeRun(b, lo, hi, mode)
 		}
 	})
 }
 
 // purge removes all ready and delayed messages and returns their number.
-func (bl *backlog) purge() int {
+func (bl *backlog) purge(mode purgeMode) int {
 	n := bl.readyN
 	for _, l := range bl.subqueues {
-		l.purge()
+		l.purge(mode)
 	}
 	bl.readyBytes = 0
-	return n + bl.q.retries.purge()
+	return n + bl.q.retries.purge(mode)
 }
 
 // countReadyBytes recomputes the body bytes of ready messages, delayed messages and dead letters.

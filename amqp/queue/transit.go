@@ -31,7 +31,8 @@ func (q *Queue) Transit() (t Transit) {
 func (q *Queue) PauseTransit(d time.Duration) {
 	q.callIfAlive(func() {
 		dl := &q.deadLetters
-		if dl.resume(); d <= 0 {
+		dl.resume()
+		if d <= 0 {
 			return
 		}
 		var pause *time.Timer
@@ -41,6 +42,7 @@ func (q *Queue) PauseTransit(d time.Duration) {
 			}
 		})
 		dl.pause = pause
+		q.life.suspend(backingUp)
 	})
 }
 
@@ -51,5 +53,6 @@ func (dl *deadLetters) resume() bool {
 	}
 	dl.pause.Stop()
 	dl.pause = nil
+	dl.q.life.resume(backingUp)
 	return true
 }

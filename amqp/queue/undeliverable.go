@@ -240,12 +240,13 @@ func (dl *deadLetters) stuck() bool {
 			return true
 		}
 	}
-	return len(dl.unrouted) > 0 || (dl.stale || dl.outdated || dl.resting) && dl.count > 0
+	barred := !dl.q.may(trustRoutes) || dl.outdated || dl.q.life.rests()
+	return len(dl.unrouted) > 0 || (barred && dl.count > 0)
 }
 
 // purge implements Settings.PurgesLetters, and returns how many dead letters it has removed. Those
 // in flight may still arrive, but are not sent again.
-func (dl *deadLetters) purge() int {
+func (dl *deadLetters) purge(mode purgeMode) int {
 	if set := &dl.q.set; !set.PurgesLetters || !set.AtLeastOnce {
 		return 0
 	}
@@ -253,13 +254,13 @@ func (dl *deadLetters) purge() int {
 	dl.tryNow()
 	for _, d := range dl.drops {
 		for _, r := range d.ranges {
-			dl.abandon(r)
+			dl.abandon(r, mode)
 		}
 		d.ranges = nil
 	}
 	for _, s := range dl.senders {
 		for _, r := range slices.Concat(s.back, s.waiting) {
-			dl.abandon(r.Range)
+			dl.abandon(r.Range, mode)
 		}
 		// The numbers have a gap now, so later dead letters need a new run.
 		if s.back, s.waiting = nil, nil; s.inFlight > 0 {
@@ -273,12 +274,14 @@ func (dl *deadLetters) purge() int {
 }
 
 // abandon gives up one target of purged dead letters.
-func (dl *deadLetters) abandon(r Range) {
+func (dl *deadLetters) abandon(r Range, mode purgeMode) {
 	if dl.q.fates.observed() {
 		dl.q.opts.Observer.Left(FatePurged, r)
 	}
 	dl.q.backlog.of(r.First).eachBlock(r, func(b *memBlock, lo, hi uint32) {
-		dl.orphan(run{b, lo, hi}, KeptPurged)
+		if mode == undoable {
+			dl.orphan(run{b, lo, hi}, KeptPurged)
+		}
 		dl.waive(b, lo, hi)
 	})
 }

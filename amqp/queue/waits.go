@@ -125,7 +125,7 @@ func (w *waits) requestSurvey() {
 	case q.opts.Delays || q.opts.Service != nil: // nobody sees its figures
 	case (s == nil || s.state != state || s.guessed) && !w.surveying.Swap(true):
 		q.post(&item{fn: func() {
-			if w.surveying.Store(false); !q.ended() {
+			if w.surveying.Store(false); !q.life.ended() {
 				w.survey(true)
 			}
 		}})
@@ -173,7 +173,8 @@ func (w *waits) survey(mayLoad bool) {
 	}
 	s.guessed = !oldest.resident() && w.read != s.offset+1
 	if last.at != 0 && last.offset == s.offset {
-		if s.since = last.since; s.guessed && mayLoad && q.state == stateOpen {
+		s.since = last.since
+		if s.guessed && mayLoad && q.may(operate) {
 			w.readArrival(oldest, s.offset)
 		}
 	}

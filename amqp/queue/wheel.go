@@ -144,7 +144,7 @@ type dueRecord struct {
 // block delays all messages that are due after its first record.
 func (tw *timingWheel) expireDue(now int64) {
 	q := tw.q
-	if q.deadLetters.draining {
+	if !q.may(releaseDue) {
 		return
 	}
 	tw.lookedAt, tw.expiring = now, true

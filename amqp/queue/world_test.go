@@ -607,7 +607,10 @@ func (w *world) crash(done int) {
 	old.blocks, old.gone = map[block.Desc][]byte{}, map[uint64][]uint64{}
 	old.mu.Unlock()
 	dead := w.q
-	dead.call(func() { dead.state, dead.uncheckedRounds = stateSteppedDown, 1<<30 }) // its timers go on, and must not deliver anything
+	dead.call(func() { // its timers go on, and must not deliver anything
+		dead.life.become(stateSteppedDown, true)
+		dead.uncheckedRounds = 1 << 30
+	})
 	m := NewMemory(w.mem.Budget(), w.mem.PerQueue)
 	m.floor = w.mem.floor
 	w.mem = m
