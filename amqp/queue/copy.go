@@ -45,14 +45,18 @@ func (c *StandbyCopy) Inventory() (h *CopyInventory, ticket uint64, err error) {
 			if len(h.Present) > before {
 				h.Probes[h.Present[len(h.Present)-1].Last] = 0
 			}
-			if l.rewind(); l.idx.len() > 0 {
+			l.rewind()
+			if l.idx.len() > 0 {
 				h.Ends = append(h.Ends, l.next)
 			}
 		}
 		q.eachKey(0, func(e dedup.Entry) bool { h.KeyTime = e.Time; return true })
 	})
 	for offset := range h.Probes {
-		h.Probes[offset] = q.fingerprint(offset)
+		h.Probes[offset], err = fingerprintAt(q, offset)
+		if err != nil {
+			break
+		}
 	}
 	return h, ticket, err
 }

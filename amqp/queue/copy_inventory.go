@@ -1,7 +1,7 @@
 package queue
 
 import (
-	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
@@ -65,34 +65,35 @@ func Fingerprint(record, tail []byte) uint64 {
 	if _, err := block.Parse(record, tail, &r); err != nil {
 		return 0
 	}
-	return xxhash.Sum64(r.Body) ^ uint64(r.Arrived)
+	return fingerprintOf(&r)
 }
 
-// fingerprint returns the Fingerprint of a message, or 0 if it is gone or cannot be read.
-func (q *Queue) fingerprint(offset uint64) uint64 {
-	var found keptBlock
-	q.callIfAlive(func() {
-		if r := (Range{offset, offset}); q.backlog.spans(r) && len(q.backlog.stillLive([]Range{r})) > 0 {
-			found = q.blocksOf(&lot{ranges: []Range{r}})[0]
-		}
-	})
-	if j := found.job; j != nil {
-		if j.run(q.opts.Log, q.opts.LogID); cmp.Or(j.err, j.damage) == nil {
-			found.buf = j.buf
-		}
+func fingerprintOf(r *block.Record) uint64 { return xxhash.Sum64(r.Body) ^ uint64(r.Arrived) }
+
+// fingerprintAt returns the Fingerprint of a message, or 0 if it is gone or damaged. Errors:
+// ErrUnavailable and those of the log.
+func fingerprintAt(q *Queue, offset uint64) (uint64, error) {
+	r, err := blockReader{q, "the standby"}.record(offset)
+	if errors.Is(err, ErrGone) { // the queue may only have moved
+		err = ErrUnavailable
 	}
-	if found.buf == nil {
-		return 0
+	if r == nil {
+		return 0, err
 	}
-	return Fingerprint(skipRecords(found.buf, offset-found.base), found.tail)
+	return fingerprintOf(r), nil
 }
 
-// matches reports whether no probe contradicts the queue.
-func (s *StandbySource) matches(h *CopyInventory) bool {
+// compare returns ErrDiverged if a probe of h contradicts the queue. A failed read is an error too:
+// a copy that passes here removes what the source does not have.
+func (s *StandbySource) compare(h *CopyInventory) error {
 	for offset, want := range h.Probes {
-		if got := s.q.fingerprint(offset); got != 0 && want != 0 && got != want {
-			return false
+		got, err := fingerprintAt(s.q, offset)
+		if err != nil {
+			return err
+		}
+		if got != 0 && want != 0 && got != want {
+			return ErrDiverged
 		}
 	}
-	return true
+	return nil
 }

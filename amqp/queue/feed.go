@@ -2,7 +2,6 @@ package queue
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"sync/atomic"
 
@@ -95,8 +94,8 @@ func (q *Queue) StandbySource() *StandbySource { return &q.source }
 // started from an earlier state of its log. Errors include ErrDiverged.
 func (s *StandbySource) OpenFeed(h *CopyInventory, pins *Pins, older bool) (*Feed, error) {
 	q := s.q
-	if !s.matches(h) {
-		return nil, ErrDiverged
+	if err := s.compare(h); err != nil {
+		return nil, err
 	}
 	return s.open(pins, func(f *Feed) error {
 		var present []Range
@@ -122,8 +121,10 @@ func (s *StandbySource) OpenFeed(h *CopyInventory, pins *Pins, older bool) (*Fee
 
 // OpenRest is OpenFeed for a reader that only wants the blocks that h lacks.
 func (s *StandbySource) OpenRest(h *CopyInventory, pins *Pins) (*Feed, error) {
-	if !s.matches(h) {
+	if err := s.compare(h); errors.Is(err, ErrDiverged) {
 		h = new(CopyInventory)
+	} else if err != nil {
+		return nil, err
 	}
 	return s.open(pins, func(f *Feed) error { f.skip = h.Present; return nil })
 }
@@ -174,7 +175,8 @@ func (f *Feed) stir() {
 // touch notes that the state of a record of b changes.
 func (f *Feed) touch(b *memBlock) {
 	if next := f.next[b.base>>subqueueShift]; b.base < next {
-		if f.stir(); f.changed == nil {
+		f.stir()
+		if f.changed == nil {
 			f.changed = map[uint64]uint64{}
 		}
 		f.changed[b.base] = min(b.end(), next)
@@ -221,57 +223,58 @@ func (f *Feed) usable() bool {
 // Read collects about limit bytes at most, and returns their number. If behind is set, another call
 // collects more.
 func (f *Feed) Read(limit int) (n int, behind bool, _ error) {
-	q := f.q
-	var job *loadJob
-	for damaged := 0; ; {
-		usable := false
-		q.call(func() {
-			if usable = f.usable(); !usable {
-				return
+	var loaded *blockView
+	for {
+		var missing *blockView
+		err := blockReader{f.q, "the standby"}.read(func() ([]*blockView, error) {
+			if !f.usable() {
+				return nil, ErrUnavailable
 			}
-			for base, end := range f.changed {
-				r := Range{base, end - 1}
-				f.update.Gone = append(f.update.Gone, subtract([]Range{r}, f.describe(r))...)
-			}
-			f.changed = nil
-			job, f.unread = f.gather(job, &n, limit)
+			f.gatherChanges()
+			missing, f.unread = f.gather(loaded, &n, limit)
+			loaded = nil
 			behind = f.unread || f.gatherKeys(&n, limit)
 			f.update.Behind = behind
 			f.dirty.Store(behind)
+			if missing == nil {
+				return nil, nil
+			}
+			return []*blockView{missing}, nil
 		})
-		if !usable {
-			return n, true, ErrUnavailable
-		} else if job == nil {
+		if err != nil {
+			return n, true, err
+		}
+		if missing == nil {
 			return n, behind, nil
 		}
-		if job.run(q.opts.Log, q.opts.LogID); job.err != nil {
-			return n, true, fmt.Errorf("messages cannot be read: %w", job.err)
-		}
-		if damaged++; job.damage != nil && damaged < readAttempts { // the block may only have been merged
-			job = nil
-		} else {
-			n, damaged = n+job.size, 0
-		}
+		loaded = missing
+		n += loaded.job.size
 	}
 }
 
+// gatherChanges collects what has happened to the blocks that were collected before.
+func (f *Feed) gatherChanges() {
+	for base, end := range f.changed {
+		r := Range{base, end - 1}
+		f.update.Gone = append(f.update.Gone, subtract([]Range{r}, f.describe(r))...)
+	}
+	f.changed = nil
+}
+
 // gather collects blocks until *n reaches limit, or one must be loaded. loaded may be nil.
-func (f *Feed) gather(loaded *loadJob, n *int, limit int) (missing *loadJob, unread bool) {
+func (f *Feed) gather(loaded *blockView, n *int, limit int) (missing *blockView, unread bool) {
 	for i, l := range f.q.backlog.subqueues {
 		for at := l.idx.find(f.next[i]); at < l.idx.len(); at++ {
 			b := l.idx.at(at)
 			wanted := subtract([]Range{{max(f.next[i], b.base), b.end() - 1}}, f.skip)
 			switch {
-			case b.dead || len(wanted) == 0 || b.live() == 0 && b.letters().countRange(0, b.count-1) == 0:
-			case loaded != nil && loaded.blk == b && loaded.count == b.count:
-				for _, lost := range loaded.lost {
-					wanted = subtract(wanted, []Range{b.offsets(lost[0], lost[1])})
-				}
-				f.collect(b.base, loaded.buf, nil, wanted)
+			case b.dead || len(wanted) == 0 || (b.live() == 0 && b.letters().countRange(0, b.count-1) == 0):
+			case loaded != nil && loaded.base == b.base && loaded.count == b.count:
+				f.collect(b.base, loaded.buf, nil, loaded.sound(wanted))
 			case *n >= limit:
 				return nil, true
 			case !b.resident():
-				return newLoadJob(b), true
+				return b.view(), true
 			default: // buf is append-only, so it can be shared
 				*n += f.collect(b.base, b.buf, b.keepTail(), wanted)
 			}
@@ -325,7 +328,8 @@ func (f *Feed) Finish(urgent bool, done func(*Update, error)) {
 			done(&u, nil)
 		default:
 			u.Gone = Union(u.Gone)
-			if q.mark.reserve(u.End); len(u.Blocks) > 0 && !q.opts.Replicated && q.mark.ordered == implicitMark {
+			q.mark.reserve(u.End)
+			if len(u.Blocks) > 0 && !q.opts.Replicated && q.mark.ordered == implicitMark {
 				q.mark.order(implicitMark + 1) // see deliveredMark.missing
 			}
 			q.commitWithMark(func(err error) {

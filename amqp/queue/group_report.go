@@ -14,7 +14,8 @@ type GroupReport struct {
 	Groups          int
 	Examined        int // messages
 	Ungrouped       int // examined messages without a key
-	// Partial means that the queue has too many messages or groups, and all counts are lower bounds.
+	// Partial means that the queue has too many messages or groups, or damaged messages. All counts
+	// are lower bounds then.
 	Partial bool
 	// IndexFull means that so many groups are blocked that the queue has stopped looking for others.
 	IndexFull bool
@@ -60,7 +61,7 @@ type censusView struct {
 func (q *Queue) Groups(limit int) (*GroupReport, error) {
 	c := census{counted: map[groupID]*GroupStatus{}, now: q.opts.Now()}
 	var spans []Range
-	alive := q.callIfAlive(func() {
+	q.callIfAlive(func() {
 		if gs := q.groups; gs != nil {
 			c.Grouping, c.keys, c.IndexFull = gs.Grouping, gs.keys, gs.full()
 			for _, l := range slices.Backward(q.backlog.subqueues) {
@@ -68,16 +69,25 @@ func (q *Queue) Groups(limit int) (*GroupReport, error) {
 			}
 		}
 	})
-	for began, failed := time.Now(), 0; alive && len(spans) > 0 && time.Since(began) < censusTime; {
+	for began := time.Now(); len(spans) > 0 && time.Since(began) < censusTime; {
 		var v *censusView
-		if alive = q.callIfAlive(func() { v = q.backlog.censusView(spans[0]) }); v == nil {
-			spans = spans[1:]
-		} else if err := v.load(q); err == nil {
-			c.count(v)
-			spans[0].First, failed = v.base+uint64(v.count), 0
-		} else if failed++; failed == readAttempts { // the block may have been merged or consumed
+		err := blockReader{q, "a report on groups"}.readOne(func() *blockView {
+			v = q.backlog.censusView(spans[0])
+			if v == nil {
+				return nil
+			}
+			return v.blockView
+		})
+		if err != nil {
 			return nil, err
 		}
+		if v == nil {
+			spans = spans[1:]
+			continue
+		}
+		c.count(v)
+		c.Partial = c.Partial || len(v.damaged) > 0
+		spans[0].First = v.end()
 	}
 	c.Partial = c.Partial || len(spans) > 0
 	c.rank(min(max(limit, 1), MaxGroupsShown))
@@ -95,7 +105,7 @@ func (bl *backlog) censusView(span Range) *censusView {
 		if b.live() == 0 {
 			continue
 		}
-		v := &censusView{peekView: peekView{base: b.base, count: b.count}}
+		v := new(censusView)
 		b.acked.eachOther(0, b.count-1, func(lo, hi uint32) {
 			v.ready = append(v.ready, Range{uint64(lo), uint64(hi)})
 			for i := lo; i <= hi; i++ {
@@ -106,7 +116,7 @@ func (bl *backlog) censusView(span Range) *censusView {
 				}
 			}
 		})
-		v.refer(b)
+		v.blockView = b.view()
 		return v
 	}
 	return nil

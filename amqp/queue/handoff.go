@@ -376,52 +376,36 @@ func (b *memBlock) touch() {
 	}
 }
 
-// readAttempts bounds the reads of a block that the running queue may merge or delete meanwhile.
-const readAttempts = 5
-
 // load returns b, reading it from the log if needed. It returns nothing if all its records are
-// gone.
+// gone or damaged.
 func (d *Handoff) load(b *memBlock) ([]*MovedBlock, error) {
-	for attempt := 1; ; attempt++ {
-		var m *MovedBlock
-		var job *loadJob
-		err := d.onRunner(func() {
-			if b.dead || b.live() == 0 {
-				return
-			}
-			if b.resident() {
-				m = d.whole(b)
-				return
-			}
-			m, job = d.states(b), newLoadJob(b)
-		})
+	var m *MovedBlock
+	var v *blockView
+	err := blockReader{d.q, "a move"}.readOne(func() *blockView {
+		m, v = nil, nil
 		switch {
-		case err != nil || m == nil:
-			return nil, err
-		case job == nil:
-			return []*MovedBlock{m}, nil
+		case b.dead || b.live() == 0:
+		case b.resident():
+			m = d.whole(b)
+		default:
+			m, v = d.states(b), b.view()
 		}
-		job.run(d.q.opts.Log, d.q.opts.LogID)
-		if job.err != nil {
-			return nil, fmt.Errorf("messages from offset %d cannot be read: %w", b.base, job.err)
+		return v
+	})
+	if err != nil || m == nil {
+		return nil, err
+	}
+	if v != nil {
+		m.Records = v.buf
+		gone := (*bitset)(&m.Gone)
+		for _, r := range v.damaged {
+			gone.setRange(uint32(r.First-m.Base), uint32(r.Last-m.Base), m.Count)
 		}
-		if m.Records = job.buf; job.damage == nil {
-			return []*MovedBlock{m}, nil
-		}
-		if attempt < readAttempts {
-			continue // the block may have been merged or consumed meanwhile
-		}
-		if err := d.onRunner(func() { d.q.logError("a stored block is damaged, messages may be lost", b, job.damage) }); err != nil {
-			return nil, err
-		}
-		for _, r := range job.lost {
-			(*bitset)(&m.Gone).setRange(r[0], r[1], m.Count)
-		}
-		if m.Records == nil || bitset(m.Gone).countRange(0, m.Count-1) == m.Count {
+		if gone.countRange(0, m.Count-1) == m.Count {
 			return nil, nil
 		}
-		return []*MovedBlock{m}, nil
 	}
+	return []*MovedBlock{m}, nil
 }
 
 // describe implements Handoff.Rest on the runner.

@@ -1,13 +1,11 @@
 package queue
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"time"
 
-	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -31,53 +29,40 @@ type KeptBatch struct {
 
 // keptBlock is the part of a batch that is in one block.
 type keptBlock struct {
-	base      uint64
-	buf, tail []byte
-	job       *loadJob // nil if the block is in memory
-	runs      []run
+	*blockView
+	ranges []Range // ascending
 }
 
 // Next returns the same batch until Release. Without a batch, the caller's work is over:
 // shelved then says that the queue is ready for Drop. After an error it may try again.
 func (u *UndoBuffer) Next(ctx context.Context) (batch *KeptBatch, shelved bool, err error) {
-	q := u.q
-	for attempt := 1; ; attempt++ {
-		var blocks []keptBlock
-		stored := make(chan error, 1)
-		q.call(func() {
-			if u.count == 0 {
-				u.reset()
-				batch, shelved = nil, q.life.is(stateShelved)
-				return
-			}
-			batch = u.cutBatch()
-			if blocks = q.blocksOf(batch.lot); slices.ContainsFunc(blocks, func(b keptBlock) bool { return len(b.runs[0].blk.segs) > 0 }) {
-				q.log.commit(func(err error) { stored <- err })
-			} else {
-				stored <- nil
-			}
-		})
-		if batch == nil {
-			return nil, shelved, nil
+	var blocks []keptBlock
+	var stored <-chan error
+	err = blockReader{u.q, "undo"}.read(func() (views []*blockView, _ error) {
+		if u.count == 0 {
+			u.reset()
+			batch, shelved = nil, u.q.life.is(stateShelved)
+			return nil, nil
 		}
-		var damage error
-		for i := 0; i < len(blocks) && err == nil; i++ {
-			if j := blocks[i].job; j != nil {
-				j.run(q.opts.Log, q.opts.LogID)
-				blocks[i].buf, damage, err = j.buf, cmp.Or(damage, j.damage), j.err
-			}
-			batch.add(&blocks[i])
+		batch = u.cutBatch()
+		blocks, stored = u.prepare(batch.lot)
+		for _, b := range blocks {
+			views = append(views, b.blockView)
 		}
-		select {
-		case failed := <-stored:
-			err = cmp.Or(err, failed)
-		case <-ctx.Done():
-			err = ctx.Err()
-		}
-		if err != nil || damage == nil || attempt == readAttempts { // else a block may only have been merged
-			return batch, false, err
-		}
+		return views, nil
+	})
+	if batch == nil || err != nil {
+		return batch, shelved, err
 	}
+	for _, b := range blocks {
+		batch.add(b)
+	}
+	select {
+	case err = <-stored:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	return batch, false, err
 }
 
 // cutBatch makes the first lot a batch.
@@ -115,42 +100,40 @@ func (u *UndoBuffer) cutBatch() *KeptBatch {
 	return &KeptBatch{Reason: cut.reason, More: len(from.ranges) > 0, lot: cut}
 }
 
-func (q *Queue) blocksOf(l *lot) (list []keptBlock) {
+// prepare returns the blocks of a batch, and a channel that tells when the log knows the batch.
+func (u *UndoBuffer) prepare(l *lot) (list []keptBlock, _ <-chan error) {
+	inLog := false
 	for _, r := range l.ranges {
-		q.backlog.of(r.First).eachBlock(r, func(b *memBlock, lo, hi uint32) {
-			switch n := len(list); {
-			case n > 0 && list[n-1].base == b.base:
-			case b.resident(): // buf is append-only, so it can be shared
-				list = append(list, keptBlock{base: b.base, buf: b.buf, tail: b.keepTail()})
-			default:
-				list = append(list, keptBlock{base: b.base, job: newLoadJob(b)})
+		u.q.backlog.of(r.First).eachBlock(r, func(b *memBlock, lo, hi uint32) {
+			if n := len(list); n == 0 || list[n-1].base != b.base {
+				list = append(list, keptBlock{blockView: b.view()})
 			}
 			last := &list[len(list)-1]
-			last.runs = append(last.runs, run{b, lo, hi})
+			last.ranges = append(last.ranges, b.offsets(lo, hi))
+			inLog = inLog || len(b.segs) > 0
 		})
 	}
-	return list
+	stored := make(chan error, 1)
+	if inLog {
+		u.q.log.commit(func(err error) { stored <- err })
+	} else {
+		stored <- nil
+	}
+	return list, stored
 }
 
-// add appends the readable records of b.
-func (batch *KeptBatch) add(b *keptBlock) {
-	var lost bitset
-	if b.job != nil {
-		for _, r := range b.job.lost {
-			lost.setRange(r[0], r[1], b.job.count)
-		}
+// add appends the sound records of b, and counts the others.
+func (batch *KeptBatch) add(b keptBlock) {
+	for _, r := range b.ranges {
+		batch.Damaged += int(r.Last - r.First + 1)
 	}
-	at, pos := uint32(0), 0
-	for _, r := range b.runs {
-		if batch.Damaged += int(lost.countRange(r.lo, r.hi)); b.buf == nil {
-			continue
-		}
-		lost.eachOther(r.lo, r.hi, func(lo, hi uint32) {
-			for ; at < lo; at++ {
-				pos += block.RecordLen(b.buf[pos:])
-			}
-			batch.Pieces = append(batch.Pieces, Piece{Records: b.buf[pos:], Tail: b.tail, First: b.base + uint64(lo), Count: int(hi - lo + 1)})
-		})
+	records, at := b.buf, b.base
+	for _, r := range b.sound(b.ranges) {
+		records = skipRecords(records, r.First-at)
+		at = r.First
+		n := int(r.Last - r.First + 1)
+		batch.Pieces = append(batch.Pieces, Piece{Records: records, Tail: b.tail, First: r.First, Count: n})
+		batch.Damaged -= n
 	}
 }
 

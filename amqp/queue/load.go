@@ -8,7 +8,11 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// loadJob reads one block into memory. The runner creates it, and another goroutine runs it.
+// damageMessage is logged for a loadJob with damage. The runbook quotes it.
+const damageMessage = "a stored block is damaged, messages may be lost"
+
+// loadJob reads one block into memory. The runner creates it, and another goroutine runs it:
+// that of the pager, or the user of a blockReader.
 type loadJob struct {
 	blk    *memBlock // only for the runner
 	packed []byte

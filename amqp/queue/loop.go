@@ -38,17 +38,18 @@ func (q *Queue) Looping(limit uint32) (m *Peeked) {
 	if q.Totals()[msgstat.Redelivered] == 0 {
 		return nil
 	}
-	var v *peekView
 	q.callIfAlive(func() {
 		if s := q.suspect; !s.gone() && s.requeues > limit {
 			i := uint64(s.index)
 			m = &Peeked{Offset: s.blk.base + i, Priority: s.blk.subqueue.priority(), Redelivered: true, Failures: s.requeues}
-			v = &peekView{count: s.blk.count, ready: []Range{{i, i}}}
-			v.refer(s.blk)
 		}
 	})
-	if v != nil && v.load(q) == nil {
-		v.each(PeekForward, func(p Peeked) bool { m.Record = p.Record; return false })
+	if m == nil {
+		return nil
+	}
+	reader := blockReader{q, "a report on a loop"}
+	if r, err := reader.record(m.Offset); err == nil && r != nil {
+		m.Record = *r
 	}
 	return m
 }

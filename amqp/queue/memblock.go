@@ -37,6 +37,8 @@ type memBlock struct {
 	rereads uint8 // see maxRereads
 	// estimated means that the block is in backlog.estimated.
 	estimated bool
+	// damageLogged keeps a blockReader from logging the same damage at every peek.
+	damageLogged bool
 
 	acked       bitset // gone records: acknowledged, discarded or lost; ackedN counts them
 	ackedN      uint32

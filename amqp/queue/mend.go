@@ -41,7 +41,7 @@ func (l *subqueue) viewDelayed(_ PeekOrder, from *uint64) *peekView {
 		if b.retries == nil {
 			continue
 		}
-		v := &peekView{base: b.base, priority: l.priority(), count: b.count, after: new(b.end()), due: map[uint32]int64{}}
+		v := &peekView{priority: l.priority(), after: new(b.end()), due: map[uint32]int64{}}
 		for _, t := range b.retries.times {
 			if i := t.index(); b.delayed(i) && b.base+uint64(i) >= start {
 				v.ready, v.due[i] = append(v.ready, Range{uint64(i), uint64(i)}), t.at()

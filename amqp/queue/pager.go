@@ -266,7 +266,7 @@ func (pg *pager) blockLoaded(j *loadJob) {
 	if j.damage == nil {
 		return
 	}
-	q.logError("a stored block is damaged, messages may be lost", b, j.damage)
+	q.logError(damageMessage, b, j.damage)
 	// Filler records have other lengths than the lost ones, so cached positions are invalid.
 	b.hintIdx, b.hintPos = 0, 0
 	if b == l.cur {

@@ -53,7 +53,7 @@ const (
 //
 // The runner only copies references, one block at a time. The caller's goroutine reads paged-out
 // blocks. So the result is not a snapshot, and may include messages that were consumed meanwhile.
-// Errors: ErrGone and those of the log.
+// It passes over damaged messages. Errors: ErrGone and those of the log.
 func (q *Queue) Peek(from PeekFrom, n int) (list []Peeked, next *uint64, err error) {
 	return q.peek(from, n, (*subqueue).view)
 }
@@ -63,24 +63,23 @@ type viewer func(*subqueue, PeekOrder, *uint64) *peekView
 
 func (q *Queue) peek(from PeekFrom, n int, view viewer) (list []Peeked, next *uint64, err error) {
 	n = min(n, MaxPeek)
-	bytes, failed := 0, 0
+	bytes := 0
 	at := from.At
 	for len(list) < n && bytes < maxPeekBytes {
 		var v *peekView
-		if !q.callIfAlive(func() { v = q.backlog.view(from.Order, at, view) }) {
-			return nil, nil, ErrGone
+		err := blockReader{q, "a peek"}.readOne(func() *blockView {
+			v = q.backlog.view(from.Order, at, view)
+			if v == nil {
+				return nil
+			}
+			return v.blockView
+		})
+		if err != nil {
+			return nil, nil, err
 		}
 		if v == nil {
 			return list, nil, nil
 		}
-		if err := v.load(q); err != nil {
-			// The block may have been merged or consumed meanwhile.
-			if failed++; failed < readAttempts {
-				continue
-			}
-			return nil, nil, err
-		}
-		failed = 0
 		at = v.each(from.Order, func(m Peeked) bool {
 			list = append(list, m)
 			bytes += m.Record.Len()
@@ -95,15 +94,10 @@ func (q *Queue) peek(from PeekFrom, n int, view viewer) (list []Peeked, next *ui
 
 // peekView describes the ready messages of one block, for use outside the runner.
 type peekView struct {
-	base        uint64
+	*blockView
 	priority    uint8
-	count       uint32
-	buf         []byte // nil: job has to be run
-	tail        []byte
-	job         *loadJob    // of a block that is not in memory
-	lost        [][2]uint32 // pairs of first and last index
-	ready       []Range     // of indexes, in order
-	again       bitset      // delivered before
+	ready       []Range // of indexes, in order
+	again       bitset  // delivered before
 	failures    map[uint32]uint32
 	annotations map[uint32]annotations
 	due         map[uint32]int64 // retry times, if the view is of delayed messages
@@ -213,7 +207,7 @@ func (l *subqueue) nearest(order PeekOrder, start uint64) (near Range, ok bool) 
 // viewOf gathers what is ready in b at or beyond start.
 func (l *subqueue) viewOf(b *memBlock, order PeekOrder, start uint64) *peekView {
 	q := l.q
-	v := &peekView{base: b.base, priority: l.priority(), count: b.count}
+	v := &peekView{priority: l.priority()}
 	if order == PeekForward {
 		v.after = new(b.end())
 	} else if b.base > l.number()<<subqueueShift {
@@ -266,33 +260,7 @@ func (v *peekView) describe(b *memBlock) {
 		}
 	}
 	v.annotations = maps.Clone(b.annotations)
-	v.refer(b)
-}
-
-// refer gives v the records of b, or the job that loads them.
-func (v *peekView) refer(b *memBlock) {
-	if b.resident() {
-		// buf is append-only, so it can be shared.
-		v.buf, v.tail = b.buf, b.keepTail()
-	} else {
-		v.job = newLoadJob(b)
-	}
-}
-
-// load reads the block if it is not in memory.
-func (v *peekView) load(q *Queue) error {
-	if v.job == nil {
-		return nil
-	}
-	v.job.run(q.opts.Log, q.opts.LogID)
-	if v.job.err != nil {
-		return v.job.err
-	}
-	v.buf, v.lost = v.job.buf, v.job.lost
-	if v.buf == nil {
-		return v.job.damage // nothing is left of it: perhaps because it was deleted meanwhile
-	}
-	return nil
+	v.blockView = b.view()
 }
 
 // each calls visit for the messages in order until it returns false. It returns the offset at which
@@ -306,12 +274,7 @@ func (v *peekView) each(order PeekOrder, visit func(Peeked) bool) *uint64 {
 	one := func(i uint64) bool {
 		m := Peeked{Offset: v.base + i, Priority: v.priority, Redelivered: v.again.has(uint32(i)), Failures: v.failures[uint32(i)],
 			due: v.due[uint32(i)]}
-		for _, l := range v.lost {
-			if uint32(i) >= l[0] && uint32(i) <= l[1] {
-				return true
-			}
-		}
-		if int(i) >= len(positions) {
+		if v.isDamaged(m.Offset) || int(i) >= len(positions) {
 			return true
 		}
 		if _, err := block.Parse(v.annotations[uint32(i)].apply(v.buf[positions[i]:], v.tail), v.tail, &m.Record); err != nil {

@@ -2,7 +2,6 @@ package queue
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/deadletter"
@@ -94,19 +93,22 @@ type saver struct {
 // moves, and those of ctx, emit and the log.
 func (q *Queue) Save(ctx context.Context, from []uint64, emit func(*SavedBlock) error, each func(SavedRun)) (*Saved, error) {
 	s := &saver{q: q, next: slices.Clone(from)}
-	for failed := 0; ; {
-		if err := ctx.Err(); err != nil {
-			return nil, context.Cause(ctx)
-		}
+	for ctx.Err() == nil {
 		var list []*SavedBlock
-		var missing *savedJob
+		var missing *blockView
 		var saved *Saved
-		if !q.callIfAlive(func() {
-			if list, missing = s.gather(); missing == nil && s.complete() {
+		err := blockReader{q, "a backup"}.readOne(func() *blockView {
+			list, missing = s.gather()
+			if missing == nil && s.complete() {
 				saved = s.finish(each)
 			}
-		}) {
-			return nil, ErrGone
+			return missing
+		})
+		if err != nil {
+			return nil, err
+		}
+		if missing != nil {
+			list = s.take(missing)
 		}
 		for _, b := range list {
 			if err := emit(b); err != nil {
@@ -116,30 +118,8 @@ func (q *Queue) Save(ctx context.Context, from []uint64, emit func(*SavedBlock) 
 		if saved != nil {
 			return saved, nil
 		}
-		if missing == nil {
-			continue
-		}
-		b, err := missing.read(q)
-		if err != nil {
-			// The block may have been merged or consumed meanwhile.
-			if failed++; failed < readAttempts {
-				continue
-			}
-			return nil, fmt.Errorf("messages from offset %d cannot be read: %w", missing.from, err)
-		}
-		if missing.damage != nil {
-			if failed++; failed < readAttempts {
-				continue
-			}
-		}
-		failed = 0
-		s.take(missing)
-		if b != nil {
-			if err := emit(b); err != nil {
-				return nil, err
-			}
-		}
 	}
+	return nil, context.Cause(ctx)
 }
 
 // SaveSize estimates the bytes that Save would emit now.
@@ -160,33 +140,22 @@ func (q *Queue) SaveSize(from []uint64) (n int64) {
 	return n
 }
 
-// savedJob is a block that has to be read from the log.
-type savedJob struct {
-	*loadJob
-	subqueue   int
-	base, from uint64 // offsets of its first message, and of the first that is wanted
-}
-
-// read returns the messages that are wanted, nil if nothing is left of them.
-func (j *savedJob) read(q *Queue) (*SavedBlock, error) {
-	j.run(q.opts.Log, q.opts.LogID)
-	if j.err != nil || j.buf == nil {
-		return nil, j.err
+// take advances past v, and notes its damaged messages. It returns the part that was not saved
+// before, unless all of v is damaged.
+func (s *saver) take(v *blockView) []*SavedBlock {
+	next := &s.next[v.base>>subqueueShift]
+	from := max(*next, v.base)
+	*next = v.end()
+	s.lost = append(s.lost, v.damaged...)
+	if v.buf == nil {
+		return nil
 	}
-	return &SavedBlock{Base: j.from, Count: j.count - uint32(j.from-j.base), Records: skipRecords(j.buf, j.from-j.base)}, nil
+	return []*SavedBlock{{Base: from, Count: uint32(v.end() - from), Records: v.from(from)}}
 }
 
-// take advances past the block of j and records its damaged messages.
-func (s *saver) take(j *savedJob) {
-	s.next[j.subqueue] = j.base + uint64(j.count)
-	for _, l := range j.lost {
-		s.lost = append(s.lost, Range{j.base + uint64(l[0]), j.base + uint64(l[1])})
-	}
-}
-
-// gather returns the next batch of blocks in memory, or a job for the next block if that is paged
+// gather returns the next batch of blocks in memory, or a view of the next block if that is paged
 // out. It runs on the runner.
-func (s *saver) gather() (list []*SavedBlock, missing *savedJob) {
+func (s *saver) gather() (list []*SavedBlock, missing *blockView) {
 	size := 0
 	for i, l := range s.q.backlog.subqueues {
 		if i == len(s.next) {
@@ -202,7 +171,7 @@ func (s *saver) gather() (list []*SavedBlock, missing *savedJob) {
 				if len(list) > 0 {
 					return list, nil
 				}
-				return nil, &savedJob{loadJob: newLoadJob(b), subqueue: i, base: b.base, from: from}
+				return nil, b.view()
 			}
 			if size >= saveBatch {
 				return list, nil

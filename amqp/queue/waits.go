@@ -184,23 +184,22 @@ func (w *waits) survey(mayLoad bool) {
 // readArrival sets b.arrived to the arrival of a message, without keeping its block in memory. A
 // block that cannot be read is not tried again.
 func (w *waits) readArrival(b *memBlock, offset uint64) {
-	loading, cost := &w.q.pager.mem.surveying, int64(max(b.size, block.TargetLen))
+	q := w.q
+	loading, cost := &q.pager.mem.surveying, int64(max(b.size, block.TargetLen))
 	if n := loading.Add(cost); n > surveyBytes && n > cost {
 		loading.Add(-cost)
 		return
 	}
 	w.read = offset + 1
-	v := &peekView{count: b.count, job: newLoadJob(b), ready: []Range{{offset - b.base, offset - b.base}}}
 	go func() {
 		defer loading.Add(-cost)
-		if v.load(w.q) != nil {
+		r, err := blockReader{q, "monitoring"}.record(offset)
+		if err != nil || r == nil {
 			return
 		}
-		v.each(PeekForward, func(m Peeked) bool {
-			return w.q.callIfAlive(func() {
-				b.arrived = m.Record.Arrived
-				w.survey(false)
-			})
+		q.callIfAlive(func() {
+			b.arrived = r.Arrived
+			w.survey(false)
 		})
 	}()
 }
