@@ -51,11 +51,62 @@
 // idle queue has no goroutine. The runner calls the functions that publishers and consumers pass
 // in, so these must not block.
 //
-// A queue is paused while it is being deleted, moves to another node ([Handoff], [IncomingQueue])
-// or waits for its clients after a change of leader. It delivers nothing then, and publishes and
-// acknowledgements wait.
+// The runner works in rounds (runner.go). It handles all items of the inbox, and then expires,
+// delivers, enforces limits and submits writes once for all of them. In test binaries it ends a round
+// by asserting the invariants of its state (invariants.go).
 //
-// In test binaries the runner asserts the invariants of its state (invariants.go).
+// # Where a queue is paused
+//
+// One type decides what a queue may do: lifecycle, in lifecycle.go. Its method permissions is the
+// table, and other files ask it, as in q.may(deliver). The table has three inputs, which only named
+// transitions such as becomeMoving change:
+//
+//   - The state of the engine: open, paused or ended. An engine pauses while it is being deleted
+//     (end.go, condemn.go), moves ([Handoff], [IncomingQueue]) or waits for its clients after a
+//     change of leader. Publications, settlements and most calls are parked until it reopens or
+//     ends (parking.go).
+//   - The mode, which package cluster sets through [Settings]. Paused is an operator's pause, and
+//     stops only deliveries. Frozen, as during a restore, also stops publications and expiry. The
+//     roles [Halted] and [Copy] freeze the queues of a cluster that is, or is becoming, a standby.
+//   - Suspensions, which each stop one activity for a short time. For example, deliveries wait
+//     while a leader verifies that it still leads, and dead letters wait for a backup.
+//
+// To stop a queue for a new reason, add a suspension, name it in the rows that it affects, and add a
+// case to TestWhatAQueueDoes. Do not add a flag for other files to test.
+//
+// # Where a feature belongs
+//
+// Queue itself has the path that every message takes: publish.go, limits.go, dispatch.go and
+// settle.go. A feature is a struct in a file of its own, which owns its fields and is one field of
+// Queue. The path calls it in few places, each behind a test that costs other queues next to nothing.
+//
+//		feature                          type                        file
+//		accounting                       books                       books.go
+//		annotations of AMQP 1.0          annotator                   annotations.go
+//		basic.get                        gets                        get.go
+//		dead letters                     deadLetters                 deadletter.go
+//		message groups                   groups                      group.go
+//		moves of single messages         replacements                replace.go
+//		publishers that wait for room    room                        room.go
+//		restore and rescue               Restorer                    restore.go
+//		retries                          retries                     retry.go
+//		standby clusters                 StandbySource, StandbyCopy  feed.go, copy.go
+//		undo                             UndoBuffer                  kept.go
+//
+//	  - What a policy can change is a field of [Settings], which Queue.configure applies.
+//	  - A rule on whether the queue may act is a row of the lifecycle. A rule on how many messages go
+//	    out, or to whom, is a feature that Queue.dispatch and gets.serve ask. Every delivery in every
+//	    protocol passes one of the two.
+//	  - A feature that waits for a time wakes the runner with Queue.after.
+//	  - Other packages reach a feature through one accessor, such as [Queue.Undo]. The feature reaches
+//	    the node through the callbacks in [Router], [Events], [Features] and [Host].
+//
+// # Reading stored messages
+//
+// The pager loads the blocks that the runner needs. Moves, backups, feeds, undo, peeks and reports
+// read on their own goroutines, all through blockReader (blockreader.go). It repeats a failed read and
+// then returns the error. Damage is no error: the reader logs it, and returns the sound records with
+// the offsets of the others. [MovedBlock], [SavedRun] and [Update] only encode what was read.
 //
 // # Replicated queues
 //
@@ -88,13 +139,15 @@
 //   - Waiting dead letters postpone the deletion of a queue. An explicit one drops only those whose
 //     target stays unreachable, is at its length limit or is missing (deadletter_pending.go).
 //
-// With [Settings].Undo, messages that would be lost wait in the same way for a [Bin] (kept.go).
+// With [Settings].Undo, messages that would be lost wait in the same way, in the [UndoBuffer], for a
+// [Bin].
 //
 // # Standby clusters
 //
-// A [Feed] reports a queue's changes to its copy in another cluster, which is a queue with the [StandbyRole]
-// Copy. Both have a message at the same offset. The source raises its mark before it reports an offset,
-// so that none is given twice.
+// A [Feed], which [StandbySource] opens, reports a queue's changes to its copy in another cluster.
+// The copy is a queue with the role [Copy], and takes them through [StandbyCopy]. Both have a message
+// at the same offset. The source raises its mark before it reports an offset, so that none is given
+// twice.
 //
 // # Deduplication and exchanges
 //
