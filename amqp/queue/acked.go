@@ -123,7 +123,8 @@ func (lw *logWriter) flushReturnedSoon() {
 	default:
 		lw.returning = true
 		lw.q.after(returnPause, func() {
-			if lw.returning = false; !lw.q.life.ended() {
+			lw.returning = false
+			if !lw.q.life.ended() {
 				lw.flushReturned()
 			}
 		})

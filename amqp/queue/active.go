@@ -16,7 +16,7 @@ func (cs *consumers) outranks(a, b *Consumer) bool {
 func (cs *consumers) enlist(c *Consumer) {
 	a := cs.active
 	// A consumer that was active under the previous leader stays active.
-	if a == nil || a.unacked == 0 && (c.unacked > 0 || c.Served && !a.Served || c.Returning && c.Tag == a.Tag && cs.q.waitsForLostConsumer(a)) {
+	if a == nil || (a.unacked == 0 && cs.wasActiveBefore(c, a)) {
 		cs.activate(c)
 		cs.review()
 		return
@@ -85,4 +85,12 @@ func (cs *consumers) replaceActive(c *Consumer) {
 			cs.promote()
 		}
 	})
+}
+
+// wasActiveBefore reports whether the newcomer c has an older claim to the role than the active a.
+func (cs *consumers) wasActiveBefore(c, a *Consumer) bool {
+	if c.unacked > 0 || (c.Served && !a.Served) {
+		return true
+	}
+	return c.Returning && c.Tag == a.Tag && cs.q.waitsForLostConsumer(a) // it is a, back again
 }

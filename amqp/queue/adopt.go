@@ -48,7 +48,8 @@ func (rs *Restorer) Adopt(u *Update, done func(taken uint64, err error)) {
 // fitting returns how many records of b the queue can take without dropping its head.
 func (rs *Restorer) fitting(b SavedBlock) (n uint32) {
 	for bytes := int64(0); n < b.Count; n, b.Records = n+1, skipRecords(b.Records, 1) {
-		if bytes += int64(block.BodyLenOf(b.Records)); rs.q.set.Overflow == DropHead && rs.q.backlog.full(int(n+1), bytes) {
+		bytes += int64(block.BodyLenOf(b.Records))
+		if rs.q.set.Overflow == DropHead && rs.q.backlog.full(int(n+1), bytes) {
 			break
 		}
 	}

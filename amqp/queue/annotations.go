@@ -26,7 +26,8 @@ const (
 	MaxQueueAnnotations = 16 << 20
 )
 
-// The name of their state is block.NoteState, the subqueue from annotationsShift on, and the serial number.
+// The name of their state is block.NoteState, the subqueue from annotationsShift on, and the
+// serial number.
 const annotationsShift = 53
 
 func isAnnotations(name uint64) bool { return name/block.NoteState == 1 }
@@ -55,7 +56,10 @@ func (an *annotator) query(r Query) (a Answer, err error) {
 	q.ask(true, func() {
 		if q.life.ended() {
 			stored <- q.life.refusal()
-		} else if a.Full = !an.add(r.Range, r.Annotations); q.opts.Replicated {
+			return
+		}
+		a.Full = !an.add(r.Range, r.Annotations)
+		if q.opts.Replicated {
 			q.log.after(func(err error) { stored <- err })
 		} else {
 			stored <- nil
@@ -73,10 +77,12 @@ func (an *annotator) add(r Range, annotations []byte) (ok bool) {
 		for i := lo; i <= hi && ok; i++ {
 			n := b.annotations[i]
 			merged := convert.MergeAnnotations(n.encoded, annotations)
-			if ok = len(merged) <= MaxAnnotations && int(an.bytes)+len(merged)-len(n.encoded) <= MaxQueueAnnotations; !ok {
+			ok = len(merged) <= MaxAnnotations && int(an.bytes)+len(merged)-len(n.encoded) <= MaxQueueAnnotations
+			if !ok {
 				return
 			}
-			if n.encoded = merged; stores && b.persistent > 0 {
+			n.encoded = merged
+			if stores && b.persistent > 0 {
 				an.store(b, i, &n)
 			}
 			an.set(b, i, n)
@@ -88,7 +94,8 @@ func (an *annotator) add(r Range, annotations []byte) (ok bool) {
 // store writes n as promptly as an acknowledgement.
 func (an *annotator) store(b *memBlock, i uint32, n *annotations) {
 	name, size := b.annotationsName(i), uint32(len(n.encoded))
-	op := &block.Op{Kind: block.OpState, Queue: an.q.opts.LogID, Desc: block.Desc{Base: name, Size: size}, Records: n.encoded, Lazy: true}
+	op := &block.Op{Kind: block.OpState, Queue: an.q.opts.LogID, Desc: block.Desc{Base: name, Size: size},
+		Records: n.encoded, Lazy: true}
 	if n.stored > 0 && n.stored != size { // else it is the same key of the log
 		op.Remove = []block.Desc{{Base: name, Size: n.stored}}
 	}
@@ -122,7 +129,8 @@ func (o annotationsOp) Done(op *block.Op, err error) {
 func (an *annotator) drop(b *memBlock) {
 	var remove []block.Desc
 	for i, n := range b.annotations {
-		if an.bytes -= int32(len(n.encoded)); n.stored > 0 {
+		an.bytes -= int32(len(n.encoded))
+		if n.stored > 0 {
 			remove = append(remove, block.Desc{Base: b.annotationsName(i), Size: n.stored})
 		}
 	}
@@ -180,8 +188,8 @@ func (an *annotator) describe(states map[uint64][]byte) {
 	}
 }
 
-// addAnnotated adds the records of p, a piece of b, to c.batch one by one with their annotations applied,
-// and the annotations in more.
+// addAnnotated adds the records of p, a piece of b, to c.batch one by one with their annotations
+// applied, and those in more.
 func (c *Consumer) addAnnotated(b *memBlock, p Piece, more []byte) {
 	for ; p.Count > 0; p.First, p.Count = p.First+1, p.Count-1 {
 		n, one := b.annotations[uint32(p.First-b.base)].with(more), p
@@ -217,7 +225,8 @@ func (n annotations) apply(record, tail []byte) []byte {
 	if _, err := block.Parse(record, tail, &r); err != nil {
 		return record // its receiver reports the damage
 	}
-	if convert.Annotate(&r, n.encoded); tail != nil {
+	convert.Annotate(&r, n.encoded)
+	if tail != nil {
 		return block.AppendRecordHead(nil, &r, len(tail))
 	}
 	return block.AppendRecord(nil, &r)

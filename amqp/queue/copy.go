@@ -163,7 +163,9 @@ func publicationsOf(blocks []SavedBlock, batch *Batch) (list []placed, _ error) 
 // promotion then flags all messages as redelivered, and reuses no offset of the source.
 func (c *StandbyCopy) cover(u *Update) {
 	m := &c.q.mark
-	if u.End <= c.covered && !m.refused || u.End <= m.ordered && len(u.Blocks)+c.q.backlog.readyN+c.q.retries.count == 0 {
+	covered := u.End <= c.covered && !m.refused
+	empty := len(u.Blocks)+c.q.backlog.readyN+c.q.retries.count == 0
+	if covered || (empty && u.End <= m.ordered) {
 		return
 	}
 	c.covered = max(u.End+minMarkWindow, c.covered)

@@ -2,8 +2,8 @@ package queue
 
 import "math"
 
-// pendingDeadLetters is the dead letters that the deletion of a queue waits for: those that died before it. To
-// clients they have left the queue, but its log may have their only copy.
+// pendingDeadLetters is what the deletion of a queue waits for: the dead letters that died before
+// it. To clients they have left the queue, but its log may have their only copy.
 type pendingDeadLetters struct {
 	// before is above their death.order. It is 0 until all of them are routed.
 	before uint64

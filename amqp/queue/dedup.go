@@ -83,7 +83,8 @@ func (o *Options) states() []block.State {
 		return o.Incoming.states
 	case o.Durable && o.Recovered != nil:
 		return slices.DeleteFunc(slices.Clone(o.Recovered.States), func(s block.State) bool {
-			return isOrigin(s) || isAnnotations(s.Desc.Base) || s.Desc.Base == block.DeliveredState || o.Replicated && (isSequence(s) || isInFlightState(s))
+			return isOrigin(s) || isAnnotations(s.Desc.Base) || s.Desc.Base == block.DeliveredState ||
+				(o.Replicated && (isSequence(s) || isInFlightState(s)))
 		})
 	}
 	return nil

@@ -45,7 +45,7 @@ func (q *Queue) prepareDelete(c conditions, owed *pendingDeadLetters, patient bo
 		switch {
 		case !q.may(operate):
 			err = q.life.refusal()
-		case c.unused && (q.consumers.inUse() || q.opts.Host.Needed != nil && q.opts.Host.Needed()),
+		case c.unused && (q.consumers.inUse() || (q.opts.Host.Needed != nil && q.opts.Host.Needed())),
 			c.expired && (!q.idle.expired || q.deadLetters.pending()):
 			err = ErrInUse
 		case c.empty && (q.backlog.readyN+q.retries.count > 0 || q.deadLetters.stuck()):

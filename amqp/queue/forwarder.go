@@ -102,7 +102,7 @@ func (g *forwarder) take(p *Publication) {
 // release forwards what is held if the routes are current, and answers it if the queue has ended.
 func (g *forwarder) release() {
 	q, held := g.q, g.held
-	if len(held) == 0 || !q.life.ended() && q.deadLetters.routesOutdated() {
+	if len(held) == 0 || (!q.life.ended() && q.deadLetters.routesOutdated()) {
 		return
 	}
 	g.held = nil

@@ -111,7 +111,8 @@ func (hs *horizons) advance(h *horizon, end uint64) bool {
 // retreat takes back the windows that deliveries have stopped using. A lower horizon applies before
 // the log has it, so the committed one covers all deliveries either way.
 func (hs *horizons) retreat() {
-	if hs.timing = false; hs.q.life.ended() || hs.writes > 0 {
+	hs.timing = false
+	if hs.q.life.ended() || hs.writes > 0 {
 		return
 	}
 	moved := false

@@ -54,9 +54,10 @@ func NewIncomingQueue(log block.Log, id uint64, durable bool, identity []byte) *
 	return a
 }
 
-// StoreTransient prepares for a replicated queue, whose log also keeps transient messages. listsDelivered means
-// that all possible leaders understand block.DeliveredState. Without it, deliveries of one priority can
-// flag messages of another as redelivered. Call StoreTransient before Put.
+// StoreTransient prepares for a replicated queue, whose log also keeps transient messages.
+// listsDelivered means that all possible leaders understand block.DeliveredState. Without it,
+// deliveries of one priority can flag messages of another as redelivered. Call StoreTransient
+// before Put.
 func (a *IncomingQueue) StoreTransient(listsDelivered bool) {
 	a.everything, a.listsDelivered = true, listsDelivered
 }

@@ -87,14 +87,17 @@ func (u *UndoBuffer) cutBatch() *KeptBatch {
 		b := idx.at(idx.find(r.First))
 		part := run{b, uint32(r.First - b.base), uint32(min(r.Last, b.end()-1) - b.base)}
 		u.q.deadLetters.noteDeath(part, keptFlag|batchFlag|deadletter.Reason(cut.reason))
-		if cut.ranges = appendRange(cut.ranges, b.offsets(part.lo, part.hi)); b != last {
+		cut.ranges = appendRange(cut.ranges, b.offsets(part.lo, part.hi))
+		if b != last {
 			last, size = b, size+b.size
 		}
-		if r.First = b.end(); r.First > r.Last {
+		r.First = b.end()
+		if r.First > r.Last {
 			from.ranges = from.ranges[1:]
 		}
 	}
-	if u.lots[0] = cut; len(from.ranges) > 0 {
+	u.lots[0] = cut
+	if len(from.ranges) > 0 {
 		u.lots = slices.Insert(u.lots, 1, from)
 	}
 	return &KeptBatch{Reason: cut.reason, More: len(from.ranges) > 0, lot: cut}

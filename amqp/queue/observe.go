@@ -78,7 +78,9 @@ func (f *fates) discarded(reason deadletter.Reason, r run) {
 // left reports the messages of r that are not gone yet.
 func (f *fates) left(why Fate, r Range) {
 	if f.observed() {
-		f.q.backlog.of(r.First).eachLive(r, func(b *memBlock, lo, hi uint32) { f.q.opts.Observer.Left(why, b.offsets(lo, hi)) })
+		f.q.backlog.of(r.First).eachLive(r, func(b *memBlock, lo, hi uint32) {
+			f.q.opts.Observer.Left(why, b.offsets(lo, hi))
+		})
 	}
 }
 

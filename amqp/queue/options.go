@@ -71,7 +71,7 @@ type Options struct {
 	Now    func() int64
 	Logger *slog.Logger
 
-	// The engine reaches the rest of the node only through these callbacks.
+	// The callbacks to the rest of the node, by purpose.
 	Router   Router
 	Events   Events
 	Features Features

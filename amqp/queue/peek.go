@@ -277,7 +277,8 @@ func (v *peekView) each(order PeekOrder, visit func(Peeked) bool) *uint64 {
 		if v.isDamaged(m.Offset) || int(i) >= len(positions) {
 			return true
 		}
-		if _, err := block.Parse(v.annotations[uint32(i)].apply(v.buf[positions[i]:], v.tail), v.tail, &m.Record); err != nil {
+		record := v.annotations[uint32(i)].apply(v.buf[positions[i]:], v.tail)
+		if _, err := block.Parse(record, v.tail, &m.Record); err != nil {
 			return true // damaged; reported when it is delivered
 		}
 		return visit(m)

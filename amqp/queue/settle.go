@@ -132,7 +132,7 @@ func (q *Queue) requeue(r Range, again bool, how Outcome) {
 			b.touch()
 			b.redelivered.setRange(lo, hi, b.count)
 		}
-		if (q.set.fails(how) || q.set.Retry.delays(how) || b.annotations != nil && how.byClient()) && !q.lenient() {
+		if (q.set.fails(how) || q.set.Retry.delays(how) || (b.annotations != nil && how.byClient())) && !q.lenient() {
 			exhausted = append(exhausted, q.countFailures(b, lo, hi, how)...)
 		} else {
 			if q.opts.Replicated && how.byClient() {

@@ -84,7 +84,8 @@ func (gt *gets) recall(g *getCall) bool {
 	}
 	var timer *time.Timer
 	end := func() {
-		if timer.Stop(); gt.recalling == timer {
+		timer.Stop()
+		if gt.recalling == timer {
 			gt.recalling = nil
 		}
 	}

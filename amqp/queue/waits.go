@@ -125,7 +125,8 @@ func (w *waits) requestSurvey() {
 	case q.opts.Delays || q.opts.Service != nil: // nobody sees its figures
 	case (s == nil || s.state != state || s.guessed) && !w.surveying.Swap(true):
 		q.post(&item{fn: func() {
-			if w.surveying.Store(false); !q.life.ended() {
+			w.surveying.Store(false)
+			if !q.life.ended() {
 				w.survey(true)
 			}
 		}})
