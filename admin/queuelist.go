@@ -280,7 +280,8 @@ func waitsOf(w queue.Waits, st queue.Status) *adminv1.QueueWaits {
 	if w.Total = 0; w == (queue.Waits{}) && st.Ready+st.Unacked+st.Delayed == 0 {
 		return nil
 	}
-	out := &adminv1.QueueWaits{StandingMs: uint64(w.Standing), HeldBack: uint64(w.HeldBack), Blocking: w.Blocking, Refusing: w.Refusing, Delays: w.Delays}
+	out := &adminv1.QueueWaits{StandingMs: uint64(w.Standing), HeldBack: uint64(w.HeldBack), Blocking: w.Blocking, Refusing: w.Refusing,
+		Delays: w.Delays, RateLimited: w.RateLimited}
 	if w.Oldest != queue.None {
 		out.OldestMs = new(uint64(w.Oldest))
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/records/history"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -201,6 +202,10 @@ func (svc *queueService) GetMessages(ctx context.Context, r *adminv1.GetMessages
 			return nil, toStatus(access.QueueError(err, r.GetName()))
 		}
 		out.Remaining = uint64(remaining)
+		if !ok && len(taken) == 0 && remaining > 0 && svc.hasRate(h.ID()) {
+			return nil, notHere("queue '%s' in vhost '%s' has %d ready messages, but hands out none now because of max-delivery-rate: "+
+				"try again, or peek at them", text(r.GetName()), text(r.GetVhost()), remaining)
+		}
 		if !ok {
 			break
 		}
@@ -223,6 +228,16 @@ func (svc *queueService) GetMessages(ctx context.Context, r *adminv1.GetMessages
 		outcome = queue.Drop
 	}
 	return out, nil
+}
+
+// hasRate reports whether a queue has a delivery rate.
+func (svc *queueService) hasRate(id uint64) bool {
+	q := svc.broker.State().QueueByID(id)
+	if q == nil {
+		return false
+	}
+	set, _ := policy.QueueSettings(tableIn(q.Arguments), svc.broker.Policies(q.VHost).ForQueue(q.Name, q.Type))
+	return set.DeliveryRate.Limits()
 }
 
 // settle waits for the queue, so that the caller's next request to any node sees the outcome.

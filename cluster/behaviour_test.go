@@ -37,6 +37,7 @@ func TestDocumentedArguments(t *testing.T) {
 		"x-group-by":                {"the key of [message groups](message-groups.md)", wire.String("body")},
 		"x-group-max-in-flight":     {"unacknowledged messages of a group; 1 if unset", wire.Int32(0)},
 		"x-dispatch":                {"`round-robin`, [`least-busy`](least-busy.md)", wire.Int32(1)},
+		"x-max-delivery-rate":       {"a [rate](delivery-rate.md) for all consumers together", wire.String("100")},
 		"x-consumer-timeout":        {"milliseconds, 0 for no limit", wire.Int32(-1)},
 		"x-ack-lease":               {"a [lease](leases.md) for each delivery", wire.Int32(0)},
 		"x-queue-leader-locator":    {"`client-local`, or `balanced` (and its aliases) for the node with the fewest queues", wire.String("far")},

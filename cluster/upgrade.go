@@ -21,7 +21,8 @@ func (b *Broker) Rabbit43() bool { return b.opts.Rabbit43 && b.Adopted(upgrade.R
 func (b *Broker) PolicyRules(s *meta.State) policy.Rules {
 	return policy.Rules{Strict: b.opts.StrictPolicies && b.opts.Explicit.Has(upgrade.StrictPolicies, s),
 		SessionsByPrefix: !upgrade.SessionPolicies.In(s), Rabbit43: b.opts.Rabbit43 && upgrade.Rabbit43.In(s),
-		IgnoresDisconnects: !upgrade.DisconnectedTimeout.In(s), CountsDelayedNacks: !upgrade.DelayedNacks.In(s)}
+		IgnoresDisconnects: !upgrade.DisconnectedTimeout.In(s), CountsDelayedNacks: !upgrade.DelayedNacks.In(s),
+		IgnoresRates: !upgrade.DeliveryRates.In(s)}
 }
 
 // followBehaviour sets the rules that depend on the behaviour of s, and reports whether they have

@@ -137,6 +137,7 @@ var checks = []struct {
 	{"failing_consumers", false, (*diagnosis).flows, "consumers that reject most messages, or requeue all"},
 	{"full_queues", false, (*diagnosis).flows, "a queue that blocks publishers or refuses messages, or has consumers and loses messages to a limit"},
 	{"paused_queues", false, (*diagnosis).flows, "a queue that an operator has paused"},
+	{"rate_limited_queues", false, (*diagnosis).flows, "a queue whose messages wait for its `max-delivery-rate`"},
 	{"waiting_dead_letters", false, (*diagnosis).waitingLetters, "dead letters and due messages that their target queues do not take"},
 	{"lost_messages", true, (*diagnosis).lostMessages, "unexpected losses of the last ten minutes, with their cause"},
 	{"unroutable_messages", false, (*diagnosis).unroutable, "messages that reached no queue in the last ten minutes"},

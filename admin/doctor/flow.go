@@ -16,6 +16,8 @@ var verdicts = map[string]verdict{
 		"start a consumer, or see whether anybody needs the messages (brokerctl queues peek)"},
 	whyPaused: {"paused_queues", "queue '%s' is paused, so it delivers nothing",
 		"resume it when the work is done (brokerctl queues resume)"},
+	whyRate: {"rate_limited_queues", "max-delivery-rate holds back the messages of queue '%s'",
+		"raise the rate or publish less if they wait too long; more consumers do not help"},
 	whySlow: {"slow_consumers", "the consumers of queue '%s' do not keep up",
 		"find out what holds them up (brokerctl consumers list), or add consumers"},
 	whyUnsettled: {"slow_consumers", "the consumers of queue '%s' hold messages and acknowledge nothing",
@@ -51,6 +53,9 @@ func (d *diagnosis) flows() {
 		few := why == whyUnused && ready < manyReady || v.check == "slow_consumers" && ready+q.GetMessagesUnacknowledged() < slowBacklog
 		if overflow(q.GetWaits()) == "" && (few || v.check == "slow_consumers" && d.inBatches(q)) {
 			severity = info
+		}
+		if why == whyRate && overflow(q.GetWaits()) == "" && q.GetTrend().GetDiscarded() == 0 {
+			severity = info // a backlog is what the rate is for
 		}
 		if why == whyUnused {
 			v.remedy = d.sparingLetters(q.GetVhost(), q.GetName(), v.remedy)

@@ -21,6 +21,7 @@ const (
 	whyFull      = "full"             // messages expire or are dropped before consumers get them
 
 	whyPaused      = "paused"            // by an operator
+	whyRate        = "rate_limited"      // by max-delivery-rate
 	whyLeases      = "leases_expire"     // consumers take longer than their leases
 	whyStuckGroup  = "stuck_group"       // messages wait behind one of their group that does not leave
 	whyBusyGroup   = "busy_group"        // one consumer cannot take all messages of a group
@@ -54,6 +55,7 @@ func Why(q *adminv1.Queue, losesLeases bool) string {
 	t, w := TrendOf(q), q.GetWaits()
 	stands, busy := taken(t) == 0, saturated(t, q.GetMessagesReady())
 	short := shortfall(t, q.GetMessagesReady(), q.GetMessagesUnacknowledged())
+	limited := w.GetRateLimited() && q.GetMessagesReady() > 0
 	switch {
 	case q == nil || q.GetState() == adminv1.QueueState_QUEUE_STATE_DOWN:
 		return WhyDown
@@ -63,12 +65,16 @@ func Why(q *adminv1.Queue, losesLeases bool) string {
 		return ""
 	case t.GetDeadLettersStuck() && q.GetMessagesDlx() > 0:
 		return whyDeadLetters
+	case q.GetConsumers() == 0 && limited: // clients poll
+		return whyRate
 	case q.GetConsumers() == 0 && (stands || q.GetRates().GetGot()+q.GetRates().GetGetEmpty() == 0):
 		return unconsumed(q)
 	case losesLeases:
 		return whyLeases
 	case t.GetRejected() > t.GetConsumed():
 		return whyRejected
+	case limited && !busy && short != whyRequeued && groupTrouble(q, t) != whyStuckGroup:
+		return whyRate
 	case stands && busy: // a full queue is then only the result
 		return short
 	case !busy && groupTrouble(q, t) != "":

@@ -27,6 +27,8 @@ var queueWaits = []series[ledQueue]{
 		func(q *ledQueue) float64 { return float64(rates.FirstDeliveries(new(q.totals()))) }},
 	{"queue_wait_metrics", "brokerd_queue_paused", "Whether an operator has paused deliveries.",
 		func(q *ledQueue) float64 { return truth(q.source.QueuePaused(q.def.ID)) }},
+	{"queue_wait_metrics", "brokerd_queue_rate_limited", "Whether max-delivery-rate has held a message back in the last 10 seconds.",
+		func(q *ledQueue) float64 { return truth(q.waits().RateLimited) }},
 	{"queue_wait_metrics", "brokerd_queue_waits_by_design", "1 for a retry queue, and for the session of an MQTT client that is offline.",
 		func(q *ledQueue) float64 {
 			return truth(q.Consumers == 0 && (q.waits().Delays || q.def.Role() == meta.RoleSession))

@@ -93,6 +93,9 @@ func (c *counters) publish(q *Queue) {
 
 // waitsForConsumers reports whether dispatch has left messages only because no consumer has room.
 func (q *Queue) waitsForConsumers() bool {
+	if q.throttle.holdsBack() {
+		return false
+	}
 	return q.backlog.readyN > 0 && len(q.consumers.list) > 0 && !q.stalled && q.may(expectConsumers) &&
 		(!q.withholds() || q.backlog.deliverable()) && (q.groups == nil || q.consumers.ready.empty())
 }

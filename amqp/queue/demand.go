@@ -58,6 +58,7 @@ func (d *Demand) Close() {
 // reportDemand updates the watchers at the end of a round.
 func (cs *consumers) reportDemand() {
 	room := slices.ContainsFunc(cs.ready.levels, func(l *level) bool { return l.n > 0 && l.priority >= 0 })
+	room = room && !cs.q.throttle.holdsBack()
 	for d := cs.demand; d != nil; d = d.next {
 		// Messages that only wait for their commit do not end the demand.
 		was := d.wanted.Load()

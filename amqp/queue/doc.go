@@ -85,6 +85,7 @@
 //		annotations of AMQP 1.0          annotator                   annotations.go
 //		basic.get                        gets                        get.go
 //		dead letters                     deadLetters                 deadletter.go
+//		delivery rate                    throttle                    rate.go
 //		message groups                   groups                      group.go
 //		moves of single messages         replacements                replace.go
 //		publishers that wait for room    room                        room.go

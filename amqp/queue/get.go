@@ -57,7 +57,7 @@ func (gt *gets) serve() {
 			gt.line[0], gt.line = nil, gt.line[1:]
 			continue
 		}
-		if q.backlog.readyN > 0 && q.may(deliver) {
+		if q.backlog.readyN > 0 && q.may(deliver) && !q.throttle.refusesGet() {
 			if g.noAck && !q.may(deliverNoAck) {
 				return // retried on resume, or with the next leader
 			}
@@ -76,7 +76,7 @@ func (gt *gets) serve() {
 			}
 		}
 		if !g.ok {
-			if q.may(deliver) && gt.recall(g) {
+			if q.may(deliver) && !q.throttle.exhausted() && gt.recall(g) {
 				return
 			}
 			q.totals[msgstat.GotNothing]++

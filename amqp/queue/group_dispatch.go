@@ -35,7 +35,7 @@ func (gs *groups) dispatch(f *feeder) {
 		return
 	}
 	var m candidate
-	for q.backlog.readyN > 0 && !q.stalled {
+	for q.backlog.readyN > 0 && !q.stalled && !q.throttle.exhausted() {
 		c, waiting := ring.next()
 		if c == nil {
 			return
@@ -54,7 +54,7 @@ func (gs *groups) dispatch(f *feeder) {
 	stalled := q.stalled
 	for a, h := range gs.owed {
 		c := a.holder
-		for q.stalled = false; c.waiting && h.Len() > 0 && gs.find(c, &m); {
+		for q.stalled = false; c.waiting && h.Len() > 0 && !q.throttle.exhausted() && gs.find(c, &m); {
 			ring.remove(c)
 			if !f.serve(q, c, min(c.credit(), max(1, h.Len()))) {
 				break

@@ -67,6 +67,7 @@ func (q *Queue) leaving() (n int, bytes int64) {
 	if q.backlog.withheld > 0 {
 		n = max(n, q.consumers.ready.credit(q.backlog.uncommitted(), maxCredit))
 	}
+	n = q.throttle.allow(n)
 	if !q.may(expectConsumers) || n == 0 {
 		return 0, 0
 	}

@@ -97,7 +97,8 @@ func (q *Queue) Query(c *Consumer, r Query) (a Answer, err error) {
 			err = q.life.refusal()
 		case r.Kind == QueryPending && q.may(expectConsumers):
 			q.afterBatch()
-			a.More = q.backlog.readyN > 0 && (!q.withholds() || q.backlog.deliverable()) &&
+			a.More = q.backlog.readyN > 0 && !q.throttle.exhausted() &&
+				(!q.withholds() || q.backlog.deliverable()) &&
 				(cs.active == nil || cs.active == c && !cs.outranked)
 			waits := q.backlog.withheld > 0
 			if q.groups != nil && c != nil && c.waiting && !q.stalled { // the ready messages are not for c

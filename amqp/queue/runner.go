@@ -181,6 +181,9 @@ func (q *Queue) afterBatch() {
 	if q.undo.spent != nil {
 		q.undo.endRound()
 	}
+	if q.throttle != nil {
+		q.throttle.endRound()
+	}
 	q.pager.endRound()
 	q.log.flushReturnedSoon()
 	q.log.flushDeletes()

@@ -38,6 +38,8 @@ type Settings struct {
 	Undo, Replay bool
 	// LeastBusy gives the next message to the consumer with the fewest unsettled ones.
 	LeastBusy bool
+	// DeliveryRate limits the deliveries to all consumers and to Get together, see rate.go.
+	DeliveryRate Rate
 	// Session refuses a new exclusive consumer until the deliveries of earlier ones are settled, so
 	// that none of them can come back after later messages.
 	Session bool
@@ -113,5 +115,6 @@ func (q *Queue) configure(s Settings) {
 		q.copy.changeRole(role)
 	}
 	q.regroup()
+	q.throttle = q.throttle.withRate(q, s.DeliveryRate)
 	q.idle.restart()
 }

@@ -19,6 +19,8 @@ type Waits struct {
 	HeldBack int
 	// Blocking and Refusing mean that the queue has lately been too full for a publisher.
 	Blocking, Refusing bool
+	// RateLimited means that Settings.DeliveryRate has lately held a message back.
+	RateLimited bool
 	// Delays marks a retry queue: its messages expire to a dead-letter exchange, and it has had no
 	// consumer. The same holds for a work queue whose consumers did not return after a restart.
 	// So beyond longDelay, messages must have expired: they then show in the queue that gets them.
@@ -44,6 +46,7 @@ type waits struct {
 	read     uint64 // the offset after the last one given to readArrival; likewise
 
 	total, blocked, refused atomic.Int64 // the last two are Unix milliseconds
+	throttled               atomic.Int64 // likewise, or stillThrottled
 	delays, surveying       atomic.Bool
 	last                    atomic.Pointer[survey] // nil for an empty queue
 }
@@ -99,6 +102,7 @@ func (q *Queue) Waits() Waits {
 	w, state := &q.waits, q.counters.surveyState()
 	lately := func(at int64) bool { return at != 0 && q.opts.Now()-at < fullFor }
 	out := Waits{Total: w.total.Load(), Delays: w.delays.Load(), Blocking: lately(w.blocked.Load()), Refusing: lately(w.refused.Load())}
+	out.RateLimited = lately(w.throttled.Load())
 	if state.messages == 0 {
 		return out
 	}

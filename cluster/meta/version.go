@@ -70,6 +70,7 @@ const (
 	FeatureFreezing      Feature = 17 // stored; an older node lets the queues of an unfinished restore run
 	FeaturePairs         Feature = 17 // stored; Pairing
 	FeatureLevels        Feature = 17 // the cluster stores the release whose behaviour it has
+	FeatureRates         Feature = 18 // an older leader would deliver faster than max-delivery-rate
 	FeatureClocks        Feature = 18 // nodes ask each other for the time
 )
 
@@ -90,6 +91,7 @@ var gatedKeys = []struct {
 	{feature: FeatureRecords, policy: "history"},
 	{feature: FeatureUndo, policy: "undo"},
 	{feature: FeatureUndo, policy: "replay"},
+	{feature: FeatureRates, argument: "x-max-delivery-rate", policy: "max-delivery-rate"},
 }
 
 // Require returns ErrTooNew unless a user may ask for f, which stores something: all registered nodes

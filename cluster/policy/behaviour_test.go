@@ -11,7 +11,7 @@ import (
 // TestDocumentedKeys keeps the table of policy keys in docs/behaviour.md.
 func TestDocumentedKeys(t *testing.T) {
 	first := map[rule]string{
-		minimum: "the lowest", limit: "the lowest", argumentFirst: "the argument", policyFirst: "the policy",
+		minimum: "the lowest", limit: "the lowest", slowest: "the lowest", argumentFirst: "the argument", policyFirst: "the policy",
 		operatorFirst: "the operator policy, then the argument",
 	}
 	var b strings.Builder

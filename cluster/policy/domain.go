@@ -63,6 +63,7 @@ var (
 	name       = domain{text: true, check: isName, want: fmt.Sprintf("a string of at most %d bytes", maxName)}
 	expression = domain{text: true, check: isPattern, want: "a regular expression of RE2"}
 	groupBy    = explained(textual("routing-key, correlation-id, group-id or header:NAME", "", isGroupBy))
+	rate       = explained(textual(fmt.Sprintf("an integer from 1 to %d and /s, /m or /h, such as 100/s", queue.MaxRateCount), "", isRate))
 	notEmpty   = textual("a string that is not empty", "empty_value", func(s string) bool { return s != "" })
 	age        = textual("a number above 0 and a unit of Y, M, D, h, m or s", "invalid_max_age", ageSyntax.MatchString)
 	ageSyntax  = regexp.MustCompile(`^0*[1-9][0-9]*[YMDhms]$`)
@@ -147,6 +148,8 @@ func isPattern(v value) bool {
 	_, err := regexp.Compile(v.text)
 	return err == nil
 }
+
+func isRate(s string) bool { return queue.ParseRate(s).Limits() }
 
 func isGroupBy(s string) bool {
 	if header, ok := strings.CutPrefix(s, "header:"); ok {

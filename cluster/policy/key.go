@@ -54,6 +54,7 @@ type rule uint8
 const (
 	minimum       rule = iota // the smallest of operator policy, policy and argument
 	limit                     // as minimum, but a negative number is no limit and loses
+	slowest                   // as minimum, for a rate
 	argumentFirst             // argument, then policy
 	policyFirst               // policy, then argument
 	operatorFirst             // operator policy, then argument, then policy
@@ -132,6 +133,8 @@ var known = []key{
 		func(s *Settings, v value) { s.groupMaxInFlight = int32(v.number) }},
 	{"dispatch", "x-dispatch", classic | quorum, late, argumentFirst, dispatch,
 		func(s *Settings, v value) { s.LeastBusy = v.text == "least-busy" }},
+	{"max-delivery-rate", "x-max-delivery-rate", classic | quorum, forOperators | late, slowest, rate,
+		func(s *Settings, v value) { s.DeliveryRate = queue.ParseRate(v.text) }},
 	{"", "x-quorum-initial-group-size", quorum, 0, argumentFirst, positive, nil},
 	{"target-group-size", "x-quorum-target-group-size", quorum | exchange, forOperators, minimum, positive, nil},
 	{"", "x-member-placement-tag", quorum, inert, argumentFirst, notEmpty, nil},
@@ -186,8 +189,11 @@ func keyOf(name string) int {
 	return i
 }
 
-// less reports whether v wins over w under the rules minimum and limit.
+// less reports whether v wins over w under the rules minimum, limit and slowest.
 func (r rule) less(v, w value) bool {
+	if r == slowest {
+		return queue.ParseRate(v.text).PerSecond() < queue.ParseRate(w.text).PerSecond()
+	}
 	if r == limit && (v.number < 0 || w.number < 0) {
 		return w.number < 0 && v.number >= 0
 	}

@@ -54,7 +54,7 @@ func TestKeys(t *testing.T) {
 			mine = append(mine, k.name)
 		}
 	}
-	want := []string{"delivery-limit", "expires", "history", "max-in-memory-bytes", "max-in-memory-length", "max-length", "max-length-bytes",
+	want := []string{"delivery-limit", "expires", "history", "max-delivery-rate", "max-in-memory-bytes", "max-in-memory-length", "max-length", "max-length-bytes",
 		"message-ttl", "overflow", "queue-type", "queue-version", "replay", "target-group-size", "undo"}
 	if !slices.Equal(mine, want) {
 		t.Errorf("operator policies may have %v, want %v", mine, want)
@@ -87,6 +87,8 @@ func TestValues(t *testing.T) {
 		{"group-by", []string{`"routing-key"`, `"correlation-id"`, `"group-id"`, `"header:a"`}, append(texts, `"header:"`, `"body"`)},
 		{"group-max-in-flight", []string{`1`, `65535`}, append(numbers, `0`, `65536`)},
 		{"dispatch", []string{`"round-robin"`, `"least-busy"`}, append(texts, `"random"`)},
+		{"max-delivery-rate", []string{`"1/h"`, `"30/m"`, `"1000000000/s"`},
+			append(texts, `"100"`, `"0/s"`, `"-1/s"`, `"0.5/s"`, `"/s"`, `"1/d"`, `"1/s/s"`, `"1000000001/s"`)},
 		{"delayed-retry-min", []string{`1`}, append(numbers, `0`)},
 		{"delayed-retry-max", []string{`1`}, append(numbers, `0`)},
 		{"queue-leader-locator", []string{`"client-local"`, `"balanced"`, `"random"`, `"least-leaders"`, `"min-masters"`},

@@ -58,7 +58,8 @@ func (r RabbitMQ) ruleOf(k *key, on target) rule {
 // ignores reports whether r stores a value without acting on it.
 func (r RabbitMQ) ignores(k *key, v value, on target) bool {
 	switch k.argument {
-	case "x-ack-lease", "x-group-by", "x-group-max-in-flight", "x-dispatch", "x-cache-size", "x-cache-ttl", "x-deduplication-header":
+	case "x-ack-lease", "x-group-by", "x-group-max-in-flight", "x-dispatch", "x-max-delivery-rate",
+		"x-cache-size", "x-cache-ttl", "x-deduplication-header":
 		return true
 	case "x-message-deduplication":
 		return !r.Deduplicates || on != classic

@@ -28,6 +28,8 @@ type Rules struct {
 	Rabbit43 bool
 	// IgnoresDisconnects leaves consumer-disconnected-timeout without effect.
 	IgnoresDisconnects bool
+	// IgnoresRates leaves max-delivery-rate without effect.
+	IgnoresRates bool
 	// CountsDelayedNacks lets a nack that a retry delays use up the default delivery limit.
 	CountsDelayedNacks bool
 }
@@ -168,7 +170,7 @@ func (s *Set) effective(on target, name, kind string) Effective {
 
 // operatorWins reports whether the value of an operator policy replaces that of a policy.
 func (k *key) operatorWins(operator, user value) bool {
-	if k.rule == minimum || k.rule == limit {
+	if k.rule == minimum || k.rule == limit || k.rule == slowest {
 		return k.rule.less(operator, user)
 	}
 	return true

@@ -86,6 +86,9 @@ func (r Rules) Adapt(s *Settings, q *meta.Queue) {
 	if r.IgnoresDisconnects {
 		s.AwaitsLost = 0
 	}
+	if r.IgnoresRates {
+		s.DeliveryRate = queue.Rate{}
+	}
 	if r.CountsDelayedNacks && s.Retry.Returned {
 		s.ReturnsAreFree = false
 	}
@@ -134,7 +137,7 @@ func (k *key) winner(args wire.Table, e *Effective, on target) (v value, from Or
 // argumentWins reports whether an argument wins over the value that policies give.
 func (k *key) argumentWins(on target, arg, set value, source Source) bool {
 	switch k.rule {
-	case minimum, limit:
+	case minimum, limit, slowest:
 		if on == stream && k.name == "max-length-bytes" {
 			return false // the retention of a stream is the policy's
 		}

@@ -96,6 +96,10 @@ func TestQueueSettings(t *testing.T) {
 			want: func(s *Settings) { s.DeliveryLimit = 3 }, origins: Origins{"delivery-limit": fromArgument}},
 		{name: "delivery-limit: no limit instead of the default", kind: "quorum", policy: `{"delivery-limit":-1}`,
 			want: func(s *Settings) { s.DeliveryLimit = None }, origins: Origins{"delivery-limit": fromPolicy}},
+		{name: "delivery rate: a slower argument wins", kind: "classic", args: args("x-max-delivery-rate", "90/m"), policy: `{"max-delivery-rate":"2/s"}`,
+			want: func(s *Settings) { s.DeliveryRate = queue.Rate{Count: 90, Seconds: 60} }, origins: Origins{"max-delivery-rate": fromArgument}},
+		{name: "delivery rate: a slower policy wins", kind: "classic", args: args("x-max-delivery-rate", "1/m"), policy: `{"max-delivery-rate":"59/h"}`,
+			want: func(s *Settings) { s.DeliveryRate = queue.Rate{Count: 59, Seconds: 3600} }, origins: Origins{"max-delivery-rate": fromPolicy}},
 		{name: "delayed retry", kind: "quorum", args: args("x-delayed-retry-type", "all", "x-delayed-retry-min", 1, "x-delayed-retry-max", 9),
 			policy: `{"delayed-retry-type":"failed","delayed-retry-min":2,"delayed-retry-max":8}`,
 			want: func(s *Settings) {

@@ -33,6 +33,11 @@ func (f *finder) disconnectedTimeouts() {
 		func(_ *meta.Queue, s *policy.Settings) bool { return s.AwaitsLost > 0 })
 }
 
+func (f *finder) deliveryRates() {
+	f.queuesWith("delivers no faster than its x-max-delivery-rate",
+		func(_ *meta.Queue, s *policy.Settings) bool { return s.DeliveryRate.Limits() })
+}
+
 func (f *finder) delayedNacks() {
 	f.queuesWith("retries a nacked message without end; set delivery-limit to keep a limit",
 		func(_ *meta.Queue, s *policy.Settings) bool {

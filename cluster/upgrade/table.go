@@ -50,6 +50,7 @@ const (
 	DisconnectedTimeout
 	SilenceTimeout
 	JournalAlarm
+	DeliveryRates
 	MigrationHolds
 )
 
@@ -159,6 +160,8 @@ var table = [...]Row{
 		Summary: "A node that hangs or is cut off keeps its classic queues and their consumers for a minute. Nacks, and the wills of its MQTT clients, come that much later."},
 	JournalAlarm: {Name: "journal-alarm", Release: meta.Release05, find: (*finder).settings,
 		Summary: "With quorum queues, streams or an audit trail, a `store.min_free` below 128 MiB counts as 128 MiB."},
+	DeliveryRates: {Name: "delivery-rates", Release: meta.Release06, Format: meta.FeatureRates, find: (*finder).deliveryRates,
+		Summary: "A queue that was declared with `x-max-delivery-rate`, which earlier releases ignore, delivers at that rate."},
 	MigrationHolds: {Name: "migration-holds", Release: meta.Release06,
 		NoObjects: "It applies from the next start of a migration, and leaves a running one as it is.",
 		Summary:   "A migration leaves messages at RabbitMQ that the settings here may discard, until it gets `--accept-differences`."},

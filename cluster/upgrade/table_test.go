@@ -62,6 +62,7 @@ func furnished(t *testing.T) *meta.State {
 	queue("q", "limited", meta.TypeQuorum, retries+`, "delivery-limit": 3`, typed)
 	queue("q", "letters", meta.TypeQuorum, `"dead-letter-exchange": "x"`, typed)
 	queue("q", "patient", meta.TypeQuorum, `"consumer-disconnected-timeout": 5`, typed)
+	queue("q", "paced", meta.TypeQuorum, `"max-delivery-rate": "1/s"`, typed)
 	queue("c", "classic", meta.TypeClassic, retries+`, "dead-letter-exchange": "x"`, nil)
 	queue("m", meta.SessionQueue("device", 1), meta.TypeQuorum, "", typed)
 	queue("s", "log", meta.TypeStream, `"history": "1D"`, nil)
@@ -96,6 +97,7 @@ func TestFindersNameOnlyWhatIsAffected(t *testing.T) {
 		LetterCounts:        "queue letters",
 		MildAlarms:          "vhost s",
 		DisconnectedTimeout: "queue patient",
+		DeliveryRates:       "queue paced",
 		SilenceTimeout:      "vhost c",
 	} {
 		var names []string

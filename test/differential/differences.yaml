@@ -425,9 +425,9 @@
     - subject: '`x-quorum-initial-group-size`, `x-quorum-target-group-size`, policy key `target-group-size`'
       rabbitmq: set the initial and the eventual number of replicas
       brokerd: the largest applies from the start, up to 7; missing replicas are added as nodes join
-    - subject: '`x-group-by`, `x-group-max-in-flight`, `x-dispatch`'
+    - subject: '`x-group-by`, `x-group-max-in-flight`, `x-dispatch`, `x-max-delivery-rate`'
       rabbitmq: ignored
-      brokerd: '[message groups](message-groups.md), [least-busy dispatch](least-busy.md)'
+      brokerd: '[message groups](message-groups.md), [least-busy dispatch](least-busy.md), [delivery rate](delivery-rate.md)'
     - subject: '`x-ack-lease`, the exchange `amq.lease`'
       rabbitmq: ignored, 404
       brokerd: '[leases](leases.md)'

@@ -16,6 +16,7 @@ const queues = {
   exports: [/Consumers hold 3 unacked and ack none/, 'slow_consumers', /acknowledge nothing/],
   webhooks: [/Consumers reject most messages/, 'failing_consumers', /reject most messages/],
   mail: [/No consumers/, 'queues_without_consumers', /no consumer/],
+  texts: [/Held back by max-delivery-rate/, 'rate_limited_queues', /holds back the messages/],
   refunds: [/Paused by an operator/, 'paused_queues', /is paused/],
 }
 const others = { stuck_links: /hovel 'to-warehouse' moves no messages.*warehouse/, quotas: /publishers of vhost 'trial' are blocked by max-stored-bytes/ }
@@ -45,7 +46,7 @@ async function findings(address, ...without) {
   return r.findings.filter(f => !['file_descriptors', 'disk', 'memory', ...without].includes(f.check))
 }
 
-test('page and doctor name the cause of ten incidents, and no other', async t => {
+test('page and doctor name the cause of each incident, and no other', async t => {
   const page = await visit(t, TROUBLED)
   await eventually(async () => {
     const rows = await page.locator('.attention li').allInnerTexts()
@@ -58,7 +59,7 @@ test('page and doctor name the cause of ten incidents, and no other', async t =>
     for (const [name, [, check, says]] of Object.entries(queues)) assert.ok(found.some(f => f.object === name && f.check === check && says.test(f.finding)), name + all)
     for (const [check, says] of Object.entries(others)) assert.ok(found.some(f => f.check === check && says.test(f.finding + f.evidence)), check + all)
     assert.ok(found.some(f => f.check === 'lost_messages' && f.object === 'webhooks'), all)
-    assert.equal(found.filter(f => f.check !== 'lost_messages').length, 10, all)
+    assert.equal(found.filter(f => f.check !== 'lost_messages').length, 11, all)
   })
   await picture(page, 'incidents', false)
   await page.getByRole('link', { name: 'invoices', exact: true }).click()

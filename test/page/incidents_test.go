@@ -121,6 +121,7 @@ func (s *stage) breakThings() {
 	s.service("invoices", nil, 1, ackAfter(500*time.Millisecond))
 	s.service("exports", nil, 3, func(amqp.Delivery) error { return nil })
 	s.service("webhooks", nil, 10, func(d amqp.Delivery) error { return d.Reject(false) })
+	s.service("texts", amqp.Table{"x-max-delivery-rate": "30/m"}, 10, ackAfter(0))
 	s.service("mail", nil, 0, nil)
 	s.service("refunds", amqp.Table{"x-queue-type": "quorum"}, 10, ackAfter(0))
 	_, err := s.nodes[1].Admin().PauseQueue(s.ctx, &adminv1.PauseQueueRequest{Vhost: "/", Name: "refunds"})

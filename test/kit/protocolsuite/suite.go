@@ -43,6 +43,7 @@ func Run(t *testing.T, d Driver) {
 		{"acknowledgement timeout", frontend.Options{ConsumerTimeout: time.Millisecond}, ackTimeout},
 		{name: "panic", run: panics},
 		{name: "lease", run: lease},
+		{name: "delivery rate", run: deliveryRate},
 		{"client that does not read", frontend.Options{OutboxBytes: 64 << 10}, notReading},
 		{"large messages", tight(time.Hour), largeMessages},
 		{"stopped halfway", tight(10 * time.Millisecond), stoppedHalfway},

@@ -5,7 +5,7 @@ export interface Served {
   vhost: string
   name: string
   why: 'no_consumers' | 'rejected' | 'requeued' | 'not_acknowledged' | 'idle_consumers' | 'too_slow' | 'full' | ''
-    | 'paused' | 'leases_expire' | 'stuck_group' | 'busy_group' | 'blocks_publishers' | 'refuses_messages' | 'dead_letters_wait' | 'offline_session' | 'retry_queue' | 'standby'
+    | 'paused' | 'rate_limited' | 'leases_expire' | 'stuck_group' | 'busy_group' | 'blocks_publishers' | 'refuses_messages' | 'dead_letters_wait' | 'offline_session' | 'retry_queue' | 'standby'
   growth: number
   in: number
   out: number
@@ -36,6 +36,7 @@ const some = (n: number) => (n < 0.1 ? 'less than 0.1/s' : rate(n))
 export function severity(q: Flow) {
   if (q.why === 'down') return 'bad'
   if (isIdle(q) || q.why === 'offline_session' || q.why === 'retry_queue' || q.why === 'standby') return 'info'
+  if (q.why === 'rate_limited') return direction(q) > 0 || q.discarded > 0 ? 'warn' : 'info'
   if (q.why === '') return direction(q) > 0 ? 'info' : 'good'
   return direction(q) > 0 ? 'bad' : 'warn'
 }
@@ -63,6 +64,7 @@ function verdict(q: Served): string {
     case 'too_slow': return 'Consumers are too slow'
     case 'full': return 'Messages reach the TTL or length limit'
     case 'paused': return 'Paused by an operator'
+    case 'rate_limited': return 'Held back by max-delivery-rate'
     case 'leases_expire': return 'Leases expire before consumers ack'
     case 'stuck_group': return `A message group is stuck, ${count(q.held_back)} held back`
     case 'busy_group': return `A message group is too busy for one consumer, ${count(q.held_back)} held back`
@@ -88,6 +90,7 @@ const remedies: Record<Flow['why'], string> = {
   too_slow: 'Add consumers, unless the doctor names one that hangs.',
   full: 'Add consumers, or raise the limit.',
   paused: 'Resume it when the work is done.',
+  rate_limited: 'Raise the rate or publish less if messages wait too long. More consumers do not help.',
   leases_expire: 'Raise ack-lease above the time to ack, or let consumers extend their leases.',
   stuck_group: 'Find the oldest group below and restart its consumer, or set a lease and a delivery limit.',
   busy_group: 'Choose a finer key for the groups. More consumers do not help.',

@@ -27,6 +27,7 @@ function place(f: Finding): [string, string] | undefined {
     case 'failing_consumers':
     case 'full_queues':
     case 'paused_queues':
+    case 'rate_limited_queues':
     case 'waiting_dead_letters':
     case 'expired_leases':
     case 'consumer_timeouts':
