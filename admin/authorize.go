@@ -140,16 +140,16 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	if open[info.FullMethod] {
 		return handler(srv, ss)
 	}
-	select {
-	case s.streams <- struct{}{}:
-		defer func() { <-s.streams }()
-	default:
-		return status.Errorf(codes.ResourceExhausted, "%d streams are open already: end one first", cap(s.streams))
-	}
 	c, err := admitted(ss.Context())
 	if err != nil {
 		return err
 	}
+	slot := s.streams.TryTake(c.owner(info.FullMethod))
+	if slot == nil {
+		return status.Errorf(codes.ResourceExhausted, "%d streams are open already, and the share of %s is used up: end one first",
+			s.streams.Used(), c.title())
+	}
+	defer slot.Release()
 	ctx, cancel := context.WithCancel(ss.Context())
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()

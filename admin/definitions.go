@@ -27,6 +27,7 @@ func (svc *definitionService) ExportDefinitions(_ context.Context, r *adminv1.Ex
 		return nil, toStatus(noVHost(v))
 	}
 	d := definitions.Export(s, r.GetVhost())
+	d.OmitStaticShovels(s)
 	return &adminv1.ExportDefinitionsResponse{Definitions: d.AppendJSON(nil), Warnings: appendProblems(nil, d.Warnings)}, nil
 }
 

@@ -193,6 +193,13 @@ func (s *Server) admitMetered(ctx context.Context, info *tap.Info) (context.Cont
 	}
 	p, _ := peer.FromContext(ctx)
 	in := p.LocalAddr.(intakeAddr).in
+	if conn, ok := in.raw.(*sharedConn); ok && !open[info.FullMethodName] {
+		if by := callerOf(ctx); !conn.passTo(by.owner(info.FullMethodName)) {
+			s.log.Warn("admin connection closed: the user has too many", "user", by.title(), "address", by.address)
+			in.Evict()
+			return nil, status.Error(codes.ResourceExhausted, "the user has too many connections")
+		}
+	}
 	c, stream, cost := &intakeCall{in: in, done: ctx.Done(), open: open[info.FullMethodName]}, in.stream, int64(0)
 	if c.open {
 		cost = openCallCost

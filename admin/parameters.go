@@ -33,11 +33,13 @@ func (svc *parameterService) ListParameters(ctx context.Context, r *adminv1.List
 		return f.match(m.Name) && (r.GetComponent() == "" || m.Component == r.GetComponent())
 	}
 	key := func(m *meta.Parameter) string { return keyOf(m.VHost, m.Component, m.Name) }
-	list, next, total, err := takeMatching(r, inVHost(r.GetVhost(), s.ParametersIn, s.Parameters), match, key, parameterOf)
+	show := func(m *meta.Parameter) *adminv1.Parameter { return parameterOf(s, m) }
+	list, next, total, err := takeMatching(r, inVHost(r.GetVhost(), s.ParametersIn, s.Parameters), match, key, show)
 	return &adminv1.ListParametersResponse{Parameters: list, NextPageToken: next, TotalSize: total}, err
 }
 
-func parameterOf(p *meta.Parameter) *adminv1.Parameter {
+func parameterOf(s *meta.State, p *meta.Parameter) *adminv1.Parameter {
+	p = shovel.Shown(s, p)
 	return &adminv1.Parameter{Vhost: text(p.VHost), Component: text(p.Component), Name: text(p.Name), Value: text(string(p.Value))}
 }
 
@@ -76,7 +78,7 @@ func (svc *parameterService) GetParameter(ctx context.Context, r *adminv1.GetPar
 	if err := staticShovels(ctx, p); err != nil {
 		return nil, err
 	}
-	return &adminv1.GetParameterResponse{Parameter: parameterOf(p)}, nil
+	return &adminv1.GetParameterResponse{Parameter: parameterOf(svc.broker.State(), p)}, nil
 }
 
 func (svc *parameterService) PutParameter(ctx context.Context, r *adminv1.PutParameterRequest) (*adminv1.PutParameterResponse, error) {
@@ -91,6 +93,11 @@ func (svc *parameterService) PutParameter(ctx context.Context, r *adminv1.PutPar
 	if err := staticShovels(ctx, &parameter, svc.broker.State().Parameter(p.GetVhost(), p.GetComponent(), p.GetName())); err != nil {
 		return nil, err
 	}
+	value, err := shovel.Unmasked(svc.broker.State(), &parameter)
+	if err != nil {
+		return nil, toStatus(err)
+	}
+	parameter.Value = value
 	created, err := svc.broker.Admin().PutParameter(actor(ctx), parameter)
 	if err != nil {
 		return nil, toStatus(err)

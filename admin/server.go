@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/net/netutil"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -30,6 +29,7 @@ import (
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/internal/machine"
+	"github.com/brokerd/brokerd/internal/slots"
 	netsocket "github.com/brokerd/brokerd/internal/socket"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -61,8 +61,6 @@ type Options struct {
 
 // Bounds of a Server.
 const (
-	maxConns    = 256       // on TCP
-	maxStreams  = 64        // open at a time, on all listeners
 	maxRequest  = 256 << 20 // bytes; a file with definitions is the largest
 	maxAnswer   = 256 << 20 // bytes
 	dialTimeout = 10 * time.Second
@@ -72,8 +70,9 @@ const (
 type Server struct {
 	opts    Options
 	log     *slog.Logger
-	methods *methodTable  // for As
-	streams chan struct{} // semaphore for open streams
+	methods *methodTable // for As
+	streams slots.Pool
+	conns   slots.Pool
 	health  *health.Server
 
 	services   *services
@@ -103,8 +102,9 @@ func New(o Options) (*Server, error) {
 	if o.Standby == nil {
 		o.Standby = standby.New(&link.Dialer{Broker: o.Broker, Machine: o.Machine}, o.Peers, o.Logger)
 	}
-	s := &Server{opts: o, log: o.Logger, streams: make(chan struct{}, maxStreams),
-		health: health.NewServer()}
+	s := &Server{opts: o, log: o.Logger, health: health.NewServer(),
+		streams: slots.Pool{Size: maxStreams, Reserve: reservedStreams},
+		conns:   slots.Pool{Size: maxConns, Reserve: reservedConns}}
 	s.running, s.stop = context.WithCancel(context.Background())
 	s.life, s.release = context.WithCancel(context.Background())
 	s.openMigrations()
@@ -152,7 +152,7 @@ func (s *Server) Listen(ctx context.Context, address string, secure *tls.Config,
 	s.mu.Unlock()
 	s.log.Info("listening for administrators", "address", l.Addr().String(), "tls", secure != nil)
 	l = netsocket.KeepSpare(l, netsocket.Spare()/2, func(net.Conn) {})
-	return s.serve(netutil.LimitListener(l, maxConns), secure)
+	return s.serve(sharedListener{l, &s.conns}, secure)
 }
 
 // Addr returns the address on TCP, nil if there is none.

@@ -94,7 +94,7 @@ func (ad *Admin) PutUser(ctx context.Context, name string, s Secret, tags []stri
 		return false, err
 	}
 	u := meta.User{Name: name, Tags: slices.Clone(tags)}
-	if u.PasswordHash, u.HashAlgorithm, err = s.stored(); err != nil {
+	if u.PasswordHash, u.HashAlgorithm, err = s.stored(ad.PasswordHash()); err != nil {
 		return false, err
 	}
 	defer ad.names.lock(name)()
@@ -110,7 +110,7 @@ func (ad *Admin) PutUser(ctx context.Context, name string, s Secret, tags []stri
 // SetUserSecret replaces a user's password. The old one stops working at once, but open connections
 // stay. Hashing may take tens of milliseconds.
 func (ad *Admin) SetUserSecret(ctx context.Context, name string, s Secret) error {
-	hash, algorithm, err := s.stored()
+	hash, algorithm, err := s.stored(ad.PasswordHash())
 	if err != nil {
 		return err
 	}

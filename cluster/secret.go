@@ -9,6 +9,7 @@ import (
 	"regexp"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 )
 
 // Secret is a user's password or password hash. The zero Secret disables password login.
@@ -18,8 +19,8 @@ type Secret struct {
 	// Hash, if set, is stored unchanged. For RabbitMQ's algorithms it is 4 bytes of salt followed
 	// by the digest of salt and password, not base64-encoded.
 	Hash []byte
-	// Algorithm is one of package meta's Hash constants. The default is meta.HashArgon2id for a
-	// Password, and meta.HashSHA256 for a Hash, as in RabbitMQ's definitions.
+	// Algorithm is one of package meta's Hash constants. The default is Admin.PasswordHash for a
+	// Password, and meta.AlgorithmOf a Hash.
 	Algorithm string
 	// Imported allows meta.HashMD5, which is too weak for new users.
 	Imported bool
@@ -51,18 +52,28 @@ func (s *Secret) check() error {
 		}
 		return nil
 	}
-	return checkHash(s.Hash, cmp.Or(s.Algorithm, meta.HashSHA256))
+	return checkHash(s.Hash, cmp.Or(s.Algorithm, meta.AlgorithmOf(s.Hash)))
 }
 
-// stored returns the hash to store for s. It may take tens of milliseconds.
-func (s *Secret) stored() (hash []byte, algorithm string, err error) {
+// PasswordHash returns the algorithm that the settings choose for new passwords, or "" if they
+// leave the choice to the API.
+func (ad *Admin) PasswordHash() string {
+	if !ad.broker.Adopted(upgrade.PasswordHashes) {
+		return ""
+	}
+	return ad.broker.opts.Meta.PasswordHash
+}
+
+// stored returns the hash to store for s. usual is the algorithm for a password that names none. It
+// may take tens of milliseconds.
+func (s *Secret) stored(usual string) (hash []byte, algorithm string, err error) {
 	if err := s.check(); err != nil {
 		return nil, "", err
 	}
 	if s.Password != "" {
-		return meta.HashPasswordAs(s.Password, s.Algorithm)
+		return meta.HashPasswordAs(s.Password, cmp.Or(s.Algorithm, usual))
 	}
-	return s.Hash, cmp.Or(s.Algorithm, meta.HashSHA256), nil
+	return s.Hash, cmp.Or(s.Algorithm, meta.AlgorithmOf(s.Hash)), nil
 }
 
 func checkHash(hash []byte, algorithm string) error {

@@ -608,6 +608,8 @@ history:
 auth:
 ## Where users come from, in the order of asking. In a pair the first backend checks the password or token, and the second gives the rights of its user with that name.
 #  backends: [internal]
+## The hash of new passwords. auto is argon2id, but SHA-256 for /api/users. The SHA hashes are RabbitMQ's: they make a first login much cheaper, and protect weak passwords less.
+#  password_hash: auto
 ## Time that a provider, directory or service has for one login or one question about a right.
 #  timeout: 5s
 ## Pass a wrong password for an internal user on to the other backends, which may have another user of that name.
@@ -619,7 +621,7 @@ auth:
 #    ttl: 15s
 ## The same for a refusal.
 #    refusal_ttl: 1s
-## Most answers that are kept for one backend.
+## Most allowed logins and rights that are kept for one backend. A quarter as many refusals are kept apart from them.
 #    size: 50000
   throttle:
 ## Wrong passwords from one address after which its logins wait, 100 ms longer for each further one. One failure is forgiven every 10 s.

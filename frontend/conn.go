@@ -73,6 +73,7 @@ type Conn struct {
 	client   Client
 	id       uint64 // unique until the node restarts
 	born     time.Time
+	excused  time.Duration     // of the handshake, for which the client has waited for the node
 	counted  bool              // against Options.MaxConnections and limited
 	limited  *limited          // may be nil
 	idles    bool              // see ExpectIdle
@@ -97,6 +98,7 @@ type Conn struct {
 	reads         atomic.Uint64
 	paused        atomic.Int32  // calls of Suspend without their Resume
 	blocked       atomic.Bool   // the reader waits for the end of an alarm
+	refused       atomic.Bool   // a login has failed
 	blockDue      atomic.Bool   // the client has published during an alarm
 	interrupt     chan struct{} // closed when cause is set
 
@@ -154,7 +156,7 @@ func (c *Conn) serve(st *stranger, handshake, read func() error) {
 	if err := c.guard(handshake); err != nil {
 		c.stats.handshakesFailed.Add(1)
 		c.finish(err)
-		c.srv.handshakeDone(st) // a refused client counts against MaxHandshakes while it is delayed
+		c.srv.handshakeDone(st) // a refused client counts against MaxHandshakes until its place is needed
 		c.srv.forget(c)
 		return
 	}

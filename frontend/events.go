@@ -34,9 +34,9 @@ func (c *Conn) endpoints(mechanism string) wire.Table {
 	return t
 }
 
-// loginContext describes the connection to the event of its login.
+// loginContext describes the connection to the event of its login, and ends with the connection.
 func (c *Conn) loginContext(mechanism string) context.Context {
-	return events.WithDetails(context.Background(), func() wire.Table {
+	return events.WithDetails(untilEnd{context.Background(), c.interrupt}, func() wire.Table {
 		return c.endpoints(mechanism).Set("connection_name", wire.String(c.title())).Set("connection_type", wire.String("network"))
 	})
 }

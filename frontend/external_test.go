@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -62,7 +63,7 @@ func TestWaitingLoginsLeaveRoom(t *testing.T) {
 	testwait.Until(t, "all places are free", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		return s.handshakes == 0 && s.aside == 0
+		return s.handshakes == 0 && s.aside.Used() == 0
 	})
 }
 
@@ -100,4 +101,16 @@ func TestTopicWildcard(t *testing.T) {
 	revoked.Store(true)
 	c.Raw(testfront.Publish(1, "amq.topic", "b", "x"))
 	refused(c, "amq.topic")
+}
+
+func TestRefusedLoginGivesUpItsPlace(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, Options{MaxHandshakes: 1, LoginDelay: time.Hour})
+	c := s.Dial()
+	c.Raw([]byte(wire.ProtocolHeader))
+	testfront.Expect[*wire.ConnectionStart](c, 0)
+	c.Send(0, &wire.ConnectionStartOk{Mechanism: "PLAIN", Response: []byte("\x00guest\x00wrong"), Locale: "en_US"})
+	testwait.Until(t, "the refusal", func() bool { return s.Stats().LoginsRefused == 1 && s.aside.Used() == 0 })
+	s.Open()
+	c.ExpectEnd()
 }

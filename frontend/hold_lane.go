@@ -13,14 +13,15 @@ import (
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/invariant"
+	"github.com/brokerd/brokerd/internal/slots"
 )
 
 const (
 	// A lane asks for room for twice as many messages as it got last time, within these bounds.
 	minRequest, maxRequest = 64, 4096
 	// maxRoomCalls bounds a node's requests that wait at leaders, so that they leave the links between
-	// nodes enough calls for other work.
-	maxRoomCalls = 4096
+	// nodes enough calls for other work. One vhost gets half of them.
+	maxRoomCalls = 8192
 	// leaderPause is the time between requests to a queue without a leader.
 	leaderPause = 100 * time.Millisecond
 )
@@ -166,7 +167,7 @@ func (h *publishBuffer) askRoom(q *routing.Queue, r queue.RoomRequest, giveUp <-
 	all, gates := max(len(r.Sizes), 1), &h.c.srv.roomGates
 	key := gateKey{q.Def.ID, r.Worker}
 	if r.Wait {
-		leave, ok := gates.enter(key, h.forced, giveUp)
+		leave, ok := gates.enter(key, q.Def.VHost, h.forced, giveUp)
 		defer leave()
 		if !ok {
 			return 0
@@ -236,7 +237,7 @@ func cutFront(p *queue.Publication, n int) *queue.Publication {
 type roomGates struct {
 	mu    sync.Mutex
 	gates map[gateKey]*roomGate
-	calls chan struct{} // a semaphore, see maxRoomCalls
+	calls slots.Pool // by vhost, see maxRoomCalls
 }
 
 type gateKey struct {
@@ -256,10 +257,10 @@ func (g *roomGates) inUse(key gateKey) bool {
 }
 
 // enter waits for the caller's turn, or until interrupt is closed. ok is false after giveUp.
-func (g *roomGates) enter(key gateKey, interrupt, giveUp <-chan struct{}) (leave func(), ok bool) {
+func (g *roomGates) enter(key gateKey, vhost string, interrupt, giveUp <-chan struct{}) (leave func(), ok bool) {
 	g.mu.Lock()
 	if g.gates == nil {
-		g.gates, g.calls = make(map[gateKey]*roomGate), make(chan struct{}, maxRoomCalls)
+		g.gates = make(map[gateKey]*roomGate)
 	}
 	gate := g.gates[key]
 	if gate == nil {
@@ -268,23 +269,25 @@ func (g *roomGates) enter(key gateKey, interrupt, giveUp <-chan struct{}) (leave
 	}
 	gate.users++
 	g.mu.Unlock()
-	var taken []chan struct{}
+	var call *slots.Claim // nil without the turn
 	ok = true
-	for _, lock := range []chan struct{}{gate.turn, g.calls} {
+	select {
+	case gate.turn <- struct{}{}:
+		call = g.calls.Request(slots.Owner{Name: vhost}, 1)
 		select {
-		case lock <- struct{}{}:
-			taken = append(taken, lock)
+		case <-call.Granted():
 		case <-interrupt:
 		case <-giveUp:
 			ok = false
 		}
-		if !ok {
-			break
-		}
+	case <-interrupt:
+	case <-giveUp:
+		ok = false
 	}
 	return func() {
-		for _, lock := range taken {
-			<-lock
+		if call != nil {
+			call.Release()
+			<-gate.turn
 		}
 		g.mu.Lock()
 		defer g.mu.Unlock()

@@ -10,7 +10,8 @@ import (
 
 // handshake runs the PROXY, TLS and protocol handshakes within Options.HandshakeTimeout.
 func (c *Conn) handshake() error {
-	c.SetReadDeadline(time.Now().Add(c.opts.HandshakeTimeout))
+	c.excused = time.Since(c.born) // the wait for a place
+	c.SetReadDeadline(c.handshakeDeadline())
 	if c.Interrupted() { // the deadline may have replaced the one that End set
 		return errAborted
 	}
@@ -95,7 +96,8 @@ func (c *Conn) Open(vhost string) error {
 		return wire.Errorf(wire.NotAllowed, "connection refused: node connection limit (%d) is reached", c.opts.MaxConnections)
 	}
 	if c.asks {
-		defer c.srv.stepAside()()
+		back, _ := c.stepAside()
+		defer back()
 	}
 	c.rights.watch = c.srv.broker.Watches().Add(c.user, func() { c.Guard(c.reviewRights) })
 	access, err := c.srv.broker.Open(c.user, vhost, c.id)

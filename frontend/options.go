@@ -37,7 +37,8 @@ type Options struct {
 	// AnonymousUser and AnonymousPass are the credentials that SASL ANONYMOUS stands for. Without a
 	// user the mechanism is not offered.
 	AnonymousUser, AnonymousPass string
-	// HandshakeTimeout bounds the time from accept to the end of the handshake. Default: 10 s.
+	// HandshakeTimeout bounds the time from accept to the end of the handshake, without the time
+	// that the node takes to check the login. Default: 10 s.
 	HandshakeTimeout time.Duration
 	// StallTimeout is how long a client with heartbeats may read none of its pending output before
 	// it is disconnected. Default: 30 s.
@@ -74,8 +75,9 @@ type Options struct {
 	// connection that would use one is closed at once.
 	SpareDescriptors int
 	// MaxHandshakes bounds the connections that are not open yet. Another one takes the place of one
-	// that has been silent for a tenth of HandshakeTimeout, or is closed after twice that time. Twice
-	// as many more may wait for the check of their login. Default: as Budget allows, at most 4096.
+	// that has been silent for a tenth of HandshakeTimeout, or is closed after twice that time. Three
+	// times as many more may wait for the check of their login, half of them from one address.
+	// Default: as Budget allows, at most 4096.
 	MaxHandshakes int
 	// MaxMessageSize bounds the body of a message in bytes, at most 512 MiB. Default: 128 MiB.
 	MaxMessageSize int64

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -62,8 +61,7 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 }
 
 func (c *Conn) login(mechanism string, given auth.Credentials) error {
-	peer, _ := netip.ParseAddrPort(c.Peer.String()) // invalid unless it is an IP address
-	given.Address, given.Loopback = peer.Addr(), c.Loopback
+	given.Address, given.Loopback = c.address(), c.Loopback
 	if c.clientID != "" {
 		given.VHost, given.ClientID = c.VHost, c.clientID
 	}
@@ -72,7 +70,9 @@ func (c *Conn) login(mechanism string, given auth.Credentials) error {
 		c.Suspend()
 		defer c.Resume()
 	} else {
-		defer c.srv.stepAside()()
+		back, crowded := c.stepAside()
+		defer back()
+		given.Crowded = crowded
 	}
 	address, protocol := c.Origin()
 	user, err := c.srv.broker.Login(audit.WithActor(c.loginContext(mechanism), audit.Actor{Address: address, Protocol: protocol}), given)
@@ -93,6 +93,7 @@ func (c *Conn) login(mechanism string, given auth.Credentials) error {
 
 // refuseLogin logs why a login has failed, and returns what the client may learn.
 func (c *Conn) refuseLogin(mechanism string, given auth.Credentials, cause error) error {
+	c.refused.Store(true)
 	details := []any{"user", given.ShownName(), "mechanism", mechanism, "cause", cause}
 	if errors.Is(cause, auth.ErrLoginDelayed) {
 		c.Log.Warn("login failed", details...)

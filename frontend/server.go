@@ -17,6 +17,7 @@ import (
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/contain"
 	"github.com/brokerd/brokerd/internal/recent"
+	"github.com/brokerd/brokerd/internal/slots"
 	"github.com/brokerd/brokerd/internal/socket"
 )
 
@@ -40,6 +41,7 @@ type Server struct {
 
 	pausing atomic.Int32 // readers that pause in takeTurn
 
+	aside     slots.Pool // see stepAside
 	piles     piles
 	roomGates roomGates
 	output    outputLine
@@ -58,7 +60,6 @@ type Server struct {
 	strangers  map[*stranger]struct{}
 	swept      time.Time // see dropDawdlers
 	handshakes int       // connections that are in their handshake, without those aside
-	aside      int       // see stepAside
 	shaken     sync.Cond // signals a decrease of handshakes
 	// connections that are releasing their resources; closed when done
 	ending   map[*Conn]chan struct{}
@@ -86,6 +87,8 @@ func New(o Options, broker Broker, log *slog.Logger) (*Server, error) {
 		ending: make(map[*Conn]chan struct{}), replies: newReplies(opts), strangers: make(map[*stranger]struct{}),
 		listeners: transport.Listeners{TCP: opts.TCP, Machine: opts.Machine, SpareDescriptors: opts.SpareDescriptors, Log: log}}
 	s.shaken.L = &s.mu
+	s.aside.Size = 3 * opts.MaxHandshakes
+	s.roomGates.calls.Size = maxRoomCalls
 	s.unwatch = contain.Watch(s.probeLocks)
 	s.statsOf(&localNames)
 	return s, nil
@@ -358,25 +361,6 @@ func (s *Server) admit() bool {
 		return false
 	}
 	return true
-}
-
-// stepAside frees the place of a handshake that may wait for a provider or the throttle, so that
-// other users can log in meanwhile. back takes the place again, even beyond the limit.
-func (s *Server) stepAside() (back func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.aside >= 2*s.opts.MaxHandshakes {
-		return func() {}
-	}
-	s.aside++
-	s.handshakes--
-	s.shaken.Broadcast()
-	return func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.aside--
-		s.handshakes++
-	}
 }
 
 // closing records that c starts to release its resources.

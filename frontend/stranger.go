@@ -36,7 +36,7 @@ func (s *stranger) BeforeRead(memory int) error {
 		return nil
 	}
 	if !s.account.TryReserve(budget.Handshakes, more) {
-		defer time.AfterFunc(c.opts.HandshakeTimeout-age, func() { c.End(os.ErrDeadlineExceeded) }).Stop()
+		defer time.AfterFunc(time.Until(c.handshakeDeadline()), func() { c.End(os.ErrDeadlineExceeded) }).Stop()
 		if !s.account.Reserve(budget.Handshakes, more, c.interrupt) {
 			return c.Cause()
 		}
@@ -65,9 +65,9 @@ func (s *stranger) dawdles(now time.Time, grace time.Duration) bool {
 	return began != 0 && (age-began >= grace || time.Duration(s.waited.Load())+age-began >= 3*grace)
 }
 
-// awaitHandshakes waits for a while if there are too many handshakes, and ends those that dawdle. In
-// a reconnect storm, further clients wait in the listen backlog instead of being refused. mu is
-// held, except in the wait.
+// awaitHandshakes waits for a while if there are too many handshakes, and ends those that dawdle or
+// have failed. In a reconnect storm, further clients wait in the listen backlog instead of being
+// refused. mu is held, except in the wait.
 func (s *Server) awaitHandshakes() {
 	grace := s.opts.HandshakeTimeout / 10
 	for begin := time.Now(); s.handshakes >= s.opts.MaxHandshakes && !s.stopping && time.Since(begin) < 2*grace; {
@@ -90,7 +90,7 @@ func (s *Server) dropDawdlers(grace time.Duration) {
 	}
 	s.swept = now
 	for st := range s.strangers {
-		if most > 0 && st.dawdles(now, grace) {
+		if most > 0 && (st.c.refused.Load() || st.dawdles(now, grace)) {
 			delete(s.strangers, st)
 			st.Evict()
 			most--

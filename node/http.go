@@ -112,7 +112,7 @@ func (n *Node) probe(r *nethttp.Request) string {
 
 func (n *Node) administrator(ctx context.Context, given auth.Credentials) (_ context.Context, stop func(), _ error) {
 	if n.phase.Load() != phaseServing {
-		return nil, nil, errors.New("the node does not serve, so that logins cannot be checked")
+		return nil, nil, auth.Delayed("the node does not serve")
 	}
 	u, err := n.broker.Login(audit.WithActor(ctx, audit.Actor{Address: given.Address.String(), Protocol: "HTTP"}), given)
 	if err != nil {

@@ -223,6 +223,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 			DefaultVHost:    cfg.DefaultVHost,
 			DefaultUser:     cfg.DefaultUser,
 			DefaultPassword: cfg.DefaultPass,
+			PasswordHash:    cfg.Auth.Algorithm(),
 			DefaultRights:   defaultRights(cfg),
 		},
 		Store:          n.store,

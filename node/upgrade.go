@@ -24,6 +24,11 @@ func (n *Node) waitingSettings(c upgrade.Change) (list []upgrade.Setting) {
 	case upgrade.Placement:
 		add(cfg.Node.EffectiveZone() != "", "node.zone", "begins to count for the placement of replicas")
 		add(cfg.Cluster.AutoBalance, "cluster.auto_balance", "begins to move queues")
+	case upgrade.PasswordHashes:
+		add(cfg.Auth.Algorithm() != "" && !cfg.IsExplicit("auth.password_hash"), "auth.password_hash",
+			"hashes new passwords with "+cfg.Auth.PasswordHash+", which protects weak ones less than argon2id")
+	case upgrade.StaticShovels:
+		add(len(cfg.Links.Shovels) > 0, "links.shovels", "is left out of exports, and listed without passwords")
 	case upgrade.SlowNodes:
 		clustered := len(n.broker.Meta().Voters()) > 1
 		add(clustered && cfg.Cluster.SlowMargin > 0, "cluster.slow_margin", "begins to move leaders away from a slow node")

@@ -137,6 +137,7 @@ func inherit(s *meta.State, have, want item) item {
 func deletions(s *meta.State, d *Definitions, c *checker) (plan Plan) {
 	// Bindings that JSON cannot tell apart have one id, so each is looked up by its own.
 	have := collect(s, d.VHost, false)
+	have.OmitStaticShovels(s) // an export lacks them, so their absence says nothing
 	going := map[Kind]map[string]bool{VHosts: {}, Users: {}, Exchanges: {}, Queues: {}}
 	for _, k := range kinds {
 		if !d.sections[k] {

@@ -152,7 +152,7 @@ func (p *parser) user(f *fields) {
 		return
 	}
 	if u.password = password; password == "" {
-		u.PasswordHash, u.HashAlgorithm = content, hashAlgorithm(algorithm, len(content))
+		u.PasswordHash, u.HashAlgorithm = content, hashAlgorithm(algorithm, content)
 	}
 	if u.HashAlgorithm == meta.HashMD5 {
 		p.warn(f.v.get("password_hash").at, f.path()+".password_hash", "is an MD5 hash, which is easily broken; give the user a new password")
@@ -162,12 +162,12 @@ func (p *parser) user(f *fields) {
 }
 
 // hashAlgorithm infers a missing algorithm. RabbitMQ before 3.6 used MD5 without naming it.
-func hashAlgorithm(named string, length int) string {
-	switch {
+func hashAlgorithm(named string, hash []byte) string {
+	switch length := len(hash); {
 	case named == "" && length == saltLen+md5.Size:
 		return meta.HashMD5
 	case named == "", named == meta.HashMD5 && length == 0:
-		return meta.HashSHA256
+		return meta.AlgorithmOf(hash)
 	}
 	return named
 }

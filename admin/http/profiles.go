@@ -1,6 +1,7 @@
 package http
 
 import (
+	"errors"
 	nethttp "net/http"
 	"net/http/pprof"
 	"net/netip"
@@ -47,7 +48,11 @@ func (s *Server) profile(w nethttp.ResponseWriter, r *nethttp.Request, handler n
 	ctx, stop, err := s.opts.Administrator(r.Context(), given)
 	if err != nil {
 		s.log.Warn("profiles refused", "user", given.ShownName(), "peer", r.RemoteAddr, "cause", err)
-		refuse()
+		if errors.Is(err, auth.ErrLoginDelayed) {
+			nethttp.Error(w, auth.ErrLoginDelayed.Error(), nethttp.StatusServiceUnavailable)
+		} else {
+			refuse()
+		}
 		return
 	}
 	defer stop()

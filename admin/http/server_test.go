@@ -50,6 +50,9 @@ func start(t *testing.T) *running {
 			if c.Name == "admin" && c.Password == "right" && c.Address.IsLoopback() {
 				return ctx, func() {}, nil
 			}
+			if c.Name == "late" {
+				return nil, nil, auth.Delayed("busy")
+			}
 			return nil, nil, errors.New("refused")
 		},
 		Logger: slog.New(slog.DiscardHandler),
@@ -140,6 +143,7 @@ func TestProfiles(t *testing.T) {
 	}
 	r.expect("GET", "/debug/pprof/heap", 401, "administrator")
 	r.expect("GET", "/debug/pprof/heap", 401, "administrator", as("admin", "wrong"))
+	r.expect("GET", "/debug/pprof/heap", 503, "cannot be checked now", as("late", "right"))
 	r.expect("GET", "/debug/pprof/", 200, "goroutine", as("admin", "right"))
 	r.expect("GET", "/debug/pprof/goroutine?debug=1", 200, "goroutine profile", as("admin", "right"))
 	r.expect("GET", "/debug/pprof/profile?seconds=301", 400, "between 0 and 300", as("admin", "right"))

@@ -23,7 +23,7 @@ func backendFamilies(l *Logins) []family {
 			{"brokerd_auth_accepted_total", "", labels, counter, "Logins that a backend accepted.", float64(n.Accepted)},
 			{"brokerd_auth_refused_total", "", labels, counter, "Logins that a backend refused.", float64(n.Refused)},
 			{"brokerd_auth_unanswered_total", "", labels, counter, "Logins that a backend could not check.", float64(n.Delayed)},
-			{"brokerd_auth_requests_total", "", labels, counter, "Logins and rights that the cache passed on to the backends ldap and http.", float64(n.Requests)},
+			{"brokerd_auth_requests_total", "", labels, counter, "Logins and rights that the cache passed on to the backends ldap and http. For internal, the argon2id hashes that logins took.", float64(n.Requests)},
 			{"brokerd_auth_request_failures_total", "", labels, counter, "Requests to a directory or service that failed or timed out.", float64(n.Failures)},
 		}...)
 	}

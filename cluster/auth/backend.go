@@ -42,6 +42,9 @@ type Credentials struct {
 	Address netip.Addr
 	// Loopback reports whether the client is on this machine.
 	Loopback bool
+	// Crowded means that the listener has no place for another waiting login from Address. Instead of
+	// waiting for the throttle or a slow hash, the login fails with ErrLoginDelayed.
+	Crowded bool
 	// Repeatable lets the identity keep the password, so that Identity.Current can ask a provider.
 	Repeatable bool
 	// Origin, if set, limits the login to the link with this Identity.Origin.

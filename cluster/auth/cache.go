@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
@@ -51,14 +52,16 @@ func anyKey[K comparable, V any](m map[K]V) (key K) {
 type CacheOptions struct {
 	TTL        time.Duration // of an accepted login or a granted right
 	RefusalTTL time.Duration
-	Size       int // entries
+	Size       int // of the accepting answers; refusals get a quarter as many on top
 }
 
 // cache holds the answers of a provider, and joins equal requests. It keeps no failure.
 type cache struct {
 	CacheOptions
-	mu      sync.Mutex
-	answers map[digest]*answer
+	mu sync.Mutex
+	// A key is in one map at most. They are apart so that no refusal evicts another kind of answer.
+	// Each pending answer has a caller who waits for it.
+	pending, accepted, refused map[digest]*answer
 }
 
 // answer is the result of one request. Its fields are set before done is closed.
@@ -74,28 +77,46 @@ type answer struct {
 func (c *cache) find(key digest) (a *answer, mine bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if a = c.answers[key]; a != nil && (a.pending() || time.Now().Before(a.until)) {
+	a = cmp.Or(c.accepted[key], c.refused[key], c.pending[key])
+	if a != nil && (a.pending() || time.Now().Before(a.until)) {
 		return a, false
 	}
+	delete(c.accepted, key)
+	delete(c.refused, key)
 	a = &answer{done: make(chan struct{})}
-	putBounded(&c.answers, c.Size, key, a)
+	if c.pending == nil {
+		c.pending = make(map[digest]*answer)
+	}
+	c.pending[key] = a
 	return a, true
 }
 
 func (a *answer) pending() bool { return !tasks.Closed(a.done) }
 
-func (c *cache) fill(a *answer, account *Account, err error) {
-	if a.account, a.err = account, err; err == nil {
+func (c *cache) fill(key digest, a *answer, account *Account, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	a.account, a.err = account, err
+	if err == nil {
 		a.until = time.Now().Add(c.TTL)
 	} else if errors.Is(err, ErrLoginRefused) {
 		a.until = time.Now().Add(c.RefusalTTL)
 	}
 	a.again = steady() + int64(max(time.Until(a.until), minRefresh))
 	close(a.done)
+	if c.pending[key] != a { // the cache was cleared meanwhile
+		return
+	}
+	delete(c.pending, key)
+	if err == nil {
+		putBounded(&c.accepted, c.Size, key, a)
+	} else if errors.Is(err, ErrLoginRefused) {
+		putBounded(&c.refused, c.Size/4, key, a)
+	}
 }
 
 func (c *cache) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.answers = nil
+	c.pending, c.accepted, c.refused = nil, nil, nil
 }

@@ -57,7 +57,7 @@ type Chain struct {
 // Stats count the work of one backend since the start.
 type Stats struct {
 	Accepted, Refused, Delayed uint64 // logins
-	Requests, Failures         uint64 // of a Remote to its provider
+	Requests, Failures         uint64 // of a Remote to its provider; Users counts slow hashes
 }
 
 // Configure replaces the links and settings.
@@ -238,6 +238,9 @@ func (c *Chain) ask(ctx context.Context, b Backend, given Credentials) (*Identit
 		n.Refused++
 		id = nil
 		t.Addf("refused: %s", Cause(err))
+	case errors.Is(err, errUnchecked): // the throttle looks for this cause
+		n.Delayed++
+		t.Addf("cannot answer: %s", Cause(err))
 	default:
 		n.Delayed++
 		t.Addf("cannot answer: %s", Cause(err))
@@ -264,8 +267,11 @@ func (c *Chain) Stats() (backends map[string]Stats, throttled uint64) {
 		c.mu.Lock()
 		n := c.counts[b.Name()]
 		c.mu.Unlock()
-		if r, ok := b.(*Remote); ok {
-			n.Requests, n.Failures = r.requests.Load(), r.failures.Load()
+		switch b := b.(type) {
+		case *Remote:
+			n.Requests, n.Failures = b.requests.Load(), b.failures.Load()
+		case *Users:
+			n.Requests = b.passwords.hashes.Load()
 		}
 		backends[b.Name()] = n
 	}

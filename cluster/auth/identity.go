@@ -112,7 +112,7 @@ func (id *Identity) Origin() string {
 	return id.Via + "+" + id.Backend
 }
 
-// Asks reports whether a check may wait for a provider, for RemoteOptions.Timeout at most.
+// Asks reports whether a check may wait for a provider, for twice RemoteOptions.Timeout at most.
 func (id *Identity) Asks() bool {
 	_, ok := id.Latest().Grants.(*askedGrants)
 	return ok

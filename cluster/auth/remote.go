@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/slots"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -26,6 +28,12 @@ type Provider interface {
 	Login(ctx context.Context, c Credentials) (*Account, error)
 	// Close drops idle connections.
 	Close()
+}
+
+// Pooled is a Provider that serves a fixed number of requests at a time.
+type Pooled interface {
+	// Connections returns that number.
+	Connections() int
 }
 
 // Account is a Provider's user. Logins share it, so it is immutable.
@@ -77,6 +85,7 @@ type Remote struct {
 	Provider
 	opts  RemoteOptions
 	cache cache
+	turns slots.Pool // keeps the line at a Pooled provider short; logins count by address, rights by user
 	tasks *tasks.Tasks
 
 	requests, failures atomic.Uint64
@@ -87,7 +96,12 @@ type Remote struct {
 
 // NewRemote returns the backend, which the caller must close.
 func NewRemote(p Provider, o RemoteOptions) *Remote {
-	return &Remote{Provider: p, opts: o, cache: cache{CacheOptions: o.Cache}, tasks: tasks.New()}
+	r := &Remote{Provider: p, opts: o, cache: cache{CacheOptions: o.Cache}, tasks: tasks.New()}
+	r.turns.Size = math.MaxInt
+	if pooled, ok := p.(Pooled); ok {
+		r.turns.Size = slots.SizeFor(pooled.Connections())
+	}
+	return r
 }
 
 // Close ends the requests in flight.
@@ -130,7 +144,8 @@ func (r *Remote) login(c Credentials) *answer {
 	if c.First != nil {
 		key = append(append(key, c.First.Backend), c.First.Tags...)
 	}
-	return r.request(c.Trace, digestOf(key...), func(ctx context.Context) (*Account, error) { return r.Provider.Login(ctx, c) })
+	login := func(ctx context.Context) (*Account, error) { return r.Provider.Login(ctx, c) }
+	return r.request(c.Trace, Source(c.Address), digestOf(key...), login)
 }
 
 func (r *Remote) ask(account *Account, c Credentials, q Question) *answer {
@@ -142,13 +157,14 @@ func (r *Remote) ask(account *Account, c Credentials, q Question) *answer {
 		address = c.Address.String()
 	}
 	key := append([]string{q.Kind, q.VHost, q.Name, q.Op.String(), q.Key, account.Name, c.ClientID, address}, account.Tags...)
-	a := r.request(c.Trace, digestOf(key...), func(ctx context.Context) (*Account, error) { return nil, account.Ask(ctx, c, q) })
+	ask := func(ctx context.Context) (*Account, error) { return nil, account.Ask(ctx, c, q) }
+	a := r.request(c.Trace, account.Name, digestOf(key...), ask)
 	r.warn(c, a.err)
 	return a
 }
 
 // request returns the cached answer, or waits for the provider's.
-func (r *Remote) request(t *Trace, key digest, call func(context.Context) (*Account, error)) *answer {
+func (r *Remote) request(t *Trace, owner string, key digest, call func(context.Context) (*Account, error)) *answer {
 	if t != nil {
 		account, err := r.call(call)
 		return &answer{account: account, err: err}
@@ -161,18 +177,35 @@ func (r *Remote) request(t *Trace, key digest, call func(context.Context) (*Acco
 	defer r.waiting.Add(-1)
 	switch {
 	case crowded && mine:
-		r.cache.fill(a, nil, errHangs)
+		r.cache.fill(key, a, nil, errHangs)
 	case crowded:
 		return &answer{err: errHangs}
 	case mine:
-		account, err := r.call(call)
-		r.cache.fill(a, account, err)
+		account, err := r.callInTurn(owner, call)
+		r.cache.fill(key, a, account, err)
 	}
 	<-a.done
 	return a
 }
 
 var errHangs = Delayed("no answer to earlier requests")
+
+// callInTurn is call after a wait for the owner's turn. The wait has a timeout of its own, or else
+// a long line would leave each request too little time, and make the provider seem to hang.
+func (r *Remote) callInTurn(owner string, call func(context.Context) (*Account, error)) (*Account, error) {
+	ctx, cancel := context.WithTimeout(r.tasks.Context(), r.opts.Timeout)
+	defer cancel()
+	failures := r.failures.Load()
+	turn := r.turns.Take(ctx, slots.Owner{Name: owner}, 1)
+	if turn == nil {
+		return nil, Delayed("no answer within %v: all connections are busy", r.opts.Timeout)
+	}
+	defer turn.Release()
+	if r.hangs.Load() && r.failures.Load() > failures {
+		return nil, errHangs
+	}
+	return r.call(call)
+}
 
 func (r *Remote) call(call func(context.Context) (*Account, error)) (*Account, error) {
 	deadline := time.Now().Add(r.opts.Timeout)

@@ -216,3 +216,50 @@ func TestThrottle(t *testing.T) {
 		expect("a later mistake", waits("2001:db8::1", "ann", "wrong"), 0)
 	})
 }
+
+func TestRefusalsEvictNoAcceptedLogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := new(server).remote(t)
+		const guesses = 2000
+		_, _ = r.Login(t.Context(), ann)
+		for i := range guesses {
+			_, _ = r.Login(t.Context(), Credentials{Name: "x", Password: fmt.Sprint(i)})
+		}
+		if _, err := r.Login(t.Context(), ann); err != nil || r.requests.Load() != guesses+1 {
+			t.Errorf("got %v after %d requests, want %d", err, r.requests.Load(), guesses+1)
+		}
+	})
+}
+
+// narrowServer has one connection.
+type narrowServer struct {
+	server
+	busy chan struct{}
+}
+
+func (*narrowServer) Connections() int { return 1 }
+
+func (s *narrowServer) Login(ctx context.Context, c Credentials) (*Account, error) {
+	s.busy <- struct{}{}
+	defer func() { <-s.busy }()
+	pass(latency)
+	return s.server.Login(ctx, c)
+}
+
+func TestAddressesTakeTurnsAtAProvider(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := NewRemote(&narrowServer{busy: make(chan struct{}, 1)}, new(server).remote(t).opts)
+		var guesses sync.WaitGroup
+		defer guesses.Wait()
+		for i := range 1000 {
+			guesses.Go(func() {
+				_, _ = r.Login(t.Context(), Credentials{Name: "x", Password: fmt.Sprint(i), Address: netip.IPv6Loopback()})
+			})
+		}
+		synctest.Wait()
+		var err error
+		if took := timed(func() { _, err = r.Login(t.Context(), ann) }); err != nil || took > 4*latency {
+			t.Errorf("got %v after %v", err, took)
+		}
+	})
+}

@@ -16,19 +16,22 @@ const (
 	delayStep    = 100 * time.Millisecond // added by each failure beyond the free ones
 	forgiveEvery = 10 * time.Second       // one failure
 	maxAddresses = 1 << 14
+	maxProven    = 1 << 17 // one for each device of a fleet, at about 70 bytes
 )
 
 // throttle slows down password guessing. A login from an address with many recent failures waits
 // before its password is checked, unless the same credentials have worked from there.
 //
-// Parallel logins wait at once. Any cap on their number would let a guesser keep out the users who
-// share its address, because their first login looks like one more guess.
+// Parallel logins wait at once. A plain cap on their number would let a guesser keep out the users
+// who share its address, because their first login looks like one more guess. So a login that has no
+// place to wait is checked at once, but only one for each name within Options.MaxDelay.
 type throttle struct {
 	slowed atomic.Uint64
 
 	mu       sync.Mutex
 	forgiven map[netip.Prefix]time.Time // when the last failure of an address is forgiven
 	proven   map[digest]struct{}
+	hurried  map[digest]time.Time // by address and name: when a login last skipped its wait
 }
 
 var errThrottled = Delayed("too many passwords have come from this address")
@@ -40,7 +43,10 @@ func sourceOf(a netip.Addr) netip.Prefix {
 	return p
 }
 
-func proofOf(c Credentials) digest { return digestOf(sourceOf(c.Address).String(), c.Name, c.Password) }
+// Source names the owner of a client's share in a pool, as long as only its address is known.
+func Source(a netip.Addr) string { return sourceOf(a).String() }
+
+func proofOf(c Credentials) digest { return digestOf(Source(c.Address), c.Name, c.Password) }
 
 // delay returns the wait of an address whose failures are forgiven at the given time.
 func (o *Options) delay(forgiven time.Time) time.Duration {
@@ -48,8 +54,8 @@ func (o *Options) delay(forgiven time.Time) time.Duration {
 	return min((failures+1-time.Duration(o.FreeFailures))*delayStep, o.MaxDelay)
 }
 
-// admit waits until the password may be checked, for Options.MaxDelay at most. It fails only if ctx
-// ends. Otherwise the caller must pass the result of the login to done.
+// admit waits until the password may be checked, for Options.MaxDelay at most. Unless it fails,
+// the caller must pass the result of the login to done.
 func (t *throttle) admit(ctx context.Context, o *Options, c Credentials) (done func(error), err error) {
 	source, proof := sourceOf(c.Address), proofOf(c)
 	t.mu.Lock()
@@ -58,26 +64,50 @@ func (t *throttle) admit(ctx context.Context, o *Options, c Credentials) (done f
 	t.mu.Unlock()
 	if delay > 0 && !proven {
 		t.slowed.Add(1)
-		if !tasks.Sleep(ctx, delay) {
+		if !t.wait(ctx, o, c, delay) {
 			return nil, errThrottled
 		}
 	}
 	return func(result error) { t.note(o, source, proof, result) }, nil
 }
 
+// wait slows one login down, and reports whether it may go on.
+func (t *throttle) wait(ctx context.Context, o *Options, c Credentials, delay time.Duration) bool {
+	if !c.Crowded {
+		return tasks.Sleep(ctx, delay)
+	}
+	key := digestOf(Source(c.Address), c.Name)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if time.Since(t.hurried[key]) < o.MaxDelay {
+		return false
+	}
+	putBounded(&t.hurried, maxAddresses, key, time.Now())
+	return true
+}
+
 // note records the result of a login. A success forgives nothing, or else one valid account would
-// be enough to guess at full speed.
+// be enough to guess at full speed. An unchecked password counts as a failure: a right one with a
+// fast hash would have passed at once, so a guesser need not stay for the refusal.
 func (t *throttle) note(o *Options, source netip.Prefix, proof digest, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err == nil {
-		putBounded(&t.proven, maxAddresses, proof, struct{}{})
-	} else if errors.Is(err, ErrLoginRefused) {
+		putBounded(&t.proven, maxProven, proof, struct{}{})
+	} else if errors.Is(err, ErrLoginRefused) || errors.Is(err, errUnchecked) {
 		delete(t.proven, proof)
 		most := (time.Duration(o.FreeFailures) + o.MaxDelay/delayStep) * forgiveEvery
 		debt := min(max(time.Until(t.forgiven[source]), 0)+forgiveEvery, most)
 		putBounded(&t.forgiven, maxAddresses, source, time.Now().Add(debt))
 	}
+}
+
+// Throttles reports whether the logins from an address are being slowed down.
+func (c *Chain) Throttles(a netip.Addr) bool {
+	o, t := c.options(), &c.throttle
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return o.delay(t.forgiven[sourceOf(a)]) > 0
 }
 
 // Throttled returns the addresses whose logins are being slowed down, sorted.

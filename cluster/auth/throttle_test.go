@@ -43,3 +43,26 @@ func TestGuesserLocksNobodyOut(t *testing.T) {
 		}
 	})
 }
+
+func TestCrowdedLoginsGetOneGuessForEachName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var th throttle
+		o := &Options{FreeFailures: 1, MaxDelay: time.Second}
+		admits := func(name string) bool {
+			done, err := th.admit(t.Context(), o, Credentials{Name: name, Crowded: true})
+			if err == nil {
+				done(Delayed("%w", errUnchecked)) // the guesser does not stay for the answer
+			}
+			return err == nil
+		}
+		var got [4]bool
+		took := timed(func() { got = [4]bool{admits("ann"), admits("ann"), admits("ann"), admits("bob")} })
+		if want := [4]bool{true, true, false, true}; got != want || took != 0 {
+			t.Errorf("admitted %v after %v, want %v at once", got, took, want)
+		}
+		pass(o.MaxDelay)
+		if !admits("ann") {
+			t.Error("a name stays locked")
+		}
+	})
+}

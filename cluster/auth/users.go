@@ -14,9 +14,9 @@ const Internal = "internal"
 
 // Users is the backend for the users and permissions in the cluster's metadata.
 type Users struct {
-	state       func() *meta.State
-	catchUp     func(context.Context)
-	credentials *credentials
+	state     func() *meta.State
+	catchUp   func(context.Context)
+	passwords *passwords
 	// topicPermissions counts the topic permissions of all users. It is updated before a new state
 	// becomes current, so that no check misses a permission that the state contains.
 	topicPermissions atomic.Int64
@@ -25,7 +25,7 @@ type Users struct {
 // NewUsers returns the backend. state returns this node's current metadata without blocking.
 // catchUp waits, for a bounded time, until that includes everything the cluster has committed.
 func NewUsers(state func() *meta.State, catchUp func(context.Context)) *Users {
-	return &Users{state: state, catchUp: catchUp, credentials: newCredentials()}
+	return &Users{state: state, catchUp: catchUp, passwords: newPasswords(meta.ParallelHashes())}
 }
 
 // Name implements Backend.
@@ -34,17 +34,18 @@ func (*Users) Name() string { return Internal }
 // Login implements Backend. Refusing an unknown user takes as long as refusing a wrong password.
 func (b *Users) Login(ctx context.Context, c Credentials) (*Identity, error) {
 	u := b.state().User(c.Name)
-	valid, err := b.verify(c, u)
+	valid, err := b.verify(ctx, c, u)
 	if err == nil && !valid {
 		b.catchUp(ctx) // the user or password may just have been set through another node
-		if latest := b.state().User(c.Name); latest != u {
-			u = latest
-			valid, err = b.verify(c, u)
-		}
+	}
+	// The user may also have changed while the login waited for its hash.
+	if latest := b.state().User(c.Name); err == nil && latest != u {
+		u = latest
+		valid, err = b.verify(ctx, c, u)
 	}
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, Delayed("%w", err)
 	case u == nil:
 		return nil, fmt.Errorf("%w: unknown user '%s'", ErrLoginRefused, c.Name)
 	case !valid:
@@ -60,20 +61,20 @@ func (b *Users) has(c Credentials) bool {
 	return u != nil && (c.Verified || len(u.PasswordHash) > 0)
 }
 
-func (b *Users) verify(c Credentials, u *meta.User) (bool, error) {
+func (b *Users) verify(ctx context.Context, c Credentials, u *meta.User) (bool, error) {
 	if c.Verified {
 		return u != nil, nil
 	}
-	return b.credentials.verify(c.Name, c.Password, u)
+	return b.passwords.verify(ctx, c, u)
 }
 
 // Follow must be called with every change of the metadata, before the new state becomes current.
 func (b *Users) Follow(c meta.Change) {
 	switch c.Entity().(type) {
 	case *meta.User:
-		if !c.Created() {
-			b.credentials.forget()
-		}
+		before, _ := c.Before.(*meta.User)
+		after, _ := c.After.(*meta.User)
+		b.passwords.follow(before, after)
 	case *meta.TopicPermission:
 		if c.Created() {
 			b.topicPermissions.Add(1)
@@ -85,7 +86,7 @@ func (b *Users) Follow(c meta.Change) {
 
 // Reset replaces Follow for a state that arrives whole: at startup, or from a Raft snapshot.
 func (b *Users) Reset(s *meta.State) {
-	b.credentials.forget()
+	b.passwords.reset(s)
 	var n int64
 	for range s.TopicPermissions() {
 		n++

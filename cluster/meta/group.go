@@ -277,7 +277,7 @@ func (g *Group) initialize() error {
 		}
 		return g.proposeAlone(EnsureClusterID{cluster})
 	}
-	hash, algorithm, err := HashPassword(o.DefaultPassword)
+	hash, algorithm, err := HashPasswordAs(o.DefaultPassword, o.PasswordHash)
 	if err != nil {
 		return fmt.Errorf("default user: %w", err)
 	}

@@ -75,6 +75,8 @@ type Options struct {
 	// DefaultVHost, DefaultUser and DefaultPassword describe the vhost and the user that a new
 	// group creates. They default to "/", "guest" and "guest".
 	DefaultVHost, DefaultUser, DefaultPassword string
+	// PasswordHash is the algorithm for new passwords, as for HashPasswordAs.
+	PasswordHash string
 
 	// noTrailingLogs makes a snapshot replace the whole log. Only tests set it.
 	noTrailingLogs bool

@@ -44,8 +44,10 @@ const (
 // MaxPasswordLen is the greatest length of a password in bytes; longer ones never match.
 const MaxPasswordLen = 4096
 
-// argonSlots bounds how many argon2 runs are in memory at a time, however many clients log in at
-// once, and leaves half of the processors to users who are logged in.
+// ParallelHashes returns how many slow hashes run at a time. That bounds their memory, and leaves
+// half of the processors to users who are logged in.
+func ParallelHashes() int { return cap(argonSlots) }
+
 var argonSlots = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
 
 func argon(password string, salt []byte, passes, memory uint32, lanes uint8, keyLen uint32) []byte {
@@ -93,27 +95,41 @@ func rabbitHash(algorithm string, salt []byte, password string) []byte {
 	return h.Sum(slices.Clone(salt))
 }
 
-// VerifyPassword reports whether password matches the hash of u. An empty HashAlgorithm means
-// HashSHA256, as in RabbitMQ definitions. Nothing matches if u is nil or has no hash. A rejection
-// takes the same time whatever its reason and the algorithm.
-func VerifyPassword(u *User, password string) bool {
-	switch {
-	case u == nil || len(u.PasswordHash) < rabbitSaltLen || len(password) > MaxPasswordLen:
-	case u.HashAlgorithm == HashArgon2id:
-		if ok, wellFormed := verifyArgon(u.PasswordHash, password); wellFormed {
-			return ok
-		}
-	case rabbitDigests[u.HashAlgorithm] != nil:
-		got := rabbitHash(u.HashAlgorithm, u.PasswordHash[:rabbitSaltLen], password)
-		if subtle.ConstantTimeCompare(got, u.PasswordHash) == 1 {
-			return true
-		}
-	}
-	VerifyDummy(password)
-	return false
+// HasSlowHash reports whether VerifyPassword takes tens of milliseconds for u, which may be nil.
+func (u *User) HasSlowHash() bool {
+	return u != nil && u.HashAlgorithm == HashArgon2id && len(u.PasswordHash) > 0
 }
 
-// VerifyDummy takes as long as refusing a wrong password.
+// VerifyPassword reports whether password matches the hash of u. An empty HashAlgorithm means
+// HashSHA256, as in RabbitMQ definitions. Nothing matches if u is nil or has no hash, which takes as
+// long as a fast hash. Package auth hides from clients that a slow one takes longer.
+func VerifyPassword(u *User, password string) bool {
+	switch {
+	case len(password) > MaxPasswordLen:
+		return false
+	case u.HasSlowHash():
+		ok, wellFormed := verifyArgon(u.PasswordHash, password)
+		if !wellFormed {
+			VerifyDummy(password)
+		}
+		return ok
+	case u == nil || len(u.PasswordHash) < rabbitSaltLen || rabbitDigests[u.HashAlgorithm] == nil:
+		rabbitHash(HashSHA256, make([]byte, rabbitSaltLen), password)
+		return false
+	}
+	got := rabbitHash(u.HashAlgorithm, u.PasswordHash[:rabbitSaltLen], password)
+	return subtle.ConstantTimeCompare(got, u.PasswordHash) == 1
+}
+
+// AlgorithmOf returns the algorithm of one of RabbitMQ's hashes that comes without its name.
+func AlgorithmOf(hash []byte) string {
+	if len(hash) == rabbitSaltLen+sha512.Size {
+		return HashSHA512
+	}
+	return HashSHA256
+}
+
+// VerifyDummy takes as long as a slow hash.
 func VerifyDummy(password string) {
 	password = password[:min(len(password), MaxPasswordLen)]
 	argon(password, make([]byte, argonSaltLen), argonPasses, argonMemory, argonLanes, argonKeyLen)

@@ -19,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/cluster/records"
+	"github.com/brokerd/brokerd/internal/slots"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -58,7 +59,7 @@ type Options struct {
 type Bins struct {
 	opts  Options
 	store *records.Store
-	turns chan struct{} // a semaphore for the batches in memory
+	turns slots.Pool // the batches in memory, by vhost
 
 	collecting sync.Map    // each *collection that runs
 	watching   atomic.Bool // watch runs
@@ -70,12 +71,12 @@ type Bins struct {
 	gaps []Gap // the latest last; guarded by mu
 }
 
-// maxBatches is how many queues of a node copy a batch at once.
+// maxBatches is how many queues of one vhost copy a batch at once.
 const maxBatches = 8
 
 // New returns Bins. It creates and starts nothing.
 func New(store *records.Store, o Options) *Bins {
-	return &Bins{opts: o, store: store, turns: make(chan struct{}, maxBatches)}
+	return &Bins{opts: o, store: store, turns: slots.Pool{Size: slots.SizeFor(maxBatches)}}
 }
 
 // Totals returns how many messages this node has stored, has restored, and has had to give up early.

@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/slots"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -82,12 +83,11 @@ func (c *collection) copyBatch(ctx context.Context) error {
 	if c.Short() && c.engine.Undo().Bytes() > 0 {
 		return errNoRoom
 	}
-	select {
-	case c.turns <- struct{}{}:
-		defer func() { <-c.turns }()
-	case <-ctx.Done():
+	turn := c.turns.Take(ctx, slots.Owner{Name: c.name.VHost.Name}, 1)
+	if turn == nil {
 		return ctx.Err()
 	}
+	defer turn.Release()
 	batch, shelved, err := c.engine.Undo().Next(ctx)
 	if c.done, c.shelved = batch == nil, shelved; c.done || err != nil {
 		return err

@@ -52,6 +52,9 @@ const (
 	JournalAlarm
 	DeliveryRates
 	MigrationHolds
+	PasswordHashes
+	StaticShovels
+	HTTPShares
 )
 
 // Row describes a Change.
@@ -165,6 +168,13 @@ var table = [...]Row{
 	MigrationHolds: {Name: "migration-holds", Release: meta.Release06,
 		NoObjects: "It applies from the next start of a migration, and leaves a running one as it is.",
 		Summary:   "A migration leaves messages at RabbitMQ that the settings here may discard, until it gets `--accept-differences`."},
+	PasswordHashes: {Name: "password-hashes", Release: meta.Release06, Setting: "auth.password_hash", find: (*finder).settings,
+		Summary: "In RabbitMQ mode, new passwords get SHA-256 or the hash that `password_hashing_module` names, instead of argon2id. Stored hashes stay."},
+	StaticShovels: {Name: "static-shovels", Release: meta.Release06, find: (*finder).settings,
+		Summary: "Listings mask the passwords of static shovels. Exports leave such shovels out, and `--prune` spares them."},
+	HTTPShares: {Name: "http-shares", Release: meta.Release06,
+		NoObjects: "It concerns only requests in progress.",
+		Summary:   "A user of the HTTP API gets half of what the others leave of 200 requests at a time, and of the memory for large answers."},
 }
 
 // All yields the changes, oldest first. The rows must not be written to.

@@ -127,6 +127,9 @@ func (c *conn) login() error {
 	c.caps = clientCapabilities(m.ClientProperties)
 	c.SetProperties(m.ClientProperties)
 	switch err := c.Login(m.Mechanism, m.Response); {
+	case errors.Is(err, auth.ErrLoginDelayed) && c.caps.authenticationFailureClose:
+		// Clients take a socket that just closes here for a wrong password.
+		return &refusal{wire.Errorf(wire.ConnectionForced, "%v: try again", err)}
 	case errors.Is(err, auth.ErrLoginDelayed):
 		return err // the client retries, which it might not do after a refusal
 	case errors.Is(err, frontend.ErrLoginRefused) && c.caps.authenticationFailureClose:

@@ -173,7 +173,9 @@ func (c *conn) open(login *wire10.SASLInit) error {
 	loopback := c.Loopback
 	// frontend.RelayedProperty arrives after the login, which may have relied on the address.
 	if c.SetProperties(properties); loopback && !c.Loopback {
-		if err := c.Login(login.Mechanism, login.Response); err != nil {
+		if err := c.Login(login.Mechanism, login.Response); errors.Is(err, auth.ErrLoginDelayed) {
+			return wire.Errorf(wire.ConnectionForced, "%v: try again", err)
+		} else if err != nil {
 			return failure(unauthorized, "%v", err)
 		}
 	}

@@ -3,6 +3,7 @@ package mqtt
 import (
 	"cmp"
 	"encoding/json"
+	"io"
 	"net"
 	"slices"
 	"strings"
@@ -51,6 +52,9 @@ func (c *conn) login(m *wiremqtt.Connect) error {
 	c.LoginFor(vhost, c.clientID)
 	if err := c.Login(mechanism, append([]byte("\x00"+user+"\x00"), m.Password...)); err != nil {
 		return err
+	}
+	if c.GaveUp() {
+		return io.EOF // or else it would take over from the client's next attempt, and publish its will
 	}
 	return c.Open(vhost)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/meta"
 )
 
 // Auth configures where users and their rights come from.
@@ -16,6 +17,8 @@ type Auth struct {
 	Backends []string
 	Timeout  time.Duration // of one question to a backend
 	Cache    auth.CacheOptions
+	// PasswordHash is "auto", or a key of passwordHashes.
+	PasswordHash string
 
 	SharedNames, CloseExpired           bool
 	FreeFailures                        int // see auth.Options
@@ -32,12 +35,20 @@ func (a *Auth) Uses(backend string) bool {
 	return slices.ContainsFunc(a.Backends, func(s string) bool { return slices.Contains(strings.Split(s, "+"), backend) })
 }
 
+var passwordHashes = map[string]string{"argon2id": meta.HashArgon2id, "sha256": meta.HashSHA256, "sha512": meta.HashSHA512}
+
+// Algorithm returns the stored name of PasswordHash, or "" for "auto".
+func (a *Auth) Algorithm() string { return passwordHashes[a.PasswordHash] }
+
 var authKeys = slices.Concat(chainKeys, providerKeys)
 
 var chainKeys = []Key{
 	{Name: "auth.backends", Default: "internal",
 		kind: stringList(func(c *Config) *[]string { return &c.Auth.Backends }, "a list of internal, oauth2, ldap, http, or pairs such as ldap+internal", checkBackends),
 		Help: "Where users come from, in the order of asking. In a pair the first backend checks the password or token, and the second gives the rights of its user with that name."},
+	{Name: "auth.password_hash", Default: "auto",
+		kind: choice(func(c *Config) *string { return &c.Auth.PasswordHash }, "auto", "argon2id", "sha256", "sha512"),
+		Help: "The hash of new passwords. `auto` is argon2id, but SHA-256 for `/api/users`. The SHA hashes are RabbitMQ's: they make a first login much cheaper, and protect weak passwords less."},
 	{Name: "auth.timeout", Default: "5s",
 		kind: duration(func(c *Config) *time.Duration { return &c.Auth.Timeout }, 0, 10*time.Millisecond, 5*time.Minute, ""),
 		Help: "Time that a provider, directory or service has for one login or one question about a right."},
@@ -55,7 +66,7 @@ var chainKeys = []Key{
 		Help: "The same for a refusal."},
 	{Name: "auth.cache.size", Default: "50000",
 		kind: number(func(c *Config) *int { return &c.Auth.Cache.Size }, 100, 10_000_000),
-		Help: "Most answers that are kept for one backend."},
+		Help: "Most allowed logins and rights that are kept for one backend. A quarter as many refusals are kept apart from them."},
 	{Name: "auth.throttle.free_failures", Default: "10",
 		kind: number(func(c *Config) *int { return &c.Auth.FreeFailures }, 1, 1_000_000),
 		Help: "Wrong passwords from one address after which its logins wait, 100 ms longer for each further one. One failure is forgiven every 10 s."},

@@ -84,7 +84,7 @@ func TestDefaults(t *testing.T) {
 			File: logsink.File{Keep: 5}, Syslog: logsink.SyslogOptions{Transport: "udp", Protocol: "rfc3164", Facility: "daemon", Identity: "brokerd"}},
 		Recording: Recording{AuditRetention: 90 * 24 * time.Hour, AuditBytes: 16 * mib, HistoryBytes: 512 * mib},
 		Shutdown:  Shutdown{Timeout: 10 * time.Second},
-		Auth: Auth{Backends: []string{"internal"}, Timeout: 5 * time.Second, Cache: auth.CacheOptions{TTL: 15 * time.Second, RefusalTTL: time.Second, Size: 50000},
+		Auth: Auth{Backends: []string{"internal"}, PasswordHash: "auto", Timeout: 5 * time.Second, Cache: auth.CacheOptions{TTL: 15 * time.Second, RefusalTTL: time.Second, Size: 50000},
 			CloseExpired: true, FreeFailures: 10, MaxDelay: 3 * time.Second, MaxConnections: -1, MaxChannels: -1, MaxPublishRate: -1, MaxPublishBytesRate: -1,
 			LDAP: LDAP{TLS: ProviderTLS{MinVersion: "1.2"}, PoolSize: 16, IdleTimeout: time.Minute, ReadAs: "auto", GroupFilter: "(member={user_dn})", Nested: true},
 			HTTP: AuthService{Method: "post", TLS: ProviderTLS{MinVersion: "1.2"}}},

@@ -677,7 +677,7 @@
       brokerd: neither imported nor exported, because they belong to the source cluster
     - subject: passwords set on the broker
       rabbitmq: hashed with SHA-256
-      brokerd: hashed with argon2id (`brokerd_argon2id`); see below
+      brokerd: the same in RabbitMQ mode, and otherwise hashed with argon2id (`brokerd_argon2id`); see below
     - subject: '`x-*` arguments of queues and exchanges declared as doubles'
       rabbitmq: mostly refused
       brokerd: whole numbers are exported as integers, so that both brokers can import them
@@ -826,7 +826,7 @@
       brokerd: cannot
     - subject: static shovels in `advanced.config`
       rabbitmq: run on each node that has them
-      brokerd: become parameters of the default vhost by `links.shovels`, so each runs once in the cluster; their files may be outside `links.secrets_dir`. Only administrators read or change them. If a dynamic shovel has the name, ` (static)` is appended
+      brokerd: become parameters of the default vhost by `links.shovels`, so each runs once in the cluster; their files may be outside `links.secrets_dir`. Only administrators read or change them, and see no passwords. Exports leave them out, as in RabbitMQ. If a dynamic shovel has the name, ` (static)` is appended
     - subject: '`federation_status`'
       rabbitmq: Erlang terms, for one node
       brokerd: a table, for the cluster

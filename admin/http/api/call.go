@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/base64"
 	"errors"
 	nethttp "net/http"
@@ -10,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -18,6 +18,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/audit"
+	"github.com/brokerd/brokerd/internal/slots"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -123,20 +124,17 @@ func (c *call) options(p *pathRoutes) {
 
 // work waits for a worker slot.
 func (c *call) work() (err error) {
-	done := func() {}
 	if c.user != nil {
-		if done, c.leave, err = c.api.shares.enter(c.ctx(), c.user.Key()); err != nil {
+		if c.leave, err = c.api.shares.enter(c.ctx(), c.owner()); err != nil {
 			return err
 		}
 	}
-	select {
-	case c.api.calls <- struct{}{}:
-		c.release = sync.OnceFunc(func() { <-c.api.calls; done() })
-		return nil
-	case <-c.ctx().Done():
-		done()
+	slot := c.api.shares.calls.Take(c.ctx(), c.owner(), 1)
+	if slot == nil {
 		return c.ctx().Err()
 	}
+	c.release = slot.Release
+	return nil
 }
 
 // handle authorizes the request and calls its handler.
@@ -228,7 +226,13 @@ func (c *call) identify(given auth.Credentials) error {
 	}
 	from, _ := netip.ParseAddrPort(c.r.RemoteAddr) // a TCP listener has written it
 	given.Address, given.Loopback, given.Repeatable = from.Addr(), onLoopback(c.r), true
-	u, err := c.api.Broker.Login(c.loginContext(), given)
+	// A waiting login holds a connection, so an address that guesses gets only its share of those.
+	place := c.api.shares.logins.TryTake(slots.Owner{Name: auth.Source(given.Address)})
+	defer place.Release()
+	given.Crowded = place == nil && c.api.Broker.Backends().Throttles(given.Address)
+	ctx, cancel := context.WithTimeout(c.loginContext(), maxLoginWait)
+	defer cancel()
+	u, err := c.api.Broker.Login(ctx, given)
 	if err != nil {
 		return c.loginFailed(given.ShownName(), err)
 	}
@@ -388,14 +392,18 @@ func (c *call) patient() { c.wait = maxSending }
 func (c *call) send(code int, v any) {
 	body := appendJSON(nil, v)
 	if len(body) > smallAnswer {
-		size := min(int64(cap(body)), maxAnswers)
+		owner := c.owner()
+		if c.wait > 0 || !c.api.shares.strict() { // the only copy of some data must not fail for a share
+			owner.Name = rand.Text()
+		}
 		ctx, cancel := context.WithTimeout(c.ctx(), max(c.wait, maxWait))
 		defer cancel()
-		if c.api.answers.Acquire(ctx, size) != nil {
+		room := c.api.shares.answers.Take(ctx, owner, min(cap(body), maxAnswers))
+		if room == nil {
 			c.fail(errTooBusy)
 			return
 		}
-		defer c.api.answers.Release(size)
+		defer room.Release()
 	}
 	if c.release != nil {
 		c.release()

@@ -12,9 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/slots"
 )
 
 func TestSegments(t *testing.T) {
@@ -57,7 +56,7 @@ func TestColumns(t *testing.T) {
 // TestSlots gives the place of a request back when its handler panics, and before its answer waits
 // for the client.
 func TestSlots(t *testing.T) {
-	a := &API{calls: make(chan struct{}, 1)}
+	a := &API{shares: strictShares()}
 	a.routes = newRouteTable([]route{{method: "GET", path: "panic", need: anybody, handle: func(*call) (any, error) { panic("a mistake") }},
 		{method: "GET", path: "list", need: anybody, handle: func(*call) (any, error) { return "x", nil }}})
 	ask := func(path string, w nethttp.ResponseWriter) (broken any) {
@@ -65,11 +64,11 @@ func TestSlots(t *testing.T) {
 		(&call{api: a, w: w, r: httptest.NewRequestWithContext(t.Context(), "GET", path, nil)}).serve()
 		return nil
 	}
-	if broken := ask("/api/panic", httptest.NewRecorder()); broken != "a mistake" || len(a.calls) != 0 {
-		t.Fatalf("after a panic with %v, %d requests count as worked on", broken, len(a.calls))
+	if broken := ask("/api/panic", httptest.NewRecorder()); broken != "a mistake" || a.shares.calls.Used() != 0 {
+		t.Fatalf("after a panic with %v, %d requests count as worked on", broken, a.shares.calls.Used())
 	}
 	busy := -1
-	w := &watchedWriter{httptest.NewRecorder(), func() { busy = len(a.calls) }}
+	w := &watchedWriter{httptest.NewRecorder(), func() { busy = a.shares.calls.Used() }}
 	if broken := ask("/api/list", w); broken != nil || busy != 0 || w.Body.String() != `"x"` {
 		t.Errorf("%d requests at work while %q was sent; panic: %v", busy, w.Body, broken)
 	}
@@ -78,10 +77,10 @@ func TestSlots(t *testing.T) {
 // TestStrangersHoldNoSlot sends a login request with a large body. The server must not read all of
 // it, nor let it occupy a request slot.
 func TestStrangersHoldNoSlot(t *testing.T) {
-	a := &API{Options: Options{MaxBody: 1 << 20}, calls: make(chan struct{}, 1), routes: newRouteTable(routes)}
+	a := &API{Options: Options{MaxBody: 1 << 20}, shares: strictShares(), routes: newRouteTable(routes)}
 	read, busy := 0, 0
 	body := readerFunc(func(b []byte) (int, error) {
-		read, busy = read+len(b), max(busy, len(a.calls))
+		read, busy = read+len(b), max(busy, a.shares.calls.Used())
 		return copy(b, strings.Repeat(" ", len(b))), nil
 	})
 	r := httptest.NewRequestWithContext(t.Context(), "POST", "/api/brokerd/session", body)
@@ -116,19 +115,17 @@ func TestLargeAnswers(t *testing.T) {
 		want     int
 	}{{smallAnswer + 1, false, 503}, {smallAnswer + 1, true, 200}, {smallAnswer - 2, false, 200}} {
 		synctest.Test(t, func(t *testing.T) {
-			a := &API{answers: semaphore.NewWeighted(maxAnswers), log: slog.New(slog.DiscardHandler)}
-			if !a.answers.TryAcquire(maxAnswers) {
-				t.Fatal("there is no room at the start")
-			}
+			a := &API{shares: strictShares(), log: slog.New(slog.DiscardHandler)}
+			others := a.shares.answers.Take(t.Context(), slots.Owner{Name: "other"}, maxAnswers)
 			if c.readLate {
-				time.AfterFunc(time.Second, func() { a.answers.Release(maxAnswers) })
+				time.AfterFunc(time.Second, others.Release)
 			}
 			w := httptest.NewRecorder()
-			(&call{api: a, w: w, r: httptest.NewRequestWithContext(t.Context(), "GET", "/api/queues", nil)}).send(200, strings.Repeat("x", c.size))
+			callOf(t.Context(), a, w, "ann").send(200, strings.Repeat("x", c.size))
 			if w.Code != c.want {
 				t.Errorf("%+v: %d", c, w.Code)
 			}
-			if c.readLate && !a.answers.TryAcquire(maxAnswers) {
+			if c.readLate && a.shares.answers.Used() != 0 {
 				t.Error("an answer that was sent still counts")
 			}
 		})

@@ -130,7 +130,7 @@ func getShovel(c *call) (any, error) {
 	if !c.has("policymaker", "administrator") {
 		shown.Value = []byte(redact.Passwords(string(p.Value)))
 	}
-	return showParameter(&shown, nil), nil
+	return c.showParameter(&shown, nil), nil
 }
 
 func deleteShovel(c *call) (any, error) {

@@ -16,16 +16,16 @@ import (
 func listParameters(c *call) (any, error) {
 	component, one := c.params["component"]
 	match := func(p *meta.Parameter) bool { return (!one || p.Component == component) && c.seesParameter(p) }
-	return answerItems(c, where(inVHosts(c, c.state().ParametersIn), match), showParameter)
+	return answerItems(c, where(inVHosts(c, c.state().ParametersIn), match), c.showParameter)
 }
 
 func (c *call) seesParameter(p *meta.Parameter) bool {
 	return c.has("administrator") || !shovel.IsStatic(p)
 }
 
-func showParameter(p *meta.Parameter, only *columns) *object {
+func (c *call) showParameter(p *meta.Parameter, only *columns) *object {
 	o := newObject(only, 4)
-	o.add("value", rawJSON(p.Value))
+	o.add("value", rawJSON(shovel.Shown(c.state(), p).Value))
 	o.add("vhost", p.VHost)
 	o.add("component", p.Component)
 	o.add("name", p.Name)
@@ -37,7 +37,7 @@ func getParameter(c *call) (any, error) {
 	if p == nil || !c.seesParameter(p) {
 		return nil, errNotFound
 	}
-	return showParameter(p, nil), nil
+	return c.showParameter(p, nil), nil
 }
 
 // components are those of RabbitMQ and its plugins, and ours. Other names are refused.

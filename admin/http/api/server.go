@@ -14,8 +14,8 @@ import (
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend"
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 )
 
@@ -50,10 +50,10 @@ type Options struct {
 
 // Bounds of an API.
 const (
-	// maxCalls is the number of worker slots. Sending a response does not occupy one.
-	maxCalls = 32
 	// maxArrival is how long the body of a request may take to arrive.
 	maxArrival = 30 * time.Second
+	// maxLoginWait leaves a request whose login has waited some of maxArrival for its body.
+	maxLoginWait = 20 * time.Second
 	// maxSending is how long a client may take to read an answer.
 	maxSending = time.Minute
 	// maxAnswers bounds the bytes of responses being sent, not counting small ones.
@@ -68,10 +68,7 @@ type API struct {
 	Options
 	log    *slog.Logger
 	routes routeTable
-	calls  chan struct{} // semaphore for maxCalls
-	shares shares        // of users
-	// answers enforces maxAnswers.
-	answers *semaphore.Weighted
+	shares *shares
 	// observer reads cluster-wide data that any user may see, such as the overview's totals.
 	observer grpc.ClientConnInterface
 
@@ -91,8 +88,9 @@ type API struct {
 func New(o Options) *API {
 	o.Logger = cmp.Or(o.Logger, slog.Default())
 	o.SessionLife = cmp.Or(o.SessionLife, sessionLife)
-	a := &API{Options: o, log: o.Logger, routes: newRouteTable(routes), calls: make(chan struct{}, maxCalls),
-		answers: semaphore.NewWeighted(maxAnswers), began: time.Now(), observer: o.Admin.As(&auth.Identity{Tags: []string{"monitoring"}}, "http")}
+	strict := func() bool { return o.Broker.Adopted(upgrade.HTTPShares) }
+	a := &API{Options: o, log: o.Logger, routes: newRouteTable(routes), shares: newShares(strict),
+		began: time.Now(), observer: o.Admin.As(&auth.Identity{Tags: []string{"monitoring"}}, "http")}
 	a.sessionKey = sync.OnceValue(func() []byte { return newSessionKey(o.Secret) })
 	a.life, a.end = context.WithCancel(context.Background())
 	return a

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
+	"errors"
 	nethttp "net/http"
 	"strconv"
 	"strings"
@@ -104,6 +105,9 @@ func (c *call) resume() error {
 		return errNoLogin
 	}
 	user, err := c.api.Broker.Login(c.loginContext(), auth.Credentials{Name: u.Name, Verified: true, Origin: auth.Internal, Loopback: onLoopback(c.r)})
+	if errors.Is(err, auth.ErrLoginDelayed) {
+		return c.loginFailed(u.Name, err)
+	}
 	if err != nil {
 		return errNoLogin
 	}

@@ -6,7 +6,17 @@ import (
 	"sync"
 	"time"
 
+	"github.com/brokerd/brokerd/internal/slots"
 	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+// The sizes of the pools; see package slots.
+const (
+	// maxCalls is the number of worker slots. Sending a response does not occupy one.
+	maxCalls = 32
+	// maxRequests and maxLogins each leave some of the listener's connections to others.
+	maxRequests, reservedRequests = 2 * userRequests, 32
+	maxLogins                     = 200
 )
 
 // Limits on the requests of one user, which leave room for other users.
@@ -22,57 +32,89 @@ const (
 
 var errTooMany = &problem{nethttp.StatusTooManyRequests, "too_many_requests", "so many requests of this user are under way that this one is refused"}
 
-// shares tracks the users with current or recent requests. It is safe for concurrent use.
+// shares divides the API among its users. It is safe for concurrent use.
 type shares struct {
+	strict func() bool // upgrade.HTTPShares is adopted
+
+	logins   slots.Pool // in progress, by address
+	requests slots.Pool // from the login until the response is sent
+	calls    slots.Pool // worker slots
+	answers  slots.Pool // bytes; see maxAnswers
+
 	mu    sync.Mutex
-	users map[string]*share
+	users map[string]*share // with current or recent requests
+}
+
+func newShares(strict func() bool) *shares {
+	return &shares{
+		strict:   strict,
+		logins:   slots.Pool{Size: maxLogins},
+		requests: slots.Pool{Size: maxRequests, Reserve: reservedRequests},
+		calls:    slots.Pool{Size: maxCalls, Reserve: userCalls, Most: userCalls},
+		answers:  slots.Pool{Size: maxAnswers, Reserve: maxAnswers / 4},
+		users:    make(map[string]*share),
+	}
+}
+
+// owner returns whose share the request uses.
+func (c *call) owner() slots.Owner {
+	switch {
+	case c.user == nil: // such requests are short, and include the probes that keep the node in service
+		return slots.Owner{Rank: slots.Cluster}
+	case c.isAdministrator():
+		return slots.Owner{Name: c.user.Key(), Rank: slots.Operator}
+	}
+	return slots.Owner{Name: c.user.Key()}
 }
 
 // share is one user's usage.
 type share struct {
-	requests int           // guarded by shares.mu
-	due      time.Time     // the next request's turn at userRate; guarded by shares.mu
-	calls    chan struct{} // semaphore for userCalls
+	requests int       // guarded by shares.mu
+	due      time.Time // the next request's turn at userRate; guarded by shares.mu
 }
 
-// enter waits for one of the user's worker slots. Call done after the work, and leave after the
+// enter admits a request of a user, and waits for its turn at userRate. Call leave after the
 // response is sent. The error is errTooMany or that of ctx.
-func (s *shares) enter(ctx context.Context, user string) (done, leave func(), err error) {
+func (s *shares) enter(ctx context.Context, user slots.Owner) (leave func(), err error) {
+	place := s.requests.TryTake(user)
+	if place == nil && s.strict() {
+		return nil, errTooMany
+	}
+	u, wait := s.count(user.Name)
+	if u == nil {
+		place.Release()
+		return nil, errTooMany
+	}
+	leave = func() {
+		s.leave(u)
+		place.Release()
+	}
+	if wait > 0 && !tasks.Sleep(ctx, wait) {
+		leave()
+		return nil, ctx.Err()
+	}
+	return leave, nil
+}
+
+// count adds a request to a user's usage. It returns nil beyond userRequests.
+func (s *shares) count(user string) (u *share, wait time.Duration) {
 	now := time.Now()
 	s.mu.Lock()
-	u := s.users[user]
+	defer s.mu.Unlock()
+	u = s.users[user]
 	if u == nil {
-		if s.users == nil {
-			s.users = make(map[string]*share)
-		}
-		u = &share{calls: make(chan struct{}, userCalls)}
+		u = new(share)
 		s.users[user] = u
 	}
 	if u.requests >= userRequests {
-		s.mu.Unlock()
-		return nil, nil, errTooMany
+		return nil, 0
 	}
 	u.requests++
 	if earliest := now.Add(-userBurst * time.Second / userRate); u.due.Before(earliest) {
 		u.due = earliest
 	}
 	u.due = u.due.Add(time.Second / userRate)
-	wait := u.due.Sub(now)
-	s.mu.Unlock()
-	leave = func() { s.leave(u) }
-	if wait > 0 {
-		if !tasks.Sleep(ctx, wait) {
-			leave()
-			return nil, nil, ctx.Err()
-		}
-	}
-	select {
-	case u.calls <- struct{}{}:
-		return func() { <-u.calls }, leave, nil
-	case <-ctx.Done():
-		leave()
-		return nil, nil, ctx.Err()
-	}
+	return u, u.due.Sub(now)
 }
 
 // leave ends a request, and forgets users who are idle and not throttled.

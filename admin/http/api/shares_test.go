@@ -3,21 +3,65 @@ package api
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/internal/slots"
 )
+
+func strictShares() *shares { return newShares(func() bool { return true }) }
+
+func callOf(ctx context.Context, a *API, w *httptest.ResponseRecorder, user string, tags ...string) *call {
+	return &call{api: a, w: w, r: httptest.NewRequestWithContext(ctx, "GET", "/api/queues", nil),
+		user: &auth.Identity{Name: user, Backend: auth.Internal, Tags: tags}}
+}
+
+// startWork waits until a request of the user is worked on.
+func startWork(ctx context.Context, s *shares, user string, tags ...string) (done, leave func(), err error) {
+	c := callOf(ctx, &API{shares: s}, nil, user, tags...)
+	if err = c.work(); err != nil && c.leave != nil {
+		c.leave()
+	}
+	return c.release, c.leave, err
+}
+
+func TestTenantsLeaveAReserve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := strictShares()
+		for i := range 1000 {
+			go func() { _, _, _ = startWork(t.Context(), s, fmt.Sprint(i/20)) }()
+			synctest.Wait()
+		}
+		if s.calls.Used() != maxCalls || s.requests.Used() != maxRequests {
+			t.Errorf("tenants hold %d worker slots and %d requests", s.calls.Used(), s.requests.Used())
+		}
+		if _, _, err := startWork(t.Context(), s, "root", "administrator"); err != nil {
+			t.Error(err)
+		}
+		s.answers.Take(t.Context(), slots.Owner{Name: "slow reader"}, maxAnswers)
+		w := httptest.NewRecorder()
+		callOf(t.Context(), &API{shares: s}, w, "root", "administrator").send(200, strings.Repeat("x", 2*smallAnswer))
+		if w.Code != 200 {
+			t.Errorf("an administrator's large answer: %d", w.Code)
+		}
+	})
+}
 
 // TestShares has one user ask for more than his share while others are served at once.
 func TestShares(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s shares
+		s := strictShares()
 		ctx, cancel := context.WithCancel(t.Context())
 		working, refused := 0, 0
 		ended := make(chan func(), userRequests)
 		for range userRequests + 10 {
 			go func() {
-				done, leave, err := s.enter(ctx, "greedy")
+				done, leave, err := startWork(ctx, s, "greedy")
 				switch {
 				case errors.Is(err, errTooMany):
 					refused++
@@ -31,7 +75,7 @@ func TestShares(t *testing.T) {
 		if working != userCalls || refused != 10 {
 			t.Errorf("%d requests are worked on and %d refused, want %d and 10", working, refused, userCalls)
 		}
-		done, leave, err := s.enter(ctx, "other")
+		done, leave, err := startWork(ctx, s, "other")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,11 +100,11 @@ func TestShares(t *testing.T) {
 // TestRateLimit has a user ask as fast as he can.
 func TestRateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s shares
+		s := strictShares()
 		ask := func(n int) time.Duration {
 			begin := time.Now()
 			for range n {
-				done, leave, err := s.enter(t.Context(), "u")
+				done, leave, err := startWork(t.Context(), s, "u")
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -63,7 +63,7 @@ func putUser(c *call) (any, error) {
 		f.refuse("tags_not_present")
 	}
 	r.Tags = f.tags("tags")
-	r.Secret = readSecret(f)
+	r.Secret = c.readSecret(f)
 	if f.err != nil {
 		return nil, f.err
 	}
@@ -71,14 +71,14 @@ func putUser(c *call) (any, error) {
 	return created(answer.GetCreated()), err
 }
 
-func readSecret(f *fields) *adminv1.Secret {
+func (c *call) readSecret(f *fields) *adminv1.Secret {
 	algorithm := f.text("hashing_algorithm")
 	switch {
 	case f.has("password") && f.has("password_hash"):
 		f.refuse("both_password_and_password_hash_are_provided")
 	case f.has("password"):
 		if password := f.string("password"); password != "" {
-			algorithm = cmp.Or(algorithm, meta.HashSHA256) // RabbitMQ can import this hash
+			algorithm = cmp.Or(algorithm, c.api.Broker.Admin().PasswordHash(), meta.HashSHA256) // RabbitMQ can import the last
 			return &adminv1.Secret{HashAlgorithm: algorithm, Secret: &adminv1.Secret_Password{Password: password}}
 		}
 	case f.has("password_hash"):
@@ -133,8 +133,13 @@ func (c *call) existingUser() error {
 	return nil
 }
 
+// hashPassword returns one of RabbitMQ's hashes, because the answer cannot name its algorithm.
 func hashPassword(c *call) (any, error) {
-	hash, _, err := meta.HashPasswordAs(c.params["password"], meta.HashSHA256)
+	algorithm := meta.HashSHA256
+	if c.api.Broker.Admin().PasswordHash() == meta.HashSHA512 {
+		algorithm = meta.HashSHA512
+	}
+	hash, _, err := meta.HashPasswordAs(c.params["password"], algorithm)
 	if err != nil {
 		return nil, err
 	}

@@ -44,6 +44,9 @@ func New(o Options) *Service {
 // Name implements auth.Provider.
 func (*Service) Name() string { return "http" }
 
+// Connections implements auth.Pooled.
+func (*Service) Connections() int { return maxConnections }
+
 // PerClient implements auth.Provider.
 func (*Service) PerClient() bool { return true }
 

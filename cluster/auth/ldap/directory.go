@@ -111,6 +111,9 @@ func (o *Options) ruleGroups() (groups []string) {
 // Name implements auth.Provider.
 func (*Directory) Name() string { return "ldap" }
 
+// Connections implements auth.Pooled.
+func (d *Directory) Connections() int { return d.opts.PoolSize }
+
 // PerClient implements auth.Provider.
 func (d *Directory) PerClient() bool { return d.queries != nil && d.queries.perClient }
 

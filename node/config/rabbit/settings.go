@@ -114,6 +114,18 @@ func (t *translator) users() {
 	}
 	t.nameSet("loopback_users", "guest")
 	t.nameSet("default_user_tags") // listed tags replace administrator
+	t.passwordHash()
+}
+
+// passwordHash does not fail for a module that is unknown here, because stored hashes still work.
+func (t *translator) passwordHash() {
+	e := t.take("password_hashing_module")
+	hash := strings.TrimPrefix(e.or("sha256"), "rabbit_password_hashing_")
+	if hash != "sha256" && hash != "sha512" {
+		t.note(e, "is not offered for new passwords, which get SHA-256")
+		hash = "sha256"
+	}
+	t.set("auth.password_hash", hash, e)
 }
 
 // nameSet translates "key.NAME = true" and "key.NAME = false". The set starts with names.

@@ -51,7 +51,6 @@ var verdicts = []struct {
 	{meaningless, "", sections(`management.definitions.require_json_extension`), "an import is checked by its content"},
 	{meaningless, "", sections(`credentials_obfuscation`), "it keeps passwords out of Erlang's crash reports"},
 	{meaningless, "", sections(`(mqtt|stomp).(auth_backends|log)`), "RabbitMQ does not read it either; all protocols use auth_backends and one log"},
-	{meaningless, "", sections(`password_hashing_module`), "each password is stored with its own algorithm"},
 	{meaningless, "", sections(`management.http_log_dir http_dispatch.access_log_dir`), "brokerctl audit shows changes and refused logins"},
 	{meaningless, "", sections(`(management|prometheus).(tcp|listener.server).(compress|\w+_timeout|max_keepalive)
 		management.(listener|tcp|ssl).cowboy_opts management.cors.max_age`),

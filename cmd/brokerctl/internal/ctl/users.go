@@ -79,7 +79,7 @@ var usersWhoami = Verb{
 }
 
 // forRabbitMQ explains in the help when not to leave the algorithm to the broker.
-const forRabbitMQ = "Passwords are hashed with argon2id, which RabbitMQ does not know. To export a user to RabbitMQ, pass\n" +
+const forRabbitMQ = "The node's auth.password_hash chooses the hash. RabbitMQ does not know argon2id: to export a user there, pass\n" +
 	"--hash-algorithm rabbit_password_hashing_sha256, which protects weak passwords less."
 
 // secretFlags add what secret reads.
@@ -87,7 +87,7 @@ func secretFlags(fs *pflag.FlagSet) {
 	fs.String("new-password-file", "", "file with the password of the user, - for standard input")
 	fs.String("password", "", "the password; visible in the process list, so prefer the file, BROKERCTL_NEW_PASSWORD or the prompt")
 	fs.String("password-hash", "", "hash as RabbitMQ exports it, base64")
-	fs.String("hash-algorithm", "", "rabbit_password_hashing_sha256 (default of a hash), rabbit_password_hashing_sha512 or brokerd_argon2id (default of a password)")
+	fs.String("hash-algorithm", "", "rabbit_password_hashing_sha256 (default of a hash), rabbit_password_hashing_sha512 or brokerd_argon2id; for a password, the node chooses by default")
 	fs.Bool("no-password", false, "the user cannot log in with a password")
 }
 
