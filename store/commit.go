@@ -59,15 +59,17 @@ type committer struct {
 	txnErr error
 	failed error // final, see persist
 
-	uncheckedCommits int // see checkedPerCommit
+	uncheckedCommits int    // see checkedPerCommit
+	checkedVersion   uint64 // the ops that checkDurable has seen reach at least this transaction
 }
 
 type blockID struct{ queue, base uint64 }
 
 // result is a claimed op and its outcome.
 type result struct {
-	op  *block.Op
-	err error
+	op    *block.Op
+	err   error
+	after uint64 // the last transaction before those of op
 }
 
 // syncs reports whether op must be durable before Done. A restart discards spilled blocks anyway.
@@ -192,7 +194,7 @@ func (c *committer) commit() {
 	puts, full := c.space()
 	for full == nil && c.refused.first != nil {
 		op := c.refused.pop()
-		c.group = append(c.group, result{op: op})
+		c.group = append(c.group, result{op: op, after: c.s.version.Load()})
 		_ = c.write(op) // a deletion fails only with its transaction
 	}
 	repeated := len(c.group)
@@ -213,7 +215,7 @@ func (c *committer) commit() {
 		if err == nil && n > 0 && int64(bytes+n) > puts {
 			err = fmt.Errorf("%w: %d bytes, %d above the floor of %d", ErrNoSpace, n, max(puts, 0), c.s.Floor())
 		}
-		c.group = append(c.group, result{op: op})
+		c.group = append(c.group, result{op: op, after: c.s.version.Load()})
 		if err == nil {
 			bytes += n
 			err = c.write(op)
@@ -247,7 +249,7 @@ func (c *committer) commit() {
 		c.s.timeCommit(began)
 	}
 	if invariant.Checking {
-		c.checkInvariants(needSync && c.s.opt.Sync == SyncAlways)
+		c.checkInvariants()
 	}
 	if !early {
 		c.complete(bytes)

@@ -2,7 +2,9 @@ package store
 
 import (
 	"errors"
+	"slices"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/invariant"
 )
 
@@ -11,8 +13,8 @@ import (
 const checkedPerCommit = 64
 
 // checkInvariants panics if the committer's state is inconsistent. It is called after each commit if
-// invariant.Checking is set, and does not allocate. synced says that the commit had to be durable.
-func (c *committer) checkInvariants(synced bool) {
+// invariant.Checking is set, and does not allocate.
+func (c *committer) checkInvariants() {
 	s := c.s
 	s.assert(c.txn == nil && len(c.ledger.changes) == 0, "a commit leaves no transaction open")
 	if c.uncheckedCommits--; c.uncheckedCommits < 0 {
@@ -26,11 +28,15 @@ func (c *committer) checkInvariants(synced bool) {
 	}
 	s.assert(s.mark.keys <= s.mark.values && s.mark.values <= s.version.Load(), "synced keys <= synced values <= version")
 	s.assert(c.toReplay <= s.opt.MinFree/8, "a replay fits into the free space")
+	for _, r := range c.group {
+		if r.op != nil && r.err == nil { // planted.ConfirmEarly has cleared the group
+			c.checkDurable(r)
+		}
+	}
 	if c.failed != nil {
 		return // the logs may be anywhere
 	}
 	s.assert(s.mends.Load()%2 == 0, "a repair ends within its commit")
-	s.assert(!synced || !c.dirtyValues && !(c.dirtyKeys && c.needKeys), "a confirmed commit is durable")
 	s.assert(c.dirtyValues || c.valueLog.synced == c.valueLog.end, "a clean value log is synced to its end")
 	s.assert(s.memtable.id == c.keyLog.id, "only the committer replaces the memtable")
 	s.assert(c.keyLog.end-logHeaderLen <= s.memtable.log, "memtable.log bounds the memtable's log")
@@ -38,6 +44,37 @@ func (c *committer) checkInvariants(synced bool) {
 		s.assert(logHeaderLen <= l.synced && l.synced <= l.end && l.end <= l.guess, "synced <= end <= guess")
 		s.assert(l.reserved == 0 || l.end <= l.reserved, "Badger writes only to allocated space")
 	}
+}
+
+// checkDurable compares what block.Op promises for a successful op with the syncs that have ended. It
+// uses none of the flags and functions by which the committer decides to sync, so that a mistake in
+// them cannot excuse itself.
+func (c *committer) checkDurable(r result) {
+	s, op := c.s, r.op
+	promised, writes, synced := s.opt.Sync == SyncAlways && !op.Lazy, true, s.mark.keys
+	switch op.Kind {
+	case block.OpPut:
+		promised = promised && !op.Desc.Spill
+		if len(op.With)+len(op.Remove) == 0 && partsOf(op.Desc) == 1 && s.valueBytes(op.Desc) > 0 {
+			synced = s.mark.values // a replay restores its key
+		}
+	case block.OpDelete:
+		promised = promised && slices.ContainsFunc(op.Remove, func(d block.Desc) bool { return !d.Spill })
+		writes = len(op.Remove) > 0
+	case block.OpState:
+		writes = len(op.Records)+len(op.Remove) > 0
+	case block.OpReplace, block.OpGone, block.OpMark:
+	case block.OpBarrier:
+		writes = false
+	case block.OpSync:
+		promised, writes = true, false
+	default:
+		return
+	}
+	if writes {
+		c.checkedVersion = r.after + 1
+	}
+	s.assert(!promised || synced >= c.checkedVersion, "a completed op is durable")
 }
 
 func (s *Store) assert(holds bool, rule string) {

@@ -3,6 +3,7 @@ package store
 import (
 	"testing"
 
+	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
@@ -36,7 +37,10 @@ func TestInvariantsCanFail(t *testing.T) {
 		spoil(c)
 		testchecks.Breaks(t, rule, c.commit)
 	}
-	c := idle()
-	c.dirtyKeys, c.needKeys = true, true
-	testchecks.Breaks(t, "a confirmed commit is durable", func() { c.checkInvariants(true) })
+	lazy := result{op: &block.Op{Kind: block.OpGone, Lazy: true}}
+	for _, op := range []*block.Op{put(1, 0, 1, 1, 16), put(1, 0, 1, 1, 1024), {Kind: block.OpMark}, {Kind: block.OpBarrier}} {
+		c := idle()
+		c.group = []result{lazy, {op: op}, lazy}
+		testchecks.Breaks(t, "a completed op is durable", c.checkInvariants)
+	}
 }

@@ -10,6 +10,9 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/invariant"
+	"github.com/brokerd/brokerd/store/journal"
+	"github.com/brokerd/brokerd/store/journal/disktest"
+	"github.com/brokerd/brokerd/test/kit/testmust"
 )
 
 // TestInvariantsCanFail breaks one rule at a time in a valid state.
@@ -74,11 +77,16 @@ func TestMemberChecksInvariants(t *testing.T) {
 		m.Apply(&raft.Log{Index: 2, Term: 1, Data: entryOf(header{term: 1, epoch: 1, number: 1}, op)})
 	}
 	for want, misuse := range map[string]func(*member){
-		"overlaps":        func(m *member) { store(m, put(1, 2, 10)) },
-		"outside the log": func(m *member) { m.install(m.state.clone()) },
+		"overlaps":             func(m *member) { store(m, put(1, 2, 10)) },
+		"before it is durable": func(m *member) { m.Apply(&raft.Log{Index: 3, Term: 1, Data: entryOf(header{term: 1})}) },
+		"outside the log":      func(m *member) { m.install(m.state.clone()) },
 	} {
 		t.Run(want, func(t *testing.T) {
-			m := &member{state: newState()}
+			j, err := journal.Open(journal.Options{Disk: disktest.New().Dir("journal"), FileSize: 8 << 10})
+			testmust.Succeed(t, err)
+			defer j.Close()
+			m := &member{state: newState(), log: j.Log(1)}
+			testmust.Succeed(t, m.log.StoreLogs([]*raft.Log{{Index: 1}, {Index: 2}}))
 			m.Apply(&raft.Log{Index: 1, Term: 1, Data: entryOf(header{term: 1}, put(0, 2, 10))})
 			defer func() {
 				if got := fmt.Sprint(recover()); !strings.Contains(got, want) {

@@ -110,7 +110,9 @@ func (m *member) apply(l *raft.Log) (ok bool, unused []garbage, err error) {
 	}
 	before := *m.state
 	if ok, unused, err = m.state.apply(l.Index, l.Term, l.Data); err == nil {
-		assert(m.state.checkEntry(&before, l.Data, ok, m.ahead.durable()))
+		// The journal shows only synced entries. ahead is the gate under test, so it is no witness.
+		durable, _ := m.log.LastIndex()
+		assert(m.state.checkEntry(&before, l.Data, ok, durable))
 	}
 	return ok, unused, err
 }
