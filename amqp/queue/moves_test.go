@@ -82,6 +82,7 @@ type moved struct {
 	id         uint64
 	persistent bool
 	priority   uint8
+	deadline   int64 // in the source, by the shorter of its own TTL and the queue's; 0 for none
 	confirmed  bool
 	consumed   bool
 	refused    bool
@@ -174,6 +175,8 @@ func (w *moves) taken(q *Queue, c *mover, p Piece, noAck bool) {
 			w.failf("message %d delivered by queue %d, it is gone", m.id, q.opts.ID)
 		case sub[1] != uint64(min(m.priority, w.priority)):
 			w.failf("message %d of priority %d in subqueue %d", m.id, m.priority, sub[1])
+		case q.opts.ID == sourceID && !m.circled && r.Deadline != m.deadline:
+			w.failf("message %d has the deadline %d, want %d", m.id, r.Deadline, m.deadline)
 		case r.Deadline != 0 && r.Deadline < w.clock.Load() && r.Deadline != r.Arrived:
 			w.failf("message %d delivered at %d, its deadline was %d", m.id, w.clock.Load(), r.Deadline)
 		case !p.Redelivered && off < w.fresh[sub]:
@@ -214,6 +217,9 @@ func (w *moves) deadLetter(l *DeadLetterBatch) {
 		r.Arrived, r.Deadline = w.clock.Load(), 0
 		w.mu.Lock()
 		m, target := w.msgs[binary.BigEndian.Uint64(r.Body)-1], w.q[1]
+		if l.Reason == deadletter.Expired && !m.circled && (m.deadline == 0 || m.deadline > r.Arrived) {
+			w.failf("message %d expires at %d, its deadline is %d", m.id, r.Arrived, m.deadline)
+		}
 		if w.circle && !m.circled && l.Reason != deadletter.MaxLen {
 			m.circled, m.fails, m.vague, target = true, 0, false, w.q[0]
 		}
@@ -434,6 +440,10 @@ func (w *moves) doPublish(t *rapid.T) {
 		r.Arrived, r.Priority = w.clock.Load(), m.priority
 		if ttl >= 0 {
 			r.Deadline = r.Arrived + ttl*int64(i%3+1)
+		}
+		m.deadline = r.Deadline
+		if byQueue := r.Arrived + w.set.MessageTTL; w.set.MessageTTL != None && (ttl < 0 || byQueue < m.deadline) {
+			m.deadline = byQueue
 		}
 		p.Block.Append(r)
 	}
