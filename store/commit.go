@@ -196,6 +196,7 @@ func (c *committer) commit() {
 		op := c.refused.pop()
 		c.group = append(c.group, result{op: op, after: c.s.version.Load()})
 		_ = c.write(op) // a deletion fails only with its transaction
+		needSync = needSync || syncs(op)
 	}
 	repeated := len(c.group)
 	for op := c.pending.first; op != nil; op = c.pending.first {
