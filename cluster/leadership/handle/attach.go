@@ -27,7 +27,7 @@ type transition struct {
 	requeues []*enginev1.Requeue
 	// greeted is set once the leader is ready. engineID is valid from then on.
 	greeted  bool
-	engineID uint64
+	engineID engineID
 	// afterClassic is set if the previous leader ran a classic queue. Such a leader answers every
 	// request, and its answers determine what must be resent.
 	afterClassic bool
@@ -64,7 +64,7 @@ func (q *Queue) Lead(h Leader, attached func()) {
 func (q *Queue) renew(turn uint64) {
 	q.mu.Lock()
 	h, greets := q.leader.(Greeter)
-	due := greets && q.open && q.turn == turn && (len(q.consumers) == 0 || q.consumerEnded)
+	due := greets && q.phase == phaseOpen && q.turn == turn && (len(q.consumers) == 0 || q.consumerEnded)
 	q.mu.Unlock()
 	if !due {
 		return
@@ -108,7 +108,7 @@ func (t *transition) awaitLingering() {
 func (q *Queue) Lose(h Leader) (turn uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if h != nil && q.leader != h || q.ended != nil || q.yielded {
+	if !q.phase.followsLeaders() || (h != nil && q.leader != h) {
 		return 0
 	}
 	q.lose()
@@ -119,10 +119,14 @@ func (q *Queue) Lose(h Leader) (turn uint64) {
 
 // lose leaves the queue without a leader. mu is held.
 func (q *Queue) lose() {
-	if q.former = 0; q.open && q.engineID != 0 {
+	q.former = 0
+	if q.phase == phaseOpen && q.engineID.classic() {
 		q.former = q.turn
 	}
-	q.leader, q.open, q.dormant = nil, false, nil
+	if q.phase.hasLeader() { // a leader that is awaited or abandoned stays so
+		q.phase = phaseLeaderless
+	}
+	q.leader, q.postponed = nil, nil
 	q.local.Store(nil)
 	q.direct.Store(false)
 	q.turn++
@@ -145,13 +149,13 @@ const (
 func (q *Queue) begin(h Leader, turn uint64) *transition {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.ended != nil || q.yielded || turn != 0 && q.turn != turn {
+	if !q.phase.followsLeaders() || (turn != 0 && q.turn != turn) {
 		return nil
 	}
 	before := q.leader // nil if it was lost
 	q.lose()
-	q.leader, q.abandoned, q.holding = h, false, false
-	t := &transition{q: q, to: h, turn: q.turn, afterClassic: q.engineID != 0}
+	q.phase, q.leader = phaseAttaching, h
+	t := &transition{q: q, to: h, turn: q.turn, afterClassic: q.engineID.classic()}
 	t.afterLoss = t.afterClassic && before == nil && isRemote(h)
 	for _, c := range q.consumers {
 		c.mu.Lock()
@@ -178,7 +182,7 @@ func (q *Queue) begin(h Leader, turn uint64) *transition {
 		return t
 	}
 	if _, greets := h.(Greeter); greets {
-		q.dormant = t // the first request activates it
+		q.phase, q.postponed = phaseDormant, t // the first request activates it
 		return nil
 	}
 	t.opened()
@@ -228,13 +232,13 @@ func (t *transition) gather() {
 // opened lets requests through to the leader. Queue.mu is held.
 func (t *transition) opened() {
 	q := t.q
-	q.open, q.engineID = true, t.engineID
+	q.phase, q.engineID = phaseOpen, t.engineID
 	if e, local := t.to.(*queue.Queue); local {
-		q.engineID = e.EngineID()
+		q.engineID = engineID(e.EngineID())
 		q.local.Store(e)
 	}
-	if q.sequencer && q.engineID == 0 { // replicated, and led by this node
-		q.engineID = t.turn
+	if q.sequencer && !q.engineID.classic() { // replicated, and led by this node
+		q.engineID = engineID(t.turn)
 	}
 	q.updateDirect()
 }
@@ -252,15 +256,16 @@ func (t *transition) greet() error {
 		}
 		<-change
 	}
-	var err error
 	if g, ok := t.to.(Greeter); ok {
-		t.engineID, err = g.Greet()
+		id, err := g.Greet()
+		if err != nil {
+			return err
+		}
+		t.engineID = engineID(id)
 	}
-	if err == nil {
-		t.greeted = true
-		t.gather()
-	}
-	return err
+	t.greeted = true
+	t.gather()
+	return nil
 }
 
 func (t *transition) over() bool {

@@ -284,7 +284,7 @@ func (c *consumer) start() (pending bool, err error) {
 		defer q.mu.Unlock()
 		if q.turn == turn { // no transition has attached it
 			q.forget(client)
-		} else if q.ended == nil {
+		} else if !q.phase.ended() {
 			pending, err = true, nil
 		}
 		return err
@@ -300,7 +300,7 @@ func (q *Queue) Cancel(client *queue.Consumer) {
 		}
 	}
 	q.mu.Lock()
-	for q.yielded {
+	for q.phase == phaseYielded {
 		change := q.change.Next()
 		q.mu.Unlock()
 		<-change

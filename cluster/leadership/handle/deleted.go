@@ -2,8 +2,6 @@ package handle
 
 import (
 	"context"
-
-	"github.com/brokerd/brokerd/amqp/queue"
 )
 
 // AfterDrop runs f in its own goroutine once the queue is deleted, unless stop is called first. It
@@ -27,7 +25,7 @@ type lifetime struct {
 
 // endLife starts the functions passed to AfterDrop if the queue is deleted. mu is held.
 func (q *Queue) endLife() {
-	if q.life != nil && q.ended == queue.ErrGone {
+	if q.life != nil && q.phase == phaseDropped {
 		q.life.end()
 	}
 }

@@ -7,6 +7,9 @@
 // leader with [Queue.Lead] and report the loss of that leader with [Queue.Lose]. Requests wait
 // while there is no leader. A handle never chooses a leader and does no I/O itself.
 //
+// A handle is in one phase at a time, which decides whether a request is passed on, waits or fails.
+// phase.go lists the phases and the calls that lead from one to the next.
+//
 // # Publishing
 //
 // The handle numbers the messages that its node publishes and keeps a copy until the leader

@@ -53,16 +53,17 @@ func (h *heldBytes) add(vhost string, n int) (all, own int64) {
 // SetVHost names the owner of the publications that wait. Call it before the handle is used.
 func (q *Queue) SetVHost(name string) { q.vhost = name }
 
-// AwaitLeader is the milder form of Abandon, for a leader that may return. Calls fail at once, but consumers
-// stay and publications wait. It returns false if the leader has changed since turn.
+// AwaitLeader is the milder form of Abandon, for a leader that may return. Calls fail at once, but
+// consumers stay and publications wait. It returns false if the leader has changed since turn.
 func (q *Queue) AwaitLeader(turn uint64) bool {
 	q.mu.Lock()
-	current := q.turn == turn && q.ended == nil && !q.yielded && !q.abandoned
-	if !current || q.holding {
+	current := q.turn == turn && q.phase.followsLeaders() && q.phase != phaseAbandoned
+	if !current || q.phase == phaseAwaiting {
 		q.mu.Unlock()
 		return current
 	}
-	q.holding, q.former = true, 0 // its link has ended, so all settlements are for the next leader
+	q.phase = phaseAwaiting
+	q.former = 0 // its link has ended, so all settlements are for the next leader
 	var held []*publication
 	for _, p := range q.senderSequence.open[q.senderSequence.off:] {
 		if !p.answered && p.weight == 0 {
@@ -119,7 +120,7 @@ func (p *publication) settleBudget() {
 
 // overflows reports whether a new publication would have to wait, and there is no room. mu is held.
 func (q *Queue) overflows() bool {
-	if !q.holding {
+	if q.phase != phaseAwaiting {
 		return false
 	}
 	held, own := q.opts.held.add(q.vhost, 0)

@@ -32,7 +32,7 @@ func (q *Queue) leave() { q.localCalls.Add(-1) }
 // updateDirect enables the fast path for publications if the engine is local and no numbered
 // publication is unanswered. mu is held.
 func (q *Queue) updateDirect() {
-	if q.open && q.local.Load() != nil && q.senderSequence.off == len(q.senderSequence.open) {
+	if q.phase == phaseOpen && q.local.Load() != nil && q.senderSequence.off == len(q.senderSequence.open) {
 		q.direct.Store(true)
 	}
 }
@@ -41,11 +41,11 @@ func (q *Queue) updateDirect() {
 func (q *Queue) Yield() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.ended != nil {
+	if q.phase.ended() {
 		return
 	}
 	q.lose()
-	q.yielded = true
+	q.phase = phaseYielded
 }
 
 // AwaitIdle waits, after Yield, until the requests in flight have reached the local engine.
@@ -65,7 +65,7 @@ func (q *Queue) Restore(e *queue.HandoffState) {
 	q.order.Lock()
 	defer q.order.Unlock()
 	q.mu.Lock()
-	ended := q.ended
+	ended := q.phase.err()
 	if ended == nil {
 		for _, client := range e.Consumers {
 			q.adopt(client)
@@ -74,7 +74,10 @@ func (q *Queue) Restore(e *queue.HandoffState) {
 		q.attempts.note(unknownAttempts, e.Loose...)
 	}
 	waiting := append(e.Waiting, q.late...)
-	q.yielded, q.late = false, nil
+	q.late = nil
+	if q.phase == phaseYielded {
+		q.phase = phaseLeaderless
+	}
 	q.change.Wake()
 	q.mu.Unlock()
 	if ended != nil {
@@ -114,7 +117,8 @@ func (q *Queue) Barrier(ctx context.Context) error {
 	for {
 		q.mu.Lock()
 		s := &q.senderSequence
-		over := q.ended != nil || !q.yielded && (s.off == len(s.open) || s.open[s.off].first > last)
+		answered := s.off == len(s.open) || s.open[s.off].first > last
+		over := q.phase.ended() || (answered && q.phase != phaseYielded)
 		change := q.change.Next()
 		q.mu.Unlock()
 		if over {
@@ -132,11 +136,11 @@ func (q *Queue) Barrier(ctx context.Context) error {
 // client waits for their outcome: those fail.
 func (q *Queue) Abandon(turn uint64) {
 	q.mu.Lock()
-	if q.turn != turn || q.ended != nil || q.yielded {
+	if q.turn != turn || !q.phase.followsLeaders() {
 		q.mu.Unlock()
 		return
 	}
-	q.abandoned = true
+	q.phase = phaseAbandoned
 	waiting, settled := q.senderSequence.takeAll(), q.settled.takeAwaited()
 	seen := q.loose // deliveries that clients saw and can no longer settle
 	q.loose = offsets.Set{}

@@ -108,27 +108,22 @@ type Queue struct {
 	order sync.Mutex
 	mu    sync.Mutex // guards the fields below
 
-	// leader is nil while none is known. open is set once the transition to it is complete.
-	leader Leader
-	open   bool
+	phase  phase
+	leader Leader          // nil unless phase.hasLeader
 	turn   uint64          // incremented whenever a leader is set or lost
 	change tasks.Broadcast // woken by each change of state
-	// engineID is the queue.Queue.EngineID of the current or last leader, 0 for a quorum queue.
-	engineID      uint64
-	sequencer     bool        // see SetSequencer
-	stream        bool        // see SetStream
-	dormant       *transition // postponed until a client uses the queue
-	yielded       bool        // between Yield and Restore, when requests wait in late
-	late          []queue.Arrival
+
+	engineID      engineID             // of the current or last leader
+	sequencer     bool                 // see SetSequencer
+	stream        bool                 // see SetStream
+	postponed     *transition          // set in phaseDormant
+	late          []queue.Arrival      // the requests of phaseYielded
 	deadLetters   []*queue.Publication // waiting for Options.ForwardDeadLetters
 	former        uint64               // turn of the previous leader, while its answers count
-	abandoned     bool                 // between Abandon and the next Lead
-	holding       bool                 // likewise for AwaitLeader
 	consumerEnded bool                 // the leader has ended a consumer; see renew
 	// prepared is the leader that PrepareDelete has paused, or nil.
 	prepared   Leader
 	replicated atomic.Bool // see SetReplicated
-	ended      error       // queue.ErrGone after Drop, queue.ErrUnavailable after Close
 	life       *lifetime   // nil until AfterDrop is called
 
 	senderSequence senderSequence
@@ -172,7 +167,7 @@ func (q *Queue) ID() uint64 { return q.id }
 func (q *Queue) reached() Leader {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.dormant != nil {
+	if q.phase == phaseDormant {
 		return q.leader
 	}
 	return q.usableLeader()
@@ -182,7 +177,7 @@ func (q *Queue) reached() Leader {
 func (q *Queue) HasLeader() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.leader != nil || q.yielded
+	return q.leader != nil || q.phase == phaseYielded
 }
 
 // Attached reports whether all consumers and unanswered publications have been re-attached to h. A
@@ -190,34 +185,34 @@ func (q *Queue) HasLeader() bool {
 func (q *Queue) Attached(h Leader) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return (h == nil || q.leader == h) && (q.open || q.dormant != nil)
+	return (h == nil || q.leader == h) && (q.phase == phaseOpen || q.phase == phaseDormant)
 }
 
-// activate starts the dormant transition, if there is one. mu is held.
+// activate starts the postponed transition, if there is one. mu is held.
 func (q *Queue) activate() {
-	if t := q.dormant; t != nil {
-		q.dormant = nil
-		go t.run()
+	if q.phase == phaseDormant {
+		go q.postponed.run()
+		q.phase, q.postponed = phaseAttaching, nil
 	}
 }
 
 func (q *Queue) usableLeader() Leader {
-	if !q.open || q.ended != nil {
+	if q.phase != phaseOpen {
 		return nil
 	}
 	return q.leader
 }
 
-// await waits for a usable leader whose turn is greater than after. It returns q.ended if the
+// await waits for a usable leader whose turn is greater than after. It returns phase.err if the
 // handle has ended, and queue.ErrUnavailable if it is abandoned or ctx ends.
 func (q *Queue) await(ctx context.Context, after uint64) (Leader, uint64, error) {
 	for {
 		q.mu.Lock()
-		if q.ended != nil || q.open && q.turn > after {
+		if q.phase.ended() || (q.phase == phaseOpen && q.turn > after) {
 			defer q.mu.Unlock()
-			return q.leader, q.turn, q.ended
+			return q.leader, q.turn, q.phase.err()
 		}
-		if q.abandoned || q.holding {
+		if q.phase == phaseAbandoned || q.phase == phaseAwaiting {
 			q.mu.Unlock()
 			return nil, 0, queue.ErrUnavailable
 		}
@@ -399,28 +394,29 @@ func (q *Queue) Resume() {
 }
 
 // Drop implements queue.Handle: the queue is deleted.
-func (q *Queue) Drop() { q.end(queue.ErrGone) }
+func (q *Queue) Drop() { q.end(phaseDropped) }
 
 // Close refuses all waiting requests when the node shuts down. It does nothing if the engine is
 // local, because the engine refuses them itself.
 func (q *Queue) Close() {
 	if q.local.Load() == nil {
-		q.end(queue.ErrUnavailable)
+		q.end(phaseClosed)
 	}
 }
 
 // end answers all waiting requests. Consumers are cancelled only if the queue was deleted.
-func (q *Queue) end(why error) {
+func (q *Queue) end(final phase) {
+	why := final.err()
 	q.mu.Lock()
-	if q.ended != nil {
+	if q.phase.ended() {
 		q.mu.Unlock()
 		return
 	}
-	q.ended = why
-	q.endLife()
 	q.lose()
+	q.phase = final
+	q.endLife()
 	late := q.late
-	q.yielded, q.late = false, nil
+	q.late = nil
 	q.change.Wake()
 	waiting, waited := q.senderSequence.takeAll(), q.senderSequence.waited
 	consumers := q.consumers
@@ -438,10 +434,9 @@ func (q *Queue) end(why error) {
 		s.end(why)
 	}
 	q.answerLate(late)
-	if !errors.Is(why, queue.ErrGone) {
-		return
+	if final == phaseDropped {
+		tellCancelled(consumers)
 	}
-	tellCancelled(consumers)
 }
 
 // answerLate answers the requests that were deferred since Yield.

@@ -32,7 +32,7 @@ type publication struct {
 	// sent is the attempt in flight, or nil.
 	sent *attempt
 	// engineID identifies the last engine that may have accepted the publication.
-	engineID uint64
+	engineID engineID
 	// holds is the attempt that decides when the publisher gets its flow-control budget back. If it
 	// is nil, the answer returns all of it. given is the number of bytes returned so far.
 	holds *attempt
@@ -51,7 +51,7 @@ type attempt struct {
 	origin queue.Origin // pub.Origin points here
 	back   int          // bytes of budget released by the leader; guarded by Queue.mu
 	// before is the value of publication.engineID before this attempt.
-	before uint64
+	before engineID
 }
 
 // Publish implements queue.Handle.
@@ -93,13 +93,13 @@ func (q *Queue) publish(p *queue.Publication) {
 		return
 	}
 	q.mu.Lock()
-	if q.yielded {
+	if q.phase == phaseYielded {
 		q.late = append(q.late, queue.Arrival{Publication: p})
 		q.mu.Unlock()
 		return
 	}
-	if q.ended != nil || q.abandoned || q.overflows() || p.Chain.Broken() {
-		why := q.ended
+	if q.phase.ended() || q.phase == phaseAbandoned || q.overflows() || p.Chain.Broken() {
+		why := q.phase.err()
 		p.Chain.Break()
 		q.mu.Unlock()
 		(&publication{q: q, client: p, size: p.Block.Size()}).finish(why)
@@ -125,7 +125,7 @@ func (q *Queue) publish(p *queue.Publication) {
 		}
 		q.activate()
 		q.watch()
-		if q.holding {
+		if q.phase == phaseAwaiting {
 			own.hold()
 			defer own.settleBudget()
 		}
@@ -147,13 +147,13 @@ func isRemote(h Leader) bool {
 // messages until they are answered.
 func (q *Queue) pass(p *queue.Publication) {
 	q.mu.Lock()
-	if q.yielded {
+	if q.phase == phaseYielded {
 		q.late = append(q.late, queue.Arrival{Publication: p})
 		q.mu.Unlock()
 		return
 	}
-	h, ended := q.usableLeader(), q.ended
-	if q.dormant != nil {
+	h, ended := q.usableLeader(), q.phase.err()
+	if q.phase == phaseDormant {
 		h = q.leader
 	}
 	_, local := h.(*queue.Queue)
@@ -218,12 +218,12 @@ func (s *senderSequence) arrived(p *publication) {
 
 // lost removes and returns the unanswered publications that were sent under another engine ID. It
 // is unknown whether that engine accepted them. Queue.mu is held.
-func (s *senderSequence) lost(engineID uint64) (list []*publication) {
-	if engineID == 0 {
+func (s *senderSequence) lost(current engineID) (list []*publication) {
+	if !current.classic() {
 		return nil
 	}
 	for _, p := range s.open[s.off:] {
-		if !p.answered && p.engineID != 0 && p.engineID != engineID {
+		if !p.answered && p.engineID.classic() && p.engineID != current {
 			p.answered, p.holds = true, nil
 			s.arrived(p)
 			list = append(list, p)
@@ -274,7 +274,7 @@ func (p *publication) due() int {
 func (a *attempt) complete(b *queue.Batch) {
 	p, q := a.of, a.of.q
 	q.mu.Lock()
-	final := p.engineID != 0 && b.Unstored() && !b.Lost() // a classic queue failed to store it
+	final := p.engineID.classic() && b.Unstored() && !b.Lost() // a classic queue failed to store it
 	if (b.Lost() || b.Unstored()) && !final {
 		if p.sent == a && !p.answered {
 			q.senderSequence.arrived(p)
@@ -378,7 +378,7 @@ func (p *publication) nack() {
 	p.answer(all)
 }
 
-// finish answers a publication that is not in the sender sequence. why is Queue.ended, which is nil
+// finish answers a publication that is not in the sender sequence. why is phase.err, which is nil
 // if the queue merely has no leader.
 func (p *publication) finish(why error) {
 	if why == queue.ErrGone {
@@ -435,7 +435,7 @@ const (
 
 // sendSoon schedules a resend of the lost attempts. mu is held.
 func (q *Queue) sendSoon() {
-	if !q.open || q.resending {
+	if q.phase != phaseOpen || q.resending {
 		return
 	}
 	q.resending = true
@@ -462,7 +462,7 @@ func (q *Queue) watch() {
 	}
 	var since time.Time
 	waits := false
-	if !q.open { // otherwise the leader answers settlements
+	if q.phase != phaseOpen { // otherwise the leader answers settlements
 		since, waits = q.settled.oldest()
 	}
 	if s.off < len(s.open) && (!waits || s.open[s.off].since.Before(since)) {
@@ -495,7 +495,7 @@ func (q *Queue) refuseLate() {
 	q.mu.Lock()
 	s := &q.senderSequence
 	s.timer = nil
-	if q.open && !q.resending {
+	if q.phase == phaseOpen && !q.resending {
 		q.mu.Unlock()
 		return
 	}
@@ -509,7 +509,7 @@ func (q *Queue) refuseLate() {
 	}
 	s.trim()
 	var unsettled []settlement
-	if !q.open {
+	if q.phase != phaseOpen {
 		unsettled = q.settled.giveUp(q.timeout())
 	}
 	q.change.Wake()

@@ -40,8 +40,8 @@ func isFinal(o queue.Outcome) bool { return o == queue.Ack || o == queue.Drop }
 // that includes requeues: its next leader treats a delivery that was neither claimed nor requeued
 // as unseen. It also includes all settlements of a transaction, which must survive a failover.
 // Other requeues are kept if they have a recount, but their clients do not wait for the next leader.
-func mustKeep(o queue.Outcome, engineID uint64, inTx bool) bool {
-	return isFinal(o) || engineID != 0 || inTx
+func mustKeep(o queue.Outcome, leader engineID, inTx bool) bool {
+	return isFinal(o) || leader.classic() || inTx
 }
 
 // end answers a settlement that had no effect because of why.
@@ -185,7 +185,7 @@ func (q *Queue) Settle(v *queue.Settlement) {
 // settle is Settle for deliveries that the handle tracks. order is held.
 func (q *Queue) settle(v *queue.Settlement) {
 	q.mu.Lock()
-	if q.yielded {
+	if q.phase == phaseYielded {
 		q.late = append(q.late, queue.Arrival{Settlement: v})
 		q.mu.Unlock()
 		return
@@ -193,8 +193,8 @@ func (q *Queue) settle(v *queue.Settlement) {
 	c, found := q.take(v)
 	again := q.recountOf(v.Outcome, c, found)
 	q.attempts.forget(v.Ranges)
-	if q.ended != nil || len(found) == 0 {
-		why := q.ended
+	if q.phase.ended() || len(found) == 0 {
+		why := q.phase.err()
 		q.mu.Unlock()
 		if why == nil && len(v.Ranges) > 0 || errors.Is(why, queue.ErrUnavailable) {
 			fail(v, queue.ErrUnavailable)
@@ -211,7 +211,7 @@ func (q *Queue) settle(v *queue.Settlement) {
 	var out, ask *queue.Settlement
 	switch {
 	case h == nil:
-		if q.abandoned && v.Done != nil { // the wait would be unbounded
+		if q.phase == phaseAbandoned && v.Done != nil { // the wait would be unbounded
 			defer v.Done()
 			fail(v, queue.ErrUnavailable)
 			v = &queue.Settlement{Outcome: v.Outcome}
@@ -225,7 +225,7 @@ func (q *Queue) settle(v *queue.Settlement) {
 		case v.Done != nil:
 			q.askDurable(out, number)
 		case isFinal(v.Outcome) && (q.settled.asked != 0 || time.Since(q.settled.at) < askEvery):
-		case q.engineID == 0:
+		case !q.engineID.classic():
 			out.Lazy = v.Outcome == queue.Ack && time.Since(q.settled.at) < flowGap
 			q.askDurable(out, number)
 		default:
@@ -313,7 +313,7 @@ func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 			if out.Done, s.done = s.done, nil; s.requeues != nil {
 				keep = append(keep, s)
 			}
-		case q.engineID != 0 && s.done != nil:
+		case q.engineID.classic() && s.done != nil:
 			q.askDurable(out, s.number)
 			fallthrough
 		default:
@@ -327,7 +327,7 @@ func (q *Queue) settleAgain(t *transition) (list []*queue.Settlement) {
 	q.settled.list = keep
 	switch n := len(keep); {
 	case n == 0:
-	case q.engineID != 0:
+	case q.engineID.classic():
 		list = append(list, q.askTaken(h, keep[n-1].number))
 	default:
 		last := &queue.Settlement{Handle: h, Outcome: queue.Ack}
@@ -360,7 +360,7 @@ func (q *Queue) askDurable(out *queue.Settlement, number uint64) {
 	s := &q.settled
 	s.asked, s.at = number, time.Now()
 	turn, local, patience := q.turn, q.local.Load() != nil, q.opts.CallTimeout
-	if q.engineID == 0 { // wait as long as refuseLate does without a leader
+	if !q.engineID.classic() { // wait as long as refuseLate does without a leader
 		patience = q.opts.PublishTimeout
 	}
 	var failed error
