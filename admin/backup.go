@@ -297,12 +297,12 @@ func (svc *backupService) RestoreQueue(stream grpc.ClientStreamingServer[adminv1
 
 // restoring is one call of RestoreQueue at the node that leads the queue.
 type restoring struct {
-	engine *queue.Queue
-	shift  int64 // milliseconds since the messages were saved
-	parts  requestReader
-	batch  queue.Batch
-	flow   restoreFlow
-	count  uint64
+	engine  *queue.Queue
+	shift   int64 // milliseconds since the messages were saved
+	parts   requestReader
+	receipt *queue.Receipt
+	flow    restoreFlow
+	count   uint64
 
 	keysFollow bool
 }
@@ -341,19 +341,18 @@ func (r *requestReader) Read(b []byte) (int, error) {
 func (svc *backupService) restoreQueue(ctx context.Context, engine *queue.Queue, first *adminv1.RestoreQueueRequest,
 	receive func() (*adminv1.RestoreQueueRequest, error)) (uint64, error) {
 	defer keepUsed(engine)()
-	done := make(chan struct{})
 	r := &restoring{engine: engine, shift: svc.ageOf(first), keysFollow: first.GetKeysFollow(),
 		parts: requestReader{next: first, receive: receive}, flow: restoreFlow{freed: make(chan struct{}, 1)}}
 	// Like a transaction, the restore counts as one message in the batch, and fails as a whole.
-	r.batch = queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}
-	r.batch.Add()
-	engine.Restorer().Begin(&r.batch)
+	r.receipt = queue.NewReceipt(1, 1)
+	r.receipt.Add() // for End
+	engine.Restorer().Begin(&r.receipt.Batch)
 	end := sync.OnceFunc(func() {
 		engine.Restorer().End(func(err error) {
 			if err != nil {
-				r.batch.SetUnstored()
+				r.receipt.SetUnstored()
 			}
-			r.batch.Done()
+			r.receipt.Done()
 		})
 	})
 	defer end() // the dead letters of a failed restore must leave, too
@@ -370,18 +369,13 @@ func (svc *backupService) restoreQueue(ctx context.Context, engine *queue.Queue,
 		}
 	}
 	end()
-	select {
-	case <-done:
-	case <-ctx.Done():
-		return 0, ctx.Err()
-	}
-	switch {
-	case r.batch.Unstored(), r.batch.Lost():
-		return 0, status.Error(codes.Unavailable, "the queue could not store all messages")
-	case len(r.batch.Refused()) > 0:
+	switch r.receipt.WaitAndVerify(ctx.Done(), engine) {
+	case queue.Stored:
+		return r.count, nil
+	case queue.Refused:
 		return 0, status.Error(codes.Aborted, "the queue has refused messages")
 	}
-	return r.count, nil
+	return 0, cmp.Or(ctx.Err(), status.Error(codes.Unavailable, "the queue could not store all messages"))
 }
 
 // nextBlock reads a block to restore, and prepares the cluster for its records.
@@ -445,9 +439,8 @@ func (r *restoring) publish(ctx context.Context, p *queue.Publication) error {
 		return err
 	}
 	r.count += uint64(p.Block.Count)
-	p.Batch, p.Flow = &r.batch, &r.flow
-	r.batch.Add()
-	r.engine.Restorer().Add(p, r.parts.past, r.keysFollow)
+	p.Flow = &r.flow
+	r.engine.Restorer().Add(r.receipt.Track(p), r.parts.past, r.keysFollow)
 	return nil
 }
 

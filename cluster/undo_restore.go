@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -53,39 +54,37 @@ const putBackTime = time.Minute
 // TTLs start anew. Unless expire is set, their own expiration has no effect in q. Deduplication lets
 // them pass, and a full queue refuses them.
 func (a *Access) PutBack(q *meta.Queue, list []block.Record, expire bool) (confirmed []bool, err error) {
-	h, done := a.Handle(q), make(chan struct{})
-	batch := &queue.Batch{Last: uint64(len(list)), Complete: func(*queue.Batch) { close(done) }}
-	batch.Add()
+	h := a.Handle(q)
+	receipt := queue.NewReceipt(0, uint64(len(list)))
 	h.Touch()
 	var client quota.Client
-	for err == nil && len(confirmed) < len(list) && len(batch.Refused()) == 0 {
-		p := &queue.Publication{Batch: batch}
+	for err == nil && len(confirmed) < len(list) && receipt.Result() == queue.Stored {
+		p := &queue.Publication{}
 		if err = a.packKept(p, list, len(confirmed), a.Quotas().Slice(), expire); err == nil {
 			err = a.admitKept(&client, &p.Block)
 		}
 		if err == nil {
 			confirmed = append(confirmed, slices.Repeat([]bool{true}, p.Block.Count)...)
-			batch.Add()
-			h.Publish(p)
+			h.Publish(receipt.Track(p))
 		}
 	}
-	batch.Done()
-	if !tasks.Await(done, time.After(putBackTime)) || batch.Unstored() {
+	ctx, cancel := context.WithTimeout(context.Background(), putBackTime)
+	defer cancel()
+	switch receipt.WaitAndVerify(ctx.Done(), h) {
+	case queue.InDoubt:
 		return nil, a.QueueError(queue.ErrUnavailable, q.Name)
+	case queue.Deleted:
+		return nil, a.QueueError(queue.ErrGone, q.Name)
+	case queue.Unavailable:
+		err = a.QueueError(queue.ErrUnavailable, q.Name)
+	case queue.Refused:
+		err = errPrecondition("queue '%s' has refused messages, which stay kept: "+
+			"if it is full, raise its limit or let it drain, and restore again", q.Name)
 	}
-	if _, gone := h.Status(); gone == queue.ErrGone { // a deleted queue confirms
-		return nil, a.QueueError(gone, q.Name)
-	}
-	for _, i := range batch.Refused() {
+	for _, i := range receipt.Refused() {
 		if i < uint64(len(confirmed)) {
 			confirmed[i] = false
 		}
-	}
-	switch {
-	case batch.Lost():
-		err = a.QueueError(queue.ErrUnavailable, q.Name)
-	case len(batch.Refused()) > 0:
-		err = errPrecondition("queue '%s' has refused messages, which stay kept: if it is full, raise its limit or let it drain, and restore again", q.Name)
 	}
 	return confirmed, err
 }

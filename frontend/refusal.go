@@ -25,7 +25,7 @@ func (p *Publisher) explained(whole *queue.Batch, q *routing.Queue) *queue.Batch
 	part := &queue.Batch{First: whole.First, Last: whole.Last, Complete: func(b *queue.Batch) {
 		if seqs := b.Refused(); len(seqs) > 0 {
 			p.c.Out.Lock()
-			p.explainer.Refused(seqs, Refusal{q.Def.Name, !b.Lost() && !b.Unstored()})
+			p.explainer.Refused(seqs, Refusal{q.Def.Name, b.Result() == queue.Refused})
 			p.c.Out.UnlockForFlush()
 			whole.Refuse(seqs...)
 		}

@@ -127,7 +127,7 @@ func (c *StandbyCopy) Apply(ticket uint64, u *Update, done func(present int, err
 
 // failure returns ErrUnavailable unless all messages of a completed batch are stored.
 func (b *Batch) failure() error {
-	if b.Lost() || b.Unstored() || len(b.Refused()) > 0 {
+	if b.Result() != Stored {
 		return ErrUnavailable
 	}
 	return nil

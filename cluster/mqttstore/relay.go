@@ -230,28 +230,27 @@ type outcome struct {
 // send publishes parcels once and waits for the answers.
 func (e *Engine) send(to *routing.Queue, round []parcel) outcome {
 	list := e.publications(to, round)
-	answers := make(chan *queue.Batch, len(list))
-	for _, p := range list {
+	receipts := make([]*queue.Receipt, len(list))
+	for i, p := range list {
 		first := p.Origin.First
-		p.Batch = &queue.Batch{First: first, Last: first + uint64(p.Block.Count) - 1, Complete: func(b *queue.Batch) { answers <- b }}
-		p.Batch.Add()
-		to.Handle.Publish(p)
+		receipts[i] = queue.NewReceipt(first, first+uint64(p.Block.Count)-1)
+		to.Handle.Publish(receipts[i].Track(p))
 	}
 	// A queue on a full disk answers only when it has room again.
 	defer time.AfterFunc(time.Second, func() { e.markStuck(to.Def.ID) }).Stop()
 	o := outcome{open: math.MaxUint64}
-	for range list {
-		select {
-		case b := <-answers:
-			o.unstored, o.lost = o.unstored || b.Unstored(), o.lost || b.Lost()
-			if b.Unstored() || b.Lost() {
-				o.open = min(o.open, b.First)
-			}
-			for _, n := range b.Refused() {
-				o.open = min(o.open, n)
-			}
-		case <-e.ctx.Done():
+	for _, r := range receipts {
+		result := r.Wait(e.ctx.Done())
+		if e.ctx.Err() != nil {
 			return outcome{lost: true}
+		}
+		o.unstored = o.unstored || result == queue.InDoubt
+		o.lost = o.lost || r.Lost() // tells a broken link from a failed write
+		if result == queue.Unavailable || result == queue.InDoubt {
+			o.open = min(o.open, r.First)
+		}
+		for _, n := range r.Refused() {
+			o.open = min(o.open, n)
 		}
 	}
 	return o

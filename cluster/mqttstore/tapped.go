@@ -5,7 +5,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/pubsub"
 	"github.com/brokerd/brokerd/cluster/republish"
-	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // tapped is the target that stands for all clean sessions. Their routing.Queue has this ID.
@@ -30,13 +29,9 @@ func (e *Engine) sendTapped(round []parcel) {
 			}
 		}
 	}
-	done := make(chan struct{})
-	batch := &queue.Batch{Complete: func(*queue.Batch) { close(done) }}
-	batch.Add()
+	receipt := queue.NewReceipt(0, 0)
 	for _, part := range out.Parts {
-		batch.Add()
-		part.To.Handle.Publish(&queue.Publication{Block: part.Block, Batch: batch})
+		part.To.Handle.Publish(receipt.Track(&queue.Publication{Block: part.Block}))
 	}
-	batch.Done()
-	tasks.Await(done, e.ctx.Done())
+	receipt.Wait(e.ctx.Done())
 }

@@ -48,8 +48,7 @@ func (s Stream) Arguments() []byte {
 // Handle is a stream, wherever it is led.
 type Handle interface {
 	stream.Caller
-	Publish(*queue.Publication)
-	Status() (queue.Status, error)
+	queue.Target
 }
 
 // Options connect a Store to its node. All fields must be set.
@@ -153,21 +152,8 @@ func (s *Store) Publish(ctx context.Context, q *meta.Queue, list ...*queue.Publi
 	if h == nil || !s.awaitEngine(ctx, q.ID, h) {
 		return ErrUnavailable
 	}
-	done := make(chan *queue.Batch, len(list))
-	for _, p := range list {
-		p.Batch = &queue.Batch{First: 1, Last: uint64(p.Block.Count), Complete: func(b *queue.Batch) { done <- b }}
-		p.Batch.Add()
-		h.Publish(p)
-	}
-	for range list {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case b := <-done:
-			if len(b.Refused()) > 0 || b.Lost() || b.Unstored() || s.opts.State().Deleted(q.ID) { // a deleted stream confirms and drops
-				return ErrUnavailable
-			}
-		}
+	if queue.PublishAndWait(ctx.Done(), h, list...) != queue.Stored {
+		return cmp.Or(ctx.Err(), ErrUnavailable)
 	}
 	return nil
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/routing"
-	"github.com/brokerd/brokerd/internal/tasks"
 )
 
 // MaxHistoryBytes bounds the total body size that an x-recent-history exchange keeps, in memory or
@@ -35,8 +34,8 @@ func (s *Sender) Replay(ctx context.Context, bind *meta.Binding) error {
 	case err != nil:
 		return fmt.Errorf("bound, but the history of exchange '%s' cannot be read; unbind and bind again for it: %w", bind.Source, err)
 	}
-	done := make(chan struct{})
-	out := &Outgoing{Batch: &queue.Batch{First: 1, Last: 1, Complete: func(*queue.Batch) { close(done) }}}
+	receipt := queue.NewReceipt(1, 1)
+	out := &Outgoing{Batch: &receipt.Batch}
 	now := s.opts.Clock.Now()
 	for _, piece := range pieces {
 		for rest := piece.Records; piece.Count > 0; piece.Count-- {
@@ -57,7 +56,7 @@ func (s *Sender) Replay(ctx context.Context, bind *meta.Binding) error {
 		}
 	}
 	s.Send(out, &queue.DeadLetterBatch{})
-	if !tasks.Await(done, ctx.Done()) {
+	if receipt.Wait(ctx.Done()) == queue.InDoubt && ctx.Err() != nil {
 		return fmt.Errorf("bound, but the history of exchange '%s' is not stored yet: %w", bind.Source, ctx.Err())
 	}
 	return nil

@@ -266,16 +266,13 @@ func (k *persistentSession) keepRetained(s *subscription, records []block.Record
 		if b.Count == 0 {
 			break
 		}
-		done := make(chan struct{})
-		batch := &queue.Batch{First: 1, Last: uint64(b.Count), Complete: func(*queue.Batch) { close(done) }}
-		batch.Add()
-		k.handle.Publish(&queue.Publication{Block: b, Batch: batch})
-		select {
-		case <-done:
-		case <-k.conn.Ending():
+		result := queue.PublishAndWait(k.conn.Ending(), k.handle, &queue.Publication{Block: b})
+		switch {
+		case tasks.Closed(k.conn.Ending()):
 			return frontend.ErrEnding
-		}
-		if len(batch.Refused()) > 0 {
+		case result == queue.Deleted: // the loss of its consumer ends the connection
+			return nil
+		case result != queue.Stored:
 			return wiremqtt.Errorf(wiremqtt.QuotaExceeded, "queue '%s' has not accepted the retained messages", k.name)
 		}
 	}

@@ -178,21 +178,19 @@ func (k *persistentSession) route(r *block.Record) error {
 // have taken it. The store cannot pass it on: repeating it for a queue that is full would repeat it
 // for all others.
 func (k *persistentSession) passSequenced() wiremqtt.Reason {
-	part, taken := k.sequenced.Parts[0], make(chan bool, 1)
+	part := k.sequenced.Parts[0]
 	k.sequenced = republish.Outgoing{}
-	batch := &queue.Batch{First: 1, Last: 1, Complete: func(b *queue.Batch) { taken <- len(b.Refused()) == 0 }}
-	batch.Add()
 	k.conn.pause()
 	defer k.conn.Resume()
-	part.To.Handle.Publish(&queue.Publication{Block: part.Block, Batch: batch})
-	select {
-	case ok := <-taken:
-		if ok {
-			return wiremqtt.Success
-		} else if k.conn.Rabbit43() && !batch.Lost() && !batch.Unstored() {
-			return wiremqtt.QuotaExceeded
-		}
-	case <-k.conn.Ending():
+	// A deleted exchange counts as having accepted the message, so there is nothing to verify.
+	receipt := queue.NewReceipt(1, 1)
+	part.To.Handle.Publish(receipt.Track(&queue.Publication{Block: part.Block}))
+	result := receipt.Wait(k.conn.Ending())
+	if result == queue.Stored {
+		return wiremqtt.Success
+	}
+	if result == queue.Refused && k.conn.Rabbit43() {
+		return wiremqtt.QuotaExceeded
 	}
 	return wiremqtt.ImplementationError
 }
