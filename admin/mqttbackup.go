@@ -56,7 +56,10 @@ func (svc *backupService) saveRetained(ctx context.Context, q *meta.Queue, send 
 		end.Messages++
 		return unsent == nil
 	})
-	if err := cmp.Or(err, unsent, out.flush()); err != nil {
+	if err := cmp.Or(err, unsent); err != nil {
+		return err
+	}
+	if err := out.flush(); err != nil {
 		return err
 	}
 	var present backup.Present

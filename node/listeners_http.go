@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	nethttp "net/http"
@@ -45,8 +44,10 @@ func httpPorts(cfg *config.Config) []httpPort {
 // listenHTTP closes the listeners that are no longer configured, and opens the missing ones.
 func (n *Node) listenHTTP(ctx context.Context, cfg *config.Config, open *listeners) (err error) {
 	wanted := httpPorts(cfg)
-	if err := cmp.Or(n.loadCerts(open, "http.tls", len(wanted) > 0 && cfg.HTTP.Cert != "", httpCertificates),
-		n.loadCerts(open, "metrics.tls", cfg.Metrics.TLSListen != "", metricsCertificates)); err != nil {
+	if err := n.loadCerts(open, "http.tls", len(wanted) > 0 && cfg.HTTP.Cert != "", httpCertificates); err != nil {
+		return err
+	}
+	if err := n.loadCerts(open, "metrics.tls", cfg.Metrics.TLSListen != "", metricsCertificates); err != nil {
 		return err
 	}
 	var kept, stale []httpListener

@@ -52,8 +52,10 @@ func (n *Node) listen(ctx context.Context, cfg *config.Config, open *listeners) 
 		}
 	}
 	open.protocols = inUse
-	if err := cmp.Or(n.loadCerts(open, "amqp.tls", cfg.TLSListener() != "", n.amqpCertificates),
-		n.loadCerts(open, "websocket.tls", cfg.WebTLS.Cert != "", webCertificates)); err != nil {
+	if err := n.loadCerts(open, "amqp.tls", cfg.TLSListener() != "", n.amqpCertificates); err != nil {
+		return err
+	}
+	if err := n.loadCerts(open, "websocket.tls", cfg.WebTLS.Cert != "", webCertificates); err != nil {
 		return err
 	}
 	for _, l := range wanted {

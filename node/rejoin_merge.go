@@ -131,7 +131,10 @@ func (n *Node) fillable(q *meta.Queue) bool {
 
 // restoreFormer merges the backup of the node's former data into the cluster.
 func (n *Node) restoreFormer(ctx context.Context, conn *grpc.ClientConn, b *backup.Backup, was formerMetadata, out *Rejoined, tell func(string)) (err error) {
-	if err := cmp.Or(n.broker.Meta().ReadIndex(ctx), n.leadOwnGroups(ctx)); err != nil {
+	if err := n.broker.Meta().ReadIndex(ctx); err != nil {
+		return err
+	}
+	if err := n.leadOwnGroups(ctx); err != nil {
 		return err
 	}
 	if role := n.broker.State().Pairing().Role; role == meta.Standby || role == meta.Promoting {

@@ -1,7 +1,6 @@
 package migrate
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,7 +75,14 @@ func (t *transfer) putBack(ctx context.Context, copies []link.Message) error {
 	defer back.close()
 	for i := range copies {
 		m := &copies[i]
-		if err := cmp.Or(m.Edit(func(p *wire.Properties) { removeHeader(p, headerFailures); removeHeader(p, headerReturns) }), back.address(m)); err != nil {
+		err := m.Edit(func(p *wire.Properties) {
+			removeHeader(p, headerFailures)
+			removeHeader(p, headerReturns)
+		})
+		if err != nil {
+			return err
+		}
+		if err := back.address(m); err != nil {
 			return err
 		}
 	}

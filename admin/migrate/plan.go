@@ -186,7 +186,10 @@ func (p *plan) readServer(ctx context.Context, api *management, builtIn []string
 	var nodes []struct {
 		Plugins []string `json:"enabled_plugins"`
 	}
-	if err := cmp.Or(api.get(ctx, "overview", &overview), api.statistics(ctx, "nodes?columns=name,enabled_plugins", &nodes)); err != nil {
+	if err := api.get(ctx, "overview", &overview); err != nil {
+		return err
+	}
+	if err := api.statistics(ctx, "nodes?columns=name,enabled_plugins", &nodes); err != nil {
 		return err
 	}
 	p.spec.Version, p.spec.Cluster = overview.Version, overview.Cluster

@@ -221,9 +221,13 @@ func (m *management) readClients(ctx context.Context, v *survey) error {
 	if err := m.get(ctx, liveConnections, &live); err != nil {
 		return err
 	}
-	if err := cmp.Or(m.get(ctx, "overview?columns=node,rates_mode,rabbitmq_version", &overview),
-		m.statistics(ctx, "connections?columns=name,vhost,user,protocol,channels,client_properties", &sampled),
-		m.statistics(ctx, "channels?columns=name,connection_details.name,consumer_count,message_stats.publish", &channels)); err != nil {
+	if err := m.get(ctx, "overview?columns=node,rates_mode,rabbitmq_version", &overview); err != nil {
+		return err
+	}
+	if err := m.statistics(ctx, "connections?columns=name,vhost,user,protocol,channels,client_properties", &sampled); err != nil {
+		return err
+	}
+	if err := m.statistics(ctx, "channels?columns=name,connection_details.name,consumer_count,message_stats.publish", &channels); err != nil {
 		return err
 	}
 	v.node, v.version = overview.Node, overview.Version

@@ -1,7 +1,6 @@
 package standby
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -187,7 +186,10 @@ func (f *follower) put(ctx context.Context, entity meta.Entity) error {
 		}
 	case *meta.Queue:
 		if own := f.s.broker.State().AnyQueue(e.VHost, e.Name); own != nil {
-			return cmp.Or(propose(meta.SetQueueArguments{ID: own.ID, Arguments: e.Arguments}), propose(meta.PauseQueue{ID: own.ID, Paused: e.Paused}))
+			if err := propose(meta.SetQueueArguments{ID: own.ID, Arguments: e.Arguments}); err != nil {
+				return err
+			}
+			return propose(meta.PauseQueue{ID: own.ID, Paused: e.Paused})
 		}
 		return f.s.broker.DeclareLike(ctx, e, nil, propose)
 	}

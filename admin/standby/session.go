@@ -220,12 +220,15 @@ func (n *session) finish(ctx context.Context, ask *roundRequest, out *part) erro
 	}
 	n.began = time.Now()
 	n.left.Store(max(n.left.Load(), int64(ask.Budget/2)))
-	err = cmp.Or(err, each(n.filter(func(src *source) bool { return src.stream != nil || src.store != nil }), readers, func(src *source) error {
-		for more := true; more; more = src.behind && n.share(1) > 0 {
-			n.left.Add(-int64(src.readOther(ctx, min(n.share(1), maxRead), ask.Halted != 0)))
-		}
-		return nil
-	}))
+	if err == nil {
+		others := n.filter(func(src *source) bool { return src.stream != nil || src.store != nil })
+		err = each(others, readers, func(src *source) error {
+			for more := true; more; more = src.behind && n.share(1) > 0 {
+				n.left.Add(-int64(src.readOther(ctx, min(n.share(1), maxRead), ask.Halted != 0)))
+			}
+			return nil
+		})
+	}
 
 	out.Fresh, out.Updates = n.fresh, map[uint64]*update{}
 	n.fresh, n.began = false, time.Time{}

@@ -56,7 +56,10 @@ func (p *pipe) Read(b []byte) (n int, err error) {
 
 func (p *pipe) encode(v any) error {
 	w := bufio.NewWriter(p)
-	return cmp.Or(gob.NewEncoder(w).Encode(v), w.Flush())
+	if err := gob.NewEncoder(w).Encode(v); err != nil {
+		return err
+	}
+	return w.Flush()
 }
 
 // call sends a request to a node of either cluster.
@@ -77,7 +80,11 @@ func call(ctx context.Context, conn grpc.ClientConnInterface, r *request) (*repl
 		m, err := s.Recv()
 		return m.GetBlocks(), err
 	}}
-	if err := cmp.Or(p.encode(r), s.CloseSend()); err != nil && err != io.EOF { // after io.EOF, Recv has the cause
+	err = p.encode(r)
+	if err == nil {
+		err = s.CloseSend()
+	}
+	if err != nil && err != io.EOF { // after io.EOF, Recv has the cause
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
 	a := new(reply)

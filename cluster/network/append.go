@@ -98,7 +98,11 @@ func (p *appendPipeline) AppendEntries(m *raft.AppendEntriesRequest, response *r
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(p.conn.SetWriteDeadline(call.start.Add(raftTimeout)), p.out.request(m)); err != nil {
+	err = p.conn.SetWriteDeadline(call.start.Add(raftTimeout))
+	if err == nil {
+		err = p.out.request(m)
+	}
+	if err != nil {
 		_ = p.conn.Close() // ends read
 		return nil, err
 	}

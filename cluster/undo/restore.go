@@ -69,7 +69,10 @@ func (b *Bins) Restore(ctx context.Context, n Name, s Selection, deliver Deliver
 // Preview is Restore for a deliver that confirms nothing. It may run beside a restore.
 func (b *Bins) Preview(ctx context.Context, n Name, s Selection, deliver Deliver) error {
 	cursors, err := b.open(ctx, n, s)
-	return cmp.Or(err, b.merge(ctx, cursors, s, deliver))
+	if err != nil {
+		return err
+	}
+	return b.merge(ctx, cursors, s, deliver)
 }
 
 // merge delivers the messages of all cursors by their times.
@@ -81,9 +84,12 @@ func (b *Bins) merge(ctx context.Context, cursors []*cursor, s Selection, delive
 	}
 	for err == nil {
 		for _, c := range cursors {
-			err = cmp.Or(err, b.fill(ctx, c))
+			if err := b.fill(ctx, c); err != nil {
+				return err
+			}
 		}
-		if cursors = slices.DeleteFunc(cursors, func(c *cursor) bool { return c.next >= c.end }); err != nil || len(cursors) == 0 {
+		cursors = slices.DeleteFunc(cursors, func(c *cursor) bool { return c.next >= c.end })
+		if len(cursors) == 0 {
 			break
 		}
 		slices.SortStableFunc(cursors, func(x, y *cursor) int { return cmp.Compare(block.ArrivedOf(x.page), block.ArrivedOf(y.page)) })

@@ -1,7 +1,6 @@
 package link
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -72,9 +71,13 @@ func (s *sink10) transfer(ctx context.Context, parts [3][]byte, size int) error 
 	var tag [8]byte
 	t := wire10.Transfer{DeliveryID: wire10.Some(uint32(s.sent)), Tag: binary.BigEndian.AppendUint64(tag[:0], s.sent)}
 	for size > 0 {
-		err := cmp.Or(
-			c.room.wait(ctx, &c.mu, func() bool { return len(c.out) <= maxUnsent || ss.err != nil }),
-			ss.changed.wait(ctx, &c.mu, func() bool { return (s.partial || s.credit() > 0) && int32(s.windowEnd-s.nextOut) > 0 || ss.err != nil }))
+		err := c.room.wait(ctx, &c.mu, func() bool { return len(c.out) <= maxUnsent || ss.err != nil })
+		if err == nil {
+			err = ss.changed.wait(ctx, &c.mu, func() bool {
+				maySend := (s.partial || s.credit() > 0) && int32(s.windowEnd-s.nextOut) > 0
+				return maySend || ss.err != nil
+			})
+		}
 		if err != nil || ss.err != nil {
 			ss.close(err)
 			return ss.err

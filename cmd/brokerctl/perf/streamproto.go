@@ -208,7 +208,10 @@ func (b *consuming) streamFrames() error {
 		case f.Key == ws.Deliver:
 			credit++
 			_, chunk, entries := f.Deliver()
-			if err := cmp.Or(f.Err, b.receiveChunk(chunk, ws.Reader{Rest: entries})); err != nil {
+			if err := f.Err; err != nil {
+				return err
+			}
+			if err := b.receiveChunk(chunk, ws.Reader{Rest: entries}); err != nil {
 				return err
 			}
 		}
