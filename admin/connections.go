@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -210,7 +211,7 @@ func (svc *connectionService) CloseConnection(ctx context.Context, r *adminv1.Cl
 		}
 	}
 	ctx, match := wantedConnections(ctx, svc.broker, administrator, "", "")
-	if svc.amqp.CloseConnections(reason, func(c frontend.Connection) bool { return match(c) && text(c.Title()) == r.GetName() }) > 0 {
+	if svc.amqp.CloseConnections(errors.New(reason), func(c frontend.Connection) bool { return match(c) && text(c.Title()) == r.GetName() }) > 0 {
 		return &adminv1.CloseConnectionResponse{}, nil
 	}
 	if r.GetLocalOnly() {
@@ -241,7 +242,7 @@ func (svc *connectionService) CloseConnections(ctx context.Context, r *adminv1.C
 	}
 	out := &adminv1.CloseConnectionsResponse{}
 	ctx, match := wantedConnections(ctx, svc.broker, administrator, r.GetVhost(), user)
-	out.Closed = uint64(svc.amqp.CloseConnections(reason, match))
+	out.Closed = uint64(svc.amqp.CloseConnections(errors.New(reason), match))
 	if r.GetLocalOnly() {
 		return out, nil
 	}

@@ -73,7 +73,7 @@ func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, er
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	if s := b.State(); !s.Serves() {
-		return nil, wire.Errorf(wire.ConnectionForced, "%s", s.Refusal())
+		return nil, wire.Forced(s.Refusal())
 	} else if s.VHost(vhost) == nil {
 		return nil, errNotAllowed("vhost %s not found", vhost)
 	}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -213,13 +214,13 @@ func (b *Broker) rebuild(s *meta.State) {
 // have been deleted.
 type revocation struct {
 	ids    map[uint64]bool
-	reason string
+	reason error
 }
 
 // revoke marks the open connections that match, so that Access.Revoked also catches those that the
 // server has not registered yet. Broker.mu is held, so no connection is opened meanwhile.
-func (u *usage) revoke(reason string, match func(*Access) bool) revocation {
-	err := wire.Errorf(wire.ConnectionForced, "%s", reason)
+func (u *usage) revoke(reason error, match func(*Access) bool) revocation {
+	err := wire.Forced(reason)
 	return revocation{reason: reason, ids: u.connections(func(a *Access) bool {
 		if !match(a) {
 			return false
@@ -230,18 +231,18 @@ func (u *usage) revoke(reason string, match func(*Access) bool) revocation {
 }
 
 func (u *usage) revokeVHost(name string) revocation {
-	return u.revoke(fmt.Sprintf("vhost '%s' is deleted", name), func(a *Access) bool { return a.vhost == name })
+	return u.revoke(fmt.Errorf("vhost '%s' is deleted", name), func(a *Access) bool { return a.vhost == name })
 }
 
 func (u *usage) revokeUser(name string) revocation {
-	return u.revoke(fmt.Sprintf("user '%s' is deleted", name), func(a *Access) bool {
+	return u.revoke(fmt.Errorf("user '%s' is deleted", name), func(a *Access) bool {
 		return a.user.Key() == name || a.user.Via == auth.Internal && a.user.Name == name
 	})
 }
 
 // revokeOwners revokes the connections that may have declared exclusive queues.
 func (u *usage) revokeOwners() revocation {
-	return u.revoke("the cluster took this node for dead and deleted exclusive queues",
+	return u.revoke(errors.New("the cluster took this node for dead and deleted exclusive queues"),
 		func(a *Access) bool { return a.owning.Load() })
 }
 

@@ -33,7 +33,7 @@ func rabbitTypeName(queueType string) string { return "rabbit_" + queueType + "_
 func checkArguments(r resource, args wire.Table, rules ...policy.ArgumentRule) error {
 	for _, a := range rules {
 		if detail := a.Check(args); detail != "" {
-			return errPrecondition("invalid arg '%s' for %s: %s", a.Name, r, detail)
+			return errBadArgument(a.Name, "invalid arg '%s' for %s: %s", a.Name, r, detail)
 		}
 	}
 	return nil
@@ -54,7 +54,7 @@ func checkQueueArguments(r resource, args wire.Table) error {
 	kind := declaredType(args)
 	for _, a := range policy.QueueArguments {
 		if _, ok := args.Get(a.Name); ok && !a.AcceptedBy(kind) {
-			return errPrecondition("invalid arg '%s' for %s of queue type %s", a.Name, r, rabbitTypeName(kind))
+			return errBadArgument(a.Name, "invalid arg '%s' for %s of queue type %s", a.Name, r, rabbitTypeName(kind))
 		}
 	}
 	return nil
@@ -126,7 +126,7 @@ func CheckConsumeArguments(queueName, vhost string, args wire.Table) (c ConsumeA
 	}
 	for _, key := range streamOnlyArguments {
 		if _, ok := args.Get(key); ok {
-			return c, errPrecondition("invalid arg '%s' for %s of queue type %s", key, r, rabbitTypeName(typeClassic))
+			return c, errBadArgument(key, "invalid arg '%s' for %s of queue type %s", key, r, rabbitTypeName(typeClassic))
 		}
 	}
 	return c, nil

@@ -7,6 +7,7 @@ import (
 	"hash/maphash"
 	"strings"
 
+	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/audit"
@@ -99,5 +100,5 @@ func (a *Access) refuse(op auth.Operation, name, text string) error {
 	if id := maphash.String(nameSeed, name) ^ maphash.Comparable(nameSeed, op); a.client != nil && a.refused.Swap(id) != id {
 		a.broker.records.audit.Add(a.actor().Sign(audit.Entry{Kind: audit.Refusal, Action: "Access", VHost: a.vhost, Object: name, Error: text}))
 	}
-	return errAccessRefused(text)
+	return wire.Errorf(wire.AccessRefused, "%s", text).Because(wire.ErrNoPermission)
 }

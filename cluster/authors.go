@@ -98,6 +98,9 @@ func (au *Authors) IdentityOf(ctx context.Context, a meta.Author) (*auth.Identit
 	return id, err
 }
 
+// ErrAuthor is the cause of the errors of Authors.While that blame the author. It begins their texts.
+var ErrAuthor = errors.New("its author")
+
 // While is auth.Watches.While for the right to set a link in vhost. It watches only stored
 // users. The links of administrators belong to the cluster, and other backends may tell a user's
 // tags only during a login.
@@ -107,15 +110,15 @@ func (au *Authors) While(ctx context.Context, a meta.Author, vhost string) (_ co
 	}
 	id, err := au.IdentityOf(ctx, a)
 	if err != nil {
-		return nil, nil, fmt.Errorf("its author: %s", auth.Cause(err))
+		return nil, nil, fmt.Errorf("%w: %s", ErrAuthor, auth.Cause(err))
 	}
 	ctx, stop = au.watches.While(ctx, id, func(now *auth.Identity) error {
 		switch {
 		case slices.Contains(now.Tags, "administrator"):
 		case !now.AllowsVHost(vhost):
-			return fmt.Errorf("its author '%s' has no access to vhost '%s'", a.Name, vhost)
+			return fmt.Errorf("%w '%s' has no access to vhost '%s'", ErrAuthor, a.Name, vhost)
 		case !slices.Contains(now.Tags, "policymaker") && !au.backends.LendsTags():
-			return fmt.Errorf("its author '%s' lacks the tag policymaker", a.Name)
+			return fmt.Errorf("%w '%s' lacks the tag policymaker", ErrAuthor, a.Name)
 		}
 		return nil
 	})

@@ -66,7 +66,7 @@ func (b *Broker) reserveQueue(ctx context.Context, r resource, kind string) (don
 		return nil, errPrecondition("cannot declare queue '%s': "+shareUsedUp, r.name, r.vhost)
 	}
 	inCluster, err := b.newQueues.reserve(ctx, l.Queues, func() int { return b.State().NumQueues() }, func() error {
-		return errPrecondition("cannot declare queue '%s': queue limit in cluster (%d) is reached", r.name, l.Queues)
+		return errObjectLimit("cannot declare queue '%s': queue limit in cluster (%d) is reached", r.name, l.Queues)
 	})
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func (b *Broker) reserveQueue(ctx context.Context, r resource, kind string) (don
 func (b *Broker) reserveExchange(r resource) (done func(), _ error) {
 	limit := b.bounds(r.vhost).Exchanges
 	done, err := b.newExchanges.reserve(b.tasks.Context(), limit, func() int { return b.State().NumExchanges() }, func() error {
-		return errPrecondition("cannot declare %s: exchange limit of %d is reached", r, limit)
+		return errObjectLimit("cannot declare %s: exchange limit of %d is reached", r, limit)
 	})
 	if err != nil && b.State().Exchange(r.vhost, r.name) != nil {
 		return func() {}, nil
@@ -97,7 +97,7 @@ func (ad *Admin) reserveVHost(ctx context.Context, name string) (done func(), _ 
 		return len(slices.DeleteFunc(slices.Collect(ad.broker.State().VHosts()), func(v *meta.VHost) bool { return v.Name == ad.broker.opts.OwnVHost }))
 	}
 	done, err := ad.newVHosts.reserve(ctx, limit, count, func() error {
-		return errPrecondition("cannot create vhost '%s': vhost limit of %d is reached", name, limit)
+		return errObjectLimit("cannot create vhost '%s': vhost limit of %d is reached", name, limit)
 	})
 	if err != nil && ad.broker.State().VHost(name) != nil {
 		return func() {}, nil

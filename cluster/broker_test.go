@@ -236,10 +236,10 @@ type closingHost struct {
 	node *testNode
 }
 
-func (h closingHost) CloseConnections(match func(id uint64, vhost, user string) bool, reason string) {
+func (h closingHost) CloseConnections(match func(id uint64, vhost, user string) bool, reason error) {
 	h.node.closingMu.Lock()
 	defer h.node.closingMu.Unlock()
 	if match(1, "", "") {
-		h.node.closing = append(h.node.closing, reason)
+		h.node.closing = append(h.node.closing, reason.Error())
 	}
 }

@@ -19,6 +19,21 @@ func errPrecondition(format string, args ...any) error {
 	return wire.Errorf(wire.PreconditionFailed, format, args...)
 }
 
+// errBadArgument is errPrecondition for the argument with this name.
+func errBadArgument(name, format string, args ...any) error {
+	return wire.Errorf(wire.PreconditionFailed, format, args...).Because(wire.BadArgument(name))
+}
+
+// errObjectLimit refuses a queue, exchange or vhost because there are too many.
+func errObjectLimit(format string, args ...any) error {
+	return wire.Errorf(wire.PreconditionFailed, format, args...).Because(wire.ErrLimit)
+}
+
+// errClientLimit refuses a connection or channel because there are too many.
+func errClientLimit(format string, args ...any) error {
+	return wire.Errorf(wire.NotAllowed, format, args...).Because(wire.ErrLimit)
+}
+
 // errNotFound means that an exchange or queue does not exist.
 func errNotFound(r resource) error { return wire.Errorf(wire.NotFound, "no %s", r) }
 
@@ -34,7 +49,7 @@ func errReserved(r resource) error {
 }
 
 func errInequivalent(field string, r resource, received, current string) error {
-	return errPrecondition("inequivalent arg '%s' for %s: received %s but current is %s", field, r, received, current)
+	return errBadArgument(field, "inequivalent arg '%s' for %s: received %s but current is %s", field, r, received, current)
 }
 
 var errDefaultExchange = errAccessRefused("operation not permitted on the default exchange")
@@ -77,7 +92,7 @@ func clientError(err error, r resource) error {
 	case errors.Is(err, queue.ErrNotEmpty):
 		return errPrecondition("%s not empty", r)
 	case errors.Is(err, queue.ErrExclusiveUse):
-		return errAccessRefused(r.String() + " in exclusive use")
+		return wire.Errorf(wire.AccessRefused, "%s in exclusive use", r).Because(queue.ErrExclusiveUse)
 	case errors.Is(err, queue.ErrUnavailable):
 		return wire.Errorf(wire.NotFound, "home node of %s is down or inaccessible", r)
 	case errors.Is(err, meta.ErrNotLeader), errors.Is(err, meta.ErrLeadershipLost), errors.Is(err, meta.ErrTimeout),

@@ -107,7 +107,7 @@ func (a *Access) checkTarget(r resource, args wire.Table, key string) error {
 		return nil
 	}
 	if v.Kind != wire.KindString {
-		return errPrecondition("invalid type '%s' for arg '%s' in %s", v.Kind, key, r)
+		return errBadArgument(key, "invalid type '%s' for arg '%s' in %s", v.Kind, key, r)
 	}
 	if err := a.check(auth.Read, r); err != nil {
 		return err

@@ -12,7 +12,7 @@ type Host interface {
 	// reason, for example because their vhost or user was deleted. id is the one passed to
 	// Broker.Open. It is called while a change is applied, so it must not block or call the Broker.
 	// Access.Revoked covers connections that are still opening.
-	CloseConnections(match func(id uint64, vhost, user string) bool, reason string)
+	CloseConnections(match func(id uint64, vhost, user string) bool, reason error)
 	// Refuse tells the server to refuse new connections while the node is drained, or to accept
 	// them again. It must not block.
 	Refuse(refuse bool)
@@ -42,13 +42,13 @@ type Host interface {
 // NoHost is a Host without clients.
 type NoHost struct{}
 
-func (NoHost) CloseConnections(func(uint64, string, string) bool, string) {}
-func (NoHost) Refuse(bool)                                                {}
-func (NoHost) Draining(context.Context)                                   {}
-func (NoHost) Removed(error)                                              {}
-func (NoHost) PoliciesChanged()                                           {}
-func (NoHost) Needed(context.Context, string) string                      { return "" }
-func (NoHost) Withdrawn(*membership.Unfitness)                            {}
-func (NoHost) Alarmed([]string)                                           {}
-func (NoHost) DeliverReply(string, []byte, []byte, []byte)                {}
-func (NoHost) HasReply(string, []byte) bool                               { return false }
+func (NoHost) CloseConnections(func(uint64, string, string) bool, error) {}
+func (NoHost) Refuse(bool)                                               {}
+func (NoHost) Draining(context.Context)                                  {}
+func (NoHost) Removed(error)                                             {}
+func (NoHost) PoliciesChanged()                                          {}
+func (NoHost) Needed(context.Context, string) string                     { return "" }
+func (NoHost) Withdrawn(*membership.Unfitness)                           {}
+func (NoHost) Alarmed([]string)                                          {}
+func (NoHost) DeliverReply(string, []byte, []byte, []byte)               {}
+func (NoHost) HasReply(string, []byte) bool                              { return false }

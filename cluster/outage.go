@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -52,6 +53,6 @@ func (b *Broker) dispossessed(q *meta.Queue, s *meta.State) []revocation {
 	if n := s.Node(b.opts.NodeID); n == nil || n.Ended {
 		return nil
 	}
-	return []revocation{b.usage.revoke("another connection has declared an exclusive queue of this one while the node was silent",
+	return []revocation{b.usage.revoke(errors.New("another connection has declared an exclusive queue of this one while the node was silent"),
 		func(a *Access) bool { return a.conn.id == q.Connection })}
 }

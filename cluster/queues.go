@@ -174,7 +174,7 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 	}
 	for _, f := range s.Arguments {
 		if err := a.broker.State().Require(meta.FeatureOfArgument(f.Name, "")); err != nil {
-			return nil, false, errPrecondition("arg '%s' of %s is not available yet: %v", f.Name, r, err)
+			return nil, false, errBadArgument(f.Name, "arg '%s' of %s is not available yet: %v", f.Name, r, err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(a.broker.tasks.Context(), a.broker.opts.CommitTimeout)

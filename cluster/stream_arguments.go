@@ -32,7 +32,7 @@ func CheckStreamArguments(name, vhost, tag string, args wire.Table, now *clock.C
 	c.Reading = new(queue.Reading)
 	for _, f := range args {
 		if want := setReading(c.Reading, f, tag, now); want != "" {
-			return c, errPrecondition("invalid arg '%s' for %s: expected %s", f.Name, resource{kindQueue, CleanName(name), vhost}, want)
+			return c, errBadArgument(f.Name, "invalid arg '%s' for %s: expected %s", f.Name, resource{kindQueue, CleanName(name), vhost}, want)
 		}
 	}
 	return c, nil

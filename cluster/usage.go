@@ -156,10 +156,10 @@ func (u *usage) connect(a *Access, allowed bool) error {
 	defer u.mu.Unlock()
 	vhost, user := u.total(quota.Owner{Name: a.vhost}), u.userOf(a)
 	if n, reached := vhost.limits.reached(MaxConnections, vhost.connections); reached {
-		return errNotAllowed("access to vhost '%s' refused for user '%s': connection limit (%d) is reached", a.vhost, a.user.Name, n)
+		return errClientLimit("access to vhost '%s' refused for user '%s': connection limit (%d) is reached", a.vhost, a.user.Name, n)
 	}
 	if n, reached := user.limits.reached(MaxConnections, user.connections); reached {
-		return errNotAllowed("connection refused for user '%s': user connection limit (%d) is reached", a.user.Name, n)
+		return errClientLimit("connection refused for user '%s': user connection limit (%d) is reached", a.user.Name, n)
 	}
 	if !allowed {
 		return errNotAllowed("access to vhost '%s' refused for user '%s'", a.vhost, a.user.Name)
@@ -194,11 +194,11 @@ func (u *usage) openChannel(a *Access) error {
 	}
 	user := u.userOf(a)
 	if n, reached := user.limits.reached(MaxChannels, user.channels); reached {
-		return errNotAllowed("number of channels opened for user '%s' has reached the maximum allowed user limit of %d",
+		return errClientLimit("number of channels opened for user '%s' has reached the maximum allowed user limit of %d",
 			a.user.Name, n)
 	}
 	if n := a.broker.bounds(a.vhost).Channels; n >= 0 && u.channels >= n {
-		return errNotAllowed("number of channels opened on this node has reached the maximum allowed limit of %d", n)
+		return errClientLimit("number of channels opened on this node has reached the maximum allowed limit of %d", n)
 	}
 	if err := u.admitClient(a, "channel"); err != nil {
 		return err
@@ -243,7 +243,7 @@ func (u *usage) declareQueue(ctx context.Context, r resource) (done func(), err 
 		}
 		n, reached := a.limits.reached(MaxQueues, a.queues)
 		if reached {
-			return nil, errPrecondition("cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", r.name, r.vhost, n)
+			return nil, errObjectLimit("cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", r.name, r.vhost, n)
 		}
 		if _, full := a.limits.reached(MaxQueues, a.queues+a.declaring); !full {
 			if _, limited := a.limits[MaxQueues]; !limited {

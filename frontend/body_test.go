@@ -3,6 +3,7 @@ package frontend
 import (
 	"bytes"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"net"
 	"testing"
@@ -116,7 +117,7 @@ func TestConnectionEndsWithinBody(t *testing.T) {
 	s := startServer(t, Options{})
 	c := s.OpenChannel()
 	rest := s.halfMessage(c)
-	s.CloseConnections("enough", func(Connection) bool { return true })
+	s.CloseConnections(errors.New("enough"), func(Connection) bool { return true })
 	c.ExpectClose(0, "CONNECTION_FORCED - enough", 0)
 	c.Raw(rest)
 	c.Send(0, &wire.ConnectionCloseOk{})

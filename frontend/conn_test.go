@@ -182,7 +182,7 @@ func TestCloseConnections(t *testing.T) {
 	one := s.OpenWith(wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: 4096, Heartbeat: 60}, named)
 	one.Channel(1)
 	two := s.OpenChannel()
-	n := s.CloseConnections("vhost 'v' is deleted", func(c Connection) bool {
+	n := s.CloseConnections(errors.New("vhost 'v' is deleted"), func(c Connection) bool {
 		return c.Name == "reporting" && c.User == "guest" && c.VHost == "/" && c.Channels == 1 && c.FrameMax == 4096 &&
 			c.Heartbeat == time.Minute && strings.HasPrefix(c.Peer, "127.0.0.1:")
 	})

@@ -1,7 +1,7 @@
 package frontend
 
 import (
-	"strings"
+	"errors"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 )
@@ -52,11 +52,9 @@ func (c *Conn) staleError(err error) error {
 	if cause := c.Cause(); cause != nil {
 		return cause
 	}
-	return wire.Errorf(wire.ConnectionForced, "%s", Unfit)
+	return wire.Forced(ErrUnfit)
 }
 
-// Unfit is what the clients of an unfit node are told. The cause is for operators only.
-const Unfit = "this node cannot serve clients now, connect to another one"
-
-// IsUnfit reports whether a request has had no effect because the node is behind or unfit.
-func IsUnfit(err error) bool { return err != nil && strings.HasSuffix(err.Error(), " - "+Unfit) }
+// ErrUnfit is what the clients of a node that is behind or unfit are told. A request that fails with
+// it has had no effect. Why the node is unfit is for operators only.
+var ErrUnfit = errors.New("this node cannot serve clients now, connect to another one")

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/internal/recent"
 )
@@ -28,10 +29,7 @@ type application struct{ vhost, user, host, name string }
 // Failed notes that a request of the client was refused. It ignores what is not the client's fault,
 // and a locked resource, for which standby instances poll.
 func (c *Conn) Failed(cause error) {
-	e, coded := errors.AsType[*wire.Error](cause)
-	_, network := errors.AsType[net.Error](cause)
-	if c.via == nil || network || errors.Is(cause, ErrSilent) ||
-		coded && (e.Code == wire.ConnectionForced || e.Code == wire.InternalError || e.Code == wire.ResourceLocked || strings.HasSuffix(e.Text, "in exclusive use")) {
+	if c.via == nil || !isClientsFault(cause) {
 		return
 	}
 	now := time.Now()
@@ -55,4 +53,17 @@ func (s *Server) Failures() (list []Failures) {
 		list = append(list, f)
 	}
 	return list
+}
+
+func isClientsFault(err error) bool {
+	if _, network := errors.AsType[net.Error](err); network {
+		return false
+	}
+	if e, ok := errors.AsType[*wire.Error](err); ok {
+		switch e.Code {
+		case wire.ConnectionForced, wire.InternalError, wire.ResourceLocked:
+			return false
+		}
+	}
+	return !errors.Is(err, ErrSilent) && !errors.Is(err, queue.ErrExclusiveUse)
 }

@@ -93,7 +93,8 @@ func (c *Conn) Open(vhost string) error {
 	}
 	if c.counted = c.srv.admit(); !c.counted {
 		c.limited.leave()
-		return wire.Errorf(wire.NotAllowed, "connection refused: node connection limit (%d) is reached", c.opts.MaxConnections)
+		return wire.Errorf(wire.NotAllowed, "connection refused: node connection limit (%d) is reached", c.opts.MaxConnections).
+			Because(wire.ErrLimit)
 	}
 	if c.asks {
 		back, _ := c.stepAside()

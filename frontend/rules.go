@@ -62,7 +62,8 @@ func (p *limited) admit() error {
 	}
 	if n, limit := p.open.Add(1), p.limit(); limit >= 0 && n > int64(limit) {
 		p.leave()
-		return wire.Errorf(wire.NotAllowed, "connection refused: %s connection limit (%d) is reached", p.Names().Service, limit)
+		return wire.Errorf(wire.NotAllowed, "connection refused: %s connection limit (%d) is reached", p.Names().Service, limit).
+			Because(wire.ErrLimit)
 	}
 	return nil
 }

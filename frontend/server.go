@@ -3,6 +3,8 @@ package frontend
 import (
 	"context"
 	"crypto/tls"
+	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"net"
@@ -167,6 +169,9 @@ func (s *Server) forget(c *Conn) {
 	}
 }
 
+// ErrShutdown is the cause with which Shutdown closes connections. The text is RabbitMQ's.
+var ErrShutdown = errors.New("broker forced connection closure")
+
 // Shutdown stops accepting, closes all connections with 320 "broker forced connection closure with
 // reason '<reason>'" and waits until clients have confirmed that. When ctx is done it drops the
 // connections that are left, and returns ctx's error. Channels are closed properly in either case.
@@ -180,7 +185,7 @@ func (s *Server) Shutdown(ctx context.Context, reason string) error {
 	s.stopping = true
 	s.mu.Unlock()
 	s.listeners.Close()
-	s.forceClose(wire.Errorf(wire.ConnectionForced, "broker forced connection closure with reason '%s'", reason),
+	s.forceClose(wire.Forced(fmt.Errorf("%w with reason '%s'", ErrShutdown, reason)),
 		func(*Conn) bool { return true })
 	done := make(chan struct{})
 	go func() {
@@ -201,11 +206,11 @@ func (s *Server) Shutdown(ctx context.Context, reason string) error {
 	return context.Cause(ctx)
 }
 
-// CloseConnections closes the connections that match with 320 and the given explanation, such as
+// CloseConnections closes the connections that match with 320 and the text of why, such as
 // "vhost 'v' is deleted". It does not wait for them to end; it returns how many there are. match
 // must not call the server.
-func (s *Server) CloseConnections(explanation string, match func(Connection) bool) int {
-	return s.forceClose(wire.Errorf(wire.ConnectionForced, "%s", explanation), func(c *Conn) bool { return match(c.describe()) })
+func (s *Server) CloseConnections(why error, match func(Connection) bool) int {
+	return s.forceClose(wire.Forced(why), func(c *Conn) bool { return match(c.describe()) })
 }
 
 // Refuse closes the listeners, so that clients and load balancers move on at once, or reopens them.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -14,11 +15,11 @@ import (
 // brokerHost implements cluster.Host. The broker may call it before there is a server.
 type brokerHost struct{ *Node }
 
-func (n brokerHost) CloseConnections(match func(id uint64, vhost, user string) bool, reason string) {
+func (n brokerHost) CloseConnections(match func(id uint64, vhost, user string) bool, reason error) {
 	s, all := n.serving.Load(), func(c frontend.Connection) bool { return match(c.ID, c.VHost, c.User) }
 	switch {
 	case s == nil:
-	case reason == meta.SwitchingOver: // links need their connections to stop without repeating messages
+	case errors.Is(reason, meta.SwitchingOver): // links need their connections to stop without repeating messages
 		s.CloseConnections(reason, func(c frontend.Connection) bool { return all(c) && !c.Direct() })
 		time.AfterFunc(maxGoodbye, func() { s.CloseConnections(reason, all) })
 	default:
@@ -79,7 +80,7 @@ func (n brokerHost) Alarmed(names []string) {
 // Withdrawn closes all connections. The clients are better served by another node, and
 // may have lost their rights.
 func (n brokerHost) Withdrawn(*membership.Unfitness) {
-	n.CloseConnections(func(uint64, string, string) bool { return true }, frontend.Unfit)
+	n.CloseConnections(func(uint64, string, string) bool { return true }, frontend.ErrUnfit)
 }
 
 func (n brokerHost) DeliverReply(vhost string, name, record, tail []byte) {

@@ -222,9 +222,9 @@ func culprit(v *value, err error) *value {
 		}
 		return v
 	}
-	// AMQP's texts have the names of arguments in quotes.
-	if args := v.get("arguments"); args != nil {
-		if m := args.find(func(name string) bool { return strings.Contains(err.Error(), " arg '"+name+"'") }); m != nil {
+	bad, ok := errors.AsType[wire.BadArgument](err)
+	if args := v.get("arguments"); ok && args != nil {
+		if m := args.find(func(name string) bool { return name == string(bad) }); m != nil {
 			return m
 		}
 	}

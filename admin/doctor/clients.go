@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -93,9 +94,9 @@ func (d *diagnosis) loginBackends() {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	for _, err := range d.Broker.Backends().Check(ctx) {
-		backend, cause, _ := strings.Cut(err.Error(), ": ")
-		d.found(warning, &adminv1.Finding{Object: backend, Evidence: cause,
-			Finding: fmt.Sprintf("a server of %s fails its check or takes more than %v, so new logins may fail", backend, patience),
+		failed, _ := errors.AsType[*auth.CheckError](err)
+		d.found(warning, &adminv1.Finding{Object: failed.Section, Evidence: failed.Cause,
+			Finding: fmt.Sprintf("a server of %s fails its check or takes more than %v, so new logins may fail", failed.Section, patience),
 			Remedy:  "check the server and the settings; brokerctl auth explain shows each step of a login"})
 	}
 }

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -55,19 +56,24 @@ func (d *diagnosis) mergedPolicies() {
 	}
 }
 
-// linkRemedies go by the text of an error, which may be another broker's. The first match wins.
-var linkRemedies = []struct{ symptom, remedy string }{
-	{link.ErrUnroutable.Error(), "declare or bind a queue at the destination; the messages wait at the source"},
-	{link.ErrNacked.Error(), "consume from the destination queue, raise its length limit, or start its node"},
-	{"its author", "give that user the right back, or set the link again as another user"},
-	{"user_id", "give the user at the destination the tag impersonator, or set user_id in dest-publish-properties"},
-	{"its own upstream", "correct the upstream's URI, or narrow the policy's pattern"},
-	{"inequivalent", "make the definition match the existing queue or exchange, or delete that"},
-	{"ACCESS_REFUSED", "correct the user and password in the URI, or grant that user the permission"},
-	{"NOT_ALLOWED", "check that the virtual host in the URI exists, and that the user has permissions there"},
-	{"NOT_FOUND", "declare the missing queue or exchange, or correct its name in the definition"},
-	{"tls:", "check cacertfile, certfile, keyfile and server_name_indication in the URI"},
-	{"connecting to", "start the other broker, or correct the host and port in the URI"},
+// linkRemedies go by the cause of an error or, for what another broker or a library says, by its
+// text. The first match wins.
+var linkRemedies = []struct {
+	cause  error
+	text   string
+	remedy string
+}{
+	{link.ErrUnroutable, "", "declare or bind a queue at the destination; the messages wait at the source"},
+	{link.ErrNacked, "", "consume from the destination queue, raise its length limit, or start its node"},
+	{cluster.ErrAuthor, "", "give that user the right back, or set the link again as another user"},
+	{link.ErrOwnUpstream, "", "correct the upstream's URI, or narrow the policy's pattern"},
+	{nil, "user_id", "give the user at the destination the tag impersonator, or set user_id in dest-publish-properties"},
+	{nil, "inequivalent", "make the definition match the existing queue or exchange, or delete that"},
+	{nil, "ACCESS_REFUSED", "correct the user and password in the URI, or grant that user the permission"},
+	{nil, "NOT_ALLOWED", "check that the virtual host in the URI exists, and that the user has permissions there"},
+	{nil, "NOT_FOUND", "declare the missing queue or exchange, or correct its name in the definition"},
+	{nil, "tls:", "check cacertfile, certfile, keyfile and server_name_indication in the URI"},
+	{link.ErrConnecting, "", "start the other broker, or correct the host and port in the URI"},
 }
 
 // LinkRemedy says what to do about a link that moves no messages.
@@ -80,7 +86,11 @@ func LinkRemedy(s *link.Status) string {
 		remedy = "look for a memory or disk alarm at the destination"
 	}
 	for _, r := range linkRemedies {
-		if strings.Contains(s.Reason, r.symptom) {
+		matches := errors.Is(s.Cause, r.cause)
+		if r.cause == nil {
+			matches = strings.Contains(s.Reason, r.text)
+		}
+		if matches {
 			remedy = r.remedy
 			break
 		}

@@ -95,6 +95,7 @@ func (s *Service) answerPartner(ctx context.Context, r *request) (*reply, error)
 	return a, err
 }
 
+// detachedText must not change: released clusters send it, store it in report.Error and look for it.
 const detachedText = "it has detached this cluster, or has never been paired with it"
 
 func (s *Service) dispatch(ctx context.Context, r *request, a *reply) (err error) {

@@ -78,7 +78,8 @@ func checkHashOn(arguments wire.Table) error {
 			continue
 		}
 		if v.Kind != wire.KindString {
-			return wire.Errorf(wire.PreconditionFailed, "invalid type '%s' for arg '%s'", v.Kind, name)
+			return wire.Errorf(wire.PreconditionFailed, "invalid type '%s' for arg '%s'", v.Kind, name).
+				Because(wire.BadArgument(name))
 		}
 		if name == xAlgorithmArgument {
 			// Clients can observe only that routes stay stable, so rendezvous hashing serves for

@@ -3,6 +3,7 @@ package wire
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -91,6 +92,24 @@ func (c ReplyCode) Hard() bool {
 // does not have.
 var ErrUnknownMethod = errors.New("unknown method")
 
+// These causes tell apart errors that share a reply code. See [Error.Because].
+var (
+	// ErrUnknownType is the cause of a SYNTAX_ERROR for a field of a type that AMQP does not have.
+	ErrUnknownType = errors.New("unknown field type")
+	// ErrLimit is the cause of a refusal because a number of connections, channels or objects is reached.
+	ErrLimit = errors.New("a limit is reached")
+	// ErrNoPermission is the cause of an ACCESS_REFUSED for lack of a configure, write or read permission.
+	ErrNoPermission = errors.New("a permission is missing")
+)
+
+// ErrInternal is INTERNAL_ERROR without an explanation. Like RabbitMQ's, it never names a method.
+var ErrInternal = &Error{Code: InternalError, Text: InternalError.String()}
+
+// BadArgument is the cause of an error about one argument of a declaration. It is the argument's name.
+type BadArgument string
+
+func (a BadArgument) Error() string { return "bad argument " + string(a) }
+
 // Error is an AMQP error: what goes into connection.close or channel.close. It is immutable and may
 // be shared.
 type Error struct {
@@ -102,6 +121,8 @@ type Error struct {
 	Method MethodKey
 	// Connection makes the error close the connection even if Code would only close a channel.
 	Connection bool
+
+	cause error // see Because
 }
 
 // Errorf returns an error whose text is the name of code, " - ", and the formatted explanation, cut
@@ -109,6 +130,24 @@ type Error struct {
 func Errorf(code ReplyCode, format string, args ...any) *Error {
 	return &Error{Code: code, Text: cutText(code.String() + " - " + fmt.Sprintf(format, args...))}
 }
+
+// Forced returns the CONNECTION_FORCED that has why as its explanation and its cause.
+func Forced(why error) *Error { return Errorf(ConnectionForced, "%v", why).Because(why) }
+
+// Because returns a copy of e in which errors.Is and errors.As find cause. The cause is not sent,
+// and does not change the text. Code must decide by it and never by Text, which holds names that
+// clients choose, and may be cut.
+func (e *Error) Because(cause error) *Error {
+	c := *e
+	c.cause = cause
+	return &c
+}
+
+// Unwrap returns the cause, or nil.
+func (e *Error) Unwrap() error { return e.cause }
+
+// Explanation returns Text without the name of the code.
+func (e *Error) Explanation() string { return strings.TrimPrefix(e.Text, e.Code.String()+" - ") }
 
 // Error returns the code, the reply text and the method, for logs.
 func (e *Error) Error() string {

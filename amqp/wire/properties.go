@@ -191,7 +191,7 @@ type PropertyView struct {
 func (v *PropertyView) Has(f PropertyFlag) bool { return v.Flags&f != 0 }
 
 // errProperties has RabbitMQ's whole text for properties that it cannot decode, and no method.
-var errProperties = &Error{Code: InternalError, Text: InternalError.String()}
+var errProperties = ErrInternal
 
 // ScanProperties finds the properties in raw, which starts with their flags, and stores them in v.
 // All of raw is checked: properties that are cut off or followed by further bytes, a second word of

@@ -147,7 +147,7 @@ func checkValue(b []byte, depth int) (int, error) {
 		}
 		return 1 + n, nil
 	case n == -2:
-		return 0, Errorf(SyntaxError, "field table has a value of unknown type %d", b[0])
+		return 0, Errorf(SyntaxError, "field table has a value of unknown type %d", b[0]).Because(ErrUnknownType)
 	case len(b) < 5:
 		return 0, errTableTruncated
 	}

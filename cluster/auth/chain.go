@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"regexp"
 	"slices"
@@ -278,7 +277,15 @@ func (c *Chain) Stats() (backends map[string]Stats, throttled uint64) {
 	return backends, c.throttle.slowed.Load()
 }
 
-// Check asks the servers of all backends at once, and returns an error for each backend that fails.
+// CheckError says that a backend has failed its check.
+type CheckError struct {
+	Section string // of the backend's settings
+	Cause   string
+}
+
+func (e *CheckError) Error() string { return e.Section + ": " + e.Cause }
+
+// Check asks the servers of all backends at once, and returns a *CheckError for each that fails.
 func (c *Chain) Check(ctx context.Context) []error {
 	all := c.all()
 	problems := make([]error, len(all))
@@ -287,7 +294,7 @@ func (c *Chain) Check(ctx context.Context) []error {
 		if checker, ok := b.(Checker); ok {
 			wg.Go(func() {
 				if err := checker.Check(ctx); err != nil {
-					problems[i] = fmt.Errorf("auth.%s: %s", b.Name(), Cause(err))
+					problems[i] = &CheckError{Section: "auth." + b.Name(), Cause: Cause(err)}
 				}
 			})
 		}

@@ -41,7 +41,7 @@ func (l *Leaders) drain(ctx context.Context, evacuate bool) error {
 	l.log.Info("node is being drained", "node", l.cluster.NodeName(l.cluster.NodeID()))
 	l.opts.Host.Draining(ctx)
 	l.opts.Host.Refuse(true)
-	l.opts.Host.CloseConnections(func(uint64, string, string) bool { return true }, maintenance)
+	l.opts.Host.CloseConnections(func(uint64, string, string) bool { return true }, errors.New(maintenance))
 	if l.network == nil || l.cluster.Alone() {
 		return nil
 	}

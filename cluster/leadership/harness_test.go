@@ -280,7 +280,7 @@ func (receiver) Cancelled(*queue.Consumer)              {}
 
 type noHost struct{}
 
-func (noHost) CloseConnections(func(uint64, string, string) bool, string) {}
-func (noHost) Refuse(bool)                                                {}
-func (noHost) Draining(context.Context)                                   {}
-func (noHost) Removed(error)                                              {}
+func (noHost) CloseConnections(func(uint64, string, string) bool, error) {}
+func (noHost) Refuse(bool)                                               {}
+func (noHost) Draining(context.Context)                                  {}
+func (noHost) Removed(error)                                             {}

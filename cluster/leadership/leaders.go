@@ -46,7 +46,7 @@ type Engine interface {
 
 // Host is the part of cluster.Host that a drain or a leave needs.
 type Host interface {
-	CloseConnections(match func(id uint64, vhost, user string) bool, reason string)
+	CloseConnections(match func(id uint64, vhost, user string) bool, reason error)
 	Refuse(refuse bool)
 	Draining(context.Context)
 	Removed(error)

@@ -44,11 +44,16 @@ func (s *scalars) Pairing() Pairing {
 // Serves reports whether the cluster's role admits clients.
 func (s *State) Serves() bool { return s.pairing == nil || s.pairing.Role <= Primary }
 
+// NotServing is the error of a cluster that leaves its clients to the other one of its pair.
+type NotServing string
+
+func (e NotServing) Error() string { return string(e) }
+
 // SwitchingOver is the Refusal of a cluster that yields.
-const SwitchingOver = "this cluster is switching over to its standby"
+const SwitchingOver NotServing = "this cluster is switching over to its standby"
 
 // Refusal says why a cluster that does not serve refuses clients and changes.
-func (s *State) Refusal() string {
+func (s *State) Refusal() NotServing {
 	switch s.Pairing().Role {
 	case Yielding:
 		return SwitchingOver

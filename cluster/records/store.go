@@ -23,7 +23,8 @@ import (
 // ErrUnavailable means that the streams have no leader that this node can reach.
 var ErrUnavailable = errors.New("the nodes that keep the records are unavailable")
 
-// ErrSlow means that a flush has run out of time, though no write has failed.
+// ErrSlow means that a flush has run out of time, though no write has failed. Nodes of every
+// release tell each other by exactly this text, so it must not change.
 var ErrSlow = errors.New("the nodes that keep the records are slow to answer")
 
 // ClockSkew is how much earlier than its own time a reader must look for an entry of another node.

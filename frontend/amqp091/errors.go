@@ -3,7 +3,6 @@ package amqp091
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/frontend"
@@ -12,9 +11,6 @@ import (
 // errUnreadable marks input for which RabbitMQ closes the socket without an error frame.
 var errUnreadable = errors.New("unreadable method")
 
-// errInternal is sent to the client for an unexpected failure.
-var errInternal = &wire.Error{Code: wire.InternalError, Text: wire.InternalError.String()}
-
 // parseMethod decodes a method. The error is a *wire.Error, or errUnreadable.
 func parseMethod(payload []byte) (wire.Method, error) {
 	m, err := wire.ParseMethod(payload)
@@ -22,7 +18,7 @@ func parseMethod(payload []byte) (wire.Method, error) {
 		return m, nil
 	}
 	e, ok := errors.AsType[*wire.Error](err)
-	if !ok || e.Code == wire.SyntaxError && strings.Contains(e.Text, "unknown type") {
+	if !ok || errors.Is(e, wire.ErrUnknownType) {
 		return nil, fmt.Errorf("%w: %v", errUnreadable, err) // not wrapped: it is not sent
 	}
 	return nil, e
@@ -44,7 +40,7 @@ func (c *conn) internal(err error) *wire.Error {
 		return e
 	}
 	c.Log.Error("internal error", "user", c.UserName(), "vhost", c.VHost, "cause", err)
-	return errInternal
+	return wire.ErrInternal
 }
 
 // classify turns err, which ends the connection, into an AMQP error, unless the socket is to be
@@ -67,7 +63,7 @@ func named(err error, key wire.MethodKey) error {
 		return nil
 	}
 	e, ok := errors.AsType[*wire.Error](err)
-	if !ok || e.Method != 0 || e.Text == errInternal.Text {
+	if !ok || e.Method != 0 || e == wire.ErrInternal {
 		return err
 	}
 	return e.WithMethod(key)

@@ -2,7 +2,6 @@ package amqp091
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
@@ -36,8 +35,7 @@ func (ch *channel) exchangeDeclare(m *wire.ExchangeDeclare) error {
 	})
 	if e, ok := errors.AsType[*wire.Error](err); ok && e.Code == wire.CommandInvalid {
 		// The specification closes the connection for an unknown type, RabbitMQ 4 only the channel.
-		_, why, _ := strings.Cut(e.Text, " - ")
-		return wire.Errorf(wire.PreconditionFailed, "%s", why)
+		return wire.Errorf(wire.PreconditionFailed, "%s", e.Explanation())
 	}
 	if err != nil {
 		return err

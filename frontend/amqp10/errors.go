@@ -60,7 +60,7 @@ func translate(err error) *wire10.Error {
 		return e
 	}
 	if e, ok := errors.AsType[*wire.Error](err); ok {
-		text := strings.TrimPrefix(e.Text, e.Code.String()+" - ")
+		text := e.Explanation()
 		if e.Code == wire.ConnectionForced {
 			text = "Connection forced: " + text // RabbitMQ's words, which clients look for
 		}

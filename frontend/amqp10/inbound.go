@@ -245,7 +245,7 @@ func (in *inbound) message(b []byte) error {
 		return err
 	}
 	// A body that is too large has still kept to the link's max-message-size, so the link stays.
-	if e := translate(err); e.Condition != messageTooLarge && (!in.anonymous || in.s.conn.forbids(e)) {
+	if e := translate(err); e.Condition != messageTooLarge && (!in.anonymous || in.s.conn.forbids(err)) {
 		return err
 	}
 	in.current.tx.doom(err)

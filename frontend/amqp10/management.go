@@ -73,10 +73,11 @@ func (in *inbound) manage(m *wire10.Message) (state wire10.State, err error) {
 	}
 	r := request{c, string(field(m.Properties, wire10.Subject).Bytes()), bodyValue(m)}
 	var result response
-	if e := translate(c.Retry(func() (err error) {
+	refusal := c.Retry(func() (err error) {
 		result, err = r.serve(string(field(m.Properties, wire10.To).Bytes()))
 		return err
-	})); c.forbids(e) {
+	})
+	if e := translate(refusal); c.forbids(refusal) {
 		in.s.Fail(e)
 		return state, e
 	} else if e != nil {

@@ -100,7 +100,7 @@ func (l *baseLink) connect(ctx context.Context, r *link.Reporter, run func(conte
 	defer down.Close()
 	s := &session{u.options, up, down, siteOf(up), siteOf(down), r, l.jobs.Parking(l.key, u.uris, up.URI()), l.jobs.Budget()}
 	if s.there == s.here && l.Source == l.Name {
-		return fmt.Errorf("%s '%s' is its own upstream", l.Type, l.Name)
+		return fmt.Errorf("%s '%s' is %w", l.Type, l.Name, link.ErrOwnUpstream)
 	}
 	return run(ctx, s)
 }

@@ -127,6 +127,10 @@ var (
 	ErrUnroutable = errors.New("the destination routes the message to no queue")
 	// ErrNacked is the outcome of a message that a queue did not accept.
 	ErrNacked = errors.New("the destination refuses the message: a queue is full or unavailable")
+	// ErrConnecting is a cause of every failure to connect to a broker.
+	ErrConnecting = errors.New("connecting")
+	// ErrOwnUpstream is the cause for a federated queue or exchange that would feed itself.
+	ErrOwnUpstream = errors.New("its own upstream")
 
 	// ErrUnreadable means that a broker has failed to deliver the first message to a Wary source.
 	ErrUnreadable = errors.New("the broker cannot deliver the next message over AMQP 1.0")
@@ -217,7 +221,7 @@ func (d *Dialer) Dial(ctx context.Context, uris []URI, o DialOptions) (Conn, err
 		if err == nil {
 			return c, nil
 		}
-		failure = fmt.Errorf("connecting to %s: %w", u, err)
+		failure = fmt.Errorf("%w to %s: %w", ErrConnecting, u, err)
 	}
 	return nil, failure
 }

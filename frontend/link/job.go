@@ -94,6 +94,7 @@ type Status struct {
 
 	State  State
 	Reason string    // why the job is in a state other than Running
+	Cause  error     // the error that Reason describes, or nil
 	Since  time.Time // when it got into State
 
 	LastError   string // stays after the job has recovered

@@ -94,7 +94,7 @@ type pumping struct {
 	// may leave the fate of all messages in flight unknown.
 	allowed  int
 	delay    tasks.Backoff // before the next retry
-	refusal  string        // why the last message was refused, until a retry succeeds
+	refusal  error         // why the last message was refused, until a retry succeeds
 	progress time.Time     // of the last outcome, or since when one is awaited
 	silent   bool          // the destination answers nothing
 	figures  figures
@@ -324,7 +324,7 @@ func (s *pumping) confirm(list []Confirm) {
 				s.finish(&m)
 			default:
 				if s.refused.len() == 0 {
-					s.refusal = fmt.Sprintf("%v (a message that came from exchange '%s' with routing key '%s')", c.Err, m.Exchange, m.RoutingKey)
+					s.refusal = fmt.Errorf("%w (a message that came from exchange '%s' with routing key '%s')", c.Err, m.Exchange, m.RoutingKey)
 				}
 				m.Redelivered = m.Redelivered || c.Err != ErrUnroutable
 				s.refused.push(m)
@@ -338,7 +338,7 @@ func (s *pumping) confirm(list []Confirm) {
 		}
 	}
 	if s.refused.len() == 0 {
-		s.refusal = ""
+		s.refusal = nil
 		s.delay.Reset()
 	}
 	s.figures.blocked = s.refusal
@@ -367,15 +367,15 @@ func (s *pumping) settle() (err error) {
 
 // survey finds out why the destination is silent, if it is.
 func (s *pumping) survey() {
-	silence := ""
+	var silence error
 	switch why := s.Sink.Blocked(); {
 	case s.inFlight.len() == 0:
 	case why != "":
-		silence = blocksPublishers + why
+		silence = errors.New(blocksPublishers + why)
 	case time.Since(s.progress) > stallAfter:
-		silence = fmt.Sprintf("the destination has confirmed nothing for more than %v", stallAfter)
+		silence = fmt.Errorf("the destination has confirmed nothing for more than %v", stallAfter)
 	}
-	s.silent, s.figures.blocked = silence != "", cmp.Or(silence, s.refusal)
+	s.silent, s.figures.blocked = silence != nil, cmp.Or(silence, s.refusal)
 }
 
 // fifo is a queue of messages that reuses its memory.

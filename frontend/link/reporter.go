@@ -2,6 +2,7 @@ package link
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -23,7 +24,7 @@ type Reporter struct {
 // figures are what one pump reports.
 type figures struct {
 	pending, backlog int
-	blocked          string
+	blocked          error
 	// These count since the last report.
 	forwarded, repeated, dropped, skipped uint64
 }
@@ -48,7 +49,7 @@ func (r *Reporter) Running(source, destination URI) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.status.Source, r.status.Destination = source.String(), destination.String()
-	r.enter(Running, "")
+	r.enter(Running, nil)
 }
 
 // SetBacklog sets the backlog that is shown while no pump knows it.
@@ -62,23 +63,21 @@ func (r *Reporter) SetBacklog(n int64) {
 func (r *Reporter) block(why string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.enter(Blocked, why)
+	r.enter(Blocked, errors.New(why))
 }
 
 // ended records the end of an attempt.
 func (r *Reporter) ended(state State, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err == nil {
-		r.enter(state, "")
-		return
+	if err != nil {
+		r.status.Failures++
 	}
-	r.status.Failures++
-	r.enter(state, err.Error())
+	r.enter(state, err)
 }
 
 // enter changes the state. It logs trouble when it differs from the last, and its end. mu is held.
-func (r *Reporter) enter(state State, trouble string) {
+func (r *Reporter) enter(state State, cause error) {
 	s, now := &r.status, time.Now()
 	if s.State != state {
 		if s.State, s.Since = state, now; r.changed != nil {
@@ -86,13 +85,23 @@ func (r *Reporter) enter(state State, trouble string) {
 		}
 	}
 	level := slog.LevelInfo
-	if s.Reason = trouble; trouble != "" {
+	trouble := describe(cause)
+	s.Reason, s.Cause = trouble, cause
+	if trouble != "" {
 		s.LastError, s.LastErrorAt, level = trouble, now, slog.LevelWarn
 	}
 	if r.log != nil && trouble != r.logged {
 		r.log.print(level, s)
 	}
 	r.logged = trouble
+}
+
+// describe returns the text of trouble, which may be nil.
+func describe(trouble error) string {
+	if trouble == nil {
+		return ""
+	}
+	return trouble.Error()
 }
 
 // update takes over a pump's figures and resets its counts.
@@ -115,16 +124,16 @@ func (r *Reporter) update(f *figures, last bool) {
 	if r.pumps[f] = *f; last {
 		delete(r.pumps, f)
 	}
-	if r.pumps[f].blocked == before {
+	if describe(r.pumps[f].blocked) == describe(before) {
 		return
 	}
 	for _, other := range r.pumps {
-		if other.blocked != "" {
+		if other.blocked != nil {
 			r.enter(Blocked, other.blocked)
 			return
 		}
 	}
-	r.enter(Running, "")
+	r.enter(Running, nil)
 }
 
 // logLines is how many lines all jobs of a node may log in a minute.

@@ -168,7 +168,7 @@ func (s *Supervisor) plan() plan {
 			state := s.Broker.State()
 			for _, j := range k.Plan(state) {
 				if j.Kind = k.Name; !state.Serves() && !k.AnyRole {
-					j.Disabled = state.Refusal()
+					j.Disabled = state.Refusal().Error()
 				}
 				k.jobs[j.Key] = &j
 			}

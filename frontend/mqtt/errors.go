@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 )
 
@@ -38,14 +39,14 @@ func reasonOf(err error) wiremqtt.Reason {
 		return wiremqtt.MaximumConnectTime
 	case errors.Is(err, frontend.ErrLoginRefused):
 		return wiremqtt.BadCredentials
-	case !ok, e.Code == wire.InternalError, e.Code == wire.ConnectionForced && strings.Contains(e.Text, "this cluster"): // see meta.State.Refusal
+	case !ok, e.Code == wire.InternalError, errors.As(e, new(meta.NotServing)):
 		return wiremqtt.ServerUnavailable
-	case e.Code == wire.ConnectionForced && strings.Contains(e.Text, "broker forced connection closure"):
+	case errors.Is(e, frontend.ErrShutdown):
 		return wiremqtt.ServerShuttingDown
 	case e.Code == wire.ConnectionForced:
 		return wiremqtt.AdministrativeAction
-	case e.Code == wire.ResourceError, e.Code != wire.AccessRefused && strings.Contains(e.Text, " limit "):
-		return wiremqtt.QuotaExceeded // 0-9-1 has no reply code that marks a limit
+	case e.Code == wire.ResourceError, errors.Is(e, wire.ErrLimit):
+		return wiremqtt.QuotaExceeded
 	case e.Code == wire.AccessRefused, e.Code == wire.NotAllowed:
 		return wiremqtt.NotAuthorized
 	}

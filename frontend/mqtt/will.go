@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -118,7 +119,7 @@ func (c *conn) publishWill(stopping <-chan struct{}) bool {
 			return c.routeWill(ctx, m, stopping)
 		})
 		cancel()
-		unfit := frontend.IsUnfit(err)
+		unfit := errors.Is(err, frontend.ErrUnfit)
 		if unfit && tasks.SleepUnless(stopping, unfitPause) {
 			continue
 		}
@@ -205,7 +206,7 @@ func WillPublisher(s *frontend.Server, b *cluster.Broker, log *slog.Logger) clus
 		if err == nil {
 			err = t.publish(ctx, a, vhost, by, false, func(ctx context.Context, m frontend.Message) error {
 				for {
-					if err := s.PublishWill(ctx, a, user, vhost, m); !frontend.IsUnfit(err) || !tasks.Sleep(ctx, unfitPause) {
+					if err := s.PublishWill(ctx, a, user, vhost, m); !errors.Is(err, frontend.ErrUnfit) || !tasks.Sleep(ctx, unfitPause) {
 						return err
 					}
 				}

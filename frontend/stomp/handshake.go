@@ -129,7 +129,7 @@ func (c *conn) login() error {
 
 func (c *conn) open(vhost string) error {
 	err := c.Open(vhost)
-	if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.NotAllowed || strings.Contains(e.Text, "connection limit") {
+	if e, ok := errors.AsType[*wire.Error](err); !ok || e.Code != wire.NotAllowed || errors.Is(e, wire.ErrLimit) {
 		return err
 	}
 	p := fatal(badConnect, "Virtual host '%s' access denied", vhost)

@@ -1,6 +1,7 @@
 package build
 
 import (
+	"go/ast"
 	"go/parser"
 	"go/token"
 	"io/fs"
@@ -44,9 +45,8 @@ func mayImport(from, to string) bool {
 	return layer(from) >= 0 && layer(from) <= layer(to)
 }
 
-// wrongImports checks every Go file but the tests, whatever its build tags. Product code must not
-// import package testing either, which could tell it that it runs in a test.
-func wrongImports(t *testing.T, tree fs.FS) (wrong []string) {
+// eachSource parses every Go file but the tests.
+func eachSource(t *testing.T, tree fs.FS, mode parser.Mode, visit func(name string, file *ast.File)) {
 	t.Helper()
 	err := fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
@@ -61,21 +61,30 @@ func wrongImports(t *testing.T, tree fs.FS) (wrong []string) {
 		if err != nil {
 			return err
 		}
-		file, err := parser.ParseFile(token.NewFileSet(), name, source, parser.ImportsOnly)
+		file, err := parser.ParseFile(token.NewFileSet(), name, source, mode)
 		if err != nil {
 			return err
 		}
+		visit(name, file)
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// wrongImports checks every Go file but the tests, whatever its build tags. Product code must not
+// import package testing either, which could tell it that it runs in a test.
+func wrongImports(t *testing.T, tree fs.FS) (wrong []string) {
+	t.Helper()
+	eachSource(t, tree, parser.ImportsOnly, func(name string, file *ast.File) {
 		for _, spec := range file.Imports {
 			to, ours := strings.CutPrefix(strings.Trim(spec.Path.Value, `"`), modulePath)
 			if ours && !mayImport(path.Dir(name), to) || to == "testing" && !strings.HasPrefix(name, "test/") && path.Dir(name) != brokertest {
 				wrong = append(wrong, name+" imports "+to)
 			}
 		}
-		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	return wrong
 }
 

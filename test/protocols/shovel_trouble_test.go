@@ -1,6 +1,7 @@
 package protocols
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -72,7 +73,7 @@ func TestTroubleIsNoFailedDelivery(t *testing.T) {
 					func() { s.must(s.Links().Restart(t.Context(), last.Key)) },
 					far.Drop,
 					func() {
-						s.Links().Server.CloseConnections("test", func(c frontend.Connection) bool { return c.Name == "Shovel s" })
+						s.Links().Server.CloseConnections(errors.New("test"), func(c frontend.Connection) bool { return c.Name == "Shovel s" })
 					},
 				} {
 					trouble()

@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"math"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/brokerd/brokerd/admin/paging"
@@ -49,7 +48,7 @@ func publish(c *call) (any, error) {
 	}
 	r, err := adminv1.NewMessageServiceClient(c.admin).PublishMessage(c.ctx(), m)
 	switch text := status.Convert(err).Message(); {
-	case strings.HasPrefix(text, "ACCESS_REFUSED - "): // 401 would make a client ask for another login
+	case replyCodeOf(err) == 403: // 401 would make a client ask for another login
 		return nil, bad("403 %s", text)
 	case err != nil:
 		return nil, asReply(missing(err))

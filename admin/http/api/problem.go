@@ -73,13 +73,18 @@ func missing(err error) error {
 var replyCodes = map[string]int{"CONTENT_TOO_LARGE": 311, "CONNECTION_FORCED": 320, "ACCESS_REFUSED": 403, "NOT_FOUND": 404, "RESOURCE_LOCKED": 405,
 	"PRECONDITION_FAILED": 406, "NOT_ALLOWED": 530, "INTERNAL_ERROR": 541}
 
+// replyCodeOf returns the AMQP reply code behind an error of the admin API, or 0. Nodes of every
+// release pass it on as AMQP does: by its name, ahead of anything that a client has chosen.
+func replyCodeOf(err error) int {
+	name, _, _ := strings.Cut(status.Convert(err).Message(), " - ")
+	return replyCodes[name]
+}
+
 // asReply adds the AMQP reply code, as RabbitMQ does for errors of publish and get.
 func asReply(err error) error {
-	text := status.Convert(err).Message()
-	name, _, _ := strings.Cut(text, " - ")
-	n, ok := replyCodes[name]
-	if !ok || n == 403 {
+	n := replyCodeOf(err)
+	if n == 0 || n == 403 {
 		return err
 	}
-	return bad("%d %s", n, text)
+	return bad("%d %s", n, status.Convert(err).Message())
 }

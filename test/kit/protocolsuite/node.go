@@ -202,6 +202,6 @@ type host struct {
 	node *Node
 }
 
-func (h host) CloseConnections(match func(id uint64, vhost, user string) bool, reason string) {
+func (h host) CloseConnections(match func(id uint64, vhost, user string) bool, reason error) {
 	h.node.Server.CloseConnections(reason, func(c frontend.Connection) bool { return match(c.ID, c.VHost, c.User) })
 }

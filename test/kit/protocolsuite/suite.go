@@ -118,7 +118,7 @@ func drain(n *Node, d Driver, queue string) {
 	n.refused(err, "refused")
 	n.must(p.Publish(queue, small, 1))
 	n.expect(c, small, 2)
-	n.Server.CloseConnections("maintenance", func(frontend.Connection) bool { return true })
+	n.Server.CloseConnections(errors.New("maintenance"), func(frontend.Connection) bool { return true })
 	_, err = c.Receive()
 	n.refused(err, "maintenance")
 	n.Server.Refuse(false)
