@@ -51,8 +51,8 @@
 // A protocol calls [Conn.Reserve] for whatever else it assembles or unpacks.
 //
 // Messages that are over a quota, or for a full queue with the overflow mode block-publish, wait
-// between steps 2 and 3 in the connection's publishBuffer (hold.go). The reader goes on up to a bound, so
-// acknowledgements and other requests overtake them.
+// between steps 2 and 3 in the connection's publishBuffer (hold.go). The reader goes on up to a
+// bound, so acknowledgements and other requests overtake them.
 //
 // While busy readers are as many as the processors, those that publish without confirms to queues
 // with lagging consumers are limited to a share of the CPU time ([Options].PublisherShare).

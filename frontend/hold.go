@@ -21,9 +21,10 @@ const (
 	parcelOverhead = 256
 )
 
-// publishBuffer keeps a connection's messages while a quota or a full queue holds them back. They pass the
-// quotas in one line, and then wait in a lane if their queue blocks publishers. A connection gets a
-// publishBuffer when it first meets either, and a goroutine runs only while something waits.
+// publishBuffer keeps a connection's messages while a quota or a full queue holds them back. They
+// pass the quotas in one line, and then wait in a lane if their queue blocks publishers. A
+// connection gets a publishBuffer when it first meets either, and a goroutine runs only while
+// something waits.
 type publishBuffer struct {
 	c      *Conn
 	weight atomic.Int64  // bytes of memory in line and lanes; changed under mu

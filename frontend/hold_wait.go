@@ -16,8 +16,8 @@ import (
 	"github.com/brokerd/brokerd/internal/budget"
 )
 
-// The reader goes on while messages are held, because the acknowledgements that end the wait may lie
-// behind them. These bound the held bytes; see publishBuffer.readAhead.
+// The reader goes on while messages are held, because the acknowledgements that end the wait may
+// lie behind them. These bound the held bytes; see publishBuffer.readAhead.
 const (
 	slowedAhead  = transport.SmallInput // of any connection
 	blockedAhead = 1 << 20              // of one whose wait has no known end
