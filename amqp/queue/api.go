@@ -81,9 +81,9 @@ type Publication struct {
 	// Source holds ops that remove the records from the queue that they come from. If the records
 	// are stored, the ops are part of the same transaction.
 	Source []*block.Op
-	// DeadLetters means that the sender keeps the records until Batch completes. A stopped queue
-	// then never counts Batch down.
-	DeadLetters bool
+	// SenderRetains means that the sender keeps the records until Batch completes, as the source of
+	// dead letters, an undo buffer and an MQTT store do. A stopped queue then never counts Batch down.
+	SenderRetains bool
 	// Origin numbers the records so that the queue accepts each once. It may be nil. If it is set,
 	// so is Batch.
 	Origin *Origin

@@ -181,7 +181,7 @@ func (l *DeadLetterBatch) Lose(n int, key []byte) {
 func (k *books) turnedAway(p *Publication, n int, kept bool) {
 	switch {
 	case kept:
-	case p.DeadLetters:
+	case p.SenderRetains:
 		k.reportLoss(ExitLetterRefused, uint64(n), nil)
 	default:
 		k.reportLoss(ExitRefused, uint64(n), nil)

@@ -150,7 +150,7 @@ func publicationsOf(blocks []SavedBlock, batch *Batch) (list []placed, _ error) 
 			}
 			if r.Flags |= block.Persistent; last.Publication == nil || last.base+uint64(last.Block.Count) != b.Base+i ||
 				!last.Block.Fits(&r) || (block.FlagsOf(last.Block.Records)^r.Flags)&block.Redelivered != 0 {
-				last = placed{&Publication{Batch: batch, DeadLetters: true}, b.Base + i}
+				last = placed{&Publication{Batch: batch, SenderRetains: true}, b.Base + i}
 				list = append(list, last)
 			}
 			last.Block.Append(&r)

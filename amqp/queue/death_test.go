@@ -168,7 +168,7 @@ func TestLettersPassedOnSurviveTheLeader(t *testing.T) {
 		}
 		send := func(q *Queue) {
 			q.Begin()
-			p := &Publication{DeadLetters: true, Origin: &Origin{Queue: 2, Run: 1, First: 1, Open: 1}, Batch: &Batch{First: 1, Last: 2}}
+			p := &Publication{SenderRetains: true, Origin: &Origin{Queue: 2, Run: 1, First: 1, Open: 1}, Batch: &Batch{First: 1, Last: 2}}
 			p.Block.Append(rec(1, block.LargeBody-1, true))
 			p.Block.Append(rec(2, 16, true))
 			p.Batch.Add()

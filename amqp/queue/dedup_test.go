@@ -261,7 +261,7 @@ func TestOriginsAndKeysInOneLog(t *testing.T) {
 		l.states[d] = v
 	}
 	q = start(l.recovered(true))
-	letter := &Publication{Batch: &Batch{First: 1, Last: 1}, DeadLetters: true, Origin: &Origin{Queue: 5, Run: 1 << 63, First: 1, Open: 1}}
+	letter := &Publication{Batch: &Batch{First: 1, Last: 1}, SenderRetains: true, Origin: &Origin{Queue: 5, Run: 1 << 63, First: 1, Open: 1}}
 	letter.Block.Append(marked(2, "b", true))
 	letter.Batch.Add()
 	q.Publish(letter)

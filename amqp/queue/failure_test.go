@@ -234,7 +234,7 @@ func TestLettersThatAreRefused(t *testing.T) {
 	var refused *DeadLetterBatch
 	target := New(Options{ID: targetID, Durable: true, Log: l, Settings: full, Router: Router{DeadLetter: func(x *DeadLetterBatch) { refused = x }}})
 	source := New(Options{ID: sourceID, Durable: true, Log: l, Settings: set, Router: Router{DeadLetter: func(x *DeadLetterBatch) {
-		p := &Publication{Batch: &Batch{First: 1, Last: 2, Complete: func(*Batch) { x.Done() }}, DeadLetters: true, Source: x.Source([]int{0, 1})}
+		p := &Publication{Batch: &Batch{First: 1, Last: 2, Complete: func(*Batch) { x.Done() }}, SenderRetains: true, Source: x.Source([]int{0, 1})}
 		for _, letter := range x.Records {
 			var r block.Record
 			if _, err := block.Parse(letter.Record, letter.Tail, &r); err != nil {

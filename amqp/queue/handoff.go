@@ -135,7 +135,7 @@ func (tr *transfer) finishPause() {
 // admits reports whether the paused queue accepts p. It accepts dead letters while Pause waits, or a
 // cycle of moving queues would deadlock.
 func (tr *transfer) admits(p *Publication) bool {
-	return p.DeadLetters && tr.q.may(acceptLetters) && tr.drained != nil
+	return p.SenderRetains && tr.q.may(acceptLetters) && tr.drained != nil
 }
 
 // Abort ends the handoff and resumes the queue.

@@ -217,7 +217,7 @@ func TestHandoffWithDeadLettersToItself(t *testing.T) {
 	log := newScriptLog()
 	var q *Queue
 	o := Options{ID: 1, Log: log, Settings: NoSettings, Router: Router{DeadLetter: func(l *DeadLetterBatch) {
-		p := &Publication{DeadLetters: true, Batch: &Batch{First: 1, Last: 1, Complete: func(*Batch) { l.Done() }}}
+		p := &Publication{SenderRetains: true, Batch: &Batch{First: 1, Last: 1, Complete: func(*Batch) { l.Done() }}}
 		p.Block.Append(rec(2, 16, false))
 		p.Batch.Add()
 		q.Publish(p)

@@ -123,9 +123,9 @@ func (q *Queue) admit(p *Publication, barred bool) {
 	if p.Origin != nil {
 		q.origins.noteAfter(p)
 	}
-	kept := &Publication{Batch: p.Batch, Flow: p.Flow, DeadLetters: p.DeadLetters}
+	kept := &Publication{Batch: p.Batch, Flow: p.Flow, SenderRetains: p.SenderRetains}
 	forwards := q.forwardsRefused() && !moved
-	passedOn := forwards && p.DeadLetters // their source sees them as accepted
+	passedOn := forwards && p.SenderRetains // their source sees them as accepted
 	var letters []DeadLetter
 	acceptKept := func(before int) {
 		if passedOn { // first, because the numbers that are stored with the kept ones cover them
@@ -137,7 +137,7 @@ func (q *Queue) admit(p *Publication, barred bool) {
 		}
 		kept.numbers = p.upTo(before)
 		q.accept(kept)
-		kept = &Publication{Batch: p.Batch, Flow: p.Flow, DeadLetters: p.DeadLetters}
+		kept = &Publication{Batch: p.Batch, Flow: p.Flow, SenderRetains: p.SenderRetains}
 	}
 	var rec block.Record
 	refused, pos := 0, 0 // bytes
@@ -199,7 +199,7 @@ func (q *Queue) forwardRefused(p *Publication, letters []DeadLetter) {
 		return
 	}
 	l := &DeadLetterBatch{Reason: deadletter.MaxLen, Records: letters, Done: func() {}, Failed: func(bool) {}, queue: q, refused: true}
-	if batch := p.Batch; p.DeadLetters && batch != nil { // their source keeps them until stored
+	if batch := p.Batch; p.SenderRetains && batch != nil { // their source keeps them until stored
 		batch.Add()
 		l.Done, l.batch = batch.Done, batch
 		l.Failed = func(bool) {

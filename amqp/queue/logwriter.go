@@ -332,7 +332,7 @@ func (lw *logWriter) submit(blk *memBlock, first uint32, pos int, b *block.Block
 	s.keepWith(p)
 	blk.segs = append(blk.segs, s)
 	blk.inflight++
-	if !p.DeadLetters && len(blk.subqueue.withheld) == 0 { // else no consumer can be first
+	if !p.SenderRetains && len(blk.subqueue.withheld) == 0 { // else no consumer can be first
 		s.op.Due = lw.due(s)
 	}
 	// A segment that kept growing would never be acknowledged as a whole.

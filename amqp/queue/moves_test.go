@@ -227,7 +227,7 @@ func (w *moves) deadLetter(l *DeadLetterBatch) {
 		n := len(pubs) - 1
 		if n < 0 || pubs[n].Block.Tail != nil || len(r.Body) >= block.LargeBody || pubs[n].Block.Size()+r.Len() > 8000 ||
 			r.Priority != priority || to[n] != target {
-			pubs, letters, to = append(pubs, &Publication{Batch: b, DeadLetters: true}), append(letters, nil), append(to, target)
+			pubs, letters, to = append(pubs, &Publication{Batch: b, SenderRetains: true}), append(letters, nil), append(to, target)
 			priority = r.Priority
 			n++
 		}

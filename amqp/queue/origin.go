@@ -104,7 +104,7 @@ func (og *origins) takeOnce(p *Publication) bool {
 		return false
 	case from.First < next:
 		p.Batch.Add()
-		og.answerAgain(waiter{batch: p.Batch, kept: p.DeadLetters}, o, Range{from.First, next - 1})
+		og.answerAgain(waiter{batch: p.Batch, kept: p.SenderRetains}, o, Range{from.First, next - 1})
 		p.shrinkTo(og.q.copyRecords(p, int(next-from.First), p.Block.Count))
 	}
 	o.taken = from.First + n - 1

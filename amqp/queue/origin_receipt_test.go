@@ -28,7 +28,7 @@ func TestNumberCoversOnlyStoredMessages(t *testing.T) {
 			send := func(q *Queue, ids []uint64) *answered {
 				a := new(answered)
 				a.batch = &Batch{First: ids[0], Last: ids[len(ids)-1], Complete: func(*Batch) { a.done.Store(true) }}
-				p := &Publication{Batch: a.batch, DeadLetters: true, Origin: &Origin{Queue: 1, Run: OnlyRun, First: ids[0], Open: 1}}
+				p := &Publication{Batch: a.batch, SenderRetains: true, Origin: &Origin{Queue: 1, Run: OnlyRun, First: ids[0], Open: 1}}
 				for _, id := range ids {
 					r := rec(id, 16, true)
 					r.Priority = uint8(id % 2)

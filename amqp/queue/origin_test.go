@@ -85,7 +85,7 @@ func (c *letterCall) arrive(n *line) {
 	c.batch.Add()
 	half := len(c.l.Records) / 2
 	for _, part := range [][2]int{{0, half}, {half, len(c.l.Records)}} {
-		p := &Publication{Batch: c.batch, DeadLetters: true, Origin: c.l.Origin(part[0], 0)}
+		p := &Publication{Batch: c.batch, SenderRetains: true, Origin: c.l.Origin(part[0], 0)}
 		for _, r := range c.l.Records[part[0]:part[1]] {
 			var rec block.Record
 			if _, err := block.Parse(r.Record, r.Tail, &rec); err != nil {
@@ -260,7 +260,7 @@ func TestLetterBetweenLost(t *testing.T) {
 // sendLetters publishes dead letters of another node, whose ids are their numbers.
 func sendLetters(q *Queue, ids ...uint64) *answered {
 	a := &answered{completed: make(chan struct{})}
-	p := &Publication{DeadLetters: true, Origin: &Origin{Queue: 1, Run: 1, First: ids[0], Open: 1}}
+	p := &Publication{SenderRetains: true, Origin: &Origin{Queue: 1, Run: 1, First: ids[0], Open: 1}}
 	p.Batch = &Batch{First: 1, Last: uint64(len(ids)), Complete: func(*Batch) { a.done.Store(true); close(a.completed) }}
 	for _, id := range ids {
 		p.Block.Append(rec(id, 16, true))

@@ -9,7 +9,7 @@ import (
 func (q *Queue) publish(p *Publication) {
 	b := &p.Block
 	switch {
-	case q.life.is(stateStopped) && p.DeadLetters:
+	case q.life.is(stateStopped) && p.SenderRetains:
 		return // their source keeps them
 	case q.life.is(stateStopped):
 		p.Answer(ErrGone)
@@ -29,7 +29,7 @@ func (q *Queue) publish(p *Publication) {
 		q.forwarder.take(p)
 		return
 	}
-	if p.DeadLetters {
+	if p.SenderRetains {
 		q.deadLetters.transit.Arrived++
 	}
 	if q.room.inUse() {
@@ -64,7 +64,7 @@ func (q *Queue) publish(p *Publication) {
 
 // has reports whether p holds this queue's own dead letters, which already count for its limits.
 func (q *Queue) has(p *Publication) bool {
-	return q.set.AtLeastOnce && p.DeadLetters && p.Origin != nil && !p.Origin.Publisher && p.Origin.Queue == q.opts.ID
+	return q.set.AtLeastOnce && p.SenderRetains && p.Origin != nil && !p.Origin.Publisher && p.Origin.Queue == q.opts.ID
 }
 
 // accept appends p without checking the limits.
@@ -111,7 +111,7 @@ func (l *subqueue) closeSegment() {
 
 func (p *Publication) waiter() waiter {
 	return waiter{batch: p.Batch, seqs: p.Seqs, flow: p.Flow, bytes: p.Block.Size(), source: p.Source,
-		kept: p.DeadLetters && p.Batch != nil}
+		kept: p.SenderRetains && p.Batch != nil}
 }
 
 // Answer completes p for an engine: it confirms p if err is nil and refuses it otherwise. After
@@ -187,7 +187,7 @@ func (q *Queue) append(l *subqueue, p *Publication) {
 		if q.mark.horizons != nil {
 			q.mark.horizons.anticipate(l)
 		}
-		kept := p.DeadLetters || p.fresh != nil && !q.deduplicator.opts.Held // p may be reused once it is answered
+		kept := p.SenderRetains || p.fresh != nil && !q.deduplicator.opts.Held // p may be reused once it is answered
 		if s := q.log.submit(blk, first, pos, b, w, p); kept && !q.opts.Replicated && !q.opts.Delays {
 			awaited = s
 		}
@@ -252,7 +252,7 @@ func (bl *backlog) split(p *Publication, inOrder bool) []part {
 		if !ok || inOrder && k != len(parts)-1 {
 			k = len(parts)
 			at[to] = k
-			parts = append(parts, part{to, &Publication{Batch: p.Batch, Flow: p.Flow, DeadLetters: p.DeadLetters, numbers: p.numbers}})
+			parts = append(parts, part{to, &Publication{Batch: p.Batch, Flow: p.Flow, SenderRetains: p.SenderRetains, numbers: p.numbers}})
 			if p.Batch != nil {
 				p.Batch.Add()
 			}

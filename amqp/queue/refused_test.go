@@ -23,7 +23,7 @@ func newFullDisk(t *testing.T) *fullDisk {
 	set.DeadLetters = true
 	d.target = New(Options{ID: targetID, Durable: true, Log: d.log})
 	d.source = New(Options{ID: sourceID, Durable: true, Log: d.log, Settings: set, Router: Router{DeadLetter: func(x *DeadLetterBatch) {
-		p := &Publication{DeadLetters: true, Source: x.Source([]int{0}), Batch: &Batch{First: 1, Last: 1, Complete: func(b *Batch) {
+		p := &Publication{SenderRetains: true, Source: x.Source([]int{0}), Batch: &Batch{First: 1, Last: 1, Complete: func(b *Batch) {
 			if !b.Unstored() {
 				x.Done()
 			}

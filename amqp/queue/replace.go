@@ -179,7 +179,7 @@ func (rp *replacements) remove(offsets, asked []uint64) (remaining []uint64) {
 // moved reports whether p holds an operator's copies. A full queue refuses them whatever its
 // Overflow is, and does not dead-letter them, because their originals then stay.
 func (p *Publication) moved() bool {
-	return !p.DeadLetters && block.FlagsOf(p.Block.Records)&block.Resent != 0
+	return !p.SenderRetains && block.FlagsOf(p.Block.Records)&block.Resent != 0
 }
 
 // hasRoomForMoved is hasRoom for such copies. It counts on no consumer, and leaves room for the

@@ -482,7 +482,7 @@ func TestLettersOfAConvertedQueue(t *testing.T) {
 	q := leading(l, func(o *Options) { o.MaxPriority = 1 })
 	q.Begin()
 	for i := range uint64(2) { // the highest that was taken, and the next one
-		p := &Publication{Batch: &Batch{First: 1, Last: 1}, DeadLetters: true, Origin: &Origin{Queue: 3, Run: 4, First: 300 + i, Open: 300}}
+		p := &Publication{Batch: &Batch{First: 1, Last: 1}, SenderRetains: true, Origin: &Origin{Queue: 3, Run: 4, First: 300 + i, Open: 300}}
 		r := rec(300+i, 16, true)
 		r.Priority = 1
 		p.Block.Append(r)

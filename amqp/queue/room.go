@@ -137,7 +137,7 @@ func (r *room) settledCount() uint64 {
 
 // arrived uses up the room that was set aside for p.
 func (r *room) arrived(p *Publication) {
-	if !p.DeadLetters {
+	if !p.SenderRetains {
 		r.granted, r.bytes = max(r.granted-p.Block.Count, 0), max(r.bytes-p.Block.Bodies, 0)
 	}
 }

@@ -147,7 +147,7 @@ func (dl *deadLetters) sendLater(to uint64, reason deadletter.Reason, r run) {
 // was nacked, and the message does not survive a restart.
 func (dl *deadLetters) keepRefused(letter DeadLetter, batch *Batch) run {
 	q := dl.q
-	p := &Publication{Batch: batch, DeadLetters: batch != nil}
+	p := &Publication{Batch: batch, SenderRetains: batch != nil}
 	var rec block.Record
 	if _, err := block.Parse(letter.Record, letter.Tail, &rec); err != nil {
 		q.fault("a refused message is damaged", err)
@@ -178,7 +178,7 @@ func (dl *deadLetters) holdRefused(p *Publication, letters []DeadLetter) bool {
 		return false
 	}
 	var batch *Batch
-	if p.DeadLetters { // their source keeps them until stored
+	if p.SenderRetains { // their source keeps them until stored
 		batch = p.Batch
 	}
 	for _, letter := range letters {

@@ -126,7 +126,7 @@ func TestLettersBehindRefusedOnes(t *testing.T) {
 				// send returns the numbers that are refused of letters with these sizes.
 				send := func(run, first uint64, sizes ...int) []uint64 {
 					done := make(chan struct{})
-					p := &Publication{DeadLetters: true, Origin: &Origin{Queue: 1, Run: run, First: first, Open: 1, Keeps: keeps},
+					p := &Publication{SenderRetains: true, Origin: &Origin{Queue: 1, Run: run, First: first, Open: 1, Keeps: keeps},
 						Batch: &Batch{First: first, Last: first + uint64(len(sizes)) - 1, Complete: func(*Batch) { close(done) }}}
 					for i, size := range sizes {
 						p.Block.Append(rec(first+uint64(i), size, true))

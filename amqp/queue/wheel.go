@@ -322,7 +322,7 @@ func (tw *timingWheel) moveOn(b *memBlock, moving []dueRecord, now int64) {
 		to := q.backlog.subqueues[wheelSlot(m.deadline, now)]
 		if k == 0 || subs[len(subs)-1] != to {
 			subs = append(subs, to)
-			pubs = append(pubs, &Publication{Batch: batch, DeadLetters: true})
+			pubs = append(pubs, &Publication{Batch: batch, SenderRetains: true})
 			batch.Add()
 		}
 		var r block.Record

@@ -3,7 +3,7 @@ package queue
 import "math"
 
 // A classic queue delivers a client's message before it is stored. It must not do so with
-// Publication.DeadLetters, whose source sends them again after a crash: they would get new offsets,
+// Publication.SenderRetains, whose source sends them again after a crash: they would get new offsets,
 // and arrive a second time without the redelivered flag. So subqueue.committed stays before them
 // until they are stored, as in a replicated queue; refused.go has the exception. The same goes for
 // messages whose deduplication keys outlast them: their publisher repeats them, and relies on the

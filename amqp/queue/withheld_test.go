@@ -8,7 +8,7 @@ import (
 
 // relay publishes the persistent messages from to to-1 as a source that keeps them.
 func relay(q *Queue, o *Origin, from, to uint64) {
-	p := &Publication{DeadLetters: true, Origin: o, Batch: &Batch{First: from, Last: to - 1, Complete: func(*Batch) {}}}
+	p := &Publication{SenderRetains: true, Origin: o, Batch: &Batch{First: from, Last: to - 1, Complete: func(*Batch) {}}}
 	for id := from; id < to; id++ {
 		r := rec(id, 16, true)
 		r.Arrived = q.opts.Now()

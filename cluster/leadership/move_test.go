@@ -41,7 +41,7 @@ func TestMoveRemembersDeadLetters(t *testing.T) {
 	a, b, q := startPair(t)
 	letter := func(h queue.Handle) {
 		t.Helper()
-		p := &queue.Publication{DeadLetters: true, Origin: &queue.Origin{Queue: 1 << 20, Run: 1<<64 - 1, First: 1, Open: 1}}
+		p := &queue.Publication{SenderRetains: true, Origin: &queue.Origin{Queue: 1 << 20, Run: 1<<64 - 1, First: 1, Open: 1}}
 		p.Block.Append(&block.Record{Flags: block.Persistent, RoutingKey: []byte("k"), Properties: []byte{0, 0}})
 		answer := make(chan *queue.Batch, 1)
 		p.Batch = &queue.Batch{First: 1, Last: 1, Complete: func(b *queue.Batch) { answer <- b }}

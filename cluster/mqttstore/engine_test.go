@@ -303,7 +303,7 @@ func (d *fullDisk) Submit(op *block.Op) {
 type writesOnce struct{ *queue.Queue }
 
 func (q writesOnce) Publish(p *queue.Publication) {
-	p.DeadLetters = false
+	p.SenderRetains = false
 	q.Queue.Publish(p)
 }
 

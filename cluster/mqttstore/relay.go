@@ -267,7 +267,7 @@ func (e *Engine) publications(to *routing.Queue, round []parcel) (list []*queue.
 		}
 		first := p.first
 		for _, part := range out.Parts {
-			list = append(list, &queue.Publication{Block: part.Block, DeadLetters: true,
+			list = append(list, &queue.Publication{Block: part.Block, SenderRetains: true,
 				Origin: &queue.Origin{Queue: e.opts.ID, Run: queue.OnlyRun, First: first, Open: round[0].first, Missing: first - next}})
 			first += uint64(part.Block.Count)
 			next = first

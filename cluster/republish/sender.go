@@ -177,7 +177,7 @@ func (s *Sender) Send(o *Outgoing, l *queue.DeadLetterBatch) {
 				batch = part.batch(batch)
 			}
 			part.To.Handle.Publish(&queue.Publication{
-				Block: part.Block, Batch: batch, DeadLetters: true, Source: l.Source(part.only), Origin: l.Origin(part.first, part.damaged),
+				Block: part.Block, Batch: batch, SenderRetains: true, Source: l.Source(part.only), Origin: l.Origin(part.first, part.damaged),
 			})
 		} else {
 			s.SendAway(part.To.Handle, part.Block, o.Batch)
@@ -210,5 +210,5 @@ func (s *Sender) sendAway(to queue.Handle, b block.Block, whole *queue.Batch, ba
 		})
 	}
 	batch.Add()
-	to.Publish(&queue.Publication{Block: b.Copy(), Batch: batch, DeadLetters: true, Again: true})
+	to.Publish(&queue.Publication{Block: b.Copy(), Batch: batch, SenderRetains: true, Again: true})
 }

@@ -127,7 +127,7 @@ func publications(from uint64, batch *queue.KeptBatch) (list []*queue.Publicatio
 				continue
 			}
 			if messages++; p == nil || !p.Block.Fits(&r) {
-				p = &queue.Publication{DeadLetters: true, Origin: &queue.Origin{Queue: from, First: messages, Open: 1}}
+				p = &queue.Publication{SenderRetains: true, Origin: &queue.Origin{Queue: from, First: messages, Open: 1}}
 				p.Block.Records = block.GetArena(min(len(batch.Pieces[i].Records)*(len(batch.Pieces)-i), block.TargetLen))
 				list = append(list, p)
 			}

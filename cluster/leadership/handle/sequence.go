@@ -83,7 +83,7 @@ func (q *Queue) forward() {
 
 // publish is the slow path of Publish. order is held.
 func (q *Queue) publish(p *queue.Publication) {
-	if p.Origin != nil || p.DeadLetters || len(p.Source) > 0 {
+	if p.Origin != nil || p.SenderRetains || len(p.Source) > 0 {
 		q.pass(p)
 		return
 	}
@@ -161,7 +161,7 @@ func (q *Queue) pass(p *queue.Publication) {
 		q.localCalls.Add(1) // as in enter
 		defer q.leave()
 	}
-	forward := ended == nil && !local && p.DeadLetters && p.Origin == nil && !p.Again && q.opts.ForwardDeadLetters != nil
+	forward := ended == nil && !local && p.SenderRetains && p.Origin == nil && !p.Again && q.opts.ForwardDeadLetters != nil
 	if forward {
 		q.deadLetters = append(q.deadLetters, p)
 	}

@@ -22,7 +22,7 @@ type inboundPublication struct {
 
 func newInboundPublication(s *serverLink, m *peerv1.Publish, b block.Block) *inboundPublication {
 	in := &inboundPublication{s: s, id: m.Id, size: b.Size()}
-	in.pub = queue.Publication{Block: b, DeadLetters: m.Letters}
+	in.pub = queue.Publication{Block: b, SenderRetains: m.Letters}
 	if m.Confirm {
 		in.batch.Last = uint64(max(b.Count, 1) - 1)
 		in.batch.Complete = in.complete

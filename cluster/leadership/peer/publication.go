@@ -130,7 +130,7 @@ type draft struct {
 func (d *draft) joins(p *queue.Publication) bool {
 	m := d.op.Publish
 	b := &p.Block
-	return follows(m, p.Origin) && len(m.Tail) == 0 && len(b.Tail) == 0 && len(m.Records)+len(b.Records) <= block.TargetLen && m.Letters == p.DeadLetters &&
+	return follows(m, p.Origin) && len(m.Tail) == 0 && len(b.Tail) == 0 && len(m.Records)+len(b.Records) <= block.TargetLen && m.Letters == p.SenderRetains &&
 		d.sent.confirm == (p.Batch != nil) && d.persistent == (b.Persistent > 0)
 }
 
@@ -149,7 +149,7 @@ func newDraft(h *remoteQueue, id uint64, p *queue.Publication) *draft {
 	d := &draft{
 		sent: &sentPublications{h: h, confirm: p.Batch != nil, release: p.Flow != nil},
 		op: &peerv1.Operation{Publish: &peerv1.Publish{
-			Id: id, Queue: h.id, Count: uint32(b.Count), Records: b.Records, Tail: b.Tail, Letters: p.DeadLetters, Reign: h.epoch.Load(),
+			Id: id, Queue: h.id, Count: uint32(b.Count), Records: b.Records, Tail: b.Tail, Letters: p.SenderRetains, Reign: h.epoch.Load(),
 		}},
 		persistent: b.Persistent > 0,
 	}

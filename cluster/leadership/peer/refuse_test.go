@@ -67,7 +67,7 @@ func TestSourceIsRefused(t *testing.T) {
 	done := make(chan struct{})
 	flow := &budget{}
 	b := &queue.Batch{First: 4, Last: 4, Complete: func(*queue.Batch) { close(done) }}
-	p := &queue.Publication{Batch: b, Flow: flow, DeadLetters: true, Source: []*block.Op{{}}}
+	p := &queue.Publication{Batch: b, Flow: flow, SenderRetains: true, Source: []*block.Op{{}}}
 	p.Block.Append(rec(1, 16, true))
 	flow.add(p.Block.Size())
 	b.Add()
@@ -164,7 +164,7 @@ func TestDeadLettersOnce(t *testing.T) {
 	}{{1, 1, false, 10}, {1, 1, false, 10}, {12, 11, true, 10}, {12, 12, false, 20}, {17, 12, false, 25}} {
 		answered := make(chan struct{})
 		b := &queue.Batch{First: 0, Last: 9, Complete: func(*queue.Batch) { close(answered) }}
-		p := &queue.Publication{Batch: b, DeadLetters: true, Origin: &queue.Origin{Queue: 9, Run: 3, First: step.first, Open: step.open}}
+		p := &queue.Publication{Batch: b, SenderRetains: true, Origin: &queue.Origin{Queue: 9, Run: 3, First: step.first, Open: step.open}}
 		for i := range uint64(10) {
 			p.Block.Append(rec(step.first+i, 16, false))
 		}
@@ -190,7 +190,7 @@ func TestKeptDeadLettersOverALink(t *testing.T) {
 		send := func(first uint64) {
 			answered := make(chan struct{})
 			b := &queue.Batch{First: 0, Last: 2, Complete: func(*queue.Batch) { close(answered) }}
-			p := &queue.Publication{Batch: b, DeadLetters: true, Origin: &queue.Origin{Queue: 9, Run: 3, First: first, Open: 1, Keeps: keeps}}
+			p := &queue.Publication{Batch: b, SenderRetains: true, Origin: &queue.Origin{Queue: 9, Run: 3, First: first, Open: 1, Keeps: keeps}}
 			for i := range uint64(3) {
 				p.Block.Append(rec(first+i, 16, false))
 			}
@@ -209,7 +209,7 @@ func TestKeptDeadLettersOverALink(t *testing.T) {
 // TestDeadLettersJoin joins dead letters only where their numbers go on.
 func TestDeadLettersJoin(t *testing.T) {
 	letters := func(o *queue.Origin) *queue.Publication {
-		p := &queue.Publication{Batch: &queue.Batch{}, DeadLetters: true, Origin: o}
+		p := &queue.Publication{Batch: &queue.Batch{}, SenderRetains: true, Origin: o}
 		for id := range uint64(3) {
 			p.Block.Append(rec(id, 16, false))
 		}

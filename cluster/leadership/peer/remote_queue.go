@@ -40,7 +40,7 @@ func (h *remoteQueue) ID() uint64 { return h.id }
 // route them elsewhere.
 func (h *remoteQueue) Publish(p *queue.Publication) {
 	switch {
-	case len(p.Source) > 0, h.gone.Load() && p.DeadLetters && p.Origin != nil:
+	case len(p.Source) > 0, h.gone.Load() && p.SenderRetains && p.Origin != nil:
 		refuse(p)
 	case h.gone.Load():
 		taken(p)
