@@ -12,9 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	_ "github.com/brokerd/brokerd/test/kit/testchecks"
-
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/internal/contain"
+	_ "github.com/brokerd/brokerd/test/kit/testchecks"
 )
 
 // bench is both ends of a pump. The test answers the published messages through its ledger.
@@ -195,7 +195,7 @@ func TestPanicEndsOneAttempt(t *testing.T) {
 				b.enter("Run")
 				return Pump{Source: b, Sink: b, Reporter: r, Transform: func(*Message) (bool, error) { b.enter("Transform"); return true, nil }}.Run(ctx)
 			}}}
-			w.run(t.Context(), nil)
+			w.run(t.Context(), new(cluster.Broker))
 			if s := w.reporter.Status(); !strings.Contains(s.Reason, "internal error") || contain.Link.Count() != before+1 || in != "Run" && b.closed != 2 {
 				t.Errorf("%s: %d panics counted, %d ends closed, status %+v", in, contain.Link.Count()-before, b.closed, s)
 			}
@@ -249,7 +249,7 @@ func TestFailingJobsBackOffQuietly(t *testing.T) {
 		for range 100 {
 			all.Go(func() {
 				w := &worker{job: job, reporter: Reporter{log: log}}
-				w.run(ctx, nil)
+				w.run(ctx, new(cluster.Broker))
 				if n := w.reporter.Status().Failures; n < 20 || n > 25 {
 					t.Errorf("%d attempts in ten minutes, want 20 to 25", n)
 				}
