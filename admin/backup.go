@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -26,6 +25,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -55,6 +55,9 @@ func (svc *backupService) ListBackup(r *adminv1.ListBackupRequest, stream grpc.S
 	}
 	d := definitions.Export(s, r.GetVhost())
 	first := &adminv1.ListBackupResponse{}
+	if r.GetVhost() == "" {
+		first.LoadedDefinitions = definitions.LastLoaded(s)
+	}
 	for _, u := range cluster.UnfinishedRestores(s) {
 		if u.VHost != "" && (r.GetVhost() == "" || r.GetVhost() == u.VHost) {
 			first.Warnings = append(first.Warnings, text(fmt.Sprintf("vhost '%s' lacks messages, because its restore is unfinished", u.VHost)))
@@ -80,13 +83,23 @@ func (svc *backupService) ListBackup(r *adminv1.ListBackupRequest, stream grpc.S
 		out := &adminv1.ListBackupResponse{}
 		for _, q := range part {
 			out.Queues = append(out.Queues, &adminv1.BackupQueue{Id: q.ID, Vhost: q.VHost, Name: q.Name, Paused: q.Paused,
-				PassesOn: rank[q] == rankStore || rank[q] == rankSource})
+				PassesOn: rank[q] == rankStore || rank[q] == rankSource, UndoGuardSeconds: guardSeconds(s, q)})
 		}
 		if err := stream.Send(out); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// guardSeconds returns the age of the undo guard of q, or 0.
+func guardSeconds(s *meta.State, q *meta.Queue) uint32 {
+	guard := s.UndoGuard(q)
+	if guard == nil {
+		return 0
+	}
+	millis, _ := policy.ParseAge(guard.Age) // an unreadable one guards nothing
+	return uint32(millis / 1000)
 }
 
 // The order in which a backup saves queues.
@@ -103,16 +116,12 @@ const (
 func (svc *backupService) backupQueues(s *meta.State, vhost string, exchangeKeys bool) (list []*meta.Queue, rank map[*meta.Queue]int) {
 	rank = make(map[*meta.Queue]int)
 	for q := range s.AllQueues() {
-		name := q.Name
-		exchange, store := q.StoreOf()
-		if store {
-			name = exchange
-		}
-		if vhost != "" && q.VHost != vhost || q.Exclusive || q.Role() == meta.RoleDeduplication && !exchangeKeys ||
-			strings.HasPrefix(name, "amq.") && q.Role() != meta.RoleMQTTStore ||
-			!utf8.ValidString(q.Name) || !utf8.ValidString(q.VHost) {
+		wanted := (vhost == "" || q.VHost == vhost) && (exchangeKeys || q.Role() != meta.RoleDeduplication)
+		nameable := utf8.ValidString(q.Name) && utf8.ValidString(q.VHost) // in JSON
+		if !wanted || !nameable || !q.Lasts(meta.ThroughBackup) {
 			continue
 		}
+		_, store := q.StoreOf()
 		switch {
 		case q.Role() == meta.RoleDeduplication:
 			rank[q] = rankKeys
@@ -188,24 +197,40 @@ func (svc *backupService) SaveQueue(r *adminv1.SaveQueueRequest, stream grpc.Ser
 	if err := out.flush(); err != nil {
 		return err
 	}
-	for part := range slices.Chunk(present.Data, backupChunk) {
-		if err := stream.Send(&adminv1.SaveQueueResponse{Present: part}); err != nil {
-			return err
-		}
-	}
-	for part := range slices.Chunk(present.Held, backupChunk) {
-		if err := stream.Send(&adminv1.SaveQueueResponse{Held: part}); err != nil {
-			return err
-		}
-	}
-	for _, part := range saved.Keys {
-		if err := stream.Send(&adminv1.SaveQueueResponse{Keys: part}); err != nil {
+	for _, part := range stateParts(&present, saved) {
+		if err := stream.Send(part); err != nil {
 			return err
 		}
 	}
 	return stream.Send(&adminv1.SaveQueueResponse{End: &adminv1.SavedQueue{Moment: timestamppb.New(time.UnixMilli(saved.Moment)),
 		Messages: present.Messages, Lost: saved.Lost, Next: saved.Next, Epoch: epoch(saved.Log), Partial: partial, HasKeys: saved.HasKeys,
 		Transit: transitOf(saved.Transit)}})
+}
+
+// stateParts returns the answers that say which messages were present, and in which state.
+func stateParts(present *backup.Present, saved *queue.Saved) (list []*adminv1.SaveQueueResponse) {
+	for part := range slices.Chunk(present.Data, backupChunk) {
+		list = append(list, &adminv1.SaveQueueResponse{Present: part})
+	}
+	for part := range slices.Chunk(present.Held, backupChunk) {
+		list = append(list, &adminv1.SaveQueueResponse{Held: part})
+	}
+	for part := range slices.Chunk(present.Corrections, backupChunk) {
+		list = append(list, &adminv1.SaveQueueResponse{Corrections: part})
+	}
+	for _, part := range saved.Keys {
+		list = append(list, &adminv1.SaveQueueResponse{Keys: part})
+	}
+	room := 0
+	for offset, encoded := range saved.Annotations {
+		if room <= 0 {
+			list = append(list, &adminv1.SaveQueueResponse{Annotations: map[uint64][]byte{}})
+			room = backupChunk
+		}
+		list[len(list)-1].Annotations[offset] = encoded
+		room -= len(encoded)
+	}
+	return list
 }
 
 // blockWriter batches stored blocks into chunks.
@@ -279,6 +304,11 @@ func (svc *backupService) RestoreQueue(stream grpc.ClientStreamingServer[adminv1
 		}
 		return stream.SendAndClose(answer)
 	}
+	if age := time.Duration(first.GetUndoGuardSeconds()) * time.Second; age > 0 {
+		if err := svc.broker.Undo().Guards().Protect(ctx, q, age); err != nil {
+			return toStatus(err)
+		}
+	}
 	answer := &adminv1.RestoreQueueResponse{}
 	if len(first.GetKeys()) > 0 {
 		answer.Keys, err = svc.restoreKeys(engine, first, stream.Recv)
@@ -329,7 +359,7 @@ func (r *requestReader) Read(b []byte) (int, error) {
 				return 0, status.Errorf(codes.InvalidArgument, "unknown death_reason %d", p.GetDeathReason())
 			}
 			r.past = queue.SavedRun{Redelivered: p.GetRedelivered(), Failures: p.GetFailures(), Returns: p.GetReturns(), RetryDelay: p.GetRetryDelayMs(),
-				Reason: deadletter.Reason(p.GetDeathReason()), Order: p.GetDeathOrder()}
+				Reason: deadletter.Reason(p.GetDeathReason()), Order: p.GetDeathOrder(), Correction: p.GetCorrection()}
 		}
 		r.data = m.GetBlocks()
 	}

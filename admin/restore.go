@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/brokerd/brokerd/admin/definitions"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/upgrade"
@@ -98,6 +99,11 @@ func (svc *backupService) dropStaticQueues(ctx context.Context, r cluster.Unfini
 
 func (svc *backupService) FinishRestore(ctx context.Context, r *adminv1.FinishRestoreRequest) (*adminv1.FinishRestoreResponse, error) {
 	out := &adminv1.FinishRestoreResponse{}
+	if r.GetVhost() == "" {
+		if err := definitions.RestoreLoaded(actor(ctx), svc.broker, r.GetLoadedDefinitions()); err != nil {
+			return nil, toStatus(err)
+		}
+	}
 	if len(r.GetDefinitions()) > 0 {
 		imported, err := svc.definitions.ImportDefinitions(ctx, &adminv1.ImportDefinitionsRequest{File: "definitions.json", Definitions: r.GetDefinitions()})
 		if err != nil {

@@ -100,13 +100,13 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 			InOutage: b.cluster.InOutage})
 		return e
 	}
-	o.ID, o.Name, o.Durable, o.AutoDelete = q.ID, q.Name, q.Durable, q.AutoDelete
+	o.ID, o.Name, o.Durable, o.AutoDelete = q.ID, q.Name, q.Lasts(meta.ThroughRestart), q.AutoDelete
 	o.Memory, o.Turns, o.Logger = b.opts.Memory, &b.turns, b.messageLog()
 	o.MaxPriority, o.TwoPriorities, o.SingleActive = set.MaxPriority, q.TwoPriorities, set.SingleActiveConsumer
 	o.StrictPriorities = q.StrictPriorities
 	o.Settings, o.Deduplication = engineSettings(q, set), set.Deduplication()
 	o.Events.OnUnused = func() {
-		if b.serves() || !q.Durable { // else its consumers come back at the new primary
+		if b.serves() || !q.Lasts(meta.ThroughStandby) { // else its consumers come back at the new primary
 			b.deleter.unused(e)
 		}
 	}
@@ -121,7 +121,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	o.Router.Outdated, o.Host.InOutage, o.Host.Withdrawn = b.cluster.Outdated, b.cluster.InOutage, b.cluster.Withdrawn
 	o.Tenant, o.Features.Shares = q.VHost, func() bool { return b.Adopted(upgrade.MemoryShares) }
 	o.Router.WhenReachable = b.sender.WhenReachable
-	if q.Durable && !q.Exclusive { // any other queue may end before there is room, and lose what waits
+	if o.Durable { // any other queue may end before there is room, and lose what waits
 		o.Disks = b.sender
 	}
 	o.Router.WhenChanged = func(to uint64, since any, pause time.Duration, again func(any)) {

@@ -92,6 +92,7 @@ func (b *Broker) DeclareLike(ctx context.Context, like *meta.Queue, x *meta.Exch
 			return meta.Result{}, propose(meta.DeclareQueue{Queue: q})
 		}
 		own := *x
+		own.Owner = meta.Owner{} // a run of the other cluster
 		for _, node := range []*string{&own.Leader, &own.Sequencer} {
 			if *node != "" {
 				*node = leader

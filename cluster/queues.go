@@ -219,7 +219,7 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 			return leader, result, err
 		}
 		declared.Leader = leader.Node
-		if !declared.Durable {
+		if !declared.Lasts(meta.ThroughRestart) {
 			declared.Owner = leader
 		}
 		result, err := propose()

@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/admin"
 	"github.com/brokerd/brokerd/cluster/leadership/groups"
 	"github.com/brokerd/brokerd/cluster/membership"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store"
@@ -72,7 +73,7 @@ func (n *Node) watchDisk() {
 
 func (n *Node) hasClassicQueues() bool {
 	for q := range n.broker.State().AllQueues() {
-		if q.Durable && q.Group == 0 && q.Leader == n.dir.NodeID() {
+		if q.Lasts(meta.ThroughRestart) && q.Group == 0 && q.Leader == n.dir.NodeID() {
 			return true
 		}
 	}

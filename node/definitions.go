@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -15,12 +16,9 @@ import (
 	"github.com/brokerd/brokerd/node/config"
 )
 
-// provision creates what the configuration asks for. An error stops the start, or valid clients
-// would fail.
-func (n *Node) provision(ctx context.Context) error {
-	if n.cfg.Rejoining || !n.broker.State().Serves() {
-		return nil
-	}
+// declareConfigured creates what the configuration asks for. An error stops the start, or valid
+// clients would fail.
+func (n *Node) declareConfigured(ctx context.Context) error {
 	if n.broker.Cluster().Run().Incarnation == 1 && n.unused() && n.broker.State().VHost(n.cfg.DefaultVHost) != nil {
 		if err := n.broker.Admin().SeedVHost(ctx, n.cfg.DefaultVHost); err != nil {
 			return err
@@ -34,6 +32,14 @@ func (n *Node) provision(ctx context.Context) error {
 		return fmt.Errorf("definitions.load: %w", err)
 	}
 	return n.setShovels(ctx)
+}
+
+// definitionsPath returns the file or directory with the configured definitions, or "".
+func (n *Node) definitionsPath() string {
+	if n.cfg.Definitions.URL != "" {
+		return filepath.Join(n.dir.Path(), "fetched-definitions.json")
+	}
+	return n.cfg.Definitions.Load
 }
 
 var definitionsActor = audit.Actor{User: "definitions.load"}

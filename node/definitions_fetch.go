@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/brokerd/brokerd/admin/definitions"
@@ -23,13 +22,10 @@ const (
 
 // loadFromURL loads definitions.url and keeps a copy. A cluster in use outlasts a failing server.
 func (n *Node) loadFromURL(ctx context.Context) error {
-	kept := filepath.Join(n.dir.Path(), "fetched-definitions.json")
+	kept := n.definitionsPath()
 	fresh, unused := kept+".new", n.unused()
 	defer os.Remove(fresh)
 	err := fetchDefinitions(ctx, n.cfg, fresh)
-	if err == nil && definitions.DefinesNothing(ctx, fresh) {
-		err = errors.New("the answer defines nothing")
-	}
 	if err == nil {
 		if err = n.loadDefinitions(ctx, fresh); err == nil {
 			return os.Rename(fresh, kept)
@@ -56,6 +52,19 @@ func (n *Node) loadFromURL(ctx context.Context) error {
 		n.log.Error("the URL of the definitions fails; the cluster keeps those that it has", "cause", err, "copy", noCopy)
 	}
 	return nil
+}
+
+// copyFromURL is loadFromURL without the import. The server may be gone by the time of a promotion.
+func (n *Node) copyFromURL(ctx context.Context) error {
+	fresh := n.definitionsPath() + ".new"
+	defer os.Remove(fresh)
+	if err := fetchDefinitions(ctx, n.cfg, fresh); err != nil {
+		return err
+	}
+	if err := definitions.Check(fresh); err != nil {
+		return err
+	}
+	return os.Rename(fresh, n.definitionsPath())
 }
 
 // fetchDefinitions downloads definitions.url to a file. Errors omit the URL, which may hold a token.
@@ -89,5 +98,11 @@ func fetchDefinitions(ctx context.Context, cfg *config.Config, path string) erro
 		return err
 	}
 	_, err = io.Copy(f, http.MaxBytesReader(nil, r.Body, maxFetched))
-	return errors.Join(err, f.Sync(), f.Close())
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if definitions.DefinesNothing(ctx, path) {
+		return errors.New("the answer defines nothing")
+	}
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/admin/standby"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/frontend/federation"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/frontend/shovel"
@@ -13,8 +14,8 @@ import (
 
 // openLinks registers the kinds of links. It precedes the import of definitions, which they check.
 // No link runs before Supervisor.Start.
-func (n *Node) openLinks() {
-	d := link.Dialer{Broker: n.broker, Machine: n.cfg.Machine, DefaultVHost: n.cfg.DefaultVHost, SecretsDir: n.cfg.Links.SecretsDir, Predeclared: n.cfg.Links.Predeclared}
+func (n *Node) openLinks(b *cluster.Broker) {
+	d := link.Dialer{Broker: b, Machine: n.cfg.Machine, DefaultVHost: n.cfg.DefaultVHost, SecretsDir: n.cfg.Links.SecretsDir, Predeclared: n.cfg.Links.Predeclared}
 	d.TLS = func() (*tls.Config, error) { return n.cfg.Links.TLS.Load("links.tls") }
 	for _, s := range n.cfg.Links.Shovels {
 		text, _ := json.Marshal(s.Definition) // setShovels reports all mistakes
@@ -25,6 +26,7 @@ func (n *Node) openLinks() {
 	shovel.Register(n.jobs)
 	federation.Register(n.jobs)
 	n.standby = standby.New(&n.jobs.Dialer, n.peers, n.log)
+	n.standby.Configuration = &n.gate
 	n.jobs.Register(n.standby.Kind())
 }
 

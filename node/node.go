@@ -3,6 +3,9 @@
 // gracefully. The package also raises the memory and disk alarms, and carries out an operator's
 // commands to stop, reset or join, which replace one Node with another in the same process.
 //
+// A node learns whether its cluster is a primary or a standby before it acts. All that it does unasked
+// passes the gate in gate.go: timers, links, and what its configuration declares.
+//
 // cmd/brokerd and tests call it. No message passes through it.
 package node
 
@@ -62,6 +65,7 @@ type Node struct {
 	broker  *cluster.Broker
 	jobs    *link.Supervisor
 	standby *standby.Service
+	gate    gate
 	server  *frontend.Server
 	memory  *queue.Memory
 	spans   *spans.Tracer // nil without a collector
@@ -124,7 +128,7 @@ func start(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fu
 	if err != nil {
 		return nil, err
 	}
-	n.jobs.Start(n.server)
+	n.gate.open()
 	n.phase.Store(phaseServing)
 	return n, nil
 }
@@ -140,6 +144,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		log = logExchange.Logger()
 	}
 	n.log = log
+	n.gate.node = n
 	invariant.LogTo(log)
 	contain.LogTo(log)
 	n.live.Store(cfg)
@@ -218,6 +223,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		Rabbit43:       release.Rabbit43(cfg.AMQP.Version),
 		Groups:         replicas,
 		Opened:         n.clustered.Store, Machine: cfg.Machine,
+		Gate: n.gate.learnRole,
 		Meta: meta.Options{
 			Dir:             metadataDir(n.dir.Path()),
 			DefaultVHost:    cfg.DefaultVHost,
@@ -258,14 +264,10 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	n.watchDisk()
 	n.lendMemory()
 	n.watch.Go(n.followStage)
-	n.openLinks()
-	if !cfg.Rejoining {
-		n.standby.Greet(ctx) // a primary that has been replaced must admit no client
-	}
 	if err := n.openLogins(); err != nil {
 		return nil, err
 	}
-	if err := n.provision(ctx); err != nil {
+	if err := n.gate.provision(ctx); err != nil {
 		return nil, err
 	}
 	o := serverOptions(cfg)

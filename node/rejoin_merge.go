@@ -6,7 +6,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"google.golang.org/grpc"
 
@@ -69,7 +68,7 @@ func (f *fork) exists(n meta.Name, queue bool) bool {
 	return f.now.Exchange(n.VHost, n.Name) != nil
 }
 
-// missing selects the node's own durable exchanges and queues that the cluster lacks. Empty ones
+// missing selects the node's own exchanges and queues that the cluster lacks. Empty ones
 // matter too: dead letters may go there.
 func (f *fork) missing() *backup.Selection {
 	s := &backup.Selection{Definitions: definitions.Export(f.state, "").AppendJSON(nil), Exists: f.exists, Filled: map[uint64]bool{},
@@ -80,15 +79,15 @@ func (f *fork) missing() *backup.Selection {
 		for range f.now.BindingsFrom(x.VHost, x.Name) {
 			bound = true
 		}
-		if x.Durable && !bound && f.neverHad(f.past.Exchanges[name]) && f.lives(x.VHost) {
+		if f.state.Lasts(x, meta.ThroughRejoin) && !bound && f.neverHad(f.past.Exchanges[name]) && f.lives(x.VHost) {
 			s.Exchanges[name], s.VHosts[x.VHost] = true, f.now.VHost(x.VHost) == nil
 		}
 	}
 	for q := range f.state.AllQueues() {
-		declarable := q.Durable && !q.Exclusive && !strings.HasPrefix(q.Name, "amq.")
+		declarable := q.Lasts(meta.ThroughRejoin)
 		if exchange, ok := q.StoreOf(); ok {
 			x := meta.Name{VHost: q.VHost, Name: exchange}
-			declarable = s.Exchanges[x] && !f.exists(x, false)
+			declarable = declarable && s.Exchanges[x] && !f.exists(x, false)
 		}
 		if declarable && f.now.AnyQueue(q.VHost, q.Name) == nil && f.owns(q) {
 			s.Queues[nameOf(q)], s.VHosts[q.VHost] = true, f.now.VHost(q.VHost) == nil
@@ -103,8 +102,11 @@ func (f *fork) sort(b *backup.Backup, s *backup.Selection, out *Rejoined, fillab
 		q := &backup.Queue{ID: saved.ID, VHost: saved.VHost, Name: saved.Name, Messages: saved.Messages}
 		was, now := f.state.AnyQueue(q.VHost, q.Name), f.now.AnyQueue(q.VHost, q.Name)
 		switch {
-		case was == nil, q.Messages == 0 && saved.Stream == nil: // a stream has its offsets
-		case s.Queues[nameOf(was)], now != nil && now.IsStream() == was.IsStream() && fillable(now) && (now.ID == was.ID || f.owns(was)):
+		case was == nil:
+		case s.Queues[nameOf(was)]: // even an empty one may have keys, a pause or a guard
+			s.Filled[q.ID] = true
+		case q.Messages == 0 && saved.Stream == nil && len(saved.Keys) == 0: // a stream has its offsets
+		case now != nil && now.IsStream() == was.IsStream() && fillable(now) && (now.ID == was.ID || f.owns(was)):
 			s.Filled[q.ID] = true
 		case q.Messages == 0:
 		case now == nil:

@@ -16,7 +16,7 @@ import (
 
 // shovelsParameter, followed by a node's ID, names the global parameter that lists the shovels of
 // that node's configuration. Its prefix keeps it out of exports.
-const shovelsParameter = "internal_shovels_"
+const shovelsParameter = meta.InternalPrefix + "_shovels_"
 
 type shovelName struct{ VHost, Name string }
 
@@ -79,7 +79,10 @@ func (n *Node) putChanged(ctx context.Context, p meta.Parameter, value any) (err
 	if p.Value, err = json.Marshal(value); err != nil {
 		return err
 	}
-	if old := n.broker.State().Parameter(p.VHost, p.Component, p.Name); old == nil || !old.Enabled() || !bytes.Equal(old.Value, p.Value) {
+	s := n.broker.State()
+	old := s.Parameter(p.VHost, p.Component, p.Name)
+	// A rehearsal has disabled its links, which would take messages that are meant for the primary.
+	if old == nil || !bytes.Equal(old.Value, p.Value) || (!old.Enabled() && !s.Pairing().Rehearses()) {
 		_, err = n.broker.Admin().PutParameter(ctx, p)
 	}
 	return err

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/convert"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -53,6 +54,8 @@ type Info struct {
 	Behaviour string `json:"behaviour,omitempty"`
 	// LacksEarlyChanges is as in adminv1.UpgradeStatus. It has a meaning only with a Behaviour.
 	LacksEarlyChanges bool `json:"lacks_early_changes,omitempty"`
+	// LoadedDefinitions is the digest in meta.LoadedDefinitions, if there is one.
+	LoadedDefinitions string `json:"loaded_definitions,omitempty"`
 	// Rabbit43 says that the amqp.version of the node that was asked was 4.3 or later.
 	Rabbit43 bool `json:"rabbitmq_4_3,omitempty"`
 }
@@ -81,6 +84,11 @@ type Queue struct {
 	Next     []uint64  `json:"next,omitempty"`    // for the next incremental backup
 	Epoch    string    `json:"epoch,omitempty"`
 	Paused   bool      `json:"paused,omitempty"`
+
+	// See the package comment.
+	Corrections []byte            `json:"corrections,omitempty"`
+	Annotations map[uint64][]byte `json:"annotations,omitempty"`
+	UndoGuard   uint32            `json:"undo_guard_seconds,omitempty"`
 
 	Stream *adminv1.SavedStream `json:"stream,omitempty"` // nil for other queues
 
@@ -208,7 +216,7 @@ func countQueue(name string) int {
 
 // messages visits the records in q's snapshot, in order. Each is valid only during the call.
 func (b *Backup) messages(q *Queue, visit func(Run, []byte) error) error {
-	there, err := newPresence(q.Present, q.Held)
+	there, err := newPresence(q)
 	if err != nil {
 		return fmt.Errorf("queue '%s' in vhost '%s': %w", q.Name, q.VHost, err)
 	}
@@ -218,7 +226,7 @@ func (b *Backup) messages(q *Queue, visit func(Run, []byte) error) error {
 			records = records[len(record):]
 			run, ok, err := there.at(h.Base + i)
 			if ok {
-				err = visit(run, record)
+				err = visit(run, annotated(record, q.Annotations[h.Base+i]))
 			}
 			if err != nil {
 				return err
@@ -226,6 +234,19 @@ func (b *Backup) messages(q *Queue, visit func(Run, []byte) error) error {
 		}
 		return nil
 	})
+}
+
+// annotated returns a record as a consumer would get it. annotations may be nil.
+func annotated(record, annotations []byte) []byte {
+	if annotations == nil {
+		return record
+	}
+	var r block.Record
+	if _, err := block.Parse(record, nil, &r); err != nil {
+		return record // the broker refuses it
+	}
+	convert.Annotate(&r, annotations)
+	return block.AppendRecord(nil, &r)
 }
 
 // blockVisitor receives the results of Blocks.Next.

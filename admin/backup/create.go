@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -9,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
 	"slices"
 	"time"
@@ -240,6 +242,7 @@ func (c *creation) readSince() error {
 	c.before = make(map[uint64]*Queue)
 	return b.Queues(func(q *Queue) error {
 		q.Present, q.Held, q.Keys = nil, nil, nil
+		q.Corrections, q.Annotations = nil, nil
 		if q.Stream != nil {
 			q.Stream = &adminv1.SavedStream{FirstOffset: q.Stream.GetFirstOffset()}
 		}
@@ -265,6 +268,7 @@ func (c *creation) list(ctx context.Context) (definitions []byte, queues []*admi
 		for _, w := range part.GetWarnings() {
 			c.warn("%s", w)
 		}
+		c.info.LoadedDefinitions = cmp.Or(c.info.LoadedDefinitions, part.GetLoadedDefinitions())
 		definitions = append(definitions, part.GetDefinitions()...)
 		queues = append(queues, part.GetQueues()...)
 	}
@@ -307,8 +311,8 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue, before *Que
 	if err != nil {
 		return nil, err
 	}
-	answers := &answerReader{receive: stream.Recv}
-	out := &Queue{ID: q.GetId(), VHost: q.GetVhost(), Name: q.GetName(), Paused: q.GetPaused()}
+	answers := &answerReader{receive: stream.Recv, annotations: map[uint64][]byte{}}
+	out := &Queue{ID: q.GetId(), VHost: q.GetVhost(), Name: q.GetName(), Paused: q.GetPaused(), UndoGuard: q.GetUndoGuardSeconds()}
 	copied := int64(0)
 	for blocks := NewBlocks(answers); ; {
 		stored, h, records, err := blocks.Next()
@@ -339,6 +343,7 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue, before *Que
 	}
 	out.Moment, out.Messages, out.Lost = end.GetMoment().AsTime(), end.GetMessages(), end.GetLost()
 	out.Present, out.Held, out.Next, out.Epoch = answers.present, answers.held, end.GetNext(), end.GetEpoch()
+	out.Corrections, out.Annotations = answers.corrections, answers.annotations
 	out.transit = end.GetTransit()
 	if end.GetHasKeys() {
 		out.Keys = append([]byte{}, answers.keys...)
@@ -432,6 +437,9 @@ type answerReader struct {
 	held    []byte
 	keys    []byte
 	end     *adminv1.SavedQueue
+
+	corrections []byte
+	annotations map[uint64][]byte
 }
 
 func (r *answerReader) Read(b []byte) (int, error) {
@@ -443,6 +451,8 @@ func (r *answerReader) Read(b []byte) (int, error) {
 		r.data = m.GetBlocks()
 		r.present = append(r.present, m.GetPresent()...)
 		r.held = append(r.held, m.GetHeld()...)
+		r.corrections = append(r.corrections, m.GetCorrections()...)
+		maps.Copy(r.annotations, m.GetAnnotations())
 		r.keys = append(r.keys, m.GetKeys()...)
 		if m.GetSize() > 0 {
 			r.size = int64(m.GetSize())

@@ -7,6 +7,14 @@
 // Queues are saved one after the other, in the caller's goroutine. Each queue is a snapshot of one
 // instant, but different queues have different instants.
 //
+// # What a backup keeps
+//
+// It keeps the objects that last meta.ThroughBackup: all definitions but exclusive and server-named
+// queues, and the stores of exchanges and of MQTT. Of each queue it keeps the pause, the undo guard, the
+// deduplication keys, and all unacknowledged messages with their state: redelivery, counts, retry
+// time, annotations and death. It keeps nothing that describes one cluster, such as nodes, placement,
+// records and the messages in undo. TestWhatLasts checks this, and writes it out in docs/what-lasts.md.
+//
 // # Format 1
 //
 //	definitions.json   users, queues, exchanges and so on, in RabbitMQ's JSON
@@ -35,6 +43,11 @@
 // varints for each: the first offset, the remaining retry delay in milliseconds, the dead-letter
 // reason, and the position in the order of dead-lettering. A reader that ignores the field restores
 // these messages as ready.
+//
+// The field "corrections" has two varints for each run whose delivery count differs in AMQP 1.0: the
+// first offset, and the difference as an unsigned number of 32 bits. "annotations" has the encoded maps
+// that consumers have added, by offset; a restore makes them a part of their messages.
+// "undo_guard_seconds" is the age of a meta.UndoGuard, which begins anew. Older releases ignore all three.
 //
 // The field "keys" has the deduplication keys of a queue with x-cache-size or x-cache-ttl, or of an
 // exchange, oldest first: 16 bytes of hash, and the time of arrival in Unix milliseconds as 8 bytes,

@@ -38,6 +38,9 @@ func (b *Backup) RestoreQueue(ctx context.Context, conn grpc.ClientConnInterface
 		} else if q.Stream != nil && !missing {
 			return fmt.Errorf("%w: a stream keeps its offsets, so restore it under a name that is free", ErrNotEmpty)
 		}
+		if !missing {
+			q.UndoGuard = 0 // an operator may have ended it
+		}
 		q.Keys = nil // old deduplication keys must not displace those of a running queue
 		return r.queue(ctx, q)
 	})

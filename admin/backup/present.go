@@ -13,6 +13,7 @@ type Run struct {
 	Redelivered bool   // delivered before
 	Failures    uint32 // failed deliveries of each
 	Returns     uint32 // further requeues of each, which count for no limit
+	Correction  int32  // the delivery count of AMQP 1.0, minus those two
 	// RetryDelay is how many milliseconds they still had to wait for their retry.
 	RetryDelay int64
 	// Reason is not 0 for dead letters. Those go to their targets by Order, then by offset.
@@ -22,9 +23,10 @@ type Run struct {
 
 // Present encodes the runs of a queue (see the package comment). The zero value is empty.
 type Present struct {
-	Data     []byte
-	Held     []byte
-	Messages uint64
+	Data        []byte
+	Held        []byte
+	Corrections []byte
+	Messages    uint64
 
 	next uint64 // the offset after the last run
 }
@@ -57,14 +59,18 @@ func (p *Present) Add(r Run) {
 			p.Held = binary.AppendUvarint(p.Held, v)
 		}
 	}
+	if r.Correction != 0 {
+		p.Corrections = binary.AppendUvarint(p.Corrections, r.First)
+		p.Corrections = binary.AppendUvarint(p.Corrections, uint64(uint32(r.Correction)))
+	}
 	p.next = r.Last + 1
 	p.Messages += n
 }
 
 // runs reads encoded runs one after another.
 type runs struct {
-	data, held []byte
-	next       uint64
+	data, held, corrections []byte
+	next                    uint64
 }
 
 // read returns the next run; ok is false at the end.
@@ -94,10 +100,27 @@ func (s *runs) read() (r Run, ok bool, err error) {
 		r.Failures, r.Returns = uint32(failures), uint32(failures>>32)
 	}
 	s.next = r.Last + 1
+	if err := s.readCorrection(&r); err != nil {
+		return r, false, err
+	}
 	if first, n := binary.Uvarint(s.held); len(s.held) > 0 && (n <= 0 || first <= r.Last) {
 		err = s.readHeld(&r)
 	}
 	return r, err == nil, err
+}
+
+// readCorrection gives r the next correction, if that is its own.
+func (s *runs) readCorrection(r *Run) error {
+	if len(s.corrections) == 0 {
+		return nil
+	}
+	rest := runs{data: s.corrections}
+	if first, err := rest.number(); err != nil || first != r.First {
+		return err
+	}
+	by, err := rest.number()
+	s.corrections, r.Correction = rest.data, int32(by)
+	return err
 }
 
 // readHeld adds to r why its messages were not ready.
@@ -137,9 +160,9 @@ type presentRun struct {
 	run  Run
 }
 
-func newPresence(data, held []byte) (presence, error) {
+func newPresence(q *Queue) (presence, error) {
 	p := make(presence)
-	for all := (runs{data: data, held: held}); ; {
+	for all := (runs{data: q.Present, held: q.Held, corrections: q.Corrections}); ; {
 		run, ok, err := all.read()
 		if err != nil || !ok {
 			return p, err

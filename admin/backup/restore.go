@@ -90,7 +90,8 @@ func (r *restoration) begin(ctx context.Context) (repeated bool, _ error) {
 func (r *restoration) finish(ctx context.Context, err error) error {
 	if r.frozen && err == nil {
 		var answer *adminv1.FinishRestoreResponse
-		answer, err = adminv1.NewBackupServiceClient(r.conn).FinishRestore(ctx, &adminv1.FinishRestoreRequest{Vhost: r.opts.As, Definitions: r.people})
+		request := &adminv1.FinishRestoreRequest{Vhost: r.opts.As, Definitions: r.people, LoadedDefinitions: r.backup.Info.LoadedDefinitions}
+		answer, err = adminv1.NewBackupServiceClient(r.conn).FinishRestore(ctx, request)
 		for _, w := range answer.GetWarnings() {
 			r.warn(w)
 		}
@@ -126,7 +127,10 @@ func (r *restoration) fill(ctx context.Context, wanted func(*Queue) bool) error 
 		if err := r.pause(ctx, q); err != nil {
 			return fmt.Errorf("queue '%s' in vhost '%s': %w", q.Name, q.VHost, err)
 		}
-		if q.Messages > 0 || q.Stream != nil || len(q.Keys) > 0 {
+		if r.merged != nil && !r.merged.declares(q.VHost, q.Name) {
+			q.UndoGuard = 0 // the cluster may have ended it
+		}
+		if q.Messages > 0 || q.Stream != nil || len(q.Keys) > 0 || q.UndoGuard > 0 {
 			before := r.progress
 			err := r.queue(ctx, q)
 			if err == nil && len(q.Keys) > 0 {
@@ -361,6 +365,7 @@ func (r *restoration) open(ctx context.Context, q *Queue) (grpc.ClientStreamingC
 		return nil, err
 	}
 	first.Stream, first.KeysFollow = q.Stream, q.Keys != nil
+	first.UndoGuardSeconds = q.UndoGuard
 	return stream, stream.Send(first)
 }
 
@@ -387,7 +392,7 @@ func (s *sending) flush() error {
 		part := &adminv1.RestoreQueueRequest{Blocks: blocks}
 		if s.turned {
 			part.Past = &adminv1.RestoredPast{Redelivered: s.past.Redelivered, Failures: s.past.Failures, Returns: s.past.Returns,
-				RetryDelayMs: s.past.RetryDelay, DeathReason: uint32(s.past.Reason), DeathOrder: s.past.Order}
+				RetryDelayMs: s.past.RetryDelay, DeathReason: uint32(s.past.Reason), DeathOrder: s.past.Order, Correction: s.past.Correction}
 			s.turned = false
 		}
 		if err := s.stream.Send(part); err != nil {

@@ -107,7 +107,8 @@ func (v *inventory) add(q *Queue) error {
 	if len(q.Keys)%dedup.EntryLen != 0 {
 		return fmt.Errorf("%w: queue '%s' in vhost '%s' has a part of a deduplication key", ErrDamaged, q.Name, q.VHost)
 	}
-	q.Keys, v.queues = nil, append(v.queues, q)
+	q.Keys, q.Annotations = nil, nil
+	v.queues = append(v.queues, q)
 	for _, p := range q.Parts {
 		v.parts[p.File] = append(v.parts[p.File], p)
 	}
@@ -161,7 +162,7 @@ func (v *inventory) checkQueue(q *Queue, sums map[string]string) error {
 }
 
 func countPresent(q *Queue, spans []span) (found uint64, _ error) {
-	there, err := newPresence(q.Present, q.Held)
+	there, err := newPresence(q)
 	for _, s := range spans {
 		for offset := s.first; offset < s.end && err == nil; offset++ {
 			var ok bool

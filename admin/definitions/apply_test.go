@@ -239,7 +239,7 @@ func TestLoad(t *testing.T) {
 	if _, err = Load(t.Context(), b, dir); err == nil || !strings.Contains(err.Error(), "is defined in another way at "+filepath.Join(dir, "a.json")+":1:13") {
 		t.Errorf("two files that differ: %v", err)
 	}
-	if strings.Contains(string(export(b, "")), loadedParameter) {
+	if strings.Contains(string(export(b, "")), meta.LoadedDefinitions) {
 		t.Error("the export tells what was loaded")
 	}
 }

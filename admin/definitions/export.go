@@ -10,11 +10,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// Names of global parameters. Those with internalPrefix are neither exported nor imported.
-const (
-	clusterName    = "cluster_name"
-	internalPrefix = "internal"
-)
+// clusterName is the name of a global parameter.
+const clusterName = "cluster_name"
 
 // Export returns the definitions of a vhost, or of the cluster for "", sorted by vhost and name.
 // Like RabbitMQ it omits exclusive queues, amq. names, bindings to omitted queues and implicit
@@ -129,9 +126,9 @@ func userOf(s *meta.State, u *meta.User) *user {
 func (c *collector) parameters() {
 	for p := range c.s.Parameters() {
 		switch {
-		case p.VHost != "" && c.wants(p.VHost):
+		case p.VHost != "" && c.takes(p.VHost, p):
 			c.d.add(&parameter{Parameter: *p, restriction: restrictionOf(p)})
-		case p.VHost == "" && c.only == "" && p.Component == "" && !strings.HasPrefix(p.Name, internalPrefix):
+		case p.VHost == "" && c.only == "" && p.Component == "" && c.s.Lasts(p, meta.ThroughExport):
 			c.d.add(&parameter{Parameter: *p})
 			if p.Name == clusterName {
 				// A name that is not a string is ignored.
@@ -148,31 +145,25 @@ func (c *collector) parameters() {
 
 func (c *collector) topology() {
 	for x := range c.s.Exchanges() {
-		if c.wants(x.VHost) && (c.hidden || !reserved(x.Name)) {
+		if c.takes(x.VHost, x) && (c.hidden || !x.BuiltIn()) {
 			c.topologyItem(exportedExchange(c.s, x), x.Arguments)
 		}
 	}
 	for q := range c.s.Queues() {
-		if c.wants(q.VHost) && (c.hidden || exported(q)) {
+		if c.takes(q.VHost, q) {
 			c.topologyItem(&queue{Queue: *q}, q.Arguments)
 		}
 	}
 	for b := range c.s.Bindings() {
-		if c.wants(b.VHost) && (c.hidden || c.exportedBinding(b)) {
+		if c.takes(b.VHost, b) {
 			c.topologyItem(&binding{Binding: *b}, b.Arguments)
 		}
 	}
 }
 
-// exported reports whether a queue can be declared again elsewhere.
-func exported(q *meta.Queue) bool { return !q.Exclusive && !reserved(q.Name) }
-
-func (c *collector) exportedBinding(b *meta.Binding) bool {
-	if b.DestinationKind == meta.ToExchange {
-		return true
-	}
-	q := c.s.Queue(b.VHost, b.Destination)
-	return q != nil && exported(q)
+// takes reports whether an entity of a vhost belongs to the result.
+func (c *collector) takes(vhost string, e meta.Entity) bool {
+	return c.wants(vhost) && (c.hidden || c.s.Lasts(e, meta.ThroughExport))
 }
 
 func (c *collector) topologyItem(i item, arguments []byte) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,9 +15,6 @@ import (
 	"github.com/brokerd/brokerd/internal/folder"
 )
 
-// loadedParameter holds the digest of the last load. Its prefix keeps it out of exports.
-const loadedParameter = internalPrefix + "_definitions_load"
-
 // Loaded is the result of Load.
 type Loaded struct {
 	// Skipped is set if the content is unchanged since the last load. Only its missing temporary
@@ -28,7 +24,7 @@ type Loaded struct {
 	Report      *Report
 }
 
-// Load imports a file, or all *.json files in a directory, unless the cluster last loaded the same
+// Load imports a file, or all *.json files in a directory, unless the cluster has [Seen] the same
 // content. For an invalid path or content it returns [Errors] and changes nothing.
 func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) {
 	files, err := read(path)
@@ -36,8 +32,8 @@ func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) 
 		return nil, Errors{{Position: Position{File: path}, Text: err.Error()}}
 	}
 	digest := digestOf(files)
-	if loadedBefore(b.State(), digest) {
-		return &Loaded{Skipped: true, Report: reload(ctx, b, files)}, nil
+	if Seen(b.State(), digest) {
+		return &Loaded{Skipped: true, Report: reload(ctx, b, files)}, renewOwn(ctx, b, digest)
 	}
 	d, err := parseAll(ctx, files, Parse)
 	if err != nil {
@@ -58,8 +54,7 @@ func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) 
 	if err != nil {
 		return nil, err
 	}
-	value := fmt.Appendf(nil, `{"sha256":%q}`, digest)
-	if _, err := b.Admin().PutParameter(ctx, meta.Parameter{Name: loadedParameter, Value: value}); err != nil {
+	if err := noteLoaded(ctx, b, digest); err != nil {
 		return nil, fmt.Errorf("noting that definitions were loaded: %w", err)
 	}
 	return &Loaded{Definitions: d, Report: report}, nil
@@ -73,6 +68,37 @@ func Redeclare(ctx context.Context, b *cluster.Broker, path string) (*Report, er
 		return nil, err
 	}
 	return reload(ctx, b, files), nil
+}
+
+// Declared returns a test for the vhosts, policies, parameters and topology that a file names.
+func Declared(ctx context.Context, path string) (func(meta.Entity) bool, error) {
+	files, err := read(path)
+	if err != nil {
+		return nil, err
+	}
+	d, err := parseAll(ctx, files, ParseValid)
+	if err != nil {
+		return nil, err
+	}
+	named := index(d)
+	return func(entity meta.Entity) bool {
+		var i item
+		switch e := entity.(type) {
+		case *meta.VHost:
+			i = &vhost{VHost: *e}
+		case *meta.Policy:
+			i = &policy{Policy: *e}
+		case *meta.Parameter:
+			i = &parameter{Parameter: *e}
+		case *meta.Exchange:
+			i = &exchange{Exchange: *e}
+		case *meta.Queue:
+			i = &queue{Queue: *e}
+		case *meta.Binding:
+			i = &binding{Binding: *e}
+		}
+		return i != nil && named[i.kind()][i.id()] != nil
+	}, nil
 }
 
 // DefinesNothing reports whether a file is valid but has no objects, like an error message in JSON.
@@ -146,15 +172,6 @@ func digestOf(files []file) string {
 		h.Write(sum[:])
 	}
 	return hex.EncodeToString(h.Sum(nil))
-}
-
-func loadedBefore(s *meta.State, digest string) bool {
-	p := s.Parameter("", "", loadedParameter)
-	if p == nil {
-		return false
-	}
-	var stored map[string]string
-	return json.Unmarshal(p.Value, &stored) == nil && stored["sha256"] == digest
 }
 
 func parseAll(ctx context.Context, files []file, parse func(context.Context, []byte, string) (*Definitions, error)) (*Definitions, error) {

@@ -260,7 +260,7 @@ func (p *parser) addPolicy(f *fields, r *policy, hasVHost bool) {
 func (p *parser) globalParameter(f *fields) {
 	r := &parameter{origin: f.origin(), Parameter: meta.Parameter{Name: f.text("name"), Value: f.raw(f.take("value"), "value")}}
 	f.known = append(f.known, "component", "vhost")
-	if f.bad || strings.HasPrefix(r.Name, internalPrefix) { // specific to the source cluster
+	if f.bad || strings.HasPrefix(r.Name, meta.InternalPrefix) { // specific to the source cluster
 		return
 	}
 	if why := cluster.IdleParameter(&r.Parameter); why != "" {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
@@ -20,7 +19,7 @@ const returnTime = 30 * time.Second
 // the one here deletes itself only together with the one at RabbitMQ. It relies on the metadata and
 // on RabbitMQ, but not on the job, which may be between nodes.
 func (s *Service) Keeper(q *meta.Queue, expired bool) func(context.Context) cluster.Verdict {
-	if q.Exclusive || isOwn(q.Name) || strings.HasPrefix(q.Name, "amq.") {
+	if !q.Lasts(meta.ThroughExport) || isOwn(q.Name) {
 		return nil
 	}
 	if sp := specIn(s.broker.State()); !sp.active() || !sp.chosen(q.VHost) {

@@ -88,7 +88,10 @@ func (q *queueInfo) configure(s policy.Settings) {
 }
 
 // private reports whether the other broker cannot have a queue of this name for the same consumer.
-func (q *queueInfo) private() bool { return q.Exclusive || strings.HasPrefix(q.Queue, "amq.") }
+func (q *queueInfo) private() bool {
+	like := meta.Queue{Name: q.Queue, Durable: q.Durable, Exclusive: q.Exclusive}
+	return !like.Lasts(meta.ThroughExport)
+}
 
 // standIn reports whether q collects messages for a private queue of the other broker.
 func (q *queueInfo) standIn() bool { return isOwn(q.Queue) }

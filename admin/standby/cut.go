@@ -64,7 +64,7 @@ func (s *Service) cut(ctx context.Context, r *request) (out roundReply, _ error)
 	if base != nil && base.Index() != ask.Index {
 		base = nil
 	}
-	out.Delta, out.Hash = *state.Since(base), s.broker.Meta().Hash(state.Index())
+	out.Delta, out.Hash = *state.Since(base, r.From.path()), s.broker.Meta().Hash(state.Index())
 	return out, readable(state, &r.From)
 }
 

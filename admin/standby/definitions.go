@@ -43,7 +43,7 @@ func (f *follower) define(ctx context.Context, r *round) error {
 	lost := slices.ContainsFunc(obsolete, func(e meta.Entity) bool { // its messages may have moved to a queue that lags
 		q, _ := e.(*meta.Queue)
 		_, vhost := e.(*meta.VHost)
-		return vhost || own.Portable(q) && q.ID <= p.CutOwn && !f.empty[q.ID]
+		return vhost || (q != nil && q.Lasts(f.path) && q.ID <= p.CutOwn && !f.empty[q.ID])
 	})
 	for _, q := range r.diverged {
 		if r.lagging[q.ID] = "its copy has other messages: keep them with standby promote --force, or run standby follow --discard"; !q.IsStream() {
@@ -69,12 +69,13 @@ func (f *follower) define(ctx context.Context, r *round) error {
 	// Bindings are added before others go, or an auto-delete exchange would go with them.
 	var rest []meta.Entity
 	f.surplus = nil
-	for _, e := range slices.Backward(f.s.broker.State().Lacking(f.defs, func(_, its meta.Entity) bool { return its != nil })) {
+	for _, e := range slices.Backward(f.s.broker.State().Lacking(f.defs, f.path, func(_, its meta.Entity) bool { return its != nil })) {
 		switch e := e.(type) {
 		case *meta.Queue, *meta.VHost:
 			f.surplus = append(f.surplus, e)
 		case *meta.Exchange:
-			if !builtIn(e) && e.Leader+e.Sequencer == "" { // any other goes with its store
+			stores := f.s.broker.State().Stores(e)
+			if !e.BuiltIn() && (len(stores) == 0 || !stores[0].Lasts(f.path)) { // any other goes with its store
 				rest = append(rest, e)
 			}
 		default:
@@ -87,7 +88,7 @@ func (f *follower) define(ctx context.Context, r *round) error {
 // obsolete returns what the primary has deleted and declared again, and what only a former primary has.
 func (f *follower) obsolete(own *meta.State) []meta.Entity {
 	known := f.pair.Known
-	list := own.Lacking(f.defs, func(own, its meta.Entity) bool {
+	list := own.Lacking(f.defs, meta.ThroughStandby, func(own, its meta.Entity) bool {
 		switch its := its.(type) {
 		case *meta.VHost:
 			return its.ID <= known || known == 0
@@ -98,18 +99,13 @@ func (f *follower) obsolete(own *meta.State) []meta.Entity {
 		}
 		return true
 	})
-	for q := range own.AllQueues() {
-		if !own.Portable(q) {
+	for q := range own.Queues() { // no store, because its exchange would go with it
+		if !q.Lasts(meta.ThroughStandby) {
 			list = append(list, q)
 		}
 	}
 	for name := range cluster.UnfinishedRestores(own) {
 		list = append(list, own.Parameter("", "", name))
-	}
-	for x := range own.Exchanges() {
-		if !own.Portable(x) {
-			list = append(list, x)
-		}
 	}
 	return list
 }
@@ -117,7 +113,7 @@ func (f *follower) obsolete(own *meta.State) []meta.Entity {
 // declare adds and changes definitions. No obsolete one may be left.
 func (f *follower) declare(ctx context.Context) error {
 	p, own := f.pair, f.s.broker.State()
-	list := f.defs.Lacking(own, same)
+	list := f.defs.Lacking(own, f.path, same)
 	for _, e := range list {
 		if q, ok := e.(*meta.Queue); ok && q.ID <= p.CutKnown && own.AnyQueue(q.VHost, q.Name) == nil {
 			f.s.log.Warn("a queue is copied again, because its copy is gone", "vhost", q.VHost, "queue", q.Name)
@@ -126,6 +122,12 @@ func (f *follower) declare(ctx context.Context) error {
 	}
 	if p.Known = f.defs.LastID(); len(list) > 0 {
 		if err := f.s.store(ctx, p); err != nil {
+			return err
+		}
+	}
+	if f.path == meta.ThroughOldStandby && f.defs.Behaviour() < meta.Release05 && !own.Ran05() {
+		// The pair runs that release, which does not say so in its definitions.
+		if err := f.propose(ctx, meta.SetRan05()); err != nil {
 			return err
 		}
 	}
@@ -181,9 +183,11 @@ func (f *follower) put(ctx context.Context, entity meta.Entity) error {
 	propose := func(c meta.Command) error { return f.propose(ctx, c) }
 	switch e := entity.(type) {
 	case *meta.Exchange:
+		store := &meta.Queue{VHost: e.VHost} // if it has a transient one, that begins empty
 		if stores := f.defs.Stores(e); len(stores) > 0 {
-			return f.s.broker.DeclareLike(ctx, stores[0], e, propose)
+			store = stores[0]
 		}
+		return f.s.broker.DeclareLike(ctx, store, e, propose)
 	case *meta.Queue:
 		if own := f.s.broker.State().AnyQueue(e.VHost, e.Name); own != nil {
 			if err := propose(meta.SetQueueArguments{ID: own.ID, Arguments: e.Arguments}); err != nil {

@@ -2,6 +2,9 @@
 // roles. The admin API calls its [Service] on any node. Each cluster's metadata holds its role
 // (meta.Pairing), from which package cluster derives whether clients are admitted and queues run.
 //
+// The metadata says which objects are copied (meta.ThroughStandby). While one cluster runs an earlier
+// release that is less, and the standby leaves alone what its primary cannot report.
+//
 // # Rounds
 //
 // One node of the standby runs the follower. About once a second it asks any node of the primary for a

@@ -11,9 +11,6 @@ import (
 
 func nameOf(q *meta.Queue) meta.Name { return meta.Name{VHost: q.VHost, Name: q.Name} }
 
-// builtIn reports whether nodes declare x by themselves.
-func builtIn(x *meta.Exchange) bool { return strings.HasPrefix(x.Name, "amq.") }
-
 // same reports whether two clusters agree on a definition. b may be nil.
 func same(a, b meta.Entity) bool { return b != nil && reflect.DeepEqual(essence(a), essence(b)) }
 
@@ -25,7 +22,7 @@ func essence(entity meta.Entity) any {
 		v.ID, v.Policies = 0, cmp.Or(v.Policies, meta.PoliciesMerged)
 		return v
 	case *meta.Exchange:
-		return []any{e.Type, e.AutoDelete, e.Internal, string(e.Arguments), e.Leader == "", e.Sequencer == ""}
+		return []any{e.Type, e.Durable, e.AutoDelete, e.Internal, string(e.Arguments), e.Leader == "", e.Sequencer == ""}
 	case *meta.Queue:
 		return []any{string(e.Arguments), e.Paused}
 	case *meta.Binding: // its name has all
@@ -35,7 +32,7 @@ func essence(entity meta.Entity) any {
 }
 
 // commandsOf returns the commands that create and delete a definition, and its name for operators.
-// Whatever has messages needs cluster.Broker.DeclareLike instead.
+// Queues and exchanges need cluster.Broker.DeclareLike instead.
 func commandsOf(entity meta.Entity) (put, remove meta.Command, title string) {
 	in := func(kind, name, vhost string) string {
 		return strings.TrimSuffix(fmt.Sprintf("%s '%s' in vhost '%s'", kind, name, vhost), " in vhost ''")
@@ -56,7 +53,7 @@ func commandsOf(entity meta.Entity) (put, remove meta.Command, title string) {
 		return meta.PutParameter{Parameter: *e}, meta.DeleteParameter{VHost: e.VHost, Component: e.Component, Name: e.Name},
 			in(cmp.Or(e.Component, "parameter"), e.Name, e.VHost)
 	case *meta.Exchange:
-		return meta.DeclareExchange{Exchange: *e}, meta.DeleteExchange{VHost: e.VHost, Name: e.Name}, in("exchange", e.Name, e.VHost)
+		return nil, meta.DeleteExchange{VHost: e.VHost, Name: e.Name}, in("exchange", e.Name, e.VHost)
 	case *meta.Queue:
 		return nil, meta.DeleteQueue{VHost: e.VHost, Name: e.Name, ID: e.ID}, in("queue", e.Name, e.VHost)
 	case *meta.Binding:

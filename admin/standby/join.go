@@ -41,7 +41,7 @@ func (s *Service) Follow(ctx context.Context, r *adminv1.FollowPrimaryRequest) (
 			return nil, err
 		}
 	}
-	if err := s.mayFollow(p, other.cluster, r.GetDiscard()); err != nil {
+	if err := s.mayFollow(ctx, p, other.cluster, r.GetDiscard()); err != nil {
 		return nil, err
 	}
 	if own != nil {
@@ -60,7 +60,7 @@ func (s *Service) Follow(ctx context.Context, r *adminv1.FollowPrimaryRequest) (
 	if a, err = other.ask(ctx, &request{Op: opPair, Endpoint: back, Called: at.Addresses}); err != nil {
 		return nil, err
 	}
-	if err := s.mayFollow(p, other.cluster, r.GetDiscard()); err != nil { // clients have gone on meanwhile
+	if err := s.mayFollow(ctx, p, other.cluster, r.GetDiscard()); err != nil { // clients have gone on meanwhile
 		return nil, err
 	}
 	if a.Warning != "" {
@@ -87,14 +87,12 @@ func upgraded(s *meta.State, who string) error {
 }
 
 // mayFollow refuses to follow the cluster with an ID if that could erase something.
-func (s *Service) mayFollow(p *pair, primary string, discard bool) error {
+func (s *Service) mayFollow(ctx context.Context, p *pair, primary string, discard bool) error {
 	switch {
 	case primary == p.Self:
 		return refusef("%s is this cluster itself, or a copy of its disks", p.Endpoint)
 	case p.Role == meta.Unpaired:
-		if e := contents(s.broker.State()); e != nil {
-			return refusef("this cluster is not empty: it has %s. Only a new cluster can become a standby", describe(e))
-		}
+		return s.checkNew(ctx, discard)
 	case p.Role != meta.Standby && p.Role != meta.Superseded:
 		return refusef("this cluster is the primary: to swap the roles, run standby switchover on its standby")
 	case discard:
@@ -102,37 +100,6 @@ func (s *Service) mayFollow(p *pair, primary string, discard bool) error {
 		return refusef("%s is another cluster than the one that this cluster is paired with: --discard gives up all that it holds", p.Endpoint)
 	case p.Pending:
 		return refusef("this cluster may hold messages that its successor lacks: run standby rescue first, or give them up with --discard")
-	}
-	return nil
-}
-
-// contents returns a definition that a new cluster does not have, or nil.
-func contents(s *meta.State) meta.Entity {
-	for q := range s.AllQueues() {
-		return q
-	}
-	vhosts := 0
-	for _, entity := range s.Lacking(new(meta.State), same) {
-		switch e := entity.(type) {
-		case *meta.VHost:
-			if vhosts++; vhosts > 1 {
-				return e
-			}
-		case *meta.Exchange:
-			if !builtIn(e) {
-				return e
-			}
-		case *meta.Policy:
-			if !e.Operator { // the configuration may ask for one
-				return e
-			}
-		case *meta.Parameter:
-			if e.Enabled() {
-				return e
-			}
-		case *meta.Binding:
-			return e
-		}
 	}
 	return nil
 }

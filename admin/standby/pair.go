@@ -87,6 +87,9 @@ func (s *Service) catchUp(ctx context.Context) error {
 
 // become stores p with a role under a new revision, unless the pair has changed since p was read.
 func (s *Service) become(ctx context.Context, p *pair, role meta.PairRole) (err error) {
+	if role == meta.Primary && p.Role > meta.Yielding {
+		s.Configuration.Prepare(ctx)
+	}
 	changes := role != p.Role
 	if changes {
 		p.Role, p.Since = role, time.Now()

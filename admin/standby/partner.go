@@ -123,7 +123,7 @@ func (s *Service) dispatch(ctx context.Context, r *request, a *reply) (err error
 	case opDemote:
 		return s.demote(ctx, p, r)
 	case opLacks:
-		a.Progress, a.Round.Delta = p.progress, *s.broker.State().Since(nil)
+		a.Progress, a.Round.Delta = p.progress, *s.broker.State().Since(nil, r.From.path())
 		return nil
 	case opRescue:
 		a.Receipts, err = s.adopt(ctx, p, r)

@@ -89,7 +89,9 @@ func (s *Service) finishPromotion(ctx context.Context, p *pair) error {
 	bounded, cancel := context.WithTimeout(ctx, leadersTime)
 	defer cancel()
 	held := map[meta.Name]*holding{}
-	for rest := slices.Collect(s.broker.State().AllQueues()); len(rest) > 0 && tasks.Sleep(bounded, pollPause); {
+	rest := slices.Collect(s.broker.State().AllQueues())
+	rest = slices.DeleteFunc(rest, func(q *meta.Queue) bool { return !q.Lasts(meta.ThroughStandby) })
+	for len(rest) > 0 && tasks.Sleep(bounded, pollPause) {
 		s.survey(bounded, p, rest, held)
 		rest = slices.DeleteFunc(rest, func(q *meta.Queue) bool { return held[nameOf(q)] != nil || homeOf(s.broker.State(), q).ended })
 	}

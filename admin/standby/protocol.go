@@ -70,6 +70,14 @@ type greeting struct {
 	Report            report
 }
 
+// path selects the definitions that the sender can copy.
+func (g *greeting) path() meta.Path {
+	if g.Version < meta.FeatureLasting {
+		return meta.ThroughOldStandby
+	}
+	return meta.ThroughStandby
+}
+
 // roundRequest asks for a round. Queues go by their IDs at the source.
 type roundRequest struct {
 	Token, Number uint64         // a reader's random number, and the count of its rounds

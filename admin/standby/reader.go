@@ -23,6 +23,7 @@ type reader struct {
 	ask           func(context.Context, *request) (*reply, error)
 	token, number uint64
 	defs          *meta.State // of the source; nil before the first round
+	path          meta.Path   // what defs covers
 	feeds         map[uint64]feed
 	unwanted      []uint64          // feeds that the source has, and this reader has dropped
 	silent        map[string]string // the nodes that have missed the last round, and why
@@ -76,6 +77,10 @@ func (rd *reader) read(ctx context.Context, ask roundRequest) (*round, error) {
 	if err != nil {
 		return nil, err
 	}
+	if a.Round.Delta.Base != 0 && a.Round.Delta.Covers() != rd.path {
+		return nil, errChanged // by an upgrade; the next reader gets all definitions
+	}
+	rd.path = a.Round.Delta.Covers()
 	before := rd.defs
 	if rd.defs, err = a.Round.Delta.Apply(before); err != nil {
 		return nil, err

@@ -93,7 +93,7 @@ func (s *Service) Rescue(ctx context.Context) (*adminv1.RescueMessagesResponse, 
 	if err != nil {
 		return nil, err
 	}
-	list := own.Lacking(theirs, same)
+	list := own.Lacking(theirs, a.Round.Delta.Covers(), same)
 	for _, e := range list[:min(len(list), maxDifferences)] {
 		out.Differences = append(out.Differences, describe(e))
 	}

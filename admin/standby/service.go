@@ -31,6 +31,8 @@ type Service struct {
 	// Changing counts the running calls of the admin API that only a serving cluster accepts. A
 	// switchover waits for them.
 	Changing atomic.Int32
+	// Configuration may be replaced before the first call. At first it declares nothing.
+	Configuration Configuration
 
 	broker *cluster.Broker
 	dialer *link.Dialer
@@ -52,7 +54,7 @@ type dated[T any] struct {
 
 // New returns the service of d.Broker. peers returns connections to the other nodes, by ID.
 func New(d *link.Dialer, peers func() map[string]grpc.ClientConnInterface, log *slog.Logger) *Service {
-	return &Service{broker: d.Broker, dialer: d, peers: peers, log: log}
+	return &Service{Configuration: unconfigured{}, broker: d.Broker, dialer: d, peers: peers, log: log}
 }
 
 // Kind returns the job that does the work of the cluster's role, on one node.

@@ -129,7 +129,7 @@ func (n *session) drop(id uint64) {
 // add replaces the source of a queue by one that has yet to be opened, if this node leads the queue.
 func (n *session) add(id uint64, h *holding) *source {
 	n.drop(id)
-	if e := n.broker.Engine(id); e != nil && n.broker.State().Portable(e.Def) {
+	if e := n.broker.Engine(id); e != nil && e.Def.Lasts(meta.ThroughStandby) {
 		n.sources[id] = &source{Engine: e, holding: h}
 	}
 	return n.sources[id]

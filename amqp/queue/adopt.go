@@ -12,7 +12,7 @@ import (
 // number to done when they are durable. Errors include ErrUnavailable.
 func (rs *Restorer) Adopt(u *Update, done func(taken uint64, err error)) {
 	q := rs.q
-	if _, err := publicationsOf(u.Blocks, nil); err != nil {
+	if _, err := publicationsOf(u.Blocks, nil, nil); err != nil {
 		done(0, err)
 		return
 	}
@@ -31,7 +31,7 @@ func (rs *Restorer) Adopt(u *Update, done func(taken uint64, err error)) {
 			if pasts[i].Redelivered = true; pasts[i].Reason == 0 || !q.set.DeadLetters {
 				b.Count = rs.fitting(b)
 			}
-			list, _ := publicationsOf([]SavedBlock{b}, batch) // checked above
+			list, _ := publicationsOf([]SavedBlock{b}, u.Notes, batch) // checked above
 			for _, p := range list {
 				batch.Add()
 				rs.add(p.Publication, pasts[i], false)

@@ -171,7 +171,7 @@ func (an *annotator) recover(states []block.State) {
 	an.deleteStates(stale)
 }
 
-// describe adds the annotations of live messages to the states of a handoff.
+// describe adds the annotations of present messages to the states of a handoff.
 func (an *annotator) describe(states map[uint64][]byte) {
 	if an.bytes == 0 || !an.storable() {
 		return
@@ -180,10 +180,31 @@ func (an *annotator) describe(states map[uint64][]byte) {
 		for at := range l.idx.len() {
 			b := l.idx.at(at)
 			for i, n := range b.annotations {
-				if !b.acked.has(i) {
+				if b.keeps(i) {
 					states[b.annotationsName(i)] = n.encoded
 				}
 			}
+		}
+	}
+}
+
+// byOffset returns the annotations of all present messages.
+func (an *annotator) byOffset() map[uint64][]byte {
+	if an.bytes == 0 {
+		return nil
+	}
+	all := map[uint64][]byte{}
+	for _, l := range an.q.backlog.subqueues {
+		l.eachBlock(l.all(), func(b *memBlock, _, _ uint32) { b.listAnnotations(all) })
+	}
+	return all
+}
+
+// listAnnotations adds the annotations of the present messages of b to a map by offset.
+func (b *memBlock) listAnnotations(to map[uint64][]byte) {
+	for i, n := range b.annotations {
+		if b.keeps(i) {
+			to[b.base+uint64(i)] = n.encoded
 		}
 	}
 }

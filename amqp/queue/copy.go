@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/dedup"
 )
 
@@ -98,7 +99,7 @@ func (c *StandbyCopy) Apply(ticket uint64, u *Update, done func(present int, err
 	var present int
 	var failed error // the runner sets both before it counts batch down
 	batch := &Batch{Complete: func(b *Batch) { done(present, cmp.Or(failed, b.failure())) }}
-	list, err := publicationsOf(u.Blocks, batch)
+	list, err := publicationsOf(u.Blocks, nil, batch)
 	q.post(&item{fn: func() {
 		if !q.may(operate) || !c.following || c.ticket != ticket {
 			err = ErrUnavailable
@@ -140,13 +141,17 @@ type placed struct {
 }
 
 // publicationsOf checks and copies records. All become persistent: a restart must leave no hole.
-func publicationsOf(blocks []SavedBlock, batch *Batch) (list []placed, _ error) {
+// The annotations, by offset, become a part of their records.
+func publicationsOf(blocks []SavedBlock, annotations map[uint64][]byte, batch *Batch) (list []placed, _ error) {
 	var last placed
 	for _, b := range blocks {
 		for i, rest := uint64(0), b.Records; i < uint64(b.Count); i, rest = i+1, skipRecords(rest, 1) {
 			var r block.Record
 			if _, err := block.Parse(rest, b.Tail, &r); err != nil {
 				return nil, err
+			}
+			if added := annotations[b.Base+i]; added != nil {
+				convert.Annotate(&r, added)
 			}
 			if r.Flags |= block.Persistent; last.Publication == nil || last.base+uint64(last.Block.Count) != b.Base+i ||
 				!last.Block.Fits(&r) || (block.FlagsOf(last.Block.Records)^r.Flags)&block.Redelivered != 0 {
@@ -211,9 +216,22 @@ func (c *StandbyCopy) applyStates(u *Update) {
 		if r := (Range{s.First, s.Last}); q.backlog.spans(r) {
 			q.backlog.of(r.First).eachBlock(r, q.retries.resumeIn)
 			q.backlog.of(r.First).restoreHistory(r, s)
+			q.backlog.of(r.First).eachLive(r, u.applyPlaces)
 		}
 	}
 	q.deadLetters.found = nil // takeOver finds them again
+}
+
+// applyPlaces gives the records [lo, hi] of b the places that they have at the source. restoreHistory
+// has marked b for the log.
+func (u *Update) applyPlaces(b *memBlock, lo, hi uint32) {
+	for i := lo; i <= hi && len(u.Places)+len(b.places) > 0; i++ {
+		if p, ok := u.Places[b.base+uint64(i)]; ok && b.attemptsOf(i).total() > 0 {
+			b.setPlace(i, rearPlace{turn: p[0], behind: p[1]})
+		} else {
+			b.clearPlace(i)
+		}
+	}
 }
 
 func (c *StandbyCopy) remove(r Range) {

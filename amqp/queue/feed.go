@@ -41,6 +41,7 @@ type Update struct {
 	Blocks []SavedBlock // without gone messages
 	States []SavedRun   // of the messages that have a past; later entries count
 	Notes  map[uint64][]byte
+	Places map[uint64][2]uint64 // the rearPlace of those among States that were requeued to the back
 	Gone   []Range
 	End    uint64 // no engine of the source gives a lower serial number again
 	// Keys are for Restorer.AddKeys. The queue remembers at most Window keys.
@@ -204,12 +205,13 @@ func (f *Feed) describe(r Range) (present []Range) {
 				u.States = appendSaved(u.States, s)
 			}
 		})
-		for i, n := range b.annotations {
-			if u.Notes == nil {
-				u.Notes = map[uint64][]byte{}
-			}
-			if !b.acked.has(i) {
-				u.Notes[b.base+uint64(i)] = n.encoded
+		if u.Notes == nil && len(b.annotations)+len(b.places) > 0 {
+			u.Notes, u.Places = map[uint64][]byte{}, map[uint64][2]uint64{}
+		}
+		b.listAnnotations(u.Notes)
+		for i := lo; i <= hi && len(b.places) > 0; i++ {
+			if p, ok := b.places[i]; ok {
+				u.Places[b.base+uint64(i)] = [2]uint64{p.turn, p.behind}
 			}
 		}
 	})

@@ -28,6 +28,7 @@ func (b *memBlock) eachPresent(lo, hi uint32, now int64, fn func(SavedRun)) {
 		a := b.attemptsOf(i)
 		one.First, one.Last = b.base+uint64(i), b.base+uint64(i)
 		one.Redelivered, one.Failures, one.Returns = !l.waits(b, i) || q.wasDelivered(b, i), a.failed, a.free
+		one.Correction = a.correction
 		runs = appendSaved(runs, one)
 	}
 	for _, one := range runs {

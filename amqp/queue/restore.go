@@ -102,7 +102,14 @@ func (rs *Restorer) End(done func(error)) {
 // restoreHistory applies past to the newly restored messages in r.
 func (l *subqueue) restoreHistory(r Range, past SavedRun) {
 	q := l.q
+	counts := attempts{failed: past.Failures, free: past.Returns, correction: past.Correction}
 	l.eachLive(r, func(b *memBlock, lo, hi uint32) {
+		if counts != (attempts{}) { // a dead letter carries them, too
+			for i := lo; i <= hi; i++ {
+				b.setAttempts(i, counts)
+			}
+			q.log.markDirty(b)
+		}
 		if past.Reason != 0 && q.set.DeadLetters {
 			l.unready(b, lo, int(hi-lo+1))
 			q.books.leave(ExitDeadLettered, run{b, lo, hi})
@@ -115,10 +122,9 @@ func (l *subqueue) restoreHistory(r Range, past SavedRun) {
 			b.touch()
 			b.redelivered.setRange(lo, hi, b.count)
 		}
-		if a := (attempts{failed: past.Failures, free: past.Returns}); a.total() > 0 && q.countsAttempts() {
+		if past.RetryDelay > 0 && counts.total() > 0 && q.countsAttempts() {
 			for i := lo; i <= hi; i++ {
-				b.setAttempts(i, a)
-				if past.RetryDelay > 0 && q.retries.restore(b, uint64(newRetryTime(q.opts.Now()+past.RetryDelay, i))) {
+				if q.retries.restore(b, uint64(newRetryTime(q.opts.Now()+past.RetryDelay, i))) {
 					l.unready(b, i, 1)
 				}
 			}

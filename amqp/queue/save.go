@@ -27,6 +27,7 @@ type SavedRun struct {
 	Redelivered bool   // they were requeued or unacknowledged
 	Failures    uint32 // failed deliveries of each
 	Returns     uint32 // further requeues of each, which count for no limit
+	Correction  int32  // the delivery count of AMQP 1.0, minus those two
 	// RetryDelay is how many milliseconds they still had to wait for their retry.
 	RetryDelay int64
 	// Reason is not 0 for dead letters. Those go to their targets by Order, then by offset.
@@ -74,6 +75,8 @@ type Saved struct {
 	Keys    [][]byte
 	HasKeys bool
 	Transit Transit
+	// Annotations has what consumers of AMQP 1.0 have added to messages, by offset.
+	Annotations map[uint64][]byte
 }
 
 // saveBatch bounds the bytes collected in one call to the runner. The last block may exceed it.
@@ -204,6 +207,7 @@ func (s *saver) complete() bool {
 // finish reports the messages that are in the queue now. It runs on the runner.
 func (s *saver) finish(each func(SavedRun)) *Saved {
 	saved := &Saved{Moment: s.q.opts.Now(), Log: s.q.opts.LogID, Transit: s.q.deadLetters.readTransit()}
+	saved.Annotations = s.q.annotator.byOffset()
 	saved.Keys, saved.HasKeys = s.q.savedKeys()
 	var run SavedRun
 	open := false

@@ -1,7 +1,7 @@
 package meta
 
 import (
-	"strings"
+	"cmp"
 
 	"google.golang.org/protobuf/proto"
 
@@ -9,43 +9,29 @@ import (
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
 
-// Delta is the difference between the portable entities of two states. A standby rebuilds its
+// Delta is the difference between the lasting entities of two states. A standby rebuilds its
 // primary's definitions from such differences.
 type Delta struct {
 	Base, Index  uint64   // of the two states; Base is 0 for an empty one
 	Removed, Put [][]byte // records as in a snapshot
 	LastID       uint64
 	Behaviour    Release
+	Path         Path // see Covers; 0 from a release before FeatureLasting
 }
+
+// Covers returns the path whose entities d has. It says nothing of others, so it is no proof of their
+// deletion.
+func (d *Delta) Covers() Path { return cmp.Or(d.Path, ThroughOldStandby) }
 
 // LastID returns the greatest ID that a queue or vhost has had.
 func (s *State) LastID() uint64 { return s.lastQueue }
 
-// Portable reports whether a definition of s outlives a restart, and has a meaning in another cluster.
-func (s *State) Portable(entity Entity) bool {
-	switch e := entity.(type) {
-	case *Queue:
-		return e != nil && e.Durable && !e.Exclusive && !e.Hidden()
-	case *Exchange:
-		return e != nil && e.Durable
-	case *Binding:
-		var to Entity = s.Queue(e.VHost, e.Destination)
-		if e.DestinationKind == ToExchange {
-			to = s.Exchange(e.VHost, e.Destination)
-		}
-		return s.Portable(to) && s.Portable(s.Exchange(e.VHost, e.Source))
-	case *Parameter:
-		return e.VHost != "" || e.Component != upgradeComponent && (e.Component != "" || !strings.HasPrefix(e.Name, "internal"))
-	}
-	return true
-}
-
-// Lacking returns the portable definitions of s for which same is false. Its second argument is the
-// entity of other with the same name, or nil. It is not asked about entities that the states share.
-// Each entity comes after those that it needs.
-func (s *State) Lacking(other *State, same func(own, its Entity) bool) (list []Entity) {
+// Lacking returns the definitions of s that last through p, and for which same is false. Its second
+// argument is the entity of other with the same name, or nil. It is not asked about entities that the
+// states share. Each entity comes after those that it needs.
+func (s *State) Lacking(other *State, p Path, same func(own, its Entity) bool) (list []Entity) {
 	visit := func(own, its Entity) {
-		if own != its && s.Portable(own) && !same(own, its) {
+		if own != its && s.Lasts(own, p) && !same(own, its) {
 			list = append(list, own)
 		}
 	}
@@ -83,19 +69,19 @@ func (s *State) SameDefinitions(as *State) bool {
 		s.exchanges == as.exchanges && s.queues == as.queues && s.bindings == as.bindings && s.behaviour == as.behaviour
 }
 
-// Since returns what has changed since old, which may be nil.
-func (s *State) Since(old *State) *Delta {
+// Since returns what has changed since old, which may be nil, among what lasts through p.
+func (s *State) Since(old *State, p Path) *Delta {
 	if old == nil {
 		old = newState()
 	}
 	encode := func(from, other *State) (list [][]byte) {
-		for _, e := range from.Lacking(other, func(_, _ Entity) bool { return false }) {
+		for _, e := range from.Lacking(other, p, func(_, _ Entity) bool { return false }) {
 			data, _ := proto.Marshal(recordOf(e)) // it has come through the log in this form
 			list = append(list, data)
 		}
 		return list
 	}
-	return &Delta{old.index, s.index, encode(old, s), encode(s, old), s.lastQueue, s.Behaviour()}
+	return &Delta{old.index, s.index, encode(old, s), encode(s, old), s.lastQueue, s.Behaviour(), p}
 }
 
 // Apply returns the state that d leads to. base is the result of the previous Delta, or nil.

@@ -31,6 +31,10 @@ type Pairing struct {
 	Spec, Progress []byte
 }
 
+// Rehearses reports whether the cluster is a standby that was detached and then promoted. Its former
+// primary goes on beside it.
+func (p Pairing) Rehearses() bool { return p.Forced && p.Founder == "" }
+
 func (*Pairing) key() []byte { return nil }
 
 // Pairing returns the zero value if the cluster has never been in a pair.

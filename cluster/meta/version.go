@@ -71,6 +71,7 @@ const (
 	FeaturePairs         Feature = 17 // stored; Pairing
 	FeatureLevels        Feature = 17 // the cluster stores the release whose behaviour it has
 	FeatureRates         Feature = 18 // an older leader would deliver faster than max-delivery-rate
+	FeatureLasting       Feature = 18 // a standby copies all that lasts ThroughStandby
 	FeatureClocks        Feature = 18 // nodes ask each other for the time
 )
 

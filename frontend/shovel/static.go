@@ -72,28 +72,58 @@ func Unmasked(s *meta.State, p *meta.Parameter) ([]byte, error) {
 }
 
 // StaticQueues returns the queues of state that enabled static shovels declare, by their IDs.
-// Hosts are not compared, because any name may lead to this cluster.
 func StaticQueues(links *link.Supervisor, state *meta.State) map[uint64]*meta.Queue {
 	found := map[uint64]*meta.Queue{}
+	for e := range Declared(links, state, IsStatic) {
+		if q, ok := e.(*meta.Queue); ok {
+			found[q.ID] = q
+		}
+	}
+	return found
+}
+
+// Declared returns the chosen shovels of state that are enabled, the queues and exchanges that they
+// declare, and the bindings to those. Hosts are not compared, because any name may lead to this cluster.
+func Declared(links *link.Supervisor, state *meta.State, chosen func(*meta.Parameter) bool) map[meta.Entity]bool {
+	found := map[meta.Entity]bool{}
 	for p := range state.Parameters() {
-		if !IsStatic(p) || !p.Enabled() {
+		if p.Component != Component || !p.Enabled() || !chosen(p) {
 			continue
 		}
+		found[p] = true
 		s, err := newShovel(links, p)
 		if err != nil {
 			continue // it does not run
 		}
 		for _, e := range []*end{&s.source, &s.destination} {
-			for _, name := range s.declaredQueues(e) {
-				for _, u := range e.uris {
-					if q := state.Queue(links.VHostOf(u), name); q != nil {
-						found[q.ID] = q
-					}
-				}
+			for _, u := range e.uris {
+				s.findDeclared(e, state, links.VHostOf(u), found)
 			}
 		}
 	}
 	return found
+}
+
+// findDeclared adds to found what e declares in a vhost.
+func (s *shovel) findDeclared(e *end, state *meta.State, vhost string, found map[meta.Entity]bool) {
+	add := func(entity meta.Entity, kind meta.DestinationKind, name string) {
+		found[entity] = true
+		for b := range state.BindingsTo(vhost, kind, name) {
+			found[b] = true
+		}
+	}
+	for _, name := range s.declaredQueues(e) {
+		if q := state.Queue(vhost, name); q != nil {
+			add(q, meta.ToQueue, name)
+		}
+	}
+	for _, m := range e.declarations {
+		if d, ok := m.(*wire.ExchangeDeclare); ok && !d.Passive {
+			if x := state.Exchange(vhost, d.Exchange); x != nil {
+				add(x, meta.ToExchange, x.Name)
+			}
+		}
+	}
 }
 
 func (s *shovel) declaredQueues(e *end) (names []string) {

@@ -82,11 +82,10 @@ func TestQueuesChange(t *testing.T) {
 			}
 		}
 		a.ok(a.channel().QueueDeclare("fleeting-queue", true, false, true, false, nil))
-		a.must(a.channel().ExchangeDeclare("fleeting-exchange", "fanout", false, false, false, false, nil))
 		b.awaitCopy()
 		queues, err := b.admin.ListQueues(b.ctx, &adminv1.ListQueuesRequest{})
 		b.must(err)
-		b.equal("transient objects have followed", strings.Contains(queues.String()+b.export(), "fleeting"), false)
+		b.equal("an exclusive queue has followed", strings.Contains(queues.String()+b.export(), "fleeting"), false)
 
 		a.ok(a.channel().QueueDelete("q", false, false, false))
 		for _, kind := range queueTypes {

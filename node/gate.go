@@ -1,0 +1,167 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/brokerd/brokerd/admin/definitions"
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/records/audit"
+	"github.com/brokerd/brokerd/frontend/shovel"
+)
+
+// gate holds back what a node does unasked until it knows its cluster's role. A start passes it in
+// three steps:
+//
+//  1. learnRole, before any queue runs. The queues then start with the role, and run timers only if
+//     the cluster serves.
+//  2. provision, before any client connects.
+//  3. open starts the links, which run only while the cluster serves. A node that rejoins never gets
+//     this far, and its first two steps ask and declare nothing.
+//
+// A later change of the role imports no file, because that could revive users or discard messages.
+type gate struct {
+	node *Node
+	// provision sets the rest, which is read-only afterwards.
+	served bool   // the role for which it has provided
+	digest string // of the definitions with which the node has started; "" for none
+}
+
+const (
+	// prepareTime bounds what the configuration adds to the outage of a switchover.
+	prepareTime = 5 * time.Second
+	// provisionPause follows a failure to provide for a new role.
+	provisionPause = 30 * time.Second
+)
+
+// learnRole implements cluster.Options.Gate. The metadata of a primary does not show that its standby
+// was promoted meanwhile. If that does not answer, the primary goes on: it never depends on it.
+func (g *gate) learnRole(ctx context.Context, b *cluster.Broker) {
+	n := g.node
+	n.openLinks(b)
+	if !n.cfg.Rejoining {
+		n.standby.Greet(ctx)
+	}
+}
+
+// provision declares what the configuration asks for, if the cluster serves.
+func (g *gate) provision(ctx context.Context) error {
+	n := g.node
+	if n.cfg.Rejoining {
+		return nil
+	}
+	g.served = n.broker.State().Serves()
+	if g.served {
+		if err := n.declareConfigured(ctx); err != nil {
+			return err
+		}
+	} else if n.cfg.Definitions.URL != "" {
+		if err := n.copyFromURL(ctx); err != nil {
+			n.log.Error("the URL of the definitions fails", "cause", err)
+		}
+	}
+	path := n.definitionsPath()
+	if path == "" {
+		return nil
+	}
+	var unread error
+	g.digest, unread = definitions.Digest(path)
+	switch {
+	case g.served:
+		return nil
+	case unread != nil:
+		n.log.Error("the definitions cannot be read; this node needs them once its cluster is the primary", "path", path, "cause", unread)
+	case !definitions.Seen(n.broker.State(), g.digest):
+		n.log.Warn("the definitions are not imported, because the cluster is not the primary", "path", path)
+	}
+	return g.provideFor(ctx, false)
+}
+
+// open starts the links, and follows the role until the node stops.
+func (g *gate) open() {
+	n := g.node
+	n.jobs.Start(n.server)
+	if g.digest == "" && len(n.cfg.Links.Shovels)+len(configuredShovels(n.broker.State(), n.broker.NodeID())) == 0 {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	n.watch.Go(func() { g.followRole(ctx) })
+	n.watch.Go(func() {
+		<-n.stopWatch
+		cancel()
+	})
+}
+
+func (g *gate) followRole(ctx context.Context) {
+	n := g.node
+	for served := g.served; ctx.Err() == nil; {
+		changed := n.jobs.Changed()
+		var retry <-chan time.Time
+		if serves := n.broker.State().Serves(); serves != served {
+			if err := g.provideFor(ctx, serves); err == nil {
+				served = serves
+			} else if ctx.Err() == nil {
+				n.log.Error("the configuration cannot be applied to the cluster's new role", "cause", err, "retry_in", provisionPause)
+				changed, retry = nil, time.After(provisionPause)
+			}
+		}
+		select {
+		case <-changed:
+		case <-retry:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// provideFor does what a cluster needs that has begun or ceased to serve.
+func (g *gate) provideFor(ctx context.Context, serves bool) error {
+	n := g.node
+	if !serves {
+		if g.digest == "" {
+			return nil
+		}
+		return definitions.PassOver(audit.WithActor(ctx, definitionsActor), n.broker, g.digest)
+	}
+	if g.digest != "" && !definitions.Seen(n.broker.State(), g.digest) {
+		n.log.Warn("the definitions have changed, and the next start of this node imports them", "path", n.definitionsPath())
+	}
+	g.redeclare(ctx) // Prepare has run on one node only, and for a limited time
+	if n.broker.State().Pairing().Rehearses() {
+		return nil // its shovels would take messages that are meant for the primary
+	}
+	return n.setShovels(ctx)
+}
+
+// Prepare implements standby.Configuration.
+func (g *gate) Prepare(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, prepareTime)
+	defer cancel()
+	g.redeclare(ctx)
+}
+
+// redeclare declares the missing temporary objects of the definitions, as a restart does.
+func (g *gate) redeclare(ctx context.Context) {
+	n := g.node
+	if g.digest == "" {
+		return
+	}
+	report, err := definitions.Redeclare(audit.WithActor(ctx, definitionsActor), n.broker, n.definitionsPath())
+	if err != nil {
+		n.log.Error("the temporary objects of the definitions are not declared", "path", n.definitionsPath(), "cause", err)
+		return
+	}
+	for _, w := range report.Warnings {
+		n.log.Warn("definitions", "warning", w.Error())
+	}
+}
+
+// Declared implements standby.Configuration.
+func (g *gate) Declared(ctx context.Context, s *meta.State) func(meta.Entity) bool {
+	inFile, err := definitions.Declared(ctx, g.node.definitionsPath())
+	if err != nil { // without a file, nothing is known to come from it
+		inFile = func(meta.Entity) bool { return false }
+	}
+	byShovel := shovel.Declared(g.node.jobs, s, func(p *meta.Parameter) bool { return shovel.IsStatic(p) || inFile(p) })
+	return func(e meta.Entity) bool { return byShovel[e] || inFile(e) }
+}
