@@ -50,6 +50,11 @@ e2e:
 simulate:
 	go test -C test/simulation -v -timeout 0 -run TestSeeds -seeds $(or $(SEEDS),100) $(SIMULATE)
 
+# How many random small bugs the tests catch: make mutants SEED=7 MUTANTS='-n 20 -match ^store/'
+.PHONY: mutants
+mutants:
+	go run ./test/mutants -seed $(or $(SEED),$(shell date +%s)) $(MUTANTS)
+
 # Random programs on brokerd and on RabbitMQ: make differential SEEDS=500, or SEEDS=1 SEED=17
 .PHONY: differential
 differential:
