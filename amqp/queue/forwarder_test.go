@@ -156,3 +156,24 @@ func TestForwarderWaitsForRoutes(t *testing.T) {
 	testwait.Until(t, "refusal", func() bool { return len(refused.Refused()) == 1 })
 	equal(t, "passed on", s.numbers(), []uint64{1, 2})
 }
+
+func TestForwarderWaitsAtAGap(t *testing.T) {
+	var g forwarder
+	for _, step := range []struct {
+		from Origin
+		want bool
+	}{
+		{Origin{Run: 1, First: 2, Open: 1}, false},
+		{Origin{Run: 1, First: 1, Open: 1}, true},
+		{Origin{Run: 1, First: 4, Open: 1}, false},
+		{Origin{Run: 1, First: 3, Open: 1}, true},
+		{Origin{Run: 1, First: 7, Open: 1, Missing: 2}, true},
+		{Origin{Run: 2, First: 9, Open: 1}, false},
+		{Origin{Run: 2, First: 20, Open: 20}, true},
+	} {
+		step.from.Publisher = true
+		if got := g.follows(&Publication{Origin: &step.from, Block: block.Block{Count: 2}}); got != step.want {
+			t.Errorf("%+v follows: %t", step.from, got)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"testing"
+	"time"
 )
 
 // Delivery counts and rejections hold for each following engine, however that gets the queue.
@@ -43,4 +44,27 @@ func TestShorterTTLCounts(t *testing.T) {
 			t.Errorf("%d messages at %d, want %d", got, step.at, step.ready)
 		}
 	}
+}
+
+// Dead letters wait for the end of a pause. Those that then find no queue are counted and kept.
+func TestLettersWithoutTargetAreKept(t *testing.T) {
+	onFakeTime(t, func(o *Options) {
+		o.Settings.MaxLength, o.Settings.DeadLetters, o.Settings.Undo, o.Bin = 0, true, true, idleBin{}
+		o.Router.DeadLetter = func(l *DeadLetterBatch) {
+			l.Undelivered(1)
+			l.Undelivered(2)
+			l.Lose(2, nil)
+			l.Done()
+		}
+	}, func(t *testing.T, q *Queue) {
+		q.PauseTransit(time.Second)
+		before := q.Transit()
+		publish(q, 0, 5, 8, true)
+		for _, want := range []string{"[0 0 true]", "[2 2 false]"} {
+			time.Sleep(999 * time.Millisecond)
+			books, _ := q.Books()
+			got := []any{q.Undo().CountBefore(time.Now())[KeptOverflow], books.Left[ExitNoTarget], q.Transit() == before}
+			expectSame(t, "kept, booked, and none in transit", got, want)
+		}
+	})
 }

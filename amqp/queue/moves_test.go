@@ -346,6 +346,9 @@ func (w *moves) check() {
 	w.rest()
 	var stalled, marking, dropping, leaving bool
 	for _, q := range w.q {
+		if left := leftAtRest(q, &w.log.scriptLog); left != nil {
+			w.t.Fatalf("left at rest: %v", left)
+		}
 		q.call(func() {
 			stalled, marking = stalled || q.stalled, marking || q.mark.pending
 			dropping = dropping || len(q.deadLetters.drops) > 0

@@ -441,6 +441,9 @@ func (w *world) check() {
 	if err != nil {
 		w.t.Fatalf("status: %v", err)
 	}
+	if left := leftAtRest(w.q, w.log); left != nil && w.pace == 0 { // refused writes wait for a timer
+		w.t.Fatalf("left at rest: %v", left)
+	}
 	var stalled, marking bool
 	w.q.call(func() {
 		if w.q.mark.refused { // its timer may have run in this round, and only dispatch asks again

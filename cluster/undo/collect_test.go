@@ -142,3 +142,16 @@ func TestRunIdentifiesTheBatch(t *testing.T) {
 		t.Error("the run must depend on the offsets and the times, and on nothing else")
 	}
 }
+
+func TestEmptyShelfEndsOnAFullDisk(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.alarm = true
+		s := w.source()
+		w.deleteQueue(s.name, time.Hour)
+		s.Shelve()
+		pass(patience - time.Minute)
+		w.equal("shelves while the definition waits", len(s.name.Shelves(w.opts.State())), 1)
+		pass(2 * time.Minute)
+		w.equal("shelves after that", len(s.name.Shelves(w.opts.State())), 0)
+	})
+}

@@ -144,3 +144,18 @@ func TestOneRestoreAtATime(t *testing.T) {
 		}
 	})
 }
+
+// A claim cannot be taken from bins that are away, or in one that is erased.
+func TestClaimNamesWhyItFails(t *testing.T) {
+	inWorld(t, func(w *world) {
+		n := w.declare("v", "q")
+		w.keep(n, "purged", "a")
+		at := binsIn(w.opts.State(), n.is)[0].def
+		write(w, &w.down, true)
+		for _, want := range []error{records.ErrUnavailable, ErrOvertaken} {
+			_, err := w.claim(w.t.Context(), at)
+			w.equal("claim", err, want)
+			w.equal("erase", w.Erase(w.t.Context(), n), nil)
+		}
+	})
+}

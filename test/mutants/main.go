@@ -28,12 +28,15 @@ import (
 
 const core = "./store ./store/journal ./amqp/queue ./cluster/replica ./cluster/leadership/handle ./cluster/undo"
 
+// users are the other packages whose tests depend most on the core, the cheapest first.
+const users = "./cluster/leadership/... ./cluster ./test/simulation ./test/management ./test/protocols ./test/failover"
+
 var (
 	size    = flag.Int("n", 60, "the size of the sample")
 	seed    = flag.Uint64("seed", 1, "the seed of the sample")
 	match   = flag.String("match", "", "draw only mutants whose file:line:column matches this expression")
 	mutate  = flag.String("mutate", core, "the packages to mutate")
-	wider   = flag.String("wider", core+" ./cluster/leadership/... ./cluster ./test/simulation", "the packages whose tests the survivors meet")
+	wider   = flag.String("wider", core+" "+users, "the packages whose tests the survivors meet")
 	workers = flag.Int("workers", runtime.NumCPU(), "how many tests run at once")
 	work    = flag.String("work", "bin/mutants", "the folder for the test programs and their output")
 )

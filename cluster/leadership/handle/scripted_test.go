@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
 	enginev1 "github.com/brokerd/brokerd/proto/engine/v1"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -209,14 +208,10 @@ func TestEveryPublicationIsAnswered(t *testing.T) {
 			o.SetDefaults()
 			q := New(theQueue, o)
 			l := leadScripted(q)
-			p := &queue.Publication{Batch: &queue.Batch{First: 7, Last: 8, Complete: func(b *queue.Batch) {
+			p, owed := twoMessages()
+			p.Batch.Complete = func(b *queue.Batch) {
 				answers = append(answers, slices.Sorted(slices.Values(b.Refused())), b.Lost())
-			}}}
-			p.Block.Append(&block.Record{})
-			p.Block.Append(&block.Record{})
-			owed := debt(p.Block.Size())
-			p.Flow = &owed
-			p.Batch.Add()
+			}
 			q.Publish(p)
 			now, cancel := context.WithCancel(t.Context())
 			cancel()
@@ -225,8 +220,8 @@ func TestEveryPublicationIsAnswered(t *testing.T) {
 			}
 			c.events(q, l)
 			synctest.Wait()
-			if got := fmt.Sprint(answers, counted); got != c.want || owed != 0 || q.Barrier(now) != nil {
-				t.Errorf("%s: got %s, want %s; %d bytes are owed; barrier: %v", name, got, c.want, owed, q.Barrier(now))
+			if got := fmt.Sprint(answers, counted); got != c.want || *owed != 0 || q.Barrier(now) != nil {
+				t.Errorf("%s: got %s, want %s; %d bytes are owed; barrier: %v", name, got, c.want, *owed, q.Barrier(now))
 			}
 		})
 	}
