@@ -2,7 +2,8 @@
 
 /** Refusal is an answer that is not what was asked for; its message is the reason that the node gives. */
 export class Refusal extends Error {
-  constructor(readonly status: number, reason: string) {
+  /** code is the member "error" of the answer, such as page_out_of_range. */
+  constructor(readonly status: number, reason: string, readonly code?: string) {
     super(reason)
   }
 }
@@ -62,13 +63,16 @@ export async function accepted(...request: Parameters<typeof ask>): Promise<Resp
   }
   const text = await answer.text()
   let reason = text || answer.statusText
+  let code: string | undefined
   try {
-    reason = JSON.parse(text).reason ?? reason
+    const problem = JSON.parse(text)
+    reason = problem.reason ?? reason
+    code = problem.error
   } catch {
     // what is no JSON is shown as it is
   }
   if (answer.status === 401 && !text && path !== 'brokerd/session') loggedOut()
-  throw new Refusal(answer.status, reason)
+  throw new Refusal(answer.status, reason, code)
 }
 
 /** query makes the end of a path; empty values are left out. */

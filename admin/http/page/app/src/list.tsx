@@ -72,7 +72,7 @@ export function List<T>(props: {
   const change = (values: Record<string, string | number | boolean | undefined>, replace = false) =>
     go(to(path, { ...Object.fromEntries(asked), ...values }), replace)
   useEffect(() => {
-    if (page > 1 && polled.error instanceof Refusal && polled.error.message.startsWith('Page out of range')) change({ page: undefined }, true)
+    if (page > 1 && polled.error instanceof Refusal && polled.error.code === 'page_out_of_range') change({ page: undefined }, true)
   }, [polled.error])
   // Under the pointer, a refresh changes the figures but not the order.
   const [held, hold] = useState<{ asked: URLSearchParams; keys: string[] }>()
