@@ -123,6 +123,9 @@ func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerI
 	if err := cmp.Or(s.authorize(c, info.FullMethod, request), call.lost()); err != nil {
 		return nil, err
 	}
+	if err := s.checkRegexes(request); err != nil {
+		return nil, err
+	}
 	if err := ctx.Err(); err != nil { // the client has left
 		return nil, status.FromContextError(err).Err()
 	}
@@ -206,6 +209,9 @@ func (c *checkedStream) RecvMsg(m any) error {
 	}
 	err := c.server.authorize(c.caller, c.method, m)
 	c.refused = err != nil
+	if err == nil {
+		err = c.server.checkRegexes(m)
+	}
 	return cmp.Or(err, c.lost())
 }
 

@@ -39,6 +39,7 @@ func (svc *definitionService) plan(ctx context.Context, data []byte, file, vhost
 		parse = definitions.ParseValid
 	}
 	s := svc.broker.State()
+	ctx = definitions.For(ctx, s)
 	d, err := parse(ctx, data, file)
 	if err != nil {
 		return nil, nil, definitions.AllMistakes(ctx, s, data, file, vhost, err)

@@ -6,6 +6,10 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/brokerd/brokerd/cluster/upgrade"
+	"github.com/brokerd/brokerd/internal/pcre"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
 const (
@@ -26,8 +30,11 @@ type filter struct {
 }
 
 func newFilter(prefix, expr string) (f *filter, err error) {
-	f = &filter{prefix: prefix, part: foldedLiteral(expr)}
+	f = &filter{prefix: prefix}
 	f.expr, err = newRegex("name_regex", expr)
+	if err == nil {
+		f.part = foldedLiteral(expr)
+	}
 	return f, err
 }
 
@@ -58,6 +65,28 @@ func newRegex(field, expr string) (*regexp.Regexp, error) {
 		return nil, violation(field, "want a regular expression of RE2; %v", err)
 	}
 	return re, nil
+}
+
+// checkRegexes refuses a request whose regular expressions cost too much.
+func (s *Server) checkRegexes(request any) (refusal error) {
+	check := func(field, expr string, use pcre.Use) {
+		if expr == "" || len(expr) > MaxRegex || !s.opts.Broker.Adopted(upgrade.CompiledBounds) { // newRegex refuses a long one
+			return
+		}
+		if err := pcre.CheckCost(expr, use); err != nil {
+			refusal = violation(field, "want a simpler regular expression; %v", err)
+		}
+	}
+	if r, ok := request.(interface{ GetNameRegex() string }); ok {
+		check("name_regex", r.GetNameRegex(), pcre.ForNames)
+	}
+	if r, ok := request.(interface{ GetVhostRegex() string }); ok {
+		check("vhost_regex", r.GetVhostRegex(), pcre.ForNames)
+	}
+	if r, ok := request.(interface{ GetFilter() *adminv1.MessageFilter }); ok {
+		check("filter.routing_key_regex", r.GetFilter().GetRoutingKeyRegex(), pcre.ForMessages)
+	}
+	return refusal
 }
 
 // all reports whether all names pass.

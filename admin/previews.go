@@ -31,7 +31,10 @@ func (svc *previewService) PreviewPolicy(ctx context.Context, r *adminv1.Preview
 	case s.VHost(p.VHost) == nil:
 		err = noVHost(p.VHost)
 	case !r.GetDelete():
-		change.Put, err = []*meta.Policy{p}, cluster.CheckPolicy(ctx, p)
+		change.Put = []*meta.Policy{p}
+		if err = cluster.CheckCost(ctx, s, p); err == nil {
+			err = cluster.CheckPolicy(ctx, p)
+		}
 	case s.Policy(p.VHost, p.Name, p.Operator) == nil:
 		err = &meta.NameError{Err: meta.ErrNoPolicy, VHost: p.VHost, Name: p.Name}
 	default:

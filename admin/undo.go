@@ -81,6 +81,7 @@ func sumKept(parts []*adminv1.Kept) (list []*adminv1.Kept) {
 // waiting asks the nodes for their gaps, and for the messages that have waited for a bin since least.
 func (svc *undoService) waiting(ctx context.Context, n undo.Name, least time.Duration, localOnly bool) *adminv1.ListKeptResponse {
 	out := &adminv1.ListKeptResponse{}
+	svc.broker.Undo().Bins().Hurry(n) // a request for a whole vhost matches no queue
 	for _, e := range svc.broker.Undo().Bins().Waiting(keptUnder(n), time.Now().Add(-least)) {
 		out.Kept = append(out.Kept, &adminv1.Kept{Queue: text(e.Queue), Reason: e.Reason, Messages: e.Messages, Waiting: e.Messages})
 	}

@@ -42,6 +42,7 @@ type Access struct {
 
 	channels  int                        // open channels; guarded by usage.mu
 	consumers int                        // likewise
+	charged   int64                      // likewise; see Charge
 	revoked   atomic.Pointer[wire.Error] // see Revoked
 	refused   atomic.Uint64              // see refuse
 	events    events.Connection          // describes the connection in events

@@ -153,6 +153,9 @@ func (ad *Admin) clearUserLimits(ctx context.Context, user string) error {
 // SetPermission sets a user's permission patterns in a vhost. They apply to open connections at
 // once.
 func (ad *Admin) SetPermission(ctx context.Context, p meta.Permission) (created bool, err error) {
+	if err := CheckCost(ctx, ad.broker.State(), &p); err != nil {
+		return false, err
+	}
 	return ad.put(ctx, meta.SetPermission{Permission: p}, CheckPermission(&p))
 }
 
@@ -166,6 +169,9 @@ func (ad *Admin) ClearPermission(ctx context.Context, user, vhost string) error 
 // exchange, which need not exist. In the patterns, {username} and {vhost} match those names
 // literally.
 func (ad *Admin) SetTopicPermission(ctx context.Context, p meta.TopicPermission) (created bool, err error) {
+	if err := CheckCost(ctx, ad.broker.State(), &p); err != nil {
+		return false, err
+	}
 	return ad.put(ctx, meta.SetTopicPermission{TopicPermission: p}, CheckTopicPermission(&p))
 }
 
@@ -181,7 +187,13 @@ func (ad *Admin) ClearTopicPermissions(ctx context.Context, user, vhost string) 
 
 // PutPolicy creates or replaces a policy or operator policy. See CheckPolicy for errors.
 func (ad *Admin) PutPolicy(ctx context.Context, p meta.Policy) (created bool, err error) {
+	if err := CheckCost(ctx, ad.broker.State(), &p); err != nil {
+		return false, err
+	}
 	if err := CheckPolicy(ctx, &p); err != nil {
+		return false, err
+	}
+	if err := checkShare(ctx, ad.broker, p.VHost, &p); err != nil {
 		return false, err
 	}
 	change := SettingsChange{VHost: p.VHost, Policies: []policy.Step{{After: &p}}}

@@ -54,6 +54,9 @@ func (ad *Admin) PutParameter(ctx context.Context, p meta.Parameter) (created bo
 	if p.Component == VHostLimitsComponent {
 		return ad.putVHostLimits(ctx, &p)
 	}
+	if err := checkShare(ctx, ad.broker, p.VHost, &p); err != nil {
+		return false, err
+	}
 	return ad.put(ctx, meta.PutParameter{Parameter: p})
 }
 

@@ -68,6 +68,7 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 	}
 	members := false
 	for _, c := range changes {
+		b.usage.chargeEntity(c)
 		switch e := c.Entity().(type) {
 		case *meta.Queue:
 			if c.Deleted() {
@@ -103,6 +104,9 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 		b.users.Follow(c)
 		b.usage.follow(c)
 		b.routes.change(c)
+	}
+	if new.Upgraded(old) {
+		b.usage.chargeState(new)
 	}
 	for vhost, matters := range affected {
 		b.policies.reconfigure(new, b.engines.all(), vhost, matters)

@@ -114,6 +114,9 @@ func (a *Access) bind(b *meta.Binding, args wire.Table) error {
 		a.broker.finder.waitAllApplied()
 		return nil
 	}
+	if err := CheckBindingCost(a.broker.State(), x, b); err != nil && (a.ctx == nil || !Restores(a.ctx)) {
+		return err
+	}
 	if !a.broker.hasObjectRoom(a.vhost) {
 		return errPrecondition("cannot bind '%s': "+shareUsedUp, to.name, a.vhost)
 	}

@@ -291,7 +291,7 @@ func (b *Broker) openParts() {
 	b.records.open(b.ownerOf, b.hasDeadLetterExchange)
 
 	b.undo = Undo{core: &b.core, quotas: &b.quotas.Ledger, guards: UndoGuards{broker: b}}
-	b.undo.open(&b.records)
+	b.undo.open(&b.records, func(vhost string) bool { return hasFullRoom(b, vhost) })
 
 	b.mqtt = MQTT{core: &b.core, users: b.users, act: b.Act, serves: b.serves}
 	b.mqtt.open(b.routes.setTap)

@@ -27,7 +27,7 @@ type Undo struct {
 }
 
 // open creates the bins, which are streams in the store of rs.
-func (u *Undo) open(rs *Records) {
+func (u *Undo) open(rs *Records, hasRoom func(vhost string) bool) {
 	u.bins = undo.New(rs.store, undo.Options{
 		Options:    rs.storeOptions(),
 		Allowances: u.unusedQuotas,
@@ -35,6 +35,7 @@ func (u *Undo) open(rs *Records) {
 		CatchUp:    u.cluster.CatchUp,
 		DiskAlarm:  func(node string) bool { return slices.Contains(u.cluster.Alarms()[node], "disk") },
 		Leads:      func() bool { return rs.Leader() == u.opts.NodeID },
+		HasRoom:    hasRoom,
 		OnRestored: func(n undo.Name, reason string, stored time.Time, messages uint64) {
 			if reason != undo.Acknowledged {
 				at := losses.Place{VHost: n.VHost, Kind: losses.Queue, Name: n.Queue}

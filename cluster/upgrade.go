@@ -43,7 +43,7 @@ func (b *Broker) followBehaviour(s *meta.State) (changed bool) {
 func (b *Broker) SurveyUpgrade() *upgrade.Survey {
 	s := b.State()
 	return &upgrade.Survey{State: s, Policies: b.PolicyRules(s), NewPolicies: policy.Rules{Strict: b.opts.StrictPolicies, Rabbit43: b.opts.Rabbit43},
-		Topics: b.opts.Topics, Settings: b.opts.WaitingSettings, Pools: b.Pools()}
+		Topics: b.opts.Topics, Settings: b.opts.WaitingSettings, Pools: b.Pools(), FullCharges: b.usage.fullCharges()}
 }
 
 // SetBehaviour commits a meta.SetBehaviour. Errors: meta.ErrTooNew.

@@ -29,6 +29,7 @@ type usage struct {
 	accounts map[quota.Owner]*account
 	open     map[*Access]struct{} // not closed yet
 	channels int                  // of open
+	full     bool                 // the cluster has upgrade.FullAccounts
 
 	elsewhere map[string]tallies // by node
 	changed   chan struct{}      // signals that a report is due
@@ -41,8 +42,9 @@ type account struct {
 	connections, channels int
 	consumers             int           // of a vhost
 	memory                share.Holding // likewise
+	lent                  int64         // see share.Holding.Impose
 	queues                int           // in the current metadata
-	routes                int64         // bytes of its exchanges and bindings
+	charges               charges       // of a vhost
 	// declaring counts the queues that are being declared in a vhost with MaxQueues. Those that
 	// exist already are counted in queues as well until the declaration returns, so
 	// queues+declaring can be too high for a moment, never too low.
@@ -63,9 +65,9 @@ func (u *usage) change(of quota.Owner, edit func(*account)) {
 		u.accounts[of] = a
 	}
 	if edit(a); !of.User {
-		a.memory.Set(a.clientBytes() + int64(a.queues)*queueCost + a.routes)
+		a.memory.Impose(a.bytes(u.full), &a.lent)
 	}
-	if len(a.limits) == 0 && a.connections == 0 && a.channels == 0 && a.queues == 0 && a.routes == 0 && a.declaring == 0 {
+	if len(a.limits) == 0 && a.connections == 0 && a.channels == 0 && a.queues == 0 && a.charges == (charges{}) && a.declaring == 0 {
 		delete(u.accounts, of)
 	}
 }
@@ -103,11 +105,6 @@ func (u *usage) follow(c meta.Change) {
 				a.queues--
 			}
 		})
-	case *meta.Exchange, *meta.Binding:
-		u.mu.Lock()
-		defer u.mu.Unlock()
-		u.countRoute(c.After, 1)
-		u.countRoute(c.Before, -1)
 	case *meta.Parameter:
 		u.mu.Lock()
 		defer u.mu.Unlock()
@@ -130,19 +127,14 @@ func (u *usage) setLimits(p *meta.Parameter, deleted bool) {
 
 // rebuild takes limits and objects from a whole state.
 func (u *usage) rebuild(s *meta.State) {
+	u.chargeState(s)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for of := range u.accounts {
-		u.change(of, func(a *account) { a.limits, a.queues, a.routes = nil, 0, 0 })
+		u.change(of, func(a *account) { a.limits, a.queues = nil, 0 })
 	}
 	for q := range s.Queues() {
 		u.change(quota.Owner{Name: q.VHost}, func(a *account) { a.queues++ })
-	}
-	for x := range s.Exchanges() {
-		u.countRoute(x, 1)
-	}
-	for b := range s.Bindings() {
-		u.countRoute(b, 1)
 	}
 	for p := range s.Parameters() {
 		u.setLimits(p, false)
@@ -181,6 +173,7 @@ func (u *usage) disconnect(a *Access) {
 	}
 	delete(u.open, a)
 	u.countConsumers(a, -a.consumers)
+	u.chargeClient(a, -a.charged)
 	u.count(a, -1, -a.channels)
 }
 

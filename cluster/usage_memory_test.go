@@ -3,6 +3,8 @@ package cluster
 import (
 	"fmt"
 	"testing"
+
+	"github.com/brokerd/brokerd/cluster/cost"
 )
 
 func TestObjectsKeepToTheirShare(t *testing.T) {
@@ -20,10 +22,10 @@ func TestObjectsKeepToTheirShare(t *testing.T) {
 	greedy, why := open("/", ""), fmt.Sprintf(shareUsedUp, "/")
 	old := BindingSpec{Source: "amq.topic", Destination: "amq.direct", RoutingKey: "a.b"}
 	must(t, greedy.BindExchange(old))
-	if got := n.usage.objects.Held("/") - idle - connectionCost; got < bindingCost+wordCost {
+	if got := n.usage.objects.Held("/") - idle - cost.Connection - cost.Greeting; got < 768+cost.Word {
 		t.Errorf("a binding counts for %d bytes", got)
 	}
-	must(t, greedy.CountConsumers(int(n.Broker.opts.Memory.Budget()*9/10/consumerCost)))
+	must(t, greedy.CountConsumers(int(n.Broker.opts.Memory.Budget()*9/10/cost.Consumer)))
 	want(t, greedy.CountConsumers(1), "NOT_ALLOWED - consumer refused: "+why)
 	want(t, greedy.OpenChannel(), "NOT_ALLOWED - channel refused: "+why)
 	open("/", "NOT_ALLOWED - connection refused: "+why)
@@ -55,7 +57,7 @@ func TestShareRefusesOnlyWhileMemoryIsShort(t *testing.T) {
 	must(t, err)
 	defer modest.Close()
 	pool, refused := n.usage.objects, "NOT_ALLOWED - channel refused: "+fmt.Sprintf(shareUsedUp, "/")
-	wholePool := int(pool.Size() / consumerCost)
+	wholePool := int(pool.Size() / cost.Consumer)
 
 	pool.Lend(3 * pool.Size())
 	must(t, large.CountConsumers(2*wholePool))
@@ -68,7 +70,7 @@ func TestShareRefusesOnlyWhileMemoryIsShort(t *testing.T) {
 	pool.Lend(-1)
 	want(t, large.OpenChannel(), refused) // what it gives back is not lent again
 
-	pool.Lend(channelCost)
+	pool.Lend(cost.Channel)
 	must(t, large.OpenChannel())
 	want(t, large.OpenChannel(), refused) // a loan ends with the memory that was measured
 }

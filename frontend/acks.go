@@ -6,6 +6,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/msgstat"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/internal/scratch"
 )
 
 // ackRun is a run of consecutive delivery tags that the client settled in the same way.
@@ -28,6 +29,12 @@ type heldAck struct {
 // maxAckRuns is the number of runs at which Settle applies them.
 const maxAckRuns = 1024
 
+var (
+	spareAcks    = scratch.Slices[ackRun]{Kept: 8, Reused: 2 * maxAckRuns}
+	spareHeld    = scratch.Slices[heldAck]{Kept: 4, Reused: 2 * maxAckRuns}
+	spareSettled = scratch.Slices[*queue.Settlement]{Kept: 16, Reused: 2 * maxAckRuns}
+)
+
 // Settle records the client's outcome for a delivery; with multiple, for all up to tag, and for all
 // if tag is 0. It takes effect with Apply or Channel.Flush. Errors name the method k, which may be
 // 0.
@@ -38,7 +45,7 @@ func (d *Deliveries) Settle(tag uint64, multiple bool, o queue.Outcome, k wire.M
 			return nil
 		}
 	}
-	d.acks = append(d.acks, ackRun{lo: tag, hi: tag, multiple: multiple, outcome: o, method: k})
+	d.acks = append(spareAcks.Ready(d.acks), ackRun{lo: tag, hi: tag, multiple: multiple, outcome: o, method: k})
 	if len(d.acks) >= maxAckRuns {
 		return d.Apply()
 	}
@@ -63,7 +70,7 @@ func (d *Deliveries) Apply() error {
 			break
 		}
 	}
-	d.acks = d.acks[:0]
+	d.acks = spareAcks.Empty(d.acks)
 	d.unlockAndFree(freed)
 	return failure
 }
@@ -122,7 +129,7 @@ func (d *Deliveries) settleRange(lo, hi uint64, o queue.Outcome, held bool) (n i
 		}
 		h := heldAck{e.handle, e.consumer, o, lo, hi, e.offset + lo - e.first}
 		if held {
-			d.held = append(d.held, h)
+			d.held = append(spareHeld.Ready(d.held), h)
 			return
 		}
 		n += h.count()
@@ -184,7 +191,7 @@ func (d *Deliveries) add(h heldAck) {
 		}
 		return
 	}
-	d.settled = append(d.settled, &queue.Settlement{Handle: h.handle, Consumer: by, Outcome: h.outcome, Ranges: []queue.Range{r}})
+	d.settled = append(spareSettled.Ready(d.settled), &queue.Settlement{Handle: h.handle, Consumer: by, Outcome: h.outcome, Ranges: []queue.Range{r}})
 }
 
 func (d *Deliveries) traceSettled(h queue.Handle, c *Consumer, r queue.Range, o queue.Outcome, detail string) {
@@ -240,7 +247,7 @@ func (d *Deliveries) push(inline bool) {
 		s.Handle.Settle(s)
 		d.settled[i] = nil
 	}
-	d.settled = d.settled[:0]
+	d.settled = spareSettled.Empty(d.settled)
 	d.c.stats.classic.settled.add(msgstat.Acknowledged, classic)
 	d.c.stats.quorum.settled.add(msgstat.Acknowledged, quorum)
 	d.c.stats.read.add(msgstat.Rejected, rejected)
@@ -267,7 +274,7 @@ func (d *Deliveries) commit(b *queue.Batch) {
 		freed += h.count()
 		d.add(h)
 	}
-	d.held = d.held[:0]
+	d.held = spareHeld.Empty(d.held)
 	d.mu.Unlock()
 	type line struct { // settlements with the same key complete in order
 		handle queue.Handle
@@ -298,5 +305,5 @@ func (d *Deliveries) rollback() {
 		d.tally.tracked(h.consumer, h.hi-h.lo+1)
 		d.resumeLeases(h)
 	}
-	d.held = d.held[:0]
+	d.held = spareHeld.Empty(d.held)
 }

@@ -81,6 +81,10 @@ func (p *Publisher) release() {
 		p.c.Account.Release(budget.Arriving, p.reserved)
 		p.reserved = 0
 	}
+	if p.unfinished.rank != 0 {
+		p.endUnfinished()
+	}
+	p.receiving = false
 	p.bodyGot, p.envelope = nil, nil
 	p.buffer.Done()
 	p.buffer = nil

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/msgstat"
+	"github.com/brokerd/brokerd/cluster/cost"
 	"github.com/brokerd/brokerd/cluster/routing"
 )
 
@@ -51,6 +52,7 @@ func (ch *Channel) NewPublisher(to Confirmer) *Publisher {
 	p := &Publisher{c: ch.c, ch: ch, confirmer: to, source: new(routing.Source), epoch: 1, chunk: 1, stats: new(publishStats)}
 	p.explainer, _ = to.(Explainer)
 	p.stamper = ch.c.newStamper()
+	ch.c.Cluster.Charge(cost.Publisher)
 	ch.c.mu.Lock()
 	defer ch.c.mu.Unlock()
 	ch.publishers = append(slices.Clip(ch.publishers), p)
@@ -75,6 +77,7 @@ func (ch *Channel) Flush(inline bool) {
 			d.push(false)
 		}
 		p.flush(inline)
+		p.rest()
 	}
 	d.flush(inline)
 }

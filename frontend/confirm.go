@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/frontend/transport"
+	"github.com/brokerd/brokerd/internal/scratch"
 )
 
 // confirms orders a publisher's confirms. Batches complete in any order and on any goroutine. They
@@ -42,6 +43,8 @@ type awaited struct {
 	singly bool // see Confirmer.Confirm
 }
 
+var spareAwaited = scratch.Slices[awaited]{Kept: 16, Reused: 1 << 16}
+
 // add registers a batch before any of its blocks is pushed. singly is set for unroutable messages
 // and those around a returned one: RabbitMQ confirms them one by one, and some clients count the
 // confirms.
@@ -51,7 +54,7 @@ func (f *confirms) add(b *queue.Batch, singly bool, runs ...exchangeRun) {
 	if f.stopped {
 		return
 	}
-	f.batches = append(f.batches, awaited{b, singly})
+	f.batches = append(spareAwaited.Ready(f.batches), awaited{b, singly})
 	for _, r := range runs {
 		if i := len(f.runs) - 1; i >= 0 && (f.runs[i].into == r.into || f.runs[i].n == 0) {
 			f.runs[i] = exchangeRun{r.into, f.runs[i].n + r.n}
@@ -108,7 +111,7 @@ func (f *confirms) queueAnswers(b *queue.Batch) (flush bool) {
 	}
 	switch {
 	case f.off == len(f.batches):
-		f.batches, f.off = f.batches[:0], 0
+		f.batches, f.off = spareAwaited.Empty(f.batches), 0
 	case f.off > len(f.batches)/2:
 		n := copy(f.batches, f.batches[f.off:])
 		clear(f.batches[n:])

@@ -92,6 +92,7 @@ type Conn struct {
 	gave          atomic.Int64                  // messages without confirms that were pushed to their first queue since takeTurn last ran
 	backlog       atomic.Int64                  // see CountBacklog
 	committing    atomic.Int32                  // transactions whose queues have not answered
+	unfinished    atomic.Int32                  // see Publisher.chargeUnfinished
 	openChannels  atomic.Int32
 	lastRead      atomic.Int64  // by clock.Steady
 	received      atomic.Uint64 // bytes

@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/cost"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -33,6 +34,7 @@ type Consumer struct {
 	announced bool          // Sender.Started was called or is not wanted; guarded by del.mu
 	place     place         // in the channel's limiter; guarded by del.mu
 	arguments []byte        // Subscription.Arguments, encoded
+	charged   int           // bytes beside cost.Consumer
 
 	// Forbidden is set before Sender.Cancelled if the user has lost the right to read the queue.
 	Forbidden error
@@ -281,6 +283,8 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 		d.mu.Unlock()
 		return err
 	}
+	c.charged = c.extraBytes()
+	d.c.Cluster.Charge(c.charged)
 	c.announced = m.Silent
 	d.unlist(tag)
 	d.consumers[tag] = c
@@ -296,6 +300,18 @@ func (d *Deliveries) Consume(name string, m Subscription) error {
 	}
 	d.mu.Unlock()
 	return nil
+}
+
+// extraBytes estimates what c takes beside cost.Consumer.
+func (c *Consumer) extraBytes() int {
+	n := len(c.Tag) + len(c.queue) + cap(c.arguments)
+	if c.Stream == nil {
+		return n
+	}
+	for _, v := range c.Stream.Filter.Values {
+		n += cost.Value + len(v)
+	}
+	return n + cost.StreamReader + cap(c.Stream.Filter.Expression)
 }
 
 func errTagInUse(tag string) error {

@@ -103,7 +103,7 @@ func (d *Deliveries) SettleRange(lo, hi uint64, o queue.Outcome, tx *Publisher) 
 	d.mu.Lock()
 	freed := d.settleRange(lo, hi, o, tx != nil)
 	if tx != nil {
-		tx.acks, d.held = append(tx.acks, d.held...), d.held[:0]
+		tx.acks, d.held = append(tx.acks, d.held...), spareHeld.Empty(d.held)
 	}
 	wake := d.release(freed)
 	d.mu.Unlock()

@@ -101,6 +101,7 @@ func (d *Deliveries) unlist(tag string) {
 		delete(d.consumers, tag)
 		c.unlisted.Store(true)
 		_ = d.c.Cluster.CountConsumers(-1) // only a start can fail
+		d.c.Cluster.Charge(-c.charged)
 		c.report("consumer.deleted")
 	}
 }

@@ -37,13 +37,17 @@ func (p *Publisher) Properties(bodySize uint64, properties []byte) error {
 			return err
 		}
 	}
+	if p.gaveBuffers {
+		p.takeBuffers()
+	}
+	p.receiving = true
 	p.bodySize = bodySize
 	p.bodyGot = nil
 	if p.stamper != nil && !p.resent {
 		properties, p.envelope = p.stamper.stamp(properties, p.envelope)
 	}
 	m := &p.props
-	if m.raw != nil && bytes.Equal(properties, m.raw) {
+	if len(m.raw) > 0 && bytes.Equal(properties, m.raw) {
 		return nil
 	}
 	if p.route.basis != exchange.ByKeys {

@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/cost"
 	"github.com/brokerd/brokerd/cluster/quota"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/budget"
@@ -39,6 +40,11 @@ type Publisher struct {
 	route    routeMemo
 	props    propsMemo
 	origin   *wire.PublishArgs // what consumers see in place of route; see Message.Queue
+
+	// See publish_scratch.go.
+	receiving   bool // from Properties to release
+	gaveBuffers bool
+	unfinished  unfinished
 
 	// Since the last flush.
 	pending   []pendingBlock
@@ -444,6 +450,7 @@ func (p *Publisher) Close() {
 	p.StopConfirms()
 	p.outgoing.stop()
 	p.ch.remove(p)
+	p.c.Cluster.Charge(-cost.Publisher)
 }
 
 // StopConfirms drops all confirms that are not sent yet, and all later ones.

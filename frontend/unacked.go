@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/internal/scratch"
 )
 
 // delivery is a run of deliveries that are tracked together: tags [first, first+n) are the offsets
@@ -123,7 +124,7 @@ func (u *unacked) add(d delivery) {
 			return
 		}
 	}
-	u.list = append(u.list, d)
+	u.list = append(spareDeliveries.Ready(u.list), d)
 }
 
 // from returns the position of the first delivery whose last tag is at least tag.
@@ -235,10 +236,9 @@ func (u *unacked) compact() {
 		clear(u.list[n:])
 		u.list, u.off, u.dead = u.list[:n], 0, 0
 	}
-	if len(u.list) == 0 && cap(u.list) > keptDeliveries {
-		u.list = nil
+	if len(u.list) == 0 {
+		u.list = spareDeliveries.Empty(u.list)
 	}
 }
 
-// keptDeliveries bounds the capacity that an empty list keeps.
-const keptDeliveries = 4096
+var spareDeliveries = scratch.Slices[delivery]{Kept: 8, Reused: 4096}

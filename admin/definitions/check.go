@@ -125,6 +125,9 @@ func (c *checker) binding(b *binding) bool {
 		return false
 	}
 	err := cluster.CheckBinding(source, b.spec(), destinationType)
+	if err == nil && !c.d.restores {
+		err = cluster.CheckBindingCost(c.s, source, &b.Binding)
+	}
 	if err != nil {
 		c.wrong.add(refusal(b.where(), b.path(), err))
 	}

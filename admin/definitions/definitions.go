@@ -21,6 +21,7 @@ type Definitions struct {
 	// sections are the kinds present in the file, even if empty. Only these are pruned.
 	sections map[Kind]bool
 	detached bool
+	restores bool   // see cluster.Restore
 	cluster  string // original name
 }
 

@@ -35,6 +35,7 @@ func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) 
 	if Seen(b.State(), digest) {
 		return &Loaded{Skipped: true, Report: reload(ctx, b, files)}, renewOwn(ctx, b, digest)
 	}
+	ctx = For(ctx, b.State())
 	d, err := parseAll(ctx, files, Parse)
 	if err != nil {
 		if valid, broken := parseAll(ctx, files, ParseValid); broken == nil {

@@ -35,12 +35,31 @@ func ParseValid(ctx context.Context, data []byte, file string) (*Definitions, er
 	return parse(ctx, data, file, true)
 }
 
+type targetKey struct{}
+
+// For returns a context in which parsing refuses the patterns that cost too much for a cluster with
+// the state s, before it compiles them. Otherwise only [Apply] refuses them.
+func For(ctx context.Context, s *meta.State) context.Context {
+	return context.WithValue(ctx, targetKey{}, s)
+}
+
+// affordable is cluster.CheckCost. It reports a problem at i.
+func (p *parser) affordable(f *fields, i item, e meta.Entity) bool {
+	target, _ := p.ctx.Value(targetKey{}).(*meta.State)
+	err := cluster.CheckCost(p.ctx, target, e)
+	if err != nil {
+		p.checked(f, i, err)
+	}
+	return err == nil
+}
+
 func parse(ctx context.Context, data []byte, file string, skip bool) (*Definitions, error) {
 	if len(data) > maxFile {
 		return nil, Errors{{Position: Position{File: file}, Text: fmt.Sprintf("%d bytes, want at most %d", len(data), maxFile)}}
 	}
 	data = textfile.UTF8(data)
 	p := &parser{ctx: ctx, d: newDefinitions(), src: &source{name: file, data: data}, restores: cluster.Restores(ctx)}
+	p.d.restores = p.restores
 	if skip {
 		p.wrong.most = maxSkipped
 	}

@@ -178,7 +178,7 @@ const saltLen = 4
 func (p *parser) permission(f *fields) {
 	r := &permission{origin: f.origin(), Permission: meta.Permission{User: f.text("user"), VHost: f.text("vhost"),
 		Configure: f.text("configure"), Write: f.text("write"), Read: f.text("read")}}
-	if !f.bad {
+	if !f.bad && p.affordable(f, r, &r.Permission) {
 		p.checked(f, r, cluster.CheckPermission(&r.Permission))
 	}
 }
@@ -186,7 +186,7 @@ func (p *parser) permission(f *fields) {
 func (p *parser) topicPermission(f *fields) {
 	r := &topicPermission{origin: f.origin(), TopicPermission: meta.TopicPermission{User: f.text("user"), VHost: f.text("vhost"),
 		Exchange: cmp.Or(f.text("exchange"), defaultExchange), Write: f.text("write"), Read: f.text("read")}}
-	if !f.bad {
+	if !f.bad && p.affordable(f, r, &r.TopicPermission) {
 		p.checked(f, r, cluster.CheckTopicPermission(&r.TopicPermission))
 	}
 }
@@ -249,6 +249,9 @@ func (p *parser) addPolicy(f *fields, r *policy, hasVHost bool) {
 	}
 	if !cluster.Restores(p.ctx) {
 		r.Definition = units.Policy(r.Definition)
+	}
+	if !p.affordable(f, r, &r.Policy) {
+		return
 	}
 	err := cluster.CheckPolicy(p.ctx, &r.Policy)
 	p.checked(f, r, err)

@@ -32,6 +32,6 @@ func (d *diagnosis) undoGaps() {
 	for _, e := range d.Broker.Undo().Bins().Waiting(func(undo.Name) bool { return true }, time.Now().Add(-undoWindow)) {
 		d.found(warning, &adminv1.Finding{Vhost: e.VHost.Name, Object: e.Queue,
 			Finding:  fmt.Sprintf("messages that left queue '%s' are not stored for undo yet", e.Queue),
-			Evidence: fmt.Sprintf("%d messages (%s) have waited for over %v", e.Messages, e.Reason, undoWindow), Remedy: "start the nodes that are down, or free disk space"})
+			Evidence: fmt.Sprintf("%d messages (%s) have waited for over %v", e.Messages, e.Reason, undoWindow), Remedy: "start the nodes that are down, or free disk space or memory"})
 	}
 }

@@ -7,5 +7,5 @@
 // allocate. A Filter is immutable and safe for concurrent use.
 //
 // Filters come from clients, so their size is limited. Each operand costs at most one pass over a
-// section of the message. Only LIKE can need more, and [MaxSteps] bounds it.
+// section of the message. Only LIKE can need more, and [MaxSteps] bounds it. [Cost] counts both.
 package filter

@@ -19,7 +19,10 @@ const (
 )
 
 // Filter is a compiled filter set.
-type Filter struct{ conditions []expression }
+type Filter struct {
+	Cost       Cost
+	conditions []expression
+}
 
 // expression computes a value from a message.
 type expression func(*wire10.Message) value
@@ -50,7 +53,7 @@ func (f *Filter) add(descriptor, v wire10.Value) error {
 		if !v.IsText() && v.Kind() != wire10.Binary { // Proton's Python binding may send bytes
 			return errors.New("the expression must be a string")
 		}
-		e, err := parse(string(v.Bytes()), jms)
+		e, err := parse(string(v.Bytes()), jms, &f.Cost)
 		f.conditions = append(f.conditions, e)
 		return err
 	case is("amqp:properties-filter", 0x173):
@@ -79,6 +82,8 @@ func (f *Filter) addFields(fields wire10.Value, field func(name string) expressi
 			return fmt.Errorf("field %.60q must have a simple value", key.Bytes())
 		case v.Kind() != wire10.Null: // null matches anything
 			f.conditions = append(f.conditions, fieldMatches(get, v))
+			f.Cost.lookups++
+			f.Cost.Bytes += termBytes + len(key.Bytes()) + len(v.Bytes())
 		}
 	}
 	return nil

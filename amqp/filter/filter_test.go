@@ -138,7 +138,7 @@ func FuzzFilter(f *testing.F) {
 	m := sample(f)
 	f.Fuzz(func(_ *testing.T, source string) {
 		for _, jms := range []bool{false, true} {
-			if e, err := parse(source, jms); err == nil {
+			if e, err := parse(source, jms, new(Cost)); err == nil {
 				e(m)
 			}
 		}

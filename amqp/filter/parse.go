@@ -15,19 +15,21 @@ import (
 type parser struct {
 	scanner
 	depth int
+	cost  *Cost
 }
 
-// parse compiles an SQL filter or, with jms, a message selector.
-func parse(source string, jms bool) (expression, error) {
+// parse compiles an SQL filter or, with jms, a message selector, and adds to cost.
+func parse(source string, jms bool, cost *Cost) (expression, error) {
 	if utf8.RuneCountInString(source) > MaxLength || !utf8.ValidString(source) {
 		return nil, fmt.Errorf("the expression must be UTF-8 of at most %d characters", MaxLength)
 	}
-	p := parser{scanner: scanner{source: source, jms: jms}}
+	p := parser{scanner: scanner{source: source, jms: jms}, cost: cost}
 	if p.next(); jms && p.token == tokenEnd { // an empty selector is none
 		return constant(truth(true)), p.err
 	}
 	e := p.or()
 	p.expect(tokenEnd)
+	cost.Bytes += p.count*tokenBytes + len(source)*textBytes
 	return e, p.err
 }
 
@@ -102,6 +104,7 @@ func (p *parser) like(subject expression) expression {
 	if !ok {
 		p.failf("the pattern ends in its escape character")
 	}
+	p.cost.addPattern(pattern)
 	return func(m *wire10.Message) value { return pattern.match(subject(m)) }
 }
 
@@ -162,6 +165,7 @@ func (p *parser) operand() expression {
 		p.expect("a name or a constant")
 		return nil
 	}
+	p.cost.lookups++
 	e := fieldOf(p.text, p.jms)
 	if e == nil {
 		p.failf("a filter cannot use the field %.60q", p.text)

@@ -9,7 +9,10 @@ import (
 
 // Selector is a topic selector of RabbitMQ's JMS client, which sends its syntax tree as an Erlang
 // term such as {'>',{'ident',<<"weight">>},5}. Names refer to the headers of AMQP 0-9-1.
-type Selector struct{ root onHeaders }
+type Selector struct {
+	Cost Cost
+	root onHeaders
+}
 
 // onHeaders computes a value from the content of a header table.
 type onHeaders func(headers []byte) value
@@ -24,7 +27,8 @@ func CompileSelector(source string) (Selector, error) {
 	if r.err != nil {
 		return Selector{}, r.err
 	}
-	return Selector{root}, nil
+	r.cost.Bytes = r.terms*termBytes + len(source)*textBytes
+	return Selector{r.cost, root}, nil
 }
 
 // Match reports whether s selects a message with these encoded headers.
@@ -53,6 +57,7 @@ func (r *termReader) operation(op string, operands []term) onHeaders {
 	a, last := r.compile(operands[0]), operands[len(operands)-1]
 	switch op + " " + strconv.Itoa(len(operands)) {
 	case "ident 1":
+		r.cost.lookups++
 		return func(h []byte) value { return headerValue(h, last.constant.text) }
 	case "not 1":
 		return func(h []byte) value { return not(a(h)) }
@@ -78,6 +83,7 @@ func (r *termReader) operation(op string, operands []term) onHeaders {
 		}
 	case "like 3":
 		if p, ok := patternOf(operands[1], last); ok {
+			r.cost.addPattern(p)
 			return func(h []byte) value { return p.match(a(h)) }
 		}
 	}

@@ -27,6 +27,7 @@ var (
 type termReader struct {
 	rest  string
 	terms int
+	cost  Cost
 	err   error
 }
 

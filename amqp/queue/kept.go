@@ -42,8 +42,9 @@ type Bin interface {
 // UndoBuffer holds the kept messages of a queue until its Bin has them. The exported methods are for
 // the bin, and safe for concurrent use.
 type UndoBuffer struct {
-	q    *Queue
-	used atomic.Bool // the bin has collected at some time
+	q       *Queue
+	used    atomic.Bool // the bin has collected at some time
+	awaited atomic.Bool // see Awaited
 
 	// The runner owns the remaining fields.
 	lots   []*lot               // in the order in which the bin gets them

@@ -187,9 +187,13 @@ func (u *UndoBuffer) CountBefore(t time.Time) (counts [KeptAcked + 1]uint64) {
 // errKept means that the queue cannot move, because a move does not carry kept messages.
 var errKept = errors.New("the messages that undo keeps for it cannot be stored now: that needs a majority of the nodes, and disk space")
 
+// Awaited reports whether a move or a conversion has begun, which needs the bin. It does not block.
+func (u *UndoBuffer) Awaited() bool { return u.awaited.Load() }
+
 // await waits until the bin has what is kept so far, while the clients go on. It fails with errKept
 // once that makes no progress.
 func (u *UndoBuffer) await(ctx context.Context) error {
+	u.awaited.Store(true)
 	if !u.used.Load() {
 		return nil
 	}

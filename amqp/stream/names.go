@@ -69,6 +69,21 @@ func (n *named) op(stream uint64) *block.Op {
 	return &block.Op{Kind: block.OpState, Queue: stream, Desc: block.Desc{Base: n.state, Size: uint32(len(v))}, Records: v}
 }
 
+// nameBytes is the memory of the longest name, in the engine and in its log.
+const nameBytes = 1 << 10
+
+// chargeNames follows a change of the number of names, or the end of the engine. mu is held.
+func (s *Stream) chargeNames() {
+	bytes := 0
+	if s.ended == nil {
+		bytes = nameBytes * (len(s.offsets.byName) + len(s.publishers.byName))
+	}
+	if s.opts.Charge != nil && bytes != s.charged {
+		s.opts.Charge(bytes - s.charged)
+	}
+	s.charged = bytes
+}
+
 func checkName(name string) error {
 	if name == "" || len(name) > MaxNameLen {
 		return refusef("a name must have 1 to %d bytes, not %d", MaxNameLen, len(name))
@@ -83,7 +98,9 @@ func (s *Stream) publisher(reference []byte) (n *named, known bool) {
 		return n, true
 	}
 	if len(t.byName) < MaxNames {
-		return t.add(string(reference)), false
+		n = t.add(string(reference))
+		s.chargeNames()
+		return n, false
 	}
 	for _, other := range t.byName {
 		if n == nil || other.Time < n.Time {
@@ -112,6 +129,7 @@ func (s *Stream) storeOffset(name string, offset uint64, lazy bool) error {
 	n := s.offsets.byName[name]
 	if n == nil {
 		n = s.offsets.add(name)
+		s.chargeNames()
 	}
 	n.Value, n.Time = offset, s.opts.Clock.Now()
 	s.unsaved[n] = struct{}{}
@@ -129,6 +147,7 @@ func (s *Stream) deleteOffset(name string) bool {
 	if n != nil {
 		delete(s.offsets.byName, name)
 		delete(s.unsaved, n)
+		s.chargeNames()
 		s.opts.Log.Submit(&block.Op{Kind: block.OpState, Queue: s.opts.ID, Remove: []block.Desc{{Base: n.state}}})
 	}
 	return n != nil

@@ -5,14 +5,17 @@ import (
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/filter"
 	"github.com/brokerd/brokerd/amqp/wire10"
+	"github.com/brokerd/brokerd/internal/scratch"
 )
 
 // selector evaluates queue.Filter.Expression for one cursor.
 type selector struct {
 	filter  *filter.Filter
 	message wire10.Message
-	encoded []byte // scratch
 }
+
+// encodings holds the buffers of selectsRecord, so that an idle reader has none.
+var encodings scratch.Pool[[]byte]
 
 // newSelector returns nil for an empty expression.
 func newSelector(expression []byte) (*selector, error) {
@@ -46,9 +49,9 @@ func (s *selector) selectsRecord(b, tail []byte) bool {
 	if _, err := block.Parse(b, tail, &r); err != nil {
 		return s.selects(nil)
 	}
-	message := convert.AppendAMQP10(s.encoded[:0], &r)
+	message := convert.AppendAMQP10(encodings.Get(), &r)
 	if len(message) <= block.TargetLen {
-		s.encoded = message
+		defer encodings.Put(message[:0])
 	}
 	return s.selects(message)
 }

@@ -29,6 +29,9 @@ type Options struct {
 
 	OnCondemned func()      // see queue.Options
 	InOutage    func() bool // likewise
+	// Charge, if set, is told how the bytes of stored offsets and named publishers change. It must
+	// not block.
+	Charge func(bytes int)
 }
 
 // Stream is the engine of a stream that this node leads.
@@ -62,6 +65,7 @@ type Stream struct {
 	senders queue.Senders
 
 	publishers, offsets names
+	charged             int                 // bytes; see Options.Charge
 	unsaved             map[*named]struct{} // offsets that wait for saveTimer
 	saveTimer           *time.Timer
 
@@ -97,6 +101,7 @@ func New(o Options) *Stream {
 	if err := s.senders.Recover(states, 1); err != nil {
 		s.logError("the log has a damaged state", err)
 	}
+	s.chargeNames()
 	s.refresh()
 	s.next, s.readable, s.time = s.bounds.Next, s.bounds.Next, s.bounds.LastTime
 	s.Configure(o.Settings)
@@ -228,6 +233,7 @@ func (s *Stream) end(why error, silent bool) bool {
 	}
 	s.ended, s.silent = why, silent
 	close(s.done)
+	s.chargeNames()
 	s.unpark()
 	for _, r := range s.readers {
 		r.stop()

@@ -21,13 +21,21 @@ func CheckBounds(content []byte) *Error {
 
 // CheckValues is CheckBounds for the headers of a message, whose length only the frame bounds.
 func CheckValues(content []byte) *Error {
-	if len(content) <= MaxValues || checkFields(content, 1) != nil { // a value takes at least a byte
+	if len(content) <= MaxValues { // a value takes at least a byte
 		return nil
 	}
-	if n := countValues(RawValue{KindTable, content}); n > MaxValues {
+	if n := CountValues(content); n > MaxValues {
 		return Errorf(PreconditionFailed, "field table has %d values, want at most %d", n, MaxValues)
 	}
 	return nil
+}
+
+// CountValues returns the fields and array elements of table content, or 0 if it is malformed.
+func CountValues(content []byte) int {
+	if checkFields(content, 1) != nil {
+		return 0
+	}
+	return countValues(RawValue{KindTable, content})
 }
 
 // countValues returns the number of values inside a checked value.

@@ -111,6 +111,21 @@ func (s *storedGrants) compileTopic(p *meta.TopicPermission) *topicGrant {
 	return g
 }
 
+// ClientPatternBytes estimates the compiled topic permission that a client shares with no other
+// connection, because it has the client's id.
+func ClientPatternBytes(s *meta.State, user, vhost, exchange, clientID string) (n int) {
+	p := s.TopicPermission(user, vhost, exchange)
+	if p == nil {
+		return 0
+	}
+	for _, expr := range []string{p.Write, p.Read} {
+		if strings.Contains(expr, "{client_id}") {
+			n += pcre.Size(expand(expr, user, vhost, clientID))
+		}
+	}
+	return n
+}
+
 // ExpandTopic substitutes {username} and {vhost} in a topic permission's pattern. The values are
 // quoted. RabbitMQ does not quote them, which lets a user "a.b" reach the topics of a user "axb".
 func ExpandTopic(expr, user, vhost string) string { return expand(expr, user, vhost, "") }
@@ -127,7 +142,7 @@ func expand(expr, user, vhost, clientID string) string {
 // pattern matches resource names. The zero pattern matches none.
 type pattern struct {
 	everything bool
-	expr       pcre.Matcher
+	expr       *pcre.Shared
 }
 
 // newPattern compiles a permission's expression. Like RabbitMQ it is unanchored, the empty one
@@ -139,7 +154,7 @@ func newPattern(expr string) pattern {
 	case ".*", "^.*", "^.*$", ".*$":
 		return pattern{everything: true}
 	}
-	re, err := pcre.Compile(expr)
+	re, err := pcre.CompileShared(expr)
 	if err != nil {
 		return pattern{}
 	}

@@ -1,7 +1,9 @@
 package meta
 
 import (
+	"fmt"
 	"iter"
+	"strconv"
 	"strings"
 
 	"github.com/brokerd/brokerd/internal/sorted"
@@ -77,6 +79,32 @@ func (s *State) RecordGroup() *ReplicaGroup {
 
 // BinPrefix begins the names of the streams of records in which undo keeps messages.
 const BinPrefix = "undo/"
+
+// Bin is what the name of such a stream says.
+type Bin struct {
+	Kind  string
+	VHost VHostIdentity
+	Queue string
+}
+
+// StreamName returns the name of the stream.
+func (b Bin) StreamName() string {
+	return fmt.Sprintf("%s%s/%d/%d/%s%s", BinPrefix, b.Kind, b.VHost.ID, len(b.VHost.Name), b.VHost.Name, b.Queue)
+}
+
+// Bin reverses StreamName. It returns false if q is no bin.
+func (q *Queue) Bin() (Bin, bool) {
+	if !q.HoldsRecords() || !strings.HasPrefix(q.Name, BinPrefix) {
+		return Bin{}, false
+	}
+	parts := strings.SplitN(q.Name, "/", 5)
+	if len(parts) < 5 {
+		return Bin{}, false
+	}
+	id, _ := strconv.ParseUint(parts[2], 10, 64) // StreamName has written both numbers
+	cut, _ := strconv.Atoi(parts[3])
+	return Bin{parts[1], VHostIdentity{Name: parts[4][:cut], ID: id}, parts[4][cut:]}, true
+}
 
 // HoldsMessages reports whether a replica group has a queue, a stream, a shelf or a bin of undo.
 func (s *State) HoldsMessages(group uint64) bool {

@@ -3,6 +3,7 @@ package policy
 import (
 	"fmt"
 	"regexp"
+	"regexp/syntax"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -145,7 +146,7 @@ func unsupported(what string, d domain) domain {
 func isName(v value) bool { return len(v.text) <= maxName && utf8.ValidString(v.text) }
 
 func isPattern(v value) bool {
-	_, err := regexp.Compile(v.text)
+	_, err := syntax.Parse(v.text, syntax.Perl)
 	return err == nil
 }
 

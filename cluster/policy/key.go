@@ -174,6 +174,14 @@ var keys = func() []key {
 	return list
 }()
 
+// Keys returns the keys that a policy may have, sorted.
+func Keys() (names []string) {
+	for i := range keys {
+		names = append(names, keys[i].name)
+	}
+	return names
+}
+
 // operator reports whether operator policies may set k.
 func (k *key) operator() bool { return k.traits&forOperators != 0 }
 

@@ -5,10 +5,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -38,7 +36,7 @@ const Deleted, Acknowledged = "deleted", "acknowledged"
 // The kinds of stream that hold no messages.
 const definitions, restored = "definitions", "restored"
 
-// Options connect Bins to their node. All fields must be set.
+// Options connect Bins to their node. All fields but HasRoom must be set.
 type Options struct {
 	records.Options // without Room
 	// Disk measures this node's disk.
@@ -53,6 +51,8 @@ type Options struct {
 	Allowances func() map[string]int64
 	// Leads reports whether this node leads the streams of records.
 	Leads func() bool
+	// HasRoom reports whether a vhost is within its share of the memory.
+	HasRoom func(vhost string) bool
 }
 
 // Bins is a node's access to all bins.
@@ -60,6 +60,7 @@ type Bins struct {
 	opts  Options
 	store *records.Store
 	turns slots.Pool // the batches in memory, by vhost
+	lines lines
 
 	collecting sync.Map    // each *collection that runs
 	watching   atomic.Bool // watch runs
@@ -97,18 +98,15 @@ const prefix = meta.BinPrefix
 func IsBin(q *meta.Queue) bool { return q.HoldsRecords() && strings.HasPrefix(q.Name, prefix) }
 
 func (n Name) stream(kind string) string {
-	return fmt.Sprintf("%s%s/%d/%d/%s%s", prefix, kind, n.VHost.ID, len(n.VHost.Name), n.VHost.Name, n.Queue)
+	return meta.Bin{Kind: kind, VHost: n.VHost, Queue: n.Queue}.StreamName()
 }
 
 // binsIn returns the bins that match, oldest first.
 func binsIn(s *meta.State, match func(Name) bool) (list []bin) {
 	for q := range s.RecordStreams() {
-		if parts := strings.SplitN(q.Name, "/", 5); IsBin(q) {
-			id, _ := strconv.ParseUint(parts[2], 10, 64) // Name.stream has written both numbers
-			cut, _ := strconv.Atoi(parts[3])
-			if n := (Name{meta.VHostIdentity{Name: parts[4][:cut], ID: id}, parts[4][cut:]}); match(n) {
-				list = append(list, bin{n, parts[1], q})
-			}
+		of, ok := q.Bin()
+		if n := (Name{of.VHost, of.Queue}); ok && match(n) {
+			list = append(list, bin{n, of.Kind, q})
 		}
 	}
 	slices.SortFunc(list, func(x, y bin) int { return cmp.Compare(x.def.ID, y.def.ID) })

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math/bits"
+	"sync/atomic"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -28,7 +29,7 @@ type Source interface {
 	Ages() (undo, replay time.Duration)
 }
 
-// collection copies the kept messages of one engine. One goroutine runs it.
+// collection copies the kept messages of one engine. One worker at a time runs it.
 type collection struct {
 	*Bins
 	name   Name
@@ -39,17 +40,18 @@ type collection struct {
 
 	more, done, shelved bool      // see queue.UndoBuffer.Next
 	emptied             time.Time // when the shelf had no more messages
+
+	retry     tasks.Backoff
+	postponed bool        // the last step was; see share.go
+	urgent    atomic.Bool // see Hurry
 }
 
 // Collect implements queue.Bin for the engine of a queue with a name.
 func (b *Bins) Collect(n Name, s Source, engine *queue.Queue) {
-	c := &collection{Bins: b, name: n, source: s, engine: engine}
+	c := &collection{Bins: b, name: n, source: s, engine: engine, retry: tasks.Backoff{Last: time.Second}}
 	c.noteAges()
 	b.collecting.Store(c, nil)
-	b.opts.Tasks.Spawn(func() { // if the node is stopping, the next engine finds them in the log
-		defer b.collecting.Delete(c)
-		c.run(b.opts.Tasks.Staying())
-	})
+	c.schedule(gatherTime)
 }
 
 // noteAges follows the queue's settings. Messages that wait keep their age when a key is removed.
@@ -58,21 +60,36 @@ func (c *collection) noteAges() {
 	c.undoAge, c.replayAge = cmp.Or(undo, c.undoAge), cmp.Or(replay, c.replayAge)
 }
 
-func (c *collection) run(ctx context.Context) {
-	for !c.done && ctx.Err() == nil && (c.more || tasks.Sleep(ctx, gatherTime)) {
-		_ = persist(ctx, c.copyOrGiveWay) // as below
-	}
-	if c.shelved {
+// step does the next piece of work, and returns the pause before the following one.
+func (c *collection) step(ctx context.Context) (pause time.Duration, over bool) {
+	var err error
+	if c.done {
+		err = c.clearShelf(ctx)
+		over = err == nil
+	} else {
+		err = c.copyOrGiveWay(ctx)
 		c.emptied = time.Now()
-		_ = persist(ctx, c.clearShelf) // it fails only if the node stops, and the next engine repeats it
+		over = c.done && !c.shelved
 	}
+	c.postponed = errors.Is(err, errPostponed)
+	if c.postponed {
+		return postponeTime, false
+	}
+	if err != nil {
+		return c.retry.Next(), over
+	}
+	c.retry.Reset()
+	if c.more || c.done {
+		return 0, over
+	}
+	return gatherTime, false
 }
 
 // copyOrGiveWay is copyBatch. While that fails, the queue holds its kept messages for any time, unless
 // they take space that a disk needs.
 func (c *collection) copyOrGiveWay(ctx context.Context) error {
 	err := c.copyBatch(ctx)
-	if err != nil && !errors.Is(err, context.Canceled) && c.burdens() {
+	if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, errPostponed) && c.burdens() {
 		c.miss(c.name, c.engine.Undo().Drop(), diskShort)
 	}
 	return err
@@ -82,6 +99,9 @@ func (c *collection) copyOrGiveWay(ctx context.Context) error {
 func (c *collection) copyBatch(ctx context.Context) error {
 	if c.Short() && c.engine.Undo().Bytes() > 0 {
 		return errNoRoom
+	}
+	if c.postponed && c.mayPostpone() {
+		return errPostponed
 	}
 	turn := c.turns.Take(ctx, slots.Owner{Name: c.name.VHost.Name}, 1)
 	if turn == nil {
@@ -99,7 +119,11 @@ func (c *collection) copyBatch(ctx context.Context) error {
 	} else if shelf != nil {
 		age = time.Duration(shelf.Shelved.Age) * time.Millisecond
 	}
-	to, err := c.ensure(ctx, c.name, Reasons[batch.Reason-1], age)
+	reason := Reasons[batch.Reason-1]
+	if c.opts.State().RecordStream(c.name.stream(reason)) == nil && c.mayPostpone() {
+		return errPostponed
+	}
+	to, err := c.ensure(ctx, c.name, reason, age)
 	if err != nil {
 		return err
 	}

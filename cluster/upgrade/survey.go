@@ -21,6 +21,8 @@ type Survey struct {
 	Settings func(Change) []Setting
 	// Pools is the memory of this node in which each vhost has a share.
 	Pools []share.Named
+	// FullCharges has the bytes under FullAccounts, for the vhosts that are then near their share.
+	FullCharges map[string]int64
 	// Orphans are the links that LinkAuthors would start.
 	Orphans []Orphan
 	// Policies are the rules in force, and NewPolicies those after the upgrade.

@@ -55,6 +55,8 @@ const (
 	PasswordHashes
 	StaticShovels
 	HTTPShares
+	CompiledBounds
+	FullAccounts
 )
 
 // Row describes a Change.
@@ -175,6 +177,10 @@ var table = [...]Row{
 	HTTPShares: {Name: "http-shares", Release: meta.Release06,
 		NoObjects: "It concerns only requests in progress.",
 		Summary:   "A user of the HTTP API gets half of what the others leave of 200 requests at a time, and of the memory for large answers."},
+	CompiledBounds: {Name: "compiled-bounds", Release: meta.Release06, find: (*finder).costlyObjects,
+		Summary: "New regular expressions, selectors, filters and header bindings are refused if they compile to too much, or take too long for a name or a message."},
+	FullAccounts: {Name: "full-accounts", Release: meta.Release06, find: (*finder).underchargedTenants,
+		Summary: "A vhost's share of the memory also counts its arguments, policies, parameters, links, MQTT subscriptions and what undo keeps."},
 }
 
 // All yields the changes, oldest first. The rows must not be written to.

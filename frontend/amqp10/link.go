@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wire10"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/cost"
 	"github.com/brokerd/brokerd/frontend"
 )
 
@@ -23,6 +24,7 @@ type link struct {
 	failure error    // why a task will close the link, or nil; guarded by the outbox
 	closed  bool     // the server has detached it; the owner sets it with the outbox locked
 	cleanup []func() // run by the owner when the link or its session ends
+	charged int      // bytes; even a closed link takes them until the client detaches it
 }
 
 var sendModes = [...]string{wire10.SendUnsettled: "unsettled", wire10.SendSettled: "settled", wire10.SendMixed: "mixed"}
@@ -46,7 +48,11 @@ func (s *session) attach(f *wire10.Frame) error {
 	if a.Receiver {
 		open = l.openOutbound
 	}
-	err := s.conn.Retry(func() error { return open(&a, &reply) })
+	err := s.conn.Cluster.CheckShare("link")
+	if err == nil {
+		err = s.conn.Retry(func() error { return open(&a, &reply) })
+	}
+	l.charge(cost.Link + len(a.Name) + cost.TextCopies*len(l.status.Address))
 	if err != nil { // a refusal is an attach without termini, and a detach (section 2.6.3)
 		reply.Source, reply.Target = nil, nil
 		defer l.close(err, true)
@@ -60,6 +66,12 @@ func (s *session) attach(f *wire10.Frame) error {
 		l.in.grant()
 	}
 	return nil
+}
+
+// charge adds to what the link counts for in the share of its vhost.
+func (l *link) charge(bytes int) {
+	l.charged += bytes
+	l.s.conn.Cluster.Charge(bytes)
 }
 
 // sendsOn reports whether frames of an earlier link with this handle still wait for the window.
@@ -82,6 +94,7 @@ func (s *session) detach(f *wire10.Frame) error {
 	s.conn.Out.Lock()
 	defer s.conn.Out.UnlockAndWrite()
 	delete(s.links, l.handle)
+	l.charge(-l.charged)
 	s.last = nil
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wire10"
 	"github.com/brokerd/brokerd/frontend"
+	"github.com/brokerd/brokerd/internal/scratch"
 )
 
 // keptScratch bounds the bytes that a link or connection keeps for converting messages.
@@ -21,6 +22,15 @@ type memo struct {
 	properties, envelope []byte
 	prefix               []byte // the message up to that content; nil if the memo cannot be reused
 	size                 int    // of the message
+}
+
+var spareScratch = scratch.Slices[byte]{Kept: 512, Reused: keptScratch}
+
+// rest gives a large buffer to the links that are busy.
+func (k *memo) rest() {
+	if cap(k.scratch) > spareScratch.Kept {
+		*k = memo{scratch: spareScratch.Empty(k.scratch)}
+	}
 }
 
 func parseMessage(b []byte, m *wire10.Message) error {
@@ -66,7 +76,7 @@ func (in *inbound) convert(b []byte) (body []byte, err error) {
 		}
 	}
 	var r block.Record
-	k.scratch = convert.Wrap(k.scratch[:0], b, &m, &r)
+	k.scratch = convert.Wrap(spareScratch.Ready(k.scratch[:0]), b, &m, &r)
 	k.properties, k.envelope = r.Properties, r.Envelope
 	if n := len(k.scratch); m.Data != nil && len(r.Body) == len(m.Data) && m.BodyStart+len(m.Body) == len(b) && m.BodyStart < keptScratch {
 		k.scratch = append(k.scratch, b[:len(b)-len(r.Body)]...)

@@ -114,6 +114,7 @@ func (s *session) flush(inline bool) {
 	s.ch.Flush(inline)
 	for _, in := range s.touched {
 		in.touched = false
+		in.memo.rest()
 	}
 	for _, out := range s.credited { // after the settlements, so that released messages come first
 		out.credited = false
@@ -158,6 +159,7 @@ func (s *session) stop() {
 	s.ch.Stop()
 	for _, l := range links {
 		l.cleanUp()
+		l.charge(-l.charged)
 	}
 	s.dropBacklog()
 	s.ch.Close()

@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wire10"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/clock"
 )
@@ -55,6 +56,12 @@ func (l *link) openOutbound(a, reply *wire10.Attach) error {
 // openQueue starts the link's consumer or browser.
 func (o *outbound) openQueue(a *wire10.Attach, f *filters) error {
 	c, source := o.s.conn, a.Source
+	if f.selects != nil {
+		if err := f.selects.Cost.Check(); err != nil && upgrade.CompiledBounds.In(c.Metadata()) {
+			return failure(invalidField, "the filter set is too costly: %v", err)
+		}
+		o.charge(f.selects.Cost.Bytes)
+	}
 	from, err := o.resolve(source)
 	var binding *cluster.BindingSpec
 	if err == nil && !from.queue {

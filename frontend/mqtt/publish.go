@@ -143,7 +143,9 @@ func (p *publisher) alias(n uint16, topic []byte) []byte {
 		p.aliases = make(map[uint16][]byte)
 	}
 	if len(topic) > 0 {
+		had := cap(p.aliases[n])
 		p.aliases[n] = append(p.aliases[n][:0], topic...)
+		p.conn.Cluster.Charge(cap(p.aliases[n]) - had)
 	}
 	return p.aliases[n]
 }

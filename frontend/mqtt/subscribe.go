@@ -7,6 +7,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster/cost"
 )
 
 // filterAllowance times Options.MaxSubscriptions, plus one filter of the greatest length, bounds
@@ -19,6 +20,17 @@ const levelWeight = 16
 
 func (s *subscription) weight() int {
 	return max(len(s.text), levelWeight*(1+strings.Count(cmp.Or(s.keyFilter, s.text), "/")))
+}
+
+// bytes is what s counts for in the share of its vhost.
+func (s *subscription) bytes() int {
+	return cost.Subscription + cost.TextCopies*len(s.text) + cost.Word*strings.Count(cmp.Or(s.keyFilter, s.text), "/")
+}
+
+// countFilter adds s to the connection's filters, or with a sign of -1 removes it.
+func (c *conn) countFilter(s *subscription, sign int) {
+	c.filterBytes += sign * s.weight()
+	c.Cluster.Charge(sign * s.bytes())
 }
 
 // changeSubscriptions handles a SUBSCRIBE or UNSUBSCRIBE.
@@ -81,6 +93,8 @@ func (c *conn) permitted(list []*subscription) (passed subscriptions) {
 			if count, size = count+1, size+s.weight(); count > o.MaxSubscriptions || size > maxSize {
 				s.err = wiremqtt.Errorf(wiremqtt.QuotaExceeded, "a session may have %d subscriptions with %d bytes of filters, at least %d for each level",
 					o.MaxSubscriptions, maxSize, levelWeight)
+			} else if err := c.Cluster.CheckShare("subscription"); err != nil {
+				s.err = wiremqtt.Errorf(wiremqtt.QuotaExceeded, "%v", err)
 			}
 		}
 		if s.err == nil {
@@ -133,7 +147,7 @@ func (c *conn) setSubscribing(on bool) {
 func (c *conn) enter(s *subscription) {
 	c.index(s, true)
 	if c.subscriptions.put(s); !s.existed {
-		c.filterBytes += s.weight()
+		c.countFilter(s, 1)
 	}
 	if s.group != "" || s.options.Has(wiremqtt.RetainedNever) || s.existed && s.options.Has(wiremqtt.RetainedIfNew) {
 		return
@@ -164,7 +178,7 @@ func (c *conn) unsubscribe(id uint16, list []*subscription) error {
 		at, _ := c.subscriptions.find(s.text)
 		c.subscriptions = slices.Delete(c.subscriptions, at, at+1)
 		c.index(s, false)
-		c.filterBytes -= s.weight()
+		c.countFilter(s, -1)
 		c.cancelRetained(s.text)
 	}
 	c.Out.UnlockForFlush()

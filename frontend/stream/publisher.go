@@ -16,6 +16,7 @@ import (
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/cost"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/budget"
 	"github.com/brokerd/brokerd/internal/clock"
@@ -84,6 +85,9 @@ func (c *conn) declarePublisher(id uint8, reference, stream string) error {
 			return invalid("the connection has a publisher with the reference '%s' for stream '%s'", reference, stream)
 		}
 	}
+	if err := c.Cluster.CheckShare("publisher"); err != nil {
+		return err
+	}
 	if err := c.openChannel(); err != nil {
 		return err
 	}
@@ -93,6 +97,7 @@ func (c *conn) declarePublisher(id uint8, reference, stream string) error {
 	}
 	p.core = c.channel.NewPublisher(p)
 	p.core.SelectConfirm()
+	c.Cluster.Charge(cost.Link)
 	p.unwatch = s.AfterDrop(func() {
 		c.later(func() {
 			if c.publishers[id] == p {
@@ -148,6 +153,7 @@ func (p *publisher) awaitAnswers(deadline time.Time) {
 func (p *publisher) close() {
 	p.unwatch()
 	p.core.Close()
+	p.conn.Cluster.Charge(-cost.Link)
 	p.conn.mu.Lock()
 	defer p.conn.mu.Unlock()
 	delete(p.conn.publishers, p.ID)

@@ -15,6 +15,7 @@ import (
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/cluster/cost"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/transport"
 	"github.com/brokerd/brokerd/internal/invariant"
@@ -52,6 +53,9 @@ func (c *conn) subscribe(id uint8, stream string, start ws.Start, properties map
 	if c.subscriptions[id] != nil {
 		return ws.SubscriptionExists
 	}
+	if err := c.Cluster.CheckShare("subscription"); err != nil {
+		return err
+	}
 	if err := c.openChannel(); err != nil {
 		return err
 	}
@@ -64,6 +68,7 @@ func (c *conn) subscribe(id uint8, stream string, start ws.Start, properties map
 			return err
 		}
 	}
+	c.Cluster.Charge(s.bytes())
 	c.mu.Lock()
 	c.subscriptions[id] = s
 	c.mu.Unlock()
@@ -73,6 +78,18 @@ func (c *conn) subscribe(id uint8, stream string, start ws.Start, properties map
 		}
 	}
 	return err
+}
+
+// bytes is what s counts for in the share of its vhost, beside its consumer.
+func (s *subscription) bytes() int {
+	n := cost.Link
+	if s.member != nil {
+		n += cost.StreamReader
+	}
+	for name, value := range s.Properties {
+		n += cost.Value + len(name) + len(value)
+	}
+	return n
 }
 
 // filterOf returns the filter that the properties ask for, and checks their size.
@@ -142,6 +159,7 @@ func (s *subscription) close() {
 	if s.member != nil {
 		s.member.leave()
 	}
+	c.Cluster.Charge(-s.bytes())
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.subscriptions, s.ID)

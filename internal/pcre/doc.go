@@ -8,4 +8,6 @@
 //
 // A name that reaches the time limit does not match, like one that reaches PCRE's match limit. That
 // is logged and has no effect on any other name.
+//
+// Compile accepts any size, because of stored expressions. New ones must pass [CheckCost] first.
 package pcre

@@ -3,6 +3,7 @@ package pcre
 import (
 	"errors"
 	"regexp"
+	"regexp/syntax"
 	"strings"
 	"unicode"
 
@@ -28,7 +29,7 @@ func Compile(expr string) (Matcher, error) {
 }
 
 func compile(expr string) (Matcher, error) {
-	if re, err := regexp.Compile(expr); err == nil {
+	if re, err := compileLinear(expr); err == nil {
 		return re, nil
 	}
 	t, err := translate(expr)
@@ -37,7 +38,7 @@ func compile(expr string) (Matcher, error) {
 	}
 	s := &staged{}
 	for _, c := range append(t.conditions, condition{t.linear, true}) {
-		re, err := regexp.Compile(c.expr)
+		re, err := compileLinear(c.expr)
 		if err != nil { // regexp allows fewer repetitions than PCRE
 			t.loose = true
 			continue
@@ -64,7 +65,7 @@ func compile(expr string) (Matcher, error) {
 // Needed reports whether package regexp refuses an expression. Releases without this package cannot
 // use it.
 func Needed(expr string) bool {
-	_, err := regexp.Compile(expr)
+	_, err := syntax.Parse(expr, syntax.Perl)
 	return err != nil
 }
 

@@ -28,6 +28,8 @@ type piece struct {
 	loose  bool       // linear may match more than full
 	fixed  bool       // always matches the same number of characters
 	ahead  *condition // set for a lookahead whose content regexp can decide
+	// repeats counts the iterations that its quantifiers demand, up to countedInstructions each.
+	repeats int
 }
 
 // both returns a piece that is written alike for both libraries.
@@ -102,7 +104,7 @@ func hoist(branches [][]piece) (conditions []condition) {
 // join makes one piece of alternatives, without parentheses around it.
 func join(branches [][]piece) piece {
 	var full, linear strings.Builder
-	loose := false
+	loose, repeats := false, 0
 	for i, branch := range branches {
 		if i > 0 {
 			full.WriteByte('|')
@@ -112,9 +114,10 @@ func join(branches [][]piece) piece {
 			full.WriteString(p.full)
 			linear.WriteString(p.linear)
 			loose = loose || p.loose
+			repeats += p.repeats
 		}
 	}
-	return piece{full: full.String(), linear: linear.String(), loose: loose}
+	return piece{full: full.String(), linear: linear.String(), loose: loose, repeats: repeats}
 }
 
 func (t *translator) fail(code syntax.ErrorCode) piece {
@@ -219,18 +222,19 @@ func (t *translator) repeated(p piece) piece {
 	if m == nil {
 		return p
 	}
-	count := m[1]
+	count, repeats := m[1], p.repeats
 	if m[2] != "" {
 		least, _ := strconv.Atoi(m[2]) // the largest int if it is out of range
 		most, _ := strconv.Atoi(cmp.Or(m[3], m[2]))
 		if least > most || most > maxRepeat {
 			return t.fail(syntax.ErrInvalidRepeatSize)
 		}
+		repeats = min((repeats+1)*max(least, 1), countedInstructions)
 		if count = fmt.Sprintf("{%d,%d}", least, most); strings.HasSuffix(m[1], ",}") {
 			count = fmt.Sprintf("{%d,}", least)
 		}
 	}
-	r := piece{full: "(?:" + p.full + ")" + count, linear: "(?:" + p.linear + ")" + count, loose: p.loose}
+	r := piece{full: "(?:" + p.full + ")" + count, linear: "(?:" + p.linear + ")" + count, loose: p.loose, repeats: repeats}
 	if m[4] == "+" {
 		r.full, r.loose = "(?>"+r.full+")", true
 	} else if (m[4] == "?") != t.has('U') {
@@ -321,7 +325,7 @@ func (t *translator) parenthesized() piece {
 	}
 	if m := t.scan(assertion); m != nil {
 		inner := t.enclose(m[0], t.branches(false))
-		p := piece{full: inner.full, loose: true, fixed: true}
+		p := piece{full: inner.full, loose: true, fixed: true, repeats: inner.repeats}
 		if m[1] == "" && !inner.loose {
 			p.ahead = &condition{inner.linear, m[2] == "="}
 		}
@@ -362,14 +366,14 @@ func (t *translator) capture() piece {
 
 // conditional reads (?(test)yes|no), after the opening parenthesis of the test.
 func (t *translator) conditional() piece {
-	var test string
+	var test piece
 	if m := t.scan(groupTest); m != nil {
-		test = fmt.Sprintf("(%d)", t.number(cmp.Or(m[1:]...)))
+		test.full = fmt.Sprintf("(%d)", t.number(cmp.Or(m[1:]...)))
 	} else if assertion.MatchString(t.rest) {
-		test = t.parenthesized().full
+		test = t.parenthesized()
 	}
 	branches := t.branches(false)
-	if test == "" || len(branches) > 2 {
+	if test.full == "" || len(branches) > 2 {
 		return t.fail(syntax.ErrInvalidPerlOp)
 	}
 	branches = append(branches, nil)[:2]
@@ -378,7 +382,8 @@ func (t *translator) conditional() piece {
 		p.full, p.loose = "(?:"+p.full+")", true
 		branches[i] = []piece{p}
 	}
-	return t.enclose("?"+test, branches)
+	branches[0][0].repeats += test.repeats
+	return t.enclose("?"+test.full, branches)
 }
 
 // enclose consumes the closing parenthesis of a group that starts with kind in regexp2.

@@ -34,8 +34,10 @@ func (p *Pool) Resize(bytes int64) { p.size.Store(bytes) }
 
 // Lend lets any tenant take the free bytes, which were measured just now, whatever its share. If
 // there are none, the pool keeps as much of the loan as is in use, so that its last eighth remains for
-// the tenants that hold little. Calls must not overlap.
+// the tenants that hold little.
 func (p *Pool) Lend(free int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	loan := p.Used() - (p.Size() - p.Size()/8)
 	if free > 0 {
 		loan += free
@@ -88,6 +90,28 @@ func (h *Holding) Set(bytes int64) int64 {
 	defer p.mu.Unlock()
 	h.add(n)
 	return n
+}
+
+// Impose is Set for bytes that cannot always be refused. What exceeds the tenant's share is lent to
+// the pool, so that only this tenant is refused for it. lent counts those bytes between the calls;
+// they are the first that the tenant gives back.
+func (h *Holding) Impose(bytes int64, lent *int64) {
+	n, p := bytes-h.bytes, h.Pool
+	if n == 0 || p == nil {
+		return
+	}
+	h.bytes = bytes
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	left := p.Size() + p.loan.Load() - p.Used()
+	room := max(left-p.Size()/8, (7*left-p.held[h.Tenant])/8, 0) // see Fits
+	more := max(n-room, 0)
+	if n < 0 {
+		more = -min(-n, *lent)
+	}
+	*lent += more
+	p.loan.Store(max(p.loan.Load()+more, 0))
+	h.add(n)
 }
 
 // part is a run of bytes, known by its address.

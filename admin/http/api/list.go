@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/pcre"
 )
 
@@ -84,6 +85,9 @@ func (c *call) newPage() (*page, error) {
 		if len(p.expr) > admin.MaxRegex {
 			return nil, bad("name: the expression has %d bytes, want at most %d", len(p.expr), admin.MaxRegex)
 		}
+		if err := c.checkPattern("name", p.expr); err != nil {
+			return nil, err
+		}
 		if p.name, err = pcre.Compile(p.expr); err != nil {
 			return nil, errInvalid
 		}
@@ -92,6 +96,14 @@ func (c *call) newPage() (*page, error) {
 		}
 	}
 	return p, nil
+}
+
+// checkPattern refuses a regular expression for names that costs too much.
+func (c *call) checkPattern(field, expr string) error {
+	if err := pcre.CheckCost(expr, pcre.ForNames); err != nil && upgrade.CompiledBounds.In(c.state()) {
+		return bad("%s: want a simpler regular expression; %v", field, err)
+	}
+	return nil
 }
 
 // skip returns the number of items on earlier pages, clamped against overflow.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/admin/preview"
+	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/policy"
 	"github.com/brokerd/brokerd/internal/units"
@@ -21,6 +22,9 @@ func previewPolicy(c *call) (any, error) {
 	}
 	p := &meta.Policy{VHost: asked.GetVhost(), Name: asked.GetName(), Pattern: asked.GetPattern(), ApplyTo: asked.GetApplyTo(), Priority: asked.GetPriority(),
 		Definition: units.Policy([]byte(asked.GetDefinition())), Operator: asked.GetOperator()}
+	if err := cluster.CheckCost(c.ctx(), c.state(), p); err != nil {
+		return nil, bad("%v", err)
+	}
 	if err := policy.Validate(p); err != nil {
 		return nil, bad("%v", err)
 	}

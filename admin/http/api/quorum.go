@@ -13,6 +13,9 @@ import (
 // checkElected fails if a quorum queue that matches the path has no leader.
 func checkElected(c *call) (any, error) {
 	vhost, one := c.params["vhost"]
+	if err := c.checkPattern("pattern", c.params["pattern"]); err != nil {
+		return nil, err
+	}
 	pattern, err := regexp.Compile(c.params["pattern"])
 	if err != nil {
 		return nil, bad("Invalid pattern: %v", err)

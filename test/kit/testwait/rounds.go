@@ -36,3 +36,6 @@ func RapidChecks(n int) {
 		panic(err)
 	}
 }
+
+// Race reports whether the race detector is on.
+func Race() bool { return raceEnabled }
