@@ -6,13 +6,13 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/store"
 	"github.com/brokerd/brokerd/test/kit/testdir"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // startLinked starts a node that may have links to others. It joins those of some, or makes a
@@ -43,7 +43,7 @@ func startLinked(t *testing.T, name string, others ...*Broker) *Broker {
 	})
 	must(t, err)
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), testwait.Patience)
 		defer cancel()
 		must(t, b.Close(ctx))
 		must(t, messages.Close(ctx))

@@ -1,7 +1,6 @@
 package frontend
 
 import (
-	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
@@ -10,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/test/kit/testfront"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestConfirmsFromManyGoroutines completes batches of several blocks on several goroutines.
@@ -22,10 +22,11 @@ func TestConfirmsFromManyGoroutines(t *testing.T) {
 	var wg sync.WaitGroup
 	for range workers {
 		wg.Go(func() {
+			random := testwait.Rand(t)
 			var kept []func() // to be done later, in another order
 			for fn := range work {
 				kept = append(kept, fn)
-				if i := rand.IntN(len(kept)); len(kept) > 8 {
+				if i := random.IntN(len(kept)); len(kept) > 8 {
 					kept[i]()
 					kept = slices.Delete(kept, i, i+1)
 				}
@@ -35,10 +36,11 @@ func TestConfirmsFromManyGoroutines(t *testing.T) {
 			}
 		})
 	}
+	random := testwait.Rand(t)
 	want := make(map[uint64]bool)
 	seq := uint64(0)
 	for range batches {
-		b := &queue.Batch{First: seq + 1, Last: seq + 1 + rand.Uint64N(5), Complete: f.complete}
+		b := &queue.Batch{First: seq + 1, Last: seq + 1 + random.Uint64N(5), Complete: f.complete}
 		for s := b.First; s <= b.Last; s++ {
 			want[s] = true
 		}
@@ -49,8 +51,8 @@ func TestConfirmsFromManyGoroutines(t *testing.T) {
 		}
 		for range blocks {
 			var refused []uint64
-			if rand.IntN(10) == 0 {
-				refused = []uint64{b.First + rand.Uint64N(b.Last-b.First+1)}
+			if random.IntN(10) == 0 {
+				refused = []uint64{b.First + random.Uint64N(b.Last-b.First+1)}
 				want[refused[0]] = false
 			}
 			work <- func() {

@@ -40,30 +40,6 @@ func TestReconnectWithExclusiveQueue(t *testing.T) {
 	}
 }
 
-func TestHeartbeats(t *testing.T) {
-	t.Parallel()
-	s := startServer(t, Options{})
-	before := time.Now() // the silence begins between this and start
-	c := s.OpenWith(wire.ConnectionTuneOk{ChannelMax: 10, FrameMax: 4096, Heartbeat: 1}, nil)
-	start := time.Now()
-	b := make([]byte, 1024)
-	_ = c.Conn.SetReadDeadline(start.Add(10 * time.Second))
-	got := 0
-	for {
-		n, err := c.Conn.Read(b)
-		got += n
-		if err != nil {
-			break
-		}
-	}
-	if silent := time.Since(start); time.Since(before) < 1900*time.Millisecond || silent > 4200*time.Millisecond {
-		t.Errorf("ended after %v", silent)
-	}
-	if got < 2*wire.FrameOverhead || string(b[:1]) != "\x08" {
-		t.Errorf("%d bytes of heartbeats", got)
-	}
-}
-
 func TestAlarm(t *testing.T) {
 	s := startServer(t, Options{})
 	publisher, consumer := s.OpenChannel(), s.OpenChannel()

@@ -10,9 +10,11 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-var mayhemSeed = flag.Uint64("mayhem.seed", 0, "seed of TestMayhem, 0 for a random one")
+var mayhemSeed = flag.Uint64("mayhem.seed", 0, "seed of TestMayhem, 0 for that of all tests")
 
 // mayhem is what publishers and consumers agree on: which copies of messages exist and what became
 // of them.
@@ -41,7 +43,7 @@ const (
 	mayhemQueues  = 4 // the first two are durable
 	mayhemBound   = 2 // of them are bound to the fanout exchange
 	mayhemLarge   = 40_000
-	mayhemTimeout = 20 * time.Second
+	mayhemTimeout = testwait.Patience
 )
 
 func mayhemQueue(i int) string { return fmt.Sprintf("mayhem.%d", i) }
@@ -293,7 +295,7 @@ func (m *mayhem) settle(rng *rand.Rand, c *consuming, quiet bool) {
 func TestMayhem(t *testing.T) {
 	seed := *mayhemSeed
 	if seed == 0 {
-		seed = rand.Uint64()
+		seed = testwait.Seed()
 	}
 	t.Logf("run again with -mayhem.seed=%d", seed)
 	m := &mayhem{t: t, server: startServer(t, Options{OutboxBytes: 20_000, InflightBytes: 100_000}), copies: make(map[string]*copyState)}

@@ -3,6 +3,7 @@ package frontend
 import (
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/queue"
@@ -41,21 +42,23 @@ func TestPublisherShare(t *testing.T) {
 
 // A pause is no work, for which there would be another pause.
 func TestPauseIsNoWork(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	const pause = time.Second
-	c := &Conn{srv: &Server{}, opts: &Options{PublisherShare: 5}, Conn: transport.NewLocal("", "", 0), born: time.Now(), interrupt: make(chan struct{})}
-	defer c.In.Turns.Rest()
-	c.flow.Behind(true)
-	c.In.Turns.Next(0)
-	c.gave.Store(1)
-	c.due = pause
-	c.takeTurn(c.born.Add(time.Millisecond))
-	if waited := time.Since(c.born); waited < pause {
-		t.Fatalf("went on after %v, want a pause of %v", waited, pause)
-	}
-	if took := c.In.Turns.Next(time.Since(c.born)); took > pause/2 {
-		t.Errorf("%v count as work after a pause of %v", took, pause)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+		const pause = time.Second
+		c := &Conn{srv: &Server{}, opts: &Options{PublisherShare: 5}, Conn: transport.NewLocal("", "", 0), born: time.Now(), interrupt: make(chan struct{})}
+		defer c.In.Turns.Rest()
+		c.flow.Behind(true)
+		c.In.Turns.Next(0)
+		c.gave.Store(1)
+		c.due = pause
+		c.takeTurn(c.born.Add(time.Millisecond))
+		if waited := time.Since(c.born); waited < pause {
+			t.Fatalf("went on after %v, want a pause of %v", waited, pause)
+		}
+		if took := c.In.Turns.Next(time.Since(c.born)); took > pause/2 {
+			t.Errorf("%v count as work after a pause of %v", took, pause)
+		}
+	})
 }
 
 // laggingQueue tells its publishers whether its consumers lag.

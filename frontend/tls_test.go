@@ -261,7 +261,7 @@ func TestSilentTLSClient(t *testing.T) {
 	}
 	s.dialTLS(clientTLS("")).Shake(testfront.UsualTune, testfront.AllCapabilities)
 	for _, nc := range silent {
-		check(nc.SetReadDeadline(time.Now().Add(5 * time.Second)))
+		check(nc.SetReadDeadline(time.Now().Add(testwait.Patience)))
 		if n, err := nc.Read(make([]byte, 1)); n != 0 || isTimeout(err) {
 			t.Errorf("silent client: read %d, %v; want the end", n, err)
 		}

@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -281,9 +280,7 @@ func TestDamageAnywhere(t *testing.T) {
 	ops := fill(t, s, 60)
 	killed := copyDir(t, running)
 	closeStore(t, s)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	r := rand.New(rand.NewPCG(seed, 0))
+	r := testwait.Rand(t)
 	for i := range testwait.Rounds(20) {
 		dir := copyDir(t, []string{killed, running}[i%2])
 		var names []string

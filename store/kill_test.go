@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // childEnv tells the test binary that it is the child of a kill test: it holds a seed and the
@@ -158,7 +159,7 @@ func TestKill(t *testing.T) {
 	if testing.Short() {
 		rounds = 2
 	}
-	seed := rand.Uint64()
+	seed := testwait.Seed()
 	if v := os.Getenv("STORE_SEED"); v != "" {
 		n, err := strconv.ParseUint(v, 10, 64)
 		must(t, err)

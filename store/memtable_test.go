@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
@@ -29,13 +28,14 @@ func TestMemtable(t *testing.T) {
 			}
 			base, turns, first := uint64(0), 0, s.memtable.id+1
 			next := first
+			random := testwait.Rand(t)
 			for turns < 3 {
 				w := &countdown{t: t}
 				w.Add(group)
 				for range group {
 					op := put(1, base, 1, 1, size)
 					if kind == "keys" || kind == "one by one" {
-						op = &block.Op{Kind: block.OpDelete, Queue: rand.Uint64(), Remove: []block.Desc{op.Desc}}
+						op = &block.Op{Kind: block.OpDelete, Queue: random.Uint64(), Remove: []block.Desc{op.Desc}}
 					}
 					op.Owner = w
 					base++

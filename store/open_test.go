@@ -1,13 +1,15 @@
 package store
 
 import (
+	"runtime"
 	"testing"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
-// TestOpenFast opens a store with a million messages.
+// TestOpenFast opens a store with a million messages. That must load no block, and allocate
+// nothing for each message. BenchmarkOpen measures the time.
 func TestOpenFast(t *testing.T) {
 	const blocks, records = 1000, 1000
 	dir := t.TempDir()
@@ -22,27 +24,24 @@ func TestOpenFast(t *testing.T) {
 	}
 	w.Wait()
 	killed := copyDir(t, dir)
-	start := time.Now()
 	closeStore(t, s)
-	t.Logf("closed in %v", time.Since(start))
 	for _, dir := range []string{dir, killed} {
-		start = time.Now()
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
 		s = openAt(t, Options{Dir: dir})
-		took := time.Since(start)
+		runtime.ReadMemStats(&after)
 		r := s.Recovered()[1]
 		n := 0
 		for _, d := range r.Blocks {
 			n += int(d.Count)
 		}
-		start = time.Now()
-		closeStore(t, s)
-		t.Logf("clean %v: opened in %v, closed in %v", r.Clean, took, time.Since(start))
 		if n != blocks*records {
 			t.Errorf("%d messages recovered, want %d", n, blocks*records)
 		}
-		if took > time.Second {
-			t.Errorf("opened in %v", took)
+		if loads, objects := s.Stats().Loads, after.Mallocs-before.Mallocs; loads > 0 || objects > blocks*records/10 {
+			t.Errorf("clean %v: opening loaded %d blocks and allocated %d objects", r.Clean, loads, objects)
 		}
+		closeStore(t, s)
 	}
 }
 

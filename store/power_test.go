@@ -86,7 +86,7 @@ func (p *platter) cut(t *testing.T, dir string) string { return p.cutAfter(t, di
 func (p *platter) cutAfter(t *testing.T, dir string, written writeBack) (to string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(testwait.Patience)
 	for {
 		to = t.TempDir()
 		before := tree(dir)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/socket"
 	"github.com/brokerd/brokerd/internal/certs"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestValidate(t *testing.T) {
@@ -96,7 +97,7 @@ func check(t *testing.T, target Target) error {
 		return err
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Patience)
 	defer cancel()
 	_, err = grpc_health_v1.NewHealthClient(conn).Check(ctx, &grpc_health_v1.HealthCheckRequest{})
 	return Explain(err, target)

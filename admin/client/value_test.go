@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 )
 
 func TestParseArgument(t *testing.T) {

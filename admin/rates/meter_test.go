@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 	"unsafe"
 
@@ -92,17 +93,19 @@ func TestHistoryIsBounded(t *testing.T) {
 
 // TestLook tells rates between looks, the first since the channel was opened.
 func TestLook(t *testing.T) {
-	m := NewMeter(nil, "")
-	key := lookKey{1, 2}
-	opened := time.Now().Add(-10 * time.Second)
-	rates, active := m.Look(1, 2, opened, &msgstat.Counts{msgstat.Published: 100})
-	if r := rates.GetPublished(); r < 5 || r > 10 || time.Since(active) > 5*time.Second {
-		t.Errorf("100 messages in 10 s: %v per second, active %v", r, active)
-	}
-	m.looks[key].at = m.looks[key].at.Add(-time.Minute)
-	if rates, again := m.Look(1, 2, opened, &msgstat.Counts{msgstat.Published: 100}); rates != nil || !again.Equal(active) {
-		t.Errorf("nothing since: %v, active %v", rates, again)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		m := NewMeter(nil, "")
+		key := lookKey{1, 2}
+		opened := time.Now().Add(-10 * time.Second)
+		rates, active := m.Look(1, 2, opened, &msgstat.Counts{msgstat.Published: 100})
+		if r := rates.GetPublished(); r != 10 || !active.Equal(time.Now()) {
+			t.Errorf("100 messages in 10 s: %v per second, active %v", r, active)
+		}
+		m.looks[key].at = m.looks[key].at.Add(-time.Minute)
+		if rates, again := m.Look(1, 2, opened, &msgstat.Counts{msgstat.Published: 100}); rates != nil || !again.Equal(active) {
+			t.Errorf("nothing since: %v, active %v", rates, again)
+		}
+	})
 }
 
 // TestSampleQueues has samples of the queues to which something has happened, for as long as they

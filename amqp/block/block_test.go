@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
+	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 )
 
 func drawRecord(t *rapid.T) Record {

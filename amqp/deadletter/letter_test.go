@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 	"pgregory.net/rapid"
 )
 

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 )
 
 func stringField(name, value string) wire.Field {

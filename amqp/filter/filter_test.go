@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/wire10"
+	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 )
 
 const sql, selector, properties, application = 0x120, 0x468c_0000_0004, 0x173, 0x174

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestReplicatedModel has nodes with clients use a replicated queue while its leader changes and
@@ -696,7 +697,7 @@ func (w *cluster) drain() {
 	if err := w.q.Consume(&c.Consumer); err != nil {
 		w.t.Fatal(err)
 	}
-	for end := time.Now().Add(10 * time.Second); w.q.Counters().Ready > 0 && time.Now().Before(end); {
+	for end := time.Now().Add(testwait.Patience); w.q.Counters().Ready > 0 && time.Now().Before(end); {
 		w.log.flush(w.q)
 	}
 	w.check()

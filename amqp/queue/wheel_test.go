@@ -43,6 +43,7 @@ func TestWheelSlot(t *testing.T) {
 // delays is a queue of delayed messages with a clock that the test turns.
 type delays struct {
 	t       *testing.T
+	random  *rand.Rand
 	log     *scriptLog
 	memory  *Memory
 	q       *Queue
@@ -91,8 +92,8 @@ func (d *delays) due(l *DeadLetterBatch) {
 func (d *delays) publish(from, n uint64, delay func() int64) {
 	for id := from; id < from+n; {
 		p := &Publication{}
-		for range 1 + rand.IntN(20) {
-			r := rec(id, 100+rand.IntN(200), true)
+		for range 1 + d.random.IntN(20) {
+			r := rec(id, 100+d.random.IntN(200), true)
 			r.Arrived = d.now
 			r.Deadline = d.now + delay()
 			d.pending[id] = r.Deadline
@@ -112,7 +113,7 @@ func (d *delays) publish(from, n uint64, delay func() int64) {
 func (d *delays) turn() {
 	d.q.call(func() {
 		if len(d.q.expiry.deadlines) > 0 {
-			d.now = max(d.now, d.q.expiry.deadlines[0].minDeadline) + rand.Int64N(200)
+			d.now = max(d.now, d.q.expiry.deadlines[0].minDeadline) + d.random.Int64N(200)
 		}
 	})
 	for {
@@ -136,13 +137,13 @@ func TestDelays(t *testing.T) {
 	t.Parallel()
 	for _, crash := range []bool{false, true} {
 		start := time.Now().Add(time.Hour).UnixMilli()
-		d := &delays{t: t, log: newScriptLog(), memory: NewMemory(1<<20, 64<<10), now: start, pending: make(map[uint64]int64)}
+		d := &delays{t: t, random: testwait.Rand(t), log: newScriptLog(), memory: NewMemory(1<<20, 64<<10), now: start, pending: make(map[uint64]int64)}
 		d.open(nil)
-		d.publish(0, 2000, func() int64 { return 1 + rand.Int64N(1<<(10+rand.IntN(22))) })
+		d.publish(0, 2000, func() int64 { return 1 + d.random.Int64N(1<<(10+d.random.IntN(22))) })
 		d.publish(2000, 400, func() int64 { return 100_000 })
-		d.publish(2400, 100, func() int64 { return rand.Int64N(10 * 365 * 24 * 3600 * 1000) }) // the wheel turns several times
+		d.publish(2400, 100, func() int64 { return d.random.Int64N(10 * 365 * 24 * 3600 * 1000) }) // the wheel turns several times
 		// More than are given up at a time, all over many blocks.
-		d.publish(2500, 3000, func() int64 { return start + 40_000 + rand.Int64N(50) - d.now })
+		d.publish(2500, 3000, func() int64 { return start + 40_000 + d.random.Int64N(50) - d.now })
 		for steps := 0; len(d.pending) > 0; steps++ {
 			if steps > 50_000 {
 				t.Fatalf("%d messages do not come", len(d.pending))
@@ -174,10 +175,10 @@ func TestSlotIsDissolvedInSteps(t *testing.T) {
 	t.Parallel()
 	const slot = 1 << (wheelShift + 2*wheelStep)
 	now := (time.Now().Add(time.Hour).UnixMilli()/slot + 1) * slot
-	d := &delays{t: t, log: newScriptLog(), memory: NewMemory(1<<20, 64<<10), now: now, pending: make(map[uint64]int64)}
+	d := &delays{t: t, random: testwait.Rand(t), log: newScriptLog(), memory: NewMemory(1<<20, 64<<10), now: now, pending: make(map[uint64]int64)}
 	d.open(nil)
 	const messages = 120_000 // some 30 MB
-	d.publish(0, messages, func() int64 { return now + 3*slot + rand.Int64N(slot) - d.now })
+	d.publish(0, messages, func() int64 { return now + 3*slot + d.random.Int64N(slot) - d.now })
 	for len(d.pending) > messages/2 {
 		d.turn()
 	}
@@ -191,9 +192,9 @@ func TestSlotIsDissolvedInSteps(t *testing.T) {
 // steps, however short memory is.
 func TestPagingWhileDue(t *testing.T) {
 	start := time.Now().Add(time.Hour).UnixMilli()
-	d := &delays{t: t, log: newScriptLog(), memory: NewMemory(0, 0), now: start, pending: make(map[uint64]int64)}
+	d := &delays{t: t, random: testwait.Rand(t), log: newScriptLog(), memory: NewMemory(0, 0), now: start, pending: make(map[uint64]int64)}
 	d.open(nil)
-	d.publish(0, 3000, func() int64 { return start + 40_000 + rand.Int64N(50) - d.now })
+	d.publish(0, 3000, func() int64 { return start + 40_000 + d.random.Int64N(50) - d.now })
 	d.q.call(func() { d.memory.PerQueue = 0 })
 	d.now = start + 40_100
 	d.turn()
@@ -239,7 +240,7 @@ func TestDelaysAreDue(t *testing.T) {
 // TestDelayMoveFails has the log refuse a message that moves on to another subqueue: it must still
 // be where it was after a crash.
 func TestDelayMoveFails(t *testing.T) {
-	d := &delays{t: t, log: newScriptLog(), memory: NewMemory(1<<20, 64<<10), now: time.Now().Add(time.Hour).UnixMilli(),
+	d := &delays{t: t, random: testwait.Rand(t), log: newScriptLog(), memory: NewMemory(1<<20, 64<<10), now: time.Now().Add(time.Hour).UnixMilli(),
 		pending: make(map[uint64]int64)}
 	d.open(nil)
 	d.publish(1, 30, func() int64 { return 10_000_000 })

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // msg is a message as the model knows it.
@@ -655,7 +656,7 @@ func (w *world) drain() {
 		s, err := w.q.Status()
 		return err == nil && s.Ready > 0 || len(w.log.blocks)+len(w.log.gone) > 0
 	}
-	for end := time.Now().Add(5 * time.Second); waits() && time.Now().Before(end); {
+	for end := time.Now().Add(testwait.Patience); waits() && time.Now().Before(end); {
 		runtime.Gosched()
 		w.log.flush(w.q)
 	}

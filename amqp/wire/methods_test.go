@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 
 	"pgregory.net/rapid"
+
+	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 )
 
 const emptyTable = "\x00\x00\x00\x00"

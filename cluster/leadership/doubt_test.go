@@ -38,7 +38,7 @@ func TestStopInDoubt(t *testing.T) {
 			if err == nil && c != remote || err != nil && c == remote && !errors.Is(err, queue.ErrUnavailable) { // which may have the queue by now
 				t.Errorf("error %v, want doubt", err)
 			}
-		case <-time.After(20 * time.Second):
+		case <-time.After(testwait.Patience):
 			a.holding.Unlock()
 			t.Fatal("somebody still waits for the queue")
 		}
@@ -116,7 +116,7 @@ func TestMoveToStuckDisk(t *testing.T) {
 		if !errors.Is(err, ErrCannotMove) || !strings.Contains(err.Error(), "node b takes no messages") {
 			t.Errorf("moved to a node that takes nothing: %v", err)
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(testwait.Patience):
 		t.Fatal("still moving")
 	}
 	publish(t, a.queues.get(q.ID).queue, 1)

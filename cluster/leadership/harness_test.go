@@ -236,7 +236,7 @@ func (n *testNode) stop() {
 	if !n.tasks.Refuse() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Patience)
 	defer cancel()
 	patience, done := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer done()

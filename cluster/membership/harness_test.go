@@ -119,7 +119,7 @@ func (n *testNode) stop() {
 	if !n.tasks.Refuse() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Patience)
 	defer cancel()
 	n.EndRun(ctx, n.tasks.Close(ctx, n.tasks.Cancel))
 	_ = n.Close(ctx, ctx)

@@ -82,8 +82,8 @@ func TestJoinAfterFailure(t *testing.T) {
 	self := meta.Node{Name: "joiner", DisplayName: "joiner", Address: joiner.Advertised(), CommandVersion: meta.CommandVersion}
 	_, err = peerv1.NewMembershipServiceClient(conn).Join(t.Context(), &peerv1.JoinRequest{Node: self.Name, Name: self.DisplayName,
 		Address: self.Address, CommandVersion: self.CommandVersion})
-	if err == nil { // on a busy machine the request may have gone too far before its context was looked at: then there is no failure to test
-		t.Skip("the node was taken in before its request ended")
+	if err == nil {
+		t.Fatal("the node was taken in although its request had ended")
 	}
 	halt()
 	a.holding.Unlock()

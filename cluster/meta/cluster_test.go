@@ -245,7 +245,7 @@ func (n *network) follower() *Group {
 // same waits until all have the same state, byte by byte.
 func (n *network) same() {
 	n.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Patience)
 	defer cancel()
 	var differ string
 	defer func() {
@@ -254,7 +254,7 @@ func (n *network) same() {
 		}
 	}()
 	// What was in flight when its proposer gave up may still be committed while this looks.
-	for deadline := time.Now().Add(20 * time.Second); ; {
+	for deadline := time.Now().Add(testwait.Patience); ; {
 		differ = ""
 		lead := n.leader()
 		for _, g := range n.running() {

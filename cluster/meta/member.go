@@ -134,6 +134,8 @@ func (g *Group) changeMember(ctx context.Context, id string, remove bool) error 
 	case is != remove:
 		tasks.Signal(g.review) // a member that joins again may have caught up
 		return nil
+	case !remove && ctx.Err() != nil: // nobody would tell the node that it is a member
+		return fmt.Errorf("%w: %w", ErrTimeout, context.Cause(ctx))
 	case !remove:
 		err = g.awaitFuture(ctx, func() raft.Future {
 			return g.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(id), 0, memberTimeout)

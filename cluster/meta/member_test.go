@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -303,19 +304,21 @@ func newPatientCluster(t *testing.T, edit func(o *Options)) *network {
 // TestSucceed has a leader disappear from members that would wait long for it.
 func TestSucceed(t *testing.T) {
 	t.Parallel()
-	net := newPatientCluster(t, func(*Options) {})
-	begin := time.Now()
-	net.isolate("n1", true)
-	var asked sync.WaitGroup
-	for id, other := range map[string]string{"n2": "n3", "n3": "n2"} {
-		asked.Go(func() { net.group(id).Succeed(context.Background(), "n1", []string{other}) })
-	}
-	asked.Wait()
-	net.leader("n1")
-	if took := time.Since(begin); took > long/2 {
-		t.Errorf("another leader after %s", took)
-	}
-	net.isolate("n1", false)
+	synctest.Test(t, func(t *testing.T) {
+		net := newPatientCluster(t, func(*Options) {})
+		begin := time.Now()
+		net.isolate("n1", true)
+		var asked sync.WaitGroup
+		for id, other := range map[string]string{"n2": "n3", "n3": "n2"} {
+			asked.Go(func() { net.group(id).Succeed(context.Background(), "n1", []string{other}) })
+		}
+		asked.Wait()
+		net.leader("n1")
+		if took := time.Since(begin); took > long/2 {
+			t.Errorf("another leader after %s", took)
+		}
+		net.isolate("n1", false)
+	})
 }
 
 // A node that has missed the answer to its own removal asks again, when no leader speaks to it.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"sync"
 	"testing"
 	"time"
@@ -21,19 +20,16 @@ import (
 func TestClusterAgainstModel(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
-	checks := 0
-	deadline := time.Now().Add(3 * time.Second) // enough; more by BROKERD_META_MODEL_FOR
-	if d, err := time.ParseDuration(os.Getenv("BROKERD_META_MODEL_FOR")); err == nil {
-		deadline = time.Now().Add(d)
-	}
+	checks, passed := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		steps := rapid.SliceOfN(rapid.SampledFrom([]string{"restart", "restart leader", "isolate", "isolate leader", "transfer", "calm"}), 1, 4).Draw(t, "steps")
 		victim := rapid.SliceOfN(rapid.IntRange(0, 2), len(steps), len(steps)).Draw(t, "victims")
-		if time.Now().After(deadline) {
+		if passed == testwait.Rounds(12) { // each takes real time
 			return
 		}
 		checks++
 		runFaults(t, fmt.Sprintf("%s/%d", root, checks), steps, victim)
+		passed++
 	})
 }
 

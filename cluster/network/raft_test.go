@@ -135,10 +135,9 @@ func TestRaftFollowsItsMembers(t *testing.T) {
 	}
 	moved := apply(t, nodes, "first")
 	old := moved.net.Advertised()
-	moved.stop(t)
-	moved.start(t, book(moved))
-	if moved.net.Advertised() == old {
-		t.Skip("the system gave the same port again")
+	for moved.net.Advertised() == old { // the system may give it the same port again
+		moved.stop(t)
+		moved.start(t, book(moved))
 	}
 	// It calls one of the others, where its book says that they are, and so both know where it is.
 	for _, n := range nodes {

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 )
 
 // drawn is a policy with its definition as a map.

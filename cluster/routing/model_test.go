@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
+	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 )
 
 // model is the state of one vhost in plain maps.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/client"
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // pty is a terminal: the command has tty, the test is at the other end.
@@ -91,7 +92,7 @@ func (p *pty) screen() string {
 // await waits until the command has written text.
 func (p *pty) await(t *testing.T, text string) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !strings.Contains(p.screen(), text); {
+	for deadline := time.Now().Add(testwait.Patience); !strings.Contains(p.screen(), text); {
 		if time.Now().After(deadline) {
 			t.Fatalf("%q does not come, but %q", text, p.screen())
 		}
@@ -107,7 +108,7 @@ func (p *pty) await(t *testing.T, text string) {
 // prompt.
 func (p *pty) awaitNoEcho(t *testing.T) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); ; {
+	for deadline := time.Now().Add(testwait.Patience); ; {
 		mode, err := unix.IoctlGetTermios(int(p.tty.Fd()), unix.TCGETS)
 		if err != nil {
 			t.Fatal(err)

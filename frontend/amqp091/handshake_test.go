@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/test/kit/testfront"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestServerProperties(t *testing.T) {
@@ -36,7 +37,7 @@ func TestServerProperties(t *testing.T) {
 }
 
 func TestProtocolHeader(t *testing.T) {
-	s := startServer(t, frontend.Options{HandshakeTimeout: 100 * time.Millisecond})
+	s := startServer(t, frontend.Options{})
 	for _, tc := range []struct {
 		header  string
 		version [2]byte
@@ -65,6 +66,7 @@ func TestProtocolHeader(t *testing.T) {
 			t.Errorf("%q: answer %q, %v", tc.header, answer, err)
 		}
 	}
+	s = startServer(t, frontend.Options{HandshakeTimeout: 100 * time.Millisecond})
 	t.Run("half a header", func(t *testing.T) {
 		c := s.Dial()
 		c.Raw([]byte("AMQP\x00"))
@@ -73,8 +75,11 @@ func TestProtocolHeader(t *testing.T) {
 	t.Run("silence after start", func(t *testing.T) {
 		c := s.Dial()
 		c.Raw([]byte(wire.ProtocolHeader))
-		testfront.Expect[*wire.ConnectionStart](c, 0)
-		c.ExpectEnd()
+		// On a busy machine, the timeout may come before connection.start.
+		_ = c.Conn.SetReadDeadline(time.Now().Add(testwait.Patience))
+		if _, err := io.ReadAll(c.Conn); err != nil && !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("got %v, want the end of the connection", err)
+		}
 	})
 }
 

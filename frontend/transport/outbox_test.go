@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/brokerd/brokerd/internal/share"
@@ -62,28 +63,30 @@ func tcpPair(t *testing.T) (client, nc net.Conn) {
 
 // TestOutboxStuckPeer closes an outbox whose peer does not read.
 func TestOutboxStuckPeer(t *testing.T) {
-	nc, peer := net.Pipe()
-	defer peer.Close()
-	out := newOutbox(nc, 1000)
-	for range 100 {
-		out.Send(make([]byte, 100))
-	}
-	woken := make(chan struct{})
-	if out.Admit(signal(woken)) {
-		t.Error("there is room")
-	}
-	start := time.Now()
-	out.Close(10 * time.Millisecond)
-	if d := time.Since(start); d > 2*time.Second {
-		t.Errorf("closing took %v", d)
-	}
-	if !out.Broken() {
-		t.Error("the write that was broken off did not fail")
-	}
-	out.Send([]byte("last"))
-	if out.pending != 0 || out.writing {
-		t.Error("something was taken after close")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		nc, peer := net.Pipe()
+		defer peer.Close()
+		out := newOutbox(nc, 1000)
+		for range 100 {
+			out.Send(make([]byte, 100))
+		}
+		woken := make(chan struct{})
+		if out.Admit(signal(woken)) {
+			t.Error("there is room")
+		}
+		start := time.Now()
+		out.Close(10 * time.Millisecond)
+		if d := time.Since(start); d != 10*time.Millisecond {
+			t.Errorf("closing took %v", d)
+		}
+		if !out.Broken() {
+			t.Error("the write that was broken off did not fail")
+		}
+		out.Send([]byte("last"))
+		if out.pending != 0 || out.writing {
+			t.Error("something was taken after close")
+		}
+	})
 }
 
 // TestOutboxRoom sees that a consumer that was refused is woken once there is room, by a write that

@@ -7,6 +7,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestKeepSpare takes descriptors until connections would have to use the last ones: those are
@@ -36,7 +38,7 @@ func TestKeepSpare(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		_ = c.SetDeadline(time.Now().Add(10 * time.Second))
+		_ = c.SetDeadline(time.Now().Add(testwait.Patience))
 		b, err := io.ReadAll(c)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatal("neither served nor refused")

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 )
 
 func TestSizesAndDurationsRoundTrip(t *testing.T) {

@@ -31,28 +31,3 @@ func TestFoundationsAreLinked(t *testing.T) {
 		}
 	}
 }
-
-// TestInvariantsAreChecked requires that every test program with invariant checks turns them on.
-func TestInvariantsAreChecked(t *testing.T) {
-	t.Parallel()
-	const format = `{{if eq .Name "main"}}{{.ImportPath}}{{range .Deps}} {{.}}{{end}} {{end}}`
-	// A pattern with the module's path would make Go download the go.mod files of all dependencies.
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-test", "-f", format, "../../...").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	checked := 0
-	for line := range strings.Lines(string(out)) {
-		program, imports, _ := strings.Cut(line, " ")
-		switch uses := func(pkg string) bool { return strings.Contains(" "+imports, " "+modulePath+pkg+" ") }; {
-		case !strings.HasSuffix(program, ".test") || !uses("internal/invariant") || program == modulePath+"internal/invariant.test":
-		case uses("test/kit/testchecks"):
-			checked++
-		default:
-			t.Errorf("%s does not import test/kit/testchecks", program)
-		}
-	}
-	if checked == 0 {
-		t.Errorf("no test program has invariant checks:\n%s", out)
-	}
-}

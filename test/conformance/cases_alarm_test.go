@@ -24,14 +24,14 @@ func memoryInUse() int64 {
 
 var (
 	// roomy nodes have memory until somebody takes the ballast aboard.
-	roomy = &nodeSpec{name: "memory", adjust: func(cfg *config.Config) {
+	roomy = &nodeSpec{name: "memory", realTime: true, adjust: func(cfg *config.Config) {
 		debug.FreeOSMemory() // as a node does before it raises the alarm
 		cfg.Memory.Limit, cfg.Store.MinFree = memoryInUse()+ballastBytes*3/4, 0
 	}}
 	// crowded nodes want more free disk space than there is.
 	crowded = &nodeSpec{name: "disk", adjust: func(cfg *config.Config) { cfg.Store.MinFree = 1 << 60 }}
 	// desperate nodes lack both.
-	desperate = &nodeSpec{name: "both", adjust: func(cfg *config.Config) { cfg.Memory.Limit, cfg.Store.MinFree = 1<<20, 1<<60 }}
+	desperate = &nodeSpec{name: "both", realTime: true, adjust: func(cfg *config.Config) { cfg.Memory.Limit, cfg.Store.MinFree = 1<<20, 1<<60 }}
 )
 
 // ballast is memory that is in use.

@@ -8,7 +8,7 @@ import (
 )
 
 // mortal is a node that is restarted while a case runs.
-var mortal = &nodeSpec{name: "restart"}
+var mortal = &nodeSpec{name: "restart", realTime: true}
 
 // revive restarts the node in order. Its clients are told; the script sees it.
 func revive(r *run) error {

@@ -12,12 +12,14 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/memnet"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // How long a client waits for a frame: long, or short where the frame is known not to come; quiet
 // where none may come.
 const (
-	long  = 10 * time.Second
+	long  = testwait.Patience
 	short = 300 * time.Millisecond
 	quiet = 150 * time.Millisecond
 )
@@ -51,7 +53,7 @@ const eof = "EOF"
 const nothing = "(nothing)"
 
 func dial(addr string, patience time.Duration) (*client, error) {
-	nc, err := net.DialTimeout("tcp", addr, patience)
+	nc, err := memnet.Dial("tcp", addr)
 	if err != nil {
 		return nil, err
 	}

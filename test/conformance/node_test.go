@@ -3,9 +3,11 @@ package conformance
 import (
 	"log/slog"
 	"os"
+	"testing"
 
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testnode"
 )
 
@@ -16,9 +18,11 @@ type nodeSpec struct {
 	// quorum gives the node quorum queues: those that are declared with a name and without a type,
 	// see run.request.
 	quorum bool
-	node   *node.Node
-	dir    string
-	at     target
+	// realTime is for cases that restart the node, or need the memory of the process.
+	realTime bool
+	node     *node.Node
+	dir      string
+	at       target
 }
 
 // start starts the node, with the data of the last time if there was one.
@@ -30,23 +34,36 @@ func (s *nodeSpec) start() (*target, error) {
 		}
 		s.dir = dir
 	}
-	cfg := testnode.Config(s.dir)
+	cfg := testnode.Config(s.dir, s.configure)
+	n, err := testnode.Open(node.Start, cfg, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil, err
+	}
+	s.node = n
+	s.at = s.target(n, cfg)
+	return &s.at, nil
+}
+
+// simulate starts another such node inside testcluster.Run. It ends with the test.
+func (s *nodeSpec) simulate(t *testing.T) *target {
+	n := testcluster.StartOne(t, s.configure)
+	return new(s.target(n.Node(), n.Config))
+}
+
+func (s *nodeSpec) configure(cfg *config.Config) {
 	if s.adjust != nil {
 		s.adjust(cfg)
 	}
 	if s.quorum {
 		cfg.Queue.DefaultType = config.Quorum
 	}
-	n, err := testnode.Open(node.Start, cfg, slog.New(slog.DiscardHandler))
-	if err != nil {
-		return nil, err
-	}
-	s.node = n
-	s.at = target{
+}
+
+func (s *nodeSpec) target(n *node.Node, cfg *config.Config) target {
+	return target{
 		addr: n.Addrs()[0], user: cfg.DefaultUser, password: cfg.DefaultPass, vhost: cfg.DefaultVHost,
 		channelMax: cfg.AMQP.ChannelMax, frameMax: cfg.AMQP.FrameMax, broker: n.Broker(), node: s, quorum: s.quorum,
 	}
-	return &s.at, nil
 }
 
 // halt shuts the node down and keeps its data.

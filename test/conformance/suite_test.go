@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/url"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -17,6 +18,8 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster"
 	_ "github.com/brokerd/brokerd/test/kit/testcheap"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // conformanceCase is a script, and what it needs.
@@ -200,6 +203,9 @@ func TestOwnNodes(t *testing.T) {
 	for spec, cases := range byNode {
 		t.Run(spec.name, func(t *testing.T) {
 			t.Parallel()
+			if spec == roomy {
+				testwait.Long(t)
+			}
 			playOn(t, spec, cases)
 			spec.quorum = true
 			t.Run("quorum", func(t *testing.T) { playOn(t, spec, cases) })
@@ -207,7 +213,21 @@ func TestOwnNodes(t *testing.T) {
 	}
 }
 
+// timers matches the steps that wait, or that set a timer of less than ten seconds.
+var timers = regexp.MustCompile(`\(nothing\)|heartbeat=[1-9]\b|(ttl|expires|expiration|delay|timeout)=[1-9]\d{0,3}\b`)
+
+// judge plays a case. One in which time matters gets a node of its own on fake time, so that a busy
+// machine cannot change its outcome. With THOROUGH, all cases use real sockets.
 func judge(t *testing.T, c *conformanceCase, at *target, known map[string]string) {
+	timed := c.alone || c.on != nil || timers.MatchString(string(c.script))
+	if !timed || at.node == nil || at.node.realTime || testwait.Thorough() {
+		judgeAt(t, c, at, known)
+		return
+	}
+	testcluster.Run(t, func(t *testing.T) { judgeAt(t, c, at.node.simulate(t), known) })
+}
+
+func judgeAt(t *testing.T, c *conformanceCase, at *target, known map[string]string) {
 	if c.prepare != nil && at.broker == nil {
 		t.Skip("needs the node's administration")
 	}

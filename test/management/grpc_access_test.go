@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -24,6 +23,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testlog"
 	"github.com/brokerd/brokerd/test/kit/testnode"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // methods are all methods of the admin API.
@@ -47,7 +47,7 @@ func methods(t *testing.T) (all []protoreflect.MethodDescriptor) {
 // returns the code.
 func call(t *testing.T, conn *grpc.ClientConn, m protoreflect.MethodDescriptor, vhost string) codes.Code {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Patience)
 	defer cancel()
 	request := dynamicpb.NewMessage(m.Input())
 	name := func(msg protoreflect.Message) {

@@ -135,7 +135,7 @@ func TestWholeCluster(t *testing.T) {
 	testwait.Until(t, "it is closed", func() bool { return b.node.Broker().VHostUsage("/").Connections == 0 })
 
 	// Events of both nodes.
-	watch, cancel := context.WithTimeout(ctx, 10*time.Second)
+	watch, cancel := context.WithTimeout(ctx, testwait.Patience)
 	defer cancel()
 	events, err := adminv1.NewWatchServiceClient(a.local).WatchEvents(watch, &adminv1.WatchEventsRequest{Patterns: []string{"connection.created"}})
 	must(t, err)

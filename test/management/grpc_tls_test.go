@@ -22,6 +22,7 @@ import (
 
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // authority makes certificates.
@@ -94,7 +95,7 @@ func TestClientCertificates(t *testing.T) {
 		{"foreign", []tls.Certificate{foreign.issue("operator", soon)}, codes.Unavailable},
 	} {
 		conn := r.dial(r.node.AdminAddr(), grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{RootCAs: roots, Certificates: c.cert})))
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), testwait.Patience)
 		out, err := adminv1.NewUserServiceClient(conn).GetCurrentUser(ctx, &adminv1.GetCurrentUserRequest{})
 		cancel()
 		if c.what == "foreign" && err != nil { // a client shows no certificate that the server's authorities do not sign
@@ -106,7 +107,7 @@ func TestClientCertificates(t *testing.T) {
 		}
 	}
 	plain := r.dial(r.node.AdminAddr())
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Patience)
 	defer cancel()
 	_, err = adminv1.NewUserServiceClient(plain).GetCurrentUser(ctx, &adminv1.GetCurrentUserRequest{})
 	wantCode(t, err, codes.Unavailable)

@@ -2,11 +2,10 @@ package management
 
 import (
 	nethttp "net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/brokerd/brokerd/admin/http/api"
 )
 
 // whoMay are all routes by who may use them: a for administrators, m for monitors, p for
@@ -119,7 +118,7 @@ func TestRoles(t *testing.T) {
 	}
 	names := strings.NewReplacer(":vhost", "v", ":node", "none", ":kind", "q", ":unit", "days", ":within", "1", ":port", "1")
 	const last = "DELETE vhosts/:vhost" // it takes the ground away
-	for _, route := range append(slices.DeleteFunc(api.Routes(), func(r string) bool { return r == last }), last) {
+	for _, route := range append(slices.DeleteFunc(r.routes(), func(r string) bool { return r == last }), last) {
 		method, path, _ := strings.Cut(route, " ")
 		if (path == "brokerd/session" || path == "brokerd/sign-on") && method != "GET" {
 			continue // it needs no login
@@ -216,4 +215,16 @@ func TestTenantsSeeNoRestore(t *testing.T) {
 			}
 		}
 	}
+}
+
+// routes returns the method and path of each route, from the API's own index.
+func (r *httpRig) routes() (list []string) {
+	index := r.ask("", "GET", "/api/index.html", "").body
+	for _, m := range regexp.MustCompile(`<tr><td>(\w+)<td><code>/api/([^<]*)`).FindAllStringSubmatch(index, -1) {
+		list = append(list, m[1]+" "+m[2])
+	}
+	if len(list) == 0 || len(list) != strings.Count(index, "<tr>") {
+		r.t.Fatalf("found %d routes in the index %s", len(list), index)
+	}
+	return list
 }

@@ -13,6 +13,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 	"pgregory.net/rapid"
+
+	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 )
 
 // item has a value of each kind.

@@ -129,11 +129,3 @@ func segments(path string) (list []string, ok bool) {
 	}
 	return list, true
 }
-
-// Routes returns all routes, each as its method and path.
-func Routes() (list []string) {
-	for _, r := range routes {
-		list = append(list, r.method+" "+r.path)
-	}
-	return list
-}

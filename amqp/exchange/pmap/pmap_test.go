@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 )
 
 // The hash of the test's keys has few distinct values, some of which agree in many low bits, so

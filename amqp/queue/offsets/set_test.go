@@ -9,6 +9,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/queue/offsets"
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
+	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 )
 
 // TestSet compares the set with a map.

@@ -219,8 +219,9 @@ func (u *user) leave(c *client) {
 // with answers in flight.
 func TestModel(t *testing.T) {
 	t.Parallel()
+	seeds := testwait.Rand(t)
 	for range testwait.Rounds(5) {
-		seed := uint64(time.Now().UnixNano())
+		seed := seeds.Uint64()
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			runModel(t, seed)

@@ -147,9 +147,10 @@ func (m *moving) close() {
 // links are lost.
 func TestMoves(t *testing.T) {
 	t.Parallel()
+	seeds := testwait.Rand(t)
 	for _, cuts := range []bool{false, true} {
 		for range testwait.Rounds(3) {
-			seed := uint64(time.Now().UnixNano())
+			seed := seeds.Uint64()
 			t.Run(fmt.Sprint("cuts ", cuts, " seed ", seed), func(t *testing.T) {
 				t.Parallel()
 				runMoves(t, seed, cuts)

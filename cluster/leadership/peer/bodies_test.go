@@ -1,14 +1,15 @@
 package peer
 
 import (
-	"math/rand/v2"
 	"testing"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestRecentBodiesAgree(t *testing.T) {
+	random := testwait.Rand(t)
 	t.Parallel()
 	var sender, receiver recentBodies
 	for _, again := range []uint32{1, 5, 1 << 31} {
@@ -18,7 +19,7 @@ func TestRecentBodiesAgree(t *testing.T) {
 	}
 	text := []byte("abcdefgh")
 	for range 1000 {
-		body := text[rand.N(4):][:rand.N(3)]
+		body := text[random.IntN(4):][:random.IntN(3)]
 		if got, err := receiver.received(sender.send(body)); err != nil || string(got) != string(body) {
 			t.Fatalf("got %q, %v; want %q", got, err, body)
 		}

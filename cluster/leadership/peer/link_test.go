@@ -19,7 +19,7 @@ func span(from, to uint64) (list []uint64) {
 
 func (s *sink) want(t testing.TB, want []uint64) {
 	t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(testwait.Patience)
 	for s.count() < len(want) && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
 	}
@@ -34,7 +34,7 @@ func wantStatus(t testing.TB, h queue.Handle, ready, unacked, consumers int) {
 	t.Helper()
 	var s queue.Status
 	var err error
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(testwait.Patience)
 	for time.Now().Before(deadline) {
 		if s, err = h.Status(); err == nil && s.Ready == ready && s.Unacked == unacked && s.Consumers == consumers {
 			return

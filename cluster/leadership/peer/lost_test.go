@@ -392,7 +392,7 @@ func TestCancelWaits(t *testing.T) {
 			if !errors.Is(err, queue.ErrUnavailable) {
 				t.Errorf("error %v, want %v", err, queue.ErrUnavailable)
 			}
-		case <-time.After(20 * time.Second):
+		case <-time.After(testwait.Patience):
 			t.Fatal("somebody still waits")
 		}
 	}

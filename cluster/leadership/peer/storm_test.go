@@ -395,7 +395,7 @@ func (w *storm) check(queues uint64) {
 	t.Logf("%d messages, %d confirmed, %d purged or missing", len(w.msgs), confirmed, missing)
 }
 
-var stormSeed = flag.Uint64("storm.seed", 0, "seed of TestStorm, 0 for a new one each time")
+var stormSeed = flag.Uint64("storm.seed", 0, "seed of TestStorm, 0 for that of all tests")
 
 // TestStorm checks that nothing is lost, invented or kept, whatever happens to the links.
 func TestStorm(t *testing.T) {
@@ -407,7 +407,7 @@ func TestStorm(t *testing.T) {
 		t.Run(v.name, func(t *testing.T) {
 			seed := *stormSeed
 			if seed == 0 {
-				seed = rand.Uint64()
+				seed = testwait.Seed()
 			}
 			t.Logf("again with -storm.seed %d", seed)
 			l := newLeader(t)

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 )
 
 func TestScheduleDueIsTheInverseOfAt(t *testing.T) {

@@ -95,7 +95,7 @@ func (c *Cluster) close() {
 	}
 	c.processes.Wait()
 	if c.log.check(c.t); c.t.Failed() {
-		c.t.Logf("log of the nodes:\n%s", report)
+		c.t.Logf("log of the nodes, with TEST_SEED=%d:\n%s", testwait.Seed(), report)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -20,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/memnet"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testnode"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // The ports of a simulated node are not the usual ones, so that a client that misses Cluster.Dial
@@ -54,7 +54,7 @@ type Node struct {
 func (c *Cluster) New(edit ...func(*config.Config)) *Node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n := &Node{c: c, disk: disk{seed: rand.Uint64()}}
+	n := &Node{c: c, disk: disk{seed: testwait.Seed() + uint64(len(c.Nodes))}}
 	address := func(uint16) string { return testnet.FreeAddress(c.t) }
 	name := fmt.Sprint("n", len(c.Nodes)+1)
 	cfg := testnode.Config(filepath.Join(c.dir, name))
@@ -214,7 +214,7 @@ func (n *Node) MendDisk() {
 	n.disk.setDelay(0)
 }
 
-// SeedDisk fixes which of the unsynced writes each PowerCut loses. The seed is random at first.
+// SeedDisk fixes which of the unsynced writes each PowerCut loses. The default comes from testwait.Seed.
 func (n *Node) SeedDisk(seed uint64) {
 	n.disk.mu.Lock()
 	defer n.disk.mu.Unlock()

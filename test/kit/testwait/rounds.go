@@ -12,10 +12,32 @@ import (
 // .ci/run, or benchmarks run.
 func Thorough() bool { return os.Getenv("THOROUGH") != "" || testchecks.Benchmarking() }
 
-// Lengthy skips a test that takes seconds, unless Thorough or the race detector is on, or -run selects
-// tests.
+// Full reports whether tests run at full size: FULL is set, as in all of .ci/run, or they run
+// with THOROUGH, -race or -run.
+func Full() bool { return os.Getenv("FULL") != "" || unhurried() }
+
+func unhurried() bool {
+	return Thorough() || raceEnabled || flag.Lookup("test.run").Value.String() != ""
+}
+
+// Size returns full if Full, or else small.
+func Size[T any](small, full T) T {
+	if Full() {
+		return full
+	}
+	return small
+}
+
+// Long skips a costly test unless Full. So it runs before each merge, but not in a plain go test.
+func Long(t interface{ Skip(...any) }) {
+	if !Full() {
+		t.Skip("needs FULL=1, -race or -run")
+	}
+}
+
+// Lengthy skips a test that is too costly even for FULL, unless it runs with THOROUGH, -race or -run.
 func Lengthy(t interface{ Skip(...any) }) {
-	if !Thorough() && !raceEnabled && flag.Lookup("test.run").Value.String() == "" {
+	if !unhurried() {
 		t.Skip("needs THOROUGH=1, -race or -run")
 	}
 }

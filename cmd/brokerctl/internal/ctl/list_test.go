@@ -11,6 +11,7 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	_ "github.com/brokerd/brokerd/test/kit/testchecks"
+	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
 )
 
 // paged serves a list in pages of n.
