@@ -188,6 +188,7 @@ func TestDelayedCopies(t *testing.T) {
 
 // TestDelayedRestart checks that a restart keeps the delays and their order, and a crash too.
 func TestDelayedRestart(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	for name, again := range map[string]func(*testNode){"restart": (*testNode).restart, "crash": (*testNode).crash} {
 		t.Run(name, func(t *testing.T) {

@@ -24,6 +24,7 @@ func (r *tracedReceiver) Flush(*queue.Consumer, bool) { r.once.Do(r.traced) }
 // and publishes that to a quorum queue whose engine has not started yet. The engine starts when the
 // deletion has taken effect, which so must not wait for the delivery.
 func TestDeletionDuringDelivery(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	n := startLinked(t, "n1")
 	other := startLinked(t, "n2", n)

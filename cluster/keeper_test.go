@@ -10,6 +10,7 @@ import (
 )
 
 func TestKeeperDecidesAboutAutoDelete(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	n := startNode(t)
 	a := n.connect()

@@ -72,6 +72,7 @@ func TestTypeReview(t *testing.T) {
 // TestTypesWithoutChange has a node with a policy on types look at no queue when nothing changes
 // that matters to that.
 func TestTypesWithoutChange(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	n := startNode(t)
 	must(t, n.putPolicy(meta.Policy{VHost: "/", Name: "type", Pattern: "^copied", ApplyTo: "queues", Definition: []byte(`{"queue-type":"quorum"}`)}))

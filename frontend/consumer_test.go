@@ -35,6 +35,7 @@ func TestBrokenConnectionTakesNothing(t *testing.T) {
 // TestHalfClosedReader has a client that asks for more than it reads and then closes its sending
 // side: the connection must end.
 func TestHalfClosedReader(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	s := startServer(t, Options{OutboxBytes: 4096, CloseTimeout: 50 * time.Millisecond,
 		TCP: transport.TCPOptions{SendBuffer: 4096}})

@@ -250,6 +250,7 @@ func TestClientCertificateRequired(t *testing.T) {
 // TestSilentTLSClient has clients connect that never begin TLS: they keep no other client waiting,
 // count as handshakes, and are dropped.
 func TestSilentTLSClient(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	s := startTLS(t, Options{HandshakeTimeout: 2 * time.Second, MaxHandshakes: 3}, tls.NoClientCert)
 	var silent []net.Conn

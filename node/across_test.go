@@ -496,6 +496,7 @@ func (c *three) deadLetters(t *testing.T) {
 // TestGoneEverywhere has a client hear on one node that a queue does not exist any more. No other
 // node takes messages for it then.
 func TestGoneEverywhere(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)

@@ -11,10 +11,12 @@ import (
 	"github.com/brokerd/brokerd/admin/backup"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // Messages circle through a queue that rejects them, a delayed exchange, and a queue where they expire.
 func TestBackupHoldsMessagesThatMove(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	for _, kind := range []string{"classic", "quorum", "quorum with a failover"} {
 		t.Run(kind, func(t *testing.T) {

@@ -8,10 +8,12 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // Each Raft entry costs a sync on two nodes, so acknowledgements travel with the next message.
 func TestOneCommitForAMessageOfAFlow(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)

@@ -12,6 +12,7 @@ import (
 // and back: the node says that messages are missing, and the next start in order has nothing to
 // say.
 func TestOlderCopy(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)

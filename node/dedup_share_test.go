@@ -13,6 +13,7 @@ import (
 
 // The publisher has no confirms, and another node than the leader.
 func TestPublishersWaitForTheShareOfKeys(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)

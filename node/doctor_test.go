@@ -12,6 +12,7 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // expectWarnings wants one warning of the doctor for each pattern. It leaves out the checks of the
@@ -51,6 +52,7 @@ func ackEvery(n uint64) func(amqp.Delivery) {
 // TestDoctorComparesConsumers runs a healthy cluster with a retry queue, batches, a long job and
 // RPC. Then one consumer hangs, on another node than its queue and its peer.
 func TestDoctorComparesConsumers(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)
@@ -99,6 +101,7 @@ func TestDoctorComparesConsumers(t *testing.T) {
 }
 
 func TestFindingsEndWithTheirCauses(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 1)

@@ -14,6 +14,7 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func (c *three) described(t *testing.T, node int, name string) *adminv1.Queue {
@@ -31,6 +32,7 @@ func aboutSeconds[N uint64 | float64](t *testing.T, what string, ms N, want floa
 var ages = regexp.MustCompile(`"oldest_\w+":\d+`)
 
 func TestFiguresAreTheSameEverywhere(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)
@@ -91,6 +93,7 @@ func TestFiguresAreTheSameEverywhere(t *testing.T) {
 }
 
 func TestPastSurvivesFailoverAndRestart(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)

@@ -13,6 +13,7 @@ import (
 // TestMoveGivenUp ends moves while a backlog is being copied: the queue keeps everything, and the
 // node that does not lead it nothing.
 func TestMoveGivenUp(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		const messages, length = 200, 100 << 10

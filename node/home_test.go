@@ -12,9 +12,11 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/teststomp"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestRequestsWaitForACrashedHome(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 3)

@@ -113,6 +113,7 @@ func (c namesakes) admin(t *testing.T, password string) (*grpc.ClientConn, conte
 
 // An identity named admin from another backend has none of the stored user's rights.
 func TestRightsBelongToTheIdentity(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	c := startNamesakes(t)
 	t.Run("connections", c.testConnections)

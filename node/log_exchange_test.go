@@ -27,6 +27,7 @@ const logDefinitions = `{
 
 // The lines of all nodes reach a bound queue, and do not cause further lines.
 func TestLogExchange(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "definitions.json")
 	testmust.Succeed(t, os.WriteFile(file, []byte(logDefinitions), 0o600))

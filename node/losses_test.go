@@ -11,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // settlesAt waits on fake time until got returns want, in any order.
@@ -54,6 +55,7 @@ func takeOne(ch *channel, queue string) amqp.Delivery {
 }
 
 func TestLossesAreNamedAndOutliveTheirNode(t *testing.T) {
+	testwait.Long(t)
 	withSmallRecords(t, 3, func(c *three, t *testing.T) {
 		ch, other := c.channel(t, 1), c.channel(t, 2)
 		ch.declare("failures", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})

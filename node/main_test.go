@@ -1,7 +1,6 @@
 package node_test
 
 import (
-	"runtime/debug"
 	"testing"
 
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -9,6 +8,5 @@ import (
 
 func TestMain(m *testing.M) {
 	testwait.OverlapBy(4)
-	debug.SetGCPercent(200)
 	m.Run()
 }

@@ -143,6 +143,7 @@ func TestChangeMembers(t *testing.T) {
 // TestMajorityIsKept refuses changes after which the queue would stand still, and says who is
 // behind.
 func TestMajorityIsKept(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		q := newQuorum(t)

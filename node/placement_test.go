@@ -285,6 +285,7 @@ func TestBalancerWaitsAndObeys(t *testing.T) {
 }
 
 func TestRebalanceWeighsLoadAndKeepsChosenMembers(t *testing.T) {
+	testwait.Long(t)
 	runPlaced(t, 3, func(*config.Config) {}, func(t *testing.T, c *placed) {
 		for _, n := range c.Nodes {
 			c.declare(n, 2, "classic")

@@ -15,6 +15,7 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 var previewSeeds = flag.Int("previews", 4, "seeds of TestRandomPreviews")
@@ -22,6 +23,7 @@ var previewSeeds = flag.Int("previews", 4, "seeds of TestRandomPreviews")
 // TestRandomPreviews previews a change, makes it, and compares the prediction with the broker's record
 // of losses. -run TestRandomPreviews/^7$ -previews 300 repeats one seed.
 func TestRandomPreviews(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	tally := map[string]int{}
 	for seed := range *previewSeeds {

@@ -30,6 +30,7 @@ func appendAndRead(t *testing.T, n *testcluster.Node, record, want string) {
 
 // TestRecordsFollowTheCluster grows a cluster around a stream of records, and shrinks it again.
 func TestRecordsFollowTheCluster(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 1)

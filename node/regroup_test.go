@@ -48,6 +48,7 @@ func (q *quorum) preferred(queue string) string {
 // publish and one consumes. Each message comes once and in order, and the queue that has shared its
 // group stays.
 func TestTransferOneQueue(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		q := newShared(t)

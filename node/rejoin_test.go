@@ -25,6 +25,7 @@ import (
 // TestForkAndRejoin rolls a node back where nobody can know. The node that was away then keeps its
 // data and refuses to serve, and Rejoin brings it back with its messages.
 func TestForkAndRejoin(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		q := newQuorum(t)
@@ -162,6 +163,7 @@ func checksums(t *testing.T, dir string) map[string]uint32 {
 // TestForkOfReplica rolls back only the replicas of a node, so that the metadata has one history and
 // a quorum queue has two. The member that was away keeps its copy, and Rejoin saves it.
 func TestForkOfReplica(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		q := newQuorum(t)

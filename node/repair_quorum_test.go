@@ -49,6 +49,7 @@ func (q *quorum) settle(i int) {
 
 // A message is damaged on a running node, where nobody reads it.
 func TestScrubRepairsQuorumQueue(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		q := newQuorum(t, func(c *config.Config) { c.Store.ScrubInterval = time.Second })

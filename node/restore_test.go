@@ -16,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // holdsExactly empties a queue and compares the bodies.
@@ -36,6 +37,7 @@ func (c *channel) holdsExactly(t *testing.T, queue string, want ...string) {
 
 // TestRestoreAgain interrupts a restore twice, for longer than any timer of its queues.
 func TestRestoreAgain(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 1)

@@ -5,12 +5,14 @@ import (
 	"testing"
 
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestReturnToAutoDeleteQueue has the last consumer of an auto-delete queue leave and a client
 // declare the queue again at once, by way of a node that does not lead it. What was declared is
 // there until somebody has used it.
 func TestReturnToAutoDeleteQueue(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)

@@ -106,6 +106,7 @@ func (c *three) agree() {
 
 // TestRollbackInRunningCluster needs no operator, and the restarts around it raise no alarm.
 func TestRollbackInRunningCluster(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		q := newQuorum(t)

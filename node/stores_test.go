@@ -143,6 +143,7 @@ func TestExchangeStateSurvivesRemoval(t *testing.T) {
 // TestConvertExchange gives exchanges copies by a policy, moves their stores to another group, and
 // takes the copies away by a call.
 func TestConvertExchange(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newStateful(t)

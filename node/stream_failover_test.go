@@ -58,6 +58,7 @@ func (c *three) call(i int, name string, r stream.Request) stream.Response {
 // Clients on two nodes write and read while the stream loses links, moves to other groups, and
 // loses its leader. Both readers get every message once, in the same order, with dense offsets.
 func TestStreamClientsOutliveLeaders(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		q := newSharedStream(t)
@@ -118,6 +119,7 @@ func TestStreamClientsOutliveLeaders(t *testing.T) {
 // The members and the leader of one stream change, and those of its neighbour do not. The smaller
 // of the two is the one that is copied. A node without a copy serves the stream.
 func TestChangeOneStream(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		q := newSharedStream(t)
@@ -188,6 +190,7 @@ func TestRecoverStream(t *testing.T) {
 // Exchanges with state and the dead letters of every kind of queue reach a stream, from the node
 // that leads it and from another.
 func TestEverythingFeedsStream(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)

@@ -17,6 +17,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 const smallRecords = 2 << 20
@@ -56,6 +57,7 @@ func (c *three) wantAudit(q *adminv1.GetAuditRequest, want ...string) *adminv1.G
 
 // The floods come through the node that does not lead the records.
 func TestLargestTenantLosesRecordsFirst(t *testing.T) {
+	testwait.Long(t)
 	withSmallRecords(t, 2, func(c *three, t *testing.T) {
 		c.keepHistory("q", "1h")
 		c.useVHost(1, time.Second)

@@ -11,10 +11,12 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestMovesWaitForDiskSpace has node 0 report a tight disk. All times are fake.
 func TestMovesWaitForDiskSpace(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)

@@ -15,6 +15,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // upgraded runs a test on a cluster that has come from an earlier release, with RabbitMQ's policies.
@@ -102,6 +103,7 @@ func TestFinishDiscardsOnlyByForce(t *testing.T) {
 }
 
 func TestBrokerLeavesTheWayBackOpen(t *testing.T) {
+	testwait.Long(t)
 	for _, from := range []meta.Release{meta.Release03, meta.Release04, meta.Release05} {
 		t.Run(from.String(), func(t *testing.T) {
 			upgraded(t, from, 2, func(c *three, t *testing.T) {

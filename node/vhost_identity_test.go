@@ -10,6 +10,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // useVHost publishes n messages to the queue q and n to no queue, and lets some time pass.
@@ -69,6 +70,7 @@ func (c *three) wantRates(n uint64) {
 }
 
 func TestNewVHostHasNoPast(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	const sampled, stored = 16 * time.Second, 3 * time.Minute
 	run := func(name string, nodes int, f func(*three)) {

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/cluster/auth"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -137,6 +138,7 @@ func TestPrivatePage(t *testing.T) {
 }
 
 func TestProfiles(t *testing.T) {
+	testwait.Long(t)
 	r := start(t)
 	as := func(name, password string) func(*nethttp.Request) {
 		return func(req *nethttp.Request) { req.SetBasicAuth(name, password) }

@@ -6,10 +6,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // TestPromtoolAlerts runs the tests of the alert rules.
 func TestPromtoolAlerts(t *testing.T) {
+	testwait.Long(t)
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
 		t.Skip("promtool is not installed; it is in the Debian package prometheus")

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/wire"
-	_ "github.com/brokerd/brokerd/test/kit/testwait" // seeds rapid
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func stringField(name, value string) wire.Field {
@@ -116,6 +116,7 @@ func TestShares(t *testing.T) {
 
 // Keys that are counters or share long prefixes are spread as well.
 func TestSharesOfSimilarKeys(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	weights := map[dest]int{1: 1, 2: 1, 3: 1, 4: 2, 5: 5}
 	tab := weighted(weights)

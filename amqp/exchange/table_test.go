@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 type dest uint64
@@ -307,7 +308,7 @@ func TestTopicManyWords(t *testing.T) {
 	tab = tab.With(Binding{Key: strings.Repeat("#.a.", 40) + "#", To: dest(2)})
 	tab = tab.With(Binding{Key: strings.Repeat("#.*.", 40) + "z", To: dest(3)})
 	tab = tab.With(Binding{Key: strings.Repeat("#.", 100) + "b", To: dest(4)})
-	for _, n := range []int{1, 39, 40, 41, 61, 62, 63, 64, 65, 1000, 40000} {
+	for _, n := range []int{1, 39, 40, 41, 61, 62, 63, 64, 65, 1000, testwait.Size(4000, 40000)} {
 		key := strings.Repeat("a.", n-1) + "a"
 		want := []dest{1}
 		if n >= 40 {

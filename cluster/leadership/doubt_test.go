@@ -52,6 +52,7 @@ func TestStopInDoubt(t *testing.T) {
 // TestStopWhileMoving completes a move after the old leader has begun to stop. Waiting requests
 // must not block the shutdown.
 func TestStopWhileMoving(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	a, b, q := startPair(t)
 	there := b.Handle(q)

@@ -64,6 +64,7 @@ func TestMoveRemembersDeadLetters(t *testing.T) {
 // TestDrainAwaitsSuccessor drains a node while a third one is slow to re-attach its clients. The
 // drain must not end before the queue resumes.
 func TestDrainAwaitsSuccessor(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	a, b, c, q := startThree(t)
 	testwait.Until(t, "b to lead", func() bool { return a.MoveQueue(t.Context(), "v", "q", "b") == nil })

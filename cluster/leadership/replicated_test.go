@@ -25,6 +25,7 @@ func TestStoreNotAskedBeforeRecover(t *testing.T) {
 // TestLeaderWithOldMetadata makes a node lead a group before it learns that a queue has left. An
 // engine for that queue would confirm messages that are never delivered.
 func TestLeaderWithOldMetadata(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	a, b, c, _ := startThree(t)
 	r, err := a.cluster.Propose(t.Context(), meta.DeclareReplicaGroup{Members: []string{"a", "b", "c"}, Preferred: "a", Size: 3})

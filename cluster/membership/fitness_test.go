@@ -32,6 +32,7 @@ func addVHost(t *testing.T, n *testNode, name string) {
 }
 
 func TestUnfitLeaderGivesUpAndReturns(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	a, b, _ := startTrio(t, 200*time.Millisecond)
 	run, why := a.Run(), errors.New("the disk hangs")
@@ -57,6 +58,7 @@ func TestUnfitLeaderGivesUpAndReturns(t *testing.T) {
 // TestUnfitLeaderDeclaresNobodyDown has a leader that cannot step down, because its disk hangs. It has
 // closed its links itself, so the others are not to blame.
 func TestUnfitLeaderDeclaresNobodyDown(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	a, b, c := startTrio(t, time.Second)
 	runs := [2]meta.Owner{b.Run(), c.Run()}

@@ -18,6 +18,7 @@ import (
 // once and with the id that was told, and what was refused is not. A read through another member
 // sees each acknowledgement at once.
 func TestClusterAgainstModel(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	root := t.TempDir()
 	checks, passed := 0, 0

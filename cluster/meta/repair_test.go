@@ -106,6 +106,7 @@ func TestLogOfBothReleases(t *testing.T) {
 // TestScrubRepairs damages the files of a sole member that runs. A start would refuse them; the
 // scrub writes them anew.
 func TestScrubRepairs(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	for name, damage := range map[string]func(t *testing.T, log, snapshot string){
 		"entry":       func(t *testing.T, log, _ string) { rot(t, log, "later", "lager") },

@@ -75,6 +75,7 @@ func wantEnded(t *testing.T, what string, c net.Conn) {
 }
 
 func TestCutLinkIsRelayed(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		options Options

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func letters(s string) []string { return strings.Split(s, "") }
@@ -95,7 +97,7 @@ func TestLeaders(t *testing.T) {
 func TestGrowthEndsEven(t *testing.T) {
 	for _, c := range []struct{ nodes, zones string }{{"abcd", ""}, {"abcde", ""}, {"abcdefg", ""}, {"abcdef", "112233"}} {
 		nodes, z := letters(c.nodes), zonesOf(c.zones)
-		for n := 5 * len(nodes); n < 100; n++ {
+		for n := 5 * len(nodes); n < testwait.Size(45, 100); n++ {
 			var queues []Queue
 			for i := range n {
 				queues = append(queues, Queue{ID: uint64(i), Type: "quorum", Home: Home{nodes[i%3], nodes[:3]}, Load: 1000 + i*7%50})

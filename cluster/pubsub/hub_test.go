@@ -16,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/cluster/routing"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestTrieAgreesWithMatch(t *testing.T) {
@@ -30,7 +31,7 @@ func TestTrieAgreesWithMatch(t *testing.T) {
 	}
 	var root *trie
 	model := map[string]*audience{}
-	for range 2000 {
+	for range testwait.Size(500, 2000) {
 		if f := path("a", "a.a", "", "$s", "+", "*", "#"); model[f] != nil {
 			root = root.with(convert.TopicRules{}, f, nil)
 			delete(model, f)

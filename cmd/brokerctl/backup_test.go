@@ -221,6 +221,7 @@ func TestBackupUnderLoad(t *testing.T) {
 // TestBackupKeepsMessagesAsTheyWere restores a virtual host beside itself and compares everything
 // that can be seen of the messages.
 func TestBackupKeepsMessagesAsTheyWere(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	nodes, _ := startNodes(t, "node")
 	n := nodes[0]
@@ -342,6 +343,7 @@ func (n *testNode) peekAll(t *testing.T, vhost, queue string) (list []map[string
 
 // TestBackupSeries makes backups one after another, each of which needs none of those before.
 func TestBackupSeries(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	nodes, _ := startNodes(t, "node")
 	n := nodes[0]

@@ -168,6 +168,7 @@ func TestRestoredClusterLosesNode(t *testing.T) {
 }
 
 func TestWatermarkBlocksPublishers(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	n := startOwn(t, "solo")
 	conn := n.dial()
@@ -192,6 +193,7 @@ func TestWatermarkBlocksPublishers(t *testing.T) {
 }
 
 func TestCommandsOfRabbitMQ4(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	n := startOwn(t, "solo")
 	n.script("-q ping", "ping -q", "--quiet -t 50 ping", "ping --timeout=50 --silent", "status --unit mb", "-q status", "-q check_running",

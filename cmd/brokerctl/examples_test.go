@@ -78,6 +78,7 @@ var toldEffect = regexp.MustCompile(`(?m)^brokerctl: ((queue|exchange) '[^']*'|q
 // compares what they print with golden files. The nodes take turns; with THOROUGH, what changes
 // nothing is asked of each.
 func TestExamples(t *testing.T) {
+	testwait.Long(t)
 	nodes := startCluster(t)
 	t.Chdir(t.TempDir())
 	t.Setenv("BROKERCTL_CONFIG", filepath.Join(t.TempDir(), "config.yaml"))

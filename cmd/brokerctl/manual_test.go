@@ -32,6 +32,7 @@ func TestManualCommands(t *testing.T) {
 
 // TestRetriesManual follows the guide to retries, and waits for the output that it shows.
 func TestRetriesManual(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	n := newNode(t, "node1")
 	page := testmanual.Pages(t, checkout())["docs/retries.md"]

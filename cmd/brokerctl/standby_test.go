@@ -90,6 +90,7 @@ func (s site) shows(role string, readiness int) {
 }
 
 func TestStandbyCommands(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	east, west, dir := startSites(t)
 	if all := west.run("status").out + west.run("cluster status").out + west.get("/metrics"); regexp.MustCompile("cluster_role|brokerd_standby").MatchString(all) {
@@ -148,6 +149,7 @@ func TestStandbyCommands(t *testing.T) {
 
 // TestStandbyManual types the guide into two clusters, and causes the events of its headings.
 func TestStandbyManual(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	east, west, dir := startSites(t)
 	testmust.Succeed(t, os.WriteFile(filepath.Join(dir, "secret"), []byte("p@ss/word\n"), 0o600))

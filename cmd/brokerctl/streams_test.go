@@ -72,6 +72,7 @@ func (n *testNode) seed(t *testing.T, name string, age time.Duration, first uint
 
 // TestStreamsManual types the commands of the manual, and compares the output that it shows.
 func TestStreamsManual(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	manual, err := os.ReadFile(filepath.Join(goldenDir, "../../../../docs/streams.md"))
 	if err != nil {

@@ -68,6 +68,7 @@ func (w interrupter) Write(b []byte) (int, error) {
 }
 
 func TestUndoSaysWhatItWaitsFor(t *testing.T) {
+	testwait.Long(t)
 	full := testcluster.StartOne(t, func(cfg *config.Config) { cfg.Store.MinFree = 1 << 50 })
 	testwait.Until(t, "the disk alarm", full.Broker().Cluster().DiskAlarm)
 	n := &testNode{dir: full.Config.DataDir}

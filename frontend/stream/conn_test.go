@@ -171,6 +171,7 @@ func (r *rig) exchange(t *testing.T, input []byte, hangUp bool) []byte {
 }
 
 func TestSilentClientIsDropped(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	if got := start(t, Options{}).exchange(t, handshake(1), false); !bytes.HasSuffix(got, ws.AppendFrame(nil, ws.Heartbeat)) {
 		t.Errorf("got %q, want heartbeats at the end", got)

@@ -139,6 +139,7 @@ func (f *failing) Fatalf(format string, args ...any) {
 }
 
 func TestMistakes(t *testing.T) {
+	testwait.Long(t)
 	leavesNothing(t)
 	start := func(opts ...brokertest.Option) func(testing.TB) {
 		return func(t testing.TB) { brokertest.Start(t, opts...) }

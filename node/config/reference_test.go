@@ -49,6 +49,7 @@ func TestExampleIsTheDefault(t *testing.T) {
 }
 
 func TestTableIsConsistent(t *testing.T) {
+	c := Default()
 	names, variables, flags := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	sections, last := map[string]bool{}, ""
 	for i := range keys {
@@ -65,7 +66,6 @@ func TestTableIsConsistent(t *testing.T) {
 			t.Errorf("section %s is not in one piece", top)
 		}
 		sections[top], last = true, top
-		c := Default()
 		if err := k.parse(c, k.format(c)); err != nil {
 			t.Errorf("default of %s is refused: %v", k.Name, err)
 		}

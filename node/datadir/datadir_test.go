@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func mustOpen(t *testing.T, path string) *Dir {
@@ -200,6 +202,7 @@ func TestRun(t *testing.T) {
 // TestDamagedFiles flips a bit in each byte of the small files. The id stays, and the run is right
 // or unknown. The directory begins with stray files.
 func TestDamagedFiles(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	path := t.TempDir()
 	for _, name := range []string{".DS_Store", "._LOCK", "Thumbs.db", "notes~"} {

@@ -73,7 +73,7 @@ func TestRapidIsSeeded(t *testing.T) {
 func TestFewProgramsLinkTheNode(t *testing.T) {
 	t.Parallel()
 	allowed := []string{
-		"cmd/brokerctl", "cmd/brokerd", "node", "node/brokertest", "test/compare/heuristics", "test/conformance",
+		"cmd/brokerctl", "cmd/brokerd", "node", "node/brokertest", "test/conformance",
 		"test/failover", "test/kit/testcluster", "test/management", "test/protocols", "test/rights", "test/simulation",
 	}
 	for program := range programsWith(t, "node") {

@@ -36,6 +36,7 @@ func declareHere(ch *amqp.Channel, name, kind string, expires time.Duration) err
 // Slow links stretch an expiry, and clients arrive in each of its phases. One that succeeds must
 // have its queue for another period.
 func TestUseMeetsExpiry(t *testing.T) {
+	testwait.Long(t)
 	testcluster.Run(t, func(t *testing.T) {
 		const expires, hop = 2 * time.Second, 10 * time.Millisecond
 		c := testcluster.Start(t, 3)

@@ -18,6 +18,7 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/teststomp"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // outage is a cluster whose node far is going to be cut off.
@@ -130,6 +131,7 @@ func TestShortOutageLosesNothing(t *testing.T) {
 }
 
 func TestShortOutageInAllProtocols(t *testing.T) {
+	testwait.Long(t)
 	withOutage(t, func(o outage) {
 		ctx, cancel := context.WithTimeout(o.Context(), time.Minute)
 		defer cancel()
@@ -198,6 +200,7 @@ func TestShortOutageInAllProtocols(t *testing.T) {
 }
 
 func TestLongOutageIsAccountedFor(t *testing.T) {
+	testwait.Long(t)
 	withOutage(t, func(o outage) {
 		owner, other, ch := o.channel(o.far), o.channel(o.far), o.confirming(o.near)
 		declare := func(ch *amqp.Channel, name string) func() bool {
@@ -300,6 +303,7 @@ func TestNodeThatStartsInAnOutageFreesAName(t *testing.T) {
 
 // The first reply arrives without its receipt, the second is in flight, and the third meets no link.
 func TestDirectRepliesOutlastALink(t *testing.T) {
+	testwait.Long(t)
 	withOutage(t, func(o outage) {
 		const replyTo = "amq.rabbitmq.reply-to"
 		o.durable(o.near, "requests", "classic")
@@ -333,6 +337,7 @@ func TestDirectRepliesOutlastALink(t *testing.T) {
 }
 
 func TestGetOutlastsALink(t *testing.T) {
+	testwait.Long(t)
 	withOutage(t, func(o outage) {
 		const delay = 20 * time.Millisecond
 		o.durable(o.far, "far", "classic")

@@ -9,11 +9,13 @@ import (
 
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // A classic queue keeps its consumer and its publishes while its link moves to a relay, also if the
 // new connection takes more than a second.
 func TestClassicQueueWaitsForARelay(t *testing.T) {
+	testwait.Long(t)
 	for _, delay := range []time.Duration{60 * time.Millisecond, 100 * time.Millisecond} {
 		t.Run(fmt.Sprint(delay), func(t *testing.T) {
 			testcluster.Run(t, func(t *testing.T) {

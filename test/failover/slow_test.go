@@ -15,6 +15,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 const sickDelay = 100 * time.Millisecond
@@ -112,6 +113,7 @@ func (w ward) checkDeadLetters() {
 }
 
 func TestSlowNode(t *testing.T) {
+	testwait.Long(t)
 	for _, resource := range []string{"disk", "network"} {
 		t.Run(resource, func(t *testing.T) {
 			testcluster.Run(t, func(t *testing.T) {

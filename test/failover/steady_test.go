@@ -10,11 +10,13 @@ import (
 
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // In a steady flow one follower gets its entries late, and queues share bodies. Neither follower's
 // disk may hold up confirms, and the leader's loss may take no confirmed message with it.
 func TestSteadyFanout(t *testing.T) {
+	testwait.Long(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 3)
 		conn := must(c.DialAMQP(c.Nodes[0].URL()))

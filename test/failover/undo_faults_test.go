@@ -17,6 +17,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // withUndo runs a test with six messages in a classic queue of the first node.
@@ -78,6 +79,7 @@ func TestOnlyASilentRestoreIsOvertaken(t *testing.T) {
 }
 
 func TestAShortDiskCostsOnlyTheLargestTenant(t *testing.T) {
+	testwait.Long(t)
 	withUndo(t, 3, func(t *testing.T, c *testcluster.Cluster, v *victim) {
 		b, short := v.n.Broker(), c.Nodes[1]
 		must(b.Cluster().Propose(t.Context(), meta.PutVHost{VHost: meta.VHost{Name: "large"}}))
@@ -133,6 +135,7 @@ func TestAWarningEndsWithTheRestore(t *testing.T) {
 
 // The last message does not double its entry.
 func TestACrashForgetsNoLoss(t *testing.T) {
+	testwait.Long(t)
 	withUndo(t, 3, func(t *testing.T, c *testcluster.Cluster, v *victim) {
 		home := v.n
 		v.settle(5, adminv1.AckMode_ACK_MODE_REJECT)

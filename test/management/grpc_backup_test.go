@@ -18,6 +18,7 @@ import (
 // TestRestoreSlowly fills a queue for longer than it would be there unused, and one that is deleted
 // meanwhile.
 func TestRestoreSlowly(t *testing.T) {
+	testwait.Long(t)
 	r := start(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

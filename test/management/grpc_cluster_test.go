@@ -247,6 +247,7 @@ func startClustered(t *testing.T, name string, join ...string) *rig {
 // TestWaitingDeadLetters has dead letters wait for a node that is down: they are in the stats of
 // their queue, its virtual host and its node.
 func TestWaitingDeadLetters(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	ctx := context.Background()
 	a := startClustered(t, "a")

@@ -84,6 +84,7 @@ func (r *rig) backUp(since *backup.Backup, format int) *backup.Backup {
 
 // Envelopes survive dead-lettering, a delay, a history, another node, a move and two conversions.
 func TestEnvelopesTravel(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	a := startClustered(t, "a")
 	nodes, err := adminv1.NewClusterServiceClient(a.local).ListNodes(t.Context(), &adminv1.ListNodesRequest{})

@@ -18,6 +18,7 @@ import (
 
 // Another brokerd plays RabbitMQ here. The tests with real ones are in test/e2e.
 func TestMigrationOverTLS(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	files, err := certs.Create(certs.Request{Dir: t.TempDir(), Nodes: []string{"old"}, Hosts: []string{"127.0.0.1"}, Valid: time.Hour})
 	must(t, err)

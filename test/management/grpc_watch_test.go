@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestWatchEvents(t *testing.T) {
@@ -113,6 +114,7 @@ func TestWatchLogs(t *testing.T) {
 // A reader that does not read is cut off, while the broker goes on and holds a bounded number of
 // lines for it.
 func TestSlowReaderIsCutOff(t *testing.T) {
+	testwait.Long(t)
 	r := start(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

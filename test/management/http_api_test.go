@@ -264,6 +264,7 @@ func TestObjects(t *testing.T) {
 // TestNodeOfQueue wishes for another node as the leader of a queue, for which the permissions of
 // the user count all the same.
 func TestNodeOfQueue(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	r := pair(t)[0]
 	r.user("stranger", "administrator", "")

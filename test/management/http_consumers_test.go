@@ -70,6 +70,7 @@ func (r *httpRig) activity(queue string) string {
 // TestActivity asks two nodes for the consumers of queues that the first one leads at first;
 // clients are at both.
 func TestActivity(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	nodes := pair(t)
 	consume := func(r *httpRig, queue, tag string, exclusive bool) *amqp.Channel {

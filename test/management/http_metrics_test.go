@@ -106,6 +106,7 @@ func TestMetricsOfCommitLatency(t *testing.T) {
 
 // TestMetricsByExchange interleaves three exchanges on one channel of a node that leads no queue.
 func TestMetricsByExchange(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	nodes := pair(t)
 	nodes[0].declareDurable("q", "classic", `, "x-queue-leader-locator": "client-local"`)
@@ -137,6 +138,7 @@ func TestMetricsByExchange(t *testing.T) {
 }
 
 func TestPublishersOfAQuorumQueue(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	nodes := pair(t)
 	r := nodes[0]

@@ -28,6 +28,7 @@ func (r *httpRig) names(path string) (list []string) {
 // TestOrder compares pages with the whole list: they are put in order in different ways, the list
 // by what it shows.
 func TestOrder(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	r := startHTTP(t)
 	r.expect(step{"PUT", "/api/vhosts/w", "", 201, ""}, step{"PUT", "/api/permissions/w/guest", `{"configure": ".*", "write": ".*", "read": ".*"}`, 204, ""},

@@ -239,6 +239,7 @@ func TestContentsOfAQuorumQueue(t *testing.T) {
 }
 
 func TestResetLoginsOfAnotherNode(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	nodes := pair(t)
 	nodes[1].ask("stranger", "GET", "/api/whoami", "")

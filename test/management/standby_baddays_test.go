@@ -17,6 +17,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
 	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // restart starts the first node, which the test has stopped.
@@ -65,6 +66,7 @@ func TestLostStoreOfPrimaryLeavesMessagesInUndo(t *testing.T) {
 }
 
 func TestRecoveredPrimaryIsFencedAndRescued(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startSource(t, 3), startSite(t, 1)
 		a.declare("c", "classic", nil)
@@ -85,6 +87,7 @@ func TestRecoveredPrimaryIsFencedAndRescued(t *testing.T) {
 }
 
 func TestRejoinInClustersThatDoNotServe(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startSource(t, 3), startSite(t, 3)
 		queues := []string{"c1", "c2", "c3"}
@@ -157,6 +160,7 @@ func TestSwitchoverTakesQoS2ForFullQueue(t *testing.T) {
 }
 
 func TestStandbyWithFullDiskCatchesUp(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
 		b.Nodes[0].FillDisk(10 << 20)
@@ -185,6 +189,7 @@ func TestStoredPasswordIsNotRedirected(t *testing.T) {
 }
 
 func TestRescueDisplacesAndRepeatsNothing(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startSource(t, 1), startSite(t, 3)
 		a.declare("q", "quorum", nil)

@@ -11,6 +11,7 @@ import (
 	ws "github.com/brokerd/brokerd/amqp/wirestream"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // delay is that of retries and delayed messages. It outlasts the switchovers and checks of a test.
@@ -77,6 +78,7 @@ func TestContentsAfterSwitchover(t *testing.T) {
 }
 
 func TestContentsAfterSwitchoverBack(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
 		a.play("untouched", create, change)
@@ -340,6 +342,7 @@ func retainedMessages(s *site, p phase, name string) {
 
 // The shovel reads from a third cluster, which would see a consumer of the standby.
 func TestShovelRunsOnlyOnPrimary(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
 		far := startSite(t, 1)

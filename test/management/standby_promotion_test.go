@@ -12,6 +12,7 @@ import (
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestPromotionAndRescue(t *testing.T) {
@@ -129,6 +130,7 @@ func TestDetachedStandbyLeavesPrimaryAlone(t *testing.T) {
 }
 
 func TestSwitchoverNeedsAllNodes(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startSource(t, 3), startSite(t, 1)
 		down := a.Nodes[2]
@@ -153,6 +155,7 @@ func TestSwitchoverNeedsAllNodes(t *testing.T) {
 }
 
 func TestUnreachableQueueIsNamed(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startSource(t, 3), startSite(t, 1)
 		down := a.Nodes[2]

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // withoutCopy checks that the standby catches up after an event with a small part of a backlog's bytes.
@@ -17,6 +19,7 @@ func withoutCopy(a, b *site, backlog int64, event string, f func()) {
 }
 
 func TestBacklogIsCopiedOnce(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		const backlog = 30 << 20
 		a, b := startSource(t, 1), startSite(t, 1)
@@ -42,6 +45,7 @@ func TestBacklogIsCopiedOnce(t *testing.T) {
 }
 
 func TestCrashesCopyNothingAgain(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		const backlog = 4 << 20
 		a, b := startSource(t, 3), startSite(t, 3)
@@ -74,6 +78,7 @@ func TestCrashesCopyNothingAgain(t *testing.T) {
 }
 
 func TestIdleQueuesCauseNoTraffic(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		const queues, rounds = 150, 20
 		a, b := startPair(t)

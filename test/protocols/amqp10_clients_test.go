@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // These tests hold what RabbitMQ's own clients expect. They run on fake time.
@@ -122,6 +123,7 @@ func (s simulated) streamPublisher(name string) func(size int) bool {
 }
 
 func TestStreamPublishersInAlarms(t *testing.T) {
+	testwait.Long(t)
 	aroundUpgrade(t, "[false]", "[true]", func(s simulated, name string) []any {
 		s.host.UseMemory(1 << 20)
 		s.ok(s.Adjust(map[string]string{"memory.limit": config.BlockPublishers}))

@@ -22,6 +22,7 @@ import (
 // TestCluster runs each case through the queue's leader and through another node. Then it moves a
 // queue and stops the leader of the others.
 func TestCluster(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	all := startAMQP10Cluster(t)
 	queues, every := []string{"classic", "quorum"}, []string{"classic", "quorum", "stream"}

@@ -14,6 +14,7 @@ import (
 )
 
 func TestCleanSessionsAcrossNodes(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	nodes := startMQTTCluster(t)
 	for _, step := range []struct {

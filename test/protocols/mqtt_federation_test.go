@@ -9,6 +9,7 @@ import (
 )
 
 func TestReadersOfBindingsKnowAllSubscriptions(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	nodes := startMQTTCluster(t, func(c *config.Config) { c.HTTP.Listen = "127.0.0.1:0" })
 	s := nodes[0]

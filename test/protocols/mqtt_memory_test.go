@@ -7,9 +7,11 @@ import (
 
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestStoresShareTheNodesMemory(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	s, large := startMQTT(t, func(c *config.Config) { c.HTTP.Listen, c.MQTT.MaxStoreMemory = "127.0.0.1:0", 1<<20 }), strings.Repeat("x", 300_000)
 	in := func(vhost string) mqttClient { return s.dial("c", resuming, credentials(vhost+":guest", "guest")) }

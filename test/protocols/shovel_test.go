@@ -137,6 +137,7 @@ func TestSourceExchange(t *testing.T) {
 }
 
 func TestRestartsRepeatNothing(t *testing.T) {
+	testwait.Long(t)
 	bothWays(t, func(t *testing.T, s *shovelSite) {
 		s.publish("", "from", numbered(5000)...)
 		s.set(keys{"src-prefetch-count": 10})

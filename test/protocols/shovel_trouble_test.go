@@ -158,6 +158,7 @@ func TestMessageTooLargeToPark(t *testing.T) {
 }
 
 func TestParkedMessagesBelongToTheirVHost(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		s, far := startShovelSite(t), startShovelSite(t)

@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // right is a set of what work depends on.
@@ -82,6 +83,9 @@ func TestWorkEndsWithItsRight(t *testing.T) {
 	t.Parallel()
 	for name, w := range ways {
 		t.Run(name, func(t *testing.T) {
+			if !slices.Contains([]string{"user deleted", "write removed", "token expired", "provider down", "group left"}, name) {
+				testwait.Long(t)
+			}
 			t.Parallel()
 			testcluster.Run(t, func(t *testing.T) {
 				nodes := 1 // each node asks providers by itself

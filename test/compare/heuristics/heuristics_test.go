@@ -1,3 +1,5 @@
+//go:build e2e
+
 // Package heuristics counts the work that the broker's batching heuristics save. The nodes run on
 // fake time, so the counts do not depend on the speed or the load of the machine. Each test fails
 // if its heuristic saves less than a tenth; off.sh prints the counts with and without it.

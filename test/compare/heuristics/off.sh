@@ -14,7 +14,7 @@ without cluster/replica/transport.go 's/t\.followers\.pace(id, p)/p/'
 without admin/definitions/apply.go 's/^const inFlight = .*/const inFlight = 1/'
 echo "{\"Replace\": {$overlay}}" >"$work/overlay.json"
 
-counts() { go test "$@" -v -count 3 ./test/compare/heuristics | grep -E '^ *(--- |heuristics_test.go)'; }
+counts() { go test "$@" -tags e2e -v -count 3 ./test/compare/heuristics | grep -E '^ *(--- |heuristics_test.go)'; }
 echo "on:"
 counts
 echo "off:"

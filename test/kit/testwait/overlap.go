@@ -2,9 +2,18 @@ package testwait
 
 import (
 	"flag"
+	"os"
 	"runtime"
+	"runtime/debug"
 	"strconv"
 )
+
+// Test programs have small heaps and make much garbage, so they collect it less often.
+func init() {
+	if os.Getenv("GOGC") == "" && !Thorough() {
+		debug.SetGCPercent(200)
+	}
+}
 
 // Overlap lets six parallel tests run at once, even with fewer processors. Call it from TestMain,
 // before flag.Parse, in packages whose tests wait for elections and timeouts. The flag -parallel
