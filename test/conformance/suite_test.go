@@ -139,6 +139,7 @@ func TestCases(t *testing.T) {
 
 // TestQuorumQueues plays the cases about queues against a node whose queues are quorum queues.
 func TestQuorumQueues(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	if subject.broker == nil {
 		t.Skip("needs a node in this process")
