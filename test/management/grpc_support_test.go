@@ -18,6 +18,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
 	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // plantSecrets puts "hush" wherever a secret or a body can go.
@@ -85,6 +86,7 @@ func unpack(t *testing.T, archive []byte) map[string]string {
 }
 
 func TestSupportArchive(t *testing.T) {
+	testwait.Long(t)
 	planted := regexp.MustCompile(`hush|aHVza|68757368`) // also in base64 and hex
 	atDesk(t, func(t *testing.T, d *desk) {
 		check := func(archive []byte, want map[string]string) map[string]string {

@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/test/kit/testdoc"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // The table of what lasts is in lasts_objects_test.go and lasts_messages_test.go, and its columns are
@@ -102,6 +103,9 @@ func TestWhatLasts(t *testing.T) {
 	t.Parallel()
 	for column, path := range lastingPaths {
 		t.Run(path.name, func(t *testing.T) {
+			if column > 0 {
+				testwait.Long(t)
+			}
 			simulate(t, func(t *testing.T) { walkPath(t, column) })
 		})
 	}

@@ -64,6 +64,7 @@ func (s *site) verifyAll(last time.Time, prefixes ...string) {
 }
 
 func TestContentsAfterSwitchover(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startSource(t, 1), startSite(t, 1)
 		a.play("copied", create, change)

@@ -12,6 +12,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testdir"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // cannotFollow checks that follow is refused, and changes neither role nor definitions.
@@ -152,6 +153,7 @@ func TestCallWithoutRequestHoldsUpNoSwitchover(t *testing.T) {
 }
 
 func TestSlowRedriveHoldsUpNoSwitchover(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
 		a.declare("target", "quorum", nil)

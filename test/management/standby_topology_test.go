@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // everyKind has a definition of each kind. Its number changes all that can be changed.
@@ -25,6 +26,7 @@ const everyKind = `{
  {"vhost": "v", "source": "amq.direct", "destination": "x", "destination_type": "exchange", "routing_key": "k%[1]d", "arguments": {}}]}`
 
 func TestDefinitionsFollow(t *testing.T) {
+	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startSource(t, 1), startSite(t, 1)
 		b.putUser("replaced", password, "administrator")

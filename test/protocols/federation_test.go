@@ -62,6 +62,7 @@ func TestExchangesAndQueues(t *testing.T) {
 }
 
 func TestClustersOfOneName(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		a, b, c := startFederated(t), startFederated(t), startFederated(t)
@@ -136,6 +137,7 @@ func TestBufferOutlivesTheLink(t *testing.T) {
 }
 
 func TestBufferIsReplacedWithoutAGap(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	b := startFederated(t)
 	testsite.ReplaceBuffer(t, b.site("up"), b.site("down"))

@@ -37,6 +37,7 @@ func TestCountSurvivesTheNode(t *testing.T) {
 }
 
 func TestExportAndImportGrantNoRights(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	from := startShovelSite(t)
 	pat := from.addUser("pat", ".*")

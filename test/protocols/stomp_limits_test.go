@@ -7,9 +7,11 @@ import (
 
 	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func TestTransactionLimits(t *testing.T) {
+	testwait.Long(t)
 	const mib = 1 << 20
 	s := startSTOMP(t, func(c *config.Config) { c.Memory.Limit = 64 << 30 }) // no alarm, whatever the process uses
 	send := "SEND|destination:/topic/a|transaction:t||" + strings.Repeat("x", mib)
