@@ -153,7 +153,7 @@ func (u *usage) admitClient(a *Access, what string) error {
 	if v := u.accounts[quota.Owner{Name: a.vhost}]; v == nil || a.broker.hasObjectRoom(a.vhost) || v.clientBytes(u.full) < u.objects.Size()/clientReserve {
 		return nil
 	}
-	return errNotAllowed("%s refused: "+shareUsedUp, what, a.vhost)
+	return errClientLimit("%s refused: "+shareUsedUp, what, a.vhost)
 }
 
 // CheckShare returns 530 if the clients of the vhost may take no more memory. what names the object

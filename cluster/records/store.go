@@ -153,7 +153,7 @@ func (s *Store) Publish(ctx context.Context, q *meta.Queue, list ...*queue.Publi
 	if h == nil || !s.awaitEngine(ctx, q.ID, h) {
 		return ErrUnavailable
 	}
-	if queue.PublishAndWait(ctx.Done(), h, list...) != queue.Stored {
+	if queue.PublishAndWait(ctx.Done(), h, list...) != queue.Stored || s.opts.State().Deleted(q.ID) {
 		return cmp.Or(ctx.Err(), ErrUnavailable)
 	}
 	return nil
