@@ -140,6 +140,8 @@ func TestPreviewOfNewSettings(t *testing.T) {
 			{"quorum", `"message-ttl": 9`, none, 0, 0, false},
 			{"quorum", `"message-ttl": 9, ` + letters, `"message-ttl": 9, ` + letters, 0, 0, false},
 			{"quorum", `"message-ttl": 9, ` + letters, `"message-ttl": 9`, 200, 200, true},
+			{"quorum", `"message-ttl": 9`, `"message-ttl": 9, "max-delivery-rate": "1/m"`, 200, 200, false},
+			{"quorum", none, `"max-delivery-rate": "1/m"`, 0, 0, false},
 			{"quorum", none, `"expires": 9`, 207, 200, true},
 			{"quorum", `"delivery-limit": -1`, none, 0, 0, true},
 			{"quorum", `"dead-letter-strategy": "at-least-once", ` + rejecting + `, ` + letters, letters, 7, 0, true},

@@ -79,6 +79,9 @@ func (c *comparison) expiresOtherwise(b *backlog, was, will limits) bool {
 	if (b.moved || c.Rules != nil) && (tighter(was.ttl, will.ttl) || tighter(was.age, will.age)) {
 		return true
 	}
+	if was.ttl >= 0 && b.will.set.DeliveryRate.Below(b.was.set.DeliveryRate) { // they wait longer
+		return true
+	}
 	return was.ttl >= 0 && was.route.set && c.rerouted(b, was.route, will.route)
 }
 

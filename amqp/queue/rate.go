@@ -31,11 +31,16 @@ func ParseRate(text string) Rate {
 // Limits reports whether r is a limit.
 func (r Rate) Limits() bool { return r.Count > 0 }
 
-// PerSecond returns the deliveries that r allows in a second. r must be a limit.
-func (r Rate) PerSecond() float64 { return float64(r.Count) / float64(r.Seconds) }
+// perSecond returns the deliveries that r allows in a second. r must be a limit.
+func (r Rate) perSecond() float64 { return float64(r.Count) / float64(r.Seconds) }
 
-// Burst returns how many deliveries a period may have beyond its share of r.
-func (r Rate) Burst() float64 { return 1 + r.PerSecond()*rateSlack.Seconds() }
+// Below reports whether r allows fewer deliveries than other.
+func (r Rate) Below(other Rate) bool {
+	return r.Limits() && (!other.Limits() || r.perSecond() < other.perSecond())
+}
+
+// burst returns how many deliveries a period may have beyond its share of r.
+func (r Rate) burst() float64 { return 1 + r.perSecond()*rateSlack.Seconds() }
 
 const (
 	// rateSlack is how late the runner may wake without falling short of the rate.
@@ -53,7 +58,7 @@ const (
 type throttle struct {
 	q        *Queue
 	rate     Rate
-	tokens   float64   // at most rate.Burst()
+	tokens   float64   // at most rate.burst()
 	filled   time.Time // when tokens was computed; zero while another engine may be delivering
 	refilled bool      // in this round
 	timer    *time.Timer
@@ -69,6 +74,9 @@ func newThrottle(q *Queue, o *Options) *throttle {
 	recovers := r != nil && (!o.Replicated || r.Mark > implicitMark || len(r.Blocks) > 0)
 	if t != nil && (recovers || o.Incoming != nil) {
 		t.forfeit()
+		if q.may(operate) && o.Settings.Role != Copy { // its predecessor has ended
+			t.filled = time.Now()
+		}
 	}
 	return t
 }
@@ -79,7 +87,7 @@ func (t *throttle) withRate(q *Queue, rate Rate) *throttle {
 	case t == nil && !rate.Limits():
 		return nil
 	case t == nil:
-		return &throttle{q: q, rate: rate, tokens: rate.Burst(), filled: time.Now()}
+		return &throttle{q: q, rate: rate, tokens: rate.burst(), filled: time.Now()}
 	case !rate.Limits():
 		t.stopTimer()
 		q.waits.throttled.Store(0)
@@ -91,11 +99,11 @@ func (t *throttle) withRate(q *Queue, rate Rate) *throttle {
 	t.stopTimer()
 	t.rate = rate
 	t.refilled = false // New configures outside a round
-	t.tokens = min(t.tokens, rate.Burst())
+	t.tokens = min(t.tokens, rate.burst())
 	return t
 }
 
-// forfeit empties the bucket. It stays empty until the next refill.
+// forfeit empties the bucket. It stays empty until this engine has taken over.
 func (t *throttle) forfeit() { t.tokens, t.filled = 0, time.Time{} }
 
 // refill is called before the queue delivers. It acts once a round: a token that came after dispatch
@@ -110,8 +118,8 @@ func (t *throttle) refill() {
 func (t *throttle) earn() {
 	now := time.Now()
 	if !t.filled.IsZero() {
-		earned := now.Sub(t.filled).Seconds() * t.rate.PerSecond()
-		t.tokens = min(t.tokens+earned, t.rate.Burst())
+		earned := now.Sub(t.filled).Seconds() * t.rate.perSecond()
+		t.tokens = min(t.tokens+earned, t.rate.burst())
 	}
 	t.filled, t.refilled = now, true
 }
@@ -124,7 +132,8 @@ func (t *throttle) allow(n int) int {
 	return min(n, int(t.tokens))
 }
 
-// spend counts n deliveries, which allow has granted.
+// spend counts n deliveries, which allow has granted. Those that come back unseen get no refund: the
+// bucket has refilled meanwhile, so it would exceed the burst.
 func (t *throttle) spend(n int) {
 	if t != nil {
 		t.tokens -= float64(n)
@@ -137,6 +146,11 @@ func (t *throttle) exhausted() bool { return t != nil && t.tokens < 1 }
 // holdsBack reports whether the rate stands between a ready message and a consumer with room.
 func (t *throttle) holdsBack() bool {
 	return t.exhausted() && t.q.backlog.readyN > 0 && !t.q.consumers.ready.empty()
+}
+
+// causesBacklog reports whether the rate, and not the consumers, has lately made messages wait.
+func (t *throttle) causesBacklog() bool {
+	return t != nil && (t.exhausted() || t.q.opts.Now()-t.q.waits.throttled.Load() < fullFor)
 }
 
 // refusesGet reports whether a Get must find nothing although messages are ready.
@@ -157,6 +171,8 @@ func (t *throttle) endRound() {
 	t.refilled = false
 	if q.life.isCopy() { // the primary delivers
 		t.forfeit()
+	} else if t.filled.IsZero() && q.may(operate) { // it has taken over, but is paused
+		t.filled = time.Now()
 	}
 	if q.may(deliver) && t.holdsBack() {
 		set(&q.waits.throttled, stillThrottled)
@@ -174,7 +190,7 @@ func (t *throttle) wakeForToken() {
 	if t.due.After(now) {
 		return
 	}
-	seconds := (1 - t.tokens) / t.rate.PerSecond()
+	seconds := (1 - t.tokens) / t.rate.perSecond()
 	wait := max(time.Duration(seconds*float64(time.Second))+1, rateTick)
 	t.due = now.Add(wait)
 	if t.timer == nil {

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/brokerd/brokerd/amqp/block"
 )
 
 // ratedQueue is a transient queue with a delivery rate, in fake time.
@@ -149,5 +151,20 @@ func TestRateEndsDemand(t *testing.T) {
 		if after := d.wanted.Load(); !before || after {
 			q.t.Errorf("demand was %t and is %t, want it to end", before, after)
 		}
+	})
+}
+
+func TestRateAfterRestart(t *testing.T) {
+	withRatedQueue(t, "1/h", func(q *ratedQueue) {
+		q.settings.Paused = true
+		q.Queue = New(Options{ID: 2, Log: newScriptLog(), Settings: q.settings, Now: q.opts.Now, Recovered: &block.Recovered{}})
+		defer q.Stop()
+		time.Sleep(59 * time.Minute)
+		q.settings.Paused = false
+		q.Configure(q.settings)
+		publishKeyed(q.Queue, 0, 2, 2)
+		q.addConsumer()
+		q.expect(59*time.Second, 0)
+		q.expect(2*time.Second, 1)
 	})
 }

@@ -200,7 +200,7 @@ func keyOf(name string) int {
 // less reports whether v wins over w under the rules minimum, limit and slowest.
 func (r rule) less(v, w value) bool {
 	if r == slowest {
-		return queue.ParseRate(v.text).PerSecond() < queue.ParseRate(w.text).PerSecond()
+		return queue.ParseRate(v.text).Below(queue.ParseRate(w.text))
 	}
 	if r == limit && (v.number < 0 || w.number < 0) {
 		return w.number < 0 && v.number >= 0

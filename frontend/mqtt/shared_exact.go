@@ -99,11 +99,13 @@ func (f *feed) took(list []*flight, won []bool) {
 	f.pump()
 }
 
-// giveUpCopies settles the originals, unless the client is what the copies wait for.
+// giveUpCopies settles the originals, unless the copies wait for the client, or in a session's queue
+// that is paused or has a delivery rate.
 func (f *feed) giveUpCopies() {
+	session, _ := f.persistent.handle.Status() // a queue that does not answer counts as empty
 	f.conn.Out.Lock()
 	defer f.conn.Out.UnlockAndWrite()
-	if w := &f.conn.window; f.running && w.used >= w.size {
+	if w := &f.conn.window; f.running && (w.used >= w.size || session.Ready > 0) {
 		f.overdue.Reset(copyTime)
 		return
 	}

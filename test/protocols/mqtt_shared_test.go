@@ -55,6 +55,28 @@ func TestSharedQoS2ReachesNoSecondMember(t *testing.T) {
 	})
 }
 
+func TestSessionWithARateHoardsNoSharedMessages(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 1)
+		s := mqttSiteAt(t, c.Nodes[0])
+		s.policy("slow", `{"max-delivery-rate": "1/h"}`)
+		dial := func(id string) mqttClient {
+			m := mq.Connect{Version: mq.V5, ClientID: []byte(id), User: []byte("guest"), Password: []byte("guest")}
+			resuming(&m)
+			property(mq.ReceiveMaximum, 1)(&m)
+			return mqttClient{must(testmqtt.Connect(must(c.Dial(t.Context(), c.Nodes[0].MQTT())), m)), s}
+		}
+		p, slow := dial("p"), dial("slow").subscribe(2, "$share/g/t")
+		for _, payload := range []string{"delivered", "waits for the rate", "free"} {
+			p.publish(message("t", payload, 2))
+		}
+		slow.take("t", "delivered", 2)
+		time.Sleep(time.Minute)
+		dial("other").subscribe(2, "$share/g/t").take("t", "free", 2)
+	})
+}
+
 func TestSharedQoS2WaitsForTheUpgrade(t *testing.T) {
 	t.Parallel()
 	s := startMQTT(t, testcluster.UpgradedFrom(t, meta.Release03))
