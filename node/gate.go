@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/brokerd/brokerd/admin/definitions"
@@ -9,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/frontend/shovel"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // gate holds back what a node does unasked until it knows its cluster's role. A start passes it in
@@ -23,6 +25,9 @@ import (
 // A later change of the role imports no file, because that could revive users or discard messages.
 type gate struct {
 	node *Node
+	// unshared are the configured shovels that the pair has not had during this run. Any other that is
+	// missing was removed by a later configuration than this node's. followRole owns it.
+	unshared []config.Shovel
 	// provision sets the rest, which is read-only afterwards.
 	served bool   // the role for which it has provided
 	digest string // of the definitions with which the node has started; "" for none
@@ -82,7 +87,7 @@ func (g *gate) provision(ctx context.Context) error {
 func (g *gate) open() {
 	n := g.node
 	n.jobs.Start(n.server)
-	if g.digest == "" && len(n.cfg.Links.Shovels)+len(configuredShovels(n.broker.State(), n.broker.NodeID())) == 0 {
+	if g.digest == "" && len(n.cfg.Links.Shovels) == 0 {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -95,8 +100,10 @@ func (g *gate) open() {
 
 func (g *gate) followRole(ctx context.Context) {
 	n := g.node
+	g.unshared = slices.Clone(n.cfg.Links.Shovels)
 	for served := g.served; ctx.Err() == nil; {
 		changed := n.jobs.Changed()
+		g.noteShared()
 		var retry <-chan time.Time
 		if serves := n.broker.State().Serves(); serves != served {
 			if err := g.provideFor(ctx, serves); err == nil {
@@ -127,10 +134,23 @@ func (g *gate) provideFor(ctx context.Context, serves bool) error {
 		n.log.Warn("the definitions have changed, and the next start of this node imports them", "path", n.definitionsPath())
 	}
 	g.redeclare(ctx) // Prepare has run on one node only, and for a limited time
-	if n.broker.State().Pairing().Rehearses() {
-		return nil // its shovels would take messages that are meant for the primary
+	return n.addShovels(ctx, g.unshared)
+}
+
+// noteShared updates unshared.
+func (g *gate) noteShared() {
+	n := g.node
+	role := n.broker.State().Pairing().Role
+	if len(g.unshared) == 0 || role == meta.Unpaired {
+		return
 	}
-	return n.setShovels(ctx)
+	if role == meta.Standby && n.standby.Status().GetCompleteUntil() == nil {
+		return // it may still have its own definitions
+	}
+	g.unshared = slices.DeleteFunc(g.unshared, func(s config.Shovel) bool {
+		_, exists := n.staticParameter(s)
+		return exists
+	})
 }
 
 // Prepare implements standby.Configuration.

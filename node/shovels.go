@@ -12,6 +12,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/shovel"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // shovelsParameter, followed by a node's ID, names the global parameter that lists the shovels of
@@ -39,13 +40,47 @@ func staticName(s *meta.State, vhost, name string) string {
 	}
 }
 
+// staticParameter returns the parameter of a configured shovel without a value, and whether it exists.
+func (n *Node) staticParameter(s config.Shovel) (p meta.Parameter, exists bool) {
+	state, vhost := n.broker.State(), cmp.Or(s.VHost, n.cfg.DefaultVHost)
+	p = meta.Parameter{VHost: vhost, Component: shovel.Component, Name: staticName(state, vhost, s.Name)}
+	return p, state.Parameter(p.VHost, p.Component, p.Name) != nil
+}
+
+// addShovels is setShovels for a configuration that may be outdated. It stores the missing ones among
+// wanted, and changes or deletes none.
+func (n *Node) addShovels(ctx context.Context, wanted []config.Shovel) error {
+	ctx = cluster.WithAuthor(ctx, meta.Author{Administrator: true})
+	self := n.broker.NodeID()
+	listed := configuredShovels(n.broker.State(), self)
+	for _, s := range n.cfg.Links.Shovels { // so that a start without one of them deletes it
+		if p, _ := n.staticParameter(s); !slices.Contains(listed, shovelName{p.VHost, p.Name}) {
+			listed = append(listed, shovelName{p.VHost, p.Name})
+		}
+	}
+	if len(listed) == 0 {
+		return nil
+	}
+	if err := n.putChanged(ctx, meta.Parameter{Name: shovelsParameter + self}, listed); err != nil {
+		return err
+	}
+	for _, s := range wanted {
+		if p, exists := n.staticParameter(s); !exists {
+			if err := n.putChanged(ctx, p, shovel.Static(s.Definition)); err != nil {
+				return fmt.Errorf("links.shovels: %s: %w", s.Name, err)
+			}
+		}
+	}
+	return nil
+}
+
 // setShovels stores links.shovels as parameters, and deletes those that only this node had listed.
 func (n *Node) setShovels(ctx context.Context) error {
 	ctx = cluster.WithAuthor(ctx, meta.Author{Administrator: true})
 	listed := []shovelName{}
 	for _, s := range n.cfg.Links.Shovels {
-		p := meta.Parameter{VHost: cmp.Or(s.VHost, n.cfg.DefaultVHost), Component: shovel.Component, Name: s.Name}
-		if p.Name = staticName(n.broker.State(), p.VHost, s.Name); p.Name != s.Name {
+		p, _ := n.staticParameter(s)
+		if p.Name != s.Name {
 			n.log.Warn("a static shovel is renamed, because a dynamic one had its name", "vhost", p.VHost, "name", p.Name)
 		}
 		if err := n.putChanged(ctx, p, shovel.Static(s.Definition)); err != nil {
@@ -81,8 +116,16 @@ func (n *Node) putChanged(ctx context.Context, p meta.Parameter, value any) (err
 	}
 	s := n.broker.State()
 	old := s.Parameter(p.VHost, p.Component, p.Name)
-	// A rehearsal has disabled its links, which would take messages that are meant for the primary.
-	if old == nil || !bytes.Equal(old.Value, p.Value) || (!old.Enabled() && !s.Pairing().Rehearses()) {
+	enabled := old != nil && old.Enabled()
+	// The shovels of a rehearsal would take messages that are meant for the primary. Only an operator
+	// enables them.
+	heldBack := !enabled && p.Component == shovel.Component && s.Pairing().Rehearses()
+	switch {
+	case old != nil && bytes.Equal(old.Value, p.Value) && (enabled || heldBack):
+	case heldBack:
+		n.log.Warn("a static shovel is stored disabled, because the cluster is a detached copy", "vhost", p.VHost, "name", p.Name)
+		_, err = n.broker.Cluster().Propose(ctx, meta.PutParameter{Parameter: p})
+	default:
 		_, err = n.broker.Admin().PutParameter(ctx, p)
 	}
 	return err

@@ -44,10 +44,15 @@ func RestoreLoaded(ctx context.Context, b *cluster.Broker, digest string) error 
 // the primary's definitions replace it. A later one waits for a start as the primary, unless the
 // other cluster has imported it.
 func PassOver(ctx context.Context, b *cluster.Broker, digest string) error {
-	if s := b.State(); storedDigest(s, ownDigest) != "" && digest != LastLoaded(s) {
-		return nil
+	s := b.State()
+	own := storedDigest(s, ownDigest)
+	if role := s.Pairing().Role; own == "" && (role == meta.Yielding || role == meta.Superseded) {
+		own = LastLoaded(s) // it has copied nothing yet, so that import was its own
 	}
-	return storeDigest(ctx, b, ownDigest, digest)
+	if own == "" || digest == LastLoaded(s) {
+		own = digest
+	}
+	return storeDigest(ctx, b, ownDigest, own)
 }
 
 func noteLoaded(ctx context.Context, b *cluster.Broker, digest string) error {

@@ -166,8 +166,46 @@ func TestStaticShovelsRespectTheRole(t *testing.T) {
 		a.awaitCopy()
 		b.ok(b.pair.DetachStandby(b.ctx, &adminv1.DetachStandbyRequest{}))
 		a.promote()
+		shovelling("added")(a.Nodes[0].Config)
 		a.stopAndStart()
-		a.equal("the shovel of a rehearsal is enabled", a.state().Parameter("/", "shovel", "east").Enabled(), false)
+		for _, name := range []string{"east", "added"} {
+			a.equal(name+" is enabled in a rehearsal", a.state().Parameter("/", "shovel", name).Enabled(), false)
+		}
+	})
+}
+
+func TestSwitchoverRevertsNoStaticShovel(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		changed, removed := shovelling("changed"), shovelling("removed")
+		a, b := startSource(t, 1, changed, removed), startSite(t, 1, changed, removed)
+		time.Sleep(2 * time.Second)
+		b.ok(b.pair.FollowPrimary(b.ctx, &adminv1.FollowPrimaryRequest{Url: a.url(), OwnAddresses: b.addresses(), Discard: true}))
+		b.awaitCopy()
+		a.must(a.Nodes[0].Stop())
+		links := &a.Nodes[0].Config.Links
+		links.Shovels = links.Shovels[:1]
+		links.Shovels[0].Definition["dest-queue"] = "elsewhere"
+		a.must(a.StartAll())
+		b.takeOver(a)
+		time.Sleep(time.Second)
+		b.equal("the removed shovel is back", b.state().Parameter("/", "shovel", "removed") != nil, false)
+		b.equal("the change has lasted", strings.Contains(string(b.state().Parameter("/", "shovel", "changed").Value), "elsewhere"), true)
+	})
+}
+
+func TestFormerPrimaryReturnsWithAnotherFile(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startSource(t, 1, loading(t, 1)), startSite(t, 1)
+		a.imported("at first", true)
+		b.follow(a)
+		a.Nodes[0].Kill()
+		b.promote()
+		loading(t, 2)(a.Nodes[0].Config)
+		a.must(a.StartAll())
+		a.ok(a.pair.FollowPrimary(a.ctx, &adminv1.FollowPrimaryRequest{Discard: true}))
+		a.takeOver(b)
+		a.stopAndStart()
+		a.imported("at its next start as the primary", true)
 	})
 }
 
