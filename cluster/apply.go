@@ -89,6 +89,9 @@ func (b *Broker) takeEffect(old, new *meta.State, changes []meta.Change) (ending
 			groups = true
 		case *meta.Node:
 			members = true
+			if c.Deleted() {
+				b.records.history.Removed(e)
+			}
 			if !c.Deleted() && b.cluster.Ended(e) { // a node that is removed learns that from others
 				ending = append(ending, b.usage.revokeOwners())
 			}

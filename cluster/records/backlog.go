@@ -36,6 +36,11 @@ type header struct {
 	Loss      loss `json:",omitzero"`
 }
 
+func (h header) line() []byte {
+	line, _ := json.Marshal(h) // no field can fail
+	return append(line, '\n')
+}
+
 // record is a batch that is ready to be stored. A spool keeps the exported fields.
 type record struct {
 	Stream          string
@@ -155,8 +160,7 @@ func (q *backlog) take(h header) (taken []*record, behind bool) {
 	for name, l := range q.lanes {
 		b := l.batches[0]
 		h.Seq, h.Time, h.Restarted, h.Loss = b.seq, b.last, l.restarted, b.loss
-		line, _ := json.Marshal(h) // no field can fail
-		taken = append(taken, &record{Stream: name, Header: append(line, '\n'), Entries: b.Entries, Count: b.count, seq: b.seq})
+		taken = append(taken, &record{Stream: name, Header: h.line(), Entries: b.Entries, Count: b.count, seq: b.seq})
 		q.bytes -= len(b.Entries)
 		if *l = (lane{batches: slices.Delete(l.batches, 0, 1), bytes: l.bytes - len(b.Entries)}); len(l.batches) == 0 {
 			delete(q.lanes, name)

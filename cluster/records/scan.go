@@ -112,7 +112,8 @@ func (s *scan) batch(data []byte) bool {
 	if h.Seq <= s.seen[r] {
 		return true
 	}
-	if s.seen[r] = h.Seq; h.Time.After(s.latest[r].Time) {
+	s.seen[r] = h.Seq
+	if !h.Time.Before(s.latest[r].Time) { // the note of Writer.Removed has no time
 		s.latest[r] = h
 	}
 	if h.Restarted {

@@ -98,6 +98,18 @@ func (w *Writer) Restarted() {
 	w.wake()
 }
 
+// Removed stores that the last entries of a node that has left the cluster may be missing. The note
+// is an empty batch in that node's name, without a time, for the case that it has stored none itself.
+func (w *Writer) Removed(id, name string) {
+	if id == w.store.opts.NodeID || w.store.Allowed() != nil {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.sealed = append(w.sealed, &record{Stream: w.opts.Name, Header: header{Node: id, Name: name, Seq: 1}.line()})
+	w.wake()
+}
+
 // wake starts run unless it is running. mu is held.
 func (w *Writer) wake() { w.running = w.running || w.store.opts.Tasks.Spawn(w.run) }
 

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -63,15 +64,30 @@ func (r *Recorder) Follow(s *meta.State, compiled map[string]*policy.Live) {
 
 // Restarted notes a gap in each stream that the node's previous run may have had events for.
 func (r *Recorder) Restarted() {
+	for _, w := range r.inUse() {
+		w.Restarted()
+	}
+}
+
+// Removed notes a gap in each stream that a node that has left the cluster may have had events for.
+func (r *Recorder) Removed(n *meta.Node) {
+	for _, w := range r.inUse() {
+		w.Removed(n.Name, cmp.Or(n.DisplayName, n.Name))
+	}
+}
+
+// inUse returns the Writers whose streams have events, or get them under the current policies.
+func (r *Recorder) inUse() (list records.Writers) {
 	for i, w := range r.Writers {
 		used := w.Used()
 		for p := range r.state().Policies() {
 			used = used || r.OnIn(p.VHost) && Asked(p) > 0 && streamFor(Asked(p)) == i
 		}
 		if used {
-			w.Restarted()
+			list = append(list, w)
 		}
 	}
+	return list
 }
 
 // On reports whether any policy asks for history. r may be nil.
