@@ -86,6 +86,11 @@ type Options struct {
 	onLog func(format string)
 }
 
+// Disk is a machine.Simulator that takes over the store's syncs, to know what a power cut may undo.
+type Disk interface {
+	SyncData(*os.File) error
+}
+
 // partLen is the length of the parts that a longer value is split into. Badger refuses a value
 // longer than a value-log file.
 const partLen = 8 << 20
@@ -106,6 +111,9 @@ func (o *Options) setDefaults() {
 	}
 	o.keysLag = cmp.Or(o.keysLag, 100*time.Millisecond)
 	o.tick = cmp.Or(o.tick, time.Second)
+	if disk, ok := o.Machine.Simulator.(Disk); ok {
+		o.datasync = disk.SyncData
+	}
 	if o.datasync == nil {
 		o.datasync = durable.SyncData
 	}

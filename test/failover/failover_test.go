@@ -24,7 +24,7 @@ func TestScripts(t *testing.T) {
 			t.Parallel()
 			want := string(must(os.ReadFile(filepath.Join("testdata", file.Name()))))
 			testcluster.Run(t, func(t *testing.T) {
-				s := &script{t: t, cluster: testcluster.Start(t, 3), channels: map[string]*amqp.Channel{}, consumers: map[string]*consumer{}}
+				s := &script{t: t, cluster: testcluster.Start(t, 3, testcluster.SyncStore), channels: map[string]*amqp.Channel{}, consumers: map[string]*consumer{}}
 				if got := s.play(want); got != want {
 					t.Errorf("the transcript differs from the file:\n%s", got)
 				}

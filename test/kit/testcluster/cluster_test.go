@@ -56,7 +56,7 @@ func TestFaults(t *testing.T) {
 
 func survive(t *testing.T, fault func(*Node)) {
 	const messages = 20
-	c := Start(t, 3)
+	c := Start(t, 3, SyncStore)
 	n := c.Nodes[0]
 	ch, admin := channel(t, n), n.Admin()
 	queues := map[string]amqp.Table{"classic": nil, "quorum": nil, "stream": {"x-stream-offset": "first"}}

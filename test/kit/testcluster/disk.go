@@ -41,6 +41,9 @@ type disk struct {
 	// durable has the synced content of each sector that was written since, by the file's path in
 	// the data directory and by position.
 	durable map[string]map[int64][]byte
+
+	logs       map[string]syncedLog // of the store, by the same paths
+	keysSynced time.Time
 }
 
 func (d *disk) setDelay(delay time.Duration) {
@@ -98,6 +101,10 @@ func (d *disk) await(exited <-chan struct{}) {
 func (d *disk) reboot(dir string) (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	for name := range d.logs {
+		err = errors.Join(err, d.noteUnsyncedLog(dir, name))
+	}
+	clear(d.logs)
 	d.boots++
 	rng := rand.New(rand.NewPCG(d.seed, d.boots))
 	for _, name := range slices.Sorted(maps.Keys(d.durable)) {
@@ -116,7 +123,7 @@ func (d *disk) reboot(dir string) (err error) {
 		}
 		err = errors.Join(err, f.Close())
 	}
-	d.durable = nil
+	clear(d.durable)
 	return err
 }
 
@@ -182,9 +189,6 @@ func (c cached) change(f func(map[string]map[int64][]byte)) {
 	d := &c.p.n.disk
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.durable == nil {
-		d.durable = map[string]map[int64][]byte{}
-	}
 	if c.p.alive() {
 		f(d.durable)
 	}

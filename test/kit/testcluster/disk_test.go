@@ -6,6 +6,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/store/segment"
 )
 
@@ -40,4 +43,32 @@ func TestWhatSurvives(t *testing.T) {
 			t.Errorf("after a power cut: %d synced and %d unsynced bytes", count(synced), count(unsynced))
 		}
 	})
+}
+
+// A power cut takes confirmed messages from a store that does not sync, and none from one that does.
+func TestPowerCutReachesTheStore(t *testing.T) {
+	t.Parallel()
+	for syncs, edit := range map[bool]func(*config.Config){true: SyncStore, false: func(*config.Config) {}} {
+		Run(t, func(t *testing.T) {
+			const messages = 20
+			n := Start(t, 1, edit).Nodes[0]
+			ch := channel(t, n)
+			_, err := ch.QueueDeclare("q", true, false, false, false, nil)
+			check(t, err)
+			for range messages {
+				m := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: bytes.Repeat([]byte{1}, 2*sector)}
+				confirm, err := ch.PublishWithDeferredConfirm("", "q", false, false, m)
+				check(t, err)
+				confirm.Wait()
+			}
+			n.SeedDisk(1)
+			n.PowerCut()
+			check(t, n.Start())
+			q, err := channel(t, n).QueueDeclarePassive("q", true, false, false, false, nil)
+			check(t, err)
+			if (q.Messages == messages) != syncs {
+				t.Errorf("syncs: %t, and %d of %d messages are left", syncs, q.Messages, messages)
+			}
+		})
+	}
 }

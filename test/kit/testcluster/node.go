@@ -54,7 +54,7 @@ type Node struct {
 func (c *Cluster) New(edit ...func(*config.Config)) *Node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n := &Node{c: c, disk: disk{seed: testwait.Seed() + uint64(len(c.Nodes))}}
+	n := &Node{c: c, disk: disk{seed: testwait.Seed() + uint64(len(c.Nodes)), durable: map[string]map[int64][]byte{}, logs: map[string]syncedLog{}}}
 	address := func(uint16) string { return testnet.FreeAddress(c.t) }
 	name := fmt.Sprint("n", len(c.Nodes)+1)
 	cfg := testnode.Config(filepath.Join(c.dir, name))
@@ -170,8 +170,8 @@ func (n *Node) Kill() {
 	}
 }
 
-// PowerCut is Kill with a reboot, which loses some or all unsynced writes to the journal and to
-// segments. The store and the metadata log map their files, and lose nothing.
+// PowerCut is Kill with a reboot, which loses some or all unsynced writes to the journal, to
+// segments and to the store's logs; see SyncStore. The metadata log loses nothing.
 func (n *Node) PowerCut() {
 	n.Kill()
 	if err := n.disk.reboot(n.Config.DataDir); err != nil {
@@ -184,6 +184,7 @@ func (n *Node) SyncDisk() {
 	n.disk.mu.Lock()
 	defer n.disk.mu.Unlock()
 	clear(n.disk.durable)
+	clear(n.disk.logs)
 }
 
 // SlowDisk adds d to each commit of the store and of the metadata log, each sync of the journal
