@@ -19,7 +19,8 @@ type AlarmProbe struct {
 	Node     string
 	Resource string // that is short: "memory" or "disk"
 	Told     string // the reason of connection.blocked that the publishing one got
-	Served   bool   // the other one could get from a queue
+	Queue    string
+	Served   bool // the other one could get from Queue
 }
 
 // CheckAlarms requires that an alarm stops each connection after one batch, that publishers learn
@@ -32,7 +33,7 @@ func (h *History) CheckAlarms(probes []AlarmProbe) {
 		for _, p := range probes {
 			if i.From < p.From && p.From < i.To {
 				h.Judge("alarm", strings.Contains(p.Told, p.Resource), h.unheard(i, p.Span, p.Node), "a publisher was not told of the shortage: %+v", p)
-				h.Judge("alarm", p.Served, h.During(p.Span, Losses|Slow|Move), "a consumer was not served: %+v", p)
+				h.Judge("alarm", p.Served, h.Troubled(p.Span) || h.During(p.Span, Slow) || h.movedOnRequest(p.Queue, p.Span), "a consumer was not served: %+v", p)
 			}
 		}
 		for _, q := range h.Queues {

@@ -53,7 +53,7 @@ func newChecker(h *History, q *Queue) *checker {
 			c.automatic = append(c.automatic, conn)
 		}
 	}
-	c.converted, c.reconfigured, c.jumped = c.firstIncident(Convert), c.firstIncident(Reconfigure), c.firstIncident(ClockJump)
+	c.converted, c.reconfigured, c.jumped = c.firstIncident(Convert), c.firstIncident(Reconfigure), c.firstJump()
 	if q.Home != "" {
 		c.moved = c.firstIncident(Move | Convert | Drain | Wipe | Absent)
 	}

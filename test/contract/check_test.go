@@ -43,6 +43,12 @@ func (s *sample) repeat(marked bool) {
 	s.Deliveries = append(s.Deliveries, &Delivery{Span: at(30), ID: "b", By: s.consumer, Marked: marked, Outcome: Acked})
 }
 
+// requeue lets a message come again with that delivery count.
+func (s *sample) requeue(failures int) {
+	s.repeat(true)
+	s.consumer.Protocol, s.Deliveries[1].Outcome, s.Deliveries[2].Failures = AMQP091, Requeued, failures
+}
+
 func (s *sample) bury(reason string, second time.Duration) {
 	s.Deliveries, s.Letters = s.Deliveries[:1], []*Delivery{{Span: at(second), ID: "b", By: s.consumer, Reason: reason, Outcome: Acked}}
 }
@@ -130,6 +136,16 @@ func TestRules(t *testing.T) {
 			s.Deliveries[0].To, s.Deliveries[0].Outcome, s.Publishes[0].Outcome = Never, Open, Open
 			s.killAt(10)
 		}},
+		{"count lost in a move", "counted", Traits{Type: Quorum}, func(s *sample) { s.requeue(0); s.strike(Move, "own", 11) }},
+		{"count lost in a conversion", "counted", Traits{Type: Classic, DeliveryLimit: 2}, func(s *sample) { s.requeue(0); s.strike(Convert, "own", 11) }},
+		{"count lost with the leader", "counted", Traits{Type: Quorum}, func(s *sample) { s.requeue(0); s.strike(Crash, "other", 11) }},
+		{"count lost with the consumer's node", "", Traits{Type: Quorum}, func(s *sample) { s.requeue(0); s.strike(Crash, "own", 11) }},
+		{"counted", "", Traits{Type: Quorum}, func(s *sample) { s.requeue(1) }},
+		{"shorter TTL ignored", "ttl", Traits{Type: Quorum, TTL: time.Minute}, func(s *sample) { s.Publishes[1].TTL = time.Second; s.strike(Crash, "other", 10) }},
+		{"expired on a silent link", "", Traits{Type: Quorum}, func(s *sample) { s.Publishes[1].TTL = time.Second; s.strike(Cut, "own", 10) }},
+		{"too many bytes", "bytes", Traits{Type: Quorum, MaxBytes: 100}, func(s *sample) { s.Publishes[0].BodyLen, s.Publishes[1].BodyLen = 50, 51 }},
+		{"priority ignored", "priority", Traits{Type: Quorum, Priorities: true}, func(s *sample) { s.Publishes[1].Priority = 1; s.strike(Move, "own", 10) }},
+		{"nacked below the limit", "interrupted", Traits{Type: Quorum, MaxLength: 2, Overflow: RejectPublish}, func(s *sample) { s.Publishes[1].Outcome = Refused }},
 		{"not delayed", "early", Traits{Type: Classic, Entry: true}, func(s *sample) { s.Publishes[0].Delay = 1500 * time.Millisecond }},
 		{"offset skipped", "gap", Traits{Type: Stream}, func(s *sample) { s.Deliveries[1].Offset++; s.Reread[1].Offset++ }},
 		{"offset reused", "changed", Traits{Type: Stream}, func(s *sample) { s.Reread[0].ID, s.Reread[1].ID = "b", "a" }},

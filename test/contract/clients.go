@@ -2,6 +2,7 @@ package contract
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"time"
 )
@@ -17,14 +18,24 @@ const (
 // replicated queue notices no fault of another node while the queue has a majority.
 func (c *checker) checkInterruptions() {
 	full := c.Overflow == RejectPublish
-	gaveUp := map[*Connection]bool{} // the nack for a timeout extends to the messages that follow
+	limited := c
+	if c.Beside != nil {
+		limited = newChecker(c.History, c.Beside)
+	}
+	served := map[*Connection]*Publish{} // the last one that was confirmed
+	gaveUp := map[*Connection]bool{}     // the nack for a timeout extends to the messages that follow
 	for _, p := range c.Publishes {
 		if p.Outcome == Open {
 			continue
 		}
 		gaveUp[p.By] = gaveUp[p.By] || c.lasted(p.Span, publishTimeout) && c.doubts(noLeader, "").touch(p.Span) && !c.mustOutlast(p.By, p.Span)
-		excused := full || gaveUp[p.By] || c.mayInterrupt(p.By, p.Span) && !c.mustOutlast(p.By, p.Span)
-		c.judge("interrupted", p.Outcome != Refused, excused, "a message was refused without cause", p.ID)
+		recovered := c.recovered(served[p.By], p)
+		excused := gaveUp[p.By] || (c.mayInterrupt(p.By, p.Span) && !c.mustOutlast(p.By, p.Span) && !recovered)
+		ok := p.Outcome != Refused || (full && limited.overfull(p.Span))
+		c.judge("interrupted", ok, excused, "a message was refused without cause", p.ID)
+		if p.Outcome == Confirmed && !p.Stray {
+			served[p.By] = p
+		}
 	}
 	for _, conn := range c.Connections {
 		if conn.Err == nil {
@@ -44,6 +55,19 @@ func (c *checker) checkInterruptions() {
 				"a declare did not wait for the queue's node\n  "+conn.String())
 		}
 	}
+}
+
+// recovered reports whether an earlier confirm on its connection shows that the faults so far are
+// not in the way of p. Each had passed by then, or had ended a node that the publisher does not need.
+func (c *checker) recovered(earlier, p *Publish) bool {
+	if earlier == nil || c.RealTime || c.Entry || len(c.sent[earlier.ID]) > 1 || c.During(Span{earlier.From, p.To}, Absent) {
+		return false
+	}
+	return !slices.ContainsFunc(c.Incidents, func(i *Incident) bool {
+		passed := i.To+lateTime < earlier.From
+		elsewhere := i.Effect&Crash != 0 && i.Effect&Switch == 0 && i.From+travelTime < earlier.From
+		return i.Effect&Losses != 0 && i.From <= p.To && !passed && !elsewhere
+	})
 }
 
 // mayInterrupt reports whether a fault may have reached a client during s.

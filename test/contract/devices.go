@@ -81,7 +81,7 @@ func (h *History) WillsDue(q *Queue, wills []*Will, arrivals []*Delivery) bool {
 }
 
 func (h *History) nodeLost(w *Will, until time.Duration) bool {
-	return h.During(Span{w.Connect.From, until}, Losses, w.Node)
+	return h.struck(Span{w.Connect.From, until}, w.Node)
 }
 
 // mayLoseWill reports whether a will may have gone with its node, because the cluster had no majority to
@@ -96,6 +96,11 @@ func (h *History) mayLoseWill(q *Queue, w *Will) bool {
 		sent = Span{w.Connect.From, w.Ended + recoveryWait + callTime}
 	}
 	return orphan && h.Disturbed(w.Connect) || !c.replicated(sent.To) && c.doubts(sentAway, w.Node).touch(sent)
+}
+
+// mayRepeatWill reports whether two nodes may have published a will by that time, or one node twice.
+func (h *History) mayRepeatWill(q *Queue, w *Will, by time.Duration) bool {
+	return h.nodeLost(w, by) || newChecker(h, q).doubts(heldSettlement, "").touch(Span{w.Ended, by})
 }
 
 // CheckWills requires that a will is published once, after its connection, unless the client has
@@ -114,7 +119,7 @@ func (h *History) CheckWills(q *Queue, wills []*Will, arrivals []*Delivery) {
 		judge(got != nil, h.mayLoseWill(q, w), "a will is lost")
 		if got != nil {
 			judge(got[0].From >= w.Ended, h.nodeLost(w, got[0].From), "a will has arrived during its connection")
-			judge(unmarked(got) <= 1, h.Disturbed(Span{w.Connect.From, got[len(got)-1].From}), "a will has arrived twice")
+			judge(unmarked(got) <= 1, h.mayRepeatWill(q, w, got[len(got)-1].From), "a will has arrived twice")
 		}
 	}
 }

@@ -28,10 +28,12 @@
 //
 //	altered      Headers and properties arrive unchanged.
 //	length       No more messages are ready than max-length allows.
+//	bytes        Nor more bytes than max-length-bytes allows.
 //	ttl          No message is delivered after its TTL.
 //	retention    Nor does a stream deliver one after its max-age.
 //	priority     A higher priority goes first.
 //	limit        Deliveries stop at the delivery limit.
+//	counted      A delivery count has each requeue, also after a move, a conversion or a failover.
 //	single       One consumer is active at a time.
 //	lease        A message that is held beyond its lease comes again.
 //	early        Delays and retries take their time.
@@ -48,5 +50,5 @@
 //
 // The table in excuses.go says what an incident excuses, for the clients of which node, for which
 // type of queue and for how long. The [Tally] shows how many cases each rule has judged, and how many
-// would have passed whatever the broker did.
+// would have passed whatever the broker did. [Tally.Weaknesses] says where that is too many.
 package contract

@@ -21,7 +21,8 @@ const (
 	lostDisk                    // stored messages are gone, and consumed ones are back
 	lostNumbers                 // the queue forgets which messages other nodes have sent it
 	oldRoutes                   // a node misses a change of the bindings
-	slowDelivery                // a message takes longer than travelTime to its consumer
+	slowDelivery                // a message takes longer than travelTime from its queue to its consumer
+	unmetered                   // a node does not know how much of a quota is used
 )
 
 // A place says which node an incident must strike to cause a doubt.
@@ -107,7 +108,6 @@ var excuses = []struct {
 	{lostSettlement, Losses &^ Drain, queueNode, classicQueues, end, noticeTime},
 	// "The network link between two nodes fails: Messages in flight may be redelivered."
 	{lostSettlement, splits | Stall, clientNode, allQueues, end, lateTime},
-	{lostSettlement, Convert, anyNode, allQueues, end, 0},
 	// "Quorum queues resume after about cluster.failure_timeout."
 	{heldSettlement, Losses, anyNode, allQueues, start, failoverTime},
 	{heldSettlement, Losses &^ Drain, twoNodes, allQueues, end, failoverTime},
@@ -135,8 +135,15 @@ var excuses = []struct {
 	// "A node that is cut off cannot learn of changes, and continues with what it has."
 	{oldRoutes, Isolate | Cut, clientNode, allQueues, end, time.Second},
 
-	{slowDelivery, Losses, anyNode, allQueues, end, noticeTime},
-	{slowDelivery, Slow | Alarm | Move | Convert, anyNode, allQueues, end, time.Second},
+	// What is on a link that falls silent arrives when the link returns, unless another node leads by
+	// then. The end of a process delays nothing that has left its queue.
+	{slowDelivery, splits | Stall | Reset, clientNode, allQueues, end, relayTime},
+	{slowDelivery, splits | Stall | Reset, queueNode, classicQueues, end, relayTime},
+	{slowDelivery, Suspend | Isolate, anyNode, allQueues, start, failoverTime},
+	{slowDelivery, Slow, clientNode, allQueues, end, time.Second},
+
+	// "Each side of a partition gets the whole rate." (docs/quotas.md)
+	{unmetered, Losses &^ Drain, clientNode, allQueues, end, relayTime},
 }
 
 // windows are the times in which something is excused.
@@ -168,13 +175,21 @@ func (c *checker) doubts(d doubt, node string) windows {
 			continue
 		}
 		for _, e := range excuses {
+			if e.doubt == lostSettlement && e.place == queueNode && !c.RealTime {
+				// What is delivered after the onset comes from a node that works.
+				e.until, e.plus = onset, lateTime
+			}
 			if e.plus == lateTime && !c.RealTime {
 				e.plus = 2 * travelTime
 			}
 			if e.doubt == lostSettlement && e.place == clientNode && c.relayed(i) {
 				e.until, e.plus = start, min(relayTime, i.To-i.From+e.plus)
 			}
-			switch w := (Span{i.From, e.until.of(i) + e.plus}); {
+			w := Span{i.From, e.until.of(i) + e.plus}
+			if e.place == queueNode && (d == lostSettlement || d == staleDelivery) {
+				w.From -= i.Undoes
+			}
+			switch {
 			case e.doubt != d, e.effects&i.Effect == 0:
 			case d == lostMemory && i.Effect&Passing != 0:
 			case e.place == twoNodes && len(i.Nodes) > 0:
@@ -228,6 +243,34 @@ func (c *checker) firstIncident(effects Effect) time.Duration {
 	return first
 }
 
+// followTime is a little less than a running cluster takes to follow its system clocks.
+const followTime = 55 * time.Second
+
+// firstJump returns from when on the cluster's time may have been set, or Never. A node that starts
+// may follow its system clock at once.
+func (c *checker) firstJump() time.Duration {
+	set := c.firstIncident(ClockJump)
+	if set == Never || c.RealTime {
+		return set
+	}
+	first := set + followTime
+	for _, i := range c.Incidents {
+		if i.Effect&(Crash|Stop) != 0 && i.To >= set {
+			first = min(first, max(set, i.From))
+		}
+	}
+	return first
+}
+
+// failedOver reports whether a fault may have given the queue a new engine during s, or just before.
+func (c *checker) failedOver(s Span) bool {
+	return c.troubled(s) && (c.RealTime || tookOver(c.Takeovers, Span{s.From - lateTime, s.To}))
+}
+
+func tookOver(takeovers []time.Duration, s Span) bool {
+	return slices.ContainsFunc(takeovers, func(at time.Duration) bool { return s.Overlaps(Span{at, at}) })
+}
+
 // replicated reports whether the queue has surely been replicated up to that time.
 func (c *checker) replicated(by time.Duration) bool {
 	return c.Type != Classic && c.Type != MQTTClean && (c.converted == Never || by < c.converted)
@@ -238,12 +281,6 @@ func (c *checker) troubled(s Span) bool { return c.doubts(lostLink, "").touch(s)
 
 // Troubled is Disturbed for a history that has the returns from relays as incidents.
 func (h *History) Troubled(s Span) bool { return newChecker(h, new(Queue)).troubled(s) }
-
-// travelTime is how long a calm cluster takes at most to bring a message from its queue to a consumer.
-const travelTime = 250 * time.Millisecond
-
-// slow reports whether deliveries may take longer than travelTime during s.
-func (c *checker) slow(s Span) bool { return c.doubts(slowDelivery, "").touch(s) }
 
 // clockError returns by how much the times of clients and broker can differ.
 func (c *checker) clockError() time.Duration {

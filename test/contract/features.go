@@ -15,7 +15,7 @@ func (c *checker) checkFeatures() {
 	c.checkTTL()
 	c.checkRemovals(waits)
 	c.checkPause()
-	if c.MaxLength > 0 {
+	if c.capacity() > 0 && c.settles() {
 		c.checkLength(waits)
 	}
 	if c.MaxStored > 0 {
@@ -26,6 +26,9 @@ func (c *checker) checkFeatures() {
 	}
 	if c.DeliveryLimit > 0 {
 		c.checkDeliveryLimit()
+	}
+	if c.settles() {
+		c.checkDeliveryCounts()
 	}
 	if c.RetryDelay > 0 {
 		c.checkRetries()
@@ -48,92 +51,24 @@ func (c *checker) scale(by time.Duration) int {
 
 func (c *checker) scaled(d, by time.Duration) time.Duration { return d * time.Duration(c.scale(by)) }
 
-// A wait is a time in which a message was ready, if the cluster was calm.
-type wait struct {
-	Span
-	publish *Publish
-}
-
-// waits returns the times from the confirms of messages to shortly before their first deliveries, by
-// their start. A marked message may have been on its way to another consumer.
-func (c *checker) waits() (list []wait) {
-	for _, id := range sorted(c.got) {
-		p, d := c.first(id), c.got[id][0]
-		if p.Outcome == Confirmed && c.direct(p) && !d.Marked && len(c.sent[id]) == 1 {
-			list = append(list, wait{Span{p.To, c.taken(d) - travelTime}, p})
-		}
-	}
-	slices.SortStableFunc(list, func(a, b wait) int { return cmp.Compare(a.From, b.From) })
-	return list
-}
-
-// taken returns the earliest time at which d can have left its queue. After the end of a lease, a
-// leader on another node sends ahead, and the consumer's node keeps that for up to a second.
-func (c *checker) taken(d *Delivery) time.Duration {
-	first := d.From
-	if c.Lease > 0 {
-		for _, o := range c.Deliveries {
-			if o.By == d.By && d.From <= o.To+c.clockError() {
-				first = min(first, o.From+c.Lease)
-			}
-		}
-	}
-	return max(first, d.From-time.Second)
-}
-
-// checkBacklog requires that the weights of the messages that wait together stay within a limit. A
-// publisher that the broker holds back can exceed it by a transaction, or by way of an entry.
-func (c *checker) checkBacklog(rule string, waits []wait, weight func(*Publish) int, limit func(time.Duration) int) {
-	var ready []wait
-	for _, w := range waits {
-		p := w.publish
-		excused := c.slow(Span{p.From, w.From + travelTime}) || (p.By.Transactional || c.Entry) && (rule == "stored" || c.Overflow == BlockPublish)
-		if !excused {
-			ready = append(ready, w)
-		}
-		ready = slices.DeleteFunc(ready, func(o wait) bool { return o.To <= w.From })
-		sum := 0
-		for _, o := range ready {
-			sum += weight(o.publish)
-		}
-		c.judge(rule, sum <= limit(w.From), excused, fmt.Sprintf("it had at least %d at %v, above %d", sum, w.From, limit(w.From)), p.ID)
-	}
-}
-
-// checkLength requires that no more messages are ready than the limit allows. The node of an MQTT
-// session takes more from its queue than the client has room for.
-func (c *checker) checkLength(waits []wait) {
-	if c.settles() {
-		c.checkBacklog("length", waits, func(*Publish) int { return 1 }, func(t time.Duration) int { return c.MaxLength * c.scale(t) })
-	}
-}
-
-// checkStored requires that the virtual host exceeds its quota of bytes by a few messages at most.
-func (c *checker) checkStored(waits []wait) {
-	const small = 256 // a large message counts as one of the few
-	c.checkBacklog("stored", waits, func(p *Publish) int { return min(p.Size, small) }, func(time.Duration) int { return 2 * c.MaxStored })
-}
-
 // checkPriorities requires that no message is delivered while one of a higher priority is ready.
 func (c *checker) checkPriorities(waits []wait) {
 	for _, w := range waits {
-		if w.publish.Priority == 0 {
+		if w.publish.Priority == 0 || w.delivery.From-w.From <= 2*travelTime {
 			continue
 		}
-		ready, ids := Span{w.From + travelTime, w.To}, []string{w.publish.ID}
-		if ready.From >= ready.To {
-			continue
-		}
+		ids := []string{w.publish.ID}
 		for _, d := range c.Deliveries {
-			if len(ids) == 1 && ready.From < d.From && d.From < ready.To && c.first(d.ID).Priority < w.publish.Priority {
+			if len(ids) == 1 && d.From < w.To && c.first(d.ID).Priority < w.publish.Priority && w.From < c.left(d) {
 				ids = append(ids, d.ID)
 			}
 		}
-		c.judge("priority", len(ids) == 1, c.slow(Span{w.From, w.To + travelTime}), "a message of a lower priority went first", ids...)
+		c.judge("priority", len(ids) == 1, w.To <= w.From+travelTime, "a message of a lower priority went first", ids...)
 	}
 }
 
-// checkTTL requires that no message is delivered after its time to live.
+// checkTTL requires that no message leaves for a consumer after its time to live, which is the shorter
+// of its own and the queue's.
 func (c *checker) checkTTL() {
 	for _, d := range c.Deliveries {
 		attempts := c.sent[d.ID]
@@ -141,11 +76,16 @@ func (c *checker) checkTTL() {
 		if p.TTL == 0 && c.TTL == 0 || p.Outcome != Confirmed || !c.direct(p) || c.Type == MQTTClean {
 			continue
 		}
-		ttl := min(cmp.Or(p.TTL, Never), cmp.Or(c.scaled(c.TTL, p.To), Never))
+		expired := p.To + min(cmp.Or(p.TTL, Never), cmp.Or(c.scaled(c.TTL, p.To), Never))
 		// MQTT must send a message again that it has begun to deliver.
-		excused := c.slow(Span{p.From, d.From}) || c.jumped <= d.From || d.By.Protocol == MQTT && (d.Marked || c.TTL > 0)
-		c.judge("ttl", d.From <= p.To+ttl+travelTime, excused, "a message was delivered after its TTL", d.ID)
+		excused := c.mayComeLate(d, expired) || (d.By.Protocol == MQTT && d.Marked)
+		c.judge("ttl", c.left(d) <= expired+c.clockError(), excused, "a message was delivered after its TTL", d.ID)
 	}
+}
+
+// mayComeLate reports whether a fault hides on which side of a deadline d has left its queue.
+func (c *checker) mayComeLate(d *Delivery, deadline time.Duration) bool {
+	return c.jumped <= d.From || (c.slow(d.By, d.From-travelTime) && c.left(d) <= deadline)
 }
 
 // checkRetention requires that a stream delivers no message that is too old.
@@ -154,7 +94,7 @@ func (c *checker) checkRetention() {
 		// A reader that takes its time may find an old message in its buffer.
 		if p := c.confirm(d.ID); p != nil && c.direct(p) && len(c.sent[d.ID]) == 1 {
 			expired := p.To + c.scaled(c.MaxAge, d.From) + time.Second
-			c.judge("retention", d.From <= expired, c.jumped <= d.From || d.By.From <= expired && c.slow(d.Span), "a message was delivered after its max-age", d.ID)
+			c.judge("retention", d.From <= expired, c.mayComeLate(d, expired), "a message was delivered after its max-age", d.ID)
 		}
 	}
 }
@@ -169,8 +109,7 @@ func (c *checker) checkDelays() {
 
 // requeued reports whether the queue has surely heard of the requeue of o when it sends d.
 func (c *checker) requeued(o, d *Delivery) bool {
-	return o.Outcome == Requeued && o.To <= d.From && !c.takenBack(o, d.From) && !c.copied(d.ID, d.From) && !c.troubled(Span{o.From, d.From}) &&
-		!c.During(Span{o.To, d.From}, Move|Convert)
+	return o.Outcome == Requeued && o.To <= d.From && !c.takenBack(o, d.From) && !c.copied(d.ID, d.From) && !c.stale(d, o)
 }
 
 func (c *checker) checkRetries() {
@@ -183,23 +122,47 @@ func (c *checker) checkRetries() {
 	}
 }
 
+// requeues counts those among earlier deliveries, and those that the queue surely knows when it sends d.
+func (c *checker) requeues(earlier []*Delivery, d *Delivery) (sent, known int) {
+	for _, o := range earlier {
+		if o.Outcome == Requeued {
+			sent++
+		}
+		if c.requeued(o, d) {
+			known++
+		}
+	}
+	return sent, known
+}
+
 // checkDeliveryLimit requires that a message stays away once it was requeued more often than the limit.
 func (c *checker) checkDeliveryLimit() {
 	for _, id := range sorted(c.got) {
-		failed, counted := 0, 0
-		for i, o := range c.got[id] {
+		got := c.got[id]
+		for i, o := range got {
 			if o.Outcome != Requeued {
 				continue
 			}
-			next := &Delivery{Span: Span{o.To, o.To}, ID: id}
-			if i+1 < len(c.got[id]) {
-				next = c.got[id][i+1]
+			next := &Delivery{Span: Span{o.To, o.To}, ID: id, By: o.By}
+			last := i+1 == len(got)
+			if !last {
+				next = got[i+1]
 			}
-			if failed++; c.requeued(o, next) {
-				counted++
+			sent, known := c.requeues(got[:i+1], next)
+			if limit := c.DeliveryLimit * c.scale(next.From); sent > limit {
+				c.judge("limit", last, known <= limit, "a message was delivered beyond its limit", id)
 			}
-			if limit := c.DeliveryLimit * c.scale(next.From); failed > limit {
-				c.judge("limit", next.By == nil, counted <= limit, "a message was delivered beyond its limit", id)
+		}
+	}
+}
+
+// checkDeliveryCounts requires that x-delivery-count has each requeue, wherever the queue has moved.
+func (c *checker) checkDeliveryCounts() {
+	for _, id := range sorted(c.got) {
+		for i, d := range c.got[id] {
+			counts := c.DeliveryLimit > 0 || c.RetryDelay > 0 || c.replicated(d.From)
+			if sent, known := c.requeues(c.got[id][:i], d); counts && sent > 0 && d.By.Protocol == AMQP091 {
+				c.judge("counted", d.Failures >= known, known == 0, "a delivery count lacks a requeue", id)
 			}
 		}
 	}
@@ -220,10 +183,11 @@ func (c *checker) checkLeases() {
 }
 
 // checkRate requires that publishers get no more confirms than the quota allows, from the start of
-// each batch to the next fault. A transaction passes as a whole.
+// each batch on, through the nodes that no fault has struck since. A transaction passes as a whole.
 func (c *checker) checkRate() {
 	confirmed := slices.DeleteFunc(slices.Clone(c.Publishes), func(p *Publish) bool {
-		return p.Outcome != Confirmed || p.By.Transactional || c.Linked && p.By.Protocol != StreamProtocol
+		resent := p.QoS == 2 && (p.Stray || p != c.first(p.ID)) // the first attempt may have paid for it
+		return p.Outcome != Confirmed || resent || p.By.Transactional || c.Linked && p.By.Protocol != StreamProtocol
 	})
 	slices.SortStableFunc(confirmed, func(a, b *Publish) int { return cmp.Compare(a.To, b.To) })
 	starts := map[time.Duration]*Publish{}
@@ -232,14 +196,15 @@ func (c *checker) checkRate() {
 	}
 	const burst = 2 // seconds
 	for _, from := range sorted(starts) {
+		metered := func(p *Publish) bool { return !c.doubts(unmetered, p.By.Node).touch(Span{from, p.To}) }
 		count, ok := 0, true
 		for _, p := range confirmed {
-			if p.From >= from && !c.troubled(Span{from, p.To}) {
+			if p.From >= from && metered(p) {
 				count++
 				ok = ok && float64(count) <= float64(c.MaxRate)*((p.To-from).Seconds()+burst)
 			}
 		}
-		c.judge("rate", ok, count == 0 || c.jumped < Never, "publishers exceeded the rate from this message on", starts[from].ID)
+		c.judge("rate", ok, !metered(starts[from]) && ok, "publishers exceeded the rate from this message on", starts[from].ID)
 	}
 }
 
@@ -256,7 +221,7 @@ func (c *checker) checkRemovals(waits []wait) {
 				kept = append(kept, w.publish.ID)
 			}
 		}
-		c.judge("removed", len(kept) == 0, c.slow(Span{i.To, i.To + travelTime}), fmt.Sprint("a message has outlasted\n  ", i), kept...)
+		c.judge("removed", len(kept) == 0, c.slowForAny(i.To), fmt.Sprint("a message has outlasted\n  ", i), kept...)
 	}
 }
 

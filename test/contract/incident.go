@@ -52,6 +52,8 @@ type Incident struct {
 	// Struck is when it has broken the last link or process, if that is after its start. Never stands
 	// for its end.
 	Struck time.Duration
+	// Undoes is how far back a power cut reaches into the settlements of classic queues.
+	Undoes time.Duration
 	Detail string
 	Err    error // of an operation
 }
@@ -81,8 +83,22 @@ func (i *Incident) strikes(node string) bool {
 	return len(i.Nodes) == 0 || slices.Contains(i.Nodes, node)
 }
 
+// struck is Troubled for the incidents that strike one of the nodes.
+func (h *History) struck(s Span, nodes ...string) bool {
+	return slices.ContainsFunc(h.Incidents, func(i *Incident) bool {
+		return i.Effect&Losses != 0 && s.Overlaps(Span{i.From, i.To + noticeTime}) && slices.ContainsFunc(nodes, i.strikes)
+	})
+}
+
 // Disturbed reports whether a node or a connection between nodes may have been lost during s.
 func (h *History) Disturbed(s Span) bool { return h.During(s, Losses) }
+
+// movedOnRequest reports whether an operator may have moved the queue of that name during s.
+func (h *History) movedOnRequest(queue string, s Span) bool {
+	return slices.ContainsFunc(h.Incidents, func(i *Incident) bool {
+		return i.Effect&Move != 0 && i.To != Never && (i.Queue == "" || i.Queue == queue) && s.Overlaps(Span{i.From, i.To + time.Second})
+	})
+}
 
 // Deleted reports whether a client may have deleted the queue of that name during s, or just before.
 func (h *History) Deleted(queue string, s Span) bool {

@@ -72,8 +72,8 @@ func (c *checker) lostInFlight(s Span) bool {
 // mayBeRemoved reports whether a message may have gone in a purge, or with its queue.
 func (c *checker) mayBeRemoved(id string) bool {
 	from := c.first(id).From
-	if got := c.got[id]; len(got) > 0 && !c.slow(got[len(got)-1].Span) {
-		from = got[len(got)-1].From - travelTime
+	if got := c.got[id]; len(got) > 0 && !c.troubled(got[len(got)-1].Span) {
+		from = max(from, c.left(got[len(got)-1]))
 	}
 	return slices.ContainsFunc(c.own, func(i *Incident) bool {
 		// A request that has failed may take effect later.
@@ -104,22 +104,6 @@ func (c *checker) mayDrop(id, reason string, by time.Duration) bool {
 		return c.Overflow == DropHead && (c.troubled(Span{0, by}) || c.overfull(Span{p.From, by}))
 	case "delivery_limit":
 		return c.DeliveryLimit > 0 && c.failures(id, Span{p.From, by}) > c.DeliveryLimit
-	}
-	return false
-}
-
-// overfull reports whether the queue can have had more messages than its limit during s.
-func (c *checker) overfull(s Span) bool {
-	count := 0
-	for id, attempts := range c.sent {
-		got := c.got[id]
-		gone := len(got) > 0 && got[len(got)-1].Outcome == Acked && got[len(got)-1].To < s.From && c.dead[id] == nil
-		if !gone && attempts[0].From <= s.To {
-			count++
-		}
-		if count > c.MaxLength {
-			return true
-		}
 	}
 	return false
 }

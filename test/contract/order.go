@@ -79,7 +79,9 @@ func (c *checker) checkSingle() {
 		last := map[*Connection]*Delivery{}
 		for i, d := range list {
 			if o := last[d.By]; o != nil {
-				c.judge("single", list[i-1] == o, c.troubled(Span{o.From, d.From}), "two consumers were active in turn", o.ID, list[i-1].ID, d.ID)
+				between := Span{o.From, d.From}
+				excused := c.failedOver(between) || c.doubts(lostSettlement, d.By.Node).touch(between)
+				c.judge("single", list[i-1] == o, excused, "two consumers were active in turn", o.ID, list[i-1].ID, d.ID)
 			}
 			last[d.By] = d
 		}

@@ -33,6 +33,7 @@ const (
 type Traits struct {
 	Type          Type
 	MaxLength     int
+	MaxBytes      int // of the bodies that are ready
 	Overflow      Overflow
 	TTL           time.Duration
 	DeadLetters   Type // of the queue that gets them
@@ -61,16 +62,18 @@ type Queue struct {
 	Name string
 	Traits
 	Home        string // the node of a classic queue at the start, if it is known
+	Beside      *Queue // it gets the same publishes, and this queue shares its nacks
 	NotRestored bool   // nobody reads its copy in the backup
 
 	Connections []*Connection
 	Publishes   []*Publish
 	Deliveries  []*Delivery
-	Letters     []*Delivery    // from its dead-letter queue
-	Restored    []*Delivery    // from its copy in the last backup
-	Reread      []*Delivery    // from a stream, in the end
-	Copies      map[string]int // how often each message has entered it, as far as the driver can see that
-	Paused      Span           // when all nodes knew it to be paused
+	Letters     []*Delivery     // from its dead-letter queue
+	Restored    []*Delivery     // from its copy in the last backup
+	Reread      []*Delivery     // from a stream, in the end
+	Copies      map[string]int  // how often each message has entered it, as far as the driver can see that
+	Takeovers   []time.Duration // when it got a new engine; only a driver on fake time sees that
+	Paused      Span            // when all nodes knew it to be paused
 }
 
 // A Protocol is what a connection speaks.
@@ -126,6 +129,7 @@ const (
 type Message struct {
 	ID        string
 	Size      int
+	BodyLen   int    // exact, whereas Size is what the publisher aims at
 	Key       string // the routing key, and the message group
 	Stray     bool   // no binding leads it to the queue
 	Priority  uint8
@@ -157,14 +161,15 @@ func (p *Publish) String() string {
 // A Delivery spans the time for which a consumer held a message.
 type Delivery struct {
 	Span
-	ID      string
-	By      *Connection
-	Marked  bool   // as redelivered
-	Relayed bool   // a link has marked it as a possible repeat
-	Offset  int64  // in a stream
-	Resumed bool   // it is the first after an offset that the broker keeps
-	Reason  string // of a dead letter, if it is known
-	Outcome Outcome
+	ID       string
+	By       *Connection
+	Marked   bool   // as redelivered
+	Relayed  bool   // a link has marked it as a possible repeat
+	Offset   int64  // in a stream
+	Resumed  bool   // it is the first after an offset that the broker keeps
+	Reason   string // of a dead letter, if it is known
+	Failures int    // the header x-delivery-count, in AMQP 0-9-1
+	Outcome  Outcome
 	// Committed is when the broker has answered the transaction with the outcome, or 0.
 	Committed time.Duration
 	// Properties has those of Message.Properties that the consumer's protocol can show.
@@ -172,6 +177,6 @@ type Delivery struct {
 }
 
 func (d *Delivery) String() string {
-	return fmt.Sprintf("%v %s@%s got {%s marked=%t relayed=%t offset=%d %s}: %s, committed at %v", d.Span, d.By.Name, d.By.Node, d.ID, d.Marked, d.Relayed,
-		d.Offset, d.Reason, d.Outcome, d.Committed)
+	return fmt.Sprintf("%v %s@%s got {%s marked=%t relayed=%t offset=%d failures=%d %s}: %s, committed at %v", d.Span, d.By.Name, d.By.Node, d.ID, d.Marked, d.Relayed,
+		d.Offset, d.Failures, d.Reason, d.Outcome, d.Committed)
 }

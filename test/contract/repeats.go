@@ -20,7 +20,7 @@ func (c *checker) copied(id string, by time.Duration) bool {
 	if got := c.got[id]; len(got) > 0 {
 		// One whose target holds it back may take any time to acknowledge what has arrived.
 		arrived := Span{p.From, min(by, c.storedBy(got[0].From)+lateTime)}
-		if c.MaxLength == 0 && c.MaxRate == 0 && c.MaxStored == 0 && !c.During(arrived, Alarm) {
+		if c.capacity() == 0 && c.MaxRate == 0 && c.MaxStored == 0 && !c.During(arrived, Alarm) {
 			onTheWay = arrived
 		}
 	}
@@ -78,10 +78,13 @@ const QuorumAcks = "again (quorum acks)"
 // acknowledged or rejected.
 func (c *checker) checkReturns() {
 	for _, id := range sorted(c.got) {
+		exhausted := c.checkCopies(id)
 		for i, o := range c.got[id] {
 			later := c.got[id][i+1:]
 			if len(later) > 0 && o.To > later[0].From && (!c.RealTime || o.To > later[0].From+c.clockError()) {
 				c.judge("shared", false, c.mayFollow(later[0], o), "two consumers held a message", id)
+			} else if !o.By.AutoAck {
+				c.counts.count("shared", c.mayReturn(o, o.To) || (!exhausted && c.copied(id, o.To)))
 			}
 			if o.Outcome != Acked && o.Outcome != Rejected {
 				continue
@@ -89,7 +92,7 @@ func (c *checker) checkReturns() {
 			if slices.ContainsFunc(later, func(d *Delivery) bool { return o.To <= d.From && !c.mayFollow(d, o) }) {
 				c.report("again", "a message came again after it was "+string(o.Outcome), id)
 			}
-			excused := c.mayReturn(o, Never) || c.copied(id, Never) && slices.ContainsFunc(c.Connections, func(conn *Connection) bool {
+			excused := c.mayReturn(o, Never) || !exhausted && c.copied(id, Never) && slices.ContainsFunc(c.Connections, func(conn *Connection) bool {
 				return conn.Prefetch > 0 && conn.To > o.From && c.mayGetCopy(conn, o.Relayed, o)
 			})
 			if c.counts.count("again", excused); o.Outcome == Acked && c.replicated(o.To) && !o.By.AutoAck && !c.outlived(o, Never) {
@@ -104,6 +107,24 @@ func (c *checker) checkReturns() {
 			}
 		}
 	}
+}
+
+// checkCopies requires that a message stays away once each of its copies is settled for good. It
+// reports whether they are, so that no return of one can have passed for another copy.
+func (c *checker) checkCopies(id string) (exhausted bool) {
+	if c.Copies[id] < 2 {
+		return false
+	}
+	final := 0
+	for _, o := range c.got[id] {
+		if (o.Outcome == Acked || o.Outcome == Rejected) && !c.mayReturn(o, Never) && !c.stale(o, o) {
+			final++
+		}
+	}
+	if final > c.Copies[id] {
+		c.report("again", fmt.Sprintf("%d copies of a message were settled %d times", c.Copies[id], final), id)
+	}
+	return final >= c.Copies[id]
 }
 
 // CheckHalt requires that a switchover keeps the acknowledgements that consumers have sent just before

@@ -37,6 +37,26 @@ func (t *Tally) Add(other Tally) {
 	}
 }
 
+// Weaknesses describes where a series has proved too little: each of the given rules that has judged
+// no case, and any rule that excuses half of its cases. For QuorumAcks the bound is a tenth.
+func (t Tally) Weaknesses(rules []string) (list []string) {
+	for _, rule := range rules {
+		if t[rule].Cases == 0 {
+			list = append(list, fmt.Sprintf("the rule %q has judged no case", rule))
+		}
+	}
+	for _, rule := range sorted(t) {
+		c, percent := t[rule], 50
+		if rule == QuorumAcks {
+			percent = 10
+		}
+		if 100*c.Excused >= percent*c.Cases {
+			list = append(list, fmt.Sprintf("the rule %q excuses %d of %d cases, and must stay under %d%%", rule, c.Excused, c.Cases, percent))
+		}
+	}
+	return list
+}
+
 func (t Tally) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%-24s %9s %9s\n", "rule", "judged", "excused")

@@ -18,15 +18,17 @@ const (
 
 // Temporary is what clients have seen of the queues that had one name, one after the other.
 type Temporary struct {
-	Name      string
-	Lifetime  Lifetime
-	Uses      []*Use
-	Sightings []*Sighting
+	VHost, Name string
+	Lifetime    Lifetime
+	Uses        []*Use
+	Sightings   []*Sighting
+	Takeovers   []time.Duration // when a queue of that name got an engine
 }
 
 // A Use keeps a temporary queue alive: it is the owner's connection, a consumer, or a declare.
 type Use struct {
 	Node string
+	Home string // the node of the queue, if it is known
 	// Begin spans the request for it. End spans the request that ends it, or the time in which the
 	// declare runs out.
 	Begin, End Span
@@ -54,14 +56,11 @@ type Sighting struct {
 	Found Presence
 }
 
-// deletionTime is how long a healthy cluster may take to delete a queue that has lost its last use.
-const deletionTime = time.Second
+// DeletionTime is how long a healthy cluster may take to delete a queue that has lost its last use.
+const DeletionTime = time.Second
 
 // returnTime is how long an auto-delete or expiring queue waits for the clients of a node that is back.
 const returnTime = 10 * time.Second
-
-// handBackTime is how long after its return a node leads its queues again, which restarts their expiry.
-const handBackTime = 30 * time.Second
 
 // CheckTemporary requires that a queue exists while it is used, and goes afterwards. It takes the lock.
 func (h *History) CheckTemporary(t *Temporary) {
@@ -73,7 +72,7 @@ func (h *History) CheckTemporary(t *Temporary) {
 		var last *Use
 		idle := true
 		for _, u := range t.Uses {
-			idle = idle && !s.Overlaps(Span{u.Begin.From, u.End.To + deletionTime})
+			idle = idle && !s.Overlaps(Span{u.Begin.From, u.End.To + DeletionTime})
 			if u.Err == nil && u.End.To < s.From && (last == nil || u.End.To > last.End.To) {
 				last = u
 			}
@@ -82,26 +81,48 @@ func (h *History) CheckTemporary(t *Temporary) {
 			}
 		}
 		if idle && last != nil {
-			delayed := h.During(Span{last.Begin.From, s.To}, Losses|Slow|Move|Alarm) ||
-				t.Lifetime == Expiring && h.During(Span{last.Begin.From - handBackTime, s.To - handBackTime}, Losses) ||
-				t.Lifetime == Expiring && h.During(Span{s.From - returnTime, s.To}, Stall) ||
-				t.Lifetime == AutoDelete && h.During(Span{s.From - returnTime, s.To}, Losses|Move)
-			h.Judge(rule+" ends", s.Found == Missing, delayed, "%s is %s on %s in %v, after %v", t.Name, s.Found, s.Node, s.Span, last)
+			h.Judge(rule+" ends", s.Found == Missing, h.mayLinger(t, last, s), "%s is %s on %s in %v, after %v", t.Name, s.Found, s.Node, s.Span, last)
 		}
 	}
 	for _, u := range t.Uses {
 		switch {
 		case t.Lifetime == Expiring:
-			h.Judge(rule, u.Err == nil, h.Disturbed(u.Begin), "a declare of %s has failed: %v", t.Name, u)
+			h.Judge(rule, u.Err == nil, h.Troubled(u.Begin), "a declare of %s has failed: %v", t.Name, u)
 		case t.Lifetime == Exclusive && u.Err == nil:
 			owned := Span{u.Begin.To, u.End.From}
 			shared := slices.ContainsFunc(t.Uses, func(o *Use) bool {
 				return o != u && o.Err == nil && owned.From <= o.Begin.To && o.Begin.To < owned.To
 			})
-			h.Judge(rule, !shared, h.During(owned, Losses, u.Node), "%s got another owner during %v", t.Name, u)
+			h.Judge(rule, !shared, h.struck(owned, u.Node), "%s got another owner during %v", t.Name, u)
 		}
 	}
 }
+
+// mayLinger reports whether a fault may keep a queue until s, although its last use has ended.
+func (h *History) mayLinger(t *Temporary, last *Use, s *Sighting) bool {
+	since := Span{last.Begin.From, s.To}
+	if h.Troubled(since) || h.During(since, Slow|Alarm) {
+		return true
+	}
+	lately := Span{s.From - returnTime, s.To}
+	switch t.Lifetime {
+	case AutoDelete: // it waits for the consumers that it had before a fault or a move
+		lately.From = max(lately.From, t.Uses[0].Begin.From)
+		if h.Troubled(lately) || h.movedOnRequest(t.VHost+"/"+t.Name, lately) {
+			return true
+		}
+	case Expiring: // its expiry starts again with each leader
+		if tookOver(t.Takeovers, Span{last.Begin.To + travelTime, s.To}) {
+			return true
+		}
+	case Exclusive:
+		return false
+	}
+	return h.AwaitsClients(s.Span)
+}
+
+// AwaitsClients reports whether a node that was unfit may still keep its unused queues during s.
+func (h *History) AwaitsClients(s Span) bool { return h.During(Span{s.From - returnTime, s.To}, Stall) }
 
 // mayLose reports whether a fault may hide a queue from s in spite of u. A node that is cut off, is leaving,
 // or whose disk hangs, may not know of the queue.
@@ -110,9 +131,12 @@ func (h *History) mayLose(t *Temporary, u *Use, s *Sighting) bool {
 	since := Span{u.Begin.From, s.To}
 	switch t.Lifetime {
 	case Exclusive:
-		return h.During(since, Losses, u.Node, s.Node)
-	case AutoDelete: // it may live on any node
-		return h.Disturbed(since)
+		return h.struck(since, u.Node, s.Node)
+	case AutoDelete:
+		if u.Home == "" || tookOver(t.Takeovers, Span{u.Begin.To + 1, s.To}) { // it may live on any node
+			return h.Troubled(since)
+		}
+		return h.struck(since, u.Node, s.Node, u.Home)
 	}
 	return h.During(since, Isolate|Cut, u.Node, s.Node) || h.During(s.Span, Stall, s.Node) ||
 		slices.ContainsFunc(h.Incidents, func(i *Incident) bool { return i.Effect&Stop != 0 && i.strikes(s.Node) && i.Overlaps(s.Span) })

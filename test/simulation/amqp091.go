@@ -3,6 +3,7 @@ package simulation
 import (
 	"cmp"
 	"fmt"
+	"strconv"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -196,6 +197,7 @@ func (s *subscription) note091(m amqp.Delivery) *contract.Delivery {
 		d.Relayed = hop["redelivered"] == true
 	}
 	d.Offset, _ = m.Headers["x-stream-offset"].(int64)
+	d.Failures, _ = strconv.Atoi(fmt.Sprint(m.Headers["x-delivery-count"])) // 0 without one
 	d.Reason, _ = m.Headers["x-last-death-reason"].(string)
 	d.Properties = map[string]string{contentType: m.ContentType, correlationID: m.CorrelationId, noteHeader: text(m.Headers[noteHeader]),
 		priority: fmt.Sprint(m.Priority), persistent: fmt.Sprint(m.DeliveryMode == amqp.Persistent)}

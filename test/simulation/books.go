@@ -2,7 +2,6 @@ package simulation
 
 import (
 	"cmp"
-	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -36,14 +35,11 @@ func (w *world) booksOf(l *lane) (contract.Books, error) {
 		b.Unroutable += given(loss.GetName() == topicExchange, loss.GetMessages())
 		b.Lost[loss.GetReason()] += given(loss.GetName() == mainQueue, loss.GetMessages())
 	}
-	sinceStart := func(times []time.Time) (list []time.Duration) {
-		for _, t := range times {
-			list = append(list, t.Sub(w.Start))
-		}
-		return list
-	}
+	b.Takeovers = w.takeovers(l.Name)
 	w.copies.mu.Lock()
 	defer w.copies.mu.Unlock()
-	b.Entries, b.Takeovers = sinceStart(w.copies.entries[l.Name]), sinceStart(w.copies.starts[l.Name][1:])
+	for _, t := range w.copies.entries[l.Name] {
+		b.Entries = append(b.Entries, t.Sub(w.Start))
+	}
 	return b, cmp.Or(noBooks, noLosses)
 }

@@ -140,6 +140,9 @@ func (s *subscription) settle(o contract.Outcome) error {
 			s.Locked(func() { d.Committed = s.Now() })
 		}
 	}
+	if s.into == &s.lane.Deliveries {
+		s.cue(s.lane, o)
+	}
 	return err
 }
 
@@ -151,12 +154,16 @@ func (s *subscription) decide(id string) (wait time.Duration, _ contract.Outcome
 	if wait = upTo(s.rng, 100*time.Millisecond); s.rng.IntN(25) == 0 {
 		wait = upTo(s.rng, 4*time.Second)
 	}
+	var sour bool
+	s.Locked(func() { sour = s.Now() < s.lane.sourEnd })
 	switch n := s.rng.IntN(60); {
 	case n == 0:
 		return wait, contract.Open
 	case !s.lane.has(queues...), s.watched == s.lane.second:
 	case s.lane.has(deliveryLimit) && strings.HasSuffix(id, "7"): // it fails every time
 		return wait, contract.Requeued
+	case sour:
+		return wait, pick(s.rng, contract.Acked, contract.Requeued, contract.Rejected)
 	case n <= 3, n >= 45 && s.lane.has(atLeastOnce):
 		return wait, contract.Rejected
 	case n <= 8, n <= 16 && s.lane.has(deliveryLimit):

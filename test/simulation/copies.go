@@ -39,11 +39,24 @@ func (c *copies) Started(vhost, queue string) {
 	c.starts[name] = append(c.starts[name], time.Now())
 }
 
-// noteCopies adds the counts to the history, once all clients have ended.
-func (w *world) noteCopies() {
+// takeovers returns when the engines of a queue have started, without the first.
+func (w *world) takeovers(queue string) (list []time.Duration) {
 	w.copies.mu.Lock()
 	defer w.copies.mu.Unlock()
+	for i, t := range w.copies.starts[queue] {
+		if i > 0 {
+			list = append(list, t.Sub(w.Start))
+		}
+	}
+	return list
+}
+
+// noteCopies adds what the witness has seen to the history, once all clients have ended.
+func (w *world) noteCopies() {
 	for _, q := range w.Queues {
+		q.Takeovers = w.takeovers(q.Name)
+		w.copies.mu.Lock()
 		q.Copies = maps.Clone(w.copies.byQueue[q.Name])
+		w.copies.mu.Unlock()
 	}
 }

@@ -119,6 +119,14 @@ func (w *world) mortalDevices(p part) workload {
 	heir := &contract.Queue{Name: string(p) + "/" + mainQueue, Traits: contract.Traits{Type: contract.Quorum}}
 	var all []*contract.Will
 	var arrivals []*contract.Delivery
+	visit := func(v *visitor, n *testcluster.Node) error {
+		will := &contract.Will{ID: v.newID(), Node: n.Name, Connect: w.Begin()}
+		return v.connectMQTT(n, mq.Message{Topic: []byte("lane/v1/will"), Payload: []byte(will.ID), QoS: 1}, func(c *testmqtt.Client) error {
+			v.live(c, will)
+			w.Locked(func() { all = append(all, will) })
+			return nil
+		})
+	}
 	return workload{
 		define: func(d definitions) { d.queue(string(p), mainQueue, topicExchange, object{"x-queue-type": quorum}) },
 		start: func() {
@@ -126,19 +134,15 @@ func (w *world) mortalDevices(p part) workload {
 			for i := range 3 {
 				v := w.newVisitor(p, "device", i)
 				w.senders.Go(func() {
-					v.roam(w.publishing, func(n *testcluster.Node) error {
-						will := &contract.Will{ID: v.newID(), Node: n.Name, Connect: w.Begin()}
-						return v.connectMQTT(n, mq.Message{Topic: []byte("lane/v1/will"), Payload: []byte(will.ID), QoS: 1}, func(c *testmqtt.Client) error {
-							v.live(c, will)
-							w.Locked(func() { all = append(all, will) })
-							return nil
-						})
-					})
+					v.roam(w.publishing, func(n *testcluster.Node) error { return visit(v, n) })
 				})
 			}
 		},
-		finish: func() { w.awaitUnless(func() bool { return w.WillsDue(heir, all, arrivals) }) },
-		check:  func() { w.CheckWills(heir, all, arrivals) },
+		finish: func() {
+			w.retryWills(all, visit)
+			w.awaitUnless(func() bool { return w.WillsDue(heir, all, arrivals) })
+		},
+		check: func() { w.CheckWills(heir, all, arrivals) },
 	}
 }
 

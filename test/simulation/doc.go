@@ -12,7 +12,15 @@
 // history and logs are saved, and so are those of the smallest scenario that still broke the same
 // rule. Copy that scenario to testdata with the fix.
 //
-// It may also choose short logs, shortages of memory and disk, and workloads that run beside the
+// The seed also draws the limits and times of each lane (values.go). In half of the seeds, faults and
+// moves come right after a settlement (aim.go).
+//
+// A series of 20 or more seeds without "-with" fails if a rule judges nothing or excuses half of its
+// cases, or if a tenth of the quorum acknowledgements is excused. So the seeds take turns to add a lane
+// and an event for the rare rules (turns.go), and what only a calm cluster promises is tried again after
+// the faults (retrials.go). A plain "go test" runs the scenarios in defaults_test.go.
+//
+// A seed may also choose short logs, shortages of memory and disk, and workloads that run beside the
 // lanes: temporary queues, retained messages, wills, redrives and undo. See workloads.go. In the end one
 // node may turn sick, and the others must stay fast (sickness.go).
 //
@@ -27,8 +35,9 @@
 // rules_test.go lists those for the rest of the cluster.
 //
 // To add a feature, give it a part, say what it needs, and set it up in lane.go. It needs an
-// obligation in package contract, and a proof in hidden_test.go that a broker without it fails.
+// obligation in package contract, and a proof in hidden_test.go that a broker without it fails. Add
+// its rule to seriesRules, and its part to a lane in turns.go.
 //
 // Real sockets, signals and file systems are left to package chaos. Only package clock sees a wrong
-// system clock, and a power cut spares the files of Badger and bbolt.
+// system clock, and a power cut spares the metadata's log.
 package simulation

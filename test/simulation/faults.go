@@ -59,7 +59,7 @@ func (w *world) play(e event) {
 		e.Part = e.Part[len(farPrefix):]
 		w.disturb(&w.pair.far, e)
 	default:
-		w.disturb(&w.site, e)
+		w.disturb(&w.site, w.aim(e))
 	}
 }
 
@@ -79,8 +79,8 @@ func (w *world) strike(s *site, i contract.Incident, f func() error) error {
 func (w *world) disturb(s *site, e event) {
 	nodes := w.nodesOf(s)
 	if shortages.has(e.Part) {
-		n := w.shortNode(e, nodes)
-		_ = w.strike(s, incident(e.Part, n), func() error { w.runShort(e, n); return nil })
+		n, probed := w.shortNode(e, nodes), pick(w.random(e, "probe"), nodes...)
+		_ = w.strike(s, incident(e.Part, n), func() error { w.runShort(e, n, probed); return nil })
 		return
 	}
 	if !nodeFaults.has(e.Part) {
@@ -101,10 +101,16 @@ func (w *world) disturb(s *site, e event) {
 	}
 	victims, release := w.claim(s, e.Node, count)
 	defer release()
+	cutsPower := e.Part == powerCut || e.Part == blackout
+	if cutsPower && w.beforePowerCut != nil && len(victims) > 0 {
+		w.beforePowerCut(victims[0])
+	}
 	var all sync.WaitGroup
 	for i, n := range victims {
 		all.Go(func() {
-			if err := w.strike(s, incident(e.Part, n), func() error { return w.disturbNode(s, e, n, i) }); err != nil {
+			fault := incident(e.Part, n)
+			fault.Undoes = given(cutsPower, min(time.Since(n.StoreSynced()), w.Now()))
+			if err := w.strike(s, fault, func() error { return w.disturbNode(s, e, n, i) }); err != nil {
 				w.Violate("process", "%s of %s: %v", e.Part, n.Name, err)
 			}
 		})

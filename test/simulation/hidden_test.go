@@ -23,6 +23,7 @@ var proofs = map[part]proof{
 	dropHead:       {"length", parts{quorum, backlog, deadLetters}},
 	rejectPublish:  {"length", parts{classic, backlog}},
 	blockPublish:   {"length", parts{quorum, backlog}},
+	byteLimit:      {"bytes", parts{classic, backlog, rejectPublish}},
 	deadLetters:    {"lost", parts{classic, backlog, deliveryLimit}},
 	atLeastOnce:    {"lost", parts{quorum, rejectPublish, deadLetters, publish091, publish10}},
 	deliveryLimit:  {"limit", parts{quorum}},
@@ -59,7 +60,7 @@ var proofs = map[part]proof{
 var variations = parts{backlog, dottedTopics, remoteLink}
 
 func TestEachFeatureHasAProof(t *testing.T) {
-	for _, p := range slices.Concat(features, parts{recorded, consumeAuto, properties}) {
+	for _, p := range slices.Concat(features, parts{recorded, byteLimit, consumeAuto, properties}) {
 		if c, ok := proofs[p]; !ok && !variations.has(p) {
 			t.Errorf("the feature %s has no proof", p)
 		} else if ok && !append(c.with, p).valid() {

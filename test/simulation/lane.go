@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"net/url"
 	"slices"
@@ -16,23 +17,27 @@ import (
 //	                                                                          \-> [second queue]
 type lane struct {
 	parts
-	told  parts // those that the broker knows of
-	vhost string
+	told   parts // those that the broker knows of
+	vhost  string
+	values values
 
 	// The history's lock guards these.
 	contract.Queue
-	second *contract.Queue // with fanOut
+	second  *contract.Queue                    // with fanOut
+	cues    map[contract.Outcome]chan struct{} // closed by the next such outcome
+	sourEnd time.Duration                      // until then its consumers fail at most messages
 }
 
 // addLane adds the lane of that name to the run, and what it needs to d.
 func (w *world) addLane(name string, d definitions, addresses []string) {
-	l := &lane{parts: w.Lanes[name], vhost: name}
+	l := &lane{parts: w.Lanes[name], vhost: name, values: cmp.Or(w.Values[name], plainValues)}
+	l.cues = map[contract.Outcome]chan struct{}{}
 	l.told = without(append(slices.Clip(l.parts), properties), w.Hidden[name])
 	l.Name, l.Traits = name+"/"+l.queue(), l.traits()
 	w.lanes, w.Queues = append(w.lanes, l), append(w.Queues, &l.Queue)
 	if l.has(fanOut) {
 		// It shares the nacks of the first queue.
-		l.second = &contract.Queue{Name: name + "/" + secondQueue, NotRestored: true, Traits: contract.Traits{
+		l.second = &contract.Queue{Name: name + "/" + secondQueue, Beside: &l.Queue, NotRestored: true, Traits: contract.Traits{
 			Type: contract.Type(pick(w.random(fanOut, name), queues...)), Overflow: given(l.has(rejectPublish), contract.RejectPublish), Entry: l.Entry, FannedOut: true}}
 		w.Queues = append(w.Queues, l.second)
 	}
@@ -42,16 +47,19 @@ func (w *world) addLane(name string, d definitions, addresses []string) {
 // traits tells the checker what the lane's features promise.
 func (l *lane) traits() contract.Traits {
 	t := contract.Traits{
-		Type: contract.Type(l.among(sinks)[0]), TTL: given(l.has(queueTTL), lifetime),
+		Type: contract.Type(l.among(sinks)[0]), TTL: given(l.has(queueTTL), l.values.QueueTTL),
 		DeadLetters: given(l.has(deadLetters), contract.Classic), // at worst
 		Priorities:  l.has(priorities), SingleActive: l.has(singleActive), FannedOut: l.has(fanOut),
-		MaxRate: given(l.has(rateQuota), rateLimit), MaxStored: given(l.has(bytesQuota), storedLimit),
-		DeliveryLimit: given(l.has(deliveryLimit), failureLimit), RetryDelay: given(l.has(delayedRetry), retryTime),
-		Lease: given(l.has(leases), leaseTime), MaxAge: given(l.has(retention), retentionTime), Groups: l.has(groups), Deduplicates: l.has(dedupQueue),
+		MaxRate: given(l.has(rateQuota), l.values.Rate), MaxStored: given(l.has(bytesQuota), l.values.Stored),
+		DeliveryLimit: given(l.has(deliveryLimit), l.values.Failures), RetryDelay: given(l.has(delayedRetry), l.values.Retry),
+		Lease: given(l.has(leases), l.values.Lease), MaxAge: given(l.has(retention), l.values.Retention), Groups: l.has(groups), Deduplicates: l.has(dedupQueue),
 		Entry: l.entry() == entryExchange, EntryDeduplicates: l.has(dedupExchange), Linked: l.has(links...), Federated: l.has(federatedQueue),
 	}
 	for _, p := range l.among(limits) {
-		t.MaxLength, t.Overflow = lengthLimit, contract.Overflow(p)
+		t.MaxLength, t.Overflow = l.values.Length, contract.Overflow(p)
+	}
+	if l.has(byteLimit) {
+		t.MaxLength, t.MaxBytes = 0, l.values.Bytes
 	}
 	return t
 }
@@ -72,19 +80,6 @@ const (
 	entryExchange = "entry"
 	topicExchange = "amq.topic"
 	subscriberID  = "subscriber"
-)
-
-// The values of a lane's features. A policy change doubles some of them.
-const (
-	lengthLimit   = 10
-	lifetime      = 2 * time.Second
-	delayTime     = 1500 * time.Millisecond
-	leaseTime     = time.Second
-	retryTime     = 300 * time.Millisecond
-	retentionTime = 4 * time.Second
-	failureLimit  = 2
-	rateLimit     = 20
-	storedLimit   = 8 << 10
 )
 
 // source returns the virtual host of the publishers.
@@ -127,23 +122,26 @@ func (l *lane) settings(scale int64) object {
 	}
 	for _, p := range limits {
 		set(p, "overflow", p)
-		set(p, "max-length", scale*lengthLimit)
+		if !l.has(byteLimit) {
+			set(p, "max-length", scale*int64(l.values.Length))
+		}
 	}
-	set(queueTTL, "message-ttl", scale*lifetime.Milliseconds())
+	set(queueTTL, "message-ttl", scale*l.values.QueueTTL.Milliseconds())
 	set(deadLetters, "dead-letter-exchange", "amq.fanout")
 	set(atLeastOnce, "dead-letter-strategy", atLeastOnce)
-	set(deliveryLimit, "delivery-limit", scale*failureLimit)
+	set(deliveryLimit, "delivery-limit", scale*int64(l.values.Failures))
 	set(delayedRetry, "delayed-retry-type", "all")
-	set(delayedRetry, "delayed-retry-min", scale*retryTime.Milliseconds())
+	set(delayedRetry, "delayed-retry-min", scale*l.values.Retry.Milliseconds())
 	set(recorded, "history", "30D")
 	set(groups, "group-by", "routing-key")
-	set(leases, "ack-lease", scale*leaseTime.Milliseconds())
-	set(retention, "max-age", (time.Duration(scale) * retentionTime).String())
+	set(leases, "ack-lease", scale*l.values.Lease.Milliseconds())
+	set(retention, "max-age", (time.Duration(scale) * l.values.Retention).String())
 	set(federatedQueue, "federation-upstream", "upstream")
 	for _, p := range queues {
 		set(p, "dispatch", []string{"round-robin", "least-busy"}[scale-1])
 	}
 	s["max-length-bytes"] = scale << 30 // no policy may be empty
+	set(byteLimit, "max-length-bytes", scale*int64(l.values.Bytes))
 	return s
 }
 
@@ -212,10 +210,10 @@ func (l *lane) define(d definitions, rng *rand.Rand, addresses []string) {
 	}
 	quotas := object{}
 	if l.told.has(rateQuota) {
-		quotas["max-publish-rate"] = rateLimit
+		quotas["max-publish-rate"] = l.values.Rate
 	}
 	if l.told.has(bytesQuota) {
-		quotas["max-stored-bytes"] = storedLimit
+		quotas["max-stored-bytes"] = l.values.Stored
 	}
 	if len(quotas) > 0 {
 		d.add("parameters", l.vhost, "limits", object{"component": "vhost-limits", "value": quotas})

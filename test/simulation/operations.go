@@ -48,7 +48,11 @@ func (w *world) operate(e event) {
 					try := change
 					change = func() error { _ = try(); return nil } // the queue may go, or belong to a connection
 				}
-				all.Go(func() { attempt(q.GetVhost()+"/"+q.GetName(), change) })
+				all.Go(func() {
+					name := q.GetVhost() + "/" + q.GetName()
+					w.aimChange(e, name)
+					attempt(name, change)
+				})
 				time.Sleep(upTo(rng, 300*time.Millisecond))
 			}
 		}

@@ -42,6 +42,7 @@ const (
 	dropHead       part = "drop-head"
 	rejectPublish  part = "reject-publish"
 	blockPublish   part = "block-publish"
+	byteLimit      part = "max-length-bytes" // in the place of max-length
 	deadLetters    part = "dead-letters"
 	atLeastOnce    part = "at-least-once"
 	deliveryLimit  part = "delivery-limit"
@@ -97,7 +98,7 @@ var (
 	features   = slices.Concat(limits, links, parts{priorities, queueTTL, messageTTL, deadLetters, atLeastOnce, deliveryLimit,
 		delayedRetry, delays, dedupQueue, dedupExchange, groups, singleActive, leases, retention, rateQuota, bytesQuota, remoteLink,
 		dottedTopics, addedBinding, transient, multipleAcks, fanOut, purges, deletions, unroutable, backlog, mediumBodies, largeBodies})
-	laneParts = slices.Concat(sinks, publishers, consumers, features, parts{recorded})
+	laneParts = slices.Concat(sinks, publishers, consumers, features, parts{recorded, byteLimit})
 
 	allParts = slices.Concat(laneParts, eventParts)
 )
@@ -115,6 +116,7 @@ var needs = [][2]parts{
 	{{multipleAcks}, {consume091, consumeTx}},
 	{{deletions}, {fanOut}},
 	{{remoteLink}, links},
+	{{byteLimit}, limits},
 	{{dottedTopics}, mqttSinks},
 	{{addedBinding}, {mqttSession}},
 }
@@ -124,6 +126,7 @@ var exclusive = []parts{
 	sinks, limits, links,
 	{dottedTopics, addedBinding},
 	{consumeGet, singleActive},
+	{byteLimit, mediumBodies}, {byteLimit, largeBodies}, // they would never fit
 	{consumeAuto, groups}, // such a consumer holds no group
 	// Publishers repeat messages for these, and links after a refusal. The second queue would get both.
 	{fanOut, dedupQueue}, {fanOut, dedupExchange}, {fanOut, publishStream},

@@ -62,6 +62,7 @@ func (p *publisher) sendBatch(send sender, c *contract.Connection) error {
 	})
 	err := send(p.lane.onTheWire(batch), func(i int, o contract.Outcome) {
 		p.Locked(func() { batch[i].To, batch[i].Outcome = p.Now(), o })
+		p.cue(p.lane, o)
 	})
 	p.pending = nil
 	for _, m := range batch {
@@ -111,17 +112,18 @@ func (p *publisher) newMessage(rng *rand.Rand) contract.Message {
 	if p.lane.has(largeBodies) && (p.serial == 8 || p.serial == 40) {
 		m.Size = 1<<20 + m.Size
 	}
+	m.BodyLen = len(body(m))
 	if oneIn(10, unroutable) && p.kind != publishStream {
 		m.Key, m.Stray = strayKey, true
 	}
 	if oneIn(4, messageTTL) {
-		m.TTL = lifetime
+		m.TTL = p.lane.values.MessageTTLs[p.serial%2]
 	}
 	if oneIn(3, priorities) && choosesExchange(p.kind) {
 		m.Priority = 2
 	}
 	if oneIn(2, delays) && choosesExchange(p.kind) {
-		m.Delay = delayTime
+		m.Delay = p.lane.values.Delay
 	}
 	m.Transient = oneIn(3, transient) && choosesExchange(p.kind)
 	if p.kind != publishStream {

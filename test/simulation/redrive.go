@@ -47,6 +47,7 @@ func (w *world) redrivenJobs(p part) workload {
 			})
 		},
 		finish: func() {
+			operator.retryRequests(func() { operator.redrive(0) })
 			_ = eventually(func() (err error) { // the rules report what never comes
 				operator.redrive(0)
 				letters, _ := w.admin().GetQueue(w.call(), &adminv1.GetQueueRequest{Vhost: string(p), Name: letterQueue})
@@ -77,7 +78,5 @@ func (v *visitor) redrive(rate uint32) {
 	for err == nil {
 		_, err = steps.Recv()
 	}
-	var excused bool
-	v.Locked(func() { excused = v.During(contract.Span{From: from, To: v.Now()}, contract.Losses|contract.Alarm) })
-	v.Judge("operation", errors.Is(err, io.EOF), excused, "redrive through %s from %v to %v: %v", n.Name, from, v.Now(), err)
+	v.judgeRequest("redrive", n, from, unless(errors.Is(err, io.EOF), "%w", err), false)
 }

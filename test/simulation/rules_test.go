@@ -1,5 +1,17 @@
 package simulation
 
+import "github.com/brokerd/brokerd/test/contract"
+
+// seriesRules must each judge a case in any series without a focus; turns.go sees to that.
+var seriesRules = []string{
+	"again", contract.QuorumAcks, "alarm", "altered", "auto-delete", "auto-delete ends", "backup", "books",
+	"books taken over", "bytes", "changed", "counted", "delayed job", "dropped", "early", "exclusive",
+	"exclusive ends", "expiring", "expiring ends", "fast confirm", "fast declare", "foreign", "gap", "history",
+	"interrupted", "kept", "lease", "length", "limit", "lost", "marked", "operation", "order", "paused",
+	"priority", "rate", "redrive", "rejoin", "removed", "repeat", "retained", "retention", "returned",
+	"shared", "single", "stored", "ttl", "undo", "will",
+}
+
 // rules explains the rules that the simulation checks beside those of package contract.
 var rules = map[string]string{
 	"operation": "A failed request of the operator has a fault as its cause.",

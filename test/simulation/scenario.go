@@ -27,6 +27,10 @@ type scenario struct {
 	// Latency slows all disks and links between nodes, so that faults meet work in progress.
 	Latency time.Duration
 	Paging  bool // queues keep few messages in memory
+	// Values has the limits of the lanes. One that is missing has plainValues.
+	Values map[string]values `json:",omitempty"`
+	// Aimed lets sudden faults, moves and conversions wait for a settlement; see aim.go.
+	Aimed bool `json:",omitempty"`
 	// Hidden names a feature of a lane that the checker expects, but the broker is not told of.
 	Hidden map[string]part `json:",omitempty"`
 	// FarNodes is the size of the second cluster, and Distance the latency to it.
@@ -62,7 +66,15 @@ func newScenario(seed uint64, focus parts) scenario {
 	if focus.has(standbyParts...) {
 		return standbyScenario(seed, focus)
 	}
-	return baseScenario(seed, focus).withPassingFaults(focus)
+	s := baseScenario(seed, focus).withPassingFaults(focus)
+	if len(focus) == 0 {
+		s = s.withTurn()
+	}
+	s.Aimed = s.random("aim").IntN(2) == 0
+	if s.plans(powerCut, blackout) && s.Aimed {
+		s.Events = append(s.Events, event{Part: lastWords})
+	}
+	return s
 }
 
 // baseScenario is newScenario without a standby and without passing faults.
@@ -71,7 +83,8 @@ func baseScenario(seed uint64, focus parts) scenario {
 	rng := s.random()
 	s.Latency, s.Paging = pick[time.Duration](rng, 0, 2, 10)*time.Millisecond, rng.IntN(2) == 0
 	for i := range laneCount {
-		s.Lanes[string(rune('a'+i))] = maybeRecorded(s.random(recorded, i), randomLane(rng, focus.among(laneParts)))
+		l := maybeRecorded(s.random(recorded, i), randomLane(rng, focus.among(laneParts)))
+		s.Lanes[string(rune('a'+i))] = maybeInBytes(s.random(byteLimit, i), l)
 	}
 	for _, track := range tracks {
 		if focus.has(track...) {
@@ -90,7 +103,7 @@ func baseScenario(seed uint64, focus parts) scenario {
 	}
 	s.Events = slices.Concat(s.Events, s.placementEvents(focus), s.pauseEvents(focus), s.shortageEvents(focus), s.lastingEvents(focus),
 		s.sicknessEvents(focus))
-	return s
+	return s.withRandomValues()
 }
 
 // faultLength lies on either side of the timeouts for a leader, a node and a disk.
@@ -131,7 +144,7 @@ func (s scenario) String() string {
 	for _, e := range s.Events {
 		fmt.Fprintf(&b, "%s at %v for %v; ", e.Part, e.At, e.For)
 	}
-	fmt.Fprintf(&b, "latency %v, paging %t", s.Latency, s.Paging)
+	fmt.Fprintf(&b, "latency %v, paging %t, aimed %t", s.Latency, s.Paging, s.Aimed)
 	if s.FarNodes > 0 {
 		fmt.Fprintf(&b, ", a standby of %d at %v", s.FarNodes, s.Distance)
 	}

@@ -36,3 +36,14 @@ func TestReduce(t *testing.T) {
 		t.Errorf("got %v, want one kill, and a TTL with what it needs", s)
 	}
 }
+
+func TestTurnsFitASeries(t *testing.T) {
+	if len(laneTurns) > seriesLength || len(eventTurns) > seriesLength {
+		t.Errorf("%d seeds cannot have %d lanes and %d events in turn", seriesLength, len(laneTurns), len(eventTurns))
+	}
+	for seed := range uint64(seriesLength) {
+		if l := newScenario(seed, nil).Lanes[turnLane]; !l.valid() {
+			t.Errorf("seed %d: %v is no lane", seed, l)
+		}
+	}
+}

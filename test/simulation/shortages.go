@@ -56,7 +56,8 @@ func (w *world) shortNode(e event, nodes []*testcluster.Node) *testcluster.Node 
 	return nodes[e.Node%len(nodes)]
 }
 
-func (w *world) runShort(e event, n *testcluster.Node) {
+// runShort lets n run short, and meanwhile probes the alarm through some nodes.
+func (w *world) runShort(e event, n *testcluster.Node, probed ...*testcluster.Node) {
 	resource := "disk"
 	switch rng := w.random(e); e.Part {
 	case memoryAlarm:
@@ -68,7 +69,9 @@ func (w *world) runShort(e event, n *testcluster.Node) {
 		n.FillDisk(pick[int64](rng, 40, 0) << 20)
 	}
 	if e.For > contract.AlarmTime+probeTime && slices.Contains(w.members(), n) {
-		w.senders.Go(func() { w.probeAlarm(e, resource) })
+		for _, through := range probed {
+			w.senders.Go(func() { w.probeAlarm(through, resource) })
+		}
 	}
 	time.Sleep(e.For)
 	n.UseMemory(0)
@@ -79,11 +82,14 @@ func (w *world) runShort(e event, n *testcluster.Node) {
 const probeTime = time.Second
 
 // probeAlarm publishes on one connection, and gets from a queue on another.
-func (w *world) probeAlarm(e event, resource string) {
+func (w *world) probeAlarm(n *testcluster.Node, resource string) {
 	time.Sleep(contract.AlarmTime)
-	n := pick(w.random(e, "probe"), w.members()...)
+	if !slices.Contains(w.members(), n) {
+		return
+	}
 	v := w.newVisitor(binderVHost, "probe")
 	p := contract.AlarmProbe{Span: contract.Span{From: w.Now(), To: w.Now() + probeTime}, Node: n.Name, Resource: resource}
+	p.Queue = binderVHost + "/" + mainQueue
 	_ = v.connect(n, func(c visit) error { // the rule asks for the cause of a failure
 		defer time.AfterFunc(probeTime, c.socket.cancel).Stop()
 		blocked := c.connection.NotifyBlocked(make(chan amqp.Blocking, 4))

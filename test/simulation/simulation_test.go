@@ -85,6 +85,7 @@ func TestReplay(t *testing.T) {
 		}
 	}
 	defer func() {
+		w.noteCopies()
 		w.CheckAborted()
 		r := result{Violations: w.Violations, Tally: w.Tally}
 		for _, i := range w.Incidents {
@@ -136,7 +137,10 @@ func simulate(t *testing.T, s scenario, keep string, environment ...string) (r r
 }
 
 func TestSeeds(t *testing.T) {
-	list := fixedSeeds[:testwait.Rounds(len(fixedSeeds))]
+	if *seeds == 0 && !testwait.Thorough() {
+		t.Skip("needs -seeds or THOROUGH=1")
+	}
+	list := fixedSeeds
 	if *seeds > 0 {
 		list = []uint64{cmp.Or(*firstSeed, rand.Uint64N(1e9))}
 		for i := range *seeds - 1 {
@@ -174,6 +178,11 @@ func TestSeeds(t *testing.T) {
 	}
 	_ = all.Wait() // the runs report to t
 	t.Logf("\n%v%v", tally, snapshots)
+	if len(list) >= seriesLength && len(focus) == 0 && passed == len(list) {
+		for _, weakness := range tally.Weaknesses(seriesRules) {
+			t.Error(weakness)
+		}
+	}
 	if len(had) > 0 {
 		t.Logf("passed seeds with each step of a pair: %v", had)
 	}
@@ -181,18 +190,6 @@ func TestSeeds(t *testing.T) {
 		table, pairs, possible := met.table()
 		t.Logf("%s%d of %d seeds from %d passed, with %d confirmed messages; %d of %d possible pairs have met",
 			table, passed, len(list), list[0], messages, pairs, possible)
-	}
-}
-
-func TestStandby(t *testing.T) {
-	for _, p := range (parts{switchover, promotion}) {
-		t.Run(string(p), func(t *testing.T) {
-			t.Parallel()
-			s, dir := newScenario(1, parts{p}), filepath.Join(*failures, string(p))
-			if r := simulate(t, s, dir); len(r.Violations) > 0 {
-				explain(t, s, r.Violations[0], dir)
-			}
-		})
 	}
 }
 

@@ -18,10 +18,11 @@ import (
 // contendedQueue has two clients use an exclusive or auto-delete queue of one name, while a third
 // looks whether it exists.
 func (w *world) contendedQueue(p part) workload {
-	t := &contract.Temporary{Name: mainQueue, Lifetime: contract.Exclusive}
+	t := &contract.Temporary{VHost: string(p), Name: mainQueue, Lifetime: contract.Exclusive}
 	if p == autoDeleteQueues {
 		t.Lifetime = contract.AutoDelete
 	}
+	var retried []*contract.Temporary
 	durable := w.random(p, "durable").IntN(2) == 0
 	return workload{
 		start: func() {
@@ -30,30 +31,57 @@ func (w *world) contendedQueue(p part) workload {
 				w.senders.Go(func() {
 					v.roam(w.publishing, func(n *testcluster.Node) error {
 						defer pause(w.publishing, v.idleTime())
-						return v.use(n, t, durable)
+						return v.use(n, t, durable, v.dawdle)
 					})
 				})
 			}
-			w.newVisitor(p, "onlooker").watch(t, (*visitor).declarePassively)
+			w.newVisitor(p, "onlooker").watch(t)
 		},
 		finish: func() {
 			v := w.newVisitor(p, "last") // a queue that has never had a consumer stays
-			w.await(string(t.Lifetime), func() error { return v.use(pick(v.rng, w.members()...), t, durable) })
+			w.await(string(t.Lifetime), func() error { return v.use(pick(v.rng, w.members()...), t, durable, v.dawdle) })
 			v.awaitGone(t)
+			retried = w.retryTemporaries(p, t.Lifetime, func(v *visitor, n *testcluster.Node, t *contract.Temporary, variant int) error {
+				return v.use(n, t, variant == 0, func() {
+					v.lookEverywhere(t)
+					time.Sleep(time.Millisecond) // so that the last look is within the use
+				})
+			})
 		},
-		check: func() { w.CheckTemporary(t) },
+		check: func() { w.checkTemporaries(append(retried, t)) },
 	}
 }
 
-// use declares and consumes t for a while. Then it closes its channel or cuts the connection.
-func (v *visitor) use(n *testcluster.Node, t *contract.Temporary, durable bool) error {
+func (w *world) checkTemporaries(list []*contract.Temporary) {
+	for _, t := range list {
+		t.Takeovers = w.takeovers(t.VHost + "/" + t.Name)
+		w.CheckTemporary(t)
+	}
+}
+
+func (v *visitor) dawdle() { time.Sleep(upTo(v.rng, 2*time.Second)) }
+
+// homeOf returns the name of the node on which n believes t to live, or "".
+func homeOf(n *testcluster.Node, t *contract.Temporary) string {
+	if running := n.Node(); running != nil {
+		state := running.Broker().State()
+		if q := state.Queue(t.VHost, t.Name); q != nil && state.Node(q.Leader) != nil {
+			return state.Node(q.Leader).DisplayName
+		}
+	}
+	return ""
+}
+
+// use declares t, and consumes it while work runs. Then it closes its channel or cuts the connection.
+func (v *visitor) use(n *testcluster.Node, t *contract.Temporary, durable bool, work func()) error {
 	return v.connect(n, func(c visit) error {
 		u, exclusive := &contract.Use{Node: n.Name, Begin: v.Begin()}, t.Lifetime == contract.Exclusive
 		if _, u.Err = c.QueueDeclare(t.Name, durable, !exclusive, exclusive, false, nil); u.Err == nil {
 			_, u.Err = c.Consume(t.Name, "", true, false, false, false, nil)
 		}
 		if u.Begin.To = v.Now(); u.Err == nil {
-			time.Sleep(upTo(v.rng, 2*time.Second))
+			u.Home = homeOf(n, t)
+			work()
 		}
 		if u.End = v.Begin(); !exclusive && v.rng.IntN(2) == 0 {
 			_ = c.Close() // the connection ends next
@@ -64,18 +92,26 @@ func (v *visitor) use(n *testcluster.Node, t *contract.Temporary, durable bool) 
 	})
 }
 
-// watch starts to look at t through random nodes. look returns "" if it has got no answer.
-func (v *visitor) watch(t *contract.Temporary, look func(*visitor, *testcluster.Node, string) contract.Presence) {
+// watch starts to look at t through random nodes.
+func (v *visitor) watch(t *contract.Temporary) {
 	v.senders.Go(func() {
 		for pause(v.publishing, upTo(v.rng, 800*time.Millisecond)) {
-			n := pick(v.rng, v.members()...)
-			s := &contract.Sighting{Span: v.Begin(), Node: n.Name}
-			if s.Found = look(v, n, t.Name); s.Found != "" {
-				s.To = v.Now()
-				v.Locked(func() { t.Sightings = append(t.Sightings, s) })
-			}
+			v.look(pick(v.rng, v.members()...), t)
 		}
 	})
+}
+
+// look notes a sighting of t, unless n gives no answer.
+func (v *visitor) look(n *testcluster.Node, t *contract.Temporary) {
+	ask := v.declarePassively
+	if t.Lifetime == contract.Expiring { // a declare would be a use
+		ask = v.inspect
+	}
+	s := &contract.Sighting{Span: v.Begin(), Node: n.Name}
+	if s.Found = ask(n, t.Name); s.Found != "" {
+		s.To = v.Now()
+		v.Locked(func() { t.Sightings = append(t.Sightings, s) })
+	}
 }
 
 func (v *visitor) declarePassively(n *testcluster.Node, queue string) contract.Presence {
@@ -119,7 +155,7 @@ func (w *world) delayedJobs(p part) workload {
 		start: func() {
 			w.newVisitor(p, "worker").collect(mainQueue, &arrivals, nil)
 			for i := range jobSenders {
-				t, v := &contract.Temporary{Name: fmt.Sprint("delay.", i), Lifetime: contract.Expiring}, w.newVisitor(p, "sender", i)
+				t, v := &contract.Temporary{VHost: string(p), Name: fmt.Sprint("delay.", i), Lifetime: contract.Expiring}, w.newVisitor(p, "sender", i)
 				all = append(all, t)
 				w.senders.Go(func() {
 					v.roam(w.publishing, func(n *testcluster.Node) error {
@@ -127,7 +163,7 @@ func (w *world) delayedJobs(p part) workload {
 					})
 				})
 			}
-			w.newVisitor(p, "onlooker").watch(pick(w.random(p, "watched"), all...), (*visitor).inspect)
+			w.newVisitor(p, "onlooker").watch(pick(w.random(p, "watched"), all...))
 		},
 		finish: func() {
 			for _, t := range all {
@@ -137,26 +173,34 @@ func (w *world) delayedJobs(p part) workload {
 				got := contract.ByID(arrivals)
 				return slices.ContainsFunc(jobs, func(p *contract.Publish) bool { return got[p.ID] == nil })
 			})
+			all = append(all, w.retryTemporaries(p, contract.Expiring, func(v *visitor, n *testcluster.Node, t *contract.Temporary, variant int) error {
+				defer v.lookEverywhere(t)
+				return v.connect(n, func(c visit) error { return v.declareExpiring(c, t, queues[variant]).Err })
+			})...)
 		},
 		check: func() {
 			w.CheckDelayedJobs(jobs, arrivals)
-			for _, t := range all {
-				w.CheckTemporary(t)
-			}
+			w.checkTemporaries(all)
 		},
 	}
 }
 
-func (v *visitor) delayJobs(c visit, t *contract.Temporary, queueType part, jobs *[]*contract.Publish) error {
+func (v *visitor) declareExpiring(c visit, t *contract.Temporary, queueType part) *contract.Use {
 	arguments := amqp.Table{"x-queue-type": string(queueType), "x-message-ttl": jobDelay.Milliseconds(), "x-expires": queueExpiry.Milliseconds(),
 		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": mainQueue}
+	u := &contract.Use{Node: c.by.Node, Begin: v.Begin()}
+	_, u.Err = c.QueueDeclare(t.Name, true, false, false, false, arguments)
+	u.Begin.To = v.Now()
+	u.End = contract.Span{From: u.Begin.From + queueExpiry, To: u.Begin.To + queueExpiry}
+	v.Locked(func() { t.Uses = append(t.Uses, u) })
+	return u
+}
+
+func (v *visitor) delayJobs(c visit, t *contract.Temporary, queueType part, jobs *[]*contract.Publish) error {
 	err := c.Confirm(false)
 	for err == nil && v.publishing.Err() == nil && v.rng.IntN(6) > 0 {
-		u := &contract.Use{Node: c.by.Node, Begin: v.Begin()}
-		_, u.Err = c.QueueDeclare(t.Name, true, false, false, false, arguments)
-		u.Begin.To = v.Now()
-		u.End = contract.Span{From: u.Begin.From + queueExpiry, To: u.Begin.To + queueExpiry}
-		if v.Locked(func() { t.Uses = append(t.Uses, u) }); u.Err != nil {
+		u := v.declareExpiring(c, t, queueType)
+		if u.Err != nil {
 			return u.Err
 		}
 		var job *contract.Publish

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"fmt"
 	"strings"
 	"time"
 
@@ -42,14 +43,15 @@ func (w *world) undoneMistakes(p part) workload {
 				for pause(w.publishing, upTo(b.rng, 3*time.Second)) {
 					if b.bungle(); b.absence != nil || b.rng.IntN(2) == 0 {
 						pause(w.publishing, upTo(b.rng, 300*time.Millisecond))
-						_ = b.restore() // it has been judged
+						_ = b.restore(b.filter()) // it has been judged
 					}
 				}
 			})
 		},
 		finish: func() {
 			time.Sleep(restTime) // a mistake whose call has failed may still take effect
-			w.await("undo", b.restore)
+			b.retry(jobs)
+			w.await("undo", func() error { return b.restore(nil) })
 			r, _ := w.admin().GetMessages(w.call(), &adminv1.GetMessagesRequest{Vhost: b.vhost, Name: mainQueue, Count: 10_000,
 				AckMode: adminv1.AckMode_ACK_MODE_ACKNOWLEDGE}) // the rules report what is missing
 			for _, m := range r.GetMessages() {
@@ -61,6 +63,31 @@ func (w *world) undoneMistakes(p part) workload {
 			w.CheckUndone(&b.Undone)
 		},
 	}
+}
+
+// retry repeats the work that faults have disturbed, with as many new messages.
+func (b *bungler) retry(jobs *contract.Redriven) {
+	if b.excused == 0 {
+		return
+	}
+	share := len(jobs.Publishes)/b.excused + 1
+	b.retryRequests(func() {
+		b.require("undo", b.connect(pick(b.rng, b.members()...), func(c visit) error {
+			err := c.Confirm(false)
+			for i := 0; i < share && err == nil; i++ {
+				var job *contract.Publish
+				job, err = b.send(c, topicExchange, keyPrefix+"job")
+				jobs.Publishes = append(jobs.Publishes, job)
+			}
+			return err
+		}))
+		b.bungle()
+		if b.restore(b.filter()) == nil && b.absence == nil {
+			for _, a := range b.Absences { // no failed deletion is still on its way
+				a.To = min(a.To, b.Now())
+			}
+		}
+	})
 }
 
 // bungle makes one mistake. The rules hold whether or not it succeeds.
@@ -81,11 +108,11 @@ func (b *bungler) bungle() {
 	}
 }
 
-// restore brings everything back through a random node. Only another event may make it fail.
-func (b *bungler) restore() error {
+// restore brings what matches back through a random node. Only another event may make it fail.
+func (b *bungler) restore(filter *adminv1.MessageFilter) error {
 	n, from := pick(b.rng, b.members()...), b.Now()
 	var last *adminv1.RestoreKeptResponse
-	steps, err := n.Admin().RestoreKept(b.call(), &adminv1.RestoreKeptRequest{Vhost: b.vhost, Name: mainQueue, Reasons: undo.Reasons})
+	steps, err := n.Admin().RestoreKept(b.call(), &adminv1.RestoreKeptRequest{Vhost: b.vhost, Name: mainQueue, Reasons: undo.Reasons, Filter: filter})
 	if err == nil {
 		err = paging.Each(steps.Recv, func(r *adminv1.RestoreKeptResponse) error { last = r; return nil })
 		if code := status.Code(err); code != codes.OK && code != codes.Aborted { // else nothing is in doubt
@@ -98,10 +125,11 @@ func (b *bungler) restore() error {
 	if err == nil && len(last.GetWarnings()) == 0 && b.absence != nil {
 		b.absence.To, b.absence = b.Now(), nil
 	}
-	var excused bool
-	b.Locked(func() {
-		excused = b.During(contract.Span{From: from, To: b.Now()}, contract.Losses|contract.Alarm) || status.Code(err) == codes.Aborted
-	})
-	b.Judge("operation", err == nil, excused, "undo restore through %s from %v to %v: %v", n.Name, from, b.Now(), err)
+	b.judgeRequest("undo restore", n, from, err, status.Code(err) == codes.Aborted)
 	return err
+}
+
+// filter returns nil, or a filter that leaves most messages for a later restore.
+func (b *bungler) filter() *adminv1.MessageFilter {
+	return pick(b.rng, nil, &adminv1.MessageFilter{BodyContains: fmt.Sprint(b.rng.IntN(10))})
 }

@@ -59,9 +59,9 @@ func (w *world) addWorkloads(d definitions) {
 	makers := map[part]func(part) workload{
 		exclusiveQueues: w.contendedQueue, autoDeleteQueues: w.contendedQueue, expiringQueues: w.delayedJobs,
 		retainedMessages: w.retainedTopics, wills: w.mortalDevices, redrive: w.redrivenJobs, undone: w.undoneMistakes,
-		tokenRing: w.circlingTokens, storedOffsets: w.offsetKeeper, keepsakes: w.keptMessages,
+		tokenRing: w.circlingTokens, storedOffsets: w.offsetKeeper, keepsakes: w.keptMessages, lastWords: w.lastMessages,
 	}
-	for _, p := range append(parts{tokenRing, storedOffsets, keepsakes}, workloadParts...) {
+	for _, p := range append(parts{tokenRing, storedOffsets, keepsakes, lastWords}, workloadParts...) {
 		if w.plans(p) {
 			l := makers[p](p)
 			if d.vhost(string(p)); l.define != nil {
@@ -78,6 +78,7 @@ type visitor struct {
 	vhost, name string
 	rng         *rand.Rand
 	count       int        // of the ids that it has made
+	excused     int        // of its requests as an operator
 	arguments   amqp.Table // of its consumers
 }
 

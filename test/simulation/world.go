@@ -31,6 +31,8 @@ type world struct {
 	workloads []workload
 	copies    copies
 	loaded    time.Duration // when all clients had started
+	// beforePowerCut is nil without lastWords.
+	beforePowerCut func(*testcluster.Node)
 
 	// These end in this order: with the last event, the last publish, and the last client.
 	faulty, publishing, serving context.Context
@@ -75,7 +77,7 @@ func (w *world) log() string {
 }
 
 func (w *world) configure(c *config.Config) {
-	c.Store.Sync = config.Default().Store.Sync
+	testcluster.SyncStore(c)
 	c.Machine.Witness = &w.copies
 	w.configureLogs(c)
 	w.configurePlacement(c)
@@ -124,6 +126,7 @@ func (w *world) run(t *testing.T) {
 	if w.pair != nil {
 		w.pair.recover()
 	}
+	w.retryAlarms()
 	w.playSickness()
 	w.awaitProgress(w.Now())
 	endPublishing()
