@@ -34,6 +34,7 @@
 //	priority     A higher priority goes first.
 //	limit        Deliveries stop at the delivery limit.
 //	counted      A delivery count has each requeue, also after a move, a conversion or a failover.
+//	paced        Deliveries keep to max-delivery-rate.
 //	single       One consumer is active at a time.
 //	lease        A message that is held beyond its lease comes again.
 //	early        Delays and retries take their time.

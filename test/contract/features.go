@@ -30,6 +30,9 @@ func (c *checker) checkFeatures() {
 	if c.settles() {
 		c.checkDeliveryCounts()
 	}
+	if c.DeliveryRate > 0 {
+		c.checkPace()
+	}
 	if c.RetryDelay > 0 {
 		c.checkRetries()
 	}
@@ -205,6 +208,25 @@ func (c *checker) checkRate() {
 			}
 		}
 		c.judge("rate", ok, !metered(starts[from]) && ok, "publishers exceeded the rate from this message on", starts[from].ID)
+	}
+}
+
+// checkPace requires that no period has more deliveries than max-delivery-rate allows, plus a burst of
+// one message and a tenth of a second's worth.
+func (c *checker) checkPace() {
+	left := make([]time.Duration, len(c.Deliveries))
+	for i, d := range c.Deliveries {
+		left[i] = c.left(d)
+	}
+	for i, first := range c.Deliveries {
+		count, ok := 0, true
+		for k, d := range c.Deliveries[i:] {
+			if left[i+k] >= left[i] {
+				count++
+				ok = ok && float64(count) <= float64(c.DeliveryRate)*((d.From-left[i]).Seconds()+0.1)+1
+			}
+		}
+		c.judge("paced", ok, c.slow(first.By, first.From), "deliveries exceeded their rate from this message on", first.ID)
 	}
 }
 

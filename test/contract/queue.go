@@ -38,6 +38,7 @@ type Traits struct {
 	TTL           time.Duration
 	DeadLetters   Type // of the queue that gets them
 	DeliveryLimit int
+	DeliveryRate  int // in messages a second
 	RetryDelay    time.Duration
 	Lease         time.Duration
 	MaxAge        time.Duration // of a stream

@@ -27,6 +27,7 @@ var proofs = map[part]proof{
 	deadLetters:    {"lost", parts{classic, backlog, deliveryLimit}},
 	atLeastOnce:    {"lost", parts{quorum, rejectPublish, deadLetters, publish091, publish10}},
 	deliveryLimit:  {"limit", parts{quorum}},
+	deliveryRate:   {"paced", parts{quorum, backlog}},
 	delayedRetry:   {"early", parts{classic, deliveryLimit}},
 	delays:         {"early", parts{classic}},
 	dedupQueue:     {"repeat", parts{quorum, backlog}},
@@ -60,7 +61,7 @@ var proofs = map[part]proof{
 var variations = parts{backlog, dottedTopics, remoteLink}
 
 func TestEachFeatureHasAProof(t *testing.T) {
-	for _, p := range slices.Concat(features, parts{recorded, byteLimit, consumeAuto, properties}) {
+	for _, p := range slices.Concat(features, parts{recorded, byteLimit, deliveryRate, consumeAuto, properties}) {
 		if c, ok := proofs[p]; !ok && !variations.has(p) {
 			t.Errorf("the feature %s has no proof", p)
 		} else if ok && !append(c.with, p).valid() {

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"cmp"
+	"fmt"
 	"math/rand/v2"
 	"net/url"
 	"slices"
@@ -52,7 +53,8 @@ func (l *lane) traits() contract.Traits {
 		Priorities:  l.has(priorities), SingleActive: l.has(singleActive), FannedOut: l.has(fanOut),
 		MaxRate: given(l.has(rateQuota), l.values.Rate), MaxStored: given(l.has(bytesQuota), l.values.Stored),
 		DeliveryLimit: given(l.has(deliveryLimit), l.values.Failures), RetryDelay: given(l.has(delayedRetry), l.values.Retry),
-		Lease: given(l.has(leases), l.values.Lease), MaxAge: given(l.has(retention), l.values.Retention), Groups: l.has(groups), Deduplicates: l.has(dedupQueue),
+		DeliveryRate: given(l.has(deliveryRate), l.values.DeliveryRate),
+		Lease:        given(l.has(leases), l.values.Lease), MaxAge: given(l.has(retention), l.values.Retention), Groups: l.has(groups), Deduplicates: l.has(dedupQueue),
 		Entry: l.entry() == entryExchange, EntryDeduplicates: l.has(dedupExchange), Linked: l.has(links...), Federated: l.has(federatedQueue),
 	}
 	for _, p := range l.among(limits) {
@@ -132,6 +134,7 @@ func (l *lane) settings(scale int64) object {
 	set(deliveryLimit, "delivery-limit", scale*int64(l.values.Failures))
 	set(delayedRetry, "delayed-retry-type", "all")
 	set(delayedRetry, "delayed-retry-min", scale*l.values.Retry.Milliseconds())
+	set(deliveryRate, "max-delivery-rate", fmt.Sprint(l.values.DeliveryRate, "/s"))
 	set(recorded, "history", "30D")
 	set(groups, "group-by", "routing-key")
 	set(leases, "ack-lease", scale*l.values.Lease.Milliseconds())

@@ -46,6 +46,7 @@ const (
 	deadLetters    part = "dead-letters"
 	atLeastOnce    part = "at-least-once"
 	deliveryLimit  part = "delivery-limit"
+	deliveryRate   part = "delivery-rate"
 	delayedRetry   part = "delayed-retry"
 	delays         part = "delayed-exchange"
 	dedupQueue     part = "deduplicating-queue"
@@ -98,7 +99,7 @@ var (
 	features   = slices.Concat(limits, links, parts{priorities, queueTTL, messageTTL, deadLetters, atLeastOnce, deliveryLimit,
 		delayedRetry, delays, dedupQueue, dedupExchange, groups, singleActive, leases, retention, rateQuota, bytesQuota, remoteLink,
 		dottedTopics, addedBinding, transient, multipleAcks, fanOut, purges, deletions, unroutable, backlog, mediumBodies, largeBodies})
-	laneParts = slices.Concat(sinks, publishers, consumers, features, parts{recorded, byteLimit})
+	laneParts = slices.Concat(sinks, publishers, consumers, features, parts{recorded, byteLimit, deliveryRate})
 
 	allParts = slices.Concat(laneParts, eventParts)
 )
@@ -117,6 +118,7 @@ var needs = [][2]parts{
 	{{deletions}, {fanOut}},
 	{{remoteLink}, links},
 	{{byteLimit}, limits},
+	{{deliveryRate}, queues},
 	{{dottedTopics}, mqttSinks},
 	{{addedBinding}, {mqttSession}},
 }

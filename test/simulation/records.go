@@ -3,7 +3,6 @@ package simulation
 import (
 	"errors"
 	"maps"
-	"math/rand/v2"
 	"slices"
 
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -17,13 +16,6 @@ const recorded part = "history"
 
 // storiesChecked is the number of messages of a lane whose history is looked up.
 const storiesChecked = 30
-
-func maybeRecorded(rng *rand.Rand, l parts) parts {
-	if l.has(queues...) && !l.has(recorded) && rng.IntN(4) == 0 {
-		return append(l, recorded)
-	}
-	return l
-}
 
 // configureRecords spares the other runs the time for one more Raft group.
 func (w *world) configureRecords(c *config.Config) {

@@ -7,7 +7,7 @@ var seriesRules = []string{
 	"again", contract.QuorumAcks, "alarm", "altered", "auto-delete", "auto-delete ends", "backup", "books",
 	"books taken over", "bytes", "changed", "counted", "delayed job", "dropped", "early", "exclusive",
 	"exclusive ends", "expiring", "expiring ends", "fast confirm", "fast declare", "foreign", "gap", "history",
-	"interrupted", "kept", "lease", "length", "limit", "lost", "marked", "operation", "order", "paused",
+	"interrupted", "kept", "lease", "length", "limit", "lost", "marked", "operation", "order", "paced", "paused",
 	"priority", "rate", "redrive", "rejoin", "removed", "repeat", "retained", "retention", "returned",
 	"shared", "single", "stored", "ttl", "undo", "will",
 }

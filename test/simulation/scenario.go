@@ -83,8 +83,10 @@ func baseScenario(seed uint64, focus parts) scenario {
 	rng := s.random()
 	s.Latency, s.Paging = pick[time.Duration](rng, 0, 2, 10)*time.Millisecond, rng.IntN(2) == 0
 	for i := range laneCount {
-		l := maybeRecorded(s.random(recorded, i), randomLane(rng, focus.among(laneParts)))
-		s.Lanes[string(rune('a'+i))] = maybeInBytes(s.random(byteLimit, i), l)
+		l := randomLane(rng, focus.among(laneParts))
+		l = l.maybeWith(recorded, 4, s.random(recorded, i))
+		l = l.maybeWith(byteLimit, 3, s.random(byteLimit, i))
+		s.Lanes[string(rune('a'+i))] = l.maybeWith(deliveryRate, 8, s.random(deliveryRate, i))
 	}
 	for _, track := range tracks {
 		if focus.has(track...) {
@@ -134,6 +136,14 @@ func randomLane(rng *rand.Rand, l parts) parts {
 	add(2, consumers)
 	add(1+rng.IntN(6), features)
 	return l
+}
+
+// maybeWith adds p to one in so many of the lanes that can have it.
+func (ps parts) maybeWith(p part, odds int, rng *rand.Rand) parts {
+	if with := append(without(ps, p), p); with.valid() && rng.IntN(odds) == 0 {
+		return with
+	}
+	return ps
 }
 
 func (s scenario) String() string {

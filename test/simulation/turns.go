@@ -12,7 +12,7 @@ const seriesLength = 20
 // what those rules need, in one more lane and one more event. Neither list is longer than a series.
 var (
 	laneTurns = []parts{
-		{priorities, backlog},
+		{priorities, deliveryRate, backlog},
 		{deliveryLimit, delayedRetry, deadLetters, recorded},
 		{queueTTL, messageTTL, deadLetters, backlog},
 		{rejectPublish, byteLimit, purges},

@@ -7,17 +7,17 @@ import (
 
 // values are the limits and times of a lane's features. A policy change doubles some of them.
 type values struct {
-	Length, Bytes, Failures int
-	Rate, Stored            int
-	QueueTTL                time.Duration
-	MessageTTLs             [2]time.Duration // in whole seconds, for MQTT
-	Delay, Lease, Retry     time.Duration
-	Retention               time.Duration // in whole seconds
+	Length, Bytes, Failures    int
+	Rate, Stored, DeliveryRate int
+	QueueTTL                   time.Duration
+	MessageTTLs                [2]time.Duration // in whole seconds, for MQTT
+	Delay, Lease, Retry        time.Duration
+	Retention                  time.Duration // in whole seconds
 }
 
 // plainValues are for the lanes whose scenario has no others.
 var plainValues = values{
-	Length: 10, Bytes: 1200, Failures: 2, Rate: 20, Stored: 8 << 10,
+	Length: 10, Bytes: 1200, Failures: 2, Rate: 20, Stored: 8 << 10, DeliveryRate: 30,
 	QueueTTL: 2 * time.Second, MessageTTLs: [2]time.Duration{2 * time.Second, 2 * time.Second},
 	Delay: 1500 * time.Millisecond, Lease: time.Second, Retry: 300 * time.Millisecond, Retention: 4 * time.Second,
 }
@@ -25,17 +25,18 @@ var plainValues = values{
 // randomValues gives the messages one TTL that is shorter than the queue's, and one that may be longer.
 func randomValues(rng *rand.Rand) values {
 	return values{
-		Length:      5 + rng.IntN(20),
-		Bytes:       800 + rng.IntN(2000),
-		Failures:    1 + rng.IntN(3),
-		Rate:        16 + rng.IntN(24),
-		Stored:      6<<10 + rng.IntN(6<<10),
-		QueueTTL:    1500*time.Millisecond + upTo(rng, 2*time.Second),
-		MessageTTLs: [2]time.Duration{time.Second, time.Duration(2+rng.IntN(4)) * time.Second},
-		Delay:       500*time.Millisecond + upTo(rng, 2*time.Second),
-		Lease:       time.Second + upTo(rng, 500*time.Millisecond),
-		Retry:       100*time.Millisecond + upTo(rng, 600*time.Millisecond),
-		Retention:   time.Duration(3+rng.IntN(4)) * time.Second,
+		Length:       5 + rng.IntN(20),
+		Bytes:        800 + rng.IntN(2000),
+		Failures:     1 + rng.IntN(3),
+		Rate:         16 + rng.IntN(24),
+		Stored:       6<<10 + rng.IntN(6<<10),
+		QueueTTL:     1500*time.Millisecond + upTo(rng, 2*time.Second),
+		MessageTTLs:  [2]time.Duration{time.Second, time.Duration(2+rng.IntN(4)) * time.Second},
+		Delay:        500*time.Millisecond + upTo(rng, 2*time.Second),
+		Lease:        time.Second + upTo(rng, 500*time.Millisecond),
+		Retry:        100*time.Millisecond + upTo(rng, 600*time.Millisecond),
+		Retention:    time.Duration(3+rng.IntN(4)) * time.Second,
+		DeliveryRate: 30 + rng.IntN(40),
 	}
 }
 
@@ -46,12 +47,4 @@ func (s scenario) withRandomValues() scenario {
 		s.Values[name] = randomValues(s.random("values", name))
 	}
 	return s
-}
-
-// maybeInBytes turns some limits of length into limits of bytes.
-func maybeInBytes(rng *rand.Rand, l parts) parts {
-	if with := append(without(l, byteLimit), byteLimit); with.valid() && rng.IntN(3) == 0 {
-		return with
-	}
-	return l
 }
