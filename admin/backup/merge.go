@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -18,8 +19,11 @@ type Selection struct {
 	// or this selection has their destination.
 	VHosts            map[string]bool
 	Queues, Exchanges map[meta.Name]bool
-	Exists            func(destination meta.Name, queue bool) bool
-	Filled            map[uint64]bool // the saved queues whose messages are restored
+	// Now is the cluster's time, or zero. A snapshot that seems later was taken by a clock that is
+	// ahead, and counts as taken now. The difference would otherwise come off each TTL and delay.
+	Now    time.Time
+	Exists func(destination meta.Name, queue bool) bool
+	Filled map[uint64]bool // the saved queues whose messages are restored
 }
 
 // Merge restores a part of a verified backup of a whole cluster into a cluster that is in use. The

@@ -339,7 +339,11 @@ func (r *restoration) request(q *Queue) *adminv1.RestoreQueueRequest {
 	if r.opts.VHost != "" {
 		vhost = r.opts.As
 	}
-	return &adminv1.RestoreQueueRequest{Vhost: vhost, Name: cmp.Or(r.queueAs, q.Name), Moment: timestamppb.New(q.Moment)}
+	moment := q.Moment
+	if s := r.merged; s != nil && !s.Now.IsZero() && moment.After(s.Now) {
+		moment = s.Now
+	}
+	return &adminv1.RestoreQueueRequest{Vhost: vhost, Name: cmp.Or(r.queueAs, q.Name), Moment: timestamppb.New(moment)}
 }
 
 // open opens a stream to a queue. It first probes with empty ones until the queue has a leader.
