@@ -148,6 +148,9 @@ func (s *subscription) settle(o contract.Outcome) error {
 
 // decide returns how long the consumer works on a delivery, and what it does then.
 func (s *subscription) decide(id string) (wait time.Duration, _ contract.Outcome) {
+	if s.faulty.Err() != nil && s.into == &s.lane.Deliveries && s.lane.failsAfterFaults(id) {
+		return 0, contract.Requeued
+	}
 	if s.into != &s.watched.Deliveries || s.faulty.Err() != nil || s.kind == mqttClean {
 		return 0, contract.Acked
 	}

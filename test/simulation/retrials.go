@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -36,6 +37,11 @@ func (v *visitor) retryRequests(request func()) {
 	for range v.excused {
 		request()
 	}
+}
+
+// failsAfterFaults reports whether consumers requeue a message up to its delivery limit even then.
+func (l *lane) failsAfterFaults(id string) bool {
+	return l.vhost == turnLane && l.has(deliveryLimit) && strings.ContainsAny(id[len(id)-1:], "147")
 }
 
 // retryAlarms raises the alarm of each shortage again, and probes it through every node.

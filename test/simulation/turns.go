@@ -13,13 +13,13 @@ const seriesLength = 20
 var (
 	laneTurns = []parts{
 		{priorities, deliveryRate, backlog},
-		{deliveryLimit, delayedRetry, deadLetters, recorded},
+		{deliveryLimit, delayedRetry, deadLetters, recorded, backlog},
 		{queueTTL, messageTTL, deadLetters, backlog},
 		{rejectPublish, byteLimit, purges},
 		{stream, retention, rateQuota},
 		{bytesQuota, singleActive, backlog},
 		{dropHead, deadLetters, leases},
-		{blockPublish, byteLimit, deliveryLimit},
+		{blockPublish, byteLimit, deliveryLimit, backlog},
 		{blockPublish, purges, singleActive},
 		{leases, bytesQuota, rateQuota, backlog},
 	}

@@ -65,12 +65,12 @@ func (w *world) undoneMistakes(p part) workload {
 	}
 }
 
-// retry repeats the work that faults have disturbed, with as many new messages.
+// retry repeats the work that faults have disturbed, with twice as many new messages.
 func (b *bungler) retry(jobs *contract.Redriven) {
 	if b.excused == 0 {
 		return
 	}
-	share := len(jobs.Publishes)/b.excused + 1
+	share := 2*len(jobs.Publishes)/b.excused + 1
 	b.retryRequests(func() {
 		b.require("undo", b.connect(pick(b.rng, b.members()...), func(c visit) error {
 			err := c.Confirm(false)
