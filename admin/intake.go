@@ -187,18 +187,20 @@ type intakeKey struct{}
 
 // admitMetered is admit, and makes the call known to its connection.
 func (s *Server) admitMetered(ctx context.Context, info *tap.Info) (context.Context, error) {
+	p, _ := peer.FromContext(ctx)
+	in := p.LocalAddr.(intakeAddr).in
+	conn, onTCP := in.raw.(*sharedConn)
+	logsIn := onTCP && !open[info.FullMethodName]
+	if logsIn {
+		conn.reach(inFirstLogin)
+		defer conn.reach(pastFirstLogin)
+	}
 	ctx, err := s.admit(ctx, info)
 	if err != nil {
 		return nil, err
 	}
-	p, _ := peer.FromContext(ctx)
-	in := p.LocalAddr.(intakeAddr).in
-	if conn, ok := in.raw.(*sharedConn); ok && !open[info.FullMethodName] {
-		if by := callerOf(ctx); !conn.passTo(by.owner(info.FullMethodName)) {
-			s.log.Warn("admin connection closed: the user has too many", "user", by.title(), "address", by.address)
-			in.Evict()
-			return nil, status.Error(codes.ResourceExhausted, "the user has too many connections")
-		}
+	if logsIn {
+		conn.passTo(callerOf(ctx).owner(info.FullMethodName))
 	}
 	c, stream, cost := &intakeCall{in: in, done: ctx.Done(), open: open[info.FullMethodName]}, in.stream, int64(0)
 	if c.open {

@@ -26,6 +26,7 @@ import (
 	"github.com/brokerd/brokerd/admin/socket"
 	"github.com/brokerd/brokerd/admin/standby"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/frontend/link"
 	"github.com/brokerd/brokerd/internal/machine"
@@ -152,7 +153,8 @@ func (s *Server) Listen(ctx context.Context, address string, secure *tls.Config,
 	s.mu.Unlock()
 	s.log.Info("listening for administrators", "address", l.Addr().String(), "tls", secure != nil)
 	l = netsocket.KeepSpare(l, netsocket.Spare()/2, func(net.Conn) {})
-	return s.serve(sharedListener{l, &s.conns}, secure)
+	strict := func() bool { return s.opts.Broker.Adopted(upgrade.HTTPShares) }
+	return s.serve(&lobby{Listener: l, size: lobbySize, users: &s.conns, strict: strict}, secure)
 }
 
 // Addr returns the address on TCP, nil if there is none.

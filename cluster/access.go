@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/cluster/routing"
 	"github.com/brokerd/brokerd/internal/clock"
+	"github.com/brokerd/brokerd/internal/pcre"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
@@ -43,6 +44,7 @@ type Access struct {
 	channels  int                        // open channels; guarded by usage.mu
 	consumers int                        // likewise
 	charged   int64                      // likewise; see Charge
+	patterns  []*pcre.Shared             // likewise; see usage.chargePatterns
 	revoked   atomic.Pointer[wire.Error] // see Revoked
 	refused   atomic.Uint64              // see refuse
 	events    events.Connection          // describes the connection in events
@@ -56,7 +58,8 @@ type Access struct {
 
 // Open admits a connection to a vhost and counts it against limits until Close. id must be non-zero
 // and unique in this run of the node. It returns 530 if the vhost does not exist, a connection
-// limit is reached, or user may not use the vhost, and 320 if the cluster does not serve.
+// limit is reached, or user may not use the vhost, and 320 if the cluster does not serve or the
+// user's backend does not answer.
 func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, error) {
 	a := &Access{
 		broker: b,
@@ -70,6 +73,9 @@ func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, er
 		b.readIndex(b.tasks.Context())
 	}
 	granted := !stored && b.State().VHost(vhost) != nil && user.AllowsVHost(vhost) // may wait
+	if !granted && user.Unanswered() {
+		return nil, wire.Errorf(wire.ConnectionForced, "%v: try again", auth.ErrLoginDelayed).Because(auth.ErrLoginDelayed)
+	}
 	// With the lock held, a concurrent deletion of the vhost is either visible here or revokes a.
 	b.mu.RLock()
 	defer b.mu.RUnlock()
@@ -82,6 +88,7 @@ func (b *Broker) Open(user *auth.Identity, vhost string, id uint64) (*Access, er
 	if err := b.usage.connect(a, granted || stored && user.AllowsVHost(vhost)); err != nil {
 		return nil, err
 	}
+	user.OnCompile(func() { b.usage.chargePatterns(a) })
 	return a, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/membership"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/quota"
+	"github.com/brokerd/brokerd/internal/pcre"
 	"github.com/brokerd/brokerd/internal/share"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -40,11 +41,12 @@ type usage struct {
 type account struct {
 	limits                Limits
 	connections, channels int
-	consumers             int           // of a vhost
-	memory                share.Holding // likewise
-	lent                  int64         // see share.Holding.Impose
-	queues                int           // in the current metadata
-	charges               charges       // of a vhost
+	consumers             int                  // of a vhost
+	memory                share.Holding        // likewise
+	lent                  int64                // see share.Holding.Impose
+	queues                int                  // in the current metadata
+	charges               charges              // of a vhost
+	patterns              map[*pcre.Shared]int // how often the connections of a vhost hold each
 	// declaring counts the queues that are being declared in a vhost with MaxQueues. Those that
 	// exist already are counted in queues as well until the declaration returns, so
 	// queues+declaring can be too high for a moment, never too low.
@@ -173,6 +175,7 @@ func (u *usage) disconnect(a *Access) {
 	}
 	delete(u.open, a)
 	u.countConsumers(a, -a.consumers)
+	u.holdPatterns(a, nil)
 	u.chargeClient(a, -a.charged)
 	u.count(a, -1, -a.channels)
 }

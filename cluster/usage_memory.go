@@ -23,7 +23,7 @@ const shareUsedUp = "vhost '%s' has used up its share of this node's memory"
 // consumers.
 type charges struct {
 	entities entityBytes
-	clients  int64 // see Access.Charge
+	clients  int64 // see Access.Charge and usage.chargePatterns
 	engines  int64 // see usage.chargeEngine
 }
 

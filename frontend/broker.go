@@ -19,7 +19,7 @@ type Broker interface {
 	// text is for the log only.
 	Login(ctx context.Context, c auth.Credentials) (*auth.Identity, error)
 	// Open grants a connection access to a vhost. connection is unique until the node restarts.
-	// Errors are 530.
+	// Errors are 530, or 320 if the client should try again.
 	Open(user *auth.Identity, vhost string, connection uint64) (*cluster.Access, error)
 	// State returns the latest metadata. It never waits.
 	State() *meta.State

@@ -1,9 +1,11 @@
 package frontend
 
 import (
+	"errors"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend/transport"
 )
@@ -102,6 +104,9 @@ func (c *Conn) Open(vhost string) error {
 	}
 	c.rights.watch = c.srv.broker.Watches().Add(c.user, func() { c.Guard(c.reviewRights) })
 	access, err := c.srv.broker.Open(c.user, vhost, c.id)
+	if errors.Is(err, auth.ErrLoginDelayed) {
+		return err // nothing was refused
+	}
 	if err != nil {
 		c.auditRefusal(c.UserName(), err)
 		return err

@@ -42,7 +42,7 @@ type shortages struct{ memory, disk bool }
 func (n *Node) openAPI() {
 	c := n.cfg
 	n.api.Store(api.New(api.Options{Broker: n.broker, AMQP: n.server, Admin: n.admin, Host: host{n}, Product: c.AMQP.Product, Version: c.AMQP.Version,
-		NotReady: n.probe, TargetSize: c.Cluster.ExpectedSize(), PathPrefix: c.HTTP.PathPrefix, NodeTags: c.Node.Tags,
+		NotReady: n.probe, TargetSize: c.Cluster.ExpectedSize(), PathPrefix: c.HTTP.PathPrefix, NodeTags: c.Node.Tags, MaxConnections: c.HTTP.MaxConnections,
 		HidePasswords: c.OAuth2.HTTPPasswords != "allow", OnlyTokens: c.OAuth2.HTTPPasswords == "refuse",
 		SessionLife: c.HTTP.SessionTimeout, MaxBody: c.HTTP.MaxBody, Origins: c.HTTP.Origins, Insecure: c.HTTP.Insecure, Secret: c.Cluster.Secret, Logger: n.log}))
 }

@@ -14,9 +14,6 @@ import (
 	"github.com/brokerd/brokerd/internal/contain"
 )
 
-// maxScrapes bounds the scrapes at a time; more are answered with 503.
-const maxScrapes = 4
-
 // Exporter serves metrics.
 type Exporter struct {
 	source   Source
@@ -42,7 +39,7 @@ func New(source Source) (*Exporter, error) {
 
 // Handler serves the metrics of the node.
 func (e *Exporter) Handler() http.Handler {
-	return promhttp.HandlerFor(e.registry, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes})
+	return shareScrapes(promhttp.HandlerFor(e.registry, promhttp.HandlerOpts{}).ServeHTTP)
 }
 
 // nodeCollector collects the metrics of a Snapshot.

@@ -34,8 +34,7 @@ var endpoints = map[string]endpoint{
 // of metrics. Each may be repeated. With standalone, /metrics/per-object is scraped in place of
 // /metrics, as in RabbitMQ; otherwise beside it.
 func (e *Exporter) PerObject(standalone bool) http.Handler {
-	inFlight := make(chan struct{}, maxScrapes)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return shareScrapes(func(w http.ResponseWriter, r *http.Request) {
 		name, query := path.Base(r.URL.Path), r.URL.Query()
 		at, ok := endpoints[name]
 		if !ok {
@@ -48,13 +47,6 @@ func (e *Exporter) PerObject(standalone bool) http.Handler {
 				return
 			}
 			query[key] = slices.DeleteFunc(values, func(v string) bool { return v == "" })
-		}
-		select {
-		case inFlight <- struct{}{}:
-			defer func() { <-inFlight }()
-		default:
-			http.Error(w, "too many scrapes at a time", http.StatusServiceUnavailable)
-			return
 		}
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 		v := &view{endpoint: name, standalone: standalone, node: e.source.Snapshot(), written: map[string]bool{},

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -38,6 +39,9 @@ func (s *Stream) Call(r Request) (Response, error) {
 func (s *Stream) serve(r Request) (a Response, err error) {
 	switch r.Op {
 	case OpStats:
+		if r.Name != "" {
+			err = s.locked(func() error { return s.checkRoom(&s.publishers, r.Name) })
+		}
 	case OpResolve:
 		a.Offset, err = s.start(r.Name, r.From)
 	case OpStoreOffset:
@@ -45,7 +49,12 @@ func (s *Stream) serve(r Request) (a Response, err error) {
 		if r.Lazy {
 			run = s.locked
 		}
-		err = run(func() error { return s.storeOffset(r.Name, r.Offset, r.Lazy) })
+		err = run(func() error {
+			if err := s.checkRoom(&s.offsets, r.Name); err != nil {
+				return err
+			}
+			return s.storeOffset(r.Name, r.Offset, r.Lazy)
+		})
 	case OpQueryOffset:
 		if a.Offset, a.Found, err = s.query(&s.offsets, r.Name); a.Offset == BeforeFirst {
 			a = Response{}
@@ -109,7 +118,7 @@ func (s *Stream) start(name string, from queue.Position) (uint64, error) {
 	if name != "" {
 		stored, found, err := s.query(&s.offsets, name)
 		if err == nil {
-			err = s.locked(func() error { return s.mayStore(name) })
+			err = s.locked(func() error { return cmp.Or(s.mayStore(name), s.checkRoom(&s.offsets, name)) })
 		}
 		if err != nil {
 			return 0, err

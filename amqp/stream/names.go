@@ -84,6 +84,14 @@ func (s *Stream) chargeNames() {
 	s.charged = bytes
 }
 
+// checkRoom refuses a client's new name while the vhost has no memory for it. mu is held.
+func (s *Stream) checkRoom(t *names, name string) error {
+	if t.byName[name] == nil && s.opts.HasRoom != nil && !s.opts.HasRoom() {
+		return refusef("the new name '%s' is refused: the vhost has used up its share of the memory of the stream's leader", name)
+	}
+	return nil
+}
+
 func checkName(name string) error {
 	if name == "" || len(name) > MaxNameLen {
 		return refusef("a name must have 1 to %d bytes, not %d", MaxNameLen, len(name))

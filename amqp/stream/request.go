@@ -21,7 +21,8 @@ type Caller interface {
 type Op uint8
 
 const (
-	// OpStats only returns Stats, as every other op does too.
+	// OpStats only returns Stats, as every other op does too. With Name it is refused if there is no
+	// room for a publisher of that name. Leaders before 0.6.0 ignore Name.
 	OpStats Op = iota
 	// OpResolve finds where a reader starts: From, Name (see queue.Reading) -> Offset.
 	OpResolve

@@ -32,6 +32,8 @@ type Options struct {
 	// Charge, if set, is told how the bytes of stored offsets and named publishers change. It must
 	// not block.
 	Charge func(bytes int)
+	// HasRoom, if set, reports whether clients may add such names. It must not block.
+	HasRoom func() bool
 }
 
 // Stream is the engine of a stream that this node leads.

@@ -106,15 +106,25 @@ func (g *askedGrants) refresh() {
 // resolve waits for the provider. Just after a failure it refuses at once, so that a request with
 // many checks waits for one timeout only.
 func (g *askedGrants) resolve(q Question) bool {
-	g.mu.Lock()
-	failed := g.failed
-	g.mu.Unlock()
-	if time.Since(failed) < minRefresh {
+	if g.justFailed() {
 		return false
 	}
 	a := g.remote.ask(g.account, g.client, q)
 	g.keep(q, a)
 	return a.err == nil
+}
+
+func (g *askedGrants) justFailed() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return time.Since(g.failed) < minRefresh
+}
+
+// Unanswered reports whether id's provider has just failed to answer, so that a refusal says nothing
+// about the user's rights.
+func (id *Identity) Unanswered() bool {
+	g, ok := id.Latest().Grants.(*askedGrants)
+	return ok && g.justFailed()
 }
 
 func (g *askedGrants) keep(q Question, a *answer) {

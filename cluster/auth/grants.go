@@ -15,6 +15,7 @@ import (
 // permission and recompiles its patterns only if it differs from the cached one. Cached values are
 // immutable. Goroutines that race to fill a cache at worst compile a pattern twice.
 type storedGrants struct {
+	compileHook
 	state    func() *meta.State
 	user     string
 	clientID string
@@ -51,6 +52,7 @@ func (s *storedGrants) Allows(op Operation, r Resource) bool {
 	if g == nil || g.Permission != *p {
 		g = &grant{*p, [...]pattern{newPattern(p.Configure), newPattern(p.Write), newPattern(p.Read)}}
 		s.last.Store(g)
+		s.notify()
 	}
 	return g.patterns[op].match(r.Name)
 }
@@ -108,22 +110,8 @@ func (s *storedGrants) compileTopic(p *meta.TopicPermission) *topicGrant {
 	}}
 	next[p.Exchange] = g
 	s.topics.Store(&next)
+	s.notify()
 	return g
-}
-
-// ClientPatternBytes estimates the compiled topic permission that a client shares with no other
-// connection, because it has the client's id.
-func ClientPatternBytes(s *meta.State, user, vhost, exchange, clientID string) (n int) {
-	p := s.TopicPermission(user, vhost, exchange)
-	if p == nil {
-		return 0
-	}
-	for _, expr := range []string{p.Write, p.Read} {
-		if strings.Contains(expr, "{client_id}") {
-			n += pcre.Size(expand(expr, user, vhost, clientID))
-		}
-	}
-	return n
 }
 
 // ExpandTopic substitutes {username} and {vhost} in a topic permission's pattern. The values are

@@ -3,7 +3,10 @@ package auth
 import "sync/atomic"
 
 // renewable implements Grants by those of a connection's latest login.
-type renewable struct{ latest atomic.Pointer[Identity] }
+type renewable struct {
+	compileHook
+	latest atomic.Pointer[Identity]
+}
 
 // Renewable returns a copy of id whose rights Renew and Expire can change.
 func (id *Identity) Renewable() *Identity {
@@ -22,7 +25,13 @@ func (id *Identity) Latest() *Identity {
 }
 
 // Renew gives a Renewable identity the rights of next, a later login of the same user.
-func (id *Identity) Renew(next *Identity) { id.Grants.(*renewable).latest.Store(next) }
+func (id *Identity) Renew(next *Identity) {
+	r := id.Grants.(*renewable)
+	r.latest.Store(next)
+	if changed := r.changed.Load(); changed != nil {
+		next.OnCompile(*changed)
+	}
+}
 
 // Expire takes all rights from a Renewable identity until the next Renew.
 func (id *Identity) Expire() { id.Renew(&Identity{Expires: id.Latest().Expires}) }

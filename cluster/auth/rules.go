@@ -72,6 +72,7 @@ func describeRules(rules []Rule) (lines []string) {
 
 // ruleGrants implements Grants for Account.Rules. No check waits for the provider.
 type ruleGrants struct {
+	compileHook
 	remote  *Remote
 	client  Credentials
 	account atomic.Pointer[Account]
@@ -139,6 +140,7 @@ func (g *ruleGrants) in(vhost string) *vhostRules {
 		v.rules = append(v.rules, c)
 	}
 	g.last.Store(v)
+	g.notify()
 	return v
 }
 

@@ -176,11 +176,11 @@ var table = [...]Row{
 		Summary: "Listings mask the passwords of static shovels. Exports leave such shovels out, and `--prune` spares them."},
 	HTTPShares: {Name: "http-shares", Release: meta.Release06,
 		NoObjects: "It concerns only requests in progress.",
-		Summary:   "A user of the HTTP API gets half of what the others leave of 200 requests at a time, and of the memory for large answers."},
+		Summary:   "A user of the HTTP API gets half of what the others leave of up to 200 requests at a time, and of the memory for large answers. Fewer logins of a guessing address may wait. A gRPC connection beyond its user's share may be closed to admit another."},
 	CompiledBounds: {Name: "compiled-bounds", Release: meta.Release06, find: (*finder).costlyObjects,
 		Summary: "New regular expressions, selectors, filters and header bindings are refused if they compile to too much, or take too long for a name or a message."},
 	FullAccounts: {Name: "full-accounts", Release: meta.Release06, find: (*finder).underchargedTenants,
-		Summary: "A vhost's share of the memory also counts its arguments, policies, parameters, links, MQTT subscriptions and what undo keeps."},
+		Summary: "A vhost's share of the memory also counts its arguments, policies, parameters, links, compiled permissions, MQTT subscriptions and topic aliases, the offsets and publisher names of streams, and what undo keeps."},
 }
 
 // All yields the changes, oldest first. The rows must not be written to.

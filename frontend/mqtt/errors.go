@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
 )
@@ -39,7 +40,7 @@ func reasonOf(err error) wiremqtt.Reason {
 		return wiremqtt.MaximumConnectTime
 	case errors.Is(err, frontend.ErrLoginRefused):
 		return wiremqtt.BadCredentials
-	case !ok, e.Code == wire.InternalError, errors.As(e, new(meta.NotServing)):
+	case !ok, e.Code == wire.InternalError, errors.As(e, new(meta.NotServing)), errors.Is(e, auth.ErrLoginDelayed):
 		return wiremqtt.ServerUnavailable
 	case errors.Is(e, frontend.ErrShutdown):
 		return wiremqtt.ServerShuttingDown

@@ -10,7 +10,6 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
-	"github.com/brokerd/brokerd/cluster/auth"
 	"github.com/brokerd/brokerd/cluster/cost"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/frontend"
@@ -76,7 +75,6 @@ func (c *conn) Handshake() error {
 		c.countFilter(sub, 1)
 	}
 	c.Cluster.Charge(cost.TextCopies * (len(c.clientID) + len(m.Will.Topic) + len(m.Will.Properties) + len(m.Will.Payload)))
-	c.Cluster.Charge(auth.ClientPatternBytes(c.Metadata(), c.UserName(), c.VHost, c.protocol.opts.Exchange, c.clientID))
 	c.answer(nil, func(b []byte, _ wiremqtt.Properties) []byte {
 		return wiremqtt.Connack{SessionPresent: present, Properties: granted}.Append(b, c.version)
 	})

@@ -113,6 +113,9 @@ func (p *publisher) check(m *wiremqtt.Publish) error {
 		case v.Number == 0 || int(v.Number) > most:
 			return wiremqtt.Errorf(wiremqtt.TopicAliasInvalid, "topic alias %d is not within 1 and %d", v.Number, most)
 		default:
+			if err := p.checkAliasRoom(uint16(v.Number), m.Topic); err != nil {
+				return err
+			}
 			m.Topic = p.alias(uint16(v.Number), m.Topic)
 		}
 	}
@@ -135,6 +138,21 @@ const maxProperties = 512 << 10
 
 func errTooMany(limit int) error {
 	return wiremqtt.Errorf(wiremqtt.ReceiveMaxExceeded, "more than %d messages of QoS 1 and 2 are in flight", limit)
+}
+
+// freeAliases is how many short aliases a client may always define. They take less than its
+// connection, which a refusal would end.
+const freeAliases = 16
+
+// checkAliasRoom refuses an alias that needs memory beyond the share of the vhost.
+func (p *publisher) checkAliasRoom(n uint16, topic []byte) error {
+	if n <= freeAliases && len(topic) <= maxAliased || len(topic) <= cap(p.aliases[n]) {
+		return nil
+	}
+	if err := p.conn.Cluster.CheckShare("topic alias"); err != nil {
+		return wiremqtt.Errorf(wiremqtt.QuotaExceeded, "%v", err)
+	}
+	return nil
 }
 
 // alias returns the topic of an alias, which a topic that is not empty replaces.

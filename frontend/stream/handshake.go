@@ -182,7 +182,9 @@ func (c *conn) open(f *ws.Frame) error {
 	if f.Err != nil {
 		return f.Err
 	}
-	if err := c.Open(vhost); err != nil {
+	if err := c.Open(vhost); errors.Is(err, auth.ErrLoginDelayed) {
+		return err // as in authenticate
+	} else if err != nil {
 		c.send(f.Key|ws.Response, id, ws.VHostRefused, map[string]string{})
 		return err
 	}

@@ -88,6 +88,13 @@ func (c *conn) declarePublisher(id uint8, reference, stream string) error {
 	if err := c.Cluster.CheckShare("publisher"); err != nil {
 		return err
 	}
+	if reference != "" {
+		// The name outlasts the publisher, in the memory of the leader. A missing leader is no refusal.
+		_, err := s.Call(engine.Request{Op: engine.OpStats, Name: reference})
+		if _, refused := errors.AsType[engine.Refusal](err); refused {
+			return invalid("%v", err)
+		}
+	}
 	if err := c.openChannel(); err != nil {
 		return err
 	}

@@ -7,7 +7,10 @@ import (
 )
 
 // Shared is the one Matcher for all users of an expression. They must keep the pointer.
-type Shared struct{ Matcher }
+type Shared struct {
+	Matcher
+	Bytes int // see Size
+}
 
 // inUse maps expressions to a weak.Pointer[Shared]. An entry ends with its last user.
 var inUse sync.Map
@@ -24,7 +27,7 @@ func CompileShared(expr string) (*Shared, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Shared{m}
+	s := &Shared{m, Size(expr)}
 	entry := weak.Make(s)
 	inUse.Store(expr, entry)
 	runtime.AddCleanup(s, func(expr string) { inUse.CompareAndDelete(expr, entry) }, expr)

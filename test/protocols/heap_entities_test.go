@@ -148,6 +148,9 @@ func entityHeapRows() []heapRow {
 				r.done(r.broker.Admin().SetPermission(r.Context(), meta.Permission{User: longName(i), VHost: "/", Configure: p, Write: p, Read: p}))
 			}
 		}},
+		{"Permission, in use", 2, func(r *heapRig) func(int) {
+			return func(i int) { r.connectUser(fmt.Sprint(i), fmt.Sprint(costlyPattern, i), costlyPattern+"{username}") }
+		}},
 		{"TopicPermission, longest", 40, func(r *heapRig) func(int) {
 			return func(i int) {
 				p := fmt.Sprintf("^%04095d", i)

@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/exchange"
+	"github.com/brokerd/brokerd/amqp/stream"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/amqp/wire10"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
+	"github.com/brokerd/brokerd/amqp/wirestream"
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/upgrade"
@@ -117,6 +119,7 @@ func TestFullAccountsRefuseOnlyTheirVHost(t *testing.T) {
 		ctx, admin := t.Context(), r.broker.Admin()
 		r.putPolicy("old", "a", map[string]any{"max-length": 1})
 		c, links, device := r.dial091(nil), r.dial10(), r.dialMQTT(wiremqtt.Connect{ClientID: []byte("c")})
+		r.must(publishAliased(device, "t"))
 		for ch := range uint16(33) {
 			c.Channel(ch + 1)
 			c.Sync(ch + 1)
@@ -140,6 +143,8 @@ func TestFullAccountsRefuseOnlyTheirVHost(t *testing.T) {
 		c.Sync(33)
 		r.refused("link", onlyError(links.Attach(wire10.Attach{Target: &wire10.Terminus{}})), why)
 		r.refused("subscription", device.Subscribe(0, "a"), why)
+		r.must(publishAliased(device, strings.Repeat("t", 200)))
+		r.refused("topic alias", publishAliased(device, strings.Repeat("t", 1000)), "topic alias refused")
 		r.done(admin.PutVHost(ctx, meta.VHost{Name: "modest"}))
 		modest, err := r.broker.Act(ctx, nil, "modest")
 		r.must(err)
@@ -157,6 +162,34 @@ func TestFullAccountsRefuseOnlyTheirVHost(t *testing.T) {
 		r.broker = r.node.Broker()
 		if after := r.charged(); after != before {
 			t.Errorf("%d bytes are charged after a restart, and %d before", after, before)
+		}
+	})
+}
+
+func TestFullAccountsRefuseNewStreamNames(t *testing.T) {
+	t.Parallel()
+	testcluster.Run(t, func(t *testing.T) {
+		r := overdrawnRig(t)
+		r.declare("s", meta.TypeStream, nil)
+		s, err := r.access.FindStream("s")
+		r.must(err)
+		nc, call := r.dialStream()
+		call(wirestream.DeclarePublisher, uint8(0), "early", "s")
+		r.done(s.Call(stream.Request{Op: stream.OpStoreOffset, Name: "old"}))
+		r.must(r.node.FinishUpgrade(true))
+
+		for _, op := range []stream.Op{stream.OpStoreOffset, stream.OpResolve} {
+			r.done(s.Call(stream.Request{Op: op, Name: "old"}))
+			r.refused("offset", onlyError(s.Call(stream.Request{Op: op, Name: "new"})), "has used up its share")
+		}
+		restored := []stream.Named{{Name: "restored"}}
+		r.done(s.Call(stream.Request{Op: stream.OpRestore, Offsets: restored, Publishers: restored}))
+		call(wirestream.DeclarePublisher, uint8(1), "restored", "s")
+		r.done(nc.Write(wirestream.AppendFrame(nil, wirestream.DeclarePublisher, uint32(0), uint8(2), "new", "s")))
+		f := r.awaitStream(nc, wirestream.DeclarePublisher|wirestream.Response)
+		f.Uint32()
+		if wirestream.Code(f.Uint16()) == wirestream.OK {
+			t.Error("a publisher with a new name is admitted")
 		}
 	})
 }

@@ -227,7 +227,7 @@ func (c *call) identify(given auth.Credentials) error {
 	from, _ := netip.ParseAddrPort(c.r.RemoteAddr) // a TCP listener has written it
 	given.Address, given.Loopback, given.Repeatable = from.Addr(), onLoopback(c.r), true
 	// A waiting login holds a connection, so an address that guesses gets only its share of those.
-	place := c.api.shares.logins.TryTake(slots.Owner{Name: auth.Source(given.Address)})
+	place := c.api.shares.enterLogin(slots.Owner{Name: auth.Source(given.Address)})
 	defer place.Release()
 	given.Crowded = place == nil && c.api.Broker.Backends().Throttles(given.Address)
 	ctx, cancel := context.WithTimeout(c.loginContext(), maxLoginWait)

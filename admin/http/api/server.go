@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"math"
 	"net"
 	nethttp "net/http"
 	"slices"
@@ -37,6 +38,8 @@ type Options struct {
 	Product, Version string
 	MaxBody          int64    // bytes of a request
 	Origins          []string // allowed CORS origins, "*" for any
+	// MaxConnections is the limit of a listener that serves the API; 0 for none.
+	MaxConnections int
 	// SessionLife is how long a login to the page lasts; 0 for the default.
 	SessionLife time.Duration
 	// Insecure admits clients beyond loopback without TLS.
@@ -89,7 +92,7 @@ func New(o Options) *API {
 	o.Logger = cmp.Or(o.Logger, slog.Default())
 	o.SessionLife = cmp.Or(o.SessionLife, sessionLife)
 	strict := func() bool { return o.Broker.Adopted(upgrade.HTTPShares) }
-	a := &API{Options: o, log: o.Logger, routes: newRouteTable(routes), shares: newShares(strict),
+	a := &API{Options: o, log: o.Logger, routes: newRouteTable(routes), shares: newShares(cmp.Or(o.MaxConnections, math.MaxInt16), strict),
 		began: time.Now(), observer: o.Admin.As(&auth.Identity{Tags: []string{"monitoring"}}, "http")}
 	a.sessionKey = sync.OnceValue(func() []byte { return newSessionKey(o.Secret) })
 	a.life, a.end = context.WithCancel(context.Background())

@@ -14,9 +14,11 @@ import (
 const (
 	// maxCalls is the number of worker slots. Sending a response does not occupy one.
 	maxCalls = 32
-	// maxRequests and maxLogins each leave some of the listener's connections to others.
+	// These are the sizes for a listener with enough connections; see newShares.
 	maxRequests, reservedRequests = 2 * userRequests, 32
 	maxLogins                     = 200
+	// leastConnections keeps the pools usable on a tiny listener, where HTTP/2 may carry many requests.
+	leastConnections = 64
 )
 
 // Limits on the requests of one user, which leave room for other users.
@@ -36,24 +38,40 @@ var errTooMany = &problem{nethttp.StatusTooManyRequests, "too_many_requests", "s
 type shares struct {
 	strict func() bool // upgrade.HTTPShares is adopted
 
-	logins   slots.Pool // in progress, by address
-	requests slots.Pool // from the login until the response is sent
-	calls    slots.Pool // worker slots
-	answers  slots.Pool // bytes; see maxAnswers
+	logins    slots.Pool // in progress, by address
+	laxLogins slots.Pool // replaces logins unless strict
+	requests  slots.Pool // from the login until the response is sent
+	calls     slots.Pool // worker slots
+	answers   slots.Pool // bytes; see maxAnswers
 
 	mu    sync.Mutex
 	users map[string]*share // with current or recent requests
 }
 
-func newShares(strict func() bool) *shares {
+// newShares divides the connections of a listener, since each request and each waiting login may
+// hold one. Together they leave one reserve to administrators, and another to probes.
+func newShares(connections int, strict func() bool) *shares {
+	connections = max(connections, leastConnections)
+	reserve := min(connections/16, reservedRequests)
+	rest := connections - 2*reserve
+	requests := min(rest*9/10, maxRequests)
 	return &shares{
-		strict:   strict,
-		logins:   slots.Pool{Size: maxLogins},
-		requests: slots.Pool{Size: maxRequests, Reserve: reservedRequests},
-		calls:    slots.Pool{Size: maxCalls, Reserve: userCalls, Most: userCalls},
-		answers:  slots.Pool{Size: maxAnswers, Reserve: maxAnswers / 4},
-		users:    make(map[string]*share),
+		strict:    strict,
+		logins:    slots.Pool{Size: min(rest-requests, maxLogins)},
+		laxLogins: slots.Pool{Size: maxLogins},
+		requests:  slots.Pool{Size: requests, Reserve: reserve},
+		calls:     slots.Pool{Size: maxCalls, Reserve: userCalls, Most: userCalls},
+		answers:   slots.Pool{Size: maxAnswers, Reserve: maxAnswers / 4},
+		users:     make(map[string]*share),
 	}
+}
+
+// enterLogin returns a place for a waiting login, or nil beyond the share of its address.
+func (s *shares) enterLogin(address slots.Owner) *slots.Claim {
+	if s.strict() {
+		return s.logins.TryTake(address)
+	}
+	return s.laxLogins.TryTake(address)
 }
 
 // owner returns whose share the request uses.

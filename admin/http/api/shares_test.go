@@ -14,7 +14,7 @@ import (
 	"github.com/brokerd/brokerd/internal/slots"
 )
 
-func strictShares() *shares { return newShares(func() bool { return true }) }
+func strictShares() *shares { return newShares(256, func() bool { return true }) }
 
 func callOf(ctx context.Context, a *API, w *httptest.ResponseRecorder, user string, tags ...string) *call {
 	return &call{api: a, w: w, r: httptest.NewRequestWithContext(ctx, "GET", "/api/queues", nil),
@@ -120,4 +120,21 @@ func TestRateLimit(t *testing.T) {
 			t.Errorf("five times as many as are served a second took %v", took)
 		}
 	})
+}
+
+func TestPoolsFitTheListener(t *testing.T) {
+	for _, connections := range []int{64, 100, 256, 400, 65535} {
+		s, held := newShares(connections, func() bool { return true }), 0
+		for i := range 1000 {
+			if s.enterLogin(slots.Owner{Name: fmt.Sprint(i)}) != nil {
+				held++
+			}
+			if _, err := s.enter(t.Context(), slots.Owner{Name: fmt.Sprint(i), Rank: slots.Operator}); err == nil {
+				held++
+			}
+		}
+		if held >= connections || s.logins.Used() == 0 {
+			t.Errorf("of %d connections %d are held, %d of them by logins", connections, held, s.logins.Used())
+		}
+	}
 }
