@@ -314,6 +314,10 @@ func (l *subqueue) isReady(b *memBlock, i uint32) bool {
 // maxAlarm bounds the time that the timer runs, in milliseconds.
 const maxAlarm = 1 << 30
 
+// delayReview bounds it for delayed messages and retries. They become due when the cluster's time is
+// set forward, which no timer notices.
+const delayReview = 10_000
+
 // next returns the next deadline for which a timer is needed, 0 if there is none.
 func (ex *expiry) next(now int64) int64 {
 	q := ex.q
@@ -334,11 +338,15 @@ func (ex *expiry) next(now int64) int64 {
 // arm sets the timer to the next deadline or retry.
 func (ex *expiry) arm(now int64) {
 	q := ex.q
-	at := earlier(ex.next(now), q.retries.next())
+	retry := q.retries.next()
+	at := earlier(ex.next(now), retry)
 	if at == 0 {
 		return
 	}
 	at = min(at, now+maxAlarm)
+	if q.opts.Delays || retry != 0 {
+		at = min(at, now+delayReview)
+	}
 	if ex.alarmAt != 0 && ex.alarmAt <= at && ex.alarmAt > now {
 		return
 	}
