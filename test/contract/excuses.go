@@ -13,6 +13,7 @@ const (
 	sentAway       doubt = iota // a client gets a nack, or loses its consumer or connection
 	noLeader                    // a node finds no leader for a replicated queue
 	lostSettlement              // the queue takes a delivery back, or forgets how it was settled
+	unfitNode                   // so it may, if the consumer's node sends its clients away
 	heldSettlement              // a settlement waits in the consumer's node
 	staleDelivery               // a delivery arrives after the queue has taken it back
 	overtaken                   // a delivery arrives after a later one
@@ -107,7 +108,9 @@ var excuses = []struct {
 	{lostSettlement, Stop, clientNode, allQueues, start, lateTime},
 	{lostSettlement, Losses &^ Drain, queueNode, classicQueues, end, noticeTime},
 	// "The network link between two nodes fails: Messages in flight may be redelivered."
-	{lostSettlement, splits | Stall, clientNode, allQueues, end, lateTime},
+	{lostSettlement, splits, clientNode, allQueues, end, lateTime},
+	// An unfit node "disconnects its clients with 320, so their deliveries are requeued".
+	{unfitNode, Stall, clientNode, allQueues, end, lateTime},
 	// "Quorum queues resume after about cluster.failure_timeout."
 	{heldSettlement, Losses, anyNode, allQueues, start, failoverTime},
 	{heldSettlement, Losses &^ Drain, twoNodes, allQueues, end, failoverTime},
@@ -353,6 +356,7 @@ func (c *checker) takenBack(d *Delivery, by time.Duration) bool {
 	switch {
 	case d.By.To <= held+c.clockError() && (c.RealTime || d.To > by || d.Outcome == Open): // the consumer has left with it
 	case d.By.Err != nil && d.By.To <= read+c.clockError(): // or was sent away
+	case c.doubts(unfitNode, node).touch(unsafe) && (c.RealTime || d.By.To <= c.storedBy(held)+lateTime):
 	case c.outlived(d, by), c.doubts(lostDisk, node).touch(Span{d.From, by}), c.doubts(lostSettlement, node).touch(unsafe):
 	default:
 		return false

@@ -80,7 +80,7 @@ func (c *checker) checkSingle() {
 		for i, d := range list {
 			if o := last[d.By]; o != nil {
 				between := Span{o.From, d.From}
-				excused := c.failedOver(between) || c.doubts(lostSettlement, d.By.Node).touch(between)
+				excused := c.failedOver(between) || c.doubts(lostSettlement, d.By.Node).touch(between) || c.doubts(unfitNode, d.By.Node).touch(between)
 				c.judge("single", list[i-1] == o, excused, "two consumers were active in turn", o.ID, list[i-1].ID, d.ID)
 			}
 			last[d.By] = d
