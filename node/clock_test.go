@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/internal/clock"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 const (
@@ -49,6 +50,7 @@ func (c *three) expectPerishables(t *testing.T, want int) {
 }
 
 func TestWrongClockExpiresNothingEarly(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	restart := func(c *three) {
 		c.stop(0)

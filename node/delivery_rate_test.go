@@ -13,6 +13,7 @@ import (
 	"github.com/brokerd/brokerd/admin/doctor"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // deliveryTimes records when the workers of a jobQueue get their messages.
@@ -57,6 +58,7 @@ func (d *deliveryTimes) check(t *testing.T, perSecond float64) {
 }
 
 func TestDeliveryRateOutlastsLeader(t *testing.T) {
+	testwait.Long(t)
 	move := func(j jobQueue) {
 		_, err := j.via.Admin().MoveQueue(j.ctx, &adminv1.MoveQueueRequest{Vhost: "/", Name: "jobs", Node: j.via.Name})
 		j.ok(err)

@@ -53,6 +53,7 @@ func TestMessageGroupsAcrossLeaders(t *testing.T) {
 }
 
 func TestDoctorOnMessageGroups(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		q := newQuorum(t, func(c *config.Config) { c.Queue.ResidentBytes = 1 << 20 })

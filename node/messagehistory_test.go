@@ -60,6 +60,7 @@ func (c *channel) work(queue string) <-chan amqp.Delivery {
 }
 
 func TestMessageHistory(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	onThree(t, "fates", func(c *three, t *testing.T) {
 		home, from, to := c.channel(t, 0), c.channel(t, 1), c.channel(t, 2)

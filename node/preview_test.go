@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/policy"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func onOneNode(t *testing.T, test func(*three, *testing.T)) {
@@ -96,6 +97,7 @@ func TestPreviewFigures(t *testing.T) {
 }
 
 func TestPreviewOfQueuesThatAreDown(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)

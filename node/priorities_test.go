@@ -16,6 +16,7 @@ import (
 // TestTwoPrioritiesStayWithQueue sets queue.quorum_priorities on one node only. Each queue keeps
 // the order that it was declared with, through conversions and the loss of that node.
 func TestTwoPrioritiesStayWithQueue(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		q := newQuorum(t, func(c *config.Config) {

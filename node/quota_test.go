@@ -220,6 +220,7 @@ func (c *three) blockBehindSequencer(t *testing.T, ch *channel, q string) {
 }
 
 func TestBlockPublishOutlivesLeaders(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)
@@ -322,6 +323,7 @@ func TestStoredBytesQuota(t *testing.T) {
 
 // The rates themselves are checked in package quota, on a simulated clock.
 func TestUserRateReachesAllNodes(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)

@@ -77,6 +77,7 @@ func TestRecordsFollowTheCluster(t *testing.T) {
 
 // TestRecordsOutliveTheirMembers loses two of their three members for good.
 func TestRecordsOutliveTheirMembers(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 5)

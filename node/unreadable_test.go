@@ -159,6 +159,7 @@ func badSector(t *testing.T, dir, name string) {
 }
 
 func TestLostSectorsAreReplaced(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 3, func(cfg *config.Config) { cfg.Store.ScrubInterval = 5 * time.Second })

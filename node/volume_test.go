@@ -141,6 +141,7 @@ func (c cancelOn) Write(line []byte) (int, error) {
 
 // TestEmptyVolumeOfNeededNode does not remove one of the two members of a quorum queue.
 func TestEmptyVolumeOfNeededNode(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := newThree(t)

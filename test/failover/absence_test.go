@@ -8,6 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 var singleActive = amqp.Table{"x-single-active-consumer": true}
@@ -177,6 +178,7 @@ func TestWaitForAConsumerEnds(t *testing.T) {
 
 // The replicated queues that far leads get a leader that has never seen their consumers.
 func TestAbsentConsumerCountsAsUse(t *testing.T) {
+	testwait.Long(t)
 	withOutage(t, func(o outage) {
 		workers := map[string]worker{}
 		for _, home := range []*testcluster.Node{o.near, o.far} {
@@ -310,6 +312,7 @@ func TestWaitingPublishToADeletedQueueIsNacked(t *testing.T) {
 }
 
 func TestLongStallProvesNoDurableQueueUnused(t *testing.T) {
+	testwait.Long(t)
 	withOutage(t, func(o outage) {
 		home := o.confirming(o.far)
 		temporary := map[string]amqp.Table{"auto-delete": nil, "expiring": {"x-expires": 20_000}}

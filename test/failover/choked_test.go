@@ -81,6 +81,7 @@ func publishAside(ch *amqp.Channel, queue, body string) <-chan bool {
 }
 
 func TestLeaderWithoutLargePacketsGivesWay(t *testing.T) {
+	testwait.Long(t)
 	withBusyLeader(t, func(t *testing.T, c *testcluster.Cluster, write func(time.Duration)) {
 		sick, well := c.Nodes[0], c.Nodes[1]
 		c.LoseLarge(sick)
@@ -115,6 +116,7 @@ func TestLinkWithoutLargePacketsIsRelayed(t *testing.T) {
 }
 
 func TestOtherFaultsChokeNoLink(t *testing.T) {
+	testwait.Long(t)
 	withBusyLeader(t, func(t *testing.T, c *testcluster.Cluster, write func(time.Duration)) {
 		for range 3 {
 			c.LoseLarge(c.Nodes[0])

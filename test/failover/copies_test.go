@@ -15,6 +15,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func ready(c *testcluster.Cluster, n *testcluster.Node, query string) bool {
@@ -80,6 +81,7 @@ func TestWipedNodeIsHealthyOnlyAsAVoter(t *testing.T) {
 }
 
 func TestOnlyALastingStallEndsAnArrival(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, 3)
@@ -126,6 +128,7 @@ func TestLeaveWaitsForCopiesOfKeptMessages(t *testing.T) {
 }
 
 func TestMissingCopiesOfKeptMessagesShow(t *testing.T) {
+	testwait.Long(t)
 	withKept(t, 2, func(t *testing.T, c *testcluster.Cluster, v *victim) {
 		mend := startWithoutReplicas(t, c.New())
 		time.Sleep(3 * time.Second)
@@ -146,6 +149,7 @@ func TestMissingCopiesOfKeptMessagesShow(t *testing.T) {
 
 // Two of three members lose their logs. The third has everything, but cannot be elected.
 func TestKeptMessagesWithoutALeaderWaitForTheOperator(t *testing.T) {
+	testwait.Long(t)
 	withKept(t, 3, func(t *testing.T, c *testcluster.Cluster, v *victim) {
 		for _, n := range c.Nodes[1:] {
 			testmust.Succeed(t, n.Stop())
@@ -161,6 +165,7 @@ func TestKeptMessagesWithoutALeaderWaitForTheOperator(t *testing.T) {
 }
 
 func TestRecordsStartAnewWhenNothingIsLeft(t *testing.T) {
+	testwait.Long(t)
 	withKept(t, 3, func(t *testing.T, c *testcluster.Cluster, v *victim) {
 		for _, n := range c.Nodes {
 			_ = n.Stop() // the last has no majority to tell

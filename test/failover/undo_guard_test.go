@@ -14,6 +14,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // rival sets a second policy for the queue.
@@ -29,6 +30,7 @@ func (v *victim) undoAge() string {
 
 // The node of the classic queues is down during the changes, so no engine of theirs sees both settings.
 func TestNoChangeEndsItsOwnUndo(t *testing.T) {
+	testwait.Long(t)
 	changes := []struct {
 		name, want string
 		make       func(*victim)
