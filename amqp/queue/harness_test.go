@@ -251,6 +251,7 @@ func (l *scriptLog) recovered(clean bool) *block.Recovered {
 func settled(q *Queue) {
 	deadline := time.Now().Add(30 * time.Second)
 	last := -1
+	q.call(func() {}) // the round in progress may page out a block, which only the next one loads again
 	for {
 		n := -1
 		q.call(func() {
