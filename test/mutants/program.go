@@ -105,7 +105,7 @@ func (p *program) try(m *mutant) {
 		if _, err := p.execute(limit, p.only(t)); err != nil {
 			continue
 		}
-		out, err := p.execute(limit, p.only(t), chosen)
+		out, err := p.execute(limit+time.Minute, p.only(t), chosen) // a test that only waits out a timeout passes
 		if err == nil {
 			continue
 		}
