@@ -3,6 +3,8 @@ package store
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 )
@@ -55,6 +57,23 @@ func TestOnlyTheNewestValueLogMayLackValues(t *testing.T) {
 		must(t, err)
 		if e := (logEntry{meta: metaPointer, key: anchorKey, version: c.version, value: to}); e.hasValue(2, values) != c.want {
 			t.Errorf("wrong result for %+v", c)
+		}
+	}
+}
+
+// Once the next memtable exists, a compaction may have dropped what the sync mark names.
+func TestSyncMarkKnowsOfARotation(t *testing.T) {
+	s := &Store{opt: Options{Dir: t.TempDir()}}
+	must(t, s.mark.open(s.opt.Dir, (*os.File).Sync))
+	defer s.mark.close()
+	s.mark.keys, s.mark.values, s.mark.nextMemtable = 7, 9, 2
+	must(t, s.mark.write())
+	for i, name := range []string{"00001.mem", "00002.mem"} {
+		must(t, os.WriteFile(filepath.Join(s.opt.Dir, name), nil, filePerm))
+		var d damage
+		must(t, s.readSyncMark(&d))
+		if d.synced != 7 || d.values != 9 || d.rotated != (i == 1) {
+			t.Errorf("with %s: %+v", name, d)
 		}
 	}
 }

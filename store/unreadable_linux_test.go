@@ -127,6 +127,9 @@ func TestUnreadableTableIsNotCompacted(t *testing.T) {
 	failed, mend := failReads(t, s.opt.Dir, "0*.sst")
 	must(t, s.pad())
 	testwait.Until(t, "the fault is not reported", func() bool { return failed.Load() && s.Trouble() != nil })
+	if s.cacheTables() == nil { // Badger's own reads meet no injected fault
+		t.Error("Badger would be let at a table that cannot be read")
+	}
 	if err := s.Scrub(t.Context()); err == nil || s.Stats().BadTable {
 		t.Errorf("the scrub returns %v, and calls for a restart: %t", err, s.Stats().BadTable)
 	}

@@ -79,3 +79,15 @@ func TestDeliveriesWaitForALostConsumer(t *testing.T) {
 		}
 	})
 }
+
+func TestSuccessorHoldsTheGroupsOfItsDeliveries(t *testing.T) {
+	onFakeTime(t, func(o *Options) { o.Settings.Groups = &Grouping{By: "routing-key", MaxInFlight: 2} }, func(t *testing.T, q *Queue) {
+		former, back := &Consumer{Receiver: &sink{room: 2}, Tracked: true}, newSink()
+		testmust.Succeed(t, q.Consume(former))
+		publishKeyed(q, 0, 6, 2)
+		synctest.Wait()
+		testmust.Succeed(t, q.Consume(&Consumer{Receiver: back, Tracked: true, Returning: true, Succeeds: &Succession{former, []Range{{0, 1}}}}))
+		synctest.Wait()
+		equal(t, "the second of each group", back.taken(), []uint64{2, 3})
+	})
+}

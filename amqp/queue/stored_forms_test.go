@@ -92,3 +92,18 @@ func TestLeastRecentSenderIsForgotten(t *testing.T) {
 	expectSame(t, "deleted states", use(maxOrigins+1).Remove, []block.Desc{{Base: senderID{from: 2}.state(0)}})
 	expectSame(t, "senders of a classic queue, and the second", []any{len(classic.known), classic.known[2]}, []any{maxOrigins, nil})
 }
+
+// A converted queue reuses no offset, however old it is and whichever priority has the highest.
+func TestConversionReservesUsedOffsets(t *testing.T) {
+	const highest = 255
+	for _, used := range []uint64{1, 3 * transientReach} {
+		a, log, end := elsewhere(true)
+		a.StoreTransient(true)
+		next := highest<<subqueueShift | used
+		err := a.Finish(&MovedQueue{Subqueues: []MovedSubqueue{{Number: highest, Next: next, Fresh: next}}})
+		end()
+		if err != nil || log.mark+transientReach < used || log.mark > max(used, implicitMark) {
+			t.Errorf("after %d messages the mark is %d: %v", used, log.mark, err)
+		}
+	}
+}

@@ -159,3 +159,13 @@ func TestClaimNamesWhyItFails(t *testing.T) {
 		}
 	})
 }
+
+func TestMessagesOfOneMomentInTwoBins(t *testing.T) {
+	inWorld(t, func(w *world) {
+		n := w.declare("v", "q")
+		for _, reason := range []string{"purged", "expired"} {
+			w.equal("storing", w.note(w.t.Context(), n, reason, time.Hour, []byte(reason)), nil)
+		}
+		w.equal("messages", w.contents(n), "[purged expired]")
+	})
+}

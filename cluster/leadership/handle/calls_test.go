@@ -109,3 +109,20 @@ func TestCallsReachTheRightLeader(t *testing.T) {
 		<-dropped
 	})
 }
+
+func TestCommitOfVoidDeliveriesFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := &Options{Run: 1}
+		o.SetDefaults()
+		q, c := consumed(t, o, 1)
+		q.Lose(nil)
+		leadScripted(q)
+		for _, ranges := range [][]queue.Range{nil, {{First: 9, Last: 9}}, {{First: 5, Last: 6}}} {
+			failed := false
+			q.Settle(&queue.Settlement{Consumer: c, Ranges: ranges, Failed: func(error) { failed = true }})
+			if failed != (ranges != nil) {
+				t.Errorf("settling %v while only 5 is held: failed is %t", ranges, failed)
+			}
+		}
+	})
+}
