@@ -109,6 +109,7 @@ var excuses = []struct {
 	{lostSettlement, Losses &^ Drain, queueNode, classicQueues, end, noticeTime},
 	// "The network link between two nodes fails: Messages in flight may be redelivered."
 	{lostSettlement, splits, clientNode, allQueues, end, lateTime},
+	{lostSettlement, Convert, anyNode, allQueues, end, 0}, // only in real time
 	// An unfit node "disconnects its clients with 320, so their deliveries are requeued".
 	{unfitNode, Stall, clientNode, allQueues, end, lateTime},
 	// "Quorum queues resume after about cluster.failure_timeout."
@@ -194,6 +195,7 @@ func (c *checker) doubts(d doubt, node string) windows {
 			}
 			switch {
 			case e.doubt != d, e.effects&i.Effect == 0:
+			case e.effects == Convert && !c.RealTime:
 			case d == lostMemory && i.Effect&Passing != 0:
 			case e.place == twoNodes && len(i.Nodes) > 0:
 				away[i.Nodes[0]] = append(away[i.Nodes[0]], w)
