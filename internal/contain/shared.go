@@ -16,20 +16,22 @@ var shared = map[string]bool{
 	"cluster.typeReview": true, "cluster.nameLocks": true,
 	"cluster/auth": false, "cluster/mqttsession": false, "cluster/policy": false, "cluster/routing": false, "amqp/block.Parse": false,
 	"cluster.Access.Close": true, "cluster.Broker.VHostUsage": true, "cluster.Broker.reviewed": true,
-	"cluster.Broker.balanced": true, "cluster.Broker.setTap": true, "cluster.Broker.start": true, "cluster.Broker.takeEffect": true,
-	"cluster/auth.throttle": true, "cluster/auth.credentials": true, "cluster/auth.cache": true, "cluster/auth.askedGrants": true,
+	"cluster.Broker.balanced": true, "cluster.routes.setTap": true, "cluster.Broker.start": true, "cluster.Broker.takeEffect": true,
+	"cluster/auth.throttle": true, "cluster/auth.passwords": true, "cluster/auth.refusalPace": true,
+	"cluster/auth.cache": true, "cluster/auth.askedGrants": true,
 	"cluster/auth.Watches": true, "cluster/auth.Watches.While": false,
 	"cluster/policy.Live": true, "cluster/routing.Inflow": true, "cluster/routing.Queue.Count": true,
 
 	// A queue relies on what Deliveries says of the messages that it holds.
 	"frontend.Deliveries": true, "frontend.Deliveries.Consume": false, "frontend.Deliveries.consumeArguments": false,
-	"frontend.Consumer": true, "frontend.holder": true, "frontend.piles": true, "frontend.replies": true,
+	"frontend.Consumer": true, "frontend.publishBuffer": true, "frontend.piles": true, "frontend.replies": true,
 	"frontend.roomGates": true, "frontend.timeoutLog": true, "frontend.Tracer": true,
 	"frontend.Server": true, "frontend.Server.Local": false, "frontend.Server.Publish": false, "frontend.Server.publish": false,
 	"frontend/transport.Listeners": true, "frontend/link.Supervisor": true, "frontend/link.Reporter": true,
 
 	"node/spans.Tracer.hold": true, "node/spans.Tracer.Settled": true,
 
+	"internal/slots.Pool": true, "admin.lobby": true,
 	"admin/rates.Meter": true, "admin/timeline.Recorder": true, "admin.queueIndex": true, "admin.Logs": true, "admin/http.connLimit": true, "admin/http/api.shares": true,
 }
 
