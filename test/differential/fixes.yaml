@@ -15,6 +15,10 @@
       matches: ['^\w+ \w+ `(status|cluster status|definitions export|backup create|users show|list_users|queues peek|.* --dry-run) .*=` status: 64 => 0$']
     - subject: also matches the number that 0.4.0 stored
       matches: ['`queues peek july --header zone=-01 .*: list of 0 => list of 1$']
+    - subject: in RabbitMQ mode, new passwords get SHA-256
+      matches:
+        - '^new .*\.hash_algorithm: "brokerd_argon2id" => "rabbit_password_hashing_sha256"$'
+        - '^new \w+ `definitions export stored.json` out(\[0\])?\.bytes: \d+ => \d+$'
 
 - name: 362dbb5c
   rows:
