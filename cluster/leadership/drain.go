@@ -41,6 +41,7 @@ func (l *Leaders) drain(ctx context.Context, evacuate bool) error {
 	l.log.Info("node is being drained", "node", l.cluster.NodeName(l.cluster.NodeID()))
 	l.opts.Host.Draining(ctx)
 	l.opts.Host.Refuse(true)
+	//lint:ignore ST1005 clients know this text from RabbitMQ
 	l.opts.Host.CloseConnections(func(uint64, string, string) bool { return true }, errors.New(maintenance))
 	if l.network == nil || l.cluster.Alone() {
 		return nil
