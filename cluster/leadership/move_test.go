@@ -68,6 +68,7 @@ func TestDrainAwaitsSuccessor(t *testing.T) {
 	t.Parallel()
 	a, b, c, q := startThree(t)
 	testwait.Until(t, "b to lead", func() bool { return a.MoveQueue(t.Context(), "v", "q", "b") == nil })
+	testwait.Until(t, "b to run the queue", func() bool { return b.queues.get(q.ID) != nil })
 	testwait.Closed(t, "the queue to go on at b", b.queues.get(q.ID).begun)
 	c.hold(t, a)
 	release := sync.OnceFunc(c.holding.Unlock)
