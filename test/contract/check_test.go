@@ -141,6 +141,12 @@ func TestRules(t *testing.T) {
 		{"count lost with the leader", "counted", Traits{Type: Quorum}, func(s *sample) { s.requeue(0); s.strike(Crash, "other", 11) }},
 		{"count lost with the consumer's node", "", Traits{Type: Quorum}, func(s *sample) { s.requeue(0); s.strike(Crash, "own", 11) }},
 		{"counted", "", Traits{Type: Quorum}, func(s *sample) { s.requeue(1) }},
+		{"TTL rests during a rejoin", "", Traits{Type: Classic}, func(s *sample) {
+			s.Publishes[1].TTL = time.Second
+			s.strike(Stop|Refill, "other", 0)
+			s.Incidents[0].Span = Span{s.Publishes[1].To, s.Deliveries[1].From}
+		}},
+		{"expired before a rejoin", "ttl", Traits{Type: Classic}, func(s *sample) { s.Publishes[1].TTL = time.Second; s.strike(Stop|Refill, "other", 9) }},
 		{"shorter TTL ignored", "ttl", Traits{Type: Quorum, TTL: time.Minute}, func(s *sample) { s.Publishes[1].TTL = time.Second; s.strike(Crash, "other", 10) }},
 		{"expired on a silent link", "", Traits{Type: Quorum}, func(s *sample) { s.Publishes[1].TTL = time.Second; s.strike(Cut, "own", 10) }},
 		{"too many bytes", "bytes", Traits{Type: Quorum, MaxBytes: 100}, func(s *sample) { s.Publishes[0].BodyLen, s.Publishes[1].BodyLen = 50, 51 }},

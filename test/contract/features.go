@@ -80,10 +80,22 @@ func (c *checker) checkTTL() {
 			continue
 		}
 		expired := p.To + min(cmp.Or(p.TTL, Never), cmp.Or(c.scaled(c.TTL, p.To), Never))
+		expired = c.afterRejoins(p.From, expired)
 		// MQTT must send a message again that it has begun to deliver.
 		excused := c.mayComeLate(d, expired) || (d.By.Protocol == MQTT && d.Marked)
 		c.judge("ttl", c.left(d) <= expired+c.clockError(), excused, "a message was delivered after its TTL", d.ID)
 	}
+}
+
+// afterRejoins moves the deadline of a message by the rejoins in its life. "Until the node starts,
+// nothing in [its classic queues] expires." (docs/runbook.md)
+func (c *checker) afterRejoins(published, deadline time.Duration) time.Duration {
+	for _, i := range c.Incidents {
+		if i.Effect&Refill != 0 && i.To != Never && !c.replicated(i.To) && i.Overlaps(Span{published, deadline}) {
+			deadline += i.To - i.From
+		}
+	}
+	return deadline
 }
 
 // mayComeLate reports whether a fault hides on which side of a deadline d has left its queue.
