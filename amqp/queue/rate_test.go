@@ -168,3 +168,16 @@ func TestRateAfterRestart(t *testing.T) {
 		q.expect(2*time.Second, 1)
 	})
 }
+
+func TestRateEarnsNothingOnAStandby(t *testing.T) {
+	withRatedQueue(t, "30/m", func(q *ratedQueue) {
+		q.settings.Role = Copy
+		q.Configure(q.settings)
+		time.Sleep(time.Minute)
+		q.settings.Role = Serving
+		q.Configure(q.settings)
+		q.addConsumer()
+		q.expect(time.Second, 0)
+		q.expect(2*time.Second, 1)
+	})
+}
