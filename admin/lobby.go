@@ -138,7 +138,8 @@ func (c *sharedConn) passTo(user slots.Owner) {
 		return
 	}
 	c.stage = loggedIn
-	if c.place = l.users.TryTake(user); c.place != nil {
+	c.place = l.users.TryTake(user)
+	if c.place != nil {
 		l.remove(c)
 	}
 }

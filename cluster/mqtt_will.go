@@ -257,7 +257,8 @@ func (ws *wills) revokeLater(t *tasks.Tasks, revoke func(string, ...mqttstore.Au
 	if ws.unrevoked == nil {
 		ws.unrevoked = map[string][]mqttstore.Author{}
 	}
-	if ws.unrevoked[vhost] = append(ws.unrevoked[vhost], by); len(ws.unrevoked[vhost]) > 1 {
+	ws.unrevoked[vhost] = append(ws.unrevoked[vhost], by)
+	if len(ws.unrevoked[vhost]) > 1 {
 		return
 	}
 	t.Spawn(func() {
@@ -276,7 +277,8 @@ func (ws *wills) revokeLater(t *tasks.Tasks, revoke func(string, ...mqttstore.Au
 func (ws *wills) revoked(vhost string, n int) bool {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if ws.unrevoked[vhost] = ws.unrevoked[vhost][n:]; len(ws.unrevoked[vhost]) > 0 {
+	ws.unrevoked[vhost] = ws.unrevoked[vhost][n:]
+	if len(ws.unrevoked[vhost]) > 0 {
 		return false
 	}
 	delete(ws.unrevoked, vhost)

@@ -136,7 +136,8 @@ func (b *Broker) SecondKey(of *meta.Binding) string {
 func (r *routes) setTap(x pubsub.Exchange, t routing.Tap) {
 	r.broker.mu.Lock()
 	defer r.broker.mu.Unlock()
-	if r.taps[x] = t; t == nil {
+	r.taps[x] = t
+	if t == nil {
 		delete(r.taps, x)
 	}
 	if r.broker.running {

@@ -44,7 +44,8 @@ func missingTemporary(b *cluster.Broker, s *meta.State, d *Definitions) *Definit
 	}
 	for _, i := range d.items[Queues] {
 		q := i.(*queue)
-		if queues[q.id()] = !q.Lasts(meta.ThroughRestart) || q.AutoDelete || b.Expires(&q.Queue); queues[q.id()] && s.Queue(q.VHost, q.Name) == nil {
+		queues[q.id()] = !q.Lasts(meta.ThroughRestart) || q.AutoDelete || b.Expires(&q.Queue)
+		if queues[q.id()] && s.Queue(q.VHost, q.Name) == nil {
 			missing.add(q)
 		}
 	}

@@ -1,6 +1,6 @@
 package queue
 
-// An item that the queue may not handle yet is parked. Whoever gives the queue a permission back
+// An item that the queue may not handle yet is parked. Code that restores one of its permissions
 // calls unpark. So does the end of the engine, which answers every item.
 
 // mustPark reports whether it has to wait for a permission.

@@ -79,7 +79,8 @@ func (r *room) serve() {
 		case q.set.Overflow != BlockPublish && q.opts.Deduplication == nil:
 			c.granted = max(len(c.Sizes), 1)
 		case q.may(operate) && (!behind || c.Worker):
-			if c.granted = r.grant(&c.RoomRequest); c.granted == 0 {
+			c.granted = r.grant(&c.RoomRequest)
+			if c.granted == 0 {
 				q.waits.blocked.Store(q.opts.Now())
 			}
 		}

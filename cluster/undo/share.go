@@ -9,7 +9,7 @@ import (
 
 // A bin takes about as much memory as a queue, and counts for the share of its vhost. Above that
 // share, a few messages are cheaper in their queue's log, and as safe as its other messages. So they
-// wait there until the vhost has room, or until somebody needs them.
+// wait there until the vhost has room, or until a request or a move needs them.
 
 var errPostponed = errors.New("the vhost has no memory for another bin")
 

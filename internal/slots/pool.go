@@ -16,7 +16,7 @@ const (
 	Cluster       // the cluster's own work, and the local socket
 )
 
-// Owner is whoever has a share: a user, a vhost or an address.
+// Owner is the holder of a share: a user, a vhost or an address.
 type Owner struct {
 	Name string
 	Rank Rank

@@ -108,7 +108,8 @@ func (v *visitor) look(n *testcluster.Node, t *contract.Temporary) {
 		ask = v.inspect
 	}
 	s := &contract.Sighting{Span: v.Begin(), Node: n.Name}
-	if s.Found = ask(n, t.Name); s.Found != "" {
+	s.Found = ask(n, t.Name)
+	if s.Found != "" {
 		s.To = v.Now()
 		v.Locked(func() { t.Sightings = append(t.Sightings, s) })
 	}

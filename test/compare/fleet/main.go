@@ -47,7 +47,8 @@ func main() {
 		m := wiremqtt.Connect{Version: wiremqtt.V311, CleanStart: true, ClientID: name, User: name, Password: []byte(os.Args[3])}
 		all.Go(func() {
 			for {
-				if online[i] = connect(os.Args[1], &m); online[i] != nil {
+				online[i] = connect(os.Args[1], &m)
+				if online[i] != nil {
 					return
 				}
 				failed.Add(1)
