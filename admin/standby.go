@@ -91,3 +91,7 @@ func (svc *standbyService) DetachStandby(ctx context.Context, _ *adminv1.DetachS
 func (svc *standbyService) Replicate(call adminv1.StandbyService_ReplicateServer) error {
 	return svc.pair.Serve(call, fromPeer(call.Context()))
 }
+
+func (svc *standbyService) Fence(ctx context.Context, r *adminv1.FenceRequest) (*adminv1.FenceResponse, error) {
+	return adminv1.UnimplementedStandbyServiceServer{}.Fence(ctx, r)
+}

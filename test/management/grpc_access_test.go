@@ -26,13 +26,15 @@ import (
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
-// methods are all methods of the admin API.
+// methods are all methods of the admin API that need a login.
 func methods(t *testing.T) (all []protoreflect.MethodDescriptor) {
 	protoregistry.GlobalFiles.RangeFilesByPackage("brokerd.admin.v1", func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
 			s := f.Services().Get(i)
 			for j := range s.Methods().Len() {
-				all = append(all, s.Methods().Get(j))
+				if m := s.Methods().Get(j); m.Name() != "Fence" {
+					all = append(all, m)
+				}
 			}
 		}
 		return true

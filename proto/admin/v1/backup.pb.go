@@ -726,7 +726,9 @@ type SavedStream struct {
 	// Stored offsets of consumers.
 	Offsets []*SavedName `protobuf:"bytes,3,rep,name=offsets,proto3" json:"offsets,omitempty"`
 	// Highest ids of named publishers.
-	Sequences     []*SavedName `protobuf:"bytes,4,rep,name=sequences,proto3" json:"sequences,omitempty"`
+	Sequences []*SavedName `protobuf:"bytes,4,rep,name=sequences,proto3" json:"sequences,omitempty"`
+	// The offsets that forced promotions have skipped.
+	Gaps          []*SavedGap `protobuf:"bytes,5,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -789,6 +791,68 @@ func (x *SavedStream) GetSequences() []*SavedName {
 	return nil
 }
 
+func (x *SavedStream) GetGaps() []*SavedGap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+// SavedGap is a run of a stream's offsets that have no message.
+type SavedGap struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first of them.
+	FirstOffset uint64 `protobuf:"varint,1,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	// The offset after them.
+	NextOffset    uint64 `protobuf:"varint,2,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SavedGap) Reset() {
+	*x = SavedGap{}
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SavedGap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SavedGap) ProtoMessage() {}
+
+func (x *SavedGap) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SavedGap.ProtoReflect.Descriptor instead.
+func (*SavedGap) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *SavedGap) GetFirstOffset() uint64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+func (x *SavedGap) GetNextOffset() uint64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
 // SavedName is a number that a stream keeps under a name.
 type SavedName struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -802,7 +866,7 @@ type SavedName struct {
 
 func (x *SavedName) Reset() {
 	*x = SavedName{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +878,7 @@ func (x *SavedName) String() string {
 func (*SavedName) ProtoMessage() {}
 
 func (x *SavedName) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -827,7 +891,7 @@ func (x *SavedName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedName.ProtoReflect.Descriptor instead.
 func (*SavedName) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{10}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SavedName) GetName() []byte {
@@ -871,7 +935,7 @@ type RestoreQueueRequest struct {
 
 func (x *RestoreQueueRequest) Reset() {
 	*x = RestoreQueueRequest{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -883,7 +947,7 @@ func (x *RestoreQueueRequest) String() string {
 func (*RestoreQueueRequest) ProtoMessage() {}
 
 func (x *RestoreQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -896,7 +960,7 @@ func (x *RestoreQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreQueueRequest.ProtoReflect.Descriptor instead.
 func (*RestoreQueueRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{11}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RestoreQueueRequest) GetVhost() string {
@@ -985,7 +1049,7 @@ type RestoredPast struct {
 
 func (x *RestoredPast) Reset() {
 	*x = RestoredPast{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -997,7 +1061,7 @@ func (x *RestoredPast) String() string {
 func (*RestoredPast) ProtoMessage() {}
 
 func (x *RestoredPast) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1010,7 +1074,7 @@ func (x *RestoredPast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredPast.ProtoReflect.Descriptor instead.
 func (*RestoredPast) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{12}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RestoredPast) GetRedelivered() bool {
@@ -1077,7 +1141,7 @@ type RestoreQueueResponse struct {
 
 func (x *RestoreQueueResponse) Reset() {
 	*x = RestoreQueueResponse{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1153,7 @@ func (x *RestoreQueueResponse) String() string {
 func (*RestoreQueueResponse) ProtoMessage() {}
 
 func (x *RestoreQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1166,7 @@ func (x *RestoreQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreQueueResponse.ProtoReflect.Descriptor instead.
 func (*RestoreQueueResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{13}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RestoreQueueResponse) GetMessages() uint64 {
@@ -1139,7 +1203,7 @@ type BeginRestoreRequest struct {
 
 func (x *BeginRestoreRequest) Reset() {
 	*x = BeginRestoreRequest{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1215,7 @@ func (x *BeginRestoreRequest) String() string {
 func (*BeginRestoreRequest) ProtoMessage() {}
 
 func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1228,7 @@ func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
 func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{14}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BeginRestoreRequest) GetVhost() string {
@@ -1192,7 +1256,7 @@ type BeginRestoreResponse struct {
 
 func (x *BeginRestoreResponse) Reset() {
 	*x = BeginRestoreResponse{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1204,7 +1268,7 @@ func (x *BeginRestoreResponse) String() string {
 func (*BeginRestoreResponse) ProtoMessage() {}
 
 func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1217,7 +1281,7 @@ func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
 func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{15}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *BeginRestoreResponse) GetRepeated() bool {
@@ -1242,7 +1306,7 @@ type FinishRestoreRequest struct {
 
 func (x *FinishRestoreRequest) Reset() {
 	*x = FinishRestoreRequest{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[16]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1254,7 +1318,7 @@ func (x *FinishRestoreRequest) String() string {
 func (*FinishRestoreRequest) ProtoMessage() {}
 
 func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[16]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1267,7 +1331,7 @@ func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreRequest.ProtoReflect.Descriptor instead.
 func (*FinishRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{16}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FinishRestoreRequest) GetVhost() string {
@@ -1302,7 +1366,7 @@ type FinishRestoreResponse struct {
 
 func (x *FinishRestoreResponse) Reset() {
 	*x = FinishRestoreResponse{}
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[17]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1314,7 +1378,7 @@ func (x *FinishRestoreResponse) String() string {
 func (*FinishRestoreResponse) ProtoMessage() {}
 
 func (x *FinishRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_backup_proto_msgTypes[17]
+	mi := &file_proto_admin_v1_backup_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1327,7 +1391,7 @@ func (x *FinishRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreResponse.ProtoReflect.Descriptor instead.
 func (*FinishRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{17}
+	return file_proto_admin_v1_backup_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FinishRestoreResponse) GetWarnings() []string {
@@ -1397,13 +1461,18 @@ const file_proto_admin_v1_backup_proto_rawDesc = "" +
 	"\x06queues\x18\x01 \x03(\v22.brokerd.admin.v1.CheckTransitResponse.QueuesEntryR\x06queues\x1aT\n" +
 	"\vQueuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12/\n" +
-	"\x05value\x18\x02 \x01(\v2\x19.brokerd.admin.v1.TransitR\x05value:\x028\x01\"\xc3\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x19.brokerd.admin.v1.TransitR\x05value:\x028\x01\"\xf3\x01\n" +
 	"\vSavedStream\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
 	"nextOffset\x125\n" +
 	"\aoffsets\x18\x03 \x03(\v2\x1b.brokerd.admin.v1.SavedNameR\aoffsets\x129\n" +
-	"\tsequences\x18\x04 \x03(\v2\x1b.brokerd.admin.v1.SavedNameR\tsequences\"5\n" +
+	"\tsequences\x18\x04 \x03(\v2\x1b.brokerd.admin.v1.SavedNameR\tsequences\x12.\n" +
+	"\x04gaps\x18\x05 \x03(\v2\x1a.brokerd.admin.v1.SavedGapR\x04gaps\"N\n" +
+	"\bSavedGap\x12!\n" +
+	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
+	"\vnext_offset\x18\x02 \x01(\x04R\n" +
+	"nextOffset\"5\n" +
 	"\tSavedName\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value\"\xd9\x02\n" +
@@ -1466,7 +1535,7 @@ func file_proto_admin_v1_backup_proto_rawDescGZIP() []byte {
 	return file_proto_admin_v1_backup_proto_rawDescData
 }
 
-var file_proto_admin_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_proto_admin_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_proto_admin_v1_backup_proto_goTypes = []any{
 	(*ListBackupRequest)(nil),     // 0: brokerd.admin.v1.ListBackupRequest
 	(*ListBackupResponse)(nil),    // 1: brokerd.admin.v1.ListBackupResponse
@@ -1478,49 +1547,51 @@ var file_proto_admin_v1_backup_proto_goTypes = []any{
 	(*CheckTransitRequest)(nil),   // 7: brokerd.admin.v1.CheckTransitRequest
 	(*CheckTransitResponse)(nil),  // 8: brokerd.admin.v1.CheckTransitResponse
 	(*SavedStream)(nil),           // 9: brokerd.admin.v1.SavedStream
-	(*SavedName)(nil),             // 10: brokerd.admin.v1.SavedName
-	(*RestoreQueueRequest)(nil),   // 11: brokerd.admin.v1.RestoreQueueRequest
-	(*RestoredPast)(nil),          // 12: brokerd.admin.v1.RestoredPast
-	(*RestoreQueueResponse)(nil),  // 13: brokerd.admin.v1.RestoreQueueResponse
-	(*BeginRestoreRequest)(nil),   // 14: brokerd.admin.v1.BeginRestoreRequest
-	(*BeginRestoreResponse)(nil),  // 15: brokerd.admin.v1.BeginRestoreResponse
-	(*FinishRestoreRequest)(nil),  // 16: brokerd.admin.v1.FinishRestoreRequest
-	(*FinishRestoreResponse)(nil), // 17: brokerd.admin.v1.FinishRestoreResponse
-	nil,                           // 18: brokerd.admin.v1.SaveQueueResponse.AnnotationsEntry
-	nil,                           // 19: brokerd.admin.v1.CheckTransitResponse.QueuesEntry
-	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
+	(*SavedGap)(nil),              // 10: brokerd.admin.v1.SavedGap
+	(*SavedName)(nil),             // 11: brokerd.admin.v1.SavedName
+	(*RestoreQueueRequest)(nil),   // 12: brokerd.admin.v1.RestoreQueueRequest
+	(*RestoredPast)(nil),          // 13: brokerd.admin.v1.RestoredPast
+	(*RestoreQueueResponse)(nil),  // 14: brokerd.admin.v1.RestoreQueueResponse
+	(*BeginRestoreRequest)(nil),   // 15: brokerd.admin.v1.BeginRestoreRequest
+	(*BeginRestoreResponse)(nil),  // 16: brokerd.admin.v1.BeginRestoreResponse
+	(*FinishRestoreRequest)(nil),  // 17: brokerd.admin.v1.FinishRestoreRequest
+	(*FinishRestoreResponse)(nil), // 18: brokerd.admin.v1.FinishRestoreResponse
+	nil,                           // 19: brokerd.admin.v1.SaveQueueResponse.AnnotationsEntry
+	nil,                           // 20: brokerd.admin.v1.CheckTransitResponse.QueuesEntry
+	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
 }
 var file_proto_admin_v1_backup_proto_depIdxs = []int32{
 	2,  // 0: brokerd.admin.v1.ListBackupResponse.queues:type_name -> brokerd.admin.v1.BackupQueue
 	5,  // 1: brokerd.admin.v1.SaveQueueResponse.end:type_name -> brokerd.admin.v1.SavedQueue
-	18, // 2: brokerd.admin.v1.SaveQueueResponse.annotations:type_name -> brokerd.admin.v1.SaveQueueResponse.AnnotationsEntry
-	20, // 3: brokerd.admin.v1.SavedQueue.moment:type_name -> google.protobuf.Timestamp
+	19, // 2: brokerd.admin.v1.SaveQueueResponse.annotations:type_name -> brokerd.admin.v1.SaveQueueResponse.AnnotationsEntry
+	21, // 3: brokerd.admin.v1.SavedQueue.moment:type_name -> google.protobuf.Timestamp
 	9,  // 4: brokerd.admin.v1.SavedQueue.stream:type_name -> brokerd.admin.v1.SavedStream
 	6,  // 5: brokerd.admin.v1.SavedQueue.transit:type_name -> brokerd.admin.v1.Transit
-	19, // 6: brokerd.admin.v1.CheckTransitResponse.queues:type_name -> brokerd.admin.v1.CheckTransitResponse.QueuesEntry
-	10, // 7: brokerd.admin.v1.SavedStream.offsets:type_name -> brokerd.admin.v1.SavedName
-	10, // 8: brokerd.admin.v1.SavedStream.sequences:type_name -> brokerd.admin.v1.SavedName
-	12, // 9: brokerd.admin.v1.RestoreQueueRequest.past:type_name -> brokerd.admin.v1.RestoredPast
-	20, // 10: brokerd.admin.v1.RestoreQueueRequest.moment:type_name -> google.protobuf.Timestamp
-	9,  // 11: brokerd.admin.v1.RestoreQueueRequest.stream:type_name -> brokerd.admin.v1.SavedStream
-	6,  // 12: brokerd.admin.v1.CheckTransitResponse.QueuesEntry.value:type_name -> brokerd.admin.v1.Transit
-	0,  // 13: brokerd.admin.v1.BackupService.ListBackup:input_type -> brokerd.admin.v1.ListBackupRequest
-	3,  // 14: brokerd.admin.v1.BackupService.SaveQueue:input_type -> brokerd.admin.v1.SaveQueueRequest
-	7,  // 15: brokerd.admin.v1.BackupService.CheckTransit:input_type -> brokerd.admin.v1.CheckTransitRequest
-	11, // 16: brokerd.admin.v1.BackupService.RestoreQueue:input_type -> brokerd.admin.v1.RestoreQueueRequest
-	14, // 17: brokerd.admin.v1.BackupService.BeginRestore:input_type -> brokerd.admin.v1.BeginRestoreRequest
-	16, // 18: brokerd.admin.v1.BackupService.FinishRestore:input_type -> brokerd.admin.v1.FinishRestoreRequest
-	1,  // 19: brokerd.admin.v1.BackupService.ListBackup:output_type -> brokerd.admin.v1.ListBackupResponse
-	4,  // 20: brokerd.admin.v1.BackupService.SaveQueue:output_type -> brokerd.admin.v1.SaveQueueResponse
-	8,  // 21: brokerd.admin.v1.BackupService.CheckTransit:output_type -> brokerd.admin.v1.CheckTransitResponse
-	13, // 22: brokerd.admin.v1.BackupService.RestoreQueue:output_type -> brokerd.admin.v1.RestoreQueueResponse
-	15, // 23: brokerd.admin.v1.BackupService.BeginRestore:output_type -> brokerd.admin.v1.BeginRestoreResponse
-	17, // 24: brokerd.admin.v1.BackupService.FinishRestore:output_type -> brokerd.admin.v1.FinishRestoreResponse
-	19, // [19:25] is the sub-list for method output_type
-	13, // [13:19] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	20, // 6: brokerd.admin.v1.CheckTransitResponse.queues:type_name -> brokerd.admin.v1.CheckTransitResponse.QueuesEntry
+	11, // 7: brokerd.admin.v1.SavedStream.offsets:type_name -> brokerd.admin.v1.SavedName
+	11, // 8: brokerd.admin.v1.SavedStream.sequences:type_name -> brokerd.admin.v1.SavedName
+	10, // 9: brokerd.admin.v1.SavedStream.gaps:type_name -> brokerd.admin.v1.SavedGap
+	13, // 10: brokerd.admin.v1.RestoreQueueRequest.past:type_name -> brokerd.admin.v1.RestoredPast
+	21, // 11: brokerd.admin.v1.RestoreQueueRequest.moment:type_name -> google.protobuf.Timestamp
+	9,  // 12: brokerd.admin.v1.RestoreQueueRequest.stream:type_name -> brokerd.admin.v1.SavedStream
+	6,  // 13: brokerd.admin.v1.CheckTransitResponse.QueuesEntry.value:type_name -> brokerd.admin.v1.Transit
+	0,  // 14: brokerd.admin.v1.BackupService.ListBackup:input_type -> brokerd.admin.v1.ListBackupRequest
+	3,  // 15: brokerd.admin.v1.BackupService.SaveQueue:input_type -> brokerd.admin.v1.SaveQueueRequest
+	7,  // 16: brokerd.admin.v1.BackupService.CheckTransit:input_type -> brokerd.admin.v1.CheckTransitRequest
+	12, // 17: brokerd.admin.v1.BackupService.RestoreQueue:input_type -> brokerd.admin.v1.RestoreQueueRequest
+	15, // 18: brokerd.admin.v1.BackupService.BeginRestore:input_type -> brokerd.admin.v1.BeginRestoreRequest
+	17, // 19: brokerd.admin.v1.BackupService.FinishRestore:input_type -> brokerd.admin.v1.FinishRestoreRequest
+	1,  // 20: brokerd.admin.v1.BackupService.ListBackup:output_type -> brokerd.admin.v1.ListBackupResponse
+	4,  // 21: brokerd.admin.v1.BackupService.SaveQueue:output_type -> brokerd.admin.v1.SaveQueueResponse
+	8,  // 22: brokerd.admin.v1.BackupService.CheckTransit:output_type -> brokerd.admin.v1.CheckTransitResponse
+	14, // 23: brokerd.admin.v1.BackupService.RestoreQueue:output_type -> brokerd.admin.v1.RestoreQueueResponse
+	16, // 24: brokerd.admin.v1.BackupService.BeginRestore:output_type -> brokerd.admin.v1.BeginRestoreResponse
+	18, // 25: brokerd.admin.v1.BackupService.FinishRestore:output_type -> brokerd.admin.v1.FinishRestoreResponse
+	20, // [20:26] is the sub-list for method output_type
+	14, // [14:20] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_backup_proto_init() }
@@ -1534,7 +1605,7 @@ func file_proto_admin_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_backup_proto_rawDesc), len(file_proto_admin_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -114,7 +114,13 @@ type Standby struct {
 	RescuePending bool `protobuf:"varint,10,opt,name=rescue_pending,json=rescuePending,proto3" json:"rescue_pending,omitempty"`
 	// With rescue_pending on a primary: messages confirmed from this instant on may be missing. If it is
 	// not set, the copy was incomplete and any may be.
-	MissingSince  *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=missing_since,json=missingSince,proto3" json:"missing_since,omitempty"`
+	MissingSince *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=missing_since,json=missingSince,proto3" json:"missing_since,omitempty"`
+	// One of the clusters refuses the password or the certificate of the other.
+	Unauthenticated bool `protobuf:"varint,20,opt,name=unauthenticated,proto3" json:"unauthenticated,omitempty"`
+	// A switchover was cut off at its last step, and it may be that neither cluster serves.
+	SwitchoverUndecided bool `protobuf:"varint,21,opt,name=switchover_undecided,json=switchoverUndecided,proto3" json:"switchover_undecided,omitempty"`
+	// The command that ends the error, if one does.
+	Remedy        string `protobuf:"bytes,22,opt,name=remedy,proto3" json:"remedy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -224,6 +230,27 @@ func (x *Standby) GetMissingSince() *timestamppb.Timestamp {
 		return x.MissingSince
 	}
 	return nil
+}
+
+func (x *Standby) GetUnauthenticated() bool {
+	if x != nil {
+		return x.Unauthenticated
+	}
+	return false
+}
+
+func (x *Standby) GetSwitchoverUndecided() bool {
+	if x != nil {
+		return x.SwitchoverUndecided
+	}
+	return false
+}
+
+func (x *Standby) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
 }
 
 // LaggingQueue is a queue, stream or store of which the standby lacks something.
@@ -674,7 +701,9 @@ type PromoteStandbyResponse struct {
 	// The pair afterwards.
 	Standby *Standby `protobuf:"bytes,1,opt,name=standby,proto3" json:"standby,omitempty"`
 	// False if this cluster was the primary before.
-	Changed       bool `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
+	Changed bool `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
+	// What the operator should know.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -721,6 +750,13 @@ func (x *PromoteStandbyResponse) GetChanged() bool {
 		return x.Changed
 	}
 	return false
+}
+
+func (x *PromoteStandbyResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // RescueMessagesRequest has no fields.
@@ -893,7 +929,11 @@ func (*DetachStandbyResponse) Descriptor() ([]byte, []int) {
 type ReplicateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its format is internal.
-	Blocks        []byte `protobuf:"bytes,1,opt,name=blocks,proto3" json:"blocks,omitempty"`
+	Blocks []byte `protobuf:"bytes,1,opt,name=blocks,proto3" json:"blocks,omitempty"`
+	// The caller can read an answer whose messages follow its other fields.
+	ReadsCargo bool `protobuf:"varint,2,opt,name=reads_cargo,json=readsCargo,proto3" json:"reads_cargo,omitempty"`
+	// If set, the call has no request, and asks for the rest of an earlier answer.
+	Resume        *AnswerPlace `protobuf:"bytes,3,opt,name=resume,proto3" json:"resume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -935,11 +975,27 @@ func (x *ReplicateRequest) GetBlocks() []byte {
 	return nil
 }
 
+func (x *ReplicateRequest) GetReadsCargo() bool {
+	if x != nil {
+		return x.ReadsCargo
+	}
+	return false
+}
+
+func (x *ReplicateRequest) GetResume() *AnswerPlace {
+	if x != nil {
+		return x.Resume
+	}
+	return nil
+}
+
 // ReplicateResponse is a piece of an answer.
 type ReplicateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its format is internal.
-	Blocks        []byte `protobuf:"bytes,1,opt,name=blocks,proto3" json:"blocks,omitempty"`
+	Blocks []byte `protobuf:"bytes,1,opt,name=blocks,proto3" json:"blocks,omitempty"`
+	// Where the answer goes on, if a node keeps it.
+	Next          *AnswerPlace `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -981,11 +1037,283 @@ func (x *ReplicateResponse) GetBlocks() []byte {
 	return nil
 }
 
+func (x *ReplicateResponse) GetNext() *AnswerPlace {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
+// AnswerPlace is a place in an answer of Replicate.
+type AnswerPlace struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the node that keeps the answer.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// The answer's random name.
+	Answer string `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
+	// The bytes before the place.
+	Offset        uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnswerPlace) Reset() {
+	*x = AnswerPlace{}
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnswerPlace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnswerPlace) ProtoMessage() {}
+
+func (x *AnswerPlace) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnswerPlace.ProtoReflect.Descriptor instead.
+func (*AnswerPlace) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *AnswerPlace) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *AnswerPlace) GetAnswer() string {
+	if x != nil {
+		return x.Answer
+	}
+	return ""
+}
+
+func (x *AnswerPlace) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+// RoleClaim is what a cluster signs for Fence.
+type RoleClaim struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its ID.
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The ID of the other cluster of its pair.
+	Partner string `protobuf:"bytes,2,opt,name=partner,proto3" json:"partner,omitempty"`
+	// The ID of the cluster that its forced promotion has replaced.
+	Replaced string `protobuf:"bytes,3,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	// Its role.
+	Role StandbyRole `protobuf:"varint,4,opt,name=role,proto3,enum=brokerd.admin.v1.StandbyRole" json:"role,omitempty"`
+	// Its generation.
+	Generation uint64 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
+	// Why it cannot authenticate with its partner, or empty.
+	Refusal       string `protobuf:"bytes,6,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RoleClaim) Reset() {
+	*x = RoleClaim{}
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RoleClaim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RoleClaim) ProtoMessage() {}
+
+func (x *RoleClaim) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RoleClaim.ProtoReflect.Descriptor instead.
+func (*RoleClaim) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *RoleClaim) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *RoleClaim) GetPartner() string {
+	if x != nil {
+		return x.Partner
+	}
+	return ""
+}
+
+func (x *RoleClaim) GetReplaced() string {
+	if x != nil {
+		return x.Replaced
+	}
+	return ""
+}
+
+func (x *RoleClaim) GetRole() StandbyRole {
+	if x != nil {
+		return x.Role
+	}
+	return StandbyRole_STANDBY_ROLE_UNSPECIFIED
+}
+
+func (x *RoleClaim) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *RoleClaim) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+// FenceRequest has the role of the caller.
+type FenceRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// An encoded RoleClaim.
+	Claim []byte `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"`
+	// Its Ed25519 signature.
+	Signature     []byte `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FenceRequest) Reset() {
+	*x = FenceRequest{}
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FenceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FenceRequest) ProtoMessage() {}
+
+func (x *FenceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
+func (*FenceRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *FenceRequest) GetClaim() []byte {
+	if x != nil {
+		return x.Claim
+	}
+	return nil
+}
+
+func (x *FenceRequest) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
+// FenceResponse has the role of the called cluster.
+type FenceResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// An encoded RoleClaim.
+	Claim []byte `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"`
+	// Its Ed25519 signature.
+	Signature     []byte `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FenceResponse) Reset() {
+	*x = FenceResponse{}
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FenceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FenceResponse) ProtoMessage() {}
+
+func (x *FenceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
+func (*FenceResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *FenceResponse) GetClaim() []byte {
+	if x != nil {
+		return x.Claim
+	}
+	return nil
+}
+
+func (x *FenceResponse) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
 var File_proto_admin_v1_standby_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_standby_proto_rawDesc = "" +
 	"\n" +
-	"\x1cproto/admin/v1/standby.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x85\x04\n" +
+	"\x1cproto/admin/v1/standby.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xfa\x04\n" +
 	"\aStandby\x121\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x1d.brokerd.admin.v1.StandbyRoleR\x04role\x12\x1e\n" +
 	"\n" +
@@ -1000,7 +1328,10 @@ const file_proto_admin_v1_standby_proto_rawDesc = "" +
 	"\rlagging_count\x18\t \x01(\rR\flaggingCount\x12%\n" +
 	"\x0erescue_pending\x18\n" +
 	" \x01(\bR\rrescuePending\x12?\n" +
-	"\rmissing_since\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\fmissingSince\"P\n" +
+	"\rmissing_since\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\fmissingSince\x12(\n" +
+	"\x0funauthenticated\x18\x14 \x01(\bR\x0funauthenticated\x121\n" +
+	"\x14switchover_undecided\x18\x15 \x01(\bR\x13switchoverUndecided\x12\x16\n" +
+	"\x06remedy\x18\x16 \x01(\tR\x06remedy\"P\n" +
 	"\fLaggingQueue\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1024,27 +1355,51 @@ const file_proto_admin_v1_standby_proto_rawDesc = "" +
 	"\astandby\x18\x01 \x01(\v2\x19.brokerd.admin.v1.StandbyR\astandby\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\bR\achanged\"-\n" +
 	"\x15PromoteStandbyRequest\x12\x14\n" +
-	"\x05force\x18\x01 \x01(\bR\x05force\"g\n" +
+	"\x05force\x18\x01 \x01(\bR\x05force\"\x83\x01\n" +
 	"\x16PromoteStandbyResponse\x123\n" +
 	"\astandby\x18\x01 \x01(\v2\x19.brokerd.admin.v1.StandbyR\astandby\x12\x18\n" +
-	"\achanged\x18\x02 \x01(\bR\achanged\"\x17\n" +
+	"\achanged\x18\x02 \x01(\bR\achanged\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x17\n" +
 	"\x15RescueMessagesRequest\"V\n" +
 	"\x16RescueMessagesResponse\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12 \n" +
 	"\vdifferences\x18\x02 \x03(\tR\vdifferences\"\x16\n" +
 	"\x14DetachStandbyRequest\"\x17\n" +
-	"\x15DetachStandbyResponse\"*\n" +
+	"\x15DetachStandbyResponse\"\x82\x01\n" +
 	"\x10ReplicateRequest\x12\x16\n" +
-	"\x06blocks\x18\x01 \x01(\fR\x06blocks\"+\n" +
+	"\x06blocks\x18\x01 \x01(\fR\x06blocks\x12\x1f\n" +
+	"\vreads_cargo\x18\x02 \x01(\bR\n" +
+	"readsCargo\x125\n" +
+	"\x06resume\x18\x03 \x01(\v2\x1d.brokerd.admin.v1.AnswerPlaceR\x06resume\"^\n" +
 	"\x11ReplicateResponse\x12\x16\n" +
-	"\x06blocks\x18\x01 \x01(\fR\x06blocks*\xb3\x01\n" +
+	"\x06blocks\x18\x01 \x01(\fR\x06blocks\x121\n" +
+	"\x04next\x18\x02 \x01(\v2\x1d.brokerd.admin.v1.AnswerPlaceR\x04next\"Q\n" +
+	"\vAnswerPlace\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
+	"\x06answer\x18\x02 \x01(\tR\x06answer\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\"\xc8\x01\n" +
+	"\tRoleClaim\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x18\n" +
+	"\apartner\x18\x02 \x01(\tR\apartner\x12\x1a\n" +
+	"\breplaced\x18\x03 \x01(\tR\breplaced\x121\n" +
+	"\x04role\x18\x04 \x01(\x0e2\x1d.brokerd.admin.v1.StandbyRoleR\x04role\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x05 \x01(\x04R\n" +
+	"generation\x12\x18\n" +
+	"\arefusal\x18\x06 \x01(\tR\arefusal\"B\n" +
+	"\fFenceRequest\x12\x14\n" +
+	"\x05claim\x18\x01 \x01(\fR\x05claim\x12\x1c\n" +
+	"\tsignature\x18\x02 \x01(\fR\tsignature\"C\n" +
+	"\rFenceResponse\x12\x14\n" +
+	"\x05claim\x18\x01 \x01(\fR\x05claim\x12\x1c\n" +
+	"\tsignature\x18\x02 \x01(\fR\tsignature*\xb3\x01\n" +
 	"\vStandbyRole\x12\x1c\n" +
 	"\x18STANDBY_ROLE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14STANDBY_ROLE_PRIMARY\x10\x01\x12\x19\n" +
 	"\x15STANDBY_ROLE_YIELDING\x10\x02\x12\x18\n" +
 	"\x14STANDBY_ROLE_STANDBY\x10\x03\x12\x1a\n" +
 	"\x16STANDBY_ROLE_PROMOTING\x10\x04\x12\x1b\n" +
-	"\x17STANDBY_ROLE_SUPERSEDED\x10\x052\xaa\x05\n" +
+	"\x17STANDBY_ROLE_SUPERSEDED\x10\x052\xf4\x05\n" +
 	"\x0eStandbyService\x12W\n" +
 	"\n" +
 	"GetStandby\x12#.brokerd.admin.v1.GetStandbyRequest\x1a$.brokerd.admin.v1.GetStandbyResponse\x12`\n" +
@@ -1054,7 +1409,8 @@ const file_proto_admin_v1_standby_proto_rawDesc = "" +
 	"\x0ePromoteStandby\x12'.brokerd.admin.v1.PromoteStandbyRequest\x1a(.brokerd.admin.v1.PromoteStandbyResponse\x12c\n" +
 	"\x0eRescueMessages\x12'.brokerd.admin.v1.RescueMessagesRequest\x1a(.brokerd.admin.v1.RescueMessagesResponse\x12`\n" +
 	"\rDetachStandby\x12&.brokerd.admin.v1.DetachStandbyRequest\x1a'.brokerd.admin.v1.DetachStandbyResponse\x12X\n" +
-	"\tReplicate\x12\".brokerd.admin.v1.ReplicateRequest\x1a#.brokerd.admin.v1.ReplicateResponse(\x010\x01B3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
+	"\tReplicate\x12\".brokerd.admin.v1.ReplicateRequest\x1a#.brokerd.admin.v1.ReplicateResponse(\x010\x01\x12H\n" +
+	"\x05Fence\x12\x1e.brokerd.admin.v1.FenceRequest\x1a\x1f.brokerd.admin.v1.FenceResponseB3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_proto_admin_v1_standby_proto_rawDescOnce sync.Once
@@ -1069,7 +1425,7 @@ func file_proto_admin_v1_standby_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_standby_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_admin_v1_standby_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_proto_admin_v1_standby_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_proto_admin_v1_standby_proto_goTypes = []any{
 	(StandbyRole)(0),               // 0: brokerd.admin.v1.StandbyRole
 	(*Standby)(nil),                // 1: brokerd.admin.v1.Standby
@@ -1088,40 +1444,49 @@ var file_proto_admin_v1_standby_proto_goTypes = []any{
 	(*DetachStandbyResponse)(nil),  // 14: brokerd.admin.v1.DetachStandbyResponse
 	(*ReplicateRequest)(nil),       // 15: brokerd.admin.v1.ReplicateRequest
 	(*ReplicateResponse)(nil),      // 16: brokerd.admin.v1.ReplicateResponse
-	(*timestamppb.Timestamp)(nil),  // 17: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),    // 18: google.protobuf.Duration
+	(*AnswerPlace)(nil),            // 17: brokerd.admin.v1.AnswerPlace
+	(*RoleClaim)(nil),              // 18: brokerd.admin.v1.RoleClaim
+	(*FenceRequest)(nil),           // 19: brokerd.admin.v1.FenceRequest
+	(*FenceResponse)(nil),          // 20: brokerd.admin.v1.FenceResponse
+	(*timestamppb.Timestamp)(nil),  // 21: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),    // 22: google.protobuf.Duration
 }
 var file_proto_admin_v1_standby_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Standby.role:type_name -> brokerd.admin.v1.StandbyRole
 	0,  // 1: brokerd.admin.v1.Standby.partner_role:type_name -> brokerd.admin.v1.StandbyRole
-	17, // 2: brokerd.admin.v1.Standby.complete_until:type_name -> google.protobuf.Timestamp
-	18, // 3: brokerd.admin.v1.Standby.lag:type_name -> google.protobuf.Duration
+	21, // 2: brokerd.admin.v1.Standby.complete_until:type_name -> google.protobuf.Timestamp
+	22, // 3: brokerd.admin.v1.Standby.lag:type_name -> google.protobuf.Duration
 	2,  // 4: brokerd.admin.v1.Standby.lagging:type_name -> brokerd.admin.v1.LaggingQueue
-	17, // 5: brokerd.admin.v1.Standby.missing_since:type_name -> google.protobuf.Timestamp
+	21, // 5: brokerd.admin.v1.Standby.missing_since:type_name -> google.protobuf.Timestamp
 	1,  // 6: brokerd.admin.v1.GetStandbyResponse.standby:type_name -> brokerd.admin.v1.Standby
 	1,  // 7: brokerd.admin.v1.FollowPrimaryResponse.standby:type_name -> brokerd.admin.v1.Standby
-	18, // 8: brokerd.admin.v1.SwitchOverRequest.timeout:type_name -> google.protobuf.Duration
+	22, // 8: brokerd.admin.v1.SwitchOverRequest.timeout:type_name -> google.protobuf.Duration
 	1,  // 9: brokerd.admin.v1.SwitchOverResponse.standby:type_name -> brokerd.admin.v1.Standby
 	1,  // 10: brokerd.admin.v1.PromoteStandbyResponse.standby:type_name -> brokerd.admin.v1.Standby
-	3,  // 11: brokerd.admin.v1.StandbyService.GetStandby:input_type -> brokerd.admin.v1.GetStandbyRequest
-	5,  // 12: brokerd.admin.v1.StandbyService.FollowPrimary:input_type -> brokerd.admin.v1.FollowPrimaryRequest
-	7,  // 13: brokerd.admin.v1.StandbyService.SwitchOver:input_type -> brokerd.admin.v1.SwitchOverRequest
-	9,  // 14: brokerd.admin.v1.StandbyService.PromoteStandby:input_type -> brokerd.admin.v1.PromoteStandbyRequest
-	11, // 15: brokerd.admin.v1.StandbyService.RescueMessages:input_type -> brokerd.admin.v1.RescueMessagesRequest
-	13, // 16: brokerd.admin.v1.StandbyService.DetachStandby:input_type -> brokerd.admin.v1.DetachStandbyRequest
-	15, // 17: brokerd.admin.v1.StandbyService.Replicate:input_type -> brokerd.admin.v1.ReplicateRequest
-	4,  // 18: brokerd.admin.v1.StandbyService.GetStandby:output_type -> brokerd.admin.v1.GetStandbyResponse
-	6,  // 19: brokerd.admin.v1.StandbyService.FollowPrimary:output_type -> brokerd.admin.v1.FollowPrimaryResponse
-	8,  // 20: brokerd.admin.v1.StandbyService.SwitchOver:output_type -> brokerd.admin.v1.SwitchOverResponse
-	10, // 21: brokerd.admin.v1.StandbyService.PromoteStandby:output_type -> brokerd.admin.v1.PromoteStandbyResponse
-	12, // 22: brokerd.admin.v1.StandbyService.RescueMessages:output_type -> brokerd.admin.v1.RescueMessagesResponse
-	14, // 23: brokerd.admin.v1.StandbyService.DetachStandby:output_type -> brokerd.admin.v1.DetachStandbyResponse
-	16, // 24: brokerd.admin.v1.StandbyService.Replicate:output_type -> brokerd.admin.v1.ReplicateResponse
-	18, // [18:25] is the sub-list for method output_type
-	11, // [11:18] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	17, // 11: brokerd.admin.v1.ReplicateRequest.resume:type_name -> brokerd.admin.v1.AnswerPlace
+	17, // 12: brokerd.admin.v1.ReplicateResponse.next:type_name -> brokerd.admin.v1.AnswerPlace
+	0,  // 13: brokerd.admin.v1.RoleClaim.role:type_name -> brokerd.admin.v1.StandbyRole
+	3,  // 14: brokerd.admin.v1.StandbyService.GetStandby:input_type -> brokerd.admin.v1.GetStandbyRequest
+	5,  // 15: brokerd.admin.v1.StandbyService.FollowPrimary:input_type -> brokerd.admin.v1.FollowPrimaryRequest
+	7,  // 16: brokerd.admin.v1.StandbyService.SwitchOver:input_type -> brokerd.admin.v1.SwitchOverRequest
+	9,  // 17: brokerd.admin.v1.StandbyService.PromoteStandby:input_type -> brokerd.admin.v1.PromoteStandbyRequest
+	11, // 18: brokerd.admin.v1.StandbyService.RescueMessages:input_type -> brokerd.admin.v1.RescueMessagesRequest
+	13, // 19: brokerd.admin.v1.StandbyService.DetachStandby:input_type -> brokerd.admin.v1.DetachStandbyRequest
+	15, // 20: brokerd.admin.v1.StandbyService.Replicate:input_type -> brokerd.admin.v1.ReplicateRequest
+	19, // 21: brokerd.admin.v1.StandbyService.Fence:input_type -> brokerd.admin.v1.FenceRequest
+	4,  // 22: brokerd.admin.v1.StandbyService.GetStandby:output_type -> brokerd.admin.v1.GetStandbyResponse
+	6,  // 23: brokerd.admin.v1.StandbyService.FollowPrimary:output_type -> brokerd.admin.v1.FollowPrimaryResponse
+	8,  // 24: brokerd.admin.v1.StandbyService.SwitchOver:output_type -> brokerd.admin.v1.SwitchOverResponse
+	10, // 25: brokerd.admin.v1.StandbyService.PromoteStandby:output_type -> brokerd.admin.v1.PromoteStandbyResponse
+	12, // 26: brokerd.admin.v1.StandbyService.RescueMessages:output_type -> brokerd.admin.v1.RescueMessagesResponse
+	14, // 27: brokerd.admin.v1.StandbyService.DetachStandby:output_type -> brokerd.admin.v1.DetachStandbyResponse
+	16, // 28: brokerd.admin.v1.StandbyService.Replicate:output_type -> brokerd.admin.v1.ReplicateResponse
+	20, // 29: brokerd.admin.v1.StandbyService.Fence:output_type -> brokerd.admin.v1.FenceResponse
+	22, // [22:30] is the sub-list for method output_type
+	14, // [14:22] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_standby_proto_init() }
@@ -1135,7 +1500,7 @@ func file_proto_admin_v1_standby_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_standby_proto_rawDesc), len(file_proto_admin_v1_standby_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   16,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

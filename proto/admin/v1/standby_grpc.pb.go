@@ -26,6 +26,7 @@ const (
 	StandbyService_RescueMessages_FullMethodName = "/brokerd.admin.v1.StandbyService/RescueMessages"
 	StandbyService_DetachStandby_FullMethodName  = "/brokerd.admin.v1.StandbyService/DetachStandby"
 	StandbyService_Replicate_FullMethodName      = "/brokerd.admin.v1.StandbyService/Replicate"
+	StandbyService_Fence_FullMethodName          = "/brokerd.admin.v1.StandbyService/Fence"
 )
 
 // StandbyServiceClient is the client API for StandbyService service.
@@ -51,6 +52,9 @@ type StandbyServiceClient interface {
 	DetachStandby(ctx context.Context, in *DetachStandbyRequest, opts ...grpc.CallOption) (*DetachStandbyResponse, error)
 	// Replicate carries one request between the clusters, and its answer. It is only for brokerd itself.
 	Replicate(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReplicateRequest, ReplicateResponse], error)
+	// Fence exchanges the signed roles of a pair's clusters. It needs no login, so that a former primary
+	// stops serving whatever has become of passwords and certificates. It is only for brokerd itself.
+	Fence(ctx context.Context, in *FenceRequest, opts ...grpc.CallOption) (*FenceResponse, error)
 }
 
 type standbyServiceClient struct {
@@ -134,6 +138,16 @@ func (c *standbyServiceClient) Replicate(ctx context.Context, opts ...grpc.CallO
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type StandbyService_ReplicateClient = grpc.BidiStreamingClient[ReplicateRequest, ReplicateResponse]
 
+func (c *standbyServiceClient) Fence(ctx context.Context, in *FenceRequest, opts ...grpc.CallOption) (*FenceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FenceResponse)
+	err := c.cc.Invoke(ctx, StandbyService_Fence_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // StandbyServiceServer is the server API for StandbyService service.
 // All implementations must embed UnimplementedStandbyServiceServer
 // for forward compatibility.
@@ -157,6 +171,9 @@ type StandbyServiceServer interface {
 	DetachStandby(context.Context, *DetachStandbyRequest) (*DetachStandbyResponse, error)
 	// Replicate carries one request between the clusters, and its answer. It is only for brokerd itself.
 	Replicate(grpc.BidiStreamingServer[ReplicateRequest, ReplicateResponse]) error
+	// Fence exchanges the signed roles of a pair's clusters. It needs no login, so that a former primary
+	// stops serving whatever has become of passwords and certificates. It is only for brokerd itself.
+	Fence(context.Context, *FenceRequest) (*FenceResponse, error)
 	mustEmbedUnimplementedStandbyServiceServer()
 }
 
@@ -187,6 +204,9 @@ func (UnimplementedStandbyServiceServer) DetachStandby(context.Context, *DetachS
 }
 func (UnimplementedStandbyServiceServer) Replicate(grpc.BidiStreamingServer[ReplicateRequest, ReplicateResponse]) error {
 	return status.Error(codes.Unimplemented, "method Replicate not implemented")
+}
+func (UnimplementedStandbyServiceServer) Fence(context.Context, *FenceRequest) (*FenceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Fence not implemented")
 }
 func (UnimplementedStandbyServiceServer) mustEmbedUnimplementedStandbyServiceServer() {}
 func (UnimplementedStandbyServiceServer) testEmbeddedByValue()                        {}
@@ -324,6 +344,24 @@ func _StandbyService_Replicate_Handler(srv interface{}, stream grpc.ServerStream
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type StandbyService_ReplicateServer = grpc.BidiStreamingServer[ReplicateRequest, ReplicateResponse]
 
+func _StandbyService_Fence_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FenceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StandbyServiceServer).Fence(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StandbyService_Fence_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StandbyServiceServer).Fence(ctx, req.(*FenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // StandbyService_ServiceDesc is the grpc.ServiceDesc for StandbyService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -354,6 +392,10 @@ var StandbyService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DetachStandby",
 			Handler:    _StandbyService_DetachStandby_Handler,
+		},
+		{
+			MethodName: "Fence",
+			Handler:    _StandbyService_Fence_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

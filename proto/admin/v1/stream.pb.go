@@ -46,9 +46,11 @@ type StreamStats struct {
 	// Connected consumers.
 	Readers []*StreamReader `protobuf:"bytes,10,rep,name=readers,proto3" json:"readers,omitempty"`
 	// Named publishers, by name.
-	Sequences     []*PublisherSequence `protobuf:"bytes,11,rep,name=sequences,proto3" json:"sequences,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Sequences []*PublisherSequence `protobuf:"bytes,11,rep,name=sequences,proto3" json:"sequences,omitempty"`
+	// Offsets from first_offset on that have no message, because a forced promotion has skipped them.
+	SkippedOffsets uint64 `protobuf:"varint,12,opt,name=skipped_offsets,json=skippedOffsets,proto3" json:"skipped_offsets,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StreamStats) Reset() {
@@ -156,6 +158,13 @@ func (x *StreamStats) GetSequences() []*PublisherSequence {
 		return x.Sequences
 	}
 	return nil
+}
+
+func (x *StreamStats) GetSkippedOffsets() uint64 {
+	if x != nil {
+		return x.SkippedOffsets
+	}
+	return 0
 }
 
 // StoredOffset is the position that the broker keeps for a consumer name.
@@ -1288,7 +1297,7 @@ var File_proto_admin_v1_stream_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/admin/v1/stream.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cproto/admin/v1/message.proto\x1a\x1aproto/admin/v1/value.proto\"\xda\x03\n" +
+	"\x1bproto/admin/v1/stream.proto\x12\x10brokerd.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cproto/admin/v1/message.proto\x1a\x1aproto/admin/v1/value.proto\"\x83\x04\n" +
 	"\vStreamStats\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
@@ -1303,7 +1312,8 @@ const file_proto_admin_v1_stream_proto_rawDesc = "" +
 	"\aoffsets\x18\t \x03(\v2\x1e.brokerd.admin.v1.StoredOffsetR\aoffsets\x128\n" +
 	"\areaders\x18\n" +
 	" \x03(\v2\x1e.brokerd.admin.v1.StreamReaderR\areaders\x12A\n" +
-	"\tsequences\x18\v \x03(\v2#.brokerd.admin.v1.PublisherSequenceR\tsequences\"\x98\x01\n" +
+	"\tsequences\x18\v \x03(\v2#.brokerd.admin.v1.PublisherSequenceR\tsequences\x12'\n" +
+	"\x0fskipped_offsets\x18\f \x01(\x04R\x0eskippedOffsets\"\x98\x01\n" +
 	"\fStoredOffset\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x10\n" +
