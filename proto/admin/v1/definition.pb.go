@@ -286,7 +286,9 @@ func (x *DefinitionPlan) GetEffects() *Effects {
 type ExportDefinitionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only this virtual host; empty means everything.
-	Vhost         string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Also write the fields that RabbitMQ's HTTP API always has, even where they are empty.
+	AllFields     bool `protobuf:"varint,10,opt,name=all_fields,json=allFields,proto3" json:"all_fields,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -326,6 +328,13 @@ func (x *ExportDefinitionsRequest) GetVhost() string {
 		return x.Vhost
 	}
 	return ""
+}
+
+func (x *ExportDefinitionsRequest) GetAllFields() bool {
+	if x != nil {
+		return x.AllFields
+	}
+	return false
 }
 
 // ExportDefinitionsResponse is what is defined.
@@ -789,9 +798,12 @@ const file_proto_admin_v1_definition_proto_rawDesc = "" +
 	"\tconflicts\x18\x06 \x01(\x04R\tconflicts\x12\x1a\n" +
 	"\bwarnings\x18\a \x03(\tR\bwarnings\x12\x18\n" +
 	"\askipped\x18\b \x03(\tR\askipped\x123\n" +
-	"\aeffects\x18\t \x01(\v2\x19.brokerd.admin.v1.EffectsR\aeffects\"0\n" +
+	"\aeffects\x18\t \x01(\v2\x19.brokerd.admin.v1.EffectsR\aeffects\"O\n" +
 	"\x18ExportDefinitionsRequest\x12\x14\n" +
-	"\x05vhost\x18\x01 \x01(\tR\x05vhost\"Y\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x1d\n" +
+	"\n" +
+	"all_fields\x18\n" +
+	" \x01(\bR\tallFields\"Y\n" +
 	"\x19ExportDefinitionsResponse\x12 \n" +
 	"\vdefinitions\x18\x01 \x01(\fR\vdefinitions\x12\x1a\n" +
 	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xf1\x01\n" +

@@ -356,7 +356,9 @@ func (x *ListVHostLimitsResponse) GetTotalSize() uint64 {
 type SetVHostLimitsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The limits; at least one.
-	Limits        *VHostLimits `protobuf:"bytes,1,opt,name=limits,proto3" json:"limits,omitempty"`
+	Limits *VHostLimits `protobuf:"bytes,1,opt,name=limits,proto3" json:"limits,omitempty"`
+	// Store a negative limit instead of removing it, if admin.like_rabbitmq is in force. It still means no limit.
+	KeepNegative  bool `protobuf:"varint,2,opt,name=keep_negative,json=keepNegative,proto3" json:"keep_negative,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -396,6 +398,13 @@ func (x *SetVHostLimitsRequest) GetLimits() *VHostLimits {
 		return x.Limits
 	}
 	return nil
+}
+
+func (x *SetVHostLimitsRequest) GetKeepNegative() bool {
+	if x != nil {
+		return x.KeepNegative
+	}
+	return false
 }
 
 // SetVHostLimitsResponse is empty.
@@ -668,7 +677,9 @@ func (x *ListUserLimitsResponse) GetTotalSize() uint64 {
 type SetUserLimitsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The limits; at least one.
-	Limits        *UserLimits `protobuf:"bytes,1,opt,name=limits,proto3" json:"limits,omitempty"`
+	Limits *UserLimits `protobuf:"bytes,1,opt,name=limits,proto3" json:"limits,omitempty"`
+	// Store a negative limit instead of removing it, if admin.like_rabbitmq is in force. It still means no limit.
+	KeepNegative  bool `protobuf:"varint,2,opt,name=keep_negative,json=keepNegative,proto3" json:"keep_negative,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -708,6 +719,13 @@ func (x *SetUserLimitsRequest) GetLimits() *UserLimits {
 		return x.Limits
 	}
 	return nil
+}
+
+func (x *SetUserLimitsRequest) GetKeepNegative() bool {
+	if x != nil {
+		return x.KeepNegative
+	}
+	return false
 }
 
 // SetUserLimitsResponse is empty.
@@ -875,9 +893,10 @@ const file_proto_admin_v1_limit_proto_rawDesc = "" +
 	"\x06limits\x18\x01 \x03(\v2\x1d.brokerd.admin.v1.VHostLimitsR\x06limits\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1d\n" +
 	"\n" +
-	"total_size\x18\x03 \x01(\x04R\ttotalSize\"N\n" +
+	"total_size\x18\x03 \x01(\x04R\ttotalSize\"s\n" +
 	"\x15SetVHostLimitsRequest\x125\n" +
-	"\x06limits\x18\x01 \x01(\v2\x1d.brokerd.admin.v1.VHostLimitsR\x06limits\"\x18\n" +
+	"\x06limits\x18\x01 \x01(\v2\x1d.brokerd.admin.v1.VHostLimitsR\x06limits\x12#\n" +
+	"\rkeep_negative\x18\x02 \x01(\bR\fkeepNegative\"\x18\n" +
 	"\x16SetVHostLimitsResponse\"/\n" +
 	"\x17ClearVHostLimitsRequest\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\"\x1a\n" +
@@ -895,9 +914,10 @@ const file_proto_admin_v1_limit_proto_rawDesc = "" +
 	"\x06limits\x18\x01 \x03(\v2\x1c.brokerd.admin.v1.UserLimitsR\x06limits\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1d\n" +
 	"\n" +
-	"total_size\x18\x03 \x01(\x04R\ttotalSize\"L\n" +
+	"total_size\x18\x03 \x01(\x04R\ttotalSize\"q\n" +
 	"\x14SetUserLimitsRequest\x124\n" +
-	"\x06limits\x18\x01 \x01(\v2\x1c.brokerd.admin.v1.UserLimitsR\x06limits\"\x17\n" +
+	"\x06limits\x18\x01 \x01(\v2\x1c.brokerd.admin.v1.UserLimitsR\x06limits\x12#\n" +
+	"\rkeep_negative\x18\x02 \x01(\bR\fkeepNegative\"\x17\n" +
 	"\x15SetUserLimitsResponse\",\n" +
 	"\x16ClearUserLimitsRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\"\x19\n" +

@@ -218,6 +218,10 @@ type GetNodeStatusResponse struct {
 	StopAnnounced bool `protobuf:"varint,30,opt,name=stop_announced,json=stopAnnounced,proto3" json:"stop_announced,omitempty"`
 	// With the history: what to add to the histories of all nodes for those that are lost.
 	LostHistories []*History `protobuf:"bytes,80,rep,name=lost_histories,json=lostHistories,proto3" json:"lost_histories,omitempty"`
+	// Whether the setting admin.like_rabbitmq is in force.
+	LikeRabbitmq bool `protobuf:"varint,40,opt,name=like_rabbitmq,json=likeRabbitmq,proto3" json:"like_rabbitmq,omitempty"`
+	// The plugins that are enabled by name. Set only in RabbitMQ mode with like_rabbitmq.
+	Plugins       *PluginList `protobuf:"bytes,41,opt,name=plugins,proto3" json:"plugins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -476,6 +480,75 @@ func (x *GetNodeStatusResponse) GetLostHistories() []*History {
 	return nil
 }
 
+func (x *GetNodeStatusResponse) GetLikeRabbitmq() bool {
+	if x != nil {
+		return x.LikeRabbitmq
+	}
+	return false
+}
+
+func (x *GetNodeStatusResponse) GetPlugins() *PluginList {
+	if x != nil {
+		return x.Plugins
+	}
+	return nil
+}
+
+// PluginList is RabbitMQ's list of enabled plugins, as a node has last read it.
+type PluginList struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The names, sorted.
+	Names []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	// Path of the file that holds the list. Empty if a variable overrides it.
+	File          string `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PluginList) Reset() {
+	*x = PluginList{}
+	mi := &file_proto_admin_v1_node_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PluginList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PluginList) ProtoMessage() {}
+
+func (x *PluginList) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_node_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PluginList.ProtoReflect.Descriptor instead.
+func (*PluginList) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PluginList) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *PluginList) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
 // Certificate is a certificate of a listener.
 type Certificate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -491,7 +564,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -503,7 +576,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -516,7 +589,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{2}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Certificate) GetListener() string {
@@ -578,7 +651,7 @@ type NodeUsage struct {
 
 func (x *NodeUsage) Reset() {
 	*x = NodeUsage{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -590,7 +663,7 @@ func (x *NodeUsage) String() string {
 func (*NodeUsage) ProtoMessage() {}
 
 func (x *NodeUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -603,7 +676,7 @@ func (x *NodeUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeUsage.ProtoReflect.Descriptor instead.
 func (*NodeUsage) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{3}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *NodeUsage) GetMemoryUsedBytes() uint64 {
@@ -719,7 +792,7 @@ type LoginCounts struct {
 
 func (x *LoginCounts) Reset() {
 	*x = LoginCounts{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -731,7 +804,7 @@ func (x *LoginCounts) String() string {
 func (*LoginCounts) ProtoMessage() {}
 
 func (x *LoginCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -744,7 +817,7 @@ func (x *LoginCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginCounts.ProtoReflect.Descriptor instead.
 func (*LoginCounts) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{4}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LoginCounts) GetProtocol() string {
@@ -781,7 +854,7 @@ type Listener struct {
 
 func (x *Listener) Reset() {
 	*x = Listener{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +866,7 @@ func (x *Listener) String() string {
 func (*Listener) ProtoMessage() {}
 
 func (x *Listener) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +879,7 @@ func (x *Listener) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listener.ProtoReflect.Descriptor instead.
 func (*Listener) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{5}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Listener) GetProtocol() string {
@@ -841,7 +914,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -853,7 +926,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -866,7 +939,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DrainNodeRequest) GetNode() string {
@@ -914,7 +987,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -926,7 +999,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -939,7 +1012,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DrainNodeResponse) GetStep() string {
@@ -981,7 +1054,7 @@ type ResumeNodeRequest struct {
 
 func (x *ResumeNodeRequest) Reset() {
 	*x = ResumeNodeRequest{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -993,7 +1066,7 @@ func (x *ResumeNodeRequest) String() string {
 func (*ResumeNodeRequest) ProtoMessage() {}
 
 func (x *ResumeNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1006,7 +1079,7 @@ func (x *ResumeNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeNodeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeNodeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{8}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ResumeNodeRequest) GetNode() string {
@@ -1025,7 +1098,7 @@ type ResumeNodeResponse struct {
 
 func (x *ResumeNodeResponse) Reset() {
 	*x = ResumeNodeResponse{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1037,7 +1110,7 @@ func (x *ResumeNodeResponse) String() string {
 func (*ResumeNodeResponse) ProtoMessage() {}
 
 func (x *ResumeNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1050,7 +1123,7 @@ func (x *ResumeNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeNodeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeNodeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 // ResetLoginsRequest names a node.
@@ -1064,7 +1137,7 @@ type ResetLoginsRequest struct {
 
 func (x *ResetLoginsRequest) Reset() {
 	*x = ResetLoginsRequest{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1076,7 +1149,7 @@ func (x *ResetLoginsRequest) String() string {
 func (*ResetLoginsRequest) ProtoMessage() {}
 
 func (x *ResetLoginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1089,7 +1162,7 @@ func (x *ResetLoginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetLoginsRequest.ProtoReflect.Descriptor instead.
 func (*ResetLoginsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ResetLoginsRequest) GetNode() string {
@@ -1108,7 +1181,7 @@ type ResetLoginsResponse struct {
 
 func (x *ResetLoginsResponse) Reset() {
 	*x = ResetLoginsResponse{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1193,7 @@ func (x *ResetLoginsResponse) String() string {
 func (*ResetLoginsResponse) ProtoMessage() {}
 
 func (x *ResetLoginsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1206,7 @@ func (x *ResetLoginsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetLoginsResponse.ProtoReflect.Descriptor instead.
 func (*ResetLoginsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 // GetEnvironmentRequest names a node.
@@ -1147,7 +1220,7 @@ type GetEnvironmentRequest struct {
 
 func (x *GetEnvironmentRequest) Reset() {
 	*x = GetEnvironmentRequest{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1159,7 +1232,7 @@ func (x *GetEnvironmentRequest) String() string {
 func (*GetEnvironmentRequest) ProtoMessage() {}
 
 func (x *GetEnvironmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1172,7 +1245,7 @@ func (x *GetEnvironmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEnvironmentRequest.ProtoReflect.Descriptor instead.
 func (*GetEnvironmentRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetEnvironmentRequest) GetNode() string {
@@ -1193,7 +1266,7 @@ type GetEnvironmentResponse struct {
 
 func (x *GetEnvironmentResponse) Reset() {
 	*x = GetEnvironmentResponse{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1205,7 +1278,7 @@ func (x *GetEnvironmentResponse) String() string {
 func (*GetEnvironmentResponse) ProtoMessage() {}
 
 func (x *GetEnvironmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1218,7 +1291,7 @@ func (x *GetEnvironmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetEnvironmentResponse.ProtoReflect.Descriptor instead.
 func (*GetEnvironmentResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetEnvironmentResponse) GetSettings() []*Setting {
@@ -1245,7 +1318,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1257,7 +1330,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1270,7 +1343,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Setting) GetKey() string {
@@ -1317,7 +1390,7 @@ type AdjustNodeRequest struct {
 
 func (x *AdjustNodeRequest) Reset() {
 	*x = AdjustNodeRequest{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1329,7 +1402,7 @@ func (x *AdjustNodeRequest) String() string {
 func (*AdjustNodeRequest) ProtoMessage() {}
 
 func (x *AdjustNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1342,7 +1415,7 @@ func (x *AdjustNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdjustNodeRequest.ProtoReflect.Descriptor instead.
 func (*AdjustNodeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AdjustNodeRequest) GetNode() string {
@@ -1379,7 +1452,7 @@ type AdjustNodeResponse struct {
 
 func (x *AdjustNodeResponse) Reset() {
 	*x = AdjustNodeResponse{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[16]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1391,7 +1464,7 @@ func (x *AdjustNodeResponse) String() string {
 func (*AdjustNodeResponse) ProtoMessage() {}
 
 func (x *AdjustNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[16]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1404,7 +1477,7 @@ func (x *AdjustNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdjustNodeResponse.ProtoReflect.Descriptor instead.
 func (*AdjustNodeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AdjustNodeResponse) GetSettings() []*Setting {
@@ -1432,7 +1505,7 @@ type ControlNodeRequest struct {
 
 func (x *ControlNodeRequest) Reset() {
 	*x = ControlNodeRequest{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[17]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1517,7 @@ func (x *ControlNodeRequest) String() string {
 func (*ControlNodeRequest) ProtoMessage() {}
 
 func (x *ControlNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[17]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1530,7 @@ func (x *ControlNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlNodeRequest.ProtoReflect.Descriptor instead.
 func (*ControlNodeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ControlNodeRequest) GetAction() NodeAction {
@@ -1476,7 +1549,7 @@ type ControlNodeResponse struct {
 
 func (x *ControlNodeResponse) Reset() {
 	*x = ControlNodeResponse{}
-	mi := &file_proto_admin_v1_node_proto_msgTypes[18]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1488,7 +1561,7 @@ func (x *ControlNodeResponse) String() string {
 func (*ControlNodeResponse) ProtoMessage() {}
 
 func (x *ControlNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_node_proto_msgTypes[18]
+	mi := &file_proto_admin_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1501,7 +1574,7 @@ func (x *ControlNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlNodeResponse.ProtoReflect.Descriptor instead.
 func (*ControlNodeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_proto_admin_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 var File_proto_admin_v1_node_proto protoreflect.FileDescriptor
@@ -1511,7 +1584,7 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\x19proto/admin/v1/node.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aproto/admin/v1/value.proto\x1a\x1cproto/admin/v1/cluster.proto\x1a\x1aproto/admin/v1/login.proto\x1a\x1bproto/admin/v1/member.proto\x1a\x1cproto/admin/v1/standby.proto\"M\n" +
 	"\x14GetNodeStatusRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12!\n" +
-	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"\x96\r\n" +
+	"\fwith_history\x18\x02 \x01(\bR\vwithHistory\"\xf3\r\n" +
 	"\x15GetNodeStatusResponse\x12*\n" +
 	"\x04node\x18\x01 \x01(\v2\x16.brokerd.admin.v1.NodeR\x04node\x121\n" +
 	"\x06uptime\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06uptime\x124\n" +
@@ -1547,11 +1620,17 @@ const file_proto_admin_v1_node_proto_rawDesc = "" +
 	"\fcluster_role\x18\x1c \x01(\x0e2\x1d.brokerd.admin.v1.StandbyRoleR\vclusterRole\x127\n" +
 	"\x15command_lines_adopted\x18\x1d \x01(\bH\x00R\x13commandLinesAdopted\x88\x01\x01\x12%\n" +
 	"\x0estop_announced\x18\x1e \x01(\bR\rstopAnnounced\x12@\n" +
-	"\x0elost_histories\x18P \x03(\v2\x19.brokerd.admin.v1.HistoryR\rlostHistories\x1a?\n" +
+	"\x0elost_histories\x18P \x03(\v2\x19.brokerd.admin.v1.HistoryR\rlostHistories\x12#\n" +
+	"\rlike_rabbitmq\x18( \x01(\bR\flikeRabbitmq\x126\n" +
+	"\aplugins\x18) \x01(\v2\x1c.brokerd.admin.v1.PluginListR\aplugins\x1a?\n" +
 	"\x11MessageSizesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x18\n" +
-	"\x16_command_lines_adopted\"y\n" +
+	"\x16_command_lines_adopted\"6\n" +
+	"\n" +
+	"PluginList\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\x12\x12\n" +
+	"\x04file\x18\x02 \x01(\tR\x04file\"y\n" +
 	"\vCertificate\x12\x1a\n" +
 	"\blistener\x18\x01 \x01(\tR\blistener\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x124\n" +
@@ -1664,98 +1743,100 @@ func file_proto_admin_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_admin_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_proto_admin_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_proto_admin_v1_node_proto_goTypes = []any{
 	(NodeAction)(0),                 // 0: brokerd.admin.v1.NodeAction
 	(*GetNodeStatusRequest)(nil),    // 1: brokerd.admin.v1.GetNodeStatusRequest
 	(*GetNodeStatusResponse)(nil),   // 2: brokerd.admin.v1.GetNodeStatusResponse
-	(*Certificate)(nil),             // 3: brokerd.admin.v1.Certificate
-	(*NodeUsage)(nil),               // 4: brokerd.admin.v1.NodeUsage
-	(*LoginCounts)(nil),             // 5: brokerd.admin.v1.LoginCounts
-	(*Listener)(nil),                // 6: brokerd.admin.v1.Listener
-	(*DrainNodeRequest)(nil),        // 7: brokerd.admin.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),       // 8: brokerd.admin.v1.DrainNodeResponse
-	(*ResumeNodeRequest)(nil),       // 9: brokerd.admin.v1.ResumeNodeRequest
-	(*ResumeNodeResponse)(nil),      // 10: brokerd.admin.v1.ResumeNodeResponse
-	(*ResetLoginsRequest)(nil),      // 11: brokerd.admin.v1.ResetLoginsRequest
-	(*ResetLoginsResponse)(nil),     // 12: brokerd.admin.v1.ResetLoginsResponse
-	(*GetEnvironmentRequest)(nil),   // 13: brokerd.admin.v1.GetEnvironmentRequest
-	(*GetEnvironmentResponse)(nil),  // 14: brokerd.admin.v1.GetEnvironmentResponse
-	(*Setting)(nil),                 // 15: brokerd.admin.v1.Setting
-	(*AdjustNodeRequest)(nil),       // 16: brokerd.admin.v1.AdjustNodeRequest
-	(*AdjustNodeResponse)(nil),      // 17: brokerd.admin.v1.AdjustNodeResponse
-	(*ControlNodeRequest)(nil),      // 18: brokerd.admin.v1.ControlNodeRequest
-	(*ControlNodeResponse)(nil),     // 19: brokerd.admin.v1.ControlNodeResponse
-	nil,                             // 20: brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntry
-	nil,                             // 21: brokerd.admin.v1.NodeUsage.InputMemoryBytesEntry
-	nil,                             // 22: brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
-	(*Node)(nil),                    // 23: brokerd.admin.v1.Node
-	(*durationpb.Duration)(nil),     // 24: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),   // 25: google.protobuf.Timestamp
-	(*ObjectCounts)(nil),            // 26: brokerd.admin.v1.ObjectCounts
-	(*MessageCounts)(nil),           // 27: brokerd.admin.v1.MessageCounts
-	(*Alarm)(nil),                   // 28: brokerd.admin.v1.Alarm
-	(*Churn)(nil),                   // 29: brokerd.admin.v1.Churn
-	(*MessageRates)(nil),            // 30: brokerd.admin.v1.MessageRates
-	(*Sample)(nil),                  // 31: brokerd.admin.v1.Sample
-	(*QuorumCounts)(nil),            // 32: brokerd.admin.v1.QuorumCounts
-	(StandbyRole)(0),                // 33: brokerd.admin.v1.StandbyRole
-	(*History)(nil),                 // 34: brokerd.admin.v1.History
-	(*ExplainLoginRequest)(nil),     // 35: brokerd.admin.v1.ExplainLoginRequest
-	(*ClearLoginCacheRequest)(nil),  // 36: brokerd.admin.v1.ClearLoginCacheRequest
-	(*ExplainLoginResponse)(nil),    // 37: brokerd.admin.v1.ExplainLoginResponse
-	(*ClearLoginCacheResponse)(nil), // 38: brokerd.admin.v1.ClearLoginCacheResponse
+	(*PluginList)(nil),              // 3: brokerd.admin.v1.PluginList
+	(*Certificate)(nil),             // 4: brokerd.admin.v1.Certificate
+	(*NodeUsage)(nil),               // 5: brokerd.admin.v1.NodeUsage
+	(*LoginCounts)(nil),             // 6: brokerd.admin.v1.LoginCounts
+	(*Listener)(nil),                // 7: brokerd.admin.v1.Listener
+	(*DrainNodeRequest)(nil),        // 8: brokerd.admin.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),       // 9: brokerd.admin.v1.DrainNodeResponse
+	(*ResumeNodeRequest)(nil),       // 10: brokerd.admin.v1.ResumeNodeRequest
+	(*ResumeNodeResponse)(nil),      // 11: brokerd.admin.v1.ResumeNodeResponse
+	(*ResetLoginsRequest)(nil),      // 12: brokerd.admin.v1.ResetLoginsRequest
+	(*ResetLoginsResponse)(nil),     // 13: brokerd.admin.v1.ResetLoginsResponse
+	(*GetEnvironmentRequest)(nil),   // 14: brokerd.admin.v1.GetEnvironmentRequest
+	(*GetEnvironmentResponse)(nil),  // 15: brokerd.admin.v1.GetEnvironmentResponse
+	(*Setting)(nil),                 // 16: brokerd.admin.v1.Setting
+	(*AdjustNodeRequest)(nil),       // 17: brokerd.admin.v1.AdjustNodeRequest
+	(*AdjustNodeResponse)(nil),      // 18: brokerd.admin.v1.AdjustNodeResponse
+	(*ControlNodeRequest)(nil),      // 19: brokerd.admin.v1.ControlNodeRequest
+	(*ControlNodeResponse)(nil),     // 20: brokerd.admin.v1.ControlNodeResponse
+	nil,                             // 21: brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntry
+	nil,                             // 22: brokerd.admin.v1.NodeUsage.InputMemoryBytesEntry
+	nil,                             // 23: brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
+	(*Node)(nil),                    // 24: brokerd.admin.v1.Node
+	(*durationpb.Duration)(nil),     // 25: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),   // 26: google.protobuf.Timestamp
+	(*ObjectCounts)(nil),            // 27: brokerd.admin.v1.ObjectCounts
+	(*MessageCounts)(nil),           // 28: brokerd.admin.v1.MessageCounts
+	(*Alarm)(nil),                   // 29: brokerd.admin.v1.Alarm
+	(*Churn)(nil),                   // 30: brokerd.admin.v1.Churn
+	(*MessageRates)(nil),            // 31: brokerd.admin.v1.MessageRates
+	(*Sample)(nil),                  // 32: brokerd.admin.v1.Sample
+	(*QuorumCounts)(nil),            // 33: brokerd.admin.v1.QuorumCounts
+	(StandbyRole)(0),                // 34: brokerd.admin.v1.StandbyRole
+	(*History)(nil),                 // 35: brokerd.admin.v1.History
+	(*ExplainLoginRequest)(nil),     // 36: brokerd.admin.v1.ExplainLoginRequest
+	(*ClearLoginCacheRequest)(nil),  // 37: brokerd.admin.v1.ClearLoginCacheRequest
+	(*ExplainLoginResponse)(nil),    // 38: brokerd.admin.v1.ExplainLoginResponse
+	(*ClearLoginCacheResponse)(nil), // 39: brokerd.admin.v1.ClearLoginCacheResponse
 }
 var file_proto_admin_v1_node_proto_depIdxs = []int32{
-	23, // 0: brokerd.admin.v1.GetNodeStatusResponse.node:type_name -> brokerd.admin.v1.Node
-	24, // 1: brokerd.admin.v1.GetNodeStatusResponse.uptime:type_name -> google.protobuf.Duration
-	25, // 2: brokerd.admin.v1.GetNodeStatusResponse.started:type_name -> google.protobuf.Timestamp
-	4,  // 3: brokerd.admin.v1.GetNodeStatusResponse.usage:type_name -> brokerd.admin.v1.NodeUsage
-	26, // 4: brokerd.admin.v1.GetNodeStatusResponse.objects:type_name -> brokerd.admin.v1.ObjectCounts
-	27, // 5: brokerd.admin.v1.GetNodeStatusResponse.messages:type_name -> brokerd.admin.v1.MessageCounts
-	28, // 6: brokerd.admin.v1.GetNodeStatusResponse.alarms:type_name -> brokerd.admin.v1.Alarm
-	6,  // 7: brokerd.admin.v1.GetNodeStatusResponse.listeners:type_name -> brokerd.admin.v1.Listener
-	25, // 8: brokerd.admin.v1.GetNodeStatusResponse.time:type_name -> google.protobuf.Timestamp
-	24, // 9: brokerd.admin.v1.GetNodeStatusResponse.clock_skew:type_name -> google.protobuf.Duration
-	3,  // 10: brokerd.admin.v1.GetNodeStatusResponse.certificates:type_name -> brokerd.admin.v1.Certificate
-	29, // 11: brokerd.admin.v1.GetNodeStatusResponse.churn:type_name -> brokerd.admin.v1.Churn
-	30, // 12: brokerd.admin.v1.GetNodeStatusResponse.rates:type_name -> brokerd.admin.v1.MessageRates
-	31, // 13: brokerd.admin.v1.GetNodeStatusResponse.history:type_name -> brokerd.admin.v1.Sample
-	32, // 14: brokerd.admin.v1.GetNodeStatusResponse.quorum:type_name -> brokerd.admin.v1.QuorumCounts
-	5,  // 15: brokerd.admin.v1.GetNodeStatusResponse.logins:type_name -> brokerd.admin.v1.LoginCounts
-	20, // 16: brokerd.admin.v1.GetNodeStatusResponse.message_sizes:type_name -> brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntry
-	33, // 17: brokerd.admin.v1.GetNodeStatusResponse.cluster_role:type_name -> brokerd.admin.v1.StandbyRole
-	34, // 18: brokerd.admin.v1.GetNodeStatusResponse.lost_histories:type_name -> brokerd.admin.v1.History
-	25, // 19: brokerd.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	21, // 20: brokerd.admin.v1.NodeUsage.input_memory_bytes:type_name -> brokerd.admin.v1.NodeUsage.InputMemoryBytesEntry
-	24, // 21: brokerd.admin.v1.DrainNodeRequest.wait:type_name -> google.protobuf.Duration
-	15, // 22: brokerd.admin.v1.GetEnvironmentResponse.settings:type_name -> brokerd.admin.v1.Setting
-	22, // 23: brokerd.admin.v1.AdjustNodeRequest.settings:type_name -> brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
-	15, // 24: brokerd.admin.v1.AdjustNodeResponse.settings:type_name -> brokerd.admin.v1.Setting
-	0,  // 25: brokerd.admin.v1.ControlNodeRequest.action:type_name -> brokerd.admin.v1.NodeAction
-	1,  // 26: brokerd.admin.v1.NodeService.GetNodeStatus:input_type -> brokerd.admin.v1.GetNodeStatusRequest
-	7,  // 27: brokerd.admin.v1.NodeService.DrainNode:input_type -> brokerd.admin.v1.DrainNodeRequest
-	9,  // 28: brokerd.admin.v1.NodeService.ResumeNode:input_type -> brokerd.admin.v1.ResumeNodeRequest
-	11, // 29: brokerd.admin.v1.NodeService.ResetLogins:input_type -> brokerd.admin.v1.ResetLoginsRequest
-	35, // 30: brokerd.admin.v1.NodeService.ExplainLogin:input_type -> brokerd.admin.v1.ExplainLoginRequest
-	36, // 31: brokerd.admin.v1.NodeService.ClearLoginCache:input_type -> brokerd.admin.v1.ClearLoginCacheRequest
-	13, // 32: brokerd.admin.v1.NodeService.GetEnvironment:input_type -> brokerd.admin.v1.GetEnvironmentRequest
-	16, // 33: brokerd.admin.v1.NodeService.AdjustNode:input_type -> brokerd.admin.v1.AdjustNodeRequest
-	18, // 34: brokerd.admin.v1.NodeService.ControlNode:input_type -> brokerd.admin.v1.ControlNodeRequest
-	2,  // 35: brokerd.admin.v1.NodeService.GetNodeStatus:output_type -> brokerd.admin.v1.GetNodeStatusResponse
-	8,  // 36: brokerd.admin.v1.NodeService.DrainNode:output_type -> brokerd.admin.v1.DrainNodeResponse
-	10, // 37: brokerd.admin.v1.NodeService.ResumeNode:output_type -> brokerd.admin.v1.ResumeNodeResponse
-	12, // 38: brokerd.admin.v1.NodeService.ResetLogins:output_type -> brokerd.admin.v1.ResetLoginsResponse
-	37, // 39: brokerd.admin.v1.NodeService.ExplainLogin:output_type -> brokerd.admin.v1.ExplainLoginResponse
-	38, // 40: brokerd.admin.v1.NodeService.ClearLoginCache:output_type -> brokerd.admin.v1.ClearLoginCacheResponse
-	14, // 41: brokerd.admin.v1.NodeService.GetEnvironment:output_type -> brokerd.admin.v1.GetEnvironmentResponse
-	17, // 42: brokerd.admin.v1.NodeService.AdjustNode:output_type -> brokerd.admin.v1.AdjustNodeResponse
-	19, // 43: brokerd.admin.v1.NodeService.ControlNode:output_type -> brokerd.admin.v1.ControlNodeResponse
-	35, // [35:44] is the sub-list for method output_type
-	26, // [26:35] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	24, // 0: brokerd.admin.v1.GetNodeStatusResponse.node:type_name -> brokerd.admin.v1.Node
+	25, // 1: brokerd.admin.v1.GetNodeStatusResponse.uptime:type_name -> google.protobuf.Duration
+	26, // 2: brokerd.admin.v1.GetNodeStatusResponse.started:type_name -> google.protobuf.Timestamp
+	5,  // 3: brokerd.admin.v1.GetNodeStatusResponse.usage:type_name -> brokerd.admin.v1.NodeUsage
+	27, // 4: brokerd.admin.v1.GetNodeStatusResponse.objects:type_name -> brokerd.admin.v1.ObjectCounts
+	28, // 5: brokerd.admin.v1.GetNodeStatusResponse.messages:type_name -> brokerd.admin.v1.MessageCounts
+	29, // 6: brokerd.admin.v1.GetNodeStatusResponse.alarms:type_name -> brokerd.admin.v1.Alarm
+	7,  // 7: brokerd.admin.v1.GetNodeStatusResponse.listeners:type_name -> brokerd.admin.v1.Listener
+	26, // 8: brokerd.admin.v1.GetNodeStatusResponse.time:type_name -> google.protobuf.Timestamp
+	25, // 9: brokerd.admin.v1.GetNodeStatusResponse.clock_skew:type_name -> google.protobuf.Duration
+	4,  // 10: brokerd.admin.v1.GetNodeStatusResponse.certificates:type_name -> brokerd.admin.v1.Certificate
+	30, // 11: brokerd.admin.v1.GetNodeStatusResponse.churn:type_name -> brokerd.admin.v1.Churn
+	31, // 12: brokerd.admin.v1.GetNodeStatusResponse.rates:type_name -> brokerd.admin.v1.MessageRates
+	32, // 13: brokerd.admin.v1.GetNodeStatusResponse.history:type_name -> brokerd.admin.v1.Sample
+	33, // 14: brokerd.admin.v1.GetNodeStatusResponse.quorum:type_name -> brokerd.admin.v1.QuorumCounts
+	6,  // 15: brokerd.admin.v1.GetNodeStatusResponse.logins:type_name -> brokerd.admin.v1.LoginCounts
+	21, // 16: brokerd.admin.v1.GetNodeStatusResponse.message_sizes:type_name -> brokerd.admin.v1.GetNodeStatusResponse.MessageSizesEntry
+	34, // 17: brokerd.admin.v1.GetNodeStatusResponse.cluster_role:type_name -> brokerd.admin.v1.StandbyRole
+	35, // 18: brokerd.admin.v1.GetNodeStatusResponse.lost_histories:type_name -> brokerd.admin.v1.History
+	3,  // 19: brokerd.admin.v1.GetNodeStatusResponse.plugins:type_name -> brokerd.admin.v1.PluginList
+	26, // 20: brokerd.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	22, // 21: brokerd.admin.v1.NodeUsage.input_memory_bytes:type_name -> brokerd.admin.v1.NodeUsage.InputMemoryBytesEntry
+	25, // 22: brokerd.admin.v1.DrainNodeRequest.wait:type_name -> google.protobuf.Duration
+	16, // 23: brokerd.admin.v1.GetEnvironmentResponse.settings:type_name -> brokerd.admin.v1.Setting
+	23, // 24: brokerd.admin.v1.AdjustNodeRequest.settings:type_name -> brokerd.admin.v1.AdjustNodeRequest.SettingsEntry
+	16, // 25: brokerd.admin.v1.AdjustNodeResponse.settings:type_name -> brokerd.admin.v1.Setting
+	0,  // 26: brokerd.admin.v1.ControlNodeRequest.action:type_name -> brokerd.admin.v1.NodeAction
+	1,  // 27: brokerd.admin.v1.NodeService.GetNodeStatus:input_type -> brokerd.admin.v1.GetNodeStatusRequest
+	8,  // 28: brokerd.admin.v1.NodeService.DrainNode:input_type -> brokerd.admin.v1.DrainNodeRequest
+	10, // 29: brokerd.admin.v1.NodeService.ResumeNode:input_type -> brokerd.admin.v1.ResumeNodeRequest
+	12, // 30: brokerd.admin.v1.NodeService.ResetLogins:input_type -> brokerd.admin.v1.ResetLoginsRequest
+	36, // 31: brokerd.admin.v1.NodeService.ExplainLogin:input_type -> brokerd.admin.v1.ExplainLoginRequest
+	37, // 32: brokerd.admin.v1.NodeService.ClearLoginCache:input_type -> brokerd.admin.v1.ClearLoginCacheRequest
+	14, // 33: brokerd.admin.v1.NodeService.GetEnvironment:input_type -> brokerd.admin.v1.GetEnvironmentRequest
+	17, // 34: brokerd.admin.v1.NodeService.AdjustNode:input_type -> brokerd.admin.v1.AdjustNodeRequest
+	19, // 35: brokerd.admin.v1.NodeService.ControlNode:input_type -> brokerd.admin.v1.ControlNodeRequest
+	2,  // 36: brokerd.admin.v1.NodeService.GetNodeStatus:output_type -> brokerd.admin.v1.GetNodeStatusResponse
+	9,  // 37: brokerd.admin.v1.NodeService.DrainNode:output_type -> brokerd.admin.v1.DrainNodeResponse
+	11, // 38: brokerd.admin.v1.NodeService.ResumeNode:output_type -> brokerd.admin.v1.ResumeNodeResponse
+	13, // 39: brokerd.admin.v1.NodeService.ResetLogins:output_type -> brokerd.admin.v1.ResetLoginsResponse
+	38, // 40: brokerd.admin.v1.NodeService.ExplainLogin:output_type -> brokerd.admin.v1.ExplainLoginResponse
+	39, // 41: brokerd.admin.v1.NodeService.ClearLoginCache:output_type -> brokerd.admin.v1.ClearLoginCacheResponse
+	15, // 42: brokerd.admin.v1.NodeService.GetEnvironment:output_type -> brokerd.admin.v1.GetEnvironmentResponse
+	18, // 43: brokerd.admin.v1.NodeService.AdjustNode:output_type -> brokerd.admin.v1.AdjustNodeResponse
+	20, // 44: brokerd.admin.v1.NodeService.ControlNode:output_type -> brokerd.admin.v1.ControlNodeResponse
+	36, // [36:45] is the sub-list for method output_type
+	27, // [27:36] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_node_proto_init() }
@@ -1769,14 +1850,14 @@ func file_proto_admin_v1_node_proto_init() {
 	file_proto_admin_v1_member_proto_init()
 	file_proto_admin_v1_standby_proto_init()
 	file_proto_admin_v1_node_proto_msgTypes[1].OneofWrappers = []any{}
-	file_proto_admin_v1_node_proto_msgTypes[15].OneofWrappers = []any{}
+	file_proto_admin_v1_node_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_node_proto_rawDesc), len(file_proto_admin_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

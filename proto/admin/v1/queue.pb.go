@@ -674,7 +674,9 @@ type QueueWaits struct {
 	// Whether it is a retry queue: messages expire to a dead-letter exchange, and its leader has seen no consumer.
 	Delays bool `protobuf:"varint,6,opt,name=delays,proto3" json:"delays,omitempty"`
 	// Whether max-delivery-rate has held a message back in the last 10 seconds.
-	RateLimited   bool `protobuf:"varint,7,opt,name=rate_limited,json=rateLimited,proto3" json:"rate_limited,omitempty"`
+	RateLimited bool `protobuf:"varint,7,opt,name=rate_limited,json=rateLimited,proto3" json:"rate_limited,omitempty"`
+	// The property timestamp of the oldest message, in Unix seconds; 0 if it has none, or while it is not known.
+	HeadTimestamp uint64 `protobuf:"varint,8,opt,name=head_timestamp,json=headTimestamp,proto3" json:"head_timestamp,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -756,6 +758,13 @@ func (x *QueueWaits) GetRateLimited() bool {
 		return x.RateLimited
 	}
 	return false
+}
+
+func (x *QueueWaits) GetHeadTimestamp() uint64 {
+	if x != nil {
+		return x.HeadTimestamp
+	}
+	return 0
 }
 
 // QueueTrend describes the last 30 seconds of a queue. Rates are messages per second.
@@ -2788,7 +2797,7 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x17.brokerd.admin.v1.ValueR\x05value:\x028\x01\x1aE\n" +
 	"\x17MessagesByPriorityEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xed\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x94\x02\n" +
 	"\n" +
 	"QueueWaits\x12 \n" +
 	"\toldest_ms\x18\x01 \x01(\x04H\x00R\boldestMs\x88\x01\x01\x12\x1f\n" +
@@ -2798,7 +2807,8 @@ const file_proto_admin_v1_queue_proto_rawDesc = "" +
 	"\bblocking\x18\x04 \x01(\bR\bblocking\x12\x1a\n" +
 	"\brefusing\x18\x05 \x01(\bR\brefusing\x12\x16\n" +
 	"\x06delays\x18\x06 \x01(\bR\x06delays\x12!\n" +
-	"\frate_limited\x18\a \x01(\bR\vrateLimitedB\f\n" +
+	"\frate_limited\x18\a \x01(\bR\vrateLimited\x12%\n" +
+	"\x0ehead_timestamp\x18\b \x01(\x04R\rheadTimestampB\f\n" +
 	"\n" +
 	"_oldest_ms\"\xd7\x02\n" +
 	"\n" +
