@@ -58,6 +58,7 @@ var rules = map[string]rule{
 	prefix + "StandbyService/SwitchOver":     {tag: administrator, change: true},
 	prefix + "StandbyService/PromoteStandby": {tag: administrator, change: true},
 	prefix + "StandbyService/RescueMessages": {tag: administrator, change: true},
+	prefix + "StandbyService/HandBack":       {tag: administrator, change: true},
 	prefix + "StandbyService/DetachStandby":  {tag: administrator, change: true},
 	prefix + "StandbyService/Replicate":      {tag: administrator},
 

@@ -84,6 +84,10 @@ func (svc *standbyService) RescueMessages(ctx context.Context, _ *adminv1.Rescue
 	return svc.pair.Rescue(ctx)
 }
 
+func (svc *standbyService) HandBack(ctx context.Context, r *adminv1.HandBackRequest) (*adminv1.HandBackResponse, error) {
+	return adminv1.UnimplementedStandbyServiceServer{}.HandBack(ctx, r)
+}
+
 func (svc *standbyService) DetachStandby(ctx context.Context, _ *adminv1.DetachStandbyRequest) (*adminv1.DetachStandbyResponse, error) {
 	return new(adminv1.DetachStandbyResponse), svc.pair.Detach(ctx)
 }

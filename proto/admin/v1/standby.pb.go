@@ -120,9 +120,18 @@ type Standby struct {
 	// A switchover was cut off at its last step, and it may be that neither cluster serves.
 	SwitchoverUndecided bool `protobuf:"varint,21,opt,name=switchover_undecided,json=switchoverUndecided,proto3" json:"switchover_undecided,omitempty"`
 	// The command that ends the error, if one does.
-	Remedy        string `protobuf:"bytes,22,opt,name=remedy,proto3" json:"remedy,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Remedy string `protobuf:"bytes,22,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	// Up to 20 of the queues whose copies the standby keeps for HandBack.
+	Kept []*KeptCopy `protobuf:"bytes,12,rep,name=kept,proto3" json:"kept,omitempty"`
+	// The number of all such queues.
+	KeptCount uint32 `protobuf:"varint,13,opt,name=kept_count,json=keptCount,proto3" json:"kept_count,omitempty"`
+	// The messages in them that the primary lacks.
+	KeptMessages uint64 `protobuf:"varint,14,opt,name=kept_messages,json=keptMessages,proto3" json:"kept_messages,omitempty"`
+	// The whole primary is in an earlier state, as after a start from disk snapshots. The standby copies
+	// nothing until HandBack.
+	PrimaryWentBack bool `protobuf:"varint,15,opt,name=primary_went_back,json=primaryWentBack,proto3" json:"primary_went_back,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Standby) Reset() {
@@ -253,6 +262,34 @@ func (x *Standby) GetRemedy() string {
 	return ""
 }
 
+func (x *Standby) GetKept() []*KeptCopy {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
+func (x *Standby) GetKeptCount() uint32 {
+	if x != nil {
+		return x.KeptCount
+	}
+	return 0
+}
+
+func (x *Standby) GetKeptMessages() uint64 {
+	if x != nil {
+		return x.KeptMessages
+	}
+	return 0
+}
+
+func (x *Standby) GetPrimaryWentBack() bool {
+	if x != nil {
+		return x.PrimaryWentBack
+	}
+	return false
+}
+
 // LaggingQueue is a queue, stream or store of which the standby lacks something.
 type LaggingQueue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -317,6 +354,79 @@ func (x *LaggingQueue) GetReason() string {
 	return ""
 }
 
+// KeptCopy is a queue, stream or store of which the primary has lost something.
+type KeptCopy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its virtual host.
+	Vhost string `protobuf:"bytes,1,opt,name=vhost,proto3" json:"vhost,omitempty"`
+	// Its name.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The messages that only the standby has. It is 0 until the clusters have compared them.
+	Messages uint64 `protobuf:"varint,3,opt,name=messages,proto3" json:"messages,omitempty"`
+	// What has happened at the primary.
+	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeptCopy) Reset() {
+	*x = KeptCopy{}
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptCopy) ProtoMessage() {}
+
+func (x *KeptCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptCopy.ProtoReflect.Descriptor instead.
+func (*KeptCopy) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *KeptCopy) GetVhost() string {
+	if x != nil {
+		return x.Vhost
+	}
+	return ""
+}
+
+func (x *KeptCopy) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *KeptCopy) GetMessages() uint64 {
+	if x != nil {
+		return x.Messages
+	}
+	return 0
+}
+
+func (x *KeptCopy) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // GetStandbyRequest has no fields.
 type GetStandbyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -326,7 +436,7 @@ type GetStandbyRequest struct {
 
 func (x *GetStandbyRequest) Reset() {
 	*x = GetStandbyRequest{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -338,7 +448,7 @@ func (x *GetStandbyRequest) String() string {
 func (*GetStandbyRequest) ProtoMessage() {}
 
 func (x *GetStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[2]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -351,7 +461,7 @@ func (x *GetStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStandbyRequest.ProtoReflect.Descriptor instead.
 func (*GetStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{2}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{3}
 }
 
 // GetStandbyResponse is the answer of GetStandby.
@@ -365,7 +475,7 @@ type GetStandbyResponse struct {
 
 func (x *GetStandbyResponse) Reset() {
 	*x = GetStandbyResponse{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -377,7 +487,7 @@ func (x *GetStandbyResponse) String() string {
 func (*GetStandbyResponse) ProtoMessage() {}
 
 func (x *GetStandbyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[3]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -390,7 +500,7 @@ func (x *GetStandbyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStandbyResponse.ProtoReflect.Descriptor instead.
 func (*GetStandbyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{3}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GetStandbyResponse) GetStandby() *Standby {
@@ -423,7 +533,7 @@ type FollowPrimaryRequest struct {
 
 func (x *FollowPrimaryRequest) Reset() {
 	*x = FollowPrimaryRequest{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -435,7 +545,7 @@ func (x *FollowPrimaryRequest) String() string {
 func (*FollowPrimaryRequest) ProtoMessage() {}
 
 func (x *FollowPrimaryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[4]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -448,7 +558,7 @@ func (x *FollowPrimaryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowPrimaryRequest.ProtoReflect.Descriptor instead.
 func (*FollowPrimaryRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{4}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *FollowPrimaryRequest) GetUrl() string {
@@ -506,7 +616,7 @@ type FollowPrimaryResponse struct {
 
 func (x *FollowPrimaryResponse) Reset() {
 	*x = FollowPrimaryResponse{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -518,7 +628,7 @@ func (x *FollowPrimaryResponse) String() string {
 func (*FollowPrimaryResponse) ProtoMessage() {}
 
 func (x *FollowPrimaryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[5]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -531,7 +641,7 @@ func (x *FollowPrimaryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowPrimaryResponse.ProtoReflect.Descriptor instead.
 func (*FollowPrimaryResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{5}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *FollowPrimaryResponse) GetStandby() *Standby {
@@ -559,7 +669,7 @@ type SwitchOverRequest struct {
 
 func (x *SwitchOverRequest) Reset() {
 	*x = SwitchOverRequest{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -571,7 +681,7 @@ func (x *SwitchOverRequest) String() string {
 func (*SwitchOverRequest) ProtoMessage() {}
 
 func (x *SwitchOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[6]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -584,7 +694,7 @@ func (x *SwitchOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchOverRequest.ProtoReflect.Descriptor instead.
 func (*SwitchOverRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{6}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SwitchOverRequest) GetTimeout() *durationpb.Duration {
@@ -607,7 +717,7 @@ type SwitchOverResponse struct {
 
 func (x *SwitchOverResponse) Reset() {
 	*x = SwitchOverResponse{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -619,7 +729,7 @@ func (x *SwitchOverResponse) String() string {
 func (*SwitchOverResponse) ProtoMessage() {}
 
 func (x *SwitchOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[7]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -632,7 +742,7 @@ func (x *SwitchOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchOverResponse.ProtoReflect.Descriptor instead.
 func (*SwitchOverResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{7}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SwitchOverResponse) GetStandby() *Standby {
@@ -660,7 +770,7 @@ type PromoteStandbyRequest struct {
 
 func (x *PromoteStandbyRequest) Reset() {
 	*x = PromoteStandbyRequest{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -672,7 +782,7 @@ func (x *PromoteStandbyRequest) String() string {
 func (*PromoteStandbyRequest) ProtoMessage() {}
 
 func (x *PromoteStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[8]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -685,7 +795,7 @@ func (x *PromoteStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteStandbyRequest.ProtoReflect.Descriptor instead.
 func (*PromoteStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{8}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PromoteStandbyRequest) GetForce() bool {
@@ -710,7 +820,7 @@ type PromoteStandbyResponse struct {
 
 func (x *PromoteStandbyResponse) Reset() {
 	*x = PromoteStandbyResponse{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -722,7 +832,7 @@ func (x *PromoteStandbyResponse) String() string {
 func (*PromoteStandbyResponse) ProtoMessage() {}
 
 func (x *PromoteStandbyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[9]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -735,7 +845,7 @@ func (x *PromoteStandbyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteStandbyResponse.ProtoReflect.Descriptor instead.
 func (*PromoteStandbyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{9}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PromoteStandbyResponse) GetStandby() *Standby {
@@ -768,7 +878,7 @@ type RescueMessagesRequest struct {
 
 func (x *RescueMessagesRequest) Reset() {
 	*x = RescueMessagesRequest{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -780,7 +890,7 @@ func (x *RescueMessagesRequest) String() string {
 func (*RescueMessagesRequest) ProtoMessage() {}
 
 func (x *RescueMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[10]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -793,7 +903,7 @@ func (x *RescueMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescueMessagesRequest.ProtoReflect.Descriptor instead.
 func (*RescueMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{10}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{11}
 }
 
 // RescueMessagesResponse reports a complete rescue.
@@ -809,7 +919,7 @@ type RescueMessagesResponse struct {
 
 func (x *RescueMessagesResponse) Reset() {
 	*x = RescueMessagesResponse{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -821,7 +931,7 @@ func (x *RescueMessagesResponse) String() string {
 func (*RescueMessagesResponse) ProtoMessage() {}
 
 func (x *RescueMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[11]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -834,7 +944,7 @@ func (x *RescueMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescueMessagesResponse.ProtoReflect.Descriptor instead.
 func (*RescueMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{11}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RescueMessagesResponse) GetMessages() uint64 {
@@ -851,6 +961,116 @@ func (x *RescueMessagesResponse) GetDifferences() []string {
 	return nil
 }
 
+// HandBackRequest says what becomes of the kept copies.
+type HandBackRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Gives them up instead, and accepts the primary as it is.
+	Discard       bool `protobuf:"varint,1,opt,name=discard,proto3" json:"discard,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandBackRequest) Reset() {
+	*x = HandBackRequest{}
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandBackRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandBackRequest) ProtoMessage() {}
+
+func (x *HandBackRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandBackRequest.ProtoReflect.Descriptor instead.
+func (*HandBackRequest) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *HandBackRequest) GetDiscard() bool {
+	if x != nil {
+		return x.Discard
+	}
+	return false
+}
+
+// HandBackResponse reports a complete hand-back.
+type HandBackResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How many messages this call has handed back, or given up.
+	Messages uint64 `protobuf:"varint,1,opt,name=messages,proto3" json:"messages,omitempty"`
+	// Up to 100 of the definitions that the primary has got back.
+	Restored []string `protobuf:"bytes,2,rep,name=restored,proto3" json:"restored,omitempty"`
+	// Up to 100 definitions that the primary has in another form, which stays.
+	Differences   []string `protobuf:"bytes,3,rep,name=differences,proto3" json:"differences,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandBackResponse) Reset() {
+	*x = HandBackResponse{}
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandBackResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandBackResponse) ProtoMessage() {}
+
+func (x *HandBackResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandBackResponse.ProtoReflect.Descriptor instead.
+func (*HandBackResponse) Descriptor() ([]byte, []int) {
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *HandBackResponse) GetMessages() uint64 {
+	if x != nil {
+		return x.Messages
+	}
+	return 0
+}
+
+func (x *HandBackResponse) GetRestored() []string {
+	if x != nil {
+		return x.Restored
+	}
+	return nil
+}
+
+func (x *HandBackResponse) GetDifferences() []string {
+	if x != nil {
+		return x.Differences
+	}
+	return nil
+}
+
 // DetachStandbyRequest has no fields.
 type DetachStandbyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -860,7 +1080,7 @@ type DetachStandbyRequest struct {
 
 func (x *DetachStandbyRequest) Reset() {
 	*x = DetachStandbyRequest{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -872,7 +1092,7 @@ func (x *DetachStandbyRequest) String() string {
 func (*DetachStandbyRequest) ProtoMessage() {}
 
 func (x *DetachStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[12]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -885,7 +1105,7 @@ func (x *DetachStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachStandbyRequest.ProtoReflect.Descriptor instead.
 func (*DetachStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{12}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{15}
 }
 
 // DetachStandbyResponse has no fields.
@@ -897,7 +1117,7 @@ type DetachStandbyResponse struct {
 
 func (x *DetachStandbyResponse) Reset() {
 	*x = DetachStandbyResponse{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -909,7 +1129,7 @@ func (x *DetachStandbyResponse) String() string {
 func (*DetachStandbyResponse) ProtoMessage() {}
 
 func (x *DetachStandbyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[13]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -922,7 +1142,7 @@ func (x *DetachStandbyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachStandbyResponse.ProtoReflect.Descriptor instead.
 func (*DetachStandbyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{13}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{16}
 }
 
 // ReplicateRequest is a piece of a request.
@@ -940,7 +1160,7 @@ type ReplicateRequest struct {
 
 func (x *ReplicateRequest) Reset() {
 	*x = ReplicateRequest{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -952,7 +1172,7 @@ func (x *ReplicateRequest) String() string {
 func (*ReplicateRequest) ProtoMessage() {}
 
 func (x *ReplicateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[14]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -965,7 +1185,7 @@ func (x *ReplicateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicateRequest.ProtoReflect.Descriptor instead.
 func (*ReplicateRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{14}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReplicateRequest) GetBlocks() []byte {
@@ -1002,7 +1222,7 @@ type ReplicateResponse struct {
 
 func (x *ReplicateResponse) Reset() {
 	*x = ReplicateResponse{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1014,7 +1234,7 @@ func (x *ReplicateResponse) String() string {
 func (*ReplicateResponse) ProtoMessage() {}
 
 func (x *ReplicateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[15]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1027,7 +1247,7 @@ func (x *ReplicateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicateResponse.ProtoReflect.Descriptor instead.
 func (*ReplicateResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{15}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReplicateResponse) GetBlocks() []byte {
@@ -1059,7 +1279,7 @@ type AnswerPlace struct {
 
 func (x *AnswerPlace) Reset() {
 	*x = AnswerPlace{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[16]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1071,7 +1291,7 @@ func (x *AnswerPlace) String() string {
 func (*AnswerPlace) ProtoMessage() {}
 
 func (x *AnswerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[16]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1084,7 +1304,7 @@ func (x *AnswerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerPlace.ProtoReflect.Descriptor instead.
 func (*AnswerPlace) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{16}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AnswerPlace) GetNode() string {
@@ -1129,7 +1349,7 @@ type RoleClaim struct {
 
 func (x *RoleClaim) Reset() {
 	*x = RoleClaim{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[17]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1141,7 +1361,7 @@ func (x *RoleClaim) String() string {
 func (*RoleClaim) ProtoMessage() {}
 
 func (x *RoleClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[17]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1154,7 +1374,7 @@ func (x *RoleClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoleClaim.ProtoReflect.Descriptor instead.
 func (*RoleClaim) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{17}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RoleClaim) GetCluster() string {
@@ -1212,7 +1432,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[18]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1224,7 +1444,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[18]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1237,7 +1457,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{18}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FenceRequest) GetClaim() []byte {
@@ -1267,7 +1487,7 @@ type FenceResponse struct {
 
 func (x *FenceResponse) Reset() {
 	*x = FenceResponse{}
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[19]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1279,7 +1499,7 @@ func (x *FenceResponse) String() string {
 func (*FenceResponse) ProtoMessage() {}
 
 func (x *FenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_admin_v1_standby_proto_msgTypes[19]
+	mi := &file_proto_admin_v1_standby_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1292,7 +1512,7 @@ func (x *FenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
 func (*FenceResponse) Descriptor() ([]byte, []int) {
-	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{19}
+	return file_proto_admin_v1_standby_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FenceResponse) GetClaim() []byte {
@@ -1313,7 +1533,7 @@ var File_proto_admin_v1_standby_proto protoreflect.FileDescriptor
 
 const file_proto_admin_v1_standby_proto_rawDesc = "" +
 	"\n" +
-	"\x1cproto/admin/v1/standby.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xfa\x04\n" +
+	"\x1cproto/admin/v1/standby.proto\x12\x10brokerd.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9a\x06\n" +
 	"\aStandby\x121\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x1d.brokerd.admin.v1.StandbyRoleR\x04role\x12\x1e\n" +
 	"\n" +
@@ -1331,11 +1551,21 @@ const file_proto_admin_v1_standby_proto_rawDesc = "" +
 	"\rmissing_since\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\fmissingSince\x12(\n" +
 	"\x0funauthenticated\x18\x14 \x01(\bR\x0funauthenticated\x121\n" +
 	"\x14switchover_undecided\x18\x15 \x01(\bR\x13switchoverUndecided\x12\x16\n" +
-	"\x06remedy\x18\x16 \x01(\tR\x06remedy\"P\n" +
+	"\x06remedy\x18\x16 \x01(\tR\x06remedy\x12.\n" +
+	"\x04kept\x18\f \x03(\v2\x1a.brokerd.admin.v1.KeptCopyR\x04kept\x12\x1d\n" +
+	"\n" +
+	"kept_count\x18\r \x01(\rR\tkeptCount\x12#\n" +
+	"\rkept_messages\x18\x0e \x01(\x04R\fkeptMessages\x12*\n" +
+	"\x11primary_went_back\x18\x0f \x01(\bR\x0fprimaryWentBack\"P\n" +
 	"\fLaggingQueue\x12\x14\n" +
 	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x13\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"h\n" +
+	"\bKeptCopy\x12\x14\n" +
+	"\x05vhost\x18\x01 \x01(\tR\x05vhost\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
+	"\bmessages\x18\x03 \x01(\x04R\bmessages\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x13\n" +
 	"\x11GetStandbyRequest\"I\n" +
 	"\x12GetStandbyResponse\x123\n" +
 	"\astandby\x18\x01 \x01(\v2\x19.brokerd.admin.v1.StandbyR\astandby\"\xaf\x01\n" +
@@ -1363,7 +1593,13 @@ const file_proto_admin_v1_standby_proto_rawDesc = "" +
 	"\x15RescueMessagesRequest\"V\n" +
 	"\x16RescueMessagesResponse\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12 \n" +
-	"\vdifferences\x18\x02 \x03(\tR\vdifferences\"\x16\n" +
+	"\vdifferences\x18\x02 \x03(\tR\vdifferences\"+\n" +
+	"\x0fHandBackRequest\x12\x18\n" +
+	"\adiscard\x18\x01 \x01(\bR\adiscard\"l\n" +
+	"\x10HandBackResponse\x12\x1a\n" +
+	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x1a\n" +
+	"\brestored\x18\x02 \x03(\tR\brestored\x12 \n" +
+	"\vdifferences\x18\x03 \x03(\tR\vdifferences\"\x16\n" +
 	"\x14DetachStandbyRequest\"\x17\n" +
 	"\x15DetachStandbyResponse\"\x82\x01\n" +
 	"\x10ReplicateRequest\x12\x16\n" +
@@ -1399,7 +1635,7 @@ const file_proto_admin_v1_standby_proto_rawDesc = "" +
 	"\x15STANDBY_ROLE_YIELDING\x10\x02\x12\x18\n" +
 	"\x14STANDBY_ROLE_STANDBY\x10\x03\x12\x1a\n" +
 	"\x16STANDBY_ROLE_PROMOTING\x10\x04\x12\x1b\n" +
-	"\x17STANDBY_ROLE_SUPERSEDED\x10\x052\xf4\x05\n" +
+	"\x17STANDBY_ROLE_SUPERSEDED\x10\x052\xc7\x06\n" +
 	"\x0eStandbyService\x12W\n" +
 	"\n" +
 	"GetStandby\x12#.brokerd.admin.v1.GetStandbyRequest\x1a$.brokerd.admin.v1.GetStandbyResponse\x12`\n" +
@@ -1407,7 +1643,8 @@ const file_proto_admin_v1_standby_proto_rawDesc = "" +
 	"\n" +
 	"SwitchOver\x12#.brokerd.admin.v1.SwitchOverRequest\x1a$.brokerd.admin.v1.SwitchOverResponse\x12c\n" +
 	"\x0ePromoteStandby\x12'.brokerd.admin.v1.PromoteStandbyRequest\x1a(.brokerd.admin.v1.PromoteStandbyResponse\x12c\n" +
-	"\x0eRescueMessages\x12'.brokerd.admin.v1.RescueMessagesRequest\x1a(.brokerd.admin.v1.RescueMessagesResponse\x12`\n" +
+	"\x0eRescueMessages\x12'.brokerd.admin.v1.RescueMessagesRequest\x1a(.brokerd.admin.v1.RescueMessagesResponse\x12Q\n" +
+	"\bHandBack\x12!.brokerd.admin.v1.HandBackRequest\x1a\".brokerd.admin.v1.HandBackResponse\x12`\n" +
 	"\rDetachStandby\x12&.brokerd.admin.v1.DetachStandbyRequest\x1a'.brokerd.admin.v1.DetachStandbyResponse\x12X\n" +
 	"\tReplicate\x12\".brokerd.admin.v1.ReplicateRequest\x1a#.brokerd.admin.v1.ReplicateResponse(\x010\x01\x12H\n" +
 	"\x05Fence\x12\x1e.brokerd.admin.v1.FenceRequest\x1a\x1f.brokerd.admin.v1.FenceResponseB3Z1github.com/brokerd/brokerd/proto/admin/v1;adminv1b\x06proto3"
@@ -1425,68 +1662,74 @@ func file_proto_admin_v1_standby_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_admin_v1_standby_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_admin_v1_standby_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_proto_admin_v1_standby_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_proto_admin_v1_standby_proto_goTypes = []any{
 	(StandbyRole)(0),               // 0: brokerd.admin.v1.StandbyRole
 	(*Standby)(nil),                // 1: brokerd.admin.v1.Standby
 	(*LaggingQueue)(nil),           // 2: brokerd.admin.v1.LaggingQueue
-	(*GetStandbyRequest)(nil),      // 3: brokerd.admin.v1.GetStandbyRequest
-	(*GetStandbyResponse)(nil),     // 4: brokerd.admin.v1.GetStandbyResponse
-	(*FollowPrimaryRequest)(nil),   // 5: brokerd.admin.v1.FollowPrimaryRequest
-	(*FollowPrimaryResponse)(nil),  // 6: brokerd.admin.v1.FollowPrimaryResponse
-	(*SwitchOverRequest)(nil),      // 7: brokerd.admin.v1.SwitchOverRequest
-	(*SwitchOverResponse)(nil),     // 8: brokerd.admin.v1.SwitchOverResponse
-	(*PromoteStandbyRequest)(nil),  // 9: brokerd.admin.v1.PromoteStandbyRequest
-	(*PromoteStandbyResponse)(nil), // 10: brokerd.admin.v1.PromoteStandbyResponse
-	(*RescueMessagesRequest)(nil),  // 11: brokerd.admin.v1.RescueMessagesRequest
-	(*RescueMessagesResponse)(nil), // 12: brokerd.admin.v1.RescueMessagesResponse
-	(*DetachStandbyRequest)(nil),   // 13: brokerd.admin.v1.DetachStandbyRequest
-	(*DetachStandbyResponse)(nil),  // 14: brokerd.admin.v1.DetachStandbyResponse
-	(*ReplicateRequest)(nil),       // 15: brokerd.admin.v1.ReplicateRequest
-	(*ReplicateResponse)(nil),      // 16: brokerd.admin.v1.ReplicateResponse
-	(*AnswerPlace)(nil),            // 17: brokerd.admin.v1.AnswerPlace
-	(*RoleClaim)(nil),              // 18: brokerd.admin.v1.RoleClaim
-	(*FenceRequest)(nil),           // 19: brokerd.admin.v1.FenceRequest
-	(*FenceResponse)(nil),          // 20: brokerd.admin.v1.FenceResponse
-	(*timestamppb.Timestamp)(nil),  // 21: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),    // 22: google.protobuf.Duration
+	(*KeptCopy)(nil),               // 3: brokerd.admin.v1.KeptCopy
+	(*GetStandbyRequest)(nil),      // 4: brokerd.admin.v1.GetStandbyRequest
+	(*GetStandbyResponse)(nil),     // 5: brokerd.admin.v1.GetStandbyResponse
+	(*FollowPrimaryRequest)(nil),   // 6: brokerd.admin.v1.FollowPrimaryRequest
+	(*FollowPrimaryResponse)(nil),  // 7: brokerd.admin.v1.FollowPrimaryResponse
+	(*SwitchOverRequest)(nil),      // 8: brokerd.admin.v1.SwitchOverRequest
+	(*SwitchOverResponse)(nil),     // 9: brokerd.admin.v1.SwitchOverResponse
+	(*PromoteStandbyRequest)(nil),  // 10: brokerd.admin.v1.PromoteStandbyRequest
+	(*PromoteStandbyResponse)(nil), // 11: brokerd.admin.v1.PromoteStandbyResponse
+	(*RescueMessagesRequest)(nil),  // 12: brokerd.admin.v1.RescueMessagesRequest
+	(*RescueMessagesResponse)(nil), // 13: brokerd.admin.v1.RescueMessagesResponse
+	(*HandBackRequest)(nil),        // 14: brokerd.admin.v1.HandBackRequest
+	(*HandBackResponse)(nil),       // 15: brokerd.admin.v1.HandBackResponse
+	(*DetachStandbyRequest)(nil),   // 16: brokerd.admin.v1.DetachStandbyRequest
+	(*DetachStandbyResponse)(nil),  // 17: brokerd.admin.v1.DetachStandbyResponse
+	(*ReplicateRequest)(nil),       // 18: brokerd.admin.v1.ReplicateRequest
+	(*ReplicateResponse)(nil),      // 19: brokerd.admin.v1.ReplicateResponse
+	(*AnswerPlace)(nil),            // 20: brokerd.admin.v1.AnswerPlace
+	(*RoleClaim)(nil),              // 21: brokerd.admin.v1.RoleClaim
+	(*FenceRequest)(nil),           // 22: brokerd.admin.v1.FenceRequest
+	(*FenceResponse)(nil),          // 23: brokerd.admin.v1.FenceResponse
+	(*timestamppb.Timestamp)(nil),  // 24: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),    // 25: google.protobuf.Duration
 }
 var file_proto_admin_v1_standby_proto_depIdxs = []int32{
 	0,  // 0: brokerd.admin.v1.Standby.role:type_name -> brokerd.admin.v1.StandbyRole
 	0,  // 1: brokerd.admin.v1.Standby.partner_role:type_name -> brokerd.admin.v1.StandbyRole
-	21, // 2: brokerd.admin.v1.Standby.complete_until:type_name -> google.protobuf.Timestamp
-	22, // 3: brokerd.admin.v1.Standby.lag:type_name -> google.protobuf.Duration
+	24, // 2: brokerd.admin.v1.Standby.complete_until:type_name -> google.protobuf.Timestamp
+	25, // 3: brokerd.admin.v1.Standby.lag:type_name -> google.protobuf.Duration
 	2,  // 4: brokerd.admin.v1.Standby.lagging:type_name -> brokerd.admin.v1.LaggingQueue
-	21, // 5: brokerd.admin.v1.Standby.missing_since:type_name -> google.protobuf.Timestamp
-	1,  // 6: brokerd.admin.v1.GetStandbyResponse.standby:type_name -> brokerd.admin.v1.Standby
-	1,  // 7: brokerd.admin.v1.FollowPrimaryResponse.standby:type_name -> brokerd.admin.v1.Standby
-	22, // 8: brokerd.admin.v1.SwitchOverRequest.timeout:type_name -> google.protobuf.Duration
-	1,  // 9: brokerd.admin.v1.SwitchOverResponse.standby:type_name -> brokerd.admin.v1.Standby
-	1,  // 10: brokerd.admin.v1.PromoteStandbyResponse.standby:type_name -> brokerd.admin.v1.Standby
-	17, // 11: brokerd.admin.v1.ReplicateRequest.resume:type_name -> brokerd.admin.v1.AnswerPlace
-	17, // 12: brokerd.admin.v1.ReplicateResponse.next:type_name -> brokerd.admin.v1.AnswerPlace
-	0,  // 13: brokerd.admin.v1.RoleClaim.role:type_name -> brokerd.admin.v1.StandbyRole
-	3,  // 14: brokerd.admin.v1.StandbyService.GetStandby:input_type -> brokerd.admin.v1.GetStandbyRequest
-	5,  // 15: brokerd.admin.v1.StandbyService.FollowPrimary:input_type -> brokerd.admin.v1.FollowPrimaryRequest
-	7,  // 16: brokerd.admin.v1.StandbyService.SwitchOver:input_type -> brokerd.admin.v1.SwitchOverRequest
-	9,  // 17: brokerd.admin.v1.StandbyService.PromoteStandby:input_type -> brokerd.admin.v1.PromoteStandbyRequest
-	11, // 18: brokerd.admin.v1.StandbyService.RescueMessages:input_type -> brokerd.admin.v1.RescueMessagesRequest
-	13, // 19: brokerd.admin.v1.StandbyService.DetachStandby:input_type -> brokerd.admin.v1.DetachStandbyRequest
-	15, // 20: brokerd.admin.v1.StandbyService.Replicate:input_type -> brokerd.admin.v1.ReplicateRequest
-	19, // 21: brokerd.admin.v1.StandbyService.Fence:input_type -> brokerd.admin.v1.FenceRequest
-	4,  // 22: brokerd.admin.v1.StandbyService.GetStandby:output_type -> brokerd.admin.v1.GetStandbyResponse
-	6,  // 23: brokerd.admin.v1.StandbyService.FollowPrimary:output_type -> brokerd.admin.v1.FollowPrimaryResponse
-	8,  // 24: brokerd.admin.v1.StandbyService.SwitchOver:output_type -> brokerd.admin.v1.SwitchOverResponse
-	10, // 25: brokerd.admin.v1.StandbyService.PromoteStandby:output_type -> brokerd.admin.v1.PromoteStandbyResponse
-	12, // 26: brokerd.admin.v1.StandbyService.RescueMessages:output_type -> brokerd.admin.v1.RescueMessagesResponse
-	14, // 27: brokerd.admin.v1.StandbyService.DetachStandby:output_type -> brokerd.admin.v1.DetachStandbyResponse
-	16, // 28: brokerd.admin.v1.StandbyService.Replicate:output_type -> brokerd.admin.v1.ReplicateResponse
-	20, // 29: brokerd.admin.v1.StandbyService.Fence:output_type -> brokerd.admin.v1.FenceResponse
-	22, // [22:30] is the sub-list for method output_type
-	14, // [14:22] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	24, // 5: brokerd.admin.v1.Standby.missing_since:type_name -> google.protobuf.Timestamp
+	3,  // 6: brokerd.admin.v1.Standby.kept:type_name -> brokerd.admin.v1.KeptCopy
+	1,  // 7: brokerd.admin.v1.GetStandbyResponse.standby:type_name -> brokerd.admin.v1.Standby
+	1,  // 8: brokerd.admin.v1.FollowPrimaryResponse.standby:type_name -> brokerd.admin.v1.Standby
+	25, // 9: brokerd.admin.v1.SwitchOverRequest.timeout:type_name -> google.protobuf.Duration
+	1,  // 10: brokerd.admin.v1.SwitchOverResponse.standby:type_name -> brokerd.admin.v1.Standby
+	1,  // 11: brokerd.admin.v1.PromoteStandbyResponse.standby:type_name -> brokerd.admin.v1.Standby
+	20, // 12: brokerd.admin.v1.ReplicateRequest.resume:type_name -> brokerd.admin.v1.AnswerPlace
+	20, // 13: brokerd.admin.v1.ReplicateResponse.next:type_name -> brokerd.admin.v1.AnswerPlace
+	0,  // 14: brokerd.admin.v1.RoleClaim.role:type_name -> brokerd.admin.v1.StandbyRole
+	4,  // 15: brokerd.admin.v1.StandbyService.GetStandby:input_type -> brokerd.admin.v1.GetStandbyRequest
+	6,  // 16: brokerd.admin.v1.StandbyService.FollowPrimary:input_type -> brokerd.admin.v1.FollowPrimaryRequest
+	8,  // 17: brokerd.admin.v1.StandbyService.SwitchOver:input_type -> brokerd.admin.v1.SwitchOverRequest
+	10, // 18: brokerd.admin.v1.StandbyService.PromoteStandby:input_type -> brokerd.admin.v1.PromoteStandbyRequest
+	12, // 19: brokerd.admin.v1.StandbyService.RescueMessages:input_type -> brokerd.admin.v1.RescueMessagesRequest
+	14, // 20: brokerd.admin.v1.StandbyService.HandBack:input_type -> brokerd.admin.v1.HandBackRequest
+	16, // 21: brokerd.admin.v1.StandbyService.DetachStandby:input_type -> brokerd.admin.v1.DetachStandbyRequest
+	18, // 22: brokerd.admin.v1.StandbyService.Replicate:input_type -> brokerd.admin.v1.ReplicateRequest
+	22, // 23: brokerd.admin.v1.StandbyService.Fence:input_type -> brokerd.admin.v1.FenceRequest
+	5,  // 24: brokerd.admin.v1.StandbyService.GetStandby:output_type -> brokerd.admin.v1.GetStandbyResponse
+	7,  // 25: brokerd.admin.v1.StandbyService.FollowPrimary:output_type -> brokerd.admin.v1.FollowPrimaryResponse
+	9,  // 26: brokerd.admin.v1.StandbyService.SwitchOver:output_type -> brokerd.admin.v1.SwitchOverResponse
+	11, // 27: brokerd.admin.v1.StandbyService.PromoteStandby:output_type -> brokerd.admin.v1.PromoteStandbyResponse
+	13, // 28: brokerd.admin.v1.StandbyService.RescueMessages:output_type -> brokerd.admin.v1.RescueMessagesResponse
+	15, // 29: brokerd.admin.v1.StandbyService.HandBack:output_type -> brokerd.admin.v1.HandBackResponse
+	17, // 30: brokerd.admin.v1.StandbyService.DetachStandby:output_type -> brokerd.admin.v1.DetachStandbyResponse
+	19, // 31: brokerd.admin.v1.StandbyService.Replicate:output_type -> brokerd.admin.v1.ReplicateResponse
+	23, // 32: brokerd.admin.v1.StandbyService.Fence:output_type -> brokerd.admin.v1.FenceResponse
+	24, // [24:33] is the sub-list for method output_type
+	15, // [15:24] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_proto_admin_v1_standby_proto_init() }
@@ -1500,7 +1743,7 @@ func file_proto_admin_v1_standby_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_admin_v1_standby_proto_rawDesc), len(file_proto_admin_v1_standby_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   20,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -24,6 +24,7 @@ const (
 	StandbyService_SwitchOver_FullMethodName     = "/brokerd.admin.v1.StandbyService/SwitchOver"
 	StandbyService_PromoteStandby_FullMethodName = "/brokerd.admin.v1.StandbyService/PromoteStandby"
 	StandbyService_RescueMessages_FullMethodName = "/brokerd.admin.v1.StandbyService/RescueMessages"
+	StandbyService_HandBack_FullMethodName       = "/brokerd.admin.v1.StandbyService/HandBack"
 	StandbyService_DetachStandby_FullMethodName  = "/brokerd.admin.v1.StandbyService/DetachStandby"
 	StandbyService_Replicate_FullMethodName      = "/brokerd.admin.v1.StandbyService/Replicate"
 	StandbyService_Fence_FullMethodName          = "/brokerd.admin.v1.StandbyService/Fence"
@@ -48,6 +49,8 @@ type StandbyServiceClient interface {
 	PromoteStandby(ctx context.Context, in *PromoteStandbyRequest, opts ...grpc.CallOption) (*PromoteStandbyResponse, error)
 	// RescueMessages appends the messages that only this superseded cluster has to its successor's queues.
 	RescueMessages(ctx context.Context, in *RescueMessagesRequest, opts ...grpc.CallOption) (*RescueMessagesResponse, error)
+	// HandBack gives the primary what it has lost, and this standby has kept. The roles stay.
+	HandBack(ctx context.Context, in *HandBackRequest, opts ...grpc.CallOption) (*HandBackResponse, error)
 	// DetachStandby makes this primary forget the other cluster.
 	DetachStandby(ctx context.Context, in *DetachStandbyRequest, opts ...grpc.CallOption) (*DetachStandbyResponse, error)
 	// Replicate carries one request between the clusters, and its answer. It is only for brokerd itself.
@@ -115,6 +118,16 @@ func (c *standbyServiceClient) RescueMessages(ctx context.Context, in *RescueMes
 	return out, nil
 }
 
+func (c *standbyServiceClient) HandBack(ctx context.Context, in *HandBackRequest, opts ...grpc.CallOption) (*HandBackResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HandBackResponse)
+	err := c.cc.Invoke(ctx, StandbyService_HandBack_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *standbyServiceClient) DetachStandby(ctx context.Context, in *DetachStandbyRequest, opts ...grpc.CallOption) (*DetachStandbyResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DetachStandbyResponse)
@@ -167,6 +180,8 @@ type StandbyServiceServer interface {
 	PromoteStandby(context.Context, *PromoteStandbyRequest) (*PromoteStandbyResponse, error)
 	// RescueMessages appends the messages that only this superseded cluster has to its successor's queues.
 	RescueMessages(context.Context, *RescueMessagesRequest) (*RescueMessagesResponse, error)
+	// HandBack gives the primary what it has lost, and this standby has kept. The roles stay.
+	HandBack(context.Context, *HandBackRequest) (*HandBackResponse, error)
 	// DetachStandby makes this primary forget the other cluster.
 	DetachStandby(context.Context, *DetachStandbyRequest) (*DetachStandbyResponse, error)
 	// Replicate carries one request between the clusters, and its answer. It is only for brokerd itself.
@@ -198,6 +213,9 @@ func (UnimplementedStandbyServiceServer) PromoteStandby(context.Context, *Promot
 }
 func (UnimplementedStandbyServiceServer) RescueMessages(context.Context, *RescueMessagesRequest) (*RescueMessagesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RescueMessages not implemented")
+}
+func (UnimplementedStandbyServiceServer) HandBack(context.Context, *HandBackRequest) (*HandBackResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method HandBack not implemented")
 }
 func (UnimplementedStandbyServiceServer) DetachStandby(context.Context, *DetachStandbyRequest) (*DetachStandbyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DetachStandby not implemented")
@@ -319,6 +337,24 @@ func _StandbyService_RescueMessages_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _StandbyService_HandBack_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HandBackRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StandbyServiceServer).HandBack(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StandbyService_HandBack_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StandbyServiceServer).HandBack(ctx, req.(*HandBackRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _StandbyService_DetachStandby_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DetachStandbyRequest)
 	if err := dec(in); err != nil {
@@ -388,6 +424,10 @@ var StandbyService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RescueMessages",
 			Handler:    _StandbyService_RescueMessages_Handler,
+		},
+		{
+			MethodName: "HandBack",
+			Handler:    _StandbyService_HandBack_Handler,
 		},
 		{
 			MethodName: "DetachStandby",
