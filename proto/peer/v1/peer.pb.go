@@ -966,19 +966,21 @@ func (x *Welcome) GetProtocol() uint32 {
 
 // Publish appends records to a queue.
 type Publish struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // identifies it in done and released; 0 if neither is requested
-	Queue         uint64                 `protobuf:"varint,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	Count         uint32                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
-	Records       []byte                 `protobuf:"bytes,4,opt,name=records,proto3" json:"records,omitempty"`
-	Tail          []byte                 `protobuf:"bytes,5,opt,name=tail,proto3" json:"tail,omitempty"`                                // body of the only record, if it is not in records
-	TailBefore    bool                   `protobuf:"varint,6,opt,name=tail_before,json=tailBefore,proto3" json:"tail_before,omitempty"` // the tail was sent in the preceding chunks
-	Confirm       bool                   `protobuf:"varint,7,opt,name=confirm,proto3" json:"confirm,omitempty"`                         // requests an answer in done
-	Release       bool                   `protobuf:"varint,8,opt,name=release,proto3" json:"release,omitempty"`                         // requests an answer in released
-	Letters       bool                   `protobuf:"varint,9,opt,name=letters,proto3" json:"letters,omitempty"`                         // dead letters, which the sender keeps until they are done
-	Origin        *Origin                `protobuf:"bytes,10,opt,name=origin,proto3" json:"origin,omitempty"`                           // set if the records are numbered
-	Reign         uint64                 `protobuf:"varint,11,opt,name=reign,proto3" json:"reign,omitempty"`                            // the epoch, as in Call
-	TailAgain     uint32                 `protobuf:"varint,12,opt,name=tail_again,json=tailAgain,proto3" json:"tail_again,omitempty"`   // from protocol 3: the tail is the nth last that was sent in this direction
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Id         uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // identifies it in done and released; 0 if neither is requested
+	Queue      uint64                 `protobuf:"varint,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	Count      uint32                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	Records    []byte                 `protobuf:"bytes,4,opt,name=records,proto3" json:"records,omitempty"`
+	Tail       []byte                 `protobuf:"bytes,5,opt,name=tail,proto3" json:"tail,omitempty"`                                // body of the only record, if it is not in records
+	TailBefore bool                   `protobuf:"varint,6,opt,name=tail_before,json=tailBefore,proto3" json:"tail_before,omitempty"` // the tail was sent in the preceding chunks
+	Confirm    bool                   `protobuf:"varint,7,opt,name=confirm,proto3" json:"confirm,omitempty"`                         // requests an answer in done
+	Release    bool                   `protobuf:"varint,8,opt,name=release,proto3" json:"release,omitempty"`                         // requests an answer in released
+	Letters    bool                   `protobuf:"varint,9,opt,name=letters,proto3" json:"letters,omitempty"`                         // dead letters, which the sender keeps until they are done
+	Origin     *Origin                `protobuf:"bytes,10,opt,name=origin,proto3" json:"origin,omitempty"`                           // set if the records are numbered
+	Reign      uint64                 `protobuf:"varint,11,opt,name=reign,proto3" json:"reign,omitempty"`                            // the epoch, as in Call
+	TailAgain  uint32                 `protobuf:"varint,12,opt,name=tail_again,json=tailAgain,proto3" json:"tail_again,omitempty"`   // from protocol 3: the tail is the nth last that was sent in this direction
+	// No client waits for done, so a classic queue may answer before its write. Older nodes ignore it.
+	Unawaited     bool `protobuf:"varint,13,opt,name=unawaited,proto3" json:"unawaited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1095,6 +1097,13 @@ func (x *Publish) GetTailAgain() uint32 {
 		return x.TailAgain
 	}
 	return 0
+}
+
+func (x *Publish) GetUnawaited() bool {
+	if x != nil {
+		return x.Unawaited
+	}
+	return false
 }
 
 // Origin numbers the messages of one sender, so that the queue accepts each once even if it is
@@ -3762,7 +3771,7 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	"\fprotocol_max\x18\x02 \x01(\rR\vprotocolMax\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\"%\n" +
 	"\aWelcome\x12\x1a\n" +
-	"\bprotocol\x18\x01 \x01(\rR\bprotocol\"\xc8\x02\n" +
+	"\bprotocol\x18\x01 \x01(\rR\bprotocol\"\xe6\x02\n" +
 	"\aPublish\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\x04R\x05queue\x12\x14\n" +
@@ -3778,7 +3787,8 @@ const file_proto_peer_v1_peer_proto_rawDesc = "" +
 	" \x01(\v2\x17.brokerd.peer.v1.OriginR\x06origin\x12\x14\n" +
 	"\x05reign\x18\v \x01(\x04R\x05reign\x12\x1d\n" +
 	"\n" +
-	"tail_again\x18\f \x01(\rR\ttailAgain\"\xa8\x01\n" +
+	"tail_again\x18\f \x01(\rR\ttailAgain\x12\x1c\n" +
+	"\tunawaited\x18\r \x01(\bR\tunawaited\"\xa8\x01\n" +
 	"\x06Origin\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\x04R\x05queue\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\x12\x14\n" +
