@@ -118,6 +118,8 @@ func runScript(t *testing.T, l *logins, script []scriptLine, format string, firs
 		case "@settle":
 			s.awaitRows("queues list --columns state,messages_unacknowledged,messages_dlx", "running,0,0")
 			s.awaitRows("shovels list --columns state", "running")
+		case "@kept":
+			s.awaitRows("undo list --columns waiting", "0")
 		case "@connect":
 			s.connect()
 		default:
