@@ -60,12 +60,23 @@ type blockSums struct {
 	resident                   int64
 }
 
+// allWithClients reports whether the blocks show every message of r as delivered and not settled.
+func (bl *backlog) allWithClients(r Range) bool {
+	l, held := bl.of(r.First), uint64(0)
+	l.eachLive(r, func(b *memBlock, lo, hi uint32) {
+		for i := lo; i <= hi && !l.waits(b, i); i++ {
+			held++
+		}
+	})
+	return held == r.Last-r.First+1
+}
+
 func (l *subqueue) check(sums *blockSums) {
 	q := l.q
 	q.assert(l.seen <= l.curOff && l.curOff <= l.next, "seen <= curOff <= next")
 	q.assert(l.seen <= l.committed, "only committed messages are delivered")
 	if q.opts.Replicated && q.totals[msgstat.Discarded] == 0 { // dropping the head also advances seen
-		q.assert(l.seen&serialMask <= q.mark.least(), "the delivered mark is above all deliveries")
+		q.assert(l.seen&serialMask <= max(q.mark.stored, q.mark.found, q.mark.restored+1), "the delivered mark is above all deliveries")
 	}
 	for r := range l.eachRequeued {
 		q.assert(r.First <= r.Last && r.Last < l.curOff, "requeued messages are below curOff")
@@ -109,10 +120,11 @@ func (gs *groups) check() {
 	q, listed, bytes := gs.q, 0, 0
 	for g := range gs.known.values {
 		q.assert(g.lanes != nil || g.inFlight > 0 || g.waits > 0, "an idle group is forgotten")
+		blocked := g.waits > 0 || g.inFlight > 0 && (g.holder == nil || g.inFlight >= gs.MaxInFlight)
 		for n := g.lanes; n != nil; n = n.next {
 			q.assert(n.len() > 0 && n.head == n.lowest(), "a lane knows its lowest entry")
-			q.assert((n.heap != nil) == (gs.admits(g, g.holder) || g.committing), "a lane is in a heap unless a message blocks it")
-			q.assert(!gs.admits(g, g.holder) || n.heap.holder == g.holder, "only its holder takes from a group")
+			q.assert((n.heap != nil) == (!blocked || g.committing), "a lane is in a heap unless a message blocks it")
+			q.assert(blocked || n.heap.holder == g.holder, "only its holder takes from a group")
 			listed, bytes = listed+n.len(), bytes+laneCost+n.bytes()
 		}
 	}

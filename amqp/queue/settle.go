@@ -7,6 +7,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/deadletter"
 	"github.com/brokerd/brokerd/amqp/msgstat"
+	"github.com/brokerd/brokerd/internal/invariant"
 )
 
 // settle applies a channel's settlement.
@@ -24,6 +25,9 @@ func (q *Queue) settle(s *Settlement) {
 	for _, r := range s.Ranges {
 		k := int(r.Last - r.First + 1)
 		n += k
+		if invariant.Checking && !q.backlog.allWithClients(r) {
+			q.oversettled = true
+		}
 		switch s.Outcome {
 		case Ack:
 			q.backlog.of(r.First).eachBlock(r, q.consumeIn)
@@ -52,9 +56,7 @@ func (q *Queue) settle(s *Settlement) {
 	if q.groups != nil {
 		q.groups.settled(s)
 	}
-	if q.backlog.unackedN -= n; q.backlog.unackedN < 0 {
-		q.oversettled = true
-	}
+	q.backlog.unackedN -= n
 	if c := s.Consumer; c != nil {
 		c.unacked -= n
 		if s.Outcome != Ack && s.Outcome != Drop && !c.Tracked {
