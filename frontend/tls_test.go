@@ -250,18 +250,22 @@ func TestClientCertificateRequired(t *testing.T) {
 // TestSilentTLSClient has clients connect that never begin TLS: they keep no other client waiting,
 // count as handshakes, and are dropped.
 func TestSilentTLSClient(t *testing.T) {
-	testwait.Long(t)
 	t.Parallel()
-	s := startTLS(t, Options{HandshakeTimeout: 2 * time.Second, MaxHandshakes: 3}, tls.NoClientCert)
-	var silent []net.Conn
-	for range 2 {
-		nc, err := net.Dial("tcp", s.Addrs("AMQP", true)[0].String())
-		check(err)
-		defer nc.Close()
-		silent = append(silent, nc)
+	connect := func(address net.Addr) (silent []net.Conn) {
+		for range 2 {
+			nc, err := net.Dial("tcp", address.String())
+			check(err)
+			t.Cleanup(func() { _ = nc.Close() })
+			silent = append(silent, nc)
+		}
+		return silent
 	}
-	s.dialTLS(clientTLS("")).Shake(testfront.UsualTune, testfront.AllCapabilities)
-	for _, nc := range silent {
+	patient := startTLS(t, Options{HandshakeTimeout: time.Hour, MaxHandshakes: 3}, tls.NoClientCert)
+	connect(patient.Addrs("AMQP", true)[0])
+	patient.dialTLS(clientTLS("")).Shake(testfront.UsualTune, testfront.AllCapabilities)
+
+	s := startTLS(t, Options{HandshakeTimeout: 50 * time.Millisecond, MaxHandshakes: 3}, tls.NoClientCert)
+	for _, nc := range connect(s.Addrs("AMQP", true)[0]) {
 		check(nc.SetReadDeadline(time.Now().Add(testwait.Patience)))
 		if n, err := nc.Read(make([]byte, 1)); n != 0 || isTimeout(err) {
 			t.Errorf("silent client: read %d, %v; want the end", n, err)

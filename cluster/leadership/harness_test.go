@@ -19,8 +19,8 @@ import (
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store"
+	"github.com/brokerd/brokerd/test/kit/testbubble"
 	_ "github.com/brokerd/brokerd/test/kit/testcheap"
-	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -40,7 +40,7 @@ type testNode struct {
 	mu      sync.RWMutex // held while a state takes effect
 	running bool         // states take effect on queues
 	// holding, while locked, blocks the node after it has applied one more metadata change.
-	holding sync.Mutex
+	holding tasks.Mutex
 }
 
 // logBuffer collects log lines.
@@ -109,8 +109,10 @@ func makeNode(t *testing.T, name string, join ...string) *testNode {
 	t.Helper()
 	n := &testNode{logs: new(logBuffer)}
 	log := slog.New(slog.NewTextHandler(n.logs, nil))
+	host := testbubble.NewMachine()
 	var cluster *membership.Cluster
 	listener, err := network.Listen(network.Options{Node: name, Name: name, Listen: "127.0.0.1:0", Secret: []byte("the secret of tests"), Logger: log,
+		Machine: host,
 		ClusterID: func() string {
 			if cluster == nil {
 				return ""
@@ -119,18 +121,18 @@ func makeNode(t *testing.T, name string, join ...string) *testNode {
 		}})
 	must(t, err)
 	n.address = listener.Advertised()
-	messages, err := store.Open(store.Options{Dir: filepath.Join(t.TempDir(), "store"), Logger: log})
+	messages, err := store.Open(store.Options{Dir: filepath.Join(t.TempDir(), "store"), Machine: host, Logger: log})
 	must(t, err)
 	t.Cleanup(func() { must(t, messages.Close(context.Background())) })
 	n.disk = &disk{Log: messages}
 	tasks := tasks.New()
 	cluster = membership.New(membership.Options{
 		NodeID: name, Node: meta.Node{DisplayName: name}, Network: listener, Formation: membership.Formation{Join: join}, Tasks: tasks,
-		Meta:          meta.Options{NodeID: name, Dir: t.TempDir(), OnApply: n.apply, Logger: log},
+		Meta:          meta.Options{NodeID: name, Dir: t.TempDir(), OnApply: n.apply, Machine: host, Logger: log},
 		CommitTimeout: 500 * time.Millisecond, NodeTimeout: 5 * time.Second, Logger: log,
 	})
 	n.Leaders = New(Options{
-		Machine: testdir.Machine,
+		Machine: host,
 		Cluster: cluster, Tasks: tasks, Store: n.disk, CommitTimeout: 500 * time.Millisecond, Logger: log,
 		Effect: &n.mu, ReplicaDir: t.TempDir(), ReplicaMark: filepath.Join(t.TempDir(), "mark"),
 		Host: noHost{}, Groups: groups.Settings{PublishTimeout: testwait.Patience},

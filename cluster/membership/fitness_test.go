@@ -9,6 +9,7 @@ import (
 
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/tasks"
+	"github.com/brokerd/brokerd/test/kit/testbubble"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -32,92 +33,100 @@ func addVHost(t *testing.T, n *testNode, name string) {
 }
 
 func TestUnfitLeaderGivesUpAndReturns(t *testing.T) {
-	testwait.Long(t)
 	t.Parallel()
-	a, b, _ := startTrio(t, 200*time.Millisecond)
-	run, why := a.Run(), errors.New("the disk hangs")
-	a.SetUnfit(CauseDisk, why)
-	if err := a.AwaitRoutes(nil); a.Current() || !errors.Is(err, why) || !errors.Is(a.AwaitRights(nil), why) {
-		t.Errorf("an unfit node lets clients in: %v", err)
-	}
-	testwait.Until(t, "another leader to declare it down", func() bool { return b.State().Node("a").Ended })
-	addVHost(t, b, "meanwhile")
-	testwait.Until(t, "the others to know why", func() bool {
-		u := b.Nodes()[0].Unfit
-		return u != nil && u.Cause == CauseDisk && u.Error() == why.Error()
-	})
+	testbubble.Run(t, func(t *testing.T) {
+		a, b, _ := startTrio(t, 200*time.Millisecond)
+		run, why := a.Run(), errors.New("the disk hangs")
+		a.SetUnfit(CauseDisk, why)
+		if err := a.AwaitRoutes(nil); a.Current() || !errors.Is(err, why) || !errors.Is(a.AwaitRights(nil), why) {
+			t.Errorf("an unfit node lets clients in: %v", err)
+		}
+		testwait.Until(t, "another leader to declare it down", func() bool { return b.State().Node("a").Ended })
+		addVHost(t, b, "meanwhile")
+		testwait.Until(t, "the others to know why", func() bool {
+			u := b.Nodes()[0].Unfit
+			return u != nil && u.Cause == CauseDisk && u.Error() == why.Error()
+		})
 
-	a.SetUnfit(CauseDisk, nil)
-	must(t, a.AwaitRoutes(t.Context().Done()))
-	if a.State().VHost("meanwhile") == nil {
-		t.Error("the node routes before it has caught up")
-	}
-	testwait.Until(t, "its next run", func() bool { return a.Unfit() == nil && a.Run() != run && b.Nodes()[0].Unfit == nil })
+		a.SetUnfit(CauseDisk, nil)
+		must(t, a.AwaitRoutes(t.Context().Done()))
+		if a.State().VHost("meanwhile") == nil {
+			t.Error("the node routes before it has caught up")
+		}
+		testwait.Until(t, "its next run", func() bool { return a.Unfit() == nil && a.Run() != run && b.Nodes()[0].Unfit == nil })
+	})
 }
 
 // TestUnfitLeaderDeclaresNobodyDown has a leader that cannot step down, because its disk hangs. It has
 // closed its links itself, so the others are not to blame.
 func TestUnfitLeaderDeclaresNobodyDown(t *testing.T) {
-	testwait.Long(t)
 	t.Parallel()
-	a, b, c := startTrio(t, time.Second)
-	runs := [2]meta.Owner{b.Run(), c.Run()}
-	a.disk.Lock()
-	thaw := sync.OnceFunc(a.disk.Unlock)
-	defer thaw()
-	a.tasks.Spawn(func() { _, _ = a.meta.Propose(t.Context(), meta.PutVHost{VHost: meta.VHost{Name: "stuck"}}) })
-	testwait.Until(t, "the write to hang", a.disk.waiting.Load)
-	a.SetUnfit(CauseDisk, errors.New("the disk hangs"))
-	testwait.Until(t, "another leader to declare it down", func() bool { return b.State().Node("a").Ended })
-	thaw()
-	a.SetUnfit(CauseDisk, nil)
-	testwait.Until(t, "its next run", func() bool { return a.Unfit() == nil && !b.State().Node("a").Ended })
-	addVHost(t, a, "afterwards")
-	for _, run := range runs {
-		if n := a.State().Node(run.Node); n.Ended || n.Incarnation != run.Incarnation {
-			t.Errorf("node %s was declared down", run.Node)
+	testbubble.Run(t, func(t *testing.T) {
+		a, b, c := startTrio(t, time.Second)
+		runs := [2]meta.Owner{b.Run(), c.Run()}
+		a.disk.Lock()
+		thaw := sync.OnceFunc(a.disk.Unlock)
+		defer thaw()
+		a.tasks.Spawn(func() { _, _ = a.meta.Propose(t.Context(), meta.PutVHost{VHost: meta.VHost{Name: "stuck"}}) })
+		testwait.Until(t, "the write to hang", a.disk.waiting.Load)
+		a.SetUnfit(CauseDisk, errors.New("the disk hangs"))
+		testwait.Until(t, "another leader to declare it down", func() bool { return b.State().Node("a").Ended })
+		thaw()
+		a.SetUnfit(CauseDisk, nil)
+		testwait.Until(t, "its next run", func() bool { return a.Unfit() == nil && !b.State().Node("a").Ended })
+		addVHost(t, a, "afterwards")
+		for _, run := range runs {
+			if n := a.State().Node(run.Node); n.Ended || n.Incarnation != run.Incarnation {
+				t.Errorf("node %s was declared down", run.Node)
+			}
 		}
-	}
+	})
 }
 
 func TestUnfitAloneGoesOn(t *testing.T) {
 	t.Parallel()
-	a := startNode(t, "a")
-	a.SetUnfit(CauseDisk, errors.New("the disk hangs"))
-	if u := a.Unfit(); u == nil || u.Cause != CauseDisk || !a.Current() {
-		t.Errorf("unfit: %v, current: %v; want a report, and no other effect", u, a.Current())
-	}
+	testbubble.Run(t, func(t *testing.T) {
+		a := startNode(t, "a")
+		a.SetUnfit(CauseDisk, errors.New("the disk hangs"))
+		if u := a.Unfit(); u == nil || u.Cause != CauseDisk || !a.Current() {
+			t.Errorf("unfit: %v, current: %v; want a report, and no other effect", u, a.Current())
+		}
+	})
 }
 
 func TestNodeThatIsBehindWaits(t *testing.T) {
 	t.Parallel()
-	a, b, _ := startTrio(t, time.Minute)
-	b.holding.Lock()
-	addVHost(t, a, "first")
-	addVHost(t, a, "second") // it does not wait for b any more
-	testwait.Until(t, "the node to notice", func() bool { return !b.Current() })
-	ready, routed := make(chan struct{}), make(chan bool)
-	if !b.Outdated(func() { close(ready) }) {
-		t.Error("dead letters may be routed")
-	}
-	go func() { routed <- b.AwaitRoutes(t.Context().Done()) == nil && b.State().VHost("second") != nil }()
+	testbubble.Run(t, func(t *testing.T) {
+		a, b, _ := startTrio(t, time.Minute)
+		b.holding.Lock()
+		addVHost(t, a, "first")
+		addVHost(t, a, "second") // it does not wait for b any more
+		testwait.Until(t, "the node to notice", func() bool { return !b.Current() })
+		ready, routed := make(chan struct{}), make(chan bool)
+		if !b.Outdated(func() { close(ready) }) {
+			t.Error("dead letters may be routed")
+		}
+		go func() { routed <- b.AwaitRoutes(t.Context().Done()) == nil && b.State().VHost("second") != nil }()
 
-	b.SetAlarms([]string{diskAlarm})
-	must(t, b.AwaitRights(t.Context().Done())) // consumers must be able to make room
-	b.holding.Unlock()
-	if !<-routed {
-		t.Error("a message was routed before the node had caught up")
-	}
-	testwait.Closed(t, "dead letters to go on", ready)
+		b.SetAlarms([]string{diskAlarm})
+		must(t, b.AwaitRights(t.Context().Done())) // consumers must be able to make room
+		b.holding.Unlock()
+		if !<-routed {
+			t.Error("a message was routed before the node had caught up")
+		}
+		testwait.Closed(t, "dead letters to go on", ready)
+	})
 }
 
 func TestNodeWithoutMajorityGoesOn(t *testing.T) {
 	t.Parallel()
-	a, b, c := startTrio(t, time.Minute)
-	b.stop()
-	c.stop()
-	a.currency.update(func() { a.currency.doubt = true })
-	testwait.Returned(t, "the doubt to end", func() { must(t, a.AwaitRoutes(nil)) })
+	testbubble.Run(t, func(t *testing.T) {
+		a, b, c := startTrio(t, time.Minute)
+		b.stop()
+		c.stop()
+		a.currency.update(func() { a.currency.doubt = true })
+		testwait.Returned(t, "the doubt to end", func() { must(t, a.AwaitRoutes(nil)) })
+	})
 }
 
 // TestDoubtComesFirst requires that a node doubts its metadata, with no goroutine running, before

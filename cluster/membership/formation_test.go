@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/network"
+	"github.com/brokerd/brokerd/test/kit/testbubble"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -37,14 +38,16 @@ func TestUnlistedNodeWaits(t *testing.T) {
 // TestMissing asks a node for whom it waits when it has no majority.
 func TestMissing(t *testing.T) {
 	t.Parallel()
-	a := startNode(t, "a")
-	b := startNode(t, "b", a.address)
-	testwait.Until(t, "links", func() bool { return a.Reachable("b") && b.Reachable("a") })
-	if got := a.missing(t.Context()); len(got) > 0 {
-		t.Errorf("missing are %q, want nobody", got)
-	}
-	b.stop()
-	if got, want := a.missing(t.Context()), []string{"b at " + b.address}; !slices.Equal(got, want) {
-		t.Errorf("missing are %q, want %q", got, want)
-	}
+	testbubble.Run(t, func(t *testing.T) {
+		a := startNode(t, "a")
+		b := startNode(t, "b", a.address)
+		testwait.Until(t, "links", func() bool { return a.Reachable("b") && b.Reachable("a") })
+		if got := a.missing(t.Context()); len(got) > 0 {
+			t.Errorf("missing are %q, want nobody", got)
+		}
+		b.stop()
+		if got, want := a.missing(t.Context()), []string{"b at " + b.address}; !slices.Equal(got, want) {
+			t.Errorf("missing are %q, want %q", got, want)
+		}
+	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"net"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/network"
 	"github.com/brokerd/brokerd/internal/machine"
 	"github.com/brokerd/brokerd/internal/tasks"
+	"github.com/brokerd/brokerd/test/kit/testbubble"
 	_ "github.com/brokerd/brokerd/test/kit/testcheap"
 	"github.com/brokerd/brokerd/test/kit/testmust"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -34,14 +34,14 @@ type testNode struct {
 	service *peer.Service
 	running atomic.Bool // states take effect on links
 	// holding is locked while nothing takes effect any more, but for one last change.
-	holding sync.Mutex
+	holding tasks.Mutex
 	disk    testDisk
 }
 
 // testDisk delays the writes of the metadata log while it is locked.
 type testDisk struct {
 	machine.Simulator // the metadata opens no socket
-	sync.Mutex
+	tasks.Mutex
 	waiting atomic.Bool
 }
 
@@ -65,6 +65,7 @@ func startWithTimeout(t *testing.T, timeout time.Duration, name string, join ...
 	n := new(testNode)
 	log := slog.New(slog.DiscardHandler)
 	listener, err := network.Listen(network.Options{Node: name, Name: name, Listen: "127.0.0.1:0", Secret: []byte("the secret of tests"), Logger: log,
+		Machine: testbubble.NewMachine(),
 		ClusterID: func() string {
 			if n.Cluster == nil {
 				return ""

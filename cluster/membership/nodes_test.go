@@ -10,6 +10,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/network"
 	peerv1 "github.com/brokerd/brokerd/proto/peer/v1"
+	"github.com/brokerd/brokerd/test/kit/testbubble"
 )
 
 // TestWaitAppliedSkipsStuckNode changes the metadata while a node that can be reached does not
@@ -86,69 +87,73 @@ func TestWaitAppliedAcrossALostLink(t *testing.T) {
 // it may have clients.
 func TestWaitAppliedSkipsStoppedNode(t *testing.T) {
 	t.Parallel()
-	a := startNode(t, "a")
-	propose := func(c meta.Command) {
-		t.Helper()
-		_, err := a.Propose(t.Context(), c)
-		must(t, err)
-	}
-	waited := func() bool { // in vain
-		a.nodes.mu.Lock()
-		defer a.nodes.mu.Unlock()
-		o := a.nodes.others["new"]
-		defer func() { o.stuck = false }()
-		return o.stuck
-	}
-	propose(meta.PutNode{Node: meta.Node{Name: "new"}})
-	a.Linked("new", true)
-	run := meta.Owner{Node: "new", Incarnation: 1}
-	for _, c := range []struct {
-		change meta.Command
-		want   bool
-	}{
-		{meta.PutVHost{VHost: meta.VHost{Name: "v"}}, false},
-		{meta.StartNode{Node: run.Node, Run: run.Incarnation}, true},
-		{meta.PutVHost{VHost: meta.VHost{Name: "w"}}, true},
-		{meta.EndOwner{Owner: run}, false},
-		{meta.DeleteVHost{Name: "w"}, false},
-	} {
-		propose(c.change)
-		if got := waited(); got != c.want {
-			t.Errorf("%T %+v waited for the node: %v, want %v", c.change, c.change, got, c.want)
+	testbubble.Run(t, func(t *testing.T) {
+		a := startNode(t, "a")
+		propose := func(c meta.Command) {
+			t.Helper()
+			_, err := a.Propose(t.Context(), c)
+			must(t, err)
 		}
-	}
+		waited := func() bool { // in vain
+			a.nodes.mu.Lock()
+			defer a.nodes.mu.Unlock()
+			o := a.nodes.others["new"]
+			defer func() { o.stuck = false }()
+			return o.stuck
+		}
+		propose(meta.PutNode{Node: meta.Node{Name: "new"}})
+		a.Linked("new", true)
+		run := meta.Owner{Node: "new", Incarnation: 1}
+		for _, c := range []struct {
+			change meta.Command
+			want   bool
+		}{
+			{meta.PutVHost{VHost: meta.VHost{Name: "v"}}, false},
+			{meta.StartNode{Node: run.Node, Run: run.Incarnation}, true},
+			{meta.PutVHost{VHost: meta.VHost{Name: "w"}}, true},
+			{meta.EndOwner{Owner: run}, false},
+			{meta.DeleteVHost{Name: "w"}, false},
+		} {
+			propose(c.change)
+			if got := waited(); got != c.want {
+				t.Errorf("%T %+v waited for the node: %v, want %v", c.change, c.change, got, c.want)
+			}
+		}
+	})
 }
 
 // TestDown has a node out of reach: it is down once it has been so for the node timeout, while this
 // node led the metadata.
 func TestDown(t *testing.T) {
 	t.Parallel()
-	n := startWithTimeout(t, time.Hour, "a")
-	for _, c := range []meta.Command{meta.PutNode{Node: meta.Node{Name: "lost"}}, meta.StartNode{Node: "lost", Run: 1}} {
-		_, err := n.Propose(t.Context(), c)
-		must(t, err)
-	}
-	for _, c := range []struct {
-		up            bool
-		lost, leading time.Duration // for how long
-		want          bool
-	}{
-		{lost: 59 * time.Minute, leading: 2 * time.Hour},
-		{lost: 61 * time.Minute, leading: 2 * time.Hour, want: true},
-		{lost: 2 * time.Hour, leading: 59 * time.Minute},
-		{lost: 2 * time.Hour, leading: 61 * time.Minute, want: true},
-		{up: true, lost: 2 * time.Hour, leading: 2 * time.Hour},
-	} {
-		now := time.Now()
-		n.nodes.mu.Lock()
-		n.nodes.others["lost"] = &other{up: c.up, since: now.Add(-c.lost)}
-		n.nodes.mu.Unlock()
-		runs := (&watcher{n.Cluster}).down(now.Add(-c.leading))
-		n.nodes.mu.Lock()
-		delete(n.nodes.others, "lost")
-		n.nodes.mu.Unlock()
-		if down := slices.Contains(runs, meta.Owner{Node: "lost", Incarnation: 1}); down != c.want {
-			t.Errorf("%+v: down is %v", c, down)
+	testbubble.Run(t, func(t *testing.T) {
+		n := startWithTimeout(t, time.Hour, "a")
+		for _, c := range []meta.Command{meta.PutNode{Node: meta.Node{Name: "lost"}}, meta.StartNode{Node: "lost", Run: 1}} {
+			_, err := n.Propose(t.Context(), c)
+			must(t, err)
 		}
-	}
+		for _, c := range []struct {
+			up            bool
+			lost, leading time.Duration // for how long
+			want          bool
+		}{
+			{lost: 59 * time.Minute, leading: 2 * time.Hour},
+			{lost: 61 * time.Minute, leading: 2 * time.Hour, want: true},
+			{lost: 2 * time.Hour, leading: 59 * time.Minute},
+			{lost: 2 * time.Hour, leading: 61 * time.Minute, want: true},
+			{up: true, lost: 2 * time.Hour, leading: 2 * time.Hour},
+		} {
+			now := time.Now()
+			n.nodes.mu.Lock()
+			n.nodes.others["lost"] = &other{up: c.up, since: now.Add(-c.lost)}
+			n.nodes.mu.Unlock()
+			runs := (&watcher{n.Cluster}).down(now.Add(-c.leading))
+			n.nodes.mu.Lock()
+			delete(n.nodes.others, "lost")
+			n.nodes.mu.Unlock()
+			if down := slices.Contains(runs, meta.Owner{Node: "lost", Incarnation: 1}); down != c.want {
+				t.Errorf("%+v: down is %v", c, down)
+			}
+		}
+	})
 }

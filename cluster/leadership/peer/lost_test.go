@@ -129,13 +129,13 @@ func TestLinkDown(t *testing.T) {
 func TestPrepared(t *testing.T) {
 	l := newLeader(t)
 	q := l.declare(queue.Options{ID: 1})
-	u := newUser(t, l, "user", func(o *Options) { o.CallTimeout = 300 * time.Millisecond })
+	u := newUser(t, l, "user")
 	h := u.queue(1)
 	if _, err := h.PrepareDelete(false, false); err != nil {
 		t.Fatal(err)
 	}
-	c := newSink(h, -1)
-	if err := h.Consume(&c.Consumer); !errors.Is(err, queue.ErrUnavailable) {
+	impatient := newUser(t, l, "impatient", func(o *Options) { o.CallTimeout = 100 * time.Millisecond }).queue(1)
+	if err := impatient.Consume(&newSink(impatient, -1).Consumer); !errors.Is(err, queue.ErrUnavailable) {
 		t.Errorf("consume while the queue is paused: %v, want %v", err, queue.ErrUnavailable)
 	}
 	u.cut()

@@ -1,4 +1,6 @@
-package testcluster
+// Package testbubble runs a test on fake time, with a network in memory. No timeout in such a test
+// depends on how busy the machine is.
+package testbubble
 
 import (
 	"fmt"
@@ -22,7 +24,7 @@ const (
 	lookEvery  = 2 * time.Second
 )
 
-// Run is synctest.Test for clusters. Fake time begins at the next full minute of real time, because
+// Run is synctest.Test with a network. Fake time begins at the next full minute of real time, because
 // durations since the start of the process must be positive. A goroutine that outlives f and its
 // cleanups by minutes fails the test.
 //
@@ -44,7 +46,6 @@ func Run(t *testing.T, f func(*testing.T)) {
 			}
 		}()
 		t.Cleanup(memnet.Install())
-		memnet.Current().KeepAlive(clusterPort, 5*time.Second) // as cluster/network sets up its sockets
 		t.Cleanup(func() {
 			memnet.Current().Clients.Kill()
 			time.Sleep(linger)

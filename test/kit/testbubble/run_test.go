@@ -1,4 +1,4 @@
-package testcluster
+package testbubble
 
 import (
 	"runtime"
