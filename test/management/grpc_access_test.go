@@ -154,6 +154,7 @@ func allows(rule, tag string, inVHost bool) bool {
 
 // Each method as each kind of user and as nobody: only what docs/behaviour.md 15.4 allows.
 func TestEachMethodAsEachKindOfUser(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	r := start(t, func(c *config.Config) { c.Auth.MaxDelay = 0 }) // it sends many wrong passwords
 	_, err := adminv1.NewVHostServiceClient(r.local).PutVHost(context.Background(), &adminv1.PutVHostRequest{Vhost: &adminv1.VHost{Name: "mine"}})

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // whoMay are all routes by who may use them: a for administrators, m for monitors, p for
@@ -101,6 +103,7 @@ var refusals = []string{"Not management user", "Not monitor user", "Not administ
 // TestRoles uses each route as each kind of user, with permissions in the virtual host and without,
 // and as nobody. What the routes are asked for is not there, so that they change little.
 func TestRoles(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	r := startHTTP(t)
 	r.http.Transport = &nethttp.Transport{} // one connection for more than a thousand requests
