@@ -59,7 +59,7 @@ func (r streamReaders) addLag(ctx context.Context) {
 			answers <- func() {
 				for _, k := range s.readers {
 					if err == nil {
-						k.Lag = new(a.Stats.Next - min(a.Stats.Next, max(a.Stats.First, k.GetNextOffset())))
+						k.Lag = new(a.Stats.Lag(k.GetNextOffset()))
 					}
 				}
 			}

@@ -37,10 +37,13 @@ func (svc *backupService) saveStream(ctx context.Context, q *meta.Queue, r *admi
 	}
 	from, next := min(now.Stats.First, now.Offset), now.Offset
 	saved := &adminv1.SavedStream{FirstOffset: from, NextOffset: next, Offsets: saveNames(now.Offsets), Sequences: saveNames(now.Publishers)}
-	end := &adminv1.SavedQueue{Moment: timestamppb.Now(), Stream: saved, Epoch: streamEpoch, Next: []uint64{next, s.arrivalBefore(next)}}
+	for _, g := range now.Stats.Gaps {
+		saved.Gaps = append(saved.Gaps, &adminv1.SavedGap{FirstOffset: g.First, NextOffset: g.Next})
+	}
+	end := &adminv1.SavedQueue{Moment: timestamppb.Now(), Stream: saved, Epoch: streamEpoch, Next: []uint64{next, s.arrivalBefore(next, now.Stats.Gaps)}}
 	// The time of the base's last message tells this log from another one with the same ID: that of
 	// another cluster, or one that was recovered after the loss of its majority.
-	if base := r.GetFrom(); r.GetEpoch() == streamEpoch && len(base) == 2 && base[0] <= next && base[1] != 0 && s.arrivalBefore(base[0]) == base[1] {
+	if base := r.GetFrom(); r.GetEpoch() == streamEpoch && len(base) == 2 && base[0] <= next && base[1] != 0 && s.arrivalBefore(base[0], now.Stats.Gaps) == base[1] {
 		from, end.Partial = base[0], true
 	}
 	if err := send(&adminv1.SaveQueueResponse{Size: uint64(now.Stats.Bytes)}); err != nil {
@@ -51,6 +54,7 @@ func (svc *backupService) saveStream(ctx context.Context, q *meta.Queue, r *admi
 		return err
 	}
 	var present backup.Present
+	// This counts gaps too, or a brokerctl that does not know them would find the backup damaged.
 	if end.Messages = next - saved.FirstOffset; end.Messages > 0 {
 		present.Add(backup.Run{First: saved.FirstOffset, Last: next - 1})
 	}
@@ -67,7 +71,7 @@ func (s *openedStream) saveBlocks(out *blockWriter, from uint64, end *adminv1.Sa
 		switch d := r.Damage; {
 		case d != nil && d.Everywhere && d.Next > from:
 			from = min(d.Next, saved.NextOffset)
-			end.Lost, saved.FirstOffset = end.Lost+from-saved.FirstOffset, from
+			end.Lost, saved.FirstOffset = end.Lost+backup.Gaps(saved).Count(saved.FirstOffset, from), from
 			continue
 		case d != nil: // the client tries again
 			return status.Errorf(codes.Unavailable, "%v, and a member that may have them does not answer", d)
@@ -100,9 +104,10 @@ func (s *openedStream) saveBlocks(out *blockWriter, from uint64, end *adminv1.Sa
 }
 
 // arrivalBefore returns the time of the message before an offset, or 0 if it cannot be read.
-func (s *openedStream) arrivalBefore(offset uint64) uint64 {
-	r, err := s.call(stream.Request{Op: stream.OpRead, From: atOffset(max(offset, 1) - 1), Limit: 1})
-	if err != nil || len(r.Runs) == 0 || r.Runs[0].First+1 != offset {
+func (s *openedStream) arrivalBefore(offset uint64, gaps stream.Gaps) uint64 {
+	last := gaps.Back(offset, 1)
+	r, err := s.call(stream.Request{Op: stream.OpRead, From: atOffset(last), Limit: 1})
+	if err != nil || len(r.Runs) == 0 || r.Runs[0].First != last || offset == 0 {
 		return 0
 	}
 	return uint64(block.ArrivedOf(r.Runs[0].Records))
@@ -164,7 +169,7 @@ func (svc *backupService) restoreStream(ctx context.Context, q *meta.Queue, part
 	if err == nil && start < first { // the first block began with messages that were trimmed
 		_, err = s.call(stream.Request{Op: stream.OpTrim, From: atOffset(first)})
 	}
-	return next - first, err
+	return backup.Gaps(saved).Count(first, next), err
 }
 
 // restoreBatch is the number of bytes at which restored blocks are committed.

@@ -40,7 +40,8 @@ func streamStats(broker *cluster.Broker, q *meta.Queue, details bool) *adminv1.S
 	d := engine.Describe()
 	set, _ := policy.QueueSettings(tableIn(q.Arguments), broker.Policies(q.VHost).ForQueue(q.Name, q.Type))
 	out := &adminv1.StreamStats{FirstOffset: d.Stats.First, NextOffset: d.Stats.Next, Bytes: uint64(d.Stats.Bytes),
-		FirstTime: timeOf(d.Stats.FirstTime), LastTime: timeOf(d.Stats.LastTime),
+		SkippedOffsets: d.Stats.Next - d.Stats.First - d.Stats.Lag(0),
+		FirstTime:      timeOf(d.Stats.FirstTime), LastTime: timeOf(d.Stats.LastTime),
 		MaxAge: text(set.MaxAge), MaxBytes: uint64(max(set.MaxBytes, 0)), Lag: max(d.StoredLag(), d.ReaderLag())}
 	if !details {
 		return out
@@ -127,7 +128,7 @@ func (s *openedStream) resolve(field, position string) (uint64, stream.Stats, er
 	if err == nil && r.Offset > r.Stats.Next {
 		err = violation(field, "got %d, want at most the stream's next offset, %d", r.Offset, r.Stats.Next)
 	}
-	return max(r.Offset-min(back, r.Offset), r.Stats.First), r.Stats, err
+	return max(r.Stats.Back(r.Offset, back), r.Stats.First), r.Stats, err
 }
 
 // tailPause is the interval at which ReadStream looks for new messages. It polls so that it does
@@ -230,7 +231,7 @@ func (svc *streamService) TrimStream(ctx context.Context, r *adminv1.TrimStreamR
 	if err == nil && !r.GetDryRun() {
 		_, err = s.call(stream.Request{Op: stream.OpTrim, From: atOffset(first)})
 	}
-	return &adminv1.TrimStreamResponse{Messages: first - stats.First, FirstOffset: first}, err
+	return &adminv1.TrimStreamResponse{Messages: stats.Count(stats.First, first), FirstOffset: first}, err
 }
 
 // checkEmptyStream gives operators the guard if-empty, which a stream ignores for AMQP clients as in
@@ -241,7 +242,7 @@ func (svc *queueService) checkEmptyStream(ctx context.Context, q *meta.Queue) er
 		return err
 	}
 	r, err := s.call(stream.Request{Op: stream.OpStats})
-	if err == nil && r.Stats.First < r.Stats.Next {
+	if err == nil && r.Stats.Lag(0) > 0 {
 		return toStatus(s.access.QueueError(queue.ErrNotEmpty, q.Name))
 	}
 	return err

@@ -43,13 +43,15 @@ const (
 type Info struct {
 	Format   int       `json:"format"`
 	ID       string    `json:"id"`
-	Created  time.Time `json:"created"`
+	Created  time.Time `json:"created"`                  // for a standby, the instant of its copy
 	VHost    string    `json:"vhost,omitempty"`          // empty for the whole cluster
 	Settings *Settings `json:"vhost_settings,omitempty"` // of VHost
 	Since    string    `json:"since,omitempty"`          // ID of an incremental backup's base
 	Queues   int       `json:"queues"`                   // includes the stores of exchanges
 	Messages uint64    `json:"messages"`
 	Lost     uint64    `json:"lost,omitempty"` // messages damaged in the cluster
+	// Incomplete says that the cluster was not the primary of its pair, and had no complete copy.
+	Incomplete bool `json:"incomplete,omitempty"`
 	// Behaviour is the release whose behaviour the cluster had, if it could tell.
 	Behaviour string `json:"behaviour,omitempty"`
 	// LacksEarlyChanges is as in adminv1.UpgradeStatus. It has a meaning only with a Behaviour.

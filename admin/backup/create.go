@@ -61,6 +61,7 @@ type creation struct {
 	linked   map[string]bool // files shared with the base backup
 	pace     func(bytes int) error
 	progress Progress
+	copied   time.Time // the instant of a standby's copy; zero for a cluster that serves
 }
 
 // Create is CreateIn for a directory.
@@ -95,6 +96,9 @@ func create(ctx context.Context, conn grpc.ClientConnInterface, f *files, o Crea
 		var status *adminv1.UpgradeStatus
 		status, err = upgradeOf(ctx, conn)
 		c.info.Behaviour, c.info.LacksEarlyChanges = status.GetBehaviour(), status.GetLacksEarlyChanges()
+	}
+	if err == nil {
+		err = c.date(ctx, conn)
 	}
 	if err == nil {
 		err = c.run(ctx)
@@ -330,7 +334,9 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue, before *Que
 			return nil, err
 		}
 		copied += int64(len(stored))
-		c.progress.Messages += messages
+		if !isGap(records) {
+			c.progress.Messages += messages
+		}
 		c.progress.Bytes += int64(len(stored))
 		if err := c.pace(len(stored) / int(max(copied/max(answers.size, 1<<20), 1))); err != nil {
 			return nil, err
@@ -342,6 +348,9 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue, before *Que
 		return nil, fmt.Errorf("%w: the answer ends before the end of the queue", ErrDamaged)
 	}
 	out.Moment, out.Messages, out.Lost = end.GetMoment().AsTime(), end.GetMessages(), end.GetLost()
+	if !c.copied.IsZero() { // TTLs and delays resume from there
+		out.Moment = c.copied
+	}
 	out.Present, out.Held, out.Next, out.Epoch = answers.present, answers.held, end.GetNext(), end.GetEpoch()
 	out.Corrections, out.Annotations = answers.corrections, answers.annotations
 	out.transit = end.GetTransit()
@@ -350,6 +359,7 @@ func (c *creation) save(ctx context.Context, q *adminv1.BackupQueue, before *Que
 	}
 	if out.Stream = end.GetStream(); out.Stream != nil {
 		c.info.Format = formatStreams
+		out.Messages = Gaps(out.Stream).Count(out.Stream.GetFirstOffset(), out.Stream.GetNextOffset())
 		if out.Lost > 0 {
 			c.warn("stream '%s' in vhost '%s' is damaged: the backup has none of its messages before offset %d",
 				out.Name, out.VHost, out.Stream.GetFirstOffset())
@@ -402,7 +412,7 @@ func (c *creation) reuse(q, before *Queue) error {
 		if first < s.NextOffset {
 			present.Add(Run{First: first, Last: s.NextOffset - 1})
 		}
-		s.FirstOffset, q.Messages, q.Present = first, s.NextOffset-first, present.Data
+		s.FirstOffset, q.Messages, q.Present = first, Gaps(s).Count(first, s.NextOffset), present.Data
 	}
 	var old []Part
 	for _, p := range before.Parts {

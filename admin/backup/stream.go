@@ -19,6 +19,17 @@ func Offsets(records []byte) (n uint64) {
 	return n
 }
 
+// isGap reports whether a block stands for offsets without messages.
+func isGap(records []byte) bool { return len(records) > 0 && stream.IsFiller(records) }
+
+// Gaps returns the offsets of a saved stream that have no message.
+func Gaps(s *adminv1.SavedStream) (gaps stream.Gaps) {
+	for _, g := range s.GetGaps() {
+		gaps = append(gaps, stream.Gap{First: g.GetFirstOffset(), Next: g.GetNextOffset()})
+	}
+	return gaps
+}
+
 // streams declares and fills the streams before any binding or shovel can feed them, because a new
 // message would take the offset of a saved one. The complete import that follows gives the warnings.
 func (r *restoration) streams(ctx context.Context, vhost string, definitions []byte) error {
@@ -52,6 +63,6 @@ func (r *restoration) sendStream(q *Queue, s *sending) error {
 			return nil
 		}
 		s.blocks = append(s.blocks, stored...)
-		return r.added(s, end-max(h.Base, first), len(stored))
+		return r.added(s, Gaps(q.Stream).Count(max(h.Base, first), end), len(stored))
 	})
 }

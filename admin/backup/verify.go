@@ -190,5 +190,5 @@ func countStream(q *Queue, spans []span) (uint64, error) {
 	if next != q.Stream.GetNextOffset() {
 		return 0, fmt.Errorf("%w: it ends at offset %d instead of %d", ErrDamaged, next, q.Stream.GetNextOffset())
 	}
-	return next - first, nil
+	return Gaps(q.Stream).Count(first, next), nil
 }

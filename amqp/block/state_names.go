@@ -5,6 +5,7 @@ const (
 	// A stream has only these kinds, each plus a serial number.
 	OffsetState      = 1 << 60 // a reader's stored offset
 	SequenceState    = 2 << 60 // a publisher's highest id
+	GapState         = 3 << 60 // offsets without messages
 	StreamStateKinds = 15 << 60
 
 	// ServiceStates bounds the names of a queue.Service, whose queue has no notes.

@@ -159,7 +159,9 @@ func (s *Stream) locate(p queue.Position, b block.StreamBounds) (uint64, error) 
 	case p.Kind == queue.AtFirst, byTime && p.Time <= b.FirstTime:
 		return b.First, nil
 	case p.Kind == queue.AtLast:
-		return b.LastBlock, nil
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.lastBlock(b), nil
 	case p.Kind == queue.AtNext, byTime && p.Time > b.LastTime:
 		return b.Next, nil
 	case byTime:
@@ -191,6 +193,7 @@ func (s *Stream) read(r Request) (runs []Run, next uint64, err error) {
 	if err != nil {
 		return nil, 0, err
 	}
+	c.fillers = r.Packed
 	end := s.opts.Log.StreamBounds(s.opts.ID).Next
 	for loads := 0; c.next < end && !full() && (c.values == nil || loads < readLoads); loads++ {
 		e, err := s.load(c.next, false)
@@ -219,16 +222,16 @@ func (s *Stream) Peek(from queue.PeekFrom, n int) (list []queue.Peeked, next *ui
 		if from.At != nil && *from.At < hi {
 			hi = max(*from.At+1, lo)
 		}
-		lo = hi - min(hi-lo, count)
+		lo = max(lo, a.Stats.Back(hi, count))
 	} else {
 		if from.At != nil {
 			lo = min(max(lo, *from.At), hi)
 		}
-		hi = min(hi, lo+count)
+		hi = min(hi, a.Stats.ahead(lo, count))
 	}
 	// Large messages take several reads. Forward the first one is the result, and backward the last.
-	for at := lo; at < hi && (backward || at == lo); at = a.Offset {
-		if a, err = s.Call(Request{Op: OpRead, From: queue.Position{Kind: queue.AtOffset, Offset: at}, Limit: int(hi - at)}); err != nil {
+	for at := lo; a.Stats.Count(at, hi) > 0 && (backward || at == lo); at = a.Offset {
+		if a, err = s.Call(Request{Op: OpRead, From: queue.Position{Kind: queue.AtOffset, Offset: at}, Limit: int(a.Stats.Count(at, hi))}); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -245,11 +248,11 @@ func (s *Stream) Peek(from queue.PeekFrom, n int) (list []queue.Peeked, next *ui
 	switch {
 	case len(list) == 0:
 	case backward:
-		if list[0].Offset > first {
+		if a.Stats.Count(first, list[0].Offset) > 0 {
 			next = new(list[0].Offset - 1)
 		}
 		slices.Reverse(list)
-	case a.Offset < a.Stats.Next:
+	case a.Stats.Lag(a.Offset) > 0:
 		next = new(a.Offset)
 	}
 	return list, next, nil
@@ -279,6 +282,10 @@ func (s *Stream) restore(r Request) error {
 				return refusef("offset %d cannot be restored: the stream continues at %d", b.First, s.next)
 			}
 			if b.Count == 0 {
+				continue
+			}
+			if IsFiller(b.Records) {
+				s.submitGap(uint64(b.Count), max(b.Time, s.time))
 				continue
 			}
 			records, time := bytes.Clone(b.Records), max(b.Time, s.time)
@@ -323,7 +330,7 @@ func blocksOf(runs []Run) (blocks []block.StreamBlock, err error) {
 				return nil, refusef("offset %d cannot be restored: %v", offset, err)
 			}
 			span := Span(rest)
-			if b == nil || b.Time != r.Arrived || len(b.Records)+n > block.TargetLen {
+			if b == nil || b.Time != r.Arrived || len(b.Records)+n > block.TargetLen || IsFiller(rest) || IsFiller(b.Records) {
 				blocks = append(blocks, block.StreamBlock{First: offset, Time: r.Arrived, Records: rest[:0]})
 				b = &blocks[len(blocks)-1]
 			}

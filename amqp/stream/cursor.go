@@ -27,6 +27,7 @@ type cursor struct {
 	// next is the lowest offset that was neither emitted nor passed over.
 	next       uint64
 	packed     bool
+	fillers    bool            // it emits those of gaps
 	enveloped  bool            // see queue.Reading
 	values     map[string]bool // nil without a filter
 	unfiltered bool
@@ -151,6 +152,11 @@ func (c *cursor) scanPacked(e *extent, piece queue.Piece) bool {
 	}
 	p, _ := ParsePacked(&r)
 	switch {
+	case p.Entries == 0 && c.fillers:
+		first := max(piece.First, c.next)
+		return c.passAll([]queue.Piece{{Records: filler(End(&piece)-first, r.Arrived), First: first, Count: 1}})
+	case p.Entries == 0:
+		return true
 	case !c.packed:
 		return c.expand(r.Arrived, &p, piece.First)
 	case !c.selectsAny(&p):

@@ -7,7 +7,8 @@
 //
 // # Writing
 //
-// Offsets count from 0 without gaps. A packed record ([Packed]) takes one offset for each of its
+// Offsets count from 0, and only [Stream.Skip] leaves a [Gap].
+// A packed record ([Packed]) takes one offset for each of its
 // messages, and any other record takes one. All records of a block have the same time of arrival,
 // which never decreases, so a search for a block by time is exact for messages too.
 //

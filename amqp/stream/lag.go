@@ -20,5 +20,5 @@ func (r *Response) ReaderLag() (lag uint64) {
 
 // Missed returns how many messages after a stored offset have been deleted.
 func (st *Stats) Missed(stored uint64) uint64 {
-	return st.First - min(stored+1, st.First) // BeforeFirst+1 is 0
+	return st.Count(stored+1, st.First) // BeforeFirst+1 is 0
 }

@@ -157,7 +157,7 @@ func (k *Packer) Len() int {
 	return len(k.Body) + packedHeadLen + len(k.Reference) + len(k.ids) + len(k.filters)
 }
 
-// Record returns the packed record, which must have an entry. It is valid until Reset.
+// Record returns the packed record, which is a filler unless it has an entry. It is valid until Reset.
 func (k *Packer) Record() block.Record {
 	le := binary.LittleEndian
 	e := le.AppendUint16(append(k.envelope[:0], PackedKind), uint16(k.Entries))
@@ -209,6 +209,9 @@ func (p *Packed) valid() bool {
 	entries, messages, size := 0, 0, 0
 	for e := range p.All() {
 		entries, messages, size = entries+1, messages+e.Messages(), size+len(e.Wire)
+	}
+	if p.Entries == 0 { // a filler
+		return len(p.Body) == 0
 	}
 	return entries == p.Entries && messages == p.Messages && size == len(p.Body) && p.CRC == crc32.ChecksumIEEE(p.Body)
 }

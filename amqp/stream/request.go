@@ -70,7 +70,7 @@ type Request struct {
 	// Limit bounds the records to read, if positive. A response ends after about 1 MiB in any case.
 	Limit  int
 	Filter queue.Filter
-	Packed bool // return packed records as they are stored
+	Packed bool // return packed records as they are stored, the fillers of gaps too
 
 	Runs                []Run
 	Offsets, Publishers []Named
@@ -96,6 +96,7 @@ type Stats struct {
 	FirstTime, LastTime int64
 	Bytes               int64 // of the stored records
 	Consumers           int
+	Gaps
 }
 
 // Run is Count encoded records, bodies included, with consecutive offsets from First.

@@ -151,10 +151,13 @@ func (s *Stream) trim(first uint64) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return place.Offset - before, s.commit(func() error {
+	var removed uint64
+	err = s.commit(func() error {
+		removed = s.gaps.Count(before, place.Offset)
 		s.opts.Log.Submit(block.TrimOp(s.opts.ID, place))
 		return nil
 	})
+	return removed, err
 }
 
 // shrink implements OpShrink.

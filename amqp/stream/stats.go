@@ -22,15 +22,15 @@ func (m *meter) events() uint64 { return m.published.Load() + m.delivered.Load()
 // stats is called with mu held.
 func (s *Stream) stats() Stats {
 	b := &s.bounds
-	st := Stats{First: b.First, Next: b.Next, Last: b.Next, Consumers: s.consumers}
+	st := Stats{First: b.First, Next: b.Next, Last: b.Next, Consumers: s.consumers, Gaps: s.gaps}
 	if b.First < b.Next {
-		st.Last, st.FirstTime, st.LastTime, st.Bytes = b.LastBlock, b.FirstTime, b.LastTime, b.Bytes
+		st.Last, st.FirstTime, st.LastTime, st.Bytes = s.lastBlock(*b), b.FirstTime, b.LastTime, b.Bytes
 	}
 	return st
 }
 
 // Lag returns the number of messages from offset next on.
-func (st *Stats) Lag(next uint64) uint64 { return st.Next - min(max(next, st.First), st.Next) }
+func (st *Stats) Lag(next uint64) uint64 { return st.Count(max(next, st.First), st.Next) }
 
 // Describe is OpList without waiting, so the names' values may be uncommitted.
 func (s *Stream) Describe() Response {
@@ -64,7 +64,7 @@ func (s *Stream) LastContents() (queue.Status, queue.Contents) {
 	if s.ended != nil {
 		return queue.Status{}, queue.Contents{}
 	}
-	n, size := int(s.bounds.Next-s.bounds.First), s.bounds.Bytes
+	n, size := int(s.gaps.Count(s.bounds.First, s.bounds.Next)), s.bounds.Bytes
 	return queue.Status{Ready: n, Consumers: s.consumers, Resident: s.meter.resident.Load()},
 		queue.Contents{ReadyBytes: size, Persistent: n, PersistentBytes: size}
 }

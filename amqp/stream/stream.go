@@ -65,6 +65,7 @@ type Stream struct {
 	time    int64  // of the last block submitted
 	open    *write // the last block submitted, until it is committed
 	senders queue.Senders
+	gaps    Gaps // trimmed and uncommitted ones included; Stats share it
 
 	publishers, offsets names
 	charged             int                 // bytes; see Options.Charge
@@ -100,6 +101,7 @@ func New(o Options) *Stream {
 		states = r.States
 	}
 	s.publishers, s.offsets = recoverNames(block.SequenceState, states), recoverNames(block.OffsetState, states)
+	s.gaps = recoverGaps(states)
 	if err := s.senders.Recover(states, 1); err != nil {
 		s.logError("the log has a damaged state", err)
 	}
@@ -167,7 +169,7 @@ func (s *Stream) Touch() {}
 func (s *Stream) Status() (queue.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return queue.Status{Ready: int(s.next - s.bounds.First), Consumers: s.consumers}, s.ended
+	return queue.Status{Ready: int(s.gaps.Count(s.bounds.First, s.next)), Consumers: s.consumers}, s.ended
 }
 
 // PrepareDelete implements queue.Handle. Like RabbitMQ it ignores ifEmpty and reports no messages,

@@ -71,6 +71,9 @@ const (
 	FeaturePairs         Feature = 17 // stored; Pairing
 	FeatureLevels        Feature = 17 // the cluster stores the release whose behaviour it has
 	FeatureRates         Feature = 18 // an older leader would deliver faster than max-delivery-rate
+	FeatureFence         Feature = 18 // a pair signs its roles, and switches over without an absent node
+	FeatureCargo         Feature = 18 // the calls of a pair carry messages apart from their other fields
+	FeatureGaps          Feature = 18 // stored; a stream skips offsets
 	FeatureLasting       Feature = 18 // a standby copies all that lasts ThroughStandby
 	FeatureClocks        Feature = 18 // nodes ask each other for the time
 )

@@ -29,7 +29,7 @@ func showStream(o *object, q *adminv1.Queue) {
 	if s == nil {
 		return
 	}
-	o.add("messages", s.GetNextOffset()-s.GetFirstOffset())
+	o.add("messages", s.GetNextOffset()-s.GetFirstOffset()-s.GetSkippedOffsets())
 	o.add("first_offset", s.GetFirstOffset())
 	o.add("next_offset", s.GetNextOffset())
 	o.add("first_time", unixMilliOrNull(s.GetFirstTime()))

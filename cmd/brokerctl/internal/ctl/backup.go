@@ -212,6 +212,9 @@ func (c *Call) verifyBackup(from backup.Source) (*backup.Backup, error) {
 	if err != nil {
 		return nil, err
 	}
+	if b.Info.Incomplete {
+		c.Warn("%s is of a cluster that had no complete copy of its primary, and may lack any message", from)
+	}
 	bar := c.progress("files")
 	err = b.Verify(c.Ctx, func(done, total int) { bar.at(uint64(done), uint64(total)) })
 	bar.clear()

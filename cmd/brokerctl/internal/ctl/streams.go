@@ -56,7 +56,7 @@ var streamColumns = output.Columns[*adminv1.Queue]{
 	{Name: "name", Get: func(q *adminv1.Queue) any { return q.GetName() }},
 	{Name: "vhost", Get: func(q *adminv1.Queue) any { return q.GetVhost() }},
 	{Name: "messages", Get: func(q *adminv1.Queue) any {
-		return knownStat(q, q.GetStream().GetNextOffset()-q.GetStream().GetFirstOffset())
+		return knownStat(q, q.GetStream().GetNextOffset()-q.GetStream().GetFirstOffset()-q.GetStream().GetSkippedOffsets())
 	}},
 	{Name: "bytes", Get: func(q *adminv1.Queue) any { return knownStat(q, q.GetStream().GetBytes()) }},
 	{Name: "first_offset", Get: func(q *adminv1.Queue) any { return knownStat(q, q.GetStream().GetFirstOffset()) }},
