@@ -207,11 +207,13 @@ var rules = map[string]rule{
 	"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": {tag: anyTag},
 }
 
-// open methods need no login, so that a supervisor can check the health of a node.
+// open methods need no login, so that a supervisor can check the health of a node, and the clusters
+// of a pair can exchange their signed roles.
 var open = map[string]bool{
-	"/grpc.health.v1.Health/Check": true,
-	"/grpc.health.v1.Health/Watch": true,
-	"/grpc.health.v1.Health/List":  true,
+	prefix + "StandbyService/Fence": true,
+	"/grpc.health.v1.Health/Check":  true,
+	"/grpc.health.v1.Health/Watch":  true,
+	"/grpc.health.v1.Health/List":   true,
 }
 
 // vhostOf returns the field vhost of a request or of the object in it. ok is false if empty.

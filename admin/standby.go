@@ -77,7 +77,7 @@ func (svc *standbyService) SwitchOver(ctx context.Context, r *adminv1.SwitchOver
 
 func (svc *standbyService) PromoteStandby(ctx context.Context, r *adminv1.PromoteStandbyRequest) (*adminv1.PromoteStandbyResponse, error) {
 	changed, err := svc.pair.Promote(ctx, r.GetForce())
-	return &adminv1.PromoteStandbyResponse{Standby: svc.pair.Status(), Changed: changed}, err
+	return &adminv1.PromoteStandbyResponse{Standby: svc.pair.Status(), Changed: changed, Warnings: svc.pair.PromotionWarnings()}, err
 }
 
 func (svc *standbyService) RescueMessages(ctx context.Context, _ *adminv1.RescueMessagesRequest) (*adminv1.RescueMessagesResponse, error) {
@@ -97,5 +97,5 @@ func (svc *standbyService) Replicate(call adminv1.StandbyService_ReplicateServer
 }
 
 func (svc *standbyService) Fence(ctx context.Context, r *adminv1.FenceRequest) (*adminv1.FenceResponse, error) {
-	return adminv1.UnimplementedStandbyServiceServer{}.Fence(ctx, r)
+	return svc.pair.Fence(ctx, r)
 }

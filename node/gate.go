@@ -41,7 +41,8 @@ const (
 )
 
 // learnRole implements cluster.Options.Gate. The metadata of a primary does not show that its standby
-// was promoted meanwhile. If that does not answer, the primary goes on: it never depends on it.
+// was promoted meanwhile. The answer needs no valid password or certificate. Without one the primary
+// goes on: it never depends on its standby.
 func (g *gate) learnRole(ctx context.Context, b *cluster.Broker) {
 	n := g.node
 	n.openLinks(b)

@@ -26,6 +26,7 @@ func (n *Node) openLinks(b *cluster.Broker) {
 	shovel.Register(n.jobs)
 	federation.Register(n.jobs)
 	n.standby = standby.New(&n.jobs.Dialer, n.peers, n.log)
+	n.standby.Memory = n.input.Memory
 	n.standby.Configuration = &n.gate
 	n.jobs.Register(n.standby.Kind())
 }

@@ -22,8 +22,13 @@ func (d *diagnosis) standby() {
 	found := func(severity adminv1.Severity, finding, evidence, remedy string) {
 		d.found(severity, &adminv1.Finding{Object: s.GetPartner(), Finding: finding, Evidence: evidence, Remedy: remedy})
 	}
+	if s.GetUnauthenticated() {
+		found(critical, "the clusters of the pair cannot authenticate", progressOf(s), s.GetRemedy())
+	}
 	switch role := s.GetRole(); {
 	case role == 0:
+	case s.GetSwitchoverUndecided():
+		found(critical, "a switchover was cut off, and the pair may have no primary", progressOf(s), s.GetRemedy())
 	case role == adminv1.StandbyRole_STANDBY_ROLE_SUPERSEDED && s.GetRescuePending():
 		found(critical, "this cluster is superseded, and may hold messages that its successor lacks", "its standby was promoted by force",
 			"run brokerctl standby rescue here, and then brokerctl standby follow")
@@ -42,9 +47,10 @@ func (d *diagnosis) standby() {
 			"run brokerctl standby rescue there, and then brokerctl standby follow; if it is gone for good, run brokerctl standby detach here")
 	case s.GetPartnerRole() == adminv1.StandbyRole_STANDBY_ROLE_SUPERSEDED:
 		found(warning, "the former primary does not follow this cluster", "it is superseded", "run brokerctl standby follow there")
+	case s.GetUnauthenticated():
 	case s.GetError() != "":
 		found(warning, "the standby does not follow", progressOf(s),
-			"run brokerctl doctor on both clusters, and check the network in both directions; after a change of the password or the addresses, repeat brokerctl standby follow on the standby")
+			"run brokerctl doctor on both clusters, and check the network in both directions; after a change of the addresses, repeat brokerctl standby follow on the standby")
 	case s.GetLag().AsDuration() > standbyLag:
 		found(warning, "the standby is behind", progressOf(s), "run brokerctl doctor on both clusters, and check the bandwidth between them")
 	case s.GetCompleteUntil() == nil:

@@ -26,8 +26,10 @@ func TestStandbyFindings(t *testing.T) {
 		"PRIMARY partner_role: STANDBY_ROLE_SUPERSEDED":            "WARNING.*follow there",
 		"SUPERSEDED rescue_pending: true":                          "CRITICAL.*rescue here",
 		"SUPERSEDED":                                               "WARNING.*follow here",
-		"YIELDING":                                                 "WARNING.*switchover",
-		"PROMOTING":                                                "CRITICAL.*promote --force",
+		"PRIMARY unauthenticated: true error: 'e' remedy: 'r'":     "^[A-Z_]*CRITICAL.*authenticate.* r\n$",
+		"STANDBY switchover_undecided: true remedy: 'r'":           "CRITICAL.*no primary.* r",
+		"YIELDING":  "WARNING.*switchover",
+		"PROMOTING": "CRITICAL.*promote --force",
 	} {
 		d, got := &diagnosis{Node: &Node{Standby: new(adminv1.Standby)}}, ""
 		if err := prototext.Unmarshal([]byte("role: STANDBY_ROLE_"+status), d.Standby); err != nil {

@@ -74,7 +74,9 @@ func (s *Service) answerMember(ctx context.Context, r *request) (_ *reply, err e
 	switch r.Op {
 	case opBegin, opRelay, opFinish:
 		err = s.pass(ctx, r, &a.Part)
-	case opHold, opApply, opAdopt:
+	case opRefusal:
+		s.refusals.put(r.Refusal)
+	case opSkip, opHold, opApply, opAdopt:
 		a.Receipts, err = s.receive(ctx, r)
 	default:
 		err = refusef("its release does not know request %d", r.Op)

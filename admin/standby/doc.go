@@ -19,6 +19,9 @@
 // The follower then stores its time. Only after that does it remove the messages that the previous
 // complete round had. So the standby always has all that was present at the stored time.
 //
+// A round is as large as the link and the memory allow (step.go). Its reply outlasts a broken
+// connection (answer.go).
+//
 // The primary stores nothing for a round. When either side loses track of a queue, the follower sends
 // what the copy holds, and the source answers with the difference.
 //
@@ -28,4 +31,6 @@
 // generation stops serving. In a switchover the primary yields, two rounds find nothing left, the
 // primary becomes a standby of the next generation, and only then the standby becomes its primary. A
 // forced promotion skips a generation, and so wins over a switchover that it overtakes.
+//
+// When the clusters cannot log in to each other, they exchange their roles signed (fence.go).
 package standby

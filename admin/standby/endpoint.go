@@ -46,6 +46,10 @@ type endpoint struct {
 	CA             []byte
 }
 
+// anonymous returns e for calls that prove themselves and hold no secret. They show no credentials, and
+// accept any certificate.
+func (e endpoint) anonymous() endpoint { return endpoint{Addresses: e.Addresses, Plain: e.Plain} }
+
 // String returns the URL without the password.
 func (e endpoint) String() string {
 	scheme := "grpcs://"
@@ -140,6 +144,9 @@ func (e endpoint) dial(d *link.Dialer, first int) (_ *grpc.ClientConn, err error
 			config.RootCAs, config.InsecureSkipVerify = x509.NewCertPool(), false
 			config.RootCAs.AppendCertsFromPEM(e.CA)
 		}
+		if e.User == "" {
+			config.InsecureSkipVerify, config.Certificates = true, nil
+		}
 		transport = credentials.NewTLS(config)
 	}
 	var state resolver.State
@@ -159,6 +166,9 @@ func (e endpoint) dial(d *link.Dialer, first int) (_ *grpc.ClientConn, err error
 
 // GetRequestMetadata implements credentials.PerRPCCredentials.
 func (e endpoint) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	if e.User == "" {
+		return nil, nil
+	}
 	return map[string]string{"authorization": "Basic " + base64.StdEncoding.EncodeToString([]byte(e.User+":"+e.Password))}, nil
 }
 

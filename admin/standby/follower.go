@@ -97,6 +97,9 @@ func (s *Service) runFollower(ctx context.Context, other *partner) error {
 	if err != nil {
 		return err
 	}
+	if err := s.endHandover(ctx, p); err != nil {
+		return err
+	}
 	f := &follower{reader: reader{ask: other.ask}, s: s, pair: p, copies: map[uint64]*replica{}, empty: map[uint64]bool{}, roomAt: time.Now()}
 	f.restart()
 	f.converting.SetLimit(1)
@@ -288,6 +291,7 @@ func (f *follower) conclude(ctx context.Context, r *round) error {
 	}
 	p, complete := f.pair, len(r.lagging) == 0 || planted.On(planted.NoCut)
 	if complete {
+		p.Census = censusOf(f.s.broker.State())
 		p.Report.Until, p.CutKnown, p.CutOwn = r.At, p.Known, f.s.broker.State().LastID()
 	} else if time.Since(f.roomAt) > fullTime {
 		p.forgetCut()

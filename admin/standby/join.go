@@ -57,7 +57,8 @@ func (s *Service) Follow(ctx context.Context, r *adminv1.FollowPrimaryRequest) (
 	if back.exposed() && !at.exposed() && !r.GetInsecure() {
 		return nil, invalid("the primary would call this cluster unencrypted: use grpcs://, or allow it with --insecure")
 	}
-	if a, err = other.ask(ctx, &request{Op: opPair, Endpoint: back, Called: at.Addresses}); err != nil {
+	p.Keys.make()
+	if a, err = other.ask(ctx, &request{Op: opPair, Endpoint: back, Called: at.Addresses, Key: p.Keys.public()}); err != nil {
 		return nil, err
 	}
 	if err := s.mayFollow(ctx, p, other.cluster, r.GetDiscard()); err != nil { // clients have gone on meanwhile
@@ -75,6 +76,7 @@ func (s *Service) Follow(ctx context.Context, r *adminv1.FollowPrimaryRequest) (
 		}
 		now.Founder, now.Forced, now.Report.Error = a.Founder, false, ""
 		now.spec = spec{Self: p.Self, Partner: other.cluster, Generation: a.From.Generation, Endpoint: at, Own: p.Own, Since: now.Since}
+		now.Followed, now.Keys = time.Now(), keys{p.Keys.Seed, a.From.Key}
 		return meta.Standby
 	})
 }
@@ -115,6 +117,8 @@ func (s *Service) accept(ctx context.Context, p *pair, r *request, a *reply) err
 	}
 	p.Partner, p.Endpoint, p.Generation, p.Deadline = r.From.Cluster, r.Endpoint, max(p.Generation, r.From.Generation, 1), time.Time{}
 	p.Founder, p.Own, a.Founder = s.broker.LastingID(), r.Called, s.broker.LastingID()
+	p.Keys.make()
+	p.Followed, p.Keys.Partner = time.Now(), r.Key
 	if err := s.probe(ctx, r.Endpoint); err != nil {
 		a.Warning = fmt.Sprintf("the primary cannot reach this cluster at %s (%s), which it needs after a switchover or a promotion: "+
 			"check admin.listen, and repeat this command with --advertise and both sites in --primary-ca", r.Endpoint, textOf(err))
@@ -163,6 +167,6 @@ func (s *Service) Detach(ctx context.Context) error {
 	} else if p.Role > meta.Yielding {
 		return refusef("only a primary can detach: run it there, or make this cluster one with standby promote --force")
 	}
-	p.spec, p.progress = spec{Self: p.Self, Replaced: p.Replaced, Generation: p.Generation}, progress{}
+	p.spec, p.progress = spec{Self: p.Self, Replaced: p.Replaced, Generation: p.Generation, Keys: keys{Seed: p.Keys.Seed}}, progress{}
 	return s.become(ctx, p, meta.Unpaired)
 }

@@ -32,11 +32,17 @@ type spec struct {
 	Since         time.Time // of the role
 	Deadline      time.Time // of the switchover in progress
 	Failure       string    // of the last switchover
+	Followed      time.Time `json:",omitzero"` // when an operator last set Endpoint
+	Keys          keys      `json:",omitzero"`
+	Unskipped     []uint64  `json:",omitempty"` // the streams that still need the gap of a forced promotion
 }
 
 // progress is the part of a pair that rounds change. It is stored as JSON.
 type progress struct {
 	Report report
+	Census *census `json:",omitempty"` // at Report.Until
+	// Handover is set from the last step of a switchover until this standby hears of a primary.
+	Handover *handover `json:",omitempty"`
 	// Known is the highest ID in the primary's definitions as this cluster has them. A queue of this
 	// cluster is the copy of the primary's with the same name, unless that has a higher ID.
 	Known uint64
@@ -162,20 +168,37 @@ func (s *Service) update(ctx context.Context, p *pair, c meta.UpdatePairing) (er
 func (s *Service) greeting() greeting {
 	p := s.pair()
 	g := greeting{Cluster: p.Self, Partner: p.Partner, Replaced: p.Replaced, Role: p.Role, Generation: p.Generation,
-		Version: meta.CommandVersion, Rescued: p.Role == meta.Standby || p.Role == meta.Superseded && !p.Pending, Report: p.Report}
+		Version: meta.CommandVersion, Rescued: p.Role == meta.Standby || p.Role == meta.Superseded && !p.Pending, Report: p.reportIn(s.broker.State())}
+	g.Key = p.Keys.public()
 	for n := range s.broker.State().Nodes() {
 		g.Version = min(g.Version, cmp.Or(n.CommandVersion, g.Version))
 	}
 	return g
 }
 
+// knows reports whether g is from the other cluster of this pair.
+func (p *pair) knows(g *greeting) bool {
+	return p.Role != meta.Unpaired && g.Cluster == p.Partner && (g.Partner == p.Self || g.Replaced == p.Self)
+}
+
 // learn draws the consequences of another cluster's greeting.
 func (s *Service) learn(ctx context.Context, g *greeting) error {
-	p := s.pair()
-	if p.Role == meta.Unpaired || g.Cluster != p.Partner || g.Partner != p.Self && g.Replaced != p.Self {
+	if !s.pair().knows(g) {
 		return nil
 	}
 	s.hear(g)
+	if err := s.obey(ctx, g); err != nil {
+		return err
+	}
+	return s.shareKeys(ctx, g)
+}
+
+// obey changes this cluster's role as that of the other one demands.
+func (s *Service) obey(ctx context.Context, g *greeting) error {
+	p := s.pair()
+	if !p.knows(g) {
+		return nil
+	}
 	var err error
 	switch later := g.Generation > p.Generation; {
 	case later && p.Role <= meta.Yielding:
@@ -192,7 +215,7 @@ func (s *Service) learn(ctx context.Context, g *greeting) error {
 	}
 	if err == errChanged {
 		if err = s.catchUp(ctx); err == nil {
-			return s.learn(ctx, g)
+			return s.obey(ctx, g)
 		}
 	}
 	return err

@@ -20,10 +20,13 @@ type partner struct {
 	cluster string // its ID, or "" to accept any
 	conn    *grpc.ClientConn
 	first   int
+	stored  bool   // at is the pair's endpoint, and not one that an operator tries
+	version uint32 // of its last greeting
+	pace    pace
 }
 
 func (s *Service) partnerOf(p *pair) *partner {
-	return &partner{s: s, at: p.Endpoint, cluster: p.Partner, first: rand.N(maxAddresses)}
+	return &partner{s: s, at: p.Endpoint, cluster: p.Partner, first: rand.N(maxAddresses), stored: true}
 }
 
 func (p *partner) close() {
@@ -45,7 +48,9 @@ func (p *partner) ask(ctx context.Context, r *request) (*reply, error) {
 	case code == codes.Unimplemented, strings.HasPrefix(text, "nobody may use"): // how a node refuses an unknown method
 		return nil, refusef("the release at %s is too old for a standby: upgrade it to %s or later", p.at, meta.Release05)
 	case code == codes.Unauthenticated, code == codes.PermissionDenied:
-		return nil, refusef("%s needs one of its administrators: %s", p.at, text)
+		return nil, p.refused(ctx, refusef("%s needs one of its administrators: %s", p.at, text))
+	case strings.Contains(text, "x509: "), strings.Contains(text, "remote error: tls: ") && strings.Contains(text, "certificate"):
+		return nil, p.refused(ctx, status.Errorf(codes.Unavailable, "%s cannot be asked: %s", p.at, text))
 	case strings.Contains(text, "ALPN"), strings.Contains(text, "server preface"):
 		return nil, status.Errorf(codes.Unavailable, "%s does not answer as an admin listener (port %s by default; grpcs:// if it has TLS): %s", p.at, defaultPort, text)
 	default:
@@ -55,12 +60,24 @@ func (p *partner) ask(ctx context.Context, r *request) (*reply, error) {
 		p.close()
 		return nil, refusef("%s is another cluster than the one that this cluster is paired with", p.at)
 	}
+	if p.stored {
+		p.s.noteRefusal(ctx, outgoing, "")
+	}
 	if err := p.s.learn(ctx, &a.From); err != nil {
 		return nil, err
 	} else if a.Refusal != "" {
 		return nil, refusef("%s refuses: %s", p.at, a.Refusal)
 	}
 	return a, nil
+}
+
+// refused makes a refused password or certificate known in both clusters, and returns err.
+func (p *partner) refused(ctx context.Context, err error) error {
+	if p.stored {
+		p.s.noteRefusal(ctx, outgoing, textOf(err))
+		p.s.fence(ctx, p.first)
+	}
+	return err
 }
 
 // send is one attempt of ask. After a failure the next one prefers another node.
@@ -71,10 +88,16 @@ func (p *partner) send(ctx context.Context, r *request) (a *reply, err error) {
 			return nil, err
 		}
 	}
-	if a, err = call(ctx, p.conn, r); err != nil {
-		p.close()
+	if r.Op == opRound {
+		r.Round.Budget, r.Round.Room = min(r.Round.Budget, p.pace.budget()), p.s.room()
+		defer func() { p.pace.note(a) }()
 	}
-	return a, err
+	if a, err = call(ctx, p.conn, r, p.version >= meta.FeatureCargo); err != nil {
+		p.close()
+		return nil, err
+	}
+	p.version = a.From.Version
+	return a, nil
 }
 
 // answerPartner handles a request from another cluster.
@@ -83,6 +106,9 @@ func (s *Service) answerPartner(ctx context.Context, r *request) (*reply, error)
 		if err := s.catchUp(ctx); err != nil {
 			return nil, err
 		}
+	}
+	if r.From.Cluster == s.pair().Partner {
+		s.noteRefusal(ctx, incoming, "")
 	}
 	a, err := new(reply), s.learn(ctx, &r.From)
 	if err == nil {

@@ -3,6 +3,7 @@ package standby
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -32,12 +33,20 @@ func (s *Service) Promote(ctx context.Context, force bool) (changed bool, _ erro
 		if err != nil {
 			return false, err
 		}
+		var unskipped []uint64
+		if p.Role == meta.Superseded { // the first gap only matches that of its successor
+			streams := streamsToSkip(s.broker.State())
+			s.skipOffsets(ctx, p, streams)
+			unskipped = s.skipOffsets(ctx, p, streams)
+		}
 		err = s.edit(ctx, p, func(p *pair) meta.PairRole {
 			if detached {
 				p.Founder = ""
 			}
 			p.Generation, p.Deadline, p.Forced, p.Replaced = p.Generation+2, time.Time{}, true, p.Partner
-			if p.progress = (progress{Report: report{Until: p.Report.Until}, Known: p.Known, Pending: true}); p.Role == meta.Superseded {
+			p.Unskipped = unskipped
+			p.progress = progress{Report: report{Until: p.Report.Until}, Census: p.Census, Known: p.Known, Pending: true}
+			if p.Role == meta.Superseded {
 				return meta.Primary
 			}
 			return meta.Promoting
@@ -55,16 +64,22 @@ func (s *Service) Promote(ctx context.Context, force bool) (changed bool, _ erro
 // mayPromote refuses to stop a running primary for a cluster that is known to lack its messages.
 // detached means that the primary has forgotten this cluster, and so goes on after its promotion.
 func (s *Service) mayPromote(ctx context.Context, p *pair) (detached bool, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, greetTime)
+	bounded, cancel := context.WithTimeout(ctx, greetTime)
 	defer cancel()
 	other := s.partnerOf(p)
 	defer other.close()
-	switch a, err := other.send(ctx, &request{Op: opGreet}); {
-	case err != nil || a.From.Cluster != p.Partner:
+	var g *greeting
+	if a, err := other.send(bounded, &request{Op: opGreet}); err == nil {
+		g = &a.From
+	} else if s.refusals.of(outgoing, p) != "" {
+		g = s.fence(ctx, other.first)
+	}
+	switch {
+	case g == nil || g.Cluster != p.Partner:
 		return strings.HasSuffix(p.Report.Error, detachedText), nil
-	case a.From.Partner != p.Self:
+	case g.Partner != p.Self:
 		return true, nil
-	case a.From.Role == meta.Primary && s.pair().Report.Until.IsZero():
+	case g.Role == meta.Primary && s.pair().reportIn(s.broker.State()).Until.IsZero():
 		return false, refusef("%s is serving, and this cluster has no complete copy of it: stop that cluster first if this one is to replace it", p.Endpoint)
 	}
 	return false, nil
@@ -84,8 +99,46 @@ func (s *Service) disableLinks(ctx context.Context) error {
 // leadersTime is how long a promotion waits for the leaders of copies, as after a restart.
 const leadersTime = 10 * time.Second
 
-// finishPromotion notes what the copies hold, so that a rescue need not repeat it, and lets them serve.
+// finishPromotion lets the copies serve.
 func (s *Service) finishPromotion(ctx context.Context, p *pair) error {
+	if p.Held == nil { // else an earlier attempt may have added gaps, which the former primary lacks
+		if err := s.noteHeld(ctx, p); err != nil {
+			return err
+		}
+	}
+	p.Unskipped = s.skipOffsets(ctx, p, streamsToSkip(s.broker.State()))
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return s.become(ctx, p, meta.Primary)
+}
+
+// PromotionWarnings says what a promoted cluster lacks besides the latest messages.
+func (s *Service) PromotionWarnings() (list []string) {
+	p, state := s.pair(), s.broker.State()
+	if !p.Pending {
+		return nil
+	}
+	if n := p.Census.lost(state); n > 0 {
+		list = append(list, fmt.Sprintf("the copies of %d queues have gone with a removed node", n))
+	}
+	down := 0
+	for q := range state.AllQueues() {
+		if q.Lasts(meta.ThroughStandby) && !s.broker.Cluster().Reachable(s.broker.Leaders().LeaderOf(q)) {
+			down++
+		}
+	}
+	if down > 0 {
+		list = append(list, fmt.Sprintf("%d queues are out of reach with all their messages: start the nodes that are down", down))
+	}
+	if len(streamsToSkip(state)) > 0 && !state.MayStore(meta.FeatureGaps) {
+		list = append(list, "streams reuse the offsets of missing messages, because the upgrade is not finished: let their readers resume by time")
+	}
+	return list
+}
+
+// noteHeld stores what the copies hold, so that a rescue need not repeat it.
+func (s *Service) noteHeld(ctx context.Context, p *pair) error {
 	bounded, cancel := context.WithTimeout(ctx, leadersTime)
 	defer cancel()
 	held := map[meta.Name]*holding{}
@@ -98,7 +151,7 @@ func (s *Service) finishPromotion(ctx context.Context, p *pair) error {
 	if p.Held = encodeHeld(held); ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return s.become(ctx, p, meta.Primary)
+	return s.store(ctx, p)
 }
 
 // survey adds the durable holdings of copies to held.

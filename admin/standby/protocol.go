@@ -15,7 +15,7 @@ type op uint8
 // The requests between clusters.
 const (
 	opGreet  op = iota
-	opPair      // Endpoint, Called -> Founder, Warning
+	opPair      // Endpoint, Called, Key -> Founder, Warning
 	opResume    // ends a switchover that has failed
 	opRound     // Round -> Round
 	opYield     // Timeout -> Revision
@@ -34,11 +34,19 @@ const (
 	opAdopt                 // likewise
 )
 
+// Further requests between the nodes of one cluster.
+const (
+	opSkip    op = iota + 48 // Revision, Parcels -> Receipts
+	opRefusal                // Refusal
+)
+
 type request struct {
 	Op       op
 	From     greeting
 	Endpoint endpoint // of the sender
 	Called   []string // the receiver's addresses, as the sender knows them
+	Key      []byte   // the sender's public one, which it has yet to store
+	Refusal  refusal
 	Timeout  time.Duration
 	Revision uint64 // of the receiver's meta.Pairing
 	Progress progress
@@ -57,6 +65,10 @@ type reply struct {
 	Round    roundReply
 	Part     part
 	Receipts map[uint64]*receipt
+
+	// The receiver notes these.
+	size   int
+	travel time.Duration // from the first byte to the last
 }
 
 // greeting is what a cluster tells the other one about itself.
@@ -66,6 +78,7 @@ type greeting struct {
 	Role              meta.PairRole
 	Generation        uint64
 	Version           uint32 // of the commands that all its nodes know
+	Key               []byte // its public one; see keys
 	Rescued           bool
 	Report            report
 }
@@ -86,10 +99,12 @@ type roundRequest struct {
 	Known         uint64         // see progress; with Index, later queues are opened unasked
 	Open          map[uint64]*holding
 	Close         []uint64
-	Budget        int    // bytes
-	Halted        uint64 // if not 0, the revision of the pairing under which the source must be at rest
-	Urgent        bool   // for a switchover; see queue.Feed.Finish
-	Rest          bool   // only what the holdings lack is wanted, for a rescue
+	Budget        int      // bytes
+	Room          int      // bytes of large blocks that the reader can hold; 0 if unknown
+	Absent        []string // the nodes that a switchover does without
+	Halted        uint64   // if not 0, the revision of the pairing under which the source must be at rest
+	Urgent        bool     // for a switchover; see queue.Feed.Finish
+	Rest          bool     // only what the holdings lack is wanted, for a rescue
 }
 
 type roundReply struct {
@@ -104,6 +119,7 @@ type part struct {
 	Failure string // the node has not taken part
 	Fresh   bool   // it has none of the earlier feeds
 	Busy    string // why it is not at rest
+	Full    bool   // a large block waits for a later round
 	Updates map[uint64]*update
 }
 

@@ -38,6 +38,8 @@ type feed struct {
 type round struct {
 	*roundReply
 	role     meta.PairRole      // of the source
+	version  uint32             // likewise
+	absent   []string           // see roundRequest
 	updates  map[uint64]*update // of queues with a feed
 	diverged []*meta.Queue
 	lagging  map[uint64]string
@@ -73,6 +75,9 @@ func (rd *reader) read(ctx context.Context, ask roundRequest) (*round, error) {
 	if ask.Token, ask.Number, ask.Close = rd.token, rd.number, rd.unwanted; rd.defs != nil {
 		ask.Index = rd.defs.Index()
 	}
+	if ask.Urgent {
+		ask.Absent = slices.Sorted(maps.Keys(rd.silent))
+	}
 	a, err := rd.ask(ctx, &request{Op: opRound, Round: ask})
 	if err != nil {
 		return nil, err
@@ -86,6 +91,7 @@ func (rd *reader) read(ctx context.Context, ask roundRequest) (*round, error) {
 		return nil, err
 	}
 	r := &round{roundReply: &a.Round, role: a.From.Role, updates: map[uint64]*update{}, lagging: map[uint64]string{}, changed: !rd.defs.SameDefinitions(before)}
+	r.version, r.absent = a.From.Version, ask.Absent
 	maps.DeleteFunc(rd.feeds, func(id uint64, f feed) bool {
 		q, p := rd.defs.QueueByID(id), r.Parts[f.node]
 		return q == nil || placeOf(q) != f.place || p == nil || p.Failure != "" || p.Fresh
@@ -93,6 +99,7 @@ func (rd *reader) read(ctx context.Context, ask roundRequest) (*round, error) {
 	rd.unwanted, rd.silent = nil, map[string]string{}
 	failures := map[uint64]string{}
 	for node, p := range r.Parts {
+		r.hurry = r.hurry || p.Full
 		if r.busy = cmp.Or(r.busy, p.Busy); p.Failure != "" {
 			rd.silent[node] = p.Failure
 		}

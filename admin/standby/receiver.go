@@ -58,9 +58,12 @@ func (s *Service) receive(ctx context.Context, r *request) (map[uint64]*receipt,
 	ctx, cancel := context.WithTimeout(ctx, storeTime-time.Second)
 	defer cancel()
 	receipts, work, limit := map[uint64]*receipt{}, apply, writers
-	if r.Op == opHold {
-		work, limit = hold, 4*readers
-	} else if r.Op == opAdopt {
+	switch r.Op {
+	case opHold:
+		work, limit = hold, s.readers()*s.readers()
+	case opSkip:
+		work = skip
+	case opAdopt:
 		work = adopt
 	}
 	for id := range r.Parcels {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -33,6 +34,8 @@ type Service struct {
 	Changing atomic.Int32
 	// Configuration may be replaced before the first call. At first it declares nothing.
 	Configuration Configuration
+	// Memory returns the node's memory limit in bytes. It may be replaced likewise.
+	Memory func() int64
 
 	broker *cluster.Broker
 	dialer *link.Dialer
@@ -41,6 +44,8 @@ type Service struct {
 
 	heard     atomic.Pointer[dated[greeting]]
 	unreached atomic.Pointer[dated[error]] // the outcome of this node's last greeting
+	refusals  refusals
+	answer    atomic.Pointer[answer]
 
 	sent    atomic.Pointer[meta.State] // the definitions of the last round that this node has cut
 	mu      tasks.Mutex                // held for a pass
@@ -54,7 +59,8 @@ type dated[T any] struct {
 
 // New returns the service of d.Broker. peers returns connections to the other nodes, by ID.
 func New(d *link.Dialer, peers func() map[string]grpc.ClientConnInterface, log *slog.Logger) *Service {
-	return &Service{Configuration: unconfigured{}, broker: d.Broker, dialer: d, peers: peers, log: log}
+	ample := func() int64 { return readers * readerMemory }
+	return &Service{Configuration: unconfigured{}, Memory: ample, broker: d.Broker, dialer: d, peers: peers, log: log}
 }
 
 // Kind returns the job that does the work of the cluster's role, on one node.
@@ -84,6 +90,9 @@ func (s *Service) run(ctx context.Context, _ *link.Reporter) error {
 		case p.Role == meta.Yielding && time.Now().After(p.Deadline):
 			err = s.resume(ctx, p)
 		case p.Role == meta.Yielding || p.Role == meta.Promoting:
+		case p.Role == meta.Primary && len(p.Unskipped) > 0:
+			err = s.skipLate(ctx, p)
+			s.greet(ctx, other, greetTime)
 		case p.Pending || time.Since(p.Since) > greetPause: // a new standby does not have the user yet
 			s.greet(ctx, other, silence)
 			pause = greetPause
@@ -95,11 +104,28 @@ func (s *Service) run(ctx context.Context, _ *link.Reporter) error {
 	return nil
 }
 
+// greet exchanges the roles. A login can fail or hang for many reasons, such as the delay after wrong
+// passwords. So the fence is tried as well, unless the greeting succeeds soon.
 func (s *Service) greet(ctx context.Context, other *partner, limit time.Duration) {
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if _, err := other.ask(bounded, &request{Op: opGreet}); ctx.Err() == nil {
+	var fencing sync.WaitGroup
+	defer fencing.Wait()
+	first := other.first
+	patience, hurry := context.WithTimeout(bounded, greetTime/4)
+	defer hurry()
+	fencing.Go(func() {
+		<-patience.Done()
+		if bounded.Err() == nil {
+			s.fence(bounded, first)
+		}
+	})
+	_, err := other.ask(bounded, &request{Op: opGreet})
+	if ctx.Err() == nil {
 		s.unreached.Store(&dated[error]{err, time.Now()})
+	}
+	if err == nil {
+		cancel()
 	}
 }
 
@@ -125,9 +151,9 @@ func (s *Service) Status() *adminv1.Standby {
 	if heard == nil || heard.value.Cluster != p.Partner || heard.value.Generation != p.Generation {
 		heard = &dated[greeting]{at: p.Since}
 	}
-	r := p.Report
+	r := p.reportIn(s.broker.State())
 	if out.PartnerRole = adminv1.StandbyRole(heard.value.Role); p.Role <= meta.Yielding {
-		r, out.MissingSince = heard.value.Report, timestampOf(p.Report.Until)
+		r, out.MissingSince = heard.value.Report, timestampOf(r.Until)
 		if u := s.unreached.Load(); u != nil && u.value != nil && time.Since(u.at) < 2*greetPause && u.at.Sub(p.Since) > greetPause {
 			r.Error = cmp.Or(r.Error, textOf(u.value))
 		} else if heard.value.Role == meta.Superseded {
@@ -135,6 +161,13 @@ func (s *Service) Status() *adminv1.Standby {
 		} else if time.Since(heard.at) > freshTime {
 			r.Error = "the standby has not been heard from"
 		}
+	}
+	if failure, remedy := s.refusals.describe(p); failure != "" {
+		out.Unauthenticated, r.Error, out.Remedy = true, failure, remedy
+	}
+	if remedy := p.Handover.remedy(); remedy != "" {
+		out.SwitchoverUndecided, out.Remedy = true, remedy
+		r.Error = undecidedText + ": " + cmp.Or(r.Error, "the other cluster does not answer")
 	}
 	out.CompleteUntil, out.Error, out.LaggingCount = timestampOf(r.Until), r.Error, uint32(r.Count)
 	if r.Until.IsZero() {

@@ -39,10 +39,13 @@ type session struct {
 	expiry        *time.Timer
 
 	// The rest describes the current round.
-	fresh  bool
-	began  time.Time // zero once it is finished
-	lastID uint64
-	left   atomic.Int64 // bytes
+	fresh   bool
+	began   time.Time // zero once it is finished
+	lastID  uint64
+	readers int
+	budget  int
+	large   *allowance
+	left    atomic.Int64 // bytes
 }
 
 // pass is this node's part in a pass of a round.
@@ -61,6 +64,8 @@ func (s *Service) pass(ctx context.Context, r *request, out *part) error {
 		if n.expiry.Reset(sessionTime); !ask.Rest {
 			s.hear(&r.From)
 		}
+		n.readers = s.readers()
+		n.budget, n.large = s.limits(ask)
 		return n.begin(ctx, ask)
 	}
 	if n == nil || n.token != ask.Token || n.number != ask.Number || n.began.IsZero() {
@@ -72,6 +77,10 @@ func (s *Service) pass(ctx context.Context, r *request, out *part) error {
 	}
 	if ask.Halted != 0 {
 		out.Busy = s.busy(ask.Halted)
+	}
+	if ask.Urgent {
+		linked := s.barAbsent(ask)
+		out.Busy = cmp.Or(out.Busy, linked)
 	}
 	return n.finish(ctx, ask, out)
 }
@@ -90,6 +99,17 @@ func (s *Service) busy(revision uint64) string {
 		return ""
 	}
 	return fmt.Sprintf("node '%s' %s", s.broker.Cluster().NodeName(s.broker.NodeID()), why)
+}
+
+// barAbsent says why a switchover cannot do without the absent nodes. Such a node may not know that its
+// cluster has stopped. If it came back, its clients' messages could be confirmed after the last round.
+func (s *Service) barAbsent(ask *roundRequest) string {
+	halted := ask.Halted
+	linked := s.broker.Leaders().Bar(ask.Absent, func() bool { return s.broker.State().Pairing().Revision == halted })
+	if len(linked) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("node '%s' does not answer, but is still connected: stop it", s.broker.Cluster().NodeName(linked[0]))
 }
 
 // newSession replaces the session. mu is held.
@@ -130,7 +150,7 @@ func (n *session) drop(id uint64) {
 func (n *session) add(id uint64, h *holding) *source {
 	n.drop(id)
 	if e := n.broker.Engine(id); e != nil && e.Def.Lasts(meta.ThroughStandby) {
-		n.sources[id] = &source{Engine: e, holding: h}
+		n.sources[id] = &source{Engine: e, holding: h, session: n}
 	}
 	return n.sources[id]
 }
@@ -147,8 +167,8 @@ func (n *session) filter(wanted func(*source) bool) (list []*source) {
 // begin is the first pass.
 func (n *session) begin(ctx context.Context, ask *roundRequest) error {
 	n.number, n.began, n.lastID = ask.Number, time.Now(), n.broker.State().LastID()
-	n.left.Store(int64(ask.Budget))
-	n.pins.Open(ask.Budget)
+	n.left.Store(int64(n.budget))
+	n.pins.Open(n.budget)
 	for _, id := range ask.Close {
 		n.drop(id)
 	}
@@ -162,7 +182,7 @@ func (n *session) begin(ctx context.Context, ask *roundRequest) error {
 	// Each queue gets an equal share first, so that a backlog does not hold up the others.
 	for first := true; len(list) > 0 && (first || n.share(1) > 0); first = false {
 		share := max(n.share(len(list)), block.TargetLen)
-		if err := each(list, readers, func(src *source) error {
+		if err := each(list, n.readers, func(src *source) error {
 			if src.holding != nil && time.Since(n.began) > commitTime {
 				src.fail(errors.New("it waits to be compared"))
 			} else {
@@ -172,7 +192,7 @@ func (n *session) begin(ctx context.Context, ask *roundRequest) error {
 		}); err != nil || ctx.Err() != nil {
 			return cmp.Or(err, ctx.Err())
 		}
-		list = slices.DeleteFunc(list, func(src *source) bool { return !src.behind })
+		list = slices.DeleteFunc(list, func(src *source) bool { return !src.more() })
 	}
 	return nil
 }
@@ -219,11 +239,11 @@ func (n *session) finish(ctx context.Context, ask *roundRequest, out *part) erro
 		src.fail(deposed[src.epoch()])
 	}
 	n.began = time.Now()
-	n.left.Store(max(n.left.Load(), int64(ask.Budget/2)))
+	n.left.Store(max(n.left.Load(), int64(n.budget/2)))
 	if err == nil {
 		others := n.filter(func(src *source) bool { return src.stream != nil || src.store != nil })
-		err = each(others, readers, func(src *source) error {
-			for more := true; more; more = src.behind && n.share(1) > 0 {
+		err = each(others, n.readers, func(src *source) error {
+			for more := true; more; more = src.more() && n.share(1) > 0 {
 				n.left.Add(-int64(src.readOther(ctx, min(n.share(1), maxRead), ask.Halted != 0)))
 			}
 			return nil
@@ -231,6 +251,7 @@ func (n *session) finish(ctx context.Context, ask *roundRequest, out *part) erro
 	}
 
 	out.Fresh, out.Updates = n.fresh, map[uint64]*update{}
+	out.Full = n.large.exceeded()
 	n.fresh, n.began = false, time.Time{}
 	for id, src := range n.sources {
 		u := src.take(ask.Halted != 0)

@@ -14,6 +14,7 @@ import (
 // source is a queue, stream or MQTT store of which a session reports the changes.
 type source struct {
 	*cluster.Engine
+	session *session
 	holding *holding // of the copy, until one of the feeds is opened
 	queue   *queue.Feed
 	stream  *streamFeed
@@ -22,7 +23,17 @@ type source struct {
 	// The rest describes the current round.
 	update       update
 	read, behind bool
+	refused      bool // the round has no room for its next block
 }
+
+// admit asks for the room for a block.
+func (src *source) admit(bytes int) bool {
+	src.refused = !src.session.large.admit(bytes)
+	return !src.refused
+}
+
+// more reports whether another read in this round would bring something.
+func (src *source) more() bool { return src.behind && !src.refused }
 
 // epoch identifies a term of a group's leader. It is zero for a classic queue.
 type epoch struct{ group, number uint64 }
@@ -101,6 +112,7 @@ func (src *source) begin(pins *queue.Pins, rest bool, limit int) (n int) {
 		err = src.open(pins, rest)
 	}
 	if src.read = true; src.queue != nil {
+		src.queue.Admit = src.admit
 		n, src.behind, err = src.queue.Read(limit)
 	} else if src.stream != nil {
 		src.stream.begin()
@@ -126,7 +138,7 @@ func (src *source) readOther(ctx context.Context, limit int, halted bool) (n int
 	switch c := &src.update.Content; {
 	case src.update.Failure != "":
 	case src.stream != nil:
-		n, src.behind, err = src.stream.read(limit)
+		n, src.behind, err = src.stream.read(limit, src.admit)
 	default:
 		u := cmp.Or(c.Store, new(mqttstore.Update))
 		if n, src.behind, err = src.store.Read(u, limit, halted); n > 0 && err == nil {
@@ -140,6 +152,7 @@ func (src *source) readOther(ctx context.Context, limit int, halted bool) (n int
 // take ends the round.
 func (src *source) take(halted bool) update {
 	u := src.update
+	src.refused = false
 	if src.stream != nil {
 		u.Content.Stream = src.stream.take()
 	}

@@ -28,7 +28,8 @@ type streamHolding struct {
 	Names       map[name]value
 }
 
-// streamUpdate appends Runs, which have no gap and end at Next, and trims to First.
+// streamUpdate appends Runs, which end at Next, and trims to First. Only those for a rescue may
+// leave out offsets.
 type streamUpdate struct {
 	From        uint64 // where the copy ends
 	First, Next uint64
@@ -43,14 +44,19 @@ type streamFeed struct {
 	has    streamHolding
 	update streamUpdate
 	end    uint64 // the messages that the names of the update account for
+	waits  int    // the bytes of the next read, if an earlier round had no room for them
 }
 
 func at(offset uint64) queue.Position { return queue.Position{Kind: queue.AtOffset, Offset: offset} }
 
 // lastOf returns the fingerprint of the message before an offset, or 0 if that cannot be read.
 func lastOf(s *stream.Stream, next uint64) uint64 {
-	a, err := s.Call(stream.Request{Op: stream.OpRead, From: at(max(next, 1) - 1), Limit: 1})
-	if err != nil || len(a.Runs) == 0 || a.Runs[0].First+1 != next {
+	if next == 0 {
+		return 0
+	}
+	last := s.Describe().Stats.Back(next, 1)
+	a, err := s.Call(stream.Request{Op: stream.OpRead, From: at(last), Limit: 1})
+	if err != nil || len(a.Runs) == 0 || a.Runs[0].First != last {
 		return 0
 	}
 	return queue.Fingerprint(a.Runs[0].Records, nil)
@@ -93,7 +99,7 @@ func (f *streamFeed) begin() {
 }
 
 // read adds messages to the update, unless limit is used up. It returns their bytes.
-func (f *streamFeed) read(limit int) (n int, behind bool, _ error) {
+func (f *streamFeed) read(limit int, admit func(bytes int) bool) (n int, behind bool, _ error) {
 	u := &f.update
 	a, err := f.s.Call(stream.Request{Op: stream.OpStats})
 	if len(u.Runs) == 0 {
@@ -102,13 +108,26 @@ func (f *streamFeed) read(limit int) (n int, behind bool, _ error) {
 	if err != nil || u.Next >= f.end || limit <= 0 {
 		return 0, u.Next < f.end, err
 	}
+	if !admit(f.waits) {
+		return 0, true, nil
+	}
 	if a, err = f.s.Call(stream.Request{Op: stream.OpRead, From: at(u.Next), Packed: f.packed}); err != nil {
 		return 0, true, err
 	}
+	size := 0
+	for _, run := range a.Runs {
+		size += len(run.Records)
+	}
+	if f.waits == 0 && !admit(size) {
+		f.waits = size
+		return 0, true, nil
+	}
+	f.waits = 0
 	for _, run := range append(a.Runs, stream.Run{First: a.Offset}) {
-		if run.First > u.Next { // retention has overtaken the copy
-			u.Runs, u.Next = nil, run.First
+		if run.First > u.Next && f.packed { // retention has overtaken the copy
+			u.Runs = nil
 		}
+		u.Next = max(u.Next, run.First)
 		if run.Count > 0 {
 			u.Runs, u.Next, n = append(u.Runs, run), run.First+backup.Offsets(run.Records), n+len(run.Records)
 		}

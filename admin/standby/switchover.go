@@ -25,6 +25,36 @@ const (
 
 var errUnpaired = refusef("this cluster has no primary and no standby: see brokerctl standby follow")
 
+// handover is the last step of a switchover. The primary steps down first, so there is none if its
+// answer is lost. Neither cluster can then tell whether the other one serves.
+type handover struct {
+	At        time.Time
+	Successor bool // this cluster was to become the primary
+}
+
+const undecidedText = "the switchover was cut off, and it may be that neither cluster serves"
+
+// remedy names the command that ends a handover which is stuck, or returns "". h may be nil. Both
+// clusters name the same site, so that two operators do not make two primaries.
+func (h *handover) remedy() string {
+	if h == nil || time.Since(h.At) < passTime {
+		return ""
+	}
+	if h.Successor {
+		return "unless the other cluster serves, run brokerctl standby promote --force here"
+	}
+	return "run brokerctl standby promote --force on the other cluster, or here if that one is lost"
+}
+
+// endHandover notes that the other cluster has answered as the primary.
+func (s *Service) endHandover(ctx context.Context, p *pair) error {
+	if p.Handover == nil {
+		return nil
+	}
+	p.Handover = nil
+	return s.store(ctx, p)
+}
+
 // SwitchOver makes this standby the primary. It reports whether it was not before.
 func (s *Service) SwitchOver(ctx context.Context, timeout time.Duration) (changed bool, _ error) {
 	if timeout < 0 || timeout > maxSwitchTime {
@@ -47,6 +77,9 @@ func (s *Service) SwitchOver(ctx context.Context, timeout time.Duration) (change
 	}
 	for p = s.pair(); p.Role != meta.Primary; p = s.pair() {
 		if time.Since(p.Deadline) > passTime {
+			if remedy := p.Handover.remedy(); remedy != "" {
+				return false, status.Errorf(codes.Aborted, "%s: %s", undecidedText, remedy)
+			}
 			return false, status.Errorf(codes.Aborted, "the switchover has not finished, and can be repeated (a lost primary needs standby promote): %s",
 				cmp.Or(p.Failure, p.Report.Error, "the time is over"))
 		} else if !tasks.Sleep(ctx, pollPause) {
@@ -76,6 +109,10 @@ func (f *follower) switchOver(ctx context.Context) error {
 			return err
 		}
 	}
+	f.pair.Handover = &handover{At: time.Now(), Successor: true}
+	if err := f.s.store(ctx, f.pair); err != nil {
+		return err
+	}
 	own := f.s.broker.State()
 	_, err = f.ask(ctx, &request{Op: opDemote, Revision: yielded.Revision, Progress: progress{Report: report{Until: f.pair.Report.Until},
 		Known: own.LastID(), CutKnown: own.LastID(), Seen: f.s.broker.Meta().Hash(own.Index())}})
@@ -104,10 +141,12 @@ func (f *follower) obstacle(r *round) string {
 	// A halted queue takes such messages whatever its limit.
 	maps.DeleteFunc(r.lagging, func(_ uint64, why string) bool { return why == relayLag && f.halted == 0 })
 	switch {
-	case len(f.silent) > 0:
-		return "it needs all nodes of the primary: " + slices.Min(slices.Collect(maps.Values(f.silent)))
+	case len(f.silent) > 0 && r.version < meta.FeatureFence:
+		return "the primary's release needs all of its nodes: " + slices.Min(slices.Collect(maps.Values(f.silent)))
 	case len(r.lagging) > 0:
 		return f.laggards(r)[0].String()
+	case !slices.Equal(slices.Sorted(maps.Keys(f.silent)), r.absent):
+		return "nodes of the primary come and go"
 	case len(f.unconverted()) > 0:
 		return "a queue is being converted"
 	case f.halted != 0 && (r.changed || !f.defined()):
@@ -147,6 +186,7 @@ func (s *Service) demote(ctx context.Context, p *pair, r *request) error {
 		return refusef("it has ended the switchover")
 	}
 	p.Generation, p.Deadline, p.Forced, p.Replaced, p.progress = p.Generation+1, time.Time{}, false, "", r.Progress
+	p.Handover, p.Census, p.Unskipped = &handover{At: time.Now()}, censusOf(s.broker.State()), nil
 	p.CutOwn = s.broker.State().LastID()
 	return s.become(ctx, p, meta.Standby)
 }

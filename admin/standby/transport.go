@@ -1,14 +1,11 @@
 package standby
 
 import (
-	"bufio"
 	"cmp"
 	"context"
-	"encoding/gob"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -17,7 +14,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/contain"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -25,24 +24,16 @@ const (
 	pieceLen = 64 << 10
 	// silence is how long a call may pass nothing. It exceeds the passes of a round together.
 	silence = 20 * time.Second
+	// resumeTime is how long a call tries to get the rest of its answer after a broken connection.
+	resumeTime = 5 * time.Second
 )
 
 var errSilent = status.Error(codes.Unavailable, "it does not answer")
 
-// pipe carries an encoded request or reply in pieces, because a message can exceed any limit of gRPC.
+// pipe reads a request or reply. That comes in pieces, because a message can exceed any limit of gRPC.
 type pipe struct {
-	send    func([]byte) error
 	receive func() ([]byte, error)
 	rest    []byte
-}
-
-func (p *pipe) Write(b []byte) (int, error) {
-	for piece := range slices.Chunk(b, pieceLen) {
-		if err := p.send(piece); err != nil {
-			return 0, err
-		}
-	}
-	return len(b), nil
 }
 
 func (p *pipe) Read(b []byte) (n int, err error) {
@@ -54,16 +45,12 @@ func (p *pipe) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-func (p *pipe) encode(v any) error {
-	w := bufio.NewWriter(p)
-	if err := gob.NewEncoder(w).Encode(v); err != nil {
-		return err
+// call sends a request to a node of either cluster. apart says that the node can read cargo.
+func call(ctx context.Context, conn grpc.ClientConnInterface, r *request, apart bool) (*reply, error) {
+	out, err := encode(r, apart)
+	if err != nil {
+		return nil, err
 	}
-	return w.Flush()
-}
-
-// call sends a request to a node of either cluster.
-func call(ctx context.Context, conn grpc.ClientConnInterface, r *request) (*reply, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	idle := time.AfterFunc(silence, func() { cancel(errSilent) })
@@ -72,48 +59,70 @@ func call(ctx context.Context, conn grpc.ClientConnInterface, r *request) (*repl
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
-	p := &pipe{send: func(b []byte) error {
+	err = out.send(0, func(b []byte) error {
 		defer idle.Reset(silence)
-		return s.Send(&adminv1.ReplicateRequest{Blocks: b})
-	}, receive: func() ([]byte, error) {
-		defer idle.Reset(silence)
-		m, err := s.Recv()
-		return m.GetBlocks(), err
-	}}
-	err = p.encode(r)
+		return s.Send(&adminv1.ReplicateRequest{Blocks: b, ReadsCargo: true})
+	})
 	if err == nil {
 		err = s.CloseSend()
 	}
 	if err != nil && err != io.EOF { // after io.EOF, Recv has the cause
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
-	a := new(reply)
-	if err := gob.NewDecoder(p).Decode(a); err != nil {
+	a, in := new(reply), download{conn: conn, call: s}
+	err = decode(&pipe{receive: func() ([]byte, error) {
+		defer idle.Reset(silence)
+		return in.receive(ctx)
+	}}, a)
+	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
+	a.size, a.travel = in.size, time.Since(in.began)
 	return a, nil
 }
 
-// Serve answers a call of Replicate. member says that a node of this cluster has made it.
-func (s *Service) Serve(call adminv1.StandbyService_ReplicateServer, member bool) error {
-	p := &pipe{send: func(b []byte) error {
-		return call.Send(&adminv1.ReplicateResponse{Blocks: b})
-	}, receive: func() ([]byte, error) {
-		m, err := call.Recv()
-		return m.GetBlocks(), err
-	}}
-	r, answer := new(request), s.answerPartner
-	if err := gob.NewDecoder(p).Decode(r); err != nil {
-		return status.Errorf(codes.InvalidArgument, "the request cannot be read: %v", err)
+// download receives the pieces of an answer, over as many connections as it takes.
+type download struct {
+	conn  grpc.ClientConnInterface
+	call  adminv1.StandbyService_ReplicateClient
+	next  *adminv1.AnswerPlace // nil unless the answer can be resumed
+	size  int                  // bytes so far
+	began time.Time            // when the first piece came
+}
+
+func (d *download) receive(ctx context.Context) ([]byte, error) {
+	m, err := d.call.Recv()
+	for broken := time.Now(); d.next != nil && status.Code(err) == codes.Unavailable; {
+		if time.Since(broken) > resumeTime || !tasks.Sleep(ctx, pollPause) {
+			break
+		}
+		if d.call, err = askForRest(ctx, d.conn, d.next); err == nil {
+			m, err = d.call.Recv()
+		}
 	}
-	if member {
-		answer = s.answerMember
+	if d.size == 0 {
+		d.began = time.Now()
 	}
-	a, err := answer(call.Context(), r)
+	d.next = m.GetNext()
+	d.size += len(m.GetBlocks())
+	return m.GetBlocks(), err
+}
+
+func askForRest(ctx context.Context, conn grpc.ClientConnInterface, from *adminv1.AnswerPlace) (adminv1.StandbyService_ReplicateClient, error) {
+	s, err := adminv1.NewStandbyServiceClient(conn).Replicate(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return p.encode(a)
+	_ = s.Send(&adminv1.ReplicateRequest{Resume: from}) // Recv has the cause
+	return s, s.CloseSend()
+}
+
+// connTo returns the connection to another node of this cluster, or nil if that cannot be reached.
+func (s *Service) connTo(node string) grpc.ClientConnInterface {
+	if node == s.broker.NodeID() || !s.broker.Cluster().Reachable(node) {
+		return nil
+	}
+	return s.peers()[node]
 }
 
 // askMember sends a request to a node of this cluster, which may be this one. Its errors name the node.
@@ -126,8 +135,8 @@ func (s *Service) askMember(ctx context.Context, node string, r *request) (a *re
 				done(a, err)
 			}()
 		})
-	} else if conn := s.peers()[node]; conn != nil && s.broker.Cluster().Reachable(node) {
-		a, err = call(ctx, conn, r)
+	} else if conn := s.connTo(node); conn != nil {
+		a, err = call(ctx, conn, r, s.broker.State().Knows(meta.FeatureCargo))
 	} else {
 		err = errors.New("it cannot be reached")
 	}

@@ -18,6 +18,9 @@ import (
 //
 // After an error the feed is useless. Errors: ErrUnavailable, and those of the log.
 type Feed struct {
+	// Admit, if set, may refuse Read a block of so many bytes. It must not block.
+	Admit func(bytes int) bool
+
 	q    *Queue
 	pins *Pins
 	// dirty is set by a change before that looks at pins. The caller opens pins before it looks at
@@ -222,7 +225,7 @@ func (f *Feed) usable() bool {
 	return f.q.source.feed == f && !f.q.life.ended() && !f.q.life.is(stateMoving)
 }
 
-// Read collects about limit bytes at most, and returns their number. If behind is set, another call
+// Read collects about limit bytes at most, and returns their number. If behind is set, a later call
 // collects more.
 func (f *Feed) Read(limit int) (n int, behind bool, _ error) {
 	var loaded *blockView
@@ -273,7 +276,7 @@ func (f *Feed) gather(loaded *blockView, n *int, limit int) (missing *blockView,
 			case b.dead || len(wanted) == 0 || (b.live() == 0 && b.letters().countRange(0, b.count-1) == 0):
 			case loaded != nil && loaded.base == b.base && loaded.count == b.count:
 				f.collect(b.base, loaded.buf, nil, loaded.sound(wanted))
-			case *n >= limit:
+			case *n >= limit, f.Admit != nil && !f.Admit(b.size):
 				return nil, true
 			case !b.resident():
 				return b.view(), true

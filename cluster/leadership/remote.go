@@ -59,3 +59,11 @@ func (l *Leaders) ledReplicated(id uint64) queue.Handle {
 	}
 	return nil
 }
+
+// Bar is peer.Service.Bar.
+func (l *Leaders) Bar(nodes []string, holds func() bool) (linked []string) {
+	if l.network == nil {
+		return nil
+	}
+	return l.service.Bar(nodes, holds)
+}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	amqp "github.com/rabbitmq/amqp091-go"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
@@ -198,4 +199,82 @@ func TestStandbyRefusesOldPrimary(t *testing.T) {
 	}
 	a.nodes[0].led("serves", nil)
 	b.nodes[0].led("serves", nil)
+}
+
+// TestStandbyUpgrade upgrades a pair of the first release with standbys, one site at a time. Each release
+// follows the other on the way.
+func TestStandbyUpgrade(t *testing.T) {
+	t.Parallel()
+	const firstWithStandby, size, backlog = "1581d0b4", 64 << 10, 64
+	old := goBuild(t, testproc.Checkout(t, firstWithStandby), "brokerd")
+	ctx, ca := t.Context(), newAuthority(t, t.TempDir(), "regions")
+	a, b := startRegion(ca, "a", old, 1), startRegion(ca, "b", old, 1)
+	queues := []string{"classic", "quorum", "stream"}
+	for _, kind := range queues {
+		a.ok(a.nodes[0].channel().QueueDeclare(kind, true, false, false, false, amqp.Table{"x-queue-type": kind}))
+	}
+	var want []string
+	put := func(r *region, bodies ...string) {
+		c := newConfirmer(t, r.nodes[0].dial(), len(queues))
+		for _, body := range bodies {
+			for _, queue := range queues {
+				c.publish(queue, []byte(body))
+			}
+		}
+		c.flush()
+		want = append(want, bodies...)
+	}
+	passed := func() (n int64) {
+		betweenRegions(a, b, func(p *testnet.Proxy) { n += p.Passed() })
+		return n
+	}
+	step := func(name string, primary, standby *region, do func()) {
+		before := passed()
+		do()
+		put(primary, name)
+		standby.awaitCopy()
+		n := passed() - before
+		t.Logf("%s: %d bytes", name, n)
+		if n >= size*backlog {
+			t.Errorf("%s has cost as much as the copy of a queue", name)
+		}
+	}
+	upgrade := func(r *region) {
+		r.nodes[0].stop()
+		r.nodes[0].proc.Program = executable
+		r.nodes[0].start()
+		r.awaitStatus("the admin API", func(*adminv1.Standby) bool { return true })
+	}
+	put(a, slices.Repeat([]string{strings.Repeat("x", size)}, backlog)...)
+	b.follow(a)
+	if n := passed(); n < 3*size*backlog {
+		t.Fatalf("the first copy has cost only %d bytes, so another would go unnoticed", n)
+	}
+	step("the standby's upgrade", a, b, func() { upgrade(b) })
+	step("the switchover", b, a, func() { b.ok(b.api().SwitchOver(ctx, &adminv1.SwitchOverRequest{})) })
+	step("the switchover back", a, b, func() { a.ok(a.api().SwitchOver(ctx, &adminv1.SwitchOverRequest{})) })
+	step("the primary's upgrade", a, b, func() { upgrade(a) })
+	step("the finish", a, b, func() {
+		a.ok(adminv1.NewUpgradeServiceClient(a.admins[0]).FinishUpgrade(ctx, &adminv1.FinishUpgradeRequest{}))
+	})
+
+	// The pair has got the keys of its fence without another follow.
+	betweenRegions(a, b, (*testnet.Proxy).Cut)
+	promoted, err := b.api().PromoteStandby(ctx, &adminv1.PromoteStandbyRequest{Force: true})
+	if err != nil || len(promoted.GetWarnings()) > 0 {
+		t.Fatalf("the promotion: %v, error %v", promoted, err)
+	}
+	for _, queue := range queues[:2] {
+		if got := b.nodes[0].takeAll(queue); !slices.Equal(got, want) {
+			t.Errorf("%s has %.30q, want %.30q", queue, got, want)
+		}
+	}
+	if q, err := b.nodes[0].channel().QueueDeclarePassive("stream", true, false, false, false, nil); err != nil || q.Messages != len(want) {
+		t.Errorf("the stream has %d messages, want %d; error %v", q.Messages, len(want), err)
+	}
+	for _, r := range []*region{a, b} {
+		r.ok(adminv1.NewUserServiceClient(r.admins[0]).DeleteUser(ctx, &adminv1.DeleteUserRequest{Name: "guest"}))
+	}
+	betweenRegions(a, b, (*testnet.Proxy).Mend)
+	a.refusesAs(adminv1.StandbyRole_STANDBY_ROLE_SUPERSEDED)
 }

@@ -10,7 +10,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/brokerd/brokerd/admin/backup"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testdir"
 	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -79,7 +81,7 @@ func TestPromotionAndRescue(t *testing.T) {
 			a.expect(queue, "stranded")
 		}
 		a.expect("q", "old")
-		a.equal("stream", a.read("stream"), "[0=copied 1=fresh 2=stranded]")
+		a.equal("stream", a.read("stream"), "[0=copied 4000000001=fresh 4000000002=stranded]")
 		a.equal("retained", a.retained("r/#"), "[copied stranded]")
 		a.equal("the exchange was merged", strings.Contains(a.export(), "unmerged"), false)
 	})
@@ -129,13 +131,15 @@ func TestDetachedStandbyLeavesPrimaryAlone(t *testing.T) {
 	})
 }
 
-func TestSwitchoverNeedsAllNodes(t *testing.T) {
+func TestSwitchoverNeedsAllDurableQueues(t *testing.T) {
 	testwait.Long(t)
 	simulate(t, func(t *testing.T) {
 		a, b := startSource(t, 3), startSite(t, 1)
 		down := a.Nodes[2]
 		a.declare("q", "quorum", nil)
 		a.put("q", "before")
+		a.declare("far", "classic", nil)
+		a.ok(a.admin.MoveQueue(a.ctx, &adminv1.MoveQueueRequest{Vhost: "/", Name: "far", Node: down.Name}))
 		b.follow(a)
 		down.Kill()
 		_, err := b.pair.SwitchOver(b.ctx, &adminv1.SwitchOverRequest{Timeout: durationpb.New(10 * time.Second)})
@@ -177,5 +181,83 @@ func TestUnreachableQueueIsNamed(t *testing.T) {
 		b.promote()
 		b.expect("near", "1", "2")
 		b.expect("far", "1")
+	})
+}
+
+// restored backs a site up, and restores that into a new one.
+func (s *site) restored() (_ *site, _ backup.Info, warnings string) {
+	s.t.Helper()
+	dir := testdir.New(s.t)
+	s.ok(backup.Create(s.ctx, s.admin, dir, backup.CreateOptions{Warn: func(w string) { warnings += w }}))
+	saved, err := backup.Open(dir)
+	s.must(err)
+	s.must(saved.Verify(s.ctx, func(int, int) {}))
+	to := startSite(s.t, 1)
+	to.ok(saved.Restore(to.ctx, to.admin, backup.RestoreOptions{}))
+	return to, saved.Info, warnings
+}
+
+func TestPromotionReusesNoOffset(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		a.declare("s", "stream", nil)
+		a.put("s", "copied")
+		b.awaitCopy()
+		between(a, b, (*testnet.Proxy).Cut)
+		a.put("s", "read")
+		b.promote()
+		b.must(b.Nodes[0].Stop())
+		b.must(b.StartAll())
+		b.put("s", "x", "y")
+
+		ch := b.channel()
+		b.must(ch.Qos(10, 0, false))
+		resumed, err := ch.Consume("s", "", false, false, false, false, amqp.Table{"x-stream-offset": 2})
+		b.must(err)
+		b.equal("the first message of a reader that resumes", string((<-resumed).Body), "x")
+		c, info, _ := b.restored()
+		b.equal("messages in the backup", info.Messages, 1+3)
+		for _, s := range []*site{b, c} {
+			s.equal("stream", s.read("s"), "[0=copied 4000000001=x 4000000002=y]")
+			q, err := s.channel().QueueDeclarePassive("s", true, false, false, false, nil)
+			s.must(err)
+			s.equal("count", q.Messages, 3)
+		}
+	})
+}
+
+func TestPromotionAfterRemovedNodeNamesNoInstant(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startSource(t, 1), startSite(t, 3)
+		lost := b.Nodes[2]
+		for _, queue := range []string{"p", "q", "r"} { // one for each node
+			withOne(nil)(a, queue, "classic")
+		}
+		b.follow(a)
+		a.Nodes[0].Kill()
+		lost.Kill()
+		time.Sleep(15 * time.Second)
+		b.ok(b.admin.RemoveNode(b.ctx, &adminv1.RemoveNodeRequest{Node: lost.Name, Force: true}))
+		b.equal("the status has an instant", b.status().GetCompleteUntil() != nil, false)
+		r, err := b.pair.PromoteStandby(b.ctx, &adminv1.PromoteStandbyRequest{Force: true})
+		b.must(err)
+		if r.GetStandby().GetMissingSince() != nil || !strings.Contains(strings.Join(r.GetWarnings(), ""), "removed node") {
+			t.Errorf("got %v, want a warning and no instant", r)
+		}
+	})
+}
+
+func TestBackupOfStaleStandbyHasItsAge(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		withOne(amqp.Table{"x-message-ttl": 30_000})(a, "brief", "classic")
+		b.awaitCopy()
+		a.Nodes[0].Kill()
+		time.Sleep(40 * time.Second)
+		c, info, warnings := b.restored()
+		b.equal("date", info.Created, b.status().GetCompleteUntil().AsTime())
+		b.equal("it warns", strings.Contains(warnings, "behind its primary"), true)
+		c.expect("brief", "m")
 	})
 }

@@ -2,10 +2,14 @@ package management
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/brokerd/brokerd/node/config"
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testnet"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -97,5 +101,57 @@ func TestIdleQueuesCauseNoTraffic(t *testing.T) {
 		if many := idle(); few == 0 || many >= few+few/rounds+queues*rounds {
 			t.Errorf("%d idle seconds cost %d bytes with one queue, and %d with %d more", rounds, few, many, queues)
 		}
+	})
+}
+
+// The link breaks more often than one of the messages takes.
+func TestCopyAdvancesOverBreakingLink(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		const rate, size = 500_000, 3 << 20
+		a, b := startSource(t, 3), startSite(t, 1)
+		b.follow(a)
+		between(a, b, (*testnet.Proxy).Cut)
+		for _, kind := range []string{"classic", "stream"} {
+			a.declare(kind, kind, nil)
+			a.put(kind, noise(0, size))
+		}
+		between(a, b, func(p *testnet.Proxy) { p.Throttle(rate) })
+		for i, begin := 0, time.Now(); !b.status().GetCompleteUntil().AsTime().After(begin); i++ {
+			if i == 15 {
+				t.Fatalf("the copy does not advance: %v", b.status())
+			}
+			way := a.proxies[i%len(a.proxies)] // each time to another node
+			way.Mend()
+			time.Sleep(3 * time.Second)
+			way.Cut()
+		}
+		b.promote()
+		b.expect("classic", noise(0, size))
+		b.equal("the stream is whole", slices.Equal(b.read("stream"), []string{"0=" + noise(0, size)}), true)
+	})
+}
+
+// Each message exceeds the room of a round, so that the nodes take turns.
+func TestRoundCarriesOneHugeMessage(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		const size = 3 << 20
+		a, b := startSource(t, 3), startSite(t, 1, func(c *config.Config) { c.Memory.Limit = 128 << 20 })
+		for i, n := range a.Nodes {
+			a.declare(n.Name, "classic", nil)
+			if i > 0 {
+				a.ok(a.admin.MoveQueue(a.ctx, &adminv1.MoveQueueRequest{Vhost: "/", Name: n.Name, Node: n.Name}))
+			}
+			a.put(n.Name, noise(i, size))
+		}
+		a.declare("s", "stream", nil)
+		a.put("s", noise(0, size))
+		between(a, b, func(p *testnet.Proxy) { p.Throttle(size) })
+		b.must(b.tryFollow(a.url()))
+		for left := uint32(3); left > 0; left-- {
+			b.await(fmt.Sprint(left, " lagging queues"), func(st *adminv1.Standby) bool { return st.GetLaggingCount() == left })
+		}
+		b.awaitCopy()
 	})
 }

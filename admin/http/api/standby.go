@@ -30,5 +30,6 @@ func getStandby(c *call) (any, error) {
 	return obj("role", roleName(s.GetRole(), "none"), "generation", s.GetGeneration(), "partner", s.GetPartner(),
 		"partner_role", roleName(s.GetPartnerRole(), "unknown"), "complete_until", instant(s.GetCompleteUntil()),
 		"lag_seconds", s.GetLag().AsDuration().Seconds(), "error", s.GetError(), "rescue_pending", s.GetRescuePending(),
-		"missing_since", instant(s.GetMissingSince()), "lagging_count", s.GetLaggingCount(), "lagging", lagging), nil
+		"missing_since", instant(s.GetMissingSince()), "lagging_count", s.GetLaggingCount(), "lagging", lagging,
+		"remedy", s.GetRemedy()), nil
 }

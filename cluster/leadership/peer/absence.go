@@ -167,7 +167,7 @@ func (n *absentee) keep(h queue.Handle, l leftovers) (rest leftovers) {
 // clientsGone reports whether there is no reason to wait for the node's clients.
 func (n *absentee) clientsGone() bool {
 	o := n.svc.opts.Outages
-	return o == nil || n.svc.ctx.Err() != nil || !o.KeepsClients(n.node)
+	return o == nil || n.svc.ctx.Err() != nil || !o.KeepsClients(n.node) || n.svc.bars(n.node)
 }
 
 // watch ends the absences that no claim ends. It returns when none is left.

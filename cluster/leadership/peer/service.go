@@ -80,6 +80,7 @@ type Service struct {
 	mu        sync.Mutex
 	links     map[string]*serverLink // by node
 	absentees map[string]*absentee   // likewise
+	bar       bar
 	closed    bool
 	work      sync.WaitGroup // counts links and their goroutines
 }
@@ -206,6 +207,10 @@ func (v *Service) begin(node string, version uint32, framer *framer) (*serverLin
 	if v.closed {
 		v.mu.Unlock()
 		return nil, errGoingDown
+	}
+	if v.bar.covers(node) {
+		v.mu.Unlock()
+		return nil, errBarred
 	}
 	old := v.links[node]
 	v.links[node] = s

@@ -54,7 +54,7 @@ var laggingColumns = output.Columns[*adminv1.LaggingQueue]{
 }
 
 func pairObject(s *adminv1.Standby, more ...output.Member) output.Object {
-	return append(output.Object{
+	o := append(output.Object{
 		{Name: "role", Value: roleOf(s)},
 		{Name: "generation", Value: s.GetGeneration()},
 		{Name: "partner", Value: s.GetPartner()},
@@ -67,6 +67,7 @@ func pairObject(s *adminv1.Standby, more ...output.Member) output.Object {
 		{Name: "lagging_count", Value: s.GetLaggingCount()},
 		{Name: "lagging", Value: laggingColumns.Objects(s.GetLagging())},
 	}, more...)
+	return append(o, output.Member{Name: "remedy", Value: s.GetRemedy()})
 }
 
 // report is done for several lines.
@@ -199,7 +200,7 @@ func checkLag(s *adminv1.Standby, limit time.Duration) error {
 var standbySwitchover = Verb{
 	Use: "switchover", Short: "Make this standby the primary, and the primary its standby, without loss",
 	Long: "switchover runs on the standby. The primary disconnects its clients, the rest is copied, and the clusters swap their roles.\n" +
-		"It needs all nodes of the primary. If it is interrupted, run it again.",
+		"It needs a majority of the primary's nodes, and all durable queues. If it is interrupted, run it again.",
 	Example: "brokerctl standby switchover",
 	Flags: func(fs *pflag.FlagSet) {
 		fs.Var(new(Duration(30*time.Second)), "max-outage", "give up after this time, and let the primary serve again")
@@ -236,6 +237,7 @@ var standbyPromote = Verb{
 		if stop(); err != nil {
 			return err
 		}
+		c.WarnAll(r.GetWarnings())
 		s, lines := r.GetStandby(), []string{"This cluster is the primary now."}
 		if !r.GetChanged() {
 			lines[0] = "Nothing was changed: this cluster is the primary."

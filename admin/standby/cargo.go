@@ -1,0 +1,167 @@
+package standby
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/gob"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+)
+
+// The cargo of a request or reply is its messages. gob would copy them several times on each side, so
+// they follow the other fields as they are:
+//
+//	cargoMark | the other fields | the lengths of the cargo's pieces | the pieces
+//
+// No gob begins with cargoMark. A release that does not know the form therefore refuses it.
+const (
+	cargoMark = 0x80
+	// maxPiece exceeds the largest message.
+	maxPiece = 1 << 30
+)
+
+// carrier is a request or a reply.
+type carrier interface {
+	// cargo lists the pieces. Their order is a part of the protocol.
+	cargo() []*[]byte
+}
+
+func (r *request) cargo() (list []*[]byte) {
+	for _, id := range slices.Sorted(maps.Keys(r.Parcels)) {
+		list = r.Parcels[id].Content.appendCargo(list)
+	}
+	return list
+}
+
+func (a *reply) cargo() []*[]byte {
+	list := a.Part.appendCargo(nil)
+	for _, node := range slices.Sorted(maps.Keys(a.Round.Parts)) {
+		list = a.Round.Parts[node].appendCargo(list)
+	}
+	return list
+}
+
+func (p *part) appendCargo(list []*[]byte) []*[]byte {
+	for _, id := range slices.Sorted(maps.Keys(p.Updates)) {
+		list = p.Updates[id].Content.appendCargo(list)
+	}
+	return list
+}
+
+func (c content) appendCargo(list []*[]byte) []*[]byte {
+	switch {
+	case c.Queue != nil:
+		for i := range c.Queue.Blocks {
+			list = append(list, &c.Queue.Blocks[i].Records, &c.Queue.Blocks[i].Tail)
+		}
+	case c.Stream != nil:
+		for i := range c.Stream.Runs {
+			list = append(list, &c.Stream.Runs[i].Records)
+		}
+	case c.Store != nil:
+		for i := range c.Store.Retained {
+			list = append(list, &c.Store.Retained[i].Record)
+		}
+	}
+	return list
+}
+
+// encoded is a request or reply as it travels. It shares the memory of the messages.
+type encoded [][]byte
+
+// encode uses plain gob unless apart is set. No other goroutine may use the cargo of v meanwhile.
+func encode(v carrier, apart bool) (encoded, error) {
+	var head bytes.Buffer
+	fields := gob.NewEncoder(&head)
+	var cargo []*[]byte
+	if apart {
+		cargo = v.cargo()
+	}
+	if len(cargo) == 0 {
+		err := fields.Encode(v)
+		return encoded{head.Bytes()}, err
+	}
+	out, lengths := make(encoded, 1+len(cargo)), make([]uint32, len(cargo))
+	for i, piece := range cargo {
+		out[1+i], lengths[i] = *piece, uint32(len(*piece))
+		*piece = nil
+	}
+	head.WriteByte(cargoMark)
+	err := fields.Encode(v)
+	if err == nil {
+		err = fields.Encode(lengths)
+	}
+	for i, piece := range cargo {
+		*piece = out[1+i]
+	}
+	out[0] = head.Bytes()
+	return out, err
+}
+
+func (e encoded) size() (n int) {
+	for _, b := range e {
+		n += len(b)
+	}
+	return n
+}
+
+// send passes on the bytes from an offset on, at most pieceLen at a time. It reuses their buffer.
+func (e encoded) send(offset uint64, to func([]byte) error) error {
+	buffer := make([]byte, 0, min(e.size(), pieceLen))
+	for _, b := range e {
+		skipped := min(offset, uint64(len(b)))
+		b, offset = b[skipped:], offset-skipped
+		for len(b) > 0 {
+			if len(buffer) == cap(buffer) {
+				if err := to(buffer); err != nil {
+					return err
+				}
+				buffer = buffer[:0]
+			}
+			n := min(len(b), cap(buffer)-len(buffer))
+			buffer, b = append(buffer, b[:n]...), b[n:]
+		}
+	}
+	return to(buffer)
+}
+
+var errCargo = errors.New("its messages do not match its other fields")
+
+// decode reads either form.
+func decode(from io.Reader, v carrier) error {
+	r := bufio.NewReader(from) // gob does not read ahead in this
+	first, err := r.Peek(1)
+	if err != nil {
+		return err
+	}
+	fields := gob.NewDecoder(r)
+	if first[0] != cargoMark {
+		return fields.Decode(v)
+	}
+	_, _ = r.Discard(1) // it is buffered
+	if err := fields.Decode(v); err != nil {
+		return err
+	}
+	var lengths []uint32
+	if err := fields.Decode(&lengths); err != nil {
+		return err
+	}
+	cargo := v.cargo()
+	if len(cargo) != len(lengths) {
+		return errCargo
+	}
+	for i, n := range lengths {
+		if n > maxPiece {
+			return errCargo
+		}
+		if n > 0 { // a block without a tail has nil
+			*cargo[i] = make([]byte, n)
+		}
+		if _, err := io.ReadFull(r, *cargo[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,51 @@
+package standby
+
+import (
+	"slices"
+	"time"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+)
+
+// census is what a standby consisted of at its last complete round. The removal of a node takes copies
+// along, and only the next round would notice that. After a disaster there is none.
+type census struct {
+	Nodes  []string
+	LastID uint64
+	Queues int // that are copies, up to LastID
+}
+
+func censusOf(s *meta.State) *census {
+	c := &census{LastID: s.LastID()}
+	for n := range s.Nodes() {
+		c.Nodes = append(c.Nodes, n.Name)
+	}
+	c.Queues = c.count(s)
+	return c
+}
+
+func (c *census) count(s *meta.State) (n int) {
+	for q := range s.AllQueues() {
+		if q.ID <= c.LastID && q.Lasts(meta.ThroughStandby) {
+			n++
+		}
+	}
+	return n
+}
+
+// lost returns how many of the copies may have gone with a node. c may be nil.
+func (c *census) lost(s *meta.State) int {
+	if c == nil || !slices.ContainsFunc(c.Nodes, func(id string) bool { return s.Node(id) == nil }) {
+		return 0
+	}
+	return c.Queues - c.count(s)
+}
+
+// reportIn returns the report without an instant that no longer holds in s.
+func (p *progress) reportIn(s *meta.State) report {
+	r := p.Report
+	if p.Census.lost(s) > 0 {
+		r.Until = time.Time{}
+	}
+	return r
+}
