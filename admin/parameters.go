@@ -27,7 +27,7 @@ func (svc *parameterService) ListParameters(ctx context.Context, r *adminv1.List
 		switch {
 		case m.VHost == "" && !c.has(monitoring), m.VHost != "" && (r.GetGlobal() || !sees(m.VHost)), staticShovels(ctx, m) != nil:
 			return false
-		case m.UndoGuard() != nil: // it shows in the settings of its queue
+		case m.Hidden():
 			return false
 		}
 		return f.match(m.Name) && (r.GetComponent() == "" || m.Component == r.GetComponent())

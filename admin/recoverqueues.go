@@ -125,6 +125,9 @@ func (svc *memberService) recoverOn(ctx context.Context, node string, group uint
 	if err != nil {
 		return err
 	}
+	if err := svc.broker.Cluster().NotifyStandbyOfLoss(ctx, func(q *meta.Queue) bool { return q.Group == group }); err != nil {
+		return err
+	}
 	if conn == nil {
 		return svc.broker.Leaders().Replicas().Recover(ctx, group)
 	}

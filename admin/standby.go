@@ -85,7 +85,7 @@ func (svc *standbyService) RescueMessages(ctx context.Context, _ *adminv1.Rescue
 }
 
 func (svc *standbyService) HandBack(ctx context.Context, r *adminv1.HandBackRequest) (*adminv1.HandBackResponse, error) {
-	return adminv1.UnimplementedStandbyServiceServer{}.HandBack(ctx, r)
+	return svc.pair.HandBack(ctx, r.GetDiscard())
 }
 
 func (svc *standbyService) DetachStandby(ctx context.Context, _ *adminv1.DetachStandbyRequest) (*adminv1.DetachStandbyResponse, error) {

@@ -154,6 +154,10 @@ func (svc *undoService) EraseKept(ctx context.Context, r *adminv1.EraseKeptReque
 	if err != nil && !errors.Is(err, errNotHandedOver) {
 		return nil, toStatus(err)
 	}
+	named := cmp.Or(access.State().Queue(name.VHost.Name, name.Queue), &meta.Queue{VHost: name.VHost.Name, Name: name.Queue})
+	if err := svc.broker.Cluster().NotifyStandby(ctx, meta.UndoErased, named); err != nil {
+		return nil, toStatus(err)
+	}
 	list, _ := svc.broker.Undo().Bins().List(ctx, keptUnder(name)) // what cannot be counted can still be erased
 	out := &adminv1.EraseKeptResponse{}
 	for _, e := range list {

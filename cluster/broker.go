@@ -137,6 +137,8 @@ type Options struct {
 	// StampFile is as in membership.Options. StoreWrites counts the writes of Store, and may be nil.
 	StampFile   string
 	StoreWrites func() uint64
+	// StoreLost says that the opening of Store has found messages missing.
+	StoreLost bool
 	// Machine may delay the writes of the metadata and of replicated queues.
 	Machine machine.Machine
 	// Opened receives the Broker before it joins the cluster, for callers that need the cluster's
@@ -311,6 +313,7 @@ func (b *Broker) open(ctx context.Context) error {
 	if err := b.leaders.EndDraining(ctx); err != nil {
 		return fmt.Errorf("cluster: taking node %s back into service: %w", b.opts.NodeID, err)
 	}
+	b.admitLosses(ctx)
 	b.mqtt.startHub(ctx)
 	if err := b.start(); err != nil {
 		return err

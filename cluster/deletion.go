@@ -49,8 +49,13 @@ func (d *deleter) deleteNow(ctx context.Context, actor string, q *meta.Queue, h 
 	command := d.command(q)
 	if ctx.Value(foreverKey{}) != nil {
 		command.Shelve = 0
+		err = d.finder.cluster.NotifyStandby(ctx, meta.QueueErased, q)
+	} else if leaderless { // the user may only be clearing away what is lost
+		err = d.finder.cluster.NotifyStandby(ctx, meta.QueueLost, q)
 	}
-	_, err = d.finder.cluster.ProposeAs(context.WithValue(ctx, messagesKey{}, messages), actor, command)
+	if err == nil {
+		_, err = d.finder.cluster.ProposeAs(context.WithValue(ctx, messagesKey{}, messages), actor, command)
+	}
 	switch {
 	case errors.Is(err, meta.ErrNoQueue): // deleted with its owner or vhost, or concurrently
 		return messages, d.awaitDeleted(q)

@@ -55,6 +55,21 @@ func (a *Access) Linger() (done func()) {
 // LastingID is ClusterID, but the same in both clusters of a pair.
 func (b *Broker) LastingID() string { return cmp.Or(b.State().Pairing().Founder, b.ClusterID()) }
 
+// admitLosses tells a standby of the queues that this node starts with less than they had. The next run
+// would not know of that any more.
+func (b *Broker) admitLosses(ctx context.Context) {
+	older := b.cluster.Missed() > 0 || b.cluster.RolledBack() != nil
+	if !older && !b.opts.StoreLost {
+		return
+	}
+	err := b.cluster.NotifyStandbyOfLoss(ctx, func(q *meta.Queue) bool {
+		return b.State().OnlyOn(q, b.opts.NodeID) && (older || q.Group == 0)
+	})
+	if err != nil {
+		b.log.Error("the standby cannot be told that this node has lost messages", "error", err)
+	}
+}
+
 // Engine is a queue that this node leads. It has either Queue or Stream.
 type Engine struct {
 	Def    *meta.Queue // as it was at the start of the engine

@@ -119,6 +119,9 @@ func (p *policies) withUndoDefaults(s *meta.State, q *meta.Queue, set *policy.Se
 	return &with
 }
 
+// UndoAge returns how long undo keeps messages under these settings, or 0.
+func UndoAge(set *policy.Settings) time.Duration { return ageOf(set.UndoAge) }
+
 func ageOf(text string) time.Duration {
 	ms, _ := policy.ParseAge(text) // 0 for off
 	return time.Duration(ms) * time.Millisecond

@@ -158,6 +158,13 @@ groups:
         annotations:
           summary: "The standby is {{ $value | humanizeDuration }} behind"
           description: "A promotion would lack the messages of that time. brokerctl standby status names the error and the queues that lag."
+      - alert: BrokerdStandbyKeepsLosses
+        expr: max without (instance, pod) (brokerd_standby_kept_queues) > 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The standby keeps what the primary has lost of {{ $value }} queues"
+          description: "Run brokerctl standby hand-back on the standby. Until then, new messages of those queues may have no copy."
       - alert: BrokerdStandbyRescuePending
         expr: max without (instance, pod) (brokerd_standby_rescue_pending) == 1
         for: 5m

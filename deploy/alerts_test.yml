@@ -203,6 +203,8 @@ tests:
     input_series:
       - {series: 'brokerd_standby_lag_seconds{namespace="fine", instance="a"}', values: "2x40"}
       - {series: 'brokerd_standby_rescue_pending{namespace="fine", instance="a"}', values: "0x40"}
+      - {series: 'brokerd_standby_kept_queues{namespace="fine", instance="a"}', values: "0x40"}
+      - {series: 'brokerd_standby_kept_queues{namespace="behind", instance="b"}', values: "2x40"}
       - {series: 'brokerd_standby_role{namespace="fine", instance="a", role="standby"}', values: "1x40"}
       - {series: 'rabbitmq_queue_messages_ready{namespace="fine", instance="a", queue="q"}', values: "2000+100x40"}
       - {series: 'rabbitmq_queue_consumers{namespace="fine", instance="a", queue="q"}', values: "0x40"}
@@ -218,5 +220,6 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="BrokerdStandbyBehind", namespace="behind"}', value: 1}
+          - {labels: '{alertname="BrokerdStandbyKeepsLosses", namespace="behind"}', value: 1}
           - {labels: '{alertname="BrokerdStandbyRescuePending", namespace="promoted"}', value: 1}
           - {labels: '{alertname="BrokerdQueueWithoutConsumers", namespace="promoted"}', value: 1}

@@ -47,6 +47,10 @@ func (d *diagnosis) standby() {
 			"run brokerctl standby rescue there, and then brokerctl standby follow; if it is gone for good, run brokerctl standby detach here")
 	case s.GetPartnerRole() == adminv1.StandbyRole_STANDBY_ROLE_SUPERSEDED:
 		found(warning, "the former primary does not follow this cluster", "it is superseded", "run brokerctl standby follow there")
+	case s.GetPrimaryWentBack():
+		found(critical, "the primary has gone back to an earlier state, and the standby copies nothing", keptOf(s), handBack)
+	case s.GetKeptCount() > 0:
+		found(critical, "the standby keeps what the primary has lost", keptOf(s), handBack)
 	case s.GetUnauthenticated():
 	case s.GetError() != "":
 		found(warning, "the standby does not follow", progressOf(s),
@@ -56,6 +60,17 @@ func (d *diagnosis) standby() {
 	case s.GetCompleteUntil() == nil:
 		found(info, "the standby is being filled", progressOf(s), "wait for it (brokerctl standby status --max-lag 5s --wait 1h)")
 	}
+}
+
+const handBack = "run brokerctl standby hand-back on the standby; with --discard it gives up what only the standby has"
+
+// keptOf says what waits for a hand-back.
+func keptOf(s *adminv1.Standby) string {
+	parts := []string{fmt.Sprintf("%d messages in %d queues", s.GetKeptMessages(), s.GetKeptCount())}
+	for _, q := range s.GetKept()[:min(len(s.GetKept()), 3)] {
+		parts = append(parts, fmt.Sprintf("'%s' in vhost '%s': %s", q.GetName(), q.GetVhost(), q.GetReason()))
+	}
+	return strings.Join(append(parts, progressOf(s)), "; ")
 }
 
 // progressOf says how far the standby is, and what holds it back.

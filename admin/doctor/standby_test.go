@@ -28,8 +28,10 @@ func TestStandbyFindings(t *testing.T) {
 		"SUPERSEDED":                                               "WARNING.*follow here",
 		"PRIMARY unauthenticated: true error: 'e' remedy: 'r'":     "^[A-Z_]*CRITICAL.*authenticate.* r\n$",
 		"STANDBY switchover_undecided: true remedy: 'r'":           "CRITICAL.*no primary.* r",
-		"YIELDING":  "WARNING.*switchover",
-		"PROMOTING": "CRITICAL.*promote --force",
+		"STANDBY kept_count: 1 kept_messages: 7":                   "CRITICAL.*7 messages.*hand-back",
+		"PRIMARY primary_went_back: true":                          "CRITICAL.*hand-back",
+		"YIELDING":                                                 "WARNING.*switchover",
+		"PROMOTING":                                                "CRITICAL.*promote --force",
 	} {
 		d, got := &diagnosis{Node: &Node{Standby: new(adminv1.Standby)}}, ""
 		if err := prototext.Unmarshal([]byte("role: STANDBY_ROLE_"+status), d.Standby); err != nil {

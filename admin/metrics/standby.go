@@ -21,6 +21,8 @@ func standbyFamilies(s *adminv1.Standby) []family {
 		{"brokerd_standby_lag_seconds", "", nil, gauge, "Age of the standby's complete copy, or else of this cluster's role.", s.GetLag().AsDuration().Seconds()},
 		{"brokerd_standby_lagging_queues", "", nil, gauge, "Queues that hold the standby back.", float64(s.GetLaggingCount())},
 		{"brokerd_standby_failing", "", nil, gauge, "Whether an error stops the copy.", truth(s.GetError() != "")},
+		{"brokerd_standby_kept_queues", "", nil, gauge, "Queues of which the standby keeps what the primary has lost.", float64(s.GetKeptCount())},
+		{"brokerd_standby_kept_messages", "", nil, gauge, "Messages that the primary has lost, and the standby keeps.", float64(s.GetKeptMessages())},
 		{"brokerd_standby_rescue_pending", "", nil, gauge, "Whether a former primary may hold messages that its successor lacks.", truth(s.GetRescuePending())},
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/cluster/meta"
-	"github.com/brokerd/brokerd/internal/planted"
 )
 
 const (
@@ -55,17 +54,21 @@ func (s *Service) cut(ctx context.Context, r *request) (out roundReply, _ error)
 	}
 	pass(opFinish)
 
-	if h := s.broker.Meta().Hash(ask.Seen.Index); (ask.Known > state.LastID() || ask.Seen.Index != 0 && h.Index != 0 && h != ask.Seen) &&
-		!planted.On(planted.TrustSource) {
-		return out, refusef("its definitions have gone back to an earlier state: keep what the standby has with standby promote --force, " +
-			"or give it up with standby follow --discard")
+	past, err := s.historyFor(state, r)
+	if err != nil || past.WentBack {
+		return roundReply{History: past}, err
 	}
+	out.History = past
 	base := s.sent.Swap(state)
 	if base != nil && base.Index() != ask.Index {
 		base = nil
 	}
 	out.Delta, out.Hash = *state.Since(base, r.From.path()), s.broker.Meta().Hash(state.Index())
-	return out, readable(state, &r.From)
+	if err := readable(state, &r.From); err != nil {
+		return out, err
+	}
+	s.vouch(ctx, state, &r.Round, &out)
+	return out, nil
 }
 
 // answerMember handles a request from a node of this cluster.
@@ -76,7 +79,7 @@ func (s *Service) answerMember(ctx context.Context, r *request) (_ *reply, err e
 		err = s.pass(ctx, r, &a.Part)
 	case opRefusal:
 		s.refusals.put(r.Refusal)
-	case opSkip, opHold, opApply, opAdopt:
+	case opSkip, opHold, opApply, opAdopt, opProbe:
 		a.Receipts, err = s.receive(ctx, r)
 	default:
 		err = refusef("its release does not know request %d", r.Op)

@@ -3,7 +3,6 @@ package standby
 import (
 	"context"
 	"errors"
-	"maps"
 	"reflect"
 	"slices"
 	"time"
@@ -14,8 +13,6 @@ import (
 )
 
 const (
-	// shelfTime is how long the deletion of a copy can be undone.
-	shelfTime = 24 * time.Hour
 	// proposers bounds the changes of the metadata in flight.
 	proposers = 128
 	// convertPause follows a failed conversion.
@@ -23,7 +20,9 @@ const (
 )
 
 // defined reports whether this cluster is known to have the primary's definitions, and no others.
-func (f *follower) defined() bool { return f.matches() && len(f.surplus) == 0 }
+func (f *follower) defined() bool {
+	return f.matches() && len(f.surplus)+len(f.kept) == 0 && !f.erasing
+}
 
 func (f *follower) matches() bool {
 	return f.s.broker.State().SameDefinitions(f.matched[0]) && f.defs.SameDefinitions(f.matched[1])
@@ -34,47 +33,35 @@ func (f *follower) matches() bool {
 func (f *follower) define(ctx context.Context, r *round) error {
 	p, own := f.pair, f.s.broker.State()
 	defer f.convert(ctx)
-	if p.Seen = r.Hash; f.matches() && len(r.diverged) == 0 {
+	p.Seen, p.Mark = r.Hash, r.History.Mark.Index
+	if f.matches() {
 		p.Known = f.defs.LastID()
 		return nil
 	}
 	f.matched = [2]*meta.State{own, f.defs} // each change below calls for another look
-	obsolete := f.obsolete(own)
-	lost := slices.ContainsFunc(obsolete, func(e meta.Entity) bool { // its messages may have moved to a queue that lags
-		q, _ := e.(*meta.Queue)
-		_, vhost := e.(*meta.VHost)
-		return vhost || (q != nil && q.Lasts(f.path) && q.ID <= p.CutOwn && !f.empty[q.ID])
-	})
-	for _, q := range r.diverged {
-		if r.lagging[q.ID] = "its copy has other messages: keep them with standby promote --force, or run standby follow --discard"; !q.IsStream() {
-			f.s.log.Warn("a queue is copied again, because one of the clusters has lost writes", "vhost", q.VHost, "queue", q.Name)
-			if c := own.AnyQueue(q.VHost, q.Name); c != nil {
-				obsolete, r.lagging[q.ID] = append(obsolete, c), "it is copied again"
-			}
-			lost = true
-		}
-	}
-	if lost {
-		p.forgetCut()
-		if err := f.s.store(ctx, p); err != nil {
-			return err
-		}
-	}
-	if err := inStages(obsolete, func(e meta.Entity) error { return f.remove(ctx, e) }); err != nil {
+	if err := f.makeRoom(ctx, r, own); err != nil {
 		return err
 	}
-	if err := f.declare(ctx); err != nil {
+	if err := f.declare(ctx, own); err != nil {
+		return err
+	}
+	if err := f.noteOrigins(ctx); err != nil {
 		return err
 	}
 	// Bindings are added before others go, or an auto-delete exchange would go with them.
 	var rest []meta.Entity
 	f.surplus = nil
-	for _, e := range slices.Backward(f.s.broker.State().Lacking(f.defs, f.path, func(_, its meta.Entity) bool { return its != nil })) {
+	own = f.s.broker.State()
+	routes := routesOf(own, f.lostQueues(own))
+	for _, e := range slices.Backward(own.Lacking(f.defs, f.path, func(_, its meta.Entity) bool { return its != nil })) {
+		if routes[e] || f.spared(e) {
+			continue
+		}
 		switch e := e.(type) {
 		case *meta.Queue, *meta.VHost:
 			f.surplus = append(f.surplus, e)
 		case *meta.Exchange:
-			stores := f.s.broker.State().Stores(e)
+			stores := own.Stores(e)
 			if !e.BuiltIn() && (len(stores) == 0 || !stores[0].Lasts(f.path)) { // any other goes with its store
 				rest = append(rest, e)
 			}
@@ -82,16 +69,26 @@ func (f *follower) define(ctx context.Context, r *round) error {
 			rest = append(rest, e)
 		}
 	}
-	return inStages(rest, func(e meta.Entity) error { return f.remove(ctx, e) })
+	return f.removeAll(ctx, r, rest)
+}
+
+// lostQueues returns the kept copies under whose names the primary has nothing.
+func (f *follower) lostQueues(own *meta.State) (list []*meta.Queue) {
+	for _, k := range f.keptAt(own, suspected, owed) {
+		if c := own.QueueByID(k.Copy); f.defs.AnyQueue(c.VHost, c.Name) == nil {
+			list = append(list, c)
+		}
+	}
+	return list
 }
 
 // obsolete returns what the primary has deleted and declared again, and what only a former primary has.
 func (f *follower) obsolete(own *meta.State) []meta.Entity {
-	known := f.pair.Known
+	known, sameTenant := f.pair.Known, f.tenantTest(own, &f.history)
 	list := own.Lacking(f.defs, meta.ThroughStandby, func(own, its meta.Entity) bool {
 		switch its := its.(type) {
 		case *meta.VHost:
-			return its.ID <= known || known == 0
+			return sameTenant(own.(*meta.VHost), its)
 		case *meta.Queue:
 			return its.ID <= known
 		case *meta.Exchange:
@@ -110,14 +107,15 @@ func (f *follower) obsolete(own *meta.State) []meta.Entity {
 	return list
 }
 
-// declare adds and changes definitions. No obsolete one may be left.
-func (f *follower) declare(ctx context.Context) error {
+// declare adds and changes definitions. No obsolete one may be left but the kept copies. before is
+// the state that still had them.
+func (f *follower) declare(ctx context.Context, before *meta.State) error {
 	p, own := f.pair, f.s.broker.State()
-	list := f.defs.Lacking(own, f.path, same)
+	list := slices.DeleteFunc(f.defs.Lacking(own, f.path, same), f.barred)
 	for _, e := range list {
-		if q, ok := e.(*meta.Queue); ok && q.ID <= p.CutKnown && own.AnyQueue(q.VHost, q.Name) == nil {
+		if q, ok := e.(*meta.Queue); ok && q.ID <= p.CutKnown && before.AnyQueue(q.VHost, q.Name) == nil {
 			f.s.log.Warn("a queue is copied again, because its copy is gone", "vhost", q.VHost, "queue", q.Name)
-			p.forgetCut()
+			p.forgetInstant()
 		}
 	}
 	if p.Known = f.defs.LastID(); len(list) > 0 {
@@ -137,24 +135,6 @@ func (f *follower) declare(ctx context.Context) error {
 		}
 	}
 	return inStages(list, func(e meta.Entity) error { return f.put(ctx, e) })
-}
-
-// prune deletes the queues and vhosts that the primary has deleted. Their messages may have moved to
-// queues that lag, so it spares those of the last complete round until there is another.
-func (f *follower) prune(ctx context.Context, complete bool) error {
-	var due []meta.Entity
-	f.surplus = slices.DeleteFunc(f.surplus, func(e meta.Entity) bool {
-		if q, ok := e.(*meta.Queue); !complete && (!ok || q.ID <= f.pair.CutOwn) {
-			return false
-		}
-		due = append(due, e)
-		return true
-	})
-	err := inStages(due, func(e meta.Entity) error { return f.remove(ctx, e) })
-	if own := f.s.broker.State(); len(f.empty) > own.NumQueues() {
-		maps.DeleteFunc(f.empty, func(id uint64, _ bool) bool { return own.Deleted(id) })
-	}
-	return err
 }
 
 // inStages calls fn for the entities in order, but for neighbours of one type together.
@@ -178,55 +158,54 @@ func (f *follower) propose(ctx context.Context, c meta.Command) error {
 	return err
 }
 
+// proposeAll commits independent changes. One may find that its object is gone.
+func (f *follower) proposeAll(ctx context.Context, list []meta.Command) error {
+	return each(list, proposers, func(c meta.Command) error { return unlessMissing(f.propose(ctx, c)) })
+}
+
+func unlessMissing(err error) error {
+	if errors.As(err, new(*meta.NameError)) {
+		return nil
+	}
+	return err
+}
+
 // put creates or changes the copy of a definition.
-func (f *follower) put(ctx context.Context, entity meta.Entity) error {
+func (f *follower) put(ctx context.Context, e meta.Entity) error {
 	propose := func(c meta.Command) error { return f.propose(ctx, c) }
-	switch e := entity.(type) {
-	case *meta.Exchange:
-		store := &meta.Queue{VHost: e.VHost} // if it has a transient one, that begins empty
-		if stores := f.defs.Stores(e); len(stores) > 0 {
-			store = stores[0]
-		}
-		return f.s.broker.DeclareLike(ctx, store, e, propose)
-	case *meta.Queue:
-		if own := f.s.broker.State().AnyQueue(e.VHost, e.Name); own != nil {
-			if err := propose(meta.SetQueueArguments{ID: own.ID, Arguments: e.Arguments}); err != nil {
+	if q, ok := e.(*meta.Queue); ok {
+		if own := f.s.broker.State().AnyQueue(q.VHost, q.Name); own != nil {
+			if err := propose(meta.SetQueueArguments{ID: own.ID, Arguments: q.Arguments}); err != nil {
 				return err
 			}
-			return propose(meta.PauseQueue{ID: own.ID, Paused: e.Paused})
+			return propose(meta.PauseQueue{ID: own.ID, Paused: q.Paused})
 		}
-		return f.s.broker.DeclareLike(ctx, e, nil, propose)
+	}
+	return f.s.create(ctx, e, copiesOf(f.defs, e), propose)
+}
+
+// create stores a definition of another cluster. An exchange needs its stores there.
+func (s *Service) create(ctx context.Context, entity meta.Entity, stores []*meta.Queue, propose func(meta.Command) error) error {
+	switch e := entity.(type) {
+	case *meta.Exchange:
+		var store meta.Queue // if it has a transient one, that begins empty
+		if len(stores) > 0 {
+			store = *stores[0]
+		}
+		store.VHost = e.VHost
+		return s.broker.DeclareLike(ctx, &store, e, propose)
+	case *meta.Queue:
+		return s.broker.DeclareLike(ctx, e, nil, propose)
 	}
 	c, _, _ := commandsOf(entity)
 	return propose(c)
-}
-
-// remove deletes a definition of this cluster, unless another has taken it along.
-func (f *follower) remove(ctx context.Context, entity meta.Entity) error {
-	_, c, _ := commandsOf(entity)
-	switch e := entity.(type) {
-	case *meta.VHost:
-		if e.Protected {
-			if err := f.propose(ctx, meta.PutVHost{VHost: meta.VHost{Name: e.Name}}); err != nil {
-				return err
-			}
-		}
-	case *meta.Queue:
-		if e.Durable && cluster.MayKeep(e) && !f.empty[e.ID] {
-			c = meta.DeleteQueue{VHost: e.VHost, Name: e.Name, ID: e.ID, Shelve: shelfTime.Milliseconds()}
-		}
-	}
-	if err := f.propose(ctx, c); !errors.As(err, new(*meta.NameError)) {
-		return err
-	}
-	return nil
 }
 
 // unconverted returns the primary's queues whose copies have another type.
 func (f *follower) unconverted() (list []*meta.Queue) {
 	own := f.s.broker.State()
 	for q := range f.defs.AllQueues() {
-		if c := own.AnyQueue(q.VHost, q.Name); c != nil && c.StorageType() != q.StorageType() {
+		if c := own.AnyQueue(q.VHost, q.Name); c != nil && c.StorageType() != q.StorageType() && !f.barred(q) {
 			list = append(list, q)
 		}
 	}

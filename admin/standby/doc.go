@@ -22,8 +22,15 @@
 // A round is as large as the link and the memory allow (step.go). Its reply outlasts a broken
 // connection (answer.go).
 //
-// The primary stores nothing for a round. When either side loses track of a queue, the follower sends
+// The primary keeps no message for a round. When either side loses track of a queue, the follower sends
 // what the copy holds, and the source answers with the difference.
+//
+// # Losses
+//
+// The follower removes only what the primary proves to have left (history.go). Any other copy is kept
+// (kept.go), and compared with its source (compare.go). It then waits for a hand-back (handback.go),
+// which sends messages as a rescue does (courier.go, adopt.go). If the whole primary has gone back, all
+// copies are kept (wentback.go). Vhosts are matched by their origins (origin.go), and not by name.
 //
 // # Roles
 //

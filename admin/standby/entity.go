@@ -66,3 +66,26 @@ func describe(e meta.Entity) string {
 	_, _, title := commandsOf(e)
 	return strings.ToValidUTF8(title, "?")
 }
+
+// vhostOf returns the vhost that a definition is or belongs to, or "".
+func vhostOf(entity meta.Entity) string {
+	switch e := entity.(type) {
+	case *meta.VHost:
+		return e.Name
+	case *meta.Permission:
+		return e.VHost
+	case *meta.TopicPermission:
+		return e.VHost
+	case *meta.Policy:
+		return e.VHost
+	case *meta.Parameter:
+		return e.VHost
+	case *meta.Exchange:
+		return e.VHost
+	case *meta.Queue:
+		return e.VHost
+	case *meta.Binding:
+		return e.VHost
+	}
+	return ""
+}

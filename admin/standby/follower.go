@@ -36,10 +36,15 @@ type follower struct {
 	halted uint64              // see roundRequest
 	roomAt time.Time           // when the disks last had room
 
-	matched    [2]*meta.State  // the definitions of both clusters when they last needed no change
-	surplus    []meta.Entity   // see prune
-	empty      map[uint64]bool // by the ID of the copy
+	matched    [2]*meta.State // the definitions of both clusters when they last needed no change
+	surplus    []meta.Entity  // see prune
 	converting errgroup.Group
+
+	history history         // of the last answer
+	kept    map[uint64]kept // as stored, by the ID of the copy
+	ripe    map[uint64]bool // see ripen; by the ID of the copy
+	filled  map[uint64]bool // see withhold; by the ID at the primary
+	erasing bool            // see eraseUndo
 }
 
 // replica is what the follower knows of a copy that has a feed.
@@ -100,12 +105,18 @@ func (s *Service) runFollower(ctx context.Context, other *partner) error {
 	if err := s.endHandover(ctx, p); err != nil {
 		return err
 	}
-	f := &follower{reader: reader{ask: other.ask}, s: s, pair: p, copies: map[uint64]*replica{}, empty: map[uint64]bool{}, roomAt: time.Now()}
+	f := &follower{reader: reader{ask: other.ask}, s: s, pair: p, copies: map[uint64]*replica{}, roomAt: time.Now()}
 	f.restart()
 	f.converting.SetLimit(1)
 	defer f.converting.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	if err := f.loadKept(ctx); err != nil {
+		return err
+	}
+	if p.HandBack.wanted() {
+		return f.serveHandBack(ctx)
+	}
 	if time.Now().Before(p.Deadline) {
 		return f.switchOver(ctx)
 	} else if !p.Deadline.IsZero() {
@@ -127,21 +138,28 @@ func (s *Service) runFollower(ctx context.Context, other *partner) error {
 // round runs one, and applies it.
 func (f *follower) round(ctx context.Context) (*round, error) {
 	ask := roundRequest{Seen: f.pair.Seen, Known: f.pair.Known, Halted: f.halted, Urgent: !f.pair.Deadline.IsZero(), Budget: roundBytes}
+	ask.Mark, ask.Noted = f.pair.Mark, f.pair.Noted
 	alarm := f.s.alarm()
 	if alarm != "" {
 		ask.Budget = 0
 	}
 	first, failures := f.defs == nil, map[uint64]string{}
-	ask.Open = f.hold(ctx, f.unfed(), failures)
+	ask.Open = f.holdUnfed(ctx, failures)
 	r, err := f.read(ctx, ask)
-	if err != nil {
+	if err == errWentBack {
+		return nil, cmp.Or(f.standStill(ctx), err)
+	} else if err != nil {
 		return nil, err
 	} else if (r.role == meta.Yielding) != (f.halted != 0) || r.role > meta.Yielding {
 		return nil, errors.New("the primary has changed its role")
 	}
+	if err := f.judge(ctx, r); err != nil {
+		return nil, err
+	}
 	if err := cmp.Or(f.define(ctx, r), ctx.Err()); err != nil {
 		return nil, err
 	}
+	f.withhold(r)
 	f.review(ctx, r, failures)
 	f.add(ctx, r)
 	for _, u := range r.updates {
@@ -151,7 +169,18 @@ func (f *follower) round(ctx context.Context) (*round, error) {
 		f.roomAt = time.Now()
 	}
 	f.pair.Report.Error = alarm
-	return r, f.conclude(ctx, r)
+	if err := f.conclude(ctx, r); err != nil {
+		return nil, err
+	}
+	if !ask.Urgent || f.halted != 0 || len(f.keptAt(f.s.broker.State(), owed)) == 0 {
+		return r, nil
+	}
+	// A switchover loses nothing, so it begins with a hand-back.
+	if err := f.releaseAll(ctx, new(handBack)); err != nil {
+		return nil, err
+	}
+	f.restart()
+	return f.round(ctx)
 }
 
 // alarm says why this cluster takes no messages, or returns "".
@@ -162,6 +191,20 @@ func (s *Service) alarm() string {
 		return fmt.Sprintf("node '%s' is low on %s", s.broker.Cluster().NodeName(node), strings.Join(alarms[node], " and "))
 	}
 	return ""
+}
+
+// holdUnfed returns the holdings for the feeds that the next round opens. A barred queue gets that of
+// an empty copy: to see whether it is empty, or because the round replaces the kept one.
+func (f *follower) holdUnfed(ctx context.Context, failures map[uint64]string) map[uint64]*holding {
+	list := f.unfed(func(q *meta.Queue) bool { return !f.filled[q.ID] || !f.barred(q) || !f.spared(q) })
+	held := f.hold(ctx, slices.DeleteFunc(slices.Clone(list), func(q *meta.Queue) bool { return f.barred(q) }), failures)
+	for _, q := range list {
+		if f.barred(q) {
+			held[q.ID] = new(holding)
+			delete(f.copies, q.ID)
+		}
+	}
+	return held
 }
 
 // hold asks the copies of the primary's queues what they have, and adds to failures.
@@ -180,6 +223,12 @@ func (f *follower) hold(ctx context.Context, list []*meta.Queue, failures map[ui
 		}
 		for _, end := range r.Holding.Queue.Ends {
 			c.cut.Extend(end)
+		}
+		if k, ok := f.kept[c.id]; ok {
+			r.Holding.Queue.Omit(k.Lost) // so the source never reports them as gone
+			if k.Stage == released {
+				c.gone = slices.Clone(k.Lost)
+			}
 		}
 		c.ticket, c.doubtful, f.copies[q.ID], held[q.ID] = r.Ticket, r.Holding.Queue.Doubtful, c, &r.Holding
 	}
@@ -224,7 +273,7 @@ func (f *follower) write(ctx context.Context, r *round, pack func(id uint64, c *
 		}
 	}
 	for own, done := range f.s.deliver(ctx, opApply, f.pair.Revision, parcels) {
-		if f.empty[own] = done.Empty && done.Failure == ""; done.Failure != "" {
+		if done.Failure != "" {
 			f.fail(r, sources[own], done.Failure)
 		} else {
 			f.copies[sources[own]].ticket = done.Ticket
@@ -242,7 +291,7 @@ func (f *follower) add(ctx context.Context, r *round) {
 		if q := u.Content.Queue; q != nil {
 			if c.doubtful && len(q.Blocks) > 0 {
 				if c.doubtful = false; block.ArrivedOf(q.Blocks[0].Records) < f.pair.Report.Until.UnixMilli() {
-					f.pair.forgetCut()
+					f.pair.forgetInstant()
 				}
 			}
 			for _, b := range q.Blocks {
@@ -297,12 +346,14 @@ func (f *follower) conclude(ctx context.Context, r *round) error {
 		p.forgetCut()
 	}
 	p.Report.Lagging, p.Report.Count = f.laggards(r), len(r.lagging)
+	f.reportKept()
 	if err := ctx.Err(); err != nil {
 		return err
 	} else if err := f.s.store(ctx, p); err != nil {
 		return err
 	}
-	if complete || p.Report.Until.IsZero() {
+	complete = complete || !p.hasCut()
+	if complete {
 		f.write(ctx, r, func(_ uint64, c *replica) (p *parcel) {
 			if c.reach != nil {
 				c.cut, c.reach = c.reach, nil
@@ -313,8 +364,18 @@ func (f *follower) conclude(ctx context.Context, r *round) error {
 			return p
 		})
 	}
-	return f.prune(ctx, complete || p.Report.Until.IsZero())
+	f.ripen(r)
+	if err := f.prune(ctx, r, complete); err != nil {
+		return err
+	}
+	return f.forgetKept(ctx, func(k kept) bool { return complete && k.Stage == released && !k.Apart && f.copies[k.Source] != nil })
 }
 
-// forgetCut notes that the standby no longer has all of a complete round.
+// hasCut reports whether the copies keep the messages of a complete round.
+func (p *progress) hasCut() bool { return p.CutOwn != 0 }
+
+// forgetInstant notes that one copy no longer has its part of that round. The others keep theirs.
+func (p *progress) forgetInstant() { p.Report.Until = time.Time{} }
+
+// forgetCut gives up that round for all copies.
 func (p *progress) forgetCut() { p.Report.Until, p.CutKnown, p.CutOwn = time.Time{}, 0, 0 }

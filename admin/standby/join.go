@@ -167,6 +167,7 @@ func (s *Service) Detach(ctx context.Context) error {
 	} else if p.Role > meta.Yielding {
 		return refusef("only a primary can detach: run it there, or make this cluster one with standby promote --force")
 	}
-	p.spec, p.progress = spec{Self: p.Self, Replaced: p.Replaced, Generation: p.Generation, Keys: keys{Seed: p.Keys.Seed}}, progress{}
+	p.spec = spec{Self: p.Self, Replaced: p.Replaced, Generation: p.Generation, Keys: keys{Seed: p.Keys.Seed}}
+	p.progress = progress{Known: p.Known, Held: p.Held} // for a late rescue
 	return s.become(ctx, p, meta.Unpaired)
 }

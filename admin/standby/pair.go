@@ -47,7 +47,12 @@ type progress struct {
 	// cluster is the copy of the primary's with the same name, unless that has a higher ID.
 	Known uint64
 	Seen  meta.StateHash // of those definitions
-	// CutKnown and CutOwn are the highest IDs of both clusters at Report.Until.
+	Mark  uint64         // the Index of their mark
+	Noted []string       `json:",omitempty"` // the primary's notices on which this cluster has acted
+	// Branch is set while the primary has gone back. The copies were compared with that state.
+	Branch   meta.StateHash `json:",omitzero"`
+	HandBack handBack       `json:",omitzero"`
+	// CutKnown and CutOwn are the highest IDs of both clusters at the last complete round.
 	CutKnown, CutOwn uint64
 	// Pending is set from a forced promotion until the rescue. Held is what the new primary has got of
 	// the old one's queues; see encodeHeld.
@@ -61,6 +66,8 @@ type report struct {
 	Error   string    `json:",omitempty"`
 	Lagging []laggard `json:",omitempty"`
 	Count   int       `json:",omitempty"`
+
+	Kept keptReport `json:",omitzero"`
 }
 
 type laggard struct{ VHost, Name, Reason string }

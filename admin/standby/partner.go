@@ -131,7 +131,7 @@ func (s *Service) dispatch(ctx context.Context, r *request, a *reply) (err error
 		return nil
 	case r.Op == opPair:
 		return s.accept(ctx, p, r, a)
-	case p.Partner != r.From.Cluster && !planted.On(planted.TrustSource):
+	case p.Partner != r.From.Cluster && !p.rescues(r) && !planted.On(planted.TrustSource):
 		return refusef(detachedText)
 	case p.Role > meta.Yielding:
 		return refusef("it is not the primary")
@@ -152,8 +152,17 @@ func (s *Service) dispatch(ctx context.Context, r *request, a *reply) (err error
 		a.Progress, a.Round.Delta = p.progress, *s.broker.State().Since(nil, r.From.path())
 		return nil
 	case opRescue:
-		a.Receipts, err = s.adopt(ctx, p, r)
+		return s.adopt(ctx, p, r, a)
+	case opHistory:
+		state := s.broker.State()
+		a.Round.Hash = s.broker.Meta().Hash(state.Index())
+		a.Round.History, err = s.historyFor(state, r)
 		return err
+	case opCompare:
+		a.Receipts = s.deliver(ctx, opProbe, p.Revision, r.Parcels)
+		return nil
+	case opRestore:
+		return s.restore(ctx, r, a)
 	}
 	return refusef("its release does not know request %d: upgrade it", r.Op)
 }

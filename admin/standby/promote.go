@@ -148,6 +148,7 @@ func (s *Service) noteHeld(ctx context.Context, p *pair) error {
 		s.survey(bounded, p, rest, held)
 		rest = slices.DeleteFunc(rest, func(q *meta.Queue) bool { return held[nameOf(q)] != nil || homeOf(s.broker.State(), q).ended })
 	}
+	omitKept(s.broker.State(), held)
 	if p.Held = encodeHeld(held); ctx.Err() != nil {
 		return ctx.Err()
 	}

@@ -21,7 +21,15 @@ const (
 	opYield     // Timeout -> Revision
 	opDemote    // Revision, Progress
 	opLacks     // -> Progress as of the promotion, Round.Delta
-	opRescue    // Queues, Parcels -> Receipts
+	opRescue    // Tenants, WentBack, Queues, Parcels -> Receipts, Differences
+)
+
+// The requests of meta.FeatureKeptCopies.
+const (
+	opHistory op = iota + 16 // Round.Seen -> Round.History, Round.Hash
+	opCompare                // Parcels -> Receipts
+	opRestore                // Tenants, WentBack, Queues, Definitions -> Restored, Differences
+	opProbe                  // opCompare between the nodes of one cluster
 )
 
 // The requests between the nodes of one cluster.
@@ -53,6 +61,10 @@ type request struct {
 	Round    roundRequest
 	Queues   map[uint64]*meta.Queue
 	Parcels  map[uint64]*parcel
+
+	Tenants     map[string]tenant // by the sender's names
+	WentBack    bool              // the receiver has, so what it lacks was not deleted
+	Definitions meta.Delta
 }
 
 type reply struct {
@@ -65,6 +77,8 @@ type reply struct {
 	Round    roundReply
 	Part     part
 	Receipts map[uint64]*receipt
+
+	Restored, Differences []string
 
 	// The receiver notes these.
 	size   int
@@ -97,6 +111,8 @@ type roundRequest struct {
 	Index         uint64         // of the definitions that it has
 	Seen          meta.StateHash // a state that the source must have had
 	Known         uint64         // see progress; with Index, later queues are opened unasked
+	Mark          uint64         // see progress
+	Noted         []string       // likewise
 	Open          map[uint64]*holding
 	Close         []uint64
 	Budget        int      // bytes
@@ -112,6 +128,8 @@ type roundReply struct {
 	Delta meta.Delta
 	Hash  meta.StateHash
 	Parts map[string]*part // by node ID
+
+	History history
 }
 
 // part is one node's share of a round.
@@ -138,6 +156,10 @@ type update struct {
 	Lag      string // why something is missing
 	Busy     bool
 	Content  content
+
+	// These explain Diverged.
+	Holes   bool          // the source has lost nothing, but has messages that the copy cannot take
+	Damaged *queue.Damage // if not nil, the source has lost nothing else
 }
 
 // content holds the changes of a queue. At most one field is set.
@@ -162,6 +184,8 @@ type parcel struct {
 	// Keys and Names refer to messages, and must not arrive before them.
 	Keys  []byte
 	Names map[name]value
+
+	Probe holding // see probe and adoptNames
 }
 
 type receipt struct {
@@ -169,5 +193,7 @@ type receipt struct {
 	Holding holding
 	Ticket  uint64 // for the next parcel
 	Taken   uint64 // by opAdopt: so many of the first messages
-	Empty   bool   // the queue has no message
+	Empty   bool   // the queue has no message; only earlier releases read it
+
+	Unwanted bool // by opRescue: see errTenantGone
 }

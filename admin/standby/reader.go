@@ -58,10 +58,10 @@ func (rd *reader) drop(r *round, id uint64, why string) {
 	r.lagging[id] = why
 }
 
-// unfed returns the queues that the next round should open.
-func (rd *reader) unfed() (list []*meta.Queue) {
+// unfed returns the wanted queues that the next round should open.
+func (rd *reader) unfed(wanted func(*meta.Queue) bool) (list []*meta.Queue) {
 	for q := range cmp.Or(rd.defs, new(meta.State)).AllQueues() {
-		if _, ok := rd.feeds[q.ID]; !ok && rd.silent[q.Leader] == "" {
+		if _, ok := rd.feeds[q.ID]; !ok && rd.silent[q.Leader] == "" && wanted(q) {
 			list = append(list, q)
 		}
 	}
@@ -81,6 +81,9 @@ func (rd *reader) read(ctx context.Context, ask roundRequest) (*round, error) {
 	a, err := rd.ask(ctx, &request{Op: opRound, Round: ask})
 	if err != nil {
 		return nil, err
+	}
+	if a.Round.History.WentBack {
+		return nil, errWentBack
 	}
 	if a.Round.Delta.Base != 0 && a.Round.Delta.Covers() != rd.path {
 		return nil, errChanged // by an upgrade; the next reader gets all definitions

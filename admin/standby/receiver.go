@@ -11,6 +11,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/dedup"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/internal/planted"
 )
 
@@ -65,6 +66,8 @@ func (s *Service) receive(ctx context.Context, r *request) (map[uint64]*receipt,
 		work = skip
 	case opAdopt:
 		work = adopt
+	case opProbe:
+		work, limit = probe, 4*readers
 	}
 	for id := range r.Parcels {
 		receipts[id] = new(receipt)
@@ -135,7 +138,11 @@ func apply(ctx context.Context, e *cluster.Engine, p *parcel, r *receipt) error 
 	case e.Stream != nil:
 		return applyNames(e.Stream, p.Names)
 	}
-	for keys := range slices.Chunk(p.Keys, dedup.KeysPerPiece*dedup.EntryLen) {
+	return addKeys(e, p.Keys)
+}
+
+func addKeys(e *cluster.Engine, all []byte) error {
+	for keys := range slices.Chunk(all, dedup.KeysPerPiece*dedup.EntryLen) {
 		if _, err := e.Queue.Restorer().AddKeys(keys, 0); err != nil {
 			return err
 		}
@@ -157,6 +164,14 @@ func adopt(ctx context.Context, e *cluster.Engine, p *parcel, r *receipt) (err e
 		return commitStore(ctx, e)
 	case c.Queue != nil:
 		r.Taken, err = await(ctx, func(done func(uint64, error)) { e.Queue.Restorer().Adopt(c.Queue, done) })
+		if e.Def.Role() == meta.RoleHistory { // it is meant to be full
+			r.Taken = c.count()
+		}
+		if err == nil && r.Taken == c.count() {
+			return addKeys(e, p.Keys)
+		}
+	case e.Stream != nil:
+		return adoptNames(e.Stream, &p.Probe.Stream)
 	}
 	return err
 }

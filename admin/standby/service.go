@@ -47,6 +47,8 @@ type Service struct {
 	refusals  refusals
 	answer    atomic.Pointer[answer]
 
+	unmarked atomic.Bool // the last mark has failed; see vouch
+
 	sent    atomic.Pointer[meta.State] // the definitions of the last round that this node has cut
 	mu      tasks.Mutex                // held for a pass
 	session *session                   // nil while nobody asks for rounds
@@ -177,6 +179,7 @@ func (s *Service) Status() *adminv1.Standby {
 	for _, l := range r.Lagging {
 		out.Lagging = append(out.Lagging, &adminv1.LaggingQueue{Vhost: l.VHost, Name: l.Name, Reason: l.Reason})
 	}
+	r.Kept.show(out)
 	return out
 }
 

@@ -99,7 +99,9 @@ func (src *source) open(pins *queue.Pins, rest bool) (err error) {
 	default:
 		src.queue, err = src.Queue.StandbySource().OpenFeed(&h.Queue, pins, src.Older)
 	}
-	if src.update.Diverged = err == queue.ErrDiverged; src.update.Diverged {
+	if errors.Is(err, queue.ErrDiverged) {
+		src.update.Diverged, src.update.Holes = true, errors.Is(err, queue.ErrHoles)
+		src.update.Damaged, _ = errors.AsType[*queue.Damage](err)
 		return nil
 	}
 	return err

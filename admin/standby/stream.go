@@ -191,8 +191,11 @@ func applyNames(s *stream.Stream, names map[name]value) error {
 	return err
 }
 
-// adoptStream publishes the messages of u.
+// adoptStream publishes the messages of u. An empty stream first skips to their offsets.
 func adoptStream(s *stream.Stream, u *streamUpdate) error {
+	if _, err := s.Call(stream.Request{Op: stream.OpRestore, Offset: u.Runs[0].First}); err != nil {
+		return err
+	}
 	p := new(queue.Publication)
 	for _, run := range u.Runs {
 		for rest := run.Records; len(rest) > 0; {

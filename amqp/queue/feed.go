@@ -2,7 +2,6 @@ package queue
 
 import (
 	"errors"
-	"slices"
 	"sync/atomic"
 
 	"github.com/brokerd/brokerd/amqp/dedup"
@@ -89,6 +88,8 @@ var ErrDiverged = errors.New("the copy does not match its source")
 type StandbySource struct {
 	q    *Queue
 	feed *Feed // nil unless a standby follows; the runner owns it
+	// damaged has the messages that this engine has given up as unreadable. The runner owns it.
+	damaged []Range
 }
 
 // StandbySource returns the side of the queue that reports its changes.
@@ -108,15 +109,16 @@ func (s *StandbySource) OpenFeed(h *CopyInventory, pins *Pins, older bool) (*Fee
 			if !q.backlog.spans(r) || end > q.backlog.of(end).next {
 				return ErrDiverged
 			}
-			// What recovery has not found may have been lost, and must not pass for acknowledged.
-			l := q.backlog.of(end)
-			if (older || q.mark.missing) && slices.ContainsFunc(h.Present, func(r Range) bool { return r.Last >= l.found && r.First < l.begin }) {
+			if s.mayHaveLost(h, end, older) {
 				return ErrDiverged
 			}
 			f.next[end>>subqueueShift], present = end, append(present, f.describe(r)...)
 		}
+		if lost := intersect(h.Present, s.damaged); len(lost) > 0 {
+			return &Damage{lost}
+		}
 		if len(subtract(present, h.Present)) > 0 {
-			return ErrDiverged
+			return ErrHoles
 		}
 		f.update.Gone, f.keyTime = subtract(h.Present, present), h.KeyTime-keySlack
 		return nil

@@ -307,6 +307,7 @@ func (l *subqueue) lose(b *memBlock, lo, hi uint32) {
 	if b.retries != nil {
 		b.retries.waits.each(lo, hi, func(lo, hi uint32) { l.q.retries.end(b, lo, hi) })
 	}
+	l.q.source.lose(Range{first, last})
 	l.q.books.leave(ExitDamaged, run{b, lo, hi})
 	l.q.fates.left(FateDamaged, b.offsets(lo, hi))
 	l.q.settleIn(b, lo, hi)

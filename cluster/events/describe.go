@@ -77,7 +77,7 @@ func (p *Publisher) describe(c meta.Change) []description {
 		if e.Moved > 0 && !c.Deleted() {
 			return nil // meta.CountMoved leaves the definition as it is
 		}
-		if e.UndoGuard() != nil {
+		if e.Hidden() {
 			return nil // no user has set it
 		}
 		return p.parameterEvents(c, e)

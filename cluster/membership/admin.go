@@ -125,7 +125,11 @@ func (e *neededError) Unwrap() error { return meta.ErrNodeInUse }
 // Forget removes n from the metadata, and then from the metadata's Raft group.
 func (c *Cluster) Forget(ctx context.Context, n *meta.Node, force bool) error {
 	c.keepExchanges(ctx, n.Name)
-	if _, err := c.Propose(ctx, meta.RemoveNode{Node: n.Name, Force: force, KeepExchanges: c.renewsStores(n.Name)}); err != nil {
+	removal := meta.RemoveNode{Node: n.Name, Force: force, KeepExchanges: c.renewsStores(n.Name)}
+	if err := c.NotifyStandby(ctx, meta.QueueLost, c.State().QueuesDeletedBy(removal)...); err != nil {
+		return err
+	}
+	if _, err := c.Propose(ctx, removal); err != nil {
 		return err
 	}
 	if err := c.meta.Leave(ctx, n.Name); err != nil {

@@ -68,7 +68,7 @@ func (c *Cluster) Unoccupied() error {
 		found.add("policy", p.Name, true)
 	}
 	for p := range s.Parameters() {
-		found.add("parameter", p.Name, p.UndoGuard() == nil)
+		found.add("parameter", p.Name, !p.Hidden())
 	}
 	for x := range s.Bindings() {
 		q := s.Queue(x.VHost, x.Destination)

@@ -62,6 +62,38 @@ func eachPair[T Entity](own, other sorted.Tree[T], visit func(own, its Entity)) 
 	}
 }
 
+// Namesake returns the definition of s with the kind and the name of e, or nil.
+func (s *State) Namesake(e Entity) Entity {
+	switch e := e.(type) {
+	case *VHost:
+		return namesake(s.vhosts, e)
+	case *User:
+		return namesake(s.users, e)
+	case *Permission:
+		return namesake(s.permissions, e)
+	case *TopicPermission:
+		return namesake(s.topicPermissions, e)
+	case *Policy:
+		return namesake(s.policies, e)
+	case *Parameter:
+		return namesake(s.parameters, e)
+	case *Exchange:
+		return namesake(s.exchanges, e)
+	case *Queue:
+		return namesake(s.queues, e)
+	case *Binding:
+		return namesake(s.bindings, e)
+	}
+	return nil
+}
+
+func namesake[T Entity](in sorted.Tree[T], e T) Entity {
+	if its, ok := in.Get(e.key()); ok {
+		return its
+	}
+	return nil
+}
+
 // SameDefinitions reports, in constant time, whether no definition has changed between two states.
 func (s *State) SameDefinitions(as *State) bool {
 	return as != nil && s.vhosts == as.vhosts && s.users == as.users && s.permissions == as.permissions &&

@@ -135,6 +135,8 @@ func (p *Parameter) class() Class {
 	switch {
 	case p.VHost != "":
 		return ClassRule
+	case p.isPairNote():
+		return ClassLocal
 	case p.Component == undoGuardComponent:
 		return ClassUndoGuard
 	case p.Component == upgradeComponent && p.Name == ran05Name, p.Component == "" && p.Name == LoadedDefinitions:

@@ -49,6 +49,17 @@ func (e *Engine) OpenFeed(digests []uint64) *Feed {
 	return e.feed
 }
 
+// Common returns those of the digests whose messages the store has.
+func (e *Engine) Common(digests []uint64) []uint64 {
+	own := map[uint64]bool{}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for r := range sorted.Under(e.retained.Tree, nil) {
+		own[e.digest(r)] = true
+	}
+	return slices.DeleteFunc(slices.Clone(digests), func(d uint64) bool { return !own[d] })
+}
+
 // maxDeleted bounds the deleted topics that a feed remembers. Beyond it, the copy is compared anew.
 const maxDeleted = 10_000
 

@@ -54,6 +54,7 @@ const (
 	MigrationHolds
 	PasswordHashes
 	StaticShovels
+	StandbyUndo
 	HTTPShares
 	CompiledBounds
 	FullAccounts
@@ -174,6 +175,9 @@ var table = [...]Row{
 		Summary: "In RabbitMQ mode, new passwords get SHA-256 or the hash that `password_hashing_module` names, instead of argon2id. Stored hashes stay."},
 	StaticShovels: {Name: "static-shovels", Release: meta.Release06, find: (*finder).settings,
 		Summary: "Listings mask the passwords of static shovels. Exports leave such shovels out, and `--prune` spares them."},
+	StandbyUndo: {Name: "standby-undo", Release: meta.Release06,
+		NoObjects: "It concerns only queues that are deleted later.",
+		Summary:   "A standby keeps the messages of a deleted queue as the queue's undo says, instead of always for a day."},
 	HTTPShares: {Name: "http-shares", Release: meta.Release06,
 		NoObjects: "It concerns only requests in progress.",
 		Summary:   "A user of the HTTP API gets half of what the others leave of up to 200 requests at a time, and of the memory for large answers. Fewer logins of a guessing address may wait. A gRPC connection beyond its user's share may be closed to admit another."},

@@ -35,7 +35,8 @@ var refused = func() map[string]bool {
 var elsewhere = map[string]bool{"perf": true, "perf scenario": true, "backup create": true, "backup verify": true, "backup restore": true,
 	"undo default": true, "migrate plan": true, "migrate start": true, "migrate finish": true, "migrate abort": true,
 	"standby follow": true, "standby status": true, "standby switchover": true, "standby promote": true, "standby rescue": true, "standby detach": true,
-	"nodes stop": true, "nodes reset": true, "stop_app": true, "reset": true, "force_reset": true, "stop": true, "shutdown": true}
+	"standby hand-back": true,
+	"nodes stop":        true, "nodes reset": true, "stop_app": true, "reset": true, "force_reset": true, "stop": true, "shutdown": true}
 
 // restless are the commands whose stats change from run to run: their golden files have 0 for each
 // number.

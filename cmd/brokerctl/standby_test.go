@@ -127,6 +127,8 @@ func TestStandbyCommands(t *testing.T) {
 	west.expect("standby switchover -o json", 0, `"changed": true`)
 	west.expect(follow+" --if-unpaired", 0, "nothing was changed.*primary")
 	east.expect("standby status --max-lag 1h --wait 1m", 0, "role: +standby")
+	east.expect("standby hand-back --discard", client.ExitUsage, "--yes")
+	west.expect("standby hand-back", client.ExitData, "runs on a standby")
 
 	testmust.Succeed(t, east.Stop())
 	west.expect("queues publish orders shoes --persistent", 0, "")

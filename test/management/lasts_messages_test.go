@@ -61,7 +61,7 @@ var lastingStates = []specimen{
 			s.must(s.channel().Publish("", name, false, false, amqp.Publishing{Body: []byte("transient")}))
 		},
 		now: yields("m", "transient")},
-	{title: "that a message was never delivered", fates: lastsAlways.but(mayBeSeen, "rescue", "undo"), types: queueTypes, set: withOne(nil),
+	{title: "that a message was never delivered", fates: lastsAlways.but(mayBeSeen, "rescue", "hand back", "undo"), types: queueTypes, set: withOne(nil),
 		now: func(s *site, name string) bool { return !s.get(name).Redelivered }},
 	{title: "that it was delivered and requeued", fates: lastsAlways, types: queueTypes, set: requeuedOnce(nil),
 		covers: "memBlock: redelivered back SavedRun: Redelivered Update: States",
@@ -98,7 +98,7 @@ var lastingStates = []specimen{
 		},
 		now: func(s *site, name string) bool { return s.receive10(name, nil).Annotations["x-opt-note"] == "later" }},
 	{title: "the place of a message that was requeued to the back", types: onlyQuorum, covers: "memBlock: places Update: Places",
-		fates: lastsAlways.but(publishOrder, "backup", "rescue", "rejoin", "undo"),
+		fates: lastsAlways.but(publishOrder, "backup", "rescue", "hand back", "rejoin", "undo"),
 		set: func(s *site, name, kind string) {
 			s.declare(name, kind, amqp.Table{"x-delivery-limit": -1})
 			s.put(name, "1", "2")

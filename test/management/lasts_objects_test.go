@@ -22,6 +22,7 @@ const (
 	undeclarable   fate = "Nobody may declare a name that begins with `amq.`."
 	ofOneCluster   fate = "It belongs to the cluster that has made it."
 	onlyMessages   fate = "A rescue hands over messages, with the queues that they need. In all else the new primary has the later state."
+	onlyMissing    fate = "A hand-back adds what the primary lacks, and changes nothing that it has."
 	majorityRules  fate = "The cluster's own users, rules and settings stay in force. `rejoin` saves the node's definitions in a file."
 	foreignRoute   fate = "It would change where the cluster's own messages go."
 	notForUndo     fate = "Undo covers only ordinary queues that are meant to stay."
@@ -38,8 +39,8 @@ var (
 	lastsAlways   = everywhere(stays)
 	likeTopology  = lastsAlways.but(onlyMessages, "rescue")
 	likeRule      = likeTopology.but(majorityRules, "rejoin")
-	likeTransient = lastsAlways.but(askedTransient, "restart", "switchover", "rescue", "rejoin")
-	likeLocal     = lastsAlways.but(ofOneCluster, "backup", "switchover", "rescue", "rejoin")
+	likeTransient = lastsAlways.but(askedTransient, "restart", "switchover", "rescue", "hand back", "rejoin")
+	likeLocal     = lastsAlways.but(ofOneCluster, "backup", "switchover", "rescue", "hand back", "rejoin")
 	likePlacement = everywhere(unchecked).but(stays, "restart")
 )
 
@@ -279,7 +280,7 @@ var lastingObjects = []specimen{
 			}
 			return new(m.Migration())
 		}),
-	{title: "the role in a pair", fates: lastsAlways.but(unchecked, "backup", "switchover", "rescue", "rejoin"),
+	{title: "the role in a pair", fates: lastsAlways.but(unchecked, "backup", "switchover", "rescue", "hand back", "rejoin"),
 		set: func(s *site, _, _ string) { // no effect in a real pair
 			s.propose(meta.UpdatePairing{Forced: true, Founder: "f", Spec: []byte("{}"), Progress: []byte("{}")})
 		},
@@ -311,7 +312,7 @@ var lastingFields = []fieldRow{
 	{"who has declared a queue", "Queue: Creator", lastsAlways.but(declaredAnew, "backup", "rejoin", "undo")},
 	{"who has declared an exchange", "Exchange: Creator", likeTopology.but(declaredAnew, "backup", "rejoin")},
 	{"that a link is enabled, and what it has moved", "Parameter: Author.Name Author.Administrator Revision Moved", likeRule.but(linksDisabled, "backup")},
-	{"the release whose behaviour the cluster has", "State: behaviour", likeRule},
+	{"the release whose behaviour the cluster has", "State: behaviour", likeRule.but(onlyMissing, "hand back")},
 	{"leaders, replicas and their pins", `Exchange: Leader Sequencer
 		Queue: Leader Group Attempt Generation PinnedMembers PinnedLeader
 		ReplicaGroup: ID Members Preferred Size Founders Streams`, likePlacement},

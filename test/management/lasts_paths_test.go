@@ -34,6 +34,7 @@ var lastingPaths = []lastingPath{
 	{"backup", meta.ThroughBackup, "backup.md", throughBackup},
 	{"switchover", meta.ThroughStandby, "standby.md", throughSwitchover},
 	{"rescue", 0, "", throughRescue},
+	{"hand back", meta.ThroughStandby, "", throughHandBack},
 	{"rejoin", meta.ThroughRejoin, "", throughRejoin},
 	{"undo", 0, "undo.md", throughUndo},
 }
@@ -144,6 +145,19 @@ func throughRescue(t *testing.T, fill func(*site)) *site {
 	a.ok(a.pair.RescueMessages(a.ctx, &adminv1.RescueMessagesRequest{}))
 	a.must(a.Nodes[0].Stop())
 	return b
+}
+
+// throughHandBack takes a filled primary back to a snapshot of its empty disk.
+func throughHandBack(t *testing.T, fill func(*site)) *site {
+	a, b := startSource(t, 1, lastingConfig), startSite(t, 1, lastingConfig)
+	b.follow(a)
+	empty := a.snapshot(a.Nodes[0])
+	fill(a)
+	b.awaitCopy()
+	a.startFrom(a.Nodes[0], empty)
+	b.ok(b.pair.HandBack(b.ctx, &adminv1.HandBackRequest{}))
+	b.must(b.Nodes[0].Stop())
+	return a
 }
 
 // throughRejoin fills the first and the third node. The third then goes back to an older disk, and

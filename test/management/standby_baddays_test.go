@@ -1,8 +1,6 @@
 package management
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -43,26 +41,6 @@ func (s *site) rejoinAll() {
 		s.must(n.Start())
 		time.Sleep(20 * time.Second) // it gets its replicas back
 	}
-}
-
-func TestLostStoreOfPrimaryLeavesMessagesInUndo(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		a, b := startPair(t)
-		a.declare("c", "classic", nil)
-		a.put("c", "only copy")
-		b.awaitCopy()
-		a.must(a.Nodes[0].Stop())
-		a.must(os.RemoveAll(filepath.Join(a.Nodes[0].Config.DataDir, "messages")))
-		a.restart()
-		b.awaitCopy()
-		b.takeOver(a)
-		progress, err := adminv1.NewUndoServiceClient(b.admin).RestoreKept(b.ctx, &adminv1.RestoreKeptRequest{Vhost: "/", Name: "c"})
-		for err == nil {
-			_, err = progress.Recv()
-		}
-		t.Log("the restore ends with", err)
-		b.expect("c", "only copy")
-	})
 }
 
 func TestRecoveredPrimaryIsFencedAndRescued(t *testing.T) {

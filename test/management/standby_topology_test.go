@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
@@ -75,6 +76,7 @@ func changeDefinitions(a, b *site) {
 func TestQueuesChange(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := startPair(t)
+		a.propose(meta.SetBehaviour{Release: meta.Release05}) // the standby keeps deleted queues also without undo
 		other := map[string]string{"classic": "quorum", "quorum": "classic"}
 		fates := []string{"-again", "-converted", "-purged"}
 		for _, kind := range queueTypes {

@@ -21,6 +21,10 @@ func getStandby(c *call) (any, error) {
 	for _, q := range s.GetLagging() {
 		lagging = append(lagging, obj("vhost", q.GetVhost(), "name", q.GetName(), "reason", q.GetReason()))
 	}
+	kept := []*object{}
+	for _, q := range s.GetKept() {
+		kept = append(kept, obj("vhost", q.GetVhost(), "name", q.GetName(), "messages", q.GetMessages(), "reason", q.GetReason()))
+	}
 	instant := func(t *timestamppb.Timestamp) any {
 		if t == nil {
 			return nil
@@ -29,6 +33,7 @@ func getStandby(c *call) (any, error) {
 	}
 	return obj("role", roleName(s.GetRole(), "none"), "generation", s.GetGeneration(), "partner", s.GetPartner(),
 		"partner_role", roleName(s.GetPartnerRole(), "unknown"), "complete_until", instant(s.GetCompleteUntil()),
+		"primary_went_back", s.GetPrimaryWentBack(), "kept_count", s.GetKeptCount(), "kept_messages", s.GetKeptMessages(), "kept", kept,
 		"lag_seconds", s.GetLag().AsDuration().Seconds(), "error", s.GetError(), "rescue_pending", s.GetRescuePending(),
 		"missing_since", instant(s.GetMissingSince()), "lagging_count", s.GetLaggingCount(), "lagging", lagging,
 		"remedy", s.GetRemedy()), nil

@@ -18,7 +18,7 @@ import (
 )
 
 var StandbyCommand = noun("standby", "", "Keep a copy of a cluster at another site, and switch to it",
-	standbyFollow, standbyStatus, standbySwitchover, standbyPromote, standbyRescue, standbyDetach)
+	standbyFollow, standbyStatus, standbySwitchover, standbyPromote, standbyRescue, standbyHandBack, standbyDetach)
 
 // lagPause is how often status --wait asks.
 const lagPause = 250 * time.Millisecond
@@ -53,6 +53,13 @@ var laggingColumns = output.Columns[*adminv1.LaggingQueue]{
 	{Name: "reason", Get: func(q *adminv1.LaggingQueue) any { return q.GetReason() }},
 }
 
+var keptCopyColumns = output.Columns[*adminv1.KeptCopy]{
+	{Name: "vhost", Get: func(q *adminv1.KeptCopy) any { return q.GetVhost() }},
+	{Name: "name", Get: func(q *adminv1.KeptCopy) any { return q.GetName() }},
+	{Name: "messages", Get: func(q *adminv1.KeptCopy) any { return q.GetMessages() }},
+	{Name: "reason", Get: func(q *adminv1.KeptCopy) any { return q.GetReason() }},
+}
+
 func pairObject(s *adminv1.Standby, more ...output.Member) output.Object {
 	o := append(output.Object{
 		{Name: "role", Value: roleOf(s)},
@@ -66,6 +73,10 @@ func pairObject(s *adminv1.Standby, more ...output.Member) output.Object {
 		{Name: "missing_since", Value: moment(s.GetMissingSince())},
 		{Name: "lagging_count", Value: s.GetLaggingCount()},
 		{Name: "lagging", Value: laggingColumns.Objects(s.GetLagging())},
+		{Name: "primary_went_back", Value: s.GetPrimaryWentBack()},
+		{Name: "kept_count", Value: s.GetKeptCount()},
+		{Name: "kept_messages", Value: s.GetKeptMessages()},
+		{Name: "kept", Value: keptCopyColumns.Objects(s.GetKept())},
 	}, more...)
 	return append(o, output.Member{Name: "remedy", Value: s.GetRemedy()})
 }
@@ -275,6 +286,42 @@ var standbyRescue = Verb{
 		return c.report(output.Object{{Name: "messages", Value: r.GetMessages()}, {Name: "differences", Value: r.GetDifferences()}},
 			append(lines, "To make this cluster the standby, run: brokerctl standby follow")...)
 	},
+}
+
+var standbyHandBack = Verb{
+	Use: "hand-back", Short: "Give the primary what it has lost, and this standby has kept",
+	Long: "hand-back runs on the standby, while the primary serves. It declares what is missing there, and appends the messages.\n" +
+		"If it is interrupted, run it again.",
+	Example: "brokerctl standby hand-back",
+	Flags: func(fs *pflag.FlagSet) {
+		fs.Bool("discard", false, "give that up instead, and copy the primary as it is")
+	},
+	Run: runStandbyHandBack,
+}
+
+func runStandbyHandBack(c *Call) error {
+	outcome := "Handed back %d messages."
+	if c.Bool("discard") {
+		outcome = "Gave up %d messages."
+		if err := c.confirm("Erase the last copy of what the primary has lost"); err != nil {
+			return err
+		}
+	}
+	stop := c.working("comparing with the primary")
+	r, err := c.standbys().HandBack(c.Long(), &adminv1.HandBackRequest{Discard: c.Bool("discard")})
+	stop()
+	if err != nil {
+		return err
+	}
+	lines := []string{fmt.Sprintf(outcome, r.GetMessages())}
+	for _, d := range r.GetRestored() {
+		lines = append(lines, "Restored: "+d)
+	}
+	for _, d := range r.GetDifferences() {
+		lines = append(lines, "Differs, and stays as the primary has it: "+d)
+	}
+	return c.report(output.Object{{Name: "messages", Value: r.GetMessages()}, {Name: "restored", Value: r.GetRestored()},
+		{Name: "differences", Value: r.GetDifferences()}}, lines...)
 }
 
 var standbyDetach = Verb{

@@ -12,6 +12,8 @@ interface Pair {
   error: string
   rescue_pending: boolean
   missing_since: number | null
+  kept_count: number
+  kept_messages: number
   lagging_count: number
   lagging: { vhost: string; name: string; reason: string }[]
 }
@@ -42,6 +44,12 @@ export function StandbyPanel() {
   return (
     <Card title="Standby" id="standby">
       {(error || s.error) && <Notice kind="bad"><bdi>{error ? explain(error) : s.error}</bdi></Notice>}
+      {s.kept_count > 0 && (
+        <Notice kind="bad">
+          The standby keeps {count(s.kept_messages)} messages of {count(s.kept_count)} queues that the primary has lost.
+          Run <code>brokerctl standby hand-back</code> on the standby.
+        </Notice>
+      )}
       {!copying && <Recovery of={s} />}
       <dl class="facts">
         <div><dt>This cluster</dt><dd>{s.role}</dd></div>

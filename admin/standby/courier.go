@@ -1,0 +1,169 @@
+package standby
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"github.com/brokerd/brokerd/amqp/queue"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/internal/tasks"
+)
+
+// stallTime is how long a courier waits for queues that cannot be read or written.
+const stallTime = 15 * time.Second
+
+// stalled is the error of a courier that has sent all that it could.
+type stalled string
+
+func (e stalled) Error() string { return string(e) }
+
+// courier reads queues of this cluster, and sends their messages to the primary, for a rescue or a
+// hand-back.
+type courier struct {
+	reader
+	send    func(context.Context, *request) (*reply, error)
+	tenants map[string]tenant
+	held    map[uint64]*holding // the queues to read, and what the primary has of each
+	// save stores held after a round. It gets the number of messages that each queue has sent.
+	save     func(context.Context, map[uint64]uint64) error
+	halted   uint64 // see roundRequest
+	wentBack bool   // see request
+	whole    bool   // it also sends recent history and deduplication keys
+
+	messages uint64
+	remarks  map[string]bool // for the operator
+}
+
+func (s *Service) newCourier(p *pair, send func(context.Context, *request) (*reply, error)) *courier {
+	c := &courier{send: send, tenants: tenantsOf(s.broker.State(), p.Partner), held: map[uint64]*holding{}, remarks: map[string]bool{}}
+	c.restart()
+	c.ask = func(ctx context.Context, r *request) (*reply, error) {
+		r.From = s.greeting()
+		out, err := s.cut(ctx, r)
+		return &reply{Round: out}, err
+	}
+	return c
+}
+
+func (c *courier) request(op op) *request {
+	return &request{Op: op, Tenants: c.tenants, WentBack: c.wentBack, Queues: map[uint64]*meta.Queue{}, Parcels: map[uint64]*parcel{}}
+}
+
+// run works until two rounds in a row find nothing. Errors include stalled.
+func (c *courier) run(ctx context.Context) error {
+	for quiet, progressed, fed := 0, time.Now(), 0; quiet < 2; quiet++ {
+		before := c.messages
+		r, err := c.round(ctx)
+		if err != nil {
+			return err
+		}
+		maps.DeleteFunc(r.lagging, func(id uint64, _ string) bool { return c.held[id] == nil })
+		why := r.busy
+		if len(r.lagging) > 0 {
+			why = c.laggards(r)[0].String()
+		}
+		if c.messages > before || len(c.feeds) > fed {
+			quiet, progressed, fed = -1, time.Now(), max(fed, len(c.feeds))
+		} else if why != "" {
+			quiet = -1
+			if time.Since(progressed) > stallTime || !tasks.Sleep(ctx, 4*pollPause) {
+				return stalled(why)
+			}
+		}
+	}
+	return nil
+}
+
+func (c *courier) round(ctx context.Context) (*round, error) {
+	ask := roundRequest{Rest: true, Halted: c.halted, Budget: roundBytes, Open: map[uint64]*holding{}}
+	for id, h := range c.held {
+		if _, fed := c.feeds[id]; !fed && len(ask.Open) < maxOpens {
+			ask.Open[id] = h
+		}
+	}
+	r, err := c.read(ctx, ask)
+	if err != nil {
+		return nil, err
+	}
+	send := c.pack(r)
+	if len(send.Parcels) == 0 {
+		return r, nil
+	}
+	a, err := c.send(ctx, send)
+	if err != nil {
+		return nil, err
+	}
+	for _, text := range a.Differences {
+		c.remarks[text] = true
+	}
+	taken := map[uint64]uint64{}
+	for id, p := range send.Parcels {
+		switch done := a.Receipts[id]; {
+		case done.Unwanted:
+			c.remarks[describe(&meta.VHost{Name: send.Queues[id].VHost})+" was deleted at the primary: its messages are left out"] = true
+			c.drop(r, id, "")
+			delete(c.held, id)
+		case done.Failure != "":
+			c.drop(r, id, "the primary cannot take its messages: "+done.Failure)
+		default:
+			if done.Taken < p.Content.count() {
+				c.drop(r, id, "it is full on the primary: raise its limit or let it drain")
+			}
+			c.held[id], taken[id] = c.held[id].with(p.Content, done.Taken), done.Taken
+			c.messages += done.Taken
+		}
+	}
+	return r, c.save(ctx, taken)
+}
+
+func (c *courier) pack(r *round) *request {
+	send := c.request(opRescue)
+	for id, u := range r.updates {
+		q, p := c.defs.QueueByID(id), &parcel{Content: u.Content}
+		if !c.whole && q.Role() == meta.RoleHistory { // it has only copies
+			continue
+		}
+		if c.whole && u.Content.Queue != nil {
+			p.Keys, u.Content.Queue.Keys = u.Content.Queue.Keys, nil
+		}
+		if p.Content.count() > 0 || len(p.Keys) > 0 {
+			send.Queues[id], send.Parcels[id] = q, p
+		}
+	}
+	return send
+}
+
+// count returns the number of messages in c.
+func (c content) count() (n uint64) {
+	switch {
+	case c.Queue != nil:
+		for _, b := range c.Queue.Blocks {
+			n += uint64(b.Count)
+		}
+	case c.Stream != nil:
+		for _, r := range c.Stream.Runs {
+			n += uint64(r.Count)
+		}
+	case c.Store != nil:
+		n = uint64(len(c.Store.Retained))
+	}
+	return n
+}
+
+// with returns h and the first n messages of c. A repeated retained message has no effect.
+func (h holding) with(c content, n uint64) *holding {
+	if c.Stream != nil {
+		h.Stream = streamHolding{Next: c.Stream.Next}
+	} else if c.Queue != nil {
+		sent := queue.Reach{}
+		for _, b := range c.Queue.Blocks {
+			if k := min(n, uint64(b.Count)); k > 0 {
+				sent.Extend(b.Base + k)
+				n -= k
+			}
+		}
+		h.Queue.Present = queue.Union(append(sent.Ranges(), h.Queue.Present...))
+	}
+	return &h
+}

@@ -1,0 +1,137 @@
+package standby
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/brokerd/brokerd/cluster"
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/cluster/upgrade"
+)
+
+// shelfTime is how long undo keeps a copy that was deleted without proof that nobody needs it.
+const shelfTime = 24 * time.Hour
+
+// makeRoom deletes the definitions whose names the primary's need, but spares the kept copies.
+func (f *follower) makeRoom(ctx context.Context, r *round, own *meta.State) error {
+	obsolete := f.obsolete(own)
+	var vhosts []meta.Entity
+	var covered []*meta.Queue
+	for _, e := range obsolete {
+		switch e := e.(type) {
+		case *meta.VHost:
+			vhosts = append(vhosts, e)
+		case *meta.Queue:
+			if _, isKept := f.kept[e.ID]; !isKept && e.Lasts(f.path) && e.ID <= f.pair.CutOwn {
+				covered = append(covered, e)
+			}
+		}
+	}
+	// The next tenant must find nothing, so a vhost waits for no round.
+	if err := f.removeAll(ctx, r, vhosts); err != nil {
+		return err
+	}
+	// The messages of the last complete round may have moved to queues that lag.
+	var waiting []kept
+	for id := range f.withMessages(ctx, covered) {
+		waiting = append(waiting, kept{Copy: id, Stage: released, Cause: deleted, Apart: true})
+	}
+	if err := f.keep(ctx, waiting...); err != nil {
+		return err
+	}
+	for _, k := range f.keptAt(own, released) {
+		c := own.QueueByID(k.Copy)
+		if !k.Apart || f.spared(c) {
+			continue
+		}
+		obsolete = append(obsolete, c)
+		if k.Cause < deleted && f.defs.AnyQueue(c.VHost, c.Name) != nil { // its messages are copied anew
+			f.pair.forgetInstant()
+		}
+	}
+	obsolete = slices.DeleteFunc(obsolete, f.spared)
+	if len(obsolete) > 0 {
+		if err := f.s.store(ctx, f.pair); err != nil {
+			return err
+		}
+	}
+	return f.removeAll(ctx, r, obsolete)
+}
+
+// withMessages returns the IDs of the copies that may have messages that a consumer can take away.
+func (f *follower) withMessages(ctx context.Context, list []*meta.Queue) map[uint64]bool {
+	parcels, filled := map[uint64]*parcel{}, map[uint64]bool{}
+	for _, q := range list {
+		if !f.s.broker.State().Deleted(q.ID) {
+			parcels[q.ID] = new(parcel)
+		}
+	}
+	for id, r := range f.s.deliver(ctx, opHold, f.pair.Revision, parcels) {
+		if r.Failure != "" || len(r.Holding.Queue.Present) > 0 {
+			filled[id] = true
+		}
+	}
+	return filled
+}
+
+// prune deletes the queues and vhosts that the primary has deleted. Their messages may have moved to
+// queues that lag, so it spares those of the last complete round until there is another.
+func (f *follower) prune(ctx context.Context, r *round, complete bool) error {
+	var due []meta.Entity
+	f.surplus = slices.DeleteFunc(f.surplus, func(e meta.Entity) bool {
+		if q, ok := e.(*meta.Queue); !complete && (!ok || q.ID <= f.pair.CutOwn) {
+			return false
+		}
+		due = append(due, e)
+		return true
+	})
+	return f.removeAll(ctx, r, due)
+}
+
+// removeAll deletes definitions of this cluster, unless others have taken them along.
+func (f *follower) removeAll(ctx context.Context, r *round, list []meta.Entity) error {
+	var undoable []*meta.Queue
+	for _, e := range list {
+		if q, ok := e.(*meta.Queue); ok && f.undoAge(r, q) > 0 {
+			undoable = append(undoable, q)
+		}
+	}
+	shelved := f.withMessages(ctx, undoable)
+	return inStages(list, func(entity meta.Entity) error {
+		_, c, _ := commandsOf(entity)
+		switch e := entity.(type) {
+		case *meta.VHost:
+			if e.Protected && f.s.broker.State().HasVHost(e.Identity()) {
+				if err := f.propose(ctx, meta.PutVHost{VHost: meta.VHost{Name: e.Name}}); err != nil {
+					return err
+				}
+			}
+		case *meta.Queue:
+			if shelved[e.ID] {
+				c = meta.DeleteQueue{VHost: e.VHost, Name: e.Name, ID: e.ID, Shelve: f.undoAge(r, e).Milliseconds()}
+			}
+		}
+		return unlessMissing(f.propose(ctx, c))
+	})
+}
+
+// undoAge returns how long undo keeps the messages of a copy that is deleted in r.
+func (f *follower) undoAge(r *round, c *meta.Queue) time.Duration {
+	k, isKept := f.kept[c.ID]
+	switch {
+	case !c.Durable || !cluster.MayKeep(c) || (isKept && k.Cause == erased):
+		return 0
+	case !f.history.Proven:
+		return shelfTime
+	case isKept && k.Cause != deleted: // the primary has the messages, or the operator has given them up
+		return 0
+	case !f.s.broker.Adopted(upgrade.StandbyUndo):
+		return shelfTime
+	}
+	age := cluster.UndoAge(f.s.broker.SettingsOf(c))
+	if next := f.defs.AnyQueue(c.VHost, c.Name); isKept && next != nil && r.lagging[next.ID] != "" {
+		return max(age, shelfTime) // they may have moved to the queue that now has the name
+	}
+	return age
+}

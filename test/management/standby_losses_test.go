@@ -1,0 +1,291 @@
+package management
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"google.golang.org/grpc/codes"
+
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testmqtt"
+	"github.com/brokerd/brokerd/test/kit/testnet"
+	"github.com/brokerd/brokerd/test/kit/testwait"
+)
+
+var allTypes = []string{"classic", "quorum", "stream"}
+
+// snapshot copies the disk of a running node. Nothing writes while fake time stands still.
+func (s *site) snapshot(n *testcluster.Node) (dir string) {
+	s.t.Helper()
+	time.Sleep(3 * time.Second)
+	synctest.Wait()
+	dir, err := n.CopyData()
+	s.must(err)
+	return dir
+}
+
+// startFrom restarts a node from another directory, and returns the former one.
+func (s *site) startFrom(n *testcluster.Node, dir string) (former string) {
+	s.t.Helper()
+	s.must(n.Stop())
+	former, n.Config.DataDir = n.Config.DataDir, dir
+	s.must(s.StartAll())
+	s.reconnect()
+	return former
+}
+
+func (s *site) awaitKept(messages uint64) {
+	s.t.Helper()
+	s.await(fmt.Sprint(messages, " kept messages"), func(st *adminv1.Standby) bool { return st.GetKeptMessages() == messages })
+}
+
+// handBack checks the count, that a repetition finds nothing, and that the copy becomes complete.
+func (s *site) handBack(messages uint64) {
+	s.t.Helper()
+	for _, want := range []uint64{messages, 0} {
+		r, err := s.pair.HandBack(s.ctx, &adminv1.HandBackRequest{})
+		s.must(err)
+		s.equal("messages handed back", r.GetMessages(), want)
+	}
+	s.awaitCopy()
+	s.equal("kept queues", s.status().GetKept(), "[]")
+}
+
+// rolledBackPair returns a primary that has lost "lost" in a queue of each type, and no definition.
+func rolledBackPair(t *testing.T) (a, b *site, later string) {
+	a, b = startPair(t)
+	for _, kind := range allTypes {
+		a.declare(kind, kind, nil)
+		a.put(kind, "early")
+	}
+	a.publishMQTT("r/early", "early", true)
+	older := a.snapshot(a.Nodes[0])
+	for _, kind := range allTypes {
+		a.put(kind, "lost")
+	}
+	a.publishMQTT("r/lost", "lost", true)
+	b.awaitCopy()
+	later = a.startFrom(a.Nodes[0], older)
+	b.awaitKept(4)
+	return a, b, later
+}
+
+func TestSnapshotOfPrimaryIsHandedBack(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b, _ := rolledBackPair(t)
+		a.awaitKept(4)
+		a.equal("the primary knows", a.status().GetPrimaryWentBack(), true)
+		a.refused("hand-back on the primary", codes.FailedPrecondition, errorOf(a.pair.HandBack(a.ctx, &adminv1.HandBackRequest{})))
+		a.expect("classic", "early")
+		for _, kind := range allTypes {
+			a.put(kind, "new")
+		}
+		b.stopAndStart()
+		b.handBack(4)
+		b.takeOver(a)
+		b.expect("q", "old")
+		b.expect("classic", "new", "lost")
+		b.expect("quorum", "early", "new", "lost")
+		b.equal("stream", b.read("stream"), "[0=early 1=new 2=lost]")
+		b.equal("retained", b.retained("r/#"), "[early lost]")
+	})
+}
+
+func TestOtherEndsOfARollback(t *testing.T) {
+	testwait.Long(t)
+	t.Parallel()
+	for name, end := range map[string]func(a, b *site, later string) (want []string){
+		"promotion": func(a, b *site, _ string) []string {
+			a.put("quorum", "new")
+			b.promote()
+			a.awaitRole(superseded)
+			a.rescue()
+			return []string{"early", "lost", "new"}
+		},
+		"discard": func(a, b *site, _ string) []string {
+			b.ok(b.pair.HandBack(b.ctx, &adminv1.HandBackRequest{Discard: true}))
+			b.takeOver(a)
+			return []string{"early"}
+		},
+		"the later disk": func(a, b *site, later string) []string {
+			a.startFrom(a.Nodes[0], later)
+			b.awaitCopy()
+			b.awaitKept(0)
+			b.takeOver(a)
+			return []string{"early", "lost"}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				a, b, later := rolledBackPair(t)
+				b.expect("quorum", end(a, b, later)...)
+			})
+		})
+	}
+}
+
+func TestLostStoreIsKeptWhileCopyingGoesOn(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		a.declare("c", "classic", amqp.Table{"x-max-length": 2})
+		a.put("c", "lost1", "lost2")
+		b.awaitCopy()
+		between(a, b, (*testnet.Proxy).Cut)
+		a.must(a.Nodes[0].Stop())
+		a.must(os.RemoveAll(filepath.Join(a.Nodes[0].Config.DataDir, "messages")))
+		a.restart()
+		a.put("c", "new")
+		a.stopAndStart() // this run finds nothing amiss
+		between(a, b, (*testnet.Proxy).Mend)
+		b.awaitCopy()
+		b.awaitKept(2)
+		b.refused("hand-back into a full queue", codes.Aborted, errorOf(b.pair.HandBack(b.ctx, &adminv1.HandBackRequest{})))
+		a.expect("c", "new", "lost1")
+		b.takeOver(a) // it hands back the rest
+		b.expect("c", "lost2")
+	})
+}
+
+func TestRemovedNodeIsHandedBack(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startSource(t, 3), startSite(t, 3)
+		b.follow(a)
+		lost := a.Nodes[0]
+		a.declare("stream", "stream", amqp.Table{"x-initial-cluster-size": 1})
+		a.put("stream", "lost")
+		a.declare("redeclared", "classic", nil)
+		a.put("redeclared", "lost")
+		a.delaying("later", true)
+		a.publish("later", "", "due", amqp.Publishing{Headers: amqp.Table{"x-delay": 20_000}})
+		a.device("device", func(c *testmqtt.Client) { a.must(c.Subscribe(1, "t")) })
+		a.ok(a.admin.ConvertQueue(a.ctx, &adminv1.ConvertQueueRequest{Vhost: "/", Name: "mqtt-subscription-deviceqos1", Type: "classic"}))
+		a.ok(a.admin.MoveQueue(a.ctx, &adminv1.MoveQueueRequest{Vhost: "/", Name: "mqtt-subscription-deviceqos1", Node: lost.Name}))
+		a.publishMQTT("t", "lost", false)
+		b.awaitCopy()
+
+		lost.Kill()
+		a.Nodes[0], a.Nodes[2], a.ch = a.Nodes[2], lost, nil
+		a.reconnect()
+		time.Sleep(20 * time.Second)
+		a.ok(a.admin.RemoveNode(a.ctx, &adminv1.RemoveNodeRequest{Node: lost.Name, Force: true}))
+		b.awaitCopy()
+		b.awaitKept(4)
+		a.declare("redeclared", "quorum", nil)
+		a.put("redeclared", "new")
+		b.await("the barred queue", func(st *adminv1.Standby) bool { return strings.Contains(fmt.Sprint(st.GetLagging()), "hand-back") })
+		b.handBack(4)
+
+		a.expect("later", "due")
+		a.equal("stream", a.read("stream"), "[0=lost]")
+		a.publishMQTT("t", "new", false)
+		a.device("device", func(c *testmqtt.Client) { a.equal("session", a.received(c), "[lost new]") })
+		b.takeOver(a)
+		b.expect("redeclared", "new", "lost")
+	})
+}
+
+func TestSnapshotOfOneNodeIsHandedBack(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startSource(t, 3), startSite(t, 1)
+		b.follow(a)
+		a.declare("c", "classic", nil)
+		a.put("c", "early")
+		older := a.snapshot(a.Nodes[0])
+		a.put("c", "lost")
+		b.awaitCopy()
+		a.stopAndStart() // the other nodes know of this run
+		between(a, b, (*testnet.Proxy).Cut)
+		a.startFrom(a.Nodes[0], older)
+		a.stopAndStart()
+		between(a, b, (*testnet.Proxy).Mend)
+		b.awaitKept(1)
+		b.handBack(1)
+		a.expect("c", "early", "lost")
+	})
+}
+
+// undoable returns the queues of a vhost for which undo has messages.
+func (s *site) undoable(vhost string) (names []string) {
+	s.t.Helper()
+	r, err := s.admin.ListKept(s.ctx, &adminv1.ListKeptRequest{Vhost: vhost})
+	s.must(err)
+	for _, k := range r.GetKept() {
+		if k.GetMessages() > 0 {
+			names = append(names, k.GetQueue())
+		}
+	}
+	return names
+}
+
+func TestErasureReachesTheStandby(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := startPair(t)
+		a.define(`{"policies": [{"vhost": "/", "name": "undo", "pattern": "^u-", "apply-to": "queues", "definition": {"undo": "1D"}}]}`)
+		remove := func(name string) {
+			a.ok(a.admin.DeleteQueue(a.ctx, &adminv1.DeleteQueueRequest{Vhost: "/", Name: name, Forever: name == "u-forever"}))
+		}
+		names := []string{"u-early", "u-late", "u-forever", "u-kept", "plain"}
+		for _, name := range names {
+			a.declare(name, "classic", nil)
+			a.put(name, "secret")
+		}
+		b.awaitCopy()
+		remove(names[0])
+		b.await("the deleted queue in undo", func(*adminv1.Standby) bool { return len(b.undoable("/")) == 1 })
+		between(a, b, (*testnet.Proxy).Cut)
+		for _, name := range names[1:] {
+			remove(name)
+		}
+		for _, name := range names[:2] {
+			a.ok(a.admin.EraseKept(a.ctx, &adminv1.EraseKeptRequest{Vhost: "/", Name: name}))
+		}
+		between(a, b, (*testnet.Proxy).Mend)
+		b.takeOver(a)
+		a.awaitCopy()
+		b.equal("in undo", b.undoable("/"), "[u-kept]")
+	})
+}
+
+func TestRedeclaredQueueCostsNoOther(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startSource(t, 3), startSite(t, 1)
+		for _, name := range []string{"new", "packed", "empty", "filled"} {
+			a.declare(name, "classic", nil)
+		}
+		a.ok(a.admin.MoveQueue(a.ctx, &adminv1.MoveQueueRequest{Vhost: "/", Name: "packed", Node: a.Nodes[2].Name}))
+		a.put("new", "order1")
+		a.put("filled", "order2")
+		b.follow(a)
+		between(a, b, (*testnet.Proxy).Cut)
+		a.expect("new", "order1")
+		a.expect("filled", "order2")
+		a.put("packed", "order1", "order2")
+		for _, name := range []string{"empty", "filled"} {
+			a.ok(a.channel().QueueDelete(name, false, false, false))
+			a.declare(name, "classic", nil)
+			a.put(name, "later")
+		}
+		a.Nodes[2].Kill()
+		between(a, b, (*testnet.Proxy).Mend)
+		b.await("the redeclared queue", func(*adminv1.Standby) bool {
+			r, _ := b.admin.GetQueue(b.ctx, &adminv1.GetQueueRequest{Vhost: "/", Name: "empty"})
+			return r.GetQueue().GetMessagesReady() == 1
+		})
+		time.Sleep(5 * time.Second) // further rounds
+		between(a, b, (*testnet.Proxy).Cut)
+		b.promote()
+		b.equal("an instant is named", b.status().GetMissingSince() != nil, true)
+		b.expect("new", "order1")
+		b.expect("filled", "order2")
+	})
+}
