@@ -105,6 +105,7 @@ func (p *Publisher) take() {
 		rec.Properties = p.props.full
 		p.noteForwarded()
 	}
+	rec.MarkCopies(len(r.to))
 	size := rec.Len()
 	if len(rec.Body) >= block.LargeBody {
 		if len(p.own) == len(rec.Body) && &p.own[0] == &rec.Body[0] {

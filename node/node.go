@@ -174,6 +174,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	pprof.SetGoroutineLabels(storeLabels)
 	n.store, err = n.openStore(store.Options{
 		Replicated: groups.Replicated,
+		Lean:       n.storesLean,
 		Dir:        messagesDir(n.dir.Path()),
 		Sync:       store.SyncMode(cfg.Store.Sync),
 		Interval:   cfg.Store.Interval,

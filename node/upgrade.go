@@ -50,3 +50,9 @@ func stagedSettings(s *config.Stages) (list []upgrade.Setting) {
 	}
 	return list
 }
+
+// storesLean implements store.Options.Lean.
+func (n *Node) storesLean() bool {
+	b := n.clustered.Load()
+	return b != nil && b.Adopted(upgrade.LeanBlocks)
+}

@@ -22,14 +22,13 @@ func (c *committer) alloc(n int) []byte {
 // writeBlock writes the block of op and, with OpReplace, removes the replaced ones, in one
 // transaction if they fit in one. If they do not, the block goes first: recovery drops blocks that
 // a longer one covers, so that a crash in between leaves one or the other, never both and never
-// none.
-func (c *committer) writeBlock(op *block.Op) error {
+// none. lean is the result of leanValue.
+func (c *committer) writeBlock(op *block.Op, lean []byte) error {
 	d := op.Desc
 	if got := len(op.Records) + len(op.Tail); got != int(d.Size) {
 		return fmt.Errorf("store: queue %d, offset %d: %d bytes of records, described as %d", op.Queue, d.Base, got, d.Size)
 	}
-	parts := partsOf(d)
-	entries := parts
+	entries := partsOf(d)
 	for i := range op.Remove {
 		entries += partsOf(op.Remove[i]) + 1
 	}
@@ -40,22 +39,15 @@ func (c *committer) writeBlock(op *block.Op) error {
 			c.remove(op.Queue, op.Remove[i])
 		}
 	}
-	h := block.Header{
-		Queue: op.Queue, Base: d.Base, Count: d.Count, Persistent: d.Persistent, MinDeadline: d.MinDeadline,
-	}
+	c.forgetSettled(op.Queue, d)
 	at := len(c.arena)
 	c.arena = appendBlockKey(c.arena, c.s.epoch, op.Queue, d)
 	key := c.arena[at:]
-	rest := [...][]byte{block.AppendStoredHeader(c.alloc(block.HeaderLen)[:0], h, op.Records, op.Tail), op.Records, op.Tail}
-	for i := range parts {
-		part := c.cut(rest[:], min(partLen, int(storedLen(d))-i*partLen))
-		if i == 0 {
-			c.set(key, part)
-			continue
-		}
-		at = len(c.arena)
-		c.arena = appendPartKey(c.arena, key, i)
-		c.set(c.arena[at:], part)
+	if lean != nil {
+		c.set(key, lean)
+		c.saved += int(storedLen(d)) - len(lean)
+	} else {
+		c.writePlain(key, op)
 	}
 	if !fits {
 		for i := range op.Remove {
@@ -63,6 +55,27 @@ func (c *committer) writeBlock(op *block.Op) error {
 		}
 	}
 	return nil
+}
+
+// writePlain writes the stored form of the block of op, in parts if it is long.
+func (c *committer) writePlain(key []byte, op *block.Op) {
+	rest := [...][]byte{c.storedHeader(op), op.Records, op.Tail}
+	for i := range partsOf(op.Desc) {
+		part := c.cut(rest[:], min(partLen, int(storedLen(op.Desc))-i*partLen))
+		if i == 0 {
+			c.set(key, part)
+			continue
+		}
+		at := len(c.arena)
+		c.arena = appendPartKey(c.arena, key, i)
+		c.set(c.arena[at:], part)
+	}
+}
+
+func (c *committer) storedHeader(op *block.Op) []byte {
+	d := op.Desc
+	h := block.Header{Queue: op.Queue, Base: d.Base, Count: d.Count, Persistent: d.Persistent, MinDeadline: d.MinDeadline}
+	return block.AppendStoredHeader(c.alloc(block.HeaderLen)[:0], h, op.Records, op.Tail)
 }
 
 // cut removes the first n bytes from pieces and returns them. It copies only what spans two pieces,
@@ -112,8 +125,15 @@ func (c *committer) set(key, value []byte) {
 	if n >= int64(c.s.opt.Inline) {
 		n = 0
 	}
-	c.add(badger.NewEntry(key, value).WithMeta(c.userMeta), n)
-	c.ledger.note(key, c.s.liveBytes(key))
+	lean := leanMeta(key, value)
+	c.add(badger.NewEntry(key, value).WithMeta(c.userMeta|lean), n)
+	switch bytes := c.s.liveBytes(key); {
+	case bytes == 0:
+	case lean != 0:
+		c.ledger.note(keyChange{key, int64(len(value)) + maxKeyLen, bodiesIn(key, value)})
+	default:
+		c.ledger.note(keyChange{key: key, bytes: bytes})
+	}
 }
 
 func (c *committer) removeKey(key []byte) {
@@ -123,7 +143,12 @@ func (c *committer) removeKey(key []byte) {
 	}
 	c.count++
 	c.size += entryOverhead + int64(len(key))
-	c.ledger.note(key, -c.s.liveBytes(key))
+	if c.s.liveBytes(key) > 0 {
+		c.ledger.note(keyChange{key: key})
+	}
+	if _, queue, d, ok := parseBlockKey(key); ok {
+		c.forgetSettled(queue, d)
+	}
 }
 
 func (c *committer) add(e *badger.Entry, inline int64) {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -41,7 +42,10 @@ type committer struct {
 	// needs no second tombstone. A queue that is consumed in order has one or two entries.
 	gone map[blockID]struct{}
 
-	ledger ledger
+	ledger  ledger
+	settled map[blockID]*sparseBlock // the bitmaps in txn
+	known   map[uint64]knownBody     // by hash
+	saved   int                      // bytes that the lean values of the group have left out
 	// refused holds the failed deletions that have no owner to repeat them. They precede the next
 	// write, so they keep their order with all ops that take effect.
 	refused opList
@@ -64,6 +68,10 @@ type committer struct {
 }
 
 type blockID struct{ queue, base uint64 }
+
+func compareIDs(a, b blockID) int {
+	return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.base, b.base))
+}
 
 // result is a claimed op and its outcome.
 type result struct {
@@ -278,7 +286,8 @@ func (c *committer) complete(bytes int) {
 	st := &c.s.stats
 	st.commits.Add(1)
 	st.ops.Add(int64(len(c.group)))
-	st.bytes.Add(int64(bytes))
+	st.bytes.Add(int64(bytes - c.saved))
+	c.known, c.saved = nil, 0
 	c.s.pager.touch(bytes)
 	for i, r := range c.group {
 		c.group[i] = result{}
@@ -437,8 +446,9 @@ func (c *committer) write(op *block.Op) error {
 	} else {
 		c.needKeys = true
 	}
+	lean := c.leanValue(op) // first: its bodies need not be in the same transaction
 	if len(op.With) == 0 {
-		return c.writeOne(op)
+		return c.writeOne(op, lean)
 	}
 	// Room for all of them, so that they get into one transaction. If they are too many, op goes
 	// first.
@@ -448,21 +458,21 @@ func (c *committer) write(op *block.Op) error {
 		size += int64(8*len(w.Gone) + len(w.Records))
 	}
 	c.room(min(n, c.s.maxEntries), min(size, c.s.maxBytes/2))
-	if err := c.writeOne(op); err != nil {
+	if err := c.writeOne(op, lean); err != nil {
 		return err
 	}
 	for _, w := range op.With {
-		if err := c.writeOne(w); err != nil {
+		if err := c.writeOne(w, nil); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *committer) writeOne(op *block.Op) error {
+func (c *committer) writeOne(op *block.Op, lean []byte) error {
 	switch op.Kind {
 	case block.OpPut, block.OpReplace:
-		return c.writeBlock(op)
+		return c.writeBlock(op, lean)
 	case block.OpDelete:
 		for i := range op.Remove {
 			c.remove(op.Queue, op.Remove[i])
@@ -477,6 +487,7 @@ func (c *committer) writeOne(op *block.Op) error {
 		c.arena = appendGoneKey(c.arena, id.queue, id.base)
 		c.set(c.arena[at:], v)
 		c.gone[id] = struct{}{}
+		c.settled[id] = newSparseBlock(op.Queue, op.Desc, op.Gone)
 	case block.OpMark:
 		v := c.alloc(8)
 		binary.LittleEndian.PutUint64(v, op.Mark)
@@ -493,11 +504,16 @@ func (c *committer) writeOne(op *block.Op) error {
 	case opMove:
 		_ = c.flush() // so that what was deleted just before is seen to be deleted
 		return c.move(op.Owner.(*moving))
+	case opFree:
+		return c.freeBodies()
+	case opThin:
+		return c.thin(op.Owner.(*thinning))
 	case block.OpSync:
 		_ = c.flush()
 		return c.syncNow()
 	case opPad:
 		_ = c.flush()
+		c.s.compactor.padded.Store(c.s.version.Load())
 		return c.rotate()
 	default:
 		return fmt.Errorf("store: unknown op %d", op.Kind)

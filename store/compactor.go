@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/dgraph-io/badger/v4"
 
 	"github.com/brokerd/brokerd/internal/clock"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -21,6 +24,9 @@ type compactor struct {
 	stopped chan struct{}
 	running tasks.Mutex  // held during a compaction
 	tables  atomic.Int64 // bytes of all tables; a compaction may need as much again
+	// padded is the version before the last padding. The janitor waits for the garbage counts of the
+	// deletions up to there.
+	padded atomic.Uint64
 	// leftovers has the paths of flushed memtable logs that Badger could not delete. A start would
 	// replay them, so they must go before a compaction drops the deletions of their keys.
 	leftovers sync.Map
@@ -29,6 +35,25 @@ type compactor struct {
 // flushPause is the time allowed for Badger to flush a memtable. A slower flush is found at the
 // next tick.
 const flushPause = 50 * time.Millisecond
+
+// A compaction rewrites the whole tree. In one above smallTree, new tables therefore wait until they
+// are 1/newShare of it, or maxNewTables.
+const (
+	smallTree    = 2 << 20
+	newShare     = 4
+	maxNewTables = 16
+)
+
+const (
+	// minUnmerged is the smallest block, in bytes, whose key costs less than writing it again.
+	minUnmerged = 1 << 10
+	// treePerByte is the size of the tree that justifies merging one byte to save a key. It keeps the
+	// tree, and with it the time of a start, near the square root of the backlog.
+	treePerByte = 16 << 10
+)
+
+// MergeBelow implements block.CopyingLog.
+func (s *Store) MergeBelow() int { return max(minUnmerged, int(s.compactor.tables.Load()/treePerByte)) }
 
 // start runs the compactor. It must outlive all writes, which stall when tables pile up.
 func (c *compactor) start(s *Store) {
@@ -68,6 +93,10 @@ func (c *compactor) compact(s *Store) error {
 	if levels[0].NumTables == 0 || s.FreeBytes() < min(2*tables, s.opt.MinFree/4) {
 		return nil
 	}
+	few := levels[0].NumTables < maxNewTables && levels[0].Size < tables/newShare
+	if tables > smallTree && few && !c.awaited(s) {
+		return nil
+	}
 	if err := s.cacheTables(); err != nil {
 		return err
 	}
@@ -86,6 +115,13 @@ func (c *compactor) compact(s *Store) error {
 		return fmt.Errorf("compacting: %w", err)
 	}
 	return nil
+}
+
+// awaited reports whether the table of the last padding has yet to be merged.
+func (c *compactor) awaited(s *Store) bool {
+	return !slices.ContainsFunc(s.db.Tables(), func(t badger.TableInfo) bool {
+		return t.Level > 0 && t.MaxVersion >= c.padded.Load()
+	})
 }
 
 func (c *compactor) run(s *Store) {

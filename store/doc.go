@@ -13,6 +13,9 @@
 // Badger key summarizes it, so recovery reads a block only to tell its persistent messages from its
 // transient ones.
 //
+// Queues share the large bodies that they have in common (bodies.go), and old blocks lose their
+// settled records (thin.go). Neither changes a block's key or length (lean.go).
+//
 // The store refuses new blocks below a minimum of free space. reserve.go explains how it survives a
 // disk that fills anyway, reclaim.go how space is freed, and repair.go how damaged files are
 // handled. badger_hooks.go has all that depends on Badger's log lines and call stacks, and
@@ -27,7 +30,7 @@
 //   - The committer is the only writer. It writes all pending operations as one group and makes
 //     them durable with one or two file syncs. Blocks that consumers are about to acknowledge wait
 //     for that a moment, and are mostly never written (holdback.go).
-//   - The janitor deletes dropped queues and reclaims space, through the committer.
+//   - The janitor deletes dropped queues, thins blocks and reclaims space, through the committer.
 //   - The compactor merges tables.
 //   - The pager releases mapped pages, so that a large backlog does not stay resident.
 //

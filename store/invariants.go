@@ -22,7 +22,7 @@ func (c *committer) checkInvariants() {
 		var live int64
 		for _, bytes := range c.ledger.keys {
 			s.assert(bytes > 0, "a live key has bytes")
-			live += bytes
+			live += int64(bytes)
 		}
 		s.assert(live == s.live.Load(), "live is the sum of the ledger")
 	}

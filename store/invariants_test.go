@@ -15,14 +15,14 @@ func TestInvariantsCanFail(t *testing.T) {
 		c.s.opt.setDefaults()
 		c.keyLog.begin(1)
 		c.valueLog.begin(1)
-		c.ledger.keys = map[uint64]int64{1: 300, 2: 400}
+		c.ledger.keys = map[keyHash]int32{{1}: 300, {2}: 400}
 		c.s.live.Store(700)
 		return c
 	}
 	idle().commit()
 	for rule, spoil := range map[string]func(*committer){
-		"no transaction open":     func(c *committer) { c.ledger.note([]byte("key"), 300) },
-		"a live key has bytes":    func(c *committer) { c.ledger.keys[3] = 0 },
+		"no transaction open":     func(c *committer) { c.ledger.note(keyChange{bytes: 300}) },
+		"a live key has bytes":    func(c *committer) { c.ledger.keys[keyHash{3}] = 0 },
 		"the sum of the ledger":   func(c *committer) { c.s.live.Add(-300) },
 		"synced keys <=":          func(c *committer) { c.s.mark.keys++ },
 		"a replay fits":           func(c *committer) { c.toReplay = c.s.opt.MinFree },

@@ -9,10 +9,12 @@ import (
 )
 
 // janitor works in the background on one goroutine: it deletes dropped queues, and keeps the disk
-// bounded (reclaim.go).
+// bounded (thin.go, bodies.go, reclaim.go).
 type janitor struct {
 	mu    sync.Mutex
 	tasks []task // guarded by mu
+
+	uncounted []uncounted // only the janitor uses it, once it runs
 
 	wake    chan struct{} // capacity 1
 	stop    chan struct{} // ends the pager, too
@@ -56,7 +58,7 @@ func (j *janitor) add(t task) {
 func (j *janitor) run(s *Store) {
 	tick := clock.NewTicker(s.opt.tick)
 	defer tick.Stop()
-	r := reclaim{s: s}
+	r, t := reclaim{s: s}, thinner{s: s}
 	for {
 		select {
 		case <-j.stop:
@@ -64,7 +66,7 @@ func (j *janitor) run(s *Store) {
 		case <-j.wake:
 			s.reportTrouble(j.work())
 		case <-tick.C():
-			err := errors.Join(j.work(), r.step())
+			err := errors.Join(j.work(), t.step(), s.sweepBodies(), r.step())
 			s.reportTrouble(err)
 			if err == nil {
 				s.clearTrouble()

@@ -8,7 +8,8 @@ import (
 
 // Keys, all numbers big endian so that a queue's blocks sort by offset:
 //
-//	'b' | queue 8 | desc 32            a block; the value is its stored form (the first part of it, if it is split)
+//	'b' | queue 8 | desc 32            a block; the value is its stored form (the first part of it, if it is split), or lean
+//	'c' | body's ID 20                 a shared body, see bodies.go
 //	'g' | queue 8 | base 8             bitmap of the settled records of a block
 //	'm' | queue 8                      delivered mark
 //	't' | queue 8 | base 8 | size 4    state; the value is its CRC-32C, little endian, and its bytes
@@ -22,6 +23,7 @@ import (
 // that recovery needs no values.
 const (
 	prefixBlock  = 'b'
+	prefixBody   = 'c'
 	prefixGone   = 'g'
 	prefixMark   = 'm'
 	prefixSpill  = 's'

@@ -3,6 +3,8 @@ package store
 import (
 	"hash/maphash"
 
+	"github.com/dgraph-io/badger/v4"
+
 	"github.com/brokerd/brokerd/amqp/block"
 )
 
@@ -10,61 +12,77 @@ import (
 // block twice, or delete one that was refused or is already gone, as a Raft log does when it is
 // replayed. It belongs to the committer.
 type ledger struct {
-	keys    map[uint64]int64 // bytes by hash, which costs far less than a lookup in the tree
-	peak    int              // greatest length of keys
-	changes []keyChange      // of the current transaction
+	keys    map[keyHash]int32 // bytes by hash, which costs far less than a lookup in the tree
+	peak    int               // greatest length of keys
+	changes []keyChange       // of the current transaction
 }
 
-// keyChange is a write of a key, or a deletion if bytes is negative. A key determines its size.
-type keyChange struct {
-	hash  uint64
-	bytes int64
-}
+// keyHash has 64 bits. As two halves, it leaves no padding in the ledger.
+type keyHash [2]uint32
 
 var keySeed = maphash.MakeSeed()
+
+func hashKey(key []byte) keyHash {
+	h := maphash.Bytes(keySeed, key)
+	return keyHash{uint32(h), uint32(h >> 32)}
+}
+
+// keyChange is a write or a deletion of a key that may count.
+type keyChange struct {
+	key    []byte
+	bytes  int64    // what it counts for afterwards
+	bodies []bodyID // to which it refers afterwards
+}
 
 // smallLedger is the number of keys whose memory an empty ledger keeps.
 const smallLedger = 1 << 10
 
-func (l *ledger) note(key []byte, bytes int64) {
-	if bytes != 0 {
-		l.changes = append(l.changes, keyChange{maphash.Bytes(keySeed, key), bytes})
-	}
-}
+func (l *ledger) note(change keyChange) { l.changes = append(l.changes, change) }
 
-// settle ends a transaction in the ledger, and counts its changes if it was committed.
+// settle ends a transaction. If it was committed, the ledger, the references and the sparse blocks
+// take its changes.
 func (c *committer) settle(committed bool) {
 	l := &c.ledger
-	changes := l.changes
-	if l.changes = changes[:0]; !committed {
-		return
-	}
-	var bytes, died int64
-	for _, change := range changes {
-		_, stored := l.keys[change.hash]
-		if stored {
-			died++ // a value that is written again leaves garbage too
+	if committed {
+		for _, change := range l.changes {
+			c.account(change.key, change.bytes)
 		}
-		switch {
-		case stored && change.bytes < 0:
-			delete(l.keys, change.hash)
-			bytes += change.bytes
-		case !stored && change.bytes > 0:
-			l.keys[change.hash] = change.bytes
-			bytes += change.bytes
+		c.s.refs.apply(l.changes)
+		for _, b := range c.settled {
+			c.s.sparse.add(b)
 		}
 	}
-	if l.peak = max(l.peak, len(l.keys)); len(l.keys) == 0 && l.peak > smallLedger {
-		l.keys, l.peak = map[uint64]int64{}, 0 // a map never shrinks
+	clear(c.settled)
+	clear(l.changes)
+	l.changes = l.changes[:0]
+	if len(l.keys) == 0 && l.peak > smallLedger {
+		l.keys, l.peak = map[keyHash]int32{}, 0 // a map never shrinks
 	}
-	c.s.live.Add(bytes)
-	c.s.stats.deleted.Add(died)
 }
 
-// found counts a key that is in the tree at startup.
-func (c *committer) found(key []byte) {
-	c.ledger.note(key, c.s.liveBytes(key))
-	c.settle(true)
+// account sets the bytes that a key in the tree counts for.
+func (c *committer) account(key []byte, bytes int64) {
+	l, hash := &c.ledger, hashKey(key)
+	before, stored := l.keys[hash]
+	if stored {
+		c.s.stats.deleted.Add(1) // a value that is written again leaves garbage too
+	}
+	if bytes > 0 {
+		l.keys[hash] = int32(bytes)
+	} else {
+		delete(l.keys, hash)
+	}
+	l.peak = max(l.peak, len(l.keys))
+	c.s.live.Add(bytes - int64(before))
+}
+
+// found counts an item that is in the tree at startup.
+func (c *committer) found(it *badger.Item) {
+	bytes := c.s.liveBytes(it.Key())
+	if it.UserMeta()&(userMetaBodies|userMetaBlanks) != 0 {
+		bytes = it.ValueSize() + maxKeyLen
+	}
+	c.account(it.Key(), bytes)
 }
 
 // valueBytes returns what d takes in the value log; a small block is in the tree instead.
@@ -75,11 +93,14 @@ func (s *Store) valueBytes(d block.Desc) int64 {
 	return 0
 }
 
-// liveBytes returns how much of Store.live is the value of key. The spilled blocks of earlier runs
-// are not in it.
+// liveBytes returns how much of Store.live is the value of key, unless that is lean. The spilled
+// blocks of earlier runs are not in it.
 func (s *Store) liveBytes(key []byte) int64 {
 	if epoch, _, d, ok := parseBlockKey(key); ok && (!d.Spill || epoch == s.epoch) {
 		return s.valueBytes(d)
+	}
+	if id, ok := parseBodyKey(key); ok {
+		return id.size() + maxKeyLen
 	}
 	if _, d, ok := parseStateKey(key); ok {
 		return s.stateBytes(d)

@@ -24,14 +24,9 @@ func (s *Store) Load(queue uint64, d block.Desc) ([]byte, error) {
 	if s.drained.Load() {
 		return nil, ErrClosed
 	}
-	mends := s.mends.Load()
-	value, err := s.read(queue, d)
-	var records []byte
-	if err == nil {
-		records, err = check(queue, d, value)
-	}
-	if err != nil && s.mendedSince(mends) {
-		return nil, fmt.Errorf("store: queue %d, offset %d: %w", queue, d.Base, errMending)
+	records, err := s.readRecords(queue, d)
+	if errors.Is(err, errMending) {
+		return nil, fmt.Errorf("store: queue %d, offset %d: %w", queue, d.Base, err)
 	}
 	if diskread.Failed(err) {
 		s.reportTrouble(err)
@@ -39,7 +34,6 @@ func (s *Store) Load(queue uint64, d block.Desc) ([]byte, error) {
 	}
 	if err == nil {
 		s.stats.loads.Add(1)
-		s.pager.touch(len(value))
 		return records, nil
 	}
 	if !errors.Is(err, block.ErrCorrupt) {
@@ -55,6 +49,20 @@ func (s *Store) Load(queue uint64, d block.Desc) ([]byte, error) {
 	return nil, err
 }
 
+// readRecords reads and verifies a block, and reports nothing.
+func (s *Store) readRecords(queue uint64, d block.Desc) (records []byte, err error) {
+	mends := s.mends.Load()
+	value, err := s.read(queue, d)
+	s.pager.touch(max(len(value), minMapped))
+	if err == nil {
+		records, err = check(queue, d, value)
+	}
+	if err != nil && s.mendedSince(mends) {
+		return nil, errMending
+	}
+	return records, err
+}
+
 // check compares a value with its description and returns the records in it.
 func check(queue uint64, d block.Desc, value []byte) ([]byte, error) {
 	h, records, err := block.ParseStored(value)
@@ -68,21 +76,27 @@ func check(queue uint64, d block.Desc, value []byte) ([]byte, error) {
 	return records, nil
 }
 
-// read returns a copy of the value of d, all its parts together.
-func (s *Store) read(queue uint64, d block.Desc) (value []byte, err error) {
+// read returns a copy of the stored form of d.
+func (s *Store) read(queue uint64, d block.Desc) ([]byte, error) {
 	key := appendBlockKey(make([]byte, 0, maxKeyLen), s.epoch, queue, d)
-	parts := partsOf(d)
-	value = make([]byte, 0, storedLen(d))
-	for i := 0; i < parts; i++ {
-		k := key
-		if i > 0 {
-			k = appendPartKey(nil, key, i)
+	buf := make([]byte, 0, storedLen(d))
+	value, err := s.readKey(buf, key)
+	for err == nil && leanMeta(key, value) != 0 {
+		lean := bytes.Clone(value)
+		stored, failure := s.expand(buf, lean)
+		if failure == nil {
+			return stored, nil
 		}
-		if value, err = s.readKey(value, k); err != nil {
-			return nil, err
+		// The block may have been thinned or deleted meanwhile, and the body freed.
+		value, err = s.readKey(buf, key)
+		if err == nil && bytes.Equal(value, lean) {
+			return nil, failure
 		}
 	}
-	return value, nil
+	for i := 1; err == nil && i < partsOf(d); i++ {
+		value, err = s.readKey(value, appendPartKey(nil, key, i))
+	}
+	return value, err
 }
 
 var (
@@ -171,18 +185,19 @@ func (s *Store) deleted(queue uint64, d block.Desc) bool {
 	return deleted && err == nil
 }
 
-// trace reports whether any version of key is in the tree, and whether the last is a tombstone.
-func (s *Store) trace(key []byte) (known, deleted bool, err error) {
+// trace returns the last version of key in the tree or 0, and whether that is a tombstone.
+func (s *Store) trace(key []byte) (version uint64, deleted bool, err error) {
 	err = s.view(func(txn *badger.Txn) error {
 		// NewKeyIterator reads tables before it returns. After a fault nobody could close it.
 		it := txn.NewIterator(badger.IteratorOptions{AllVersions: true, Prefix: key})
 		defer it.Close()
 		it.Seek(key)
-		known = it.Valid() && bytes.Equal(it.Item().Key(), key)
-		deleted = known && it.Item().IsDeletedOrExpired()
+		if it.Valid() && bytes.Equal(it.Item().Key(), key) {
+			version, deleted = it.Item().Version(), it.Item().IsDeletedOrExpired()
+		}
 		return nil
 	})
-	return known, deleted, err
+	return version, deleted, err
 }
 
 // corrupt logs and reports a damaged block, once.

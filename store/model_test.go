@@ -1,15 +1,14 @@
 package store
 
 import (
+	"errors"
 	"fmt"
-	"io"
-	"log/slog"
 	"maps"
 	"os"
 	"slices"
 	"testing"
-	"time"
 
+	"github.com/dgraph-io/badger/v4"
 	"pgregory.net/rapid"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -44,27 +43,16 @@ func (m *model) pick(t *rapid.T) (blockID, *block.Op) {
 	return id, m.blocks[id]
 }
 
-func compareIDs(a, b blockID) int {
-	switch {
-	case a.queue != b.queue:
-		return int(a.queue) - int(b.queue)
-	case a.base < b.base:
-		return -1
-	}
-	return 1
-}
-
 // TestModel compares the store with a map under random ops, while space is reclaimed, and over
 // orderly and disorderly ends.
 func TestModel(t *testing.T) {
 	t.Parallel()
-	quiet := slog.New(slog.NewTextHandler(io.Discard, nil))
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "store-model")
 		if err != nil {
 			t.Fatal(err)
 		}
-		opt := Options{Dir: dir, Logger: quiet, MemTable: 512 << 10, ValueFile: 16 << 20, LazyInterval: time.Millisecond}
+		opt := leanOptions(dir)
 		s, err := Open(opt)
 		if err != nil {
 			t.Fatal(err)
@@ -97,6 +85,37 @@ func TestModel(t *testing.T) {
 				m.next[q] += uint64(n)
 				submit(op)
 				m.blocks[blockID{q, op.Desc.Base}] = op
+			},
+			"broadcast": func(t *rapid.T) {
+				var bodies [][]byte
+				for _, seed := range rapid.SliceOfN(rapid.ByteRange(0, 4), 1, 4).Draw(t, "bodies") {
+					bodies = append(bodies, noise(seed, 3000*int(seed)))
+				}
+				for range 3 {
+					q := m.queue(t)
+					op := copies(q, m.next[q], bodies...)
+					op.Desc.Spill = rapid.IntRange(0, 3).Draw(t, "spill") == 3
+					m.next[q] += uint64(len(bodies))
+					submit(op)
+					m.blocks[blockID{q, op.Desc.Base}] = op
+				}
+			},
+			"move": func(t *rapid.T) {
+				var live []moved
+				err := s.eachKey([]byte{rapid.SampledFrom([]byte{prefixBlock, prefixBody}).Draw(t, "keys")}, nil, func(it *badger.Item) error {
+					if it.ValueSize() < moveBytes {
+						live = append(live, moved{key: it.KeyCopy(nil), version: it.Version()})
+					}
+					return nil
+				})
+				if _, failed := s.moveEntries(live); err != nil || failed != nil {
+					t.Fatal(err, failed)
+				}
+			},
+			"tidy": func(t *rapid.T) {
+				if err := errors.Join(tidy(s), (&reclaim{s: s}).step()); err != nil {
+					t.Fatal(err)
+				}
 			},
 			"large": func(t *rapid.T) {
 				q := m.queue(t)
@@ -141,7 +160,10 @@ func TestModel(t *testing.T) {
 				if op.Desc.Spill {
 					t.Skip("spilled blocks have no bitmap")
 				}
-				bits := rapid.SliceOfN(rapid.Uint64(), 1, 2).Draw(t, "bits")
+				bits := rapid.SliceOfN(rapid.Uint64(), max(1, len(m.gone[id])), 2).Draw(t, "bits")
+				for i, before := range m.gone[id] {
+					bits[i] |= before
+				}
 				submit(&block.Op{Kind: block.OpGone, Queue: id.queue, Desc: op.Desc, Gone: bits})
 				m.gone[id] = bits
 			},
@@ -166,12 +188,8 @@ func TestModel(t *testing.T) {
 			},
 			"load": func(t *rapid.T) {
 				id, op := m.pick(t)
-				got, err := s.Load(id.queue, op.Desc)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if string(got) != content(op) {
-					t.Fatalf("queue %d, offset %d: loaded bytes differ", id.queue, id.base)
+				if err := loads(s, op, m.gone[id]); err != nil {
+					t.Fatalf("%+v: %v", id, err)
 				}
 			},
 			"reopen": func(t *rapid.T) {
@@ -199,6 +217,20 @@ func TestModel(t *testing.T) {
 				}
 			},
 		})
+		for _, id := range slices.SortedFunc(maps.Keys(m.blocks), compareIDs) {
+			if err := errors.Join(tidy(s), loads(s, m.blocks[id], m.gone[id])); err != nil {
+				t.Fatalf("at the end, %+v: %v", id, err)
+			}
+			submit(removal(m.blocks[id]))
+		}
+		for q := range m.ids { // the janitor may still be dropping some
+			if err := errors.Join(s.sweepQueue(q+1), tidy(s)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if st := s.Stats(); st.Bodies != 0 || st.Live != 0 {
+			t.Fatalf("an empty store has %d bodies and %d live bytes", st.Bodies, st.Live)
+		}
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/brokerd/brokerd/internal/tasks"
 )
 
-// mover empties value-log files that are mostly garbage, oldest first, by rewriting their live
+// mover empties value-log files with much garbage, oldest first, by rewriting their live
 // blocks. It belongs to the janitor.
 type mover struct {
 	last string // the last file inspected
@@ -22,7 +22,7 @@ type mover struct {
 
 const (
 	moveFiles = 64      // most files inspected in one step
-	moveRatio = 0.5     // largest live share of a file that is emptied
+	moveRatio = 0.6     // largest live share of a file that is emptied
 	moveBytes = 1 << 20 // bytes in one op; small, so that the commits of queues are not delayed
 )
 
@@ -39,7 +39,7 @@ type moved struct {
 	size    int
 }
 
-// step inspects the next files and empties those that are mostly garbage, until it has written
+// step inspects the next files and empties those with much garbage, until it has written
 // budget bytes.
 func (m *mover) step(s *Store, budget int64) error {
 	names, err := numbered(s.values, ".vlog")

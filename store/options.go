@@ -71,6 +71,9 @@ type Options struct {
 	// Replicated, if set, reports whether the owner of a queue can fetch its blocks from other
 	// nodes. Damage to those is counted apart, and Scrub skips them.
 	Replicated func(queue uint64) bool
+	// Lean, if set, reports whether the store may write lean values, which release 0.5 cannot read. It
+	// must not block.
+	Lean func() bool
 
 	// tick is the period of the janitor and the compactor, 1 s; tests shorten it.
 	tick time.Duration
@@ -108,6 +111,9 @@ func (o *Options) setDefaults() {
 	o.Slack = cmp.Or(o.Slack, 192<<20)
 	if o.Replicated == nil {
 		o.Replicated = func(uint64) bool { return false }
+	}
+	if o.Lean == nil {
+		o.Lean = func() bool { return false }
 	}
 	o.keysLag = cmp.Or(o.keysLag, 100*time.Millisecond)
 	o.tick = cmp.Or(o.tick, time.Second)
@@ -169,7 +175,7 @@ func (s *Store) badgerOptions() badger.Options {
 	b.NumMemtables = 2
 	b.NumCompactors = 0      // see compactor
 	b.NumLevelZeroTables = 0 // with 1, Flatten would leave a table alone that is the only one of the tree
-	b.NumLevelZeroTablesStall = 8
+	b.NumLevelZeroTablesStall = maxNewTables + 8
 	b.BaseTableSize = 4 << 20
 	// With keys alone in the tree it never gets near this size, so that the last level is always
 	// the base level: a compaction meets all versions of a key at once and drops the deleted ones

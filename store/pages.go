@@ -10,6 +10,9 @@ import (
 // releaseAfter is how many bytes are read and written between two releases of pages.
 const releaseAfter = 32 << 20
 
+// minMapped is the least that a read counts for, because a page fault maps the neighbours too.
+const minMapped = 32 << 10
+
 // pager keeps the resident memory small. Badger reads and writes the value log through memory maps,
 // whose pages count as memory of the process until the kernel needs it; a backlog that passes
 // through would show in full.

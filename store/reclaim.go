@@ -27,8 +27,8 @@ import (
 //     never be compacted.
 //   - It collects dead files, which hold only garbage. This copies nothing and is the normal case,
 //     because neighbouring blocks have similar lifetimes.
-//   - If too much remains, it moves the live entries out of files that are mostly garbage
-//     (move.go). While deletions go on, it does so only for files that a few old blocks pin.
+//   - If too much remains, it moves the live entries out of files with much garbage (move.go).
+//     While deletions go on, it does so only for the oldest of them.
 //
 // Badger must never collect a file with live entries. It copies any entry whose key and version are
 // in the tree, even below a tombstone. If a compaction drops that tombstone before the copy is
@@ -40,9 +40,12 @@ const (
 	// A padding delays commits by tens of milliseconds, and would most likely free nothing.
 	padInFlow  = 60
 	stuckLimit = 3 // steps without progress after which live blocks are moved
-	// pinnedRatio is the share of garbage from which a file counts as pinned. It is above that of a
-	// backlog whose small blocks were merged.
-	pinnedRatio = 0.875
+	// pinnedRatio is the share of garbage from which a file counts as pinned. Together with thinShare, it
+	// keeps the files within twice the size of the messages.
+	pinnedRatio = 1 - moveRatio
+	// diedPerTree is how many times the size of the tree a flow deletes between two paddings at least,
+	// because each rewrites the tree.
+	diedPerTree = 8
 )
 
 // reclaim is the janitor's state for reclaiming space.
@@ -98,14 +101,14 @@ func (r *reclaim) step() error {
 	// The padding and its table need space before they free any. The mover frees dead files without.
 	if now.deleted != r.flushed.deleted && s.moveRoom() >= 0 {
 		pause := padEvery * s.opt.tick
-		if flows && now.died(r.flushed) < s.opt.ValueFile {
+		if flows && now.died(r.flushed) < max(s.opt.ValueFile, min(diedPerTree*s.compactor.tables.Load(), s.Room()/4)) {
 			pause = padInFlow * s.opt.tick
 		}
 		if time.Since(r.padded) < pause {
 			return nil
 		}
 		r.flushed, r.padded = now, time.Now()
-		return errors.Join(r.unpin(s.opt.Slack+live/2), s.pad())
+		return errors.Join(r.unpin(s.opt.Slack+live*2/3), s.pad())
 	}
 	r.stuck++
 	if r.stuck < stuckLimit || garbage <= limit+live/2 && s.moveRoom() >= 0 {
@@ -115,7 +118,7 @@ func (r *reclaim) step() error {
 	return r.mover.step(s, min(s.opt.ValueFile, s.moveRoom()))
 }
 
-// unpin empties the oldest pinned files, until the others take at most keep bytes. It goes by
+// unpin empties the oldest pinned files, until at most keep bytes of garbage are left. It goes by
 // Badger's counts, so it reads no other file and leaves recent garbage alone.
 func (r *reclaim) unpin(keep int64) error {
 	s := r.s
@@ -123,14 +126,30 @@ func (r *reclaim) unpin(keep int64) error {
 	if err != nil {
 		return err
 	}
+	garbage, err := s.discards()
+	if err != nil {
+		return err
+	}
+	all, err := s.counted(0)
+	if err != nil {
+		return err
+	}
+	excess := -keep
+	for _, name := range all {
+		excess += garbage[fileID(name)]
+	}
 	before := r.unpinned
 	r.unpinned = map[string]bool{}
-	for _, name := range pinned[:max(0, len(pinned)-int(keep/s.opt.ValueFile))] {
+	for _, name := range pinned {
+		if excess <= 0 {
+			break
+		}
+		excess -= garbage[fileID(name)]
 		if !before[name] {
 			if tasks.Closed(s.janitor.stop) || s.moveRoom() < s.opt.ValueFile/2 {
 				return nil
 			}
-			if _, err := r.mover.empty(s, name, s.opt.ValueFile/2); err != nil {
+			if _, err := r.mover.empty(s, name, s.moveRoom()); err != nil {
 				return fmt.Errorf("emptying %s: %w", filepath.Base(name), err)
 			}
 		}

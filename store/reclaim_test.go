@@ -71,3 +71,17 @@ func TestPinnedFilesAreFreedInAFlow(t *testing.T) {
 		}
 	}
 }
+
+// Nor must one that gets a third of the flow.
+func TestFilesOfABacklogAreFreedInAFlow(t *testing.T) {
+	testwait.Long(t)
+	t.Parallel()
+	f := newSteppedFlow(t)
+	for f.s.stats.gcRuns.Load() == 0 {
+		must(t, do(t, f.s, put(3, f.next, 1, 1, 2<<20)))
+		f.tick(4 << 20)
+		if f.next > 30 {
+			t.Fatalf("%s of messages take %s", mb(f.s.live.Load()), mb(f.s.stats.disk.Load()))
+		}
+	}
+}

@@ -12,7 +12,7 @@ import (
 	"github.com/brokerd/brokerd/internal/diskread"
 )
 
-// recover reads all keys and fills s.recovered, s.live and c.gone. It returns the obsolete keys:
+// recover reads all keys and rebuilds what the store keeps in memory. It returns the obsolete keys:
 // blocks without a persistent record, blocks that a longer one replaced, bitmaps without a block,
 // and damaged states.
 func (s *Store) recover(c *committer, clean bool) (void [][]byte, err error) {
@@ -25,9 +25,19 @@ func (s *Store) recover(c *committer, clean bool) (void [][]byte, err error) {
 		}
 		return r
 	}
+	if err := s.recoverBodies(c); err != nil {
+		return nil, fmt.Errorf("reading bodies: %w", err)
+	}
+	thinned := map[blockID]bool{}
 	err = s.eachKey([]byte{prefixBlock}, nil, func(it *badger.Item) error {
-		c.found(it.Key())
+		c.found(it)
 		_, queue, d, ok := parseBlockKey(it.Key())
+		if it.UserMeta()&userMetaBodies != 0 {
+			s.countLater(it)
+		}
+		if it.UserMeta()&userMetaBlanks != 0 && !s.opt.Replicated(queue) {
+			thinned[blockID{queue, d.Base}] = true
+		}
 		switch {
 		case !ok || d.Count == 0:
 			s.opt.Logger.Error("stored key makes no sense, dropped", "key", fmt.Sprintf("%x", it.Key()))
@@ -92,15 +102,46 @@ func (s *Store) recover(c *committer, clean bool) (void [][]byte, err error) {
 	void = append(void, invalid...)
 	for queue, r := range s.recovered {
 		for _, d := range r.Blocks {
-			if d.Persistent >= d.Count {
+			gone := r.Gone[d.Base]
+			if len(gone) > 0 {
+				s.Settled(queue, d, gone)
+			}
+			lostBitmap := thinned[blockID{queue, d.Base}] && (len(gone) == 0 || s.stats.keysLost.Load())
+			if d.Persistent >= d.Count && !lostBitmap {
 				continue
 			}
-			if err := s.voidTransient(r, queue, d); diskread.Failed(err) {
+			if err := s.voidRecords(r, queue, d); diskread.Failed(err) {
 				return nil, err
 			}
 		}
 	}
+	slices.SortFunc(s.janitor.uncounted, func(a, b uncounted) int { return cmp.Compare(a.version, b.version) })
 	return void, nil
+}
+
+// recoverBodies lists the shared bodies.
+func (s *Store) recoverBodies(c *committer) error {
+	s.refs.reset() // a replay or a salvage has seen only some
+	return s.eachKey([]byte{prefixBody}, nil, func(it *badger.Item) error {
+		c.found(it)
+		if id, ok := parseBodyKey(it.Key()); ok {
+			s.refs.foundBody(id)
+		}
+		return nil
+	})
+}
+
+// uncounted is a block with shared bodies whose value was not read since the start.
+type uncounted struct {
+	key     string
+	version uint64 // gives the order in the value log
+}
+
+// countLater leaves a block to Store.countReferences.
+func (s *Store) countLater(it *badger.Item) {
+	key := string(it.Key())
+	s.refs.foundBlock(key)
+	s.janitor.uncounted = append(s.janitor.uncounted, uncounted{key, it.Version()})
 }
 
 // place adds d to r.Blocks. Keys come in the order of offsets, and with equal offsets the shorter
@@ -147,10 +188,10 @@ func hasBlock(r *block.Recovered, base uint64) bool {
 	return ok
 }
 
-// voidTransient marks the transient records of a mixed block as settled. This is the only case in
-// which start-up reads a value. A damaged one is reported and keeps its place: the queue meets it
+// voidRecords marks the transient records and the blanks of a block as settled. This is the only case
+// in which start-up reads a value. A damaged one is reported and keeps its place: the queue meets it
 // again when it loads the block.
-func (s *Store) voidTransient(r *block.Recovered, queue uint64, d block.Desc) error {
+func (s *Store) voidRecords(r *block.Recovered, queue uint64, d block.Desc) error {
 	records, err := s.Load(queue, d)
 	if err != nil {
 		return err
@@ -160,7 +201,7 @@ func (s *Store) voidTransient(r *block.Recovered, queue uint64, d block.Desc) er
 		bits = append(bits, 0)
 	}
 	for i := range int(d.Count) {
-		if block.FlagsOf(records)&block.Persistent == 0 {
+		if block.FlagsOf(records)&block.Persistent == 0 || block.IsBlank(records) {
 			bits[i/64] |= 1 << (i % 64)
 		}
 		records = records[block.RecordLen(records):]

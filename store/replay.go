@@ -41,7 +41,7 @@ func parseAnchor(b []byte) anchor {
 	return anchor{be.Uint64(v[:]), be.Uint64(v[8:]), be.Uint64(v[16:])}
 }
 
-// replayable reports whether one entry of the value log holds everything that op writes. A replay
+// replayable reports whether the value log holds everything that op writes. A replay
 // copies the values, so they must also fit into the space that puts leave free.
 func (c *committer) replayable(op *block.Op) bool {
 	n := c.s.valueBytes(op.Desc)
@@ -94,7 +94,7 @@ func (c *committer) replay() error {
 		return err
 	}
 	n, err := c.restore(first, func(e logEntry) (bool, error) {
-		return e.userMeta == userMetaReplay && e.version > after, nil
+		return e.userMeta&userMetaReplay != 0 && e.version > after, nil
 	})
 	if err != nil || n == 0 {
 		return err
@@ -109,8 +109,31 @@ func (c *committer) replay() error {
 }
 
 // restore writes the entries that pick accepts again, from value-log file number first on, and
-// returns how many they were.
-func (c *committer) restore(first uint64, pick func(logEntry) (bool, error)) (n int, err error) {
+// returns how many they were, apart from bodies. It leaves out a block that lacks a shared body: its
+// write was torn, or it was deleted long ago.
+func (c *committer) restore(first uint64, pick func(logEntry) (bool, error)) (int, error) {
+	_, err := c.rewrite(first, func(e logEntry) (bool, error) {
+		if e.key[0] != prefixBody {
+			return false, nil
+		}
+		return pick(e)
+	})
+	if err != nil {
+		return 0, err
+	}
+	return c.rewrite(first, func(e logEntry) (bool, error) {
+		if e.key[0] == prefixBody {
+			return false, nil
+		}
+		if picked, err := pick(e); !picked || err != nil {
+			return false, err
+		}
+		return c.s.hasBodies(e)
+	})
+}
+
+// rewrite is one pass of restore.
+func (c *committer) rewrite(first uint64, pick func(logEntry) (bool, error)) (n int, err error) {
 	names, err := numbered(c.s.values, ".vlog")
 	if err != nil {
 		return 0, err

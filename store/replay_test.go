@@ -147,8 +147,8 @@ func TestReplayLeavesDeleted(t *testing.T) {
 	must(t, s.pad())
 	testwait.Until(t, "the compaction", func() bool {
 		s.compactor.expect()
-		known, _, err := s.trace(appendBlockKey(nil, 0, 1, purge.Remove[2]))
-		return !known && err == nil
+		version, _, err := s.trace(appendBlockKey(nil, 0, 1, purge.Remove[2]))
+		return version == 0 && err == nil
 	})
 	if got, _ := blocksAfterCut(t, p.cut(t, s.opt.Dir)); len(got) > 0 {
 		t.Errorf("blocks %v are back", got)

@@ -44,12 +44,19 @@ func (s *Store) endSalvage() error {
 // away. They are redelivered, which is better than losing messages.
 func (c *committer) salvage(after uint64) error {
 	s := c.s
+	needed, err := c.neededBodies()
+	if err != nil {
+		return err
+	}
 	restored, err := c.restore(0, func(e logEntry) (bool, error) {
+		if e.key[0] == prefixBody { // its tombstone may have outlived those of its blocks
+			version, err := s.versionOf(e.key)
+			return version == 0 && needed[string(e.key)], err
+		}
 		if e.version <= after || (e.key[0] != prefixBlock && e.key[0] != prefixPart) {
 			return false, nil
 		}
-		known, _, err := s.trace(e.key)
-		return !known, err
+		return s.lacks(e)
 	})
 	if err != nil {
 		return err
@@ -59,4 +66,39 @@ func (c *committer) salvage(after uint64) error {
 	}
 	s.opt.Logger.Warn("store: restored blocks whose keys were lost; some may have been consumed before", "blocks", restored)
 	return s.endSalvage()
+}
+
+// lacks reports whether the tree knows nothing of e, or only an older value that was reclaimed after
+// the block was moved or thinned.
+func (s *Store) lacks(e logEntry) (bool, error) {
+	version, deleted, err := s.trace(e.key)
+	_, queue, d, isBlock := parseBlockKey(e.key)
+	if err != nil || version == 0 || version >= e.version || deleted || !isBlock {
+		return version == 0, err
+	}
+	_, err = s.readRecords(queue, d)
+	if diskread.Failed(err) {
+		return false, err
+	}
+	return err != nil, nil
+}
+
+// neededBodies returns the keys of the bodies of all blocks in the value log that the tree does not
+// know to be deleted or replaced.
+func (c *committer) neededBodies() (map[string]bool, error) {
+	needed := map[string]bool{}
+	_, err := c.rewrite(0, func(e logEntry) (bool, error) {
+		ids := bodiesIn(e.key, e.value)
+		if ids == nil {
+			return false, nil
+		}
+		version, _, err := c.s.trace(e.key)
+		if version <= e.version {
+			for _, id := range ids {
+				needed[string(id.key())] = true
+			}
+		}
+		return false, err
+	})
+	return needed, err
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/dgraph-io/badger/v4"
@@ -67,12 +68,7 @@ func (s *Store) scrubBlock(spend func(bytes int) error, key []byte) error {
 	if !ok || s.opt.Replicated(queue) {
 		return spend(len(key))
 	}
-	mends := s.mends.Load()
-	value, damage := s.read(queue, d)
-	s.pager.touch(len(value))
-	if damage == nil {
-		_, damage = check(queue, d, value)
-	}
+	_, damage := s.readRecords(queue, d)
 	if diskread.Failed(damage) {
 		s.reread(func() error {
 			_, err := s.read(queue, d)
@@ -80,7 +76,7 @@ func (s *Store) scrubBlock(spend func(bytes int) error, key []byte) error {
 		})
 		return cmp.Or(spend(scrubMinBytes), damage)
 	}
-	if damage != nil && !s.mendedSince(mends) {
+	if damage != nil && !errors.Is(damage, errMending) {
 		if version, err := s.versionOf(key); err != nil || version == 0 { // deleted meanwhile
 			return err
 		}

@@ -56,7 +56,7 @@ func (s *Store) recoverStates(c *committer, get func(queue uint64) *block.Recove
 	}
 	var all []found
 	err = s.eachKey([]byte{prefixState}, nil, func(it *badger.Item) error {
-		c.found(it.Key())
+		c.found(it)
 		queue, d, ok := parseStateKey(it.Key())
 		if !ok {
 			void = append(void, it.KeyCopy(nil))

@@ -23,6 +23,9 @@ type Stats struct {
 	Disk int64 // gauge: disk usage of the directory at the janitor's last tick
 	Free int64 // gauge: free bytes in the file system
 
+	Bodies  int64 // gauge: shared bodies
+	Thinned int64 // blocks written again without their settled records
+
 	GCRuns  int64 // value-log files reclaimed
 	Dropped int64 // keys of dropped queues removed
 
@@ -33,7 +36,7 @@ type Stats struct {
 type counters struct {
 	commits, syncs, ops, bytes, loads, corrupt    atomic.Int64
 	disk, free, gcRuns, dropped, deleted, damaged atomic.Int64 // deleted: blocks
-	scrubs, corruptCopies                         atomic.Int64
+	scrubs, corruptCopies, thinned                atomic.Int64
 	keysLost, badTable                            atomic.Bool
 	lastError                                     atomic.Pointer[string]
 }
@@ -51,6 +54,7 @@ func (s *Store) Stats() Stats {
 		Commits: c.commits.Load(), Syncs: c.syncs.Load(), Ops: c.ops.Load(), Bytes: c.bytes.Load(),
 		Loads: c.loads.Load(), Corrupt: c.corrupt.Load(), Damaged: c.damaged.Load(),
 		Live: s.live.Load(), Disk: c.disk.Load(), Free: s.FreeBytes(),
+		Bodies: s.refs.bodies(), Thinned: c.thinned.Load(),
 		GCRuns: c.gcRuns.Load(), Dropped: c.dropped.Load(),
 		Scrubs: c.scrubs.Load(), CorruptCopies: c.corruptCopies.Load(),
 		KeysLost: c.keysLost.Load(), BadTable: c.badTable.Load(),

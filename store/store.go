@@ -90,6 +90,9 @@ type Store struct {
 	// under a reader.
 	loading sync.RWMutex
 
+	refs   references
+	sparse sparseBlocks
+
 	valueFiles valueFiles
 	reported   reportedBlocks
 	rereading  atomic.Bool // the janitor repeats a read of Scrub that has failed
@@ -194,7 +197,9 @@ func (s *Store) open() (err error) {
 // start creates the committer, restores blocks whose keys were lost, and recovers the queues. It
 // returns the obsolete keys in void.
 func (s *Store) start(clean bool, d damage) (_ *committer, void [][]byte, err error) {
-	c := &committer{s: s, gone: map[blockID]struct{}{}, ledger: ledger{keys: map[uint64]int64{}}}
+	c := &committer{s: s, gone: map[blockID]struct{}{}, settled: map[blockID]*sparseBlock{}}
+	c.ledger.keys = map[keyHash]int32{}
+	s.refs.reset()
 	if c.keyLog, err = openActiveLog(s.opt.Dir, keyLogName); err != nil {
 		return nil, nil, err
 	}

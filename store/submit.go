@@ -18,6 +18,10 @@ const (
 	opPad
 	// opMove rewrites live entries of the value log; its owner is a *moving.
 	opMove
+	// opFree deletes shared bodies that no block uses.
+	opFree
+	// opThin rewrites blocks without their settled records; its owner is a *thinning.
+	opThin
 )
 
 // rawDelete owns an internal op, and holds the keys that an opRaw deletes.

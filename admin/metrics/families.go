@@ -168,6 +168,8 @@ func resourceFamilies(s *Snapshot) []family {
 		{"brokerd_metadata_damages_total", "", nil, counter, "Times that the files of the metadata were found damaged.",
 			float64(s.MetadataDamages)},
 		{"brokerd_store_reclaimed_files_total", "", nil, counter, "Files of deleted messages reclaimed.", float64(s.Store.GCRuns)},
+		{"brokerd_store_thinned_blocks_total", "", nil, counter, "Blocks written again without their settled messages.", float64(s.Store.Thinned)},
+		{"brokerd_store_shared_bodies", "", nil, gauge, "Large bodies that are stored once for all queues.", float64(s.Store.Bodies)},
 		{"brokerd_store_live_bytes", "", nil, gauge, "Stored messages.", float64(s.Store.Live)},
 		{"brokerd_store_disk_bytes", "", nil, gauge, "Disk space that the store takes.", float64(s.Store.Disk)},
 	}

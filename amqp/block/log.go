@@ -114,6 +114,24 @@ type PatientLog interface {
 	CommitTime() time.Duration
 }
 
+// LeanLog is a Log that may store blanks and the bodies of Copied records in next to no space. Its
+// Load may return blanks for records that an OpGone or Settled has named.
+type LeanLog interface {
+	Log
+	// Lean reports whether it does so yet.
+	Lean() bool
+	// Settled names records of a stored block that nobody will ever need, for an owner that keeps its
+	// bitmaps elsewhere. No op for the block may be in flight. It does not block, and a restart forgets it.
+	Settled(queue uint64, d Desc, settled Settled)
+}
+
+// CopyingLog is a Log whose OpReplace writes the records a second time.
+type CopyingLog interface {
+	Log
+	// MergeBelow returns the size in bytes below which blocks are still worth merging.
+	MergeBelow() int
+}
+
 // Withdrawer owns an op with Op.Due.
 type Withdrawer interface {
 	// Withdrawn reports whether Claim will return false. The log may then drop the op without it.

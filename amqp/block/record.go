@@ -54,7 +54,20 @@ const (
 	// Resent marks a message that an operator has redriven or moved. Deduplication lets it pass,
 	// because the original is deleted, and a full queue refuses it. Older releases ignore the flag.
 	Resent
+	// Copied marks a message with a large body that was routed to several queues. It is a hint for
+	// the store, which then looks for the same body. Older releases ignore the flag.
+	Copied
 )
+
+// SharedBody is the smallest body, in bytes, that a node stores once for all queues.
+const SharedBody = 4 << 10
+
+// MarkCopies sets Copied if it applies to r on its way to this many queues.
+func (r *Record) MarkCopies(queues int) {
+	if queues > 1 && len(r.Body) >= SharedBody {
+		r.Flags |= Copied
+	}
+}
 
 // The top bits of Flags count how often the message was dead-lettered since it was published. Older
 // releases pass them on unread.

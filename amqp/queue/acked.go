@@ -105,10 +105,38 @@ func (lw *logWriter) flushAcked() {
 	lw.flushReturned()
 	for _, b := range lw.dirty {
 		b.dirty = false
+		lw.prune(b)
 		lw.writeAcked(b, true)
 	}
 	clear(lw.dirty)
 	lw.dirty = lw.dirty[:0]
+}
+
+// prune deletes the segments of b whose records are all gone, so that one old message does not keep
+// its neighbours in the log.
+func (lw *logWriter) prune(b *memBlock) {
+	if b.dead || !b.sealed || b.inflight > 0 || b.leaving > 0 || len(b.segments()) < 2 {
+		return
+	}
+	var remove []block.Desc
+	b.segs = slices.DeleteFunc(b.segs, func(s *segment) bool {
+		if !s.stored || !b.mayForget(s.first, s.first+s.n-1) {
+			return false
+		}
+		remove = append(remove, s.desc)
+		return true
+	})
+	if remove != nil {
+		b.pruned = true
+		lw.q.mark.reserveOffsets(b.end() & serialMask)
+		lw.deletes = append(lw.deletes, remove...)
+		lw.flushDeletes()
+	}
+}
+
+// mayForget reports whether the log need not keep any of the records [lo, hi].
+func (b *memBlock) mayForget(lo, hi uint32) bool {
+	return b.acked.countRange(lo, hi) == hi-lo+1 && b.deadLettering.countRange(lo, hi) == 0
 }
 
 // returnPause is how long new retry times are collected before they are written.
@@ -151,7 +179,7 @@ func (lw *logWriter) writeAcked(b *memBlock, lazy bool) {
 	// Bits are only added, so their number shows a change, unless words follow them or a write has
 	// failed. Groups flush after each acknowledgement, and must not rewrite every segment for it.
 	counted := b.failures == nil && b.deaths == nil && b.deadLetteringN == 0 && lw.failures.Load() == 0
-	for _, s := range b.segs {
+	for _, s := range b.segments() {
 		if counted && s.n-s.live() == s.goneN {
 			continue
 		}
@@ -167,10 +195,13 @@ func (lw *logWriter) writeAcked(b *memBlock, lazy bool) {
 }
 
 // ackedIn returns the records of s that the log may forget.
-func (b *memBlock) ackedIn(s *segment) bitset {
-	gone := b.acked.slice(s.first, s.n)
+func (b *memBlock) ackedIn(s *segment) bitset { return b.forgettable(s.first, s.n) }
+
+// forgettable is ackedIn for the n records from index first on.
+func (b *memBlock) forgettable(first, n uint32) bitset {
+	gone := b.acked.slice(first, n)
 	if b.deadLetteringN > 0 {
-		for i, w := range b.deadLettering.slice(s.first, s.n) {
+		for i, w := range b.deadLettering.slice(first, n) {
 			gone[i] &^= w
 		}
 	}

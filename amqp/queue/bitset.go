@@ -1,6 +1,10 @@
 package queue
 
-import "math/bits"
+import (
+	"math/bits"
+
+	"github.com/brokerd/brokerd/amqp/block"
+)
 
 // bitset is a set of small integers. The zero value is empty and has no memory.
 type bitset []uint64
@@ -75,17 +79,4 @@ func (b bitset) eachRun(member bool, lo, hi uint32, fn func(lo, hi uint32)) {
 }
 
 // slice returns the members of [lo, lo+n) as a set of its own, shifted to start at 0.
-func (b bitset) slice(lo, n uint32) bitset {
-	out := make(bitset, (n+63)>>6)
-	from := b[min(int(lo>>6), len(b)):]
-	for i := range min(len(out), len(from)) {
-		out[i] = from[i] >> (lo & 63)
-		if i+1 < len(from) {
-			out[i] |= from[i+1] << (64 - lo&63)
-		}
-	}
-	if n&63 != 0 {
-		out[len(out)-1] &= 1<<(n&63) - 1
-	}
-	return out
-}
+func (b bitset) slice(lo, n uint32) bitset { return bitset(block.Settled(b).Part(lo, n)) }

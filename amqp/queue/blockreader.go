@@ -23,7 +23,7 @@ type blockReader struct {
 }
 
 // readAttempts bounds the reads of a block. The queue runs meanwhile, and a block that it has just
-// merged or deleted looks damaged.
+// merged, thinned or deleted looks damaged.
 const readAttempts = 5
 
 // errRewritten means that the reader cannot tell damage from a merge.
@@ -152,7 +152,7 @@ func (r blockReader) confirm(suspects []*blockView) (err error) {
 	for _, v := range suspects {
 		q.backlog.of(v.base).eachBlock(Range{v.base, v.end() - 1}, func(b *memBlock, _, _ uint32) {
 			switch {
-			case b.inflight > 0 || !slices.Equal(newLoadJob(b).parts, v.job.parts):
+			case b.inflight > 0 || v.job.outdated(b):
 				err = v.unreadable(errRewritten)
 			case !b.damageLogged:
 				b.damageLogged = true

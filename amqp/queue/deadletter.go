@@ -408,7 +408,7 @@ func (b *memBlock) letter(i uint32, pos int, reason deadletter.Reason) DeadLette
 // removal returns the ops that record runs as gone in the log. All runs are in one block.
 func (dl *deadLetters) removal(runs []run) (ops []*block.Op) {
 	b := runs[0].blk
-	for _, s := range b.segs {
+	for _, s := range b.segments() {
 		var gone bitset
 		for _, r := range runs {
 			lo, hi := max(r.lo, s.first), min(r.hi, s.first+s.n-1)

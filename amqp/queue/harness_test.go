@@ -29,15 +29,16 @@ var errDisk = errors.New("disk on fire")
 // scriptLog is a log whose commits happen when the test says so: what was submitted is claimed by
 // claim and becomes effective, in order, by finish. A crash is leaving both out.
 type scriptLog struct {
-	mu      sync.Mutex
-	pending []*block.Op
-	claimed []*block.Op
-	fail    func(op *block.Op) error // may be nil
-	loadErr error                    // what Load returns, if set
-	gate    chan struct{}            // Load waits until it is closed, if set
-	wake    chan struct{}            // signalled for each new op
-	loads   int
-	off     bool // after a crash nothing reaches the log any more
+	mu         sync.Mutex
+	pending    []*block.Op
+	claimed    []*block.Op
+	fail       func(op *block.Op) error // may be nil
+	loadErr    error                    // what Load returns, if set
+	gate       chan struct{}            // Load waits until it is closed, if set
+	wake       chan struct{}            // signalled for each new op
+	loads      int
+	mergeBelow int  // 0: all
+	off        bool // after a crash nothing reaches the log any more
 
 	blocks  map[block.Desc][]byte
 	gone    map[uint64][]uint64
@@ -93,8 +94,14 @@ func (l *scriptLog) Load(_ uint64, d block.Desc) ([]byte, error) {
 		return nil, fmt.Errorf("%w: nothing at %d", block.ErrCorrupt, d.Base)
 	}
 	_, records, err := block.ParseStored(b)
-	return slices.Clone(records), err
+	records = slices.Clone(records)
+	if !d.Spill { // a store thins them some time later
+		block.Settled(l.gone[d.Base]).Blank(records)
+	}
+	return records, err
 }
+
+func (l *scriptLog) MergeBelow() int { return cmp.Or(l.mergeBelow, block.MaxRecordLen) }
 
 // claim claims up to n of the ops submitted. Like a real log it looks at an op before it asks for
 // it.

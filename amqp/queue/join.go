@@ -54,7 +54,10 @@ func (l *subqueue) join(b *memBlock) {
 		return
 	}
 	to := l.idx.at(at - 1)
-	if to.end() != b.base || len(to.segs)+len(b.segs) > maxSegments || !to.joinable() {
+	if to.end() != b.base || !to.joinable() || len(to.segments())+len(b.segments()) > maxSegments {
+		if to.pagedOut() {
+			to.fold() // it has stopped growing
+		}
 		return
 	}
 	for _, s := range b.segs {

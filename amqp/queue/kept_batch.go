@@ -113,7 +113,7 @@ func (u *UndoBuffer) prepare(l *lot) (list []keptBlock, _ <-chan error) {
 			}
 			last := &list[len(list)-1]
 			last.ranges = append(last.ranges, b.offsets(lo, hi))
-			inLog = inLog || len(b.segs) > 0
+			inLog = inLog || b.inLog()
 		})
 	}
 	stored := make(chan error, 1)

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
 )
@@ -20,12 +21,15 @@ type loadJob struct {
 	parts  []loadPart // by position
 	count  uint32
 	size   int
+	// gone has the records that the log need not have. The result has blanks for those that it lacks.
+	gone bitset
 
 	buf []byte
 	// lost lists the damaged records as pairs of first and last index. buf holds filler of the same
 	// total length in their place. damage is the cause.
 	lost   [][2]uint32
 	damage error
+	blanks []uint32 // the lost records for which the log had a blank
 	// spillLost means that the spilled copy is damaged and the segments were read instead.
 	spillLost bool
 	err       error // the log cannot be read now; nothing else is set
@@ -40,7 +44,10 @@ type loadPart struct {
 }
 
 func newLoadJob(b *memBlock) *loadJob {
-	j := &loadJob{blk: b, packed: b.packed, count: b.count, size: b.size}
+	j := &loadJob{blk: b, packed: b.packed, count: b.count, size: b.size, parts: b.foldedParts()}
+	if b.ackedN > 0 {
+		j.gone = b.forgettable(0, b.count)
+	}
 	if b.spill != nil {
 		j.spill = &b.spill.desc
 	}
@@ -52,8 +59,32 @@ func newLoadJob(b *memBlock) *loadJob {
 	return j
 }
 
-// run reads the block.
+// outdated reports whether the queue itself may have removed what j did not find of b.
+func (j *loadJob) outdated(b *memBlock) bool {
+	settled := slices.ContainsFunc(j.blanks, func(i uint32) bool { return !b.keeps(i) })
+	return settled || !slices.Equal(newLoadJob(b).parts, j.parts)
+}
+
+// errBlank means that damage has taken the bitmap of a block, or that the job is outdated.
+var errBlank = fmt.Errorf("%w: messages were settled before, and are no longer stored", block.ErrCorrupt)
+
+// run reads the block. It never passes a blank off as a message.
 func (j *loadJob) run(log block.Log, queue uint64) {
+	j.gather(log, queue)
+	for i, pos := uint32(0), 0; i < j.count && pos < len(j.buf); i++ {
+		if block.IsBlank(j.buf[pos:]) && !j.gone.has(i) {
+			j.blanks, j.lost = append(j.blanks, i), append(j.lost, [2]uint32{i, i})
+		}
+		pos += block.RecordLen(j.buf[pos:])
+	}
+	if j.blanks != nil {
+		j.damage = errors.Join(j.damage, errBlank)
+		slices.SortFunc(j.lost, func(a, b [2]uint32) int { return int(a[0]) - int(b[0]) })
+	}
+}
+
+// gather puts the block together from its stored forms.
+func (j *loadJob) gather(log block.Log, queue uint64) {
 	if j.packed != nil {
 		j.buf = block.Unpack(j.packed, j.size)
 		return
@@ -105,11 +136,18 @@ func (j *loadJob) place(pos int, records []byte) {
 	copy(j.buf[pos:], records)
 }
 
-// fill records the range between from and index end, at byte position pos, as lost. It writes empty
-// records there so that later ones can still be found. If all records are lost, buf stays nil.
+// fill records the range between from and index end, at byte position pos, as lost unless it is gone.
+// It writes empty records there so that later ones can still be found. If all records are lost, buf
+// stays nil.
 func (j *loadJob) fill(from loadPart, end uint32, pos int) {
 	n, size := int(end-from.first), pos-from.pos
 	if n == 0 {
+		return
+	}
+	if j.gone.countRange(from.first, end-1) == uint32(n) && size >= n*block.PrefixLen {
+		blanks := filling(n, size)
+		block.Settled(j.gone).Part(from.first, uint32(n)).Blank(blanks)
+		j.place(from.pos, blanks)
 		return
 	}
 	j.lost = append(j.lost, [2]uint32{from.first, end - 1})

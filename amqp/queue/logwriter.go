@@ -101,7 +101,7 @@ func (b *memBlock) replace(s *segment, others []*segment) {
 
 // markDirty schedules a write of b's bitmaps.
 func (lw *logWriter) markDirty(b *memBlock) {
-	if (b.ackedN > 0 || len(b.failures) > 0) && len(b.segs) > 0 && !b.dirty {
+	if (b.ackedN > 0 || len(b.failures) > 0) && b.inLog() && !b.dirty {
 		b.dirty = true
 		lw.dirty = append(lw.dirty, b)
 		lw.tick()
@@ -114,10 +114,14 @@ const maxSegments = 64
 // merge replaces the stored segments of b by one when there are many of them, so that a backlog
 // that came in slowly costs the log no more than one that came in fast.
 func (lw *logWriter) merge(b *memBlock) {
-	if b.inflight > 0 || !b.resident() || b.tail != nil || b.leaving > 0 {
+	if b.inflight > 0 || !b.resident() || b.tail != nil || b.leaving > 0 || b.pruned {
 		return
 	}
 	if len(b.segs) < maxSegments && (!b.sealed || len(b.segs) < 2 || b.subqueue.near(b)) || !lw.q.mayCopy() {
+		return
+	}
+	if lw.staysApart(b) {
+		b.fold()
 		return
 	}
 	first, last := b.segs[0], b.segs[len(b.segs)-1]
@@ -149,6 +153,16 @@ func (lw *logWriter) merge(b *memBlock) {
 		s.marked = true
 	}
 	s.submit(block.OpReplace, remove)
+}
+
+// staysApart reports whether the segments of b, which are several, are too large to be worth writing
+// again. The first does not count, because it may be the result of a merge.
+func (lw *logWriter) staysApart(b *memBlock) bool {
+	log, copies := lw.q.opts.Log.(block.CopyingLog)
+	if !copies || b.covered < b.count { // without a merge, it would be spilled
+		return false
+	}
+	return (b.size-b.segs[1].pos)/(len(b.segs)-1) >= log.MergeBelow()
 }
 
 // commit writes all pending bitmaps and deletions. It calls done, from any goroutine, when they are

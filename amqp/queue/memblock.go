@@ -39,6 +39,8 @@ type memBlock struct {
 	estimated bool
 	// damageLogged keeps a blockReader from logging the same damage at every peek.
 	damageLogged bool
+	// pruned means that logWriter.prune has deleted segments. covered still counts their records.
+	pruned bool
 
 	acked       bitset // gone records: acknowledged, discarded or lost; ackedN counts them
 	ackedN      uint32
@@ -80,8 +82,9 @@ type memBlock struct {
 	// taken marks the records that one of several targets has stored, with Settings.AtLeastOnce.
 	taken bitset
 
-	persistent uint32 // records that must survive a restart
-	segs       []*segment
+	persistent uint32     // records that must survive a restart
+	segs       []*segment // nil while folded is set; see segments
+	folded     string
 	open       *segment // the last of segs, while it may grow
 	inflight   int      // segments (spill included) submitted and not done
 	covered    uint32   // records that are in a segment
@@ -194,7 +197,7 @@ func (b *memBlock) stored() bool {
 			return false
 		}
 	}
-	return len(b.segs) > 0
+	return b.inLog()
 }
 
 // index holds the blocks of a subqueue in offset order.

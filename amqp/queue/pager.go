@@ -90,7 +90,7 @@ func (pg *pager) share() (stored, unstored int64) {
 // packable reports whether b is a fresh, unstored block that packing is likely to shrink by at
 // least a quarter.
 func (b *memBlock) packable() bool {
-	return b.resident() && b.tail == nil && len(b.segs) == 0 && b.spill == nil && !b.mayExpire && b.base >= b.subqueue.curOff && b.bodies < int64(b.size)*3/4
+	return b.resident() && b.tail == nil && !b.inLog() && b.spill == nil && !b.mayExpire && b.base >= b.subqueue.curOff && b.bodies < int64(b.size)*3/4
 }
 
 // pack compacts the records of b in memory.
@@ -247,6 +247,9 @@ func (pg *pager) blockLoaded(j *loadJob) {
 	if !b.missing() {
 		return
 	}
+	if j.damage != nil && j.outdated(b) {
+		return // whoever needs b loads it again
+	}
 	if j.spillLost {
 		q.log.dropSpill(b)
 	}
@@ -263,15 +266,18 @@ func (pg *pager) blockLoaded(j *loadJob) {
 			q.expiry.deadlines.set(b, 1) // check before the next delivery
 		}
 	}
-	if j.damage == nil {
+	if j.damage == nil && !b.pruned {
 		return
 	}
-	q.logError(damageMessage, b, j.damage)
 	// Filler records have other lengths than the lost ones, so cached positions are invalid.
 	b.hintIdx, b.hintPos = 0, 0
 	if b == l.cur {
 		l.curPos = -1
 	}
+	if j.damage == nil {
+		return
+	}
+	q.logError(damageMessage, b, j.damage)
 	for _, r := range j.lost {
 		if !b.dead {
 			l.lose(b, r[0], r[1])

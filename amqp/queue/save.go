@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/brokerd/brokerd/amqp/block"
+
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
@@ -114,7 +116,7 @@ func (q *Queue) Save(ctx context.Context, from []uint64, emit func(*SavedBlock) 
 			list = s.take(missing)
 		}
 		for _, b := range list {
-			if err := emit(b); err != nil {
+			if err := b.withoutBlanks(emit); err != nil {
 				return nil, err
 			}
 		}
@@ -123,6 +125,25 @@ func (q *Queue) Save(ctx context.Context, from []uint64, emit func(*SavedBlock) 
 		}
 	}
 	return nil, context.Cause(ctx)
+}
+
+// withoutBlanks passes the runs of messages in b to emit. A backup would store blanks at their full
+// length.
+func (b *SavedBlock) withoutBlanks(emit func(*SavedBlock) error) error {
+	for i, pos := uint32(0), 0; i < b.Count; {
+		first, from, blank := i, pos, block.IsBlank(b.Records[pos:])
+		for ; i < b.Count && block.IsBlank(b.Records[pos:]) == blank; i++ {
+			pos = min(pos+block.RecordLen(b.Records[pos:]), len(b.Records))
+		}
+		if blank {
+			continue
+		}
+		run := &SavedBlock{Base: b.Base + uint64(first), Count: i - first, Records: b.Records[from:pos:pos], Tail: b.Tail}
+		if err := emit(run); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // SaveSize estimates the bytes that Save would emit now.

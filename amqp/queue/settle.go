@@ -270,7 +270,7 @@ func (q *Queue) release(b *memBlock) {
 	}
 	q.expiry.deadlines.set(b, 0)
 	q.retries.release(b)
-	for _, s := range b.segs {
+	for _, s := range b.segments() {
 		q.log.discard(s, !s.cancel())
 	}
 	q.log.dropSpill(b)

@@ -170,6 +170,9 @@ func (l *subqueue) seal() {
 	l.tail = nil
 	t.sealed = true
 	l.q.log.merge(t)
+	if len(t.segs) > 1 {
+		l.q.log.markDirty(t) // it may be pruned now
+	}
 	l.q.pager.pageOut(t)
 }
 

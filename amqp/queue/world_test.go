@@ -96,6 +96,7 @@ func newWorld(t *rapid.T, durable bool, m *Memory, r Retry) *world {
 
 // options returns those of the queue, which log has.
 func (w *world) options(log *scriptLog) Options {
+	log.mergeBelow = 1 << 10
 	set := NoSettings
 	set.Retry = w.retry
 	return Options{ID: 7, Name: "model", Durable: w.durable, Log: log, Memory: w.mem, Settings: set, Now: w.clock.now}

@@ -240,6 +240,7 @@ func (l *Leaders) Recover(s *meta.State, consent string) (led int, _ error) {
 				found = new(block.Recovered)
 			}
 			l.start(q, source{log: log, recovered: found})
+			found.Blocks = nil // the engine keeps them in less memory
 			led++
 		}
 	}

@@ -40,7 +40,7 @@ func (m *member) copyOld(s *state, before uint64, room func() int64) (uint64, er
 	}
 	var done []copied
 	var taken int64
-	for _, b := range s.inLog(before) {
+	for _, b := range m.toCopy(s, before) {
 		if m.closing.Load() {
 			return 0, errors.Join(errClosing, w.undo())
 		}
@@ -59,6 +59,7 @@ func (m *member) copyOld(s *state, before uint64, room func() int64) (uint64, er
 		return 0, errors.Join(err, w.undo())
 	}
 	m.remove(m.replace(done))
+	m.copies.Add(1)
 	return before, nil
 }
 
@@ -113,6 +114,9 @@ func (m *member) copyBlock(w *storeWriter, queue uint64, b *storedBlock) (done [
 			return done, false
 		}
 		if err == nil {
+			if b.gone != nil && b.whole() && m.leanStore() != nil {
+				b.settledIn(base, c.to.count).Blank(records)
+			}
 			w.hurry = m.pressure.copied(len(records))
 			w.put(queue, storeDesc(base, c.to.count, c.to.size), records)
 			done = append(done, c)

@@ -200,6 +200,7 @@ func Open(o Options) (*Group, error) {
 	g.background.Go(g.lead)
 	g.background.Go(g.push)
 	g.background.Go(g.compact)
+	g.background.Go(g.reportSettled)
 	g.background.Go(g.recordApplied)
 	g.background.Go(g.watchReads)
 	if o.Streams {

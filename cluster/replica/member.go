@@ -41,6 +41,7 @@ type member struct {
 	copying  tasks.RWMutex
 	applying tasks.Mutex
 
+	copies   atomic.Uint64 // compactions that have copied blocks
 	pressure pressure
 	ahead    sendAhead
 

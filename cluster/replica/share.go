@@ -15,8 +15,8 @@ import (
 const (
 	// minShared is the smallest body that is worth two more pieces in the index.
 	minShared = 4 << 10
-	// maxShares bounds the references to one body. Compaction copies a body for each queue that
-	// still has it, so this bounds the disk space that a log can turn into.
+	// maxShares bounds the references to one body. Compaction reads a body for each queue that
+	// still has it, so this bounds the work that a log can turn into.
 	maxShares = 4
 	// sampleLen is how many bytes at each end of a body go into its fingerprint.
 	sampleLen = 64

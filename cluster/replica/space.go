@@ -94,13 +94,19 @@ func (g *Group) releaseOld(a *logAges) bool {
 	return true
 }
 
-// liveBytes returns the size of all blocks of quorum queues.
+// liveBytes returns the size of all blocks of quorum queues, without what the store would leave out
+// as settled.
 func (m *member) liveBytes() (bytes int64) {
+	lean := m.leanStore() != nil
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for _, q := range m.state.queues {
 		for _, b := range q.blocks.All() {
-			bytes += int64(b.desc.Size)
+			if lean {
+				bytes += b.unsettled(int64(b.desc.Size))
+			} else {
+				bytes += int64(b.desc.Size)
+			}
 		}
 	}
 	return bytes
@@ -113,7 +119,7 @@ func (g *Group) cutAt(s *state) uint64 {
 	if !g.short() {
 		return before
 	}
-	blocks := s.inLog(before)
+	blocks := g.member.toCopy(s, before)
 	second := g.log.Before(math.MaxInt64, g.opts.Journal.Span()-1) // the first entry after the oldest file
 	var all, oldest int64
 	next := before

@@ -153,6 +153,9 @@ func (i *incoming) release() {
 // errTransfer reports a checksum mismatch in a transfer.
 var errTransfer = errors.New("transfer of a group's state is damaged")
 
+// errNoRoom ends a transfer whose blocks share less than was hoped.
+var errNoRoom = errors.New("the disk has no room for the rest of the group's messages")
+
 func (m *member) receive(r io.Reader) (*state, error) {
 	var head [max(transferHead, blockHead)]byte
 	if _, err := io.ReadFull(r, head[:transferHead]); err != nil {
@@ -169,8 +172,8 @@ func (m *member) receive(r io.Reader) (*state, error) {
 	if m.streams != nil {
 		return s, nil
 	}
-	have := m.inStore()
-	if need, room := s.missing(have), max(m.room(), 0); need > room { // the leader tries again
+	have, lean := m.inStore(), m.leanStore() != nil
+	if need, room := s.missing(have, lean), max(m.room(), 0); need > room { // the leader tries again
 		return nil, fmt.Errorf("the group's messages take %d more bytes, and the disk has room for %d", need, room)
 	}
 	w := newStoreWriter(m.store)
@@ -183,10 +186,16 @@ func (m *member) receive(r io.Reader) (*state, error) {
 		if err == nil && head[0] == 1 && crc32.Checksum(records, castagnoli) != binary.LittleEndian.Uint32(head[1:]) {
 			err = errTransfer
 		}
+		if err == nil && lean && len(w.written) > 0 && m.room() <= 0 {
+			err = errNoRoom
+		}
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("receiving queue %d, offset %d: %w", b.queue, b.desc.Base, err), w.undo())
 		}
 		if b.pieces = nil; head[0] == 1 {
+			if lean && b.gone != nil {
+				block.Settled(b.gone).Blank(records)
+			}
 			b.pieces = w.complete(b, records, have[b.queue])
 		}
 	}
@@ -196,15 +205,29 @@ func (m *member) receive(r io.Reader) (*state, error) {
 	return s, nil
 }
 
-// missing returns how many bytes of the blocks of s are not among the stored pieces in have.
-func (s *state) missing(have map[uint64][]block.Desc) (bytes int64) {
-	for _, b := range s.all() {
-		bytes += int64(b.desc.Size)
-		for _, d := range inside(b.desc, have[b.queue]) {
-			bytes -= int64(d.Size)
+// missing returns how many bytes of the blocks of s are not among the stored pieces in have. For a
+// lean store it is a low estimate: all queues may have the same large bodies.
+func (s *state) missing(have map[uint64][]block.Desc, lean bool) (bytes int64) {
+	var shared int64
+	for id, q := range s.queues {
+		var large int64
+		for _, b := range q.blocks.All() {
+			n := int64(b.desc.Size)
+			for _, d := range inside(b.desc, have[id]) {
+				n -= int64(d.Size)
+			}
+			switch {
+			case !lean:
+				bytes += n
+			case b.desc.Bodies/b.desc.Count >= block.SharedBody/2: // small ones may lie between them
+				large += b.unsettled(n)
+			default:
+				bytes += b.unsettled(n)
+			}
 		}
+		shared = max(shared, large)
 	}
-	return bytes
+	return bytes + shared
 }
 
 // inside returns those of the sorted pieces that belong to block b. Blocks are merged but never

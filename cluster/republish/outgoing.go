@@ -33,6 +33,9 @@ type Part struct {
 // Add appends r to the current block for the queue to. letter is the message's index in the
 // source's batch, and only says that it has no other target. The Part is valid until the next call.
 func (o *Outgoing) Add(to *routing.Queue, r *block.Record, letter int, only bool) *Part {
+	if !only {
+		r.MarkCopies(2)
+	}
 	if to.History() && r.Deadline != 0 {
 		lasting := *r
 		lasting.Deadline = 0

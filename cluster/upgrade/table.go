@@ -51,6 +51,7 @@ const (
 	SilenceTimeout
 	JournalAlarm
 	DeliveryRates
+	LeanBlocks
 	MigrationHolds
 	PasswordHashes
 	StaticShovels
@@ -168,6 +169,9 @@ var table = [...]Row{
 		Summary: "With quorum queues, streams or an audit trail, a `store.min_free` below 128 MiB counts as 128 MiB."},
 	DeliveryRates: {Name: "delivery-rates", Release: meta.Release06, Format: meta.FeatureRates, find: (*finder).deliveryRates,
 		Summary: "A queue that was declared with `x-max-delivery-rate`, which earlier releases ignore, delivers at that rate."},
+	LeanBlocks: {Name: "lean-blocks", Release: meta.Release06, Format: meta.FeatureLeanBlocks,
+		NoObjects: "Only the form of messages on disk changes.",
+		Summary:   "A node stores a large body once for all its queues, and old messages no longer keep their settled neighbours on disk."},
 	MigrationHolds: {Name: "migration-holds", Release: meta.Release06,
 		NoObjects: "It applies from the next start of a migration, and leaves a running one as it is.",
 		Summary:   "A migration leaves messages at RabbitMQ that the settings here may discard, until it gets `--accept-differences`."},

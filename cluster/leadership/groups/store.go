@@ -47,3 +47,16 @@ func (s nodeStore) Load(queue uint64, d block.Desc) ([]byte, error) {
 
 // DropQueue implements block.Log.
 func (s nodeStore) DropQueue(queue uint64) { s.log.DropQueue(s.id(queue)) }
+
+// Lean implements block.LeanLog.
+func (s nodeStore) Lean() bool {
+	log, ok := s.log.(block.LeanLog)
+	return ok && log.Lean()
+}
+
+// Settled implements block.LeanLog.
+func (s nodeStore) Settled(queue uint64, d block.Desc, settled block.Settled) {
+	if log, ok := s.log.(block.LeanLog); ok {
+		log.Settled(s.id(queue), d, settled)
+	}
+}
