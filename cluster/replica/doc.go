@@ -10,14 +10,36 @@
 // engine stores messages in blocks, which are batches of encoded messages (records) with
 // consecutive offsets. It submits operations such as "store this block" and "delete this block" to
 // a [LeaderLog], which packs the operations of all queues into Raft entries. An operation completes
-// when a majority of the members, including the leader, has synced its entry. In a steady flow, the
-// followers beyond that majority get entries in batches (spare.go). The queues in one entry share
-// the large bodies that they have in common (share.go).
+// when any majority of the members has synced its entry. In a steady flow, the followers beyond that
+// majority get entries in batches (spare.go). The queues in one entry share the large bodies that
+// they have in common (share.go).
 //
 // Every member applies the entries to an in-memory index. For each queue the index holds the
 // blocks, which of their messages are acknowledged or removed, the delivered mark (an upper bound
 // on the offsets that consumers may have received), and other engine state, such as deduplication
 // keys. A new leader starts its engines from this index ([LeaderLog.Recovered]).
+//
+// # A leader whose disk lags
+//
+// A leader sends, commits and applies entries from a bounded buffer, and counts towards the majority
+// only for those that it has synced. Package internal/raftlag does that, and argues why power cuts,
+// votes, changes of members and the detection of rollbacks stay safe. A follower syncs an entry before
+// it applies it, because no client waits for its state.
+//
+// So a leader's state may be ahead of its journal. After a power cut it has only its snapshot and its
+// journal, and all that these refer to must still be there:
+//
+//   - A block leaves the node's store, and a segment is freed, only once the entry that deleted it is
+//     synced here. A copy to the store first waits for those deletions, because it may reuse a key.
+//   - A snapshot is saved only once all applied entries are synced here. It thus never points into
+//     the buffer, and compaction never deletes beyond the journal's end.
+//   - Segments may be ahead of the journal. They hold only committed blocks, and a restart ignores
+//     what follows the snapshot.
+//   - The member syncs its buffer before it answers another member, who may drop a damaged copy on
+//     the strength of that answer.
+//
+// No commit waits for any of these. Commits do wait for the leader's disk when the buffer is full, at
+// the start of a term, at a change of members, and if the followers alone are no majority.
 //
 // # Epochs
 //
