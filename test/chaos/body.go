@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"fmt"
 	"hash/fnv"
+	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -13,8 +14,9 @@ import (
 // Sizes of messages, beside those that only have their id: some are large enough to go their own
 // way through the broker.
 const (
-	mediumBody = 4 << 10
-	largeBody  = 160 << 10
+	mediumBody    = 4 << 10
+	largeBody     = 160 << 10
+	broadcastBody = 16 << 10 // and up to largeBody more
 )
 
 // publishing returns the message that op publishes.
@@ -36,6 +38,9 @@ func bodyOf(id string) []byte {
 		size += sum % largeBody
 	case 1, 2, 3, 4, 5:
 		size += sum % mediumBody
+	}
+	if strings.HasPrefix(id, broadcaster) {
+		size = broadcastBody + sum%largeBody
 	}
 	return bytes.Repeat([]byte(id), size/len(id)+1)[:size]
 }

@@ -37,6 +37,7 @@ var (
 	grouped  = flag.Bool("groups", false, "TestChaos uses queues with message groups instead of the others")
 	disks    = flag.Bool("disks", false, "TestChaos gives the nodes real file systems, and uses queues, streams and MQTT together; needs root")
 	alone    = flag.Bool("alone", false, "TestChaos runs one node, with -disks, and only cuts its power")
+	fanout   = flag.Bool("broadcasts", false, "TestChaos also publishes large messages to many queues at once")
 	fills    = flag.Int("fills", 0, "how often TestFullDisks fills the disks without a restart; needs root")
 	planting = flag.Duration("planted", 15*time.Second, "length of the rounds that must find a planted bug")
 	program  = flag.String("brokerd", "", "the program for TestChaos and TestFullDisks; default: it is built")
@@ -101,6 +102,9 @@ func chosenFaults(t *testing.T) (kinds []FaultKind) {
 	if *only == "" {
 		return all
 	}
+	if *disks && !*alone {
+		all = append(all, LagFaults()...)
+	}
 	for name := range strings.SplitSeq(*only, ",") {
 		if !slices.Contains(all, FaultKind(name)) {
 			t.Fatalf("fault %q: want some of %v", name, all)
@@ -153,7 +157,8 @@ func TestChaos(t *testing.T) {
 		o := Options{
 			Program: brokerd, Dir: filepath.Join(dir, fmt.Sprintf("seed-%d", s)), Seed: s, Length: min(left, *length), Faults: kinds,
 			QuorumOnly: *quorum, Streams: *streamed, MQTT: *devices, Groups: *grouped, Links: true, Disks: *disks, Alone: *alone,
-			ShortLogs: *program == "" && (s%2 == 1 || !*disks && (*streamed || *devices)),
+			Broadcasts: *fanout,
+			ShortLogs:  *program == "" && (s%2 == 1 || !*disks && (*streamed || *devices)),
 		}
 		left -= o.Length
 		rounds++

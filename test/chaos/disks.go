@@ -37,26 +37,34 @@ func (n *node) mount(size int64) (err error) {
 
 func (n *node) bootFile() string { return filepath.Join(n.dir, n.name()+".boot") }
 
-// cutPower ends the nodes at the same moment. Their disks keep what was synced and a random part of
-// the rest.
+// cutPower is cutNow, mostly after some slow syncs.
 func cutPower(f Fault, nodes ...*node) error {
 	rng := newSource(uint64(f.At), 'c')
 	errs, releases := make([]error, len(nodes)), make([]func(), len(nodes))
 	if rng.IntN(4) > 0 {
 		var attaching sync.WaitGroup
 		for i, n := range nodes {
-			attaching.Go(func() { releases[i], errs[i] = n.slowSyncs() })
+			attaching.Go(func() { releases[i], errs[i] = n.slowSyncs(slowSync) })
 		}
 		attaching.Wait()
 		time.Sleep(rng.between(0, slowFor))
 	}
+	return errors.Join(errors.Join(errs...), cutNow(rng, nodes, releases...))
+}
+
+// cutNow ends the nodes at the same moment. Their disks keep what was synced and a random part of the
+// rest. releases are those of slowSyncs, or nil.
+func cutNow(rng source, nodes []*node, releases ...func()) error {
 	for _, n := range nodes {
 		n.Signal(syscall.SIGKILL)
 	}
-	for i, n := range nodes {
-		if releases[i] != nil {
-			releases[i]()
+	for _, release := range releases {
+		if release != nil {
+			release()
 		}
+	}
+	var errs []error
+	for _, n := range nodes {
 		n.Kill()
 		errs = append(errs, n.disk.WriteBack(rng.Rand), n.disk.Cut(), n.disk.Remount(), testdisk.Reboot(n.bootFile()))
 	}
@@ -64,10 +72,10 @@ func cutPower(f Fault, nodes ...*node) error {
 }
 
 // slowSyncs delays each of the node's syncs until release is called.
-func (n *node) slowSyncs() (release func(), err error) {
+func (n *node) slowSyncs(delay time.Duration) (release func(), err error) {
 	const calls = "fsync,fdatasync,msync"
 	strace := exec.Command("strace", "-f", "-o", os.DevNull, "-e", "trace="+calls,
-		"-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, slowSync.Microseconds()), "-p", fmt.Sprint(n.PID()))
+		"-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, delay.Microseconds()), "-p", fmt.Sprint(n.PID()))
 	stderr, err := strace.StderrPipe()
 	if err != nil {
 		return nil, err

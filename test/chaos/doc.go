@@ -17,10 +17,12 @@
 //	-streams                     likewise with streams; with -quorum, both
 //	-mqtt                        likewise with MQTT clients
 //	-groups                      only queues with message groups; with -quorum, only such quorum queues
+//	-broadcasts                  also large messages that go to many queues at once
 //	-disks                       real file systems that lose power, hang and fail, under all kinds of clients
 //	-alone                       likewise with one node, and only power cuts
 //
-// The last two need root, strace and mkfs.ext4. See package testdisk.
+// The last two need root, strace and mkfs.ext4. See package testdisk. With -disks, -faults may also
+// name lagging-power-cut and lagging-blackout, in which the power fails while a leader's disk lags.
 //
 // [NewPlan] derives the schedule of faults from a seed. [Run] runs a round and writes its history,
 // one [Op] per line of JSON, next to the nodes' logs. [Check] needs only a history, so it also

@@ -57,6 +57,12 @@ func (n *nemesis) run(ctx context.Context, p Plan) error {
 					return
 				}
 			}
+			if f.Kind.lags() {
+				if err := n.aimAtLeader(ctx, &f); err != nil {
+					n.note(f, err)
+					return
+				}
+			}
 			op := Op{Client: "nemesis", Node: f.Node, Kind: FaultDone, Fault: &f, Start: n.history.Now(), Outcome: OK}
 			n.say(f.String())
 			n.note(f, n.begin(f))
@@ -119,6 +125,10 @@ func (n *nemesis) begin(f Fault) error {
 		return cutPower(f, n.nodes[f.Node])
 	case Blackout:
 		return cutPower(f, n.nodes...)
+	case LaggingCut:
+		return n.cutPowerInLag(f, n.nodes[f.Node])
+	case LaggingBlackout:
+		return n.cutPowerInLag(f, n.nodes...)
 	case Freeze:
 		return n.nodes[f.Node].disk.Freeze()
 	case DiskErrors:
@@ -160,9 +170,9 @@ func (n *nemesis) end(f Fault) error {
 		return n.nodes[f.Node].disk.Thaw()
 	case DiskErrors:
 		return n.nodes[f.Node].mendDisk()
-	case Kill, PowerCut, Restart:
+	case Kill, PowerCut, LaggingCut, Restart:
 		return n.nodes[f.Node].Start()
-	case KillAll, Blackout:
+	case KillAll, Blackout, LaggingBlackout:
 		var err error
 		for _, node := range n.nodes {
 			err = errors.Join(err, node.Start())

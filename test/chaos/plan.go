@@ -46,6 +46,10 @@ const (
 	Freeze     FaultKind = "freeze"      // writes to the node's disk hang
 	DiskErrors FaultKind = "disk-errors" // writes to the node's disk fail
 
+	// Before these, the syncs of a node that leads a replicated queue hang for up to a few seconds.
+	LaggingCut      FaultKind = "lagging-power-cut" // PowerCut of that node
+	LaggingBlackout FaultKind = "lagging-blackout"
+
 	// What an operator does while all that goes on.
 	Move      FaultKind = "move"      // queues move to other nodes, quorum queues to other groups, one after the other
 	Drain     FaultKind = "drain"     // a node is drained, and resumed after a while
@@ -60,11 +64,18 @@ func DataFaults() []FaultKind { return []FaultKind{Wipe, Damage, DamageBehind, R
 // DiskFaults returns the kinds for rounds with [Options.Disks].
 func DiskFaults() []FaultKind { return []FaultKind{PowerCut, Blackout, Freeze, DiskErrors} }
 
+// LagFaults returns more kinds for rounds with [Options.Disks]. A round has them only on request.
+func LagFaults() []FaultKind { return []FaultKind{LaggingCut, LaggingBlackout} }
+
+func (k FaultKind) lags() bool { return slices.Contains(LagFaults(), k) }
+
 func (k FaultKind) destroys() bool { return slices.Contains(DataFaults(), k) }
 
-func (k FaultKind) killsAll() bool { return k == KillAll || k == DamageBehind || k == Blackout }
+func (k FaultKind) killsAll() bool {
+	return k == KillAll || k == DamageBehind || k == Blackout || k == LaggingBlackout
+}
 
-// AllFaults returns all kinds but DataFaults and DiskFaults.
+// AllFaults returns all kinds but DataFaults, DiskFaults and LagFaults.
 func AllFaults() []FaultKind {
 	return []FaultKind{Kill, KillAll, Restart, Pause, Isolate, Strand, Cut, Hang, Slow, Narrow, Move, Drain, Rebalance, Convert}
 }
@@ -92,7 +103,7 @@ func (k FaultKind) track() track {
 // sudden says whether links are lost when the fault begins, and not any more while it holds.
 func (k FaultKind) sudden() bool {
 	switch k {
-	case Kill, KillAll, PowerCut, Blackout, Wipe, Damage, Isolate, Cut, Reroute:
+	case Kill, KillAll, PowerCut, Blackout, LaggingCut, LaggingBlackout, Wipe, Damage, Isolate, Cut, Reroute:
 		return true
 	}
 	return false
@@ -234,7 +245,7 @@ func planFaults(seed uint64, nodes int, length time.Duration, kinds []FaultKind)
 			f.For = between(200*time.Millisecond, 5*time.Second)
 		case Damage, DamageBehind:
 			f.For, f.Files = between(time.Second, 5*time.Second), []string{"replicas", "replicas", "messages", "metadata"}[rng.IntN(4)]
-		case PowerCut, Blackout:
+		case PowerCut, Blackout, LaggingCut, LaggingBlackout:
 			f.For = between(500*time.Millisecond, 2*time.Second)
 		case Freeze, DiskErrors:
 			f.For = between(time.Second, 20*time.Second)

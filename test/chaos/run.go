@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,6 +35,7 @@ type Options struct {
 	// QuorumOnly has clients use quorum queues alone for messages.
 	QuorumOnly bool
 	Links      bool // also run shovels and a federation link
+	Broadcasts bool // also publish large messages to many of the usual queues at once
 	// Streams has clients use streams: beside quorum queues with QuorumOnly, and otherwise alone.
 	Streams bool
 	MQTT    bool // likewise for MQTT clients
@@ -174,6 +176,11 @@ func (r *round) work(ctx context.Context) error {
 	if err := awaitHealth(ctx, r.hosts, r.stable, true); err != nil { // the first queues were declared while the cluster was growing
 		return err
 	}
+	if r.opts.Broadcasts {
+		if err := r.bindBroadcasts(ctx); err != nil {
+			return fmt.Errorf("broadcasts not ready: %w", err)
+		}
+	}
 	if r.opts.Links {
 		r.links = &linkClient{nodes: r.nodes}
 		if err := r.links.prepare(ctx); err != nil {
@@ -274,7 +281,13 @@ func until(ctx context.Context, try func() (Outcome, error)) error {
 
 // disturb is the part with clients and faults. It adds to used what the clients have used.
 func (r *round) disturb(ctx context.Context, used *usedNames) error {
-	working, stop := context.WithTimeout(ctx, r.opts.Length)
+	planned, cancel := context.WithTimeout(ctx, r.opts.Length)
+	defer cancel()
+	limit := planned
+	if slices.ContainsFunc(r.opts.Faults, FaultKind.lags) { // these run late, and mean nothing without clients
+		limit = ctx
+	}
+	working, stop := context.WithCancel(limit)
 	defer stop()
 	w := &workers{
 		nodes: r.nodes, history: r.history, seed: r.opts.Seed, ctx: working, used: used, doomed: make(chan string, 30),
@@ -282,6 +295,9 @@ func (r *round) disturb(ctx context.Context, used *usedNames) error {
 	}
 	if r.opts.usesQueues() {
 		w.start()
+	}
+	if r.opts.Broadcasts {
+		w.startBroadcasts()
 	}
 	if r.opts.usesBacklogs() {
 		w.startBacklogs()
@@ -301,7 +317,8 @@ func (r *round) disturb(ctx context.Context, used *usedNames) error {
 		n.stable = append(r.fleet.queues, n.stable...)
 	}
 	err := n.run(ctx, r.plan)
-	<-working.Done()
+	<-planned.Done()
+	stop()
 	w.stop(workersEnd)
 	return errors.Join(err, ctx.Err())
 }

@@ -9,9 +9,9 @@ func (t *Traits) isTemporary() bool { return t != nil && (t.Transient || t.Exclu
 // others may end since they cannot reach them.
 func (f *Fault) runsEnded(nodes int) (certain, possible []int) {
 	switch f.Kind {
-	case Kill, PowerCut, Wipe, Damage, Rollback, Restart:
+	case Kill, PowerCut, LaggingCut, Wipe, Damage, Rollback, Restart:
 		certain = []int{f.Node}
-	case KillAll, Blackout, DamageBehind:
+	case KillAll, Blackout, LaggingBlackout, DamageBehind:
 		for i := range nodes {
 			certain = append(certain, i)
 		}
