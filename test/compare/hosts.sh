@@ -5,6 +5,7 @@
 #
 # -w replaces the table of README.md, and that of the hosts in docs/performance.md. WORK (20ms) is how long consumers work on a message. BROKERS may
 # name one broker. In a sick row, host 3 leads a third of the queues and has no clients, and the measuring starts 15 s after it has turned sick.
+# In the rows stall and onset it has clients too, and the fault begins while they are measured.
 # Needs root, RabbitMQ (see common.sh), iproute2, mkfs.ext4, and FUSE, loop and tun devices. No packet leaves the script's namespaces.
 . "$(dirname "$0")/common.sh"
 . test/compare/figures.sh
@@ -25,6 +26,10 @@ steady|quorum queues, 100 a second offered|$quorum --rate 5
 sick-disk|quorum queues, 100 a second, one node's disk takes 100 ms|$quorum --rate 5|set_disk 3 100 100 10
 sick-link|quorum queues, 100 a second, one node loses 10% of its packets|$quorum --rate 5|set_link 20 10
 sick-temporary|temporary queues, one node's disk takes 100 ms|churn --producers 5|set_disk 3 100 100 10
+stall|quorum queues, 200 a second, one disk stalls for 0.3 to 1.5 s|$quorum --rate 10|stall_disk 3
+stall-temporary|temporary queues, one disk stalls for 0.3 to 1.5 s|churn --producers 6|stall_disk 3
+onset|quorum queues, 200 a second, one disk begins to take 30 ms|$quorum --rate 10|set_disk 3 30 400 50
+onset-temporary|temporary queues, one disk begins to take 30 ms|churn --producers 6|set_disk 3 30 400 50
 END
 arguments=("$@") mode=
 [[ ${1:-} != -w ]] || { mode=$1 && shift; }
@@ -55,11 +60,27 @@ load() {
 		"${nodes[@]/#/--broker-pid=}" "${@:2}" >"$work/report" 2>>"$work/load.err"
 }
 
+# stall_disk HOST: stalls its disk every few seconds, for the length of a run.
+stall_disk() {
+	local until=$((SECONDS + seconds - 2)) lengths=(700 1500 300) i=0
+	while ((SECONDS < until)); do
+		set_disk "$1" "${lengths[i++ % 3]}" 3000 125
+		sleep 0.25 # a flush that begins now takes that long
+		set_disk "$1" 1 3000 125
+		sleep 3
+	done
+}
+
 # measure ROW BROKER: adds the results of a run to files in $work.
 measure() {
 	local out=$work/$1.$2 flow=confirmed latency=confirm_latency
 	if [[ -z ${faults[$1]} ]]; then
 		load "$1" "${uris[@]}" --warmup 2 || return
+	elif [[ $1 != sick-* ]]; then
+		load "$1" "${uris[@]}" --duration 1 --keep || return
+		(sleep 3 && ${faults[$1]}) &
+		load "$1" "${uris[@]}" --predeclared --warmup 2 || { wait $! && return 1; }
+		wait $!
 	else
 		load "$1" "${uris[@]}" --duration 1 --keep || return
 		(sleep 2 && ${faults[$1]}) & # the clients are connected by then
