@@ -379,6 +379,8 @@ quorum:
 #  replace_after: 10m
 ## After a power cut, how long a member waits to compare its log with all other members before it trusts its own.
 #  recovery_wait: 30s
+## Memory for what this node has sent to the followers of its quorum queues and streams, but not yet synced itself. When it is full, confirms wait for this node's disk.
+#  max_unsynced: 32MiB
 
 cluster:
 ## Name of the cluster while the global parameter cluster_name is not set. Without either it is the name of the first node.

@@ -21,6 +21,9 @@ func quorumFamilies(s *Snapshot) []family {
 		{"brokerd_quorum_lag_seconds", "", nil, gauge,
 			"For how long a member has been behind at most, of the groups that this node leads.",
 			s.Quorum.Lag.Time.Seconds()},
+		{"brokerd_quorum_unsynced_bytes", "", nil, gauge,
+			"Bytes by which the groups that this node leads are ahead of its disk; see quorum.max_unsynced.",
+			float64(s.Quorum.Unsynced)},
 
 		{"", "rabbitmq_raft_term_total", nil, counter, "Terms of the Raft groups of quorum queues, added up.",
 			float64(s.Quorum.Standing.Term)},

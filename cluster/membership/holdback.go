@@ -40,6 +40,13 @@ func (p *holdbackTransport) AppendEntries(id raft.ServerID, target raft.ServerAd
 	return p.Transport.AppendEntries(id, target, r, response)
 }
 
+// SetAppendHandler passes the handler of pipelined requests on, if the transport takes one.
+func (p *holdbackTransport) SetAppendHandler(handle func(raft.RPC)) {
+	if direct, ok := p.Transport.(interface{ SetAppendHandler(func(raft.RPC)) }); ok {
+		direct.SetAppendHandler(handle)
+	}
+}
+
 // Close implements raft.WithClose.
 func (p *holdbackTransport) Close() error {
 	close(p.done)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/brokerd/brokerd/internal/machine"
+	"github.com/brokerd/brokerd/internal/raftlag"
 	"github.com/brokerd/brokerd/internal/raftpulse"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -23,6 +23,7 @@ import (
 // carries Raft's current term and leader; if they change in the meantime, Raft rejects it as stale.
 type commitNotifier struct {
 	*raftpulse.Transport
+	log    *raftlag.Log
 	state  func() *State
 	gate   gate
 	wake   chan struct{} // capacity 1
@@ -44,8 +45,8 @@ type commitNotifier struct {
 const notifyTimeout = 500 * time.Millisecond
 
 // newCommitNotifier starts to pass on the messages of a transport.
-func newCommitNotifier(t raft.Transport, state func() *State, g gate) *commitNotifier {
-	n := &commitNotifier{state: state, gate: g, wake: make(chan struct{}, 1), followed: make(map[raft.ServerID]uint64)}
+func newCommitNotifier(t raft.Transport, log *raftlag.Log, state func() *State, g gate) *commitNotifier {
+	n := &commitNotifier{log: log, state: state, gate: g, wake: make(chan struct{}, 1), followed: make(map[raft.ServerID]uint64)}
 	n.Transport = raftpulse.NewTransport(t, n.admit, g.barred)
 	return n
 }
@@ -55,12 +56,24 @@ func (n *commitNotifier) AppendEntries(id raft.ServerID, target raft.ServerAddre
 	response *raft.AppendEntriesResponse) error {
 	now := n.nextRequest()
 	err := n.Transport.AppendEntries(id, target, n.gate.fork.Tag(r), response)
-	if err == nil && response.Success {
+	if err != nil {
+		return err
+	}
+	if response.Success {
 		n.mu.Lock()
 		n.followed[id] = max(n.followed[id], now)
 		n.mu.Unlock()
 	}
-	return err
+	return n.log.Answered(id, r, response)
+}
+
+// AppendEntriesPipeline implements raft.Transport.
+func (n *commitNotifier) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
+	p, err := n.Transport.AppendEntriesPipeline(id, target)
+	if err != nil {
+		return nil, err
+	}
+	return n.log.Pipeline(id, p), nil
 }
 
 // RequestVote implements raft.Transport. Every election needs it, whatever the pre-vote said.
@@ -103,6 +116,7 @@ func (n *commitNotifier) admit(rpc *raft.RPC) bool {
 	if !n.gate.admit(rpc) {
 		return false
 	}
+	n.log.Admit(rpc) // first: an entry that is applied may not be synced yet
 	if request, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
 		if r := n.raft.Load(); r != nil {
 			rpc.Command = skipApplied(request, r.AppliedIndex(), r.LastIndex())
@@ -168,15 +182,13 @@ func (n *commitNotifier) start(r *raft.Raft) {
 
 // notifyingLog wakes the notifier when an entry arrives that is already known to be committed.
 type notifyingLog struct {
-	*logStore
+	*raftlag.Log
 	commits *commitNotifier
-	machine machine.Machine
 }
 
 // StoreLogs implements raft.LogStore.
 func (l notifyingLog) StoreLogs(entries []*raft.Log) error {
-	l.machine.AwaitDisk()
-	if err := l.logStore.StoreLogs(entries); err != nil || len(entries) == 0 {
+	if err := l.Log.StoreLogs(entries); err != nil || len(entries) == 0 {
 		return err
 	}
 	l.commits.stored.Store(entries[len(entries)-1].Index)

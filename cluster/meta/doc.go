@@ -48,6 +48,10 @@
 // The log is in raft-boltdb. While a member runs, its newest entries are in a write-ahead log in
 // front of that, which halves their syncs (tail.go).
 //
+// An entry commits once any majority has synced it. A member whose disk lags applies most changes of
+// the topology before it has synced them (lag.go). After a crash it may lack those, as if it had not
+// received them. Package internal/raftlag argues why that is safe.
+//
 // # Damage
 //
 // [Open] verifies the whole log and the snapshot, and rejects damaged files. Once [SetAside] has

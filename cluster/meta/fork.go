@@ -18,7 +18,7 @@ type Witnesses interface {
 }
 
 func (g *Group) newGuard() *raftfork.Guard {
-	return raftfork.New(raftfork.Options{Log: g.db, Recalled: g.fsm.ledger.recalled, Timeout: g.opts.ElectionTimeout,
+	return raftfork.New(raftfork.Options{Log: g.log, Recalled: g.fsm.ledger.recalled, Timeout: g.opts.ElectionTimeout,
 		Logger: g.opts.Logger.With("group", "meta"),
 		Applied: func() raftfork.Position {
 			s := g.State()

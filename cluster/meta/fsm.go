@@ -12,6 +12,7 @@ import (
 
 	"github.com/brokerd/brokerd/internal/invariant"
 	"github.com/brokerd/brokerd/internal/raftfork"
+	"github.com/brokerd/brokerd/internal/raftlag"
 	"github.com/brokerd/brokerd/internal/tasks"
 	metav1 "github.com/brokerd/brokerd/proto/meta/v1"
 )
@@ -38,7 +39,9 @@ type fsm struct {
 	onApply   func(old, new *State, changes []Change)
 	state     atomic.Pointer[State]
 	waiters   indexWaiters
-	ledger    *ledger // may be nil
+	ledger    *ledger      // may be nil
+	node      string       // this member's id
+	entries   *raftlag.Log // tells which entries are synced; all are unless the member runs
 
 	// broken is set once an entry or snapshot cannot be understood. From then on nothing is applied
 	// and no snapshot is taken, so that the log keeps what an upgraded version needs.
@@ -63,7 +66,7 @@ type fsm struct {
 func newFSM(log *slog.Logger, onApply func(old, new *State, changes []Change)) *fsm {
 	f := &fsm{
 		log: log, version: CommandVersion, onApply: onApply, compact: make(chan struct{}, 1), filled: make(chan struct{}, 1),
-		stopped: make(chan struct{}), limits: usualCompaction,
+		stopped: make(chan struct{}), limits: usualCompaction, entries: raftlag.New(raftlag.Options{}),
 	}
 	f.state.Store(newState())
 	return f
@@ -114,11 +117,15 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			responses[i] = err
 			continue
 		}
+		raises := version > t.version
 		t.raise(version, l, commands)
 		t.term = l.Term
 		f.ledger.noteHash(index+1, l.Index-1, t.fullHash()) // entries without commands
 		before := len(t.changes)
 		responses[i] = applyAll(t, l, commands)
+		if raises || !leavesNoTrace(f.node, commands, t.changes[before:]) {
+			f.awaitSync(l.Index)
+		}
 		t.hashChanges(t.changes[before:])
 		f.ledger.noteHash(l.Index, l.Index, t.fullHash())
 		index = l.Index
@@ -155,7 +162,8 @@ func (f *fsm) publish(old, new *State, changes []Change) {
 		f.onApply(old, new, changes)
 	}
 	f.state.Store(new)
-	f.ledger.noteApplied(raftfork.Position{Index: new.index, Term: new.term})
+	applied := raftfork.Position{Index: new.index, Term: new.term}
+	f.entries.After(applied.Index, func() { f.ledger.noteApplied(applied) }) // the record is void without its entry
 	if f.onApplied != nil {
 		f.onApplied(new.index, new.term)
 	}

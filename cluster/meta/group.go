@@ -18,6 +18,7 @@ import (
 	"github.com/brokerd/brokerd/internal/durable"
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/internal/raftfork"
+	"github.com/brokerd/brokerd/internal/raftlag"
 	"github.com/brokerd/brokerd/internal/raftpulse"
 	"github.com/brokerd/brokerd/internal/raftread"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -30,6 +31,7 @@ type Group struct {
 	raft    *raft.Raft
 	pulse   *raftpulse.Pulse
 	db      *logStore
+	log     *raftlag.Log // db, and the entries that wait for it
 	commits *commitNotifier
 
 	snapshots *snapshotStore
@@ -84,8 +86,9 @@ func Open(o Options) (*Group, error) {
 	if err != nil {
 		return nil, errors.Join(err, raftpulse.CloseTransport(o.Transport))
 	}
+	log := newLog(o, db)
 	guard, err := raftfence.New(raftfence.Options{Node: o.NodeID, Store: db, Transport: o.Transport,
-		Peers: o.Peers, Logger: o.Logger.With("group", "meta")})
+		Peers: o.Peers, Flush: log.Flush, Logger: o.Logger.With("group", "meta")})
 	if err != nil {
 		return nil, errors.Join(err, db.Close(), raftpulse.CloseTransport(o.Transport))
 	}
@@ -97,6 +100,7 @@ func Open(o Options) (*Group, error) {
 		opts:       o,
 		fsm:        newFSM(o.Logger, o.OnApply),
 		db:         db,
+		log:        log,
 		snapshots:  snapshots,
 		fence:      guard,
 		proposals:  make(chan *proposal, maxBatchCommands),
@@ -110,19 +114,23 @@ func Open(o Options) (*Group, error) {
 		gone:       make(chan struct{}),
 	}
 	g.fsm.version, g.fsm.onApplied, g.fsm.ledger = o.Version, o.OnApplied, ledger
+	g.fsm.node, g.fsm.entries = o.NodeID, log
+	snapshots.awaitSync = g.fsm.awaitSync
 	db.tail.allowed = g.fsm.barsOlder.Load
 	g.fork = g.newGuard()
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.leaders.init()
-	g.commits = newCommitNotifier(o.Transport, g.State, gate{guard, g.fork, g.fsm, o.Witnesses})
+	g.commits = newCommitNotifier(o.Transport, log, g.State, gate{guard, g.fork, g.fsm, o.Witnesses})
 	err = g.startRaft()
 	g.fork.Start(g.raft)
 	if err != nil {
 		g.cancel()
+		log.Close()
 		return nil, errors.Join(err, g.commits.Close(), db.Close(), ledger.file.Close())
 	}
 	db.retrier.quit.Store(&g.quit)
 	g.commits.start(g.raft)
+	log.Start(g.raft)
 	go g.collect()
 	go g.compact()
 	g.background.Go(g.watch)
@@ -172,7 +180,7 @@ func (g *Group) startRaft() error {
 		}
 	}
 	g.fsm.limits = compactionOn(g.opts.Machine)
-	log := patientLog{notifyingLog{g.db, g.commits, g.opts.Machine}, g}
+	log := patientLog{notifyingLog{g.log, g.commits}, g}
 	r, err := raftread.New(config, g.fsm, log, g.fence.Stable(), g.snapshots, g.commits)
 	g.fsm.running.Store(err == nil)
 	if err != nil {
@@ -359,6 +367,7 @@ func (g *Group) Shutdown(ctx context.Context) error {
 		<-g.collected
 		<-g.compacted
 		g.background.Wait()
+		g.log.Close()
 		g.closed = errors.Join(late, err, g.db.Close(), g.fsm.ledger.file.Close())
 	})
 	return g.closed

@@ -19,7 +19,7 @@ import (
 // The file is never synced, and write errors are ignored. Each slot has a checksum and describes a
 // committed entry, so a slot that is missing or outdated only prevents a comparison.
 //
-// The apply goroutine writes, and any goroutine may read. A nil ledger records nothing.
+// The apply goroutine writes the hashes, and any goroutine may read. A nil ledger records nothing.
 type ledger struct {
 	file     *os.File
 	recalled raftfork.Position // the last applied entry of earlier runs

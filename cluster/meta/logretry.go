@@ -67,19 +67,19 @@ type patientLog struct {
 
 // GetLog implements raft.LogStore.
 func (l patientLog) GetLog(index uint64, to *raft.Log) error {
-	err := l.logStore.GetLog(index, to)
+	err := l.Log.GetLog(index, to)
 	if !diskread.Failed(err) || !raftread.Applying() {
 		return err
 	}
-	l.retrier.reading.Store(clock.Steady(time.Now()))
-	defer l.retrier.reading.Store(0)
+	l.g.db.retrier.reading.Store(clock.Steady(time.Now()))
+	defer l.g.db.retrier.reading.Store(0)
 	for diskread.Failed(err) {
 		if !tasks.SleepUnless(l.g.stop, retryPause) {
 			l.g.fsm.stop(err)
 			*to = raft.Log{Index: index, Type: raft.LogNoop}
 			return nil
 		}
-		err = l.logStore.GetLog(index, to)
+		err = l.Log.GetLog(index, to)
 	}
 	return err
 }

@@ -167,7 +167,7 @@ func (g *Group) lastCommitted() (uint64, error) {
 	applied := g.State().Index()
 	for index := g.raft.CommitIndex(); index > applied; index-- {
 		var entry raft.Log
-		switch err := g.db.GetLog(index, &entry); {
+		switch err := g.log.GetLog(index, &entry); {
 		case errors.Is(err, raft.ErrLogNotFound): // compacted
 			return 0, nil
 		case err != nil:

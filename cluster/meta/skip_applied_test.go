@@ -30,7 +30,7 @@ func TestEntriesAgainBehindSnapshot(t *testing.T) {
 	propose(t, g, queue("after"))
 	again := raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 	for index := g.raft.LastIndex(); again.PrevLogEntry == 0; index-- {
-		if e := new(raft.Log); g.db.GetLog(index, e) == nil {
+		if e := new(raft.Log); g.log.GetLog(index, e) == nil {
 			again.Entries = append([]*raft.Log{e}, again.Entries...)
 		} else {
 			again.PrevLogEntry, again.PrevLogTerm = index, again.Entries[0].Term

@@ -104,12 +104,17 @@ type snapshotStore struct {
 	raft.SnapshotStore
 	dir string
 	log *logStore
-	mu  sync.Mutex // held while a snapshot is completed or verified
+	// awaitSync keeps a snapshot from overtaking the log. It is nil unless the member runs.
+	awaitSync func(index uint64)
+	mu        sync.Mutex // held while a snapshot is completed or verified
 }
 
 // Create implements raft.SnapshotStore.
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, members raft.Configuration,
 	membersIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
+	if s.awaitSync != nil {
+		s.awaitSync(index)
+	}
 	sink, err := s.SnapshotStore.Create(version, index, term, members, membersIndex, t)
 	if err != nil {
 		return nil, err

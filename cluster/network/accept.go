@@ -145,6 +145,7 @@ func (n *Network) admit(k kind) code {
 	case len(n.conns) >= maxConns, n.barred(k):
 		return codeBusy
 	case k == kindProbe, k == kindGRPC, k == kindRaft && n.members[0] != nil, k == kindGroup, k == kindAppend, k == kindBeats, k == kindEcho, k == kindRelay,
+		k == kindAppendAhead,
 		k == kindStream && n.onStream != nil, k == kindFeed && n.onFeed != nil, k == kindTool && n.onTool != nil && !n.insecure:
 		return codeOK
 	}
@@ -190,6 +191,10 @@ func (n *Network) deliver(c *conn, k kind) error {
 	}
 	if k == kindAppend {
 		n.serveConn(c, m.stream.serveAppends)
+		return nil
+	}
+	if k == kindAppendAhead {
+		n.serveConn(c, m.stream.serveAppendsAhead)
 		return nil
 	}
 	// Raft owns the serving goroutine, whose last action is to close the connection.

@@ -44,11 +44,15 @@ func (s *raftStream) serveAppends(from *conn) {
 	}
 }
 
-// dialAppends opens a pipeline. A release without kindAppend answers ErrNotReady.
+// dialAppends opens a pipeline. A release without that kind of connection answers ErrNotReady.
 func (s *raftStream) dialAppends(node string) (raft.AppendPipeline, error) {
 	ctx, cancel := context.WithTimeout(s.life, raftTimeout)
 	defer cancel()
-	dialed, err := s.network.dialRoute(ctx, node, kindAppend, s.network.detector.route(node))
+	k, window := kindAppend, maxInFlight
+	if s.group == 0 {
+		k, window = kindAppendAhead, maxAhead
+	}
+	dialed, err := s.network.dialRoute(ctx, node, k, s.network.detector.route(node))
 	if err != nil {
 		return nil, err
 	}
@@ -56,13 +60,14 @@ func (s *raftStream) dialAppends(node string) (raft.AppendPipeline, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newAppendPipeline(c), nil
+	return newAppendPipeline(c, window), nil
 }
 
 // appendPipeline is the leader's end of a connection of kindAppend. One goroutine at a time sends.
 // The pipeline ends at the first error or rejection, after which Raft reads no more responses.
 type appendPipeline struct {
 	conn    net.Conn
+	window  int // bounds inFlight
 	out     appendEncoder
 	answers chan raft.AppendFuture
 	life    context.Context // cancelled by Close
@@ -79,8 +84,8 @@ type appendPipeline struct {
 // request, which takes the follower one sync.
 const maxInFlight = 2
 
-func newAppendPipeline(c net.Conn) *appendPipeline {
-	p := &appendPipeline{conn: c, out: appendEncoder{bufio.NewWriterSize(c, appendBuffer)}, answers: make(chan raft.AppendFuture, maxInFlight)}
+func newAppendPipeline(c net.Conn, window int) *appendPipeline {
+	p := &appendPipeline{conn: c, window: window, out: appendEncoder{bufio.NewWriterSize(c, appendBuffer)}, answers: make(chan raft.AppendFuture, maxInFlight)}
 	p.life, p.end = context.WithCancel(context.Background())
 	p.reader.Go(p.read)
 	return p
@@ -116,10 +121,13 @@ func (p *appendPipeline) AppendEntries(m *raft.AppendEntriesRequest, response *r
 func (p *appendPipeline) written(call *appendCall) *appendCall {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if call.written = true; len(p.inFlight) >= maxInFlight {
+	call.written = true
+	if len(p.inFlight) >= p.window {
 		return p.inFlight[0]
 	}
-	p.expect()
+	if len(p.inFlight) <= 1 {
+		p.expect()
+	}
 	return nil
 }
 

@@ -71,7 +71,7 @@ func TestAppendPipelineEnds(t *testing.T) {
 					}
 				}
 			}()
-			p := newAppendPipeline(own)
+			p := newAppendPipeline(own, maxInFlight)
 			defer p.Close()
 			time.Sleep(time.Hour) // an idle pipeline has no deadline
 			var err error
@@ -84,6 +84,37 @@ func TestAppendPipelineEnds(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRequestsRunAheadOfResponses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		own, other := net.Pipe()
+		got := make(chan raft.RPC, 2*maxAhead)
+		go serveAhead(t.Context(), other, func(rpc raft.RPC) { got <- rpc })
+		p := newAppendPipeline(own, maxAhead)
+		defer p.Close()
+		go func() {
+			for err := error(nil); err == nil; {
+				_, err = p.AppendEntries(appendRequest(1), new(raft.AppendEntriesResponse))
+			}
+		}()
+		synctest.Wait()
+		if len(got) != maxAhead {
+			t.Fatalf("%d requests are unanswered, want %d", len(got), maxAhead)
+		}
+		first, second := <-got, <-got
+		second.Respond(&raft.AppendEntriesResponse{Success: true, LastLog: 1}, nil)
+		synctest.Wait()
+		first.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
+		for want := range uint64(2) {
+			if r := (<-p.Consumer()).Response(); !r.Success || r.LastLog != want {
+				t.Errorf("response %d is %+v", want, r)
+			}
+		}
+		if err := (<-p.Consumer()).Error(); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("a request without a response ends with %v", err)
+		}
+	})
 }
 
 func TestMalformedAppends(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,7 +25,7 @@ const (
 type inbound struct {
 	net.Conn
 	silent  func() bool // the verdict of the failure detector on the sender
-	pending bool        // a request has begun and is not answered yet
+	pending atomic.Bool // a request has begun and is not answered yet
 	err     error       // sticky, because Raft tries to drain a failed snapshot
 }
 
@@ -32,16 +33,16 @@ type inbound struct {
 // reading the clock, so that a pause of this process does not count against the sender.
 func (c *inbound) Read(b []byte) (int, error) {
 	step := idleStep
-	if c.pending {
+	if c.pending.Load() {
 		step = stallStep
 	}
 	for waited := step; c.err == nil; waited += step {
 		n, err := readBy(c.Conn, b, time.Now().Add(step))
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
-			c.pending = true
+			c.pending.Store(true)
 			return n, err
 		}
-		if c.silent() || c.pending && waited >= stallTimeout {
+		if c.silent() || (c.pending.Load() && waited >= stallTimeout) {
 			c.err = err
 		}
 	}
@@ -50,7 +51,7 @@ func (c *inbound) Read(b []byte) (int, error) {
 
 // Write sends an answer.
 func (c *inbound) Write(b []byte) (int, error) {
-	c.pending = false
+	c.pending.Store(false)
 	return c.Conn.Write(b)
 }
 

@@ -56,12 +56,14 @@ const (
 	kindAppend kind = 9  // a Raft pipeline; starts with the group id
 	kindTool   kind = 10 // see DialAsTool
 	kindEcho   kind = 11 // tests whether large packets pass
+
+	kindAppendAhead kind = 12 // kindAppend for the metadata; see append_ahead.go
 )
 
 var kindNames = map[kind]string{
 	kindProbe: "probe", kindRaft: "raft", kindGRPC: "grpc", kindStream: "stream",
 	kindGroup: "group", kindBeats: "beats", kindRelay: "relay", kindFeed: "feed", kindAppend: "append", kindTool: "tool",
-	kindEcho: "echo",
+	kindEcho: "echo", kindAppendAhead: "append ahead",
 }
 
 func (k kind) String() string {

@@ -18,7 +18,7 @@ func (n *Network) Withdraw(withdrawn bool) {
 
 // works reports whether connections of kind k carry messages or Raft logs.
 func (k kind) works() bool {
-	return k == kindRaft || k == kindGroup || k == kindAppend || k == kindStream || k == kindFeed
+	return k == kindRaft || k == kindGroup || k == kindAppend || k == kindAppendAhead || k == kindStream || k == kindFeed
 }
 
 // barred reports whether Withdraw forbids connections of kind k.

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/raft"
 
@@ -36,26 +37,28 @@ func (l hangingTransport) Close() error {
 // TestCloseDoesNotWaitForAnswers ends a leader that waits for a member which hangs.
 func TestCloseDoesNotWaitForAnswers(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 12, 1<<20, nil)
-	for _, n := range w.nodes {
-		w.stop(n)
-	}
-	deaf, hangs, waiting := w.nodes[0], new(atomic.Bool), new(atomic.Bool)
-	w.line = func(of *raft.InmemTransport) raft.Transport {
-		l := hangingTransport{of, raft.ServerID(deaf.id), hangs, waiting, make(chan struct{}), new(sync.Once)}
-		t.Cleanup(func() { _ = l.Close() }) // or a test that fails would not end
-		return l
-	}
-	for _, n := range w.nodes[1:] {
-		w.start(n)
-	}
-	leader, _ := w.leader(deaf)
-	hangs.Store(true)
-	testwait.Within(t, patience, "the leader to wait for an answer", waiting.Load)
-	var closed atomic.Bool
-	go func(g *Group) {
-		_ = g.Close()
-		closed.Store(true)
-	}(leader.group)
-	testwait.Within(t, patience, "the leader to end", closed.Load)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 12, 1<<20, nil)
+		for _, n := range w.nodes {
+			w.stop(n)
+		}
+		deaf, hangs, waiting := w.nodes[0], new(atomic.Bool), new(atomic.Bool)
+		w.line = func(of *raft.InmemTransport) raft.Transport {
+			l := hangingTransport{of, raft.ServerID(deaf.id), hangs, waiting, make(chan struct{}), new(sync.Once)}
+			t.Cleanup(func() { _ = l.Close() }) // or a test that fails would not end
+			return l
+		}
+		for _, n := range w.nodes[1:] {
+			w.start(n)
+		}
+		leader, _ := w.leader(deaf)
+		hangs.Store(true)
+		testwait.Within(t, patience, "the leader to wait for an answer", waiting.Load)
+		var closed atomic.Bool
+		go func(g *Group) {
+			_ = g.Close()
+			closed.Store(true)
+		}(leader.group)
+		testwait.Within(t, patience, "the leader to end", closed.Load)
+	})
 }

@@ -16,7 +16,7 @@ func (g *Group) newGuard() (*raftfork.Guard, error) {
 	if err != nil {
 		return nil, err
 	}
-	return raftfork.New(raftfork.Options{Log: g.log, Recalled: recalled, Timeout: o.Timeout,
+	return raftfork.New(raftfork.Options{Log: g.member.lag, Recalled: recalled, Timeout: o.Timeout,
 		Logger: o.Logger.With("group", o.ID),
 		Applied: func() raftfork.Position {
 			g.member.mu.RLock()
@@ -34,8 +34,12 @@ func (g *Group) recordApplied() {
 	for stopped := false; !stopped; {
 		stopped = !tasks.Await(tick.C(), g.stop)
 		p := g.fork.Applied()
-		// A write that fails is reported by the journal, and tried again.
-		if p != recorded && g.opts.Journal.Trouble() == nil && len(g.opts.Peers()) > 1 && g.log.Set(keyApplied, p.Encode()) == nil {
+		if p == recorded || g.opts.Journal.Trouble() != nil || len(g.opts.Peers()) <= 1 {
+			continue
+		}
+		// The record is void without its entry. A write that fails is reported by the journal, and tried
+		// again.
+		if g.member.lag.Await(p.Index) == nil && g.log.Set(keyApplied, p.Encode()) == nil {
 			recorded = p
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/brokerd/brokerd/internal/planted"
 	"github.com/brokerd/brokerd/internal/raftfence"
 	"github.com/brokerd/brokerd/internal/raftfork"
+	"github.com/brokerd/brokerd/internal/raftlag"
 	"github.com/brokerd/brokerd/internal/raftpulse"
 	"github.com/brokerd/brokerd/internal/raftread"
 	"github.com/brokerd/brokerd/internal/tasks"
@@ -61,6 +62,9 @@ type Options struct {
 	// is 256 MiB. The log varies between one and two times that size. It is shorter if other groups
 	// write more, because no group may pin more than four times KeepLog of the journal.
 	KeepLog int64
+	// Unsynced bounds how far a leader runs ahead of its journal. The groups of a node share it. If it
+	// is nil, one write may be in flight.
+	Unsynced *raftlag.Budget
 	// Room returns how many more bytes Store takes, and DiskAlarm whether this node blocks publishers
 	// for lack of space; see space.go. The default is a disk without limit.
 	Room      func() int64
@@ -260,6 +264,7 @@ func (g *Group) open() error {
 	}
 	o.Journal.KeepReserve() // for acknowledgements, purges and trims
 	g.member = &member{log: g.log, store: o.Store, room: o.Room, logger: o.Logger, state: state}
+	g.member.lag = raftlag.New(raftlag.Options{Node: o.Node, Store: g.log, Budget: o.Unsynced, Sole: true})
 	g.member.reads.wake = make(chan struct{}, 1)
 	g.member.reopen = sync.OnceFunc(func() { o.OnReopen(g) })
 	g.member.pressure.tooLong = func() bool { return g.log.Span() >= spanPressed*o.KeepLog/4 }
@@ -290,18 +295,19 @@ func (g *Group) open() error {
 		return err
 	}
 	g.log.SkipCommands(state.index + 1)
-	g.transport = newTransport(o.Transport, g.unfit, g.admit, g.member.ahead.durable, g.full)
+	g.transport = newTransport(o.Transport, g.unfit, g.admit, g.member.lag, g.full)
 	g.transport.fork = g.fork
 	if !o.Streams { // whose readers may wait at any member
-		g.transport.followers = &followers{members: g.transport.Members, failed: g.full}
+		g.transport.followers = &followers{members: g.transport.Members, ownSync: g.member.lag.SyncTime, failed: g.full}
 	}
 	config.PreVoteDisabled = !g.transport.CanPreVote()
-	g.raft, err = raftread.New(config, g.member, &raftLog{g.log, snapshots, g.transport.Leads}, g.fence.Stable(), snapshots, g.transport)
+	g.raft, err = raftread.New(config, g.member, &raftLog{g.member.lag, snapshots}, g.fence.Stable(), snapshots, g.transport)
 	g.fork.Start(g.raft)
 	if err != nil {
 		return errors.Join(err, g.transport.Close())
 	}
 	g.transport.Start(g.raft)
+	g.member.lag.Start(g.raft)
 	g.pulse = raftpulse.New(g.raft)
 	damaged := g.yieldSoon
 	g.member.damaged.Store(&damaged)
@@ -390,7 +396,7 @@ func (g *Group) Close() error {
 		// Raft closes the transport only after its senders end, and they may be waiting for a hung
 		// member.
 		g.closed = errors.Join(err, g.transport.Close(), ended.Error())
-		_ = g.member.ahead.waitAll() // the log may be opened again; the journal reports a failure
+		g.member.lag.Close() // the log may be opened again; the journal reports a failure
 		if g.opts.Streams {
 			g.member.streams.answering.Wait()
 		}

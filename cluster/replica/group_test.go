@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -96,188 +97,199 @@ func has(r *LeaderLog, op *block.Op) bool {
 // TestConfirmNeedsMajority stores something with a leader that is cut off.
 func TestConfirmNeedsMajority(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 1, 1<<20, nil)
-	w.do(put(0, 1, 16))
-	w.do(&block.Op{Kind: block.OpBarrier}) // with the bug the put may be in flight, and hold the next one back
-	old, r := w.leader(nil)
-	w.isolate(old)
-	op := put(1, 1, 16)
-	result := submit(r, op)
-	_, next := w.leader(old)
-	w.connect(old)
-	var err error
-	select {
-	case err = <-result:
-	case <-time.After(patience):
-		t.Fatal("the operation is not answered, though another node leads")
-	}
-	found(t, planted.CommitEarly, err == nil && !has(next, op), "what a leader without a majority has confirmed is lost")
-	if err != nil && !errors.Is(err, ErrSteppedDown) {
-		t.Errorf("the operation fails with %v", err)
-	}
-	if err := <-submit(r, put(2, 1, 16)); !errors.Is(err, ErrSteppedDown) && !planted.On(planted.CommitEarly) {
-		t.Errorf("after the epoch: %v", err)
-	}
-	if !has(next, put(0, 1, 16)) && !planted.On(planted.CommitEarly) {
-		t.Error("the next leader does not have what was confirmed before")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, 1<<20, nil)
+		w.do(put(0, 1, 16))
+		w.do(&block.Op{Kind: block.OpBarrier}) // with the bug the put may be in flight, and hold the next one back
+		old, r := w.leader(nil)
+		w.isolate(old)
+		op := put(1, 1, 16)
+		result := submit(r, op)
+		_, next := w.leader(old)
+		w.connect(old)
+		var err error
+		select {
+		case err = <-result:
+		case <-time.After(patience):
+			t.Fatal("the operation is not answered, though another node leads")
+		}
+		found(t, planted.CommitEarly, err == nil && !has(next, op), "what a leader without a majority has confirmed is lost")
+		if err != nil && !errors.Is(err, ErrSteppedDown) {
+			t.Errorf("the operation fails with %v", err)
+		}
+		if err := <-submit(r, put(2, 1, 16)); !errors.Is(err, ErrSteppedDown) && !planted.On(planted.CommitEarly) {
+			t.Errorf("after the epoch: %v", err)
+		}
+		if !has(next, put(0, 1, 16)) && !planted.On(planted.CommitEarly) {
+			t.Error("the next leader does not have what was confirmed before")
+		}
+	})
 }
 
 // TestStandAgain has a member lose patience while it reaches nobody. It stands for a new term when
 // it is told to, as it does after an election that it has not won, and the group goes on.
 func TestStandAgain(t *testing.T) {
-	testwait.Lengthy(t)
 	t.Parallel()
-	w := newWorld(t, 2, 1<<20, nil)
-	leader, _ := w.leader(nil)
-	n := w.nodes[(slices.Index(w.nodes[:], leader)+1)%len(w.nodes)]
-	w.isolate(n)
-	testwait.Until(t, "a candidate", func() bool { return n.group.Standing().Role == Stands })
-	term := n.group.Standing().Term
-	n.group.StandAgain(term)
-	testwait.Until(t, "an election", func() bool { return n.group.Standing().Term == term+2 })
-	n.group.StandAgain(term + 2)
-	testwait.Until(t, "another election", func() bool { return n.group.Standing().Term == term+4 })
-	w.connect(n)
-	w.do(put(0, 1, 16))
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 2, 1<<20, nil)
+		leader, _ := w.leader(nil)
+		n := w.nodes[(slices.Index(w.nodes[:], leader)+1)%len(w.nodes)]
+		w.isolate(n)
+		testwait.Until(t, "a candidate", func() bool { return n.group.Standing().Role == Stands })
+		term := n.group.Standing().Term
+		n.group.StandAgain(term)
+		testwait.Until(t, "an election", func() bool { return n.group.Standing().Term == term+2 })
+		n.group.StandAgain(term + 2)
+		testwait.Until(t, "another election", func() bool { return n.group.Standing().Term == term+4 })
+		w.connect(n)
+		w.do(put(0, 1, 16))
+	})
 }
 
 // TestTransferAfterClose asks a member that has ended for the lead. Raft would take one such
 // request of two, and never answer it.
 func TestTransferAfterClose(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 2, 1<<20, nil)
-	leader, _ := w.leader(nil)
-	g := leader.group
-	w.stop(leader)
-	for range 30 {
-		if err := g.Transfer(""); !errors.Is(err, errClosing) {
-			t.Fatalf("got %v, want %v", err, errClosing)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 2, 1<<20, nil)
+		leader, _ := w.leader(nil)
+		g := leader.group
+		w.stop(leader)
+		for range 30 {
+			if err := g.Transfer(""); !errors.Is(err, errClosing) {
+				t.Fatalf("got %v, want %v", err, errClosing)
+			}
 		}
-	}
+	})
 }
 
 // TestVote has a member vote, lose its power, and be asked for another vote in the same term.
 func TestVote(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 2, 1<<20, nil)
-	w.leader(nil)
-	voter := w.nodes[0]
-	w.powerCut(w.nodes[1])
-	w.powerCut(w.nodes[2])
-	vote := func(candidate string) bool {
-		var resp raft.RequestVoteResponse
-		must(t, w.caller.RequestVote(raft.ServerID(voter.id), voter.trans.LocalAddr(), &raft.RequestVoteRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(candidate), Addr: []byte(candidate)},
-			Term:      1000, LastLogIndex: 1 << 40, LastLogTerm: 999, LeadershipTransfer: true}, &resp))
-		return resp.Granted
-	}
-	if !vote("n1") {
-		t.Fatal("the first candidate gets no vote")
-	}
-	w.powerCut(voter)
-	w.start(voter)
-	found(t, planted.ForgetVote, vote("n2"), "a member has voted for two candidates in one term")
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 2, 1<<20, nil)
+		w.leader(nil)
+		voter := w.nodes[0]
+		w.powerCut(w.nodes[1])
+		w.powerCut(w.nodes[2])
+		vote := func(candidate string) bool {
+			var resp raft.RequestVoteResponse
+			must(t, w.caller.RequestVote(raft.ServerID(voter.id), voter.trans.LocalAddr(), &raft.RequestVoteRequest{
+				RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(candidate), Addr: []byte(candidate)},
+				Term:      1000, LastLogIndex: 1 << 40, LastLogTerm: 999, LeadershipTransfer: true}, &resp))
+			return resp.Granted
+		}
+		if !vote("n1") {
+			t.Fatal("the first candidate gets no vote")
+		}
+		w.powerCut(voter)
+		w.start(voter)
+		found(t, planted.ForgetVote, vote("n2"), "a member has voted for two candidates in one term")
+	})
 }
 
 // TestNoVoteForShorterLog asks a member for its vote that has one entry behind its snapshot when it
 // starts. The candidate has not got that entry.
 func TestNoVoteForShorterLog(t *testing.T) {
-	t.Parallel() // it waits
-	w := newWorld(t, 6, 1<<20, nil)
-	voter := w.nodes[0]
-	base := uint64(0)
-	store := func() uint64 {
-		op := put(base, 1, 16)
-		base++
-		w.do(op)
-		last := uint64(0)
-		testwait.Within(t, patience, "the voter to have it", func() bool {
-			last, _ = voter.group.log.LastIndex()
-			return voter.group.member.find(queueID, op.Desc) != nil
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 6, 1<<20, nil)
+		voter := w.nodes[0]
+		base := uint64(0)
+		store := func() uint64 {
+			op := put(base, 1, 16)
+			base++
+			w.do(op)
+			last := uint64(0)
+			testwait.Within(t, patience, "the voter to have it", func() bool {
+				last, _ = voter.group.log.LastIndex()
+				return voter.group.member.find(queueID, op.Desc) != nil
+			})
+			return last
+		}
+		var e raft.Log
+		testwait.Within(t, patience, "one entry behind a snapshot", func() bool {
+			before := store()
+			must(t, voter.group.raft.Snapshot().Error())
+			last := store()
+			must(t, voter.group.log.GetLog(last, &e))
+			return last == before+1 && e.Type == raft.LogCommand
 		})
-		return last
-	}
-	var e raft.Log
-	testwait.Within(t, patience, "one entry behind a snapshot", func() bool {
-		before := store()
-		must(t, voter.group.raft.Snapshot().Error())
-		last := store()
-		must(t, voter.group.log.GetLog(last, &e))
-		return last == before+1 && e.Type == raft.LogCommand
+		for _, n := range w.nodes {
+			w.powerCut(n)
+		}
+		w.start(voter)
+		var resp raft.RequestVoteResponse
+		must(t, w.caller.RequestVote(raft.ServerID(voter.id), voter.trans.LocalAddr(), &raft.RequestVoteRequest{
+			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n1"), Addr: []byte("n1")},
+			Term:      1000, LastLogIndex: e.Index - 1, LastLogTerm: e.Term, LeadershipTransfer: true}, &resp))
+		if resp.Granted {
+			t.Error("a member has voted for one that lacks what may be committed")
+		}
 	})
-	for _, n := range w.nodes {
-		w.powerCut(n)
-	}
-	w.start(voter)
-	var resp raft.RequestVoteResponse
-	must(t, w.caller.RequestVote(raft.ServerID(voter.id), voter.trans.LocalAddr(), &raft.RequestVoteRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n1"), Addr: []byte("n1")},
-		Term:      1000, LastLogIndex: e.Index - 1, LastLogTerm: e.Term, LeadershipTransfer: true}, &resp))
-	if resp.Granted {
-		t.Error("a member has voted for one that lacks what may be committed")
-	}
 }
 
 // TestNewLeaderHasAll changes the leader when the other members have not applied yet what was
 // confirmed.
 func TestNewLeaderHasAll(t *testing.T) {
 	t.Parallel()
-	type start struct { // of an engine
-		term uint64
-		with *block.Recovered
-	}
-	began := make(chan start, 1000)
-	w := newWorld(t, 3, 1<<20, func(_ *node, r *LeaderLog) { began <- start{r.Term(), r.Recovered(queueID)} })
-	var old *node
-	term := uint64(0)
-	hold := func(f func(*tasks.Mutex)) {
-		for _, n := range w.nodes {
-			if n != old {
-				f(&n.group.member.applying)
+	synctest.Test(t, func(t *testing.T) {
+		type start struct { // of an engine
+			term uint64
+			with *block.Recovered
+		}
+		began := make(chan start, 1000)
+		w := newWorld(t, 3, 1<<20, func(_ *node, r *LeaderLog) { began <- start{r.Term(), r.Recovered(queueID)} })
+		var old *node
+		term := uint64(0)
+		hold := func(f func(*tasks.Mutex)) {
+			for _, n := range w.nodes {
+				if n != old {
+					f(&n.group.member.applying)
+				}
 			}
 		}
-	}
-	op := put(0, 10, 100)
-	for stored := false; !stored; {
-		leader, r := w.leader(nil)
-		old, term = leader, r.Term()
-		hold((*tasks.Mutex).Lock)
-		if stored = try(r, op); !stored { // another one leads by now
-			hold((*tasks.Mutex).Unlock)
-		}
-	}
-	release := sync.OnceFunc(func() { hold((*tasks.Mutex).Unlock) })
-	defer release()
-	w.isolate(old)
-	next := 0
-	testwait.Within(t, patience, "another leader", func() bool {
-		for _, n := range w.nodes {
-			if n != old && n.group.raft.State() == raft.Leader {
-				return true
+		op := put(0, 10, 100)
+		for stored := false; !stored; {
+			leader, r := w.leader(nil)
+			old, term = leader, r.Term()
+			hold((*tasks.Mutex).Lock)
+			if stored = try(r, op); !stored { // another one leads by now
+				hold((*tasks.Mutex).Unlock)
 			}
 		}
-		if n := w.nodes[next%3]; n != old {
-			w.elect(n, 300*time.Millisecond)
+		release := sync.OnceFunc(func() { hold((*tasks.Mutex).Unlock) })
+		defer release()
+		w.isolate(old)
+		next := 0
+		testwait.Within(t, patience, "another leader", func() bool {
+			for _, n := range w.nodes {
+				if n != old && n.group.raft.State() == raft.Leader {
+					return true
+				}
+			}
+			if n := w.nodes[next%3]; n != old {
+				w.elect(n, 300*time.Millisecond)
+			}
+			next++
+			return false
+		})
+		if !planted.On(planted.ServeEarly) { // else it does not wait for that
+			release()
 		}
-		next++
-		return false
+		for late := time.After(patience); ; {
+			var next start
+			select {
+			case next = <-began:
+			case <-late:
+				t.Fatal("the new leader does not begin")
+			}
+			if next.term > term {
+				found(t, planted.ServeEarly, !slices.Contains(next.with.Blocks, op.Desc), "a new leader does not have what was confirmed")
+				break
+			}
+		}
 	})
-	if !planted.On(planted.ServeEarly) { // else it does not wait for that
-		release()
-	}
-	for late := time.After(patience); ; {
-		var next start
-		select {
-		case next = <-began:
-		case <-late:
-			t.Fatal("the new leader does not begin")
-		}
-		if next.term > term {
-			found(t, planted.ServeEarly, !slices.Contains(next.with.Blocks, op.Desc), "a new leader does not have what was confirmed")
-			break
-		}
-	}
 }
 
 // portableState returns a state without what is different on each member.
@@ -307,95 +319,97 @@ func (w *world) same() {
 
 // TestFarBehind starts a member again when the log that it lacks is gone, and has it lead.
 func TestFarBehind(t *testing.T) {
-	t.Parallel() // it waits
-	const keep = 100 << 10
-	w := newWorld(t, 4, keep, nil)
-	w.leader(nil)
-	late := w.nodes[0]
-	want := map[uint64]*block.Op{} // blocks that stay
-	stay := func(op *block.Op) {
-		w.do(op)
-		want[op.Desc.Base] = op
-	}
-	stay(put(0, 3, 1000))
-	stay(put(3, 3, 1000))
-	stay(put(6, 1, 600<<10)) // in parts
-	// cut has most of what comes consumed soon, until the others have cut their logs behind the
-	// last entry of the late one.
-	cut := func(base uint64) {
-		last, _ := late.journal.Log(1).LastIndex()
-		for ; ; base += 10 {
-			op := put(base, 10, 2000)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const keep = 100 << 10
+		w := newWorld(t, 4, keep, nil)
+		w.leader(nil)
+		late := w.nodes[0]
+		want := map[uint64]*block.Op{} // blocks that stay
+		stay := func(op *block.Op) {
 			w.do(op)
-			if base%500 == 0 {
-				want[base] = op
-			} else {
-				w.do(&block.Op{Kind: block.OpDelete, Queue: queueID, Remove: []block.Desc{op.Desc}})
-			}
-			first, _ := w.nodes[1].group.log.FirstIndex()
-			if other, _ := w.nodes[2].group.log.FirstIndex(); min(first, other) > last+1 {
-				return
-			}
+			want[op.Desc.Base] = op
 		}
-	}
-	cut(100_000)
-	w.powerCut(late)
-	cut(200_000)
-	// The first blocks become one.
-	whole := put(0, 6, 1000)
-	whole.Kind, whole.Remove = block.OpReplace, []block.Desc{want[0].Desc, want[3].Desc}
-	whole.With = []*block.Op{{Kind: block.OpGone, Queue: queueID, Desc: whole.Desc, Gone: []uint64{1 << 2}}}
-	w.do(whole)
-	delete(want, 3)
-	want[0] = whole
-	_ = w.nodes[1].disk.Do(func() {
-		if n := w.nodes[1].store.puts; n > len(want)+20 {
-			t.Errorf("%d blocks were copied to the store, though only %d have lived long", n, len(want))
-		}
-	})
-
-	w.start(late)
-	w.same()
-	for _, n := range w.nodes {
-		for base, op := range want {
-			records, err := n.group.member.load(queueID, op.Desc)
-			if err != nil || !bytes.Equal(records, append(slices.Clone(op.Records), op.Tail...)) {
-				t.Errorf("%s has not got the block at %d: %d bytes, %v", n.id, base, len(records), err)
+		stay(put(0, 3, 1000))
+		stay(put(3, 3, 1000))
+		stay(put(6, 1, 600<<10)) // in parts
+		// cut has most of what comes consumed soon, until the others have cut their logs behind the
+		// last entry of the late one.
+		cut := func(base uint64) {
+			last, _ := late.journal.Log(1).LastIndex()
+			for ; ; base += 10 {
+				op := put(base, 10, 2000)
+				w.do(op)
+				if base%500 == 0 {
+					want[base] = op
+				} else {
+					w.do(&block.Op{Kind: block.OpDelete, Queue: queueID, Remove: []block.Desc{op.Desc}})
+				}
+				first, _ := w.nodes[1].group.log.FirstIndex()
+				if other, _ := w.nodes[2].group.log.FirstIndex(); min(first, other) > last+1 {
+					return
+				}
 			}
 		}
-	}
-	for _, n := range w.nodes {
-		w.powerCut(n)
-	}
-	for _, n := range w.nodes {
-		w.start(n)
-	}
-	var r *LeaderLog
-	wait := 400 * time.Millisecond
-	testwait.Within(t, patience, "the late member to lead", func() (ok bool) {
-		wait += wait / 2
-		r, ok = w.elect(late, wait)
-		return ok
-	})
-	rec := r.Recovered(queueID)
-	if len(rec.Blocks) != len(want) || !slices.Equal(rec.Gone[0], []uint64{1 << 2}) {
-		t.Errorf("%d blocks, want %d; %v is gone of the first", len(rec.Blocks), len(want), rec.Gone[0])
-	}
-	for _, d := range rec.Blocks {
-		records, err := r.Load(queueID, d)
-		if err != nil || binary.BigEndian.Uint64(body(records)) != d.Base {
-			t.Errorf("the block at %d cannot be read after the restart: %v", d.Base, err)
-		}
-	}
-	w.do(&block.Op{Kind: opDropQueue, Queue: queueID})
-	w.same()
-	for _, n := range w.nodes {
-		_ = n.disk.Do(func() {
-			if len(n.store.now) > 0 {
-				t.Errorf("%s keeps %d blocks of a queue that is deleted", n.id, len(n.store.now))
+		cut(100_000)
+		w.powerCut(late)
+		cut(200_000)
+		// The first blocks become one.
+		whole := put(0, 6, 1000)
+		whole.Kind, whole.Remove = block.OpReplace, []block.Desc{want[0].Desc, want[3].Desc}
+		whole.With = []*block.Op{{Kind: block.OpGone, Queue: queueID, Desc: whole.Desc, Gone: []uint64{1 << 2}}}
+		w.do(whole)
+		delete(want, 3)
+		want[0] = whole
+		_ = w.nodes[1].disk.Do(func() {
+			if n := w.nodes[1].store.puts; n > len(want)+20 {
+				t.Errorf("%d blocks were copied to the store, though only %d have lived long", n, len(want))
 			}
 		})
-	}
+
+		w.start(late)
+		w.same()
+		for _, n := range w.nodes {
+			for base, op := range want {
+				records, err := n.group.member.load(queueID, op.Desc)
+				if err != nil || !bytes.Equal(records, append(slices.Clone(op.Records), op.Tail...)) {
+					t.Errorf("%s has not got the block at %d: %d bytes, %v", n.id, base, len(records), err)
+				}
+			}
+		}
+		for _, n := range w.nodes {
+			w.powerCut(n)
+		}
+		for _, n := range w.nodes {
+			w.start(n)
+		}
+		var r *LeaderLog
+		wait := 400 * time.Millisecond
+		testwait.Within(t, patience, "the late member to lead", func() (ok bool) {
+			wait += wait / 2
+			r, ok = w.elect(late, wait)
+			return ok
+		})
+		rec := r.Recovered(queueID)
+		if len(rec.Blocks) != len(want) || !slices.Equal(rec.Gone[0], []uint64{1 << 2}) {
+			t.Errorf("%d blocks, want %d; %v is gone of the first", len(rec.Blocks), len(want), rec.Gone[0])
+		}
+		for _, d := range rec.Blocks {
+			records, err := r.Load(queueID, d)
+			if err != nil || binary.BigEndian.Uint64(body(records)) != d.Base {
+				t.Errorf("the block at %d cannot be read after the restart: %v", d.Base, err)
+			}
+		}
+		w.do(&block.Op{Kind: opDropQueue, Queue: queueID})
+		w.same()
+		for _, n := range w.nodes {
+			_ = n.disk.Do(func() {
+				if len(n.store.now) > 0 {
+					t.Errorf("%s keeps %d blocks of a queue that is deleted", n.id, len(n.store.now))
+				}
+			})
+		}
+	})
 }
 
 // body returns the body of the first record, and what follows.
@@ -404,7 +418,7 @@ func body(records []byte) []byte {
 }
 
 // TestOnStore is a group of one node on the real store and directory, which is started again a few
-// times.
+// times. It runs on real time, with a timeout that never expires.
 func TestOnStore(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -420,7 +434,7 @@ func TestOnStore(t *testing.T) {
 		must(t, err)
 		address, trans := raft.NewInmemTransport("")
 		g, err := Open(Options{ID: 1, Node: "n", Members: []raft.Server{{ID: "n", Address: address}}, Transport: trans, Journal: j, Snapshots: snapshots,
-			Store: s, Stored: s.Recovered(), KeepLog: 50 << 10, Timeout: 100 * time.Millisecond, Logger: slog.New(slog.DiscardHandler)})
+			Store: s, Stored: s.Recovered(), KeepLog: 50 << 10, Timeout: time.Hour, Logger: slog.New(slog.DiscardHandler)})
 		must(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		r, err := g.awaitLead(ctx)
@@ -440,6 +454,9 @@ func TestOnStore(t *testing.T) {
 			op := put(base, 10, 1000)
 			do(t, r, op)
 			want = append(want, op)
+			if len(want)%10 == 0 {
+				must(t, g.raft.Snapshot().Error())
+			}
 			if first, _ := j.Log(1).FirstIndex(); first > before+1 {
 				break
 			}
@@ -456,113 +473,119 @@ func TestOnStore(t *testing.T) {
 // TestQuietGroup has one group write much beside one that has nothing to do. The journal must not
 // keep everything for the log of that.
 func TestQuietGroup(t *testing.T) {
-	t.Parallel() // it waits
-	const keep = 20 << 10
-	disk := disktest.New()
-	j, err := journal.Open(journal.Options{Disk: disk.Dir("journal"), FileSize: 32 << 10, Logger: slog.New(slog.DiscardHandler)})
-	must(t, err)
-	var epochs []*LeaderLog
-	var groups []*Group
-	for id := range uint64(2) {
-		address, trans := raft.NewInmemTransport("")
-		g, err := Open(Options{ID: id + 1, Node: "n", Members: []raft.Server{{ID: "n", Address: address}}, Transport: trans, Journal: j,
-			Snapshots: disk.Dir("snapshots"), Store: newNodeStore(disk), KeepLog: keep, Timeout: 100 * time.Millisecond, Logger: slog.New(slog.DiscardHandler)})
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const keep = 20 << 10
+		disk := disktest.New()
+		j, err := journal.Open(journal.Options{Disk: disk.Dir("journal"), FileSize: 32 << 10, Logger: slog.New(slog.DiscardHandler)})
 		must(t, err)
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		r, err := g.awaitLead(ctx)
-		cancel()
-		must(t, err)
-		groups, epochs = append(groups, g), append(epochs, r)
-	}
-	quiet := j.Log(2)
-	for round := range uint64(3) { // later there is nothing new in the quiet one but what it adds itself
-		for base := 200 * round; base < 200*(round+1); base++ {
-			op := put(base, 1, 1000)
-			do(t, epochs[0], op)
-			do(t, epochs[0], &block.Op{Kind: block.OpDelete, Queue: queueID, Remove: []block.Desc{op.Desc}})
+		var epochs []*LeaderLog
+		var groups []*Group
+		for id := range uint64(2) {
+			address, trans := raft.NewInmemTransport("")
+			g, err := Open(Options{ID: id + 1, Node: "n", Members: []raft.Server{{ID: "n", Address: address}}, Transport: trans, Journal: j,
+				Snapshots: disk.Dir("snapshots"), Store: newNodeStore(disk), KeepLog: keep, Timeout: 100 * time.Millisecond, Logger: slog.New(slog.DiscardHandler)})
+			must(t, err)
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			r, err := g.awaitLead(ctx)
+			cancel()
+			must(t, err)
+			groups, epochs = append(groups, g), append(epochs, r)
 		}
-		testwait.Until(t, "the journal to keep less", func() bool { return quiet.Span() < 4*keep })
-	}
-	for _, g := range groups {
-		must(t, g.Close())
-	}
-	must(t, j.Close())
+		quiet := j.Log(2)
+		for round := range uint64(3) { // later there is nothing new in the quiet one but what it adds itself
+			for base := 200 * round; base < 200*(round+1); base++ {
+				op := put(base, 1, 1000)
+				do(t, epochs[0], op)
+				do(t, epochs[0], &block.Op{Kind: block.OpDelete, Queue: queueID, Remove: []block.Desc{op.Desc}})
+			}
+			testwait.Until(t, "the journal to keep less", func() bool { return quiet.Span() < 4*keep })
+		}
+		for _, g := range groups {
+			must(t, g.Close())
+		}
+		must(t, j.Close())
+	})
 }
 
 // TestIdleWithoutMajority has a node start alone whose log was cut a moment ago. What is left of it
 // does not keep the journal, in which another group goes on.
 func TestIdleWithoutMajority(t *testing.T) {
-	t.Parallel()         // it waits
-	const keep = 1 << 20 // as much as a file of the journal has
-	w := newWorld(t, 9, keep, nil)
-	n := w.nodes[0]
-	others := uint64(0) // entries of the other group
-	other := func(size int) {
-		t.Helper()
-		others++
-		must(t, n.journal.Log(2).StoreLog(&raft.Log{Index: others, Term: 1, Data: make([]byte, size)}))
-	}
-	grow := func(span int64) {
-		t.Helper()
-		for before, now := int64(1), n.journal.Log(1).Span(); before <= max(now, 1) && now < span; before, now = now, n.journal.Log(1).Span() { // or until it is cut
-			other(100 << 10)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const keep = 1 << 20 // as much as a file of the journal has
+		w := newWorld(t, 9, keep, nil)
+		n := w.nodes[0]
+		others := uint64(0) // entries of the other group
+		other := func(size int) {
+			t.Helper()
+			others++
+			must(t, n.journal.Log(2).StoreLog(&raft.Log{Index: others, Term: 1, Data: make([]byte, size)}))
 		}
-	}
-	w.do(put(0, 1, 16))
-	w.same()
-	grow(2 * keep)
-	w.do(put(10, 1, 16))
-	w.same()
-	grow(spanCut * keep / 4)
-	testwait.Within(t, patience, "the log to be cut", func() bool {
-		other(0) // with which the deletion is written
-		last, _ := n.journal.Log(1).LastIndex()
-		n.group.snapshots.mu.Lock()
-		defer n.group.snapshots.mu.Unlock()
-		return n.group.snapshots.last.Index == last && n.journal.Log(1).Span() < 2*keep
-	})
-	for _, o := range w.nodes {
-		w.stop(o)
-	}
-	w.start(n)
-	if n.journal.Log(1).Span() == 0 {
-		t.Fatal("nothing is left of the log")
-	}
-	grow(spanCut * keep / 4)
-	testwait.Within(t, patience, "the journal to keep less", func() bool {
-		other(0)
-		return n.journal.Log(1).Span() == 0
+		grow := func(span int64) {
+			t.Helper()
+			for before, now := int64(1), n.journal.Log(1).Span(); before <= max(now, 1) && now < span; before, now = now, n.journal.Log(1).Span() { // or until it is cut
+				other(100 << 10)
+			}
+		}
+		w.do(put(0, 1, 16))
+		w.same()
+		grow(2 * keep)
+		w.do(put(10, 1, 16))
+		w.same()
+		grow(spanCut * keep / 4)
+		testwait.Within(t, patience, "the log to be cut", func() bool {
+			other(0) // with which the deletion is written
+			last, _ := n.journal.Log(1).LastIndex()
+			n.group.snapshots.mu.Lock()
+			defer n.group.snapshots.mu.Unlock()
+			return n.group.snapshots.last.Index == last && n.journal.Log(1).Span() < 2*keep
+		})
+		for _, o := range w.nodes {
+			w.stop(o)
+		}
+		w.start(n)
+		if n.journal.Log(1).Span() == 0 {
+			t.Fatal("nothing is left of the log")
+		}
+		grow(spanCut * keep / 4)
+		testwait.Within(t, patience, "the journal to keep less", func() bool {
+			other(0)
+			return n.journal.Log(1).Span() == 0
+		})
 	})
 }
 
 // TestUnappliedWithoutMajority has a node start alone, which can apply nothing and so not cut its
 // log. That does not keep the journal either, and is whole when the others are back.
 func TestUnappliedWithoutMajority(t *testing.T) {
-	t.Parallel() // it waits
-	const keep = 1 << 20
-	w := newWorld(t, 9, keep, nil)
-	n := w.nodes[0]
-	w.do(put(0, 1, 16))
-	w.same()
-	for _, o := range w.nodes {
-		w.stop(o)
-	}
-	w.start(n)
-	stuck := n.journal.Log(1)
-	last, _ := stuck.LastIndex()
-	for index := uint64(1); index <= 10*keep/(100<<10); index++ {
-		must(t, n.journal.Log(2).StoreLog(&raft.Log{Index: index, Term: 1, Data: make([]byte, 100<<10)}))
-	}
-	testwait.Within(t, patience, "the journal to keep less", func() bool { return stuck.Span() <= 4*keep })
-	if now, _ := stuck.LastIndex(); now != last || last == 0 {
-		t.Fatalf("the log ends with entry %d, before with %d", now, last)
-	}
-	w.stop(n)
-	for _, o := range w.nodes {
-		w.start(o)
-	}
-	w.do(put(10, 1, 16))
-	w.same()
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const keep = 1 << 20
+		w := newWorld(t, 9, keep, nil)
+		n := w.nodes[0]
+		w.do(put(0, 1, 16))
+		w.same()
+		for _, o := range w.nodes {
+			w.stop(o)
+		}
+		w.start(n)
+		stuck := n.journal.Log(1)
+		last, _ := stuck.LastIndex()
+		for index := uint64(1); index <= 10*keep/(100<<10); index++ {
+			must(t, n.journal.Log(2).StoreLog(&raft.Log{Index: index, Term: 1, Data: make([]byte, 100<<10)}))
+		}
+		testwait.Within(t, patience, "the journal to keep less", func() bool { return stuck.Span() <= 4*keep })
+		if now, _ := stuck.LastIndex(); now != last || last == 0 {
+			t.Fatalf("the log ends with entry %d, before with %d", now, last)
+		}
+		w.stop(n)
+		for _, o := range w.nodes {
+			w.start(o)
+		}
+		w.do(put(10, 1, 16))
+		w.same()
+	})
 }
 
 // BenchmarkCommit stores blocks on three members, with a given number in flight.

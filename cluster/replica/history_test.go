@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
@@ -199,6 +200,7 @@ func (h *history) publish(seed uint64, stop <-chan struct{}) {
 			open.Done()
 		}
 		e.queue.Publish(p)
+		time.Sleep(syncTime)
 	}
 }
 
@@ -242,66 +244,67 @@ func TestHistory(t *testing.T) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			h := newHistory()
-			w := newWorld(t, seed, 200<<10, h.serve)
-			w.distrust = true
-			stop, done := make(chan struct{}), make(chan struct{})
-			go func() { h.publish(seed, stop); close(done) }()
-			for range 6 {
-				leader, _ := w.leader(nil)
-				h.progress(t)
-				victim := w.nodes[w.r.IntN(len(w.nodes))]
-				switch what := w.r.IntN(6); what {
-				case 0: // all at once
-					for _, n := range w.nodes {
-						w.powerCut(n)
-					}
-					for _, n := range w.nodes {
-						w.start(n)
-					}
-				case 1, 2: // one of them, and the others go on
-					if what == 1 {
-						victim = leader
-					}
-					w.powerCut(victim)
-					w.leader(nil)
+			synctest.Test(t, func(t *testing.T) {
+				h := newHistory()
+				w := newWorld(t, seed, 200<<10, h.serve)
+				w.distrust = true
+				stop, done := make(chan struct{}), make(chan struct{})
+				go func() { h.publish(seed, stop); close(done) }()
+				for _, what := range w.r.Perm(6) {
+					leader, _ := w.leader(nil)
 					h.progress(t)
-					w.start(victim)
-				case 3, 4: // the leader does not notice at once that it is cut off
-					w.isolate(leader)
-					w.leader(leader)
-					h.progress(t)
-					w.connect(leader)
-				default:
-					if victim != leader {
-						w.elect(victim, time.Second)
+					victim := w.nodes[w.r.IntN(len(w.nodes))]
+					if what < 2 { // the leader's disk lags when the power fails
+						leader.pace.stall()
+						time.Sleep(20 * syncTime)
+					}
+					switch what {
+					case 0:
+						w.blackout()
+					case 1, 2: // one of them, and the others go on
+						if what == 1 {
+							victim = leader
+						}
+						w.powerCut(victim)
+						w.leader(nil)
+						h.progress(t)
+						w.start(victim)
+					case 3, 4: // the leader does not notice at once that it is cut off
+						w.isolate(leader)
+						w.leader(leader)
+						h.progress(t)
+						w.connect(leader)
+					default:
+						if victim != leader {
+							w.elect(victim, time.Second)
+						}
 					}
 				}
-			}
-			close(stop)
-			w.leader(nil)
-			<-done
-			testwait.Within(t, patience, "the queue to become empty", func() bool {
+				close(stop)
 				w.leader(nil)
-				s, err := h.engine.Load().queue.Status()
-				return err == nil && s.Ready+s.Unacked == 0
-			})
-			w.same()
-			for _, n := range w.nodes {
-				w.stop(n)
-			}
-			h.engines.Wait()
-			for id := range h.confirmed {
-				if !h.acked[id] {
-					h.wrong("message %d is lost", id)
+				<-done
+				testwait.Within(t, patience, "the queue to become empty", func() bool {
+					w.leader(nil)
+					s, err := h.engine.Load().queue.Status()
+					return err == nil && s.Ready+s.Unacked == 0
+				})
+				w.same()
+				for _, n := range w.nodes {
+					w.stop(n)
 				}
-			}
-			confirmed, gone := h.counts()
-			t.Logf("%d messages confirmed, %d seen, %d acknowledgements durable; %d, %d and %d blocks copied", confirmed, len(h.delivered), gone,
-				w.nodes[0].store.puts, w.nodes[1].store.puts, w.nodes[2].store.puts)
-			for _, e := range h.errs {
-				t.Error(e)
-			}
+				h.engines.Wait()
+				for id := range h.confirmed {
+					if !h.acked[id] {
+						h.wrong("message %d is lost", id)
+					}
+				}
+				confirmed, gone := h.counts()
+				t.Logf("%d messages confirmed, %d seen, %d acknowledgements durable; %d, %d and %d blocks copied", confirmed, len(h.delivered), gone,
+					w.nodes[0].store.puts, w.nodes[1].store.puts, w.nodes[2].store.puts)
+				for _, e := range h.errs {
+					t.Error(e)
+				}
+			})
 		})
 	}
 }

@@ -26,7 +26,7 @@ func (s *state) checkEntry(before *state, data []byte, accepted bool, durable ui
 	starts := s.epoch == s.index && s.number == 0
 	continues := h.epoch == before.epoch && s.epoch == before.epoch && s.number == before.number+1
 	switch {
-	case s.index > durable:
+	case s.index > durable && voters(s.members.Servers) < 3: // no majority can do without this member
 		return fmt.Errorf("entry %d is applied before it is durable", s.index)
 	case s.index <= before.index || s.term < before.term || s.time < before.time:
 		return fmt.Errorf("entry %d moves the index, term or time backwards", s.index)

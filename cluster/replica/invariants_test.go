@@ -10,6 +10,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/invariant"
+	"github.com/brokerd/brokerd/internal/raftlag"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/journal/disktest"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -85,7 +86,7 @@ func TestMemberChecksInvariants(t *testing.T) {
 			j, err := journal.Open(journal.Options{Disk: disktest.New().Dir("journal"), FileSize: 8 << 10})
 			testmust.Succeed(t, err)
 			defer j.Close()
-			m := &member{state: newState(), log: j.Log(1)}
+			m := &member{state: newState(), log: j.Log(1), lag: raftlag.New(raftlag.Options{})}
 			testmust.Succeed(t, m.log.StoreLogs([]*raft.Log{{Index: 1}, {Index: 2}}))
 			m.Apply(&raft.Log{Index: 1, Term: 1, Data: entryOf(header{term: 1}, put(0, 2, 10))})
 			defer func() {

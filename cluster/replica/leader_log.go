@@ -15,8 +15,8 @@ import (
 var ErrSteppedDown = errors.New("this node does not lead the group any more")
 
 // LeaderLog is the [block.Log] of the queue engines on this node for one epoch. An operation
-// completes when a majority of the members, including this one, has synced it. An engine must not
-// outlive its LeaderLog: its pending operations are never proposed in another epoch.
+// completes when any majority of the members has synced it. An engine must not outlive its
+// LeaderLog: its pending operations are never proposed in another epoch.
 //
 // After the epoch ends, operations fail with ErrSteppedDown. The engine then cannot raise its
 // delivered mark, so it stops delivering even if nothing else tells it to.

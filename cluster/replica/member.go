@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"io"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/invariant"
+	"github.com/brokerd/brokerd/internal/raftlag"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store/journal"
 )
@@ -29,7 +31,8 @@ type member struct {
 	reads   readWatch
 	reopen  func() // calls Options.OnReopen, once
 
-	log     *journal.Log
+	log     *journal.Log // the entries that are synced
+	lag     *raftlag.Log // all entries
 	store   block.Log    // the node's message store
 	room    func() int64 // Options.Room
 	logger  *slog.Logger
@@ -43,7 +46,6 @@ type member struct {
 
 	copies   atomic.Uint64 // compactions that have copied blocks
 	pressure pressure
-	ahead    sendAhead
 
 	mu    sync.RWMutex
 	state *state
@@ -66,7 +68,7 @@ func (m *member) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0]
 
 // ApplyBatch implements raft.BatchingFSM. The result of an entry is true if it took effect.
 func (m *member) ApplyBatch(list []*raft.Log) []any {
-	if err := m.ahead.wait(list[len(list)-1].Index); err != nil {
+	if err := m.lag.AwaitCommit(list[len(list)-1].Index); err != nil {
 		m.halted.set(err)
 	}
 	m.applying.Lock()
@@ -111,7 +113,7 @@ func (m *member) apply(l *raft.Log) (ok bool, unused []garbage, err error) {
 	}
 	before := *m.state
 	if ok, unused, err = m.state.apply(l.Index, l.Term, l.Data); err == nil {
-		// The journal shows only synced entries. ahead is the gate under test, so it is no witness.
+		// The journal shows only synced entries. lag is under test, so it is no witness.
 		durable, _ := m.log.LastIndex()
 		assert(m.state.checkEntry(&before, l.Data, ok, durable))
 	}
@@ -121,8 +123,15 @@ func (m *member) apply(l *raft.Log) (ok bool, unused []garbage, err error) {
 // removeBatch bounds the blocks deleted by one operation, so that other writes do not wait long.
 const removeBatch = 256
 
-// remove deletes garbage from the node's store in the background.
+// remove deletes garbage from the node's store in the background, once the entries that made it
+// garbage are synced here. Until then, a restart would need it again.
 func (m *member) remove(unused []garbage) {
+	if len(unused) > 0 {
+		m.lag.After(math.MaxUint64, func() { m.removeNow(unused) })
+	}
+}
+
+func (m *member) removeNow(unused []garbage) {
 	for _, r := range unused {
 		for part := range slices.Chunk(r.blocks, removeBatch) {
 			m.store.Submit(&block.Op{Kind: block.OpDelete, Queue: r.queue, Remove: part, Lazy: true})
@@ -308,6 +317,10 @@ func (m *member) readPiece(b []byte, queue, base uint64, p piece) error {
 		}
 		copy(b, stored)
 		return err
+	}
+	if e := m.lag.Unsynced(p.index); e != nil {
+		copy(b, e.Data[p.pos:])
+		return nil
 	}
 	err := m.log.ReadData(p.index, p.pos, b)
 	if diskread.Failed(err) {

@@ -24,6 +24,16 @@ func (g *Group) Members() (list []Member) {
 	return list
 }
 
+// voters counts the members that have a vote.
+func voters(members []raft.Server) (n int) {
+	for _, m := range members {
+		if m.Suffrage == raft.Voter {
+			n++
+		}
+	}
+	return n
+}
+
 // Removed reports whether the last applied configuration excludes node.
 func (g *Group) Removed(node string) bool {
 	g.member.mu.RLock()

@@ -42,10 +42,12 @@ func TestPauses(t *testing.T) {
 // TestQuietIsNoPause has a group that nobody uses note by itself that the process runs. Else each
 // delivery after a quiet second would wait for a commit.
 func TestQuietIsNoPause(t *testing.T) {
-	t.Parallel() // it waits
-	p := &newWorld(t, 4, 1<<20, nil).nodes[0].group.pauses
-	for range 2 {
-		before := p.awake.Load()
-		testwait.Within(t, patience, "the process to be seen running", func() bool { return p.awake.Load() > before })
-	}
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := &newWorld(t, 4, 1<<20, nil).nodes[0].group.pauses
+		for range 2 {
+			before := p.awake.Load()
+			testwait.Within(t, patience, "the process to be seen running", func() bool { return p.awake.Load() > before })
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/internal/diskread"
+	"github.com/brokerd/brokerd/internal/raftlag"
 	"github.com/brokerd/brokerd/internal/raftread"
 	"github.com/brokerd/brokerd/store/journal"
 )
@@ -16,10 +17,8 @@ import (
 // follower agree, yet the log may start after it, or predate the snapshot. So raftLog always
 // presents that entry, with its term but without data.
 type raftLog struct {
-	*journal.Log
+	*raftlag.Log
 	snapshots *snapshots
-	// sendsAhead reports whether commands may be sent before they are durable here.
-	sendsAhead func() bool
 }
 
 // termOnly is the type of such an entry without data. It is never stored.
@@ -27,9 +26,6 @@ const termOnly raft.LogType = 255
 
 // GetLog implements raft.LogStore.
 func (l *raftLog) GetLog(index uint64, to *raft.Log) error {
-	if l.snapshots.member.ahead.get(index, to) {
-		return nil
-	}
 	err := l.Log.GetLog(index, to)
 	if end := l.snapshots.end.Load(); end != nil && index == end.Index && (errors.Is(err, raft.ErrLogNotFound) || err == nil && to.Term != end.Term) {
 		*to, err = *end, nil
@@ -67,19 +63,5 @@ func (l *raftLog) StoreLogs(entries []*raft.Log) error {
 	if m.streams != nil {
 		m.streams.admit()
 	}
-	if err := m.ahead.waitAll(); err != nil || len(entries) == 0 {
-		return err
-	}
-	if l.sendsAhead() && !slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand }) {
-		return m.ahead.store(l.Log, entries)
-	}
 	return l.Log.StoreLogs(entries)
-}
-
-// DeleteRange implements raft.LogStore.
-func (l *raftLog) DeleteRange(from, to uint64) error {
-	if err := l.snapshots.member.ahead.waitAll(); err != nil {
-		return err
-	}
-	return l.Log.DeleteRange(from, to)
 }

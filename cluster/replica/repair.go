@@ -150,7 +150,7 @@ func (g *Group) admit(m *raft.RPC) bool {
 	if g.opts.Streams && g.member.streams.answer(*m) {
 		return false
 	}
-	if err := g.member.ahead.waitAll(); err != nil {
+	if err := g.member.lag.Flush(); err != nil {
 		m.Respond(nil, err)
 		return false
 	}
@@ -165,8 +165,10 @@ func (g *Group) admit(m *raft.RPC) bool {
 	}
 	if err != nil {
 		m.Respond(nil, err)
+		return false
 	}
-	return err == nil
+	g.member.lag.Admit(m)
+	return true
 }
 
 func asksForVote(command any) bool {

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/test/kit/testwait"
@@ -82,27 +83,30 @@ func TestCopiesOfABodyInAnEntry(t *testing.T) {
 
 // A shared body outlives the block that brought it, a compaction, a transfer and a power cut.
 func TestSharedBodyOutlivesItsEntry(t *testing.T) {
-	content := bytes.Repeat([]byte("body"), minShared/4)
-	first, second := putBodies(queueID+100, 0, true, content), putBodies(queueID, 10, false, content, content)
-	w := stored(t, put(0, 1, 16))
-	late := w.nodes[0]
-	var leader *node
-	testwait.Within(t, patience, "both blocks to be stored", func() bool {
-		var r *LeaderLog
-		leader, r = w.leader(nil)
-		r.mu.Lock() // so that they share an entry
-		r.ops = append(r.ops, first, second)
-		r.mu.Unlock()
-		return try(r, &block.Op{Kind: block.OpDelete, Queue: first.Queue, Remove: []block.Desc{first.Desc}})
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		content := bytes.Repeat([]byte("body"), minShared/4)
+		first, second := putBodies(queueID+100, 0, true, content), putBodies(queueID, 10, false, content, content)
+		w := stored(t, put(0, 1, 16))
+		late := w.nodes[0]
+		var leader *node
+		testwait.Within(t, patience, "both blocks to be stored", func() bool {
+			var r *LeaderLog
+			leader, r = w.leader(nil)
+			r.mu.Lock() // so that they share an entry
+			r.ops = append(r.ops, first, second)
+			r.mu.Unlock()
+			return try(r, &block.Op{Kind: block.OpDelete, Queue: first.Queue, Remove: []block.Desc{first.Desc}})
+		})
+		w.holds(leader, second)
+		w.outrun(late)
+		w.start(late)
+		for _, n := range w.nodes {
+			w.holds(n, second)
+			w.powerCut(n)
+			w.start(n)
+			w.leader(nil)
+			w.holds(n, second)
+		}
 	})
-	w.holds(leader, second)
-	w.outrun(late)
-	w.start(late)
-	for _, n := range w.nodes {
-		w.holds(n, second)
-		w.powerCut(n)
-		w.start(n)
-		w.leader(nil)
-		w.holds(n, second)
-	}
 }

@@ -182,8 +182,12 @@ func (s *snapshots) load() (*state, error) {
 // errOlder means that a newer snapshot was saved in the meantime.
 var errOlder = errors.New("there is a newer snapshot")
 
-// save durably replaces the snapshot file with st.
+// save durably replaces the snapshot file with st. The journal must first have the entries that st
+// points into, and the later ones that explain why some of its blocks are gone.
 func (s *snapshots) save(st *state) error {
+	if err := s.member.lag.Flush(); err != nil {
+		return err
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if st.index < s.last.Index {
@@ -375,6 +379,9 @@ func (i *fsmSnapshot) Persist(to raft.SnapshotSink) error {
 		return errOlder
 	}
 	st.index, st.term, st.members, st.membersAt = s.meta.Index, s.meta.Term, s.meta.Configuration, s.meta.ConfigurationIndex
+	if err := i.m.lag.Flush(); err != nil { // no earlier deletion may hit the copies; see member.remove
+		return err
+	}
 	before := s.to.needed(s.to.cutAt(st))
 	for _, q := range st.queues {
 		for _, p := range q.parts {

@@ -13,8 +13,8 @@ import (
 // A commit needs only a majority. In a steady flow of small entries, a leader sends each at once to
 // just enough followers. The others are spares: they get several entries in one request, which
 // takes them one write and one sync. To Raft a spare looks like a follower on a slower network, so
-// no guarantee depends on this file. If a needed follower stalls, commits wait for up to spareDelay,
-// and then a spare takes its place.
+// no guarantee depends on this file. If a needed follower or the leader's disk stalls, commits wait
+// for up to spareDelay, and then a spare takes its place.
 
 const (
 	// spareDelay and spareBytes bound what is held back from a spare.
@@ -33,7 +33,8 @@ type timedPipeline interface {
 // followers chooses the spares among a leader's open pipelines.
 type followers struct {
 	members func() []raft.Server
-	failed  chan struct{} // signalled to make Raft send again, and thus learn of an error
+	ownSync func() time.Duration // how long the leader's own disk takes
+	failed  chan struct{}        // signalled to make Raft send again, and thus learn of an error
 
 	mu     sync.Mutex
 	needed []*follower // get each entry at once
@@ -64,14 +65,9 @@ func (s *followers) pace(id raft.ServerID, p raft.AppendPipeline) raft.AppendPip
 
 // isSpare decides whether commits can do without f, which holds nothing back now.
 func (s *followers) isSpare(f *follower) bool {
-	members, voters := s.members(), 0
+	members := s.members()
 	votes := func(f *follower) bool {
 		return slices.ContainsFunc(members, func(m raft.Server) bool { return m.ID == f.id && m.Suffrage == raft.Voter })
-	}
-	for _, m := range members {
-		if m.Suffrage == raft.Voter {
-			voters++
-		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,13 +75,16 @@ func (s *followers) isSpare(f *follower) bool {
 	if !votes(f) {
 		return false // it is catching up
 	}
-	if len(s.needed) < voters/2 {
+	if len(s.needed) < voters(members)/2 {
 		s.needed = append(s.needed, f)
 		return false
 	}
 	i := slices.IndexFunc(s.needed, f.replaces)
 	if i >= 0 {
 		s.needed[i] = f
+	}
+	if s.ownSync() > 2*f.RoundTrip() {
+		return false // it stands in for the leader's disk
 	}
 	// The lowest id is never a spare, however slow. That member campaigns first in a failover, and
 	// needs all entries to be elected.

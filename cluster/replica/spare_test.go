@@ -60,6 +60,7 @@ func newFlow(t *testing.T, voters, others string) *flow {
 		f.pipes[id] = f.pace(raft.ServerID(id), f.lines[id])
 	}
 	f.members, f.failed = func() []raft.Server { return members }, make(chan struct{}, 1)
+	f.ownSync = func() time.Duration { return time.Millisecond }
 	return f
 }
 
@@ -107,6 +108,17 @@ func TestAMajorityGetsEntriesAtOnce(t *testing.T) {
 			f.want("with the voters "+c[0], c[2])
 		})
 	}
+}
+
+func TestNoSpareWhileTheLeadersDiskLags(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFlow(t, "ab", "")
+		for own, want := range map[time.Duration]string{time.Millisecond: "a", 10 * time.Millisecond: "ab"} {
+			f.ownSync = func() time.Duration { return own }
+			f.run(200, time.Millisecond)
+			f.want("with a sync of "+own.String(), want)
+		}
+	})
 }
 
 func TestSpare(t *testing.T) {

@@ -67,7 +67,9 @@ func openStreamStore(g *Group) (*streamStore, error) {
 // memory for the flush: once it has to read them from the disk, it falls further behind.
 func (s *streamStore) applied(l *raft.Log) {
 	s.m.state.noteTerm(l)
-	s.report(invariant.Promised, l.Index)
+	if invariant.Checking && s.m.lag.Unsynced(l.Index) == nil {
+		s.report(invariant.Promised, l.Index)
+	}
 	s.m.state.hold = s.held.Add(int64(len(l.Data))) <= s.g.opts.SegmentSize
 	if s.unflushed += len(l.Data); s.unflushed >= flushBytes {
 		s.unflushed = 0
@@ -139,19 +141,30 @@ func (s *streamStore) run() {
 	}
 }
 
-// reclaim frees some of the disk space that no stream needs. The entries that made it unnecessary
-// are durable in this member's log, so it need not wait for a snapshot. writing is held.
+// reclaim frees some of the disk space that no stream needs. It waits until the entries that made it
+// unnecessary are durable in this member's log, so it need not wait for a snapshot. writing is held,
+// so what is applied meanwhile has no segments yet.
 func (s *streamStore) reclaim() (more bool, err error) {
-	return s.segments.Reclaim(func(id segment.ID) segment.Range {
-		st := s.m.view(id.Queue)
-		if st.id != id {
-			return segment.Range{}
+	live, applied := s.liveRanges()
+	if err := s.m.lag.Await(applied); err != nil {
+		return false, err
+	}
+	return s.segments.Reclaim(func(id segment.ID) segment.Range { return live[id] })
+}
+
+// liveRanges returns what the streams need of their segments after the entry applied.
+func (s *streamStore) liveRanges() (live map[segment.ID]segment.Range, applied uint64) {
+	s.m.mu.RLock()
+	defer s.m.mu.RUnlock()
+	live = make(map[segment.ID]segment.Range, len(s.m.state.queues))
+	for st := range s.m.state.streams {
+		r := st.Range
+		if len(st.gaps) > 0 && !st.gaps[0].damaged && st.gaps[0].From.Position == r.From.Position {
+			r.From = st.gaps[0].To // see adopt
 		}
-		if len(st.gaps) > 0 && !st.gaps[0].damaged && st.gaps[0].From.Position == st.From.Position {
-			st.From = st.gaps[0].To // see adopt
-		}
-		return st.Range
-	})
+		live[st.id] = r
+	}
+	return live, s.m.state.index
 }
 
 // flush writes the blocks that are in the tails now. A block that is damaged in the log becomes a

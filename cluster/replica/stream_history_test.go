@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/store/journal/disktest"
@@ -98,39 +99,41 @@ func TestStreamHistory(t *testing.T) {
 	for seed := range *streamRounds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			h := &streamHistory{streamWorld: newStreamWorld(t, seed, 400<<10), promised: map[uint64]*block.Op{}}
-			h.distrust = true
-			for _, fault := range h.r.Perm(5) {
-				leader, _ := h.leader(nil)
-				victim := h.nodes[h.r.IntN(3)]
-				h.write()
-				switch fault {
-				case 0:
-					h.blackout()
-				case 1: // during a compaction
-					leader.group.raft.Snapshot()
-					h.blackout()
-				case 2: // the second cut falls into the copy
-					h.powerCut(victim)
+			synctest.Test(t, func(t *testing.T) {
+				h := &streamHistory{streamWorld: newStreamWorld(t, seed, 400<<10), promised: map[uint64]*block.Op{}}
+				h.distrust = true
+				for _, fault := range h.r.Perm(5) {
+					leader, _ := h.leader(nil)
+					victim := h.nodes[h.r.IntN(3)]
 					h.write()
-					h.cutLogs()
-					h.start(victim)
-					h.level(victim)
-					h.powerCut(victim)
-					h.start(victim)
-				case 3:
-					h.isolate(leader)
+					switch fault {
+					case 0:
+						h.blackout()
+					case 1: // during a compaction
+						leader.group.raft.Snapshot()
+						h.blackout()
+					case 2: // the second cut falls into the copy
+						h.powerCut(victim)
+						h.write()
+						h.cutLogs()
+						h.start(victim)
+						h.level(victim)
+						h.powerCut(victim)
+						h.start(victim)
+					case 3:
+						h.isolate(leader)
+						h.write()
+						h.connect(leader)
+					case 4:
+						h.cutLogs()
+						h.powerCut(victim)
+						h.wipe(victim)
+						h.start(victim)
+					}
 					h.write()
-					h.connect(leader)
-				case 4:
-					h.cutLogs()
-					h.powerCut(victim)
-					h.wipe(victim)
-					h.start(victim)
+					h.check()
 				}
-				h.write()
-				h.check()
-			}
+			})
 		})
 	}
 }

@@ -178,16 +178,14 @@ func (w *streamWorld) cutLogs() {
 	}
 }
 
-func (w *streamWorld) followers() (a, b *node) {
+func (w *world) followers() (a, b *node) {
 	leader, _ := w.leader(nil)
 	i := slices.Index(w.nodes[:], leader)
 	return w.nodes[(i+1)%3], w.nodes[(i+2)%3]
 }
 
-func (w *streamWorld) blackout() {
-	for _, n := range w.nodes {
-		w.powerCut(n)
-	}
+func (w *world) blackout() {
+	w.powerCut(w.nodes[:]...)
 	for _, n := range w.nodes {
 		w.start(n)
 	}

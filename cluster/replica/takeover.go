@@ -59,7 +59,7 @@ func (g *Group) takeOver() error {
 // LastTerm returns the term of this member's last entry, or 0 if the entry is damaged.
 func (g *Group) LastTerm() uint64 {
 	var l raft.Log
-	err := (&raftLog{Log: g.log, snapshots: g.snapshots}).GetLog(g.raft.LastIndex(), &l)
+	err := (&raftLog{Log: g.member.lag, snapshots: g.snapshots}).GetLog(g.raft.LastIndex(), &l)
 	if diskread.Failed(err) { // with 0, a recovery would prefer a member that has less
 		l.Term, err = strconv.ParseUint(g.raft.Stats()["last_log_term"], 10, 64)
 	}

@@ -172,6 +172,9 @@ func (m *member) receive(r io.Reader) (*state, error) {
 	if m.streams != nil {
 		return s, nil
 	}
+	if err := m.lag.Flush(); err != nil { // no earlier deletion may hit the copies; see member.remove
+		return nil, err
+	}
 	have, lean := m.inStore(), m.leanStore() != nil
 	if need, room := s.missing(have, lean), max(m.room(), 0); need > room { // the leader tries again
 		return nil, fmt.Errorf("the group's messages take %d more bytes, and the disk has room for %d", need, room)

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -58,104 +59,108 @@ func (w *world) outrun(late *node) {
 // TestPartOfBlock starts a member that is far behind when a large block has come in part only.
 // Either its rest follows, or its leader ends.
 func TestPartOfBlock(t *testing.T) {
-	t.Parallel() // it waits
-	w := newWorld(t, 5, 50<<10, nil)
-	late := w.nodes[0]
-	w.do(put(0, 1, 16))
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 5, 50<<10, nil)
+		late := w.nodes[0]
+		w.do(put(0, 1, 16))
 
-	op := put(100, 1, 400<<10)
-	data := append(slices.Clone(op.Records), op.Tail...)
-	const half = 200 << 10
-	part := func(e *encoder) {
-		e.op(opPart, queueID)
-		e.data(data[:half])
-	}
-	w.outrun(late)
-	testwait.Within(t, patience, "the block to be stored", func() bool {
-		_, r := w.leader(nil)
-		if !propose(r, part) {
-			return false
+		op := put(100, 1, 400<<10)
+		data := append(slices.Clone(op.Records), op.Tail...)
+		const half = 200 << 10
+		part := func(e *encoder) {
+			e.op(opPart, queueID)
+			e.data(data[:half])
 		}
-		if late.group == nil {
-			w.start(late)
-		}
-		index := r.g.raft.LastIndex()
-		testwait.Within(t, patience, "the late member to have the part", func() bool {
-			m := late.group.member
-			m.mu.RLock()
-			defer m.mu.RUnlock()
-			return m.state.index >= index || r.g.raft.CurrentTerm() > r.term
+		w.outrun(late)
+		testwait.Within(t, patience, "the block to be stored", func() bool {
+			_, r := w.leader(nil)
+			if !propose(r, part) {
+				return false
+			}
+			if late.group == nil {
+				w.start(late)
+			}
+			index := r.g.raft.LastIndex()
+			testwait.Within(t, patience, "the late member to have the part", func() bool {
+				m := late.group.member
+				m.mu.RLock()
+				defer m.mu.RUnlock()
+				return m.state.index >= index || r.g.raft.CurrentTerm() > r.term
+			})
+			return propose(r, func(e *encoder) { e.encode(op, data[half:]) })
 		})
-		return propose(r, func(e *encoder) { e.encode(op, data[half:]) })
-	})
-	w.same()
-	for _, n := range w.nodes {
-		if got, err := n.group.member.load(queueID, op.Desc); err != nil || !bytes.Equal(got, data) {
-			t.Errorf("%s has %d bytes of the block, want %d: %v", n.id, len(got), len(data), err)
+		w.same()
+		for _, n := range w.nodes {
+			if got, err := n.group.member.load(queueID, op.Desc); err != nil || !bytes.Equal(got, data) {
+				t.Errorf("%s has %d bytes of the block, want %d: %v", n.id, len(got), len(data), err)
+			}
 		}
-	}
 
-	w.outrun(late)
-	var leader *node
-	testwait.Within(t, patience, "a part to be stored", func() bool {
-		var r *LeaderLog
-		leader, r = w.leader(nil)
-		return propose(r, part)
+		w.outrun(late)
+		var leader *node
+		testwait.Within(t, patience, "a part to be stored", func() bool {
+			var r *LeaderLog
+			leader, r = w.leader(nil)
+			return propose(r, part)
+		})
+		w.powerCut(leader)
+		w.start(late)
+		w.do(put(200, 1, 16))
+		w.start(leader)
+		w.same()
 	})
-	w.powerCut(leader)
-	w.start(late)
-	w.do(put(200, 1, 16))
-	w.start(leader)
-	w.same()
 }
 
 // TestWrongTail has a member come back with more entries that nobody else has than were committed
 // since. What all have is cut everywhere.
 func TestWrongTail(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 7, 1, nil)
-	var old, next *node
-	var common uint64
-	testwait.Within(t, patience, "a leader with entries of its own", func() bool {
-		w.do(put(0, 1, 16))
-		var r *LeaderLog
-		old, r = w.leader(nil)
-		common = r.g.raft.LastIndex()
-		w.isolate(old)
-		var e encoder
-		e.begin(header{term: r.term})
-		for range 100 {
-			r.g.raft.Apply(e.buf, 0)
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 7, 1, nil)
+		var old, next *node
+		var common uint64
+		testwait.Within(t, patience, "a leader with entries of its own", func() bool {
+			w.do(put(0, 1, 16))
+			var r *LeaderLog
+			old, r = w.leader(nil)
+			common = r.g.raft.LastIndex()
+			w.isolate(old)
+			var e encoder
+			e.begin(header{term: r.term})
+			for range 100 {
+				r.g.raft.Apply(e.buf, 0)
+			}
+			next, _ = w.leader(old)
+			if last, _ := old.group.log.LastIndex(); last >= common+100 {
+				return true
+			}
+			w.connect(old) // it has noticed that it is cut off
+			return false
+		})
+		testwait.Within(t, patience, "the next leader to cut its log", func() bool {
+			must(t, next.group.raft.Snapshot().Error())
+			w.do(put(1, 1, 16)) // the cut is written with the next entry
+			first, _ := next.group.log.FirstIndex()
+			return first > common+1
+		})
+		for _, n := range w.nodes {
+			if n != old && n != next {
+				w.powerCut(n)
+			}
 		}
-		next, _ = w.leader(old)
-		if last, _ := old.group.log.LastIndex(); last >= common+100 {
-			return true
+		if last, _ := next.group.log.LastIndex(); last >= old.group.raft.LastIndex() {
+			t.Errorf("the next leader has %d entries, the old one %d", last, old.group.raft.LastIndex())
 		}
-		w.connect(old) // it has noticed that it is cut off
-		return false
+		w.connect(old)
+		w.do(put(2, 1, 16))
+		for _, n := range w.nodes {
+			if n.group == nil {
+				w.start(n)
+			}
+		}
+		w.same()
 	})
-	testwait.Within(t, patience, "the next leader to cut its log", func() bool {
-		must(t, next.group.raft.Snapshot().Error())
-		w.do(put(1, 1, 16)) // the cut is written with the next entry
-		first, _ := next.group.log.FirstIndex()
-		return first > common+1
-	})
-	for _, n := range w.nodes {
-		if n != old && n != next {
-			w.powerCut(n)
-		}
-	}
-	if last, _ := next.group.log.LastIndex(); last >= old.group.raft.LastIndex() {
-		t.Errorf("the next leader has %d entries, the old one %d", last, old.group.raft.LastIndex())
-	}
-	w.connect(old)
-	w.do(put(2, 1, 16))
-	for _, n := range w.nodes {
-		if n.group == nil {
-			w.start(n)
-		}
-	}
-	w.same()
 }
 
 // TestTransfersEndWithTheirMember closes a member that sends its state, and one that receives some.

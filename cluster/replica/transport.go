@@ -4,6 +4,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/brokerd/brokerd/internal/raftfork"
+	"github.com/brokerd/brokerd/internal/raftlag"
 	"github.com/brokerd/brokerd/internal/raftpulse"
 	"github.com/brokerd/brokerd/internal/tasks"
 )
@@ -11,6 +12,7 @@ import (
 // transport adjusts the AppendEntries requests of a leader:
 //
 //   - It caps their commit index; see bounded.
+//   - It holds back acknowledgements that would make Raft commit too early; see package raftlag.
 //   - It sends none while the member is unfit to lead, because heartbeats would keep the others
 //     from electing a working leader.
 //   - It tags those outside a pipeline; see package raftfork.
@@ -19,14 +21,14 @@ import (
 type transport struct {
 	*raftpulse.Transport
 	unfit     func() error
-	durable   func() uint64   // see sendAhead
+	lag       *raftlag.Log
 	full      chan struct{}   // capacity 1
 	fork      *raftfork.Guard // may be nil
 	followers *followers      // may be nil
 }
 
-func newTransport(inner raft.Transport, unfit func() error, admit func(*raft.RPC) bool, durable func() uint64, full chan struct{}) transport {
-	return transport{raftpulse.NewTransport(inner, admit, unfit), unfit, durable, full, nil, nil}
+func newTransport(inner raft.Transport, unfit func() error, admit func(*raft.RPC) bool, lag *raftlag.Log, full chan struct{}) transport {
+	return transport{raftpulse.NewTransport(inner, admit, unfit), unfit, lag, full, nil, nil}
 }
 
 func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, m *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
@@ -36,7 +38,10 @@ func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, m *raf
 	if t.fork != nil {
 		m = t.fork.Tag(m)
 	}
-	return t.Transport.AppendEntries(id, to, bounded(m, t.durable()), answer)
+	if err := t.Transport.AppendEntries(id, to, bounded(m), answer); err != nil {
+		return err
+	}
+	return t.lag.Answered(id, m, answer)
 }
 
 func (t transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
@@ -44,32 +49,30 @@ func (t transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress
 	if err != nil {
 		return nil, err
 	}
-	return pipeline{t.followers.pace(id, p), t.unfit, t.durable, t.full}, nil
+	return pipeline{t.lag.Pipeline(id, t.followers.pace(id, p)), t.unfit, t.full}, nil
 }
 
 type pipeline struct {
 	raft.AppendPipeline
-	unfit   func() error
-	durable func() uint64
-	full    chan struct{}
+	unfit func() error
+	full  chan struct{}
 }
 
 func (p pipeline) AppendEntries(m *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if err := p.unfit(); err != nil {
 		return nil, err
 	}
-	f, err := p.AppendPipeline.AppendEntries(bounded(m, p.durable()), answer)
+	f, err := p.AppendPipeline.AppendEntries(bounded(m), answer)
 	if err == nil && len(m.Entries) >= maxSent {
 		tasks.Signal(p.full)
 	}
 	return f, err
 }
 
-// bounded caps the commit index of m at its last entry and at the leader's durable index. A
-// follower commits its whole log up to that index, but beyond m it may hold stale entries of a
-// former leader.
-func bounded(m *raft.AppendEntriesRequest, durable uint64) *raft.AppendEntriesRequest {
-	last := min(m.PrevLogEntry+uint64(len(m.Entries)), durable)
+// bounded caps the commit index of m at its last entry. A follower commits its whole log up to that
+// index, but beyond m it may hold stale entries of a former leader.
+func bounded(m *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+	last := m.PrevLogEntry + uint64(len(m.Entries))
 	if m.LeaderCommitIndex <= last {
 		return m
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/brokerd/brokerd/internal/raftlag"
 	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
@@ -17,7 +18,7 @@ func TestCommitIndexIsCapped(t *testing.T) {
 		_, from := raft.NewInmemTransport("a")
 		_, to := raft.NewInmemTransport("b")
 		from.Connect("b", to)
-		sender := newTransport(from, func() error { return nil }, nil, new(sendAhead).durable, nil)
+		sender := newTransport(from, func() error { return nil }, nil, raftlag.New(raftlag.Options{}), nil)
 		defer func() { must(t, sender.Close()) }()
 		if _, ok := any(sender).(raft.WithPreVote); !ok || !sender.CanPreVote() {
 			t.Error("members cannot ask who would vote for them")
@@ -52,7 +53,7 @@ func TestUnfitMemberSendsNothing(t *testing.T) {
 	_, to := raft.NewInmemTransport("b")
 	from.Connect("b", to)
 	full := errors.New("disk full")
-	sender := newTransport(from, func() error { return full }, nil, new(sendAhead).durable, nil)
+	sender := newTransport(from, func() error { return full }, nil, raftlag.New(raftlag.Options{}), nil)
 	defer func() { must(t, sender.Close()) }()
 	if err := sender.AppendEntries("b", "b", &raft.AppendEntriesRequest{}, new(raft.AppendEntriesResponse)); !errors.Is(err, full) {
 		t.Errorf("a heartbeat of a leader with a full disk: %v", err)

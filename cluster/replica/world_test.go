@@ -10,12 +10,14 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/internal/raftlag"
 	"github.com/brokerd/brokerd/store/journal"
 	"github.com/brokerd/brokerd/store/journal/disktest"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -23,14 +25,16 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testwait.Overlap()
 	goleak.VerifyTestMain(m)
 }
 
 var must = testmust.Succeed
 
-// patience is how long the tests wait for what must happen, however busy the machine is.
+// patience is how long the tests wait for what must happen.
 const patience = 60 * time.Second
+
+// testUnsynced is the limit of Options.Unsynced.
+const testUnsynced = 2 << 20
 
 // nodeStore stands for the node's store. Like that it makes operations durable in their order,
 // loses those behind the last sync in a power cut, or the last of them, and takes a block that
@@ -159,6 +163,7 @@ func (s *nodeStore) recover() map[uint64]*block.Recovered {
 type node struct {
 	id       string
 	disk     *disktest.Disk
+	pace     pace
 	store    *nodeStore
 	segments *segmentDisk
 	journal  *journal.Journal
@@ -173,7 +178,8 @@ type node struct {
 	unsynced    atomic.Bool // OnReopen was called
 }
 
-// world is a group of three nodes.
+// world is a group of three nodes. A test must run it on fake time, so that no election depends on
+// how busy the machine is.
 type world struct {
 	t             testing.TB
 	r             *rand.Rand
@@ -202,6 +208,13 @@ func (w *world) open(t testing.TB, seed uint64) *world {
 		d := disktest.New()
 		w.nodes[i] = &node{id: fmt.Sprint("n", i), disk: d, store: newNodeStore(d), segments: newSegmentDisk(d)}
 	}
+	if _, benchmark := t.(*testing.B); !benchmark {
+		synctest.Wait()                            // panics on real time
+		t.Cleanup(func() { time.Sleep(patience) }) // calls to stopped members end by their timeout
+		for _, n := range w.nodes {
+			n.pace.sync = syncTime
+		}
+	}
 	for _, n := range w.nodes {
 		w.start(n)
 	}
@@ -218,7 +231,7 @@ func (w *world) start(n *node) {
 	w.t.Helper()
 	logger := slog.New(slog.DiscardHandler)
 	var err error
-	n.journal, err = journal.Open(journal.Options{Disk: n.disk.Dir("journal"), FileSize: 1 << 20, Cache: 64 << 10, LastRun: n.lastRun, Logger: logger})
+	n.journal, err = journal.Open(journal.Options{Disk: pacedDisk{n.disk.Dir("journal"), &n.pace}, FileSize: 1 << 20, Cache: 64 << 10, LastRun: n.lastRun, Logger: logger})
 	must(w.t, err)
 	if w.distrust || n.journal.Loss() == journal.Lost {
 		must(w.t, Distrust(n.journal, false, 1))
@@ -238,7 +251,7 @@ func (w *world) start(n *node) {
 	}
 	group, err := Open(Options{ID: 1, Node: n.id, Members: members, Transport: line, commitTimeout: w.commitTimeout, Journal: n.journal, Snapshots: n.disk.Dir("snapshots"),
 		Streams: w.streams, Segments: n.segments, SegmentSize: testSegment, OnReopen: func(*Group) { n.unsynced.Store(true) },
-		readPatience: w.readPatience, Room: w.room, DiskAlarm: w.alarm.Load,
+		readPatience: w.readPatience, Room: w.room, DiskAlarm: w.alarm.Load, Unsynced: &raftlag.Budget{Limit: testUnsynced},
 		Alone: n.takesOver, Sources: n.sources, RecoveryWait: time.Second, OnReplaceable: func(*Group) { n.replaceable.Store(true) },
 		Store: n.store, Stored: stored, KeepLog: w.keep, Timeout: time.Second, Logger: logger, OnLead: func(r *LeaderLog) {
 			if w.onLead != nil {
@@ -278,6 +291,7 @@ func (w *world) stop(n *node) {
 		return
 	}
 	w.isolate(n)
+	n.pace.resume()
 	_ = n.group.Close()
 	_ = n.journal.Close()
 	n.group = nil
@@ -287,24 +301,37 @@ func (w *world) stop(n *node) {
 	})
 }
 
-// powerCut ends a node with what is durable, and perhaps some more.
-func (w *world) powerCut(n *node) {
-	if n.group == nil {
-		return
+// powerCut ends nodes at one moment, with what is durable and perhaps some more.
+func (w *world) powerCut(nodes ...*node) {
+	var ends []func()
+	for _, n := range nodes {
+		if n.group != nil {
+			ends = append(ends, w.cutDisk(n))
+		}
 	}
+	for _, end := range ends {
+		end()
+	}
+}
+
+// cutDisk takes no time. The function that it returns waits for the node to end.
+func (w *world) cutDisk(n *node) (end func()) {
 	w.isolate(n)
 	var store *nodeStore
 	var lost []string
 	disk := n.disk.Cut(w.r, func() { store, lost = n.store.cut(w.r), n.segments.cut(w.r) })
 	n.disk.Off()
-	_ = n.group.Close()
-	_ = n.journal.Close()
-	store.disk = disk
-	n.segments = newSegmentDisk(disk)
-	for _, name := range lost {
-		must(w.t, n.segments.Remove(name))
+	n.pace.resume()
+	return func() {
+		_ = n.group.Close()
+		_ = n.journal.Close()
+		store.disk = disk
+		n.segments = newSegmentDisk(disk)
+		for _, name := range lost {
+			must(w.t, n.segments.Remove(name))
+		}
+		n.group, n.disk, n.store = nil, disk, store
 	}
-	n.group, n.disk, n.store = nil, disk, store
 }
 
 // campaign asks a node to start an election, and reports whether it did. A fenced node refuses.
@@ -328,7 +355,6 @@ func (w *world) elect(n *node, wait time.Duration) (*LeaderLog, bool) {
 func (w *world) leader(but *node) (leader *node, leaderLog *LeaderLog) {
 	w.t.Helper()
 	next := w.r.IntN(len(w.nodes))
-	wait := 400 * time.Millisecond // longer each time, in case the machine is busy
 	var retry time.Time
 	testwait.Within(w.t, patience, "a leader", func() bool {
 		term := uint64(0)
@@ -352,8 +378,7 @@ func (w *world) leader(but *node) (leader *node, leaderLog *LeaderLog) {
 		}
 		next++
 		if n := w.nodes[next%len(w.nodes)]; n != but && n.group != nil && !n.alone && w.campaign(n) {
-			retry = time.Now().Add(wait)
-			wait += wait / 2
+			retry = time.Now().Add(400 * time.Millisecond)
 		}
 		return false
 	})

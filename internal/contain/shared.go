@@ -31,7 +31,7 @@ var shared = map[string]bool{
 
 	"node/spans.Tracer.hold": true, "node/spans.Tracer.Settled": true,
 
-	"internal/slots.Pool": true, "admin.lobby": true,
+	"internal/raftlag": true, "internal/slots.Pool": true, "admin.lobby": true,
 	"admin/rates.Meter": true, "admin/timeline.Recorder": true, "admin.queueIndex": true, "admin.Logs": true, "admin/http.connLimit": true, "admin/http/api.shares": true,
 }
 

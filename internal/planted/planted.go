@@ -34,6 +34,7 @@ const (
 	UnsyncedSegments Fault = "unsynced_segments" // the log is cut although the segments are not durable
 	ForgetEmpty      Fault = "forget_empty"      // a snapshot omits an empty stream, whose offsets are given again
 	DropAcknowledged Fault = "drop_acknowledged" // a snapshot drops blocks that the member has acknowledged
+	CountUnsynced    Fault = "count_unsynced"    // a leader counts itself for entries that it has not synced
 	TermBack         Fault = "term_back"         // heartbeats race with Raft's main goroutine and lower the term
 )
 

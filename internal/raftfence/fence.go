@@ -25,7 +25,9 @@ type Options struct {
 	Patience time.Duration
 	// Verified answers [Fence.Verified] of other members. It must not block, and may be nil.
 	Verified func() bool
-	Logger   *slog.Logger
+	// Flush syncs the log, if Raft sees a follower's entries before they are durable. It may be nil.
+	Flush  func() error
+	Logger *slog.Logger
 }
 
 // Fence guards one member of a Raft group.
@@ -203,6 +205,9 @@ func (f *Fence) step(r *raft.Raft, began time.Time, stop <-chan struct{}) error 
 	}
 	if s := f.state.Load(); s.surveying() || endOf(r).before(s.owed()) {
 		return nil
+	}
+	if f.opts.Flush != nil && f.opts.Flush() != nil {
+		return nil // the next step tries again
 	}
 	f.opts.Logger.Info("this member has all that it has acknowledged, and may lead again")
 	return f.change(func(s *record) {

@@ -81,12 +81,6 @@ func (t *Transport) Inject(command any, cancel <-chan struct{}) <-chan raft.RPCR
 // Start sets the Raft instance that uses the transport.
 func (t *Transport) Start(r *raft.Raft) { t.member.Store(r) }
 
-// Leads reports whether Start was called and the member is Raft's leader.
-func (t *Transport) Leads() bool {
-	r := t.member.Load()
-	return r != nil && r.State() == raft.Leader
-}
-
 // Members returns the latest Raft configuration, which must not be modified, or nil before Start.
 func (t *Transport) Members() []raft.Server {
 	if r := t.member.Load(); r != nil {

@@ -73,7 +73,7 @@ func TestDefaults(t *testing.T) {
 		Stream: Stream{MaxConnections: -1, FrameMax: 1 << 20, Heartbeat: time.Minute},
 		HTTP:   HTTP{Listen: "127.0.0.1:15672", MaxBody: 20 * mib, ServerTLS: server, MaxConnections: 256, SessionTimeout: 12 * time.Hour},
 		Store:  Store{Sync: SyncAlways, Interval: 100 * time.Millisecond, MinFree: 256 * mib, ScrubInterval: 6 * time.Hour, StallTimeout: 8 * time.Second},
-		Queue:  Queue{ResidentBytes: 32 * mib, DefaultType: Classic, QuorumRequeue: RequeueFront, QuorumPriorities: NoPriorities}, Quorum: QuorumQueues{GroupSize: 3, Settings: groups.Settings{PublishTimeout: 30 * time.Second, ReplaceAfter: 10 * time.Minute, RecoveryWait: 30 * time.Second}},
+		Queue:  Queue{ResidentBytes: 32 * mib, DefaultType: Classic, QuorumRequeue: RequeueFront, QuorumPriorities: NoPriorities}, Quorum: QuorumQueues{GroupSize: 3, Settings: groups.Settings{MaxUnsynced: 32 * mib, PublishTimeout: 30 * time.Second, ReplaceAfter: 10 * time.Minute, RecoveryWait: 30 * time.Second}},
 		Cluster: Cluster{
 			SlowMargin: 10 * time.Millisecond,
 			Listen:     "127.0.0.1:7672", LeaderLocator: ClientLocal, FailureTimeout: 1500 * time.Millisecond, FoundingWait: 2 * time.Second, QueueWait: time.Minute, SilenceTimeout: time.Minute, NodeTimeout: 5 * time.Second, CommitTimeout: 5 * time.Second,

@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/replica"
 	"github.com/brokerd/brokerd/internal/machine"
+	"github.com/brokerd/brokerd/internal/raftlag"
 	"github.com/brokerd/brokerd/internal/tasks"
 	"github.com/brokerd/brokerd/store/journal"
 )
@@ -32,6 +33,8 @@ type Settings struct {
 	// RecoveryWait is how long a member waits after a power cut to compare its log with all other
 	// members, before it trusts its own. Zero means no limit.
 	RecoveryWait time.Duration
+	// MaxUnsynced is how many bytes of entries the leaders on this node may be ahead of its disk.
+	MaxUnsynced int64
 }
 
 // Options configure Groups.
@@ -82,6 +85,8 @@ type Groups struct {
 	damages atomic.Uint64 // how often damage was found since startup
 	suspect chan struct{} // capacity 1; requests a scrub of the journal
 
+	unsynced raftlag.Budget // of all members
+
 	opening tasks.Mutex // held while a group is opened or closed
 	journal *journal.Journal
 	lost    error                           // set if the journal is missing
@@ -114,6 +119,7 @@ type usedQueue struct {
 func New(o Options) *Groups {
 	g := &Groups{opts: o, node: o.Cluster.NodeID(), groups: map[uint64]*group{}, queues: map[uint64]usedQueue{},
 		suspect: make(chan struct{}, 1), since: map[string]time.Time{}, away: map[string]time.Time{}}
+	g.unsynced.Limit = o.MaxUnsynced
 	o.Cluster.OnSilent(g.startFailover)
 	return g
 }

@@ -131,7 +131,7 @@ func (g *Groups) start(p *group, def *meta.ReplicaGroup) (*replica.Group, error)
 	}
 	member, err := replica.Open(replica.Options{
 		ID: p.id, Node: g.node, Members: members, Alone: alone != nil, Sources: sources,
-		Transport: g.transport(p.id), Journal: g.journal, Snapshots: g.disk,
+		Transport: g.transport(p.id), Journal: g.journal, Snapshots: g.disk, Unsynced: &g.unsynced,
 		Store: nodeStore{g.opts.Store, p.id}, Stored: g.storedOf(p.id),
 		Timeout: g.opts.Cluster.ElectionTimeout(), Streams: def.Streams,
 		Peers: func() []string { return g.peers(p.id) }, RecoveryWait: g.opts.RecoveryWait, ScrubInterval: g.opts.ScrubInterval,

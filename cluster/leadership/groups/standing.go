@@ -79,6 +79,8 @@ type Stats struct {
 	Damages uint64
 	// Lag is the maximum over all members of the groups that this node leads.
 	Lag Lag
+	// Unsynced is how much of Settings.MaxUnsynced is in use.
+	Unsynced int64
 	// Standing holds the sum of each counter, and the highest commit latency.
 	Standing replica.Standing
 }
@@ -86,6 +88,7 @@ type Stats struct {
 // Stats returns this node's replication stats.
 func (g *Groups) Stats() (f Stats) {
 	f.Damages = g.damages.Load()
+	f.Unsynced = g.unsynced.Used()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, p := range g.groups {

@@ -1,0 +1,69 @@
+package meta
+
+import (
+	"github.com/hashicorp/raft"
+
+	"github.com/brokerd/brokerd/internal/machine"
+	"github.com/brokerd/brokerd/internal/raftlag"
+)
+
+// A change is answered when all nodes have applied it. So that a slow disk does not delay that, the
+// leader and the followers alike go on from a buffer (package raftlag).
+
+const (
+	// maxUnsynced bounds the bytes in the buffer.
+	maxUnsynced = 4 << 20
+	// bufferRoom is the free disk space that the buffer needs. With less, a write may fail, and a
+	// proposer must learn that while the command can still be refused.
+	bufferRoom = 32 << 20
+)
+
+func newLog(o Options, db *logStore) *raftlag.Log {
+	return raftlag.New(raftlag.Options{Node: o.NodeID, Store: machineLog{db, o.Machine}, Followers: true,
+		Budget: &raftlag.Budget{Limit: maxUnsynced},
+		Allowed: func() bool {
+			free, err := o.Machine.FreeBytes(o.Dir)
+			return err == nil && free >= bufferRoom
+		}})
+}
+
+// machineLog lets a simulated disk delay the writes of a log.
+type machineLog struct {
+	*logStore
+	machine machine.Machine
+}
+
+// StoreLogs implements raft.LogStore.
+func (l machineLog) StoreLogs(entries []*raft.Log) error {
+	l.machine.AwaitDisk()
+	return l.logStore.StoreLogs(entries)
+}
+
+// leavesNoTrace reports whether commands and their changes may take effect on a node that has not
+// synced them. The node's other files must never depend on an entry that its log lacks: if it were
+// recovered as the only survivor, it would delete the messages of a queue that it does not know. So
+// only changes of the topology qualify, except those of the queues that this node alone stores.
+func leavesNoTrace(node string, commands []actedCommand, changes []Change) bool {
+	for _, c := range commands {
+		switch c.Command.(type) {
+		case DeclareQueue, DeleteQueue, DeclareExchange, DeleteExchange, Bind, Unbind, EndOwner:
+		default:
+			return false
+		}
+	}
+	for _, c := range changes {
+		switch e := c.Entity().(type) {
+		case *Queue:
+			if e.Group == 0 && e.Leader == node && e.Lasts(ThroughRestart) {
+				return false
+			}
+		case *Node, *ReplicaGroup:
+			return false
+		}
+	}
+	return true
+}
+
+// awaitSync waits until this node's log has the entries up to index. If they cannot be written, the
+// node goes on: they are committed, and may be what gives the disk room again.
+func (f *fsm) awaitSync(index uint64) { _ = f.entries.Await(index) }

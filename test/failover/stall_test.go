@@ -1,0 +1,86 @@
+package failover
+
+import (
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testmust"
+)
+
+// useTemporaryQueue declares, binds, uses and deletes an exclusive queue.
+func (w ward) useTemporaryQueue(ch *amqp.Channel) {
+	q := must(ch.QueueDeclare("", false, false, true, false, nil)).Name
+	testmust.Succeed(w.T, ch.QueueBind(q, q, "amq.direct", false, nil))
+	deliveries := must(ch.Consume(q, "", true, false, false, false, nil))
+	w.publish(ch, "amq.direct", q)
+	<-deliveries
+	must(ch.QueueDelete(q, false, false, false))
+}
+
+// No client notices a disk that stalls, whether its node leads or follows. What was answered
+// meanwhile survives a power cut of all nodes.
+func TestStallingDisk(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		w, sent := newWard(t), 0
+		w.publish(w.onWell, "", "q")
+		sent++
+		for _, n := range []*testcluster.Node{w.well, w.sick} {
+			w.well.MendDisk()
+			time.Sleep(time.Second)
+			n.HangDisk()
+			for i := range 10 {
+				began, ch := time.Now(), []*amqp.Channel{w.onSick, w.onWell}[i%2]
+				w.publish(ch, "", "q")
+				sent++
+				w.useTemporaryQueue(ch)
+				if took := time.Since(began); took > 50*time.Millisecond {
+					t.Fatalf("round %d takes %v while the disk of %s stalls", i, took, n.Name)
+				}
+				time.Sleep(100 * time.Millisecond)
+			}
+		}
+		testmust.Succeed(t, w.onSick.QueueBind("q", "", "amq.fanout", false, nil))
+		if w.sick.Broker().Leaders().Replicas().Stats().Unsynced == 0 {
+			t.Error("the leader reports nothing as unsynced")
+		}
+		for _, n := range w.Nodes {
+			n.PowerCut()
+		}
+		w.sick.MendDisk()
+		testmust.Succeed(t, w.StartAll())
+		conn := must(w.DialAMQP(w.sick.URL()))
+		defer conn.Close()
+		ch := must(conn.Channel())
+		testmust.Succeed(t, ch.Confirm(false))
+		w.publish(ch, "amq.fanout", "")
+		if got := must(ch.QueueDeclarePassive("q", true, false, false, false, nil)).Messages; got != sent+1 {
+			t.Errorf("the queue has %d messages, want %d", got, sent+1)
+		}
+	})
+}
+
+func TestChangesThatWaitForAStallingDisk(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		w := newWard(t)
+		waits := func(what string, durable bool, stalls func(*testcluster.Node) bool) {
+			time.Sleep(time.Second)
+			for _, n := range w.Nodes {
+				if stalls(n) {
+					n.HangDisk()
+					time.AfterFunc(sickDelay, n.MendDisk)
+				}
+			}
+			began := time.Now()
+			must(w.onSick.QueueDeclare(what, durable, false, !durable, false, nil))
+			if took := time.Since(began); took < sickDelay {
+				t.Errorf("a declare is answered after %v with %s", took, what)
+			}
+		}
+		waits("only the leader's disk", false, func(n *testcluster.Node) bool { return n != w.sick })
+		waits("only one follower's disk", false, func(n *testcluster.Node) bool { return n != w.well })
+		waits("no record on the node that stores the queue", true, func(n *testcluster.Node) bool { return n == w.sick })
+	})
+}
