@@ -29,8 +29,9 @@
 // So a leader's state may be ahead of its journal. After a power cut it has only its snapshot and its
 // journal, and all that these refer to must still be there:
 //
-//   - A block leaves the node's store, and a segment is freed, only once the entry that deleted it is
-//     synced here. A copy to the store first waits for those deletions, because it may reuse a key.
+//   - A block or a settled record leaves the node's store, and a segment is freed, only once the entry
+//     that deleted it is synced here. A copy to the store first waits for those deletions, because it
+//     may reuse a key.
 //   - A snapshot is saved only once all applied entries are synced here. It thus never points into
 //     the buffer, and compaction never deletes beyond the journal's end.
 //   - Segments may be ahead of the journal. They hold only committed blocks, and a restart ignores

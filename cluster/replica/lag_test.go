@@ -227,3 +227,27 @@ func TestTrimDoesNotOvertakeTheJournal(t *testing.T) {
 		}
 	})
 }
+
+// settledReports is a store that only takes reports of settled records.
+type settledReports struct {
+	block.LeanLog
+	blocks chan block.Desc
+}
+
+func (s settledReports) Settled(_ uint64, d block.Desc, _ block.Settled) { s.blocks <- d }
+
+func TestSettledRecordsStayUntilTheSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		op := put(0, 3, 1000)
+		n, r := stored(t, op).stallLeader()
+		do(t, r, &block.Op{Kind: block.OpGone, Queue: queueID, Desc: op.Desc, Gone: []uint64{1}})
+		store := settledReports{blocks: make(chan block.Desc, 1)}
+		n.group.member.reportSettled(store)
+		early := len(store.blocks)
+		n.pace.resume()
+		must(t, n.group.member.lag.Flush())
+		if early != 0 || len(store.blocks) != 1 {
+			t.Errorf("%d reports before the sync and %d after it, want 0 and 1", early, len(store.blocks))
+		}
+	})
+}

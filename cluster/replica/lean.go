@@ -32,7 +32,8 @@ func (g *Group) reportSettled() {
 	}
 }
 
-// reportSettled tells the store which of its records are settled. No block is deleted meanwhile.
+// reportSettled tells the store which of its records are settled, once the entries that say so are
+// synced here. The deletion of a block never overtakes its report; see member.remove.
 func (m *member) reportSettled(store block.LeanLog) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -42,7 +43,8 @@ func (m *member) reportSettled(store block.LeanLog) {
 				continue
 			}
 			for _, d := range b.inStore(nil) {
-				store.Settled(id, d, b.settledIn(d.Base, d.Count))
+				settled := b.settledIn(d.Base, d.Count)
+				m.lag.After(m.state.index, func() { store.Settled(id, d, settled) })
 			}
 		}
 	}
