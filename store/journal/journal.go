@@ -219,28 +219,14 @@ type job struct {
 	places  []place // locations of entries, set by the writer
 }
 
-// Pending is a write in flight.
-type Pending struct{ job *job }
-
-// Wait returns when the write is durable or has failed. Any number of goroutines may call it.
-func (p Pending) Wait() error {
-	<-p.job.done
-	return p.job.err
-}
-
-// begin queues b and wakes the writer.
-func (j *Journal) begin(b *job) (Pending, error) {
-	b.done = make(chan struct{})
-	return Pending{b}, j.push(b)
-}
-
 // submit queues b and waits until it is durable.
 func (j *Journal) submit(b *job) error {
-	p, err := j.begin(b)
-	if err != nil {
+	b.done = make(chan struct{})
+	if err := j.push(b); err != nil {
 		return err
 	}
-	return p.Wait()
+	<-b.done
+	return b.err
 }
 
 // push queues b. A job without a waiter does not wake the writer; it joins the next write.

@@ -253,21 +253,12 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	p, err := l.Begin(entries)
-	if err != nil {
-		return err
-	}
-	return p.Wait()
-}
-
-// Begin is StoreLogs without the wait. The entries become visible once they are durable.
-func (l *Log) Begin(entries []*raft.Log) (Pending, error) {
 	for _, e := range entries {
 		if int64(recordHead+entryHead+len(e.Extensions)+len(e.Data)) > l.j.opt.FileSize/2 {
-			return Pending{}, fmt.Errorf("journal: group %d, entry %d of %d bytes: %w", l.group, e.Index, len(e.Data), ErrTooLarge)
+			return fmt.Errorf("journal: group %d, entry %d of %d bytes: %w", l.group, e.Index, len(e.Data), ErrTooLarge)
 		}
 	}
-	return l.j.begin(&job{kind: kindEntry, log: l, entries: entries})
+	return l.j.submit(&job{kind: kindEntry, log: l, entries: entries})
 }
 
 // DeleteRange implements raft.LogStore. The range must be a prefix or a suffix. A suffix is deleted
