@@ -120,14 +120,14 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		raises := version > t.version
 		t.raise(version, l, commands)
 		t.term = l.Term
-		f.ledger.noteHash(index+1, l.Index-1, t.fullHash()) // entries without commands
+		f.ledger.noteHash(f.entries, index+1, l.Index-1, t.fullHash()) // entries without commands
 		before := len(t.changes)
 		responses[i] = applyAll(t, l, commands)
 		if raises || !leavesNoTrace(f.node, commands, t.changes[before:]) {
 			f.awaitSync(l.Index)
 		}
 		t.hashChanges(t.changes[before:])
-		f.ledger.noteHash(l.Index, l.Index, t.fullHash())
+		f.ledger.noteHash(f.entries, l.Index, l.Index, t.fullHash())
 		index = l.Index
 		f.commands += len(commands)
 		f.bytes += len(l.Data)
@@ -162,8 +162,7 @@ func (f *fsm) publish(old, new *State, changes []Change) {
 		f.onApply(old, new, changes)
 	}
 	f.state.Store(new)
-	applied := raftfork.Position{Index: new.index, Term: new.term}
-	f.entries.After(applied.Index, func() { f.ledger.noteApplied(applied) }) // the record is void without its entry
+	f.ledger.noteApplied(f.entries, raftfork.Position{Index: new.index, Term: new.term})
 	if f.onApplied != nil {
 		f.onApplied(new.index, new.term)
 	}
@@ -228,7 +227,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 	f.commands, f.bytes = 0, 0
 	f.barsOlder.Store(s.MayStore(FeatureLogTail))
-	f.ledger.noteHash(s.index, s.index, s.fullHash())
+	f.ledger.noteHash(f.entries, s.index, s.index, s.fullHash())
 	f.publish(nil, s, nil)
 	if f.running.Load() {
 		f.log.Info("the metadata has caught up by a snapshot", "index", s.index)

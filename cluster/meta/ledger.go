@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 
 	"github.com/brokerd/brokerd/internal/diskread"
 	"github.com/brokerd/brokerd/internal/raftfork"
+	"github.com/brokerd/brokerd/internal/raftlag"
 )
 
 // ledger is a file with the last applied entry, which Raft forgets at a restart, and the hashes of
@@ -19,11 +21,15 @@ import (
 // The file is never synced, and write errors are ignored. Each slot has a checksum and describes a
 // committed entry, so a slot that is missing or outdated only prevents a comparison.
 //
-// The apply goroutine writes the hashes, and any goroutine may read. A nil ledger records nothing.
+// A slot is written after its entry is synced. The last applied entry is void if the log lacks it, and
+// on a disk that stalls, even a write to the page cache may wait.
+//
+// The apply goroutine records, and any goroutine may read. A nil ledger records nothing.
 type ledger struct {
-	file     *os.File
-	recalled raftfork.Position // the last applied entry of earlier runs
-	latest   atomic.Pointer[StateHash]
+	file      *os.File
+	recalled  raftfork.Position // the last applied entry of earlier runs
+	latest    atomic.Pointer[StateHash]
+	unwritten sync.Map // hashes by index
 }
 
 // A slot holds two numbers and a checksum. Slot 0 has the last applied entry, and the others are a
@@ -68,6 +74,9 @@ func (l *ledger) read(at int64) ([]byte, error) {
 }
 
 func (l *ledger) hashAt(index uint64) StateHash {
+	if hash, ok := l.unwritten.Load(index); ok {
+		return StateHash{index, hash.(uint64)}
+	}
 	b, _ := l.read(slotOf(index)) // an error only prevents a comparison
 	if b != nil && index > 0 && binary.BigEndian.Uint64(b) == index {
 		return StateHash{index, binary.BigEndian.Uint64(b[8:])}
@@ -76,22 +85,26 @@ func (l *ledger) hashAt(index uint64) StateHash {
 }
 
 // noteHash records the hash of the state after each of the entries from first to last.
-func (l *ledger) noteHash(first, last, hash uint64) {
+func (l *ledger) noteHash(log *raftlag.Log, first, last, hash uint64) {
 	if l == nil || first > last {
 		return
 	}
 	for index := first; index <= last; index++ {
-		slot := binary.BigEndian.AppendUint64(make([]byte, 0, slotLen), index)
-		_, _ = l.file.WriteAt(seal(binary.BigEndian.AppendUint64(slot, hash)), slotOf(index))
+		l.unwritten.Store(index, hash)
+		log.After(index, func() {
+			slot := binary.BigEndian.AppendUint64(make([]byte, 0, slotLen), index)
+			_, _ = l.file.WriteAt(seal(binary.BigEndian.AppendUint64(slot, hash)), slotOf(index))
+			l.unwritten.Delete(index)
+		})
 	}
 	if last >= l.latest.Load().Index {
 		l.latest.Store(&StateHash{last, hash})
 	}
 }
 
-func (l *ledger) noteApplied(p raftfork.Position) {
+func (l *ledger) noteApplied(log *raftlag.Log, p raftfork.Position) {
 	if l != nil && p.Index > l.recalled.Index && p.Term != 0 {
-		_, _ = l.file.WriteAt(seal(p.Encode()), 0)
+		log.After(p.Index, func() { _, _ = l.file.WriteAt(seal(p.Encode()), 0) })
 	}
 }
 

@@ -43,6 +43,10 @@ func TestStallingDisk(t *testing.T) {
 			}
 		}
 		testmust.Succeed(t, w.onSick.QueueBind("q", "", "amq.fanout", false, nil))
+		earlier := w.sick.Broker().State().Index() - 1
+		if got := w.sick.Broker().Meta().Hash(earlier); got.Index != earlier || got != w.well.Broker().Meta().Hash(earlier) {
+			t.Errorf("the hash of an unsynced entry is %+v, so histories cannot be compared", got)
+		}
 		if w.sick.Broker().Leaders().Replicas().Stats().Unsynced == 0 {
 			t.Error("the leader reports nothing as unsynced")
 		}
