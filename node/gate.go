@@ -46,9 +46,7 @@ const (
 func (g *gate) learnRole(ctx context.Context, b *cluster.Broker) {
 	n := g.node
 	n.openLinks(b)
-	if !n.cfg.Rejoining {
-		n.standby.Greet(ctx)
-	}
+	n.standby.Greet(ctx)
 }
 
 // provision declares what the configuration asks for, if the cluster serves.

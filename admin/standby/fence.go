@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
+	"encoding/json"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -86,13 +87,20 @@ func (s *Service) believe(ctx context.Context, claim, signature []byte) *greetin
 // Fence answers the call of that name, which anybody can make.
 func (s *Service) Fence(ctx context.Context, r *adminv1.FenceRequest) (*adminv1.FenceResponse, error) {
 	// This cluster has no key of one that it has detached, but that one must still learn of a promotion.
-	c := new(adminv1.RoleClaim)
-	if proto.Unmarshal(r.GetClaim(), c) != nil || c.GetPartner() != s.pair().Self {
+	c, self := new(adminv1.RoleClaim), s.pairedID()
+	if proto.Unmarshal(r.GetClaim(), c) != nil || self == "" || c.GetPartner() != self {
 		return nil, status.Error(codes.PermissionDenied, "only the other cluster of a pair may ask")
 	}
 	s.believe(ctx, r.GetClaim(), r.GetSignature())
 	claim, signature := s.signRole()
 	return &adminv1.FenceResponse{Claim: claim, Signature: signature}, nil
+}
+
+// pairedID returns spec.Self, or "". It spares the call of a stranger the progress, which can be large.
+func (s *Service) pairedID() string {
+	var stored struct{ Self string }
+	_ = json.Unmarshal(s.broker.State().Pairing().Spec, &stored) // it is empty at first
+	return stored.Self
 }
 
 // fence exchanges claims with the other cluster. It returns that one's, or nil.

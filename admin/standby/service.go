@@ -133,6 +133,9 @@ func (s *Service) greet(ctx context.Context, other *partner, limit time.Duration
 
 // Greet asks the other cluster briefly for its role. A primary so learns of its successor.
 func (s *Service) Greet(ctx context.Context) {
+	if s.broker.Rejoining() { // it does not speak for its cluster
+		return
+	}
 	if p := s.pair(); p.Role == meta.Primary || p.Role == meta.Yielding {
 		other := s.partnerOf(p)
 		defer other.close()
