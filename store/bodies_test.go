@@ -12,6 +12,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/internal/diskread"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 func yes() bool { return true }
@@ -240,6 +241,7 @@ func TestBlocksAreThinnedAfterARestart(t *testing.T) {
 // TestPowerCutWithLeanBlocks cuts the power after each step in the life of shared bodies, and before
 // each sync. Confirmed blocks must be there, any block must be whole, and no body may leak for good.
 func TestPowerCutWithLeanBlocks(t *testing.T) {
+	testwait.Long(t)
 	t.Parallel()
 	p, opt := &platter{ends: map[string]int64{}}, leanOptions(t.TempDir())
 	opt.datasync = p.sync

@@ -31,6 +31,35 @@ func TestTablesAreMerged(t *testing.T) {
 	}
 }
 
+// A large tree is not rewritten for each new table, unless the janitor needs its counts.
+func TestLargeTreeCollectsTables(t *testing.T) {
+	t.Parallel()
+	s := openAt(t, Options{Dir: t.TempDir(), Sync: SyncOS, MemTable: 512 << 10, Inline: 32 << 10, tick: time.Hour})
+	defer closeStore(t, s)
+	waiting := func() int {
+		testwait.Until(t, "the memtable is not flushed", func() bool { return flushed(s.opt.Dir) })
+		must(t, s.compactor.compact(s))
+		return s.db.Levels()[0].NumTables
+	}
+	for base := range uint64(150) {
+		must(t, do(t, s, put(2, base, 1, 1, 30<<10)))
+	}
+	must(t, s.pad())
+	if n := waiting(); n != 0 {
+		t.Errorf("%d tables wait after a padding", n)
+	}
+	for base := range uint64(20) { // they fill one memtable
+		must(t, do(t, s, put(3, base, 1, 1, 30<<10)))
+	}
+	if waiting() == 0 {
+		t.Error("a small table was merged at once")
+	}
+	must(t, s.pad())
+	if n := waiting(); n != 0 {
+		t.Errorf("%d tables wait after the second padding", n)
+	}
+}
+
 // compacted reports whether all full memtables are in the last level.
 func compacted(s *Store) bool {
 	mems, _ := numbered(s.opt.Dir, ".mem")

@@ -46,6 +46,9 @@ type member struct {
 
 	copies   atomic.Uint64 // compactions that have copied blocks
 	pressure pressure
+	// roomShare is the room that a transfer needs for each missing byte, after one has run out of it.
+	// copying guards it.
+	roomShare float64
 
 	mu    sync.RWMutex
 	state *state

@@ -156,6 +156,9 @@ var errTransfer = errors.New("transfer of a group's state is damaged")
 // errNoRoom ends a transfer whose blocks share less than was hoped.
 var errNoRoom = errors.New("the disk has no room for the rest of the group's messages")
 
+// moreRoom is by how much the room must grow, or the group shrink, before the next attempt.
+const moreRoom = 1.25
+
 func (m *member) receive(r io.Reader) (*state, error) {
 	var head [max(transferHead, blockHead)]byte
 	if _, err := io.ReadFull(r, head[:transferHead]); err != nil {
@@ -176,7 +179,8 @@ func (m *member) receive(r io.Reader) (*state, error) {
 		return nil, err
 	}
 	have, lean := m.inStore(), m.leanStore() != nil
-	if need, room := s.missing(have, lean), max(m.room(), 0); need > room { // the leader tries again
+	all, room := float64(s.missing(have, false)), max(m.room(), 0)
+	if need := max(s.missing(have, lean), int64(all*m.roomShare)); need > room { // the leader tries again
 		return nil, fmt.Errorf("the group's messages take %d more bytes, and the disk has room for %d", need, room)
 	}
 	w := newStoreWriter(m.store)
@@ -191,6 +195,7 @@ func (m *member) receive(r io.Reader) (*state, error) {
 		}
 		if err == nil && lean && len(w.written) > 0 && m.room() <= 0 {
 			err = errNoRoom
+			m.roomShare = min(1, moreRoom*float64(room)/all)
 		}
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("receiving queue %d, offset %d: %w", b.queue, b.desc.Base, err), w.undo())
@@ -205,6 +210,7 @@ func (m *member) receive(r io.Reader) (*state, error) {
 	if err := w.sync(); err != nil {
 		return nil, errors.Join(err, w.undo())
 	}
+	m.roomShare = 0
 	return s, nil
 }
 

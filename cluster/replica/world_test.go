@@ -189,6 +189,7 @@ type world struct {
 	room          func() int64                              // Options.Room
 	alarm         atomic.Bool                               // Options.DiskAlarm
 	streams       bool                                      // Options.Streams
+	lean          bool                                      // the stores are block.LeanLog
 	distrust      bool                                      // members are fenced after a power cut, as in a node
 	readPatience  time.Duration                             // Options.readPatience of nodes that start
 	commitTimeout time.Duration                             // Options.commitTimeout of nodes that start
@@ -253,7 +254,7 @@ func (w *world) start(n *node) {
 		Streams: w.streams, Segments: n.segments, SegmentSize: testSegment, OnReopen: func(*Group) { n.unsynced.Store(true) },
 		readPatience: w.readPatience, Room: w.room, DiskAlarm: w.alarm.Load, Unsynced: &raftlag.Budget{Limit: testUnsynced},
 		Alone: n.takesOver, Sources: n.sources, RecoveryWait: time.Second, OnReplaceable: func(*Group) { n.replaceable.Store(true) },
-		Store: n.store, Stored: stored, KeepLog: w.keep, Timeout: time.Second, Logger: logger, OnLead: func(r *LeaderLog) {
+		Store: leanNodeStore{n.store, w.lean}, Stored: stored, KeepLog: w.keep, Timeout: time.Second, Logger: logger, OnLead: func(r *LeaderLog) {
 			if w.onLead != nil {
 				w.onLead(n, r)
 			}
