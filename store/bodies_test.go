@@ -17,9 +17,12 @@ import (
 
 func yes() bool { return true }
 
+// noTick is longer than an hour, because ticks are aligned with the clock.
+const noTick = 40_000 * time.Hour
+
 // leanOptions leave the janitor's jobs to the test, see tidy.
 func leanOptions(dir string) Options {
-	return Options{Dir: dir, Lean: yes, MemTable: 512 << 10, ValueFile: 16 << 20, tick: time.Hour, keysLag: time.Hour,
+	return Options{Dir: dir, Lean: yes, MemTable: 512 << 10, ValueFile: 16 << 20, tick: noTick, keysLag: time.Hour,
 		LazyInterval: time.Millisecond, Logger: slog.New(slog.DiscardHandler)}
 }
 
