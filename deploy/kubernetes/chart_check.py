@@ -47,7 +47,19 @@ def check_empty_sections():
     assert not any("memory:" in line for line in objects({"resources": None}))  # Helm's way to ask for no limits
 
 
+def check_probes():
+    """The kubelet has no client certificate."""
+    strict = "tls.secretName=tls,config.http.tls.client_certs=require"
+    for values in strict, "tls.secretName=tls,extraEnv[0].name=BROKERD_HTTP_TLS_CLIENT_CERTS,extraEnv[0].value=require":
+        refused("probes", *TEMPLATE, f"{SECRETS},{values}")
+    for values, scheme in {strict + ",config.http.tls.listen=:15671": "HTTP", strict.replace("require", "request"): "HTTPS"}.items():
+        node, = (o["spec"]["template"]["spec"]["containers"][0] for o in rendered(values) if o["kind"] == "StatefulSet")
+        assert {node[kind + "Probe"]["httpGet"]["scheme"] for kind in ("startup", "liveness", "readiness")} == {scheme}, values
+        assert not any(v["name"] == "BROKERD_HTTP_INSECURE" for v in node["env"]), values
+
+
 def check_templates():
+    check_probes()
     check_empty_sections()
     run("helm", "lint", "--strict", CHART, "--set", SECRETS)
     assert rendered("replicas=3") == rendered("replicas=3"), "two runs of helm template differ"

@@ -54,6 +54,19 @@ capabilities: {drop: [ALL]}
 {{- define "brokerd.https" -}}
 {{ include "brokerd.tls" . | default (dig "http" "tls" "cert" "" (include "brokerd.filled" .Values.config | fromJson)) }}
 {{- end }}
+{{- /* A key of http.tls, from extraEnv or else from config. It takes a list of the root and the key. */}}
+{{- define "brokerd.httpTLS" -}}
+{{- $values := (first .).Values }}
+{{- $value := dig "http" "tls" (last .) "" (include "brokerd.filled" $values.config | fromJson) }}
+{{- range $values.extraEnv }}
+{{- if eq .name (print "BROKERD_HTTP_TLS_" (upper (last $))) }}{{ $value = .value | default $value }}{{ end }}
+{{- end }}
+{{- $value }}
+{{- end }}
+{{- /* The scheme of port 15672. With http.tls.listen, TLS has a port of its own. */}}
+{{- define "brokerd.scheme" -}}
+{{ or (empty (include "brokerd.https" .)) (not (empty (include "brokerd.httpTLS" (list . "listen")))) | ternary "HTTP" "HTTPS" }}
+{{- end }}
 {{- /* What the pods of jobs have in common. */}}
 {{- define "brokerd.job" -}}
 restartPolicy: Never

@@ -14,7 +14,7 @@ spec:
   endpoints:
     - port: http
       path: /metrics
-      {{- if include "brokerd.https" . }}
+      {{- if eq (include "brokerd.scheme" .) "HTTPS" }}
       scheme: https
       tlsConfig:
         serverName: {{ $name }}-admin.{{ .Release.Namespace }}.svc

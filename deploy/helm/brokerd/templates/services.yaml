@@ -19,7 +19,7 @@ spec:
     {{- range include "brokerd.listeners" . | fromYamlArray }}
     - {name: {{ .name }}, port: {{ .port }}, targetPort: {{ .name }}}
     {{- end }}
-    {{- if or (eq $type "ClusterIP") (include "brokerd.https" .) (dig "http" "insecure" false (include "brokerd.filled" .Values.config | fromJson)) }}
+    {{- if or (eq $type "ClusterIP") (eq (include "brokerd.scheme" .) "HTTPS") (dig "http" "insecure" false (include "brokerd.filled" .Values.config | fromJson)) }}
     - {name: http, port: 15672, targetPort: http}
     {{- end }}
 ---

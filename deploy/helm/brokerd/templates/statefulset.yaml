@@ -1,6 +1,9 @@
 {{- $name := include "brokerd.name" . }}
 {{- $tls := include "brokerd.tls" . }}
-{{- $scheme := empty (include "brokerd.https" .) | ternary "HTTP" "HTTPS" }}
+{{- $scheme := include "brokerd.scheme" . }}
+{{- if and (eq $scheme "HTTPS") (eq (include "brokerd.httpTLS" (list . "client_certs") | lower) "require") }}
+{{- fail "config.http.tls.client_certs: require would shut out the kubelet's probes, which have no certificate: use request, or give TLS its own port with config.http.tls.listen" }}
+{{- end }}
 {{- $drain := max 10 (sub .Values.terminationGracePeriodSeconds 20) }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -92,7 +95,7 @@ spec:
             - {name: BROKERD_{{ . }}_TLS_CERT, value: /etc/brokerd-tls/tls.crt}
             - {name: BROKERD_{{ . }}_TLS_KEY, value: /etc/brokerd-tls/tls.key}
             {{- end }}
-            {{- else if eq $scheme "HTTP" }}
+            {{- else if not (include "brokerd.https" .) }}
             - {name: BROKERD_HTTP_INSECURE, value: {{ dig "http" "insecure" true (include "brokerd.filled" .Values.config | fromJson) | quote }}}
             {{- end }}
             {{- range include "brokerd.listeners" . | fromYamlArray }}
