@@ -99,6 +99,12 @@ func inertArguments(args wire.Table) (keys []string) {
 	return keys
 }
 
+// validArgument reports whether the named argument of a queue has a valid value in args, or no rule.
+func validArgument(name string, args wire.Table) bool {
+	a := policy.QueueArgument(name)
+	return a == nil || a.Check(args) == ""
+}
+
 // ConsumeArguments are the parsed arguments of basic.consume.
 type ConsumeArguments struct {
 	Priority int32 // clamped to 32 bits

@@ -111,6 +111,8 @@ type Options struct {
 	TwoPriorities bool
 	// Rabbit43 asks for the behaviour of RabbitMQ 4.3; see Broker.Rabbit43.
 	Rabbit43 bool
+	// LikeRabbitMQ is the setting amqp.like_rabbitmq; see Broker.LikeRabbitMQ.
+	LikeRabbitMQ bool
 	// GroupSize is the default number of replicas of a quorum queue; DefaultGroupSize if 0.
 	GroupSize int
 	// Groups configures the Raft groups of queues. Its ScrubInterval applies to the metadata too.

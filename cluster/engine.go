@@ -98,7 +98,8 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 		e.stream = stream.New(stream.Options{ID: q.ID, Name: q.Name, Epoch: o.Epoch, Log: o.Log.(block.StreamLog), Lead: o.Lead,
 			Clock: o.Clock, Cache: b.streamCache, Settings: streamSettings(set), Logger: b.messageLog(), OnCondemned: o.Events.OnCondemned,
 			InOutage: b.cluster.InOutage, Charge: func(bytes int) { b.usage.chargeEngine(q.VHost, bytes) },
-			HasRoom: func() bool { return q.VHost == "" || hasFullRoom(b, q.VHost) }})
+			JoinsData: func() bool { return b.Adopted(upgrade.JoinedData) },
+			HasRoom:   func() bool { return q.VHost == "" || hasFullRoom(b, q.VHost) }})
 		return e
 	}
 	o.ID, o.Name, o.Durable, o.AutoDelete = q.ID, q.Name, q.Lasts(meta.ThroughRestart), q.AutoDelete

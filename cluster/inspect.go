@@ -145,6 +145,8 @@ func (b *Broker) EffectiveSettings(q *meta.Queue, x *meta.Exchange) (list []Sett
 			set.Ignored = "overruled by " + o.String()
 		case slices.Contains(inert, f.Name):
 			set.Ignored = "has no meaning here"
+		case q != nil && !validArgument(f.Name, args):
+			set.Ignored = "has an invalid value"
 		}
 		shown[key] = set.Ignored == ""
 		list = append(list, set)

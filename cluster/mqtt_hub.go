@@ -64,5 +64,6 @@ func (a *Access) PublishingRules() convert.TopicRules {
 
 func (mq *MQTT) topicRules(s *meta.State) convert.TopicRules {
 	set, has := mq.opts.Topics, mq.opts.Explicit.Has
-	return convert.TopicRules{ByKey: set.ByKey && has(upgrade.MQTTKeyMatching, s), Sparkplug: set.Sparkplug && has(upgrade.SparkplugKeys, s)}
+	return convert.TopicRules{ByKey: set.ByKey && has(upgrade.MQTTKeyMatching, s), Sparkplug: set.Sparkplug && has(upgrade.SparkplugKeys, s),
+		LikeRabbitMQ: mq.opts.likeRabbitMQ(s)}
 }

@@ -109,6 +109,7 @@ func (a *Access) ensureQueue(r resource, s *QueueSpec, generated bool) (q *meta.
 		return nil, nil, false, errReserved(r)
 	}
 	typed := *s
+	typed.Tolerant = s.Tolerant || a.broker.LikeRabbitMQ()
 	if !generated {
 		a.withDefaultType(&typed)
 	}
@@ -232,6 +233,9 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 		if keys := inertArguments(s.Arguments); len(keys) > 0 {
 			a.broker.log.Warn("queue arguments without a meaning here are stored and ignored",
 				"vhost", r.vhost, "queue", r.name, "arguments", keys)
+		}
+		if err := checkQueueArguments(r, s.Arguments); err != nil {
+			a.broker.log.Warn("an invalid queue argument is stored and ignored", "vhost", r.vhost, "queue", r.name, "cause", err)
 		}
 	}
 	return result.Queue, result.Created, nil

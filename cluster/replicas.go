@@ -66,7 +66,7 @@ func (b *Broker) groupSizeBy(effective policy.Effective, args wire.Table) int {
 		size = v.ByValue().Int
 	}
 	target, set := effective.Get(policyGroupSize)
-	if v, ok := args.Get(argTargetSize); ok && (!set || v.ByValue().Int < target.Number) {
+	if v, ok := args.Get(argTargetSize); ok && validArgument(argTargetSize, args) && (!set || v.ByValue().Int < target.Number) {
 		target.Number = v.ByValue().Int
 	}
 	size = max(size, target.Number)

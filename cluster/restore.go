@@ -24,11 +24,11 @@ func Restores(ctx context.Context) bool { return ctx.Value(restoreKey{}) != nil 
 
 // checkedArguments returns the arguments to which the rules apply.
 func (s *QueueSpec) checkedArguments() wire.Table {
-	if !s.Restored {
+	if !s.Restored && !s.Tolerant {
 		return s.Arguments
 	}
 	return slices.DeleteFunc(slices.Clone(s.Arguments), func(f wire.Field) bool {
 		rule := policy.QueueArgument(f.Name)
-		return rule != nil && rule.Late
+		return rule != nil && (rule.Tolerated() || (s.Restored && rule.Late))
 	})
 }

@@ -20,7 +20,9 @@ type QueueSpec struct {
 	Here bool
 	// Turn, if not 0, overrides them too: consecutive values choose the leader round-robin.
 	Turn int
-	// Restored accepts any value for the arguments that an earlier release did not check.
+	// Tolerant accepts any value for the arguments that are policy.ArgumentRule.Tolerated.
+	Tolerant bool
+	// Restored does so too, and for the arguments that an earlier release did not check.
 	Restored bool
 }
 

@@ -17,12 +17,20 @@ func (b *Broker) Adopted(c upgrade.Change) bool { return b.opts.Explicit.Has(c, 
 // Rabbit43 reports whether this node follows RabbitMQ 4.3 where that contradicts 4.2. It never blocks.
 func (b *Broker) Rabbit43() bool { return b.opts.Rabbit43 && b.Adopted(upgrade.Rabbit43) }
 
+// LikeRabbitMQ reports whether this node treats clients as RabbitMQ does, where it would otherwise
+// choose differently. It never blocks.
+func (b *Broker) LikeRabbitMQ() bool { return b.opts.likeRabbitMQ(b.State()) }
+
+func (o *Options) likeRabbitMQ(s *meta.State) bool {
+	return o.LikeRabbitMQ && o.Explicit.Has(upgrade.LikeRabbitMQ, s)
+}
+
 // PolicyRules returns the rules by which this node applies the policies of s.
 func (b *Broker) PolicyRules(s *meta.State) policy.Rules {
 	return policy.Rules{Strict: b.opts.StrictPolicies && b.opts.Explicit.Has(upgrade.StrictPolicies, s),
 		SessionsByPrefix: !upgrade.SessionPolicies.In(s), Rabbit43: b.opts.Rabbit43 && upgrade.Rabbit43.In(s),
 		IgnoresDisconnects: !upgrade.DisconnectedTimeout.In(s), CountsDelayedNacks: !upgrade.DelayedNacks.In(s),
-		IgnoresRates: !upgrade.DeliveryRates.In(s)}
+		IgnoresRates: !upgrade.DeliveryRates.In(s), DeadLettersNacks: b.opts.likeRabbitMQ(s)}
 }
 
 // followBehaviour sets the rules that depend on the behaviour of s, and reports whether they have
@@ -42,7 +50,8 @@ func (b *Broker) followBehaviour(s *meta.State) (changed bool) {
 // SurveyUpgrade returns a Survey that still lacks the functions that ask about backlogs and links.
 func (b *Broker) SurveyUpgrade() *upgrade.Survey {
 	s := b.State()
-	return &upgrade.Survey{State: s, Policies: b.PolicyRules(s), NewPolicies: policy.Rules{Strict: b.opts.StrictPolicies, Rabbit43: b.opts.Rabbit43},
+	next := policy.Rules{Strict: b.opts.StrictPolicies, Rabbit43: b.opts.Rabbit43, DeadLettersNacks: b.opts.LikeRabbitMQ}
+	return &upgrade.Survey{State: s, Policies: b.PolicyRules(s), NewPolicies: next,
 		Topics: b.opts.Topics, Settings: b.opts.WaitingSettings, Pools: b.Pools(), FullCharges: b.usage.fullCharges()}
 }
 

@@ -22,6 +22,8 @@ amqp:
 #  product: RabbitMQ
 ## The server property version. Some clients switch features by it. From 4.3.0 on it also selects [the behaviour of RabbitMQ 4.3](rabbitmq-4.3.md). It must be the same on all nodes.
 #  version: 4.2.0
+## Treat the clients of all protocols [as RabbitMQ does](rabbitmq-mode.md#what-clients-see) where brokerd would choose otherwise. It must be the same on all nodes.
+#  like_rabbitmq: false
 ## Channels per connection.
 #  channel_max: 2047
 ## Largest frame that is offered to clients.

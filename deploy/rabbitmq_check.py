@@ -136,6 +136,8 @@ class Image(unittest.TestCase):
         c.exec("sh", "-ec", "rabbitmqadmin declare queue name=jobs; rabbitmqadmin list queues name | grep jobs")
         for newer in "queues list", "declare queue --name q", "list user_limits":
             self.assertIn("version 2", c.exec("sh", "-c", f"! rabbitmqadmin {newer} 2>&1"))
+        for tool in "gosu", "su-exec":
+            self.assertEqual(c.exec(tool, "rabbitmq", "sh", "-c", "echo $(id -u) $(id -G) $HOME").strip(), "999 999 /var/lib/rabbitmq")
         self.assertNotIn("RABBITMQ_HOME", c.log())
         self.assertIn("page.js", c.get(15672, "/"))
         self.assertEqual(json.loads(c.get(15672, "/api/overview"))["node"], "rabbit@mq1")
@@ -194,7 +196,7 @@ class Image(unittest.TestCase):
                           "RUN rabbitmq-plugins enable --offline rabbitmq_management rabbitmq_consistent_hash_exchange\n"
                           'COPY init.sh /\nCMD ["bash", "-e", "/init.sh"]\n',
             "init.sh": "rabbitmq-server -detached\nrabbitmqctl await_startup\nrabbitmqctl add_user app pw\n"
-                       "rabbitmqctl set_permissions app '.*' '.*' '.*'\nrabbitmqctl shutdown\nexec docker-entrypoint.sh rabbitmq-server\n"}))
+                       "rabbitmqctl set_permissions app '.*' '.*' '.*'\nrabbitmqctl shutdown\nexec docker-entrypoint.sh rabbitmq-server --hostname mq\n"}))
         Container(image="derived").started().publish("app", "pw")
 
     def test_pod_of_the_operator(self):

@@ -1,12 +1,14 @@
 package frontend
 
 import (
+	"slices"
 	"time"
 
+	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/internal/clock"
 )
 
-// idleCheck is the interval at which a connection without heartbeats is checked for a failed write.
+// idleCheck is the interval at which a connection without heartbeats is checked.
 const idleCheck = 30 * time.Second
 
 // catchUp is the delay of a check from which the process counts as paused, and the time that the
@@ -15,8 +17,7 @@ const catchUp = time.Second
 
 // StartMonitor starts watching the connection with the negotiated heartbeat interval, 0 for none.
 // An idle connection gets a heartbeat every half interval. The connection is dropped after two
-// intervals of silence, or when the client has read nothing for Options.StallTimeout, which would
-// hold its messages forever. The monitor is a timer, so it costs no goroutine.
+// intervals of silence, or when it is frozen. The monitor is a timer, so it costs no goroutine.
 func (c *Conn) StartMonitor(heartbeat time.Duration) {
 	c.Heartbeat = heartbeat
 	tick := idleCheck
@@ -49,6 +50,11 @@ func (c *Conn) check(tick time.Duration) {
 	if c.postponeCheck(now) {
 		return
 	}
+	if c.frozen(now) {
+		c.Log.Warn("client does not read what is sent to it", "timeout", c.opts.StallTimeout)
+		c.abort()
+		return
+	}
 	if c.Heartbeat > 0 {
 		if c.paused.Load() > 0 {
 			// the server is not reading, so silence means nothing
@@ -64,11 +70,6 @@ func (c *Conn) check(tick time.Duration) {
 			c.abort()
 			return
 		}
-		if taken, waits := c.Out.Progress(); c.stall.lasts(taken, waits, now, c.opts.StallTimeout) {
-			c.Log.Warn("client does not read what is sent to it", "timeout", c.opts.StallTimeout)
-			c.abort()
-			return
-		}
 		// Timers are late rather than early, so a heartbeat written by the last check is a bit less
 		// than a tick old.
 		if c.Out.SinceWrite(now) > tick/2 {
@@ -81,6 +82,33 @@ func (c *Conn) check(tick time.Duration) {
 		c.checkDue = clock.Steady(now.Add(tick))
 		c.monitor.Reset(tick)
 	}
+}
+
+// frozen reports whether the client has read nothing for Options.StallTimeout, and is to be dropped
+// for that. A client without heartbeats has not promised to read. RabbitMQ drops it anyway, which
+// loses what was sent without acknowledgement, so it stays unless others may be waiting for it.
+func (c *Conn) frozen(now time.Time) bool {
+	if c.Heartbeat <= 0 && !c.LikeRabbitMQ() {
+		return false
+	}
+	taken, waits := c.Out.Progress()
+	if !c.stall.lasts(taken, waits, now, c.opts.StallTimeout) {
+		return false
+	}
+	return c.Heartbeat > 0 || slices.ContainsFunc(c.channelsOf(), (*Channel).holdsUpOthers)
+}
+
+// holdsUpOthers reports whether a consumer of ch has messages or a role that another could take over.
+func (ch *Channel) holdsUpOthers() bool {
+	d := ch.Deliveries
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, k := range d.consumers {
+		if (k.Stream == nil && k.unacked > 0) || k.Activity() == queue.SingleActive {
+			return true
+		}
+	}
+	return false
 }
 
 // postponeCheck keeps a late check from taking a pause of this process for the client's silence. It

@@ -40,7 +40,7 @@ type Options struct {
 	// HandshakeTimeout bounds the time from accept to the end of the handshake, without the time
 	// that the node takes to check the login. Default: 10 s.
 	HandshakeTimeout time.Duration
-	// StallTimeout is how long a client with heartbeats may read none of its pending output before
+	// StallTimeout is how long a client (see Conn.frozen) may read none of its pending output before
 	// it is disconnected. Default: 30 s.
 	StallTimeout time.Duration
 	// LoginDelay is how long a connection that failed to log in is kept before it is closed, so
@@ -56,6 +56,8 @@ type Options struct {
 	Explicit upgrade.Explicit
 	// Rabbit43 is cluster.Broker.Rabbit43. Nil means false.
 	Rabbit43 func() bool
+	// LikeRabbitMQ is cluster.Broker.LikeRabbitMQ. Nil means false.
+	LikeRabbitMQ func() bool
 	// CloseTimeout bounds the wait for the client's part of closing the connection; the heartbeat
 	// interval does, too, when it is shorter. Default: 30 s.
 	CloseTimeout time.Duration

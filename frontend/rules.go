@@ -25,6 +25,9 @@ func (c *Conn) Rules() Rules {
 	return c.opts.Rules()
 }
 
+// LikeRabbitMQ reports whether the setting amqp.like_rabbitmq is in force. It never blocks.
+func (c *Conn) LikeRabbitMQ() bool { return c.opts.LikeRabbitMQ != nil && c.opts.LikeRabbitMQ() }
+
 // CheckRoom fails with 530 if the channel has Rules.MaxConsumers.
 func (d *Deliveries) CheckRoom() error {
 	limit := d.c.Rules().MaxConsumers

@@ -27,6 +27,7 @@ func (n *Node) loadFromURL(ctx context.Context) error {
 	defer os.Remove(fresh)
 	err := fetchDefinitions(ctx, n.cfg, fresh)
 	if err == nil {
+		n.allowLinkFiles(fresh)
 		if err = n.loadDefinitions(ctx, fresh); err == nil {
 			return os.Rename(fresh, kept)
 		}
@@ -64,6 +65,7 @@ func (n *Node) copyFromURL(ctx context.Context) error {
 	if err := definitions.Check(fresh); err != nil {
 		return err
 	}
+	n.allowLinkFiles(fresh)
 	return os.Rename(fresh, n.definitionsPath())
 }
 

@@ -222,6 +222,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		RequeueToBack:  cfg.Queue.QuorumRequeue == config.RequeueBack,
 		TwoPriorities:  cfg.Queue.QuorumPriorities == config.TwoPriorities,
 		Rabbit43:       release.Rabbit43(cfg.AMQP.Version),
+		LikeRabbitMQ:   cfg.AMQP.LikeRabbitMQ,
 		Groups:         replicas,
 		Opened:         n.clustered.Store, Machine: cfg.Machine,
 		Gate: n.gate.learnRole,
@@ -276,7 +277,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	o.Budget, o.Outages = n.input, n.broker.Cluster()
 	o.Clock = n.broker.Cluster().Clock()
 	o.Rules = n.clientRules
-	o.Rabbit43 = n.broker.Rabbit43
+	o.Rabbit43, o.LikeRabbitMQ = n.broker.Rabbit43, n.broker.LikeRabbitMQ
 	o.NodeID, o.History, o.Audit = n.dir.NodeID(), n.broker.Records().History(), n.broker.Records().Audit()
 	o.Losses = n.broker.Records().Losses()
 	if n.spans = spans.New(ctx, cfg.Node.Name, Release, n.broker.State, o.Clock, log); n.spans != nil {

@@ -27,6 +27,9 @@ func (n *Node) waitingSettings(c upgrade.Change) (list []upgrade.Setting) {
 	case upgrade.PasswordHashes:
 		add(cfg.Auth.Algorithm() != "" && !cfg.IsExplicit("auth.password_hash"), "auth.password_hash",
 			"hashes new passwords with "+cfg.Auth.PasswordHash+", which protects weak ones less than argon2id")
+	case upgrade.LikeRabbitMQ:
+		add(cfg.AMQP.LikeRabbitMQ && !cfg.IsExplicit("amqp.like_rabbitmq"), "amqp.like_rabbitmq",
+			"changes what clients see; set it to false to keep the present behaviour")
 	case upgrade.StaticShovels:
 		add(len(cfg.Links.Shovels) > 0, "links.shovels", "is left out of exports, and listed without passwords")
 	case upgrade.SlowNodes:

@@ -233,7 +233,7 @@ func (a *application) put(ctx context.Context, step *Step) (err error) {
 		_, err = a.b.Admin().DeclareExchange(ctx, i.VHost, *i.spec())
 	case *queue:
 		spec := *i.spec()
-		spec.Restored = cluster.Restores(ctx)
+		spec.Tolerant, spec.Restored = true, cluster.Restores(ctx)
 		if a.o.Spread {
 			spec.Turn = 1 + int(i.index)
 		}

@@ -1,6 +1,7 @@
 package definitions
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -100,6 +101,29 @@ func Declared(ctx context.Context, path string) (func(meta.Entity) bool, error) 
 		}
 		return i != nil && named[i.kind()][i.id()] != nil
 	}, nil
+}
+
+// LinksWithCertificates returns at least the values of those shovels and upstreams in a file that name
+// a certificate, but none that is marked as disabled or as a tenant's. Load reports a file's mistakes.
+func LinksWithCertificates(path string) (values [][]byte) {
+	files, _ := read(path)
+	mayHave := func(f file) bool { // a NUL means UTF-16
+		return bytes.Contains(f.data, []byte("certfile")) || bytes.IndexByte(f.data, 0) >= 0
+	}
+	if !slices.ContainsFunc(files, mayHave) {
+		return nil // a large file is not parsed twice at each start
+	}
+	d, err := parseAll(context.Background(), files, ParseValid)
+	if err != nil {
+		return nil
+	}
+	for _, i := range d.items[Parameters] {
+		p := i.(*parameter)
+		if (p.Component == "shovel" || p.Component == "federation-upstream") && p.restriction == (restriction{}) {
+			values = append(values, p.Value)
+		}
+	}
+	return values
 }
 
 // DefinesNothing reports whether a file is valid but has no objects, like an error message in JSON.

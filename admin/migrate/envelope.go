@@ -160,7 +160,11 @@ func rewrap(m *link.Message, drop []string, replyTo string) {
 	}
 	var r block.Record
 	if b = append(b, bare...); wire10.SplitMessage(b, &sections) == nil {
-		if convert.Wrap(nil, b, &sections, &r); len(r.Body) == len(m.Body) {
+		convert.Wrap(nil, b, &sections, &r)
+		if len(r.Body) != len(m.Body) {
+			convert.JoinData(b, &r)
+		}
+		if len(r.Body) == len(m.Body) {
 			m.Envelope = r.Envelope
 		}
 	}

@@ -25,7 +25,7 @@ func (d *Delivery) count(r *block.Record) uint32 {
 	return uint32(r.DeliveryCount)
 }
 
-// Rest is the end of an encoded message: two slices of its record.
+// Rest is the end of an encoded message: two slices of its record, unless JoinData has made that.
 type Rest struct {
 	Body, Foot []byte
 	// Opaque means that Body is that of the record, and that only its length has mattered.
@@ -42,6 +42,9 @@ func AppendDelivery(dst []byte, r *block.Record, d *Delivery) ([]byte, Rest) {
 	dst = appendHeader(dst, r, &p, d)
 	if e := (envelope{}); e.parse(r) {
 		dst = appendAnnotations(dst, r, &p, &e, d)
+		if head, sections, ok := e.splitData(r.Body); ok {
+			return append(dst, head...), Rest{Body: sections, Foot: e.foot}
+		}
 		return append(dst, e.head...), Rest{r.Body[e.cut:], e.foot, e.cut == 0}
 	}
 	dst, _ = appendSections(dst, r, &p, d)

@@ -104,7 +104,10 @@ func (e Edit) applyTo10(r *block.Record, env *envelope, old []byte, p *wire.Prop
 	if head = edited(head, m.ApplicationProperties, inApplicationProperties); m.Data != nil {
 		head = wire10.AppendDataHead(head, len(r.Body))
 	}
-	*env = envelope{annotations: edited(nil, mapOf(env.annotations), inAnnotations), head: head}
+	if e.Body != nil {
+		env.seams = nil
+	}
+	*env = envelope{annotations: edited(nil, mapOf(env.annotations), inAnnotations), seams: env.seams, head: head}
 	r.Envelope = env.append(nil)
 	return nil
 }

@@ -12,23 +12,27 @@ import (
 
 // The envelope of a record from AMQP 1.0 holds what surrounds the record's body in the message:
 //
-//	uint8 EnvelopeKind | uvarint length, annotations | uvarint cut | uvarint length, head | foot
+//	uint8 EnvelopeKind | uvarint length, annotations, seams | uvarint cut | uvarint length, head | foot
 //
 // The annotations are an encoded map. The head runs from the start of the bare message to the body,
 // and the foot from the body to the end. If the record's body is the whole message, both are empty
 // and the bare message starts at cut. The header section is rebuilt from the 0-9-1 properties, where
 // the broker changes it.
+//
+// Only JoinData writes seams, after a map or a null. Releases that do not know them read just that
+// value, and deliver the body as one section.
 
 // EnvelopeKind is the first byte of such an envelope.
 const EnvelopeKind = 10
 
 type envelope struct {
-	annotations, head, foot []byte
-	cut                     uint64
+	annotations, seams, head, foot []byte
+	cut                            uint64
 }
 
 func (e *envelope) append(b []byte) []byte {
-	b = append(binary.AppendUvarint(append(b, EnvelopeKind), uint64(len(e.annotations))), e.annotations...)
+	b = binary.AppendUvarint(append(b, EnvelopeKind), uint64(len(e.annotations)+len(e.seams)))
+	b = append(append(b, e.annotations...), e.seams...)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, e.cut), uint64(len(e.head)))
 	return append(append(b, e.head...), e.foot...)
 }
@@ -42,21 +46,33 @@ func (e *envelope) split(b []byte) bool {
 	if len(b) == 0 || b[0] != EnvelopeKind {
 		return false
 	}
-	b, ok := b[1:], true
-	number := func() uint64 {
-		n, size := binary.Uvarint(b)
-		b, ok = b[max(size, 0):], ok && size > 0
-		return n
+	r := fieldReader{rest: b[1:], ok: true}
+	e.annotations, e.cut, e.head = r.bytes(), r.number(), r.bytes()
+	e.foot = r.rest
+	e.annotations, e.seams = wire10.CutValue(e.annotations)
+	return r.ok
+}
+
+// fieldReader takes the fields of an envelope from rest. ok turns false when one is cut short.
+type fieldReader struct {
+	rest []byte
+	ok   bool
+}
+
+func (r *fieldReader) number() uint64 {
+	n, size := binary.Uvarint(r.rest)
+	r.rest, r.ok = r.rest[max(size, 0):], r.ok && size > 0
+	return n
+}
+
+// bytes takes a length and that many bytes. It returns nil once ok is false.
+func (r *fieldReader) bytes() (part []byte) {
+	n := r.number()
+	r.ok = r.ok && n <= uint64(len(r.rest))
+	if r.ok {
+		part, r.rest = r.rest[:n], r.rest[n:]
 	}
-	take := func(n uint64) (part []byte) {
-		if ok = ok && n <= uint64(len(b)); ok {
-			part, b = b[:n], b[n:]
-		}
-		return part
-	}
-	e.annotations, e.cut, e.head = take(number()), number(), take(number())
-	e.foot = b
-	return ok
+	return part
 }
 
 // Wrap is FromAMQP10 for a parsed message that has a body and its sections in order. It also

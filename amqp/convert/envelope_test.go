@@ -29,6 +29,7 @@ func FuzzWrap(f *testing.F) {
 		}
 		var r block.Record
 		Wrap(nil, sent, &in, &r)
+		JoinData(bytes.Clone(sent), &r)
 		Annotate(&r, []byte("\xc1\x08\x02\xa3\x03x-a\x52\x07"))
 		head, rest := AppendDelivery(nil, &r, &Delivery{FromStream: true})
 		got := slices.Concat(head, rest.Body, rest.Foot)

@@ -191,10 +191,11 @@ func (m *MQTTMessage) appendProperties(b wiremqtt.Properties, r *block.Record, t
 		return b
 	}
 	if string(p.Type) == encodedType && isBody(r.Body) {
-		switch v, rest, _ := wire10.Parse(r.Body); {
-		case len(rest) == 0 && v.IsText():
+		v, rest, _ := wire10.Parse(r.Body)
+		switch unwrap := len(rest) == 0 && !t.LikeRabbitMQ; {
+		case unwrap && v.IsText():
 			b, m.Payload = b.AddNumber(wiremqtt.PayloadFormat, 1), v.Bytes()
-		case len(rest) == 0 && v.Kind() == wire10.Binary:
+		case unwrap && v.Kind() == wire10.Binary:
 			m.Payload = v.Bytes()
 		default:
 			b, p.ContentType = b.AddData(wiremqtt.ContentType, []byte(encodedContentType)), nil

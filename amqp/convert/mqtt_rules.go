@@ -8,6 +8,9 @@ type TopicRules struct {
 	ByKey bool
 	// Sparkplug keeps a first level such as "spBv1.0" in one word of the key, "spBv1___0".
 	Sparkplug bool
+	// LikeRabbitMQ gives subscribers the KeyTopic where their filters allow it, and leaves a value
+	// of AMQP 1.0 encoded.
+	LikeRabbitMQ bool
 }
 
 const sparkplugDot = "___"
@@ -68,6 +71,12 @@ func (t TopicRules) appendRecordKey(b, topic []byte) []byte {
 	start := len(b)
 	b = t.AppendKey(b, topic[:keyLen(topic)])
 	return b[:start+keyLen(b[start:])]
+}
+
+// KeyTopic returns a published topic as RabbitMQ delivers it, which keeps only the routing key.
+func (t TopicRules) KeyTopic(topic []byte) []byte {
+	var key [maxShortLen]byte
+	return t.appendClientTopic(nil, t.AppendKey(key[:0], topic))
 }
 
 // appendClientTopic appends the topic under which clients get a routing key.

@@ -224,6 +224,9 @@ func (c *cursor) expand(arrived int64, p *Packed, offset uint64) bool {
 		if !c.enveloped || !c.wrap(message, &r) {
 			c.properties = convert.FromAMQP10(c.properties[:0], message, &r)
 		}
+		if convert.IsSplit(r.Body) {
+			c.joinData(message, &r)
+		}
 		n := len(pieces) - 1
 		if n < 0 || pieces[n].First+uint64(pieces[n].Count) != offset || len(pieces[n].Records)+r.Len() > block.TargetLen {
 			pieces, n = append(pieces, queue.Piece{First: offset, Records: make([]byte, 0, max(room, r.Len()))}), n+1
@@ -255,6 +258,17 @@ func (c *cursor) wrap(message []byte, r *block.Record) bool {
 	}
 	c.properties = convert.Wrap(c.properties[:0], message, &m, r)
 	return true
+}
+
+// joinData applies convert.JoinData to a copy of a message, which other readers share.
+func (c *cursor) joinData(message []byte, r *block.Record) {
+	if joins := c.s.opts.JoinsData; joins == nil || !joins() {
+		return
+	}
+	convert.JoinData(bytes.Clone(message), r)
+	if !c.enveloped {
+		r.Envelope = nil
+	}
 }
 
 // repack emits the messages from next on of p, which starts below that at offset, as packed records.

@@ -34,6 +34,8 @@ type Options struct {
 	Charge func(bytes int)
 	// HasRoom, if set, reports whether clients may add such names. It must not block.
 	HasRoom func() bool
+	// JoinsData, if set, reports whether readers get convert.JoinData. It must not block.
+	JoinsData func() bool
 }
 
 // Stream is the engine of a stream that this node leads.

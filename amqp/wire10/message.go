@@ -1,6 +1,9 @@
 package wire10
 
-import "errors"
+import (
+	"errors"
+	"slices"
+)
 
 // Descriptors of a message's sections, in the order that section 3.2 prescribes.
 const (
@@ -116,6 +119,55 @@ func parseMessage(b []byte, m *Message, opaque bool) error {
 			return nil
 		}
 	}
+}
+
+// SortSections returns a copy of a message that ParseMessage has accepted, with its sections in the
+// prescribed order.
+func SortSections(b []byte) []byte {
+	var parts [len(sections)][]byte
+	for len(b) > 0 {
+		section, _, rest, err := parseSection(b, true)
+		if err != nil {
+			break
+		}
+		part, size := &parts[section-SectionHeader], len(b)-len(rest)
+		if *part == nil {
+			*part = b[:0]
+		}
+		*part = (*part)[:len(*part)+size] // the sections of a body are adjacent
+		b = rest
+	}
+	return slices.Concat(parts[:]...)
+}
+
+// CutValue splits b after its first value, which it does not look into. If b begins with none, all
+// of it is the first part.
+func CutValue(b []byte) (value, rest []byte) {
+	if len(b) == 0 {
+		return b, nil
+	}
+	code, content, err := checkConstructor(b, 0)
+	if err != nil {
+		return b, nil
+	}
+	_, rest, ok := cutData(code, content)
+	if !ok {
+		return b, nil
+	}
+	return b[:len(b)-len(rest)], rest
+}
+
+// CutData splits off the data section at the start of b: head is what precedes its content. It
+// returns false if b begins with anything else.
+func CutData(b []byte) (head, data, rest []byte, ok bool) {
+	if len(b) == 0 || b[0] != codeDescribed {
+		return nil, nil, nil, false
+	}
+	section, v, rest, err := parseSection(b, true)
+	if err != nil || section != SectionData {
+		return nil, nil, nil, false
+	}
+	return b[:len(b)-len(rest)-len(v.data)], v.data, rest, true
 }
 
 // field returns where m keeps a section, or nil for a section of the body.

@@ -171,6 +171,20 @@ func (p *Parser) Negotiate() bool {
 	return p.Version != 0
 }
 
+// UnescapeHeaders decodes the valid escapes in the values of a CONNECT frame, which by the standard has
+// none. It reports whether there were any.
+func (p *Parser) UnescapeHeaders() (changed bool) {
+	if string(p.Command) != "CONNECT" {
+		return false
+	}
+	for i, h := range p.Headers {
+		if value := p.unescape(h.Value); value != nil && len(value) < len(h.Value) {
+			p.Headers[i].Value, changed = value, true
+		}
+	}
+	return changed
+}
+
 // unescape returns nil for an undefined escape.
 func (p *Parser) unescape(s []byte) []byte {
 	if bytes.IndexByte(s, '\\') < 0 {

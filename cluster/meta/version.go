@@ -75,6 +75,7 @@ const (
 	FeatureCargo         Feature = 18 // the calls of a pair carry messages apart from their other fields
 	FeatureGaps          Feature = 18 // stored; a stream skips offsets
 	FeatureLeanBlocks    Feature = 18 // stored; blocks without their shared bodies and settled records
+	FeatureLinkQueries   Feature = 18 // an older node runs no link whose URI has an unknown parameter
 	FeatureLasting       Feature = 18 // a standby copies all that lasts ThroughStandby
 	FeatureKeptCopies    Feature = 18 // PairNotes, and the requests by which a standby hands back
 	FeatureClocks        Feature = 18 // nodes ask each other for the time

@@ -47,6 +47,19 @@ func QueueArgument(name string) *ArgumentRule {
 	return nil
 }
 
+// Tolerated reports whether RabbitMQ 4.2 stores the argument with any value, so that applications and
+// exports have wrong ones. Resolving the settings skips those. It is false for the bounds of
+// deduplication, without which more messages would be dropped.
+func (a *ArgumentRule) Tolerated() bool {
+	switch a.Name {
+	case "x-delivery-limit", "x-consumer-timeout", "x-consumer-disconnected-timeout", "x-queue-master-locator",
+		"x-quorum-target-group-size", "x-member-placement-tag", "x-message-deduplication",
+		"x-delayed-retry-type", "x-delayed-retry-min", "x-delayed-retry-max":
+		return true
+	}
+	return false
+}
+
 // Kind returns the type of the argument's values. KindInt64 stands for all integers.
 func (a *ArgumentRule) Kind() wire.Kind {
 	switch {

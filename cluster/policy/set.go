@@ -32,6 +32,9 @@ type Rules struct {
 	IgnoresRates bool
 	// CountsDelayedNacks lets a nack that a retry delays use up the default delivery limit.
 	CountsDelayedNacks bool
+	// DeadLettersNacks lets nacks use up the default delivery limit of a queue with a dead letter
+	// exchange. Without one, that would destroy the message.
+	DeadLettersNacks bool
 }
 
 // Under returns a copy of s with other rules.

@@ -92,6 +92,9 @@ func (r Rules) Adapt(s *Settings, q *meta.Queue) {
 	if r.CountsDelayedNacks && s.Retry.Returned {
 		s.ReturnsAreFree = false
 	}
+	if r.DeadLettersNacks && s.DeadLetters && !s.Retry.Returned {
+		s.ReturnsAreFree = false
+	}
 	if r.Rabbit43 && q.Type == typeQuorum && q.Role() == meta.RoleOrdinary {
 		s.ReturnsAreFree, s.CountsApart, s.PurgesLetters = true, true, true
 		s.RequeueToBack = s.RequeueToBack && s.DeliveryLimit == None

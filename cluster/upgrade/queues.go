@@ -10,12 +10,16 @@ import (
 
 // queuesWith reports the queues that will match after the upgrade.
 func (f *finder) queuesWith(text string, match func(*meta.Queue, *policy.Settings) bool) {
+	f.queuesUnder(f.NewPolicies, text, match)
+}
+
+func (f *finder) queuesUnder(rules policy.Rules, text string, match func(*meta.Queue, *policy.Settings) bool) {
 	for v := range f.State.VHosts() {
-		policies := policy.Of(f.State, v.Name).Under(f.NewPolicies)
+		policies := policy.Of(f.State, v.Name).Under(rules)
 		for q := range f.State.QueuesIn(v.Name) {
 			args, _ := wire.ParseTable(q.Arguments) // unreadable arguments have no effect
 			set, _ := policy.QueueSettings(args, policies.ForQueue(q.Name, q.Type))
-			f.NewPolicies.Adapt(&set, q)
+			rules.Adapt(&set, q)
 			if match(q, &set) {
 				f.add(q.VHost, "queue", q.Name, text)
 			}
@@ -42,6 +46,19 @@ func (f *finder) delayedNacks() {
 	f.queuesWith("retries a nacked message without end; set delivery-limit to keep a limit",
 		func(_ *meta.Queue, s *policy.Settings) bool {
 			return s.ReturnsAreFree && s.Retry.Returned && !s.CountsApart
+		})
+}
+
+func (f *finder) likeRabbitMQ() {
+	f.settings()
+	if !f.NewPolicies.DeadLettersNacks || f.NewPolicies.Rabbit43 {
+		return
+	}
+	without := f.NewPolicies
+	without.DeadLettersNacks = false
+	f.queuesUnder(without, "dead-letters a message after 20 nacks; set delivery-limit to -1 to retry without end",
+		func(_ *meta.Queue, s *policy.Settings) bool {
+			return s.ReturnsAreFree && s.DeadLetters && !s.Retry.Returned
 		})
 }
 

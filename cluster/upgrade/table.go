@@ -54,6 +54,8 @@ const (
 	LeanBlocks
 	MigrationHolds
 	PasswordHashes
+	LikeRabbitMQ
+	JoinedData
 	StaticShovels
 	StandbyUndo
 	HTTPShares
@@ -177,6 +179,11 @@ var table = [...]Row{
 		Summary:   "A migration leaves messages at RabbitMQ that the settings here may discard, until it gets `--accept-differences`."},
 	PasswordHashes: {Name: "password-hashes", Release: meta.Release06, Setting: "auth.password_hash", find: (*finder).settings,
 		Summary: "In RabbitMQ mode, new passwords get SHA-256 or the hash that `password_hashing_module` names, instead of argon2id. Stored hashes stay."},
+	LikeRabbitMQ: {Name: "like-rabbitmq", Release: meta.Release06, Setting: "amqp.like_rabbitmq", find: (*finder).likeRabbitMQ,
+		Summary: "In RabbitMQ mode, a consumer without heartbeats that reads nothing is disconnected, and 20 nacks dead-letter a message of a quorum queue. MQTT's topics with dots, its payloads from AMQP 1.0, returned messages, and the answers to invalid arguments, filters and vhosts are RabbitMQ's."},
+	JoinedData: {Name: "joined-data", Release: meta.Release06,
+		NoObjects: "It depends on how each message is published and consumed.",
+		Summary:   "A body of several data sections of AMQP 1.0 reaches other protocols as its data, without framing. Messages that are in queues already stay as they are."},
 	StaticShovels: {Name: "static-shovels", Release: meta.Release06, find: (*finder).settings,
 		Summary: "Listings mask the passwords of static shovels. Exports leave such shovels out, and `--prune` spares them."},
 	StandbyUndo: {Name: "standby-undo", Release: meta.Release06,

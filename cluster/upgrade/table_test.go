@@ -80,8 +80,9 @@ func TestFindersNameOnlyWhatIsAffected(t *testing.T) {
 	(&share.Holding{Pool: &pool, Tenant: "q"}).Set(80)
 	(&share.Holding{Pool: &pool, Tenant: "c"}).Set(1)
 	s := Survey{State: furnished(t), Policies: policy.Rules{CountsDelayedNacks: true}, Topics: convert.TopicRules{ByKey: true},
-		Pools:   []share.Named{{Pool: &pool}},
-		Orphans: []Orphan{{&meta.Parameter{Component: "shovel", Name: "trial"}, errors.New("gone")}}}
+		NewPolicies: policy.Rules{DeadLettersNacks: true},
+		Pools:       []share.Named{{Pool: &pool}},
+		Orphans:     []Orphan{{&meta.Parameter{Component: "shovel", Name: "trial"}, errors.New("gone")}}}
 	for c, want := range map[Change]string{
 		MQTTKeyMatching:     "vhost m",
 		RedriveToQueue:      "queue classic, queue letters",
@@ -95,6 +96,7 @@ func TestFindersNameOnlyWhatIsAffected(t *testing.T) {
 		ProtectedUsers:      "user root",
 		AMQP10Arguments:     "vhost c, vhost s",
 		LetterCounts:        "queue letters",
+		LikeRabbitMQ:        "queue letters",
 		MildAlarms:          "vhost s",
 		DisconnectedTimeout: "queue patient",
 		DeliveryRates:       "queue paced",

@@ -49,6 +49,9 @@ func loadConfig(flags *pflag.FlagSet) (cfg *config.Config, _ []rabbit.Note, _ er
 	if err != nil {
 		return nil, nil, err
 	}
+	if flags.Changed("hostname") {
+		notes = append(notes, rabbit.Note{Name: "--hostname", Text: "is ignored, as by RabbitMQ: set the container's host name, or RABBITMQ_NODENAME"})
+	}
 	if dir := host.RabbitData(); dir != "" {
 		if cfg.Source("data_dir").Origin == config.FromDefault {
 			return nil, nil, fmt.Errorf("%s %w\nuse a new volume, or set BROKERD_DATA_DIR=/var/lib/rabbitmq/brokerd to start without it; "+
@@ -64,6 +67,7 @@ func asRabbitServer(root *cobra.Command) {
 	root.Use = rabbitServer
 	root.Long = "Under this name brokerd reads RabbitMQ's variables and files, and has the defaults of RabbitMQ's official image.\n" +
 		"Its own flags, variables and file override them. -detached runs the node in the background."
+	root.PersistentFlags().String("hostname", "", "ignored, as by RabbitMQ")
 	root.AddCommand(&cobra.Command{
 		Use:   "data-dir",
 		Short: "Print the data directory, if the node can start with it",

@@ -17,6 +17,7 @@ import (
 
 	"github.com/brokerd/brokerd/node"
 	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/node/config/rabbit"
 )
 
 // shutdownGrace is the time that Shutdown has to return after shutdown.timeout.
@@ -113,8 +114,10 @@ func (p *process) loop(ctx context.Context, signals <-chan os.Signal, cancelStar
 			}
 			p.node, fatal, orders = r.node, r.node.Fatal(), r.node.Orders()
 			p.log.Info("started", "took", r.node.Uptime().Round(time.Millisecond))
-			if rabbitMode { // test containers wait for this line
-				p.out.announce(slog.LevelInfo, "Server startup complete")
+			if rabbitMode {
+				for _, line := range rabbit.StartupLines(rabbit.Local(), p.node.ProtocolAddrs) {
+					p.out.announce(slog.LevelInfo, line)
+				}
 			}
 			p.adjust() // to what was reloaded meanwhile
 			if p.stopping {

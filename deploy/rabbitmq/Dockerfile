@@ -7,6 +7,7 @@ RUN sh /tmp/install-admin.sh && rm /tmp/install-admin.sh && install -D "$(comman
 ARG TARGETARCH=amd64
 ADD dist/brokerd_*_linux_${TARGETARCH}.tar.gz /opt/rabbitmq/sbin/
 COPY deploy/rabbitmq/docker-entrypoint.sh deploy/rabbitmq/rabbitmqadmin /usr/local/bin/
+COPY deploy/rabbitmq/gosu.sh /usr/local/bin/gosu
 # The directories are open to all, because a container may be given any user.
 RUN set -eu; \
     echo 'rabbitmq:x:999:999::/var/lib/rabbitmq:/bin/sh' >>/etc/passwd; \
@@ -19,6 +20,7 @@ RUN set -eu; \
     install -d -o rabbitmq -g rabbitmq /opt/rabbitmq/plugins /usr/lib/rabbitmq/plugins; \
     echo 'brokerd loads no files from here. rabbitmq-plugins list shows what is built in.' >/opt/rabbitmq/plugins/README; \
     ln -s /opt/rabbitmq/plugins /plugins; \
+    ln -s gosu /usr/local/bin/su-exec; \
     cd /opt/rabbitmq/sbin; \
     ln -s brokerd rabbitmq-server; \
     for tool in ctl -diagnostics -plugins -queues -streams -upgrade; do ln -s brokerctl "rabbitmq$tool"; done; \

@@ -1,6 +1,7 @@
 #!/bin/bash
 # Runs the server as the user rabbitmq if the container starts as root. Any other command runs as it is.
 set -eu
+[[ ${1:-} != -* ]] || set -- rabbitmq-server "$@"
 [[ ${1:-} == rabbitmq-server && $EUID == 0 && ${2:--} =~ ^(-|start$) && ! ${2:-} =~ ^(-h|--help)$ ]] || exec "$@"
 as_rabbitmq=(setpriv --reuid rabbitmq --regid rabbitmq --init-groups)
 

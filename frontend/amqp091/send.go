@@ -1,9 +1,11 @@
 package amqp091
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/exchange"
 	"github.com/brokerd/brokerd/amqp/queue"
 	"github.com/brokerd/brokerd/amqp/wire"
 	"github.com/brokerd/brokerd/frontend"
@@ -134,6 +136,11 @@ func (ch *channel) Cancelled(c *frontend.Consumer) {
 
 // Return implements frontend.Confirmer.
 func (ch *channel) Return(_ uint64, r block.Record) {
+	if ch.conn.LikeRabbitMQ() && bytes.Contains(r.Properties, []byte("BCC")) {
+		if without, err := exchange.RemoveBCC(r.Properties); err == nil { // validated at publish
+			r.Properties = without
+		}
+	}
 	ch.conn.Out.AppendOwed(func(b []byte) []byte {
 		b = wire.AppendReturn(b, ch.id, wire.NoRoute, "NO_ROUTE", r.Exchange, r.RoutingKey)
 		b = wire.AppendContentHeader(b, ch.id, wire.ClassBasic, uint64(len(r.Body)), r.Properties)

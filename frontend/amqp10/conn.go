@@ -18,6 +18,7 @@ type conn struct {
 	opts      *Options
 	container string      // likewise
 	refused   bool        // the handshake has failed at the client's open
+	nameless  bool        // that open had no properties
 	opened    atomic.Bool // the server has sent its open
 
 	sessions map[uint16]*session // changed with the outbox locked

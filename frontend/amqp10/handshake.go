@@ -170,6 +170,7 @@ func (c *conn) open(login *wire10.SASLInit) error {
 	if !ok {
 		return failure(invalidField, "the properties of the connection are too large or too deep")
 	}
+	c.nameless = len(properties) == 0
 	loopback := c.Loopback
 	// frontend.RelayedProperty arrives after the login, which may have relied on the address.
 	if c.SetProperties(properties); loopback && !c.Loopback {
@@ -204,6 +205,10 @@ func (c *conn) Goodbye(cause error) {
 	switch {
 	case errors.Is(cause, frontend.ErrClosedByClient):
 		c.send(0, &wire10.End{Connection: true})
+		return
+	case c.refused && c.nameless && c.LikeRabbitMQ():
+		// RabbitMQ only closes the socket. Its Python client, which sends no properties, takes an open
+		// and a close for a lost connection, and reconnects without end.
 		return
 	case c.refused && (own || core):
 		// A close must follow an open. RabbitMQ's Java client reports the cause only if that has a

@@ -231,7 +231,7 @@ func (in *inbound) transfer(t *wire10.Transfer, payload []byte) error {
 func (in *inbound) message(b []byte) error {
 	if in.serve != nil {
 		var m wire10.Message
-		if err := parseMessage(b, &m); err != nil {
+		if _, err := parseMessage(b, &m); err != nil {
 			return err
 		}
 		state, err := in.serve(&m)

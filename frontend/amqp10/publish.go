@@ -8,6 +8,7 @@ import (
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wire10"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/scratch"
 )
@@ -33,16 +34,18 @@ func (k *memo) rest() {
 	}
 }
 
-func parseMessage(b []byte, m *wire10.Message) error {
+// parseMessage returns the bytes to which m refers. They are a sorted copy if the sections are out of
+// order: RabbitMQ's Python client puts an empty body first.
+func parseMessage(b []byte, m *wire10.Message) ([]byte, error) {
 	switch err := wire10.ParseMessage(b, m); {
 	case err != nil:
-		return malformed(err)
+		return nil, malformed(err)
 	case m.Body == nil:
-		return failure(decodeError, "message has no body")
+		return nil, failure(decodeError, "message has no body")
 	case m.Unordered:
-		return failure(decodeError, "the sections of the message are out of order")
+		return parseMessage(wire10.SortSections(b), m)
 	}
-	return checkAnnotations(m.Annotations)
+	return b, checkAnnotations(m.Annotations)
 }
 
 // checkAnnotations refuses the keys that the standard reserves (section 3.2.10).
@@ -55,7 +58,8 @@ func checkAnnotations(annotations wire10.Value) error {
 	return nil
 }
 
-// convert sets in.memo and in.to for a message, and returns the body of its record.
+// convert sets in.memo and in.to for a message, and returns the body of its record. It may
+// overwrite b.
 func (in *inbound) convert(b []byte) (body []byte, err error) {
 	k := &in.memo
 	if k.prefix != nil && len(b) == k.size && bytes.HasPrefix(b, k.prefix) {
@@ -63,7 +67,7 @@ func (in *inbound) convert(b []byte) (body []byte, err error) {
 	}
 	k.prefix = nil
 	var m wire10.Message
-	if err := parseMessage(b, &m); err != nil {
+	if b, err = parseMessage(b, &m); err != nil {
 		return nil, err
 	}
 	if err := in.address(&m); err != nil {
@@ -77,6 +81,9 @@ func (in *inbound) convert(b []byte) (body []byte, err error) {
 	}
 	var r block.Record
 	k.scratch = convert.Wrap(spareScratch.Ready(k.scratch[:0]), b, &m, &r)
+	if m.Data == nil && upgrade.JoinedData.In(in.s.conn.Metadata()) {
+		convert.JoinData(b, &r)
+	}
 	k.properties, k.envelope = r.Properties, r.Envelope
 	if n := len(k.scratch); m.Data != nil && len(r.Body) == len(m.Data) && m.BodyStart+len(m.Body) == len(b) && m.BodyStart < keptScratch {
 		k.scratch = append(k.scratch, b[:len(b)-len(r.Body)]...)

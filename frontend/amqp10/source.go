@@ -26,6 +26,9 @@ func (l *link) openOutbound(a, reply *wire10.Attach) error {
 	if source == nil {
 		return failure(notFound, "a receiving link needs a source: the server keeps none under the link's name")
 	}
+	if s.conn.LikeRabbitMQ() {
+		l.dropInvalidFilters(source)
+	}
 	f, err := parseFilters(source.Filter)
 	l.status.Filters = f.names
 	replies := source.Dynamic && source.Capabilities.Has("rabbitmq:volatile-queue")
@@ -83,7 +86,7 @@ func (o *outbound) openQueue(a *wire10.Attach, f *filters) error {
 	case a.Name == "":
 		return failure(invalidField, "a link needs a name")
 	case c.Access.IsStream(h.ID()):
-		if source.DistributionMode == modeMove {
+		if source.DistributionMode == modeMove && !c.LikeRabbitMQ() {
 			return failure(notImplemented, "stream '%s' keeps its messages, so its distribution-mode is copy", name)
 		}
 		source.DistributionMode = modeCopy
@@ -95,7 +98,12 @@ func (o *outbound) openQueue(a *wire10.Attach, f *filters) error {
 		o.require(func() error { return c.Cluster.CheckRead(name) })
 		return nil
 	case f.selects != nil:
-		return failure(notImplemented, "consumers of '%s' cannot filter: only a stream or a browser (distribution-mode copy) can", source.Address)
+		why := failure(notImplemented, "consumers of '%s' cannot filter: only a stream or a browser (distribution-mode copy) can", source.Address)
+		if !c.LikeRabbitMQ() {
+			return why
+		}
+		o.s.warn(filterIgnored, why)
+		source.Filter, o.status.Filters = wire10.Value{}, nil
 	}
 	if err != nil {
 		return err
@@ -161,13 +169,43 @@ type filters struct {
 	selects    *filter.Filter // compiled from expression
 }
 
+// streamFilter returns the argument of basic.consume that a filter stands for, or "".
+func streamFilter(key, v wire10.Value) string {
+	descriptor, _ := v.Described()
+	return cmp.Or(streamFilters[string(descriptor.Bytes())], streamFilters[string(key.Bytes())])
+}
+
+// dropInvalidFilters takes unknown and malformed filters out of a source, as RabbitMQ does. The client
+// sees in the answer to its attach which ones are in place (section 3.5.3).
+func (l *link) dropInvalidFilters(source *wire10.Terminus) {
+	it := source.Filter.Items()
+	if it.Len() == 0 || it.Len() > 2*maxFilters { // parseFilters refuses that many
+		return
+	}
+	kept, start := wire10.Begin(nil)
+	for it.Len() > 0 {
+		key, v := it.Next(), it.Next()
+		entry := wire10.AppendValue(wire10.AppendValue(nil, key), v)
+		alone, _ := wire10.Begin(nil)
+		_, err := filter.Compile(wire10.Encoded(wire10.EndMap(append(alone, entry...), start)))
+		if err != nil && streamFilter(key, v) == "" {
+			l.s.warn(filterIgnored, failure(invalidField, "%v", err))
+		} else {
+			kept = append(kept, entry...)
+		}
+	}
+	source.Filter = wire10.Encoded(wire10.EndMap(kept, start))
+}
+
+const filterIgnored = "a filter is ignored"
+
 func parseFilters(set wire10.Value) (f filters, err error) {
 	arguments, start := wire10.Begin(nil)
 	others, _ := wire10.Begin(nil)
 	for it := set.Items(); it.Len() > 0; {
 		key, v := it.Next(), it.Next()
 		descriptor, _ := v.Described()
-		switch name := cmp.Or(streamFilters[string(descriptor.Bytes())], streamFilters[string(key.Bytes())]); {
+		switch name := streamFilter(key, v); {
 		case v.Kind() == wire10.Null && descriptor.Kind() == wire10.Null: // no filter (section 3.5.8)
 			continue
 		case len(f.names) == maxFilters || len(key.Bytes()) > block.MaxNameLen:

@@ -27,6 +27,7 @@ func Register(jobs *link.Supervisor) {
 		if err := jobs.Check(u.uris, link.DialOptions{Author: p.Author, VHost: p.VHost}); err != nil {
 			return &cluster.ArgumentError{Entity: upstreamKey, Field: "uri", Want: "a URI that its author may use, but " + err.Error()}
 		}
+		jobs.WarnOfUnknown(p)
 		return nil
 	})
 	jobs.Broker.Authors().CheckParameters(setKey, func(p *meta.Parameter) error {

@@ -85,10 +85,10 @@ func readUpstream(p *meta.Parameter) *upstream {
 // whyDisabled returns why the links to u do not run, or "".
 func (u *upstream) whyDisabled() string {
 	switch {
-	case !u.Enabled():
-		return link.WhyDisabled("federation enable", u.Parameter)
 	case u.err != nil:
 		return u.err.Error()
+	case !u.Enabled():
+		return link.WhyDisabled("federation enable", u.Parameter)
 	}
 	return ""
 }

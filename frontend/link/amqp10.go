@@ -33,8 +33,9 @@ var codes10 = map[string]wire.ReplyCode{
 type conn10 struct {
 	line
 	// These do not change after the handshake.
-	address           string // see DialOptions.Address10
-	frameIn, frameOut uint32 // the largest sizes
+	address           string      // see DialOptions.Address10
+	joinsData         func() bool // see upgrade.JoinedData
+	frameIn, frameOut uint32      // the largest sizes
 	channelMax        uint16
 	idleTimeout       time.Duration // of the broker; 0 for none
 

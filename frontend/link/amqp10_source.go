@@ -129,7 +129,7 @@ func (s *source10) frame(f *wire10.Frame) error {
 	default:
 		s.count++
 		s.lastTag++
-		m := s.message(s.encoded)
+		m := s.message(s.encoded, s.conn.joinsData())
 		if m.Tag = s.lastTag; !s.settled {
 			s.unsettled[m.Tag] = s.delivery.N
 		}
@@ -144,8 +144,9 @@ func (s *source10) frame(f *wire10.Frame) error {
 // become the body: refusing it would stop the link for good.
 var unreadable = (&wire.Properties{DeliveryMode: 2, Type: "amqp-1.0"}).Append(nil)
 
-// message returns an encoded message as a listener of AMQP 1.0 would store it.
-func (s *source10) message(encoded []byte) Message {
+// message returns an encoded message as a listener of AMQP 1.0 would store it. With join it
+// applies convert.JoinData.
+func (s *source10) message(encoded []byte, join bool) Message {
 	var parsed wire10.Message
 	err := wire10.SplitMessage(encoded, &parsed)
 	if err == nil && parsed.Body == nil {
@@ -157,6 +158,9 @@ func (s *source10) message(encoded []byte) Message {
 	}
 	var r block.Record
 	convert.Wrap(nil, encoded, &parsed, &r)
+	if join {
+		convert.JoinData(encoded, &r) // the sections before the body stay valid
+	}
 	name := func(annotation string) string {
 		b := parsed.Annotations.Lookup(annotation).Bytes()
 		return string(b[:min(len(b), block.MaxNameLen)])

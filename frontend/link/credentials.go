@@ -12,7 +12,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/brokerd/brokerd/cluster/auth"
@@ -28,9 +27,12 @@ const maxSecret = 1 << 20
 // bounds, or a vhost of this cluster to which the author has no access. It connects to nothing.
 func (d *Dialer) Check(uris []URI, o DialOptions) error {
 	for _, u := range uris {
-		for _, parameter := range []string{"cacertfile", "certfile", "keyfile", "password_file"} {
-			if _, _, err := d.locate(u, parameter, o); err != nil && u.query.Has(parameter) {
-				return err
+		if err := d.checkFiles(u, o); err != nil {
+			return err
+		}
+		if len(u.unknown()) > 0 || u.query.Has("password") {
+			if err := d.Broker.State().RequireNodes(meta.FeatureLinkQueries); err != nil {
+				return fmt.Errorf("it has a parameter that is not available yet: %w", err)
 			}
 		}
 		// An administrator's import may create the user and the vhost together with the link.
@@ -46,6 +48,39 @@ func (d *Dialer) Check(uris []URI, o DialOptions) error {
 		}
 	}
 	return nil
+}
+
+func (d *Dialer) checkFiles(u URI, o DialOptions) error {
+	for _, parameter := range AllFiles {
+		if _, _, err := d.locate(u, parameter, o); err != nil && u.query.Has(parameter) {
+			return err
+		}
+	}
+	return nil
+}
+
+// WhyUnusable returns Job.Disabled for a disabled link that not even an administrator could enable,
+// because of a file that it names. It returns "" for any other.
+func (d *Dialer) WhyUnusable(p *meta.Parameter) string {
+	if p.Enabled() {
+		return ""
+	}
+	for _, u := range urisOf(p.Value) {
+		if err := d.checkFiles(u, DialOptions{Author: meta.Author{Administrator: true}}); err != nil {
+			return "it cannot be enabled: " + err.Error()
+		}
+	}
+	return ""
+}
+
+// WarnOfUnknown logs the parameters in the URIs of a link that have no effect.
+func (s *Supervisor) WarnOfUnknown(p *meta.Parameter) {
+	for _, u := range urisOf(p.Value) {
+		if names := u.unknown(); len(names) > 0 {
+			s.log.to.Warn("unknown parameters of a URI are ignored", "vhost", p.VHost, p.Component, p.Name,
+				"parameters", fmt.Sprintf("%.200s", strings.Join(names, ", ")))
+		}
+	}
 }
 
 // Identity returns the user of a connection to the local URI u: the one that u names, or else the
@@ -85,8 +120,7 @@ func OwnLogins(a meta.Author, uris []URI) bool {
 // that a parameter names. A link sends its password to any host that its author chooses, so a
 // policymaker gets only the subdirectory of the link's vhost.
 func (d *Dialer) locate(u URI, parameter string, o DialOptions) (dir, name string, err error) {
-	if path := u.query.Get(parameter); o.Author.Administrator && filepath.IsAbs(path) &&
-		slices.ContainsFunc(d.Configured, func(c URI) bool { return c.query.Get(parameter) == path }) {
+	if path := filepath.Clean(u.query.Get(parameter)); d.Configured.allow(o.Author, parameter, path) {
 		if target, err := filepath.EvalSymlinks(path); err == nil { // reading reports a missing file
 			path = target
 		}
@@ -179,7 +213,7 @@ func (d *Dialer) tlsConfig(u URI, o DialOptions) (*tls.Config, error) {
 		key = cert
 	}
 	if cert != nil {
-		pair, err := certs.KeyPair(cert, key, roots, "")
+		pair, err := certs.KeyPair(cert, key, roots, u.query.Get("password"))
 		if err != nil {
 			return nil, fmt.Errorf("certfile and keyfile: %w", err)
 		}

@@ -181,9 +181,7 @@ type Dialer struct {
 	DefaultVHost string // of a local URI without a path
 	SecretsDir   string // holds the files that URIs may name; empty for none
 	Predeclared  bool   // the default of a shovel's src-predeclared and dest-predeclared
-	// Configured are the URIs in the node's configuration. Administrators may name their files too,
-	// by the same parameters.
-	Configured []URI
+	Configured   *Files // may be nil
 	// TLS returns a new configuration with the defaults for amqps URIs. It may be nil.
 	TLS func() (*tls.Config, error)
 

@@ -3,7 +3,6 @@ package link
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
@@ -21,8 +20,7 @@ func Orphans(ctx context.Context, b *cluster.Broker) (list []upgrade.Orphan) {
 		if why == nil {
 			continue
 		}
-		f := ReadFields(p.Component, p.Value)
-		uris := slices.Concat(f.URIs("src-uri"), f.URIs("dest-uri"), f.URIs("uri"))
+		uris := urisOf(p.Value)
 		if len(uris) > 0 && OwnLogins(p.Author, uris) {
 			list = append(list, upgrade.Orphan{Parameter: p, Why: why})
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/wire"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/frontend"
 	"github.com/brokerd/brokerd/internal/socket"
 )
@@ -54,7 +55,8 @@ func (d *Dialer) dialRemote(ctx context.Context, u URI, o DialOptions) (Conn, er
 	}
 	if o.AMQP10 {
 		c = &conn10{line: line{uri: u, socket: socket, stream: stream, tab: tab{budget: d.Budget()}}, address: o.Address10,
-			sessions: make(map[uint16]*session10), begun: make(map[uint16]*session10)}
+			joinsData: func() bool { return d.Broker != nil && d.Broker.Adopted(upgrade.JoinedData) },
+			sessions:  make(map[uint16]*session10), begun: make(map[uint16]*session10)}
 	} else {
 		c = &remoteConn{line: line{uri: u, socket: socket, stream: stream, tab: tab{budget: d.Budget()}}, frameMax: maxFrame,
 			channels: make(map[uint16]*channel), calling: make(chan struct{}, 1)}

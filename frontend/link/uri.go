@@ -8,6 +8,7 @@ import (
 	"math"
 	"net"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -87,11 +88,17 @@ func ParseURI(s string) (URI, error) {
 		}
 		u.Address = net.JoinHostPort(strings.ToLower(p.Hostname()), port)
 	}
-	if u.query, err = url.ParseQuery(p.RawQuery); err != nil {
+	if u.query, err = url.ParseQuery(keyPassword.ReplaceAllStringFunc(p.RawQuery, literally.Replace)); err != nil {
 		return URI{}, errors.New("its query is malformed")
 	}
 	return u, u.checkQuery()
 }
+
+// As in RabbitMQ, + and ; stand for themselves in the parameter password.
+var (
+	keyPassword = regexp.MustCompile(`(^|&)password=[^&]*`)
+	literally   = strings.NewReplacer("+", "%2B", ";", "%3B")
+)
 
 // parameters are the query parameters, with the test of a value. All but password_file are
 // RabbitMQ's.
@@ -106,6 +113,7 @@ var parameters = map[string]func(string) bool{
 	"cacertfile":             given,
 	"certfile":               given,
 	"keyfile":                given,
+	"password":               given, // of the keyfile
 	"password_file":          given,
 	// These apply to AMQP 1.0.
 	"hostname":       given,
@@ -135,12 +143,7 @@ func oneOf(values ...string) func(string) bool {
 func (u URI) checkQuery() error {
 	for _, name := range slices.Sorted(maps.Keys(u.query)) {
 		valid := parameters[name]
-		switch {
-		case name == "password":
-			return errors.New("its parameter password is for an encrypted keyfile, which is not supported")
-		case valid == nil:
-			return fmt.Errorf("its parameter %.40q is unknown", name)
-		case slices.ContainsFunc(u.query[name], func(s string) bool { return !valid(s) }):
+		if valid != nil && slices.ContainsFunc(u.query[name], func(s string) bool { return !valid(s) }) {
 			return fmt.Errorf("its parameter %s has an invalid value", name)
 		}
 	}
@@ -151,6 +154,11 @@ func (u URI) checkQuery() error {
 		return errors.New("with keyfile it needs certfile")
 	}
 	return nil
+}
+
+// unknown returns the parameters that are ignored, as RabbitMQ ignores those that it does not know.
+func (u URI) unknown() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(u.query)), func(name string) bool { return parameters[name] != nil })
 }
 
 // number returns a numeric parameter.

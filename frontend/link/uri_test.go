@@ -47,9 +47,9 @@ func TestParseURI(t *testing.T) {
 		"amqp://u:secret":                      "malformed",
 		"amqp://host:70000":                    "port",
 		"amqp://host/a/b":                      "%2F",
-		"amqp://host?heartbeet=1":              `"heartbeet" is unknown`,
+		"amqp://host?heartbeet=1":              "host:5672",
 		"amqp://host?frame_max=1":              "frame_max",
-		"amqp://host?password=secret":          "encrypted",
+		"amqp://host?password=secret":          "host:5672",
 		"amqp://u:secret@host?password_file=f": "no password",
 	} {
 		u, err := ParseURI(text)

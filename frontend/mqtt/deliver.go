@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"bytes"
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/convert"
 	"github.com/brokerd/brokerd/amqp/wiremqtt"
@@ -67,6 +68,9 @@ func (c *conn) deliver(m *convert.MQTTMessage, d delivery, w transport.Waker) bo
 func (c *conn) send(m *convert.MQTTMessage, d delivery, buffer *block.Buffer) bool {
 	p := wiremqtt.Publish{Message: m.Message, ID: d.id, Dup: d.dup && d.qos > 0}
 	p.QoS, p.Retain = d.qos, d.retain
+	if bytes.IndexByte(p.Topic, '.') >= 0 {
+		p.Topic = c.shownTopic(p.Topic)
+	}
 	var scratch [32]byte
 	more, expired := append(wiremqtt.Properties(scratch[:0]), d.identifiers...), false
 	if m.Deadline != 0 {
@@ -85,7 +89,7 @@ func (c *conn) send(m *convert.MQTTMessage, d delivery, buffer *block.Buffer) bo
 	}
 	const aliasSize = 5 // the property, and a byte more for each of two lengths
 	if c.aliasMax > 0 && size+aliasSize <= c.maxPacket {
-		alias, known := c.aliasOf(m.Topic)
+		alias, known := c.aliasOf(p.Topic)
 		if alias != 0 {
 			more = more.AddNumber(wiremqtt.TopicAlias, uint32(alias))
 		}

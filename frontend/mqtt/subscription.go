@@ -172,6 +172,23 @@ func (c *conn) match(r *block.Record, m *convert.MQTTMessage) (d delivery, wante
 	return d, wanted
 }
 
+// shownTopic returns the name under which the client gets a topic with dots. RabbitMQ turns them
+// into slashes. Client libraries discard a message whose topic does not match the filter, so the
+// dots stay where a filter needs them. The outbox must be locked.
+func (c *conn) shownTopic(published []byte) []byte {
+	rules := c.Hub().Rules()
+	if !rules.LikeRabbitMQ {
+		return published
+	}
+	slashed, fits := rules.KeyTopic(published), false
+	c.subscriptions.match(slashed, 0, 0, func(*subscription) { fits = true })
+	c.subscriptions.match(published, 0, 0, func(s *subscription) { fits = fits && wiremqtt.Match(s.filter, slashed) })
+	if !fits {
+		return published
+	}
+	return slashed
+}
+
 // covers reports whether the filter of s matches a record.
 func (c *conn) covers(s *subscription, r *block.Record) bool {
 	var room [block.MaxNameLen]byte

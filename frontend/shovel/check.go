@@ -36,6 +36,7 @@ func check(links *link.Supervisor, p *meta.Parameter) error {
 				Want: "a destination from which messages do not come back to the source"}
 		}
 	}
+	links.WarnOfUnknown(p)
 	return nil
 }
 

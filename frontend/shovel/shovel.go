@@ -63,7 +63,8 @@ func (pl *planner) newJob(p *meta.Parameter) link.Job {
 	// Setting the same value again restarts the shovel, as in RabbitMQ.
 	j := link.Job{Key: link.Key{VHost: p.VHost, Name: p.Name}, Revision: fmt.Sprint(p.Revision),
 		Author: p.Author, OwnLogins: link.OwnLogins(p.Author, slices.Concat(s.source.uris, s.destination.uris)),
-		Disabled: link.WhyDisabled("shovels enable", p), RetryDelay: s.retryDelay, Details: s.details(), Run: s.run, Leave: s.leave,
+		Disabled:   cmp.Or(pl.links.WhyUnusable(p), link.WhyDisabled("shovels enable", p)),
+		RetryDelay: s.retryDelay, Details: s.details(), Run: s.run, Leave: s.leave,
 		Event: "shovel.worker", About: slices.Concat([]string{"name", p.Name}, s.source.about("src_"), s.destination.about("dest_"))}
 	if err != nil {
 		j.Disabled = "it starts once a valid definition is set with brokerctl parameters set: " + err.Error()

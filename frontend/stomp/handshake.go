@@ -68,16 +68,14 @@ func (c *conn) connect() error {
 	}
 	c.session = "session-" + rand.Text()[:22]
 	c.SetProperties(wire.Table{{Name: "product", Value: wire.String("STOMP client")}, {Name: "session_id", Value: wire.String(c.session)}})
-	vhost := cmp.Or(string(c.frame.Get("host")), c.opts.VHost)
-	if len(vhost) > math.MaxUint8 {
+	if len(c.vhostName()) > math.MaxUint8 {
 		return fatal(badConnect, "The header 'host' is longer than 255 bytes")
 	}
-	c.LoginFor(vhost, "")
-	if err := c.login(); err != nil {
+	if err := c.loginEitherWay(); err != nil {
 		return err
 	}
 	c.StartMonitor(receive)
-	if err := c.open(vhost); err != nil {
+	if err := c.open(c.vhostName()); err != nil {
 		return err
 	}
 	if c.ch, err = c.OpenChannel(1, c); err != nil {
@@ -97,7 +95,26 @@ func (c *conn) connect() error {
 	return nil
 }
 
+func (c *conn) vhostName() string { return cmp.Or(string(c.frame.Get("host")), c.opts.VHost) }
+
+// loginEitherWay serves clients that follow the standard, and then those that escape the headers of
+// CONNECT, as RabbitMQ expects.
+func (c *conn) loginEitherWay() error {
+	if !c.LikeRabbitMQ() {
+		return c.login()
+	}
+	if c.Metadata().VHost(c.vhostName()) == nil && c.frame.UnescapeHeaders() {
+		return c.login()
+	}
+	err := c.login()
+	if err != nil && c.frame.UnescapeHeaders() {
+		return c.login()
+	}
+	return err
+}
+
 func (c *conn) login() error {
+	c.LoginFor(c.vhostName(), "")
 	login, passcode := c.frame.Get("login"), c.frame.Get("passcode")
 	mechanism, user, password := "PLAIN", string(login), string(passcode)
 	switch o := c.opts; {

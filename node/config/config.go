@@ -120,8 +120,9 @@ type AMQP struct {
 	Mechanisms       []string // of SASL, at least one
 	Product          string   // server property
 	Version          string   // server property
-	ChannelMax       uint16   // at least 1
-	FrameMax         uint32   // at least 4096
+	LikeRabbitMQ     bool
+	ChannelMax       uint16 // at least 1
+	FrameMax         uint32 // at least 4096
 	Heartbeat        time.Duration
 	HandshakeTimeout time.Duration
 	ConsumerTimeout  time.Duration // 0 switches it off

@@ -29,12 +29,10 @@
       why: 'there is a fourth, [`block-publish`](quotas.md#blocking-queues)'
       matches:
         - '^row invalid x-overflow: .*invalid_overflow\\"" => .*invalid_overflow: want drop-head, reject-publish, reject-publish-dlx or block-publish\\""$'
-    - subject: invalid `x-queue-master-locator` or `x-consumer-timeout`, or an `x-delivery-limit` that is not an integer
+    - subject: an invalid value of an argument that RabbitMQ does not check, such as `x-consumer-timeout`
       rabbitmq: accepted
-      brokerd: '406'
+      brokerd: 406, but a warning in RabbitMQ mode and in definitions. The bounds of deduplication, brokerd's own arguments and those of `basic.consume` always give 406
       why: mistakes should be reported
-      matches:
-        - '^row classic with x-(queue-master-locator|consumer-timeout): ok => 406$'
     - subject: '`mandatory` direct reply to a requester that has cancelled'
       rabbitmq: dropped
       brokerd: returned with 312
@@ -158,10 +156,12 @@
       why: each decoded value uses about 100 bytes of memory
     - subject: '`BCC` header in `basic.return`'
       rabbitmq: removed
-      brokerd: kept
+      brokerd: the same in RabbitMQ mode; otherwise kept
       why: the publisher can send the returned message again as it is
-      matches:
-        - '^amqp091 return\S*\.BCC\[0\]: - =>'
+    - subject: a client without heartbeats that reads nothing
+      rabbitmq: is disconnected after 30 s
+      brokerd: stays; in RabbitMQ mode only if it [holds up no other consumer](rabbitmq-mode.md#what-clients-see)
+      why: what was sent without acknowledgement would be lost
     - subject: a client that stops within a message for 5 s while others wait for memory
       rabbitmq: stays connected
       brokerd: is closed with 506
@@ -230,21 +230,16 @@
         - '^amqp10 classic from amqp10\S*\.annotations\.:x-(message|correlation)-id: \S+ => -$'
         - '^amqp10 classic from amqp10\S*\]\.(message|correlation)-id: - => ("i+"|bytes"\\x00\\xff")$'
         - '^amqp10 classic from mqtt\S*\]\.correlation-id: - => bytes"\\x00\\xff"$'
-    - subject: a body of several data sections
-      rabbitmq: joined for other protocols
-      brokerd: the encoded sections, with the type `amqp-1.0`
-      why: the body is stored once, and 1.0 readers get it byte for byte
+    - subject: a body of several data sections, for 1.0 after a link over 0-9-1
+      rabbitmq: is one section
+      brokerd: keeps its sections if the link is local
+      why: 1.0 readers get the body byte for byte
       matches:
-        - '^(amqp091|http|stomp|mqtt) \w+ from (amqp10|stream)\S*\.([bB]ody|payload): .* => (bytes)?"\\x00Su'
-        - '^(amqp091|http|stomp|mqtt) \w+ from (amqp10|stream)\S*\.(payload_bytes|content-length): "?\d+"? => "?\d+"?$'
-        - '^(amqp091|http|stomp|mqtt) \w+ from (amqp10|stream)\S*\.([tT]ype|content-type): (-|"text/plain") => "(amqp-1.0|message/vnd.rabbitmq.amqp)"$'
         - '^amqp10 classic from amqp10\S*\.data(0: .*more" =>|0: .*CRC.* => .*CRC|1: - => bytes"more"$)'
     - subject: a string or binary value of 1.0, for MQTT
       rabbitmq: the encoded section
-      brokerd: the plain value
+      brokerd: the same in RabbitMQ mode; otherwise the plain value
       why: devices have no decoder for AMQP
-      matches:
-        - '^mqtt \w+ from amqp10\S*\.(payload: "\\x00Sw.* =>|format: - => 1$|content-type: "message/vnd.rabbitmq.amqp" =>)'
     - subject: delivery mode of a transient message
       rabbitmq: '1 or absent, depending on the queue type; STOMP gets `persistent:1`'
       brokerd: as published; STOMP gets no `persistent`
@@ -297,6 +292,7 @@
       brokerd: the footer is a header; no `x-basic-type`
       why: the body holds only the body
       matches:
+        - '^(http|stomp) \w+ from (amqp10|stream)\S*\.(payload_bytes|content-length): "?\d+"? => "?\d+"?$'
         - '^(amqp091|http|stomp|mqtt) \w+ from (amqp10|stream)\S*\.([bB]ody|payload): (bytes)?"\\x00S[vw].*(\\x00Sx|CRC).* => (bytes)?"\\x00S[vw]'
         - '^amqp10 classic from amqp10\S*\.(annotations\.:x-basic-type: "amqp-1.0"|footer\.:x-sum: int\(1\)) => -$'
 
@@ -396,7 +392,7 @@
       protects: 'a limit: the length of the queue'
     - subject: the default delivery limit of 20
       rabbitmq: counts `basic.nack` and `basic.recover`
-      brokerd: 'does not count them, although `x-delivery-count` and an explicit limit do. With `queue.quorum_requeue: back`, a message that RabbitMQ would drop for them moves to the back'
+      brokerd: 'counts them only in RabbitMQ mode, in a queue with a dead letter exchange. `x-delivery-count` and an explicit limit always do. With `queue.quorum_requeue: back`, a message that RabbitMQ would drop for them moves to the back'
     - subject: a server-named queue when the default type is `quorum`
       rabbitmq: '406'
       brokerd: created as a classic queue
@@ -690,7 +686,10 @@
   rows:
     - subject: a filter that cannot be obeyed
       rabbitmq: delivers every message
-      brokerd: refuses the attach
+      brokerd: the same in RabbitMQ mode, with a warning, unless it is a stream's offset or filter value; otherwise refuses the attach
+    - subject: a refused vhost
+      rabbitmq: the socket closes after 3 s
+      brokerd: '`open`, and `close` with the cause. In RabbitMQ mode, the socket of a client without properties just closes'
     - subject: '`distribution-mode` `copy`'
       rabbitmq: consumes
       brokerd: browses
@@ -759,7 +758,7 @@
     - rabbitmq: '`persistent:false` also makes a new `/queue/NAME` exclusive'
       brokerd: 'only `durable:false` does'
     - rabbitmq: backslash escapes also apply in CONNECT and in version 1.0
-      brokerd: they do not, as the specification says
+      brokerd: they do not, as the specification says. RabbitMQ mode tries them in a CONNECT that fails without
     - rabbitmq: a connection stays open after a failed CONNECT
       brokerd: it is closed
 
@@ -824,6 +823,9 @@
     - subject: a user with only the tag `monitoring`
       rabbitmq: can delete shovels and read their passwords
       brokerd: cannot
+    - subject: files in a URI
+      rabbitmq: any that the node can read
+      brokerd: 'those [that the operator has named](#uris)'
     - subject: static shovels in `advanced.config`
       rabbitmq: run on each node that has them
       brokerd: become parameters of the default vhost by `links.shovels`, so each runs once in the cluster; their files may be outside `links.secrets_dir`. Only administrators read or change them, and see no passwords. Exports leave them out, as in RabbitMQ. If a dynamic shovel has the name, ` (static)` is appended
@@ -918,7 +920,7 @@
   rows:
     - subject: a dot in a published topic
       rabbitmq: is delivered as `/`
-      brokerd: is kept between MQTT clients
+      brokerd: is kept between MQTT clients; in RabbitMQ mode only for shared subscriptions, and where the subscriber's filter would not match otherwise
       matches:
         - '^mqtt session from mqtt\S*\.topic: '
     - subject: a transient message of another protocol, for a persistent session

@@ -67,7 +67,7 @@ func (g *generator) showDeclarations() {
 		kind, key string
 		value     any
 	}{
-		{"classic", "x-delivery-limit", 3}, {"classic", "x-queue-master-locator", "odd"}, {"classic", "x-consumer-timeout", "soon"},
+		{"classic", "x-delivery-limit", 3},
 		{"quorum", "x-max-priority", 5}, {"quorum", "x-queue-mode", "lazy"},
 	} {
 		g.differOn(d.kind+" with "+d.key, func(ch *amqp.Channel, q string) any { return declare(ch, q, d.kind, amqp.Table{d.key: d.value}) })

@@ -189,8 +189,8 @@ func badMessages(s amqp10Site) {
 		s.fails(err, want)
 	}
 	for want, m := range map[string][]byte{
-		"no body": []byte("\x00\x53\x70\x45"), "out of order": append(data("a"), "\x00\x53\x70\x45"...),
-		"count": []byte("\x00\x53\x77" + hugeList), "deeper": []byte("\x00\x53\x77" + deepList()),
+		"no body": []byte("\x00\x53\x70\x45"),
+		"count":   []byte("\x00\x53\x77" + hugeList), "deeper": []byte("\x00\x53\x77" + deepList()),
 		"begin with x-":       must((&amqp.Message{Value: 1, Annotations: amqp.Annotations{"key": 1}}).MarshalBinary()),
 		"unauthorized-access": must((&amqp.Message{Value: 1, Properties: &amqp.MessageProperties{UserID: make([]byte, 300)}}).MarshalBinary()),
 	} {

@@ -38,7 +38,7 @@ var Replaced = []struct {
 	{Names: "list_deprecated_features check_if_any_deprecated_features_are_used", Done: true, answer: "no features are deprecated"},
 	{Names: "certificates", answer: "brokerctl nodes show lists the certificates, check_certificate_expiration looks at their dates"},
 	{Names: "cipher_suites list_ciphers list_hashes", answer: "the ciphers are those that Go considers safe: amqp.tls.min_version chooses the oldest version of TLS"},
-	{Names: "encode decode encrypt_conf_value decrypt_conf_value", example: "secret", answer: "values in the configuration are not encrypted: give secrets as environment variables, or in a file that only brokerd may read"},
+	{Names: "encode decode encrypt_conf_value decrypt_conf_value", example: "secret", answer: "RabbitMQ mode reads values that RabbitMQ has encrypted, but makes none: give secrets as environment variables, or in a file that only brokerd may read"},
 	{Names: "command_line_arguments os_env", answer: "brokerctl environment shows all settings, brokerd config print where they come from"},
 	{Names: "list_network_interfaces resolve_hostname resolver_info", answer: "ask the system of the node: ip address, getent hosts"},
 	{Names: "enable_auth_attempt_source_tracking disable_auth_attempt_source_tracking",

@@ -18,6 +18,8 @@ func (t *translator) parseErlang(path, text string) {
 	if err != nil {
 		t.fail(file, "%v", err)
 	}
+	t.readDecoder(x)
+	t.decryptTerms(file, "", &x)
 	for _, item := range x.items {
 		if application, settings, ok := item.pair(); ok && settings.kind == list {
 			t.flatten(file, application, settings)

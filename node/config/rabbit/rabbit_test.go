@@ -80,7 +80,7 @@ var meanings = []struct {
 	given given
 	want  string // key=value, separated by spaces; without "notes" there must be none
 }{
-	{nil, "amqp.listen=:5672 http.listen=:15672 http.insecure=true metrics.listen=:15692 loopback_users= node.name=rabbit@b cluster.listen= queue.quorum_requeue=back queue.strict_policies=true queue.quorum_priorities=two"},
+	{nil, "amqp.listen=:5672 http.listen=:15672 http.insecure=true metrics.listen=:15692 loopback_users= node.name=rabbit@b cluster.listen= queue.quorum_requeue=back amqp.like_rabbitmq=true queue.strict_policies=true queue.quorum_priorities=two"},
 	{pod("q-1-7.s.ns", sizeHintKey+" = 2"), "cluster.initial=q-1-0.s.ns:1,q-1-1.s.ns:1 cluster.discover=s.ns:1 cluster.target_size=2"},
 	{pod("q-5", "cluster_formation.k8s.ordinal_start = 4;cluster_formation.k8s.cert_path = c"),
 		"cluster.initial=q-4:1,q-5:1,q-6:1 cluster.discover=q-5:1 cluster.target_size=0 notes=cluster_formation.k8s.cert_path"},

@@ -16,6 +16,7 @@ var locators = map[string]string{"client-local": "client-local", "balanced": "ba
 
 // translate takes all entries that do not depend on which node this is.
 func (t *translator) translate() {
+	t.set("amqp.like_rabbitmq", "true", nil)
 	t.set("queue.quorum_priorities", "two", nil)
 	t.set("queue.quorum_requeue", "back", nil)
 	t.set("queue.strict_policies", "true", nil)

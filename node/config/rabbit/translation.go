@@ -59,6 +59,7 @@ type translator struct {
 	entries  map[string]*entry
 	files    int // read so far
 	problems config.Errors
+	decoder  *decoder // nil without config_entry_decoder
 
 	enabled        []string // plugins
 	shovels        []config.Shovel
@@ -86,6 +87,7 @@ func readWithout(h Host, o omissions) (*Translation, error) {
 	t.omissions = o
 	t.readEnvFile()
 	t.readFiles()
+	t.decryptEntries()
 	t.readVariables()
 	names, from := t.enabledPlugins()
 	t.enabled = names
@@ -105,6 +107,7 @@ func Convert(h Host, files ...string) (*Translation, error) {
 	for _, path := range files {
 		t.readConfig(path)
 	}
+	t.decryptEntries()
 	t.respellWebTLS()
 	t.translate()
 	port := t.distPort(defaultDistPort)

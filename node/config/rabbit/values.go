@@ -137,7 +137,7 @@ func urlPath(s string) (string, error) {
 // credential refuses what would otherwise become a password that stands in the file.
 func credential(s string) (string, error) {
 	if strings.HasPrefix(s, "encrypted:") {
-		return "", errors.New("encrypted values cannot be read")
+		return "", errors.New("an encrypted value needs " + decoderKey + " in advanced.config")
 	}
 	return s, nil
 }

@@ -78,13 +78,25 @@ func (t *translator) readVariables() {
 // retired are variables of old images that guard something. The official image refuses them too.
 var retired = regexp.MustCompile(`^RABBITMQ_(DEFAULT_(USER|PASS)_FILE|(MANAGEMENT_)?SSL_((CA)?CERTFILE|KEYFILE|DEPTH|VERIFY|FAIL_IF_NO_PEER_CERT))$`)
 
+// replacement returns the lines of rabbitmq.conf that do what a retired variable did.
+func replacement(v *entry) string {
+	name := strings.ToLower(strings.TrimPrefix(v.key, prefix))
+	if option, ok := strings.CutPrefix(name, "management_ssl_"); ok {
+		return "management.ssl." + option + " = " + v.value + " and management.ssl.port = 15671"
+	}
+	if option, ok := strings.CutPrefix(name, "ssl_"); ok {
+		return "ssl_options." + option + " = " + v.value + " and listeners.ssl.default = 5671"
+	}
+	return strings.TrimSuffix(name, "_file") + " = the content of that file"
+}
+
 func (t *translator) leftVariables() {
 	t.variable("RABBITMQ_HOME") // the image sets it for Dockerfiles
 	for _, v := range sorted(t.env) {
 		switch {
 		case v.taken || !strings.HasPrefix(v.key, prefix):
 		case retired.MatchString(v.key):
-			t.fail(v, "not read, as in RabbitMQ 4: put the setting into rabbitmq.conf and remove the variable")
+			t.fail(v, "not read, as in RabbitMQ 4: remove the variable, and put into rabbitmq.conf: %s", replacement(v))
 		default:
 			t.note(v, noMeaning)
 		}

@@ -1,0 +1,47 @@
+package rabbit
+
+import (
+	"fmt"
+	"slices"
+)
+
+// listenerLabels are RabbitMQ's names for the plain and the TLS listeners of a section.
+var listenerLabels = []struct{ section, plain, secure string }{
+	{"mqtt", "MQTT TCP", "MQTT TLS"},
+	{"stomp", "STOMP TCP", "STOMP TLS"},
+	{"stream", "Stream TCP", "Stream TLS"},
+	{"amqp", "TCP", "TLS (SSL)"},
+}
+
+// StartupLines returns the lines of RabbitMQ's log for which test containers and scripts wait. addrs
+// returns the open listeners of a section.
+func StartupLines(h Host, addrs func(section string, secure bool) []string) (lines []string) {
+	add := func(label string, addresses []string) {
+		for _, address := range addresses {
+			lines = append(lines, fmt.Sprintf("started %s listener on %s", label, address))
+		}
+	}
+	for _, l := range listenerLabels {
+		add(l.plain, addrs(l.section, false))
+		add(l.secure, addrs(l.section, true))
+	}
+	n := countPlugins(h)
+	return append(lines, fmt.Sprintf("Starting broker... completed with %d plugins.", n),
+		fmt.Sprintf("Server startup complete; %d plugins started.", n))
+}
+
+// countPlugins counts the listed plugins, and those with a port or for HTTP that they depend on.
+func countPlugins(h Host) int {
+	listed, _ := ListedPlugins(h) // the node has started with that list
+	all := slices.Clone(listed)
+	for _, plugin := range BuiltIn {
+		if Enabled(listed, plugin) && !Enabled(nil, plugin) {
+			all = append(all, plugin)
+		}
+	}
+	if Enabled(listed, management) || Enabled(listed, prometheus) {
+		all = append(all, "rabbitmq_management_agent", "rabbitmq_web_dispatch")
+	}
+	slices.Sort(all)
+	return len(slices.Compact(all))
+}
