@@ -51,6 +51,8 @@ const (
 	erased  // by a user who wants nothing kept
 )
 
+func (c cause) isLoss() bool { return c != deleted && c != erased }
+
 var causeTexts = map[cause]string{
 	lostQueue:    "the primary has lost the queue",
 	lostMessages: "the primary has lost messages of the queue",

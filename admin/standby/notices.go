@@ -70,7 +70,7 @@ func (f *follower) recordFor(n meta.Notice) (kept, bool) {
 	}
 	was, isKept := f.kept[c.ID]
 	copied := n.Queue != 0 && n.Queue <= f.pair.Known // c is, or stands in for, the copy of n.Queue
-	unwanted := isKept && was.Cause >= deleted
+	unwanted := isKept && !was.Cause.isLoss()
 	loss := kept{Copy: c.ID, Source: n.Queue, Cause: lostMessages, Apart: was.Apart}
 	erasure := kept{Copy: c.ID, Stage: released, Cause: erased, Apart: true}
 	switch n.Kind {

@@ -62,11 +62,11 @@ func (f *follower) tenantTest(state *meta.State, h *history) func(own, its *meta
 		twins[o.Their.identity()] = o.Own.identity()
 	}
 	return func(own, its *meta.VHost) bool {
-		if twin, ok := twins[own.Identity()]; ok {
-			return twin == its.Identity() && (known == 0 || its.ID <= known)
-		}
-		if known != 0 {
+		if known != 0 { // an origin from before a switchover may be outdated
 			return its.ID <= known
+		}
+		if twin, ok := twins[own.Identity()]; ok {
+			return twin == its.Identity()
 		}
 		// An earlier release has only names. A cluster that has never had a queue has nothing to leak.
 		return !h.Proven || state.LastID() == 0

@@ -67,7 +67,7 @@ func (s *Service) receive(ctx context.Context, r *request) (map[uint64]*receipt,
 	case opAdopt:
 		work = adopt
 	case opProbe:
-		work, limit = probe, 4*readers
+		work, limit = probe, s.readers()*s.readers()
 	}
 	for id := range r.Parcels {
 		receipts[id] = new(receipt)

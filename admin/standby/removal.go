@@ -46,7 +46,7 @@ func (f *follower) makeRoom(ctx context.Context, r *round, own *meta.State) erro
 			continue
 		}
 		obsolete = append(obsolete, c)
-		if k.Cause < deleted && f.defs.AnyQueue(c.VHost, c.Name) != nil { // its messages are copied anew
+		if k.Cause.isLoss() && f.defs.AnyQueue(c.VHost, c.Name) != nil { // its messages are copied anew
 			f.pair.forgetInstant()
 		}
 	}

@@ -71,7 +71,7 @@ func (f *follower) suspectAll(theirs *meta.State) (list []kept) {
 		if q := theirs.AnyQueue(c.VHost, c.Name); q != nil {
 			k.Source = q.ID
 		}
-		if c.Lasts(meta.ThroughStandby) && k.Cause < deleted {
+		if c.Lasts(meta.ThroughStandby) && k.Cause.isLoss() {
 			list = append(list, k)
 		}
 	}
@@ -91,10 +91,25 @@ func (f *follower) leaveBranch(ctx context.Context) error {
 // fork is copied anew.
 func (f *follower) joinBranch(ctx context.Context) error {
 	p := f.pair
+	p.forgetInstant()
+	if err := f.s.store(ctx, p); err != nil {
+		return err
+	}
+	// The primary may have an earlier tenant under such a name.
+	own := f.s.broker.State()
+	twins := twinsOf(own, p.Partner)
+	var later []meta.Entity
+	for v := range own.VHosts() {
+		if _, shared := twins[v.Identity()]; !shared {
+			later = append(later, v)
+		}
+	}
+	if err := f.removeAll(ctx, new(round), later); err != nil {
+		return err
+	}
 	p.Known = min(p.Known, f.history.shared())
 	p.Seen, p.Branch, p.Mark, p.Report.Error = p.Branch, meta.StateHash{}, 0, ""
 	p.CutKnown = min(p.CutKnown, p.Known)
-	p.forgetInstant()
 	f.reportKept()
 	return f.s.store(ctx, p)
 }

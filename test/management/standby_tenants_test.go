@@ -53,7 +53,10 @@ func TestFormerPrimaryGivesNextTenantNothing(t *testing.T) {
 		a.must(err)
 		a.equal("the rescue names the detour", strings.Contains(r.String(), "twice.rescued-1"), true)
 		a.must(a.tryFollow(""))
+		rescued := b.state().VHostIdentity("twice.rescued-1")
 		a.takeOver(b)
+		b.awaitCopy()
+		b.equal("the new standby keeps its vhost", b.state().HasVHost(rescued), true)
 		a.equal("orders", a.orders(), "map[recreated:1 same:1 twice:1 twice.rescued-1:1]")
 		a.equal("the next tenant's undo", a.undoable("recreated"), "[]")
 		a.equal("the same tenant has its undo", len(a.undoable("same")) > 0, true)
@@ -74,6 +77,24 @@ func TestHandBackGivesNextTenantNothing(t *testing.T) {
 		b.handBack(2)
 		b.takeOver(a)
 		b.equal("orders", b.orders(), "map[shop:1 shop.rescued-1:2]")
+	})
+}
+
+func TestRevivedTenantGetsNothingOfTheNext(t *testing.T) {
+	testwait.Long(t)
+	simulate(t, func(t *testing.T) {
+		a, b := startSource(t, 1, lastingConfig), startSite(t, 1, lastingConfig)
+		a.order("shop")
+		b.follow(a)
+		older := a.snapshot(a.Nodes[0])
+		a.ok(a.admin.DeleteVHost(a.ctx, &adminv1.DeleteVHostRequest{Name: "shop"}))
+		a.order("shop")
+		b.awaitCopy()
+		a.ok(a.admin.DeleteQueue(a.ctx, &adminv1.DeleteQueueRequest{Vhost: "shop", Name: "orders"}))
+		b.await("the deleted queue in undo", func(*adminv1.Standby) bool { return len(b.undoable("shop")) == 1 })
+		a.startFrom(a.Nodes[0], older)
+		b.handBack(0)
+		b.equal("the first tenant's undo", b.undoable("shop"), "[]")
 	})
 }
 
