@@ -102,7 +102,7 @@ func chosenFaults(t *testing.T) (kinds []FaultKind) {
 	if *only == "" {
 		return all
 	}
-	if *disks && !*alone {
+	if *disks && !*alone && !*grouped {
 		all = append(all, LagFaults()...)
 	}
 	for name := range strings.SplitSeq(*only, ",") {

@@ -5,6 +5,7 @@ package chaos
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -15,17 +16,19 @@ import (
 
 // A disk lags for between these times before the power fails. A longer lag would make its node give up
 // the lead.
-const minLag, maxLag = 300 * time.Millisecond, 2500 * time.Millisecond
+const minLag, maxLag = 300 * time.Millisecond, 4 * time.Second
 
-// aimAtLeader gives f a node that leads a replicated queue. After earlier faults, the planned one may
-// lead none.
+// aimAtLeader gives f a node that leads a quorum queue, once that confirms messages again. After earlier
+// faults, the planned node may lead none.
 func (n *nemesis) aimAtLeader(ctx context.Context, f *Fault) error {
-	queues := slices.DeleteFunc(slices.Clone(n.stable), func(name string) bool { return !replicated(name) })
-	rng := newSource(uint64(f.At), 'l')
+	name, began := keptQueue(places(true)[f.Node]), n.history.Now()
+	f.Queue = name
 	ctx, cancel := context.WithTimeout(ctx, healTime)
 	defer cancel()
 	return retry(ctx, func() error {
-		name := queues[rng.IntN(len(queues))]
+		if n.confirmedSince(began, name) == 0 {
+			return fmt.Errorf("queue %s confirms nothing", name)
+		}
 		return n.nodes[f.Node].ask(func(conn *grpc.ClientConn) error {
 			list, err := adminv1.NewMemberServiceClient(conn).ListMembers(ctx, &adminv1.ListMembersRequest{Vhost: "/", Name: name})
 			if err != nil {
@@ -57,14 +60,32 @@ func (n *nemesis) cutPowerInLag(f Fault, nodes ...*node) error {
 		return err
 	}
 	began := n.history.Now()
-	time.Sleep(rng.between(minLag, maxLag))
-	err = cutNow(rng, nodes, release)
-	confirmed := 0
+	time.Sleep(rng.between(minLag, maxLag/2))
+	for n.confirmedSince(began, f.Queue) == 0 && time.Duration(n.history.Now()-began) < maxLag { // on a busy machine
+		time.Sleep(retryPause)
+	}
+	n.say(fmt.Sprintf("%s has confirmed %d messages while its leader's disk lagged", f.Queue, n.confirmedSince(began, f.Queue)))
+	return cutNow(rng, nodes, release)
+}
+
+// confirmedSince counts the confirmed messages of a queue that were published after a time.
+func (n *nemesis) confirmedSince(began int64, queue string) (count int) {
 	for _, op := range n.history.Ops() {
-		if op.Kind == Publish && op.Outcome == OK && op.Start > began && op.Node == f.Node && replicated(op.Name) {
-			confirmed++
+		if op.Kind == Publish && op.Outcome == OK && op.Start > began && op.Name == queue {
+			count++
 		}
 	}
-	n.say(fmt.Sprintf("node %d has confirmed %d replicated messages while its disk lagged", f.Node, confirmed))
-	return err
+	return count
+}
+
+// startQuorumPublishers starts clients that go on while a disk lags. The usual ones soon wait for a
+// classic queue on that disk.
+func (w *workers) startQuorumPublishers() {
+	all := places(true)
+	for _, n := range w.nodes {
+		p := &publisher{w: w, s: w.session("quorum-publisher", n), rng: w.rng(uint64(8000 + n.index)), next: func(rng *rand.Rand) Op {
+			return Op{Name: keptQueue(all[rng.IntN(len(all))])}
+		}}
+		w.done.Go(p.run)
+	}
 }

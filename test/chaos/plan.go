@@ -46,7 +46,7 @@ const (
 	Freeze     FaultKind = "freeze"      // writes to the node's disk hang
 	DiskErrors FaultKind = "disk-errors" // writes to the node's disk fail
 
-	// Before these, the syncs of a node that leads a replicated queue hang for up to a few seconds.
+	// Before these, the syncs of a node that leads a quorum queue hang for up to a few seconds.
 	LaggingCut      FaultKind = "lagging-power-cut" // PowerCut of that node
 	LaggingBlackout FaultKind = "lagging-blackout"
 
@@ -119,6 +119,7 @@ type Fault struct {
 	Delay time.Duration `json:"delay,omitempty"` // of Slow, in each direction
 	Rate  int           `json:"rate,omitempty"`  // of Narrow: KB/s in each direction
 	Files string        `json:"files,omitempty"` // of Damage and DamageBehind: a folder of the data directory
+	Queue string        `json:"queue,omitempty"` // of LagFaults, once they begin: a queue that Node leads
 }
 
 func (f Fault) String() string {

@@ -56,6 +56,9 @@ func (o *Options) usesQueues() bool {
 // usesBacklogs reports whether clients also fill the queues of startBacklogs.
 func (o *Options) usesBacklogs() bool { return o.Disks && !o.QuorumOnly }
 
+// hasLags reports whether the round has some of LagFaults.
+func (o *Options) hasLags() bool { return slices.ContainsFunc(o.Faults, FaultKind.lags) }
+
 // Files of a round in its directory, beside the logs and data of the nodes.
 const (
 	HistoryFile = "history.jsonl"
@@ -284,7 +287,7 @@ func (r *round) disturb(ctx context.Context, used *usedNames) error {
 	planned, cancel := context.WithTimeout(ctx, r.opts.Length)
 	defer cancel()
 	limit := planned
-	if slices.ContainsFunc(r.opts.Faults, FaultKind.lags) { // these run late, and mean nothing without clients
+	if r.opts.hasLags() { // these run late, and mean nothing without clients
 		limit = ctx
 	}
 	working, stop := context.WithCancel(limit)
@@ -295,6 +298,9 @@ func (r *round) disturb(ctx context.Context, used *usedNames) error {
 	}
 	if r.opts.usesQueues() {
 		w.start()
+	}
+	if r.opts.hasLags() && !r.opts.QuorumOnly {
+		w.startQuorumPublishers()
 	}
 	if r.opts.Broadcasts {
 		w.startBroadcasts()
