@@ -141,12 +141,14 @@ func (s *Store) countReferences() (unread error) {
 		mends := s.mends.Load()
 		value, err := s.readKey(nil, []byte(key))
 		s.pager.touch(minMapped)
-		if diskread.Failed(err) || (err != nil && s.mendedSince(mends)) {
-			j.uncounted, unread = append(j.uncounted, j.uncounted[0]), err
-		} else if err == nil {
+		switch {
+		case err == nil:
 			s.refs.count(key, bodiesIn([]byte(key), value))
-		} else {
-			s.refs.count(key, nil) // it is deleted or damaged
+		case diskread.Failed(err) || s.mendedSince(mends):
+			j.uncounted, unread = append(j.uncounted, j.uncounted[0]), err
+		case errors.Is(err, errNoValue): // nothing brings it back
+		case s.refs.awaits(key): // a damaged table may hide it until the next start
+			j.uncounted = append(j.uncounted, j.uncounted[0])
 		}
 		j.uncounted = j.uncounted[1:]
 	}

@@ -295,3 +295,65 @@ func checkLeanCut(t *testing.T, dir string, ops []*block.Op, confirmed map[uint6
 		t.Errorf("a power cut is reported as damage: %s", st.LastError)
 	}
 }
+
+// The newer key of a moved value is lost with its table, and the older one points to a reclaimed file.
+func TestSalvageOfAMovedBody(t *testing.T) {
+	t.Parallel()
+	opt, op := leanOptions(t.TempDir()), copies(1, 0, noise(1, 5000))
+	s := openAt(t, opt)
+	must(t, do(t, s, op))
+	closeStore(t, s)
+	oldTables, oldValues := files(t, opt.Dir, "*.sst"), files(t, opt.Dir, "values/*.vlog")[0]
+	s = openAt(t, opt)
+	vacated, err := s.vacate(oldValues)
+	if !vacated {
+		t.Fatalf("the file is not vacated: %v", err)
+	}
+	closeStore(t, s)
+	for _, name := range files(t, opt.Dir, "*.sst") {
+		if !slices.Contains(oldTables, name) {
+			must(t, os.Remove(name))
+		}
+	}
+	s = openAt(t, opt)
+	defer closeStore(t, s)
+	expectBodies(t, s, 1)
+	must(t, loads(s, op, nil))
+}
+
+// A damaged table hides a key until the next start repairs it.
+func TestHiddenBlockKeepsItsBody(t *testing.T) {
+	t.Parallel()
+	opt, op := leanOptions(t.TempDir()), copies(1, 0, noise(1, 5000))
+	s := openAt(t, opt)
+	must(t, do(t, s, op))
+	must(t, do(t, s, removal(op)))
+	closeStore(t, s)
+	s = openAt(t, opt)
+	defer closeStore(t, s)
+	key := string(appendBlockKey(nil, 0, op.Queue, op.Desc)) // as if the start had still seen it
+	s.refs.mu.Lock()
+	s.refs.foundBlock(key)
+	s.refs.mu.Unlock()
+	s.janitor.uncounted = []uncounted{{key: key}}
+	expectBodies(t, s, 1)
+	must(t, do(t, s, removal(op)))
+	expectBodies(t, s, 0)
+}
+
+func TestRecordsInUseAreNotThinned(t *testing.T) {
+	t.Parallel()
+	s := openAt(t, leanOptions(t.TempDir()))
+	defer closeStore(t, s)
+	op := put(1, 0, 2, 2, 1000)
+	must(t, do(t, s, op))
+	for want, inUse := range []bool{true, false} {
+		gone := settlement(op, 1)
+		gone.InUse = inUse
+		must(t, do(t, s, gone))
+		must(t, tidy(s))
+		if n := s.Stats().Thinned; n != int64(want) {
+			t.Errorf("in use: %t; %d blocks were thinned, want %d", inUse, n, want)
+		}
+	}
+}

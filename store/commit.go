@@ -487,7 +487,9 @@ func (c *committer) writeOne(op *block.Op, lean []byte) error {
 		c.arena = appendGoneKey(c.arena, id.queue, id.base)
 		c.set(c.arena[at:], v)
 		c.gone[id] = struct{}{}
-		c.settled[id] = newSparseBlock(op.Queue, op.Desc, op.Gone)
+		if !op.InUse {
+			c.settled[id] = newSparseBlock(op.Queue, op.Desc, op.Gone)
+		}
 	case block.OpMark:
 		v := c.alloc(8)
 		binary.LittleEndian.PutUint64(v, op.Mark)

@@ -47,6 +47,14 @@ func (r *references) count(key string, ids []bodyID) {
 	}
 }
 
+// awaits reports whether a found block was neither counted, written nor deleted since.
+func (r *references) awaits(key string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	known, ok := r.blocks[key]
+	return ok && known == nil
+}
+
 // endCount follows the last call of count.
 func (r *references) endCount() {
 	r.mu.Lock()

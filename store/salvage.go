@@ -49,9 +49,12 @@ func (c *committer) salvage(after uint64) error {
 		return err
 	}
 	restored, err := c.restore(0, func(e logEntry) (bool, error) {
-		if e.key[0] == prefixBody { // its tombstone may have outlived those of its blocks
-			version, err := s.versionOf(e.key)
-			return version == 0 && needed[string(e.key)], err
+		if needed[string(e.key)] { // a body, whose tombstone may have outlived those of its blocks
+			if version, err := s.versionOf(e.key); err != nil || version >= e.version {
+				return false, err
+			}
+			_, err := s.readKey(nil, e.key)
+			return isLost(err)
 		}
 		if e.version <= after || (e.key[0] != prefixBlock && e.key[0] != prefixPart) {
 			return false, nil
@@ -72,11 +75,19 @@ func (c *committer) salvage(after uint64) error {
 // the block was moved or thinned.
 func (s *Store) lacks(e logEntry) (bool, error) {
 	version, deleted, err := s.trace(e.key)
-	_, queue, d, isBlock := parseBlockKey(e.key)
-	if err != nil || version == 0 || version >= e.version || deleted || !isBlock {
+	if err != nil || version == 0 || version >= e.version || deleted {
 		return version == 0, err
 	}
-	_, err = s.readRecords(queue, d)
+	if _, queue, d, isBlock := parseBlockKey(e.key); isBlock {
+		_, err = s.readRecords(queue, d)
+	} else {
+		_, err = s.readKey(nil, e.key)
+	}
+	return isLost(err)
+}
+
+// isLost reports whether the result of a read shows damage. It fails if the disk could not tell.
+func isLost(err error) (bool, error) {
 	if diskread.Failed(err) {
 		return false, err
 	}

@@ -63,6 +63,8 @@ type Op struct {
 	// A Lazy op triggers neither a commit nor a sync. It joins the next commit, and waits at most
 	// the log's lazy interval (about 100 ms).
 	Lazy bool
+	// InUse says that the owner of an OpGone may still load records that Gone names; see LeanLog.
+	InUse bool
 	// Due, if not 0, lets a [PatientLog] hold the op back until then, by clock.Steady, because it will
 	// probably be withdrawn. Owner must be a [Withdrawer].
 	Due   int64
@@ -115,7 +117,7 @@ type PatientLog interface {
 }
 
 // LeanLog is a Log that may store blanks and the bodies of Copied records in next to no space. Its
-// Load may return blanks for records that an OpGone or Settled has named.
+// Load may return blanks for records that Settled, or an OpGone without InUse, has named.
 type LeanLog interface {
 	Log
 	// Lean reports whether it does so yet.

@@ -28,6 +28,7 @@ type ackedOp struct {
 	log   *ackedBitmap
 	acked bitset // bits to add
 	news  bitset // the bits of acked that were not set before; set by Claim
+	moves bool   // acked has dead letters, and the op belongs to their target
 	op    block.Op
 }
 
@@ -64,6 +65,8 @@ func (o *ackedOp) Claim(op *block.Op) bool {
 		o.log.acked[i] |= w
 	}
 	op.Gone = append(slices.Clone(o.log.acked), o.log.failures...)
+	// The queue reads a dead letter that has moved until its whole batch is answered.
+	op.InUse = o.moves || !slices.Equal(o.log.acked, o.acked)
 	return true
 }
 

@@ -419,7 +419,9 @@ func (dl *deadLetters) removal(runs []run) (ops []*block.Op) {
 		if gone == nil {
 			continue
 		}
-		ops = append(ops, &dl.q.log.newAckedOp(s, gone).op)
+		o := dl.q.log.newAckedOp(s, gone)
+		o.moves = true
+		ops = append(ops, &o.op)
 		s.markAcked()
 	}
 	return ops

@@ -105,3 +105,35 @@ func TestBlankIsNeverDelivered(t *testing.T) {
 	l.flush(q)
 	equal(t, "delivered", s.taken(), []uint64{1, 3})
 }
+
+// One target has stored its dead letter, and another target keeps the batch waiting.
+func TestMovedDeadLetterIsNoDamage(t *testing.T) {
+	l := newScriptLog()
+	var batch *DeadLetterBatch
+	q := long(l, Settings{MaxLength: None, MaxBytes: None}, func(b *DeadLetterBatch) {
+		batch = b
+		l.Submit(b.Source([]int{0})[0])
+	})
+	defer q.Drop()
+	c := consume(t, q, newSink())
+	publish(q, 0, 4, 16, true)
+	l.flush(q)
+	expectBlank := func(when string, want bool) {
+		t.Helper()
+		l.flush(q)
+		var j *loadJob
+		q.call(func() { j = newLoadJob(q.backlog.subqueues[0].idx.at(0)) })
+		j.run(l, q.LogID())
+		if blank := block.IsBlank(j.buf); j.damage != nil || blank != want {
+			t.Errorf("%s: blank %t, want %t; damage: %v", when, blank, want, j.damage)
+		}
+	}
+	q.Settle(&Settlement{Consumer: c, Outcome: Drop, Ranges: []Range{{0, 1}}})
+	expectBlank("after the target's bitmap", false)
+	ack(q, c, 2, 2)
+	q.call(q.log.flushAcked)
+	expectBlank("after the queue's bitmap", false)
+	batch.Done()
+	q.call(q.log.flushAcked)
+	expectBlank("after the batch", true)
+}

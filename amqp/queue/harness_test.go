@@ -42,13 +42,15 @@ type scriptLog struct {
 
 	blocks  map[block.Desc][]byte
 	gone    map[uint64][]uint64
+	inUse   map[uint64]bool // of the bitmaps in gone
 	states  map[block.Desc][]byte
 	mark    uint64
 	dropped bool
 }
 
 func newScriptLog() *scriptLog {
-	return &scriptLog{wake: make(chan struct{}, 1), blocks: map[block.Desc][]byte{}, gone: map[uint64][]uint64{}, states: map[block.Desc][]byte{}}
+	return &scriptLog{wake: make(chan struct{}, 1), blocks: map[block.Desc][]byte{}, gone: map[uint64][]uint64{}, states: map[block.Desc][]byte{},
+		inUse: map[uint64]bool{}}
 }
 
 func (l *scriptLog) Submit(op *block.Op) {
@@ -95,7 +97,7 @@ func (l *scriptLog) Load(_ uint64, d block.Desc) ([]byte, error) {
 	}
 	_, records, err := block.ParseStored(b)
 	records = slices.Clone(records)
-	if !d.Spill { // a store thins them some time later
+	if !d.Spill && !l.inUse[d.Base] { // a store thins them some time later
 		block.Settled(l.gone[d.Base]).Blank(records)
 	}
 	return records, err
@@ -193,6 +195,7 @@ func (l *scriptLog) apply(op *block.Op) {
 		remove()
 	case block.OpGone:
 		l.gone[op.Desc.Base] = slices.Clone(op.Gone)
+		l.inUse[op.Desc.Base] = op.InUse
 	case block.OpMark:
 		l.mark = op.Mark
 	case block.OpState:

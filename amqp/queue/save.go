@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/block"
-
 	"github.com/brokerd/brokerd/amqp/deadletter"
 )
 
