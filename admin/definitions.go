@@ -28,6 +28,9 @@ func (svc *definitionService) ExportDefinitions(_ context.Context, r *adminv1.Ex
 	}
 	d := definitions.Export(s, r.GetVhost())
 	d.OmitStaticShovels(s)
+	if r.GetAllFields() {
+		d.WriteAllFields(svc.broker.ClusterName())
+	}
 	return &adminv1.ExportDefinitionsResponse{Definitions: d.AppendJSON(nil), Warnings: appendProblems(nil, d.Warnings)}, nil
 }
 
@@ -39,7 +42,7 @@ func (svc *definitionService) plan(ctx context.Context, data []byte, file, vhost
 		parse = definitions.ParseValid
 	}
 	s := svc.broker.State()
-	ctx = definitions.For(ctx, s)
+	ctx = definitions.For(ctx, svc.broker)
 	d, err := parse(ctx, data, file)
 	if err != nil {
 		return nil, nil, definitions.AllMistakes(ctx, s, data, file, vhost, err)

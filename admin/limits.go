@@ -24,14 +24,17 @@ func limitsOf(l cluster.Limits) map[string]int64 {
 	return out
 }
 
-// edited returns a copy of old with change applied. A negative value means no limit.
-func edited(old cluster.Limits, change map[string]int64) cluster.Limits {
+// edited returns a copy of old with change applied. A negative value removes a limit, unless it is
+// to be kept. check judges the names, also of those that are removed.
+func edited(old cluster.Limits, change map[string]int64, keepNegative bool, check func(cluster.Limits) error) (cluster.Limits, error) {
 	next := make(cluster.Limits)
 	maps.Copy(next, old)
 	for k, n := range change {
 		next[cluster.Limit(k)] = n
 	}
-	return next
+	err := check(next)
+	maps.DeleteFunc(next, func(k cluster.Limit, _ int64) bool { return change[string(k)] < 0 && !keepNegative })
+	return next, err
 }
 
 func (svc *limitService) ListVHostLimits(ctx context.Context, r *adminv1.ListVHostLimitsRequest) (*adminv1.ListVHostLimitsResponse, error) {
@@ -51,7 +54,10 @@ func (svc *limitService) SetVHostLimits(ctx context.Context, r *adminv1.SetVHost
 	if len(l.GetLimits()) == 0 {
 		return nil, violation("limits.limits", "want at least one of %s", cluster.LimitNames(cluster.VHostLimitsComponent))
 	}
-	err := svc.broker.Admin().SetVHostLimits(actor(ctx), l.GetVhost(), edited(svc.broker.VHostLimits(l.GetVhost()), l.GetLimits()))
+	next, err := edited(svc.broker.VHostLimits(l.GetVhost()), l.GetLimits(), r.GetKeepNegative(), cluster.CheckVHostLimits)
+	if err == nil {
+		err = svc.broker.Admin().SetVHostLimits(actor(ctx), l.GetVhost(), next)
+	}
 	return &adminv1.SetVHostLimitsResponse{}, toStatus(err)
 }
 
@@ -78,7 +84,10 @@ func (svc *limitService) SetUserLimits(ctx context.Context, r *adminv1.SetUserLi
 	if len(l.GetLimits()) == 0 {
 		return nil, violation("limits.limits", "want at least one of %s", cluster.LimitNames(cluster.UserLimitsComponent))
 	}
-	err := svc.broker.Admin().SetUserLimits(actor(ctx), l.GetUser(), edited(svc.broker.UserLimits(l.GetUser()), l.GetLimits()))
+	next, err := edited(svc.broker.UserLimits(l.GetUser()), l.GetLimits(), r.GetKeepNegative(), cluster.CheckUserLimits)
+	if err == nil {
+		err = svc.broker.Admin().SetUserLimits(actor(ctx), l.GetUser(), next)
+	}
 	return &adminv1.SetUserLimitsResponse{}, toStatus(err)
 }
 

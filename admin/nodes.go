@@ -85,6 +85,13 @@ func (svc *nodeService) nodeStatus() *adminv1.GetNodeStatusResponse {
 	out.Usage.StackBytes, out.Usage.UnusedHeapBytes = memoryuse.Runtime()
 	out.Logins, out.AuthMechanisms = svc.loginCounts(false, &u), u.Mechanisms
 	out.LogFile = text(u.LogFile)
+	out.LikeRabbitmq = svc.broker.Admin().ToolsLikeRabbitMQ()
+	if out.LikeRabbitmq && u.Plugins != nil {
+		out.Plugins = &adminv1.PluginList{File: text(u.Plugins.File)}
+		for _, name := range u.Plugins.Names {
+			out.Plugins.Names = append(out.Plugins.Names, text(name))
+		}
+	}
 	for _, n := range nodesOf(svc.broker) {
 		if n.GetAsked() {
 			out.Node = n

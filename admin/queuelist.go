@@ -281,7 +281,7 @@ func waitsOf(w queue.Waits, st queue.Status) *adminv1.QueueWaits {
 		return nil
 	}
 	out := &adminv1.QueueWaits{StandingMs: uint64(w.Standing), HeldBack: uint64(w.HeldBack), Blocking: w.Blocking, Refusing: w.Refusing,
-		Delays: w.Delays, RateLimited: w.RateLimited}
+		Delays: w.Delays, RateLimited: w.RateLimited, HeadTimestamp: w.HeadTimestamp}
 	if w.Oldest != queue.None {
 		out.OldestMs = new(uint64(w.Oldest))
 	}

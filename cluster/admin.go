@@ -62,6 +62,9 @@ func (ad *Admin) PutVHost(ctx context.Context, v meta.VHost) (created bool, err 
 	if err := CheckVHost(&v); err != nil {
 		return false, err
 	}
+	if err := ad.admitTags(ctx, "vhost", v.Tags); err != nil {
+		return false, err
+	}
 	var changes []SettingsChange
 	if v.Policies != meta.PoliciesUnsettled {
 		changes = append(changes, SettingsChange{VHost: v.Name, Merge: new(v.MergesPolicies())})
@@ -90,7 +93,11 @@ func (ad *Admin) DeleteVHost(ctx context.Context, name string) error {
 
 // PutUser creates a user or replaces its secret and tags. Hashing may take tens of milliseconds.
 func (ad *Admin) PutUser(ctx context.Context, name string, s Secret, tags []string) (created bool, err error) {
+	s = ad.tolerate(name, s)
 	if err := CheckUser(name, s, tags); err != nil {
+		return false, err
+	}
+	if err := ad.admitTags(ctx, "user", tags); err != nil {
 		return false, err
 	}
 	u := meta.User{Name: name, Tags: slices.Clone(tags)}
@@ -110,6 +117,7 @@ func (ad *Admin) PutUser(ctx context.Context, name string, s Secret, tags []stri
 // SetUserSecret replaces a user's password. The old one stops working at once, but open connections
 // stay. Hashing may take tens of milliseconds.
 func (ad *Admin) SetUserSecret(ctx context.Context, name string, s Secret) error {
+	s = ad.tolerate(name, s)
 	hash, algorithm, err := s.stored(ad.PasswordHash())
 	if err != nil {
 		return err
@@ -119,7 +127,7 @@ func (ad *Admin) SetUserSecret(ctx context.Context, name string, s Secret) error
 
 // SetUserTags replaces a user's tags, with immediate effect.
 func (ad *Admin) SetUserTags(ctx context.Context, name string, tags []string) error {
-	if err := checkTags("user", tags); err != nil {
+	if err := ad.admitTags(ctx, "user", tags); err != nil {
 		return err
 	}
 	return ad.editUser(ctx, name, func(u *meta.User) { u.Tags = slices.Clone(tags) })

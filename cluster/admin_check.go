@@ -20,7 +20,7 @@ import (
 // change. They inspect only their arguments, not the metadata. They return *ArgumentError or, for
 // exchanges, queues and bindings, the *wire.Error that a client would get.
 
-// CheckVHost checks a vhost as PutVHost does.
+// CheckVHost checks a vhost as PutVHost does, except for CheckPlainTags.
 func CheckVHost(v *meta.VHost) error {
 	if err := checkName("vhost", "name", v.Name); err != nil {
 		return err
@@ -31,7 +31,7 @@ func CheckVHost(v *meta.VHost) error {
 	return cmp.Or(checkTags("vhost", v.Tags), checkQueueTypeName("vhost", "default_queue_type", v.DefaultQueueType))
 }
 
-// CheckUser checks a user as PutUser does, without the cost of hashing.
+// CheckUser checks a user as PutUser does, except for CheckPlainTags, and without the cost of hashing.
 func CheckUser(name string, s Secret, tags []string) error {
 	return cmp.Or(checkName("user", "name", name), checkTags("user", tags), s.check())
 }

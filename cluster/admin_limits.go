@@ -15,7 +15,7 @@ func (ad *Admin) SetVHostLimits(ctx context.Context, vhost string, l Limits) err
 	if err := cmp.Or(CheckVHostLimits(l), needVHost(ad.broker.State(), vhost)); err != nil {
 		return err
 	}
-	return ad.setLimits(ctx, limitsParameter(VHostLimitsComponent, vhost), l.encode())
+	return ad.setLimits(ctx, limitsParameter(VHostLimitsComponent, vhost), ad.encodeLimits(l))
 }
 
 // SetUserLimits is like SetVHostLimits for a user.
@@ -24,7 +24,15 @@ func (ad *Admin) SetUserLimits(ctx context.Context, user string, l Limits) error
 	if err := cmp.Or(CheckUserLimits(l), needUser(ad.broker.State(), user)); err != nil {
 		return err
 	}
-	return ad.setLimits(ctx, limitsParameter(UserLimitsComponent, user), l.encode())
+	return ad.setLimits(ctx, limitsParameter(UserLimitsComponent, user), ad.encodeLimits(l))
+}
+
+// encodeLimits returns the value to store, or nil. RabbitMQ's tools expect to read negative limits back.
+func (ad *Admin) encodeLimits(l Limits) []byte {
+	if ad.ToolsLikeRabbitMQ() {
+		return l.json()
+	}
+	return l.Binding().json()
 }
 
 // setLimits stores the value of p, or deletes p if that is nil. The caller has locked the name.

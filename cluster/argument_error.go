@@ -65,15 +65,42 @@ func checkTags(entity string, tags []string) error {
 	if len(tags) > maxTags {
 		return argumentError(entity, "tags", fmt.Sprintf("%d tags", len(tags)), fmt.Sprintf("at most %d", maxTags))
 	}
+	for _, t := range tags {
+		if len(t) > maxName || !printable(t) {
+			return errTag(entity, t)
+		}
+	}
+	return nil
+}
+
+func errTag(entity, tag string) error {
+	return argumentError(entity, "tags", tag, fmt.Sprintf("1 to %d bytes of UTF-8 without spaces, commas and control characters", maxName))
+}
+
+// CheckPlainTags refuses tags that are probably mistakes, although RabbitMQ stores them.
+func CheckPlainTags(entity string, tags []string) error {
+	if err := checkTags(entity, tags); err != nil {
+		return err
+	}
 	for i, t := range tags {
-		if t == "" || len(t) > maxName || !printable(t) || strings.ContainsAny(t, ", ") {
-			return argumentError(entity, "tags", t, fmt.Sprintf("1 to %d bytes of UTF-8 without spaces, commas and control characters", maxName))
+		if t == "" || strings.ContainsAny(t, ", ") {
+			return errTag(entity, t)
 		}
 		if slices.Contains(tags[:i], t) {
 			return argumentError(entity, "tags", t, "each tag once")
 		}
 	}
 	return nil
+}
+
+// admitTags is CheckPlainTags, with only a warning for RabbitMQ's tools and for a restore.
+func (ad *Admin) admitTags(ctx context.Context, entity string, tags []string) error {
+	err := CheckPlainTags(entity, tags)
+	if err == nil || !(ad.ToolsLikeRabbitMQ() || Restores(ctx)) {
+		return err
+	}
+	ad.broker.log.Warn("a tag may be a mistake", "error", err)
+	return checkTags(entity, tags)
 }
 
 // checkPattern checks a regular expression of a permission. What does not compile would deny

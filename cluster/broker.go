@@ -104,6 +104,8 @@ type Options struct {
 	Explicit upgrade.Explicit
 	// WaitingSettings is upgrade.Survey.Settings. It may be nil.
 	WaitingSettings func(upgrade.Change) []upgrade.Setting
+	// RabbitTools is the setting behind Admin.ToolsLikeRabbitMQ.
+	RabbitTools bool
 	// StrictPolicies is policy.Rules.Strict.
 	StrictPolicies bool
 	// TwoPriorities sets meta.Queue.TwoPriorities for the quorum queues without x-max-priority that

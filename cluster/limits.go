@@ -121,11 +121,11 @@ func checkLimits(component string, l Limits) error {
 	return nil
 }
 
-// encode returns the value to store, without negative limits. It returns nil if none remain.
-func (l Limits) encode() []byte {
+// Binding returns l without the negative limits, which limit nothing.
+func (l Limits) Binding() Limits {
 	set := maps.Clone(l)
 	maps.DeleteFunc(set, func(_ Limit, n int64) bool { return n < 0 })
-	return set.json()
+	return set
 }
 
 // json returns the limits as a JSON object, nil if there are none.

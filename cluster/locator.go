@@ -5,13 +5,14 @@ import (
 	"github.com/brokerd/brokerd/cluster/meta"
 )
 
-// The arguments and the policy key that choose a new queue's leader (docs/behaviour.md 5).
-// argLocator overrides the older argMasterLocator.
+// The arguments and the policy keys that choose a new queue's leader (docs/behaviour.md 5).
+// A leader locator overrides the older master locator.
 const (
-	argLocator       = "x-queue-leader-locator"
-	argMasterLocator = "x-queue-master-locator"
-	policyLocator    = "queue-leader-locator"
-	clientLocal      = "client-local"
+	argLocator          = "x-queue-leader-locator"
+	argMasterLocator    = "x-queue-master-locator"
+	policyLocator       = "queue-leader-locator"
+	policyMasterLocator = "queue-master-locator"
+	clientLocal         = "client-local"
 )
 
 // balanced reports whether a queue is to be led by the node with the fewest queues: by its
@@ -25,8 +26,10 @@ func (b *Broker) balanced(q *meta.Queue, args wire.Table) bool {
 	b.mu.RLock()
 	effective := b.policies.in(q.VHost).ForQueue(q.Name, q.Type)
 	b.mu.RUnlock()
-	if v, ok := effective.Get(policyLocator); ok {
-		return v.Text != clientLocal
+	for _, key := range []string{policyLocator, policyMasterLocator} {
+		if v, ok := effective.Get(key); ok {
+			return v.Text != clientLocal
+		}
 	}
 	return b.opts.Balanced
 }

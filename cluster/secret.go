@@ -55,6 +55,28 @@ func (s *Secret) check() error {
 	return checkHash(s.Hash, cmp.Or(s.Algorithm, meta.AlgorithmOf(s.Hash)))
 }
 
+// UnusableHash says why no password can match the hash in s, or returns nil.
+func (s *Secret) UnusableHash() error {
+	if s.Password != "" {
+		return nil
+	}
+	return s.check()
+}
+
+// tolerate returns the secret to store in place of s. RabbitMQ takes any hash: one of MD5 works there,
+// and a malformed one matches no password.
+func (ad *Admin) tolerate(user string, s Secret) Secret {
+	if !ad.ToolsLikeRabbitMQ() {
+		return s
+	}
+	s.Imported = true
+	if why := s.UnusableHash(); why != nil {
+		ad.broker.log.Warn("the user cannot log in with a password", "user", user, "error", why)
+		return Secret{}
+	}
+	return s
+}
+
 // PasswordHash returns the algorithm that the settings choose for new passwords, or "" if they
 // leave the choice to the API.
 func (ad *Admin) PasswordHash() string {

@@ -55,6 +55,11 @@ func (b *Broker) SurveyUpgrade() *upgrade.Survey {
 		Topics: b.opts.Topics, Settings: b.opts.WaitingSettings, Pools: b.Pools(), FullCharges: b.usage.fullCharges()}
 }
 
+// ToolsLikeRabbitMQ reports whether tools get RabbitMQ's answers instead of ours. It never blocks.
+func (ad *Admin) ToolsLikeRabbitMQ() bool {
+	return ad.broker.opts.RabbitTools && ad.broker.Adopted(upgrade.RabbitTools)
+}
+
 // SetBehaviour commits a meta.SetBehaviour. Errors: meta.ErrTooNew.
 func (ad *Admin) SetBehaviour(ctx context.Context, r meta.Release, cause string) error {
 	return ad.commit(ctx, meta.SetBehaviour{Release: r, Cause: cause})

@@ -261,6 +261,8 @@ admin:
 #    key: ""
 ## File with the authorities in PEM whose client certificates are accepted instead of a password: the common name is the user.
 #    client_ca: ""
+## Give [RabbitMQ's answers](rabbitmq-mode.md#answers-to-tools) in the HTTP API, in its tools and in metrics, where brokerd has others of its own. RabbitMQ mode sets it.
+#  like_rabbitmq: false
 ## Serve the admin API beyond loopback without TLS, so that passwords cross the network as they are. For private networks.
 #  insecure: false
 
@@ -298,6 +300,8 @@ http:
 #  insecure: false
 ## Where pages may come from that use /api in a browser, beside those of the node itself (CORS).
 #  origins: []
+## File that anybody may download as /cli/rabbitmqadmin. The image for RabbitMQ mode serves its own copy of that program.
+#  rabbitmqadmin: ""
 ## Largest request to /api, such as a message or a file with definitions.
 #  max_body: 20MiB
 ## Connections of each HTTP listener. A further one replaces an idle one, or waits.
@@ -387,6 +391,8 @@ quorum:
 cluster:
 ## Name of the cluster while the global parameter cluster_name is not set. Without either it is the name of the first node.
 #  name: ""
+## Labels of the cluster, each as KEY=VALUE. /api/overview shows them while the global parameter cluster_tags is not set.
+#  tags: []
 ## Address for the other nodes of the cluster: Raft and the links on which messages travel. On an address that is not loopback it needs cluster.secret or cluster.tls.
 #  listen: 127.0.0.1:7672
 ## Address at which the other nodes reach cluster.listen. It may change from one start to the next.

@@ -243,6 +243,9 @@ func (d *Deliveries) push(inline bool) {
 		default:
 			classic += n
 		}
+		if s.Outcome == queue.Ack {
+			d.ch.partners.countQueue(s.Handle, msgstat.Acknowledged, n)
+		}
 		s.Inline = inline
 		s.Handle.Settle(s)
 		d.settled[i] = nil

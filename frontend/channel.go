@@ -14,9 +14,10 @@ import (
 type Channel struct {
 	Deliveries *Deliveries
 
-	c     *Conn
-	id    uint16
-	owner Owner
+	c        *Conn
+	id       uint16
+	owner    Owner
+	partners *partners // may be nil
 	// Status reports read these under c.mu. The slice is replaced, never changed in place.
 	publishers []*Publisher
 	past       msgstat.Counts // of closed publishers
@@ -29,6 +30,7 @@ func (c *Conn) OpenChannel(number uint16, owner Owner) (*Channel, error) {
 		return nil, err
 	}
 	ch := c.newChannel(number, owner)
+	ch.partners = newPartners(c)
 	ch.report("channel.created")
 	c.openChannels.Add(1)
 	c.stats.channelsOpened.Add(1)
@@ -89,6 +91,7 @@ func (ch *Channel) Stop() {
 		p.Close()
 	}
 	ch.Deliveries.close()
+	ch.partners.close()
 	c, final := ch.c, ch.counts()
 	c.mu.Lock()
 	defer c.mu.Unlock()

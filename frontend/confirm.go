@@ -14,10 +14,11 @@ import (
 // confirms orders a publisher's confirms. Batches complete in any order and on any goroutine. They
 // are confirmed in publish order, so that one confirm can cover several.
 type confirms struct {
-	out     *transport.Outbox
-	to      Confirmer
-	stats   *stats
-	outages Outages // nil unless to is an Overtaker
+	out      *transport.Outbox
+	to       Confirmer
+	stats    *stats
+	partners *partners // may be nil
+	outages  Outages   // nil unless to is an Overtaker
 
 	mu      sync.Mutex
 	batches []awaited // batches[off:] are not confirmed yet
@@ -74,6 +75,7 @@ func (f *confirms) attribute(first, last uint64, refused []uint64) {
 		nacks, _ := slices.BinarySearch(refused, first)
 		refused = refused[nacks:]
 		r.into.Confirmed.Add(n - uint64(nacks))
+		f.partners.countExchange(r.into, msgstat.Confirmed, n-uint64(nacks))
 		if r.n -= n; r.n == 0 && len(f.runs) > 1 {
 			f.runs = f.runs[1:]
 		}

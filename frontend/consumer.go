@@ -139,8 +139,8 @@ func (c *Consumer) Deliver(_ *queue.Consumer, pieces []queue.Piece) {
 	}
 	out.UnlockForFlush()
 	stats := c.stats()
-	d.count(stats, msgstat.Delivered.NoAckIf(c.NoAck), uint64(n))
-	d.count(stats, msgstat.Redelivered, uint64(again))
+	d.count(c.handle, stats, msgstat.Delivered.NoAckIf(c.NoAck), uint64(n))
+	d.count(c.handle, stats, msgstat.Redelivered, uint64(again))
 	d.mu.Unlock()
 }
 
@@ -431,7 +431,7 @@ func (d *Deliveries) Get(name string, noAck bool, send func(m Delivery, remainin
 	stats := d.statsOfGet(h)
 	if !ok {
 		d.mu.Lock()
-		d.count(stats, msgstat.GotNothing, 1)
+		d.count(h, stats, msgstat.GotNothing, 1)
 		d.mu.Unlock()
 		return false, nil
 	}
@@ -455,9 +455,9 @@ func (d *Deliveries) Get(name string, noAck bool, send func(m Delivery, remainin
 	defer d.mu.Unlock()
 	tag := d.nextTag
 	d.nextTag++
-	d.count(stats, msgstat.Got.NoAckIf(noAck), 1)
+	d.count(h, stats, msgstat.Got.NoAckIf(noAck), 1)
 	if p.Redelivered {
-		d.count(stats, msgstat.Redelivered, 1)
+		d.count(h, stats, msgstat.Redelivered, 1)
 	}
 	if !noAck {
 		d.track(delivery{first: tag, n: 1, left: 1, offset: p.First, handle: h}, every)

@@ -114,6 +114,7 @@ func (p *Publisher) countFor(x *routing.Exchange) {
 func (p *Publisher) attribute() {
 	if in := p.unreported.received - p.attributed.received; in > 0 && p.into != nil {
 		p.into.In.Add(in)
+		p.ch.partners.countExchange(p.into, msgstat.Published, in)
 		if p.mode == ModeConfirm {
 			p.runs = append(p.runs, exchangeRun{p.into, in})
 		}
@@ -123,9 +124,11 @@ func (p *Publisher) attribute() {
 	}
 	if n := p.unreported.returned - p.attributed.returned; n > 0 && p.into != nil {
 		p.into.Returned.Add(n)
+		p.ch.partners.countExchange(p.into, msgstat.Returned, n)
 	}
 	if n := p.unreported.dropped - p.attributed.dropped; n > 0 && p.into != nil {
 		p.into.Dropped.Add(n)
+		p.ch.partners.countExchange(p.into, msgstat.Dropped, n)
 	}
 	p.attributed = p.unreported
 }

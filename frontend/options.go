@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/records/audit"
 	"github.com/brokerd/brokerd/cluster/records/history"
 	"github.com/brokerd/brokerd/cluster/records/losses"
@@ -54,6 +55,10 @@ type Options struct {
 	Outages Outages
 	// Explicit names the changed behaviours that apply before the cluster adopts them.
 	Explicit upgrade.Explicit
+	// CountsPartners reports whether a new channel also counts by queue and by exchange. Nil means false.
+	CountsPartners func() bool
+	// QueueByID returns nil for a deleted queue. CountsPartners needs it.
+	QueueByID func(id uint64) *meta.Queue
 	// Rabbit43 is cluster.Broker.Rabbit43. Nil means false.
 	Rabbit43 func() bool
 	// LikeRabbitMQ is cluster.Broker.LikeRabbitMQ. Nil means false.

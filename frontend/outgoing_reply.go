@@ -276,6 +276,7 @@ func (o *outgoingReplies) decide(m *mandatoryReply, w waitingReply, sent bool) {
 	if m.sent == 0 {
 		stats.read.add(msgstat.Returned, 1)
 		o.pub.stats.returned.Add(1)
+		o.pub.ch.partners.countExchange(m.into, msgstat.Returned, 1)
 	} else {
 		stats.read.add(msgstat.Routed, uint64(m.sent))
 		if m.into != nil {

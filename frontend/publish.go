@@ -413,7 +413,7 @@ func (p *Publisher) SelectConfirm() {
 	if p.mode == ModePlain {
 		p.flush(false)
 		p.mode = ModeConfirm
-		p.confirms = &confirms{out: p.c.Out, to: p.confirmer, stats: p.c.stats}
+		p.confirms = &confirms{out: p.c.Out, to: p.confirmer, stats: p.c.stats, partners: p.ch.partners}
 		if _, ok := p.confirmer.(Overtaker); ok {
 			p.confirms.outages = p.c.opts.Outages
 		}

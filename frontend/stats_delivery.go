@@ -36,10 +36,11 @@ func (s *deliveryStats) load() msgstat.Counts {
 	return n
 }
 
-// count counts n events for the channel and in s. The caller holds d.mu.
-func (d *Deliveries) count(s *deliveryStats, k msgstat.Kind, n uint64) {
+// count counts n events of the queue h for the channel and in s. The caller holds d.mu.
+func (d *Deliveries) count(h queue.Handle, s *deliveryStats, k msgstat.Kind, n uint64) {
 	d.tally.counts[k] += n
 	s.sent.add(k, n)
+	d.ch.partners.countQueue(h, k, n)
 }
 
 // queueType is the type that a queue had at a basic.get.

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/brokerd/brokerd/admin"
+	"github.com/brokerd/brokerd/admin/doctor"
 	"github.com/brokerd/brokerd/internal/socket"
 	"github.com/brokerd/brokerd/node/config/rabbit"
 )
@@ -101,6 +102,7 @@ func (h host) Usage() admin.Usage {
 			u.Mechanisms = append(u.Mechanisms, m)
 		}
 	}
+	u.Plugins = (*doctor.PluginList)(cfg.Plugins)
 	u.FDs, u.MaxFDs = descriptors()
 	u.FewFDs = socket.Scarce(socket.Spare())
 	if err := h.storeTrouble(); err != nil {

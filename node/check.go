@@ -45,7 +45,7 @@ func Check(cfg *config.Config) error {
 	_, err := cfg.Links.TLS.Load("links.tls")
 	problems = append(problems, err)
 	if path := cfg.Definitions.Load; path != "" {
-		if err := definitions.Check(path); err != nil {
+		if err := definitions.Check(path, cfg.Admin.LikeRabbitMQ); err != nil {
 			problems = append(problems, fmt.Errorf("definitions.load: %w", err))
 		}
 	}

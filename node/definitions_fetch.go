@@ -62,7 +62,7 @@ func (n *Node) copyFromURL(ctx context.Context) error {
 	if err := fetchDefinitions(ctx, n.cfg, fresh); err != nil {
 		return err
 	}
-	if err := definitions.Check(fresh); err != nil {
+	if err := definitions.Check(fresh, n.cfg.Admin.LikeRabbitMQ); err != nil {
 		return err
 	}
 	n.allowLinkFiles(fresh)

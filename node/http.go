@@ -43,6 +43,7 @@ func (n *Node) openAPI() {
 	c := n.cfg
 	n.api.Store(api.New(api.Options{Broker: n.broker, AMQP: n.server, Admin: n.admin, Host: host{n}, Product: c.AMQP.Product, Version: c.AMQP.Version,
 		NotReady: n.probe, TargetSize: c.Cluster.ExpectedSize(), PathPrefix: c.HTTP.PathPrefix, NodeTags: c.Node.Tags, MaxConnections: c.HTTP.MaxConnections,
+		ClusterTags: c.Cluster.Tags, AdminTool: c.HTTP.AdminTool,
 		HidePasswords: c.OAuth2.HTTPPasswords != "allow", OnlyTokens: c.OAuth2.HTTPPasswords == "refuse",
 		SessionLife: c.HTTP.SessionTimeout, MaxBody: c.HTTP.MaxBody, Origins: c.HTTP.Origins, Insecure: c.HTTP.Insecure, Secret: c.Cluster.Secret, Logger: n.log}))
 }
@@ -141,7 +142,8 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	m := &metrics.Snapshot{
 		Node: n.cfg.Node.Name, Cluster: n.broker.ClusterName(), ClusterID: n.broker.Cluster().ID(),
 		Release: Release, Compatible: n.cfg.AMQP.Version, Rabbit43: n.broker.Rabbit43(), Ready: n.notReady() == "",
-		Server: n.server.Stats(), Latencies: n.server.Latencies(), Protocols: n.server.ProtocolStats(), Uptime: time.Since(n.began), Broker: n.broker.Stats(), MQTT: n.broker.MQTT().Stats(), Store: n.store.Stats(),
+		LikeRabbitMQ: n.broker.Admin().ToolsLikeRabbitMQ(),
+		Server:       n.server.Stats(), Latencies: n.server.Latencies(), Protocols: n.server.ProtocolStats(), Uptime: time.Since(n.began), Broker: n.broker.Stats(), MQTT: n.broker.MQTT().Stats(), Store: n.store.Stats(),
 		ClockSkew: n.broker.Cluster().Clock().Skew(),
 		Queues:    metrics.Sum(n.broker.LedQueues()), Quorum: n.broker.Leaders().Replicas().Stats(), WithoutMajority: n.broker.WithoutMajority(),
 		Exchanges: s.NumExchanges(), Bindings: s.NumBindings(), ClusterQueues: s.NumQueues(), UpgradeUnfinished: s.Behaviour() != meta.NewestRelease,
@@ -189,6 +191,11 @@ func (n *Node) snapshot() *metrics.Snapshot {
 	for other := range s.Nodes() {
 		if other.Incarnation > 0 && !n.broker.Cluster().Reachable(other.Name) {
 			m.UnreachableNodes++
+		}
+	}
+	for _, other := range n.broker.Cluster().Nodes() {
+		if other.Reachable && !other.Self {
+			m.Peers = append(m.Peers, cmp.Or(other.DisplayName, other.Name))
 		}
 	}
 	m.VHosts, m.Users = count(s.VHosts()), count(s.Users())

@@ -224,6 +224,7 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 		Rabbit43:       release.Rabbit43(cfg.AMQP.Version),
 		LikeRabbitMQ:   cfg.AMQP.LikeRabbitMQ,
 		Groups:         replicas,
+		RabbitTools:    cfg.Admin.LikeRabbitMQ,
 		Opened:         n.clustered.Store, Machine: cfg.Machine,
 		Gate: n.gate.learnRole,
 		Meta: meta.Options{
@@ -278,6 +279,8 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	o.Clock = n.broker.Cluster().Clock()
 	o.Rules = n.clientRules
 	o.Rabbit43, o.LikeRabbitMQ = n.broker.Rabbit43, n.broker.LikeRabbitMQ
+	o.CountsPartners = n.broker.Admin().ToolsLikeRabbitMQ
+	o.QueueByID = func(id uint64) *meta.Queue { return n.broker.State().QueueByID(id) }
 	o.NodeID, o.History, o.Audit = n.dir.NodeID(), n.broker.Records().History(), n.broker.Records().Audit()
 	o.Losses = n.broker.Records().Losses()
 	if n.spans = spans.New(ctx, cfg.Node.Name, Release, n.broker.State, o.Clock, log); n.spans != nil {

@@ -30,6 +30,9 @@ func (n *Node) waitingSettings(c upgrade.Change) (list []upgrade.Setting) {
 	case upgrade.LikeRabbitMQ:
 		add(cfg.AMQP.LikeRabbitMQ && !cfg.IsExplicit("amqp.like_rabbitmq"), "amqp.like_rabbitmq",
 			"changes what clients see; set it to false to keep the present behaviour")
+	case upgrade.RabbitTools:
+		add(cfg.Admin.LikeRabbitMQ && !cfg.IsExplicit("admin.like_rabbitmq"), "admin.like_rabbitmq",
+			"makes aliveness-test and the readiness checks ignore alarms; let monitors ask health/checks/alarms")
 	case upgrade.StaticShovels:
 		add(len(cfg.Links.Shovels) > 0, "links.shovels", "is left out of exports, and listed without passwords")
 	case upgrade.SlowNodes:

@@ -19,10 +19,11 @@ type Definitions struct {
 	// refused lists the invalid items that were left out.
 	refused []refused
 	// sections are the kinds present in the file, even if empty. Only these are pruned.
-	sections map[Kind]bool
-	detached bool
-	restores bool   // see cluster.Restore
-	cluster  string // original name
+	sections  map[Kind]bool
+	detached  bool
+	restores  bool   // see cluster.Restore
+	cluster   string // original name
+	allFields bool   // see WriteAllFields
 }
 
 func newDefinitions() *Definitions {
@@ -132,6 +133,9 @@ func (d *Definitions) AppendJSON(b []byte) []byte {
 		if d.cluster != "" {
 			header("original_cluster_name", d.cluster)
 		}
+	}
+	if d.allFields {
+		header("explanation", d.explanation())
 	}
 	for _, k := range order {
 		line(string(k))

@@ -68,7 +68,7 @@ func compare(s *meta.State, have, want item) Step {
 		}
 		return step
 	}
-	old := have.fields()
+	old := withLimitsAs(have, want).fields()
 	for i, f := range want.fields() {
 		if f.Value == old[i].Value {
 			continue
@@ -88,6 +88,21 @@ func compare(s *meta.State, have, want item) Step {
 		step.Action = Update
 	}
 	return step
+}
+
+// withLimitsAs returns have with negative limits counting as they do in want.
+func withLimitsAs(have, want item) item {
+	switch want := want.(type) {
+	case *user:
+		u := *have.(*user)
+		u.negativeLimits = want.negativeLimits
+		return &u
+	case *parameter:
+		p := *have.(*parameter)
+		p.negativeLimits = want.negativeLimits
+		return &p
+	}
+	return have
 }
 
 // inherit fills in the fields that the file omits from the existing object.

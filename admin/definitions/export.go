@@ -24,6 +24,22 @@ func Export(s *meta.State, vhost string) *Definitions {
 	return d
 }
 
+// WriteAllFields makes AppendJSON write the fields that RabbitMQ's exports always have. Typed clients
+// require some of them.
+func (d *Definitions) WriteAllFields(clusterName string) {
+	d.allFields, d.cluster = true, clusterName
+	for _, i := range d.items[VHosts] {
+		i.(*vhost).allFields = true
+	}
+}
+
+func (d *Definitions) explanation() string {
+	if d.VHost != "" {
+		return "Definitions of virtual host '" + d.VHost + "'"
+	}
+	return "Definitions of cluster '" + d.cluster + "'"
+}
+
 // warnOfHashes names the users with argon2id hashes, which RabbitMQ does not support.
 func (d *Definitions) warnOfHashes() {
 	var names []string

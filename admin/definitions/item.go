@@ -76,7 +76,8 @@ type vhost struct {
 	origin
 	meta.VHost
 	// given holds the properties present in the file. The others are left unchanged.
-	given map[string]bool
+	given     map[string]bool
+	allFields bool // see Definitions.WriteAllFields
 }
 
 // mergePolicies is brokerd's own vhost property that applies all matching policies.
@@ -119,7 +120,8 @@ func (v *vhost) describe(to *objectWriter) {
 
 // metadata returns all properties as an object, nil if the vhost has none.
 func (v *vhost) metadata() []byte {
-	if v.Description == "" && len(v.Tags) == 0 && v.DefaultQueueType == "" && !v.Tracing && !v.Protected && v.Policies != meta.PoliciesMerged {
+	plain := v.Description == "" && len(v.Tags) == 0 && v.DefaultQueueType == "" && !v.Tracing && !v.Protected && v.Policies != meta.PoliciesMerged
+	if plain && !v.allFields {
 		return nil
 	}
 	m := startObject(nil)
@@ -139,8 +141,9 @@ func (v *vhost) metadata() []byte {
 type user struct {
 	origin
 	meta.User
-	password string         // plain text from a hand-written file, or empty
-	limits   cluster.Limits // nil if the file omits them
+	password       string         // plain text from a hand-written file, or empty
+	limits         cluster.Limits // nil if the file omits them
+	negativeLimits bool           // see comparedLimits
 }
 
 func (u *user) kind() Kind    { return Users }
@@ -154,7 +157,7 @@ func (u *user) fields() []Field {
 	return []Field{
 		{secretField, u.HashAlgorithm + " " + base64.StdEncoding.EncodeToString(u.PasswordHash)},
 		{"tags", string(appendArray(nil, tags, appendString))},
-		{limitsField, string(appendLimits(nil, u.limits))},
+		{limitsField, comparedLimits(u.limits, u.negativeLimits)},
 	}
 }
 
@@ -178,15 +181,21 @@ func (u *user) secret() cluster.Secret {
 	return cluster.Secret{Password: u.password, Hash: u.PasswordHash, Algorithm: u.HashAlgorithm, Imported: true}
 }
 
-// appendLimits appends limits as a JSON object, sorted by name; negative ones are none.
-func appendLimits(b []byte, l cluster.Limits) []byte {
-	set := make(map[cluster.Limit]int64, len(l))
-	for k, n := range l {
-		if n >= 0 {
-			set[k] = n
-		}
+// comparedLimits returns limits as Diff compares them. A negative one is the same as none, unless it
+// has to read back.
+func comparedLimits(l cluster.Limits, negative bool) string {
+	if !negative {
+		l = l.Binding()
 	}
-	raw, err := json.Marshal(set)
+	return string(appendLimits(nil, l))
+}
+
+// appendLimits appends limits as a JSON object, sorted by name.
+func appendLimits(b []byte, l cluster.Limits) []byte {
+	if l == nil {
+		l = cluster.Limits{}
+	}
+	raw, err := json.Marshal(l)
 	if err != nil {
 		panic(err) // a map of strings to integers always has a JSON form
 	}
@@ -251,6 +260,7 @@ type parameter struct {
 	origin
 	meta.Parameter
 	restriction
+	negativeLimits bool // see comparedLimits
 }
 
 func (p *parameter) kind() Kind {
@@ -282,7 +292,7 @@ func (p *parameter) label() string {
 func (p *parameter) fields() []Field {
 	if p.isLimits() {
 		if l, err := cluster.ParseLimits(p.Value); err == nil {
-			return []Field{{"value", string(appendLimits(nil, l))}}
+			return []Field{{"value", comparedLimits(l, p.negativeLimits)}}
 		}
 	}
 	return []Field{{"value", canonical(p.Value)}}

@@ -36,7 +36,7 @@ func Load(ctx context.Context, b *cluster.Broker, path string) (*Loaded, error) 
 	if Seen(b.State(), digest) {
 		return &Loaded{Skipped: true, Report: reload(ctx, b, files)}, renewOwn(ctx, b, digest)
 	}
-	ctx = For(ctx, b.State())
+	ctx = For(ctx, b)
 	d, err := parseAll(ctx, files, Parse)
 	if err != nil {
 		if valid, broken := parseAll(ctx, files, ParseValid); broken == nil {
@@ -245,12 +245,13 @@ func (d *Definitions) Administrators() (names []string) {
 }
 
 // Check validates a file or directory without a cluster. The error is an [Errors].
-func Check(path string) error {
+func Check(path string, likeRabbitMQ bool) error {
 	files, err := read(path)
 	if err != nil {
 		return Errors{{Position: Position{File: path}, Text: err.Error()}}
 	}
-	d, err := parseAll(context.Background(), files, Parse)
+	ctx := context.WithValue(context.Background(), targetKey{}, target{likeRabbitMQ: likeRabbitMQ})
+	d, err := parseAll(ctx, files, Parse)
 	if err == nil && d.detached {
 		err = errDetached(path)
 	}

@@ -37,16 +37,35 @@ func ParseValid(ctx context.Context, data []byte, file string) (*Definitions, er
 
 type targetKey struct{}
 
-// For returns a context in which parsing refuses the patterns that cost too much for a cluster with
-// the state s, before it compiles them. Otherwise only [Apply] refuses them.
-func For(ctx context.Context, s *meta.State) context.Context {
-	return context.WithValue(ctx, targetKey{}, s)
+// target is what the parser knows of the cluster that is to get the definitions.
+type target struct {
+	state        *meta.State // may be nil
+	likeRabbitMQ bool        // see cluster.Admin.ToolsLikeRabbitMQ
+}
+
+func targetOf(ctx context.Context) target {
+	t, _ := ctx.Value(targetKey{}).(target)
+	return t
+}
+
+// For returns a context in which parsing follows the behaviour of b's cluster. It then refuses the
+// patterns that cost too much there before it compiles them. Otherwise only [Apply] refuses them.
+func For(ctx context.Context, b *cluster.Broker) context.Context {
+	return context.WithValue(ctx, targetKey{}, target{b.State(), b.Admin().ToolsLikeRabbitMQ()})
+}
+
+func (p *parser) likeRabbitMQ() bool { return targetOf(p.ctx).likeRabbitMQ }
+
+func (p *parser) checkTags(entity string, tags []string) error {
+	if p.likeRabbitMQ() || p.restores {
+		return nil
+	}
+	return cluster.CheckPlainTags(entity, tags)
 }
 
 // affordable is cluster.CheckCost. It reports a problem at i.
 func (p *parser) affordable(f *fields, i item, e meta.Entity) bool {
-	target, _ := p.ctx.Value(targetKey{}).(*meta.State)
-	err := cluster.CheckCost(p.ctx, target, e)
+	err := cluster.CheckCost(p.ctx, targetOf(p.ctx).state, e)
 	if err != nil {
 		p.checked(f, i, err)
 	}

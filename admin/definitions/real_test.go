@@ -85,10 +85,10 @@ func TestFilesOfPeople(t *testing.T) {
 			}},
 		{"mirrors and master locator", `{"vhosts":[{"name":"/"}],"policies":[{"vhost":"/","name":"p","pattern":".*","apply-to":"queues",
 			"definition":{"ha-mode":"all","queue-master-locator":"min-masters"},"priority":0}]}`,
-			[]string{"queues have no mirrors", "queue-leader-locator says which node leads new queues"},
-			func(b *cluster.Broker) bool { return b.State().Policy("/", "p", false) == nil }},
-		{"master locator beside a limit", `{"policies":[{"vhost":"/","name":"p","pattern":".*","definition":{"max-length":5,"queue-master-locator":"min-masters"}}]}`,
-			[]string{"queue-leader-locator"},
+			[]string{"queues have no mirrors"},
+			func(b *cluster.Broker) bool { return b.State().Policy("/", "p", false) != nil }},
+		{"invalid master locator beside a limit", `{"policies":[{"vhost":"/","name":"p","pattern":".*","definition":{"max-length":5,"queue-master-locator":"odd"}}]}`,
+			[]string{"is not valid"},
 			func(b *cluster.Broker) bool {
 				return string(b.State().Policy("/", "p", false).Definition) == `{"max-length":5}`
 			}},

@@ -15,6 +15,7 @@ import (
 	"github.com/brokerd/brokerd/cluster/events"
 	"github.com/brokerd/brokerd/cluster/meta"
 	clusterpolicy "github.com/brokerd/brokerd/cluster/policy"
+	"github.com/brokerd/brokerd/cluster/upgrade"
 	"github.com/brokerd/brokerd/internal/units"
 )
 
@@ -53,11 +54,14 @@ func (p *parser) vhost(f *fields) {
 	if f.bad {
 		return
 	}
-	p.checked(f, v, cluster.CheckVHost(&v.VHost))
+	p.checked(f, v, cmp.Or(cluster.CheckVHost(&v.VHost), p.checkTags("vhost", v.Tags)))
 	if len(limits) == 0 {
 		return
 	}
-	l := &parameter{origin: v.origin, Parameter: meta.Parameter{VHost: v.Name, Component: cluster.VHostLimitsComponent,
+	if !p.likeRabbitMQ() {
+		limits = limits.Binding()
+	}
+	l := &parameter{origin: v.origin, negativeLimits: p.likeRabbitMQ(), Parameter: meta.Parameter{VHost: v.Name, Component: cluster.VHostLimitsComponent,
 		Name: cluster.VHostLimitsName, Value: appendLimits(nil, limits)}}
 	p.checked(f, l, cluster.CheckParameter(p.ctx, &l.Parameter))
 }
@@ -129,7 +133,7 @@ func (p *parser) limits(f *fields) cluster.Limits {
 }
 
 func (p *parser) user(f *fields) {
-	u := &user{origin: f.origin()}
+	u := &user{origin: f.origin(), negativeLimits: p.likeRabbitMQ()}
 	u.Name = f.text("name")
 	u.Tags = f.tags(f.take("tags"), "tags")
 	u.limits = p.limits(f)
@@ -154,10 +158,14 @@ func (p *parser) user(f *fields) {
 	if u.password = password; password == "" {
 		u.PasswordHash, u.HashAlgorithm = content, hashAlgorithm(algorithm, content)
 	}
+	if why := new(u.secret()).UnusableHash(); why != nil && p.likeRabbitMQ() {
+		p.warn(f.v.at, f.path(), "cannot log in with a password: "+why.Error())
+		u.PasswordHash, u.HashAlgorithm = nil, meta.AlgorithmOf(nil)
+	}
 	if u.HashAlgorithm == meta.HashMD5 {
 		p.warn(f.v.get("password_hash").at, f.path()+".password_hash", "is an MD5 hash, which is easily broken; give the user a new password")
 	}
-	err = cluster.CheckUser(u.Name, u.secret(), u.Tags)
+	err = cmp.Or(cluster.CheckUser(u.Name, u.secret(), u.Tags), p.checkTags("user", u.Tags))
 	p.checked(f, u, errors.Join(err, cluster.CheckUserLimits(u.limits)))
 }
 
@@ -220,6 +228,7 @@ func (p *parser) parameter(f *fields) {
 	if why := cluster.IdleParameter(&checked); why != "" {
 		p.warn(r.at, r.path(), why)
 	}
+	r.negativeLimits = p.likeRabbitMQ()
 	p.d.items[Parameters] = append(p.d.items[Parameters], r)
 }
 
@@ -233,7 +242,7 @@ func (p *parser) operatorPolicy(f *fields, v *value, vhost, name string, given b
 		return
 	}
 	inner := &fields{p: p, v: v, section: f.section, index: f.index, prefix: ".value"}
-	r := policyOf(inner)
+	r := policyOf(inner, true)
 	if r == nil || f.bad || inner.bad {
 		return
 	}
@@ -275,7 +284,7 @@ func (p *parser) globalParameter(f *fields) {
 func (p *parser) policy(f *fields) {
 	vhost, given := f.vhost()
 	name := f.text("name")
-	r := policyOf(f)
+	r := policyOf(f, false)
 	if r == nil || f.bad {
 		return
 	}
@@ -284,7 +293,7 @@ func (p *parser) policy(f *fields) {
 }
 
 // policyOf reads a policy or an operator policy. It returns nil if all keys were dropped.
-func policyOf(f *fields) *policy {
+func policyOf(f *fields, operator bool) *policy {
 	r := &policy{}
 	r.Pattern = f.text("pattern")
 	r.ApplyTo, _ = f.optional("apply-to")
@@ -293,7 +302,7 @@ func policyOf(f *fields) *policy {
 	if d != nil && d.kind != object {
 		f.reject(d, "definition", "want an object")
 	} else {
-		d, dropped = f.withoutDropped(d)
+		d, dropped = f.withoutDropped(d, operator)
 		r.Definition = f.raw(d, "definition")
 	}
 	if v := f.take("priority"); v != nil && v.kind != null {
@@ -309,21 +318,30 @@ func policyOf(f *fields) *policy {
 	return r
 }
 
-// foreignKeys maps RabbitMQ's unsupported policy keys, other than mirroring, to warnings.
-var foreignKeys = map[string]string{
-	"queue-master-locator": "is a key of RabbitMQ 3; queue-leader-locator says which node leads new queues",
-	"shards-per-node":      "makes no queues here: declare and bind them",
-	"routing-key":          "belongs to shards-per-node, which makes no queues here",
+// legacyKeys are the policy keys that an import drops if it cannot keep them. Earlier releases have
+// dropped them with any value, so they never fail a file.
+var legacyKeys = []string{"queue-master-locator", "shards-per-node", "routing-key"}
+
+// whyDropped returns the reason to drop one of the legacyKeys, or "".
+func (p *parser) whyDropped(m *member, operator bool) string {
+	switch s := targetOf(p.ctx).state; {
+	case !slices.Contains(legacyKeys, m.name):
+	case !clusterpolicy.Accepts(m.name, appendValue(nil, &m.value, false), operator):
+		return "is not valid in this policy"
+	case s != nil && !p.restores && !upgrade.ImportedKeys.In(s):
+		return "is imported only after brokerctl upgrade finish"
+	}
+	return ""
 }
 
-// withoutDropped removes the mirroring keys and foreignKeys from a policy's definition.
-func (f *fields) withoutDropped(d *value) (rest *value, dropped bool) {
+// withoutDropped removes the mirroring keys and unusable legacyKeys from a policy's definition.
+func (f *fields) withoutDropped(d *value, operator bool) (rest *value, dropped bool) {
 	if d == nil {
 		return nil, false
 	}
 	kept := *d
 	kept.members = slices.DeleteFunc(slices.Clone(d.members), func(m member) bool {
-		return clusterpolicy.IsMirroring(m.name) || foreignKeys[m.name] != ""
+		return clusterpolicy.IsMirroring(m.name) || f.p.whyDropped(&m, operator) != ""
 	})
 	if len(kept.members) == len(d.members) {
 		return d, false
@@ -335,7 +353,7 @@ func (f *fields) withoutDropped(d *value) (rest *value, dropped bool) {
 	mirrors := false
 	for i := range d.members {
 		m := &d.members[i]
-		if what := foreignKeys[m.name]; what != "" {
+		if what := f.p.whyDropped(m, operator); what != "" {
 			f.p.warn(m.at, f.path()+".definition."+m.name, what+": "+ignored)
 		} else if clusterpolicy.IsMirroring(m.name) && !mirrors {
 			mirrors = true

@@ -198,6 +198,7 @@ type Usage struct {
 	HTTPLoginsAccepted, HTTPLoginsRefused uint64 // since the start
 
 	Crashes    []time.Time // the starts after a crash since the last graceful shutdown, oldest first
+	Plugins    *PluginList // nil outside RabbitMQ mode
 	Mechanisms []string    // the enabled SASL mechanisms
 	// LogFile is an absolute path, or empty for none.
 	LogFile string
@@ -209,4 +210,10 @@ type Certificate struct {
 	Subject  string
 	Expires  time.Time
 	Lists    []error // what is wrong with the listener's revocation lists
+}
+
+// PluginList is config.Plugins.
+type PluginList struct {
+	Names []string
+	File  string
 }

@@ -3,6 +3,7 @@ package metrics
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/brokerd/brokerd/amqp/msgstat"
@@ -44,11 +45,12 @@ var channelGauges = []series[frontend.ChannelStatus]{
 		func(c *frontend.ChannelStatus) float64 { return float64(c.Global) }},
 }
 
-var channelCounters = slices.Concat(
-	counterSeries("channel_exchange_metrics", "channel", msgstat.Publishes, channelCounts),
-	counterSeries("channel_queue_metrics", "channel", msgstat.Deliveries, channelCounts))
+var (
+	channelPublishes  = counterSeries("channel_exchange_metrics", "channel", msgstat.Publishes, sameCounts)
+	channelDeliveries = counterSeries("channel_queue_metrics", "channel", msgstat.Deliveries, sameCounts)
+)
 
-func channelCounts(c *frontend.ChannelStatus) msgstat.Counts { return c.Counts }
+func sameCounts(n *msgstat.Counts) msgstat.Counts { return *n }
 
 // clientLabel has the form of the Erlang process id by which RabbitMQ labels both connections and
 // channels. Metrics need no login, so it does not show the client's address.
@@ -79,14 +81,33 @@ func (v *view) writeClients() (leftOut int) {
 			add(c, "channel", clientLabel(c.ID, 0))
 		}
 	})
-	perChannel := channelGauges
 	if v.standalone || !v.all { // dashboards add up the counters of these names in /metrics
-		perChannel = slices.Concat(channelGauges, channelCounters)
+		v.writeChannelCounters(channelPublishes, "exchange", (*frontend.OpenChannel).ByExchange)
+		v.writeChannelCounters(channelDeliveries, "queue", (*frontend.OpenChannel).ByQueue)
 	}
-	return leftOut + writeTable(v, perChannel, func(add func(frontend.ChannelStatus, ...string)) {
+	return leftOut + writeTable(v, channelGauges, func(add func(frontend.ChannelStatus, ...string)) {
 		for _, open := range source.OpenChannels(match) {
 			c := open.Status()
 			add(c, "channel", clientLabel(c.Connection, c.Number), "vhost", c.VHost)
+		}
+	})
+}
+
+// writeChannelCounters writes a series for each channel and each object that it has counted for. What
+// it has not counted by object lacks the label.
+func (v *view) writeChannelCounters(table []series[msgstat.Counts], label string, of func(*frontend.OpenChannel) frontend.Breakdown) {
+	writeTable(v, table, func(add func(msgstat.Counts, ...string)) {
+		for _, open := range v.node.Objects.OpenChannels(func(c frontend.Connection) bool { return v.wantsVHost(c.VHost) }) {
+			c, b := open.Status(), of(&open)
+			channel := clientLabel(c.Connection, c.Number)
+			if b.Rest != nil {
+				b.Rest.Add(b.ByName[""]) // to Prometheus, the default exchange's empty label is none
+				delete(b.ByName, "")
+				add(*b.Rest, "channel", channel, "vhost", c.VHost)
+			}
+			for _, name := range slices.Sorted(maps.Keys(b.ByName)) {
+				add(b.ByName[name], "channel", channel, label, name, "vhost", c.VHost)
+			}
 		}
 	})
 }

@@ -22,6 +22,9 @@ const (
 	gauge   = prometheus.GaugeValue
 )
 
+// peerState is the metric by which RabbitMQ's alerts count the links of a cluster.
+const peerState = "erlang_vm_dist_node_state"
+
 // metadataGroup holds RabbitMQ's labels for the Raft group of the metadata.
 var metadataGroup = prometheus.Labels{"module": "rabbit_khepri", "ra_system": "coordination"}
 
@@ -110,6 +113,10 @@ func families(s *Snapshot) []family {
 		list = append(list, protocolFamilies(protocol, &p.Stats)...)
 		list = append(list, family{"", "rabbitmq_global_consumers", prometheus.Labels{"protocol": protocol}, gauge,
 			"Consumers on the connections to this node.", float64(p.Consumers)})
+	}
+	for _, peer := range slices.Compact(slices.Sorted(slices.Values(s.Peers))) { // two nodes may have one name
+		list = append(list, family{"", peerState, prometheus.Labels{"peer": valid(peer)}, gauge,
+			"3 for each other node that this one reaches, which is Erlang's number for a link that is up.", 3})
 	}
 	list = append(list, lossFamilies(s.Broker.Losses)...)
 	list = append(list, subscriberFamilies(s.Broker.Subscribers)...)

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"compress/gzip"
 	"io"
+	"maps"
 	"net/http"
 	"path"
 	"slices"
@@ -41,6 +42,10 @@ func (e *Exporter) PerObject(standalone bool) http.Handler {
 			http.NotFound(w, r)
 			return
 		}
+		node := e.source.Snapshot()
+		if node != nil && node.LikeRabbitMQ {
+			maps.DeleteFunc(query, func(key string, _ []string) bool { return !slices.Contains(at.parameters, key) })
+		}
 		for key, values := range query {
 			if !slices.Contains(at.parameters, key) {
 				http.Error(w, "unknown parameter "+key+", want one of ["+strings.Join(at.parameters, " ")+"]", http.StatusBadRequest)
@@ -49,7 +54,7 @@ func (e *Exporter) PerObject(standalone bool) http.Handler {
 			query[key] = slices.DeleteFunc(values, func(v string) bool { return v == "" })
 		}
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-		v := &view{endpoint: name, standalone: standalone, node: e.source.Snapshot(), written: map[string]bool{},
+		v := &view{endpoint: name, standalone: standalone, node: node, written: map[string]bool{},
 			families: query["family"], vhosts: query["vhost"], queues: query["queue"]}
 		if v.node == nil {
 			return // the node is starting
@@ -126,7 +131,7 @@ func (v *view) writeNode(wanted func(name string) bool) {
 	for _, f := range list {
 		name, ok := strings.CutPrefix(f.GetName(), "rabbitmq_")
 		switch {
-		case name == "build_info", name == "identity_info":
+		case name == "build_info", name == "identity_info", name == peerState && v.all:
 		case ok && wanted(name):
 			f.Name = new(v.prefix + name)
 		default:

@@ -49,9 +49,6 @@ var perQueue = slices.Concat([]series[ledQueue]{
 	{"queue_metrics", "queue_process_memory_bytes", "Memory that the messages of the queue take.",
 		func(q *ledQueue) float64 { return float64(q.Resident) }},
 
-	{"channel_queue_exchange_metrics", "queue_messages_published_total", "Messages that the queue was given.",
-		func(q *ledQueue) float64 { return float64(q.totals()[msgstat.Published]) }},
-
 	{"", "brokerd_queue_messages_delayed", "Messages that wait for their next delivery after consumers gave them back.",
 		func(q *ledQueue) float64 { return float64(q.Delayed) }},
 	{"", "brokerd_queue_messages_dlx", "Dead letters that wait for the queues that are to get them.",
@@ -59,6 +56,16 @@ var perQueue = slices.Concat([]series[ledQueue]{
 	{"", "brokerd_queue_resident_bytes", "Messages of the queue in memory.",
 		func(q *ledQueue) float64 { return float64(q.Resident) }},
 }, counterSeries("queue_delivery_metrics", "queue", msgstat.Deliveries, (*ledQueue).totals))
+
+// queuePublishes is split by exchange, as routedPublishes, for the rules that were written for RabbitMQ.
+var queuePublishes = []series[ledQueue]{
+	{"channel_queue_exchange_metrics", "queue_messages_published_total", "Messages that the queue was given.",
+		func(q *ledQueue) float64 { return float64(q.totals()[msgstat.Published]) }},
+}
+
+var routedPublishes = []series[uint64]{
+	{queuePublishes[0].family, queuePublishes[0].name, perQueueAndExchange[0].help, perQueueAndExchange[0].value},
+}
 
 // contentGauges need the contents of a queue. They are also added up for /metrics.
 var contentGauges = []series[ledQueue]{
@@ -169,7 +176,11 @@ func (v *view) writeQueues() (leftOut int) {
 			}
 		}
 	})
-	return writeTable(v, slices.Concat(perQueue, contentGauges, queueWaits), func(add func(ledQueue, ...string)) {
+	table := slices.Concat(perQueue, contentGauges, queueWaits)
+	if !v.node.LikeRabbitMQ {
+		table = append(table, queuePublishes...)
+	}
+	return writeTable(v, table, func(add func(ledQueue, ...string)) {
 		for _, q := range led {
 			add(q, "queue", q.def.Name, "vhost", q.def.VHost)
 		}
@@ -184,15 +195,28 @@ var perQueueAndExchange = []series[uint64]{
 
 // writeInflows writes the pairs of queue and exchange, and returns how many it left out.
 func (v *view) writeInflows() (leftOut int) {
+	if v.node.LikeRabbitMQ {
+		writeTable(v, routedPublishes, func(add func(uint64, ...string)) {
+			v.eachInflow(func(q *meta.Queue, exchange string, n uint64) {
+				add(n, "exchange", exchange, "exchange_vhost", q.VHost, "queue", q.Name, "queue_vhost", q.VHost, "vhost", q.VHost)
+			})
+		})
+	}
 	return writeTable(v, perQueueAndExchange, func(add func(uint64, ...string)) {
-		for q, inflow := range v.node.Objects.Inflows {
-			if !v.wantsQueue(q.VHost, q.Name) {
-				continue
-			}
-			counts := inflow.ByExchange()
-			for _, exchange := range slices.Sorted(maps.Keys(counts)) {
-				add(counts[exchange], "exchange", exchange, "queue", q.Name, "vhost", q.VHost)
-			}
-		}
+		v.eachInflow(func(q *meta.Queue, exchange string, n uint64) {
+			add(n, "exchange", exchange, "queue", q.Name, "vhost", q.VHost)
+		})
 	})
+}
+
+func (v *view) eachInflow(visit func(q *meta.Queue, exchange string, n uint64)) {
+	for q, inflow := range v.node.Objects.Inflows {
+		if !v.wantsQueue(q.VHost, q.Name) {
+			continue
+		}
+		counts := inflow.ByExchange()
+		for _, exchange := range slices.Sorted(maps.Keys(counts)) {
+			visit(q, exchange, counts[exchange])
+		}
+	}
 }

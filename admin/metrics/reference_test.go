@@ -37,7 +37,7 @@ func TestManualListsNodeMetrics(t *testing.T) {
 	s := world(1).Snapshot() // with all that has metrics only while it exists
 	s.Migration, s.Quotas = &adminv1.Migration{Surveyed: timestamppb.Now()}, []quota.Status{{}}
 	s.Logins.Backends, s.Input.Bytes = map[string]auth.Stats{"internal": {}}, map[string]uint64{"frames": 0}
-	s.Zone.Zone = "a"
+	s.Zone.Zone, s.Peers = "a", []string{"n2"}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(nodeCollector{source: Source{Snapshot: func() *Snapshot { return s }}})
 	list, err := registry.Gather()
@@ -71,10 +71,10 @@ func rowsOf[T any](object, prefix string, tables ...[]series[T]) (rows string) {
 func TestManualListsObjectMetrics(t *testing.T) {
 	const p = "rabbitmq_"
 	table := "| metric | of each | family | meaning |\n| --- | --- | --- | --- |\n" +
-		rowsOf("queue", p, queueWaits, perQueue, contentGauges) + rowsOf("replica", p, queueInfo) + rowsOf("replica", p, perMember) +
+		rowsOf("queue", p, queueWaits, perQueue, queuePublishes, contentGauges) + rowsOf("replica", p, queueInfo) + rowsOf("replica", p, perMember) +
 		rowsOf("consumer", p, perConsumer) + rowsOf("stream", p, perStream) + rowsOf("stored offset", p, perStoredOffset) +
 		rowsOf("exchange", p, perExchange) + rowsOf("queue and exchange", p, perQueueAndExchange) +
-		rowsOf("connection", p, perConnection) + rowsOf("channel", p, channelGauges, channelCounters) +
+		rowsOf("connection", p, perConnection) + rowsOf("channel", p, channelGauges) + rowsOf("channel", p, channelPublishes, channelDeliveries) +
 		rowsOf("virtual host", p+"cluster_", perVHost) + rowsOf("exchange", p+"cluster_", perDeclaredExchange)
 	for _, family := range slices.Sorted(maps.Keys(nodeFamilies)) {
 		table += fmt.Sprintf("| `%s%s` | node | `%s` | See above. |\n", p, strings.Join(nodeFamilies[family], "`, `"+p), family)

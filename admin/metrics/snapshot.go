@@ -65,6 +65,7 @@ type Snapshot struct {
 	Node, Cluster, ClusterID string // names, and the cluster's permanent id
 	Release, Compatible      string // own version, and RabbitMQ's that clients are told
 	Rabbit43                 bool   // see cluster.Broker.Rabbit43
+	LikeRabbitMQ             bool   // see cluster.Admin.ToolsLikeRabbitMQ
 	Ready                    bool   // the node serves
 	UnfitCause, UnfitReason  string // both empty while the node is fit
 	SlowResource             string // empty unless the node is slow
@@ -101,8 +102,9 @@ type Snapshot struct {
 
 	Links []link.Status // shovels and federation links of the cluster
 
-	RelayedLinks int // nodes that this one reaches only through another
-	ChokedLinks  int // nodes to which the link carries heartbeats but no data
+	Peers        []string // names of the other nodes that this one reaches
+	RelayedLinks int      // nodes that this one reaches only through another
+	ChokedLinks  int      // nodes to which the link carries heartbeats but no data
 
 	UpgradeUnfinished                                 bool
 	VHosts, Users, Exchanges, Bindings, ClusterQueues int   // of the cluster

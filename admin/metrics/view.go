@@ -3,6 +3,7 @@ package metrics
 import (
 	"bufio"
 	"fmt"
+	"math"
 	"regexp"
 	"regexp/syntax"
 	"slices"
@@ -36,6 +37,9 @@ type series[T any] struct {
 	help   string
 	value  func(*T) float64
 }
+
+// absent is the value of a series that an object does not have at present.
+const absent = -math.MaxFloat64
 
 // row is an object with its labels in the text format.
 type row[T any] struct {
@@ -124,7 +128,9 @@ func writeTable[T any](v *view, table []series[T], list func(add func(object T, 
 		}
 		v.header(name, s.help)
 		for i := range rows {
-			v.sample(name, rows[i].labels, s.value(&rows[i].object))
+			if value := s.value(&rows[i].object); value != absent {
+				v.sample(name, rows[i].labels, value)
+			}
 		}
 	}
 	return leftOut

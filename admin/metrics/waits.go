@@ -14,6 +14,11 @@ import (
 func (q *ledQueue) waits() queue.Waits { return q.source.QueueWaits(q.def.ID) }
 
 var queueWaits = []series[ledQueue]{
+	{"queue_metrics", "queue_head_message_timestamp", "The property timestamp of the oldest message, if it has one.",
+		func(q *ledQueue) float64 {
+			q.contents() // looks for the oldest message
+			return cmp.Or(float64(q.waits().HeadTimestamp), absent)
+		}},
 	{"queue_wait_metrics", "brokerd_queue_oldest_message_age_seconds", "Age of the oldest ready, unacknowledged or delayed message; NaN while unknown.",
 		func(q *ledQueue) float64 {
 			if age := q.waits().Oldest; age != queue.None {

@@ -234,7 +234,7 @@ func (p *plan) compare(ctx context.Context, b *cluster.Broker) error {
 	if err != nil {
 		return err
 	}
-	d, err := definitions.ParseValid(definitions.For(ctx, b.State()), file, "RabbitMQ's definitions")
+	d, err := definitions.ParseValid(definitions.For(ctx, b), file, "RabbitMQ's definitions")
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/brokerd/brokerd/amqp/block"
 	"github.com/brokerd/brokerd/amqp/msgstat"
+	"github.com/brokerd/brokerd/amqp/wire"
 )
 
 // Waits says how long the messages of a queue wait, and for what. Times are milliseconds.
@@ -13,6 +14,9 @@ type Waits struct {
 	// Oldest is the age of the oldest ready, unacknowledged or delayed message. It is 0 for an empty
 	// queue and None while it is not known. Standing is how long that message has been the oldest.
 	Oldest, Standing int64
+	// HeadTimestamp is the property timestamp of that message, in Unix seconds. It is 0 if there is
+	// none, and until a message that is only on disk has been read.
+	HeadTimestamp uint64
 	// Total is the sum of the times from arrival to delivery, without redeliveries.
 	Total int64
 	// HeldBack counts the ready messages that wait for an earlier one of their group.
@@ -44,6 +48,8 @@ type waits struct {
 
 	now, sum int64  // of this round, or 0; the runner owns them
 	read     uint64 // the offset after the last one given to readArrival; likewise
+	// stamp is the timestamp of the message before the offset stamped. The runner owns both.
+	stamp, stamped uint64
 
 	total, blocked, refused atomic.Int64 // the last two are Unix milliseconds
 	throttled               atomic.Int64 // likewise, or stillThrottled
@@ -57,6 +63,7 @@ type survey struct {
 	at, since int64  // when it was taken, and when offset became the oldest
 	offset    uint64 // of the oldest message
 	arrived   int64  // its arrival, 0 if unknown
+	stamp     uint64 // see Waits.HeadTimestamp
 	heldBack  int
 	guessed   bool // its block is not in memory, and was not read
 }
@@ -113,6 +120,7 @@ func (q *Queue) Waits() Waits {
 			now = q.opts.Now()
 		}
 		out.Oldest, out.Standing, out.HeldBack = max(now-s.arrived, 0), now-s.since, s.heldBack
+		out.HeadTimestamp = s.stamp
 	}
 	out.Delays = out.Delays && (out.Oldest < longDelay || q.counters.totals[msgstat.Discarded].Load() > 0)
 	return out
@@ -176,6 +184,7 @@ func (w *waits) survey(mayLoad bool) {
 	if q.groups != nil {
 		s.heldBack = min(q.groups.listed, q.backlog.readyN)
 	}
+	s.stamp = w.stampOf(oldest, s.offset)
 	s.guessed = !oldest.resident() && w.read != s.offset+1
 	if last.at != 0 && last.offset == s.offset {
 		s.since = last.since
@@ -184,6 +193,27 @@ func (w *waits) survey(mayLoad bool) {
 		}
 	}
 	w.last.Store(s)
+}
+
+// stampOf returns the timestamp of a message in b, or 0. It reads nothing from disk.
+func (w *waits) stampOf(b *memBlock, offset uint64) uint64 {
+	if b.resident() {
+		var r block.Record
+		if _, err := block.Parse(b.buf[b.position(uint32(offset-b.base)):], b.tail, &r); err == nil {
+			w.noteStamp(offset, &r)
+		}
+	}
+	if w.stamped != offset+1 {
+		return 0
+	}
+	return w.stamp
+}
+
+func (w *waits) noteStamp(offset uint64, r *block.Record) {
+	var v wire.PropertyView
+	if wire.ScanProperties(r.Properties, &v) == nil {
+		w.stamp, w.stamped = v.Timestamp, offset+1
+	}
 }
 
 // readArrival sets b.arrived to the arrival of a message, without keeping its block in memory. A
@@ -204,6 +234,7 @@ func (w *waits) readArrival(b *memBlock, offset uint64) {
 		}
 		q.callIfAlive(func() {
 			b.arrived = r.Arrived
+			w.noteStamp(offset, r)
 			w.survey(false)
 		})
 	}()

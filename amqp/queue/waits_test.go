@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/brokerd/brokerd/amqp/block"
+	"github.com/brokerd/brokerd/amqp/wire"
 )
 
 func TestOldestMessageOnDisk(t *testing.T) {
@@ -13,6 +14,7 @@ func TestOldestMessageOnDisk(t *testing.T) {
 		for id := range uint64(3 * block.TargetLen / 5000) {
 			r := rec(id, 5000, true)
 			r.Arrived = fakeNow() - 1000 + int64(id)
+			r.Properties = (&wire.Properties{Timestamp: 70 + id}).Append(nil)
 			<-put(q, r).completed
 		}
 		consume(t, q, newSink())
@@ -25,6 +27,7 @@ func TestOldestMessageOnDisk(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 			expectSame(t, "oldest and standing", []int64{q.Waits().Oldest, q.Waits().Standing}, []uint64{1000 - first + 20*(first+1), 20})
+			expectSame(t, "timestamp", q.Waits().HeadTimestamp, 70+first)
 			ack(q, nil, first, first)
 		}
 	})

@@ -16,6 +16,7 @@ const (
 	Channel      = 2 << 10
 	Consumer     = 1 << 10
 	Publisher    = 1536    // of a channel or a link
+	Partner      = 224     // the counts of a channel for one queue or exchange
 	Link         = 1 << 10 // of AMQP 1.0 or the stream protocol, beside its Publisher or Consumer
 	StreamReader = 6 << 10 // beside its Consumer; it has a goroutine
 	Subscription = 384     // of MQTT

@@ -76,6 +76,7 @@ const (
 	FeatureGaps          Feature = 18 // stored; a stream skips offsets
 	FeatureLeanBlocks    Feature = 18 // stored; blocks without their shared bodies and settled records
 	FeatureLinkQueries   Feature = 18 // an older node runs no link whose URI has an unknown parameter
+	FeatureLegacyKeys    Feature = 18 // the policy keys queue-master-locator, shards-per-node and routing-key
 	FeatureLasting       Feature = 18 // a standby copies all that lasts ThroughStandby
 	FeatureKeptCopies    Feature = 18 // PairNotes, and the requests by which a standby hands back
 	FeatureClocks        Feature = 18 // nodes ask each other for the time
@@ -99,6 +100,9 @@ var gatedKeys = []struct {
 	{feature: FeatureUndo, policy: "undo"},
 	{feature: FeatureUndo, policy: "replay"},
 	{feature: FeatureRates, argument: "x-max-delivery-rate", policy: "max-delivery-rate"},
+	{feature: FeatureLegacyKeys, policy: "queue-master-locator"},
+	{feature: FeatureLegacyKeys, policy: "shards-per-node"},
+	{feature: FeatureLegacyKeys, policy: "routing-key"},
 }
 
 // Require returns ErrTooNew unless a user may ask for f, which stores something: all registered nodes

@@ -143,6 +143,16 @@ func IdleKeys(p *meta.Policy) (names []string) {
 	return names
 }
 
+// Accepts reports whether a policy or an operator policy may have a key with this value.
+func Accepts(key string, value json.RawMessage, operator bool) bool {
+	i := keyOf(key)
+	if i < 0 || (operator && !keys[i].operator()) {
+		return false
+	}
+	_, ok := keys[i].domain.parse(value)
+	return ok
+}
+
 // IsMirroring reports whether key configures RabbitMQ 3's mirrored queues.
 func IsMirroring(key string) bool { return strings.HasPrefix(key, "ha-") }
 

@@ -159,6 +159,9 @@ var known = []key{
 	{"federation-upstream", "", classic | quorum | exchange, 0, policyFirst, notEmpty, nil},
 	{"federation-upstream-pattern", "", classic | quorum | exchange, 0, policyFirst, expression, nil},
 	{"federation-upstream-set", "", classic | quorum | exchange, 0, policyFirst, notEmpty, nil},
+	{"queue-master-locator", "", classic, forOperators, operatorFirst, locator, nil},
+	{"shards-per-node", "", all, inert | missing, policyFirst, amount, nil},
+	{"routing-key", "", all, inert | missing, policyFirst, name, nil},
 	{"history", "", all, forOperators, operatorFirst, historyAge, nil},
 	{KeyUndo, "", classic | quorum, forOperators, operatorFirst, keptAge,
 		func(s *Settings, v value) { s.UndoAge = v.text }},
@@ -186,7 +189,7 @@ func Keys() (names []string) {
 func (k *key) operator() bool { return k.traits&forOperators != 0 }
 
 // keyCount is an upper bound for len(keys), so that a table by key needs no allocation.
-const keyCount = 40
+const keyCount = 44
 
 // keyOf returns the index of a key in keys, -1 for an unknown one.
 func keyOf(name string) int {

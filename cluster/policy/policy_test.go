@@ -55,7 +55,7 @@ func TestKeys(t *testing.T) {
 		}
 	}
 	want := []string{"delivery-limit", "expires", "history", "max-delivery-rate", "max-in-memory-bytes", "max-in-memory-length", "max-length", "max-length-bytes",
-		"message-ttl", "overflow", "queue-type", "queue-version", "replay", "target-group-size", "undo"}
+		"message-ttl", "overflow", "queue-master-locator", "queue-type", "queue-version", "replay", "target-group-size", "undo"}
 	if !slices.Equal(mine, want) {
 		t.Errorf("operator policies may have %v, want %v", mine, want)
 	}

@@ -8,7 +8,7 @@ var skippedByRabbitMQ = map[string]target{
 	"delivery-limit": classic | stream, "dead-letter-strategy": classic | stream, "target-group-size": classic | stream,
 	"max-in-memory-length": classic | stream, "max-in-memory-bytes": classic | stream, "queue-mode": quorum | stream,
 	"expires": stream, "message-ttl": stream, "max-length": stream, "overflow": stream,
-	"dead-letter-exchange": stream, "dead-letter-routing-key": stream,
+	"dead-letter-exchange": stream, "dead-letter-routing-key": stream, "queue-master-locator": quorum | stream,
 }
 
 // discarding lists the keys by which a queue gives up messages.

@@ -15,6 +15,9 @@ type Source struct {
 // Retire removes s from every Inflow.
 func (s *Source) Retire() { s.gone.Store(true) }
 
+// Exchange returns the name of the exchange, and whether it still exists.
+func (s *Source) Exchange() (name string, exists bool) { return s.name, !s.gone.Load() }
+
 // Inflow records where the messages come from that this node's clients publish to a queue. It is
 // safe for concurrent use. Its memory is proportional to the sources that are not retired.
 type Inflow struct {

@@ -215,7 +215,9 @@ func TestPluginsFileInImage(t *testing.T) {
 		{"enable --online rabbitmq_prometheus", "rabbitmq_prometheus", client.ExitUnavailable, ""},
 		{"disable --all", "", 0, "Updated"},
 		{"enable rabbitmq_xmpp", "rabbitmq_xmpp", 0, "rabbitmq_xmpp has no effect"},
-		{"is_enabled rabbitmq_xmpp", "rabbitmq_xmpp", client.ExitData, "has no plugins"},
+		{"is_enabled rabbitmq_xmpp", "rabbitmq_xmpp", 0, "Enabled"},
+		{"is_enabled rabbitmq_absent", "rabbitmq_xmpp", client.ExitData, "has no plugins"},
+		{"is_enabled rabbitmq_shovel", "rabbitmq_xmpp", client.ExitUnavailable, "not enabled"},
 		{"enable rabbitmq_trust_store", "rabbitmq_xmpp", client.ExitData, "cannot be enabled"},
 		{"set [a].", "rabbitmq_xmpp", client.ExitData, "cannot be enabled"},
 	} {

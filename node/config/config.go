@@ -48,6 +48,8 @@ type Config struct {
 	Dispensable []string
 	// Closed says why the listeners of enabled plugins were left out, if any were.
 	Closed error
+	// Plugins is nil unless the node runs in RabbitMQ mode.
+	Plugins *Plugins
 	// Reread reads the configuration again. It is nil unless the node runs in RabbitMQ mode.
 	Reread func() (*Config, error)
 	// WebTLS replaces AMQP.TLS for WebSockets, if it has a certificate.
@@ -171,10 +173,14 @@ type Admin struct {
 	Cert, Key string // paths of PEM files
 	ClientCA  string // path of a PEM file
 	Insecure  bool   // beyond loopback without TLS
+
+	LikeRabbitMQ bool
 }
 
 // HTTP configures metrics, health, profiles and the management API. Cert and Key come together.
 type HTTP struct {
+	AdminTool string // path of rabbitmqadmin, or empty
+
 	Listen string // host:port, "" for none
 	ServerTLS
 	TLSListen      string   // host:port; if set, TLS is served there and Listen is plain
@@ -270,6 +276,7 @@ type QuorumQueues struct {
 
 // Cluster configures the links to other nodes and the replicated state.
 type Cluster struct {
+	Tags           []string // KEY=VALUE
 	Name           string   // "" for the name of the first node
 	Listen         string   // host:port for other nodes, "" for a standalone node
 	Advertise      string   // host:port at which other nodes reach Listen, "" to derive it

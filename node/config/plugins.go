@@ -1,5 +1,11 @@
 package config
 
+// Plugins is RabbitMQ's list of enabled plugins.
+type Plugins struct {
+	Names []string // sorted
+	File  string   // empty if a variable overrides it
+}
+
 // WithPlugins returns a copy of c with those settings of fresh that depend on RabbitMQ's list of
 // plugins: the protocols other than AMQP, and the listeners for HTTP.
 func (c *Config) WithPlugins(fresh *Config) *Config {
@@ -15,6 +21,7 @@ func (c *Config) WithPlugins(fresh *Config) *Config {
 	}
 	n.HTTP.Listen, n.HTTP.TLSListen, n.HTTP.ServerTLS = fresh.HTTP.Listen, fresh.HTTP.TLSListen, fresh.HTTP.ServerTLS
 	n.Metrics, n.Stages = fresh.Metrics, fresh.Stages
+	n.Plugins = fresh.Plugins
 	return &n
 }
 

@@ -22,6 +22,7 @@ type broker struct {
 	amqp, tls, http, stream, mqtt, stomp, metrics string
 
 	logins *logins
+	ctl    tool // rabbitmqctl; only TestDifferentialTools has it
 
 	// Only a node of a cluster has these.
 	data   string // its directory

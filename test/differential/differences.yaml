@@ -438,7 +438,7 @@
   rows:
     - subject: remote requests without TLS
       rabbitmq: served
-      brokerd: '403 unless `http.insecure` is set'
+      brokerd: '403 unless `http.insecure` is set, as it is in RabbitMQ mode'
     - subject: stats of a new object
       rabbitmq: missing for up to 5 s
       brokerd: available immediately
@@ -449,8 +449,8 @@
       rabbitmq: up to a day
       brokerd: a day for virtual hosts, nodes and the overview; an hour for queues and exchanges, or less if thousands of queues are busy; none for connections and channels, in lists, or for times before a restart or failover (`brokerd/timeline` has those)
     - subject: 'traffic between objects: `incoming`, `outgoing`, `publishes`, `deliveries`'
-      rabbitmq: counted
-      brokerd: always empty
+      rabbitmq: counted with `rates_mode = detailed`
+      brokerd: always empty; the [metrics](metrics.md) have it
     - subject: a node's totals
       rabbitmq: up to 5 s old
       brokerd: current; up to 5 s old if the node has more than 5,000 queues and connections
@@ -466,22 +466,14 @@
     - subject: invalid definitions, such as a binding to a missing exchange
       rabbitmq: imported up to the error; some errors are ignored
       brokerd: '400 with the position of the error; nothing is imported'
-    - subject: exported definitions
-      rabbitmq: include `explanation`, `original_cluster_name`, and `metadata` for every vhost
-      brokerd: omit the first two, and omit empty `metadata`
-    - subject: a password hash that does not fit its algorithm, or an unknown algorithm
-      rabbitmq: stored; the user cannot log in
-      brokerd: '400'
-      matches:
-        - '^row unfit password hash: 201 => 400$'
+    - subject: 'a password hash that does not fit its algorithm, or an unknown algorithm'
+      rabbitmq: 'stored; the user cannot log in'
+      brokerd: 'the user is stored without a password, with a warning'
     - subject: virtual host names
       rabbitmq: any length
       brokerd: at most 255 bytes
       matches:
         - '^row long name of a vhost: 201 => 400$'
-    - subject: negative limits
-      rabbitmq: stored and shown
-      brokerd: mean unlimited, and are not shown
     - subject: a vhost whose last limit was removed
       rabbitmq: stays in `/api/vhost-limits`
       brokerd: is not listed
@@ -495,20 +487,15 @@
       rabbitmq: RabbitMQ's wording
       brokerd: states the given value and the allowed values
       matches:
-        - '^row invalid policy: "Validation failed.* => "policy: max-length: got \\"many\\", want an integer of 0 or more"$'
+        - '^row invalid policy: "Validation failed.* => "Validation failed\\n\\npolicy: max-length: got \\"many\\", want an integer of 0 or more\\n"$'
     - subject: a request without permission
       rabbitmq: '`Access refused.`'
       brokerd: the same, followed by the cause
       matches:
         - '^http .*\.reason: "Access refused\." => "Access refused\. Cause: '
-    - subject: '`reason` for a wrong password'
-      rabbitmq: '`Not_Authorized`'
-      brokerd: '`Login failed`'
-      matches:
-        - '^row wrong password: "Not_Authorized" => "Login failed"$'
     - subject: '`arguments` of a queue that was declared without a type'
       rabbitmq: 'gain `"x-queue-type": "classic"`'
-      brokerd: stay as declared, so Terraform sees no change; `type` has the type
+      brokerd: stay as declared, because Terraform replaces a queue whose arguments change, with its messages; `type` has the type
       matches:
         - '^row arguments without a type(: - => \{\}|\.x-queue-type: "classic" => -)$'
     - subject: a refused change to a quorum queue's members
@@ -529,32 +516,22 @@
     - subject: '`/api/config/effective`'
       rabbitmq: Erlang terms
       brokerd: "[brokerd's settings](configuration.md) as JSON, without secrets"
-    - subject: '`/api/deprecated-features`'
-      rabbitmq: eight features
-      brokerd: 'empty: nothing is deprecated'
-      matches:
-        - '^row deprecated features: 8 => 0$'
+    - subject: '`/api/deprecated-features/used`'
+      rabbitmq: 'those that a later release will refuse'
+      brokerd: 'empty, because brokerd keeps them'
     - subject: '`/api/auth/attempts`'
       rabbitmq: '`DELETE` resets the counts; sources can be tracked'
       brokerd: '`DELETE` requires an administrator and does not reset the Prometheus metrics; sources of failed logins are in the log'
-    - subject: '`missing` in the check `protocol-listener`'
-      rabbitmq: a list
-      brokerd: a list if several protocols were requested; otherwise a string, as before RabbitMQ 4.1
-      matches:
-        - '^row missing protocol(: - => "absent"|\[0\]: "absent" => -)$'
-    - subject: '`is-in-service`, `ready-to-serve-clients`, `below-node-connection-limit`'
-      rabbitmq: ignore alarms
-      brokerd: 'ignore alarms [unless the request has credentials](http.md#health-checks)'
     - subject: '`/api/aliveness-test`'
-      rabbitmq: does nothing
-      brokerd: publishes and consumes a message, as RabbitMQ 3 did
+      rabbitmq: 'does nothing'
+      brokerd: 'the same, but 503 on a node that is unfit or belongs to a standby'
     - subject: '`cluster_tags`'
       rabbitmq: from the configuration
-      brokerd: from the global parameter of that name
+      brokerd: the same, unless the global parameter of that name is set
     - subject: '`publishers` of a quorum queue'
       rabbitmq: open channels that have published to it
       brokerd: the same, without the channels of nodes that do not answer or run an older release
-    - subject: "Erlang and storage internals: `/api/nodes/.../memory/ets`, `reductions`, `garbage_collection`, `storage_version`, `cached_segments`, `Machine Version`, `cowboy_opts`, `pending_raft_commands`, options of listeners, and a node's `applications`, `config_files`, `io_*` and counters of its runtime"
+    - subject: "Erlang and storage internals: `/api/nodes/.../memory/ets`, `reductions`, `garbage_collection`, `storage_version`, `cached_segments`, `Machine Version`, `cowboy_opts`, `pending_raft_commands`, options of listeners, and a node's Erlang `applications`, `config_files`, `io_*` and counters of its runtime"
       rabbitmq: present
       brokerd: omitted
       matches:
@@ -573,7 +550,7 @@
         - '^row content type of the page: "text/html" => "text/html; charset=utf-8"$'
     - subject: '`/cli/rabbitmqadmin`'
       rabbitmq: serves the program
-      brokerd: '404 that explains where to get it'
+      brokerd: the same in the image, or with `http.rabbitmqadmin`; otherwise 404 that explains where to get it
       matches:
         - '^row rabbitmqadmin: 200 => 404$'
     - subject: '`/api/login`'
@@ -582,11 +559,11 @@
     - subject: request size limit
       rabbitmq: '`management.http.max_body_size`'
       brokerd: '`http.max_body`, 20 MiB by default'
-    - subject: '`head_message_timestamp`, `*_paged_out`, `open_files` and `segments` of a queue'
+    - subject: '`open_files` and `segments` of a queue'
       rabbitmq: present
       brokerd: omitted
       matches:
-        - '^http GET queues\S* fields\.(head_message_timestamp|\w+_paged_out|open_files\S*|segments): \S+ => -$'
+        - '^http GET queues\S* fields\.(open_files\S*|segments): \S+ => -$'
     - subject: '`single_active_consumer_tag` of a quorum queue without such a consumer'
       rabbitmq: a string
       brokerd: '`null`'
@@ -610,23 +587,47 @@
       rabbitmq: end in a hash; salted at random
       brokerd: another hash; another salt
       matches:
-        - '^http .*\.properties_key: "\S*~\S+" => "\S*~\S+"$'
+        - '^(http|GET binding) .*\.properties_key: "\S*~\S+" => "\S*~\S+"$'
         - '^http .*\.password_hash: "\S+" => "\S+"$'
     - subject: integers in the arguments of a declaration
       rabbitmq: '64 bits'
       brokerd: '32 bits if they fit; they are compared by value'
       matches:
         - '^amqp10 .*\.arguments\.\S+: long\(-?\d+\) => int\(-?\d+\)$'
-    - subject: publishing to a missing exchange
-      rabbitmq: '404 `exchange_not_found`'
-      brokerd: '404 that names the exchange, or 400 without the permission to write to it'
-      matches:
-        - '^http POST exchanges/~/absent/publish as (guest response\.reason: |reader status: 404 => 400$)'
     - subject: '`delivery_limit` of a queue with a negative limit'
       rabbitmq: that number
       brokerd: '`unlimited`'
       matches:
         - '^http .*\.delivery_limit: -\d+ => "unlimited"$'
+
+- name: tools
+  page: compatibility.md
+  rows:
+    - subject: a command that fails
+      rabbitmq: its exit codes and texts
+      brokerd: '[those of `brokerctl`](brokerctl.md), which released scripts rely on'
+    - subject: '`eval`, `remote_shell`, `encode` and other commands for Erlang'
+      rabbitmq: work
+      brokerd: fail and say what to use, except for the expressions of RabbitMQ's operator and of Puppet
+    - subject: the text of `status`, `cluster_status`, `report` and `environment`
+      rabbitmq: its layout
+      brokerd: another layout, with the lines for the version, maintenance, plugins and listeners; use `--formatter json`
+    - subject: columns for Erlang processes, mirrors, packets and disk operations
+      rabbitmq: filled
+      brokerd: empty
+    - subject: strings in `arguments` that are empty or not Latin-1
+      rabbitmq: lists of character codes
+      brokerd: strings
+      matches:
+        - '^rabbitmqctl list_(queues|exchanges|bindings) text\[\d\]: ".*\[[\d,]*\].*" => ".*(\\"\\"|[^\x00-\xff])'
+    - subject: an array in `arguments`, in JSON
+      rabbitmq: an object with one item of each type
+      brokerd: the whole array
+      matches:
+        - '^rabbitmqctl list_\w+ json\[\d\]\.arguments\[\d\]\[2\](\.long(str)?: .* => -|\[\d\]: - => .*)$'
+    - subject: operator policies
+      rabbitmq: are also parameters of the component `operator_policy`
+      brokerd: are parameters only in definitions
 
 - name: definitions
   page: compatibility.md
@@ -651,9 +652,9 @@
     - subject: a binding whose source or destination is missing
       rabbitmq: skipped or an error, depending on the version
       brokerd: an error
-    - subject: policy keys `queue-master-locator`, `shards-per-node`, `routing-key`
-      rabbitmq: applied, depending on version and plugins
-      brokerd: dropped with a warning
+    - subject: 'policy keys `shards-per-node`, `routing-key`'
+      rabbitmq: 'the sharding plugin declares queues for them'
+      brokerd: 'stored with a warning; declare and bind those queues yourself'
     - subject: policy key `queue-type`
       rabbitmq: refused as unknown, so remove such policies before importing there
       brokerd: applied
@@ -773,7 +774,7 @@
       brokerd: use any node; the leader serves all
     - subject: offsets
       rabbitmq: have gaps
-      brokerd: have none
+      brokerd: have none, except after a [forced promotion](standby.md#when-the-primary-is-lost)
     - subject: retention
       rabbitmq: by whole segments, when a new one begins
       brokerd: continuous; `x-stream-max-segment-size-bytes` has no effect
@@ -846,7 +847,7 @@
 - name: metrics
   page: metrics.md
   rows:
-    - subject: Erlang (except the uptime), reductions, Mnesia, message store, queue index, `stream_segments`, internals of Ra, plugin versions
+    - subject: Erlang (except the uptime and the links between nodes), reductions, Mnesia, message store, queue index, `stream_segments`, internals of Ra, plugin versions
       brokerd: missing; see `go_*`, `brokerd_store_*` and `brokerd_quorum_*`
       why: brokerd has no such parts
       matches:
@@ -854,6 +855,7 @@
         - '^metric rabbitmq_(raft_(aer_|aux_|batches|bytes_|checkpoint|command|consistent_|dropped_|effective_|elections|entries|fetch_|forced_|invalid_|last_index|local_|max_num_|mem_|msgs_|num_)\w*) status: present => -$'
         - '^metric rabbitmq_(raft_(open_|pre_vote_|read_|release_|reserved_|rpcs_|segments|send_|snapshot_bytes|snapshot_installed|snapshots_|term_and_|wal_|write)\w*) status: present => -$'
         - '^metric rabbitmq_build_info label prometheus_'
+        - '^metric erlang_(vm|mnesia)_\w+ status: present => -$'
     - subject: '`io_*_time_seconds_total`, `io_read_bytes_total`, seeks and reopens'
       brokerd: missing
       why: RabbitMQ 4.2 always reports 0
@@ -865,8 +867,8 @@
       matches:
         - '^metric rabbitmq_(queue_disk_(reads|writes)_total) status: present => -$'
     - subject: '`queue_head_message_timestamp`'
-      brokerd: missing
-      why: a scrape would have to load messages from disk
+      brokerd: 'only for single queues, also quorum queues. It is that of the oldest message of any priority, and comes up to 10 s late if that is only on disk'
+      why: 'a sum of times means nothing, and a scrape never waits for the disk'
       matches:
         - '^metric rabbitmq_(queue_head_message_timestamp) status: present => -$'
     - subject: '`channel_acks_uncommitted`, `connection_pending_packets`, `auth_attempts_detailed_*`'
@@ -889,11 +891,13 @@
       brokerd: without messages that an exchange delays or checks for duplicates
       why: they reach their queues through an internal queue
     - subject: '`channel_exchange_metrics`, `channel_queue_metrics`'
-      brokerd: no `exchange` or `queue` label; see `exchange_metrics` and `queue_delivery_metrics`
-      why: a channel keeps one set of counters, however many queues and exchanges it uses
+      brokerd: 'the labels `exchange` and `queue` in [RabbitMQ mode](rabbitmq-mode.md#answers-to-tools), for up to 1,000 of each on a channel; the rest has none'
+      why: 'each pair takes memory'
     - subject: '`channel_queue_exchange_metrics`'
-      brokerd: only the labels `queue` and `vhost`
-      why: the same
+      brokerd: 'no label `channel`; outside RabbitMQ mode, only `queue` and `vhost`'
+      why: 'a fanout would count for each channel and queue'
+      matches:
+        - '^metric rabbitmq_queue_messages_published_total label channel: present => -$'
     - subject: the label `channel`
       brokerd: '`<0.CONNECTION.CHANNEL>`, with channel 0 for the connection itself'
       why: there are no Erlang process IDs

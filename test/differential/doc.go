@@ -19,6 +19,12 @@
 // RabbitMQ has one node. Two in three random programs give brokerd three, and use any of them in
 // each step.
 //
+// # Tools
+//
+// TestDifferentialTools runs programs that write objects with awkward names by HTTP, rabbitmqctl or an
+// import, read them back, and delete them. It also asks RabbitMQ for its policy keys, feature flags,
+// deprecated features, plugins, metrics and default Erlang terms, and tries each on brokerd.
+//
 // # Bad days
 //
 //	make baddays DAYS=35           35 new days, with faults of up to 40 s

@@ -11,6 +11,8 @@
 
 - name: 1581d0b4
   rows:
+    - subject: '`rabbitmqctl delete_user` succeeds for a missing user'
+      matches: ['^new \w+ `rabbitmqctl delete_user missing` status: 67 => 0$']
     - subject: accepts an empty filter or `--vhost` again
       matches: ['^\w+ \w+ `(status|cluster status|definitions export|backup create|users show|list_users|queues peek|.* --dry-run) .*=` status: 64 => 0$']
     - subject: also matches the number that 0.4.0 stored

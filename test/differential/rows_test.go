@@ -181,19 +181,12 @@ func (g *generator) showRequests() {
 		})
 	}
 	status("long name of a vhost", "guest", "PUT", "vhosts/"+strings.Repeat("v", 256), object{})
-	status("unfit password hash", "guest", "PUT", "users/"+name, object{"password_hash": "AAAA", "tags": ""})
 	status("mirroring keys", "guest", "POST", "definitions", object{"policies": []any{
 		object{"vhost": home, "name": name, "pattern": name, "definition": object{"ha-mode": "all"}}}})
 	status("policy key queue-type", "guest", "PUT", "policies/~/"+name, object{"pattern": name, "apply-to": "queues", "definition": object{"queue-type": "quorum"}})
-	field("wrong password", "nobody", "GET", "whoami", nil, "reason")
 	field("invalid policy", "guest", "PUT", "policies/~/"+name+"-odd", object{"pattern": name, "definition": object{"max-length": "many"}}, "reason")
 	g.request("guest", "PUT", "queues/~/"+name+"-untyped", object{"durable": true})
 	field("arguments without a type", "guest", "GET", "queues/~/"+name+"-untyped?disable_stats=true", nil, "arguments")
-	field("missing protocol", "guest", "GET", "health/checks/protocol-listener/absent", nil, "missing")
-	g.differ("deprecated features", func(s *side) any {
-		_, answer := s.call("guest", "GET", "deprecated-features", nil)
-		return len(answer.([]any))
-	})
 	g.differ("rabbitmqadmin", func(s *side) any {
 		response, _ := fetch("GET", "http://"+s.http+"/cli/rabbitmqadmin", nil)
 		return response.StatusCode

@@ -66,6 +66,9 @@ func refusalsHTTP(g *generator) {
 	for _, path := range []string{"users", "nodes", "queues/up", "whoami"} {
 		g.request("reader", "GET", path, nil)
 	}
+	g.request("nobody", "GET", "whoami", nil)
+	g.request("reader", "GET", "aliveness-test/~", nil)
+	g.request("guest", "PUT", "users/"+g.newName("unfit"), object{"password_hash": "AAAA", "tags": ""})
 	vhost := "vhosts/" + g.newName("typed")
 	g.request("guest", "PUT", vhost, object{"defaultqueuetype": "quorum"})
 	g.request("guest", "GET", vhost+"?columns=default_queue_type", nil)

@@ -45,6 +45,9 @@ func (c *call) ctx() context.Context { return c.r.Context() }
 
 func (c *call) state() *meta.State { return c.api.Broker.State() }
 
+// likeRabbitMQ reports whether the client gets RabbitMQ's answers. The page expects brokerd's.
+func (c *call) likeRabbitMQ() bool { return c.api.Broker.Admin().ToolsLikeRabbitMQ() && !c.ofPage() }
+
 // created answers a PUT, and is true if the object is new.
 type created bool
 
@@ -340,6 +343,9 @@ func (c *call) fail(err error) {
 			scheme = "Bearer"
 		}
 		h.Set("WWW-Authenticate", scheme+` realm="RabbitMQ Management"`)
+	}
+	if p == errLoginFailed && c.likeRabbitMQ() {
+		p = &problem{p.status, p.error, "Not_Authorized"}
 	}
 	if p.status >= nethttp.StatusInternalServerError {
 		c.api.log.Warn("HTTP request failed", "method", c.r.Method, "path", c.r.URL.Path, "error", err)

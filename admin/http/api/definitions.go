@@ -26,7 +26,8 @@ func getDefinitions(c *call) (any, error) {
 	if one && c.state().VHost(vhost) == nil {
 		return nil, bad("vhost_not_found")
 	}
-	r, err := adminv1.NewDefinitionServiceClient(c.admin).ExportDefinitions(c.ctx(), &adminv1.ExportDefinitionsRequest{Vhost: vhost})
+	r, err := adminv1.NewDefinitionServiceClient(c.admin).ExportDefinitions(c.ctx(), &adminv1.ExportDefinitionsRequest{
+		Vhost: vhost, AllFields: c.likeRabbitMQ()})
 	if err != nil {
 		return nil, err
 	}

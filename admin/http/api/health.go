@@ -115,11 +115,12 @@ func (c *call) logsInToProbe() bool {
 }
 
 // probe wraps a check that needs no login. If the request has one, the node must pass
-// checkServing too: monitors that log in rely on these checks to report alarms.
+// checkServing too: monitors that log in rely on these checks to report alarms. Load balancers
+// that were set up for RabbitMQ log in as well, and must let consumers in during an alarm.
 func probe(check handler) handler {
 	return func(c *call) (any, error) {
 		answer, err := check(c)
-		if _, isFailed := answer.(failedCheck); isFailed || err != nil || c.user == nil {
+		if _, isFailed := answer.(failedCheck); isFailed || err != nil || c.user == nil || c.likeRabbitMQ() {
 			return answer, err
 		}
 		return checkServing(c)
@@ -255,7 +256,7 @@ func checkProtocol(c *call) (any, error) {
 			lacking = append(lacking, asked[i])
 		}
 	}
-	if len(lacking) > 0 && len(asked) == 1 { // clients of RabbitMQ before 4.1 expect no list
+	if len(lacking) > 0 && len(asked) == 1 && !c.likeRabbitMQ() { // clients of RabbitMQ before 4.1 expect no list
 		return failed("No active listener", "missing", lacking[0], "protocols", spoken)
 	}
 	if len(lacking) > 0 {
@@ -264,10 +265,26 @@ func checkProtocol(c *call) (any, error) {
 	return healthy("protocol", strings.Join(asked, ","), "protocols", spoken), nil
 }
 
-// alivenessQueue is left behind by the test, as by RabbitMQ's.
+// alivenessQueue is left behind by the test, as by that of RabbitMQ 3.
 const alivenessQueue = "aliveness-test"
 
+// testAliveness publishes nothing for the clients of RabbitMQ 4: their users may lack the right, and
+// an alarm anywhere would fail the test on all nodes.
 func testAliveness(c *call) (any, error) {
+	if !c.likeRabbitMQ() {
+		return passMessage(c)
+	}
+	if u := c.api.Broker.Cluster().Unfit(); u != nil {
+		return failed(u.Error())
+	}
+	if !c.state().Serves() {
+		return failed("the cluster is not the primary of its pair")
+	}
+	return healthy(), nil
+}
+
+// passMessage sends a message through alivenessQueue.
+func passMessage(c *call) (any, error) {
 	vhost := c.params["vhost"]
 	queues := adminv1.NewQueueServiceClient(c.admin)
 	if _, err := queues.DeclareQueue(c.ctx(), &adminv1.DeclareQueueRequest{Queue: &adminv1.Queue{Vhost: vhost, Name: alivenessQueue}}); err != nil {

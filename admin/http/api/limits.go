@@ -70,7 +70,7 @@ func putVHostLimit(c *call) (any, error) {
 		return nil, err
 	}
 	_, err = adminv1.NewLimitServiceClient(c.admin).SetVHostLimits(c.ctx(), &adminv1.SetVHostLimitsRequest{
-		Limits: &adminv1.VHostLimits{Vhost: c.params["vhost"], Limits: l}})
+		Limits: &adminv1.VHostLimits{Vhost: c.params["vhost"], Limits: l}, KeepNegative: true})
 	return nil, err
 }
 
@@ -113,7 +113,7 @@ func putUserLimit(c *call) (any, error) {
 		return nil, err
 	}
 	_, err = adminv1.NewLimitServiceClient(c.admin).SetUserLimits(c.ctx(), &adminv1.SetUserLimitsRequest{
-		Limits: &adminv1.UserLimits{User: c.params["user"], Limits: l}})
+		Limits: &adminv1.UserLimits{User: c.params["user"], Limits: l}, KeepNegative: true})
 	return nil, err
 }
 

@@ -48,6 +48,8 @@ func publish(c *call) (any, error) {
 	}
 	r, err := adminv1.NewMessageServiceClient(c.admin).PublishMessage(c.ctx(), m)
 	switch text := status.Convert(err).Message(); {
+	case err != nil && c.likeRabbitMQ() && m.Exchange != "" && c.state().Exchange(m.Vhost, m.Exchange) == nil:
+		return nil, &problem{404, "not_found", "exchange_not_found"}
 	case replyCodeOf(err) == 403: // 401 would make a client ask for another login
 		return nil, bad("403 %s", text)
 	case err != nil:

@@ -97,8 +97,7 @@ func (c *call) showNode(m *member, only *columns) *object {
 	o.add("db_dir", s.GetDataDir())
 	o.add("log_files", []string{cmp.Or(s.GetLogFile(), "standard error")})
 	o.add("config_files", []any{})
-	o.add("enabled_plugins", []string{"rabbitmq_management"})
-	o.add("applications", []any{})
+	c.addPlugins(o, s.GetPlugins())
 	o.add("auth_mechanisms", authMechanisms(s.GetAuthMechanisms()))
 	o.add("exchange_types", exchangeTypes())
 	o.add("contexts", contextsOf(nodeName(&m.NodeStatus), s))
@@ -124,6 +123,20 @@ func (c *call) showNode(m *member, only *columns) *object {
 		o.add("memory", memoryOf(u))
 	}
 	return o
+}
+
+// addPlugins adds the plugins of a node. Tools look for them, and for the server's version, among its
+// applications too.
+func (c *call) addPlugins(o *object, list *adminv1.PluginList) {
+	enabled, applications := []string{"rabbitmq_management"}, []*object{}
+	if list != nil {
+		enabled = list.GetNames()
+		for _, name := range append([]string{"rabbit"}, enabled...) {
+			applications = append(applications, obj("name", name, "description", "", "version", c.api.Version))
+		}
+	}
+	o.add("enabled_plugins", enabled)
+	o.add("applications", applications)
 }
 
 // changing adds a node's gauge with its rate.

@@ -38,7 +38,7 @@ func getOverview(c *call) (any, error) {
 	o.add("erlang_full_version", goVersion)
 	o.add("cluster_name", c.api.Broker.ClusterName())
 	o.add("cluster_tags", c.clusterTags())
-	o.add("node_tags", c.nodeTags())
+	o.add("node_tags", showTags(c.api.NodeTags))
 	o.add("crypto_lib_version", goVersion)
 	o.add("default_queue_type", cmp.Or(c.api.Broker.QueueTypeIn(""), meta.TypeClassic))
 	o.add("is_op_policy_updating_enabled", true)
@@ -187,20 +187,20 @@ func listenersOf(node string, s *adminv1.GetNodeStatusResponse) (list []*object)
 	return list
 }
 
-func (c *call) nodeTags() *object {
+func showTags(tags []string) *object {
 	o := obj()
-	for _, tag := range c.api.NodeTags {
+	for _, tag := range tags {
 		key, value, _ := strings.Cut(tag, "=")
 		o.add(key, value)
 	}
 	return o
 }
 
-// clusterTags returns the global parameter cluster_tags if it is an object.
+// clusterTags returns the global parameter cluster_tags if it is an object, or else the setting.
 func (c *call) clusterTags() any {
 	var tags map[string]json.RawMessage
 	if p := c.state().Parameter("", "", "cluster_tags"); p == nil || json.Unmarshal(p.Value, &tags) != nil || tags == nil {
-		return obj()
+		return showTags(c.api.ClusterTags)
 	}
 	return tags
 }
@@ -243,6 +243,19 @@ func listFeatureFlags(c *call) (any, error) {
 		o.add("experiment_level", "supported")
 		o.add("callbacks", []any{})
 		o.add("provided_by", "brokerd")
+		o.add("desc", "")
+		o.add("doc_url", "")
+		return o
+	})
+}
+
+func listDeprecated(c *call) (any, error) {
+	return answerItems(c, slices.Values(features.AllDeprecated), func(f features.Deprecated, only *columns) *object {
+		o := newObject(only, 6)
+		o.add("name", f.Name)
+		o.add("state", f.State)
+		o.add("deprecation_phase", f.Phase)
+		o.add("provided_by", f.ProvidedBy)
 		o.add("desc", "")
 		o.add("doc_url", "")
 		return o

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"html"
 	nethttp "net/http"
+	"os"
 	"strconv"
 	"strings"
+	"time"
 )
 
 const indexPath = "/api/index.html"
@@ -25,13 +27,30 @@ func (c *call) pages(path []string) bool {
 	case "cli":
 		c.page("rabbitmqadmin", `<p>rabbitmqadmin works with this node. Get it from <a href="`+adminTool+`">`+adminTool+
 			`</a>, or from your system's packages of RabbitMQ.</p><p>brokerctl does the same and more.</p>`)
+	case "cli/rabbitmqadmin":
+		c.sendAdminTool()
 	default:
 		if len(path) > 0 && path[0] == "api" {
 			return false
 		}
-		c.fail(&problem{nethttp.StatusNotFound, errNotFound.error, "this node has no copy of rabbitmqadmin: get it from " + adminTool})
+		c.fail(errNoAdminTool)
 	}
 	return true
+}
+
+var errNoAdminTool = &problem{nethttp.StatusNotFound, errNotFound.error, "this node has no copy of rabbitmqadmin: get it from " + adminTool}
+
+// sendAdminTool serves rabbitmqadmin, which Puppet's module and many scripts download from the broker.
+func (c *call) sendAdminTool() {
+	f, err := os.Open(c.api.AdminTool)
+	if err != nil {
+		c.fail(errNoAdminTool)
+		return
+	}
+	defer f.Close()
+	c.w.Header().Set("Content-Type", "application/octet-stream")
+	_ = nethttp.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(maxSending)) // deadlines are optional
+	nethttp.ServeContent(c.w, c.r, "", time.Time{}, f)
 }
 
 // index lists the routes.

@@ -5,6 +5,9 @@ import (
 	"encoding/json"
 	"strings"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/brokerd/brokerd/cluster/meta"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
@@ -46,6 +49,10 @@ func putPolicy(c *call) (any, error) {
 		return nil, err
 	}
 	r, err := adminv1.NewPolicyServiceClient(c.admin).PutPolicy(c.ctx(), &adminv1.PutPolicyRequest{Policy: p})
+	if s := status.Convert(err); s.Code() == codes.InvalidArgument && c.likeRabbitMQ() {
+		return nil, bad("Validation failed\n\n%s\n", s.Message())
+	}
+	c.warn(r.GetWarnings())
 	return created(r.GetCreated()), err
 }
 

@@ -66,7 +66,8 @@ func (c *call) countsBytes() bool {
 	wanted := c.query.Get("columns") + c.query.Get("sort")
 	return !c.query.Has("columns") && c.query.Get("disable_stats") != "true" || strings.Contains(wanted, "message_bytes") ||
 		strings.Contains(wanted, "_ram") || strings.Contains(wanted, "persistent") || strings.Contains(wanted, "_high") ||
-		strings.Contains(wanted, "_normal") || strings.Contains(wanted, "_returned") || strings.Contains(wanted, "_priority") || strings.Contains(wanted, "_delayed_at")
+		strings.Contains(wanted, "_normal") || strings.Contains(wanted, "_returned") || strings.Contains(wanted, "_priority") || strings.Contains(wanted, "_delayed_at") ||
+		strings.Contains(wanted, "_paged_out") || strings.Contains(wanted, "head_message")
 }
 
 // queues returns the queues of the virtual host of the path, or all that the user sees.
@@ -159,6 +160,11 @@ func (c *call) showQueue(q *adminv1.Queue, history histories, only *columns) *ob
 	if w := q.GetWaits(); w != nil && w.OldestMs != nil {
 		o.add("oldest_message_ms", w.GetOldestMs())
 	}
+	var head any
+	if stamp := q.GetWaits().GetHeadTimestamp(); stamp != 0 {
+		head = stamp
+	}
+	o.add("head_message_timestamp", head)
 	if t := q.GetTrend(); t != nil && t.WaitMs != nil {
 		o.add("wait_ms", t.GetWaitMs())
 	}
@@ -186,6 +192,11 @@ func (c *call) showQueue(q *adminv1.Queue, history histories, only *columns) *ob
 	delivered := min(q.GetMessagesUnacknowledged(), q.GetMessagesInMemory())
 	o.add("messages_unacknowledged_ram", delivered)
 	o.add("messages_ready_ram", q.GetMessagesInMemory()-delivered)
+	if q.GetType() == meta.TypeClassic {
+		held := q.GetMessagesReady() + q.GetMessagesUnacknowledged()
+		o.add("messages_paged_out", held-min(held, q.GetMessagesInMemory()))
+		o.add("message_bytes_paged_out", ready+unacked-min(ready+unacked, q.GetMessageBytesInMemory()))
+	}
 	if at := q.GetNextDelayedMs(); at != 0 {
 		o.add("next_delayed_at", at)
 		o.add("last_delayed_at", q.GetLastDelayedMs())

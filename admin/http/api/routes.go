@@ -25,7 +25,7 @@ var sharedRoutes = []route{
 	{"GET", "whoami", management, whoami, "name and tags of the user who asks", false},
 	{"GET", "feature-flags", management, listFeatureFlags, "feature flags of RabbitMQ, all enabled", false},
 	{"PUT", "feature-flags/:name/enable", administrator, enableFeatureFlag, "does nothing", false},
-	{"GET", "deprecated-features", administrator, emptyList, "always empty", false},
+	{"GET", "deprecated-features", administrator, listDeprecated, "those of RabbitMQ, and whether brokerd has them", false},
 	{"GET", "deprecated-features/used", administrator, emptyList, "always empty", false},
 	{"POST", "rebalance/queues", administrator, rebalance, "spreads queues over the nodes", false},
 	{"DELETE", "reset", administrator, nothing, "does nothing: statistics are kept for no longer than they are shown", false},
@@ -153,7 +153,7 @@ var sharedRoutes = []route{
 	{"PUT", "user-limits/:user/:name", administrator, putUserLimit, `max-connections, max-channels, max-publish-rate or max-publish-bytes-rate: {"value": 10}`, false},
 	{"DELETE", "user-limits/:user/:name", administrator, deleteUserLimit, "", false},
 
-	{"GET", "aliveness-test/:vhost", inVHost, testAliveness, "declares a queue, publishes and takes a message", false},
+	{"GET", "aliveness-test/:vhost", inVHost, testAliveness, "declares a queue, publishes and takes a message; in RabbitMQ mode, 503 only if this node cannot serve", false},
 	{"GET", "healthchecks/node", management, checkNode, "503 if this node has an alarm or cannot serve", false},
 	{"GET", "healthchecks/node/:node", management, checkNode, "the same for another node", false},
 	{"GET", "health/checks/alarms", management, checkAlarms, "503 if a node is short of memory or disk", false},

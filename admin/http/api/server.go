@@ -30,8 +30,10 @@ type Options struct {
 	NotReady func(*nethttp.Request) string
 	// TargetSize is the number of nodes that the health check expects to be running.
 	TargetSize int
-	// NodeTags are the labels of this node, each as KEY=VALUE.
-	NodeTags []string
+	// NodeTags and ClusterTags are labels, each as KEY=VALUE.
+	NodeTags, ClusterTags []string
+	// AdminTool is the path of the program rabbitmqadmin, or empty.
+	AdminTool string
 	// PathPrefix is the path at which browsers see the page, "" for the root.
 	PathPrefix string
 	// Product and Version are reported to clients.

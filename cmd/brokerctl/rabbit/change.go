@@ -48,6 +48,18 @@ func change(a *ctl.App, name, short, example, heading string, names []string, ru
 		}})
 }
 
+// unlessGone drops the error of a deletion that RabbitMQ's tool repeats without complaint.
+func unlessGone(c *ctl.Call, err error) error {
+	if c.Tool == "" || status.Code(err) != codes.NotFound {
+		return err
+	}
+	if s, _ := c.NodeStatus(c.Node); !s.GetLikeRabbitmq() { // in doubt the error stands
+		return err
+	}
+	c.Warn("%s", status.Convert(err).Message())
+	return nil
+}
+
 // withPassword adapts a command with the arguments USER [PASSWORD]. It prints heading, a format for
 // the user's name, before it calls run.
 func withPassword(heading string, run func(c *ctl.Call, name, secret string) error) func(*ctl.Call) error {
@@ -130,7 +142,7 @@ func rabbitUsers(a *ctl.App) []*cobra.Command {
 				return err
 			}),
 		change(a, "delete_user", "users delete", "brokerctl delete_user app", "Deleting user \"%s\" ...", user,
-			func(c *ctl.Call) error { return c.DeleteUser(c.Args[0]) }),
+			func(c *ctl.Call) error { return unlessGone(c, c.DeleteUser(c.Args[0])) }),
 		command(a, ctl.Verb{Use: "set_user_tags USER [TAG...]", Short: "users set-tags", Example: "brokerctl set_user_tags app monitoring", Args: cobra.ArbitraryArgs,
 			Run: func(c *ctl.Call) error {
 				if len(c.Args) == 0 {

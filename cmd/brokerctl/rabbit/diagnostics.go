@@ -90,6 +90,7 @@ func rabbitDiagnostics(a *ctl.App) []*cobra.Command {
 			Example: "brokerctl list_feature_flags", Run: func(c *ctl.Call) error {
 				return rabbitList(c, flagColumns, []string{"name", "state"}, ctl.OnePage(features.Flags), "Listing feature flags ...")
 			}}),
+		listDeprecated(a),
 		logTail(a, "log_tail", "logs --local", "brokerctl log_tail -N 5", false),
 		logTail(a, "log_tail_stream", "logs --local --follow", "brokerctl log_tail_stream --duration 0.1", true),
 		consumeEvents(a),

@@ -56,7 +56,7 @@ func rabbitLimits(a *ctl.App) []*cobra.Command {
 				if err != nil {
 					return err
 				}
-				return c.SetLimits(ctl.KindUser, c.Args[0], limits)
+				return c.StoreUserLimits(c.Args[0], limits)
 			}),
 		change(a, "clear_user_limits", "limits clear user, or one limit", "brokerctl clear_user_limits app all", "Clearing limits for user \"%s\" ...",
 			[]string{"USER", "LIMIT"}, func(c *ctl.Call) error {
@@ -110,7 +110,7 @@ func listLimits(c *ctl.Call, kind, owner string, rows ctl.Fetcher[ctl.Limit]) er
 	if c.Format == output.JSON {
 		o := output.Object{{Name: "message", Value: text}}
 		if kind == ctl.KindVHost {
-			o = output.Object{{Name: "result", Value: "ok"}, {Name: "value", Value: text}}
+			o = output.Object{{Name: "result", Value: "ok"}, {Name: "value", Value: text}, {Name: "node", Value: nodeName(c)}}
 		}
 		return c.Show(o)
 	}

@@ -46,10 +46,38 @@ var rabbitQueueColumns = withUnknown(renamed(ctl.QueueColumns, nil,
 	output.Column[*adminv1.Queue]{Name: ctl.PolicyDefinitionColumn, Get: func(q *adminv1.Queue) any {
 		return client.PlainTable(q.GetPolicyDefinition())
 	}},
-), `owner_pid exclusive_consumer_pid single_active_consumer_pid messages_ready_ram
-	messages_unacknowledged_ram messages_ram messages_persistent message_bytes_ram message_bytes_persistent head_message_timestamp disk_reads
+	output.Column[*adminv1.Queue]{Name: "head_message_timestamp", Get: headTimestamp},
+	queueCount("messages_ram", (*adminv1.Queue).GetMessagesInMemory),
+	queueCount("messages_unacknowledged_ram", unacknowledgedInMemory),
+	queueCount("messages_ready_ram", func(q *adminv1.Queue) uint64 { return q.GetMessagesInMemory() - unacknowledgedInMemory(q) }),
+	queueCount("messages_persistent", (*adminv1.Queue).GetMessagesPersistent),
+	queueCount("message_bytes_ram", (*adminv1.Queue).GetMessageBytesInMemory),
+	queueCount("message_bytes_persistent", (*adminv1.Queue).GetMessageBytesPersistent),
+), `owner_pid exclusive_consumer_pid single_active_consumer_pid disk_reads
 	disk_writes slave_pids synchronised_slave_pids recoverable_slaves mirror_pids
 	synchronised_mirror_pids`)
+
+// queueCount is a column that is empty while the queue is down.
+func queueCount(name string, count func(*adminv1.Queue) uint64) output.Column[*adminv1.Queue] {
+	return output.Column[*adminv1.Queue]{Name: name, Get: func(q *adminv1.Queue) any {
+		if q.GetState() == adminv1.QueueState_QUEUE_STATE_DOWN {
+			return ""
+		}
+		return count(q)
+	}}
+}
+
+// unacknowledgedInMemory is an estimate: delivered messages stay in memory longest.
+func unacknowledgedInMemory(q *adminv1.Queue) uint64 {
+	return min(q.GetMessagesUnacknowledged(), q.GetMessagesInMemory())
+}
+
+func headTimestamp(q *adminv1.Queue) any {
+	if stamp := q.GetWaits().GetHeadTimestamp(); stamp != 0 {
+		return stamp
+	}
+	return ""
+}
 
 func consumerCapacity(q *adminv1.Queue) any { return q.GetTrend().GetConsumerCapacity() }
 

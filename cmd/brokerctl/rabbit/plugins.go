@@ -39,8 +39,8 @@ func pluginCommands(a *ctl.App) []*cobra.Command {
 		plugins(a, "set PLUGIN...", "enable these plugins and disable all others", "set rabbitmq_prometheus", modes, enablePlugins),
 		plugins(a, "is_enabled PLUGIN...", "fail unless the plugins are enabled", "is_enabled rabbitmq_prometheus", modes, checkPlugins),
 		plugins(a, "disable PLUGIN...", "disable plugins, and close their ports in RabbitMQ mode", "disable rabbitmq_prometheus", modes, func(c *ctl.Call) error {
-			if rabbit.InImage() {
-				return editPlugins(c)
+			if site := findPluginSite(c); site.listed {
+				return editPlugins(c, site)
 			}
 			return say(c, "Features that are part of brokerd cannot be disabled: %s", strings.Join(c.Args, " "))
 		}),
@@ -50,15 +50,19 @@ func pluginCommands(a *ctl.App) []*cobra.Command {
 	}
 }
 
-// plugins makes a command that needs no node.
 func plugins(a *ctl.App, use, short, example string, flags func(*pflag.FlagSet), run func(*ctl.Call) error) *cobra.Command {
-	cmd := command(a, ctl.Verb{Use: use, Short: short, Example: "rabbitmq-plugins " + example, Args: cobra.ArbitraryArgs, Flags: flags})
+	return withoutNode(a, ctl.Verb{Use: use, Short: short, Example: "rabbitmq-plugins " + example, Args: cobra.ArbitraryArgs, Flags: flags, Run: run})
+}
+
+// withoutNode makes a command that needs no node.
+func withoutNode(a *ctl.App, v ctl.Verb) *cobra.Command {
+	cmd := command(a, v)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c := &ctl.Call{App: a, Cmd: cmd, Ctx: cmd.Context(), Args: args, Out: cmd.OutOrStdout()}
 		if err := rabbitFormat(c); err != nil {
 			return err
 		}
-		return answered(c, func(c *ctl.Call) string { return c.Text("node") }, run)
+		return answered(c, func(c *ctl.Call) string { return c.Text("node") }, v.Run)
 	}
 	return cmd
 }
@@ -78,20 +82,21 @@ func missingPlugin(name string) error {
 		cmp.Or(pluginsReplaced[name], "brokerd has no plugins; docs/compatibility.md has what it does not do"))
 }
 
-// enablePlugins fails unless brokerd has the features of all plugins that are named. In the image
+// enablePlugins fails unless brokerd has the features of all plugins that are named. In RabbitMQ mode
 // a missing plugin only causes a warning, as it does in enabled_plugins.
 func enablePlugins(c *ctl.Call) error {
+	site := findPluginSite(c)
 	for _, name := range c.Args {
 		switch {
 		case slices.Contains(rabbit.BuiltIn, name):
-		case rabbit.InImage() && rabbit.Tolerated(name):
+		case site.listed && rabbit.Tolerated(name):
 			c.Warn("%s has no effect: brokerd does not have this plugin", name)
 		default:
 			return missingPlugin(name)
 		}
 	}
-	if rabbit.InImage() {
-		return editPlugins(c)
+	if site.listed {
+		return editPlugins(c, site)
 	}
 	for _, k := range ports.All {
 		if slices.Contains(c.Args, "rabbitmq_"+k.Section) {
@@ -101,9 +106,8 @@ func enablePlugins(c *ctl.Call) error {
 	return say(c, "Part of brokerd and always enabled: %s", strings.Join(c.Args, " "))
 }
 
-// editPlugins edits enabled_plugins, and has the node follow it. It is only for the image: elsewhere
-// the file may belong to a real RabbitMQ.
-func editPlugins(c *ctl.Call) error {
+// editPlugins edits enabled_plugins, and has the node follow it.
+func editPlugins(c *ctl.Call, site pluginSite) error {
 	path, err := rabbit.EditPlugins(rabbit.Local(), func(enabled []string) []string {
 		switch c.Cmd.Name() {
 		case "set":
@@ -111,7 +115,7 @@ func editPlugins(c *ctl.Call) error {
 		case "disable":
 			return slices.DeleteFunc(enabled, func(name string) bool {
 				return c.Bool("all") || slices.ContainsFunc(c.Args, func(off string) bool { // and those that need it
-					return name == off || !rabbit.Enabled(nil, off) && rabbit.Enabled([]string{name}, off)
+					return name == off || (!site.enables(nil, off) && site.enables([]string{name}, off))
 				})
 			})
 		case "enable":

@@ -14,7 +14,7 @@ import (
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
-// plugin is the state of a plugin whose features are built in.
+// plugin is the state of a plugin.
 type plugin struct {
 	name, version            string
 	listed, enabled, running bool
@@ -38,34 +38,76 @@ var pluginColumns = output.Columns[plugin]{
 	{Name: "running", Get: func(p plugin) any { return p.running }},
 }
 
-// pluginStates combines the list of enabled plugins with the node's listeners. Outside the image
-// there is no list, and only a protocol without a listener is disabled.
-func pluginStates(c *ctl.Call) (list []plugin, err error) {
-	listed := rabbit.BuiltIn
-	if rabbit.InImage() {
-		if listed, err = rabbit.ListedPlugins(rabbit.Local()); err != nil {
+// pluginSite is what a command knows of the node whose plugins it concerns.
+type pluginSite struct {
+	status  *adminv1.GetNodeStatusResponse // nil if the node does not answer
+	version string
+	// listed is set if the list of plugins on this machine is brokerd's. Outside the image it may belong
+	// to a real RabbitMQ, unless the node says that it reads it.
+	listed bool
+	// exact is set if only the list counts, as in RabbitMQ. Otherwise a feature that always works
+	// counts as enabled.
+	exact bool
+}
+
+func findPluginSite(c *ctl.Call) pluginSite {
+	s := pluginSite{version: Version, listed: rabbit.InImage()}
+	_ = withNode(c, func(c *ctl.Call) (err error) { // these commands need no node
+		if s.status, err = c.NodeStatus(c.Node); err != nil {
+			return err
+		}
+		s.version = versionOf(c)
+		if file := s.status.GetPlugins().GetFile(); file != "" && c.Target.Local() && !s.listed {
+			here, err := rabbit.ListedPlugins(rabbit.Local())
+			s.listed = err == nil && here.File == file
+		}
+		return nil
+	})
+	s.exact = s.listed && (s.status == nil || s.status.GetLikeRabbitmq())
+	return s
+}
+
+// enables reports whether a plugin counts as enabled with a list.
+func (s pluginSite) enables(listed []string, name string) bool {
+	if s.exact {
+		return rabbit.Implies(listed, name)
+	}
+	return rabbit.Enabled(listed, name)
+}
+
+// states combines the list of enabled plugins with the node's listeners. Without a list, only a
+// protocol without a listener is disabled.
+func (s pluginSite) states() (list []plugin, _ error) {
+	listed, known := rabbit.BuiltIn, slices.Sorted(slices.Values(rabbit.BuiltIn))
+	if s.listed {
+		here, err := rabbit.ListedPlugins(rabbit.Local())
+		if err != nil {
 			return nil, client.FileProblem(err)
 		}
+		listed = here.Names
 	}
-	var status *adminv1.GetNodeStatusResponse
-	version := Version
-	up := withNode(c, func(c *ctl.Call) (err error) {
-		if status, err = c.NodeStatus(c.Node); err == nil {
-			version = versionOf(c)
-		}
-		return err
-	}) == nil
-	for _, name := range slices.Sorted(slices.Values(rabbit.BuiltIn)) {
+	if s.exact {
+		known = rabbit.Known(listed)
+	}
+	for _, name := range known {
 		section := strings.TrimPrefix(name, "rabbitmq_")
-		closed := lacksListener(name, status)
-		p := plugin{name: name, version: version}
-		if rabbit.InImage() || !up || !closed {
-			p.listed, p.enabled = slices.Contains(listed, name), rabbit.Enabled(listed, name)
+		up, closed := s.status != nil, lacksListener(name, s.status)
+		p := plugin{name: name, version: s.version}
+		if s.listed || !up || !closed {
+			p.listed, p.enabled = slices.Contains(listed, name), s.enables(listed, name)
 		}
 		p.running = up && !closed && (p.enabled || slices.Contains(ports.Sections(), section))
 		list = append(list, p)
 	}
 	return list, nil
+}
+
+// activePlugins returns the plugins that the status of a node names.
+func activePlugins(s *adminv1.GetNodeStatusResponse) []string {
+	if s.GetPlugins() == nil {
+		return rabbit.BuiltIn
+	}
+	return rabbit.Implied(s.GetPlugins().GetNames())
 }
 
 // lacksListener reports whether a plugin stands for a protocol on which the node does not listen.
@@ -82,12 +124,13 @@ func listPlugins(c *ctl.Call) error {
 	if err != nil {
 		return ctl.UsageError(err)
 	}
-	found, err := pluginStates(c)
+	site := findPluginSite(c)
+	found, err := site.states()
 	if err != nil {
 		return err
 	}
 	status := "node_down"
-	if slices.ContainsFunc(found, func(p plugin) bool { return p.running }) {
+	if site.status != nil {
 		status = "running"
 	}
 	found = slices.DeleteFunc(found, func(p plugin) bool {
@@ -126,7 +169,7 @@ func listPlugins(c *ctl.Call) error {
 
 // checkPlugins fails unless all named plugins are enabled.
 func checkPlugins(c *ctl.Call) error {
-	states, err := pluginStates(c)
+	states, err := findPluginSite(c).states()
 	if err != nil {
 		return err
 	}

@@ -35,7 +35,7 @@ var Replaced = []struct {
 		answer: "no policy mirrors classic queues: brokerctl queues convert gives a queue copies"},
 	{Names: "reclaim_quorum_memory force_gc hipe_compile", Done: true, answer: "brokerd gives memory back by itself: brokerctl status shows what it uses"},
 	{Names: "restart_vhost reconcile_vhosts", Done: true, answer: "a virtual host runs as long as its node does: brokerctl health says what is wrong"},
-	{Names: "list_deprecated_features check_if_any_deprecated_features_are_used", Done: true, answer: "no features are deprecated"},
+	{Names: "check_if_any_deprecated_features_are_used", Done: true, answer: "no features are deprecated"},
 	{Names: "certificates", answer: "brokerctl nodes show lists the certificates, check_certificate_expiration looks at their dates"},
 	{Names: "cipher_suites list_ciphers list_hashes", answer: "the ciphers are those that Go considers safe: amqp.tls.min_version chooses the oldest version of TLS"},
 	{Names: "encode decode encrypt_conf_value decrypt_conf_value", example: "secret", answer: "RabbitMQ mode reads values that RabbitMQ has encrypted, but makes none: give secrets as environment variables, or in a file that only brokerd may read"},

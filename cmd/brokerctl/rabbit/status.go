@@ -11,7 +11,6 @@ import (
 	"github.com/brokerd/brokerd/admin/client/output"
 	"github.com/brokerd/brokerd/cmd/brokerctl/internal/ctl"
 	"github.com/brokerd/brokerd/internal/ports"
-	"github.com/brokerd/brokerd/node/config/rabbit"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 )
 
@@ -55,14 +54,14 @@ func rabbitStatus(c *ctl.Call, w io.Writer, s *adminv1.GetNodeStatusResponse) er
 		{Name: "memory", Value: output.Object{{Name: "total", Value: output.Object{{Name: "rss", Value: u.GetMemoryUsedBytes()}}}}},
 		{Name: "totals", Value: output.Object{{Name: "virtual_host_count", Value: objects.GetVhosts()},
 			{Name: "connection_count", Value: objects.GetConnections()}, {Name: "queue_count", Value: objects.GetQueues()}}},
-		{Name: "active_plugins", Value: rabbit.BuiltIn},
+		{Name: "active_plugins", Value: activePlugins(s)},
 	}...))
 }
 
-// showServices prints the lines in which scripts look for a plugin or a protocol.
+// showServices prints the lines in which scripts look for a drain, a plugin or a protocol.
 func showServices(w io.Writer, s *adminv1.GetNodeStatusResponse) error {
-	text := []byte("\nEnabled plugins:\n\n")
-	for _, name := range slices.Sorted(slices.Values(rabbit.BuiltIn)) {
+	text := fmt.Appendf(nil, "\nIs under maintenance?: %t\n\nEnabled plugins:\n\n", maintained(s.GetNode()))
+	for _, name := range slices.Sorted(slices.Values(activePlugins(s))) {
 		if !lacksListener(name, s) {
 			text = fmt.Appendf(text, " * %s\n", name)
 		}

@@ -77,6 +77,8 @@ func (t *translator) flatten(from *entry, path string, x term) {
 		for i, item := range x.items {
 			t.add(from.with(key+"."+strconv.Itoa(i+1), suiteName(item)))
 		}
+	case x.kind == scalar && x.text == "undefined" && strings.HasPrefix(key, "stream.advertised_"):
+		t.forget(key)
 	case x.kind == scalar:
 		t.add(from.with(cmp.Or(scalarNames[key], key), x.text))
 	case isPair && strings.Contains("."+key, ".listeners."):

@@ -57,10 +57,8 @@ func (t *translator) leftEntries() {
 		case e.taken || t.judge(e, e.key):
 		case guards.MatchString(e.key):
 			t.fail(e, unknownKey+", and may be meant to guard something: correct or remove it")
-		case e.erlang:
-			t.fail(e, "this Erlang term is not understood: remove it, or write it as a key of rabbitmq.conf")
 		default:
-			t.note(e, unknownKey+", and is ignored")
+			t.Notes = append(t.Notes, Note{Name: e.key, Text: unknownKey + ", and is ignored", Source: e.source, Unknown: true})
 		}
 	}
 }

@@ -82,6 +82,7 @@ func loadWithout(h Host, flags *pflag.FlagSet, o omissions) (*config.Config, []N
 	if err != nil {
 		return nil, nil, err
 	}
+	cfg.Plugins = t.pluginsRead
 	if cfg.IsDefault("mqtt.match_routing_keys") && !slices.ContainsFunc(opened(cfg), part{section: "mqtt"}.covers) {
 		cfg.MQTT.MatchKeys = true // routing cannot change when the plugin is enabled later
 	}

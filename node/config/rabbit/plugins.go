@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/brokerd/brokerd/internal/ports"
+	"github.com/brokerd/brokerd/node/config"
 )
 
 // BuiltIn are the plugins of RabbitMQ whose features every brokerd has.
@@ -97,33 +98,43 @@ func (t *translator) enabledPlugins() (names []string, from *entry) {
 	return names, at(path, 0)
 }
 
-// ListedPlugins returns the sorted list of enabled plugins on h.
-func ListedPlugins(h Host) ([]string, error) { return newTranslator(h).listedPlugins() }
-
-func (t *translator) listedPlugins() ([]string, error) {
-	t.readEnvFile()
-	names, from := t.enabledPlugins()
+// pluginList completes the result of enabledPlugins.
+func (t *translator) pluginList(names []string, from *entry) *config.Plugins {
 	if from == nil {
 		names = []string{management, prometheus}
 	}
-	_, err := t.finish()
-	return slices.Sorted(slices.Values(names)), err
+	list := &config.Plugins{Names: slices.Sorted(slices.Values(names))}
+	if t.variable("RABBITMQ_ENABLED_PLUGINS") == nil {
+		list.File = t.pluginsFile()
+	}
+	return list
 }
 
-// EditPlugins rewrites the file of enabled plugins, and returns its path if it changed. If there is
-// no file or a variable overrides it, an edit that changes no port does nothing.
+// ListedPlugins returns the list of enabled plugins on h.
+func ListedPlugins(h Host) (*config.Plugins, error) { return newTranslator(h).listedPlugins() }
+
+func (t *translator) listedPlugins() (*config.Plugins, error) {
+	t.readEnvFile()
+	list := t.pluginList(t.enabledPlugins())
+	_, err := t.finish()
+	return list, err
+}
+
+// EditPlugins rewrites the file of enabled plugins, and returns its path if it changed. If a variable
+// overrides the file, or it cannot be created, an edit that changes no port does nothing.
 func EditPlugins(h Host, edit func(enabled []string) []string) (changed string, _ error) {
 	t := newTranslator(h)
-	before, err := t.listedPlugins()
+	list, err := t.listedPlugins()
 	if err != nil {
 		return "", err
 	}
+	before := list.Names
 	after := slices.Compact(slices.Sorted(slices.Values(edit(slices.Clone(before)))))
 	matters := slices.ContainsFunc(BuiltIn, func(p string) bool { return Enabled(before, p) != Enabled(after, p) })
-	overridden, missing := t.variable("RABBITMQ_ENABLED_PLUGINS") != nil, !exists(t.pluginsFile())
+	overridden, missing := list.File == "", !exists(t.pluginsFile())
 	mode := os.O_TRUNC
 	switch {
-	case slices.Equal(before, after), !matters && (overridden || missing):
+	case slices.Equal(before, after), !matters && overridden:
 		return "", nil
 	case overridden:
 		return "", errors.New("RABBITMQ_ENABLED_PLUGINS overrides the list of plugins: change that variable")
@@ -132,6 +143,9 @@ func EditPlugins(h Host, edit func(enabled []string) []string) (changed string, 
 	}
 	// A mounted file cannot be replaced, and a sticky directory may refuse O_CREATE.
 	f, err := os.OpenFile(t.pluginsFile(), os.O_WRONLY|mode, 0o644)
+	if err != nil && missing && !matters {
+		return "", nil
+	}
 	if err != nil {
 		return "", err
 	}

@@ -2,6 +2,7 @@ package rabbit
 
 import (
 	"cmp"
+	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -48,11 +49,9 @@ func (t *translator) translate() {
 	t.copy("links.predeclared", same, "shovel.topology.predeclared")
 	t.copy("cluster.queue_leader_locator", oneOf(locators), "queue_leader_locator", "queue_master_locator")
 
-	var tags []string
-	for _, e := range t.takeBelow("node_tags") {
-		tags = append(tags, strings.TrimPrefix(e.key, "node_tags.")+"="+e.value)
-		t.set("node.tags", tags, e)
-	}
+	t.tags("node.tags", "node_tags")
+	t.tags("cluster.tags", "cluster_tags")
+	t.tools()
 
 	t.logs()
 	t.limits()
@@ -183,5 +182,29 @@ func (t *translator) definitions() {
 	// RabbitMQ makes no default user beside definitions, so the well-known password must not work.
 	if cmp.Or(t.Presets["definitions.load"].Value, t.Presets["definitions.url"].Value) != nil && t.take("default_pass") == nil {
 		t.set("definitions.only_users", "true", nil)
+	}
+}
+
+func (t *translator) tags(key, section string) {
+	var tags []string
+	for _, e := range t.takeBelow(section) {
+		tag := strings.TrimPrefix(e.key, section+".") + "=" + e.value
+		if len(tag) > 255 {
+			t.note(e, "is ignored: a tag has at most 255 bytes")
+			continue
+		}
+		tags = append(tags, tag)
+		t.set(key, tags, e)
+	}
+}
+
+// imageAdminTool is where the image has rabbitmqadmin.
+const imageAdminTool = "/usr/local/libexec/rabbitmqadmin"
+
+// tools sets what RabbitMQ's tools expect of a node.
+func (t *translator) tools() {
+	t.set("admin.like_rabbitmq", "true", nil)
+	if path := filepath.Join(t.host.Root, imageAdminTool); !t.filesOnly && exists(path) {
+		t.set("http.rabbitmqadmin", path, nil)
 	}
 }

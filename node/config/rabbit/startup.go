@@ -2,7 +2,6 @@ package rabbit
 
 import (
 	"fmt"
-	"slices"
 )
 
 // listenerLabels are RabbitMQ's names for the plain and the TLS listeners of a section.
@@ -25,23 +24,8 @@ func StartupLines(h Host, addrs func(section string, secure bool) []string) (lin
 		add(l.plain, addrs(l.section, false))
 		add(l.secure, addrs(l.section, true))
 	}
-	n := countPlugins(h)
+	listed, _ := ListedPlugins(h) // the node has started with that list
+	n := len(Implied(listed.Names))
 	return append(lines, fmt.Sprintf("Starting broker... completed with %d plugins.", n),
 		fmt.Sprintf("Server startup complete; %d plugins started.", n))
-}
-
-// countPlugins counts the listed plugins, and those with a port or for HTTP that they depend on.
-func countPlugins(h Host) int {
-	listed, _ := ListedPlugins(h) // the node has started with that list
-	all := slices.Clone(listed)
-	for _, plugin := range BuiltIn {
-		if Enabled(listed, plugin) && !Enabled(nil, plugin) {
-			all = append(all, plugin)
-		}
-	}
-	if Enabled(listed, management) || Enabled(listed, prometheus) {
-		all = append(all, "rabbitmq_management_agent", "rabbitmq_web_dispatch")
-	}
-	slices.Sort(all)
-	return len(slices.Compact(all))
 }

@@ -14,6 +14,8 @@ import (
 type Translation struct {
 	Presets config.Presets
 	Notes   []Note
+
+	pluginsRead *config.Plugins
 }
 
 // Note names a setting, plugin or file that does not act as in RabbitMQ.
@@ -21,6 +23,7 @@ type Note struct {
 	Name, Text string
 	Source     config.Source
 	Severe     bool // clients cannot connect, or a limit does not hold
+	Unknown    bool // brokerd has no verdict on the key
 }
 
 // String returns one line.
@@ -46,7 +49,7 @@ func (t *Translation) WriteYAML(w io.Writer) error {
 type entry struct {
 	key, value string
 	source     config.Source
-	erlang     bool // from an Erlang term, so it must be understood
+	erlang     bool // from an Erlang term
 	taken      bool
 }
 
@@ -90,7 +93,7 @@ func readWithout(h Host, o omissions) (*Translation, error) {
 	t.decryptEntries()
 	t.readVariables()
 	names, from := t.enabledPlugins()
-	t.enabled = names
+	t.enabled, t.pluginsRead = names, t.pluginList(names, from)
 	t.respellWebTLS()
 	t.leaveOut()
 	t.translate()

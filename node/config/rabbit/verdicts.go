@@ -36,8 +36,10 @@ var verdicts = []struct {
 	{fatal, "false", sections(anyTLS + `crl_check`), "only clients are checked for revocation; remove it, and trust only your own authority"},
 	{fatal, "0", sections(`ssl_cert_login_san_index`), "only the first alternative name of a kind can be the user; reorder the names"},
 	{meaningless, "", sections(`ssl_allow_poodle_attack`), "there is no SSL 3"},
+	{meaningless, "", sections(`ssl_apps`), "it names parts of Erlang"},
 	{meaningless, "", sections(`ssl.(versions|protocol_version)`), "no TLS listener relies on it"},
 	{fatal, "", sections(`management.(ssl|listener.ssl_opts)`), "management has one TLS listener; put all its options into management.ssl"},
+	{meaningless, "", sections(`trust_store.(providers|default_refresh_interval|https_request_timeout)`), "the trust store is not used"},
 	{fatal, "", sections(`trust_store`), "let an authority sign the clients' certificates, and withdraw them by ssl_options.crl_sources"},
 
 	// Logins and management.
@@ -49,24 +51,27 @@ var verdicts = []struct {
 	{meaningless, "", sections(`management.(require_auth_for_api_reference|http.hide_allow_header)`), "it hides only what the manual says"},
 	{meaningless, "", sections(`management.credential_encryption_secret`), "the page's session is sealed with the cookie of the cluster"},
 	{meaningless, "", sections(`management.definitions.require_json_extension`), "an import is checked by its content"},
-	{meaningless, "", sections(`credentials_obfuscation`), "it keeps passwords out of Erlang's crash reports"},
+	{meaningless, "", sections(`credentials_obfuscation\w*`), "it keeps passwords out of Erlang's crash reports"},
 	{meaningless, "", sections(`(mqtt|stomp).(auth_backends|log)`), "RabbitMQ does not read it either; all protocols use auth_backends and one log"},
 	{meaningless, "", sections(`management.http_log_dir http_dispatch.access_log_dir`), "brokerctl audit shows changes and refused logins"},
 	{meaningless, "", sections(`(management|prometheus).(tcp|listener.server).(compress|\w+_timeout|max_keepalive)
 		management.(listener|tcp|ssl).cowboy_opts management.cors.max_age`),
 		"HTTP has fixed timeouts"},
 	{meaningless, "", sections(`collect_statistics\w* management_agent prometheus.filter_aggregated_queue_metrics_pattern
-		management.(rates_mode|sample_retention_policies|db_cache_multiplier|delegate_count|disable_(management_)?stats|enable_queue_totals|process_stats_gc_timeout|stats_event_max_backlog)`),
+		management.(rates_mode|sample_retention_policies|(management_)?db_cache_multiplier|delegate_count|disable_(management_)?stats|enable_queue_totals|process_stats_gc_timeout|stats_event_max_backlog)`),
 		"stats are always collected"},
 	{meaningless, "", sections(`tracing`), "brokerctl trace follows messages"},
 	{meaningless, "", sections(`motd_file product(_name|_version)?`), "amqp.product and amqp.version say what clients are told"},
-	{meaningless, "", sections(`cluster_tags`), "set the global parameter cluster_tags"},
+	{meaningless, "", sections(`cluster_tags`), "it is a section"},
+	{meaningless, "", sections(`server_properties license_line`), "clients are told brokerd's own properties"},
+	{meaningless, "", sections(`track_auth_attempt_source`), "the log has the sources of failed logins"},
+	{meaningless, "", sections(`auth_mechanism_ssl.name_from`), "RabbitMQ does not read it either; set ssl_cert_login_from"},
+	{meaningless, "", sections(`web_(mqtt|stomp)_examples`), "there are no example pages, and their port stays closed"},
 
 	// Limits and messages that have no counterpart.
 	{refused, "false", sections(`(mqtt.)?message_interceptors`),
 		"only incoming messages are stamped, with the time, the node or the MQTT client id; let clients set the rest"},
-	{refused, "true", sections(`deprecated_features.permit.(transient_nonexcl_queues|global_qos|queue_master_locator|amqp_address_v1)
-		permit_deprecated_features.(transient_nonexcl_queues|global_qos)`),
+	{refused, "true", sections(`(deprecated_features.permit|permit_deprecated_features).(transient_nonexcl_queues|global_qos|queue_master_locator|amqp_address_v1)`),
 		"brokerd supports this feature and cannot forbid it; remove the key"},
 	{refused, "true", sections(`exchange_types.local_random.enabled`), "types of exchanges cannot be forbidden; withhold the configure permission"},
 	{refused, "", sections(`runtime_parameters.limits`), "give the tag policymaker only to those who may add parameters"},
@@ -82,7 +87,10 @@ var verdicts = []struct {
 	{refused, "", sections(`web_(amqp|mqtt|stomp).(cowboy_)?ws_opts.max_frame_size`),
 		"set stomp.max_frame_size or mqtt.max_packet_size_authenticated"},
 	{refused, "", sections(`web_(mqtt|stomp).hsts`), "set management.hsts.policy, which covers all ports of the host"},
-	{refused, "", sections(`(raft|ra|stream|osiris).(wal_)?data_dir`), "all data is in one directory; set RABBITMQ_MNESIA_BASE"},
+	{refused, "", sections(`(raft|ra|stream|osiris).(wal_)?data_dir data_dir`), "all data is in one directory; set RABBITMQ_MNESIA_BASE"},
+	{refused, "", sections(`enabled_plugins_file`), "set RABBITMQ_ENABLED_PLUGINS_FILE"},
+	{refused, "", sections(`trace_vhosts`), "run rabbitmqctl trace_on, which lasts"},
+	{refused, "true", sections(`stomp.trailing_lf`), "clients must accept a line feed after a frame, as STOMP requires"},
 	{meaningless, "", sections(`stream.ssl_cert_login`), "stream clients log in by certificate if auth_mechanisms has EXTERNAL"},
 	{meaningless, "", sections(`consumer_disconnected_timeout`), "cluster.node_timeout says when the consumers of a lost node end"},
 	{meaningless, "", sections(`(stream.)?initial_frame_max ssl_handshake_timeout`),
@@ -95,9 +103,9 @@ var verdicts = []struct {
 	{meaningless, "", sections(`amqp1_0`), "AMQP 1.0 follows the settings of AMQP 0-9-1, as in RabbitMQ 4"},
 	{meaningless, "", sections(`mqtt.(retained_message_store\w*|durable_queue_type|mailbox_soft_limit)`),
 		"sessions and retained messages are stored in another way"},
-	{meaningless, "", sections(`stream osiris`), "streams need no tuning of their own"},
+	{meaningless, "", sections(`stream osiris stream_(read_ahead|messages_soft_limit)`), "streams need no tuning of their own"},
 	{meaningless, "", sections(`federation.(exchanges|queues) shovel.(local|delete_after_duration_floor)
-		amqp_client.(prefer_ipv6|gen_server_call_timeout)`),
+		amqp_client.(prefer_ipv6|gen_server_call_timeout) (exchange|queue)_federation federation_common`),
 		"links need no tuning of their own"},
 	{meaningless, "", sections(`definitions.hashing`), "definitions are compared by SHA-256"},
 
@@ -118,6 +126,8 @@ var verdicts = []struct {
 		reverse_dns_lookups (permit_)?deprecated_features classic_queue.default_version classic_queue_default_version
 		cluster_keepalive_interval default_worker_pool_size socket_writer sysmon_handler os_mon vhost_restart_strategy fhc_\w+
 		(lazy_)?queue_explicit_gc_\w+ channel_(operation_timeout|tick_interval) disk_monitor_\w+ quorum_commands_soft_limit
+		khepri (amqp_client.)?writer_gc_threshold autoheal_\w+ dead_letter_worker_\w+ vhost_process_reconciliation_\w+
+		classic_queue_flow_control tracking_execution_timeout backing_queue_module feature_flags_file plugins_(expand_)?dir
 		quorum_queue.(compute_checksums|commands_soft_limit|compress_mem_tables|max_append_\w+|segment_\w+|snapshot_\w+|wal_\w+)`),
 		"it tunes Erlang or RabbitMQ's internals"},
 }

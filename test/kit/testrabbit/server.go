@@ -231,13 +231,15 @@ func (s *Server) Process() *testproc.Process { return &s.node }
 func (s *Server) Ctl(args ...string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), startLimit)
 	defer cancel()
-	ctl := exec.CommandContext(ctx, filepath.Join(filepath.Dir(s.node.Program), "rabbitmqctl"), args...)
+	ctl := exec.CommandContext(ctx, s.ctl(), args...)
 	ctl.Env = append(os.Environ(), s.node.Env...)
 	if out, err := ctl.CombinedOutput(); err != nil {
 		return fmt.Errorf("rabbitmqctl %q: %w\n%s", args, err, out)
 	}
 	return nil
 }
+
+func (s *Server) ctl() string { return filepath.Join(filepath.Dir(s.node.Program), "rabbitmqctl") }
 
 // Log returns all that the server has logged.
 func (s *Server) Log() string { return s.node.Log(0) }

@@ -165,6 +165,13 @@ func (c *Call) SetLimits(kind, name string, limits map[string]int64) error {
 	return err
 }
 
+// StoreUserLimits is SetLimits for RabbitMQ's tools, which read negative limits back.
+func (c *Call) StoreUserLimits(user string, limits map[string]int64) error {
+	_, err := c.limits().SetUserLimits(c.Ctx, &adminv1.SetUserLimitsRequest{
+		Limits: &adminv1.UserLimits{User: user, Limits: limits}, KeepNegative: true})
+	return err
+}
+
 var limitsClear = Verb{
 	Use: "clear vhost|user NAME", Short: "Remove all limits of a virtual host or user",
 	Example: "brokerctl limits clear user app",

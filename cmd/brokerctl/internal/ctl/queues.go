@@ -67,11 +67,16 @@ func knownStat(q *adminv1.Queue, n uint64) any {
 
 func (c *Call) Queues() adminv1.QueueServiceClient { return adminv1.NewQueueServiceClient(c.conn) }
 
+func needsContents(column string) bool {
+	return strings.HasPrefix(column, "message_bytes") || strings.HasSuffix(column, "_ram") ||
+		column == "messages_persistent" || column == "head_message_timestamp"
+}
+
 // QueuePages asks for byte counts only if they are shown, because counting disturbs the queues.
 func (c *Call) QueuePages(request *adminv1.ListQueuesRequest) Fetcher[*adminv1.Queue] {
 	return func(token string) (Page[*adminv1.Queue], error) {
 		request.CountBytes = len(c.Columns) == 0 && (c.Format == output.JSON || c.Format == output.YAML) ||
-			slices.ContainsFunc(c.Columns, func(name string) bool { return strings.HasPrefix(name, "message_bytes") })
+			slices.ContainsFunc(c.Columns, needsContents)
 		request.WithPolicyDefinition = slices.Contains(c.Columns, PolicyDefinitionColumn)
 		return pages(c, c.Queues().ListQueues, request, (*adminv1.ListQueuesResponse).GetQueues)(token)
 	}

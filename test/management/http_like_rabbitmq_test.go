@@ -1,0 +1,101 @@
+package management
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/node/config"
+	"github.com/brokerd/brokerd/test/kit/testcluster"
+	"github.com/brokerd/brokerd/test/kit/testmust"
+)
+
+func withRabbitTools(c *config.Config) { c.Admin.LikeRabbitMQ = true }
+
+func TestBalancersOfRabbitMQPassAnAlarm(t *testing.T) {
+	t.Parallel()
+	r := startHTTP(t, withRabbitTools, func(c *config.Config) { c.Memory.Limit = 1 << 20 })
+	r.shows("/api/health/checks/local-alarms", "memory")
+	for _, path := range []string{"aliveness-test/%2F", "health/checks/is-in-service", "health/checks/ready-to-serve-clients",
+		"health/checks/below-node-connection-limit"} {
+		r.expect(step{"GET", "/api/" + path, "", 200, `{"status":"ok"}`})
+	}
+	r.expect(step{"GET", "/api/aliveness-test/absent", "", 404, ""})
+}
+
+func TestAnswersOfRabbitMQWaitForTheUpgrade(t *testing.T) {
+	t.Parallel()
+	r := startHTTP(t, withRabbitTools, testcluster.UpgradedFrom(t, meta.Release05), func(c *config.Config) {
+		c.Plugins = &config.Plugins{Names: []string{"rabbitmq_top"}}
+	})
+	provision := func() {
+		r.expect(step{"PUT", "/api/vhost-limits/%2F/max-queues", `{"value":-1}`, 204, ""},
+			step{"PUT", "/api/vhost-limits/%2F/max-connections", `{"value":9}`, 204, ""},
+			step{"POST", "/api/definitions", `{"policies":[{"vhost":"/","name":"p","pattern":"",
+				"definition":{"max-length":5,"queue-master-locator":"random"}}]}`, 204, ""})
+	}
+	const unusable = `{"users":[{"name":"u","password_hash":"AAAA","tags":""}]}`
+	provision()
+	r.expect(step{"GET", "/api/vhost-limits", "", 200, `{"max-connections":9}`},
+		step{"GET", "/api/policies", "", 200, `{"max-length":5}`},
+		step{"GET", "/api/nodes", "", 200, `"enabled_plugins":["rabbitmq_management"]`},
+		step{"GET", "/api/health/checks/protocol-listener/mqtt", "", 503, `"missing":"mqtt"`},
+		step{"POST", "/api/definitions", unusable, 400, "password_hash"})
+
+	testmust.Succeed(t, r.node.Broker().Admin().SetBehaviour(t.Context(), meta.Release06, "a test"))
+	provision()
+	r.expect(step{"GET", "/api/vhost-limits", "", 200, `{"max-connections":9,"max-queues":-1}`},
+		step{"PUT", "/api/queues/%2F/q", `{}`, 201, ""},
+		step{"DELETE", "/api/vhost-limits/%2F/max-queues", "", 204, ""},
+		step{"GET", "/api/vhost-limits", "", 200, `{"max-connections":9}`},
+		step{"GET", "/api/policies", "", 200, `"queue-master-locator":"random"`},
+		step{"GET", "/api/nodes", "", 200, `"enabled_plugins":["rabbitmq_top"]`},
+		step{"GET", "/api/health/checks/protocol-listener/mqtt", "", 503, `"missing":["mqtt"]`},
+		step{"PUT", "/api/vhosts/bare", `{}`, 201, ""},
+		step{"GET", "/api/definitions/bare", "", 200, `"metadata":{`},
+		step{"POST", "/api/definitions", unusable, 204, ""},
+		step{"GET", "/api/users/u", "", 200, `"password_hash":""`})
+}
+
+func TestSettingsForToolsShowOverHTTP(t *testing.T) {
+	t.Parallel()
+	program := filepath.Join(t.TempDir(), "program")
+	testmust.Succeed(t, os.WriteFile(program, []byte("#!/bin/true"), 0o600))
+	startHTTP(t, func(c *config.Config) { c.HTTP.AdminTool, c.Cluster.Tags = program, []string{"region=eu"} }).expect(
+		step{"GET", "/cli/rabbitmqadmin", "", 200, "#!/bin/true"},
+		step{"GET", "/api/overview", "", 200, `"cluster_tags":{"region":"eu"}`})
+}
+
+func TestSeriesForAlertsOfRabbitMQ(t *testing.T) {
+	t.Parallel()
+	r := startHTTP(t, withRabbitTools)
+	ch := r.channel()
+	testmust.Succeed(t, ch.Confirm(false))
+	for name, stamp := range map[string]time.Time{"stamped": time.Unix(77, 0), "plain": {}} {
+		r.expect(step{"PUT", "/api/queues/%2F/" + name, `{}`, 201, ""})
+		for range 2 {
+			testmust.Succeed(t, ch.Publish("", name, false, false, amqp.Publishing{Timestamp: stamp}))
+		}
+		deliveries, err := ch.Consume(name, "", false, false, false, false, nil)
+		testmust.Succeed(t, err)
+		testmust.Succeed(t, (<-deliveries).Ack(false))
+	}
+	testmust.Succeed(t, ch.Publish("amq.topic", "nowhere", false, false, amqp.Publishing{}))
+	const path = "/metrics/detailed?unknown=1&family=queue_metrics&family=channel_queue_metrics&family=channel_exchange_metrics" +
+		"&family=channel_queue_exchange_metrics"
+	r.shows(path, `head_message_timestamp{queue="stamped",vhost="/"} 77`,
+		`acked_total{channel="<0.1.1>",queue="plain",vhost="/"} 1`,
+		`delivered_ack_total{channel="<0.1.1>",queue="stamped",vhost="/"} 2`,
+		`confirmed_total{channel="<0.1.1>",exchange="",vhost="/"} 4`,
+		`dropped_total{channel="<0.1.1>",exchange="amq.topic",vhost="/"} 1`,
+		`published_total{exchange="",exchange_vhost="/",queue="plain",queue_vhost="/",vhost="/"} 2`)
+	r.shows("/api/queues/%2F/stamped", `"head_message_timestamp":77`)
+	if strings.Contains(r.ask("-", "GET", path, "").body, `head_message_timestamp{queue="plain"`) {
+		t.Error("a message without a timestamp has a series, by which it would look decades old")
+	}
+}
