@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/brokerd/brokerd/cluster/meta"
+	"github.com/brokerd/brokerd/node/config"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -28,8 +29,8 @@ type ward struct {
 	onSick, onWell *amqp.Channel
 }
 
-func newWard(t *testing.T) ward {
-	w := ward{T: t, Cluster: testcluster.Start(t, 3)}
+func newWard(t *testing.T, edit ...func(*config.Config)) ward {
+	w := ward{T: t, Cluster: testcluster.Start(t, 3, edit...)}
 	i := slices.IndexFunc(w.Nodes, func(n *testcluster.Node) bool { return n.Broker().Meta().IsLeader() })
 	w.sick, w.well = w.Nodes[i], w.Nodes[(i+1)%3]
 	open := func(n *testcluster.Node) *amqp.Channel {

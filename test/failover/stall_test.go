@@ -6,8 +6,10 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmust"
+	"github.com/brokerd/brokerd/test/kit/testwait"
 )
 
 // useTemporaryQueue declares, binds, uses and deletes an exclusive queue.
@@ -86,5 +88,32 @@ func TestChangesThatWaitForAStallingDisk(t *testing.T) {
 		waits("only the leader's disk", false, func(n *testcluster.Node) bool { return n != w.sick })
 		waits("only one follower's disk", false, func(n *testcluster.Node) bool { return n != w.well })
 		waits("no record on the node that stores the queue", true, func(n *testcluster.Node) bool { return n == w.sick })
+	})
+}
+
+// What does wait for the leader's disk holds up no other client of another node.
+func TestQuorumBacklogBesideAStalledClassicQueue(t *testing.T) {
+	testwait.Long(t)
+	testcluster.Run(t, func(t *testing.T) {
+		w := newWard(t, func(c *config.Config) { c.Queue.ResidentBytes = 256 << 10 })
+		must(w.onSick.QueueDeclare("classic", true, false, false, false, nil))
+		conn := must(w.DialAMQP(w.well.URL()))
+		defer conn.Close()
+		other := must(conn.Channel())
+		testmust.Succeed(t, other.Confirm(false))
+		time.Sleep(time.Second)
+		w.sick.HangDisk()
+		defer w.sick.MendDisk()
+		must(w.onSick.QueueDeclare("waiting", true, false, false, true, nil))
+		message := amqp.Publishing{DeliveryMode: 2, Body: make([]byte, 16<<10)}
+		for i := range 100 {
+			testmust.Succeed(t, other.Publish("", "classic", false, false, message))
+			began := time.Now()
+			confirmed := must(w.onWell.PublishWithDeferredConfirm("", "q", false, false, message)).Wait()
+			if took := time.Since(began); !confirmed || took > 50*time.Millisecond {
+				t.Fatalf("message %d: confirmed is %t after %v", i, confirmed, took)
+			}
+			time.Sleep(15 * time.Millisecond)
+		}
 	})
 }
