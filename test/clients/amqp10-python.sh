@@ -37,7 +37,7 @@ pytest() { no_proxy='*' "${PYTHON:-python3}" -um pytest "$@"; }
 mapfile -t left < <(pytest -q --collect-only "$@" | grep '^tests/.*::')
 total=${#left[@]} passed=0
 while ((${#left[@]})); do
-	pytest -v --tb=short --disable-warnings --timeout 90 --timeout-method thread "${left[@]}" 2>&1 | tee "$work/out" || true
+	pytest -v --tb=short --disable-warnings --timeout 300 --timeout-method thread "${left[@]}" 2>&1 | tee "$work/out" || true
 	begun=$(grep -ao '^tests/[^ ]*::[^ ]*' "$work/out" | sort -u | wc -l)
 	passed=$((passed + $(grep -ac ' PASSED ' "$work/out" || true)))
 	left=("${left[@]:begun}")

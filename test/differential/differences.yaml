@@ -688,6 +688,9 @@
     - subject: a filter that cannot be obeyed
       rabbitmq: delivers every message
       brokerd: the same in RabbitMQ mode, with a warning, unless it is a stream's offset or filter value; otherwise refuses the attach
+    - subject: the first messages for a link whose credit comes with its attach
+      rabbitmq: usually follow the answer after a moment
+      brokerd: can arrive with the answer, so a handler may run before the call that creates the consumer returns
     - subject: a refused vhost
       rabbitmq: the socket closes after 3 s
       brokerd: '`open`, and `close` with the cause. In RabbitMQ mode, the socket of a client without properties just closes'
