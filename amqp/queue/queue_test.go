@@ -109,6 +109,29 @@ func TestMergeTakenBack(t *testing.T) {
 	}
 }
 
+// A merge deletes the bitmaps of the blocks that it replaces. A crash right after it must not bring
+// back the messages whose acknowledgements they held.
+func TestMergeKeepsAcknowledgements(t *testing.T) {
+	l := newScriptLog()
+	q := newQueue(l, nil)
+	c := consume(t, q, newSink())
+	slowly(q, l, 0, maxSegments-1)
+	ack(q, c, 3, 5)
+	q.call(q.log.flushAcked)
+	l.flush(q)
+	slowly(q, l, maxSegments-1, 1)
+	l.claim(100)
+	l.finish()
+	r := l.recovered(false)
+	if len(r.Blocks) != 1 {
+		t.Fatalf("%d blocks are stored, want the merged one", len(r.Blocks))
+	}
+	restarted := New(Options{ID: 1, Durable: true, Log: l, Recovered: r})
+	if s := status(t, restarted); s.Ready != maxSegments-3 {
+		t.Errorf("%d messages after the crash, want %d", s.Ready, maxSegments-3)
+	}
+}
+
 // When a merge fails, what was stored since is still known.
 func TestMergeFails(t *testing.T) {
 	l := newScriptLog()

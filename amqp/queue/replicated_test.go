@@ -773,6 +773,33 @@ func TestSequenceStates(t *testing.T) {
 	}
 }
 
+// TestClaimGetsOnlyFreeMessages claims all six messages of a queue after each subset of them was claimed.
+func TestClaimGetsOnlyFreeMessages(t *testing.T) {
+	const n = 6
+	for subset := range 1 << n {
+		r := &block.Recovered{Mark: n, Blocks: []block.Desc{{Count: n, Persistent: n, Size: 360, Bodies: 96}}}
+		q := New(Options{ID: 1, Replicated: true, Log: instantLog{}, Recovered: r})
+		var earlier []Range
+		for offset := range uint64(n) {
+			if subset>>offset&1 == 1 {
+				earlier = appendRange(earlier, Range{offset, offset})
+			}
+		}
+		if void, _, err := q.Claim(earlier); err != nil || len(void) > 0 {
+			t.Fatalf("the claim of %v is void for %v, error %v", earlier, void, err)
+		}
+		void, _, err := q.Claim([]Range{{0, n - 1}})
+		if err != nil || !slices.Equal(void, earlier) {
+			t.Errorf("after the claim of %v, that of all is void for %v, error %v", earlier, void, err)
+		}
+		q.Begin()
+		if s := status(t, q); s.Unacked != n || s.Ready != 0 {
+			t.Errorf("after the claims of %v and of all: %+v", earlier, s)
+		}
+		q.Drop()
+	}
+}
+
 // BenchmarkReclaim has 10,000 consumers come back, each with 100 messages that lie apart. ns/op is
 // for one message.
 func BenchmarkReclaim(b *testing.B) {

@@ -80,3 +80,26 @@ func TestPhases(t *testing.T) {
 		})
 	}
 }
+
+// cancellations counts how often its consumer is cancelled.
+type cancellations struct {
+	queue.Receiver
+	n int
+}
+
+func (c *cancellations) Cancelled(*queue.Consumer) { c.n++ }
+
+// The consumers of a queue that is deleted while it moves learn that, although they have no engine.
+func TestDeletionDuringAMoveCancelsConsumers(t *testing.T) {
+	t.Parallel()
+	o := &Options{Run: 1}
+	o.SetDefaults()
+	q, client := New(theQueue, o), new(cancellations)
+	defer q.Close()
+	q.Yield()
+	q.Drop()
+	q.Restore(&queue.HandoffState{Consumers: []*queue.Consumer{{Receiver: client}}})
+	if client.n != 1 {
+		t.Errorf("the consumer was cancelled %d times", client.n)
+	}
+}
