@@ -245,26 +245,44 @@ func (a *Access) makeQueue(r resource, s *QueueSpec) (q *meta.Queue, made bool, 
 // messages deleted. Deleting a missing queue succeeds.
 func (a *Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (messages int, err error) {
 	r := resource{kindQueue, CleanName(name), a.vhost}
-	if err := a.check(auth.Configure, r); err != nil {
-		return 0, err
-	}
-	q, h, err := a.broker.finder.queue(r)
+	q, h, err := a.deletable(r)
 	if q == nil || err != nil {
 		return 0, err
 	}
-	if err := a.checkExclusive(q); err != nil {
-		return 0, err
-	}
-	remove := a.broker.deleter.delete
-	if q.Exclusive && a.conn.owns(q) && !ifUnused && !ifEmpty { // a late commit harms nobody: its only user has given it up
-		remove = a.broker.deleter.deleteNow
+	// A late commit harms nobody if the only user of the queue has given it up.
+	givenUp := q.Exclusive && a.conn.owns(q) && !ifUnused && !ifEmpty
+	if !givenUp {
+		if err := a.catchUpToDelete(r); err != nil {
+			return 0, err
+		}
+		if q, h, err = a.deletable(r); q == nil || err != nil {
+			return 0, err
+		}
 	}
 	ctx := context.WithValue(a.broker.tasks.Context(), foreverKey{}, a.context().Value(foreverKey{}))
-	messages, err = remove(audit.WithActor(ctx, a.actor()), a.user.Name, q, h, ifUnused, ifEmpty)
+	messages, err = a.broker.deleter.deleteNow(audit.WithActor(ctx, a.actor()), a.user.Name, q, h, ifUnused, ifEmpty)
 	if messages > 0 {
 		a.broker.records.blame(q, queue.ExitDeleted, a.actor())
 	}
 	return messages, a.broker.finder.queueError(err, r)
+}
+
+// deletable returns the queue r, or nil if there is none. It fails unless the client may delete it.
+func (a *Access) deletable(r resource) (*meta.Queue, queue.Handle, error) {
+	if err := a.check(auth.Configure, r); err != nil {
+		return nil, nil, err
+	}
+	q, h, err := a.broker.finder.queue(r)
+	if q == nil || err != nil {
+		return nil, nil, err
+	}
+	return q, h, a.checkExclusive(q)
+}
+
+// catchUpToDelete must precede the lookup of what a client deletes by name. A node that is behind may
+// know an earlier queue of that name, and would report its deletion while the present one stays.
+func (a *Access) catchUpToDelete(r resource) error {
+	return clientError(a.broker.deleter.majority(a.broker.tasks.Context()), r)
 }
 
 // PurgeQueue implements queue.purge (docs/behaviour.md 5.15) and returns the number of ready

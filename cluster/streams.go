@@ -130,6 +130,12 @@ func (a *Access) checkCreatable(r resource) error {
 
 // DeleteStream deletes a stream. Errors: 403, 404, 541.
 func (a *Access) DeleteStream(name string) error {
+	if err := a.CheckStream(name, auth.Configure); err != nil {
+		return err
+	}
+	if err := a.catchUpToDelete(resource{kindQueue, CleanName(name), a.vhost}); err != nil {
+		return err
+	}
 	s, err := a.OpenStream(name, auth.Configure)
 	if err != nil {
 		return err

@@ -117,6 +117,9 @@ func (a *Access) DeleteSuperStream(name string) error {
 	if err := a.check(auth.Configure, r); err != nil {
 		return err
 	}
+	if err := a.catchUpToDelete(r); err != nil {
+		return err
+	}
 	partitions, err := a.Partitions(r.name)
 	for _, p := range partitions {
 		err = cmp.Or(err, a.CheckStream(p.Stream, auth.Configure))

@@ -50,7 +50,10 @@ type persistentSession struct {
 
 // openSession resumes, replaces or creates the client's session, and fills c.subscriptions.
 func openSession(c *conn) (_ session, present bool, _ error) {
-	old, err := c.vhost().MQTTSession(c.clientID, !c.cleanStart || c.expiry > 0)
+	old, err := c.vhost().MQTTSession(c.clientID, false)
+	if old != nil || !c.cleanStart || c.expiry > 0 { // a session that this node knows may have been replaced
+		old, err = c.vhost().MQTTSession(c.clientID, true)
+	}
 	if old != nil && c.cleanStart {
 		old, err = nil, c.vhost().DeleteMQTTSession(old)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/brokerd/brokerd/cluster"
 	"github.com/brokerd/brokerd/cluster/meta"
 	"github.com/brokerd/brokerd/cluster/mqttsession"
+	"github.com/brokerd/brokerd/node/config"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 	"github.com/brokerd/brokerd/test/kit/testmqtt"
 	"github.com/brokerd/brokerd/test/kit/testmust"
@@ -166,5 +167,54 @@ func TestLateEndOfSession(t *testing.T) {
 		if _, err := shared.PrepareDelete(true, false); !errors.Is(err, queue.ErrInUse) {
 			t.Errorf("deleting the queue of an offline member: %v, want %v", err, queue.ErrInUse)
 		}
+	})
+}
+
+// A node that was cut off knows only an earlier queue of the name that its client deletes.
+func TestDeletionThroughANodeThatIsBehind(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, 3, func(c *config.Config) { c.Cluster.CommitTimeout = 30 * time.Second })
+		well, behind := c.Nodes[0], c.Nodes[2]
+		act := func(n *testcluster.Node) *cluster.Access { return must(n.Broker().Act(t.Context(), nil, "/")) }
+		create := func(partition string) {
+			testmust.Succeed(t, declareHere(channelAt(c, well), "classic", "classic", 0))
+			testmust.Succeed(t, declareHere(channelAt(c, well), "stream", "stream", 0))
+			must(act(well).CreateSuperStream("super", []cluster.Partition{{Stream: partition, Key: "0"}}, nil))
+			must(mqttsession.Of(act(well)).DeclareMQTTSession("device", time.Hour))
+		}
+		deletions := map[string]func(*testcluster.Node) error{
+			"classic": func(n *testcluster.Node) error {
+				_, err := act(n).DeleteQueue("classic", false, false)
+				return err
+			},
+			"stream":    func(n *testcluster.Node) error { return act(n).DeleteStream("stream") },
+			"partition": func(n *testcluster.Node) error { return act(n).DeleteSuperStream("super") },
+			meta.SessionQueue("device", 1): func(n *testcluster.Node) error {
+				_, err := testmqtt.Dial(n.MQTT(), wiremqtt.Connect{Version: wiremqtt.V311, CleanStart: true,
+					ClientID: []byte("device"), User: []byte("guest"), Password: []byte("guest")})
+				return err
+			},
+		}
+		create("earlier partition")
+		c.Isolate(behind)
+		time.Sleep(6 * time.Second)
+		for _, remove := range deletions {
+			testmust.Succeed(t, remove(well))
+		}
+		create("partition")
+
+		var all sync.WaitGroup
+		for name, remove := range deletions {
+			all.Go(func() {
+				if err := remove(behind); err != nil {
+					t.Errorf("deleting %s: %v", name, err)
+				} else if behind.Broker().State().Queue("/", name) != nil {
+					t.Errorf("%s has outlasted its deletion", name)
+				}
+			})
+		}
+		time.Sleep(100 * time.Millisecond)
+		c.Heal()
+		all.Wait()
 	})
 }
