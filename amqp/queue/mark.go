@@ -143,6 +143,8 @@ func (m *deliveredMark) order(mark uint64) {
 		m.horizons.write(false)
 		return
 	}
+	// An engine that has recovered or moved has a higher mark than it has ordered. The log takes any.
+	m.ordered = max(mark, m.least()+1)
 	o := &markOp{q: m.q}
 	o.op = block.Op{Kind: block.OpMark, Queue: m.q.opts.LogID, Mark: m.ordered, Owner: o}
 	m.q.opts.Log.Submit(&o.op)

@@ -210,3 +210,28 @@ func TestQuiesceHoldsBackLaterRequests(t *testing.T) {
 		})
 	}
 }
+
+func TestFeedNeverLowersTheMark(t *testing.T) {
+	const count = 3 * implicitMark
+	l := newScriptLog()
+	q := New(Options{ID: 1, Durable: true, Log: l})
+	consume(t, q, newSink())
+	publish(q, 0, count, 16, true)
+	l.flush(q)
+	before := l.recovered(false).Mark
+	if before < count {
+		t.Fatalf("the mark is %d after %d deliveries", before, count)
+	}
+	l = l.crashed()
+	q = New(Options{ID: 1, Durable: true, Log: l, Recovered: l.recovered(false)})
+	for _, order := range []func(){ // as in Feed.Finish
+		func() { q.mark.order(implicitMark + 1) },
+		func() { q.mark.reserve(transientReach + implicitMark + 2) },
+	} {
+		q.call(order)
+		l.flush(q)
+		if after := l.recovered(false).Mark; after < before {
+			t.Errorf("the stored mark has fallen from %d to %d", before, after)
+		}
+	}
+}
