@@ -158,6 +158,7 @@ func (b *Broker) newEngine(q *meta.Queue, o queue.Options) leadership.Engine {
 	if w := b.opts.Machine.Witness; w != nil {
 		w.Started(q.VHost, q.Name)
 		o.Observer = witnessed{b, w, q, o.Observer}
+		o.Events.OnConsumed = func(r queue.Range) { w.Consumed(q.VHost, q.Name, r.First, r.Last) }
 	}
 	b.records.keepBooks(e, &o)
 	e.queue = queue.New(o)

@@ -16,13 +16,16 @@ type witnessed struct {
 
 func (w witnessed) observed() bool { return w.observer != nil && w.observer.Active() }
 
+func (w witnessed) inStandby() bool {
+	s := w.broker.applying.Load()
+	return s != nil && standbyRoleIn(s) == queue.Copy
+}
+
 func (w witnessed) Active() bool { return true }
 
 func (w witnessed) Enqueued(p queue.Piece) {
-	for _, r := range p.All {
-		if s := w.broker.applying.Load(); s == nil || standbyRoleIn(s) != queue.Copy {
-			w.witness.Enqueued(w.def.VHost, w.def.Name, r.Body)
-		}
+	for offset, r := range p.All {
+		w.witness.Enqueued(w.def.VHost, w.def.Name, offset, r.Body, w.inStandby())
 	}
 	if w.observed() {
 		w.observer.Enqueued(p)
@@ -36,6 +39,9 @@ func (w witnessed) Declined(why queue.Fate, properties []byte) {
 }
 
 func (w witnessed) Left(why queue.Fate, offsets queue.Range) {
+	if !w.inStandby() {
+		w.witness.Dropped(w.def.VHost, w.def.Name, offsets.First, offsets.Last)
+	}
 	if w.observed() {
 		w.observer.Left(why, offsets)
 	}

@@ -117,6 +117,8 @@ type Events struct {
 	// OnCondemned, if set, is called once a conditional deletion is final (condemn.go). It must not
 	// block.
 	OnCondemned func()
+	// OnConsumed reports messages that are acknowledged, or sent to a client that will not acknowledge.
+	OnConsumed func(Range)
 	// OnLoss, if set, is told of n messages that neither a consumer nor another queue will get. key
 	// is a routing key that found no queue, or nil. The runner and New call it; it must not block.
 	OnLoss func(how Exit, n uint64, key []byte)

@@ -287,5 +287,8 @@ func (q *Queue) release(b *memBlock) {
 // consumeIn removes the records [lo, hi] of b, which a consumer is done with.
 func (q *Queue) consumeIn(b *memBlock, lo, hi uint32) {
 	q.books.leave(ExitConsumed, run{b, lo, hi})
+	if tell := q.opts.Events.OnConsumed; tell != nil {
+		tell(b.offsets(lo, hi))
+	}
 	q.undo.remove(b, lo, hi, KeptAcked)
 }

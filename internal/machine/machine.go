@@ -28,10 +28,16 @@ type Simulator interface {
 	Memory() int64
 }
 
-// A Witness sees each message that enters a queue. Its methods are called concurrently and must not
-// block. The body is valid during the call.
+// A Witness sees each message that enters or leaves a queue. Its methods are called concurrently and
+// must not block.
 type Witness interface {
-	Enqueued(vhost, queue string, body []byte)
+	// Enqueued reports a message, which is copied if the cluster is a standby. The body is valid during
+	// the call.
+	Enqueued(vhost, queue string, offset uint64, body []byte, copied bool)
+	// Consumed reports the offsets that consumers are done with.
+	Consumed(vhost, queue string, first, last uint64)
+	// Dropped reports the offsets that a queue gives up, unless the cluster is a standby.
+	Dropped(vhost, queue string, first, last uint64)
 	// Started reports a new engine of a queue.
 	Started(vhost, queue string)
 }

@@ -58,6 +58,13 @@ func (s *sample) buryTwin() {
 	s.Letters = []*Delivery{{Span: at(11), ID: "b", By: s.consumer, Outcome: Acked}}
 }
 
+// vanish lets the second message enter the queue, and reach no consumer.
+func (s *sample) vanish(e Exit) {
+	s.Deliveries, s.Copies, s.Exits = s.Deliveries[:1], map[string]int{"b": 1}, map[string]Exit{"b": e}
+}
+
+func seconds(n time.Duration) []time.Duration { return []time.Duration{at(n).To} }
+
 func (s *sample) killAt(second time.Duration) {
 	s.Incidents = []*Incident{{Span: at(second), Effect: Crash}}
 }
@@ -112,6 +119,22 @@ func TestRules(t *testing.T) {
 		{"transient and gone with its node", "", Traits{Type: Classic}, func(s *sample) { s.Deliveries = s.Deliveries[:1]; s.Publishes[1].Transient = true; s.killAt(9) }},
 		{"purged", "", Traits{Type: Quorum}, func(s *sample) { s.Deliveries = s.Deliveries[:1]; s.strike(Purge, "own", 10) }},
 		{"gone after a purge", "lost", Traits{Type: Quorum}, func(s *sample) { s.Deliveries = s.Deliveries[:1]; s.strike(Purge, "own", 8) }},
+		{"seen to be purged", "", Traits{Type: Quorum}, func(s *sample) { s.vanish(Exit{Dropped: seconds(10)}); s.strike(Purge, "own", 10) }},
+		{"gone before a purge", "lost", Traits{Type: Quorum}, func(s *sample) { s.vanish(Exit{}); s.strike(Purge, "own", 20) }},
+		{"gone before a deletion", "lost", Traits{Type: Quorum}, func(s *sample) { s.vanish(Exit{}); s.strike(Absent, "own", 20) }},
+		{"deleted without a leader", "", Traits{Type: Quorum}, func(s *sample) { s.vanish(Exit{}); s.killAt(19); s.strike(Absent, "own", 20) }},
+		{"gone before its TTL", "lost", Traits{Type: Quorum, TTL: time.Minute}, func(s *sample) { s.vanish(Exit{}) }},
+		{"seen to be dropped without cause", "lost", Traits{Type: Quorum}, func(s *sample) { s.vanish(Exit{Dropped: seconds(10)}) }},
+		{"in flight at a kill", "", Traits{Type: Quorum}, func(s *sample) {
+			s.vanish(Exit{Consumed: seconds(20)})
+			s.consumer.AutoAck = true
+			s.killAt(20)
+		}},
+		{"in flight long before a kill", "lost", Traits{Type: Quorum}, func(s *sample) {
+			s.vanish(Exit{Consumed: seconds(11)})
+			s.consumer.AutoAck = true
+			s.killAt(20)
+		}},
 		{"not purged", "removed", Traits{Type: Quorum}, func(s *sample) { s.strike(Purge, "own", 10) }},
 		{"nacked for another node", "interrupted", Traits{Type: Quorum}, func(s *sample) { s.Publishes[0].Outcome = Refused; s.strike(Crash, "other", 9) }},
 		{"nacked by a node that stops", "", Traits{Type: Quorum}, func(s *sample) { s.Publishes[0].Outcome = Refused; s.strike(Stop, "own", 9) }},
@@ -165,6 +188,32 @@ func TestRules(t *testing.T) {
 		}
 		c.spoil(s)
 		if found := append(s.check(), Violation{}); found[0].Rule != c.rule {
+			t.Errorf("%s: got %v, want the rule %q", c.name, found, c.rule)
+		}
+	}
+}
+
+func TestHalt(t *testing.T) {
+	for _, c := range []struct {
+		name, rule string
+		halt       time.Duration
+		taken      []time.Duration
+		fault      Effect
+	}{
+		{"sent before", Switched, 12, nil, 0},
+		{"sent too late", "", 11, nil, 0},
+		{"taken during the halt", Switched, 11, seconds(11), 0},
+		{"sent over a slow link", "", 12, nil, Slow},
+		{"taken over a slow link", SwitchedAmidFaults, 12, seconds(11), Slow},
+		{"taken before a crash", "", 12, seconds(11), Crash},
+	} {
+		s := newSample(Traits{Type: Quorum})
+		s.repeat(true)
+		s.Deliveries[2].By = &Connection{Span: at(30)}
+		s.Exits, s.Queues = map[string]Exit{"b": {Consumed: c.taken}}, []*Queue{&s.Queue}
+		s.strike(c.fault, "other", 12)
+		s.CheckHalt(Span{c.halt * time.Second, 13 * time.Second})
+		if found := append(s.Violations, Violation{}); found[0].Rule != c.rule {
 			t.Errorf("%s: got %v, want the rule %q", c.name, found, c.rule)
 		}
 	}

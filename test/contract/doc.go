@@ -17,7 +17,7 @@
 //	marked       A quorum queue marks few messages that no consumer had.
 //	shared       A message or a group is with one consumer at a time.
 //	again        An acknowledged or rejected message stays away. A commit makes that final.
-//	switched     So does a switchover, up to the moment at which the primary stops.
+//	switched     So does a switchover, for each acknowledgement that the primary has taken.
 //	gap, changed All readers of a stream see the same consecutive offsets.
 //	backup       A restored queue has what the original held throughout the backup.
 //	history      The history of a message agrees with what its clients saw, or shows a gap.
@@ -51,5 +51,6 @@
 //
 // The table in excuses.go says what an incident excuses, for the clients of which node, for which
 // type of queue and for how long. The [Tally] shows how many cases each rule has judged, and how many
-// would have passed whatever the broker did. [Tally.Weaknesses] says where that is too many.
+// would have passed whatever the broker did. [Tally.Weaknesses] says where that is too many. A driver
+// that sees each [Exit] narrows the excuses for losses to the messages that a queue has let go of.
 package contract

@@ -22,9 +22,12 @@ func (k *Kept) Missing() bool {
 
 // CheckKept requires that each queue has delivered each confirmed message. No incident is an excuse.
 // It takes the lock.
-func (h *History) CheckKept(k *Kept) {
+func (h *History) CheckKept(rule string, k *Kept) {
+	if !slices.ContainsFunc(k.Publishes, func(p *Publish) bool { return p.Outcome == Confirmed }) {
+		return
+	}
 	for _, queue := range sorted(k.Deliveries) {
 		gone := k.missing(queue)
-		h.Judge("kept", len(gone) == 0, false, "queue %s has lost %d confirmed messages, first %v", queue, len(gone), gone[:min(len(gone), 1)])
+		h.Judge(rule, len(gone) == 0, false, "queue %s has lost %d confirmed messages, first %v", queue, len(gone), gone[:min(len(gone), 1)])
 	}
 }

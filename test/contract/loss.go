@@ -20,7 +20,7 @@ func (c *checker) checkLosses() {
 	trimmed, reread := c.trimmedUnread(), ByID(c.Reread)
 	for _, id := range sorted(c.sent) {
 		p := c.confirm(id)
-		if p == nil {
+		if p == nil || c.unsubscribed(p) {
 			continue
 		}
 		arrived := c.consumed(id) || reread[id] != nil
@@ -40,13 +40,14 @@ func (c *checker) mayVanish(p *Publish) bool {
 		way = ""
 	}
 	switch {
-	case c.Type == MQTTClean && !c.subscribedThroughout(p):
+	case c.Type == MQTTClean && !c.subscribedThroughout(p) && !c.framed(p):
 	case p.Delay > 0 && c.Overflow == RejectPublish && !c.Linked: // refused when it was due
 	case p.TTL > 0 && c.Linked: // the queue of a link has no dead letters
-	case c.DeadLetters == "" && c.droppable(p.ID, Never):
+	case c.DeadLetters == "" && c.droppable(p.ID, Never) && c.mayHaveDropped(p.ID):
 	case p.Transient && c.doubts(lostMemory, way).touch(since):
 	case c.doubts(lostDisk, way).touch(since):
-	case c.mayBeRemoved(p.ID), c.lostInFlight(since):
+	case c.mayBeRemoved(p.ID) && (c.mayHaveDropped(p.ID) || c.mayHaveGoneUnseen(p)):
+	case c.lostInFlight(p.ID, since):
 	default:
 		return false
 	}
@@ -61,11 +62,12 @@ func (c *checker) mayNotReturn(id string) bool {
 }
 
 // lostInFlight reports whether a delivery that needs no acknowledgement may have been lost during s.
-func (c *checker) lostInFlight(s Span) bool {
+func (c *checker) lostInFlight(id string, s Span) bool {
 	return slices.ContainsFunc(c.automatic, func(conn *Connection) bool {
 		open := Span{max(conn.From, s.From), conn.To}
 		kept := c.keepsInFlight(open) && !c.troubled(Span{conn.To, conn.To})
-		return conn.To+lateTime >= s.From && (conn.Err != nil || c.doubts(staleDelivery, "").touch(open) && !kept)
+		broke := conn.Err != nil || (c.doubts(staleDelivery, "").touch(open) && !kept)
+		return conn.To+lateTime >= s.From && broke && c.mayHaveMissed(conn, id)
 	})
 }
 
@@ -137,6 +139,31 @@ func (c *checker) subscribedThroughout(p *Publish) bool {
 	return !c.troubled(since) && slices.ContainsFunc(c.Connections, func(conn *Connection) bool {
 		return conn.Prefetch > 0 && conn.From <= s.From && (conn.To >= s.To || conn.Err == nil)
 	})
+}
+
+// unsubscribed reports whether a message was for a clean session while there was none.
+func (c *checker) unsubscribed(p *Publish) bool {
+	return c.Type == MQTTClean && !slices.ContainsFunc(c.Connections, func(conn *Connection) bool {
+		return conn.Prefetch > 0 && conn.From <= p.From && p.To <= conn.To
+	})
+}
+
+// framed reports whether one consumer has got an earlier and a later message of the connection that
+// has sent p, with no fault in between. So the way was open, whatever happened before and after.
+func (c *checker) framed(p *Publish) bool {
+	var before *Delivery
+	for _, d := range c.Deliveries {
+		sent := c.sent[d.ID]
+		switch {
+		case c.RealTime, len(sent) != 1, sent[0].By != p.By, sent[0].Delay != p.Delay, d.ID == p.ID:
+		case sent[0].Serial < p.Serial:
+			before = d
+		default:
+			return before != nil && before.By == d.By && len(c.sent[p.ID]) == 1 &&
+				!c.doubts(staleDelivery, "").touch(Span{c.first(before.ID).From, d.From})
+		}
+	}
+	return false
 }
 
 func (c *checker) checkLetters() {

@@ -53,37 +53,67 @@ func (c *checker) checkPromoted() {
 	what := fmt.Sprint("the successor lacks a message, but is complete until ", c.Promotion.Complete)
 	for _, id := range sorted(c.sent) {
 		p, seen := c.confirm(id), slices.Concat(c.got[id], c.dead[id])
-		if p != nil && p.To < c.Promotion.Complete && c.Type != MQTTClean && !slices.ContainsFunc(seen, settled) {
+		switch {
+		case p == nil, p.To >= c.Promotion.Complete, c.Type == MQTTClean, slices.ContainsFunc(seen, settled):
+		case c.droppedBy(id, c.Promotion.Complete) && c.mayVanish(p):
+		case c.MaxAge > 0 && p.From+c.MaxAge <= c.Promotion.Complete:
+		default:
 			c.judge("promoted", slices.ContainsFunc(seen, c.bySuccessor), c.trims() || c.mayVanish(p), what, id)
 		}
 	}
 }
 
-// checkRescued accounts for every confirmed message. A stream must have it on the successor.
+// checkRescued accounts for every confirmed message. A stream without retention must have it on the
+// successor.
 func (c *checker) checkRescued() {
 	for _, id := range sorted(c.sent) {
 		p := c.confirm(id)
-		if p == nil {
+		if p == nil || c.unsubscribed(p) {
 			continue
 		}
 		rule, arrived := "lost", c.consumed(id)
-		if c.Promotion.MayLack(p.By.Node, p.To) {
+		// Neither a clean session nor a short retention leaves anything for a rescue.
+		if c.Promotion.MayLack(p.By.Node, p.To) && c.Type != MQTTClean && !c.trims() {
 			rule = "rescued"
 		}
-		if c.Type == Stream {
+		if c.Type == Stream && !c.trims() {
 			arrived = slices.ContainsFunc(c.got[id], c.bySuccessor)
 		}
-		c.judge(rule, arrived, c.trims() || c.mayVanish(p), "a confirmed message is gone", id)
+		trimmed := c.trims() && !c.readPast(p)
+		c.judge(rule, arrived, trimmed || c.mayVanish(p), "a confirmed message is gone", id)
 	}
+}
+
+// readPast reports whether a reader of a stream has got a later message before p was old enough to go.
+func (c *checker) readPast(p *Publish) bool {
+	successor := c.Promotion.Succeeds(p.By.Node, p.To)
+	return c.direct(p) && !c.MaxSize && slices.ContainsFunc(c.Deliveries, func(d *Delivery) bool {
+		young := p.To < d.From && !c.lasted(Span{c.first(p.ID).From, d.From}, c.MaxAge)
+		return young && c.bySuccessor(d) == successor && c.sent[d.ID] != nil && c.first(d.ID).From > p.To
+	})
 }
 
 // checkAcrossPromotion applies the rules that hold although messages come twice and in another order.
 func (c *checker) checkAcrossPromotion() {
 	c.checkProperties()
 	c.checkDelays()
+	if c.Type == Stream {
+		c.checkOffsetsAcrossPromotion()
+	}
 	for _, d := range c.Deliveries {
 		if p := c.first(d.ID); c.settles() && c.bySuccessor(d) && !c.bySuccessor(c.got[d.ID][0]) {
 			c.judge("repeat", d.Marked, !c.direct(p) || len(c.sent[d.ID]) > 1, "the successor has repeated a message without a mark", d.ID)
 		}
+	}
+}
+
+// checkOffsetsAcrossPromotion requires that the successor gives no offset again, so that a reader can
+// resume at its own.
+func (c *checker) checkOffsetsAcrossPromotion() {
+	at := map[int64]string{}
+	for _, d := range c.Deliveries {
+		id, known := at[d.Offset]
+		c.judge("changed", !known || id == d.ID, false, "an offset had two messages", id, d.ID)
+		at[d.Offset] = d.ID
 	}
 }

@@ -73,6 +73,7 @@ type Queue struct {
 	Restored    []*Delivery     // from its copy in the last backup
 	Reread      []*Delivery     // from a stream, in the end
 	Copies      map[string]int  // how often each message has entered it, as far as the driver can see that
+	Exits       map[string]Exit // by message; nil unless the driver sees those of all engines
 	Takeovers   []time.Duration // when it got a new engine; only a driver on fake time sees that
 	Paused      Span            // when all nodes knew it to be paused
 }

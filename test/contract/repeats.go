@@ -127,30 +127,6 @@ func (c *checker) checkCopies(id string) (exhausted bool) {
 	return final >= c.Copies[id]
 }
 
-// CheckHalt requires that a switchover keeps the acknowledgements that consumers have sent just before
-// the given time, at which all nodes still served. checkReturns excuses those. It takes the lock.
-func (h *History) CheckHalt(at time.Duration) {
-	h.Lock()
-	defer h.Unlock()
-	if h.Promotion != nil {
-		return
-	}
-	last := Span{at - lateTime, at}
-	disturbed := slices.ContainsFunc(h.Incidents, func(i *Incident) bool {
-		return i.Effect&Switch == 0 && i.Effect&(Losses|Slow|Alarm|Convert) != 0 && i.Felt().Overlaps(Span{last.From, at + lateTime})
-	})
-	for _, q := range h.Queues {
-		c := newChecker(h, q)
-		for _, d := range q.Deliveries {
-			if got := c.got[d.ID]; c.settles() && d.Outcome == Acked && last.From < d.To && d.To < at && at < d.By.To {
-				excused := disturbed || c.Copies[d.ID] > 1 || c.outlived(d, Never) || d.By.Transactional && d.Committed == 0
-				c.judge("switched", got[len(got)-1] == d, excused, fmt.Sprint("a message came again after the switchover at ", at), d.ID)
-			}
-		}
-		c.conclude()
-	}
-}
-
 // mayFollow reports whether a message may come as d although a consumer has or had it as o.
 func (c *checker) mayFollow(d, o *Delivery) bool {
 	return c.mayReturn(o, d.From) || c.stale(d, o) || c.mayGetCopy(d.By, d.Relayed, o) && c.copied(d.ID, d.From)

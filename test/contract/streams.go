@@ -97,13 +97,21 @@ func (c *checker) checkAppends(at map[int64]string) {
 	}
 }
 
-// checkReread requires that a stream still has all that was read from it.
+// checkReread requires that a stream still has all that was read from it, up to its max-age.
 func (c *checker) checkReread() {
 	if c.Type != Stream {
 		return
 	}
 	first, kept := c.firstKept(), ByID(c.Reread)
+	read := Never
+	if len(c.Reread) > 0 {
+		read = c.Reread[len(c.Reread)-1].From
+	}
 	for _, id := range sorted(c.got) {
-		c.judge("lost", kept[id] != nil, c.got[id][0].Offset < first, "a message has left its stream", id)
+		trimmed := c.got[id][0].Offset < first
+		if trimmed && c.MaxAge > 0 && c.lasted(Span{c.first(id).From, read}, c.MaxAge) {
+			continue // it was due to go
+		}
+		c.judge("lost", kept[id] != nil, trimmed && c.MaxSize, "a message has left its stream", id)
 	}
 }

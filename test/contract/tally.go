@@ -39,12 +39,8 @@ func (t *Tally) Add(other Tally) {
 
 // Weaknesses describes where a series has proved too little: each of the given rules that has judged
 // no case, and any rule that excuses half of its cases. For QuorumAcks the bound is a tenth.
-func (t Tally) Weaknesses(rules []string) (list []string) {
-	for _, rule := range rules {
-		if t[rule].Cases == 0 {
-			list = append(list, fmt.Sprintf("the rule %q has judged no case", rule))
-		}
-	}
+func (t Tally) Weaknesses(rules []string) []string {
+	list := t.idle(rules)
 	for _, rule := range sorted(t) {
 		c, percent := t[rule], 50
 		if rule == QuorumAcks {
@@ -52,6 +48,37 @@ func (t Tally) Weaknesses(rules []string) (list []string) {
 		}
 		if 100*c.Excused >= percent*c.Cases {
 			list = append(list, fmt.Sprintf("the rule %q excuses %d of %d cases, and must stay under %d%%", rule, c.Excused, c.Cases, percent))
+		}
+	}
+	return list
+}
+
+// lossRules are those that account for confirmed messages.
+var lossRules = []string{"lost", "promoted", "rescued", "handed back", "kept", "broadcast", "lagging confirm", "token",
+	"vault", "backup", "delayed job", "undo"}
+
+// maxExcusedLosses is the share of its cases that such a rule may excuse with a standby, in percent.
+const maxExcusedLosses = 15
+
+// StandbyWeaknesses is Weaknesses for a series with a standby. Its bounds are those of the rules that a
+// recovery from a disaster depends on.
+func (t Tally) StandbyWeaknesses(rules []string) []string {
+	list := t.idle(rules)
+	for _, rule := range lossRules {
+		if c := t[rule]; 100*c.Excused > maxExcusedLosses*c.Cases {
+			list = append(list, fmt.Sprintf("the rule %q excuses %d of %d cases, which is over %d%%", rule, c.Excused, c.Cases, maxExcusedLosses))
+		}
+	}
+	if c := t[Switched]; c.Cases == 0 || c.Excused > 0 {
+		list = append(list, fmt.Sprintf("the rule %q must have cases and excuse none, but excuses %d of %d", Switched, c.Excused, c.Cases))
+	}
+	return list
+}
+
+func (t Tally) idle(rules []string) (list []string) {
+	for _, rule := range rules {
+		if t[rule].Cases == 0 {
+			list = append(list, fmt.Sprintf("the rule %q has judged no case", rule))
 		}
 	}
 	return list

@@ -11,6 +11,7 @@ type Undone struct {
 	Publishes  []*Publish
 	Deliveries []*Delivery
 	Absences   []*Span         // in which the queue or its binding may have been missing
+	Copies     map[string]int  // as in Queue
 	Gaps       bool            // a node has reported messages that it could not keep
 	Failures   []time.Duration // when restores were interrupted
 }
@@ -32,7 +33,7 @@ func (h *History) CheckUndone(u *Undone) {
 			return p.Overlaps(*a) || h.Disturbed(*a) && Span{p.From - 15*time.Second, p.To}.Overlaps(*a)
 		})
 		if p.Outcome == Confirmed {
-			excused := absent || h.During(life, Wipe|Refill) || u.Gaps && h.During(life, Losses|Alarm|Slow|Sicken)
+			excused := (absent && u.Copies[p.ID] == 0) || h.During(life, Wipe|Refill) || u.Gaps && h.During(life, Losses|Alarm|Slow|Sicken)
 			h.Judge("undo", len(got[p.ID]) > 0, excused, "a confirmed message was not brought back: %v", p)
 		}
 		most := 1 // each interrupted restore may repeat all copies once
@@ -41,6 +42,9 @@ func (h *History) CheckUndone(u *Undone) {
 				most *= 2
 			}
 		}
-		h.Judge("undo", len(got[p.ID]) <= most, most > maxCopies || h.During(life, Wipe|Refill), "a message was brought back %d times: %v", len(got[p.ID]), p)
+		// A standby keeps its copy of a deleted queue, which the primary may have restored.
+		shelved := slices.ContainsFunc(u.Absences, func(a *Span) bool { return p.From <= a.To && h.During(Span{a.From, Never}, Switch) })
+		unbounded := most > maxCopies || shelved || h.Promotion != nil || h.During(life, Wipe|Refill)
+		h.Judge("undone once", len(got[p.ID]) <= most, unbounded, "a message was brought back %d times: %v", len(got[p.ID]), p)
 	}
 }

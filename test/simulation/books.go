@@ -36,9 +36,9 @@ func (w *world) booksOf(l *lane) (contract.Books, error) {
 		b.Lost[loss.GetReason()] += given(loss.GetName() == mainQueue, loss.GetMessages())
 	}
 	b.Takeovers = w.takeovers(l.Name)
-	w.copies.mu.Lock()
-	defer w.copies.mu.Unlock()
-	for _, t := range w.copies.entries[l.Name] {
+	w.witness.mu.Lock()
+	defer w.witness.mu.Unlock()
+	for _, t := range w.witness.of(l.Name).entries {
 		b.Entries = append(b.Entries, t.Sub(w.Start))
 	}
 	return b, cmp.Or(noBooks, noLosses)

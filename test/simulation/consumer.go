@@ -51,7 +51,7 @@ func (c *consumer) run() {
 		s := &subscription{c, nc, record, make(chan heldDelivery, maxPrefetch), nil}
 		c.Locked(func() {
 			record.Prefetch, record.Aside = 1+c.rng.IntN(maxPrefetch), c.queue == letterQueue || c.vhost != c.lane.vhost
-			if !c.failedOver && c.Promotion.Succeeds(record.Node, record.From) { // offsets and packet ids are given again
+			if !c.failedOver && c.Promotion.Succeeds(record.Node, record.From) { // it must have the whole stream, and gives packet ids again
 				c.failedOver, c.next, c.unreleased = true, 0, map[uint16]bool{}
 			}
 		})

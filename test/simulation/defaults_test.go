@@ -44,7 +44,7 @@ var defaults = map[string]struct {
 	"switchover": {scenario{
 		Seed: 4, FarNodes: 1, Distance: 10 * time.Millisecond,
 		Lanes:  map[string]parts{"a": {quorum, groups, consume091}, "b": {classic, queueShovel, consumeAuto}, "c": {mqttShared}},
-		Events: append(inTurn(standby, restart, switchover), event{Part: tokenRing}),
+		Events: append(inTurn(standby, rotation, restart, switchover), event{Part: tokenRing}),
 	}, []string{"command", "token"}},
 	"promotion": {scenario{
 		Seed: 5, FarNodes: 1, Distance: 40 * time.Millisecond,

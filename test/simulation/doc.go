@@ -21,8 +21,9 @@
 // the faults (retrials.go). A plain "go test" runs the scenarios in defaults_test.go.
 //
 // A seed may also choose short logs, shortages of memory and disk, and workloads that run beside the
-// lanes: temporary queues, retained messages, wills, redrives and undo. See workloads.go. In the end one
-// node may turn sick, and the others must stay fast (sickness.go).
+// lanes: temporary queues, retained messages, wills, redrives, undo and broadcasts. See workloads.go. A
+// power cut may strike a leader whose disk lags (lagging.go). In the end one node may turn sick, and
+// the others must stay fast (sickness.go).
 //
 // About half of the seeds have a passing fault of 1 to 50 s on one node: read errors, a stalled disk or
 // network, the loss of large packets, or a wrong clock (passing.go). Afterwards nothing confirmed may be
@@ -30,6 +31,10 @@
 //
 // "-with standby" adds a second cluster that follows the first, faults of it and between the two,
 // switchovers and forced promotions. standby.go lists these parts; other seeds have none of them.
+// Their operator also rotates the password, loads a definitions file, and recreates queues and virtual
+// hosts. After the lanes have ended, the primary may lose a node or go back to snapshots (disasters.go).
+// A series of 20 or more such seeds fails if a rule about losses excuses over 15% of its cases. A
+// switchover without a fault has no excuse for a repetition. The sites talk without TLS.
 //
 // Package contract has the rules for the lanes and workloads.
 // rules_test.go lists those for the rest of the cluster.

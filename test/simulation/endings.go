@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
+	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
 
@@ -20,7 +21,9 @@ func (p *pair) finish() {
 	p.awaitMirror()
 	_, again, found := strings.Cut(p.log(), "a queue is copied again")
 	p.Judge("copied again", !found, p.plans(rejoin), "%.200s", again)
-	for kind, play := range map[part]func() error{deadStandby: p.loseStandby, wrongSource: p.replaceSource, rolledBack: p.rollBack} {
+	plays := map[part]func() error{deadStandby: p.loseStandby, wrongSource: p.replaceSource, rolledBack: p.rollBack,
+		diskSnapshots: p.startFromSnapshots, removedNode: p.removeNode, nodeDown: p.switchWithoutNode, staleBackup: p.backUpStandby}
+	for kind, play := range plays {
 		if p.plans(kind) {
 			p.require("process", p.Record(incident(kind), play))
 			return
@@ -30,17 +33,26 @@ func (p *pair) finish() {
 	p.awaitMirror()
 }
 
-var yielded = regexp.MustCompile(`time=(\S+) .* role=yielding`)
+var newRole = regexp.MustCompile(`time=(\S+) .*has a new role.* role=(\w+)`)
 
 // checkHalts judges the last acknowledgements before each time that a primary has stopped for a
 // switchover. Other nodes may have stopped some round trips before the one that logs it.
 func (p *pair) checkHalts() {
-	halts := yielded.FindAllStringSubmatch(p.log(), -1)
-	p.require("setup", unless(len(halts) > 0 || !p.plans(switchover), "no primary has logged that it yields"))
-	for _, m := range halts {
-		at, err := time.Parse(time.RFC3339, m[1])
+	var halts []contract.Span
+	for _, m := range newRole.FindAllStringSubmatch(p.log(), -1) {
+		t, err := time.Parse(time.RFC3339, m[1])
 		p.require("setup", err)
-		p.CheckHalt(at.Sub(p.Start) - 5*time.Millisecond - 6*p.Latency)
+		at := t.Sub(p.Start)
+		if last := len(halts) - 1; last >= 0 && at > halts[last].From {
+			halts[last].To = min(halts[last].To, at)
+		}
+		if m[2] == "yielding" {
+			halts = append(halts, contract.Span{From: at - 5*time.Millisecond - 6*p.Latency, To: at + switchTime})
+		}
+	}
+	p.require("setup", unless(len(halts) > 0 || !p.plans(switchover), "no primary has logged that it yields"))
+	for _, halt := range halts {
+		p.CheckHalt(halt)
 	}
 }
 
@@ -134,6 +146,9 @@ func (p *pair) replaceSource() error {
 	if err := founder.Start(); err != nil {
 		return err
 	}
+	if err := p.putUser(founder); err != nil {
+		return err
+	}
 	time.Sleep(keepsakeTTL)
 	_, other := p.sites()
 	p.Judge("still", p.follow(p.nodesOf(other)[0]) != nil, false, "the standby has agreed to follow another cluster")
@@ -141,24 +156,29 @@ func (p *pair) replaceSource() error {
 	return founder.Stop()
 }
 
-func (p *pair) rollBack() (err error) {
+// snapshot copies all disks of the primary. The function that it returns starts the primary from them.
+func (p *pair) snapshot() (restore func()) {
 	old := map[*testcluster.Node]string{}
 	for _, n := range p.killPrimary() {
-		if old[n], err = n.CopyData(); err != nil {
-			return err
-		}
+		dir, err := n.CopyData()
+		p.require("setup", err)
+		old[n] = dir
 	}
-	if err := p.cluster.StartAll(p.members()...); err != nil {
-		return err
-	}
+	p.require("process", p.cluster.StartAll(p.members()...))
 	p.settle()
+	return func() {
+		for _, n := range p.killPrimary() {
+			n.Config.DataDir = old[n]
+			n.SyncDisk() // what it has not synced was in other files
+		}
+		p.require("process", p.cluster.StartAll(p.members()...))
+	}
+}
+
+func (p *pair) rollBack() error {
+	restore := p.snapshot()
 	defer p.leaveKeepsake()()
-	for _, n := range p.killPrimary() {
-		n.Config.DataDir = old[n]
-	}
-	if err := p.cluster.StartAll(p.members()...); err != nil {
-		return err
-	}
+	restore()
 	// It goes on, so that its log soon is as long as it was.
 	for i := range keepsakeTTL / time.Second {
 		d := definitions{}

@@ -34,7 +34,7 @@ const (
 )
 
 var (
-	nodeFaults = parts{kill, killAll, powerCut, blackout, restart, damage, slowDisk, hungDisk, rejoin}
+	nodeFaults = parts{kill, killAll, powerCut, blackout, restart, damage, slowDisk, hungDisk, rejoin, laggingPowerCut, laggingBlackout}
 	linkFaults = parts{isolate, cutLink, slowLink, resetLink}
 	operations = parts{move, convert, drain, join, leave, policyChange, backUp, lull}
 	// The events of a track follow each other, and overlap with those of other tracks.
@@ -47,6 +47,7 @@ var (
 var effects = map[part]contract.Effect{
 	kill: contract.Crash, killAll: contract.Crash, damage: contract.PowerCut,
 	powerCut: contract.Crash | contract.PowerCut, blackout: contract.Crash | contract.PowerCut,
+	laggingPowerCut: contract.Crash | contract.PowerCut, laggingBlackout: contract.Crash | contract.PowerCut,
 	restart: contract.Stop, leave: contract.Stop | contract.Drain, join: contract.Slow, drain: contract.Drain,
 	slowDisk: contract.Slow | contract.Sicken, slowLink: contract.Slow, hungDisk: contract.Stall,
 	sickDisk: contract.Slow | contract.Sicken, sickNetwork: contract.Slow | contract.Sicken,

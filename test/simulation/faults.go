@@ -95,14 +95,22 @@ func (w *world) disturb(s *site, e event) {
 	if e.Part == rejoin {
 		w.awaitEarlierRejoin(e)
 	}
-	count := 1
-	if e.Part == killAll || e.Part == blackout || e.Part == damage {
+	first, count := e.Node, 1
+	if (parts{killAll, blackout, laggingBlackout, damage}).has(e.Part) {
 		count = len(nodes)
 	}
-	victims, release := w.claim(s, e.Node, count)
+	lags := laggingCuts.has(e.Part)
+	if lags {
+		first = leaderFor(e, nodes)
+	}
+	victims, release := w.claim(s, first, count)
 	defer release()
-	cutsPower := e.Part == powerCut || e.Part == blackout
-	if cutsPower && w.beforePowerCut != nil && len(victims) > 0 {
+	cutsPower := e.Part == powerCut || e.Part == blackout || lags
+	switch {
+	case len(victims) == 0:
+	case lags:
+		w.holdUp(s, e, victims[0])
+	case cutsPower && w.beforePowerCut != nil:
 		w.beforePowerCut(victims[0])
 	}
 	var all sync.WaitGroup
@@ -176,9 +184,12 @@ func (w *world) disturbNode(s *site, e event, n *testcluster.Node, rank int) err
 		return nil
 	case kill, killAll:
 		n.Kill()
-	case powerCut, blackout:
+	case powerCut, blackout, laggingPowerCut, laggingBlackout:
 		n.SeedDisk(w.random(e, n.Name).Uint64())
 		n.PowerCut()
+		if laggingCuts.has(e.Part) {
+			w.mendDisk(n)
+		}
 	case restart:
 		if err := n.Stop(); err != nil {
 			return fmt.Errorf("stop: %w", err)

@@ -51,7 +51,7 @@ func (w *world) keptMessages(p part) workload {
 			}
 			w.awaitUnless(k.Missing)
 		},
-		check: func() { w.CheckKept(k) },
+		check: func() { w.CheckKept("kept", k) },
 	}
 }
 

@@ -48,7 +48,7 @@ func (w *world) lastMessages(p part) workload {
 		},
 		check: func() {
 			for _, k := range all {
-				w.CheckKept(k)
+				w.CheckKept("kept", k)
 			}
 		},
 	}

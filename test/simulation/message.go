@@ -32,6 +32,14 @@ func identify(b []byte) string {
 	return string(id)
 }
 
+// label is identify for a body that may also be a bare id, as those of most workloads are.
+func label(b []byte) string {
+	if len(b) < 200 && !bytes.Contains(b, []byte("\n")) {
+		return string(b)
+	}
+	return identify(b)
+}
+
 // Headers, and the names of properties in STOMP.
 const (
 	dedupHeader   = "identity"

@@ -44,7 +44,7 @@ func (w *world) operate(e event) {
 		var all sync.WaitGroup
 		for _, q := range r.GetQueues() {
 			if change := w.changeOf(e.Part, n.Admin(), q, rng); change != nil {
-				if p := part(q.GetVhost()); temporaries.has(p) || p == undone {
+				if p := part(q.GetVhost()); temporaries.has(p) || p == undone || p == tenants {
 					try := change
 					change = func() error { _ = try(); return nil } // the queue may go, or belong to a connection
 				}
@@ -121,10 +121,14 @@ func (w *world) changeOf(p part, admin *testcluster.Admin, q *adminv1.Queue, rng
 	}
 }
 
-// backUp makes a backup, which is incremental after the first.
+// backUp makes a backup, which is incremental after the first of a site.
 func (w *world) backUp(n *testcluster.Node) error {
 	dir, from := w.t.TempDir(), w.Now()
-	if _, err := backup.Create(w.call(), n.Admin(), dir, backup.CreateOptions{Since: w.backup}); err != nil {
+	source := &w.site
+	if w.pair != nil && slices.Contains(w.pair.far.nodes, n) {
+		source = &w.pair.far
+	}
+	if _, err := backup.Create(w.call(), n.Admin(), dir, backup.CreateOptions{Since: given(source == w.backedUp, w.backup)}); err != nil {
 		return err
 	}
 	b, err := backup.Open(dir)
@@ -134,7 +138,7 @@ func (w *world) backUp(n *testcluster.Node) error {
 	if err != nil {
 		w.Violate("backup", "%v", err)
 	}
-	w.Locked(func() { w.backup, w.Backup = b, contract.Span{From: from, To: w.Now()} })
+	w.Locked(func() { w.backup, w.backedUp, w.Backup = b, source, contract.Span{From: from, To: w.Now()} })
 	return err
 }
 

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	mq "github.com/brokerd/brokerd/amqp/wiremqtt"
@@ -23,9 +25,10 @@ import (
 // A pair is the first site and a far one, with their operator and the clients' load balancer.
 type pair struct {
 	*world
-	far    site
-	jolts  sync.WaitGroup // the faults that commands have set off
-	failed bool           // a command has, for good; the operator owns it
+	far      site
+	jolts    sync.WaitGroup // the faults that commands have set off
+	password string         // of pairUser on the primary; the operator owns it
+	failed   bool           // a command has, for good; the operator owns it
 
 	// The history's lock guards these.
 	cuts  []*testcluster.Node // that have lost the other site; nil stands for all
@@ -41,6 +44,7 @@ func (w *world) startPair() {
 	for _, n := range c.Nodes {
 		w.mendDisk(n)
 	}
+	w.require("setup", p.newPassword(&w.site))
 	if w.planned(standby).At == 0 { // the event repeats the command
 		w.require("command", p.follow(c.Nodes[0]))
 	}
@@ -164,10 +168,17 @@ func (p *pair) command(e event) {
 	if p.failed {
 		return
 	}
+	for _, l := range p.workloads {
+		if l.rest != nil && (e.Part == switchover || e.Part == promotion) {
+			defer l.rest()()
+		}
+	}
 	var err error
 	switch primary, other := p.sites(); e.Part {
 	case promotion:
 		err = p.promote(e, primary, other)
+	case rotation:
+		err = p.Record(incident(rotation), func() error { return p.rotate(e, primary, other) })
 	case switchover, failback:
 		err = p.switchOver(e, primary, other)
 	default:
@@ -214,7 +225,7 @@ func (p *pair) addresses(s *site) (list []string) {
 func (p *pair) follow(n *testcluster.Node) error {
 	primary, other := p.sites()
 	return failure(standbyAPI(n).FollowPrimary(p.call(), &adminv1.FollowPrimaryRequest{
-		Url: "grpc://guest:guest@" + strings.Join(p.addresses(primary), ","), OwnAddresses: p.addresses(other)}))
+		Url: "grpc://" + pairUser + ":" + p.password + "@" + strings.Join(p.addresses(primary), ","), OwnAddresses: p.addresses(other)}))
 }
 
 func (p *pair) followAgain(n *testcluster.Node) error {
@@ -222,6 +233,12 @@ func (p *pair) followAgain(n *testcluster.Node) error {
 }
 
 func (p *pair) rescue(n *testcluster.Node) error {
+	if p.plans(rotation) {
+		// It stores the password, and asks for the rescue unless only the answer to an earlier one was lost.
+		if err := p.tellPassword(n); status.Code(err) != codes.FailedPrecondition {
+			return err
+		}
+	}
 	return failure(standbyAPI(n).RescueMessages(p.call(), &adminv1.RescueMessagesRequest{}))
 }
 
@@ -292,6 +309,9 @@ func (p *pair) promote(e event, from, to *site) error {
 			return err
 		})
 		p.direct(to)
+		if err == nil && p.plans(rotation) { // which must not keep the former primary serving
+			err = p.newPassword(to)
+		}
 		time.Sleep(upTo(rng, 4*time.Second))
 		if heal(); err != nil {
 			return err
@@ -334,6 +354,7 @@ func (p *pair) recover() {
 		}
 	}
 	p.awaitArrival(func(q *contract.Queue) bool { return !p.Inherits(q) })
+	p.noteWitnessed()
 	p.CheckPromoted()
 	for _, l := range p.workloads {
 		if l.promoted != nil {

@@ -73,7 +73,8 @@ func (w *world) backlog() error {
 	var list []string
 	for _, q := range r.GetQueues() {
 		counts := [...]uint64{q.GetMessagesReady(), q.GetMessagesUnacknowledged(), q.GetMessagesDelayed(), q.GetMessagesDlx()}
-		if slices.Max(counts[:]) > 0 && part(q.GetType()) != stream && q.GetVhost() != binderVHost && q.GetName() != vaultQueue {
+		if slices.Max(counts[:]) > 0 && part(q.GetType()) != stream && q.GetVhost() != binderVHost && q.GetName() != vaultQueue &&
+			!strings.HasPrefix(q.GetVhost(), formerTenants) {
 			list = append(list, fmt.Sprintf("%s/%s (%s on %s, %d consumers) has %v", q.GetVhost(), q.GetName(), q.GetType(), q.GetLeader(), q.GetConsumers(), counts))
 		}
 	}
@@ -90,6 +91,7 @@ func (w *world) awaitEmpty() {
 func (w *world) awaitArrival(missing func(*contract.Queue) bool) {
 	for _, q := range w.Queues {
 		_ = eventually(func() error {
+			w.noteWitnessed()
 			w.Lock()
 			defer w.Unlock()
 			return unless(!missing(q), "messages are missing")

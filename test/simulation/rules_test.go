@@ -9,7 +9,13 @@ var seriesRules = []string{
 	"exclusive ends", "expiring", "expiring ends", "fast confirm", "fast declare", "foreign", "gap", "history",
 	"interrupted", "kept", "lease", "length", "limit", "lost", "marked", "operation", "order", "paced", "paused",
 	"priority", "rate", "redrive", "rejoin", "removed", "repeat", "retained", "retention", "returned",
-	"shared", "single", "stored", "ttl", "undo", "will",
+	"shared", "single", "stored", "ttl", "undo", "undone once", "will", "broadcast",
+}
+
+// standbyRules is seriesRules for a series with a standby.
+var standbyRules = []string{
+	"backup", "broadcast", "command", "dated", "file", "handed back", "kept", "lost", "promoted", "rescued", "still",
+	"tenant", "token", "vault",
 }
 
 // rules explains the rules that the simulation checks beside those of package contract.
@@ -26,6 +32,10 @@ var rules = map[string]string{
 	"process":   "Nodes stop and start without an error.",
 	"crash":     "No node panics, breaks an invariant, logs an internal error, or stops fake time.",
 
+	"broadcast":       "Each queue delivers a large body intact, whatever the others have done with it.",
+	"lagging confirm": "A message that was confirmed while its leader's disk hung survives a power cut.",
+	"lagging declare": "So does a change of the metadata.",
+
 	"fast confirm": "A sick node does not slow the confirms of quorum queues on other nodes.",
 	"fast declare": "A sick node does not slow declarations on other nodes.",
 
@@ -38,5 +48,11 @@ var rules = map[string]string{
 	"token":        "A message that goes from queue to queue is always in one of them.",
 	"vault":        "A queue without consumers keeps each message through all changes of the primary.",
 	"still":        "A standby that hears nothing, or hears a wrong source, keeps all that it has.",
+	"handed back":  "The standby keeps what the primary has lost, says so, and hands it back.",
+	"tenant":       "A virtual host has its own messages, and none of an earlier one of its name.",
+	"erased":       "What was deleted for ever stays away, also on the other site.",
+	"file":         "An unchanged definitions file undoes no later change.",
+	"complains":    "Both sites report a password that the other refuses.",
+	"dated":        "The backup of a standby has the time up to which its copy is complete.",
 	"feeds":        "The primary's queues feed a standby while it follows, and forget a dead one.",
 }

@@ -42,6 +42,9 @@ func init() {
 	})
 }
 
+// counted are the parts whose seeds the summary of a series counts.
+var counted = slices.Concat(commands, recoveries, endings, habits, laggingCuts, parts{broadcast, undone, backUp})
+
 var fixedSeeds = []uint64{1, 2, 3, 4}
 
 // The files of a run.
@@ -85,7 +88,7 @@ func TestReplay(t *testing.T) {
 		}
 	}
 	defer func() {
-		w.noteCopies()
+		w.noteWitnessed()
 		w.CheckAborted()
 		r := result{Violations: w.Violations, Tally: w.Tally}
 		for _, i := range w.Incidents {
@@ -166,31 +169,45 @@ func TestSeeds(t *testing.T) {
 			defer mu.Unlock()
 			met.add(s, r.Done)
 			tally.Add(r.Tally)
-			for _, p := range slices.Concat(commands, recoveries, endings) {
-				if (scenario{Events: r.Done}).plans(p) {
+			for _, p := range counted {
+				if (scenario{Events: r.Done}).plans(p) || (s.plans(p) && (lasting.has(p) || habits.has(p))) {
 					had[p]++
 				}
 			}
 			snapshots.add(r.Transfers)
 			passed, messages = passed+1, messages+r.Confirmed
+			if passed%seriesLength == 0 {
+				t.Logf("%d seeds have passed", passed)
+			}
 			return nil
 		})
 	}
 	_ = all.Wait() // the runs report to t
 	t.Logf("\n%v%v", tally, snapshots)
-	if len(list) >= seriesLength && len(focus) == 0 && passed == len(list) {
-		for _, weakness := range tally.Weaknesses(seriesRules) {
+	if len(list) >= seriesLength && passed == len(list) {
+		for _, weakness := range weaknesses(tally) {
 			t.Error(weakness)
 		}
 	}
 	if len(had) > 0 {
-		t.Logf("passed seeds with each step of a pair: %v", had)
+		t.Logf("passed seeds with: %v", had)
 	}
 	if *seeds > 0 {
 		table, pairs, possible := met.table()
 		t.Logf("%s%d of %d seeds from %d passed, with %d confirmed messages; %d of %d possible pairs have met",
 			table, passed, len(list), list[0], messages, pairs, possible)
 	}
+}
+
+// weaknesses describes where a series has proved too little. One with a narrower focus has no bounds.
+func weaknesses(tally contract.Tally) []string {
+	switch {
+	case len(focus) == 0:
+		return tally.Weaknesses(seriesRules)
+	case slices.Equal(focus, parts{standby}):
+		return tally.StandbyWeaknesses(standbyRules)
+	}
+	return nil
 }
 
 // explain reports a failure, and reduces its scenario if the run has the time for that.

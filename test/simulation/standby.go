@@ -11,6 +11,7 @@ const (
 	standby    part = "standby" // the far site begins to follow; at 0, before anything is defined
 	switchover part = "switchover"
 	promotion  part = "promotion"
+	rotation   part = "rotation" // of the pair's password
 
 	// These follow a promotion, once the other events are over. The first two always do.
 	rescue      part = "rescue"
@@ -30,25 +31,32 @@ const (
 const (
 	deadStandby part = "dead-standby"
 	wrongSource part = "wrong-source" // a new cluster has the primary's address
-	rolledBack  part = "rolled-back"  // all disks of the primary go back
+	rolledBack  part = "rolled-back"  // all disks of the primary go back, to before a queue was declared
+
+	diskSnapshots part = "disk-snapshots" // they go back, and the standby hands back what they lack
+	removedNode   part = "removed-node"   // likewise for a node that is lost for good
+	nodeDown      part = "switchover-with-a-node-down"
+	staleBackup   part = "backup-of-the-standby" // while it is cut off
 )
 
 // farPrefix makes a fault strike the far site. The others strike the first one, whatever its role.
 const farPrefix = "far-"
 
 var (
-	commands   = parts{standby, switchover, promotion}
+	commands   = parts{standby, switchover, promotion, rotation}
 	recoveries = parts{rescue, followAgain, failback}
 	siteFaults = parts{cutSites, cutOneNode, slowSites, resetSites}
-	endings    = parts{deadStandby, wrongSource, rolledBack}
-	farFaults  = parts{farPrefix + kill, farPrefix + killAll, farPrefix + powerCut, farPrefix + blackout, farPrefix + restart, farPrefix + slowDisk,
+	endings    = parts{deadStandby, wrongSource, rolledBack, diskSnapshots, removedNode, nodeDown, staleBackup}
+	// habits are workloads of the operator.
+	habits    = parts{tenants, definitionsFile}
+	farFaults = parts{farPrefix + kill, farPrefix + killAll, farPrefix + powerCut, farPrefix + blackout, farPrefix + restart, farPrefix + slowDisk,
 		farPrefix + hungDisk, farPrefix + fullDisk, farPrefix + memoryAlarm, farPrefix + isolate, farPrefix + cutLink, farPrefix + resetLink}
 
-	standbyParts = slices.Concat(commands, siteFaults, endings, farFaults)
+	standbyParts = slices.Concat(commands, siteFaults, endings, habits, farFaults)
 
-	// unpaired are left out with a standby. Placements and sickness take long, backups and undo stay
-	// with their cluster, and the rules compare the stated instant with the clients' clock.
-	unpaired = slices.Concat(placements, sicknesses, parts{backUp, undone, clockJump})
+	// unpaired are left out with a standby. Placements and sickness take long, and the rules
+	// compare the stated instant with the clients' clock.
+	unpaired = slices.Concat(placements, sicknesses, parts{clockJump})
 	// unforked are left out with a promotion, because their rules know only one primary.
 	unforked = slices.Concat(temporaries, parts{wills, redrive, pauseQueues})
 )
@@ -64,11 +72,16 @@ func standbyScenario(seed uint64, focus parts) scenario {
 	}
 	steps := pick(rng, parts{switchover}, parts{switchover}, parts{switchover, switchover}, parts{promotion}, parts{promotion}, parts{switchover, promotion})
 	if focus.has(switchover, promotion) {
-		steps = commands[1:].among(focus)
+		steps = parts{switchover, promotion}.among(focus)
 	}
 	at := given(rng.IntN(2) == 0, upTo(rng, 6*time.Second))
 	add(standby, at)
+	rotates := focus.has(rotation) || rng.IntN(3) == 0
 	for _, p := range steps {
+		if rotates {
+			add(rotation, at+calmStart)
+			rotates = false
+		}
 		at += calmStart + upTo(rng, (eventsEnd-at)/time.Duration(len(steps)))
 		add(p, at)
 	}
@@ -96,16 +109,25 @@ func standbyScenario(seed uint64, focus parts) scenario {
 		s.Events = append(s.Events, event{Part: storedOffsets})
 	}
 	if focus.has(endings...) {
-		s.Events = append(s.Events, event{Part: focus.among(endings)[0]})
-	} else if rng.IntN(4) == 0 {
-		s.Events = append(s.Events, event{Part: pick(rng, endings...)})
+		add(focus.among(endings)[0], 0)
+	} else if turn := int(seed % seriesLength); turn < len(endingTurns) {
+		add(endingTurns[turn], 0)
+	}
+	for _, p := range habits {
+		if focus.has(p) || rng.IntN(3) == 0 {
+			s.Events = append(s.Events, event{Part: p})
+		}
 	}
 	omitted := slices.Concat(unpaired, given(steps.has(promotion), unforked))
+	omitted = append(omitted, given(s.plans(undone) && !focus.has(rejoin), parts{rejoin})...) // it would excuse all of undo
 	// Fewer faults excuse less, and let a switchover succeed in the middle of the other events.
 	for _, track := range []parts{nodeFaults, slices.Concat(linkFaults, shortages), farFaults} {
 		omitted = append(omitted, given(rng.IntN(3) == 0 && !focus.has(track...), track)...)
 	}
 	s.Events = slices.DeleteFunc(s.Events, func(e event) bool { return omitted.has(e.Part) })
+	if len(focus) == 1 && focus.has(standby) {
+		s = s.withStandbyTurn()
+	}
 	return s
 }
 

@@ -23,7 +23,7 @@ var (
 		{blockPublish, purges, singleActive},
 		{leases, bytesQuota, rateQuota, backlog},
 	}
-	eventTurns = slices.Concat(workloadParts, parts{rejoin, sickDisk, fullDisk, memoryAlarm, pauseQueues, backUp})
+	eventTurns = slices.Concat(workloadParts, parts{rejoin, sickDisk, fullDisk, memoryAlarm, pauseQueues, backUp}, laggingCuts)
 )
 
 // turnLane is the name of the added lane.
@@ -49,4 +49,33 @@ func (s scenario) eventsWith(e event) []event {
 		return o.Part == e.Part || displaces(o.Part, e.Part) || (sicknesses.has(o.Part) && sicknesses.has(e.Part))
 	})
 	return append([]event{e}, others...)
+}
+
+// standbyTurns is eventTurns for the seeds with a standby. A switchover stands for a drill.
+var standbyTurns = parts{switchover, tenants, laggingPowerCut, broadcast, switchover, definitionsFile, laggingBlackout}
+
+// endingTurns has the losses of the primary most often. The other seeds of a series have no ending.
+var endingTurns = slices.Concat(endings, parts{diskSnapshots, removedNode, nodeDown, diskSnapshots, removedNode})
+
+// drillTime is enough for a switchover and the way back.
+const drillTime = 6 * time.Second
+
+// withStandbyTurn adds what it is the seed's turn to have.
+func (s scenario) withStandbyTurn() scenario {
+	turn := standbyTurns[s.Seed%uint64(len(standbyTurns))]
+	if turn != switchover {
+		s.Events = s.eventsWith(event{Part: turn, At: calmStart / 2, For: time.Second, Node: s.random("turn").IntN(60)})
+		return s
+	}
+	// The drill precedes all faults, and has acknowledgements on their way.
+	s.Lanes[turnLane] = parts{pick(s.random("turn"), queues...), publish091, publish10, consume091, consume10, consumeSTOMP}
+	events := []event{{Part: standby}, {Part: switchover, At: drillTime / 4}, {Part: switchover, At: drillTime * 3 / 4}}
+	for _, e := range s.Events {
+		if e.Part != standby {
+			e.At += given(e.At > 0, drillTime)
+			events = append(events, e)
+		}
+	}
+	s.Events = events
+	return s.withRandomValues()
 }

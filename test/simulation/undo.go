@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/brokerd/brokerd/admin/paging"
 	"github.com/brokerd/brokerd/cluster/undo"
+	"github.com/brokerd/brokerd/internal/tasks"
 	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
@@ -19,6 +21,7 @@ import (
 type bungler struct {
 	*visitor
 	contract.Undone
+	working tasks.Mutex    // held during a mistake and its restore, and while the primary changes
 	absence *contract.Span // that the next restore ends, or nil
 }
 
@@ -41,13 +44,11 @@ func (w *world) undoneMistakes(p part) workload {
 			})
 			w.senders.Go(func() {
 				for pause(w.publishing, upTo(b.rng, 3*time.Second)) {
-					if b.bungle(); b.absence != nil || b.rng.IntN(2) == 0 {
-						pause(w.publishing, upTo(b.rng, 300*time.Millisecond))
-						_ = b.restore(b.filter()) // it has been judged
-					}
+					b.work()
 				}
 			})
 		},
+		rest: b.rest,
 		finish: func() {
 			time.Sleep(restTime) // a mistake whose call has failed may still take effect
 			b.retry(jobs)
@@ -59,10 +60,39 @@ func (w *world) undoneMistakes(p part) workload {
 			}
 		},
 		check: func() {
-			b.Undone.Publishes, b.Gaps = jobs.Publishes, strings.Contains(w.cluster.Log(), "cannot be brought back")
+			b.Undone.Publishes, b.Gaps = jobs.Publishes, strings.Contains(w.log(), "cannot be brought back")
+			w.witness.about(b.vhost+"/"+mainQueue, func(t *testimony) { b.Copies = maps.Clone(t.copies) })
 			w.CheckUndone(&b.Undone)
 		},
 	}
+}
+
+// work makes a mistake, and often mends it. It does nothing after a promotion, whose rescue it would disturb.
+func (b *bungler) work() {
+	b.working.Lock()
+	defer b.working.Unlock()
+	var forked bool
+	if b.Locked(func() { forked = b.Promotion != nil }); forked {
+		return
+	}
+	if b.bungle(); b.absence != nil || b.rng.IntN(2) == 0 {
+		pause(b.publishing, upTo(b.rng, 300*time.Millisecond))
+		_ = b.restore(b.filter()) // it has been judged
+	}
+}
+
+// rest brings everything back, because what undo keeps stays with its cluster.
+func (b *bungler) rest() (resume func()) {
+	b.working.Lock()
+	b.awaitUnless(func() bool { return b.Troubled(b.Begin()) }) // a mistake whose call has failed may still take effect
+	err := eventually(func() error { return b.restore(nil) })
+	if err == nil {
+		err = b.pair.awaitCopy(b.Now())
+	}
+	if err != nil {
+		b.Violate("undo", "before another site takes over: %v", err)
+	}
+	return b.working.Unlock
 }
 
 // retry repeats the work that faults have disturbed, with twice as many new messages.

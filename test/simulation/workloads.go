@@ -1,13 +1,16 @@
 package simulation
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	adminv1 "github.com/brokerd/brokerd/proto/admin/v1"
 	"github.com/brokerd/brokerd/test/contract"
 	"github.com/brokerd/brokerd/test/kit/testcluster"
 )
@@ -24,6 +27,8 @@ type workload struct {
 	check func()
 	// promoted, which may be nil, applies its rules between a forced promotion and the rescue.
 	promoted func()
+	// rest, which may be nil, prepares for another primary. The workload goes on at resume.
+	rest func() (resume func())
 }
 
 const (
@@ -38,7 +43,7 @@ const (
 
 var (
 	temporaries   = parts{exclusiveQueues, autoDeleteQueues, expiringQueues}
-	workloadParts = append(parts{retainedMessages, wills, redrive, undone}, temporaries...)
+	workloadParts = append(parts{retainedMessages, wills, redrive, undone, broadcast}, temporaries...)
 )
 
 // lastingEvents returns the workloads and short logs in focus, or random ones if nothing is.
@@ -60,9 +65,10 @@ func (w *world) addWorkloads(d definitions) {
 		exclusiveQueues: w.contendedQueue, autoDeleteQueues: w.contendedQueue, expiringQueues: w.delayedJobs,
 		retainedMessages: w.retainedTopics, wills: w.mortalDevices, redrive: w.redrivenJobs, undone: w.undoneMistakes,
 		tokenRing: w.circlingTokens, storedOffsets: w.offsetKeeper, keepsakes: w.keptMessages, lastWords: w.lastMessages,
+		broadcast: w.broadcastBodies, lagProbes: w.probedLags, tenants: w.changingTenants, definitionsFile: w.overruledFile,
 	}
-	for _, p := range append(parts{tokenRing, storedOffsets, keepsakes, lastWords}, workloadParts...) {
-		if w.plans(p) {
+	for _, p := range append(parts{tokenRing, storedOffsets, keepsakes, lastWords, lagProbes, tenants, definitionsFile}, workloadParts...) {
+		if w.plans(p) || (p == lagProbes && w.plans(laggingCuts...)) {
 			l := makers[p](p)
 			if d.vhost(string(p)); l.define != nil {
 				l.define(d)
@@ -79,6 +85,8 @@ type visitor struct {
 	rng         *rand.Rand
 	count       int        // of the ids that it has made
 	excused     int        // of its requests as an operator
+	size        int        // of its next bodies, or 0 for just the id
+	headers     amqp.Table // of its messages
 	arguments   amqp.Table // of its consumers
 }
 
@@ -124,12 +132,45 @@ func (v *visitor) connect(n *testcluster.Node, f func(visit) error) error {
 
 // send publishes a persistent message on a channel in confirm mode, and waits for the answer.
 func (v *visitor) send(c visit, exchange, key string) (*contract.Publish, error) {
-	p := &contract.Publish{Span: v.Begin(), Message: contract.Message{ID: v.newID()}, By: c.by}
-	confirm, err := c.PublishWithDeferredConfirm(exchange, key, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(p.ID)})
+	p := &contract.Publish{Span: v.Begin(), Message: contract.Message{ID: v.newID(), Size: v.size}, By: c.by}
+	m := amqp.Publishing{DeliveryMode: amqp.Persistent, Headers: v.headers, Body: []byte(p.ID)}
+	if p.Size > 0 {
+		m.Body = body(p.Message)
+	}
+	confirm, err := c.PublishWithDeferredConfirm(exchange, key, false, false, m)
 	if err == nil && confirm.Wait() {
 		p.To, p.Outcome = v.Now(), contract.Confirmed
 	}
 	return p, c.failure()
+}
+
+// deposit sends so many messages through a node, and returns those that were confirmed.
+func (v *visitor) deposit(n *testcluster.Node, exchange, key string, count int) (confirmed []*contract.Publish, _ error) {
+	err := v.connect(n, func(c visit) error {
+		if err := c.Confirm(false); err != nil {
+			return err
+		}
+		for range count {
+			p, err := v.send(c, exchange, key)
+			if p.Outcome != contract.Confirmed {
+				return fmt.Errorf("%v: %w", p, cmp.Or(err, errNacked))
+			}
+			confirmed = append(confirmed, p)
+		}
+		return nil
+	})
+	return confirmed, err
+}
+
+var errNacked = errors.New("the broker has refused a message")
+
+// fetch returns the ids of all ready messages of a queue.
+func (v *visitor) fetch(n *testcluster.Node, queue string, mode adminv1.AckMode) (ids []string, _ error) {
+	r, err := n.Admin().GetMessages(v.call(), &adminv1.GetMessagesRequest{Vhost: v.vhost, Name: queue, Count: 10_000, AckMode: mode})
+	for _, m := range r.GetMessages() {
+		ids = append(ids, label(m.GetBody()))
+	}
+	return ids, err
 }
 
 // collect consumes a queue until all clients end. decide may take its time; nil acknowledges at once.
@@ -145,7 +186,7 @@ func (v *visitor) collect(queue string, into *[]*contract.Delivery, decide func(
 					return err
 				}
 				for m := range deliveries {
-					d := &contract.Delivery{Span: v.Begin(), ID: string(m.Body), By: c.by, Marked: m.Redelivered, Outcome: contract.Acked}
+					d := &contract.Delivery{Span: v.Begin(), ID: label(m.Body), By: c.by, Marked: m.Redelivered, Outcome: contract.Acked}
 					if d.Reason, _ = m.Headers["x-last-death-reason"].(string); decide != nil {
 						d.Outcome = decide(d.ID)
 					}

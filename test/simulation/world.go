@@ -29,13 +29,16 @@ type world struct {
 	pair      *pair // nil without a standby
 	lanes     []*lane
 	workloads []workload
-	copies    copies
+	witness   witness
 	loaded    time.Duration // when all clients had started
+	file      string        // with the definitions that all nodes load, or empty
+	lag       *lagProbe     // nil without a fault that needs it
 	// beforePowerCut is nil without lastWords.
 	beforePowerCut func(*testcluster.Node)
 
 	// These end in this order: with the last event, the last publish, and the last client.
 	faulty, publishing, serving context.Context
+	endServing                  func()
 	senders, receivers          sync.WaitGroup
 
 	// The history's lock guards these.
@@ -45,6 +48,7 @@ type world struct {
 	alarmProbes []contract.AlarmProbe
 
 	backup   *backup.Backup  // the last one; the operator owns it
+	backedUp *site           // that has made it
 	bindings []bindingChange // those that were answered
 }
 
@@ -78,7 +82,8 @@ func (w *world) log() string {
 
 func (w *world) configure(c *config.Config) {
 	testcluster.SyncStore(c)
-	c.Machine.Witness = &w.copies
+	c.Machine.Witness = &w.witness
+	c.Definitions.Load = w.file
 	w.configureLogs(c)
 	w.configurePlacement(c)
 	w.configureRecords(c)
@@ -94,15 +99,16 @@ func (w *world) configure(c *config.Config) {
 // run plays the scenario in the bubble of t, and leaves the violations in the history.
 func (w *world) run(t *testing.T) {
 	w.t, w.Start, w.claimed = t, time.Now(), map[*testcluster.Node]bool{}
+	w.witness.start = w.Start
+	w.writeDefinitionsFile()
 	w.cluster = testcluster.Start(t, startNodes, w.configure)
 	w.nodes, w.primary = slices.Clone(w.cluster.Nodes), &w.site
-	var endFaults, endPublishing, endClients func()
-	w.serving, endClients = context.WithCancel(t.Context())
+	var endFaults, endPublishing func()
+	w.admitClients()
 	w.publishing, endPublishing = context.WithCancel(w.serving)
 	w.faulty, endFaults = context.WithCancel(w.publishing)
-	defer w.receivers.Wait()
 	defer w.senders.Wait()
-	defer endClients()
+	defer w.endClients()
 
 	idle := measure()
 	if w.plans(standby) {
@@ -137,9 +143,8 @@ func (w *world) run(t *testing.T) {
 	w.awaitEmpty()
 	w.await("relay", w.linkedDirectly)
 	w.readBack()
-	endClients()
-	w.receivers.Wait()
-	w.noteCopies()
+	w.endClients()
+	w.noteWitnessed()
 	w.Check()
 	w.CheckAlarms(w.alarmProbes)
 	for _, l := range w.workloads {
@@ -162,6 +167,14 @@ func (w *world) run(t *testing.T) {
 		w.checkRestart()
 	}
 	w.awaitRelease(idle)
+}
+
+// admitClients begins a time in which clients can connect. None may be left of an earlier one.
+func (w *world) admitClients() { w.serving, w.endServing = context.WithCancel(w.t.Context()) }
+
+func (w *world) endClients() {
+	w.endServing()
+	w.receivers.Wait()
 }
 
 // eventually returns nil once the condition does, or else its last error.
