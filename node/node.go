@@ -173,14 +173,15 @@ func open(ctx context.Context, cfg *config.Config, log *slog.Logger, prepare fun
 	n.memory = queue.NewMemory(messageMemory(cfg), cfg.Queue.ResidentBytes)
 	pprof.SetGoroutineLabels(storeLabels)
 	n.store, err = n.openStore(store.Options{
-		Replicated: groups.Replicated,
-		Lean:       n.storesLean,
-		Dir:        messagesDir(n.dir.Path()),
-		Sync:       store.SyncMode(cfg.Store.Sync),
-		Interval:   cfg.Store.Interval,
-		MinFree:    hardFloor(cfg.Store.MinFree),
-		Machine:    cfg.Machine,
-		Logger:     log,
+		Replicated:     groups.Replicated,
+		Lean:           n.storesLean,
+		ReferenceBytes: cfg.Memory.Limit / 32,
+		Dir:            messagesDir(n.dir.Path()),
+		Sync:           store.SyncMode(cfg.Store.Sync),
+		Interval:       cfg.Store.Interval,
+		MinFree:        hardFloor(cfg.Store.MinFree),
+		Machine:        cfg.Machine,
+		Logger:         log,
 	})
 	if err != nil {
 		return nil, err

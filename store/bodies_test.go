@@ -127,6 +127,30 @@ func TestBodyIsStoredOnce(t *testing.T) {
 	}
 }
 
+func TestSharingKeepsToItsMemory(t *testing.T) {
+	t.Parallel()
+	opt := leanOptions(t.TempDir())
+	opt.ReferenceBytes = 3 * (bodyCost + blockCost + useCost)
+	s := openAt(t, opt)
+	for range 2 { // deletions give the memory back
+		var ops []*block.Op
+		for i := range byte(10) {
+			ops = append(ops, copies(1, uint64(i), noise(i, block.SharedBody)))
+		}
+		ops = append(ops, copies(1, 10, noise(10, alwaysShared)))
+		for _, op := range ops {
+			must(t, do(t, s, op))
+		}
+		expectBodies(t, s, 3+1)
+		for _, op := range ops {
+			must(t, loads(s, op, nil))
+			must(t, do(t, s, removal(op)))
+		}
+		expectBodies(t, s, 0)
+	}
+	closeStore(t, s)
+}
+
 func TestUnreadBlockKeepsItsBody(t *testing.T) {
 	t.Parallel()
 	opt, op := leanOptions(t.TempDir()), copies(1, 0, noise(1, 5000))

@@ -79,6 +79,10 @@ func (s *Store) mayBeLean(op *block.Op) bool {
 	return pos <= maxLeanBytes && s.Lean()
 }
 
+// alwaysShared is the size from which a body is shared beyond Options.ReferenceBytes. Its references
+// take about as much memory as its queues need anyway to know its blocks.
+const alwaysShared = 256 << 10
+
 // leanValue writes the new shared bodies of op, and returns the value of its block. It returns nil
 // for a plain block, and for other ops.
 func (c *committer) leanValue(op *block.Op) []byte {
@@ -88,6 +92,7 @@ func (c *committer) leanValue(op *block.Op) []byte {
 	w := leanWriter{value: append(make([]byte, 0, c.s.opt.Inline), leanMagic+"\x00"...)}
 	w.bytes(c.storedHeader(op))
 	hasMessage := false
+	admitted := c.s.refs.admits(appendBlockKey(nil, c.s.epoch, op.Queue, op.Desc), c.s.opt.ReferenceBytes)
 	var r block.Record
 	for rest := op.Records; len(rest) > 0; {
 		n, err := block.Parse(rest, op.Tail, &r)
@@ -102,7 +107,7 @@ func (c *committer) leanValue(op *block.Op) []byte {
 		}
 		hasMessage = true
 		w.bytes(head)
-		if !sharesBody(head) {
+		if !sharesBody(head) || !admitted && len(r.Body) < alwaysShared {
 			w.bytes(r.Body)
 			continue
 		}

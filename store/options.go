@@ -74,6 +74,9 @@ type Options struct {
 	// Lean, if set, reports whether the store may write lean values, which release 0.5 cannot read. It
 	// must not block.
 	Lean func() bool
+	// ReferenceBytes is the memory for knowing which blocks share which bodies: default 64 MiB. Beyond
+	// it, new blocks get their own copies.
+	ReferenceBytes int64
 
 	// tick is the period of the janitor and the compactor, 1 s; tests shorten it.
 	tick time.Duration
@@ -109,6 +112,7 @@ func (o *Options) setDefaults() {
 	o.Inline = cmp.Or(o.Inline, 256)
 	o.tableWait = cmp.Or(o.tableWait, 20*time.Second)
 	o.Slack = cmp.Or(o.Slack, 192<<20)
+	o.ReferenceBytes = cmp.Or(o.ReferenceBytes, 64<<20)
 	if o.Replicated == nil {
 		o.Replicated = func(uint64) bool { return false }
 	}

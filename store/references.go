@@ -15,12 +15,13 @@ type references struct {
 	// read a value that the start has found.
 	blocks map[string][]bodyID
 	// old are the bodies that the start has found. Each has an extra user until endCount.
-	old []bodyID
+	old  []bodyID
+	uses int // the sum of users
 }
 
 // reset forgets everything. The caller holds mu, or is the only goroutine.
 func (r *references) reset() {
-	r.users, r.byHash = map[bodyID]int{}, map[uint64]bodyID{}
+	r.users, r.byHash, r.uses = map[bodyID]int{}, map[uint64]bodyID{}, 0
 	r.unused, r.blocks = map[bodyID]bool{}, map[string][]bodyID{}
 }
 
@@ -28,6 +29,7 @@ func (r *references) reset() {
 func (r *references) foundBody(id bodyID) {
 	r.users[id], r.byHash[id.hash()] = 1, id
 	r.old = append(r.old, id)
+	r.uses++
 }
 
 func (r *references) foundBlock(key string) { r.blocks[key] = nil }
@@ -90,6 +92,7 @@ func (r *references) apply(changes []keyChange) {
 }
 
 func (r *references) removeBody(id bodyID) {
+	r.uses -= r.users[id]
 	delete(r.users, id)
 	delete(r.unused, id)
 	if r.byHash[id.hash()] == id {
@@ -108,12 +111,29 @@ func (r *references) add(ids []bodyID, n int) {
 			continue
 		}
 		r.users[id] = users + n
+		r.uses += n
 		if users+n == 0 {
 			r.unused[id] = true
 		} else {
 			delete(r.unused, id)
 		}
 	}
+}
+
+// The estimated memory of a body, of a block, and of one use of a body by a block, in bytes.
+const (
+	bodyCost  = 150
+	blockCost = 150
+	useCost   = 2 * bodyIDLen
+)
+
+// admits reports whether the block with this key may share bodies within a budget of memory. One that
+// shares them already may always be written again, because it would grow otherwise.
+func (r *references) admits(key []byte, budget int64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, shares := r.blocks[string(key)]
+	return shares || int64(len(r.users)*bodyCost+len(r.blocks)*blockCost+r.uses*useCost) < budget
 }
 
 func (r *references) find(hash uint64) (bodyID, bool) {
