@@ -9,6 +9,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"hash"
+	"math"
 	"runtime"
 	"slices"
 	"strings"
@@ -27,7 +28,9 @@ const (
 )
 
 // argonMemory is the memory cost of a new password hash in KiB. Only UseCheapHashes changes it.
-var argonMemory uint32 = 19 << 10
+var argonMemory uint32 = usualArgonMemory
+
+const usualArgonMemory = 19 << 10
 
 // UseCheapHashes makes new password hashes fast and weak. It is for TestMain in packages whose
 // tests start many nodes and do not depend on what a login costs.
@@ -48,7 +51,16 @@ const MaxPasswordLen = 4096
 // half of the processors to users who are logged in.
 func ParallelHashes() int { return cap(argonSlots) }
 
-var argonSlots = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
+var argonSlots = make(chan struct{}, hashSlots(runtime.GOMAXPROCS(0), math.MaxInt64))
+
+// LimitHashMemory keeps the hashes within a quarter of a memory limit. Call it before any node starts.
+func LimitHashMemory(limit int64) {
+	argonSlots = make(chan struct{}, hashSlots(runtime.GOMAXPROCS(0), limit))
+}
+
+func hashSlots(processors int, limit int64) int {
+	return int(max(1, min(int64(processors/2), limit/4/(usualArgonMemory<<10))))
+}
 
 func argon(password string, salt []byte, passes, memory uint32, lanes uint8, keyLen uint32) []byte {
 	argonSlots <- struct{}{}
